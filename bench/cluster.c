@@ -29,7 +29,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/base.h"
 #include "cluster_host.h"
 #include "cluster_nodes.h"
 #include "cluster_process.h"
@@ -37,6 +36,7 @@
 #include "cluster_system.h"
 #include "cluster_watches.h"
 #include "interrupts.h"
+#include "system/base/base.h"
 
 #define WARM_NS           (200 * KVI_MS_NS)
 #define TRACE_NS          (100 * KVI_MS_NS)

@@ -14,9 +14,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/base.h"
 #include "cluster_process.h"
 #include "socket_io.h"
+#include "system/base/base.h"
 #include "temp_store.h"
 
 #define RETRY_MS    1

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 #include "temp_store.h"
 
 #define NS_PER_S      KVI_SECOND_NS

@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/base.h"
 #include "cluster_report.h"
 #include "cluster_system.h"
+#include "system/base/base.h"
 
 #define NS_PER_S     KVI_SECOND_NS
 #define WARM_NS      (NS_PER_S / 5)

@@ -15,9 +15,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/base.h"
 #include "cluster_nodes.h"
 #include "interrupts.h"
+#include "system/base/base.h"
 #include "temp_store.h"
 
 #define NODES       4

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 #include "temp_store.h"
 
 #define PERIOD_NS KVI_SECOND_NS

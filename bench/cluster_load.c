@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 #include "temp_store.h"
 
 #define SILENCE_NS (500 * KVI_MS_NS)

@@ -18,11 +18,11 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/base.h"
 #include "cluster_copy.h"
 #include "cluster_nodes.h"
 #include "cluster_process.h"
 #include "interrupts.h"
+#include "system/base/base.h"
 #include "temp_store.h"
 
 #define NODES           4u

@@ -18,11 +18,11 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/base.h"
 #include "cluster_fixed_rate.h"
 #include "cluster_large_puts.h"
 #include "cluster_watcher.h"
 #include "socket_io.h"
+#include "system/base/base.h"
 #include "temp_store.h"
 
 #define FIRST_LIMIT_NS (30 * KVI_SECOND_NS)

@@ -17,7 +17,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 #define TREE_FILES 16 /* maximum number of directories open while a tree is removed */
 

@@ -19,9 +19,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/base.h"
 #include "cluster_client.h"
 #include "cluster_process.h"
+#include "system/base/base.h"
 
 #define SERVE_LIMIT_NS (20 * KVI_SECOND_NS)
 #define POLL_NS        (2 * (long)KVI_MS_NS)

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 #include "temp_store.h"
 
 #define EVENT_WAIT_MS 30000u

@@ -8,12 +8,12 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/base.h"
 #include "cluster_nodes.h"
 #include "cluster_process.h"
 #include "cluster_report.h"
 #include "cluster_system.h"
 #include "interrupts.h"
+#include "system/base/base.h"
 
 #define VALUE_BYTES     100u
 #define CHANGES         100u /* for each of --seconds and --repeat */

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 #define GAUGE_MS 10
 

@@ -12,8 +12,8 @@
 #include <stdio.h>
 #include <sys/statvfs.h>
 
-#include "base/base.h"
 #include "engine_report.h"
+#include "system/base/base.h"
 
 #define VALUE_SIZE    100u
 /* Upper bound for the size of a store during compaction, relative to its data. */

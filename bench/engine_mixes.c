@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 #define NEXTS        10u
 #define SCAN_MAX     100u /* maximum length of a scan in YCSB E */

@@ -5,7 +5,7 @@
 
 #include <stdio.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 /* A fixed number of turns would take minutes with an engine whose turns get slower. */
 #define RUN_NS (500 * KVI_MS_NS)

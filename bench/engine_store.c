@@ -13,9 +13,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/base.h"
 #include "interrupts.h"
 #include "memory_limit.h"
+#include "system/base/base.h"
 
 /* A store has settled when, for QUIET_NS, its process has written nothing to disk and has used at
  * most QUIET_CPU_NS of processor time. */

@@ -18,8 +18,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/hash.h"
 #include "cost_counter.h"
+#include "system/base/hash.h"
 
 enum { NODES = 3, KEYS = 2000, KEY_BYTES = 16, VALUE_BYTES = 100, FLIGHTS = 64 };
 enum { LARGE_KEYS = 12, LARGE_BYTES = 1 << 20 };

@@ -13,8 +13,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/hash.h"
-#include "ring/ring.h"
+#include "cluster/ring/ring.h"
+#include "system/base/hash.h"
 
 #define MEMBERS_FIRST 3u
 #define MEMBERS_MAX   1000u

@@ -24,10 +24,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/base.h"
 #include "cluster_process.h"
 #include "interrupts.h"
 #include "socket_io.h"
+#include "system/base/base.h"
 #include "temp_store.h"
 
 #define NODES_DEFAULT 100u

@@ -17,10 +17,10 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "base/hash.h"
+#include "cluster/node/impl.h"
+#include "cluster/node/replication.h"
 #include "kv_sim.h"
-#include "node/impl.h"
-#include "node/replication.h"
+#include "system/base/hash.h"
 
 #define NODES     2u
 #define BITS      5u /* the smallest ring for two members */

@@ -12,7 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 #define RATE_FILE_BYTES ((size_t)4 << 20)
 #define NAME_SPACE      512u /* reserved for names inside the directory */

@@ -9,7 +9,7 @@
 #include <sys/resource.h>
 #include <time.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 /* Duration of measuring the disk's own rate, before and after. */
 #define SYNC_RATE_NS     (500 * KVI_MS_NS)

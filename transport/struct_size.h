@@ -1,6 +1,6 @@
 /*
  * Public structs that begin with their size, from programs that were compiled with an older kv.h.
- * This is lib/base/struct_size.h for transports, which include only kv.h.
+ * This is lib/system/base/struct_size.h for transports, which include only kv.h.
  */
 #ifndef KVI_TRANSPORT_STRUCT_SIZE_H
 #define KVI_TRANSPORT_STRUCT_SIZE_H

@@ -80,7 +80,7 @@ NEEDS_OF_LIBKV = [
 ]
 LIBRARIES = [
     Library("zstd", ["libzstd.a", "libzstd.so"], ["doc/libzstd1/copyright", "licenses/*zstd/*"]),
-    # Only the shared xxHash selects the widest vector instructions: see lib/base/hash.c.
+    # Only the shared xxHash selects the widest vector instructions: see lib/system/base/hash.c.
     Library(
         "xxhash",
         ["libxxhash.so", "libxxhash.a"],

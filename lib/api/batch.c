@@ -21,9 +21,9 @@
 #include "api/result.h"
 #include "api/space_use.h"
 #include "api/wait.h"
-#include "base/check.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 /** Capacity in bytes above which an empty batch frees its buffers. */
 #define WARM_MAX ((size_t)512 << 10)

@@ -4,10 +4,10 @@
 #include "api/check.h"
 
 #include "api/txn_state.h"
-#include "base/error.h"
-#include "base/thread_id.h"
-#include "node/node.h"
-#include "vclock/context.h"
+#include "cluster/node/node.h"
+#include "cluster/vclock/context.h"
+#include "system/base/error.h"
+#include "system/base/thread_id.h"
 
 int kvi_api_check_store(const kvi_api_store *s)
 {

@@ -7,8 +7,8 @@
 #define KVI_API_CHECK_H
 
 #include "api/store.h"
-#include "base/error.h"
-#include "base/struct_size.h"
+#include "system/base/error.h"
+#include "system/base/struct_size.h"
 
 #define KVI_API_KEY_MAX   65535u
 #define KVI_API_VALUE_MAX (64u << 20) /* also at most an eighth of the memory budget */

@@ -5,8 +5,8 @@
 #include "api/check.h"
 #include "api/range.h"
 #include "api/wait.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 typedef struct compaction {
     kvi_api_store *store;

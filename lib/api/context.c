@@ -6,7 +6,7 @@
  */
 #include "api/context.h"
 
-#include "base/bytes.h"
+#include "system/base/bytes.h"
 
 enum { VERSION = 1, SPACE_AT = 1, SEQ_AT = 5, DIGEST_AT = 13, MAC_AT = 21 };
 

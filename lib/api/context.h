@@ -15,7 +15,7 @@
 #define KVI_API_CONTEXT_H
 
 #include "api/store.h"
-#include "base/hash.h"
+#include "system/base/hash.h"
 
 #define KVI_API_CONTEXT_LEN 29u
 

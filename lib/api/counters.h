@@ -13,9 +13,9 @@
 
 #include <stdatomic.h>
 
-#include "base/error.h"
-#include "base/hash.h"
-#include "base/thread_id.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
+#include "system/base/thread_id.h"
 
 #define KVI_API_SHARDS 16u
 

@@ -8,8 +8,8 @@
 #include "api/result.h"
 #include "api/txn_op.h"
 #include "api/wait.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 int kvi_api_check_delete_range(const kvi_api_store *s, const kv_range *range)
 {

@@ -8,9 +8,9 @@
 #include "api/dump_stream.h"
 #include "api/placed.h"
 #include "api/space.h"
-#include "base/bytes.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/bytes.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 typedef struct dump {
     kv *db;

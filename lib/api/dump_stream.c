@@ -5,10 +5,10 @@
 
 #include <inttypes.h>
 
-#include "base/bytes.h"
-#include "base/check.h"
-#include "base/error.h"
-#include "base/hash.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
 
 void kvi_dump_stream_init(kvi_dump_stream *s, const kvi_mem *mem, kvi_budget *budget, void *user)
 {

@@ -8,8 +8,8 @@
 #define KVI_API_DUMP_STREAM_H
 
 #include "api/dump_format.h"
-#include "base/budget.h"
-#include "base/buf.h"
+#include "system/base/budget.h"
+#include "system/base/buf.h"
 
 /** Payload size of entry chunks; one larger entry makes a larger chunk. */
 #define KVI_DUMP_CHUNK ((size_t)128 << 10)

@@ -1,7 +1,7 @@
 /*
  * Error texts and the version of the library. Any thread.
  */
-#include "base/error.h"
+#include "system/base/error.h"
 
 #define TEXT(x)                           #x
 #define VERSION_TEXT(major, minor, patch) TEXT(major) "." TEXT(minor) "." TEXT(patch)

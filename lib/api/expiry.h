@@ -5,7 +5,7 @@
 #define KVI_API_EXPIRY_H
 
 #include "api/store.h"
-#include "base/check.h"
+#include "system/base/check.h"
 
 /** Returns the time to live of a put to db in ms; 0: no expiry. op may be NULL and has been
  *  checked. */

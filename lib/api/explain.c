@@ -5,14 +5,14 @@
  *
  * The owner thread fills in all of it while the caller waits, as in members.c.
  */
-#include "coordinator/explain.h"
+#include "cluster/coordinator/explain.h"
 
 #include <stdio.h>
 
 #include "api/check.h"
 #include "api/placed.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 typedef struct explanation {
     kvi_api_owner_call owner_call;

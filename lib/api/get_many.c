@@ -14,9 +14,9 @@
 #include "api/placed.h"
 #include "api/result.h"
 #include "api/txn_op.h"
-#include "base/check.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 typedef struct many {
     kv *db;

@@ -9,8 +9,8 @@
 
 #include "api/check.h"
 #include "api/node_calls.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 #define ASKED_AT_ONCE 64u /* members; so a large cluster needs few connections at a time */
 

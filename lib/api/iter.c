@@ -12,9 +12,9 @@
 #include "api/placed.h"
 #include "api/range.h"
 #include "api/txn_iter.h"
-#include "base/check.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 struct kv_iter {
     kv space; /* a copy: the handle may be closed first */

@@ -3,7 +3,7 @@
  */
 #include "api/key.h"
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 int kvi_api_key_init(kvi_api_key *k, const kv *db, kvi_slice user)
 {

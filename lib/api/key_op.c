@@ -5,7 +5,7 @@
 #include "api/key_op.h"
 
 #include "api/check.h"
-#include "base/error.h"
+#include "system/base/error.h"
 
 static int check_value(const kv *db, const kvi_api_key_op *ask)
 {

@@ -11,7 +11,7 @@
 #ifndef KVI_API_KEYSPACE_FORMAT_H
 #define KVI_API_KEYSPACE_FORMAT_H
 
-#include "lsm/keyspace.h"
+#include "engine/lsm/keyspace.h"
 
 #define KVI_KEYSPACE_RECORD_KEY  'n'
 #define KVI_KEYSPACE_COUNTER_KEY 'c'

@@ -15,10 +15,10 @@
 #include "api/result.h"
 #include "api/space.h"
 #include "api/wait.h"
-#include "base/bytes.h"
-#include "base/check.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 #define PUTS_MAX 256u /* in flight at the same time */
 

@@ -4,8 +4,8 @@
 #include "api/check.h"
 #include "api/latency.h"
 #include "api/wait.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 int kv_sync(kv *db)
 {

@@ -3,8 +3,8 @@
  */
 #include "api/check.h"
 #include "api/placed.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 typedef struct listing {
     kvi_api_owner_call owner_call;

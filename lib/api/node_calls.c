@@ -5,8 +5,8 @@
 #include "api/node_calls.h"
 
 #include "api/check.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 typedef struct calling {
     kvi_api_owner_call owner_call;

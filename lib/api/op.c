@@ -9,7 +9,7 @@
 #include "api/result.h"
 #include "api/txn_op.h"
 #include "api/wait.h"
-#include "os/cancel.h"
+#include "system/os/cancel.h"
 
 static int write_counted(kv *db, const kvi_api_key_op *ask, kv_result *result)
 {

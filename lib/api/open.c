@@ -13,9 +13,9 @@
 #include "api/space.h"
 #include "api/submitted.h"
 #include "api/txn_state.h"
-#include "base/error.h"
-#include "base/recycler.h"
-#include "os/descriptors.h"
+#include "system/base/error.h"
+#include "system/base/recycler.h"
+#include "system/os/descriptors.h"
 
 /** The directory name of a store in memory. Never visible. */
 #define MEMORY_PATH "memory"

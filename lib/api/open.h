@@ -5,7 +5,7 @@
 #ifndef KVI_API_OPEN_H
 #define KVI_API_OPEN_H
 
-#include "lsm/lsm.h"
+#include "engine/lsm/lsm.h"
 
 /** The environment of a store that does not run directly on the machine. Borrowed, with all objects
  *  that it refers to, until kv_close() has returned. */

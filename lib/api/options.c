@@ -5,10 +5,10 @@
 
 #include "api/check.h"
 #include "api/policy.h"
-#include "base/error.h"
-#include "node/node.h"
-#include "os/executor.h"
-#include "remote/task.h"
+#include "cluster/node/node.h"
+#include "cluster/remote/task.h"
+#include "system/base/error.h"
+#include "system/os/executor.h"
 
 #define FLAGS                                                                                    \
     (KV_MUST_EXIST | KV_MUST_CREATE | KV_CALLBACKS_IN_STEP | KV_TRUSTED_NETWORK | KV_READ_ONLY | \

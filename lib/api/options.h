@@ -9,7 +9,7 @@
 #ifndef KVI_API_OPTIONS_H
 #define KVI_API_OPTIONS_H
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 #define KVI_API_MEMORY_DEFAULT      ((size_t)64 << 20)
 #define KVI_API_MEMORY_MIN          ((size_t)4 << 20)

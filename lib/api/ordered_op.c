@@ -15,8 +15,8 @@
 #include "api/key_op.h"
 #include "api/result.h"
 #include "api/wait.h"
-#include "base/error.h"
-#include "base/number.h"
+#include "system/base/error.h"
+#include "system/base/number.h"
 
 /* --- reading ------------------------------------------------------------------------------ */
 

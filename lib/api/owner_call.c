@@ -7,7 +7,7 @@
  */
 #include "api/placed.h"
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 bool kvi_api_run_one_job(kvi_api_store *s)
 {

@@ -15,7 +15,7 @@
 #include "api/key_op.h"
 #include "api/options.h"
 #include "api/submitted.h"
-#include "os/event.h"
+#include "system/os/event.h"
 
 /* --- synchronous calls on the owner thread (owner_call.c) ------------------------------------- */
 

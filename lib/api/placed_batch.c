@@ -2,7 +2,7 @@
  * Batches of a placed store; see placed.h for the contract.
  */
 #include "api/placed.h"
-#include "base/error.h"
+#include "system/base/error.h"
 
 typedef struct batch {
     kvi_api_owner_call owner_call;

@@ -16,9 +16,9 @@
 #include "api/latency.h"
 #include "api/placed.h"
 #include "api/result.h"
-#include "base/check.h"
-#include "base/error.h"
-#include "vclock/object.h"
+#include "cluster/vclock/object.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 #define PAGE_ENTRIES      256u
 #define PAGE_ENTRIES_MAX  16384u

@@ -3,7 +3,7 @@
  */
 #include "api/placed.h"
 #include "api/result.h"
-#include "base/check.h"
+#include "system/base/check.h"
 
 /* --- blocking requests ------------------------------------------------------------------------ */
 

@@ -8,10 +8,10 @@
 #include "api/policy.h"
 #include "api/submitted.h"
 #include "api/wait.h"
-#include "base/check.h"
-#include "base/error.h"
-#include "identity/backup.h"
-#include "identity/lineage.h"
+#include "cluster/identity/backup.h"
+#include "cluster/identity/lineage.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 #define RECORDS  5u /* records that opening a store may write, each with a copy */
 #define UPGRADED 4u /* other records, of which a store of 9eb56f1 has no copies */

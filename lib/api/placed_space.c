@@ -5,7 +5,7 @@
 #include "api/check.h"
 #include "api/placed.h"
 #include "api/policy.h"
-#include "base/error.h"
+#include "system/base/error.h"
 
 typedef struct asked {
     kvi_api_owner_call owner_call;

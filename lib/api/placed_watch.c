@@ -10,7 +10,7 @@
 #include "api/placed.h"
 #include "api/result.h"
 #include "api/watch.h"
-#include "coordinator/watch.h"
+#include "cluster/coordinator/watch.h"
 
 typedef struct placed_watch {
     kvi_cluster_watch watch;

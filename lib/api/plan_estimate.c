@@ -7,8 +7,8 @@
  */
 #include "api/plan_estimate.h"
 
-#include "base/struct_size.h"
-#include "ring/ring.h"
+#include "cluster/ring/ring.h"
+#include "system/base/struct_size.h"
 
 /* Bytes that one node receives in a second on a local network, without kv_options.transfer_rate. A
  * join reaches about that if all its nodes share two cores (kv_bench --moving), and a link of

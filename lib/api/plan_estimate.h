@@ -5,8 +5,8 @@
 #ifndef KVI_API_PLAN_ESTIMATE_H
 #define KVI_API_PLAN_ESTIMATE_H
 
-#include "base/mem.h"
-#include "base/slice.h"
+#include "system/base/mem.h"
+#include "system/base/slice.h"
 
 /** Fills in plan, which has been checked, except its id. stored: bytes on all members together.
  *  rate: kv_options.transfer_rate, which is assumed for all members. On failure plan is unchanged.

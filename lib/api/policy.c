@@ -4,7 +4,7 @@
 #include "api/policy.h"
 
 #include "api/check.h"
-#include "base/error.h"
+#include "system/base/error.h"
 
 static bool is_majority(uint8_t count)
 {

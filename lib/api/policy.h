@@ -5,8 +5,8 @@
 #ifndef KVI_API_POLICY_H
 #define KVI_API_POLICY_H
 
-#include "os/env.h"
-#include "ring/ring.h"
+#include "cluster/ring/ring.h"
+#include "system/os/env.h"
 
 /** Default of n for a node that others can reach; otherwise it is 1. */
 #define KVI_API_REPLICAS_DEFAULT 3u

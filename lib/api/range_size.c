@@ -3,8 +3,8 @@
  */
 #include "api/check.h"
 #include "api/range.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 static int check(const kv *db, const kv_range *range, const kv_size_estimate *estimate)
 {

@@ -2,7 +2,7 @@
  * kv_remove(): deletes a store that is not open.
  */
 #include "api/check.h"
-#include "os/cancel.h"
+#include "system/os/cancel.h"
 
 int kv_remove(const char *path)
 {

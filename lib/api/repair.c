@@ -6,8 +6,8 @@
 
 #include "api/check.h"
 #include "api/placed.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 typedef struct repairing {
     kvi_api_owner_call owner_call;

@@ -4,8 +4,8 @@
 #include "api/result.h"
 
 #include "api/check.h"
-#include "base/check.h"
-#include "base/error.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 int kvi_api_result_check(const kv_result *result)
 {

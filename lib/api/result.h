@@ -18,7 +18,7 @@
 #define KVI_API_RESULT_H
 
 #include "api/context.h"
-#include "base/struct_size.h"
+#include "system/base/struct_size.h"
 
 struct kv_result_private {
     kvi_mem mem;

@@ -11,8 +11,8 @@
 #include "api/check.h"
 #include "api/placed.h"
 #include "api/plan_estimate.h"
-#include "base/error.h"
-#include "base/hash.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
 
 _Static_assert(sizeof((kv_ring_status){0}.why) >= KVI_BLOCKER_TEXT_MAX, "a reason fits");
 _Static_assert(KV_RING_CHANGES_MAX == KVI_RING_STEPS_MAX, "what is taken can be sent");

@@ -7,7 +7,7 @@
 #include "api/ordered_watch.h"
 #include "api/submitted.h"
 #include "api/wait.h"
-#include "base/error.h"
+#include "system/base/error.h"
 
 #define ITERATION_MAX 1024u /* requests in one iteration, before their callbacks run */
 

@@ -3,9 +3,9 @@
  * iterator that reads it.
  */
 #include "api/check.h"
-#include "base/check.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 int kv_snapshot(kv *db, kv_snap **out)
 {

@@ -10,10 +10,10 @@
 #include "api/space_use.h"
 #include "api/wait.h"
 #include "api/watch_feed.h"
-#include "base/bytes.h"
-#include "base/error.h"
-#include "os/cancel.h"
-#include "sstable/table.h"
+#include "engine/sstable/table.h"
+#include "system/base/bytes.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 #define SPACES_MAX 65535u /* limit of named keyspaces */
 

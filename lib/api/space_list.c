@@ -4,10 +4,10 @@
 #include "api/check.h"
 #include "api/placed.h"
 #include "api/space.h"
-#include "base/bytes.h"
-#include "base/error.h"
-#include "base/sort.h"
-#include "os/cancel.h"
+#include "system/base/bytes.h"
+#include "system/base/error.h"
+#include "system/base/sort.h"
+#include "system/os/cancel.h"
 
 static int visit_one(kvi_api_space_visit_fn *visit, void *user, uint32_t id, kvi_slice name,
                      const kv_policy *policy)

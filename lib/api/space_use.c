@@ -3,9 +3,9 @@
  */
 #include "api/space_use.h"
 
-#include "base/error.h"
-#include "base/hash.h"
-#include "lsm/charge.h"
+#include "engine/lsm/charge.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
 
 int kvi_api_space_handle_new(kvi_api_store *s, size_t bytes, kv **out)
 {

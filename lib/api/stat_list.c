@@ -8,7 +8,7 @@
  * Pure: any thread.
  */
 #include "api/check.h"
-#include "base/error.h"
+#include "system/base/error.h"
 
 typedef struct row {
     const char *name, *unit, *help;

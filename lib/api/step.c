@@ -12,8 +12,8 @@
 #include "api/ordered_watch.h"
 #include "api/placed.h"
 #include "api/submitted.h"
-#include "base/error.h"
-#include "os/fork.h"
+#include "system/base/error.h"
+#include "system/os/fork.h"
 
 #define JOBS_AT_ONCE 16u   /* jobs in a row before the node or the requests continue */
 #define ROUNDS_MAX   1024u /* rounds in one kv_step(); ends it even if the clock is stopped */

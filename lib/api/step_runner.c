@@ -14,8 +14,8 @@
 #include "api/result.h"
 #include "api/submitted.h"
 #include "api/wait.h"
-#include "base/check.h"
-#include "base/error.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 /* --- writing and reading ------------------------------------------------------------------ */
 

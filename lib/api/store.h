@@ -20,11 +20,11 @@
 #include "api/keyspace_format.h"
 #include "api/submitted_state.h"
 #include "api/watch_state.h"
-#include "base/histogram.h"
-#include "base/key_pool.h"
-#include "lsm/lsm.h"
-#include "node/stats.h"
-#include "os/fork.h"
+#include "cluster/node/stats.h"
+#include "engine/lsm/lsm.h"
+#include "system/base/histogram.h"
+#include "system/base/key_pool.h"
+#include "system/os/fork.h"
 
 typedef struct kvi_api_store kvi_api_store;
 typedef struct kvi_node kvi_node;

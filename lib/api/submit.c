@@ -7,8 +7,8 @@
 #include "api/placed.h"
 #include "api/submitted.h"
 #include "api/watch.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 /* --- submitting --------------------------------------------------------------------------- */
 

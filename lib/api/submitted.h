@@ -18,8 +18,8 @@
 #define KVI_API_SUBMITTED_H
 
 #include "api/key_op.h"
-#include "jobs/request.h"
-#include "node/node.h"
+#include "cluster/jobs/request.h"
+#include "cluster/node/node.h"
 
 enum kvi_api_submitted_status {
     KVI_API_SUBMITTED_WAITING = 1,

@@ -8,13 +8,13 @@
 #include <stdatomic.h>
 
 #include "api/tickets.h"
-#include "base/error.h"
-#include "base/list.h"
-#include "lsm/lsm.h"
-#include "os/event.h"
-#include "os/lock.h"
-#include "os/notifier.h"
-#include "os/thread.h"
+#include "engine/lsm/lsm.h"
+#include "system/base/error.h"
+#include "system/base/list.h"
+#include "system/os/event.h"
+#include "system/os/lock.h"
+#include "system/os/notifier.h"
+#include "system/os/thread.h"
 
 #define KVI_API_SUBMITTED_MAX            65536u /* limit of requests in flight; then KV_EBUSY */
 /* Submitted requests take at most 1/8 of the memory budget. Further ones get KV_EBUSY. */

@@ -3,7 +3,7 @@
  */
 #include "api/tickets.h"
 
-#include "base/error.h"
+#include "system/base/error.h"
 
 #define SLOTS_MIN 16u
 

@@ -12,8 +12,8 @@
 #ifndef KVI_API_TICKETS_H
 #define KVI_API_TICKETS_H
 
-#include "base/check.h"
-#include "base/mem.h"
+#include "system/base/check.h"
+#include "system/base/mem.h"
 
 /** All fields are private, except that count may be read. */
 typedef struct kvi_api_tickets {

@@ -8,8 +8,8 @@
 #include "api/space_use.h"
 #include "api/txn_state.h"
 #include "api/wait.h"
-#include "base/error.h"
-#include "os/cancel.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 /* Another attempt is needed only after a write that met the reads without changing a version. */
 #define COMMIT_TRIES_MAX 16u

@@ -8,7 +8,7 @@
 #include "api/txn_iter.h"
 
 #include "api/txn_state.h"
-#include "base/error.h"
+#include "system/base/error.h"
 
 enum place { PLACE_FRESH, PLACE_BEFORE, PLACE_ON };
 enum heading { HEADING_NONE, HEADING_UP, HEADING_DOWN };

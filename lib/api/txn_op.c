@@ -9,8 +9,8 @@
 #include "api/result.h"
 #include "api/space_use.h"
 #include "api/txn_state.h"
-#include "base/error.h"
-#include "base/number.h"
+#include "system/base/error.h"
+#include "system/base/number.h"
 
 /* --- reading ------------------------------------------------------------------------------ */
 

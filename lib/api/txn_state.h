@@ -13,7 +13,7 @@
 #define KVI_API_TXN_STATE_H
 
 #include "api/store.h"
-#include "lsm/read_set.h"
+#include "engine/lsm/read_set.h"
 
 /** The note of a node of `writes` is this, or the expiry of its value; 0: it has none. */
 #define KVI_API_TXN_DELETE (-1)

@@ -5,9 +5,9 @@
 
 #include "api/check.h"
 #include "api/submitted.h"
-#include "base/check.h"
-#include "base/error.h"
-#include "os/event.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/os/event.h"
 
 /* A write that blocks a commit ends within microseconds, or after a sync. */
 #define BLOCKED_YIELDS   16u

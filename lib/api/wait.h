@@ -9,8 +9,8 @@
 #define KVI_API_WAIT_H
 
 #include "api/store.h"
-#include "lsm/read_set.h"
-#include "lsm/requested.h"
+#include "engine/lsm/read_set.h"
+#include "engine/lsm/requested.h"
 
 /** Upper bound for the retries of one call. Fair scheduling never comes near it. */
 #define KVI_API_TRIES_MAX 1000000u

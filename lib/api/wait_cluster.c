@@ -5,9 +5,9 @@
 
 #include "api/check.h"
 #include "api/placed.h"
-#include "base/error.h"
-#include "coordinator/await_ring.h"
-#include "os/cancel.h"
+#include "cluster/coordinator/await_ring.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
 
 typedef struct cluster_wait {
     kvi_api_owner_call owner_call;

@@ -5,7 +5,7 @@
 
 #include "api/check.h"
 #include "api/result.h"
-#include "os/cancel.h"
+#include "system/os/cancel.h"
 
 static int check_options(const kv_watch_options *o)
 {

@@ -8,7 +8,7 @@
 #include "api/ordered_watch.h"
 #include "api/range.h"
 #include "api/result.h"
-#include "lsm/expiry.h"
+#include "engine/lsm/expiry.h"
 
 /* Limits of the work in one call. */
 #define WATCH_PAGE_KEYS  128u

@@ -8,8 +8,8 @@
 #include <stdalign.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "base/hash.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
 
 #define JUNK 0xa5
 

@@ -15,7 +15,7 @@
 
 #include <stdatomic.h>
 
-#include "base/mem.h"
+#include "system/base/mem.h"
 
 typedef struct kvi_sim_alloc {
     kv_allocator host; /* pass this to the code under test */

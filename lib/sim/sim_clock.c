@@ -3,7 +3,7 @@
  */
 #include "sim/sim_clock.h"
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 static uint64_t mono_ns(kvi_os_clock *base)
 {

@@ -10,7 +10,7 @@
 #ifndef KVI_SIM_CLOCK_H
 #define KVI_SIM_CLOCK_H
 
-#include "os/clock.h"
+#include "system/os/clock.h"
 
 typedef struct kvi_sim_clock {
     kvi_os_clock base;

@@ -6,10 +6,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
-#include "base/struct_size.h"
-#include "ring/ring.h"
+#include "cluster/ring/ring.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/struct_size.h"
 
 #define DELAY_MIN_NS 200000u
 #define DELAY_MAX_NS KVI_MS_NS

@@ -2,8 +2,8 @@
  * Simulates power loss on a disk: the names and the files that survive. See sim_fs.h for the
  * variants, sim_disk.h for the data structures, sim_inode_crash.c for what survives of one file.
  */
-#include "base/check.h"
 #include "sim/sim_disk.h"
+#include "system/base/check.h"
 
 /* Collects the names that survive. They refer to from's inodes. */
 static int names_left(const kvi_sim_dir *from, enum kvi_sim_crash variant, kvi_sim_rng *rng,

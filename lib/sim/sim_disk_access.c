@@ -4,10 +4,10 @@
  */
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
-#include "base/hash.h"
 #include "sim/sim_disk.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
 
 static int find_dir(kvi_sim_fs *fs, const char *path, kvi_sim_dir **out)
 {

@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 static void note_log(void *user, int level, const char *message)
 {

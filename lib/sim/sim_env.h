@@ -15,12 +15,12 @@
 #ifndef KVI_SIM_ENV_H
 #define KVI_SIM_ENV_H
 
-#include "os/env.h"
 #include "sim/sim_alloc.h"
 #include "sim/sim_clock.h"
 #include "sim/sim_exec.h"
 #include "sim/sim_fs.h"
 #include "sim/sim_rand.h"
+#include "system/os/env.h"
 
 /** Wall time at the start: a day in 2023. */
 #define KVI_SIM_EPOCH_MS INT64_C(1700000000000)

@@ -3,8 +3,8 @@
  */
 #include "sim/sim_exec.h"
 
-#include "base/check.h"
-#include "os/timers.h"
+#include "system/base/check.h"
+#include "system/os/timers.h"
 
 static size_t count_urgent(const kvi_sim_exec *e)
 {

@@ -15,8 +15,8 @@
 #ifndef KVI_SIM_EXEC_H
 #define KVI_SIM_EXEC_H
 
-#include "os/executor.h"
 #include "sim/sim_rand.h"
+#include "system/os/executor.h"
 
 /** Limit of jobs that run other jobs while they wait. Exceeding it is treated as endless
  *  recursion. */

@@ -3,9 +3,9 @@
  */
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
 #include "sim/sim_disk.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 static const char *const call_names[KVI_SIM_CALLS] = {
     [KVI_SIM_CALL_ANY] = "call",        [KVI_SIM_CALL_OPEN_DIR] = "opening a directory",

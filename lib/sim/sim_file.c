@@ -4,9 +4,9 @@
  */
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
 #include "sim/sim_disk.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 static kvi_sim_file_handle *handle_of(kvi_os_file *f)
 {

@@ -6,10 +6,10 @@
 
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
-#include "base/hash.h"
 #include "sim/sim_disk.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
 
 static void check_name(const char *name)
 {

@@ -20,8 +20,8 @@
 #ifndef KVI_SIM_FS_H
 #define KVI_SIM_FS_H
 
-#include "base/buf.h"
-#include "os/fs.h"
+#include "system/base/buf.h"
+#include "system/os/fs.h"
 
 /** Size limit of a file. Beyond it a write fails with KV_ENOSPC. */
 #define KVI_SIM_FILE_MAX (UINT32_C(1) << 30)

@@ -1,10 +1,10 @@
 /* Recording a history: see the header. */
 #include "sim/sim_history.h"
 
-#include "base/error.h"
-#include "base/hash.h"
-#include "base/number.h"
-#include "base/struct_size.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
+#include "system/base/number.h"
+#include "system/base/struct_size.h"
 
 #define KEY_LEN_MAX 65535u
 

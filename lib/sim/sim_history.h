@@ -12,11 +12,11 @@
 
 #include <kv_sim.h>
 
-#include "base/buf.h"
-#include "base/map.h"
-#include "os/fork.h"
-#include "os/lock.h"
 #include "sim/sim_order.h"
+#include "system/base/buf.h"
+#include "system/base/map.h"
+#include "system/os/fork.h"
+#include "system/os/lock.h"
 
 #define KVI_HISTORY_OPS_MAX   (UINT32_C(1) << 30)
 #define KVI_HISTORY_TEXT_KEPT 24u

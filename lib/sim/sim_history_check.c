@@ -4,10 +4,10 @@
  */
 #include <stdlib.h>
 
-#include "base/error.h"
-#include "base/number.h"
-#include "base/struct_size.h"
 #include "sim/sim_history.h"
+#include "system/base/error.h"
+#include "system/base/number.h"
+#include "system/base/struct_size.h"
 
 /** Of all searches together. A key may use half of what is left, so that one that is too difficult
  *  leaves something for the others. */

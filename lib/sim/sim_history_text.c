@@ -2,8 +2,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "base/error.h"
 #include "sim/sim_history.h"
+#include "system/base/error.h"
 
 #define LINES_MAX 32u
 #define LINE_MAX  160u

@@ -5,8 +5,8 @@
 
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 #define SLOTS_MIN     8
 /** A larger buffer is freed when the recorded writes are dropped. */

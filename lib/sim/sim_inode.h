@@ -15,11 +15,11 @@
 #ifndef KVI_SIM_INODE_H
 #define KVI_SIM_INODE_H
 
-#include "base/buf.h"
-#include "base/list.h"
 #include "sim/sim_fs.h"
 #include "sim/sim_page.h"
 #include "sim/sim_rand.h"
+#include "system/base/buf.h"
+#include "system/base/list.h"
 
 /** Limits of the unsynced writes, and of the bytes in them, that are recorded one by one. Beyond
  *  them, a power loss keeps a subset of the changed sectors instead of the writes. */

@@ -8,10 +8,10 @@
  */
 #include <string.h>
 
-#include "base/bytes.h"
-#include "base/check.h"
-#include "base/error.h"
 #include "sim/sim_disk.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 /** Probability that a file's new size survives without its last bytes. */
 #define SIZE_ALONE_PPM 250000u

@@ -3,8 +3,8 @@
  */
 #include "sim/sim_links.h"
 
-#include "base/check.h"
-#include "base/error.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 void kvi_sim_links_init(kvi_sim_links *l, const kvi_mem *mem, uint32_t count)
 {

@@ -12,7 +12,7 @@
 #ifndef KVI_SIM_LINKS_H
 #define KVI_SIM_LINKS_H
 
-#include "base/mem.h"
+#include "system/base/mem.h"
 
 typedef struct kvi_sim_link_shape {
     uint64_t far_ns;      /* one way, between two sites */

@@ -3,9 +3,9 @@
  * skews its clocks; see sim_cluster.h for the contract.
  */
 #include "api/store.h"
-#include "base/check.h"
-#include "node/node.h"
+#include "cluster/node/node.h"
 #include "sim/sim_cluster.h"
+#include "system/base/check.h"
 
 /* --- clocks ------------------------------------------------------------------------------- */
 

@@ -12,9 +12,9 @@
  */
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
 #include "sim/sim_disk.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 #define REFUSAL_PPM 100000u
 #define PIECES      3u   /* of a store */

@@ -4,9 +4,9 @@
  */
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
 #include "sim/sim_disk.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 #define NAMES_MIN 16
 

@@ -7,9 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
-#include "base/hash.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
 
 #define NAME_MARK '#'
 #define NAME_SIZE (KVI_SIM_NET_ADDRESS_MAX + sizeof "#18446744073709551615")

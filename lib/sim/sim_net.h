@@ -24,11 +24,11 @@
 #ifndef KVI_SIM_NET_H
 #define KVI_SIM_NET_H
 
-#include "base/list.h"
-#include "base/slice.h"
 #include "sim/sim_links.h"
 #include "sim/sim_routes.h"
 #include "sim/sim_world.h"
+#include "system/base/list.h"
+#include "system/base/slice.h"
 
 #define KVI_SIM_NET_MESSAGE_MAX (64u << 10)
 #define KVI_SIM_NET_ADDRESS_MAX KVI_SIM_ADDRESS_MAX

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/error.h"
-#include "base/hash.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
 
 #define VISITED_SLOTS_MIN 1024u
 #define VISITED_MAX       (1u << 20) /* visited configurations: 32 MiB */

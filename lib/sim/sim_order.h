@@ -34,7 +34,7 @@
 #ifndef KVI_SIM_ORDER_H
 #define KVI_SIM_ORDER_H
 
-#include "base/mem.h"
+#include "system/base/mem.h"
 
 #define KVI_ORDER_ABSENT  0u         /* instead of a value: the key has none */
 #define KVI_ORDER_PRESENT UINT32_MAX /* instead of the value of a get: any */

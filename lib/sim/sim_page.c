@@ -5,8 +5,8 @@
 
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 static void unref(kvi_sim_page *page, const kvi_mem *mem)
 {

@@ -7,7 +7,7 @@
 #ifndef KVI_SIM_PAGE_H
 #define KVI_SIM_PAGE_H
 
-#include "base/mem.h"
+#include "system/base/mem.h"
 
 #define KVI_SIM_PAGE   4096u
 #define KVI_SIM_SECTOR 512u

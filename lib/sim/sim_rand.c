@@ -5,10 +5,10 @@
 
 #include <string.h>
 
-#include "base/bytes.h"
-#include "base/check.h"
-#include "base/error.h"
-#include "base/hash.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
 
 static uint64_t rotl(uint64_t x, unsigned k)
 {

@@ -14,7 +14,7 @@
 #ifndef KVI_SIM_RAND_H
 #define KVI_SIM_RAND_H
 
-#include "os/rand.h"
+#include "system/os/rand.h"
 
 /** Probabilities are in parts per million. */
 #define KVI_SIM_ALWAYS_PPM 1000000u

@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 #define LEADS_FIRST 8u
 

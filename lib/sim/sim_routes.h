@@ -9,7 +9,7 @@
 #ifndef KVI_SIM_ROUTES_H
 #define KVI_SIM_ROUTES_H
 
-#include "base/mem.h"
+#include "system/base/mem.h"
 
 #define KVI_SIM_ADDRESS_MAX 31u
 #define KVI_SIM_NOWHERE     UINT32_MAX /* instead of a machine; equals KV_SIM_NOWHERE */

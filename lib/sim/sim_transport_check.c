@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/error.h"
-#include "base/struct_size.h"
+#include "system/base/error.h"
+#include "system/base/struct_size.h"
 
 #define PATIENCE_DEFAULT_MS 5000u
 #define SLACK_DEFAULT_MS    250u

@@ -18,10 +18,10 @@
 
 #include <kv_sim.h>
 
-#include "base/mem.h"
-#include "node/inbox.h"
-#include "os/lock.h"
-#include "os/notifier.h"
+#include "cluster/node/inbox.h"
+#include "system/base/mem.h"
+#include "system/os/lock.h"
+#include "system/os/notifier.h"
 
 #define KVI_TCHECK_ENDPOINTS   KV_TRANSPORT_CHECK_ENDPOINTS
 #define KVI_TCHECK_PARTS       64u

@@ -5,7 +5,7 @@
  */
 #include "sim/sim_transport_check.h"
 
-#include "os/thread.h"
+#include "system/os/thread.h"
 
 #define TIMEOUT_MS 100u /* timeout of a step */
 #define STEPS_MAX  200u /* steps in that time; more means that it does not block */

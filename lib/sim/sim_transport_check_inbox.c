@@ -11,7 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/bytes.h"
+#include "system/base/bytes.h"
 
 #define MARK     0x80u
 #define ID_LIMIT (1u << 24)

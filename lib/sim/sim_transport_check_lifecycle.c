@@ -6,8 +6,8 @@
 
 #include <string.h>
 
-#include "base/rng.h"
-#include "os/thread.h"
+#include "system/base/rng.h"
+#include "system/os/thread.h"
 
 #define REFUSED_MAX 8u   /* messages that may still be delivered after a KV_EBUSY */
 #define THREADS_MS  300u /* how long the threads run */

@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "os/thread.h"
+#include "system/base/check.h"
+#include "system/os/thread.h"
 
 #define FLOOD         8192u /* number of messages that the receiver does not read */
 #define FLOOD_LEN     1024u /* bytes in each */

@@ -10,8 +10,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "os/clock.h"
+#include "system/base/check.h"
+#include "system/os/clock.h"
 
 #define TURN_NS   KVI_TCHECK_NS(1)
 #define REPEAT_NS KVI_TCHECK_NS(50)

@@ -3,7 +3,7 @@
  */
 #include "sim/sim_world.h"
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 void kvi_sim_world_init(kvi_sim_world *w, const kvi_mem *mem, uint64_t seed)
 {

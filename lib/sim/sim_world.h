@@ -12,9 +12,9 @@
 #ifndef KVI_SIM_WORLD_H
 #define KVI_SIM_WORLD_H
 
-#include "base/hash.h"
-#include "base/heap.h"
 #include "sim/sim_rand.h"
+#include "system/base/hash.h"
+#include "system/base/heap.h"
 
 /** Limit of nested runs; exceeding it is treated as endless recursion. */
 #define KVI_SIM_NESTED_MAX 32u

@@ -10,10 +10,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "sstable/block_cursor.h"
-#include "sstable/block_search.h"
-#include "sstable/table_index.h"
+#include "engine/sstable/block_cursor.h"
+#include "engine/sstable/block_search.h"
+#include "engine/sstable/table_index.h"
+#include "system/base/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

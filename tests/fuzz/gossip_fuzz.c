@@ -17,10 +17,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
-#include "base/hash.h"
-#include "gossip/gossip_impl.h"
+#include "cluster/gossip/gossip_impl.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
 
 #define SELF       1u
 #define OPEN_ID    11u

@@ -12,12 +12,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "journal/journal.h"
-#include "journal/journal_check.h"
-#include "lsm/log_record.h"
+#include "engine/journal/journal.h"
+#include "engine/journal/journal_check.h"
+#include "engine/lsm/log_record.h"
 #include "support/memfile.h"
 #include "support/reseal.h"
+#include "system/base/check.h"
 
 #define NUMBER 7u
 

@@ -11,7 +11,7 @@
 
 #include "../../transport/tcp_tls_key_file.h"
 #include "../../transport/tcp_tls_role.h"
-#include "base/check.h"
+#include "system/base/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -12,11 +12,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "base/error.h"
-#include "base/hash.h"
-#include "replica/key.h"
-#include "vclock/context.h"
+#include "cluster/replica/key.h"
+#include "cluster/vclock/context.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
 
 #define UNTOUCHED UINT64_C(0x5a5a5a5a5a5a5a5a)
 

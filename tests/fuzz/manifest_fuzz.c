@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "manifest/manifest_record.h"
-#include "manifest/version_builder.h"
+#include "engine/manifest/manifest_record.h"
+#include "engine/manifest/version_builder.h"
+#include "system/base/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

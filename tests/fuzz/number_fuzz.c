@@ -9,8 +9,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/check.h"
-#include "base/number.h"
+#include "system/base/check.h"
+#include "system/base/number.h"
 
 #define UNTOUCHED INT64_C(0x5a5a5a5a5a5a5a5a)
 

@@ -11,10 +11,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/bytes.h"
-#include "base/check.h"
-#include "vclock/context.h"
-#include "vclock/object.h"
+#include "cluster/vclock/context.h"
+#include "cluster/vclock/object.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -11,7 +11,7 @@
 #include "../../examples/kvctl/record_reader.h"
 #include "../../examples/kvctl/record_writer.h"
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 #include <stdlib.h>
 #include <string.h>

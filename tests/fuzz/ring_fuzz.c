@@ -12,11 +12,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/bytes.h"
-#include "base/check.h"
-#include "base/hash.h"
-#include "ring/ring.h"
-#include "ring/ring_format.h"
+#include "cluster/ring/ring.h"
+#include "cluster/ring/ring_format.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

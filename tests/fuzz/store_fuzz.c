@@ -12,13 +12,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/bytes.h"
-#include "base/check.h"
-#include "base/hash.h"
-#include "manifest/file_names.h"
-#include "manifest/manifest_format.h"
+#include "engine/manifest/file_names.h"
+#include "engine/manifest/manifest_format.h"
 #include "sim/scene.h"
 #include "support/reseal.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
 
 #define FILES_MAX  64u
 #define STEPS_MAX  2000u

@@ -9,10 +9,10 @@
  */
 #include <string.h>
 
-#include "base/check.h"
-#include "base/hash.h"
 #include "support/reseal.h"
 #include "support/sst.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
 
 #define FILE_NO   7u
 #define STEPS_MAX 10000

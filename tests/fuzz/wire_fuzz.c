@@ -10,10 +10,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/bytes.h"
-#include "base/check.h"
-#include "base/error.h"
-#include "wire/fragment.h"
+#include "cluster/wire/fragment.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
 
 #define GATHER_MAX 65536u
 

@@ -43,7 +43,7 @@
 
 #include <kv.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 #define C7_KEYS_MAX  400u
 #define C7_NODES_MAX 5u

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "base/base.h"
 #include "support/tmpdir.h"
+#include "system/base/base.h"
 
 /* --- Waiting ---------------------------------------------------------------------------------- */
 

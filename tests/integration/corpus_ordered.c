@@ -12,8 +12,8 @@
 #include <sys/stat.h>
 
 #include "api/store.h"
+#include "engine/manifest/file_names.h"
 #include "integration/corpus.h"
-#include "manifest/file_names.h"
 
 #define SEED         11u
 #define SPACES       3u

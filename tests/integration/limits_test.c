@@ -11,12 +11,12 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "base/pages.h"
 #include "kv.h"
 #include "sim/scale.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
-#include "unit/os/in_child.h"
+#include "system/base/pages.h"
+#include "unit/system/os/in_child.h"
 
 #define MUST(call)                                                                    \
     do {                                                                              \

@@ -16,10 +16,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/base.h"
 #include "integration/metal_proxy.h"
 #include "support/skip.h"
 #include "support/tmpdir.h"
+#include "system/base/base.h"
 
 #define PORT_FIRST 10000u /* below the range that the kernel gives to outgoing connections */
 #define PORT_COUNT 20000u

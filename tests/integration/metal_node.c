@@ -15,7 +15,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 #define VALUE_MAX (8u << 20)
 

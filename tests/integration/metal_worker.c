@@ -4,10 +4,10 @@
 #include "api/open.h"
 #include "api/placed.h"
 #include "api/store.h"
+#include "cluster/node/impl.h"
+#include "cluster/replica/key.h"
 #include "integration/metal_node.h"
-#include "node/impl.h"
-#include "os/env.h"
-#include "replica/key.h"
+#include "system/os/env.h"
 
 #define DEFAULT_WORKERS 2
 

@@ -9,10 +9,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/base.h"
 #include "support/check.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
+#include "system/base/base.h"
 
 #define PUTS        300u
 #define PATIENCE_MS 20000

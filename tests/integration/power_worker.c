@@ -28,8 +28,8 @@
 
 #include <kv.h>
 
-#include "base/bytes.h"
-#include "journal/journal_format.h"
+#include "engine/journal/journal_format.h"
+#include "system/base/bytes.h"
 
 #define PAGE         4096u
 #define QUIET        (PAGE / KVI_JOURNAL_ALIGN)

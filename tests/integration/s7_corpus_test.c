@@ -13,13 +13,13 @@
 
 #include <kv.h>
 
-#include "base/bytes.h"
-#include "base/hash.h"
+#include "engine/journal/journal_check.h"
+#include "engine/manifest/manifest_format.h"
 #include "integration/corpus.h"
-#include "journal/journal_check.h"
-#include "manifest/manifest_format.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
+#include "system/base/bytes.h"
+#include "system/base/hash.h"
 
 #define OK(call) cr_assert_eq((call), KV_OK, "%s: %s: %s", place, #call, kv_error_detail())
 

@@ -22,10 +22,10 @@
 #include <string.h>
 
 #include "api/open.h"
-#include "os/env.h"
 #include "support/rng.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
+#include "system/os/env.h"
 
 #define THREADS     4
 #define OPS_DEFAULT 3400000 /* in each of three tests, by all threads together */

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Searches all schedules of tombstone collection in a ring with bounded preference lists
-(lib/tombstones/holders.h) for one in which a deleted value returns.
+(lib/cluster/tombstones/holders.h) for one in which a deleted value returns.
 
 There is one partition with one key. Its value was deleted, and the tombstone may replace the value
 on any node at any time, so the model has only the value. A scenario is a sequence of ring
@@ -11,7 +11,7 @@ with that generation may arrive at any node, at any later time, any number of ti
 writes, hints, offers to witnesses, read repair by any node, and anti-entropy. A leader knows all
 reports at once; one that knows fewer asks more members. A node that is offline takes no step.
 
-The check of one member is a single step here. tests/unit/tombstones/gc_test.c has the schedules
+The check of one member is a single step here. tests/unit/cluster/tombstones/gc_test.c has the schedules
 within it.
 
 Each rule is then switched off in turn, and the search must find a schedule that needs it.

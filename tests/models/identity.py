@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Plays random schedules against the rules for the identity of a node (lib/identity/directory.h,
-missed.c, copied_survey.h, lib/identity/watermarks.h): writes, deletes, collections, crashes,
+"""Plays random schedules against the rules for the identity of a node (lib/cluster/identity/directory.h,
+missed.c, copied_survey.h, lib/cluster/identity/watermarks.h): writes, deletes, collections, crashes,
 copies, backups, lost and reset disks, and network partitions. Then everything heals, and the
 outcome is judged:
 

@@ -13,7 +13,7 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "sim/scale.h"
 #include "support/check.h"
 

@@ -6,7 +6,7 @@
 #define MACHINES 4
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "sim/sim_cluster.h"
 #include "unit/api/machines.h"
 

@@ -6,10 +6,10 @@
 #include <stdio.h>
 
 #include "api/store.h"
-#include "base/check.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "sim/copied_dirs.h"
 #include "sim/sim_cluster.h"
+#include "system/base/check.h"
 
 #define BACKUP_DIR "backup"
 #define TURN_NS    (100 * C1_MS)

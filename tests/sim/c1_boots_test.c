@@ -19,10 +19,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/tombstones/gc.h"
+#include "cluster/vclock/hlc.h"
 #include "sim/c1_plan.h"
 #include "sim/scale.h"
-#include "tombstones/gc.h"
-#include "vclock/hlc.h"
 
 #define SEEDS KVT_SCALED(20u)
 #define WORTH 8u

@@ -5,8 +5,8 @@
 
 #include <stdio.h>
 
-#include "base/check.h"
 #include "sim/sim_cluster.h"
+#include "system/base/check.h"
 
 #define PAUSE_MAX      (4 * C1_S)
 #define TIMEOUT_MAX_MS 600u

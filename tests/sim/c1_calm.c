@@ -7,11 +7,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replica/register.h"
+#include "cluster/replica/register.h"
+#include "cluster/tombstones/gc_scan.h"
+#include "cluster/wire/envelope.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
-#include "tombstones/gc_scan.h"
-#include "wire/envelope.h"
 
 #define MS               KVI_MS_NS
 #define SECOND           (1000 * MS)

@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/check.h"
 #include "sim/sim_history.h"
+#include "system/base/check.h"
 
 void c1_calm_judge_init(c1_calm_judge *j)
 {

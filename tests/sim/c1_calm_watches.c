@@ -4,8 +4,8 @@
  */
 #include <stdio.h>
 
-#include "base/base.h"
 #include "sim/c1_calm.h"
+#include "system/base/base.h"
 
 #define WAIT_STEP_NS (50 * KVI_MS_NS)
 #define WAIT_STEPS   200u

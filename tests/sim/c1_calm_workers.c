@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
 #include "sim/c1_calm.h"
+#include "system/base/check.h"
 
 #define TAG       C1_CALM_TAG
 #define BATCH_MAX 8u

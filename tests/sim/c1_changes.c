@@ -7,10 +7,10 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "base/check.h"
-#include "base/hash.h"
-#include "node/impl.h"
-#include "replica/key.h"
+#include "cluster/node/impl.h"
+#include "cluster/replica/key.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
 
 #define TURN_MS_MAX 3000u
 #define AWAY_MAX    (10 * C1_S)

@@ -17,7 +17,7 @@
 #ifndef KVT_SIM_C1_CHANGES_H
 #define KVT_SIM_C1_CHANGES_H
 
-#include "node/node.h"
+#include "cluster/node/node.h"
 #include "sim/c1_cluster.h"
 
 #define C1_ASKS_MAX 3u

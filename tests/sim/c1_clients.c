@@ -5,7 +5,7 @@
 
 #include <stdlib.h>
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 #define TIMEOUT_MIN_MS 500u
 #define TIMEOUT_MAX_MS 5000u

@@ -13,11 +13,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/check.h"
+#include "cluster/tombstones/gc.h"
 #include "sim/c1_copies.h"
 #include "sim/copied_dirs.h"
 #include "sim/sim_cluster.h"
-#include "tombstones/gc.h"
+#include "system/base/check.h"
 
 #define TAGS         8u
 #define TRIES        10u

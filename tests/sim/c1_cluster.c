@@ -9,11 +9,11 @@
 
 #include "api/options.h"
 #include "api/store.h"
-#include "base/check.h"
-#include "node/node.h"
-#include "replica/key.h"
+#include "cluster/node/node.h"
+#include "cluster/replica/key.h"
 #include "sim/sim_cluster.h"
 #include "support/rot.h"
+#include "system/base/check.h"
 
 #define FORM_STEP_NS (200 * C1_MS)
 #define FORM_STEPS   300u

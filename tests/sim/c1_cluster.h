@@ -11,11 +11,11 @@
 #ifndef KVT_SIM_C1_CLUSTER_H
 #define KVT_SIM_C1_CLUSTER_H
 
-#include "base/buf.h"
-#include "lsm/lsm.h"
-#include "ring/ring.h"
+#include "cluster/ring/ring.h"
+#include "engine/lsm/lsm.h"
 #include "sim/c1_floors.h"
 #include "sim/c1_plan.h"
+#include "system/base/buf.h"
 
 /** The shape of stores that flush and compact all the time: see c1_plan_tiny(). */
 extern const kvi_lsm_sizes c1_tiny;

@@ -4,10 +4,10 @@
 #include "sim/c1_collector.h"
 
 #include "api/store.h"
-#include "node/impl.h"
-#include "node/replication.h"
+#include "cluster/node/impl.h"
+#include "cluster/node/replication.h"
+#include "cluster/vclock/hlc.h"
 #include "sim/c4_equal.h"
-#include "vclock/hlc.h"
 
 #define STEP_NS      (400 * C1_MS)
 #define SWEPT_KEYS   4u

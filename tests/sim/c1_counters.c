@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 #define KEY            "counter"
 #define STREAM         UINT64_C(0x636f756e74657273)

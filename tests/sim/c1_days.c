@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 #define REST_MIN    (500 * C1_MS)
 #define REST_MAX    (5 * C1_S)

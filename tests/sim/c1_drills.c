@@ -9,10 +9,10 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "base/check.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "sim/c1_copies.h"
 #include "sim/copied_dirs.h"
+#include "system/base/check.h"
 
 #define BACKUPS_NS (15 * C1_S) /* the backups are made in this time, and opened in the next */
 #define PUT_NS     (400 * C1_MS)

@@ -5,7 +5,7 @@
 
 #include <stdio.h>
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 typedef struct count_floor {
     const char *name; /* of the things that are counted */

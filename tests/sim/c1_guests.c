@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 #define LIFE_MIN   (200 * C1_MS)
 #define LIFE_MAX   (8 * C1_S)

@@ -1,8 +1,8 @@
 /*
  * The acts of a loaded seed that submit many requests at once; see c1_load.h.
  */
-#include "base/check.h"
 #include "sim/c1_load.h"
+#include "system/base/check.h"
 
 #define TAG_PUTS          48u
 #define TAG_TRIPS         12u  /* for all of them */

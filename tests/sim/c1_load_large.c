@@ -2,8 +2,8 @@
  * The act of a loaded seed in which all machines write and read large values, as fast as
  * kv_submit() accepts them, while disks stall; see c1_load.h.
  */
-#include "base/check.h"
 #include "sim/c1_load.h"
+#include "system/base/check.h"
 
 #define BUDGETS     3u /* the large values take this multiple of the memory budget */
 #define STALL_NS    (100 * C1_MS)

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/check.h"
 #include "sim/c1_load.h"
+#include "system/base/check.h"
 
 #define HEAD_LEN   (C1_LOAD_MARK_LEN + C1_LOAD_DIGITS)
 #define WINDOW_MAX 32u

@@ -8,9 +8,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/hash.h"
+#include "cluster/wire/message.h"
 #include "sim/c1_load.h"
-#include "wire/message.h"
+#include "system/base/hash.h"
 
 #define FINISHED_PART 20u /* one in this number of writes may be finished by another node */
 #define REPEATED_FREE 20u

@@ -5,8 +5,8 @@
 
 #include <string.h>
 
-#include "base/check.h"
 #include "sim/sim_cluster.h"
+#include "system/base/check.h"
 
 #define FULL_MAX_NS (12 * C1_S)
 

@@ -7,9 +7,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/check.h"
-#include "replica/key.h"
-#include "vclock/context.h"
+#include "cluster/replica/key.h"
+#include "cluster/vclock/context.h"
+#include "system/base/check.h"
 
 void c1_oracle_report(c1_oracle *o, const char *format, ...)
 {

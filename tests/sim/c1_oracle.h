@@ -81,10 +81,10 @@
 #ifndef KVT_SIM_C1_ORACLE_H
 #define KVT_SIM_C1_ORACLE_H
 
-#include "base/hash.h"
+#include "cluster/vclock/object.h"
+#include "cluster/wire/envelope.h"
 #include "sim/c1_cluster.h"
-#include "vclock/object.h"
-#include "wire/envelope.h"
+#include "system/base/hash.h"
 
 #define C1_OPS_LIMIT   4096u
 #define C1_KNOWN_LIMIT 8192u /* objects whose dots were learned already */

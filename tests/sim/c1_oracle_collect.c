@@ -2,10 +2,10 @@
  * Learns from the messages of tombstone collection what replicas may forget, and which values must
  * never return; see c1_oracle.h.
  */
-#include "base/check.h"
-#include "replica/digests.h"
-#include "replica/sum.h"
+#include "cluster/replica/digests.h"
+#include "cluster/replica/sum.h"
 #include "sim/c1_oracle.h"
+#include "system/base/check.h"
 
 /* --- what may be forgotten -------------------------------------------------------------------- */
 

@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/check.h"
-#include "base/hash.h"
 #include "sim/c1_oracle.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
 
 #define VALUE_HEAD 8u
 

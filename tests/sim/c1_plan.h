@@ -9,9 +9,9 @@
 #include <kv_sim.h>
 #include <stdbool.h>
 
-#include "base/base.h"
 #include "sim/sim_links.h"
 #include "support/rng.h"
+#include "system/base/base.h"
 
 #define C1_MACHINES_MAX 7u
 #define C1_MS           KVI_MS_NS

@@ -17,7 +17,7 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "sim/plan_world.h"
 #include "sim/scale.h"
 

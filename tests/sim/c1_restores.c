@@ -16,10 +16,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
 #include "sim/c1_copies.h"
 #include "sim/copied_dirs.h"
 #include "sim/register_clients.h"
+#include "system/base/check.h"
 
 #define CLIENTS  2u
 #define RENEWALS 2001u /* more ballots than a restored node skips; odd, so the lock is last */

@@ -7,9 +7,8 @@
 #include <stdlib.h>
 
 #include "api/store.h"
-#include "base/check.h"
-#include "node/impl.h"
-#include "node/replication.h"
+#include "cluster/node/impl.h"
+#include "cluster/node/replication.h"
 #include "sim/c1_backups.h"
 #include "sim/c1_calls.h"
 #include "sim/c1_changes.h"
@@ -24,6 +23,7 @@
 #include "sim/c4_equal.h"
 #include "sim/register_clients.h"
 #include "sim/sim_cluster.h"
+#include "system/base/check.h"
 
 #define CALM_STEP_NS (500 * C1_MS)
 #define CALM_STEPS   240u /* two minutes, for the long pauses between retries */

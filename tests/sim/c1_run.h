@@ -4,8 +4,8 @@
 #ifndef KVT_SIM_C1_RUN_H
 #define KVT_SIM_C1_RUN_H
 
-#include "base/shortcut.h"
 #include "sim/c1_oracle.h"
+#include "system/base/shortcut.h"
 
 /** Totals over several seeds. */
 typedef struct c1_totals {

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "support/receive.h"
 
 #define PAUSE_MAX_NS (25 * C1_S)

@@ -9,7 +9,7 @@
 #ifndef KVT_SIM_C1_SPLITS_H
 #define KVT_SIM_C1_SPLITS_H
 
-#include "node/node.h"
+#include "cluster/node/node.h"
 #include "sim/c1_oracle.h"
 
 #define C1_SPLIT_BITS_MAX 10u

@@ -7,9 +7,9 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "base/hash.h"
 #include "sim/c1_run.h"
 #include "sim/scale.h"
+#include "system/base/hash.h"
 
 #define SEEDS              KVT_SCALED(20u)
 #define COPIES_SEEDS       KVT_SCALED(12u)

@@ -6,9 +6,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/check.h"
 #include "sim/sim_cluster.h"
 #include "sim/sim_history.h"
+#include "system/base/check.h"
 
 #define EXPIRING      (C1_WATCHED_KEYS - 1)
 #define WRITE_GAP_MAX (2 * C1_S)

@@ -13,11 +13,11 @@
 #include <stdlib.h>
 
 #include "api/store.h"
-#include "replica/key.h"
+#include "cluster/replica/key.h"
+#include "cluster/tombstones/gc.h"
+#include "cluster/vclock/hlc.h"
 #include "sim/c4_equal.h"
 #include "sim/scale.h"
-#include "tombstones/gc.h"
-#include "vclock/hlc.h"
 
 #define SEEDS KVT_SCALED(25u)
 #define WORTH 8u

@@ -8,7 +8,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "ring/preference.h"
+#include "cluster/ring/preference.h"
 #include "sim/c3_world.h"
 #include "sim/copied_dirs.h"
 #include "sim/scale.h"

@@ -8,14 +8,14 @@
 #include <stdlib.h>
 
 #include "api/store.h"
-#include "node/impl.h"
-#include "node/replication.h"
-#include "replica/key.h"
-#include "ring/preference.h"
+#include "cluster/node/impl.h"
+#include "cluster/node/replication.h"
+#include "cluster/replica/key.h"
+#include "cluster/ring/preference.h"
+#include "cluster/vclock/hlc.h"
+#include "cluster/wire/envelope.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
-#include "vclock/hlc.h"
-#include "wire/envelope.h"
 
 #define CHECK_S    5u
 #define SETTLE_S   600u

@@ -13,7 +13,7 @@
 
 #include <kv_sim.h>
 
-#include "ring/ring.h"
+#include "cluster/ring/ring.h"
 #include "support/rng.h"
 
 #define C3_FOUNDERS 14u

@@ -6,12 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "antientropy/trees.h"
 #include "api/store.h"
-#include "base/check.h"
-#include "node/node.h"
-#include "replica/key.h"
-#include "vclock/object.h"
+#include "cluster/antientropy/trees.h"
+#include "cluster/node/node.h"
+#include "cluster/replica/key.h"
+#include "cluster/vclock/object.h"
+#include "system/base/check.h"
 
 typedef struct look {
     c1_cluster *cluster;

@@ -5,7 +5,7 @@
 #ifndef KVT_SIM_C4_EQUAL_H
 #define KVT_SIM_C4_EQUAL_H
 
-#include "antientropy/exchange.h"
+#include "cluster/antientropy/exchange.h"
 #include "sim/c1_cluster.h"
 
 /** Simulated time in which each pair of nodes runs anti-entropy three times. */

@@ -8,12 +8,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "antientropy/exchange.h"
 #include "api/store.h"
-#include "base/hash.h"
-#include "lsm/keyspace.h"
+#include "cluster/antientropy/exchange.h"
+#include "engine/lsm/keyspace.h"
 #include "sim/c4_equal.h"
 #include "sim/scale.h"
+#include "system/base/hash.h"
 
 #define SEEDS KVT_SCALED(8u)
 #define WORTH 24u

@@ -12,16 +12,16 @@
 #include <kv_sim.h>
 #include <stdio.h>
 
-#include "antientropy/exchange.h"
 #include "api/options.h"
 #include "api/store.h"
-#include "node/node.h"
-#include "replica/key.h"
+#include "cluster/antientropy/exchange.h"
+#include "cluster/node/node.h"
+#include "cluster/replica/key.h"
+#include "cluster/tombstones/gc.h"
 #include "sim/c1_plan.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/rot.h"
-#include "tombstones/gc.h"
 
 #define SEEDS       (KVT_STRIDE > 1 ? 1u : 3u)
 #define WORTH       400u

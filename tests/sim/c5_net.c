@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/hash.h"
-#include "peers/neighbours.h"
+#include "cluster/peers/neighbours.h"
+#include "system/base/hash.h"
 
 #define DISTANCES 16u /* of a node's neighbours */
 

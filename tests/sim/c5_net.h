@@ -17,9 +17,9 @@
 #ifndef KVT_SIM_C5_NET_H
 #define KVT_SIM_C5_NET_H
 
-#include "base/heap.h"
-#include "base/rng.h"
-#include "gossip/gossip.h"
+#include "cluster/gossip/gossip.h"
+#include "system/base/heap.h"
+#include "system/base/rng.h"
 
 #define C5_ROUND_NS   KVI_GOSSIP_PERIOD_NS
 #define C5_LOSS_PPM   100000u

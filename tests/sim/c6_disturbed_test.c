@@ -13,9 +13,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/base.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
+#include "system/base/base.h"
 
 #define SEEDS    KVT_SCALED(5u)
 #define WORTH    200u

@@ -9,13 +9,13 @@
 #include <stdio.h>
 
 #include "api/store.h"
-#include "base/hash.h"
-#include "identity/watermarks.h"
-#include "node/node.h"
+#include "cluster/identity/watermarks.h"
+#include "cluster/node/node.h"
 #include "sim/c8_lies.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "sim/watcher.h"
+#include "system/base/hash.h"
 
 #define SEEDS   KVT_SCALED(20u)
 #define WORTH   10u /* costs as much as ten seeds of the cluster swarm (sim/scale.h) */

@@ -7,10 +7,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "base/hash.h"
+#include "cluster/wire/envelope.h"
 #include "sim/sim_cluster.h"
-#include "wire/envelope.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
 
 #define STRANGER    "x0"
 #define GARBAGE_MAX 2000u

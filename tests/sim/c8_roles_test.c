@@ -13,14 +13,14 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "base/hash.h"
-#include "identity/watermarks.h"
-#include "node/impl.h"
+#include "cluster/identity/watermarks.h"
+#include "cluster/node/impl.h"
 #include "sim/c8_lies.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
-#include "unit/wire/messages.h"
+#include "system/base/hash.h"
+#include "unit/cluster/wire/messages.h"
 
 #define NODES    3u
 #define OUTSIDER NODES /* the machine of a client, or of a node that would join */

@@ -8,10 +8,10 @@
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
 #include "api/store.h"
-#include "replica/key.h"
+#include "cluster/replica/key.h"
+#include "cluster/tombstones/gc.h"
 #include "sim/c9_world.h"
 #include "sim/scale.h"
-#include "tombstones/gc.h"
 
 #define SEEDS     KVT_SCALED(6u)
 #define WORTH     2u

@@ -11,7 +11,7 @@
 #include <stdio.h>
 
 #include "api/store.h"
-#include "lsm/disk_space.h"
+#include "engine/lsm/disk_space.h"
 #include "sim/c9_world.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"

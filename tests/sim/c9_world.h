@@ -8,8 +8,8 @@
 #include <criterion/criterion.h>
 #include <kv_sim.h>
 
-#include "base/base.h"
 #include "support/rng.h"
+#include "system/base/base.h"
 
 #define C9_NODES_MAX 5u
 #define C9_MACHINES  (C9_NODES_MAX + 2u) /* the nodes, the client, and a newcomer */

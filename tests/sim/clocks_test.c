@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/base.h"
 #include "kv_sim.h"
+#include "system/base/base.h"
 
 #define SECOND    KVI_SECOND_NS
 #define MINUTE_MS KVI_MINUTE_MS

@@ -5,8 +5,8 @@
 
 #include <stdio.h>
 
-#include "base/check.h"
 #include "sim/sim_cluster.h"
+#include "system/base/check.h"
 
 typedef struct names {
     char list[256][KVI_OS_NAME_MAX + 1];

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "base/check.h"
+#include "system/base/check.h"
 
 #define COPY_PATH "copy"
 #define NEW_PATH  "new"

@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 #define RANGE_LOW  15u
 #define RANGE_HIGH 35u

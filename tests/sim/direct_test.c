@@ -6,7 +6,7 @@
 #include <kv_sim.h>
 #include <string.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 #define MACHINES 3u
 #define KEYS     12u

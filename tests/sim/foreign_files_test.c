@@ -21,8 +21,8 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "lsm/engine.h"
-#include "manifest/file_names.h"
+#include "engine/lsm/engine.h"
+#include "engine/manifest/file_names.h"
 #include "sim/scale.h"
 #include "sim/workload.h"
 #include "support/check.h"

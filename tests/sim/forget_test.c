@@ -1,15 +1,15 @@
 /*
- * What the watermarks of the members (lib/identity/watermarks.h) cost an ordinary restart, and the
- * cases of old directories that the swarm (c1_backups.h) does not draw.
+ * What the watermarks of the members (lib/cluster/identity/watermarks.h) cost an ordinary restart,
+ * and the cases of old directories that the swarm (c1_backups.h) does not draw.
  */
 #define MACHINES 3
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
+#include "cluster/wire/envelope.h"
 #include "sim/copied_dirs.h"
 #include "sim/sim_cluster.h"
 #include "unit/api/machines.h"
-#include "wire/envelope.h"
 
 #define KEYS        20u
 #define MILLISECOND (SECOND / 1000)

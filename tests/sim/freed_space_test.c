@@ -7,11 +7,11 @@
 #include <stdio.h>
 
 #include "api/store.h"
+#include "cluster/tombstones/gc.h"
+#include "cluster/vclock/hlc.h"
 #include "sim/c1_cluster.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
-#include "tombstones/gc.h"
-#include "vclock/hlc.h"
 
 #define KEYS    3000u
 #define SIZE    400u

@@ -16,10 +16,10 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "base/hash.h"
-#include "lsm/engine.h"
+#include "engine/lsm/engine.h"
 #include "sim/machine.h"
 #include "sim/scale.h"
+#include "system/base/hash.h"
 
 #define KEYS      20000u
 #define VALUE_MAX 6000u

@@ -12,11 +12,11 @@
 
 #include "api/open.h"
 #include "api/store.h"
-#include "os/executor.h"
+#include "cluster/tombstones/gc_scan.h"
 #include "sim/scale.h"
 #include "sim/sim_env.h"
 #include "support/rng.h"
-#include "tombstones/gc_scan.h"
+#include "system/os/executor.h"
 
 #define WORTH     20u /* costs as much as this many seeds of the cluster swarm */
 #define SEEDS     3u

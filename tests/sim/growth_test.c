@@ -11,13 +11,13 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
+#include "cluster/wire/envelope.h"
 #include "sim/c1_changes.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 #include "support/tags.h"
-#include "wire/envelope.h"
 
 #define NODES_DEFAULT 104u
 #define KEYS          KVT_SCALED(600u)

@@ -9,7 +9,7 @@
 #include <stdio.h>
 
 #include "api/store.h"
-#include "node/node.h"
+#include "cluster/node/node.h"
 #include "sim/c4_equal.h"
 #include "sim/scale.h"
 

@@ -7,9 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/bytes.h"
-#include "base/check.h"
-#include "base/hash.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
 
 static void *grow(void *old, size_t count, size_t size)
 {

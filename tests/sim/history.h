@@ -13,9 +13,9 @@
 #ifndef KVT_SIM_HISTORY_H
 #define KVT_SIM_HISTORY_H
 
-#include "base/buf.h"
-#include "base/slice.h"
 #include "support/rng.h"
+#include "system/base/buf.h"
+#include "system/base/slice.h"
 
 /** The shape of random keys. */
 typedef struct kvt_key_shape {

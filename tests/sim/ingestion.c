@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "base/check.h"
+#include "system/base/check.h"
 
 #define VALUE_MAX  300u
 #define GAP_ONE_IN 16u

@@ -8,7 +8,7 @@
 #ifndef KVT_SIM_INGESTION_H
 #define KVT_SIM_INGESTION_H
 
-#include "lsm/ingest.h"
+#include "engine/lsm/ingest.h"
 #include "sim/history.h"
 #include "sim/machine.h"
 

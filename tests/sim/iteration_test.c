@@ -11,11 +11,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/slice.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 #include "support/rot.h"
+#include "system/base/slice.h"
 
 #define NODES    4u /* at the beginning */
 #define NEWCOMER NODES

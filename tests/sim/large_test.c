@@ -20,13 +20,13 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "base/error.h"
-#include "node/impl.h"
-#include "peers/features.h"
-#include "peers/neighbours.h"
+#include "cluster/node/impl.h"
+#include "cluster/peers/features.h"
+#include "cluster/peers/neighbours.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 #include "support/rng.h"
+#include "system/base/error.h"
 
 #define NODES_DEFAULT 80u
 #define S             KVI_SECOND_NS

@@ -8,7 +8,7 @@
  * the restore must have their own.
  */
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "sim/copied_dirs.h"
 #include "support/rng.h"
 

@@ -6,7 +6,7 @@
 #define MACHINES 3
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "unit/api/machines.h"
 
 #define KEYS 50u

@@ -7,10 +7,10 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "base/check.h"
-#include "lsm/engine.h"
-#include "manifest/file_names.h"
+#include "engine/lsm/engine.h"
+#include "engine/manifest/file_names.h"
 #include "sim/sim_disk.h"
+#include "system/base/check.h"
 
 void kvt_plan_tiny(kvt_plan *p)
 {

@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"

@@ -7,7 +7,7 @@
 #define MACHINES 4
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "unit/api/machines.h"
 
 #define KEYS 40u

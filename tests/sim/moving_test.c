@@ -12,8 +12,8 @@
 #include <string.h>
 
 #include "api/store.h"
+#include "cluster/node/impl.h"
 #include "kv_sim.h"
-#include "node/impl.h"
 #include "sim/scale.h"
 #include "support/check.h"
 

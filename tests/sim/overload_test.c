@@ -6,10 +6,10 @@
 #include <kv_sim.h>
 
 #include "api/store.h"
-#include "base/base.h"
-#include "node/impl.h"
-#include "node/replication.h"
+#include "cluster/node/impl.h"
+#include "cluster/node/replication.h"
 #include "sim/sim_cluster.h"
+#include "system/base/base.h"
 
 #define MACHINES 3u
 #define RATE     100000u /* bytes that a machine sends in a second */

@@ -16,7 +16,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "paxos/proposer.h"
+#include "cluster/paxos/proposer.h"
 #include "sim/scale.h"
 
 #define SEEDS       KVT_SCALED(60u)

@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "node/impl.h"
-#include "replica/key.h"
+#include "cluster/node/impl.h"
+#include "cluster/replica/key.h"
 #include "sim/sim_cluster.h"
 
 const char *pw_format(const char *format, ...)

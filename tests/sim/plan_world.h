@@ -10,7 +10,7 @@
 #include <criterion/criterion.h>
 #include <kv_sim.h>
 
-#include "ring/ring.h"
+#include "cluster/ring/ring.h"
 #include "support/rng.h"
 
 #define PW_MACHINES 7u

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
-#include "base/hash.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
 
 /* One copy in this many is read in several ways, and has its background tasks run. */
 #define THOROUGH_EVERY 8

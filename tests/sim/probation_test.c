@@ -6,7 +6,7 @@
 #define MACHINES 7 /* the cluster, its backups, and a client */
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "sim/copied_dirs.h"
 #include "unit/api/machines.h"
 

@@ -18,11 +18,11 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
+#include "cluster/wire/envelope.h"
 #include "sim/plan_world.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
-#include "wire/envelope.h"
 
 #define VALUE_LEN    1500u
 #define RATE         (100u << 10) /* kv_options.transfer_rate */

@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/check.h"
 #include "sim/sim_history.h"
+#include "system/base/check.h"
 
 static bool chance(kvt_register_clients *c, unsigned percent)
 {

@@ -5,8 +5,8 @@
 #define MACHINES 3
 
 #include "api/store.h"
-#include "manifest/file_names.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
+#include "engine/manifest/file_names.h"
 #include "sim/copied_dirs.h"
 #include "sim/sim_cluster.h"
 #include "support/rng.h"

@@ -11,10 +11,10 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "base/bytes.h"
-#include "base/hash.h"
 #include "sim/machine.h"
 #include "sim/scale.h"
+#include "system/base/bytes.h"
+#include "system/base/hash.h"
 
 #define BUDGET ((size_t)4 << 20)
 

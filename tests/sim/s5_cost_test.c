@@ -12,7 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "manifest/file_names.h"
+#include "engine/manifest/file_names.h"
 #include "sim/scale.h"
 #include "sim/scene.h"
 

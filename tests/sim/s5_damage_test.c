@@ -15,7 +15,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "journal/journal_format.h"
+#include "engine/journal/journal_format.h"
 #include "sim/scale.h"
 #include "sim/scene.h"
 

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "manifest/file_names.h"
+#include "engine/manifest/file_names.h"
 #include "sim/machine.h"
 #include "sim/scale.h"
 #include "support/check.h"

@@ -17,9 +17,9 @@
  *
  * SEED: the first seed. SEEDS / 100 stores (sim/scale.h).
  */
-#include "manifest/dir_listing.h"
+#include "engine/manifest/dir_listing.h"
 #include "sim/scale.h"
-#include "unit/lsm/fixture.h"
+#include "unit/engine/lsm/fixture.h"
 
 #define KEYS        120u
 #define EDITIONS    60u /* most editions of a key */

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 #define VALUE_MAX 120u
 #define ROUNDS    3u

@@ -9,9 +9,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/error.h"
 #include "sim/scale.h"
 #include "support/check.h"
+#include "system/base/error.h"
 
 #define NODES    64u
 #define KEYS     KVT_SCALED(1000u)

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
+#include "system/base/check.h"
 
 #define MACROS_MAX 2048u
 #define TEXT_MAX   512u
@@ -262,14 +262,14 @@ const kvt_sources *kvt_sources_read(void)
     r->out = &sources;
     read_files(r, "include/kv.h", true);
     read_files(r, "lib/api/*.[ch]", true);
-    read_files(r, "lib/lsm/*.[ch]", true);
-    read_files(r, "lib/manifest/*.[ch]", true);
-    read_files(r, "lib/memtable/*.[ch]", true);
-    read_files(r, "lib/journal/*.[ch]", true);
-    read_files(r, "lib/base/sort.[ch]", true);
-    read_files(r, "lib/sstable/*.[ch]", true);
-    read_files(r, "lib/base/*.h", false);
-    read_files(r, "lib/os/*.h", false);
+    read_files(r, "lib/engine/lsm/*.[ch]", true);
+    read_files(r, "lib/engine/manifest/*.[ch]", true);
+    read_files(r, "lib/engine/memtable/*.[ch]", true);
+    read_files(r, "lib/engine/journal/*.[ch]", true);
+    read_files(r, "lib/system/base/sort.[ch]", true);
+    read_files(r, "lib/engine/sstable/*.[ch]", true);
+    read_files(r, "lib/system/base/*.h", false);
+    read_files(r, "lib/system/os/*.h", false);
     for (size_t i = 0; i < r->count; i++)
         if (may_be_threshold(&r->macros[i]))
             add_number(r, &r->macros[i]);

@@ -3,9 +3,9 @@
  * names of the public calls. A test that draws its sizes from here meets a new threshold without
  * being changed.
  *
- * 1. The numbers are all macros without arguments in kv.h, lib/api and the engine: lib/lsm,
- *    lib/manifest, lib/memtable, lib/journal, lib/sstable and the sort of lib/base. So a threshold
- *    must have a name.
+ * 1. The numbers are all macros without arguments in kv.h, lib/api and the engine: lib/engine/lsm,
+ *    lib/engine/manifest, lib/engine/memtable, lib/engine/journal, lib/engine/sstable and the sort
+ *    of lib/system/base. So a threshold must have a name.
  * 2. Texts, characters, masks, magic numbers and the extreme values of types are no thresholds, and
  *    are left out.
  * 3. The working directory must be the top of the source tree.
@@ -13,7 +13,7 @@
 #ifndef KVT_SIM_SOURCES_H
 #define KVT_SIM_SOURCES_H
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 #define KVT_SOURCES_NAME_MAX    64u
 #define KVT_SOURCES_NUMBERS_MAX 1024u

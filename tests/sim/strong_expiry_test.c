@@ -5,8 +5,8 @@
 #define MACHINES 3
 
 #include "api/store.h"
-#include "node/node.h"
-#include "node/replication.h"
+#include "cluster/node/node.h"
+#include "cluster/node/replication.h"
 #include "unit/api/machines.h"
 
 #define KEYS (5 * KVI_EXPIRY_REFRESHES_MAX)

@@ -5,8 +5,8 @@
 #include <kv_sim.h>
 #include <stdio.h>
 
-#include "base/base.h"
 #include "support/rng.h"
+#include "system/base/base.h"
 
 #define MACHINES 3
 #define SMALL    (4u << 20)

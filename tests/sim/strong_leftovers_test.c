@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/base.h"
+#include "system/base/base.h"
 
 #define MACHINES 5
 #define MS       KVI_MS_NS

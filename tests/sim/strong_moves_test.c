@@ -5,9 +5,9 @@
 #define MACHINES 4
 
 #include "api/store.h"
-#include "manifest/file_names.h"
-#include "node/node.h"
-#include "node/replication.h"
+#include "cluster/node/node.h"
+#include "cluster/node/replication.h"
+#include "engine/manifest/file_names.h"
 #include "sim/copied_dirs.h"
 #include "sim/sim_cluster.h"
 #include "unit/api/machines.h"

@@ -8,8 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/base.h"
 #include "sim/sim_cluster.h"
+#include "system/base/base.h"
 
 #define MACHINES    3
 #define CLIENTS_MAX 2 /* stores with KV_CLIENT, which a test opens itself */

@@ -13,10 +13,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/base.h"
 #include "sim/register_clients.h"
 #include "sim/scale.h"
 #include "support/rng.h"
+#include "system/base/base.h"
 
 #define MACHINES 5
 #define READER   MACHINES /* in some runs: the machine of a client with KV_ROLE_READER */

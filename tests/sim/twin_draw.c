@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "api/options.h"
-#include "base/hash.h"
 #include "sim/twin_impl.h"
+#include "system/base/hash.h"
 
 #define HOT_KEYS    20u
 #define LARGE_MAX   (300u << 10) /* of the values that a session writes often */

@@ -5,8 +5,8 @@
 #ifndef KVT_SIM_TWIN_IMPL_H
 #define KVT_SIM_TWIN_IMPL_H
 
-#include "base/check.h"
 #include "sim/twin.h"
+#include "system/base/check.h"
 
 /** Notes a public call, and names it: CALL(m, kv_sync)(db). */
 #define CALL(m, name) (kvt_twin_note_call((m), #name), (name))

@@ -5,7 +5,7 @@
  */
 #include "api/options.h"
 #include "api/store.h"
-#include "lsm/engine.h"
+#include "engine/lsm/engine.h"
 #include "sim/twin_impl.h"
 
 #define WAIT_NS  (60000 * KVT_NS_PER_MS) /* every short time to live has ended by then */

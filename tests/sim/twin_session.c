@@ -2,7 +2,7 @@
  * The sessions and keyspaces of a twin: opening, closing, killing, and dropping.
  */
 #include "api/store.h"
-#include "lsm/engine.h"
+#include "engine/lsm/engine.h"
 #include "sim/twin_impl.h"
 
 #define READ_ONLY_MEMORY_MAX (64u << 20) /* the simulator fills each memtable that it allocates */

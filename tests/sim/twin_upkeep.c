@@ -6,7 +6,7 @@
 
 #include "api/options.h"
 #include "api/store.h"
-#include "lsm/engine.h"
+#include "engine/lsm/engine.h"
 #include "sim/twin_impl.h"
 #include "support/tmpdir.h"
 

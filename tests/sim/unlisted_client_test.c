@@ -7,10 +7,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/error.h"
+#include "cluster/wire/envelope.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
-#include "wire/envelope.h"
+#include "system/base/error.h"
 
 #define NODES  6u
 #define CLIENT NODES

@@ -17,11 +17,11 @@
 #include <stdlib.h>
 
 #include "api/store.h"
-#include "base/error.h"
-#include "node/impl.h"
-#include "node/replication.h"
+#include "cluster/node/impl.h"
+#include "cluster/node/replication.h"
 #include "sim/scale.h"
 #include "support/rng.h"
+#include "system/base/error.h"
 
 #define SEEDS   2u
 #define WORTH   100u

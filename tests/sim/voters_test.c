@@ -9,9 +9,9 @@
  *
  * SEED: the first seed. SEEDS / 8 seeds run (sim/scale.h).
  */
-#include "base/bytes.h"
 #include "sim/scale.h"
 #include "support/nodes.h"
+#include "system/base/bytes.h"
 
 #define SEEDS      KVT_SCALED(30u)
 #define WORTH      8u

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 
 #include "api/store.h"
-#include "coordinator/watch.h"
-#include "node/impl.h"
+#include "cluster/coordinator/watch.h"
+#include "cluster/node/impl.h"
 #include "sim/watch_world.h"
 #include "sim/watcher.h"
 

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "sim/sim_cluster.h"
 #include "sim/watch_world.h"
 #include "support/rng.h"

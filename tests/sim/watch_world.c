@@ -6,9 +6,9 @@
 #include <stdio.h>
 
 #include "api/store.h"
-#include "node/node.h"
+#include "cluster/node/node.h"
+#include "cluster/wire/envelope.h"
 #include "sim/sim_cluster.h"
-#include "wire/envelope.h"
 
 static unsigned loss_of(const kvi_wire_message *m)
 {

@@ -7,8 +7,8 @@
 
 #include <kv_sim.h>
 
-#include "base/base.h"
 #include "support/check.h"
+#include "system/base/base.h"
 
 #define WATCH_MACHINES_MAX 72u
 #define WATCH_ANY          WATCH_MACHINES_MAX /* in place of a machine: all */

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/hash.h"
+#include "system/base/hash.h"
 
 static void fail(kvt_watcher *w, const char *format, ...) __attribute__((format(printf, 2, 3)));
 

@@ -6,11 +6,11 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "base/check.h"
-#include "base/hash.h"
 #include "sim/ingestion.h"
 #include "sim/mishap.h"
 #include "sim/workload_impl.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
 
 #define KEYS          500u
 #define INGEST_EVERY  16u /* operations */

@@ -8,9 +8,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "base/hash.h"
 #include "sim/mishap.h"
 #include "sim/workload.h"
+#include "system/base/hash.h"
 
 static inline bool fail(kvt_workload *w, const char *format, ...)
 {

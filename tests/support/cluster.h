@@ -18,10 +18,10 @@
 #ifndef KVT_SUPPORT_CLUSTER_H
 #define KVT_SUPPORT_CLUSTER_H
 
-#include "coordinator/coordinator.h"
+#include "cluster/coordinator/coordinator.h"
+#include "cluster/vclock/object.h"
 #include "support/fake_effects.h"
 #include "support/receive.h"
-#include "vclock/object.h"
 
 #define CL_NODES_MAX 6u
 #define CL_LWW       16u /* id of a space with last-write-wins */

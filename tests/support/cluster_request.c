@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "replica/key.h"
-#include "vclock/context.h"
+#include "cluster/replica/key.h"
+#include "cluster/vclock/context.h"
 
 /* --- requests --------------------------------------------------------------------------------- */
 

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/error.h"
+#include "system/base/error.h"
 
 #define NOWHERE SIZE_MAX
 

@@ -5,7 +5,7 @@
 #ifndef KVT_SUPPORT_CURSORS_H
 #define KVT_SUPPORT_CURSORS_H
 
-#include "sstable/cursor.h"
+#include "engine/sstable/cursor.h"
 #include "support/sst.h"
 
 /** A cursor over a model. The caller owns the struct; close only counts its calls. Each entry lies

@@ -15,7 +15,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
-#include "base/mem.h"
+#include "system/base/mem.h"
 
 typedef struct kvt_failmem {
     _Atomic size_t calls; /* allocating calls since it was armed */

@@ -1,8 +1,8 @@
 /*
  * See fake_effects.h. This file answers questions about other nodes.
  */
-#include "base/check.h"
 #include "support/fake_effects.h"
+#include "system/base/check.h"
 
 static bool reachable(void *user, uint64_t node)
 {

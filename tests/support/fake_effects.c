@@ -3,12 +3,12 @@
  */
 #include "support/fake_effects.h"
 
-#include "base/bytes.h"
-#include "base/check.h"
-#include "base/error.h"
-#include "base/hash.h"
-#include "identity/record.h"
-#include "wire/envelope.h"
+#include "cluster/identity/record.h"
+#include "cluster/wire/envelope.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
 
 typedef struct kvt_entry {
     kvi_slice key, value; /* owned */

@@ -17,8 +17,8 @@
 #ifndef KVT_SUPPORT_FAKE_EFFECTS_H
 #define KVT_SUPPORT_FAKE_EFFECTS_H
 
-#include "port/cluster.h"
-#include "port/effects.h"
+#include "cluster/port/cluster.h"
+#include "cluster/port/effects.h"
 #include "support/rng.h"
 
 #define KVT_NODES_MAX 64u

@@ -1,8 +1,8 @@
 /*
  * See fake_effects.h. This file makes the rings.
  */
-#include "base/check.h"
 #include "support/fake_effects.h"
+#include "system/base/check.h"
 
 void kvt_effects_set_ring(kvt_effects *e, kvi_ring *ring)
 {

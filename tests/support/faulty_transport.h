@@ -10,7 +10,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
-#include "node/inbox.h"
+#include "cluster/node/inbox.h"
 
 #define KVT_FAULTY_ENDS 3
 

@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/bytes.h"
-#include "lsm/deleted_runs.h"
-#include "manifest/file_names.h"
+#include "engine/lsm/deleted_runs.h"
+#include "engine/manifest/file_names.h"
+#include "system/base/bytes.h"
 
 /* Parts of a model by age: memtable, two immutable ones, three tables, three levels. */
 #define KVT_LSM_PARTS    9u

@@ -10,7 +10,7 @@
 #ifndef KVT_SUPPORT_LSM_FIXTURE_H
 #define KVT_SUPPORT_LSM_FIXTURE_H
 
-#include "lsm/engine.h"
+#include "engine/lsm/engine.h"
 #include "support/sst.h"
 
 typedef struct kvt_clock {

@@ -12,7 +12,7 @@
 
 #include <stdatomic.h>
 
-#include "os/fs.h"
+#include "system/os/fs.h"
 
 typedef struct kvt_memfile {
     kvi_os_file base;

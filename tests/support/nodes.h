@@ -11,11 +11,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/error.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "sim/sim_env.h"
 #include "sim/sim_net.h"
 #include "support/check.h"
+#include "system/base/error.h"
 
 #define NODES_MAX     5
 #define NODES_IDLE_MS 32u /* between two steps of a node that has nothing to do */

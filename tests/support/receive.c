@@ -1,8 +1,8 @@
 /* See receive.h. */
 #include "support/receive.h"
 
-#include "node/handlers.h"
-#include "node/impl.h"
+#include "cluster/node/handlers.h"
+#include "cluster/node/impl.h"
 
 void kvt_receive(kvi_replication *r, uint64_t from, const kvi_wire_message *m)
 {

@@ -4,7 +4,7 @@
 #ifndef KVT_SUPPORT_RECEIVE_H
 #define KVT_SUPPORT_RECEIVE_H
 
-#include "node/replication.h"
+#include "cluster/node/replication.h"
 
 /** Calls the node's handler for a message that is meant for these modules, as if the member `from`
  *  had sent it. r need not belong to a node. */

@@ -8,8 +8,8 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "node/replication.h"
-#include "replica/key.h"
+#include "cluster/node/replication.h"
+#include "cluster/replica/key.h"
 #include "support/check.h"
 #include "support/failmem.h"
 #include "support/fake_effects.h"

@@ -1,11 +1,11 @@
 /* See reseal.h. */
 #include "support/reseal.h"
 
-#include "base/bytes.h"
-#include "base/hash.h"
-#include "journal/journal.h"
-#include "journal/journal_check.h"
-#include "sstable/block_cursor.h"
+#include "engine/journal/journal.h"
+#include "engine/journal/journal_check.h"
+#include "engine/sstable/block_cursor.h"
+#include "system/base/bytes.h"
+#include "system/base/hash.h"
 
 #define CHECKSUM_LEN 8u
 

@@ -5,8 +5,8 @@
 #ifndef KVT_SUPPORT_RESEAL_H
 #define KVT_SUPPORT_RESEAL_H
 
-#include "journal/journal_format.h"
-#include "sstable/block.h"
+#include "engine/journal/journal_format.h"
+#include "engine/sstable/block.h"
 
 /** The parts to reseal. */
 enum {

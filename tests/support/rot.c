@@ -3,8 +3,8 @@
  */
 #include "support/rot.h"
 
-#include "base/check.h"
-#include "manifest/file_names.h"
+#include "engine/manifest/file_names.h"
+#include "system/base/check.h"
 
 void kvt_rot_flip(kvi_sim_fs *fs, const char *path, const char *name, uint64_t at)
 {

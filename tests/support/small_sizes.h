@@ -4,7 +4,7 @@
 #ifndef KVT_SUPPORT_SMALL_SIZES_H
 #define KVT_SUPPORT_SMALL_SIZES_H
 
-#include "lsm/engine.h"
+#include "engine/lsm/engine.h"
 
 static const kvi_lsm_sizes kvt_small_sizes = {
     .memtable_bytes = 64 << 10,

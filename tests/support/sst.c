@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/hash.h"
+#include "system/base/hash.h"
 
 #define KVT_SST_SEED UINT64_C(0x5eed)
 

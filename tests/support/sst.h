@@ -6,10 +6,10 @@
 #ifndef KVT_SUPPORT_SST_H
 #define KVT_SUPPORT_SST_H
 
-#include "sstable/block_cache.h"
-#include "sstable/codec.h"
-#include "sstable/table.h"
-#include "sstable/table_builder.h"
+#include "engine/sstable/block_cache.h"
+#include "engine/sstable/codec.h"
+#include "engine/sstable/table.h"
+#include "engine/sstable/table_builder.h"
 #include "support/failmem.h"
 #include "support/memfile.h"
 #include "support/rng.h"

@@ -15,7 +15,7 @@
 #include <stdint.h>
 
 #include "../transport/tcp.h"
-#include "node/inbox.h"
+#include "cluster/node/inbox.h"
 #include "support/ports.h"
 
 #define KVT_ENDS_MAX    4

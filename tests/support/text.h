@@ -6,7 +6,7 @@
 
 #include <string.h>
 
-#include "base/slice.h"
+#include "system/base/slice.h"
 
 /** Returns the bytes of s without the terminating zero. They are borrowed. */
 static inline kvi_slice text(const char *s)

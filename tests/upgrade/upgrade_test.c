@@ -13,12 +13,12 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/base.h"
 #include "integration/c7_enemy.h"
 #include "integration/c7_run.h"
 #include "integration/metal_keys.h"
 #include "support/rng.h"
 #include "support/tags.h"
+#include "system/base/base.h"
 #include "upgrade/upgrade_watch.h"
 
 #define FIRST  "9eb56f1"

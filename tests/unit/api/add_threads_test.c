@@ -6,9 +6,9 @@
 #include <sched.h>
 #include <stdatomic.h>
 
-#include "base/number.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
+#include "system/base/number.h"
 #include "unit/api/fixture.h"
 
 #define THREADS 4u /* one submits, one puts with contexts, and the others block */

@@ -3,9 +3,9 @@
  * dump that is damaged or truncated anywhere is refused.
  */
 #include "api/dump_format.h"
-#include "base/buf.h"
-#include "base/bytes.h"
 #include "support/tags.h"
+#include "system/base/buf.h"
+#include "system/base/bytes.h"
 #include "unit/api/fixture.h"
 
 static kvt_store t;

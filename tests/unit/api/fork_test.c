@@ -13,8 +13,8 @@
 #include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/watch_fixture.h"
-#include "unit/os/descriptors.h"
-#include "unit/os/in_child.h"
+#include "unit/system/os/descriptors.h"
+#include "unit/system/os/in_child.h"
 
 static char top[200], store[256];
 static kv *db, *space;

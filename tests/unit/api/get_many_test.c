@@ -5,9 +5,9 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "base/rng.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
+#include "system/base/rng.h"
 #include "unit/api/fixture.h"
 
 #define KEYS 64u

@@ -4,7 +4,7 @@
 #define MACHINES 4
 
 #include "api/store.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
 #include "unit/api/node_calls_fixture.h"
 
 #define HEALTH_TEST(name) Test(api_health, name, .init = begin, .fini = end_cluster)

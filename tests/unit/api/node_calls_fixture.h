@@ -11,8 +11,8 @@
 #define KEYS   200u
 
 #include "api/store.h"
-#include "manifest/file_names.h"
-#include "node/impl.h"
+#include "cluster/node/impl.h"
+#include "engine/manifest/file_names.h"
 #include "sim/sim_cluster.h"
 #include "unit/api/machines.h"
 

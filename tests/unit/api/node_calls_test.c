@@ -1,6 +1,6 @@
 /*
- * kv_node_stats() and the other calls on a member, from nodes and a client, and lib/remote below
- * them.
+ * kv_node_stats() and the other calls on a member, from nodes and a client, and lib/cluster/remote
+ * below them.
  */
 #define MACHINES 4
 

@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 
 #include "api/store.h"
-#include "lsm/engine.h"
+#include "engine/lsm/engine.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"

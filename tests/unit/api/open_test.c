@@ -12,15 +12,15 @@
 #include <unistd.h>
 
 #include "api/store.h"
-#include "base/bytes.h"
-#include "base/hash.h"
-#include "lsm/engine.h"
-#include "manifest/file_names.h"
-#include "manifest/manifest_format.h"
+#include "engine/lsm/engine.h"
+#include "engine/manifest/file_names.h"
+#include "engine/manifest/manifest_format.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
+#include "system/base/bytes.h"
+#include "system/base/hash.h"
 #include "unit/api/fixture.h"
-#include "unit/os/in_child.h"
+#include "unit/system/os/in_child.h"
 
 static char top[200], store[256];
 static kv_options options;

@@ -1,8 +1,8 @@
 /*
  * kv_range_size() beside the true number of keys, with the data in memory and in tables.
  */
-#include "base/bytes.h"
 #include "support/rng.h"
+#include "system/base/bytes.h"
 #include "unit/api/fixture.h"
 
 #define KEYS  20000u

@@ -10,8 +10,8 @@
 
 #include "api/options.h"
 #include "api/store.h"
-#include "base/rng.h"
 #include "sim/scale.h"
+#include "system/base/rng.h"
 #include "unit/api/fixture.h"
 
 #define SEEDS 8u

@@ -7,12 +7,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/hash.h"
-#include "base/rng.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
+#include "system/base/hash.h"
+#include "system/base/rng.h"
 #include "unit/api/fixture.h"
-#include "unit/os/in_child.h"
+#include "unit/system/os/in_child.h"
 
 static kvt_store t;
 static kv_options options, reading;

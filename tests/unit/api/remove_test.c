@@ -4,7 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "lsm/lsm.h"
+#include "engine/lsm/lsm.h"
 #include "support/tmpdir.h"
 #include "unit/api/fixture.h"
 

@@ -5,8 +5,8 @@
 #define MACHINES 4
 
 #include "api/store.h"
-#include "node/node.h"
-#include "ring/ring.h"
+#include "cluster/node/node.h"
+#include "cluster/ring/ring.h"
 #include "support/tags.h"
 #include "unit/api/machines.h"
 #include "unit/api/placed_fixture.h"

@@ -2,8 +2,8 @@
  * Keyspaces (api/space.c): separate keys, persistent records and policies.
  */
 #include "api/wait.h"
-#include "base/bytes.h"
 #include "support/rot.h"
+#include "system/base/bytes.h"
 #include "unit/api/fixture.h"
 
 static kvt_store t;

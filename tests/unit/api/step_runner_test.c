@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "api/submitted.h"
-#include "lsm/engine.h"
+#include "engine/lsm/engine.h"
 #include "support/readable.h"
 #include "unit/api/fixture.h"
 

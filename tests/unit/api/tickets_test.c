@@ -5,8 +5,8 @@
 
 #include <criterion/criterion.h>
 
-#include "base/hash.h"
 #include "support/failmem.h"
+#include "system/base/hash.h"
 
 #define HOLDERS 300u
 

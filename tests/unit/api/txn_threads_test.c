@@ -10,7 +10,7 @@
 #include <pthread.h>
 
 #include "api/store.h"
-#include "lsm/observer.h"
+#include "engine/lsm/observer.h"
 #include "support/check.h"
 #include "support/rng.h"
 #include "support/tags.h"

@@ -4,7 +4,7 @@
  */
 #include <stdlib.h>
 
-#include "base/buf.h"
+#include "system/base/buf.h"
 #include "unit/api/fixture.h"
 
 #define MEMORY  ((size_t)4 << 20)

@@ -2,7 +2,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "manifest/file_names.h"
+#include "engine/manifest/file_names.h"
 #include "support/loglines.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"

@@ -3,7 +3,7 @@
  * clock and counted in the statistics; and a writer waits for the thread that writes the log.
  */
 #include "api/store.h"
-#include "lsm/engine.h"
+#include "engine/lsm/engine.h"
 #include "support/tags.h"
 #include "unit/api/fixture.h"
 

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "api/store.h"
-#include "lsm/engine.h"
+#include "engine/lsm/engine.h"
 #include "support/readable.h"
 #include "support/rot.h"
 #include "unit/api/watch_fixture.h"

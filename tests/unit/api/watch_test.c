@@ -5,7 +5,7 @@
 #include <pthread.h>
 
 #include "api/store.h"
-#include "lsm/engine.h"
+#include "engine/lsm/engine.h"
 #include "support/rot.h"
 #include "unit/api/watch_fixture.h"
 

@@ -7,9 +7,9 @@
 #include <criterion/criterion.h>
 #include <string.h>
 
-#include "base/error.h"
 #include "sim/sim_fs.h"
 #include "support/check.h"
+#include "system/base/error.h"
 
 #define PATH "d"
 

@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/error.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
+#include "system/base/error.h"
 
 #define MACHINES 3
 #define MS       KVI_MS_NS

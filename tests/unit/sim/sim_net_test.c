@@ -5,10 +5,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/error.h"
-#include "node/inbox.h"
+#include "cluster/node/inbox.h"
 #include "sim/sim_net.h"
 #include "support/check.h"
+#include "system/base/error.h"
 
 #define MACHINES 3
 #define MS       KVI_MS_NS

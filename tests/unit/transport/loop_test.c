@@ -12,7 +12,7 @@
 
 #include <kv_sim.h>
 
-#include "node/inbox.h"
+#include "cluster/node/inbox.h"
 #include "support/readable.h"
 #include "support/tags.h"
 

@@ -18,8 +18,8 @@
 
 #include "support/names.h"
 #include "support/tags.h"
-#include "unit/os/descriptors.h"
-#include "unit/os/in_child.h"
+#include "unit/system/os/descriptors.h"
+#include "unit/system/os/in_child.h"
 
 /* Counts the threads with this name that do not block one signal, or do block the other; -1: there
  * is no such thread. */

@@ -1,0 +1,138 @@
+/*
+ * TREE and DIGESTS: with these requests another node finds out where its objects differ from those
+ * of this replica (exchange.h). No state is kept between requests.
+ */
+#include "cluster/antientropy/exchange.h"
+#include "cluster/port/background.h"
+#include "cluster/replica/digests.h"
+#include "cluster/replica/key.h"
+#include "system/base/error.h"
+
+/* --- TREE ------------------------------------------------------------------------------------ */
+
+static int sum_span(const kvi_trees *trees, uint64_t with, const kvi_wire_span *span, kvi_buf *out,
+                    uint32_t *count)
+{
+    int err = KV_OK;
+
+    for (uint32_t i = 0; i < span->count && !err; i++) {
+        kvi_wire_sum item = {0};
+        kvi_sum sum;
+        enum kvi_trees_say say =
+            kvi_trees_sum(trees, with, span->space, span->level, span->first + i, &sum);
+
+        /* An older version would compare all keys of such a range, also of partitions that the two
+         * nodes do not share. */
+        if (say == KVI_TREES_COARSE && (span->space == 0 || span->level < trees->bits))
+            say = KVI_TREES_UNKNOWN;
+        item.say = (uint8_t)say;
+        if (say == KVI_TREES_KNOWN) {
+            item.low = sum.low;
+            item.high = sum.high;
+        }
+        err = kvi_wire_sums_put(out, &item);
+        *count += !err;
+    }
+    return err;
+}
+
+void kvi_answer_tree(kvi_replica *r, kvi_trees *trees, uint64_t from, const kvi_wire_tree *m)
+{
+    kvi_wire_message answer = {.kind = KVI_WIRE_TREE_ANSWER, .u.tree_answer = {.id = m->id}};
+    kvi_wire_items *sums = &answer.u.tree_answer.sums;
+    kvi_wire_items_iter it;
+    kvi_wire_span span;
+    kvi_buf out;
+    int err = KV_OK;
+
+    kvi_buf_init(&out, r->mem);
+    if (!r->cluster->ring || m->epoch != kvi_ring_epoch(r->cluster->ring))
+        err = kvi_error_set(KV_EBUSY, "this node's ring is not of the requested epoch");
+    kvi_trees_follow_ring(trees);
+    kvi_wire_items_begin(&it, m->spans);
+    while (!err && kvi_wire_spans_next(&it, &span))
+        err = sum_span(trees, from, &span, &out, &sums->count);
+    if (err)
+        sums->count = 0;
+    else
+        sums->bytes = kvi_buf_slice(&out);
+    answer.u.tree_answer.err = err;
+    r->effects->ops->send(r->effects, from, &answer);
+    kvi_buf_deinit(&out);
+}
+
+/* --- DIGESTS --------------------------------------------------------------------------------- */
+
+typedef struct digests_job {
+    kvi_replica *replica;
+    uint64_t from, id;
+    kvi_digests digests;
+} digests_job;
+
+static void answer_digests(kvi_replica *r, uint64_t to, uint64_t id, int err,
+                           const kvi_digests *found)
+{
+    kvi_wire_message m = {.kind = KVI_WIRE_DIGESTS_ANSWER,
+                          .u.digests_answer = {.id = id, .err = err}};
+
+    if (!err) {
+        m.u.digests_answer.more = found->more;
+        m.u.digests_answer.items.count = found->count;
+        m.u.digests_answer.items.bytes = kvi_buf_slice(&found->items);
+    }
+    r->effects->ops->send(r->effects, to, &m);
+}
+
+static void free_job(digests_job *job)
+{
+    kvi_replica *r = job->replica;
+
+    r->jobs--;
+    kvi_digests_deinit(&job->digests);
+    kvi_mem_free(r->mem, job);
+}
+
+static void digests_read(kvi_digests *d)
+{
+    digests_job *job = KVI_CONTAINER_OF(d, digests_job, digests);
+
+    answer_digests(job->replica, job->from, job->id, d->err, d);
+    free_job(job);
+}
+
+static int begin_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m)
+{
+    int err = kvi_answer_check_ready(r);
+    uint32_t limit = m->limit;
+    digests_job *job;
+
+    if (err)
+        return err;
+    if (!kvi_key_holds_data(m->space) || m->limit == 0)
+        return kvi_error_set(KV_EINVAL,
+                             "a DIGESTS request names no data keyspace, or asks for no keys");
+    job = kvi_mem_zalloc(r->mem, 1, sizeof *job);
+    if (!job)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a DIGESTS request");
+    r->jobs++;
+    job->replica = r;
+    job->from = from;
+    job->id = m->id;
+    kvi_digests_init(&job->digests, r->mem, r->budget);
+    job->digests.done = digests_read;
+    if (kvi_background_is_congested(r->cluster)) /* exchange_keys.c, 4 */
+        limit = (uint32_t)kvi_min_u64(limit, kvi_exchange_page_keys(r->cluster, from));
+    err = kvi_digests_read(&job->digests, r->effects, kvi_digests_seed(r->cluster->ring), m->space,
+                           m->token_from, m->key_after, m->token_to, limit);
+    if (err)
+        free_job(job);
+    return err;
+}
+
+void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m)
+{
+    int err = begin_digests(r, from, m);
+
+    if (err)
+        answer_digests(r, from, m->id, err, NULL);
+}

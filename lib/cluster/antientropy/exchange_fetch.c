@@ -1,0 +1,492 @@
+/*
+ * The stream: fetches ranges of which this node has little or nothing, in pages of whole objects
+ * instead of key by key; see exchange.h.
+ *
+ *   a piece waits -> SCAN -> its page is with the intake (replica/intake.h) -> it is durable
+ *
+ * 1. A piece is a range of tokens within one partition, because a page has one generation. Tokens
+ *    are uniform, so earlier pages show how many bytes a range has. A range that would fill several
+ *    pages is cut into pieces, which are requested without waiting for each other.
+ * 2. The incoming pieces of all peers are requested in the order of their keys, because the intake
+ *    stores such pages most cheaply. Those of a round or a repair go first. No piece waits for a
+ *    silent peer.
+ * 3. If a page is far longer than expected, the window may have no space for it. It is dropped, and
+ *    requested again when there is.
+ */
+#include "cluster/antientropy/exchange.h"
+#include "cluster/port/background.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+#define WIDTH_BITS 20u  /* a partition has a width of 2^20 */
+#define WIDTH_MIN  256u /* of a piece that is cut */
+#define SEEN_PAGES 8u   /* the estimate follows about this many pages */
+
+/* The bytes that a piece is cut to: a part of those that the link allows, within limits. */
+#define FLIGHT_PAGES   4u
+#define RATE_PAGES     8u          /* a second, at least */
+#define PAGE_BYTES_MAX (96u << 10) /* a much longer one costs fragments, and memory mappings */
+#define PAGE_SLACK     4096u       /* a SCAN allows these bytes beyond twice the expected ones */
+#define PAGE_OVERHEAD  128u        /* bytes of the messages for an empty page */
+
+#define PUSH_AFTER_NS KVI_SECOND_NS /* longest wait of a page for others to be stored with */
+
+typedef struct piece {
+    kvi_list link; /* in exchange->waiting or stream.asked */
+    kvi_exchange *exchange;
+    uint32_t space;
+    uint64_t token_from, token_to;
+    kvi_buf after; /* key of token_from after which the piece begins */
+    kvi_exchange_density density;
+    uint64_t at_least; /* bytes that an earlier page has shown it to have */
+    uint64_t expected; /* bytes, while it is requested */
+    kvi_exchange_request request;
+    kvi_buf items;
+    kvi_intake_page page;
+} piece;
+
+/* --- pieces ---------------------------------------------------------------------------------- */
+
+static piece *new_piece(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last,
+                        kvi_exchange_density density)
+{
+    piece *p = kvi_mem_alloc(s->replica->mem, sizeof *p);
+
+    if (!p)
+        return NULL;
+    *p = (piece){
+        .exchange = s, .space = space, .token_from = first, .token_to = last, .density = density};
+    kvi_buf_init(&p->after, s->replica->mem);
+    kvi_buf_init(&p->items, s->replica->mem);
+    s->piece_count++;
+    return p;
+}
+
+static void free_piece(piece *p)
+{
+    kvi_exchange *s = p->exchange;
+
+    s->piece_count--;
+    kvi_buf_deinit(&p->after);
+    kvi_buf_deinit(&p->items);
+    kvi_mem_free(s->replica->mem, p);
+}
+
+static piece *piece_at(kvi_list *link)
+{
+    return KVI_CONTAINER_OF(link, piece, link);
+}
+
+static bool is_before(const piece *a, const piece *b)
+{
+    return a->space != b->space ? a->space < b->space : a->token_from < b->token_from;
+}
+
+/* Most pieces belong at one end of the list. */
+static void enqueue(piece *p)
+{
+    kvi_list *list = &p->exchange->waiting, *next = list;
+
+    if (!kvi_list_empty(list) && is_before(p, piece_at(list->prev)))
+        for (next = list->next; !is_before(p, piece_at(next));)
+            next = next->next;
+    kvi_list_push_back(next, &p->link);
+    p->exchange->waiting_count++;
+}
+
+static void dequeue(piece *p)
+{
+    kvi_list_remove(&p->link);
+    p->exchange->waiting_count--;
+}
+
+int kvi_exchange_fetch(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last,
+                       kvi_exchange_density density)
+{
+    piece *p = new_piece(s, space, first, last, density);
+
+    if (!p)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory to fetch a range");
+    enqueue(p);
+    return KV_OK;
+}
+
+void kvi_exchange_fetch_drop(kvi_exchange *s)
+{
+    while (!kvi_list_empty(&s->waiting)) {
+        piece *p = piece_at(s->waiting.next);
+
+        dequeue(p);
+        free_piece(p);
+    }
+}
+
+/* --- estimates ------------------------------------------------------------------------------- */
+
+static unsigned width_shift(const kvi_exchange *s)
+{
+    return 64 - WIDTH_BITS - s->bits;
+}
+
+static uint64_t width_to(const piece *p, uint64_t token)
+{
+    return ((token - p->token_from) >> width_shift(p->exchange)) + 1;
+}
+
+static uint64_t page_bytes(const kvi_exchange *s)
+{
+    uint64_t bytes = kvi_min_u64(s->allowed / FLIGHT_PAGES, PAGE_BYTES_MAX);
+
+    return s->all->window.rate > 0 ? kvi_min_u64(bytes, s->all->window.rate / RATE_PAGES) : bytes;
+}
+
+/* Returns the bytes that the peer is expected to have in the range of a piece. */
+static uint64_t estimate(const piece *p)
+{
+    const kvi_exchange_stream *stream = &p->exchange->all->stream;
+    uint64_t width = width_to(p, p->token_to);
+
+    if (stream->space == p->space)
+        return stream->seen_bytes * width / stream->seen_width;
+    return p->density.bytes > 0 ? p->density.bytes * width >> WIDTH_BITS : page_bytes(p->exchange);
+}
+
+/* Returns the bytes of the page that a piece is expected to bring. */
+static uint64_t expected_of(const piece *p)
+{
+    uint64_t bytes = kvi_min_u64(estimate(p), 3 * page_bytes(p->exchange) / 2);
+
+    return kvi_max_u64(bytes, p->at_least) + PAGE_OVERHEAD;
+}
+
+/* Takes note that a page of this size has covered a piece up to a token. */
+static void learn(const piece *p, uint64_t token, uint64_t bytes)
+{
+    kvi_exchange_stream *stream = &p->exchange->all->stream;
+
+    if (stream->space != p->space)
+        stream->seen_bytes = stream->seen_width = 0;
+    stream->space = p->space;
+    stream->seen_bytes += bytes - stream->seen_bytes / SEEN_PAGES;
+    stream->seen_width += width_to(p, token) - stream->seen_width / SEEN_PAGES;
+}
+
+/* Cuts a waiting piece to about one page, and lets the rest wait after it. Without memory it stays
+ * as it is, and takes several pages in turn. */
+static void cut(piece *p)
+{
+    kvi_exchange *s = p->exchange;
+    uint64_t bytes = estimate(p), width = width_to(p, p->token_to), last;
+    piece *rest;
+
+    if (bytes <= 3 * page_bytes(s) / 2 || width <= (uint64_t)2 * WIDTH_MIN)
+        return;
+    width = kvi_max_u64(width * page_bytes(s) / bytes, WIDTH_MIN);
+    last = p->token_from + (width << width_shift(s)) - 1;
+    rest = new_piece(s, p->space, last + 1, p->token_to, p->density);
+    if (rest) {
+        p->token_to = last;
+        enqueue(rest);
+    }
+}
+
+/* --- storing --------------------------------------------------------------------------------- */
+
+static bool overlaps(const piece *p, uint32_t space, uint64_t first, uint64_t last)
+{
+    return p->space == space && p->token_from <= last && p->token_to >= first;
+}
+
+/* Tells the intake whether pages with such tokens will come. */
+static bool expects(void *user, uint32_t space, uint64_t first, uint64_t last)
+{
+    const kvi_exchanges *all = user;
+    const piece end = {.space = space, .token_from = last};
+
+    KVI_LIST_EACH(l, &all->stream.asked)
+        if (overlaps(piece_at(l), space, first, last))
+            return true;
+    KVI_LIST_EACH(e, &all->running) {
+        const kvi_list *list = &KVI_CONTAINER_OF(e, kvi_exchange, link)->waiting;
+
+        for (kvi_list *l = list->next; l != list && !is_before(&end, piece_at(l)); l = l->next)
+            if (overlaps(piece_at(l), space, first, last))
+                return true;
+    }
+    return false;
+}
+
+void kvi_exchange_fetch_init(kvi_exchanges *all)
+{
+    kvi_list_init(&all->stream.asked);
+    all->stream.push_ns = UINT64_MAX;
+    all->replica->intake.expects = expects;
+    all->replica->intake.user = all;
+}
+
+static void page_stored(kvi_intake_page *page)
+{
+    piece *p = KVI_CONTAINER_OF(page, piece, page);
+    kvi_exchange *s = p->exchange;
+
+    s->counts.compared += page->items.count;
+    s->counts.different += page->items.count;
+    s->counts.received += page->received;
+    s->counts.bytes += page->bytes;
+    s->counts.failed += page->failed;
+    if (page->err) /* more pages would be useless */
+        kvi_exchange_abort(s, kvi_exchange_here(page->err));
+    else if (page->failed > 0)
+        kvi_exchange_note_incomplete(s, p->space, p->token_from, p->token_to,
+                                     kvi_exchange_here(KV_EBUSY));
+    if (p->space != s->stored_space ? p->space > s->stored_space : p->token_to > s->stored_token) {
+        s->stored_space = p->space;
+        s->stored_token = p->token_to;
+    }
+    s->held_bytes -= p->items.len;
+    s->all->stream.held_bytes -= p->items.len;
+    s->all->window.busy--;
+    free_piece(p);
+    kvi_exchange_wake(s);
+}
+
+/* Hands the page of a piece to the intake. */
+static void take_page(piece *p, const kvi_wire_scan_answer *m)
+{
+    kvi_exchanges *all = p->exchange->all;
+    kvi_replica *r = all->replica;
+
+    p->exchange->held_bytes += p->items.len;
+    all->stream.held_bytes += p->items.len;
+    all->stream.push_ns = kvi_min_u64(all->stream.push_ns, r->cluster->now_ns + PUSH_AFTER_NS);
+    all->window.busy++;
+    p->page = (kvi_intake_page){.space = p->space,
+                                .generation = m->generation,
+                                .items = {m->items.count, kvi_buf_slice(&p->items)},
+                                .done = page_stored};
+    kvi_trees_expect(p->exchange->trees, p->space, p->token_from, p->density.keys);
+    kvi_intake_add(&r->intake, &p->page);
+}
+
+/* --- the answer ------------------------------------------------------------------------------ */
+
+/* Checks that the page is in order and within the requested range, and finds its last entry. */
+static int check_page(const piece *p, const kvi_wire_scan_answer *m, kvi_wire_entry *last)
+{
+    const kvi_ring *ring = p->exchange->replica->cluster->ring;
+    kvi_wire_items_iter it;
+    kvi_wire_entry entry;
+
+    *last = (kvi_wire_entry){.token = p->token_from, .key = kvi_buf_slice(&p->after)};
+    kvi_wire_items_begin(&it, m->items);
+    while (kvi_wire_entries_next(&it, &entry)) {
+        bool past = entry.token != last->token ? entry.token > last->token
+                                               : kvi_slice_cmp(entry.key, last->key) > 0;
+
+        if (!past || entry.token > p->token_to || entry.token != kvi_ring_token(ring, entry.key))
+            return kvi_error_set(KV_ECORRUPT, "a node has sent objects that were not requested");
+        *last = entry;
+    }
+    if (m->more && m->items.count == 0)
+        return kvi_error_set(KV_ECORRUPT,
+                             "a node has sent an empty page, although more entries follow");
+    return KV_OK;
+}
+
+/* Returns true if the page is from before a tombstone collection, so that none of its objects would
+ * be accepted. Then the peer has missed that collection. Tells it the generation, because it may
+ * not learn it from any other node. */
+static bool is_outdated(const piece *p, const kvi_wire_scan_answer *m)
+{
+    kvi_generations *g = &p->exchange->replica->generations;
+
+    if (m->generation >= kvi_generations_floor(g, p->token_from))
+        return false;
+    kvi_generations_send(g, p->exchange->peer, p->token_from);
+    return true;
+}
+
+/* Ends a piece with the last entry of its page, and lets the rest wait. Its page may be twice as
+ * long, because the width says nothing about the keys of one hash tag. KV_ENOMEM. */
+static int queue_rest(piece *p, const kvi_wire_entry *last, uint64_t bytes)
+{
+    piece *rest = new_piece(p->exchange, p->space, last->token, p->token_to, p->density);
+
+    if (!rest)
+        return KV_ENOMEM;
+    if (kvi_buf_set(&rest->after, last->key.data, last->key.len)) {
+        free_piece(rest);
+        return KV_ENOMEM;
+    }
+    rest->at_least = kvi_min_u64(bytes, page_bytes(p->exchange));
+    p->token_to = last->token;
+    enqueue(rest);
+    return KV_OK;
+}
+
+/* Takes a piece out of those that are requested. bytes: of its answer. */
+static void end_request(piece *p, uint64_t bytes)
+{
+    kvi_exchange *s = p->exchange;
+
+    kvi_list_remove(&p->link);
+    s->asked_bytes -= p->expected;
+    s->all->stream.asked_bytes -= p->expected;
+    s->all->stream.asked_count--;
+    s->all->window.busy--;
+    kvi_window_settle(&s->all->window, p->expected, bytes);
+}
+
+static bool has_space_for(const kvi_exchanges *all, uint64_t bytes)
+{
+    uint64_t held = all->stream.held_bytes, most = all->window.bytes_max;
+
+    return held == 0 || held + bytes <= most + most / 4;
+}
+
+static void page_answered(kvi_exchange_request *q, const kvi_wire_message *answer)
+{
+    piece *p = KVI_CONTAINER_OF(q, piece, request);
+    const kvi_wire_scan_answer *m = &answer->u.scan_answer;
+    kvi_exchange *s = p->exchange;
+    size_t bytes = m->items.bytes.len;
+    kvi_wire_entry last;
+    int err;
+
+    end_request(p, bytes + PAGE_OVERHEAD);
+    if (m->err || is_outdated(p, m)) { /* the other ranges can still be fetched */
+        kvi_exchange_fail(s, p->space, p->token_from, p->token_to,
+                          kvi_exchange_there(m->err ? m->err : KV_EBUSY));
+        free_piece(p);
+        return;
+    }
+    err = check_page(p, m, &last);
+    if (!err)
+        learn(p, m->more ? last.token : p->token_to, bytes);
+    if (!err && !has_space_for(s->all, bytes)) {
+        p->at_least = bytes;
+        enqueue(p);
+        return;
+    }
+    if (!err && m->more)
+        err = queue_rest(p, &last, bytes);
+    if (!err)
+        err = kvi_buf_set(&p->items, m->items.bytes.data, bytes);
+    if (err)
+        kvi_exchange_abort(s, (kvi_exchange_problem){err, err == KV_ECORRUPT});
+    else
+        kvi_generations_adopt(&s->replica->generations, p->token_from, m->generation);
+    if (err || m->items.count == 0)
+        free_piece(p);
+    else
+        take_page(p, m);
+}
+
+/* --- requests -------------------------------------------------------------------------------- */
+
+/* KV_EBUSY: pages have turned out far longer than expected, so the peer may have dropped the answer
+ * for lack of memory. The piece is not repeated, but has to pass the window again. */
+static int send_scan(kvi_exchange_request *q)
+{
+    const piece *p = KVI_CONTAINER_OF(q, piece, request);
+    kvi_effects *e = p->exchange->replica->effects;
+    const kvi_cluster *c = p->exchange->replica->cluster;
+    uint64_t bytes = 2 * p->expected + PAGE_SLACK;
+    size_t most = kvi_background_yields(c) /* a longer page would delay the requests that wait */
+                      ? kvi_background_bytes(c, p->exchange->peer, KVI_SCAN_BYTES_MAX)
+                      : KVI_SCAN_BYTES_MAX;
+    const kvi_wire_message m = {.kind = KVI_WIRE_SCAN,
+                                .u.scan = {.id = q->id,
+                                           .space = p->space,
+                                           .token_from = p->token_from,
+                                           .token_to = p->token_to,
+                                           .key_after = kvi_buf_slice(&p->after),
+                                           .limit = KVI_SCAN_LIMIT_MAX,
+                                           .bytes = (uint32_t)kvi_min_u64(bytes, most)}};
+
+    if (q->repeated && expected_of(p) > bytes)
+        return KV_EBUSY;
+    e->ops->send(e, p->exchange->peer, &m);
+    return KV_OK;
+}
+
+static void page_failed(kvi_exchange_request *q, kvi_exchange_problem why)
+{
+    piece *p = KVI_CONTAINER_OF(q, piece, request);
+
+    end_request(p, 0);
+    enqueue(p);
+    if (why.by_peer)
+        kvi_exchange_abort(p->exchange, why);
+}
+
+static const kvi_exchange_request_ops PAGE_OPS = {KVI_WIRE_SCAN_ANSWER, send_scan, page_answered,
+                                                  page_failed};
+
+/* Requests the first waiting piece of an exchange. Returns false if it has to wait. */
+static bool ask_page(kvi_exchange *s)
+{
+    kvi_exchange_stream *stream = &s->all->stream;
+    kvi_window *window = &s->all->window;
+    uint64_t used = stream->asked_bytes + stream->held_bytes;
+    piece *p = piece_at(s->waiting.next);
+    int err;
+
+    if (stream->asked_count >= window->steps_max || !kvi_exchange_link_allows(s, s->asked_bytes))
+        return false;
+    cut(p);
+    p->expected = expected_of(p);
+    if ((used > 0 && used + p->expected > window->bytes_max) ||
+        !kvi_window_admit(window, p->expected))
+        return false;
+    err = kvi_exchange_request_begin(s, &p->request, &PAGE_OPS);
+    if (err) {
+        kvi_exchange_abort(s, kvi_exchange_here(err));
+        return false;
+    }
+    dequeue(p);
+    kvi_list_push_back(&stream->asked, &p->link);
+    s->asked_bytes += p->expected;
+    stream->asked_bytes += p->expected;
+    stream->asked_count++;
+    window->busy++;
+    return true;
+}
+
+static bool wants_page(const kvi_exchange *s)
+{
+    return s->waiting_count > 0 && !s->aborted.err && !(s->silent && s->asked_bytes > 0);
+}
+
+/* Returns the exchange of a source whose waiting piece is the lowest; NULL: none has any. */
+static kvi_exchange *lowest_waiting(const kvi_exchanges *all)
+{
+    kvi_exchange *lowest = NULL;
+
+    KVI_LIST_EACH(l, &all->running) {
+        kvi_exchange *s = KVI_CONTAINER_OF(l, kvi_exchange, link);
+
+        if (s->source && wants_page(s) &&
+            (!lowest || is_before(piece_at(s->waiting.next), piece_at(lowest->waiting.next))))
+            lowest = s;
+    }
+    return lowest;
+}
+
+void kvi_exchange_fetch_advance(kvi_exchanges *all)
+{
+    kvi_exchange_stream *stream = &all->stream;
+    kvi_exchange *s = all->own;
+    bool more_come;
+
+    while (s && wants_page(s) && ask_page(s))
+        continue;
+    while ((s = lowest_waiting(all)) != NULL && ask_page(s))
+        continue;
+    more_come = stream->asked_count > 0 || all->window.resume_ns != UINT64_MAX;
+    if (stream->push_ns <= all->replica->cluster->now_ns ||
+        (stream->push_ns != UINT64_MAX && !more_come)) {
+        stream->push_ns = UINT64_MAX;
+        kvi_intake_push(&all->replica->intake);
+    }
+}

@@ -1,0 +1,188 @@
+/*
+ * The requests of an exchange that are in flight, and how many bytes of them the link to the peer
+ * allows; see exchange.h.
+ *
+ * 1. Each request is repeated by itself. While the peer answers others, a missing answer means a
+ *    lost message: the pause does not grow, and the copy counts as no try.
+ * 2. A flight lasts until a request that was sent during it is answered. If even its shortest round
+ *    trip was much longer than an idle one, requests wait in a queue of the link or of the peer,
+ *    and so do those of clients. The next flight then has half the bytes. Without a queue it may
+ *    have twice as many. Loss changes nothing, because it is no sign of load on every link.
+ * 3. The first flight, and each one while background work yields, has no more bytes than the link
+ *    is known to carry. On a narrow link one flight could otherwise outlast a client's time-out.
+ * 4. The peer reads its disk for an answer, so a receipt (peers/link.h) may overtake that. While
+ *    background work yields, only a receipt that was sent after the request became overdue counts.
+ * 5. Receipts also overtake the long answers that wait at the peer. So no request is repeated while
+ *    a long answer to an earlier one is arriving, or for a pause after that.
+ */
+#include "cluster/antientropy/exchange.h"
+#include "cluster/port/background.h"
+#include "cluster/wire/window.h"
+
+/* Flights grow while they wait less than this, and shrink if they wait more than four times it. */
+#define QUEUE_SHORT_NS (KVI_WIRE_QUEUING_DELAY_MAX_NS / 4)
+#define SILENT_SENDS   3u
+#define LONG_BYTES     (64u << 10) /* a page of this size may have needed fragments */
+/* One peer gets this part of the window, because it has to queue the answers in its own budget. */
+#define PEER_DIVISOR   3u
+
+static const kvi_backoff BACKOFF = {.first_ns = KVI_EXCHANGE_RESEND_NS,
+                                    .max_ns = 8 * KVI_EXCHANGE_RESEND_NS};
+
+/* --- the link -------------------------------------------------------------------------------- */
+
+static void follow_link(kvi_exchange *s)
+{
+    s->allowed = kvi_background_bytes(s->replica->cluster, s->peer, (size_t)s->allowed);
+}
+
+bool kvi_exchange_link_allows(kvi_exchange *s, uint64_t bytes)
+{
+    if (kvi_background_yields(s->replica->cluster))
+        follow_link(s);
+    s->limited = s->limited || bytes >= s->allowed;
+    return bytes < s->allowed;
+}
+
+/* Takes the round trip of a request that was sent once. */
+static void measure(kvi_exchange *s, uint64_t sent_ns)
+{
+    uint64_t now_ns = s->replica->cluster->now_ns, usual_ns;
+
+    s->shortest_ns = kvi_min_u64(s->shortest_ns, now_ns - sent_ns);
+    s->flight_delay_ns = kvi_min_u64(s->flight_delay_ns, now_ns - sent_ns);
+    if (sent_ns < s->flight_ns)
+        return;
+    usual_ns = kvi_max_u64(s->idle_ns, s->shortest_ns);
+    if (s->flight_delay_ns > usual_ns + 4 * QUEUE_SHORT_NS)
+        s->allowed /= 2;
+    else if (s->limited && s->flight_delay_ns <= usual_ns + QUEUE_SHORT_NS)
+        s->allowed *= 2;
+    s->allowed = kvi_min_u64(s->allowed, s->all->window.bytes_max / PEER_DIVISOR);
+    s->allowed = kvi_max_u64(s->allowed, KVI_EXCHANGE_FLIGHT_MIN);
+    s->limited = false;
+    s->flight_ns = now_ns;
+    s->flight_delay_ns = UINT64_MAX;
+}
+
+/* --- requests -------------------------------------------------------------------------------- */
+
+static int send_copy(kvi_exchange_request *q)
+{
+    kvi_exchange *s = q->exchange;
+
+    q->answers = s->answers;
+    q->doubted = false;
+    kvi_retry_sent(&q->resend, BACKOFF, s->replica->cluster, s->peer);
+    s->silent = s->silent || q->resend.tries >= SILENT_SENDS;
+    return q->ops->send(q);
+}
+
+int kvi_exchange_request_begin(kvi_exchange *s, kvi_exchange_request *q,
+                               const kvi_exchange_request_ops *ops)
+{
+    int err;
+
+    if (s->answers == 0)
+        follow_link(s);
+    *q = (kvi_exchange_request){.exchange = s,
+                                .ops = ops,
+                                .id = kvi_replica_new_id(s->replica),
+                                .sent_ns = s->replica->cluster->now_ns};
+    err = kvi_map_insert(&s->requests, q->id, q);
+    if (err)
+        return err;
+    err = send_copy(q);
+    if (err) {
+        (void)kvi_map_remove(&s->requests, q->id);
+        return err;
+    }
+    s->resend_ns = kvi_min_u64(s->resend_ns, q->resend.due_ns);
+    kvi_timers_invalidate(s->replica->cluster);
+    return KV_OK;
+}
+
+bool kvi_exchange_request_answer(kvi_exchange *s, const kvi_wire_message *m)
+{
+    kvi_exchange_request *q = kvi_map_find(&s->requests, kvi_wire_id_of(m));
+
+    if (!q || q->ops->answer != m->kind)
+        return false;
+    (void)kvi_map_remove(&s->requests, q->id);
+    s->answers++;
+    s->silent = false;
+    if (m->kind == KVI_WIRE_SCAN_ANSWER && m->u.scan_answer.items.bytes.len >= LONG_BYTES) {
+        s->long_sent_ns = q->sent_ns;
+        s->long_until_ns =
+            kvi_resend_answer_ns(s->replica->cluster, s->peer) + KVI_EXCHANGE_RESEND_NS;
+    }
+    if (!q->repeated)
+        measure(s, q->sent_ns);
+    kvi_exchange_wake(s);
+    q->ops->answered(q, m);
+    return true;
+}
+
+/* Sends an overdue request again. Returns why it has failed instead. */
+static kvi_exchange_problem repeat(kvi_exchange_request *q)
+{
+    if (q->answers != q->exchange->answers)
+        kvi_retry_reset(&q->resend);
+    if (q->resend.tries >= KVI_EXCHANGE_SENDS)
+        return kvi_exchange_there(KV_EUNAVAILABLE);
+    q->repeated = true;
+    return kvi_exchange_here(send_copy(q));
+}
+
+/* Returns when the oldest request was sent whose long answer is arriving, or has just arrived (5).
+ * UINT64_MAX: there is none. */
+static uint64_t arriving_ns(const kvi_exchange *s)
+{
+    const kvi_cluster *c = s->replica->cluster;
+    uint64_t oldest_ns = c->now_ns < s->long_until_ns ? s->long_sent_ns : UINT64_MAX;
+
+    KVI_MAP_EACH(i, &s->requests) {
+        const kvi_exchange_request *q = kvi_map_at(&s->requests, i)->value;
+
+        if (q->sent_ns < oldest_ns && c->in_transit(c->user, s->peer, q->id))
+            oldest_ns = q->sent_ns;
+    }
+    return oldest_ns;
+}
+
+static bool is_overdue(kvi_exchange_request *q, uint64_t ahead_ns)
+{
+    const kvi_cluster *c = q->exchange->replica->cluster;
+
+    if (kvi_retry_is_due(&q->resend, c->now_ns) && q->sent_ns >= ahead_ns)
+        q->resend.due_ns = c->now_ns + KVI_EXCHANGE_RESEND_NS;
+    if (kvi_retry_is_due(&q->resend, c->now_ns) && !q->doubted && kvi_background_yields(c)) {
+        q->doubted = true;
+        q->resend.sent_ns = c->now_ns - 1; /* 4 */
+    }
+    return kvi_retry_is_overdue(&q->resend, c, q->exchange->peer, q->id);
+}
+
+void kvi_exchange_request_tick(kvi_exchange *s)
+{
+    const kvi_cluster *c = s->replica->cluster;
+    uint64_t ahead_ns;
+
+    if (c->now_ns < s->resend_ns && !s->aborted.err)
+        return;
+    ahead_ns = arriving_ns(s);
+    s->resend_ns = UINT64_MAX;
+    KVI_MAP_EACH_BACK(i, &s->requests) {
+        kvi_exchange_request *q = kvi_map_at(&s->requests, i)->value;
+        kvi_exchange_problem why = s->aborted;
+
+        if (!why.err && is_overdue(q, ahead_ns))
+            why = repeat(q);
+        if (why.err) {
+            (void)kvi_map_remove(&s->requests, q->id);
+            q->ops->failed(q, why);
+        } else {
+            s->resend_ns = kvi_min_u64(s->resend_ns, q->resend.due_ns);
+        }
+    }
+}

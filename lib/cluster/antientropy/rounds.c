@@ -1,0 +1,269 @@
+/*
+ * Starts, runs and ends the exchanges of a node: those of the regular rounds, of requested repairs
+ * and of sources; see exchange.h.
+ */
+#include "cluster/antientropy/exchange.h"
+#include "cluster/antientropy/partners.h"
+#include "cluster/port/background.h"
+#include "system/base/check.h"
+
+#define POSTPONED_MAX 5u /* periods, for one round */
+
+static const kvi_cluster *cluster_of(const kvi_exchanges *all)
+{
+    return all->replica->cluster;
+}
+
+/* Returns the time `ns` from now, or never if there are no regular exchanges. */
+static uint64_t later(const kvi_exchanges *all, uint64_t ns)
+{
+    return all->period_ns == UINT64_MAX ? UINT64_MAX : cluster_of(all)->now_ns + ns;
+}
+
+void kvi_exchanges_init(kvi_exchanges *all, kvi_replica *r, kvi_trees *trees, uint64_t period_ns,
+                        const kvi_budget *budget, uint64_t rate)
+{
+    *all = (kvi_exchanges){.replica = r, .trees = trees};
+    all->period_ns = period_ns ? period_ns : KVI_EXCHANGE_PERIOD_NS;
+    kvi_list_init(&all->running);
+    kvi_list_init(&all->repairs);
+    kvi_list_init(&all->refreshing);
+    kvi_window_init(&all->window, r->cluster, budget, rate);
+    kvi_exchange_fetch_init(all);
+    /* Spreads the first rounds of a cluster's nodes over time, and leaves the cluster time to
+     * settle. */
+    all->round_ns =
+        later(all, all->period_ns / 2 + kvi_mix64(r->cluster->session_id) % all->period_ns / 2);
+}
+
+/* --- the end of an exchange ------------------------------------------------------------------ */
+
+static void free_exchange(kvi_exchange *s)
+{
+    kvi_map_deinit(&s->requests);
+    kvi_mem_free(s->replica->mem, s->ranges);
+    kvi_mem_free(s->replica->mem, s);
+}
+
+void kvi_exchanges_deinit(kvi_exchanges *all)
+{
+    KVI_ASSERT(kvi_list_empty(&all->repairs));
+    while (!kvi_list_empty(&all->running)) {
+        kvi_exchange *s = KVI_LIST_FIRST(&all->running, kvi_exchange, link);
+        bool over;
+
+        s->source = NULL;
+        kvi_exchange_abort(s, kvi_exchange_here(KV_ECANCELED));
+        over = kvi_exchange_advance(s);
+        KVI_ASSERT(over);
+        kvi_list_remove(&s->link);
+        free_exchange(s);
+    }
+}
+
+static void log_result(const kvi_exchange *s)
+{
+    const kvi_exchange_counts *c = &s->counts;
+
+    if (c->received + c->sent + c->failed > 0)
+        kvi_effects_log(s->replica->effects, KV_LOG_INFO, "replicas-mended",
+                        kvi_log_id("node", s->peer), kvi_log_number("received", c->received),
+                        kvi_log_number("sent", c->sent), kvi_log_number("failed", c->failed));
+}
+
+static void end_exchange(kvi_exchange *s)
+{
+    kvi_exchanges *all = s->all;
+    kvi_replication_stats *stats = &s->replica->stats;
+
+    stats->syncs += s->aborted.err == KV_OK;
+    stats->syncs_failed += s->aborted.err != KV_OK;
+    stats->sync_received += s->counts.received;
+    stats->sync_sent += s->counts.sent;
+    log_result(s);
+    kvi_list_remove(&s->link);
+    if (all->own == s)
+        all->own = NULL;
+    if (s->purpose == KVI_EXCHANGE_REPAIR)
+        kvi_repair_exchange_ended(all, s->peer, s->aborted.err, &s->counts);
+    else if (s->source)
+        s->source->ended(s);
+    free_exchange(s);
+}
+
+void kvi_exchanges_cancel(kvi_exchanges *all, const kvi_exchange_source *source)
+{
+    KVI_LIST_EACH(l, &all->running) {
+        kvi_exchange *s = KVI_CONTAINER_OF(l, kvi_exchange, link);
+
+        if (s->source == source) {
+            s->source = NULL;
+            kvi_exchange_abort(s, kvi_exchange_here(KV_EBUSY));
+        }
+    }
+}
+
+bool kvi_exchanges_has(const kvi_exchanges *all, uint64_t peer)
+{
+    KVI_LIST_EACH(l, &all->running)
+        if (KVI_CONTAINER_OF(l, kvi_exchange, link)->peer == peer)
+            return true;
+    return false;
+}
+
+/* --- the beginning --------------------------------------------------------------------------- */
+
+static kvi_exchange *begin_exchange(kvi_exchanges *all, uint64_t peer,
+                                    enum kvi_exchange_purpose purpose)
+{
+    const kvi_cluster *c = cluster_of(all);
+    kvi_exchange *s = kvi_mem_alloc(all->replica->mem, sizeof *s);
+
+    if (!s)
+        return NULL;
+    *s = (kvi_exchange){.all = all,
+                        .replica = all->replica,
+                        .trees = all->trees,
+                        .peer = peer,
+                        .purpose = purpose,
+                        .epoch = kvi_ring_epoch(c->ring),
+                        .bits = kvi_ring_bits(c->ring),
+                        .resend_ns = UINT64_MAX,
+                        .allowed = KVI_EXCHANGE_FLIGHT_FIRST,
+                        .idle_ns = c->round_trip_ns(c->user, peer),
+                        .shortest_ns = UINT64_MAX,
+                        .flight_delay_ns = UINT64_MAX,
+                        .key_range_bytes = KVI_EXCHANGE_FLIGHT_MIN};
+    kvi_map_init(&s->requests, all->replica->mem);
+    kvi_list_init(&s->key_ranges);
+    kvi_list_init(&s->waiting);
+    if (kvi_exchange_start(s)) {
+        free_exchange(s);
+        return NULL;
+    }
+    kvi_list_push_back(&all->running, &s->link);
+    return s;
+}
+
+kvi_exchange *kvi_exchanges_begin(kvi_exchanges *all, uint64_t peer,
+                                  const kvi_exchange_source *source, void *user)
+{
+    kvi_exchange *s = begin_exchange(all, peer, source->purpose);
+
+    if (s) {
+        s->source = source;
+        s->user = user;
+    }
+    return s;
+}
+
+/* Returns the next node of this round with which this node starts an exchange; 0: the round is
+ * over. */
+static uint64_t next_of_round(kvi_exchanges *all)
+{
+    uint64_t after = kvi_max_u64(cluster_of(all)->self, all->round_last_node);
+
+    all->round_last_node = kvi_partners_next(all->trees, after, all->rounds);
+    if (all->round_last_node == 0) {
+        all->rounds++;
+        all->postponed = 0;
+    }
+    return all->round_last_node;
+}
+
+/* Returns true if the rest of the round waits for another period. While requests wait behind long
+ * queues, most differences are writes that are still in them. */
+static bool postpone(kvi_exchanges *all)
+{
+    const kvi_cluster *c = cluster_of(all);
+
+    if (!kvi_background_yields(c) || c->now_ns >= c->load.queued_until_ns ||
+        all->postponed >= POSTPONED_MAX)
+        return false;
+    all->postponed++;
+    all->round_ns = later(all, all->period_ns);
+    return true;
+}
+
+/* Starts the next exchange of a repair, or else of a round. */
+static void begin_own(kvi_exchanges *all)
+{
+    const kvi_exchange_counts none = {0};
+    uint64_t peer;
+
+    kvi_trees_follow_ring(all->trees);
+    peer = kvi_repair_next(all);
+    if (peer) {
+        all->own = begin_exchange(all, peer, KVI_EXCHANGE_REPAIR);
+        if (!all->own)
+            kvi_repair_exchange_ended(all, peer, KV_ENOMEM, &none);
+        else
+            all->own->copying = all->repair->copies;
+    } else if (cluster_of(all)->now_ns >= all->round_ns && !postpone(all)) {
+        peer = next_of_round(all);
+        if (peer)
+            all->own = begin_exchange(all, peer, KVI_EXCHANGE_REGULAR);
+        else
+            all->round_ns = later(all, all->period_ns);
+    }
+}
+
+/* --- events ---------------------------------------------------------------------------------- */
+
+static bool is_ready(const kvi_exchanges *all)
+{
+    const kvi_ring *ring = cluster_of(all)->ring;
+
+    return ring && kvi_ring_stage(ring) == KVI_RING_SERVING;
+}
+
+static uint64_t due_ns(const void *module)
+{
+    const kvi_exchanges *all = module;
+    uint64_t due = kvi_repair_deadline(all);
+
+    if (all->woken)
+        return 0;
+    if (is_ready(all) && !all->own)
+        due = kvi_min_u64(due, all->round_ns);
+    KVI_LIST_EACH(l, &all->running)
+        due = kvi_min_u64(due, KVI_CONTAINER_OF(l, kvi_exchange, link)->resend_ns);
+    return kvi_min_u64(due, kvi_min_u64(all->window.resume_ns, all->stream.push_ns));
+}
+
+static void tick(void *module)
+{
+    kvi_exchanges *all = module;
+    const kvi_cluster *c = cluster_of(all);
+    kvi_list *next;
+
+    all->woken = false;
+    all->window.resume_ns = UINT64_MAX;
+    kvi_repair_tick(all);
+    for (kvi_list *l = all->running.next; l != &all->running; l = next) {
+        kvi_exchange *s = KVI_CONTAINER_OF(l, kvi_exchange, link);
+
+        next = l->next;
+        if (kvi_exchange_is_live(s) && !c->reachable(c->user, s->peer))
+            kvi_exchange_abort(s, kvi_exchange_there(KV_EUNAVAILABLE));
+        if (kvi_exchange_advance(s))
+            end_exchange(s);
+    }
+    kvi_exchange_fetch_advance(all);
+    if (is_ready(all) && !all->own)
+        begin_own(all);
+}
+
+const kvi_timer kvi_exchanges_timer = {.due_ns = due_ns, .run = tick, .follows = true};
+
+void kvi_exchange_receive(kvi_exchanges *all, uint64_t from, const kvi_wire_message *m)
+{
+    if (all->replica->closing) /* the intake would not be told to store another page */
+        return;
+    KVI_LIST_EACH(l, &all->running) {
+        kvi_exchange *s = KVI_CONTAINER_OF(l, kvi_exchange, link);
+
+        if (s->peer == from && kvi_exchange_is_live(s) && kvi_exchange_request_answer(s, m))
+            return;
+    }
+}

@@ -1,0 +1,76 @@
+/*
+ * The Merkle tree of one partition of one keyspace: the sums of its objects (replica/sum.h), by
+ * ranges of tokens. The leaves are 2^depth equal buckets. The sum of a larger range is the sum of
+ * its buckets, and is computed when it is needed. So trees of different depths can be compared down
+ * to the buckets of the coarser one.
+ *
+ * A range is given by level and index: it is the index-th of the 2^level equal parts of all tokens.
+ * The level of a partition is the number of bits of the ring, that of a bucket is bits + depth.
+ *
+ * Tokens are uniform, so all buckets have about the same number of keys, except that all keys with
+ * the same hash tag have one token.
+ *
+ * Pure, except that it allocates memory. Used by trees.c.
+ */
+#ifndef KVI_ANTIENTROPY_TREE_H
+#define KVI_ANTIENTROPY_TREE_H
+
+#include "cluster/replica/sum.h"
+#include "system/base/mem.h"
+
+#define KVI_TREE_BUCKET_KEYS       64u /* most keys in a bucket, on average */
+#define KVI_TREE_TOO_COARSE_FACTOR 4u  /* times this number, and the tree should be deeper */
+#define KVI_TREE_DEPTH_MAX         20u
+
+typedef struct kvi_tree {
+    uint8_t bits, depth;
+    bool lacks_bytes; /* `bytes` is unknown, because a saved tree does not have it */
+    uint64_t keys;
+    uint64_t bytes;   /* of the keys and objects; the owner of the tree keeps it up to date */
+    kvi_sum root;     /* sum of all objects */
+    kvi_sum *buckets; /* 2^depth; NULL if depth is 0: then the root is the only one */
+} kvi_tree;
+
+/** Makes an empty tree. KV_ENOMEM. */
+int kvi_tree_init(kvi_tree *t, const kvi_mem *mem, unsigned bits, unsigned depth) KVI_NODISCARD;
+void kvi_tree_deinit(kvi_tree *t, const kvi_mem *mem);
+
+/** Returns the size of the buckets of this depth. */
+static inline size_t kvi_tree_bytes(unsigned depth)
+{
+    return depth > 0 ? sizeof(kvi_sum) << depth : 0;
+}
+
+/** Replaces the sum `old` of one object by `new`; either may be none. The token belongs to the
+ *  tree's partition. */
+void kvi_tree_change(kvi_tree *t, uint64_t token, kvi_sum old, kvi_sum new);
+
+/** Returns the sum of a range within the tree's partition. level: at least bits, at most bits +
+ *  depth. */
+kvi_sum kvi_tree_range(const kvi_tree *t, unsigned level, uint64_t index);
+
+/** Merges neighbouring buckets until there are 2^depth, if there are more. */
+void kvi_tree_coarsen(kvi_tree *t, const kvi_mem *mem, unsigned depth);
+
+/** Makes the tree of one of the 2^splits equal parts of a partition. `keys` is then an estimate,
+ *  until the tree is built again. whole: its depth is at least splits, unless it is empty.
+ *  KV_ENOMEM. */
+int kvi_tree_part(const kvi_tree *whole, const kvi_mem *mem, unsigned splits, uint32_t index,
+                  kvi_tree *out) KVI_NODISCARD;
+
+/** Returns the depth of such a part. */
+static inline unsigned kvi_tree_part_depth(const kvi_tree *whole, unsigned splits)
+{
+    return whole->depth > splits ? whole->depth - splits : 0;
+}
+
+/** Returns the depth for this number of keys. */
+unsigned kvi_tree_depth_for(uint64_t keys);
+
+static inline bool kvi_tree_is_too_coarse(const kvi_tree *t)
+{
+    return t->depth < KVI_TREE_DEPTH_MAX &&
+           t->keys >> t->depth > (uint64_t)KVI_TREE_BUCKET_KEYS * KVI_TREE_TOO_COARSE_FACTOR;
+}
+
+#endif

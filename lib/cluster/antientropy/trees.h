@@ -1,0 +1,295 @@
+/*
+ * The Merkle trees (tree.h) of a replica. A keyspace with slots has one tree, in a slot, for each
+ * partition that this node shares with another one. A keyspace without slots has a summary: one sum
+ * for each node that shares keys of it, and a bitmap of the token ranges in use. A run is a scan
+ * that builds the trees of some adjacent slots, or one summary. What is said of trees holds for
+ * summaries, too, but they are not saved.
+ *
+ * 1. A known tree is exact: it matches the store up to the last update that has ended. An unknown
+ *    tree has no sum, and equals no other. After a start, only trees that were saved by a clean
+ *    close are known.
+ * 2. A tree is built by a scan of its range in a snapshot. Updates after the snapshot are added
+ *    when they end, in any order (replica/sum.h). So writes continue meanwhile, and no crash leaves
+ *    a wrong tree. A snapshot may or may not show ingested objects (replica/intake.h), so a run
+ *    that meets an ingestion is discarded.
+ * 3. Known trees are built again from time to time, beside those in use, and compared. A wrong tree
+ *    is replaced, counted and logged.
+ * 4. The trees use at most a sixteenth of the memory budget, and the sums of the summaries another.
+ *    If that is too little, trees get fewer buckets, with more keys in each.
+ * 5. The default keyspace has slots, and so has each one with more than KVI_TREES_SUMMARY_KEYS
+ *    keys, as far as there is memory; larger keyspaces displace smaller ones.
+ * 6. Lack of memory leaves no sum unknown. A sum that a summary cannot give is KVI_TREES_COARSE,
+ *    and its range is compared key by key. So a keyspace without slots costs a scan whenever two
+ *    replicas differ in it, and a scan in each exchange if its summary has no memory either.
+ *
+ * trees.c owns the trees, trees_slots.c adapts them to the ring, trees_balance.c decides which
+ * keyspaces have slots, trees_build.c builds them, trees_save.c saves them when the node closes.
+ * Used by replication alone; the node's owner thread.
+ */
+#ifndef KVI_ANTIENTROPY_TREES_H
+#define KVI_ANTIENTROPY_TREES_H
+
+#include "cluster/antientropy/tree.h"
+#include "cluster/port/cluster.h"
+#include "cluster/port/effects.h"
+#include "cluster/port/pager.h"
+#include "cluster/port/timer.h"
+#include "cluster/replica/intake.h"
+#include "cluster/replica/update.h"
+#include "system/base/budget.h"
+#include "system/base/map.h"
+
+#define KVI_TREES_BUDGET_DIVISOR 16u   /* the trees use at most 1/16 of the budget */
+#define KVI_TREES_SUMMARY_KEYS   1024u /* about one page of digests */
+#define KVI_TREES_CELL_BITS      10u   /* a summary divides the tokens into 2^10 cells */
+
+/* The limits of a run: its trees, all their buckets together, and the keys and bytes of a page.
+ * Then the pause after each page, and the time between two runs that only verify trees. */
+#define KVI_TREES_RUN_MAX     64u
+#define KVI_TREES_RUN_BUCKETS 65536u
+#define KVI_TREES_PAGE_KEYS   1024u
+#define KVI_TREES_PAGE_BYTES  (size_t)(256u << 10)
+#define KVI_TREES_PAUSE_NS    UINT64_C(500000)
+#define KVI_TREES_RETRY_NS    (10 * KVI_SECOND_NS) /* pause after a run that failed */
+#define KVI_TREES_INTAKE_NS   (100 * KVI_MS_NS)    /* pause after a run that met an ingestion */
+#define KVI_TREES_VERIFY_NS   KVI_MINUTE_NS
+
+typedef struct kvi_trees_slot {
+    uint32_t partition;
+    bool known;
+    bool doubted;         /* the last run has built a different tree */
+    bool low_memory;      /* there was not enough memory for the depth that it should have */
+    uint8_t wanted_depth; /* the depth that the last run has found necessary; 0: none */
+    uint64_t since;       /* includes all writes up to this sequence number */
+    kvi_tree tree;
+} kvi_trees_slot;
+
+/** The sum of the objects that this node shares with a node. */
+typedef struct kvi_trees_share {
+    uint64_t node;
+    kvi_sum sum;
+} kvi_trees_share;
+
+typedef struct kvi_trees_summary {
+    uint64_t used[(1u << KVI_TREES_CELL_BITS) / 64]; /* a bit for each cell that may have objects */
+    bool lacks_shares; /* there was no memory for them, or the ring has changed */
+    uint32_t count;
+    kvi_trees_share *shares; /* a node that is not listed shares no object */
+} kvi_trees_summary;
+
+typedef struct kvi_trees_space {
+    uint32_t space;
+    unsigned n; /* number of replicas */
+    uint32_t count;
+    kvi_trees_slot *slots; /* sorted by partition */
+
+    /* Instead of slots: */
+    bool summarized;
+    bool rescan; /* the summary is to be built again, to get its shares */
+    /* All stored objects, also those of other nodes' partitions. `low_memory`: there was no memory
+     * for slots. */
+    kvi_trees_slot whole;
+    kvi_trees_summary summary;
+} kvi_trees_space;
+
+/** The partitions that this node shares in keyspaces with the same number of replicas. */
+typedef struct kvi_trees_placement {
+    uint64_t hash; /* of the partitions and their nodes; 0: no keyspace has this number */
+    uint32_t count;
+    uint32_t *partitions; /* sorted */
+} kvi_trees_placement;
+
+/** A scan that builds the trees of some adjacent slots, or a summary. */
+typedef struct kvi_trees_run {
+    bool active, scanning;
+    bool stale;         /* the slots have changed, so its trees will be discarded */
+    bool met_ingestion; /* the same, because the snapshot has changed */
+    uint64_t token_first, token_last;
+    uint32_t space_at, first, count; /* index in trees.spaces; range of its slots */
+    uint32_t done;                   /* number of complete trees */
+    kvi_tree trees[KVI_TREES_RUN_MAX];
+    bool summarizes; /* it builds `summary`, and trees[0] for the whole keyspace; count is 0 */
+    kvi_trees_summary summary;
+    kvi_store_snapshot snapshot;
+    kvi_pager pager;
+} kvi_trees_run;
+
+typedef struct kvi_trees_stats {
+    uint64_t built; /* including those built to verify others */
+    uint64_t wrong;
+} kvi_trees_stats;
+
+typedef struct kvi_trees {
+    const kvi_mem *mem;
+    kvi_effects *effects;
+    kvi_cluster *cluster;
+    kvi_budget *budget;       /* NULL: unlimited */
+    const kvi_map *locked;    /* updates in progress, by token; NULL: unknown */
+    const kvi_intake *intake; /* NULL: nothing is ingested */
+    uint64_t seed;            /* of the sums */
+    uint64_t epoch;           /* of the ring that the slots match; 0: none */
+    unsigned bits;            /* of that ring */
+    uint32_t count;
+    kvi_trees_space *spaces;                            /* sorted by id */
+    kvi_trees_placement placements[KVI_RING_N_MAX + 1]; /* by number of replicas */
+    size_t share_bytes;                                 /* memory of the shares of all summaries */
+    uint64_t unknown; /* shared partitions without a known tree or summary */
+    kvi_trees_stats stats;
+    bool closing;
+
+    /* trees_build.c */
+    uint32_t run_max; /* slots of the next run: 1 after a failure, then doubled each time */
+    kvi_trees_run run;
+    uint64_t resume_ns;
+    bool maybe_due;                     /* some tree may have to be built */
+    uint32_t due_space, due_slot;       /* where to look for it */
+    uint64_t verify_ns;                 /* when to verify the next trees */
+    uint32_t verify_space, verify_slot; /* which trees */
+} kvi_trees;
+
+/** Allocates nothing. budget may be NULL. */
+void kvi_trees_init(kvi_trees *t, const kvi_mem *mem, kvi_effects *effects, kvi_cluster *cluster,
+                    kvi_budget *budget);
+/** No effect may be pending. */
+void kvi_trees_deinit(kvi_trees *t);
+
+/** Follows the changes of an update whose write has ended (kvi_updates_listen()). user is a
+ *  kvi_trees. */
+void kvi_trees_updated(void *user, const kvi_update *u);
+/** An object has changed from `found` to `bytes`, either of them empty for "no object", with the
+ *  write of this sequence number. */
+void kvi_trees_changed(kvi_trees *t, uint32_t space, uint64_t token, kvi_slice physical,
+                       kvi_slice found, kvi_slice bytes, uint64_t seq);
+/** Returns what an object adds to kvi_tree.bytes: its size and that of the user's key. */
+static inline uint64_t kvi_trees_size_of(kvi_slice physical, kvi_slice object)
+{
+    return object.len > 0 ? physical.len - sizeof(uint64_t) - 1 + object.len : 0;
+}
+/** Builds the trees from this slot of t->spaces[space_at] on again, without waiting for their
+ *  turn. */
+void kvi_trees_verify_soon(kvi_trees *t, uint32_t space_at, uint32_t slot);
+/** Gives the tree of a token's partition enough buckets for this number of keys, if it is empty.
+ *  That saves the scan that would build it again when the keys have come. */
+void kvi_trees_expect(kvi_trees *t, uint32_t space, uint64_t token, uint64_t keys);
+/** A write has ended with an unknown outcome: the tree becomes unknown. */
+void kvi_trees_invalidate(kvi_trees *t, uint32_t space, uint64_t token);
+/** Does the same for each partition with a token from first to last. */
+void kvi_trees_invalidate_between(kvi_trees *t, uint32_t space, uint64_t first, uint64_t last);
+
+/** Whether the trees know the sum of a range (tree.h). */
+enum kvi_trees_say {
+    KVI_TREES_KNOWN = 0,   /* *sum is valid */
+    KVI_TREES_UNKNOWN = 1, /* a tree of the range is not built */
+    KVI_TREES_COARSE = 2   /* the range is smaller than a bucket, or its keyspace has no slots */
+};
+
+/** Computes the sum of a range, to compare it with that of the node `with`. If the range has
+ *  several partitions, the sum includes only those that both nodes share. A single partition, or a
+ *  part of one, is always included. space 0 with level 0: all keyspaces together. */
+enum kvi_trees_say kvi_trees_sum(const kvi_trees *t, uint64_t with, uint32_t space, unsigned level,
+                                 uint64_t index, kvi_sum *sum);
+/** Returns the level of the buckets of the tree that contains this range, or `level` if that tree
+ *  is unknown. The range lies within one partition. */
+unsigned kvi_trees_leaf_level(const kvi_trees *t, uint32_t space, unsigned level, uint64_t index);
+
+/** Returns true if the keyspace has a summary instead of slots. */
+bool kvi_trees_is_summarized(const kvi_trees *t, uint32_t space);
+/** Returns true if a summary shows that this node stores no object with a token from first to last.
+ *  false: it may store some. A write that has not ended does not count. */
+bool kvi_trees_is_empty(const kvi_trees *t, uint32_t space, uint64_t first, uint64_t last);
+
+/** Returns true if the regular exchanges with the node `with` include the partition. They do if
+ *  reads ask both nodes for it. */
+bool kvi_trees_compares(const kvi_trees *t, uint64_t with, uint32_t space, uint32_t partition);
+/** Returns true if there is any such partition. */
+bool kvi_trees_compares_any(const kvi_trees *t, uint64_t with);
+
+/** Builds and verifies the trees of a kvi_trees, page by page. */
+extern const kvi_timer kvi_trees_timer;
+
+/** Ends the run, and starts no other. No scan may be in progress. */
+void kvi_trees_stop(kvi_trees *t);
+
+/** Returns the partition of a token in the ring that the slots match. */
+static inline uint32_t kvi_trees_partition(const kvi_trees *t, uint64_t token)
+{
+    return t->bits > 0 ? (uint32_t)(token >> (64 - t->bits)) : 0;
+}
+
+/** Adapts the slots to the ring if it has changed. Called before sums are needed. */
+void kvi_trees_follow_ring(kvi_trees *t);
+/** Returns true if the slots match the ring. false: there was no memory to adapt them. */
+static inline bool kvi_trees_match_ring(const kvi_trees *t)
+{
+    return t->cluster->ring && t->epoch == kvi_ring_epoch(t->cluster->ring);
+}
+
+/* --- trees_save.c: saving trees --------------------------------------------------------------- */
+
+/** A position in an iteration over all trees; zeros: the start. */
+typedef struct kvi_trees_position {
+    uint32_t space, slot;
+} kvi_trees_position;
+
+/** Encodes the next known tree for the next session. Called when the node closes, after its last
+ *  write of an object; incarnation: of this session. KV_ENOTFOUND: there are no more. KV_ENOMEM. */
+int kvi_trees_save(const kvi_trees *t, kvi_trees_position *at, uint32_t incarnation, kvi_buf *key,
+                   kvi_buf *value) KVI_NODISCARD;
+/** Takes a saved tree if it is valid for a session with this incarnation. Called before any object
+ *  is written; since: the sequence number of the store. */
+void kvi_trees_restore(kvi_trees *t, kvi_slice key, kvi_slice value, uint32_t incarnation,
+                       uint64_t since);
+
+/* --- between the files of trees --------------------------------------------------------------- */
+
+/** Return NULL if there is no tree for this keyspace, or for this partition of it. */
+kvi_trees_space *kvi_trees_find_space(const kvi_trees *t, uint32_t id);
+kvi_trees_slot *kvi_trees_find_slot(const kvi_trees_space *space, uint64_t partition);
+/** Frees all keyspaces and placements. */
+void kvi_trees_free_spaces(kvi_trees *t);
+/** Returns NULL if this node has no tree for the partition. */
+kvi_trees_slot *kvi_trees_slot_of(const kvi_trees *t, uint32_t space, uint32_t partition);
+/** Returns the tree that the run builds for a slot of this keyspace; NULL: none, or it is
+ *  complete. */
+kvi_tree *kvi_trees_building(kvi_trees *t, const kvi_trees_space *space,
+                             const kvi_trees_slot *slot);
+
+/** Reserves memory for buckets of this depth, or of the greatest lower depth that there is memory
+ *  for. Returns the depth. */
+unsigned kvi_trees_reserve(kvi_trees *t, unsigned depth);
+void kvi_trees_release(kvi_trees *t, size_t bytes);
+
+/** Returns true if a keyspace with a summary should have slots, and there may be memory for
+ *  them. */
+static inline bool kvi_trees_wants_slots(const kvi_trees_space *space)
+{
+    return !space->whole.low_memory && (space->space == KVI_RING_SPACE_DEFAULT ||
+                                        space->whole.tree.keys > KVI_TREES_SUMMARY_KEYS);
+}
+/** Replace the summary of a keyspace by slots with unknown trees, or its slots by an unknown
+ *  summary. The slots match the ring, and no run may go on with this keyspace. false: there is no
+ *  memory, and the summary stays. */
+bool kvi_trees_give_slots(kvi_trees *t, kvi_trees_space *space);
+void kvi_trees_take_slots(kvi_trees *t, kvi_trees_space *space);
+
+/** trees_balance.c: takes the slots of keyspaces that have become small, and tries again what has
+ *  failed for lack of memory. Called every KVI_TREES_VERIFY_NS, while there is no run. */
+void kvi_trees_balance(kvi_trees *t);
+
+/* trees_summary.c */
+
+/** Replaces the sum `old` of one object by `new`, in a keyspace with n replicas. */
+void kvi_trees_summary_change(kvi_trees *t, kvi_trees_summary *s, unsigned n, uint64_t token,
+                              kvi_sum old, kvi_sum new);
+/** Adds the sum of a range to *sum, as kvi_trees_sum() defines it. */
+enum kvi_trees_say kvi_trees_summary_sum(const kvi_trees *t, const kvi_trees_space *space,
+                                         uint64_t with, unsigned level, uint64_t index,
+                                         kvi_sum *sum);
+bool kvi_trees_summary_is_empty(const kvi_trees_summary *s, uint64_t first, uint64_t last);
+/** Returns true if the budget of the summaries allows this number of further shares. */
+bool kvi_trees_summary_has_space(const kvi_trees *t, size_t shares);
+void kvi_trees_summary_drop_shares(kvi_trees *t, kvi_trees_summary *s);
+/** Makes it the summary of an empty keyspace, which holds no memory. */
+void kvi_trees_summary_clear(kvi_trees *t, kvi_trees_summary *s);
+
+#endif

@@ -1,0 +1,487 @@
+/*
+ * Builds the Merkle trees; see trees.h for the contract.
+ *
+ *   a run: snapshot -> page -> pause -> page … -> its trees are known
+ *
+ * A run builds the trees of adjacent slots, so that many small partitions cost only one page.
+ * Unknown trees come first, then trees that have outgrown their buckets, then all others in turn,
+ * slowly, to verify them. The first page of a partition shows how many keys it has. If its tree was
+ * started with far too few buckets, the run ends there. The next run starts that tree with more. In
+ * the same way the run for a summary ends when it shows that the keyspace should have slots.
+ */
+#include "cluster/antientropy/trees.h"
+#include "cluster/replica/key.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+#define DEPTH_FIRST 3u /* of a tree about which nothing is known */
+
+static kvi_trees_space *space_of(const kvi_trees *t)
+{
+    return &t->spaces[t->run.space_at];
+}
+
+static kvi_trees_slot *slot_at(const kvi_trees *t, uint32_t i)
+{
+    return &space_of(t)->slots[t->run.first + i];
+}
+
+kvi_tree *kvi_trees_building(kvi_trees *t, const kvi_trees_space *space, const kvi_trees_slot *slot)
+{
+    kvi_trees_run *run = &t->run;
+    uint32_t i;
+
+    if (!run->active || run->stale || space != space_of(t))
+        return NULL;
+    if (run->summarizes)
+        return &run->trees[0];
+    i = (uint32_t)(slot - space->slots);
+    if (i < run->first + run->done || i >= run->first + run->count)
+        return NULL;
+    return &run->trees[i - run->first];
+}
+
+/* --- choosing slots -------------------------------------------------------------------------- */
+
+static bool is_due(const kvi_trees_slot *slot)
+{
+    return !slot->known || slot->doubted ||
+           (kvi_tree_is_too_coarse(&slot->tree) && !slot->low_memory);
+}
+
+static unsigned depth_wanted(const kvi_trees_slot *slot)
+{
+    if (slot->wanted_depth > 0)
+        return slot->wanted_depth;
+    return slot->known ? kvi_tree_depth_for(slot->tree.keys) : DEPTH_FIRST;
+}
+
+/* Chooses the slots of a run: those from slot i of a keyspace on, up to the limits. */
+static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
+{
+    kvi_trees_space *space = &t->spaces[space_at];
+    kvi_trees_run *run = &t->run;
+    size_t buckets = 0;
+
+    run->space_at = space_at;
+    run->first = i;
+    run->count = run->done = 0;
+    run->summarizes = space->summarized;
+    for (; i < space->count && run->count < t->run_max; i++) {
+        const kvi_trees_slot *slot = &space->slots[i];
+
+        buckets += (size_t)1 << depth_wanted(slot);
+        if (run->count > 0 && (buckets > KVI_TREES_RUN_BUCKETS || (!verifies && !is_due(slot))))
+            break;
+        run->count++;
+    }
+}
+
+/* Returns true if the summary of a keyspace has to be built. Gives the keyspace slots instead if it
+ * has outgrown the summary. */
+static bool is_summary_due(kvi_trees *t, kvi_trees_space *space)
+{
+    if (!space->summarized || (kvi_trees_wants_slots(space) && kvi_trees_give_slots(t, space)))
+        return false;
+    return !space->whole.known || space->whole.doubted || space->rescan;
+}
+
+/* Chooses the next slots whose trees have to be built. Starts where the last run has ended, so that
+ * a tree that fails repeatedly does not block the others. */
+static bool choose_due(kvi_trees *t)
+{
+    uint32_t at = t->due_slot;
+
+    for (uint32_t turn = 0; turn <= t->count; turn++, at = 0) {
+        uint32_t s = t->count > 0 ? (t->due_space + turn) % t->count : 0;
+
+        if (t->count > 0 && is_summary_due(t, &t->spaces[s]) && at == 0) {
+            choose(t, s, 0, false);
+            return true;
+        }
+        for (; t->count > 0 && at < t->spaces[s].count; at++)
+            if (is_due(&t->spaces[s].slots[at])) {
+                choose(t, s, at, false);
+                return true;
+            }
+    }
+    return false;
+}
+
+/* Chooses the next slots to verify. */
+static bool choose_verify(kvi_trees *t)
+{
+    for (uint32_t tries = 0; tries <= t->count; tries++) {
+        if (t->verify_space >= t->count)
+            t->verify_space = t->verify_slot = 0;
+        if (t->verify_space < t->count && t->spaces[t->verify_space].summarized) {
+            choose(t, t->verify_space++, 0, true);
+            t->verify_slot = 0;
+            return true;
+        }
+        if (t->verify_space < t->count && t->verify_slot < t->spaces[t->verify_space].count) {
+            choose(t, t->verify_space, t->verify_slot, true);
+            t->verify_slot += t->run.count;
+            return true;
+        }
+        t->verify_space++;
+        t->verify_slot = 0;
+    }
+    return false;
+}
+
+void kvi_trees_verify_soon(kvi_trees *t, uint32_t space_at, uint32_t slot)
+{
+    t->verify_space = space_at;
+    t->verify_slot = slot;
+    t->verify_ns = t->cluster->now_ns;
+    kvi_timers_invalidate(t->cluster);
+}
+
+/* --- the end of a run ------------------------------------------------------------------------ */
+
+static void free_tree(kvi_trees *t, kvi_tree *tree)
+{
+    kvi_trees_release(t, kvi_tree_bytes(tree->depth));
+    kvi_tree_deinit(tree, t->mem);
+}
+
+/* Ends the run. resume: the first of its slots that the next run may choose. */
+static void end_run(kvi_trees *t, uint32_t resume, uint64_t pause_ns)
+{
+    kvi_trees_run *run = &t->run;
+
+    KVI_ASSERT(run->active && !run->scanning);
+    for (uint32_t i = run->done; i < run->count; i++)
+        free_tree(t, &run->trees[i]);
+    kvi_trees_summary_clear(t, &run->summary);
+    t->effects->ops->release(t->effects, &run->snapshot);
+    run->active = false;
+    kvi_pager_free_page(&run->pager);
+    t->due_space = run->space_at;
+    t->due_slot = run->first + resume;
+    t->resume_ns = t->cluster->now_ns + pause_ns;
+}
+
+void kvi_trees_stop(kvi_trees *t)
+{
+    t->closing = true;
+    if (t->run.active)
+        end_run(t, 0, 0);
+}
+
+/* Returns true if an update of this partition is in progress. The snapshot may include its write
+ * although the trees have not been told of it yet. */
+static bool is_being_written(const kvi_trees *t, uint32_t partition)
+{
+    if (!t->locked)
+        return false;
+    KVI_MAP_EACH(i, t->locked)
+        if (kvi_trees_partition(t, kvi_map_at(t->locked, i)->key) == partition)
+            return true;
+    return false;
+}
+
+/* Returns true if the new tree differs from the one in use and must not replace it yet. Either the
+ * tree in use is wrong, or the snapshot includes an update that had not ended; then this run proves
+ * nothing. The first difference only schedules another run. After the second one in a row the tree
+ * in use is counted and logged as wrong, and is replaced. */
+static bool is_doubtful(kvi_trees *t, kvi_trees_slot *slot, const kvi_tree *built)
+{
+    if (!slot->known || kvi_sum_eq(slot->tree.root, built->root)) {
+        slot->doubted = false;
+        return false;
+    }
+    if (is_being_written(t, slot->partition)) {
+        slot->doubted = false;
+        return true;
+    }
+    slot->doubted = !slot->doubted;
+    if (slot->doubted) {
+        t->maybe_due = true;
+        return true;
+    }
+    t->stats.wrong++;
+    kvi_effects_log(t->effects, KV_LOG_WARN, "tree-wrong",
+                    kvi_log_number("space", space_of(t)->space),
+                    kvi_log_number("partition", slot->partition));
+    return false;
+}
+
+/* Returns true if the new tree has the same sum but fewer buckets, because memory was short. */
+static bool is_worse(const kvi_trees_slot *slot, const kvi_tree *built)
+{
+    return slot->known && kvi_sum_eq(slot->tree.root, built->root) &&
+           built->depth < slot->tree.depth && built->depth < kvi_tree_depth_for(built->keys);
+}
+
+/* Completes the next tree of the run, and puts it to use. */
+static void complete(kvi_trees *t)
+{
+    kvi_trees_run *run = &t->run;
+    kvi_trees_slot *slot = slot_at(t, run->done);
+    kvi_tree *built = &run->trees[run->done];
+    unsigned depth = kvi_tree_depth_for(built->keys);
+
+    run->done++;
+    t->stats.built++;
+    slot->wanted_depth = 0;
+    if (is_doubtful(t, slot, built) || is_worse(slot, built)) {
+        free_tree(t, built);
+        return;
+    }
+    if (depth < built->depth) {
+        kvi_trees_release(t, kvi_tree_bytes(built->depth) - kvi_tree_bytes(depth));
+        kvi_tree_coarsen(built, t->mem, depth);
+    }
+    free_tree(t, &slot->tree);
+    slot->tree = *built;
+    slot->since = run->snapshot.seq;
+    t->unknown -= !slot->known;
+    slot->known = true;
+}
+
+/* Puts the summary of the run to use. If an update is in progress, a different sum proves nothing,
+ * and the new summary is as exact as the old one. */
+static void complete_summary(kvi_trees *t)
+{
+    kvi_trees_space *space = space_of(t);
+    kvi_trees_run *run = &t->run;
+
+    t->stats.built++;
+    if (t->locked && kvi_map_count(t->locked) > 0)
+        space->whole.doubted = false;
+    else if (is_doubtful(t, &space->whole, &run->trees[0]))
+        return;
+    kvi_trees_summary_clear(t, &space->summary);
+    if (run->trees[0].keys > 0) {
+        space->summary = run->summary;
+        run->summary = (kvi_trees_summary){0};
+    }
+    t->unknown -= space->whole.known ? 0 : t->placements[space->n].count;
+    space->whole.tree = run->trees[0];
+    space->whole.since = run->snapshot.seq;
+    space->whole.known = true;
+    space->rescan = false;
+    t->maybe_due = t->maybe_due || kvi_trees_wants_slots(space);
+}
+
+/* --- pages ----------------------------------------------------------------------------------- */
+
+static int add_page(kvi_trees *t, uint64_t *last_token)
+{
+    kvi_trees_run *run = &t->run;
+    kvi_slice physical, object, key;
+    kvi_page page;
+
+    page = kvi_pager_page(&run->pager);
+    while (kvi_page_next(&page, &physical, &object)) {
+        uint32_t space = 0, partition;
+        int err = kvi_key_parse_data(physical, &space, last_token, &key);
+
+        if (err)
+            return err;
+        if (run->summarizes) {
+            kvi_sum none = {0, 0}, sum = kvi_sum_of(t->seed, physical, object);
+
+            kvi_tree_change(&run->trees[0], *last_token, none, sum);
+            run->trees[0].bytes += kvi_trees_size_of(physical, object);
+            kvi_trees_summary_change(t, &run->summary, space_of(t)->n, *last_token, none, sum);
+            continue;
+        }
+        partition = kvi_trees_partition(t, *last_token);
+        while (run->done < run->count && slot_at(t, run->done)->partition < partition)
+            complete(t);
+        if (run->done < run->count && slot_at(t, run->done)->partition == partition) {
+            kvi_tree_change(&run->trees[run->done], *last_token, (kvi_sum){0, 0},
+                            kvi_sum_of(t->seed, physical, object));
+            run->trees[run->done].bytes += kvi_trees_size_of(physical, object);
+        }
+    }
+    return kvi_pager_resume(&run->pager, &page);
+}
+
+/* Returns true if the tree that the scan has reached should have been started with more buckets.
+ * Tokens are uniform, so the keys up to this token show how many there are in all. */
+static bool too_coarse(kvi_trees *t, uint64_t token)
+{
+    const kvi_tree *tree = &t->run.trees[t->run.done];
+    unsigned bits = tree->bits, depth;
+    uint64_t part = (bits > 0 ? token << bits : token) >> 48; /* scanned share, times 2^16 */
+
+    depth = kvi_tree_depth_for((tree->keys << 16) / (part + 1));
+    if (depth <= tree->depth + 1u || tree->keys < KVI_TREES_PAGE_KEYS / 2)
+        return false;
+    if (slot_at(t, t->run.done)->low_memory)
+        return false;
+    slot_at(t, t->run.done)->wanted_depth = (uint8_t)depth;
+    return true;
+}
+
+/* Continues after a page of a summary. A keyspace that cannot be read gets slots, so that only the
+ * damaged partitions stay unknown. `keys` may be below 0 during the run, because it includes
+ * removals of objects that the scan has not reached. */
+static void summary_page_done(kvi_trees *t, int err)
+{
+    kvi_trees_space *space = space_of(t);
+    bool large = (int64_t)t->run.trees[0].keys > (int64_t)KVI_TREES_SUMMARY_KEYS;
+
+    if ((err ? !space->whole.known : large) && kvi_trees_give_slots(t, space)) {
+        end_run(t, 0, KVI_TREES_PAUSE_NS);
+    } else if (err) {
+        end_run(t, 1, KVI_TREES_RETRY_NS);
+    } else if (t->run.pager.scan.more) {
+        t->resume_ns = t->cluster->now_ns + KVI_TREES_PAUSE_NS;
+    } else {
+        complete_summary(t);
+        end_run(t, 1, KVI_TREES_PAUSE_NS);
+    }
+}
+
+static void page_done(kvi_store_scan *scan)
+{
+    kvi_trees *t = KVI_CONTAINER_OF(scan, kvi_trees, run.pager.scan);
+    kvi_trees_run *run = &t->run;
+    uint64_t token = 0;
+    int err = scan->err;
+
+    run->scanning = false;
+    if (err == KV_ECANCELED) {
+        kvi_trees_stop(t);
+        return;
+    }
+    run->stale = run->stale || (run->summarizes && !kvi_trees_match_ring(t));
+    if (!run->stale && t->intake &&
+        kvi_intake_is_ingesting(t->intake, space_of(t)->space, run->token_first, run->token_last))
+        run->stale = run->met_ingestion = true;
+    if (run->met_ingestion) {
+        t->run_max = 1; /* the other partitions need not wait */
+        end_run(t, run->summarizes ? 1 : run->done + 1, KVI_TREES_INTAKE_NS);
+        return;
+    }
+    if (!run->stale && !err)
+        err = add_page(t, &token);
+    if (run->summarizes && !run->stale) {
+        summary_page_done(t, err);
+        return;
+    }
+    t->run_max = err ? 1 : (uint32_t)kvi_min_size((size_t)2 * t->run_max, KVI_TREES_RUN_MAX);
+    if (err || run->stale) {
+        end_run(t, run->stale ? 0 : run->count, err ? KVI_TREES_RETRY_NS : 0);
+        return;
+    }
+    if (scan->more && run->done < run->count) {
+        if (too_coarse(t, token))
+            end_run(t, run->done, 0);
+        else
+            t->resume_ns = t->cluster->now_ns + KVI_TREES_PAUSE_NS;
+        return;
+    }
+    while (run->done < run->count)
+        complete(t);
+    end_run(t, run->count, KVI_TREES_PAUSE_NS);
+}
+
+static void next_page(kvi_trees *t)
+{
+    kvi_trees_run *run = &t->run;
+
+    run->pager.scan.at = &run->snapshot;
+    run->pager.scan.one_pass = true;
+    run->scanning = true;
+    kvi_pager_read(&run->pager, t->effects, KVI_TREES_PAGE_KEYS, KVI_TREES_PAGE_BYTES, page_done);
+}
+
+/* --- the beginning --------------------------------------------------------------------------- */
+
+static int begin_trees(kvi_trees *t)
+{
+    kvi_trees_run *run = &t->run;
+    unsigned bits = t->bits;
+
+    run->trees[0] = (kvi_tree){0}; /* for a summary */
+    for (uint32_t i = 0; i < run->count; i++) {
+        kvi_trees_slot *slot = slot_at(t, i);
+        unsigned wanted = depth_wanted(slot), depth = kvi_trees_reserve(t, wanted);
+        int err = kvi_tree_init(&run->trees[i], t->mem, bits, depth);
+
+        if (err) {
+            kvi_trees_release(t, kvi_tree_bytes(depth));
+            run->count = i;
+            return err;
+        }
+        slot->low_memory = depth < wanted;
+    }
+    return KV_OK;
+}
+
+/* Sets the range of the run: from its first slot to its last, with the partitions between them that
+ * have no tree. */
+static int begin_range(kvi_trees *t)
+{
+    kvi_trees_run *run = &t->run;
+    unsigned bits = t->bits;
+    uint64_t size = bits > 0 ? UINT64_C(1) << (64 - bits) : 0; /* 0: 2^64 */
+    uint64_t first = run->summarizes ? 0 : slot_at(t, 0)->partition * size;
+    uint64_t end =
+        run->summarizes ? 0 : (slot_at(t, run->count - 1)->partition + UINT64_C(1)) * size;
+
+    run->token_first = first;
+    run->token_last = end - 1;
+    return kvi_key_range(&run->pager.from, &run->pager.to, space_of(t)->space, first,
+                         kvi_slice_of(NULL, 0), end - 1);
+}
+
+static void begin_run(kvi_trees *t)
+{
+    kvi_trees_run *run = &t->run;
+    int err = begin_range(t);
+
+    if (!err)
+        err = begin_trees(t);
+    else
+        run->count = 0;
+    t->effects->ops->hold(t->effects, &run->snapshot);
+    run->active = true;
+    run->stale = run->met_ingestion = false;
+    if (err)
+        end_run(t, run->count, KVI_TREES_RETRY_NS);
+    else
+        next_page(t);
+}
+
+static uint64_t due_ns(const void *module)
+{
+    const kvi_trees *t = module;
+    const kvi_ring *ring = t->cluster->ring;
+
+    if (t->closing || t->run.scanning || !ring || kvi_ring_stage(ring) != KVI_RING_SERVING)
+        return UINT64_MAX;
+    if (t->run.active || t->maybe_due || !kvi_trees_match_ring(t))
+        return t->resume_ns;
+    return kvi_max_u64(t->resume_ns, t->verify_ns);
+}
+
+static void tick(void *module)
+{
+    kvi_trees *t = module;
+    uint64_t now = t->cluster->now_ns;
+
+    kvi_trees_follow_ring(t);
+    if (!kvi_trees_match_ring(t)) {
+        t->resume_ns = now + KVI_TREES_RETRY_NS;
+    } else if (t->run.active) {
+        next_page(t);
+    } else if (t->maybe_due && now < t->verify_ns && choose_due(t)) {
+        begin_run(t);
+    } else if (now >= t->verify_ns) {
+        t->verify_ns = now + KVI_TREES_VERIFY_NS;
+        kvi_trees_balance(t);
+        if (choose_verify(t))
+            begin_run(t);
+    } else {
+        t->maybe_due = false;
+    }
+}
+
+const kvi_timer kvi_trees_timer = {.due_ns = due_ns, .run = tick};

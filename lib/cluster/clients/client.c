@@ -1,0 +1,296 @@
+/*
+ * This node as a client that is not a member; see client_session.h for the contract.
+ *
+ * Like a member, the client keeps the states of the members in the gossip table. But the table
+ * never ticks here, and no gossip is sent: instead of each message to a member, the client sends a
+ * SESSION that asks which members are alive.
+ */
+#include <string.h>
+
+#include "cluster/clients/client.h"
+#include "cluster/peers/features.h"
+#include "system/base/check.h"
+
+_Static_assert(KVI_WIRE_CONTACT_MAX <= KVI_PEERS_ADDRESS_MAX, "an address is copied whole");
+
+void kvi_client_init(kvi_client *c, kvi_local *local)
+{
+    *c = (kvi_client){.local = local, .cluster = local->cluster, .mem = local->mem};
+    c->part = kvi_peers_add_part(local->peers, sizeof(kvi_client_view));
+    kvi_buf_init(&c->lost_spaces, c->mem);
+}
+
+void kvi_client_deinit(kvi_client *c)
+{
+    kvi_buf_deinit(&c->lost_spaces);
+}
+
+void kvi_client_resume(kvi_client *c)
+{
+    c->pending = c->no_member_answered = c->stored = true;
+}
+
+void kvi_client_forget_cluster(kvi_client *c)
+{
+    c->no_member_answered = false;
+    c->known = 0;
+    c->cluster->wrong_cluster_advice = NULL;
+}
+
+void kvi_client_leave(kvi_client *c)
+{
+    KVI_ASSERT(c->cluster->outside);
+    c->local->gone = true;
+    kvi_local_set_why(c->local, "the client has left the cluster: open the store again");
+    c->local->port->cancel(c->local->user);
+}
+
+/* --- sources ---------------------------------------------------------------------------------- */
+
+static bool is_source(const kvi_client *c, uint64_t node)
+{
+    for (unsigned i = 0; i < KVI_CLIENT_SOURCES; i++)
+        if (c->sources[i].node == node)
+            return true;
+    return false;
+}
+
+/** Chooses a random member with data that is not a source yet, if possible one that is not known to
+ *  be away. Returns 0 if all are sources. */
+static uint64_t choose_source(kvi_client *c)
+{
+    uint32_t count, first;
+    const kvi_ring_member *members = kvi_ring_members(c->cluster->ring, &count);
+    uint64_t away = 0;
+
+    first = (uint32_t)(kvi_rng_next(&c->cluster->rng) % count);
+    for (uint32_t i = 0; i < count; i++) {
+        const kvi_ring_member *member = &members[(first + i) % count];
+        enum kvi_gossip_state state = kvi_gossip_state(c->local->gossip, member->node_id);
+
+        if (member->lost || member->weight == 0 || is_source(c, member->node_id))
+            continue;
+        if (state == KVI_GOSSIP_ALIVE || state == KVI_GOSSIP_UNKNOWN)
+            return member->node_id;
+        away = member->node_id;
+    }
+    return away;
+}
+
+/** Asks the next source. If that has not answered since the last time, it is suspected and
+ *  replaced. */
+static void ask_next(kvi_client *c)
+{
+    kvi_client_source *source = &c->sources[c->turn++ % KVI_CLIENT_SOURCES];
+    const kvi_peer *peer;
+
+    if (source->awaits_answer)
+        kvi_client_suspect(c, source->node);
+    if (source->awaits_answer || source->node == 0 ||
+        !kvi_peers_find(c->local->peers, source->node)) {
+        uint64_t node = choose_source(c);
+
+        if (node != 0)
+            source->node = node;
+    }
+    peer = kvi_peers_find(c->local->peers, source->node);
+    if (!peer)
+        return;
+    source->awaits_answer = true;
+    kvi_client_request_list(c, source->node, peer->address);
+}
+
+/* --- what members say ------------------------------------------------------------------------- */
+
+void kvi_client_sign_of_life(kvi_client *c, const kvi_wire_header *h)
+{
+    kvi_peer *peer = kvi_peers_find(c->local->peers, h->from_node);
+    kvi_gossip_member known;
+
+    c->no_member_answered = false;
+    c->cluster->wrong_cluster_advice = NULL;
+    if (!peer || !kvi_gossip_find(c->local->gossip, h->from_node, &known))
+        return;
+    if (peer->session_id == 0)
+        kvi_peer_set_session(c->local->peers, peer, h->from_session_id);
+    if (known.session_id != h->from_session_id) { /* one of the two is outdated: asks the member */
+        if (c->cluster->now_ns >= peer->hello_at) {
+            peer->hello_at = c->cluster->now_ns + KVI_CLIENT_SESSION_RESEND_NS;
+            kvi_client_request_list(c, h->from_node, peer->address);
+        }
+        return;
+    }
+    kvi_client_view_of(c, peer)->suspect_until = 0;
+    known.state = KVI_GOSSIP_ALIVE;
+    kvi_gossip_set_member(c->local->gossip, c->cluster->now_ns, &known, c->local->gossip_port);
+}
+
+void kvi_client_list_received(kvi_client *c, uint64_t from, const kvi_wire_session_answer *answer)
+{
+    kvi_wire_items_iter it;
+    kvi_wire_contact contact;
+    bool whole = true;
+
+    if (!c->cluster->outside) /* the first ring document has not arrived yet */
+        return;
+    for (unsigned i = 0; i < KVI_CLIENT_SOURCES; i++)
+        c->sources[i].awaits_answer = c->sources[i].awaits_answer && c->sources[i].node != from;
+    kvi_wire_items_begin(&it, answer->items);
+    while (kvi_wire_contacts_next(&it, &contact)) {
+        kvi_peer *peer = kvi_peers_find(c->local->peers, contact.node);
+        char address[KVI_PEERS_ADDRESS_MAX + 1];
+        kvi_gossip_member member = {.node = contact.node,
+                                    .session_id = contact.session_id,
+                                    .address = address,
+                                    .incarnation = contact.incarnation,
+                                    .state = (enum kvi_gossip_state)contact.state};
+
+        if (!peer || !kvi_client_restore_check_session(c, from, peer, &contact) ||
+            (contact.node != from && member.state != KVI_GOSSIP_DEAD &&
+             c->cluster->now_ns < kvi_client_view_of(c, peer)->suspect_until &&
+             (peer->session_id == 0 || peer->session_id == contact.session_id))) {
+            whole = false;
+            continue;
+        }
+        if (contact.address.len > 0)
+            memcpy(address, contact.address.data, contact.address.len);
+        address[contact.address.len] = '\0';
+        kvi_gossip_set_member(c->local->gossip, c->cluster->now_ns, &member, c->local->gossip_port);
+    }
+    if (answer->items.count > 0) {
+        c->known = whole ? answer->known : 0;
+        c->cluster->awaits_states = false;
+    }
+    kvi_client_restore_ask(c, from);
+}
+
+void kvi_client_suspect(kvi_client *c, uint64_t node)
+{
+    kvi_peer *peer = kvi_peers_find(c->local->peers, node);
+
+    if (peer)
+        kvi_client_view_of(c, peer)->suspect_until = c->cluster->now_ns + KVI_CLIENT_SUSPECT_NS;
+    c->known = 0;
+    kvi_gossip_suspect(c->local->gossip, c->cluster->now_ns, node, c->local->gossip_port);
+}
+
+void kvi_client_refused_by(kvi_client *c, uint64_t node)
+{
+    kvi_peer *peer = kvi_peers_find(c->local->peers, node);
+
+    if (peer && !kvi_features_has(c->local, node, KVI_FEATURE_SESSIONS))
+        peer->lacks_sessions = true;
+}
+
+/* --- time ------------------------------------------------------------------------------------- */
+
+void kvi_client_ring_adopted(kvi_client *c)
+{
+    bool is = !kvi_ring_member_of(c->cluster->ring, c->cluster->self);
+
+    KVI_ASSERT(!is || c->cluster->outside || c->pending);
+    if (c->pending && is) {
+        c->cluster->outside = c->cluster->awaits_states = true;
+        /* One that does not listen asks only its seeds at first, below. A member's own address may
+         * be out of reach, and the member would be suspected before its seed has answered. */
+        c->ask_at =
+            c->cluster->now_ns +
+            (c->local->only_connects && c->local->join.seed_count > 0 ? KVI_CLIENT_ASK_NS : 0);
+    }
+    c->local->peers->is_client = c->cluster->outside;
+    for (uint32_t i = 0; c->pending && c->local->only_connects && i < c->local->join.seed_count;
+         i++)
+        kvi_client_request_list(c, 0, c->local->join.seeds[i]);
+    c->pending = false;
+}
+
+static bool any_alive(const kvi_client *c)
+{
+    for (uint32_t i = 0; i < kvi_gossip_count(c->local->gossip); i++) {
+        kvi_gossip_member member;
+
+        kvi_gossip_at(c->local->gossip, i, &member);
+        if (member.state == KVI_GOSSIP_ALIVE)
+            return true;
+    }
+    return false;
+}
+
+bool kvi_client_searches_cluster(const kvi_client *c)
+{
+    if (!c->cluster->outside || c->local->join.seed_count == 0 || c->cluster->now_ns < c->search_at)
+        return false;
+    return c->no_member_answered || (!kvi_ring_is_used(c->cluster->ring) && !any_alive(c));
+}
+
+/** Returns true if a key has the same token in both rings, and each keyspace of `ring` has the same
+ *  id and name in `other`, or was dropped there. */
+static bool has_data_of(const kvi_ring *other, const kvi_ring *ring)
+{
+    uint32_t count;
+    const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
+
+    if (kvi_ring_token_seed(other) != kvi_ring_token_seed(ring))
+        return false;
+    for (uint32_t i = 0; i < count; i++) {
+        const kvi_ring_space *space = kvi_ring_space_of(other, spaces[i].id);
+
+        if (space ? strcmp(space->name, spaces[i].name) != 0
+                  : !kvi_ring_is_dropped(other, spaces[i].id))
+            return false;
+    }
+    return true;
+}
+
+bool kvi_client_may_follow(kvi_client *c, const kvi_ring *other)
+{
+    if (!kvi_client_searches_cluster(c))
+        return false;
+    if (kvi_ring_first_bits(other) == kvi_ring_first_bits(c->cluster->ring) &&
+        (!kvi_ring_is_used(c->cluster->ring) || has_data_of(other, c->cluster->ring)))
+        return true;
+    if (!c->cluster->wrong_cluster_advice)
+        kvi_local_log(c->local, KV_LOG_WARN, "seeds-of-another-cluster",
+                      kvi_log_id("node", c->cluster->self));
+    c->cluster->wrong_cluster_advice =
+        "; the seeds are of another cluster: to use that one, open the client with an "
+        "empty directory";
+    return false;
+}
+
+/** Asks the next seed if no member is alive: all members may have moved, and the seed may know
+ *  their addresses. Also asks it if this client searches its cluster, or does not listen. */
+static void ask_seed(kvi_client *c)
+{
+    const char *seed;
+
+    if (c->local->join.seed_count == 0)
+        return;
+    seed = c->local->join.seeds[c->local->join.seed_next];
+    c->local->join.seed_next = (c->local->join.seed_next + 1) % c->local->join.seed_count;
+    if (c->local->only_connects || !any_alive(c))
+        kvi_client_request_list(c, 0, seed);
+    if (kvi_client_searches_cluster(c))
+        kvi_local_send_join(c->local, seed);
+}
+
+static uint64_t due_ns(const void *module)
+{
+    const kvi_client *c = module;
+
+    return c->cluster->outside && c->cluster->ring && !c->local->gone ? c->ask_at : UINT64_MAX;
+}
+
+static void tick(void *module)
+{
+    kvi_client *c = module;
+    unsigned count = c->known == 0 ? KVI_CLIENT_SOURCES : 1; /* no valid list: all of them */
+
+    c->ask_at = c->cluster->now_ns + KVI_CLIENT_ASK_NS;
+    kvi_gossip_advance(c->local->gossip, c->cluster->now_ns);
+    ask_seed(c);
+    for (unsigned i = 0; i < count; i++)
+        ask_next(c);
+}
+
+const kvi_timer kvi_client_timer = {.due_ns = due_ns, .run = tick};

@@ -1,0 +1,102 @@
+/*
+ * This node as a client that is not a member. client_session.h has the contract of both sides.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_CLIENTS_CLIENT_H
+#define KVI_CLIENTS_CLIENT_H
+
+#include "cluster/clients/client_session.h"
+#include "cluster/port/timer.h"
+
+#define KVI_CLIENT_SOURCES    3u
+#define KVI_CLIENT_ASK_NS     KVI_SECOND_NS
+#define KVI_CLIENT_SUSPECT_NS (2 * KVI_SECOND_NS)
+/* A client that no known member answers begins to ask its seeds this long after it was opened. */
+#define KVI_CLIENT_SEEDS_NS   (2 * KVI_SECOND_NS)
+
+/** A source: a member that the client asks which members are alive. */
+typedef struct kvi_client_source {
+    uint64_t node;      /* 0: not chosen yet */
+    bool awaits_answer; /* it was asked, and has not answered yet */
+} kvi_client_source;
+
+/** What a client has noticed of a member; a part of its peer. */
+typedef struct kvi_client_view {
+    uint64_t suspect_until; /* until then the client ignores what others report of the member */
+    uint64_t confirmed_session_id; /* by another member (client_restore.c) */
+} kvi_client_view;
+
+/** This node as a client. kvi_cluster.outside says whether it is one. */
+typedef struct kvi_client {
+    kvi_local *local;
+    kvi_cluster *cluster; /* that of local, like mem */
+    const kvi_mem *mem;
+    kvi_peer_part part;
+
+    bool pending; /* was opened as a client, and is neither one nor a member yet */
+    kvi_client_source sources[KVI_CLIENT_SOURCES];
+    unsigned turn;
+    uint64_t ask_at;
+    uint64_t known; /* of the last SESSION_ANSWER, if all of it was accepted; else 0 */
+    /* No member of the ring document has responded since the store was opened. */
+    bool no_member_answered;
+    uint64_t search_at;
+    /* client_restore.c */
+    bool stored;               /* the document is from the disk, and was not compared yet */
+    uint64_t restarts_checked; /* kvi_cluster.restarts when it was last compared */
+    uint64_t check_at;         /* when a member may be asked for its document again */
+    kvi_buf lost_spaces;       /* kvi_cluster.lost_spaces */
+} kvi_client;
+
+static inline kvi_client_view *kvi_client_view_of(const kvi_client *c, const kvi_peer *peer)
+{
+    return kvi_peer_part_of(peer, c->part);
+}
+
+void kvi_client_init(kvi_client *c, kvi_local *local);
+void kvi_client_deinit(kvi_client *c);
+/** Takes note that the store has the ring document of a client, so this node remains one. */
+void kvi_client_resume(kvi_client *c);
+/** Forgets what the client knows of its cluster, because it follows another one. */
+void kvi_client_forget_cluster(kvi_client *c);
+/** Ends this client, which is no member: it takes no more requests. */
+void kvi_client_leave(kvi_client *c);
+
+/** Takes note that a ring document has come into force. Decides whether this node is a client or a
+ *  member. */
+void kvi_client_ring_adopted(kvi_client *c);
+/** Takes note that an envelope of a member has arrived: it is alive. */
+void kvi_client_sign_of_life(kvi_client *c, const kvi_wire_header *h);
+/** Takes an answer to kvi_client_request_list(). */
+void kvi_client_list_received(kvi_client *c, uint64_t from, const kvi_wire_session_answer *answer);
+/** Asks a member which members are alive. An answer also shows that it is alive itself. node 0: any
+ *  node at this address. */
+void kvi_client_request_list(kvi_client *c, uint64_t node, const char *address);
+/** Suspects a member, because it does not answer or no node was found at its address. */
+void kvi_client_suspect(kvi_client *c, uint64_t node);
+/** Takes note that a member has refused this node because it is not a member. Avoids that member
+ *  from now on, unless its version has client sessions. */
+void kvi_client_refused_by(kvi_client *c, uint64_t node);
+/** Returns true if this client searches its cluster under another UUID (6, 7). */
+bool kvi_client_searches_cluster(const kvi_client *c);
+/** Returns true if the client may adopt this document of such a cluster. If not, error details tell
+ *  from now on what to do. */
+bool kvi_client_may_follow(kvi_client *c, const kvi_ring *other);
+/** Asks the next nodes for their lists of members, for a kvi_client. */
+extern const kvi_timer kvi_client_timer;
+
+/* --- the client of a restored cluster (client_restore.c) -------------------------------------- */
+
+/** Takes a contact from the list of member `from`. Returns false if it must be ignored for now. */
+bool kvi_client_restore_check_session(kvi_client *c, uint64_t from, kvi_peer *peer,
+                                      const kvi_wire_contact *contact);
+/** Asks a member that has just answered for its ring document, if the cluster may be restored. */
+void kvi_client_restore_ask(kvi_client *c, uint64_t member);
+/** Takes a document of this client's cluster, decoded and encoded. Returns true if the client must
+ *  adopt it although its epoch is not higher. */
+bool kvi_client_restore_rolls_back(kvi_client *c, const kvi_ring *ring, kvi_slice document);
+/** Notes the keyspaces that are lost by the document that the client adopts next. KV_ENOMEM. */
+int kvi_client_restore_bind_spaces(kvi_client *c, const kvi_ring *ring) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,75 @@
+/*
+ * Clients (KV_CLIENT) that are not members. They are in no ring document and take no part in
+ * gossip. No ring change and no tombstone collection waits for them.
+ *
+ * A node knows a client by its client session, which exists only in the memory of that node. Here
+ * and in client_session.c, a session is a client session.
+ *
+ * 1. Each envelope of a client begins with a SESSION message, which opens a session at the receiver
+ *    or renews it. So it makes no difference if a node has restarted, or has dropped the session.
+ *    An envelope with a fragment has no space for a SESSION, and is sent after one that has it.
+ * 2. A session ends if the client has been silent for KVI_CLIENT_SESSION_TIMEOUT_NS, or if no node
+ *    is found at its address. If there are more than kvi_peers.clients_max sessions, that of the
+ *    client that has been silent for longest ends.
+ * 3. A client may send messages that concern its own requests and, like any member, ask voters to
+ *    change the ring. All other messages are refused. Reads, scans and repairs depend on the ring
+ *    document. They are accepted only if the client's document is at least as new as that of the
+ *    node, because a ring change does not wait for clients.
+ * 4. A client sends its requests directly to the nodes that have the data. It gets the list of
+ *    living members from KVI_CLIENT_SOURCES members, its sources, and asks one of them every
+ *    KVI_CLIENT_ASK_NS. What the client has noticed itself takes precedence for
+ *    KVI_CLIENT_SUSPECT_NS, unless the member has restarted or is reported dead.
+ * 5. If a living member runs a version without client sessions, the client joins as a member
+ *    without data (decisions/client_members.c). A node of such a version that starts later does not
+ *    serve the client, which then avoids that node.
+ * 6. A store on disk keeps the ring document of its client. While it was closed, its cluster may
+ *    have been restored with another UUID. So until a member that the document names has responded,
+ *    the client also asks its seeds, as a node without a cluster does. It follows the cluster that
+ *    responds if that has the same data (kvi_client_may_follow()), because requests in progress
+ *    contain tokens and keyspace ids.
+ * 7. The members of an unused cluster may switch to another one (membership/bootstrap.c), and do
+ *    not respond to the client then. So if no member of an unused cluster is alive, the client also
+ *    asks its seeds, and follows any cluster that responds. It has no requests in progress yet.
+ * 8. A client follows a cluster that was restored with the same UUID (client_restore.c).
+ * 9. A client need not listen. Then a node can reach it only after it has sent to that node, by the
+ *    name that the node's transport gives. So only the receiver of a request may answer it. Such a
+ *    client never asks to join. It keeps in touch with all its seeds, because one may be a port
+ *    forward, and the only way to its node.
+ * 10. A client whose credential is not that of a node never asks to join either (node/roles.h). A
+ *    session belongs to one role: an envelope of another role begins a new one.
+ *
+ * This header has the side of the node, client.h that of the client. All functions run on the owner
+ * thread.
+ */
+#ifndef KVI_CLIENTS_CLIENT_SESSION_H
+#define KVI_CLIENTS_CLIENT_SESSION_H
+
+#include "cluster/peers/local.h"
+#include "cluster/port/timer.h"
+#include "cluster/wire/envelope.h"
+
+/* The address in the SESSION of a client that does not listen. */
+#define KVI_CLIENT_NO_ADDRESS         "(none)"
+#define KVI_CLIENT_SESSION_TIMEOUT_NS (5 * KVI_MINUTE_NS)
+/* Pause between two ring documents to one client, and between two requests of a client to a member
+ * that may have restarted. */
+#define KVI_CLIENT_SESSION_RESEND_NS  (50 * KVI_MS_NS)
+
+/** Takes an envelope of a node that belongs to no cluster yet. If it begins with a SESSION, it is
+ *  from a client: opens a session, and returns true. The caller then sends the ring document to the
+ *  client's address. A client that knows the document has thus proved that it receives messages
+ *  there. address and role: from the transport; "": unknown. */
+bool kvi_client_session_introduce(kvi_local *local, const kvi_wire_header *h, const char *address,
+                                  uint8_t role, kvi_wire_reader messages);
+/** Returns true if an envelope that is not from a member is from a client: it begins with a
+ *  SESSION, or belongs to an open session. Opens or renews the session. */
+bool kvi_client_session_admit(kvi_local *local, const kvi_wire_header *h, const char *address,
+                              uint8_t role, kvi_wire_reader messages);
+/** Returns true if a client whose ring document has this epoch may send such a message now. */
+bool kvi_client_session_may_send(const kvi_local *local, enum kvi_wire_kind kind, uint64_t epoch);
+/** Answers a SESSION that asks which members are alive. */
+void kvi_client_session_send_list(kvi_local *local, uint64_t from, const kvi_wire_session *session);
+/** Ends the sessions of clients that have been silent for too long. Its module is a kvi_local. */
+extern const kvi_timer kvi_client_session_timer;
+
+#endif

@@ -1,0 +1,29 @@
+/*
+ * Waits until this node has a ring document, and, as a client, the states of the members. For
+ * kv_wait_cluster().
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_COORDINATOR_AWAIT_RING_H
+#define KVI_COORDINATOR_AWAIT_RING_H
+
+#include "cluster/coordinator/coordinator.h"
+#include "cluster/jobs/job.h"
+#include "system/base/error.h"
+
+/** Belongs to the coordinator from kvi_await_ring_begin() until done has begun. */
+typedef struct kvi_await_ring {
+    uint64_t timeout_ns;                    /* set by the caller, like done */
+    void (*done)(struct kvi_await_ring *a); /* called once, never inside the begin */
+    int err;                                /* KV_OK, KV_EUNAVAILABLE, KV_ECANCELED */
+    char detail[KVI_ERROR_DETAIL_MAX + 1];
+    kvi_job job;
+    uint64_t deadline_ns;
+} kvi_await_ring;
+
+/** KV_ECANCELED, KV_ENOMEM: done is not called. */
+int kvi_await_ring_begin(kvi_coordinator *c, kvi_await_ring *a) KVI_NODISCARD;
+/** Takes note that kvi_cluster.awaits_states has ended. */
+void kvi_await_ring_wake(kvi_coordinator *c);
+
+#endif

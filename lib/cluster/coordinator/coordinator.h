@@ -1,0 +1,99 @@
+/*
+ * The coordinator: executes the requests of clients. Each request is an explicit state machine.
+ *
+ * 1. The first reachable primary of a key puts its writes in order. If this node is another
+ *    primary, it usually coordinates a write itself, and the first one checks the version
+ *    (origin_direct.c). Otherwise the write is sent there as a FORWARD, with a sequence number of
+ *    this session. The node that receives a read from its client also coordinates it.
+ * 2. A FORWARD is executed at most once: the receiver keeps a window of the sequence numbers that
+ *    each origin has used (dedup.h). The origin repeats it to the same session of the same node.
+ *    It gives the write to another node only if the first one answered that nothing was done and
+ *    never will be, or if witnesses have promised that (replica/witness.h).
+ * 3. w (kv_op.w) counts distinct nodes that hold the write with the requested durability. A
+ *    fallback replica holds it with a durable hint. It does not count in addition to its primary,
+ *    because it drops its copy when that has the write. A delete that finds nothing on r replicas
+ *    writes nothing, and counts those. r (kv_op.r) counts distinct nodes that answered, except
+ *    fallback replicas that have nothing.
+ * 4. KV_OK means that w nodes were reached. KV_EUNAVAILABLE means that nothing was written
+ *    anywhere. Every other outcome is KV_EUNCERTAIN, with the counts.
+ * 5. After its answer a write continues until each replica holds it, or a hint exists for it. A
+ *    read continues until the stale replicas that it found are repaired. These jobs share an eighth
+ *    of the memory budget (backlog.c).
+ * 6. At most KVI_REQUESTS_MAX requests run at a time. Further ones are refused with KV_EBUSY,
+ *    before anything is done. So are those that wait too long for their turn (jobs/admission.h).
+ *
+ * Step functions of the node's owner thread. Time is cluster->now_ns.
+ */
+#ifndef KVI_COORDINATOR_COORDINATOR_H
+#define KVI_COORDINATOR_COORDINATOR_H
+
+#include "cluster/jobs/request.h"
+#include "cluster/replica/replica.h"
+#include "cluster/tombstones/gc.h"
+#include "system/base/histogram.h"
+
+typedef struct kvi_coordinator kvi_coordinator;
+
+typedef struct kvi_coordinator_config {
+    const kvi_mem *mem;
+    kvi_effects *effects;
+    kvi_cluster *cluster;           /* the coordinator raises its births through the updates */
+    kvi_replica *replica;           /* this node's own */
+    kvi_gc *gc;                     /* holds the keys of versions that are not stored yet */
+    kvi_budget *budget;             /* for jobs that go on after their answer */
+    kvi_histogram *forward_latency; /* kv_statistics.forward_latency; NULL: not measured */
+    uint64_t hlc_bound;             /* persisted: stamps up to it may have been used */
+    /** Persists a new bound. Later calls kvi_coordinator_hlc_bounded() with the bound, or with 0 if
+     *  that failed. */
+    void (*persist_hlc)(void *user, uint64_t bound);
+    void *user;
+} kvi_coordinator_config;
+
+int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **out) KVI_NODISCARD;
+/** No request may be in progress. */
+void kvi_coordinator_free(kvi_coordinator *c);
+
+/** Starts a request. It belongs to the coordinator until its done is called. */
+void kvi_coordinator_begin(kvi_coordinator *c, kvi_request *request);
+/** Cancels a request that was started. done follows soon, with KV_ECANCELED if nothing was written
+ *  or sent, otherwise with KV_EUNCERTAIN; a read gets KV_ECANCELED. No effect if done is about to
+ *  be called. */
+void kvi_coordinator_cancel(kvi_coordinator *c, kvi_request *request);
+/** Cancels all requests, because the store closes. New ones are refused from now on. Each call
+ *  also ends the pauses of jobs that wait to try something again. */
+void kvi_coordinator_cancel_all(kvi_coordinator *c);
+/** Returns true if nothing is in progress, including work that continues after an answer. */
+bool kvi_coordinator_idle(const kvi_coordinator *c);
+
+/** Returns a pointer to the number of the last write that had witnesses. The value is kept up to
+ *  date until kvi_coordinator_free(). */
+const uint64_t *kvi_coordinator_last_write(const kvi_coordinator *c);
+
+const kvi_request_stats *kvi_coordinator_statistics(const kvi_coordinator *c);
+
+/** Handles a message from the session from_session_id of a member, or of a client if wire/kinds.h
+ *  allows that: FORWARD, FORWARD_WITNESSED, FINISH, FORWARD_ANSWER, READ_ANSWER, SCAN_ANSWER,
+ *  OFFER_ANSWER, CLAIM_ANSWER, KEEP, KEEP_ANSWER, REGISTER_ANSWER, or an APPLY_ACK whose id lacks
+ *  KVI_REPLICATION_ID. */
+void kvi_coordinator_receive(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
+                             const kvi_wire_message *m);
+
+/** Does the work that is due: new requests, timers, calls of done. To be called whenever the
+ *  deadline has passed, also if it was moved forward in the current step. */
+void kvi_coordinator_tick(kvi_coordinator *c);
+uint64_t kvi_coordinator_deadline(const kvi_coordinator *c);
+
+/** cluster->ring is a new document, or has begun to serve. */
+void kvi_coordinator_ring_changed(kvi_coordinator *c);
+/** A member has become unreachable or has restarted: requests that wait for it try other nodes. */
+void kvi_coordinator_peer_changed(kvi_coordinator *c, uint64_t node);
+/** This node was temporarily not a member. Its witnesses may have forgotten the writes of its
+ *  clients, and would promise never to take what they have taken already. So these writes are left
+ *  to their coordinators. */
+void kvi_coordinator_forgotten(kvi_coordinator *c);
+/** Implements kvi_cluster.raise_stamp_bound. */
+void kvi_coordinator_raise_stamp_bound(kvi_coordinator *c);
+/** Reports the result of persist_hlc. */
+void kvi_coordinator_hlc_bounded(kvi_coordinator *c, uint64_t bound);
+
+#endif

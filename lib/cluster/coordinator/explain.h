@@ -1,0 +1,58 @@
+/*
+ * Explains the result of a get: lists the nodes that should store the key according to the ring,
+ * and the versions that each of them stores.
+ *
+ * 1. The nodes are the primaries, in the order of the ring, and the same number of fallback
+ *    replicas that would be used first, if there are as many.
+ * 2. Each reachable node is asked for the whole object, also this one. Slow nodes are waited for
+ *    until the timeout. Unreachable ones are not, unless they return meanwhile; their answer counts
+ *    if it arrives.
+ * 3. It has no side effects: it repairs nothing and updates no latency. It is no request with which
+ *    a new cluster starts to serve (membership/membership.h, 4).
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_COORDINATOR_EXPLAIN_H
+#define KVI_COORDINATOR_EXPLAIN_H
+
+#include "cluster/coordinator/coordinator.h"
+
+#define KVI_EXPLAIN_MAX   KVI_RING_LIST_MAX /* nodes per key */
+#define KVI_EXPLAIN_SENDS 4u                /* requests to one node while it is reachable */
+
+/** What one node stores of the key. */
+typedef struct kvi_explained {
+    uint64_t node;
+    bool primary;
+    int err; /* KV_OK, KV_ENOTFOUND, KV_EUNAVAILABLE (no answer), or the node's error */
+    /* Set if err is KV_OK: */
+    uint32_t values; /* number of current values; 0: deleted or expired */
+    uint64_t digest; /* see kvi_object_digest() */
+    uint64_t bytes;
+    int64_t written_ms; /* of the newest sibling */
+} kvi_explained;
+
+/** A request with its result. It belongs to the caller, and stays unchanged from
+ *  kvi_explain_begin() until done has begun, as does the key. */
+typedef struct kvi_explain {
+    uint32_t space;
+    uint32_t flags; /* KV_PRIMARIES_ONLY */
+    kvi_slice key;
+    size_t capacity; /* number of nodes to ask, in the order of the ring; the others are skipped */
+    uint64_t timeout_ns; /* since begin; not 0 */
+
+    int err;        /* KV_OK; KV_ECANCELED: the other results are not set */
+    unsigned count; /* number of nodes of the key */
+    kvi_explained replicas[KVI_EXPLAIN_MAX]; /* the first `capacity` of these */
+
+    /** Called once, by kvi_coordinator_tick(). The error detail is that of this thread. */
+    void (*done)(struct kvi_explain *e);
+    void *user;
+} kvi_explain;
+
+/** Starts a request, which belongs to the coordinator until its done is called. On failure nothing
+ *  has begun. KV_EUNAVAILABLE: there is no ring yet, or it does not serve. KV_ENOENT: the ring
+ *  lacks the keyspace. KV_EBUSY: KVI_REQUESTS_MAX. KV_ECANCELED: the store closes. KV_ENOMEM. */
+int kvi_explain_begin(kvi_coordinator *c, kvi_explain *e) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,84 @@
+/*
+ * Which nodes have no disk space for a put, and whether a put can succeed without them.
+ *
+ * A put that one replica stores and the others refuse is uncertain. So the coordinator refuses a
+ * put with KV_ENOSPC before it writes anything, if it can tell that too many disks are full.
+ *
+ * 1. A node is a *suspect* from when it has failed to store a write until it says that it has
+ *    space. If the other nodes suffice for a put, the put goes on at once.
+ * 2. Otherwise the put is *checked*: its nodes are asked with DISK. Only answers that arrive after
+ *    the check has begun count. So no put is refused for a disk that was full earlier.
+ * 3. A node answers by a trial: a write that the engine admits like a put, and that leaves no key.
+ * 4. A put is refused if w cannot be reached without the full nodes. Fallback replicas count for
+ *    dead primaries, but not for full ones (write_replicate.h, 6).
+ * 5. A node that does not answer in time, or whose version does not know DISK, counts as having
+ *    space.
+ * 6. Puts share the questions and the trials. One of each is in flight for a node.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_COORDINATOR_FULL_DISKS_H
+#define KVI_COORDINATOR_FULL_DISKS_H
+
+#include "cluster/identity/record.h"
+#include "cluster/jobs/job.h"
+#include "cluster/jobs/preflist.h"
+
+/* A check ends after this time, or after half of the time that its put has left. */
+#define KVI_DISK_CHECK_NS (2 * KVI_SECOND_NS)
+
+typedef struct kvi_full_disks {
+    kvi_jobs *jobs;
+    kvi_map nodes; /* node -> what is known of its disk */
+    uint32_t suspects;
+    uint64_t answers; /* counts those that were taken */
+    kvi_list checks;  /* that wait for answers */
+    bool trying;      /* the trial is in progress */
+    uint8_t key[KVI_RECORD_KEY_LEN];
+    kvi_store_put puts[2];
+    kvi_store_write trial;
+} kvi_full_disks;
+
+/** The check of one put. It is zeroed at first. */
+typedef struct kvi_disk_check {
+    kvi_job *job;      /* is woken by answers; NULL: the check is not in progress */
+    kvi_list link;     /* in kvi_full_disks.checks */
+    uint64_t since;    /* kvi_full_disks.answers when it began */
+    uint64_t until_ns; /* 0: it has not begun */
+    bool rejected;     /* set by the owner: the witnesses have failed to store the put */
+} kvi_disk_check;
+
+/** The put that is checked. */
+typedef struct kvi_disk_put {
+    kvi_job *job;
+    const kvi_preflist *preflist;
+    uint32_t flags; /* of the request */
+    uint64_t deadline_ns;
+} kvi_disk_put;
+
+/** Allocates nothing. */
+void kvi_full_disks_init(kvi_full_disks *d, kvi_jobs *jobs);
+/** No check and no effect is in progress. */
+void kvi_full_disks_deinit(kvi_full_disks *d);
+
+/** Takes note that a node, which may be this one, has failed to store a write. */
+void kvi_full_disks_suspect(kvi_full_disks *d, uint64_t node);
+bool kvi_full_disks_is_suspect(const kvi_full_disks *d, uint64_t node);
+
+/** Handles a DISK. */
+void kvi_full_disks_receive(kvi_full_disks *d, uint64_t from, const kvi_wire_disk *m);
+
+/** Begins or continues a check. KV_OK: the put may go on. KVI_PENDING: the job is woken later.
+ *  KV_ENOSPC (4). KV_EUNAVAILABLE: the put was rejected, but another coordinator may succeed. */
+int kvi_disk_check_step(kvi_full_disks *d, kvi_disk_check *check, const kvi_disk_put *put)
+    KVI_NODISCARD;
+
+/** Ends a check, if it is in progress. */
+static inline void kvi_disk_check_end(kvi_disk_check *check)
+{
+    if (check->job)
+        kvi_list_remove(&check->link);
+    check->job = NULL;
+}
+
+#endif

@@ -1,0 +1,64 @@
+/*
+ * Holds the requests of clients while a node that has restarted asks the other members whether its
+ * directory is up to date (identity/watermarks.h).
+ *
+ * A request waits for at most half of its time-out. So a node that no member answers still serves
+ * the requests that need no other replica.
+ */
+#include "cluster/coordinator/impl.h"
+
+typedef struct held {
+    kvi_job job;
+    kvi_request *request;
+    uint64_t until_ns;
+} held;
+
+static void due(kvi_job *job)
+{
+    held *h = KVI_CONTAINER_OF(job, held, job);
+    kvi_jobs *jobs = job->jobs;
+    kvi_request *request = h->request;
+    uint64_t spent = jobs->cluster->now_ns - request->begun_ns;
+    int err = KV_OK;
+
+    if (jobs->cluster->directory == KVI_DIRECTORY_OUTDATED)
+        err = kvi_error_set(KV_EUNAVAILABLE, "%s", jobs->cluster->why);
+    else if (job->canceled)
+        err = kvi_error_set(KV_ECANCELED, "the request was canceled");
+    else if (spent >= request->timeout_ns)
+        err = kvi_error_set(KV_EUNAVAILABLE, "the time-out was over before the node had started");
+    if (!err && jobs->cluster->directory == KVI_DIRECTORY_CHECKING &&
+        jobs->cluster->now_ns < h->until_ns) {
+        kvi_job_wake(job, h->until_ns);
+        return;
+    }
+    kvi_job_end(job);
+    kvi_mem_free(jobs->mem, h);
+    request->state = NULL;
+    if (err) {
+        kvi_request_finish(jobs, request, err);
+        return;
+    }
+    request->timeout_ns -= spent;
+    jobs->restart(jobs, request);
+}
+
+static const kvi_job_ops held_ops = {due, NULL};
+
+int kvi_held_begin(kvi_coordinator *c, kvi_request *request)
+{
+    held *h = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *h);
+    int err;
+
+    if (!h)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a request");
+    err = kvi_job_begin(&c->jobs, &h->job, &held_ops, true);
+    if (err) {
+        kvi_mem_free(c->jobs.mem, h);
+        return err;
+    }
+    h->request = request;
+    h->until_ns = c->jobs.cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2) / 2;
+    request->state = &h->job;
+    return KV_OK;
+}

@@ -1,0 +1,161 @@
+/*
+ * The internals of the coordinator, shared by the files of this folder: its state, and how each
+ * kind of job (jobs/job.h) begins and reports its result.
+ *
+ *   origin.c     a client's write, at the node of the client: finds a coordinator
+ *   write.c      a write at its coordinator: creates the version, then replicates it
+ *   read.c       a read of one key: for a get, or for a delete without a context
+ *   proxy.c      a get that a replica does for a client that may only read
+ *   iteration.c  a page of an iterator
+ *   scan.c       a page of the keys that this node has lost, from all other replicas
+ *   watch.c      a watch, which reads the keys that their replicas have named
+ *   explain.c    reports what each node that may have a key stores of it
+ */
+#ifndef KVI_COORDINATOR_IMPL_H
+#define KVI_COORDINATOR_IMPL_H
+
+#include "cluster/coordinator/coordinator.h"
+#include "cluster/coordinator/dedup.h"
+#include "cluster/coordinator/full_disks.h"
+#include "cluster/jobs/admission.h"
+#include "cluster/jobs/context.h"
+#include "cluster/jobs/job.h"
+#include "cluster/jobs/peer.h"
+#include "cluster/jobs/preflist.h"
+#include "cluster/strong/strong.h"
+#include "cluster/vclock/hlc.h"
+
+/** The writes that other nodes have forwarded to this one (forwarded.c). */
+typedef struct kvi_forwarded {
+    kvi_list waiting; /* the oldest first */
+    size_t waiting_bytes, running_bytes;
+} kvi_forwarded;
+
+struct kvi_coordinator {
+    kvi_jobs jobs;
+    kvi_coordinator_config config;
+    kvi_strong_proposer proposer;
+    kvi_dedup *dedup;
+    kvi_forwarded forwarded;
+    uint32_t writers;      /* the writes that this node coordinates, answered or not … */
+    uint64_t writer_bytes; /* … and their keys and values */
+    kvi_full_disks full_disks;
+    kvi_hlc hlc;
+    uint64_t hlc_birth; /* birth of the actor whose stamps come from hlc */
+    uint64_t hlc_asked; /* the bound that is being persisted; 0: none */
+    uint32_t repairs;   /* reads that repair replicas after their answer */
+    kvi_list numbered;  /* writes of clients that have witnesses, by number */
+    uint64_t last_number;
+    kvi_map turns;     /* the queues of keys (write_queue.c) */
+    uint64_t entered;  /* number of writes that have entered them */
+    kvi_map contended; /* counts by key the writes that make others indirect (origin_direct.c) */
+    kvi_map proxied;   /* the gets that this node does for readers (proxy.h) */
+    struct kvi_watch_hub *watches; /* NULL: there are none (watch_sources.h) */
+};
+
+static inline kvi_coordinator *kvi_coordinator_of(const kvi_job *job)
+{
+    return KVI_CONTAINER_OF(job->jobs, kvi_coordinator, jobs);
+}
+
+/** The backlog keeps a few writes whatever their size, so these do not make a node overfull. */
+#define KVI_WRITERS_FEW    4u
+#define KVI_WRITERS_SHARES 3u
+
+/** Returns true if the writes here take the shares of three lanes: half of the memory budget, or
+ *  less while that is used up. They pile up if this node's disk lags while the other replicas
+ *  confirm them. It should then coordinate no further one. */
+static inline bool kvi_coordinator_is_overfull(const kvi_coordinator *c)
+{
+    return c->writers > KVI_WRITERS_FEW && kvi_jobs_cost(c->writers, c->writer_bytes) >
+                                               KVI_WRITERS_SHARES * kvi_admission_share(&c->jobs);
+}
+
+/** An overfull node still coordinates its own writes if no other one will. Returns KV_EBUSY if it
+ *  must not: its budget is used up, and the writes take half of that. */
+int kvi_coordinator_check_memory(const kvi_coordinator *c) KVI_NODISCARD;
+
+/* --- the outcome of a write ---------------------------------------------------------------- */
+
+/** The outcome of a write, as sent between nodes. seq is used only if the write was forwarded.
+ *  Slices are borrowed for the call. */
+typedef kvi_wire_forward_answer kvi_write_outcome;
+
+/** Called once. */
+typedef void kvi_write_outcome_fn(void *user, const kvi_write_outcome *outcome);
+
+/* --- the state machines -------------------------------------------------------------------- */
+
+/** Starts a client's write. On failure nothing has begun. */
+int kvi_origin_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
+/** Handles a FORWARD_ANSWER from a session of a peer. */
+void kvi_origin_receive(kvi_job *job, uint64_t from, uint64_t from_session_id,
+                        const kvi_wire_forward_answer *answer);
+/** Takes the answer of a witness to which this client has introduced itself. */
+void kvi_origin_introduced(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
+                           const kvi_wire_claim_answer *answer);
+/** Handles a coordinator's request to keep a write of this job. Returns true if the write is left
+ *  to it permanently. */
+bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint64_t seq);
+
+enum kvi_write_kind {
+    KVI_WRITE_ORDINARY,
+    KVI_WRITE_DIRECT, /* its only witness is its arbiter (origin_direct.c) */
+    KVI_WRITE_FINISH  /* this node has taken it as a witness, and its coordinator has failed */
+};
+
+typedef struct kvi_write_ask {
+    enum kvi_write_kind kind;
+    const kvi_wire_forward *message; /* copied, with everything that it points to */
+    uint64_t origin, link; /* for the story: the node that asks, and its id of the write */
+    bool counted;
+    kvi_write_outcome_fn *on_outcome;
+    void *user;
+} kvi_write_ask;
+
+/** Starts a write that this node coordinates or finishes. On failure nothing has begun. */
+int kvi_writer_begin(kvi_coordinator *c, const kvi_write_ask *ask, kvi_job **out) KVI_NODISCARD;
+/** The job no longer calls on_outcome. */
+void kvi_writer_detach(kvi_job *job);
+
+/** Handles a FORWARD, FORWARD_WITNESSED or FINISH from a peer. */
+void kvi_forwarded_receive(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
+                           const kvi_wire_message *m);
+
+/** Starts to read a page for a client. */
+int kvi_iteration_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
+/** Starts to read a page with scan.others. */
+int kvi_scanner_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
+
+/** The result of a read: all objects that were received, merged. */
+typedef struct kvi_read_result {
+    int err;
+    kvi_jobs *jobs;
+    kvi_slice physical; /* the key (replica/key.h); set if err is KV_OK */
+    kvi_object *merged; /* set if err is KV_OK; may be empty */
+    kvi_slice encoded;  /* the same, if all replicas that answered have it; otherwise empty */
+    uint8_t answered;   /* replicas that count */
+    uint8_t primaries;  /* primaries among these */
+} kvi_read_result;
+
+typedef void kvi_read_fn(void *user, const kvi_read_result *result);
+
+typedef struct kvi_read_ask {
+    uint32_t space;
+    kvi_slice key; /* copied */
+    uint8_t r;
+    uint32_t flags; /* those of the request */
+    uint64_t deadline_ns;
+    uint64_t link; /* for the story: the id of the write that reads; 0: a get */
+    bool counted;
+    kvi_read_fn *on_result; /* called once */
+    void *user;
+} kvi_read_ask;
+
+int kvi_reader_begin(kvi_coordinator *c, const kvi_read_ask *ask, kvi_job **out) KVI_NODISCARD;
+/** Holds a request while the node checks its directory, then starts it by jobs.restart. */
+int kvi_held_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
+/** Starts a client's get. */
+int kvi_get_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,194 @@
+/*
+ * One page of an iterator. Shared by the iteration*.c files.
+ *
+ *   WAITING -> ASKING -> GETTING -> ENDING
+ *
+ *   iteration.c        the position, the window, and the end of the page
+ *   iteration_asks.c   chooses the replicas of each partition, and has them surveyed
+ *   iteration_merge.c  compares their findings, and reads the keys on which they differ
+ *
+ * 1. The order is (token, key). A position is just after a (token, key); an empty key stands for
+ *    the position before the first key of that token.
+ * 2. A page covers a *window* of partitions, its *cells*, in one round trip. Each node gets one
+ *    survey (replica/survey.h) for all cells for which it was chosen. The window of the next page
+ *    is as wide as is likely to fill that page. So the round trips follow the bytes.
+ * 3. Each cell needs the answers of r primaries, or of a quorum of the voters in a strong keyspace
+ *    (strong/electorate.h). The nearest one sends objects, the others digests. Fallback replicas
+ *    are not asked: they have only what they were given, so they cannot prove that a key is
+ *    missing. If a node fails or is late, others are asked for its cells. The same is done if it
+ *    refuses puts (read.h, 7), but its answer counts when no other primary is left.
+ * 4. The page ends at the first position up to which one of these answers is complete, or before
+ *    the first cell that cannot get its answers.
+ * 5. Objects are never merged here. A key is an entry if all answers have the same object for it.
+ *    It is absent if none has a value, because a merge creates none. Each other key is read by a
+ *    get, which sees the tombstones that the surveys have passed, and compares their generations.
+ * 6. In a strong keyspace a key is absent only if the voters also have the same tombstone: a
+ *    delete that is not decided may never take effect. So the page ends where their gaps differ.
+ *    If that is at its beginning, the round is repeated, and names each deleted key.
+ * 7. A node without KVI_FEATURE_SURVEYS gets a SCAN of the whole window, and its page is surveyed
+ *    here. In a strong keyspace such a page may show votes that are not durable, so all keys of
+ *    its cells are read by gets.
+ * 8. Each round has its own id. It starts again when the ring changes, because former owners may
+ *    have deleted their keys.
+ * 9. The size of a page follows the time of earlier pages, which may have come from other nodes.
+ *    So a node that sends objects is asked for no more bytes than its link has shown to carry in a
+ *    part of the time-out. Others are not limited, because the objects count as their bytes, too.
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_COORDINATOR_ITERATION_H
+#define KVI_COORDINATOR_ITERATION_H
+
+#include "cluster/coordinator/impl.h"
+#include "cluster/replica/survey.h"
+#include "cluster/strong/electorate.h"
+
+#define KVI_ITERATION_WINDOW_FIRST 128u  /* partitions, if nothing is known of the keyspace */
+#define KVI_ITERATION_WINDOW_MAX   4096u /* partitions */
+#define KVI_ITERATION_GROWTH       8u    /* greatest factor from one window to the next */
+#define KVI_ITERATION_GETS_MAX     512u  /* of one page */
+
+/* request.resume = token u64 big-endian, window of the next page u16 little-endian, key */
+#define KVI_ITERATION_CURSOR_LEN 10u
+
+enum kvi_iteration_state {
+    KVI_ITERATION_WAITING, /* for the ring, or for the next round */
+    KVI_ITERATION_ASKING,
+    KVI_ITERATION_GETTING,
+    KVI_ITERATION_ENDING
+};
+
+/** A position (1). The key is borrowed. */
+typedef struct kvi_position {
+    uint64_t token;
+    kvi_slice key;
+} kvi_position;
+
+static inline int kvi_position_cmp(kvi_position a, kvi_position b)
+{
+    if (a.token != b.token)
+        return a.token < b.token ? -1 : 1;
+    return kvi_slice_cmp(a.key, b.key);
+}
+
+enum kvi_ask_state { KVI_ASK_NEW, KVI_ASK_SENT, KVI_ASK_ANSWERED, KVI_ASK_FAILED };
+
+/** A survey of one node. */
+typedef struct kvi_ask {
+    uint64_t node;
+    uint8_t state;
+    bool leads; /* it has the first cell of the window */
+    bool full;  /* it sends the objects of some cell */
+    bool slow;  /* SENT, but no longer waited for */
+    uint64_t asked_ns, slow_ns;
+    uint32_t bytes; /* that the answer may have */
+    kvi_retry resend;
+    kvi_buf cells; /* kvi_wire_cell */
+    uint32_t cell_count, cell_next;
+
+    /* The answer. */
+    kvi_buf findings;
+    bool incomplete; /* see kvi_wire_survey_answer */
+    bool unsure;     /* see 7 */
+    bool more;
+    kvi_position end; /* with `more`: it is complete up to here */
+    kvi_wire_items_iter rest;
+    kvi_wire_finding head; /* the first finding that is not merged yet */
+    bool has_head;
+} kvi_ask;
+
+/** A partition of the window. Both fields follow the order of its electorate. */
+typedef struct kvi_cell {
+    uint16_t asks[KVI_RING_HOLDERS_MAX]; /* the part of each replica's ask; 0: it has none */
+    uint32_t full;                       /* the replicas that send objects */
+} kvi_cell;
+
+/** A key that is read by a get (5). */
+typedef struct kvi_dispute {
+    kvi_request get;
+    uint64_t token;
+    kvi_position before; /* the page ends here if the get fails */
+    size_t offset;       /* of its place in request.entries */
+    uint32_t index;      /* the entries before that place */
+} kvi_dispute;
+
+typedef struct kvi_iteration {
+    kvi_job job;
+    enum kvi_iteration_state state;
+    kvi_request *request; /* NULL after it was finished */
+    uint64_t deadline_ns;
+    bool begun;     /* the position is set */
+    bool one_token; /* the prefix has a hash tag */
+    kvi_buf after;
+    kvi_position start; /* its key is in `after` */
+    uint32_t window;    /* partitions that the next round wants */
+
+    /* The round. */
+    bool strong;
+    bool names_deleted; /* see 6 */
+    kvi_preflist preflist;
+    unsigned bits;
+    uint64_t token_to, now_ms;
+    kvi_cell *cells;
+    uint32_t cell_count;
+    uint32_t ready;  /* the cells before this one have their answers */
+    kvi_buf asks;    /* an array of kvi_ask; the part of each is its index + 1 */
+    bool replans;    /* some cells may need further replicas */
+    int failure;     /* the last error of a replica */
+    kvi_survey own;  /* of this node's replica */
+    uint64_t own_id; /* of the round that `own` belongs to; 0: it is not running */
+
+    /* The merge. */
+    kvi_position at;  /* the page is complete up to here */
+    bool through;     /* and up to the end of the iteration */
+    uint32_t merged;  /* cells that it has completed */
+    uint32_t keys;    /* that it has met */
+    uint64_t bytes;   /* of these, with their objects */
+    kvi_buf disputes; /* an array of kvi_dispute */
+    uint32_t getting; /* gets in progress */
+} kvi_iteration;
+
+static inline uint32_t kvi_iteration_ask_count(const kvi_iteration *it)
+{
+    return (uint32_t)(it->asks.len / sizeof(kvi_ask));
+}
+
+/** Returns the ask with this part, which is not 0. It is valid until another one is added. */
+static inline kvi_ask *kvi_iteration_ask(const kvi_iteration *it, uint32_t part)
+{
+    return (kvi_ask *)(void *)it->asks.data + (part - 1);
+}
+
+/** Returns the last token of a cell. */
+static inline uint64_t kvi_iteration_cell_end(const kvi_iteration *it, uint32_t cell)
+{
+    uint64_t rest = UINT64_MAX >> it->bits;
+
+    return kvi_min_u64((it->start.token | rest) + cell * (rest + 1), it->token_to);
+}
+
+/* --- iteration_asks.c ------------------------------------------------------------------------- */
+
+/** Asks replicas until the page can be merged, and wakes the job for that. KV_OK: the cells before
+ *  `ready` can be. KVI_PENDING. Otherwise the error of the first cell, or KV_ENOMEM. */
+int kvi_iteration_gather(kvi_iteration *it) KVI_NODISCARD;
+/** Takes a SURVEY_ANSWER or a SCAN_ANSWER. */
+void kvi_iteration_take(kvi_iteration *it, uint64_t from, const kvi_wire_message *m);
+/** Frees the cells and the asks. */
+void kvi_iteration_clear_asks(kvi_iteration *it);
+
+/* --- iteration_merge.c ------------------------------------------------------------------------ */
+
+/** Appends the agreed entries to the request, notes the disputes, and moves `at`. KVI_AGAIN: it has
+ *  stopped at gaps that differ (6). KV_ENOMEM. */
+int kvi_iteration_merge(kvi_iteration *it) KVI_NODISCARD;
+/** Starts the gets of the disputes. The last one that ends wakes the job. */
+void kvi_iteration_begin_gets(kvi_iteration *it);
+void kvi_iteration_cancel_gets(kvi_iteration *it);
+/** Puts the results of the gets between the entries. If one has failed, the page ends before its
+ *  key. Returns that error if nothing is left of the page. */
+int kvi_iteration_end_gets(kvi_iteration *it) KVI_NODISCARD;
+/** Frees the disputes. No get is in progress. */
+void kvi_iteration_clear_disputes(kvi_iteration *it);
+
+#endif

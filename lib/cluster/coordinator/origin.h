@@ -1,0 +1,157 @@
+/*
+ * A client's write at its origin, the node where the client is. Shared by the origin*.c files.
+ *
+ *   origin.c            the way of the write, from top to bottom. Only it changes the state
+ *   origin_choice.c     chooses the node that coordinates the write
+ *   origin_direct.c     decides whether this node does that in place of the first primary
+ *   origin_witnesses.c  chooses the witnesses
+ *   origin_forward.c    sends the write to another node that coordinates it
+ *   origin_claim.c      asks the witnesses if that node is slow or has failed
+ */
+#ifndef KVI_COORDINATOR_ORIGIN_H
+#define KVI_COORDINATOR_ORIGIN_H
+
+#include "cluster/coordinator/impl.h"
+
+/* A node that is unreachable for this time is not expected to answer. */
+#define KVI_ORIGIN_LOST_NS (50 * KVI_MS_NS)
+
+/* Bounds of the wait for a coordinator, before the witnesses are asked. */
+#define KVI_ORIGIN_HEDGE_MIN_NS (20 * KVI_MS_NS)
+#define KVI_ORIGIN_HEDGE_MAX_NS (250 * KVI_MS_NS)
+
+enum kvi_origin_state {
+    KVI_ORIGIN_PARKED,
+    KVI_ORIGIN_CHOOSING,
+    KVI_ORIGIN_LOCAL,
+    KVI_ORIGIN_QUEUED,
+    KVI_ORIGIN_FORWARDED,
+    KVI_ORIGIN_CLAIMING
+};
+
+enum kvi_origin_way { KVI_ORIGIN_UNDECIDED, KVI_ORIGIN_DIRECT, KVI_ORIGIN_INDIRECT };
+
+/** A message to one session of a node, which is answered by a FORWARD_ANSWER. */
+typedef struct kvi_route {
+    uint64_t node, session_id;
+    uint64_t seq; /* 0: no answer is expected */
+    kvi_jobs_peer *known_peer;
+    uint64_t lost_ns; /* since when the node is unreachable; 0: it is reachable */
+} kvi_route;
+
+typedef struct kvi_origin_witness {
+    uint64_t node, session_id;
+    uint64_t lost_ns; /* see kvi_route */
+    uint8_t verdict;  /* enum kvi_wire_verdict; 0: no answer yet */
+} kvi_origin_witness;
+
+typedef struct kvi_origin_job {
+    kvi_job job;
+    kvi_request *request;
+    enum kvi_origin_state state;
+    uint64_t deadline_ns;
+    uint64_t tried[KVI_RING_LIST_MAX]; /* nodes that have refused the write */
+    unsigned tried_count;
+    int refusal;     /* the last refusal; its detail is in the request */
+    kvi_job *writer; /* LOCAL: the write at this node's coordinator */
+
+    /* origin_direct.c: */
+    enum kvi_origin_way way;
+    uint64_t token;
+    bool contends; /* counted in kvi_coordinator.contended */
+
+    /* QUEUED, FORWARDED and CLAIMING: */
+    kvi_route to; /* the coordinator */
+    uint64_t sent_ns;
+    kvi_retry resend;
+
+    /* Set if there are witnesses: */
+    kvi_origin_witness witnesses[KVI_WIRE_WITNESSES];
+    unsigned witness_count;
+    /* Until when a client waits for its first witness; 0: it has not waited. */
+    uint64_t witness_wait_ns;
+    kvi_wire_write_id write; /* identifies the write for the witnesses */
+    kvi_list numbered;       /* in kvi_coordinator.numbered, by write.number */
+    bool kept;               /* left to the coordinator permanently: no other node gets it */
+    uint64_t overdue_ns;     /* since when the answer is overdue, if that is after sent_ns */
+    uint64_t claim_ns;       /* when the witnesses are asked, or asked again */
+    kvi_route finisher;      /* a witness that has taken the write and now replicates it */
+    kvi_job *finishes;       /* the same, if that witness is this node */
+    unsigned finishers;      /* number of witnesses that were asked to finish the write */
+    /* When to ask one, or another one. The pause doubles, because a write that needs longer than
+     * the pause would never be finished. */
+    kvi_retry finish;
+} kvi_origin_job;
+
+/** Logs a step of the write (port/story.h). */
+#define KVI_ORIGIN_STORY(o, ...) KVI_STORY((o)->job.cluster, kvi_origin_subject, o, 0, __VA_ARGS__)
+
+/* origin_choice.c */
+
+kvi_story_subject kvi_origin_subject(const void *origin_job);
+/** Finds the preference list and the coordinator. *node 0: none can be asked at the moment. After
+ *  an error the write is to end with it. */
+int kvi_origin_choose(const kvi_origin_job *o, kvi_preflist *preflist, uint64_t *node)
+    KVI_NODISCARD;
+
+/* origin_direct.c */
+
+/** Returns true if this node is to coordinate the write in place of `first`, which is then its only
+ *  witness. */
+bool kvi_origin_go_direct(kvi_origin_job *o, const kvi_preflist *preflist, uint64_t first);
+/** Takes note that a direct write was refused. */
+void kvi_origin_end_direct(kvi_origin_job *o);
+/** Called when the write ends. */
+void kvi_origin_end_contention(kvi_origin_job *o);
+
+/* origin_forward.c */
+
+/** Fills in the message of the write, except seq and witnesses. */
+void kvi_origin_fill_forward(const kvi_origin_job *o, kvi_wire_forward *f);
+/** Sends the write to o->to. KVI_AGAIN: no sequence number is free, and the job is woken later.
+ *  KV_EUNAVAILABLE, without a detail: the node cannot be reached. KV_ENOMEM. */
+int kvi_origin_forward(kvi_origin_job *o) KVI_NODISCARD;
+/** Sends the write again if that is due, and has the job woken for the next time. */
+void kvi_origin_resend(kvi_origin_job *o);
+/** Assigns a sequence number for the node of a route. KVI_AGAIN: too many are in use there.
+ *  KV_ENOMEM. */
+int kvi_route_open(kvi_origin_job *o, kvi_route *route) KVI_NODISCARD;
+void kvi_route_close(kvi_route *route);
+/** Returns when to continue with a large write that is still being transmitted to its coordinator.
+ *  The coordinator needs about as much time again to offer it to witnesses. */
+uint64_t kvi_origin_after_transit(const kvi_origin_job *o, uint64_t pause_ns);
+/** Returns true if the node has restarted, or was unreachable for KVI_ORIGIN_LOST_NS. It waits that
+ *  long because the answer may be on its way, or a suspicion may be refuted. */
+bool kvi_origin_is_lost(const kvi_origin_job *o, uint64_t node, uint64_t session_id,
+                        uint64_t *lost_ns);
+
+/* origin_witnesses.c */
+
+/** Chooses witnesses for a write that `node` is to coordinate, if it can have any. Returns false if
+ *  the write has to wait for one. Then its job is woken later. */
+bool kvi_origin_choose_witnesses(kvi_origin_job *o, const kvi_preflist *preflist, uint64_t node)
+    KVI_NODISCARD;
+/** Adds the write's witnesses to the message for its coordinator. */
+void kvi_origin_add_witnesses(kvi_origin_job *o, kvi_wire_forward *f);
+/** Returns the name of the write for its witnesses. */
+kvi_wire_write_id kvi_origin_write_id(const kvi_origin_job *o);
+
+/* origin_claim.c */
+
+enum kvi_claim_result {
+    KVI_CLAIM_OPEN,    /* the job is woken later */
+    KVI_CLAIM_BARRED,  /* all witnesses have promised never to take the write */
+    KVI_CLAIM_HOPELESS /* no node that may know the outcome can be reached */
+};
+
+/** FORWARDED: returns true if it is time to ask the witnesses. */
+bool kvi_origin_must_claim(kvi_origin_job *o);
+/** CLAIMING: asks the witnesses, and has one that has taken the write finish it. If that is this
+ *  node, finished_here gets o and the outcome. */
+enum kvi_claim_result kvi_origin_claim(kvi_origin_job *o, kvi_write_outcome_fn *finished_here)
+    KVI_NODISCARD;
+void kvi_origin_claimed(kvi_origin_job *o, uint64_t from, const kvi_wire_claim_answer *answer);
+/** Asks a witness again later, because one cannot finish the write now, although it exists. */
+void kvi_origin_finish_later(kvi_origin_job *o);
+
+#endif

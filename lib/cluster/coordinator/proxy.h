@@ -1,0 +1,28 @@
+/*
+ * Gets that a replica, the *proxy*, does for a client that may only read (KV_ROLE_READER). A get of
+ * a strong keyspace has to propose a version if a write is in progress, or a value has expired
+ * (strong/strong.h, 1 and 5). A reader must not, because it could propose any value.
+ *
+ * 1. The proxy does an ordinary get, and sends its result. That get begins after the reader's, and
+ *    ends before it. So the answer of any proxy is linearizable, also that to a repetition.
+ * 2. The reader asks the nearest voter of the key. If that is silent or fails, it asks the next
+ *    one. It gives up when all that it can reach have failed, or its time is over.
+ * 3. A proxy ignores a repetition while it does the get. Its gets wait for admission like those of
+ *    its own host, which bounds their memory.
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_COORDINATOR_PROXY_H
+#define KVI_COORDINATOR_PROXY_H
+
+#include "cluster/coordinator/impl.h"
+
+/** The longest time for which a proxy works on one get, whatever the reader asks for. */
+#define KVI_PROXY_TIMEOUT_MAX_MS 60000u
+
+/** Starts the reader's side of a get. On failure nothing has begun. */
+int kvi_proxy_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
+/** Handles a PROXY_GET. */
+void kvi_proxy_serve(kvi_coordinator *c, uint64_t from, const kvi_wire_proxy_get *m);
+
+#endif

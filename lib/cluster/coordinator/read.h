@@ -1,0 +1,172 @@
+/*
+ * A read of one key. Shared by the read*.c files.
+ *
+ *   WAITING (no ring yet) -> ASKING -> REPAIRING -> ENDING
+ *
+ *   read.c          chooses the replicas to ask, and computes the result
+ *   read_answers.c  records what each replica has answered, and whether that is complete
+ *   read_repair.c   updates stale replicas after the answer
+ *
+ * 1. A replica is settled when its version of the object is known here: none, an object, or a
+ *    digest that equals that of an object received from another replica. The read ends when r
+ *    settled replicas count.
+ * 2. Every answer of a primary counts, except an error. An answer without an object does not count
+ *    if it comes from a fallback replica, which has only what it was given. The same holds for a
+ *    node that is not a primary according to its own ring document: it may have deleted the object
+ *    after a ring change that this read does not know yet.
+ * 3. A replica that is slow, unreachable or has failed is no longer waited for, and another one is
+ *    asked. Its answer still counts if it arrives.
+ * 4. All received objects are merged, not only those that count.
+ * 5. Answers from before and after a tombstone collection must not be merged: a value that one
+ *    replica had before it would come back if another one has dropped the tombstone. Answers that
+ *    differ are merged only if they were all read at the same generation (replica/generations.h),
+ *    or if those of a lower one were requested after an answer of the highest one had arrived. That
+ *    is safe because a tombstone is removed only when no node has the value that it replaced.
+ * 6. While the ring changes, reads use one of the two documents (kvi_ring_for_reads). Repairs are
+ *    also sent to the primaries of the other one.
+ * 7. A primary that refuses puts cannot take the writes that it has missed, so its answer is
+ *    *incomplete*. It counts, but the read goes on until r complete answers of primaries are there,
+ *    or until all reachable replicas, including the fallback replicas, have answered. It waits for
+ *    them for at most half of its remaining time.
+ * 8. A client, or a missed member that returns, may learn of several ring changes at once. The
+ *    replicas that its read has asked may then have only a part of the object, as fallback
+ *    replicas. So a client begins the read again with each new document. A member does so instead
+ *    of answering, if it is two documents further and the key has other primaries.
+ *
+ * Why reads find every acknowledged write, although nodes adopt ring documents at different times:
+ * a ring change has four stages. In `before`, nodes read and write the old list of primaries. In
+ * `begun` they read the old list and write both. In `turned` they read the target list and write
+ * both. In `after` they read and write the target list. Any two nodes are in the same stage or in
+ * adjacent ones, so a node always reads a list that every other node writes. A write that only the
+ * old list has acknowledged is fetched by each new owner before any node enters `turned`
+ * (rebalance/incoming.h), and no node deletes it before all nodes are in `after`.
+ */
+#ifndef KVI_COORDINATOR_READ_H
+#define KVI_COORDINATOR_READ_H
+
+#include "cluster/coordinator/impl.h"
+
+#define KVI_READER_SENDS        4u    /* of one request to one replica */
+#define KVI_READER_REPAIRS_MAX  1024u /* concurrent repairs; further reads start none */
+#define KVI_READER_REPAIR_SENDS 3u
+
+enum kvi_reader_state {
+    KVI_READER_WAITING,
+    KVI_READER_ASKING,
+    KVI_READER_REPAIRING,
+    KVI_READER_ENDING
+};
+
+enum kvi_read_replica_state {
+    KVI_REPLICA_UNASKED,
+    KVI_REPLICA_ASKED,
+    KVI_REPLICA_NOTHING,
+    KVI_REPLICA_DIGEST,
+    KVI_REPLICA_OBJECT,
+    KVI_REPLICA_FAILED
+};
+
+typedef struct kvi_read_replica {
+    uint64_t node;
+    kvi_jobs_peer *peer; /* from ASKED on; NULL: there was no memory */
+    bool primary;
+    uint8_t state;
+    bool full;       /* ASKED: for the object, not only its digest */
+    bool slow;       /* ASKED, but no longer waited for */
+    bool incomplete; /* see 7 */
+    uint64_t asked_ns, slow_ns;
+    kvi_retry resend;
+    uint64_t digest; /* set in DIGEST and OBJECT */
+    kvi_buf object;
+    uint64_t generation;       /* at which the answer was read */
+    uint64_t known_generation; /* the latest one known here when the request was sent */
+    /* read_repair.c */
+    bool stale;
+    uint8_t repairs;
+} kvi_read_replica;
+
+/** A primary by the other document only: not asked, but repaired. */
+typedef struct kvi_reader_other {
+    uint64_t node;
+    bool stale;
+    uint8_t repairs;
+} kvi_reader_other;
+
+typedef struct kvi_reader {
+    kvi_job job;
+    enum kvi_reader_state state;
+    kvi_read_fn *on_result; /* NULL after it was called */
+    void *user;
+    uint32_t space, flags;
+    uint8_t r, asked_r; /* as a number of replicas, and as requested */
+    uint64_t deadline_ns;
+    kvi_slice key, physical; /* in `bytes` */
+    kvi_read_replica *own;   /* this node's replica; NULL: it is not asked */
+    kvi_read_replica *pair;  /* the other replica of ask_pair(), until the next step; or NULL */
+    kvi_store_read read;
+    bool reading;
+    int failure;                        /* the last error of a replica */
+    kvi_object decoded;                 /* the object that was received last … */
+    const kvi_read_replica *decoded_of; /* … from this replica, if that is still in OBJECT */
+    uint32_t unasked;                   /* a bit for each replica in UNASKED */
+    bool heard;                         /* some replica has answered */
+    bool any_incomplete;                /* see 7 */
+    uint64_t further_until_ns;          /* the end of that wait; 0: it has not begun */
+
+    /* read_repair.c */
+    uint64_t generation; /* of the oldest object in merged */
+    kvi_buf merged;      /* all objects, merged and encoded */
+    kvi_buf objects;     /* merged, as the item of an APPLY */
+    unsigned other_count;
+    bool updating;
+    bool repairing; /* counted in kvi_coordinator.repairs */
+    kvi_retry repair;
+
+    kvi_preflist preflist;
+
+    /* From the lists of `preflist` on, most is unused. So a new read does not zero it. */
+    kvi_object_room room; /* of `decoded` */
+    kvi_update update;    /* from `repairing` on, like `fresh` */
+    kvi_object fresh;     /* borrows from merged */
+    kvi_reader_other others[KVI_RING_N_MAX];
+    kvi_read_replica replicas[KVI_RING_LIST_MAX];
+    uint8_t bytes[]; /* KVI_KEY_HEAD_MAX bytes, then the user's key */
+} kvi_reader;
+
+/** Logs a step of the read (port/story.h). */
+#define KVI_READ_STORY(r, ...) KVI_STORY((r)->job.cluster, kvi_read_subject, r, 0, __VA_ARGS__)
+
+static inline kvi_story_subject kvi_read_subject(const void *reader)
+{
+    const kvi_reader *r = reader;
+
+    return kvi_job_subject(&r->job, "reader", r->space, r->key);
+}
+
+/* read_answers.c */
+/** Takes the result of r->read as the answer of this node's replica, which was asked. */
+void kvi_reader_take_own(kvi_reader *r);
+void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_read_answer *a);
+/** Takes note that the answer of a replica is incomplete (7). */
+void kvi_reader_take_warning(kvi_reader *r, kvi_read_replica *p);
+/** Forgets the replicas and their answers. This node's own read is not in progress. */
+void kvi_reader_drop_answers(kvi_reader *r);
+/** For a read that has r answers. Returns true if it waits for further ones (7), and then sets
+ *  *unasked to the replicas to ask now. settled: see 1. Both have a bit for each replica. */
+bool kvi_reader_needs_more(kvi_reader *r, uint32_t settled, uint32_t *unasked);
+/** Returns the highest generation of the answers. */
+uint64_t kvi_reader_latest(const kvi_reader *r);
+/** Returns a bit for each answer that must not be merged with one of that generation (5). */
+uint32_t kvi_reader_outdated(const kvi_reader *r);
+/** Merges all received objects. Those that cannot be decoded were treated as failures. */
+int kvi_reader_merge_all(const kvi_reader *r, kvi_object *into) KVI_NODISCARD;
+
+/* read_repair.c: starts to repair replicas whose answers differ. Returns true if it has. */
+bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged);
+/** Sends the repairs that are due. Returns true if all are done or given up. */
+bool kvi_reader_repair(kvi_reader *r);
+/** Frees what kvi_reader_repair_begin() has allocated, if that has initialized r->merged. */
+void kvi_reader_repair_end(kvi_reader *r);
+void kvi_reader_repaired(kvi_reader *r, uint64_t from, const kvi_wire_apply_ack *ack);
+
+#endif

@@ -1,0 +1,79 @@
+/*
+ * One page of the keys that this node has lost (kvi_request.scan.others), with their tombstones and
+ * their generation. Shared by the scan*.c files.
+ *
+ *   scan.c        the position of the scan, the replicas to ask, the end of the page
+ *   scan_merge.c  merges the pages of several replicas
+ *
+ * 1. The order is (token, key). The position is just after a (token, key); an empty key stands for
+ *    the position before the first key of that token.
+ * 2. Each round asks all other primaries of one partition for the entries after the position. Their
+ *    merged answers are complete only up to the lowest last entry of those replicas that have more.
+ *    The position moves there.
+ * 3. Fallback replicas are not asked: they have only what they were given, so they cannot prove
+ *    that a key is missing.
+ * 4. Each round has its own id, so a late answer is not taken for one of another position.
+ * 5. Pages that differ are merged under the same condition as the answers of a read (read.h, 5).
+ *    One from before a tombstone collection is requested again.
+ */
+#ifndef KVI_COORDINATOR_SCAN_H
+#define KVI_COORDINATOR_SCAN_H
+
+#include "cluster/coordinator/impl.h"
+
+#define KVI_SCANNER_PARTITIONS 64u /* partitions per page */
+#define KVI_SCANNER_SENDS      4u
+#define KVI_SCANNER_CURSOR_LEN 8u /* the token in request.resume, which the key follows */
+
+enum kvi_page_state { KVI_PAGE_UNASKED, KVI_PAGE_ASKED, KVI_PAGE_ANSWERED, KVI_PAGE_FAILED };
+
+/** The page of one replica. */
+typedef struct kvi_replica_page {
+    uint64_t node;
+    uint8_t state;
+    bool slow;
+    uint64_t slow_ns;
+    kvi_retry resend;
+    kvi_buf items; /* kvi_wire_entry */
+    uint32_t count;
+    bool more;
+    uint64_t generation;       /* at which it was read */
+    uint64_t known_generation; /* the latest one known here when the page was requested */
+    bool holes;                /* some keys could not be read */
+} kvi_replica_page;
+
+typedef struct kvi_scanner {
+    kvi_job job;
+    kvi_request *request; /* NULL after it was finished */
+    uint64_t deadline_ns;
+    bool begun;  /* the ring is known, and the position is set */
+    bool asking; /* a round is in progress */
+    uint64_t token;
+    kvi_buf after;
+    uint64_t token_to;           /* the last token of the partition */
+    unsigned partitions, rounds; /* completed in this page */
+    kvi_preflist preflist;
+    kvi_replica_page pages[KVI_RING_N_MAX];
+    int failure;
+} kvi_scanner;
+
+/** How far a merge has got. */
+enum kvi_scanner_end {
+    KVI_SCANNER_FRONTIER, /* to the last entry known to be complete; the same partition has more */
+    KVI_SCANNER_THROUGH,  /* to the end of the round */
+    KVI_SCANNER_FULL      /* the page is full */
+};
+
+/** Merges the answers of the round, appends the entries to the request, and moves the position. */
+int kvi_scanner_merge(kvi_scanner *s, enum kvi_scanner_end *end) KVI_NODISCARD;
+
+/** Returns the highest generation of the pages received. */
+uint64_t kvi_scanner_latest(const kvi_scanner *s);
+/** Returns true if p must not be merged with the latest page, and they differ. */
+bool kvi_scanner_outdated(const kvi_scanner *s, const kvi_replica_page *p);
+
+/** Returns true if the page has reached the requested number of entries, or of bytes with at least
+ *  one entry. */
+bool kvi_scanner_page_full(const kvi_request *r);
+
+#endif

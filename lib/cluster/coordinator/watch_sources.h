@@ -1,0 +1,130 @@
+/*
+ * How the watches of this node learn which keys may have changed. Watches of the same range share
+ * a *topic*. A topic has a *subscription* at each *source*: a node that stores keys of its range.
+ * All subscriptions at one source share one stream there (replica/streams.h). So the messages of an
+ * idle node do not depend on the number of its watches.
+ *
+ *   watch_topics.c   the topics, and their sources by the ring document
+ *   watch_sources.c  the messages to and from one source
+ *
+ * 1. The sources of a topic are all its primaries, old and new ones during a plan. Those of a
+ *    prefix without a whole hash tag are all members with partitions.
+ * 2. A subscription *covers* its source if the stream has confirmed it, and has answered within
+ *    KVI_SOURCE_SILENT_NS. It is a *gap* if it does not, although the source is reachable. That is
+ *    so at a node of a version without watches, and at one without memory for the range.
+ * 3. The watches of a topic *doubt* all its keys after each new ring document, when a subscription
+ *    begins to cover, when a source becomes unreachable, and when the wall clock goes back. While a
+ *    topic has a gap, they poll (watch.h). A document that only adds or drops a keyspace, or with
+ *    which the cluster begins to serve, causes no doubt.
+ * 4. So no change is missed. The result of a get changes only if a replica changes that has
+ *    answered the last one. That replica sends a notice, or is a gap, or causes a doubt.
+ * 5. A source is asked once a second, and soon after each answer with new notices, which the
+ *    question acknowledges. Edits are sent one batch at a time. What gets no answer is repeated.
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_COORDINATOR_WATCH_SOURCES_H
+#define KVI_COORDINATOR_WATCH_SOURCES_H
+
+#include "cluster/coordinator/impl.h"
+#include "engine/watch/index.h"
+#include "engine/watch/rounds.h"
+
+#define KVI_SOURCE_ASK_NS    KVI_SECOND_NS
+#define KVI_SOURCE_SILENT_NS (3 * KVI_SECOND_NS) /* and a round trip */
+/* Least time from one question to the next that only acknowledges. Notices gather meanwhile. */
+#define KVI_SOURCE_PAUSE_NS  (5 * KVI_MS_NS)
+/* A new topic waits for this long and a few round trips until its gaps count as lasting. */
+#define KVI_TOPIC_SETTLE_NS  (250 * KVI_MS_NS)
+#define KVI_TOPIC_JUMP_MS    500 /* least change of the wall clock that counts as a jump */
+
+/** The kinds of rounds, whose reads take turns separately (watch.h). */
+enum kvi_watch_lane {
+    KVI_WATCH_LANE_CHANGES,
+    KVI_WATCH_LANE_DOUBTS,
+    KVI_WATCH_LANE_RETRIES,
+    KVI_WATCH_LANES
+};
+
+/** What the watches of a node share. It exists while there are any. */
+typedef struct kvi_watch_hub {
+    kvi_jobs *jobs;
+    kvi_list topics;
+    kvi_watch_index index; /* of the topics */
+    kvi_map sources;       /* by node id */
+    int64_t clock_ms;      /* the wall clock less the monotonic one, at its last jump */
+    /* Of watch.c and watch_reads.c: */
+    struct {
+        kvi_list waiting;
+        uint32_t reading;
+    } lanes[KVI_WATCH_LANES];
+    uint64_t paced_ns; /* the next free time for a poll or a retry */
+} kvi_watch_hub;
+
+typedef struct kvi_topic {
+    kvi_watch_range range;
+    kvi_watch_hub *hub;
+    kvi_list link; /* in hub->topics */
+    kvi_list followers, subscriptions;
+    uint64_t document; /* stands for the ring document of its sources; 0: they are not all known */
+    uint32_t gaps;
+    uint64_t settled_ns;
+    uint8_t bytes[]; /* of range.key */
+} kvi_topic;
+
+/** A watch, as its topic sees it. The topic marks keys in the rounds, and wakes the job. */
+typedef struct kvi_follower {
+    kvi_job *job;
+    kvi_watch_rounds *rounds;
+    kvi_topic *topic; /* NULL: it follows none */
+    kvi_list link;
+    bool doubts; /* set by the topic, cleared by the watch */
+} kvi_follower;
+
+typedef struct kvi_subscription {
+    kvi_topic *topic; /* NULL: the source still has to drop it */
+    kvi_list of_topic;
+    uint64_t node;
+    /* Private to watch_sources.c: */
+    struct kvi_source *source;
+    kvi_list queued; /* among the edits of its source, unless the stream has it */
+    uint64_t id;
+    uint8_t state;
+    bool sent;  /* it is in the batch that awaits its answer … */
+    bool drops; /* … as a drop */
+} kvi_subscription;
+
+/* --- watch_topics.c --------------------------------------------------------------------------- */
+
+/** Makes f follow the topic of a range, whose key is copied. f has its job and its rounds.
+ *  KV_ENOMEM. */
+int kvi_topic_join(kvi_coordinator *c, kvi_follower *f, const kvi_watch_range *range) KVI_NODISCARD;
+/** May free the topic and the hub. */
+void kvi_topic_leave(kvi_follower *f);
+
+/** Chooses the sources again if the ring document is new. Without memory for them the topic has a
+ *  gap, and the next call tries again. KV_ENOENT: the keyspace is gone. */
+int kvi_topic_follow_ring(kvi_topic *t) KVI_NODISCARD;
+
+static inline bool kvi_topic_has_gap(const kvi_topic *t)
+{
+    return t->gaps > 0 || t->document == 0 || t->hub->jobs->cluster->awaits_states;
+}
+
+/* --- watch_sources.c -------------------------------------------------------------------------- */
+
+/** Adds a subscription at a node to the topic. KV_ENOMEM. */
+int kvi_source_subscribe(kvi_topic *t, uint64_t node) KVI_NODISCARD;
+/** Takes a subscription from its topic. The last one of a source ends that. */
+void kvi_source_unsubscribe(kvi_subscription *sub);
+/** Implements kvi_streams.answer_self. user is the hub. */
+void kvi_source_answer_self(void *user, const kvi_wire_watch_answer *answer);
+
+/** Makes the watches of a topic doubt all keys. */
+void kvi_topic_doubt(kvi_topic *t);
+/** Returns the value for hub->clock_ms. */
+int64_t kvi_watch_hub_clock_ms(const kvi_cluster *c);
+/** Wakes all watches if the wall clock has jumped, because values expire at other times then. */
+void kvi_watch_hub_check_clock(kvi_watch_hub *hub);
+
+#endif

@@ -1,0 +1,282 @@
+/*
+ * Aborts a plan without a request, when its new owners have failed. While a plan is in progress,
+ * requests need the old and the new owners. So failed new owners can make keys unavailable whose
+ * old owners are well. Such keys are the hostages of the plan.
+ *
+ * A newcomer is a member that gets its first weight by the plan. A member fails while it is silent.
+ * A newcomer also fails while its store refuses the data: its disk is full, has failed or hangs.
+ *
+ * 1. The driver abandons a plan if a newcomer has been silent for KVI_ABANDON_SILENT_NS, or if
+ *    members that have failed for KVI_ABANDON_HOSTAGE_NS make hostages. Time in which the voter was
+ *    suspended, or did not reach a majority of the voters, does not count.
+ * 2. A plan that has turned is first turned back. It is aborted when all members that are not
+ *    failing have that document, so none of them reads from nodes that get no writes any more.
+ *    Failed ones that still run stop reading by themselves (replica/cut_off.h).
+ * 3. Until a plan is complete, each write is acknowledged by the old owners, too. So they have
+ *    everything, unless a majority of them is lost. Then the plan is not abandoned.
+ * 4. A silent newcomer may have the only copy of a write, as a fallback replica. So it stays a
+ *    member, and becomes missed (missed.c): when it returns, it delivers its data, and gets its
+ *    weight by a new plan. If some member cannot read such a document, the newcomer only goes on
+ *    waiting for its weight, and later plans wait for it.
+ *    The same holds if its disk has failed or hangs: it returns when it can write a document.
+ * 5. A newcomer whose disk is full waits for no weight any more, because the next plan would end in
+ *    the same way. Other members that waited for their weight get it by a new plan.
+ * 6. The documents are ordinary ones, on which voters of any version decide.
+ * 7. The driver also abandons a join if an old member has had no space for its new replicas for
+ *    KVI_ABANDON_HOSTAGE_NS, and a join without them is possible. That one follows (advance.c, 6).
+ */
+#include "cluster/decisions/impl.h"
+#include "cluster/peers/features.h"
+#include "cluster/ring/spare.h"
+#include "system/base/error.h"
+
+/* --- members that fail ------------------------------------------------------------------------ */
+
+/** Returns true if the member is a newcomer whose own store refuses the data. */
+static bool refuses_data(const kvi_decisions *d, const kvi_ring_member *member)
+{
+    kvi_report report;
+
+    if (!kvi_ring_is_newcomer(d->cluster->ring, member))
+        return false;
+    kvi_progress_report_of(d, member->node_id, &report);
+    return report.store_err != KV_OK ||
+           (report.progress.epoch == kvi_ring_epoch(d->cluster->ring) && report.source == 0 &&
+            (report.progress.err == KV_ENOSPC || report.progress.err == KV_EIO));
+}
+
+/** Returns true if the member has no disk space for the data that the plan gives it. */
+static bool has_no_space(const kvi_decisions *d, uint64_t node)
+{
+    kvi_report report;
+
+    kvi_progress_report_of(d, node, &report);
+    return report.progress.epoch == kvi_ring_epoch(d->cluster->ring) && report.source == 0 &&
+           report.progress.err == KV_ENOSPC;
+}
+
+static void note_members(kvi_decisions *d)
+{
+    uint32_t count;
+    const kvi_ring_member *member = kvi_ring_members(d->cluster->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++, member++) {
+        const kvi_peer *peer = kvi_peers_find(d->local->peers, member->node_id);
+
+        if (!peer || !kvi_local_reaches(d->local, member->node_id))
+            continue;
+        kvi_reports_of(d, peer)->reached_at = d->cluster->now_ns;
+        if (!refuses_data(d, member) && !has_no_space(d, member->node_id))
+            kvi_reports_of(d, peer)->well_at = d->cluster->now_ns;
+    }
+}
+
+static bool is_silent_for(const kvi_decisions *d, uint64_t node, uint64_t ns)
+{
+    const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
+
+    return peer && !kvi_local_reaches(d->local, node) &&
+           d->cluster->now_ns - kvi_max_u64(kvi_reports_of(d, peer)->reached_at, d->watch_since) >=
+               ns;
+}
+
+/** Returns true if the peer has not been well for d->hostage_ns. An old report does not show that:
+ *  a voter asks for reports only while it is the driver. */
+static bool is_long_unwell(const kvi_decisions *d, const kvi_peer *peer)
+{
+    return d->cluster->now_ns - kvi_max_u64(kvi_reports_of(d, peer)->well_at, d->watch_since) >=
+               d->hostage_ns &&
+           d->cluster->now_ns - kvi_reports_of(d, peer)->progress_at < KVI_ABANDON_SUSPENDED_NS;
+}
+
+/** Returns true if the member fails now, and has done so for d->hostage_ns. */
+static bool has_failed(const kvi_decisions *d, uint64_t node)
+{
+    const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
+    const kvi_ring_member *member = kvi_ring_member_of(d->cluster->ring, node);
+
+    if (!peer || !member || !kvi_local_reaches(d->local, node))
+        return is_silent_for(d, node, d->hostage_ns);
+    return is_long_unwell(d, peer) && refuses_data(d, member);
+}
+
+static bool stays_full(const void *user, const kvi_ring_member *member)
+{
+    const kvi_decisions *d = user;
+    const kvi_peer *peer = kvi_peers_find(d->local->peers, member->node_id);
+
+    return peer && is_long_unwell(d, peer) && has_no_space(d, member->node_id);
+}
+
+/** Returns a full old member that a sparing join would not wait for (7); 0: there is none. */
+static uint64_t find_full_gainer(const kvi_decisions *d)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    uint64_t node = kvi_ring_is_turned(ring) ? 0 : kvi_ring_find_gainer(ring, stays_full, d);
+    kvi_ring *sparing = NULL;
+
+    if (node == 0 || kvi_ring_spare(ring, &sparing) || !sparing)
+        return 0;
+    kvi_ring_free(sparing);
+    return node;
+}
+
+/* --- hostages --------------------------------------------------------------------------------- */
+
+/** Returns a failed member among the primaries by a document, if the others are no quorum
+ *  (strong/electorate.h); otherwise 0. Prefers a newcomer. */
+static uint64_t breaks_quorum(const kvi_decisions *d, const kvi_ring *document, uint32_t partition,
+                              unsigned n)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    uint64_t nodes[KVI_RING_N_MAX], found = 0;
+    unsigned count =
+        kvi_ring_walk(document, partition, n, nodes, kvi_ring_effective_n(document, n));
+    unsigned living = 0, well = 0;
+
+    for (unsigned i = 0; i < count; i++) {
+        const kvi_ring_member *member = kvi_ring_member_of(ring, nodes[i]);
+
+        living += !member->lost;
+        if (!member->lost && !has_failed(d, nodes[i]))
+            well++;
+        else if (!member->lost && (found == 0 || member->weight == 0))
+            found = nodes[i];
+    }
+    return well < kvi_min_size(count / 2 + 1, living) ? found : 0;
+}
+
+/** Returns a member whose failure makes hostages; 0: there are none. Until the plan turns, silent
+ *  members make them only in strong keyspaces: the others read from the old owners, and write to
+ *  fallback replicas. A member that answers gets no fallback replica. */
+static uint64_t find_hostages(const kvi_decisions *d)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    uint32_t count;
+    const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
+    bool turned = kvi_ring_is_turned(ring) || d->turned_plan == kvi_ring_plan_id(ring);
+    unsigned seen[2] = {0, 0};
+
+    for (uint32_t i = 0; i < count; i++) {
+        unsigned n = spaces[i].policy.n;
+        bool falls_back = spaces[i].policy.mode != KV_STRONG && !turned;
+
+        if (seen[falls_back] >> n & 1)
+            continue;
+        seen[falls_back] |= 1u << n;
+        for (uint32_t p = 0; p >> kvi_ring_bits(ring) == 0; p++) {
+            uint64_t node = breaks_quorum(d, kvi_ring_target(ring), p, n);
+
+            if (node != 0 && (!falls_back || kvi_local_reaches(d->local, node)) &&
+                breaks_quorum(d, ring, p, n) == 0)
+                return node;
+        }
+    }
+    return 0;
+}
+
+/* --- abandoning ------------------------------------------------------------------------------- */
+
+/** Returns the member because of which the plan is to be abandoned now; 0: it is not. */
+static uint64_t find_cause(const kvi_decisions *d)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    uint32_t count;
+    const kvi_ring_member *member = kvi_ring_members(ring, &count);
+    uint64_t silent = 0;
+    bool any = false;
+
+    if (!kvi_ring_target(ring) || !kvi_ring_can_abandon(ring))
+        return 0;
+    for (uint32_t i = 0; i < count; i++, member++) {
+        kvi_report report;
+
+        if (member->lost || member->missed)
+            continue;
+        kvi_progress_report_of(d, member->node_id, &report);
+        if (has_failed(d, member->node_id))
+            any = true;
+        else if (report.progress.epoch != kvi_ring_epoch(ring))
+            return 0; /* 2 */
+        if (kvi_ring_is_newcomer(ring, member) && is_silent_for(d, member->node_id, d->silent_ns))
+            silent = member->node_id;
+    }
+    if (silent != 0)
+        return silent;
+    return any ? find_hostages(d) : find_full_gainer(d);
+}
+
+/** Returns true if all members can read a document with a missed member (missed.c, 5). */
+static bool all_read_missed(const kvi_decisions *d)
+{
+    uint32_t count;
+    const kvi_ring_member *member = kvi_ring_members(d->cluster->ring, &count);
+
+    if (kvi_ring_has_strong(d->cluster->ring)) /* versions with strong keyspaces can */
+        return true;
+    for (uint32_t i = 0; i < count; i++, member++)
+        if (!member->lost && !member->missed &&
+            !kvi_features_has(d->local, member->node_id, KVI_FEATURE_MISSED))
+            return false;
+    return true;
+}
+
+static enum kvi_ring_fate fate_of(const void *user, uint64_t newcomer)
+{
+    const kvi_decisions *d = user;
+    kvi_report report;
+
+    kvi_progress_report_of(d, newcomer, &report);
+    if (kvi_local_reaches(d->local, newcomer) && !kvi_report_has_bad_disk(&report))
+        return refuses_data(d, kvi_ring_member_of(d->cluster->ring, newcomer))
+                   ? KVI_RING_FATE_NO_WEIGHT
+                   : KVI_RING_FATE_AS_BEFORE;
+    return all_read_missed(d) ? KVI_RING_FATE_MISSED : KVI_RING_FATE_WAITS;
+}
+
+static int decide(const kvi_decisions *d, kvi_ring **out)
+{
+    *out = NULL;
+    if (find_cause(d) == 0)
+        return KV_OK;
+    return kvi_ring_is_turned(d->cluster->ring)
+               ? kvi_ring_turn_back(d->cluster->ring, out)
+               : kvi_ring_abandon(d->cluster->ring, fate_of, d, out);
+}
+
+void kvi_abandon_check(kvi_decisions *d)
+{
+    uint64_t now = d->cluster->now_ns, cause;
+
+    if (now < d->watched_at + KVI_ABANDON_PERIOD_NS || !kvi_ring_target(d->cluster->ring) ||
+        !kvi_local_is_voter(d->local))
+        return;
+    if (now - d->watched_at > KVI_ABANDON_SUSPENDED_NS || !kvi_voters_reach_majority(d))
+        d->watch_since = now;
+    d->watched_at = now;
+    note_members(d);
+    cause = kvi_voters_is_driver(d) ? find_cause(d) : 0;
+    if (cause == 0)
+        return;
+    d->abandoned_for = cause;
+    if (kvi_changes_queue_own(d, decide))
+        kvi_local_log(d->local, KV_LOG_WARN, "ring-change-not-decided",
+                      kvi_log_text("error", kvi_error_detail()));
+}
+
+void kvi_abandon_adopted(kvi_decisions *d)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    const kvi_ring_member *member = kvi_ring_member_of(ring, d->abandoned_for);
+
+    if (member && !kvi_ring_target(ring) && kvi_ring_plan_id(ring) == 0)
+        kvi_local_log(d->local, KV_LOG_WARN, "ring-change-aborted",
+                      kvi_log_number("epoch", kvi_ring_epoch(ring)),
+                      kvi_log_id("node", member->node_id), kvi_log_text("address", member->address),
+                      kvi_log_text("reason", kvi_local_reaches(d->local, member->node_id)
+                                                 ? "cannot store data"
+                                                 : "silent"));
+    d->abandoned_for = 0;
+    if (kvi_ring_is_turned(ring) || !kvi_ring_target(ring))
+        d->turned_plan = kvi_ring_is_turned(ring) ? kvi_ring_plan_id(ring) : 0;
+}

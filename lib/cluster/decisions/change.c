@@ -1,0 +1,156 @@
+/*
+ * Applies a change to the newest ring document; see the header for the contract.
+ */
+#include "cluster/decisions/change.h"
+
+#include "cluster/peers/features.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+/** Checks that every member has announced a feature without which it could not read the new
+ *  document. does: what the feature is for. KV_ENOTSUP: a member has announced that it lacks the
+ *  feature. KV_EUNAVAILABLE: not known. */
+static int require_feature(const kvi_decisions *d, uint64_t feature, const char *does)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(d->cluster->ring, &count);
+
+    if (kvi_ring_splits(d->cluster->ring) > 0 && (feature & KVI_FEATURES_OF_LARGE_RINGS))
+        return KV_OK; /* no version without these features reads this document */
+    for (uint32_t i = 0; i < count; i++) {
+        if (members[i].lost || kvi_features_has(d->local, members[i].node_id, feature))
+            continue;
+        if (kvi_features_known(d->local, members[i].node_id))
+            return kvi_error_set(KV_ENOTSUP,
+                                 "the node at %s runs an older version, which does not support "
+                                 "%s: upgrade it first",
+                                 members[i].address, does);
+        return kvi_error_set(KV_EUNAVAILABLE,
+                             "the node at %s has not announced that it supports %s: it runs an "
+                             "older version, or is offline",
+                             members[i].address, does);
+    }
+    return KV_OK;
+}
+
+/** Makes room for more members by splitting all partitions. */
+static int decide_split(const kvi_decisions *d, kvi_ring **out)
+{
+    int err = require_feature(d, KVI_FEATURE_SPLIT, "more partitions");
+
+    return err ? err : kvi_ring_split(d->cluster->ring, out);
+}
+
+static kvi_ring_member newcomer_of(const kvi_ring *ring, const kvi_change *c)
+{
+    kvi_ring_member member = {c->node_id, c->weight, c->zone, c->address, 0, false, false};
+
+    if (kvi_ring_stage(ring) != KVI_RING_FORMING) {
+        member.weight = 0; /* data has to move first; a plan gives it its weight */
+        member.wanted = c->weight;
+    }
+    return member;
+}
+
+/** Admits the node of the first change, and the other new nodes that wait. */
+static int decide_admit(const kvi_decisions *d, kvi_ring **out)
+{
+    kvi_ring_member *members = kvi_mem_alloc(d->mem, d->change_count * sizeof *members);
+    uint32_t count = 0;
+    int err;
+
+    if (!members)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for the nodes that join");
+    KVI_LIST_EACH(l, &d->changes) {
+        const kvi_change *c = KVI_CONTAINER_OF(l, kvi_change, link);
+
+        if (c->kind == KVI_CHANGE_JOIN && !kvi_ring_member_of(d->cluster->ring, c->node_id))
+            members[count++] = newcomer_of(d->cluster->ring, c);
+    }
+    err = kvi_ring_join_all(d->cluster->ring, members, count, out);
+    kvi_mem_free(d->mem, members);
+    return err;
+}
+
+static int decide_join(const kvi_decisions *d, const kvi_change *c, kvi_ring **out)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    const kvi_ring_member member = {c->node_id, c->weight, c->zone, c->address, 0, false, false};
+    const kvi_ring_member *there = kvi_ring_member_of(ring, c->node_id);
+
+    if (!there && kvi_ring_is_full(ring) && kvi_ring_can_split(ring))
+        return decide_split(d, out); /* then the change is decided again */
+    if (!there)
+        return decide_admit(d, out);
+    if (there->lost)
+        return kvi_error_set(
+            KV_EEXIST, "the node was declared lost: open its store again to join as a new node");
+    if (!kvi_local_reaches(d->local, c->node_id)) { /* it has restarted at another address */
+        const kvi_ring_address now = {c->node_id, c->address};
+
+        return kvi_ring_readdress(ring, &now, 1, out);
+    }
+    return kvi_ring_join(ring, &member, out);
+}
+
+static int decide_serve(const kvi_decisions *d, const kvi_ring *ring, kvi_ring **out)
+{
+    const kvi_ring_space *space = kvi_ring_space_of(ring, KVI_RING_SPACE_DEFAULT);
+
+    KVI_ASSERT(space != NULL);
+    if (d->local->has_network && kvi_ring_stage(ring) == KVI_RING_FORMING &&
+        kvi_ring_weighted(ring) < space->policy.n)
+        return kvi_error_set(KV_EUNAVAILABLE,
+                             "the cluster is forming: it has %u of the %u nodes that the replicas "
+                             "of the default keyspace need",
+                             (unsigned)kvi_ring_weighted(ring), (unsigned)space->policy.n);
+    return kvi_ring_serve(ring, out);
+}
+
+static int decide_space(const kvi_decisions *d, const kvi_change *c, kvi_ring **out)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    int err = c->policy.mode == KV_STRONG
+                  ? require_feature(d, KVI_FEATURE_STRONG, "strong keyspaces (KV_STRONG)")
+                  : KV_OK;
+
+    if (err)
+        return err;
+    if (c->name[0] != '\0' && kvi_ring_space_named(ring, c->name)) {
+        *out = NULL; /* the requester compares the policy itself */
+        return KV_OK;
+    }
+    return kvi_ring_add_space(ring, c->name, &c->policy, out);
+}
+
+static int decide_drop(const kvi_decisions *d, const kvi_change *c, kvi_ring **out)
+{
+    int err = kvi_ring_is_dropped(d->cluster->ring, c->space)
+                  ? KV_OK
+                  : require_feature(d, KVI_FEATURE_DROP, "dropping keyspaces");
+
+    if (!err && c->space >= kvi_ring_next_space_id(d->cluster->ring))
+        err = kvi_error_set(KV_EUNAVAILABLE, "the voter does not know the keyspace yet");
+    return err ? err : kvi_ring_drop_space(d->cluster->ring, c->space, out);
+}
+
+int kvi_change_apply(kvi_decisions *d, const kvi_change *c, kvi_ring **out)
+{
+    const kvi_ring *ring = d->cluster->ring;
+
+    switch (c->kind) {
+    case KVI_CHANGE_JOIN:
+        return decide_join(d, c, out);
+    case KVI_CHANGE_SERVE:
+        return decide_serve(d, ring, out);
+    case KVI_CHANGE_DROP:
+        return decide_drop(d, c, out);
+    case KVI_CHANGE_PLAN:
+        return kvi_plan_decide(d, &c->plan, out);
+    case KVI_CHANGE_OWN:
+        return c->decide(d, out);
+    case KVI_CHANGE_SPACE:
+    default:
+        return decide_space(d, c, out);
+    }
+}

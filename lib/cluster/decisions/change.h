@@ -1,0 +1,63 @@
+/*
+ * One change of the ring, and the document that it makes of the newest one. changes.c has the queue
+ * in which it waits.
+ *
+ * 1. The document for a join also admits the other new nodes that wait.
+ * 2. If the ring is full, a document that splits the partitions comes first. The first split waits
+ *    until every member has announced that it can read such a document.
+ * 3. A voter logs the author of a drop, a plan, an abort or a loss before it proposes the document
+ *    (authors.c). Later would be too late, because another voter may complete the proposal.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_DECISIONS_CHANGE_H
+#define KVI_DECISIONS_CHANGE_H
+
+#include "cluster/decisions/impl.h"
+#include "cluster/decisions/join_proof.h"
+
+enum kvi_change_kind {
+    KVI_CHANGE_JOIN,
+    KVI_CHANGE_SERVE,
+    KVI_CHANGE_SPACE,
+    KVI_CHANGE_DROP,
+    KVI_CHANGE_PLAN,
+    KVI_CHANGE_OWN /* no node has requested it */
+};
+
+typedef struct kvi_change {
+    kvi_list link;
+    enum kvi_change_kind kind;
+    uint64_t from; /* the requesting node; 0: this one */
+    uint64_t id;
+    uint64_t expires_at; /* renewed when the requester repeats the request */
+    /* Of the node that joins; otherwise of the requester, which may be gone when its turn comes. */
+    char address[KVI_RING_ADDRESS_MAX + 1];
+    uint64_t logged_epoch; /* of the last document for which the author was logged */
+    /* KVI_CHANGE_JOIN */
+    uint64_t node_id;
+    uint16_t weight;
+    char zone[KVI_RING_ZONE_MAX + 1];
+    enum kvi_join_level level; /* that the node has proved */
+    /* KVI_CHANGE_SPACE */
+    char name[KVI_RING_NAME_MAX + 1];
+    kvi_ring_policy policy;
+    /* KVI_CHANGE_DROP */
+    uint32_t space;
+    /* KVI_CHANGE_PLAN */
+    kvi_wire_plan plan;
+    kvi_buf steps; /* of plan */
+    /* KVI_CHANGE_OWN; otherwise NULL */
+    kvi_change_decide *decide;
+} kvi_change;
+
+/** Makes the next ring document for the first change in the queue. *out is NULL if the newest
+ *  document has the change already. An error is the answer to the requester. */
+int kvi_change_apply(kvi_decisions *d, const kvi_change *c, kvi_ring **out) KVI_NODISCARD;
+
+/** Sets c->address to that of the requester. */
+void kvi_authors_note(const kvi_decisions *d, kvi_change *c);
+/** Logs the author of a change whose document `next` is about to be proposed (3). */
+void kvi_authors_log(const kvi_decisions *d, kvi_change *c, const kvi_ring *next);
+
+#endif

@@ -1,0 +1,380 @@
+/*
+ * How a voter decides on changes of the ring (membership/membership.h). Requested changes wait in a
+ * queue. The first one is applied to the newest document (change.h), and the result is proposed as
+ * the next document (propose.c). If another document was decided instead, the change is applied to
+ * that one, and so on. The change ends when the newest document contains it, when it is not
+ * possible, or when it has expired.
+ */
+#include <string.h>
+
+#include "cluster/decisions/change.h"
+#include "cluster/decisions/join_proof.h"
+#include "cluster/decisions/skip.h"
+#include "system/base/error.h"
+
+void kvi_changes_count_refused_join(kvi_decisions *d, uint64_t node, kvi_slice address)
+{
+    size_t len = kvi_min_size(address.len, sizeof d->refused_join.address - 1);
+
+    d->local->counters.joins_refused++;
+    d->refused_join.node = node;
+    if (len > 0)
+        memcpy(d->refused_join.address, address.data, len);
+    d->refused_join.address[len] = '\0';
+    memcpy(d->refused_join.error, kvi_error_detail(), strlen(kvi_error_detail()) + 1);
+}
+
+/* --- answering ---------------------------------------------------------------------------- */
+
+static void answer_join(kvi_decisions *d, const kvi_change *c, int err, kvi_slice document)
+{
+    const char *detail = err ? kvi_error_detail() : "";
+    kvi_wire_message msg = {
+        .kind = KVI_WIRE_JOIN_ANSWER,
+        .u.join_answer = {kvi_error_code(err), kvi_slice_of(detail, strlen(detail)), document, 0}};
+    kvi_peer *peer = err ? NULL : kvi_peers_find(d->local->peers, c->node_id);
+
+    /* A refusal goes to the address in the request, where a node may falsely claim to be a member.
+     * The message names no receiver (0), so no member is suspected if it cannot be delivered. */
+    if (peer)
+        kvi_peers_send(d->local->peers, peer, &msg); /* the document may need fragments */
+    else
+        kvi_peers_send_urgent(d->local->peers, c->address, 0, &msg);
+}
+
+/** Asks a joining node for the proof that the ring needs now (join_proof.h). */
+static void challenge(kvi_decisions *d, const kvi_change *c)
+{
+    enum kvi_join_level level = kvi_join_level_of(d->cluster->ring);
+    const kvi_wire_message msg = {
+        .kind = KVI_WIRE_JOIN_ANSWER,
+        .u.join_answer = kvi_join_challenge(
+            level, kvi_join_proof(d->cluster->ring, level, c->node_id, c->address))};
+
+    kvi_peers_send_urgent(d->local->peers, c->address, 0, &msg);
+}
+
+static void answer_change(kvi_decisions *d, const kvi_change *c, int err, kvi_slice document)
+{
+    const char *detail = err ? kvi_error_detail() : "";
+    kvi_wire_change_answer answer = {c->id, kvi_error_code(err),
+                                     kvi_slice_of(detail, strlen(detail)), document};
+    kvi_wire_message msg = {.kind = KVI_WIRE_CHANGE_ANSWER, .u.change_answer = answer};
+
+    if (c->from == 0)
+        d->outlet.answered(d->outlet.user, &answer);
+    else
+        kvi_local_send(d->local, c->from, &msg);
+}
+
+static void change_free(kvi_decisions *d, kvi_change *c)
+{
+    kvi_buf_deinit(&c->steps);
+    kvi_mem_free(d->mem, c);
+}
+
+static kvi_change *first_change(const kvi_decisions *d)
+{
+    return KVI_LIST_FIRST(&d->changes, kvi_change, link);
+}
+
+static void unqueue(kvi_decisions *d, kvi_change *c)
+{
+    kvi_list_remove(&c->link);
+    d->change_count--;
+}
+
+/** Answers a change, and removes it from the queue. */
+static void change_end(kvi_decisions *d, kvi_change *c, int err)
+{
+    kvi_buf document;
+
+    unqueue(d, c);
+    kvi_buf_init(&document, d->mem);
+    if (!err && c->from != 0)
+        err = kvi_ring_encode(d->cluster->ring, &document);
+    if (err && c->kind == KVI_CHANGE_JOIN)
+        kvi_changes_count_refused_join(d, c->node_id, kvi_slice_of(c->address, strlen(c->address)));
+    if (c->kind == KVI_CHANGE_JOIN)
+        answer_join(d, c, err, kvi_buf_slice(&document));
+    else
+        answer_change(d, c, err, kvi_buf_slice(&document));
+    kvi_buf_deinit(&document);
+    change_free(d, c);
+}
+
+/* --- deciding ----------------------------------------------------------------------------- */
+
+/** Ends the first change, which was not decided in time and is not requested any more. */
+static void change_expires(kvi_decisions *d)
+{
+    unsigned voters = d->proposal.voter_count;
+
+    kvi_local_log(d->local, KV_LOG_WARN, "no-majority",
+                  kvi_log_number("epoch", kvi_ring_epoch(d->cluster->ring)),
+                  kvi_log_number("voters", voters));
+    change_end(d, first_change(d),
+               kvi_error_set(KV_EUNAVAILABLE, "no majority of the cluster's %u voters has answered",
+                             voters));
+}
+
+/** The proposal for the first change has ended with err. Unless that is a permanent failure, the
+ *  change is decided again, because the newest document may contain it by now. If the only voter
+ *  could not write the document, the failure counts as permanent whatever its code, because the
+ *  next attempt would fail at once, too. */
+static void proposed(kvi_decisions *d, int err)
+{
+    kvi_change *c = first_change(d);
+    bool for_time = err == KV_EUNCERTAIN || err == KV_EUNAVAILABLE;
+
+    if (err && err != KV_ECONFLICT && (!for_time || d->proposal.voter_count == 1))
+        change_end(d, c, err);
+    else if (for_time && d->cluster->now_ns >= c->expires_at)
+        change_expires(d);
+    kvi_changes_decide_next(d);
+}
+
+/** Ends the joins that need no decision. An admitted node gets its document at once, because it may
+ *  be a voter of the next one. A node whose proof is not enough any more is asked for another. */
+static void end_settled_joins(kvi_decisions *d)
+{
+    enum kvi_join_level level = kvi_join_level_of(d->cluster->ring);
+    kvi_list *l = d->changes.next;
+
+    while (l != &d->changes) {
+        kvi_change *c = KVI_CONTAINER_OF(l, kvi_change, link);
+        const kvi_ring_member *there = kvi_ring_member_of(d->cluster->ring, c->node_id);
+
+        l = l->next;
+        if (c->kind != KVI_CHANGE_JOIN)
+            continue;
+        if (there && !there->lost && strcmp(there->address, c->address) == 0) {
+            change_end(d, c, KV_OK);
+        } else if (!there && c->level < level) {
+            challenge(d, c);
+            unqueue(d, c);
+            change_free(d, c);
+        }
+    }
+}
+
+/** Ends a join for which the partitions cannot be split yet, and lets the members announce their
+ *  features. Those that have just joined will do so soon: then the node only has to ask again. */
+static void split_waits(kvi_decisions *d, kvi_change *c)
+{
+    kvi_progress_poll(d);
+    if (d->cluster->now_ns - d->adopted_at >= KVI_CHANGE_AGE_NS) {
+        change_end(d, c, KV_EUNAVAILABLE);
+        return;
+    }
+    unqueue(d, c);
+    change_free(d, c);
+}
+
+/** Returns true if the first change can be decided now. */
+static bool has_next(kvi_decisions *d)
+{
+    if (kvi_propose_is_busy(d) || d->local->next || kvi_list_empty(&d->changes))
+        return false;
+    end_settled_joins(d);
+    return !kvi_list_empty(&d->changes);
+}
+
+void kvi_changes_decide_next(kvi_decisions *d)
+{
+    if (!kvi_local_is_voter(d->local))
+        kvi_changes_close(d); /* the requesters ask another voter */
+    while (has_next(d)) {
+        kvi_change *c = first_change(d);
+        kvi_ring *ring = NULL;
+        int err = kvi_change_apply(d, c, &ring);
+
+        if (!err && ring)
+            err = kvi_skip_if_restored(d, c->kind == KVI_CHANGE_SPACE, &ring);
+        if (!err && ring) {
+            kvi_authors_log(d, c, ring);
+            err = kvi_propose(d, ring, c->expires_at, proposed);
+            kvi_ring_free(ring);
+            if (!err)
+                return;
+        }
+        if (err == KV_EUNAVAILABLE && c->kind == KVI_CHANGE_JOIN)
+            split_waits(d, c);
+        else
+            change_end(d, c, err);
+    }
+}
+
+/* --- queueing changes --------------------------------------------------------------------- */
+
+static int change_new(kvi_decisions *d, enum kvi_change_kind kind, uint64_t from, kvi_change **out)
+{
+    kvi_change *c;
+
+    if (d->change_count >= KVI_CHANGES_MAX)
+        return kvi_error_set(KV_EBUSY, "%u changes of the ring are waiting, which is the limit",
+                             (unsigned)d->change_count);
+    c = kvi_mem_zalloc(d->mem, 1, sizeof *c);
+    if (!c)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a change of the ring");
+    c->kind = kind;
+    c->from = from;
+    c->expires_at = d->cluster->now_ns + KVI_CHANGE_AGE_NS;
+    kvi_buf_init(&c->steps, d->mem);
+    *out = c;
+    return KV_OK;
+}
+
+static void change_begin(kvi_decisions *d, kvi_change *c)
+{
+    if (c->kind != KVI_CHANGE_JOIN)
+        kvi_authors_note(d, c);
+    kvi_list_push_back(&d->changes, &c->link);
+    d->change_count++;
+    kvi_changes_decide_next(d);
+}
+
+/** Copies text to out as a string. KV_EINVAL: it has a NUL byte, or is too long. */
+static int copy_text(char *out, size_t cap, kvi_slice text, const char *what)
+{
+    if (text.len >= cap || (text.len > 0 && memchr(text.data, '\0', text.len)))
+        return kvi_error_set(KV_EINVAL, "the %s is malformed", what);
+    if (text.len > 0)
+        memcpy(out, text.data, text.len);
+    out[text.len] = '\0';
+    return KV_OK;
+}
+
+/** Returns true if the change is in the queue already, because the requester repeats its request.
+ *  Then renews the queued one. */
+static bool renew_queued(kvi_decisions *d, const kvi_change *c)
+{
+    KVI_LIST_EACH(l, &d->changes) {
+        kvi_change *other = KVI_CONTAINER_OF(l, kvi_change, link);
+
+        if (other->kind == c->kind && other->from == c->from && other->node_id == c->node_id &&
+            other->id == c->id && other->decide == c->decide) {
+            other->expires_at = c->expires_at;
+            other->level = c->level;
+            return true;
+        }
+    }
+    return false;
+}
+
+/** Returns true if a joining node has the proof that the ring needs (join_proof.h), or needs none.
+ *  Otherwise asks for it. A member that joins from another address needs one, too. *err: the
+ *  version of the node is too old. */
+static bool is_proved(kvi_decisions *d, kvi_change *c, uint64_t sent, int *err)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    const kvi_ring_member *there = kvi_ring_member_of(ring, c->node_id);
+    enum kvi_join_level level = kvi_join_level_of(ring);
+    int found;
+
+    if (there ? there->lost || strcmp(there->address, c->address) == 0 ||
+                    kvi_local_reaches(d->local, c->node_id)
+              : kvi_ring_stage(ring) == KVI_RING_FORMING && level == KVI_JOIN_ANY)
+        return true;
+    c->level = level;
+    found = kvi_join_check(level, kvi_join_proof(ring, level, c->node_id, c->address), sent);
+    if (found == KV_ENOTSUP && there) /* a member of an older version may move in a full ring */
+        return true;
+    if (found == KV_ENOTFOUND) {
+        challenge(d, c);
+    } else if (found) {
+        *err = found;
+        answer_join(d, c, found, kvi_slice_of(NULL, 0));
+    }
+    return found == KV_OK;
+}
+
+int kvi_changes_queue_join(kvi_decisions *d, uint64_t from, const kvi_wire_join *join)
+{
+    kvi_change *c;
+    int err = change_new(d, KVI_CHANGE_JOIN, from, &c);
+
+    if (err)
+        return err;
+    c->node_id = join->node_id;
+    c->weight = join->weight;
+    err = copy_text(c->zone, sizeof c->zone, join->zone, "zone");
+    if (!err)
+        err = copy_text(c->address, sizeof c->address, join->address, "address");
+    if (!err && (c->node_id == 0 || c->address[0] == '\0'))
+        err = kvi_error_set(KV_EINVAL, "a node without an id or address cannot join");
+    if (err || !is_proved(d, c, join->proof, &err) || renew_queued(d, c)) {
+        change_free(d, c);
+        return err;
+    }
+    change_begin(d, c);
+    return KV_OK;
+}
+
+int kvi_changes_queue_change(kvi_decisions *d, uint64_t from, const kvi_wire_change *change)
+{
+    enum kvi_change_kind kind = change->what == KVI_WIRE_CHANGE_SERVE        ? KVI_CHANGE_SERVE
+                                : change->what == KVI_WIRE_CHANGE_DROP_SPACE ? KVI_CHANGE_DROP
+                                                                             : KVI_CHANGE_SPACE;
+    kvi_change *c;
+    int err = change_new(d, kind, from, &c);
+
+    if (err)
+        return err;
+    c->id = change->id;
+    c->space = change->space;
+    c->policy =
+        (kvi_ring_policy){change->policy.n,    change->policy.r,        change->policy.w,
+                          change->policy.mode, change->policy.conflict, change->policy.ttl_ms};
+    err = copy_text(c->name, sizeof c->name, change->name, "name of the keyspace");
+    if (err || renew_queued(d, c)) {
+        change_free(d, c);
+        return err;
+    }
+    change_begin(d, c);
+    return KV_OK;
+}
+
+int kvi_changes_queue_plan(kvi_decisions *d, uint64_t from, const kvi_wire_plan *plan)
+{
+    kvi_change *c;
+    int err = change_new(d, KVI_CHANGE_PLAN, from, &c);
+
+    if (err)
+        return err;
+    c->id = plan->id;
+    c->plan = *plan;
+    err = kvi_buf_set(&c->steps, plan->steps.bytes.data, plan->steps.bytes.len);
+    c->plan.steps.bytes = kvi_buf_slice(&c->steps);
+    if (err || renew_queued(d, c)) {
+        change_free(d, c);
+        return err;
+    }
+    change_begin(d, c);
+    return KV_OK;
+}
+
+int kvi_changes_queue_own(kvi_decisions *d, kvi_change_decide *decide)
+{
+    kvi_change *c;
+    int err = change_new(d, KVI_CHANGE_OWN, 0, &c);
+
+    if (err)
+        return err;
+    c->decide = decide;
+    if (renew_queued(d, c))
+        change_free(d, c);
+    else
+        change_begin(d, c);
+    return KV_OK;
+}
+
+void kvi_changes_close(kvi_decisions *d)
+{
+    while (!kvi_list_empty(&d->changes)) {
+        kvi_change *c = first_change(d);
+
+        unqueue(d, c);
+        change_free(d, c);
+    }
+}

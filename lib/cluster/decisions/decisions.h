@@ -1,0 +1,279 @@
+/*
+ * The decisions on the ring: how the voters turn a change into the next ring document
+ * (membership/membership.h, 2, 3 and 6), and how all members report to them.
+ *
+ *   a request waits in the queue, and is applied to the newest document      changes.c, change.h
+ *   -> the voters decide on the result by Paxos                              propose.c, vote.c
+ *   -> this node adopts the document, and the requester gets its answer      the outlet
+ *
+ * Other changes have no requester. The driver, which is each voter in turn (voters.c), queues them
+ * when it finds that they are due: the next stage of a plan (advance.c), the end of one whose new
+ * owners have failed (abandon.c), a new address (addresses.c), the return of a member (missed.c),
+ * the removal of one (client_members.c).
+ *
+ * This folder never writes or adopts a document. Functions are named after their files. The node's
+ * owner thread.
+ */
+#ifndef KVI_DECISIONS_DECISIONS_H
+#define KVI_DECISIONS_DECISIONS_H
+
+#include "cluster/identity/watermarks.h"
+#include "cluster/paxos/proposer.h"
+#include "cluster/port/timer.h"
+
+#define KVI_CHANGES_MAX 256u /* that wait for the decision of a voter */
+
+#define KVI_CHANGE_RESEND_NS (200 * KVI_MS_NS)   /* between two requests for the same change */
+#define KVI_CHANGE_TRIES     3u                  /* to one voter, then the next is asked */
+#define KVI_CHANGE_AGE_NS    (2 * KVI_SECOND_NS) /* without a request, then a change expires */
+
+#define KVI_BLOCKER_TEXT_MAX 400u
+
+typedef struct kvi_decisions kvi_decisions;
+
+/** Where the two results of a voter go that are no messages. Neither function calls back. */
+typedef struct kvi_decisions_outlet {
+    void *user;
+    /** Starts to adopt a document that was decided; kvi_propose_adopted() reports the end.
+     *  KV_ENOMEM, KV_EBUSY: not possible now. KV_EUNAVAILABLE: the document removes this node. */
+    int (*decided)(void *user, kvi_slice document);
+    /** Takes the answer to a change that this node has requested from itself. */
+    void (*answered)(void *user, const kvi_wire_change_answer *answer);
+} kvi_decisions_outlet;
+
+/** How this voter has fared against other proposers in one epoch (propose.c). */
+typedef struct kvi_contest {
+    uint64_t epoch;
+    unsigned defeats;      /* attempts that some voters have granted, and others refused */
+    bool granted, refused; /* of the last attempt */
+    uint64_t resume_ns;    /* no attempt begins earlier */
+} kvi_contest;
+
+/** The ring document that this voter proposes as the next one (propose.c). */
+typedef struct kvi_proposal {
+    uint64_t epoch; /* of the register; 0: no proposal is in progress */
+    kvi_buf wanted; /* the document, encoded */
+    uint64_t voters[KVI_RING_VOTERS_MAX];
+    uint32_t voter_count;
+    kvi_paxos_proposer paxos;
+    bool sent;    /* some voters may have accepted it */
+    bool decided; /* the register has decided on this document or another; it is being written */
+    bool foreign; /* this node has switched to another cluster since (membership/bootstrap.c) */
+    unsigned tries;
+    uint64_t retry_at, deadline;
+    kvi_contest contest;
+    void (*done)(kvi_decisions *d, int err);
+} kvi_proposal;
+
+/** Why the next ring document has to wait for a member. */
+enum kvi_blocker_reason {
+    KVI_BLOCKER_OUTDATED = 1,   /* it has another document than this node, or has not answered */
+    KVI_BLOCKER_MOVING_DATA = 2 /* it still has data to fetch, or to send away */
+};
+
+typedef struct kvi_blocker {
+    uint64_t node;
+    enum kvi_blocker_reason why;
+    kvi_wire_progress progress; /* its last report */
+} kvi_blocker;
+
+/** How far the plan in progress has got, by what this node has heard from the members. */
+typedef struct kvi_plan_state {
+    uint64_t epoch, plan;
+    uint64_t bytes_done, bytes;
+    uint64_t partitions_done, partitions;
+    uint32_t ring_partitions, splits;
+    uint64_t stored;                /* estimated bytes in the stores of all members */
+    uint64_t rate;                  /* kv_options.transfer_rate of this node; set by the node */
+    uint32_t blockers;              /* number of members that the next stage waits for */
+    uint64_t waits_for;             /* if blockers is not 0: the cause (obstacle.c) */
+    char why[KVI_BLOCKER_TEXT_MAX]; /* if blockers is not 0: why it is waited for, as a text */
+} kvi_plan_state;
+
+struct kvi_decisions {
+    kvi_local *local;
+    kvi_cluster *cluster; /* that of local, like mem */
+    const kvi_mem *mem;
+    kvi_identity *identity;
+    const kvi_watermarks *watermarks;
+    const kvi_mover *mover; /* NULL: there is no network to move data by */
+    kvi_decisions_outlet outlet;
+    kvi_peer_part reports; /* kvi_peer_reports (impl.h) */
+    uint64_t adopted_at;   /* when the ring document came into force */
+
+    /* Deciding on changes, as a voter. */
+    kvi_list changes; /* kvi_change (change.h); a document is proposed for the first one */
+    uint32_t change_count;
+    struct {
+        uint64_t node;
+        char address[KVI_RING_ADDRESS_MAX + 1], error[KVI_ERROR_DETAIL_MAX];
+    } refused_join; /* the last one */
+    kvi_proposal proposal;
+    kvi_list votes; /* requests that wait until the previous document is durable (vote.c) */
+    uint32_t vote_count;
+    kvi_buf voted; /* the record of this node's last vote; empty: there is none */
+
+    /* Collecting reports, and advancing plans. */
+    uint64_t advance_at;       /* next check of the members' progress; UINT64_MAX: none is needed */
+    uint64_t poll_until;       /* until then this node asks all members for their progress */
+    uint64_t collect_until;    /* until then it asks those without its document */
+    uint64_t check_reports_at; /* when to check the reports that have arrived; UINT64_MAX: never */
+    uint64_t moving_epoch;     /* epoch for which this node has told the members to move data */
+    uint64_t log_blocked_at;   /* when the log may name again the member that a plan waits for */
+    uint64_t ask_adopted_at;   /* when to ask again whether all have adopted the document */
+    int adopt_err;             /* of this node's last attempt to adopt a document */
+    struct {
+        int err;                     /* with which it has failed (own_disk.c); KV_OK: it works */
+        uint64_t sync, sync_seen_at; /* the sync in progress, and when it was first noticed */
+    } disk;
+
+    /* Abandoning plans. */
+    uint64_t hostage_ns, silent_ns; /* KVI_ABANDON_HOSTAGE_NS and _SILENT_NS; tests shorten them */
+    uint64_t watched_at;            /* the last check of the members */
+    uint64_t watch_since;           /* since then this voter has checked them without a gap */
+    uint64_t abandoned_for; /* the member that is the cause, if this voter has proposed it */
+    uint64_t turned_plan;   /* id of the plan in progress, if it has turned at some time; or 0 */
+
+    /* Regular checks of the members. UINT64_MAX: there are no such members. */
+    uint64_t client_members_at; /* next check of the members without data */
+    uint64_t addresses_at;      /* next check for members with new addresses */
+    uint64_t missed_at;         /* next check of the missed members */
+    uint64_t introduce_at;      /* next introduction to a node with a newer document (missed.c) */
+    bool address_announced;     /* this node has announced its new address to the others */
+};
+
+void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, const kvi_watermarks *watermarks,
+                        const kvi_mover *mover, kvi_decisions_outlet outlet);
+/** Drops all changes and votes. No write of a vote may be in progress. */
+void kvi_decisions_deinit(kvi_decisions *d);
+/** Requests a change from a voter, which may be this node. tries: see kvi_voters_pick().
+ *  KV_EBUSY, KV_ENOMEM, KV_EINVAL. */
+int kvi_decisions_request(kvi_decisions *d, const kvi_wire_change *change, unsigned tries)
+    KVI_NODISCARD;
+/** Takes note that another ring document is in force. */
+void kvi_decisions_adopted(kvi_decisions *d);
+/** Forgets the votes and the proposal of this node, because it switches to another cluster. */
+void kvi_decisions_forget_cluster(kvi_decisions *d);
+
+/* --- the voters ------------------------------------------------------------------------------- */
+
+/** Returns true if a majority of the voters is reachable, this node included if it is one. */
+bool kvi_voters_reach_majority(const kvi_decisions *d);
+/** Checks that the voters that are not dead make up a majority. Otherwise pings the dead ones, and
+ *  returns KV_EUNAVAILABLE. */
+int kvi_voters_check_majority(const kvi_decisions *d) KVI_NODISCARD;
+/** Returns the voter to send a request to; may be this node. tries: how often the request was sent
+ *  before. All nodes start with the same voter, so that voters seldom compete. */
+uint64_t kvi_voters_pick(const kvi_decisions *d, unsigned tries);
+
+/* --- deciding on changes, as a voter ---------------------------------------------------------- */
+
+/** Queue a change that node `from` has requested; 0: this node. KV_EBUSY, KV_ENOMEM, KV_EINVAL (a
+ *  malformed text). */
+int kvi_changes_queue_join(kvi_decisions *d, uint64_t from, const kvi_wire_join *join)
+    KVI_NODISCARD;
+int kvi_changes_queue_change(kvi_decisions *d, uint64_t from, const kvi_wire_change *change)
+    KVI_NODISCARD;
+int kvi_changes_queue_plan(kvi_decisions *d, uint64_t from, const kvi_wire_plan *plan)
+    KVI_NODISCARD;
+
+/** Makes the next ring document for a change. *out: NULL if there is nothing to change. */
+typedef int kvi_change_decide(const kvi_decisions *d, kvi_ring **out);
+
+/** Queues a change that no node has requested, unless it is queued already. decide makes its
+ *  document, again each time that another document was decided instead. KV_EBUSY, KV_ENOMEM. */
+int kvi_changes_queue_own(kvi_decisions *d, kvi_change_decide *decide) KVI_NODISCARD;
+/** Counts a node that was not allowed to join. The reason is the error detail of this thread. */
+void kvi_changes_count_refused_join(kvi_decisions *d, uint64_t node, kvi_slice address);
+/** Decides on queued changes until one of them needs a new document, and proposes that. */
+void kvi_changes_decide_next(kvi_decisions *d);
+/** Returns true if a request declares a member lost, and then sets *node. */
+bool kvi_plan_declares_lost(const kvi_wire_plan *plan, uint64_t *node);
+
+/* --- proposing a document, and voting on it --------------------------------------------------- */
+
+/** Handles a VOTE message. */
+void kvi_propose_receive_vote(kvi_decisions *d, uint64_t from, const kvi_wire_vote *vote);
+/** Returns true if this voter has decided on the document that is being adopted. */
+bool kvi_propose_is_decided(const kvi_decisions *d);
+/** Takes note that the adoption of a document, from any source, has ended with err. */
+void kvi_propose_adopted(kvi_decisions *d, int err, kvi_slice document);
+/** Repeats the proposal, or ends it at its time-out. */
+extern const kvi_timer kvi_propose_timer;
+
+/** Reads the record of this node's last vote. KV_ECORRUPT, KV_EIO. */
+int kvi_vote_open(kvi_decisions *d, kvi_lsm *lsm) KVI_NODISCARD;
+/** Handles a PROPOSE message. */
+void kvi_vote_receive_propose(kvi_decisions *d, uint64_t from, const kvi_wire_propose *propose);
+/** Votes on the requests that have waited for the previous document, because no document is being
+ *  written any more. */
+void kvi_vote_resume(kvi_decisions *d);
+
+/* --- the progress of the members -------------------------------------------------------------- */
+
+/** Returns the number of members that the next document of a plan has to wait for; if it is not 0,
+ *  *out is one of them. Lost and missed members do not count, nor do those that `steps`, the steps
+ *  of a new plan, declare lost or replace. */
+uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *steps,
+                                   uint32_t count, kvi_blocker *out);
+/** Writes a text for a person: which member holds up the plan, why, and what can be done. Returns
+ *  that member, which is the blocker or one that the blocker waits for. */
+uint64_t kvi_obstacle_explain(const kvi_decisions *d, const kvi_blocker *blocker, char *out,
+                              size_t size);
+/** Reports the progress of the plan in progress. This node has a ring. */
+void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out);
+/** Asks all members for their progress at once, and then repeatedly for KVI_CHANGE_AGE_NS. */
+void kvi_progress_poll_now(kvi_decisions *d);
+/** Returns true if all reachable members have reported their progress since then. */
+bool kvi_progress_all_reported(const kvi_decisions *d, uint64_t since_ns);
+
+/** Handle PROGRESS_VIA and PROGRESS messages. Return true if they have taken a member's report. */
+bool kvi_advance_receive_via(kvi_decisions *d, uint64_t from, const kvi_wire_progress_via *via);
+bool kvi_advance_receive_progress(kvi_decisions *d, uint64_t from,
+                                  const kvi_wire_progress *progress);
+/** Handle PROGRESS_ASK, UNREACHED and CONDITION messages. */
+void kvi_advance_receive_progress_ask(kvi_decisions *d, uint64_t from,
+                                      const kvi_wire_progress_ask *ask);
+void kvi_advance_receive_unreached(kvi_decisions *d, uint64_t from,
+                                   const kvi_wire_unreached *unreached);
+void kvi_advance_receive_condition(kvi_decisions *d, uint64_t from,
+                                   const kvi_wire_condition *condition);
+/** Another ring document is in force, or the first one. */
+void kvi_advance_adopted(kvi_decisions *d);
+/** Asks the members for their progress, and checks whether the plan can advance. */
+extern const kvi_timer kvi_advance_timer;
+
+/** Returns true if the ring is so large that this node asks members through delegates. */
+bool kvi_delegates_are_used(const kvi_decisions *d);
+/** Passes a PROGRESS_VIA on. Returns false if it is for this node. */
+bool kvi_delegates_pass_on(kvi_decisions *d, uint64_t from, const kvi_wire_message *msg);
+
+/** Handles an ADOPTED message. */
+void kvi_adopted_by_all_receive(kvi_decisions *d, uint64_t from, const kvi_wire_adopted *adopted);
+/** Finds out whether all members have the document, when a module has asked for that. */
+extern const kvi_timer kvi_adopted_by_all_timer;
+
+/* --- regular checks of the members ------------------------------------------------------------ */
+
+/** Schedules an update of the ring document if this member is alive at another address. */
+void kvi_addresses_changed(kvi_decisions *d, uint64_t node);
+/** Announces the new address of this node again, because the members have refused its pings. */
+void kvi_addresses_announce(kvi_decisions *d);
+/** Greets the members from a new address, and proposes a document with the addresses. */
+extern const kvi_timer kvi_addresses_timer;
+
+/** Handles a FORMER message: a member that waits for its weight names the node that its directory
+ *  belonged to before. */
+void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_former *former);
+/** Handles an envelope of an unknown node. Returns true if that node has a newer document of this
+ *  cluster, and introduces this node to it, at its address, so that it sends the document. */
+bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, const char *address);
+/** Checks whether missed members have returned. */
+extern const kvi_timer kvi_missed_timer;
+
+/** Returns true if the member has no data, and is not going to get any. */
+bool kvi_client_members_is_client(const kvi_ring *ring, const kvi_ring_member *member);
+/** Proposes to remove the members that are clients and are gone. */
+extern const kvi_timer kvi_client_members_timer;
+
+#endif

@@ -1,0 +1,165 @@
+/*
+ * What only the files of decisions/ share; see decisions.h. Functions are named after their files.
+ */
+#ifndef KVI_DECISIONS_IMPL_H
+#define KVI_DECISIONS_IMPL_H
+
+#include "cluster/decisions/decisions.h"
+
+#define KVI_VOTES_MAX     32u /* requests that this voter handles at a time */
+/* How far the counter of a ballot may be above the known one. So no node can use up all counters by
+ * sending a high one. */
+#define KVI_VOTE_JUMP_MAX (UINT64_C(1) << 32)
+
+/* Pause between two attempts to decide on a document: random, from half to one and a half of this.
+ * It doubles with each attempt, up to the maximum. */
+#define KVI_PROPOSE_PAUSE_NS     (100 * KVI_MS_NS)
+#define KVI_PROPOSE_PAUSE_MAX_NS (16 * KVI_PROPOSE_PAUSE_NS)
+/* After more defeats in one epoch, a voter pauses for a random time. Each further defeat adds these
+ * rounds to its limit, until there is time for an attempt of every voter. */
+#define KVI_PROPOSE_DEFEATS_FEW  3u
+#define KVI_PROPOSE_YIELD_ROUNDS 4u
+#define KVI_PROPOSE_YIELD_MAX_NS (10 * KVI_SECOND_NS)
+
+/* Pause after a failure of kvi_adopt_update_peers(). */
+#define KVI_ADDRESSES_PERIOD_NS KVI_SECOND_NS /* between checks for new addresses */
+#define KVI_MISSED_PERIOD_NS    KVI_SECOND_NS /* between checks for returned members */
+
+/* Plans (advance.c). */
+#define KVI_ADVANCE_PERIOD_NS      (500 * KVI_MS_NS)    /* between requests for the progress */
+#define KVI_ADVANCE_TURN_NS        (10 * KVI_SECOND_NS) /* for which each voter is the driver */
+#define KVI_ADVANCE_LOG_BLOCKED_NS (30 * KVI_SECOND_NS) /* between log lines about a waiting plan */
+
+/* How long members fail before their plan is abandoned (abandon.c): if that makes keys unavailable,
+ * and if a newcomer is only silent. A node restarts in less than the first time, a machine in less
+ * than the second. */
+#define KVI_ABANDON_HOSTAGE_NS   (30 * KVI_SECOND_NS)
+#define KVI_ABANDON_SILENT_NS    (5 * KVI_MINUTE_NS)
+#define KVI_ABANDON_PERIOD_NS    KVI_SECOND_NS       /* between two checks of the members */
+#define KVI_ABANDON_SUSPENDED_NS (5 * KVI_SECOND_NS) /* without a check: the voter was suspended */
+
+#define KVI_OWN_DISK_HUNG_NS (10 * KVI_SECOND_NS) /* of one sync: the disk hangs (own_disk.c) */
+
+/* Pause between two checks of the reports, in a large ring. */
+#define KVI_ADVANCE_CHECK_REPORTS_NS (50 * KVI_MS_NS)
+
+#define KVI_DELEGATE_GROUP 32u /* members with one delegate (delegates.c) */
+
+/* How long a member without data may be silent before the voters remove it (client_members.c): one
+ * that joins again by itself if it was only unreachable, and one of a version that may not. */
+#define KVI_CLIENT_MEMBERS_SILENT_NS     (30 * KVI_SECOND_NS)
+#define KVI_CLIENT_MEMBERS_SILENT_OLD_NS (10 * KVI_MINUTE_NS)
+#define KVI_CLIENT_MEMBERS_PERIOD_NS     (5 * KVI_SECOND_NS) /* between these checks */
+
+/** One report of a member. */
+typedef struct kvi_report {
+    kvi_wire_progress progress;
+    uint64_t source; /* the member that progress.err comes from; 0: itself, or unknown */
+    int store_err;   /* of its disk (own_disk.c), or of its last write of a ring document */
+    bool restored;   /* it continues from a backup, and has not compared its data yet */
+} kvi_report;
+
+/** What a member has reported to this node; a part of its peer. */
+typedef struct kvi_peer_reports {
+    kvi_report last;           /* the last report (advance.c); progress.epoch 0: none */
+    uint64_t progress_at;      /* when it arrived */
+    kvi_wire_progress earlier; /* the last one about an earlier ring document than `last` */
+    /* The messages that have preceded the next PROGRESS. */
+    kvi_wire_unreached unreached;
+    kvi_wire_condition condition;
+    uint64_t reached_at, well_at; /* when it was last reachable, and did not fail (abandon.c) */
+    kvi_wire_former former;       /* the former node id of its directory (missed.c) */
+    bool former_known;            /* it has sent `former` */
+    /* When a member without data was last known to be alive (client_members.c). */
+    uint64_t alive_at;
+} kvi_peer_reports;
+
+static inline kvi_peer_reports *kvi_reports_of(const kvi_decisions *d, const kvi_peer *peer)
+{
+    return kvi_peer_part_of(peer, d->reports);
+}
+
+/** Returns true if the member has reported that its disk has failed or hangs. */
+static inline bool kvi_report_has_bad_disk(const kvi_report *report)
+{
+    return report->store_err == KV_EIO || report->store_err == KV_EUNCERTAIN;
+}
+
+/** Updates kvi_decisions.disk and kvi_cluster.may_be_abandoned. This node has a ring document. */
+void kvi_own_disk_check(kvi_decisions *d);
+
+/** Returns the driver: the voter whose turn it is to make the changes that no node has
+ *  requested. */
+uint64_t kvi_voters_pick_driver(const kvi_decisions *d);
+/** Returns true if this node is the driver. */
+bool kvi_voters_is_driver(const kvi_decisions *d);
+/** Returns the delegate of a member of this node's document; 0: no node is between the two. */
+uint64_t kvi_delegates_pick(const kvi_decisions *d, const kvi_ring_member *member);
+
+/** Drops all queued changes. */
+void kvi_changes_close(kvi_decisions *d);
+/** Makes the document for a plan that was requested from this voter. *out: NULL if there is
+ *  nothing to change. */
+int kvi_plan_decide(kvi_decisions *d, const kvi_wire_plan *plan, kvi_ring **out) KVI_NODISCARD;
+/** Finds a waiting member that can replace one that is away, and makes the step for that. Returns
+ *  the number of steps: 0 or 1. */
+uint32_t kvi_missed_find_replacement(const kvi_decisions *d, kvi_ring_step *out);
+
+/* --- proposing a document --------------------------------------------------------------------- */
+
+/**
+ * Proposes `next` as the cluster's next ring document. `next` was made from this node's document,
+ * and is borrowed for the call. This node is a voter, and has no other proposal in progress. done
+ * is called once, never from inside, unless the node is closed before:
+ *
+ *   KV_OK            next is the cluster's document, and this node has adopted it
+ *   KV_ECONFLICT     another document was decided, and next never will be
+ *   KV_EUNCERTAIN    the deadline has passed, or the cluster has later documents already: next may
+ *                    have been decided, or may still be
+ *   KV_EUNAVAILABLE  the deadline has passed, and next will never be decided
+ *   others           this node is the only voter, and could not write the document
+ *
+ * KV_ENOMEM, KV_EBUSY: nothing was started.
+ */
+int kvi_propose(kvi_decisions *d, const kvi_ring *next, uint64_t deadline,
+                void (*done)(kvi_decisions *d, int err)) KVI_NODISCARD;
+bool kvi_propose_is_busy(const kvi_decisions *d);
+void kvi_propose_open(kvi_decisions *d);
+void kvi_propose_close(kvi_decisions *d);
+
+/* --- voting on a document --------------------------------------------------------------------- */
+
+typedef void kvi_vote_done(kvi_decisions *d, uint64_t epoch, const kvi_paxos_answer *answer);
+
+/** Votes on a request of the proposer at node `from`. The answer is sent when the vote is durable.
+ *  Ignores requests for other epochs than the next one. If the document before that is still being
+ *  written, the request waits. */
+void kvi_vote_cast(kvi_decisions *d, uint64_t from, uint64_t epoch,
+                   const kvi_paxos_request *request);
+/** Does the same for the proposer of this node. done gets the answer, if there is one; it gets a
+ *  refusal from inside the call. */
+void kvi_vote_cast_own(kvi_decisions *d, uint64_t epoch, const kvi_paxos_request *request,
+                       kvi_vote_done *done);
+/** Checks that a document is of this cluster, and of this epoch unless it skips (skip.h). If
+ *  another were decided, no node could continue from it. KV_ENOMEM, KV_ECORRUPT, KV_EFORMAT. */
+int kvi_vote_check_document(const kvi_decisions *d, uint64_t epoch, kvi_slice document)
+    KVI_NODISCARD;
+void kvi_vote_close(kvi_decisions *d);
+
+/* --- the progress of the members -------------------------------------------------------------- */
+
+/** Sets *out to the last report of a member, or to the current one of this node. */
+void kvi_progress_report_of(const kvi_decisions *d, uint64_t node, kvi_report *out);
+/** Asks all members for their progress, repeatedly for KVI_CHANGE_AGE_NS. */
+void kvi_progress_poll(kvi_decisions *d);
+/** Does the same for the members that have not reported this node's document. */
+void kvi_progress_collect(kvi_decisions *d);
+
+/* --- abandoning a plan ------------------------------------------------------------------------ */
+
+/** Checks the members, and abandons the plan if that is due. Called regularly during a plan. */
+void kvi_abandon_check(kvi_decisions *d);
+/** Another ring document is in force. */
+void kvi_abandon_adopted(kvi_decisions *d);
+
+#endif

@@ -1,0 +1,250 @@
+/*
+ * Replaces members that are away, and takes them back if they return (membership/membership.h).
+ *
+ * 1. A newcomer takes the place of a member that is away. That is the former node of the newcomer's
+ *    directory (identity/directory.h), at any address, or else a member that had the newcomer's
+ *    address. If the replaced member can never return (is_gone), it is marked as lost, otherwise as
+ *    missed. A voter cannot tell whether the disk of that member was wiped or its address was given
+ *    to another machine. In the second case, that disk may have the only copy of a write.
+ * 2. A missed member that returns has an older ring document, in which it is still an owner. Until
+ *    it has the newest one, other nodes accept only the messages that it needs to get it. Then its
+ *    data goes to the owners (rebalance/orphans.h). Plans do not wait for it, so all members that
+ *    it knows may have left meanwhile. It therefore accepts a newer document from any node of its
+ *    cluster, and introduces itself to a node that has one. The secret in the document shows that a
+ *    member has made it (membership/adopt.c).
+ * 3. Once it has that document, a voter writes a new one in which the member is not missed any
+ *    more. The member then waits for the weight that it had, like a newcomer.
+ * 4. A value of a strong keyspace is on a majority of its replicas. If one replica is a majority,
+ *    or the others may be lost, the member may have the only copy. Then it does not become missed:
+ *    the plan waits until it returns or is declared lost, so no read says that the value is absent.
+ *    The same holds for any keyspace with one replica, unless the newcomer is a copy of the member.
+ *    If the other replicas of a partition are lost, its new owner waits (rebalance/incoming.h, 2).
+ * 5. Only nodes with KVI_FEATURE_MISSED can read a document that has a missed member. So no member
+ *    becomes missed before all the others have announced that feature.
+ * 6. A newcomer whose plan was abandoned is missed, too (abandon.c), and returns in the same way.
+ */
+#include <string.h>
+
+#include "cluster/decisions/impl.h"
+#include "cluster/peers/features.h"
+#include "system/base/error.h"
+
+/* --- replacing a member ----------------------------------------------------------------------- */
+
+/** Returns true if a member that is away may have the only copy of a value (4). copied: the
+ *  newcomer is a copy of that member. */
+static bool may_have_only_copy(const kvi_ring *ring, bool copied)
+{
+    uint32_t count, lost = 0;
+    const kvi_ring_member *members = kvi_ring_members(ring, &count);
+    const kvi_ring_space *spaces;
+
+    for (uint32_t i = 0; i < count; i++)
+        lost += members[i].lost && members[i].weight > 0;
+    spaces = kvi_ring_spaces(ring, &count);
+    for (uint32_t i = 0; i < count; i++) {
+        unsigned n = kvi_ring_effective_n(ring, spaces[i].policy.n);
+
+        if (spaces[i].policy.mode == KV_STRONG ? n / 2 + 1 <= lost + 1 : n == 1 && !copied)
+            return true;
+    }
+    return false;
+}
+
+/** Returns true if a member may become missed: all others can read a document in which it is, and
+ *  have its data. */
+static bool can_be_missed(const kvi_decisions *d, uint64_t node, uint64_t newcomer)
+{
+    const kvi_peer *peer = kvi_peers_find(d->local->peers, newcomer);
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(d->cluster->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].node_id != node && !members[i].lost && !members[i].missed &&
+            !kvi_features_has(d->local, members[i].node_id, KVI_FEATURE_MISSED))
+            return false;
+    return !may_have_only_copy(d->cluster->ring,
+                               peer && kvi_reports_of(d, peer)->former.node == node);
+}
+
+/** Returns the member that a newcomer replaces: the former node of its directory, or else one at
+ *  its address. NULL: no such member is away, or the newcomer has not told its former node yet.
+ *  That makes no difference if the member at its address is lost: no plan waits for a lost member,
+ *  so the next one would leave it in its place. */
+static const kvi_ring_member *find_place(const kvi_decisions *d, const kvi_ring_member *newcomer)
+{
+    const kvi_peer *peer = kvi_peers_find(d->local->peers, newcomer->node_id);
+    const kvi_ring_member *found = NULL;
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(d->cluster->ring, &count);
+    bool former_settled =
+        peer && (kvi_reports_of(d, peer)->former_known ||
+                 !kvi_features_has(d->local, newcomer->node_id, KVI_FEATURE_MISSED));
+
+    if (!peer)
+        return NULL;
+    for (uint32_t i = 0; i < count; i++) {
+        const kvi_ring_member *before = &members[i];
+
+        if (before == newcomer || before->weight == 0 ||
+            kvi_local_reaches(d->local, before->node_id))
+            continue;
+        if (kvi_reports_of(d, peer)->former.node == before->node_id &&
+            (before->lost || kvi_local_knows_dead(d->local, before->node_id)))
+            return before;
+        if (strcmp(before->address, newcomer->address) == 0 && (former_settled || before->lost))
+            found = before;
+    }
+    return found;
+}
+
+/** Returns true if a replaced member can never return: it was declared lost, the newcomer has its
+ *  directory, or its store was in memory. An older version does not announce the latter. Such a
+ *  member is assumed to have been in memory if the newcomer is. */
+static bool is_gone(const kvi_decisions *d, const kvi_ring_member *before, uint64_t newcomer)
+{
+    const kvi_peer *peer = kvi_peers_find(d->local->peers, newcomer);
+
+    return before->lost || kvi_features_has(d->local, before->node_id, KVI_FEATURE_IN_MEMORY) ||
+           (peer && kvi_reports_of(d, peer)->former.gone &&
+            kvi_reports_of(d, peer)->former.node == before->node_id) ||
+           (kvi_features_unanswered(d->local, before->node_id) &&
+            kvi_features_has(d->local, newcomer, KVI_FEATURE_IN_MEMORY));
+}
+
+uint32_t kvi_missed_find_replacement(const kvi_decisions *d, kvi_ring_step *out)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(d->cluster->ring, &count);
+
+    for (uint32_t i = 0; i < count && !kvi_ring_target(d->cluster->ring); i++) {
+        bool waits = members[i].wanted > 0 && !members[i].missed;
+        const kvi_ring_member *before = waits ? find_place(d, &members[i]) : NULL;
+        bool gone = before && is_gone(d, before, members[i].node_id);
+
+        if (!before || (!gone && !can_be_missed(d, before->node_id, members[i].node_id)))
+            continue;
+        *out = (kvi_ring_step){.what = gone ? KVI_RING_STEP_REPLACE : KVI_RING_STEP_REPLACE_MISSED,
+                               .lost = gone,
+                               .node_id = before->node_id,
+                               .newcomer = members[i].node_id,
+                               .zone = ""};
+        return 1;
+    }
+    return 0;
+}
+
+/** Returns true if the next plan may give this node a place. Returns false during a plan, in which
+ *  this node may already be a voter. */
+static bool waits_for_place(const kvi_decisions *d)
+{
+    const kvi_ring_member *self = kvi_ring_member_of(d->cluster->ring, d->cluster->self);
+
+    return self && self->weight == 0 && self->wanted > 0 && !kvi_ring_target(d->cluster->ring);
+}
+
+/** Sends the former node of this directory to all voters. Any of them may be the one that gives
+ *  this node its place, and may have restarted since the last time. */
+static void send_former(kvi_decisions *d)
+{
+    const kvi_wire_message msg = {
+        .kind = KVI_WIRE_FORMER,
+        .u.former = {d->identity->directory.former, d->identity->directory.salvaged}};
+    uint32_t count;
+    const uint64_t *voters = kvi_ring_voters(d->cluster->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (kvi_features_has(d->local, voters[i], KVI_FEATURE_MISSED))
+            kvi_local_send(d->local, voters[i], &msg);
+}
+
+void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_former *former)
+{
+    kvi_peer *peer = kvi_peers_find(d->local->peers, from);
+
+    if (!peer)
+        return;
+    kvi_reports_of(d, peer)->former = *former;
+    kvi_reports_of(d, peer)->former_known = true;
+}
+
+/* --- taking a member back --------------------------------------------------------------------- */
+
+bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, const char *address)
+{
+
+    if (!d->cluster->ring || d->local->gone || d->cluster->outside ||
+        kvi_local_is_switching(d->local) || h->epoch <= kvi_ring_epoch(d->cluster->ring) ||
+        kvi_ring_member_of(d->cluster->ring, h->from_node) ||
+        memcmp(h->uuid, kvi_ring_uuid(d->cluster->ring), KVI_WIRE_UUID_LEN) != 0)
+        return false;
+    if (address[0] != '\0' && d->cluster->now_ns >= d->introduce_at) {
+        d->introduce_at = d->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+        kvi_gossip_ping_address(d->local->gossip, d->cluster->now_ns, address,
+                                d->local->gossip_port);
+    }
+    return true;
+}
+
+/** Returns a missed member that is reachable and has this node's ring document; NULL: there is
+ *  none. */
+static const kvi_ring_member *find_returned(const kvi_decisions *d)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(d->cluster->ring, &count);
+
+    for (uint32_t i = 0; i < count && !kvi_ring_target(d->cluster->ring); i++) {
+        const kvi_peer *peer = kvi_peers_find(d->local->peers, members[i].node_id);
+
+        if (members[i].missed && peer && peer->epoch == kvi_ring_epoch(d->cluster->ring) &&
+            kvi_local_reaches(d->local, members[i].node_id))
+            return &members[i];
+    }
+    return NULL;
+}
+
+/** Makes a document in which a member that has returned is not missed any more. */
+static int decide(const kvi_decisions *d, kvi_ring **out)
+{
+    const kvi_ring_member *member = find_returned(d);
+
+    *out = NULL;
+    return member ? kvi_ring_end_missed(d->cluster->ring, member->node_id, out) : KV_OK;
+}
+
+static bool any_missed(const kvi_ring *ring)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].missed)
+            return true;
+    return false;
+}
+
+static uint64_t due_ns(const void *module)
+{
+    const kvi_decisions *d = module;
+
+    return d->missed_at;
+}
+
+static void tick(void *module)
+{
+    kvi_decisions *d = module;
+
+    d->missed_at = UINT64_MAX;
+    if (!d->cluster->ring || d->local->gone ||
+        (!waits_for_place(d) && !any_missed(d->cluster->ring)))
+        return;
+    d->missed_at = d->cluster->now_ns + KVI_MISSED_PERIOD_NS;
+    if (waits_for_place(d))
+        send_former(d);
+    if (kvi_local_is_voter(d->local) && find_returned(d) && kvi_voters_is_driver(d) &&
+        kvi_changes_queue_own(d, decide))
+        kvi_local_log(d->local, KV_LOG_WARN, "ring-change-not-decided",
+                      kvi_log_text("error", kvi_error_detail()));
+}
+
+const kvi_timer kvi_missed_timer = {.due_ns = due_ns, .run = tick};

@@ -1,0 +1,35 @@
+/*
+ * Watches this node's disk, so that its reports say why it holds up a plan. A node whose disk has
+ * failed still answers the others, so they cannot notice that by themselves.
+ *
+ * 1. The disk has failed if the store accepts no writes any more (KV_EIO), or if one sync has been
+ *    running for KVI_OWN_DISK_HUNG_NS (KV_EUNCERTAIN).
+ * 2. The voters may abandon the plan of a newcomer that reports an error of its store (abandon.c).
+ *    It cannot write the documents that say so. So it distrusts its document (replica/cut_off.h)
+ *    from before the first such report, until the error is over and no newer document waits.
+ */
+#include "cluster/decisions/impl.h"
+
+static int find_error(kvi_decisions *d)
+{
+    uint64_t sync = 0;
+    int err = d->local->port->disk_state(d->local->user, &sync);
+
+    if (sync != d->disk.sync) {
+        d->disk.sync = sync;
+        d->disk.sync_seen_at = d->cluster->now_ns;
+    }
+    if (!err && sync != 0 && d->cluster->now_ns - d->disk.sync_seen_at >= KVI_OWN_DISK_HUNG_NS)
+        return KV_EUNCERTAIN;
+    return err;
+}
+
+void kvi_own_disk_check(kvi_decisions *d)
+{
+    const kvi_ring_member *self = kvi_ring_member_of(d->cluster->ring, d->cluster->self);
+
+    d->disk.err = find_error(d);
+    d->cluster->may_be_abandoned =
+        self && kvi_ring_is_newcomer(d->cluster->ring, self) &&
+        (d->disk.err || d->adopt_err || (d->cluster->may_be_abandoned && d->local->next));
+}

@@ -1,0 +1,128 @@
+/*
+ * How far the members have got with the ring document and its plan, by their last reports, and
+ * which member the next document has to wait for. advance.c asks for the reports.
+ */
+#include "cluster/decisions/impl.h"
+
+static void own_report(const kvi_decisions *d, kvi_report *out)
+{
+    const kvi_ring *ring = d->cluster->ring;
+
+    *out = (kvi_report){.progress = {.epoch = kvi_ring_epoch(ring), .complete = true},
+                        .store_err = d->disk.err ? d->disk.err : d->adopt_err,
+                        .restored = d->cluster->restored};
+    if (kvi_ring_target(ring)) {
+        out->progress.complete = false;
+        if (d->mover)
+            d->mover->progress(d->local->user, &out->progress);
+    }
+    if (out->progress.err && d->mover && d->mover->unreached)
+        out->source = d->mover->unreached(d->local->user);
+    if (!kvi_ring_target(ring) && d->cluster->disk_is_low &&
+        d->cluster->disk_is_low(d->cluster->user)) { /* advance.c, 6 */
+        out->progress.complete = false;
+        out->progress.err = KV_ENOSPC;
+    }
+    out->progress.stored = d->local->port->stored_bytes(d->local->user);
+}
+
+void kvi_progress_report_of(const kvi_decisions *d, uint64_t node, kvi_report *out)
+{
+    const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
+
+    *out = (kvi_report){.source = 0};
+    if (node == d->cluster->self)
+        own_report(d, out);
+    else if (peer)
+        *out = kvi_reports_of(d, peer)->last;
+}
+
+/** Returns true if the steps declare the member lost, or make it missed. */
+static bool is_given_up(const kvi_ring_step *steps, uint32_t count, uint64_t node)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if ((steps[i].lost || steps[i].what == KVI_RING_STEP_REPLACE_MISSED) &&
+            steps[i].node_id == node)
+            return true;
+    return false;
+}
+
+/** Returns true if the plan gives partitions to a member that is silent or whose disk has failed,
+ *  or to a newcomer that cannot store data. It may have been ready before. But the next stage would
+ *  make keys depend on it, and after the last one a leaving node takes its copies away. */
+static bool is_unfit_owner(const kvi_decisions *d, const kvi_ring_member *member,
+                           const kvi_report *report)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    const kvi_ring_member *planned = kvi_ring_member_of(kvi_ring_target(ring), member->node_id);
+
+    return planned && planned->weight > 0 &&
+           (!kvi_local_reaches(d->local, member->node_id) || kvi_report_has_bad_disk(report) ||
+            (report->store_err && kvi_ring_is_newcomer(ring, member)));
+}
+
+uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *steps,
+                                   uint32_t count, kvi_blocker *out)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    uint32_t members, blockers = 0;
+    const kvi_ring_member *member = kvi_ring_members(ring, &members);
+
+    for (uint32_t i = 0; i < members; i++, member++) {
+        kvi_blocker blocker = {.node = member->node_id};
+        kvi_report report;
+
+        if (member->lost || member->missed || is_given_up(steps, count, member->node_id))
+            continue;
+        kvi_progress_report_of(d, member->node_id, &report);
+        blocker.progress = report.progress;
+        if (blocker.progress.epoch != kvi_ring_epoch(ring))
+            blocker.why = KVI_BLOCKER_OUTDATED;
+        else if (kvi_ring_target(ring) &&
+                 (!blocker.progress.complete || is_unfit_owner(d, member, &report)))
+            blocker.why = KVI_BLOCKER_MOVING_DATA;
+        else
+            continue;
+        blockers++;
+        /* A member without the current document is reported first. */
+        if (blockers == 1 || blocker.why < out->why)
+            *out = blocker;
+    }
+    return blockers;
+}
+
+void kvi_progress_poll(kvi_decisions *d)
+{
+    uint64_t now = d->cluster->now_ns;
+
+    if (now >= d->poll_until)
+        d->advance_at = now;
+    d->poll_until = now + KVI_CHANGE_AGE_NS;
+}
+
+void kvi_progress_poll_now(kvi_decisions *d)
+{
+    d->poll_until = 0;
+    kvi_progress_poll(d);
+}
+
+void kvi_progress_collect(kvi_decisions *d)
+{
+    uint64_t now = d->cluster->now_ns;
+
+    if (now >= d->collect_until)
+        d->advance_at = now;
+    d->collect_until = now + KVI_CHANGE_AGE_NS;
+}
+
+bool kvi_progress_all_reported(const kvi_decisions *d, uint64_t since_ns)
+{
+    KVI_MAP_EACH(i, &d->local->peers->map) {
+        const kvi_peer *peer = kvi_map_at(&d->local->peers->map, i)->value;
+
+        if (peer->member && kvi_reports_of(d, peer)->progress_at < since_ns &&
+            kvi_local_reaches(d->local, peer->node))
+            return false;
+    }
+    return true;
+}

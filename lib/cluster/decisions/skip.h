@@ -1,0 +1,39 @@
+/*
+ * Keeps a cluster that was restored from backups from using an epoch or a keyspace id again.
+ *
+ * Restored voters have forgotten the documents that they decided on after the backups. A member
+ * that was stopped, or a client, may still have one of these lost documents. Nodes tell documents
+ * apart only by their epochs, and keyspaces only by their ids.
+ *
+ * 1. The first document that is decided after a restore skips to an epoch and a keyspace id that no
+ *    lost document has reached. So a node with a lost document adopts the new one. The lost
+ *    keyspaces then count as dropped, and members that were admitted since the backups as removed.
+ * 2. Both numbers follow from the minute of the restore, which is in the era of the restored nodes
+ *    (identity/lineage.h, 3). So the document shows whether it has skipped, and no record is
+ *    needed. A later restore of the same backups skips further.
+ * 3. Such a document is decided in the Paxos register of the next epoch, like any other.
+ * 4. Voters of older versions do not accept it. If they are needed for a majority, nothing is
+ *    skipped.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_DECISIONS_SKIP_H
+#define KVI_DECISIONS_SKIP_H
+
+#include "cluster/decisions/decisions.h"
+
+#define KVI_SKIP_EPOCHS (UINT64_C(1) << 24) /* for each minute */
+
+/** Returns true if a document may have this epoch although it is decided in an earlier register. */
+static inline bool kvi_skip_may_end_at(uint64_t epoch)
+{
+    return epoch % KVI_SKIP_EPOCHS == 0;
+}
+
+/** Replaces *next, the document that this voter is about to propose, by one that skips, if that is
+ *  due. adds_space: *next has a new keyspace; the replacement lacks it, so that the change is
+ *  decided again. After a failure *next is freed. KV_ENOMEM. KV_EUNAVAILABLE: the versions of the
+ *  voters are not known yet. */
+int kvi_skip_if_restored(const kvi_decisions *d, bool adds_space, kvi_ring **next) KVI_NODISCARD;
+
+#endif

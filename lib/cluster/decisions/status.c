@@ -1,0 +1,115 @@
+/*
+ * Sums up the reports of the members (progress.c) for kv_ring_plan() and kv_ring_progress().
+ *
+ * The donors report how much a plan moves, and the receivers how much has arrived. So the total is
+ * known from the start. If a member of an older version takes part, the total is the share of the
+ * stored data that the number of moving partitions gives.
+ *
+ * A donor may lack data, for example because its disk is full. If all donors own the same keys,
+ * each counts like the one that has most. Otherwise they may differ because the data is uneven.
+ */
+#include "cluster/decisions/impl.h"
+#include "cluster/peers/features.h"
+
+/** Returns bytes * part / whole, without overflow. */
+static uint64_t share(uint64_t bytes, uint64_t part, uint64_t whole)
+{
+    return whole > 0 ? bytes / whole * part + bytes % whole * part / whole : 0;
+}
+
+/** Returns the estimated size of all members' stores. Members that have not reported theirs count
+ *  like the others, in proportion to their weight. */
+static uint64_t estimate_stored(const kvi_decisions *d)
+{
+    uint32_t members;
+    const kvi_ring_member *member = kvi_ring_members(d->cluster->ring, &members);
+    uint64_t stored = 0, reported = 0, all = 0;
+
+    for (uint32_t i = 0; i < members; i++, member++) {
+        kvi_report report;
+        const kvi_wire_progress *p = &report.progress;
+
+        all += member->weight;
+        kvi_progress_report_of(d, member->node_id, &report);
+        if (p->epoch == 0 || member->weight == 0)
+            continue;
+        stored += p->stored;
+        reported += member->weight;
+    }
+    return share(stored, all, reported);
+}
+
+/** Returns true if the member does not report its share of the plan's bytes as a donor. */
+static bool is_older(const kvi_decisions *d, uint64_t node)
+{
+    return kvi_features_unanswered(d->local, node) ||
+           (kvi_features_known(d->local, node) &&
+            !kvi_features_has(d->local, node, KVI_FEATURE_CONDITION));
+}
+
+/** Returns true if each member with weight has a replica of every key. */
+static bool all_own_all(const kvi_ring *ring)
+{
+    uint32_t count, owners = 0;
+    const kvi_ring_member *members = kvi_ring_members(ring, &count);
+    const kvi_ring_space *spaces;
+
+    for (uint32_t i = 0; i < count; i++)
+        owners += members[i].weight > 0;
+    spaces = kvi_ring_spaces(ring, &count);
+    for (uint32_t i = 0; i < count; i++)
+        if (spaces[i].policy.n < owners)
+            return false;
+    return true;
+}
+
+/** Returns a member's last report, or the one before it if the member has a newer document than
+ *  this node. Otherwise its bytes would vanish from the sums until this node has it, too. */
+static kvi_wire_progress progress_of(const kvi_decisions *d, uint64_t node)
+{
+    const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
+    kvi_report report;
+
+    kvi_progress_report_of(d, node, &report);
+    if (peer && report.progress.epoch > kvi_ring_epoch(d->cluster->ring))
+        return kvi_reports_of(d, peer)->earlier;
+    return report.progress;
+}
+
+void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    uint32_t members;
+    const kvi_ring_member *member = kvi_ring_members(ring, &members);
+    kvi_blocker blocker;
+    bool older = false;
+    uint64_t donors = 0, most = 0;
+
+    *out = (kvi_plan_state){.epoch = kvi_ring_epoch(ring), .plan = kvi_ring_plan_id(ring)};
+    for (uint32_t i = 0; i < members; i++, member++) {
+        const kvi_wire_progress progress = progress_of(d, member->node_id), *p = &progress;
+
+        donors += member->weight > 0 && !member->lost && !member->missed;
+        if (member->lost || p->epoch != out->epoch)
+            continue;
+        older = older || is_older(d, member->node_id);
+        out->bytes_done += p->bytes_done;
+        out->bytes += p->bytes;
+        most = kvi_max_u64(most, p->bytes);
+        out->partitions_done += p->partitions_done;
+        out->partitions += p->partitions;
+    }
+    if (all_own_all(ring))
+        out->bytes = most * donors;
+    out->ring_partitions = UINT32_C(1) << kvi_ring_bits(ring);
+    out->splits = kvi_ring_splits(ring);
+    out->stored = estimate_stored(d);
+    if (out->partitions > 0 && (older || out->bytes == 0))
+        out->bytes = share(out->stored, out->partitions, kvi_ring_replicas(ring));
+    out->bytes = kvi_max_u64(out->bytes, out->bytes_done);
+    if (kvi_ring_is_turned(ring))
+        out->bytes_done = out->bytes;
+    out->blockers = kvi_progress_find_blocker(d, NULL, 0, &blocker);
+    if (out->blockers > 0)
+        out->waits_for = kvi_obstacle_explain(d, &blocker, out->why, sizeof out->why);
+}

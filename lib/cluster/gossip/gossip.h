@@ -1,0 +1,283 @@
+/*
+ * Membership and failure detection by gossip: SWIM (Das, Gupta, Motivala, "SWIM: Scalable
+ * Weakly-consistent Infection-style Process Group Membership Protocol", DSN 2002) with the local
+ * health and the suspicion timeouts of Lifeguard (Dadgar, Phillips, Currey, "Lifeguard: Local
+ * Health Awareness for More Accurate Failure Detection", 2017).
+ *
+ * Gossip spreads which nodes are alive. Which nodes are members is in the ring document
+ * (kvi_gossip_set_members). A known node that is not in the ring document, for example because it
+ * is joining, is a stranger. It becomes known when it sends a message or another node mentions it.
+ * It is forgotten when it has been dead for KVI_GOSSIP_FORGET_NS.
+ *
+ * In a large cluster a node has neighbours (kvi_gossip_set_neighbours), and all other nodes are
+ * distant. It keeps records of all nodes, but exchanges them with its neighbours. Some neighbours
+ * are its wards, which it pings in every period.
+ *
+ * 1. Gossip is a step function: it has no clock, lock or thread, and its random numbers depend only
+ *    on the seed in its configuration. The same calls have the same effects on every machine.
+ * 2. A record holds the session id, incarnation, state and address of a node. Of two records of the
+ *    same node the greater one wins. They are ordered by incarnation, then by session (the one that
+ *    began first is greater), then by state. Only a node itself raises its incarnation: at each
+ *    restart, with each vote, and to refute a suspicion or a false record.
+ * 3. A node sends an incarnation only after it is durable. The port's `persist` starts to make it
+ *    durable, and kvi_gossip_persisted reports that it is.
+ * 4. Dead nodes are probed, with back-off, for as long as they are known: neighbours always, and
+ *    distant nodes while a neighbour is not alive. So the end of a network partition is noticed.
+ * 5. A node that notices that it was suspended restarts all suspicions. So it declares no other
+ *    node dead because of messages that it missed in that time.
+ * 6. A node sends at most KVI_GOSSIP_PERIOD_MESSAGES messages per period, each of at most
+ *    message_max bytes. It drops messages above this limit, answers first. A node with neighbours
+ *    has the same limit again for messages to distant nodes. If it lacks records, it sends up to
+ *    KVI_GOSSIP_PERIOD_FETCHES further requests for them.
+ * 7. Each session of a node has a greater incarnation than the one before. So if a node receives a
+ *    record of another session of itself whose incarnation is not lower, the data directory of one
+ *    session is a copy of the other's. The session that began later must stop, unless it `insists`.
+ *    Gossip reports this (`claimed`), and a session that must stop no longer refutes the other one.
+ * 8. Functions that take the port call its functions. A function of the port must not call any
+ *    function that takes the port, but may call the queries (kvi_gossip_state,
+ *    kvi_gossip_session_id, …).
+ * 9. While all members are alive and known to be, a node with neighbours starts no exchange with a
+ *    distant member. In the turn of a dead neighbour it probes a distant member. So a member is
+ *    probed even if all its neighbours have failed with it.
+ * 10. A healthy node suspects a ward at most three periods after the ward has failed. A node with
+ *    neighbours passes on at once that a member is suspected, has returned or has restarted.
+ *
+ * All functions run on the node's owner thread.
+ */
+#ifndef KVI_GOSSIP_GOSSIP_H
+#define KVI_GOSSIP_GOSSIP_H
+
+#include "system/base/mem.h"
+#include "system/base/slice.h"
+
+/** Limits and defaults of a configuration. Lengths are in bytes. */
+#define KVI_GOSSIP_ADDRESS_MAX     255u /* without the terminator */
+#define KVI_GOSSIP_MESSAGE_MIN     600u
+#define KVI_GOSSIP_MESSAGE_DEFAULT 1200u
+#define KVI_GOSSIP_MESSAGE_MAX     65536u
+#define KVI_GOSSIP_PERIOD_NS       KVI_SECOND_NS
+#define KVI_GOSSIP_PERIOD_MIN_NS   KVI_MS_NS
+#define KVI_GOSSIP_PERIOD_MAX_NS   (10 * KVI_MINUTE_NS)
+
+/** Limit of known nodes, members and strangers together. Gossip ignores records of further nodes,
+ *  and kvi_gossip_set_members returns KV_EBUSY. */
+#define KVI_GOSSIP_MEMBERS_MAX 4096u
+#define KVI_GOSSIP_SEEDS_MAX   64u
+
+/** Limit of the messages that a node sends per period, including answers. */
+#define KVI_GOSSIP_PERIOD_MESSAGES 48u
+#define KVI_GOSSIP_PERIOD_FETCHES  64u
+
+/** Ascending: at the same incarnation the greater state wins. */
+enum kvi_gossip_state {
+    KVI_GOSSIP_UNKNOWN = 0, /* in the ring document but without a record, or unknown */
+    KVI_GOSSIP_ALIVE = 1,
+    KVI_GOSSIP_SUSPECT = 2, /* does not answer, but may still refute the suspicion */
+    KVI_GOSSIP_DEAD = 3
+};
+
+typedef struct kvi_gossip kvi_gossip;
+
+/** Strings are copied. */
+typedef struct kvi_gossip_config {
+    uint64_t node_id;     /* of this node, not 0 */
+    uint64_t session_id;  /* the session id, not 0; a later session has a greater one (7) */
+    uint32_t incarnation; /* of this session: greater than any that was persisted before, so not
+                             0 */
+    bool insists;         /* does not stop for another session of this node (7) */
+    const char *address;  /* where other nodes reach this one; at most KVI_GOSSIP_ADDRESS_MAX
+                             bytes */
+    uint64_t period_ns;   /* 0: KVI_GOSSIP_PERIOD_NS */
+    size_t message_max;   /* limit of a message's length in bytes; 0: KVI_GOSSIP_MESSAGE_DEFAULT */
+    uint64_t seed;        /* of the random choices */
+} kvi_gossip_config;
+
+/** The functions that gossip calls. body and address are borrowed for the call. */
+typedef struct kvi_gossip_port {
+    void *user;
+
+    /** Sends a message to a node. node 0: any node at this address. The message may get lost. */
+    void (*send)(void *user, uint64_t node, const char *address, kvi_slice body);
+
+    /** Reports that another node is new, has a new state, session or address, or was forgotten
+     *  (UNKNOWN). Not called for this node itself. */
+    void (*changed)(void *user, uint64_t node, enum kvi_gossip_state state);
+
+    /** Starts to make this incarnation durable. When it is durable, the node calls
+     *  kvi_gossip_persisted, but not from inside this call. If that fails, the node calls
+     *  kvi_gossip_unpersisted. */
+    void (*persist)(void *user, uint32_t incarnation);
+
+    /** Reports another session of this node whose incarnation is not lower than that of this
+     *  session (7). stop: this session must stop, because the other one began first and this one
+     *  does not insist. Called repeatedly. */
+    void (*claimed)(void *user, uint64_t session_id, kvi_slice address, bool stop);
+} kvi_gossip_port;
+
+/** A member according to the ring document. */
+typedef struct kvi_gossip_peer {
+    uint64_t node;
+    const char *address; /* borrowed for the call */
+} kvi_gossip_peer;
+
+/** A member with which this node exchanges records. */
+typedef struct kvi_gossip_neighbour {
+    uint64_t node;
+    bool ward; /* this node pings it in every period */
+} kvi_gossip_neighbour;
+
+/** The last known state of one node, a member or a stranger. address is valid until the next call
+ *  that is not a query. */
+typedef struct kvi_gossip_member {
+    uint64_t node, session_id; /* session_id 0: no record yet */
+    const char *address;       /* "": unknown */
+    uint64_t heard_ns;         /* last sign of life from the member itself; 0: none */
+    uint32_t incarnation;      /* 0: no record yet */
+    uint32_t rtt_us;           /* smoothed round trip; 0: not measured */
+    enum kvi_gossip_state state;
+    bool in_ring;
+} kvi_gossip_member;
+
+/** Creates the state of one node. now_ns: the monotonic clock; the first period begins within the
+ *  next period_ns. mem is borrowed and must outlive the result. KV_EINVAL (the detail names the
+ *  invalid setting), KV_ENOMEM. */
+int kvi_gossip_new(kvi_gossip **out, const kvi_mem *mem, const kvi_gossip_config *config,
+                   uint64_t now_ns) KVI_NODISCARD;
+
+/** NULL is allowed. */
+void kvi_gossip_free(kvi_gossip *g);
+
+/** Makes this session insist (7), whatever its configuration says. */
+void kvi_gossip_insist(kvi_gossip *g);
+
+/** Sets the addresses of the seeds, which replace the previous ones. One seed is pinged in each
+ *  period while no other node is known to be alive, and otherwise every KVI_GOSSIP_SEED_PERIODS
+ *  periods. A node with neighbours pings one less often, and only while a neighbour is not alive.
+ *  KV_OK, KV_EINVAL, KV_ENOMEM. */
+int kvi_gossip_set_seeds(kvi_gossip *g, const char *const *addresses, uint32_t count) KVI_NODISCARD;
+
+/** Sets the members of the ring document, which may include this node. Other known nodes stay known
+ *  as strangers if there is a record of them. An address from here is used until the node itself
+ *  announces another. KV_OK, KV_EINVAL (a node 0, an address that is too long, too many members),
+ *  KV_EBUSY (too many together with the strangers), KV_ENOMEM. On failure, some new members and
+ *  addresses may have been added, and nothing else changes. */
+int kvi_gossip_set_members(kvi_gossip *g, const kvi_gossip_peer *peers, uint32_t count,
+                           const kvi_gossip_port *port) KVI_NODISCARD;
+
+/** Sets the neighbours, which replace the previous ones. Each is a member and occurs once. The
+ *  neighbours of all nodes together must connect all members. count 0: no node is distant. KV_OK;
+ *  KV_ENOMEM, and nothing changes. */
+int kvi_gossip_set_neighbours(kvi_gossip *g, const kvi_gossip_neighbour *neighbours, uint32_t count)
+    KVI_NODISCARD;
+
+/** Does the work that is due. An early call does nothing. */
+void kvi_gossip_tick(kvi_gossip *g, uint64_t now_ns, const kvi_gossip_port *port);
+
+/** Returns when kvi_gossip_tick must be called next. May be in the past. Any call can change it. */
+uint64_t kvi_gossip_deadline(const kvi_gossip *g);
+
+/** Takes a message from node `from`, the sender in the envelope's header. KV_OK, also if the
+ *  message is old, a duplicate or meant for another node. KV_ECORRUPT: it is malformed or names
+ *  another sender, and nothing has changed. */
+int kvi_gossip_receive(kvi_gossip *g, uint64_t now_ns, uint64_t from, kvi_slice body,
+                       const kvi_gossip_port *port) KVI_NODISCARD;
+
+/** Takes note that an envelope of a member has arrived. Whatever its content, it is a sign of life
+ *  of the session that it names. */
+void kvi_gossip_sign_of_life(kvi_gossip *g, uint64_t now_ns, uint64_t node, uint64_t session_id,
+                             const kvi_gossip_port *port);
+
+/** Restores the last session of a member that was known before this node restarted. If an older
+ *  session of the member then sends a message, its record is not accepted, and it is told about the
+ *  newer session (7). No effect if the member is unknown, or if a record of it has arrived since
+ *  the restart. */
+void kvi_gossip_set_past_session(kvi_gossip *g, uint64_t node, uint64_t session_id,
+                                 uint32_t incarnation);
+
+/** Finds the last known session of a node, perhaps from before this node's restart. Returns false
+ *  if there is none. */
+bool kvi_gossip_last_session(const kvi_gossip *g, uint64_t node, uint64_t *session_id,
+                             uint32_t *incarnation);
+
+/** Pings all known nodes that are not distant, within the limit per period, because this node has
+ *  started at an address that they may not know yet. */
+void kvi_gossip_ping_all(kvi_gossip *g, uint64_t now_ns, const kvi_gossip_port *port);
+
+/** Pings an address from which messages arrive in the name of a member that is known at another
+ *  address. The answer shows whether that member has moved. */
+void kvi_gossip_ping_address(kvi_gossip *g, uint64_t now_ns, const char *address,
+                             const kvi_gossip_port *port);
+
+/** Returns true if the sender of a message gives this as its own address. */
+bool kvi_gossip_is_from(kvi_slice body, const char *address);
+
+/** Suspects a node immediately, for example because a connection to it was refused or reset. */
+void kvi_gossip_suspect(kvi_gossip *g, uint64_t now_ns, uint64_t node, const kvi_gossip_port *port);
+
+/** Pings a member at once if it is not known to be alive, because this node needs it. Sends at most
+ *  one such ping to a member per period. The ping counts as an answer for the limit of messages. */
+void kvi_gossip_ping_needed(kvi_gossip *g, uint64_t now_ns, uint64_t node,
+                            const kvi_gossip_port *port);
+
+/* The next three functions are for a client, which takes no part in gossip: it never calls
+ * kvi_gossip_tick, and other nodes do not spread records of it. */
+
+/** Advances the time. To be called at least once per period. */
+void kvi_gossip_advance(kvi_gossip *g, uint64_t now_ns);
+
+/** Sets the record of a ring member, as that member or another one has reported it. The state must
+ *  not be UNKNOWN. A record with a lower incarnation is ignored. One with an equal incarnation
+ *  replaces the known record. */
+void kvi_gossip_set_member(kvi_gossip *g, uint64_t now_ns, const kvi_gossip_member *member,
+                           const kvi_gossip_port *port);
+
+/** Makes the next kvi_gossip_set_member() for a member apply, whatever its incarnation. */
+void kvi_gossip_forget_incarnation(kvi_gossip *g, uint64_t node);
+
+/** Reports that an incarnation is durable. Messages contain it from now on, and the next tick,
+ *  which is due at once, spreads it. An incarnation that is not greater than the current one is
+ *  ignored. */
+void kvi_gossip_persisted(kvi_gossip *g, uint32_t incarnation);
+
+/** Returns the next incarnation. The caller makes it durable, then calls kvi_gossip_persisted or,
+ *  if that fails, kvi_gossip_unpersisted. */
+uint32_t kvi_gossip_next_incarnation(kvi_gossip *g);
+
+/** Returns the greatest incarnation that may be on the disk. */
+uint32_t kvi_gossip_highest_incarnation(const kvi_gossip *g);
+
+/** Reports that the incarnation could not be made durable. The next time that this node has to
+ *  refute a record, it requests a greater one. */
+void kvi_gossip_unpersisted(kvi_gossip *g);
+
+/* Queries. This node itself is always ALIVE, and is not counted among the members. */
+
+enum kvi_gossip_state kvi_gossip_state(const kvi_gossip *g, uint64_t node);
+
+/** Returns the session id of a node; 0: unknown. */
+uint64_t kvi_gossip_session_id(const kvi_gossip *g, uint64_t node);
+
+/** Returns an upper estimate of the round-trip time of a ping: the smoothed time plus four times
+ *  its deviation, but at most twice the shorter of the last two. For a distant member that was not
+ *  measured, returns the mean of the neighbours. 0: not measured. */
+uint64_t kvi_gossip_round_trip_us(const kvi_gossip *g, uint64_t node);
+
+/** Returns NULL if the address is unknown. Valid until the next call that is not a query. */
+const char *kvi_gossip_address(const kvi_gossip *g, uint64_t node);
+
+/** Returns this node's incarnation, as it is sent to other nodes. */
+uint32_t kvi_gossip_incarnation(const kvi_gossip *g);
+
+/** Returns Lifeguard's local health multiplier: 0 if this node is healthy, up to
+ *  KVI_GOSSIP_HEALTH_MAX if it seems to be slow or disconnected. */
+uint32_t kvi_gossip_health(const kvi_gossip *g);
+
+/** Returns the number of other known nodes. kvi_gossip_at returns the i-th of them by node id, i <
+ *  count. */
+uint32_t kvi_gossip_count(const kvi_gossip *g);
+void kvi_gossip_at(const kvi_gossip *g, uint32_t i, kvi_gossip_member *out);
+
+/** Returns false if the node is unknown, or is this node itself. */
+bool kvi_gossip_find(const kvi_gossip *g, uint64_t node, kvi_gossip_member *out);
+
+#endif

@@ -1,0 +1,262 @@
+/*
+ * The internals of gossip: its state, its constants, and the functions that its files call in each
+ * other. The contract is in gossip.h.
+ *
+ *   gossip.c      creation, the members of the ring document, queries
+ *   tick.c        the period: evaluates the last probe, starts the next one
+ *   neighbours.c  the neighbours and wards of a node in a large cluster
+ *   receive.c     incoming messages
+ *   merge.c       merges records, starts and ends suspicions
+ *   send.c        outgoing messages: their limit, and the records that each carries
+ */
+#ifndef KVI_GOSSIP_GOSSIP_IMPL_H
+#define KVI_GOSSIP_GOSSIP_IMPL_H
+
+#include "cluster/gossip/table.h"
+#include "system/base/rng.h"
+
+/** Relays asked per indirect probe, and the pings that this node relays at a time. */
+#define KVI_GOSSIP_RELAYS     3u
+#define KVI_GOSSIP_RELAYS_MAX 16u
+
+/** Upper bound of the local health multiplier. */
+#define KVI_GOSSIP_HEALTH_MAX           4u
+/* How far another node's record may be ahead of this node. */
+#define KVI_GOSSIP_INCARNATION_LEAP_MAX 65536u
+
+/** The timeout of a ping, as a part of the period: before a round trip was measured, its lower and
+ *  upper bound, and for a relayed ping. */
+#define KVI_GOSSIP_TIMEOUT_FIRST(period) ((period) / 2)
+#define KVI_GOSSIP_TIMEOUT_MIN(period)   ((period) / 8)
+#define KVI_GOSSIP_TIMEOUT_MAX(period)   ((period) / 2)
+#define KVI_GOSSIP_TIMEOUT_RELAY(period) ((period) / 4)
+
+/** The shortest suspicion, in periods. Half the binary logarithm of the number of members is added.
+ *  A suspicion lasts twice as long while no other node confirms it. */
+#define KVI_GOSSIP_SUSPICION_PERIODS 3u
+
+/** No node is declared dead without a last ping: in the last KVI_GOSSIP_LAST_PERIODS periods of a
+ *  suspicion, the suspecting node pings the suspect, at most KVI_GOSSIP_LAST_PINGS suspects per
+ *  period. A refutation may still be queued behind other news. */
+#define KVI_GOSSIP_LAST_PERIODS 3u
+#define KVI_GOSSIP_LAST_PINGS   4u
+
+/** Longest pause between two probes of a dead node. */
+#define KVI_GOSSIP_DEAD_PROBE_NS (30 * KVI_SECOND_NS)
+
+/** Dead nodes that are checked per period, to find one whose probe is due. */
+#define KVI_GOSSIP_DEAD_SCAN 32u
+
+/** A stranger that has been dead for this time is forgotten. */
+#define KVI_GOSSIP_FORGET_NS KVI_HOUR_NS
+
+/** A seed is pinged every KVI_GOSSIP_SEED_PERIODS periods, even if other members are alive. */
+#define KVI_GOSSIP_SEED_PERIODS 32u
+
+/** If a tick is late by more than this number of periods, this node was suspended. */
+#define KVI_GOSSIP_SUSPENDED_PERIODS 1u
+
+/** The number of other members' heartbeats in a ping or pong, and the largest number of members for
+ *  which they are sent: with more members they would be too old to be useful. */
+#define KVI_GOSSIP_MESSAGE_BEATS 8u
+#define KVI_GOSSIP_BEATS_MEMBERS 64u
+
+/** Each node that learns a record sends it this many times, plus half the binary logarithm of the
+ *  number of members. The comparison of digests finds the nodes that it did not reach. */
+#define KVI_GOSSIP_RECORD_SENDS_MIN 4u
+
+/** Limit of queued records per message. */
+#define KVI_GOSSIP_MESSAGE_RECORDS_MAX 128u
+
+/** Random draws for a live member before the search is given up. */
+#define KVI_GOSSIP_PICK_DRAWS 16u
+
+/** Messages per period that are reserved for those that this node starts itself. When half of the
+ *  others are sent, answers carry no more records. */
+#define KVI_GOSSIP_PERIOD_OWN 12u
+
+/** Limit of the wards that are pinged. Further ones are probed like other neighbours. */
+#define KVI_GOSSIP_WARDS_MAX 8u
+
+/** How often per period a node with neighbours passes news on at once. */
+#define KVI_GOSSIP_PERIOD_PUSHES 3u
+
+/** A node with neighbours sends a short digest when it has seen no difference between records for
+ *  this number of periods. */
+#define KVI_GOSSIP_CALM_PERIODS 8u
+
+/** The seeds get as many pings from a larger cluster as from one with this number of members. */
+#define KVI_GOSSIP_SEED_MEMBERS 64u
+
+/** A neighbour, in the order of probing. */
+typedef struct kvi_gossip_near {
+    uint64_t node;
+    uint64_t pinged_ns; /* of a ward: when it was pinged in the last period; 0: it was not */
+    bool ward;
+} kvi_gossip_near;
+
+/** A ping on behalf of another node. */
+typedef struct kvi_gossip_relay {
+    uint64_t for_node; /* the requesting node; 0: this entry is free */
+    uint64_t target;
+    uint64_t due_ns;
+    uint32_t for_seq, seq;
+} kvi_gossip_relay;
+
+typedef struct kvi_gossip_probe {
+    uint64_t node; /* 0: no probe is running */
+    uint64_t start_ns, indirect_ns;
+    uint64_t reported_beat; /* the target's heartbeat, as known at the start */
+    uint32_t seq;
+    uint32_t asked, nacks; /* the relays that were asked, and their nacks */
+    bool answered, indirect;
+} kvi_gossip_probe;
+
+struct kvi_gossip {
+    const kvi_mem *mem;
+    kvi_gossip_table table;
+    kvi_rng rng;
+    uint64_t node_id, session_id;
+    bool insists; /* see kvi_gossip_config */
+    uint32_t incarnation;
+    uint32_t wanted; /* the greatest incarnation that may be on the disk; never decreases */
+    bool failed;     /* `wanted` could not be made durable */
+    char *address;
+    size_t address_len;
+    uint64_t period_ns;
+    uint64_t beat; /* messages sent in this session */
+    uint64_t now_ns;
+    uint64_t tick_ns; /* start of the next period */
+    uint32_t period;  /* periods started */
+    uint32_t seq;
+    uint32_t health;
+    uint32_t sent;        /* messages in this period, except to distant nodes */
+    uint32_t beat_cursor; /* the member whose heartbeat is sent next */
+    uint32_t seed_cursor;
+    bool urgent; /* a refutation or other news must be sent at once */
+    kvi_gossip_near *neighbours;
+    uint32_t neighbour_count; /* 0: no node is distant */
+    uint32_t neighbour_cursor;
+    uint32_t neighbours_away;   /* neighbours that were not alive when this period began */
+    uint64_t neighbours_rtt_us; /* the mean of their round trips, as in kvi_gossip_round_trip_us */
+    uint32_t sent_distant, pushes, fetches; /* in this period */
+    uint32_t differed; /* the last period in which a record changed or a digest differed */
+    kvi_gossip_probe probe;
+    kvi_gossip_relay relays[KVI_GOSSIP_RELAYS_MAX];
+    uint32_t relays_end; /* the relays from this index on are free */
+    char *seeds[KVI_GOSSIP_SEEDS_MAX];
+    uint32_t seed_count;
+    uint8_t *out; /* message_max bytes */
+    size_t message_max;
+};
+
+static inline bool kvi_gossip_is_distant(const kvi_gossip *g, const kvi_gossip_slot *s)
+{
+    return g->neighbour_count > 0 && !s->neighbour;
+}
+
+/** Returns true if this node sends short digests. */
+static inline bool kvi_gossip_is_calm(const kvi_gossip *g)
+{
+    return g->neighbour_count > 0 && g->period - g->differed > KVI_GOSSIP_CALM_PERIODS;
+}
+
+/** Returns the upper estimate of a round trip in microseconds; 0: not measured. */
+static inline uint64_t kvi_gossip_rtt_bound_us(const kvi_gossip_slot *s)
+{
+    /* One pong that a pause of either node has delayed raises the deviation for a minute. */
+    return kvi_min_u64((uint64_t)s->rtt_us + UINT64_C(4) * s->rtt_dev_us,
+                       UINT64_C(2) * s->rtt_recent_us);
+}
+
+/* ---- neighbours.c ---- */
+
+/** Updates neighbours_away and neighbours_rtt_us. */
+void kvi_gossip_survey_neighbours(kvi_gossip *g);
+
+/** Returns the node to probe in this period; NULL: there is none. any: the next one in the order of
+ *  all known nodes, or NULL. */
+kvi_gossip_slot *kvi_gossip_next_neighbour(kvi_gossip *g, kvi_gossip_slot *any);
+
+/** Pings the wards that are alive, except the one that is being probed. */
+void kvi_gossip_ping_wards(kvi_gossip *g, const kvi_gossip_port *port);
+
+/* ---- merge.c ---- */
+
+/** The result of merging a record. */
+enum kvi_gossip_merge_result {
+    KVI_GOSSIP_MERGE_OLD,      /* older than the known one */
+    KVI_GOSSIP_MERGE_KNOWN,    /* already known */
+    KVI_GOSSIP_MERGE_ACCEPTED, /* accepted */
+    KVI_GOSSIP_MERGE_IGNORED,  /* about this node itself, or it cannot be stored */
+};
+
+/** Merges a record. second_hand: it comes from a comparison of digests and may be old, so DEAD is
+ *  taken as SUSPECT. */
+enum kvi_gossip_merge_result kvi_gossip_merge(kvi_gossip *g, const kvi_gossip_record *r,
+                                              bool second_hand, const kvi_gossip_port *port);
+
+/** Starts a suspicion of this member, or confirms it. */
+void kvi_gossip_suspect_slot(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port);
+
+/** Declares suspects dead whose time is over, and forgets strangers that have been dead for
+ *  long. */
+void kvi_gossip_expire_suspicions(kvi_gossip *g, const kvi_gossip_port *port);
+
+/** Restarts each suspicion, because this node was suspended. */
+void kvi_gossip_restart_suspicions(kvi_gossip *g);
+
+/** Reports the member's state to the port. */
+void kvi_gossip_report_state(const kvi_gossip_slot *s, const kvi_gossip_port *port);
+
+/* ---- send.c ---- */
+
+/** An outgoing message. */
+typedef struct kvi_gossip_outgoing {
+    enum kvi_gossip_kind kind;
+    uint32_t seq;
+    uint64_t subject;
+    bool answer;                      /* dropped first when the period's limit is near */
+    bool fetch;                       /* counts for KVI_GOSSIP_PERIOD_FETCHES only */
+    const kvi_gossip_message *differ; /* adds the records of the parts whose sums differ between
+                                         this message and this node */
+} kvi_gossip_outgoing;
+
+/** Sends a message to a node at an address (borrowed). s is the receiver's slot, or NULL. */
+void kvi_gossip_send(kvi_gossip *g, kvi_gossip_slot *s, uint64_t node, const char *address,
+                     const kvi_gossip_outgoing *letter, const kvi_gossip_port *port);
+
+/** Pings a member out of turn, at most once per period. The ping also tells it what others say of
+ *  it. */
+void kvi_gossip_ping_now(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port);
+
+/** Returns true if the sums of the message differ from those of this node. */
+bool kvi_gossip_differs(const kvi_gossip *g, const kvi_gossip_message *m);
+
+/** Returns a random member that is alive and has an address, other than `except`: a neighbour,
+ *  if one is alive. NULL: none was found. */
+kvi_gossip_slot *kvi_gossip_pick(kvi_gossip *g, uint64_t except);
+
+/* ---- tick.c ---- */
+
+/** Sets the current time, and checks whether this node was suspended. Each function that gets the
+ *  time calls it first. */
+void kvi_gossip_set_time(kvi_gossip *g, uint64_t now_ns);
+
+/** Returns a new sequence number, not 0. */
+uint32_t kvi_gossip_next_seq(kvi_gossip *g);
+
+/** Returns how long to wait for a pong of this member. */
+uint64_t kvi_gossip_timeout_ns(const kvi_gossip *g, const kvi_gossip_slot *s);
+
+/** Returns floor(log2(n)); 0 for 0. */
+static inline uint32_t kvi_gossip_log2(uint32_t n)
+{
+    uint32_t l = 0;
+
+    while (n >>= 1)
+        l++;
+    return l;
+}
+
+#endif

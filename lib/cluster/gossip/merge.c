@@ -1,0 +1,350 @@
+/*
+ * Merges records, and starts, confirms and ends suspicions. See gossip.h for the order of records
+ * and gossip_impl.h for the callers.
+ */
+#include <string.h>
+
+#include "cluster/gossip/gossip_impl.h"
+#include "system/base/check.h"
+
+/* Confirmations reduce the timeout of a suspicion from its maximum to its minimum by log(c + 1) /
+ * log(k + 1) (Lifeguard, section IV-B), here in thousandths. */
+static const uint32_t shortened[KVI_GOSSIP_CONFIRMERS + 1] = {0, 500, 792, 1000};
+
+static uint64_t suspicion_ns(const kvi_gossip *g, const kvi_gossip_slot *s)
+{
+    uint32_t members = g->table.count + 1;
+    uint64_t least =
+        g->period_ns * KVI_GOSSIP_SUSPICION_PERIODS + g->period_ns * kvi_gossip_log2(members) / 2;
+    /* Other nodes that could confirm, besides the suspect and the first suspecting node. If all of
+     * them have, there is nothing to wait for. */
+    uint32_t others = members > 2 ? members - 2 : 0;
+    uint32_t confirms = s->confirms > 0 ? s->confirms - 1u : 0;
+
+    if (others < KVI_GOSSIP_CONFIRMERS + 1 && confirms + 1 >= others)
+        confirms = KVI_GOSSIP_CONFIRMERS;
+    KVI_ASSERT(confirms <= KVI_GOSSIP_CONFIRMERS);
+    least *= 1 + g->health;
+    /* The verdict of the suspect's neighbours arrives first, so no distant node needs to ping
+     * it. */
+    if (kvi_gossip_is_distant(g, s))
+        least *= 2;
+    return least + least * (1000 - shortened[confirms]) / 1000;
+}
+
+/* Counts a confirmation. Returns false if this node has confirmed already, or enough others
+ * have. */
+static bool confirm(kvi_gossip_slot *s, uint64_t by)
+{
+    uint32_t folded = (uint32_t)(by ^ by >> 32);
+
+    if (s->confirms > KVI_GOSSIP_CONFIRMERS)
+        return false;
+    for (uint32_t i = 0; i < s->confirms; i++) {
+        if (s->confirmers[i] == folded)
+            return false;
+    }
+    s->confirmers[s->confirms++] = folded;
+    s->by = by;
+    return true;
+}
+
+void kvi_gossip_report_state(const kvi_gossip_slot *s, const kvi_gossip_port *port)
+{
+    port->changed(port->user, s->node, (enum kvi_gossip_state)s->state);
+}
+
+/* Makes the next tick, which is due at once, send the news of a member to some neighbours. On the
+ * regular messages alone, news needs one more period for every fourfold number of members. */
+static void push(kvi_gossip *g, const kvi_gossip_slot *s)
+{
+    if (g->neighbour_count == 0 || !s->in_ring || s->state == KVI_GOSSIP_UNKNOWN || g->urgent ||
+        g->pushes == KVI_GOSSIP_PERIOD_PUSHES)
+        return;
+    g->pushes++;
+    g->urgent = true;
+}
+
+/* Changes the state of a slot, and starts the timers of the new state. */
+static void enter(kvi_gossip *g, kvi_gossip_slot *s, enum kvi_gossip_state state, uint64_t by)
+{
+    /* The existence of a node can wait; a suspicion and its end cannot. */
+    uint8_t urgency = s->state == KVI_GOSSIP_UNKNOWN ? 1 : 0;
+
+    if ((s->state == KVI_GOSSIP_ALIVE) != (state == KVI_GOSSIP_ALIVE))
+        push(g, s);
+    g->differed = g->period;
+    kvi_gossip_table_set_state(&g->table, s, state);
+    s->since_ns = g->now_ns;
+    s->confirms = 0;
+    s->by = 0;
+    if (state == KVI_GOSSIP_SUSPECT) {
+        (void)confirm(s, by);
+        s->due_ns = g->now_ns + suspicion_ns(g, s);
+    } else if (state == KVI_GOSSIP_DEAD) {
+        s->due_ns = g->now_ns + g->period_ns;
+        s->back_off = 0;
+    }
+    kvi_gossip_table_resum(&g->table, s);
+    kvi_gossip_table_queue(&g->table, s, urgency);
+}
+
+/* Handles another node's record of this node. If it is wrong, it is refuted by a greater
+ * incarnation. */
+static void hear_of_self(kvi_gossip *g, const kvi_gossip_record *r, const kvi_gossip_port *port)
+{
+    bool other = r->session_id != g->session_id, stop;
+
+    if (r->incarnation < g->incarnation ||
+        (r->incarnation == g->incarnation && r->state == KVI_GOSSIP_ALIVE && !other))
+        return;
+    if (r->incarnation - g->incarnation > KVI_GOSSIP_INCARNATION_LEAP_MAX)
+        return; /* no node restarts that often meanwhile: a false record, which would use up all
+                   incarnations */
+    if (other) {
+        stop = !g->insists && r->session_id < g->session_id; /* the other session began first */
+        port->claimed(port->user, r->session_id, r->address, stop);
+        if (stop)
+            return;
+    }
+    if (g->wanted > r->incarnation && !g->failed)
+        return;
+    /* This node may be suspected because it is slow. */
+    if (g->health < KVI_GOSSIP_HEALTH_MAX)
+        g->health++;
+    g->failed = false;
+    g->wanted = (r->incarnation > g->wanted ? r->incarnation : g->wanted) + 1;
+    port->persist(port->user, g->wanted);
+}
+
+static int compare(const kvi_gossip_record *r, enum kvi_gossip_state state,
+                   const kvi_gossip_slot *s)
+{
+    if (r->incarnation != s->incarnation)
+        return r->incarnation > s->incarnation ? 1 : -1;
+    if (r->session_id != s->session_id)
+        return r->session_id < s->session_id ? 1 : -1; /* the earlier session wins */
+    return state == s->state ? 0 : state > s->state ? 1 : -1;
+}
+
+/* Resets what was measured in the node's previous session. */
+static void reborn(kvi_gossip_slot *s, const kvi_gossip_record *r)
+{
+    s->session_id = r->session_id;
+    s->beat = s->reported_beat = 0;
+    s->heard_ns = 0;
+    s->rtt_us = s->rtt_dev_us = 0;
+    s->spared = false;
+}
+
+static kvi_gossip_slot *find_or_add(kvi_gossip *g, const kvi_gossip_record *r)
+{
+    kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, r->node);
+
+    /* A dead stranger is not worth knowing. */
+    if (s || r->state == KVI_GOSSIP_DEAD)
+        return s;
+    /* If it cannot be added now, other nodes will mention it again. */
+    if (kvi_gossip_table_add(&g->table, r->node, kvi_rng_next(&g->rng), &s) != KV_OK)
+        return NULL;
+    return s;
+}
+
+void kvi_gossip_set_past_session(kvi_gossip *g, uint64_t node, uint64_t session_id,
+                                 uint32_t incarnation)
+{
+    kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, node);
+
+    if (!s || s->incarnation > 0)
+        return;
+    s->past_session_id = session_id;
+    s->past_incarnation = incarnation;
+}
+
+bool kvi_gossip_last_session(const kvi_gossip *g, uint64_t node, uint64_t *session_id,
+                             uint32_t *incarnation)
+{
+    const kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, node);
+
+    if (!s || (s->incarnation == 0 && s->past_incarnation == 0))
+        return false;
+    *session_id = s->incarnation > 0 ? s->session_id : s->past_session_id;
+    *incarnation = s->incarnation > 0 ? s->incarnation : s->past_incarnation;
+    return true;
+}
+
+/* Handles the first record of a member since this node's restart, if it is older than the
+ * remembered session. If it belongs to an earlier session, the remembered one is entered as DEAD,
+ * and wins. Returns true if it belongs to the remembered session itself: then it is merely old, and
+ * is ignored. */
+static bool recall(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_record *r,
+                   const kvi_gossip_port *port)
+{
+    if (s->incarnation > 0 || r->incarnation > s->past_incarnation ||
+        (r->incarnation == s->past_incarnation && r->session_id <= s->past_session_id))
+        return false;
+    if (r->session_id == s->past_session_id)
+        return true;
+    s->session_id = s->past_session_id;
+    s->incarnation = s->past_incarnation;
+    enter(g, s, KVI_GOSSIP_DEAD, 0);
+    kvi_gossip_report_state(s, port);
+    return false;
+}
+
+enum kvi_gossip_merge_result kvi_gossip_merge(kvi_gossip *g, const kvi_gossip_record *r,
+                                              bool second_hand, const kvi_gossip_port *port)
+{
+    enum kvi_gossip_state state = r->state;
+    kvi_gossip_slot *s;
+    bool moved;
+    int order;
+
+    if (r->node == g->node_id) {
+        hear_of_self(g, r, port);
+        return KVI_GOSSIP_MERGE_IGNORED;
+    }
+    s = find_or_add(g, r);
+    if (!s)
+        return KVI_GOSSIP_MERGE_IGNORED;
+    if (recall(g, s, r, port))
+        return KVI_GOSSIP_MERGE_OLD;
+    if (state == KVI_GOSSIP_DEAD && second_hand &&
+        (s->state == KVI_GOSSIP_ALIVE || s->state == KVI_GOSSIP_SUSPECT))
+        state = KVI_GOSSIP_SUSPECT;
+    order = compare(r, state, s);
+    if (order < 0)
+        return KVI_GOSSIP_MERGE_OLD;
+    if (order == 0) {
+        if (state != KVI_GOSSIP_SUSPECT || r->by == 0 || !confirm(s, r->by))
+            return KVI_GOSSIP_MERGE_KNOWN;
+        s->due_ns = kvi_min_u64(s->due_ns, s->since_ns + suspicion_ns(g, s));
+        kvi_gossip_table_queue(&g->table, s, 0);
+        return KVI_GOSSIP_MERGE_ACCEPTED;
+    }
+    if (kvi_gossip_table_set_address(&g->table, s, r->address, &moved) != KV_OK)
+        return KVI_GOSSIP_MERGE_IGNORED;
+    if (r->session_id != s->session_id) {
+        push(g, s);
+        reborn(s, r);
+        /* The pings of a running probe may have gone to the session that has ended. */
+        if (g->probe.node == s->node && s->incarnation > 0)
+            g->probe.node = 0;
+    }
+    s->incarnation = r->incarnation;
+    enter(g, s, state, r->by);
+    kvi_gossip_report_state(s, port);
+    return KVI_GOSSIP_MERGE_ACCEPTED;
+}
+
+void kvi_gossip_set_member(kvi_gossip *g, uint64_t now_ns, const kvi_gossip_member *member,
+                           const kvi_gossip_port *port)
+{
+    const kvi_gossip_record r = {.node = member->node,
+                                 .session_id = member->session_id,
+                                 .incarnation = member->incarnation,
+                                 .state = member->state,
+                                 .address = {member->address, strlen(member->address)}};
+    kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, r.node);
+    bool moved;
+
+    KVI_ASSERT(r.state != KVI_GOSSIP_UNKNOWN);
+    g->now_ns = kvi_max_u64(g->now_ns, now_ns);
+    if (!s || r.incarnation < s->incarnation ||
+        (r.incarnation == s->incarnation && r.session_id == s->session_id && s->state == r.state) ||
+        (r.address.len > 0 && kvi_gossip_table_set_address(&g->table, s, r.address, &moved)))
+        return;
+    if (r.session_id != s->session_id)
+        reborn(s, &r);
+    s->incarnation = r.incarnation;
+    enter(g, s, r.state, g->node_id);
+    kvi_gossip_report_state(s, port);
+}
+
+void kvi_gossip_forget_incarnation(kvi_gossip *g, uint64_t node)
+{
+    kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, node);
+
+    if (!s || s->incarnation == 0)
+        return;
+    s->incarnation = 1;
+    kvi_gossip_table_resum(&g->table, s);
+}
+
+void kvi_gossip_suspect_slot(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port)
+{
+    if (s->state == KVI_GOSSIP_DEAD)
+        return;
+    if (s->state == KVI_GOSSIP_SUSPECT) {
+        if (confirm(s, g->node_id)) {
+            s->due_ns = kvi_min_u64(s->due_ns, s->since_ns + suspicion_ns(g, s));
+            kvi_gossip_table_queue(&g->table, s, 0);
+        }
+        return;
+    }
+    enter(g, s, KVI_GOSSIP_SUSPECT, g->node_id);
+    kvi_gossip_report_state(s, port);
+    kvi_gossip_ping_now(g, s, port);
+}
+
+/* Ends a suspicion whose time is over. */
+static void declare_dead(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port)
+{
+    /* The suspect has sent something meanwhile, so it is alive, and only has not heard of the
+     * suspicion. */
+    if (s->heard_ns > s->since_ns) {
+        s->since_ns = g->now_ns;
+        s->due_ns = g->now_ns + suspicion_ns(g, s);
+        kvi_gossip_ping_now(g, s, port);
+        return;
+    }
+    enter(g, s, KVI_GOSSIP_DEAD, 0);
+    kvi_gossip_report_state(s, port);
+}
+
+static void forget(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port)
+{
+    uint64_t node = s->node;
+
+    kvi_gossip_table_drop(&g->table, s);
+    port->changed(port->user, node, KVI_GOSSIP_UNKNOWN);
+}
+
+void kvi_gossip_expire_suspicions(kvi_gossip *g, const kvi_gossip_port *port)
+{
+    kvi_gossip_table *t = &g->table;
+    uint32_t calls = 0;
+
+    for (uint32_t i = t->suspects.first; i != KVI_GOSSIP_NONE;) {
+        kvi_gossip_slot *s = &t->slots[i];
+
+        i = s->next;
+        if (g->now_ns >= s->due_ns) {
+            declare_dead(g, s, port);
+        } else if (g->now_ns + KVI_GOSSIP_LAST_PERIODS * g->period_ns >= s->due_ns &&
+                   calls < KVI_GOSSIP_LAST_PINGS) {
+            kvi_gossip_ping_now(g, s, port);
+            calls++;
+        }
+    }
+    for (uint32_t i = t->dead.first, n = 0; i != KVI_GOSSIP_NONE && n < KVI_GOSSIP_DEAD_SCAN; n++) {
+        kvi_gossip_slot *s = &t->slots[i];
+
+        i = s->next;
+        if (!s->in_ring && g->now_ns - s->since_ns >= KVI_GOSSIP_FORGET_NS)
+            forget(g, s, port);
+    }
+}
+
+void kvi_gossip_restart_suspicions(kvi_gossip *g)
+{
+    kvi_gossip_table *t = &g->table;
+
+    for (uint32_t i = t->suspects.first; i != KVI_GOSSIP_NONE; i = t->slots[i].next) {
+        kvi_gossip_slot *s = &t->slots[i];
+
+        /* Restart it: a refutation may have been lost while this node was suspended. */
+        s->since_ns = g->now_ns;
+        s->due_ns = g->now_ns + suspicion_ns(g, s);
+    }
+}

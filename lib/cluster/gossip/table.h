@@ -1,0 +1,160 @@
+/*
+ * The table of known members. Slots lie in one array and are found by node id. Lists link them by
+ * state, by the number of times that their record was sent, and by the part of the digest that they
+ * belong to. Pure.
+ *
+ * 1. A slot keeps its number until it is dropped. Pointers to slots are valid until the next add,
+ *    so lists link numbers.
+ * 2. A SUSPECT slot is on the list of suspects, a DEAD one on the list of the dead, others on
+ *    neither.
+ * 3. sums[i] is the total of `sum` over the slots of part i. `sum` is 0 for an UNKNOWN slot and for
+ *    a dead stranger, so it makes no difference whether a node has forgotten that stranger already.
+ * 4. The order of slots depends on node ids and on earlier calls only, never on memory addresses.
+ */
+#ifndef KVI_GOSSIP_TABLE_H
+#define KVI_GOSSIP_TABLE_H
+
+#include "cluster/gossip/message.h"
+
+#define KVI_GOSSIP_NONE UINT32_MAX
+
+/** The number of independent confirmations at which the suspicion timeout reaches its minimum
+ *  (Lifeguard's k). */
+#define KVI_GOSSIP_CONFIRMERS 3u
+
+/** A record is sent at most this many times, however many members there are. */
+#define KVI_GOSSIP_RECORD_SENDS_MAX 48u
+
+typedef struct kvi_gossip_slot {
+    uint64_t node, session_id;
+    char *address;             /* owned; NULL: unknown */
+    uint64_t beat;             /* heartbeat of the last message from the member itself */
+    uint64_t reported_beat;    /* the highest heartbeat of this session that others have reported */
+    uint64_t heard_ns;         /* last sign of life from the member itself; 0: none */
+    uint64_t since_ns;         /* when it entered its state */
+    uint64_t due_ns;           /* SUSPECT: when it is declared dead. DEAD: next probe */
+    uint64_t by;               /* SUSPECT: the node that confirmed it last */
+    uint64_t past_session_id;  /* its last session that was known before this node's restart */
+    uint32_t past_incarnation; /* the incarnation of that session; 0: none was known */
+    uint32_t incarnation;
+    uint32_t rtt_us, rtt_dev_us;
+    uint32_t rtt_last_us, rtt_recent_us; /* the last round trip; the shorter of the last two */
+    uint32_t probe_seq;                  /* of the last probe until its pong arrives; 0: none */
+    uint64_t probe_ns;                   /* when that probe began */
+    uint32_t next, prev;                 /* list by state */
+    uint32_t pending_next, pending_prev; /* list by `sends` */
+    uint32_t part_next, part_prev;       /* list by part of the digest */
+    uint32_t sum;
+    uint32_t contacted; /* the period in which it was last pinged out of turn */
+    uint32_t confirmers[KVI_GOSSIP_CONFIRMERS + 1]; /* node ids folded to 32 bits; the first one
+                                                       began the suspicion */
+    uint8_t state;                                  /* enum kvi_gossip_state */
+    uint8_t confirms;                               /* SUSPECT: entries in confirmers */
+    uint8_t sends;                                  /* how often its record was sent since the last
+                                                       change */
+    uint8_t back_off;
+    uint8_t address_len;
+    bool in_ring, queued; /* queued: the record is still to be sent */
+    bool neighbour;       /* kvi_gossip_set_neighbours has named it */
+    bool behind;          /* the member does not know yet what others say of it */
+    bool spared;          /* its last probe failed, but was ignored because others had heard from it
+                             since */
+} kvi_gossip_slot;
+
+typedef struct kvi_gossip_chain {
+    uint32_t first, last;
+} kvi_gossip_chain;
+
+typedef struct kvi_gossip_table {
+    const kvi_mem *mem;
+    kvi_gossip_slot *slots;
+    uint32_t *by_id; /* slot numbers, sorted by node */
+    uint32_t *index; /* hash table of slot numbers + 1 with 2 * cap entries, 0: empty; linear
+                        probing */
+    uint64_t seed;   /* of that hash, because other nodes choose their ids */
+    uint32_t *order; /* slot numbers in the order in which members are probed */
+    uint32_t count, cap;
+    uint32_t used; /* slots ever used; the others are uninitialised */
+    uint32_t free; /* list of dropped slots, linked by next */
+    uint32_t cursor;
+    uint32_t alive; /* slots in state ALIVE */
+    kvi_gossip_chain suspects, dead;
+    kvi_gossip_chain sends[KVI_GOSSIP_RECORD_SENDS_MAX]; /* by number of times sent */
+    uint32_t pending_count;
+    kvi_gossip_chain parts[KVI_GOSSIP_SUMS_MAX];
+    uint32_t sums[KVI_GOSSIP_SUMS_MAX];
+} kvi_gossip_table;
+
+void kvi_gossip_table_init(kvi_gossip_table *t, const kvi_mem *mem, uint64_t seed);
+void kvi_gossip_table_deinit(kvi_gossip_table *t);
+
+/** Returns the first index entry to try for a node. cap is a power of two. */
+static inline uint32_t kvi_gossip_table_home_of(const kvi_gossip_table *t, uint64_t node)
+{
+    return (uint32_t)((node ^ t->seed) * UINT64_C(0x9e3779b97f4a7c15) >> 32) & (2 * t->cap - 1);
+}
+
+/** Returns the index entry of a node, or the empty one where it belongs. At most half of the
+ *  entries are in use. */
+static inline uint32_t *kvi_gossip_table_entry_of(const kvi_gossip_table *t, uint64_t node)
+{
+    uint32_t i = kvi_gossip_table_home_of(t, node);
+
+    while (t->index[i] != 0 && t->slots[t->index[i] - 1].node != node)
+        i = (i + 1) & (2 * t->cap - 1);
+    return &t->index[i];
+}
+
+/** Returns the slot of a node; NULL: unknown. Each request asks several times. */
+static inline kvi_gossip_slot *kvi_gossip_table_find(const kvi_gossip_table *t, uint64_t node)
+{
+    uint32_t number = t->cap > 0 && node != 0 ? *kvi_gossip_table_entry_of(t, node) : 0;
+
+    return number != 0 ? &t->slots[number - 1] : NULL;
+}
+
+/** Adds a slot for a node that is not known yet, in state UNKNOWN and without an address. `where`,
+ *  modulo their number, is its position among the members still to be probed in this round. KV_OK,
+ *  KV_EBUSY (full), KV_ENOMEM. */
+int kvi_gossip_table_add(kvi_gossip_table *t, uint64_t node, uint64_t where, kvi_gossip_slot **out)
+    KVI_NODISCARD;
+
+void kvi_gossip_table_drop(kvi_gossip_table *t, kvi_gossip_slot *s);
+
+/** Sets the address. KV_OK: *changed tells whether it was another one; KV_ENOMEM. */
+int kvi_gossip_table_set_address(kvi_gossip_table *t, kvi_gossip_slot *s, kvi_slice address,
+                                 bool *changed) KVI_NODISCARD;
+
+/** Changes the state and moves the slot between the lists of invariant 2. */
+void kvi_gossip_table_set_state(kvi_gossip_table *t, kvi_gossip_slot *s,
+                                enum kvi_gossip_state state);
+
+/** Restores invariant 3 after a change of session_id, incarnation, state or in_ring. */
+void kvi_gossip_table_resum(kvi_gossip_table *t, kvi_gossip_slot *s);
+
+/** Queues the record to be sent, first among those that were sent `sends` times (0 or more). */
+void kvi_gossip_table_queue(kvi_gossip_table *t, kvi_gossip_slot *s, uint8_t sends);
+
+/** Removes and returns the slot whose record was sent the fewest times, the newest of these; NULL:
+ *  the queue is empty. */
+kvi_gossip_slot *kvi_gossip_table_unqueue(kvi_gossip_table *t);
+
+/** Queues the slot again, last among those that were sent s->sends times, unless that has reached
+ *  `limit`. */
+void kvi_gossip_table_requeue(kvi_gossip_table *t, kvi_gossip_slot *s, uint32_t limit);
+
+/** Moves a slot that is SUSPECT or DEAD to the end of its list. */
+void kvi_gossip_table_to_back(kvi_gossip_table *t, kvi_gossip_slot *s);
+
+/** Return the part of the digest that a node belongs to, and the hash that its record adds
+ *  there. */
+uint32_t kvi_gossip_part_of(uint64_t node);
+uint32_t kvi_gossip_sum_of(uint64_t node, uint64_t session_id, uint32_t incarnation,
+                           enum kvi_gossip_state state);
+
+static inline uint32_t kvi_gossip_slot_number(const kvi_gossip_table *t, const kvi_gossip_slot *s)
+{
+    return (uint32_t)(s - t->slots);
+}
+
+#endif

@@ -1,0 +1,331 @@
+/*
+ * The delivery of one hint; see the header for the contract.
+ *
+ *   read -> send, resend -> acked -> settle (an update of the token) -> end
+ *
+ * The removal of a hint that is not delivered begins at settle.
+ */
+#include "cluster/handoff/delivery.h"
+
+#include "cluster/port/resend.h"
+#include "cluster/replica/key.h"
+#include "cluster/ring/preference.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+static const kvi_backoff RESEND = {.first_ns = KVI_HANDOFF_RESEND_NS,
+                                   .max_ns = KVI_BACKOFF_UNLIMITED_NS};
+
+typedef struct replay {
+    kvi_deliveries *all;
+    kvi_hint_owner *owner;
+    uint32_t space;
+    uint64_t token;
+    uint64_t weight; /* bytes, counted in owner->active_bytes */
+    bool drop;       /* deletes the hint without delivering it, unless it is newer than made_ms */
+    int64_t made_ms; /* if drop: latest time of a hint to delete */
+    kvi_buf key, physical;
+    kvi_buf sent;        /* the object that was read */
+    uint64_t generation; /* of that object (replica/generations.h) */
+    kvi_store_read read;
+    uint64_t id; /* key in handoff->replays; 0: no answer is expected */
+    kvi_retry resend;
+    kvi_heap_node timer;
+    kvi_update update;
+} replay;
+
+/* --- the end of one -------------------------------------------------------------------------- */
+
+static void stop_waiting(replay *p)
+{
+    if (p->id)
+        kvi_map_remove(&p->all->replays, p->id);
+    p->id = 0;
+    kvi_heap_remove(&p->all->timers, &p->timer);
+}
+
+static void free_replay(replay *p)
+{
+    const kvi_mem *mem = p->all->replica->mem;
+
+    stop_waiting(p);
+    p->owner->active--;
+    p->owner->active_bytes -= p->weight;
+    kvi_update_release(&p->update, mem);
+    kvi_buf_deinit(&p->key);
+    kvi_buf_deinit(&p->physical);
+    kvi_buf_deinit(&p->sent);
+    kvi_mem_free(mem, p);
+}
+
+static void end(replay *p, enum kvi_delivery_outcome outcome)
+{
+    kvi_deliveries *all = p->all;
+    kvi_hint_owner *o = p->owner;
+
+    free_replay(p);
+    all->done(o, outcome);
+}
+
+/* Ends without success. The hint stays. */
+static void give_up(replay *p, int err)
+{
+    if (err == KV_ECANCELED)
+        p->all->replica->closing = true;
+    end(p, KVI_DELIVERY_FAILED);
+}
+
+/* --- deleting the hint ----------------------------------------------------------------------- */
+
+static int settle_decide(kvi_update *u)
+{
+    replay *p = u->user;
+    kvi_update_item *item = &u->items[0];
+
+    if (!p->drop && !kvi_slice_eq(kvi_buf_slice(&item->found), kvi_buf_slice(&p->sent)))
+        return KV_OK; /* the object has changed since: the owner lacks the new version */
+    u->delete_hints_for = p->owner->node;
+    if (p->drop)
+        u->delete_hints_until_ms = p->made_ms;
+    else
+        item->drop =
+            item->found.len > 0 && !kvi_cluster_holds(p->all->replica->cluster, p->space, p->token);
+    return KV_OK;
+}
+
+static void settle_done(kvi_update *u, int err)
+{
+    replay *p = u->user;
+    kvi_replication_stats *stats = &p->all->replica->stats;
+
+    if (err) {
+        give_up(p, err);
+        return;
+    }
+    if (u->unhinted == 0) {
+        end(p, KVI_DELIVERY_POSTPONED);
+        return;
+    }
+    stats->objects_dropped += u->items[0].drop;
+    stats->hints_dropped += p->drop;
+    stats->hints_settled += !p->drop;
+    end(p, p->drop ? KVI_DELIVERY_DISCARDED : KVI_DELIVERY_DELIVERED);
+}
+
+/* The removal need not be durable: a hint that a crash brings back is delivered again. */
+static void settle(replay *p)
+{
+    kvi_replica *r = p->all->replica;
+    int err = kvi_update_init(&p->update, r->mem, 1);
+
+    if (err) {
+        give_up(p, err);
+        return;
+    }
+    p->update.token = p->token;
+    p->update.durability = KV_MEMORY;
+    p->update.items[0].space = p->space;
+    p->update.items[0].key = kvi_buf_slice(&p->key);
+    p->update.decide = settle_decide;
+    p->update.done = settle_done;
+    p->update.user = p;
+    kvi_update_begin(r->updates, &p->update);
+}
+
+/* --- sending --------------------------------------------------------------------------------- */
+
+bool kvi_delivery_is_possible(const kvi_cluster *c, const kvi_hint_owner *o)
+{
+    return kvi_ring_member_of(c->ring, o->node) && !kvi_cluster_leaves(c, o->node) &&
+           c->reachable(c->user, o->node);
+}
+
+static int send_object(replay *p)
+{
+    kvi_replica *r = p->all->replica;
+    kvi_wire_object object = {p->space, kvi_buf_slice(&p->key), kvi_buf_slice(&p->sent)};
+    int err = kvi_apply_send(r, p->owner->node, p->id, p->token, p->generation, &object);
+
+    if (err)
+        return err;
+    r->stats.replays++;
+    kvi_retry_sent(&p->resend, RESEND, r->cluster, p->owner->node);
+    return KV_OK;
+}
+
+static void begin_sending(replay *p)
+{
+    kvi_deliveries *all = p->all;
+    uint64_t id = kvi_replica_new_id(all->replica);
+    int err = kvi_map_insert(&all->replays, id, p);
+
+    if (!err) {
+        p->id = id;
+        err = send_object(p);
+    }
+    if (!err)
+        err = kvi_heap_push(&all->timers, &p->timer, p->resend.due_ns);
+    if (err)
+        give_up(p, err);
+}
+
+static void object_read(kvi_store_read *read)
+{
+    replay *p = KVI_CONTAINER_OF(read, replay, read);
+
+    if (read->err && read->err != KV_ENOTFOUND) {
+        give_up(p, read->err);
+    } else if (read->err == KV_ENOTFOUND) {
+        kvi_buf_clear(&p->sent);
+        settle(p); /* the hint has no object, unless one was written meanwhile */
+    } else if (p->sent.len == 0) {
+        give_up(p, KV_ECORRUPT);
+    } else {
+        begin_sending(p);
+    }
+}
+
+void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_apply_ack *m)
+{
+    replay *p = kvi_map_find(&all->replays, m->id);
+
+    if (!p || p->owner->node != from)
+        return;
+    stop_waiting(p);
+    /* A store without a log answers with the best durability that it has. The owner's error code
+     * says nothing about this node. */
+    if (m->err || (m->durability != KV_DISK && m->durability != KV_MEMORY) ||
+        kvi_cluster_leaves(all->replica->cluster, from))
+        give_up(p, KV_EUNAVAILABLE);
+    else
+        settle(p);
+}
+
+/* The answer is overdue. */
+static void resend(replay *p)
+{
+    kvi_deliveries *all = p->all;
+    const kvi_cluster *c = all->replica->cluster;
+
+    if (!kvi_delivery_is_possible(c, p->owner)) {
+        stop_waiting(p);
+        end(p, KVI_DELIVERY_POSTPONED);
+        return;
+    }
+    if (kvi_retry_is_overdue(&p->resend, c, p->owner->node, p->id) &&
+        (p->resend.tries > KVI_HANDOFF_RESENDS || send_object(p))) {
+        give_up(p, KV_EUNAVAILABLE);
+        return;
+    }
+    kvi_heap_change(&all->timers, &p->timer, p->resend.due_ns);
+}
+
+/* --- the beginning ---------------------------------------------------------------------------- */
+
+/* Returns NULL, and the reason in *err, on failure. */
+static replay *new_replay(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice physical,
+                          uint64_t weight, int *err)
+{
+    const kvi_mem *mem = all->replica->mem;
+    replay *p = kvi_mem_zalloc(mem, 1, sizeof *p);
+    uint64_t node = 0;
+    kvi_slice key = {NULL, 0};
+
+    if (!p) {
+        *err = kvi_error_set(KV_ENOMEM, "cannot allocate memory to deliver a hint");
+        return NULL;
+    }
+    p->all = all;
+    p->owner = o;
+    p->weight = weight;
+    o->active++;
+    o->active_bytes += weight;
+    kvi_buf_init(&p->key, mem);
+    kvi_buf_init(&p->physical, mem);
+    kvi_buf_init(&p->sent, mem);
+    kvi_heap_node_init(&p->timer);
+    *err = kvi_key_parse_hint(physical, &node, &p->space, &p->token, &key);
+    if (!*err)
+        *err = kvi_buf_set(&p->key, key.data, key.len);
+    if (!*err)
+        *err = kvi_key_data(&p->physical, p->space, p->token, key);
+    if (!*err)
+        return p;
+    free_replay(p);
+    return NULL;
+}
+
+/* An unreadable key was logged when the hints were counted. It must not block the other hints. */
+static int or_skip(int err)
+{
+    return err == KV_ECORRUPT ? KV_OK : err;
+}
+
+static void discard(replay *p, int64_t made_ms)
+{
+    p->drop = true;
+    p->made_ms = made_ms;
+    settle(p);
+}
+
+int kvi_delivery_begin(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice physical, uint64_t bytes)
+{
+    kvi_replica *r = all->replica;
+    const kvi_ring *ring = r->cluster->ring;
+    int err = KV_OK;
+    replay *p = new_replay(all, o, physical, bytes, &err);
+
+    if (!p)
+        return or_skip(err);
+    if (kvi_ring_is_dropped(ring, p->space) ||
+        !kvi_preference_admits(ring, kvi_ring_partition(ring, p->token), o->node)) {
+        discard(p, INT64_MAX);
+        return KV_OK;
+    }
+    p->generation = kvi_generations_own(&r->generations, p->token);
+    p->read.key = kvi_buf_slice(&p->physical);
+    p->read.value = &p->sent;
+    p->read.done = object_read;
+    r->effects->ops->read(r->effects, &p->read);
+    return KV_OK;
+}
+
+int kvi_delivery_begin_discard(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice physical,
+                               int64_t made_ms)
+{
+    int err = KV_OK;
+    replay *p = new_replay(all, o, physical, 0, &err);
+
+    if (!p)
+        return or_skip(err);
+    discard(p, made_ms);
+    return KV_OK;
+}
+
+/* --- all of them ------------------------------------------------------------------------------ */
+
+void kvi_deliveries_init(kvi_deliveries *all, kvi_replica *r, kvi_delivery_done_fn *done)
+{
+    all->replica = r;
+    all->done = done;
+    kvi_map_init(&all->replays, r->mem);
+    kvi_heap_init(&all->timers, r->mem);
+}
+
+void kvi_deliveries_deinit(kvi_deliveries *all)
+{
+    while (kvi_heap_count(&all->timers) > 0)
+        free_replay(KVI_CONTAINER_OF(kvi_heap_peek(&all->timers), replay, timer));
+    KVI_ASSERT(kvi_map_count(&all->replays) == 0);
+    kvi_map_deinit(&all->replays);
+    kvi_heap_deinit(&all->timers);
+}
+
+void kvi_deliveries_tick(kvi_deliveries *all)
+{
+    kvi_heap_node *first;
+
+    while ((first = kvi_heap_peek(&all->timers)) != NULL &&
+           first->key <= all->replica->cluster->now_ns)
+        resend(KVI_CONTAINER_OF(first, replay, timer));
+}

@@ -1,0 +1,56 @@
+/*
+ * The deliveries of single hints that are in progress; handoff.c has the steps. A delivery counts
+ * itself in `active` and `active_bytes` of its owner, and reports its outcome once. What follows
+ * from that, a pause or the next page of hints, is decided by the caller.
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_HANDOFF_DELIVERY_H
+#define KVI_HANDOFF_DELIVERY_H
+
+#include "cluster/replica/replica.h"
+#include "system/base/heap.h"
+
+/* A delivery without an answer is sent again, with doubled pauses; then other hints get their
+ * turn. */
+#define KVI_HANDOFF_RESEND_NS (200 * KVI_MS_NS)
+#define KVI_HANDOFF_RESENDS   6u
+
+enum kvi_delivery_outcome {
+    KVI_DELIVERY_DELIVERED, /* the owner has the object, and the hint is deleted */
+    KVI_DELIVERY_DISCARDED, /* the hint is deleted without a delivery */
+    KVI_DELIVERY_POSTPONED, /* no hint was deleted: it has changed, or its owner is away again */
+    KVI_DELIVERY_FAILED     /* the owner has refused or not answered, or a step here has failed */
+};
+
+/** Takes the outcome of a delivery, which is freed already. If the delivery fails at once, the call
+ *  comes from inside the function that begins it. */
+typedef void kvi_delivery_done_fn(kvi_hint_owner *o, enum kvi_delivery_outcome outcome);
+
+typedef struct kvi_deliveries {
+    kvi_replica *replica;
+    kvi_delivery_done_fn *done;
+    kvi_map replays; /* request id -> the delivery that waits for its answer */
+    kvi_heap timers; /* when these are sent again */
+} kvi_deliveries;
+
+void kvi_deliveries_init(kvi_deliveries *all, kvi_replica *r, kvi_delivery_done_fn *done);
+/** Forgets the deliveries that wait for an answer, without an outcome. No effect is pending. */
+void kvi_deliveries_deinit(kvi_deliveries *all);
+
+/** Takes an APPLY_ACK, which may be that of another module. */
+void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_apply_ack *m);
+/** Repeats or gives up the deliveries whose answer is overdue. */
+void kvi_deliveries_tick(kvi_deliveries *all);
+
+/** Returns true if hints can be delivered to o now. There is a ring. */
+bool kvi_delivery_is_possible(const kvi_cluster *c, const kvi_hint_owner *o);
+
+/** Delivers the hint with this physical key, whose object has `bytes` bytes. KV_ENOMEM. */
+int kvi_delivery_begin(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice physical, uint64_t bytes)
+    KVI_NODISCARD;
+/** Deletes the hint without delivering it, unless it was renewed after made_ms. KV_ENOMEM. */
+int kvi_delivery_begin_discard(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice physical,
+                               int64_t made_ms) KVI_NODISCARD;
+
+#endif

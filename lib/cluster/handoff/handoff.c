@@ -1,0 +1,305 @@
+/*
+ * Hinted handoff: for each owner, a scan of its hints, page by page. Each hint is delivered as
+ * follows (delivery.c):
+ *
+ *   read the object -> APPLY to the owner, resent if necessary -> its durable answer -> under the
+ *   key's lock: is the object unchanged? Then delete the hint, and the object if no node needs it
+ *   here
+ *
+ * 1. Nothing is deleted before the owner has answered for the very bytes that are stored here. An
+ *    answer finds its delivery by the request's id, which is used for one delivery of one object
+ *    only.
+ * 2. A delivery that fails, for whatever reason, leaves the hint in place: the next scan meets it
+ *    again. So no hint is stuck, and none blocks the others.
+ * 3. The scan deletes hints that are too old, or whose owner is no member, without delivering them;
+ *    their objects stay. Hints for a node that is leaving the ring are deleted, too: it may have
+ *    handed over its partitions already, and would keep the objects.
+ * 4. A scan continues while at most half of the limit is in flight. The next scan does not start
+ *    before the deliveries of the last one have ended, so each hint is delivered once at a time.
+ */
+#include "cluster/handoff/handoff.h"
+
+#include "cluster/port/background.h"
+#include "cluster/replica/key.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+#define BYTES_MAX  ((size_t)4 << 20)     /* objects in flight per owner, unless one is larger */
+#define PAGE_BYTES (UINT32_C(256) << 10) /* of hints */
+
+static const kvi_backoff BACKOFF = {.first_ns = KVI_HANDOFF_PAUSE_NS,
+                                    .max_ns = KVI_HANDOFF_PAUSE_MAX_NS};
+
+/* --- pauses between deliveries --------------------------------------------------------------- */
+
+/* Backs off from o, because it refused a hint or a step of its scan failed. Several failures during
+ * one pause count as one. */
+static void back_off(kvi_handoff *h, kvi_hint_owner *o)
+{
+    uint64_t now = h->replica->cluster->now_ns;
+
+    o->judged = true;
+    if (kvi_retry_is_due(&o->retry, now))
+        kvi_retry_tried(&o->retry, BACKOFF, now);
+}
+
+/* Forgets earlier failures of o, because a hint was settled. A pause in progress becomes as short
+ * as the first one, so the order of the answers to one scan does not matter. */
+static void shorten_pause(kvi_handoff *h, kvi_hint_owner *o)
+{
+    kvi_retry_forgive(&o->retry);
+    o->retry.due_ns = kvi_min_u64(o->retry.due_ns, h->replica->cluster->now_ns + BACKOFF.first_ns);
+}
+
+static bool is_member(const kvi_cluster *c, const kvi_hint_owner *o)
+{
+    return kvi_ring_member_of(c->ring, o->node) != NULL;
+}
+
+/* Returns the wall clock time at which a hint made at this time is too old. */
+static int64_t expiry_ms(const kvi_handoff *h, int64_t made_ms)
+{
+    int64_t age_max_ms = h->replica->hints.age_max_ms;
+
+    return made_ms < INT64_MAX - age_max_ms ? made_ms + age_max_ms : INT64_MAX;
+}
+
+static bool is_old(const kvi_handoff *h, int64_t made_ms)
+{
+    return h->replica->cluster->wall_ms > expiry_ms(h, made_ms);
+}
+
+/* Logs how many hints were delivered to o since the last such line, if any. */
+static void log_progress(kvi_handoff *h, kvi_hint_owner *o)
+{
+    if (o->delivered == 0)
+        return;
+    kvi_effects_log(h->replica->effects, KV_LOG_INFO, "hints-delivered",
+                    kvi_log_id("node", o->node), kvi_log_number("count", o->delivered),
+                    kvi_log_number("left", o->count));
+    o->delivered = 0;
+}
+
+/* --- the scan -------------------------------------------------------------------------------- */
+
+/* Starts the delivery or the removal of one hint of the page. KV_ENOMEM. */
+static int meet(kvi_handoff *h, kvi_hint_owner *o, kvi_slice physical, int64_t made_ms,
+                uint64_t bytes)
+{
+    const kvi_cluster *c = h->replica->cluster;
+    /* A hint for this node itself is useless: the object is here. */
+    bool drop = o->node == c->self || !is_member(c, o) || is_old(h, made_ms);
+
+    if (made_ms < o->scan_oldest_ms)
+        o->scan_oldest_ms = made_ms;
+    if (drop)
+        return kvi_delivery_begin_discard(&h->deliveries, o, physical, made_ms);
+    return kvi_delivery_is_possible(h->replica->cluster, o)
+               ? kvi_delivery_begin(&h->deliveries, o, physical, bytes)
+               : KV_OK;
+}
+
+/* Starts work on the hints of the page, up to the limit of bytes. Sets *more if hints are left. */
+static int meet_page(kvi_handoff *h, kvi_hint_owner *o, bool *more)
+{
+    kvi_page page, before;
+    kvi_slice key, value;
+    int err = KV_OK;
+
+    page = kvi_pager_page(&o->pager);
+    for (before = page; !err && kvi_page_next(&page, &key, &value); before = page) {
+        int64_t made_ms = 0;
+        uint64_t bytes = 0;
+
+        if (kvi_key_parse_hint_value(value, &made_ms, &bytes))
+            continue;
+        if (before.last.len > 0 && o->active_bytes + bytes > o->bytes_max) {
+            page = before;
+            *more = true;
+            break;
+        }
+        err = meet(h, o, key, made_ms, bytes);
+    }
+    return err ? err : kvi_pager_resume(&o->pager, &page);
+}
+
+static void pump(kvi_handoff *h, kvi_hint_owner *o);
+
+static void end_walk(kvi_hint_owner *o)
+{
+    o->walking = false;
+    /* Hints that the scan did not meet were made after it began. */
+    o->oldest_ms = o->scan_oldest_ms < o->scan_began_ms ? o->scan_oldest_ms : o->scan_began_ms;
+}
+
+static void page_done(kvi_store_scan *s)
+{
+    kvi_hint_owner *o = KVI_CONTAINER_OF(s, kvi_hint_owner, pager.scan);
+    kvi_handoff *h = o->handoff;
+    bool more = s->more && s->count > 0;
+    int err = s->err;
+
+    /* While scanning is set, no other call starts a page. */
+    if (!err && h->replica->cluster->ring)
+        err = meet_page(h, o, &more);
+    o->scanning = false;
+    if (err == KV_ECANCELED)
+        h->replica->closing = true;
+    if (err) {
+        o->walking = false;
+        back_off(h, o);
+    } else if (!more) {
+        end_walk(o);
+        kvi_pager_free_page(&o->pager);
+    }
+    pump(h, o);
+}
+
+static int begin_walk(kvi_handoff *h, kvi_hint_owner *o)
+{
+    int err;
+
+    log_progress(h, o);
+    kvi_buf_clear(&o->pager.from);
+    kvi_buf_clear(&o->pager.to);
+    err = kvi_key_hints_of(&o->pager.from, o->node);
+    if (!err)
+        err = kvi_key_hints_of(&o->pager.to, o->node);
+    if (err)
+        return err;
+    kvi_key_end(&o->pager.to);
+    o->walking = true;
+    o->judged = false;
+    o->scan_settled = 0;
+    o->scan_began_ms = h->replica->cluster->wall_ms;
+    o->scan_oldest_ms = INT64_MAX;
+    return KV_OK;
+}
+
+/* Returns true if the next page may start now, as far as the work in progress goes. */
+static bool may_scan(const kvi_handoff *h, const kvi_hint_owner *o)
+{
+    const kvi_replica *r = h->replica;
+
+    if (!o->walking && (o->count == 0 || o->active > 0))
+        return false;
+    return !r->closing && r->hints.counted && r->cluster->ring && !o->scanning &&
+           o->active <= (o->yields ? 0 : KVI_HANDOFF_IN_FLIGHT_MAX / 2) &&
+           o->active_bytes <= o->bytes_max / 2;
+}
+
+/* Returns when there is work for this owner by time alone; UINT64_MAX: never. */
+static uint64_t owner_due_ns(const kvi_handoff *h, const kvi_hint_owner *o)
+{
+    const kvi_cluster *c = h->replica->cluster;
+    uint64_t left_ms;
+    int64_t expiry;
+
+    if (!may_scan(h, o))
+        return UINT64_MAX;
+    expiry = expiry_ms(h, o->oldest_ms);
+    kvi_timers_invalidate(h->replica->cluster); /* the result depends on the wall clock */
+    if (!is_member(c, o) || kvi_delivery_is_possible(h->replica->cluster, o) || c->wall_ms > expiry)
+        return kvi_max_u64(o->retry.due_ns, o->resume_ns);
+    if (expiry == INT64_MAX)
+        return UINT64_MAX;
+    left_ms = (uint64_t)expiry - (uint64_t)c->wall_ms + 1;
+    if (left_ms > (UINT64_MAX - c->now_ns) / KVI_MS_NS)
+        return UINT64_MAX;
+    return c->now_ns + left_ms * KVI_MS_NS;
+}
+
+/* Starts the work that is due for o. */
+static void pump(kvi_handoff *h, kvi_hint_owner *o)
+{
+    const kvi_cluster *c = h->replica->cluster;
+    kvi_effects *e = h->replica->effects;
+
+    if (owner_due_ns(h, o) > c->now_ns)
+        return;
+    if (!o->walking && !o->judged && o->scan_settled == 0) {
+        back_off(h, o);
+        return;
+    }
+    if (!o->walking && begin_walk(h, o)) {
+        back_off(h, o);
+        return;
+    }
+    o->scanning = true;
+    o->page_ns = c->now_ns;
+    o->yields = kvi_background_yields(c);
+    o->bytes_max = kvi_background_bytes(c, o->node, BYTES_MAX);
+    kvi_pager_read(&o->pager, e, KVI_HANDOFF_IN_FLIGHT_MAX - o->active, PAGE_BYTES, page_done);
+}
+
+/* --- deliveries --------------------------------------------------------------------------- */
+
+static void delivery_done(kvi_hint_owner *o, enum kvi_delivery_outcome outcome)
+{
+    kvi_handoff *h = o->handoff;
+    const kvi_cluster *c = h->replica->cluster;
+
+    if (o->active == 0)
+        o->resume_ns = c->now_ns + kvi_background_pause_ns(c, c->now_ns - o->page_ns);
+    if (outcome == KVI_DELIVERY_FAILED) {
+        back_off(h, o);
+    } else if (outcome != KVI_DELIVERY_POSTPONED) {
+        o->scan_settled++;
+        o->delivered += outcome == KVI_DELIVERY_DELIVERED;
+        shorten_pause(h, o);
+        if (o->count == 0)
+            log_progress(h, o);
+    }
+    pump(h, o);
+}
+
+void kvi_handoff_init(kvi_handoff *h, kvi_replica *r)
+{
+    h->replica = r;
+    kvi_deliveries_init(&h->deliveries, r, delivery_done);
+}
+
+void kvi_handoff_deinit(kvi_handoff *h)
+{
+    kvi_deliveries_deinit(&h->deliveries);
+}
+
+/* --- time ------------------------------------------------------------------------------------ */
+
+void kvi_handoff_tick(kvi_handoff *h)
+{
+    const kvi_map *owners = &h->replica->hints.owners;
+
+    kvi_deliveries_tick(&h->deliveries);
+    KVI_MAP_EACH(i, owners) {
+        kvi_hint_owner *o = kvi_map_at(owners, i)->value;
+        bool reachable =
+            h->replica->cluster->ring && kvi_delivery_is_possible(h->replica->cluster, o);
+
+        if (reachable && !o->was_reachable) { /* it is back: earlier failures do not count */
+            kvi_retry_reset(&o->retry);
+            o->judged = true;
+        }
+        o->was_reachable = reachable;
+        pump(h, o);
+    }
+}
+
+static uint64_t due_ns(const void *module)
+{
+    const kvi_handoff *h = module;
+    const kvi_map *owners = &h->replica->hints.owners;
+    const kvi_heap_node *first = kvi_heap_peek(&h->deliveries.timers);
+    uint64_t due = first ? first->key : UINT64_MAX;
+
+    KVI_MAP_EACH(i, owners)
+        due = kvi_min_u64(due, owner_due_ns(h, kvi_map_at(owners, i)->value));
+    return due;
+}
+
+static void tick(void *module)
+{
+    kvi_handoff_tick(module);
+}
+
+const kvi_timer kvi_handoff_timer = {.due_ns = due_ns, .run = tick, .follows = true};

@@ -1,0 +1,42 @@
+/*
+ * Hinted handoff: this node delivers the hints that it keeps for other nodes (replica/hints.h) when
+ * these are reachable again. See handoff.c for the steps.
+ *
+ * 1. A hint is deleted only after its owner has answered *durably* that it stores the object that
+ *    was sent, and only if the object here is still the same. The object is deleted with its last
+ *    hint if this node is not a replica of it. A hint that is discarded leaves the object alone,
+ *    for rebalance/orphans.h. That happens if the hint is too old, if its owner has left the ring,
+ *    or if the owner may no longer store the key (ring/preference.h).
+ * 2. Delivery is limited per owner: KVI_HANDOFF_IN_FLIGHT_MAX hints in flight, and no more bytes
+ *    than the link needs. It yields to requests (port/background.h).
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_HANDOFF_HANDOFF_H
+#define KVI_HANDOFF_HANDOFF_H
+
+#include "cluster/handoff/delivery.h"
+#include "cluster/port/timer.h"
+#include "cluster/replica/replica.h"
+
+#define KVI_HANDOFF_IN_FLIGHT_MAX 64u /* deliveries in flight, per owner */
+
+/* An owner that has refused a hint is left alone for a while, each time for longer. */
+#define KVI_HANDOFF_PAUSE_NS     (100 * KVI_MS_NS)
+#define KVI_HANDOFF_PAUSE_MAX_NS (30 * KVI_SECOND_NS)
+
+typedef struct kvi_handoff {
+    kvi_replica *replica;
+    kvi_deliveries deliveries;
+} kvi_handoff;
+
+void kvi_handoff_init(kvi_handoff *h, kvi_replica *r);
+/** Forgets the deliveries that wait for an answer; no effect is pending. */
+void kvi_handoff_deinit(kvi_handoff *h);
+
+/** Resends what is due, and continues or starts the scans of the owners' hints. */
+void kvi_handoff_tick(kvi_handoff *h);
+/** Calls kvi_handoff_tick() for a kvi_handoff. */
+extern const kvi_timer kvi_handoff_timer;
+
+#endif

@@ -1,0 +1,40 @@
+/*
+ * What a store records when it is opened from a backup, with KV_RESTORED or KV_NEW_CLUSTER.
+ *
+ * 1. If it is opened at another address than its ring document names, it records the address of the
+ *    document. The node is on probation as long as the document has that address (probation.h),
+ *    also after a restart without the flag.
+ * 2. With KV_NEW_CLUSTER the document gets another UUID before the node sends anything. That UUID
+ *    depends only on the old one. So the backups of one cluster form one new cluster, whenever they
+ *    were made, and the old cluster refuses all their messages.
+ * 3. The store also records in which directory and at which address it has done that. So a second
+ *    opening with the flag does not separate the node from the others.
+ *
+ * Called while a store is opened. May wait for the disk.
+ */
+#ifndef KVI_IDENTITY_BACKUP_H
+#define KVI_IDENTITY_BACKUP_H
+
+#include "cluster/identity/directory.h"
+
+#define KVI_RECORD_BACKUP_LEN 17u
+
+typedef struct kvi_backup_options {
+    const char *address; /* where other nodes reach this one */
+    bool new_cluster;    /* KV_NEW_CLUSTER */
+    uint64_t node_id;
+    const kvi_directory *directory; /* from kvi_directory_check() */
+} kvi_backup_options;
+
+/** Encodes the record, and the ring document if that changes; otherwise `ring` stays empty. The
+ *  caller writes both in one batch. KV_ENOTFOUND: the directory is in no cluster. KV_ECORRUPT,
+ *  KV_EIO, KV_ENOMEM. */
+int kvi_backup_encode(kvi_lsm *lsm, const kvi_mem *mem, const kvi_backup_options *ask,
+                      uint8_t record[KVI_RECORD_BACKUP_LEN], kvi_buf *ring) KVI_NODISCARD;
+
+/** Sets *out to true if the directory is a backup of a node at this address, and was opened at
+ *  another one. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
+int kvi_backup_is_from(kvi_lsm *lsm, const kvi_mem *mem, const char *address, bool *out)
+    KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,70 @@
+/*
+ * Finds the partitions of a copied directory in which tombstones were collected since the copy was
+ * made (copied_data.c). It asks members for their generations. A partition is stale if a member has
+ * a higher generation of it than this store.
+ *
+ * 1. A member answers only if it has adopted a ring document that names the new node. No later
+ *    collection can complete without the new node, because it has made no report
+ *    (tombstones/holders.h).
+ * 2. If the preference lists are bounded (ring/preference.h), only the nodes of a partition's list
+ *    are sure to have its generation. So one of them must answer for each partition.
+ * 3. If the lists were not bounded when the copy was made, all members have confirmed the
+ *    collections of that time, but later members were not told of them. So a member must answer
+ *    that has had data since before the copy was made: a senior member.
+ * 4. A partition that lacks one of these answers counts as stale.
+ * 5. A member that was removed or declared lost may have begun generations that no other node has
+ *    heard of. The others may then have collected without it, in a generation that is not higher.
+ *    So for a copy of such a member, a partition is also stale if its generation was raised in a
+ *    later epoch than that of the copy. Members know only an upper bound of that epoch after a
+ *    restart, and older versions do not tell it. Then the copy deletes more than it has to.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_IDENTITY_COPIED_SURVEY_H
+#define KVI_IDENTITY_COPIED_SURVEY_H
+
+#include "cluster/ring/ring.h"
+
+#define KVI_COPIED_SURVEY_WINDOW 8u /* nodes of preference lists that are asked at a time */
+
+/* In the range of an item of the answer: its number is the epoch (5) of the next item. Older
+ * versions know no such range, and skip the item. */
+#define KVI_COPIED_SURVEY_EPOCH (UINT32_C(1) << 31)
+
+typedef struct kvi_copied_survey_port {
+    void *user;
+    /** Sends a member the request for its generations. */
+    void (*ask)(void *user, const kvi_ring_member *member);
+    /** Returns this store's generation of a range of `ring`. */
+    uint64_t (*generation)(void *user, const kvi_ring *ring, uint32_t range);
+    bool removed; /* the original is no member any more, or is lost (5) */
+} kvi_copied_survey_port;
+
+typedef struct kvi_copied_survey kvi_copied_survey;
+
+/** Prepares a survey. ring: a document that names the new node; it is copied. copied: the document
+ *  that came with the directory; borrowed, and so is mem. KV_ENOMEM. */
+int kvi_copied_survey_new(const kvi_mem *mem, const kvi_ring *ring, const kvi_ring *copied,
+                          const kvi_copied_survey_port *port, kvi_copied_survey **out)
+    KVI_NODISCARD;
+/** NULL is allowed. */
+void kvi_copied_survey_free(kvi_copied_survey *s);
+
+/** Returns the document whose partitions the survey is about. It lives as long as the survey. */
+const kvi_ring *kvi_copied_survey_ring(const kvi_copied_survey *s);
+
+/** Asks for the missing answers, other members than the last time. Returns false if no answer is
+ *  missing, or if a senior member is needed and there is none. */
+bool kvi_copied_survey_ask(kvi_copied_survey *s);
+
+/** Takes the list of a GENERATIONS answer, and asks further members. Ignores a node that was not
+ *  asked. Returns true if this was the last answer that was missing. */
+bool kvi_copied_survey_take(kvi_copied_survey *s, uint64_t from, kvi_slice list);
+
+/** Returns true if any member has answered. */
+bool kvi_copied_survey_has_answers(const kvi_copied_survey *s);
+
+/** Returns true if the data of a partition must be deleted, by the answers so far. */
+bool kvi_copied_survey_is_stale(const kvi_copied_survey *s, uint32_t partition);
+
+#endif

@@ -1,0 +1,205 @@
+/*
+ * Detects copied directories; see the header for the contract.
+ */
+#include "cluster/identity/directory.h"
+
+#include <string.h>
+
+#include "cluster/ring/ring.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+void kvi_directory_encode(const kvi_directory *o, uint8_t out[KVI_RECORD_DIRECTORY_LEN])
+{
+    out[0] = KVI_RECORD_VERSION;
+    kvi_put_u64(out + 1, o->copy);
+    kvi_put_u64(out + 9, o->former);
+}
+
+void kvi_directory_encode_birth_mark(const kvi_directory *o, uint8_t out[KVI_RECORD_BIRTH_MARK_LEN])
+{
+    out[0] = KVI_RECORD_VERSION;
+    kvi_put_u64(out + 1, o->birth_mark);
+}
+
+int kvi_directory_read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, uint64_t *numbers,
+                               size_t count)
+{
+    kvi_buf bytes;
+    int err;
+
+    kvi_buf_init(&bytes, mem);
+    err = kvi_record_read(lsm, letter, &bytes);
+    if (!err && (bytes.len != 1 + 8 * count || bytes.data[0] != KVI_RECORD_VERSION))
+        err = kvi_error_set(KV_ECORRUPT, "the record of the node's origin is corrupt");
+    for (size_t i = 0; !err && i < count; i++)
+        numbers[i] = kvi_get_u64(bytes.data + 1 + 8 * i);
+    kvi_buf_deinit(&bytes);
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
+/* Reads the recorded directory. If there is no record, its numbers are 0, like those of a directory
+ * that no checkpoint has made. */
+static int read_directory(kvi_lsm *lsm, const kvi_mem *mem, kvi_directory *out)
+{
+    uint64_t numbers[2] = {0, 0}, birth_mark = 0;
+    int err = kvi_directory_read_numbers(lsm, mem, KVI_RECORD_DIRECTORY, numbers, 2);
+
+    if (!err)
+        err = kvi_directory_read_numbers(lsm, mem, KVI_RECORD_BIRTH_MARK, &birth_mark, 1);
+    if (!err)
+        *out = (kvi_directory){numbers[0], numbers[1], birth_mark, false, false};
+    return err;
+}
+
+int kvi_directory_read_ring(kvi_lsm *lsm, const kvi_mem *mem, kvi_ring **out)
+{
+    kvi_buf bytes;
+    int err;
+
+    *out = NULL;
+    kvi_buf_init(&bytes, mem);
+    err = kvi_record_read(lsm, KVI_RECORD_RING, &bytes);
+    if (!err)
+        err = kvi_ring_decode(mem, kvi_buf_slice(&bytes), out);
+    kvi_buf_deinit(&bytes);
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
+/* The directory that is being opened. */
+typedef struct directory {
+    uint64_t copy, birth_mark; /* as in kvi_directory */
+    bool gone;                 /* its node was removed from the cluster */
+} directory;
+
+/* Returns true if the directory is a copy, so other nodes may know more about this member than the
+ * directory does. If only the mark differs, the address must differ, too. */
+static bool is_copy(const kvi_ring *ring, const kvi_directory *o, const kvi_directory_options *ask,
+                    uint64_t node_id, const directory *here)
+{
+    const kvi_ring_member *self = ring ? kvi_ring_member_of(ring, node_id) : NULL;
+    bool elsewhere =
+        o->birth_mark != 0 && here->birth_mark != 0 && o->birth_mark != here->birth_mark;
+
+    return o->copy != here->copy || (elsewhere && self && strcmp(self->address, ask->address) != 0);
+}
+
+/* Returns true if the other members have continued without this one, although it may have data that
+ * they lack. A member that leaves by a plan has sent them all its data, and its ring document has
+ * the plan. A member that still waits for its weight leaves without a plan, so its document does
+ * not show whether it was asked to leave: it stays out. */
+static bool was_given_up(const kvi_ring *ring, uint64_t node_id)
+{
+    const kvi_ring_member *self = ring ? kvi_ring_member_of(ring, node_id) : NULL;
+    const kvi_ring *target = ring ? kvi_ring_target(ring) : NULL;
+
+    return self && (self->weight > 0 || self->missed) && kvi_ring_stage(ring) == KVI_RING_SERVING &&
+           (!target || kvi_ring_member_of(target, node_id));
+}
+
+/* Returns true if the directory is no copy, but has lost files. Then a salvage has changed
+ * kvi_lsm_copy(), and the mark is the same. If a node was told that its directory is a copy, it has
+ * recorded another number (duplicate.c). */
+static bool is_salvaged(const kvi_directory *o, const directory *here)
+{
+    return here->birth_mark != 0 && here->birth_mark == o->birth_mark && here->copy != o->copy &&
+           here->copy != ~o->copy;
+}
+
+/* For the only member of a ring: returns true if the directory is a copy, and its original may be
+ * in use at the member's address. */
+static bool needs_new_uuid(const kvi_ring *ring, const kvi_directory *o,
+                           const kvi_directory_options *ask, uint64_t node_id,
+                           const directory *here)
+{
+    const kvi_ring_member *self = kvi_ring_member_of(ring, node_id);
+    bool copied = o->copy != here->copy || (o->birth_mark != 0 && here->birth_mark != 0 &&
+                                            o->birth_mark != here->birth_mark);
+
+    return copied && !is_salvaged(o, here) && self && strcmp(self->address, ask->address) != 0;
+}
+
+static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directory_options *ask,
+                  const directory *here, kvi_node_identity *id, kvi_directory *o)
+{
+    uint32_t members = 0;
+    uint64_t was = id->node_id, former;
+    const kvi_ring_member *self = ring ? kvi_ring_member_of(ring, was) : NULL;
+    int err;
+
+    if (ring)
+        (void)kvi_ring_members(ring, &members);
+    if (!ring || (self && self->weight > 0))
+        o->former = 0; /* in no cluster, or not a newcomer any more */
+    if (ask->restored && o->former && !self)
+        id->node_id = o->former;
+    if (ask->restored || (members == 1 && ask->address)) {
+        bool split = !ask->restored && needs_new_uuid(ring, o, ask, was, here);
+
+        *o = (kvi_directory){here->copy, 0, o->birth_mark, false, split};
+        return KV_OK;
+    }
+    if (!ask->address || !(is_copy(ring, o, ask, id->node_id, here) ||
+                           (here->gone && was_given_up(ring, id->node_id))))
+        return KV_OK;
+    err = kvi_identity_draw(env, &id->node_id);
+    if (err)
+        return err;
+    former = !ring ? 0 : o->former && !self ? o->former : was;
+    *o = (kvi_directory){here->copy, former, o->birth_mark, former == was && is_salvaged(o, here),
+                         false};
+    kvi_os_log(env, KV_LOG_WARN, "directory-is-a-copy", kvi_log_id("of", was),
+               kvi_log_id("node", id->node_id));
+    return KV_OK;
+}
+
+int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory_options *ask,
+                        kvi_node_identity *id, kvi_directory *out)
+{
+    kvi_node_identity next = *id;
+    directory here = {kvi_lsm_copy(lsm), 0, false};
+    uint64_t epoch = 0;
+    kvi_directory o;
+    kvi_ring *ring;
+    int err = read_directory(lsm, env->mem, &o);
+
+    if (!err)
+        err = kvi_directory_read_numbers(lsm, env->mem, KVI_RECORD_REMOVED, &epoch, 1);
+    here.gone = epoch != 0;
+    if (!err && ask->address)
+        err = kvi_lsm_birth_mark(lsm, o.birth_mark, &here.birth_mark);
+    if (err)
+        return err;
+    err = kvi_directory_read_ring(lsm, env->mem, &ring);
+    if (err)
+        return err;
+    err = decide(ring, env, ask, &here, &next, &o);
+    kvi_ring_free(ring);
+    if (err)
+        return err;
+    if (here.birth_mark != 0)
+        o.birth_mark = here.birth_mark;
+    *id = next;
+    *out = o;
+    return KV_OK;
+}
+
+int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_buf *out)
+{
+    uint8_t uuid[16];
+    kvi_ring *ring, *renamed = NULL;
+    int err = env->rand->fill(env->rand, uuid, sizeof uuid);
+
+    if (!err)
+        err = kvi_directory_read_ring(lsm, env->mem, &ring);
+    if (err)
+        return err;
+    KVI_ASSERT(ring != NULL);
+    err = kvi_ring_rename(ring, uuid, &renamed);
+    if (!err)
+        err = kvi_ring_encode(renamed, out);
+    kvi_ring_free(ring);
+    kvi_ring_free(renamed);
+    return err;
+}

@@ -1,0 +1,68 @@
+/*
+ * Detects that the directory of a store is a copy, and gives its node a new identity.
+ *
+ * 1. The identity in a copy belongs to the original directory, which may have been in use since.
+ *    The copy lacks the votes and the acknowledged writes of that time, so its node must not use
+ *    that identity. It joins the cluster as a new node, with the data that it may keep
+ *    (copied_data.c).
+ * 2. A directory counts as a copy in these cases. (a) kvi_lsm_copy() is not the recorded number: a
+ *    checkpoint has made the directory, or a salvage has given up some of its files. (b) The node
+ *    has recorded that another one runs with the same identity (duplicate.c). (c) Neither the mark
+ *    of the directory, kvi_lsm_birth_mark(), nor the address of the node is the recorded one. This
+ *    finds copies that were made in other ways. A new address alone proves nothing, because a node
+ *    may return at any address. If the old or the new mark is unknown, this case does not apply.
+ *    (d) The member was declared lost while it was away, and the others have continued without it.
+ *    A member that has left by a plan stays out instead.
+ * 3. The ring document stays until the new node is in a newer one. The node finds the members by
+ *    it, and can until then return to its old identity (KV_RESTORED).
+ * 4. The only member of a ring keeps its identity, because no other node knows more than it does.
+ *    But its original may be in use, too, and admit members. So if a copy is opened at another
+ *    address, its cluster gets another UUID, and the two clusters never mix. A store that is opened
+ *    without a network, for example to inspect a backup, keeps its identity.
+ *
+ * Called while a store is opened, after kvi_identity_next(). May wait for the disk.
+ */
+#ifndef KVI_IDENTITY_DIRECTORY_H
+#define KVI_IDENTITY_DIRECTORY_H
+
+#include "cluster/identity/record.h"
+#include "cluster/ring/ring.h"
+
+/** The directory that the identity belongs to. The last two fields are not stored: they are about
+ *  the current session. */
+typedef struct kvi_directory {
+    uint64_t copy; /* its kvi_lsm_copy(); the open directory is a copy if it has another one */
+    /* The member that this node was before it got a new identity, until the new node has weight
+     * (decisions/missed.c). 0: it has no earlier identity. */
+    uint64_t former;
+    uint64_t birth_mark; /* its kvi_lsm_birth_mark(), which has a record of its own; 0: unknown */
+    bool salvaged; /* the directory is that of `former`, not a copy, so `former` cannot return */
+    bool needs_new_uuid; /* a copy of the only member: its cluster needs another UUID */
+} kvi_directory;
+
+typedef struct kvi_directory_options {
+    const char *address; /* where other nodes reach this one; NULL: there is no network */
+    bool restored;       /* KV_RESTORED: keeps its old identity, even if it is a copy */
+} kvi_directory_options;
+
+/** Decides whether the new session keeps the node id in *id, which is from kvi_identity_next(), and
+ *  replaces it if not. The caller writes *out together with *id. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
+int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory_options *ask,
+                        kvi_node_identity *id, kvi_directory *out) KVI_NODISCARD;
+
+/** Encodes the ring document under a new UUID, for a copy whose `needs_new_uuid` is set. The caller
+ *  writes it before the record of the directory. After a crash between the two, the next session
+ *  repeats both. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
+int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_buf *out) KVI_NODISCARD;
+
+/** Reads a record of `count` numbers. Leaves them unchanged if there is no record. */
+int kvi_directory_read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, uint64_t *numbers,
+                               size_t count) KVI_NODISCARD;
+/** Reads the ring document. Sets *out to NULL if the directory belongs to no cluster yet. */
+int kvi_directory_read_ring(kvi_lsm *lsm, const kvi_mem *mem, kvi_ring **out) KVI_NODISCARD;
+
+void kvi_directory_encode(const kvi_directory *o, uint8_t out[KVI_RECORD_DIRECTORY_LEN]);
+void kvi_directory_encode_birth_mark(const kvi_directory *o,
+                                     uint8_t out[KVI_RECORD_BIRTH_MARK_LEN]);
+
+#endif

@@ -1,0 +1,64 @@
+/*
+ * Stops this node if another one runs with the same identity (gossip.h, 7): one of the two
+ * directories is a copy. Also stops it if its directory lacks synced writes
+ * (identity/watermarks.h).
+ *
+ * Both nodes log an error, and the one whose session began later stops. It refuses requests,
+ * ignores all messages and sends none, so it counts for no quorum and no vote. It also records that
+ * its directory is a copy, so its next session joins as a new node (directory.h).
+ */
+#include <inttypes.h>
+#include <string.h>
+
+#include "cluster/identity/identity.h"
+#include "system/base/error.h"
+
+#define LOG_PERIOD_NS KVI_MINUTE_NS /* between two log lines about the other node */
+
+static void written(kvi_record_write *w, int err)
+{
+    const kvi_identity *me = w->user;
+
+    if (err)
+        kvi_local_log(me->local, KV_LOG_ERROR, "record-not-written",
+                      kvi_log_text("record", "origin"), kvi_log_text("error", kvi_error_name(err)));
+}
+
+/* Stops this node, and records that its directory is a copy. The recorded number is from no
+ * checkpoint: it only has to differ from that of the directory. */
+static void stop_as_duplicate(kvi_identity *me)
+{
+    kvi_record_write *w = &me->directory_write;
+
+    me->local->is_duplicate = me->local->gone = true;
+    kvi_local_set_why(me->local,
+                      "the directory is an older copy of that of node %016" PRIx64
+                      ": open the store again to join as a new node",
+                      me->cluster->self);
+    me->local->port->cancel(me->local->user);
+    /* A copy that is still joining has only the ring document that names its former node. */
+    me->directory = (kvi_directory){~me->copy_number, me->cluster->ring ? 0 : me->directory.former,
+                                    me->directory.birth_mark, false, false};
+    kvi_directory_encode(&me->directory, w->bytes.data);
+    w->bytes.len = KVI_RECORD_DIRECTORY_LEN;
+    w->done = written;
+    w->user = me;
+    kvi_record_begin(me, KVI_RECORD_DIRECTORY, w);
+}
+
+void kvi_duplicate_found(kvi_identity *me, uint64_t session_id, kvi_slice address, bool stop)
+{
+    char where[KVI_GOSSIP_ADDRESS_MAX + 1] = "";
+
+    if (me->local->is_duplicate || me->local->closing ||
+        (!stop && me->cluster->now_ns < me->duplicate_log_at))
+        return;
+    me->duplicate_log_at = me->cluster->now_ns + LOG_PERIOD_NS;
+    if (address.len > 0)
+        memcpy(where, address.data, address.len);
+    kvi_local_log(me->local, KV_LOG_ERROR, stop ? "directory-is-a-copy" : "copy-in-use",
+                  kvi_log_id("of", me->cluster->self), kvi_log_id("opening", session_id),
+                  kvi_log_text("address", where));
+    if (stop)
+        stop_as_duplicate(me);
+}

@@ -1,0 +1,53 @@
+/*
+ * Creates and frees the state of identity/; see the header for the contract.
+ */
+#include "cluster/identity/identity.h"
+
+#include <string.h>
+
+#include "cluster/identity/copied_survey.h"
+
+void kvi_identity_init(kvi_identity *me, kvi_local *local, const kvi_node_identity *stored,
+                       const kvi_directory *directory)
+{
+    *me = (kvi_identity){.local = local,
+                         .cluster = local->cluster,
+                         .mem = local->mem,
+                         .stored = *stored,
+                         .directory = *directory,
+                         .last_sessions_at = UINT64_MAX};
+    kvi_buf_init(&me->last_sessions_write.bytes, me->mem);
+    kvi_buf_init(&me->directory_write.bytes, me->mem);
+}
+
+int kvi_identity_open(kvi_identity *me, kvi_lsm *lsm)
+{
+    me->copy_number = kvi_lsm_copy(lsm);
+    /* Reserved now, so that writing this record cannot fail with KV_ENOMEM later. */
+    return kvi_buf_reserve(&me->directory_write.bytes, KVI_RECORD_DIRECTORY_LEN);
+}
+
+int kvi_identity_join_as_copy(kvi_identity *me, kvi_ring *ring)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(ring, &count);
+    int err = KV_OK;
+
+    me->copy.ring = ring;
+    for (uint32_t i = 0; !err && i < count && me->local->join.seed_count < KVI_SEEDS_MAX; i++)
+        if (strcmp(members[i].address, me->local->advertise) != 0)
+            err = kvi_local_add_seed(me->local, members[i].address);
+    kvi_local_set_why(
+        me->local,
+        "the directory is a copy of a node's directory, and joins as a new node when a member "
+        "answers; if all nodes were restored from copies, open them with KV_RESTORED");
+    return err;
+}
+
+void kvi_identity_deinit(kvi_identity *me)
+{
+    kvi_ring_free(me->copy.ring);
+    kvi_copied_survey_free(me->copy.survey);
+    kvi_buf_deinit(&me->last_sessions_write.bytes);
+    kvi_buf_deinit(&me->directory_write.bytes);
+}

@@ -1,0 +1,115 @@
+/*
+ * Which node this is. The identity of a node is in its directory, not in its address. This folder
+ * keeps two directories from acting as one node, and an old image of a directory from acting as
+ * the current one.
+ *
+ *   record.h        the records that a node keeps about itself, its ids among them
+ *   directory.h     a copy of a directory gets a new node id when it is opened
+ *   copied_data.c   such a copy deletes its outdated data before it joins
+ *   probation.h     a backup (backup.h) keeps its node id, but does not replace a running node
+ *   watermarks.h    members recognize an old image of a directory, as they do by last_sessions.c
+ *   duplicate.c     a node stops if it turns out to be such an image, or a second copy
+ *
+ * Functions are named after their files. The node's owner thread.
+ */
+#ifndef KVI_IDENTITY_IDENTITY_H
+#define KVI_IDENTITY_IDENTITY_H
+
+#include "cluster/identity/directory.h"
+#include "cluster/identity/probation.h"
+#include "cluster/identity/record.h"
+#include "cluster/peers/local.h"
+#include "cluster/port/timer.h"
+#include "cluster/wire/envelope.h"
+
+/* New sessions of other members are collected for this time before they are recorded. */
+#define KVI_LAST_SESSIONS_PERIOD_NS KVI_SECOND_NS
+
+/* How long a copy waits for the generations of the partitions. After that it deletes the data of
+ * all partitions (copied_data.c). It then asks for as long whether its original runs. */
+#define KVI_COPIED_DATA_ASK_NS KVI_MINUTE_NS
+
+/** What a copied directory has learnt of its original (copied_original.c). */
+typedef struct kvi_original {
+    bool answered;
+    uint32_t turn;        /* selects the member that is asked next */
+    uint64_t ask_until;   /* 0: this node has not asked yet */
+    uint64_t alive_until; /* until then the last report that the original is alive counts */
+    uint64_t dead_since;  /* the first of the reports that it is dead; 0: the last was another */
+} kvi_original;
+
+/** A copy of a member's directory (directory.h), which joins the cluster of that member as a new
+ *  node. It deletes the outdated part of its data first (copied_data.c). */
+typedef struct kvi_copy {
+    kvi_ring *ring; /* the document that came with it; NULL: the directory is no copy */
+    struct kvi_copied_survey *survey; /* of that cluster's generations, while it is in progress */
+    uint64_t survey_until;
+    kvi_original original;
+    bool deleting, deleted; /* the outdated data */
+} kvi_copy;
+
+struct kvi_identity {
+    kvi_local *local;
+    kvi_cluster *cluster; /* that of local, like mem */
+    const kvi_mem *mem;
+
+    kvi_node_identity stored; /* with the highest incarnation that is durable */
+    kvi_directory directory;
+    uint64_t opened_epoch; /* of the document that the store had when it was opened; 0: none */
+    kvi_copy copy;
+    kvi_probation probation;
+
+    /* duplicate.c */
+    uint64_t copy_number; /* kvi_lsm_copy() */
+    kvi_record_write directory_write;
+    uint64_t duplicate_log_at; /* when the next log line about a copy may follow */
+
+    /* last_sessions.c */
+    kvi_record_write last_sessions_write;
+    bool last_sessions_writing;
+    kvi_unwritten last_sessions_unwritten;
+    uint64_t last_sessions_at; /* when to record new sessions of other members; UINT64_MAX: never */
+};
+
+/** stored and directory are those of this session, and are durable already. */
+void kvi_identity_init(kvi_identity *me, kvi_local *local, const kvi_node_identity *stored,
+                       const kvi_directory *directory);
+/** Called before the node receives a message. KV_ENOMEM. */
+int kvi_identity_open(kvi_identity *me, kvi_lsm *lsm) KVI_NODISCARD;
+/** No write of a record may be in progress. */
+void kvi_identity_deinit(kvi_identity *me);
+
+/* --- a copy that joins as a new node ---------------------------------------------------------- */
+
+/** Prepares a copy of a member's directory to join the cluster in ring. The other members become
+ *  seeds. Takes over the reference to ring, also on failure. KV_ENOMEM. */
+int kvi_identity_join_as_copy(kvi_identity *me, kvi_ring *ring) KVI_NODISCARD;
+/** Deletes the outdated data of this directory, which is a copy, before this node becomes a member
+ *  by ring. Sets me->copy.deleted when that is done. */
+void kvi_copied_data_delete(kvi_identity *me, const kvi_ring *ring);
+/** Handles a GENERATIONS message. */
+void kvi_copied_data_receive(kvi_identity *me, uint64_t from, const kvi_wire_generations *g);
+
+enum kvi_original_state { KVI_ORIGINAL_UNKNOWN, KVI_ORIGINAL_RUNS, KVI_ORIGINAL_GONE };
+
+/** Returns whether the original of this copied directory runs. While that is unknown, asks for it.
+ *  ring: a document that admits this node. */
+enum kvi_original_state kvi_copied_original_find(kvi_identity *me, const kvi_ring *ring);
+/** Takes the answer to such an inquiry. */
+void kvi_copied_original_answered(kvi_identity *me, uint64_t from, kvi_wire_reader messages);
+
+/* --- old images and second copies ------------------------------------------------------------- */
+
+/** Passes the recorded sessions of other members to gossip. KV_EIO, KV_ECORRUPT. */
+int kvi_last_sessions_open(kvi_identity *me, kvi_lsm *lsm) KVI_NODISCARD;
+/** Schedules a write of the record of other members' sessions, because gossip knows a new one. */
+void kvi_last_sessions_changed(kvi_identity *me);
+/** Encodes the record of other members' sessions. KV_ENOMEM. */
+int kvi_last_sessions_encode(const kvi_identity *me, kvi_buf *out) KVI_NODISCARD;
+/** Writes the record of the last sessions of a kvi_identity when it has changed. */
+extern const kvi_timer kvi_last_sessions_timer;
+/** Handles the report of gossip that another session uses the identity of this node, at this
+ *  address. stop: this session is the one that must stop (gossip.h, 7). */
+void kvi_duplicate_found(kvi_identity *me, uint64_t session_id, kvi_slice address, bool stop);
+
+#endif

@@ -1,0 +1,39 @@
+/*
+ * Asks a node which members are alive, without speaking as a member.
+ *
+ * A copy of a directory must know whether its original is running before it acts in its place. A
+ * message under the node id of the original would already disturb the cluster. So the inquiry is
+ * the request of a client (clients/client_session.h), under a node id and a session id of its own.
+ *
+ * 1. An inquiry changes nothing at the receiver, except that it opens a client session.
+ * 2. Each inquiry has a tag, which its answer has, too. So the asking node knows which address has
+ *    led to the answering one, also if the address is a host name.
+ * 3. Versions without client sessions do not answer.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_IDENTITY_INQUIRY_H
+#define KVI_IDENTITY_INQUIRY_H
+
+#include "cluster/gossip/gossip.h"
+#include "cluster/peers/local.h"
+#include "cluster/wire/envelope.h"
+
+#define KVI_INQUIRY_NO_SEED   KVI_SEEDS_MAX     /* the tags below it are the indexes of seeds */
+#define KVI_INQUIRY_PERIOD_NS (250 * KVI_MS_NS) /* between two inquiries at one address */
+/* An original counts as gone if for this time it has not answered, and no member has heard it. */
+#define KVI_INQUIRY_STEADY_NS (3 * KVI_SECOND_NS)
+
+/** Asks the node at an address, if it is of the cluster with this UUID. own: this node's
+ *  address. */
+void kvi_inquiry_send(kvi_peers *p, const uint8_t *uuid, const char *own, const char *address,
+                      unsigned tag);
+
+/** Returns true if an envelope is meant for the sender of an inquiry. Then sets *tag. */
+bool kvi_inquiry_is_answer(const kvi_peers *p, const kvi_wire_header *h, unsigned *tag);
+
+/** Finds the list of members (kvi_wire_contact) in such an envelope. Returns false if it has none.
+ *  A list that is too long for one message of the transport counts as empty. */
+bool kvi_inquiry_list(kvi_wire_reader messages, kvi_wire_items *out);
+
+#endif

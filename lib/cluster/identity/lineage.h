@@ -1,0 +1,62 @@
+/*
+ * The lineage of a directory: the last sessions that have written to it, and how much of each it
+ * holds. By it a node judges the watermarks that other members remember (identity/watermarks.h).
+ *
+ * A watermark names a session, and a sequence number of the engine up to which that session has
+ * synced its writes.
+ *
+ * 1. A session enters the lineage before it sends its first watermark. Other sessions never do. So
+ *    a backup can be opened any number of times to inspect it, or while no member is reachable,
+ *    and still shows its age.
+ * 2. The next session that may write notes where the last one has ended, before it writes anything
+ *    else. A watermark above that end proves that the directory lacks synced writes. So does one
+ *    of a session that is not in the lineage, unless it is so low that its session may have been
+ *    dropped from the list.
+ * 3. KV_RESTORED begins a new era, because the operator has accepted the loss. Watermarks of
+ *    earlier eras prove nothing.
+ * 4. A session without a log loses its last votes on registers if it does not close the store. It
+ *    notes that before it votes, and deletes the note with its last write. If the next session
+ *    finds the note, it continues like one from a backup (repair/restored.h).
+ *
+ * The record: u8 version, u8 1 if the note of 4 is set, u64 node id, u64 era, u64 end of the last
+ * session that was dropped, then u64 session id and u64 end of each session, the oldest first.
+ */
+#ifndef KVI_IDENTITY_LINEAGE_H
+#define KVI_IDENTITY_LINEAGE_H
+
+#include "cluster/identity/record.h"
+#include "cluster/wire/message.h"
+
+#define KVI_LINEAGE_SESSIONS   8u
+#define KVI_RECORD_LINEAGE_MAX (26u + 16u * KVI_LINEAGE_SESSIONS) /* bytes */
+
+typedef struct kvi_lineage {
+    uint64_t node_id, era;
+    uint64_t dropped; /* the end of the last session that was dropped from the list; 0: none was */
+    bool unlogged;    /* the note of 4 */
+    uint32_t count;
+    struct kvi_lineage_session {
+        uint64_t id;
+        uint64_t end; /* its last sequence number; UINT64_MAX: no later session has noted it */
+    } sessions[KVI_LINEAGE_SESSIONS];
+} kvi_lineage;
+
+/** Reads the lineage. It is empty if there is no record. May wait for the disk. KV_ECORRUPT,
+ *  KV_EIO, KV_ENOMEM. */
+int kvi_lineage_read(kvi_lsm *lsm, const kvi_mem *mem, kvi_lineage *out) KVI_NODISCARD;
+
+/** Returns the length of the record. */
+size_t kvi_lineage_encode(const kvi_lineage *l, uint8_t out[KVI_RECORD_LINEAGE_MAX]);
+
+/** Ends the last session at this sequence number, because the session of `id` begins. restored: it
+ *  has KV_RESTORED. A node with a new id has no lineage. */
+void kvi_lineage_begin(kvi_lineage *l, const kvi_node_identity *id, uint64_t last_seq,
+                       bool restored);
+
+/** Adds the current session, unless it is the last one in the list already. */
+void kvi_lineage_enter(kvi_lineage *l, uint64_t session_id);
+
+/** Returns true if a watermark of this node proves that the directory lacks synced writes. */
+bool kvi_lineage_lacks(const kvi_lineage *l, const kvi_wire_watermark *w);
+
+#endif

@@ -1,0 +1,371 @@
+/*
+ * The probation of a backup at another address; see the header for the contract.
+ */
+#include "cluster/identity/probation.h"
+
+#include <string.h>
+
+#include "cluster/identity/backup.h"
+#include "cluster/identity/identity.h"
+#include "cluster/identity/inquiry.h"
+
+#define LEAST_ROUNDS 4u /* of inquiries before a new address is recorded: two for each seed */
+
+_Static_assert(KVI_SEEDS_MAX <= 64, "copy_seeds has a bit for each seed");
+
+static void probation_uuid(const kvi_ring *ring, uint8_t out[KVI_WIRE_UUID_LEN])
+{
+    for (unsigned i = 0; i < KVI_WIRE_UUID_LEN; i++)
+        out[i] = (uint8_t)~kvi_ring_uuid(ring)[i];
+}
+
+void kvi_probation_set_uuid(kvi_identity *me)
+{
+    if (me->probation.on)
+        probation_uuid(me->cluster->ring, me->local->peers->header.uuid);
+    else
+        memcpy(me->local->peers->header.uuid, kvi_ring_uuid(me->cluster->ring), KVI_WIRE_UUID_LEN);
+}
+
+/** Returns true if the ring document has another address for this node. */
+static bool is_elsewhere(const kvi_identity *me)
+{
+    const kvi_ring_member *self = kvi_ring_member_of(me->cluster->ring, me->cluster->self);
+
+    return self && strcmp(self->address, me->local->advertise) != 0;
+}
+
+int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm)
+{
+    int err;
+
+    if (!me->local->has_network || me->local->gone || !is_elsewhere(me))
+        return KV_OK;
+    me->probation.answered_at = me->probation.together_at = me->cluster->now_ns;
+    err = kvi_backup_is_from(lsm, me->mem,
+                             kvi_ring_member_of(me->cluster->ring, me->cluster->self)->address,
+                             &me->probation.on);
+    /* Also after a restart without the flag: the members may remember a later session. If this
+     * node stopped for that, it would join as a new node next. */
+    if (!err && me->probation.on)
+        kvi_gossip_insist(me->local->gossip);
+    return err;
+}
+
+static void end(kvi_identity *me, const char *why)
+{
+    me->probation.on = false;
+    kvi_probation_set_uuid(me);
+    kvi_local_log(me->local, KV_LOG_INFO, "backup-takes-over",
+                  kvi_log_id("node", me->cluster->self), kvi_log_text("why", why));
+}
+
+/* --- the copies ------------------------------------------------------------------------------- */
+
+/** Returns the address of the copy of a member, which may be this node; NULL: no copy is known. */
+static const char *address_of_copy(const kvi_identity *me, uint64_t node)
+{
+    const kvi_ring_member *member = kvi_ring_member_of(me->cluster->ring, node);
+    const char *address = member ? kvi_local_address_of(me->local, member) : NULL;
+
+    if (!member || (kvi_gossip_state(me->local->gossip, node) != KVI_GOSSIP_ALIVE &&
+                    strcmp(address, member->address) == 0))
+        return NULL;
+    return address;
+}
+
+/** Returns true if an envelope is from the session that gossip knows as alive or suspected. */
+static bool is_of_known_session(const kvi_identity *me, const kvi_wire_header *h)
+{
+    enum kvi_gossip_state state = kvi_gossip_state(me->local->gossip, h->from_node);
+
+    return (state == KVI_GOSSIP_ALIVE || state == KVI_GOSSIP_SUSPECT) &&
+           kvi_gossip_session_id(me->local->gossip, h->from_node) == h->from_session_id;
+}
+
+static bool is_copy_seed(const kvi_identity *me, uint32_t i)
+{
+    return me->probation.copy_seeds >> i & 1 ||
+           strcmp(me->local->join.seeds[i], me->local->advertise) == 0;
+}
+
+/** Returns true if the copies need no other node, and know no way to one but the ring document. */
+static bool are_complete(const kvi_identity *me)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(me->cluster->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (!members[i].lost &&
+            kvi_gossip_state(me->local->gossip, members[i].node_id) != KVI_GOSSIP_ALIVE)
+            return false;
+    for (uint32_t i = 0; me->probation.original_runs && i < me->local->join.seed_count; i++)
+        if (!is_copy_seed(me, i))
+            return false;
+    return !me->probation.other_seeds;
+}
+
+bool kvi_probation_keeps_addresses(const kvi_identity *me)
+{
+    return me->probation.on && (me->probation.turn < LEAST_ROUNDS || !are_complete(me));
+}
+
+static bool is_in_document(const kvi_ring *ring, const char *address)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (strcmp(members[i].address, address) == 0)
+            return true;
+    return false;
+}
+
+/** Returns true if a seed with a new address has not answered. */
+static bool expects_copies(const kvi_identity *me)
+{
+    for (uint32_t i = 0; i < me->local->join.seed_count; i++)
+        if (!is_copy_seed(me, i) && !is_in_document(me->cluster->ring, me->local->join.seeds[i]))
+            return true;
+    return false;
+}
+
+/** Returns true if a member is not alive, although this node has known a copy of it. */
+static bool misses_copy(const kvi_identity *me)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(me->cluster->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (!members[i].lost && address_of_copy(me, members[i].node_id) &&
+            kvi_gossip_state(me->local->gossip, members[i].node_id) != KVI_GOSSIP_ALIVE)
+            return true;
+    return false;
+}
+
+/* --- answers ---------------------------------------------------------------------------------- */
+
+static void found_original(kvi_identity *me, uint64_t node, const char *address)
+{
+    if (!me->probation.original_runs)
+        kvi_local_log(me->local, KV_LOG_WARN, "original-in-use", kvi_log_id("node", node),
+                      kvi_log_text("address", address));
+    me->probation.original_runs = true;
+}
+
+static bool is_at(const kvi_wire_contact *contact, const char *address)
+{
+    return kvi_slice_eq(contact->address, kvi_slice_of(address, strlen(address)));
+}
+
+/** Returns true if a member's list has the original of a copy, and does not say that it is dead. */
+static bool lists_original(const kvi_identity *me, kvi_wire_items list)
+{
+    kvi_wire_items_iter it;
+    kvi_wire_contact contact;
+
+    kvi_wire_items_begin(&it, list);
+    while (kvi_wire_contacts_next(&it, &contact)) {
+        const char *copy = address_of_copy(me, contact.node);
+
+        if (copy && contact.state != KVI_GOSSIP_DEAD && !is_at(&contact, copy))
+            return true;
+    }
+    return false;
+}
+
+static void take_list(kvi_identity *me, kvi_wire_items list)
+{
+    kvi_probation *p = &me->probation;
+    uint64_t now = me->cluster->now_ns;
+
+    if (lists_original(me, list)) {
+        p->gone_since = 0;
+    } else if (p->gone_since == 0) {
+        p->gone_since = now;
+    } else if (now - p->gone_since >= KVI_INQUIRY_STEADY_NS && !p->original_runs &&
+               (p->other_seeds || !expects_copies(me))) {
+        end(me, "the members have no contact with the original");
+    }
+}
+
+/** Returns true if a list has this node at its new address. Its sender then works with the
+ *  copies. */
+static bool lists_this_copy(const kvi_identity *me, kvi_wire_items list)
+{
+    kvi_wire_items_iter it;
+    kvi_wire_contact contact;
+
+    kvi_wire_items_begin(&it, list);
+    while (kvi_wire_contacts_next(&it, &contact))
+        if (contact.node == me->cluster->self)
+            return is_at(&contact, me->local->advertise);
+    return false;
+}
+
+/** Ends the probation by such a list (7). This node first takes its addresses, because those in its
+ *  own ring document may lead to the originals. */
+static void resume(kvi_identity *me, kvi_wire_items list)
+{
+    kvi_probation *p = &me->probation;
+    kvi_wire_items_iter it;
+    kvi_wire_contact c;
+
+    kvi_wire_items_begin(&it, list);
+    while (kvi_wire_contacts_next(&it, &c)) {
+        char address[KVI_WIRE_CONTACT_MAX + 1] = "";
+        const kvi_gossip_member member = {.node = c.node,
+                                          .session_id = c.session_id,
+                                          .address = address,
+                                          .incarnation = c.incarnation,
+                                          .state = (enum kvi_gossip_state)c.state};
+
+        if (c.address.len == 0 || kvi_gossip_state(me->local->gossip, c.node) == KVI_GOSSIP_ALIVE)
+            continue;
+        memcpy(address, c.address.data, c.address.len);
+        kvi_gossip_set_member(me->local->gossip, me->cluster->now_ns, &member,
+                              me->local->gossip_port);
+    }
+    if (p->known_since == 0)
+        p->known_since = me->cluster->now_ns;
+    /* The sender may have restarted, too, and not have heard of all members yet. */
+    if (!(p->other_seeds && p->original_runs) &&
+        (are_complete(me) || me->cluster->now_ns - p->known_since >= KVI_INQUIRY_STEADY_NS))
+        end(me, "a member knows it at this address");
+}
+
+bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const char *address,
+                            unsigned tag, kvi_wire_reader messages)
+{
+    kvi_probation *p = &me->probation;
+    const char *copy = address_of_copy(me, h->from_node);
+    bool on_probation = memcmp(h->uuid, kvi_ring_uuid(me->cluster->ring), sizeof h->uuid) != 0;
+    kvi_wire_items list;
+
+    if (!kvi_inquiry_list(messages, &list))
+        return false;
+    if (!on_probation && lists_this_copy(me, list)) {
+        if (tag < me->local->join.seed_count && strcmp(me->local->join.seeds[tag], address) == 0)
+            p->other_seeds &= ~(UINT64_C(1) << tag); /* (9) */
+        resume(me, list);
+        return !p->on;
+    }
+    if (on_probation || (copy && (is_of_known_session(me, h) || strcmp(copy, address) == 0))) {
+        if (copy && tag != KVI_INQUIRY_NO_SEED)
+            p->copy_seeds |= UINT64_C(1) << tag;
+        return false;
+    }
+    p->answered_at = me->cluster->now_ns;
+    if (tag != KVI_INQUIRY_NO_SEED)
+        p->other_seeds |= UINT64_C(1) << tag;
+    if (copy)
+        found_original(me, h->from_node, address);
+    else
+        take_list(me, list);
+    return !p->on;
+}
+
+/* --- other envelopes -------------------------------------------------------------------------- */
+
+bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h)
+{
+    bool on = me->probation.on;
+    uint8_t uuid[KVI_WIRE_UUID_LEN];
+
+    if (!me->cluster->ring)
+        return true;
+    if (memcmp(h->uuid, kvi_ring_uuid(me->cluster->ring), sizeof uuid) == 0)
+        return KVI_LIKELY(!on) || is_of_known_session(me, h);
+    probation_uuid(me->cluster->ring, uuid);
+    if (memcmp(h->uuid, uuid, sizeof uuid) != 0 || (!on && !is_of_known_session(me, h)))
+        return !on;
+    memcpy(h->uuid, kvi_ring_uuid(me->cluster->ring), sizeof uuid);
+    return true;
+}
+
+/* --- time ------------------------------------------------------------------------------------- */
+
+/** Asks at this node's former address, at those of the next member, and at the next seeds. All
+ *  seeds get their turn within two rounds. */
+static void inquire(kvi_identity *me)
+{
+    const uint8_t *uuid = kvi_ring_uuid(me->cluster->ring);
+    uint32_t count, turn = me->probation.turn++;
+    const kvi_ring_member *members = kvi_ring_members(me->cluster->ring, &count);
+    const kvi_ring_member *self = kvi_ring_member_of(me->cluster->ring, me->cluster->self);
+    const kvi_ring_member *next = &members[turn % count];
+
+    kvi_inquiry_send(me->local->peers, uuid, me->local->advertise, self->address,
+                     KVI_INQUIRY_NO_SEED);
+    if (next != self)
+        kvi_inquiry_send(me->local->peers, uuid, me->local->advertise, next->address,
+                         KVI_INQUIRY_NO_SEED);
+    for (uint32_t i = turn % 2; i < me->local->join.seed_count; i += 2) {
+        if (strcmp(me->local->join.seeds[i], me->local->advertise) == 0)
+            continue;
+        kvi_inquiry_send(me->local->peers, uuid, me->local->advertise, me->local->join.seeds[i], i);
+        if (!is_copy_seed(me, i))
+            kvi_inquiry_send(me->local->peers, me->local->peers->header.uuid, me->local->advertise,
+                             me->local->join.seeds[i], i);
+    }
+}
+
+static bool has_majority(const kvi_identity *me)
+{
+    uint32_t count, alive = 0;
+    const uint64_t *voters = kvi_ring_voters(me->cluster->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        alive += kvi_gossip_state(me->local->gossip, voters[i]) == KVI_GOSSIP_ALIVE;
+    return 2 * alive > count;
+}
+
+/** Returns true if this node would send to no member at an address that the ring document has
+ *  replaced. */
+static bool follows_document(const kvi_identity *me)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(me->cluster->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (!members[i].lost &&
+            kvi_gossip_state(me->local->gossip, members[i].node_id) != KVI_GOSSIP_ALIVE &&
+            strcmp(kvi_local_address_of(me->local, &members[i]), members[i].address) != 0)
+            return false;
+    return !is_elsewhere(me);
+}
+
+bool kvi_probation_tick(kvi_identity *me)
+{
+    kvi_probation *p = &me->probation;
+    uint64_t now = me->cluster->now_ns, silent_ns = now - p->answered_at;
+    bool misses = misses_copy(me);
+
+    p->ask_at = now + KVI_INQUIRY_PERIOD_NS;
+    if (!misses)
+        p->together_at = now;
+    if (follows_document(me) && !(p->other_seeds && p->original_runs)) {
+        end(me, "the ring has its address");
+        return true;
+    }
+    if (!p->original_runs && has_majority(me) && !are_complete(me) &&
+        (!misses || now - p->together_at >= KVI_PROBATION_LONGEST_NS) &&
+        silent_ns >= (expects_copies(me) ? KVI_PROBATION_LONGEST_NS : KVI_PROBATION_SILENT_NS)) {
+        end(me, "no other member answers");
+        return true;
+    }
+    if (!p->logged && p->turn >= KVI_PROBATION_SILENT_NS / KVI_INQUIRY_PERIOD_NS) {
+        p->logged = true;
+        kvi_local_log(me->local, KV_LOG_WARN, "backup-stays-apart",
+                      kvi_log_text("why", p->original_runs     ? "an original is in use"
+                                          : expects_copies(me) ? "a seed has not answered"
+                                                               : "the original may be in use"));
+    }
+    inquire(me);
+    return false;
+}
+
+uint64_t kvi_probation_deadline(const kvi_identity *me)
+{
+    return me->probation.on && !me->local->gone ? me->probation.ask_at : UINT64_MAX;
+}

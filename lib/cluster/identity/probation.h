@@ -1,0 +1,85 @@
+/*
+ * Keeps a backup that is opened with KV_RESTORED at another address away from its cluster, until it
+ * knows that it does not replace a running node. The operator may only be testing the backups.
+ *
+ * 1. A node is on probation if it continues from a backup (backup.h), and its ring document
+ *    has another address for it. Its envelopes then have the probation UUID, which follows from
+ *    that of the cluster. So it works with the other copies on probation, which it finds through
+ *    its seeds. All other nodes, of any version, refuse it as a node of another cluster.
+ * 2. It refuses clients and joining nodes. They would get the addresses of the originals with the
+ *    ring document.
+ * 3. Meanwhile it sends inquiries (inquiry.h) to its seeds and to the addresses in the ring
+ *    document. If the original of any copy answers, only 4 can end the probation in this session.
+ * 4. If there is a copy of every member, and no seed leads to an original, the voters record the
+ *    new addresses. That ends the probation, because no node knows a way to the originals any more.
+ * 5. If members are left, the probation ends when they have not reported the original of any copy
+ *    as alive or suspected for KVI_INQUIRY_STEADY_NS. If no seed leads to these members, the node
+ *    first waits for all seeds with new addresses: they may be copies of these members that start
+ *    later.
+ * 6. If no member answers, and the copies are a majority of the voters, it ends after
+ *    KVI_PROBATION_SILENT_NS. If a seed with a new address has not answered, it ends after
+ *    KVI_PROBATION_LONGEST_NS. A copy that has failed gets as much time to return, because 4 may
+ *    then end the probation, which leaves no way to the originals.
+ * 7. Copies that know each other's sessions go on working together when one of them has ended its
+ *    probation. That of the other one ends when a member knows it at its new address.
+ * 8. A node on probation ignores the sessions that its backup remembers. Gossip would spread them
+ *    with the addresses of the originals, and the copies would later send messages there.
+ * 9. A copy that has ended its probation looks like any member until it lists this node at its new
+ *    address. From then on its seed no longer counts as a way to the originals. A seed that is not
+ *    its own address still does, because a host name may stand for several nodes.
+ *
+ * By 5 and 6, originals that are stopped or cannot be reached count as gone. Only the operator
+ * knows better, and then opens the backups with KV_NEW_CLUSTER (backup.h).
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_IDENTITY_PROBATION_H
+#define KVI_IDENTITY_PROBATION_H
+
+#include "cluster/wire/envelope.h"
+#include "engine/lsm/lsm.h"
+
+#define KVI_PROBATION_SILENT_NS  (10 * KVI_SECOND_NS)
+#define KVI_PROBATION_LONGEST_NS KVI_MINUTE_NS
+
+typedef struct kvi_identity kvi_identity;
+
+typedef struct kvi_probation {
+    bool on;
+    bool original_runs;   /* the original of a copy has answered */
+    bool logged;          /* the log says that this node waits */
+    uint32_t turn;        /* counts the rounds of inquiries */
+    uint64_t copy_seeds;  /* the seeds that have led to a copy; a bit for each */
+    uint64_t other_seeds; /* those that have led to a node that is no copy (9) */
+    uint64_t ask_at;      /* when the next round is due */
+    uint64_t answered_at; /* the last answer of a node that is no copy, or the start */
+    uint64_t together_at; /* the last round in which all known copies were alive */
+    uint64_t gone_since;  /* the first of the reports of no living original; 0: none */
+    uint64_t known_since; /* the first report of this node at its new address; 0: none */
+} kvi_probation;
+
+/** Begins the probation if this node needs one. It has read its ring document, and has sent
+ *  nothing. KV_EIO, KV_ECORRUPT, KV_ENOMEM. */
+int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm) KVI_NODISCARD;
+
+/** Sets the UUID of this node's envelopes. */
+void kvi_probation_set_uuid(kvi_identity *me);
+
+/** Takes the answer to an inquiry with this tag. address: of the sender; "": unknown. Returns true
+ *  if that has ended the probation. */
+bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const char *address,
+                            unsigned tag, kvi_wire_reader messages);
+
+/** Returns false if an envelope must be refused because of the probation. Replaces the probation
+ *  UUID in *h by that of the cluster, if this node works with the sender. */
+bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h);
+
+/** Returns true if the new addresses of members must not be recorded yet (4). */
+bool kvi_probation_keeps_addresses(const kvi_identity *me);
+
+/** Takes the step that is due. Returns true if that has ended the probation. */
+bool kvi_probation_tick(kvi_identity *me);
+/** Returns when tick is next due; UINT64_MAX: never. */
+uint64_t kvi_probation_deadline(const kvi_identity *me);
+
+#endif

@@ -1,0 +1,239 @@
+/*
+ * The records that a node keeps about itself (record.h): writes them while the node runs, on its
+ * owner thread; reads them, and generates the identity of the new session, when a store is opened.
+ */
+#include "cluster/identity/identity.h"
+#include "engine/sstable/table.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+/* --- while the node runs ------------------------------------------------------------------ */
+
+static void end(kvi_record_write *w, int err)
+{
+    kvi_identity *me = w->owner;
+
+    if (w->raises && err)
+        kvi_gossip_unpersisted(me->local->gossip);
+    if (w->raises && !err && w->incarnation > me->stored.incarnation) {
+        me->stored.incarnation = w->incarnation;
+        kvi_gossip_persisted(me->local->gossip, w->incarnation);
+    }
+    w->done(w, err);
+}
+
+static void synced(kvi_store_sync *s)
+{
+    end(KVI_CONTAINER_OF(s, kvi_record_write, sync), s->err);
+}
+
+static void written(kvi_store_write *s)
+{
+    kvi_record_write *w = KVI_CONTAINER_OF(s, kvi_record_write, write);
+    kvi_local *local = w->owner->local;
+
+    if (s->err || local->ephemeral) {
+        end(w, s->err);
+        return;
+    }
+    w->sync.seq = s->seq;
+    w->sync.done = synced;
+    local->effects->ops->sync(local->effects, &w->sync);
+}
+
+/* Adds the identity with the next incarnation to the batch. By their lower incarnation, other
+ * members recognize images of the disk from before this write. */
+static void raise_incarnation(kvi_identity *me, kvi_record_write *w)
+{
+    kvi_node_identity id = me->stored;
+
+    id.incarnation = w->incarnation = kvi_gossip_next_incarnation(me->local->gossip);
+    kvi_identity_encode(&id, w->identity);
+    kvi_record_key(KVI_RECORD_IDENTITY, w->identity_key);
+    kvi_record_copy_key(KVI_RECORD_IDENTITY, w->identity_copy_key);
+    w->puts[2] = (kvi_store_put){kvi_slice_of(w->identity_key, sizeof w->identity_key),
+                                 kvi_slice_of(w->identity, sizeof w->identity), false};
+    w->puts[3] = w->puts[2];
+    w->puts[3].key = kvi_slice_of(w->identity_copy_key, sizeof w->identity_copy_key);
+}
+
+void kvi_record_begin(kvi_identity *me, char letter, kvi_record_write *w)
+{
+    KVI_ASSERT(w->bytes.len > 0);
+    w->owner = me;
+    kvi_record_key(letter, w->key);
+    kvi_record_copy_key(letter, w->copy_key);
+    w->puts[0] =
+        (kvi_store_put){kvi_slice_of(w->key, sizeof w->key), kvi_buf_slice(&w->bytes), false};
+    w->puts[1] = w->puts[0];
+    w->puts[1].key = kvi_slice_of(w->copy_key, sizeof w->copy_key);
+    if (w->raises)
+        raise_incarnation(me, w);
+    w->write.puts = w->puts;
+    w->write.count = w->raises ? 4 : 2;
+    w->write.needed = true;
+    w->write.done = written;
+    me->local->effects->ops->write(me->local->effects, &w->write);
+}
+
+void kvi_record_pretend(kvi_identity *me, kvi_record_write *w)
+{
+    KVI_ASSERT(!w->raises);
+    w->owner = me;
+    w->sync.seq = 0;
+    w->sync.done = synced;
+    me->local->effects->ops->sync(me->local->effects, &w->sync);
+}
+
+/* --- when a store is opened --------------------------------------------------------------- */
+
+void kvi_record_key(char letter, uint8_t out[KVI_RECORD_KEY_LEN])
+{
+    uint8_t prefix[KVI_KEYSPACE_PREFIX_MAX];
+    size_t len = kvi_keyspace_put_prefix(prefix, KVI_KEYSPACE_OWN);
+
+    KVI_ASSERT(len == KVI_RECORD_KEY_LEN - 1);
+    out[0] = prefix[0];
+    out[1] = (uint8_t)letter;
+}
+
+void kvi_record_copy_key(char letter, uint8_t out[KVI_RECORD_COPY_KEY_LEN])
+{
+    size_t len = kvi_keyspace_put_prefix(out, KVI_KEYSPACE_COPIES);
+
+    KVI_ASSERT(len == KVI_RECORD_COPY_KEY_LEN - 1);
+    out[len] = (uint8_t)letter;
+}
+
+/* Reads one of the two keys of a record. *seq: the sequence number of its newest write, also if
+ * that is a delete; 0: there is none. */
+static int read_one(kvi_lsm *lsm, kvi_slice key, kvi_buf *out, uint64_t *seq)
+{
+    const kvi_lsm_get g = {key, KVI_LSM_SEQ_LATEST, INT64_MIN, false};
+    kvi_lsm_value v = {.seq = 0};
+    int err = kvi_lsm_get_value(lsm, &g, out, &v);
+
+    if (!err && v.unpin)
+        err = kvi_buf_set(out, v.data.data, v.data.len);
+    kvi_lsm_value_release(&v);
+    *seq = v.seq;
+    return err;
+}
+
+static int read_copy(kvi_lsm *lsm, char letter, kvi_buf *out, uint64_t *seq)
+{
+    uint8_t key[KVI_RECORD_COPY_KEY_LEN];
+
+    kvi_record_copy_key(letter, key);
+    return read_one(lsm, kvi_slice_of(key, sizeof key), out, seq);
+}
+
+bool kvi_record_has_copies(kvi_lsm *lsm, kvi_buf *scratch)
+{
+    uint64_t seq;
+
+    return read_copy(lsm, KVI_RECORD_IDENTITY, scratch, &seq) == KV_OK;
+}
+
+static int read_newest(kvi_lsm *lsm, char letter, kvi_buf *out)
+{
+    uint8_t key[KVI_RECORD_KEY_LEN];
+    const kvi_slice own = {key, sizeof key};
+    uint64_t own_seq, copy_seq;
+    bool damaged;
+    int err, copy;
+
+    kvi_record_key(letter, key);
+    copy = read_copy(lsm, letter, out, &copy_seq);
+    err = read_one(lsm, own, out, &own_seq);
+    damaged = kvi_sst_is_damage(err);
+    /* One write puts both, the copy second. If the copy is newer than that, a salvage has lost the
+     * newest record. */
+    if (!damaged && (copy_seq <= own_seq + 1 || (copy && copy != KV_ENOTFOUND)))
+        return err;
+    if ((copy && copy != KV_ENOTFOUND) ||
+        (copy && copy_seq == 0 && !kvi_record_has_copies(lsm, out)))
+        return read_one(lsm, own, out, &own_seq); /* sets the error detail again */
+    return read_copy(lsm, letter, out, &copy_seq);
+}
+
+int kvi_record_read(kvi_lsm *lsm, char letter, kvi_buf *out)
+{
+    int err = read_newest(lsm, letter, out);
+
+    if (err)
+        kvi_buf_clear(out);
+    return err;
+}
+
+void kvi_identity_encode(const kvi_node_identity *id, uint8_t out[KVI_RECORD_IDENTITY_LEN])
+{
+    out[0] = KVI_RECORD_VERSION;
+    kvi_put_u64(out + 1, id->node_id);
+    kvi_put_u32(out + 9, id->incarnation);
+}
+
+static int identity_decode(kvi_slice bytes, kvi_node_identity *out)
+{
+    const uint8_t *p = kvi_slice_bytes(bytes);
+
+    if (bytes.len != KVI_RECORD_IDENTITY_LEN || p[0] != KVI_RECORD_VERSION ||
+        kvi_get_u64(p + 1) == 0 || kvi_get_u32(p + 9) == 0)
+        return kvi_error_set(KV_ECORRUPT, "the node's identity record is corrupt");
+    out->node_id = kvi_get_u64(p + 1);
+    out->incarnation = kvi_get_u32(p + 9);
+    return KV_OK;
+}
+
+int kvi_identity_draw(const kvi_os_env *env, uint64_t *out)
+{
+    uint64_t x = 0;
+
+    for (unsigned tries = 0; x == 0 && tries < 8; tries++) {
+        int err = kvi_os_rand_numbers(env->rand, &x, 1);
+
+        if (err)
+            return err;
+    }
+    KVI_ASSERT(x != 0); /* eight zeros in a row: the random source is broken */
+    *out = x;
+    return KV_OK;
+}
+
+/* A later session has a greater id, as far as the clock is right to the minute. So gossip knows
+ * which of two sessions must stop (gossip.h, 7). */
+static int draw_session_id(const kvi_os_env *env, uint64_t *out)
+{
+    int64_t minutes = kvi_os_wall_ms(env->clock) / KVI_MINUTE_MS - KVI_SESSION_ID_MINUTE_ZERO;
+    int err = kvi_identity_draw(env, out);
+
+    if (!err)
+        *out = *out >> KVI_SESSION_ID_MINUTE_BITS | 1 | /* not 0 */
+               (uint64_t)(minutes > 0 ? minutes : 0) << (64 - KVI_SESSION_ID_MINUTE_BITS);
+    return err;
+}
+
+int kvi_identity_next(kvi_lsm *lsm, const kvi_os_env *env, kvi_node_identity *out)
+{
+    kvi_node_identity id = {0, 0, 0};
+    kvi_buf bytes;
+    int err;
+
+    kvi_buf_init(&bytes, env->mem);
+    err = kvi_record_read(lsm, KVI_RECORD_IDENTITY, &bytes);
+    if (!err)
+        err = identity_decode(kvi_buf_slice(&bytes), &id);
+    else if (err == KV_ENOTFOUND)
+        err = kvi_identity_draw(env, &id.node_id);
+    kvi_buf_deinit(&bytes);
+    if (!err)
+        err = draw_session_id(env, &id.session_id);
+    if (!err && id.incarnation == UINT32_MAX)
+        err = kvi_error_set(KV_ECORRUPT, "the node's incarnation has reached its limit");
+    if (err)
+        return err;
+    id.incarnation++;
+    *out = id;
+    return KV_OK;
+}

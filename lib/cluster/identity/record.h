@@ -1,0 +1,134 @@
+/*
+ * The identity of this node, and the records that it keeps about itself.
+ *
+ * The records are in keyspace KVI_KEYSPACE_OWN (lsm/keyspace.h), each under a key of one letter.
+ * Numbers are little-endian:
+ *
+ *   'I'  the identity: u8 version, u64 node id, u32 incarnation
+ *   'R'  the newest ring document (ring/ring.h) that this node has adopted
+ *   'C'  the same, of a client that is no member (clients/client_session.h)
+ *   'H'  the upper bound of the hybrid logical clock: u8 version, u64 timestamp
+ *   'V'  the vote on the next ring document: u64 epoch, state of an acceptor (paxos/)
+ *   'O'  the directory of the identity (directory.h): u8 version, u64 copy, u64 former node id
+ *   'P'  the directory that was last opened (directory.h): u8 version, u64 mark
+ *   'G'  the document that removed this node (membership/leave.c): u8 version, u64 epoch
+ *   'K'  the last known sessions (last_sessions.c): u8 version, then u64 node id, u64 session id
+ *        and u32 incarnation of each other member
+ *   'L'  the members declared lost without a majority (membership/force_new.c): u8 version,
+ *        u64 epoch, u64 node ids
+ *   'B'  continues from a backup, and is not compared yet (repair/restored.h): u8 version
+ *   'A'  was opened from a backup (backup.h): u8 version, u64 hash, u64 hash
+ *   'F'  the bound of promises without a sync (node/ballot_bound.h): u8 version, u32 bound
+ *   'S'  the last sessions of this directory: see lineage.h
+ *   'M'  how far the other members have synced: see watermarks_record.c
+ *   'T'  no record: the write that puts this key also deletes it (coordinator/full_disks.h)
+ *
+ * If the disk loses records, the running node writes all of them again from memory
+ * (repair/table_repair_records.c), except 'A', which matters only just after a restore.
+ *
+ * Each record has a copy under the same letter in keyspace KVI_KEYSPACE_COPIES, made by the same
+ * write. Opening a store reads the copy if the record is damaged. A store of 9eb56f1 has no
+ * copies. The first session of a later version makes them all in one write. So if the identity has
+ * a copy, every record that exists has one.
+ *
+ * A node gets its node id once; a copy of its directory gets another one. Each session has a random
+ * session id (session_id), and a greater incarnation than the session before. The new incarnation
+ * is on disk before the node sends its first message, so other nodes never confuse two sessions.
+ * Votes and tombstone generations raise the incarnation, too. Other members can therefore recognize
+ * an older image of the disk, which lacks some of them (gossip.h, 7). That is all that members of
+ * older versions know. Others recognize every image that lacks a synced write
+ * (identity/watermarks.h).
+ */
+#ifndef KVI_IDENTITY_RECORD_H
+#define KVI_IDENTITY_RECORD_H
+
+#include "cluster/port/effects.h"
+#include "engine/lsm/keyspace.h"
+#include "engine/lsm/lsm.h"
+#include "system/os/env.h"
+
+#define KVI_RECORD_IDENTITY      KVI_KEYSPACE_NODE
+#define KVI_RECORD_RING          'R'
+#define KVI_RECORD_HLC           'H'
+#define KVI_RECORD_VOTE          'V'
+#define KVI_RECORD_DIRECTORY     'O'
+#define KVI_RECORD_REMOVED       'G'
+#define KVI_RECORD_BIRTH_MARK    'P'
+#define KVI_RECORD_LOST          'L'
+#define KVI_RECORD_LAST_SESSIONS 'K'
+#define KVI_RECORD_CLIENT        'C'
+#define KVI_RECORD_RESTORED      'B'
+#define KVI_RECORD_BACKUP        'A'
+#define KVI_RECORD_BALLOTS       'F'
+#define KVI_RECORD_LINEAGE       'S'
+#define KVI_RECORD_WATERMARKS    'M'
+#define KVI_RECORD_TRIAL         'T'
+
+#define KVI_RECORD_KEY_LEN        2u /* prefix of keyspace 0, letter */
+#define KVI_RECORD_COPY_KEY_LEN   (KVI_KEYSPACE_PREFIX_MAX + 1u)
+#define KVI_RECORD_VERSION        1u
+#define KVI_RECORD_IDENTITY_LEN   13u
+#define KVI_RECORD_HLC_LEN        9u
+#define KVI_RECORD_REMOVED_LEN    9u
+#define KVI_RECORD_DIRECTORY_LEN  17u
+#define KVI_RECORD_BIRTH_MARK_LEN 9u
+#define KVI_RECORD_BALLOTS_LEN    5u
+
+/* A session id has the minute in which the session began in its upper bits, and random bits
+ * below. */
+#define KVI_SESSION_ID_MINUTE_BITS 25u
+#define KVI_SESSION_ID_MINUTE_ZERO INT64_C(26297280) /* 2020, in minutes since 1970; until 2083 */
+
+typedef struct kvi_node_identity {
+    uint64_t node_id, session_id;
+    uint32_t incarnation;
+} kvi_node_identity;
+
+typedef struct kvi_identity kvi_identity;
+
+/** The write of one of this node's own records. */
+typedef struct kvi_record_write {
+    kvi_buf bytes; /* the caller fills it before, and frees it after `done` */
+    void (*done)(struct kvi_record_write *w, int err);
+    void *user;
+    bool raises; /* also raises the incarnation, in the same batch (record.c) */
+    /* private */
+    kvi_identity *owner;
+    uint32_t incarnation;
+    uint8_t identity[KVI_RECORD_IDENTITY_LEN];
+    uint8_t identity_key[KVI_RECORD_KEY_LEN], identity_copy_key[KVI_RECORD_COPY_KEY_LEN];
+    uint8_t key[KVI_RECORD_KEY_LEN], copy_key[KVI_RECORD_COPY_KEY_LEN];
+    kvi_store_put puts[4]; /* the record and its copy, then those of the identity */
+    kvi_store_write write;
+    kvi_store_sync sync;
+} kvi_record_write;
+
+/** Writes w->bytes as the record with this letter, then calls w->done. The record is durable then,
+ *  unless the store is ephemeral. */
+void kvi_record_begin(kvi_identity *me, char letter, kvi_record_write *w);
+/** Calls w->done in a later step, as if w->bytes were written. The next session finds no record. */
+void kvi_record_pretend(kvi_identity *me, kvi_record_write *w);
+
+/** Returns the identity for a new session: reads the record, or generates an identity if there is
+ *  none, and raises the incarnation. The caller writes it (kvi_identity_encode, under
+ *  kvi_record_key) and syncs it before it opens a node with it. May wait for the disk. KV_ECORRUPT,
+ *  KV_EIO. */
+int kvi_identity_next(kvi_lsm *lsm, const kvi_os_env *env, kvi_node_identity *out) KVI_NODISCARD;
+
+/** Sets *out to a random number other than 0. Fails only if the random source does. */
+int kvi_identity_draw(const kvi_os_env *env, uint64_t *out) KVI_NODISCARD;
+
+void kvi_identity_encode(const kvi_node_identity *id, uint8_t out[KVI_RECORD_IDENTITY_LEN]);
+
+void kvi_record_key(char letter, uint8_t out[KVI_RECORD_KEY_LEN]);
+void kvi_record_copy_key(char letter, uint8_t out[KVI_RECORD_COPY_KEY_LEN]);
+
+/** Reads a record. If it is damaged, or a salvage has left an older version of it, reads its copy.
+ *  May wait for the disk, so it is only for opening a store. After a failure, including
+ *  KV_ENOTFOUND, out is empty. */
+int kvi_record_read(kvi_lsm *lsm, char letter, kvi_buf *out) KVI_NODISCARD;
+
+/** Returns true if the records have copies. Those of 9eb56f1 have none. Overwrites scratch. */
+bool kvi_record_has_copies(kvi_lsm *lsm, kvi_buf *scratch);
+
+#endif

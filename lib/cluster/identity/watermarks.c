@@ -1,0 +1,397 @@
+/*
+ * Exchanges watermarks with the other members, and judges those of this node; see the header for
+ * the contract.
+ */
+#include "cluster/identity/watermarks.h"
+
+#include <string.h>
+
+/* --- the watermark of this node --------------------------------------------------------------- */
+
+/* Returns 0 while this session must not send one (lineage.h, 1). */
+static uint64_t own_seq(const kvi_watermarks *w)
+{
+    return w->entered ? w->storage->synced_seq : 0;
+}
+
+/* Has the neighbours served after a period, but not before earliest_ns. */
+static void send_from(kvi_watermarks *w, uint64_t earliest_ns)
+{
+    const kvi_cluster *c = w->cluster;
+    bool queued = c->now_ns < c->load.queued_until_ns;
+    uint64_t at_ns = c->now_ns + (queued ? KVI_WATERMARKS_QUEUED_NS : KVI_WATERMARKS_PERIOD_NS);
+
+    w->send_ns = kvi_min_u64(w->send_ns, kvi_max_u64(at_ns, earliest_ns));
+}
+
+static void send_soon(kvi_watermarks *w)
+{
+    send_from(w, 0);
+}
+
+static void lineage_written(kvi_record_write *write, int err)
+{
+    kvi_watermarks *w = write->user;
+
+    w->entering = false;
+    w->entered = err == KV_OK; /* after a failure, the next message of a member tries again */
+}
+
+static void write_lineage(kvi_watermarks *w)
+{
+    w->entering = true;
+    w->entry.bytes.len = kvi_lineage_encode(&w->lineage, w->entry.bytes.data);
+    w->entry.done = lineage_written;
+    w->entry.user = w;
+    kvi_record_begin(w->identity, KVI_RECORD_LINEAGE, &w->entry);
+}
+
+/* Adds this session to the lineage. The writes of later votes follow this one, so their answers
+ * have a watermark. A store in memory has no later session, and needs none. */
+static void enter(kvi_watermarks *w)
+{
+    if (w->entered || w->entering || w->local->ephemeral)
+        return;
+    kvi_lineage_enter(&w->lineage, w->cluster->session_id);
+    write_lineage(w);
+}
+
+/* --- sending ---------------------------------------------------------------------------------- */
+
+static kvi_wire_message message_for(const kvi_watermarks *w, const kvi_peer *peer, bool ask)
+{
+    const kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
+
+    return (kvi_wire_message){.kind = KVI_WIRE_WATERMARKS,
+                              .u.watermarks = {.era = w->lineage.era,
+                                               .seq = marks->judged ? own_seq(w) : 0,
+                                               .to = peer->node,
+                                               .yours = marks->known,
+                                               .ask = ask}};
+}
+
+static void note_sent(const kvi_watermarks *w, kvi_peer_watermarks *marks, uint64_t seq)
+{
+    marks->sent = seq;
+    marks->carried = false;
+    marks->repeat_ns = w->cluster->now_ns + KVI_WATERMARKS_REPEAT_NS;
+}
+
+/* Returns true if a message for the member alone would come too soon after the last one (1). */
+static bool is_recent(const kvi_watermarks *w, const kvi_peer_watermarks *marks)
+{
+    return w->cluster->now_ns < marks->repeat_ns && (marks->sent != 0 || own_seq(w) == 0);
+}
+
+static void send_now(kvi_watermarks *w, kvi_peer *peer, bool ask)
+{
+    const kvi_wire_message m = message_for(w, peer, ask);
+
+    note_sent(w, kvi_watermarks_of(w, peer), m.u.watermarks.seq);
+    kvi_peers_send_urgent(w->local->peers, peer->address, peer->node, &m);
+}
+
+/* Returns true if the member takes watermarks, and has not confirmed the last one of this node. */
+static inline bool is_behind(const kvi_watermarks *w, const kvi_peer *peer)
+{
+    const kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
+
+    if (marks->judged)
+        return marks->confirmed < own_seq(w);
+    return peer->member && peer->features & KVI_FEATURE_WATERMARKS && !w->cluster->outside;
+}
+
+/* Returns true if the receiver of such a message counts nothing as stored by its sender. */
+static bool confirms_nothing(enum kvi_wire_kind kind)
+{
+    return kind == KVI_WIRE_FORWARD || kind == KVI_WIRE_FORWARD_WITNESSED ||
+           kind == KVI_WIRE_OFFER || kind == KVI_WIRE_READ;
+}
+
+KVI_NOINLINE static void send_before(kvi_watermarks *w, kvi_peer *peer, kvi_peer_watermarks *marks)
+{
+    kvi_wire_message m = message_for(w, peer, !marks->judged);
+
+    if (marks->carried && marks->sent == m.u.watermarks.seq)
+        return;                            /* the outbox has it already */
+    if (marks->sent != m.u.watermarks.seq) /* a repetition does not delay the request to confirm */
+        note_sent(w, marks, m.u.watermarks.seq);
+    marks->carried = true;
+    kvi_peers_send(w->local->peers, peer, &m);
+}
+
+void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer, enum kvi_wire_kind kind)
+{
+    kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
+    const kvi_wire_watermark *known = &marks->known;
+
+    if (kvi_list_empty(&peer->dirty))
+        marks->carried = false;
+    if ((known->seq == 0 || known->session_id == peer->session_id) &&
+        (!is_behind(w, peer) || (marks->judged && confirms_nothing(kind) && is_recent(w, marks))))
+        return;
+    send_before(w, peer, marks);
+}
+
+/* Sends the watermark to at most `limit` neighbours that have not confirmed it, in turn. */
+static void send_to_neighbours(kvi_watermarks *w, uint32_t limit, bool ask)
+{
+    const kvi_map *peers = &w->local->peers->map;
+    uint32_t first = w->cursor;
+
+    w->send_ns = UINT64_MAX;
+    w->sent_seq = own_seq(w);
+    for (uint32_t i = 0; i < peers->count && !w->local->gone; i++) {
+        uint32_t at = (first + i) % peers->count;
+        kvi_peer *peer = kvi_map_at(peers, at)->value;
+        kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
+
+        if (peer->distant || !is_behind(w, peer) ||
+            kvi_gossip_state(w->local->gossip, peer->node) != KVI_GOSSIP_ALIVE)
+            continue;
+        if (limit > 0 && !(ask && is_recent(w, marks))) {
+            send_now(w, peer, ask);
+            w->cursor = at + 1;
+            limit--;
+        }
+        send_from(w, is_recent(w, marks) ? marks->repeat_ns : 0);
+    }
+}
+
+void kvi_watermarks_send_to_applicant(kvi_watermarks *w, const kvi_wire_header *h,
+                                      const char *address)
+{
+    kvi_peers *peers = w->local->peers;
+    const kvi_peer *peer = kvi_peers_find(peers, h->from_node);
+    kvi_wire_message m;
+
+    if (!peer || kvi_watermarks_of(w, peer)->known.seq == 0 ||
+        kvi_watermarks_of(w, peer)->known.session_id == h->from_session_id ||
+        kvi_gossip_state(w->local->gossip, peer->node) == KVI_GOSSIP_ALIVE)
+        return;
+    m = message_for(w, peer, false);
+    kvi_peers_send_to_session(peers, address[0] != '\0' ? address : peer->address,
+                              h->from_session_id, &m);
+}
+
+void kvi_watermarks_meet(kvi_watermarks *w, kvi_peer *peer)
+{
+    kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
+
+    /* An older version may restore a backup without a new era. */
+    if (peer->features_known && !(peer->features & KVI_FEATURE_WATERMARKS)) {
+        if (marks->known.seq > 0)
+            w->save_ns = kvi_min_u64(w->save_ns, w->cluster->now_ns);
+        memset(marks, 0, sizeof *marks);
+    }
+    if (is_behind(w, peer))
+        send_soon(w);
+}
+
+uint64_t kvi_watermarks_last_era(const kvi_watermarks *w)
+{
+    const kvi_map *peers = &w->local->peers->map;
+    uint64_t era = w->lineage.era;
+
+    KVI_MAP_EACH(i, peers)
+        era = kvi_max_u64(era, kvi_watermarks_of(w, kvi_map_at(peers, i)->value)->known.era);
+    return era;
+}
+
+/* --- the wait of a restarting node ------------------------------------------------------------ */
+
+static bool is_awaited(const kvi_watermarks *w, const kvi_peer *peer)
+{
+    const kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
+    const kvi_ring_member *member = kvi_ring_member_of(w->cluster->ring, peer->node);
+    bool older = marks->known.seq == 0 && marks->heard_ns != 0 &&
+                 w->cluster->now_ns - marks->heard_ns >= KVI_WATERMARKS_OLDER_NS;
+
+    return member && !member->lost && !member->missed && !peer->distant &&
+           (member->weight > 0 || member->wanted > 0) && !marks->judged && !peer->unreachable &&
+           !older;
+}
+
+/* Returns true if this node still waits for a member. ask: asks each of these. */
+static bool awaits_any(kvi_watermarks *w, bool ask)
+{
+    const kvi_map *peers = &w->local->peers->map;
+    bool any = false;
+
+    for (uint32_t i = 0; i < peers->count && (ask || !any); i++) {
+        kvi_peer *peer = kvi_map_at(peers, i)->value;
+
+        if (!is_awaited(w, peer))
+            continue;
+        if (ask)
+            send_now(w, peer, true);
+        any = any || !peer->unreachable;
+    }
+    return any;
+}
+
+/* The members have pinged this node in vain meanwhile, and would not do so again before the next
+ * period of gossip. */
+static void end_wait(kvi_watermarks *w)
+{
+    w->cluster->directory = KVI_DIRECTORY_TRUSTED;
+    w->send_ns = UINT64_MAX;
+    kvi_gossip_ping_all(w->local->gossip, w->cluster->now_ns, w->local->gossip_port);
+    w->local->port->directory_trusted(w->local->user);
+}
+
+static void continue_wait(kvi_watermarks *w)
+{
+    uint64_t now = w->cluster->now_ns;
+    bool ask = now >= w->send_ns;
+
+    if (w->wait_until_ns == 0) /* the host application may take its first step late */
+        w->wait_until_ns = now + KVI_WATERMARKS_WAIT_NS;
+    if (ask)
+        w->send_ns = kvi_min_u64(now + KVI_WATERMARKS_ASK_NS, w->wait_until_ns);
+    if (now >= w->wait_until_ns || !awaits_any(w, ask))
+        end_wait(w);
+}
+
+void kvi_watermarks_sign_of_life(kvi_watermarks *w, uint64_t node)
+{
+    kvi_peer *peer = kvi_peers_find(w->local->peers, node);
+
+    if (peer && kvi_watermarks_of(w, peer)->heard_ns == 0)
+        kvi_watermarks_of(w, peer)->heard_ns = w->cluster->now_ns;
+}
+
+/* --- receiving -------------------------------------------------------------------------------- */
+
+/* Stops this node if it lacks writes up to a watermark that a member remembers. */
+static void judge(kvi_watermarks *w, uint64_t member, const kvi_wire_watermark *proof)
+{
+    if (w->restored || !kvi_lineage_lacks(&w->lineage, proof))
+        return;
+    kvi_local_log(w->local, KV_LOG_ERROR, "directory-lacks-writes",
+                  kvi_log_id("opening", proof->session_id), kvi_log_number("synced", proof->seq),
+                  kvi_log_id("told-by", member));
+    w->cluster->directory = KVI_DIRECTORY_OUTDATED;
+    w->cluster->why = w->local->why;
+    kvi_duplicate_found(w->identity, proof->session_id, kvi_slice_of(NULL, 0), true);
+}
+
+static void remember(kvi_watermarks *w, kvi_peer *peer, const kvi_wire_watermark *theirs)
+{
+    kvi_wire_watermark *known = &kvi_watermarks_of(w, peer)->known;
+
+    if (theirs->seq == 0 ||
+        theirs->session_id != kvi_gossip_session_id(w->local->gossip, peer->node) ||
+        (theirs->session_id == known->session_id && theirs->seq <= known->seq))
+        return;
+    *known = *theirs;
+    w->save_ns = kvi_min_u64(w->save_ns, w->cluster->now_ns + KVI_WATERMARKS_SAVE_NS);
+}
+
+void kvi_watermarks_receive(kvi_watermarks *w, const kvi_wire_header *h, const char *elsewhere,
+                            const kvi_wire_watermarks *m)
+{
+    kvi_peer *peer = kvi_peers_find(w->local->peers, h->from_node);
+
+    if (m->to != w->cluster->self || w->cluster->outside || w->local->gone)
+        return;
+    if (!elsewhere && !(peer && kvi_watermarks_of(w, peer)->judged))
+        judge(w, h->from_node, &m->yours);
+    if (!peer || !w->cluster->ring || w->local->gone)
+        return;
+    if (!elsewhere) {
+        kvi_watermarks_of(w, peer)->judged = true;
+        /* It decreases if the member has restarted without its last watermarks. */
+        kvi_watermarks_of(w, peer)->confirmed =
+            m->yours.session_id == w->cluster->session_id ? m->yours.seq : 0;
+        remember(w, peer, &(kvi_wire_watermark){h->from_session_id, m->era, m->seq});
+        enter(w);
+        if (is_behind(w, peer))
+            send_soon(w);
+    }
+    if (m->ask && elsewhere) {
+        const kvi_wire_message answer = message_for(w, peer, false);
+
+        kvi_peers_send_urgent(w->local->peers, elsewhere, 0, &answer);
+    } else if (m->ask) {
+        send_now(w, peer, false);
+    }
+}
+
+/* --- time ------------------------------------------------------------------------------------- */
+
+void kvi_watermarks_tick(kvi_watermarks *w)
+{
+    const kvi_cluster *c = w->cluster;
+
+    if (c->directory == KVI_DIRECTORY_CHECKING) {
+        continue_wait(w);
+        return;
+    }
+    if (w->sent_seq != own_seq(w))
+        send_soon(w);
+    if (c->now_ns >= w->send_ns)
+        send_to_neighbours(w, KVI_WATERMARKS_FANOUT, true);
+    if (c->now_ns >= w->save_ns)
+        kvi_watermarks_save(w);
+}
+
+uint64_t kvi_watermarks_deadline(const kvi_watermarks *w)
+{
+    if (w->cluster->directory == KVI_DIRECTORY_CHECKING)
+        return w->send_ns;
+    if (w->send_ns == UINT64_MAX && w->sent_seq != own_seq(w))
+        return 0;
+    return kvi_min_u64(w->send_ns, w->save_ns);
+}
+
+/* --- opening and closing ---------------------------------------------------------------------- */
+
+void kvi_watermarks_init(kvi_watermarks *w, kvi_identity *identity, kvi_storage *storage)
+{
+    *w = (kvi_watermarks){.local = identity->local,
+                          .cluster = identity->cluster,
+                          .identity = identity,
+                          .storage = storage,
+                          .send_ns = UINT64_MAX,
+                          .save_ns = UINT64_MAX};
+    w->part = kvi_peers_add_part(w->local->peers, sizeof(kvi_peer_watermarks));
+    kvi_buf_init(&w->entry.bytes, identity->mem);
+}
+
+void kvi_watermarks_deinit(kvi_watermarks *w)
+{
+    kvi_buf_deinit(&w->entry.bytes);
+}
+
+int kvi_watermarks_open(kvi_watermarks *w, kvi_lsm *lsm, bool restored)
+{
+    int err = kvi_buf_reserve(&w->entry.bytes, KVI_RECORD_LINEAGE_MAX);
+
+    w->restored = restored;
+    if (!err)
+        err = kvi_lineage_read(lsm, w->local->mem, &w->lineage);
+    if (!err)
+        err = kvi_watermarks_load(w, lsm);
+    if (err || !w->local->has_network || !w->cluster->ring || w->local->ephemeral || restored ||
+        w->cluster->outside || w->local->gone || !awaits_any(w, false))
+        return err;
+    w->cluster->directory = KVI_DIRECTORY_CHECKING;
+    w->send_ns = 0;
+    return KV_OK;
+}
+
+void kvi_watermarks_close(kvi_watermarks *w)
+{
+    if (w->cluster->directory == KVI_DIRECTORY_TRUSTED)
+        send_to_neighbours(w, UINT32_MAX, false);
+    kvi_watermarks_save(w);
+}
+
+void kvi_watermarks_note_closed(kvi_watermarks *w)
+{
+    if (!w->lineage.unlogged || w->local->ephemeral)
+        return;
+    w->lineage.unlogged = false;
+    write_lineage(w);
+}

@@ -1,0 +1,130 @@
+/*
+ * Finds out whether the directory of this node lacks writes that the node has synced, because the
+ * disk was reset to a snapshot or restored from a backup. Such a node has forgotten votes,
+ * acknowledged writes and the tombstone collections that it has agreed to.
+ *
+ * The watermark of a node is the sequence number up to which its session has synced its writes.
+ * Each member remembers the last watermark of each other member (KVI_WIRE_WATERMARKS).
+ *
+ * 1. A node sends its watermark ahead of its other messages to a member, until that member has
+ *    confirmed it. So a member that counts a vote or an acknowledgement learns of its sync. The
+ *    requests of gets and puts carry it only once in KVI_WATERMARKS_REPEAT_NS. Neighbours that got
+ *    none for that long get it alone: KVI_WATERMARKS_FANOUT of them in each
+ *    KVI_WATERMARKS_PERIOD_NS. While a link has a long queue, the period is
+ *    KVI_WATERMARKS_QUEUED_NS. A node that closes sends it to all.
+ * 2. A member stores the watermarks within KVI_WATERMARKS_SAVE_NS, when it closes, and before it
+ *    removes tombstones. That sync does not raise its own watermark, so an idle cluster is silent.
+ * 3. A member that restarts first asks its neighbours for its watermark. Meanwhile it sends nothing
+ *    else, ignores all other messages, and holds the requests of its clients (coordinator/held.c).
+ *    It waits until each has answered or refused the connection, for at most
+ *    KVI_WATERMARKS_WAIT_NS.
+ * 4. A member that remembers an earlier session of a node sends that watermark ahead of its other
+ *    messages to the node. So a node that could not reach the member at its start finds out before
+ *    it answers that member, or uses its answers. The member also answers a JOIN with it, because a
+ *    backup may be from before its node was admitted.
+ * 5. A node that lacks writes up to a watermark (identity/lineage.h) stops, and its next session
+ *    joins as a new node (identity/duplicate.c). A session with KV_RESTORED continues.
+ * 6. A member replaces a watermark only by one of the session that gossip knows, and a node sends
+ *    its own only after it has judged the one that the member remembers. So no proof gets lost
+ *    before it was used.
+ * 7. Older versions ignore the message. A restarting node waits only KVI_WATERMARKS_OLDER_NS for a
+ *    member that sends other messages, unless it remembers a watermark of that member.
+ *
+ * Functions of the node's owner thread.
+ */
+#ifndef KVI_IDENTITY_WATERMARKS_H
+#define KVI_IDENTITY_WATERMARKS_H
+
+#include "cluster/identity/identity.h"
+#include "cluster/identity/lineage.h"
+#include "cluster/storage/storage.h"
+
+#define KVI_WATERMARKS_WAIT_NS   KVI_SECOND_NS
+#define KVI_WATERMARKS_OLDER_NS  (100 * KVI_MS_NS)
+#define KVI_WATERMARKS_ASK_NS    (40 * KVI_MS_NS) /* between two requests of a restarting node */
+#define KVI_WATERMARKS_PERIOD_NS (100 * KVI_MS_NS)
+#define KVI_WATERMARKS_QUEUED_NS KVI_SECOND_NS
+#define KVI_WATERMARKS_FANOUT    2u
+#define KVI_WATERMARKS_REPEAT_NS (500 * KVI_MS_NS) /* between two messages to one member */
+#define KVI_WATERMARKS_SAVE_NS   KVI_SECOND_NS
+
+/** The watermarks that this node and one member know of each other; a part of its peer. */
+typedef struct kvi_peer_watermarks {
+    kvi_wire_watermark known; /* the last one of the peer */
+    bool judged;              /* this node has judged the one that the peer knows of it */
+    uint64_t sent, confirmed; /* of this node: the last one sent; the one that the peer has */
+    bool carried;             /* `sent` is in the outbox, unless that has left since */
+    uint64_t repeat_ns;       /* when the peer is due another one */
+    uint64_t heard_ns;        /* its first envelope while this node checks its directory */
+} kvi_peer_watermarks;
+
+typedef struct kvi_watermarks {
+    kvi_local *local;
+    kvi_cluster *cluster; /* that of local */
+    kvi_identity *identity;
+    kvi_storage *storage;
+    kvi_peer_part part;
+    kvi_lineage lineage;
+    bool restored;          /* KV_RESTORED */
+    bool entering, entered; /* this session is being added to the stored lineage; it is there */
+    kvi_record_write entry; /* the write of the lineage */
+    uint64_t wait_until_ns; /* the end of 3 */
+    uint64_t send_ns;       /* when to send to neighbours; UINT64_MAX: all have confirmed */
+    uint64_t sent_seq;      /* the watermark of this node when it last did so */
+    uint32_t cursor;        /* index of the peer whose turn it is */
+    uint64_t save_ns;       /* when to store the others' watermarks; UINT64_MAX: they are stored */
+    kvi_store_sync sync;    /* of those */
+    bool syncing;
+} kvi_watermarks;
+
+static inline kvi_peer_watermarks *kvi_watermarks_of(const kvi_watermarks *w, const kvi_peer *peer)
+{
+    return kvi_peer_part_of(peer, w->part);
+}
+
+void kvi_watermarks_init(kvi_watermarks *w, kvi_identity *identity, kvi_storage *storage);
+/** No write may be in progress. */
+void kvi_watermarks_deinit(kvi_watermarks *w);
+
+/** Reads the records, and begins the wait of 3. Called when the peers of all members exist. May
+ *  wait for the disk. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
+int kvi_watermarks_open(kvi_watermarks *w, kvi_lsm *lsm, bool restored) KVI_NODISCARD;
+/** Sends and stores the last watermarks, while the node still can. */
+void kvi_watermarks_close(kvi_watermarks *w);
+/** Deletes the note of a session without a log (lineage.h, 4). Called after the last vote. */
+void kvi_watermarks_note_closed(kvi_watermarks *w);
+
+/** Puts the watermarks into the outbox of a peer if 1 or 4 requires it, because a message of this
+ *  kind follows. */
+void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer, enum kvi_wire_kind kind);
+/** Handles the message of a member. elsewhere: NULL, or the address that it comes from, which is
+ *  not the known one of the member; then the message is only answered. */
+void kvi_watermarks_receive(kvi_watermarks *w, const kvi_wire_header *h, const char *elsewhere,
+                            const kvi_wire_watermarks *m);
+/** Tells a node that asks to join its watermark, if it is a member that is away. address: that of
+ *  its JOIN; "": unknown. */
+void kvi_watermarks_send_to_applicant(kvi_watermarks *w, const kvi_wire_header *h,
+                                      const char *address);
+/** Takes note that a member has sent an envelope during the wait of 3. */
+void kvi_watermarks_sign_of_life(kvi_watermarks *w, uint64_t node);
+/** Takes note that a member has become reachable, or has announced its features. */
+void kvi_watermarks_meet(kvi_watermarks *w, kvi_peer *peer);
+
+/** Does the work that is due. */
+void kvi_watermarks_tick(kvi_watermarks *w);
+/** Returns when tick is next due, monotonic ns; UINT64_MAX: never. */
+uint64_t kvi_watermarks_deadline(const kvi_watermarks *w);
+
+/** Returns the latest era (lineage.h, 3) of this node and of the members, by their watermarks. */
+uint64_t kvi_watermarks_last_era(const kvi_watermarks *w);
+
+/* --- watermarks_record.c ---------------------------------------------------------------------- */
+
+/** Reads the watermarks of the other members into their peers. Errors as for open. */
+int kvi_watermarks_load(kvi_watermarks *w, kvi_lsm *lsm) KVI_NODISCARD;
+/** Encodes them. KV_ENOMEM. */
+int kvi_watermarks_encode(const kvi_watermarks *w, kvi_buf *out) KVI_NODISCARD;
+/** Writes them, if any has changed. No later write of this node survives a crash without them. */
+void kvi_watermarks_save(kvi_watermarks *w);
+
+#endif

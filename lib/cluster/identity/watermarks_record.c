@@ -1,0 +1,123 @@
+/*
+ * Keeps the watermarks of the other members across restarts of this node (watermarks.h, 2).
+ *
+ * The record: u8 version, then u64 node id, u64 session id, u64 era and u64 sequence number of each
+ * member.
+ */
+#include "cluster/identity/watermarks.h"
+#include "system/base/bytes.h"
+#include "system/base/error.h"
+
+#define ITEM_LEN 32u
+
+/** A write of the record. A collection cannot wait for the previous one, so there may be
+ *  several. */
+typedef struct saving {
+    kvi_watermarks *of;
+    kvi_buf bytes;
+    uint8_t key[KVI_RECORD_KEY_LEN], copy_key[KVI_RECORD_COPY_KEY_LEN];
+    kvi_store_put puts[2];
+    kvi_store_write write;
+} saving;
+
+int kvi_watermarks_load(kvi_watermarks *w, kvi_lsm *lsm)
+{
+    kvi_buf bytes;
+    int err;
+
+    kvi_buf_init(&bytes, w->local->mem);
+    err = kvi_record_read(lsm, KVI_RECORD_WATERMARKS, &bytes);
+    if (!err && (bytes.len % ITEM_LEN != 1 || bytes.data[0] != KVI_RECORD_VERSION))
+        err = kvi_error_set(KV_ECORRUPT, "the record of other members' watermarks is corrupt");
+    for (size_t at = 1; !err && at < bytes.len; at += ITEM_LEN) {
+        const uint8_t *item = bytes.data + at;
+        kvi_peer *peer = kvi_peers_find(w->local->peers, kvi_get_u64(item));
+
+        if (peer)
+            kvi_watermarks_of(w, peer)->known = (kvi_wire_watermark){
+                kvi_get_u64(item + 8), kvi_get_u64(item + 16), kvi_get_u64(item + 24)};
+    }
+    kvi_buf_deinit(&bytes);
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
+int kvi_watermarks_encode(const kvi_watermarks *w, kvi_buf *out)
+{
+    static const uint8_t version = KVI_RECORD_VERSION;
+    const kvi_map *peers = &w->local->peers->map;
+    int err = kvi_buf_set(out, &version, 1);
+
+    for (uint32_t i = 0; !err && i < peers->count; i++) {
+        const kvi_peer *peer = kvi_map_at(peers, i)->value;
+        const kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
+        uint8_t item[ITEM_LEN];
+
+        if (marks->known.seq == 0)
+            continue;
+        kvi_put_u64(item, peer->node);
+        kvi_put_u64(item + 8, marks->known.session_id);
+        kvi_put_u64(item + 16, marks->known.era);
+        kvi_put_u64(item + 24, marks->known.seq);
+        err = kvi_buf_append(out, item, sizeof item);
+    }
+    return err;
+}
+
+static void save_later(kvi_watermarks *w)
+{
+    w->save_ns = kvi_min_u64(w->save_ns, w->cluster->now_ns + KVI_WATERMARKS_SAVE_NS);
+}
+
+static void synced(kvi_store_sync *s)
+{
+    KVI_CONTAINER_OF(s, kvi_watermarks, sync)->syncing = false;
+}
+
+static void free_saving(saving *s)
+{
+    kvi_buf_deinit(&s->bytes);
+    kvi_mem_free(s->of->local->mem, s);
+}
+
+/* A store without a log does not sync, because that would flush its memtable each time. */
+static void written(kvi_store_write *write)
+{
+    saving *s = KVI_CONTAINER_OF(write, saving, write);
+    kvi_watermarks *w = s->of;
+    if (write->err || w->syncing) {
+        save_later(w);
+    } else if (w->cluster->logged) {
+        w->syncing = true;
+        w->sync = (kvi_store_sync){.seq = write->seq, .done = synced};
+        kvi_storage_sync_unnoted(w->storage, &w->sync);
+    }
+    free_saving(s);
+}
+
+void kvi_watermarks_save(kvi_watermarks *w)
+{
+    bool changed = w->save_ns != UINT64_MAX;
+    saving *s;
+
+    w->save_ns = UINT64_MAX;
+    if (!changed || w->local->ephemeral)
+        return;
+    s = kvi_mem_zalloc(w->local->mem, 1, sizeof *s);
+    if (!s) {
+        save_later(w);
+        return;
+    }
+    s->of = w;
+    kvi_buf_init(&s->bytes, w->local->mem);
+    if (kvi_watermarks_encode(w, &s->bytes)) {
+        free_saving(s);
+        save_later(w);
+        return;
+    }
+    kvi_record_key(KVI_RECORD_WATERMARKS, s->key);
+    kvi_record_copy_key(KVI_RECORD_WATERMARKS, s->copy_key);
+    s->puts[0] = (kvi_store_put){{s->key, sizeof s->key}, kvi_buf_slice(&s->bytes), false};
+    s->puts[1] = (kvi_store_put){{s->copy_key, sizeof s->copy_key}, s->puts[0].value, false};
+    s->write = (kvi_store_write){.puts = s->puts, .count = 2, .needed = true, .done = written};
+    kvi_storage_write(w->storage, &s->write);
+}

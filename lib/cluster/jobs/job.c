@@ -1,0 +1,261 @@
+/*
+ * The table of jobs, their timers and ids, and the requests that have finished; see the header.
+ */
+#include "cluster/jobs/job.h"
+
+#include <stdio.h>
+
+#include "cluster/jobs/peer.h"
+#include "system/base/error.h"
+
+void kvi_jobs_init(kvi_jobs *jobs)
+{
+    kvi_list_init(&jobs->all);
+    kvi_list_init(&jobs->backlog.jobs);
+    kvi_list_init(&jobs->untimed);
+    kvi_list_init(&jobs->finished);
+    kvi_heap_init(&jobs->timers, jobs->mem);
+    kvi_map_init(&jobs->by_id, jobs->mem);
+    kvi_map_init(&jobs->peers, jobs->mem);
+    for (unsigned i = 0; i < KVI_LANES; i++) {
+        kvi_lane_init(&jobs->lanes[i]);
+        kvi_depth_init(&jobs->depths[i]);
+    }
+    jobs->answer_bytes = KVI_LANE_REQUEST_BYTES;
+    /* Answers to requests of an earlier session may still arrive. Ids start at a random number, so
+     * no such answer matches a new request. */
+    jobs->last_id = kvi_rng_next(&jobs->cluster->rng) >> 2;
+}
+
+void kvi_jobs_deinit(kvi_jobs *jobs)
+{
+    KVI_ASSERT(kvi_jobs_idle(jobs));
+    kvi_jobs_peers_deinit(jobs);
+    kvi_map_deinit(&jobs->by_id);
+    kvi_heap_deinit(&jobs->timers);
+}
+
+bool kvi_jobs_idle(const kvi_jobs *jobs)
+{
+    return kvi_list_empty(&jobs->all) && kvi_list_empty(&jobs->finished) &&
+           kvi_list_empty(&jobs->untimed);
+}
+
+KVI_COLD int kvi_jobs_full_error(void)
+{
+    return kvi_error_set(KV_EBUSY, "%u requests are in progress, which is the limit",
+                         KVI_REQUESTS_MAX);
+}
+
+KVI_FLATTEN int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool counted)
+{
+    int err;
+
+    if (counted && jobs->counted >= KVI_REQUESTS_MAX)
+        return kvi_jobs_full_error();
+    job->jobs = jobs;
+    job->cluster = jobs->cluster;
+    job->ops = ops;
+    job->id = jobs->last_id + 1;
+    job->counted = counted;
+    job->canceled = job->hurried = false;
+    job->backlog_bytes = 0;
+    kvi_heap_node_init(&job->timer);
+    err = kvi_heap_reserve(&jobs->timers, jobs->count + 1 - kvi_heap_count(&jobs->timers));
+    if (!err && ops->receive)
+        err = kvi_map_insert(&jobs->by_id, job->id, job);
+    if (err)
+        return err;
+    jobs->last_id++;
+    KVI_ASSERT(!(jobs->last_id & KVI_REPLICATION_ID));
+    kvi_list_push_back(&jobs->all, &job->link);
+    jobs->count++;
+    jobs->counted += counted;
+    kvi_job_set_timer(job, jobs->cluster->now_ns);
+    return KV_OK;
+}
+
+void kvi_job_set_timer(kvi_job *job, uint64_t at_ns)
+{
+    int err = KV_OK;
+
+    if (kvi_heap_queued(&job->timer))
+        kvi_heap_change(&job->jobs->timers, &job->timer, at_ns);
+    else
+        err = kvi_heap_push(&job->jobs->timers, &job->timer, at_ns);
+    KVI_ASSERT(!err && !kvi_list_empty(&job->link));
+}
+
+void kvi_backlog_leave(kvi_job *job)
+{
+    kvi_backlog *b = &job->jobs->backlog;
+
+    if (job->backlog_bytes == 0 || job->hurried)
+        return;
+    kvi_list_remove(&job->backlog_link);
+    b->bytes -= job->backlog_bytes;
+    b->count--;
+}
+
+void kvi_job_end(kvi_job *job)
+{
+    kvi_jobs *jobs = job->jobs;
+
+    KVI_ASSERT(!kvi_list_empty(&job->link));
+    kvi_heap_remove(&jobs->timers, &job->timer);
+    if (job->ops->receive)
+        (void)kvi_map_remove(&jobs->by_id, job->id);
+    kvi_list_remove(&job->link);
+    jobs->count--;
+    kvi_backlog_leave(job);
+    jobs->counted -= job->counted;
+}
+
+void kvi_job_count(kvi_job *job)
+{
+    job->jobs->counted += !job->counted;
+    job->counted = true;
+}
+
+int kvi_job_renew_id(kvi_job *job)
+{
+    kvi_jobs *jobs = job->jobs;
+    int err = kvi_map_insert(&jobs->by_id, jobs->last_id + 1, job);
+
+    if (err)
+        return err;
+    (void)kvi_map_remove(&jobs->by_id, job->id);
+    job->id = ++jobs->last_id;
+    return KV_OK;
+}
+
+void kvi_jobs_wake_all(kvi_jobs *jobs)
+{
+    KVI_LIST_EACH(n, &jobs->all)
+        kvi_job_wake(KVI_CONTAINER_OF(n, kvi_job, link), jobs->cluster->now_ns);
+}
+
+/* Returns true if a request failed because of its timeout: its own, or the earlier one that its
+ * coordinator was given. */
+static bool is_late(const kvi_jobs *jobs, const kvi_request *request)
+{
+    uint64_t spent = jobs->cluster->now_ns - request->begun_ns;
+
+    return spent >= request->timeout_ns - kvi_request_margin(request->timeout_ns);
+}
+
+/* Whether a value has expired is not known until other nodes have confirmed the time. */
+static bool waits_for_time(const kvi_jobs *jobs, const kvi_request *request)
+{
+    return request->timed && !jobs->closing && jobs->cluster->now_ns < jobs->cluster->time_ns;
+}
+
+static void leave_lane(kvi_jobs *jobs, kvi_request *request, int err)
+{
+    const kvi_lane *lane = request->place.lane;
+    kvi_depth *depth = &jobs->depths[lane - jobs->lanes];
+    uint64_t now_ns = jobs->cluster->now_ns;
+    bool done = err != KV_EUNAVAILABLE && err != KV_EUNCERTAIN && err != KV_ECANCELED;
+
+    if (done && err != KV_EBUSY && request->call == KVI_REQUEST_GET)
+        jobs->answer_bytes = (3 * jobs->answer_bytes + request->object.len) / 4;
+    if (done && kvi_depth_in_flood(depth, lane->count))
+        kvi_depth_count(depth, lane->count, now_ns - request->place.entered_ns, now_ns);
+    kvi_lane_leave(&request->place, done, kvi_cluster_has_queue(jobs->cluster), now_ns);
+    kvi_jobs_wake_waiter(lane);
+}
+
+/* A member that refuses the handshake looks like one that is down. */
+static void add_refusal(const kvi_cluster *c, kvi_request *request)
+{
+    size_t len = strlen(request->detail);
+
+    if (c->refusal && !strstr(request->detail, c->refusal))
+        (void)snprintf(request->detail + len, sizeof request->detail - len, "%s", c->refusal);
+}
+
+KVI_NOINLINE static void note_failure(kvi_jobs *jobs, kvi_request *request, int err)
+{
+    const char *detail = kvi_error_detail();
+    size_t len = kvi_min_size(strlen(detail), sizeof request->detail - 1);
+
+    memcpy(request->detail, detail, len);
+    request->detail[len] = 0;
+    if (err != KV_EUNAVAILABLE && err != KV_EUNCERTAIN)
+        return;
+    jobs->stats.timeouts += is_late(jobs, request);
+    add_refusal(jobs->cluster, request);
+}
+
+void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
+{
+    if (request->place.lane)
+        leave_lane(jobs, request, err);
+    request->err = err;
+    request->state = NULL;
+    if (err && err != KV_ENOTFOUND)
+        note_failure(jobs, request, err);
+    kvi_list_push_back(waits_for_time(jobs, request) ? &jobs->untimed : &jobs->finished,
+                       &request->link);
+}
+
+/* Returns when the requests that wait for the time get their answers: at the end of the wait, or at
+ * the first time-out of one of them. */
+static uint64_t untimed_deadline(const kvi_jobs *jobs)
+{
+    uint64_t next = jobs->closing ? 0 : jobs->cluster->time_ns;
+
+    KVI_LIST_EACH(at, &jobs->untimed) {
+        const kvi_request *r = KVI_CONTAINER_OF(at, kvi_request, link);
+
+        next = kvi_min_u64(next, r->begun_ns + kvi_min_u64(r->timeout_ns, KVI_NEVER / 2));
+    }
+    return next;
+}
+
+/* Calls done for the requests that have finished so far. Those that finish meanwhile are left for
+ * the next call. */
+static void call_done(kvi_jobs *jobs)
+{
+    kvi_list now;
+
+    if (!kvi_list_empty(&jobs->untimed) && jobs->cluster->now_ns >= untimed_deadline(jobs))
+        kvi_list_move(&jobs->finished, &jobs->untimed);
+    if (kvi_list_empty(&jobs->finished))
+        return;
+    now = jobs->finished;
+    now.next->prev = now.prev->next = &now;
+    kvi_list_init(&jobs->finished);
+    while (!kvi_list_empty(&now)) {
+        kvi_request *request = KVI_LIST_FIRST(&now, kvi_request, link);
+
+        kvi_list_remove(&request->link);
+        request->done(request);
+    }
+}
+
+void kvi_jobs_tick(kvi_jobs *jobs)
+{
+    kvi_heap_node *first;
+
+    while ((first = kvi_heap_peek(&jobs->timers)) && first->key <= jobs->cluster->now_ns) {
+        kvi_job *job = KVI_CONTAINER_OF(first, kvi_job, timer);
+
+        kvi_heap_remove(&jobs->timers, first);
+        first->key = KVI_NEVER;
+        job->ops->due(job);
+    }
+    call_done(jobs);
+}
+
+uint64_t kvi_jobs_deadline(const kvi_jobs *jobs)
+{
+    const kvi_heap_node *first = kvi_heap_peek(&jobs->timers);
+    uint64_t next = first ? first->key : KVI_NEVER;
+
+    if (!kvi_list_empty(&jobs->finished))
+        return 0;
+    if (!kvi_list_empty(&jobs->untimed))
+        next = kvi_min_u64(next, untimed_deadline(jobs));
+    return next;
+}

@@ -1,0 +1,204 @@
+/*
+ * Jobs. Each request, and each part that this node executes for a request of another node, is one
+ * state machine. The table of jobs runs them, and hands their results to the clients.
+ *
+ * 1. A job runs when it is due, when a message with its id arrives, or when an effect that it
+ *    requested completes. It is due at once when it begins and when the ring or the reachability of
+ *    members changes. It then evaluates its whole situation again. So no job runs inside a call of
+ *    another module, and begin calls no callback.
+ * 2. Ids are counted from a random start and never reused. An answer whose id is unknown is late,
+ *    and is dropped.
+ * 3. A job is freed when it has answered, has nothing more to do, and no pending effect points to
+ *    it.
+ * 4. A function that is called with the result of a job may begin other jobs, but frees none.
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_JOBS_JOB_H
+#define KVI_JOBS_JOB_H
+
+#include "cluster/jobs/depth.h"
+#include "cluster/jobs/request.h"
+#include "cluster/port/story.h"
+#include "cluster/replica/replica.h"
+#include "cluster/tombstones/gc.h"
+#include "system/base/check.h"
+#include "system/base/heap.h"
+#include "system/base/map.h"
+
+#define KVI_NEVER UINT64_MAX
+
+/* See kvi_jobs_cost() and kvi_jobs_share(). */
+#define KVI_JOBS_REQUEST_BYTES  (7u << 10)
+#define KVI_JOBS_COPIES         4u
+#define KVI_JOBS_BUDGET_DIVISOR 6u
+
+typedef struct kvi_job kvi_job;
+typedef struct kvi_jobs kvi_jobs;
+
+typedef struct kvi_job_ops {
+    /** Runs because its time has come. It sets the next time with kvi_job_wake, or is not due
+     *  again. */
+    void (*due)(kvi_job *job);
+    /** Handles a message with the job's id. NULL: none is expected. */
+    void (*receive)(kvi_job *job, uint64_t from, const kvi_wire_message *m);
+} kvi_job_ops;
+
+struct kvi_job {
+    kvi_jobs *jobs;
+    kvi_cluster *cluster; /* jobs->cluster */
+    const kvi_job_ops *ops;
+    kvi_list link;       /* in kvi_jobs.all */
+    kvi_heap_node timer; /* its key is KVI_NEVER while it is not in kvi_jobs.timers */
+    uint64_t id;
+    bool counted;  /* counts towards KVI_REQUESTS_MAX */
+    bool canceled; /* the job is to end when it is next due */
+    bool hurried;  /* the job is to wait for no other node any more (backlog.c) */
+    kvi_list backlog_link;
+    size_t backlog_bytes; /* 0: it has not entered the backlog */
+};
+
+/** The jobs that go on after their answer and are not hurried, the oldest first. */
+typedef struct kvi_backlog {
+    kvi_list jobs;
+    size_t count, bytes;
+} kvi_backlog;
+
+enum { KVI_LANE_GETS, KVI_LANE_WRITES, KVI_LANE_LARGE, KVI_LANE_STRONG, KVI_LANES };
+
+/** A request that waits for space in its lane (admission.h). */
+typedef struct kvi_waiter {
+    kvi_job job;
+    kvi_list link; /* in lane->waiting */
+    kvi_lane *lane;
+    kvi_request *request;
+} kvi_waiter;
+
+/** The table of jobs, and what all of them work with. */
+struct kvi_jobs {
+    /* Set by the owner before kvi_jobs_init(): */
+    const kvi_mem *mem;
+    kvi_effects *effects;
+    kvi_cluster *cluster;
+    kvi_replica *replica; /* this node's own */
+    kvi_gc *gc;           /* holds the keys of versions that are not stored yet */
+    kvi_budget *budget;   /* for the backlog */
+    /** Begins a request again that a job has given back. */
+    void (*restart)(kvi_jobs *jobs, kvi_request *request);
+
+    /* For the story: during restart, the id under which the request was logged; otherwise 0. */
+    uint64_t former_id;
+    kvi_list all;
+    size_t count;    /* of `all` */
+    kvi_heap timers; /* the jobs that have a time; there is space for all jobs */
+    kvi_map by_id;   /* the jobs that receive messages */
+    uint64_t last_id;
+    uint32_t counted;
+    kvi_backlog backlog;
+    kvi_list finished; /* requests whose done is to be called */
+    kvi_list untimed;  /* finished requests that wait for cluster->time_ns first */
+    kvi_map peers;     /* kvi_jobs_peer by node id (peer.h) */
+    kvi_lane lanes[KVI_LANES];
+    kvi_depth depths[KVI_LANES];
+    uint32_t waiting;       /* kvi_waiters in all lanes */
+    size_t answer_bytes;    /* the usual size of the object that a get returns */
+    uint64_t stuck_poll_ns; /* private to admission.c */
+    bool closing;
+    kvi_request_stats stats;
+};
+
+/** The fields that the owner does not set are 0. */
+void kvi_jobs_init(kvi_jobs *jobs);
+/** The table is idle. */
+void kvi_jobs_deinit(kvi_jobs *jobs);
+/** Returns true if there is no job, and done was called for all requests. */
+bool kvi_jobs_idle(const kvi_jobs *jobs);
+/** Runs the jobs that are due, then calls done for the requests that have finished. */
+void kvi_jobs_tick(kvi_jobs *jobs);
+uint64_t kvi_jobs_deadline(const kvi_jobs *jobs);
+
+/** Adds a new job, which is due at once. KV_ENOMEM; KV_EBUSY: it is counted, and there are too
+ *  many. */
+int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool counted) KVI_NODISCARD;
+/** Returns KV_EBUSY, because there are KVI_REQUESTS_MAX requests. */
+int kvi_jobs_full_error(void) KVI_NODISCARD;
+/** Removes the job, so that nothing finds it any more. The caller frees its memory. */
+void kvi_job_end(kvi_job *job);
+/** For kvi_job_wake(). */
+void kvi_job_set_timer(kvi_job *job, uint64_t at_ns);
+/** Makes the job due at at_ns, or earlier if that was requested before. */
+static inline void kvi_job_wake(kvi_job *job, uint64_t at_ns)
+{
+    if (at_ns < job->timer.key)
+        kvi_job_set_timer(job, at_ns);
+}
+/** Returns true if a link of this node has had a long queue lately. */
+static inline bool kvi_cluster_has_queue(const kvi_cluster *c)
+{
+    return c->now_ns < c->load.queued_until_ns;
+}
+/** Estimates the memory that requests take at their coordinator: the structs of their jobs, and the
+ *  copies of their values. bytes: the size of all these requests. */
+static inline uint64_t kvi_jobs_cost(uint64_t requests, uint64_t bytes)
+{
+    return requests * KVI_JOBS_REQUEST_BYTES + KVI_JOBS_COPIES * bytes;
+}
+/** Returns the memory for the running requests of one lane, and for the forwarded writes. */
+static inline size_t kvi_jobs_share(const kvi_jobs *jobs)
+{
+    return jobs->budget->limit / KVI_JOBS_BUDGET_DIVISOR;
+}
+/** Makes the first request that waits for this lane due, if there is one. */
+static inline void kvi_jobs_wake_waiter(const kvi_lane *lane)
+{
+    if (!kvi_list_empty(&lane->waiting)) {
+        kvi_job *job = &KVI_LIST_FIRST(&lane->waiting, kvi_waiter, link)->job;
+
+        kvi_job_wake(job, job->cluster->now_ns);
+    }
+}
+/** Runs the job now, because an effect that it requested has completed. That may free it. */
+static inline void kvi_job_run(kvi_job *job)
+{
+    job->ops->due(job);
+}
+/** Returns what the lines of the job's story have in common (port/story.h). */
+static inline kvi_story_subject kvi_job_subject(const kvi_job *job, const char *role,
+                                                uint32_t space, kvi_slice key)
+{
+    return (kvi_story_subject){job->jobs->effects, job->cluster, role, job->id, space, key};
+}
+/** Returns the name of a node for the job's story. */
+static inline const char *kvi_job_name(const kvi_job *job, uint64_t node)
+{
+    return kvi_story_name(job->cluster, node);
+}
+/** Counts the job from now on, even above the limit, because it continues after its answer. */
+void kvi_job_count(kvi_job *job);
+/** Gives a job that receives messages a new id. KV_ENOMEM. */
+int kvi_job_renew_id(kvi_job *job) KVI_NODISCARD;
+void kvi_jobs_wake_all(kvi_jobs *jobs);
+
+/** Takes note that the job goes on after its answer, and holds this much memory. Called once. */
+void kvi_backlog_enter(kvi_job *job, size_t bytes);
+/** Does nothing for a job that has not entered, or is hurried. kvi_job_end() calls it. */
+void kvi_backlog_leave(kvi_job *job);
+
+/** o is the request's object. A short cut, if it has one value and no other sibling: the caller of
+ *  the request then need not decode it again. */
+static inline void kvi_request_show_only(const kvi_jobs *jobs, kvi_request *request,
+                                         const kvi_object *o)
+{
+    if (o->count != 1 || (o->siblings->flags & KVI_SIBLING_TOMBSTONE) ||
+        !kvi_shortcut(jobs->cluster->shortcuts, KVI_SHORTCUT_ONLY_VALUE))
+        return;
+    request->only.known = true;
+    request->only.len = o->siblings->value.len;
+    request->only.expires_ms = o->siblings->expires_ms;
+}
+
+/** Sets the request's err and detail (this thread's, unless err is KV_OK), and schedules the call
+ *  of done. */
+void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err);
+
+#endif

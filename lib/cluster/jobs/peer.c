@@ -1,0 +1,127 @@
+/*
+ * What jobs have learned of each other node; see the header.
+ */
+#include "cluster/jobs/peer.h"
+
+#define JAMMED_NS (700 * KVI_MS_NS) /* by which the round trip of a jammed link is longer */
+#define NARROWER  4u /* a link with less than this part of another one's rate is not jammed */
+
+void kvi_jobs_peers_deinit(kvi_jobs *jobs)
+{
+    KVI_MAP_EACH(i, &jobs->peers) {
+        kvi_jobs_peer *p = kvi_map_at(&jobs->peers, i)->value;
+
+        kvi_map_deinit(&p->forwards);
+        kvi_mem_free(jobs->mem, p);
+    }
+    kvi_map_deinit(&jobs->peers);
+}
+
+KVI_COLD static kvi_jobs_peer *add(kvi_jobs *jobs, uint64_t node)
+{
+    kvi_jobs_peer *p = kvi_mem_zalloc(jobs->mem, 1, sizeof *p);
+
+    if (!p)
+        return NULL;
+    if (kvi_map_insert(&jobs->peers, node, p)) {
+        kvi_mem_free(jobs->mem, p);
+        return NULL;
+    }
+    kvi_latency_init(&p->latency);
+    kvi_latency_init(&p->votes);
+    kvi_latency_init(&p->forwarding);
+    p->next_seq = p->least_seq =
+        (kvi_rng_next(&jobs->cluster->rng) >> 2) + 1; /* random start, as for
+                                                                               ids */
+    kvi_map_init(&p->forwards, jobs->mem);
+    return p;
+}
+
+kvi_jobs_peer *kvi_jobs_peer_of(kvi_jobs *jobs, uint64_t node)
+{
+    kvi_jobs_peer *p = kvi_map_find(&jobs->peers, node);
+
+    return p ? p : add(jobs, node);
+}
+
+/* --- lost writes ------------------------------------------------------------------------------ */
+
+static const kvi_backoff AVOID = {.first_ns = KVI_SECOND_NS, .max_ns = 30 * KVI_SECOND_NS};
+
+static kvi_jobs_peer *find(const kvi_jobs *jobs, uint64_t node)
+{
+    return kvi_map_find(&jobs->peers, node);
+}
+
+uint64_t kvi_jobs_peer_answer_ns(const kvi_jobs *jobs, uint64_t node, uint64_t sent_ns)
+{
+    const kvi_cluster *c = jobs->cluster;
+    const kvi_jobs_peer *p = find(jobs, node);
+    uint64_t due_ns = sent_ns + 2 * c->round_trip_ns(c->user, node);
+
+    if (!p || p->answered_ns + KVI_SECOND_NS < sent_ns)
+        return due_ns;
+    due_ns = kvi_max_u64(due_ns, sent_ns + kvi_min_u64(2 * p->took_ns, KVI_SECOND_NS));
+    if (p->answered_ns > sent_ns && p->latest_sent_ns <= sent_ns) /* it is still at earlier ones */
+        due_ns = kvi_max_u64(due_ns, p->answered_ns + KVI_REQUEST_RESEND_NS);
+    return due_ns;
+}
+
+void kvi_jobs_peer_lost_write(kvi_jobs *jobs, uint64_t node)
+{
+    kvi_jobs_peer *p = find(jobs, node);
+
+    /* Writes that were lost at the same time count once. */
+    if (p && kvi_retry_is_due(&p->lost, jobs->cluster->now_ns))
+        kvi_retry_tried(&p->lost, AVOID, jobs->cluster->now_ns);
+}
+
+void kvi_jobs_peer_answered(kvi_jobs *jobs, uint64_t node)
+{
+    kvi_jobs_peer *p = find(jobs, node);
+
+    if (!p)
+        return;
+    p->answered_ns = jobs->cluster->now_ns;
+    kvi_retry_reset(&p->lost);
+}
+
+bool kvi_jobs_peer_loses_writes(const kvi_jobs *jobs, uint64_t node)
+{
+    const kvi_jobs_peer *p = find(jobs, node);
+
+    return p && p->lost.tries > 0;
+}
+
+bool kvi_jobs_peer_is_avoided(const kvi_jobs *jobs, uint64_t node)
+{
+    const kvi_jobs_peer *p = find(jobs, node);
+
+    return p && !kvi_retry_is_due(&p->lost, jobs->cluster->now_ns);
+}
+
+void kvi_jobs_peer_tried(kvi_jobs *jobs, uint64_t node)
+{
+    kvi_jobs_peer *p = find(jobs, node);
+
+    if (p && p->lost.tries > 0 && kvi_retry_is_due(&p->lost, jobs->cluster->now_ns))
+        kvi_retry_tried(&p->lost, AVOID, jobs->cluster->now_ns);
+}
+
+/* Returns the round trip to a node, after the long messages of others. Those to a node that has
+ * failed pile up, too, but waiting would not help. */
+static uint64_t delay_ns(const kvi_cluster *c, uint64_t node, size_t own_bytes)
+{
+    size_t bytes = c->backlog_bytes && c->responds && c->responds(c->user, node)
+                       ? c->backlog_bytes(c->user, node)
+                       : 0;
+
+    return c->round_trip_ns(c->user, node) +
+           (bytes > own_bytes ? kvi_transmission_ns(c, node, bytes - own_bytes) : 0);
+}
+
+bool kvi_link_is_jammed(const kvi_cluster *c, uint64_t node, uint64_t other, size_t own_bytes)
+{
+    return c->link_bytes && delay_ns(c, node, own_bytes) > delay_ns(c, other, 0) + JAMMED_NS &&
+           c->link_bytes(c->user, node) >= c->link_bytes(c->user, other) / NARROWER;
+}

@@ -1,0 +1,96 @@
+/*
+ * What jobs have learned of each other node: how fast it answers, whether it loses writes, and
+ * which forwarded writes wait for it. Thread: the node's owner.
+ */
+#ifndef KVI_JOBS_PEER_H
+#define KVI_JOBS_PEER_H
+
+#include "cluster/jobs/job.h"
+#include "cluster/jobs/latency.h"
+
+/** The time of a byte to the coordinator and on to a witness, on the slowest links. */
+#define KVI_TAKEOVER_BYTE_NS (KVI_MS_NS / 10)
+
+/** Returns true if requests wait at this node because of a queue in a link. */
+static inline bool kvi_cluster_is_overloaded(const kvi_cluster *c)
+{
+    return kvi_cluster_has_queue(c) && c->now_ns < c->load.waiting_until_ns;
+}
+
+/** What this node knows of a peer. Never freed: there are as many as members. */
+typedef struct kvi_jobs_peer {
+    kvi_latency latency;     /* of reads */
+    kvi_latency votes;       /* of promises in strong keyspaces, which may be synced */
+    kvi_latency forwarding;  /* of writes that the peer coordinates */
+    uint64_t answered_ns;    /* when it last answered such a write */
+    uint64_t latest_sent_ns; /* when the newest of the writes that it has answered was sent */
+    uint64_t took_ns;        /* of the last write that it has answered, and that was sent once */
+    uint64_t survey_rate;    /* bytes a second at which its surveys have arrived; 0: unknown */
+    /* Has tries if a write was not answered in time, and none has been since. When it is due, a
+     * write may go to the peer although another node is available. */
+    kvi_retry lost;
+    uint64_t introduced;   /* clients only: the session of the peer that knows this client as an
+                               origin */
+    uint64_t introduce_ns; /* clients only: when to introduce this client again */
+    uint64_t next_seq;     /* of FORWARDs to the peer. Starts at a random number, which no earlier
+                               session has used */
+    kvi_map forwards;      /* sequence number -> the kvi_job that waits for the answer */
+    uint64_t least_seq;    /* no lower sequence number is in `forwards` */
+} kvi_jobs_peer;
+
+void kvi_jobs_peers_deinit(kvi_jobs *jobs);
+
+/** NULL: no memory. */
+kvi_jobs_peer *kvi_jobs_peer_of(kvi_jobs *jobs, uint64_t node);
+
+/** Records the answer to a write that was forwarded once, at sent_ns. */
+static inline void kvi_jobs_peer_coordinated(kvi_jobs_peer *p, uint64_t sent_ns, uint64_t now_ns)
+{
+    p->took_ns = now_ns - sent_ns;
+    p->latest_sent_ns = kvi_max_u64(p->latest_sent_ns, sent_ns);
+    kvi_latency_took(&p->forwarding, p->took_ns);
+}
+
+/** Returns until when the answer to a write that was forwarded at sent_ns is not overdue. The
+ *  coordinator needs a round trip of its own, and the write may wait there behind others. */
+uint64_t kvi_jobs_peer_answer_ns(const kvi_jobs *jobs, uint64_t node, uint64_t sent_ns);
+
+/* A node may be alive and yet lose the writes of this one, if a link is broken or drops large
+ * messages. */
+
+/** Records that a peer has not answered a write in time. */
+void kvi_jobs_peer_lost_write(kvi_jobs *jobs, uint64_t node);
+void kvi_jobs_peer_answered(kvi_jobs *jobs, uint64_t node);
+/** Returns true if a peer has lost a write, and has answered none since. */
+bool kvi_jobs_peer_loses_writes(const kvi_jobs *jobs, uint64_t node);
+/** Returns true if a peer has lost a write, and it is too early to try it again. */
+bool kvi_jobs_peer_is_avoided(const kvi_jobs *jobs, uint64_t node);
+/** Records that a write is sent to a peer. */
+void kvi_jobs_peer_tried(kvi_jobs *jobs, uint64_t node);
+
+/** Returns when a write of this size stops waiting for a node that does not answer, whatever the
+ *  state of the link seems to be. A blocked connection looks like a queue, and another node needs
+ *  the second half of the time. Under overload another node is no faster. */
+static inline uint64_t kvi_takeover_limit_ns(const kvi_cluster *c, uint64_t sent_ns,
+                                             uint64_t deadline_ns, size_t bytes)
+{
+    if (kvi_cluster_is_overloaded(c) || deadline_ns <= sent_ns)
+        return KVI_NEVER;
+    return sent_ns + kvi_max_u64((deadline_ns - sent_ns) / 2, bytes * KVI_TAKEOVER_BYTE_NS);
+}
+
+/** Returns the time to allow for the transmission of a message of this length to a node, at the
+ *  measured rate of the link, or at 10 MB/s if none was measured. */
+static inline uint64_t kvi_transmission_ns(const kvi_cluster *jobs, uint64_t node, size_t bytes)
+{
+    uint64_t measured_ns =
+        jobs->sending_ns ? jobs->sending_ns(jobs->user, node, bytes) : UINT64_MAX;
+
+    return measured_ns != UINT64_MAX ? measured_ns : (uint64_t)bytes * 100;
+}
+
+/** Returns true if the link to `node` is *jammed*: its queue is much longer than that to `other`,
+ *  and it is not far narrower. own_bytes: what the caller itself still has on its way to `node`. */
+bool kvi_link_is_jammed(const kvi_cluster *c, uint64_t node, uint64_t other, size_t own_bytes);
+
+#endif

@@ -1,0 +1,281 @@
+/*
+ * The preference list of a key, and the number of replicas that a request needs; see the header.
+ *
+ * While the ring changes there are two documents, the current one and its target. Reads, and the
+ * choice of a coordinator, use one of them (kvi_ring_for_reads). Writes go to the primaries of
+ * both.
+ *
+ * KV_QUORUM and KV_ALL refer to the replicas that exist; a ring may have fewer members than a
+ * keyspace has replicas. An explicit number is taken literally: any value up to the keyspace's n is
+ * valid, but cannot be reached if there are fewer members.
+ */
+#include "cluster/jobs/preflist.h"
+
+#include "cluster/ring/preference.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+static inline int number(uint8_t asked, uint8_t policy, unsigned space_n, unsigned n,
+                         const char *name, uint8_t *out)
+{
+    unsigned v = asked ? asked : policy;
+
+    if (v == 0 || v == KV_QUORUM)
+        v = n / 2 + 1;
+    else if (v == KV_ALL)
+        v = n;
+    else if (v > space_n)
+        return kvi_error_set(KV_EINVAL, "%s is %u, more than the keyspace's n of %u", name, v,
+                             space_n);
+    *out = (uint8_t)v;
+    return KV_OK;
+}
+
+/* Returns the document that reads do not use; NULL: the ring does not change. */
+static const kvi_ring *other_of(const kvi_ring *ring)
+{
+    const kvi_ring *target = kvi_ring_target(ring);
+
+    return target && kvi_ring_for_reads(ring) == target ? ring : target;
+}
+
+int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uint8_t w,
+                      kvi_preflist *out)
+{
+    const kvi_ring *ring = cluster->ring, *other = other_of(ring);
+    const kvi_ring_space *s = kvi_cluster_space_of(cluster, space);
+    unsigned n, other_n = 0;
+    uint8_t other_w = 0;
+    int err;
+
+    if (!s)
+        return kvi_cluster_no_space_error(cluster, space);
+    n = kvi_ring_effective_n(other ? kvi_ring_for_reads(ring) : ring, s->policy.n);
+    if (other)
+        other_n = kvi_ring_effective_n(other, s->policy.n);
+    err = number(r, s->policy.r, s->policy.n, n, "r", &r);
+    if (!err && other)
+        err = number(w, s->policy.w, s->policy.n, other_n, "w", &other_w);
+    if (!err)
+        err = number(w, s->policy.w, s->policy.n, n, "w", &w);
+    if (err)
+        return err;
+    out->epoch = kvi_ring_epoch(ring);
+    out->token = 0;
+    out->r = r;
+    out->w = w;
+    out->n = (uint8_t)n;
+    out->other_n = (uint8_t)other_n;
+    out->other_w = other_w;
+    out->count = out->holders = 0;
+    memset(out->lists, 0, sizeof out->lists);
+    return KV_OK;
+}
+
+void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist)
+{
+    bool bounded = kvi_preference_is_bounded(cluster->ring); /* the same list for every n */
+
+    preflist->token = token;
+    preflist->count = (uint8_t)kvi_ring_walk(
+        kvi_ring_for_reads(cluster->ring), kvi_ring_partition(cluster->ring, token),
+        bounded ? KVI_RING_N_MAX : preflist->n, preflist->nodes,
+        bounded ? KVI_PREFERENCE_MAX : KVI_RING_LIST_MAX);
+    preflist->holders = preflist->n;
+    KVI_ASSERT(preflist->count >= preflist->n);
+}
+
+/* Moves the node at index `from` to index `to`, which is not higher. */
+static void move_up(kvi_preflist *preflist, unsigned from, unsigned to)
+{
+    uint64_t node = preflist->nodes[from];
+
+    memmove(&preflist->nodes[to + 1], &preflist->nodes[to], (from - to) * sizeof *preflist->nodes);
+    preflist->nodes[to] = node;
+}
+
+/* Adds a primary of the other document. */
+static void add_holder(kvi_preflist *preflist, uint64_t node)
+{
+    unsigned at = kvi_preflist_index(preflist, node);
+
+    if (at >= preflist->holders) {
+        if (at == preflist->count)
+            preflist->nodes[preflist->count++] = node;
+        move_up(preflist, at, preflist->holders);
+        at = preflist->holders++;
+        preflist->lists[at] = 0;
+    }
+    preflist->lists[at] |= KVI_PREFLIST_OTHER;
+}
+
+/* Removes fallback replicas that are leaving the ring: they would have to deliver their hints
+ * first. */
+static void drop_leaving(const kvi_cluster *cluster, kvi_preflist *preflist)
+{
+    unsigned kept = preflist->holders;
+
+    for (unsigned i = kept; i < preflist->count; i++)
+        if (!kvi_cluster_leaves(cluster, preflist->nodes[i]))
+            preflist->nodes[kept++] = preflist->nodes[i];
+    preflist->count = (uint8_t)kept;
+}
+
+/* Removes lost primaries as long as w others remain in each list, so that no write waits for them
+ * or keeps hints for them. */
+static void drop_lost(const kvi_cluster *cluster, kvi_preflist *preflist)
+{
+    unsigned reads = preflist->n, others = preflist->other_n, i = 0;
+
+    while (i < preflist->holders) {
+        bool read = preflist->lists[i] & KVI_PREFLIST_READS,
+             other = preflist->lists[i] & KVI_PREFLIST_OTHER;
+
+        if (!kvi_ring_is_lost(cluster->ring, preflist->nodes[i]) ||
+            (read && reads <= preflist->w) || (other && others <= preflist->other_w)) {
+            i++;
+            continue;
+        }
+        reads -= read;
+        others -= other;
+        preflist->holders--;
+        preflist->count--;
+        memmove(&preflist->lists[i], &preflist->lists[i + 1], preflist->holders - i);
+        memmove(&preflist->nodes[i], &preflist->nodes[i + 1],
+                (preflist->count - i) * sizeof *preflist->nodes);
+    }
+}
+
+static void add_other(const kvi_cluster *cluster, const kvi_ring *other, kvi_preflist *preflist)
+{
+    uint64_t more[KVI_RING_N_MAX];
+
+    KVI_ASSERT(preflist->other_n > 0 && preflist->holders == preflist->n);
+    kvi_ring_walk(other, kvi_ring_partition(other, preflist->token), preflist->other_n, more,
+                  preflist->other_n);
+    for (unsigned i = 0; i < preflist->other_n; i++)
+        add_holder(preflist, more[i]);
+    drop_leaving(cluster, preflist);
+}
+
+void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *preflist)
+{
+    const kvi_ring *other = other_of(cluster->ring);
+
+    memset(preflist->lists, KVI_PREFLIST_READS, preflist->n);
+    if (other)
+        add_other(cluster, other, preflist);
+    drop_lost(cluster, preflist);
+}
+
+unsigned kvi_preflist_next_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
+                                     unsigned from)
+{
+    while (from < preflist->count && !kvi_node_reachable(cluster, preflist->nodes[from]))
+        from++;
+    return from;
+}
+
+/* --- whether a quorum is possible ------------------------------------------------------------- */
+
+#define LISTS 2u
+
+/* Numbers of nodes that pass a test. */
+typedef struct census {
+    unsigned primaries[LISTS];
+    unsigned others;
+    unsigned away; /* nodes that are primaries by both documents and fail the test */
+} census;
+
+static census take_census(const kvi_cluster *cluster, const kvi_preflist *preflist,
+                          kvi_node_test *test)
+{
+    census c = {0};
+
+    for (unsigned i = 0; i < preflist->count; i++) {
+        unsigned lists = i < preflist->holders ? preflist->lists[i] : 0;
+
+        if (!test(cluster, preflist->nodes[i])) {
+            c.away += lists == (KVI_PREFLIST_READS | KVI_PREFLIST_OTHER);
+            continue;
+        }
+        c.others += lists == 0;
+        for (unsigned l = 0; l < LISTS; l++)
+            c.primaries[l] += lists >> l & 1;
+    }
+    return c;
+}
+
+bool kvi_preflist_is_enough(const kvi_cluster *cluster, const kvi_preflist *preflist,
+                            bool fallbacks, unsigned more, kvi_node_test *test)
+{
+    const unsigned wanted[LISTS] = {preflist->w, preflist->other_w};
+    census c = take_census(cluster, preflist, test);
+    unsigned lacks[LISTS];
+
+    if (preflist->w > preflist->n || preflist->other_w > preflist->other_n)
+        return false;
+    c.others = fallbacks ? c.others + more : 0;
+    for (unsigned l = 0; l < LISTS; l++)
+        lacks[l] = wanted[l] > c.primaries[l] ? wanted[l] - c.primaries[l] : 0;
+    /* A fallback replica for a primary by both documents counts for both. */
+    return lacks[0] + lacks[1] <= c.others + kvi_min_size(c.away, kvi_min_size(lacks[0], lacks[1]));
+}
+
+static bool may_live(const kvi_cluster *cluster, uint64_t node)
+{
+    return !kvi_node_dead(cluster, node);
+}
+
+int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
+                                 uint32_t flags)
+{
+    /* If there are fewer members than w, the write waits for new ones. */
+    if (preflist->w > preflist->n || preflist->other_w > preflist->other_n ||
+        kvi_preflist_is_enough(cluster, preflist, !(flags & KV_PRIMARIES_ONLY), 0, may_live))
+        return KV_OK;
+    return kvi_preflist_unavailable_error(
+        cluster, preflist, "w", preflist->w > preflist->other_w ? preflist->w : preflist->other_w);
+}
+
+int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflist *preflist,
+                                   const char *name, unsigned wanted)
+{
+    unsigned replicas = preflist->n > preflist->holders ? preflist->n : preflist->holders, dead = 0;
+    const kvi_ring_member *first = NULL;
+
+    for (unsigned i = 0; i < preflist->count; i++) {
+        if (!kvi_node_dead(cluster, preflist->nodes[i]))
+            continue;
+        cluster->want_member(cluster->user, preflist->nodes[i]);
+        if (!first)
+            first = kvi_ring_member_of(cluster->ring, preflist->nodes[i]);
+        dead += i < replicas;
+    }
+    return kvi_error_set(
+        KV_EUNAVAILABLE,
+        "%s is %u, but too few replicas are alive: %u of %u are dead, such as %s%s", name, wanted,
+        dead, replicas, first ? first->address : "a former member",
+        cluster->wrong_cluster_advice ? cluster->wrong_cluster_advice : "");
+}
+
+int kvi_preflist_not_serving_error(const kvi_cluster *cluster)
+{
+    return kvi_error_set(KV_EUNAVAILABLE, "%s: %s",
+                         cluster->ring ? "the cluster does not serve yet"
+                                       : "this node is not a member of a cluster",
+                         cluster->why);
+}
+
+bool kvi_preflist_has_moved(const kvi_cluster *cluster, uint32_t space, const kvi_preflist *old)
+{
+    kvi_preflist now;
+    unsigned same = 0;
+
+    if (kvi_preflist_init(cluster, space, 0, 0, &now) != KV_OK)
+        return false; /* the keyspace was dropped */
+    kvi_preflist_fill(cluster, old->token, &now);
+    for (unsigned i = 0; i < now.n; i++)
+        same += kvi_preflist_index(old, now.nodes[i]) < old->n;
+    return same != now.n || same != old->n;
+}

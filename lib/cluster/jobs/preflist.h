@@ -1,0 +1,94 @@
+/*
+ * The preference list of a key: the nodes that a request may use, and how many of them it needs.
+ * Pure lookups in the ring.
+ */
+#ifndef KVI_JOBS_PREFLIST_H
+#define KVI_JOBS_PREFLIST_H
+
+#include "cluster/port/cluster.h"
+
+/* The documents by which a node is a primary while the ring changes, as bits: the one that reads
+ * use, and the other one. */
+enum { KVI_PREFLIST_READS = 1u << 0, KVI_PREFLIST_OTHER = 1u << 1 };
+
+/** The preference list of a key: its primaries, then the fallback replicas, with the quorums. It
+ *  follows the document that reads use, which is the ring itself unless the ring changes. */
+typedef struct kvi_preflist {
+    uint64_t epoch; /* epoch of the ring */
+    uint64_t token;
+    uint8_t r, w;  /* as numbers of replicas */
+    uint8_t n;     /* the first n nodes are the primaries */
+    uint8_t count; /* number of nodes: primaries and fallback replicas */
+    /* For a write while the ring changes: */
+    uint8_t other_n, other_w;            /* n and w by the other document; 0: there is none */
+    uint8_t holders;                     /* number of nodes that are primaries by either document;
+                                            they come first */
+    uint8_t lists[KVI_RING_HOLDERS_MAX]; /* KVI_PREFLIST_… of each of these */
+    uint64_t nodes[KVI_RING_LIST_MAX + KVI_RING_N_MAX];
+} kvi_preflist;
+
+/** Sets the quorums. r, w: those of a request; 0: the default of the keyspace. KV_EINVAL: more than
+ *  the keyspace's n. KV_ENOENT: the ring document known here lacks the keyspace. There is a
+ *  ring. */
+int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uint8_t w,
+                      kvi_preflist *out) KVI_NODISCARD;
+/** Fills in the nodes for a token. n was set before. */
+void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist);
+/** Returns true if the ring known now has other primaries for the reads of this list's token. */
+bool kvi_preflist_has_moved(const kvi_cluster *cluster, uint32_t space, const kvi_preflist *old);
+/** Extends the list for a write: adds the primaries of the other document, and removes fallback
+ *  replicas that are leaving the ring. Removes lost primaries, too, as long as w others remain. */
+void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *preflist);
+
+/** Returns the index of the first reachable node, starting at `from`; preflist->count: none. */
+unsigned kvi_preflist_next_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
+                                     unsigned from);
+/** Returns the index of a node; preflist->count: it is not in the list. */
+static inline unsigned kvi_preflist_index(const kvi_preflist *preflist, uint64_t node)
+{
+    unsigned i = 0;
+
+    while (i < preflist->count && preflist->nodes[i] != node)
+        i++;
+    return i;
+}
+
+typedef bool kvi_node_test(const kvi_cluster *cluster, uint64_t node);
+
+/** Returns true if the nodes that pass the test are enough for the w of both documents. fallbacks:
+ *  fallback replicas count as well, including `more` that are not in the list. */
+bool kvi_preflist_is_enough(const kvi_cluster *cluster, const kvi_preflist *preflist,
+                            bool fallbacks, unsigned more, kvi_node_test *test);
+/** Returns KV_EUNAVAILABLE if the living nodes are fewer than the w of a write. The list was
+ *  extended for a write. */
+int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
+                                 uint32_t flags) KVI_NODISCARD;
+/** Returns KV_EUNAVAILABLE. The detail says how many replicas are dead, and that `name` (r or w)
+ *  requires `wanted` of them. Requests that the dead ones are pinged. */
+int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflist *preflist,
+                                   const char *name, unsigned wanted) KVI_NODISCARD;
+/** Returns KV_EUNAVAILABLE. The detail says why the cluster does not serve. */
+int kvi_preflist_not_serving_error(const kvi_cluster *cluster) KVI_NODISCARD;
+
+static inline bool kvi_node_reachable(const kvi_cluster *cluster, uint64_t node)
+{
+    return node == cluster->self || cluster->reachable(cluster->user, node);
+}
+
+/** Returns true if a node is known not to respond: gossip has declared it dead, or it was declared
+ *  lost. */
+static inline bool kvi_node_dead(const kvi_cluster *cluster, uint64_t node)
+{
+    return node != cluster->self &&
+           (kvi_ring_is_lost(cluster->ring, node) || cluster->dead(cluster->user, node));
+}
+
+/** Returns true if a replica's error may be temporary. That includes KV_ENOENT: the replica does
+ *  not know the ring document with that keyspace yet. */
+static inline bool kvi_error_is_temporary(int err)
+{
+    return err == KV_EBUSY || err == KV_ENOMEM || err == KV_ENOENT || err == KV_EUNAVAILABLE ||
+           err == KV_ECANCELED;
+}
+
+#endif

@@ -1,0 +1,158 @@
+/*
+ * A client's request to the coordinator, with its result. It belongs to the caller, and stays
+ * unchanged from kvi_coordinator_begin() until done has begun, as do the strings and slices that it
+ * points to.
+ */
+#ifndef KVI_JOBS_REQUEST_H
+#define KVI_JOBS_REQUEST_H
+
+#include "cluster/jobs/lane.h"
+#include "cluster/port/resend.h"
+#include "cluster/wire/items.h"
+#include "system/base/buf.h"
+#include "system/base/error.h"
+#include "system/base/list.h"
+
+#define KVI_REQUESTS_MAX      65536u
+#define KVI_REQUEST_RESEND_NS (200 * KVI_MS_NS) /* pause before the first retransmission */
+#define KVI_REQUEST_POLL_NS   (50 * KVI_MS_NS)  /* between checks while no node is reachable */
+#define KVI_REQUEST_RESENDS   6u                /* retransmissions; the pause doubles each time */
+#define KVI_REQUEST_BACKOFF \
+    ((kvi_backoff){.first_ns = KVI_REQUEST_RESEND_NS, .max_ns = KVI_BACKOFF_UNLIMITED_NS})
+#define KVI_REQUEST_HEDGE_MIN_NS (2 * KVI_MS_NS) /* least delay of a hedged read; else the p95 */
+
+/** Upper bound of the time that is subtracted from a client's timeout for another coordinator. It
+ *  allows the answer of a write that has timed out there to arrive. */
+#define KVI_REQUEST_MARGIN_NS (100 * KVI_MS_NS)
+
+static inline uint64_t kvi_request_margin(uint64_t timeout_ns)
+{
+    return kvi_min_u64(timeout_ns / 8, KVI_REQUEST_MARGIN_NS);
+}
+
+enum kvi_request_call {
+    KVI_REQUEST_GET = 1,
+    KVI_REQUEST_PUT,
+    KVI_REQUEST_DELETE,
+    KVI_REQUEST_ADD,   /* its value is the delta (base/number.h) */
+    KVI_REQUEST_BATCH, /* items, which all have the same token */
+    KVI_REQUEST_SCAN   /* one page */
+};
+
+static inline const char *kvi_request_call_name(enum kvi_request_call call)
+{
+    static const char *const names[] = {
+        [KVI_REQUEST_GET] = "get", [KVI_REQUEST_PUT] = "put",     [KVI_REQUEST_DELETE] = "delete",
+        [KVI_REQUEST_ADD] = "add", [KVI_REQUEST_BATCH] = "batch", [KVI_REQUEST_SCAN] = "scan"};
+
+    return names[call];
+}
+
+typedef struct kvi_request kvi_request;
+
+struct kvi_request {
+    /* The request. All fields were checked against the limits of kv.h. */
+    enum kvi_request_call call;
+    uint32_t space;
+    uint32_t flags;      /* kv_op.flags */
+    uint8_t r, w;        /* 0: those of the keyspace */
+    bool alone;          /* reads of a store that is open for reading only: its own replica answers,
+                            also in strong keyspaces */
+    uint8_t durability;  /* 0: that of the store */
+    uint8_t condition;   /* kv_op.condition; only for strong keyspaces */
+    uint64_t timeout_ns; /* since begin; not 0 */
+    uint64_t ttl_ms;     /* see kv_op.ttl_ms; 0: the default of the keyspace */
+    kvi_slice key;       /* the user key */
+    kvi_slice value;
+    kvi_slice context; /* sealed (vclock/context.h); empty: none */
+    kvi_wire_items items;
+    struct {
+        kvi_slice prefix; /* of the user keys. If it contains a complete hash tag, only keys with
+                             that tag are scanned */
+        bool has_after;
+        bool after_is_position; /* `after` is the `resume` of the previous page, not a key */
+        kvi_slice after; /* the last key of the previous page; the scan continues with the next
+                              one */
+        uint32_t limit;  /* maximum number of entries, at least 1 */
+        size_t bytes;
+        /* Recovers keys that this node has lost. Reads all other primaries that are not lost,
+         * instead of r replicas, and only keys that this node stores or is fetching. At least one
+         * of these primaries must have read its keys without gaps. KV_EUNAVAILABLE: there is no
+         * other primary. All entries are of one partition, because they have one generation. */
+        bool others;
+        bool has_last;
+        uint64_t last; /* with others and has_last: the last token to read */
+        /* With others, or NULL: gets a byte for each entry. 1: all these primaries have it as it
+         * is, and have read it at `generation`. */
+        kvi_buf *unanimous;
+        uint64_t generation; /* out: the lowest generation at which the entries were read
+                                (replica/generations.h) */
+    } scan;
+
+    /* The result, set before done is called. The caller has initialized the bufs. */
+    int err;
+    uint8_t acks, primaries, fallbacks, reached; /* reached: the durability */
+    struct {
+        bool known; /* `object` has one sibling, a value. That is its last `len` bytes */
+        size_t len;
+        int64_t expires_ms;
+    } only;
+    kvi_buf object;  /* GET: the merged object, encoded. Writes: the same with KV_ESIBLINGS, and
+                        for KV_RETURN_CURRENT; otherwise empty */
+    kvi_buf sealed;  /* the sealed context of the versions read or written */
+    kvi_buf entries; /* SCAN: kvi_wire_entry items, in order */
+    uint32_t entry_count;
+    bool more; /* SCAN: there may be more entries after this page, even if this one is empty */
+    /* SCAN: the position after this page, for scan.after with after_is_position. Always set if
+     * `more` is. It is not a key, because a page may end where there is no key. So a page without
+     * entries can be continued only with it; after any other page the last key has the same effect.
+     * */
+    kvi_buf resume;
+    bool judged; /* GET: the values have not expired, whatever the caller's clock says */
+    char detail[KVI_ERROR_DETAIL_MAX + 1];
+    int64_t sum; /* ADD: set only with KV_OK */
+
+    /** Called once, by kvi_jobs_tick(), which is then due at once, and never inside another
+     *  call. It may call the coordinator. */
+    void (*done)(kvi_request *request);
+    void *user;
+
+    /* Private to the coordinator: */
+    kvi_list link;
+    bool timed; /* according to this node's clock, some values in the result may have expired */
+    bool needs_proxy; /* a get that this reader cannot finish itself (coordinator/proxy.h) */
+    void *state;
+    uint64_t begun_ns;
+    kvi_lane_place place;
+};
+
+/** Returns the keyspace and the key of a request; of a batch, those of its first write. */
+static inline kvi_wire_op kvi_request_first_op(const kvi_request *r)
+{
+    kvi_wire_op op = {.space = r->space, .key = r->key};
+    kvi_wire_items_iter it;
+
+    if (r->call == KVI_REQUEST_BATCH) {
+        kvi_wire_items_begin(&it, r->items);
+        (void)!kvi_wire_ops_next(&it, &op);
+    }
+    return op;
+}
+
+/** Counters of the current session. */
+typedef struct kvi_request_stats {
+    uint64_t timeouts;          /* requests that ended with KV_EUNAVAILABLE or KV_EUNCERTAIN at
+                                   their timeout */
+    uint64_t forwards;          /* writes sent to another coordinator, without retransmissions */
+    uint64_t forwards_moved;    /* writes given to another coordinator because the first one did not
+                                   answer */
+    uint64_t forwards_served;   /* writes coordinated for other nodes */
+    uint64_t forwards_repeated; /* retransmissions received from other nodes */
+    uint64_t forwards_refused;  /* writes of other nodes refused because they were below the
+                                   window */
+    uint64_t hedged_reads;      /* replicas asked in place of a slow or unreachable one */
+    uint64_t read_repairs;      /* reads that repaired a replica */
+    uint64_t drift_met;         /* writes over a stamp that is too far ahead */
+} kvi_request_stats;
+
+#endif

@@ -1,0 +1,288 @@
+/*
+ * Adopts ring documents (membership.h). A document is first written to the disk. When it is
+ * durable, it comes into force: it replaces the node's document, and the other modules get its
+ * members.
+ */
+#include <string.h>
+
+#include "cluster/membership/impl.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+/** Drops the peers that are no members any more, or are lost. Tells them that they were removed. */
+static void drop_former_members(kvi_membership *m)
+{
+    KVI_MAP_EACH_BACK(i, &m->local->peers->map) {
+        kvi_peer *peer = kvi_map_at(&m->local->peers->map, i)->value;
+        const kvi_ring_member *member = kvi_ring_member_of(m->ring, peer->node);
+
+        if (!peer->member || (member && !member->lost))
+            continue;
+        if (peer->address[0] != '\0' && peer->session_id != 0) /* otherwise told when it speaks */
+            kvi_leave_notify(m, peer->node, peer->address, peer->session_id);
+        if (!member) {
+            m->departed[m->departed_next++ % KVI_RING_STEPS_MAX] = peer->node;
+            m->departed_until = m->cluster->now_ns + KVI_DEPARTED_NS;
+        }
+        kvi_peers_forget(m->local->peers, peer);
+    }
+}
+
+int kvi_adopt_update_peers(kvi_membership *m)
+{
+    uint32_t count, here = 0;
+    const kvi_ring_member *members = kvi_ring_members(m->ring, &count);
+    kvi_gossip_peer *peers = kvi_mem_alloc(m->mem, count * sizeof *peers);
+    int err = peers ? KV_OK
+                    : kvi_error_set(KV_ENOMEM, "cannot allocate memory for a list of %u members",
+                                    (unsigned)count);
+
+    kvi_probation_set_uuid(m->identity);
+    m->local->peers->header.epoch = kvi_ring_epoch(m->ring);
+    drop_former_members(m);
+    for (uint32_t i = 0; i < count && !err; i++) {
+        kvi_peer *peer;
+
+        if (members[i].lost)
+            continue;
+        peers[here++] = (kvi_gossip_peer){members[i].node_id, members[i].address};
+        if (members[i].node_id == m->cluster->self)
+            continue;
+        err = kvi_peers_add(m->local->peers, members[i].node_id, members[i].address, true, &peer);
+    }
+    if (!err)
+        err = kvi_gossip_set_members(m->local->gossip, peers, here, m->local->gossip_port);
+    KVI_MAP_EACH(i, &m->local->peers->map) {
+        kvi_peer *peer = kvi_map_at(&m->local->peers->map, i)->value;
+
+        if (!peer->member)
+            continue;
+        /* Gossip may have reported a member before it had a peer, and does not repeat that. A
+         * distant member never names its session by itself, so no request would use it. */
+        if (peer->session_id == 0 && kvi_gossip_session_id(m->local->gossip, peer->node) != 0)
+            kvi_members_follow_gossip(m, peer);
+        else /* some were peers before they became members */
+            kvi_members_report_change(m, peer);
+    }
+    kvi_mem_free(m->mem, peers);
+    return err;
+}
+
+static void update_peers_or_retry(kvi_membership *m)
+{
+    m->adopt_retry_at = UINT64_MAX;
+    if (!kvi_adopt_update_peers(m))
+        return;
+    kvi_local_log(m->local, KV_LOG_ERROR, "members-not-taken-in",
+                  kvi_log_number("epoch", kvi_ring_epoch(m->ring)),
+                  kvi_log_text("error", kvi_error_detail()),
+                  kvi_log_number("retry_ms", KVI_ADOPT_RETRY_NS / KVI_MS_NS));
+    m->adopt_retry_at = m->cluster->now_ns + KVI_ADOPT_RETRY_NS;
+}
+
+static uint64_t due_ns(const void *module)
+{
+    const kvi_membership *m = module;
+
+    return m->adopt_retry_at;
+}
+
+static void tick(void *module)
+{
+    kvi_membership *m = module;
+
+    update_peers_or_retry(m);
+}
+
+const kvi_timer kvi_adopt_timer = {.due_ns = due_ns, .run = tick};
+
+/** Forgets the peers and votes of this node's unused cluster, because it switches to another. */
+static void forget_cluster(kvi_membership *m, const kvi_ring *ring)
+{
+    KVI_MAP_EACH_BACK(i, &m->local->peers->map)
+        kvi_peers_forget(m->local->peers, kvi_map_at(&m->local->peers->map, i)->value);
+    kvi_decisions_forget_cluster(m->decisions);
+    kvi_client_forget_cluster(m->client);
+    kvi_local_log(m->local, KV_LOG_WARN, "joins-another-cluster",
+                  kvi_log_id("node", m->cluster->self),
+                  kvi_log_number("epoch", kvi_ring_epoch(ring)));
+}
+
+/** Logs the drops and losses between two documents. The epoch leads to the line of the voter that
+ *  names the author (decisions/change.h, 3). */
+static void log_removals(kvi_membership *m, const kvi_ring *old, const kvi_ring *ring)
+{
+    const kvi_log_field epoch = kvi_log_number("epoch", kvi_ring_epoch(ring));
+    uint32_t space_count, member_count;
+    const kvi_ring_space *spaces = kvi_ring_spaces(old, &space_count);
+    const kvi_ring_member *members = kvi_ring_members(ring, &member_count);
+
+    for (uint32_t i = 0; i < space_count; i++)
+        if (kvi_ring_is_dropped(ring, spaces[i].id))
+            kvi_local_log(m->local, KV_LOG_INFO, "keyspace-dropped",
+                          kvi_log_text("keyspace", spaces[i].name), epoch);
+    for (uint32_t i = 0; i < member_count; i++)
+        if (members[i].lost && !kvi_ring_is_lost(old, members[i].node_id))
+            kvi_local_log(m->local, KV_LOG_INFO, "member-lost",
+                          kvi_log_id("node", members[i].node_id),
+                          kvi_log_text("address", members[i].address), epoch);
+}
+
+/** Makes ring, which is durable, the document of this node. Takes over the reference. */
+static void come_into_force(kvi_membership *m, kvi_ring *ring)
+{
+    kvi_ring *old = m->ring;
+
+    if (old && memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(old), KVI_WIRE_UUID_LEN) != 0)
+        forget_cluster(m, ring);
+    else if (old && kvi_ring_bits(ring) > kvi_ring_bits(old))
+        kvi_local_log(m->local, KV_LOG_INFO, "partitions-split",
+                      kvi_log_number("epoch", kvi_ring_epoch(ring)),
+                      kvi_log_number("before", UINT64_C(1) << kvi_ring_bits(old)),
+                      kvi_log_number("partitions", UINT64_C(1) << kvi_ring_bits(ring)));
+    if (old && memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(old), KVI_WIRE_UUID_LEN) == 0)
+        log_removals(m, old, ring);
+    m->ring = ring;
+    m->cluster->ring = ring;
+    if (old && kvi_ring_target(old))
+        m->cluster->plan_ns = m->cluster->now_ns;
+    m->cluster->why = m->serve.why;
+    m->cluster->adopted_by_all = 0;
+    kvi_peers_forget_strangers(m->local->peers);
+    m->local->join.at = UINT64_MAX;
+    kvi_client_ring_adopted(m->client);
+    m->members_changed = true;
+    kvi_local_log(
+        m->local, KV_LOG_INFO, "ring-adopted", kvi_log_number("epoch", kvi_ring_epoch(ring)),
+        kvi_log_number("members", kvi_ring_weighted(ring)),
+        kvi_log_text("stage", kvi_ring_stage(ring) == KVI_RING_SERVING ? "serving" : "forming"),
+        kvi_log_text("plan", kvi_ring_is_turned(ring) ? "turned"
+                             : kvi_ring_target(ring)  ? "begun"
+                                                      : "none"));
+    update_peers_or_retry(m);
+    kvi_spread_adopted(m, old);
+    kvi_ring_free(old);
+    kvi_requests_end_fulfilled(m);
+    kvi_rejoin_adopted(m);
+    kvi_decisions_adopted(m->decisions);
+    m->bootstrap.ask_again_at = m->cluster->now_ns + KVI_BOOTSTRAP_UNUSED_PERIOD_NS;
+    m->local->port->adopted(m->local->user);
+}
+
+void kvi_adopt_written(kvi_record_write *w, int err)
+{
+    kvi_membership *m = w->user;
+    kvi_ring *ring = m->local->next;
+
+    KVI_ASSERT(ring != NULL);
+    m->local->next = NULL;
+    if (err) {
+        err =
+            kvi_error_set(err, "the ring document could not be written (%s)", kvi_error_name(err));
+        kvi_local_note_unwritten(m->local, &m->local->unwritten_rings, "ring", kvi_error_detail());
+        if (!m->ring)
+            kvi_local_set_why(m->local, "%s", kvi_error_detail());
+        kvi_ring_free(ring);
+    } else {
+        come_into_force(m, ring);
+    }
+    kvi_propose_adopted(m->decisions, err, kvi_buf_slice(&w->bytes));
+    kvi_adopt_delta(m);
+    kvi_vote_resume(m->decisions);
+    kvi_changes_decide_next(m->decisions);
+}
+
+/** Returns true if the document names this cluster, but has another secret: no member made it. */
+static bool is_forged(const kvi_membership *m, const kvi_ring *ring)
+{
+    return m->ring && memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(m->ring), KVI_WIRE_UUID_LEN) == 0 &&
+           memcmp(kvi_ring_secret(ring), kvi_ring_secret(m->ring), 2 * sizeof(uint64_t)) != 0;
+}
+
+/** Returns true if this node may adopt the document (membership.h, 1). */
+static bool acceptable(kvi_membership *m, const kvi_ring *ring)
+{
+    bool may =
+        m->client->pending || m->cluster->outside || kvi_ring_member_of(ring, m->cluster->self);
+
+    if (!may || m->local->gone)
+        return false;
+    if (!m->ring)
+        return !m->identity->copy.ring ||
+               memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(m->identity->copy.ring),
+                      KVI_WIRE_UUID_LEN) == 0;
+    if (memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(m->ring), KVI_WIRE_UUID_LEN) != 0)
+        return m->cluster->outside ? kvi_client_may_follow(m->client, ring)
+                                   : kvi_bootstrap_may_switch(m, ring);
+    return kvi_ring_epoch(ring) > kvi_ring_epoch(m->ring);
+}
+
+/** Returns true if this node, a client, adopts a document of its own cluster. */
+static bool client_takes(kvi_membership *m, const kvi_ring *ring, kvi_slice document)
+{
+    return (kvi_client_restore_rolls_back(m->client, ring, document) || acceptable(m, ring)) &&
+           !m->local->gone && kvi_client_restore_bind_spaces(m->client, ring) == KV_OK;
+}
+
+void kvi_adopt_encoded(kvi_membership *m, kvi_slice document)
+{
+    kvi_ring *ring;
+
+    if (m->local->next)
+        return;
+    if (kvi_ring_decode(m->mem, document, &ring)) {
+        m->local->counters.malformed++;
+        return;
+    }
+    if (is_forged(m, ring)) {
+        m->local->counters.malformed++;
+        kvi_ring_free(ring);
+    } else if (!m->cluster->outside && kvi_leave_is_removal(m, ring)) {
+        kvi_leave_removed(m, kvi_ring_epoch(ring));
+        kvi_ring_free(ring);
+    } else if (m->identity->copy.ring && !m->ring && !m->identity->copy.deleted &&
+               acceptable(m, ring)) {
+        kvi_copied_data_delete(m->identity, ring);
+        kvi_ring_free(ring);
+    } else if (m->cluster->outside &&
+               memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(m->ring), KVI_WIRE_UUID_LEN) == 0) {
+        if (!client_takes(m, ring, document) || !kvi_document_write(m, ring))
+            kvi_ring_free(ring);
+    } else if (!acceptable(m, ring) || !kvi_document_write(m, ring)) {
+        kvi_ring_free(ring);
+    }
+}
+
+int kvi_adopt_decided(kvi_membership *m, kvi_slice document)
+{
+    kvi_ring *ring;
+    int err;
+
+    if (m->local->next)
+        return kvi_error_set(KV_EBUSY, "another ring document is being written to the disk");
+    err = kvi_ring_decode(m->mem, document, &ring);
+    if (err)
+        return err;
+    if (kvi_leave_is_removal(m, ring)) { /* the voters that remain complete it (ring/elect.c) */
+        kvi_leave_removed(m, kvi_ring_epoch(ring));
+        kvi_ring_free(ring);
+        return kvi_error_set(KV_EUNAVAILABLE, "%s", m->local->why);
+    }
+    if (!kvi_document_write(m, ring)) {
+        kvi_ring_free(ring);
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a ring document");
+    }
+    return KV_OK;
+}
+
+void kvi_adopt_delta(kvi_membership *m)
+{
+    kvi_buf document;
+
+    if (m->local->next || m->local->closing)
+        return;
+    kvi_buf_init(&document, m->mem);
+    if (kvi_spread_take(m, &document))
+        kvi_adopt_encoded(m, kvi_buf_slice(&document));
+    kvi_buf_deinit(&document);
+}

@@ -1,0 +1,257 @@
+/*
+ * Creates a new cluster, unless a seed already belongs to one (membership.h).
+ *
+ * 1. A store that is configured to create a cluster may have been in one before: its disk was lost,
+ *    and it was started again with the same options. So it first asks its seeds for admission, for
+ *    KVI_BOOTSTRAP_ASK_NS. If any member answers, a cluster exists, and the node joins it, however
+ *    long that takes.
+ * 2. If several nodes want to create a cluster at the same time, the one with the smallest node id
+ *    does. Each time it asks the others, their waiting time starts again. They also ask it for
+ *    admission in return, because they may have no seed that leads there.
+ * 3. If nodes do not reach each other in time, several clusters may be created. So the members of
+ *    an unused cluster, which is still forming and has no named keyspace, continue to ask for
+ *    admission. They ask the seeds, and members that do not answer, because these may have switched
+ *    to another cluster. A member switches to a cluster that admits it and comes before its own.
+ * 4. Clusters have an order: used ones first, then those that have admitted a node, then the
+ *    others. Among equals, the smaller UUID comes first. A cluster never moves back in this order.
+ *    So the members of all unused clusters end up in the first cluster.
+ * 5. A node with data does not switch. It checks its store, because members with a newer ring
+ *    document may already have sent it some. Once it has decided to switch, it ignores the members
+ *    of its old cluster.
+ * 6. A node that switches forgets its votes, but never votes twice on one document. It returns to a
+ *    cluster only if that was used in the meantime, and then gets a later document.
+ * 7. A wrong key or a mistyped seed silences the seeds, too. So the node goes on asking, and
+ *    creates no cluster, while a seed refuses the handshake or no seed is usable (seeds.c).
+ */
+#include <string.h>
+
+#include "cluster/membership/impl.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+#define RING_BITS_DEFAULT 10u
+
+static int create_ring(kvi_membership *m, kvi_ring **out)
+{
+    kvi_os_rand *rand = m->local->rand;
+    kvi_ring_params p = {.bits =
+                             m->bootstrap.ring_bits ? m->bootstrap.ring_bits : RING_BITS_DEFAULT,
+                         .policy = m->bootstrap.policy};
+    int err = rand->fill(rand, p.uuid, sizeof p.uuid);
+
+    if (!err)
+        err = kvi_os_rand_numbers(rand, &p.token_seed, 1);
+    if (!err)
+        err = kvi_os_rand_numbers(rand, p.secret, 2);
+    if (err)
+        return err;
+    p.first = (kvi_ring_member){m->cluster->self,
+                                m->local->join.weight,
+                                m->local->join.zone,
+                                m->local->advertise,
+                                0,
+                                false,
+                                false};
+    return kvi_ring_create(m->mem, &p, out);
+}
+
+static int create(kvi_membership *m)
+{
+    kvi_ring *ring;
+    int err = create_ring(m, &ring);
+
+    if (err)
+        return err;
+    if (!kvi_document_write(m, ring)) { /* it comes into force in the next step */
+        kvi_ring_free(ring);
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a ring document");
+    }
+    m->local->join.at = UINT64_MAX;
+    kvi_local_set_why(m->local, "the cluster is being created");
+    return KV_OK;
+}
+
+/* --- unused clusters -------------------------------------------------------------------------- */
+
+bool kvi_bootstrap_is_unused(const kvi_membership *m)
+{
+
+    return m->ring && m->local->has_network && !m->local->gone && !m->cluster->outside &&
+           !kvi_ring_is_used(m->ring) && kvi_ring_member_of(m->ring, m->cluster->self);
+}
+
+/** Returns true if cluster `a` comes before `b` (4). */
+static bool comes_before(const kvi_ring *a, const kvi_ring *b)
+{
+    int rank_a = kvi_ring_is_used(a) ? 2 : kvi_ring_epoch(a) > 1;
+    int rank_b = kvi_ring_is_used(b) ? 2 : kvi_ring_epoch(b) > 1;
+
+    if (rank_a != rank_b)
+        return rank_a > rank_b;
+    return memcmp(kvi_ring_uuid(a), kvi_ring_uuid(b), KVI_WIRE_UUID_LEN) < 0;
+}
+
+bool kvi_bootstrap_may_switch(const kvi_membership *m, const kvi_ring *other)
+{
+
+    return kvi_bootstrap_is_unused(m) &&
+           kvi_ring_first_bits(other) == kvi_ring_first_bits(m->ring) &&
+           comes_before(other, m->ring) && m->decisions->vote_count == 0 &&
+           m->local->port->is_idle(m->local->user) &&
+           !m->local->port->has_data(m->local->user, KVI_KEYSPACE_DEFAULT, KVI_KEYSPACE_TREES) &&
+           !m->local->port->has_data(m->local->user, KVI_KEYSPACE_PLACED_NAMED,
+                                     KVI_KEYSPACE_COPIES);
+}
+
+/* --- asking for admission --------------------------------------------------------------------- */
+
+/** Returns true if a reachable member of this node's cluster has this address. */
+static bool is_ours(const kvi_membership *m, const char *address)
+{
+    uint32_t count = 0;
+    const kvi_ring_member *members = m->ring ? kvi_ring_members(m->ring, &count) : NULL;
+
+    for (uint32_t i = 0; i < count; i++)
+        if (strcmp(members[i].address, address) == 0 &&
+            kvi_local_reaches(m->local, members[i].node_id))
+            return true;
+    return false;
+}
+
+static void ask_seeds(kvi_membership *m)
+{
+    if (m->local->join.proof == 0)
+        m->local->join.proof = KVI_JOIN_BOOTSTRAP;
+    for (uint32_t i = 0; i < m->local->join.seed_count; i++)
+        if (kvi_seeds_is_other(m, i) && !is_ours(m, m->local->join.seeds[i]))
+            kvi_local_send_join(m->local, m->local->join.seeds[i]);
+}
+
+static void ask_silent_members(kvi_membership *m)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(m->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (!kvi_local_reaches(m->local, members[i].node_id))
+            kvi_local_send_join(m->local, members[i].address);
+}
+
+static uint64_t due_ns(const void *module)
+{
+    const kvi_membership *m = module;
+
+    return m->bootstrap.ask_again_at;
+}
+
+static void tick(void *module)
+{
+    kvi_membership *m = module;
+
+    m->bootstrap.ask_again_at = UINT64_MAX;
+    if (!kvi_bootstrap_is_unused(m))
+        return;
+    m->bootstrap.ask_again_at = m->cluster->now_ns + KVI_BOOTSTRAP_UNUSED_PERIOD_NS;
+    if (m->local->next)
+        return;
+    ask_seeds(m);
+    ask_silent_members(m);
+}
+
+const kvi_timer kvi_bootstrap_unused_timer = {.due_ns = due_ns, .run = tick};
+
+/** Asks a node for admission at the address that it has sent. */
+static void ask_back(kvi_membership *m, kvi_slice address)
+{
+    char text[KVI_RING_ADDRESS_MAX + 1];
+
+    if (address.len == 0 || address.len >= sizeof text || memchr(address.data, '\0', address.len))
+        return;
+    memcpy(text, address.data, address.len);
+    text[address.len] = '\0';
+    kvi_local_send_join(m->local, text);
+}
+
+bool kvi_bootstrap_yields(kvi_membership *m, const kvi_wire_join *join)
+{
+    if (join->proof != KVI_JOIN_BOOTSTRAP || join->node_id >= m->cluster->self ||
+        !kvi_bootstrap_is_unused(m) || kvi_ring_epoch(m->ring) != 1)
+        return false;
+    ask_back(m, join->address);
+    return true;
+}
+
+int kvi_bootstrap_open(kvi_membership *m, const kvi_membership_config *config)
+{
+    bool asks = false;
+
+    m->bootstrap = (kvi_bootstrap){.policy = config->policy, .ring_bits = config->ring_bits};
+    for (uint32_t i = 0; i < m->local->join.seed_count; i++)
+        asks |= kvi_seeds_is_other(m, i);
+    if (!asks)
+        return create(m);
+    m->bootstrap.at = m->cluster->now_ns + KVI_BOOTSTRAP_ASK_NS;
+    m->local->join.at = 0;
+    kvi_seeds_begin(m);
+    return KV_OK;
+}
+
+/** Returns true if the silence of the seeds does not show yet that they have no cluster (1, 7). */
+static bool must_ask_again(kvi_membership *m)
+{
+    if (!kvi_seeds_may_hide_cluster(m))
+        return m->bootstrap.rounds < KVI_BOOTSTRAP_ROUNDS;
+    if (!m->bootstrap.warned)
+        kvi_local_log(m->local, KV_LOG_ERROR, "cluster-not-created",
+                      kvi_log_text("error", m->local->why));
+    m->bootstrap.warned = true;
+    return true;
+}
+
+void kvi_bootstrap_tick(kvi_membership *m)
+{
+    uint64_t now = m->cluster->now_ns;
+
+    KVI_ASSERT(!m->ring && m->bootstrap.at != 0);
+    if (m->local->next)
+        return;
+    if (now >= m->bootstrap.at && must_ask_again(m))
+        m->bootstrap.at = now + KVI_BOOTSTRAP_PERIOD_NS;
+    if (now >= m->bootstrap.at) {
+        m->bootstrap.at = 0;
+        if (!create(m))
+            return;
+        kvi_local_set_why(m->local, "%s", kvi_error_detail());
+        kvi_local_log(m->local, KV_LOG_ERROR, "cluster-not-created",
+                      kvi_log_text("error", kvi_error_detail()));
+        m->bootstrap.at = now + KVI_BOOTSTRAP_ASK_NS;
+    }
+    if (now < m->local->join.at)
+        return;
+    ask_seeds(m);
+    if (m->bootstrap.rounds < KVI_BOOTSTRAP_ROUNDS)
+        m->bootstrap.rounds++;
+    m->local->join.at = now + KVI_BOOTSTRAP_PERIOD_NS;
+}
+
+void kvi_bootstrap_join_received(kvi_membership *m, const kvi_wire_join *join)
+{
+    if (m->bootstrap.at != 0 && kvi_seeds_may_hide_cluster(m)) { /* a seed may be corrected now */
+        kvi_seeds_forget_faults(m);
+        m->bootstrap.rounds = 0; /* so the faults that remain are reported before it creates one */
+    }
+    if (m->bootstrap.at == 0 || join->proof != KVI_JOIN_BOOTSTRAP ||
+        join->node_id >= m->cluster->self)
+        return;
+    m->bootstrap.at = m->cluster->now_ns + KVI_BOOTSTRAP_ASK_NS;
+    ask_back(m, join->address);
+}
+
+void kvi_bootstrap_cancel(kvi_membership *m)
+{
+    if (m->bootstrap.at == 0)
+        return;
+    m->bootstrap.at = 0;
+    kvi_local_log(m->local, KV_LOG_WARN, "joins-instead-of-creating",
+                  kvi_log_id("node", m->cluster->self));
+}

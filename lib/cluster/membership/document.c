@@ -1,0 +1,45 @@
+/*
+ * The ring document on the disk of this node. A member keeps it in one record, a client in another
+ * (identity/record.h). adopt.c decides which documents are written, and what follows.
+ */
+#include "cluster/membership/impl.h"
+
+int kvi_document_read(kvi_membership *m, kvi_lsm *lsm, char letter, kvi_ring **out)
+{
+    kvi_buf bytes;
+    int err;
+
+    kvi_buf_init(&bytes, m->mem);
+    err = kvi_record_read(lsm, letter, &bytes);
+    if (!err)
+        err = kvi_ring_decode(m->mem, kvi_buf_slice(&bytes), out);
+    kvi_buf_deinit(&bytes);
+    return err;
+}
+
+/* A store that has had no document in an earlier session may be waiting to join. A session without
+ * a network must not make it a cluster of its own, unless it is used. So the first document stays
+ * in memory. Every request needs a second one, which is written. */
+static bool is_provisional(const kvi_membership *m)
+{
+    return !m->ring && !m->local->has_network && m->identity->stored.incarnation > 1;
+}
+
+bool kvi_document_write(kvi_membership *m, kvi_ring *ring)
+{
+    if (m->local->next)
+        return false;
+    kvi_buf_clear(&m->ring_write.bytes);
+    if (kvi_ring_encode(ring, &m->ring_write.bytes))
+        return false;
+    m->local->next = ring;
+    if (is_provisional(m)) {
+        kvi_record_pretend(m->identity, &m->ring_write);
+        return true;
+    }
+    kvi_record_begin(m->identity,
+                     kvi_ring_member_of(ring, m->cluster->self) ? KVI_RECORD_RING
+                                                                : KVI_RECORD_CLIENT,
+                     &m->ring_write);
+    return true;
+}

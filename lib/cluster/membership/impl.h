@@ -1,0 +1,168 @@
+/*
+ * What only the files of membership/ share; see membership.h. Functions are named after their
+ * files: kvi_adopt_encoded() is in adopt.c.
+ */
+#ifndef KVI_MEMBERSHIP_IMPL_H
+#define KVI_MEMBERSHIP_IMPL_H
+
+#include "cluster/membership/membership.h"
+#include "cluster/port/timer.h"
+
+/* Pause after a failure of kvi_adopt_update_peers(). */
+#define KVI_ADOPT_RETRY_NS (200 * KVI_MS_NS)
+
+/* How long a node asks its seeds for an existing cluster before it creates one (bootstrap.c). */
+#define KVI_BOOTSTRAP_ASK_NS           (3 * KVI_SECOND_NS)
+/* Pause between these requests, and between those of a member of an unused cluster. */
+#define KVI_BOOTSTRAP_PERIOD_NS        (500 * KVI_MS_NS)
+#define KVI_BOOTSTRAP_UNUSED_PERIOD_NS (3 * KVI_SECOND_NS)
+/* It asks at least this often, because its host may not run it for most of that time. */
+#define KVI_BOOTSTRAP_ROUNDS           5u
+/* How long the report counts that a seed is no usable address (seeds.c, 3). */
+#define KVI_SEEDS_INVALID_NS           (10 * KVI_SECOND_NS)
+/* A node that may create a cluster sends this instead of a proof, which it has not received yet. */
+#define KVI_JOIN_BOOTSTRAP             UINT64_C(1)
+
+/** What this folder keeps of each peer; a part of it. */
+typedef struct kvi_peer_membership {
+    /* When to send these again, at the earliest: the ring document; a request for a newer one. */
+    uint64_t ring_at, ask_at;
+    uint64_t sent_epoch, sent_ns; /* the last document that the peer was sent, and when */
+    uint32_t incarnation;         /* the highest one that gossip has reported */
+    uint8_t state;                /* of a member: enum kvi_gossip_state, as last logged */
+} kvi_peer_membership;
+
+static inline kvi_peer_membership *kvi_membership_of(const kvi_membership *m, const kvi_peer *peer)
+{
+    return kvi_peer_part_of(peer, m->part);
+}
+
+/* --- adopting a document ---------------------------------------------------------------------- */
+
+/** Reads the document in the record with this letter. KV_ENOTFOUND, KV_ECORRUPT, KV_EIO. */
+int kvi_document_read(kvi_membership *m, kvi_lsm *lsm, char letter, kvi_ring **out) KVI_NODISCARD;
+/** Starts to write `ring`, a newer document, which comes into force when it is durable. Takes over
+ *  the reference. Returns false if another document is being written, or there is no memory; then
+ *  `ring` still belongs to the caller. */
+bool kvi_document_write(kvi_membership *m, kvi_ring *ring);
+
+/** Completes that write: the document comes into force, unless err says that it is not durable. */
+void kvi_adopt_written(kvi_record_write *w, int err);
+/** Implements kvi_decisions_outlet.decided. */
+int kvi_adopt_decided(kvi_membership *m, kvi_slice document) KVI_NODISCARD;
+/** Passes the members of the ring to peers and gossip, and tells former members that they were
+ *  removed. KV_ENOMEM: peers or gossip lack some members. */
+int kvi_adopt_update_peers(kvi_membership *m);
+/** Calls kvi_adopt_update_peers() again after a failure. */
+extern const kvi_timer kvi_adopt_timer;
+
+/* --- spreading documents ---------------------------------------------------------------------- */
+
+void kvi_spread_open(kvi_membership *m);
+/** Drops all deltas. */
+void kvi_spread_forget(kvi_membership *m);
+/** Keeps the delta from `old`, which may be NULL, to the document that has come into force. Sends
+ *  that to the members if this node has decided on it. */
+void kvi_spread_adopted(kvi_membership *m, const kvi_ring *old);
+/** Sets document to the result of a received delta whose base is this node's document. Returns
+ *  false if there is none. */
+bool kvi_spread_take(kvi_membership *m, kvi_buf *document);
+
+/* --- joining and leaving ---------------------------------------------------------------------- */
+
+/** Returns false if this seed is the node's own address. */
+bool kvi_seeds_is_other(const kvi_membership *m, uint32_t seed);
+/** Names a seed as the reason why there is no ring yet. There is at least one. */
+void kvi_seeds_begin(kvi_membership *m);
+/** Returns true if the seeds are silent for a reason that a cluster behind them would have, too. */
+bool kvi_seeds_may_hide_cluster(const kvi_membership *m);
+/** Forgets what the transport has reported. It reports the faults that remain again. */
+void kvi_seeds_forget_faults(kvi_membership *m);
+
+/** Asks the next seed for admission. */
+void kvi_join_ask_next_seed(kvi_membership *m);
+
+/** A node says that this one is no member. Returns false if that node does not have a newer
+ *  document, and so cannot know. */
+bool kvi_leave_notice_received(kvi_membership *m, uint64_t from);
+/** Reads from the store whether this node was removed in an earlier session. */
+int kvi_leave_open(kvi_membership *m, kvi_lsm *lsm) KVI_NODISCARD;
+/** Returns true if ring is a newer document of this cluster in which this node is no member, or is
+ *  lost. */
+bool kvi_leave_is_removal(const kvi_membership *m, const kvi_ring *ring);
+/** Tells a session of another node, at this address, that it is no member any more. */
+void kvi_leave_notify(kvi_membership *m, uint64_t node, const char *address, uint64_t session_id);
+
+/** This node was told that it is no member any more. Returns true if it joins again instead of
+ *  stopping. */
+bool kvi_rejoin_begin(kvi_membership *m);
+/** Handles a challenge or a refusal, as the answer to a removed node that joins again. */
+void kvi_rejoin_refused(kvi_membership *m, const kvi_wire_join_answer *answer);
+/** Takes note that another ring document is in force. */
+void kvi_rejoin_adopted(kvi_membership *m);
+/** Asks for admission again, unless this node has begun to leave. */
+extern const kvi_timer kvi_rejoin_timer;
+
+/* --- requesting changes ----------------------------------------------------------------------- */
+
+/** Ends the requests that a new ring document fulfils. */
+void kvi_requests_end_fulfilled(kvi_membership *m);
+/** Repeats the request to begin serving. */
+extern const kvi_timer kvi_requests_timer;
+
+/** Handles a voter's answer. Returns false if it is not about a keyspace. */
+bool kvi_spaces_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer);
+/** Ends the requests whose keyspace is in the ring. */
+void kvi_spaces_end_fulfilled(kvi_membership *m);
+/** Repeats the requests for keyspaces, and ends those that are fulfilled or too late. */
+extern const kvi_timer kvi_spaces_timer;
+void kvi_spaces_close(kvi_membership *m);
+
+/** Handles a voter's answer. Returns false if it is not about a plan. */
+bool kvi_plans_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer);
+/** Returns true if a request to leave the cluster is in progress. */
+bool kvi_plans_is_leaving(const kvi_membership *m);
+/** Repeats the requests for plans, and ends those that are fulfilled or hopeless. */
+extern const kvi_timer kvi_plans_timer;
+void kvi_plans_close(kvi_membership *m);
+
+/* --- creating a cluster, and continuing without a majority ------------------------------------ */
+
+/** Starts to create a cluster, for a store that belongs to none. Errors of the random source,
+ *  KV_ENOMEM. */
+int kvi_bootstrap_open(kvi_membership *m, const kvi_membership_config *config) KVI_NODISCARD;
+void kvi_bootstrap_tick(kvi_membership *m);
+/** Looks for another cluster while this one is unused. */
+extern const kvi_timer kvi_bootstrap_unused_timer;
+/** Returns true if this node switches from its unused cluster to that of this document. Reads the
+ *  store. */
+bool kvi_bootstrap_may_switch(const kvi_membership *m, const kvi_ring *other);
+/** Returns true if this node must not admit the joining one, because that may create a cluster,
+ *  too, and takes precedence over this node's unused one. Then asks that node for admission. */
+bool kvi_bootstrap_yields(kvi_membership *m, const kvi_wire_join *join);
+/** Handles a JOIN while this node has no cluster itself. */
+void kvi_bootstrap_join_received(kvi_membership *m, const kvi_wire_join *join);
+/** A member has answered, so there is a cluster: this node does not create one. */
+void kvi_bootstrap_cancel(kvi_membership *m);
+
+/** Records that a member was declared lost, because no majority can decide that. Returns false if a
+ *  majority, or the member, is reachable. If m->lost.writing is set afterwards, done is called when
+ *  the record is durable, or has failed. */
+bool kvi_force_new_record_lost(kvi_membership *m, uint64_t node,
+                               void (*done)(kvi_membership *m, int err));
+/** Sets *survives if this node, opened with KV_RESTORED, continues without the lost majority: then
+ *  it has started to adopt another document in place of ring. KV_EIO, KV_ECORRUPT, KV_ENOMEM,
+ *  KV_EINVAL. */
+int kvi_force_new_open(kvi_membership *m, kvi_lsm *lsm, bool restored, const kvi_ring *ring,
+                       bool *survives) KVI_NODISCARD;
+
+/** Returns when to repeat a request that is sent to a voter now, after this many earlier tries. */
+static inline uint64_t kvi_requests_resend_ns(const kvi_membership *m, unsigned tries)
+{
+    const kvi_cluster *c = m->cluster;
+    uint64_t round_trip_ns = c->round_trip_ns(c->user, kvi_voters_pick(m->decisions, tries));
+
+    return c->now_ns + round_trip_ns + KVI_CHANGE_RESEND_NS;
+}
+
+#endif

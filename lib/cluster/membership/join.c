@@ -1,0 +1,111 @@
+/*
+ * Joins a cluster (membership.h, 4 and 5): asks the seeds for admission, and handles their answers.
+ * As a member, passes the requests of other nodes on to a voter.
+ */
+#include "cluster/decisions/join_proof.h"
+#include "cluster/membership/impl.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+/* Asks the next seed. The pause grows with each round of all seeds, so that those that are gone do
+ * not delay the others. A client that does not listen asks all at once, because each may be the
+ * only way to its node. */
+void kvi_join_ask_next_seed(kvi_membership *m)
+{
+    KVI_ASSERT(!m->ring && m->local->join.seed_count > 0);
+    do {
+        kvi_local_send_join(m->local, m->local->join.seeds[m->local->join.seed_next]);
+        m->local->join.seed_next = (m->local->join.seed_next + 1) % m->local->join.seed_count;
+    } while (m->local->only_connects && m->local->join.seed_next != 0);
+    m->local->join.at =
+        m->cluster->now_ns +
+        kvi_max_u64(KVI_JOIN_PAUSE_NS, m->local->join.pause_ns / m->local->join.seed_count);
+    if (m->local->join.seed_next != 0)
+        return;
+    kvi_peers_forget_strangers(m->local->peers); /* makes room for the nodes that answer now */
+    m->local->join.pause_ns = kvi_backoff_next_ns(KVI_JOIN_BACKOFF, m->local->join.pause_ns);
+}
+
+/* Only the first challenge is answered at once. Seeds in different clusters send different ones, so
+ * each answer would cause the next. After a later challenge, the seed that was asked last is asked
+ * again: the next seed might replace the proof before its cluster has seen it. */
+static void take_challenge(kvi_membership *m, uint64_t proof)
+{
+    kvi_join_request *join = &m->local->join;
+
+    if (proof == join->proof)
+        return;
+    if (join->proof == 0 || join->proof == KVI_JOIN_BOOTSTRAP)
+        join->at = m->bootstrap.ask_again_at = m->cluster->now_ns;
+    else if (!m->ring && join->seed_count > 0)
+        join->seed_next = (join->seed_next + join->seed_count - 1) % join->seed_count;
+    join->proof = proof;
+}
+
+void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_join_answer *answer)
+{
+    bool member = m->ring && !kvi_bootstrap_is_unused(m);
+
+    if (m->cluster->outside && answer->err == KV_ENOENT)
+        kvi_client_refused_by(m->client, from);
+    if (m->cluster->outside)
+        return;
+    if (member && kvi_rejoin_is_asking(m) && answer->err != KV_ENOENT) {
+        if (answer->proof == 0 && answer->err == 0)
+            kvi_adopt_encoded(m, answer->document);
+        else
+            kvi_rejoin_refused(m, answer);
+        return;
+    }
+    if (answer->err == KV_ENOENT && kvi_leave_notice_received(m, from))
+        return;
+    if (member) {
+        m->local->counters.misdirected++; /* late: an earlier answer has admitted this node */
+        return;
+    }
+    kvi_bootstrap_cancel(m);
+    if (answer->proof != 0) {
+        take_challenge(m, kvi_join_respond(answer));
+        return;
+    }
+    if (answer->err == 0) {
+        kvi_adopt_encoded(m, answer->document);
+        return;
+    }
+    kvi_local_set_why(m->local, "%.*s (%s)", (int)answer->detail.len,
+                      (const char *)answer->detail.data, kvi_error_name(answer->err));
+    kvi_local_log(m->local, KV_LOG_WARN, "not-let-in", kvi_log_id("node", m->cluster->self),
+                  kvi_log_text("error", m->local->why));
+}
+
+/** Returns the voter to forward a JOIN to. Joins at the same time go to the same voter, which
+ *  admits them together. If no new document follows, the next voter gets its turn. */
+static uint64_t voter_for_joins(kvi_membership *m)
+{
+    if (m->forwarding_epoch != kvi_ring_epoch(m->ring)) {
+        m->forwarding_epoch = kvi_ring_epoch(m->ring);
+        m->forwarding_since = m->cluster->now_ns;
+    }
+    return kvi_voters_pick(m->decisions, (unsigned)((m->cluster->now_ns - m->forwarding_since) /
+                                                    KVI_CHANGE_RESEND_NS));
+}
+
+void kvi_join_receive(kvi_membership *m, uint64_t from, const kvi_wire_join *join,
+                      const kvi_wire_message *msg)
+{
+    const kvi_peer *peer = kvi_peers_find(m->local->peers, from);
+
+    if (!m->ring)
+        kvi_bootstrap_join_received(m, join);
+    /* A client that has a session here asks only in case this version knows no sessions. */
+    if (!m->ring || join->node_id == m->cluster->self || (peer && peer->client) ||
+        kvi_bootstrap_yields(m, join))
+        return;
+    if (!kvi_local_is_voter(m->local)) {
+        if (from == join->node_id) /* forwarded only once, so never in circles */
+            kvi_local_send(m->local, voter_for_joins(m), msg);
+        return;
+    }
+    if (kvi_changes_queue_join(m->decisions, from, join))
+        kvi_changes_count_refused_join(m->decisions, join->node_id, join->address);
+}

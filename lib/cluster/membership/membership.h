@@ -1,0 +1,244 @@
+/*
+ * The membership of this node in a cluster. It creates a cluster or joins one, adopts new ring
+ * documents (ring/ring.h), and requests changes of the ring. The voters decide on these changes
+ * (decisions/). This contract covers both folders.
+ *
+ * 1. This node adopts a document only if it belongs to its cluster, has a higher epoch, and names
+ *    it as a member. The document is durable here before it is used. Documents are adopted one at a
+ *    time; those that arrive meanwhile are dropped, because they will be sent again. Exceptions: a
+ *    client adopts documents that do not name it, also older ones (clients/), and a member of an
+ *    unused cluster may switch to another cluster (bootstrap.c).
+ * 2. The document of an epoch is decided by a majority of the voters of the previous document, in a
+ *    Paxos register of its own (paxos/). No node proposes to that register, or votes on it, before
+ *    the previous document is durable there. So each epoch has only one document, any majority can
+ *    continue, and a minority changes nothing.
+ * 3. A change is requested from a voter, and from another one if that does not answer. A voter
+ *    applies each request to the newest document, and again to the next one if another change was
+ *    decided first. So a change that was requested from two voters is made once.
+ * 4. A cluster starts to serve when the first request needs it, and it has as many members with
+ *    weight as the default keyspace has replicas. A store without a network needs
+ *    only itself. A node that joins later must prove that messages to its address reach it. It is
+ *    first a member without weight; a plan gives it its weight (decisions/advance.c). If the ring
+ *    is full, its partitions are split first (decisions/changes.c).
+ * 5. A joining node asks its seeds in turn, with back-off, forever. The reason why it is not
+ *    admitted is logged, and reported to waiting requests.
+ * 6. At most KVI_CHANGES_MAX changes wait for a decision; more are refused with KV_EBUSY. A change
+ *    that is not requested again is dropped after KVI_CHANGE_AGE_NS.
+ * 7. A node that was removed or declared lost is told so, and serves no more requests (leave.c).
+ *    Members without data that stop without leaving are removed. If they were only unreachable,
+ *    they join again without intervention (rejoin.c).
+ * 8. A member may return at any address. The voters record its new address in the ring document
+ *    (decisions/addresses.c).
+ * 9. A member that was replaced while it was away returns with its data (decisions/missed.c).
+ * 10. In a large ring no change makes a node talk to all members (spread.c, decisions/delegates.c).
+ * 11. A backup at another address does not replace a node that is running (identity/probation.h).
+ * 12. The first document after a restore skips the epochs and keyspace ids that were lost
+ *     (decisions/skip.h).
+ *
+ * Used by lib/cluster/node; the node's owner thread.
+ */
+#ifndef KVI_MEMBERSHIP_MEMBERSHIP_H
+#define KVI_MEMBERSHIP_MEMBERSHIP_H
+
+#include "cluster/clients/client.h"
+#include "cluster/decisions/decisions.h"
+#include "cluster/membership/requests.h"
+#include "cluster/port/pager.h"
+#include "cluster/port/timer.h"
+#include "system/base/retry.h"
+
+#define KVI_RECORD_LOST_MAX (9u + 8 * KVI_RING_STEPS_MAX) /* bytes */
+#define KVI_SPREAD_DELTAS   4u
+#define KVI_DEPARTED_NS     (30 * KVI_SECOND_NS) /* for a node to learn that it has left */
+
+typedef struct kvi_membership kvi_membership;
+
+/** A cluster that this node will create (bootstrap.c). */
+typedef struct kvi_bootstrap {
+    /* When to create it, unless a seed knows a cluster by then. 0: this node will not create one,
+     * or has created it. */
+    uint64_t at;
+    /* When this member of an unused cluster looks for other clusters again; UINT64_MAX: never. */
+    uint64_t ask_again_at;
+    kvi_ring_policy policy; /* of the default keyspace */
+    uint8_t ring_bits;
+    uint8_t rounds; /* in which the seeds were asked, up to KVI_BOOTSTRAP_ROUNDS */
+    bool warned;    /* the log says why the cluster is not created */
+} kvi_bootstrap;
+
+/** What the transport has reported about the seeds and the members (seeds.c). */
+typedef struct kvi_seeds {
+    uint8_t faults[KVI_SEEDS_MAX]; /* of each seed */
+    uint32_t named;                /* the seed that local->why names */
+    uint64_t invalid_until_ns;
+    /* The last member that has refused the handshake, and the advice that says so. */
+    char refuser[KVI_PEERS_ADDRESS_MAX + 1], refusal[KVI_ERROR_DETAIL_MAX];
+} kvi_seeds;
+
+/** A ring document as the difference to an earlier one (spread.c). */
+typedef struct kvi_delta {
+    uint64_t base; /* the epoch of the earlier one; 0: there is no delta */
+    uint64_t from; /* the node that has sent it */
+    kvi_buf bytes;
+} kvi_delta;
+
+enum kvi_rejoin_state {
+    KVI_REJOIN_NONE,
+    KVI_REJOIN_SEARCHING_DATA, /* scans the store for data */
+    KVI_REJOIN_ASKING,         /* has no data, and asks to be admitted again */
+    KVI_REJOIN_NEVER           /* has data, so it cannot join again */
+};
+
+/** This node was a member without data, and was removed while the others did not reach it
+ *  (rejoin.c). */
+typedef struct kvi_rejoin {
+    enum kvi_rejoin_state state;
+    kvi_pager pager;
+    uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
+    uint32_t asked; /* index in the ring of the member that was asked last */
+    kvi_retry ask;
+} kvi_rejoin;
+
+/** The members that were declared lost while no majority could decide that (force_new.c). */
+typedef struct kvi_lost {
+    uint64_t epoch, nodes[KVI_RING_STEPS_MAX];
+    uint32_t count;
+    uint32_t written; /* number of nodes that are durable */
+    kvi_record_write write;
+    bool writing;
+    void (*done)(kvi_membership *m, int err);
+} kvi_lost;
+
+/** The request that the cluster begin to serve (requests.c). */
+typedef struct kvi_serve_request {
+    bool wanted; /* a client's request waits until the cluster serves */
+    uint64_t id, at;
+    unsigned tries;
+    char why[KVI_ERROR_DETAIL_MAX + 1]; /* why the cluster does not serve yet */
+} kvi_serve_request;
+
+struct kvi_membership {
+    kvi_local *local;
+    kvi_cluster *cluster; /* that of local, like mem */
+    const kvi_mem *mem;
+    kvi_identity *identity;
+    kvi_client *client;
+    kvi_decisions *decisions;
+    kvi_peer_part part; /* kvi_peer_membership (impl.h) */
+
+    /* Adopting and spreading documents. */
+    kvi_ring *ring;              /* cluster->ring, owned */
+    kvi_record_write ring_write; /* of local->next */
+    kvi_timers timers; /* also those of the identity and the decisions; the node runs them */
+    /* When to pass the members to gossip and peers again, after a failure; UINT64_MAX: never. */
+    uint64_t adopt_retry_at;
+    /* Those that have led to this node's last documents, and those that wait; the oldest first. */
+    kvi_delta deltas_made[KVI_SPREAD_DELTAS], deltas_received[KVI_SPREAD_DELTAS];
+    bool members_changed; /* the counters of members and living members are out of date */
+
+    /* Joining and leaving. */
+    kvi_bootstrap bootstrap;
+    kvi_seeds seeds;
+    uint64_t forwarding_epoch, forwarding_since; /* of the first JOIN forwarded in that epoch */
+    kvi_record_write removed_write;
+    uint64_t notify_sender_at; /* when the next former member may be told that it was removed */
+    /* The last members that have left in order, and until when their messages are expected. */
+    uint64_t departed[KVI_RING_STEPS_MAX], departed_until;
+    uint32_t departed_next;
+    kvi_rejoin rejoin;
+    kvi_lost lost;
+
+    /* Requesting changes. */
+    uint64_t next_change_id;
+    kvi_list space_requests; /* kvi_space_request */
+    kvi_list plan_requests;  /* kvi_plan_request */
+    kvi_serve_request serve;
+};
+
+/** The settings of kvi_membership_open(). Strings are copied, everything else is borrowed. */
+typedef struct kvi_membership_config {
+    kvi_lsm *lsm;
+    const char *const *seeds;
+    size_t seed_count;
+    const char *zone;
+    uint16_t weight;
+    bool restored;          /* KV_RESTORED: may continue without a lost majority (force_new.c) */
+    bool create;            /* if the store belongs to no cluster, creates one instead of joining */
+    kvi_ring_policy policy; /* of the default keyspace of a new cluster */
+    uint8_t ring_bits;      /* log2 of the number of partitions of a new cluster; 0: 10 */
+} kvi_membership_config;
+
+/** Returns the outlet by which m takes the results of decisions. */
+kvi_decisions_outlet kvi_membership_outlet(kvi_membership *m);
+/** Initializes m, before any other call. Borrows client and decisions, which are initialized. */
+void kvi_membership_init(kvi_membership *m, kvi_client *client, kvi_decisions *decisions);
+/** Reads the ring document of the store; if there is none, starts to create or join a cluster.
+ *  Waits for the disk, so only called when the node is opened. */
+int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config) KVI_NODISCARD;
+/** Ends all requests with KV_ECANCELED, and frees the memory of m. No write of a record may be in
+ *  progress. */
+void kvi_membership_close(kvi_membership *m);
+
+/** Handles a JOIN: queues it if this node is a voter, or else forwards it to one. */
+void kvi_join_receive(kvi_membership *m, uint64_t from, const kvi_wire_join *join,
+                      const kvi_wire_message *msg);
+/** Handles a JOIN_ANSWER message. */
+void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_join_answer *answer);
+/** Sends this node's document to a member or a client that has the one of this epoch; 0: none. */
+void kvi_spread_send(kvi_membership *m, uint64_t node, uint64_t epoch);
+/** Handles an encoded document of another node: decodes it, and adopts it if this node may. */
+void kvi_adopt_encoded(kvi_membership *m, kvi_slice document);
+/** Handles a RING_DELTA message: passes it on, and keeps it for kvi_adopt_delta(). */
+void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_delta *delta);
+/** Adopts the document of a delta that has waited for the current one, if there is any. */
+void kvi_adopt_delta(kvi_membership *m);
+/** Handles a voter's answer to a change that this node has requested. */
+void kvi_requests_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer);
+/** Ends the requests about plans that are fulfilled. */
+void kvi_plans_end_fulfilled(kvi_membership *m);
+/** Takes note of the epoch in an envelope of a member. If that is not the epoch of this node, asks
+ *  for the newer document, or sends it. */
+void kvi_spread_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch);
+
+/** Takes note that an envelope of a client has arrived. Sends the client the ring document if it
+ *  has an older one. */
+void kvi_spread_to_client(kvi_membership *m, const kvi_wire_header *h);
+
+/** Returns true if an envelope is the answer to an inquiry (identity/inquiry.h), and then handles
+ *  it. address: of the sender; "": unknown. */
+bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
+                                kvi_wire_reader messages);
+
+/** Handles a report of kv_connect_failed(). */
+void kvi_membership_connect_failed(kvi_membership *m, const char *address, int err,
+                                   const char *why);
+/** Takes note that a message has arrived from this address, so it refuses no handshake. */
+void kvi_membership_heard(kvi_membership *m, const char *address);
+
+/** Asks the voters to let the cluster serve, because a request needs it. */
+void kvi_membership_want_serving(kvi_membership *m);
+/** Starts a request for a keyspace. ask->done() may be called from inside. */
+void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
+
+/* --- functions named after their files -------------------------------------------------------- */
+
+/** Returns true if this node is a member of a cluster that was never used. */
+bool kvi_bootstrap_is_unused(const kvi_membership *m);
+/** Returns true while this node, which was removed as a member without data, asks to be admitted
+ *  again. */
+bool kvi_rejoin_is_asking(const kvi_membership *m);
+/** Returns true if the notice that this node was removed has a valid proof (leave.c, 4). */
+bool kvi_leave_is_proved(const kvi_membership *m, const kvi_wire_join_answer *answer);
+/** Ends the membership of this node: it is no member by the document of this epoch. */
+void kvi_leave_removed(kvi_membership *m, uint64_t epoch);
+/** Tells the sender of an envelope that it was removed, if it was a member once. address: where it
+ *  is; "": unknown. */
+void kvi_leave_notify_sender(kvi_membership *m, const kvi_wire_header *h, const char *address);
+/** Starts a request about a plan. ask->done() may be called from inside. */
+void kvi_plans_request(kvi_membership *m, kvi_plan_request *ask);
+/** Counts and logs the state of a member, if it has changed since the last call. */
+void kvi_members_report_change(kvi_membership *m, kvi_peer *peer);
+/** Updates a peer from the record that gossip has of it, and reports a change of its state. */
+void kvi_members_follow_gossip(kvi_membership *m, kvi_peer *peer);
+
+#endif

@@ -1,0 +1,282 @@
+/*
+ * Requests about plans to change the ring (requests.h). The requesting node sends each to the
+ * voters repeatedly, until it is fulfilled or the timeout has passed. decisions/plan.c is the side
+ * of the voter.
+ */
+#include <stdio.h>
+
+#include "cluster/membership/impl.h"
+#include "cluster/port/role.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+static void end(kvi_plan_request *ask, int err)
+{
+    kvi_list_remove(&ask->link);
+    ask->err = kvi_error_code(err);
+    (void)snprintf(ask->detail, sizeof ask->detail, "%s", err ? kvi_error_detail() : "");
+    ask->done(ask);
+}
+
+/** Renews the plan by which this node leaves, if the ring has changed since. A leaving node repeats
+ *  its request until it is no member any more. */
+static void renew_leave(kvi_membership *m, kvi_plan_request *ask)
+{
+    if (ask->plan.plan != 0 && ask->plan.epoch == kvi_ring_epoch(m->ring))
+        return;
+    ask->plan.epoch = kvi_ring_epoch(m->ring);
+    ask->plan.plan = kvi_rng_next(&m->cluster->rng) | 1;
+}
+
+static void send(kvi_membership *m, kvi_plan_request *ask)
+{
+    kvi_wire_message msg = {.kind = KVI_WIRE_PLAN};
+    uint64_t voter = kvi_voters_pick(m->decisions, ask->tries++);
+    int err = KV_OK;
+
+    ask->resend_at = kvi_requests_resend_ns(m, ask->tries - 1);
+    if (ask->what == KVI_PLAN_REQUEST_LEAVE && kvi_ring_target(m->ring))
+        return; /* waits for the plan in progress, its own or another */
+    if (ask->what == KVI_PLAN_REQUEST_LEAVE)
+        renew_leave(m, ask);
+    msg.u.plan = ask->plan;
+    if (voter == m->cluster->self)
+        err = kvi_changes_queue_plan(m->decisions, 0, &ask->plan);
+    else
+        kvi_local_send(m->local, voter, &msg);
+    if (err)
+        (void)snprintf(ask->detail, sizeof ask->detail, "%s", kvi_error_detail());
+}
+
+/** Returns true if the request is fulfilled. */
+static bool is_done(const kvi_membership *m, const kvi_plan_request *ask)
+{
+    const kvi_ring *ring = m->ring;
+
+    if (ask->what == KVI_PLAN_REQUEST_LEAVE)
+        return m->local->gone;
+    if (!ring || m->local->next)
+        return false;
+    if (ask->what == KVI_PLAN_REQUEST_PROGRESS)
+        return kvi_progress_all_reported(m->decisions, ask->begun_at);
+    return ask->granted ||
+           (ask->plan.what == KVI_WIRE_PLAN_BEGIN && kvi_ring_plan_id(ring) == ask->plan.plan);
+}
+
+/** Returns the error of a leaving node whose timeout has passed while a plan is in progress. */
+static int leave_timeout_error(const kvi_membership *m)
+{
+    char why[KVI_BLOCKER_TEXT_MAX] = "all members can be reached";
+    kvi_blocker blocker;
+
+    if (kvi_progress_find_blocker(m->decisions, NULL, 0, &blocker) > 0)
+        (void)kvi_obstacle_explain(m->decisions, &blocker, why, sizeof why);
+    return kvi_error_set(KV_EUNAVAILABLE,
+                         "the time-out is over, but the change of the ring continues: %s", why);
+}
+
+static void end_recorded(kvi_plan_request *ask, int err)
+{
+    if (err)
+        end(ask, kvi_error_set(err,
+                               "no majority of the cluster's voters can be reached, and this store "
+                               "could not record the declaration: %s",
+                               kvi_error_name(err)));
+    else
+        end(ask,
+            kvi_error_set(KV_EUNAVAILABLE,
+                          "no majority of the cluster's voters can be reached, so only this store "
+                          "has recorded the declaration; if the others are lost for good, declare "
+                          "them lost too, and open the store again with KV_RESTORED"));
+}
+
+/** Ends the request when the record of lost nodes is durable, because its answer says that the loss
+ *  is recorded. */
+static void end_when_recorded(const kvi_membership *m, kvi_plan_request *ask)
+{
+    ask->awaits_record = true;
+    if (!m->lost.writing)
+        end_recorded(ask, KV_OK);
+}
+
+/** Ends the requests that have waited for the record of lost nodes. err: result of the write. */
+static void loss_recorded(kvi_membership *m, int err)
+{
+    kvi_list *l = m->plan_requests.next;
+
+    while (l != &m->plan_requests) {
+        kvi_plan_request *ask = KVI_CONTAINER_OF(l, kvi_plan_request, link);
+
+        l = l->next;
+        if (ask->awaits_record)
+            end_recorded(ask, err);
+    }
+}
+
+/** If the request declares a member lost, and no majority is left to decide that, records it
+ *  (force_new.c). Returns true if it has. */
+static bool record_loss(kvi_membership *m, const kvi_plan_request *ask)
+{
+    uint64_t node;
+
+    return ask->what == KVI_PLAN_REQUEST_CHANGE && kvi_plan_declares_lost(&ask->plan, &node) &&
+           kvi_force_new_record_lost(m, node, loss_recorded);
+}
+
+static void end_timed_out(kvi_membership *m, kvi_plan_request *ask)
+{
+    char why[KVI_ERROR_DETAIL_MAX + 1];
+
+    (void)snprintf(why, sizeof why, "%s", ask->detail);
+    if (!m->ring)
+        end(ask, kvi_error_set(KV_EUNAVAILABLE, "this node is not a member of a cluster: %s",
+                               m->local->why));
+    else if (ask->what == KVI_PLAN_REQUEST_LEAVE && kvi_ring_target(m->ring))
+        end(ask, leave_timeout_error(m));
+    else if (ask->what == KVI_PLAN_REQUEST_PROGRESS)
+        end(ask, KV_OK); /* with the reports that have arrived */
+    else if (record_loss(m, ask))
+        end_when_recorded(m, ask);
+    else
+        end(ask, kvi_error_set(KV_EUNAVAILABLE, "%s",
+                               why[0] ? why : "no voter of the cluster answered in time"));
+}
+
+/** Returns true if the request cannot succeed now, because too few voters are alive. A leaving node
+ *  waits for them. */
+static bool lacks_living_majority(const kvi_membership *m, kvi_plan_request *ask)
+{
+    if (!m->ring || ask->what != KVI_PLAN_REQUEST_CHANGE ||
+        !kvi_voters_check_majority(m->decisions))
+        return false;
+    (void)snprintf(ask->detail, sizeof ask->detail, "%s", kvi_error_detail());
+    return true;
+}
+
+static void ask_tick(kvi_membership *m, kvi_plan_request *ask)
+{
+    uint64_t now = m->cluster->now_ns;
+
+    if (ask->awaits_record)
+        return;
+    if (is_done(m, ask))
+        end(ask, KV_OK);
+    else if (m->local->gone)
+        end(ask, kvi_error_set(KV_EUNAVAILABLE, "%s", m->local->why));
+    else if (now >= ask->deadline || lacks_living_majority(m, ask))
+        end_timed_out(m, ask);
+    else if (m->ring && now >= ask->resend_at && ask->what != KVI_PLAN_REQUEST_PROGRESS)
+        send(m, ask);
+}
+
+void kvi_plans_request(kvi_membership *m, kvi_plan_request *ask)
+{
+    uint64_t now = m->cluster->now_ns;
+
+    KVI_ASSERT(ask->timeout_ns > 0);
+    kvi_list_push_back(&m->plan_requests, &ask->link);
+    ask->begun_at = ask->resend_at = now;
+    ask->deadline = ask->timeout_ns > UINT64_MAX - now ? UINT64_MAX : now + ask->timeout_ns;
+    ask->plan.id = ++m->next_change_id;
+    ask->tries = 0;
+    ask->granted = ask->awaits_record = false;
+    ask->detail[0] = '\0';
+    if (ask->what == KVI_PLAN_REQUEST_CHANGE &&
+        kvi_role_check(m->cluster, KV_ROLE_ADMIN, "change the ring")) {
+        end(ask, KV_EACCES);
+        return;
+    }
+    if (ask->what == KVI_PLAN_REQUEST_LEAVE && m->cluster->outside && !m->local->gone)
+        kvi_client_leave(m->client);
+    if (ask->what == KVI_PLAN_REQUEST_PROGRESS)
+        kvi_progress_poll_now(m->decisions);
+    ask_tick(m, ask);
+}
+
+/** Returns true if the request may succeed later, or at another voter. */
+static bool may_succeed_later(const kvi_plan_request *ask, int err)
+{
+    return err == KV_EUNAVAILABLE ||
+           (ask->what == KVI_PLAN_REQUEST_LEAVE && (err == KV_ECONFLICT || err == KV_EBUSY));
+}
+
+bool kvi_plans_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer)
+{
+    KVI_LIST_EACH(l, &m->plan_requests) {
+        kvi_plan_request *ask = KVI_CONTAINER_OF(l, kvi_plan_request, link);
+
+        if (ask->plan.id != answer->id)
+            continue;
+        (void)snprintf(ask->detail, sizeof ask->detail, "%.*s", (int)answer->detail.len,
+                       answer->detail.len > 0 ? (const char *)answer->detail.data : "");
+        ask->granted |= answer->err == 0;
+        if (answer->err == 0 && is_done(m, ask)) /* otherwise when the document is here, too */
+            end(ask, KV_OK);
+        else if (answer->err != 0 && !may_succeed_later(ask, answer->err))
+            end(ask,
+                kvi_error_set(answer->err, "%.*s", (int)answer->detail.len,
+                              answer->detail.len > 0 ? (const char *)answer->detail.data : ""));
+        return true;
+    }
+    return false;
+}
+
+void kvi_plans_end_fulfilled(kvi_membership *m)
+{
+    kvi_list *l = m->plan_requests.next;
+
+    while (l != &m->plan_requests) {
+        kvi_plan_request *ask = KVI_CONTAINER_OF(l, kvi_plan_request, link);
+
+        l = l->next;
+        if (is_done(m, ask))
+            end(ask, KV_OK);
+    }
+}
+
+bool kvi_plans_is_leaving(const kvi_membership *m)
+{
+    KVI_LIST_EACH(l, &m->plan_requests)
+        if (KVI_CONTAINER_OF(l, kvi_plan_request, link)->what == KVI_PLAN_REQUEST_LEAVE)
+            return true;
+    return false;
+}
+
+static uint64_t due_ns(const void *module)
+{
+    const kvi_membership *m = module;
+    uint64_t first = UINT64_MAX;
+
+    KVI_LIST_EACH(l, &m->plan_requests) {
+        const kvi_plan_request *ask = KVI_CONTAINER_OF(l, kvi_plan_request, link);
+
+        if (ask->awaits_record)
+            continue;
+        first = kvi_min_u64(first, ask->deadline);
+        if (m->ring && ask->what != KVI_PLAN_REQUEST_PROGRESS)
+            first = kvi_min_u64(first, ask->resend_at);
+    }
+    return first;
+}
+
+static void tick(void *module)
+{
+    kvi_membership *m = module;
+    kvi_list *l = m->plan_requests.next;
+
+    while (l != &m->plan_requests) {
+        kvi_plan_request *ask = KVI_CONTAINER_OF(l, kvi_plan_request, link);
+
+        l = l->next;
+        ask_tick(m, ask);
+    }
+}
+
+const kvi_timer kvi_plans_timer = {.due_ns = due_ns, .run = tick, .follows = true};
+
+void kvi_plans_close(kvi_membership *m)
+{
+    while (!kvi_list_empty(&m->plan_requests))
+        end(KVI_LIST_FIRST(&m->plan_requests, kvi_plan_request, link),
+            kvi_error_set(KV_ECANCELED, "the store is being closed"));
+}

@@ -1,0 +1,76 @@
+/*
+ * Requests to change the ring: to create a keyspace, to begin or abort a plan, to declare a member
+ * lost, or to remove this node. Another request asks all members for their progress with a plan.
+ *
+ * A request belongs to the requester, which must keep it, and not change it, until done() is
+ * called. done() is called once, on the node's owner thread; if the node closes, with KV_ECANCELED.
+ */
+#ifndef KVI_MEMBERSHIP_REQUESTS_H
+#define KVI_MEMBERSHIP_REQUESTS_H
+
+#include "cluster/ring/ring.h"
+#include "cluster/wire/message.h"
+#include "system/base/error.h"
+#include "system/base/list.h"
+
+/** Finds a named keyspace, or creates it. Ends when it is in the ring document of this node, or
+ *  with an error: KV_ECONFLICT (it has another policy), KV_ETOOBIG (there are too many),
+ *  KV_EUNAVAILABLE (no majority of the voters answered in time).
+ *
+ *  Or drops it. That ends when it is no longer in the ring document of this node, or with an error:
+ *  KV_ENOENT (it was not in there), KV_ENOTSUP (a member is too old), KV_EUNAVAILABLE. */
+typedef struct kvi_space_request {
+    kvi_list link;
+    bool drop;
+    const char *name;              /* borrowed */
+    const kvi_ring_policy *policy; /* borrowed. NULL: any; a new keyspace gets the default's */
+    uint64_t timeout_ns;           /* from the start of the request; not 0 */
+    int err;                       /* out */
+    uint32_t id;                   /* out */
+    kvi_ring_policy found;         /* out: the policy that the keyspace has */
+    char detail[KVI_ERROR_DETAIL_MAX + 1]; /* out: of err */
+    void (*done)(struct kvi_space_request *s);
+    /* private */
+    uint64_t deadline, resend_at, change_id;
+    unsigned tries;
+} kvi_space_request;
+
+/** The kinds of requests about a plan. */
+enum kvi_plan_request_kind {
+    /** Begins or aborts a plan, or declares a member lost. Ends when that is decided, and this node
+     *  has adopted the document. */
+    KVI_PLAN_REQUEST_CHANGE,
+    /** Removes this node from the ring. Ends when it is no member any more. */
+    KVI_PLAN_REQUEST_LEAVE,
+    /** Asks the members for their progress. Ends when all members that this node can reach have
+     *  answered, or after the timeout. */
+    KVI_PLAN_REQUEST_PROGRESS
+};
+
+/**
+ * A request about a plan to change the ring. Errors:
+ *
+ *   KV_EUNAVAILABLE  the timeout has passed, or no majority of the voters is alive. The change may
+ *                    still be made later
+ *   KV_ECONFLICT     the ring has changed since the plan was made
+ *   KV_EBUSY         another plan is in progress, or the plan is complete and cannot be aborted
+ *   KV_EINVAL, KV_ENOENT, KV_ETOOBIG, KV_ENOTSUP  the change is not possible
+ */
+typedef struct kvi_plan_request {
+    kvi_list link;
+    enum kvi_plan_request_kind what;
+    /* Set by the requester, except id. To leave, only what and steps are needed. The steps are
+     * borrowed. */
+    kvi_wire_plan plan;
+    uint64_t timeout_ns;                   /* from the start of the request; not 0 */
+    int err;                               /* out */
+    char detail[KVI_ERROR_DETAIL_MAX + 1]; /* out: of err */
+    void (*done)(struct kvi_plan_request *ask);
+    /* private */
+    uint64_t begun_at, deadline, resend_at;
+    unsigned tries;
+    bool granted;       /* a voter has answered that the change is decided */
+    bool awaits_record; /* ends when the record of lost nodes is written (force_new.c) */
+} kvi_plan_request;
+
+#endif

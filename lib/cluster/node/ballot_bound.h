@@ -1,0 +1,34 @@
+/*
+ * Stores the bound below which this replica promises ballots without a sync
+ * (replica/ballot_floor.h), as one of the node's own records. A node that has never voted on a
+ * register has no such record.
+ *
+ * Functions of the node's owner thread.
+ */
+#ifndef KVI_NODE_BALLOT_BOUND_H
+#define KVI_NODE_BALLOT_BOUND_H
+
+#include "cluster/identity/identity.h"
+
+typedef struct kvi_ballot_bound {
+    kvi_identity *identity;
+    kvi_record_write write; /* its bytes are the newest record; empty: there is none */
+    uint32_t written;       /* the bound in these bytes, durable or not */
+    bool busy;
+    uint64_t retry_ns; /* after a failure, no write begins before this time */
+    kvi_unwritten unwritten;
+} kvi_ballot_bound;
+
+void kvi_ballot_bound_init(kvi_ballot_bound *b, kvi_identity *identity);
+/** No write may be in progress. */
+void kvi_ballot_bound_deinit(kvi_ballot_bound *b);
+
+/** Makes the stored bound the floor of this session. May wait for the disk. KV_ECORRUPT, KV_EIO,
+ *  KV_ENOMEM. */
+int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm) KVI_NODISCARD;
+
+/** Writes a higher bound, and sets kvi_cluster.ballots.bound when it is durable. Does nothing while
+ *  another one is being written, and for a second after a failure: the caller asks again. */
+void kvi_ballot_bound_raise(kvi_ballot_bound *b, uint32_t bound);
+
+#endif

@@ -1,0 +1,111 @@
+/*
+ * Cluster time: the wall-clock time by which a node issues timestamps, expires values and judges
+ * how old objects are. It is the time of the node's own clock, unless the other nodes' clocks show
+ * that this one is wrong (vclock/clock_select.h).
+ *
+ * 1. Nodes ask each other for the time with CLOCK messages (wire/node_format.h): soon after they
+ *    meet, seldom after that, and at once when a clock was set. The round trip bounds the error.
+ * 2. If the clocks do not agree on a time, cluster->wall_ms is the earliest time that is possible,
+ *    and wall_ms + apart_ms the latest. So no timestamp lies in the future, and no value expires
+ *    early.
+ * 3. A node that has just started knows nothing of the other clocks. It asks each member that it
+ *    hears from. Its time is checked once it agrees with more than half of the clocks, or is
+ *    taken from a node that has checked its own, or all members have answered. From then on, a
+ *    member that has not answered yet counts as agreeing. Until then:
+ *    - Requests to strong keyspaces wait while a living member has not answered. Once one member
+ *      has answered, each other one is awaited for at most KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS.
+ *    - In other keyspaces, writes that depend on the time wait, and so do responses with a value
+ *      that expires. They wait for at most KVI_CLUSTER_TIME_WAIT_NS after a member's first message.
+ *    - Timestamps continue from those of the last session, however far behind the clock is.
+ * 4. Members without data are not asked, because they are programs on any machine. For the same
+ *    reason, their own clock and that of a client have no vote once another node has answered.
+ *    Nodes whose version does not know CLOCK are not asked either. A distant member
+ *    (peers/neighbours.h) is asked only when this node meets it and does not know the time
+ *    yet, or if it is a source of this client.
+ * 5. A store without other nodes uses its own clock.
+ * 6. A change between right, wrong and disputed is logged once it has lasted for
+ *    KVI_CLUSTER_TIME_LOG_NS.
+ * 7. The expiry of a value is beyond doubt if the time is checked and two clocks have agreed on it,
+ *    or if no other member has a vote. Otherwise the time may be wrong by any amount, but it is
+ *    *steady* since it last jumped, and since a member with an unknown clock was last heard. A
+ *    value that was written for no longer than that is older than its lifetime, or has its expiry
+ *    from this time.
+ *
+ * All functions run on the node's owner thread.
+ */
+#ifndef KVI_NODE_CLUSTER_TIME_H
+#define KVI_NODE_CLUSTER_TIME_H
+
+#include "cluster/node/node.h"
+#include "cluster/peers/peers.h"
+#include "cluster/port/timer.h"
+#include "cluster/vclock/clock_select.h"
+
+#define KVI_CLUSTER_TIME_CHECK_NS          KVI_SECOND_NS       /* between checks for nodes to ask */
+#define KVI_CLUSTER_TIME_IDLE_CHECK_NS     (5 * KVI_SECOND_NS) /* the same while nothing changes */
+/* Pause between two requests to one node. */
+#define KVI_CLUSTER_TIME_REQUEST_NS        (20 * KVI_SECOND_NS)
+#define KVI_CLUSTER_TIME_WAIT_NS           KVI_SECOND_NS
+#define KVI_CLUSTER_TIME_LOG_NS            (3 * KVI_SECOND_NS)
+/* Answers with a longer round trip are ignored. */
+#define KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS (5 * KVI_SECOND_NS)
+/* The own clock counts as set if it has changed by more than this. */
+#define KVI_CLUSTER_TIME_JUMP_MS           INT64_C(500)
+/* The error of a measurement grows by 1 ms in this many ms. */
+#define KVI_CLUSTER_TIME_DRIFT             2000
+
+/** What this node knows of a member's clock; a part of its peer. */
+typedef struct kvi_peer_clock {
+    bool known;          /* it has answered with its time */
+    kvi_clock_vote vote; /* its clock */
+    bool sure;           /* it knows the cluster time */
+    int64_t sure_ms;     /* the cluster time, as a vote */
+    uint64_t at_ns;      /* when it answered */
+    kvi_retry ask;
+    bool waited;         /* its first message has started a wait for the time */
+    uint64_t awaited_ns; /* since when it is alive and has not answered; 0: it is not */
+} kvi_peer_clock;
+
+typedef struct kvi_cluster_time {
+    kvi_peer_part part;
+    kvi_clock_select wall;
+    int64_t own_ms;       /* this node's own vote (vclock/clock_select.h) */
+    int64_t suspended_ms; /* kvi_os_boot_ns() minus kvi_os_mono_ns(): how long the machine was
+                         suspended */
+    bool answered;        /* a member has told its time */
+    bool checked;         /* invariant 3 */
+    uint64_t steady_ns;   /* since when the time is steady (invariant 7) */
+    int64_t judged_ms;    /* the cluster time by the last verdict, as a vote */
+    uint64_t due_ns;
+    enum kvi_clock_select_state logged; /* the state that was last logged */
+    uint64_t changed_ns;                /* when wall.state last changed */
+} kvi_cluster_time;
+
+static inline kvi_peer_clock *kvi_cluster_time_of(const kvi_cluster_time *t, const kvi_peer *peer)
+{
+    return kvi_peer_part_of(peer, t->part);
+}
+
+/** Updates cluster->wall_ms and apart_ms, after cluster->now_ns was set. */
+void kvi_cluster_time_update(kvi_node *n);
+
+/** Implements kvi_cluster.time_trust. */
+enum kvi_time_trust kvi_cluster_time_judge_trust(void *user);
+
+/** Implements kvi_cluster.sure_lifetime_ms. */
+int64_t kvi_cluster_time_sure_lifetime_ms(void *user);
+
+/** Handles a sign of life of a member. Its first one starts the wait of invariant 3. */
+void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer);
+/** Asks a member for its time, now that its features are known. */
+void kvi_cluster_time_request(kvi_node *n, kvi_peer *peer);
+void kvi_cluster_time_receive(kvi_node *n, uint64_t from, const kvi_wire_clock *m);
+
+/** Asks the members for their time, and judges the clocks. Its module is the kvi_node. */
+extern const kvi_timer kvi_cluster_time_timer;
+
+/** Returns how far this node's clock is ahead of the others' and behind them. Both can be above 0
+ *  if the clocks do not agree on a time. 0 and 0: this clock is right. */
+void kvi_cluster_time_clock_offset(const kvi_node *n, uint64_t *ahead_ms, uint64_t *behind_ms);
+
+#endif

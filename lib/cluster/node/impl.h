@@ -1,0 +1,204 @@
+/*
+ * The internal state of a node, shared only by the files of this folder. Everything in it belongs
+ * to the owner thread, except what is atomic or has a lock of its own (posts, mailbox, storage's
+ * finished jobs, wake).
+ */
+#ifndef KVI_NODE_IMPL_H
+#define KVI_NODE_IMPL_H
+
+#include <stdatomic.h>
+
+#include "cluster/gossip/gossip.h"
+#include "cluster/identity/watermarks.h"
+#include "cluster/membership/membership.h"
+#include "cluster/node/ballot_bound.h"
+#include "cluster/node/cluster_time.h"
+#include "cluster/node/mailbox.h"
+#include "cluster/node/node.h"
+#include "cluster/node/transport_allocator.h"
+#include "cluster/peers/peers.h"
+#include "cluster/repair/reclaim.h"
+#include "cluster/repair/restored.h"
+#include "cluster/repair/scrub.h"
+#include "cluster/repair/table_repair.h"
+#include "cluster/storage/storage.h"
+#include "system/base/meter.h"
+#include "system/os/notifier.h"
+#include "system/os/thread.h"
+
+/** A write of a number to one of the node's own records. Its bytes are reserved when the node is
+ *  opened, so it cannot fail for lack of memory. */
+typedef struct kvi_number_write {
+    kvi_record_write base;
+    uint64_t number;
+    bool busy;
+} kvi_number_write;
+
+#define KVI_NODE_REFUSAL_KINDS 17u /* kinds of refusals that are logged: stats.c */
+
+typedef struct kvi_node_refusal {
+    uint64_t logged, next_ns; /* refusals that are logged already; when to log further ones */
+} kvi_node_refusal;
+
+/** Whether requests need a member that was not heard from yet; a part of its peer. */
+typedef struct kvi_peer_need {
+    bool wanted;             /* see kvi_node_ping_needed() */
+    uint64_t ping_needed_at; /* when a request may ask for the next ping */
+} kvi_peer_need;
+
+struct kvi_node {
+    kvi_effects effects; /* the port of replication and the coordinator */
+    const kvi_os_env *env;
+    kvi_cluster cluster;
+    kvi_timers timers;
+    kv_transport transport;
+    bool has_transport, listens;
+    _Atomic bool started; /* the transport is started; threads that wake the owner read it, too */
+    kv_host host;
+    kvi_transport_allocator lender; /* the allocator in `host` */
+    kvi_mem peer_mem;               /* charges the memory of peers to the store's budget */
+    kvi_meter meter; /* the same for requests, replication, gossip and received messages */
+    char *advertise; /* "": there is no transport */
+    kvi_mailbox mailbox;
+    kvi_peers peers;
+    kvi_peer_part needs; /* kvi_peer_need */
+    kvi_storage storage;
+    kvi_gossip *gossip;
+    kvi_gossip_port gossip_port;
+    kvi_replication *replication;
+    kvi_coordinator *coordinator;
+    kvi_local local;
+    kvi_identity identity;
+    kvi_client client;
+    kvi_decisions decisions;
+    kvi_membership membership;
+    kvi_table_repair table_repair;
+    kvi_scrub scrub;
+    kvi_reclaim reclaim;
+    kvi_restored restored;
+    kvi_remote remote;
+    kvi_watermarks watermarks;
+    kvi_cluster_time clocks;
+    kvi_node_stats *figures; /* may be NULL */
+    kvi_node_refusal refusals[KVI_NODE_REFUSAL_KINDS];
+    uint64_t refusals_logged;                       /* the sum of their `logged` */
+    char refused_from[KVI_MAILBOX_ADDRESS_MAX + 1]; /* sender of the last refused message */
+    kvi_number_write hlc_write, incarnation_write;
+    kvi_ballot_bound ballot_bound;
+    uint32_t incarnation_wanted;
+    uint64_t raise_at;       /* when a new tombstone generation may raise the incarnation again */
+    bool wanted;             /* some peer is marked as wanted: see kvi_node_ping_needed() */
+    bool neighbours_current; /* they were chosen by the ring document in force */
+    kvi_buf whole;           /* an envelope reassembled from fragments */
+    void (*after_step)(void *user);
+    bool (*callbacks_due)(void *user);
+    bool flush_due; /* the last iteration has left its messages to the next one */
+    void *user;
+    bool stepping, closing;
+    bool ephemeral; /* the store ends with the process, so nothing needs to be saved */
+
+    kvi_os_mutex *posts_lock, own_lock; /* the first points to the second, or is borrowed */
+    kvi_list posts;
+    atomic_bool any_posts; /* that list is not empty; the owner reads it without the lock */
+    kvi_os_notifier wake;
+    kvi_os_thread thread;
+    bool threaded; /* `thread` runs */
+    _Atomic bool stop;
+    _Atomic bool asleep;   /* the owner may be waiting, so other threads have to wake it */
+    _Atomic bool draining; /* the node closes, and waits for `wake` instead of the transport */
+};
+
+/* step.c */
+
+/** Returns true if a post has not begun to run. */
+bool kvi_node_has_posts(kvi_node *n);
+/** Updates cluster->now_ns, wall_ms and apart_ms. */
+void kvi_node_update_time(kvi_node *n);
+/** Adds the timers of all modules to n->timers. The modules must exist. */
+void kvi_node_timers_init(kvi_node *n);
+/** Returns when the first of n->timers is due, monotonic ns; UINT64_MAX: never. */
+uint64_t kvi_node_timers_next(kvi_node *n);
+/** Calls kvi_timers_check(), if no completed storage request has invalidated the timers. */
+void kvi_node_timers_check(const kvi_node *n);
+/** Runs one iteration, without the transport's step. Returns true if there was any work. */
+bool kvi_node_iterate(kvi_node *n);
+/** Runs the node while it closes, until all effects have completed. */
+void kvi_node_drain(kvi_node *n);
+/** Hands all messages that were sent in this step to the transport. */
+void kvi_node_flush(kvi_node *n);
+
+/* saved_state.c */
+
+/** Saves the Merkle trees. These are the last writes of a node that closes: nothing else is in
+ *  progress. */
+void kvi_node_save_trees(kvi_node *n);
+/** Reads the saved Merkle trees, before the node runs. May wait for the disk. KV_ENOMEM. */
+int kvi_node_restore_trees(kvi_node *n, kvi_lsm *lsm) KVI_NODISCARD;
+/** Reads the saved generations of partitions, before any message is received. May wait for the
+ *  disk. KV_EIO, KV_ECORRUPT, KV_ENOMEM. */
+int kvi_node_restore_generations(kvi_node *n, kvi_lsm *lsm) KVI_NODISCARD;
+
+/* receive.c */
+
+/** Handles one message of the transport. */
+void kvi_node_receive(kvi_node *n, const kvi_mail *mail);
+
+/* port.c */
+
+extern const struct kvi_effects_ops kvi_node_effects_ops;
+bool kvi_node_can_reach(void *user, uint64_t node);
+/** Returns the longest usual round trip of gossip, which overtakes queues; 0: unknown. */
+uint64_t kvi_node_idle_round_trip_ns(void *user, uint64_t node);
+bool kvi_node_responds(void *user, uint64_t node);
+size_t kvi_node_link_bytes(void *user, uint64_t node);
+size_t kvi_node_backlog_bytes(void *user, uint64_t node);
+bool kvi_node_queued(void *user, uint64_t node, uint64_t sent_ns);
+uint64_t kvi_node_round_trip_ns(void *user, uint64_t node);
+bool kvi_node_in_transit(void *user, uint64_t node, uint64_t id);
+uint64_t kvi_node_transmission_ns(void *user, uint64_t node, size_t bytes);
+bool kvi_node_too_long(void *user, uint64_t node, uint64_t bytes);
+bool kvi_node_dead_member(void *user, uint64_t node);
+void kvi_node_want_member(void *user, uint64_t node);
+/** Pings the members that requests need, and that have not been heard from since this node started,
+ *  without waiting for their turn. */
+void kvi_node_ping_needed(kvi_node *n);
+uint64_t kvi_node_open_id_of(void *user, uint64_t node);
+bool kvi_node_has(void *user, uint64_t node, uint64_t features);
+uint64_t kvi_node_serves(void *user, uint64_t node);
+void kvi_node_want_serving(void *user);
+void kvi_node_persist_hlc(void *user, uint64_t bound);
+void kvi_node_gossip_send(void *user, uint64_t node, const char *address, kvi_slice body);
+void kvi_node_gossip_changed(void *user, uint64_t node, enum kvi_gossip_state state);
+void kvi_node_gossip_persist(void *user, uint32_t incarnation);
+/** port.c: implements kvi_cluster.raise. */
+void kvi_node_raise_incarnation(void *user);
+void kvi_node_gossip_duplicate(void *user, uint64_t session_id, kvi_slice address, bool stop);
+
+/** Sends a message to a peer. The message is lost if the peer or its address is unknown. */
+void kvi_node_send(kvi_node *n, uint64_t node, const kvi_wire_message *m);
+
+/* port_membership.c */
+
+extern const kvi_membership_port kvi_node_membership_port;
+extern const kvi_mover kvi_node_mover;
+
+/* records.c */
+
+/** Implements kvi_record_encode (repair/table_repair.h). */
+int kvi_node_encode_record(void *user, char letter, kvi_buf *out);
+
+/* oversized.c */
+
+/** Reports an error for each message that was refused because of its length: to the request that
+ *  sent it, or to the peer that waits for it. */
+void kvi_node_report_oversized(kvi_node *n);
+
+/* stats.c */
+
+/** Publishes the statistics at the end of a step, and logs refusals. */
+void kvi_node_publish_stats(kvi_node *n);
+
+/** Logs an event with at least one field (base/log_line.h). */
+#define kvi_node_log(n, level, event, ...) kvi_os_log((n)->env, level, event, __VA_ARGS__)
+
+#endif

@@ -1,0 +1,152 @@
+/*
+ * One node of a cluster. It owns an instance of each module below it, calls them when something has
+ * happened (messages, posts, timers, completed storage requests), and performs their effects.
+ *
+ * 1. A node has one owner thread: the node's own (kvi_node_start()), or the one that steps it. Only
+ *    the owner calls the functions below, except those that post, kvi_node_wake() and
+ *    kv_deliver(). The modules see no other thread.
+ * 2. A step never blocks, unless its caller gives it time to wait. Storage requests that need the
+ *    disk run on the executor. If the executor has no threads, the caller of the step also runs its
+ *    jobs.
+ * 3. Everything that one step sends to a peer leaves in as few messages of the transport as
+ *    possible.
+ * 4. An envelope counts only if its sender is a member of the same cluster, by the ring document
+ *    and by the address that the transport vouches for, and if it is meant for this session. Any
+ *    other envelope changes nothing. receive.c names the exceptions, such as JOIN.
+ * 5. A new ring document is durable on this node before any module uses it.
+ */
+#ifndef KVI_NODE_NODE_H
+#define KVI_NODE_NODE_H
+
+#include "cluster/coordinator/coordinator.h"
+#include "cluster/decisions/decisions.h"
+#include "cluster/identity/directory.h"
+#include "cluster/membership/requests.h"
+#include "cluster/node/replication.h"
+#include "cluster/node/stats.h"
+#include "cluster/remote/remote.h"
+#include "engine/lsm/lsm.h"
+
+/* Bytes of waiting messages; an eighth of the budget is another limit. */
+#define KVI_NODE_INBOX_MAX      (64u << 20)
+/* Bytes of an envelope besides the keys and values of a batch. */
+#define KVI_NODE_ENVELOPE_SLACK (1u << 20)
+#define KVI_NODE_ITERATIONS_MAX 64u /* iterations of one step; then it returns to its caller */
+
+typedef struct kvi_node kvi_node;
+
+/** How to open a node. Strings are copied. */
+typedef struct kvi_node_config {
+    const kvi_os_env *env; /* borrowed, outlives the node, like the next two */
+    kvi_lsm *lsm;
+    kvi_budget *budget;
+    bool logged;    /* the engine has a write-ahead log */
+    bool ephemeral; /* the store ends with the process */
+    uint8_t durability;
+    size_t value_max, batch_max;
+    kvi_node_identity identity;    /* of this session, already durable (identity/record.h) */
+    kvi_directory directory;       /* already durable, too */
+    bool restored;                 /* KV_RESTORED: this session prevails over all others */
+    kvi_ring_policy policy;        /* of the default keyspace of a new cluster; resolved */
+    bool create;                   /* if the store is in no cluster: creates one, does not join */
+    const kv_transport *transport; /* copied; NULL: the node has no network */
+    const char *listen, *advertise;
+    const char *const *seeds;
+    size_t seed_count;
+    const char *zone;
+    uint16_t weight;
+    uint64_t transfer_rate; /* kv_options.transfer_rate */
+    bool trusted;           /* KV_TRUSTED_NETWORK */
+    bool logs_requests;     /* KV_LOG_REQUESTS */
+    uint8_t ring_bits;      /* of the cluster, if this node creates it; 0: 10 */
+    /** Called by the node's own thread after each step. May be NULL. */
+    void (*after_step)(void *user);
+    /** Returns true if after_step has callbacks to run. May be NULL. */
+    bool (*callbacks_due)(void *user);
+    void *user;
+    /** Guards the posts, for kvi_node_post_locked(). Borrowed. NULL: the node has its own. */
+    kvi_os_mutex *posts_lock;
+    kvi_node_stats *figures; /* written at the end of each step; may be NULL */
+    kvi_remote_host host;
+} kvi_node_config;
+
+/** Reads the node's records and starts the transport. The node does nothing until it is stepped or
+ *  started. Returns the errors of the transport's start and of reading; KV_ECORRUPT. */
+int kvi_node_open(const kvi_node_config *config, kvi_node **out) KVI_NODISCARD;
+
+/** Ends all requests with KV_ECANCELED or KV_EUNCERTAIN, and calls their `done`. Then stops the
+ *  transport, waits for the node's jobs on the executor, and frees the node. The node's own thread
+ *  was stopped before. */
+void kvi_node_close(kvi_node *n);
+
+/** Starts a thread that owns the node until kvi_node_stop() has returned. */
+int kvi_node_start(kvi_node *n) KVI_NODISCARD;
+void kvi_node_stop(kvi_node *n);
+/** Returns true on the node's own thread. */
+bool kvi_node_is_self(const kvi_node *n);
+
+/** Waits for work for up to wait_ns, then does what is ready, for about budget_ns (0: one
+ *  iteration). Must not be called from inside a step. */
+void kvi_node_step(kvi_node *n, uint64_t wait_ns, uint64_t budget_ns);
+
+/** Returns the nanoseconds until a step is due; 0: now; -1: never by time. */
+int64_t kvi_node_deadline(kvi_node *n);
+/** For a host that steps the node, between two steps. While `busy` is set, new work does not make
+ *  the descriptor readable. After the host has cleared it, the host calls kvi_node_deadline(), and
+ *  steps or wakes the node if that returns 0. */
+void kvi_node_set_host_busy(kvi_node *n, bool busy);
+/** See kv_pollfd(). */
+int kvi_node_pollfd(kvi_node *n);
+
+/** A function for the owner thread to run. The memory belongs to the poster, and stays valid until
+ *  run has begun. */
+typedef struct kvi_post {
+    kvi_list link;
+    void (*run)(struct kvi_post *p, kvi_node *n);
+    bool for_client; /* run only begins requests of clients (port/timer.h, 4) */
+} kvi_post;
+
+/** Queues a post. The posts of one thread run in order. Each one runs, at the latest in
+ *  kvi_node_close(). Any thread. */
+void kvi_node_post(kvi_node *n, kvi_post *p);
+/** The same, for a caller that holds kvi_node_config.posts_lock. Returns true if the caller must
+ *  call kvi_node_wake(), after it has released the lock. */
+bool kvi_node_post_locked(kvi_node *n, kvi_post *p) KVI_NODISCARD;
+/** Makes a step that waits return soon. Any thread. */
+void kvi_node_wake(kvi_node *n);
+
+/* --- for posts, on the owner thread ----------------------------------------------------------- */
+
+kvi_coordinator *kvi_node_coordinator(kvi_node *n);
+kvi_remote *kvi_node_remote(kvi_node *n);
+/** Returns the ring document, valid until the owner's next step. NULL: this node is not a member
+ *  yet. */
+const kvi_ring *kvi_node_ring(const kvi_node *n);
+/** Returns why the handshake with a member fails, as one line; NULL: none does. */
+const char *kvi_node_handshake_failure(const kvi_node *n);
+/** Returns the id of this node. */
+uint64_t kvi_node_id(const kvi_node *n);
+/** Returns the reason why this node is not a member yet, for a person. */
+const char *kvi_node_joining_detail(const kvi_node *n);
+const kvi_replication *kvi_node_replication(const kvi_node *n);
+/** See kvi_repair_begin(). */
+int kvi_node_repair(kvi_node *n, kvi_repair *repair) KVI_NODISCARD;
+/** Starts a request, like kvi_coordinator_begin(). Refuses it if the node was removed from its
+ *  cluster, or its directory is a copy (identity/duplicate.c): then done is called from inside
+ *  this call. */
+void kvi_node_begin(kvi_node *n, kvi_request *request);
+/** Returns KV_MEMBER_…. */
+unsigned kvi_node_member_state(const kvi_node *n, uint64_t node);
+
+void kvi_node_ask_space(kvi_node *n, kvi_space_request *ask);
+
+void kvi_node_ask_plan(kvi_node *n, kvi_plan_request *ask);
+
+/** Requires a ring document. */
+void kvi_node_plan_state(const kvi_node *n, kvi_plan_state *out);
+
+/** Returns a digest of everything that the node knows of its cluster and would save: the ring, the
+ *  members. For tests and the simulator. */
+uint64_t kvi_node_digest(const kvi_node *n);
+
+#endif

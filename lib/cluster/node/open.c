@@ -1,0 +1,598 @@
+/*
+ * Opens and closes a node: creates its parts from the bottom up, and frees them in reverse order.
+ * Also the functions for posts.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/node/impl.h"
+#include "cluster/node/roles.h"
+#include "cluster/peers/features.h"
+#include "engine/lsm/disk_space.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
+#include "system/os/cancel.h"
+
+#define CLIENTS_MIN 16u         /* sessions that a node keeps with the smallest budget */
+#define QUEUE_SLACK (64u << 10) /* bytes of the largest value's key, context and fragments */
+
+/** The address of a node without a transport. */
+#define NOWHERE "-"
+
+/** Wakes the owner because a job has finished. */
+static void wake(void *user)
+{
+    kvi_node_wake(user);
+}
+
+/** Wakes the owner because a message has arrived. A transport with a step delivers from inside that
+ *  step. Then the owner is not asleep, and the transport must not be woken: its next step would
+ *  return at once. */
+static void wake_for_mail(void *user)
+{
+    kvi_node *n = user;
+
+    if (!n->transport.step)
+        kvi_os_notifier_set(&n->wake);
+}
+
+static int read_hlc(kvi_lsm *lsm, const kvi_mem *mem, uint64_t *bound)
+{
+    kvi_buf bytes;
+    int err;
+
+    kvi_buf_init(&bytes, mem);
+    err = kvi_record_read(lsm, KVI_RECORD_HLC, &bytes);
+    if (!err && (bytes.len != KVI_RECORD_HLC_LEN || bytes.data[0] != KVI_RECORD_VERSION))
+        err = kvi_error_set(KV_ECORRUPT, "the record of the upper bound of timestamps is corrupt");
+    if (!err)
+        *bound = kvi_get_u64(bytes.data + 1);
+    kvi_buf_deinit(&bytes);
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
+/* --- parts -------------------------------------------------------------------------------- */
+
+/** Sets the seeds, except this node itself. Gossip pings them while it knows no living member,
+ *  because all addresses may have changed. */
+static int set_seeds(kvi_node *n, const kvi_node_config *c)
+{
+    const char *others[KVI_SEEDS_MAX];
+    uint32_t count = 0;
+
+    KVI_ASSERT(c->seed_count <= KVI_SEEDS_MAX);
+    for (size_t i = 0; i < c->seed_count; i++)
+        if (strcmp(c->seeds[i], n->advertise) != 0)
+            others[count++] = c->seeds[i];
+    return kvi_gossip_set_seeds(n->gossip, others, count);
+}
+
+static int open_gossip(kvi_node *n, const kvi_node_config *c)
+{
+    kvi_gossip_config config = {.node_id = n->cluster.self,
+                                .session_id = n->cluster.session_id,
+                                .incarnation = n->identity.stored.incarnation,
+                                .insists = c->restored,
+                                .address = n->has_transport ? n->advertise : NOWHERE,
+                                .seed = kvi_rng_next(&n->cluster.rng)};
+    size_t payload_max = n->has_transport ? n->transport.max_message : KVI_GOSSIP_MESSAGE_DEFAULT;
+    int err;
+
+    payload_max -= kvi_min_size(payload_max, KVI_WIRE_FRAGMENT_OVERHEAD);
+    config.message_max = kvi_min_size(payload_max, KVI_GOSSIP_MESSAGE_DEFAULT);
+    n->gossip_port = (kvi_gossip_port){n, kvi_node_gossip_send, kvi_node_gossip_changed,
+                                       kvi_node_gossip_persist, kvi_node_gossip_duplicate};
+    err = kvi_gossip_new(&n->gossip, &n->meter.mem, &config, n->cluster.now_ns);
+    n->local.gossip = n->gossip;
+    return err ? err : set_seeds(n, c);
+}
+
+static int open_modules(kvi_node *n, const kvi_node_config *config)
+{
+    kvi_replication_config replication = {.mem = &n->meter.mem,
+                                          .effects = &n->effects,
+                                          .cluster = &n->cluster,
+                                          .budget = config->budget,
+                                          /* a node without a network has nothing to compare with */
+                                          .sync_period_ns = n->has_transport ? 0 : UINT64_MAX,
+                                          .transfer_rate = config->transfer_rate,
+                                          .collects = true};
+    kvi_coordinator_config coordinator = {.mem = &n->meter.mem,
+                                          .effects = &n->effects,
+                                          .cluster = &n->cluster,
+                                          .budget = config->budget,
+                                          .forward_latency =
+                                              n->figures ? &n->figures->forward_latency : NULL,
+                                          .persist_hlc = kvi_node_persist_hlc,
+                                          .user = n};
+    int err = read_hlc(config->lsm, n->env->mem, &coordinator.hlc_bound);
+
+    if (!err)
+        err = kvi_replication_new(&replication, &n->replication);
+    if (!err)
+        err = kvi_node_restore_generations(n, config->lsm);
+    if (err)
+        return err;
+    kvi_reclaim_init(&n->reclaim, &n->cluster, config->lsm, n->replication->replica.updates);
+    coordinator.replica = &n->replication->replica;
+    coordinator.gc = &n->replication->gc;
+    n->hlc_write.number = coordinator.hlc_bound;
+    err = kvi_coordinator_new(&coordinator, &n->coordinator);
+    if (err)
+        return err;
+    n->peers.last_write = kvi_coordinator_last_write(n->coordinator);
+    kvi_table_repair_open(&n->table_repair, config->lsm, &n->replication->replica,
+                          &n->replication->exchange, n->coordinator);
+    return kvi_remote_open(&n->remote, &n->local, &n->storage, &n->replication->exchange,
+                           &config->host);
+}
+
+static int open_membership(kvi_node *n, const kvi_node_config *c)
+{
+    const kvi_membership_config config = {.lsm = c->lsm,
+                                          .seeds = c->seeds,
+                                          .seed_count = c->seed_count,
+                                          .zone = c->zone,
+                                          .weight = c->weight,
+                                          .restored = c->restored,
+                                          .create = c->create,
+                                          .policy = c->policy,
+                                          .ring_bits = c->ring_bits};
+    int err = kvi_membership_open(&n->membership, &config);
+
+    n->cluster.zone = n->local.join.zone;
+    return err;
+}
+
+static int start_transport(kvi_node *n, const kvi_node_config *config)
+{
+    int err, cancel;
+
+    if (!n->has_transport)
+        return KV_OK;
+    kvi_error_clear();
+    cancel = kvi_os_cancel_defer();
+    err = n->transport.start(n->transport.self, &n->mailbox.base, &n->host, config->listen);
+    kvi_os_cancel_restore(cancel);
+    if (err && kvi_error_detail()[0] != '\0') /* set by kv_fail() */
+        return err;
+    if (err)
+        return kvi_error_set(err, "the transport cannot start at \"%s\" (%s)",
+                             config->listen ? config->listen : "", kvi_error_name(err));
+    atomic_store(&n->started, true);
+    n->peers.transport = &n->transport;
+    return kvi_roles_take_own(n, config->weight == 0);
+}
+
+static void raise_ballot_bound(void *user, uint32_t bound)
+{
+    kvi_ballot_bound_raise(&((kvi_node *)user)->ballot_bound, bound);
+}
+
+static void raise_stamp_bound(void *user)
+{
+    kvi_coordinator_raise_stamp_bound(((kvi_node *)user)->coordinator);
+}
+
+static uint64_t certificate_ends(void *user)
+{
+    return ((kvi_node *)user)->mailbox.certificate_ends;
+}
+
+static bool disk_is_low(void *user)
+{
+    return kvi_lsm_disk_space_watch_low(((kvi_node *)user)->storage.lsm);
+}
+
+static bool refuses_puts(void *user)
+{
+    kvi_lsm *lsm = ((kvi_node *)user)->storage.lsm;
+
+    return kvi_lsm_disk_space_is_low(lsm) || kvi_lsm_is_broken(lsm);
+}
+
+static bool lends_reserve(void *user)
+{
+    return kvi_lsm_disk_space_has_half_reserve(((kvi_node *)user)->storage.lsm);
+}
+
+static void save_watermarks(void *user)
+{
+    kvi_watermarks_save(&((kvi_node *)user)->watermarks);
+}
+
+static void init_cluster(kvi_node *n, const kvi_node_config *config)
+{
+    uint64_t seed = config->identity.session_id;
+
+    n->cluster.self = config->identity.node_id;
+    n->cluster.session_id = config->identity.session_id;
+    n->cluster.incarnation = config->identity.incarnation;
+    n->cluster.shortcuts = n->env->shortcuts;
+    n->cluster.logged = config->logged;
+    n->cluster.logs_requests = config->logs_requests && n->env->log;
+    n->cluster.durability = config->durability;
+    n->cluster.value_max = config->value_max;
+    n->cluster.batch_max = config->batch_max;
+    n->cluster.why = "";
+    n->cluster.user = n;
+    n->cluster.reachable = kvi_node_can_reach;
+    n->cluster.round_trip_ns = kvi_node_round_trip_ns;
+    n->cluster.responds = kvi_node_responds;
+    n->cluster.link_bytes = kvi_node_link_bytes;
+    n->cluster.backlog_bytes = kvi_node_backlog_bytes;
+    n->cluster.queued = kvi_node_queued;
+    n->cluster.in_transit = kvi_node_in_transit;
+    n->cluster.too_long = kvi_node_too_long;
+    n->cluster.sending_ns = kvi_node_transmission_ns;
+    n->cluster.dead = kvi_node_dead_member;
+    n->cluster.want_member = kvi_node_want_member;
+    n->cluster.session_id_of = kvi_node_open_id_of;
+    n->cluster.has = kvi_node_has;
+    n->cluster.serves = kvi_node_serves;
+    n->cluster.raise = kvi_node_raise_incarnation;
+    n->cluster.raise_ballot_bound = raise_ballot_bound;
+    n->cluster.raise_stamp_bound = raise_stamp_bound;
+    n->cluster.time_trust = kvi_cluster_time_judge_trust;
+    n->cluster.sure_lifetime_ms = kvi_cluster_time_sure_lifetime_ms;
+    n->cluster.disk_is_low = disk_is_low;
+    n->cluster.refuses_puts = refuses_puts;
+    n->cluster.lends_reserve = lends_reserve;
+    n->cluster.save_watermarks = save_watermarks;
+    n->cluster.want_serving = kvi_node_want_serving;
+    n->cluster.certificate_ends = certificate_ends;
+    kvi_rng_init(&n->cluster.rng, kvi_mix64(seed));
+    kvi_node_update_time(n);
+}
+
+/** Reserves the memory of the node's own records, so that writing one cannot fail for lack of
+ *  memory. */
+static int reserve_records(kvi_node *n)
+{
+    kvi_buf_init(&n->hlc_write.base.bytes, n->env->mem);
+    kvi_buf_init(&n->incarnation_write.base.bytes, n->env->mem);
+    if (kvi_buf_reserve(&n->hlc_write.base.bytes, KVI_RECORD_HLC_LEN))
+        return KV_ENOMEM;
+    return kvi_buf_reserve(&n->incarnation_write.base.bytes, KVI_RECORD_IDENTITY_LEN);
+}
+
+/** Returns the limit of the transport's queues for all peers together: a sixteenth of the budget,
+ *  but at least 4/3 of the largest value, because one slow peer can use three quarters of it. */
+static uint64_t queue_memory(const kvi_node_config *config)
+{
+    uint64_t largest = (uint64_t)config->value_max + QUEUE_SLACK;
+
+    return kvi_max_u64(config->budget->limit / 16, largest + largest / 3);
+}
+
+/** The shares of the budget that peers may have: two largest values in each direction, so that one
+ *  slow peer does not hold up the others, and a sixteenth for clients that have a session.
+ *  Called when all modules have added their parts of a peer. */
+static void limit_peers(kvi_peers *p, const kvi_node_config *config)
+{
+    size_t longest = config->batch_max + KVI_NODE_ENVELOPE_SLACK;
+    size_t largest = config->value_max + QUEUE_SLACK, share = config->budget->limit / 16;
+
+    p->fragmenter_bytes_max = kvi_max_size(kvi_max_size(share, longest), 2 * largest);
+    p->reassembly_pool.bytes = kvi_max_size(p->reassembly_bytes_max, 2 * largest);
+    p->clients_max = (uint32_t)kvi_min_size(KVI_PEERS_CLIENTS_MAX,
+                                            kvi_max_size(share / p->peer_bytes, CLIENTS_MIN));
+}
+
+/** Initializes the folders of membership, from the bottom up. Needs n->cluster. */
+static void init_membership(kvi_node *n, const kvi_node_config *config)
+{
+    n->local = (kvi_local){.port = &kvi_node_membership_port,
+                           .user = n,
+                           .mem = n->env->mem,
+                           .rand = n->env->rand,
+                           .effects = &n->effects,
+                           .cluster = &n->cluster,
+                           .peers = &n->peers,
+                           .gossip_port = &n->gossip_port,
+                           .advertise = n->advertise,
+                           .has_network = n->has_transport,
+                           .only_connects = n->has_transport && !n->listens,
+                           .ephemeral = config->ephemeral};
+    kvi_identity_init(&n->identity, &n->local, &config->identity, &config->directory);
+    kvi_watermarks_init(&n->watermarks, &n->identity, &n->storage);
+    kvi_client_init(&n->client, &n->local);
+    kvi_decisions_init(&n->decisions, &n->identity, &n->watermarks,
+                       n->has_transport ? &kvi_node_mover : NULL,
+                       kvi_membership_outlet(&n->membership));
+    kvi_membership_init(&n->membership, &n->client, &n->decisions);
+}
+
+/** Needs n->lender. inbox: the bytes that the mailbox holds. */
+static void init_peers(kvi_node *n, const kvi_node_config *config, size_t inbox)
+{
+    const kvi_node_identity *identity = &config->identity;
+    size_t longest = config->batch_max + KVI_NODE_ENVELOPE_SLACK;
+
+    kvi_mem_init(&n->peer_mem, &n->lender.allocator);
+    kvi_peers_init(&n->peers, &n->peer_mem, kvi_max_size(inbox, longest));
+    n->peers.reassembly_mem = &n->meter.mem; /* a job may keep it while it waits for a write */
+    n->needs = kvi_peers_add_part(&n->peers, sizeof(kvi_peer_need));
+    n->clocks.part = kvi_peers_add_part(&n->peers, sizeof(kvi_peer_clock));
+    n->peers.round_trip_ns = kvi_node_idle_round_trip_ns;
+    n->peers.user = n;
+    /* The id differs from those of other sessions. */
+    n->peers.next_fragmenter_id = kvi_mix64(identity->session_id);
+    n->peers.header.from_node = identity->node_id;
+    n->peers.header.from_session_id = identity->session_id;
+    n->peers.session.address = kvi_slice_of(n->advertise, strlen(n->advertise));
+}
+
+static int node_new(const kvi_node_config *config, kvi_node **out)
+{
+    const kvi_os_env *env = config->env;
+    const char *advertise = config->advertise   ? config->advertise
+                            : config->listen    ? config->listen
+                            : config->transport ? KVI_CLIENT_NO_ADDRESS
+                                                : "";
+    kvi_node *n = kvi_mem_zalloc(env->mem, 1, sizeof *n);
+    size_t message_max = config->transport ? config->transport->max_message : SIZE_MAX;
+    size_t inbox = kvi_min_size(KVI_NODE_INBOX_MAX, config->budget->limit / 8);
+
+    if (!n)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a node");
+    n->advertise = kvi_mem_dup(env->mem, advertise, strlen(advertise) + 1);
+    n->listens = config->listen != NULL;
+    if (!n->advertise) {
+        kvi_mem_free(env->mem, n);
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a node");
+    }
+    n->env = env;
+    n->effects.ops = &kvi_node_effects_ops;
+    n->after_step = config->after_step;
+    n->callbacks_due = config->callbacks_due;
+    n->user = config->user;
+    n->figures = config->figures;
+    n->ephemeral = config->ephemeral;
+    atomic_init(&n->asleep, true);
+    if (config->transport) {
+        n->transport = *config->transport;
+        n->has_transport = true;
+    }
+    kvi_meter_init(&n->meter, env->mem, config->budget);
+    kvi_transport_allocator_init(&n->lender, env->mem, config->budget);
+    n->host = (kv_host){.size = sizeof n->host,
+                        .allocator = &n->lender.allocator,
+                        .log = env->log,
+                        .log_user = env->log_user,
+                        .memory = queue_memory(config),
+                        .advertise = n->listens ? n->advertise : NULL};
+    kvi_list_init(&n->posts);
+    kvi_os_mutex_init(&n->own_lock, KVI_RANK_NODE, env->jitter);
+    n->posts_lock = config->posts_lock ? config->posts_lock : &n->own_lock;
+    kvi_os_notifier_open(&n->wake);
+    kvi_buf_init(&n->whole, &n->meter.mem);
+    kvi_mailbox_init(&n->mailbox, &n->meter.mem, message_max, inbox, config->trusted, wake_for_mail,
+                     n);
+    init_peers(n, config, inbox);
+    kvi_storage_init(&n->storage, env, config->lsm, config->logged, wake, n);
+    init_cluster(n, config);
+    init_membership(n, config);
+    limit_peers(&n->peers, config);
+    kvi_table_repair_init(&n->table_repair, &n->local, kvi_node_encode_record, n);
+    kvi_scrub_init(&n->scrub, &n->local, &n->storage);
+    kvi_ballot_bound_init(&n->ballot_bound, &n->identity);
+    *out = n;
+    return KV_OK;
+}
+
+/* --- closing ------------------------------------------------------------------------------ */
+
+static void node_free(kvi_node *n)
+{
+    const kvi_mem *mem = n->env->mem;
+
+    if (n->started) {
+        int cancel = kvi_os_cancel_defer();
+
+        n->started = false; /* from now on no thread wakes the transport */
+        n->transport.stop(n->transport.self);
+        kvi_os_cancel_restore(cancel);
+    }
+    kvi_remote_close(&n->remote);
+    kvi_membership_close(&n->membership);
+    kvi_decisions_deinit(&n->decisions);
+    kvi_client_deinit(&n->client);
+    kvi_identity_deinit(&n->identity);
+    kvi_local_deinit(&n->local);
+    if (n->coordinator)
+        kvi_coordinator_free(n->coordinator);
+    if (n->replication)
+        kvi_replication_free(n->replication);
+    kvi_table_repair_deinit(&n->table_repair);
+    kvi_gossip_free(n->gossip);
+    kvi_ring_free(n->membership.ring);
+    kvi_storage_deinit(&n->storage);
+    kvi_peers_deinit(&n->peers);
+    kvi_mailbox_deinit(&n->mailbox);
+    kvi_buf_deinit(&n->whole);
+    kvi_watermarks_deinit(&n->watermarks);
+    kvi_ballot_bound_deinit(&n->ballot_bound);
+    kvi_buf_deinit(&n->hlc_write.base.bytes);
+    kvi_buf_deinit(&n->incarnation_write.base.bytes);
+    kvi_meter_deinit(&n->meter);
+    kvi_os_notifier_close(&n->wake);
+    kvi_os_mutex_deinit(&n->own_lock);
+    kvi_mem_free(mem, n->advertise);
+    kvi_mem_free(mem, n);
+}
+
+/** Cancels the writes that this node coordinates for other nodes, while it can still send the
+ *  answers. So another node gets the write at once, or one of its witnesses completes it. */
+static void give_back(kvi_node *n)
+{
+    kvi_node_update_time(n);
+    kvi_coordinator_cancel_all(n->coordinator);
+    kvi_coordinator_tick(n->coordinator);
+    kvi_watermarks_close(&n->watermarks);
+    n->cluster.load.crowded_until_ns = 0; /* so no outbox is held: this is the last flush */
+    kvi_node_flush(n);
+}
+
+void kvi_node_close(kvi_node *n)
+{
+    KVI_ASSERT(!n->threaded && !n->stepping);
+    if (n->coordinator && n->started)
+        give_back(n);
+    n->closing = n->local.closing = true;
+    n->storage.closing = true;
+    if (n->replication)
+        kvi_replication_cancel(n->replication);
+    if (n->coordinator)
+        kvi_coordinator_cancel_all(n->coordinator);
+    kvi_node_drain(n);
+    kvi_watermarks_note_closed(&n->watermarks);
+    kvi_node_drain(n);
+    kvi_node_save_trees(n);
+    if (n->coordinator && n->replication)
+        kvi_node_publish_stats(n);
+    node_free(n);
+}
+
+int kvi_node_open(const kvi_node_config *config, kvi_node **out)
+{
+    kvi_node *n;
+    int err;
+
+    KVI_ASSERT(config->identity.node_id != 0 && config->identity.session_id != 0);
+    KVI_ASSERT(!config->transport || config->listen || config->weight == 0);
+    err = node_new(config, &n);
+    if (err)
+        return err;
+    err = reserve_records(n);
+    if (!err)
+        err = open_gossip(n, config);
+    if (!err)
+        err = open_modules(n, config);
+    if (!err)
+        err = kvi_restored_open(&n->restored, &n->local, &n->replication->exchange,
+                                &n->replication->restored_floors, config->lsm);
+    if (!err)
+        err = kvi_ballot_bound_open(&n->ballot_bound, config->lsm);
+    if (!err)
+        err = start_transport(n, config);
+    /* After the transport, because no cluster may be created at an address that is not
+     * available. */
+    if (!err)
+        err = open_membership(n, config);
+    if (!err)
+        err = kvi_watermarks_open(&n->watermarks, config->lsm, config->restored);
+    if (!err)
+        err = kvi_node_restore_trees(n, config->lsm);
+    if (err) {
+        char detail[KVI_ERROR_DETAIL_MAX];
+
+        (void)snprintf(detail, sizeof detail, "%s", kvi_error_detail());
+        kvi_node_close(n);
+        return kvi_error_set(err, "%s", detail);
+    }
+    kvi_node_timers_init(n);
+    kvi_node_publish_stats(n);
+    kvi_node_log(n, KV_LOG_INFO, "node-opened", kvi_log_id("node", n->cluster.self),
+                 kvi_log_id("opening", n->cluster.session_id),
+                 kvi_log_text("address", n->advertise),
+                 kvi_log_text("cluster", n->cluster.ring ? "known" : "joining"));
+    *out = n;
+    return KV_OK;
+}
+
+/* --- for posts ---------------------------------------------------------------------------- */
+
+kvi_coordinator *kvi_node_coordinator(kvi_node *n)
+{
+    return n->coordinator;
+}
+
+kvi_remote *kvi_node_remote(kvi_node *n)
+{
+    return &n->remote;
+}
+
+const kvi_ring *kvi_node_ring(const kvi_node *n)
+{
+    return n->cluster.ring;
+}
+
+const char *kvi_node_handshake_failure(const kvi_node *n)
+{
+    return n->cluster.refusal ? n->cluster.refusal + strlen("; ") : NULL;
+}
+
+uint64_t kvi_node_id(const kvi_node *n)
+{
+    return n->cluster.self;
+}
+
+const char *kvi_node_joining_detail(const kvi_node *n)
+{
+    return n->local.why;
+}
+
+const kvi_replication *kvi_node_replication(const kvi_node *n)
+{
+    return n->replication;
+}
+
+int kvi_node_repair(kvi_node *n, kvi_repair *repair)
+{
+    kvi_timers_invalidate(&n->cluster);
+    return kvi_repair_begin(&n->replication->exchange, repair);
+}
+
+void kvi_node_begin(kvi_node *n, kvi_request *request)
+{
+    if (!n->local.gone) {
+        kvi_coordinator_begin(n->coordinator, request);
+        return;
+    }
+    request->err = KV_EUNAVAILABLE;
+    (void)snprintf(request->detail, sizeof request->detail, "%s", n->local.why);
+    request->done(request);
+}
+
+void kvi_node_ask_plan(kvi_node *n, kvi_plan_request *ask)
+{
+    kvi_timers_invalidate(&n->cluster);
+    kvi_plans_request(&n->membership, ask);
+}
+
+void kvi_node_plan_state(const kvi_node *n, kvi_plan_state *out)
+{
+    kvi_progress_state(&n->decisions, out);
+    out->rate = n->replication->exchange.window.rate;
+}
+
+void kvi_node_ask_space(kvi_node *n, kvi_space_request *ask)
+{
+    kvi_timers_invalidate(&n->cluster);
+    kvi_spaces_request(&n->membership, ask);
+}
+
+uint64_t kvi_node_digest(const kvi_node *n)
+{
+    uint64_t digest = kvi_mix64(n->cluster.self);
+    kvi_buf bytes;
+
+    kvi_buf_init(&bytes, n->env->mem);
+    if (n->cluster.ring && !kvi_ring_encode(n->cluster.ring, &bytes))
+        digest = kvi_hash64(bytes.data, bytes.len, digest);
+    for (uint32_t i = 0; i < kvi_gossip_count(n->gossip); i++) {
+        kvi_gossip_member member;
+
+        kvi_gossip_at(n->gossip, i, &member);
+        digest = kvi_mix64(digest ^ member.node);
+        digest = kvi_mix64(digest ^ member.session_id ^ member.incarnation);
+        digest = kvi_mix64(digest ^ (uint64_t)member.state);
+    }
+    kvi_buf_deinit(&bytes);
+    if (n->decisions.voted.len > 0)
+        digest = kvi_hash64(n->decisions.voted.data, n->decisions.voted.len, digest);
+    return digest;
+}

@@ -1,0 +1,83 @@
+/*
+ * Handles messages that are too long to be sent, or longer than their receiver accepts
+ * (peers/peers.h). They are logged once per session of the receiver, and again if a shorter one is
+ * refused. A request that waits for the message ends at once. Otherwise the message would be sent
+ * again until the request times out. Only an offered write is left to its own timeout.
+ *
+ * Runs on the owner thread.
+ */
+#include "cluster/node/handlers.h"
+#include "cluster/node/impl.h"
+
+bool kvi_node_too_long(void *user, uint64_t node, uint64_t bytes)
+{
+    const kvi_node *n = user;
+    const kvi_peer *peer = kvi_peers_find(&n->peers, node);
+
+    return peer && kvi_peer_refuses(peer, bytes);
+}
+
+/** Ends a write of objects to the node, as if the node had refused them. */
+static void refuse_apply(kvi_node *n, const kvi_peers_oversized *u)
+{
+    kvi_wire_message m = {.kind = KVI_WIRE_APPLY_ACK,
+                          .u.apply_ack = {.id = u->label.id, .err = KV_ETOOBIG}};
+    kvi_sender from = {.node = u->node, .header.from_session_id = kvi_node_open_id_of(n, u->node)};
+
+    kvi_node_to_asker(n, &from, &m);
+}
+
+/** Ends a forwarded write, as if the node had refused it. The node would have: its limit for
+ *  messages is above those for values and batches. */
+static void refuse_forward(kvi_node *n, const kvi_peers_oversized *u)
+{
+    static const char why[] = "the write is longer than the node accepts: open the nodes with more "
+                              "memory (kv_options.memory), or write less at once";
+    kvi_wire_message m = {.kind = KVI_WIRE_FORWARD_ANSWER,
+                          .u.forward_answer = {.seq = u->label.id,
+                                               .err = KV_ETOOBIG,
+                                               .definitive = true,
+                                               .detail = {why, sizeof why - 1}}};
+
+    kvi_coordinator_receive(n->coordinator, u->node, kvi_node_open_id_of(n, u->node), &m);
+}
+
+/** Answers the node's request for an object or a page with an error. */
+static void answer(kvi_node *n, const kvi_peers_oversized *u)
+{
+    kvi_wire_message m = {.kind = u->label.kind};
+
+    if (m.kind == KVI_WIRE_READ_ANSWER) {
+        m.u.read_answer.id = u->label.id;
+        m.u.read_answer.err = KV_ETOOBIG;
+    } else if (m.kind == KVI_WIRE_SURVEY_ANSWER) {
+        m.u.survey_answer = (kvi_wire_survey_answer){.id = u->label.id, .err = KV_ETOOBIG};
+    } else if (m.kind == KVI_WIRE_PROXY_ANSWER) {
+        m.u.proxy_answer = (kvi_wire_forward_answer){.seq = u->label.id, .err = KV_ETOOBIG};
+    } else {
+        m.u.scan_answer.id = u->label.id;
+        m.u.scan_answer.err = KV_ETOOBIG;
+    }
+    kvi_node_send(n, u->node, &m);
+}
+
+void kvi_node_report_oversized(kvi_node *n)
+{
+    while (n->peers.oversized_count > 0) {
+        kvi_peers_oversized u = n->peers.oversized[--n->peers.oversized_count];
+
+        if (u.first)
+            kvi_node_log(n, KV_LOG_WARN, "value-too-long-to-send", kvi_log_id("node", u.node),
+                         kvi_log_number("bytes", u.bytes),
+                         kvi_log_text("advice",
+                                      "delete siblings of the key, or open that node with as much "
+                                      "memory as the others (kv_options.memory)"));
+        if (u.label.kind == KVI_WIRE_APPLY)
+            refuse_apply(n, &u);
+        else if (u.label.kind == KVI_WIRE_FORWARD || u.label.kind == KVI_WIRE_FORWARD_WITNESSED)
+            refuse_forward(n, &u);
+        else if (u.label.kind == KVI_WIRE_READ_ANSWER || u.label.kind == KVI_WIRE_SCAN_ANSWER ||
+                 u.label.kind == KVI_WIRE_SURVEY_ANSWER || u.label.kind == KVI_WIRE_PROXY_ANSWER)
+            answer(n, &u);
+    }
+}

@@ -1,0 +1,164 @@
+/*
+ * The node's side of the ports of membership: what follows from a new ring document, and how far
+ * the data has moved.
+ */
+#include "cluster/node/impl.h"
+
+static void adopted(void *user)
+{
+    kvi_node *n = user;
+
+    n->neighbours_current = false;
+    kvi_coordinator_ring_changed(n->coordinator);
+    kvi_replication_tick(n->replication);
+}
+
+static void cancel(void *user)
+{
+    kvi_node *n = user;
+
+    kvi_replication_cancel(n->replication);
+    kvi_coordinator_cancel_all(n->coordinator);
+}
+
+static void forgotten(void *user)
+{
+    const kvi_node *n = user;
+
+    kvi_coordinator_forgotten(n->coordinator);
+}
+
+static bool is_idle(void *user)
+{
+    const kvi_node *n = user;
+
+    return kvi_storage_idle(&n->storage);
+}
+
+static void directory_trusted(void *user)
+{
+    const kvi_node *n = user;
+
+    kvi_coordinator_ring_changed(n->coordinator);
+}
+
+static bool has_data(void *user, uint32_t first, uint32_t end)
+{
+    const kvi_node *n = user;
+    uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
+    const kvi_lsm_bounds bounds = {{from, kvi_keyspace_put_prefix(from, first)},
+                                   {to, kvi_keyspace_put_prefix(to, end)}};
+    kvi_lsm_iter *it;
+    kvi_lsm_entry e;
+    int err = kvi_lsm_iter_open(n->storage.lsm, &bounds, KVI_LSM_SEQ_LATEST, &it);
+
+    if (err)
+        return true;
+    err = kvi_lsm_iter_next(it, &e);
+    kvi_lsm_iter_close(it);
+    return err != KV_ENOTFOUND;
+}
+
+static const kvi_volume *volume_of(const kvi_node *n)
+{
+    kvi_volume_update(&n->replication->volume, &n->replication->trees);
+    return &n->replication->volume;
+}
+
+/* The size of the store is only a substitute. It is compressed, and includes old versions. */
+static uint64_t stored_bytes(void *user)
+{
+    const kvi_node *n = user;
+    const kvi_volume *v = volume_of(n);
+
+    return v->partial ? kvi_max_u64(v->owned, kvi_lsm_size(n->storage.lsm)) : v->owned;
+}
+
+static int disk_state(void *user, uint64_t *sync)
+{
+    const kvi_storage *s = &((const kvi_node *)user)->storage;
+
+    /* Without a log, a sync is a flush, which may take long on a sound disk. */
+    *sync = s->syncing && s->logged ? s->sync_seq : 0;
+    return kvi_lsm_is_broken(s->lsm) ? KV_EIO : KV_OK;
+}
+
+static uint64_t generation(void *user, const kvi_ring *ring, uint32_t range)
+{
+    const kvi_node *n = user;
+
+    return kvi_generations_of(&n->replication->replica.generations, ring, range).own;
+}
+
+static uint64_t generation_epoch(void *user, const kvi_ring *ring, uint32_t range)
+{
+    const kvi_node *n = user;
+
+    return kvi_generations_of(&n->replication->replica.generations, ring, range).epoch;
+}
+
+static void recount(void *user)
+{
+    const kvi_node *n = user;
+
+    kvi_hints_recount(&n->replication->replica.hints);
+}
+
+static void features_known(void *user, kvi_peer *peer)
+{
+    kvi_node *n = user;
+
+    kvi_cluster_time_request(n, peer);
+    kvi_watermarks_meet(&n->watermarks, peer);
+}
+
+const kvi_membership_port kvi_node_membership_port = {
+    .adopted = adopted,
+    .cancel = cancel,
+    .forgotten = forgotten,
+    .directory_trusted = directory_trusted,
+    .is_idle = is_idle,
+    .has_data = has_data,
+    .stored_bytes = stored_bytes,
+    .disk_state = disk_state,
+    .generation = generation,
+    .generation_epoch = generation_epoch,
+    .recount = recount,
+    .features_known = features_known,
+};
+
+static void move_start(void *user)
+{
+    const kvi_node *n = user;
+
+    kvi_incoming_start(&n->replication->incoming);
+    kvi_donor_floors_start(&n->replication->donor_floors);
+}
+
+static void move_progress(void *user, kvi_wire_progress *out)
+{
+    const kvi_node *n = user;
+    kvi_rebalance_progress moved;
+
+    kvi_replication_rebalance_progress(n->replication, &moved);
+    if (moved.epoch != kvi_ring_epoch(n->cluster.ring))
+        return; /* the data does not move by this ring document yet */
+    out->complete = moved.complete;
+    out->err = moved.complete ? KV_OK : moved.err;
+    /* After a restart, the data that has arrived before is not fetched again. */
+    out->bytes_done = kvi_max_u64(moved.bytes_done, volume_of(n)->gained);
+    out->bytes = volume_of(n)->outgoing;
+    out->partitions_done = (uint32_t)kvi_min_u64(moved.partitions_done, UINT32_MAX);
+    out->partitions = (uint32_t)kvi_min_u64(moved.partitions_all, UINT32_MAX);
+}
+
+static uint64_t move_unreached(void *user)
+{
+    const kvi_node *n = user;
+    kvi_rebalance_progress moved;
+
+    kvi_replication_rebalance_progress(n->replication, &moved);
+    return moved.epoch == kvi_ring_epoch(n->cluster.ring) ? moved.unreached : 0;
+}
+
+const kvi_mover kvi_node_mover = {move_start, move_progress, move_unreached};

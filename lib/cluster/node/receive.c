@@ -1,0 +1,292 @@
+/*
+ * Handles the envelopes that the transport has delivered: checks their header and their sender
+ * (senders.h), and calls the handler of each message (handlers.h).
+ *
+ * The order of the checks is the contract. An envelope that fails one of them changes nothing but a
+ * counter:
+ *
+ * 1. It is complete and has libkv's format. If this node is on probation, it is from another copy
+ *    (identity/probation.h).
+ * 2. It is not from this node itself. If its credential is not that of a node, it is not in the
+ *    name of a member (roles.h).
+ * 3. It is of this cluster and from a member, at the address that the transport names. While this
+ *    node or the sender is in no cluster yet, only the messages of joining are accepted. From a
+ *    node that this node's ring document does not name, only a newer document is accepted.
+ * 4. It is meant for this session. A node that no member has answered yet takes a newer document
+ *    that is meant for any session.
+ *
+ * A node that has just restarted takes only WATERMARKS at first (identity/watermarks.h, 3).
+ */
+#include "cluster/node/handlers.h"
+#include "cluster/node/impl.h"
+#include "cluster/node/roles.h"
+#include "cluster/peers/features.h"
+
+/** Returns true for messages of gets and puts, whose handlers change no timer (port/timer.h, 4).
+ *  A kind that is missing here only costs time. */
+static bool is_for_client(const kvi_wire_message *m, kvi_node_handler *handler)
+{
+    if (handler == kvi_node_to_asker)
+        return !(kvi_wire_id_of(m) & KVI_REPLICATION_ID);
+    return handler == kvi_node_to_coordinator || handler == kvi_node_on_read ||
+           handler == kvi_node_on_offer || handler == kvi_node_on_apply ||
+           handler == kvi_node_on_register || handler == kvi_node_on_receipt;
+}
+
+void kvi_node_handle(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
+{
+#define HANDLER(number, name, type, member, codec, handler, ...) handler,
+    static kvi_node_handler *const handlers[KVI_WIRE_KINDS] = {NULL, KVI_WIRE_TABLE(HANDLER)};
+
+    if (!is_for_client(m, handlers[m->kind]))
+        kvi_timers_invalidate(&n->cluster);
+    handlers[m->kind](n, from, m);
+}
+
+/** Takes note of an envelope from a member: it is a sign of life, and names the member's session
+ *  and ring epoch. */
+static void heard(kvi_node *n, const kvi_wire_header *h, size_t bytes)
+{
+    kvi_peer *peer = kvi_peers_find(&n->peers, h->from_node);
+
+    if (n->cluster.outside)
+        kvi_client_sign_of_life(&n->client, h);
+    else
+        kvi_gossip_sign_of_life(n->gossip, n->cluster.now_ns, h->from_node, h->from_session_id,
+                                &n->gossip_port);
+    if (peer && peer->session_id == 0)
+        kvi_peer_set_session(&n->peers, peer, h->from_session_id);
+    if (peer) {
+        kvi_link_received(&peer->link, bytes, n->cluster.now_ns);
+        kvi_cluster_time_sign_of_life(n, peer);
+        kvi_features_announce(&n->local, peer);
+    }
+    kvi_spread_compare_epoch(&n->membership, h->from_node, h->epoch);
+}
+
+/** Refuses a message in the name of a member that is known at another address. Pings the address of
+ *  the sender, to find out whether the member has moved. */
+static void elsewhere(kvi_node *n, const kvi_sender *from)
+{
+    kvi_peer *peer = kvi_peers_find(&n->peers, from->node);
+
+    kvi_sender_refuse(n, from, &n->local.counters.strangers);
+    if (!peer || n->cluster.now_ns < peer->ping_sender_at)
+        return;
+    peer->ping_sender_at = n->cluster.now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+    kvi_gossip_ping_address(n->gossip, n->cluster.now_ns, from->address, &n->gossip_port);
+}
+
+/** Members keep addressing the lost session of a node whose disk was reset. If all members that
+ *  this node knows have left, it needs the newer ring document before it can ask the present ones
+ *  for its watermark (identity/watermarks.h). So it takes a document that is meant for any
+ *  session. */
+static bool is_for_this_session(const kvi_node *n, const kvi_sender *from)
+{
+    uint64_t to = from->header.to_session_id;
+
+    return to == 0 || to == n->cluster.session_id ||
+           (from->standing == KVI_WIRE_FROM_NEWER && !n->watermarks.entered && !n->ephemeral &&
+            !n->cluster.outside);
+}
+
+/** Refuses an envelope for another session, usually an earlier one of this store. Answers with an
+ *  empty envelope, which names the current session. */
+static void misdirected(kvi_node *n, const kvi_sender *from)
+{
+    kvi_peer *peer = kvi_peers_find(&n->peers, from->node);
+
+    kvi_sender_refuse(n, from, &n->local.counters.misdirected);
+    if (!peer || n->cluster.now_ns < peer->hello_at)
+        return;
+    peer->hello_at = n->cluster.now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+    kvi_peers_send_urgent(&n->peers, peer->address, peer->node, NULL);
+}
+
+/** Handles an envelope whose sender may send only IDENTIFY. Returns false if it has something
+ *  else. */
+static bool identify_only(kvi_node *n, const kvi_sender *from, kvi_wire_reader reader)
+{
+    kvi_wire_message m;
+    int err = kvi_wire_next(&reader, &m);
+
+    if (!err && m.kind == KVI_WIRE_SESSION) /* from a client */
+        err = kvi_wire_next(&reader, &m);
+    if (err || m.kind != KVI_WIRE_IDENTIFY)
+        return false;
+    kvi_node_handle(n, from, &m);
+    return true;
+}
+
+/** Handles an envelope while this node checks its directory. */
+static void watermarks_only(kvi_node *n, const kvi_sender *from, kvi_wire_reader reader)
+{
+    kvi_wire_message m;
+
+    if (!kvi_sender_is_member(from) && from->standing != KVI_WIRE_FROM_ELSEWHERE)
+        return;
+    kvi_watermarks_sign_of_life(&n->watermarks, from->node);
+    while (kvi_wire_next(&reader, &m) == KV_OK)
+        if (m.kind == KVI_WIRE_WATERMARKS && kvi_sender_may_send(n, from, &m))
+            kvi_node_handle(n, from, &m);
+}
+
+/** Makes the checks 1 and 2. Returns false if nothing is left to do with the envelope. */
+static bool check_header(kvi_node *n, kvi_sender *from, const kvi_wire_reader *reader)
+{
+    kvi_wire_header *h = &from->header;
+
+    if (from->role != KV_ROLE_NODE && !kvi_roles_admit_envelope(n, from))
+        return false;
+    if (from->role == KV_ROLE_NODE &&
+        kvi_membership_take_answer(&n->membership, h, from->address, *reader))
+        return false;
+    if (!kvi_probation_admits(&n->identity, h))
+        kvi_sender_refuse(n, from, &n->local.counters.foreign);
+    else if (h->from_session_id == n->cluster.session_id && h->from_node == n->cluster.self)
+        (void)identify_only(n, from, *reader); /* a seed may be this node's own address */
+    else if (h->from_node == 0 || h->from_session_id == 0 || h->from_node == n->cluster.self)
+        kvi_sender_refuse(n, from, &n->local.counters.malformed);
+    else
+        return true;
+    return false;
+}
+
+/** Meets a stranger, which may turn out to be a client or to have a newer ring document. Returns
+ *  false if it remains a stranger; then its envelope has been dealt with. */
+static bool meet_stranger(kvi_node *n, kvi_sender *from, kvi_wire_reader reader)
+{
+    if (kvi_client_session_admit(&n->local, &from->header, from->address, from->role, reader)) {
+        from->standing = KVI_WIRE_FROM_CLIENT;
+    } else if (from->role != KV_ROLE_NODE) {
+        if (!identify_only(n, from, reader))
+            kvi_sender_refuse_unknown(n, from);
+    } else if (kvi_missed_has_newer_document(&n->decisions, &from->header, from->address)) {
+        from->standing = KVI_WIRE_FROM_NEWER;
+    } else if (!identify_only(n, from, reader)) {
+        kvi_sender_refuse_unknown(n, from);
+        kvi_leave_notify_sender(&n->membership, &from->header, from->address);
+    }
+    return from->standing != KVI_WIRE_FROM_STRANGER;
+}
+
+static void meet_applicant(kvi_node *n, const kvi_sender *from, kvi_wire_reader reader)
+{
+    if (from->role == KV_ROLE_NODE)
+        kvi_watermarks_send_to_applicant(&n->watermarks, &from->header, from->address);
+    if (kvi_client_session_introduce(&n->local, &from->header, from->address, from->role, reader))
+        kvi_spread_to_client(&n->membership, &from->header);
+}
+
+/** Makes the checks 3 and 4, and sets the sender's standing. Returns false if nothing is left to do
+ *  with the envelope. */
+static bool check_sender(kvi_node *n, kvi_sender *from, const kvi_wire_reader *reader)
+{
+    from->standing = kvi_sender_standing(n, from);
+    if (n->cluster.directory == KVI_DIRECTORY_CHECKING) {
+        watermarks_only(n, from, *reader);
+        return false;
+    }
+    if (from->standing == KVI_WIRE_FROM_STRANGER && !meet_stranger(n, from, *reader))
+        return false;
+    if (from->standing == KVI_WIRE_FROM_APPLICANT)
+        meet_applicant(n, from, *reader);
+    if (!is_for_this_session(n, from)) {
+        misdirected(n, from);
+        return false;
+    }
+    return true;
+}
+
+static void receive_message(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
+{
+    if (from->role != KV_ROLE_NODE && !kvi_roles_allow(from->role, m))
+        kvi_sender_refuse(n, from, &n->local.counters.denied);
+    else if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_JOIN_ANSWER &&
+             kvi_leave_is_proved(&n->membership, &m->u.join_answer))
+        kvi_leave_removed(&n->membership, from->header.epoch);
+    else if (kvi_sender_may_send(n, from, m))
+        kvi_node_handle(n, from, m);
+    else if (from->standing == KVI_WIRE_FROM_ELSEWHERE)
+        elsewhere(n, from);
+    else if (from->standing == KVI_WIRE_FROM_HOST || from->standing == KVI_WIRE_FROM_NEWER)
+        kvi_sender_refuse_unknown(n, from); /* a member may know first that this node has joined */
+    else
+        kvi_sender_refuse(n, from, &n->local.counters.strangers);
+}
+
+/** shared: the buffer that has the bytes, if handlers may keep it; or NULL. */
+static void receive_envelope(kvi_node *n, const char *address, uint8_t role, kvi_slice bytes,
+                             bool reassembled, kvi_shared *shared)
+{
+    kvi_sender from;
+    kvi_wire_reader reader;
+    kvi_wire_message m;
+    bool accepted;
+    int err;
+
+    from.address = address;
+    from.standing = KVI_WIRE_FROM_STRANGER;
+    from.role = role;
+    from.reassembled = reassembled;
+    if (kvi_wire_open(bytes, &from.header, &reader)) {
+        kvi_sender_refuse(n, &from, &n->local.counters.malformed);
+        return;
+    }
+    from.node = from.header.from_node;
+    accepted = check_header(n, &from, &reader) && check_sender(n, &from, &reader);
+    /* Except between members, an envelope alone may start a session or end an inquiry. */
+    if (!accepted || from.standing != KVI_WIRE_FROM_MEMBER || n->cluster.outside)
+        kvi_timers_invalidate(&n->cluster);
+    if (!accepted)
+        return;
+    if (kvi_sender_is_member(&from) && !reassembled)
+        heard(n, &from.header, bytes.len);
+    if (from.standing == KVI_WIRE_FROM_CLIENT && !reassembled)
+        kvi_spread_to_client(&n->membership, &from.header);
+    while (!(err = kvi_wire_next(&reader, &m))) {
+        if (n->local.is_duplicate) /* by an earlier message of this envelope */
+            return;
+        if (KVI_UNLIKELY(shared))
+            kvi_wire_lend_tail(&m, shared);
+        receive_message(n, &from, &m);
+        if (from.standing == KVI_WIRE_FROM_ELSEWHERE) /* its gossip may show that it has moved */
+            from.standing = kvi_sender_standing(n, &from);
+    }
+    if (err != KV_ENOTFOUND)
+        kvi_sender_refuse(n, &from, &n->local.counters.malformed);
+}
+
+static void receive_whole(kvi_node *n, const kvi_sender *from)
+{
+    kvi_slice bytes = kvi_buf_slice(&n->whole);
+    /* Without memory for this, the handlers copy what they keep. */
+    kvi_shared *shared = bytes.len >= KVI_SHARED_MIN ? kvi_shared_take(&n->whole) : NULL;
+
+    receive_envelope(n, from->address, from->role, bytes, true, shared);
+    kvi_shared_unref(shared);
+}
+
+void kvi_node_on_fragment(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
+{
+    kvi_peer *peer = kvi_peers_find(&n->peers, from->node);
+
+    if (from->reassembled) { /* no sender nests fragments */
+        kvi_sender_refuse(n, from, &n->local.counters.malformed);
+        return;
+    }
+    if (!peer && kvi_peers_add(&n->peers, from->node, from->address, false, &peer))
+        return; /* too many strangers while joining; the fragment is sent again */
+    kvi_peer_set_role(peer, from->role);
+    if (!kvi_peers_receive_fragment(&n->peers, peer, &m->u.fragment, n->cluster.now_ns, &n->whole))
+        receive_whole(n, from);
+    kvi_buf_deinit(&n->whole); /* it may be as long as the largest value */
+}
+
+void kvi_node_receive(kvi_node *n, const kvi_mail *mail)
+{
+    n->local.counters.received++;
+    n->local.counters.received_bytes += mail->bytes.len;
+    if (!n->local.is_duplicate)
+        receive_envelope(n, mail->address, mail->role, mail->bytes, false, NULL);
+}

@@ -1,0 +1,70 @@
+/*
+ * Replication: the node's replica, and the modules that keep it equal to the other replicas. This
+ * file creates them and connects them to each other. Their users call them directly.
+ *
+ *   replica/      reads and writes of this node's objects, for the coordinator and for other nodes
+ *   handoff/      hinted handoff: writes that this node keeps for nodes that were unreachable
+ *   antientropy/  finds and repairs differences between replicas by their Merkle trees
+ *   tombstones/   removes deleted and expired keys when no node can bring them back
+ *   rebalance/    moves partitions to their new owners when the ring changes
+ *
+ * It needs only a port (port/effects.h), and no other part of a node. The node's owner thread.
+ */
+#ifndef KVI_NODE_REPLICATION_H
+#define KVI_NODE_REPLICATION_H
+
+#include "cluster/handoff/handoff.h"
+#include "cluster/rebalance/donor_floors.h"
+#include "cluster/rebalance/incoming.h"
+#include "cluster/rebalance/orphans.h"
+#include "cluster/rebalance/purge.h"
+#include "cluster/rebalance/volume.h"
+#include "cluster/tombstones/gc.h"
+#include "system/base/budget.h"
+
+typedef struct kvi_replication {
+    kvi_replica replica;
+    kvi_handoff handoff;
+    kvi_trees trees;
+    kvi_exchanges exchange;
+    kvi_gc gc;
+    kvi_relay relay;
+    kvi_incoming incoming;
+    kvi_donor_floors donor_floors, restored_floors;
+    kvi_orphans orphans;
+    kvi_purge purge;
+    kvi_volume volume;
+    kvi_timers timers;
+} kvi_replication;
+
+typedef struct kvi_replication_config {
+    const kvi_mem *mem;
+    kvi_effects *effects;
+    kvi_cluster *cluster;
+    kvi_budget *budget;                        /* for trees and the window; NULL: unlimited */
+    uint64_t hints_count_max, hints_bytes_max; /* 0: the defaults of replica/hints.h */
+    int64_t hints_age_max_ms;
+    uint64_t
+        sync_period_ns; /* between comparisons with all other replicas. 0: KVI_EXCHANGE_PERIOD_NS;
+                                UINT64_MAX: never, and there are no trees */
+    uint64_t transfer_rate; /* kv_options.transfer_rate */
+    bool collects; /* leads tombstone collections. A node always takes part in those of others */
+} kvi_replication_config;
+
+/** Starts to count the stored hints; handoff begins when they are counted. */
+int kvi_replication_new(const kvi_replication_config *config, kvi_replication **out) KVI_NODISCARD;
+/** The node closes: ends all repairs with KV_ECANCELED, and starts no more work. */
+void kvi_replication_cancel(kvi_replication *r);
+/** No effect may be pending: all must have completed, or been canceled. */
+void kvi_replication_free(kvi_replication *r);
+
+/** Does what is due by time, after a member has come back, or after the ring has changed. */
+void kvi_replication_tick(kvi_replication *r);
+/** Returns when tick is next due, monotonic ns; UINT64_MAX: never. */
+uint64_t kvi_replication_deadline(const kvi_replication *r);
+
+/** Reports the progress of partitions that move to or from this node. bytes_all is an estimate, 0
+ *  while there is none. */
+void kvi_replication_rebalance_progress(const kvi_replication *r, kvi_rebalance_progress *out);
+
+#endif

@@ -1,0 +1,125 @@
+/*
+ * The senders of envelopes; see the header for the contract.
+ */
+#include "cluster/node/senders.h"
+
+#include <string.h>
+
+#include "cluster/node/impl.h"
+
+static bool uuid_is_zero(const uint8_t *uuid)
+{
+    static const uint8_t ZERO[KVI_WIRE_UUID_LEN];
+
+    return memcmp(uuid, ZERO, sizeof ZERO) == 0;
+}
+
+/** Returns true if the sender is in another cluster. */
+static bool is_foreign(const kvi_node *n, const kvi_wire_header *h)
+{
+    return n->cluster.ring && !uuid_is_zero(h->uuid) &&
+           memcmp(h->uuid, kvi_ring_uuid(n->cluster.ring), KVI_WIRE_UUID_LEN) != 0;
+}
+
+/** Returns true if the address that the transport names is the member's, or unknown. */
+static bool address_fits(const kvi_node *n, const kvi_ring_member *member, const kvi_sender *from)
+{
+    return from->address[0] == '\0' ||
+           strcmp(from->address, kvi_local_address_of(&n->local, member)) == 0;
+}
+
+/** A member of an unused cluster may change to another one, and so may a client that searches its
+ *  cluster. */
+static bool may_change_cluster(const kvi_node *n)
+{
+    return kvi_bootstrap_is_unused(&n->membership) || kvi_client_searches_cluster(&n->client);
+}
+
+enum kvi_wire_sender kvi_sender_standing(const kvi_node *n, const kvi_sender *from)
+{
+    const kvi_wire_header *h = &from->header;
+    const kvi_ring *ring = n->cluster.ring;
+    const kvi_ring_member *member;
+
+    if (from->role != KV_ROLE_NODE) /* at most a client */
+        return ring && uuid_is_zero(h->uuid) ? KVI_WIRE_FROM_APPLICANT : KVI_WIRE_FROM_STRANGER;
+    if (!ring && uuid_is_zero(h->uuid)) /* nodes that may create a cluster ask each other */
+        return n->membership.bootstrap.at != 0 ? KVI_WIRE_FROM_APPLICANT : KVI_WIRE_FROM_STRANGER;
+    if (!ring)
+        return KVI_WIRE_FROM_HOST;
+    if (uuid_is_zero(h->uuid))
+        return KVI_WIRE_FROM_APPLICANT;
+    if (is_foreign(n, h))
+        return may_change_cluster(n) ? KVI_WIRE_FROM_HOST : KVI_WIRE_FROM_STRANGER;
+    if (kvi_local_is_switching(&n->local))
+        return KVI_WIRE_FROM_STRANGER;
+    member = kvi_ring_member_of(ring, h->from_node);
+    if (!member || member->lost)
+        return KVI_WIRE_FROM_STRANGER;
+    if (member->missed && h->epoch < kvi_ring_epoch(ring) && address_fits(n, member, from))
+        return KVI_WIRE_FROM_RETURNING;
+    return address_fits(n, member, from) ? KVI_WIRE_FROM_MEMBER : KVI_WIRE_FROM_ELSEWHERE;
+}
+
+/** Returns true if a message meets the further condition that its kind has for this standing. */
+static bool meets_condition(const kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
+{
+    if (from->standing == KVI_WIRE_FROM_HOST && m->kind == KVI_WIRE_WATERMARKS)
+        return !n->cluster.ring;
+    if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_JOIN_ANSWER)
+        return kvi_rejoin_is_asking(&n->membership);
+    if (from->standing != KVI_WIRE_FROM_ELSEWHERE)
+        return true;
+    if (m->kind == KVI_WIRE_WATERMARKS)
+        return m->u.watermarks.ask;
+    if (m->kind == KVI_WIRE_SESSION_ANSWER)
+        return n->cluster.outside;
+    return m->kind != KVI_WIRE_GOSSIP || kvi_gossip_is_from(m->u.gossip.body, from->address);
+}
+
+bool kvi_sender_may_send(const kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
+{
+    if (from->standing == KVI_WIRE_FROM_MEMBER)
+        return true;
+    if (from->standing == KVI_WIRE_FROM_CLIENT)
+        return kvi_client_session_may_send(&n->local, m->kind, from->header.epoch);
+    return kvi_wire_may_send(m->kind, from->standing) && meets_condition(n, from, m);
+}
+
+void kvi_sender_refuse(kvi_node *n, const kvi_sender *from, uint64_t *counter)
+{
+    ++*counter;
+    memcpy(n->refused_from, from->address, strlen(from->address) + 1);
+}
+
+/** Returns true if the node has just left the cluster, and may not know that yet. */
+static bool has_just_left(const kvi_node *n, uint64_t node)
+{
+    const kvi_membership *m = &n->membership;
+
+    for (uint32_t i = 0; i < KVI_RING_STEPS_MAX && n->cluster.now_ns < m->departed_until; i++)
+        if (m->departed[i] == node)
+            return true;
+    return false;
+}
+
+/** Returns the counter for a refused envelope. While a cluster forms, joining nodes have each other
+ *  as seeds, and a member may send before the ring document that names it has arrived here. A
+ *  member that leaves is the last to learn that it has. Such envelopes are no fault of the
+ *  sender. */
+static uint64_t *counter_of(kvi_node *n, const kvi_wire_header *h)
+{
+    const kvi_ring *ring = n->cluster.ring;
+
+    if (is_foreign(n, h))
+        return &n->local.counters.foreign;
+    if (!ring || (h->epoch > kvi_ring_epoch(ring) && !kvi_ring_member_of(ring, h->from_node)))
+        return &n->local.counters.misdirected;
+    return has_just_left(n, h->from_node) ? &n->local.counters.misdirected
+                                          : &n->local.counters.strangers;
+}
+
+void kvi_sender_refuse_unknown(kvi_node *n, const kvi_sender *from)
+{
+    kvi_sender_refuse(n, from, counter_of(n, &from->header));
+}

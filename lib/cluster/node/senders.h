@@ -1,0 +1,44 @@
+/*
+ * The sender of an envelope: its standing at this node, and which messages it may send. The
+ * standings are those of enum kvi_wire_sender, and the rows of wire/kinds.h say what each may send.
+ *
+ * A member whose messages come from another address may have moved, or may be a copy. Gossip tells
+ * which (decisions/addresses.c). So until then its gossip is accepted only if it names the same
+ * address as the transport.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_NODE_SENDERS_H
+#define KVI_NODE_SENDERS_H
+
+#include "cluster/node/node.h"
+#include "cluster/wire/envelope.h"
+
+typedef struct kvi_sender {
+    uint64_t node; /* header.from_node */
+    kvi_wire_header header;
+    const char *address; /* as the transport names it; "": unknown */
+    enum kvi_wire_sender standing;
+    uint8_t role;     /* KV_ROLE_… of the credential, as the transport names it (roles.h) */
+    bool reassembled; /* the envelope has come in fragments */
+} kvi_sender;
+
+/** Returns the standing that follows from the header and the address. That is never CLIENT or
+ *  NEWER: a stranger becomes one of these when receive.c has met it. */
+enum kvi_wire_sender kvi_sender_standing(const kvi_node *n, const kvi_sender *from);
+
+/** Returns true if the sender is a member at its own address. */
+static inline bool kvi_sender_is_member(const kvi_sender *from)
+{
+    return from->standing >= KVI_WIRE_FROM_RETURNING;
+}
+
+/** Returns true if this node takes the message from this sender. */
+bool kvi_sender_may_send(const kvi_node *n, const kvi_sender *from, const kvi_wire_message *m);
+
+/** Counts a refused message in *counter, and remembers its sender for the log. */
+void kvi_sender_refuse(kvi_node *n, const kvi_sender *from, uint64_t *counter);
+/** Refuses a message of a sender that this node does not know, under the counter that fits. */
+void kvi_sender_refuse_unknown(kvi_node *n, const kvi_sender *from);
+
+#endif

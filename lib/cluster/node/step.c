@@ -1,0 +1,475 @@
+/*
+ * The node's main loop.
+ *
+ * One iteration handles each source of work once, in this order: posts, messages, completed storage
+ * requests, timers, and the storage requests that were completed by these. Then all messages leave,
+ * and after that the next sync starts, so that peers work while this node waits for the disk. A
+ * step runs further iterations while there is work, within its budget.
+ *
+ * If callbacks are due after an iteration of the node's own thread, its messages and its sync wait
+ * for the next iteration. Callbacks often submit the next requests, which then share both. The
+ * transport gets no step between these two iterations, because it has just delivered.
+ */
+#include "cluster/node/impl.h"
+#include "cluster/peers/neighbours.h"
+#include "cluster/port/background.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
+
+/** Longest wait for the executor in one iteration while the node closes. */
+#define CLOSE_WAIT_NS (10 * KVI_MS_NS)
+
+void kvi_node_update_time(kvi_node *n)
+{
+    n->cluster.now_ns = n->peers.now_ns = kvi_os_mono_ns(n->env->clock);
+    kvi_cluster_time_update(n);
+    kvi_timers_expire(&n->timers);
+}
+
+static uint64_t now(const kvi_node *n)
+{
+    return kvi_os_mono_ns(n->env->clock);
+}
+
+/* --- work from other threads ------------------------------------------------------------------ */
+
+/** Returns true if the owner waits in the transport's step, and the host for the transport's
+ *  descriptor. Otherwise both wait for n->wake. */
+static bool waits_in_transport(const kvi_node *n)
+{
+    return n->started && n->transport.step;
+}
+
+/** Other threads hand over work under a lock, and call this function afterwards. The owner sets
+ *  `asleep` or `draining`, and checks for work afterwards. So at least one of the two sees the
+ *  other, and no thread wakes the transport while the owner is working. */
+void kvi_node_wake(kvi_node *n)
+{
+    if (!waits_in_transport(n) || n->draining) {
+        kvi_os_notifier_set(&n->wake);
+    } else if (atomic_load(&n->asleep)) {
+        int cancel = kvi_os_cancel_defer();
+
+        n->transport.wake(n->transport.self);
+        kvi_os_cancel_restore(cancel);
+    }
+}
+
+/* The owner takes all posts at once, so only the first one has to wake it. */
+bool kvi_node_post_locked(kvi_node *n, kvi_post *p)
+{
+    bool first = kvi_list_empty(&n->posts);
+
+    kvi_list_push_back(&n->posts, &p->link);
+    if (first)
+        n->any_posts = true;
+    return first;
+}
+
+void kvi_node_post(kvi_node *n, kvi_post *p)
+{
+    bool first;
+
+    kvi_os_mutex_lock(n->posts_lock);
+    first = kvi_node_post_locked(n, p);
+    kvi_os_mutex_unlock(n->posts_lock);
+    if (first)
+        kvi_node_wake(n);
+}
+
+bool kvi_node_has_posts(kvi_node *n)
+{
+    return n->any_posts;
+}
+
+static bool run_posts(kvi_node *n)
+{
+    kvi_list mine;
+
+    if (!n->any_posts)
+        return false;
+    kvi_list_init(&mine);
+    kvi_os_mutex_lock(n->posts_lock);
+    kvi_list_move(&mine, &n->posts);
+    n->any_posts = false;
+    kvi_os_mutex_unlock(n->posts_lock);
+    while (!kvi_list_empty(&mine)) {
+        kvi_post *p = KVI_LIST_FIRST(&mine, kvi_post, link);
+
+        kvi_list_remove(&p->link);
+        if (!p->for_client)
+            kvi_timers_invalidate(&n->cluster);
+        p->run(p, n);
+    }
+    return true;
+}
+
+static void transport_step(kvi_node *n, uint64_t wait_ns)
+{
+    int err;
+
+    if (!waits_in_transport(n))
+        return;
+    err = n->transport.step(n->transport.self, wait_ns);
+    if (err)
+        kvi_node_log(n, KV_LOG_WARN, "transport-failed", kvi_log_text("method", "step"),
+                     kvi_log_text("error", kvi_error_name(err)));
+}
+
+static bool receive(kvi_node *n)
+{
+    kvi_list mails;
+    char *address;
+
+    kvi_list_init(&mails);
+    kvi_mailbox_take(&n->mailbox, &mails);
+    while ((address = kvi_mailbox_take_unreachable(&n->mailbox)) != NULL) {
+        kvi_peers_mark_unreachable(&n->peers, address);
+        kvi_mem_free(n->mailbox.mem, address);
+    }
+    while ((address = kvi_mailbox_take_resumable(&n->mailbox)) != NULL) {
+        if (n->started && n->transport.resume)
+            n->transport.resume(n->transport.self, address);
+        kvi_mem_free(n->mailbox.mem, address);
+    }
+    if (kvi_list_empty(&mails))
+        return false;
+    while (!kvi_list_empty(&mails)) {
+        kvi_mail *mail = KVI_LIST_FIRST(&mails, kvi_mail, link);
+
+        kvi_list_remove(&mail->link);
+        if (mail->failure) {
+            kvi_membership_connect_failed(&n->membership, mail->address, mail->failure,
+                                          (const char *)mail->bytes.data);
+        } else {
+            kvi_membership_heard(&n->membership, mail->address);
+            kvi_node_receive(n, mail);
+        }
+        kvi_mail_free(mail, n->mailbox.mem);
+    }
+    return true;
+}
+
+/* --- timers ------------------------------------------------------------------------------- */
+
+static void suspect_refused(kvi_node *n)
+{
+    uint64_t node;
+
+    while ((node = kvi_peers_take_unreachable(&n->peers)) != 0) {
+        kvi_peer *peer = kvi_peers_find(&n->peers, node);
+
+        kvi_timers_invalidate(&n->cluster);
+        if (peer->client)
+            kvi_peers_forget(&n->peers, peer);
+        else if (n->cluster.outside)
+            kvi_client_suspect(&n->client, node);
+        else if (n->cluster.ring)
+            kvi_gossip_suspect(n->gossip, n->cluster.now_ns, node, &n->gossip_port);
+    }
+}
+
+/** Chooses the neighbours when a new ring document is in force, and the peers of all its members
+ *  exist. Without memory, the next iteration tries again. */
+static void choose_neighbours(kvi_node *n)
+{
+    if (!n->neighbours_current && n->cluster.ring && n->membership.adopt_retry_at == UINT64_MAX) {
+        n->neighbours_current = kvi_neighbours_update(&n->local) == KV_OK;
+        kvi_timers_invalidate(&n->cluster);
+    }
+}
+
+/** Does the work that is due. The watermarks and the coordinator are not in n->timers: each write
+ *  changes their times, and they go on while the node checks its directory. */
+static bool tick(kvi_node *n)
+{
+    uint64_t t = n->cluster.now_ns;
+    bool any = false;
+
+    choose_neighbours(n);
+    kvi_watermarks_tick(&n->watermarks);
+    if (n->cluster.directory == KVI_DIRECTORY_CHECKING) { /* only requests go on */
+        any = kvi_coordinator_deadline(n->coordinator) <= t;
+        kvi_coordinator_tick(n->coordinator);
+        kvi_remote_expire_held(&n->remote);
+        return any;
+    }
+    suspect_refused(n);
+    kvi_node_report_oversized(n);
+    kvi_node_ping_needed(n);
+    kvi_node_timers_check(n);
+    if (kvi_node_timers_next(n) <= t)
+        any = kvi_timers_run(&n->timers);
+    if (kvi_coordinator_deadline(n->coordinator) <= t) {
+        kvi_coordinator_tick(n->coordinator);
+        any = true;
+    }
+    return any;
+}
+
+/** Returns when the next timer is due, monotonic ns; UINT64_MAX: there is none. */
+static uint64_t next_timer(kvi_node *n)
+{
+    uint64_t t = kvi_min_u64(kvi_watermarks_deadline(&n->watermarks),
+                             kvi_coordinator_deadline(n->coordinator));
+
+    if (n->cluster.directory == KVI_DIRECTORY_CHECKING)
+        return kvi_min_u64(t, kvi_remote_held_deadline(&n->remote));
+    t = kvi_min_u64(t, kvi_node_timers_next(n));
+    return kvi_min_u64(t, kvi_peers_deadline(&n->peers));
+}
+
+static bool work_waits(kvi_node *n)
+{
+    bool of_peers = n->peers.unreachable_count > 0 || n->peers.oversized_count > 0 || n->wanted;
+
+    return n->flush_due || kvi_node_has_posts(n) || kvi_storage_ready(&n->storage) ||
+           (of_peers && n->cluster.directory != KVI_DIRECTORY_CHECKING) ||
+           !kvi_mailbox_empty(&n->mailbox);
+}
+
+/** Returns the nanoseconds until the transport needs a step; -1: it has no deadline. */
+static int64_t transport_deadline(kvi_node *n)
+{
+    int64_t left;
+    int cancel;
+
+    if (!n->started || !n->transport.next)
+        return -1;
+    if (n->stepping) /* the step has deferred cancellation */
+        return n->transport.next(n->transport.self);
+    cancel = kvi_os_cancel_defer();
+    left = n->transport.next(n->transport.self);
+    kvi_os_cancel_restore(cancel);
+    return left;
+}
+
+int64_t kvi_node_deadline(kvi_node *n)
+{
+    int64_t left = -1, transport;
+    uint64_t t;
+
+    if (work_waits(n))
+        return 0;
+    t = next_timer(n);
+    if (t != UINT64_MAX) {
+        uint64_t at = now(n);
+
+        if (t <= at)
+            return 0;
+        left = (int64_t)kvi_min_u64(t - at, INT64_MAX);
+    }
+    transport = transport_deadline(n);
+    if (transport >= 0 && (left < 0 || transport < left))
+        left = transport;
+    return left;
+}
+
+int kvi_node_pollfd(kvi_node *n)
+{
+    int fd = -1, cancel = kvi_os_cancel_defer();
+
+    if (!waits_in_transport(n)) {
+        if (kvi_os_notifier_fd(&n->wake, &fd))
+            fd = -1;
+    } else if (n->transport.pollfd) {
+        fd = n->transport.pollfd(n->transport.self);
+    }
+    kvi_os_cancel_restore(cancel);
+    return fd;
+}
+
+/* --- a step ------------------------------------------------------------------------------- */
+
+static void wait(kvi_node *n, uint64_t wait_ns)
+{
+    int64_t left;
+
+    atomic_store(&n->asleep, true);
+    left = wait_ns == 0 || (n->threaded && atomic_load(&n->stop)) ? 0 : kvi_node_deadline(n);
+    if (left >= 0 && (uint64_t)left < wait_ns)
+        wait_ns = (uint64_t)left;
+    if (waits_in_transport(n))
+        transport_step(n, wait_ns);
+    else if (wait_ns > 0)
+        (void)kvi_os_notifier_wait(&n->wake, wait_ns);
+    atomic_store(&n->asleep, false);
+}
+
+/** Ends a step. If the host application steps the node, it may wait in its own event loop from now
+ *  on. Then the descriptor must show the work that has arrived during the step. */
+static void leave(kvi_node *n)
+{
+    if (n->threaded)
+        return;
+    atomic_store(&n->asleep, true);
+    if (work_waits(n))
+        kvi_node_wake(n);
+}
+
+void kvi_node_set_host_busy(kvi_node *n, bool busy)
+{
+    KVI_ASSERT(!n->threaded && !n->stepping);
+    atomic_store(&n->asleep, !busy);
+}
+
+void kvi_node_flush(kvi_node *n)
+{
+    n->peers.waiting = n->cluster.now_ns < n->cluster.load.waiting_until_ns;
+    n->peers.crowded = kvi_background_yields(&n->cluster);
+    n->cluster.load.queued_until_ns = n->peers.long_queue_until_ns;
+    kvi_peers_flush(&n->peers, n->cluster.now_ns);
+    if (n->peers.failed) {
+        kvi_node_log(n, KV_LOG_WARN, "transport-failed", kvi_log_text("method", "send"),
+                     kvi_log_text("address", n->peers.failed_address),
+                     kvi_log_text("error", kvi_error_name(n->peers.failed)));
+        n->peers.failed = KV_OK;
+    }
+}
+
+/** Returns true if the end of the iteration has messages to send or a sync to start. */
+static bool has_output(kvi_node *n)
+{
+    return !kvi_list_empty(&n->peers.dirty) || n->peers.fragmenter_count > 0 ||
+           kvi_storage_ready(&n->storage);
+}
+
+bool kvi_node_iterate(kvi_node *n)
+{
+    bool any, late; /* late: there is work after tick() has asked or checked the timers */
+
+    kvi_node_update_time(n);
+    any = run_posts(n);
+    any |= receive(n);
+    any |= kvi_storage_complete(&n->storage);
+    late = tick(n);
+    late |= kvi_storage_complete(&n->storage);
+    any |= late;
+    late = late || has_output(n);
+    if (late)
+        kvi_timers_expire(&n->timers);
+    n->flush_due = !n->flush_due && n->threaded && n->callbacks_due && n->callbacks_due(n->user);
+    if (n->flush_due)
+        return false; /* ends the step */
+    kvi_node_flush(n);
+    kvi_storage_start_sync(&n->storage);
+    if (late)
+        kvi_node_timers_check(n);
+    return any;
+}
+
+/** Runs one iteration while the node closes: receives nothing, and only continues work in
+ *  progress. */
+static bool iterate_closing(kvi_node *n)
+{
+    bool any;
+
+    kvi_node_update_time(n);
+    any = run_posts(n);
+    any |= kvi_storage_complete(&n->storage);
+    if (n->coordinator && kvi_coordinator_deadline(n->coordinator) <= n->cluster.now_ns) {
+        kvi_coordinator_tick(n->coordinator);
+        any = true;
+    }
+    any |= kvi_storage_complete(&n->storage);
+    kvi_storage_start_sync(&n->storage);
+    return any;
+}
+
+static bool idle(kvi_node *n)
+{
+    return !kvi_node_has_posts(n) && kvi_storage_idle(&n->storage) &&
+           (!n->coordinator || kvi_coordinator_idle(n->coordinator));
+}
+
+void kvi_node_drain(kvi_node *n)
+{
+    n->draining = true;
+    while (!idle(n)) {
+        bool any = iterate_closing(n);
+
+        /* No message and no disk can wake the remaining jobs, so they wait to try something again.
+         * They do so at once: a simulated clock stands still during this call. */
+        if (!any && n->coordinator && kvi_storage_idle(&n->storage))
+            kvi_coordinator_cancel_all(n->coordinator);
+        if (!any && !n->env->exec->ops->help(n->env->exec))
+            (void)kvi_os_notifier_wait(&n->wake, CLOSE_WAIT_NS);
+        kvi_os_notifier_clear(&n->wake);
+    }
+}
+
+void kvi_node_step(kvi_node *n, uint64_t wait_ns, uint64_t budget_ns)
+{
+    int cancel = kvi_os_cancel_defer(); /* the transport's functions must not be canceled */
+    uint64_t begin;
+
+    KVI_ASSERT(!n->stepping && !n->closing);
+    n->stepping = true;
+    kvi_mem_enter(&n->meter.mem);
+    if (wait_ns > 0) /* the timers need it to tell how long to wait */
+        kvi_node_update_time(n);
+    if (!n->flush_due)
+        wait(n, wait_ns); /* with wait_ns 0, the transport only delivers */
+    kvi_os_notifier_clear(&n->wake);
+    begin = budget_ns > 0 ? now(n) : 0;
+    for (unsigned rounds = 0; rounds < KVI_NODE_ITERATIONS_MAX; rounds++) {
+        if (!kvi_node_iterate(n) || budget_ns == 0 || now(n) - begin >= budget_ns)
+            break;
+        if (kvi_node_deadline(n) != 0)
+            break; /* further work can only come from outside */
+        transport_step(n, 0);
+    }
+    kvi_node_publish_stats(n);
+    kvi_meter_settle(&n->meter, kvi_budget_held(n->meter.budget, KVI_BUDGET_TREE));
+    kvi_mem_leave(&n->meter.mem);
+    leave(n);
+    n->stepping = false;
+    kvi_os_cancel_restore(cancel);
+}
+
+/* --- the node's own thread ---------------------------------------------------------------- */
+
+#define THREAD_BUDGET_NS (2 * KVI_MS_NS)
+
+static void thread_main(void *user)
+{
+    kvi_node *n = user;
+
+    kvi_mem_enter(n->env->mem);
+    while (!atomic_load(&n->stop)) {
+        kvi_node_step(n, KVI_OS_NOTIFIER_FOREVER, THREAD_BUDGET_NS);
+        if (n->after_step)
+            n->after_step(n->user);
+    }
+    kvi_mem_leave(n->env->mem);
+}
+
+int kvi_node_start(kvi_node *n)
+{
+    int err;
+
+    KVI_ASSERT(!n->threaded);
+    atomic_store(&n->stop, false);
+    n->threaded = true; /* before it starts, because it may call kvi_node_is_self() */
+    err = kvi_os_thread_start(&n->thread, "kv-node", thread_main, n);
+    if (err)
+        n->threaded = false;
+    return err;
+}
+
+void kvi_node_stop(kvi_node *n)
+{
+    if (!n->threaded)
+        return;
+    KVI_ASSERT(!kvi_node_is_self(n));
+    atomic_store(&n->stop, true);
+    kvi_node_wake(n);
+    kvi_os_thread_join(&n->thread);
+    n->threaded = false;
+}
+
+bool kvi_node_is_self(const kvi_node *n)
+{
+    return n->threaded && kvi_os_thread_is_self(&n->thread);
+}

@@ -1,0 +1,84 @@
+/*
+ * A voter of a register by CASPaxos (Rystsov, "CASPaxos: Replicated State Machines without logs",
+ * arXiv 1802.07000). A register has one value. Proposers (proposer.h) replace it, each time by a
+ * function of the previous value. A value is decided when a majority of the register's voters has
+ * accepted it.
+ *
+ * 1. A voter stores three things: the highest ballot that it has promised, the highest ballot that
+ *    it has accepted, and the value accepted with it. It accepts nothing below its promise.
+ * 2. What kvi_paxos_vote() has changed must be durable before the answer is sent. Otherwise a crash
+ *    could make the voter forget its answer, and two values could be decided.
+ * 3. A voter that cannot read its state abstains: it does not answer. A voter without a state
+ *    starts with zeros, or with the promise below which registers were removed.
+ * 4. The voters of a register never change. A changing set of voters is a chain of registers: the
+ *    value of each one names the voters of the next. No node proposes to the next register, or
+ *    votes on it, before it knows that this value was decided. So there is one change at a time,
+ *    and any set may follow any other.
+ *
+ * Pure: no memory of its own, no clock, no file. A register costs only its bytes in the caller's
+ * store.
+ */
+#ifndef KVI_PAXOS_ACCEPTOR_H
+#define KVI_PAXOS_ACCEPTOR_H
+
+#include "system/base/buf.h"
+
+/** Orders proposals. Counter 0: none. No two ballots are equal: a proposer counts up, and proposers
+ *  of one register that run at the same time have different nodes. */
+typedef struct kvi_paxos_ballot {
+    uint64_t counter, node;
+} kvi_paxos_ballot;
+
+static inline int kvi_paxos_compare(kvi_paxos_ballot a, kvi_paxos_ballot b)
+{
+    if (a.counter != b.counter)
+        return a.counter < b.counter ? -1 : 1;
+    return (a.node > b.node) - (a.node < b.node);
+}
+
+/** The requests to a voter. */
+enum kvi_paxos_kind {
+    KVI_PAXOS_READ = 1,    /* asks for the accepted value */
+    KVI_PAXOS_PREPARE = 2, /* also asks for a promise to accept nothing below this ballot */
+    KVI_PAXOS_ACCEPT = 3   /* asks to accept this value with this ballot */
+};
+
+/** The slices in these structs are borrowed. */
+typedef struct kvi_paxos_request {
+    enum kvi_paxos_kind kind;
+    kvi_paxos_ballot ballot; /* of a READ: only identifies the answer. Counter 0 in a PREPARE: the
+                                voter chooses the next one above its promise */
+    kvi_slice value;         /* of an ACCEPT; otherwise empty */
+} kvi_paxos_request;
+
+typedef struct kvi_paxos_answer {
+    enum kvi_paxos_kind kind; /* that of the request */
+    kvi_paxos_ballot ballot;  /* that of the request, or the one that the voter has chosen */
+    bool granted;
+    kvi_paxos_ballot seen; /* granted READ or PREPARE: the accepted ballot; refused request: the
+                              promised one; otherwise zeros */
+    kvi_slice value;       /* the accepted value */
+} kvi_paxos_answer;
+
+/** The state that a voter stores for a register. */
+typedef struct kvi_paxos_state {
+    kvi_paxos_ballot promised, accepted; /* accepted <= promised */
+    kvi_slice value;                     /* the accepted value; empty if there is none */
+} kvi_paxos_state;
+
+/** Votes on a request. Sets *answer, whose value borrows from state, and updates state, whose value
+ *  may borrow from request afterwards. Returns true if state must be durable before the answer is
+ *  sent. A READ needs a state that is durable. Other requests may follow each other earlier, if the
+ *  resulting states become durable in the same order. */
+bool kvi_paxos_vote(kvi_paxos_state *state, const kvi_paxos_request *request,
+                    kvi_paxos_answer *answer) KVI_NODISCARD;
+
+/** Appends the encoded state (paxos_format.h) to out. The state has promised a ballot.
+ *  KV_ENOMEM. */
+int kvi_paxos_encode(const kvi_paxos_state *state, kvi_buf *out) KVI_NODISCARD;
+
+/** Decodes a state, whose value borrows from bytes. KV_EFORMAT: a newer version has written it.
+ *  KV_ECORRUPT. */
+int kvi_paxos_decode(kvi_slice bytes, kvi_paxos_state *state) KVI_NODISCARD;
+
+#endif

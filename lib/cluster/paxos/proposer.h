@@ -1,0 +1,158 @@
+/*
+ * Reads or changes a register (acceptor.h): a state machine that tells its caller what to do next.
+ *
+ *     next = kvi_paxos_begin(&p, …);
+ *     SEND       send kvi_paxos_request_of(&p) to every voter, and pass the answers to
+ *                kvi_paxos_receive()
+ *     WAIT       wait for more answers; if they do not arrive, call kvi_paxos_retry()
+ *     CHANGE     p.value is the value of the register: either stop here, or replace it by the new
+ *                one and call kvi_paxos_propose()
+ *     RETRY      another proposer has a higher ballot: call kvi_paxos_retry() after a random pause
+ *     DONE       p.value is decided
+ *     UNCERTAIN  the proposed value may be decided, now or later, or never
+ *
+ * 1. A change is applied to the value that is decided, or may be: the one with the highest accepted
+ *    ballot of a majority.
+ * 2. A change is applied once. After an accept was sent, it is tried again in two cases only. The
+ *    promises of a majority show nothing newer than the value that it was applied to: then no
+ *    majority can accept the earlier attempt any more. Or they show the change itself: then it is
+ *    completed. Otherwise another proposer may have built on it: UNCERTAIN.
+ * 3. If the caller gives up before an accept was sent (kvi_paxos_has_sent_accept()), nothing has
+ *    changed.
+ * 4. A read takes one round trip if a majority has accepted the same value and no proposal is in
+ *    progress. Otherwise it completes the proposal.
+ * 5. While the set of voters changes, they are two groups, which may overlap. Then "a majority"
+ *    means a quorum of each group (kvi_paxos_set_groups()).
+ * 6. A proposer that does not know the register's ballots lets the voters choose one
+ *    (kvi_paxos_begin_open()). The promises of those that have chosen the highest one count. A
+ *    voter promises each ballot once, so two changes never get the same one from a majority.
+ * 7. Answers may arrive late, twice, in any order, or from nodes that are no voters. Answers to an
+ *    earlier session of this proposer must be kept away by the caller.
+ *
+ * Pure: a step function. It allocates memory for one value.
+ */
+#ifndef KVI_PAXOS_PROPOSER_H
+#define KVI_PAXOS_PROPOSER_H
+
+#include "cluster/paxos/acceptor.h"
+
+#define KVI_PAXOS_VOTERS_MAX 16u
+#define KVI_PAXOS_SENT_MAX   16u /* accepts of one change; after that it is UNCERTAIN */
+#define KVI_PAXOS_GROUPS     2u
+
+/** A group of voters. */
+typedef struct kvi_paxos_group {
+    uint32_t members; /* a bit for each voter, in the order of the voters */
+    unsigned quorum;  /* the number of its members that is needed; 0: none */
+} kvi_paxos_group;
+
+/** Returns true if these voters are a quorum of the group. */
+static inline bool kvi_paxos_group_is_quorum(const kvi_paxos_group *group, uint32_t voters)
+{
+    uint32_t left = voters & group->members;
+
+    for (unsigned needed = group->quorum; needed > 1; needed--)
+        left &= left - 1; /* takes one away */
+    return left != 0 || group->quorum == 0;
+}
+
+/** Returns true if these voters are a quorum of each group. */
+static inline bool kvi_paxos_is_quorum(const kvi_paxos_group groups[KVI_PAXOS_GROUPS],
+                                       uint32_t voters)
+{
+    for (unsigned i = 0; i < KVI_PAXOS_GROUPS; i++)
+        if (!kvi_paxos_group_is_quorum(&groups[i], voters))
+            return false;
+    return true;
+}
+
+enum kvi_paxos_next {
+    KVI_PAXOS_WAIT,
+    KVI_PAXOS_SEND,
+    KVI_PAXOS_CHANGE,
+    KVI_PAXOS_RETRY,
+    KVI_PAXOS_DONE,
+    KVI_PAXOS_UNCERTAIN
+};
+
+typedef struct kvi_paxos_proposer {
+    kvi_paxos_ballot ballot; /* of the current attempt */
+    kvi_buf value;           /* of `top`; to be replaced between CHANGE and kvi_paxos_propose() */
+    kvi_paxos_ballot top;    /* the highest accepted ballot heard of; none: there is no value */
+    uint32_t agreed;         /* the voters that have accepted `top`, a bit for each */
+    bool settled;            /* at CHANGE: value is decided, even if nothing is proposed */
+    /* private */
+    const uint64_t *voters;
+    unsigned voter_count;
+    enum kvi_paxos_kind asked; /* the request in flight; 0: answers are ignored */
+    bool reading;
+    bool open; /* the voters choose the ballot; it is the highest one so far */
+    kvi_paxos_group groups[KVI_PAXOS_GROUPS];
+    uint64_t highest; /* highest counter in a refusal */
+    /* Sets of voters, with a bit for each: */
+    uint32_t granted, refused;         /* answered the current request */
+    kvi_paxos_ballot base;             /* ballot of the value that the change was applied to */
+    uint64_t sent[KVI_PAXOS_SENT_MAX]; /* ballots of the proposals: their counters */
+    unsigned sent_count;
+} kvi_paxos_proposer;
+
+/** voters: up to KVI_PAXOS_VOTERS_MAX node ids, borrowed until kvi_paxos_deinit(). after: the
+ *  counter of this node's last ballot on this register, if answers to it may still arrive;
+ *  otherwise 0. */
+void kvi_paxos_init(kvi_paxos_proposer *p, const kvi_mem *mem, uint64_t node, uint64_t after,
+                    const uint64_t *voters, unsigned voter_count);
+void kvi_paxos_deinit(kvi_paxos_proposer *p);
+
+/** Replaces the one group of all voters, of which a majority is needed. Called before
+ *  kvi_paxos_begin(). */
+void kvi_paxos_set_groups(kvi_paxos_proposer *p, const kvi_paxos_group groups[KVI_PAXOS_GROUPS]);
+
+/** Starts an operation. The previous one is complete, or is abandoned. Returns SEND. read: only
+ *  reads the value, and never returns CHANGE or UNCERTAIN. */
+enum kvi_paxos_next kvi_paxos_begin(kvi_paxos_proposer *p, bool read) KVI_NODISCARD;
+
+/** Like kvi_paxos_begin() of a change, but the voters choose the ballot. If they choose different
+ *  ones, the next attempt is above all of them. */
+enum kvi_paxos_next kvi_paxos_begin_open(kvi_paxos_proposer *p) KVI_NODISCARD;
+
+/** Starts a change without a round trip: a majority has promised this ballot already, and p's
+ *  caller knows the value that it had accepted then, which is decided. Returns CHANGE. */
+enum kvi_paxos_next kvi_paxos_begin_promised(kvi_paxos_proposer *p, kvi_paxos_ballot promised)
+    KVI_NODISCARD;
+
+/** Returns the request to send, valid until the next call. Its value belongs to p. */
+kvi_paxos_request kvi_paxos_request_of(const kvi_paxos_proposer *p);
+
+/** Handles the answer of a voter. If there is no memory for its value, the answer counts as
+ *  lost. */
+enum kvi_paxos_next kvi_paxos_receive(kvi_paxos_proposer *p, uint64_t voter,
+                                      const kvi_paxos_answer *answer) KVI_NODISCARD;
+
+/** Proposes p->value, after CHANGE. Returns SEND or UNCERTAIN. */
+enum kvi_paxos_next kvi_paxos_propose(kvi_paxos_proposer *p) KVI_NODISCARD;
+
+/** Tries again with a ballot above all those in the answers. Allowed at any time before DONE and
+ *  UNCERTAIN. Returns SEND. */
+enum kvi_paxos_next kvi_paxos_retry(kvi_paxos_proposer *p) KVI_NODISCARD;
+
+/** Returns true if a voter has refused the current request. The others may still be a majority. */
+static inline bool kvi_paxos_is_refused(const kvi_paxos_proposer *p)
+{
+    return p->refused != 0;
+}
+
+/** Returns the voters whose answer to the current accept is missing; 0: there is no such accept. */
+static inline uint32_t kvi_paxos_missing_accepts(const kvi_paxos_proposer *p)
+{
+    uint32_t all = (UINT32_C(1) << p->voter_count) - 1;
+
+    return p->asked == KVI_PAXOS_ACCEPT ? all & ~(p->granted | p->refused) : 0;
+}
+
+/** Returns true if an accept of a change was sent. */
+static inline bool kvi_paxos_has_sent_accept(const kvi_paxos_proposer *p)
+{
+    return p->sent_count > 0;
+}
+
+#endif

@@ -1,0 +1,103 @@
+/*
+ * The features of other nodes; see the header for the contract.
+ */
+#include "cluster/peers/features.h"
+
+#include "cluster/peers/neighbours.h"
+
+static const kvi_backoff BACKOFF = {.first_ns = KVI_FEATURES_PAUSE_NS,
+                                    .max_ns = KVI_FEATURES_PAUSE_MAX_NS};
+
+static uint64_t own(const kvi_local *local)
+{
+    return KVI_FEATURES | (local->ephemeral ? KVI_FEATURE_IN_MEMORY : 0);
+}
+
+/** Returns the features that every member has, by the ring document. */
+static uint64_t proved(const kvi_local *local)
+{
+    bool large = local->cluster->ring && (kvi_ring_splits(local->cluster->ring) > 0 ||
+                                          kvi_neighbours_are_chosen(local->cluster->ring));
+
+    return large ? KVI_FEATURES_OF_LARGE_RINGS : 0;
+}
+
+static void announce(kvi_local *local, uint64_t member, bool answer)
+{
+    const kvi_wire_message msg = {.kind = KVI_WIRE_FEATURES, .u.features = {own(local), answer}};
+
+    kvi_local_send(local, member, &msg);
+}
+
+void kvi_features_announce(kvi_local *local, kvi_peer *peer)
+{
+    uint64_t now = local->cluster->now_ns;
+
+    if (peer->features_known || !kvi_retry_is_due(&peer->features_retry, now))
+        return;
+    kvi_retry_tried(&peer->features_retry, BACKOFF, now);
+    announce(local, peer->node, false);
+}
+
+void kvi_features_poll(kvi_local *local)
+{
+    uint64_t now = local->cluster->now_ns;
+    uint32_t asked = 0;
+
+    if (now < local->peers->features_poll_at || !kvi_local_is_voter(local))
+        return;
+    local->peers->features_poll_at = now + KVI_FEATURES_POLL_NS;
+    for (uint32_t i = 0; i < local->peers->map.count && asked < KVI_FEATURES_POLL_MEMBERS; i++) {
+        kvi_peer *peer = kvi_map_at(&local->peers->map, i)->value;
+
+        if (!peer->distant || peer->features_known ||
+            !kvi_retry_is_due(&peer->features_retry, now) ||
+            kvi_gossip_state(local->gossip, peer->node) != KVI_GOSSIP_ALIVE)
+            continue;
+        kvi_features_announce(local, peer);
+        asked++;
+    }
+}
+
+void kvi_features_receive(kvi_local *local, uint64_t from, const kvi_wire_features *features)
+{
+    kvi_peer *peer = kvi_peers_find(local->peers, from);
+
+    if (!peer)
+        return;
+    /* A client does not gossip, so nothing else measures its round trips. */
+    if (local->cluster->outside && !peer->features_known &&
+        (features->features & KVI_FEATURE_RECEIPTS))
+        kvi_peers_probe(local->peers, peer, local->cluster->now_ns);
+    peer->features = features->features;
+    peer->features_known = true;
+    local->port->features_known(local->user, peer);
+    if (!features->answer)
+        announce(local, from, true);
+}
+
+bool kvi_features_has(const kvi_local *local, uint64_t member, uint64_t features)
+{
+    const kvi_peer *peer;
+
+    if (member == local->cluster->self)
+        return (own(local) & features) == features;
+    peer = kvi_peers_find(local->peers, member);
+    if (peer && peer->member && !peer->features_known)
+        features &= ~proved(local);
+    return peer && (peer->features & features) == features;
+}
+
+bool kvi_features_known(const kvi_local *local, uint64_t member)
+{
+    const kvi_peer *peer = kvi_peers_find(local->peers, member);
+
+    return member == local->cluster->self || (peer && peer->features_known);
+}
+
+bool kvi_features_unanswered(const kvi_local *local, uint64_t member)
+{
+    const kvi_peer *peer = kvi_peers_find(local->peers, member);
+
+    return peer && !peer->features_known && peer->features_retry.pause_ns > 0 && proved(local) == 0;
+}

@@ -1,0 +1,54 @@
+/*
+ * Which features the other nodes have. Their versions may differ, because a cluster can be upgraded
+ * node by node.
+ *
+ * A node sends FEATURES (wire/kinds.h) to each session of a member that it hears from, and
+ * repeats it until that session has answered. Nodes of 9eb56f1 ignore the message, and have no
+ * features.
+ *
+ * 1. The known features of a peer are those of its current session. After a restart it may run
+ *    another version, even an older one.
+ * 2. A peer that has not answered yet has only the features that the ring document proves. A ring
+ *    that was split, or that has distant members (neighbours.h), proves
+ *    KVI_FEATURES_OF_LARGE_RINGS, because no version without them can be its member. Other rings
+ *    prove none.
+ * 3. A voter also asks distant members. Its decisions depend on the features of all members, and a
+ *    member that has ended can no longer say that it was in memory.
+ */
+#ifndef KVI_PEERS_FEATURES_H
+#define KVI_PEERS_FEATURES_H
+
+#include "cluster/peers/local.h"
+
+/* Pause between two messages to a peer that does not answer. It doubles each time, up to the
+ * maximum. */
+#define KVI_FEATURES_PAUSE_NS     (250 * KVI_MS_NS)
+#define KVI_FEATURES_PAUSE_MAX_NS KVI_MINUTE_NS
+
+/* A voter asks this number of distant members in each period, so few connections are open at
+ * once. */
+#define KVI_FEATURES_POLL_MEMBERS 8u
+#define KVI_FEATURES_POLL_NS      KVI_SECOND_NS
+
+/** Asks some distant members whose features are unknown, if this node is a voter. An early call
+ *  does nothing. */
+void kvi_features_poll(kvi_local *local);
+
+/** Takes note that a member has sent something. Sends it the features of this node, unless its own
+ *  are known or the pause is not over. */
+void kvi_features_announce(kvi_local *local, kvi_peer *peer);
+/** Takes the features of a member, and sends it those of this node if it does not know them. */
+void kvi_features_receive(kvi_local *local, uint64_t from, const kvi_wire_features *features);
+
+/** Returns true if the current session of a member, or this node itself, has all of these
+ *  features. */
+bool kvi_features_has(const kvi_local *local, uint64_t member, uint64_t features);
+
+/** Returns true if the current session of a member has announced its features. */
+bool kvi_features_known(const kvi_local *local, uint64_t member);
+
+/** Returns true if a member was sent FEATURES and has not answered, and the ring document proves
+ *  no features. Its version probably has none. */
+bool kvi_features_unanswered(const kvi_local *local, uint64_t member);
+
+#endif

@@ -1,0 +1,40 @@
+/*
+ * Shared by the files of this folder only.
+ */
+#ifndef KVI_PEERS_IMPL_H
+#define KVI_PEERS_IMPL_H
+
+#include "cluster/peers/peers.h"
+
+/** Returns the length of the longest envelope that is sent to a peer without fragments. Requires a
+ *  transport. */
+static inline size_t kvi_peers_whole_max(const kvi_peers *p)
+{
+    return kvi_min_size(p->transport->max_message, KVI_PEERS_FRAGMENT_MAX);
+}
+
+/** Hands a finished envelope to the transport. Returns the transport's result, which is counted
+ *  already. */
+int kvi_peers_send_envelope(kvi_peers *p, const char *address, uint64_t node, kvi_slice bytes,
+                            int urgency);
+/** The same for an envelope of len bytes in several parts, which is not urgent. */
+int kvi_peers_send_parts(kvi_peers *p, const kvi_peer *peer, const kvi_slice *parts, size_t count,
+                         size_t len);
+
+/** Queues a finished envelope that is too long for one message, to be sent in fragments. Takes its
+ *  content, and a reference to its tail. */
+void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, kvi_wire_tail tail);
+/** Returns true if this message is being sent to the peer in fragments. */
+bool kvi_peer_is_sending(const kvi_peer *peer, const kvi_wire_message *m);
+/** Takes note that a message was refused because of its length, and is never sent. bytes: the
+ *  length that is refused. */
+void kvi_peer_note_oversized(kvi_peers *p, kvi_peer *peer, kvi_wire_label label, size_t bytes);
+void kvi_peer_drop_fragmented(kvi_peers *p, kvi_peer *peer);
+/** Drops incomplete incoming envelopes that have made no progress for too long. */
+void kvi_peers_expire(kvi_peers *p);
+/** The type of kvi_peers_is_queued(). */
+typedef bool kvi_peers_queued_fn(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_t now_ns);
+/** Sends the fragments that are due, except repetitions of those that are still queued. */
+void kvi_peers_send_fragments(kvi_peers *p, kvi_peers_queued_fn *is_queued, uint64_t now_ns);
+
+#endif

@@ -1,0 +1,146 @@
+/*
+ * The local node, as the folders of membership see it: the services that they borrow from the node,
+ * whether the node takes part in a cluster, and how it asks for admission to one.
+ *
+ * Each of these folders (identity/, clients/, decisions/, membership/) has a state of its own,
+ * which points to this one. The ring document in force, the time, the ids of this node and whether
+ * it is a client are in kvi_cluster.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_PEERS_LOCAL_H
+#define KVI_PEERS_LOCAL_H
+
+#include "cluster/gossip/gossip.h"
+#include "cluster/peers/peers.h"
+#include "cluster/port/cluster.h"
+#include "cluster/port/effects.h"
+#include "cluster/port/membership.h"
+#include "system/base/error.h"
+#include "system/base/retry.h"
+#include "system/os/rand.h"
+
+#define KVI_SEEDS_MAX 64u
+
+/* The shortest time between two messages of the same kind to a peer: a ring document, a request for
+ * one, or the session id of this node. */
+#define KVI_MEMBERSHIP_REPEAT_NS (300 * KVI_MS_NS)
+
+/* Pause between two attempts to join: the first one, then half as much again each time, up to the
+ * maximum. */
+#define KVI_JOIN_PAUSE_NS     (200 * KVI_MS_NS)
+#define KVI_JOIN_PAUSE_MAX_NS (5 * KVI_SECOND_NS)
+#define KVI_JOIN_BACKOFF \
+    ((kvi_backoff){.first_ns = KVI_JOIN_PAUSE_NS, .max_ns = KVI_JOIN_PAUSE_MAX_NS, .by_half = true})
+
+/** Counts received messages, refusals and changes of members, for kv_stats() (node/stats.h). */
+typedef struct kvi_membership_counters {
+    uint64_t received, received_bytes; /* transport messages */
+    uint64_t malformed, foreign, strangers, misdirected, denied;
+    uint64_t reads_served, proposals_served;
+    uint64_t joins_refused;
+    uint64_t suspicions, deaths, returns; /* of other members */
+    uint64_t accusations;                 /* suspicions of this node by others */
+    uint64_t members, members_alive;      /* current numbers */
+} kvi_membership_counters;
+
+/** Failed writes of a record that is tried again and again. */
+typedef struct kvi_unwritten {
+    uint64_t total, logged; /* the failures so far, and at the last line of the log */
+    uint64_t quiet_until_ns;
+} kvi_unwritten;
+
+/** What this node says when it asks for admission, and where and when it asks. */
+typedef struct kvi_join_request {
+    char *zone;
+    uint16_t weight;
+    uint64_t proof; /* proves that messages reach this node (decisions/join_proof.h) */
+    char **seeds;
+    uint32_t seed_count, seed_next;
+    uint64_t at; /* when to ask next; UINT64_MAX: this node need not ask */
+    uint64_t pause_ns;
+} kvi_join_request;
+
+typedef struct kvi_local {
+    /* Borrowed from the node, which sets them. */
+    const kvi_membership_port *port;
+    void *user; /* of the port */
+    const kvi_mem *mem;
+    kvi_os_rand *rand; /* for numbers that no other node may guess */
+    kvi_effects *effects;
+    kvi_cluster *cluster;
+    kvi_peers *peers;
+    kvi_gossip *gossip;
+    const kvi_gossip_port *gossip_port;
+    const char *advertise; /* "": a store without a network */
+    bool has_network;
+    bool only_connects; /* a client that does not listen (clients/client_session.h, 9) */
+    bool ephemeral;     /* the store ends with the process, so nothing is synced */
+    bool closing;
+
+    /* The ring document that is being written (membership/document.c); NULL: none. */
+    kvi_ring *next;
+    bool gone;         /* this node is no member any more */
+    bool is_duplicate; /* the directory has turned out to be a copy (identity/duplicate.c) */
+    /* Why there is no ring, or why this node is no member any more. */
+    char why[KVI_ERROR_DETAIL_MAX + 1];
+    bool why_is_silence; /* it says only that no seed has answered (membership/seeds.c) */
+    kvi_join_request join;
+    kvi_membership_counters counters;
+    kvi_unwritten unwritten_rings, unwritten_votes;
+} kvi_local;
+
+/** Returns false for a client that cannot be a member, not even one without data. */
+static inline bool kvi_local_may_join(const kvi_local *local)
+{
+    return !local->only_connects && local->cluster->role == KV_ROLE_NODE;
+}
+
+/** Frees the memory of local->join. */
+void kvi_local_deinit(kvi_local *local);
+
+/** Prepares local->join, without seeds. Copies zone, which may be NULL. KV_ENOMEM. */
+int kvi_local_set_join(kvi_local *local, const char *zone, uint16_t weight) KVI_NODISCARD;
+/** Adds a copy of an address to the seeds, of which there are less than KVI_SEEDS_MAX.
+ *  KV_ENOMEM. */
+int kvi_local_add_seed(kvi_local *local, const char *address) KVI_NODISCARD;
+/** Asks the node at this address to let this one join. */
+void kvi_local_send_join(kvi_local *local, const char *seed);
+
+/** Counts a failed write of a record, and logs it unless it has just logged one. */
+void kvi_local_note_unwritten(kvi_local *local, kvi_unwritten *u, const char *record,
+                              const char *error);
+
+/** Returns the address that a member has announced, or else that of the ring document. */
+const char *kvi_local_address_of(const kvi_local *local, const kvi_ring_member *member);
+/** Returns true while this node switches to another cluster, whose document is being written. */
+bool kvi_local_is_switching(const kvi_local *local);
+
+static inline void kvi_local_send(kvi_local *local, uint64_t node, const kvi_wire_message *msg)
+{
+    local->effects->ops->send(local->effects, node, msg);
+}
+
+static inline bool kvi_local_reaches(const kvi_local *local, uint64_t node)
+{
+    return local->cluster->reachable(local->cluster->user, node);
+}
+
+static inline bool kvi_local_knows_dead(const kvi_local *local, uint64_t node)
+{
+    return local->cluster->dead(local->cluster->user, node);
+}
+
+static inline bool kvi_local_is_voter(const kvi_local *local)
+{
+    return local->cluster->ring && kvi_ring_is_voter(local->cluster->ring, local->cluster->self);
+}
+
+/** Logs an event, with one field or more (base/log_line.h). */
+#define kvi_local_log(local, level, event, ...) \
+    kvi_effects_log((local)->effects, level, event, __VA_ARGS__)
+
+/** Sets `why`, and clears `why_is_silence`. */
+void kvi_local_set_why(kvi_local *local, const char *format, ...) KVI_PRINTF(2, 3);
+
+#endif

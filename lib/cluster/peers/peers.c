@@ -1,0 +1,440 @@
+/*
+ * The outboxes of the peers; see the header for the contract.
+ */
+#include "cluster/peers/peers.h"
+
+#include "cluster/peers/impl.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+KVI_NOINLINE static int add_session(const kvi_peers *p, kvi_buf *out)
+{
+    kvi_wire_message session = {.kind = KVI_WIRE_SESSION, .u.session = p->session};
+
+    session.u.session.next = p->last_write ? *p->last_write + 1 : 1;
+    return kvi_wire_add(out, &session);
+}
+
+/** Begins an envelope. An envelope from a client starts with a SESSION. */
+static inline int begin(const kvi_peers *p, const kvi_wire_header *header, kvi_buf *out)
+{
+    int err = kvi_wire_begin(out, header);
+
+    return !err && p->is_client ? add_session(p, out) : err;
+}
+
+/** Empties the outbox, and frees its memory if it has grown or the peer is one of the many distant
+ *  ones. */
+static inline void outbox_empty(kvi_peer *peer)
+{
+    if (peer->outbox.cap > KVI_PEERS_OUTBOX_KEPT_BYTES || peer->distant)
+        kvi_buf_deinit(&peer->outbox);
+    kvi_buf_clear(&peer->outbox);
+    peer->first = (kvi_wire_label){0};
+    peer->held_until_ns = 0;
+    peer->ordered = false;
+}
+
+/** Returns the length up to which further messages join an outbox. */
+static size_t outbox_max(const kvi_peers *p)
+{
+    return p->transport ? kvi_min_size(kvi_peers_whole_max(p), KVI_WIRE_ENVELOPE_MAX)
+                        : KVI_WIRE_ENVELOPE_MAX;
+}
+
+static kvi_wire_message receipt_for(const kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
+{
+    kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT,
+                          .u.receipt = kvi_link_ask(&peer->link, peer->outbox.len, now_ns)};
+
+    m.u.receipt.waiting = p->waiting;
+    return m;
+}
+
+static inline void send_outbox(kvi_peers *p, kvi_peer *peer)
+{
+    kvi_wire_finish(&peer->outbox);
+    (void)kvi_peers_send_envelope(p, peer->address, peer->node, kvi_buf_slice(&peer->outbox),
+                                  KV_SEND_NORMAL);
+}
+
+/** Ends the outbox with a receipt. A full outbox is sent first, and replaced. Returns false if
+ *  nothing is left to send. */
+KVI_NOINLINE static bool add_receipt(kvi_peers *p, kvi_peer *peer)
+{
+    kvi_wire_message m = receipt_for(p, peer, p->now_ns);
+    kvi_wire_header header = p->header;
+
+    if (kvi_wire_add_within(&peer->outbox, &m, outbox_max(p)) != KVI_AGAIN)
+        return true;
+    send_outbox(p, peer);
+    header.to_session_id = peer->session_id;
+    return !begin(p, &header, &peer->outbox) && !kvi_wire_add(&peer->outbox, &m);
+}
+
+KVI_NOINLINE static void send_in_fragments(kvi_peers *p, kvi_peer *peer, kvi_wire_tail tail)
+{
+    kvi_wire_finish_parts(&peer->outbox, &tail.bytes, 1);
+    if (p->is_client) /* its fragments have no space for a SESSION */
+        kvi_peers_send_urgent(p, peer->address, peer->node, NULL);
+    kvi_peer_send_fragmented(p, peer, &peer->outbox, tail);
+}
+
+/** Sends the outbox, as one message of the transport or in fragments. */
+static void outbox_leave(kvi_peers *p, kvi_peer *peer)
+{
+    KVI_ASSERT(!kvi_list_empty(&peer->dirty));
+    kvi_list_remove(&peer->dirty);
+    if (p->transport && peer->outbox.len > kvi_peers_whole_max(p)) {
+        send_in_fragments(p, peer, (kvi_wire_tail){NULL, {NULL, 0}});
+    } else {
+        if (KVI_UNLIKELY(peer->link.ns_per_kib == 0))
+            kvi_link_guess_rate(&peer->link, kvi_peers_idle_round_trip_ns(p, peer));
+        kvi_link_count(&peer->link, peer->outbox.len, p->now_ns);
+        if (!kvi_link_needs_receipt(&peer->link, p->now_ns, p->crowded) ||
+            !(peer->features & KVI_FEATURE_RECEIPTS) || add_receipt(p, peer))
+            send_outbox(p, peer);
+    }
+    outbox_empty(peer);
+}
+
+void kvi_peer_set_session(kvi_peers *p, kvi_peer *peer, uint64_t session_id)
+{
+    if (peer->session_id == session_id)
+        return;
+    if (peer->session_id == 0 && !kvi_list_empty(&peer->dirty))
+        outbox_leave(p, peer);   /* its header is for any session */
+    if (peer->session_id != 0) { /* the rest was meant for the previous session */
+        kvi_peer_drop_fragmented(p, peer);
+        kvi_list_remove(&peer->dirty);
+        outbox_empty(peer);
+        if (peer->reassembler)
+            kvi_wire_reassembler_reset(peer->reassembler);
+    }
+    peer->session_id = session_id;
+    peer->window = (kvi_wire_window){0};
+    peer->link = (kvi_link){0};
+    peer->owed.answer = false;
+    peer->too_long = 0;
+    kvi_peer_recheck_address(peer);
+    peer->lacks_sessions = false;
+    peer->features = 0;
+    peer->features_known = false;
+    kvi_retry_reset(&peer->features_retry);
+}
+
+static int outbox_begin(kvi_peers *p, kvi_peer *peer)
+{
+    kvi_wire_header header = p->header;
+    int err;
+
+    header.to_session_id = peer->session_id;
+    err = begin(p, &header, &peer->outbox);
+    if (!err)
+        kvi_list_push_back(&p->dirty, &peer->dirty);
+    return err;
+}
+
+/** Returns true if the message is refused (5), or is on its way already (4). */
+KVI_NOINLINE static bool is_left_out(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
+{
+    if (peer->too_long && KVI_WIRE_HEADER_LEN + kvi_wire_message_len(m) >= peer->too_long) {
+        kvi_peer_note_oversized(p, peer, kvi_wire_label_of(m), peer->too_long);
+        return true;
+    }
+    return kvi_peer_is_sending(peer, m);
+}
+
+/** Adds a message to an outbox that has none. If its objects need fragments and are in a shared
+ *  buffer, the outbox leaves at once, with a reference to them (13). */
+static int add_first(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
+{
+    kvi_wire_tail tail = kvi_wire_shared_tail(m);
+    int err;
+
+    if (KVI_LIKELY(!tail.owner) || !p->transport || tail.bytes.len <= kvi_peers_whole_max(p))
+        return kvi_wire_add(&peer->outbox, m);
+    err = kvi_wire_add_head(&peer->outbox, m);
+    if (err)
+        return err;
+    peer->first = kvi_wire_label_of(m);
+    kvi_list_remove(&peer->dirty);
+    send_in_fragments(p, peer, tail);
+    outbox_empty(peer);
+    return KV_OK;
+}
+
+/** Sends a message that is the first of its envelope, or handles the failure to add one. err: the
+ *  result of adding it to the outbox; KV_OK also if there is no outbox. */
+KVI_NOINLINE static void send_first(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m,
+                                    int err)
+{
+    if (err == KVI_AGAIN)
+        outbox_leave(p, peer);
+    if (kvi_list_empty(&peer->dirty)) {
+        err = outbox_begin(p, peer);
+        if (!err)
+            err = add_first(p, peer, m);
+    }
+    if (peer->first.kind == 0 && !kvi_list_empty(&peer->dirty))
+        peer->first = kvi_wire_label_of(m);
+    if (err == KV_ETOOBIG)
+        kvi_peer_note_oversized(p, peer, kvi_wire_label_of(m), KVI_WIRE_ENVELOPE_MAX);
+    else if (err)
+        p->dropped++; /* like a lost message: its sender has a timeout */
+}
+
+void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
+{
+    int err = KV_OK;
+
+    if (KVI_UNLIKELY(peer->too_long | peer->fragmenter_count) && is_left_out(p, peer, m))
+        return;
+    if (!kvi_list_empty(&peer->dirty))
+        err = kvi_wire_add_within(&peer->outbox, m, outbox_max(p));
+    if (err || peer->first.kind == 0)
+        send_first(p, peer, m, err);
+}
+
+uint64_t kvi_peers_idle_round_trip_ns(const kvi_peers *p, const kvi_peer *peer)
+{
+    uint64_t gossip_ns = p->round_trip_ns ? p->round_trip_ns(p->user, peer->node) : 0;
+
+    if (gossip_ns != 0)
+        return gossip_ns;
+    return peer->link.idle_ns ? peer->link.idle_ns : p->idle_ns;
+}
+
+static void send_receipt(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
+{
+    const kvi_wire_message m = receipt_for(p, peer, now_ns);
+
+    kvi_peers_send(p, peer, &m);
+    peer->ordered = true;
+}
+
+void kvi_peers_tell_waiting(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
+{
+    kvi_wire_message m;
+
+    if (!(peer->features & KVI_FEATURE_RECEIPTS))
+        return;
+    m = receipt_for(p, peer, now_ns);
+    m.u.receipt.waiting = true;
+    kvi_peers_send(p, peer, &m);
+    peer->ordered = true;
+}
+
+void kvi_peers_probe(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
+{
+    kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT};
+
+    if (!kvi_list_empty(&peer->dirty))
+        outbox_leave(p, peer); /* a link may drop long envelopes */
+    send_receipt(p, peer, now_ns);
+    if (!kvi_list_empty(&peer->dirty))
+        outbox_leave(p, peer);
+    m.u.receipt = kvi_link_probe(&peer->link, now_ns);
+    kvi_peers_send_urgent(p, peer->address, peer->node, &m);
+}
+
+bool kvi_peers_is_queued(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_t now_ns)
+{
+    enum kvi_link_verdict verdict;
+
+    if (!(peer->features & KVI_FEATURE_RECEIPTS))
+        return false;
+    verdict = kvi_link_judge(&peer->link, sent_ns, kvi_peers_idle_round_trip_ns(p, peer), now_ns);
+    if (verdict != KVI_LINK_GONE && peer->link.alive &&
+        peer->link.confirmed_ns < peer->link.probed_ns &&
+        now_ns - peer->link.probed_ns >=
+            kvi_link_distance_ns(&peer->link, peer->link.idle_ns, now_ns) + KVI_PEERS_LONG_QUEUE_NS)
+        p->long_queue_until_ns = now_ns + KVI_SECOND_NS;
+    if (verdict == KVI_LINK_ASK)
+        send_receipt(p, peer, now_ns);
+    else if (verdict == KVI_LINK_PROBE)
+        kvi_peers_probe(p, peer, now_ns);
+    return verdict != KVI_LINK_GONE;
+}
+
+static void take_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_receipt *receipt,
+                         uint64_t now_ns)
+{
+    kvi_link *l = &peer->link;
+    uint64_t known_ns = kvi_peers_idle_round_trip_ns(p, peer);
+    uint64_t long_ns = kvi_link_distance_ns(l, known_ns, now_ns) + KVI_PEERS_LONG_QUEUE_NS;
+
+    kvi_link_confirm(l, receipt, now_ns);
+    if (receipt->urgent) {
+        p->idle_ns = l->idle_ns ? l->idle_ns : p->idle_ns;
+        /* The distance was taken for a queue. The next receipt finds a real one again. */
+        if (kvi_link_distance_ns(l, 0, now_ns) > long_ns)
+            p->long_queue_until_ns = 0;
+    } else if (kvi_link_round_trip_ns(l, now_ns) > long_ns) {
+        const kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT,
+                                    .u.receipt = {.sent_ns = now_ns, .urgent = true}};
+
+        p->long_queue_until_ns = now_ns + KVI_SECOND_NS;
+        if (kvi_link_doubt(l, known_ns, now_ns))
+            kvi_peers_send_urgent(p, peer->address, peer->node, &m);
+    }
+}
+
+void kvi_peers_receive_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_receipt *receipt,
+                               uint64_t now_ns)
+{
+    kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT, .u.receipt = *receipt};
+
+    m.u.receipt.answer = true;
+    m.u.receipt.waiting = p->waiting;
+    if (receipt->answer)
+        take_receipt(p, peer, receipt, now_ns);
+    else if (receipt->urgent)
+        kvi_peers_send_urgent(p, peer->address, peer->node, &m);
+    else if (!kvi_list_empty(&peer->dirty) || !outbox_begin(p, peer))
+        peer->owed = m.u.receipt;
+}
+
+KVI_NOINLINE static void return_receipt(kvi_peers *p, kvi_peer *peer)
+{
+    kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT, .u.receipt = peer->owed};
+
+    peer->owed.answer = false;
+    kvi_peers_send(p, peer, &m);
+    peer->ordered = true;
+}
+
+void kvi_peers_send_as(kvi_peers *p, const kvi_wire_header *header, const char *address,
+                       uint64_t node, const kvi_wire_message *m)
+{
+    int err = begin(p, header, &p->urgent);
+
+    if (!err && m)
+        err = kvi_wire_add(&p->urgent, m);
+    if (err || (p->transport && p->urgent.len > p->transport->max_message)) {
+        p->dropped++;
+        return;
+    }
+    kvi_wire_finish(&p->urgent);
+    (void)kvi_peers_send_envelope(p, address, node, kvi_buf_slice(&p->urgent), KV_SEND_URGENT);
+}
+
+static void send_now(kvi_peers *p, const char *address, uint64_t node, uint64_t session_id,
+                     const kvi_wire_message *m)
+{
+    kvi_wire_header header = p->header;
+
+    header.to_session_id = session_id;
+    kvi_peers_send_as(p, &header, address, node, m);
+}
+
+void kvi_peers_send_joining(kvi_peers *p, const char *address, const kvi_wire_message *m)
+{
+    const kvi_wire_header header = {.from_node = p->header.from_node,
+                                    .from_session_id = p->header.from_session_id};
+
+    kvi_peers_send_as(p, &header, address, 0, m);
+}
+
+void kvi_peers_send_urgent(kvi_peers *p, const char *address, uint64_t node,
+                           const kvi_wire_message *m)
+{
+    send_now(p, address, node, 0, m);
+}
+
+void kvi_peers_send_to_session(kvi_peers *p, const char *address, uint64_t session_id,
+                               const kvi_wire_message *m)
+{
+    KVI_ASSERT(session_id != 0);
+    send_now(p, address, 0, session_id, m);
+}
+
+/* Returns true if the outbox stays for further messages (10). */
+KVI_NOINLINE static bool hold(kvi_peers *p, kvi_peer *peer)
+{
+    uint64_t queue_ns;
+
+    if (peer->outbox.len >= KVI_PEERS_HOLD_BYTES)
+        return false;
+    if (peer->held_until_ns == 0) {
+        queue_ns = kvi_link_queue_ns(&peer->link, kvi_peers_idle_round_trip_ns(p, peer), p->now_ns);
+        if (queue_ns <= KVI_PEERS_LONG_QUEUE_NS)
+            return false;
+        peer->held_until_ns =
+            p->now_ns + kvi_min_u64(queue_ns / KVI_PEERS_HOLD_PART, KVI_PEERS_HOLD_MAX_NS);
+    }
+    if (p->now_ns >= peer->held_until_ns)
+        return false;
+    if (kvi_list_empty(&p->held) || peer->held_until_ns < p->held_until_ns)
+        p->held_until_ns = peer->held_until_ns;
+    kvi_list_remove(&peer->dirty);
+    kvi_list_push_back(&p->held, &peer->dirty);
+    return true;
+}
+
+/* Sends a short outbox past the queue, if that is allowed (11). Returns true then. */
+KVI_NOINLINE static bool overtake(kvi_peers *p, kvi_peer *peer)
+{
+    size_t len = peer->outbox.len;
+
+    if (peer->ordered || peer->first.kind == 0 ||
+        len > kvi_min_size(KVI_PEERS_SHORT_BYTES, p->overtake_bytes))
+        return false;
+    p->overtake_bytes -= len;
+    kvi_list_remove(&peer->dirty);
+    kvi_wire_finish(&peer->outbox);
+    (void)kvi_peers_send_envelope(p, peer->address, peer->node, kvi_buf_slice(&peer->outbox),
+                                  KV_SEND_URGENT);
+    outbox_empty(peer);
+    return true;
+}
+
+void kvi_peers_flush(kvi_peers *p, uint64_t now_ns)
+{
+    p->now_ns = now_ns;
+    if (KVI_UNLIKELY(p->reassembly_pool.held > 0))
+        kvi_peers_expire(p);
+    kvi_list_move(&p->dirty, &p->held);
+    while (!kvi_list_empty(&p->dirty)) {
+        kvi_peer *peer = KVI_LIST_FIRST(&p->dirty, kvi_peer, dirty);
+        bool gone = KVI_UNLIKELY(now_ns < p->long_queue_until_ns) && overtake(p, peer);
+
+        if (peer->owed.answer)
+            return_receipt(p, peer);
+        else if (gone)
+            continue;
+        else if (KVI_LIKELY(!p->crowded) || !hold(p, peer))
+            outbox_leave(p, peer);
+    }
+    if (KVI_UNLIKELY(p->fragmenter_count > 0))
+        kvi_peers_send_fragments(p, kvi_peers_is_queued, now_ns);
+    while (!kvi_list_empty(&p->dirty)) /* receipts that follow fragments */
+        outbox_leave(p, KVI_LIST_FIRST(&p->dirty, kvi_peer, dirty));
+    if (p->unflushed && p->transport->flush)
+        p->transport->flush(p->transport->self);
+    p->unflushed = false;
+}
+
+int kvi_peers_receive_fragment(kvi_peers *p, kvi_peer *peer, const kvi_wire_fragment *f,
+                               uint64_t now_ns, kvi_buf *whole)
+{
+    kvi_wire_reassembler_limits limits = {p->reassembly_bytes_max, KVI_WIRE_REASSEMBLIES_MAX,
+                                          KVI_PEERS_REASSEMBLY_AGE_NS, &p->reassembly_pool};
+    int err;
+
+    if (!peer->reassembler) {
+        peer->reassembler = kvi_mem_zalloc(p->mem, 1, sizeof *peer->reassembler);
+        if (!peer->reassembler)
+            return kvi_error_set(KV_ENOMEM,
+                                 "cannot allocate memory for the fragments of a message");
+        kvi_wire_reassembler_init(peer->reassembler, p->reassembly_mem, &limits);
+    }
+    err = kvi_wire_reassembler_add(peer->reassembler, f, now_ns, whole);
+    if (err >= 0 || err == KV_ETOOBIG) {
+        uint32_t index = err >= 0 ? f->index : KVI_WIRE_FRAGMENT_TOO_LONG;
+        kvi_wire_message m = {.kind = KVI_WIRE_FRAGMENT_ACK, .u.fragment_ack = {f->id, index}};
+
+        kvi_peers_send(p, peer, &m);
+    }
+    return err;
+}

@@ -1,0 +1,300 @@
+/*
+ * The peers of a node: an outbox for each, which collects the messages of one step; long envelopes,
+ * which are sent in fragments; and what is known of the peer's session.
+ *
+ * 1. A message is encoded when it is sent. It leaves with kvi_peers_flush() at the end of the step,
+ *    or earlier if the outbox is full. Urgent messages leave at once, before the outbox.
+ * 2. An envelope names the receiver's session, if the sender knows it (0: any). So what was meant
+ *    for one session has no effect on the next.
+ * 3. Nothing here blocks, and no delivery is guaranteed: a message that the transport refuses is
+ *    lost. Peers that refused a connection are marked for kvi_peers_take_unreachable().
+ * 4. A long envelope is sent once, at the rate of the link (wire/window.h). While a message is
+ *    being sent in fragments, it is not sent again, and requests that wait for its answer can find
+ *    out that it is still in transit. No message of the transport is longer than
+ *    KVI_PEERS_FRAGMENT_MAX. So a short message waits for about one fragment, because the transport
+ *    may send it before long ones that have not left yet.
+ * 5. A message that is longer than an envelope may be, than fragmenter_bytes_max, or than the peer
+ *    accepts, is refused. kvi_peers.oversized reports it, so that the request that waits for it
+ *    ends. No message of that length is sent again to that session of the peer.
+ * 6. The long envelopes to all peers together have at most fragmenter_bytes_max bytes. A further
+ *    one is dropped and counted, and its sender repeats it or gives up, as after any loss.
+ *    Envelopes to a peer that has acknowledged nothing for KVI_PEERS_STALLED_NS are dropped to make
+ *    space. Incoming fragments share a pool of the same kind. A fragment that finds no space there
+ *    is not acknowledged, so it is sent again.
+ * 7. All memory comes from `mem` and `reassembly_mem`, which the node charges to the memory budget.
+ * 8. Peers are the members of the ring, the clients that have a client session with this node
+ *    (clients/client_session.h) and, while this node is joining, up to KVI_PEERS_STRANGERS_MAX
+ *    others: the strangers.
+ * 9. A module of a higher floor keeps what it knows of a peer in a part of that peer, whose type
+ *    only the module knows. A part is all zero at first, and is freed with its peer.
+ * 10. The header of an envelope is longer than most messages. So while requests wait and the link
+ *    has a long queue, a short outbox is *held* for a part of the queue's time, and further
+ *    messages join it. Without that, headers take half of a narrow link.
+ * 11. A request, a digest or an acknowledgement should not wait behind large values. So while a
+ *    link has a long queue, a short outbox is sent as an urgent message. Such outboxes take only a
+ *    small part of the bytes of long envelopes, so heartbeats stay quick. A receipt never does so.
+ * 12. If a full transport refuses the first copy of a fragment, that is tried again shortly, and
+ *    does not count as sent. The link would otherwise be idle until its time-out, and the peer
+ *    would seem to be stalled. After many refusals in a row it counts, so that the envelope ends.
+ * 13. Long objects in a shared buffer (base/shared.h) are not copied. The envelopes to all peers
+ *    refer to them, and each counts with its whole length in 6.
+ *
+ * All functions run on the node's owner thread.
+ */
+#ifndef KVI_PEERS_PEERS_H
+#define KVI_PEERS_PEERS_H
+
+#include "cluster/peers/link.h"
+#include "cluster/wire/fragment.h"
+#include "cluster/wire/message.h"
+#include "cluster/wire/window.h"
+#include "system/base/list.h"
+#include "system/base/map.h"
+#include "system/base/retry.h"
+
+#define KVI_PEERS_STRANGERS_MAX     16u
+#define KVI_PEERS_CLIENTS_MAX       4096u
+/* Number of long envelopes that are in flight to one peer at a time. Further ones wait. If all of
+ * them together would have more than KVI_PEERS_FRAGMENTERS_BYTES, further ones are dropped. */
+#define KVI_PEERS_FRAGMENTERS_MAX   8u
+#define KVI_PEERS_FRAGMENTERS_BYTES ((size_t)8 << 20)
+#define KVI_PEERS_OUTBOX_KEPT_BYTES 4096u /* bytes: an empty outbox keeps no more memory */
+#define KVI_PEERS_ADDRESS_MAX       255u
+/* Largest size of a fragment, and of an envelope that is sent without fragments. */
+#define KVI_PEERS_FRAGMENT_MAX      (128u << 10)
+#define KVI_PEERS_REASSEMBLY_AGE_NS (30 * KVI_SECOND_NS)
+#define KVI_PEERS_STALLED_NS        (3 * KVI_SECOND_NS)
+#define KVI_PEERS_LONG_QUEUE_NS     (100 * KVI_MS_NS)
+/* An outbox of fewer bytes is held for this part of the queue's time, within a limit (10). */
+#define KVI_PEERS_HOLD_BYTES        1024u
+#define KVI_PEERS_HOLD_PART         4u
+#define KVI_PEERS_HOLD_MAX_NS       (50 * KVI_MS_NS)
+/* Long envelopes let short ones with a part of their bytes overtake, within a limit (11). */
+#define KVI_PEERS_LONG_BYTES        8192u
+#define KVI_PEERS_SHORT_BYTES       1024u
+#define KVI_PEERS_OVERTAKE_PART     16u
+#define KVI_PEERS_OVERTAKE_MAX      (16u << 10)
+#define KVI_PEERS_EXPIRE_NS         KVI_SECOND_NS
+
+typedef struct kvi_peer_fragmenter {
+    kvi_list link;
+    kvi_wire_fragmenter fragmenter;
+    kvi_wire_label label; /* of its message */
+    uint32_t refusals;    /* of its fragments that were taken back in a row (12) */
+} kvi_peer_fragmenter;
+
+#define KVI_PEERS_OVERSIZED_MAX 64u
+
+/** A message that was refused because of its length. */
+typedef struct kvi_peers_oversized {
+    uint64_t node; /* the receiver */
+    kvi_wire_label label;
+    size_t bytes;
+    bool first; /* none of this length was refused before */
+} kvi_peers_oversized;
+
+typedef struct kvi_peer {
+    uint64_t node;
+    bool member;                             /* of the ring */
+    bool distant;                            /* a member, but no neighbour (peers/neighbours.h) */
+    char address[KVI_PEERS_ADDRESS_MAX + 1]; /* "": unknown */
+    uint64_t session_id;                     /* the session id; 0: unknown */
+    kvi_list dirty;                          /* in kvi_peers.dirty or .held, with an outbox */
+    bool ordered;                            /* the outbox has a receipt (11) */
+    uint64_t held_until_ns;                  /* (10); 0: the outbox was not held */
+    kvi_buf outbox;                          /* an unfinished envelope */
+    kvi_wire_label first;                    /* of the first message in the outbox; 0: none */
+    kvi_list fragmenters;
+    uint32_t fragmenter_count;
+    size_t fragmenter_bytes; /* length of all long envelopes */
+    size_t too_long; /* this session refuses envelopes of this length or more; 0: none so far */
+    kvi_link link;   /* what is in the queues to and from this session */
+    kvi_wire_receipt owed;  /* to be returned by the next flush, if `answer` is set */
+    kvi_wire_window window; /* for the fragments of all long envelopes */
+    uint64_t resume_ns;     /* no fragment is sent before this time (12) */
+    uint64_t acked_at;      /* when a fragment was last acknowledged, or the first one was sent */
+    kvi_wire_reassembler *reassembler; /* NULL: the peer has sent no fragment */
+    /* When to send these again, at the earliest: an empty envelope that names this session; a ping
+     * to another address that uses the peer's id. */
+    uint64_t hello_at, ping_sender_at;
+    uint64_t features;            /* KVI_FEATURE_… of the peer's session */
+    bool features_known;          /* the peer has announced its features */
+    kvi_retry features_retry;     /* of the announcement of this node's features */
+    uint64_t address_check_token; /* pending IDENTIFY (peers/address_check.h); 0: none */
+    kvi_retry address_check;      /* of IDENTIFY */
+    bool misrouted;               /* the address has led to another node */
+    uint8_t role; /* KV_ROLE_… of its client session, and of the fragments in `reassembler` */
+    bool client;  /* not a member, but has a client session here (clients/client_session.h) */
+    kvi_list client_link; /* in kvi_peers.clients */
+    uint64_t heard_at;    /* when this client last sent something */
+    uint64_t first_write; /* the number that its next write had when the client session began */
+    bool lacks_sessions;  /* this peer supports no client sessions */
+    bool unreachable;     /* the transport could not reach it */
+    uint64_t epoch;       /* the highest ring epoch that it has named */
+    unsigned char *parts; /* of higher floors, after this struct in the same block */
+} kvi_peer;
+
+/** Where each peer has the part of one module (9). */
+typedef struct kvi_peer_part {
+    size_t offset;
+} kvi_peer_part;
+
+typedef struct kvi_peers {
+    const kvi_mem *mem;            /* borrowed */
+    const kvi_mem *reassembly_mem; /* borrowed: for incoming long envelopes */
+    const kv_transport *transport; /* started; NULL: there is none */
+    kvi_wire_header header; /* of every envelope, except to_session_id; updated by the node */
+    kvi_map map;            /* node id -> kvi_peer */
+    size_t peer_bytes;      /* of one peer with all its parts */
+    kvi_list dirty;
+    kvi_list held;                      /* peers whose outboxes the last flush has held (10) */
+    uint64_t held_until_ns;             /* the earliest of their times */
+    kvi_list clients;                   /* the one that was silent for longest is first */
+    uint32_t client_count, clients_max; /* KVI_PEERS_CLIENTS_MAX at most */
+    bool is_client;             /* this node is a client: its envelopes begin with `session` */
+    kvi_wire_session session;   /* address is borrowed; next is computed when it is sent */
+    const uint64_t *last_write; /* number of this node's last write with witnesses */
+    uint32_t strangers;
+    uint32_t fragmenter_count;                     /* long envelopes to all peers */
+    size_t fragmenter_bytes, fragmenter_bytes_max; /* bytes of those envelopes, and their limit */
+    uint64_t next_fragmenter_id;
+    size_t reassembly_bytes_max;              /* limit for the fragments of one peer */
+    kvi_wire_reassembly_pool reassembly_pool; /* limit for those of all peers */
+    uint64_t expire_at; /* the next search for envelopes that make no progress */
+    uint64_t now_ns;    /* of the last flush, or of the current iteration */
+    bool waiting;       /* requests wait at this node; receipts say so */
+    bool crowded;       /* requests wait at this node or for it */
+    uint64_t idle_ns;   /* the round trip of the last probe of any peer; 0: there was none */
+    /* Until then some link counts as having a queue of KVI_PEERS_LONG_QUEUE_NS or more. */
+    uint64_t long_queue_until_ns;
+    size_t overtake_bytes; /* that short outboxes may still send as urgent messages (11) */
+    /* When the next node that is no member may be answered (address_check.h). */
+    uint64_t address_check_answer_at;
+    uint64_t features_poll_at; /* the next call for distant members (peers/features.h) */
+    /* Returns the longest usual round trip as measured by gossip; 0: unknown. May be NULL. */
+    uint64_t (*round_trip_ns)(void *user, uint64_t node);
+    void *user;
+    kvi_buf urgent;
+    /* The node handles these. Further ones are not reported. */
+    kvi_peers_oversized oversized[KVI_PEERS_OVERSIZED_MAX];
+    uint32_t oversized_count;
+    uint32_t unreachable_count; /* number of peers that are marked as unreachable */
+    int failed;     /* the transport's last unusual error; the node logs and resets it */
+    bool unflushed; /* a message was sent since the transport's last flush */
+    char failed_address[KVI_PEERS_ADDRESS_MAX + 1];
+    uint64_t sent, dropped, sent_bytes;                         /* messages of the transport */
+    uint64_t dropped_busy, dropped_unreachable, dropped_failed; /* parts of `dropped`, by error */
+} kvi_peers;
+
+/** Sets no limits except that of one peer's incoming fragments. The caller may then set
+ *  reassembly_mem, fragmenter_bytes_max, reassembly_pool.bytes and clients_max. */
+void kvi_peers_init(kvi_peers *p, const kvi_mem *mem, size_t reassembly_bytes_max);
+void kvi_peers_deinit(kvi_peers *p);
+
+/** Adds a part of this size to each future peer. Called before the first peer is added. */
+kvi_peer_part kvi_peers_add_part(kvi_peers *p, size_t bytes);
+
+static inline void *kvi_peer_part_of(const kvi_peer *peer, kvi_peer_part part)
+{
+    return peer->parts + part.offset;
+}
+
+static inline kvi_peer *kvi_peers_find(const kvi_peers *p, uint64_t node)
+{
+    return kvi_map_find(&p->map, node);
+}
+
+/** Finds or creates a peer. KV_EBUSY: there are too many strangers; KV_ENOMEM. */
+int kvi_peers_add(kvi_peers *p, uint64_t node, const char *address, bool member, kvi_peer **out)
+    KVI_NODISCARD;
+/** Finds or creates the peer of a client that is not a member, and has just sent something. If
+ *  there are too many clients, forgets the one that was silent for longest. KV_ENOMEM. */
+int kvi_peers_add_client(kvi_peers *p, uint64_t node, kvi_peer **out) KVI_NODISCARD;
+/** Forgets a peer, and drops everything that waits to be sent to it. */
+void kvi_peers_forget(kvi_peers *p, kvi_peer *peer);
+/** Drops the received fragments if the role changes. So no envelope is put together from the parts
+ *  of two credentials, and handled with the stronger one. */
+static inline void kvi_peer_set_role(kvi_peer *peer, uint8_t role)
+{
+    if (peer->role != role && peer->reassembler)
+        kvi_wire_reassembler_reset(peer->reassembler);
+    peer->role = role;
+}
+/** Forgets all strangers. */
+void kvi_peers_forget_strangers(kvi_peers *p);
+/** Sets the address. NULL: it is unknown. */
+void kvi_peer_set_address(kvi_peer *peer, const char *address);
+/** Takes note that the peer's address may lead to another node, so that it is checked again
+ *  (peers/address_check.h). */
+void kvi_peer_recheck_address(kvi_peer *peer);
+/** Sets the peer's session. Drops everything that was meant for the previous one. */
+void kvi_peer_set_session(kvi_peers *p, kvi_peer *peer, uint64_t session_id);
+
+void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m);
+/** Sends a message at once in an envelope of its own, for any session. m NULL: sends an empty
+ *  envelope, which only names this node's session. */
+void kvi_peers_send_urgent(kvi_peers *p, const char *address, uint64_t node,
+                           const kvi_wire_message *m);
+/** Sends like kvi_peers_send_urgent(), but other sessions of the node ignore the message. */
+void kvi_peers_send_to_session(kvi_peers *p, const char *address, uint64_t session_id,
+                               const kvi_wire_message *m);
+/** Works like kvi_peers_send_urgent(), but names no cluster, because this node asks to join one. */
+void kvi_peers_send_joining(kvi_peers *p, const char *address, const kvi_wire_message *m);
+/** Works like kvi_peers_send_urgent(), but with this header. */
+void kvi_peers_send_as(kvi_peers *p, const kvi_wire_header *header, const char *address,
+                       uint64_t node, const kvi_wire_message *m);
+/** Sends everything that waits, except held outboxes (10). Called at the end of a step. */
+void kvi_peers_flush(kvi_peers *p, uint64_t now_ns);
+/** Handles the transport's report that no node can be reached at this address. */
+void kvi_peers_mark_unreachable(kvi_peers *p, const char *address);
+/** Does the work of kvi_peers_take_unreachable() if a peer is marked. */
+uint64_t kvi_peers_find_unreachable(kvi_peers *p);
+
+/** Returns a peer that the transport could not reach, and removes its mark; 0: there is none. */
+static inline uint64_t kvi_peers_take_unreachable(kvi_peers *p)
+{
+    return KVI_LIKELY(p->unreachable_count == 0) ? 0 : kvi_peers_find_unreachable(p);
+}
+
+/** Returns when flush has fragments to send; UINT64_MAX: never. */
+uint64_t kvi_peers_fragments_deadline(const kvi_peers *p);
+
+/** Returns when flush has fragments or held outboxes to send; UINT64_MAX: never. */
+static inline uint64_t kvi_peers_deadline(const kvi_peers *p)
+{
+    uint64_t held_ns = kvi_list_empty(&p->held) ? UINT64_MAX : p->held_until_ns;
+
+    return p->fragmenter_count == 0 ? held_ns
+                                    : kvi_min_u64(held_ns, kvi_peers_fragments_deadline(p));
+}
+
+/** Handles a fragment, and acknowledges it. KV_OK: it has completed an envelope, which is in
+ *  *whole. After any other result there is nothing to do. */
+int kvi_peers_receive_fragment(kvi_peers *p, kvi_peer *peer, const kvi_wire_fragment *f,
+                               uint64_t now_ns, kvi_buf *whole) KVI_NODISCARD;
+void kvi_peers_receive_fragment_ack(kvi_peers *p, kvi_peer *peer, const kvi_wire_fragment_ack *ack,
+                                    uint64_t now_ns);
+
+/** Returns true if an object of this size, including its key, is longer than the peer accepts. */
+bool kvi_peer_refuses(const kvi_peer *peer, uint64_t bytes);
+
+/** Returns true if a long request of this node with this id, or the peer's answer to it, is being
+ *  sent in fragments. One that has made no progress for KVI_PEERS_STALLED_NS does not count. */
+bool kvi_peer_in_transit(const kvi_peer *peer, uint64_t id, uint64_t now_ns);
+
+/** Returns the round trip without queues: that of gossip, or of a probe. A client that has not
+ *  probed this peer yet takes that of another one. 0: unknown. */
+uint64_t kvi_peers_idle_round_trip_ns(const kvi_peers *p, const kvi_peer *peer);
+/** Tells a peer that requests wait for this node, by a receipt. */
+void kvi_peers_tell_waiting(kvi_peers *p, kvi_peer *peer, uint64_t now_ns);
+/** Probes the link to a peer that returns receipts (link.h, 2). */
+void kvi_peers_probe(kvi_peers *p, kvi_peer *peer, uint64_t now_ns);
+/** Returns true if a message that was sent at sent_ns, or its answer, may still be in a queue
+ *  (link.h). Probes the link if needed. Always false for a peer that returns no receipts. */
+bool kvi_peers_is_queued(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_t now_ns);
+/** Takes a receipt that the peer has returned, or has the next flush return one behind the answers
+ *  to the messages before it. */
+void kvi_peers_receive_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_receipt *receipt,
+                               uint64_t now_ns);
+
+#endif

@@ -1,0 +1,293 @@
+/*
+ * What the cluster's modules know of the world around them: the ring document, the time, and which
+ * members respond.
+ *
+ * The node keeps it current before it calls a module; it does not change during a call. Tests fill
+ * it in themselves. Thread: the node's owner.
+ */
+#ifndef KVI_PORT_CLUSTER_H
+#define KVI_PORT_CLUSTER_H
+
+#include <string.h>
+
+#include "cluster/ring/ring.h"
+#include "system/base/error.h"
+#include "system/base/hash.h"
+#include "system/base/rng.h"
+#include "system/base/shortcut.h"
+
+/* An actor is the author of a dot (vclock/object.h): a session of this store and a birth number.
+ * Tokens with the same upper bits share a floor of births. Raising the floor gives all keys with
+ * such tokens a new actor. */
+#define KVI_BIRTH_FLOOR_BITS 10u
+#define KVI_BIRTH_FLOORS     (1u << KVI_BIRTH_FLOOR_BITS)
+
+/** How far this node can trust its time (node/cluster_time.h). */
+enum kvi_time_trust {
+    KVI_TIME_CHECKED,  /* enough other clocks have confirmed it, or there are none */
+    KVI_TIME_AWAITED,  /* living members have not told their time yet */
+    KVI_TIME_UNCHECKED /* the members that could confirm it cannot be reached */
+};
+
+/** Whether the directory has all writes that this node has synced (identity/watermarks.h). */
+enum kvi_directory_state {
+    KVI_DIRECTORY_TRUSTED,  /* no member has said otherwise */
+    KVI_DIRECTORY_CHECKING, /* the node has restarted, and asks the members */
+    KVI_DIRECTORY_OUTDATED  /* it has not, so the node has stopped; `why` says so */
+};
+
+/** The id of a keyspace that a restore has lost, and that a client may still use for that keyspace
+ *  (clients/client_restore.c). */
+typedef struct kvi_lost_space {
+    uint64_t id;
+    uint64_t name; /* kvi_lost_space_name(); 0: the keyspace was dropped */
+} kvi_lost_space;
+
+typedef struct kvi_cluster {
+    const kvi_ring *ring; /* the newest document known here; NULL: this node is not a member yet */
+    uint64_t self;        /* this node's id */
+    const char *zone;     /* that this store was opened with; NULL: none */
+    uint64_t session_id;  /* random id of the current session of this store */
+    uint32_t incarnation; /* greater than that of every earlier session */
+    /* How often this session has seen a member restart. Each may have continued from a backup. */
+    uint64_t restarts;
+    kvi_slice lost_spaces; /* an array of kvi_lost_space */
+    uint64_t now_ns;       /* monotonic clock */
+    /* The cluster's wall clock (node/cluster_time.h): the true value is between wall_ms and wall_ms
+     * + apart_ms. apart_ms is above 0 if the members' clocks disagree. */
+    int64_t wall_ms, apart_ms;
+    /* Until then this node, which has just started, checks its clock against the others. Work in
+     * available keyspaces that depends on the wall clock waits. 0: the check is over. */
+    uint64_t time_ns;
+    enum kvi_directory_state directory;
+    bool restored; /* this node may have forgotten votes on registers (repair/restored.h) */
+    /* This node is a newcomer that cannot store ring documents. So it would not know if its plan
+     * was abandoned (decisions/own_disk.c). */
+    bool may_be_abandoned;
+    bool outside;       /* this node is a client: not a member, and no ring change waits for it */
+    uint8_t role;       /* KV_ROLE_… of this node's credential (port/role.h) */
+    bool awaits_states; /* a client that no member has told yet which members are alive */
+    bool logs_requests; /* KV_LOG_REQUESTS (story.h) */
+    bool logged;        /* the store has a log to sync; false: it lives in memory only */
+    uint8_t durability; /* of requests that do not name one; 0 at a client: that of the nodes */
+    size_t value_max, batch_max; /* bytes */
+    /* For a person: why there is no ring, or why it does not serve yet; never NULL. */
+    const char *why;
+    /* Appended to details that say that replicas are dead; or NULL. */
+    const char *wrong_cluster_advice;
+    /* Appended to details that say that members do not answer: one of them refuses the handshake
+     * (membership/seeds.c). Begins with "; ". NULL: none does. */
+    const char *refusal;
+    /* The last epoch whose ring document all members are known to have adopted. A module that waits
+     * for that sets the flag, again and again (decisions/adopted_by_all.c). */
+    uint64_t adopted_by_all;
+    bool asks_adopted_by_all;
+    uint64_t plan_ns;  /* when a ring document with a plan was last replaced; 0: not yet */
+    bool timers_known; /* private to port/timer.h */
+    kvi_rng rng;
+    kvi_shortcuts *shortcuts; /* NULL except in tests */
+    /* The last birth number given to an actor, and the floors of births. When this node drops an
+     * object, it raises the floor of the object's token above next_birth, so that no dot is used
+     * twice. */
+    uint64_t next_birth, birth_floors[KVI_BIRTH_FLOORS];
+    struct {
+        uint32_t own, highest, bound;
+    } ballots; /* floors of the ballots of registers, and their bound: replica/ballot_floor.h */
+    struct {
+        uint64_t used_until_ns, crowded_until_ns, waiting_until_ns;
+        uint64_t queued_until_ns; /* until then some link of this node has a long queue */
+    } load;                       /* by the requests of clients: port/background.h */
+    void *user;
+    /** Returns true if a member is expected to respond, judged by gossip and by the transport.
+     *  Always true for this node. */
+    bool (*reachable)(void *user, uint64_t node);
+    /** Returns true if gossip has declared a member dead. A suspected member is not dead, nor is
+     *  one that was never heard of. */
+    bool (*dead)(void *user, uint64_t node);
+    /** Tells the node that a request was refused because this member is dead. The node then pings
+     *  the member at once, at most once per gossip period, so that its return is noticed soon. */
+    void (*want_member)(void *user, uint64_t node);
+    /** Returns the longest usual round trip to a member, or the last one through the queues of a
+     *  busy link if that is longer; 0: unknown. */
+    uint64_t (*round_trip_ns)(void *user, uint64_t node);
+    /** Returns how long a message of this size takes to a member, at the measured rate of the link.
+     *  UINT64_MAX, or a NULL pointer: unknown. */
+    uint64_t (*sending_ns)(void *user, uint64_t node, size_t bytes);
+    /** Returns the bytes of the long messages that wait at this node for a member, or are on their
+     *  way. round_trip_ns does not include their time. NULL: there are none. */
+    size_t (*backlog_bytes)(void *user, uint64_t node);
+    /** Returns true while a long request with this id, sent by this node, is still being
+     *  transmitted to a member, or the response to it is being received. The request is then
+     *  neither repeated nor sent to another node. */
+    bool (*in_transit)(void *user, uint64_t node, uint64_t id);
+    /** Returns true if a message that was sent to a member at sent_ns, or the answer to it, may
+     *  still be in a queue (peers/link.h). The node then finds out. NULL: none is. */
+    bool (*queued)(void *user, uint64_t node, uint64_t sent_ns);
+    /** Returns true if a member has returned a receipt within the last second, so its links work in
+     *  both directions. NULL: none has. */
+    bool (*responds)(void *user, uint64_t node);
+    /** Returns how many bytes in flight keep the link to a member busy without a long queue, as far
+     *  as its rate is known. SIZE_MAX, or a NULL pointer: there is no limit. */
+    size_t (*link_bytes)(void *user, uint64_t node);
+    /** Returns true if an object of this size, including its key, is longer than a member accepts.
+     *  Replicas that differ by it remain different until the member is opened with more memory, or
+     *  the object gets shorter. NULL: no object is too long. */
+    bool (*too_long)(void *user, uint64_t node, uint64_t bytes);
+    /** Returns the session id (session_id) that a member last announced; 0: none yet. */
+    uint64_t (*session_id_of)(void *user, uint64_t node);
+    /** Returns true if the version that a member runs, or this node, has all of these
+     *  KVI_FEATURE_…. */
+    bool (*has)(void *user, uint64_t node, uint64_t features);
+    /** For a client that is not a member but has a session with this node: returns the number that
+     *  its next write had when the session began (replica/witness.h). 0: there is no such session.
+     *  */
+    uint64_t (*serves)(void *user, uint64_t node);
+    /** Tells the node that a write waits until the ring serves. The node asks the voters, and calls
+     *  kvi_coordinator_ring_changed() when the ring does. */
+    void (*want_serving)(void *user);
+    /** Called before a tombstone generation is written, which an older image of the disk would
+     *  lack. The node raises its incarnation, unless it has done so lately, so that members
+     *  recognize such an image. May be NULL. */
+    void (*raise)(void *user);
+    /** Called before a leader has tombstones removed. The node first writes how far the other
+     *  members have synced, so that it can tell one that forgets the collection. May be NULL. */
+    void (*save_watermarks)(void *user);
+    /** Asks the node to make this number durable, and to set ballots.bound to it afterwards. The
+     *  node may ignore the request. May be NULL. */
+    void (*raise_ballot_bound)(void *user, uint32_t bound);
+    /** NULL: KVI_TIME_CHECKED. */
+    enum kvi_time_trust (*time_trust)(void *user);
+    /** Returns true if the store may refuse a put, because its disk space is low. May be NULL. */
+    bool (*disk_is_low)(void *user);
+    /** Returns true if the store's space was low when it was last measured, or if the store has
+     *  failed. It may then lack writes for any length of time. May be NULL. */
+    bool (*refuses_puts)(void *user);
+    /** Returns true if disk space is low, but data that moves may use some of the reserve
+     *  (replica/update.h, 7). May be NULL. */
+    bool (*lends_reserve)(void *user);
+    /** Returns the longest lifetime of a value whose expiry by wall_ms is beyond doubt
+     *  (node/cluster_time.h, 7). INT64_MAX, or a NULL pointer: any. */
+    int64_t (*sure_lifetime_ms)(void *user);
+    /** Called before a tombstone generation is written. The node writes a bound of its timestamps
+     *  that is above those of all tombstones that are old enough to be removed. May be NULL. */
+    void (*raise_stamp_bound)(void *user);
+    /** Returns this node's kv_member.certificate_ends. May be NULL. */
+    uint64_t (*certificate_ends)(void *user);
+} kvi_cluster;
+
+static inline enum kvi_time_trust kvi_cluster_time_trust(const kvi_cluster *c)
+{
+    return c->time_trust ? c->time_trust(c->user) : KVI_TIME_CHECKED;
+}
+
+static inline int64_t kvi_cluster_sure_lifetime_ms(const kvi_cluster *c)
+{
+    return c->sure_lifetime_ms ? c->sure_lifetime_ms(c->user) : INT64_MAX;
+}
+
+static inline bool kvi_cluster_has(const kvi_cluster *c, uint64_t node, uint64_t features)
+{
+    return c->has && c->has(c->user, node, features);
+}
+
+static inline bool kvi_cluster_refuses_puts(const kvi_cluster *c)
+{
+    return KVI_UNLIKELY(c->refuses_puts && c->refuses_puts(c->user));
+}
+
+static inline uint64_t *kvi_cluster_birth_floor(kvi_cluster *c, uint64_t token)
+{
+    return &c->birth_floors[token >> (64 - KVI_BIRTH_FLOOR_BITS)];
+}
+
+/** Returns true if this node has to store objects with this token, by the ring or by the plan to
+ *  change it. Also true if the ring or the space is unknown. */
+static inline bool kvi_cluster_holds(const kvi_cluster *c, uint32_t space_id, uint64_t token)
+{
+    const kvi_ring_space *space = c->ring ? kvi_ring_space_of(c->ring, space_id) : NULL;
+
+    return !space || kvi_ring_is_holder(c->ring, kvi_ring_partition(c->ring, token),
+                                        space->policy.n, c->self);
+}
+
+/** Returns true if this node is a primary of a token by the plan in progress, and only by that. */
+static inline bool kvi_cluster_gains(const kvi_cluster *c, uint32_t space_id, uint64_t token)
+{
+    const kvi_ring_space *space = kvi_ring_space_of(c->ring, space_id);
+
+    return space && kvi_cluster_holds(c, space_id, token) &&
+           !kvi_ring_is_primary(c->ring, kvi_ring_partition(c->ring, token), space->policy.n,
+                                c->self);
+}
+
+static inline uint64_t kvi_lost_space_name(const kvi_ring_space *space)
+{
+    return kvi_hash64(space->name, strlen(space->name), 0) | 1;
+}
+
+/** Returns NULL if no lost keyspace had this id. */
+static inline const kvi_lost_space *kvi_cluster_lost_space(const kvi_cluster *c, uint32_t space_id)
+{
+    const kvi_lost_space *lost = c->lost_spaces.data;
+
+    for (size_t i = 0; i < c->lost_spaces.len / sizeof *lost; i++)
+        if (lost[i].id == space_id)
+            return &lost[i];
+    return NULL;
+}
+
+/** Returns the keyspace of a request; NULL: the ring lacks it, or has given its id to another. */
+static inline const kvi_ring_space *kvi_cluster_space_of(const kvi_cluster *c, uint32_t space_id)
+{
+    const kvi_ring_space *space = kvi_ring_space_of(c->ring, space_id);
+    const kvi_lost_space *lost = kvi_cluster_lost_space(c, space_id);
+
+    return space && lost && lost->name != kvi_lost_space_name(space) ? NULL : space;
+}
+
+/** Returns KV_ENOENT, with the reason why the ring known here lacks a keyspace. */
+static inline int kvi_cluster_no_space_error(const kvi_cluster *c, uint32_t space_id)
+{
+    if (kvi_cluster_lost_space(c, space_id))
+        return kvi_error_set(KV_ENOENT, "cannot use the keyspace: the cluster was restored from "
+                                        "backups that lack it; open the client again");
+    if (kvi_ring_is_dropped(c->ring, space_id))
+        return kvi_error_set(KV_ENOENT, "the keyspace was dropped");
+    return kvi_error_set(KV_ENOENT, "the ring has no keyspace %u at epoch %llu", space_id,
+                         (unsigned long long)kvi_ring_epoch(c->ring));
+}
+
+/** Returns true if a keyspace is known to be strong (KV_STRONG). */
+static inline bool kvi_cluster_is_strong(const kvi_cluster *c, uint32_t space_id)
+{
+    const kvi_ring_space *space = c->ring ? kvi_ring_space_of(c->ring, space_id) : NULL;
+
+    return space && space->policy.mode == KV_STRONG;
+}
+
+/** Returns true if a ring change is in progress that leaves a node without partitions. */
+static inline bool kvi_cluster_leaves(const kvi_cluster *c, uint64_t node)
+{
+    const kvi_ring *target = c->ring ? kvi_ring_target(c->ring) : NULL;
+    const kvi_ring_member *member = target ? kvi_ring_member_of(target, node) : NULL;
+
+    return target && (!member || member->weight == 0);
+}
+
+/** Returns the durability that this node reaches for a request that asks for `asked` (0: the
+ *  default). */
+static inline uint8_t kvi_cluster_durability(const kvi_cluster *c, uint8_t asked)
+{
+    if (!c->logged)
+        return KV_MEMORY;
+    return asked ? asked : c->durability;
+}
+
+/** Returns the durability to ask another node for. 0 stands for that node's own default: the
+ *  default of a node without a log says nothing about the logs of others. */
+static inline uint8_t kvi_cluster_asks(const kvi_cluster *c, uint8_t asked)
+{
+    return asked || !c->logged ? asked : c->durability;
+}
+
+#endif

@@ -1,0 +1,147 @@
+/*
+ * The port through which the cluster's modules act on the world: messages, storage, the log.
+ *
+ * The modules of replication and the coordinator are step functions. The node calls them when
+ * something has happened; they respond by calling this port; the node reports each result back.
+ *
+ * 1. No call of the port calls back. A request completes later, from the node's loop, through the
+ *    `done` function that was passed in, even if its result was already in memory.
+ * 2. A request (read, write, sync, scan) and all that it points to belongs to the caller, and stays
+ *    unchanged until `done` has begun. `done` is called exactly once, also when the node closes
+ *    (with KV_ECANCELED).
+ * 3. A read sees every write whose `done` was called with KV_OK. Writes become readable in the
+ *    order in which they were requested.
+ * 4. A message may be lost, duplicated, delayed or reordered.
+ * 5. A read, write or sync with `for_client` is part of a client's request. Its `done` changes the
+ *    time of no timer, or calls kvi_timers_invalidate() itself (timer.h, 4).
+ *
+ * Implemented by node/, and by a recorder in the tests. Thread: the node's owner.
+ */
+#ifndef KVI_PORT_EFFECTS_H
+#define KVI_PORT_EFFECTS_H
+
+#include "cluster/wire/message.h"
+#include "engine/lsm/ingest.h"
+#include "engine/lsm/lsm.h"
+#include "system/base/buf.h"
+#include "system/base/list.h"
+#include "system/base/log_line.h"
+
+/* --- storage ------------------------------------------------------------------------------ */
+
+/** Reads one physical key. */
+typedef struct kvi_store_read {
+    kvi_list link; /* private to the node */
+    kvi_slice key;
+    kvi_buf *value; /* out: replaced by the value; emptied if there is none */
+    int err;        /* out: KV_OK, KV_ENOTFOUND, or the reason why the value is unknown */
+    bool for_client;
+    void (*done)(struct kvi_store_read *r);
+} kvi_store_read;
+
+/** One change of a write: puts `key`, or deletes it. A delete with a value deletes the range of
+ *  keys from `key` up to, but not including, `value`. */
+typedef struct kvi_store_put {
+    kvi_slice key, value;
+    bool remove;
+} kvi_store_put;
+
+/** An atomic write of several changes. */
+typedef struct kvi_store_write {
+    kvi_list link;
+    const kvi_store_put *puts;
+    uint32_t count; /* at least 1 */
+    /* Accepted on a full disk, too: it frees space, or the node cannot work without it. */
+    bool needed;
+    bool for_client;
+    int err;      /* out: KV_OK: readable. KV_EIO: some changes may have been written, and the store
+                       accepts no more writes. Any other error: nothing was written */
+    uint64_t seq; /* out: the sequence number to sync */
+    void (*done)(struct kvi_store_write *w);
+} kvi_store_write;
+
+/** Makes all writes up to `seq` durable. Several requests share one sync of the log. A request with
+ *  seq 0 waits for nothing, even in a store without a log: a way to be called back without
+ *  allocating. */
+typedef struct kvi_store_sync {
+    kvi_list link;
+    uint64_t seq;
+    int err;
+    bool for_client;
+    void (*done)(struct kvi_store_sync *s);
+} kvi_store_sync;
+
+/** Puts sorted entries straight into tables, as far as lsm/ingest.h allows. It cannot fail: the
+ *  entries say whether they were taken, and come with `taken` false. One request at a time. */
+typedef struct kvi_store_ingest {
+    kvi_lsm_ingest_entry *entries;
+    uint32_t count; /* at least 1 */
+    void (*done)(struct kvi_store_ingest *g);
+} kvi_store_ingest;
+
+/** The state of the store after all writes up to the snapshot's sequence number. */
+typedef kvi_lsm_snapshot kvi_store_snapshot;
+
+/** Reads a page of entries in key order: from <= key < to. */
+typedef struct kvi_store_scan {
+    kvi_list link;
+    kvi_slice from, to;
+    const kvi_store_snapshot *at; /* held until done; NULL: the latest state */
+    uint32_t limit;               /* entries, at least 1 */
+    size_t bytes_max;             /* keys and values; the page has at least one entry in any case */
+    bool around;                  /* skips keys that cannot be read, and reports holes */
+    bool one_pass;                /* as in kvi_lsm_iter_open_one_pass() */
+    /* NULL, or takes each entry in place of `entries` and without the limits. It may run on another
+     * thread, so it uses only what belongs to the request. It may set *skip_to to a later key at
+     * which the scan goes on. KVI_AGAIN ends the scan, and an error fails it. Not with `around`. */
+    int (*visit)(struct kvi_store_scan *s, kvi_slice key, kvi_slice value, kvi_slice *skip_to);
+    /* Out, replaced: for each entry varint key length, key, varint value length, value. */
+    kvi_buf *entries;
+    uint32_t count; /* out: entries */
+    bool more;      /* out: a limit ended the page, not the end of the range */
+    bool holes;     /* out: unreadable keys may be missing. Without `around` that is KV_ECORRUPT */
+    int err;
+    void (*done)(struct kvi_store_scan *s);
+} kvi_store_scan;
+
+/* --- the port ----------------------------------------------------------------------------- */
+
+typedef struct kvi_effects kvi_effects;
+
+struct kvi_effects_ops {
+    /** Sends m to a member; m is encoded before the call returns. The message may get lost, and
+     *  always does if the member's address is unknown. */
+    void (*send)(kvi_effects *e, uint64_t node, const kvi_wire_message *m);
+    void (*read)(kvi_effects *e, kvi_store_read *r);
+    void (*write)(kvi_effects *e, kvi_store_write *w);
+    void (*sync)(kvi_effects *e, kvi_store_sync *s);
+    void (*scan)(kvi_effects *e, kvi_store_scan *s);
+    /** Takes a snapshot at once. It may or may not include writes whose `done` was not called yet,
+     *  depending on their sequence numbers. It belongs to the caller until released. */
+    void (*hold)(kvi_effects *e, kvi_store_snapshot *at);
+    void (*release)(kvi_effects *e, kvi_store_snapshot *at);
+    /** Writes a line to the host's log (base/log_line.h) at a level of KV_LOG_…. */
+    void (*log)(kvi_effects *e, int level, const char *line);
+    /** Both are NULL if the store cannot ingest. */
+    void (*ingest)(kvi_effects *e, kvi_store_ingest *g);
+    kvi_lsm_ingest_sizes (*ingest_sizes)(kvi_effects *e);
+};
+
+struct kvi_effects {
+    const struct kvi_effects_ops *ops;
+};
+
+/** Logs an event with at least one field. */
+#define kvi_effects_log(e, level, event, ...) \
+    kvi_effects_log_fields((e), (level), (event), KVI_LOG_FIELDS(__VA_ARGS__))
+
+static inline void kvi_effects_log_fields(kvi_effects *e, int level, const char *event,
+                                          const kvi_log_field *fields)
+{
+    char line[KVI_LOG_LINE_MAX + 1];
+
+    kvi_log_format(line, event, fields);
+    e->ops->log(e, level, line);
+}
+
+#endif

@@ -1,0 +1,59 @@
+/*
+ * What the folders of membership ask of the node, besides effects (effects.h): they tell it of
+ * events that concern requests and data, and ask it about the store.
+ *
+ * Implemented by node/port_membership.c. Thread: the node's owner.
+ */
+#ifndef KVI_PORT_MEMBERSHIP_H
+#define KVI_PORT_MEMBERSHIP_H
+
+#include "cluster/ring/ring.h"
+#include "cluster/wire/message.h"
+
+struct kvi_peer;
+
+/** The functions of the node that membership calls. */
+typedef struct kvi_membership_port {
+    /** Another ring document is in force. */
+    void (*adopted)(void *user);
+    /** Ends all requests, because this node has left the cluster, or its directory is a copy. */
+    void (*cancel)(void *user);
+    /** The other members have removed this node, a client that joins again. As witnesses, they may
+     *  have forgotten its writes. */
+    void (*forgotten)(void *user);
+    /** The check of the directory after a restart is over, so requests may continue. */
+    void (*directory_trusted)(void *user);
+    /** Returns true if no write is in progress. */
+    bool (*is_idle)(void *user);
+    /** Returns true if the keyspaces from `first` up to, but not including, `end` have any entry,
+     *  or cannot be read. May wait for the disk. */
+    bool (*has_data)(void *user, uint32_t first, uint32_t end);
+    /** Returns the estimated size of the store, in bytes. */
+    uint64_t (*stored_bytes)(void *user);
+    /** Returns KV_EIO if the store accepts no writes until it is reopened. Sets *sync to a number
+     *  that identifies the sync in progress; 0: there is none. */
+    int (*disk_state)(void *user, uint64_t *sync);
+    /** Returns the tombstone generation of a partition. */
+    uint64_t (*generation)(void *user, const kvi_ring *ring, uint32_t range);
+    /** Returns the epoch in which this session has last raised it; 0: it has not. */
+    uint64_t (*generation_epoch)(void *user, const kvi_ring *ring, uint32_t range);
+    /** Counts the hints again, because data of this store was deleted. */
+    void (*recount)(void *user);
+    /** A member has announced its features. */
+    void (*features_known)(void *user, struct kvi_peer *peer);
+} kvi_membership_port;
+
+/** The functions that move data when the ring changes. user: that of the port. */
+typedef struct kvi_mover {
+    /** All members have adopted the plan in progress, so this node may fetch its incoming
+     *  partitions. Called repeatedly. */
+    void (*start)(void *user);
+    /** Sets the progress of this node with the plan in progress: all fields except epoch and
+     *  stored. */
+    void (*progress)(void *user, kvi_wire_progress *out);
+    /** Returns the member that has data for this node, but does not answer it; 0: none. May be
+     *  NULL. */
+    uint64_t (*unreached)(void *user);
+} kvi_mover;
+
+#endif

@@ -1,0 +1,98 @@
+/*
+ * The retry (base/retry.h) of a request to a member: when to send it again.
+ *
+ *     to one member:    kvi_retry_sent(), then kvi_retry_is_overdue()
+ *     to several:       kvi_retry_tried(), then kvi_retry_is_due(), unless
+ *                       kvi_retry_awaits_answer() for one of those that have not answered
+ *
+ * 1. A pause begins when the answer could have arrived, one round trip after the request was sent.
+ *    So a distant member is asked no more often than a near one.
+ * 2. A resend is not due while the request or its answer is in transit, because a second copy would
+ *    only queue behind the first. Such a wait counts as no try. A message is in transit while its
+ *    fragments are sent (kvi_cluster.in_transit), and while it is in a queue of the transport or of
+ *    the network (kvi_cluster.queued).
+ *
+ * Thread: the node's owner.
+ */
+#ifndef KVI_PORT_RESEND_H
+#define KVI_PORT_RESEND_H
+
+#include "cluster/port/cluster.h"
+#include "system/base/retry.h"
+
+/** The least time between two checks whether a request is still in a queue. */
+#define KVI_RESEND_POLL_NS (12 * KVI_MS_NS)
+
+/** Returns when the answer to a request that is sent now can be here. */
+static inline uint64_t kvi_resend_answer_ns(const kvi_cluster *c, uint64_t node)
+{
+    return c->now_ns + c->round_trip_ns(c->user, node);
+}
+
+/** For a request whose answer is overdue. Returns when to ask again if its last copy, or the
+ *  answer, may be in a queue (2); 0: neither is. */
+static inline uint64_t kvi_retry_queued_ns(const kvi_retry *r, const kvi_cluster *c, uint64_t node)
+{
+    if (node == c->self || !c->queued || r->sent_ns == 0 || !c->queued(c->user, node, r->sent_ns))
+        return 0;
+    return c->now_ns + kvi_max_u64((c->now_ns - r->sent_ns) / 8, KVI_RESEND_POLL_NS);
+}
+
+/** Returns true if queues explain why a member is late: a link has a long one, and the member
+ *  responds. The request may wait where no receipt passes, such as between two other nodes. */
+static inline bool kvi_cluster_is_busy(const kvi_cluster *c, uint64_t node)
+{
+    return c->now_ns < c->load.queued_until_ns && c->responds && c->responds(c->user, node);
+}
+
+/** Counts a copy of the request that is sent now, and starts the next pause (1). */
+static inline void kvi_retry_sent(kvi_retry *r, kvi_backoff b, const kvi_cluster *c, uint64_t node)
+{
+    kvi_retry_tried(r, b, kvi_resend_answer_ns(c, node));
+    r->sent_ns = c->now_ns;
+}
+
+/** Returns true if the request with this id or its answer is in transit. The retry is then due
+ *  later (2). Before the pause is over a queue counts only while requests wait at this node: a late
+ *  request may then be given to another member, which under overload would only add load. */
+static inline bool kvi_retry_awaits_transit(kvi_retry *r, const kvi_cluster *c, uint64_t node,
+                                            uint64_t id)
+{
+    uint64_t queued_ns;
+
+    if (node != c->self && c->in_transit(c->user, node, id)) {
+        kvi_retry_postpone(r, kvi_resend_answer_ns(c, node));
+        return true;
+    }
+    if (!kvi_retry_is_due(r, c->now_ns) && c->now_ns >= c->load.waiting_until_ns)
+        return false;
+    queued_ns = kvi_retry_queued_ns(r, c, node);
+    r->due_ns = kvi_max_u64(r->due_ns, queued_ns);
+    return queued_ns != 0;
+}
+
+/** Returns true if the answer to the request with this id is overdue: the pause is over, and
+ *  nothing is in transit. The caller then sends the request again, or gives up. */
+static inline bool kvi_retry_is_overdue(kvi_retry *r, const kvi_cluster *c, uint64_t node,
+                                        uint64_t id)
+{
+    return kvi_retry_is_due(r, c->now_ns) && !kvi_retry_awaits_transit(r, c, node, id);
+}
+
+/** For a retry that is due, and whose last try was counted by kvi_retry_tried(). Returns true if
+ *  the answer of this member is not overdue yet (1, 2). The retry is then due later. */
+static inline bool kvi_retry_awaits_answer(kvi_retry *r, const kvi_cluster *c, uint64_t node,
+                                           uint64_t id)
+{
+    uint64_t due_ns;
+
+    if (r->sent_ns == 0 || node == c->self)
+        return false;
+    due_ns = r->sent_ns + c->round_trip_ns(c->user, node) + r->pause_ns;
+    if (c->now_ns >= due_ns)
+        return kvi_retry_awaits_transit(r, c, node, id);
+    r->due_ns = due_ns;
+    return true;
+}
+
+#endif

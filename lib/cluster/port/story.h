@@ -1,0 +1,67 @@
+/*
+ * The story of a request: a log line for each decision about it, on each node that takes part, if
+ * the store was opened with KV_LOG_REQUESTS.
+ *
+ *     request id=0c1f… at=m1 role=coordinator key=k step="offer to m2, m3"
+ *
+ * 1. Without the flag a line costs one test. Its arguments are not evaluated, and nothing is
+ *    called.
+ * 2. A line changes nothing: it allocates no memory, and leaves the thread's error detail alone.
+ *    Its arguments must have no effects either. kvi_cluster.reachable has one.
+ * 3. `id` is that of a job. A replica uses the id in the message, so no message carries anything
+ *    for the story. When a request goes on under another id, a line has both, as `id` and `link`.
+ * 4. A key, or the name of a keyspace, is cut after KVI_STORY_KEY_MAX bytes. In every field, bytes
+ *    that are not printable, or that mean something in a line, are written as %XX. A step does not
+ *    repeat the key. Values are never logged.
+ *
+ * Thread: the node's owner.
+ */
+#ifndef KVI_PORT_STORY_H
+#define KVI_PORT_STORY_H
+
+#include "cluster/port/cluster.h"
+#include "cluster/port/effects.h"
+
+#define KVI_STORY_KEY_MAX 64u
+
+/** The request that a line is about. */
+typedef struct kvi_story_subject {
+    kvi_effects *effects;
+    const kvi_cluster *cluster;
+    const char *role; /* of this node in the request */
+    uint64_t id;
+    uint32_t space;
+    kvi_slice key; /* of a batch: its first one */
+} kvi_story_subject;
+
+/** Finds the subject in the state of a job. It is a function, so that callers build no struct. */
+typedef kvi_story_subject kvi_story_subject_fn(const void *of);
+
+static inline bool kvi_story_is_on(const kvi_cluster *cluster)
+{
+    return cluster->logs_requests;
+}
+
+/** Logs a step, given as for printf. link: another id of the same request; 0: none. */
+#define KVI_STORY(cluster, subject, of, link, ...)                \
+    do {                                                          \
+        if (KVI_UNLIKELY(kvi_story_is_on(cluster)))               \
+            kvi_story_tell((subject), (of), (link), __VA_ARGS__); \
+    } while (0)
+
+KVI_COLD void kvi_story_tell(kvi_story_subject_fn *subject, const void *of, uint64_t link,
+                             const char *format, ...) KVI_PRINTF(4, 5);
+
+/** Logs a step that is followed by the names of those nodes whose bit is set in `chosen`. The
+ *  caller has asked kvi_story_is_on(). */
+KVI_COLD void kvi_story_tell_nodes(kvi_story_subject_fn *subject, const void *of, uint64_t link,
+                                   const char *step, const uint64_t *nodes, uint32_t chosen);
+
+/** Returns the address of a member, "this node", or "a client" if the ring does not have the node.
+ *  Valid until the ring changes. */
+KVI_COLD const char *kvi_story_name(const kvi_cluster *cluster, uint64_t node);
+
+/** Returns what a witness says with an enum kvi_wire_verdict, such as "has taken it". */
+KVI_COLD const char *kvi_story_verdict(uint8_t verdict);
+
+#endif

@@ -1,0 +1,91 @@
+/*
+ * Timers: how a module gets called when time has passed.
+ *
+ * A module defines a constant kvi_timer, and its owner adds that to a set. The module does not arm
+ * its timer. It computes the time from its state, so no change of state can leave an old time
+ * behind. The jobs of one module, of which there may be thousands, are ordered by a heap
+ * (base/heap.h), and the module's time is that of the first one.
+ *
+ * 1. The timers of a set run in the order in which they were added.
+ * 2. A timer runs only when its own time has come, so `run` need not check that. The exception is
+ *    a timer that `follows`.
+ * 3. A set may be a timer of another set (kvi_timers_nested).
+ * 4. kvi_timers_next() remembers its result until kvi_timers_invalidate() is called, so idle
+ *    modules cost a request nothing. The node invalidates after each timer, and after each message,
+ *    post and storage request that is not part of a client's request. A module calls
+ *    kvi_timers_invalidate() itself only if a client's request changes its time. The builds of the
+ *    tests assert that the remembered result is right, after each phase that may change a time.
+ * 5. A timer that invalidates while it is asked makes the result short-lived: the set remembers it
+ *    only until kvi_timers_expire(). The node calls that when it has read the clock or done any
+ *    work. So the host application may ask for the deadline often, and the timers are asked once.
+ *
+ * Times are monotonic, in nanoseconds; UINT64_MAX: never. Thread: the node's owner.
+ */
+#ifndef KVI_PORT_TIMER_H
+#define KVI_PORT_TIMER_H
+
+#include "cluster/port/cluster.h"
+
+/** The most timers in one set. */
+#define KVI_TIMERS_MAX 16u
+
+typedef struct kvi_timer {
+    /** Returns when `run` is due; any time in the past means now. A function whose result changes
+     *  without an event, such as with the wall clock, calls kvi_timers_invalidate() to be asked
+     *  again (5). */
+    uint64_t (*due_ns)(const void *module);
+    void (*run)(void *module);
+    /* True if `run` also looks for changes that other modules have made, such as a new ring or a
+     * member that has returned. It is then called whenever its set runs, and checks the time
+     * itself. */
+    bool follows;
+} kvi_timer;
+
+/** All fields are private. */
+typedef struct kvi_timers {
+    kvi_cluster *cluster;
+    uint64_t next_ns;
+    unsigned count;
+    bool short_lived; /* next_ns is (5) */
+    struct {
+        const kvi_timer *timer;
+        void *module;
+    } entries[KVI_TIMERS_MAX];
+} kvi_timers;
+
+/** The timer whose module is a kvi_timers. It runs that set when any timer in it is due. */
+extern const kvi_timer kvi_timers_nested;
+
+/** Makes an empty set. It needs no deinit. cluster is borrowed. */
+void kvi_timers_init(kvi_timers *t, kvi_cluster *cluster);
+
+/** timer and module are borrowed for as long as the set is used. */
+void kvi_timers_add(kvi_timers *t, const kvi_timer *timer, void *module);
+
+/** Asks each timer, and returns the earliest time. */
+uint64_t kvi_timers_due(const kvi_timers *t);
+
+/** Returns the same as kvi_timers_due(), but asks the timers only if their times may have changed
+ *  (4). Only one set of a cluster may use it, the outermost. */
+uint64_t kvi_timers_next(kvi_timers *t);
+
+/** In the builds of the tests: asserts that the time which kvi_timers_next() remembers is right. */
+void kvi_timers_check(const kvi_timers *t);
+
+/** Runs each timer that is due or that follows, once. Returns true if any has run. */
+bool kvi_timers_run(kvi_timers *t);
+
+/** Notes that the time of some timer may have changed. */
+static inline void kvi_timers_invalidate(kvi_cluster *c)
+{
+    c->timers_known = false;
+}
+
+/** Forgets the result of kvi_timers_next() if it is short-lived (5). Accepts a zeroed set. */
+static inline void kvi_timers_expire(kvi_timers *t)
+{
+    if (t->short_lived)
+        kvi_timers_invalidate(t->cluster);
+}
+
+#endif

@@ -1,0 +1,70 @@
+/*
+ * The promises that a new owner of partitions inherits, if the cluster has strong keyspaces.
+ *
+ * A newcomer copies the stored registers of its donors (replica/register_copy.h), but not the
+ * promises that they have only in memory. So it asks each old owner for its floor of ballots, and
+ * raises its own floor above every promise that this floor allows (replica/ballot_floor.h).
+ *
+ * 1. The node asks when all members have adopted the plan. So each later promise is given by a
+ *    majority of the new owners, too.
+ * 2. The request is a read of any register that the old owner votes on, because every answer has
+ *    the floor. So nodes of all versions answer.
+ * 3. For each partition, the node waits for all old owners that are not lost. It needs fewer if
+ *    their votes count (strong/electorate.h) and the others are no majority. So each promise of a
+ *    majority is inherited. And a plan cannot pass over owners that alone may know a decision,
+ *    such as two missed members, or one of them and a restored one.
+ * 4. The plan waits until the raised floor is durable. After a restart the node asks again.
+ * 5. A restored node has forgotten its own promises (repair/restored.h). It inherits those of all
+ *    other owners of its partitions in the same way, by a second kvi_donor_floors.
+ *
+ * Used by replication alone; the node's owner thread.
+ */
+#ifndef KVI_REBALANCE_DONOR_FLOORS_H
+#define KVI_REBALANCE_DONOR_FLOORS_H
+
+#include "cluster/port/timer.h"
+#include "cluster/replica/replica.h"
+#include "system/base/retry.h"
+
+#define KVI_DONOR_FLOORS_PAUSE_NS     (100 * KVI_MS_NS) /* before a donor is asked again; doubled */
+#define KVI_DONOR_FLOORS_PAUSE_MAX_NS KVI_SECOND_NS
+#define KVI_DONOR_FLOORS_SILENT       5u /* requests after which a donor is named as silent */
+#define KVI_DONOR_FLOORS_POLL_NS      (10 * KVI_MS_NS) /* while the floor is being written */
+
+enum kvi_donor_floors_state {
+    KVI_DONOR_FLOORS_ASKING,
+    KVI_DONOR_FLOORS_WRITING,
+    KVI_DONOR_FLOORS_INHERITED
+};
+
+typedef struct kvi_donor_floors {
+    kvi_replica *replica;
+    bool restores;  /* it is for a restored node (5) */
+    uint64_t epoch; /* of the ring that the fields below are for; 0: none */
+    enum kvi_donor_floors_state state;
+    uint64_t id;     /* of the requests */
+    kvi_map heard;   /* the members that have answered */
+    kvi_map trusted; /* those of them whose votes count */
+    uint64_t silent; /* a member whose answer is needed */
+    uint32_t floor;  /* WRITING: the one that has to be durable */
+    kvi_retry retry;
+} kvi_donor_floors;
+
+void kvi_donor_floors_init(kvi_donor_floors *f, kvi_replica *r, bool restores);
+void kvi_donor_floors_deinit(kvi_donor_floors *f);
+
+/** Starts for the ring document known here. For a plan, every member has adopted it. Repeated calls
+ *  do no harm. */
+void kvi_donor_floors_start(kvi_donor_floors *f);
+/** Handles a REGISTER_ANSWER. */
+void kvi_donor_floors_answered(kvi_donor_floors *f, uint64_t from,
+                               const kvi_wire_register_answer *m);
+
+/** Returns true if the plan or the restored node has to wait. *silent: the member that does not
+ *  answer, or 0. */
+bool kvi_donor_floors_are_awaited(const kvi_donor_floors *f, uint64_t *silent);
+
+/** Sends the requests of a kvi_donor_floors, and waits for its floor to be durable. */
+extern const kvi_timer kvi_donor_floors_timer;
+
+#endif

@@ -1,0 +1,102 @@
+/*
+ * Incoming partitions: when a plan to change the ring gives partitions to this node, it fetches
+ * them from the nodes that own them now, the donors.
+ *
+ * 1. This node starts when it is told that every member has adopted the plan. From then on each
+ *    write is also acknowledged by the new owners; writes acknowledged earlier are on the old ones.
+ * 2. A partition is complete when this node has been compared with each old owner that is neither
+ *    lost nor missed, and has everything that they had, durably. So each acknowledged write is on
+ *    at least as many new owners as it was on old ones. If one link is broken, another old owner
+ *    compares with the one that this node does not reach (relay.h). If all other old owners are
+ *    lost, this node also waits for a missed one, or reads would find the partition empty. The only
+ *    owner is missed only if a copy of it replaces it (decisions/missed.c, 4).
+ * 3. There are two passes, each with many donors at once. The first one copies each partition from
+ *    one donor, so that it crosses the network once; (2) does not depend on it. The second one
+ *    compares with all donors. An exchange that was not complete is repeated for the partitions
+ *    that it has left.
+ * 4. After a crash, or for a new plan, this node starts again, because data that it already has
+ *    compares equal by its Merkle tree. It waits for a tree that is not built yet, but not for
+ *    long: there may be no memory for it.
+ * 5. The progress is not stored, because it follows from the ring.
+ *
+ * It is a source of exchanges (antientropy/exchange.h).
+ *
+ * Used by replication alone; the node's owner thread.
+ */
+#ifndef KVI_REBALANCE_INCOMING_H
+#define KVI_REBALANCE_INCOMING_H
+
+#include "cluster/antientropy/exchange.h"
+#include "cluster/rebalance/relay.h"
+#include "system/base/retry.h"
+
+#define KVI_INCOMING_PAUSE_NS     (20 * KVI_MS_NS) /* after a failure, doubled each time */
+#define KVI_INCOMING_PAUSE_MAX_NS (2 * KVI_SECOND_NS)
+#define KVI_INCOMING_COPY_TRIES   8u /* without progress; then other donors copy the share of one */
+#define KVI_INCOMING_SET_BITS     1024u
+
+/** The progress of a plan: partitions that this node fetches, and those that it has to send if it
+ *  leaves. */
+typedef struct kvi_rebalance_progress {
+    uint64_t epoch; /* of the ring that this is about */
+    bool complete;  /* this node does not hold up the next stage of the ring */
+    uint64_t bytes_done, bytes_all;
+    uint64_t partitions_done, partitions_all; /* summed over all keyspaces */
+    int err; /* why there is no progress now: KV_EUNAVAILABLE, KV_EBUSY …; KV_OK: there is */
+    uint64_t unreached; /* the member that has answered with err, or is silent; 0: this node */
+} kvi_rebalance_progress;
+
+/** Some partitions of some keyspaces. It may have more than were added. Zeros: it is empty. */
+typedef struct kvi_incoming_set {
+    uint32_t space_first, space_last;
+    uint64_t partitions[KVI_INCOMING_SET_BITS / 64]; /* by their lowest bits */
+} kvi_incoming_set;
+
+enum kvi_donor_pass { KVI_DONOR_COPY, KVI_DONOR_COMPARE, KVI_DONOR_DONE };
+
+typedef struct kvi_donor {
+    struct kvi_incoming *incoming;
+    uint64_t node;
+    enum kvi_donor_pass pass;
+    kvi_exchange *exchange;       /* in progress; NULL: none */
+    kvi_incoming_set wanted;      /* what is left of the pass */
+    kvi_incoming_set left;        /* what the exchange has left incomplete so far */
+    bool again;                   /* the exchange does not count, because the pass began again */
+    bool absent;                  /* the first pass does without it */
+    bool without_trees;           /* a node has had no tree for a while: compares key by key */
+    kvi_exchange_problem problem; /* of the last try */
+    uint64_t problem_ns;          /* since when the tries have had that problem */
+    kvi_retry retry;
+} kvi_donor;
+
+typedef struct kvi_incoming {
+    kvi_replica *replica;
+    kvi_exchanges *sync;
+    kvi_relay *relay;
+    uint64_t start_epoch; /* epoch for which this node may start; 0: none */
+    uint64_t epoch;       /* of the ring that the fields below are for; 0: none */
+    bool listed;          /* the donors are known; false: there was no memory */
+    uint64_t resume_ns;   /* when to try that again */
+    kvi_donor *donors;
+    uint32_t donor_count, running;
+    uint32_t in_pass[KVI_DONOR_DONE + 1]; /* number of donors */
+    uint32_t gained[KVI_RING_N_MAX + 1];  /* partitions, by the number of replicas */
+    uint64_t passed, bytes; /* partitions and bytes of the exchanges that have ended */
+} kvi_incoming;
+
+void kvi_incoming_init(kvi_incoming *m, kvi_replica *r, kvi_exchanges *sync, kvi_relay *relay);
+/** Its exchanges must have been freed. */
+void kvi_incoming_deinit(kvi_incoming *m);
+
+/** Starts the exchanges of a kvi_incoming. */
+extern const kvi_timer kvi_incoming_timer;
+
+/** Every member has adopted the ring document known here, which has a plan: this node may start to
+ *  fetch its incoming partitions. Called again after each restart; repeated calls do no harm. */
+void kvi_incoming_start(kvi_incoming *m);
+/** Reports the progress. bytes_all stays 0. */
+void kvi_incoming_progress(const kvi_incoming *m, kvi_rebalance_progress *out);
+/** Another owner has compared with one that does not answer this node (relay.h). */
+void kvi_incoming_relayed(kvi_incoming *m);
+
+#endif

@@ -1,0 +1,69 @@
+/*
+ * A batch of partitions with orphaned data (orphans.h), of any keyspaces, and their deletion.
+ *
+ * 1. A partition is not deleted if an owner may lack some of its data, if anything in it was
+ *    written since kvi_orphan_batch_watch(), or if it is being written.
+ * 2. The dots that this node has issued for deleted objects are not issued again
+ *    (kvi_cluster_birth_floor()).
+ *
+ * Used by orphans.c alone; the node's owner thread.
+ */
+#ifndef KVI_REBALANCE_ORPHAN_BATCH_H
+#define KVI_REBALANCE_ORPHAN_BATCH_H
+
+#include "cluster/antientropy/trees.h"
+#include "cluster/replica/replica.h"
+
+#define KVI_ORPHAN_BATCH_DELETES 16u /* partitions of one write */
+
+typedef struct kvi_orphan {
+    uint32_t space, partition;
+    bool stays;
+} kvi_orphan;
+
+typedef struct kvi_orphan_batch {
+    kvi_replica *replica;
+    kvi_trees *trees;
+    unsigned bits;       /* of the ring in which the partitions are counted */
+    kvi_orphan *entries; /* in ascending order */
+    uint32_t count, cap;
+    /* The entries from `first` up to `next` are being deleted; those before are done. */
+    uint32_t first, next;
+    kvi_buf bounds[2 * KVI_ORPHAN_BATCH_DELETES];
+    kvi_store_put puts[KVI_ORPHAN_BATCH_DELETES];
+    kvi_store_write write;
+} kvi_orphan_batch;
+
+/** Allocates nothing. */
+void kvi_orphan_batch_init(kvi_orphan_batch *b, kvi_replica *r, kvi_trees *trees);
+/** Empties the batch, and frees its memory. No write may be in progress. */
+void kvi_orphan_batch_clear(kvi_orphan_batch *b);
+
+/** Returns the partition of a token. */
+static inline uint32_t kvi_orphan_batch_partition(const kvi_orphan_batch *b, uint64_t token)
+{
+    return b->bits > 0 ? (uint32_t)(token >> (64 - b->bits)) : 0;
+}
+
+/** Computes the tokens of the partitions from first to last. */
+void kvi_orphan_batch_tokens(const kvi_orphan_batch *b, uint32_t first, uint32_t last,
+                             uint64_t *from, uint64_t *to);
+
+/** Adds a partition after all others. Returns false if there is no memory. */
+bool kvi_orphan_batch_add(kvi_orphan_batch *b, uint32_t space, uint32_t partition);
+bool kvi_orphan_batch_has(const kvi_orphan_batch *b, uint32_t space, uint32_t partition);
+
+/** The comparisons begin: no partition has to stay so far. */
+void kvi_orphan_batch_watch(kvi_orphan_batch *b);
+/** Keeps the partitions with tokens from first to last. */
+void kvi_orphan_batch_keep(kvi_orphan_batch *b, uint32_t space, uint64_t first, uint64_t last);
+
+/** Removes the partitions that need not stay. */
+void kvi_orphan_batch_narrow(kvi_orphan_batch *b);
+
+/** Takes the next entries, and starts to delete those that need not stay. Returns true if `done` is
+ *  called later, which calls kvi_orphan_batch_deleted(). Sets *left if some stay. */
+bool kvi_orphan_batch_delete(kvi_orphan_batch *b, void (*done)(kvi_store_write *w), bool *left);
+void kvi_orphan_batch_deleted(kvi_orphan_batch *b);
+
+#endif

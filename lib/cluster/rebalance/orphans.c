@@ -1,0 +1,564 @@
+/*
+ * Finds orphaned data, sends it to its owners and deletes it; see the header for the contract.
+ *
+ *   PAUSED -> SCANNING (for data) -> SENDING (to all owners) -> DELETING -> SCANNING …
+ */
+#include "cluster/rebalance/orphans.h"
+
+#include "cluster/handoff/delivery.h"
+#include "cluster/replica/key.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/retry.h"
+
+static const kvi_backoff RESCAN = {.first_ns = 2 * KVI_ORPHANS_RETRY_NS,
+                                   .max_ns = KVI_ORPHANS_PERIOD_NS};
+
+static const kvi_cluster *cluster_of(const kvi_orphans *s)
+{
+    return s->replica->cluster;
+}
+
+void kvi_orphans_deinit(kvi_orphans *s)
+{
+    KVI_ASSERT(!s->busy);
+    kvi_pager_deinit(&s->pager);
+    kvi_orphan_batch_clear(&s->batch);
+}
+
+/* --- conditions ------------------------------------------------------------------------------ */
+
+static bool is_leaving(const kvi_cluster *c)
+{
+    return kvi_cluster_leaves(c, c->self);
+}
+
+/* Returns the ring that names the future owners: the target of a plan, if there is one. */
+static const kvi_ring *final_ring(const kvi_ring *ring)
+{
+    const kvi_ring *target = kvi_ring_target(ring);
+
+    return target ? target : ring;
+}
+
+static bool may_walk(const kvi_orphans *s)
+{
+    const kvi_cluster *c = cluster_of(s);
+
+    return !s->replica->closing && !s->sync->trees->closing && c->ring &&
+           kvi_ring_stage(c->ring) == KVI_RING_SERVING &&
+           (!kvi_ring_target(c->ring) || is_leaving(c));
+}
+
+/* Returns true if hints can be delivered, or are not counted yet. The scan waits for them, because
+ * their objects are deleted with them. */
+static bool hints_are_deliverable(const kvi_orphans *s)
+{
+    const kvi_replica *r = s->replica;
+
+    if (!r->hints.counted)
+        return true;
+    KVI_MAP_EACH(i, &r->hints.owners) {
+        const kvi_hint_owner *o = kvi_map_at(&r->hints.owners, i)->value;
+
+        if (o->count > 0 && kvi_delivery_is_possible(s->replica->cluster, o))
+            return true;
+    }
+    return false;
+}
+
+bool kvi_orphans_all_sent(const kvi_orphans *s)
+{
+    const kvi_cluster *c = cluster_of(s);
+
+    return !is_leaving(c) || s->given == kvi_ring_epoch(c->ring);
+}
+
+/* --- scanning --------------------------------------------------------------------------------- */
+
+static void rest(kvi_orphans *s, uint64_t ns)
+{
+    s->state = KVI_ORPHANS_PAUSED;
+    kvi_orphan_batch_clear(&s->batch);
+    s->resume_ns = cluster_of(s)->now_ns + ns;
+}
+
+static void end_walk(kvi_orphans *s)
+{
+    /* One slow scan may only have waited for other reads, such as those of an exchange. */
+    uint64_t cost_ns = kvi_min_u64(s->spent_ns, s->spent_before_ns);
+
+    s->spent_before_ns = s->spent_ns;
+    if (!s->left) {
+        s->given = s->epoch;
+        s->retry_ns = 0;
+        rest(s, kvi_max_u64(KVI_ORPHANS_PERIOD_NS, KVI_ORPHANS_PAUSE_FACTOR * cost_ns));
+    } else if (is_leaving(cluster_of(s))) { /* the ring waits for this node */
+        rest(s, KVI_ORPHANS_RETRY_NS);
+    } else { /* most obstacles are brief, such as a write to the partition */
+        s->retry_ns = kvi_backoff_next_ns(RESCAN, s->retry_ns);
+        rest(s, s->retry_ns);
+    }
+}
+
+static void begin_walk(kvi_orphans *s)
+{
+    if (s->epoch != kvi_ring_epoch(cluster_of(s)->ring))
+        s->retry_ns = 0;
+    s->state = KVI_ORPHANS_SCANNING;
+    s->resume_ns = 0;
+    s->epoch = kvi_ring_epoch(cluster_of(s)->ring);
+    s->batch.bits = kvi_ring_bits(cluster_of(s)->ring);
+    s->spent_ns = 0;
+    s->space_at = s->partition = 0;
+    kvi_orphan_batch_clear(&s->batch);
+    s->left = false;
+}
+
+/* Returns true if the data in this partition belongs to other nodes. */
+static bool is_foreign(const kvi_cluster *c, uint32_t partition, unsigned n)
+{
+    return is_leaving(c) || !kvi_ring_is_holder(c->ring, partition, n, c->self);
+}
+
+/* Returns true if the summary of a keyspace shows that these partitions have no objects. */
+static bool is_empty(const kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
+{
+    uint64_t from, to;
+
+    kvi_orphan_batch_tokens(&s->batch, first, last, &from, &to);
+    return kvi_trees_is_empty(s->sync->trees, space, from, to);
+}
+
+static bool may_have_orphans(const kvi_orphans *s, const kvi_ring_space *space, uint32_t partition)
+{
+    return !is_empty(s, space->id, partition, partition) &&
+           is_foreign(cluster_of(s), partition, space->policy.n);
+}
+
+/* Finds the next adjacent partitions that may have orphaned data, from the position of the scan on.
+ * Returns false if there are none left in this keyspace. */
+static bool next_run(kvi_orphans *s, const kvi_ring_space *space, uint32_t *first, uint32_t *last)
+{
+    uint32_t partitions = UINT32_C(1) << s->batch.bits, p = s->partition;
+
+    while (p < partitions && !may_have_orphans(s, space, p))
+        p++;
+    if (p == partitions)
+        return false;
+    *first = p;
+    while (p < partitions && may_have_orphans(s, space, p))
+        p++;
+    *last = p - 1;
+    return true;
+}
+
+static void scan_done(kvi_store_scan *scan)
+{
+    kvi_orphans *s = KVI_CONTAINER_OF(scan, kvi_orphans, pager.scan);
+    kvi_slice key, value;
+    uint32_t space;
+    uint64_t token;
+    int err = scan->err;
+
+    s->busy = false;
+    s->resume_ns = cluster_of(s)->now_ns + KVI_ORPHANS_READ_PAUSE_NS;
+    s->spent_ns += s->resume_ns - s->read_began_ns;
+    if (err == KV_ECANCELED)
+        s->replica->closing = true;
+    if (!err && !kvi_pager_found(&s->pager, &key))
+        return;
+    if (err || kvi_key_parse_data(key, &space, &token, &value)) {
+        s->left = true; /* the other ranges need not wait */
+        return;
+    }
+    s->partition = kvi_orphan_batch_partition(&s->batch, token);
+    if (!kvi_orphan_batch_add(&s->batch, space, s->partition++))
+        s->left = true;
+}
+
+/* Searches these partitions for their first object. The position of the scan is then after its
+ * partition, or after all of them if there is no object. */
+static void start_scan(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
+{
+    uint64_t from, to;
+
+    kvi_orphan_batch_tokens(&s->batch, first, last, &from, &to);
+    if (kvi_key_range(&s->pager.from, &s->pager.to, space, from, kvi_slice_of(NULL, 0), to)) {
+        rest(s, KVI_ORPHANS_RETRY_NS);
+        return;
+    }
+    s->partition = last + 1;
+    s->read_began_ns = cluster_of(s)->now_ns;
+    s->busy = true;
+    kvi_pager_find(&s->pager, s->replica->effects, scan_done);
+}
+
+/* Adds the partitions from `first` on whose trees show that they have objects, which needs no read.
+ * A leaving node has a tree of most partitions. Returns false if it has added none. */
+static bool add_by_trees(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
+{
+    uint32_t p = first;
+
+    for (; p <= last && s->batch.count < 2 * s->sync->window.steps_max; p++) {
+        const kvi_trees_slot *slot = kvi_trees_slot_of(s->sync->trees, space, p);
+
+        if (!slot || !slot->known || slot->tree.keys == 0 ||
+            !kvi_orphan_batch_add(&s->batch, space, p))
+            break;
+        s->partition = p + 1;
+    }
+    return p > first;
+}
+
+static void give(kvi_orphans *s)
+{
+    s->state = KVI_ORPHANS_SENDING;
+    kvi_orphan_batch_watch(&s->batch);
+    s->owner = s->unheard = 0;
+}
+
+static void run_scanning(kvi_orphans *s)
+{
+    uint32_t spaces, first = 0, last = 0;
+    const kvi_ring_space *space = kvi_ring_spaces(cluster_of(s)->ring, &spaces);
+
+    if (s->batch.count >= 2 * s->sync->window.steps_max) {
+        give(s);
+        return;
+    }
+    while (s->space_at < spaces &&
+           is_empty(s, space[s->space_at].id, 0, (UINT32_C(1) << s->batch.bits) - 1)) {
+        s->space_at++;
+        s->partition = 0;
+    }
+    if (s->space_at == spaces) {
+        if (s->batch.count > 0)
+            give(s);
+        else
+            end_walk(s);
+    } else if (next_run(s, &space[s->space_at], &first, &last)) {
+        if (!add_by_trees(s, space[s->space_at].id, first, last))
+            start_scan(s, space[s->space_at].id, first, last);
+    } else {
+        s->space_at++;
+        s->partition = 0;
+    }
+}
+
+/* Continues the scan after a batch. */
+static void end_batch(kvi_orphans *s)
+{
+    kvi_orphan_batch_clear(&s->batch);
+    s->state = KVI_ORPHANS_SCANNING;
+}
+
+/* --- comparing -------------------------------------------------------------------------------- */
+
+/* Returns true if every member is known to have adopted this ring, as required before any
+ * comparison. A leaving node does not wait for that. */
+static bool all_know(const kvi_orphans *s)
+{
+    return s->heard == s->epoch || is_leaving(cluster_of(s));
+}
+
+/* Returns true if a future owner fetches the partition itself, in pages, because it is new to it
+ * and this node still owns it. */
+static bool takes_over(const kvi_orphans *s, uint32_t partition, unsigned n, uint64_t owner)
+{
+    const kvi_ring *ring = cluster_of(s)->ring;
+
+    return kvi_ring_is_primary(ring, partition, n, cluster_of(s)->self) &&
+           !kvi_ring_is_primary(ring, partition, n, owner);
+}
+
+/* Returns true if this node has to send the data of a partition to this owner. */
+static bool is_for(const kvi_orphans *s, uint32_t space, uint32_t partition, uint64_t owner)
+{
+    const kvi_ring *ring = cluster_of(s)->ring;
+    unsigned n = kvi_ring_space_of(ring, space)->policy.n;
+
+    return kvi_ring_is_primary(final_ring(ring), partition, n, owner) &&
+           !takes_over(s, partition, n, owner);
+}
+
+/* Returns true if a lost or missed member may be skipped. If it owns some of these partitions,
+ * their data stays here until it has returned or another node has its place; only a leaving node
+ * cannot wait for that. If it owns none, only its ring document matters: a missed member is heard
+ * again only after it has adopted the newest one (decisions/missed.c). */
+static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool leaving)
+{
+    return kvi_ring_is_lost_or_missed(ring, node) && (leaving || !owns);
+}
+
+/* Returns the lowest owner of these partitions above the last one; 0: none is left. */
+static uint64_t next_owner(const kvi_orphans *s)
+{
+    const kvi_cluster *c = cluster_of(s);
+    uint64_t lowest = 0;
+
+    for (uint32_t i = 0; i < s->batch.count; i++) {
+        const kvi_orphan *o = &s->batch.entries[i];
+        uint64_t nodes[KVI_RING_N_MAX];
+        unsigned n = kvi_ring_space_of(c->ring, o->space)->policy.n;
+        unsigned count = kvi_ring_walk(final_ring(c->ring), o->partition, n, nodes, n);
+
+        for (unsigned k = 0; k < count; k++)
+            if (nodes[k] > s->owner && (lowest == 0 || nodes[k] < lowest) && nodes[k] != c->self &&
+                !takes_over(s, o->partition, n, nodes[k]) &&
+                !is_passed_over(c->ring, nodes[k], true, is_leaving(c)))
+                lowest = nodes[k];
+    }
+    return lowest;
+}
+
+/* Returns the lowest member above the last one that has to show its ring document; 0: none is
+ * left. */
+static uint64_t next_member(const kvi_orphans *s)
+{
+    const kvi_cluster *c = cluster_of(s);
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(c->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++) {
+        uint64_t node = members[i].node_id;
+
+        if (node > s->owner && node != c->self && !is_passed_over(c->ring, node, false, false))
+            return node;
+    }
+    return 0;
+}
+
+/* Takes note that an owner may lack some data. A leaving node decides that in end_or_repeat(). */
+static void note_left(kvi_orphans *s)
+{
+    s->left = s->left || !is_leaving(cluster_of(s));
+}
+
+/* Leaves the partitions of an owner for later. */
+static void pass_over(kvi_orphans *s, uint64_t owner)
+{
+    note_left(s);
+    for (uint32_t i = 0; i < s->batch.count; i++) {
+        kvi_orphan *o = &s->batch.entries[i];
+
+        o->stays = o->stays || is_for(s, o->space, o->partition, owner);
+    }
+}
+
+/* --- exchanges -------------------------------------------------------------------------------- */
+
+/* Returns true if this node has so few keys of a keyspace that one page of digests compares all. */
+static bool is_small(const kvi_orphans *s, uint32_t space_id)
+{
+    const kvi_trees_space *space = kvi_trees_find_space(s->sync->trees, space_id);
+
+    return space && space->summarized && space->whole.known &&
+           space->whole.tree.keys <= KVI_TREES_SUMMARY_KEYS;
+}
+
+/* If the member only has to show its ring document, its first answer was all. */
+static int push(kvi_exchange *x)
+{
+    const kvi_orphans *s = x->user;
+    uint32_t whole = 0; /* the keyspace that was last pushed as one range */
+    int err = KV_OK;
+
+    for (uint32_t i = s->batch.count; i-- > 0 && !err && all_know(s);) {
+        const kvi_orphan *o = &s->batch.entries[i];
+        const kvi_trees_slot *slot = kvi_trees_slot_of(s->sync->trees, o->space, o->partition);
+        kvi_exchange_range range = {.space = o->space, .keys = !slot || !slot->known};
+
+        if (o->space == whole || !is_for(s, o->space, o->partition, x->peer))
+            continue;
+        if (is_small(s, o->space)) {
+            whole = o->space;
+        } else {
+            range.level = (uint8_t)s->batch.bits;
+            range.index = o->partition;
+            range.itself = !range.keys;
+        }
+        err = kvi_exchange_push(x, &range);
+    }
+    return err;
+}
+
+static bool includes(const kvi_exchange *x, uint32_t space, uint32_t partition)
+{
+    const kvi_orphans *s = x->user;
+
+    return kvi_orphan_batch_has(&s->batch, space, partition) &&
+           is_for(s, space, partition, x->peer);
+}
+
+static void incomplete(const kvi_exchange *x, uint32_t space, uint64_t first, uint64_t last)
+{
+    kvi_orphans *s = x->user;
+
+    note_left(s);
+    kvi_orphan_batch_keep(&s->batch, space, first, last);
+}
+
+static void ended(const kvi_exchange *x)
+{
+    kvi_orphans *s = x->user;
+    const kvi_ring *ring = cluster_of(s)->ring;
+
+    s->running--;
+    s->resume_ns = 0;
+    if (!x->aborted.err || !ring || s->epoch != kvi_ring_epoch(ring))
+        return;
+    if (all_know(s))
+        pass_over(s, x->peer);
+    else if (s->unheard == 0 || x->peer < s->unheard)
+        s->unheard = x->peer;
+}
+
+static const kvi_exchange_source OUTGOING = {KVI_EXCHANGE_ORPHANS, push, includes, incomplete,
+                                             ended};
+
+/* Waits for a member. The partitions that were found stay, so the wait costs no reads. */
+static void await_member(kvi_orphans *s)
+{
+    s->resume_ns = cluster_of(s)->now_ns + KVI_ORPHANS_RETRY_NS;
+}
+
+/* Starts the next exchanges. Returns false if it has to wait for a node. */
+static bool ask_nodes(kvi_orphans *s)
+{
+    const kvi_cluster *c = cluster_of(s);
+
+    while (s->running < KVI_EXCHANGE_SOURCE_PEERS) {
+        uint64_t node = all_know(s) ? next_owner(s) : next_member(s);
+
+        if (!node)
+            break;
+        if (c->reachable(c->user, node) && kvi_exchanges_begin(s->sync, node, &OUTGOING, s))
+            s->running++;
+        else if (all_know(s) && !is_leaving(c))
+            pass_over(s, node);
+        else
+            return false;
+        s->owner = node;
+    }
+    return true;
+}
+
+/* Compares the incomplete partitions of a leaving node again, as long as they become fewer (4). */
+static void end_or_repeat(kvi_orphans *s)
+{
+    uint32_t before = s->batch.count;
+
+    kvi_orphan_batch_narrow(&s->batch);
+    if (s->batch.count > 0 && s->batch.count < before) {
+        give(s);
+        return;
+    }
+    s->left = s->left || s->batch.count > 0;
+    end_batch(s);
+}
+
+static void run_sending(kvi_orphans *s)
+{
+    kvi_cluster *c = s->replica->cluster;
+    bool told = !all_know(s) && c->adopted_by_all == s->epoch;
+
+    if (!all_know(s) && !told && kvi_ring_splits(c->ring) > 0) {
+        c->asks_adopted_by_all = true; /* there may be too many members to ask each */
+        await_member(s);
+    } else if (!told && !ask_nodes(s)) {
+        await_member(s);
+    } else if (s->running > 0) {
+        s->resume_ns = UINT64_MAX;
+    } else if (!told && s->unheard) {
+        s->owner = s->unheard - 1;
+        s->unheard = 0;
+        await_member(s);
+    } else if (!all_know(s)) {
+        s->heard = s->epoch;
+        give(s);
+    } else if (is_leaving(c)) {
+        end_or_repeat(s);
+    } else {
+        s->state = KVI_ORPHANS_DELETING;
+    }
+}
+
+/* --- deleting --------------------------------------------------------------------------------- */
+
+void kvi_orphans_updated(void *user, const kvi_update *u)
+{
+    kvi_orphans *s = user;
+
+    if (s->batch.count == 0 || is_leaving(cluster_of(s))) /* which deletes nothing */
+        return;
+    for (uint32_t i = 0; i < u->count; i++)
+        if (u->items[i].changed || u->items[i].drop)
+            kvi_orphan_batch_keep(&s->batch, u->items[i].space, u->token, u->token);
+}
+
+static void deleted(kvi_store_write *w)
+{
+    kvi_orphans *s = KVI_CONTAINER_OF(w, kvi_orphans, batch.write);
+
+    s->busy = false;
+    kvi_orphan_batch_deleted(&s->batch);
+    if (w->err == KV_ECANCELED)
+        s->replica->closing = true;
+    if (w->err) {
+        s->left = true;
+        end_walk(s);
+    }
+}
+
+/* Deletes the next partitions, because every owner has their data. */
+static void run_deleting(kvi_orphans *s)
+{
+    if (s->batch.next == s->batch.count)
+        end_batch(s);
+    else
+        s->busy = kvi_orphan_batch_delete(&s->batch, deleted, &s->left);
+}
+
+/* --- time ------------------------------------------------------------------------------------- */
+
+void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchanges *sync)
+{
+    *s = (kvi_orphans){.replica = r, .sync = sync};
+    kvi_pager_init(&s->pager, r->mem);
+    kvi_orphan_batch_init(&s->batch, r, sync->trees);
+}
+
+static uint64_t due_ns(const void *module)
+{
+    const kvi_orphans *s = module;
+
+    if (s->busy || !may_walk(s))
+        return UINT64_MAX;
+    return s->epoch != kvi_ring_epoch(cluster_of(s)->ring) ? 0 : s->resume_ns;
+}
+
+static void tick(void *module)
+{
+    kvi_orphans *s = module;
+    const kvi_cluster *c = cluster_of(s);
+
+    if (s->epoch != kvi_ring_epoch(c->ring)) { /* the partitions were found for another ring */
+        kvi_exchanges_cancel(s->sync, &OUTGOING);
+        s->running = 0;
+        begin_walk(s);
+    } else if (s->state == KVI_ORPHANS_PAUSED) {
+        if (!is_leaving(c) && hints_are_deliverable(s))
+            rest(s, KVI_ORPHANS_RETRY_NS);
+        else
+            begin_walk(s);
+    }
+    if (s->state == KVI_ORPHANS_SCANNING)
+        run_scanning(s);
+    else if (s->state == KVI_ORPHANS_SENDING)
+        run_sending(s);
+    else if (s->state == KVI_ORPHANS_DELETING)
+        run_deleting(s);
+}
+
+const kvi_timer kvi_orphans_timer = {.due_ns = due_ns, .run = tick};

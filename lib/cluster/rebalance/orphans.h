@@ -1,0 +1,91 @@
+/*
+ * Orphaned data: objects that this node stores although the ring assigns their partitions to other
+ * nodes. This node had them before the ring changed, kept them for a node that is no member any
+ * more, or got them from a late message.
+ *
+ * 1. Orphaned data is deleted only when every member that is neither lost nor missed has adopted
+ *    this ring, and every owner has the data: this node has compared with each of them after that,
+ *    and each has durably acknowledged the objects that it lacked. So data of a missed owner stays.
+ *    There are no deletions while a plan is in progress. This node asks each member for its ring;
+ *    if the ring was split, it waits for kvi_cluster.adopted_by_all instead.
+ * 2. A batch of partitions (orphan_batch.h) is compared with all their owners at once. Then each is
+ *    deleted as a whole, or stays until the next scan.
+ * 3. Nothing is remembered. Scans of the ranges that the ring assigns to other nodes find the data,
+ *    also after a restart. An empty range costs one read, or none if the summary of its keyspace
+ *    (antientropy/trees.h) shows that it is empty.
+ * 4. If a plan leaves no partition to this node, it checks before the plan turns (ring/ring.h) that
+ *    the future owners have all its objects, and sends them the rest; it deletes nothing.
+ *    Exception: a node that becomes an owner of a partition fetches from this node what this one
+ *    has owned (incoming.h). Its old versions differ from the owners' however often it sends them.
+ *    So after a refusal it repeats only the incomplete partitions, or it might never get through.
+ *
+ * The comparisons are exchanges (antientropy/exchange.h) that only send. Copies that this node
+ * keeps as a fallback replica are compared like all others. Once every owner has them, they are not
+ * needed any more, and their hints refer to nothing.
+ *
+ * Used by replication alone; the node's owner thread.
+ */
+#ifndef KVI_REBALANCE_ORPHANS_H
+#define KVI_REBALANCE_ORPHANS_H
+
+#include "cluster/antientropy/exchange.h"
+#include "cluster/port/pager.h"
+#include "cluster/port/timer.h"
+#include "cluster/rebalance/orphan_batch.h"
+
+/* The pause between two scans: the period or KVI_ORPHANS_PAUSE_FACTOR times the duration of the
+ * reads of the quicker one of the last two scans, whichever is longer. If data had to stay, the
+ * pause doubles with each scan, from twice KVI_ORPHANS_RETRY_NS up to the period. */
+#define KVI_ORPHANS_PERIOD_NS     KVI_MINUTE_NS
+#define KVI_ORPHANS_PAUSE_FACTOR  50u
+#define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* between two reads of a scan */
+#define KVI_ORPHANS_RETRY_NS      KVI_SECOND_NS    /* after a failure, or if it has to wait */
+
+enum kvi_orphans_state {
+    KVI_ORPHANS_PAUSED,
+    KVI_ORPHANS_SCANNING,
+    KVI_ORPHANS_SENDING,
+    KVI_ORPHANS_DELETING
+};
+
+typedef struct kvi_orphans {
+    kvi_replica *replica;
+    kvi_exchanges *sync;
+    enum kvi_orphans_state state;
+    uint64_t epoch; /* of the ring that the scan is for */
+    uint64_t given; /* last epoch in which a scan has left nothing that other nodes lack; 0: none */
+    uint64_t heard; /* epoch that all members have adopted; 0: unknown */
+    uint64_t read_began_ns;   /* when the last read began */
+    uint64_t spent_ns;        /* total duration of the reads of this scan */
+    uint64_t spent_before_ns; /* the same of the scan before it */
+    uint64_t resume_ns;
+    bool left;         /* some data has to stay until the next scan */
+    uint64_t retry_ns; /* the last pause after such a scan in this epoch; 0: none */
+
+    uint32_t space_at, partition; /* position of the scan */
+
+    kvi_orphan_batch batch;
+    uint64_t owner;   /* the exchanges for the batch have begun with the nodes up to this one */
+    uint32_t running; /* exchanges in progress */
+    uint64_t unheard; /* the lowest member that has not shown its ring document; 0: none */
+
+    bool busy; /* scan or write is in progress */
+    kvi_pager pager;
+} kvi_orphans;
+
+void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchanges *sync);
+/** No effect may be pending. */
+void kvi_orphans_deinit(kvi_orphans *s);
+
+/** Starts and continues the scans of a kvi_orphans. */
+extern const kvi_timer kvi_orphans_timer;
+
+/** Follows the changes of an update whose write has ended (kvi_updates_listen()). user is a
+ *  kvi_orphans. */
+void kvi_orphans_updated(void *user, const kvi_update *u);
+
+/** Returns true if this node may leave without loss of data: it is not leaving, or the other nodes
+ *  have all its data. */
+bool kvi_orphans_all_sent(const kvi_orphans *s);
+
+#endif

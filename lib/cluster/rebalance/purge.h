@@ -1,0 +1,47 @@
+/*
+ * Deletes what this node has stored of dropped keyspaces: their objects and their saved Merkle
+ * trees. Their hints are deleted instead of delivered (handoff/delivery.c).
+ *
+ * The ring document does not list dropped keyspaces. They are the gaps between the ids that it has.
+ * A pass looks into each gap, and deletes it as one range if it has a key.
+ *
+ * 1. A pass runs in each session, so a crash or an absence during the drop leaves nothing behind.
+ * 2. No update decides to write an object of a dropped keyspace (replica/update.h). One that had
+ *    decided before the drop causes another pass when its write has ended.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_REBALANCE_PURGE_H
+#define KVI_REBALANCE_PURGE_H
+
+#include "cluster/port/pager.h"
+#include "cluster/port/timer.h"
+#include "cluster/replica/replica.h"
+
+#define KVI_PURGE_RETRY_NS KVI_SECOND_NS
+
+typedef struct kvi_purge {
+    kvi_replica *replica;
+    uint32_t dropped; /* number of dropped keyspaces when the last pass began */
+    uint32_t next;    /* id at which the pass continues; 0: there is no pass */
+    uint32_t end;     /* id after the gap that is being purged */
+    bool again;       /* an object was written since the last pass began */
+    bool busy;        /* scan or write is in progress */
+    bool trees;       /* the range is that of the gap's trees, not of its objects */
+    uint64_t resume_ns;
+    kvi_pager pager;
+    kvi_store_put range;
+    kvi_store_write write;
+} kvi_purge;
+
+void kvi_purge_init(kvi_purge *p, kvi_replica *r);
+/** No effect may be pending. */
+void kvi_purge_deinit(kvi_purge *p);
+
+/** Starts and continues the deletions of a kvi_purge. */
+extern const kvi_timer kvi_purge_timer;
+
+/** Follows an update whose write has ended (kvi_updates_listen()). user is a kvi_purge. */
+void kvi_purge_updated(void *user, const kvi_update *u);
+
+#endif

@@ -1,0 +1,67 @@
+/*
+ * Relayed comparisons: a node that fetches partitions (incoming.h) may not reach one of their old
+ * owners although other nodes do, because a single link is broken. Then it asks another old owner
+ * of the partition to compare with that one.
+ *
+ * 1. The request (COMPARE) names the epoch of the plan. All members have adopted the plan by then,
+ *    so each new write also goes to the new owners. The asked owner answers (COMPARED) when it has
+ *    everything that the unreached owner had from before.
+ * 2. So the new owner has everything once it has compared with the asked owner after that answer.
+ * 3. For an owner that no node reaches, the plan waits.
+ * 4. The new owner compares with the asked owner, or with one that has compared with it later. So
+ *    an answer cancels earlier ones about the owner that has given it. Otherwise two owners could
+ *    each count as covered by the other, and the new owner would compare with neither.
+ *
+ * Used by incoming.c and by the node; the node's owner thread.
+ */
+#ifndef KVI_REBALANCE_RELAY_H
+#define KVI_REBALANCE_RELAY_H
+
+#include "cluster/antientropy/exchange.h"
+
+/* Time without an answer of an owner before another one is asked. */
+#define KVI_RELAY_PATIENCE_NS (5 * KVI_SECOND_NS)
+/* Longest wait for the answer (COMPARED) before the next owner is asked. */
+#define KVI_RELAY_WAIT_NS     (30 * KVI_SECOND_NS)
+#define KVI_RELAY_RESEND_NS   (2 * KVI_SECOND_NS)
+#define KVI_RELAY_PAIRS       64u
+#define KVI_RELAY_JOBS        16u /* concurrent requests of other nodes */
+
+/** The member `by` has everything that `owner` had. */
+typedef struct kvi_relay_pair {
+    uint64_t owner, by;
+} kvi_relay_pair;
+
+typedef struct kvi_relay {
+    kvi_replica *replica;
+    kvi_exchanges *sync;
+    uint64_t epoch; /* of the ring that the fields below are for */
+    kvi_relay_pair pairs[KVI_RELAY_PAIRS];
+    uint32_t pair_count;
+
+    /* The pending request. */
+    uint64_t id; /* 0: none */
+    kvi_relay_pair asked;
+    uint64_t resend_ns, until_ns;
+    uint32_t tries; /* requests so far; chooses whom to ask */
+
+    kvi_list jobs; /* requests of other nodes */
+    uint32_t job_count;
+} kvi_relay;
+
+void kvi_relay_init(kvi_relay *relay, kvi_replica *r, kvi_exchanges *sync);
+/** All repairs must have ended. */
+void kvi_relay_deinit(kvi_relay *relay);
+
+/** Returns true if `by` has compared with `owner` for the ring of this epoch. */
+bool kvi_relay_has(const kvi_relay *relay, uint64_t epoch, uint64_t owner, uint64_t by);
+/** Asks one of these members to compare with `owner`, unless a request for it is pending. */
+void kvi_relay_ask(kvi_relay *relay, uint64_t epoch, uint64_t owner, const uint64_t *members,
+                   uint32_t count);
+
+/** Handles a COMPARE. */
+void kvi_relay_asked(kvi_relay *relay, uint64_t from, const kvi_wire_compare *m);
+/** Handles a COMPARED. Returns true if there is a new pair. */
+bool kvi_relay_answered(kvi_relay *relay, uint64_t from, const kvi_wire_compared *m);
+
+#endif

@@ -1,0 +1,169 @@
+/*
+ * Estimates the data of this node from its Merkle trees; see the header for the contract.
+ */
+#include "cluster/rebalance/volume.h"
+
+#define SHARE_ONE  840u /* a multiple of each number of replicas */
+#define MINOR_PART 64u  /* a keyspace with less than this fraction of all keys may be left out */
+
+/* What a partition is to this node. */
+typedef struct role {
+    bool owns, gains;
+    unsigned share; /* how often its bytes count as outgoing, times SHARE_ONE */
+} role;
+
+static role role_of(const kvi_cluster *c, uint32_t partition, unsigned n)
+{
+    uint64_t nodes[KVI_RING_HOLDERS_MAX];
+    unsigned old, count = kvi_ring_holders(c->ring, partition, n, nodes, &old);
+    unsigned donors = 0, receivers = 0;
+    role r = {false, false, 0};
+
+    for (unsigned i = 0; i < count; i++) {
+        if (nodes[i] == c->self)
+            *(i < old ? &r.owns : &r.gains) = true;
+        if (count > old && !kvi_ring_is_lost_or_missed(c->ring, nodes[i]))
+            ++*(i < old ? &donors : &receivers);
+    }
+    if (r.owns && donors > 0)
+        r.share = receivers * SHARE_ONE / donors;
+    return r;
+}
+
+/* Returns the mean share of the partitions that this node owns. */
+static unsigned mean_share(const kvi_cluster *c, unsigned n)
+{
+    uint64_t owned = 0, shares = 0;
+
+    for (uint32_t p = 0; p >> kvi_ring_bits(c->ring) == 0; p++) {
+        role r = role_of(c, p, n);
+
+        owned += r.owns;
+        shares += r.share;
+    }
+    return owned > 0 ? (unsigned)(shares / owned) : 0;
+}
+
+static void add_summaries(kvi_volume *v, const kvi_trees *t)
+{
+    const kvi_ring *ring = t->cluster->ring;
+    uint64_t bytes[KVI_RING_N_MAX + 1] = {0}, subject = kvi_ring_plan_id(ring);
+    const kvi_ring_member *self = kvi_ring_member_of(ring, t->cluster->self);
+    bool plans, newcomer = self && kvi_ring_target(ring) && kvi_ring_is_newcomer(ring, self);
+
+    for (uint32_t i = 0; i < t->count; i++) {
+        const kvi_trees_space *space = &t->spaces[i];
+
+        v->partial = v->partial || (space->summarized && !space->whole.known);
+        if (space->summarized && space->whole.known) {
+            bytes[space->n] += space->whole.tree.bytes;
+            subject = kvi_mix64(subject + space->space);
+        }
+    }
+    plans = kvi_ring_target(ring) && v->summarized_for != subject;
+    if (plans || !kvi_ring_target(ring)) {
+        v->summarized = 0;
+        v->summarized_for = plans ? subject : 0;
+    }
+    for (unsigned n = 1; n <= KVI_RING_N_MAX; n++) {
+        *(newcomer ? &v->gained : &v->owned) += bytes[n];
+        if (plans && bytes[n] > 0)
+            v->summarized += bytes[n] * mean_share(t->cluster, n) / SHARE_ONE;
+    }
+    v->outgoing += v->summarized;
+}
+
+/* Returns the number of keys that the known trees and the summary of a keyspace have. */
+static uint64_t count_keys(const kvi_trees_space *space)
+{
+    uint64_t keys = space->summarized && space->whole.known ? space->whole.tree.keys : 0;
+
+    for (uint32_t i = 0; i < space->count; i++)
+        keys += space->slots[i].known ? space->slots[i].tree.keys : 0;
+    return keys;
+}
+
+static bool is_minor(const kvi_trees *t, const kvi_trees_space *space)
+{
+    uint64_t all = 0;
+
+    for (uint32_t i = 0; i < t->count; i++)
+        all += count_keys(&t->spaces[i]);
+    return count_keys(space) < all / MINOR_PART;
+}
+
+/* Returns the mean size of a key with its object; 0: unknown (2). */
+static uint64_t size_of_key(kvi_volume *v, kvi_trees *t, uint32_t index)
+{
+    const kvi_trees_space *space = &t->spaces[index];
+    uint64_t keys = 0, bytes = 0;
+    uint32_t unsized = space->count;
+
+    for (uint32_t i = space->count; i-- > 0;) {
+        const kvi_tree *tree = &space->slots[i].tree;
+
+        if (space->slots[i].known && !tree->lacks_bytes) {
+            keys += tree->keys;
+            bytes += tree->bytes;
+        } else if (space->slots[i].known && tree->keys > 0) {
+            unsized = i;
+        }
+    }
+    if (keys == 0 && unsized < space->count) {
+        v->partial = v->partial || !is_minor(t, space);
+        kvi_trees_verify_soon(t, index, unsized);
+    }
+    return keys > 0 ? bytes / keys : 0;
+}
+
+static void add_slots(kvi_volume *v, kvi_trees *t, uint32_t index)
+{
+    const kvi_trees_space *space = &t->spaces[index];
+    uint64_t key_bytes = size_of_key(v, t, index), owned = 0, outgoing = 0;
+    uint64_t known = 0, unknown = 0, unknown_shares = 0, mean;
+
+    for (uint32_t i = 0; i < space->count; i++) {
+        const kvi_trees_slot *slot = &space->slots[i];
+        uint64_t bytes = slot->tree.lacks_bytes ? slot->tree.keys * key_bytes : slot->tree.bytes;
+        role r = kvi_ring_target(t->cluster->ring) ? role_of(t->cluster, slot->partition, space->n)
+                                                   : (role){.owns = true};
+
+        if (slot->known && r.gains) {
+            v->gained += bytes;
+        } else if (slot->known) {
+            known++;
+            owned += bytes;
+            outgoing += bytes * r.share / SHARE_ONE;
+        } else if (r.owns) {
+            unknown++;
+            unknown_shares += r.share;
+        }
+    }
+    mean = known > 0 ? owned / known : 0;
+    v->owned += owned + mean * unknown;
+    v->outgoing += outgoing + mean * unknown_shares / SHARE_ONE;
+    /* A partition that this node shares with no other has no tree. */
+    v->partial = v->partial || (known == 0 && unknown > 0) ||
+                 kvi_ring_effective_n(t->cluster->ring, space->n) == 1;
+}
+
+void kvi_volume_update(kvi_volume *v, kvi_trees *t)
+{
+    const kvi_cluster *c = t->cluster;
+    uint64_t before = v->epoch == kvi_ring_epoch(c->ring) ? v->outgoing : 0;
+
+    if (v->epoch == kvi_ring_epoch(c->ring) && c->now_ns < v->until_ns)
+        return;
+    v->owned = v->outgoing = v->gained = 0;
+    v->partial = !kvi_trees_match_ring(t);
+    if (v->partial)
+        return;
+    v->epoch = kvi_ring_epoch(c->ring);
+    v->until_ns = c->now_ns + KVI_VOLUME_AGE_NS;
+    for (uint32_t i = 0; i < t->count; i++)
+        if (!t->spaces[i].summarized)
+            add_slots(v, t, i);
+    add_summaries(v, t);
+    if (v->partial) /* for example while a keyspace that has outgrown its summary gets trees */
+        v->outgoing = kvi_max_u64(v->outgoing, before);
+}

@@ -1,0 +1,40 @@
+/*
+ * How much data this node has, and how much of it a plan moves. The sizes are those of keys and
+ * objects without compression, as they cross the network. They come from the Merkle trees, so they
+ * include no overwritten versions, and need no disk access.
+ *
+ * 1. Each old owner of a partition counts an equal share of what the new owners fetch. So the sum
+ *    over all members is the size of the plan, before any data has moved.
+ * 2. A tree that was saved by the last session knows only its number of keys. The trees of its
+ *    keyspace that were built since then give the size of a key. If there are none, some are built.
+ *    Until then the result is partial, unless that keyspace has only a tiny part of all keys.
+ * 3. A partition without a tree counts like the mean of the others. A keyspace with a summary
+ *    counts as evenly spread over its partitions.
+ * 4. A summary counts as gained only at a newcomer, which owns nothing else.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_REBALANCE_VOLUME_H
+#define KVI_REBALANCE_VOLUME_H
+
+#include "cluster/antientropy/trees.h"
+
+#define KVI_VOLUME_AGE_NS (200 * KVI_MS_NS) /* for which a result is used again */
+
+/** Zeroed at first. */
+typedef struct kvi_volume {
+    uint64_t owned;    /* bytes in the partitions that this node owns by the old document */
+    uint64_t outgoing; /* its share of the bytes that the plan moves (1) */
+    uint64_t gained;   /* bytes that it has of the partitions that it gains (4) */
+    bool partial;      /* the size of some keyspace is unknown, and is left out */
+
+    uint64_t epoch, until_ns; /* of the ring that the above is for, and the end of its use */
+    /* The part of `outgoing` in keyspaces with a summary, and a hash of the plan and of these
+     * keyspaces. It is not computed again, because a summary also counts arriving objects. */
+    uint64_t summarized, summarized_for;
+} kvi_volume;
+
+/** Brings *v up to date. There is a ring. */
+void kvi_volume_update(kvi_volume *v, kvi_trees *t);
+
+#endif

@@ -1,0 +1,111 @@
+/*
+ * Calls on another node. The *caller* (call.c), a member or a client, sends a call to one member.
+ * That member, the *server* (serve.c), answers with a report.
+ *
+ * An *inquiry* changes nothing, and is answered at once. A *task* (task.h) works on the server's
+ * data, and may take long.
+ *
+ * 1. The caller repeats its call until it has the report, the server is dead, or the time is over.
+ *    It sends only to a reachable server, and gives up after KVI_REMOTE_PATIENCE_NS without one: a
+ *    client may go on suspecting a member that the nodes know to be dead.
+ * 2. The server remembers its last KVI_REMOTE_RECORDS tasks, also the refused ones. It answers a
+ *    repetition from that record, so a task runs once. A restart loses the records, so the caller
+ *    gives up when the server's session changes.
+ * 3. A server runs one task at a time, and refuses others with KV_EBUSY. A task goes on if its
+ *    caller gives up.
+ * 4. A server writes a checkpoint only into a directory directly below the one that its host has
+ *    named.
+ * 5. A node without KVI_FEATURE_CALLS skips these messages. The caller fails as soon as the node
+ *    has announced its features; one of 9eb56f1 announces none, so the time runs out.
+ * 6. A node may call itself. Its messages then bypass the network.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_REMOTE_REMOTE_H
+#define KVI_REMOTE_REMOTE_H
+
+#include "cluster/peers/local.h"
+#include "cluster/port/timer.h"
+#include "cluster/remote/task.h"
+
+#define KVI_REMOTE_RECORDS       16u
+#define KVI_REMOTE_PAUSE_NS      (200 * KVI_MS_NS) /* before a repetition; it doubles each time */
+#define KVI_REMOTE_PAUSE_MAX_NS  KVI_SECOND_NS
+#define KVI_REMOTE_PATIENCE_NS   (10 * KVI_SECOND_NS)
+/* The numbers of KVI_WIRE_CALL_STATS: where they begin in kv_statistics, and how many there are. */
+#define KVI_REMOTE_STATS_AT      offsetof(kv_statistics, gets)
+#define KVI_REMOTE_STATS_NUMBERS ((sizeof(kv_statistics) - KVI_REMOTE_STATS_AT) / sizeof(uint64_t))
+
+/** A call. It belongs to the requester, which sets the first fields and zeroes the others, and must
+ *  keep it until `done` is called. That happens once; if the node closes, with KV_ECANCELED. */
+typedef struct kvi_remote_call {
+    uint64_t node;    /* 0: asks no node, and only waits for a ring document */
+    uint8_t what;     /* KVI_WIRE_CALL_… */
+    const char *name; /* of a checkpoint, borrowed; or NULL */
+    uint64_t timeout_ns;
+    void *numbers; /* receives up to `capacity` uint64_t of the report */
+    size_t capacity;
+    void (*done)(struct kvi_remote_call *call);
+    void *user;
+    /* out */
+    int err;
+    bool reported;  /* the report had numbers, with or without err */
+    bool seems_old; /* the time ran out, but the server is alive and announces no features (5) */
+    char text[KVI_ERROR_DETAIL_MAX + 1]; /* the detail of err, or the text of the report */
+    /* private */
+    kvi_list link;
+    uint64_t id, deadline_ns, session_id;
+    uint64_t reachable_ns; /* when the server was last reachable, or first needed; 0: not yet */
+    kvi_retry retry;
+    bool running;
+} kvi_remote_call;
+
+/** What a node needs of its store to serve calls. */
+typedef struct kvi_remote_host {
+    /** Fills the statistics, as kv_stats() does. NULL: the node refuses inquiries. */
+    int (*stats)(void *user, kv_statistics *out);
+    void *user;
+    const char *version;        /* static storage */
+    const char *checkpoint_dir; /* NULL: the node refuses checkpoints */
+} kvi_remote_host;
+
+typedef struct kvi_remote {
+    kvi_local *local; /* borrowed, like the next two */
+    kvi_storage *storage;
+    kvi_exchanges *exchanges;
+    kvi_remote_host host; /* its checkpoint_dir points to `checkpoint_dir` */
+    char *checkpoint_dir;
+    kvi_list calls;
+    uint64_t last_id;
+    struct kvi_remote_tasks *tasks; /* NULL until the first task arrives */
+    /* Takes the reports that this node sends to itself (6). */
+    void (*deliver)(struct kvi_remote *r, uint64_t from, const kvi_wire_report *report);
+} kvi_remote;
+
+/** Copies host. KV_ENOMEM. r is zeroed, and needs kvi_remote_close() after a failure, too. */
+int kvi_remote_open(kvi_remote *r, kvi_local *local, kvi_storage *storage, kvi_exchanges *exchanges,
+                    const kvi_remote_host *host) KVI_NODISCARD;
+/** Ends all calls, and frees the memory. No task runs: the storage is idle, and repairs are
+ *  canceled. Accepts a zeroed r. */
+void kvi_remote_close(kvi_remote *r);
+
+/* call.c */
+
+/** Starts a call. `done` is not called from inside this function. */
+void kvi_remote_begin(kvi_remote *r, kvi_remote_call *call);
+void kvi_remote_receive_report(kvi_remote *r, uint64_t from, const kvi_wire_report *report);
+/** Repeats and ends the calls of a kvi_remote. */
+extern const kvi_timer kvi_remote_timer;
+/** For a node that checks its directory, and so runs no timers (identity/watermarks.h, 3): returns
+ *  the first deadline of a call, or UINT64_MAX; and ends the calls whose deadlines have passed. */
+uint64_t kvi_remote_held_deadline(const kvi_remote *r);
+void kvi_remote_expire_held(kvi_remote *r);
+
+/* serve.c */
+
+/** Handles an INQUIRY or a TASK. */
+void kvi_remote_serve(kvi_remote *r, uint64_t from, const kvi_wire_message *m);
+/** Returns KV_OK if a checkpoint may have this name (4), otherwise KV_EINVAL. Any thread. */
+int kvi_remote_check_name(kvi_slice name) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,60 @@
+/*
+ * A task: a repair, verification, compaction or checkpoint that a node runs without a waiting
+ * thread.
+ *
+ * 1. A step on the executor handles one table, so syncs and reads of the node run in between.
+ * 2. A step that the engine runs, a flush or a compaction, occupies no thread while it waits.
+ * 3. Each step counts as a job of the storage. If the node closes, the task ends with KV_ECANCELED
+ *    after its current step, and deletes an incomplete checkpoint.
+ *
+ * The node's owner thread. During a step, the task belongs to that step.
+ */
+#ifndef KVI_REMOTE_TASK_H
+#define KVI_REMOTE_TASK_H
+
+#include "cluster/antientropy/exchange.h"
+#include "cluster/storage/job.h"
+#include "engine/lsm/requested.h"
+
+#define KVI_TASK_NUMBERS_MAX 8u
+#define KVI_TASK_DIR_MAX     1024u /* bytes of kv_options.checkpoint_dir */
+
+typedef struct kvi_task_result {
+    int err;
+    uint32_t count; /* of numbers (wire/remote_format.h) */
+    uint64_t numbers[KVI_TASK_NUMBERS_MAX];
+    char detail[KVI_ERROR_DETAIL_MAX + 1]; /* of err */
+} kvi_task_result;
+
+/** The owner sets the first fields, and zeroes the others. */
+typedef struct kvi_task {
+    uint8_t what;                                             /* KVI_WIRE_CALL_… */
+    uint64_t timeout_ns;                                      /* of a repair */
+    char path[KVI_TASK_DIR_MAX + KVI_WIRE_CALL_NAME_MAX + 2]; /* of a checkpoint */
+    kvi_storage *storage;
+    kvi_exchanges *exchanges;
+    void (*done)(struct kvi_task *task);
+    kvi_task_result result; /* out; during a task: that of the last step */
+    /* private */
+    kvi_repair repair;
+    kvi_lsm_request request;
+    kvi_lsm_verification *verification;
+    kvi_lsm_copying *copying;
+    kvi_lsm_waiter waiter;
+    kvi_storage_job job, woken;
+    unsigned jobs; /* of these two, those that have not returned */
+    unsigned flushes;
+    int woken_with; /* the result that the waiter got */
+    bool flushed, holds, canceled;
+} kvi_task;
+
+/** Returns the name of a task; NULL: `what` is none. */
+const char *kvi_task_name(uint8_t what);
+
+/** Starts a task. After KV_OK `done` is called once, but not from inside this function. */
+int kvi_task_start(kvi_task *t) KVI_NODISCARD;
+
+/** Sets the error, and its detail from this thread. */
+void kvi_task_result_set(kvi_task_result *result, int err);
+
+#endif

@@ -1,0 +1,39 @@
+/*
+ * Has the engine free the disk space of values that were deleted or have expired. By itself the
+ * engine collects only garbage in tables, and only from half a memtable on (lsm/garbage.h). So
+ * without further writes such a value could stay in the log or in a table for ever.
+ *
+ * 1. The node adds up the bytes that its updates have freed, and offers them to the engine
+ *    (kvi_lsm_reclaim()), which may then rewrite all its tables.
+ * 2. That is worth it if 1 / KVI_RECLAIM_PART of the store is free, once the deletions have paused.
+ *    While they go on, the usual compactions do most of the work, so as many bytes must have been
+ *    freed as the store has.
+ * 3. After such a pass the node pauses, so that it rewrites at most KVI_RECLAIM_RATE on average.
+ *
+ * All functions run on the node's owner thread.
+ */
+#ifndef KVI_REPAIR_RECLAIM_H
+#define KVI_REPAIR_RECLAIM_H
+
+#include "cluster/port/timer.h"
+#include "cluster/replica/update.h"
+
+#define KVI_RECLAIM_POLL_NS KVI_MINUTE_NS
+#define KVI_RECLAIM_PART    5u
+#define KVI_RECLAIM_RATE    (UINT64_C(16) << 20) /* bytes a second */
+
+typedef struct kvi_reclaim {
+    kvi_cluster *cluster;
+    kvi_lsm *lsm;
+    uint64_t freed;  /* bytes since the last pass */
+    uint64_t polled; /* `freed` at the last check */
+    uint64_t due_ns; /* UINT64_MAX: not before more is freed */
+} kvi_reclaim;
+
+/** Follows these updates. All arguments are borrowed. */
+void kvi_reclaim_init(kvi_reclaim *r, kvi_cluster *cluster, kvi_lsm *lsm, kvi_updates *updates);
+
+/** Its module is the kvi_reclaim. */
+extern const kvi_timer kvi_reclaim_timer;
+
+#endif

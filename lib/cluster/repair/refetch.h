@@ -1,0 +1,73 @@
+/*
+ * Fetches the objects of one keyspace that a damaged table has lost, between two tokens; see
+ * table_repair.h.
+ *
+ * The tokens are divided into slices, which are repaired at the same time:
+ *
+ *   a page from all other replicas -> its objects, several at once -> the next page …
+ *
+ * 1. A page has keys of one partition, so it has one generation (replica/generations.h). If the
+ *    other replicas are in an earlier one than this node, they are told, and are asked again.
+ * 2. The pages in memory take about a sixteenth of the budget. A page may exceed its size by one
+ *    object. So their number starts small, and is limited by the largest page so far.
+ * 3. While requests of clients wait, there is one page at a time (port/background.h). The
+ *    pages of all replicas count towards the rate of the node (antientropy/window.h). Each is paid
+ *    for when it is requested, so that no burst of them exceeds the rate.
+ * 4. The first failure ends all slices. Nothing is synced here.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_REPAIR_REFETCH_H
+#define KVI_REPAIR_REFETCH_H
+
+#include "cluster/antientropy/window.h"
+#include "cluster/coordinator/coordinator.h"
+#include "cluster/repair/table_repair_registers.h"
+
+#define KVI_REFETCH_SLICES          32u
+#define KVI_REFETCH_OBJECTS         8u /* of one slice that are repaired at once */
+#define KVI_REFETCH_BUDGET_DIVISOR  16u
+#define KVI_REFETCH_PAGE_ENTRIES    1024u
+#define KVI_REFETCH_PAGE_BYTES_MAX  ((size_t)256 << 10)
+#define KVI_REFETCH_PAGE_TIMEOUT_NS (10 * KVI_SECOND_NS)
+/* A page of an earlier generation: the pause before it is requested again, how often that is done,
+ * and for how many partitions the replicas are told the generation each time. */
+#define KVI_REFETCH_OUTDATED_NS     (300 * KVI_MS_NS)
+#define KVI_REFETCH_OUTDATED_TRIES  10u
+#define KVI_REFETCH_OUTDATED_AHEAD  32u
+
+struct kvi_refetch_slice;
+
+typedef struct kvi_refetch {
+    /* Set by the caller. */
+    const kvi_mem *mem;
+    kvi_replica *replica;
+    kvi_coordinator *coordinator;
+    kvi_window *window; /* for its rate */
+    size_t budget;      /* bytes of the store's memory budget */
+    uint32_t space;
+    uint64_t fence;   /* strong keyspaces: the generation that was begun for the lost range */
+    uint64_t objects; /* is increased by each object that is written again */
+    /** Called once, never from inside kvi_refetch_begin(). */
+    void (*done)(struct kvi_refetch *f, int err);
+
+    /* private */
+    struct kvi_refetch_slice *slices; /* NULL: nothing is in progress */
+    uint32_t count;
+    uint32_t pages, pages_max; /* slices that have or await a page; the limit by 2 */
+    size_t largest;            /* bytes of a page */
+    size_t usual;              /* bytes of the recent pages, on average */
+    uint64_t resume_ns;        /* no page is requested before */
+    int err;
+} kvi_refetch;
+
+/** Starts to repair the tokens from first to last. KV_ENOMEM: `done` is not called. */
+int kvi_refetch_begin(kvi_refetch *f, uint64_t first, uint64_t last) KVI_NODISCARD;
+/** Releases a repair that has no request in progress, and does not call `done`. */
+void kvi_refetch_deinit(kvi_refetch *f);
+
+/** Returns when kvi_refetch_tick() is due. */
+uint64_t kvi_refetch_deadline(const kvi_refetch *f);
+void kvi_refetch_tick(kvi_refetch *f);
+
+#endif

@@ -1,0 +1,127 @@
+/*
+ * Compares the data of a node that continues from a backup; see the header for the contract.
+ */
+#include "cluster/repair/restored.h"
+
+int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchanges *exchange,
+                      kvi_donor_floors *floors, kvi_lsm *lsm)
+{
+    kvi_buf bytes;
+    int err;
+
+    r->local = local;
+    r->cluster = local->cluster;
+    r->exchange = exchange;
+    r->floors = floors;
+    kvi_buf_init(&bytes, r->local->mem);
+    err = kvi_record_read(lsm, KVI_RECORD_RESTORED, &bytes);
+    kvi_buf_deinit(&bytes);
+    r->cluster->restored = err == KV_OK;
+    if (!r->cluster->logged)
+        r->due_ns = r->cluster->now_ns + KVI_RESTORED_UNLOGGED_NS;
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
+static void retry(kvi_restored *r)
+{
+    r->busy = false;
+    r->due_ns = r->cluster->now_ns + KVI_RESTORED_RETRY_NS;
+}
+
+static void forgotten(kvi_store_write *w)
+{
+    kvi_restored *r = KVI_CONTAINER_OF(w, kvi_restored, write);
+
+    retry(r);
+    r->cluster->restored = w->err != KV_OK;
+}
+
+/* Deletes the record. If a crash undoes that, the next session compares the data again. */
+static void forget(kvi_restored *r)
+{
+    kvi_record_key(KVI_RECORD_RESTORED, r->key);
+    kvi_record_copy_key(KVI_RECORD_RESTORED, r->copy_key);
+    r->puts[0] = (kvi_store_put){.key = {r->key, sizeof r->key}, .remove = true};
+    r->puts[1] = (kvi_store_put){.key = {r->copy_key, sizeof r->copy_key}, .remove = true};
+    r->write = (kvi_store_write){.puts = r->puts, .count = 2, .needed = true, .done = forgotten};
+    r->local->effects->ops->write(r->local->effects, &r->write);
+}
+
+static bool awaits_floors(const kvi_restored *r)
+{
+    uint64_t silent;
+
+    return kvi_donor_floors_are_awaited(r->floors, &silent);
+}
+
+static void compared(kvi_repair *repair)
+{
+    kvi_restored *r = KVI_CONTAINER_OF(repair, kvi_restored, repair);
+
+    if (repair->err || r->local->closing || awaits_floors(r)) {
+        retry(r);
+        return;
+    }
+    kvi_local_log(r->local, KV_LOG_INFO, "backup-compared",
+                  kvi_log_number("nodes", repair->nodes_done),
+                  kvi_log_number("different", r->different + repair->counts.different));
+    forget(r);
+}
+
+/* Ends the copying. It only saves rounds, so the comparison follows whatever it has left, unless
+ * its time has run out while it made progress. */
+static void copied(kvi_repair *repair)
+{
+    kvi_restored *r = KVI_CONTAINER_OF(repair, kvi_restored, repair);
+
+    r->exchange->replica->restoring = false;
+    r->has_copied = r->cluster->now_ns < repair->deadline_ns ||
+                    r->exchange->replica->stats.registers_copied == r->copies;
+    r->different += repair->counts.received;
+    r->busy = false;
+}
+
+/* Returns true if no other node can have a newer version of a register. */
+static bool is_alone(const kvi_ring *ring)
+{
+    uint32_t count;
+
+    (void)kvi_ring_members(ring, &count);
+    return count == 1 || !kvi_ring_has_strong(ring);
+}
+
+static uint64_t due_ns(const void *module)
+{
+    const kvi_restored *r = module;
+
+    if (r->busy || r->local->closing || !r->cluster->restored || !r->cluster->ring ||
+        (!r->local->has_network && !is_alone(r->cluster->ring)))
+        return UINT64_MAX;
+    return r->tried || !is_alone(r->cluster->ring) ? r->due_ns : 0;
+}
+
+static void tick(void *module)
+{
+    kvi_restored *r = module;
+
+    if (!is_alone(r->cluster->ring))
+        kvi_donor_floors_start(r->floors);
+    if (r->has_copied && !is_alone(r->cluster->ring) && awaits_floors(r)) {
+        r->due_ns = r->cluster->now_ns + KVI_DONOR_FLOORS_PAUSE_NS;
+        return;
+    }
+    r->busy = r->tried = true;
+    r->repair = (kvi_repair){.timeout_ns = KVI_RESTORED_TIMEOUT_NS,
+                             .copies = !r->has_copied,
+                             .done = r->has_copied ? compared : copied};
+    r->has_copied = false;
+    r->copies = r->exchange->replica->stats.registers_copied;
+    if (is_alone(r->cluster->ring))
+        forget(r);
+    else if (kvi_repair_begin(r->exchange, &r->repair))
+        retry(r);
+    else
+        r->exchange->replica->restoring = r->repair.copies;
+}
+
+const kvi_timer kvi_restored_timer = {.due_ns = due_ns, .run = tick};

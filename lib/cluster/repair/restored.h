@@ -1,0 +1,64 @@
+/*
+ * A node that continues from a backup (KV_RESTORED) has forgotten the votes that it cast after the
+ * backup was made, on the registers of strong keyspaces (replica/vote.h).
+ * So has a node without a log that has crashed (identity/lineage.h).
+ *
+ * 1. Until the node has compared its data with all other replicas, its votes say so. They count
+ *    only where all replicas of a key vote, because then one of them knows the newest version
+ *    (strong/electorate.h). So if all nodes were restored from backups of different moments,
+ *    all clients see the same version of each key.
+ *    The same holds for its surveys of strong keyspaces, because it may lack keys.
+ * 2. A first repair (antientropy/repair.c) copies the newer registers of the other replicas
+ *    (replica/register_copy.h). A second one is the comparison. If the replicas of a register still
+ *    differ, also in a promise, a version is decided again. After that any majority knows it, and
+ *    has promised its ballot. So the votes of this node count again. The comparison does not see
+ *    promises that are only in memory. The node therefore asks the replicas for their floors of
+ *    ballots first, and raises its own above these promises (rebalance/donor_floors.h).
+ * 3. A replica that cannot be reached delays that until it returns, or is declared lost. The node
+ *    has a record of it, so a restart changes nothing.
+ * 4. A request may still count a vote from before the crash of a node without a log, and get the
+ *    other votes only after the comparison. So such a node first waits KVI_RESTORED_UNLOGGED_NS,
+ *    until the requests with the default time-out have ended. Longer ones start again when their
+ *    proposer learns of the restart (strong/strong.h).
+ *
+ * Functions of the node's owner thread.
+ */
+#ifndef KVI_REPAIR_RESTORED_H
+#define KVI_REPAIR_RESTORED_H
+
+#include "cluster/antientropy/exchange.h"
+#include "cluster/identity/record.h"
+#include "cluster/peers/local.h"
+#include "cluster/port/effects.h"
+#include "cluster/port/timer.h"
+#include "cluster/rebalance/donor_floors.h"
+
+#define KVI_RESTORED_TIMEOUT_NS  KVI_MINUTE_NS                               /* of one comparison */
+#define KVI_RESTORED_UNLOGGED_NS (KV_TIMEOUT_DEFAULT_MS * UINT64_C(1100000)) /* and a tenth */
+#define KVI_RESTORED_RETRY_NS    (2 * KVI_SECOND_NS)
+
+typedef struct kvi_restored {
+    kvi_local *local;
+    kvi_cluster *cluster; /* that of local */
+    kvi_exchanges *exchange;
+    kvi_donor_floors *floors;
+    bool busy, tried;
+    bool has_copied;    /* the next repair is the comparison */
+    uint64_t copies;    /* registers that the replica had copied when the repair began */
+    uint64_t different; /* keys that the repairs before the comparison have changed */
+    uint64_t due_ns;
+    kvi_repair repair;
+    uint8_t key[KVI_RECORD_KEY_LEN], copy_key[KVI_RECORD_COPY_KEY_LEN];
+    kvi_store_put puts[2];
+    kvi_store_write write;
+} kvi_restored;
+
+/** Finds out whether the node has to compare its data. May wait for the disk. KV_ECORRUPT,
+ *  KV_EIO. */
+int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchanges *exchange,
+                      kvi_donor_floors *floors, kvi_lsm *lsm) KVI_NODISCARD;
+
+/** Starts the comparison of a kvi_restored, again after a failure. */
+extern const kvi_timer kvi_restored_timer;
+
+#endif

@@ -1,0 +1,103 @@
+/*
+ * Repairs tables that the disk has damaged (lsm/damage.h) from the replicas of other nodes.
+ *
+ *   table with missing ranges
+ *   -> a page of the objects that all other replicas have in its key range
+ *   -> each object that this node cannot read is written again
+ *   -> the next page … -> sync -> the table is removed
+ *
+ * 1. A lost object is written again only as the merge of the versions of all its other primaries.
+ *    Until then this node answers KV_ECORRUPT for it, and counts towards no quorum. So a write that
+ *    was acknowledged by this node and one other is found on the other one. The dots that this node
+ *    has issued for the object may be lost, too. None of them is issued again.
+ * 2. The table is removed only when its whole key range was compared with all other replicas, and
+ *    the result is durable. A node that is offline delays that until it returns, leaves the ring or
+ *    is declared lost. The store may be restarted meanwhile, and cannot be opened without the
+ *    node's own records. So these are written again first.
+ * 3. If no other node has replicas, the table stays. Lost hints are not recovered: anti-entropy
+ *    finds the differences that they were for.
+ * 4. One table is repaired at a time, and in it one keyspace, in many pages at once (refetch.h).
+ *    table_repair_registers.h has the rules for strong keyspaces.
+ *
+ * All functions run on the node's owner thread.
+ */
+#ifndef KVI_REPAIR_TABLE_REPAIR_H
+#define KVI_REPAIR_TABLE_REPAIR_H
+
+#include "cluster/antientropy/exchange.h"
+#include "cluster/coordinator/coordinator.h"
+#include "cluster/identity/record.h"
+#include "cluster/peers/local.h"
+#include "cluster/port/timer.h"
+#include "cluster/repair/refetch.h"
+#include "cluster/replica/generations.h"
+#include "system/base/retry.h"
+
+/* The pause between two passes over the damaged tables. It doubles with each pass that has repaired
+ * none of them. */
+#define KVI_TABLE_REPAIR_RETRY_NS     (5 * KVI_SECOND_NS)
+#define KVI_TABLE_REPAIR_RETRY_MAX_NS (80 * KVI_SECOND_NS)
+
+#define KVI_TABLE_REPAIR_RECORDS 14u /* the node's own records */
+
+/** Encodes one of the node's own records (identity/record.h) from memory, into an empty buffer. If
+ *  a newer version of it is being written, encodes that. out stays empty if there is no such
+ *  record. KV_ENOMEM. */
+typedef int kvi_record_encode(void *user, char letter, kvi_buf *out);
+
+typedef struct kvi_table_repair {
+    kvi_local *local;
+    kvi_cluster *cluster; /* that of local */
+    uint32_t lost_count;  /* of the engine, at the last poll */
+    uint64_t recheck_ns;  /* of the engine, at the last poll */
+    kvi_lsm *lsm;
+    kvi_replica *replica;
+    kvi_trees *trees;
+    kvi_record_encode *encode_record;
+    void *user; /* of encode_record */
+
+    uint64_t table;   /* the table that is being repaired; 0: none */
+    uint64_t after;   /* this pass has tried the tables up to this number */
+    kvi_retry pass;   /* when the next pass is due */
+    kvi_buf from, to; /* the table's key range: physical keys, both inclusive */
+    uint32_t space;   /* id of the keyspace that is being repaired */
+    kvi_refetch refetch;
+    bool strong;         /* the strong keyspaces are being repaired, after all others */
+    uint64_t renewed;    /* the table for which the generation refetch.fence has begun */
+    kvi_vote_log *votes; /* since that generation; the replica borrows it */
+    kvi_store_sync sync;
+    struct kvi_table_repair_record {
+        uint8_t key[KVI_RECORD_KEY_LEN], copy_key[KVI_RECORD_COPY_KEY_LEN];
+        kvi_buf bytes;
+    } records[KVI_TABLE_REPAIR_RECORDS];
+    /* The node's own records were written again for the tables up to this number. */
+    uint64_t recorded;
+    kvi_store_put puts[2 * KVI_TABLE_REPAIR_RECORDS]; /* each record and its copy */
+    kvi_store_write write;
+    kvi_generations_write generations;
+} kvi_table_repair;
+
+void kvi_table_repair_init(kvi_table_repair *r, kvi_local *local, kvi_record_encode *encode_record,
+                           void *user);
+/** Borrows the engine and the modules by which tables are repaired. Called before the first
+ *  tick. */
+void kvi_table_repair_open(kvi_table_repair *r, kvi_lsm *lsm, kvi_replica *replica,
+                           kvi_exchanges *exchanges, kvi_coordinator *coordinator);
+/** No repair may be in progress. */
+void kvi_table_repair_deinit(kvi_table_repair *r);
+
+/** Starts the repair of the next damaged table, and has the engine check damage again. */
+extern const kvi_timer kvi_table_repair_timer;
+/** Tells the timer of the damage that the engine knows of. The engine's threads find damage without
+ *  an event at the node, so the node calls this before it asks the timers. */
+void kvi_table_repair_poll(kvi_table_repair *r);
+
+/** Ends the pause between two passes, because a node has returned that they may have waited for. */
+void kvi_table_repair_retry_now(kvi_table_repair *r);
+
+/** table_repair_records.c: writes the node's own records again, then calls done. On failure done is
+ *  not called: KV_ENOMEM. */
+int kvi_table_repair_write_records(kvi_table_repair *r, void (*done)(kvi_store_write *w))
+    KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,46 @@
+/*
+ * Writes the node's own records (identity/record.h) again, because the disk may have lost some.
+ * No other node has them, but this one still knows their contents. It writes all of them in one
+ * batch. If a newer version of a record is being written already, it writes that version.
+ */
+#include "cluster/repair/table_repair.h"
+
+/* Collects all records. A record that does not exist is deleted, because the next session could not
+ * tell it from a lost one. */
+static int collect(kvi_table_repair *r)
+{
+    static const char letters[KVI_TABLE_REPAIR_RECORDS] = {
+        KVI_RECORD_IDENTITY,      KVI_RECORD_RING,      KVI_RECORD_HLC,        KVI_RECORD_VOTE,
+        KVI_RECORD_DIRECTORY,     KVI_RECORD_REMOVED,   KVI_RECORD_BIRTH_MARK, KVI_RECORD_LOST,
+        KVI_RECORD_LAST_SESSIONS, KVI_RECORD_CLIENT,    KVI_RECORD_RESTORED,   KVI_RECORD_BALLOTS,
+        KVI_RECORD_LINEAGE,       KVI_RECORD_WATERMARKS};
+    int err = KV_OK;
+
+    for (size_t i = 0; !err && i < KVI_TABLE_REPAIR_RECORDS; i++) {
+        struct kvi_table_repair_record *record = &r->records[i];
+
+        kvi_buf_clear(&record->bytes);
+        err = r->encode_record(r->user, letters[i], &record->bytes);
+        kvi_record_key(letters[i], record->key);
+        kvi_record_copy_key(letters[i], record->copy_key);
+        r->puts[2 * i] = (kvi_store_put){kvi_slice_of(record->key, sizeof record->key),
+                                         kvi_buf_slice(&record->bytes), record->bytes.len == 0};
+        r->puts[2 * i + 1] = r->puts[2 * i];
+        r->puts[2 * i + 1].key = kvi_slice_of(record->copy_key, sizeof record->copy_key);
+    }
+    return err;
+}
+
+int kvi_table_repair_write_records(kvi_table_repair *r, void (*done)(kvi_store_write *w))
+{
+    int err = collect(r);
+
+    if (err)
+        return err;
+    r->write.puts = r->puts;
+    r->write.count = 2 * KVI_TABLE_REPAIR_RECORDS;
+    r->write.needed = true;
+    r->write.done = done;
+    r->local->effects->ops->write(r->local->effects, &r->write);
+    return KV_OK;
+}

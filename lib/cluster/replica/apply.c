@@ -1,0 +1,352 @@
+/*
+ * APPLY: merges objects that other nodes send into those of this replica, and sends an object of
+ * this replica to another node. offer.c uses the same job for an OFFER (apply.h).
+ *
+ * 1. All objects of a message are decoded before any of them is used. If one cannot be decoded, the
+ *    whole message is refused.
+ * 2. The message is copied, because it is borrowed and the update outlives it. Of a long one
+ *    the job keeps the envelope instead (base/shared.h).
+ * 3. Each APPLY is answered exactly once, whatever its outcome.
+ * 4. Other nodes do not wait for a replica whose disk lags, so their objects pile up there. While
+ *    those take a quarter of the memory budget, further ones are refused with KV_EBUSY. The sender
+ *    repeats them, or keeps a hint. The share shrinks while the budget is used up.
+ */
+#include "cluster/replica/apply.h"
+
+#include "cluster/replica/key.h"
+#include "cluster/vclock/hlc.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+#define NONE        UINT32_MAX
+#define HANDOVER_NS KVI_HOUR_NS /* after a plan, for former owners to pass on what owners lack */
+
+#define OBJECT_COPIES   2u /* that a job holds: as received, and as stored */
+#define APPLIES_DIVISOR 4u /* (4) */
+#define APPLIES_ALWAYS  2u /* of any size, so that one can arrive while another is written */
+
+static void answer(kvi_replica *r, uint64_t to, uint64_t id, int err, uint8_t durability,
+                   kvi_slice newer)
+{
+    kvi_wire_message m;
+
+    m.kind = KVI_WIRE_APPLY_ACK;
+    m.u.apply_ack = (kvi_wire_apply_ack){id, err, durability, newer};
+    r->effects->ops->send(r->effects, to, &m);
+}
+
+static size_t job_bytes(uint32_t count)
+{
+    return sizeof(kvi_apply_job) + count * sizeof(kvi_apply_object);
+}
+
+void kvi_apply_job_free(kvi_apply_job *job)
+{
+    const kvi_mem *mem = job->replica->mem;
+
+    kvi_update_release(&job->update, mem);
+    for (uint32_t i = 0; i < job->count; i++)
+        kvi_object_deinit(&job->incoming[i].decoded);
+    kvi_buf_deinit(&job->bytes);
+    kvi_shared_unref(job->shared);
+    job->replica->jobs--;
+    job->replica->applies--;
+    job->replica->apply_bytes -= job->cost;
+    kvi_mem_free_sized(mem, job, job_bytes(job->count));
+}
+
+/* --- the update ------------------------------------------------------------------------------ */
+
+static int merge_one(kvi_apply_job *job, uint32_t i, bool *newer)
+{
+    kvi_update_item *item = &job->update.items[i];
+    unsigned merged = 0;
+    uint64_t stamp;
+    int err = kvi_apply_job_merge(job, i, &merged);
+
+    if (err)
+        return err;
+    *newer = item->object.lww && !item->changed && (merged & KVI_MERGE_AHEAD) &&
+             !(job->flags & KVI_WIRE_APPLY_HANDOFF);
+    if (!*newer)
+        return KV_OK;
+    stamp = kvi_object_max_stamp(&item->object, NULL);
+    if (job->newer == NONE || stamp > job->newer_stamp) {
+        job->newer = i;
+        job->newer_stamp = stamp;
+    }
+    return KV_OK;
+}
+
+static int apply_decide(kvi_update *u)
+{
+    kvi_apply_job *job = u->user;
+    uint32_t refused = 0;
+
+    for (uint32_t i = 0; i < u->count; i++) {
+        bool newer = false;
+        int err = merge_one(job, i, &newer);
+
+        if (err)
+            return err;
+        refused += newer;
+    }
+    if (refused == u->count) /* nothing is stored that a hint could refer to */
+        u->hint_for = 0;
+    return KV_OK;
+}
+
+bool kvi_apply_job_report_outdated(const kvi_apply_job *job)
+{
+    kvi_generations *g = &job->replica->generations;
+
+    if (job->generation >= kvi_generations_floor(g, job->update.token))
+        return false;
+    kvi_generations_send(g, job->from, job->update.token);
+    return true;
+}
+
+static void apply_done(kvi_update *u, int err)
+{
+    kvi_apply_job *job = u->user;
+    kvi_replica *r = job->replica;
+    const kvi_cluster *c = r->cluster;
+    uint8_t reached = u->durability == KV_DISK ? KV_DISK : KV_OS;
+    kvi_slice newer = {NULL, 0};
+
+    if (!err) {
+        r->stats.applied += u->count;
+        if (job->newer != NONE) {
+            newer = kvi_buf_slice(&u->items[job->newer].bytes);
+            err = kvi_error_set(KV_ECONFLICT, "the key has a newer write");
+        }
+    } else {
+        (void)kvi_apply_job_report_outdated(job);
+    }
+    KVI_APPLY_STORY(job, "%s for %s%s%s", err ? "not stored" : "stored",
+                    kvi_story_name(c, job->from),
+                    err           ? ": "
+                    : u->hint_for ? ", with a hint"
+                                  : "",
+                    err ? kvi_error_name(err) : "");
+    answer(r, job->from, job->id, err, c->logged ? reached : KV_MEMORY, newer);
+    kvi_apply_job_free(job);
+}
+
+/* --- receiving ------------------------------------------------------------------------------- */
+
+static int check_apply_memory(kvi_replica *r)
+{
+    if (r->applies < APPLIES_ALWAYS || r->budget == 0 ||
+        r->apply_bytes <= kvi_answer_share(r, r->budget / APPLIES_DIVISOR))
+        return KV_OK;
+    r->stats.jobs_refused++;
+    return kvi_error_set(KV_EBUSY, "the objects of other nodes use up their share of the memory");
+}
+
+static int check_message(kvi_replica *r, const kvi_wire_apply *m)
+{
+    const kvi_cluster *c = r->cluster;
+    int err = kvi_answer_check_ready(r);
+
+    if (!err)
+        err = check_apply_memory(r);
+    if (err)
+        return err;
+    if (m->items.count > KVI_UPDATE_KEYS_MAX)
+        return kvi_error_set(KV_ETOOBIG,
+                             "an APPLY request has %u objects, more than the limit of %u",
+                             (unsigned)m->items.count, KVI_UPDATE_KEYS_MAX);
+    if (m->items.count == 0 || m->durability > KV_DISK ||
+        (m->flags & ~(unsigned)(KVI_WIRE_APPLY_REPAIR | KVI_WIRE_APPLY_HANDOFF)))
+        return kvi_error_set(
+            KV_EINVAL, "an APPLY request has no objects, unknown flags or an unknown durability");
+    /* Refuses a hint that this node would soon drop, because its owner is no member of the ring
+     * known here. */
+    if (m->hint_for && m->hint_for != c->self && !kvi_ring_member_of(c->ring, m->hint_for))
+        return kvi_error_set(KV_EBUSY, "a hint is for a node that is not in the ring known here");
+    return KV_OK;
+}
+
+/* If two different keys have the same hash, the later one moves to the next hash. */
+static int add_distinct(kvi_map *seen, kvi_update_item *item)
+{
+    uint64_t hash = kvi_hash64(item->key.data, item->key.len, item->space);
+    const kvi_update_item *other;
+
+    while ((other = kvi_map_find(seen, hash)) != NULL) {
+        if (other->space == item->space && kvi_slice_eq(other->key, item->key))
+            return kvi_error_set(KV_EINVAL, "an APPLY request has the same key twice");
+        hash = kvi_mix64(hash + 1);
+    }
+    return kvi_map_insert(seen, hash, item);
+}
+
+/* Checks that no key occurs twice in the update. */
+KVI_NOINLINE static int check_distinct(kvi_apply_job *job)
+{
+    kvi_map seen;
+    int err = KV_OK;
+
+    kvi_map_init(&seen, job->replica->mem);
+    for (uint32_t i = 0; !err && i < job->count; i++)
+        err = add_distinct(&seen, &job->update.items[i]);
+    kvi_map_deinit(&seen);
+    return err;
+}
+
+int kvi_apply_decode(kvi_replica *r, kvi_object *o, kvi_slice bytes)
+{
+    int err = kvi_object_decode(o, bytes);
+
+    if (err)
+        return err;
+    if (kvi_object_empty(o))
+        return kvi_error_set(KV_ECORRUPT, "an object is empty");
+    if (!o->lww || kvi_hlc_is_stamp(kvi_object_max_stamp(o, NULL)))
+        return KV_OK;
+    r->stats.drift_refused++;
+    return kvi_error_set(KV_ECONFLICT, "an object has a timestamp that no clock can have issued");
+}
+
+static int take_object(kvi_apply_job *job, uint32_t i, const kvi_wire_object *from, uint64_t token)
+{
+    kvi_replica *r = job->replica;
+
+    if (!kvi_key_holds_data(from->space) || kvi_ring_token(r->cluster->ring, from->key) != token)
+        return kvi_error_set(KV_EINVAL,
+                             "an object is in no data keyspace, or has another token than its key");
+    if (kvi_cluster_is_strong(r->cluster, from->space))
+        return kvi_error_set(KV_EINVAL, "objects of strong keyspaces are not merged");
+    job->update.items[i].space = from->space;
+    job->update.items[i].key = from->key;
+    job->incoming[i].encoded = from->object;
+    kvi_object_init_in(&job->incoming[i].decoded, r->mem, &job->incoming[i].room);
+    return kvi_apply_decode(r, &job->incoming[i].decoded, from->object);
+}
+
+/* Sets *kept to items that live as long as the job. */
+static int keep_items(kvi_apply_job *job, const kvi_wire_apply *m, kvi_slice *kept)
+{
+    int err;
+
+    if (KVI_UNLIKELY(m->shared)) {
+        job->shared = kvi_shared_ref(m->shared);
+        *kept = m->items.bytes;
+        return KV_OK;
+    }
+    err = kvi_buf_set(&job->bytes, m->items.bytes.data, m->items.bytes.len);
+    *kept = kvi_buf_slice(&job->bytes);
+    return err;
+}
+
+static int take_items(kvi_apply_job *job, const kvi_wire_apply *m)
+{
+    const kvi_mem *mem = job->replica->mem;
+    kvi_wire_items items = {m->items.count, {NULL, 0}};
+    kvi_wire_items_iter it;
+    kvi_wire_object object;
+    uint32_t i = 0;
+    int err = keep_items(job, m, &items.bytes);
+
+    if (!err)
+        err = kvi_update_init(&job->update, mem, m->items.count);
+    if (err)
+        return err;
+    kvi_wire_items_begin(&it, items);
+    for (; !err && kvi_wire_objects_next(&it, &object); i++)
+        err = take_object(job, i, &object, m->token);
+    return err || job->count == 1 ? err : check_distinct(job);
+}
+
+int kvi_apply_job_new(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kvi_apply_job **out)
+{
+    int err = check_message(r, m);
+    kvi_apply_job *job;
+
+    if (err)
+        return err;
+    job = kvi_mem_zalloc(r->mem, 1, job_bytes(m->items.count));
+    if (!job)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for an APPLY request");
+    r->jobs++;
+    r->applies++;
+    job->cost = OBJECT_COPIES * m->items.bytes.len;
+    r->apply_bytes += job->cost;
+    job->replica = r;
+    job->from = from;
+    job->id = m->id;
+    job->generation = m->generation;
+    job->flags = m->flags;
+    job->newer = NONE;
+    job->count = m->items.count;
+    kvi_buf_init(&job->bytes, r->mem);
+    err = take_items(job, m);
+    if (err) {
+        kvi_apply_job_free(job);
+        return err;
+    }
+    job->update.token = m->token;
+    job->update.durability = kvi_cluster_durability(r->cluster, m->durability);
+    job->update.hint_for = m->hint_for;
+    job->update.generation = m->generation;
+    job->update.for_client = true;
+    *out = job;
+    return KV_OK;
+}
+
+/* Returns true if the sender may have been an owner of the key until a plan that has just ended. At
+ * other times such objects are hints, which can wait for disk space. */
+static bool is_handed_over(const kvi_replica *r, uint64_t from, const kvi_wire_apply *m)
+{
+    const kvi_cluster *c = r->cluster;
+    const kvi_ring_space *space = kvi_ring_space_of(c->ring, m->space);
+
+    return space && c->plan_ns != 0 && c->now_ns - c->plan_ns < HANDOVER_NS &&
+           !kvi_ring_is_holder(c->ring, kvi_ring_partition(c->ring, m->token), space->policy.n,
+                               from);
+}
+
+void kvi_apply_receive(kvi_replica *r, uint64_t from, const kvi_wire_apply *m)
+{
+    kvi_apply_job *job = NULL;
+    int err = kvi_apply_job_new(r, from, m, &job);
+
+    if (err) {
+        answer(r, from, m->id, err, 0, kvi_slice_of(NULL, 0));
+        return;
+    }
+    job->update.handed_over = (m->flags & KVI_WIRE_APPLY_HANDOFF) && is_handed_over(r, from, m);
+    job->update.decide = apply_decide;
+    job->update.done = apply_done;
+    job->update.user = job;
+    kvi_update_begin(r->updates, &job->update);
+}
+
+/* --- sending --------------------------------------------------------------------------------- */
+
+int kvi_apply_send(kvi_replica *r, uint64_t to, uint64_t id, uint64_t token, uint64_t generation,
+                   const kvi_wire_object *object)
+{
+    kvi_wire_message m = {.kind = KVI_WIRE_APPLY};
+    kvi_buf items;
+    int err;
+
+    if (generation < kvi_generations_own(&r->generations, token))
+        return kvi_error_set(KV_EBUSY, "an object is older than the last tombstone collection");
+    kvi_buf_init(&items, r->mem);
+    err = kvi_wire_objects_put(&items, object);
+    if (!err) {
+        m.u.apply.id = id;
+        m.u.apply.space = object->space;
+        m.u.apply.token = token;
+        m.u.apply.durability = KV_DISK;
+        m.u.apply.flags = KVI_WIRE_APPLY_HANDOFF;
+        m.u.apply.generation = generation;
+        m.u.apply.items.count = 1;
+        m.u.apply.items.bytes = kvi_buf_slice(&items);
+        r->effects->ops->send(r->effects, to, &m);
+    }
+    kvi_buf_deinit(&items);
+    return err;
+}

@@ -1,0 +1,96 @@
+/*
+ * Ballot floors: they let a replica promise a ballot without waiting for its disk (vote.h). So a
+ * write to a strong keyspace waits for one sync, also if it needs two round trips.
+ *
+ * Floors and bounds are counted from the first ballot of a generation (register.h). They apply to
+ * all registers of a node.
+ *
+ *   bound    a durable number. Promises below it are answered before they are durable
+ *   own      the floor of this session: at first the bound of the session before
+ *   highest  the highest floor that this node has heard of, its own included
+ *
+ * 1. A replica refuses every ballot below its own floor. So it keeps each promise of an earlier
+ *    session, also if that was only in memory (promises.h) or in a part of the log that a crash
+ *    took.
+ * 2. Requests and answers carry the highest floor. Voters choose their ballots above it. So they
+ *    choose the same ballot for a register, and all of them can accept it. Only speed depends on
+ *    this.
+ * 3. The bound is KVI_BALLOT_FLOOR_STEP above the highest floor. A register that has used up these
+ *    ballots has its promises synced, until a generation begins or a node restarts. The same holds
+ *    for all registers after the floors have reached KVI_WIRE_FLOOR_MAX, which takes half a million
+ *    restarts.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_REPLICA_BALLOT_FLOOR_H
+#define KVI_REPLICA_BALLOT_FLOOR_H
+
+#include "cluster/port/cluster.h"
+#include "cluster/replica/register.h"
+#include "cluster/wire/wire_format.h"
+
+#define KVI_BALLOT_FLOOR_STEP 256u
+
+_Static_assert(KVI_WIRE_FLOOR_MAX <= UINT32_C(1) << (KVI_REGISTER_GENERATION_BITS - 1),
+               "half of the ballots of a generation are above every floor");
+
+/** Takes note of the highest floor that another node has heard of. */
+static inline void kvi_ballot_floor_learn(kvi_cluster *c, uint32_t floor)
+{
+    if (floor > c->ballots.highest)
+        c->ballots.highest = floor;
+}
+
+/** Raises the floor of this session to at least this one, or to the limit. */
+static inline void kvi_ballot_floor_raise(kvi_cluster *c, uint32_t floor)
+{
+    c->ballots.own = (uint32_t)kvi_max_u64(c->ballots.own, kvi_min_u64(floor, KVI_WIRE_FLOOR_MAX));
+    kvi_ballot_floor_learn(c, c->ballots.own);
+}
+
+/** Returns the counter of the least ballot that this replica may vote on. */
+static inline uint64_t kvi_ballot_floor_own(const kvi_cluster *c, uint64_t generation)
+{
+    return kvi_register_first_of(generation) + c->ballots.own;
+}
+
+/** Returns the counter of the least ballot that all replicas may vote on, as far as this node
+ *  knows. */
+static inline uint64_t kvi_ballot_floor_highest(const kvi_cluster *c, uint64_t generation)
+{
+    return kvi_register_first_of(generation) + c->ballots.highest;
+}
+
+/** Returns true if later sessions will refuse a ballot with this counter, and all lower ones.
+ *  generation: one that is durable here. */
+static inline bool kvi_ballot_floor_covers(const kvi_cluster *c, uint64_t generation,
+                                           uint64_t counter)
+{
+    return counter < kvi_register_first_of(generation) + c->ballots.bound;
+}
+
+/** Has the node raise the bound, if it is not KVI_BALLOT_FLOOR_STEP above the highest floor. */
+static inline void kvi_ballot_floor_extend(kvi_cluster *c)
+{
+    uint32_t bound =
+        (uint32_t)kvi_min_u64(c->ballots.highest + KVI_BALLOT_FLOOR_STEP, KVI_WIRE_FLOOR_MAX);
+
+    if (c->logged && c->raise_ballot_bound && bound > c->ballots.bound)
+        c->raise_ballot_bound(c->user, bound);
+}
+
+/** Raises the floor of this session above each promise that a node can have in memory, if this node
+ *  has heard of its floor since the promise (3). */
+static inline void kvi_ballot_floor_inherit(kvi_cluster *c)
+{
+    kvi_ballot_floor_raise(c, c->ballots.highest + KVI_BALLOT_FLOOR_STEP);
+    kvi_ballot_floor_extend(c);
+}
+
+/** Returns true if later sessions will have at least this floor, or will not be trusted. */
+static inline bool kvi_ballot_floor_is_durable(const kvi_cluster *c, uint32_t floor)
+{
+    return !c->logged || !c->raise_ballot_bound || c->ballots.bound >= floor;
+}
+
+#endif

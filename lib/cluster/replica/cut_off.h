@@ -1,0 +1,27 @@
+/*
+ * A new owner that is cut off while its plan has turned. The other members may take the plan back
+ * without it (decisions/abandon.c), and then write to the old owners alone. So such a node answers
+ * no reads of the partitions that it has gained. It notices that it is cut off within seconds, and
+ * the others wait for KVI_ABANDON_HOSTAGE_NS. The same holds for a newcomer that cannot write ring
+ * documents (kvi_cluster.may_be_abandoned).
+ *
+ * Strong keyspaces do not depend on this, because they also ask the old owners during a plan.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_REPLICA_CUT_OFF_H
+#define KVI_REPLICA_CUT_OFF_H
+
+#include "cluster/port/cluster.h"
+
+/** Returns false if kvi_cut_off_check() cannot fail. */
+static inline bool kvi_cut_off_is_possible(const kvi_cluster *c)
+{
+    return KVI_UNLIKELY(c->ring && kvi_ring_is_turned(c->ring));
+}
+
+/** Returns KV_EUNAVAILABLE if this node must not answer a read of the tokens from first to last. */
+int kvi_cut_off_check(const kvi_cluster *c, uint32_t space, uint64_t first, uint64_t last)
+    KVI_NODISCARD;
+
+#endif

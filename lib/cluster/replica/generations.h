@@ -1,0 +1,163 @@
+/*
+ * Generations: how old the objects may be that nodes send each other. After a tombstone collection
+ * (tombstones/gc.h) no record of the deletions is left. So a message that was sent before the
+ * collection, and arrives after it, must not be applied: it could bring deleted keys back.
+ *
+ * Each partition has two numbers here. Both are 0 before its first collection, and never decrease:
+ *   own    the generation that this node sends with objects of the partition
+ *   floor  the least generation that this node accepts; own <= floor
+ *
+ * 1. An object is sent with the generation that its store had when it was read, or an earlier one;
+ *    a merged object with the least generation of its sources. So an object keeps its age, however
+ *    long a message or a request holds it. No node sends objects older than its own generation. It
+ *    reads them again from its store, which has the write or a newer one
+ *    (coordinator/write_renew.c), or gives up.
+ * 2. Objects of other nodes are stored only through updates (update.h), which compare their
+ *    generation with the floor under the lock of its keys.
+ * 3. `own` rises when the new number is durable. So after a crash no object is sent with a newer
+ *    generation than it has.
+ * 4. A node that sends an outdated object is told the floor, but not at once: the collection itself
+ *    is distributing that number to all members (tombstones/gc.h), and fails if a member
+ *    learns it in another way. So a member that was offline or partitioned from the others can
+ *    write again without intervention.
+ *
+ * All keyspaces share the generations of a partition, because a batch may write to several of them.
+ * A record is never rewritten when its partition is split: the greatest numbers of a partition and
+ * of those that it was split from apply (kvi_ring_range()).
+ *
+ * Used by the modules of replication, and by the coordinator. The node's
+ * owner thread.
+ */
+#ifndef KVI_REPLICA_GENERATIONS_H
+#define KVI_REPLICA_GENERATIONS_H
+
+#include "cluster/port/cluster.h"
+#include "cluster/port/effects.h"
+#include "system/base/map.h"
+
+/** The generation of objects that this node has just made, without any from other nodes. */
+#define KVI_GENERATION_FRESH UINT64_MAX
+
+#define KVI_GENERATION_SEND_AFTER_NS (500 * KVI_MS_NS)
+
+typedef struct kvi_generation {
+    uint32_t range; /* kvi_ring_range() */
+    uint64_t own, floor;
+    uint64_t kept;      /* the highest number that is durable or being written */
+    uint32_t writes;    /* writes in progress that include this partition */
+    uint64_t raised_ns; /* when the floor was last raised */
+    uint64_t epoch;     /* of this node's ring document at that time; 0: in an earlier session */
+} kvi_generation;
+
+typedef struct kvi_generations {
+    const kvi_mem *mem;
+    kvi_effects *effects;
+    kvi_cluster *cluster;
+    kvi_map ranges; /* kvi_generation of each range that has one */
+    uint64_t voted; /* the highest generation of a ballot that this session has voted for */
+} kvi_generations;
+
+/** A write that raises the generation of some partitions. */
+typedef struct kvi_generations_write {
+    void (*done)(struct kvi_generations_write *w); /* set by the caller */
+    int err;                                       /* out */
+    uint64_t generation;                           /* out */
+    /* private */
+    kvi_generations *of;
+    uint32_t count;
+    kvi_generation **ranges;
+    struct kvi_generation_record *records;
+    kvi_store_put *puts;
+    kvi_store_write write;
+    kvi_store_sync sync;
+} kvi_generations_write;
+
+void kvi_generations_init(kvi_generations *g, const kvi_mem *mem, kvi_effects *effects,
+                          kvi_cluster *cluster);
+/** No write may be in progress. */
+void kvi_generations_deinit(kvi_generations *g);
+
+/** Returns the numbers that apply to a range; zeros if there are none. ring: the one of the range,
+ *  which need not be known to the cluster yet. */
+kvi_generation kvi_generations_of(const kvi_generations *g, const kvi_ring *ring, uint32_t range);
+
+/** Returns the numbers that apply to a token. */
+static inline kvi_generation kvi_generations_at(const kvi_generations *g, uint64_t token)
+{
+    const kvi_ring *ring = g->cluster->ring;
+
+    if (KVI_LIKELY(kvi_map_count(&g->ranges) == 0) || !ring)
+        return (kvi_generation){0};
+    return kvi_generations_of(g, ring, kvi_ring_range(ring, token));
+}
+
+/** Returns the generation to send with objects of a token that are read after this call. */
+static inline uint64_t kvi_generations_own(const kvi_generations *g, uint64_t token)
+{
+    return kvi_generations_at(g, token).own;
+}
+
+static inline uint64_t kvi_generations_floor(const kvi_generations *g, uint64_t token)
+{
+    return kvi_generations_at(g, token).floor;
+}
+
+/** Returns true while the generation of a token's partition is being raised. */
+static inline bool kvi_generations_is_rising(const kvi_generations *g, uint64_t token)
+{
+    return kvi_generations_floor(g, token) > kvi_generations_own(g, token);
+}
+
+/** Returns the generation to send with objects of the tokens from first to last: the least one. The
+ *  tokens of one partition are in several here if this node has split it and the requester has
+ *  not. */
+uint64_t kvi_generations_own_between(const kvi_generations *g, uint64_t first, uint64_t last);
+
+/** Raises the floor of a range to at least this generation. KV_ENOMEM. */
+int kvi_generations_raise(kvi_generations *g, uint32_t range, uint64_t generation) KVI_NODISCARD;
+
+/** Writes the generation of these ranges, whose floors have reached it already. When it is
+ *  durable, and with it all earlier writes, sets their `own` to it and calls done. On failure done
+ *  is not called: KV_ENOMEM. w belongs to the caller, and must stay valid until done has begun.
+ *  ranges are copied. */
+int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uint32_t *ranges,
+                         uint32_t count, uint64_t generation) KVI_NODISCARD;
+
+/** Writes all generations again, because the disk may have lost some, then calls done. On failure
+ *  done is not called: KV_ENOMEM, KV_ENOTFOUND if there are none. w belongs to the caller, and must
+ *  stay valid until done has begun. */
+int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w) KVI_NODISCARD;
+
+/** Begins a generation that none of the partitions between two tokens has reached on this node, and
+ *  writes it as kvi_generations_save() does. So this node refuses all that others have begun
+ *  before, until they learn of it. The generation is above `voted`, and no other member of the ring
+ *  chooses it. skipped: the least number of further generations that are left out. */
+int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
+                              uint64_t last, uint64_t skipped) KVI_NODISCARD;
+
+/** Tells a node the floor of a token's partition, because one of its objects was refused. Does
+ *  nothing for KVI_GENERATION_SEND_AFTER_NS after the floor was raised. */
+void kvi_generations_send(kvi_generations *g, uint64_t node, uint64_t token);
+/** Does the same for the owners of the partitions between two tokens, because objects that were
+ *  read from them were too old. */
+void kvi_generations_send_between(kvi_generations *g, uint64_t first, uint64_t last);
+/** Handles a GENERATION message. */
+void kvi_generations_receive(kvi_generations *g, const kvi_wire_generation *m);
+/** Raises the floor to the generation of an object that another node has read and sent. Does so
+ *  only while the ring changes: then a node receives the generations of its incoming partitions
+ *  with their data. No collection can fail because of that, because none runs
+ *  while the ring changes. */
+void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generation);
+
+/* Records: key = prefix of KVI_KEYSPACE_GENERATIONS, range u32 big-endian; value = format u8,
+ * generation u64 little-endian. The same write puts a copy into KVI_KEYSPACE_COPIES, under the
+ * whole key of the record, so one damaged block loses no generation. Earlier versions have written
+ * no copies. */
+
+#define KVI_GENERATION_FORMAT 1u
+
+/** Takes a record, or its copy without the prefix, that was found when the store was opened. The
+ *  higher one applies. Called before any other function. KV_ECORRUPT, KV_ENOMEM. */
+int kvi_generations_restore(kvi_generations *g, kvi_slice key, kvi_slice value) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,53 @@
+/*
+ * The guards of this replica's registers. A proposer needs one round trip between its promises and
+ * its proposal, and any other promise in that time makes the proposal fail. A write that was
+ * proposed and interrupted knows its outcome only when some later version is decided. If distant
+ * proposers keep interrupting each other, none is. So such a write asks for a guard with its
+ * promise (strong/strong.h, 17).
+ *
+ * 1. While a register is guarded, this replica refuses the promises of other proposers. Paxos lets
+ *    a voter refuse any request, and a guard never makes it grant one. So no decision depends on a
+ *    guard, on its clock, or on whether a restart has lost it.
+ * 2. A proposer with a lower rank takes the guard over. All voters compare the same ranks, so one
+ *    proposer has the guards of all of them.
+ * 3. A proposer gets the guard even if its ballot is too low. The promised ballot then stays as the
+ *    refusal shows it, so the next attempt succeeds.
+ * 4. A guard ends with the proposal of its owner, or after the time that the owner has asked for.
+ *    So a proposer that fails delays the others by at most KVI_GUARD_MAX_NS.
+ * 5. If KVI_GUARDS_MAX registers are guarded, further ones get no guard.
+ *
+ * Registers are identified by a hash with a secret seed. Pure. Times are monotonic.
+ */
+#ifndef KVI_REPLICA_GUARDS_H
+#define KVI_REPLICA_GUARDS_H
+
+#include "system/base/base.h"
+
+#define KVI_GUARDS_MAX   64u
+#define KVI_GUARD_MAX_NS (2 * KVI_SECOND_NS)
+
+/** What a proposer asks for. */
+typedef struct kvi_guard_wish {
+    uint64_t rank;
+    uint64_t hold_ns; /* 0: no guard */
+} kvi_guard_wish;
+
+typedef struct kvi_guard {
+    uint64_t hash, owner, rank, until_ns;
+} kvi_guard;
+
+/** Zeroed: there is no guard. */
+typedef struct kvi_guards {
+    uint64_t until_ns; /* when all have ended */
+    kvi_guard slots[KVI_GUARDS_MAX];
+} kvi_guards;
+
+/** For a proposer that asks for a promise. Returns false if another one has the guard of the
+ *  register, and keeps it. Otherwise grants the wish. */
+bool kvi_guards_admit(kvi_guards *g, uint64_t hash, uint64_t proposer, kvi_guard_wish wish,
+                      uint64_t now_ns) KVI_NODISCARD;
+
+/** Ends the guard of a register, if this proposer has it. */
+void kvi_guards_end(kvi_guards *g, uint64_t hash, uint64_t proposer, uint64_t now_ns);
+
+#endif

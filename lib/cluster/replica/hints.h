@@ -1,0 +1,161 @@
+/*
+ * Counts the hints that this node keeps: for which nodes, and the size of the objects that they
+ * refer to. The hints themselves are in the store (key.h).
+ *
+ * 1. A hint is counted before it is written (kvi_hints_admit()), and until after it is deleted
+ *    (kvi_hints_subtract()). So the counts are never below what is stored: no limit is exceeded,
+ *    and a node with a count of 0 has no hints.
+ * 2. After a start the counts are unknown until a scan of all hints has completed. Until then no
+ *    hint is written or deleted: an update that needs to is parked (kvi_hints_park()), and
+ *    continues or fails when the scan ends.
+ * 3. The record of a node is never removed. Only members of the ring get hints, so there are few.
+ *
+ * Used by replication alone; the node's owner thread.
+ */
+#ifndef KVI_REPLICA_HINTS_H
+#define KVI_REPLICA_HINTS_H
+
+#include "cluster/port/pager.h"
+#include "cluster/port/timer.h"
+#include "cluster/replica/key.h"
+#include "cluster/replica/update.h"
+#include "system/base/map.h"
+#include "system/base/retry.h"
+
+#define KVI_HINTS_COUNT_MAX  (1u << 20)          /* hints of this node, for all owners */
+#define KVI_HINTS_BYTES_MAX  (UINT64_C(1) << 30) /* total size of the objects that they refer to */
+#define KVI_HINTS_AGE_MAX_MS (7 * KVI_DAY_MS)    /* older hints are dropped */
+
+/** A node that hints are kept for. */
+typedef struct kvi_hint_owner {
+    uint64_t node;
+    uint64_t count, bytes;
+    int64_t oldest_ms; /* no hint is older than this; wall clock */
+
+    /* Private to lib/cluster/handoff: the scan of this node's hints. */
+    struct kvi_handoff *handoff;
+    kvi_pager pager;
+    bool scanning;         /* a page is being read */
+    bool walking;          /* between the first and the last page of a scan */
+    bool judged;           /* the outcome of the last scan was evaluated */
+    bool was_reachable;    /* at the last tick */
+    uint32_t active;       /* deliveries and deletions in flight */
+    uint64_t active_bytes; /* size of their objects */
+    uint64_t bytes_max;    /* their limit, as of the last page */
+    bool yields;           /* the last page has met requests that wait (port/background.h) */
+    uint64_t page_ns;      /* when it began */
+    uint64_t resume_ns;    /* the end of the pause after it */
+    uint32_t scan_settled; /* hints that the current scan has delivered or deleted */
+    uint64_t delivered;    /* hints delivered since the last log line about them */
+    int64_t scan_began_ms, scan_oldest_ms;
+    kvi_retry retry;
+} kvi_hint_owner;
+
+typedef struct kvi_hints {
+    const kvi_mem *mem;
+    kvi_effects *effects;
+    kvi_cluster *cluster;
+    uint64_t count_max, bytes_max;
+    int64_t age_max_ms;
+    struct kvi_handoff *handoff; /* copied to each owner; may be NULL */
+    struct kvi_replication_stats *stats;
+
+    kvi_map owners; /* node -> kvi_hint_owner */
+    uint64_t count, bytes;
+
+    /* The scan that counts the hints after a start. */
+    bool counted, counting;
+    bool recount;      /* see kvi_hints_recount() */
+    uint64_t retry_ns; /* when to repeat it after a failure */
+    kvi_list parked;   /* kvi_update.parked */
+    kvi_pager pager;
+    void (*on_counted)(struct kvi_handoff *h);
+} kvi_hints;
+
+/** Initializes the fields from `owners` on, except on_counted. The caller sets the others.
+ *  Allocates nothing. */
+void kvi_hints_init(kvi_hints *h);
+void kvi_hints_deinit(kvi_hints *h);
+
+/** Starts to count the hints, unless they are counted or being counted (hints_scan.c). */
+void kvi_hints_count(kvi_hints *h);
+/** Counts the hints again as soon as no update is in progress, because the disk may have lost some.
+ *  Their owners get the missing objects through anti-entropy. */
+void kvi_hints_recount(kvi_hints *h);
+/** Starts a count that has failed or is to be repeated. Its module is the kvi_replica. */
+extern const kvi_timer kvi_hints_timer;
+
+/** Parks u until the hints are counted. KVI_PENDING: kvi_update_unpark() continues it. KV_EBUSY: no
+ *  count is in progress. */
+int kvi_hints_park(kvi_hints *h, kvi_update *u) KVI_NODISCARD;
+
+/** Returns true if this many more hints and bytes exceed no limit. */
+bool kvi_hints_fit(const kvi_hints *h, int64_t count, int64_t bytes);
+
+/** Adds hints and bytes to the counts of owner; negative numbers subtract. KV_ENOSPC: a limit would
+ *  be exceeded. KV_ENOMEM. */
+int kvi_hints_admit(kvi_hints *h, uint64_t owner, int64_t count, int64_t bytes) KVI_NODISCARD;
+
+/** Subtracts hints and bytes that were deleted, or were not written after all; negative numbers
+ *  add. Cannot fail, because owner is known. */
+void kvi_hints_subtract(kvi_hints *h, uint64_t owner, int64_t count, int64_t bytes);
+
+/** Counts a hint that the scan has found in the store. KV_ENOMEM. */
+int kvi_hints_add_stored(kvi_hints *h, uint64_t owner, int64_t made_ms, uint64_t bytes)
+    KVI_NODISCARD;
+
+/** Returns NULL if no hint was ever kept for the node. */
+kvi_hint_owner *kvi_hints_owner(const kvi_hints *h, uint64_t node);
+/** Returns the number of hints kept for a member; 0: for all members. */
+uint64_t kvi_hints_kept_for(const kvi_hints *h, uint64_t node);
+
+/* --- update.c, hint_records.c ---------------------------------------------------------------- */
+
+struct kvi_updates {
+    const kvi_mem *mem;
+    kvi_effects *effects;
+    kvi_cluster *cluster;
+    kvi_hints *hints;                   /* NULL: hints are not counted */
+    const kvi_generations *generations; /* NULL: generations are not checked */
+    kvi_update_listener listeners[KVI_UPDATE_LISTENERS_MAX];
+    unsigned listener_count;
+    /* token -> one of the kvi_updates that have or await locks of its keys; this struct: the token
+     * is reserved */
+    kvi_map holders;
+    kvi_list waiting; /* the updates of reserved tokens, in the order of their arrival */
+    kvi_map queues;   /* for the locks (base/key_queue.h) */
+    uint64_t last_seq;
+    uint64_t in_flight;
+    /* The last document of a plan for which this node has the generations (placement.h); 0:
+     * none. */
+    uint64_t handed_epoch;
+};
+
+/** Continues a parked update, or ends it with err. */
+void kvi_update_unpark(kvi_update *u, int err);
+
+/** A hint that an update reads, and may then write or delete. */
+typedef struct kvi_hint_record {
+    kvi_update *update;
+    uint64_t owner;
+    uint32_t item;
+    bool there; /* the hint exists; made_ms and bytes are those of its record */
+    int64_t made_ms;
+    uint64_t bytes;
+    kvi_buf key, value;
+    kvi_store_read read;
+    uint8_t fresh[KVI_KEY_HINT_VALUE_LEN]; /* the new record */
+} kvi_hint_record;
+
+/** Lists the hints that u would change, with their keys. KV_ENOMEM. */
+int kvi_hint_records_list(kvi_update *u) KVI_NODISCARD;
+
+/** Returns the maximum number of puts that the hints of u need. */
+uint32_t kvi_hint_records_puts_max(const kvi_update *u);
+/** Counts new hints, and appends the puts. KV_ENOSPC, KV_ENOMEM. */
+int kvi_hint_records_put(kvi_update *u, kvi_store_put *puts, uint32_t *count) KVI_NODISCARD;
+/** Corrects the counts after the write of u has ended with err. */
+void kvi_hint_records_written(kvi_update *u, int err);
+void kvi_hint_records_release(kvi_update *u, const kvi_mem *mem);
+
+#endif

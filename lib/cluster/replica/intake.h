@@ -1,0 +1,130 @@
+/*
+ * The intake stores pages of objects that this node has fetched from other replicas. It gathers
+ * them into batches, and handles one batch at a time:
+ *
+ *   mark, sync -> reserve the tokens -> ingest -> mark -> release them      (intake_ingest.c)
+ *              -> an update for each other object -> sync -> done           (intake.c)
+ *
+ * 1. Objects of keys that the engine knows nothing of go straight into tables (lsm/ingest.h). Each
+ *    other object is merged by an update, and so is every object that the engine has not taken, for
+ *    whatever reason. The result is the same in both ways. Registers of strong keyspaces are not
+ *    merged, but copied (register_copy.h).
+ * 2. An ingestion has the locks of its tokens, and its objects pass the checks of an update
+ *    (update.h, 1 and 5). The listeners of updates hear of each object before the lock is released.
+ * 3. A mark is a write that changes nothing. The first one is synced, so that no ingested object
+ *    survives a crash without the earlier writes, such as that of its generation. The second one
+ *    gives the ingestion a sequence number. So this node's watermark rises before it acknowledges
+ *    an ingested object (identity/watermarks.h).
+ * 4. Snapshots do not isolate a reader from an ingestion; see kvi_intake_is_ingesting().
+ * 5. Pages may come in any order, and may overlap. They are cheapest in ascending order.
+ * 6. The intake has no timer. Pages wait until `batch_bytes` have gathered, or for
+ *    kvi_intake_push().
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_REPLICA_INTAKE_H
+#define KVI_REPLICA_INTAKE_H
+
+#include "cluster/replica/update.h"
+
+#define KVI_INTAKE_BATCH_BYTES   ((size_t)1 << 20) /* if the store cannot ingest */
+#define KVI_INTAKE_BATCH_OBJECTS 16384u /* a batch is full with this many, whatever their size */
+#define KVI_INTAKE_UPDATES       256u   /* in progress at once */
+
+struct kvi_replica;
+
+/** Belongs to the caller, as do the items, and stays unchanged until `done` has begun. */
+typedef struct kvi_intake_page {
+    uint32_t space;
+    uint64_t generation; /* of the objects at their sender */
+    /* kvi_wire_entry each, or none. The caller has checked that they ascend, and their tokens. */
+    kvi_wire_items items;
+    /* Out: KV_OK, or the reason why more pages would be useless: the store refuses writes
+     * (KV_ENOSPC, KV_EIO, KV_EUNAVAILABLE), or the node closes (KV_ECANCELED). */
+    int err;
+    uint64_t received, bytes; /* out: the objects that have changed this replica, and their size */
+    uint64_t failed;          /* out: objects that were not merged */
+    /** All other objects are merged and durable. Never called from inside a call of the intake. */
+    void (*done)(struct kvi_intake_page *page);
+    /* private */
+    kvi_list link;
+    uint64_t token_first, token_last;
+    size_t key_bytes; /* of all its keys */
+} kvi_intake_page;
+
+/** A position among the objects of the batch. */
+typedef struct kvi_intake_cursor {
+    kvi_intake_page *page; /* NULL: before the first one */
+    kvi_wire_items_iter items;
+    uint32_t offered; /* number of objects before it that were offered to the engine */
+} kvi_intake_cursor;
+
+typedef struct kvi_intake {
+    struct kvi_replica *replica;
+    size_t batch_bytes;
+    size_t ingest_bytes; /* least size of a batch that is ingested; 0: none is */
+    /** Optional. Returns true if further pages with tokens in this range are on their way. No table
+     *  then spans the range, because it would leave no gap for theirs. */
+    bool (*expects)(void *user, uint32_t space, uint64_t token_from, uint64_t token_to);
+    void *user;
+    uint64_t ingested; /* objects, since the replica was created */
+
+    kvi_list waiting; /* pages, in the order of their first keys */
+    uint64_t waiting_bytes, waiting_objects;
+    bool pushed; /* the waiting pages need no others */
+
+    kvi_list batch; /* the pages in progress, in the same order */
+    bool busy;
+    int err;                /* of the batch, as in kvi_intake_page */
+    kvi_intake_cursor next; /* the next object to merge */
+    uint32_t updates;       /* in progress */
+    kvi_store_sync sync;
+
+    /* intake_ingest.c */
+    void (*resume)(struct kvi_intake *in); /* continues the batch after the ingestion */
+    bool ingested_all;                     /* no object of the batch is left to merge */
+    bool ingesting;                        /* the tokens are reserved */
+    kvi_store_ingest ingest;               /* the offered objects */
+    kvi_buf keys;                          /* their physical keys */
+    kvi_store_put mark;
+    kvi_store_write write;
+} kvi_intake;
+
+/** Allocates nothing. An intake without pages holds no memory. */
+static inline void kvi_intake_init(kvi_intake *in, struct kvi_replica *r, const kvi_mem *mem,
+                                   kvi_effects *e)
+{
+    *in = (kvi_intake){.replica = r, .batch_bytes = KVI_INTAKE_BATCH_BYTES};
+    if (e->ops->ingest_sizes) {
+        kvi_lsm_ingest_sizes sizes = e->ops->ingest_sizes(e);
+
+        in->batch_bytes = sizes.usual;
+        in->ingest_bytes = sizes.least;
+    }
+    kvi_list_init(&in->waiting);
+    kvi_list_init(&in->batch);
+    kvi_buf_init(&in->keys, mem);
+}
+
+void kvi_intake_add(kvi_intake *in, kvi_intake_page *page);
+/** Starts the waiting pages as soon as possible. Called when no further page may come before they
+ *  are done. */
+void kvi_intake_push(kvi_intake *in);
+
+/** Returns true if objects with tokens from first to last may become readable, also in snapshots,
+ *  or have done so, before the listeners of updates hear of them. */
+bool kvi_intake_is_ingesting(const kvi_intake *in, uint32_t space, uint64_t first, uint64_t last);
+
+/* --- intake_ingest.c, for intake.c ------------------------------------------------------------ */
+
+/** Ingests what it can of the batch, then calls in->resume. May set in->err. */
+void kvi_intake_ingest(kvi_intake *in);
+/** Frees the list of the offered objects. */
+void kvi_intake_end_ingest(kvi_intake *in);
+
+/** Moves to the next object of the batch. Returns false if there is none. *offered: its entry in
+ *  the ingestion, or NULL. */
+bool kvi_intake_next(const kvi_intake *in, kvi_intake_cursor *c, kvi_wire_entry *out,
+                     const kvi_lsm_ingest_entry **offered);
+
+#endif

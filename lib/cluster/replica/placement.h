@@ -1,0 +1,54 @@
+/*
+ * Which objects this node may store. In a ring with bounded preference lists (ring/preference.h),
+ * deletions are confirmed only by the nodes that may hold the key (tombstones/holders.h). So the
+ * other nodes must not store it.
+ *
+ * 1. A node stores objects of a partition only while the list of its ring document, or of the
+ *    target of a plan, names it. It may still read and delete the objects that it has.
+ * 2. A node that a plan takes into a list stores nothing of that partition before it has the
+ *    partition's generation (tombstones/handover.h).
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_REPLICA_PLACEMENT_H
+#define KVI_REPLICA_PLACEMENT_H
+
+#include "cluster/replica/hints.h"
+#include "cluster/ring/preference.h"
+#include "system/base/error.h"
+
+/** Returns true if a plan is in progress for which this node may still lack generations. Two
+ *  consecutive documents with a target belong to the same plan. */
+static inline bool kvi_placement_awaits_handover(const kvi_updates *all)
+{
+    const kvi_ring *ring = all->cluster->ring;
+
+    return ring && kvi_preference_is_bounded(ring) && kvi_ring_target(ring) &&
+           !kvi_ring_is_turned(ring) &&
+           (all->handed_epoch == 0 || kvi_ring_epoch(ring) - all->handed_epoch > 1);
+}
+
+/** Returns true if this node may store objects with this token. */
+static inline bool kvi_placement_allows(const kvi_updates *all, uint64_t token)
+{
+    const kvi_cluster *c = all->cluster;
+    uint32_t partition;
+
+    if (!c->ring || !kvi_preference_is_bounded(c->ring))
+        return true;
+    partition = kvi_ring_partition(c->ring, token);
+    return kvi_placement_awaits_handover(all) ? kvi_preference_names(c->ring, partition, c->self)
+                                              : kvi_preference_admits(c->ring, partition, c->self);
+}
+
+/** Returns KV_EBUSY if it may not. The sender tries again, because either node may be about to
+ *  adopt another ring document. */
+static inline int kvi_placement_check(const kvi_updates *all, uint64_t token)
+{
+    if (kvi_placement_allows(all, token))
+        return KV_OK;
+    return kvi_error_set(KV_EBUSY, "cannot store the key: the ring known here does not place it on "
+                                   "this node, or has just begun to");
+}
+
+#endif

@@ -1,0 +1,59 @@
+/*
+ * The promises of this replica that are only in memory (vote.h). Most promises are followed by
+ * their version one round trip later. Storing one would write the whole register for that short
+ * time.
+ *
+ * 1. Only promises below the bound of ballots are kept here. So the floor of the next session keeps
+ *    them (ballot_floor.h).
+ * 2. A promise is dropped when the stored register has the same one or a higher one.
+ * 3. Promises that no version follows stay. If they fill the table, the floor of this session is
+ *    raised above all of them, and the table is emptied. That costs requests in flight a round
+ *    trip, and uses up floors. So it happens at most every KVI_PROMISES_CLEAR_NS. Meanwhile
+ *    promises are stored.
+ * 4. A newcomer inherits the promises that its donors have in memory, by a higher floor
+ *    (rebalance/donor_floors.h). That floor does not apply to the proposals under the ring document
+ *    in which it was inherited. They need a majority of the donors, which keep their promises
+ *    themselves. Otherwise each newcomer would refuse all writes in flight, of all its keys.
+ *
+ * Registers are identified by a hash with a secret seed. The node's owner thread.
+ */
+#ifndef KVI_REPLICA_PROMISES_H
+#define KVI_REPLICA_PROMISES_H
+
+#include "cluster/paxos/acceptor.h"
+#include "cluster/port/cluster.h"
+#include "system/base/map.h"
+
+#define KVI_PROMISES_MAX      4096u
+#define KVI_PROMISES_CLEAR_NS (10 * KVI_MINUTE_NS)
+
+typedef struct kvi_promises {
+    const kvi_mem *mem;
+    kvi_cluster *cluster;
+    kvi_map ballots;   /* hash of a register -> kvi_paxos_ballot */
+    uint32_t floor;    /* the least one that is above all of them */
+    uint64_t clear_ns; /* when the table may be emptied again */
+    /* The proposals of this epoch need only reach this floor (4); 0: of none. */
+    uint64_t plan_epoch;
+    uint32_t plan_floor;
+} kvi_promises;
+
+void kvi_promises_init(kvi_promises *p, const kvi_mem *mem, kvi_cluster *cluster);
+void kvi_promises_deinit(kvi_promises *p);
+
+/** Returns the promise for a register; a counter of 0: there is none here. */
+kvi_paxos_ballot kvi_promises_find(const kvi_promises *p, uint64_t hash);
+
+/** Keeps a promise, which replaces a lower one. generation: one that is durable here. Returns false
+ *  if the promise has to be stored instead. */
+bool kvi_promises_keep(kvi_promises *p, uint64_t hash, kvi_paxos_ballot ballot, uint64_t generation)
+    KVI_NODISCARD;
+
+/** Drops the promise for a register, if there is one. */
+void kvi_promises_drop(kvi_promises *p, uint64_t hash);
+
+/** Inherits the promises of the donors (kvi_ballot_floor_inherit()). plan_epoch: that of the ring,
+ *  if all its decisions need a majority of them (4); otherwise 0. */
+void kvi_promises_inherit(kvi_promises *p, uint64_t plan_epoch);
+
+#endif

@@ -1,0 +1,126 @@
+/*
+ * A register: a key of a strong keyspace (KV_STRONG), as one replica stores it. The replica is a
+ * voter of the register (paxos/acceptor.h).
+ *
+ * It is stored as an object (vclock/object.h), so everything that compares, counts, copies and
+ * removes objects works for it, too. The object is never merged with that of another replica:
+ *
+ * 1. Its only sibling is the accepted version, which is a value or a tombstone. Without a sibling,
+ *    nothing was accepted yet.
+ * 2. The dot of a version is the ballot with which it was first proposed: (session of the writer,
+ *    birth 0), counter. A version that is proposed again, to complete a write or to bring replicas
+ *    up to date, keeps its dot. A tombstone that replaces an expired or missing value has another
+ *    writer (kvi_register_sweeper()).
+ * 3. `seen` is the history: the last dot of each writer whose version led to this one. The counters
+ *    only grow from one version to the next. So a writer that was interrupted by others can find
+ *    out whether its version took effect (kvi_register_find()). Entries are dropped in the order of
+ *    their counters, so the history has every writer that wrote after its oldest entry. A history
+ *    of fewer than KVI_REGISTER_WHOLE entries has dropped none.
+ * 4. `seen` also has the ballots of the voter, as entries with other births. They are left out in
+ *    the usual case: the version was accepted with its own ballot, and the next ballot is promised
+ *    to the same writer.
+ * 5. Ballots rise with the generation of the partition (generations.h). A deleted register is
+ *    removed when a generation begins, with its history. So the history of a register tells nothing
+ *    about writes that were proposed in an earlier generation than its oldest entry. The voters
+ *    tell whether it was removed (removals.h).
+ * 6. A writer stays in the history for at least KVI_REGISTER_KEEP_MS, by the clocks of the writers.
+ *    If a clock is wrong, a write may end as uncertain, but no outcome is wrong. A long history has
+ *    two kinds of entries that belong to no session. The horizon is its oldest entry: the counter
+ *    of the last writer that was dropped, at first the beginning of the generation. A mark has a
+ *    time in its id: the entries up to its counter were written before that time.
+ * 7. Nodes of version 0.1.0 drop the oldest entry with each write, down to KVI_REGISTER_WHOLE. They
+ *    take the horizon and the marks for writers. Both keep 3 true.
+ *
+ * Pure, except that it allocates memory.
+ */
+#ifndef KVI_REPLICA_REGISTER_H
+#define KVI_REPLICA_REGISTER_H
+
+#include "cluster/paxos/acceptor.h"
+#include "cluster/vclock/object.h"
+#include "system/base/hash.h"
+
+#define KVI_REGISTER_WHOLE       5u    /* fixed, because nodes of all versions rely on it (3, 7) */
+#define KVI_REGISTER_HISTORY_MAX 4000u /* entries, however young they are */
+#define KVI_REGISTER_KEEP_MS     20000
+
+_Static_assert(KVI_REGISTER_HISTORY_MAX + 3 <= KVI_VV_ACTORS_MAX,
+               "a full history can take a writer, a mark and a horizon, or the ballots");
+
+/* Ballots of one generation. A key that takes more of them goes on with those of the next one. It
+ * is not removed before the generation has caught up. Each tombstone collection begins a
+ * generation, in all keyspaces: at 100 in a second, their number lasts for ten years. */
+#define KVI_REGISTER_GENERATION_BITS 28u
+#define KVI_REGISTER_GENERATION_MAX  (UINT64_MAX / 2 >> KVI_REGISTER_GENERATION_BITS)
+
+/* The births of the entries in `seen`. */
+enum { KVI_REGISTER_WRITE = 0, KVI_REGISTER_ACCEPTED = 1, KVI_REGISTER_PROMISED = 2 };
+
+/** The ballots of a voter. A counter of 0: none. */
+typedef struct kvi_register {
+    kvi_paxos_ballot accepted, promised;
+} kvi_register;
+
+/** Returns the ballot that a voter promises by accepting another one: the next one of the same
+ *  writer, which then needs one round trip for its next write. */
+static inline kvi_paxos_ballot kvi_register_next(kvi_paxos_ballot accepted)
+{
+    return (kvi_paxos_ballot){accepted.counter + 1, accepted.node};
+}
+
+/** Returns the writer of the tombstones by which a session replaces expired and missing values.
+ *  Gets and refreshes decide them while a write of the same session to the same key is in progress.
+ *  That write must not find such a tombstone in the history, and take it for its own version. */
+static inline uint64_t kvi_register_sweeper(uint64_t session_id)
+{
+    return ~session_id;
+}
+
+/** Returns the counter of the first ballot of a generation. */
+static inline uint64_t kvi_register_first_of(uint64_t generation)
+{
+    return generation << KVI_REGISTER_GENERATION_BITS;
+}
+
+/** Returns the hash by which a replica identifies a register in memory. */
+static inline uint64_t kvi_register_hash(uint32_t space, uint64_t token, kvi_slice key)
+{
+    return kvi_hash64(key.data, key.len, token ^ space);
+}
+
+/** Moves the ballots of a stored register from o to *out, so that o is left with the version and
+ *  its history. An empty object has none. KV_ECORRUPT: o is not a register. */
+int kvi_register_take(kvi_object *o, kvi_register *out) KVI_NODISCARD;
+
+/** Adds ballots to a version and its history: the reverse of kvi_register_take(). KV_ENOMEM. */
+int kvi_register_put(kvi_object *o, const kvi_register *ballots) KVI_NODISCARD;
+
+/** Replaces the version in o, which has no ballots, by s. The counter of its dot is greater than
+ *  that of the version. o borrows the value. KV_ENOMEM. */
+int kvi_register_write(kvi_object *o, const kvi_sibling *s) KVI_NODISCARD;
+
+/** What the history tells about a write. */
+enum kvi_register_found {
+    KVI_REGISTER_ABSENT,   /* it has not led to this version */
+    KVI_REGISTER_INCLUDED, /* it has */
+    KVI_REGISTER_FORGOTTEN /* too many others have written since, or the register was removed */
+};
+
+/** Searches the history for a write of a session that proposed it with ballots from `first` on.
+ *  next: the ballot that a majority has promised since. */
+enum kvi_register_found kvi_register_find(const kvi_object *o, uint64_t session_id, uint64_t first,
+                                          uint64_t next);
+
+/** Returns true if the history has dropped no writer since the register was created. */
+bool kvi_register_is_uncut(const kvi_object *o);
+
+/** Returns true if a stored register has no ballots of this generation or later ones. */
+bool kvi_register_is_before(const kvi_object *o, uint64_t generation);
+
+/** Returns the version; NULL: there is none. */
+static inline const kvi_sibling *kvi_register_version(const kvi_object *o)
+{
+    return o->count > 0 ? &o->siblings[0] : NULL;
+}
+
+#endif

@@ -1,0 +1,69 @@
+/*
+ * Copies of registers (register.h): how a replica gets the keys of a strong keyspace in pages,
+ * without a Paxos round for each of them.
+ *
+ * A copy says that this replica has accepted a version which it was never asked to accept. That is
+ * safe only while no decision can rest on its vote, or if the version is known to be decided. So a
+ * replica copies in three cases, and in no other:
+ *
+ *   newcomer   a plan gives it the partition, and has not turned (rebalance/incoming.h)
+ *   restored   it continues from a backup, and has not begun its comparison (repair/restored.h)
+ *   regained   a damaged table has lost the register (repair/table_repair_registers.h, which has
+ *              the argument for this case)
+ *
+ * A newcomer or a restored replica copies from one other replica, and afterwards compares with each
+ * of them. A key that differs gets a refresh (strong/strong.h, 12). Why that keeps every decision:
+ *
+ * 1. Stages. A plan ends only after each member has adopted the turned plan. So while a newcomer
+ *    copies, each quorum includes a majority of the old owners (strong/electorate.h), and a copy
+ *    decides nothing. The vote of a restored replica counts only together with all others.
+ * 2. Decided versions. All old owners have adopted the plan before the newcomer reads from them,
+ *    and refuse proposers that do not know it (vote.h, 2). So a version that the old owners have
+ *    decided alone is in their stores by then, and the comparison finds it. Every later version is
+ *    decided by a majority of the new owners, too.
+ * 3. Undecided versions. A copy may be of a proposal that only its donor has accepted. The
+ *    comparison with the others finds that, also if they lack the key. The refresh then decides a
+ *    version with a higher ballot. Without a refresh, all old owners have had the same version.
+ * 4. Proposals in flight. A replica takes a version only if it has promised no higher ballot. So a
+ *    copy is like an ACCEPT that arrives late, and no promise that a proposer holds becomes false.
+ *    That also covers a version which a donor has shown before its sync, and then lost in a crash.
+ *    A newcomer stores each promise, so that it knows all of them after a restart.
+ * 5. Floors. A copy ignores the floors of ballots and of generations (ballot_floor.h). They refuse
+ *    the ballots of nearly all stored registers, and stand for no promise that 4 needs.
+ * 6. Promises of the donors. The stored ones are copied with the registers. Those in memory matter
+ *    only if their proposal is at a node that the newcomer has not compared with, such as a missed
+ *    member, which may become a voter again. So the replica raises its floor above the bounds of
+ *    its donors before its vote counts (kvi_ballot_floor_inherit()).
+ * 7. Removed tombstones. A copy is an update with the generation of its page, so a page from before
+ *    a collection is refused (generations.h). No collection runs during a plan. The newcomer takes
+ *    the generations of its donors, and so refuses the ballots of removed registers (vote.h, 4).
+ * 8. Durability. An answer may show a copy before it is durable. By 1 nothing rests on that answer,
+ *    and the copies are synced before the comparison ends. After a crash it starts again.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_REPLICA_REGISTER_COPY_H
+#define KVI_REPLICA_REGISTER_COPY_H
+
+#include "cluster/replica/register.h"
+#include "cluster/replica/replica.h"
+
+/** Returns true if this node is a newcomer for the keys with this token. */
+bool kvi_register_is_incoming(const kvi_cluster *c, uint32_t space, uint64_t token);
+
+/** Takes from the register of another replica what the rules above allow, which may be nothing.
+ *  Called by the `decide` of an update that has the generation of `theirs`; sets item->changed.
+ *  `theirs` is left with any content. KV_ECORRUPT: one of the two is no register. KV_ENOMEM. */
+int kvi_register_copy(kvi_replica *r, uint64_t token, kvi_update_item *item, kvi_object *theirs)
+    KVI_NODISCARD;
+
+/** Returns true if kvi_register_copy() would store an entry as it is, if nothing is stored of its
+ *  key. theirs: the entry's object, which is left with any content. */
+bool kvi_register_may_ingest(const kvi_replica *r, uint32_t space, const kvi_wire_entry *entry,
+                             kvi_object *theirs);
+
+/** Like kvi_register_take(), for a register that another replica has sent. Also KV_ECORRUPT if no
+ *  voter can have its ballots. */
+int kvi_register_take_foreign(kvi_object *o, kvi_register *out) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,57 @@
+/*
+ * Which registers a tombstone collection may have removed, as far as this replica can tell.
+ *
+ * A register is removed with its history (register.h, 5). If a generation begins while a write to a
+ * key without a register is proposed, the voters refuse the write and show no history. They would
+ * show the same if the write had taken effect, and the key had been deleted and removed since. The
+ * notes here tell the two cases apart, so that a collection makes no write uncertain.
+ *
+ * 1. No register is removed before all its voters have agreed. A voter that agrees notes the
+ *    counter of the tombstone here.
+ * 2. Each vote tells the proposer a counter that no removed version of the key exceeds. If that is
+ *    below the ballot of a write at a majority, no history with that write was removed.
+ * 3. The notes are in memory. For what an earlier session has agreed to, the counter is that of the
+ *    generation which the partition had before the first collection of this session. If there are
+ *    too many notes, only the highest counter of each partition is kept.
+ *
+ * Registers are identified by a hash with a secret seed. The node's owner thread.
+ */
+#ifndef KVI_REPLICA_REMOVALS_H
+#define KVI_REPLICA_REMOVALS_H
+
+#include "cluster/replica/generations.h"
+#include "cluster/replica/register.h"
+
+#define KVI_REMOVALS_KEYS_MAX 4096u
+
+/* A vote has the counter in kvi_wire_register_answer.epoch, with this bit. Voters of version 0.1.0
+ * send the epoch of their ring there, which no proposer reads. */
+#define KVI_REMOVALS_REPORTED (UINT64_C(1) << 63)
+
+typedef struct kvi_removals {
+    const kvi_generations *generations;
+    kvi_map keys;   /* hash of a register -> its note */
+    kvi_map ranges; /* kvi_ring_range() -> the note for all other registers of the partition */
+} kvi_removals;
+
+void kvi_removals_init(kvi_removals *r, const kvi_generations *generations);
+void kvi_removals_deinit(kvi_removals *r);
+
+/** Called before a collection begins a generation in a partition. */
+void kvi_removals_prepare(kvi_removals *r, uint32_t range);
+
+/** Notes that the register with this hash may be removed. counter: of its version. KV_ENOMEM: it
+ *  must not be removed. */
+int kvi_removals_note(kvi_removals *r, uint64_t token, uint64_t hash, uint64_t counter)
+    KVI_NODISCARD;
+
+/** Returns a counter that no removed version of the register exceeds. There is a ring. */
+uint64_t kvi_removals_bound(const kvi_removals *r, uint64_t token, uint64_t hash);
+
+/** Returns the counter that a vote tells; UINT64_MAX: it tells none. */
+static inline uint64_t kvi_removals_reported(uint64_t epoch)
+{
+    return epoch & KVI_REMOVALS_REPORTED ? epoch & ~KVI_REMOVALS_REPORTED : UINT64_MAX;
+}
+
+#endif

@@ -1,0 +1,173 @@
+/*
+ * One replica: the objects that this node stores of all keyspaces, and the way in which other nodes
+ * read and write them. The modules above it (handoff/, tombstones/, antientropy/, rebalance/) keep
+ * the replicas of a key equal; each knows this struct and has its own state beside it.
+ *
+ * 1. Every change of an object is an update (update.h), which locks the object's token.
+ * 2. An APPLY is answered when its objects are merged, readable, and as durable as it asked for;
+ *    the answer names the durability reached. It is idempotent: duplicates and late copies do no
+ *    harm.
+ * 3. A read that fails is answered with its error, never as "no such key".
+ * 4. Merges have no limit on siblings and never discard one.
+ *
+ * The answer to an APPLY, beside KV_OK:
+ *   KV_ECONFLICT last write wins: this replica holds a newer stamp than an item; `newer` is that
+ *                    object, the newest if there are several. The other items were applied.
+ *                    Without `newer`: the stamp cannot come from a clock (hlc.h); 9eb56f1 sends
+ *                    it for a stamp more than KVI_HLC_DRIFT_MAX_MS ahead of its clock.
+ *                    Not sent for a HANDOFF, whose sender cannot stamp again: there a newer object
+ *                    is KV_OK.
+ *   KV_EBUSY         also: the objects are from before a tombstone collection. A sender that still
+ *                    stores them reads them again, and sends them with the new generation
+ *                    (generations.h).
+ *   KV_ENOSPC, KV_EUNAVAILABLE (no ring yet), KV_EINVAL, KV_ETOOBIG, KV_ECORRUPT (the received or
+ *                    the stored object cannot be decoded): nothing was written.
+ *   others           errors of the storage.
+ *
+ * Step functions of the node's owner thread. Time is cluster->now_ns.
+ */
+#ifndef KVI_REPLICA_REPLICA_H
+#define KVI_REPLICA_REPLICA_H
+
+#include "cluster/port/cluster.h"
+#include "cluster/port/effects.h"
+#include "cluster/replica/generations.h"
+#include "cluster/replica/guards.h"
+#include "cluster/replica/hints.h"
+#include "cluster/replica/intake.h"
+#include "cluster/replica/promises.h"
+#include "cluster/replica/removals.h"
+#include "cluster/replica/streams.h"
+#include "cluster/replica/update.h"
+#include "cluster/replica/vote_log.h"
+#include "cluster/replica/witness.h"
+#include "system/base/budget.h"
+
+#define KVI_SCAN_LIMIT_MAX   4096u               /* entries of a SCAN_ANSWER */
+#define KVI_SCAN_BYTES_MAX   (UINT32_C(1) << 20) /* bytes of it, unless a single entry is larger */
+#define KVI_REPLICA_JOBS_MAX 65536u /* requests of other nodes in progress; above it: KV_EBUSY */
+
+/** Ids of requests that replicas send have this bit set, those of the coordinator do not. So an
+ *  answer finds the module that asked. */
+#define KVI_REPLICATION_ID (UINT64_C(1) << 63)
+
+/** Counters since the replica was created. Each module counts its own. */
+typedef struct kvi_replication_stats {
+    uint64_t applied;           /* objects merged, whether they changed anything or not */
+    uint64_t drift_refused;     /* objects refused because their stamp cannot come from a clock */
+    uint64_t jobs_refused;      /* requests refused for KVI_REPLICA_JOBS_MAX, or for memory */
+    uint64_t hints_kept;        /* hints accepted: written, or about to be */
+    uint64_t hints_refused;     /* hints refused: by a limit, or because they are not counted yet */
+    uint64_t hints_settled;     /* hints delivered to their owner */
+    uint64_t hints_dropped;     /* hints discarded: too old, or their owner has left the ring */
+    uint64_t objects_dropped;   /* objects deleted together with their last hint */
+    uint64_t replays;           /* APPLYs sent to deliver hints, including repetitions */
+    uint64_t syncs;             /* comparisons with another node that were completed */
+    uint64_t exchanges_equal;   /* of these, those that found everything equal with one request */
+    uint64_t syncs_failed;      /* comparisons that were aborted */
+    uint64_t sync_received;     /* objects received through comparisons */
+    uint64_t sync_sent;         /* objects sent through comparisons */
+    uint64_t orphans_deleted;   /* partitions deleted here because other nodes own them */
+    uint64_t registers_copied;  /* registers that were taken without a vote (register_copy.h) */
+    uint64_t registers_decided; /* moving or lost registers that needed a Paxos round */
+} kvi_replication_stats;
+
+/** Brings all replicas of a key of a strong keyspace up to date. Belongs to the caller, as does the
+ *  key, until `done` has begun. */
+typedef struct kvi_refresh {
+    uint32_t space;
+    kvi_slice key;
+    bool patient; /* leaves keys alone that were written recently */
+    bool regains; /* this node has lost its register, and has begun a generation since
+                      (kvi_generations_begin_new()) */
+    bool moves;   /* for a key that moves to this node or from it (strong/strong.h, 12) */
+    /* With moves, out: the register, if it is decided and this node only has to copy it. The caller
+     * then starts another refresh. Otherwise unchanged. NULL: this node copies nothing. */
+    kvi_buf *copy;
+    int err;       /* out: KV_OK, also if there was nothing to do */
+    uint64_t full; /* out, with KV_ENOSPC: a replica whose disk is full */
+    bool wrote;    /* out: some replica has changed */
+    void (*done)(struct kvi_refresh *refresh);
+} kvi_refresh;
+
+/** The proposer of this node, which is its coordinator, for the registers of strong keyspaces. */
+typedef struct kvi_replica_proposer {
+    /** Takes this replica's own REGISTER_ANSWER. */
+    void (*voted)(void *user, const kvi_wire_message *answer);
+    /** Starts a refresh. On failure `done` is not called. */
+    int (*refresh)(void *user, kvi_refresh *refresh);
+    void *user;
+} kvi_replica_proposer;
+
+typedef struct kvi_replica {
+    const kvi_mem *mem;
+    kvi_effects *effects;
+    kvi_cluster *cluster;
+    kvi_updates *updates;
+    kvi_hints hints;
+    kvi_generations generations;
+    kvi_witness witness;
+    kvi_replica_proposer proposer;
+    kvi_promises promises;
+    kvi_guards guards;
+    kvi_removals removals;
+    kvi_intake intake;
+    kvi_streams streams;
+    /* Count by kvi_key_hash(): */
+    kvi_map held;   /* versions that were decided here and are in no store yet (tombstones/gc.h) */
+    kvi_map voting; /* votes that are not durable yet (vote.c) */
+    kvi_vote_log *votes; /* takes note of each vote. Borrowed; NULL: there is none */
+    kvi_replication_stats stats;
+    uint64_t next_id;
+    uint64_t interrupted_ns;  /* when a new generation last made it refuse a proposal */
+    const kvi_budget *memory; /* the store's budget, with what is in use; or NULL */
+    size_t budget;            /* the limit of the store's memory budget; 0: none */
+    size_t vote_bytes;        /* the memory of the votes in progress (vote.h, 6) */
+    size_t apply_bytes; /* the memory of the APPLY and OFFER requests in progress (apply.c, 4) */
+    uint32_t applies;   /* their number */
+    uint32_t jobs;      /* requests of other nodes in progress, at most KVI_REPLICA_JOBS_MAX */
+    bool full;          /* the last vote for a put found the disk full (vote.c) */
+    bool restoring;     /* it continues from a backup, and copies registers (repair/restored.h) */
+    bool closing;       /* an effect was canceled: no module starts new work */
+} kvi_replica;
+
+/** Fails with KV_ENOMEM; then there is nothing to release. The limits of hints are set by the
+ *  caller, before kvi_hints_count(). */
+int kvi_replica_init(kvi_replica *r, const kvi_mem *mem, kvi_effects *effects, kvi_cluster *cluster)
+    KVI_NODISCARD;
+/** No effect may be pending. */
+void kvi_replica_deinit(kvi_replica *r);
+
+/** Returns the id for a new request. Ids start at a random number and are never used twice, because
+ *  answers to requests of an earlier session may still arrive. */
+uint64_t kvi_replica_new_id(kvi_replica *r);
+
+/* --- apply.c, answer.c: requests of other nodes. m is borrowed -------------------------------- */
+
+void kvi_apply_receive(kvi_replica *r, uint64_t from, const kvi_wire_apply *m);
+void kvi_answer_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m);
+void kvi_answer_scan(kvi_replica *r, uint64_t from, const kvi_wire_scan *m);
+
+/** Decodes an object that another node has sent into o. Refuses an empty one, and a stamp that no
+ *  clock can have made. o borrows from bytes as after kvi_object_decode(). */
+int kvi_apply_decode(kvi_replica *r, kvi_object *o, kvi_slice bytes) KVI_NODISCARD;
+/** Sends an object of this replica to another primary, which merges it and makes it durable.
+ *  generation: kvi_generations_own() before the object was read, or that of the update that read
+ *  it. KV_EBUSY: the generation has risen since; the caller reads the object again. KV_ENOMEM,
+ *  KV_ETOOBIG. */
+int kvi_apply_send(kvi_replica *r, uint64_t to, uint64_t id, uint64_t token, uint64_t generation,
+                   const kvi_wire_object *object) KVI_NODISCARD;
+/** Returns the part of a share of the memory that the requests of other nodes may take now. The
+ *  shares of all modules add up to more than the budget, so they shrink while it is used up. */
+size_t kvi_answer_share(const kvi_replica *r, size_t share);
+/** Checks whether one more request of another node can be accepted: KV_EBUSY, KV_EUNAVAILABLE. */
+int kvi_answer_check_ready(kvi_replica *r) KVI_NODISCARD;
+
+/* --- offer.c: this replica as a witness (witness.h) ------------------------------------------- */
+
+void kvi_offer_receive(kvi_replica *r, uint64_t from, const kvi_wire_offer *m);
+void kvi_offer_claimed(kvi_replica *r, uint64_t from, const kvi_wire_claim *m);
+/** Answers a CLAIM of this node's own coordinator. */
+enum kvi_wire_verdict kvi_offer_claim(kvi_replica *r, const kvi_wire_claim *claim);
+
+#endif

@@ -1,0 +1,65 @@
+/*
+ * Streams: how a replica tells the nodes with watches which keys may have changed. Each such node,
+ * an *origin* (coordinator/watch_sources.h), has one stream here for all its watches. A stream has
+ * *ranges*, each a key or a prefix, and a queue of *notices*. It exists only in memory.
+ *
+ * 1. A notice names a key, never a value: only a get knows what the replicas have agreed on. It is
+ *    made when the change is readable. A vote that leaves the version of a register makes none.
+ * 2. Notices are numbered, and stay in the queue until the origin acknowledges their number. A key
+ *    is in the queue once for each range. If it changes after it was sent, it gets a new number.
+ * 3. The keys of a queue take at most KVI_STREAM_KEYS_BYTES. In place of a further one, a notice
+ *    names its whole range, which needs no memory. So no change is lost while the stream exists,
+ *    and no writer waits.
+ * 4. Each WATCH is answered at once. If the answer has no notices, another one follows at the next
+ *    change. So an origin gets no more than it asks for.
+ * 5. The edits of ranges come in numbered batches, and each batch is made once. Its edits are made
+ *    in order, until one does not fit into the memory of all streams.
+ * 6. A stream ends if its origin has not asked for KVI_STREAM_LEASE_NS. No name of a stream is used
+ *    again, so the origin notices that, and a restart, too.
+ * 7. The streams listen to updates only while there are any. Otherwise they cost a write nothing.
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_REPLICA_STREAMS_H
+#define KVI_REPLICA_STREAMS_H
+
+#include "cluster/port/timer.h"
+#include "cluster/replica/update.h"
+#include "engine/watch/index.h"
+#include "engine/watch/pool.h"
+#include "system/base/map.h"
+
+#define KVI_STREAM_KEYS_BYTES      ((size_t)64 << 10)
+#define KVI_STREAM_MESSAGE_BYTES   ((size_t)8 << 10) /* a list ends with the item that exceeds it */
+#define KVI_STREAM_LEASE_NS        (10 * KVI_SECOND_NS)
+#define KVI_STREAMS_BUDGET_DIVISOR 8u /* all streams take at most this part of the budget */
+
+typedef struct kvi_streams {
+    kvi_updates *updates;
+    kvi_effects *effects;
+    kvi_cluster *cluster;
+    kvi_watch_pool pool;   /* the owner may set its limit while there is no stream */
+    kvi_watch_index index; /* the ranges of all streams */
+    kvi_map by_origin;
+    kvi_list leased; /* the streams of other nodes; the one that was asked last is last */
+    kvi_list due;    /* the streams that an update makes answer (4) */
+    uint64_t made;   /* streams of this session */
+    /** Takes an answer to this node itself, possibly inside an update. It must not call the
+     *  replica. Set while this node has watches. */
+    void (*answer_self)(void *user, const kvi_wire_watch_answer *answer);
+    void *user;
+} kvi_streams;
+
+/** Ends the streams whose origins are silent (6). */
+extern const kvi_timer kvi_streams_timer;
+
+/** Does not allocate. The arguments are borrowed. */
+void kvi_streams_init(kvi_streams *all, const kvi_mem *mem, kvi_effects *effects,
+                      kvi_cluster *cluster, kvi_updates *updates);
+void kvi_streams_deinit(kvi_streams *all);
+
+/** Handles a WATCH from a session of an origin, which may be this node. Not inside an update. */
+void kvi_streams_receive(kvi_streams *all, uint64_t origin, uint64_t session_id,
+                         const kvi_wire_watch *m);
+
+#endif

@@ -1,0 +1,79 @@
+/*
+ * A survey tells an iterator (coordinator/iteration.h) which keys of some partitions have a value
+ * on this replica. One pass over the store serves all of these partitions, which are its *cells*.
+ * The result is a list of *findings* in the order of (token, key).
+ *
+ * 1. Each key with a value is a finding, with the digest of its object. It has the object itself
+ *    only if its cell is `full`, and the object fits into the answer.
+ * 2. The survey *passes* keys without the prefix, and keys whose values are all deleted or expired.
+ *    A *mark* is a finding that only gives a position. One follows each long run of passed keys, so
+ *    that a survey can end there.
+ * 3. With KVI_WIRE_SURVEY_REGISTERS, each finding has a `gap`: the sum of the deleted registers
+ *    that were passed since the previous finding. A mark ends each cell that has such a rest. So
+ *    replicas with the same registers have the same findings, and others do not. An expired value
+ *    is a finding without its object, because it is present until a tombstone was decided. The
+ *    bytes of such a value do not count, because it is never sent.
+ * 4. The registers that a survey shows are durable, and it is refused for an older ring document,
+ *    as a vote is (vote.h, 1 and 2).
+ * 5. A survey fails if a key cannot be read, or if this node need not store one of the cells. So
+ *    the absence of a finding means that the replica has no value.
+ * 6. The work and the memory of a survey are bounded by the limits of its request. Only with
+ *    KVI_WIRE_SURVEY_LEADS, the last object may exceed them. Such a survey always gets past the
+ *    position at which it begins.
+ *
+ * The node's owner thread, except that the store's executor makes the findings.
+ */
+#ifndef KVI_REPLICA_SURVEY_H
+#define KVI_REPLICA_SURVEY_H
+
+#include "cluster/replica/replica.h"
+#include "cluster/vclock/object.h"
+
+#define KVI_SURVEY_LIMIT_MAX     16384u /* keys of an answer */
+#define KVI_SURVEY_FINDING_BYTES 24u    /* of a finding, without its key and its object */
+
+typedef struct kvi_survey {
+    /** Called once after kvi_survey_begin(), never from inside it. Set by the caller. */
+    void (*done)(struct kvi_survey *survey);
+    /* The result. answer.findings borrows from `findings`, which the caller may take. */
+    kvi_wire_survey_answer answer;
+    kvi_buf findings;
+
+    /* private */
+    kvi_replica *replica;
+    kvi_wire_survey ask; /* its slices point into `asked` */
+    kvi_buf asked;
+    kvi_wire_items_iter cells; /* those after the current one */
+    uint64_t partition_next;
+    uint64_t first, last; /* the tokens of the current cell */
+    bool full;            /* the current cell wants objects */
+    bool ended;
+    uint32_t keys;      /* findings that are not marks */
+    uint64_t weight;    /* bytes of the findings, as if they had their objects */
+    uint64_t work, run; /* in units of reading: in all, and since the last finding */
+    uint64_t gap;       /* see 3 */
+    uint64_t passed_token;
+    kvi_buf passed; /* the last deleted key in `gap` */
+    kvi_object object;
+    kvi_buf from, to, skip; /* physical keys */
+    kvi_store_scan scan;
+    kvi_store_sync sync;
+} kvi_survey;
+
+/** Prepares a survey, and copies the request. KV_EINVAL, KV_ENOMEM. The caller calls
+ *  kvi_survey_deinit() also after a failure. */
+int kvi_survey_init(kvi_survey *s, kvi_replica *r, const kvi_wire_survey *ask) KVI_NODISCARD;
+/** Not between kvi_survey_begin() and `done`. */
+void kvi_survey_deinit(kvi_survey *s);
+
+/** Starts to survey this node's store. */
+void kvi_survey_begin(kvi_survey *s);
+
+/** Surveys the page of a node that lacks KVI_FEATURE_SURVEYS instead, at once. The page is the
+ *  answer to a SCAN of the survey's whole range. Rule 4 does not hold for it. */
+void kvi_survey_page(kvi_survey *s, const kvi_wire_scan_answer *page);
+
+/** Handles a SURVEY request of another node. */
+void kvi_survey_receive(kvi_replica *r, uint64_t from, const kvi_wire_survey *m);
+
+#endif

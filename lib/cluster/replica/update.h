@@ -1,0 +1,180 @@
+/*
+ * How the objects of a replica change. An update reads objects, decides how to change them, writes
+ * them and makes them durable. Every write of an object is an update: those of this node's
+ * coordinator, of messages from other nodes, of repairs, and of hint deliveries. Only the
+ * ingestion of new objects (intake.h) takes another way, with the same locks and listeners.
+ *
+ * 1. The updates of one key run one after the other, in the order of their arrival. Each has the
+ *    lock of all its keys from its first read to its write. So deciding and writing are one atomic
+ *    step, even if the reads wait for the disk: no dot is issued twice, and no merge is lost.
+ *    Updates of different keys do not wait for each other, even if they have the same token.
+ * 2. An unreadable object never counts as absent: a failed read ends the update before `decide`.
+ *    Exception: an update that brings what all other replicas have may overwrite a corrupt object
+ *    (regains).
+ * 3. `written` is called when the new objects are readable; the lock is free by then. `done` is
+ *    called when they are as durable as requested. If nothing changed, `done` still waits until the
+ *    stored objects are that durable.
+ * 4. A hint (hints.h) is written or deleted in the same atomic write as the objects, under the same
+ *    lock. New hints are counted before they are written. If they would exceed a limit, the update
+ *    fails with KV_ENOSPC.
+ * 5. Objects of other nodes that `decide` merges must have the partition's generation
+ *    (generations.h), or the update fails with KV_EBUSY: they could bring back keys whose deletion
+ *    is recorded nowhere any more. So does an update that writes an object which this node may not
+ *    store (placement.h). One that writes an object of a dropped keyspace fails with KV_ENOENT.
+ * 6. Every failure releases the lock and ends in `done`. An update that fails before `written` has
+ *    written nothing, except after KV_EIO.
+ * 7. A full node may use half of its disk's reserve for data that moves: for the partitions that a
+ *    plan gives it, and for objects that a former owner must pass on before it may delete its own.
+ *    Otherwise a full cluster could not grow.
+ *
+ * The update and all that it points to belong to the caller, which must not touch them until `done`
+ * is called. `done` is called once, never from inside kvi_update_begin().
+ */
+#ifndef KVI_REPLICA_UPDATE_H
+#define KVI_REPLICA_UPDATE_H
+
+#include "cluster/port/effects.h"
+#include "cluster/replica/generations.h"
+#include "cluster/vclock/object.h"
+#include "system/base/key_queue.h"
+
+#define KVI_UPDATE_KEYS_MAX      65536u /* keys of one update; a batch has several */
+#define KVI_UPDATE_LISTENERS_MAX 7u
+
+typedef struct kvi_update kvi_update;
+typedef struct kvi_updates kvi_updates; /* all updates of a node, with the locks */
+
+/** A module that follows all changes of objects; see kvi_updates_listen(). */
+typedef struct kvi_update_listener {
+    void (*ended)(void *user, const kvi_update *u);
+    void *user;
+} kvi_update_listener;
+
+/** One key of an update. */
+typedef struct kvi_update_item {
+    uint32_t space;
+    kvi_slice key;
+    /* During decide: the stored object, empty if there is none, to be changed in place. From
+     * `written` on: the object stored now. Its values borrow from the memory of the update or of
+     * the caller. */
+    kvi_object object;
+    /* During decide, with regains: the stored object is corrupt, and `object` is empty. */
+    bool lost;
+    bool changed; /* set by decide: `object`, which is not empty, is to be written */
+    bool
+        drop; /* set by decide: the object is to be deleted; with delete_hints_for only if that hint
+                      exists and no hint for another node refers to the object. From `written` on:
+                      it was deleted */
+    kvi_buf bytes; /* from `written` on: the stored object, encoded; empty if there is none */
+    /* private */
+    kvi_buf physical, found;
+    kvi_slice received; /* the encoding of `object`, if decide knows it */
+    kvi_store_read read;
+    kvi_key_place place;
+    kvi_update *update;
+} kvi_update_item;
+
+struct kvi_hint_record; /* hints.h */
+
+struct kvi_update {
+    uint64_t token;
+    kvi_update_item *items; /* space and key are set by the caller; the keys are distinct */
+    uint32_t count;         /* 1 to KVI_UPDATE_KEYS_MAX */
+    uint8_t durability;     /* to wait for: KV_MEMORY, KV_OS, KV_DISK */
+    uint64_t hint_for;      /* if not 0 or this node itself: also writes a hint for this node for
+                               each item that is not empty. May be set by decide */
+    uint64_t
+        delete_hints_for; /* set by decide: deletes the hints for this node on all items; 0: none.
+                               Not together with hint_for */
+    /* The caller brings what all other replicas have. So a corrupt object (KV_ECORRUPT) counts as
+     * absent, and is overwritten. Dots that this node has issued for it may be lost; none of them
+     * is issued again. */
+    bool regains;
+    /* For listeners: the object was ingested (intake.h). Only token, items and write are set, and
+     * write.seq is UINT64_MAX. */
+    bool ingested;
+    bool shrinks_hints; /* hints that refer to the objects count their new, smaller size */
+    bool handed_over;   /* a former owner passes the objects on (7) */
+    bool needed;        /* accepted on a full disk, like a delete (kvi_store_write) */
+    bool optional;      /* refused on a full disk, even if it writes no value */
+    bool decodes;       /* decide calls kvi_update_decode() or kvi_update_replace() for each item */
+    bool for_client;    /* as in port/effects.h, 5 */
+    int64_t delete_hints_until_ms; /* deletes only hints made no later than this; INT64_MAX: all */
+    uint32_t unhinted;             /* from `written` on: number of hints deleted */
+    uint64_t generation; /* least generation of the objects from other nodes that decide merges;
+                               kvi_update_init() sets it to "none". From decide on: that of this
+                               node's objects */
+    /** Checks all items and changes those that need it. An error ends the update with it, and
+     *  nothing is written. */
+    int (*decide)(kvi_update *u);
+    void (*written)(kvi_update *u);       /* may be NULL */
+    void (*done)(kvi_update *u, int err); /* the caller then releases the items */
+    void *user;
+    /* private */
+    const kvi_mem *mem; /* of kvi_update_init() */
+    kvi_list link;      /* in a circle: the updates of one token that have or await their locks */
+    kvi_list parked;    /* waits until the hints are counted */
+    bool locked;
+    bool queued;     /* its items are in the queues of their keys */
+    uint32_t behind; /* number of its keys whose lock an earlier update has or awaits */
+    uint32_t reads_left;
+    int err;
+    struct kvi_hint_record *marks;
+    uint32_t hint_record_count;
+    int64_t hint_count_change, hint_bytes_change; /* counted already, for hint_for */
+    kvi_store_put *puts;
+    kvi_store_write write;
+    kvi_store_sync sync;
+    kvi_updates *owner;
+};
+
+/** Zeroes *u and allocates `count` items. The caller sets its own fields afterwards. After
+ *  KV_ENOMEM, u may be released but need not be. mem: that of kvi_updates_new(), or an arena over
+ *  it if count is 1. The reads of several items may allocate on several threads at once. */
+int kvi_update_init(kvi_update *u, const kvi_mem *mem, uint32_t count) KVI_NODISCARD;
+/** Frees the memory of kvi_update_init() and of the update itself. Called after `done`, or if the
+ *  update was never begun. */
+void kvi_update_release(kvi_update *u, const kvi_mem *mem);
+
+int kvi_updates_new(const kvi_mem *mem, kvi_effects *effects, kvi_cluster *cluster,
+                    kvi_updates **out) KVI_NODISCARD;
+/** No update may be in progress. */
+void kvi_updates_free(kvi_updates *all);
+
+void kvi_update_begin(kvi_updates *all, kvi_update *u);
+
+/** For decide: merges an object into the item, and sets `changed`. The caller changes the item's
+ *  object no further. encoded: that of `from`, valid until the update is released. *merged and
+ *  errors: as in kvi_object_merge(). */
+int kvi_update_merge(kvi_update_item *item, const kvi_object *from, kvi_slice encoded,
+                     unsigned *merged) KVI_NODISCARD;
+/** For a decide that `decodes`: decodes the stored object. KV_ECORRUPT, KV_ENOMEM. */
+int kvi_update_decode(kvi_update_item *item) KVI_NODISCARD;
+/** Does the work of that and of kvi_update_merge(), if the caller knows that `encoded` has replaced
+ *  the stored object. */
+int kvi_update_replace(kvi_update_item *item, kvi_slice encoded) KVI_NODISCARD;
+/** Returns true if the item is written with the very bytes that one of these was given. */
+static inline bool kvi_update_item_is_as_received(const kvi_update_item *item)
+{
+    return item->changed && item->received.len > 0;
+}
+
+/** For update.c: sets the physical keys of the items. KV_ENOMEM. */
+int kvi_update_make_keys(kvi_update *u) KVI_NODISCARD;
+
+/** Calls `ended` for each update whose write has ended, before the lock of its keys is released.
+ *  u->write.err is the outcome; after KV_EIO it is unknown which objects are stored. */
+void kvi_updates_listen(kvi_updates *all, void (*ended)(void *user, const kvi_update *u),
+                        void *user);
+/** Removes the listener that was added last, which has this user. Not inside a listener. */
+void kvi_updates_unlisten(kvi_updates *all, const void *user);
+/** Calls the listeners. */
+void kvi_updates_announce(const kvi_updates *all, const kvi_update *u);
+
+/** Takes the locks of all keys of a token without an update, for an ingestion. Returns false if an
+ *  update has or awaits one of them, or if there is no memory. */
+bool kvi_updates_reserve(kvi_updates *all, uint64_t token);
+/** Releases all reserved tokens, and starts the updates that wait for them. */
+void kvi_updates_end_reservations(kvi_updates *all);
+
+#endif

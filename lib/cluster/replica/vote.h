@@ -1,0 +1,45 @@
+/*
+ * The votes of this replica on registers (register.h): the answers to the proposers of a strong
+ * keyspace, which are the nodes that clients send their requests to (strong/strong.h).
+ *
+ * 1. Accepted versions are durable before any answer shows them, whatever durability the client has
+ *    asked for. No crash breaks a promise that was answered: the promise is durable, or later
+ *    sessions refuse all ballots up to it (ballot_floor.h).
+ * 2. A replica votes only on keys that the ring document known here, or its target, assigns to it,
+ *    and only for proposers that know the same document or a newer one. So after every old owner
+ *    has adopted a plan, no write is decided without the new owners (rebalance/incoming.h).
+ * 3. A register that cannot be read has no vote: the replica may have forgotten a promise. The
+ *    proposer of this node regains it (`regains`), after a generation has begun here that is
+ *    above every promise (repair/table_repair_registers.h).
+ * 4. This replica refuses the ballots of earlier generations (generations.h,
+ *    kvi_register_first_of()). Tombstones are removed at the beginning of a generation. So a late
+ *    message cannot bring back what was deleted.
+ * 5. A full disk refuses versions with a value. From then on it also refuses the promises for puts,
+ *    until it takes one again. So a put fails with KV_ENOSPC before anything is proposed.
+ *    Exception: it takes a version without which a key cannot move (`needed`), because only the
+ *    move frees its disk. It takes one without which a key cannot be read (`awaited`) while it
+ *    lends its reserve (update.h, 7). Deletes need the rest.
+ * 6. While the votes in progress take a quarter of the memory budget, this replica refuses further
+ *    ones with KV_EBUSY, and their proposers ask again. It takes versions up to three
+ *    eighths, so that writes which have their promises end first. If the cache has given way and
+ *    the budget is still nearly used up, both shares shrink to a quarter.
+ * 7. While another proposer has the guard of a register, this replica refuses promises (guards.h).
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_REPLICA_VOTE_H
+#define KVI_REPLICA_VOTE_H
+
+#include "cluster/replica/register.h"
+#include "cluster/replica/replica.h"
+
+/** Handles a REGISTER request of another node. */
+void kvi_vote_receive(kvi_replica *r, uint64_t from, const kvi_wire_register *m);
+/** Handles a REGISTER request of this node's own proposer, which gets the answer later. On failure
+ *  it gets none: KV_EBUSY (the proposer has to learn of a newer ring document, or there are too
+ *  many requests), KV_EUNAVAILABLE (this node need not store the key), KV_EINVAL, KV_ENOMEM.
+ *  regains: an ACCEPT replaces a register that was lost. No other node may ask for that, because
+ *  its message may be late. */
+int kvi_vote_request(kvi_replica *r, const kvi_wire_register *m, bool regains) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,29 @@
+/*
+ * The registers on which this replica has voted since some moment. The set errs on one side: it may
+ * also have other registers, the more the fuller it is.
+ *
+ * Registers are identified by a hash with a secret seed (register.h). The node's owner thread.
+ */
+#ifndef KVI_REPLICA_VOTE_LOG_H
+#define KVI_REPLICA_VOTE_LOG_H
+
+#include "system/base/base.h"
+
+#define KVI_VOTE_LOG_BITS (UINT32_C(1) << 18)
+
+/** A zeroed one is empty. */
+typedef struct kvi_vote_log {
+    uint64_t words[KVI_VOTE_LOG_BITS / 64];
+} kvi_vote_log;
+
+static inline void kvi_vote_log_add(kvi_vote_log *log, uint64_t hash)
+{
+    log->words[hash % KVI_VOTE_LOG_BITS / 64] |= UINT64_C(1) << hash % 64;
+}
+
+static inline bool kvi_vote_log_may_have(const kvi_vote_log *log, uint64_t hash)
+{
+    return log->words[hash % KVI_VOTE_LOG_BITS / 64] >> hash % 64 & 1;
+}
+
+#endif

@@ -1,0 +1,93 @@
+/*
+ * What a replica knows, as a witness, of writes that other nodes coordinate. The origin of a write
+ * is the node where its client is. It names one or two witnesses. The coordinator offers them the
+ * version that it has made, and writes its own copy once a witness has taken it. So if the
+ * coordinator fails, the origin can learn from the witnesses whether the version exists, and have
+ * another node finish the write.
+ *
+ * 1. A version that no witness has taken is in no store, unless the origin has left the write to
+ *    its coordinator for good (KEEP).
+ * 2. A witness has either taken a write or promised never to take it. Neither ever changes to the
+ *    other. If all witnesses have promised, the write was not done and never will be, so the origin
+ *    may give it to another coordinator, under a new number.
+ * 3. A witness forgets writes below the least number that their origin still waits for, and old
+ *    writes if there are too many. It raises the least number above those that it forgets. For a
+ *    write below the least number it answers UNKNOWN: it neither takes the write nor promises
+ *    anything.
+ * 4. It also answers UNKNOWN for writes of an earlier session of the origin, and of nodes that are
+ *    neither members nor clients with a session on this node (clients/client_session.h). The
+ *    record of a client may be dropped when its session ends. It is created again only by a claim,
+ *    because that comes from the client itself, and only for writes since its session began.
+ * 5. Writes that were decided together are taken or refused together.
+ *
+ * All this is in memory only. Requests name the session of the witness that they are meant for. A
+ * later session answers UNKNOWN without calling this module.
+ *
+ * Pure, except that it allocates memory; the node's owner thread. offer.c calls it for each offer,
+ * under the lock of the offer's keys.
+ */
+#ifndef KVI_REPLICA_WITNESS_H
+#define KVI_REPLICA_WITNESS_H
+
+#include "cluster/vclock/version_vector.h"
+#include "cluster/wire/message.h"
+#include "system/base/map.h"
+
+#define KVI_WITNESS_WRITES_MAX 16384u             /* remembered writes of one origin */
+#define KVI_WITNESS_BYTES_MAX  ((size_t)64 << 20) /* approximate memory for all origins */
+
+/** The writes of an offer, decoded. */
+typedef struct kvi_witness_offer {
+    const kvi_wire_offered *writes;
+    uint32_t count; /* at most KVI_WIRE_OFFERED_MAX */
+} kvi_witness_offer;
+
+/* What an origin is to this node. */
+enum kvi_witness_origin_kind { KVI_WITNESS_STRANGER, KVI_WITNESS_CLIENT, KVI_WITNESS_MEMBER };
+
+/** Returns what a node is to this one. *first: for a client, the number of its next write when its
+ *  session began. */
+typedef enum kvi_witness_origin_kind kvi_witness_origin_kind_fn(void *user, uint64_t node,
+                                                                uint64_t *first);
+
+typedef struct kvi_witness {
+    const kvi_mem *mem; /* borrowed */
+    kvi_witness_origin_kind_fn *standing;
+    void *user;
+    kvi_map origins; /* by node id */
+    size_t bytes;    /* approximate size of the remembered writes */
+    uint32_t sweep_at;
+} kvi_witness;
+
+void kvi_witness_init(kvi_witness *w, const kvi_mem *mem, kvi_witness_origin_kind_fn *standing,
+                      void *user);
+void kvi_witness_deinit(kvi_witness *w);
+
+/** Answers a claim: TAKEN, or NEVER, which promises that the write is never taken from now on.
+ *  UNKNOWN also if there is no memory. */
+enum kvi_wire_verdict kvi_witness_claim(kvi_witness *w, const kvi_wire_write_id *write);
+
+/** Decides on an offer of these writes. 0: none of them is known, so the offer
+ *  may be taken. TAKEN: it was taken before, and may be merged again. NOT_COVERED: another version
+ *  of one of them was taken. NEVER, UNKNOWN: it is refused; *refused has a bit for each write that
+ *  is the reason. */
+unsigned kvi_witness_check_offer(kvi_witness *w, kvi_witness_offer offered, uint64_t *refused);
+
+/** Records that the offer is taken, after kvi_witness_check_offer() has returned 0. KV_ENOMEM: it
+ *  must not be taken. */
+int kvi_witness_take(kvi_witness *w, kvi_witness_offer offered) KVI_NODISCARD;
+
+/** Promises never to take these writes, because their objects could not be written and will not
+ *  be. */
+void kvi_witness_reject(kvi_witness *w, kvi_witness_offer offered);
+
+/** Makes the state of these writes unknown, because it is uncertain whether their objects were
+ *  written. */
+void kvi_witness_set_unknown(kvi_witness *w, kvi_witness_offer offered);
+
+/** Returns true if a write was taken. Then *dot is its dot, and *context the context for the answer
+ *  to its client, borrowed until the next call. */
+bool kvi_witness_taken(kvi_witness *w, const kvi_wire_write_id *write, kvi_dot *dot,
+                       kvi_slice *context);
+
+#endif

@@ -1,0 +1,102 @@
+/*
+ * The types and limits of a ring document; ring.h has the contract and the functions.
+ */
+#ifndef KVI_RING_DOCUMENT_H
+#define KVI_RING_DOCUMENT_H
+
+#include "system/base/mem.h"
+
+#define KVI_RING_BITS_MAX              16u /* at most 2^16 partitions */
+#define KVI_RING_SPLITS_MAX            7u
+/* Q partitions allow Q / 16 members, at least one. */
+#define KVI_RING_PARTITIONS_PER_MEMBER 16u
+#define KVI_RING_MEMBERS_MAX           ((1u << KVI_RING_BITS_MAX) / KVI_RING_PARTITIONS_PER_MEMBER)
+#define KVI_RING_VOTERS_MAX            7u /* odd: one more would need a larger majority */
+#define KVI_RING_SPACES_MAX            1024u
+#define KVI_RING_N_MAX                 8u /* replicas of a keyspace */
+/* Nodes that a walk finds: primaries, then fallback replicas. */
+#define KVI_RING_LIST_MAX              16u
+#define KVI_RING_ZONE_MAX              63u  /* bytes of a zone's name */
+#define KVI_RING_ADDRESS_MAX           255u /* bytes of an address */
+#define KVI_RING_NAME_MAX              255u /* bytes of a keyspace's name */
+
+#define KVI_RING_SPACE_DEFAULT 1u
+#define KVI_RING_SPACE_NAMED   16u /* the first id of a named keyspace */
+
+/** FORMING: no client has written yet, so members join without a plan. SERVING: there is data. */
+enum { KVI_RING_FORMING = 1, KVI_RING_SERVING = 2 };
+
+typedef struct kvi_ring kvi_ring;
+
+/** A node of the ring. The zone "" is a zone like any other. The strings of a document live as long
+ *  as the document. */
+typedef struct kvi_ring_member {
+    uint64_t node_id; /* not 0 */
+    uint16_t weight;  /* its share of partitions is weight / sum of weights; 0: owns none */
+    const char *zone, *address;
+    uint16_t wanted; /* the weight that a plan will give it; 0: it waits for none */
+    bool lost;       /* gone for good: other nodes neither wait for it nor accept its messages */
+    /* Replaced by another member while it was away, or a newcomer whose plan was abandoned. Its
+     * disk may have the only copy of a write, so tombstone collection waits for it. Plans do not,
+     * and it has no vote. Never together with `lost`. */
+    bool missed;
+} kvi_ring_member;
+
+/** The options that a keyspace was created with. The ring itself uses only n. */
+typedef struct kvi_ring_policy {
+    uint8_t n;              /* 1 to KVI_RING_N_MAX */
+    uint8_t r, w;           /* 1 to n, KV_QUORUM or KV_ALL */
+    uint8_t mode, conflict; /* at most 15; their meaning is the caller's */
+    uint64_t ttl_ms;
+} kvi_ring_policy;
+
+typedef struct kvi_ring_space {
+    uint32_t id;
+    const char *name; /* "": the default keyspace */
+    kvi_ring_policy policy;
+} kvi_ring_space;
+
+/* --- private to this folder; visible for the inline functions of ring.h ----------------------- */
+
+#define KVI_RING_GUESSES 64u
+
+/* The fields of a document, without its tables. */
+typedef struct kvi_ring_head {
+    uint8_t uuid[16];
+    uint64_t epoch;
+    uint64_t token_seed;
+    uint64_t secret[2];
+    uint8_t stage, bits, splits; /* splits: how often the partitions were doubled */
+    uint32_t next_space_id;
+    uint64_t plan;
+    uint32_t voter_count;
+    uint64_t voters[KVI_RING_VOTERS_MAX];
+} kvi_ring_head;
+
+/* One block of memory with everything that its pointers point to, except the index and the
+ * target. */
+struct kvi_ring {
+    const kvi_mem *mem;
+    kvi_ring_head head;
+    uint32_t partitions; /* Q */
+    uint32_t member_count, space_count;
+    uint32_t weighted;   /* members with weight */
+    uint32_t zone_count; /* zones of members with weight */
+    kvi_ring_member *members;
+    kvi_ring_space *spaces;
+    uint16_t *zone_of; /* for each member: the first in its zone; undefined without weight */
+    uint16_t *owners;  /* for each place: an index into members */
+    /* By the low bits of a node id: the index into members to try before a search. */
+    uint8_t guesses[KVI_RING_GUESSES];
+
+    /* The index: for each place the first `near` owners met clockwise, and the first `zoned`
+     * owners of different zones. zoned is 0 if there is only one zone, near in a large ring
+     * (lookup.c). */
+    unsigned near, zoned;
+    uint16_t *near_list, *zoned_list;
+
+    kvi_ring *target; /* of the plan in progress, or NULL */
+    bool turned;      /* reads use the target, which is not NULL */
+};
+
+#endif

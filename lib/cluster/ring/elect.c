@@ -1,0 +1,145 @@
+/*
+ * Chooses the voters, which decide on the next document. They follow from the members by rule; see
+ * ring.h.
+ *
+ * A voter remains one as long as it has weight and is neither lost nor missed, so that a change
+ * replaces as few voters as possible. The voters are spread evenly over the zones, as far as the
+ * members allow, so that the failure of one zone should leave a majority.
+ */
+#include <string.h>
+
+#include "cluster/ring/ring_impl.h"
+#include "system/base/check.h"
+
+static bool is_able(const kvi_ring_member *member)
+{
+    return member->weight > 0 && !member->lost && !member->missed;
+}
+
+/* Returns true if a member may vote, and still may when the plan in progress is complete. */
+static bool stays(const kvi_ring *ring, const kvi_ring_member *member)
+{
+    const kvi_ring_member *later =
+        ring->target ? kvi_ring_member_of(ring->target, member->node_id) : member;
+
+    return is_able(member) && later && is_able(later);
+}
+
+uint32_t kvi_ring_eligible_voters(const kvi_ring *ring)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < ring->member_count; i++)
+        count += is_able(&ring->members[i]);
+    return count;
+}
+
+/** Returns the number of voters in the zone of this member. */
+static uint32_t beside(const kvi_ring *ring, uint32_t member)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < ring->head.voter_count; i++) {
+        bool found;
+        uint32_t at = kvi_ring_find(ring, ring->head.voters[i], &found);
+
+        count += ring->zone_of[at] == ring->zone_of[member];
+    }
+    return count;
+}
+
+/* Returns the number of members that may vote. *any: none of them stays, so leaving members vote,
+ * too. */
+static uint32_t count_able(const kvi_ring *ring, bool *any)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < ring->member_count; i++)
+        count += stays(ring, &ring->members[i]);
+    *any = count == 0;
+    return *any ? kvi_ring_eligible_voters(ring) : count;
+}
+
+static bool may_vote(const kvi_ring *ring, const kvi_ring_member *member, bool any)
+{
+    return any ? is_able(member) : stays(ring, member);
+}
+
+static void drop(kvi_ring_head *head, uint32_t at)
+{
+    head->voter_count--;
+    memmove(head->voters + at, head->voters + at + 1,
+            (head->voter_count - at) * sizeof *head->voters);
+}
+
+/** Removes the last voter in the zone that has most voters. */
+static void drop_one(kvi_ring *ring)
+{
+    uint32_t worst = 0, most = 0;
+
+    for (uint32_t i = 0; i < ring->head.voter_count; i++) {
+        bool found;
+        uint32_t count = beside(ring, kvi_ring_find(ring, ring->head.voters[i], &found));
+
+        if (count >= most) {
+            most = count;
+            worst = i;
+        }
+    }
+    drop(&ring->head, worst);
+}
+
+/** Adds the first eligible member in the zone that has fewest voters. There is one that does not
+ *  vote yet. */
+static void add_one(kvi_ring *ring, bool any)
+{
+    kvi_ring_head *head = &ring->head;
+    uint32_t best = 0, fewest = UINT32_MAX, at = 0;
+
+    for (uint32_t i = 0; i < ring->member_count; i++) {
+        uint32_t count;
+
+        if (!may_vote(ring, &ring->members[i], any) ||
+            kvi_ring_is_voter(ring, ring->members[i].node_id))
+            continue;
+        count = beside(ring, i);
+        if (count < fewest) {
+            fewest = count;
+            best = i;
+        }
+    }
+    while (at < head->voter_count && head->voters[at] < ring->members[best].node_id)
+        at++;
+    memmove(head->voters + at + 1, head->voters + at,
+            (head->voter_count - at) * sizeof *head->voters);
+    head->voters[at] = ring->members[best].node_id;
+    head->voter_count++;
+}
+
+void kvi_ring_elect(kvi_ring *ring)
+{
+    kvi_ring_head *head = &ring->head;
+    bool any;
+    uint32_t able = count_able(ring, &any);
+    uint32_t wanted = able < KVI_RING_VOTERS_MAX ? able : KVI_RING_VOTERS_MAX;
+
+    if (ring->turned) {
+        KVI_ASSERT(ring->target);
+        memcpy(head->voters, ring->target->head.voters, sizeof head->voters);
+        head->voter_count = ring->target->head.voter_count;
+        return;
+    }
+    if (able == 0) /* the old document of a turned plan, which is about to get its target */
+        return;
+    wanted -= wanted % 2 == 0;
+    for (uint32_t i = head->voter_count; i-- > 0;) {
+        const kvi_ring_member *member = kvi_ring_member_of(ring, head->voters[i]);
+
+        if (!member || !may_vote(ring, member, any))
+            drop(head, i);
+    }
+    while (head->voter_count > wanted)
+        drop_one(ring);
+    while (head->voter_count < wanted)
+        add_one(ring, any);
+}

@@ -1,0 +1,499 @@
+/*
+ * The ring: which node owns which data, as one document that all nodes agree on, and the placement
+ * of keys that follows from it.
+ *
+ * The range of 64-bit tokens is divided into Q = 2^bits equal partitions. Each is a virtual node
+ * and has one owner (DeCandia et al., "Dynamo", 2007, the third strategy). The nodes for a
+ * partition are found by walking clockwise from its place. When a ring has too few partitions for
+ * another member, each of them is split into two, which have the same nodes as before.
+ *
+ * The weight of a member determines its share of the partitions. A lost member is gone for good; a
+ * missed one was replaced, or has lost its plan, while it was away. A plan moves partitions to new
+ * owners in stages; it has turned when reads use the new owners.
+ *
+ * 1. A document never changes. Each change makes a new one, whose epoch is one higher.
+ *    Only the first change after a restore skips epochs (skip.h).
+ * 2. Everything is computed in integers and by fixed rules: the same document and the same change
+ *    give the same new document, byte for byte, on every platform.
+ * 3. Members are sorted by node id, keyspaces by id. While any member has weight, each partition
+ *    has an owner that has weight; a member without weight owns nothing.
+ * 4. Each document names its voters, the members that decide on the next one. They are members with
+ *    weight that are neither lost nor missed: an odd number, as many as possible up to
+ *    KVI_RING_VOTERS_MAX, spread over the zones. Every change ensures this. A document is decided
+ *    by the voters of the previous one, so any number of voters may be replaced at once. While a
+ *    plan is in progress, the voters are members that remain, if there are any. Once it has turned,
+ *    they are those of its target, so that it can be completed without the leaving nodes.
+ * 5. A lookup uses an index. In a ring with many owners it needs none, because it finds enough
+ *    distinct owners within a few places.
+ * 6. A missed member has weight only in the old document of the plan that replaces it. Its former
+ *    weight becomes its `wanted` weight, which a plan gives it after it has returned.
+ * 7. A document is plain memory and has one owner at a time. Several threads may read it.
+ *
+ * Called by the owner thread of a node, and by any code that builds documents. No clock, no
+ * randomness: seeds, secrets and ids are passed in.
+ */
+#ifndef KVI_RING_RING_H
+#define KVI_RING_RING_H
+
+#include "cluster/ring/document.h"
+#include "system/base/buf.h"
+
+/* --- making documents (change.c) ------------------------------------------------------------- */
+
+/** The parameters of a new cluster. Pointers are borrowed for the call. */
+typedef struct kvi_ring_params {
+    uint8_t uuid[16];
+    uint64_t token_seed;
+    uint64_t secret[2];     /* of causal contexts */
+    uint8_t bits;           /* log2 Q, at most KVI_RING_BITS_MAX */
+    kvi_ring_member first;  /* has weight, and owns everything */
+    kvi_ring_policy policy; /* of the default keyspace */
+} kvi_ring_params;
+
+/** Makes a document of epoch 1, FORMING, whose only member owns everything. mem is borrowed, and
+ *  must outlive the document and all documents made from it. KV_EINVAL (the detail names the
+ *  field), KV_ENOMEM. */
+int kvi_ring_create(const kvi_mem *mem, const kvi_ring_params *params, kvi_ring **out)
+    KVI_NODISCARD;
+
+/** NULL is allowed. */
+void kvi_ring_free(kvi_ring *ring);
+
+/*
+ * Changes. Each leaves `ring` as it is, and returns a new document of the next epoch, which belongs
+ * to the caller. If `ring` is already as requested, the result is KV_OK and *out is NULL. They work
+ * in any stage; the caller decides whether a change is allowed. All may fail with KV_ENOMEM.
+ */
+
+/** Adds a member, which gets its share from the most loaded ones. KV_EEXIST: a member with this id
+ *  has other data. KV_ETOOBIG: the ring has too few partitions for another member. KV_EINVAL: a
+ *  field. */
+int kvi_ring_join(const kvi_ring *ring, const kvi_ring_member *member, kvi_ring **out)
+    KVI_NODISCARD;
+
+/** Doubles the number of partitions, also in the target of a plan: p becomes 2p and 2p + 1. No key
+ *  moves to another node. KV_ETOOBIG: see kvi_ring_can_split(). */
+int kvi_ring_split(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** Returns false if the ring has reached KVI_RING_BITS_MAX or KVI_RING_SPLITS_MAX. */
+bool kvi_ring_can_split(const kvi_ring *ring);
+
+/** Returns true if the ring has too few partitions for another member. */
+bool kvi_ring_is_full(const kvi_ring *ring);
+
+/** Removes a member, whose partitions go to the least loaded ones. Nothing to do if it is no
+ *  member. KV_EINVAL: it is the last one with weight. */
+int kvi_ring_leave(const kvi_ring *ring, uint64_t node_id, kvi_ring **out) KVI_NODISCARD;
+
+/** Sets the weight of a member, which then waits for none. KV_ENOENT: no such member. KV_EINVAL:
+ *  weight is 0, and it is the last member with weight; or weight is not 0, and it is lost or
+ *  missed. */
+int kvi_ring_reweight(const kvi_ring *ring, uint64_t node_id, uint16_t weight, kvi_ring **out)
+    KVI_NODISCARD;
+
+/** Sets the zone of a member. KV_ENOENT: no such member. KV_EINVAL: the name. */
+int kvi_ring_rezone(const kvi_ring *ring, uint64_t node_id, const char *zone, kvi_ring **out)
+    KVI_NODISCARD;
+
+/** Marks a member as lost, for good. It stays in the ring until it leaves, so this is possible
+ *  while a plan is in progress, which continues without it. KV_ENOENT: no such member. KV_EINVAL:
+ *  no member with weight would be left. */
+int kvi_ring_mark_lost(const kvi_ring *ring, uint64_t node_id, kvi_ring **out) KVI_NODISCARD;
+
+/** Ends that a member is missed: it has returned with its data, and has adopted `ring`. Nothing to
+ *  do if it is not missed. KV_ENOENT: no such member. KV_EBUSY: a plan is in progress. */
+int kvi_ring_end_missed(const kvi_ring *ring, uint64_t node_id, kvi_ring **out) KVI_NODISCARD;
+
+/** The address of a member, borrowed. */
+typedef struct kvi_ring_address {
+    uint64_t node_id;
+    const char *address;
+} kvi_ring_address;
+
+/** Changes the addresses of members, also while a plan is in progress. Nodes that are no members
+ *  are skipped. KV_EINVAL: an address. */
+int kvi_ring_readdress(const kvi_ring *ring, const kvi_ring_address *moved, uint32_t count,
+                       kvi_ring **out) KVI_NODISCARD;
+
+/** Returns the same ring with another UUID of 16 bytes, and without the plan in progress: for a
+ *  copy of its only member. */
+int kvi_ring_rename(const kvi_ring *ring, const uint8_t *uuid, kvi_ring **out) KVI_NODISCARD;
+
+/** Returns the same ring, with its plan, as another cluster: for copies of its members. The new
+ *  UUID is the same for all documents of a cluster. */
+int kvi_ring_separate(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** Returns the ring without these members, which include most of its voters. It is another ring
+ *  with a UUID of its own, but has the same data and secrets. The same arguments give the same
+ *  document. KV_ENOENT: no such member. KV_EINVAL: no member with weight would be left. */
+int kvi_ring_force_new(const kvi_ring *ring, const uint64_t *lost, uint32_t count, kvi_ring **out)
+    KVI_NODISCARD;
+
+/** Returns the same ring, with its plan, with this epoch and this id for the next keyspace
+ *  (decisions/skip.h). Neither may be lower than that of ring. The ids in between count as those of
+ *  dropped keyspaces. KV_ENOMEM. */
+int kvi_ring_skip(const kvi_ring *ring, uint64_t epoch, uint32_t next_space_id, kvi_ring **out)
+    KVI_NODISCARD;
+
+/** Sets the stage to SERVING, for good. */
+int kvi_ring_serve(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** Only corrects the voters, for a document that was made before their rule existed. */
+int kvi_ring_correct_voters(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** Adds a named keyspace with the next id. KV_EEXIST: there is one with this name and another
+ *  policy. KV_ETOOBIG: there are too many keyspaces. KV_EINVAL: the name is empty or too long, or
+ *  the policy is invalid. */
+int kvi_ring_add_space(const kvi_ring *ring, const char *name, const kvi_ring_policy *policy,
+                       kvi_ring **out) KVI_NODISCARD;
+
+/** Removes a named keyspace. Its id is never used again. Nothing to do if it was dropped already.
+ *  KV_ENOENT: the ring has never had a named keyspace with this id. */
+int kvi_ring_drop_space(const kvi_ring *ring, uint32_t id, kvi_ring **out) KVI_NODISCARD;
+
+/** Replaces a member by one without weight, which gets its weight and its partitions. The replaced
+ *  member leaves the ring. KV_ENOENT: one of them is no member. KV_EINVAL: the newcomer has weight
+ *  already, or the other has none. */
+int kvi_ring_replace(const kvi_ring *ring, uint64_t node_id, uint64_t newcomer, kvi_ring **out)
+    KVI_NODISCARD;
+
+/** Does the same, but the replaced member stays in the ring, and is missed. */
+int kvi_ring_replace_missed(const kvi_ring *ring, uint64_t node_id, uint64_t newcomer,
+                            kvi_ring **out) KVI_NODISCARD;
+
+/* --- plans (plan.c) --------------------------------------------------------------------------- */
+
+/*
+ * Once there is data, partitions do not change their owners in one step. A plan is a document that
+ * contains the future document, its target. Until it is complete, nothing else moves partitions
+ * (KV_EBUSY). Keyspaces may be added and dropped, members without weight may be added, and the
+ * partitions may be split, in both documents.
+ *
+ *   document                        writes go to        reads ask
+ *   before                          the old owners      the old owners
+ *   begun: it has a target          both                the old owners
+ *   turned                          both                the new owners
+ *   after: the target alone         the new owners      the new owners
+ *
+ * Nodes adopt a new document at different times. So that every read finds the writes of other
+ * nodes, no two nodes may be further apart than adjacent lines of this table. The node that makes
+ * the next document ensures that.
+ */
+
+/** Begins a plan. target was made from ring by changes of members that are in ring already; both
+ *  still belong to the caller. The members in `lost` are marked as lost; each of them is in ring,
+ *  and not in target. Members that are missed in target become missed at once. KV_EBUSY: a plan is
+ *  in progress. KV_EINVAL: target has a member that ring does not have, or belongs to another ring;
+ *  or a member cannot be lost. */
+int kvi_ring_begin(const kvi_ring *ring, const kvi_ring *target, const uint64_t *lost,
+                   uint32_t lost_count, kvi_ring **out) KVI_NODISCARD;
+
+/** Turns the plan: from now on reads ask the new owners, which have everything. If there is no
+ *  plan, or it has turned: KV_OK, and *out is NULL. */
+int kvi_ring_turn(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** Completes the plan: the target replaces the old document. If there is no plan: KV_OK, and *out
+ *  is NULL. KV_EBUSY: the plan has not turned yet. */
+int kvi_ring_commit(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** Ends the plan without its changes. Members that it would have given a weight do not wait for it
+ *  any more. Lost members stay lost. A member that it would have replaced is not missed any more.
+ *  If there is no plan: KV_OK, and *out is NULL. KV_EBUSY: the plan has turned. */
+int kvi_ring_abort(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** Returns true if the plan in progress gives this member its first weight. */
+bool kvi_ring_is_newcomer(const kvi_ring *ring, const kvi_ring_member *member);
+/** Returns true if the old owners have all data and a voter: no majority of a key's may be lost. */
+bool kvi_ring_can_abandon(const kvi_ring *ring);
+
+/** Undoes the turn of a plan: reads ask the old owners again. The plan has turned, and one of the
+ *  old owners is neither lost nor missed. */
+int kvi_ring_turn_back(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+/** What becomes of a member that an abandoned plan would have given its first weight. */
+enum kvi_ring_fate {
+    KVI_RING_FATE_AS_BEFORE, /* it waits for a weight if it did so before the plan */
+    KVI_RING_FATE_NO_WEIGHT, /* it waits for none */
+    KVI_RING_FATE_WAITS,     /* it waits for the weight that the plan would have given it */
+    KVI_RING_FATE_MISSED     /* the same, and it is missed */
+};
+
+/** Like kvi_ring_abort(), but asks `fate` about each such member. The plan has not turned. */
+int kvi_ring_abandon(const kvi_ring *ring,
+                     enum kvi_ring_fate (*fate)(const void *user, uint64_t newcomer),
+                     const void *user, kvi_ring **out) KVI_NODISCARD;
+
+/** Returns the target of the plan in progress; NULL: there is none. It has the epoch of ring, lives
+ *  as long as ring, and can be used like any document. */
+static inline const kvi_ring *kvi_ring_target(const kvi_ring *ring)
+{
+    return ring->target;
+}
+
+/** Returns true if a plan is in progress and has turned. */
+static inline bool kvi_ring_is_turned(const kvi_ring *ring)
+{
+    return ring->turned;
+}
+
+/** Returns the document that says where reads go: ring, or its target if the plan has turned. */
+static inline const kvi_ring *kvi_ring_for_reads(const kvi_ring *ring)
+{
+    return ring->turned ? ring->target : ring;
+}
+
+#define KVI_RING_HOLDERS_MAX (2 * KVI_RING_N_MAX)
+
+/** Finds the nodes that have to store the data of a partition: its primaries, *primaries of them,
+ *  then those that become primaries by the plan in progress. Returns their number, at most
+ *  KVI_RING_HOLDERS_MAX. */
+unsigned kvi_ring_holders(const kvi_ring *ring, uint32_t partition, unsigned n,
+                          uint64_t out_nodes[KVI_RING_HOLDERS_MAX], unsigned *primaries);
+
+bool kvi_ring_is_holder(const kvi_ring *ring, uint32_t partition, unsigned n, uint64_t node);
+
+/* --- several changes at once, as a plan (plan_steps.c) ---------------------------------------- */
+
+#define KVI_RING_STEPS_MAX 64u /* in one plan */
+
+enum {
+    KVI_RING_STEP_WEIGHT = 1,
+    KVI_RING_STEP_ZONE = 2,
+    KVI_RING_STEP_REMOVE = 3,
+    KVI_RING_STEP_REPLACE = 4, /* KVI_WIRE_STEP_LAST: the last one that messages have */
+    /* Like REPLACE, but the member is missed; never in a message. */
+    KVI_RING_STEP_REPLACE_MISSED = 5
+};
+
+/** One change of a member. */
+typedef struct kvi_ring_step {
+    uint8_t what; /* KVI_RING_STEP_… */
+    bool lost;    /* REMOVE, REPLACE: the member is gone for good */
+    uint16_t weight;
+    uint64_t node_id;
+    uint64_t newcomer; /* REPLACE, REPLACE_MISSED: the member that takes its place */
+    const char *zone;  /* ZONE; borrowed */
+} kvi_ring_step;
+
+/** Applies steps one after the other, and returns the result: the target of a plan, or of the
+ *  preview of one. *out is NULL if nothing changes. KV_ENOENT: no such member. Other errors are
+ *  those of the single changes. */
+int kvi_ring_apply(const kvi_ring *ring, const kvi_ring_step *steps, uint32_t count, kvi_ring **out)
+    KVI_NODISCARD;
+
+/** Adds members, in this order, until the ring is full. Skips those that kvi_ring_join() refuses,
+ *  except the first, whose error is returned. count is not 0. */
+int kvi_ring_join_all(const kvi_ring *ring, const kvi_ring_member *members, uint32_t count,
+                      kvi_ring **out) KVI_NODISCARD;
+
+/** Returns the result of giving all waiting members the weight that they want. */
+int kvi_ring_admit_waiting(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+bool kvi_ring_has_waiting(const kvi_ring *ring); /* a member waits for its weight */
+
+/** Returns the next document on the way to the result of the steps. Usually that is a plan that has
+ *  begun. If no data has to move, and no voter leaves, it is the result itself. Without steps,
+ *  waiting members get their weight. plan: the id of the plan, not 0. */
+int kvi_ring_plan(const kvi_ring *ring, uint64_t plan, const kvi_ring_step *steps, uint32_t count,
+                  kvi_ring **out) KVI_NODISCARD;
+
+/** Returns the id of the plan that is in progress or was completed last; 0: there was none, or it
+ *  was aborted. */
+uint64_t kvi_ring_plan_id(const kvi_ring *ring);
+
+/* --- what a change moves (compare.c) ---------------------------------------------------------- */
+
+/** Partition replicas that move from one node to another. */
+typedef struct kvi_ring_move {
+    uint64_t from; /* 0: no node loses one in exchange */
+    uint64_t to;
+    uint64_t partitions; /* summed over all keyspaces */
+} kvi_ring_move;
+
+/** Finds the moves that lead from ring to target, which was made from ring, sorted by `to`, then by
+ *  `from`. *out belongs to the caller, and is allocated from the memory of ring; NULL if nothing
+ *  moves. KV_ENOMEM. */
+int kvi_ring_compare(const kvi_ring *ring, const kvi_ring *target, kvi_ring_move **out,
+                     uint32_t *count) KVI_NODISCARD;
+
+/** Returns the number of partition replicas in all keyspaces. */
+uint64_t kvi_ring_replicas(const kvi_ring *ring);
+
+/* --- reading a document (ring.c) ------------------------------------------------------------- */
+
+const uint8_t *kvi_ring_uuid(const kvi_ring *ring); /* 16 bytes */
+static inline uint64_t kvi_ring_epoch(const kvi_ring *ring)
+{
+    return ring->head.epoch;
+}
+
+static inline unsigned kvi_ring_stage(const kvi_ring *ring)
+{
+    return ring->head.stage;
+}
+
+uint64_t kvi_ring_token_seed(const kvi_ring *ring);
+
+/** Returns two numbers. */
+static inline const uint64_t *kvi_ring_secret(const kvi_ring *ring)
+{
+    return ring->head.secret;
+}
+
+unsigned kvi_ring_bits(const kvi_ring *ring);
+
+/** Returns how often the partitions were doubled. */
+static inline unsigned kvi_ring_splits(const kvi_ring *ring)
+{
+    return ring->head.splits;
+}
+
+/** Returns the bits that the ring was created with. */
+static inline unsigned kvi_ring_first_bits(const kvi_ring *ring)
+{
+    return kvi_ring_bits(ring) - kvi_ring_splits(ring);
+}
+uint32_t kvi_ring_next_space_id(const kvi_ring *ring);
+
+/** Returns the members sorted by node id. They live as long as the document. */
+const kvi_ring_member *kvi_ring_members(const kvi_ring *ring, uint32_t *count);
+/** For kvi_ring_member_of(). */
+const kvi_ring_member *kvi_ring_search_member(const kvi_ring *ring, uint64_t node_id);
+/** Returns NULL if the node is no member. */
+static inline const kvi_ring_member *kvi_ring_member_of(const kvi_ring *ring, uint64_t node_id)
+{
+    uint32_t guess = ring->guesses[node_id % KVI_RING_GUESSES];
+
+    if (KVI_LIKELY(guess < ring->member_count && ring->members[guess].node_id == node_id))
+        return &ring->members[guess];
+    return kvi_ring_search_member(ring, node_id);
+}
+
+/** Returns true if the node is a member that is lost. */
+static inline bool kvi_ring_is_lost(const kvi_ring *ring, uint64_t node_id)
+{
+    const kvi_ring_member *m = kvi_ring_member_of(ring, node_id);
+
+    return m && m->lost;
+}
+
+/** Returns true if the node is a member that is missed. */
+bool kvi_ring_is_missed(const kvi_ring *ring, uint64_t node_id);
+/** Returns true if the node is a member that is lost or missed: plans wait neither for it, nor for
+ *  data that only it has. */
+bool kvi_ring_is_lost_or_missed(const kvi_ring *ring, uint64_t node_id);
+/** Returns the number of members with weight, which limits the effective n of a keyspace. */
+uint32_t kvi_ring_weighted(const kvi_ring *ring);
+
+/** Returns the node ids of the voters, sorted: 1 to KVI_RING_VOTERS_MAX. */
+const uint64_t *kvi_ring_voters(const kvi_ring *ring, uint32_t *count);
+bool kvi_ring_is_voter(const kvi_ring *ring, uint64_t node_id);
+
+/** Returns the keyspaces sorted by id, the default keyspace first. */
+const kvi_ring_space *kvi_ring_spaces(const kvi_ring *ring, uint32_t *count);
+/** Returns the first keyspace whose id is at least this one; NULL: there is none. Code that goes
+ *  through the keyspaces while documents change keeps an id, because a drop changes their
+ *  indexes. */
+const kvi_ring_space *kvi_ring_space_from(const kvi_ring *ring, uint32_t id);
+/** Returns true if there is a strong keyspace (KV_STRONG). */
+bool kvi_ring_has_strong(const kvi_ring *ring);
+
+/** For kvi_ring_space_of(). */
+const kvi_ring_space *kvi_ring_search_space(const kvi_ring *ring, uint32_t id);
+/** Returns NULL if there is no such keyspace. Most requests are for the first one. */
+static inline const kvi_ring_space *kvi_ring_space_of(const kvi_ring *ring, uint32_t id)
+{
+    return ring->space_count > 0 && ring->spaces->id == id ? ring->spaces
+                                                           : kvi_ring_search_space(ring, id);
+}
+
+/** Returns NULL if there is no such keyspace. */
+const kvi_ring_space *kvi_ring_space_named(const kvi_ring *ring, const char *name);
+/** Returns true if the ring once had a keyspace with this id, and has it no more. ring may be
+ *  NULL. */
+bool kvi_ring_is_dropped(const kvi_ring *ring, uint32_t id);
+/** Returns the number of keyspaces that were dropped. ring may be NULL. */
+uint32_t kvi_ring_dropped_count(const kvi_ring *ring);
+
+/** Returns the node id of a partition's owner; partition < Q. */
+uint64_t kvi_ring_owner(const kvi_ring *ring, uint32_t partition);
+
+/* --- placement of keys (lookup.c) ------------------------------------------------------------- */
+
+/** Returns the hash tag, the part of a key that determines its placement: the bytes between its
+ *  first '{' and the next '}'. If there are none, it is the whole key. Borrows from key. */
+kvi_slice kvi_ring_hash_tag(kvi_slice key);
+
+uint64_t kvi_ring_token(const kvi_ring *ring, kvi_slice key);
+
+/** Returns the partition of a token, which is given by its top bits. */
+static inline uint32_t kvi_ring_partition(const kvi_ring *ring, uint64_t token)
+{
+    unsigned bits = ring->head.bits;
+
+    return bits > 0 ? (uint32_t)(token >> (64 - bits)) : 0;
+}
+
+/** Returns the first token of a partition. */
+uint64_t kvi_ring_first_token(const kvi_ring *ring, uint32_t partition);
+
+/*
+ * Ranges: numbers of partitions that keep their meaning when the partitions are split, for records
+ * and for state that outlives a document. The range of a partition that existed when the ring was
+ * created is the partition itself. That of a part of a split one is 2^bits + partition.
+ */
+#define KVI_RING_NO_RANGE UINT32_MAX
+
+/** Returns the range of the token's partition. */
+uint32_t kvi_ring_range(const kvi_ring *ring, uint64_t token);
+/** Returns the range of which a range is a half; KVI_RING_NO_RANGE: it was never split. */
+uint32_t kvi_ring_range_parent(const kvi_ring *ring, uint32_t range);
+/** Returns true if the ring has, or has had, a partition with this range. */
+bool kvi_ring_has_range(const kvi_ring *ring, uint32_t range);
+/** Returns the first token of such a range, and its last one in *last. */
+uint64_t kvi_ring_range_tokens(const kvi_ring *ring, uint32_t range, uint64_t *last);
+
+/** Returns the number of primaries of a partition: min(n, members with weight). */
+static inline unsigned kvi_ring_effective_n(const kvi_ring *ring, unsigned n)
+{
+    return n < ring->weighted ? n : ring->weighted;
+}
+
+/** Finds the nodes for a partition, best first, without repetition: kvi_ring_effective_n(n)
+ *  primaries, then fallback replicas. Writes at most max of them to out_nodes. Returns their
+ *  number, never more than KVI_RING_LIST_MAX. n: 1 to KVI_RING_N_MAX.
+ *
+ *  The primaries are the first owners of different zones that are met clockwise. If there are fewer
+ *  than n zones, the first other owners follow. The fallback replicas are the next ones met. */
+unsigned kvi_ring_walk(const kvi_ring *ring, uint32_t partition, unsigned n, uint64_t *out_nodes,
+                       unsigned max);
+
+/** Returns true if node is one of the primaries. */
+bool kvi_ring_is_primary(const kvi_ring *ring, uint32_t partition, unsigned n, uint64_t node);
+
+/* --- encoding (encode.c, decode.c; the format: ring_format.h) --------------------------------- */
+
+/** Appends the encoded document to out. Equal documents have equal bytes. KV_ENOMEM. */
+int kvi_ring_encode(const kvi_ring *ring, kvi_buf *out) KVI_NODISCARD;
+
+/** Decodes a document, which must take up all of bytes. Keeps no reference to bytes. KV_EFORMAT: a
+ *  newer version has written it. KV_ECORRUPT: kvi_ring_encode() has not written it. KV_ENOMEM. A
+ *  decoded document encodes to the same bytes. */
+int kvi_ring_decode(const kvi_mem *mem, kvi_slice bytes, kvi_ring **out) KVI_NODISCARD;
+
+/* --- deltas (delta.c, patch.c; the format: delta_format.h) ------------------------------------ */
+
+/** Sets out to the delta that leads from base to next, which may be any document. KV_ENOMEM. */
+int kvi_ring_delta(const kvi_ring *base, const kvi_ring *next, kvi_buf *out) KVI_NODISCARD;
+
+/** Sets document to the encoded result of a delta. KV_ECORRUPT: the delta is corrupt, or was made
+ *  from another base. KV_ENOMEM. */
+int kvi_ring_patch(const kvi_ring *base, kvi_slice delta, kvi_buf *document) KVI_NODISCARD;
+
+/** Returns true if the cluster serves requests, or has had named keyspaces. */
+static inline bool kvi_ring_is_used(const kvi_ring *ring)
+{
+    return kvi_ring_stage(ring) != KVI_RING_FORMING ||
+           kvi_ring_next_space_id(ring) > KVI_RING_SPACE_NAMED;
+}
+
+#endif

@@ -1,0 +1,145 @@
+/*
+ * How the files of this folder build a document: kvi_ring_make() allocates it with everything but
+ * the owners, then the owners are set, then kvi_ring_index() builds the index. For lib/cluster/ring
+ * alone.
+ */
+#ifndef KVI_RING_RING_IMPL_H
+#define KVI_RING_RING_IMPL_H
+
+#include "cluster/ring/ring.h"
+
+#define KVI_RING_NO_OWNER UINT16_MAX /* owner of a partition that has none yet */
+#define KVI_RING_MODE_MAX 15u        /* maximum of a policy's mode and conflict */
+
+/* The tables of a new document; borrowed. */
+typedef struct kvi_ring_tables {
+    const kvi_ring_member *members;
+    uint32_t member_count;
+    const kvi_ring_space *spaces;
+    uint32_t space_count;
+} kvi_ring_tables;
+
+/** Makes a document with this head and copies of the tables, without owners (all KVI_RING_NO_OWNER)
+ *  and without an index. */
+int kvi_ring_make(const kvi_mem *mem, const kvi_ring_head *head, const kvi_ring_tables *tables,
+                  kvi_ring **out) KVI_NODISCARD;
+
+/* Building blocks of the changes (change.c). The documents that they make have no target, except by
+ * kvi_ring_continue_plan(). */
+
+static inline kvi_ring_tables kvi_ring_tables_of(const kvi_ring *ring)
+{
+    return (kvi_ring_tables){ring->members, ring->member_count, ring->spaces, ring->space_count};
+}
+
+static inline kvi_ring_head kvi_ring_next_head(const kvi_ring *ring)
+{
+    kvi_ring_head head = ring->head;
+
+    head.epoch++;
+    return head;
+}
+
+/** Make a document in which every partition keeps its owner: with this head and these tables, or
+ *  with another epoch. */
+int kvi_ring_derive(const kvi_ring *ring, const kvi_ring_head *head, const kvi_ring_tables *tables,
+                    kvi_ring **out) KVI_NODISCARD;
+int kvi_ring_copy(const kvi_ring *ring, uint64_t epoch, kvi_ring **out) KVI_NODISCARD;
+
+/** Makes a copy, and calls `alter` for each of its members. */
+int kvi_ring_copy_with(const kvi_ring *ring, uint64_t epoch,
+                       void (*alter)(kvi_ring_member *member, const void *user), const void *user,
+                       kvi_ring **out) KVI_NODISCARD;
+
+/** Completes a change that is allowed during a plan: the plan continues in `made`, with `target`,
+ *  or with a copy of its old target if that is NULL. err: the result of making target. Takes over
+ *  made and target, also on failure. */
+int kvi_ring_continue_plan(const kvi_ring *ring, int err, kvi_ring *made, kvi_ring *target,
+                           kvi_ring **out) KVI_NODISCARD;
+
+/** Returns why target cannot be the target of ring; NULL: it can. */
+const char *kvi_ring_target_fault(const kvi_ring *ring, const kvi_ring *target);
+
+/** Returns the number of members that may vote: they have weight and are neither lost nor missed.
+ *  Each document has at least one. */
+uint32_t kvi_ring_eligible_voters(const kvi_ring *ring);
+
+/** Returns the lowest format that can represent ring (encode.c). */
+uint32_t kvi_ring_format(const kvi_ring *ring);
+
+/** Return encoded lengths (encode.c): of all before the members, of a member, of all keyspaces, and
+ *  of all before the target. */
+size_t kvi_ring_head_len(const kvi_ring *ring);
+size_t kvi_ring_member_len(const kvi_ring_member *member, uint32_t format);
+size_t kvi_ring_spaces_len(const kvi_ring *ring);
+size_t kvi_ring_target_offset(const kvi_ring *ring);
+
+/** Builds the index from the owners, all of which must be set. */
+int kvi_ring_index(kvi_ring *ring) KVI_NODISCARD;
+
+/** Chooses the voters of a new document, starting from those that it has (elect.c). */
+void kvi_ring_elect(kvi_ring *ring);
+
+/** Returns the index of node_id among the members, or the one at which it would be inserted; *found
+ *  says which. */
+uint32_t kvi_ring_find(const kvi_ring *ring, uint64_t node_id, bool *found);
+/** Does the same for a node that has to be a member: KV_ENOENT. */
+int kvi_ring_require_member(const kvi_ring *ring, uint64_t node_id, uint32_t *at) KVI_NODISCARD;
+
+/** Return what is wrong with a member or a policy; NULL: nothing. */
+const char *kvi_ring_member_fault(const kvi_ring_member *member);
+const char *kvi_ring_policy_fault(const kvi_ring_policy *policy);
+bool kvi_ring_same_policy(const kvi_ring_policy *a, const kvi_ring_policy *b);
+int kvi_ring_check_policy(const kvi_ring_policy *policy) KVI_NODISCARD;
+
+/** Returns the place of a partition on the ring. The halves of a split partition are as far apart
+ *  as the ring had partitions, so the new ring is the old one twice: each walk meets the same nodes
+ *  in the same order. */
+static inline uint32_t kvi_ring_place(const kvi_ring *ring, uint32_t partition)
+{
+    unsigned splits = ring->head.splits, created = ring->head.bits - splits;
+    uint32_t place = partition >> splits;
+
+    for (unsigned i = 0; i < splits; i++)
+        place |= (partition >> (splits - 1 - i) & 1) << (created + i);
+    return place;
+}
+
+/** Returns the maximum number of members in a ring of 2^bits partitions. */
+static inline uint32_t kvi_ring_capacity(unsigned bits)
+{
+    uint32_t capacity = (UINT32_C(1) << bits) / KVI_RING_PARTITIONS_PER_MEMBER;
+
+    return capacity > 0 ? capacity : 1;
+}
+
+/* --- the rule of ownership (assign.c, balance.c) ---------------------------------------------- */
+
+/** Moves partitions from the most loaded members to `member`, until it has its share by weight. */
+int kvi_ring_assign_gain(kvi_ring *ring, uint32_t member) KVI_NODISCARD;
+
+/** Moves partitions from `member` to the least loaded ones, until it has no more than its share. */
+int kvi_ring_assign_shed(kvi_ring *ring, uint32_t member) KVI_NODISCARD;
+
+/** Gives the partitions without an owner, which leaver has left, to the least loaded members. */
+int kvi_ring_assign_unowned(kvi_ring *ring, uint64_t leaver) KVI_NODISCARD;
+
+/** The order in which a change visits the partitions. */
+typedef struct kvi_ring_order {
+    uint32_t start, stride; /* stride is odd */
+} kvi_ring_order;
+
+static inline uint32_t kvi_ring_visit(kvi_ring_order order, uint32_t mask, uint32_t i)
+{
+    return (order.start + i * order.stride) & mask;
+}
+
+/** Returns how near other partitions of member are to `at`: 0 if none is less than spread away. */
+int kvi_ring_proximity(const kvi_ring *ring, unsigned spread, uint32_t at, uint16_t member);
+
+/** Lets moved partitions trade owners, so that the members' loads with spread replicas become more
+ *  even. before: the owners before the change, KVI_RING_NO_OWNER for one that has left. */
+int kvi_ring_balance_replicas(kvi_ring *ring, unsigned spread, const uint16_t *before,
+                              kvi_ring_order order) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,29 @@
+/*
+ * Joins that spare the old members. By the rule of ownership (assign.c), a join may make an old
+ * member a primary of further partitions, above all if there are zones. That member must store them
+ * before it may delete others. If its disk is full, the join would never end.
+ *
+ * 1. A sparing join gives replicas only to the newcomers.
+ * 2. A newcomer takes partitions from the members of its own zone, or from all if it is the first
+ *    one there. So it may own fewer partitions than its share of the whole ring.
+ * 3. The result is an ordinary document, which members of any version follow.
+ *
+ * Pure: any thread.
+ */
+#ifndef KVI_RING_SPARE_H
+#define KVI_RING_SPARE_H
+
+#include "cluster/ring/ring.h"
+
+typedef bool kvi_ring_member_test(const void *user, const kvi_ring_member *member);
+
+/** Returns a member with weight that passes the test, and to which the plan in progress gives a
+ *  replica; 0: there is none. */
+uint64_t kvi_ring_find_gainer(const kvi_ring *ring, kvi_ring_member_test *test, const void *user);
+
+/** Returns the same document, but with a sparing join as its plan. *out is NULL if the plan does
+ *  more than give waiting members their weight, or if one of them would get no partition.
+ *  KV_ENOMEM. */
+int kvi_ring_spare(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,28 @@
+/*
+ * Disk work of a node on the executor. `run` is called there, and then `back` on the owner thread,
+ * in kvi_storage_complete(). The job is part of a struct of the submitter, which may free it in
+ * `back`.
+ */
+#ifndef KVI_STORAGE_JOB_H
+#define KVI_STORAGE_JOB_H
+
+#include "cluster/storage/storage.h"
+
+typedef struct kvi_storage_job {
+    kvi_list link;
+    kvi_os_job job;
+    kvi_storage *storage;
+    void (*run)(struct kvi_storage_job *job);
+    void (*back)(struct kvi_storage_job *job);
+} kvi_storage_job;
+
+void kvi_storage_job_begin(kvi_storage *s, kvi_storage_job *job, void (*run)(kvi_storage_job *),
+                           void (*back)(kvi_storage_job *));
+
+/** The two halves of kvi_storage_job_begin(), for a job that waits for an event. The storage is not
+ *  idle from the first call on. Any thread may make the second, once. */
+void kvi_storage_job_expect(kvi_storage *s, kvi_storage_job *job, void (*run)(kvi_storage_job *),
+                            void (*back)(kvi_storage_job *));
+void kvi_storage_job_submit(kvi_storage_job *job);
+
+#endif

@@ -1,0 +1,140 @@
+/*
+ * Scans: reads pages of entries in key order, on the executor. An iterator exists only during one
+ * job.
+ */
+#include "cluster/storage/job.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+typedef struct scan_job {
+    kvi_storage_job base;
+    kvi_store_scan *scan;
+} scan_job;
+
+static int append_piece(kvi_buf *out, kvi_slice piece)
+{
+    uint8_t len[KVI_VARINT64_MAX];
+    int err = kvi_buf_append(out, len, (size_t)(kvi_put_varint(len, piece.len) - len));
+
+    return err ? err : kvi_buf_append(out, piece.data, piece.len);
+}
+
+/* Appends an entry to the page. KVI_AGAIN: the page is full, and there is more. */
+static int append_entry(kvi_store_scan *c, kvi_slice key, kvi_slice value)
+{
+    size_t before = c->entries->len;
+    int err;
+
+    if (c->count == c->limit || (c->count > 0 && before + key.len + value.len > c->bytes_max)) {
+        c->more = true;
+        return KVI_AGAIN;
+    }
+    err = append_piece(c->entries, key);
+    if (!err)
+        err = append_piece(c->entries, value);
+    if (err)
+        c->entries->len = before;
+    else
+        c->count++;
+    return err;
+}
+
+static int fill(kvi_store_scan *c, kvi_lsm_iter *it)
+{
+    kvi_lsm_entry e;
+    int err = KV_OK;
+
+    while (!err && !(err = kvi_lsm_iter_next(it, &e)))
+        err = append_entry(c, e.key, e.value);
+    return err == KV_ENOTFOUND || err == KVI_AGAIN ? KV_OK : err;
+}
+
+static int visit_all(kvi_store_scan *c, kvi_lsm_iter *it)
+{
+    kvi_lsm_entry e;
+    int err = KV_OK;
+
+    while (!err && !(err = kvi_lsm_iter_next(it, &e))) {
+        kvi_slice skip_to = {NULL, 0};
+
+        err = c->visit(c, e.key, e.value, &skip_to);
+        if (!err && skip_to.len > 0)
+            err = kvi_lsm_iter_seek(it, skip_to);
+    }
+    return err == KV_ENOTFOUND || err == KVI_AGAIN ? KV_OK : err;
+}
+
+/* Fills the page with the entries that can be read. The iterator skips damaged entries, so it may
+ * return a version that is older than a lost one. Therefore each key is also read by itself, which
+ * fails if its newest version is lost. */
+static int fill_around(kvi_store_scan *c, kvi_lsm *lsm, const kvi_lsm_bounds *bounds,
+                       kvi_buf *value)
+{
+    kvi_lsm_iter *it;
+    kvi_lsm_entry e;
+    int err = kvi_lsm_iter_open_around(lsm, bounds, &it);
+
+    if (err)
+        return err;
+    kvi_buf_clear(c->entries);
+    c->count = 0;
+    c->holes = true;
+    while (!err && !(err = kvi_lsm_iter_next(it, &e))) {
+        err = kvi_storage_get(lsm, e.key, false, value);
+        if (!err)
+            err = append_entry(c, e.key, kvi_buf_slice(value));
+        else if (err == KV_ECORRUPT || err == KV_ENOTFOUND)
+            err = KV_OK;
+    }
+    kvi_lsm_iter_close(it);
+    return err == KV_ENOTFOUND || err == KVI_AGAIN ? KV_OK : err;
+}
+
+static void scan_run(kvi_storage_job *job)
+{
+    kvi_store_scan *c = KVI_CONTAINER_OF(job, scan_job, base)->scan;
+    kvi_lsm_bounds bounds = {c->from, c->to};
+    uint64_t seq = c->at ? c->at->seq : KVI_LSM_SEQ_LATEST;
+    kvi_lsm_iter *it;
+    kvi_buf value;
+
+    c->err = c->one_pass ? kvi_lsm_iter_open_one_pass(job->storage->lsm, &bounds, seq, &it)
+                         : kvi_lsm_iter_open(job->storage->lsm, &bounds, seq, &it);
+    if (!c->err) {
+        c->err = c->visit ? visit_all(c, it) : fill(c, it);
+        kvi_lsm_iter_close(it);
+    }
+    if (c->err != KV_ECORRUPT || !c->around)
+        return;
+    KVI_ASSERT(!c->at);
+    kvi_buf_init(&value, job->storage->env->mem);
+    c->err = fill_around(c, job->storage->lsm, &bounds, &value);
+    kvi_buf_deinit(&value);
+}
+
+static void scan_back(kvi_storage_job *job)
+{
+    scan_job *j = KVI_CONTAINER_OF(job, scan_job, base);
+    kvi_storage *s = job->storage;
+
+    kvi_list_push_back(&s->scans, &j->scan->link);
+    kvi_mem_free(s->env->mem, j);
+}
+
+void kvi_storage_scan(kvi_storage *s, kvi_store_scan *c)
+{
+    scan_job *j = s->closing ? NULL : kvi_mem_alloc(s->env->mem, sizeof *j);
+
+    KVI_ASSERT(c->limit > 0);
+    kvi_buf_clear(c->entries);
+    c->count = 0;
+    c->more = c->holes = false;
+    if (!j) {
+        c->err = s->closing ? KV_ECANCELED : KV_ENOMEM;
+        kvi_list_push_back(&s->scans, &c->link);
+        return;
+    }
+    j->scan = c;
+    kvi_storage_job_begin(s, &j->base, scan_run, scan_back);
+}

@@ -1,0 +1,105 @@
+/*
+ * Implements the storage requests of port/effects.h over the engine. A request completes at once if
+ * no disk access is needed. Otherwise it is a job of the executor. In both cases
+ * kvi_storage_complete() calls its `done`. The node's main loop calls that until nothing is left.
+ *
+ * 1. Writes go to the engine in the order of their requests. Those that wait at the same time form
+ *    a group, which is one write of the engine. While the engine stalls a write, the writes after
+ *    it wait, and nothing else does.
+ * 2. One sync runs at a time, for all requests that were made before it began. A request with seq 0
+ *    waits for none. Without a write-ahead log, a sync is a flush.
+ * 3. A job uses only its own data, and returns its result under a lock. Everything else belongs to
+ *    the owner thread.
+ * 4. No request is refused, because the modules limit their requests themselves. If there is no
+ *    memory for a job, the request fails with KV_ENOMEM.
+ */
+#ifndef KVI_STORAGE_STORAGE_H
+#define KVI_STORAGE_STORAGE_H
+
+#include "cluster/port/effects.h"
+#include "engine/lsm/lsm.h"
+
+#define KVI_STORAGE_RETRIES_MAX 1000000u /* of one write or sync; far more than are needed */
+#define KVI_STORAGE_GROUP_OPS   512u /* operations of a group, unless a single request has more */
+#define KVI_STORAGE_GROUP_BYTES (size_t)(128u << 10)
+
+typedef struct kvi_storage {
+    const kvi_os_env *env; /* borrowed, like lsm */
+    kvi_lsm *lsm;
+    bool logged;
+    void (*wake)(void *user); /* called when a job has returned; any thread */
+    void *user;
+    kvi_list reads, writes, syncs, scans; /* completed, so `done` is due */
+    /* Waiting writes in order. While `writing`, the first `grouped` ones are at the engine. The
+     * first `apart` ones go there one by one, because their group has failed. */
+    kvi_list write_queue;
+    uint32_t grouped;
+    uint32_t apart;
+    kvi_lsm_write write;
+    kvi_lsm_op *ops;
+    uint32_t ops_cap;
+    unsigned write_tries;
+    bool writing;
+    bool stalled;                          /* the write at the engine was stalled before */
+    uint64_t stalls, stall_ns, stalled_at; /* stalls, their total time, start of the last one */
+    kvi_lsm_waiter write_waiter;
+    kvi_list sync_queue; /* for the next sync */
+    kvi_list sync_now;   /* served by the sync that runs */
+    kvi_os_job sync_job;
+    kvi_lsm_waiter sync_waiter;
+    uint64_t sync_seq;
+    uint64_t synced_seq;           /* the highest one of the sync requests that have succeeded */
+    const kvi_store_sync *unnoted; /* a request that does not count for synced_seq */
+    unsigned sync_tries;
+    bool syncing;
+    kvi_store_ingest *ingest; /* in progress, or NULL */
+    kvi_lsm_waiter ingest_waiter;
+    bool ingest_ended; /* its `done` is due */
+    uint32_t jobs;     /* submitted, and not returned yet */
+    bool closing;      /* reads and scans that are requested from now on are canceled */
+    /* Results of other threads, guarded by `lock`. */
+    kvi_os_mutex lock;
+    kvi_list back;
+    bool write_back, sync_back, ingest_back;
+    int write_result, sync_result;
+    atomic_bool any_back; /* one of these results waits; the owner reads it without the lock */
+    /* Set when a job, or a request without `for_client`, has completed. The owner clears it. */
+    bool background_done;
+} kvi_storage;
+
+void kvi_storage_init(kvi_storage *s, const kvi_os_env *env, kvi_lsm *lsm, bool logged,
+                      void (*wake)(void *), void *user);
+/** Requires kvi_storage_idle(). */
+void kvi_storage_deinit(kvi_storage *s);
+
+void kvi_storage_read(kvi_storage *s, kvi_store_read *r);
+void kvi_storage_write(kvi_storage *s, kvi_store_write *w);
+void kvi_storage_sync(kvi_storage *s, kvi_store_sync *y);
+/** Like kvi_storage_sync(), but leaves synced_seq unchanged. One such request at a time. */
+void kvi_storage_sync_unnoted(kvi_storage *s, kvi_store_sync *y);
+void kvi_storage_scan(kvi_storage *s, kvi_store_scan *c);
+void kvi_storage_ingest(kvi_storage *s, kvi_store_ingest *g);
+
+/** Reads a physical key into out, on the calling thread. KV_ENOTFOUND; KVI_AGAIN: the read needs
+ *  the disk, and memory_only is set. */
+int kvi_storage_get(kvi_lsm *lsm, kvi_slice key, bool memory_only, kvi_buf *out) KVI_NODISCARD;
+
+/** Calls `done` of the completed requests, and of some that complete during the call. Returns true
+ *  if there were any. Called until it returns false. */
+bool kvi_storage_complete(kvi_storage *s);
+/** Starts the sync that is due, unless one is running. Called at the end of an iteration, so that
+ *  the sync covers all of its writes. */
+void kvi_storage_start_sync(kvi_storage *s);
+/** Returns true if one of the two functions above has something to do. */
+bool kvi_storage_ready(kvi_storage *s);
+/** Returns true if every request has completed. */
+bool kvi_storage_idle(const kvi_storage *s);
+
+/* write.c, for storage.c */
+
+/** Passes waiting writes to the engine until it stalls one. */
+void kvi_storage_write_next(kvi_storage *s);
+/** Handles the engine's decision about a stalled write. */
+void kvi_storage_write_decided(kvi_storage *s, int result);
+
+#endif

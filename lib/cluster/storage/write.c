@@ -1,0 +1,157 @@
+/*
+ * The node's writes; see storage.h, 1. A group of requests is one write of the engine: it takes the
+ * engine's lock once, makes one log record and is published once.
+ */
+#include "cluster/storage/storage.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+KVI_NOINLINE static int grow_ops(kvi_storage *s, uint32_t count)
+{
+    kvi_lsm_op *grown = kvi_mem_resize(s->env->mem, s->ops, count * sizeof *grown);
+
+    if (!grown)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %u operations of a write",
+                             (unsigned)count);
+    s->ops = grown;
+    s->ops_cap = count;
+    return KV_OK;
+}
+
+/** Converts the puts of w. Returns the bytes of their keys and values. */
+static size_t ops_set(kvi_lsm_op *op, const kvi_store_write *w)
+{
+    size_t sum = 0;
+
+    for (const kvi_store_put *p = w->puts, *end = p + w->count; p < end; p++) {
+        enum kvi_kind kind = !p->remove          ? KVI_KIND_PUT
+                             : p->value.len == 0 ? KVI_KIND_DELETE
+                                                 : KVI_KIND_DELETE_RANGE;
+
+        *op++ = (kvi_lsm_op){kind, p->key, p->value, 0};
+        sum += p->key.len + p->value.len;
+    }
+    return sum;
+}
+
+/** Makes one write of the engine from the first waiting request and as many of the following ones
+ *  as the limits of a group allow. KV_ENOMEM: there is no memory for the first one. */
+static int group_fill(kvi_storage *s)
+{
+    uint32_t count = 0, grouped = 0;
+    bool needed = true;
+    size_t bytes = 0;
+    int err = KV_OK;
+
+    KVI_LIST_EACH(l, &s->write_queue) {
+        const kvi_store_write *w = KVI_CONTAINER_OF(l, kvi_store_write, link);
+
+        KVI_ASSERT(w->count > 0);
+        if (grouped > 0 && (s->apart > 0 || count + w->count > KVI_STORAGE_GROUP_OPS))
+            break;
+        if (count + w->count > s->ops_cap && (err = grow_ops(s, count + w->count)) != KV_OK)
+            break;
+        bytes += ops_set(s->ops + count, w);
+        if (bytes > KVI_STORAGE_GROUP_BYTES && grouped > 0)
+            break;
+        count += w->count;
+        needed &= w->needed;
+        grouped++;
+    }
+    s->write = (kvi_lsm_write){.ops = s->ops, .count = count, .needed = needed, .merged = true};
+    s->stalled = false;
+    s->grouped = grouped > 0 ? grouped : 1;
+    return grouped > 0 ? KV_OK : err;
+}
+
+/** Completes the requests of the engine's write. If a group has failed and nothing was written, its
+ *  requests are tried again one by one, so that only those at fault fail. */
+static void write_end(kvi_storage *s, int err)
+{
+    uint64_t seq = s->write.last_seq - s->write.count;
+
+    KVI_ASSERT(s->writing && s->grouped > 0);
+    s->writing = false;
+    if (err && err != KV_EIO && s->grouped > 1) {
+        s->apart = s->grouped;
+        return;
+    }
+    for (; s->grouped > 0; s->grouped--) {
+        kvi_store_write *w = KVI_LIST_FIRST(&s->write_queue, kvi_store_write, link);
+
+        seq += w->count;
+        kvi_list_remove(&w->link);
+        w->err = err;
+        w->seq = err ? 0 : seq;
+        kvi_list_push_back(&s->writes, &w->link);
+        s->apart -= s->apart > 0;
+    }
+}
+
+static void write_wake(kvi_lsm_waiter *self, int result)
+{
+    kvi_storage *s = KVI_CONTAINER_OF(self, kvi_storage, write_waiter);
+
+    kvi_os_mutex_lock(&s->lock);
+    s->write_back = true;
+    s->any_back = true;
+    s->write_result = result;
+    s->wake(s->user);
+    kvi_os_mutex_unlock(&s->lock);
+}
+
+/** Passes the group to the engine until it is decided or stalled. */
+static void write_try(kvi_storage *s)
+{
+    int r;
+
+    do {
+        kvi_list_init(&s->write_waiter.link);
+        s->write_waiter.wake = write_wake;
+        s->write.waiter = &s->write_waiter;
+        r = kvi_lsm_write_ops(s->lsm, &s->write);
+        KVI_ASSERT(r != KVI_STALE); /* the write has no guard */
+    } while (r == KVI_AGAIN && ++s->write_tries < KVI_STORAGE_RETRIES_MAX);
+    if (r == KVI_PENDING) {
+        s->stalled_at = kvi_os_mono_ns(s->env->clock);
+        return;
+    }
+    write_end(s, r == KVI_AGAIN ? KV_EBUSY : r);
+}
+
+void kvi_storage_write_next(kvi_storage *s)
+{
+    while (!s->writing && !kvi_list_empty(&s->write_queue)) {
+        int err = group_fill(s);
+
+        s->writing = true;
+        s->write_tries = 0;
+        if (!err && kvi_lsm_is_broken(s->lsm)) /* checked first, so nothing of it can be logged */
+            err = kvi_error_set(KV_EUNAVAILABLE,
+                                "this node's store accepts no more writes after an error");
+        if (err)
+            write_end(s, err);
+        else
+            write_try(s);
+    }
+}
+
+void kvi_storage_write(kvi_storage *s, kvi_store_write *w)
+{
+    kvi_list_push_back(&s->write_queue, &w->link);
+}
+
+void kvi_storage_write_decided(kvi_storage *s, int result)
+{
+    KVI_ASSERT(s->writing);
+    if (result == KVI_LEAD) {
+        write_try(s);
+    } else if (result == KVI_AGAIN) {
+        s->stalls += !s->stalled;
+        s->stalled = true;
+        s->stall_ns += kvi_os_mono_ns(s->env->clock) - s->stalled_at;
+        write_try(s);
+    } else {
+        write_end(s, result < 0 ? kvi_lsm_restore_failure_detail(s->lsm, result) : result);
+    }
+}

@@ -1,0 +1,83 @@
+/*
+ * A bundle: the writes of one key that this node proposes as one version (strong.h, 21). The
+ * addition whose turn it is *leads* it, and its job sends all messages. The other *members* stay in
+ * the queue of the key. decide.c applies the writes, and answers them.
+ *
+ * 1. Members join only while no proposal of the bundle is pending. Otherwise an earlier proposal
+ *    could be found in the history, and a newcomer would be acknowledged without effect.
+ * 2. While a proposal is pending, no member returns to the queue, because it would be applied
+ *    twice. It ends with the bundle, or alone as uncertain. Later proposals then leave it out (10).
+ * 3. Each proposal may have another base, and so other answers. They are kept for each proposal.
+ *    The counter in the history tells which one has taken effect.
+ * 4. A member that is canceled or times out ends no other one. If it leads, its job goes on with
+ *    the request of another member.
+ * 5. Members join in the order of the queue. The first write that cannot join ends the bundle, so
+ *    no write overtakes another one.
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_STRONG_BUNDLE_H
+#define KVI_STRONG_BUNDLE_H
+
+#include "cluster/strong/impl.h"
+
+#define KVI_STRONG_BUNDLE_MAX    512u /* members */
+#define KVI_STRONG_PROPOSALS_MAX 32u  /* the latest proposals, whose answers are kept (3) */
+
+/** What one proposal means for one member. */
+typedef struct kvi_strong_verdict {
+    uint64_t counter; /* of the proposal, after it was sent */
+    int64_t sum;      /* of an addition */
+    const char *why;  /* the error detail of a refusal */
+    int outcome;
+    bool last; /* the version is that of this write */
+} kvi_strong_verdict;
+
+typedef struct kvi_strong_seat {
+    kvi_strong *member; /* NULL: it has ended */
+    kvi_strong_verdict verdict;
+} kvi_strong_seat;
+
+typedef struct kvi_strong_bundle {
+    kvi_strong *leader;
+    kvi_buf seats; /* kvi_strong_seat[], in the order in which the writes are applied */
+    kvi_buf sent;  /* for each pending proposal, a kvi_strong_verdict for each seat */
+    kvi_buf value; /* of the new version; a member's request may end before the proposal */
+} kvi_strong_bundle;
+
+static inline bool kvi_strong_leads(const kvi_strong *s)
+{
+    return s->bundled && s->bundle->leader == s;
+}
+
+static inline size_t kvi_strong_bundle_count(const kvi_strong_bundle *b)
+{
+    return b->seats.len / sizeof(kvi_strong_seat);
+}
+
+/** The seat moves when a member joins. */
+static inline kvi_strong_seat *kvi_strong_bundle_seat(const kvi_strong_bundle *b, size_t i)
+{
+    return (kvi_strong_seat *)(void *)b->seats.data + i;
+}
+
+/** Makes s the only member of its bundle. No proposal is pending. KV_ENOMEM. */
+int kvi_strong_bundle_begin(kvi_strong *s) KVI_NODISCARD;
+/** Lets the writes join that wait after the leader s (1, 5). Without memory, fewer do. */
+void kvi_strong_bundle_gather(kvi_strong *s);
+/** Makes space for the verdicts of the next proposal. KV_ENOMEM. */
+int kvi_strong_bundle_reserve(kvi_strong_bundle *b) KVI_NODISCARD;
+/** Takes note that the leader s sends the version that the verdicts belong to. */
+void kvi_strong_bundle_sent(kvi_strong *s);
+/** Restores the verdicts of the proposal with this counter. Returns false if they are not kept. */
+bool kvi_strong_bundle_recall(kvi_strong_bundle *b, uint64_t counter) KVI_NODISCARD;
+/** Takes a member other than the leader out of the bundle and the queue. The caller ends its
+ *  request. */
+void kvi_strong_bundle_dismiss(kvi_strong *member);
+/** For a leader whose request has to end. Returns true if another member has exchanged requests
+ *  with it (4). */
+bool kvi_strong_bundle_pass_lead(kvi_strong *s);
+/** For a member whose job ends. If it leads, the members that are left wait for their turn. */
+void kvi_strong_bundle_leave(kvi_strong *s);
+
+#endif

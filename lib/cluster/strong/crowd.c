@@ -1,0 +1,90 @@
+/*
+ * Many distant proposers of one key: rules 14 and 17 of strong.h.
+ *
+ * A proposer needs one round trip between its promises and its proposal. Over distance, no pause
+ * within the time-out makes it likely that none of a crowd sends a higher ballot meanwhile. So the
+ * ballots have levels. All proposers that have lost in one level bid in the next one, each with a
+ * rank that does not rise while it waits. Few bids then exceed all earlier ones, and the highest is
+ * left alone until the next level begins.
+ *
+ * A request that does not know of the crowd still interrupts it. So the writes that have to learn
+ * their outcome also ask the voters for a guard. Voters of older versions have only the levels.
+ */
+#include "cluster/strong/impl.h"
+
+#define RANKS         UINT64_C(256) /* random ones, in each class */
+#define CLASSES       4u /* by age; the last is for writes that must learn their outcome now */
+#define LEVEL         (RANKS * CLASSES)
+#define CLASS_ROUNDS  8u  /* the age of one class */
+#define PAUSE_ROUNDS  2u  /* at least, so that the winner of a level can finish */
+#define LEARN_ROUNDS  14u /* three levels and a read */
+#define MEMORY_ROUNDS 16u /* for how long the next request of this node expects the crowd */
+
+/* Returns the longest round trip to a voter that can be reached. */
+static uint64_t distance_ns(const kvi_strong *s)
+{
+    const kvi_cluster *c = s->job.cluster;
+    uint64_t longest = 0;
+
+    for (unsigned i = 0; i < s->voters.count; i++)
+        if (s->voters.nodes[i] != c->self && kvi_node_reachable(c, s->voters.nodes[i]))
+            longest = kvi_max_u64(longest, c->round_trip_ns(c->user, s->voters.nodes[i]));
+    return longest;
+}
+
+uint64_t kvi_strong_crowd_meet(kvi_strong *s)
+{
+    uint64_t round_ns = s->request && s->turn ? distance_ns(s) : 0;
+
+    if (round_ns < KVI_STRONG_FAR_NS)
+        return 0;
+    s->crowd_ns = round_ns = kvi_max_u64(round_ns, s->quorum_ns);
+    s->turn->crowd_ns = round_ns;
+    s->turn->crowd_until_ns = kvi_strong_now(s) + MEMORY_ROUNDS * round_ns;
+    return PAUSE_ROUNDS * round_ns + kvi_rng_below(&s->job.cluster->rng, round_ns);
+}
+
+void kvi_strong_crowd_guard(kvi_strong *s)
+{
+    const kvi_cluster *c = s->job.cluster;
+    uint64_t round_ns = s->first ? distance_ns(s) : 0;
+
+    s->guard_ms = 0;
+    if (round_ns < KVI_STRONG_FAR_NS)
+        return;
+    round_ns = kvi_max_u64(round_ns, s->quorum_ns);
+    s->guard_ms = (uint32_t)(kvi_min_u64(round_ns + round_ns / 2, KVI_GUARD_MAX_NS) / KVI_MS_NS);
+    if (s->rank == 0) /* the earliest deadline goes first */
+        s->rank = (c->wall_ms > 0 ? (uint64_t)c->wall_ms : 1) +
+                  (s->deadline_ns - kvi_min_u64(c->now_ns, s->deadline_ns)) / KVI_MS_NS;
+}
+
+bool kvi_strong_crowd_hurries(kvi_strong *s)
+{
+    s->hurried = s->state == KVI_STRONG_PREPARING && s->guard_ms > 0 && !s->hurried;
+    return s->hurried;
+}
+
+void kvi_strong_crowd_expect(kvi_strong *s)
+{
+    if (s->crowd_ns || !s->request || !s->turn || kvi_strong_now(s) >= s->turn->crowd_until_ns)
+        return;
+    s->crowd_ns = s->turn->crowd_ns;
+    s->reads_first = s->reads >= KVI_STRONG_READS;
+}
+
+bool kvi_strong_crowd_is_late(const kvi_strong *s)
+{
+    return s->crowd_ns && kvi_strong_now(s) + LEARN_ROUNDS * s->crowd_ns >= s->deadline_ns;
+}
+
+uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter)
+{
+    uint64_t age = (kvi_strong_now(s) - s->since_ns) / (CLASS_ROUNDS * s->crowd_ns);
+    uint64_t class =
+        s->first && kvi_strong_crowd_is_late(s) ? CLASSES - 1 : kvi_min_u64(age, CLASSES - 2);
+
+    /* The ballot, and the one that is promised with its version, stay within the level. */
+    return (counter / LEVEL + 1) * LEVEL + class * RANKS +
+           kvi_rng_below(&s->job.cluster->rng, RANKS - 2);
+}

@@ -1,0 +1,67 @@
+/*
+ * The voters of a register: the primaries of its key, without fallback replicas.
+ *
+ * 1. While a plan moves partitions, the old and the new primaries are two groups, and a decision
+ *    needs a majority of each. So whatever was decided before, during or after a plan, any later
+ *    majority has a voter that knows of it (rebalance/incoming.h).
+ * 2. Voters that were declared lost do not count, as far as that leaves too few for a majority.
+ *    What only they had accepted is lost.
+ *
+ * 3. Voters that were restored from a backup may have forgotten their votes. Their answers count
+ *    only if all voters have answered, because then one of them knows what was decided.
+ *
+ * Pure lookups in the ring.
+ */
+#ifndef KVI_STRONG_ELECTORATE_H
+#define KVI_STRONG_ELECTORATE_H
+
+#include "cluster/paxos/proposer.h"
+#include "cluster/port/cluster.h"
+
+typedef struct kvi_electorate {
+    uint64_t epoch;                       /* of the ring document; 0: none */
+    uint64_t nodes[KVI_RING_HOLDERS_MAX]; /* those after `count` are not initialized */
+    unsigned count;
+    kvi_paxos_group groups[KVI_PAXOS_GROUPS]; /* bits by the order of `nodes` */
+    unsigned living[KVI_PAXOS_GROUPS];        /* members of each group that are not lost */
+} kvi_electorate;
+
+/** Makes e empty: it has no ring document and no voters. */
+static inline void kvi_electorate_init(kvi_electorate *e)
+{
+    e->epoch = 0;
+    e->count = 0;
+    memset(e->groups, 0, sizeof e->groups);
+    memset(e->living, 0, sizeof e->living);
+}
+
+/** Finds the voters of a token. KV_ENOENT: the ring document known here lacks the keyspace. There
+ *  is a ring. */
+int kvi_electorate_find(const kvi_cluster *cluster, uint32_t space, uint64_t token,
+                        kvi_electorate *out) KVI_NODISCARD;
+
+/** Makes all voters that are not lost a quorum, instead of a majority. */
+void kvi_electorate_need_all(kvi_electorate *e);
+
+/** Returns true if the voters and their groups are the same. */
+bool kvi_electorate_equal(const kvi_electorate *a, const kvi_electorate *b);
+
+/** Returns true if they have a group in common, so that a quorum of one overlaps each quorum of the
+ *  other. */
+bool kvi_electorate_overlap(const kvi_electorate *a, const kvi_electorate *b);
+
+/** Returns true if these voters are a quorum. */
+static inline bool kvi_electorate_is_quorum(const kvi_electorate *e, uint32_t voters)
+{
+    return kvi_paxos_is_quorum(e->groups, voters);
+}
+
+/** Returns the other voters of the groups in which these voters are no quorum. */
+uint32_t kvi_electorate_wanted(const kvi_electorate *e, uint32_t voters);
+
+static inline uint32_t kvi_electorate_all(const kvi_electorate *e)
+{
+    return (UINT32_C(1) << e->count) - 1;
+}
+
+#endif

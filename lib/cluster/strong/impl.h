@@ -1,0 +1,325 @@
+/*
+ * The job of a request to a strong keyspace, shared by the files of this folder. Numbers in
+ * parentheses refer to the rules in strong.h.
+ *
+ *   strong.c   the job: its states and its attempts
+ *   propose.c  proposals, and what follows from the answers of the voters
+ *   crowd.c    the ballots, pauses and guards of many distant proposers of one key
+ *   overload.c what a request gives up when it is late
+ *   round.c    the messages of a round
+ *   decide.c   what a request does with the version that it finds, and its result
+ *   bundle.c   the writes that an addition proposes with its own
+ *   keys.c     the queue of each key, and what this node remembers of its last write
+ */
+#ifndef KVI_STRONG_IMPL_H
+#define KVI_STRONG_IMPL_H
+
+#include "cluster/jobs/context.h"
+#include "cluster/jobs/peer.h"
+#include "cluster/jobs/preflist.h"
+#include "cluster/replica/key.h"
+#include "cluster/strong/electorate.h"
+#include "cluster/strong/strong.h"
+#include "system/base/arena.h"
+
+enum kvi_strong_state {
+    KVI_STRONG_WAITING, /* for the ring, for its turn, or for a pause to end */
+    KVI_STRONG_READING,
+    KVI_STRONG_PREPARING,
+    KVI_STRONG_ACCEPTING,
+    KVI_STRONG_LINGERING, /* a refresh is decided, and waits for the other replicas */
+    KVI_STRONG_ENDING
+};
+
+/** A voter in the current round. */
+typedef struct kvi_strong_voter {
+    uint64_t asked_ns;
+    kvi_latency *latency; /* for this kind of round; NULL: not looked up yet */
+    kvi_retry resend;
+} kvi_strong_voter;
+
+/** What this node remembers of a key that it has written, and the queue of its writes. */
+typedef struct kvi_strong_key {
+    kvi_list recent; /* in kvi_strong_proposer.idle while the key is idle */
+    uint64_t hash;
+    uint32_t space;
+    kvi_buf key;
+    struct kvi_strong *writer; /* whose turn it is; NULL: the key is idle */
+    kvi_list waiting;          /* kvi_strong, in order */
+    uint64_t epoch;            /* of the ring in which `promised` was given; 0: nothing is known */
+    kvi_paxos_ballot promised; /* for the next write */
+    kvi_buf version;           /* the decided version, without its value unless `complete` */
+    uint64_t round;            /* the id of the job in the round that has decided it */
+    uint64_t round_ns;         /* when that round began */
+    uint32_t accepted;         /* of the writer: the voters that have accepted it … */
+    uint8_t durability;        /* … and what they have reached */
+    bool complete;             /* `version` is all that an addition needs */
+    uint64_t crowd_ns;         /* that of the last request that has met a crowd (14) … */
+    uint64_t crowd_until_ns;   /* … and until when the next one expects it */
+} kvi_strong_key;
+
+typedef struct kvi_strong {
+    kvi_job job;
+    kvi_strong_proposer *proposer;
+    enum kvi_strong_state state;
+    kvi_request *request; /* NULL: answered, or a refresh */
+    kvi_refresh *refresh; /* NULL: ended, or a request */
+    uint64_t deadline_ns, resume_ns;
+    uint64_t since_ns;   /* when the oldest of the requests began that this one will answer */
+    uint64_t reserve_ns; /* when the time begins that is reserved for learning the outcome (6) */
+    uint32_t space;
+    uint64_t token;
+    kvi_slice key;        /* in `bytes` */
+    uint64_t writer;      /* in its ballots and in the dot of its write (11) */
+    int64_t expired_ms;   /* the time that it tells the voters (5); 0: none */
+    uint64_t restarts;    /* kvi_cluster.restarts when the attempt began */
+    uint64_t begun;       /* the first id of the job */
+    unsigned tries;       /* interruptions so far */
+    bool reads_first;     /* the attempt begins with one round of reads (4) */
+    uint64_t quorum_ns;   /* how long the last quorum took that answered without a resend */
+    uint64_t crowd_ns;    /* the time of a round in a crowd (14); 0: it is in none */
+    uint64_t rank;        /* of its guards (17); 0: it has asked for none yet */
+    uint32_t guard_ms;    /* for how long the current attempt asks for a guard; 0: it does not */
+    bool hurried;         /* the current attempt has followed a refusal without a pause (17) */
+    bool queued;          /* a link of this node has had a long queue since it began (16) */
+    bool completes;       /* it counts in kvi_strong_proposer.completing */
+    uint64_t large_epoch; /* the ring in which it counts as a large write (18); 0: it does not */
+
+    kvi_strong_key *turn; /* NULL: none yet, or it need not propose anything */
+    kvi_list waits;       /* in kvi_strong_key.waiting */
+
+    uint64_t round_ns;   /* when the round began */
+    uint64_t late_ns;    /* when it stops to wait for the last voters; KVI_NEVER: no majority yet */
+    uint32_t asked;      /* the voters of the current round, a bit for each */
+    uint32_t answered;   /* those of them that have answered */
+    uint64_t ask_all_ns; /* when the other voters are asked, too */
+    uint64_t removed;    /* the highest that the votes of this round tell (replica/removals.h) */
+    uint32_t unreadable; /* voters that have lost the register; a bit for each */
+    uint32_t no_space;   /* voters of the current round whose disk is full */
+    uint32_t erring;     /* voters of the current round that have a fault instead of a vote */
+    bool insists;        /* it has asked full disks to use their reserve (13, 15) */
+    bool left_behind;    /* a voter has refused the version of the current attempt (24) */
+    uint32_t outbid;     /* voters that have refused the promise of the current attempt (24) */
+    uint32_t restored;   /* voters whose answers do not count (8) */
+    bool whole;          /* all voters are needed, because of these */
+    uint32_t accepted;   /* voters that have accepted the current proposal */
+    uint8_t durability;  /* the least that one of these has reached */
+
+    /* READING: the highest accepted ballot, the voters that have it, and its version. */
+    unsigned reads;
+    unsigned full; /* the index of the voter that is asked for its version */
+    kvi_paxos_ballot top;
+    uint32_t agreed, heard;
+    kvi_buf version;
+
+    /* The own write. `first` is the counter of the first ballot that it was proposed with, or 0 if
+     * none is pending. */
+    uint64_t first;
+    uint64_t last;        /* that of the last proposal since then */
+    uint64_t first_epoch; /* of the ring in which it was first proposed */
+    /* The result after the current proposal is decided: */
+    int outcome;
+    const char *why; /* error detail */
+    bool own;        /* the current proposal is the own write */
+    bool replaced;   /* another write of this node has replaced the own one at once */
+    bool adds;       /* the job has begun as an addition, so it writes by a bundle (21) */
+    bool yielded;    /* it has let other requests enter the queue before its first attempt */
+    bool bundled;    /* it leads a bundle, or is a member of one */
+
+    /* The fields from here on are large, and are not zeroed. */
+    kvi_electorate voters;
+    struct kvi_strong_bundle *bundle; /* set with `bundled`; the leader owns it */
+    size_t seat;                      /* its index there */
+    kvi_electorate proposed;          /* to whom the own write was proposed; set with `first` */
+    kvi_paxos_proposer paxos;
+    kvi_strong_voter voter[KVI_RING_HOLDERS_MAX]; /* one for each of `voters`, from a round on */
+    /* The version that the request decides on. In ACCEPTING it is paxos.value, decoded. Its value
+     * borrows from the request, `version` or paxos.value. */
+    kvi_object object;
+    kvi_object_room room; /* of `object` */
+    kvi_arena arena;      /* for the blocks of a proposal */
+    KVI_ARENA_REGION(region, 1536);
+    uint8_t bytes[]; /* KVI_KEY_HEAD_MAX to make a physical key in place, then the key */
+} kvi_strong;
+
+/** Logs a step of the request (port/story.h). */
+#define KVI_STRONG_STORY(s, ...) KVI_STORY((s)->job.cluster, kvi_strong_subject, s, 0, __VA_ARGS__)
+
+static inline kvi_story_subject kvi_strong_subject(const void *strong)
+{
+    const kvi_strong *s = strong;
+    /* Without a ring, the requests of all keyspaces wait here. */
+    const char *role = s->job.cluster->ring ? "proposer" : "origin";
+
+    return kvi_job_subject(&s->job, role, s->space, s->key);
+}
+
+/* --- propose.c -------------------------------------------------------------------------------- */
+
+/** Does what the proposer has to do next. */
+void kvi_strong_advance(kvi_strong *s, enum kvi_paxos_next next);
+/** Takes the vote of voter i. */
+void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a);
+/** Starts again with all voters if only some have no quorum without those that were restored. */
+void kvi_strong_need_all(kvi_strong *s);
+/** Ends a round that is lost: some voters knew another ballot, and the others have answered, are
+ *  late, or cannot be reached. */
+void kvi_strong_end_lost_round(kvi_strong *s);
+/** Regains the register of this node, if that is what the refresh is for: once all other voters
+ *  have promised, they know whatever this one has lost, so it counts as if it had promised, too.
+ *  Its ballots are above all that it can have promised before. */
+void kvi_strong_regain(kvi_strong *s);
+
+/* --- crowd.c ---------------------------------------------------------------------------------- */
+
+/** For a request that was interrupted again. Returns its pause if it is now in a crowd (14); 0: its
+ *  voters are near. */
+uint64_t kvi_strong_crowd_meet(kvi_strong *s);
+/** Before a round of promises. Decides whether it asks for a guard (17). */
+void kvi_strong_crowd_guard(kvi_strong *s);
+/** For a request that was interrupted. Returns true if it is to ask for promises again at once,
+ *  because it may have the guard. */
+bool kvi_strong_crowd_hurries(kvi_strong *s);
+/** Puts a request into the crowd that an earlier one of this node has met lately. */
+void kvi_strong_crowd_expect(kvi_strong *s);
+/** Returns true if s is in a crowd, and needs the rest of its time to learn an outcome. */
+bool kvi_strong_crowd_is_late(const kvi_strong *s);
+/** Returns the counter that the next ballot exceeds. counter: the highest that s knows. */
+uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter);
+
+/* --- overload.c ------------------------------------------------------------------------------- */
+
+/** Returns KV_EBUSY or KV_EUNAVAILABLE if s is a write that is too late to be proposed (6). */
+int kvi_strong_check_time(const kvi_strong *s) KVI_NODISCARD;
+/** Before an attempt. Returns KV_EBUSY if s is a get that has to propose a version, and too many
+ *  others do so (16). */
+int kvi_strong_check_get(kvi_strong *s) KVI_NODISCARD;
+/** After a round of promises. Returns KV_EBUSY if s has proposed nothing yet, and the queues leave
+ *  too little time to learn the outcome of a proposal (16). */
+int kvi_strong_check_queue(kvi_strong *s) KVI_NODISCARD;
+/** Returns when a request that has just been admitted may begin (19). */
+uint64_t kvi_strong_start_ns(kvi_strong *s);
+/** Takes note that s sends its own write. */
+void kvi_strong_count_proposal(kvi_strong *s);
+/** Removes s from the counts of its proposer. */
+void kvi_strong_count_end(kvi_strong *s);
+/** Keeps the round that a new ring interrupts out of the time that the lane of s measures. */
+void kvi_strong_excuse_round(kvi_strong *s);
+/** Makes s wait, and returns true, while the link to one of its voters is jammed (22). */
+bool kvi_strong_awaits_jammed(kvi_strong *s);
+/** Makes s wait or end, and returns true, if it has to leave the links to the writes of an
+ *  earlier ring (18). */
+bool kvi_strong_gives_way(kvi_strong *s);
+/** Returns true if s is such a write, and sends its version only to a quorum at first. */
+bool kvi_strong_spares_links(const kvi_strong *s);
+/** At the time-out. Returns KV_EBUSY if s has sent no write, and load explains the delay (16). */
+int kvi_strong_check_overload(const kvi_strong *s) KVI_NODISCARD;
+
+/* --- round.c ---------------------------------------------------------------------------------- */
+
+static inline uint64_t kvi_strong_now(const kvi_strong *s)
+{
+    return s->job.cluster->now_ns;
+}
+
+static inline bool kvi_strong_has_answered(const kvi_strong *s, unsigned voter)
+{
+    return s->answered >> voter & 1;
+}
+
+static inline bool kvi_strong_regains(const kvi_strong *s)
+{
+    return s->refresh && s->refresh->regains;
+}
+
+/** Returns true if s sends its proposal to the other voters only after this node's vote (23). */
+static inline bool kvi_strong_proposes_here_first(const kvi_strong *s)
+{
+    return s->state == KVI_STRONG_ACCEPTING && s->refresh && s->refresh->patient &&
+           s->paxos.value.len >= KVI_STRONG_LONG_BYTES;
+}
+
+/** Returns true for a request that writes a value: a put or an addition. */
+static inline bool kvi_strong_puts(const kvi_strong *s)
+{
+    return s->request &&
+           (s->request->call == KVI_REQUEST_PUT || s->request->call == KVI_REQUEST_ADD);
+}
+
+static inline bool kvi_strong_wants_current(const kvi_strong *s)
+{
+    return s->request->flags & KV_RETURN_CURRENT;
+}
+
+/** Returns the time to live of such a request; 0: none. The keyspace may have been dropped since
+ *  the request began. */
+static inline uint64_t kvi_strong_ttl_ms(const kvi_strong *s)
+{
+    const kvi_ring_space *space = kvi_ring_space_of(s->job.cluster->ring, s->space);
+    uint64_t ttl_ms = s->request->ttl_ms || !space ? s->request->ttl_ms : space->policy.ttl_ms;
+
+    return ttl_ms == KV_TTL_NONE ? 0 : ttl_ms;
+}
+
+/** Begins a round, in which each voter is asked once more. */
+void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state);
+/** Begins a round of reads. */
+void kvi_strong_begin_read(kvi_strong *s);
+/** Sends the messages that are due, and returns when the next one is. */
+uint64_t kvi_strong_ask_due(kvi_strong *s);
+/** Returns how long a round of promises takes, unless a voter is late. */
+uint64_t kvi_strong_votes_ns(const kvi_strong *s);
+/** Records how long voter i has taken for its answer. */
+void kvi_strong_note_latency(kvi_strong *s, unsigned i);
+/** Takes the accepted version of a voter, given as its bit. KV_ENOMEM. */
+int kvi_strong_take_read(kvi_strong *s, uint32_t bit, const kvi_paxos_answer *answer) KVI_NODISCARD;
+/** Notes that voter i has answered. As soon as a majority has, the others get as long again. So a
+ *  replica that hangs delays no request until it is suspected. */
+void kvi_strong_hear(kvi_strong *s, unsigned i);
+/** Returns true if every voter has answered that can be reached now. Voters that have lost the
+ *  register answer only after it was decided. */
+bool kvi_strong_heard_all(const kvi_strong *s);
+
+/* --- decide.c --------------------------------------------------------------------------------- */
+
+/** Checks the options of a request. KV_EINVAL. */
+int kvi_strong_check(const kvi_request *request) KVI_NODISCARD;
+
+enum kvi_strong_next {
+    KVI_STRONG_ANSWER, /* with s->outcome */
+    KVI_STRONG_WRITE,  /* propose `o`, which has a new version */
+    KVI_STRONG_CONFIRM /* propose `o` as it is, then answer with s->outcome */
+};
+
+/** Decides what the request does with the version in o, which is empty if there is none. settled: a
+ *  majority has accepted it. counter: of the ballot for a new version. Sets s->outcome. Returns
+ *  enum kvi_strong_next, or an error code. */
+int kvi_strong_decide(kvi_strong *s, kvi_object *o, bool settled, uint64_t counter) KVI_NODISCARD;
+/** Ends the request with s->outcome, or each member of its bundle with its verdict. The answer
+ *  shows s->object. encoded: its bytes, which only a get and KV_RETURN_CURRENT need. */
+void kvi_strong_answer(kvi_strong *s, kvi_slice encoded);
+/** Ends the request or refresh with err, which is this thread's last error. So it does with the
+ *  members of a pending proposal. */
+void kvi_strong_fail(kvi_strong *s, int err);
+
+/* --- keys.c ----------------------------------------------------------------------------------- */
+
+/** Enters the queue of the key. KV_OK: it is the turn of s. KVI_PENDING: it waits. KV_ENOMEM. */
+int kvi_strong_enter(kvi_strong *s) KVI_NODISCARD;
+/** Leaves the queue. The next request is woken. */
+void kvi_strong_leave(kvi_strong *s);
+/** Takes what is known of the key since the last write: the ballot that is promised, and the
+ *  version, which may lack its value. Returns false if nothing is known, or too little for an
+ *  addition. */
+bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o);
+/** Returns true if the version that is known of the key was proposed after s had begun. */
+bool kvi_strong_is_fresh(const kvi_strong *s);
+/** Wakes the unconditional writes that wait and began before s, which is one that has taken effect.
+ *  It has replaced them at once. */
+void kvi_strong_replace_waiting(const kvi_strong *s);
+/** Remembers that this version was decided with this ballot, in the current round of s. */
+void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_object *o);
+/** Returns true for a put or delete without a condition. */
+bool kvi_strong_is_blind(const kvi_strong *s);
+
+#endif

@@ -1,0 +1,304 @@
+/*
+ * The rounds of messages of a request to a strong keyspace: which voters are asked, and when again;
+ * see strong.h.
+ */
+#include "cluster/jobs/nearest.h"
+#include "cluster/replica/vote.h"
+#include "cluster/strong/impl.h"
+#include "system/base/error.h"
+
+static const kvi_backoff RESEND = {.first_ns = KVI_REQUEST_RESEND_NS,
+                                   .max_ns = KVI_STRONG_RESEND_MAX_NS};
+
+static const char *const questions[] = {[KVI_WIRE_REGISTER_READ] = "for its version",
+                                        [KVI_WIRE_REGISTER_PREPARE] = "for a promise",
+                                        [KVI_WIRE_REGISTER_ACCEPT] = "to accept the version"};
+
+/* Returns true if the end of s may need the value that a read finds. A put or delete looks only at
+ * the history and the expiry. In a crowd, their values would fill the links of the voters (4). */
+static bool reads_value(const kvi_strong *s)
+{
+    if (!s->request)
+        return s->refresh && s->refresh->moves;
+    return s->request->call == KVI_REQUEST_GET || s->adds || kvi_strong_wants_current(s);
+}
+
+/* Asks a voter for its vote in the current round. */
+static void ask(kvi_strong *s, unsigned i)
+{
+    kvi_jobs *jobs = s->job.jobs;
+    kvi_strong_voter *voter = &s->voter[i];
+    uint64_t node = s->voters.nodes[i];
+    kvi_wire_message m; /* the other kinds are longer, and no reader looks at their bytes */
+    kvi_wire_register *r = &m.u.reg;
+
+    m.kind = KVI_WIRE_REGISTER;
+    *r = (kvi_wire_register){.id = s->job.id,
+                             .epoch = s->voters.epoch,
+                             .space = s->space,
+                             .token = s->token,
+                             .what = KVI_WIRE_REGISTER_READ,
+                             .floor = jobs->cluster->ballots.highest,
+                             .key = s->key};
+    if (s->state != KVI_STRONG_READING) {
+        kvi_paxos_request request = kvi_paxos_request_of(&s->paxos);
+
+        r->what = (uint8_t)request.kind;
+        r->counter = request.ballot.counter;
+        r->node = request.ballot.node;
+        r->version = request.value;
+        /* A put that was proposed needs the promise to learn its outcome. */
+        if (request.kind == KVI_PAXOS_PREPARE && kvi_strong_puts(s) && !s->first)
+            r->flags = KVI_WIRE_REGISTER_PUTS;
+        /* If the answers are lost, resends must not keep the other proposers out. */
+        if (request.kind == KVI_PAXOS_PREPARE && s->guard_ms > 0 && voter->resend.tries == 0 &&
+            kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_GUARDS)) {
+            r->flags |= KVI_WIRE_REGISTER_GUARD;
+            r->rank = s->rank;
+            r->hold_ms = s->guard_ms;
+        }
+        if (request.kind == KVI_PAXOS_ACCEPT && s->insists &&
+            (s->request ? !s->own : s->voters.groups[0].members >> i & 1) &&
+            kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_NEEDED))
+            r->flags = s->request ? KVI_WIRE_REGISTER_AWAITED : KVI_WIRE_REGISTER_NEEDED;
+    } else if (s->request && s->reads == 1 && i != s->full &&
+               (voter->resend.tries == 0 || s->version.len > 0)) {
+        r->flags = KVI_WIRE_REGISTER_BRIEF; /* one version is enough */
+    } else if (!reads_value(s) && kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_SURVEYS)) {
+        r->flags = KVI_WIRE_REGISTER_BARE; /* if it has to write, the promises bring the value */
+    }
+    if (s->expired_ms && r->what != KVI_WIRE_REGISTER_ACCEPT &&
+        kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_SURVEYS)) {
+        r->flags |= KVI_WIRE_REGISTER_EXPIRED;
+        r->expired_ms = (uint64_t)s->expired_ms;
+    }
+    KVI_STORY(jobs->cluster, kvi_strong_subject, s, s->begun, "ask %s %s",
+              kvi_job_name(&s->job, node), questions[r->what]);
+    voter->asked_ns = voter->resend.tries == 0 ? kvi_strong_now(s) : voter->asked_ns;
+    kvi_retry_sent(&voter->resend, RESEND, jobs->cluster, node);
+    if (node != jobs->cluster->self)
+        jobs->effects->ops->send(jobs->effects, node, &m);
+    else if (kvi_vote_request(jobs->replica, r,
+                              s->state == KVI_STRONG_ACCEPTING && kvi_strong_regains(s)))
+        voter->resend.due_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
+}
+
+/* --- which voters ----------------------------------------------------------------------------- */
+
+/* Returns the nearest of these voters for a read. During a plan, a voter that keeps the key counts
+ * in both groups, and a newcomer may lack the key. So it prefers the former, then the old owners.
+ * This node goes first if it is an old owner, because its answer uses no link. */
+static unsigned choose_reader(const kvi_strong *s, uint32_t among)
+{
+    const kvi_cluster *c = s->job.cluster;
+    uint32_t old = among & s->voters.groups[0].members, both = old & s->voters.groups[1].members;
+    unsigned i = kvi_nearest(c, s->voters.nodes, old), keeper;
+
+    if (i == KVI_NEAREST_NONE)
+        return kvi_nearest(c, s->voters.nodes, among);
+    if (!both || s->voters.nodes[i] == c->self)
+        return i;
+    keeper = kvi_nearest(c, s->voters.nodes, both);
+    return keeper != KVI_NEAREST_NONE ? keeper : i;
+}
+
+/* Returns the voters that the current round begins with. */
+static uint32_t choose_first(const kvi_strong *s)
+{
+    uint32_t all = kvi_electorate_all(&s->voters), first = 0;
+
+    for (unsigned i = 0; kvi_strong_proposes_here_first(s) && i < s->voters.count; i++)
+        if (s->voters.nodes[i] == s->job.cluster->self)
+            return UINT32_C(1) << i;
+    if (s->state == KVI_STRONG_ACCEPTING ? !kvi_strong_spares_links(s) : s->refresh || s->tries > 0)
+        return all;
+    while (!kvi_electorate_is_quorum(&s->voters, first)) {
+        uint32_t among = kvi_electorate_wanted(&s->voters, first);
+        unsigned i = s->state != KVI_STRONG_PREPARING
+                         ? choose_reader(s, among)
+                         : kvi_nearest(s->job.cluster, s->voters.nodes, among);
+
+        if (i == KVI_NEAREST_NONE)
+            return all;
+        first |= UINT32_C(1) << i;
+    }
+    return first;
+}
+
+/* NULL: there is no memory. */
+static kvi_latency *latency_of(kvi_strong *s, unsigned i)
+{
+    kvi_strong_voter *voter = &s->voter[i];
+    kvi_jobs_peer *peer = voter->latency ? NULL : kvi_jobs_peer_of(s->job.jobs, s->voters.nodes[i]);
+
+    if (peer)
+        voter->latency = s->state == KVI_STRONG_READING ? &peer->latency : &peer->votes;
+    return voter->latency;
+}
+
+/* Returns how long the first voters may take for their answers: as long as usual, but not most of
+ * the time that was left. by_distance: also by their zones and round trips, which most rounds
+ * end too early to need. */
+static uint64_t patience_ns(kvi_strong *s, bool by_distance)
+{
+    uint64_t longest = KVI_REQUEST_HEDGE_MIN_NS;
+
+    for (unsigned i = 0; i < s->voters.count; i++) {
+        const kvi_latency *latency = s->asked >> i & 1 ? latency_of(s, i) : NULL;
+        uint64_t ns = latency ? latency->p95_ns : 0;
+
+        if (latency && by_distance)
+            ns = kvi_nearest_patience_ns(s->job.cluster, s->voters.nodes[i], ns);
+        longest = kvi_max_u64(longest, ns);
+    }
+    return kvi_min_u64(longest, (s->deadline_ns - s->round_ns) / 4);
+}
+
+uint64_t kvi_strong_votes_ns(const kvi_strong *s)
+{
+    uint64_t shortest = KVI_LATENCY_START_NS;
+
+    for (unsigned i = 0; i < s->voters.count; i++) {
+        const kvi_jobs_peer *peer = kvi_jobs_peer_of(s->job.jobs, s->voters.nodes[i]);
+
+        shortest = peer ? kvi_min_u64(shortest, peer->votes.p95_ns) : shortest;
+    }
+    return shortest;
+}
+
+void kvi_strong_note_latency(kvi_strong *s, unsigned i)
+{
+    kvi_latency *latency = s->state <= KVI_STRONG_PREPARING ? latency_of(s, i) : NULL;
+
+    if (latency && s->voter[i].resend.tries == 1)
+        kvi_latency_took(latency, kvi_strong_now(s) - s->voter[i].asked_ns);
+}
+
+/* Returns true if queues explain why these voters have not accepted the proposal yet. Further
+ * copies would delay it. But a disk may hang, so half of the time is left for the others. */
+static bool is_sending(const kvi_strong *s, uint32_t voters)
+{
+    const kvi_cluster *c = s->job.cluster;
+
+    for (unsigned i = 0; i < s->voters.count; i++) {
+        uint64_t node = s->voters.nodes[i];
+
+        if (voters >> i & 1 && node != c->self && !kvi_cluster_is_busy(c, node))
+            return false;
+    }
+    return s->state == KVI_STRONG_ACCEPTING &&
+           kvi_strong_now(s) < s->round_ns + (s->deadline_ns - s->round_ns) / 2;
+}
+
+/* Adds the other voters to the round when one of the first is late, or if their answers were not
+ * enough. */
+static void ask_others(kvi_strong *s)
+{
+    uint32_t all = kvi_electorate_all(&s->voters), silent = all & ~s->answered;
+
+    if (s->asked != all && s->ask_all_ns != 0 && kvi_strong_now(s) >= s->ask_all_ns)
+        s->ask_all_ns = is_sending(s, silent & s->asked) ? kvi_strong_now(s) + KVI_RESEND_POLL_NS
+                                                         : s->round_ns + patience_ns(s, true);
+    if (s->asked == all || ((silent & s->asked) && kvi_strong_now(s) < s->ask_all_ns))
+        return;
+    s->job.jobs->stats.hedged_reads += s->state == KVI_STRONG_READING && (silent & s->asked);
+    s->asked = all;
+}
+
+/* --- rounds ----------------------------------------------------------------------------------- */
+
+uint64_t kvi_strong_ask_due(kvi_strong *s)
+{
+    const kvi_cluster *cluster = s->job.cluster;
+    uint64_t next;
+
+    ask_others(s);
+    next = s->asked == kvi_electorate_all(&s->voters) ? KVI_NEVER : s->ask_all_ns;
+    for (unsigned i = 0; i < s->voters.count; i++) {
+        kvi_strong_voter *voter = &s->voter[i];
+        uint64_t node = s->voters.nodes[i];
+
+        if (!((s->asked & ~s->answered) >> i & 1) || !kvi_node_reachable(cluster, node))
+            continue; /* the job runs when a node has become reachable */
+        if (voter->resend.tries == 0 ||
+            kvi_retry_is_overdue(&voter->resend, cluster, node, s->job.id))
+            ask(s, i);
+        next = kvi_min_u64(next, voter->resend.due_ns);
+    }
+    return next;
+}
+
+void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state)
+{
+    memset(s->voter, 0, s->voters.count * sizeof *s->voter);
+    s->answered = s->restored = s->no_space = s->erring = 0;
+    s->removed = 0;
+    s->state = state;
+    s->round_ns = kvi_strong_now(s);
+    s->late_ns = KVI_NEVER;
+    s->asked = choose_first(s);
+    s->ask_all_ns = kvi_strong_now(s) + patience_ns(s, false);
+    if (kvi_job_renew_id(&s->job)) { /* the id distinguishes late answers */
+        s->state = KVI_STRONG_WAITING;
+        s->resume_ns = kvi_strong_now(s) + KVI_REQUEST_POLL_NS;
+    }
+}
+
+/* Chooses the voter that sends its version, while the others send only their ballots: the nearest
+ * one. */
+static unsigned choose_full(const kvi_strong *s)
+{
+    unsigned full = choose_reader(s, kvi_electorate_all(&s->voters));
+
+    return full != KVI_NEAREST_NONE ? full : 0;
+}
+
+void kvi_strong_begin_read(kvi_strong *s)
+{
+    s->reads++;
+    s->full = choose_full(s);
+    s->top = (kvi_paxos_ballot){0, 0};
+    s->agreed = s->heard = 0;
+    kvi_buf_clear(&s->version);
+    kvi_strong_begin_round(s, KVI_STRONG_READING);
+}
+
+int kvi_strong_take_read(kvi_strong *s, uint32_t bit, const kvi_paxos_answer *answer)
+{
+    int order = kvi_paxos_compare(answer->seen, s->top);
+
+    s->heard |= bit;
+    if (order < 0)
+        return KV_OK;
+    if (order > 0) {
+        s->top = answer->seen;
+        s->agreed = 0;
+        kvi_buf_clear(&s->version);
+    }
+    s->agreed |= bit;
+    return s->version.len > 0 ? KV_OK
+                              : kvi_buf_set(&s->version, answer->value.data, answer->value.len);
+}
+
+void kvi_strong_hear(kvi_strong *s, unsigned i)
+{
+    uint64_t now_ns = kvi_strong_now(s);
+
+    s->answered |= UINT32_C(1) << i;
+    if (s->late_ns == KVI_NEVER && kvi_electorate_is_quorum(&s->voters, s->answered)) {
+        s->late_ns = now_ns + kvi_max_u64(now_ns - s->round_ns, KVI_STRONG_LATE_NS);
+        if (s->voter[i].resend.tries == 1)
+            s->quorum_ns = now_ns - s->voter[i].asked_ns;
+    }
+}
+
+bool kvi_strong_heard_all(const kvi_strong *s)
+{
+    uint32_t unreadable = s->state == KVI_STRONG_LINGERING ? 0 : s->unreadable;
+
+    for (unsigned i = 0; i < s->voters.count; i++)
+        if (!kvi_strong_has_answered(s, i) && !(unreadable >> i & 1) &&
+            kvi_node_reachable(s->job.cluster, s->voters.nodes[i]))
+            return false;
+    return true;
+}

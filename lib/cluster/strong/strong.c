@@ -1,0 +1,568 @@
+/*
+ * The job of a request to a strong keyspace: its states and its attempts; see strong.h for the
+ * contract.
+ */
+#include "cluster/replica/ballot_floor.h"
+#include "cluster/strong/bundle.h"
+#include "cluster/vclock/hlc.h"
+#include "system/base/error.h"
+
+#define CLOCK_POLL_NS (5 * KVI_MS_NS) /* between two checks whether the time is known */
+
+/* --- attempts --------------------------------------------------------------------------------- */
+
+/* Returns true if the living voters are too few for a quorum. */
+static bool too_few_live(const kvi_strong *s)
+{
+    uint32_t living = 0;
+
+    for (unsigned i = 0; i < s->voters.count; i++)
+        living |= kvi_node_dead(s->job.cluster, s->voters.nodes[i]) ? 0 : UINT32_C(1) << i;
+    return !kvi_electorate_is_quorum(&s->voters, living);
+}
+
+static int unavailable(const kvi_strong *s)
+{
+    const kvi_cluster *cluster = s->job.cluster;
+    unsigned dead = 0;
+    const char *first = "";
+
+    for (unsigned i = 0; i < s->voters.count; i++) {
+        const kvi_ring_member *member;
+
+        if (!kvi_node_dead(cluster, s->voters.nodes[i]))
+            continue;
+        cluster->want_member(cluster->user, s->voters.nodes[i]);
+        member = kvi_ring_member_of(cluster->ring, s->voters.nodes[i]);
+        if (dead++ == 0 && member)
+            first = member->address;
+    }
+    return kvi_error_set(
+        KV_EUNAVAILABLE,
+        "a strong keyspace needs %s of the key's replicas%s: %u of %u are dead, "
+        "such as %s%s",
+        s->whole ? "all" : "a majority",
+        s->whole ? " until those that were restored from backups are compared" : "", dead,
+        s->voters.count, first, cluster->wrong_cluster_advice ? cluster->wrong_cluster_advice : "");
+}
+
+/* Returns true if the version is the same by every clock: it never expires, or is a tombstone. */
+static bool is_timeless(const kvi_object *o)
+{
+    const kvi_sibling *version = kvi_register_version(o);
+
+    return version && (version->flags & KVI_SIBLING_TOMBSTONE || version->expires_ms == 0);
+}
+
+/* Uses what is known of the last write of this node: its version, and the promise that the voters
+ * have given with it. Returns false if a round of reads or promises is needed. After an
+ * interruption another node has written, so the version says nothing about the key any more. least:
+ * the counter below which some voter refuses ballots. */
+static bool use_last_write(kvi_strong *s, uint64_t least)
+{
+    kvi_paxos_ballot promised;
+    kvi_object *o = &s->object;
+    bool writes = false, answers = false;
+
+    if (s->request && s->turn && !s->first && s->tries == 0 && !s->crowd_ns &&
+        kvi_strong_recall(s, &promised, o) && promised.counter >= least) {
+        int next = kvi_strong_decide(s, o, false, promised.counter);
+
+        /* After a long pause, other writers may have shortened the history. It then hides the fate
+         * of a proposal with the promised ballot. */
+        writes = next == KVI_STRONG_WRITE &&
+                 kvi_strong_now(s) - s->turn->round_ns < KVI_STRONG_PROMISE_NS;
+        answers = next == KVI_STRONG_CONFIRM && is_timeless(o) && kvi_strong_is_fresh(s) &&
+                  s->request->call != KVI_REQUEST_GET && !kvi_strong_wants_current(s);
+        if (answers) {
+            s->accepted = s->turn->accepted;
+            s->durability = s->turn->durability;
+            kvi_strong_answer(s, kvi_slice_of(NULL, 0));
+        } else if (writes) {
+            (void)!kvi_paxos_begin_promised(&s->paxos, promised);
+        } else if (next != KVI_STRONG_WRITE) { /* a majority has to answer, with the value */
+            s->reads = 0;
+        }
+        if (writes && !kvi_object_encode(o, &s->paxos.value))
+            kvi_strong_advance(s, kvi_paxos_propose(&s->paxos));
+        else
+            writes = false;
+    }
+    return writes || answers;
+}
+
+/* Returns how many ballots an attempt skips. Another node may have used some since the voters have
+ * answered. The older request skips more, so that the younger one cannot interrupt it. */
+static uint64_t skip_of(const kvi_strong *s)
+{
+    return kvi_min_u64(UINT64_C(2) * s->tries + (kvi_strong_now(s) - s->since_ns) / KVI_MS_NS,
+                       KVI_STRONG_SKIP_MAX);
+}
+
+/* Keeps a wrong clock from ending or prolonging a value, such as a lock. KVI_PENDING: this node
+ * awaits the time of other members (node/cluster_time.h, 3). If the time is disputed, a value lives
+ * by the latest clock and ends by the earliest. A put is refused if that is far too long. */
+static int check_clock(kvi_strong *s)
+{
+    const kvi_cluster *c = s->job.cluster;
+
+    if (kvi_cluster_time_trust(c) == KVI_TIME_AWAITED) {
+        for (unsigned i = 0; i < s->voters.count; i++) /* pings the voters not met yet */
+            (void)c->reachable(c->user, s->voters.nodes[i]);
+        s->resume_ns = c->now_ns + CLOCK_POLL_NS;
+        return KVI_PENDING;
+    }
+    if (c->apart_ms <= KVI_HLC_DRIFT_MAX_MS || s->first || !kvi_strong_puts(s) ||
+        kvi_strong_ttl_ms(s) == 0)
+        return KV_OK;
+    return kvi_error_set(KV_EUNAVAILABLE,
+                         "cannot set a time to live: no majority of the nodes' clocks agree, and "
+                         "they are %lld s apart; set the wrong ones",
+                         (long long)(c->apart_ms / 1000));
+}
+
+/* Returns true if the voters need not send a value that has expired (5). A key that moves may be
+ * copied, and then needs its value. */
+static bool omits_expired(const kvi_strong *s)
+{
+    return s->request ? (s->request->flags & KVI_STRONG_MAY_HAVE_EXPIRED) != 0 : !s->refresh->moves;
+}
+
+/* Begins with the voters of the ring known here. */
+static void attempt(kvi_strong *s)
+{
+    kvi_jobs *jobs = s->job.jobs;
+    uint64_t counter = kvi_max_u64(s->paxos.ballot.counter, s->paxos.highest);
+    uint64_t least = kvi_ballot_floor_highest(
+        jobs->cluster, kvi_generations_own(&jobs->replica->generations, s->token));
+    int err = kvi_electorate_find(jobs->cluster, s->space, s->token, &s->voters);
+
+    if (!err && s->first && !kvi_electorate_overlap(&s->proposed, &s->voters))
+        err =
+            kvi_error_set(KV_EUNCERTAIN, "all replicas of the key have moved to other nodes since "
+                                         "the write was proposed");
+    if (!err && s->whole)
+        kvi_electorate_need_all(&s->voters);
+    if (!err && !s->first && too_few_live(s))
+        err = unavailable(s);
+    if (!err)
+        err = kvi_strong_check_time(s);
+    if (!err)
+        err = check_clock(s);
+    if (!err)
+        err = kvi_strong_check_get(s);
+    if (err == KVI_PENDING || (!err && (kvi_strong_gives_way(s) || kvi_strong_awaits_jammed(s))))
+        return;
+    if (err) {
+        kvi_strong_fail(s, err);
+        return;
+    }
+    if (s->last > 0 && s->tries == 0) /* by accepting it, the voters have promised the next one */
+        counter = kvi_max_u64(counter, s->last + 1);
+    if (kvi_strong_regains(s))
+        counter = kvi_max_u64(counter, least);
+    if (s->crowd_ns && !s->reads_first && s->reads >= KVI_STRONG_READS)
+        counter = kvi_strong_crowd_bid(s, kvi_max_u64(counter, s->top.counter + 1));
+    else if (counter > 0 && s->tries > 0 && !s->reads_first)
+        counter += skip_of(s);
+    if (omits_expired(s) && s->expired_ms == 0 && s->last == 0 && jobs->cluster->wall_ms > 0)
+        s->expired_ms = jobs->cluster->wall_ms;
+    s->unreadable = s->outbid = 0;
+    s->left_behind = false;
+    s->restarts = jobs->cluster->restarts;
+    if (!s->first)
+        s->writer = jobs->cluster->session_id + s->restarts;
+    kvi_paxos_deinit(&s->paxos);
+    kvi_paxos_init(&s->paxos, &s->arena.mem, s->writer, counter, s->voters.nodes, s->voters.count);
+    kvi_paxos_set_groups(&s->paxos, s->voters.groups);
+    if (use_last_write(s, least))
+        return;
+    kvi_strong_crowd_expect(s);
+    if (s->reads < KVI_STRONG_READS || s->reads_first)
+        kvi_strong_begin_read(s);
+    else
+        kvi_strong_advance(s, counter ? kvi_paxos_begin(&s->paxos, false)
+                                      : kvi_paxos_begin_open(&s->paxos));
+}
+
+/* --- the job ---------------------------------------------------------------------------------- */
+
+static size_t size_of(kvi_slice key)
+{
+    return sizeof(kvi_strong) + KVI_KEY_HEAD_MAX + key.len;
+}
+
+static void end(kvi_strong *s)
+{
+    KVI_ASSERT(!s->request && !s->refresh);
+    kvi_strong_count_end(s);
+    if (s->bundled)
+        kvi_strong_bundle_leave(s);
+    kvi_strong_leave(s);
+    kvi_job_end(&s->job);
+    kvi_paxos_deinit(&s->paxos);
+    kvi_object_deinit(&s->object);
+    kvi_buf_deinit(&s->version);
+    kvi_arena_deinit(&s->arena);
+    kvi_mem_free_sized(s->job.jobs->mem, s, size_of(s->key));
+}
+
+static void give_up(kvi_strong *s)
+{
+    const kvi_cluster *cluster = s->job.cluster;
+
+    if (s->first && kvi_strong_leads(s) && kvi_strong_bundle_pass_lead(s))
+        return;
+    if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING)
+        KVI_STRONG_STORY(s, "stop waiting for the cluster: %s", cluster->why);
+    if (s->first && s->job.canceled)
+        kvi_strong_fail(s, kvi_error_set(KV_EUNCERTAIN, "the request was canceled after the write "
+                                                        "was proposed to the replicas"));
+    else if (s->first)
+        kvi_strong_fail(s,
+                        kvi_error_set(KV_EUNCERTAIN, "the write was proposed, but no majority of "
+                                                     "the replicas has confirmed it in time"));
+    else if (s->job.canceled)
+        kvi_strong_fail(s, kvi_error_set(KV_ECANCELED, "the request was canceled"));
+    else if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING)
+        kvi_strong_fail(s, kvi_preflist_not_serving_error(cluster));
+    else if (kvi_strong_check_overload(s))
+        kvi_strong_fail(s, KV_EBUSY);
+    else
+        kvi_strong_fail(s, kvi_error_set(KV_EUNAVAILABLE, "%s answered in time",
+                                         s->whole ? "some of the key's replicas were restored from "
+                                                    "backups, and not all have"
+                                                  : "no majority of the key's replicas has"));
+}
+
+/* Gives the request back, so that another kind of job begins it again. */
+static void hand_over(kvi_strong *s)
+{
+    kvi_request *r = s->request;
+
+    s->request = NULL;
+    r->state = NULL;
+    r->timeout_ns = s->deadline_ns - kvi_strong_now(s);
+    s->job.jobs->former_id = s->job.id;
+    s->job.jobs->restart(s->job.jobs, r);
+    s->job.jobs->former_id = 0;
+}
+
+/* Returns when a waiting request goes on; KVI_NEVER: after the ring has changed, or when it is its
+ * turn. */
+static uint64_t resumes_at(const kvi_strong *s)
+{
+    const kvi_ring *ring = s->job.cluster->ring;
+
+    if (s->state == KVI_STRONG_LINGERING)
+        return s->resume_ns;
+    if (!ring || kvi_ring_stage(ring) != KVI_RING_SERVING || (s->turn && s->turn->writer != s))
+        return KVI_NEVER;
+    return s->resume_ns;
+}
+
+/* Returns true once for an addition whose turn has come. It then runs again after the jobs that are
+ * due now, so that those of its key can join its bundle. */
+static bool yields(kvi_strong *s)
+{
+    if (!s->adds || s->yielded)
+        return false;
+    s->yielded = true;
+    s->resume_ns = kvi_strong_now(s);
+    return true;
+}
+
+/* Starts the next attempt when it is due. */
+static void run_waiting(kvi_strong *s)
+{
+    const kvi_cluster *cluster = s->job.cluster;
+    int err = KV_OK;
+
+    if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
+        KVI_STRONG_STORY(s, "wait until the cluster serves");
+        cluster->want_serving(cluster->user);
+        return;
+    }
+    if (kvi_ring_is_dropped(cluster->ring, s->space)) {
+        kvi_strong_fail(s, kvi_cluster_no_space_error(cluster, s->space));
+        return;
+    }
+    if (s->request && !kvi_cluster_is_strong(cluster, s->space)) { /* it came before the ring */
+        hand_over(s);
+        return;
+    }
+    if (s->request && s->reads >= KVI_STRONG_READS && cluster->role == KV_ROLE_READER) {
+        s->request->needs_proxy = true; /* (20) */
+        hand_over(s);
+        return;
+    }
+    s->token = kvi_ring_token(cluster->ring, s->key);
+    if (s->request) /* not before: the options may be right for another keyspace */
+        err = kvi_strong_check(s->request);
+    if (!err && s->reads >= KVI_STRONG_READS && !s->turn) /* it proposes a version */
+        err = kvi_strong_enter(s);
+    if (err && err != KVI_PENDING)
+        kvi_strong_fail(s, err);
+    else if (!err && (!s->turn || s->turn->writer == s) && cluster->now_ns >= s->resume_ns &&
+             !yields(s))
+        attempt(s);
+}
+
+/* Follows a new ring document. Answers of other voters do not count any more. */
+static void follow_ring(kvi_strong *s)
+{
+    const kvi_cluster *cluster = s->job.cluster;
+    kvi_electorate now;
+
+    if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING ||
+        s->voters.epoch == kvi_ring_epoch(cluster->ring))
+        return;
+    kvi_strong_excuse_round(s);
+    if (!s->whole && !kvi_electorate_find(cluster, s->space, s->token, &now) &&
+        kvi_electorate_equal(&now, &s->voters)) {
+        s->voters.epoch = now.epoch;
+        for (unsigned i = 0; i < s->voters.count; i++)
+            s->voter[i].resend.due_ns = 0;
+    } else {
+        /* A second read would have all voters send their values, for all gets in flight. */
+        if (s->request && s->state == KVI_STRONG_READING && s->reads == 1)
+            s->reads = 0;
+        s->state = KVI_STRONG_WAITING;
+        s->resume_ns = 0;
+    }
+}
+
+/* Ends an attempt whose promises a member may have lost with its backup (11). */
+static void follow_restarts(kvi_strong *s)
+{
+    if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING ||
+        s->restarts == s->job.cluster->restarts)
+        return;
+    s->state = KVI_STRONG_WAITING;
+    s->resume_ns = 0;
+}
+
+static bool has_ended(const kvi_strong *s)
+{
+    return !s->request && !s->refresh;
+}
+
+/* Answers a write that another one has replaced at once. The answer shows no version. */
+static void answer_replaced(kvi_strong *s)
+{
+    KVI_STRONG_STORY(s, "a later write has replaced it");
+    kvi_object_clear(&s->object);
+    s->outcome = KV_OK;
+    kvi_strong_answer(s, kvi_slice_of(NULL, 0));
+}
+
+static void step(kvi_strong *s)
+{
+    uint64_t next = KVI_NEVER;
+
+    s->queued = s->queued || kvi_cluster_has_queue(s->job.cluster);
+    if (!has_ended(s) && s->replaced)
+        answer_replaced(s);
+    if (!has_ended(s))
+        follow_ring(s);
+    if (!has_ended(s))
+        follow_restarts(s);
+    if (!has_ended(s) && (s->job.canceled || kvi_strong_now(s) >= s->deadline_ns))
+        give_up(s);
+    if (!has_ended(s))
+        kvi_strong_regain(s);
+    if (!has_ended(s))
+        kvi_strong_need_all(s);
+    if (!has_ended(s))
+        kvi_strong_end_lost_round(s);
+    if (!has_ended(s) && s->state == KVI_STRONG_WAITING)
+        run_waiting(s);
+    if (!has_ended(s) && s->state == KVI_STRONG_LINGERING &&
+        (kvi_strong_heard_all(s) || kvi_strong_now(s) >= s->resume_ns))
+        kvi_strong_fail(s, KV_OK);
+    if (has_ended(s)) {
+        end(s);
+        return;
+    }
+    if (s->state == KVI_STRONG_WAITING || s->state == KVI_STRONG_LINGERING)
+        next = resumes_at(s);
+    else
+        next = kvi_min_u64(kvi_strong_ask_due(s),
+                           kvi_strong_now(s) < s->late_ns ? s->late_ns : KVI_NEVER);
+    kvi_job_wake(&s->job, kvi_min_u64(next, s->deadline_ns));
+}
+
+/* Returns true if full disks leave no quorum. Silent voters count as missing if they are dead, or
+ * with `suspects` if they cannot be reached. */
+static bool lacks_space(const kvi_strong *s, bool suspects)
+{
+    const kvi_cluster *c = s->job.cluster;
+    uint32_t able = 0;
+
+    for (unsigned i = 0; i < s->voters.count; i++) {
+        uint64_t node = s->voters.nodes[i];
+
+        if (kvi_strong_has_answered(s, i) ||
+            (suspects ? kvi_node_reachable(c, node) : !kvi_node_dead(c, node)))
+            able |= UINT32_C(1) << i;
+    }
+    return !kvi_electorate_is_quorum(&s->voters, able & ~s->no_space);
+}
+
+/* Returns true if full disks may use their reserve for the current proposal (13, 15). */
+static bool may_insist(const kvi_strong *s)
+{
+    if (s->state != KVI_STRONG_ACCEPTING)
+        return false;
+    return s->refresh ? s->refresh->moves : !kvi_strong_puts(s) && !s->own;
+}
+
+/* Returns the error of a request that cannot decide a version, because voter i has a full disk. */
+static int unconfirmed(const kvi_strong *s, unsigned i)
+{
+    const kvi_ring_member *member = kvi_ring_member_of(s->job.cluster->ring, s->voters.nodes[i]);
+
+    return kvi_error_set(
+        KV_EUNAVAILABLE,
+        "a majority of the key's replicas must store its newest version, but the "
+        "disk of %s is full: free space there, or start the replicas that are down",
+        member ? member->address : "a replica");
+}
+
+/* Asks for the reserve, or ends the job, if too many voters have a full disk, of which voter i is
+ * the last. A delete goes on, because its own tombstone frees space. */
+static void take_full_disk(kvi_strong *s, unsigned i)
+{
+    if (may_insist(s) && !s->insists && lacks_space(s, true)) {
+        s->insists = true;
+        kvi_strong_begin_round(s, KVI_STRONG_ACCEPTING); /* earlier refusals do not count */
+        return;
+    }
+    if (!lacks_space(s, false))
+        return;
+    if (s->request && !kvi_strong_puts(s)) {
+        if (s->request->call == KVI_REQUEST_GET || may_insist(s))
+            kvi_strong_fail(s, unconfirmed(s, i));
+        return;
+    }
+    if (s->refresh)
+        s->refresh->full = s->voters.nodes[i];
+    kvi_strong_fail(
+        s,
+        kvi_error_set(KV_ENOSPC,
+                      "%u of the key's %u replicas have no disk space: delete keys, or add nodes",
+                      kvi_count_bits(s->no_space), s->voters.count));
+}
+
+/* Notes that voter i has no vote. It is asked again soon, and the others at once. */
+static void take_error(kvi_strong *s, unsigned i, int err)
+{
+    uint32_t bit = UINT32_C(1) << i;
+
+    KVI_STRONG_STORY(s, "%s cannot vote: %s", kvi_job_name(&s->job, s->voters.nodes[i]),
+                     kvi_error_name(err));
+    s->unreadable |= err == KV_ECORRUPT ? bit : 0;
+    s->erring |= err == KV_EBUSY ? 0 : bit;
+    s->no_space |= err == KV_ENOSPC ? bit : 0;
+    s->voter[i].resend.due_ns = kvi_strong_now(s) + KVI_STRONG_REFUSED_NS;
+    s->ask_all_ns = 0;
+    if (err == KV_ENOSPC)
+        take_full_disk(s, i);
+}
+
+static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
+{
+    kvi_strong *s = KVI_CONTAINER_OF(job, kvi_strong, job);
+    const kvi_wire_register_answer *a = &m->u.reg_answer;
+
+    if (m->kind != KVI_WIRE_REGISTER_ANSWER || s->state == KVI_STRONG_WAITING)
+        return;
+    for (unsigned i = 0; i < s->voters.count; i++) {
+        if (s->voters.nodes[i] != from || kvi_strong_has_answered(s, i))
+            continue;
+        if (a->err) {
+            take_error(s, i, a->err);
+        } else {
+            kvi_strong_note_latency(s, i);
+            kvi_strong_take_vote(s, i, a);
+        }
+        break;
+    }
+    step(s);
+}
+
+static void due(kvi_job *job)
+{
+    step(KVI_CONTAINER_OF(job, kvi_strong, job));
+}
+
+static const kvi_job_ops strong_ops = {due, receive};
+
+static int begin(kvi_strong_proposer *proposer, uint32_t space, kvi_slice key, uint64_t timeout_ns,
+                 bool counted, kvi_strong **out)
+{
+    kvi_jobs *jobs = proposer->jobs;
+    kvi_strong *s;
+    int err;
+
+    if (jobs->closing) /* nothing would cancel it any more */
+        return kvi_error_set(KV_ECANCELED, "the store is closing");
+    s = kvi_mem_alloc(jobs->mem, size_of(key));
+    if (!s)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a request");
+    memset(s, 0, offsetof(kvi_strong, voters));
+    kvi_electorate_init(&s->voters);
+    kvi_arena_init(&s->arena, jobs->mem, s->region, sizeof s->region);
+    s->proposer = proposer;
+    s->space = space;
+    s->writer = jobs->cluster->session_id;
+    s->deadline_ns = jobs->cluster->now_ns + kvi_min_u64(timeout_ns, KVI_NEVER / 2);
+    s->since_ns = jobs->cluster->now_ns;
+    s->reserve_ns = s->deadline_ns - kvi_min_u64(timeout_ns / 4, KVI_STRONG_RESERVE_NS);
+    kvi_list_init(&s->waits);
+    s->key = kvi_slice_of(s->bytes + KVI_KEY_HEAD_MAX, key.len);
+    if (key.len > 0)
+        memcpy(s->bytes + KVI_KEY_HEAD_MAX, key.data, key.len);
+    kvi_buf_init(&s->version, jobs->mem); /* one block costs less without the arena */
+    kvi_object_init_in(&s->object, &s->arena.mem, &s->room);
+    kvi_paxos_init(&s->paxos, &s->arena.mem, jobs->cluster->session_id, 0, s->voters.nodes, 1);
+    err = kvi_job_begin(jobs, &s->job, &strong_ops, counted);
+    if (err) {
+        kvi_arena_deinit(&s->arena);
+        kvi_mem_free(jobs->mem, s);
+        return err;
+    }
+    s->begun = s->job.id;
+    *out = s;
+    return KV_OK;
+}
+
+int kvi_strong_begin(kvi_strong_proposer *proposer, kvi_request *request)
+{
+    kvi_strong *s = NULL;
+    int err = begin(proposer, request->space, request->key, request->timeout_ns, true, &s);
+
+    if (err)
+        return err;
+    s->request = request;
+    s->adds = request->call == KVI_REQUEST_ADD;
+    s->reads = request->call == KVI_REQUEST_GET ? 0 : KVI_STRONG_READS;
+    s->resume_ns = kvi_strong_start_ns(s);
+    request->state = &s->job;
+    KVI_STRONG_STORY(s, "%s", kvi_request_call_name(request->call));
+    return KV_OK;
+}
+
+int kvi_strong_refresh(kvi_strong_proposer *proposer, kvi_refresh *refresh)
+{
+    kvi_strong *s = NULL;
+    int err = begin(proposer, refresh->space, refresh->key, KVI_STRONG_REFRESH_NS, false, &s);
+
+    if (err)
+        return err;
+    refresh->wrote = false;
+    s->refresh = refresh;
+    KVI_STRONG_STORY(s, "bring the replicas up to date");
+    s->reads = refresh->regains ? KVI_STRONG_READS : 0;
+    return KV_OK;
+}

@@ -1,0 +1,159 @@
+/*
+ * Requests to strong keyspaces (KV_STRONG). Each key is a register (replica/register.h), and the
+ * node that a client sends a request to is its proposer. The replicas vote (replica/vote.h).
+ *
+ *   WAITING -> READING -> ENDING                         a get of a key without a write in progress
+ *   WAITING -> ACCEPTING -> ENDING                       a write of the last writer of the key
+ *   WAITING -> PREPARING -> ACCEPTING -> ENDING          every other write
+ *
+ * 1. A get ends after one round trip if a majority has accepted the same version. Otherwise it
+ *    completes the write in progress first, by proposing its version again. That interrupts the
+ *    writer. So a get with KVI_STRONG_PATIENT uses all its reads first, even if a voter is late.
+ * 2. The requests of this node that propose a version of a key are queued (keys.c), also
+ *    gets that end an expired value. So the newest version of this node in a history is that of the
+ *    request whose turn it is, or older than its first proposal. By accepting a version, the voters
+ *    promise the next ballot to the same node, which then needs no PREPARING.
+ * 3. Whether a condition holds is decided on a version that a majority has accepted. So an answer
+ *    that depends on a version is given only after that version was decided, even if the request
+ *    writes nothing.
+ *    Exception: a request that waits in the queue while a version is proposed and decided may be
+ *    answered by that version at once, because both happened after the request had begun.
+ *    For the same reason, if unconditional writes wait one after the other, only the last one is
+ *    proposed. The others take effect immediately before it, and no read sees them.
+ * 4. A proposer that was interrupted by another one tries again, after a random pause that grows.
+ *    The history of the version tells it whether its own write has taken effect meanwhile
+ *    (kvi_register_find()). So a write takes effect once, or not at all.
+ *    From the second interruption on, an attempt begins with a read, which disturbs no other
+ *    proposer and often has the answer. Then the ballot exceeds the one that was read by the age of
+ *    the request. So among any number of proposers the oldest request wins, and none starves.
+ *    The reads of a put or delete fetch no value, unless it has KV_RETURN_CURRENT.
+ * 5. An expired value counts as present until a tombstone was decided. So all nodes agree on when
+ *    it has ended, whatever their clocks say. A write that is refused because of the expiry decides
+ *    the tombstone first.
+ *    A get with KVI_STRONG_MAY_HAVE_EXPIRED tells the voters the time of its first attempt. They
+ *    omit a value that has expired by then. The get treats such a version as expired whatever its
+ *    clock says later, so it never returns or proposes a version that lacks its value. A refresh
+ *    does the same, unless its key moves.
+ * 6. KV_EUNAVAILABLE: the write was never proposed, or a later version was decided without it.
+ *    KV_EBUSY: it was never proposed, because a crowd (14) or a queue (16) has taken its time.
+ *    KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of the time-out
+ *    is reserved for learning the outcome: no write is first proposed then. A put does not wait for
+ *    its time-out if too many voters have a full disk.
+ * 7. If the ring changes, a request goes on with the new voters. If a proposal of it may still be
+ *    pending at former ones, the two must overlap (electorate.h).
+ * 8. The answers of voters that continue from a backup (repair/restored.h) do not count. If the
+ *    others are no quorum, the request starts again and needs the answers of all voters.
+ * 9. Reads and promises are first requested from a quorum, with this node if it is a voter. The
+ *    other voters are asked when one of these is late, and in every round after an interruption.
+ *    Versions are sent to all voters, but see 18. During a plan, reads prefer the voters that keep
+ *    the key.
+ * 10. A write succeeds only by a version that a majority has accepted after the request began. So a
+ *    delete writes a tombstone even if the key has no value. That ballot is above those of all
+ *    writes that had ended as uncertain, which therefore cannot take effect any more.
+ * 11. A member that restarts may continue from a backup, and know neither the last write of this
+ *    node nor its promise. So after each restart this node proposes as another writer, and attempts
+ *    in progress start again. It then uses nothing that it remembers, and no new write has the dot,
+ *    and so the context, of a lost one. A write that is pending keeps its writer.
+ * 12. A refresh decides the newest version again, so that all voters accept it. That of a key which
+ *    moves writes nothing if all voters answer its read, and a quorum has the newest version. At a
+ *    newcomer, a quorum of the old owners is enough: the version is then the newest decided one,
+ *    and the newcomer copies it (replica/register_copy.h). So a replica that is only behind costs
+ *    no proposal.
+ * 13. If full disks refuse the proposal of such a refresh, and no quorum is left, it asks the old
+ *    owners to use their reserve of disk space. So a full cluster can grow, and the reserve is used
+ *    only for the few keys whose last write was left undecided.
+ * 14. A request is in a crowd if its voters are far and it is interrupted twice, or if that has
+ *    just happened to another one of its key. Its pauses and its reserve (6) then count in rounds,
+ *    and its ballots are chosen so that some proposal is decided every few rounds (crowd.c). Each
+ *    such version tells all interrupted writers their outcome.
+ * 15. A get or a delete may have to propose a version again that a full replica lacks (1, 3). If no
+ *    quorum can be reached without that replica, it asks for the reserve, too. If the replica still
+ *    refuses, and the missing voters are dead, the request fails at once and names the disk.
+ * 16. While a link has a long queue, a version is first proposed only if the time that is left
+ *    covers several rounds like that of its promises. While requests also wait for admission, only
+ *    a few gets propose a version at once. The other requests end with KV_EBUSY. So does one that
+ *    a queue or a crowd has delayed until its time-out, if it has sent no write (overload.c).
+ * 17. A write that was proposed to far voters and interrupted asks for a guard with its next
+ *    promises (replica/guards.h). The write with the earliest deadline gets it, and no promise to
+ *    another proposer comes before its version. If its ballot is refused, it tries a higher one at
+ *    once, while it has the guard.
+ * 18. A new ring makes all writes in flight send their versions again. If these are large and a
+ *    link has a long queue, they go only to a quorum at first, and further large writes wait until
+ *    they have ended, or end with KV_EBUSY. Anti-entropy brings the other voters up to date.
+ * 19. While writes wait for admission and a link has a long queue, they begin in several groups.
+ * 20. A client that may only read proposes nothing. If its get has to (1, 5), a replica does the
+ *    get for it (coordinator/proxy.h).
+ * 21. An addition whose turn it is takes the additions and puts that wait after it into a bundle
+ *    (bundle.h). It applies them in order, and proposes the result as one version. So one round
+ *    serves them all, and they take effect together, once or not at all (4). A member whose
+ *    condition fails is answered with the others (3). An addition that is refused itself takes no
+ *    members.
+ * 22. A write is decided without its slowest voter, so the queue of that link could grow without
+ *    bound. So a write waits a while before it begins, if the link to a voter is jammed
+ *    (jobs/peer.h). Its lane then admits fewer.
+ * 23. Two replicas often find at the same time that the third lacks a version. So the refresh of a
+ *    regular comparison proposes a long version to this node first. If that has promised a higher
+ *    ballot meanwhile, the refresh ends, and leaves the key to the other proposer.
+ * 24. A proposer that has failed may leave a high promise at one voter. A quorum decides without
+ *    that voter, so no comparison would ever bring it up to date. So the refresh of any comparison
+ *    tries again above the promise if a voter refuses its version, also one that does not count
+ *    (8). It gives way (23) only to a promise that this node has made after the one to the refresh.
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_STRONG_STRONG_H
+#define KVI_STRONG_STRONG_H
+
+#include "cluster/jobs/job.h"
+#include "cluster/replica/register.h"
+
+/* In kvi_request.flags of a get, beside those of kv_op (5). */
+#define KVI_STRONG_MAY_HAVE_EXPIRED (UINT32_C(1) << 31)
+#define KVI_STRONG_PATIENT          (UINT32_C(1) << 30) /* (1) */
+
+#define KVI_STRONG_READS         3u        /* rounds of READING before PREPARING */
+#define KVI_STRONG_PAUSE_NS      KVI_MS_NS /* after the first interruption; doubled */
+#define KVI_STRONG_PAUSE_MAX_NS  (256 * KVI_MS_NS)
+#define KVI_STRONG_RESEND_MAX_NS (64 * KVI_REQUEST_RESEND_NS) /* longest pause before a resend */
+#define KVI_STRONG_SKIP_MAX      4096u /* ballots that an attempt skips, one per ms of its age */
+#define KVI_STRONG_RESERVE_NS    (2 * KVI_SECOND_NS) /* 6: or a quarter of the time-out */
+#define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS)    /* 14: the least round trip */
+/* For how long a write uses the promise that came with the last one. */
+#define KVI_STRONG_PROMISE_NS    (5 * KVI_SECOND_NS)
+/* Pause before a voter that could not vote is asked again. */
+#define KVI_STRONG_REFUSED_NS    (10 * KVI_MS_NS)
+#define KVI_STRONG_LATE_NS       (10 * KVI_MS_NS) /* least time for the last voters of a round */
+/* Longest wait of a refresh for all replicas. */
+#define KVI_STRONG_LINGER_NS     (500 * KVI_MS_NS)
+#define KVI_STRONG_REFRESH_NS    (5 * KVI_SECOND_NS) /* time-out of a refresh */
+#define KVI_STRONG_LONG_BYTES    (8u << 10) /* of a version that a refresh avoids sending twice */
+#define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20) /* of idle keys that are remembered */
+
+_Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
+                   KVI_REGISTER_KEEP_MS / 2,
+               "a history still has every write since the promise, even if clocks differ");
+
+/** This node as a proposer: the keys that it writes or has written (keys.c). */
+typedef struct kvi_strong_proposer {
+    kvi_jobs *jobs;
+    kvi_map keys;         /* kvi_strong_key by the hash of the key */
+    kvi_list idle;        /* the keys without a request, the least recently used first */
+    size_t idle_bytes;    /* memory of these */
+    unsigned completing;  /* gets that propose a version (16) */
+    uint64_t quickest_ns; /* the shortest round of promises so far */
+    /* Large writes in progress that were first proposed in that ring, or in earlier ones (18). */
+    uint64_t large_epoch;
+    unsigned large, large_before;
+    uint64_t group_ns, group_count; /* when the last group of writes begins, and its size (19) */
+} kvi_strong_proposer;
+
+void kvi_strong_proposer_init(kvi_strong_proposer *proposer, kvi_jobs *jobs);
+/** No request may be in progress. */
+void kvi_strong_proposer_deinit(kvi_strong_proposer *proposer);
+
+/** Starts a request. On failure nothing has begun. */
+int kvi_strong_begin(kvi_strong_proposer *proposer, kvi_request *request) KVI_NODISCARD;
+/** Starts to bring the replicas of a key up to date. */
+int kvi_strong_refresh(kvi_strong_proposer *proposer, kvi_refresh *refresh) KVI_NODISCARD;
+
+#endif

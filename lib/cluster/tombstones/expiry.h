@@ -1,0 +1,44 @@
+/*
+ * Ends the expired values of strong keyspaces that a scan has found. A replica must not drop such a
+ * value by itself. The proposer of this node decides a tombstone in its place (strong/strong.h, 5),
+ * which a collection removes later (gc.h). That needs only a majority of the key's replicas.
+ *
+ * 1. Each key that is added gets a refresh, however many keys there are. Those for which no refresh
+ *    is free wait in a queue.
+ * 2. A scan reads no further page while keys wait. So the queue holds at most one page of each
+ *    scan, and a scan goes as fast as the replicas decide.
+ * 3. If a refresh fails, the value stays, and the next scan finds it again.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_TOMBSTONES_EXPIRY_H
+#define KVI_TOMBSTONES_EXPIRY_H
+
+#include "cluster/replica/replica.h"
+
+/* Refreshes in progress: their number, and the total size of their objects. A single object may
+ * exceed it. */
+#define KVI_EXPIRY_REFRESHES_MAX 64u
+#define KVI_EXPIRY_BYTES_MAX     ((size_t)1 << 20)
+#define KVI_EXPIRY_POLL_NS       (20 * KVI_MS_NS) /* between two checks of a scan that waits */
+
+typedef struct kvi_expiry {
+    kvi_replica *replica;
+    kvi_list waiting; /* is empty unless refreshes are in progress */
+    uint32_t refreshes;
+    size_t bytes;
+} kvi_expiry;
+
+/** There is nothing to release when no refresh is in progress. */
+void kvi_expiry_init(kvi_expiry *x, kvi_replica *r);
+
+/** Ends the value of a key, if it has expired. The key is copied. bytes: of the stored object. */
+void kvi_expiry_add(kvi_expiry *x, uint32_t space, kvi_slice key, size_t bytes);
+
+/** Returns true if a scan has to wait before it reads its next page. */
+static inline bool kvi_expiry_is_behind(const kvi_expiry *x)
+{
+    return !kvi_list_empty(&x->waiting);
+}
+
+#endif

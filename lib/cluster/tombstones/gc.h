@@ -1,0 +1,199 @@
+/*
+ * Tombstone collection: removes deleted and expired keys for good when no node can bring them back.
+ * By the same rule it prunes the version vectors of other objects: they forget the actors whose
+ * writes were all replaced (kvi_object_prune_actors()).
+ *
+ * A deleted key stays stored as an object without a value, because a replica, a hint or a message
+ * may still have the old value and must learn that it was replaced. The object may be removed when
+ * none of them has it any more. The owner of a partition (its first primary) leads the collection:
+ *
+ *   gc_scan.h finds a batch of keys, and a digest of this node's object for each
+ *   -> COLLECT to every member that may hold them (holders.h): a new generation begins; what do
+ *      you have of these keys?
+ *   -> each member raises its floor (replica/generations.h), checks each key under its
+ *      lock, makes the generation durable, and with it everything that it has checked, and answers
+ *   -> for each key of which every member has nothing, or exactly this object, old enough by the
+ *      member's own clock: COLLECT with `remove`, to the members that have it
+ *
+ * In a ring of up to 64 members, every member may hold any key. Once the ring was split, only ten
+ * nodes may store the keys of a partition. Other members are asked only until they have reported
+ * that they have none left (reports.h). Below, "member" means one that is asked.
+ *
+ * If the key has a value, the value stays, and the version vector is pruned. Everything below holds
+ * for that, too: no node has a version that the object had replaced, and none ever will.
+ *
+ * The rule is the same for owners, fallback replicas with a hint, and former owners: a member that
+ * has any other object prevents the key from being collected. Why no old version of a key comes
+ * back after its removal in generation g:
+ *
+ * 1. When a member reaches g, its store has none of the versions that the removed object had
+ *    replaced. From then on it accepts only objects of g or later (the floor). An object read from
+ *    a store at g or later has none of these versions either: it was merged from such objects, or
+ *    written since. So no store and no message of g or later ever has them again. This holds by
+ *    induction, because every member has reached g in this way.
+ * 2. A message, a hint or a request from before has an earlier generation, and is refused, however
+ *    late it arrives. A put that was decided on the basis of the deleted object, and is not sent
+ *    yet, is in the store of its coordinator, which then has another object than the one asked for.
+ *    If the put is decided after that check, it still covers the versions that the deleted object
+ *    had replaced. A put that its coordinator offers to witnesses first is in no store yet.
+ *    Meanwhile it holds its key (kvi_gc_hold_begin()), which also counts as another object.
+ * 3. A member that has learnt g from another message, without a check, answers KV_ECONFLICT. Then
+ *    this generation collects nothing, and the next one is tried.
+ * 4. If the leader crashes, some members may still have keys that others have removed. Anti-entropy
+ *    finds them and spreads them again, and they are collected another time. A crash of another
+ *    member changes nothing, because what it had answered was durable.
+ * 5. A member that stays offline blocks the partitions that it may hold, until it is back or
+ *    removed from the ring, even if another node has replaced it meanwhile (decisions/missed.c).
+ *    The log names the member every KVI_GC_LOG_BLOCKED_NS. While a plan moves partitions, there is
+ *    no collection. A member refuses if it knows a newer ring, which may have holders that the
+ *    leader has not asked, also if it learns of that ring during its check. So if all members were
+ *    asked, a member that joins later is sent nothing from before the generation. Otherwise a node
+ *    that was not asked may still send such an object. The receiver refuses it, because it may not
+ *    store the key (replica/placement.h), or has been given the generation (handover.h).
+ * 6. Versions that clients have seen may come back with their contexts, however late. No dot that a
+ *    context covers is issued again (kvi_object_next_dot_from()).
+ * 7. An answer that one member gave before a removal, and one that another member gave after it,
+ *    must not be combined. The coordinator detects that by their generations (coordinator/read.h,
+ *    scan.h).
+ * 8. With last-write-wins, a new write must be stamped above a tombstone that a crash has left (4).
+ *    The tombstone is KVI_GC_GRACE_MS older than the time of the members. Each node writes that
+ *    time with the generation, as a bound of its stamps. After a restart it stamps above the bound
+ *    until other nodes have confirmed its clock (node/cluster_time.h, 3).
+ * 9. A member whose directory was replaced by an older copy has forgotten that it had agreed. But
+ *    its answer told the leader how far it had synced, and no member removes a key before it has
+ *    written what it knows of that. Other members learn it within seconds. The member stops before
+ *    it takes a generation from any of them, so its old objects are refused
+ *    (identity/watermarks.h).
+ * 10. A member that is removed from the ring may have begun generations that no other node has
+ *    heard of. So a copy of its directory does not rely on its own numbers. It deletes each
+ *    partition in which a generation has begun in a later epoch than its own
+ *    (identity/copied_survey.h, 5).
+ *
+ * Expired values do not wait for a collection that is held up (sweep.h).
+ *
+ * The work is bounded: a leader has one batch at a time, and a member checks KVI_GC_CHECKS_MAX of
+ * them. A new generation costs the writes in flight in its partitions another round trip, after
+ * they are on their coordinator's disk. A strong write has to begin again, which takes longer than
+ * a batch. So the leader pauses after a batch that has interrupted one.
+ *
+ * gc.c leads, gc_member.c is the part of every member. Used by replication alone; the
+ * node's owner thread.
+ */
+#ifndef KVI_TOMBSTONES_GC_H
+#define KVI_TOMBSTONES_GC_H
+
+#include "cluster/port/timer.h"
+#include "cluster/replica/replica.h"
+#include "cluster/tombstones/gc_scan.h"
+#include "cluster/tombstones/handover.h"
+#include "cluster/tombstones/reports.h"
+#include "cluster/tombstones/sweep.h"
+#include "system/base/retry.h"
+
+#define KVI_GC_CHECKS_MAX          8u /* batches that a member checks at a time */
+/* Members that are asked about a batch if the lists are bounded. If more may hold it, the leader
+ * waits for their reports. */
+#define KVI_GC_ASKED_MAX           64u
+#define KVI_GC_PAUSE_NS            (30 * KVI_SECOND_NS) /* after a search that found nothing */
+#define KVI_GC_RETRY_NS            (5 * KVI_SECOND_NS)  /* after a failure */
+/* If nothing of a batch could be removed, the pause is this many times as long as the batch took.
+ * */
+#define KVI_GC_FUTILE_PAUSE_FACTOR 8u
+/* The pause after a batch that has interrupted a strong write, in round trips. */
+#define KVI_GC_YIELD_TRIPS         12u
+#define KVI_GC_SENDS               6u                /* how often a request is sent */
+#define KVI_GC_RESEND_NS           (200 * KVI_MS_NS) /* after the first time, then doubled */
+#define KVI_GC_TRIES               4u                /* generations that are tried for one batch */
+#define KVI_GC_LOG_BLOCKED_NS      KVI_HOUR_NS       /* between two log lines on a member */
+
+enum kvi_gc_state {
+    KVI_GC_PAUSED,
+    KVI_GC_GATHERING, /* finds a batch */
+    KVI_GC_ASKING,    /* asks the members what they have */
+    KVI_GC_REMOVING
+};
+
+typedef struct kvi_gc_member {
+    uint64_t node;
+    bool answered;
+    bool has_some;
+} kvi_gc_member;
+
+typedef struct kvi_gc {
+    kvi_replica *replica;
+    kvi_gc_scan garbage;
+    kvi_sweep sweep;
+    kvi_reports reports;
+    kvi_handover handover;
+    bool off;
+    enum kvi_gc_state state;
+    uint64_t resume_ns;   /* when PAUSED ends */
+    uint64_t asked_ns;    /* when the batch was sent first */
+    uint64_t complain_ns; /* when to log the member that blocks collection again */
+    uint64_t blocked_by;  /* the member that the last batch, or the next one, waits for; 0: none */
+    uint64_t removed;     /* keys removed by the collections that this node has led */
+    uint64_t pruned;      /* version vectors pruned by them */
+
+    uint64_t id, epoch, generation, least; /* least: the next generation has to be higher */
+    unsigned tries;
+    kvi_retry resend;
+    kvi_gc_member *members;
+    uint32_t member_count, waiting; /* number of members without an answer */
+    bool agreed[KVI_GC_BATCH_KEYS];
+    kvi_buf items; /* the keys that all have agreed to, as kvi_wire_digest */
+    uint32_t item_count, prune_count;
+
+    /* gc_member.c */
+
+    kvi_list checks; /* checks in progress */
+    uint32_t check_count;
+    kvi_map answers; /* node -> the last answer sent to it, in case it repeats the request */
+    kvi_map held;    /* counts the keys in kvi_replica.held by their tokens */
+} kvi_gc;
+
+/** Tombstone collection, in the partitions in which this node leads it. */
+typedef struct kvi_gc_stats {
+    uint64_t waiting;    /* deleted and expired keys that are still stored; an estimate */
+    uint64_t removed;    /* keys removed since kvi_gc_init() */
+    uint64_t pruned;     /* keys with a value whose version vector was shortened, since then */
+    uint64_t blocked_by; /* the member that the collection waits for; 0: none */
+} kvi_gc_stats;
+
+static inline kvi_gc_stats kvi_gc_statistics(const kvi_gc *c)
+{
+    uint64_t waiting = kvi_max_u64(c->garbage.count, kvi_sweep_waiting(&c->sweep));
+    uint64_t member = c->blocked_by ? c->blocked_by : c->sweep.held ? c->sweep.away : 0;
+
+    return (kvi_gc_stats){.waiting = waiting,
+                          .removed = c->removed,
+                          .pruned = c->pruned,
+                          .blocked_by = waiting > 0 ? member : 0};
+}
+
+/** off: this node leads no collection, but takes part in those of others. */
+void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off);
+/** Nothing may be in progress. Only answers of other nodes may be outstanding. */
+void kvi_gc_deinit(kvi_gc *c);
+
+/** Takes the next step of the collection that a kvi_gc leads. */
+extern const kvi_timer kvi_gc_timer;
+
+/** Handles a COLLECT_ANSWER; from may be this node. */
+void kvi_gc_answered(kvi_gc *c, uint64_t from, const kvi_wire_collect_answer *m);
+
+/* gc_member.c */
+
+/** Handles a COLLECT; from may be this node. */
+void kvi_gc_asked(kvi_gc *c, uint64_t from, const kvi_wire_collect *m);
+/** Forgets the answers that were sent. No check may be in progress. */
+void kvi_gc_forget_answers(kvi_gc *c);
+
+/** Holds a key, given by kvi_key_hash(), from the moment when a version of it is decided under its
+ *  lock, until the version is readable here or never will be. Meanwhile no tombstone of that key is
+ *  removed anywhere. So the version stays as new as this node's store, and is sent with the store's
+ *  generation, whatever collections begin. KV_EBUSY: this node may not store the key
+ *  (replica/placement.h). KV_ENOMEM. */
+int kvi_gc_hold_begin(kvi_gc *c, uint64_t token, uint64_t hash) KVI_NODISCARD;
+void kvi_gc_hold_end(kvi_gc *c, uint64_t token, uint64_t hash);
+
+#endif

@@ -1,0 +1,503 @@
+/*
+ * Records which ranges have garbage, and scans them; see the header for the contract.
+ */
+#include "cluster/tombstones/gc_scan.h"
+
+#include "cluster/port/timer.h"
+#include "cluster/replica/digests.h"
+#include "cluster/replica/key.h"
+#include "cluster/replica/sum.h"
+#include "cluster/ring/preference.h"
+#include "cluster/vclock/hlc.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+static const kvi_backoff RESCAN = {.first_ns = KVI_GC_SCAN_PAUSE_NS,
+                                   .max_ns = KVI_GC_SCAN_PAUSE_MAX_NS};
+
+_Static_assert(KVI_GC_GRACE_MS >= KVI_HLC_DRIFT_MAX_MS,
+               "what has expired here has expired everywhere");
+_Static_assert(KVI_GC_BATCH_KEYS <= KVI_WIRE_COLLECT_MAX, "a batch is one message");
+
+void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
+                      kvi_cluster *cluster, size_t budget)
+{
+    memset(g, 0, sizeof *g);
+    g->batch_bytes = KVI_GC_BATCH_BYTES;
+    if (budget > 0)
+        g->batch_bytes = kvi_min_size(g->batch_bytes, budget / KVI_GC_BATCH_DIVISOR);
+    g->mem = mem;
+    g->effects = effects;
+    g->cluster = cluster;
+    g->first_ns = cluster->now_ns + KVI_GC_SCAN_FIRST_NS;
+    kvi_map_init(&g->ranges, mem);
+    kvi_pager_init(&g->pager, mem);
+    kvi_buf_init(&g->items, mem);
+}
+
+void kvi_gc_scan_deinit(kvi_gc_scan *g)
+{
+    KVI_ASSERT(!g->scanning);
+    KVI_MAP_EACH(i, &g->ranges)
+        kvi_mem_free(g->mem, kvi_map_at(&g->ranges, i)->value);
+    kvi_map_deinit(&g->ranges);
+    kvi_pager_deinit(&g->pager);
+    kvi_buf_deinit(&g->items);
+}
+
+/* --- ripe objects ----------------------------------------------------------------------------- */
+
+/* Returns when the last value of o has ended or will end; INT64_MAX: it has a value that does not
+ * expire. Never earlier than the time of a last-write-wins stamp: a write after the removal must
+ * get a greater stamp, because a crash may have left the object on some member (gc.h, 4). */
+static int64_t end_ms(const kvi_object *o)
+{
+    int64_t last = o->lww ? kvi_hlc_ms(kvi_object_max_stamp(o, NULL)) : 0;
+
+    for (uint32_t i = 0; i < o->count; i++) {
+        const kvi_sibling *s = &o->siblings[i];
+        int64_t ended = s->flags & KVI_SIBLING_TOMBSTONE ? s->written_ms : s->expires_ms;
+
+        if (!(s->flags & KVI_SIBLING_TOMBSTONE) && s->expires_ms == 0)
+            return INT64_MAX;
+        last = ended > last ? ended : last;
+    }
+    return last;
+}
+
+static int64_t later(int64_t ms, int64_t by_ms)
+{
+    return ms > INT64_MAX - by_ms ? INT64_MAX : ms + by_ms;
+}
+
+/* Returns when the version vector of o may be pruned; INT64_MAX: there is too little to prune. */
+static int64_t prune_ms(const kvi_object *o)
+{
+    int64_t last = INT64_MIN;
+
+    if (o->seen.count < KVI_GC_PRUNE_ACTORS ||
+        kvi_object_count_prunable_actors(o) < KVI_GC_PRUNE_ACTORS ||
+        kvi_object_values(o, INT64_MIN) == 0)
+        return INT64_MAX;
+    for (uint32_t i = 0; i < o->count; i++)
+        last = o->siblings[i].written_ms > last ? o->siblings[i].written_ms : last;
+    return later(last, KVI_GC_PRUNE_PAUSE_MS);
+}
+
+/* Returns when o may be removed or pruned; INT64_MAX: never, unless it changes. The history of a
+ * register is never pruned. */
+static int64_t ripe_ms(const kvi_gc_scan *g, uint32_t space, const kvi_object *o)
+{
+    int64_t gone = later(end_ms(o), KVI_GC_GRACE_MS);
+    int64_t prune = kvi_cluster_is_strong(g->cluster, space) ? INT64_MAX : prune_ms(o);
+
+    return gone < prune ? gone : prune;
+}
+
+bool kvi_gc_is_removable(const kvi_object *o, int64_t wall_ms)
+{
+    return later(end_ms(o), KVI_GC_GRACE_MS) <= wall_ms;
+}
+
+/* --- ranges ----------------------------------------------------------------------------------- */
+
+static uint64_t id_of(uint32_t space, uint32_t partition)
+{
+    return (uint64_t)space << 32 | partition;
+}
+
+static kvi_gc_scan_range *range_of(const kvi_gc_scan *g, uint32_t space, uint32_t partition)
+{
+    return kvi_map_find(&g->ranges, id_of(space, partition));
+}
+
+/* Returns NULL if there is no memory. Then the garbage is found after the next start. */
+static kvi_gc_scan_range *add_range(kvi_gc_scan *g, uint32_t space, uint32_t partition)
+{
+    kvi_gc_scan_range *range = range_of(g, space, partition);
+
+    if (range)
+        return range;
+    range = kvi_mem_zalloc(g->mem, 1, sizeof *range);
+    if (!range)
+        return NULL;
+    *range = (kvi_gc_scan_range){.space = space, .partition = partition, .ripe_ms = INT64_MAX};
+    if (kvi_map_insert(&g->ranges, id_of(space, partition), range)) {
+        kvi_mem_free(g->mem, range);
+        return NULL;
+    }
+    kvi_timers_invalidate(g->cluster);
+    return range;
+}
+
+static void set_count(kvi_gc_scan *g, kvi_gc_scan_range *range, uint64_t count)
+{
+    g->count += count - range->count;
+    range->count = count;
+}
+
+static bool leads(const kvi_gc_scan *g, uint32_t partition)
+{
+    return kvi_ring_owner(g->cluster->ring, partition) == g->cluster->self;
+}
+
+static void note_item(kvi_gc_scan *g, uint32_t partition, const kvi_update_item *item)
+{
+    int64_t ripe = item->drop ? INT64_MAX : ripe_ms(g, item->space, &item->object);
+    kvi_gc_scan_range *range;
+
+    if (!item->drop && item->object.count == 0 && kvi_cluster_is_strong(g->cluster, item->space))
+        return; /* a register with nothing but a promise: usually a write follows */
+    if (item->drop)
+        range = range_of(g, item->space, partition);
+    else
+        range = ripe == INT64_MAX ? NULL : add_range(g, item->space, partition);
+    if (!range)
+        return;
+    range->ripe_ms = ripe < range->ripe_ms ? ripe : range->ripe_ms;
+    range->noted = range->noted || !item->drop;
+    if (item->drop) {
+        range->gone++;
+        set_count(g, range, range->count > 0 ? range->count - 1 : 0);
+    } else if (end_ms(&item->object) <= g->cluster->wall_ms) {
+        range->fresh++;
+        set_count(g, range, range->count + 1);
+    }
+}
+
+/* Returns true if o is never removed or pruned, unless it changes. So are most objects. */
+static bool lasts(const kvi_object *o)
+{
+    return o->count > 0 && kvi_sibling_live(o->siblings, INT64_MAX) &&
+           o->seen.count < KVI_GC_PRUNE_ACTORS;
+}
+
+KVI_NOINLINE static void note_items(kvi_gc_scan *g, const kvi_update *u)
+{
+    const kvi_ring *ring = g->cluster->ring;
+    uint32_t partition = ring ? kvi_ring_partition(ring, u->token) : 0;
+
+    if (u->write.err || !ring || !leads(g, partition))
+        return;
+    for (uint32_t i = 0; i < u->count; i++)
+        if (u->items[i].changed || u->items[i].drop)
+            note_item(g, partition, &u->items[i]);
+}
+
+void kvi_gc_scan_updated(void *user, const kvi_update *u)
+{
+    if (u->count > 1 || u->items->drop || !lasts(&u->items->object))
+        note_items(user, u);
+}
+
+static void forget(kvi_gc_scan *g)
+{
+    KVI_MAP_EACH_BACK(i, &g->ranges) {
+        kvi_gc_scan_range *range = kvi_map_at(&g->ranges, i)->value;
+
+        kvi_map_remove(&g->ranges, id_of(range->space, range->partition));
+        kvi_mem_free(g->mem, range);
+    }
+    g->count = 0;
+}
+
+/* If the ring has changed which partitions this node leads, searches all of them again, as after a
+ * start. */
+static void follow(kvi_gc_scan *g)
+{
+    const kvi_ring *ring = g->cluster->ring;
+    uint64_t led = 1;
+
+    if (g->epoch == kvi_ring_epoch(ring))
+        return;
+    for (uint32_t p = 0; p < UINT32_C(1) << kvi_ring_bits(ring); p++)
+        led = leads(g, p) ? kvi_mix64(led ^ p) : led;
+    if (g->epoch != 0 && led != g->led) {
+        forget(g);
+        g->walking = g->first_done = false;
+        g->first_space = g->first_partition = 0;
+        g->first_ns = g->cluster->now_ns + KVI_GC_SCAN_FIRST_NS;
+    }
+    g->epoch = kvi_ring_epoch(ring);
+    g->led = led;
+}
+
+/* --- choosing a range ------------------------------------------------------------------------- */
+
+static int begin_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
+{
+    kvi_gc_scan_range *range = range_of(g, space, partition);
+    unsigned bits = kvi_ring_bits(g->cluster->ring);
+    uint64_t first = bits > 0 ? (uint64_t)partition << (64 - bits) : 0;
+    uint64_t last = first | (bits > 0 ? UINT64_MAX >> bits : UINT64_MAX);
+    int err =
+        kvi_key_range(&g->pager.from, &g->pager.to, space, first, kvi_slice_of(NULL, 0), last);
+
+    if (err)
+        return err;
+    g->space = space;
+    g->partition = partition;
+    g->seen = g->due = g->found = g->taken = 0;
+    g->ripe_ms = INT64_MAX;
+    g->walking = true;
+    if (range) { /* changes from now on may be in a part that the scan has already passed */
+        range->fresh = range->gone = 0;
+        range->noted = false;
+        range->ripe_ms = INT64_MAX;
+    }
+    return KV_OK;
+}
+
+static bool is_due(const kvi_gc_scan *g, const kvi_gc_scan_range *range)
+{
+    return range->ripe_ms <= g->cluster->wall_ms &&
+           kvi_retry_is_due(&range->rescan, g->cluster->now_ns) &&
+           (g->item_count == 0 || range->space == g->item_space);
+}
+
+static bool choose_range(kvi_gc_scan *g)
+{
+    uint32_t count = kvi_map_count(&g->ranges);
+
+    for (uint32_t i = 0; i < count; i++) {
+        const kvi_gc_scan_range *range = kvi_map_at(&g->ranges, (g->next + i) % count)->value;
+
+        if (!is_due(g, range))
+            continue;
+        g->next = (g->next + i + 1) % count;
+        return begin_walk(g, range->space, range->partition) == KV_OK;
+    }
+    return false;
+}
+
+/* Returns true if there is no need to scan these partitions. */
+static bool is_empty(kvi_gc_scan *g, uint32_t space, uint32_t first, uint32_t last)
+{
+    unsigned bits = kvi_ring_bits(g->cluster->ring);
+
+    return g->is_empty && bits > 0 &&
+           g->is_empty(g, space, (uint64_t)first << (64 - bits),
+                       (uint64_t)last << (64 - bits) | UINT64_MAX >> bits);
+}
+
+/* Chooses the next partition for the first scan, of those that this node leads. */
+static bool choose_first(kvi_gc_scan *g)
+{
+    const kvi_ring *ring = g->cluster->ring;
+    uint32_t partitions = UINT32_C(1) << kvi_ring_bits(ring);
+    const kvi_ring_space *next;
+
+    if (g->first_done || g->cluster->now_ns < g->first_ns)
+        return false;
+    for (; (next = kvi_ring_space_from(ring, g->first_space));
+         g->first_space++, g->first_partition = 0) {
+        uint32_t space = next->id;
+
+        if (space != g->first_space)
+            g->first_partition = 0;
+        g->first_space = space;
+        if (is_empty(g, space, 0, partitions - 1))
+            continue;
+        if (g->item_count > 0 && space != g->item_space)
+            return false;
+        while (g->first_partition < partitions) {
+            uint32_t partition = g->first_partition++;
+
+            if (leads(g, partition) && !is_empty(g, space, partition, partition))
+                return begin_walk(g, space, partition) == KV_OK;
+        }
+    }
+    g->first_done = true;
+    return false;
+}
+
+/* The first scan has priority. A range that it has just scanned is not due again at once, so no
+ * batch has a key twice. */
+static bool choose(kvi_gc_scan *g)
+{
+    if (g->item_count > 0 && kvi_preference_is_bounded(g->cluster->ring))
+        return false; /* the next partition has other holders */
+    return choose_first(g) || choose_range(g);
+}
+
+/* --- scanning --------------------------------------------------------------------------------- */
+
+static bool is_full(const kvi_gc_scan *g)
+{
+    return g->item_count >= KVI_GC_BATCH_KEYS || g->items.len >= g->batch_bytes ||
+           g->object_bytes >= KVI_GC_BATCH_OBJECT_BYTES;
+}
+
+static int take(kvi_gc_scan *g, kvi_slice physical, kvi_slice key, kvi_slice object, bool prune)
+{
+    kvi_wire_digest digest = {.key = key, .bytes = prune ? 0 : object.len};
+    int err;
+
+    digest.digest = kvi_sum_of(kvi_digests_seed(g->cluster->ring), physical, object).low;
+    err = kvi_wire_digests_put(&g->items, &digest);
+    if (err)
+        return err;
+    g->item_space = g->space;
+    g->object_bytes += object.len;
+    g->item_count++;
+    g->taken++;
+    return KV_OK;
+}
+
+static int check_object(kvi_gc_scan *g, kvi_object *o, kvi_slice physical, kvi_slice object)
+{
+    kvi_slice key;
+    uint32_t space;
+    uint64_t token;
+    int64_t ripe;
+    int err = kvi_key_parse_data(physical, &space, &token, &key);
+
+    if (!err)
+        err = kvi_object_decode(o, object);
+    if (err)
+        return err;
+    g->seen++;
+    if (o->count > 1 && g->found_siblings)
+        g->found_siblings(g, o);
+    ripe = ripe_ms(g, space, o);
+    g->due += ripe != INT64_MAX;
+    g->found += end_ms(o) <= g->cluster->wall_ms;
+    if (ripe <= g->cluster->wall_ms && kvi_cluster_is_strong(g->cluster, space) &&
+        kvi_gc_has_value(o)) {
+        kvi_expiry_add(&g->expiry, space, key, object.len);
+        g->taken++;
+    } else if (ripe <= g->cluster->wall_ms) {
+        return take(g, physical, key, object, !kvi_gc_is_removable(o, g->cluster->wall_ms));
+    }
+    g->ripe_ms = ripe < g->ripe_ms ? ripe : g->ripe_ms;
+    return KV_OK;
+}
+
+/* Checks the objects of a page, until the batch is full. */
+static int check_page(kvi_gc_scan *g, bool *more)
+{
+    kvi_slice physical, object;
+    kvi_object o;
+    kvi_page page;
+    int err = KV_OK;
+
+    kvi_object_init(&o, g->mem);
+    page = kvi_pager_page(&g->pager);
+    while (!err && !is_full(g) && kvi_page_next(&page, &physical, &object)) {
+        err = check_object(g, &o, physical, object);
+        if (err == KV_ECORRUPT) /* a corrupt object is not garbage; it is repaired elsewhere */
+            err = KV_OK;
+    }
+    kvi_object_deinit(&o);
+    *more = g->pager.scan.more || page.left > 0;
+    return err ? err : kvi_pager_resume(&g->pager, &page);
+}
+
+/* Ends the scan of a range. through: the scan was completed, not given up. */
+static void end_walk(kvi_gc_scan *g, bool through)
+{
+    kvi_gc_scan_range *range = range_of(g, g->space, g->partition);
+    bool worth = !through || g->seen <= KVI_GC_SCAN_PAGE_KEYS ||
+                 g->taken * KVI_GC_SCAN_WORTH_FACTOR >= g->seen;
+    uint64_t known;
+
+    g->walking = false;
+    if (!range && g->due > 0)
+        range = add_range(g, g->space, g->partition);
+    if (!range)
+        return;
+    if (through && g->due == 0 && !range->noted) {
+        set_count(g, range, 0);
+        kvi_map_remove(&g->ranges, id_of(g->space, g->partition));
+        kvi_mem_free(g->mem, range);
+        return;
+    }
+    known = g->found + range->fresh;
+    if (through)
+        set_count(g, range, known > range->gone ? known - range->gone : 0);
+    if (!through || g->taken > 0) /* the next scan checks whether all of it was removed */
+        range->ripe_ms = g->cluster->wall_ms;
+    else
+        range->ripe_ms = g->ripe_ms < range->ripe_ms ? g->ripe_ms : range->ripe_ms;
+    if (worth)
+        kvi_retry_reset(&range->rescan);
+    kvi_retry_tried(&range->rescan, RESCAN, g->cluster->now_ns);
+}
+
+static void next_page(kvi_gc_scan *g);
+
+/* Continues to gather, or reports the batch if it is complete. */
+static void go_on(kvi_gc_scan *g)
+{
+    if (!is_full(g) && kvi_expiry_is_behind(&g->expiry)) {
+        g->resume_ns = g->cluster->now_ns + KVI_EXPIRY_POLL_NS;
+        return;
+    }
+    if (!is_full(g) && (g->walking || choose(g))) {
+        next_page(g);
+        return;
+    }
+    g->gathering = false;
+    g->gathered(g);
+}
+
+static void page_done(kvi_store_scan *scan)
+{
+    kvi_gc_scan *g = KVI_CONTAINER_OF(scan, kvi_gc_scan, pager.scan);
+    bool more = false;
+    int err = scan->err;
+
+    g->scanning = false;
+    if (!err)
+        err = check_page(g, &more);
+    if (err || !more)
+        end_walk(g, !err);
+    if (err == KV_ECANCELED) { /* the store is closing */
+        g->gathering = false;
+        g->item_count = 0;
+        g->gathered(g);
+        return;
+    }
+    if (!err && scan->count > 0 && !is_full(g))
+        g->resume_ns = g->cluster->now_ns + KVI_GC_SCAN_PAGE_PAUSE_NS;
+    else
+        go_on(g);
+}
+
+static void next_page(kvi_gc_scan *g)
+{
+    g->scanning = true;
+    kvi_pager_read(&g->pager, g->effects, KVI_GC_SCAN_PAGE_KEYS, KVI_GC_SCAN_PAGE_BYTES, page_done);
+}
+
+bool kvi_gc_scan_gather(kvi_gc_scan *g)
+{
+    KVI_ASSERT(!g->gathering && g->cluster->ring);
+    follow(g);
+    kvi_buf_clear(&g->items);
+    g->object_bytes = 0;
+    g->item_count = 0;
+    if (!g->walking && !choose(g))
+        return false;
+    g->gathering = true;
+    go_on(g);
+    return true;
+}
+
+void kvi_gc_scan_postpone(kvi_gc_scan *g)
+{
+    KVI_ASSERT(!g->gathering);
+    if (g->walking)
+        end_walk(g, false);
+}
+
+void kvi_gc_scan_tick(kvi_gc_scan *g)
+{
+    if (g->gathering && !g->scanning && g->cluster->now_ns >= g->resume_ns)
+        go_on(g);
+}
+
+uint64_t kvi_gc_scan_deadline(const kvi_gc_scan *g)
+{
+    return g->gathering && !g->scanning ? g->resume_ns : UINT64_MAX;
+}

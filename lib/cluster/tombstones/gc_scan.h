@@ -1,0 +1,136 @@
+/*
+ * Garbage: data that is kept only until all nodes know of it. There are two kinds. Objects without
+ * a value, because all of it was deleted or has expired, are to be removed. Version vectors with
+ * actors whose writes were all replaced are to be pruned (kvi_object_prune_actors(); `prune` in
+ * names). An object is ripe when that may be done. This module knows which partitions have garbage,
+ * if this node leads their collection (gc.h), and finds it by scans.
+ *
+ * 1. An object may be removed KVI_GC_GRACE_MS after it was deleted or has expired. Each node
+ *    that has it judges by its own clock, so a single wrong clock cannot cause a removal. Pruning
+ *    depends on no clock: it waits for a pause between writes, because all nodes must have the same
+ *    object.
+ * 2. Ranges with garbage are recorded when it is written, and found by one slow scan after each
+ *    start, which skips ranges that are known to be empty. So a partition without garbage costs
+ *    nothing.
+ * 3. A range is scanned when an object in it should be ripe. The cost stays in proportion to the
+ *    result: if a scan of more than a page has read over KVI_GC_SCAN_WORTH_FACTOR times as many
+ *    objects as it has taken, the pause before the next one doubles.
+ * 4. Garbage that does not fit into a batch is left for the next one, and the scan continues from
+ *    there.
+ * 5. In a ring with bounded preference lists a batch has keys of one partition only. So a member
+ *    that is offline blocks no other partition.
+ * 6. An expired value of a strong keyspace is not taken into a batch, but ended (expiry.h). That
+ *    counts as a result of the scan (3).
+ *
+ * Used by replication alone; the node's owner thread.
+ */
+#ifndef KVI_TOMBSTONES_GC_SCAN_H
+#define KVI_TOMBSTONES_GC_SCAN_H
+
+#include "cluster/port/pager.h"
+#include "cluster/replica/update.h"
+#include "cluster/tombstones/expiry.h"
+#include "system/base/map.h"
+#include "system/base/retry.h"
+
+#define KVI_GC_GRACE_MS           (10 * KVI_MINUTE_MS)
+#define KVI_GC_PRUNE_ACTORS       8u /* replaced actors from which a vector is pruned */
+#define KVI_GC_PRUNE_PAUSE_MS     (10 * KVI_SECOND_MS) /* after an object's last write */
+#define KVI_GC_BATCH_KEYS         256u                 /* keys of a batch */
+#define KVI_GC_BATCH_BYTES        (size_t)(256u << 10) /* of these keys; the last may exceed it */
+#define KVI_GC_BATCH_OBJECT_BYTES (size_t)(4u << 20)   /* of their objects, all read at once */
+#define KVI_GC_SCAN_WORTH_FACTOR  64u
+#define KVI_GC_SCAN_PAUSE_NS      (30 * KVI_SECOND_NS) /* pause between two scans of a range */
+#define KVI_GC_SCAN_PAUSE_MAX_NS  KVI_HOUR_NS
+#define KVI_GC_SCAN_FIRST_NS      KVI_MINUTE_NS /* after a start */
+#define KVI_GC_SCAN_PAGE_KEYS     1024u
+#define KVI_GC_SCAN_PAGE_BYTES    (size_t)(256u << 10)
+#define KVI_GC_SCAN_PAGE_PAUSE_NS (5 * KVI_MS_NS)
+
+/* The keys of a batch take at most this part of the memory budget. A node holds them six times. */
+#define KVI_GC_BATCH_DIVISOR 128u
+
+/** A partition of a keyspace that has garbage, or will have. */
+typedef struct kvi_gc_scan_range {
+    uint32_t space, partition;
+    uint64_t count;       /* objects without a value: those of the last scan, and changes since */
+    uint64_t fresh, gone; /* added and removed since the last scan began */
+    bool noted;           /* something that is garbage, or will be, was written since then */
+    int64_t ripe_ms;      /* nothing is ripe before this time */
+    kvi_retry rescan;
+} kvi_gc_scan_range;
+
+typedef struct kvi_gc_scan {
+    const kvi_mem *mem;
+    kvi_effects *effects;
+    kvi_cluster *cluster;
+    kvi_map ranges; /* space << 32 | partition -> kvi_gc_scan_range */
+    uint64_t count; /* of all ranges */
+    uint32_t next;  /* index of the range to check first */
+    uint64_t epoch; /* of the ring that `led` is for */
+    uint64_t led;   /* digest of the partitions that this node leads */
+
+    /* The first scan after a start, and its position: id of the keyspace, and partition. */
+    bool first_done;
+    uint64_t first_ns;
+    uint32_t first_space, first_partition;
+
+    /* The current scan, of one range. */
+    bool gathering, walking, scanning;
+    uint32_t space, partition;
+    uint64_t seen, due, found, taken; /* objects: read; ripe some day; without a value; taken */
+    int64_t ripe_ms;                  /* when the next of those not taken is ripe */
+    uint64_t resume_ns;
+    kvi_pager pager;
+
+    /* The batch: garbage of one keyspace, from one or several ranges. */
+    kvi_buf items;      /* encoded as in a COLLECT */
+    size_t batch_bytes; /* limit of `items` */
+    size_t object_bytes;
+    uint32_t item_count, item_space;
+    void (*gathered)(struct kvi_gc_scan *g);
+    kvi_expiry expiry;
+    /** Takes an object with siblings, which may expire one by one (sweep.h, 3). May be NULL. */
+    void (*found_siblings)(struct kvi_gc_scan *g, const kvi_object *o);
+    /** Returns true if this node is known to store no object with these tokens. May be NULL. */
+    bool (*is_empty)(struct kvi_gc_scan *g, uint32_t space, uint64_t first, uint64_t last);
+} kvi_gc_scan;
+
+/** budget: the memory budget of the store; 0: none. The caller sets `gathered` and initializes
+ *  `expiry` afterwards. */
+void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
+                      kvi_cluster *cluster, size_t budget);
+/** No scan may be in progress. */
+void kvi_gc_scan_deinit(kvi_gc_scan *g);
+
+/** Returns true if o, which is not empty, may be removed. */
+bool kvi_gc_is_removable(const kvi_object *o, int64_t wall_ms);
+
+/** Returns true if o has a value, expired or not. In a strong keyspace a tombstone has to be
+ *  decided before it may be removed. */
+static inline bool kvi_gc_has_value(const kvi_object *o)
+{
+    return kvi_object_values(o, INT64_MIN) > 0;
+}
+
+/** Follows the changes of an update whose write has ended (kvi_updates_listen()); user:
+ *  kvi_gc_scan. */
+void kvi_gc_scan_updated(void *user, const kvi_update *u);
+
+/** Returns true if there is garbage, or may be. */
+static inline bool kvi_gc_scan_may_find(const kvi_gc_scan *g)
+{
+    return !g->first_done || kvi_map_count(&g->ranges) > 0;
+}
+
+/** Starts to gather a batch. `gathered` is called later, when the batch is complete; it may be
+ *  empty. Returns false if nothing is due. The cluster is serving. */
+bool kvi_gc_scan_gather(kvi_gc_scan *g);
+/** Leaves the range of a batch alone for a while, because the batch was not collected. */
+void kvi_gc_scan_postpone(kvi_gc_scan *g);
+
+/** Called while a batch is being gathered. */
+void kvi_gc_scan_tick(kvi_gc_scan *g);
+uint64_t kvi_gc_scan_deadline(const kvi_gc_scan *g);
+
+#endif

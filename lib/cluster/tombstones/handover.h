@@ -1,0 +1,56 @@
+/*
+ * The handover of generations: when a plan takes this node into the bounded preference lists of
+ * some partitions (ring/preference.h), it asks nodes of the old lists for their generations. It has
+ * not taken part in the collections of these partitions. Without their generations it would accept
+ * a late message with a value whose deletion is recorded nowhere any more.
+ *
+ * 1. A donor is a node of the old list that is neither lost nor missed. Any one is enough, because
+ *    every collection needs all of them. It answers only if it has adopted the plan. From then on
+ *    it confirms no collection of an earlier document, so none can succeed with a higher
+ *    generation.
+ * 2. This node stores nothing of the new partitions until all their generations are durable here
+ *    (replica/placement.h), and the plan does not turn before that. So every node of a list
+ *    has the generation of the partition's last collection.
+ * 3. Nothing is remembered. After a restart the node asks again, unless the plan has turned.
+ *
+ * Used by gc.c alone; the node's owner thread.
+ */
+#ifndef KVI_TOMBSTONES_HANDOVER_H
+#define KVI_TOMBSTONES_HANDOVER_H
+
+#include "cluster/port/timer.h"
+#include "cluster/replica/replica.h"
+#include "system/base/retry.h"
+
+/* Pause before other donors are asked. It doubles each time, up to the maximum. */
+#define KVI_HANDOVER_PAUSE_NS     (20 * KVI_MS_NS)
+#define KVI_HANDOVER_PAUSE_MAX_NS KVI_SECOND_NS
+#define KVI_HANDOVER_POLL_NS      (2 * KVI_MS_NS) /* after an answer, while its writes sync */
+
+/** A partition whose generation is not durable here yet. */
+typedef struct kvi_handover_item {
+    uint32_t partition;
+    bool asked; /* in the current round */
+    bool answered;
+    uint64_t generation; /* if answered */
+} kvi_handover_item;
+
+typedef struct kvi_handover {
+    kvi_replica *replica;
+    uint64_t epoch;           /* of the document that the items are for; 0: none */
+    kvi_handover_item *items; /* sorted by partition */
+    uint32_t count;
+    kvi_retry ask;  /* each try asks other donors */
+    kvi_retry poll; /* each try checks whether the answers are durable */
+} kvi_handover;
+
+void kvi_handover_init(kvi_handover *h, kvi_replica *r);
+void kvi_handover_deinit(kvi_handover *h);
+
+/** Repeats the requests of a kvi_handover, and follows the ring. */
+extern const kvi_timer kvi_handover_timer;
+
+/** Handles a HANDOVER message: a request or an answer. */
+void kvi_handover_receive(kvi_handover *h, uint64_t from, const kvi_wire_handover *m);
+
+#endif

@@ -1,0 +1,93 @@
+/*
+ * Which members may hold keys of a partition, and so have to confirm its deletions (gc.h).
+ *
+ * In a ring whose preference lists are not bounded (ring/preference.h), that is every member. In
+ * other rings a node stores new objects only for the partitions whose lists name it
+ * (replica/placement.h). But it may still have objects from earlier rings or from a copied
+ * directory. So it reports when it has none of these left (reports.h). This file keeps what follows
+ * from the reports. A member is either unknown, and may hold any key, or it is known to hold keys
+ * only of the partitions that list it, and of its `former` partitions.
+ *
+ * 1. A report stays true while the member is offline and when it restarts, because it was durable.
+ *    So an offline member blocks only the partitions that it may hold.
+ * 2. The knowledge belongs to one ring document. It is carried over to the next one: a plan adds a
+ *    former partition to each node that it takes into a list or out of one, and a new member is
+ *    unknown. A node that skips a document may have missed a plan. It forgets everything, and
+ *    learns it again from others.
+ * 3. Two nodes with the same document merge their knowledge. Both are right, so the narrower
+ *    statement on a member wins. To forget is always safe.
+ * 4. A member may have begun a generation that no other node has, and may have sent a value with it
+ *    or left it in a backup. A leader that does not ask the member would not notice that. So each
+ *    report includes the member's highest generation, and leaders begin generations above all of
+ *    these.
+ *
+ * tests/models/collection.py searches all schedules of these rules, and shows for each of them the
+ * schedule that needs it (--show).
+ *
+ * Pure, except that it allocates memory; the node's owner thread.
+ */
+#ifndef KVI_TOMBSTONES_HOLDERS_H
+#define KVI_TOMBSTONES_HOLDERS_H
+
+#include "cluster/port/cluster.h"
+#include "cluster/wire/message.h"
+
+#define KVI_HOLDERS_FORMER_MAX 2048u /* of one member; with more it counts as unknown */
+
+typedef struct kvi_holders_member {
+    uint64_t node;
+    bool known;
+    kvi_buf former; /* if known: partitions, u16 little-endian each */
+} kvi_holders_member;
+
+typedef struct kvi_holders {
+    const kvi_mem *mem;
+    const kvi_cluster *cluster;
+
+    /* The document that the knowledge belongs to. epoch 0: none, and there are no members. */
+    uint64_t epoch;
+    uint8_t uuid[KVI_WIRE_UUID_LEN];
+    unsigned bits;
+    bool planned; /* it has a target */
+
+    kvi_holders_member *members; /* in the order of the document */
+    uint32_t count;
+    uint64_t generation; /* the highest one of all reports */
+    uint64_t changes;    /* rises whenever the knowledge changes */
+} kvi_holders;
+
+void kvi_holders_init(kvi_holders *h, const kvi_mem *mem, const kvi_cluster *cluster);
+void kvi_holders_deinit(kvi_holders *h);
+
+/** Carries the knowledge over to the cluster's current document. Call it after each document, and
+ *  before the functions below. Returns false if there is no knowledge: the lists are not bounded,
+ *  the ring does not serve, or there is no memory. */
+bool kvi_holders_follow(kvi_holders *h);
+
+/** Returns true if the member with this index may hold keys of a partition whose list does not name
+ *  it. */
+bool kvi_holders_may_hold(const kvi_holders *h, uint32_t member, uint32_t partition);
+
+/** Returns true if the member with this index may hold keys of any partition. */
+static inline bool kvi_holders_is_unknown(const kvi_holders *h, uint32_t member)
+{
+    return member >= h->count || !h->members[member].known;
+}
+
+/** Returns true if a node is known to hold only keys of the partitions that list it. */
+bool kvi_holders_has_reported(const kvi_holders *h, uint64_t node);
+
+/** Takes the report of this node. No plan is in progress. generation: its highest one. */
+void kvi_holders_report(kvi_holders *h, uint64_t generation);
+
+/** Describes the knowledge in *out, whose slices point into `bytes`. Members with former partitions
+ *  are left out once there are former_max of these; with only_away also if they are reachable,
+ *  because then they will soon report again. KV_ENOMEM. */
+int kvi_holders_describe(const kvi_holders *h, uint32_t former_max, bool only_away, kvi_buf *bytes,
+                         kvi_wire_holders *out) KVI_NODISCARD;
+
+/** Adds the knowledge of another node. Returns false, and changes nothing, if it does not belong to
+ *  this node's document. */
+bool kvi_holders_merge(kvi_holders *h, const kvi_wire_holders *theirs);
+
+#endif

@@ -1,0 +1,78 @@
+/*
+ * Reports: makes this node's report that it holds only keys of the partitions that list it, and
+ * spreads and stores the knowledge of all reports (holders.h). Does nothing in a ring whose
+ * preference lists are not bounded.
+ *
+ *   PAUSED -> SCANNING (for an object of another partition) -> SYNCING -> report
+ *
+ * 1. The scan begins when no update and no held version (gc.h) of another partition is left. None
+ *    can begin later (replica/placement.h). Hinted handoff and rebalance/orphans.h delete
+ *    the objects that the scan finds. It is repeated until there are none.
+ * 2. The node reports after a sync, because a crash must not bring back a deleted object. A new
+ *    ring document starts the scan again. There is no report while a plan is in progress.
+ * 3. The node exchanges its knowledge with one of its neighbours on the ring at a time. The pause
+ *    between two exchanges doubles while nothing changes.
+ * 4. The knowledge is stored, so that it survives a restart of all nodes that one of them does not
+ *    return from. A record that is lost or outdated costs only the knowledge.
+ *
+ * Used by gc.c alone; the node's owner thread.
+ */
+#ifndef KVI_TOMBSTONES_REPORTS_H
+#define KVI_TOMBSTONES_REPORTS_H
+
+#include "cluster/port/pager.h"
+#include "cluster/port/timer.h"
+#include "cluster/replica/replica.h"
+#include "cluster/tombstones/holders.h"
+#include "engine/lsm/keyspace.h"
+
+#define KVI_REPORTS_RESCAN_NS    (2 * KVI_SECOND_NS) /* after a scan has found an object */
+#define KVI_REPORTS_PAUSE_NS     (500 * KVI_MS_NS)   /* between exchanges, after a change */
+#define KVI_REPORTS_PAUSE_MAX_NS (32 * KVI_SECOND_NS)
+#define KVI_REPORTS_SAVE_NS      (5 * KVI_SECOND_NS) /* between two writes of the record */
+#define KVI_REPORTS_SENT_MAX     4096u               /* former partitions in a message */
+#define KVI_REPORTS_SAVED_MAX    65536u              /* former partitions in the record */
+
+/* The record: key = prefix of KVI_KEYSPACE_HOLDERS; value = format u8, epoch u64, generation u64,
+ * then the bytes of `known` and of `former` as in HOLDERS (wire/kinds.h); little-endian. */
+#define KVI_REPORTS_FORMAT   1u
+#define KVI_REPORTS_HEAD_LEN 17u
+
+enum kvi_reports_state { KVI_REPORTS_PAUSED, KVI_REPORTS_SCANNING, KVI_REPORTS_SYNCING };
+
+typedef struct kvi_reports {
+    kvi_replica *replica;
+    kvi_holders holders;
+    const kvi_map *held; /* borrowed: the tokens of versions that are in no store yet */
+    bool busy;           /* a read, scan, write or sync is in progress */
+    bool loaded;         /* the record was read */
+
+    enum kvi_reports_state state;
+    uint64_t epoch;   /* of the document that the scan is for */
+    uint64_t scan_ns; /* when PAUSED ends */
+    kvi_pager pager;
+
+    uint64_t sent_changes; /* holders.changes at the last exchange */
+    uint64_t sent_ns, pause_ns;
+
+    uint64_t saved; /* holders.changes at the last write */
+    uint64_t save_ns;
+    uint8_t key[KVI_KEYSPACE_PREFIX_MAX];
+    kvi_buf record;
+    kvi_store_read read;
+    kvi_store_put put;
+    kvi_store_write write;
+    kvi_store_sync sync;
+} kvi_reports;
+
+void kvi_reports_init(kvi_reports *s, kvi_replica *r, const kvi_map *held);
+/** No effect may be pending. */
+void kvi_reports_deinit(kvi_reports *s);
+
+/** Makes, exchanges and saves the reports of a kvi_reports, and follows the ring. */
+extern const kvi_timer kvi_reports_timer;
+
+/** Handles a HOLDERS message. */
+void kvi_reports_receive(kvi_reports *s, uint64_t from, const kvi_wire_holders *m);
+
+#endif

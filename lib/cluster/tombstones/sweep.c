@@ -1,0 +1,489 @@
+/*
+ * Strips expired values, and counts tombstones; see the header for the contract.
+ */
+#include "cluster/tombstones/sweep.h"
+
+#include "cluster/replica/key.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+static const kvi_backoff SWEEP_AGAIN = {.first_ns = KVI_GC_SCAN_PAUSE_NS,
+                                        .max_ns = KVI_GC_SCAN_PAUSE_MAX_NS};
+
+static void sweep_updated(void *user, const kvi_update *u);
+
+void kvi_sweep_init(kvi_sweep *s, kvi_replica *r, kvi_gc_scan *garbage, const uint64_t *blocked_by)
+{
+    *s = (kvi_sweep){.replica = r,
+                     .garbage = garbage,
+                     .blocked_by = blocked_by,
+                     .poll_ns = r->cluster->now_ns + KVI_SWEEP_POLL_NS};
+    kvi_map_init(&s->ranges, r->mem);
+    kvi_pager_init(&s->pager, r->mem);
+    kvi_updates_listen(r->updates, sweep_updated, s);
+}
+
+/* --- ranges ----------------------------------------------------------------------------------- */
+
+static uint64_t range_id(uint32_t space, uint32_t partition)
+{
+    return (uint64_t)space << 32 | partition;
+}
+
+static void set_tombstones(kvi_sweep *s, kvi_sweep_range *range, uint64_t count, bool acts)
+{
+    s->waiting += (acts ? count : 0) - (range->acts ? range->tombstones : 0);
+    range->tombstones = count;
+    range->acts = acts;
+}
+
+static void remove_range(kvi_sweep *s, kvi_sweep_range *range)
+{
+    set_tombstones(s, range, 0, false);
+    (void)kvi_map_remove(&s->ranges, range_id(range->space, range->partition));
+    kvi_mem_free(s->replica->mem, range);
+}
+
+void kvi_sweep_deinit(kvi_sweep *s)
+{
+    KVI_ASSERT(!s->reading && s->updates == 0);
+    KVI_MAP_EACH_BACK(i, &s->ranges)
+        remove_range(s, kvi_map_at(&s->ranges, i)->value);
+    kvi_map_deinit(&s->ranges);
+    kvi_pager_deinit(&s->pager);
+}
+
+/* Returns true if this node is the first reachable primary of a range. */
+static bool acts_for(const kvi_sweep *s, const kvi_sweep_range *range)
+{
+    const kvi_cluster *c = s->replica->cluster;
+    const kvi_ring_space *space = kvi_ring_space_of(c->ring, range->space);
+    uint64_t nodes[KVI_RING_HOLDERS_MAX];
+    unsigned primaries = 0;
+
+    if (space)
+        (void)kvi_ring_holders(c->ring, range->partition, space->policy.n, nodes, &primaries);
+    for (unsigned i = 0; i < primaries; i++)
+        if (nodes[i] == c->self || c->reachable(c->user, nodes[i]))
+            return nodes[i] == c->self;
+    return false;
+}
+
+/* Finds or adds a range. Returns NULL if there is no memory. Then its values wait for a collection,
+ * or for the next first sweep. */
+static kvi_sweep_range *need_range(kvi_sweep *s, uint32_t space, uint32_t partition)
+{
+    kvi_sweep_range *range = kvi_map_find(&s->ranges, range_id(space, partition));
+
+    if (range)
+        return range;
+    range = kvi_mem_alloc(s->replica->mem, sizeof *range);
+    if (!range)
+        return NULL;
+    *range = (kvi_sweep_range){
+        .space = space, .partition = partition, .ripe_ms = INT64_MAX, .sibling_ms = INT64_MAX};
+    if (kvi_map_insert(&s->ranges, range_id(space, partition), range)) {
+        kvi_mem_free(s->replica->mem, range);
+        return NULL;
+    }
+    range->acts = s->held && acts_for(s, range);
+    kvi_timers_invalidate(s->replica->cluster);
+    return range;
+}
+
+/* Returns when the first value of o is ripe; INT64_MAX: none expires. */
+static int64_t first_ripe_ms(const kvi_object *o)
+{
+    int64_t first = INT64_MAX - KVI_GC_GRACE_MS;
+
+    for (uint32_t i = 0; i < o->count; i++)
+        if (o->siblings[i].expires_ms > 0 && o->siblings[i].expires_ms < first)
+            first = o->siblings[i].expires_ms;
+    return first + KVI_GC_GRACE_MS;
+}
+
+static bool has_siblings(const kvi_sweep *s, uint32_t space, const kvi_object *o)
+{
+    return o->count > 1 && !kvi_cluster_is_strong(s->replica->cluster, space);
+}
+
+static void note_ripe(kvi_sweep *s, uint32_t space, uint32_t partition, int64_t ripe, bool sibling)
+{
+    kvi_sweep_range *range = ripe < INT64_MAX ? need_range(s, space, partition) : NULL;
+
+    if (range && ripe < range->ripe_ms)
+        range->ripe_ms = ripe;
+    if (range && sibling && ripe < range->sibling_ms)
+        range->sibling_ms = ripe;
+}
+
+void kvi_sweep_note(kvi_sweep *s, uint32_t space, uint32_t partition, const kvi_object *o)
+{
+    bool sibling = has_siblings(s, space, o);
+
+    if (s->follows || sibling)
+        note_ripe(s, space, partition, first_ripe_ms(o), sibling);
+}
+
+static void add_tombstone(kvi_sweep *s, uint32_t space, uint32_t partition)
+{
+    kvi_sweep_range *range = need_range(s, space, partition);
+
+    if (range)
+        set_tombstones(s, range, range->tombstones + 1, range->acts);
+}
+
+/* --- following updates ------------------------------------------------------------------------ */
+
+/* Returns true if the first sweep has passed a key, so that it will not count its object. */
+static bool is_passed(const kvi_sweep *s, const kvi_update_item *item)
+{
+    if (s->first_done || item->space < s->first_space)
+        return true;
+    return s->walking && s->whole && item->space == s->space &&
+           kvi_slice_cmp(kvi_buf_slice(&item->physical), kvi_buf_slice(&s->pager.from)) < 0;
+}
+
+static bool was_tombstone(const kvi_sweep *s, const kvi_update_item *item)
+{
+    kvi_object o;
+    bool was;
+
+    kvi_object_init(&o, s->replica->mem);
+    was = item->found.len > 0 && kvi_object_decode(&o, kvi_buf_slice(&item->found)) == KV_OK &&
+          !kvi_gc_has_value(&o);
+    kvi_object_deinit(&o);
+    return was;
+}
+
+static void count_change(kvi_sweep *s, uint32_t partition, const kvi_update_item *item)
+{
+    kvi_sweep_range *range = kvi_map_find(&s->ranges, range_id(item->space, partition));
+
+    if (range && item->found.len > item->bytes.len)
+        range->freed_bytes += item->found.len - item->bytes.len;
+    if (!s->follows || !is_passed(s, item))
+        return;
+    if (range && range->tombstones > 0 && was_tombstone(s, item))
+        set_tombstones(s, range, range->tombstones - 1, range->acts);
+    if (!item->drop && !kvi_gc_has_value(&item->object))
+        add_tombstone(s, item->space, partition);
+}
+
+KVI_NOINLINE static void note_update(kvi_sweep *s, const kvi_update *u)
+{
+    const kvi_ring *ring = s->replica->cluster->ring;
+
+    for (uint32_t i = 0; i < u->count; i++) {
+        const kvi_update_item *item = &u->items[i];
+        uint32_t partition;
+
+        if (KVI_LIKELY(!s->follows && item->object.count < 2) || u->write.err || !ring ||
+            (!item->changed && !item->drop))
+            continue;
+        partition = kvi_ring_partition(ring, u->token);
+        count_change(s, partition, item);
+        kvi_sweep_note(s, item->space, partition, &item->object);
+    }
+}
+
+static void sweep_updated(void *user, const kvi_update *u)
+{
+    kvi_sweep *s = user;
+
+    if (s->follows || u->count > 1 || u->items->object.count > 1)
+        note_update(s, u);
+}
+
+/* --- stripping one object --------------------------------------------------------------------- */
+
+typedef struct stripping {
+    kvi_sweep *sweep;
+    kvi_update update;
+    uint8_t key[];
+} stripping;
+
+static bool strip(const kvi_cluster *c, kvi_object *o)
+{
+    return kvi_object_strip(o, c->wall_ms - KVI_GC_GRACE_MS, kvi_cluster_sure_lifetime_ms(c));
+}
+
+static int strip_decide(kvi_update *u)
+{
+    const stripping *job = u->user;
+
+    u->items[0].changed = strip(job->sweep->replica->cluster, &u->items[0].object);
+    return KV_OK;
+}
+
+static void strip_done(kvi_update *u, int err)
+{
+    stripping *job = u->user;
+    kvi_sweep *s = job->sweep;
+
+    if (err == KV_ECANCELED)
+        s->replica->closing = true;
+    kvi_update_release(u, s->replica->mem);
+    kvi_mem_free(s->replica->mem, job);
+    s->updates--;
+}
+
+/* If the update fails, the next scan finds the value again. It needs no sync for the same
+ * reason. */
+static void begin_stripping(kvi_sweep *s, uint64_t token, kvi_slice key)
+{
+    const kvi_mem *mem = s->replica->mem;
+    stripping *job = kvi_mem_alloc(mem, sizeof *job + key.len);
+    kvi_update *u = job ? &job->update : NULL;
+
+    if (!job || kvi_update_init(u, mem, 1)) {
+        kvi_mem_free(mem, job);
+        return;
+    }
+    job->sweep = s;
+    memcpy(job->key, key.data, key.len);
+    u->token = token;
+    u->items[0].space = s->space;
+    u->items[0].key = kvi_slice_of(job->key, key.len);
+    u->durability = KV_MEMORY;
+    u->needed = u->shrinks_hints = true;
+    u->decide = strip_decide;
+    u->done = strip_done;
+    u->user = job;
+    s->updates++;
+    kvi_update_begin(s->replica->updates, u);
+}
+
+/* --- scanning --------------------------------------------------------------------------------- */
+
+static void sweep_object(kvi_sweep *s, kvi_object *o, uint64_t token, kvi_slice key, size_t bytes)
+{
+    const kvi_cluster *c = s->replica->cluster;
+    uint32_t partition = kvi_ring_partition(c->ring, token);
+    bool sibling = has_siblings(s, s->space, o);
+    int64_t ripe = first_ripe_ms(o);
+
+    if (s->whole && !kvi_gc_has_value(o))
+        add_tombstone(s, s->space, partition);
+    if (ripe > c->wall_ms || (!s->held && !sibling)) {
+        kvi_sweep_note(s, s->space, partition, o);
+    } else if (kvi_cluster_is_strong(c, s->space)) {
+        const kvi_sweep_range *range = need_range(s, s->space, partition);
+
+        if (range && range->acts)
+            kvi_expiry_add(&s->garbage->expiry, s->space, key, bytes);
+        note_ripe(s, s->space, partition, ripe, false);
+    } else if (strip(c, o)) {
+        begin_stripping(s, token, key);
+        note_ripe(s, s->space, partition, ripe, sibling); /* the update may fail */
+    } else {                                              /* the expiry is in doubt (2) */
+        note_ripe(s, s->space, partition, c->wall_ms + KVI_GC_GRACE_MS, sibling);
+    }
+}
+
+/* An object that cannot be decoded is skipped. It is repaired elsewhere. */
+static int sweep_page(kvi_sweep *s)
+{
+    kvi_page page = kvi_pager_page(&s->pager);
+    kvi_slice physical, object, key;
+    kvi_object o;
+    int err = KV_OK;
+
+    kvi_object_init(&o, s->replica->mem);
+    while (err != KV_ENOMEM && kvi_page_next(&page, &physical, &object)) {
+        uint32_t space;
+        uint64_t token;
+
+        s->seen++;
+        s->seen_bytes += physical.len + object.len;
+        err = kvi_key_parse_data(physical, &space, &token, &key);
+        if (!err)
+            err = kvi_object_decode(&o, object);
+        if (!err)
+            sweep_object(s, &o, token, key, object.len);
+    }
+    kvi_object_deinit(&o);
+    return kvi_pager_resume(&s->pager, &page) ? KV_ENOMEM : KV_OK;
+}
+
+static void sweep_page_done(kvi_store_scan *scan)
+{
+    kvi_sweep *s = KVI_CONTAINER_OF(scan, kvi_sweep, pager.scan);
+    const kvi_cluster *c = s->replica->cluster;
+    int err = scan->err;
+
+    s->reading = false;
+    if (err == KV_ECANCELED)
+        s->replica->closing = true;
+    if (!err && c->ring && !s->replica->closing)
+        err = sweep_page(s);
+    s->more = err || scan->more; /* a page that has failed is read again */
+    s->resume_ns = c->now_ns + (err ? KVI_SWEEP_POLL_NS : KVI_GC_SCAN_PAGE_PAUSE_NS);
+    kvi_pager_free_page(&s->pager);
+}
+
+/* range: NULL for the whole keyspace. Returns false if there is no memory. */
+static bool begin_scan(kvi_sweep *s, uint32_t space, kvi_sweep_range *range)
+{
+    const kvi_ring *ring = s->replica->cluster->ring;
+    uint64_t first = range ? kvi_ring_first_token(ring, range->partition) : 0;
+    uint64_t last = first | UINT64_MAX >> (range ? kvi_ring_bits(ring) : 0);
+
+    if (kvi_key_range(&s->pager.from, &s->pager.to, space, first, kvi_slice_of(NULL, 0), last))
+        return false;
+    s->walking = s->more = s->pager.scan.around = true;
+    s->whole = !range;
+    s->space = space;
+    s->seen = s->seen_bytes = 0;
+    if (range) { /* the scan and the updates note again what is left */
+        s->partition = range->partition;
+        range->ripe_ms = range->sibling_ms = INT64_MAX;
+    }
+    return true;
+}
+
+static void end_scan(kvi_sweep *s)
+{
+    kvi_sweep_range *range = kvi_map_find(&s->ranges, range_id(s->space, s->partition));
+
+    s->walking = false;
+    if (s->whole)
+        s->first_space = s->space + 1;
+    if (s->whole || !range)
+        return;
+    if (s->seen <= KVI_GC_SCAN_PAGE_KEYS ||
+        range->freed_bytes >= s->seen_bytes / KVI_GC_SCAN_WORTH_FACTOR)
+        kvi_retry_reset(&range->rescan);
+    range->freed_bytes = 0;
+    kvi_retry_tried(&range->rescan, SWEEP_AGAIN, s->replica->cluster->now_ns);
+}
+
+static bool choose_scan(kvi_sweep *s)
+{
+    const kvi_cluster *c = s->replica->cluster;
+    uint32_t count = kvi_map_count(&s->ranges);
+
+    if (s->held && !s->first_done) {
+        const kvi_ring_space *space = kvi_ring_space_from(c->ring, s->first_space);
+
+        s->follows = true;
+        if (space)
+            return begin_scan(s, space->id, NULL);
+        s->first_done = true;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        kvi_sweep_range *range = kvi_map_at(&s->ranges, (s->next + i) % count)->value;
+
+        if ((s->held ? range->ripe_ms : range->sibling_ms) > c->wall_ms ||
+            !kvi_retry_is_due(&range->rescan, c->now_ns))
+            continue;
+        s->next = (s->next + i + 1) % count;
+        return begin_scan(s, range->space, range);
+    }
+    return false;
+}
+
+/* --- time ------------------------------------------------------------------------------------- */
+
+/* If partitions have moved, or were split, the counts are void: whole ranges of objects come and go
+ * without updates. */
+static void follow_owners(kvi_sweep *s)
+{
+    const kvi_ring *ring = s->replica->cluster->ring;
+    uint64_t owners = 1;
+
+    if (s->epoch == kvi_ring_epoch(ring))
+        return;
+    for (uint32_t p = 0; p < UINT32_C(1) << kvi_ring_bits(ring); p++)
+        owners = kvi_mix64(owners ^ kvi_ring_owner(ring, p));
+    if (s->epoch != 0 && owners != s->owners) {
+        bool split = s->bits != kvi_ring_bits(ring);
+
+        KVI_MAP_EACH_BACK(i, &s->ranges) {
+            if (split)
+                remove_range(s, kvi_map_at(&s->ranges, i)->value);
+            else
+                set_tombstones(s, kvi_map_at(&s->ranges, i)->value, 0, false);
+        }
+        s->walking = s->walking && !s->whole && !split;
+        s->follows = s->first_done = false;
+        s->first_space = 0;
+    }
+    s->bits = kvi_ring_bits(ring);
+    s->epoch = kvi_ring_epoch(ring);
+    s->owners = owners;
+}
+
+/* Returns a member that is known to be away; 0: none. */
+static uint64_t find_away(const kvi_cluster *c)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(c->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (!members[i].lost && members[i].node_id != c->self &&
+            (members[i].missed || c->dead(c->user, members[i].node_id)))
+            return members[i].node_id;
+    return 0;
+}
+
+/* Finds out whether collections are held up, and for which ranges this node acts. */
+static void survey(kvi_sweep *s)
+{
+    const kvi_cluster *c = s->replica->cluster;
+
+    s->poll_ns = c->now_ns + KVI_SWEEP_POLL_NS;
+    s->away = find_away(c);
+    if (!s->away && !kvi_ring_target(c->ring) && s->replica->hints.count == 0 &&
+        !(*s->blocked_by && kvi_gc_scan_may_find(s->garbage)))
+        s->held_ns = 0;
+    else if (s->held_ns == 0)
+        s->held_ns = c->now_ns;
+    s->held = s->held_ns != 0 && c->now_ns - s->held_ns >= KVI_SWEEP_HELD_NS;
+    KVI_MAP_EACH_BACK(i, &s->ranges) {
+        kvi_sweep_range *range = kvi_map_at(&s->ranges, i)->value;
+
+        if (!kvi_ring_space_of(c->ring, range->space) ||
+            (range->tombstones == 0 && range->ripe_ms == INT64_MAX && !s->walking))
+            remove_range(s, range);
+        else if (s->held)
+            set_tombstones(s, range, range->tombstones, acts_for(s, range));
+    }
+}
+
+static uint64_t sweep_due_ns(const void *module)
+{
+    const kvi_sweep *s = module;
+    const kvi_cluster *c = s->replica->cluster;
+    uint32_t members = 0;
+
+    if (!c->ring || c->outside || s->replica->closing || s->reading || s->updates > 0)
+        return UINT64_MAX;
+    if (s->walking)
+        return s->resume_ns;
+    (void)kvi_ring_members(c->ring, &members);
+    return members > 1 || kvi_map_count(&s->ranges) > 0 ? s->poll_ns : UINT64_MAX;
+}
+
+static void sweep_tick(void *module)
+{
+    kvi_sweep *s = module;
+    kvi_replica *r = s->replica;
+
+    follow_owners(s);
+    if (r->cluster->now_ns >= s->poll_ns)
+        survey(s);
+    if (s->walking && kvi_expiry_is_behind(&s->garbage->expiry)) {
+        s->resume_ns = r->cluster->now_ns + KVI_EXPIRY_POLL_NS;
+        return;
+    }
+    if (s->walking && !s->more)
+        end_scan(s);
+    if (!s->walking && !choose_scan(s))
+        return;
+    s->reading = true;
+    kvi_pager_read(&s->pager, r->effects, KVI_SWEEP_PAGE_KEYS, KVI_GC_SCAN_PAGE_BYTES,
+                   sweep_page_done);
+}
+
+const kvi_timer kvi_sweep_timer = {.due_ns = sweep_due_ns, .run = sweep_tick};

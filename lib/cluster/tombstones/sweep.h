@@ -1,0 +1,89 @@
+/*
+ * The sweep: frees the space of expired values that no collection (gc.h) removes, and counts the
+ * tombstones that wait. A collection needs every member, but a tombstone does not need its value.
+ * So each node strips the expired values from its own objects (kvi_object_strip()), also from those
+ * that it keeps for hints. In a strong keyspace the replicas decide on a tombstone (expiry.h).
+ *
+ * 1. A value is stripped KVI_GC_GRACE_MS after it has expired, when a collection could have removed
+ *    it. The stripped object replaces the whole one in every merge, also at nodes of older
+ *    versions. So replicas become equal again, and the value cannot return.
+ * 2. For the same reason one wrong clock could destroy a value on all nodes. So a value is stripped
+ *    only if its expiry is beyond doubt (kvi_cluster.sure_lifetime_ms).
+ * 3. Collections are *held up* while a member is away or blocks them, while a plan runs, and while
+ *    this node keeps hints. The sweep starts after that has lasted for KVI_SWEEP_HELD_NS, so it
+ *    costs a healthy cluster nothing. The exception is an expired value with siblings, which no
+ *    collection would remove. It is stripped at any time.
+ * 4. The first sweep reads all objects of this node. From then on the node follows its updates, and
+ *    reads only partitions in which a value is ripe. It starts again when partitions have moved. If
+ *    a scan of more than a page has read over KVI_GC_SCAN_WORTH_FACTOR times as many bytes as were
+ *    freed in its partition, the pause before the next one doubles.
+ * 5. The first reachable primary of a partition *acts* for it: it counts the tombstones, and ends
+ *    the values of strong keyspaces. So each partition counts once, also if its owner is away.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_TOMBSTONES_SWEEP_H
+#define KVI_TOMBSTONES_SWEEP_H
+
+#include "cluster/tombstones/gc_scan.h"
+
+#define KVI_SWEEP_POLL_NS   (30 * KVI_SECOND_NS) /* between two checks whether there is work */
+#define KVI_SWEEP_HELD_NS   KVI_MINUTE_NS
+#define KVI_SWEEP_PAGE_KEYS 256u /* all of them may be updated at once */
+
+/** A partition of a keyspace that has tombstones, or values that expire. */
+typedef struct kvi_sweep_range {
+    uint32_t space, partition;
+    bool acts;            /* this node acts for it (5) */
+    uint64_t tombstones;  /* objects without a value; an estimate */
+    uint64_t freed_bytes; /* by updates since the last scan has ended */
+    int64_t ripe_ms;      /* no value is ripe before this time */
+    int64_t sibling_ms;   /* the same for values with siblings */
+    kvi_retry rescan;
+} kvi_sweep_range;
+
+typedef struct kvi_sweep {
+    kvi_replica *replica;
+    kvi_gc_scan *garbage;       /* of the collections that this node leads */
+    const uint64_t *blocked_by; /* the member that blocks them; 0: none */
+    kvi_map ranges;             /* space << 32 | partition -> kvi_sweep_range */
+    uint32_t next;              /* index of the range to check first */
+    uint64_t epoch, owners;     /* of the ring that the ranges are for, and a digest of it */
+    unsigned bits;              /* of that ring */
+    uint64_t poll_ns;
+    uint64_t held_ns; /* since when collections are held up; 0: they are not */
+    bool held;        /* for KVI_SWEEP_HELD_NS or longer */
+    uint64_t away;    /* a member that is away; 0: none */
+    uint64_t waiting; /* tombstones of the ranges for which this node acts */
+
+    /* The first sweep (4). It has read the keyspaces with ids below first_space. */
+    bool follows, first_done;
+    uint32_t first_space;
+
+    /* The current scan: of a keyspace in the first sweep, otherwise of one range. */
+    bool walking, whole, reading, more;
+    uint32_t space, partition;
+    uint64_t seen, seen_bytes;
+    uint32_t updates; /* in progress */
+    uint64_t resume_ns;
+    kvi_pager pager;
+} kvi_sweep;
+
+/** Follows the updates of r from now on. garbage and blocked_by are borrowed. */
+void kvi_sweep_init(kvi_sweep *s, kvi_replica *r, kvi_gc_scan *garbage, const uint64_t *blocked_by);
+/** No effect may be pending. */
+void kvi_sweep_deinit(kvi_sweep *s);
+
+/** Its module is the kvi_sweep. */
+extern const kvi_timer kvi_sweep_timer;
+
+/** Takes note of the values that expire in a stored object. */
+void kvi_sweep_note(kvi_sweep *s, uint32_t space, uint32_t partition, const kvi_object *o);
+
+/** Returns the number of tombstones that wait because collections are held up (5). */
+static inline uint64_t kvi_sweep_waiting(const kvi_sweep *s)
+{
+    return s->held ? s->waiting : 0;
+}
+
+#endif

@@ -1,0 +1,89 @@
+/*
+ * The hybrid logical clock; see the header for the contract.
+ */
+#include "cluster/vclock/hlc.h"
+
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+/* Returns the first stamp of a millisecond. Times outside of the valid range are clamped. */
+static uint64_t stamp_of(int64_t ms)
+{
+    if (ms < 0)
+        ms = 0;
+    if (ms > KVI_HLC_WALL_MAX_MS)
+        ms = KVI_HLC_WALL_MAX_MS;
+    return (uint64_t)ms << KVI_HLC_LOGICAL_BITS;
+}
+
+static int64_t ahead_of(uint64_t stamp, int64_t wall_ms)
+{
+    return kvi_hlc_ms(stamp) - kvi_hlc_ms(stamp_of(wall_ms));
+}
+
+void kvi_hlc_init(kvi_hlc *h, uint64_t bound)
+{
+    h->last = h->bound = bound;
+}
+
+bool kvi_hlc_reset_if_ahead(kvi_hlc *h, int64_t wall_ms)
+{
+    if (ahead_of(h->last, wall_ms) <= KVI_HLC_DRIFT_MAX_MS)
+        return false;
+    /* The next bound then gets persisted, and a restart continues from it. */
+    h->last = h->bound = 0;
+    return true;
+}
+
+int kvi_hlc_next(kvi_hlc *h, int64_t wall_ms, uint64_t *stamp)
+{
+    uint64_t next = kvi_max_u64(h->last + 1, stamp_of(wall_ms));
+
+    if (next > h->bound)
+        return KVI_AGAIN;
+    h->last = next;
+    *stamp = next;
+    return KV_OK;
+}
+
+uint64_t kvi_hlc_next_bound(const kvi_hlc *h, int64_t wall_ms)
+{
+    int64_t wall = kvi_hlc_ms(stamp_of(wall_ms));
+    /* If last is already ahead of the wall clock, for example after a restart, the bound allows
+     * only one more millisecond of stamps. So a node that crashes repeatedly does not drift away
+     * from its wall clock. */
+    int64_t ms = kvi_hlc_ms(h->last) + 1;
+
+    if (ms < wall + KVI_HLC_AHEAD_MS)
+        ms = wall + KVI_HLC_AHEAD_MS;
+    return kvi_max_u64(h->bound, ((uint64_t)(ms + 1) << KVI_HLC_LOGICAL_BITS) - 1);
+}
+
+bool kvi_hlc_needs_bound(const kvi_hlc *h, int64_t wall_ms)
+{
+    return kvi_max_u64(h->last, stamp_of(wall_ms)) >= h->bound ||
+           ahead_of(h->bound, wall_ms) < KVI_HLC_AHEAD_MS / 2;
+}
+
+void kvi_hlc_set_bound(kvi_hlc *h, uint64_t bound)
+{
+    KVI_ASSERT(bound >= h->bound);
+    h->bound = bound;
+}
+
+bool kvi_hlc_observe(kvi_hlc *h, uint64_t stamp, int64_t wall_ms)
+{
+    if (ahead_of(stamp, wall_ms) > KVI_HLC_DRIFT_MAX_MS)
+        return false;
+    h->last = kvi_max_u64(h->last, stamp);
+    return true;
+}
+
+int kvi_hlc_stamp_after(uint64_t stamp, uint64_t *next)
+{
+    if (stamp == UINT64_MAX || !kvi_hlc_is_stamp(stamp + 1))
+        return kvi_error_set(KV_ECONFLICT, "the key has the highest possible timestamp, which no "
+                                           "clock has issued: no write can replace its value");
+    *next = stamp + 1;
+    return KV_OK;
+}

@@ -1,0 +1,89 @@
+/*
+ * A hybrid logical clock. Its stamps follow the wall clock, increase with each one issued, and are
+ * greater than all stamps that it has observed (Kulkarni, Demirbas, Madappa, Avva, Leone, "Logical
+ * physical clocks and consistent snapshots in globally distributed databases", 2014, section 4.2;
+ * section 6.2 for both parts in 64 bits).
+ *
+ * 1. A stamp consists of 48 bits of milliseconds since 1970 and a 16-bit counter. If the counter
+ *    overflows, the milliseconds increase. 0 is not a valid stamp.
+ * 2. No stamp above `bound` is issued, and a bound is durable before it is set. After a crash the
+ *    clock starts at the persisted bound, so no stamp is issued twice.
+ * 3. The clock ignores stamps that are more than KVI_HLC_DRIFT_MAX_MS ahead of the wall clock, so
+ *    one wrong clock does not advance the others. A write to a key with such a stamp uses the next
+ *    higher stamp (kvi_hlc_stamp_after()), for this key only.
+ * 4. The exception to the order: if the local wall clock turns out to have been that far ahead
+ *    itself, the hybrid clock is set back. From then on stamps may be issued again, so the writer
+ *    must use a new actor (object.h).
+ *
+ * Pure: the caller passes wall_ms. One owner. Each node has one.
+ */
+#ifndef KVI_VCLOCK_HLC_H
+#define KVI_VCLOCK_HLC_H
+
+#include "system/base/base.h"
+
+/* Distance of a new bound from the wall clock. It determines how often a bound has to be
+ * persisted. */
+#define KVI_HLC_AHEAD_MS (10 * KVI_SECOND_MS)
+
+/* Maximum distance of an accepted stamp from the wall clock. */
+#define KVI_HLC_DRIFT_MAX_MS KVI_MINUTE_MS
+
+#define KVI_HLC_LOGICAL_BITS 16
+#define KVI_HLC_MS_MAX       ((INT64_C(1) << 48) - 1)
+
+/* Latest time that a wall clock is believed to show, the year 6429. Later stamps stay available to
+ * win over those of any clock. */
+#define KVI_HLC_WALL_MAX_MS (KVI_HLC_MS_MAX / 2)
+
+typedef struct kvi_hlc {
+    uint64_t last;  /* the greatest stamp that was issued or observed */
+    uint64_t bound; /* durable; no stamp above it is issued */
+} kvi_hlc;
+
+static inline int64_t kvi_hlc_ms(uint64_t stamp)
+{
+    return (int64_t)(stamp >> KVI_HLC_LOGICAL_BITS);
+}
+
+/** bound is the last persisted one, or 0 for a new store. */
+void kvi_hlc_init(kvi_hlc *h, uint64_t bound);
+
+/** Sets the clock back if it is too far ahead of wall_ms, and returns whether it did. If the
+ *  current time is uncertain, wall_ms is the latest possible one. Call this before kvi_hlc_next().
+ *  If it returns true, the writer must use an actor that has not stamped anything yet. */
+bool kvi_hlc_reset_if_ahead(kvi_hlc *h, int64_t wall_ms);
+
+/** Issues the next stamp. If the current time is uncertain, wall_ms is the earliest possible one.
+ *  While the clock is ahead of wall_ms, only the counter increases. KVI_AGAIN: nothing has changed;
+ *  persist kvi_hlc_next_bound() first. */
+int kvi_hlc_next(kvi_hlc *h, int64_t wall_ms, uint64_t *stamp) KVI_NODISCARD;
+
+/** Returns the new bound. The caller persists it, then calls kvi_hlc_set_bound(). */
+uint64_t kvi_hlc_next_bound(const kvi_hlc *h, int64_t wall_ms);
+
+/** Returns whether a new bound should be persisted now, early enough that no put has to wait for
+ *  it. */
+bool kvi_hlc_needs_bound(const kvi_hlc *h, int64_t wall_ms);
+
+/** Sets the bound, which is now durable. */
+void kvi_hlc_set_bound(kvi_hlc *h, uint64_t bound);
+
+/** Makes the next stamp greater than a received one. Returns false and changes nothing if the stamp
+ *  is more than KVI_HLC_DRIFT_MAX_MS ahead of wall_ms. The caller counts that; a write that has to
+ *  win over such a stamp uses kvi_hlc_stamp_after(). */
+bool kvi_hlc_observe(kvi_hlc *h, uint64_t stamp, int64_t wall_ms) KVI_NODISCARD;
+
+/** Returns the next higher stamp, for a stamp that the clock ignores. Other nodes, or this one, may
+ *  issue the same stamp again, so the writer must use a separate actor for it. KV_ECONFLICT: there
+ *  is no higher stamp. */
+int kvi_hlc_stamp_after(uint64_t stamp, uint64_t *next) KVI_NODISCARD;
+
+/** Returns whether the stamp is valid, which includes that a higher one exists. Reject data with an
+ *  invalid stamp: no clock has issued it. */
+static inline bool kvi_hlc_is_stamp(uint64_t stamp)
+{
+    return stamp > 0 && kvi_hlc_ms(stamp) < KVI_HLC_MS_MAX;
+}
+
+#endif

@@ -1,0 +1,258 @@
+/*
+ * The stored object of a key: a version vector of the writes that have been seen, and the siblings,
+ * which are the concurrent versions. This is a dotted version vector set (Preguiça, Baquero,
+ * Almeida, Fonte, Gonçalves, "Dotted version vectors: logical clocks for optimistic replication",
+ * 2012; as sets: Almeida et al., "Scalable and accurate causality tracking for eventually
+ * consistent stores", 2014).
+ *
+ * 1. Siblings are sorted by dot, without duplicates, and `seen` covers all of them. A covered dot
+ *    without a sibling belongs to a version that was replaced. Merging never drops a sibling that
+ *    no other version has replaced.
+ * 2. A last-write-wins object has an empty `seen` and at most one sibling, whose dot is (actor,
+ *    stamp). The greatest (stamp, actor) wins. Its actor is (session id, 0), or has a birth number
+ *    if the same session may have issued the stamp before (hlc.h).
+ * 3. An object without siblings and with an empty `seen` is empty, which is equivalent to no
+ *    object. `lww` is undefined in an empty object: the first put sets it, and a merge copies it.
+ * 4. Equal objects have equal bytes (object_format.h).
+ * 5. Values are borrowed from the bytes that were decoded, or from the caller of a put. A merge
+ *    copies the references. The values must live as long as any object that refers to them is used.
+ * 6. A call that fails leaves the object unchanged.
+ *
+ * Pure, except that it allocates memory. One owner, no locks. Used by replication and coordinator.
+ */
+#ifndef KVI_VCLOCK_OBJECT_H
+#define KVI_VCLOCK_OBJECT_H
+
+#include "cluster/vclock/object_format.h"
+#include "cluster/vclock/version_vector.h"
+
+/* The coordinator rejects a client's put that would create more siblings than this. Merging
+ * replicas may exceed it. */
+#define KVI_OBJECT_SIBLINGS_CLIENT_MAX 64u
+
+/* Maximum number of siblings in a decoded object, and in the result of a merge. */
+#define KVI_OBJECT_SIBLINGS_MAX 4096u
+
+/* A bit of the birth in a last-write-wins dot: see kvi_object_strip(). No counter gets so high. */
+#define KVI_BIRTH_STRIPPED (UINT64_C(1) << 63)
+
+typedef struct kvi_sibling {
+    kvi_dot dot;
+    uint8_t flags;      /* enum kvi_sibling_flag */
+    int64_t expires_ms; /* wall clock; 0: never; not negative */
+    /* The coordinator's wall clock; used only for display and for tombstone collection. */
+    int64_t written_ms;
+    kvi_slice value; /* borrowed; empty for a tombstone */
+} kvi_sibling;
+
+typedef struct kvi_object {
+    const kvi_mem *mem; /* borrowed, must outlive the object */
+    bool lww;
+    bool in_room; /* `siblings` is not owned (kvi_object_init_in()) */
+    kvi_vv seen;
+    kvi_sibling *siblings; /* owned; NULL if cap is 0 */
+    uint32_t count, cap;
+} kvi_object;
+
+/** Initializes an empty object. */
+static inline void kvi_object_init(kvi_object *o, const kvi_mem *mem)
+{
+    o->mem = mem;
+    o->lww = o->in_room = false;
+    kvi_vv_init(&o->seen, mem);
+    o->siblings = NULL;
+    o->count = o->cap = 0;
+}
+
+#define KVI_OBJECT_ROOM_ACTORS 4u
+
+/** Memory for the usual object, which has a few actors and one sibling. */
+typedef struct kvi_object_room {
+    kvi_dot entries[KVI_OBJECT_ROOM_ACTORS];
+    kvi_sibling sibling;
+} kvi_object_room;
+
+/** Initializes an empty object that allocates memory only if it outgrows the room. The room serves
+ *  no other object, and does not move until the deinit. */
+static inline void kvi_object_init_in(kvi_object *o, const kvi_mem *mem, kvi_object_room *room)
+{
+    *o = (kvi_object){.mem = mem,
+                      .in_room = true,
+                      .seen = {mem, room->entries, 0, KVI_OBJECT_ROOM_ACTORS, true},
+                      .siblings = &room->sibling,
+                      .cap = 1};
+}
+
+static inline void kvi_object_deinit(kvi_object *o)
+{
+    kvi_vv_deinit(&o->seen);
+    if (!o->in_room && o->cap > 0)
+        kvi_mem_free_sized(o->mem, o->siblings, o->cap * sizeof *o->siblings);
+    o->in_room = false;
+    o->siblings = NULL;
+    o->count = o->cap = 0;
+}
+
+/** Makes the object empty but keeps its memory. */
+void kvi_object_clear(kvi_object *o);
+
+static inline bool kvi_object_empty(const kvi_object *o)
+{
+    return o->count == 0 && o->seen.count == 0;
+}
+
+/* --- bytes ------------------------------------------------------------------------------------ */
+
+/** Decodes an object. encoded must live as long as o refers to its values. KV_ECORRUPT (the detail
+ *  gives the reason), KV_ENOMEM. */
+int kvi_object_decode(kvi_object *o, kvi_slice encoded) KVI_NODISCARD;
+
+/** Appends the canonical encoding. KV_ENOMEM: out is unchanged. */
+int kvi_object_encode(const kvi_object *o, kvi_buf *out) KVI_NODISCARD;
+
+/** Writes the encoding at p, which has space for it. Returns its end. */
+uint8_t *kvi_object_write(const kvi_object *o, uint8_t *p);
+
+/** Returns the length of the encoding. */
+size_t kvi_object_bytes(const kvi_object *o);
+
+/** Returns an upper bound of that, which is quicker to compute. */
+static inline size_t kvi_object_bytes_max(const kvi_object *o)
+{
+    size_t bytes = 2 + 2 * KVI_VARINT32_MAX + (size_t)o->seen.count * (8 + 2 * KVI_VARINT64_MAX);
+
+    for (uint32_t i = 0; i < o->count; i++)
+        bytes += 8 + 1 + 5 * KVI_VARINT64_MAX + o->siblings[i].value.len;
+    return bytes;
+}
+
+/** Returns the digest of an encoded object. Equal objects have equal digests on every platform. */
+uint64_t kvi_object_digest(kvi_slice encoded);
+
+/* --- merging ---------------------------------------------------------------------------------- */
+
+/** The result of a merge. No bit is set if the objects were equal. */
+enum kvi_object_merged {
+    KVI_MERGE_GAINED = 1u << 0, /* `into` has changed: `from` had something that it lacked */
+    KVI_MERGE_AHEAD = 1u << 1   /* `into` differs from `from`: it has something that `from` lacks */
+};
+
+/** Merges `from` into `into`, which then contains everything that both knew. Commutative,
+ *  associative and idempotent. `into` afterwards also refers to values of `from`. *out: enum
+ *  kvi_object_merged. KV_ECORRUPT: only one of them is last-write-wins, or a dot has two different
+ *  contents. KV_ENOMEM, KV_ETOOBIG (actors, siblings). */
+int kvi_object_merge(kvi_object *into, const kvi_object *from, unsigned *out) KVI_NODISCARD;
+
+/** Returns true if `from` has seen all that `into` has, and only has siblings that `into` has not
+ *  seen. Their merge then equals `from`, and its result is KVI_MERGE_GAINED. */
+bool kvi_object_replaces(const kvi_object *from, const kvi_object *into);
+
+/** Sets `into` to `from`, and to refer to its values. KV_ENOMEM. */
+int kvi_object_copy(kvi_object *into, const kvi_object *from) KVI_NODISCARD;
+
+/** Merges an encoded object. `from` must live as long as `into` refers to its values. */
+int kvi_object_merge_encoded(kvi_object *into, kvi_slice from, unsigned *out) KVI_NODISCARD;
+
+/* --- writing ---------------------------------------------------------------------------------- */
+
+/** Returns the dot for a put to o, which is not last-write-wins, at the node with session id
+ *  session_id. context is the version vector that the client has seen, or NULL. The actor is the
+ *  youngest of this session in o->seen whose birth is at least birth_floor. If there is none, it is
+ *  a new one with birth ++*next_birth. Neither o nor context covers the dot.
+ *
+ *  *next_birth also increases with each dot of an existing actor, over all keys, and the dot's
+ *  counter is at least the new value. It therefore exceeds every counter issued before in this
+ *  session. So no dot is issued twice, even if o has forgotten an actor (kvi_object_prune_actors())
+ *  and an old context brings it back with a lower counter.
+ *
+ *  The caller has to persist nothing, because session ids are never reused. But if the node drops
+ *  an object during this session, a peer may send an old state of it back, and the node would issue
+ *  dots again that it had issued before the drop. To prevent this, the caller sets the key's
+ *  birth_floor to *next_birth + 1 when it drops the object. Keys may share a floor. Each time that
+ *  it rises, the other keys get a new actor too. */
+kvi_dot kvi_object_next_dot_from(const kvi_object *o, const kvi_vv *context, uint64_t session_id,
+                                 uint64_t birth_floor, uint64_t *next_birth);
+
+/** Like kvi_object_next_dot_from(), for a node that has dropped no object during this session. */
+static inline kvi_dot kvi_object_next_dot(const kvi_object *o, const kvi_vv *context,
+                                          uint64_t session_id, uint64_t *next_birth)
+{
+    return kvi_object_next_dot_from(o, context, session_id, 0, next_birth);
+}
+
+/** Returns the greatest stamp in o (last-write-wins or empty) and in context (NULL, or of such an
+ *  object), or 0 if there is none. The node's kvi_hlc must observe it before it stamps a put. */
+uint64_t kvi_object_max_stamp(const kvi_object *o, const kvi_vv *context);
+
+/** Returns the dot of a last-write-wins put. */
+static inline kvi_dot kvi_object_lww_dot(uint64_t session_id, uint64_t stamp)
+{
+    kvi_dot dot = {{session_id, 0}, stamp};
+
+    return dot;
+}
+
+/** Adds the sibling *s and removes those that context covers. context may be NULL (removes none) or
+ *  &o->seen (removes all). Neither o nor context covers the dot of s. In a last-write-wins object,
+ *  s replaces the current version regardless of context, and its dot must be greater. o borrows the
+ *  value. KV_ENOMEM, KV_ETOOBIG. */
+int kvi_object_put(kvi_object *o, const kvi_vv *context, const kvi_sibling *s) KVI_NODISCARD;
+
+/** Returns the number of siblings that a put with this context keeps. o is not last-write-wins. */
+uint32_t kvi_object_count_uncovered(const kvi_object *o, const kvi_vv *context);
+
+/** Returns the number of actors in o->seen that have no sibling left. */
+uint32_t kvi_object_count_prunable_actors(const kvi_object *o);
+
+/** Removes these actors from o->seen. Safe only if no node has a version that they wrote, and none
+ *  can ever receive one: it would become a sibling again. */
+void kvi_object_prune_actors(kvi_object *o);
+
+/** Replaces the values that have expired by until_ms and were written for at most lifetime_ms.
+ *  Returns true if there were any. The result wins over o in a merge, and over nothing else that o
+ *  does not win over. It depends on no clock, so all replicas come to the same object.
+ *
+ *  With version vectors such a sibling is dropped, and `seen` goes on covering it. So the object
+ *  may have no sibling left. A last-write-wins value becomes a tombstone that was written when the
+ *  value expired. Its dot is that of the value with KVI_BIRTH_STRIPPED, the next in their order. */
+bool kvi_object_strip(kvi_object *o, int64_t until_ms, int64_t lifetime_ms);
+
+/** Returns what a client has seen after reading o: o->seen, or the only dot of a last-write-wins
+ *  object. The result borrows from o, and may only be read. */
+static inline kvi_vv kvi_object_borrow_context(const kvi_object *o)
+{
+    return o->lww && o->count > 0 ? (kvi_vv){.entries = &o->siblings[0].dot, .count = 1} : o->seen;
+}
+
+/** Copies that to context, which must be initialized. KV_ENOMEM. */
+int kvi_object_context(const kvi_object *o, kvi_vv *context) KVI_NODISCARD;
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+/** Returns whether s is a live value at now_ms. An expired value is equivalent to a tombstone. */
+static inline bool kvi_sibling_live(const kvi_sibling *s, int64_t now_ms)
+{
+    return !(s->flags & KVI_SIBLING_TOMBSTONE) && (s->expires_ms == 0 || s->expires_ms > now_ms);
+}
+
+/** Returns the number of live values at now_ms. */
+static inline uint32_t kvi_object_values(const kvi_object *o, int64_t now_ms)
+{
+    uint32_t values = 0;
+
+    for (uint32_t i = 0; i < o->count; i++)
+        values += kvi_sibling_live(&o->siblings[i], now_ms);
+    return values;
+}
+
+/** Returns whether o has live values at now_ms that are not all equal. */
+bool kvi_object_has_distinct_values(const kvi_object *o, int64_t now_ms);
+
+/** Returns the next live value in the order of dots, or NULL after the last:
+ *      for (uint32_t at = 0; (s = kvi_object_next_value(o, now_ms, &at)) != NULL;) */
+const kvi_sibling *kvi_object_next_value(const kvi_object *o, int64_t now_ms, uint32_t *at);
+
+/** Returns the sibling with this dot, or NULL. */
+const kvi_sibling *kvi_object_find(const kvi_object *o, const kvi_dot *dot);
+
+#endif

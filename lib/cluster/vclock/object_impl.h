@@ -1,0 +1,35 @@
+/*
+ * Declarations shared by the files that implement object.h.
+ *
+ * Pure. Private to this folder.
+ */
+#ifndef KVI_VCLOCK_OBJECT_IMPL_H
+#define KVI_VCLOCK_OBJECT_IMPL_H
+
+#include "cluster/vclock/object.h"
+
+/** Does the work of kvi_object_reserve() if the space is missing. */
+int kvi_object_grow(kvi_object *o, size_t count) KVI_NODISCARD;
+
+/** Makes space for a total of count siblings. KV_ENOMEM; KV_ETOOBIG: more than
+ *  KVI_OBJECT_SIBLINGS_MAX. */
+KVI_NODISCARD static inline int kvi_object_reserve(kvi_object *o, size_t count)
+{
+    return count <= o->cap ? KV_OK : kvi_object_grow(o, count);
+}
+
+/** Compares two last-write-wins dots by stamp, then by actor. >0: a wins; <0: b wins; 0: they are
+ *  equal. */
+static inline int kvi_object_lww_cmp(const kvi_dot *a, const kvi_dot *b)
+{
+    kvi_actor x = a->actor, y = b->actor;
+
+    if (a->counter != b->counter)
+        return a->counter < b->counter ? -1 : 1;
+    /* KVI_BIRTH_STRIPPED counts least, so no write comes between a value and its tombstone. */
+    x.birth = x.birth << 1 | x.birth >> 63;
+    y.birth = y.birth << 1 | y.birth >> 63;
+    return kvi_actor_cmp(&x, &y);
+}
+
+#endif

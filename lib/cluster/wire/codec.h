@@ -1,0 +1,112 @@
+/*
+ * Codecs. A codec is one function that both encodes and decodes a struct: it names the fields in
+ * the order of their bytes, and `io` gives the direction. So the two directions cannot disagree.
+ * A codec returns NULL, or the reason why the struct is invalid beyond the limits of single fields.
+ *
+ *     KVI_WIRE_CODEC kvi_wire_code_example(kvi_wire_io io, kvi_wire_example *m)
+ *     {
+ *         kvi_wire_varint64(io, &m->id);
+ *         kvi_wire_bytes(io, &m->key, KVI_WIRE_KEY_MAX);
+ *         if (!kvi_wire_checks(io))
+ *             return NULL;
+ *         return m->key.len == 0 ? "its key is empty" : NULL;
+ *     }
+ *
+ * 1. A codec changes the struct only if io.reads.
+ * 2. The reader and the writer keep their first error (base/field.h). It takes precedence over the
+ *    reason that the codec of a message returns.
+ * 3. Codecs are always inlined into a caller with a constant direction. So the compiler makes a
+ *    plain encoder and a plain decoder of each.
+ *
+ * Used inside wire only. Pure.
+ */
+#ifndef KVI_WIRE_CODEC_H
+#define KVI_WIRE_CODEC_H
+
+#include "cluster/wire/items.h"
+#include "cluster/wire/wire_format.h"
+#include "system/base/field.h"
+
+#define KVI_WIRE_INLINE static KVI_ALWAYS_INLINE
+#define KVI_WIRE_CODEC  KVI_WIRE_INLINE const char *
+
+typedef struct kvi_wire_io {
+    bool reads;
+    kvi_field_reader *reader; /* if it reads */
+    kvi_field_writer *writer; /* otherwise */
+    bool trusts_lists;        /* the put functions of items.h have made and checked them */
+} kvi_wire_io;
+
+#define KVI_WIRE_READING(r) ((kvi_wire_io){.reads = true, .reader = (r)})
+#define KVI_WIRE_WRITING(w) ((kvi_wire_io){.writer = (w)})
+
+/** Returns true if the codec is to check the struct. It need not after an error in a field, nor in
+ *  the second pass of a writer, which follows a successful count. */
+KVI_WIRE_INLINE bool kvi_wire_checks(kvi_wire_io io)
+{
+    return io.reads ? !io.reader->why : !io.writer->p && !io.writer->err;
+}
+
+/* Defines the function `name` for a field of `type`. */
+#define KVI_WIRE_FIELD(name, type, get, put)                \
+    KVI_WIRE_INLINE void name(kvi_wire_io io, type(*field)) \
+    {                                                       \
+        if (io.reads)                                       \
+            *field = get(io.reader);                        \
+        else                                                \
+            put(io.writer, *field);                         \
+    }
+
+/* One byte; 0 or 1 in one byte; eight bytes, little-endian. */
+KVI_WIRE_FIELD(kvi_wire_u8, uint8_t, kvi_field_get_u8, kvi_field_put_u8)
+KVI_WIRE_FIELD(kvi_wire_bool, bool, kvi_field_get_bool, kvi_field_put_u8)
+KVI_WIRE_FIELD(kvi_wire_u64, uint64_t, kvi_field_get_u64, kvi_field_put_u64)
+/* A varint: LEB128 in its shortest form. */
+KVI_WIRE_FIELD(kvi_wire_varint16, uint16_t, kvi_field_get_varint16, kvi_field_put_varint)
+KVI_WIRE_FIELD(kvi_wire_varint32, uint32_t, kvi_field_get_varint32, kvi_field_put_varint)
+KVI_WIRE_FIELD(kvi_wire_varint64, uint64_t, kvi_field_get_varint64, kvi_field_put_varint)
+/* A varint: 0, or an error code without its sign. */
+KVI_WIRE_FIELD(kvi_wire_err, int32_t, kvi_field_get_err, kvi_field_put_err)
+
+/** A length of at most max as a varint, then that many bytes. */
+KVI_WIRE_INLINE void kvi_wire_bytes(kvi_wire_io io, kvi_slice *field, size_t max)
+{
+    if (io.reads)
+        *field = kvi_field_get_bytes(io.reader, max);
+    else
+        kvi_field_put_bytes(io.writer, *field, max);
+}
+
+/** An error detail, as bytes. The encoder truncates it to KVI_WIRE_DETAIL_MAX: a person prefers
+ *  that to an error without text. */
+KVI_WIRE_INLINE void kvi_wire_detail(kvi_wire_io io, kvi_slice *field)
+{
+    kvi_slice cut = {field->data, kvi_min_size(field->len, KVI_WIRE_DETAIL_MAX)};
+
+    kvi_wire_bytes(io, io.reads ? field : &cut, KVI_WIRE_DETAIL_MAX);
+}
+
+/** A list (items.h): the number of items as a varint, then the items without gaps, as bytes. */
+KVI_WIRE_INLINE void kvi_wire_list(kvi_wire_io io, kvi_wire_items *field)
+{
+    if (io.reads)
+        field->count = (uint32_t)kvi_field_get_varint(io.reader, KVI_WIRE_ITEMS_MAX);
+    else if (field->count > KVI_WIRE_ITEMS_MAX)
+        kvi_field_writer_fail(io.writer, KV_ETOOBIG, "it has too many items");
+    else
+        kvi_field_put_varint(io.writer, field->count);
+    kvi_wire_bytes(io, &field->bytes, KVI_WIRE_ENVELOPE_MAX);
+}
+
+/** The identity of a write, which is a part of several messages and of a list. */
+KVI_WIRE_CODEC kvi_wire_code_write_id(kvi_wire_io io, kvi_wire_write_id *write)
+{
+    kvi_wire_u64(io, &write->origin);
+    kvi_wire_u64(io, &write->session_id);
+    kvi_wire_varint32(io, &write->incarnation);
+    kvi_wire_varint64(io, &write->number);
+    kvi_wire_varint64(io, &write->least);
+    return write->number == 0 || write->least > write->number ? "a write has no number" : NULL;
+}
+
+#endif

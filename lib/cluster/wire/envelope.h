@@ -1,0 +1,81 @@
+/*
+ * An envelope is one message of the transport. It has a header, which names the sender, the
+ * receiver and the sender's ring epoch, and any number of messages. Bytes: wire_format.h.
+ *
+ *     kvi_wire_begin(&b, &header);                        kvi_wire_open(whole, &header, &r);
+ *     kvi_wire_add(&b, &message);  any number of times    while (!(err = kvi_wire_next(&r, &m)))
+ *     kvi_wire_finish(&b);         then b is sent             …
+ *
+ * 1. Everything that a reader returns was covered by the checksum, and is within the limits of
+ *    wire_format.h. Reading allocates nothing.
+ * 2. A failed kvi_wire_add() leaves the envelope unchanged: it can be finished and sent, and the
+ *    message be added to the next one.
+ * 3. The encoding is canonical: encoding a decoded message gives the same bytes.
+ *
+ * The checksum detects accidental damage, not forgery. Pure: any thread, each buf and reader by one
+ * thread at a time.
+ */
+#ifndef KVI_WIRE_ENVELOPE_H
+#define KVI_WIRE_ENVELOPE_H
+
+#include "cluster/wire/message.h"
+#include "system/base/buf.h"
+
+typedef struct kvi_wire_header {
+    uint8_t uuid[KVI_WIRE_UUID_LEN]; /* all zero: not a member of a cluster yet */
+    uint64_t from_node, from_session_id;
+    uint64_t to_session_id; /* 0: any session */
+    uint64_t epoch;
+} kvi_wire_header;
+
+/** Identifies a message. A retransmission has the label of the original; no other message of the
+ *  same sender has it. id 0: the message cannot be identified. */
+typedef struct kvi_wire_label {
+    enum kvi_wire_kind kind;
+    uint64_t id;
+} kvi_wire_label;
+
+kvi_wire_label kvi_wire_label_of(const kvi_wire_message *message);
+/** Returns the label of an envelope's first message, if that is an answer. The start of the
+ *  envelope is enough. Its bytes are not verified. */
+kvi_wire_label kvi_wire_peek(kvi_slice beginning);
+
+/** Empties b and writes the header there: KV_OK or KV_ENOMEM. */
+int kvi_wire_begin(kvi_buf *b, const kvi_wire_header *header) KVI_NODISCARD;
+
+/** Appends a copy of message to the envelope in b. KV_ETOOBIG: the envelope would exceed
+ *  KVI_WIRE_ENVELOPE_MAX or KVI_WIRE_MESSAGES_MAX, or a field exceeds its own limit; KV_EINVAL: a
+ *  field has a value that no reader accepts; KV_ENOMEM. */
+int kvi_wire_add(kvi_buf *b, const kvi_wire_message *message) KVI_NODISCARD;
+/** Like kvi_wire_add(), but returns KVI_AGAIN and adds nothing if the envelope is full, or would be
+ *  longer than len_max, which is at most KVI_WIRE_ENVELOPE_MAX. The put functions of items.h have
+ *  made the message's lists, so they need not be checked again. */
+int kvi_wire_add_within(kvi_buf *b, const kvi_wire_message *message, size_t len_max) KVI_NODISCARD;
+
+/** Returns the number of bytes that kvi_wire_add() would append; 0 if the message is invalid. */
+size_t kvi_wire_message_len(const kvi_wire_message *message);
+
+/** Returns the number of messages added so far. */
+uint32_t kvi_wire_count(const kvi_buf *b);
+
+/** Writes the length and the checksum. b is then a complete envelope. More messages may be added,
+ *  after which it must be finished again. */
+void kvi_wire_finish(kvi_buf *b);
+
+/** Reads the messages of an envelope in order. The members are private to envelope.c. */
+typedef struct kvi_wire_reader {
+    const uint8_t *p, *end;
+    uint32_t left;
+} kvi_wire_reader;
+
+/** Checks an envelope as a whole. KV_EFORMAT: it has another format; KV_ECORRUPT: it is truncated
+ *  or damaged, or is no envelope. reader borrows from envelope, which must outlive it. */
+int kvi_wire_open(kvi_slice envelope, kvi_wire_header *header, kvi_wire_reader *reader)
+    KVI_NODISCARD;
+
+/** Returns the next message of a known kind, and skips the others. KV_ENOTFOUND: there are no more;
+ *  KV_ECORRUPT: the message is malformed, *out is undefined, and each further call fails as well.
+ *  Of out->u, only the member of the kind is set. */
+int kvi_wire_next(kvi_wire_reader *reader, kvi_wire_message *out) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,177 @@
+/*
+ * An envelope that is longer than a message of the transport may be is cut into fragments. Each is
+ * sent in an envelope of its own, acknowledged separately, and sent again until it is. The receiver
+ * reassembles the envelope.
+ *
+ * The sender has one fragmenter for each long envelope in flight:
+ *
+ *     kvi_wire_fragmenter_init(&s, id, &envelope, tail, max_message, resend_ns);
+ *     each step: while (!kvi_wire_fragmenter_next(&s, &header, now_ns, &b, parts)) send parts;
+ *                a FRAGMENT_ACK with this id: kvi_wire_fragmenter_ack(&s, index);
+ *                then kvi_wire_fragmenter_state(&s), and kvi_wire_fragmenter_due(&s) for the next
+ *                timer
+ *
+ * The receiver has one reassembler for each session of a peer:
+ *
+ *     err = kvi_wire_reassembler_add(&g, &fragment, now_ns, &whole);
+ *     if err >= 0: answer FRAGMENT_ACK; if err == KV_OK: kvi_wire_open(whole)
+ *
+ * 1. Fragments may be lost, duplicated and reordered. An envelope is delivered complete and
+ *    unchanged, or not at all. kvi_wire_open() checks its own checksum as usual.
+ * 2. At most KVI_WIRE_WINDOW fragments of one envelope are in flight, or fewer if the sender lowers
+ *    kvi_wire_fragmenter.window (window.h).
+ * 3. A reassembler limits the bytes, the number and the age of the envelopes that a peer can make
+ *    it hold. A fragment over these limits is not acknowledged, so it is sent again.
+ * 4. A fragment of an envelope that was delivered recently is acknowledged and dropped. The
+ *    reassembler forgets deliveries after a while: then an envelope may be delivered twice, like
+ *    any message.
+ * 5. The sender chooses the ids, and never uses one twice in a session.
+ *
+ * No sender puts a FRAGMENT into an envelope that is itself cut into fragments: the caller refuses
+ * it.
+ *
+ * Pure: time comes in as now_ns. Used by node, on its owner thread.
+ */
+#ifndef KVI_WIRE_FRAGMENT_H
+#define KVI_WIRE_FRAGMENT_H
+
+#include "cluster/wire/parts.h"
+
+/* Upper bound of the bytes that a fragment's envelope has besides the fragment's own: the header,
+ * the message's length and kind, five varints. */
+#define KVI_WIRE_FRAGMENT_OVERHEAD (KVI_WIRE_HEADER_LEN + 5u + 1u + 10u + 4u * 5u)
+#define KVI_WIRE_MAX_MESSAGE_MIN   1024u /* a transport with a lower limit is refused */
+
+#define KVI_WIRE_FRAGMENT_PARTS (1u + KVI_WIRE_TAIL_PARTS_MAX)
+
+#define KVI_WIRE_WINDOW              64u
+#define KVI_WIRE_RESENDS_MAX         16u /* of one fragment; then the fragmenter fails */
+#define KVI_WIRE_RESEND_SHIFT        4u  /* the timeout doubles up to 4 times */
+#define KVI_WIRE_REASSEMBLIES_MAX    16u /* envelopes of one peer that are reassembled at a time */
+#define KVI_WIRE_REASSEMBLED_IDS_MAX 64u /* delivered ids that are remembered */
+
+/* ---- sending ----------------------------------------------------------------------------- */
+
+enum kvi_wire_fragmenter_state {
+    KVI_WIRE_FRAGMENTER_SENDING, /* some fragments are unsent or unacknowledged */
+    KVI_WIRE_FRAGMENTER_DONE,    /* all fragments are acknowledged */
+    KVI_WIRE_FRAGMENTER_FAILED   /* a fragment was sent too often without an acknowledgement */
+};
+
+/** A fragment in flight. */
+typedef struct kvi_wire_fragment_in_flight {
+    bool used;
+    uint32_t index;
+    uint32_t resends;
+    uint64_t sent_ns; /* when it was first sent */
+    uint64_t due_ns;  /* when it is sent again */
+} kvi_wire_fragment_in_flight;
+
+typedef struct kvi_wire_fragmenter {
+    kvi_buf head;       /* owned: the envelope without its tail */
+    kvi_wire_tail tail; /* with a reference */
+    size_t len;         /* of both */
+    uint64_t id;
+    uint64_t first_ns;  /* timeout of a fragment that was sent once */
+    uint64_t resend_ns; /* timeout after the first repetition; doubles with each further one */
+    uint32_t window;    /* limit of fragments in flight that were sent once */
+    uint32_t count;
+    uint32_t unsent;  /* the first index that was never sent; all before it were */
+    uint32_t flights; /* fragments in flight */
+    uint32_t fresh;   /* of these, those that were sent once */
+    bool failed;
+    uint64_t retry_ns; /* not 0: memory was lacking, try again at this time */
+    kvi_wire_fragment_in_flight flight[KVI_WIRE_WINDOW];
+} kvi_wire_fragmenter;
+
+/** Takes the content of envelope, and leaves an empty buf there. Takes a reference to the tail, if
+ *  there is one (parts.h). Together they are a finished envelope of more than max_message bytes.
+ *  Release with kvi_wire_fragmenter_deinit(). An unacknowledged fragment is sent
+ *  again after resend_ns (not 0), then after twice that time, and so on. The caller may change
+ *  first_ns, resend_ns and window at any time. KV_EINVAL: max_message is below
+ *  KVI_WIRE_MAX_MESSAGE_MIN, or the envelope needs no fragments; then envelope is unchanged. */
+int kvi_wire_fragmenter_init(kvi_wire_fragmenter *s, uint64_t id, kvi_buf *envelope,
+                             kvi_wire_tail tail, size_t max_message, uint64_t resend_ns)
+    KVI_NODISCARD;
+void kvi_wire_fragmenter_deinit(kvi_wire_fragmenter *s);
+
+/** Sets parts to the next fragment that is due at now_ns, as a finished envelope of at most
+ *  max_message bytes, and counts it as sent. The parts point into b and s; one may be empty.
+ *  KV_ENOTFOUND: none is due; KV_ENOMEM: nothing was
+ *  sent, and the next attempt is due after resend_ns. */
+int kvi_wire_fragmenter_next(kvi_wire_fragmenter *s, const kvi_wire_header *header, uint64_t now_ns,
+                             kvi_buf *b, kvi_slice parts[KVI_WIRE_FRAGMENT_PARTS]) KVI_NODISCARD;
+
+/** Takes back the fragment that was just written for the first time, because it has not left. */
+void kvi_wire_fragmenter_take_back(kvi_wire_fragmenter *s);
+
+/** Takes the acknowledgement of a fragment; ignores it if the fragment is not in flight. Returns
+ *  when the fragment was sent; 0 if it was sent more than once, or is not in flight. */
+uint64_t kvi_wire_fragmenter_ack(kvi_wire_fragmenter *s, uint32_t index);
+
+enum kvi_wire_fragmenter_state kvi_wire_fragmenter_state(const kvi_wire_fragmenter *s);
+
+/** Returns when kvi_wire_fragmenter_next() next has a fragment to send. A time in the past: now;
+ *  UINT64_MAX: never. */
+uint64_t kvi_wire_fragmenter_due(const kvi_wire_fragmenter *s);
+
+/* ---- receiving --------------------------------------------------------------------------- */
+
+/** The memory that several reassemblers share. They borrow it, so it must outlive them. */
+typedef struct kvi_wire_reassembly_pool {
+    size_t bytes; /* limit of held */
+    size_t held;  /* by the incomplete envelopes of all these reassemblers */
+    bool refused; /* an envelope did not fit; the owner resets this */
+} kvi_wire_reassembly_pool;
+
+typedef struct kvi_wire_reassembler_limits {
+    size_t bytes;       /* of all incomplete envelopes together */
+    uint32_t envelopes; /* 1 to KVI_WIRE_REASSEMBLIES_MAX */
+    uint64_t age_ns;    /* an envelope that has received no new fragment for this time is dropped */
+    kvi_wire_reassembly_pool *pool; /* or NULL */
+} kvi_wire_reassembler_limits;
+
+/** An incomplete envelope. */
+typedef struct kvi_wire_reassembly {
+    bool used;
+    uint64_t id;
+    uint32_t count, total_len, have;
+    uint64_t touched_ns;  /* when the last new fragment arrived */
+    kvi_wire_label label; /* of its first message, once the start of the envelope has arrived */
+    uint8_t *bytes;       /* owned: the envelope's total_len bytes, then one bit per fragment */
+    size_t bytes_len;
+} kvi_wire_reassembly;
+
+typedef struct kvi_wire_reassembler {
+    const kvi_mem *mem; /* borrowed, outlives it */
+    kvi_wire_reassembler_limits limits;
+    size_t held; /* bytes of all slots */
+    uint32_t slots_used;
+    kvi_wire_reassembly slot[KVI_WIRE_REASSEMBLIES_MAX];
+    uint64_t done[KVI_WIRE_REASSEMBLED_IDS_MAX]; /* ids of delivered envelopes, a ring buffer */
+    uint32_t done_count, done_next;
+} kvi_wire_reassembler;
+
+void kvi_wire_reassembler_init(kvi_wire_reassembler *g, const kvi_mem *mem,
+                               const kvi_wire_reassembler_limits *limits);
+void kvi_wire_reassembler_deinit(kvi_wire_reassembler *g);
+
+/** Drops everything, because the peer has restarted. */
+void kvi_wire_reassembler_reset(kvi_wire_reassembler *g);
+
+/** Takes a decoded fragment. The caller acknowledges it if the result is not negative:
+ *  KV_OK: the envelope is complete, and replaces the content of whole (an initialized buf);
+ *  KVI_PENDING: the fragment was stored, or is a duplicate.
+ *  Errors: KV_EBUSY: a limit is reached for now; KV_ETOOBIG: the envelope alone exceeds the limit;
+ *  KV_ECORRUPT: the fragment contradicts an earlier one; KV_ENOMEM. */
+int kvi_wire_reassembler_add(kvi_wire_reassembler *g, const kvi_wire_fragment *fragment,
+                             uint64_t now_ns, kvi_buf *whole) KVI_NODISCARD;
+
+/** Drops the envelopes that are too old at now_ns, and returns their number.
+ *  kvi_wire_reassembler_add() does the same. */
+uint32_t kvi_wire_reassembler_expire(kvi_wire_reassembler *g, uint64_t now_ns);
+
+/** Returns when the next envelope will be too old; UINT64_MAX: none is held. */
+uint64_t kvi_wire_reassembler_due(const kvi_wire_reassembler *g);
+
+#endif

@@ -1,0 +1,213 @@
+/*
+ * The lists inside messages: the writes of a forwarded batch (ops), the objects of an APPLY
+ * (objects), the results of a SCAN_ANSWER (entries), the requests and answers for the comparison of
+ * Merkle trees (spans, sums, digests), the steps of a PLAN (steps), the writes of an OFFER
+ * (offered), the members in a SESSION_ANSWER (contacts), the partitions and results of a SURVEY
+ * (cells, findings), and the ranges and changes of a WATCH (edits, notices). Lists stay encoded:
+ * the put functions append to a buf of the caller's, and iterating allocates nothing.
+ *
+ *     kvi_wire_items_begin(&it, m.u.apply.items);
+ *     while (kvi_wire_objects_next(&it, &object))
+ *         …
+ *
+ * 1. kvi_wire_next() has validated the lists of its messages. Iterating over one with the function
+ *    for its message cannot fail, nor over one that was built by the put functions. Iterating over
+ *    any other bytes is a bug, and asserts.
+ * 2. Slices point into the bytes of the list.
+ *
+ * Pure: any thread.
+ */
+#ifndef KVI_WIRE_ITEMS_H
+#define KVI_WIRE_ITEMS_H
+
+#include "system/base/buf.h"
+
+/** A list of `count` encoded items. bytes is borrowed. */
+typedef struct kvi_wire_items {
+    uint32_t count;
+    kvi_slice bytes;
+} kvi_wire_items;
+
+/** The operation of an op, and of a whole FORWARD. */
+enum kvi_wire_op_kind { KVI_WIRE_PUT = 1, KVI_WIRE_DELETE = 2, KVI_WIRE_BATCH = 3 };
+
+/** One write of a batch. A delete has neither a value nor a ttl. */
+typedef struct kvi_wire_op {
+    uint8_t op; /* KVI_WIRE_PUT, KVI_WIRE_DELETE */
+    uint32_t space;
+    uint64_t ttl_ms; /* see kv_op.ttl_ms */
+    kvi_slice key;   /* 1 to KVI_WIRE_KEY_MAX bytes, as all keys in this file */
+    kvi_slice value;
+} kvi_wire_op;
+
+typedef struct kvi_wire_object {
+    uint32_t space;
+    kvi_slice key;
+    kvi_slice object; /* encoded, not empty */
+} kvi_wire_object;
+
+typedef struct kvi_wire_entry {
+    uint64_t token;
+    kvi_slice key;
+    kvi_slice object; /* encoded, not empty */
+} kvi_wire_entry;
+
+/** `count` adjacent ranges of tokens. At a level all tokens are divided into 2^level equal ranges;
+ *  `first` is the index of the first one here. space 0: all keyspaces together. */
+typedef struct kvi_wire_span {
+    uint32_t space;
+    uint8_t level;
+    uint64_t first;
+    uint32_t count; /* 1 to KVI_WIRE_SUMS_MAX */
+} kvi_wire_span;
+
+typedef struct kvi_wire_sum {
+    uint8_t say; /* KVI_WIRE_SUM_…; low and high are 0 unless it is KNOWN */
+    uint64_t low, high;
+} kvi_wire_sum;
+
+/** UNKNOWN: not computed yet; COARSE: the range is smaller than a leaf of that tree. */
+enum { KVI_WIRE_SUM_KNOWN = 0, KVI_WIRE_SUM_UNKNOWN = 1, KVI_WIRE_SUM_COARSE = 2 };
+
+typedef struct kvi_wire_digest {
+    kvi_slice key;
+    uint64_t digest;
+    uint64_t bytes; /* length of the object */
+} kvi_wire_digest;
+
+/** A change of one member, as part of a PLAN (ring/ring.h). */
+typedef struct kvi_wire_step {
+    uint8_t what; /* 1 to KVI_WIRE_STEP_LAST */
+    bool lost;
+    uint16_t weight;
+    uint64_t node, newcomer;
+    kvi_slice zone; /* at most KVI_WIRE_NAME_MAX */
+} kvi_wire_step;
+
+#define KVI_WIRE_STEP_LAST 4u
+
+/** Identifies a write for its witnesses, whichever node coordinates it (replica/witness.h). */
+typedef struct kvi_wire_write_id {
+    uint64_t origin, session_id; /* the node of the client, and that node's session */
+    uint32_t incarnation;        /* of the session: larger than those of the node's earlier ones */
+    uint64_t number;             /* counted by the origin, from 1 */
+    uint64_t least;              /* the origin waits for no smaller number */
+} kvi_wire_write_id;
+
+/** A write of an OFFER, with its dot and the context for the answer to its client. */
+typedef struct kvi_wire_offered {
+    kvi_wire_write_id write;
+    uint64_t dot_session_id, dot_birth, dot_counter;
+    kvi_slice context;
+} kvi_wire_offered;
+
+/** The state of a member (gossip/gossip.h). */
+typedef struct kvi_wire_contact {
+    uint64_t node, session_id; /* neither is 0 */
+    uint32_t incarnation;
+    uint8_t state;     /* 1 to KVI_WIRE_STATE_LAST: enum kvi_gossip_state */
+    kvi_slice address; /* at most KVI_WIRE_CONTACT_MAX */
+} kvi_wire_contact;
+
+#define KVI_WIRE_STATE_LAST 3u
+
+/** A partition of a SURVEY. */
+typedef struct kvi_wire_cell {
+    uint32_t skip; /* partitions before it, since the previous cell or the start of the range */
+    bool full;     /* objects are wanted, not only their digests */
+} kvi_wire_cell;
+
+enum kvi_wire_found { KVI_WIRE_FOUND_MARK, KVI_WIRE_FOUND_VALUE, KVI_WIRE_FOUND_DELETED };
+
+/** A result of a SURVEY (replica/survey.h). */
+typedef struct kvi_wire_finding {
+    uint64_t token;
+    kvi_slice key; /* empty only in a mark: before the first key of the token */
+    uint8_t kind;  /* enum kvi_wire_found */
+    uint64_t gap;
+    uint64_t digest, bytes; /* of the object; 0 in a mark */
+    kvi_slice object;       /* empty: it is not sent */
+} kvi_wire_finding;
+
+enum kvi_wire_edit_kind { KVI_WIRE_EDIT_DROP, KVI_WIRE_EDIT_KEY, KVI_WIRE_EDIT_PREFIX };
+
+/** Adds a range to a stream (replica/streams.h), or drops one. */
+typedef struct kvi_wire_edit {
+    uint64_t range; /* the origin's number for it */
+    uint8_t kind;   /* enum kvi_wire_edit_kind */
+    uint32_t space;
+    kvi_slice key; /* a prefix may be empty; that of a drop is */
+} kvi_wire_edit;
+
+/** A change in a range of a stream. */
+typedef struct kvi_wire_notice {
+    uint64_t range;
+    kvi_slice key; /* empty: any key of the range */
+} kvi_wire_notice;
+
+/** Appends one item. The caller counts the items. On failure b is unchanged: KV_ETOOBIG: a key or
+ *  value exceeds its limit; KV_EINVAL: an invalid item, such as an empty key or object, an unknown
+ *  op, a delete with a value or a ttl; KV_ENOMEM. The slices of the item must not point into b. */
+int kvi_wire_ops_put(kvi_buf *b, const kvi_wire_op *op) KVI_NODISCARD;
+int kvi_wire_objects_put(kvi_buf *b, const kvi_wire_object *object) KVI_NODISCARD;
+int kvi_wire_entries_put(kvi_buf *b, const kvi_wire_entry *entry) KVI_NODISCARD;
+int kvi_wire_spans_put(kvi_buf *b, const kvi_wire_span *span) KVI_NODISCARD;
+int kvi_wire_sums_put(kvi_buf *b, const kvi_wire_sum *sum) KVI_NODISCARD;
+int kvi_wire_digests_put(kvi_buf *b, const kvi_wire_digest *digest) KVI_NODISCARD;
+int kvi_wire_steps_put(kvi_buf *b, const kvi_wire_step *step) KVI_NODISCARD;
+int kvi_wire_offered_put(kvi_buf *b, const kvi_wire_offered *offered) KVI_NODISCARD;
+int kvi_wire_contacts_put(kvi_buf *b, const kvi_wire_contact *contact) KVI_NODISCARD;
+int kvi_wire_cells_put(kvi_buf *b, const kvi_wire_cell *cell) KVI_NODISCARD;
+int kvi_wire_findings_put(kvi_buf *b, const kvi_wire_finding *finding) KVI_NODISCARD;
+int kvi_wire_edits_put(kvi_buf *b, const kvi_wire_edit *edit) KVI_NODISCARD;
+int kvi_wire_notices_put(kvi_buf *b, const kvi_wire_notice *notice) KVI_NODISCARD;
+
+/** Like kvi_wire_objects_put(), but the caller writes the len bytes of the object at *at. */
+int kvi_wire_objects_put_later(kvi_buf *b, uint32_t space, kvi_slice key, size_t len, uint8_t **at)
+    KVI_NODISCARD;
+
+/** An iterator; the members are private. */
+typedef struct kvi_wire_items_iter {
+    const uint8_t *p, *end;
+    uint32_t left;
+} kvi_wire_items_iter;
+
+static inline void kvi_wire_items_begin(kvi_wire_items_iter *it, kvi_wire_items items)
+{
+    it->p = kvi_slice_bytes(items.bytes);
+    it->end = items.bytes.len > 0 ? it->p + items.bytes.len : it->p;
+    it->left = items.count;
+}
+
+/** Returns the next item. Returns false after the last, and leaves out unchanged. */
+bool kvi_wire_ops_next(kvi_wire_items_iter *it, kvi_wire_op *out);
+bool kvi_wire_objects_next(kvi_wire_items_iter *it, kvi_wire_object *out);
+bool kvi_wire_entries_next(kvi_wire_items_iter *it, kvi_wire_entry *out);
+bool kvi_wire_spans_next(kvi_wire_items_iter *it, kvi_wire_span *out);
+bool kvi_wire_sums_next(kvi_wire_items_iter *it, kvi_wire_sum *out);
+bool kvi_wire_digests_next(kvi_wire_items_iter *it, kvi_wire_digest *out);
+bool kvi_wire_steps_next(kvi_wire_items_iter *it, kvi_wire_step *out);
+bool kvi_wire_offered_next(kvi_wire_items_iter *it, kvi_wire_offered *out);
+bool kvi_wire_contacts_next(kvi_wire_items_iter *it, kvi_wire_contact *out);
+bool kvi_wire_cells_next(kvi_wire_items_iter *it, kvi_wire_cell *out);
+bool kvi_wire_findings_next(kvi_wire_items_iter *it, kvi_wire_finding *out);
+bool kvi_wire_edits_next(kvi_wire_items_iter *it, kvi_wire_edit *out);
+bool kvi_wire_notices_next(kvi_wire_items_iter *it, kvi_wire_notice *out);
+
+/** Returns true if the bytes are a well-formed list of such items, without bytes left over. For
+ *  bytes that do not come from kvi_wire_next(). */
+bool kvi_wire_ops_valid(kvi_wire_items items);
+bool kvi_wire_objects_valid(kvi_wire_items items);
+bool kvi_wire_entries_valid(kvi_wire_items items);
+bool kvi_wire_spans_valid(kvi_wire_items items);
+bool kvi_wire_sums_valid(kvi_wire_items items);
+bool kvi_wire_digests_valid(kvi_wire_items items);
+bool kvi_wire_steps_valid(kvi_wire_items items);
+bool kvi_wire_offered_valid(kvi_wire_items items);
+bool kvi_wire_contacts_valid(kvi_wire_items items);
+bool kvi_wire_cells_valid(kvi_wire_items items);
+bool kvi_wire_findings_valid(kvi_wire_items items);
+bool kvi_wire_edits_valid(kvi_wire_items items);
+bool kvi_wire_notices_valid(kvi_wire_items items);
+
+#endif

@@ -1,0 +1,127 @@
+/*
+ * A message between nodes: its kind, and the struct of that kind. kinds.h lists the kinds, the
+ * *_format.h files have their structs and bytes, and envelope.h encodes and decodes them.
+ *
+ * 1. Slices are borrowed: from the envelope if the message was decoded, from the caller if it is to
+ *    be encoded. They are valid as long as those bytes stay in place.
+ * 2. Objects, contexts, ring documents and gossip are opaque here: the module that reads them
+ *    checks them.
+ * 3. A decoded message is within the limits of wire_format.h, its enums have values that are named
+ *    with its struct, and its lists are well-formed. The encoder refuses the same messages as the
+ *    decoder.
+ * 4. Numbers that come from a client's request (flags, r, w, durability, condition) are passed on
+ *    unchecked. The module that uses them checks them.
+ *
+ * Pure: any thread.
+ */
+#ifndef KVI_WIRE_MESSAGE_H
+#define KVI_WIRE_MESSAGE_H
+
+#include "cluster/wire/kinds.h"
+
+/* KVI_WIRE_JOIN = 1, and so on. */
+#define KVI_WIRE_ENUMERATOR(number, name, ...) KVI_WIRE_##name = (number),
+enum kvi_wire_kind { KVI_WIRE_TABLE(KVI_WIRE_ENUMERATOR) };
+
+/* KVI_WIRE_KINDS is the last kind + 1, because the numbers have no gaps. */
+#define KVI_WIRE_POSITION(number, ...) KVI_WIRE_POSITION_##number,
+enum { KVI_WIRE_POSITION_0, KVI_WIRE_TABLE(KVI_WIRE_POSITION) KVI_WIRE_POSITION_END };
+#define KVI_WIRE_KINDS ((unsigned)KVI_WIRE_POSITION_END)
+
+#define KVI_WIRE_MEMBER(number, name, type, member, ...) type member;
+typedef struct kvi_wire_message {
+    enum kvi_wire_kind kind;
+    union {
+        KVI_WIRE_TABLE(KVI_WIRE_MEMBER)
+    } u;
+} kvi_wire_message;
+
+/** The standing of a sender at the receiver, which node/senders.c determines. A row has a bit for
+ *  each that may send the kind. From RETURNING on, the sender is a member at its own address. */
+enum kvi_wire_sender {
+    /* A node that is none of the others. */
+    KVI_WIRE_FROM_STRANGER = 0,
+    /* A node that is in no cluster yet. */
+    KVI_WIRE_FROM_APPLICANT = 1 << 0,
+    /* A node of a cluster that this node may join. */
+    KVI_WIRE_FROM_HOST = 1 << 1,
+    /* A node with the id of a member that is known at another address. */
+    KVI_WIRE_FROM_ELSEWHERE = 1 << 2,
+    /* An unknown node of this cluster that has a newer ring document. */
+    KVI_WIRE_FROM_NEWER = 1 << 3,
+    /* A client that is not a member, and has a session here. */
+    KVI_WIRE_FROM_CLIENT = 1 << 4,
+    /* Such a client, unless its ring document is older than that of this node. */
+    KVI_WIRE_FROM_CURRENT_CLIENT = 1 << 5,
+    /* A missed member that does not have the newest ring document yet. */
+    KVI_WIRE_FROM_RETURNING = 1 << 6,
+    /* Any other member. */
+    KVI_WIRE_FROM_MEMBER = 1 << 7
+};
+
+/** The bit of kvi_wire_row.senders for a role other than KV_ROLE_NODE. */
+#define KVI_WIRE_AS(role) (1u << 7 << (role))
+
+/** What the request id of a kind is used for. */
+enum kvi_wire_id_use {
+    /* The kind has no request id. */
+    KVI_WIRE_ID_NONE,
+    /* It only matches an answer to its request. */
+    KVI_WIRE_ID_PLAIN,
+    /* It also labels a request that may be long (kvi_wire_label). */
+    KVI_WIRE_ID_LONG_REQUEST,
+    /* It also labels an answer that may be long. The id is the first field, a varint. */
+    KVI_WIRE_ID_LONG_ANSWER
+};
+
+/** The row of a kind in the table, without its handler. */
+typedef struct kvi_wire_row {
+    const char *name;
+    /* The passes of its codec (codec.h). `measure` sets *w to the length or to the error of a
+     * field. `encode` writes a message that was measured, and returns its end. */
+    const char *(*measure)(kvi_field_writer *w, const kvi_wire_message *m, bool checks_lists);
+    uint8_t *(*encode)(uint8_t *p, const kvi_wire_message *m);
+    const char *(*decode)(kvi_field_reader *r, kvi_wire_message *m);
+    uint8_t id_use;   /* enum kvi_wire_id_use */
+    uint16_t id_at;   /* offset of the request id in a kvi_wire_message */
+    unsigned senders; /* bits of enum kvi_wire_sender, and at most one KVI_WIRE_AS() */
+} kvi_wire_row;
+
+/** By kind. Row 0 stands for all unknown kinds: it has the name "?", and no codec. */
+extern const kvi_wire_row kvi_wire_rows[KVI_WIRE_KINDS];
+
+static inline const kvi_wire_row *kvi_wire_row_of(unsigned kind)
+{
+    return &kvi_wire_rows[kind < KVI_WIRE_KINDS ? kind : 0];
+}
+
+/** Returns the name, such as "APPLY", for logs and traces; "?" if the kind is unknown. */
+static inline const char *kvi_wire_kind_name(enum kvi_wire_kind kind)
+{
+    return kvi_wire_row_of(kind)->name;
+}
+
+/** Returns the request id of a message; 0 if its kind has none. */
+static inline uint64_t kvi_wire_id_of(const kvi_wire_message *m)
+{
+    const kvi_wire_row *row = kvi_wire_row_of(m->kind);
+    uint64_t id = 0;
+
+    if (row->id_use != KVI_WIRE_ID_NONE)
+        memcpy(&id, (const char *)m + row->id_at, sizeof id);
+    return id;
+}
+
+/** Returns true if the row of the kind names this sender. */
+static inline bool kvi_wire_may_send(enum kvi_wire_kind kind, enum kvi_wire_sender sender)
+{
+    return (kvi_wire_row_of(kind)->senders & (unsigned)sender) != 0;
+}
+
+/** Returns true if the row of the kind names this KV_ROLE_…, or a weaker one. */
+static inline bool kvi_wire_role_may_send(enum kvi_wire_kind kind, unsigned role)
+{
+    return role == KV_ROLE_NODE || kvi_wire_row_of(kind)->senders >= KVI_WIRE_AS(role);
+}
+
+#endif

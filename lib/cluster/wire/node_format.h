@@ -1,0 +1,149 @@
+/*
+ * The messages about the nodes themselves, and about clients that are not members.
+ * Each struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h
+ * apply.
+ */
+#ifndef KVI_WIRE_NODE_FORMAT_H
+#define KVI_WIRE_NODE_FORMAT_H
+
+#include "cluster/wire/codec.h"
+
+typedef struct kvi_wire_gossip {
+    kvi_slice body;
+} kvi_wire_gossip;
+
+KVI_WIRE_CODEC kvi_wire_code_gossip(kvi_wire_io io, kvi_wire_gossip *m)
+{
+    kvi_wire_bytes(io, &m->body, KVI_WIRE_GOSSIP_MAX);
+    return NULL;
+}
+
+/** The features of the sender. Each node sends them to each session of each peer
+ *  (peers/features.h). */
+typedef struct kvi_wire_features {
+    uint64_t features; /* KVI_FEATURE_…; unknown bits belong to later versions */
+    bool answer;       /* the sender knows the receiver's features */
+} kvi_wire_features;
+
+KVI_WIRE_CODEC kvi_wire_code_features(kvi_wire_io io, kvi_wire_features *m)
+{
+    kvi_wire_varint64(io, &m->features);
+    kvi_wire_bool(io, &m->answer);
+    return NULL;
+}
+
+/** Asks for the receiver's node id. The header of the answer has it (peers/address_check.h).
+ *  */
+typedef struct kvi_wire_identify {
+    uint64_t token; /* random; the answer repeats it */
+    bool answer;
+} kvi_wire_identify;
+
+KVI_WIRE_CODEC kvi_wire_code_identify(kvi_wire_io io, kvi_wire_identify *m)
+{
+    kvi_wire_u64(io, &m->token);
+    kvi_wire_bool(io, &m->answer);
+    return NULL;
+}
+
+/** The sender's wall clock time, as a request for that of the receiver or as the answer. */
+typedef struct kvi_wire_clock {
+    uint64_t asked_ns; /* monotonic clock of the requesting node; the answer repeats it */
+    uint64_t wall_ms;  /* since 1970, UTC */
+    uint64_t time_ms;  /* the cluster time that the sender uses, if the clocks have agreed on one;
+                          otherwise 0 */
+    bool answer;
+} kvi_wire_clock;
+
+KVI_WIRE_CODEC kvi_wire_code_clock(kvi_wire_io io, kvi_wire_clock *m)
+{
+    kvi_wire_varint64(io, &m->asked_ns);
+    kvi_wire_varint64(io, &m->wall_ms);
+    kvi_wire_varint64(io, &m->time_ms);
+    kvi_wire_bool(io, &m->answer);
+    return NULL;
+}
+
+/** How far a session of a node has synced its writes (identity/watermarks.h). */
+typedef struct kvi_wire_watermark {
+    uint64_t session_id, era;
+    uint64_t seq; /* a sequence number of its engine; 0: there is no watermark */
+} kvi_wire_watermark;
+
+/** The watermark of the sender's session, and the last one that the sender knows of the
+ *  receiver. */
+typedef struct kvi_wire_watermarks {
+    uint64_t era, seq;
+    uint64_t to; /* the node id of the receiver: another node may have its address by now */
+    kvi_wire_watermark yours;
+    bool ask; /* requests the same message from the receiver */
+} kvi_wire_watermarks;
+
+KVI_WIRE_CODEC kvi_wire_code_watermarks(kvi_wire_io io, kvi_wire_watermarks *m)
+{
+    kvi_wire_bool(io, &m->ask);
+    kvi_wire_varint64(io, &m->era);
+    kvi_wire_varint64(io, &m->seq);
+    kvi_wire_u64(io, &m->to);
+    kvi_wire_u64(io, &m->yours.session_id);
+    kvi_wire_varint64(io, &m->yours.era);
+    kvi_wire_varint64(io, &m->yours.seq);
+    return NULL;
+}
+
+/** Travels through the queues of a link and back (peers/link.h). The answer repeats the numbers,
+ *  which only the node that asks interprets. */
+typedef struct kvi_wire_receipt {
+    uint64_t sent_ns, bytes;
+    uint32_t envelope_bytes;
+    bool answer;
+    bool urgent;  /* it overtakes the queues, and so does its answer */
+    bool waiting; /* requests wait at the sender, which is their origin (port/background.h) */
+} kvi_wire_receipt;
+
+KVI_WIRE_CODEC kvi_wire_code_receipt(kvi_wire_io io, kvi_wire_receipt *m)
+{
+    kvi_wire_varint64(io, &m->sent_ns);
+    kvi_wire_varint64(io, &m->bytes);
+    kvi_wire_varint32(io, &m->envelope_bytes);
+    kvi_wire_bool(io, &m->answer);
+    kvi_wire_bool(io, &m->urgent);
+    kvi_wire_bool(io, &m->waiting);
+    return NULL;
+}
+
+/** The first message of each envelope from a client: identifies it. */
+typedef struct kvi_wire_session {
+    kvi_slice address; /* the client's own address */
+    bool ask;          /* requests a SESSION_ANSWER */
+    uint64_t known;    /* `known` of the last SESSION_ANSWER; 0: there was none */
+    uint64_t next;     /* lower bound for the number of its next write with witnesses */
+} kvi_wire_session;
+
+KVI_WIRE_CODEC kvi_wire_code_session(kvi_wire_io io, kvi_wire_session *m)
+{
+    kvi_wire_bytes(io, &m->address, KVI_WIRE_CONTACT_MAX);
+    kvi_wire_bool(io, &m->ask);
+    kvi_wire_u64(io, &m->known);
+    kvi_wire_varint64(io, &m->next);
+    return NULL;
+}
+
+/** The members that are alive, as far as the sender knows. */
+typedef struct kvi_wire_session_answer {
+    uint64_t known;       /* identifies this list; not 0 */
+    kvi_wire_items items; /* kvi_wire_contact; empty if the client has this list already */
+} kvi_wire_session_answer;
+
+KVI_WIRE_CODEC kvi_wire_code_session_answer(kvi_wire_io io, kvi_wire_session_answer *m)
+{
+    kvi_wire_u64(io, &m->known);
+    kvi_wire_list(io, &m->items);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    if (m->known == 0)
+        return "its list has no id";
+    return kvi_wire_contacts_valid(m->items) ? NULL : "its contacts are malformed";
+}
+
+#endif

@@ -1,0 +1,96 @@
+/*
+ * Envelopes in parts; see the header for the contract.
+ */
+#include "cluster/wire/parts.h"
+
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/hash_parts.h"
+
+static kvi_wire_apply *apply_of(kvi_wire_message *m)
+{
+    if (m->kind == KVI_WIRE_APPLY)
+        return &m->u.apply;
+    return m->kind == KVI_WIRE_OFFER ? &m->u.offer.apply : NULL;
+}
+
+void kvi_wire_lend_tail(kvi_wire_message *m, kvi_shared *envelope)
+{
+    kvi_wire_apply *apply = apply_of(m);
+
+    if (!apply || apply->items.bytes.len <= envelope->buf.len / 2)
+        return;
+    KVI_ASSERT(kvi_shared_has(envelope, apply->items.bytes));
+    apply->shared = envelope;
+}
+
+/* Writes the body of a valid message whose tail was emptied, up to the length of the tail. Returns
+ * the end. */
+static uint8_t *put_body(uint8_t *p, kvi_wire_message *m, size_t tail_len)
+{
+    kvi_field_writer w = {p, 0, KV_OK, NULL};
+
+    if (m->kind == KVI_WIRE_APPLY)
+        (void)kvi_wire_code_apply(KVI_WIRE_WRITING(&w), &m->u.apply);
+    else if (m->kind == KVI_WIRE_OFFER)
+        (void)kvi_wire_code_offer(KVI_WIRE_WRITING(&w), &m->u.offer);
+    else
+        (void)kvi_wire_code_fragment(KVI_WIRE_WRITING(&w), &m->u.fragment);
+    KVI_ASSERT(w.p && w.p[-1] == 0); /* the length of the empty tail */
+    return kvi_put_varint(w.p - 1, tail_len);
+}
+
+/* Returns the length of kind and body in a message of len bytes. */
+static size_t body_len(size_t len)
+{
+    size_t body = len - 1;
+
+    while (kvi_varint_len(body) + body > len)
+        body--;
+    return body;
+}
+
+int kvi_wire_add_head(kvi_buf *b, const kvi_wire_message *message)
+{
+    kvi_wire_message m = *message;
+    kvi_wire_apply *apply = apply_of(&m);
+    kvi_slice *tail = apply ? &apply->items.bytes : &m.u.fragment.bytes;
+    size_t len = kvi_wire_message_len(message), tail_len = tail->len;
+    uint32_t count = kvi_wire_count(b);
+    uint8_t *p;
+    int err;
+
+    KVI_ASSERT(apply || m.kind == KVI_WIRE_FRAGMENT);
+    if (len == 0 || len > KVI_WIRE_ENVELOPE_MAX - b->len || count == KVI_WIRE_MESSAGES_MAX) {
+        err = kvi_wire_add(b, message); /* names the reason */
+        KVI_ASSERT(err);
+        return err;
+    }
+    err = kvi_buf_reserve(b, len - tail_len);
+    if (err)
+        return err;
+    tail->len = 0;
+    p = kvi_put_varint(b->data + b->len, body_len(len));
+    *p++ = (uint8_t)m.kind;
+    p = put_body(p, &m, tail_len);
+    b->len += len - tail_len;
+    KVI_ASSERT(p == b->data + b->len);
+    kvi_put_u32(b->data + KVI_WIRE_AT_COUNT, count + 1);
+    return KV_OK;
+}
+
+void kvi_wire_finish_parts(kvi_buf *b, const kvi_slice *tail, size_t count)
+{
+    kvi_slice summed[1 + KVI_WIRE_TAIL_PARTS_MAX];
+    size_t len = b->len;
+
+    KVI_ASSERT(b->len >= KVI_WIRE_HEADER_LEN && count <= KVI_WIRE_TAIL_PARTS_MAX);
+    summed[0] = kvi_slice_of(b->data + KVI_WIRE_AT_UUID, b->len - KVI_WIRE_AT_UUID);
+    for (size_t i = 0; i < count; i++) {
+        summed[1 + i] = tail[i];
+        len += tail[i].len;
+    }
+    KVI_ASSERT(len <= KVI_WIRE_ENVELOPE_MAX);
+    kvi_put_u32(b->data + KVI_WIRE_AT_BODY_LEN, (uint32_t)(len - KVI_WIRE_HEADER_LEN));
+    kvi_put_u64(b->data + KVI_WIRE_AT_CHECKSUM, kvi_hash64_parts(summed, 1 + count));
+}

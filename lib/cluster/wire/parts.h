@@ -1,0 +1,51 @@
+/*
+ * Envelopes in parts. The last field of an APPLY, an OFFER or a FRAGMENT may be long. Such a
+ * message can end an envelope without a copy of that field, the *tail*:
+ *
+ *     kvi_wire_begin(&b, &header);
+ *     kvi_wire_add_head(&b, &message);
+ *     kvi_wire_finish_parts(&b, &tail, 1);     then b and the tail are sent, in this order
+ *
+ * The parts together have exactly the bytes that kvi_wire_add() and kvi_wire_finish() write.
+ *
+ * Pure: any thread.
+ */
+#ifndef KVI_WIRE_PARTS_H
+#define KVI_WIRE_PARTS_H
+
+#include "cluster/wire/envelope.h"
+#include "system/base/shared.h"
+
+#define KVI_WIRE_TAIL_PARTS_MAX 2u
+
+/** A tail that stays valid while its owner does. Zeroed: there is none. */
+typedef struct kvi_wire_tail {
+    kvi_shared *owner;
+    kvi_slice bytes;
+} kvi_wire_tail;
+
+/** Returns the objects of an APPLY or an OFFER if they are in a shared buffer. Takes no
+ *  reference. */
+static inline kvi_wire_tail kvi_wire_shared_tail(const kvi_wire_message *m)
+{
+    const kvi_wire_apply *apply = m->kind == KVI_WIRE_APPLY   ? &m->u.apply
+                                  : m->kind == KVI_WIRE_OFFER ? &m->u.offer.apply
+                                                              : NULL;
+
+    if (!apply || !apply->shared)
+        return (kvi_wire_tail){NULL, {NULL, 0}};
+    return (kvi_wire_tail){apply->shared, apply->items.bytes};
+}
+
+/** Lets the handler of a decoded APPLY or OFFER keep the envelope instead of a copy of the objects.
+ *  Does nothing unless they are most of it, so that a short message holds no long envelope. */
+void kvi_wire_lend_tail(kvi_wire_message *m, kvi_shared *envelope);
+
+/** Like kvi_wire_add() for one of the three kinds, but leaves out the bytes of the tail. No further
+ *  message may be added. It does not read the tail of a FRAGMENT. */
+int kvi_wire_add_head(kvi_buf *b, const kvi_wire_message *message) KVI_NODISCARD;
+
+/** Like kvi_wire_finish(), for b followed by the tail in up to KVI_WIRE_TAIL_PARTS_MAX parts. */
+void kvi_wire_finish_parts(kvi_buf *b, const kvi_slice *tail, size_t count);
+
+#endif

@@ -1,0 +1,195 @@
+/*
+ * The messages about plans to change the ring.
+ * Each struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h
+ * apply.
+ */
+#ifndef KVI_WIRE_PLAN_FORMAT_H
+#define KVI_WIRE_PLAN_FORMAT_H
+
+#include "cluster/wire/codec.h"
+
+enum kvi_wire_plan_type {
+    /* Begin the plan with this id and these steps, computed from the document of `epoch`. */
+    KVI_WIRE_PLAN_BEGIN = 1,
+    KVI_WIRE_PLAN_ABORT = 2, /* abort the plan with this id */
+    KVI_WIRE_PLAN_LOSE = 3   /* declare the node of the one step lost forever */
+};
+
+/** Asks a voter to begin or abort a plan, or to declare a node lost. The answer is a
+ *  CHANGE_ANSWER. */
+typedef struct kvi_wire_plan {
+    uint64_t id;
+    uint8_t what;  /* enum kvi_wire_plan_type */
+    uint64_t plan; /* the plan's id; LOSE: 0 */
+    uint64_t epoch;
+    kvi_wire_items steps; /* kvi_wire_step, at most KVI_WIRE_STEPS_MAX; ABORT: none */
+} kvi_wire_plan;
+
+KVI_WIRE_CODEC kvi_wire_code_plan(kvi_wire_io io, kvi_wire_plan *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_u8(io, &m->what);
+    kvi_wire_u64(io, &m->plan);
+    kvi_wire_varint64(io, &m->epoch);
+    kvi_wire_list(io, &m->steps);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    if (m->steps.count > KVI_WIRE_STEPS_MAX || !kvi_wire_steps_valid(m->steps))
+        return "its changes are malformed or too many";
+    switch (m->what) {
+    case KVI_WIRE_PLAN_BEGIN:
+        return m->plan == 0 || m->steps.count == 0 ? "a plan has no id or no changes" : NULL;
+    case KVI_WIRE_PLAN_ABORT:
+        return m->plan == 0 || m->steps.count > 0 ? "an abort has no plan, or has changes" : NULL;
+    case KVI_WIRE_PLAN_LOSE:
+        return m->plan != 0 || m->steps.count != 1 ? "it must declare exactly one node lost" : NULL;
+    default:
+        return "a plan has an unknown kind";
+    }
+}
+
+/** Asks a member for its progress in moving partitions. */
+typedef struct kvi_wire_progress_ask {
+    uint64_t epoch; /* the sender's ring epoch */
+    bool move;      /* all members have the document with the current plan, so data may move */
+} kvi_wire_progress_ask;
+
+KVI_WIRE_CODEC kvi_wire_code_progress_ask(kvi_wire_io io, kvi_wire_progress_ask *m)
+{
+    kvi_wire_varint64(io, &m->epoch);
+    kvi_wire_bool(io, &m->move);
+    return NULL;
+}
+
+typedef struct kvi_wire_progress {
+    uint64_t epoch; /* of the ring document in force there */
+    bool complete;  /* by that document no partition is left to fetch, nor to hand over before the
+                       node leaves */
+    int32_t err;    /* the error that blocks it; 0: none */
+    /* Estimates: what it has fetched, and its share of what all members fetch. That is its part as
+     * a donor; without KVI_FEATURE_CONDITION, its part as a receiver. */
+    uint64_t bytes_done, bytes;
+    uint32_t partitions_done, partitions;
+    uint64_t stored; /* total size of the stored data, an estimate */
+} kvi_wire_progress;
+
+KVI_WIRE_CODEC kvi_wire_code_progress(kvi_wire_io io, kvi_wire_progress *m)
+{
+    kvi_wire_varint64(io, &m->epoch);
+    kvi_wire_bool(io, &m->complete);
+    kvi_wire_err(io, &m->err);
+    kvi_wire_varint64(io, &m->bytes_done);
+    kvi_wire_varint64(io, &m->bytes);
+    kvi_wire_varint32(io, &m->partitions_done);
+    kvi_wire_varint32(io, &m->partitions);
+    kvi_wire_varint64(io, &m->stored);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    return m->complete && m->err ? "it is both complete and failed" : NULL;
+}
+
+/** A PROGRESS_ASK, or its answer, that a delegate passes on (decisions/delegates.c). */
+typedef struct kvi_wire_progress_via {
+    uint64_t asker, member;
+    bool answer;
+    bool move;                  /* of the request: as in PROGRESS_ASK */
+    uint64_t unreached;         /* of the answer: as in UNREACHED; 0: none */
+    kvi_wire_progress progress; /* the request has only the epoch */
+} kvi_wire_progress_via;
+
+KVI_WIRE_CODEC kvi_wire_code_progress_via(kvi_wire_io io, kvi_wire_progress_via *m)
+{
+    kvi_wire_u64(io, &m->asker);
+    kvi_wire_u64(io, &m->member);
+    kvi_wire_bool(io, &m->answer);
+    kvi_wire_bool(io, &m->move);
+    kvi_wire_u64(io, &m->unreached);
+    (void)kvi_wire_code_progress(io, &m->progress); /* may be both complete and failed */
+    return NULL;
+}
+
+/** Asks whether all members have adopted the ring document of this epoch, or answers that they have
+ *  (decisions/adopted_by_all.c). */
+typedef struct kvi_wire_adopted {
+    uint64_t epoch;
+    bool answer;
+} kvi_wire_adopted;
+
+KVI_WIRE_CODEC kvi_wire_code_adopted(kvi_wire_io io, kvi_wire_adopted *m)
+{
+    kvi_wire_varint64(io, &m->epoch);
+    kvi_wire_bool(io, &m->answer);
+    return NULL;
+}
+
+/** Precedes a PROGRESS with KV_EUNAVAILABLE: the sender cannot reach this member, which has some of
+ *  the data that it must fetch. For a receiver with KVI_FEATURE_CONDITION it precedes a PROGRESS
+ *  with any error, and names the member that the error comes from; 0: the sender itself. */
+typedef struct kvi_wire_unreached {
+    uint64_t epoch; /* of the ring document that the data moves by */
+    uint64_t node;
+} kvi_wire_unreached;
+
+KVI_WIRE_CODEC kvi_wire_code_unreached(kvi_wire_io io, kvi_wire_unreached *m)
+{
+    kvi_wire_varint64(io, &m->epoch);
+    kvi_wire_u64(io, &m->node);
+    return NULL;
+}
+
+/** Precedes a PROGRESS or a PROGRESS_VIA, if the sender is in a state that may hold up a plan. */
+typedef struct kvi_wire_condition {
+    int32_t store_err; /* why it cannot write ring documents; KV_EUNCERTAIN: its disk hangs */
+    bool restored;     /* it continues from a backup, and has not compared its data yet */
+} kvi_wire_condition;
+
+KVI_WIRE_CODEC kvi_wire_code_condition(kvi_wire_io io, kvi_wire_condition *m)
+{
+    kvi_wire_err(io, &m->store_err);
+    kvi_wire_bool(io, &m->restored);
+    return NULL;
+}
+
+/** Sent by a member that waits for its weight: the former node id of its directory
+ *  (decisions/missed.c). */
+typedef struct kvi_wire_former {
+    uint64_t node; /* 0: none */
+    bool gone;     /* the directory is the original of that node and not a copy, so that node cannot
+                      return */
+} kvi_wire_former;
+
+KVI_WIRE_CODEC kvi_wire_code_former(kvi_wire_io io, kvi_wire_former *m)
+{
+    kvi_wire_u64(io, &m->node);
+    kvi_wire_bool(io, &m->gone);
+    return NULL;
+}
+
+/** Asks the receiver to compare its data with that of the member `node`, and to confirm it
+ *  (rebalance/relay.h). epoch: that of the plan. */
+typedef struct kvi_wire_compare {
+    uint64_t id, epoch, node;
+} kvi_wire_compare;
+
+KVI_WIRE_CODEC kvi_wire_code_compare(kvi_wire_io io, kvi_wire_compare *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_varint64(io, &m->epoch);
+    kvi_wire_u64(io, &m->node);
+    return NULL;
+}
+
+/** Answers a COMPARE. KV_OK: the sender has everything that the member had. */
+typedef struct kvi_wire_compared {
+    uint64_t id;
+    int32_t err;
+} kvi_wire_compared;
+
+KVI_WIRE_CODEC kvi_wire_code_compared(kvi_wire_io io, kvi_wire_compared *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_err(io, &m->err);
+    return NULL;
+}
+
+#endif

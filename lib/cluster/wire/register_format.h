@@ -1,0 +1,153 @@
+/*
+ * The messages of strong keyspaces: votes on registers (replica/vote.h).
+ * Each struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h
+ * apply.
+ */
+#ifndef KVI_WIRE_REGISTER_FORMAT_H
+#define KVI_WIRE_REGISTER_FORMAT_H
+
+#include "cluster/wire/codec.h"
+
+/** kvi_wire_register.what */
+enum { KVI_WIRE_REGISTER_READ = 1, KVI_WIRE_REGISTER_PREPARE = 2, KVI_WIRE_REGISTER_ACCEPT = 3 };
+
+/** kvi_wire_register.flags. Unknown bits are refused. */
+enum {
+    KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* READ: the answer needs no version */
+    KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* PREPARE: for a put, so a full disk refuses it */
+    /* ACCEPT: a move waits for it, so a full disk takes it. Only with KVI_FEATURE_NEEDED. */
+    KVI_WIRE_REGISTER_NEEDED = 1u << 2,
+    /* READ, PREPARE: expired_ms follows. Only with KVI_FEATURE_SURVEYS. */
+    KVI_WIRE_REGISTER_EXPIRED = 1u << 3,
+    /* ACCEPT: an answer waits for it, so a full disk takes it while it lends its reserve. Only with
+     * KVI_FEATURE_NEEDED. */
+    KVI_WIRE_REGISTER_AWAITED = 1u << 4,
+    /* READ: the answer shows the version without its value. Only with KVI_FEATURE_SURVEYS. */
+    KVI_WIRE_REGISTER_BARE = 1u << 5,
+    /* PREPARE: rank and hold_ms follow (replica/guards.h). Only with KVI_FEATURE_GUARDS. */
+    KVI_WIRE_REGISTER_GUARD = 1u << 6
+};
+
+/** Asks a replica for its vote on a register. */
+typedef struct kvi_wire_register {
+    uint64_t id, epoch; /* epoch: of the sender's ring document */
+    uint32_t space;
+    uint64_t token;
+    uint8_t what, flags;
+    uint32_t floor;         /* the highest that the sender knows (replica/ballot_floor.h) */
+    uint64_t counter, node; /* the ballot; 0 for a READ. PREPARE with counter 0: the replica
+                               chooses it */
+    kvi_slice key;
+    kvi_slice version;   /* ACCEPT: the proposed version, an object; otherwise empty */
+    uint64_t expired_ms; /* a version that has expired by then is shown without its value; or 0 */
+    uint64_t rank;       /* of the guard that the proposer asks for */
+    uint32_t hold_ms;    /* how long it needs the guard; 0: it asks for none */
+} kvi_wire_register;
+
+/** Returns the flags that this kind of request may have. */
+static inline unsigned kvi_wire_register_flags(uint8_t what)
+{
+    if (what == KVI_WIRE_REGISTER_READ)
+        return KVI_WIRE_REGISTER_BRIEF | KVI_WIRE_REGISTER_BARE | KVI_WIRE_REGISTER_EXPIRED;
+    if (what == KVI_WIRE_REGISTER_PREPARE)
+        return KVI_WIRE_REGISTER_PUTS | KVI_WIRE_REGISTER_EXPIRED | KVI_WIRE_REGISTER_GUARD;
+    return KVI_WIRE_REGISTER_NEEDED | KVI_WIRE_REGISTER_AWAITED;
+}
+
+KVI_WIRE_CODEC kvi_wire_code_register(kvi_wire_io io, kvi_wire_register *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_varint64(io, &m->epoch);
+    kvi_wire_varint32(io, &m->space);
+    kvi_wire_u64(io, &m->token);
+    kvi_wire_u8(io, &m->what);
+    kvi_wire_u8(io, &m->flags);
+    kvi_wire_varint32(io, &m->floor);
+    kvi_wire_varint64(io, &m->counter);
+    kvi_wire_u64(io, &m->node);
+    kvi_wire_bytes(io, &m->key, KVI_WIRE_KEY_MAX);
+    kvi_wire_bytes(io, &m->version, KVI_WIRE_ENVELOPE_MAX);
+    if (m->flags & KVI_WIRE_REGISTER_EXPIRED)
+        kvi_wire_varint64(io, &m->expired_ms);
+    if (m->flags & KVI_WIRE_REGISTER_GUARD) {
+        kvi_wire_varint64(io, &m->rank);
+        kvi_wire_varint32(io, &m->hold_ms);
+    }
+    if (!kvi_wire_checks(io))
+        return NULL;
+    if ((m->flags & KVI_WIRE_REGISTER_EXPIRED) && m->expired_ms > INT64_MAX)
+        return "its time is out of range";
+    if (m->what < KVI_WIRE_REGISTER_READ || m->what > KVI_WIRE_REGISTER_ACCEPT)
+        return "its kind of request is unknown";
+    if (m->flags & ~kvi_wire_register_flags(m->what))
+        return "it has unknown flags";
+    if (m->key.len == 0)
+        return "its key is empty";
+    if ((m->what == KVI_WIRE_REGISTER_READ && m->counter != 0) ||
+        (m->what == KVI_WIRE_REGISTER_ACCEPT && m->counter == 0) ||
+        m->counter > KVI_WIRE_COUNTER_MAX || m->floor > KVI_WIRE_FLOOR_MAX)
+        return "its ballot is out of range";
+    if ((m->what == KVI_WIRE_REGISTER_ACCEPT) != (m->version.len > 0))
+        return "it lacks the version to accept, or has one without need";
+    return NULL;
+}
+
+typedef struct kvi_wire_register_answer {
+    uint64_t id;
+    int32_t err;      /* not 0: there is no vote, and the fields after floor are 0 */
+    uint64_t epoch;   /* of the ring document known there, or see replica/removals.h */
+    uint32_t floor;   /* the highest that the sender knows (replica/ballot_floor.h) */
+    uint64_t counter; /* of the ballot that it has voted on */
+    bool granted;
+    bool restored;      /* the replica may have forgotten earlier votes (repair/restored.h) */
+    uint8_t durability; /* of what the vote has changed */
+    uint64_t seen_counter, seen_node; /* the ballot that was accepted last; if not granted, the one
+                                         that was promised */
+    kvi_slice version;                /* the version accepted with that ballot */
+} kvi_wire_register_answer;
+
+KVI_WIRE_CODEC kvi_wire_code_register_answer(kvi_wire_io io, kvi_wire_register_answer *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_err(io, &m->err);
+    kvi_wire_varint64(io, &m->epoch);
+    kvi_wire_varint32(io, &m->floor);
+    kvi_wire_varint64(io, &m->counter);
+    kvi_wire_bool(io, &m->granted);
+    kvi_wire_bool(io, &m->restored);
+    kvi_wire_u8(io, &m->durability);
+    kvi_wire_varint64(io, &m->seen_counter);
+    kvi_wire_u64(io, &m->seen_node);
+    kvi_wire_bytes(io, &m->version, KVI_WIRE_ENVELOPE_MAX);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    if (m->err && (m->granted || m->restored || m->counter != 0 || m->seen_counter != 0 ||
+                   m->version.len > 0))
+        return "it has both an error and a vote";
+    if (m->counter > KVI_WIRE_COUNTER_MAX || m->seen_counter > KVI_WIRE_COUNTER_MAX ||
+        m->floor > KVI_WIRE_FLOOR_MAX)
+        return "its ballot is out of range";
+    if (m->version.len > 0 && (!m->granted || m->seen_counter == 0))
+        return "it has a version that was not accepted";
+    return NULL;
+}
+
+/** Asks a replica to do a get for a reader (coordinator/proxy.h). The answer is a
+ *  kvi_wire_forward_answer, whose `object` is the version. */
+typedef struct kvi_wire_proxy_get {
+    uint64_t id;
+    uint32_t space;
+    uint32_t timeout_ms; /* how much longer the sender waits */
+    kvi_slice key;
+} kvi_wire_proxy_get;
+
+KVI_WIRE_CODEC kvi_wire_code_proxy_get(kvi_wire_io io, kvi_wire_proxy_get *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_varint32(io, &m->space);
+    kvi_wire_varint32(io, &m->timeout_ms);
+    kvi_wire_bytes(io, &m->key, KVI_WIRE_KEY_MAX);
+    return kvi_wire_checks(io) && m->key.len == 0 ? "its key is empty" : NULL;
+}
+
+#endif

@@ -1,0 +1,85 @@
+/*
+ * The messages of calls on another node (remote/remote.h): an inquiry, a task, and the report that
+ * answers both. Each struct is followed by its codec, which defines its bytes (codec.h). The rules
+ * of message.h apply.
+ *
+ * A report has a list of numbers, whose meaning depends on the call. A later version may append
+ * numbers: the reader ignores those that it does not know, and takes missing ones for 0.
+ */
+#ifndef KVI_WIRE_REMOTE_FORMAT_H
+#define KVI_WIRE_REMOTE_FORMAT_H
+
+#include "cluster/wire/codec.h"
+
+#define KVI_WIRE_CALL_NAME_MAX     128u
+#define KVI_WIRE_NUMBERS_BYTES_MAX (64u << 10)
+
+/** kvi_wire_call.what. A node answers an unknown call with KV_ENOTSUP. */
+enum {
+    /* Inquiries. */
+    KVI_WIRE_CALL_STATUS = 1,
+    KVI_WIRE_CALL_STATS = 2, /* its numbers are those of kv_statistics, from `gets` on */
+    /* Tasks. The numbers of each are the fields of its public report, after `flags`. */
+    KVI_WIRE_CALL_REPAIR = 3,
+    KVI_WIRE_CALL_VERIFY = 4,
+    KVI_WIRE_CALL_COMPACT = 5,
+    KVI_WIRE_CALL_CHECKPOINT = 6
+};
+
+/** The numbers of KVI_WIRE_CALL_STATUS. Most are fields of kv_statistics or kv_member. */
+enum {
+    KVI_WIRE_STATUS_REFUSES_WRITES,
+    KVI_WIRE_STATUS_DISK_BYTES,
+    KVI_WIRE_STATUS_DISK_LEFT,
+    KVI_WIRE_STATUS_DAMAGED_PLACES,
+    KVI_WIRE_STATUS_CLOCK_AHEAD_MS,
+    KVI_WIRE_STATUS_CLOCK_BEHIND_MS,
+    KVI_WIRE_STATUS_MEMBERS_ALIVE,
+    KVI_WIRE_STATUS_HINTS,
+    KVI_WIRE_STATUS_CERTIFICATE_ENDS,
+    KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED, /* by the cluster's time */
+    KVI_WIRE_STATUS_NUMBERS
+};
+
+typedef struct kvi_wire_call {
+    uint64_t id;
+    uint8_t what;
+    uint32_t timeout_ms; /* how much longer the sender waits */
+    kvi_slice name;      /* of a checkpoint */
+} kvi_wire_call;
+
+KVI_WIRE_CODEC kvi_wire_code_call(kvi_wire_io io, kvi_wire_call *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_u8(io, &m->what);
+    kvi_wire_varint32(io, &m->timeout_ms);
+    kvi_wire_bytes(io, &m->name, KVI_WIRE_CALL_NAME_MAX);
+    return NULL;
+}
+
+typedef struct kvi_wire_report {
+    uint64_t id;
+    bool running; /* the task has not ended, and the next fields are empty */
+    int32_t err;
+    kvi_slice text;    /* the detail of err. Without err, of a status: the version of libkv */
+    kvi_slice numbers; /* varints */
+} kvi_wire_report;
+
+KVI_WIRE_CODEC kvi_wire_code_report(kvi_wire_io io, kvi_wire_report *m)
+{
+    kvi_field_reader numbers;
+
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_bool(io, &m->running);
+    kvi_wire_err(io, &m->err);
+    kvi_wire_detail(io, &m->text);
+    kvi_wire_bytes(io, &m->numbers, KVI_WIRE_NUMBERS_BYTES_MAX);
+    if (!kvi_wire_checks(io) || m->numbers.len == 0)
+        return NULL;
+    numbers = kvi_field_reader_of(m->numbers);
+    while (!numbers.why && kvi_field_left(&numbers) > 0)
+        (void)kvi_field_get_varint64(&numbers);
+    return numbers.why ? "its numbers are malformed" : NULL;
+}
+
+#endif

@@ -1,0 +1,283 @@
+/*
+ * The messages of writes, reads and scans.
+ * Each struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h
+ * apply.
+ */
+#ifndef KVI_WIRE_REQUEST_FORMAT_H
+#define KVI_WIRE_REQUEST_FORMAT_H
+
+#include "cluster/wire/codec.h"
+
+/** A node that a write is offered to, and its session. */
+typedef struct kvi_wire_witness {
+    uint64_t node, session_id;
+} kvi_wire_witness;
+
+/** A client's write, sent to its coordinator. PUT and DELETE have a key and no items, and DELETE
+ *  has no value. BATCH has items (kvi_wire_op), and neither a key nor a value. */
+typedef struct kvi_wire_forward {
+    uint64_t seq;
+    uint8_t op; /* enum kvi_wire_op_kind */
+    uint32_t flags;
+    uint8_t r, w, durability, condition;
+    uint64_t timeout_ns; /* the remaining time */
+    uint64_t ttl_ms;
+    uint32_t space;
+    kvi_slice key, value;
+    kvi_slice context;
+    kvi_wire_items items;
+    /* Only in FORWARD_WITNESSED and FINISH: */
+    kvi_wire_write_id write;
+    uint8_t witness_count; /* FINISH: 0 */
+    kvi_wire_witness witnesses[KVI_WIRE_WITNESSES];
+} kvi_wire_forward;
+
+KVI_WIRE_CODEC kvi_wire_code_forward(kvi_wire_io io, kvi_wire_forward *m)
+{
+    kvi_wire_varint64(io, &m->seq);
+    kvi_wire_u8(io, &m->op);
+    kvi_wire_varint32(io, &m->flags);
+    kvi_wire_u8(io, &m->r);
+    kvi_wire_u8(io, &m->w);
+    kvi_wire_u8(io, &m->durability);
+    kvi_wire_u8(io, &m->condition);
+    kvi_wire_varint64(io, &m->timeout_ns);
+    kvi_wire_varint64(io, &m->ttl_ms);
+    kvi_wire_varint32(io, &m->space);
+    kvi_wire_bytes(io, &m->key, KVI_WIRE_KEY_MAX);
+    kvi_wire_bytes(io, &m->value, KVI_WIRE_VALUE_MAX);
+    kvi_wire_bytes(io, &m->context, KVI_WIRE_CONTEXT_MAX);
+    kvi_wire_list(io, &m->items);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    if (m->op == KVI_WIRE_BATCH) {
+        if (m->key.len > 0 || m->value.len > 0)
+            return "a batch has a key or value outside its writes";
+        if (m->items.count == 0)
+            return "a batch has no writes";
+        return io.trusts_lists || kvi_wire_ops_valid(m->items) ? NULL : "its writes are malformed";
+    }
+    if (m->op != KVI_WIRE_PUT && m->op != KVI_WIRE_DELETE)
+        return "a write has an unknown kind";
+    if (m->key.len == 0)
+        return "its key is empty";
+    if (m->op == KVI_WIRE_DELETE && m->value.len > 0)
+        return "a delete has a value";
+    return m->items.count > 0 || m->items.bytes.len > 0 ? "a single write has items" : NULL;
+}
+
+typedef struct kvi_wire_forward_answer {
+    uint64_t seq;
+    int32_t err;
+    bool definitive; /* the write was not executed, and never will be under this sequence number */
+    uint8_t acks, primaries, fallbacks, durability;
+    kvi_slice context;
+    kvi_slice object; /* the siblings, with KV_ESIBLINGS; otherwise empty */
+    kvi_slice detail;
+} kvi_wire_forward_answer;
+
+KVI_WIRE_CODEC kvi_wire_code_forward_answer(kvi_wire_io io, kvi_wire_forward_answer *m)
+{
+    kvi_wire_varint64(io, &m->seq);
+    kvi_wire_err(io, &m->err);
+    kvi_wire_bool(io, &m->definitive);
+    kvi_wire_u8(io, &m->acks);
+    kvi_wire_u8(io, &m->primaries);
+    kvi_wire_u8(io, &m->fallbacks);
+    kvi_wire_u8(io, &m->durability);
+    kvi_wire_bytes(io, &m->context, KVI_WIRE_CONTEXT_MAX);
+    kvi_wire_bytes(io, &m->object, KVI_WIRE_ENVELOPE_MAX);
+    kvi_wire_detail(io, &m->detail);
+    return NULL;
+}
+
+/** kvi_wire_apply.flags. Unknown bits are refused. */
+enum {
+    KVI_WIRE_APPLY_REPAIR = 1u << 0, /* read repair: this replica was stale */
+    KVI_WIRE_APPLY_HANDOFF = 1u << 1 /* delivers a hint to its owner */
+};
+
+/** Objects of one token, for the receiver to merge with its own. */
+typedef struct kvi_wire_apply {
+    uint64_t id;
+    uint32_t space;
+    uint64_t token;
+    uint8_t durability;
+    uint8_t flags;
+    uint64_t hint_for;    /* the node for which the receiver keeps them as a fallback replica; 0:
+                             they are its own */
+    uint64_t generation;  /* of the objects (replica/generations.h) */
+    kvi_wire_items items; /* kvi_wire_object, at least one */
+    /* Not encoded. Borrowed: a buffer that has the items, and may be kept (parts.h); or NULL. */
+    struct kvi_shared *shared;
+} kvi_wire_apply;
+
+KVI_WIRE_CODEC kvi_wire_code_apply(kvi_wire_io io, kvi_wire_apply *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_varint32(io, &m->space);
+    kvi_wire_u64(io, &m->token);
+    kvi_wire_u8(io, &m->durability);
+    kvi_wire_u8(io, &m->flags);
+    kvi_wire_varint64(io, &m->hint_for);
+    kvi_wire_varint64(io, &m->generation);
+    kvi_wire_list(io, &m->items);
+    if (io.reads)
+        m->shared = NULL;
+    if (!kvi_wire_checks(io))
+        return NULL;
+    if (m->flags & ~(unsigned)(KVI_WIRE_APPLY_REPAIR | KVI_WIRE_APPLY_HANDOFF))
+        return "it has unknown flags";
+    if (m->items.count == 0)
+        return "it has no objects";
+    return io.trusts_lists || kvi_wire_objects_valid(m->items) ? NULL : "its objects are malformed";
+}
+
+typedef struct kvi_wire_apply_ack {
+    uint64_t id;
+    int32_t err;
+    uint8_t durability;
+    kvi_slice newer; /* the stored object, if last write wins and its stamp is newer; else empty */
+} kvi_wire_apply_ack;
+
+KVI_WIRE_CODEC kvi_wire_code_apply_ack(kvi_wire_io io, kvi_wire_apply_ack *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_err(io, &m->err);
+    kvi_wire_u8(io, &m->durability);
+    kvi_wire_bytes(io, &m->newer, KVI_WIRE_ENVELOPE_MAX);
+    return NULL;
+}
+
+/** kvi_wire_read.flags. Unknown bits are refused. */
+enum { KVI_WIRE_READ_DIGEST = 1u << 0 };
+
+typedef struct kvi_wire_read {
+    uint64_t id;
+    uint32_t space;
+    uint64_t token;
+    uint8_t flags;
+    kvi_slice key;
+} kvi_wire_read;
+
+KVI_WIRE_CODEC kvi_wire_code_read(kvi_wire_io io, kvi_wire_read *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_varint32(io, &m->space);
+    kvi_wire_u64(io, &m->token);
+    kvi_wire_u8(io, &m->flags);
+    kvi_wire_bytes(io, &m->key, KVI_WIRE_KEY_MAX);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    if (m->flags & ~(unsigned)KVI_WIRE_READ_DIGEST)
+        return "it has unknown flags";
+    return m->key.len == 0 ? "its key is empty" : NULL;
+}
+
+/** The result of a READ. NONE: there is no object (err is KV_OK), or the read failed (err is the
+ *  reason). DIGEST and OBJECT: only that field is set. NOT_OWNED: there is no object, and according
+ *  to the ring document of that node it need not have one. */
+enum kvi_wire_read_holds {
+    KVI_WIRE_HOLDS_NONE = 0,
+    KVI_WIRE_HOLDS_DIGEST = 1,
+    KVI_WIRE_HOLDS_OBJECT = 2,
+    KVI_WIRE_HOLDS_NOT_OWNED = 3
+};
+
+typedef struct kvi_wire_read_answer {
+    uint64_t id;
+    int32_t err;
+    uint8_t holds; /* enum kvi_wire_read_holds */
+    uint64_t digest;
+    uint64_t generation; /* of the object or digest (replica/generations.h) */
+    kvi_slice object;    /* set for KVI_WIRE_HOLDS_OBJECT, not empty */
+} kvi_wire_read_answer;
+
+KVI_WIRE_CODEC kvi_wire_code_read_answer(kvi_wire_io io, kvi_wire_read_answer *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_err(io, &m->err);
+    kvi_wire_u8(io, &m->holds);
+    kvi_wire_u64(io, &m->digest);
+    kvi_wire_varint64(io, &m->generation);
+    kvi_wire_bytes(io, &m->object, KVI_WIRE_ENVELOPE_MAX);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    if (m->holds > KVI_WIRE_HOLDS_NOT_OWNED)
+        return "its kind of content is unknown";
+    if (m->err && m->holds != KVI_WIRE_HOLDS_NONE)
+        return "it has both an error and an object or a digest";
+    if ((m->holds == KVI_WIRE_HOLDS_OBJECT) != (m->object.len > 0))
+        return "it does not have the object that it announces, or has one that it does not "
+               "announce";
+    if (m->holds != KVI_WIRE_HOLDS_DIGEST && m->digest != 0)
+        return "it has a digest that it does not announce";
+    return NULL;
+}
+
+/** Asks for objects in the order of (token, key), from after (token_from, key_after) to the last
+ *  one of token_to. */
+typedef struct kvi_wire_scan {
+    uint64_t id;
+    uint32_t space;
+    uint64_t token_from, token_to;
+    kvi_slice key_after;   /* empty: start at the first key of token_from */
+    uint32_t limit, bytes; /* limits of the answer: entries, and their total size */
+    bool around;           /* skip keys that cannot be read, and report holes */
+} kvi_wire_scan;
+
+KVI_WIRE_CODEC kvi_wire_code_scan(kvi_wire_io io, kvi_wire_scan *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_varint32(io, &m->space);
+    kvi_wire_u64(io, &m->token_from);
+    kvi_wire_u64(io, &m->token_to);
+    kvi_wire_bytes(io, &m->key_after, KVI_WIRE_KEY_MAX);
+    kvi_wire_varint32(io, &m->limit);
+    kvi_wire_varint32(io, &m->bytes);
+    kvi_wire_bool(io, &m->around);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    return m->token_from > m->token_to ? "its range is reversed" : NULL;
+}
+
+typedef struct kvi_wire_scan_answer {
+    uint64_t id;
+    int32_t err;
+    bool more;            /* a limit ended the page, not the end of the range */
+    uint64_t generation;  /* of the partition of token_from (replica/generations.h) */
+    bool holes;           /* unreadable keys may be missing */
+    kvi_wire_items items; /* kvi_wire_entry */
+} kvi_wire_scan_answer;
+
+KVI_WIRE_CODEC kvi_wire_code_scan_answer(kvi_wire_io io, kvi_wire_scan_answer *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_err(io, &m->err);
+    kvi_wire_bool(io, &m->more);
+    kvi_wire_varint64(io, &m->generation);
+    kvi_wire_bool(io, &m->holes);
+    kvi_wire_list(io, &m->items);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    return io.trusts_lists || kvi_wire_entries_valid(m->items) ? NULL : "its entries are malformed";
+}
+
+/** Asks whether the receiver has disk space for a put, or answers that
+ *  (coordinator/full_disks.h). An answer with the id of a READ says that the READ_ANSWER after it
+ *  may lack writes (coordinator/read.h, 7). */
+typedef struct kvi_wire_disk {
+    uint64_t id; /* not 0; the answer repeats it */
+    bool answer;
+    bool full;
+} kvi_wire_disk;
+
+KVI_WIRE_CODEC kvi_wire_code_disk(kvi_wire_io io, kvi_wire_disk *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_bool(io, &m->answer);
+    kvi_wire_bool(io, &m->full);
+    return NULL;
+}
+
+#endif

@@ -1,0 +1,93 @@
+/*
+ * The messages of iterators: a survey of many partitions (replica/survey.h), and its answer.
+ * Each struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h
+ * apply.
+ */
+#ifndef KVI_WIRE_SURVEY_FORMAT_H
+#define KVI_WIRE_SURVEY_FORMAT_H
+
+#include "cluster/wire/codec.h"
+
+#define KVI_WIRE_SURVEY_BITS_MAX 16u
+
+/** kvi_wire_survey.flags. Unknown bits are refused. */
+enum {
+    KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* the keyspace is strong: sum up the deleted keys */
+    KVI_WIRE_SURVEY_DELETED = 1u << 1,   /* with REGISTERS: name each deleted key instead */
+    KVI_WIRE_SURVEY_LEADS = 1u << 2,     /* the page begins here: find one key, however large */
+    KVI_WIRE_SURVEY_FLAGS = (1u << 3) - 1
+};
+
+/** Asks for the keys of some partitions in the order of (token, key), from after (token_from,
+ *  key_after) to the last one of token_to. */
+typedef struct kvi_wire_survey {
+    uint64_t id;
+    uint32_t part;  /* distinguishes the requests with this id; not 0 */
+    uint64_t epoch; /* of the sender's ring document */
+    uint32_t space;
+    uint8_t flags;
+    uint8_t bits; /* that document has 2^bits partitions */
+    uint64_t token_from, token_to;
+    kvi_slice key_after;   /* empty: start at the first key of token_from */
+    kvi_slice prefix;      /* of the keys that are wanted */
+    uint64_t now_ms;       /* values have expired if their time is at most this */
+    uint32_t limit, bytes; /* limits of the answer: keys, and their size with their objects */
+    kvi_wire_items cells;  /* kvi_wire_cell */
+} kvi_wire_survey;
+
+KVI_WIRE_CODEC kvi_wire_code_survey(kvi_wire_io io, kvi_wire_survey *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_varint32(io, &m->part);
+    kvi_wire_varint64(io, &m->epoch);
+    kvi_wire_varint32(io, &m->space);
+    kvi_wire_u8(io, &m->flags);
+    kvi_wire_u8(io, &m->bits);
+    kvi_wire_u64(io, &m->token_from);
+    kvi_wire_u64(io, &m->token_to);
+    kvi_wire_bytes(io, &m->key_after, KVI_WIRE_KEY_MAX);
+    kvi_wire_bytes(io, &m->prefix, KVI_WIRE_KEY_MAX);
+    kvi_wire_varint64(io, &m->now_ms);
+    kvi_wire_varint32(io, &m->limit);
+    kvi_wire_varint32(io, &m->bytes);
+    kvi_wire_list(io, &m->cells);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    if (m->flags & ~(unsigned)KVI_WIRE_SURVEY_FLAGS)
+        return "it has unknown flags";
+    if (m->bits > KVI_WIRE_SURVEY_BITS_MAX)
+        return "its ring has too many partitions";
+    if (m->token_from > m->token_to)
+        return "its range is reversed";
+    return kvi_wire_cells_valid(m->cells) ? NULL : "its partitions are malformed";
+}
+
+typedef struct kvi_wire_survey_answer {
+    uint64_t id;
+    uint32_t part; /* that of the request; 0: an error for all requests with this id */
+    int32_t err;
+    /* Of registers: the replica may have forgotten votes (repair/restored.h). Otherwise: it refuses
+     * puts, so it may lack writes. */
+    bool incomplete;
+    /* A limit has ended the survey. It is complete up to its last finding, and for all tokens below
+     * token_next. */
+    bool more;
+    uint64_t token_next;
+    kvi_wire_items findings; /* kvi_wire_finding */
+} kvi_wire_survey_answer;
+
+KVI_WIRE_CODEC kvi_wire_code_survey_answer(kvi_wire_io io, kvi_wire_survey_answer *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_varint32(io, &m->part);
+    kvi_wire_err(io, &m->err);
+    kvi_wire_bool(io, &m->incomplete);
+    kvi_wire_bool(io, &m->more);
+    kvi_wire_u64(io, &m->token_next);
+    kvi_wire_list(io, &m->findings);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    return kvi_wire_findings_valid(m->findings) ? NULL : "its findings are malformed";
+}
+
+#endif

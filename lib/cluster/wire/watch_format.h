@@ -1,0 +1,55 @@
+/*
+ * The messages of watches: an origin asks its stream at a replica (replica/streams.h), and the
+ * replica answers. Each struct is followed by its codec, which defines its bytes (codec.h). The
+ * rules of message.h apply.
+ */
+#ifndef KVI_WIRE_WATCH_FORMAT_H
+#define KVI_WIRE_WATCH_FORMAT_H
+
+#include "cluster/wire/codec.h"
+
+typedef struct kvi_wire_watch {
+    uint64_t id;          /* rises within a session, whenever the origin wants a new stream */
+    uint64_t stream;      /* that the replica has named for this id; 0: none yet */
+    uint64_t number;      /* the origin has the changes up to this one */
+    uint64_t batch;       /* the number of the origin's last list of edits, from 1 */
+    bool ends;            /* the origin needs the stream no more, and wants no answer */
+    kvi_wire_items edits; /* kvi_wire_edit: that list, until an answer has confirmed it */
+} kvi_wire_watch;
+
+KVI_WIRE_CODEC kvi_wire_code_watch(kvi_wire_io io, kvi_wire_watch *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_u64(io, &m->stream);
+    kvi_wire_varint64(io, &m->number);
+    kvi_wire_varint64(io, &m->batch);
+    kvi_wire_bool(io, &m->ends);
+    kvi_wire_list(io, &m->edits);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    return kvi_wire_edits_valid(m->edits) ? NULL : "its edits are malformed";
+}
+
+typedef struct kvi_wire_watch_answer {
+    uint64_t id;
+    uint64_t stream; /* 0: the replica does not have the stream, or no memory for a new one */
+    uint64_t batch;  /* the last list of edits that the stream has received … */
+    uint32_t taken;  /* … and how many of its first edits it has made */
+    uint64_t number; /* of the last change in `changes`; 0: there is none */
+    kvi_wire_items changes; /* kvi_wire_notice: the oldest ones that are not acknowledged */
+} kvi_wire_watch_answer;
+
+KVI_WIRE_CODEC kvi_wire_code_watch_answer(kvi_wire_io io, kvi_wire_watch_answer *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_u64(io, &m->stream);
+    kvi_wire_varint64(io, &m->batch);
+    kvi_wire_varint32(io, &m->taken);
+    kvi_wire_varint64(io, &m->number);
+    kvi_wire_list(io, &m->changes);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    return kvi_wire_notices_valid(m->changes) ? NULL : "its changes are malformed";
+}
+
+#endif

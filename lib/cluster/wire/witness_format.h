@@ -1,0 +1,182 @@
+/*
+ * The messages that let a write survive its coordinator (replica/witness.h).
+ * Each struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h
+ * apply.
+ */
+#ifndef KVI_WIRE_WITNESS_FORMAT_H
+#define KVI_WIRE_WITNESS_FORMAT_H
+
+#include "cluster/wire/request_format.h"
+
+/** The fields of FORWARD_WITNESSED and FINISH: the write and its witnesses, then a FORWARD. */
+KVI_WIRE_CODEC kvi_wire_code_with_witnesses(kvi_wire_io io, kvi_wire_forward *m)
+{
+    const char *why = kvi_wire_code_write_id(io, &m->write), *why_forward;
+
+    kvi_wire_u8(io, &m->witness_count);
+    if (io.reads && m->witness_count > KVI_WIRE_WITNESSES)
+        kvi_field_reader_fail(io.reader, "a write has too many witnesses");
+    for (unsigned i = 0; i < m->witness_count && i < KVI_WIRE_WITNESSES; i++) {
+        kvi_wire_u64(io, &m->witnesses[i].node);
+        kvi_wire_u64(io, &m->witnesses[i].session_id);
+    }
+    why_forward = kvi_wire_code_forward(io, m);
+    return why ? why : why_forward;
+}
+
+KVI_WIRE_CODEC kvi_wire_code_forward_witnessed(kvi_wire_io io, kvi_wire_forward *m)
+{
+    const char *why = kvi_wire_code_with_witnesses(io, m);
+
+    if (m->witness_count == 0 || m->witness_count > KVI_WIRE_WITNESSES)
+        return "a write has no witness or too many";
+    return why;
+}
+
+KVI_WIRE_CODEC kvi_wire_code_finish(kvi_wire_io io, kvi_wire_forward *m)
+{
+    const char *why = kvi_wire_code_with_witnesses(io, m);
+
+    return m->witness_count > 0 ? "a write that was taken over has witnesses" : why;
+}
+
+/** A witness's answer about a write, or about all writes of an offer. */
+enum kvi_wire_verdict {
+    KVI_WIRE_VERDICT_TAKEN = 1, /* the witness holds the version */
+    KVI_WIRE_VERDICT_NEVER = 2, /* it does not hold the version, and never will take it */
+    KVI_WIRE_VERDICT_NOT_COVERED =
+        3, /* offers only: it does not take this version, because it holds others that the offer
+              does not cover */
+    KVI_WIRE_VERDICT_UNKNOWN =
+        4, /* it does not know whether it took the version, and does not take it
+                                  now */
+    KVI_WIRE_VERDICT_OUTDATED =
+        5 /* offers only: a later generation has begun; offered again in that one, the version may
+             be taken */
+};
+
+/** Objects that only their coordinator has. The witness merges them with its own if it accepts the
+ *  offer. */
+typedef struct kvi_wire_offer {
+    kvi_wire_apply apply;        /* hint_for and flags are 0 */
+    uint64_t witness_session_id; /* the session of the witness; any other one ignores the offer */
+    bool strict;                 /* accept only if the objects cover all versions stored there */
+    bool direct; /* strict, and the witness is the arbiter (coordinator/origin_direct.c) */
+    /* kvi_wire_offered. Older versions name none for a write of the coordinator's own clients. */
+    kvi_wire_items offered;
+} kvi_wire_offer;
+
+KVI_WIRE_CODEC kvi_wire_code_offer(kvi_wire_io io, kvi_wire_offer *m)
+{
+    uint8_t rule = (uint8_t)(m->strict + m->direct);
+    const char *why;
+
+    kvi_wire_u64(io, &m->witness_session_id);
+    kvi_wire_u8(io, &rule);
+    if (io.reads) {
+        kvi_field_reader_fail(io.reader, rule > 2 ? "the rule of an offer is unknown" : NULL);
+        m->strict = rule > 0;
+        m->direct = rule == 2;
+    }
+    kvi_wire_list(io, &m->offered);
+    why = kvi_wire_code_apply(io, &m->apply);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    if (m->apply.flags || m->apply.hint_for)
+        return "an offer has flags or a hint";
+    if (m->direct && (!m->strict || m->offered.count == 0))
+        return "a direct offer is not strict, or names no write";
+    if (m->offered.count > KVI_WIRE_OFFERED_MAX ||
+        !(io.trusts_lists || kvi_wire_offered_valid(m->offered)))
+        return "the writes of an offer are malformed or too many";
+    return why;
+}
+
+/** Sent when the objects are readable, and again when they have the requested durability. */
+typedef struct kvi_wire_offer_answer {
+    uint64_t id;
+    uint8_t said; /* enum kvi_wire_verdict */
+    uint8_t durability;
+    uint64_t refused;       /* bit mask of the writes that it will never take */
+    uint64_t generation;    /* of `objects` */
+    kvi_wire_items objects; /* kvi_wire_object; NOT_COVERED only: the witness's own objects */
+} kvi_wire_offer_answer;
+
+KVI_WIRE_CODEC kvi_wire_code_offer_answer(kvi_wire_io io, kvi_wire_offer_answer *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_u8(io, &m->said);
+    kvi_wire_u8(io, &m->durability);
+    kvi_wire_u64(io, &m->refused);
+    kvi_wire_varint64(io, &m->generation);
+    kvi_wire_list(io, &m->objects);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    if (m->said == 0 || m->said > KVI_WIRE_VERDICT_OUTDATED)
+        return "its answer to an offer is unknown";
+    if (m->said != KVI_WIRE_VERDICT_NOT_COVERED && m->objects.count > 0)
+        return "it has objects, although its answer needs none";
+    return io.trusts_lists || kvi_wire_objects_valid(m->objects) ? NULL
+                                                                 : "its objects are malformed";
+}
+
+/** The origin asks whether a witness took a write. If it did not, it must never take it. */
+typedef struct kvi_wire_claim {
+    uint64_t id; /* request id */
+    kvi_wire_write_id write;
+    uint64_t witness_session_id;
+} kvi_wire_claim;
+
+KVI_WIRE_CODEC kvi_wire_code_claim(kvi_wire_io io, kvi_wire_claim *m)
+{
+    const char *why;
+
+    kvi_wire_varint64(io, &m->id);
+    why = kvi_wire_code_write_id(io, &m->write);
+    kvi_wire_u64(io, &m->witness_session_id);
+    return why;
+}
+
+typedef struct kvi_wire_claim_answer {
+    uint64_t id, number;
+    uint8_t said; /* enum kvi_wire_verdict, except NOT_COVERED and OUTDATED */
+} kvi_wire_claim_answer;
+
+KVI_WIRE_CODEC kvi_wire_code_claim_answer(kvi_wire_io io, kvi_wire_claim_answer *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_varint64(io, &m->number);
+    kvi_wire_u8(io, &m->said);
+    if (!kvi_wire_checks(io))
+        return NULL;
+    if (m->said != KVI_WIRE_VERDICT_TAKEN && m->said != KVI_WIRE_VERDICT_NEVER &&
+        m->said != KVI_WIRE_VERDICT_UNKNOWN)
+        return "its answer about a write is unknown";
+    return NULL;
+}
+
+/** The coordinator asks the origin to leave a write to it, and not to claim the write. */
+typedef struct kvi_wire_keep {
+    uint64_t id, seq; /* seq: that of the FORWARD_WITNESSED */
+} kvi_wire_keep;
+
+KVI_WIRE_CODEC kvi_wire_code_keep(kvi_wire_io io, kvi_wire_keep *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_varint64(io, &m->seq);
+    return NULL;
+}
+
+typedef struct kvi_wire_keep_answer {
+    uint64_t id;
+    bool kept; /* false: another node has the write, or no client waits for it any more */
+} kvi_wire_keep_answer;
+
+KVI_WIRE_CODEC kvi_wire_code_keep_answer(kvi_wire_io io, kvi_wire_keep_answer *m)
+{
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_bool(io, &m->kept);
+    return NULL;
+}
+
+#endif

@@ -1,0 +1,233 @@
+/*
+ * Writing journals; see journal.h for the contract, journal_format.h for the format.
+ */
+#include "engine/journal/journal.h"
+
+#include <string.h>
+
+#include "engine/journal/journal_check.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+#define SETTLE_BYTES (64u << 10) /* bytes rewritten at a time */
+
+int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
+                      const uint8_t store_id[16], uint64_t file_no)
+{
+    uint8_t block[KVI_JOURNAL_HEADER_LEN] = {0}; /* also clears the slots of an earlier journal */
+    uint64_t seed = kvi_journal_seed(kind, store_id, file_no);
+    int err;
+
+    KVI_ASSERT(file_no > 0);
+    kvi_put_u32(block + KVI_JOURNAL_AT_MAGIC, KVI_JOURNAL_MAGIC);
+    kvi_put_u32(block + KVI_JOURNAL_AT_FORMAT, KVI_JOURNAL_FORMAT);
+    kvi_put_u32(block + KVI_JOURNAL_AT_KIND, (uint32_t)kind);
+    memcpy(block + KVI_JOURNAL_AT_STORE, store_id, 16);
+    kvi_put_u64(block + KVI_JOURNAL_AT_NUMBER, file_no);
+    kvi_put_u64(block + KVI_JOURNAL_AT_CHECKSUM, kvi_journal_header_sum(block));
+    err = file->ops->write(file, 0, block, sizeof block);
+    if (err)
+        return err;
+
+    *j = (kvi_journal){
+        .file = file,
+        .file_no = file_no,
+        .slot_seed = seed,
+        .seed = seed,
+        .generation = 1,
+    };
+    return KV_OK;
+}
+
+size_t kvi_journal_record_len(size_t payload_len)
+{
+    KVI_ASSERT(payload_len <= KVI_JOURNAL_PAYLOAD_MAX);
+    return (size_t)kvi_align_up(KVI_JOURNAL_RECORD_HEADER + payload_len, KVI_JOURNAL_ALIGN);
+}
+
+void kvi_journal_seal(const kvi_journal *j, uint8_t *record, uint64_t offset, uint32_t payload_len,
+                      uint32_t count)
+{
+    uint8_t *payload = record + KVI_JOURNAL_RECORD_HEADER;
+    size_t record_len = kvi_journal_record_len(payload_len);
+
+    KVI_ASSERT(payload_len > 0 && !j->salt);
+    KVI_ASSERT(offset >= KVI_JOURNAL_HEADER_LEN && offset % KVI_JOURNAL_ALIGN == 0);
+    memset(payload + payload_len, 0, record_len - KVI_JOURNAL_RECORD_HEADER - payload_len);
+    kvi_put_u32(record + KVI_JOURNAL_RECORD_AT_LEN, payload_len);
+    kvi_put_u32(record + KVI_JOURNAL_RECORD_AT_COUNT, count);
+    kvi_put_u64(record + KVI_JOURNAL_RECORD_AT_CHECKSUM,
+                kvi_journal_record_sum(j->seed, offset, payload, payload_len, count));
+}
+
+int kvi_journal_write(const kvi_journal *j, uint64_t offset, const uint8_t *record, size_t len)
+{
+    KVI_ASSERT(offset >= KVI_JOURNAL_HEADER_LEN && offset % KVI_JOURNAL_ALIGN == 0 &&
+               len % KVI_JOURNAL_ALIGN == 0);
+    return j->file->ops->write(j->file, offset, record, len);
+}
+
+int kvi_journal_append(const kvi_journal *j, uint64_t offset, const uint8_t *records, size_t len,
+                       bool synced, size_t *done)
+{
+    KVI_ASSERT(offset >= KVI_JOURNAL_HEADER_LEN && offset % KVI_JOURNAL_ALIGN == 0 &&
+               len % KVI_JOURNAL_ALIGN == 0);
+    return j->file->ops->append(j->file, offset, records, len, synced, done);
+}
+
+int kvi_journal_invalidate(kvi_os_file *file, uint64_t offset)
+{
+    static const uint8_t nothing[KVI_JOURNAL_RECORD_HEADER];
+    size_t done;
+
+    return file->ops->append(file, offset, nothing, sizeof nothing, true, &done);
+}
+
+int kvi_journal_sync(const kvi_journal *j)
+{
+    return j->file->ops->sync(j->file);
+}
+
+static int put(const kvi_journal *j, uint64_t at, const uint8_t *bytes, size_t len)
+{
+    return j->file->ops->write(j->file, at, bytes, len);
+}
+
+int kvi_journal_watermark(kvi_journal *j, uint64_t offset)
+{
+    uint32_t at = j->generation % 2 == 1 ? KVI_JOURNAL_SLOT_A : KVI_JOURNAL_SLOT_B;
+    uint8_t slot[KVI_JOURNAL_SLOT_LEN];
+    int err;
+
+    KVI_ASSERT(offset >= KVI_JOURNAL_HEADER_LEN && offset % KVI_JOURNAL_ALIGN == 0);
+    kvi_put_u64(slot + KVI_JOURNAL_SLOT_AT_GENERATION, j->generation);
+    kvi_put_u64(slot + KVI_JOURNAL_SLOT_AT_OFFSET, offset);
+    kvi_put_u64(slot + KVI_JOURNAL_SLOT_AT_CHECKSUM, kvi_journal_slot_sum(j->slot_seed, at, slot));
+    err = put(j, at, slot, sizeof slot);
+    if (err)
+        return err; /* the next attempt writes to the same slot, so the other one stays valid */
+    j->generation++;
+    j->finished = offset == j->watermark;
+    j->watermark = offset;
+    return KV_OK;
+}
+
+bool kvi_journal_is_finished(const kvi_journal *j, uint64_t end)
+{
+    return j->finished && j->watermark == end;
+}
+
+int kvi_journal_finish(kvi_journal *j, uint64_t offset)
+{
+    int err = KV_OK;
+
+    while (!err && !kvi_journal_is_finished(j, offset))
+        err = kvi_journal_watermark(j, offset);
+    return err;
+}
+
+int kvi_journal_put_note(const kvi_journal *j, uint32_t at, const kvi_journal_note *n)
+{
+    uint8_t note[KVI_JOURNAL_NOTE_LEN];
+
+    KVI_ASSERT(j->finished);
+    for (size_t i = 0; i < 3; i++)
+        kvi_put_u64(note + i * sizeof(uint64_t), n->numbers[i]);
+    kvi_put_u64(note + KVI_JOURNAL_NOTE_AT_CHECKSUM, kvi_journal_note_sum(j->slot_seed, at, note));
+    return put(j, at, note, sizeof note);
+}
+
+int kvi_journal_shortcut(const kvi_journal *j, const kvi_journal_position *to)
+{
+    const kvi_journal_note note = {{to->at, to->seq, to->seed}};
+
+    KVI_ASSERT(to->file_no == j->file_no && to->at <= j->watermark);
+    return kvi_journal_put_note(j, KVI_JOURNAL_NOTE, &note);
+}
+
+/* --- continuing a journal ----------------------------------------------------------------- */
+
+void kvi_journal_adopt(kvi_journal *j, kvi_os_file *file, const kvi_journal_reader *r,
+                       uint64_t salt)
+{
+    KVI_ASSERT(r->begun);
+    *j = (kvi_journal){.file = file,
+                       .file_no = r->file_no,
+                       .slot_seed = r->slot_seed,
+                       .seed = r->seed,
+                       .generation = r->generation + 1,
+                       .watermark = r->synced,
+                       .finished = r->finished,
+                       .salt = salt | KVI_JOURNAL_MARK_BIT,
+                       .read_end = r->at,
+                       .tail_sum = r->tail_sum};
+}
+
+int kvi_journal_resume(kvi_journal *j, uint64_t *end)
+{
+    uint8_t mark[KVI_JOURNAL_MARK_LEN];
+    int err;
+
+    KVI_ASSERT(j->salt && *end >= KVI_JOURNAL_HEADER_LEN && *end % KVI_JOURNAL_ALIGN == 0);
+    kvi_put_u64(mark + KVI_JOURNAL_MARK_AT_SALT, j->salt);
+    kvi_put_u64(mark + KVI_JOURNAL_MARK_AT_CHECKSUM, kvi_journal_mark_sum(j->seed, *end, mark));
+    err = put(j, *end, mark, sizeof mark);
+    if (err)
+        return err;
+    j->seed = kvi_journal_seed_after(j->seed, j->salt);
+    j->salt = 0;
+    *end += sizeof mark;
+    return KV_OK;
+}
+
+/** Writes the bytes [at, end) of the file again, and compares them with those that were read. */
+static int rewrite(const kvi_journal *j, const kvi_mem *mem, uint64_t at, uint64_t end)
+{
+    size_t capacity = (size_t)kvi_min_u64(end - at, SETTLE_BYTES), got;
+    uint8_t *bytes = kvi_mem_alloc(mem, capacity);
+    uint64_t sum = 0;
+    int err = KV_OK;
+
+    if (!bytes)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory to open the store");
+    for (; !err && at < end; at += got) {
+        err = j->file->ops->read(j->file, at, bytes, (size_t)kvi_min_u64(end - at, capacity), &got);
+        if (!err && got == 0)
+            err =
+                kvi_error_set(KV_EIO, "log or manifest %llu ended at offset %llu while it was read",
+                              (unsigned long long)j->file_no, (unsigned long long)at);
+        if (!err && at < j->read_end)
+            sum = kvi_journal_tail_sum(sum, bytes, (size_t)kvi_min_u64(got, j->read_end - at));
+        if (!err)
+            err = j->file->ops->write(j->file, at, bytes, got);
+    }
+    kvi_mem_free(mem, bytes);
+    if (!err && sum != j->tail_sum)
+        return kvi_error_set(KV_EIO,
+                             "cannot recover log or manifest %llu: it changed while it was read, "
+                             "as it may after a failed sync; open the store again",
+                             (unsigned long long)j->file_no);
+    return err;
+}
+
+int kvi_journal_rewrite_tail(kvi_journal *j, const kvi_mem *mem, uint64_t end)
+{
+    uint64_t from = kvi_max_u64(j->watermark, KVI_JOURNAL_HEADER_LEN);
+    int err;
+
+    KVI_ASSERT(from <= end);
+    if (from == end)
+        return KV_OK;
+    err = rewrite(j, mem, from, end);
+    if (!err)
+        err = kvi_journal_sync(j);
+    return err ? err : kvi_journal_watermark(j, end);
+}
+
+int kvi_journal_close(kvi_journal *j)
+{
+    kvi_os_file *file = j->file;
+
+    *j = (kvi_journal){0};
+    return file ? file->ops->close(file) : KV_OK;
+}

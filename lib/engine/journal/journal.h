@@ -1,0 +1,190 @@
+/*
+ * Journals: files of checksummed records in order (format: journal_format.h). A log segment and a
+ * manifest are journals. One thread at a time appends.
+ *
+ * 1. kvi_journal is the file, with the seeds of its checksums. All fields except those of
+ *    watermarks are fixed once the journal takes records, so functions on disjoint ranges may run
+ *    at once. Watermarks have one writer at a time.
+ * 2. A file number is never given to two journals of a kind. A reused file gets a higher number
+ *    than it had. So no remains of an earlier journal can pass for a record of this one.
+ * 3. Header and name are synced before the first record is written; in a new file, the header
+ *    before the name. So a missing header, or a record after a header or under a name that is not
+ *    its own, is corruption, not an interrupted creation.
+ * 4. A watermark is written only after the sync that makes it true.
+ * 5. A new session continues a journal after a session mark, where the valid records end. A crash
+ *    may have left complete records after a torn one. They are bound to the seed before the mark,
+ *    so they stay invalid as long as the torn record stays torn. But if the mark were lost, new
+ *    bytes over parts of the torn record could complete it. So the mark is synced before anything
+ *    is written after it, unless the journal was finished (kvi_journal_finish()): then no torn
+ *    record exists. One exception remains: a later session wrote to a finished journal, and a crash
+ *    lost its mark. What that session left becomes valid only if its random salt is drawn again.
+ */
+#ifndef KVI_JOURNAL_JOURNAL_H
+#define KVI_JOURNAL_JOURNAL_H
+
+#include "engine/journal/journal_format.h"
+#include "system/base/buf.h"
+#include "system/os/fs.h"
+
+typedef struct kvi_journal {
+    kvi_os_file *file; /* owned */
+    uint64_t file_no;
+    uint64_t slot_seed;  /* seed of the checksums of its watermarks and notes */
+    uint64_t seed;       /* seed of the checksums of its records */
+    uint64_t generation; /* of the next watermark */
+    uint64_t watermark;  /* newest watermark; 0: none */
+    bool finished;       /* both slots have the newest watermark */
+    /* Not 0: the journal was read, and takes no records before kvi_journal_resume(). */
+    uint64_t salt;
+    /* If it was read: where its valid records ended, and the reader's tail_sum. */
+    uint64_t read_end, tail_sum;
+} kvi_journal;
+
+/** Numbers that the writer of a finished journal leaves for the next session (journal_format.h). */
+typedef struct kvi_journal_note {
+    uint64_t numbers[3];
+} kvi_journal_note;
+
+/** A position between two records of a log. */
+typedef struct kvi_journal_position {
+    uint64_t file_no, at;
+    uint64_t seq;  /* newest sequence before it */
+    uint64_t seed; /* seed of the records from there on */
+} kvi_journal_position;
+
+/** Writes the header block over a new or reused file, without syncing it. On success the journal
+ *  owns file. */
+int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
+                      const uint8_t store_id[16], uint64_t file_no) KVI_NODISCARD;
+
+/** Returns the size in the file of a record with this payload. */
+size_t kvi_journal_record_len(size_t payload_len);
+
+/** Fills in the header and the padding of a record. The payload is already at record +
+ *  KVI_JOURNAL_RECORD_HEADER. record has kvi_journal_record_len(payload_len) bytes and will be
+ *  written at offset. */
+void kvi_journal_seal(const kvi_journal *j, uint8_t *record, uint64_t offset, uint32_t payload_len,
+                      uint32_t count);
+
+/** Writes a sealed record at its offset. */
+int kvi_journal_write(const kvi_journal *j, uint64_t offset, const uint8_t *record, size_t len)
+    KVI_NODISCARD;
+
+/** Writes sealed records, the first at offset. synced, *done and the errors are those of append in
+ *  os/fs.h. */
+int kvi_journal_append(const kvi_journal *j, uint64_t offset, const uint8_t *records, size_t len,
+                       bool synced, size_t *done) KVI_NODISCARD;
+
+/** Makes sure that no valid record or mark is at offset of a journal's file, also after a power
+ *  loss. Returns the errors of a synced append (os/fs.h). */
+int kvi_journal_invalidate(kvi_os_file *file, uint64_t offset) KVI_NODISCARD;
+
+/** Calls fdatasync(). */
+int kvi_journal_sync(const kvi_journal *j) KVI_NODISCARD;
+
+/** Writes a watermark: everything before offset, the end of a record, is synced. The watermark
+ *  itself is not synced; it reaches the disk with a later sync. After a failure the previous one is
+ *  still valid. */
+int kvi_journal_watermark(kvi_journal *j, uint64_t offset) KVI_NODISCARD;
+
+/** Records that nothing was ever written after offset, the end of the synced records, so that the
+ *  next session can continue there without a sync. Writes nothing if that is recorded already. Does
+ *  not sync. */
+int kvi_journal_finish(kvi_journal *j, uint64_t offset) KVI_NODISCARD;
+
+/** Closes the file and zeroes the journal. Safe on a zeroed one. */
+int kvi_journal_close(kvi_journal *j);
+
+/** Writes a note at offset at: KVI_JOURNAL_NOTE or KVI_JOURNAL_LAST_NOTE. Does not sync, so nothing
+ *  may depend on its presence. */
+int kvi_journal_put_note(const kvi_journal *j, uint32_t at, const kvi_journal_note *n)
+    KVI_NODISCARD;
+
+/** Records in a finished log that everything before a position is in tables, so that the next
+ *  session need not read it. Does not sync, and nothing depends on it. */
+int kvi_journal_shortcut(const kvi_journal *j, const kvi_journal_position *to) KVI_NODISCARD;
+
+/* --- reading ------------------------------------------------------------------------------ */
+
+typedef struct kvi_journal_record {
+    kvi_slice payload; /* valid until the reader's next call */
+    uint32_t count;
+    uint64_t offset; /* of the record */
+} kvi_journal_record;
+
+/** One thread at a time. */
+typedef struct kvi_journal_reader {
+    const kvi_mem *mem;
+    kvi_os_file *file;              /* borrowed */
+    char name[KVI_OS_NAME_MAX + 1]; /* for error details */
+    uint64_t file_no, file_size;
+    uint64_t slot_seed, seed; /* as in kvi_journal */
+    uint64_t at;              /* offset of the next record, or where the valid records end */
+    uint64_t synced;          /* newest valid watermark; 0: none */
+    uint64_t generation;      /* generation of that watermark; 0: none */
+    uint64_t tail_sum;        /* of the bytes from that watermark up to `at` */
+    bool finished;            /* both slots have that watermark */
+    bool begun;               /* the header belongs to this journal; otherwise it has no records */
+    kvi_buf chunk;            /* private: bytes that were read ahead, from chunk_at on */
+    uint64_t chunk_at;
+} kvi_journal_reader;
+
+/** Reads the header and the watermarks. A header of another journal means an empty one: the file
+ *  was reused but not begun, or renamed but not synced, or the header was torn while it replaced
+ *  the old one. Returns KV_ECORRUPT instead if a valid first record or watermark shows that this
+ *  journal was begun, or that a later journal uses the file. Also returns KV_ECORRUPT if the header
+ *  is missing or has another kind or store, because a file has its header before its name. Returns
+ *  KV_EFORMAT for a newer format with a valid checksum. Copies name. */
+int kvi_journal_reader_open(kvi_journal_reader *r, const kvi_mem *mem, kvi_os_file *file,
+                            const char *name, enum kvi_journal_kind kind,
+                            const uint8_t store_id[16], uint64_t file_no) KVI_NODISCARD;
+
+/** Opens a file as the journal that its name says, after kvi_journal_reader_open() has found
+ *  its header damaged. The checksums of records are bound to that journal (journal_check.h), so no
+ *  other records pass. */
+int kvi_journal_reader_open_headless(kvi_journal_reader *r, const kvi_mem *mem, kvi_os_file *file,
+                                     const char *name, enum kvi_journal_kind kind,
+                                     const uint8_t store_id[16], uint64_t file_no) KVI_NODISCARD;
+
+/** Reads the note at offset at. *there: the journal was finished and has a valid note. */
+int kvi_journal_reader_note(kvi_journal_reader *r, uint32_t at, kvi_journal_note *out, bool *there)
+    KVI_NODISCARD;
+
+/** Skips the records up to seq, if the journal has a shortcut that allows it. Called before the
+ *  first record is read. */
+int kvi_journal_reader_skip_flushed(kvi_journal_reader *r, uint64_t seq) KVI_NODISCARD;
+
+/** Reads the next record. Returns KV_ENOTFOUND at the end or at a torn tail, and KV_ECORRUPT for an
+ *  invalid record before the watermark. */
+int kvi_journal_reader_next(kvi_journal_reader *r, kvi_journal_record *out) KVI_NODISCARD;
+
+/** Moves to the next valid record or mark before the synced offset, after
+ *  kvi_journal_reader_next() returned KV_ECORRUPT. Returns KV_ENOTFOUND if there is none: then
+ *  the journal ends here, because records after that offset may be remains of an earlier session,
+ *  if a mark was lost. */
+int kvi_journal_reader_skip_damage(kvi_journal_reader *r) KVI_NODISCARD;
+void kvi_journal_reader_close(kvi_journal_reader *r);
+
+/* --- continuing a journal ----------------------------------------------------------------- */
+
+/** Sets up a journal that r has read, so that it can be continued. Takes over file, from which r
+ *  read. salt: the random number of this session. Writes nothing. */
+void kvi_journal_adopt(kvi_journal *j, kvi_os_file *file, const kvi_journal_reader *r,
+                       uint64_t salt);
+
+/** Returns whether the journal was finished at end, where its valid records end. */
+bool kvi_journal_is_finished(const kvi_journal *j, uint64_t end);
+
+/** Lets an adopted journal take records: writes the session mark at *end, where its valid records
+ *  end, and moves *end past it. Unless the journal was finished there,
+ *  kvi_journal_rewrite_tail() must follow before anything else is written. */
+int kvi_journal_resume(kvi_journal *j, uint64_t *end) KVI_NODISCARD;
+
+/** Makes an adopted journal durable up to end, the end of a record or mark: writes everything after
+ *  the watermark again, and syncs. If a sync failed in the session before, the system may hold
+ *  pages that are not on disk and that it considers clean: they can be read, another sync succeeds,
+ *  and a power failure loses them. The system may also drop them at any time. So this returns
+ *  KV_EIO if the bytes are no longer those that the reader has seen. */
+int kvi_journal_rewrite_tail(kvi_journal *j, const kvi_mem *mem, uint64_t end) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,94 @@
+/*
+ * The format of a journal, which is a log segment or a manifest. Format 1. All numbers are
+ * little-endian.
+ *
+ *   journal = header block (4096 bytes), records…
+ *   header  = magic u32, format u32, kind u32, zero u32, store id [16], file number u64,
+ *             zero u64, checksum u64 (XXH3-64 of the 48 bytes before, seed 0), zeros
+ *   watermark slot (at 1024 and at 2048, 24 bytes)
+ *           = generation u64 (from 1), synced offset u64, checksum u64 (of the 16 bytes before)
+ *   notes (at 3072 and at 3104, 32 bytes)
+ *           = three numbers u64, checksum u64 (of the 24 bytes before)
+ *   record  = payload length u32 (never 0), count u32, checksum u64, payload,
+ *             zeros up to a multiple of 8
+ *   mark    = salt u64 (bit 31 set: no record is that long), checksum u64 (of the salt)
+ *
+ * The checksums of slots, notes, records and marks are XXH3-64. Their seeds depend on store, kind,
+ * file number and offset; that of a record also covers its length and count (journal_check.h). So
+ * remains of an earlier use of the file, and data that belongs elsewhere, do not pass.
+ *
+ * A mark takes the place of a record, and says that a new session continued the journal here. Its
+ * salt is random and changes the seed of everything after it, except the slots and notes. So
+ * records that an earlier session left after this position, complete ones after a torn one, do not
+ * pass either.
+ *
+ * The synced offset is the end of a record: everything before it was on disk when the watermark was
+ * written. An invalid record at or after the newest valid watermark is a torn tail; before it, an
+ * invalid record is corruption. The two slots are written in turn, odd generations to the first, so
+ * that one always survives.
+ *
+ * If both slots have the same offset, the journal was closed there and nothing was written after
+ * it. Only then do notes count. The note of a log has an offset, a sequence and a seed: no record
+ * before the offset has a higher sequence, and the seed is that of the records from there on. The
+ * note of a manifest has the number of the newest log with data that is in no table, the generation
+ * of the watermark that it was written with, and the manifest's end; with another generation, it is
+ * out of date. The second note of a manifest has the store's last sequence, that generation, and
+ * the number of the newest log, or 0. 9eb56f1 writes no notes.
+ *
+ * Payload of a log record (count = number of ops): sequence of the first op u64, ops…
+ *   op = kind u8 (sstable/tag.h), key length varint, value length varint, key, value
+ * The value of an expiring put begins with the 8 bytes of its expiry, which the length includes.
+ * The value of a deleted range is its exclusive end.
+ *
+ * Payload of a manifest record: see manifest/manifest_format.h.
+ */
+#ifndef KVI_JOURNAL_JOURNAL_FORMAT_H
+#define KVI_JOURNAL_JOURNAL_FORMAT_H
+
+#include "system/base/base.h"
+
+#define KVI_JOURNAL_MAGIC         UINT32_C(0x6c6a766b) /* "kvjl" */
+#define KVI_JOURNAL_FORMAT        1u
+#define KVI_JOURNAL_HEADER_LEN    4096u
+#define KVI_JOURNAL_HEADER_USED   56u
+#define KVI_JOURNAL_SLOT_A        1024u
+#define KVI_JOURNAL_SLOT_B        2048u
+#define KVI_JOURNAL_SLOT_LEN      24u
+#define KVI_JOURNAL_NOTE          3072u
+#define KVI_JOURNAL_LAST_NOTE     3104u
+#define KVI_JOURNAL_NOTE_LEN      32u
+#define KVI_JOURNAL_RECORD_HEADER 16u
+#define KVI_JOURNAL_ALIGN         8u
+#define KVI_JOURNAL_MARK_LEN      16u
+#define KVI_JOURNAL_MARK_BIT      (UINT64_C(1) << 31) /* set in each salt */
+#define KVI_JOURNAL_PAYLOAD_MAX   (UINT32_C(1) << 30)
+
+enum kvi_journal_kind { KVI_JOURNAL_LOG = 1, KVI_JOURNAL_MANIFEST = 2 };
+
+/* Offsets in a header. */
+enum {
+    KVI_JOURNAL_AT_MAGIC = 0,
+    KVI_JOURNAL_AT_FORMAT = 4,
+    KVI_JOURNAL_AT_KIND = 8,
+    KVI_JOURNAL_AT_ZERO = 12,
+    KVI_JOURNAL_AT_STORE = 16,
+    KVI_JOURNAL_AT_NUMBER = 32,
+    KVI_JOURNAL_AT_ZERO_TOO = 40,
+    KVI_JOURNAL_AT_CHECKSUM = 48
+};
+
+/* Offsets in a watermark slot, in a note, in a record's header, and in a mark. */
+enum {
+    KVI_JOURNAL_SLOT_AT_GENERATION = 0,
+    KVI_JOURNAL_SLOT_AT_OFFSET = 8,
+    KVI_JOURNAL_SLOT_AT_CHECKSUM = 16
+};
+enum { KVI_JOURNAL_NOTE_AT_CHECKSUM = 24 };
+enum {
+    KVI_JOURNAL_RECORD_AT_LEN = 0,
+    KVI_JOURNAL_RECORD_AT_COUNT = 4,
+    KVI_JOURNAL_RECORD_AT_CHECKSUM = 8
+};
+enum { KVI_JOURNAL_MARK_AT_SALT = 0, KVI_JOURNAL_MARK_AT_CHECKSUM = 8 };
+
+#endif

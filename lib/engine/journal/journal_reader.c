@@ -1,0 +1,422 @@
+/*
+ * Reading journals; see journal.h for the contract, journal_format.h for the format.
+ *
+ * Nothing is used before it is checked. A length is compared with the rest of the file before
+ * memory is allocated for it.
+ */
+#include <inttypes.h>
+#include <string.h>
+
+#include "engine/journal/journal.h"
+#include "engine/journal/journal_check.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+/* Size of one read, unless a record needs more. */
+#define READ_AHEAD ((size_t)256 << 10)
+
+static int corrupt(const kvi_journal_reader *r, const char *why)
+{
+    return kvi_error_set(KV_ECORRUPT, "%s: %s", r->name, why);
+}
+
+/* Returns how much to read from offset at, if the caller needs no more: up to the end of the header
+ * block, or of a finished journal, with enough to notice a mark after that. */
+static uint64_t ahead(const kvi_journal_reader *r, uint64_t at)
+{
+    if (at < KVI_JOURNAL_HEADER_LEN)
+        return KVI_JOURNAL_HEADER_LEN - at;
+    if (r->finished && at <= r->synced)
+        return kvi_min_u64(r->synced - at + KVI_JOURNAL_MARK_LEN, READ_AHEAD);
+    return READ_AHEAD;
+}
+
+/* Returns the bytes [at, at + len), which exist in the file. They are valid until the next
+ * fetch. */
+static int fetch(kvi_journal_reader *r, uint64_t at, size_t len, const uint8_t **out)
+{
+    uint64_t left = r->file_size - at;
+    size_t want, got;
+    int err;
+
+    KVI_ASSERT(at <= r->file_size && len > 0 && len <= left);
+    if (at < r->chunk_at || at - r->chunk_at > r->chunk.len ||
+        len > r->chunk.len - (size_t)(at - r->chunk_at)) {
+        want = kvi_max_size(len, (size_t)kvi_min_u64(left, ahead(r, at)));
+        kvi_buf_clear(&r->chunk);
+        err = kvi_buf_reserve(&r->chunk, want);
+        if (err)
+            return err;
+        err = r->file->ops->read(r->file, at, r->chunk.data, want, &got);
+        if (err)
+            return err;
+        if (got < len)
+            return kvi_error_set(KV_EIO,
+                                 "%s: the file shrank below %" PRIu64 " bytes while it was read",
+                                 r->name, r->file_size);
+        r->chunk.len = got;
+        r->chunk_at = at;
+    }
+    *out = r->chunk.data + (size_t)(at - r->chunk_at);
+    return KV_OK;
+}
+
+/* Reads the record at offset at, with this seed. Returns KV_OK with *why NULL and *out set, or with
+ * the reason in *why if there is no valid record. */
+static int record_at(kvi_journal_reader *r, uint64_t seed, uint64_t at, kvi_journal_record *out,
+                     const char **why)
+{
+    uint64_t left = r->file_size - at, sum;
+    uint32_t payload_len, count;
+    const uint8_t *p;
+    size_t len;
+    int err;
+
+    *why = "the file ends there";
+    if (left < KVI_JOURNAL_RECORD_HEADER)
+        return KV_OK;
+    err = fetch(r, at, KVI_JOURNAL_RECORD_HEADER, &p);
+    if (err)
+        return err;
+    payload_len = kvi_get_u32(p + KVI_JOURNAL_RECORD_AT_LEN);
+    count = kvi_get_u32(p + KVI_JOURNAL_RECORD_AT_COUNT);
+    sum = kvi_get_u64(p + KVI_JOURNAL_RECORD_AT_CHECKSUM);
+    *why = "there is no valid record";
+    if (payload_len == 0 || payload_len > KVI_JOURNAL_PAYLOAD_MAX)
+        return KV_OK;
+    len = kvi_journal_record_len(payload_len);
+    *why = "the record extends beyond the end of the file";
+    if (len > left)
+        return KV_OK;
+    err = fetch(r, at, len, &p);
+    if (err)
+        return err;
+    p += KVI_JOURNAL_RECORD_HEADER;
+    *why = "the record's checksum does not match";
+    if (sum != kvi_journal_record_sum(seed, at, p, payload_len, count))
+        return KV_OK;
+
+    *why = NULL;
+    out->payload = kvi_slice_of(p, payload_len);
+    out->count = count;
+    out->offset = at;
+    return KV_OK;
+}
+
+/* The newest watermark that is valid with a seed. */
+typedef struct newest {
+    uint64_t synced, generation; /* 0: none */
+    bool finished;               /* both slots have it */
+} newest;
+
+static int newest_watermark(kvi_journal_reader *r, uint64_t seed, newest *out)
+{
+    static const uint32_t places[] = {KVI_JOURNAL_SLOT_A, KVI_JOURNAL_SLOT_B};
+
+    *out = (newest){0, 0, false};
+    for (size_t i = 0; i < sizeof places / sizeof places[0]; i++) {
+        uint64_t generation, offset;
+        const uint8_t *slot;
+        int err;
+
+        if (r->file_size < places[i] + KVI_JOURNAL_SLOT_LEN)
+            continue;
+        err = fetch(r, places[i], KVI_JOURNAL_SLOT_LEN, &slot);
+        if (err)
+            return err;
+        if (kvi_get_u64(slot + KVI_JOURNAL_SLOT_AT_CHECKSUM) !=
+            kvi_journal_slot_sum(seed, places[i], slot))
+            continue;
+        generation = kvi_get_u64(slot + KVI_JOURNAL_SLOT_AT_GENERATION);
+        offset = kvi_get_u64(slot + KVI_JOURNAL_SLOT_AT_OFFSET);
+        if (generation == 0 || offset < KVI_JOURNAL_HEADER_LEN || offset % KVI_JOURNAL_ALIGN != 0)
+            continue;
+        out->finished = offset == out->synced;
+        if (generation <= out->generation)
+            continue;
+        out->generation = generation;
+        out->synced = offset;
+    }
+    return KV_OK;
+}
+
+/* Returns KV_ECORRUPT with why if the journal of this seed was in use here; else KV_OK. */
+static int deny(kvi_journal_reader *r, uint64_t seed, const char *why)
+{
+    kvi_journal_record record;
+    const char *none;
+    newest watermark;
+    int err = newest_watermark(r, seed, &watermark);
+
+    if (err)
+        return err;
+    if (watermark.synced > 0)
+        return corrupt(r, why);
+    err = record_at(r, seed, KVI_JOURNAL_HEADER_LEN, &record, &none);
+    if (err)
+        return err;
+    return none ? KV_OK : corrupt(r, why);
+}
+
+/* Returns whether the header may be torn because it was being written over another one of the same
+ * store: these bytes are the same in both. */
+static bool may_be_torn(const uint8_t *header, enum kvi_journal_kind kind,
+                        const uint8_t store_id[16])
+{
+    return kvi_get_u32(header + KVI_JOURNAL_AT_MAGIC) == KVI_JOURNAL_MAGIC &&
+           kvi_get_u32(header + KVI_JOURNAL_AT_KIND) == (uint32_t)kind &&
+           memcmp(header + KVI_JOURNAL_AT_STORE, store_id, 16) == 0;
+}
+
+/* Reads and checks the header. *number: the file number in it; 0: the header is torn. */
+static int read_header(kvi_journal_reader *r, enum kvi_journal_kind kind,
+                       const uint8_t store_id[16], uint64_t *number)
+{
+    const uint8_t *header;
+    uint32_t format;
+    int err;
+
+    *number = 0;
+    if (r->file_size < KVI_JOURNAL_HEADER_LEN) /* it was longer when it got its name */
+        return corrupt(r, "the file is truncated");
+    err = fetch(r, 0, KVI_JOURNAL_HEADER_USED, &header);
+    if (err)
+        return err;
+    if (kvi_get_u32(header + KVI_JOURNAL_AT_MAGIC) != KVI_JOURNAL_MAGIC ||
+        kvi_get_u64(header + KVI_JOURNAL_AT_CHECKSUM) != kvi_journal_header_sum(header))
+        return may_be_torn(header, kind, store_id) ? KV_OK : corrupt(r, "its header is damaged");
+    format = kvi_get_u32(header + KVI_JOURNAL_AT_FORMAT);
+    if (format > KVI_JOURNAL_FORMAT)
+        return kvi_error_set(KV_EFORMAT,
+                             "%s: the file has format %" PRIu32
+                             ", but this libkv supports formats up to %u: use a newer version",
+                             r->name, format, KVI_JOURNAL_FORMAT);
+    if (format == 0 || kvi_get_u32(header + KVI_JOURNAL_AT_ZERO) != 0 ||
+        kvi_get_u64(header + KVI_JOURNAL_AT_ZERO_TOO) != 0)
+        return corrupt(r, "its header is not valid in format 1");
+    if (kvi_get_u32(header + KVI_JOURNAL_AT_KIND) != (uint32_t)kind)
+        return corrupt(r, "its header belongs to another kind of file");
+    if (memcmp(header + KVI_JOURNAL_AT_STORE, store_id, 16) != 0)
+        return corrupt(r, "it belongs to another store");
+    *number = kvi_get_u64(header + KVI_JOURNAL_AT_NUMBER);
+    return *number > 0 ? KV_OK : corrupt(r, "its header has no file number");
+}
+
+/* Sets begun, and reads the watermarks of the journal. */
+static int begin_records(kvi_journal_reader *r)
+{
+    newest watermark;
+    int err = newest_watermark(r, r->slot_seed, &watermark);
+
+    if (err)
+        return err;
+    r->begun = true;
+    r->synced = watermark.synced;
+    r->generation = watermark.generation;
+    r->finished = watermark.finished;
+    return KV_OK;
+}
+
+/* Checks the header, then reads the watermarks if the header belongs to the journal. */
+static int begin_reading(kvi_journal_reader *r, enum kvi_journal_kind kind,
+                         const uint8_t store_id[16], uint64_t file_no)
+{
+    uint64_t number;
+    int err = read_header(r, kind, store_id, &number);
+
+    if (err)
+        return err;
+    if (number == file_no)
+        return begin_records(r);
+    /* This journal was not begun, unless something proves otherwise. Remains of an earlier journal
+     * do not matter. A later journal that was in use would have its own name. */
+    err = deny(r, r->seed, "its header is damaged, but the file was in use");
+    if (!err && number > file_no)
+        err = deny(r, kvi_journal_seed(kind, store_id, number),
+                   "its header belongs to a later file: the file was replaced");
+    return err;
+}
+
+static int open_reader(kvi_journal_reader *r, const kvi_mem *mem, kvi_os_file *file,
+                       const char *name, enum kvi_journal_kind kind, const uint8_t store_id[16],
+                       uint64_t file_no, bool headless)
+{
+    kvi_journal_reader n = {
+        .mem = mem, .file = file, .file_no = file_no, .at = KVI_JOURNAL_HEADER_LEN};
+    int err;
+
+    KVI_ASSERT(strlen(name) <= KVI_OS_NAME_MAX);
+    memcpy(n.name, name, strlen(name) + 1);
+    n.slot_seed = n.seed = kvi_journal_seed(kind, store_id, file_no);
+    kvi_buf_init(&n.chunk, mem);
+    err = file->ops->size(file, &n.file_size);
+    if (!err && !headless)
+        err = begin_reading(&n, kind, store_id, file_no);
+    else if (!err && n.file_size >= KVI_JOURNAL_HEADER_LEN)
+        err = begin_records(&n);
+    if (err) {
+        kvi_buf_deinit(&n.chunk);
+        return err;
+    }
+    *r = n;
+    return KV_OK;
+}
+
+int kvi_journal_reader_open(kvi_journal_reader *r, const kvi_mem *mem, kvi_os_file *file,
+                            const char *name, enum kvi_journal_kind kind,
+                            const uint8_t store_id[16], uint64_t file_no)
+{
+    return open_reader(r, mem, file, name, kind, store_id, file_no, false);
+}
+
+int kvi_journal_reader_open_headless(kvi_journal_reader *r, const kvi_mem *mem, kvi_os_file *file,
+                                     const char *name, enum kvi_journal_kind kind,
+                                     const uint8_t store_id[16], uint64_t file_no)
+{
+    return open_reader(r, mem, file, name, kind, store_id, file_no, true);
+}
+
+int kvi_journal_reader_note(kvi_journal_reader *r, uint32_t at, kvi_journal_note *out, bool *there)
+{
+    const uint8_t *note;
+    int err;
+
+    *there = false;
+    if (!r->begun || !r->finished)
+        return KV_OK;
+    err = fetch(r, at, KVI_JOURNAL_NOTE_LEN, &note);
+    if (err)
+        return err;
+    for (size_t i = 0; i < 3; i++)
+        out->numbers[i] = kvi_get_u64(note + i * sizeof(uint64_t));
+    *there = kvi_get_u64(note + KVI_JOURNAL_NOTE_AT_CHECKSUM) ==
+             kvi_journal_note_sum(r->slot_seed, at, note);
+    return KV_OK;
+}
+
+int kvi_journal_reader_skip_flushed(kvi_journal_reader *r, uint64_t seq)
+{
+    kvi_journal_note note;
+    bool there;
+    int err = kvi_journal_reader_note(r, KVI_JOURNAL_NOTE, &note, &there);
+    uint64_t at;
+
+    KVI_ASSERT(r->at == KVI_JOURNAL_HEADER_LEN);
+    if (err || !there)
+        return err;
+    at = note.numbers[0];
+    if (note.numbers[1] > seq || at > r->synced || at < KVI_JOURNAL_HEADER_LEN ||
+        at % KVI_JOURNAL_ALIGN != 0 || at > r->file_size) /* truncated: reading shows it */
+        return KV_OK;
+    r->at = at;
+    r->seed = note.numbers[2];
+    return KV_OK;
+}
+
+/* Moves past the mark at r->at. *passed: there is one. */
+static int pass_mark(kvi_journal_reader *r, bool *passed)
+{
+    uint64_t end = r->at + KVI_JOURNAL_MARK_LEN, salt;
+    const uint8_t *mark;
+    int err;
+
+    *passed = false;
+    if (end > r->file_size || (r->at < r->synced && end > r->synced))
+        return KV_OK;
+    err = fetch(r, r->at, KVI_JOURNAL_MARK_LEN, &mark);
+    if (err)
+        return err;
+    salt = kvi_get_u64(mark + KVI_JOURNAL_MARK_AT_SALT);
+    if (!(salt & KVI_JOURNAL_MARK_BIT) || kvi_get_u64(mark + KVI_JOURNAL_MARK_AT_CHECKSUM) !=
+                                              kvi_journal_mark_sum(r->seed, r->at, mark))
+        return KV_OK;
+    if (r->at >= r->synced)
+        r->tail_sum = kvi_journal_tail_sum(r->tail_sum, mark, KVI_JOURNAL_MARK_LEN);
+    r->seed = kvi_journal_seed_after(r->seed, salt);
+    r->at = end;
+    *passed = true;
+    return KV_OK;
+}
+
+int kvi_journal_reader_next(kvi_journal_reader *r, kvi_journal_record *out)
+{
+    kvi_journal_record record;
+    const char *why;
+    uint64_t end = 0;
+    bool passed = false;
+    int err;
+
+    if (!r->begun)
+        return KV_ENOTFOUND;
+    do {
+        KVI_ASSERT(r->at <= r->file_size);
+        err = record_at(r, r->seed, r->at, &record, &why);
+        if (!err && why)
+            err = pass_mark(r, &passed);
+        if (err)
+            return err;
+    } while (why && passed);
+    if (!why) {
+        end = r->at + kvi_journal_record_len(record.payload.len);
+        /* The watermark is the end of a record. So a record that extends beyond it did not exist
+         * when the watermark was written. */
+        if (r->at < r->synced && end > r->synced)
+            why = "the record extends beyond the synced part";
+    }
+    if (why && r->at >= r->synced)
+        return KV_ENOTFOUND;
+    if (why)
+        return kvi_error_set(KV_ECORRUPT,
+                             "%s: offset %" PRIu64
+                             ": %s, although the file was synced up to offset %" PRIu64,
+                             r->name, r->at, why, r->synced);
+    if (r->at >= r->synced)
+        r->tail_sum = kvi_journal_tail_sum(
+            r->tail_sum, kvi_slice_bytes(record.payload) - KVI_JOURNAL_RECORD_HEADER,
+            (size_t)(end - r->at));
+    r->at = end;
+    *out = record;
+    return KV_OK;
+}
+
+/* Returns whether a record may begin here. Without this check the search would read and hash as
+ * many bytes as any number within a value says. */
+static bool may_begin(kvi_journal_reader *r, uint64_t at, uint64_t end)
+{
+    uint32_t payload_len, count;
+    const uint8_t *p;
+
+    if (end - at < KVI_JOURNAL_RECORD_HEADER ||
+        fetch(r, at, KVI_JOURNAL_RECORD_HEADER, &p) != KV_OK)
+        return false;
+    payload_len = kvi_get_u32(p + KVI_JOURNAL_RECORD_AT_LEN);
+    count = kvi_get_u32(p + KVI_JOURNAL_RECORD_AT_COUNT);
+    return payload_len > 0 && payload_len <= end - at - KVI_JOURNAL_RECORD_HEADER && count > 0 &&
+           count <= payload_len;
+}
+
+int kvi_journal_reader_skip_damage(kvi_journal_reader *r)
+{
+    uint64_t from = r->at, end = kvi_min_u64(r->synced, r->file_size);
+
+    for (uint64_t at = from + KVI_JOURNAL_ALIGN; at < end; at += KVI_JOURNAL_ALIGN) {
+        kvi_journal_record record;
+        const char *why = "";
+        bool passed = false;
+        int err = may_begin(r, at, end) ? record_at(r, r->seed, at, &record, &why) : KV_OK;
+
+        r->at = at;
+        if (!err && why)
+            err = pass_mark(r, &passed);
+        if (err || !why || passed)
+            return err;
+    }
+    r->at = from;
+    return KV_ENOTFOUND;
+}
+
+void kvi_journal_reader_close(kvi_journal_reader *r)
+{
+    kvi_buf_deinit(&r->chunk);
+    r->begun = false;
+}

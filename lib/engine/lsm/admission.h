@@ -1,0 +1,45 @@
+/*
+ * Admits a write: the one place that decides whether a write has to wait, and for what.
+ *
+ *   reason, in the order of the checks       ends by                      in kv_stats()
+ *   disk space is low (disk_space.h)         compactions that free some   stalls_disk
+ *   no log segment is ready                  the segment task             stalls_log
+ *   too many range tombstones                compactions                  stalls_ranges
+ *   both full memtables wait for a flush     a flush                      stalls_memtable
+ *   level 0 has too many tables              compactions                  stalls_level0
+ *   in memory: no space for a compaction     compactions                  stalls_disk
+ *   no memory for another memtable           flushes, readers             stalls_memtable
+ *
+ * A write that does not have to wait may still be throttled (throttle.h).
+ */
+#ifndef KVI_LSM_ADMISSION_H
+#define KVI_LSM_ADMISSION_H
+
+#include "engine/lsm/table_size.h"
+
+/** The space that a write needs, computed before it is reserved. */
+typedef struct kvi_lsm_write_size {
+    size_t memtable;  /* upper limit */
+    size_t payload;   /* bytes of its log record's payload */
+    size_t record;    /* bytes of the log record with header and padding; 0: no log */
+    uint32_t deletes; /* deleted keys and ranges */
+    uint32_t ranges;  /* deleted ranges */
+} kvi_lsm_write_size;
+
+/** Claims space for w in the active memtable, which it replaces if that is full, and checks that
+ *  there is space in the log and on the disk. KVI_PENDING: w was put on the list of stalled
+ *  writers, and is woken to try again. KV_ENOSPC, KV_ENOMEM: waiting would not help. Requires
+ *  `write_lock`. */
+int kvi_lsm_admit_write(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size) KVI_NODISCARD;
+
+/** Returns the number of tables in level 0 that stalls writers. It is small while disk space is
+ *  low, because deletes free space only by compaction. Long keys lower it too (table_size.h). */
+static inline uint32_t kvi_lsm_level0_stall(const kvi_version *v, const kvi_lsm_sizes *shape,
+                                            bool low_space)
+{
+    if (kvi_lsm_descriptions_fill_level0(v, shape))
+        return 1;
+    return low_space ? 2 : shape->level0_stall;
+}
+
+#endif

@@ -1,0 +1,131 @@
+/*
+ * The ballast file; see the header for the contract.
+ */
+#include "engine/lsm/ballast.h"
+
+#include "engine/lsm/engine.h"
+#include "engine/lsm/pick.h"
+#include "engine/manifest/dir_listing.h"
+
+#define BYTES_LEAST (UINT64_C(256) << 10)
+#define BYTES_MOST  (UINT64_C(64) << 20) /* some file systems have to write them */
+
+static uint64_t largest_table_bytes(kvi_lsm *l)
+{
+    kvi_version *v = kvi_lsm_version_current(l);
+    uint64_t bytes = 0;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            bytes = kvi_max_u64(bytes, v->level[level].files[i]->size);
+    kvi_version_unref(v);
+    return bytes;
+}
+
+/* Returns the size of the ballast: enough for the next log segments, a flush of all memtables, and
+ * a rewrite of the largest tables. Tables may be much larger than their usual size, and nothing
+ * frees their space without that rewrite. */
+static uint64_t wanted_bytes(kvi_lsm *l, uint64_t left)
+{
+    uint64_t memory = (uint64_t)l->shape.segment_bytes + l->shape.memtable_bytes;
+    uint64_t tables = KVI_LSM_PICK_SPLIT_TABLES * (uint64_t)l->shape.table_bytes;
+    uint64_t most = kvi_max_u64(BYTES_LEAST, kvi_min_u64(2 * memory + tables, BYTES_MOST));
+
+    most = kvi_max_u64(most, KVI_LSM_PICK_SPLIT_TABLES * largest_table_bytes(l));
+    return kvi_min_u64(left - left / 8, most) / KVI_LSM_BALLAST_CHUNK * KVI_LSM_BALLAST_CHUNK;
+}
+
+static int fill(kvi_os_file *file, uint64_t bytes)
+{
+    int err = file->ops->reserve ? file->ops->reserve(file, bytes) : KV_ENOTSUP;
+
+    return err ? err : file->ops->sync(file);
+}
+
+/* Returns the size of unfinished tables: these bytes are free again if their work fails. */
+static uint64_t table_bytes_written(const kvi_lsm *l)
+{
+    uint64_t bytes = 0;
+
+    for (size_t i = 0; i < KVI_LSM_BUILDING; i++)
+        bytes += atomic_load(&l->disk_space.building[i]);
+    return bytes;
+}
+
+void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
+{
+    uint64_t bytes = wanted_bytes(l, left);
+    kvi_os_file *file;
+    kvi_file_name name;
+    int err;
+
+    if (l->ephemeral || bytes == 0 || left <= atomic_load(&l->disk_space.given) ||
+        table_bytes_written(l) > 0 || atomic_load(&l->disk_space.compacting) > 0 ||
+        atomic_exchange(&l->disk_space.holding, true))
+        return;
+    kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
+    err = kvi_os_dir_lookup(l->dir, name) == KV_OK
+              ? KV_EEXIST
+              : kvi_new_file_create(l->dir, KVI_LSM_BALLAST_NO, &file);
+    if (!err) {
+        err = fill(file, bytes);
+        (void)file->ops->close(file); /* it contains only zeros */
+        if (!err)
+            err = kvi_new_file_name(l->dir, KVI_LSM_BALLAST_NO, name);
+        if (err)
+            kvi_new_file_abandon(l->dir, KVI_LSM_BALLAST_NO);
+    }
+    if (err) {
+        atomic_store(&l->disk_space.holding, false);
+        return;
+    }
+    kvi_lsm_disk_space_add(l, bytes);
+    atomic_store(&l->disk_space.held, bytes);
+}
+
+bool kvi_lsm_ballast_release(kvi_lsm *l)
+{
+    uint64_t bytes = atomic_exchange(&l->disk_space.held, 0), left = 0;
+    kvi_file_name name;
+
+    if (bytes == 0)
+        return false;
+    if (l->dir->ops->free_space && l->dir->ops->free_space(l->dir, &left) == KV_OK)
+        atomic_store(&l->disk_space.given, left + bytes + table_bytes_written(l));
+    kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
+    kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next session takes it over */
+    kvi_lsm_disk_space_sub(l, bytes);
+    atomic_store(&l->disk_space.holding, false);
+    return true;
+}
+
+bool kvi_lsm_ballast_adopt(kvi_lsm *l, const kvi_dir_entry *listed)
+{
+    kvi_os_file *file;
+    kvi_file_name name;
+    uint64_t bytes;
+    int err;
+
+    if (listed->kind != KVI_FILE_NAME_IS_TMP || listed->number != KVI_LSM_BALLAST_NO)
+        return false;
+    kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
+    err = l->dir->ops->open(l->dir, name, KVI_OS_READ, &file);
+    if (err)
+        return false;
+    err = file->ops->size(file, &bytes);
+    (void)file->ops->close(file); /* it was only read */
+    if (err || bytes == 0)
+        return false;
+    kvi_lsm_disk_space_add(l, bytes);
+    atomic_store(&l->disk_space.holding, true);
+    atomic_store(&l->disk_space.held, bytes);
+    return true;
+}
+
+bool kvi_lsm_ballast_release_old(kvi_lsm *l, const kvi_dir_listing *files)
+{
+    for (size_t i = 0; i < files->count; i++)
+        if (kvi_lsm_ballast_adopt(l, &files->files[i]))
+            return kvi_lsm_ballast_release(l);
+    return false;
+}

@@ -1,0 +1,43 @@
+/*
+ * Ballast: a file that occupies disk space while the disk is full, even while the store is closed,
+ * so that other programs cannot take that space. Deletes make a full disk usable again, but they
+ * need a little space for the tables that free the rest.
+ *
+ * 1. Created when the disk has less free space than the reserve of disk_space.h. It takes most of
+ *    what is left, but no more than a few tables need.
+ * 2. Released when a flush, a compaction, the log or a recovery finds no space, and when the disk
+ *    is no longer full. Created again only if more is free than right after the release, so that
+ *    work that keeps failing does not go on forever.
+ * 3. The file is named like an unfinished log segment of libkv 0.1.0, so that version deletes or
+ *    adopts it when it opens the store. If another program has taken the name, there is no ballast.
+ *
+ * Any thread that holds no lock may call these functions.
+ */
+#ifndef KVI_LSM_BALLAST_H
+#define KVI_LSM_BALLAST_H
+
+#include "system/base/base.h"
+
+#define KVI_LSM_BALLAST_NO    1u          /* in its name; no log has this number */
+#define KVI_LSM_BALLAST_CHUNK (16u << 10) /* its size is a multiple of this */
+
+typedef struct kvi_lsm kvi_lsm;
+struct kvi_dir_entry;
+struct kvi_dir_listing;
+
+/** Creates the ballast, unless it exists or background work is writing tables. left: free bytes on
+ *  the disk. */
+void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left);
+
+/** Releases the ballast. Returns whether there was any: then a failed operation is worth another
+ *  attempt. */
+bool kvi_lsm_ballast_release(kvi_lsm *l);
+
+/** Returns whether the file is the ballast of an earlier session, and takes it over. For
+ *  opening. */
+bool kvi_lsm_ballast_adopt(kvi_lsm *l, const struct kvi_dir_entry *file);
+
+/** Like kvi_lsm_ballast_release(), for the ballast of an earlier session. For opening. */
+bool kvi_lsm_ballast_release_old(kvi_lsm *l, const struct kvi_dir_listing *files);
+
+#endif

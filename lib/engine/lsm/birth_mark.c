@@ -1,0 +1,60 @@
+/*
+ * The file PLACE, which tells a store's directory from copies of it (kvi_lsm_birth_mark() in
+ * lsm.h).
+ */
+#include "engine/lsm/engine.h"
+#include "engine/manifest/file_names.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+/* Makes the file and its name durable, because a saved mark must not outlive its file. An existing
+ * file is opened for reading: an overlay file system copies a file that is opened for writing, and
+ * the copy has another birth time. If the sync of the name fails, no later one may write it, so the
+ * file is deleted: its mark has not been saved. */
+static int make_durable(kvi_lsm *l, enum kvi_os_open how)
+{
+    uint64_t age = atomic_fetch_add(&l->next_file, 1); /* orders the file among the numbered ones */
+    kvi_os_dir *dir = l->dir;
+    kvi_os_file *file;
+    uint64_t size = 0;
+    int err = dir->ops->open(dir, KVI_FILE_NAME_BIRTH_MARK, how, &file), closed;
+
+    if (err)
+        return err;
+    err = how == KVI_OS_READ ? file->ops->size(file, &size) : KV_OK;
+    if (!err)
+        err = file->ops->sync(file);
+    closed = file->ops->close(file);
+    if (!err)
+        err = closed;
+    if (err)
+        return err;
+    err = kvi_lsm_dir_sync(l, age);
+    if (err && size == 0) /* one with contents is another program's */
+        kvi_os_dir_unlink_quietly(dir, KVI_FILE_NAME_BIRTH_MARK);
+    return err;
+}
+
+int kvi_lsm_birth_mark(kvi_lsm *l, uint64_t known, uint64_t *mark)
+{
+    kvi_os_dir *dir = l->dir;
+    uint64_t found = 0;
+    int err = dir->ops->birth ? dir->ops->birth(dir, KVI_FILE_NAME_BIRTH_MARK, &found) : KV_OK;
+
+    KVI_ASSERT(!l->read_only);
+    if (err == KV_ENOENT) {
+        err = make_durable(l, KVI_OS_CREATE);
+        if (!err)
+            err = dir->ops->birth(dir, KVI_FILE_NAME_BIRTH_MARK, &found);
+    } else if (!err && found != 0 && found != known) { /* a crash may have come before its sync */
+        err = make_durable(l, KVI_OS_READ);
+    }
+    if (err == KV_ENOSPC) { /* deletes must still work: the next session tries again */
+        kvi_error_clear();
+        found = 0;
+        err = KV_OK;
+    }
+    if (!err)
+        *mark = found;
+    return err;
+}

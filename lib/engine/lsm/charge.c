@@ -1,0 +1,35 @@
+/*
+ * Charges the memory that the engine keeps between operations; see the header for the contract.
+ */
+#include "engine/lsm/charge.h"
+
+static void change_charge(kvi_budget *b, enum kvi_budget_consumer consumer, size_t before,
+                          size_t after)
+{
+    if (after > before) {
+        kvi_budget_charge_reclaiming(b, consumer, after - before);
+        kvi_budget_lend(b, after - before);
+    } else {
+        kvi_budget_end_lend(b, before - after);
+        kvi_budget_release(b, consumer, before - after);
+    }
+}
+
+void kvi_lsm_charge_buffer(kvi_budget *b, size_t before, size_t after)
+{
+    change_charge(b, KVI_BUDGET_WORK, before, after);
+}
+
+static size_t descriptions_of(const kvi_version *v)
+{
+    size_t bytes = v && v->ranges ? v->ranges->bytes : 0;
+
+    for (uint32_t level = 0; v && level < KVI_LSM_LEVELS; level++)
+        bytes += kvi_version_description_bytes(v, level);
+    return bytes;
+}
+
+void kvi_lsm_charge_version(kvi_budget *b, const kvi_version *before, const kvi_version *after)
+{
+    change_charge(b, KVI_BUDGET_TABLE, descriptions_of(before), descriptions_of(after));
+}

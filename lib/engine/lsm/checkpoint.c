@@ -1,0 +1,423 @@
+/*
+ * Checkpoints: copies the store to another directory.
+ *
+ * 1. A checkpoint copies one version, with the sequence up to which its tables are complete. The
+ *    version is held until the end, so none of its tables is deleted meanwhile.
+ * 2. Tables never change, so a hard link is as good as a copy. Bytes are copied, and synced, only
+ *    if a link is impossible, or would have the wrong mode. If a table is missing or truncated, so
+ *    it is in the copy, which opens with the same loss.
+ * 3. CURRENT is written last, when everything else, including its name, is on disk
+ *    (kvi_manifest_roll()). Before that the directory has no store; after it, a complete one.
+ * 4. The new directory is locked meanwhile, like that of an open store.
+ * 5. The copy of a placed store is marked as a copy, with a number of its own, because the node
+ *    identity in it belongs to the original directory (identity/record.h).
+ * 6. A store that is open read-only cannot flush. Its logs are included, and the copy replays them.
+ *    They are copied, not linked, because the next session writes to them.
+ */
+#include <stdio.h>
+
+#include "engine/lsm/engine.h"
+#include "engine/lsm/file_proof.h"
+#include "system/base/check.h"
+
+#define COPY_CHUNK ((size_t)256 << 10)
+
+typedef struct kvi_lsm_copying {
+    kvi_lsm *l;
+    const char *path;
+    kvi_os_dir *to;
+    bool locked;
+    kvi_manifest_state state; /* its version is referenced */
+    bool no_links;            /* a link was refused, so others would be too */
+    kvi_buf chunk;
+    kvi_buf logs;          /* names of the copied logs, kvi_file_name each */
+    uint32_t level, index; /* of the next table */
+} checkpoint;
+
+/* Returns whether a call that ended with err should be repeated: it lacked a file descriptor, and
+ * there may be one now. */
+static bool again(const checkpoint *c, int err)
+{
+    return err == KV_EMFILE && kvi_lsm_tables_free_descriptors(&c->l->tables);
+}
+
+/* --- the directory ------------------------------------------------------------------------ */
+
+static void note_name(void *user, const char *name)
+{
+    uint64_t unused;
+    bool *empty = user;
+
+    *empty = *empty && kvi_file_name_parse(name, &unused) == KVI_FILE_NAME_IS_LOCK;
+}
+
+static void note_any(void *user, const char *name)
+{
+    bool *empty = user;
+
+    (void)name;
+    *empty = false;
+}
+
+/* Returns KV_EEXIST if the directory has any file except our own lock file. */
+static int check_empty(const checkpoint *c)
+{
+    bool empty = true;
+    int err;
+
+    do
+        err = c->to->ops->list(c->to, c->locked ? note_name : note_any, &empty);
+    while (again(c, err));
+    if (!err && !empty)
+        err = kvi_error_set(
+            KV_EEXIST, "cannot create a checkpoint in %s: the directory is not empty", c->path);
+    return err;
+}
+
+static int lock_dir(checkpoint *c)
+{
+    enum kvi_os_locked locked_by;
+    int err;
+
+    do
+        err = c->to->ops->lock(c->to, KVI_FILE_NAME_LOCK, &locked_by);
+    while (again(c, err));
+    c->locked = err == KV_OK;
+    return err;
+}
+
+static int open_dir(checkpoint *c)
+{
+    kvi_os_fs *fs = c->l->env.fs;
+    bool made;
+    int err;
+
+    do
+        err = fs->ops->open_dir(fs, c->path, true, &made, &c->to);
+    while (again(c, err));
+    if (!err)
+        err = check_empty(c);
+    if (!err)
+        err = lock_dir(c);
+    if (!err && !made)
+        do
+            err = kvi_os_dir_sync_name(c->to);
+        while (again(c, err));
+    return err ? err : check_empty(c); /* another process may have used it meanwhile */
+}
+
+/* --- tables ------------------------------------------------------------------------------- */
+
+/* Copies up to size bytes, or to the end of the file. */
+static int copy_bytes(checkpoint *c, kvi_os_file *from, kvi_os_file *to, uint64_t size)
+{
+    size_t got = 1;
+
+    for (uint64_t at = 0; at < size && got > 0; at += got) {
+        int err = from->ops->read(from, at, c->chunk.data,
+                                  (size_t)kvi_min_u64(size - at, COPY_CHUNK), &got);
+
+        if (!err && got > 0)
+            err = to->ops->write(to, at, c->chunk.data, got);
+        if (err)
+            return err;
+    }
+    return to->ops->sync(to);
+}
+
+static int take_chunk(checkpoint *c)
+{
+    int err;
+
+    if (c->chunk.cap > 0)
+        return KV_OK;
+    err = kvi_buf_reserve(&c->chunk, COPY_CHUNK);
+    if (!err)
+        kvi_budget_charge(c->l->budget, KVI_BUDGET_WORK, c->chunk.cap);
+    return err;
+}
+
+/* Copies a file. Closes from, which was only read. */
+static int copy_file(checkpoint *c, kvi_os_file *from, uint64_t size, const char *name)
+{
+    kvi_os_file *to = NULL;
+    int err = take_chunk(c), closed;
+
+    if (!err)
+        err = c->to->ops->open(c->to, name, KVI_OS_CREATE, &to);
+    if (!err)
+        err = copy_bytes(c, from, to, size);
+    (void)from->ops->close(from);
+    if (!to)
+        return err;
+    closed = to->ops->close(to);
+    return err ? err : closed;
+}
+
+/* Reports a missing table to the store. The copy is made without it. */
+static int miss_table(const checkpoint *c, const kvi_version_file *f, const char *name)
+{
+    kvi_os_log(&c->l->env, KV_LOG_ERROR, "checkpoint-lacks-table", kvi_log_text("file", name));
+    kvi_lsm_damage_report(c->l, f->number);
+    return KV_OK;
+}
+
+static int copy_table(checkpoint *c, const kvi_version_file *f, const char *name)
+{
+    kvi_os_file *from;
+    int err = c->l->dir->ops->open(c->l->dir, name, KVI_OS_READ, &from);
+
+    if (err == KV_ENOENT)
+        return miss_table(c, f, name);
+    return err ? err : copy_file(c, from, f->size, name);
+}
+
+static int take_table(checkpoint *c, const kvi_version_file *f)
+{
+    kvi_os_dir *dir = c->l->dir;
+    kvi_file_name name;
+    int err = KV_ENOTSUP;
+
+    kvi_file_name_table(name, f->number);
+    if (dir->ops->link && !c->no_links)
+        err = dir->ops->link(dir, name, c->to);
+    if (err == KV_ENOENT)
+        return miss_table(c, f, name);
+    if (err != KV_ENOTSUP && err != KV_ECONFLICT)
+        return err;
+    c->no_links = err == KV_ENOTSUP;
+    return copy_table(c, f, name);
+}
+
+/* Takes the next table, and returns KVI_AGAIN. KV_OK: none is left. */
+static int take_next_table(checkpoint *c)
+{
+    const kvi_version *v = c->state.version;
+    int err;
+
+    for (; c->level < KVI_LSM_LEVELS; c->level++, c->index = 0)
+        if (c->index < v->level[c->level].count) {
+            do
+                err = take_table(c, v->level[c->level].files[c->index]);
+            while (again(c, err));
+            c->index++;
+            return err ? err : KVI_AGAIN;
+        }
+    return KV_OK;
+}
+
+/* --- logs, for a store that is open read-only --------------------------------------------- */
+
+/* Sets c->logs. The store has opened, so its logs are intact enough to be recognized. */
+static int find_logs(checkpoint *c)
+{
+    const kvi_lsm_prover prover = {c->l->mem, c->l->dir, c->l->store.id};
+    kvi_dir_listing all;
+    int err = kvi_dir_listing_read(&all, c->l->mem, c->l->dir);
+
+    if (err)
+        return err;
+    kvi_buf_clear(&c->logs);
+    for (size_t i = 0; !err && i < all.count; i++) {
+        const kvi_dir_entry *f = &all.files[i];
+        kvi_file_name name = "";
+        bool own = false;
+
+        if (f->kind == KVI_FILE_NAME_IS_LOG && f->number >= c->l->log_floor &&
+            f->number < c->l->first_file)
+            err = kvi_lsm_file_prove(&prover, f, &own);
+        kvi_dir_entry_name(f, name);
+        if (own)
+            err = kvi_buf_append(&c->logs, name, sizeof name);
+    }
+    kvi_dir_listing_free(&all);
+    return err;
+}
+
+static int copy_log(checkpoint *c, const char *name)
+{
+    kvi_os_file *from;
+    uint64_t size;
+    int err = c->l->dir->ops->open(c->l->dir, name, KVI_OS_READ, &from);
+
+    if (err)
+        return err;
+    err = from->ops->size(from, &size);
+    if (!err)
+        return copy_file(c, from, size, name);
+    (void)from->ops->close(from);
+    return err;
+}
+
+static int take_logs(checkpoint *c)
+{
+    int err;
+
+    if (!c->l->read_only)
+        return KV_OK;
+    do
+        err = find_logs(c);
+    while (again(c, err));
+    for (size_t at = 0; !err && at < c->logs.len; at += sizeof(kvi_file_name))
+        do
+            err = copy_log(c, (const char *)c->logs.data + at);
+        while (again(c, err));
+    return err;
+}
+
+/* --- the whole checkpoint ----------------------------------------------------------------- */
+
+int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy)
+{
+    uint64_t drawn = 0;
+    int err = kvi_os_rand_numbers(l->env.rand, &drawn, 1);
+
+    if (!err)
+        *copy = drawn ? drawn : 1;
+    return err;
+}
+
+/* Sets the number of this copy. An ordered store gets none, so that older libraries can open it. */
+static int draw_copy(checkpoint *c)
+{
+    c->state.store.copy = 0;
+    return c->l->store.layout == KV_PLACED ? kvi_lsm_draw_copy(c->l, &c->state.store.copy) : KV_OK;
+}
+
+/* Takes the version and its sequence. Both change only under `manifest_lock`. */
+static void take_state(checkpoint *c)
+{
+    kvi_lsm *l = c->l;
+
+    kvi_os_mutex_lock(&l->manifest_lock);
+    c->state = (kvi_manifest_state){.store = l->store,
+                                    .flushed_seq = atomic_load(&l->flushed_seq),
+                                    .version = kvi_lsm_version_current(l)};
+    kvi_os_mutex_unlock(&l->manifest_lock);
+}
+
+/* Writes the manifest and CURRENT. *begun: on failure, CURRENT may exist. */
+static int write_manifest(checkpoint *c, bool *begun)
+{
+    kvi_manifest m;
+    uint64_t number = atomic_load(&c->l->next_file); /* above those of its tables */
+    int err;
+
+    c->state.log_floor = c->l->read_only ? c->l->log_floor : number;
+    c->state.next_file = number + 1;
+    kvi_manifest_init(&m, c->l->mem, c->to);
+    err = kvi_manifest_roll(&m, &c->state, number);
+    *begun = err && m.broken;
+    if (!err && !c->l->read_only) /* otherwise its first session would warn of a missing log */
+        kvi_manifest_finish(&m, &(kvi_manifest_closed){0});
+    kvi_manifest_close(&m);
+    return err;
+}
+
+/* Deletes the files that were created, as far as possible. */
+static void undo(checkpoint *c)
+{
+    const kvi_version *v = c->state.version;
+
+    for (uint32_t level = 0; v && level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            kvi_file_name name;
+
+            kvi_file_name_table(name, v->level[level].files[i]->number);
+            kvi_os_dir_unlink_quietly(c->to, name);
+        }
+    for (size_t at = 0; at < c->logs.len; at += sizeof(kvi_file_name))
+        kvi_os_dir_unlink_quietly(c->to, (const char *)c->logs.data + at);
+    kvi_os_dir_unlink_quietly(c->to, KVI_FILE_NAME_LOCK);
+}
+
+int kvi_lsm_checkpoint_check(const kvi_lsm *l)
+{
+    if (l->ephemeral)
+        return kvi_error_set(KV_ENOTSUP,
+                             "cannot create a checkpoint of a store in memory: use kv_dump()");
+    if (l->read_only && l->salvage.begun)
+        return kvi_error_set(
+            KV_ENOTSUP, "cannot create a checkpoint of a damaged store that is open read-only: "
+                        "open it with KV_SALVAGE but without KV_READ_ONLY, or use kv_dump()");
+    return KV_OK;
+}
+
+static void checkpoint_init(checkpoint *c, kvi_lsm *l, const char *path)
+{
+    KVI_ASSERT(!l->ephemeral);
+    *c = (checkpoint){.l = l, .path = path};
+    kvi_buf_init(&c->chunk, l->mem);
+    kvi_buf_init(&c->logs, l->mem);
+}
+
+/* Opens the directory or takes the next table, and returns KVI_AGAIN. KV_OK: no table is left. */
+static int copy_next(checkpoint *c)
+{
+    int err;
+
+    if (c->state.version)
+        return take_next_table(c);
+    err = open_dir(c);
+    if (!err) {
+        take_state(c);
+        err = draw_copy(c);
+    }
+    return err ? err : KVI_AGAIN;
+}
+
+/* Completes the copy, or deletes it if the last step has failed with err. Releases everything. */
+static int finish(checkpoint *c, int err)
+{
+    char detail[KVI_ERROR_DETAIL_MAX];
+    bool begun = false;
+
+    if (!err)
+        err = take_logs(c);
+    if (!err)
+        do
+            err = write_manifest(c, &begun);
+        while (!begun && again(c, err));
+    if (err && c->locked && !begun) {
+        (void)snprintf(detail, sizeof detail, "%s", kvi_error_detail());
+        undo(c);
+        err = kvi_error_set(err, "%s", detail);
+    }
+    kvi_version_unref(c->state.version);
+    kvi_budget_release(c->l->budget, KVI_BUDGET_WORK, c->chunk.cap);
+    kvi_buf_deinit(&c->chunk);
+    kvi_buf_deinit(&c->logs);
+    if (c->to)
+        (void)c->to->ops->close(c->to);
+    return err;
+}
+
+int kvi_lsm_checkpoint(kvi_lsm *l, const char *path)
+{
+    checkpoint c;
+    int err;
+
+    checkpoint_init(&c, l, path);
+    do
+        err = copy_next(&c);
+    while (err == KVI_AGAIN);
+    return finish(&c, err);
+}
+
+int kvi_lsm_checkpoint_step(kvi_lsm *l, const char *path, kvi_lsm_copying **state, bool cancel)
+{
+    checkpoint *c = *state ? *state : kvi_mem_alloc(l->mem, sizeof *c);
+    int err;
+
+    if (!c)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a checkpoint");
+    if (!*state)
+        checkpoint_init(c, l, path);
+    err = cancel ? kvi_error_set(KV_ECANCELED, "the checkpoint was canceled") : copy_next(c);
+    *state = err == KVI_AGAIN ? c : NULL;
+    if (*state)
+        return err;
+    err = finish(c, err);
+    kvi_mem_free(l->mem, c);
+    return err;
+}

@@ -1,0 +1,287 @@
+/*
+ * The list of damaged tables; see the header for the contract.
+ */
+#include "engine/lsm/damage.h"
+
+#include "engine/lsm/engine.h"
+#include "engine/manifest/file_names.h"
+#include "system/base/check.h"
+
+/* Time until a table that the disk failed to read is checked again. */
+#define RETRY_NS KVI_MINUTE_NS
+
+void kvi_lsm_damage_init(kvi_lsm_damage *d, kvi_os_jitter *jitter)
+{
+    kvi_os_mutex_init(&d->lock, KVI_RANK_LEAF, jitter);
+    atomic_store(&d->recheck_ns, UINT64_MAX);
+}
+
+void kvi_lsm_damage_deinit(kvi_lsm_damage *d)
+{
+    kvi_os_mutex_deinit(&d->lock);
+}
+
+/* --- the list, guarded by the lock -------------------------------------------------------- */
+
+static kvi_lsm_damaged *find(kvi_lsm_damage *d, uint64_t table)
+{
+    KVI_ASSERT(kvi_os_mutex_held(&d->lock));
+    for (uint32_t i = 0; i < d->count; i++)
+        if (d->list[i].table == table)
+            return &d->list[i];
+    return NULL;
+}
+
+static void recount(kvi_lsm_damage *d)
+{
+    uint64_t recheck_ns = UINT64_MAX;
+    uint32_t lost = 0;
+
+    for (uint32_t i = 0; i < d->count; i++) {
+        lost += d->list[i].state == KVI_LSM_DAMAGE_LOST;
+        if (d->list[i].failed_ns > 0)
+            recheck_ns = kvi_min_u64(recheck_ns, d->list[i].failed_ns + RETRY_NS);
+    }
+    atomic_store(&d->lost, lost);
+    atomic_store(&d->recheck_ns, recheck_ns);
+}
+
+/** Finds the table with the lowest number above `after` that is lost, or, if lost is false, that
+ *  needs work by the compaction task. */
+static bool next(kvi_lsm_damage *d, uint64_t after, bool lost, kvi_lsm_damaged *out)
+{
+    bool any = false;
+
+    kvi_os_mutex_lock(&d->lock);
+    for (uint32_t i = 0; i < d->count; i++) {
+        const kvi_lsm_damaged *x = &d->list[i];
+
+        if (x->table <= after || (x->state == KVI_LSM_DAMAGE_LOST) != lost ||
+            (any && x->table > out->table))
+            continue;
+        *out = *x;
+        any = true;
+    }
+    kvi_os_mutex_unlock(&d->lock);
+    return any;
+}
+
+/** Replaces a table in the list by another one in this state, or removes it if other is 0. */
+static void settle(kvi_lsm_damage *d, uint64_t table, uint64_t other,
+                   enum kvi_lsm_damage_state state)
+{
+    kvi_lsm_damaged *x;
+
+    kvi_os_mutex_lock(&d->lock);
+    x = find(d, table);
+    KVI_ASSERT(x);
+    *x = d->list[--d->count];
+    x = other ? find(d, other) : NULL; /* a reader may have added it already */
+    if (other)
+        *(x ? x : &d->list[d->count++]) = (kvi_lsm_damaged){other, state, false, 0};
+    recount(d);
+    kvi_os_mutex_unlock(&d->lock);
+}
+
+uint32_t kvi_lsm_damage_incomplete_tables(kvi_lsm_damage *d)
+{
+    uint32_t places = 0;
+
+    kvi_os_mutex_lock(&d->lock);
+    for (uint32_t i = 0; i < d->count; i++)
+        places += d->list[i].state != KVI_LSM_DAMAGE_FOUND;
+    kvi_os_mutex_unlock(&d->lock);
+    return places;
+}
+
+/* --- noticing damage ---------------------------------------------------------------------- */
+
+void kvi_lsm_damage_report(void *lsm, uint64_t table)
+{
+    kvi_lsm *l = lsm;
+    kvi_lsm_damage *d = &l->damage;
+    bool fresh;
+
+    if (l->read_only)
+        return;
+    kvi_os_mutex_lock(&d->lock);
+    fresh = d->count < KVI_LSM_DAMAGED_MAX && !find(d, table);
+    if (fresh)
+        d->list[d->count++] = (kvi_lsm_damaged){table, KVI_LSM_DAMAGE_FOUND, false, 0};
+    kvi_os_mutex_unlock(&d->lock);
+    if (!fresh)
+        return;
+    atomic_store(&d->fresh, true);
+    kvi_lsm_task_request(&l->compact_task);
+}
+
+/* --- processing the list ------------------------------------------------------------------ */
+
+static bool find_table(kvi_lsm_damage_work *w, uint64_t table)
+{
+    const kvi_version *v = w->version;
+
+    for (w->level = 0; w->level < KVI_LSM_LEVELS; w->level++)
+        for (w->at = 0; w->at < v->level[w->level].count; w->at++) {
+            w->f = v->level[w->level].files[w->at];
+            if (w->f->number == table)
+                return true;
+        }
+    return false;
+}
+
+/** Records that handling a table failed, for lack of space or memory, or because of the disk.
+ *  Compactions avoid the table, and the next run tries again. */
+static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err)
+{
+    kvi_lsm_damaged *x;
+    kvi_file_name name;
+    bool logged;
+
+    atomic_store(&w->f->incomplete, true);
+    kvi_os_mutex_lock(&l->damage.lock);
+    x = find(&l->damage, w->f->number);
+    logged = !x || x->logged;
+    if (x) {
+        x->logged = true;
+        x->failed_ns = err == KV_EIO || err == KV_EACCES ? kvi_os_mono_ns(l->env.clock) : 0;
+    }
+    recount(&l->damage);
+    kvi_os_mutex_unlock(&l->damage.lock);
+    kvi_file_name_table(name, w->f->number);
+    if (!logged)
+        kvi_os_log(&l->env, KV_LOG_WARN, "damage-left", kvi_log_text("file", name),
+                   kvi_log_text("reason", kvi_error_name(err)),
+                   kvi_log_text("error", kvi_error_detail()));
+}
+
+/** Handles one table. Returns false if it has to be tried again. */
+static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
+{
+    kvi_lsm_damage_work w = {
+        .l = l, .version = kvi_lsm_version_current(l), .rechecked = x->failed_ns > 0};
+    uint64_t incomplete = 0;
+    bool again = false;
+    int err;
+
+    if (!find_table(&w, x->table)) { /* it was compacted, or removed as a whole */
+        settle(&l->damage, x->table, 0, x->state);
+        kvi_version_unref(w.version);
+        return true;
+    }
+    err = kvi_lsm_tables_open_file(&l->tables, w.f, &w.file);
+    if (err == KV_ECORRUPT) /* the file is missing */
+        err = KV_OK;
+    if (!err)
+        err = x->state == KVI_LSM_DAMAGE_FOUND ? kvi_lsm_damage_quarantine(&w, &incomplete)
+                                               : kvi_lsm_damage_repair(&w, &again);
+    if (again)
+        settle(&l->damage, x->table, x->table, KVI_LSM_DAMAGE_FOUND);
+    else if (err)
+        failed(l, &w, err);
+    else
+        settle(&l->damage, x->table, incomplete, KVI_LSM_DAMAGE_LOST);
+    if (w.file)
+        (void)w.file->ops->close(w.file); /* it was only read */
+    kvi_version_unref(w.version);
+    return err == KV_OK;
+}
+
+/** Removes tables from the list that disappeared in another way: with a deleted range. */
+static void forget_gone(kvi_lsm *l)
+{
+    kvi_lsm_damage_work w = {.l = l, .version = kvi_lsm_version_current(l)};
+    kvi_lsm_damaged x = {.table = 0};
+
+    while (next(&l->damage, x.table, true, &x))
+        if (!find_table(&w, x.table))
+            settle(&l->damage, x.table, 0, x.state);
+    kvi_version_unref(w.version);
+}
+
+/** Returns whether it is too early for another attempt: on a failing disk, each may take
+ *  seconds. */
+static bool has_to_wait(const kvi_lsm *l, const kvi_lsm_damaged *x)
+{
+    return x->failed_ns > 0 && kvi_os_mono_ns(l->env.clock) - x->failed_ns < RETRY_NS;
+}
+
+/** Handles each table once. Returns whether some were handled and others were not. */
+static bool handle_all(kvi_lsm *l)
+{
+    kvi_lsm_damaged x = {.table = 0};
+    bool done = false, left = false;
+
+    while (!kvi_lsm_task_group_is_stopping(&l->task_group) &&
+           next(&l->damage, x.table, false, &x)) {
+        if (has_to_wait(l, &x))
+            continue;
+        if (work_on(l, &x))
+            done = true;
+        else
+            left = true;
+    }
+    return done && left;
+}
+
+void kvi_lsm_damage_process(kvi_lsm *l)
+{
+    if (atomic_load(&l->damage.kept) > 0 && atomic_load(&l->disk_space.low))
+        kvi_lsm_damage_drop_kept(l);
+    atomic_store(&l->damage.fresh, false);
+    if (atomic_load(&l->damage.lost) > 0)
+        forget_gone(l);
+    while (handle_all(l)) /* one that lies over another has to wait for it */
+        ;
+}
+
+/* --- for the node ------------------------------------------------------------------------- */
+
+uint32_t kvi_lsm_lost_count(const kvi_lsm *l)
+{
+    return atomic_load_explicit(&l->damage.lost, memory_order_relaxed);
+}
+
+uint64_t kvi_lsm_recheck_deadline(const kvi_lsm *l)
+{
+    return atomic_load_explicit(&l->damage.recheck_ns, memory_order_relaxed);
+}
+
+void kvi_lsm_recheck(kvi_lsm *l)
+{
+    atomic_store(&l->damage.recheck_ns, UINT64_MAX); /* the check sets the next deadline */
+    kvi_lsm_task_request(&l->compact_task);
+}
+
+int kvi_lsm_lost_next(kvi_lsm *l, uint64_t after, kvi_buf *from, kvi_buf *to, uint64_t *table)
+{
+    kvi_lsm_damaged x = {.table = after};
+    int err = KV_ENOTFOUND;
+
+    while (err == KV_ENOTFOUND && next(&l->damage, x.table, true, &x)) {
+        kvi_lsm_damage_work w = {.l = l, .version = kvi_lsm_version_current(l)};
+
+        if (find_table(&w, x.table)) {
+            err = kvi_buf_set(from, w.f->smallest.data, w.f->smallest.len);
+            if (!err)
+                err = kvi_buf_set(to, w.f->largest.data, w.f->largest.len);
+        }
+        kvi_version_unref(w.version);
+    }
+    if (!err)
+        *table = x.table;
+    return err;
+}
+
+void kvi_lsm_lost_repaired(kvi_lsm *l, uint64_t table)
+{
+    kvi_lsm_damaged *x;
+
+    kvi_os_mutex_lock(&l->damage.lock);
+    x = find(&l->damage, table);
+    if (x && x->state == KVI_LSM_DAMAGE_LOST)
+        x->state = KVI_LSM_DAMAGE_REPAIRED;
+    recount(&l->damage);
+    kvi_os_mutex_unlock(&l->damage.lock);
+    kvi_lsm_task_request(&l->compact_task);
+}

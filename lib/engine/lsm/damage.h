@@ -1,0 +1,110 @@
+/*
+ * Damaged tables: how the store handles a table with corrupt contents.
+ *
+ *   noticed (by a reader, a compaction, kv_verify()) -> quarantined -> lost -> repaired by the
+ *   node -> removed
+ *
+ * 1. Quarantine copies the readable entries to other tables of the same level. A small table with
+ *    missing ranges (`incomplete`, table_format.h) takes the place of the rest, between newer and
+ *    older data, as the lost blocks were. So a key in these ranges is KV_ECORRUPT until it has a
+ *    newer version: never "not found", and never an older version from below. The table is in the
+ *    manifest like any other, so it survives a crash.
+ * 2. The damaged file is kept under another name for inspection, as long as all such files have at
+ *    most KVI_LSM_KEPT_BYTES. They count towards the store's disk usage, and are the first to be
+ *    deleted when disk space is low.
+ * 3. Compactions skip tables with missing ranges and work around them (pick.c).
+ * 4. The node of a placed store asks which ranges are missing, fetches their data from other
+ *    replicas, writes it again, and reports that (repair/table_repair.h). Then the table with
+ *    missing ranges is removed. Data under it is older than the lost data. So if the table may have
+ *    had a version of a key, and no newer one exists, a delete replaces the lost version.
+ * 5. A table that the disk fails to read stays in place, because a later read may succeed. Until
+ *    then, reads of that part fail, and the table is checked again from time to time. Only a placed
+ *    store treats a block that the disk cannot read as lost, because replicas can have all of it.
+ *    It does so at the second check, a minute after the first: a brief fault may hit all replicas
+ *    at once, and no replica has the node's own records. It never does while it accepts no writes.
+ * 6. The compaction task does all of this between compactions. It knows at most KVI_LSM_DAMAGED_MAX
+ *    tables at once; others are noticed again later.
+ *
+ * damage.c has the list of damaged tables, damage_quarantine.c does 1, and damage_repair.c the last
+ * part of 4.
+ */
+#ifndef KVI_LSM_DAMAGE_H
+#define KVI_LSM_DAMAGE_H
+
+#include <stdatomic.h>
+
+#include "engine/lsm/lsm.h"
+#include "engine/lsm/tables.h"
+#include "system/os/lock.h"
+
+#define KVI_LSM_DAMAGED_MAX 64u
+#define KVI_LSM_KEPT_BYTES  (UINT64_C(64) << 20)
+
+enum kvi_lsm_damage_state {
+    KVI_LSM_DAMAGE_FOUND,   /* a read found it damaged */
+    KVI_LSM_DAMAGE_LOST,    /* the table has missing ranges */
+    KVI_LSM_DAMAGE_REPAIRED /* the node has written the ranges again, from other replicas */
+};
+
+typedef struct kvi_lsm_damaged {
+    uint64_t table;
+    enum kvi_lsm_damage_state state;
+    bool logged;        /* it was logged that handling it failed */
+    uint64_t failed_ns; /* when the disk last failed to read it; 0: it did not */
+} kvi_lsm_damaged;
+
+typedef struct kvi_lsm_damage {
+    kvi_os_mutex lock; /* a leaf; guards the list */
+    kvi_lsm_damaged list[KVI_LSM_DAMAGED_MAX];
+    uint32_t count;
+    _Atomic uint32_t lost; /* number of tables in the list that are lost and not repaired */
+    _Atomic bool fresh;    /* a damaged table was added since the list was last processed */
+    /* When the next table that the disk failed to read may be checked again; UINT64_MAX: none. */
+    _Atomic uint64_t recheck_ns;
+    /* Number of damaged tables, and of those that were repaired completely. */
+    _Atomic uint64_t met, repaired;
+    /* Files kept for inspection, including those of earlier sessions. */
+    _Atomic uint64_t kept, kept_bytes;
+} kvi_lsm_damage;
+
+void kvi_lsm_damage_init(kvi_lsm_damage *d, kvi_os_jitter *jitter);
+void kvi_lsm_damage_deinit(kvi_lsm_damage *d);
+
+/** Returns the number of tables with missing ranges. */
+uint32_t kvi_lsm_damage_incomplete_tables(kvi_lsm_damage *d);
+
+/** Adds a damaged table to the list. Used as kvi_sst_env.damaged; lsm is the engine. Any
+ *  thread, which may be within an epoch but holds no lock. */
+void kvi_lsm_damage_report(void *lsm, uint64_t table);
+
+/** Processes the list. Run by the compaction task between compactions. */
+void kvi_lsm_damage_process(kvi_lsm *l);
+
+/** Renames the file of a table that is being removed, if it is to be kept for inspection (2) and
+ *  there is space. Returns whether it did: then the file still uses disk space. */
+bool kvi_lsm_damage_keep_file(kvi_lsm *l, const kvi_version_file *f);
+/** Counts a file that an earlier session kept. For opening. */
+void kvi_lsm_damage_count_kept_file(kvi_lsm *l, const char *name);
+/** Deletes all kept files to free disk space. */
+void kvi_lsm_damage_drop_kept(kvi_lsm *l);
+
+/* --- shared by damage*.c ------------------------------------------------------------------ */
+
+/** A table that is being handled. */
+typedef struct kvi_lsm_damage_work {
+    kvi_lsm *l;
+    kvi_version *version; /* referenced */
+    uint32_t level, at;   /* its position in the version */
+    kvi_version_file *f;
+    kvi_os_file *file; /* NULL: the file is missing */
+    bool rechecked;    /* the disk failed to read it at the last check */
+} kvi_lsm_damage_work;
+
+/** Copies the readable entries to other tables. *incomplete: number of the table with the missing
+ *  ranges, or 0 if nothing is lost. */
+int kvi_lsm_damage_quarantine(kvi_lsm_damage_work *w, uint64_t *incomplete) KVI_NODISCARD;
+/** Removes the table with missing ranges after its repair. *again, with an error: the table itself
+ *  has become damaged, and needs another quarantine. */
+int kvi_lsm_damage_repair(kvi_lsm_damage_work *w, bool *again) KVI_NODISCARD;
+
+#endif

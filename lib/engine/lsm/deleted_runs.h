@@ -1,0 +1,55 @@
+/*
+ * Deleted runs: ranges of keys that an iterator has found deleted or expired, so that later
+ * iterators skip them with one seek, in either direction. Otherwise the reader of a queue or stack
+ * would pass all tombstones before the first item, each time, until a compaction removes them.
+ *
+ * 1. No key of a run is visible at the run's sequence or at a later one, once the clock shows the
+ *    run's time. A put into a run shortens it when the put is reserved, which is before any reader
+ *    can see it.
+ * 2. An iterator knows only its own sequence. So it extends a run only as far as no newer put has
+ *    come. For that, a run notes the lowest key that was put after its last extension.
+ * 3. A run grows upwards. To grow downwards, another one is created below it, and they join.
+ * 4. Runs are only in memory, and may be forgotten at any time. The least recently used one gives
+ *    way to a new one. Until there is one, they cost each write one load.
+ * 5. All runs have space for the longest key so far. The longer that is, the fewer there are, but
+ *    at least one.
+ *
+ * `write_lock` guards the runs. Iterators take it only after several deleted keys in a row. They
+ * never wait for it: while a writer has it, they go on without the runs.
+ */
+#ifndef KVI_LSM_DELETED_RUNS_H
+#define KVI_LSM_DELETED_RUNS_H
+
+#include "engine/lsm/lsm.h"
+
+#define KVI_LSM_RUNS_MAX    64u
+#define KVI_LSM_RUN_KEY_MIN 127u /* space for a key, at first */
+
+/** A reader that asks for runs or reports them. */
+typedef struct kvi_lsm_run_reader {
+    uint64_t seq;
+    int64_t now_ms;
+    int64_t expired_ms; /* the last expiry among the keys that it has passed; 0: none */
+} kvi_lsm_run_reader;
+
+/** Returns whether the reader may skip a run that includes *key. Then it raises reader->expired_ms,
+ *  and replaces *key by the end of the run, or by its first key if `down` is set. */
+bool kvi_lsm_deleted_runs_find(kvi_lsm *l, kvi_lsm_run_reader *reader, bool down, kvi_buf *key);
+
+/** Tells that the reader sees no key within the bounds, both of which are given. Extends the runs
+ *  there. create: creates one if none includes keys.from. Without memory it does nothing. */
+void kvi_lsm_deleted_runs_report(kvi_lsm *l, const kvi_lsm_run_reader *reader, kvi_lsm_bounds keys,
+                                 bool create);
+
+/** Shortens the runs that the ops of w put into. Called when w is reserved. Requires
+ *  `write_lock`. */
+void kvi_lsm_deleted_runs_note(kvi_lsm *l, const kvi_lsm_write *w);
+
+/** Enclose a change that makes keys visible without a write (ingest.h). All runs are forgotten, and
+ *  no iterator that may have missed those keys reports another. The caller holds no lock. */
+void kvi_lsm_deleted_runs_suspend(kvi_lsm *l);
+void kvi_lsm_deleted_runs_resume(kvi_lsm *l);
+
+void kvi_lsm_deleted_runs_free(kvi_lsm *l);
+
+#endif

@@ -1,0 +1,373 @@
+/*
+ * Disk space; see the header for the contract.
+ */
+#include "engine/lsm/disk_space.h"
+
+#include <stdio.h>
+
+#include "engine/lsm/ballast.h"
+#include "engine/lsm/engine.h"
+#include "engine/lsm/pick.h"
+#include "system/base/check.h"
+
+#define PAUSE_MIN_NS    (10 * KVI_MS_NS)
+#define PAUSE_MAX_NS    KVI_SECOND_NS
+#define MANIFEST_RECORD 256u                  /* of a table in a manifest, beside its keys */
+#define WORK_BYTES      (UINT64_C(768) << 10) /* buffers of a flush and a compaction */
+/* Keys in those buffers, and in the bounds and indexes of the parts of a table that is split. */
+#define WORK_KEYS       96u
+/* Bytes that a delete frees by assumption, if average entries are smaller or unknown. */
+#define ENTRY_LEAST     64u
+
+/* --- the reserve -------------------------------------------------------------------------- */
+
+/** Returns the bytes that are only in memory. */
+static uint64_t unflushed_bytes(kvi_lsm *l)
+{
+    const kvi_lsm_view *v;
+    uint64_t bytes;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    v = atomic_load(&l->view);
+    bytes = kvi_memtable_claimed(v->mem);
+    for (uint32_t i = 0; i < v->imm_count; i++)
+        bytes += kvi_memtable_claimed(v->imm[i]);
+    kvi_os_mutex_unlock(&l->write_lock);
+    return bytes;
+}
+
+/** The extremes of a version's tables, in bytes. */
+typedef struct extremes {
+    uint64_t table, key;
+} extremes;
+
+static extremes extremes_of(const kvi_version *v)
+{
+    extremes most = {0, 0};
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            const kvi_version_file *f = v->level[level].files[i];
+
+            most.table = kvi_max_u64(most.table, f->size);
+            most.key = kvi_max_u64(most.key, kvi_max_size(f->smallest.len, f->largest.len));
+        }
+    return most;
+}
+
+/** Returns the size of the largest compaction to keep space for. meanwhile: the rest of the
+ *  reserve. A usual compaction takes all of levels 0 and 1, or one table of a lower level with the
+ *  tables under it. A table exceeds its target size by one entry at most. Within the limit of the
+ *  reserve, such work is divided, down to a few tables (pick.h). A running compaction may be
+ *  larger, if there was space for it. */
+static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v, uint64_t meanwhile)
+{
+    uint64_t upper = v->level[0].bytes + v->level[1].bytes;
+    uint64_t table = l->shape.table_bytes + l->shape.memtable_bytes;
+    uint64_t lower = kvi_lsm_pick_overlap_max(&l->shape) + 2 * table;
+    uint64_t most = l->shape.reserve_bytes - kvi_min_u64(meanwhile, l->shape.reserve_bytes);
+    uint64_t usual = kvi_min_u64(kvi_max_u64(upper, lower), most);
+    uint64_t least = KVI_LSM_PICK_SPLIT_TABLES * extremes_of(v).table;
+    uint64_t next = kvi_min_u64(kvi_version_bytes(v), kvi_max_u64(usual, least));
+
+    return kvi_max_u64(next, atomic_load(&l->disk_space.compacting));
+}
+
+/** Returns the bytes that other work writes until that compaction is done: the memtables, the next
+ *  log segment, the manifest, and further deletes. */
+static uint64_t meanwhile_bytes(kvi_lsm *l, const kvi_version *v)
+{
+    uint64_t bytes;
+
+    if (l->ephemeral) /* the budget already counts memtables: a table of one, and the next two */
+        return 3 * (uint64_t)l->shape.memtable_bytes + WORK_BYTES + WORK_KEYS * extremes_of(v).key;
+    bytes = unflushed_bytes(l) + KVI_MANIFEST_AHEAD;
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            bytes += MANIFEST_RECORD + v->level[level].files[i]->smallest.len +
+                     v->level[level].files[i]->largest.len;
+    bytes += kvi_min_u64(kvi_version_bytes(v) / 8, 2 * (uint64_t)l->shape.memtable_bytes);
+    return bytes + (l->log ? l->shape.segment_bytes : 0);
+}
+
+/** Returns the average size of the entries that are not deletes; 0: there are none. */
+static uint64_t entry_bytes(const kvi_version *v)
+{
+    uint64_t values = 0;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            values += v->level[level].files[i]->entries - v->level[level].files[i]->deletes;
+    return values > 0 ? kvi_version_bytes(v) / values : 0;
+}
+
+static uint64_t reserve_bytes(kvi_lsm *l)
+{
+    kvi_version *v = kvi_lsm_version_current(l);
+    uint64_t bytes = meanwhile_bytes(l, v);
+
+    bytes += compaction_bytes(l, v, bytes);
+    atomic_store(&l->disk_space.entry_bytes, entry_bytes(v));
+    kvi_version_unref(v);
+    return bytes;
+}
+
+/** Returns the free bytes of the disk, or UINT64_MAX if unknown: then writes fail when it is
+ *  full. */
+static uint64_t disk_left(const kvi_lsm *l)
+{
+    uint64_t left = UINT64_MAX;
+
+    if (!l->dir->ops->free_space || l->dir->ops->free_space(l->dir, &left) < 0)
+        return UINT64_MAX;
+    return left;
+}
+
+int kvi_lsm_disk_space_check(kvi_lsm *l, uint64_t bytes)
+{
+    uint64_t left = disk_left(l);
+
+    if (left >= bytes)
+        return KV_OK;
+    return kvi_error_set(KV_ENOSPC, "the disk is full: %llu bytes are left, and %llu are needed",
+                         (unsigned long long)left, (unsigned long long)bytes);
+}
+
+/** Returns the space left. Unfinished tables and the ballast count as left, because the reserve
+ *  includes them. */
+static uint64_t bytes_left(const kvi_lsm *l)
+{
+    const kvi_lsm_disk_space *r = &l->disk_space;
+    uint64_t used = atomic_load(&r->used) + atomic_load(&r->manifest), left = disk_left(l);
+
+    if (r->limit < UINT64_MAX)
+        left = kvi_min_u64(left, r->limit > used ? r->limit - used : 0);
+    for (size_t i = 0; left < UINT64_MAX && i < KVI_LSM_BUILDING; i++)
+        left += atomic_load(&r->building[i]);
+    return left < UINT64_MAX ? left + atomic_load(&r->held) : left;
+}
+
+uint64_t kvi_lsm_disk_space_available(kvi_lsm *l)
+{
+    uint64_t disk = disk_left(l);
+
+    if (disk < UINT64_MAX)
+        disk += atomic_load(&l->disk_space.held);
+    return kvi_min_u64(disk, kvi_max_u64(bytes_left(l), atomic_load(&l->disk_space.reserve)));
+}
+
+uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const kvi_version *v)
+{
+    uint64_t left = kvi_lsm_disk_space_available(l);
+
+    return left - kvi_min_u64(meanwhile_bytes(l, v), left / 2);
+}
+
+void kvi_lsm_disk_space_renew_ballast(kvi_lsm *l)
+{
+    uint64_t disk;
+
+    (void)kvi_lsm_ballast_release(l); /* there may be space for a larger one now */
+    atomic_store(&l->disk_space.given, 0);
+    disk = disk_left(l);
+    if (disk / 2 < reserve_bytes(l)) /* the next writes need the space of the leftovers again */
+        kvi_lsm_ballast_create(l, disk);
+}
+
+static bool has_stalled_writers(kvi_lsm *l)
+{
+    bool any;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    any = !kvi_list_empty(&l->stalled);
+    kvi_os_mutex_unlock(&l->write_lock);
+    return any;
+}
+
+void kvi_lsm_disk_space_measure(kvi_lsm *l)
+{
+    kvi_lsm_disk_space *r = &l->disk_space;
+    uint64_t reserve = reserve_bytes(l), left = bytes_left(l), disk = disk_left(l);
+    bool low = left < reserve, was;
+
+    if (!low)
+        (void)kvi_lsm_ballast_release(l);
+    else if (disk < reserve)
+        kvi_lsm_ballast_create(l, disk);
+    atomic_store(&r->left, left);
+    atomic_store(&r->reserve, reserve);
+    was = atomic_exchange(&r->low, low);
+    atomic_fetch_add(&r->measurements, 1);
+    /* Compaction may find deletes to process. It is not requested after every measurement: a
+     * compaction that fails deletes its tables, which leads here again. */
+    if (low && (!was || has_stalled_writers(l)))
+        kvi_lsm_task_request(&l->compact_task);
+    if (low == was)
+        return;
+    if (!l->ephemeral) /* there it changes whenever values are replaced */
+        kvi_os_log(&l->env, low ? KV_LOG_WARN : KV_LOG_INFO, low ? "room-scarce" : "room-ample",
+                   kvi_log_number("left", left), kvi_log_number("reserve", reserve));
+    if (!low)
+        kvi_lsm_unstall(l);
+}
+
+bool kvi_lsm_disk_space_is_low(const kvi_lsm *l)
+{
+    return atomic_load_explicit(&l->disk_space.low, memory_order_relaxed);
+}
+
+bool kvi_lsm_disk_space_watch_low(kvi_lsm *l)
+{
+    bool low = kvi_lsm_disk_space_is_low(l);
+
+    if (low && bytes_left(l) >= atomic_load(&l->disk_space.reserve))
+        kvi_lsm_task_request(&l->clean_task);
+    return low;
+}
+
+bool kvi_lsm_disk_space_is_low_now(kvi_lsm *l, uint64_t *left)
+{
+    const kvi_lsm_disk_space *r = &l->disk_space;
+    bool hidden; /* work has failed although the disk shows space, as with a quota */
+
+    kvi_os_mutex_lock(&l->write_lock);
+    hidden = r->failures > 0 && !r->seen_full && kvi_lsm_disk_space_is_low(l);
+    kvi_os_mutex_unlock(&l->write_lock);
+    *left = bytes_left(l);
+    kvi_lsm_task_request(&l->clean_task);
+    return hidden || *left < atomic_load(&r->reserve);
+}
+
+bool kvi_lsm_disk_space_has_half_reserve(kvi_lsm *l)
+{
+    kvi_version *v;
+    uint64_t needed;
+
+    if (!kvi_lsm_disk_space_is_low(l) || bytes_left(l) <= atomic_load(&l->disk_space.reserve) / 2)
+        return false;
+    v = kvi_lsm_version_current(l);
+    needed = compaction_bytes(l, v, meanwhile_bytes(l, v));
+    kvi_version_unref(v);
+    return kvi_lsm_disk_space_available(l) > needed;
+}
+
+bool kvi_lsm_disk_space_is_low_in_memory(kvi_lsm *l)
+{
+    if (!l->ephemeral || bytes_left(l) >= atomic_load(&l->disk_space.reserve))
+        return false;
+    atomic_store(&l->disk_space.low, true);
+    return true;
+}
+
+bool kvi_lsm_disk_space_is_nearly_gone(const kvi_lsm *l)
+{
+    return bytes_left(l) < atomic_load(&l->disk_space.reserve) / 3 * 2;
+}
+
+bool kvi_lsm_disk_space_is_freed_by(const kvi_lsm *l, const kvi_lsm_write *w)
+{
+    uint64_t each = kvi_max_u64(atomic_load(&l->disk_space.entry_bytes), ENTRY_LEAST), put = 0;
+    uint32_t deletes = 0;
+
+    for (uint32_t i = 0; i < w->count; i++) {
+        const kvi_lsm_op *op = &w->ops[i];
+
+        if (op->kind == KVI_KIND_DELETE || op->kind == KVI_KIND_DELETE_RANGE)
+            deletes++;
+        else
+            put += op->key.len + op->value.len;
+    }
+    return deletes == w->count || (deletes > w->count - deletes && put <= deletes * each);
+}
+
+/* --- failures and pauses ------------------------------------------------------------------ */
+
+/** Returns whether the disk has the reserve, and as much again for the tables that failed work has
+ *  deleted. */
+static bool has_reserve_on_disk(const kvi_lsm *l)
+{
+    return disk_left(l) / 2 >= atomic_load(&l->disk_space.reserve);
+}
+
+bool kvi_lsm_disk_space_work_failed(kvi_lsm *l, int err)
+{
+    kvi_lsm_disk_space *r = &l->disk_space;
+    bool first;
+
+    KVI_ASSERT(err < 0);
+    if (err != KV_ENOSPC)
+        return true;
+    kvi_os_mutex_lock(&l->write_lock);
+    r->seen_full = !has_reserve_on_disk(l);
+    first = r->failures++ == 0;
+    r->retry_ns = kvi_os_mono_ns(l->env.clock) +
+                  kvi_min_u64(PAUSE_MAX_NS, PAUSE_MIN_NS << kvi_min_u64(r->failures - 1, 16));
+    (void)snprintf(r->why, sizeof r->why, "%s", kvi_error_detail());
+    kvi_os_mutex_unlock(&l->write_lock);
+    atomic_store(&r->low, true);
+    return first;
+}
+
+void kvi_lsm_disk_space_work_succeeded(kvi_lsm *l)
+{
+    kvi_os_mutex_lock(&l->write_lock);
+    l->disk_space.failures = 0;
+    kvi_os_mutex_unlock(&l->write_lock);
+}
+
+bool kvi_lsm_disk_space_in_backoff(const kvi_lsm *l)
+{
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    return KVI_UNLIKELY(l->disk_space.failures > 0) &&
+           kvi_os_mono_ns(l->env.clock) < l->disk_space.retry_ns &&
+           !(l->disk_space.seen_full && has_reserve_on_disk(l));
+}
+
+bool kvi_lsm_disk_space_was_checked(const kvi_lsm *l)
+{
+    if (kvi_lsm_disk_space_in_backoff(l))
+        return true;
+    /* A closed iterator or a freed batch makes space in an in-memory store, without a write. */
+    if (l->ephemeral && bytes_left(l) >= atomic_load(&l->disk_space.reserve))
+        return false;
+    return kvi_os_mono_ns(l->env.clock) < l->disk_space.next_check_ns;
+}
+
+void kvi_lsm_disk_space_defer_check(kvi_lsm *l)
+{
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    l->disk_space.next_check_ns = kvi_os_mono_ns(l->env.clock) + PAUSE_MIN_NS;
+}
+
+void kvi_lsm_disk_space_allow_check(kvi_lsm *l)
+{
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    l->disk_space.next_check_ns = l->disk_space.retry_ns = 0;
+}
+
+int kvi_lsm_disk_space_refuse(const kvi_lsm *l)
+{
+    const kvi_lsm_disk_space *r = &l->disk_space;
+    unsigned long long reserve = atomic_load(&r->reserve);
+
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    if (r->failures > 0)
+        return kvi_error_set(KV_ENOSPC, "%s", r->why);
+    if (r->limit < UINT64_MAX &&
+        atomic_load(&r->used) + atomic_load(&r->manifest) + reserve > r->limit)
+        return kvi_error_set(
+            KV_ENOSPC,
+            "the limit kv_options.disk of %llu bytes is reached: the store uses %llu, and %llu are "
+            "reserved for flushes and compactions; delete keys, or raise the limit",
+            (unsigned long long)r->limit, (unsigned long long)atomic_load(&r->used), reserve);
+    if (l->ephemeral)
+        return kvi_error_set(
+            KV_ENOSPC,
+            "the memory budget of %zu bytes is full: %llu are left, and %llu are reserved for "
+            "flushes and compactions; delete keys, or raise kv_options.memory",
+            l->budget->limit, (unsigned long long)atomic_load(&r->left), reserve);
+    return kvi_error_set(KV_ENOSPC,
+                         "the disk is full: %llu bytes are left, and %llu are reserved for flushes "
+                         "and compactions; delete keys, or free disk space",
+                         (unsigned long long)atomic_load(&r->left), reserve);
+}

@@ -1,0 +1,146 @@
+/*
+ * Disk space: how much the store's files use, how much is left, and which writes may use the last
+ * of it.
+ *
+ * 1. The space left is the free space of the disk or, if that is less, what the store's own limit
+ *    leaves. A reserve of it is kept for the flush of all memtables, the next log segment and the
+ *    largest compaction. While less is left than the reserve, disk space is low: puts fail with
+ *    KV_ENOSPC, but operations that free space continue. These are deletes, flushes, and
+ *    compactions, which then process deletes until there is enough space again.
+ * 2. A put is refused only after background work has done what it can.
+ * 3. After background work has failed for lack of space, it is not retried before `retry_ns`. Each
+ *    consecutive failure doubles the pause, up to a second. The first write after the pause
+ *    triggers the retry, so there is no timer: without writes, nothing needs the space.
+ *    The pause ends early if the disk was full then, and has ample space now.
+ * 4. The limit is enforced by refusing puts early enough. Flushes and compactions of accepted
+ *    writes ignore it and may exceed it briefly. So deletes still free space if the limit was set
+ *    below the size of the store.
+ * 5. For a store in memory, the disk is what is left of the memory budget. There, compactions
+ *    remove replaced values as well as deletes while space is low, because puts wait for that.
+ * 6. The tombstone of a long key is as large as the entry that it hides. So while a store in memory
+ *    is low on space, deletes get another memtable only after background work has processed the
+ *    earlier ones. If a snapshot prevents that, they are refused before they take the space that
+ *    compactions need after its end. If background work fails for lack of space, they go on.
+ * 7. The reserve is at most `reserve_bytes` of the shape, unless four of the largest table or the
+ *    running compaction need more. A compaction that does not fit is divided: tables of level 1 go
+ *    down before level 0 follows, and a table with much data under it is split.
+ *
+ * Any thread may call these functions, unless they say otherwise.
+ */
+#ifndef KVI_LSM_DISK_SPACE_H
+#define KVI_LSM_DISK_SPACE_H
+
+#include <stdatomic.h>
+
+#include "system/base/error.h"
+
+typedef struct kvi_lsm kvi_lsm;
+struct kvi_version;
+struct kvi_lsm_write;
+
+/** Kinds of work that write tables; one of each kind at a time. */
+enum kvi_lsm_building {
+    KVI_LSM_BUILDING_FLUSH,
+    KVI_LSM_BUILDING_COMPACTION,
+    KVI_LSM_BUILDING_INGESTION,
+    KVI_LSM_BUILDING
+};
+
+typedef struct kvi_lsm_disk_space {
+    uint64_t limit;            /* kv_options.disk in bytes; UINT64_MAX: none. Fixed after open */
+    _Atomic bool low;          /* disk space is low: see 1 */
+    _Atomic uint64_t used;     /* bytes of tables and logs on the disk */
+    _Atomic uint64_t manifest; /* bytes of the manifest */
+    /* Part of `used`: tables that are not installed yet. */
+    _Atomic uint64_t building[KVI_LSM_BUILDING];
+    _Atomic uint64_t compacting;    /* bytes that the running compaction writes at most */
+    _Atomic uint64_t held;          /* part of `used`: the ballast file, ballast.h */
+    _Atomic uint64_t given;         /* bytes that were free when the ballast was last released */
+    _Atomic bool holding;           /* the ballast exists, or a thread is creating it */
+    _Atomic uint64_t left, reserve; /* bytes, as last measured */
+    _Atomic uint64_t entry_bytes;   /* average size of entries with a value, as last measured */
+    _Atomic uint32_t measurements;  /* number of measurements */
+    /* `write_lock` guards the rest. */
+    uint32_t failures;              /* consecutive failures of background work for lack of space */
+    uint64_t retry_ns;              /* if failures > 0: earliest time of the next attempt */
+    uint64_t next_check_ns;         /* puts are refused without another check until then */
+    bool seen_full;                 /* the disk had little space at the last failure */
+    bool freeing;                   /* the active memtable has writes that free space */
+    char why[KVI_ERROR_DETAIL_MAX]; /* detail of the last failure */
+} kvi_lsm_disk_space;
+
+/** Returns the bytes that new tables can use: the space left plus the ballast, and, if the disk
+ *  itself has as much, no less than the reserve (4). Like the next two functions, it asks the file
+ *  system. */
+uint64_t kvi_lsm_disk_space_available(kvi_lsm *l);
+
+/** Returns the bytes that a compaction of the version can use: those of
+ *  kvi_lsm_disk_space_available() less what other work writes meanwhile, but at least half of
+ *  them. */
+uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const struct kvi_version *v);
+
+/** Returns whether disk space was low (1) when it was last measured. */
+bool kvi_lsm_disk_space_is_low(const kvi_lsm *l);
+
+/** Does the same, and requests a measurement if there seems to be space again. For callers that
+ *  write nothing while disk space is low, and so would never learn that. */
+bool kvi_lsm_disk_space_watch_low(kvi_lsm *l);
+
+/** Asks the file system whether disk space is low now, and sets *left to the space left. For
+ *  reports: a store that writes nothing does not measure. Requests a measurement, so that puts and
+ *  the statistics follow. The caller holds no lock. */
+bool kvi_lsm_disk_space_is_low_now(kvi_lsm *l, uint64_t *left);
+
+/** Returns whether disk space is low, but more than half of the reserve is left, and the disk still
+ *  has space for the largest compaction. The caller holds no lock. */
+bool kvi_lsm_disk_space_has_half_reserve(kvi_lsm *l);
+
+/** Returns KV_ENOSPC if the disk has fewer than bytes left, so that work which cannot succeed does
+ *  not use up the last of it first. */
+int kvi_lsm_disk_space_check(kvi_lsm *l, uint64_t bytes) KVI_NODISCARD;
+
+/** Measures the space left and whether it is low, and creates or releases the ballast. The caller
+ *  holds no lock. */
+void kvi_lsm_disk_space_measure(kvi_lsm *l);
+
+/** Keeps ballast for the next session if the disk is full (ballast.h). For closing: no task
+ *  runs. */
+void kvi_lsm_disk_space_keep_ballast(kvi_lsm *l);
+/** Its last step: makes the ballast again, as large as the disk allows. */
+void kvi_lsm_disk_space_renew_ballast(kvi_lsm *l);
+
+/** Returns whether the write is accepted while disk space is low: it only deletes, or it deletes
+ *  more keys than it puts, and at least as many bytes. A delete counts as an average entry of the
+ *  tables, because its key is not looked up. */
+bool kvi_lsm_disk_space_is_freed_by(const kvi_lsm *l, const struct kvi_lsm_write *w);
+
+/** Record that a step of background work failed with err and this thread's detail, or that one
+ *  succeeded. The caller holds no lock. kvi_lsm_disk_space_work_failed() returns whether the
+ *  failure should be logged: not if it is another lack of space in a row. */
+bool kvi_lsm_disk_space_work_failed(kvi_lsm *l, int err);
+void kvi_lsm_disk_space_work_succeeded(kvi_lsm *l);
+
+/** Returns whether the store is in memory and another memtable would take the memory that it needs
+ *  to compact. Then marks disk space as low: background work measures only now and then, and puts
+ *  may be faster. Requires `write_lock`. */
+bool kvi_lsm_disk_space_is_low_in_memory(kvi_lsm *l);
+
+/** Returns whether a third of the reserve is used up. */
+bool kvi_lsm_disk_space_is_nearly_gone(const kvi_lsm *l);
+
+/** Returns whether background work ran out of space and its next attempt is not due yet. Requires
+ *  `write_lock`. */
+bool kvi_lsm_disk_space_in_backoff(const kvi_lsm *l);
+/** Returns whether to refuse a put at once, because other puts have just checked in vain. Requires
+ *  `write_lock`. */
+bool kvi_lsm_disk_space_was_checked(const kvi_lsm *l);
+/** Refuses puts for a short time without further checks: background work has done what it can, and
+ *  disk space is still low. Requires `write_lock`. */
+void kvi_lsm_disk_space_defer_check(kvi_lsm *l);
+/** Lets the next put check again, and background work retry, at once: something was deleted in a
+ *  store in memory. Requires `write_lock`. */
+void kvi_lsm_disk_space_allow_check(kvi_lsm *l);
+/** Returns KV_ENOSPC, with a detail that says which space is used up. Requires `write_lock`. */
+int kvi_lsm_disk_space_refuse(const kvi_lsm *l) KVI_NODISCARD;
+
+#endif

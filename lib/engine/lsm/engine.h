@@ -1,0 +1,581 @@
+/*
+ * The internals of the engine: the struct behind kvi_lsm, grouped by the lock that guards each
+ * part, and the functions that the files of this folder offer each other. No other folder includes
+ * it.
+ *
+ * Locks, by rank: manifest < sync < log sync < write < snapshot < tables. Everything that no lock
+ * guards is atomic, or fixed after open.
+ *
+ * - A write (write.c) reserves its sequence numbers, log space and memtable space under
+ *   `write_lock`. It is written to the log with others (group_commit.c), inserted, and published
+ *   strictly in sequence order. It is synced before that, or later together with everything that is
+ *   published (log_sync.c).
+ * - A memtable is active, then full and immutable in the view (rotate.c), then a table of level 0
+ *   (flush.c). It is freed with the last view that holds it.
+ * - A table is built and synced (output.c), recorded in the manifest and in the version
+ *   (install.c), replaced by a compaction (compact.c), then obsolete and deleted (clean.c).
+ * - A log segment (log_segment.c) is prepared (allocated, its header written, synced), written,
+ *   possibly by several sessions, completely flushed, then spare, and prepared again.
+ */
+#ifndef KVI_LSM_ENGINE_H
+#define KVI_LSM_ENGINE_H
+
+#include <stdatomic.h>
+
+#include "engine/lsm/damage.h"
+#include "engine/lsm/disk_space.h"
+#include "engine/lsm/garbage.h"
+#include "engine/lsm/lsm.h"
+#include "engine/lsm/rate_limit.h"
+#include "engine/lsm/salvage.h"
+#include "engine/lsm/tables.h"
+#include "engine/lsm/task.h"
+#include "engine/lsm/throttle.h"
+#include "engine/lsm/view.h"
+#include "engine/manifest/manifest.h"
+#include "engine/manifest/new_file.h"
+#include "engine/sstable/block_allocator.h"
+#include "engine/sstable/block_cache.h"
+#include "engine/sstable/codec.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/base/histogram.h"
+
+/** One segment of the log. No record crosses a segment boundary. `write_lock` guards all fields,
+ *  unless their comments say otherwise. */
+typedef struct kvi_lsm_segment {
+    kvi_list link;
+    /* Each writer owns the ranges it reserved; the leader of the sync owns the watermark. */
+    kvi_journal journal;
+    /* Bytes that records may use: file_bytes, or less until the next segment is requested. */
+    uint64_t capacity;
+    uint64_t file_bytes; /* size on disk */
+    uint64_t used;       /* offset of the next record */
+    uint64_t published;  /* end of the records that are written and readable */
+    uint64_t synced;     /* end of the records that are on disk */
+    uint64_t last_seq;   /* newest sequence reserved in it; 0: none */
+    uint32_t pins;       /* the leader of a sync is using it */
+    /* The leader's (log_map.c): the end of the range that it last tried to populate, and whether
+     * that succeeded. */
+    uint64_t populate_end;
+    bool populated;
+    /* The newest watermark is not on disk yet. `log_sync_lock` guards this. */
+    bool watermark_unsynced;
+    bool full; /* it takes no more records, whatever its capacity */
+} kvi_lsm_segment;
+
+/** Progress of a write. */
+enum kvi_lsm_write_state {
+    KVI_LSM_WRITE_NEW,         /* not reserved */
+    KVI_LSM_WRITE_QUEUED,      /* waits for the leader to log it */
+    KVI_LSM_WRITE_NEXT_LEADER, /* its thread was told to lead */
+    KVI_LSM_WRITE_IN_GROUP,    /* a thread is logging or inserting it */
+    KVI_LSM_WRITE_DONE         /* complete; readable once all earlier writes are */
+};
+
+struct kvi_lsm_compaction; /* compact.c */
+
+/* A table is not full before it has the size of this many of its keys. Its index, its properties
+ * and its description repeat five keys, so smaller outputs could be much larger than the input. */
+#define KVI_LSM_TABLE_KEYS 16u
+
+/** Reasons for a write stall. */
+enum kvi_lsm_stall {
+    KVI_LSM_STALL_MEMTABLE,
+    KVI_LSM_STALL_LEVEL0,
+    KVI_LSM_STALL_LOG,
+    KVI_LSM_STALL_DISK_SPACE,
+    KVI_LSM_STALL_RANGES,
+    KVI_LSM_STALL_COUNT
+};
+
+/** Counters of gets, one set for each slot of the epoch, which already spreads threads over
+ *  slots. */
+typedef struct kvi_lsm_reads {
+    _Alignas(KVI_CACHE_LINE) _Atomic uint64_t filters_asked;
+    _Atomic uint64_t filters_no, filters_wrong;
+    _Atomic uint64_t peeked; /* blocks found in the cache without taking its lock */
+} kvi_lsm_reads;
+
+/** A pass that frees the space of replaced entries (replaced.c). */
+typedef struct kvi_lsm_replaced {
+    uint64_t seq;  /* it waits until this write is in a table */
+    uint64_t left; /* bytes that it may still rewrite; 0: there is no pass */
+    bool level0;   /* it has not compacted level 0 yet */
+} kvi_lsm_replaced;
+
+struct kvi_lsm {
+    /* Fixed after open: */
+    kvi_os_env env;
+    const kvi_mem *mem;
+    kvi_budget *budget;
+    kvi_os_dir *dir;
+    kvi_lsm_sizes shape;
+    kvi_manifest_store store;
+    int compression;
+    bool log;
+    bool ephemeral;
+    bool map_files;
+    bool read_only;      /* no task runs, and `flushed_seq` does not change */
+    uint64_t log_floor;  /* read-only: first log that may hold data which is in no table */
+    uint64_t first_file; /* files created in this session have this number or a higher one */
+    uint64_t salt;       /* random number of this session, for journals that it continues */
+    kvi_sst_codec *codec;
+    kvi_sst_block_allocator *arena; /* NULL: the host application's allocator provides the blocks */
+    kvi_sst_cache *cache;
+    kvi_sst_env sst;
+    kvi_epoch *epoch;
+    kvi_lsm_tables tables;
+    kvi_lsm_task_group task_group;
+    kvi_lsm_task flush_task, compact_task, segment_task, clean_task;
+
+    _Atomic int broken;                    /* KV_OK, or the reason why writes are refused */
+    char broken_why[KVI_ERROR_DETAIL_MAX]; /* written once, before `broken` */
+    kvi_lsm_replaced replaced;             /* `write_lock` guards it */
+    kvi_lsm_disk_space disk_space;
+    kvi_lsm_rate_limit rate_limit;
+    kvi_lsm_damage damage;
+    kvi_lsm_garbage garbage;
+    kvi_lsm_salvage salvage;     /* of the opening of this session */
+    _Atomic uint64_t next_file;  /* next file number */
+    _Atomic uint64_t published;  /* newest readable sequence */
+    _Atomic uint64_t synced_seq; /* everything up to here is on disk, in the log or in tables */
+    /* Everything up to here is in tables; written under `write_lock`. */
+    _Atomic uint64_t flushed_seq;
+    _Atomic uint32_t level0_count; /* number of tables in level 0 of the current version */
+    /* Read-triggered compaction (read_compaction.c): the bytes that a compaction of all of level 0
+     * would write, and the cost that level 0 has caused to readers since its last compaction. */
+    _Atomic uint64_t read_compaction_cost;
+    _Atomic uint64_t read_compaction_charged;
+    _Atomic(kvi_lsm_view *) view; /* the current view; replaced under `write_lock` */
+    _Atomic bool ranged; /* a range tombstone existed in this session: readers check for them */
+    _Atomic uint64_t ranged_seq; /* no range tombstone that was written in this session is newer */
+    /* There are too many range tombstones, and compactions that remove some. */
+    _Atomic bool ranges_overdue;
+    _Atomic(kvi_version_file *) obsolete_files; /* obsolete tables, for the cleaner */
+    _Atomic(struct kvi_lsm_guards *) guards;    /* NULL until the first conditional write */
+    _Atomic(struct kvi_lsm_deleted_runs *) deleted_runs; /* NULL until the first one */
+    _Atomic(struct kvi_lsm_ingestion *) ingestion;       /* in progress (ingest.h), or NULL */
+    uint32_t ingested_series; /* of the compaction task; see kvi_sst_builder_set_series() */
+
+    kvi_os_mutex manifest_lock; /* held during the manifest's I/O, by background work and open */
+    kvi_manifest manifest;
+    uint64_t doubtful_below; /* new files with lower numbers may lack their name on disk */
+
+    kvi_os_mutex sync_lock;
+    kvi_list sync_waiters; /* linked by kvi_lsm_waiter.link */
+    bool sync_leading;
+
+    /* Held during each sync of the log, so that no sync follows a failed one. */
+    kvi_os_mutex log_sync_lock;
+
+    kvi_os_mutex write_lock;
+    uint64_t next_seq;    /* sequence of the next op */
+    kvi_memtable *active; /* the current view's memtable; the view holds the reference */
+    /* Last sequence of each immutable memtable, newest first. */
+    uint64_t imm_last_seq[KVI_LSM_IMM_MAX];
+    /* End of the log when each immutable memtable became full. */
+    kvi_journal_position imm_log_end[KVI_LSM_IMM_MAX];
+    kvi_journal_position flushed_log_end; /* the same of the last memtable that was flushed */
+    uint32_t imm_count;
+    /* The write queue: reserved, not yet published; linked by kvi_lsm_write.order. */
+    kvi_list order;
+    kvi_list observers; /* linked by kvi_lsm_observer.link */
+    /* A thread leads (group_commit.c), and later writes wait for it. Atomic for threads that spin
+     * without the lock. */
+    _Atomic bool logging;
+    uint8_t *log_buffer;   /* the leader's */
+    size_t log_buffer_len; /* the leader's */
+    /* Stalled writers, linked by kvi_lsm_waiter.link: woken with KVI_AGAIN when there may be
+     * space. */
+    kvi_list stalled;
+    /* Linked by kvi_lsm_waiter.link: woken when flushed_seq reaches their seq. */
+    kvi_list flush_waiters;
+    kvi_list requests;                  /* of compactions whose callers wait (requested.h) */
+    char failure[KVI_ERROR_DETAIL_MAX]; /* error detail of the last background failure */
+    kvi_list segments;                  /* in use, oldest first; records go to the last */
+    kvi_lsm_segment *ready;             /* the next segment, or NULL */
+    bool preparing;                     /* a thread is preparing the next segment */
+    kvi_list spare;                     /* flushed segments, to be reused */
+    uint32_t spare_count;
+    uint64_t ready_min_bytes; /* minimum size of the next segment, if above the usual one */
+    kvi_lsm_throttle throttle;
+    uint64_t deleted_runs_seq; /* iterators below this sequence report no deleted runs */
+
+    kvi_os_mutex snapshot_lock; /* guards `snapshots` and `iters` */
+    kvi_list snapshots;         /* ascending by seq; includes the snapshots of iterators */
+    kvi_list iters;             /* all open iterators, linked by kvi_lsm_iter.link */
+
+    struct kvi_lsm_compaction *compaction; /* in progress; belongs to the compaction task */
+    /* The last compaction failed for lack of file descriptors and is retried. The compaction
+     * task's. */
+    bool compaction_lacked_fds;
+    _Atomic uint32_t request_holds; /* See kvi_lsm_request_hold(). */
+    bool last_requested;            /* The last compaction was requested. The compaction task's. */
+    uint32_t join_after;            /* For kvi_lsm_pick_join(). The compaction task's. */
+    /* Most tables of level 0 in one compaction; 0: all. The compaction task's. */
+    uint32_t level0_max_inputs;
+    /* Fewest range tombstones since all were checked (range_reclaim.c). The compaction task's. */
+    uint32_t ranges_checked;
+    bool expiry_known;              /* The expiry of all tables is known. The compaction task's. */
+    _Atomic int64_t expiry_next_ms; /* when the next table becomes stale or dead; 0: unknown */
+    _Atomic int64_t expiry_removed_ms; /* kvi_lsm_expiry_removed_ms() */
+    struct kvi_lsm_flushing *flushing; /* in progress; belongs to the flush task */
+    _Atomic uint32_t unfinished;       /* flushes and compactions in progress */
+    _Atomic uint32_t slices;           /* slices that ran while there was one */
+
+    struct {
+        _Atomic uint64_t log_bytes, log_syncs, log_synced_writes;
+        _Atomic uint64_t flushes, flush_bytes;
+        _Atomic uint64_t compactions, compaction_read_bytes, compaction_write_bytes, trivial_moves;
+        _Atomic uint64_t stalls[KVI_LSM_STALL_COUNT];
+        _Atomic uint64_t holds, throttled_ns[KVI_LSM_THROTTLE_COUNT];
+        _Atomic uint64_t range_checks; /* tombstones and fragments that range_reclaim.c looked at */
+        kvi_histogram syncs;
+    } stats;
+    kvi_lsm_reads reads[KVI_EPOCH_SLOTS];
+};
+
+static inline void kvi_lsm_count(_Atomic uint64_t *counter, uint64_t n)
+{
+    atomic_fetch_add_explicit(counter, n, memory_order_relaxed);
+}
+
+/* --- slices of background work (os/executor.h) ------------------------------------------------ */
+
+/** An entry costs as much processor time as copying this many bytes more. */
+#define KVI_LSM_SLICE_ENTRY 256u
+
+static inline bool kvi_lsm_sliced(const kvi_lsm *l)
+{
+    return l->env.exec->slice > 0;
+}
+
+static inline int kvi_lsm_memtable_new(const kvi_lsm *l, size_t capacity, kvi_memtable **out)
+{
+    int err = kvi_memtable_new(l->mem, l->budget, capacity, out);
+
+    if (!err)
+        kvi_memtable_set_shortcuts(*out, l->env.shortcuts);
+    return err;
+}
+
+/** Returns how many bytes one run of a task handles: at most whole. */
+static inline uint64_t kvi_lsm_slice(const kvi_lsm *l, uint64_t whole)
+{
+    return kvi_lsm_sliced(l) ? kvi_min_u64(l->env.exec->slice, whole) : whole;
+}
+
+/* --- waiters (waiters.c) --------------------------------------------------------------------- */
+
+/** Moves all waiters of from to the empty list to. */
+void kvi_lsm_waiters_take(kvi_list *from, kvi_list *to);
+/** Unlinks and wakes all waiters with result. The caller holds no lock. */
+void kvi_lsm_waiters_wake(kvi_list *waiters, int result);
+/** Keeps this thread's error detail for kvi_lsm_restore_failure_detail(). Requires `write_lock`. */
+void kvi_lsm_save_failure_detail(kvi_lsm *l);
+/** Lets stalled writers try again (KVI_AGAIN). kvi_lsm_fail_stalled() makes them fail with err and
+ *  this thread's detail, unless a store in memory is full. The caller holds no lock. */
+void kvi_lsm_unstall(kvi_lsm *l);
+/** Lets stalled writers try again if no background task is running: what the last one released may
+ *  be enough. Called after each step of background work. */
+void kvi_lsm_unstall_idle(void *lsm);
+void kvi_lsm_fail_stalled(kvi_lsm *l, int err);
+/** Makes callers that wait for a flush fail with err and this thread's detail. */
+void kvi_lsm_fail_flushes(kvi_lsm *l, int err);
+/** Marks the engine as broken, until it is opened again, because the log or the manifest failed
+ *  with err and this thread's detail. The first reason is kept. Makes all waiters fail. The caller
+ *  holds neither `write_lock` nor a lock that ranks above it. */
+void kvi_lsm_break(kvi_lsm *l, int err);
+/** Does the part of kvi_lsm_break() that wakes no waiter: records err and this thread's detail,
+ *  unless there was an earlier failure. The caller may hold locks that rank below `write_lock`. */
+void kvi_lsm_note_broken(kvi_lsm *l, int err);
+
+/* --- memtables and views (rotate.c, install.c) -------------------------------------------- */
+
+/** Makes the active memtable the newest immutable one, and creates a new one with space for need
+ *  bytes. The caller has checked that imm_count allows it. Requires `write_lock`. */
+int kvi_lsm_rotate(kvi_lsm *l, size_t need) KVI_NODISCARD;
+/** Does the same for a caller that has waited for memory in vain: the memory of idle results does
+ *  not count. */
+int kvi_lsm_rotate_pressed(kvi_lsm *l, size_t need) KVI_NODISCARD;
+
+/** Returns the offset of the next record. Requires `write_lock`, except while the store is being
+ *  opened. */
+kvi_journal_position kvi_lsm_log_end(const kvi_lsm *l);
+
+/** Returns the current version, with a reference. While the caller holds `manifest_lock`, no other
+ *  version replaces it. Takes `write_lock`. */
+kvi_version *kvi_lsm_version_current(kvi_lsm *l);
+
+/** Appends the edit to the manifest, then makes the resulting version current. flushed: also
+ *  removes the oldest immutable memtable from the view. Allocates all memory before the edit takes
+ *  effect. Marks files that the edit removes for deletion. Takes `manifest_lock`. */
+int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed) KVI_NODISCARD;
+
+/** Rolls the manifest if an earlier session has left it too long. Takes `manifest_lock`. */
+void kvi_lsm_manifest_shorten(kvi_lsm *l);
+
+/* --- names of new files (dir_sync.c) ---------------------------------------------------------- */
+
+/** Writes the name of the new file file_no to disk, and those of newer files. After a failure the
+ *  file must not be used. Takes `manifest_lock`. */
+int kvi_lsm_dir_sync(kvi_lsm *l, uint64_t file_no) KVI_NODISCARD;
+/** Does the same for the tables that edit adds, which are all new. */
+int kvi_lsm_dir_sync_added(kvi_lsm *l, const kvi_version_edit *edit) KVI_NODISCARD;
+/** Records that a sync of the directory has failed. Requires `manifest_lock`. */
+void kvi_lsm_dir_sync_failed(kvi_lsm *l);
+
+/* --- writing the log (group_commit.c, log_sync.c, log_map.c) ---------------------------------- */
+
+/** Logs, inserts and publishes own, and writes that were reserved after it. The caller's thread
+ *  leads the log. Returns the result of own, as kvi_lsm_write_ops(). */
+int kvi_lsm_group_commit(kvi_lsm *l, kvi_lsm_write *own) KVI_NODISCARD;
+/** Inserts the writes from first to last, which are adjacent in the queue, and publishes everything
+ *  that is complete. Returns KV_OK if own is readable now, or KVI_PENDING if it will be later, or
+ *  is not one of these writes. */
+int kvi_lsm_write_finish(kvi_lsm *l, kvi_lsm_write *first, kvi_lsm_write *last, kvi_lsm_write *own);
+/** Writes the records of first and the writes after it, up to last_seq, and makes the log durable
+ *  up to there. Returns the errors of append in os/fs.h; all except KV_ENOSPC have broken the
+ *  engine. */
+int kvi_lsm_sync_records(kvi_lsm *l, const kvi_lsm_write *first, uint64_t last_seq,
+                         const uint8_t *bytes, size_t len, size_t *done) KVI_NODISCARD;
+/** Writes the records of first and the writes after it without a sync, through the mapping of their
+ *  segment if that pays. Returns the errors of append in os/fs.h. */
+int kvi_lsm_map_records(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *bytes, size_t len,
+                        size_t *done) KVI_NODISCARD;
+/** Invalidates the partly written record of w on disk. A failure has broken the engine. */
+int kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w) KVI_NODISCARD;
+
+/* --- the log (log_segment.c, log_shrink.c) ---------------------------------------------------- */
+
+/** Returns whether the newest segment has space for a record of record_len bytes, switching to the
+ *  next segment if necessary. If none is ready, notes the size that the next one needs. Requires
+ *  `write_lock`. */
+bool kvi_lsm_segment_has_space(kvi_lsm *l, size_t record_len);
+/** Creates and prepares a segment of at least bytes, reusing a spare one if possible. */
+int kvi_lsm_segment_prepare(kvi_lsm *l, uint64_t bytes, kvi_lsm_segment **out) KVI_NODISCARD;
+void kvi_lsm_segment_free(kvi_lsm *l, kvi_lsm_segment *s);
+/** Returns how many bytes records can use in the file of a segment. */
+static inline uint64_t kvi_lsm_segment_bytes(const kvi_lsm_segment *s)
+{
+    return s->file_bytes / KVI_JOURNAL_ALIGN * KVI_JOURNAL_ALIGN;
+}
+/** Returns the segment that takes records, or NULL if there is none. Requires `write_lock`. */
+kvi_lsm_segment *kvi_lsm_segment_newest(const kvi_lsm *l);
+/** Continues the log in the newest segment that was replayed, or in a new one, which is small so
+ *  that opening is fast. If the disk is full, there may be none. For opening. */
+int kvi_lsm_segments_begin(kvi_lsm *l) KVI_NODISCARD;
+/** Records in the newest segment that it was closed cleanly: everything is synced, and nothing more
+ *  will be written. Returns the number of the newest segment with data that is in no table; 0:
+ *  none. */
+uint64_t kvi_lsm_segments_finish(kvi_lsm *l);
+/** Returns the size of a small segment, which the log begins with. */
+uint64_t kvi_lsm_segment_first_bytes(const kvi_lsm *l);
+/** Closes spare segments: they hold no file descriptors. */
+void kvi_lsm_segments_close_spare(kvi_lsm *l);
+/** Deletes spare segments until keep are left. Returns whether there were more. */
+bool kvi_lsm_segments_trim(kvi_lsm *l, uint32_t keep);
+/** Makes flushed segments spare, if their number is below floor, the log floor in the manifest: a
+ *  segment that the next session would read keeps its name and header. Requires `write_lock`. */
+void kvi_lsm_segments_retire(kvi_lsm *l, uint64_t floor);
+/** Returns the number of the first segment that takes records or contains a sequence above seq. If
+ *  there is none, returns a number that no later segment is below. */
+uint64_t kvi_lsm_segments_floor(kvi_lsm *l, uint64_t seq);
+/** Switches a large log to a small segment if nothing was written after last_seq, so that a flush
+ *  up to last_seq frees all other segments. Called before that flush is installed. */
+void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq);
+/** Returns whether the log is empty and small, and needs no other segment before half of it is
+ *  used. Then makes the prepared segment spare. Requires `write_lock`. */
+bool kvi_lsm_log_is_idle(kvi_lsm *l);
+/** Runs the segment task. A writer that waits for a segment may also call it, on any thread that
+ *  holds no lock. */
+void kvi_lsm_segment_run(void *lsm);
+
+/* --- reading (read.c) --------------------------------------------------------------------- */
+
+/** Ends a reader's epoch. If this reader has held up a poll, it frees the evicted blocks itself:
+ *  that costs less than waking a thread. For replaced tables it requests the cleaner, because no
+ *  later reader or writer may do so. */
+static inline void kvi_lsm_leave(kvi_lsm *l, kvi_epoch_guard guard)
+{
+    kvi_epoch_leave(l->epoch, guard);
+    if (!kvi_epoch_needs_poll(l->epoch))
+        return;
+    kvi_epoch_poll_deferred(l->epoch);
+    if (kvi_epoch_has_retired(l->epoch) && !l->read_only)
+        kvi_lsm_task_request(&l->clean_task);
+}
+
+/** Does the work of kvi_lsm_get_value() for a view, within an epoch. g->seq was loaded after the
+ *  view. */
+int kvi_lsm_get_from(kvi_lsm *l, const kvi_lsm_view *view, kvi_epoch_guard guard,
+                     const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value *out) KVI_NODISCARD;
+
+/** Makes idle iterators release views that are not current, with their memtables and tables
+ *  (iter_release.c). The caller holds no lock. */
+void kvi_lsm_iters_release_views(kvi_lsm *l);
+
+/* --- snapshots (snapshot.c) --------------------------------------------------------------- */
+
+/** Adds a snapshot of what is published now to the list. Requires `snapshot_lock`. */
+void kvi_lsm_snapshot_add(kvi_lsm *l, kvi_lsm_snapshot *out);
+
+/* --- guards (guard.c) --------------------------------------------------------------------- */
+
+/** Returns whether the guard of w still holds. Requires `write_lock`. */
+bool kvi_lsm_guard_holds(const kvi_lsm *l, const kvi_lsm_write *w);
+/** Records that the ops of w are reserved. Requires `write_lock`. */
+void kvi_lsm_guard_note(kvi_lsm *l, const kvi_lsm_write *w);
+/** Forgets sequences above last, which were released. Requires `write_lock`. */
+void kvi_lsm_guards_lower(kvi_lsm *l, uint64_t last);
+void kvi_lsm_guards_free(kvi_lsm *l);
+
+/* --- range tombstones (range_write.c, range_read.c, range_cursor.c, range_reclaim.c) -------- */
+
+/* The defaults of kvi_lsm_sizes. */
+#define KVI_LSM_RANGES_MEMTABLE 64u /* limit of one memtable, unless one write has more */
+/* Number of flushed ones at which compactions handle them first. */
+#define KVI_LSM_RANGES_URGENT   256u
+#define KVI_LSM_RANGES_STALL    1024u /* number of flushed ones at which writes of more stall */
+
+/** Returns whether the active memtable takes this many more. Requires `write_lock`. */
+bool kvi_lsm_ranges_have_space(kvi_lsm *l, uint32_t more);
+/** Adds the range tombstones of w, which is about to get its sequences, to the active memtable.
+ *  Readers see them according to their sequence. On failure adds nothing. Requires `write_lock`. */
+int kvi_lsm_ranges_write(kvi_lsm *l, kvi_lsm_write *w) KVI_NODISCARD;
+/** Makes the range tombstones of w final, once w is in the log: afterwards
+ *  kvi_lsm_ranges_undo() cannot undo them. */
+void kvi_lsm_ranges_commit(kvi_lsm *l, kvi_lsm_write *w);
+/** Undoes kvi_lsm_ranges_write(); of several writes, the newest first. Requires `write_lock`. */
+void kvi_lsm_ranges_undo(kvi_lsm *l, kvi_lsm_write *w);
+/** Adds the range tombstones of e to a memtable. One thread at a time. */
+int kvi_lsm_ranges_insert(kvi_lsm *l, kvi_memtable *m, const kvi_range_tombstone_edit *e)
+    KVI_NODISCARD;
+
+/** Returns the sequence of the newest tombstone that hides the entry of key with entry_seq from a
+ *  reader of the view at reader_seq; 0: none does. Within an epoch. */
+uint64_t kvi_lsm_ranges_hide(const kvi_lsm_view *v, kvi_slice key, uint64_t entry_seq,
+                             uint64_t reader_seq);
+
+/** The range tombstones that one reader sees, for checking many keys in a row. */
+typedef struct kvi_lsm_range_filter {
+    uint64_t seq; /* sequence of the reader */
+    uint32_t count;
+    struct kvi_lsm_range_filter_part {
+        kvi_range_tombstones *ranges; /* one run, referenced */
+        uint32_t place;               /* fragment of the last key (memtable/range_tombstones.h) */
+        uint64_t newest;              /* newest tombstone there; 0: none */
+    } of[KVI_LSM_FULL_MAX + 1 + KVI_RANGE_RUNS_MAX];
+} kvi_lsm_range_filter;
+
+/** Collects the range tombstones for a reader of v at seq. The caller holds v, and loaded seq after
+ *  it. */
+void kvi_lsm_range_filter_init(kvi_lsm_range_filter *s, kvi_lsm *l, const kvi_lsm_view *v,
+                               uint64_t seq);
+void kvi_lsm_range_filter_deinit(kvi_lsm_range_filter *s);
+/** Copies from, with its own references. */
+void kvi_lsm_range_filter_copy(kvi_lsm_range_filter *to, const kvi_lsm_range_filter *from);
+/** Returns the newest tombstone of part i that covers key; 0: none. Moves the part's place to
+ *  key. */
+uint64_t kvi_lsm_range_filter_newest(kvi_lsm_range_filter *s, uint32_t i, kvi_slice key);
+/** Replaces *tables, a cursor over these files as of kvi_lsm_level_cursor(), by one that skips
+ *  tables which the tombstones hide completely from the reader and all later ones. Closes *tables
+ *  on failure. */
+int kvi_lsm_range_filter_cursor(const kvi_mem *mem, const kvi_lsm_range_filter *shade,
+                                kvi_version_file *const *files, uint32_t count, kvi_cursor **tables)
+    KVI_NODISCARD;
+/** Returns whether a tombstone hides the entry of key with entry_seq. */
+bool kvi_lsm_range_filter_hides(kvi_lsm_range_filter *s, kvi_slice key, uint64_t entry_seq);
+
+struct kvi_lsm_pick;
+struct kvi_lsm_retention;
+
+/** Removes tables in which every entry is hidden, without reading them, and tombstones that no
+ *  longer hide anything. Run by the compaction task between compactions. */
+int kvi_lsm_ranges_reclaim(kvi_lsm *l) KVI_NODISCARD;
+/** Picks a table to rewrite without its hidden entries, if *pick has no other work or there are
+ *  many tombstones. retention: the retention of the next compaction, which knows the snapshots.
+ *  left: the disk space that the new tables may take. Writers do not stall for a rewrite that needs
+ *  more. */
+void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v,
+                         const struct kvi_lsm_retention *retention, uint64_t left,
+                         struct kvi_lsm_pick *pick);
+
+/* --- read-triggered compaction of level 0 (read_compaction.c) --------------------------------- */
+
+#define KVI_LSM_READ_COMPACTION_NEVER UINT64_MAX
+
+/* Cost for a reader of each table or level that a compacted level 0 would save it, in bytes that a
+ * compaction writes in eight times the time: readers wait for their lookups, but not for
+ * compactions. */
+#define KVI_LSM_READ_COMPACTION_SEEK 4096u
+#define KVI_LSM_READ_COMPACTION_NEXT 128u
+#define KVI_LSM_READ_COMPACTION_GET  128u
+
+/** Returns how many bytes a compaction of all of level 0 writes, or KVI_LSM_READ_COMPACTION_NEVER
+ *  if it would merge nothing. */
+uint64_t kvi_lsm_read_compaction_cost(const kvi_version *v);
+/** Adds what level 0 has cost a reader. Requests its compaction if the total is enough. */
+void kvi_lsm_read_compaction_charge(kvi_lsm *l, uint64_t bytes);
+/** Picks level 0 if readers have paid for its compaction; otherwise leaves *out unchanged. */
+void kvi_lsm_read_compaction_pick(kvi_lsm *l, const kvi_version *v, struct kvi_lsm_pick *out);
+
+/** Picks the next step of a pass of kvi_lsm_reclaim(), with at most `left` bytes of new tables.
+ *  Otherwise leaves *out without a pick. */
+void kvi_lsm_replaced_pick(kvi_lsm *l, const kvi_version *v, uint64_t left,
+                           struct kvi_lsm_pick *out);
+
+/** Draws the number of a copy of a placed store's directory (checkpoint.c). */
+int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy) KVI_NODISCARD;
+
+/* --- background (flush.c, compact.c, compact_choice.c, clean.c) --------------------------- */
+
+void kvi_lsm_flush_run(void *lsm);
+/** Flushes the oldest immutable memtable if it is ready, or completes the flush in progress. For
+ *  closing: no task runs. */
+int kvi_lsm_flush_oldest(kvi_lsm *l) KVI_NODISCARD;
+/** Abandons the flush in progress and deletes its table. No flush task runs. */
+void kvi_lsm_flush_abandon(kvi_lsm *l);
+void kvi_lsm_compact_run(void *lsm);
+struct kvi_lsm_request;
+/** Sets *out to the next compaction of v, or to no pick, and *request to the request that it is a
+ *  step of, or to NULL. KV_ENOSPC: writers are stalled, and no compaction can help them. */
+int kvi_lsm_compact_choose(kvi_lsm *l, const kvi_version *v,
+                           const struct kvi_lsm_retention *retention, struct kvi_lsm_pick *out,
+                           struct kvi_lsm_request **request) KVI_NODISCARD;
+/** Abandons the compaction in progress and deletes its files. Nothing else runs. */
+void kvi_lsm_compact_abandon(kvi_lsm *l);
+void kvi_lsm_clean_run(void *lsm);
+/** Deletes obsolete tables. Run by the clean task, and by work that needs the disk space now. */
+void kvi_lsm_clean(kvi_lsm *l);
+/** Deletes one obsolete table. Returns false if there is none. */
+bool kvi_lsm_clean_some(kvi_lsm *l);
+/** For kvi_version_file.on_obsolete; user is the engine. */
+void kvi_lsm_file_obsolete(kvi_version_file *f, void *lsm);
+
+/** Writes the visible entries of the memtable to a new table of level 0. Syncs the table, but not
+ *  its name. *out is NULL if no entry is left. beneath: the version with all other tables. */
+int kvi_lsm_build_level0(kvi_lsm *l, kvi_memtable *m, kvi_version *beneath, kvi_version_file **out)
+    KVI_NODISCARD;
+
+/** Add or subtract the size of files that were created or deleted (disk_space.h). */
+static inline void kvi_lsm_disk_space_add(kvi_lsm *l, uint64_t bytes)
+{
+    atomic_fetch_add(&l->disk_space.used, bytes);
+}
+
+static inline void kvi_lsm_disk_space_sub(kvi_lsm *l, uint64_t bytes)
+{
+    uint64_t before = atomic_fetch_sub(&l->disk_space.used, bytes);
+
+    KVI_ASSERT(before >= bytes);
+}
+
+/** Returns a file number that was never used, and whose name no other program has taken. */
+static inline uint64_t kvi_lsm_new_file_no(kvi_lsm *l, kvi_file_name_fn *name_of)
+{
+    return kvi_new_file_number(l->dir, &l->next_file, name_of);
+}
+
+#endif

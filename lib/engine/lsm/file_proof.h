@@ -1,0 +1,24 @@
+/*
+ * Finds out from its contents whether libkv has written a file. The file may be damaged or
+ * incomplete, so one intact sign is enough. Changes nothing on disk. Any thread.
+ */
+#ifndef KVI_LSM_FILE_PROOF_H
+#define KVI_LSM_FILE_PROOF_H
+
+#include "engine/manifest/dir_listing.h"
+
+typedef struct kvi_lsm_prover {
+    const kvi_mem *mem;
+    kvi_os_dir *dir;
+    const uint8_t *store_id; /* 16 bytes; NULL: unknown, so only magic numbers count */
+} kvi_lsm_prover;
+
+/** Sets *own to whether f is a regular file with a sign of the kind that its name says. On failure
+ *  *own is false. */
+int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f, bool *own) KVI_NODISCARD;
+
+/** Sets *own to whether the log has a valid watermark or first record, although its header is lost.
+ *  It may read much of the file. */
+int kvi_lsm_file_prove_headless(const kvi_lsm_prover *p, uint64_t log, bool *own) KVI_NODISCARD;
+
+#endif

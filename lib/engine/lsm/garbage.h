@@ -1,0 +1,88 @@
+/*
+ * Frees the disk space of garbage (survey.h) that other compactions leave. Those are due by the
+ * sizes of levels and by counts of entries, so they stop with the writes, and miss large values.
+ *
+ * A *collection* flushes the memtable, surveys each table, oldest first, and compacts the keys of
+ * those with much garbage as kv_compact() does (requested.h). It has the lowest priority.
+ *
+ * 1. A survey of all tables is due after each change: a write, a new version, the end of a
+ *    snapshot, or the time at which enough of the last sample has expired.
+ * 2. If writes have stopped, a collection begins when a quarter of the bytes is garbage. So the
+ *    tables of a store at rest have at most 1.5 times the live data, plus half a memtable.
+ * 3. While writes go on, surveys are rare, and half of the bytes must be garbage. Ordinary
+ *    workloads stay below that, and pay nothing.
+ * 4. A collection rewrites at most the store, once for each level that has data. So its cost is in
+ *    proportion to what it frees, and a snapshot causes no rewrites of the data that it pins.
+ * 5. Surveys that find nothing become rarer. So do collections that free nothing, as those that
+ *    damaged tables or a full disk block.
+ * 6. The timer of the tasks (task.h) is set only while a survey is due or values will expire.
+ *
+ * The compaction task, except where a function says otherwise.
+ */
+#ifndef KVI_LSM_GARBAGE_H
+#define KVI_LSM_GARBAGE_H
+
+#include "engine/lsm/survey.h"
+
+struct kvi_lsm_pick;
+
+enum kvi_lsm_garbage_phase {
+    KVI_LSM_GARBAGE_RESTING,
+    KVI_LSM_GARBAGE_SURVEYING, /* all tables */
+    KVI_LSM_GARBAGE_FLUSHING,
+    KVI_LSM_GARBAGE_SEARCHING, /* for the next table with much garbage */
+    KVI_LSM_GARBAGE_COMPACTING /* the keys of that table */
+};
+
+typedef struct kvi_lsm_collection {
+    uint64_t seq;        /* it covers the writes up to here */
+    uint64_t first_file; /* it covers the tables with lower numbers */
+    uint64_t next_file;  /* it is done with the tables with lower numbers */
+    /* When it began: the size of the tables, and the counter of flushed bytes. */
+    uint64_t bytes, flush_bytes;
+    bool compacted;  /* it has picked a compaction */
+    kvi_buf keys;    /* COMPACTING: the lower bound of the keys, then the upper one */
+    size_t from_len; /* COMPACTING: length of the lower bound */
+} kvi_lsm_collection;
+
+/** Times are monotonic, unless they are in ms. */
+typedef struct kvi_lsm_garbage {
+    bool asleep; /* the next write must set the timer; `write_lock` guards it, and the timer */
+    /* The end of a snapshot below this sequence must set the timer; 0: one has ended. */
+    _Atomic uint64_t pinned_below;
+    enum kvi_lsm_garbage_phase phase;
+    uint64_t seen_seq, seen_bytes, seen_flushes; /* the store when it was last checked */
+    uint64_t written_ns;                         /* when a write was last noticed */
+    bool due;                                    /* a survey is due */
+    uint64_t due_ns;                             /* since when, or since the last busy survey */
+    bool busy;                                   /* the last survey began while writes went on */
+    uint64_t surveyed_ns, pause_ns; /* the last survey at rest, and the pause after it */
+    uint32_t futile;                /* collections in a row that have freed nothing */
+    uint64_t wait_until_ns;         /* end of the pause after those, or of the wait for the flush */
+    int64_t expiry_ms;              /* when expiry makes a survey due; 0: never */
+    kvi_lsm_survey survey;
+    kvi_lsm_collection collection;
+} kvi_lsm_garbage;
+
+/** The engine is zeroed, except for its allocator. */
+void kvi_lsm_garbage_init(kvi_lsm *l);
+void kvi_lsm_garbage_deinit(kvi_lsm *l);
+
+/** Called before the snapshots for a pick are read. The end of one of them sets the timer. */
+void kvi_lsm_garbage_watch_snapshots(kvi_lsm *l);
+
+/** Called if no other compaction is due. Does a step of a survey, or picks a compaction with at
+ *  most `left` bytes of new tables, or sets the timer. *out has no pick on entry. */
+void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const struct kvi_lsm_retention *readers,
+                          uint64_t left, struct kvi_lsm_pick *out);
+
+/** Called after any compaction has failed. Ends the collection, and sets the timer for a retry. */
+void kvi_lsm_garbage_failed(kvi_lsm *l);
+
+/** Sets the timer, because something has changed. Any thread. Requires `write_lock`. */
+void kvi_lsm_garbage_wake(kvi_lsm *l);
+
+/** Called after a snapshot or an iterator has left this sequence. Any thread that holds no lock. */
+void kvi_lsm_garbage_snapshot_ended(kvi_lsm *l, uint64_t seq);
+
+#endif

@@ -1,0 +1,174 @@
+/*
+ * Installs a change of the tables: first in the manifest, on disk, then in the view, for readers.
+ *
+ * 1. All memory for the change is allocated before the manifest is written. From then on only the
+ *    disk can fail.
+ * 2. Removed files are marked for deletion only after that, and deleted when the last version that
+ *    contains them is freed.
+ * 3. The manifest is rolled when it has grown, or when the state has shrunk. A failed roll does no
+ *    harm: the old manifest stays in use.
+ * 4. A store in memory records no edits, because no later session reads them. With long keys they
+ *    would take much of its budget.
+ */
+#include "engine/lsm/charge.h"
+#include "engine/lsm/engine.h"
+#include "engine/manifest/file_names.h"
+#include "system/base/check.h"
+
+/** Keeps the files of an edit that may or may not be on disk: the next open decides. */
+static void spare_files(const kvi_version_edit *edit)
+{
+    for (uint32_t i = 0; i < edit->add_count; i++)
+        atomic_store(&edit->adds[i].file->doomed, false);
+}
+
+/** Unmarks the files that are now in force, and marks the removed ones for deletion. A file that
+ *  only moved to another level stays. */
+static void settle_files(const kvi_version_edit *edit, const kvi_version *before)
+{
+    spare_files(edit);
+    for (uint32_t i = 0; i < edit->remove_count; i++) {
+        uint32_t level = edit->removes[i].level;
+        bool moved = false;
+
+        for (uint32_t k = 0; k < edit->add_count && !moved; k++)
+            moved = edit->adds[k].file->number == edit->removes[i].number;
+        for (uint32_t k = 0; k < before->level[level].count && !moved; k++) {
+            kvi_version_file *f = before->level[level].files[k];
+
+            if (f->number == edit->removes[i].number)
+                atomic_store(&f->doomed, true);
+        }
+    }
+}
+
+/** Replaces the view by one with the new version. flushed: without the oldest immutable memtable.
+ *  Requires `manifest_lock` and `write_lock`. */
+static void replace_view(kvi_lsm *l, kvi_lsm_view *next, kvi_version *version, bool flushed)
+{
+    kvi_lsm_view *old;
+
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    old = atomic_load(&l->view);
+    KVI_ASSERT(!flushed || old->imm_count > 0);
+    kvi_lsm_view_fill(next, old->mem, old->imm, old->imm_count - (flushed ? 1 : 0), version);
+    atomic_store(&l->view, next);
+    if (flushed) {
+        /* Idle iterators may still hold the memtable. */
+        kvi_memtable_mark_flushed(old->imm[old->imm_count - 1]);
+        l->flushed_log_end = l->imm_log_end[--l->imm_count];
+    }
+    atomic_store(&l->level0_count, version->level[0].count);
+    atomic_store(&l->read_compaction_cost, kvi_lsm_read_compaction_cost(version));
+    kvi_lsm_throttle_update(l);
+    kvi_lsm_view_retire(l->epoch, old);
+}
+
+/** Wakes callers that wait for a flush up to the current flushed_seq or less. */
+static void wake_flushed(kvi_lsm *l)
+{
+    uint64_t flushed = atomic_load(&l->flushed_seq);
+    kvi_list woken;
+
+    kvi_list_init(&woken);
+    kvi_os_mutex_lock(&l->write_lock);
+    for (kvi_list *n = l->flush_waiters.next, *after; n != &l->flush_waiters; n = after) {
+        after = n->next;
+        if (KVI_CONTAINER_OF(n, kvi_lsm_waiter, link)->seq > flushed)
+            continue;
+        kvi_list_remove(n);
+        kvi_list_push_back(&woken, n);
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+    kvi_lsm_waiters_wake(&woken, KV_OK);
+}
+
+/** Writes the current state to a new manifest if the old one has grown too long. Requires
+ *  `manifest_lock`. */
+static void roll_if_long(kvi_lsm *l, kvi_version *version, uint64_t log_floor)
+{
+    kvi_manifest_state state = {.store = l->store,
+                                .flushed_seq = atomic_load(&l->flushed_seq),
+                                .log_floor = log_floor,
+                                .version = version};
+    uint64_t old_no = l->manifest.journal.file_no, no;
+    kvi_file_name name;
+
+    if (!kvi_manifest_needs_roll(&l->manifest, version, l->shape.manifest_bytes,
+                                 atomic_load(&l->disk_space.low)))
+        return;
+    no = kvi_lsm_new_file_no(l, kvi_file_name_manifest);
+    state.next_file = atomic_load(&l->next_file);
+    if (kvi_manifest_roll(&l->manifest, &state, no) < 0) {
+        if (l->manifest.dir_sync_failed)
+            kvi_lsm_dir_sync_failed(l);
+        kvi_os_log(&l->env, KV_LOG_WARN, "manifest-not-renewed", kvi_log_number("manifest", no),
+                   kvi_log_text("error", kvi_error_detail()));
+        return;
+    }
+    kvi_file_name_manifest(name, old_no);
+    kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next open deletes it */
+}
+
+void kvi_lsm_manifest_shorten(kvi_lsm *l)
+{
+    kvi_version *version;
+
+    kvi_os_mutex_lock(&l->manifest_lock);
+    version = kvi_lsm_version_current(l);
+    roll_if_long(l, version, kvi_lsm_segments_floor(l, atomic_load(&l->flushed_seq)));
+    atomic_store(&l->disk_space.manifest, l->manifest.bytes);
+    kvi_os_mutex_unlock(&l->manifest_lock);
+    kvi_version_unref(version);
+}
+
+int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
+{
+    kvi_version *base, *version = NULL;
+    kvi_lsm_view *next = kvi_lsm_view_new(l->mem);
+    int broken = KV_OK, r;
+
+    if (!next)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a new version");
+    kvi_os_mutex_lock(&l->manifest_lock);
+    base = kvi_lsm_version_current(l);
+    edit->log_floor =
+        kvi_lsm_segments_floor(l, kvi_max_u64(edit->flushed_seq, atomic_load(&l->flushed_seq)));
+    edit->next_file = atomic_load(&l->next_file);
+    r = kvi_version_apply(base, edit, &version);
+    if (r == KV_OK && !l->ephemeral) {
+        r = kvi_manifest_append(&l->manifest, edit);
+        broken = l->manifest.broken;
+    }
+    if (r < 0) {
+        kvi_os_mutex_unlock(&l->manifest_lock);
+        if (broken < 0) {
+            spare_files(edit);
+            kvi_lsm_break(l, broken);
+        }
+        kvi_version_unref(base);
+        kvi_version_unref(version);
+        kvi_lsm_view_unref(next);
+        return r;
+    }
+
+    settle_files(edit, base);
+    kvi_lsm_charge_version(l->budget, base, version);
+    if (flushed) /* kv_flush() may return as soon as flushed_seq is stored */
+        kvi_lsm_count(&l->stats.flushes, 1);
+    kvi_os_mutex_lock(&l->write_lock);
+    if (edit->flushed_seq)
+        atomic_store(&l->flushed_seq, edit->flushed_seq);
+    replace_view(l, next, version, flushed);
+    kvi_lsm_segments_retire(l, edit->log_floor);
+    kvi_os_mutex_unlock(&l->write_lock);
+    roll_if_long(l, version, edit->log_floor);
+    atomic_store(&l->disk_space.manifest, l->manifest.bytes);
+    kvi_os_mutex_unlock(&l->manifest_lock);
+    kvi_version_unref(base);
+    kvi_version_unref(version); /* the view holds a reference */
+    wake_flushed(l);
+    kvi_lsm_iters_release_views(l);
+    kvi_lsm_unstall(l);
+    return KV_OK;
+}

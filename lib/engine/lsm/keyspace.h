@@ -1,0 +1,94 @@
+/*
+ * The prefix of physical keys, by which several keyspaces share one engine. All data, of users and
+ * of the store itself, is in some keyspace, so one write can be atomic across all of them.
+ *
+ * 1. A physical key is the keyspace's prefix followed by a key of that keyspace. No prefix begins
+ *    with another, and prefixes have the order of the ids, so each keyspace is one contiguous
+ *    range. No prefix begins with 0xff, so each range has an upper bound.
+ * 2. The prefix of ids 0 to 239 is that byte. The prefix of a higher id is 0xf0 + (n - 1), followed
+ *    by the n bytes of the id, big-endian, the first of them not zero.
+ * 3. Keyspace 0 has the store's own records, and 1 is the default keyspace. In an ordered store,
+ *    named keyspaces follow from 2. In a placed store, 2 has hints, 3 Merkle trees, 4 generations,
+ *    5 the reports of members (tombstones/reports.h), 6 to 15 are reserved for replication, and
+ *    named keyspaces follow from 16. An id is never reused.
+ * 4. Keyspace KVI_KEYSPACE_COPIES has a second copy of each record of keyspace 0 that is needed to
+ *    open the store or a keyspace, and of each generation (replica/generations.h). The two are at
+ *    opposite ends of the key order, so one damaged block never has both, unless the store has only
+ *    one block. Below level 0 the copies have tables of their own, because a table that also had
+ *    them would overlap almost all keys.
+ */
+#ifndef KVI_LSM_KEYSPACE_H
+#define KVI_LSM_KEYSPACE_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include "system/base/slice.h"
+
+#define KVI_KEYSPACE_OWN          0u
+#define KVI_KEYSPACE_DEFAULT      1u
+#define KVI_KEYSPACE_NAMED        2u /* the first named one in an ordered store */
+#define KVI_KEYSPACE_HINTS        2u /* in a placed store */
+#define KVI_KEYSPACE_TREES        3u
+#define KVI_KEYSPACE_GENERATIONS  4u
+#define KVI_KEYSPACE_HOLDERS      5u
+#define KVI_KEYSPACE_PLACED_NAMED 16u
+#define KVI_KEYSPACE_COPIES       UINT32_MAX
+
+/* Key in keyspace 0 that every placed store has, and no other store. */
+#define KVI_KEYSPACE_NODE 'I'
+
+#define KVI_KEYSPACE_BYTE_MAX   239u  /* highest id that is its own prefix */
+#define KVI_KEYSPACE_LONG       0xf0u /* prefixes with n bytes of id begin with this + (n - 1) */
+#define KVI_KEYSPACE_PREFIX_MAX 5u
+
+/** Writes the prefix of id to p, which has KVI_KEYSPACE_PREFIX_MAX bytes. Returns its length. */
+static inline size_t kvi_keyspace_put_prefix(uint8_t *p, uint32_t id)
+{
+    size_t n = 1;
+
+    if (id <= KVI_KEYSPACE_BYTE_MAX) {
+        p[0] = (uint8_t)id;
+        return 1;
+    }
+    while (n < sizeof id && id >> (8 * n) != 0)
+        n++;
+    p[0] = (uint8_t)(KVI_KEYSPACE_LONG + (n - 1));
+    for (size_t i = 0; i < n; i++)
+        p[1 + i] = (uint8_t)(id >> (8 * (n - 1 - i)));
+    return 1 + n;
+}
+
+/** Returns the keyspace of a complete physical key. */
+static inline uint32_t kvi_keyspace_id(kvi_slice key)
+{
+    const uint8_t *p = kvi_slice_bytes(key);
+    size_t n = p[0] < KVI_KEYSPACE_LONG ? 0 : (size_t)(p[0] - KVI_KEYSPACE_LONG) + 1;
+    uint32_t id = n ? 0 : p[0];
+
+    for (size_t i = 1; i <= n; i++)
+        id = id << 8 | p[i];
+    return id;
+}
+
+/** Returns the length of a physical key's prefix, or that of the whole key if it ends within the
+ *  prefix. */
+static inline size_t kvi_keyspace_prefix_len(kvi_slice key)
+{
+    uint8_t first = key.len > 0 ? *kvi_slice_bytes(key) : 0;
+    size_t len = first < KVI_KEYSPACE_LONG ? 1 : 2 + (size_t)(first - KVI_KEYSPACE_LONG);
+
+    return len < key.len ? len : key.len;
+}
+
+/** Returns whether a key belongs to KVI_KEYSPACE_COPIES. No other prefix begins with these
+ *  bytes. */
+static inline bool kvi_keyspace_is_copy(kvi_slice key)
+{
+    const uint8_t *p = kvi_slice_bytes(key);
+
+    return key.len >= KVI_KEYSPACE_PREFIX_MAX && p[0] == KVI_KEYSPACE_LONG + 3 && p[1] == 0xff &&
+           p[2] == 0xff && p[3] == 0xff && p[4] == 0xff;
+}
+
+#endif

@@ -1,0 +1,350 @@
+/*
+ * Segments: the files of the log. A segment has its full size and its disk space before it is used,
+ * so that a sync writes only data, and deletes still work when the disk is full. Flushed segments
+ * are reused under a new number.
+ *
+ * 1. While there are writes, the next segment is ready or being prepared, so that a writer seldom
+ *    waits for it. A writer that does wait may prepare it itself. Only one thread at a time does
+ *    so.
+ * 2. The header and the name of a segment are on disk before a record is written to it. A new file
+ *    gets its name when all of it is on disk. So a truncated log is always damage, never a creation
+ *    that a crash interrupted.
+ * 3. Numbers ascend in the order of use.
+ * 4. A segment becomes spare only when all of its records are in tables and no sync is using it.
+ * 5. A new session continues the newest segment that it finds (journal/journal.h, 5). After a clean
+ *    close, the session's mark is written with its first record, so a session that only reads
+ *    leaves the log unchanged. The mark is written even if that record goes to the next segment. So
+ *    a finished segment without a mark proves that no later one has records.
+ */
+#include <string.h>
+
+#include "engine/lsm/engine.h"
+#include "engine/manifest/file_names.h"
+#include "system/base/check.h"
+
+#define SEGMENT_FIRST ((uint64_t)24 << 10) /* so that opening is fast, and a small store is small */
+
+static bool is_large(const kvi_lsm_segment *s, uint64_t bytes)
+{
+    return kvi_lsm_segment_bytes(s) >= bytes;
+}
+
+static bool is_open(const kvi_lsm_segment *s, uint64_t unused)
+{
+    (void)unused;
+    return s->journal.file != NULL;
+}
+
+/** Returns the first spare segment that passes as_asked, off the list, or NULL. */
+static kvi_lsm_segment *take_spare(kvi_lsm *l, bool (*as_asked)(const kvi_lsm_segment *, uint64_t),
+                                   uint64_t bytes)
+{
+    kvi_lsm_segment *found = NULL;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    KVI_LIST_EACH(n, &l->spare) {
+        kvi_lsm_segment *s = KVI_CONTAINER_OF(n, kvi_lsm_segment, link);
+
+        if (!as_asked(s, bytes))
+            continue;
+        kvi_list_remove(&s->link);
+        l->spare_count--;
+        found = s;
+        break;
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+    return found;
+}
+
+/** Opens the file of segment no: renames a spare one, or creates a new one. Sets name to the file's
+ *  current name, even on failure, and the sizes in s. */
+static int open_file(kvi_lsm *l, uint64_t no, uint64_t bytes, kvi_file_name name,
+                     kvi_lsm_segment *s, kvi_os_file **out)
+{
+    kvi_lsm_segment *spare = take_spare(l, is_large, bytes);
+    kvi_os_file *file;
+    kvi_file_name old;
+    int r;
+
+    kvi_file_name_log(name, no);
+    if (spare) {
+        kvi_file_name_log(old, spare->journal.file_no);
+        s->capacity = kvi_lsm_segment_bytes(spare);
+        s->file_bytes = spare->file_bytes;
+        kvi_lsm_segment_free(l, spare);
+        r = kvi_new_file_rename(l->dir, old, name);
+        if (r < 0)
+            memcpy(name, old, sizeof old);
+        return r < 0 ? r : l->dir->ops->open(l->dir, name, KVI_OS_WRITE, out);
+    }
+    kvi_file_name_new(name, no);
+    r = kvi_lsm_disk_space_check(l, bytes);
+    if (r < 0)
+        return r;
+    r = kvi_new_file_create(l->dir, no, &file);
+    if (r < 0)
+        return r;
+    s->capacity = s->file_bytes = bytes;
+    kvi_lsm_disk_space_add(l, bytes);
+    r = file->ops->reserve ? file->ops->reserve(file, bytes) : KV_OK;
+    if (r < 0) {
+        (void)file->ops->close(file);
+        return r;
+    }
+    *out = file;
+    return KV_OK;
+}
+
+/** Renames a file that is on disk to log number no, unless it has that name. */
+static int give_name(kvi_lsm *l, uint64_t no, kvi_file_name now)
+{
+    kvi_file_name name;
+    int r;
+
+    kvi_file_name_log(name, no);
+    if (strcmp(name, now) == 0)
+        return KV_OK;
+    r = kvi_new_file_name(l->dir, no, name);
+    if (r == KV_OK)
+        memcpy(now, name, sizeof name);
+    return r;
+}
+
+int kvi_lsm_segment_prepare(kvi_lsm *l, uint64_t bytes, kvi_lsm_segment **out)
+{
+    kvi_lsm_segment *s = kvi_mem_zalloc(l->mem, 1, sizeof *s);
+    uint64_t no = kvi_lsm_new_file_no(l, kvi_file_name_log), made;
+    kvi_os_file *file = NULL;
+    kvi_file_name name;
+    int r;
+
+    if (!s)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a log segment");
+    kvi_list_init(&s->link);
+    r = open_file(l, no, kvi_align_up(bytes, KVI_JOURNAL_HEADER_LEN), name, s, &file);
+    if (r < 0)
+        goto fail;
+    r = kvi_journal_begin(&s->journal, file, KVI_JOURNAL_LOG, l->store.id, no);
+    if (r < 0)
+        goto fail;
+    file = NULL;
+    r = kvi_journal_sync(&s->journal);
+    if (r == KV_OK)
+        r = give_name(l, no, name);
+    if (r == KV_OK)
+        r = kvi_lsm_dir_sync(l, no);
+    if (r < 0)
+        goto fail;
+    s->used = s->published = s->synced = KVI_JOURNAL_HEADER_LEN;
+    *out = s;
+    return KV_OK;
+fail:
+    if (file)
+        (void)file->ops->close(file);
+    made = s->file_bytes;
+    kvi_lsm_segment_free(l, s);
+    if (made == 0)
+        return r;
+    kvi_lsm_disk_space_sub(l, made);
+    kvi_os_dir_unlink_quietly(l->dir, name);
+    return r;
+}
+
+void kvi_lsm_segment_free(kvi_lsm *l, kvi_lsm_segment *s)
+{
+    if (!s)
+        return;
+    KVI_ASSERT(s->pins == 0);
+    (void)kvi_journal_close(&s->journal);
+    kvi_mem_free(l->mem, s);
+}
+
+/** Returns the size of the first segment of a log. */
+uint64_t kvi_lsm_segment_first_bytes(const kvi_lsm *l)
+{
+    return kvi_min_u64(SEGMENT_FIRST, l->shape.segment_bytes);
+}
+
+/** Returns whether s, the newest segment, takes a record beyond its capacity because an earlier
+ *  session wrote it. Writes this session's mark before its first record there. Requests the next
+ *  segment when half of the remaining space is used, so that a session with few writes needs
+ *  none. */
+static bool go_on(kvi_lsm *l, kvi_lsm_segment *s, size_t record_len)
+{
+    uint64_t segment_bytes = kvi_lsm_segment_bytes(s);
+    bool first = s->journal.salt != 0;
+
+    if (s->full)
+        return false;
+    if (first) {
+        if (segment_bytes - s->used < KVI_JOURNAL_MARK_LEN ||
+            kvi_journal_resume(&s->journal, &s->used) < 0)
+            return false; /* try the next one */
+        s->capacity = s->published = s->used;
+    }
+    if (segment_bytes - s->used < record_len)
+        return false;
+    s->capacity = first ? s->used + (segment_bytes - s->used) / 2 : segment_bytes;
+    if (s->capacity - s->used < record_len)
+        s->capacity = segment_bytes;
+    if (s->capacity == segment_bytes)
+        kvi_lsm_task_request(&l->segment_task);
+    return true;
+}
+
+kvi_lsm_segment *kvi_lsm_segment_newest(const kvi_lsm *l)
+{
+    if (kvi_list_empty(&l->segments))
+        return NULL;
+    return KVI_CONTAINER_OF(l->segments.prev, kvi_lsm_segment, link);
+}
+
+bool kvi_lsm_segment_has_space(kvi_lsm *l, size_t record_len)
+{
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    if (!kvi_list_empty(&l->segments)) {
+        kvi_lsm_segment *s = KVI_CONTAINER_OF(l->segments.prev, kvi_lsm_segment, link);
+
+        if ((!s->full && s->capacity - s->used >= record_len) || go_on(l, s, record_len))
+            return true;
+    }
+    if (l->ready && l->ready->capacity - l->ready->used >= record_len) {
+        kvi_list_push_back(&l->segments, &l->ready->link);
+        l->ready = NULL;
+        kvi_lsm_task_request(&l->segment_task);
+        return true;
+    }
+    l->ready_min_bytes = kvi_max_u64(l->ready_min_bytes, record_len + KVI_JOURNAL_HEADER_LEN);
+    return false;
+}
+
+int kvi_lsm_segments_begin(kvi_lsm *l)
+{
+    uint64_t first = kvi_lsm_segment_first_bytes(l);
+    kvi_lsm_segment *s = kvi_lsm_segment_newest(l);
+    int r = KV_OK;
+
+    KVI_ASSERT(l->log);
+    if (!s) {
+        r = kvi_lsm_segment_prepare(l, first, &s);
+        if (r == KV_OK)
+            kvi_list_push_back(&l->segments, &s->link);
+    }
+    if (r == KV_ENOSPC) /* reads work; the first write tries again */
+        return KV_OK;
+    if (r < 0)
+        return r;
+    if (!s->journal.salt || kvi_lsm_segment_bytes(s) - s->used < first / 4) /* needed soon */
+        kvi_lsm_task_request(&l->segment_task);
+    return KV_OK;
+}
+
+/** Returns the number of the newest segment with data that is in no table. The last segment may be
+ *  empty, if the write that needed it was refused. */
+static uint64_t newest_needed(const kvi_lsm *l)
+{
+    uint64_t flushed = atomic_load(&l->flushed_seq), number = 0;
+
+    KVI_LIST_EACH(n, &l->segments) {
+        const kvi_lsm_segment *s = KVI_CONTAINER_OF(n, kvi_lsm_segment, link);
+
+        if (s->last_seq > flushed)
+            number = s->journal.file_no;
+    }
+    return number;
+}
+
+uint64_t kvi_lsm_segments_finish(kvi_lsm *l)
+{
+    kvi_lsm_segment *s = l->log ? kvi_lsm_segment_newest(l) : NULL;
+
+    if (!s) /* without a log, the remains of an old log were left as they are */
+        return 0;
+    /* If this fails, the next open syncs the segment, or reads more of it. */
+    if (s->synced == s->used && kvi_journal_finish(&s->journal, s->used) == KV_OK &&
+        l->flushed_log_end.file_no == s->journal.file_no)
+        (void)!kvi_journal_shortcut(&s->journal, &l->flushed_log_end);
+    return newest_needed(l);
+}
+
+uint64_t kvi_lsm_segments_floor(kvi_lsm *l, uint64_t seq)
+{
+    uint64_t floor = 0;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    KVI_LIST_EACH(n, &l->segments) {
+        const kvi_lsm_segment *s = KVI_CONTAINER_OF(n, kvi_lsm_segment, link);
+
+        if (s->last_seq > seq || (l->log && n->next == &l->segments)) {
+            floor = s->journal.file_no;
+            break;
+        }
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+    if (floor)
+        return floor;
+    return l->log ? l->first_file : atomic_load(&l->next_file);
+}
+
+void kvi_lsm_segments_retire(kvi_lsm *l, uint64_t floor)
+{
+    uint64_t flushed = atomic_load(&l->flushed_seq);
+
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    while (!kvi_list_empty(&l->segments)) {
+        kvi_lsm_segment *s = KVI_LIST_FIRST(&l->segments, kvi_lsm_segment, link);
+
+        if (s->last_seq > flushed || s->pins > 0 || s->journal.file_no >= floor)
+            return;
+        kvi_list_remove(&s->link);
+        kvi_list_push_back(&l->spare, &s->link);
+        l->spare_count++;
+        kvi_lsm_task_request(&l->segment_task); /* to close it */
+    }
+}
+
+/** Closes spare segments: they hold no file descriptors. */
+void kvi_lsm_segments_close_spare(kvi_lsm *l)
+{
+    kvi_lsm_segment *s;
+
+    while ((s = take_spare(l, is_open, 0)) != NULL) {
+        uint64_t no = s->journal.file_no;
+
+        (void)kvi_journal_close(&s->journal); /* its contents are not needed */
+        s->journal.file_no = no;
+        kvi_os_mutex_lock(&l->write_lock);
+        kvi_list_push_back(&l->spare, &s->link);
+        l->spare_count++;
+        kvi_os_mutex_unlock(&l->write_lock);
+    }
+}
+
+/** Deletes a segment that is on no list. */
+static void discard(kvi_lsm *l, kvi_lsm_segment *s)
+{
+    kvi_file_name name;
+
+    kvi_file_name_log(name, s->journal.file_no);
+    kvi_lsm_disk_space_sub(l, s->file_bytes);
+    kvi_lsm_segment_free(l, s);
+    kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next open deletes it */
+}
+
+bool kvi_lsm_segments_trim(kvi_lsm *l, uint32_t keep)
+{
+    for (bool any = false;; any = true) {
+        kvi_lsm_segment *s = NULL;
+
+        kvi_os_mutex_lock(&l->write_lock);
+        if (l->spare_count > keep) {
+            s = KVI_LIST_FIRST(&l->spare, kvi_lsm_segment, link);
+            kvi_list_remove(&s->link);
+            l->spare_count--;
+        }
+        kvi_os_mutex_unlock(&l->write_lock);
+        if (!s)
+            return any;
+        discard(l, s);
+    }
+}

@@ -1,0 +1,275 @@
+/*
+ * Syncs the log: one sync serves all callers that wait for one. A caller that finds no leader
+ * becomes the leader, and syncs everything that is published by then. Callers that arrive meanwhile
+ * wait. The first of them that this sync did not serve leads the next one. A synced write takes
+ * another path: the leader of the log syncs its group with the write itself (group_commit.c), so
+ * that kvi_lsm_sync() finds nothing left to do.
+ *
+ * 1. Segments are synced oldest first, so that the data on disk is a prefix of the log, whatever
+ *    fails.
+ * 2. No sync runs under `write_lock`.
+ * 3. A failed sync is final. It is unknown which part of the file is on disk, and a retry could
+ *    succeed falsely, because the kernel may have marked the pages clean. `log_sync_lock` is held
+ *    until the engine is broken.
+ * 4. A watermark adds a disk page to the next sync. So one is written only after every
+ *    WATERMARK_BYTES, and with each sync near the end of a segment.
+ * 5. A synced append makes only its own bytes durable (os/fs.h). So the leader uses it only if
+ *    everything before the group is on disk, the watermark included. Otherwise it syncs the whole
+ *    file.
+ */
+#include "engine/lsm/engine.h"
+#include "system/base/check.h"
+
+#define WATERMARK_BYTES 16384u
+
+/** Records that the segment is synced up to upto. Requires `log_sync_lock`. */
+static int note_synced(kvi_lsm *l, kvi_lsm_segment *s, uint64_t upto)
+{
+    kvi_journal *j = &s->journal;
+    uint64_t left = s->file_bytes - upto;
+    int r = KV_OK;
+
+    s->watermark_unsynced =
+        upto > j->watermark && (upto - j->watermark >= WATERMARK_BYTES || left < WATERMARK_BYTES);
+    if (s->watermark_unsynced)
+        r = kvi_journal_watermark(j, upto);
+    if (r < 0)
+        return r;
+    kvi_os_mutex_lock(&l->write_lock);
+    s->synced = kvi_max_u64(s->synced, upto);
+    kvi_os_mutex_unlock(&l->write_lock);
+    return KV_OK;
+}
+
+/** Returns the oldest segment with unsynced data, pinned, or NULL if everything up to *target is on
+ *  disk. *last: syncing this segment is enough. writer: the leader of the log, which has logged
+ *  everything before that write, and syncs the older segments. */
+static kvi_lsm_segment *next_unsynced(kvi_lsm *l, const kvi_lsm_write *writer, uint64_t *upto,
+                                      uint64_t *target, bool *last)
+{
+    kvi_lsm_segment *found = NULL;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    *target = writer ? writer->last_seq - writer->count : atomic_load(&l->published);
+    KVI_LIST_EACH(n, &l->segments) {
+        kvi_lsm_segment *s = KVI_CONTAINER_OF(n, kvi_lsm_segment, link);
+
+        if (writer && s == writer->segment)
+            break;
+        *upto = writer ? s->used : s->published;
+        if (s->synced < *upto) {
+            s->pins++;
+            *last = n->next == &l->segments;
+            found = s;
+            break;
+        }
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+    return found;
+}
+
+static int sync_segment(kvi_lsm *l, kvi_lsm_segment *s, uint64_t upto)
+{
+    uint64_t begin = kvi_os_mono_ns(l->env.clock);
+    int r = kvi_journal_sync(&s->journal);
+
+    kvi_lsm_count(&l->stats.log_syncs, 1);
+    if (r == KV_OK)
+        r = note_synced(l, s, upto);
+    if (r == KV_OK)
+        kvi_histogram_add(&l->stats.syncs, kvi_os_mono_ns(l->env.clock) - begin);
+    return r;
+}
+
+/** Syncs segments until everything is on disk that was published at some moment during this call
+ *  or, with writer, that was logged before it in other segments. Requires `log_sync_lock`. */
+static int sync_segments(kvi_lsm *l, const kvi_lsm_write *writer, uint64_t *target)
+{
+    uint64_t upto;
+    kvi_lsm_segment *s;
+    bool last = false;
+    int r = KV_OK;
+
+    while (r == KV_OK && !last && (s = next_unsynced(l, writer, &upto, target, &last)) != NULL) {
+        r = sync_segment(l, s, upto);
+        kvi_os_mutex_lock(&l->write_lock);
+        KVI_ASSERT(s->pins == 1);
+        s->pins--;
+        kvi_os_mutex_unlock(&l->write_lock);
+    }
+    return r;
+}
+
+/** Releases `log_sync_lock` after a sync failed with err, so that no other sync follows. Breaking
+ *  the engine wakes waiters, which must happen without the lock. */
+static void break_unlocked(kvi_lsm *l, int err)
+{
+    kvi_lsm_note_broken(l, err);
+    kvi_os_mutex_unlock(&l->log_sync_lock);
+    kvi_lsm_break(l, err);
+}
+
+/** Records that everything up to seq is on disk. Requires `log_sync_lock`. */
+static void raise_synced(kvi_lsm *l, uint64_t seq)
+{
+    uint64_t before = atomic_load(&l->synced_seq);
+
+    if (seq <= before)
+        return;
+    kvi_lsm_count(&l->stats.log_synced_writes, seq - before);
+    atomic_store(&l->synced_seq, seq);
+}
+
+/** Syncs until everything is on disk that was published at some moment during this call, seq
+ *  included. */
+static int sync_published(kvi_lsm *l, uint64_t seq)
+{
+    uint64_t target = 0;
+    int r;
+
+    kvi_os_mutex_lock(&l->log_sync_lock);
+    r = kvi_lsm_check_broken(l);
+    if (r == KV_OK) {
+        r = sync_segments(l, NULL, &target);
+        if (r < 0) {
+            break_unlocked(l, r);
+            return r;
+        }
+        KVI_ASSERT(target >= seq);
+        raise_synced(l, target);
+    }
+    kvi_os_mutex_unlock(&l->log_sync_lock);
+    return r;
+}
+
+/** Returns whether everything that recovery reads before the record of first is on disk: all
+ *  earlier records, and all earlier bytes of its segment, which may end with a session mark.
+ *  Requires `log_sync_lock`. */
+static bool follows_synced(const kvi_lsm *l, const kvi_lsm_write *first)
+{
+    if (first->segment->synced != first->record_at)
+        return false;
+    return atomic_load(&l->synced_seq) == first->last_seq - first->count;
+}
+
+/** Writes and syncs a group, with one system call if everything earlier is on disk. Requires
+ *  `log_sync_lock`. */
+static int write_synced(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *bytes, size_t len,
+                        size_t *done)
+{
+    kvi_lsm_segment *s = first->segment;
+    bool alone = follows_synced(l, first) && !s->watermark_unsynced;
+    uint64_t begin = kvi_os_mono_ns(l->env.clock), unused;
+    int r = kvi_journal_append(&s->journal, first->record_at, bytes, len, alone, done);
+
+    if (r == KV_ENOSPC)
+        return r;
+    if (r == KV_OK && !alone) {
+        r = sync_segments(l, first, &unused);
+        if (r == KV_OK)
+            r = kvi_journal_sync(&s->journal);
+    }
+    kvi_lsm_count(&l->stats.log_syncs, 1);
+    if (r == KV_OK)
+        r = note_synced(l, s, first->record_at + len);
+    if (r < 0)
+        return KV_EIO; /* KV_ENOSPC would say that nothing was written */
+    kvi_histogram_add(&l->stats.syncs, kvi_os_mono_ns(l->env.clock) - begin);
+    return KV_OK;
+}
+
+int kvi_lsm_sync_records(kvi_lsm *l, const kvi_lsm_write *first, uint64_t last_seq,
+                         const uint8_t *bytes, size_t len, size_t *done)
+{
+    int r;
+
+    kvi_os_mutex_lock(&l->log_sync_lock);
+    r = kvi_lsm_check_broken(l);
+    if (r == KV_OK) {
+        r = write_synced(l, first, bytes, len, done);
+        if (r < 0 && r != KV_ENOSPC) {
+            break_unlocked(l, r);
+            return r;
+        }
+    }
+    if (r == KV_OK)
+        raise_synced(l, last_seq);
+    kvi_os_mutex_unlock(&l->log_sync_lock);
+    return r;
+}
+
+int kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w)
+{
+    int r;
+
+    kvi_os_mutex_lock(&l->log_sync_lock);
+    r = kvi_journal_invalidate(w->segment->journal.file, w->record_at);
+    if (r < 0)
+        break_unlocked(l, KV_EIO);
+    else
+        kvi_os_mutex_unlock(&l->log_sync_lock);
+    return r;
+}
+
+/** Ends this thread's lead: wakes the callers that its sync served, and makes the first of the
+ *  others lead. */
+static void hand_over(kvi_lsm *l, int result)
+{
+    uint64_t synced = atomic_load(&l->synced_seq);
+    kvi_list served;
+    kvi_lsm_waiter *next = NULL;
+
+    kvi_list_init(&served);
+    kvi_os_mutex_lock(&l->sync_lock);
+    KVI_ASSERT(l->sync_leading);
+    l->sync_leading = false;
+    for (kvi_list *n = l->sync_waiters.next, *after; n != &l->sync_waiters; n = after) {
+        kvi_lsm_waiter *w = KVI_CONTAINER_OF(n, kvi_lsm_waiter, link);
+
+        after = n->next;
+        if (result < 0 || w->seq <= synced) {
+            kvi_list_remove(n);
+            kvi_list_push_back(&served, n);
+        }
+    }
+    if (!kvi_list_empty(&l->sync_waiters)) {
+        next = KVI_LIST_FIRST(&l->sync_waiters, kvi_lsm_waiter, link);
+        kvi_list_remove(&next->link);
+    }
+    kvi_os_mutex_unlock(&l->sync_lock);
+    if (next)
+        next->wake(next, KVI_LEAD);
+    kvi_lsm_waiters_wake(&served, result);
+}
+
+int kvi_lsm_sync(kvi_lsm *l, uint64_t seq, kvi_lsm_waiter *waiter)
+{
+    int r;
+
+    KVI_ASSERT(seq <= atomic_load(&l->published));
+    if (!l->log)
+        return kvi_error_set(
+            KV_ENOTSUP, "the store was opened without a log (KV_MEMORY): call kv_flush() instead");
+    if (atomic_load(&l->synced_seq) >= seq)
+        return KV_OK;
+    kvi_os_mutex_lock(&l->sync_lock);
+    if (atomic_load(&l->synced_seq) >= seq) {
+        kvi_os_mutex_unlock(&l->sync_lock);
+        return KV_OK;
+    }
+    r = kvi_lsm_check_broken(l);
+    if (r == KV_OK && l->sync_leading) {
+        waiter->seq = seq;
+        kvi_list_push_back(&l->sync_waiters, &waiter->link);
+        r = KVI_PENDING;
+    }
+    if (r == KV_OK)
+        l->sync_leading = true;
+    kvi_os_mutex_unlock(&l->sync_lock);
+    if (r != KV_OK)
+        return r;
+
+    r = sync_published(l, seq);
+    hand_over(l, r);
+    return r;
+}

@@ -1,0 +1,430 @@
+/*
+ * The storage engine: an LSM tree in one directory. It has a write-ahead log, a memtable, tables in
+ * levels, and background flushes and compactions, all within one memory budget. Callers: api (a
+ * store without a cluster) and node (storage as an effect).
+ *
+ * 1. Thread-safe: any thread may call any function, unless the function's comment says otherwise.
+ * 2. Sequence numbers order all writes. A reader sees every write up to one sequence number and no
+ *    later one. Writes become readable strictly in that order.
+ * 3. Readers never wait for writers. No function waits for another thread, except
+ *    kvi_lsm_write_spin() and kvi_lsm_close(). An operation that cannot proceed returns
+ *    KVI_PENDING and later wakes the caller's waiter; how to wait is up to the caller. Functions do
+ *    block on disk reads, and the leader of a sync blocks in it.
+ * 4. An acknowledged write (KV_OK, returned or passed to the waiter) is readable. It is durable
+ *    once kvi_lsm_sync() has succeeded for its sequence number.
+ * 5. If a write or sync of the log or the manifest fails, the engine is broken: reads go on, but
+ *    every further write and sync fails until the store is opened again. Writes in flight are not
+ *    acknowledged. A lack of disk space that is found before a record is complete fails only that
+ *    write.
+ *
+ * Keys here are physical keys: the user's key behind the caller's prefix, 1 to KVI_LSM_KEY_MAX
+ * bytes.
+ */
+#ifndef KVI_LSM_LSM_H
+#define KVI_LSM_LSM_H
+
+#include "engine/manifest/manifest_format.h"
+#include "engine/sstable/tag.h"
+#include "system/base/budget.h"
+#include "system/base/buf.h"
+#include "system/base/list.h"
+#include "system/os/env.h"
+
+#define KVI_LSM_COPY_MAX   4096u /* longer values are pinned instead of copied */
+#define KVI_LSM_SEQ_LATEST UINT64_MAX
+
+typedef struct kvi_lsm kvi_lsm;
+typedef struct kvi_lsm_iter kvi_lsm_iter;
+
+/* --- opening ------------------------------------------------------------------------------ */
+
+/** Sizes. 0 selects a default that is derived from the memory budget. Tests use tiny sizes. */
+typedef struct kvi_lsm_sizes {
+    size_t memtable_bytes; /* default: 1/8 of the budget, 1/32 for a store in memory */
+    size_t write_bytes;    /* limit of one write's keys and values; default: 1/8 of the budget */
+    size_t segment_bytes;  /* size to which log segments grow */
+    size_t idle_log_bytes; /* size of the log while all writes are in tables (log_shrink.c) */
+    /* Of a mapped log (log_map.c): the bytes that are populated at once, and the number of unsynced
+     * operations from which on it is used. */
+    uint32_t map_step_bytes, map_after;
+    bool map_in_place; /* gets search mapped blocks in place, as if the cache were full */
+    uint32_t block_bytes;
+    uint64_t table_bytes;   /* size at which a compaction starts another table, in a small store */
+    uint32_t level_tables;  /* tables grow so that a level has about this many (table_size.h) */
+    uint64_t table_entries; /* a table that has grown ends at this many */
+    uint64_t description_bytes; /* tables grow so that their descriptions take at most this */
+    uint64_t level1_bytes;
+    uint32_t level_ratio;
+    uint64_t reserve_bytes;  /* usual limit of the reserve (disk_space.h); default: two budgets */
+    uint32_t level0_compact; /* number of tables in level 0 that triggers a compaction */
+    uint32_t level0_stall;   /* number of tables in level 0 that stalls writers */
+    uint64_t manifest_bytes; /* size at which the manifest is rewritten if most of it is edits */
+    /* Replaced entries in levels 0 and 1, per 100 live ones, that trigger a compaction. */
+    uint32_t overwrite_percent;
+    size_t whole_bytes; /* memory of the tables that are open whole (tables.h) */
+    /* Numbers of range tombstones; engine.h has their meaning and their defaults. */
+    uint32_t ranges_memtable, ranges_urgent, ranges_stall;
+} kvi_lsm_sizes;
+
+typedef struct kvi_lsm_options {
+    const kvi_os_env *env; /* borrowed, outlives the engine */
+    kvi_budget *budget;    /* borrowed, outlives the engine */
+    const char *path;
+    bool may_create, must_create;
+    bool log;       /* false: KV_MEMORY, writes become durable with the next flush or close */
+    bool ephemeral; /* nothing is kept: the files go away at close */
+    /* Changes nothing in the directory, which other processes may read too. Excludes may_create and
+     * log. Writes stay in memory, which has little space for them: they are for the records of the
+     * layer above, not for data. */
+    bool read_only;
+    bool salvage;    /* open what is left if files are missing or damaged: lsm/salvage.h */
+    bool map_files;  /* KV_MAP_FILES */
+    uint8_t layout;  /* the layout that the store must have, or KV_LAYOUT_DEFAULT */
+    int compression; /* zstd level, KV_COMPRESS_FAST or KV_COMPRESS_NONE */
+    uint64_t disk;   /* limit of the files' size in bytes; 0: none (lsm/disk_space.h) */
+    /* Limit of flushes and compactions in bytes per second; 0: none (lsm/rate_limit.h). */
+    uint64_t write_rate;
+    uint64_t log_limit; /* of the writes that are in no table, in bytes; 0: none */
+    /* Tables to keep open beyond those in use; 0: KVI_LSM_TABLES_OPEN. */
+    uint32_t tables_open;
+    kvi_lsm_sizes shape;
+} kvi_lsm_options;
+
+/** Opens the store and recovers its state. Returns the errors that kv_open() documents. Sets
+ *  *created if the store is new. */
+int kvi_lsm_open(const kvi_lsm_options *o, kvi_lsm **out, bool *created) KVI_NODISCARD;
+
+/** Stops background work, syncs the log (or flushes, if there is none) and frees the engine, even
+ *  on failure. Requires that no other call is running and that no iterator, snapshot or pin exists.
+ *  Returns the result of the last sync or flush. */
+int kvi_lsm_close(kvi_lsm *l);
+
+/** Returns 16 random bytes that were chosen when the store was created. */
+const uint8_t *kvi_lsm_store_id(const kvi_lsm *l);
+uint8_t kvi_lsm_layout(const kvi_lsm *l);
+/** Returns a secret of the store, the seed for the MACs of causal contexts. */
+uint64_t kvi_lsm_context_seed(const kvi_lsm *l);
+/** Returns 0, or a random number if kvi_lsm_checkpoint() made this directory as a copy of a placed
+ *  store. Each such copy has a different number. */
+uint64_t kvi_lsm_copy(const kvi_lsm *l);
+/** Tells this directory from copies of it, however they were made: *mark is the birth time of a
+ *  file that is never written. Creates that file if it is missing. The mark survives restarts,
+ *  renames, and moving the volume to another machine. known: the mark that was saved last; any
+ *  other mark is durable when this returns. Sets *mark to 0 if the file system does not record
+ *  birth times or the disk is full. May wait for the disk. Returns KV_OK, KV_EIO, KV_EMFILE or
+ *  KV_ENOMEM. */
+int kvi_lsm_birth_mark(kvi_lsm *l, uint64_t known, uint64_t *mark) KVI_NODISCARD;
+
+/* --- waiting ------------------------------------------------------------------------------ */
+
+/** Receives the result of a call that returned KVI_PENDING. wake is called once, possibly before
+ *  that call returns, on any thread, with no lock of the engine held. It must be short and may call
+ *  the engine. The waiter is in the caller's memory; the engine does not touch it after wake. */
+typedef struct kvi_lsm_waiter {
+    kvi_list link; /* private */
+    void (*wake)(struct kvi_lsm_waiter *self, int result);
+    uint64_t seq; /* private */
+} kvi_lsm_waiter;
+
+/** Withdraws the waiter of a stalled write or flush. Returns false if it is not stalled: then it
+ *  was woken or will be. */
+bool kvi_lsm_withdraw(kvi_lsm *l, kvi_lsm_waiter *waiter);
+
+/** Sets this thread's error detail to that of the last background failure, and returns err. For
+ *  callers that were woken with an error. */
+int kvi_lsm_restore_failure_detail(kvi_lsm *l, int err);
+
+/* --- writing ------------------------------------------------------------------------------ */
+
+typedef struct kvi_lsm_op {
+    enum kvi_kind kind;
+    kvi_slice key;
+    /* Does not include the expiry. Empty for deletes. For KVI_KIND_DELETE_RANGE: the exclusive end
+     * of the range that starts at key; greater than key. */
+    kvi_slice value;
+    int64_t expires_ms; /* for KVI_KIND_PUT_EXPIRING */
+} kvi_lsm_op;
+
+/** Detects conflicts of a conditional write: valid as long as no other write touched the key, or
+ *  another key in its slot. The guard of a transaction is its read set instead (read_set.h). */
+typedef struct kvi_lsm_guard {
+    uint32_t slot;
+    union {
+        uint64_t seen;
+        struct kvi_lsm_read_set *reads;
+    };
+} kvi_lsm_guard;
+
+/** Operations that take effect atomically. The caller owns everything in it and does not change it
+ *  until the write is decided. */
+typedef struct kvi_lsm_write {
+    const kvi_lsm_op *ops;
+    uint32_t count; /* at least 1 */
+    bool guarded;
+    kvi_lsm_guard guard;
+    /* Accepted even while disk space is low: for writes that free space in the end, and for the
+     * store's own records. A write that deletes more than it puts is always accepted. */
+    bool needed;
+    /* May exceed kvi_lsm_write_max(), because it merges what several nodes accepted. Each client's
+     * write was within the limit. */
+    bool merged;
+    /* The writer can sleep for throttle_ns after the write; otherwise it is only ever stalled. */
+    bool patient;
+    /* On disk before it is readable. The caller still calls kvi_lsm_sync(), which then has nothing
+     * left to do. */
+    bool synced;
+    uint64_t last_seq; /* out: sequence of the last op; the first has last_seq - count + 1 */
+    /* Out, with KV_OK: how long a patient writer must sleep before it goes on, because background
+     * work is falling behind (lsm/throttle.h). */
+    uint64_t throttle_ns;
+    kvi_lsm_waiter *waiter;
+    /* private, until the write is decided */
+    kvi_list order;
+    struct kvi_lsm_segment *segment; /* contains its record, from record_at to record_end */
+    uint64_t record_at, record_end;
+    size_t payload; /* bytes of its record, without header and padding */
+    struct kvi_memtable *memtable;
+    /* If ranged: the set of range tombstones that it replaced (range_write.c). */
+    struct kvi_range_tombstones *ranges_replaced;
+    bool ranged;   /* it deletes ranges, and can still be undone */
+    uint8_t state; /* enum kvi_lsm_write_state */
+    /* KVI_PENDING was returned because the write is queued: it has its sequence, and other threads
+     * complete it. False: it is stalled and has written nothing. */
+    bool waiting;
+    bool frees;   /* it frees disk space in the end */
+    bool retried; /* it was retried after the log had no disk space for it */
+    bool starved; /* it has waited for memory */
+    bool crowded; /* it has waited for disk space */
+    bool rested;  /* background work was idle during that wait */
+    /* kvi_lsm_disk_space.measurements when that wait began, or was last reconsidered. */
+    uint32_t measurements;
+    bool waits_for_segment;  /* it waits for the next log segment */
+    uint8_t stalled;         /* reasons of its stalls: a bit for each kvi_lsm_stall */
+    uint32_t memory_wait_ms; /* when it began to wait for memory; 0: it did not */
+} kvi_lsm_write;
+
+/** Returns the limit for all keys and values of one write, in bytes. */
+size_t kvi_lsm_write_max(const kvi_lsm *l);
+
+/**
+ * Logs and inserts the write. Returns:
+ * - KV_OK: it is readable.
+ * - KVI_PENDING: the waiter receives the result. That is KV_OK (readable now), KVI_AGAIN (a stall
+ *   is over and nothing was written: call again), KVI_LEAD (call again at once with the write
+ *   unchanged: other writers wait for this thread to write the log), or an error.
+ * - KVI_STALE: the guard no longer holds, and nothing was written.
+ * - KV_ETOOBIG, KV_ENOMEM, KV_ENOSPC: nothing was written. KV_ENOSPC passes once there is space.
+ */
+int kvi_lsm_write_ops(kvi_lsm *l, kvi_lsm_write *w) KVI_NODISCARD;
+
+/** Spins for some microseconds while another thread finishes its write to the log. For a thread
+ *  that is about to call kvi_lsm_write_ops(), and would sleep if that returned KVI_PENDING. */
+void kvi_lsm_write_spin(kvi_lsm *l, const kvi_lsm_write *w);
+
+/** Prepares the next log segment if w waits for one and no thread is preparing it. For a thread
+ *  that has nothing else to do until w, for which kvi_lsm_write_ops() returned KVI_PENDING, is
+ *  decided: the executor's threads may be busy with long flushes and compactions. Blocks on the
+ *  disk. The waiter is woken as usual. */
+void kvi_lsm_write_prepare_segment(kvi_lsm *l, const kvi_lsm_write *w);
+
+/** Begins a conditional write: take the guard, read the key, then write with the guard. Returns
+ *  KVI_AGAIN if a write to the key is in flight: yield and call again. */
+int kvi_lsm_guard_take(kvi_lsm *l, kvi_slice key, kvi_lsm_guard *out) KVI_NODISCARD;
+
+/** Makes every write up to seq durable. seq must be published. Returns KV_OK when it is done. One
+ *  caller at a time is the leader and blocks in a sync that covers everything published by then.
+ *  The others get KVI_PENDING, and their waiter gets KV_OK, an error, or KVI_LEAD: call again, to
+ *  lead the next sync. */
+int kvi_lsm_sync(kvi_lsm *l, uint64_t seq, kvi_lsm_waiter *waiter) KVI_NODISCARD;
+
+/** Returns whether the engine is broken (5): a write requested now would leave nothing in the
+ *  log. */
+bool kvi_lsm_is_broken(kvi_lsm *l);
+/** Returns KV_OK, or KV_EIO with the reason if the engine is broken. */
+int kvi_lsm_check_broken(kvi_lsm *l) KVI_NODISCARD;
+
+/** Returns the newest readable sequence number. */
+uint64_t kvi_lsm_last_seq(const kvi_lsm *l);
+
+/** Flushes everything that was published before the call. Returns KV_OK if all of it is in tables
+ *  already. With KVI_PENDING, the waiter is woken with KV_OK when it is, with an error, or with
+ *  KVI_AGAIN: call again. */
+int kvi_lsm_flush(kvi_lsm *l, kvi_lsm_waiter *waiter) KVI_NODISCARD;
+
+/** Tells the engine that puts have replaced entries by `freed` fewer bytes. If that is at least 1 /
+ *  part of the store, it frees their disk space in the background, and sets *bytes to the size of
+ *  the store. KVI_AGAIN: it cannot begin now. Never waits. */
+int kvi_lsm_reclaim(kvi_lsm *l, uint64_t freed, unsigned part, uint64_t *bytes) KVI_NODISCARD;
+
+/* --- reading ------------------------------------------------------------------------------ */
+
+/** A value returned by a read. It is copied into the caller's buffer or pinned in a block of memory
+ *  that holds little else, never in a memtable. */
+typedef struct kvi_lsm_value {
+    kvi_slice data;
+    int64_t expires_ms; /* 0: never */
+    uint64_t seq; /* sequence of the write, or of the delete that hides the key; 0: there is none */
+    void (*unpin)(void *pin); /* NULL: nothing to release */
+    void *pin;
+} kvi_lsm_value;
+
+typedef struct kvi_lsm_get {
+    kvi_slice key;
+    uint64_t seq;     /* KVI_LSM_SEQ_LATEST, or that of a snapshot */
+    int64_t now_ms;   /* entries that have expired by then are not found */
+    bool memory_only; /* return KVI_AGAIN instead of reading the disk */
+} kvi_lsm_get;
+
+/** Reads one key. Returns KV_OK with *out, which kvi_lsm_value_release() releases, or KV_ENOTFOUND
+ *  with out->seq set. Values of up to KVI_LSM_COPY_MAX bytes replace the contents of copy. */
+int kvi_lsm_get_value(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value *out)
+    KVI_NODISCARD;
+void kvi_lsm_value_release(kvi_lsm_value *v);
+
+/** Reads one key like kvi_lsm_get_value(), but a value of any length replaces the contents of
+ *  out. */
+int kvi_lsm_get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out) KVI_NODISCARD;
+
+/** One of several keys that are read together. */
+typedef struct kvi_lsm_read {
+    kvi_slice key;
+    kvi_buf *copy; /* as in kvi_lsm_get_value(); reads whose value is not needed may share one */
+    int err;       /* out: the result that kvi_lsm_get_value() would return */
+    kvi_lsm_value value; /* out: the value that it would set */
+} kvi_lsm_read;
+
+/** Reads count keys at one sequence; KVI_LSM_SEQ_LATEST: at one moment during the call. Reads of
+ *  several blocks from the disk overlap. Sets this thread's error detail to that of the first key
+ *  that failed. */
+void kvi_lsm_get_many(kvi_lsm *l, uint64_t seq, int64_t now_ms, kvi_lsm_read *reads, size_t count);
+
+/** Starts reclaiming the disk space of expired entries in the background if more tables have
+ *  expired by now_ms than at the last check. For reads that find an expired entry. Any thread. */
+void kvi_lsm_expiry_check(kvi_lsm *l, int64_t now_ms);
+
+/** A snapshot keeps the entries that are visible at seq from being compacted away. The caller owns
+ *  the struct; kvi_lsm_snapshot_drop() takes it off the engine's list. */
+typedef struct kvi_lsm_snapshot {
+    kvi_list link;
+    uint64_t seq;
+} kvi_lsm_snapshot;
+void kvi_lsm_snapshot_take(kvi_lsm *l, kvi_lsm_snapshot *out);
+void kvi_lsm_snapshot_drop(kvi_lsm *l, kvi_lsm_snapshot *s);
+/** Like kvi_lsm_snapshot_drop(), for snapshots that are taken all the time: wakes the compaction
+ *  task only if a range was deleted after the snapshot. */
+void kvi_lsm_snapshot_drop_brief(kvi_lsm *l, kvi_lsm_snapshot *s);
+
+/** Bounds of an iteration: from <= key < to. An empty slice is no bound. Copied. */
+typedef struct kvi_lsm_bounds {
+    kvi_slice from, to;
+} kvi_lsm_bounds;
+
+typedef struct kvi_lsm_entry {
+    kvi_slice key, value; /* borrowed until the iterator's next move */
+    int64_t expires_ms;
+    uint64_t seq;
+} kvi_lsm_entry;
+
+/** Opens an iterator over the entries that are readable at seq: KVI_LSM_SEQ_LATEST, or that of a
+ *  snapshot, which must outlive the iterator. Skips deleted entries, and entries that have expired
+ *  by the env's wall clock. One thread at a time. next, prev and seek work like kv_iter_next(),
+ *  kv_iter_prev() and kv_iter_seek(). */
+int kvi_lsm_iter_open(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, kvi_lsm_iter **out)
+    KVI_NODISCARD;
+/** Opens an iterator for entries that are not going to be read again soon. Its blocks displace none
+ *  in the cache, and its reads do not count towards a read-triggered compaction. */
+int kvi_lsm_iter_open_one_pass(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq,
+                               kvi_lsm_iter **out) KVI_NODISCARD;
+/** Opens an iterator that silently skips entries that damage made unreadable. So the version of a
+ *  key that it returns may be older than a lost one: kvi_lsm_get_value() reports that. */
+int kvi_lsm_iter_open_around(kvi_lsm *l, const kvi_lsm_bounds *b, kvi_lsm_iter **out) KVI_NODISCARD;
+/** Moves the iterator to the current state at seq. b NULL: keeps the bounds. On failure the
+ *  iterator is unchanged. */
+int kvi_lsm_iter_renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq) KVI_NODISCARD;
+/** Makes the iterator judge expiry by now_ms instead of the clock. It cannot return values that
+ *  were removed since (expiry.h). */
+void kvi_lsm_iter_set_time(kvi_lsm_iter *it, int64_t now_ms);
+int kvi_lsm_iter_next(kvi_lsm_iter *it, kvi_lsm_entry *out) KVI_NODISCARD;
+int kvi_lsm_iter_prev(kvi_lsm_iter *it, kvi_lsm_entry *out) KVI_NODISCARD;
+int kvi_lsm_iter_seek(kvi_lsm_iter *it, kvi_slice key) KVI_NODISCARD;
+void kvi_lsm_iter_close(kvi_lsm_iter *it);
+
+/** Returns KV_OK, or KV_ENOTSUP if the store cannot be copied: it is in memory, or damaged and open
+ *  read-only. */
+int kvi_lsm_checkpoint_check(const kvi_lsm *l) KVI_NODISCARD;
+
+/** Makes a new store in the directory path from the tables of this one, as kv_checkpoint()
+ *  documents, which first checks the store and flushes. Runs on the caller's thread, and holds no
+ *  lock while it links and copies files. */
+int kvi_lsm_checkpoint(kvi_lsm *l, const char *path) KVI_NODISCARD;
+
+typedef struct kvi_lsm_copying kvi_lsm_copying;
+
+/** Does the same for one table at a time. *state is NULL at first. KVI_AGAIN: call again, from any
+ *  thread, with the same path. After any other result *state is NULL again. cancel: deletes the
+ *  copied files, and returns KV_ECANCELED. */
+int kvi_lsm_checkpoint_step(kvi_lsm *l, const char *path, kvi_lsm_copying **state, bool cancel)
+    KVI_NODISCARD;
+
+/* --- damage (damage.h) -------------------------------------------------------------------- */
+
+/** Returns the number of tables with missing ranges that were noticed since the store was opened
+ *  and are not repaired yet. Cheap enough to call often. */
+uint32_t kvi_lsm_lost_count(const kvi_lsm *l);
+
+/** Returns when a table that the disk failed to read is due for another check, in monotonic ns;
+ *  UINT64_MAX: none is. Cheap enough to call often. */
+uint64_t kvi_lsm_recheck_deadline(const kvi_lsm *l);
+/** Starts that check. Without this call it waits for the next compaction. */
+void kvi_lsm_recheck(kvi_lsm *l);
+
+/** Returns the key range of the first table with missing ranges and a number above `after`:
+ *  replaces *from and *to, both inclusive. Returns KV_ENOTFOUND if there is none, or KV_ENOMEM. */
+int kvi_lsm_lost_next(kvi_lsm *l, uint64_t after, kvi_buf *from, kvi_buf *to, uint64_t *table)
+    KVI_NODISCARD;
+
+/** Reports that everything that replicas have of the table's range was written again. Keys in it
+ *  that still cannot be read exist nowhere, and count as deleted from now on, or soon. */
+void kvi_lsm_lost_repaired(kvi_lsm *l, uint64_t table);
+
+/** Position of a scrub over all tables. Zeroed: at the beginning. */
+typedef struct kvi_lsm_scrub_at {
+    uint64_t table;
+    uint32_t block;
+} kvi_lsm_scrub_at;
+
+/** Reads about bytes more of one table to find damage. Returns false if no table is left. Runs on
+ *  the caller's thread and blocks on the disk. */
+bool kvi_lsm_scrub(kvi_lsm *l, kvi_lsm_scrub_at *at, uint64_t bytes);
+
+/* --- removing ----------------------------------------------------------------------------- */
+
+/** Deletes the files of the store in the directory path, as kv_remove() describes, but not the
+ *  directory. */
+int kvi_lsm_remove(kvi_os_fs *fs, const kvi_mem *mem, const char *path) KVI_NODISCARD;
+
+/* --- statistics --------------------------------------------------------------------------- */
+
+/** Fills in the engine's part of the public statistics: everything except gets, puts, deletes,
+ *  batches, user bytes, snapshots and iterators. */
+void kvi_lsm_stats(kvi_lsm *l, kv_statistics *out);
+
+/** Returns the approximate size of the store in bytes, in memory and in tables. Replaced entries
+ *  count until they are compacted away. */
+uint64_t kvi_lsm_size(kvi_lsm *l);
+
+/** Estimates the keys and bytes in a range, as kv_range_size() describes. Any thread. */
+int kvi_lsm_estimate(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t *keys, uint64_t *bytes)
+    KVI_NODISCARD;
+
+/** Checks all tables and the manifest, and reports as kv_verify() documents. Runs on the caller's
+ *  thread, and holds no lock while it reads tables. */
+int kvi_lsm_verify(kvi_lsm *l, kv_verify_report *out) KVI_NODISCARD;
+
+typedef struct kvi_lsm_verification kvi_lsm_verification;
+
+/** Does the same for one table at a time, with the rules of kvi_lsm_checkpoint_step(). */
+int kvi_lsm_verify_step(kvi_lsm *l, kvi_lsm_verification **state, bool cancel,
+                        kv_verify_report *out) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,48 @@
+/*
+ * A table that a flush or compaction is writing: created, filled and synced, or deleted again. One
+ * thread.
+ *
+ * 1. Until kvi_lsm_output_finish() has returned KV_OK nothing refers to the file, and
+ *    kvi_lsm_output_abandon() deletes it.
+ * 2. The directory is not synced here. One sync covers all outputs of a change, before it is
+ *    installed.
+ * 3. An ingested table leaves the page cache when it is synced. A node may receive far more data
+ *    than the machine has memory, which would displace the pages that it and its host read.
+ */
+#ifndef KVI_LSM_OUTPUT_H
+#define KVI_LSM_OUTPUT_H
+
+#include "engine/lsm/disk_space.h"
+#include "engine/manifest/version.h"
+#include "engine/sstable/table_builder.h"
+#include "system/os/fs.h"
+
+typedef struct kvi_lsm_output {
+    kvi_lsm *lsm; /* NULL: no table is open */
+    uint64_t number;
+    kvi_os_file *file;
+    kvi_sst_builder *builder;
+    enum kvi_lsm_building work;
+    uint64_t counted;                       /* bytes already counted in disk_space.h */
+    uint64_t delete_seq_min, value_seq_max; /* as in kvi_version_file */
+} kvi_lsm_output;
+
+/** Begins a table for a level. */
+int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
+
+/** Does the same for a compaction's table that lies above older data, and so will be rewritten.
+ *  While there is ample disk space, it gets KV_COMPRESS_FAST in place of a zstd level. */
+int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
+
+/** Adds an entry, like kvi_sst_builder_add(). */
+int kvi_lsm_output_add(kvi_lsm_output *o, kvi_slice key, uint64_t tag, kvi_slice value)
+    KVI_NODISCARD;
+
+/** Completes and syncs the table. The caller gets one reference to *out. On failure the file is
+ *  deleted. Either way no table is open afterwards. */
+int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out) KVI_NODISCARD;
+
+/** Deletes the unfinished table, if there is one. */
+void kvi_lsm_output_abandon(kvi_lsm_output *o);
+
+#endif

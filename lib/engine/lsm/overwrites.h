@@ -1,0 +1,38 @@
+/*
+ * Estimates how many entries of a new table replace older ones in the tables under it. About as
+ * many entries are garbage, which a compaction of both would free. A sample of the table's keys is
+ * looked up in the Bloom filters of levels 0 and 1. Deeper levels do not count, because a
+ * compaction of level 0 leaves them unchanged.
+ *
+ * 1. The sample is chosen by hash: at most KVI_LSM_OVERWRITES_SAMPLE keys, independent of their
+ *    order.
+ * 2. The sampling error is some percent, and each filter passes one absent key in a hundred. No
+ *    result of a read depends on the estimate.
+ *
+ * One thread, that of the flush.
+ */
+#ifndef KVI_LSM_OVERWRITES_H
+#define KVI_LSM_OVERWRITES_H
+
+#include "engine/lsm/lsm.h"
+#include "engine/manifest/version.h"
+
+#define KVI_LSM_OVERWRITES_SAMPLE 256u
+
+/** A sample of keys. Zeroed: empty. */
+typedef struct kvi_lsm_overwrites {
+    uint64_t hashes[KVI_LSM_OVERWRITES_SAMPLE];
+    uint32_t count;
+    uint64_t mask; /* a key is in the sample if its mixed hash has none of these bits */
+} kvi_lsm_overwrites;
+
+/** Offers a key of the new table to the sample. hash: computed with the store's filter seed. */
+void kvi_lsm_overwrites_sample(kvi_lsm_overwrites *g, uint64_t hash);
+
+/** Estimates how many entries of f have an older one in levels 0 and 1 of beneath. The sample
+ *  has the keys of f. Tables that cannot be opened now count as if they had none. Empties the
+ *  sample. */
+uint64_t kvi_lsm_overwrites_estimate(kvi_lsm_overwrites *g, kvi_lsm *l, const kvi_version *beneath,
+                                     const kvi_version_file *f);
+
+#endif

@@ -1,0 +1,40 @@
+/*
+ * Tells the files of a store from those of other programs, which may have the same kind of name:
+ * 20261226.log is a valid name of a log. Only the store's own files are read, renamed or deleted.
+ *
+ * 1. A file is the store's if CURRENT or the manifest names it, whatever it contains. So damage to
+ *    such a file is found when it is read.
+ * 2. Any other file is the store's if its contents prove it (file_proof.h), or if it has the
+ *    temporary name of manifest/new_file.h.
+ * 3. The manifest does not name every log. So a log that was emptied or completely overwritten has
+ *    no proof. A file without proof is *ambiguous* if a needed log could have its number, and if it
+ *    has the size of such a damaged log or the number of the oldest needed one. An ambiguous file
+ *    is never changed. Recovery fails unless the other logs show that no write is missing.
+ *
+ * One thread, while the store is being opened or removed.
+ */
+#ifndef KVI_LSM_OWN_FILES_H
+#define KVI_LSM_OWN_FILES_H
+
+#include "engine/lsm/file_proof.h"
+#include "engine/manifest/manifest.h"
+
+/** A log has at most this distance from the highest number that is known to be used. The numbers
+ *  between them are those of failed work, which has left no file. */
+#define KVI_LSM_LOG_DISTANCE_MAX 64u
+
+/** What is known about the store. Zeroed, except for the prover: nothing. */
+typedef struct kvi_lsm_known {
+    kvi_lsm_prover prover;
+    uint64_t manifest_no; /* named by CURRENT; 0: unknown */
+    /* NULL: unknown, and no file is ambiguous; may lack a version */
+    const kvi_manifest_state *state;
+    bool whole;  /* the state names all tables that are needed */
+    bool logged; /* the store is expected to have had a log */
+} kvi_lsm_known;
+
+/** Replaces *out, which is empty or an earlier listing, by the store's own files. Fails if a file
+ *  cannot be read that may have needed data. */
+int kvi_lsm_own_files_read(kvi_dir_listing *out, const kvi_lsm_known *known) KVI_NODISCARD;
+
+#endif

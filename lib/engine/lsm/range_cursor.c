@@ -1,0 +1,205 @@
+/*
+ * A cursor over tables that skips what range tombstones hide. If a tombstone is newer than all of a
+ * table, the cursor continues at the end of the range, or at the next table with newer entries. So
+ * iterating over a range that was just deleted costs no more than iterating next to it.
+ *
+ * Entries that are hidden one by one, among newer ones, are left to the iterator. One thread.
+ */
+#include "engine/lsm/engine.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+typedef struct shaded {
+    kvi_cursor c;
+    const kvi_mem *mem;
+    kvi_cursor *tables;
+    kvi_version_file *const *files; /* the tables' files: disjoint, ascending by key */
+    uint32_t count, at;             /* at: the last file used */
+    kvi_lsm_range_filter shade;
+} shaded;
+
+static shaded *self(kvi_cursor *c)
+{
+    return KVI_CONTAINER_OF(c, shaded, c);
+}
+
+/* Finds the file that holds key. */
+static void find_file(shaded *s, kvi_slice key)
+{
+    uint32_t low = 0, high = s->count - 1;
+
+    if (kvi_slice_cmp(s->files[s->at]->smallest, key) <= 0 &&
+        kvi_slice_cmp(key, s->files[s->at]->largest) <= 0)
+        return;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+
+        if (kvi_slice_cmp(s->files[middle]->largest, key) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    s->at = low;
+}
+
+/* Returns the part of the shade with a tombstone that covers key and is newer than key's file, or
+ * NULL. */
+static const struct kvi_lsm_range_filter_part *find_shade(shaded *s, kvi_slice key)
+{
+    for (uint32_t i = 0; i < s->shade.count; i++) {
+        if (kvi_lsm_range_filter_newest(&s->shade, i, key) == 0)
+            continue;
+        find_file(s, key);
+        if (s->shade.of[i].newest > s->files[s->at]->seq_max)
+            return &s->shade.of[i];
+    }
+    return NULL;
+}
+
+/* Lends the current entry of the tables. Ends every move. */
+static int settle(shaded *s, int err)
+{
+    s->c.valid = !err && s->tables->valid;
+    s->c.weight = s->tables->weight;
+    if (s->c.valid) {
+        s->c.key = s->tables->key;
+        s->c.tag = s->tables->tag;
+        s->c.value = s->tables->value;
+    }
+    return err;
+}
+
+/* Moves forward from the current entry of the tables to the first one that no such tombstone
+ * covers. */
+static int settle_up(shaded *s, int err)
+{
+    const struct kvi_lsm_range_filter_part *part;
+
+    while (!err && s->tables->valid && (part = find_shade(s, s->tables->key)) != NULL) {
+        kvi_slice end = part->ranges->edges[part->place];
+        uint32_t next = s->at + 1;
+
+        while (next < s->count && s->files[next]->seq_max < part->newest &&
+               kvi_slice_cmp(s->files[next]->smallest, end) < 0)
+            next++;
+        if (next < s->count && kvi_slice_cmp(s->files[next]->smallest, end) < 0)
+            end = s->files[next]->smallest;
+        err = s->tables->ops->seek(s->tables, end, KVI_TAG_NEWEST);
+    }
+    return settle(s, err);
+}
+
+/* Does the same backwards. */
+static int settle_down(shaded *s, int err)
+{
+    const struct kvi_lsm_range_filter_part *part;
+
+    while (!err && s->tables->valid && (part = find_shade(s, s->tables->key)) != NULL) {
+        kvi_slice begin = part->ranges->edges[part->place - 1];
+        uint32_t first = s->at;
+
+        while (first > 0 && s->files[first - 1]->seq_max < part->newest &&
+               kvi_slice_cmp(s->files[first - 1]->largest, begin) >= 0)
+            first--;
+        if (first > 0 && kvi_slice_cmp(s->files[first - 1]->largest, begin) >= 0)
+            begin = s->files[first]->smallest;
+        err = s->tables->ops->seek(s->tables, begin, KVI_TAG_NEWEST);
+        if (!err)
+            err = s->tables->valid ? s->tables->ops->prev(s->tables)
+                                   : s->tables->ops->last(s->tables);
+    }
+    return settle(s, err);
+}
+
+static int op_first(kvi_cursor *c)
+{
+    shaded *s = self(c);
+
+    return settle_up(s, s->tables->ops->first(s->tables));
+}
+
+static int op_last(kvi_cursor *c)
+{
+    shaded *s = self(c);
+
+    return settle_down(s, s->tables->ops->last(s->tables));
+}
+
+static int op_seek(kvi_cursor *c, kvi_slice key, uint64_t tag)
+{
+    shaded *s = self(c);
+
+    return settle_up(s, s->tables->ops->seek(s->tables, key, tag));
+}
+
+static int op_next(kvi_cursor *c)
+{
+    shaded *s = self(c);
+
+    return settle_up(s, s->tables->ops->next(s->tables));
+}
+
+static int op_prev(kvi_cursor *c)
+{
+    shaded *s = self(c);
+
+    return settle_down(s, s->tables->ops->prev(s->tables));
+}
+
+static void op_rest(kvi_cursor *c)
+{
+    shaded *s = self(c);
+
+    s->tables->ops->rest(s->tables);
+    s->c.weight = s->tables->weight;
+    if (s->c.valid)
+        (void)settle(s, KV_OK);
+}
+
+static int op_wake(kvi_cursor *c, bool forward)
+{
+    shaded *s = self(c);
+    int err = s->tables->ops->wake(s->tables, forward);
+
+    return forward ? settle_up(s, err) : settle_down(s, err);
+}
+
+static struct kvi_sst_block *op_hold(kvi_cursor *c)
+{
+    return self(c)->tables->ops->hold(self(c)->tables);
+}
+
+static void op_close(kvi_cursor *c)
+{
+    shaded *s = self(c);
+
+    s->tables->ops->close(s->tables);
+    kvi_lsm_range_filter_deinit(&s->shade);
+    kvi_mem_free(s->mem, s);
+}
+
+int kvi_lsm_range_filter_cursor(const kvi_mem *mem, const kvi_lsm_range_filter *shade,
+                                kvi_version_file *const *files, uint32_t count, kvi_cursor **tables)
+{
+    static const struct kvi_cursor_ops ops = {
+        op_first, op_last, op_seek, op_next, op_prev, op_close, op_rest, op_wake, op_hold,
+    };
+    shaded *s;
+
+    KVI_ASSERT(count > 0);
+    if (KVI_LIKELY(shade->count == 0))
+        return KV_OK;
+    s = kvi_mem_zalloc(mem, 1, sizeof *s);
+    if (!s) {
+        (*tables)->ops->close(*tables);
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a cursor");
+    }
+    s->c.ops = &ops;
+    s->mem = mem;
+    s->tables = *tables;
+    s->files = files;
+    s->count = count;
+    kvi_lsm_range_filter_copy(&s->shade, shade);
+    *tables = &s->c;
+    return KV_OK;
+}

@@ -1,0 +1,295 @@
+/*
+ * Reclaims the disk space of deleted ranges, and removes range tombstones that are no longer
+ * needed. Runs in the compaction task, between compactions.
+ *
+ * - A table with no entry that any reader can see is removed without being read.
+ * - A table that may have some hidden entries is rewritten within its level without them. A table
+ *   of level 0 is compacted with the others there. Then the table has no entry that a tombstone up
+ *   to kvi_version_file.cleared_seq hides, so it is not rewritten again for one of these.
+ * - A tombstone is removed when no table has entries that it may hide: each table that overlaps its
+ *   range is newer, or was cleared up to it. It is also removed when a newer tombstone covers its
+ *   range and no snapshot is between the two. Data that is not in tables yet is newer than the
+ *   tombstones that were flushed.
+ * - A memtable with tombstones that hide whole tables is flushed, even if it is not full, so that
+ *   the tables can be removed.
+ *
+ * Data that a snapshot still sees is kept until the snapshot is dropped, and so are its tombstones.
+ * There may be any number of these, so they are checked only each time that their number has
+ * doubled.
+ */
+#include "engine/lsm/engine.h"
+#include "engine/lsm/pick.h"
+#include "engine/lsm/retention.h"
+#include "system/base/check.h"
+
+/* --- hidden entries ----------------------------------------------------------------------- */
+
+/* What decides whether entries are hidden. */
+typedef struct hiding {
+    kvi_lsm *l;
+    const kvi_range_tombstones *set;
+    const kvi_lsm_retention *readers;
+} hiding;
+
+/* Returns the oldest tombstone above seq in a fragment of a run (memtable/range_tombstones.h), if
+ * no reader of the table is older than it. Otherwise returns KVI_RANGE_TOMBSTONE_NONE. */
+static uint64_t hidden_by(const hiding *h, const kvi_range_tombstones *run, uint32_t place,
+                          const kvi_version_file *f, uint64_t seq)
+{
+    uint64_t by = kvi_range_tombstones_next(run, place, seq);
+
+    kvi_lsm_count(&h->l->stats.range_checks, 1);
+    return kvi_lsm_retention_has_snapshot(h->readers, f->seq_min, by) ? KVI_RANGE_TOMBSTONE_NONE
+                                                                      : by;
+}
+
+/* Returns whether tombstones hide all entries of the table from all readers. */
+static bool is_hidden(const hiding *h, const kvi_version_file *f)
+{
+    const kvi_range_tombstones *run = h->set;
+    kvi_slice key = f->smallest; /* all entries below it are hidden */
+
+    while (run && kvi_range_tombstones_last(run) > f->seq_max) {
+        uint32_t place = kvi_range_tombstones_fragment(run, key, 0);
+
+        if (hidden_by(h, run, place, f, f->seq_max) == KVI_RANGE_TOMBSTONE_NONE) {
+            run = run->older;
+            continue;
+        }
+        key = run->edges[place];
+        if (kvi_slice_cmp(key, f->largest) > 0)
+            return true;
+        run = h->set;
+    }
+    return false;
+}
+
+/* Returns whether the table may have entries that a tombstone hides from all readers. A rewrite
+ * removes them. */
+static bool has_hidden(const hiding *h, const kvi_version_file *f)
+{
+    uint64_t clear = kvi_max_u64(f->seq_min, f->cleared_seq);
+    uint64_t reader = kvi_lsm_retention_first_reader(h->readers, f->seq_min);
+
+    if (kvi_range_tombstones_upto(h->set, reader) <= kvi_range_tombstones_upto(h->set, clear))
+        return false;
+    for (const kvi_range_tombstones *run = h->set; run && kvi_range_tombstones_last(run) > clear;
+         run = run->older) {
+        uint32_t first = kvi_range_tombstones_fragment(run, f->smallest, 0);
+        uint32_t last = kvi_range_tombstones_fragment(run, f->largest, first);
+
+        for (uint32_t place = first; place <= last; place++)
+            if (hidden_by(h, run, place, f, clear) != KVI_RANGE_TOMBSTONE_NONE)
+                return true;
+    }
+    return false;
+}
+
+/* Finds the files of a level that may overlap the keys from <= key < to. */
+static void files_between(const kvi_version *v, uint32_t level, kvi_slice from, kvi_slice to,
+                          uint32_t *first, uint32_t *end)
+{
+    *first = 0;
+    *end = v->level[level].count;
+    if (level == 0)
+        return;
+    *first = kvi_version_find(v, level, from);
+    *end = kvi_version_find(v, level, to);
+    if (*end < v->level[level].count &&
+        kvi_slice_cmp(v->level[level].files[*end]->smallest, to) < 0)
+        ++*end;
+}
+
+typedef bool file_test(const hiding *h, const kvi_version_file *f);
+
+/* Finds the next file, from (*level, *at) on, that overlaps the range of the set and passes test.
+ * Returns false if there is none. */
+static bool find_file(const kvi_version *v, const hiding *h, file_test *test, uint32_t *level,
+                      uint32_t *at)
+{
+    kvi_slice from = h->set->edges[0], to = from;
+
+    for (const kvi_range_tombstones *run = h->set; run; run = run->older) {
+        if (kvi_slice_cmp(run->edges[0], from) < 0)
+            from = run->edges[0];
+        if (kvi_slice_cmp(run->edges[run->edge_count - 1], to) > 0)
+            to = run->edges[run->edge_count - 1];
+    }
+    for (; *level < KVI_LSM_LEVELS; ++*level, *at = 0) {
+        uint32_t first, end;
+
+        files_between(v, *level, from, to, &first, &end);
+        if (*at < first)
+            *at = first;
+        for (; *at < end; ++*at)
+            if (test(h, v->level[*level].files[*at]))
+                return true;
+    }
+    return false;
+}
+
+/* --- removing tables and tombstones ------------------------------------------------------- */
+
+typedef struct reclaim_scan {
+    kvi_lsm *l;
+    kvi_version *version; /* referenced */
+    kvi_lsm_retention readers;
+    hiding flushed; /* with the tombstones of the version */
+    kvi_version_edit edit;
+} reclaim_scan;
+
+static int drop_tables(reclaim_scan *t)
+{
+    const kvi_version *v = t->version;
+    uint32_t level = 0, at = 0;
+    int err = KV_OK;
+
+    for (; !err && find_file(v, &t->flushed, is_hidden, &level, &at); at++)
+        err = kvi_version_edit_remove(&t->edit, level, v->level[level].files[at]->number);
+    return err;
+}
+
+/* Returns whether a table that is kept may have entries that this tombstone hides. */
+static bool is_needed(const reclaim_scan *t, const kvi_range_tombstone *range)
+{
+    const kvi_version *v = t->version;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++) {
+        uint32_t first, end;
+
+        files_between(v, level, range->from, range->to, &first, &end);
+        for (uint32_t i = first; i < end; i++) {
+            const kvi_version_file *f = v->level[level].files[i];
+
+            if (kvi_max_u64(f->seq_min, f->cleared_seq) < range->seq &&
+                kvi_slice_cmp(f->smallest, range->to) < 0 &&
+                kvi_slice_cmp(f->largest, range->from) >= 0 && !is_hidden(&t->flushed, f))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Returns whether a newer tombstone covers the range of this one, and hides its entries from every
+ * reader. A snapshot between the two would still need this one. Snapshots can keep any number of
+ * tombstones, so this looks only at those that contain the beginning of the range. */
+static bool is_covered(const reclaim_scan *t, const kvi_range_tombstone *range)
+{
+    const kvi_range_tombstones *s = t->version->ranges;
+
+    for (const kvi_range_tombstones *run = s; run; run = run->older) {
+        uint32_t place = kvi_range_tombstones_fragment(run, range->from, 0);
+        uint64_t newer = kvi_range_tombstones_next(run, place, range->seq);
+
+        for (; !kvi_lsm_retention_has_snapshot(&t->readers, range->seq, newer);
+             newer = kvi_range_tombstones_next(run, place, newer)) {
+            uint32_t at = kvi_range_tombstones_upto(run, newer) - 1;
+
+            if (kvi_slice_cmp(range->to, kvi_range_tombstones_at(run, at)->to) <= 0)
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Returns how many of the oldest tombstones to check now. */
+static uint32_t count_due(reclaim_scan *t)
+{
+    const kvi_range_tombstones *s = t->version->ranges;
+    uint32_t count = kvi_range_tombstones_count(s), *checked = &t->l->ranges_checked;
+
+    if (count < *checked)
+        *checked = count;
+    if (count > t->l->shape.ranges_urgent && count / 2 < *checked)
+        return kvi_range_tombstones_upto(s, kvi_lsm_retention_first_reader(&t->readers, 0));
+    *checked = count;
+    return count;
+}
+
+static int drop_ranges(reclaim_scan *t)
+{
+    uint32_t due = count_due(t);
+    int err = KV_OK;
+
+    kvi_lsm_count(&t->l->stats.range_checks, due);
+    for (uint32_t i = 0; i < due && !err; i++) {
+        const kvi_range_tombstone *range = kvi_range_tombstones_at(t->version->ranges, i);
+
+        if (is_covered(t, range) || !is_needed(t, range))
+            err = kvi_range_tombstone_edit_remove(&t->edit.ranges, range->seq);
+    }
+    return err;
+}
+
+/* Flushes the active memtable if its tombstones hide whole tables. */
+static void flush_for_ranges(reclaim_scan *t)
+{
+    kvi_lsm *l = t->l;
+    kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
+    const kvi_lsm_view *view = atomic_load(&l->view);
+    const hiding active = {l, kvi_memtable_ranges(view->mem), &t->readers};
+    uint32_t level = 0, at = 0;
+    bool worth = active.set && find_file(t->version, &active, is_hidden, &level, &at);
+
+    if (worth && !kvi_lsm_is_broken(l)) {
+        kvi_os_mutex_lock(&l->write_lock);
+        if (l->active == view->mem && l->imm_count < KVI_LSM_IMM_MAX)
+            /* Without memory for that, the flush waits until the memtable is full. */
+            (void)!kvi_lsm_rotate(l, 0);
+        kvi_os_mutex_unlock(&l->write_lock);
+    }
+    kvi_epoch_leave(l->epoch, guard);
+}
+
+int kvi_lsm_ranges_reclaim(kvi_lsm *l)
+{
+    reclaim_scan t = {.l = l};
+    int err;
+
+    if (!atomic_load(&l->ranged))
+        return KV_OK;
+    t.version = kvi_lsm_version_current(l);
+    t.flushed = (hiding){l, t.version->ranges, &t.readers};
+    kvi_version_edit_init(&t.edit, l->mem);
+    err = kvi_lsm_retention_init(&t.readers, l, NULL, NULL);
+    if (!err)
+        flush_for_ranges(&t);
+    if (!err && t.version->ranges) {
+        err = drop_tables(&t);
+        if (!err)
+            err = drop_ranges(&t);
+        if (!err && (t.edit.remove_count > 0 || t.edit.ranges.removed.len > 0))
+            err = kvi_lsm_install(l, &t.edit, false);
+    }
+    kvi_lsm_retention_deinit(&t.readers);
+    kvi_version_edit_deinit(&t.edit);
+    kvi_version_unref(t.version);
+    return err;
+}
+
+/* --- picking a table ---------------------------------------------------------------------- */
+
+void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *retention,
+                         uint64_t left, kvi_lsm_pick *pick)
+{
+    uint32_t count = kvi_range_tombstones_count(v->ranges), level = 0, at = 0;
+    bool wanted =
+        count > 0 && (pick->level == KVI_LSM_PICK_NONE || count >= l->shape.ranges_urgent);
+    const hiding flushed = {l, v->ranges, retention};
+    bool found = false, past;
+
+    for (; wanted && !found && find_file(v, &flushed, has_hidden, &level, &at); at++) {
+        kvi_lsm_pick rewrite;
+
+        kvi_lsm_pick_rewrite(v, level, at, &rewrite);
+        found = rewrite.level != KVI_LSM_PICK_NONE &&
+                (level == 0 || kvi_lsm_pick_bytes(&rewrite) <= left);
+        if (found)
+            *pick = rewrite;
+    }
+    past = found && count >= l->shape.ranges_stall;
+    if (atomic_exchange(&l->ranges_overdue, past) && !past)
+        /* The remaining tombstones may be needed until snapshots end. Writers do not wait for
+         * that. */
+        kvi_lsm_unstall(l);
+}

@@ -1,0 +1,41 @@
+/*
+ * Rate limit for flushes and compactions: kv_options.write_rate, in bytes per second.
+ *
+ * 1. Bytes written ahead of the limit are a debt that time pays off. No step of a compaction begins
+ *    in debt. A flush, for which writers wait, pauses only for a debt of more than a second. So
+ *    flushes go before compactions, and both together keep the limit.
+ * 2. To wait is to sleep on the env's clock, in short slices: so a single worker thread can run
+ *    flushes in between, and a close waits for one slice at most. If the executor delays jobs
+ *    (os/executor.h), nothing sleeps; the task is postponed instead.
+ *
+ * Any thread may call this; the caller holds no lock.
+ */
+#ifndef KVI_LSM_RATE_LIMIT_H
+#define KVI_LSM_RATE_LIMIT_H
+
+#include <stdatomic.h>
+
+#include "system/base/base.h"
+
+#define KVI_LSM_RATE_LIMIT_FLUSH_DEBT_NS KVI_SECOND_NS /* debt at which a flush still goes on */
+
+typedef struct kvi_lsm kvi_lsm;
+struct kvi_lsm_task;
+
+typedef struct kvi_lsm_rate_limit {
+    uint64_t rate;              /* bytes per second; 0: no limit. Fixed after open */
+    _Atomic uint64_t paid_ns;   /* monotonic time at which the debt is paid off */
+    _Atomic uint64_t waited_ns; /* total */
+} kvi_lsm_rate_limit;
+
+/** Adds bytes that were written, or will be, to the debt. */
+void kvi_lsm_rate_limit_charge(kvi_lsm *l, uint64_t bytes);
+
+/** Sleeps for one slice if the debt exceeds debt_ns. Returns whether it still does. */
+bool kvi_lsm_rate_limit_wait(kvi_lsm *l, uint64_t debt_ns);
+
+/** Postpones the running task t and returns true if the executor delays jobs and the debt exceeds
+ *  debt_ns. t runs again when the debt is down to that. */
+bool kvi_lsm_rate_limit_postpone(kvi_lsm *l, uint64_t debt_ns, struct kvi_lsm_task *t);
+
+#endif

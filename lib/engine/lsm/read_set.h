@@ -1,0 +1,79 @@
+/*
+ * A read set: the keys and gaps that a transaction has read from its snapshot. A write can depend
+ * on it, and then takes effect only if all those reads would still find the same versions (Kung,
+ * Robinson, "On Optimistic Methods for Concurrency Control", 1981). That takes three steps:
+ *
+ * 1. An observer (observer.h) is registered. It marks the set stale if a write that is published
+ *    from then on meets the set: it puts or deletes one of the keys, also by a range.
+ * 2. Without a lock, the current state is compared with the snapshot. That covers the writes that
+ *    were published before step 1.
+ * 3. Under `write_lock` the write is reserved, unless the set is stale, a write that is reserved
+ *    but not published meets it, or a value that was read has expired.
+ *
+ * So every write with a lower sequence has been checked, and no writer waits for a comparison. A
+ * write that meets the set may fail, or change nothing. Hence only step 2 finds conflicts, and a
+ * refusal in step 3 means that all steps are repeated.
+ *
+ * One thread at a time. Keys are not added between kvi_lsm_read_set_check() and the clearing.
+ */
+#ifndef KVI_LSM_READ_SET_H
+#define KVI_LSM_READ_SET_H
+
+#include "engine/lsm/observer.h"
+#include "system/base/key_map.h"
+
+/** kvi_lsm_guard.slot of a guard that is a read set. */
+#define KVI_LSM_GUARD_READS UINT32_MAX
+
+/** Must not move. */
+typedef struct kvi_lsm_read_set {
+    /* private */
+    kvi_lsm *lsm;
+    kvi_key_map spans;
+    kvi_lsm_snapshot snapshot;
+    bool has_snapshot;
+    int64_t expires_ms; /* the earliest of the values that were read; 0: none */
+    kvi_buf scratch;
+    /* While it is registered, `write_lock` guards the rest. */
+    kvi_lsm_observer observer;
+    bool registered, stale;
+    uint64_t awaited; /* the unpublished write for which step 3 has refused; 0: none */
+} kvi_lsm_read_set;
+
+/** Makes an empty set, whose keys lie in pool. Does not allocate. */
+void kvi_lsm_read_set_init(kvi_lsm_read_set *r, kvi_lsm *l, kvi_key_pool *pool);
+void kvi_lsm_read_set_deinit(kvi_lsm_read_set *r);
+/** Empties the set, and drops its snapshot. Called before the pool is cleared. */
+void kvi_lsm_read_set_clear(kvi_lsm_read_set *r);
+
+/** Returns the sequence of the snapshot. The first call takes it. */
+uint64_t kvi_lsm_read_set_seq(kvi_lsm_read_set *r);
+
+/** Add a key, or the keys with from <= key < to, that are read from the snapshot. from < to.
+ *  Fail like kvi_key_pool_take(). */
+int kvi_lsm_read_set_add_key(kvi_lsm_read_set *r, kvi_slice key) KVI_NODISCARD;
+int kvi_lsm_read_set_add(kvi_lsm_read_set *r, kvi_slice from, kvi_slice to) KVI_NODISCARD;
+/** Adds the expiry of a value that was read; 0: it has none. */
+void kvi_lsm_read_set_add_expiry(kvi_lsm_read_set *r, int64_t expires_ms);
+
+/** Reads a key from the snapshot like kvi_lsm_get_value(), by the env's wall clock, and adds it.
+ *  copy NULL: a small value is valid until the next call on the set. */
+int kvi_lsm_read_set_get(kvi_lsm_read_set *r, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
+    KVI_NODISCARD;
+
+/** Does steps 1 and 2 for w, and gives it the guard for step 3, which kvi_lsm_write_ops() does.
+ *  Returns KV_OK, KV_ECONFLICT, or the error of a read. */
+int kvi_lsm_read_set_check(kvi_lsm_read_set *r, kvi_lsm_write *w) KVI_NODISCARD;
+
+/** After KVI_STALE: returns whether the write that was the reason is still in flight. Until it has
+ *  ended, another attempt would be refused again. */
+bool kvi_lsm_read_set_is_blocked(kvi_lsm_read_set *r);
+
+/** Does only step 2, for one moment, if nothing is to be written. Returns as above. *seq: that of
+ *  the snapshot; 0: there is none. */
+int kvi_lsm_read_set_compare(kvi_lsm_read_set *r, uint64_t *seq) KVI_NODISCARD;
+
+/** Does step 3, for the write path. Requires `write_lock`. */
+bool kvi_lsm_read_set_holds(kvi_lsm_read_set *r);
+
+#endif

@@ -1,0 +1,26 @@
+/*
+ * Recovery: restores the engine's state from the files in the directory. One thread, while the
+ * store is being opened.
+ */
+#ifndef KVI_LSM_RECOVER_H
+#define KVI_LSM_RECOVER_H
+
+#include "engine/lsm/engine.h"
+
+/** Sets the identity of the engine's store, on which the checksums of its files depend. */
+void kvi_lsm_set_identity(kvi_lsm *l, const kvi_manifest_store *store);
+
+/** Finds out whether the directory has tables or logs of a store. */
+int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains) KVI_NODISCARD;
+
+/** Creates a new store in the directory: identity, empty version, manifest. Returns KV_ECORRUPT if
+ *  it has tables or logs of a store but no CURRENT. */
+int kvi_lsm_create(kvi_lsm *l, uint8_t layout) KVI_NODISCARD;
+
+/** Loads the manifest, replays the log, makes the recovered state durable, and deletes files that
+ *  nothing refers to: unfinished tables, old manifests, flushed log segments. Sets the engine's
+ *  view, sequences, segments and manifest. Detects every error before it changes anything. layout:
+ *  the layout that the store must have, or KV_LAYOUT_DEFAULT. */
+int kvi_lsm_recover(kvi_lsm *l, uint8_t layout) KVI_NODISCARD;
+
+#endif

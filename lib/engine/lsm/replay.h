@@ -1,0 +1,67 @@
+/*
+ * Replay: inserts the log's records into a memtable again, in sequence order.
+ *
+ * 1. Records at or below `flushed` are in tables already and are skipped.
+ * 2. A record must follow the previous one without a gap. A segment that begins after a gap ends
+ *    the log, because the end of the previous segment was torn: later records were never
+ *    acknowledged as durable, and are dropped. A gap within a segment, or before a position that is
+ *    known to be synced, is corruption, because older segments were synced first.
+ * 3. A full memtable becomes immutable and is flushed in the background, like any other. The first
+ *    memtable is small. So opening a store with a short log does not need the memory of a large
+ *    one, and a log that grows from session to session is flushed before it is long. Only if too
+ *    many memtables are full is the oldest written to a table, to which nothing refers yet.
+ *    Otherwise the replay changes nothing on disk.
+ * 4. A read-only replay writes nothing. It sizes each memtable as a writer does: the usual size, or
+ *    that of a larger write. So the log of a writable store fits into the same budget. It may keep
+ *    more memtables than a writer, for the log of a larger budget. The last memtable is empty if
+ *    the budget has space for it.
+ * 5. The log is continued in the newest segment with data that is needed. If there is none, it
+ *    continues in the newest segment that has a record or was finished, because the name of that
+ *    one is on disk.
+ */
+#ifndef KVI_LSM_REPLAY_H
+#define KVI_LSM_REPLAY_H
+
+#include "engine/lsm/engine.h"
+#include "engine/manifest/dir_listing.h"
+#include "engine/memtable/memtable.h"
+
+#define KVI_LSM_LOGS_MAX 65536u /* limit of log files in a directory */
+
+typedef struct kvi_lsm_replay {
+    kvi_lsm *lsm;
+    const kvi_dir_listing *files; /* borrowed */
+    uint64_t floor;               /* logs with lower numbers are not needed */
+    uint64_t last_seq;            /* newest sequence that was replayed or flushed */
+    uint64_t flushed;             /* everything up to here is in tables */
+    uint64_t settled;       /* everything up to here is in tables that the manifest on disk names */
+    kvi_memtable *memtable; /* takes the replayed records */
+    kvi_memtable_batch batch;             /* entries on their way to it */
+    kvi_memtable *full[KVI_LSM_FULL_MAX]; /* full memtables, newest first */
+    uint64_t full_last_seq[KVI_LSM_FULL_MAX];
+    uint32_t full_count;
+    kvi_version *version; /* includes the tables written by the replay */
+    /* Segments to keep, oldest first: those with sequences above settled, and the one to
+     * continue. */
+    kvi_list segments;
+    /* Number of the newest log before any gap that has a record or a mark, or is finished; 0: none.
+     * All later logs are dropped. */
+    uint64_t last_used;
+    uint64_t last_log;          /* number of the newest log that was read; 0: none */
+    uint64_t last_with_records; /* the same among those with a record before any gap */
+    /* A session may have written to that newest log, or to a later one, since it was finished. */
+    bool last_log_continued;
+} kvi_lsm_replay;
+
+/** Prepares the replay of the logs among files that the manifest's state needs. files outlives r.
+ *  References the version. */
+int kvi_lsm_replay_init(kvi_lsm_replay *r, kvi_lsm *l, const kvi_dir_listing *files,
+                        const kvi_manifest_state *state) KVI_NODISCARD;
+void kvi_lsm_replay_deinit(kvi_lsm_replay *r);
+int kvi_lsm_replay_run(kvi_lsm_replay *r) KVI_NODISCARD;
+
+/** Writes everything that was replayed to tables, to which nothing refers yet, so that no log is
+ *  needed any more. For a salvage. */
+int kvi_lsm_replay_flush(kvi_lsm_replay *r) KVI_NODISCARD;
+
+#endif

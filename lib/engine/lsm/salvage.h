@@ -1,0 +1,94 @@
+/*
+ * Salvage (KV_SALVAGE): opens a store with missing, truncated, damaged or outdated files, with
+ * everything that can still be read.
+ *
+ * 1. Opening begins as usual. Only a missing or damaged file makes it a salvage, so an undamaged
+ *    store is opened as without the flag.
+ * 2. Everything that was read is written to tables, and a new manifest names them. Until that
+ *    manifest is in force, no file in the directory is changed or deleted, so after a crash the
+ *    directory can be salvaged again.
+ * 3. After that, each damaged file is renamed to NAME.damaged. The store never opens it again.
+ * 4. A placed store counts as a copy afterwards (identity/directory.h), because it may have
+ *    forgotten its votes and acknowledged writes.
+ * 5. A read-only salvage changes nothing on disk: everything that was read stays in memory.
+ *
+ * salvage.c records losses, keeps damaged files and reports. salvage_state.c replaces a missing
+ * manifest: it takes the newest intact one or, if there is none, all existing tables. Then it is
+ * unknown which tables are newer, but each entry still has its sequence. salvage_merge.c restores
+ * the order, by merging everything into new tables of one level. salvage_tables.c handles damaged
+ * or missing tables if the manifest is intact.
+ *
+ * One thread, while the store is being opened.
+ */
+#ifndef KVI_LSM_SALVAGE_H
+#define KVI_LSM_SALVAGE_H
+
+#include "engine/lsm/lsm.h"
+#include "engine/manifest/manifest.h"
+
+struct kvi_dir_listing;
+
+typedef struct kvi_lsm_salvage {
+    bool wanted;     /* KV_SALVAGE was requested */
+    bool begun;      /* something is missing or damaged */
+    kvi_buf damaged; /* names of the damaged files, kvi_file_name each */
+    uint64_t losses; /* number of places where something is missing or damaged */
+    /* The version contains all tables that were found, at any level where they fit. A lower level
+     * may have newer entries, and two tables may have the same ones. It stays so in a read-only
+     * session. */
+    bool mixed;
+    bool incomplete; /* the version has damaged tables, and reads skip their missing ranges */
+    bool guessed;    /* the layout was lost with the manifest, and is derived from the keys */
+    uint8_t layout;  /* as kvi_lsm_options.layout */
+} kvi_lsm_salvage;
+
+void kvi_lsm_salvage_init(kvi_lsm *l, bool wanted, uint8_t layout);
+void kvi_lsm_salvage_deinit(kvi_lsm *l);
+
+/** Handles err, with this thread's detail, which opening the store encountered in a file; name
+ *  NULL: in none that exists. If it is damage and a salvage was requested, logs the loss and
+ *  returns KV_OK: continue without the lost data. Otherwise returns err. */
+int kvi_lsm_salvage_accept_loss(kvi_lsm *l, const char *name, int err) KVI_NODISCARD;
+
+/** Finds out the state of the store without its manifest, which cannot be read or does not match
+ *  the existing tables. err: the reason, KV_ENOENT or KV_ECORRUPT. Returns err if no salvage was
+ *  requested. Replaces files, which is empty or an earlier listing, by the store's own files. */
+int kvi_lsm_salvage_state(kvi_lsm *l, struct kvi_dir_listing *files, int err,
+                          kvi_manifest_state *out) KVI_NODISCARD;
+
+/** Logs each table of v that is missing in left; left NULL: each one that is damaged. */
+void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_version *v, const kvi_version *left);
+
+/** Reads all tables of an intact manifest. Records each missing or damaged one, and removes the
+ *  missing ones from the version. */
+int kvi_lsm_salvage_tables(kvi_lsm *l, const struct kvi_dir_listing *files, kvi_version **version)
+    KVI_NODISCARD;
+
+/** Rewrites the damaged tables without what is lost. Nothing refers to the new tables yet. */
+int kvi_lsm_salvage_rewrite(kvi_lsm *l, kvi_version **version) KVI_NODISCARD;
+
+/** Returns whether the table was recorded as damaged. */
+bool kvi_lsm_salvage_is_damaged(const kvi_lsm *l, const kvi_version_file *f);
+
+/** Records a damaged table. Used as kvi_sst_env.damaged while a salvage reads tables. */
+void kvi_lsm_salvage_note_table(void *lsm, uint64_t table);
+
+/** Sets the layout to KV_PLACED if the layout was lost and the key exists only in placed stores. */
+void kvi_lsm_salvage_note_key(kvi_lsm *l, kvi_slice key);
+
+/** Writes the newest entry of each key of a mixed version to new tables, to which nothing refers
+ *  yet, and replaces the version by one with these tables. Returns KV_ENOSPC if there is no space:
+ *  they need about as much as the old ones. */
+int kvi_lsm_salvage_merge(kvi_lsm *l, kvi_version **version) KVI_NODISCARD;
+
+/** Makes a placed store count as a copy. Called before the new manifest is written. */
+int kvi_lsm_salvage_mark_as_copy(kvi_lsm *l) KVI_NODISCARD;
+
+/** Renames the file, to which nothing refers, if it is damaged, and returns true; otherwise returns
+ *  false. Called once the new manifest is in force. */
+bool kvi_lsm_salvage_keep_file(kvi_lsm *l, const char *name);
+
+/** Logs what the store contains now. */
+void kvi_lsm_salvage_report(kvi_lsm *l);
+
+#endif

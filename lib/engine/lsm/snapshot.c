@@ -1,0 +1,47 @@
+/*
+ * Snapshots: sequence numbers on a list that compactions read. A snapshot is taken under the lock
+ * at the published sequence, and appended to the list. So the list ascends, and a snapshot that a
+ * compaction did not see is at or above the published sequence that the compaction used. Snapshots
+ * are dropped in any order.
+ */
+#include "engine/lsm/engine.h"
+#include "system/base/check.h"
+
+void kvi_lsm_snapshot_add(kvi_lsm *l, kvi_lsm_snapshot *out)
+{
+    KVI_ASSERT(kvi_os_mutex_held(&l->snapshot_lock));
+    out->seq = atomic_load(&l->published);
+    KVI_ASSERT(kvi_list_empty(&l->snapshots) ||
+               KVI_CONTAINER_OF(l->snapshots.prev, kvi_lsm_snapshot, link)->seq <= out->seq);
+    kvi_list_push_back(&l->snapshots, &out->link);
+}
+
+void kvi_lsm_snapshot_take(kvi_lsm *l, kvi_lsm_snapshot *out)
+{
+    kvi_os_mutex_lock(&l->snapshot_lock);
+    kvi_lsm_snapshot_add(l, out);
+    kvi_os_mutex_unlock(&l->snapshot_lock);
+}
+
+static void end_snapshot(kvi_lsm *l, kvi_lsm_snapshot *s)
+{
+    kvi_os_mutex_lock(&l->snapshot_lock);
+    kvi_list_remove(&s->link);
+    kvi_os_mutex_unlock(&l->snapshot_lock);
+    kvi_lsm_garbage_snapshot_ended(l, s->seq);
+}
+
+void kvi_lsm_snapshot_drop_brief(kvi_lsm *l, kvi_lsm_snapshot *s)
+{
+    end_snapshot(l, s);
+    if (!l->read_only && atomic_load(&l->ranged_seq) > s->seq)
+        kvi_lsm_task_request(&l->compact_task);
+}
+
+void kvi_lsm_snapshot_drop(kvi_lsm *l, kvi_lsm_snapshot *s)
+{
+    end_snapshot(l, s);
+    /* Deleted ranges that only it still needed may be removed now. */
+    if (!l->read_only && atomic_load(&l->ranged))
+        kvi_lsm_task_request(&l->compact_task);
+}

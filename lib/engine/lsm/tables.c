@@ -1,0 +1,407 @@
+/*
+ * Open tables; see the header for the contract.
+ *
+ * Each table in the clock has one reference, which is released with its removal: through the epoch
+ * if readers may have loaded the table from its file (eviction), or at once if none can
+ * (kvi_lsm_tables_forget()).
+ */
+#include "engine/lsm/tables.h"
+
+#include "engine/manifest/file_names.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+/* Open tables take at most 1 / BUDGET_SHARE of the budget. Those that are open whole leave a part
+ * of that to the others: they take at most WHOLE_EIGHTHS eighths of the budget. Whole tables are
+ * faster, and memory saves more reads in an index than in data blocks. */
+#define BUDGET_SHARE  2
+#define WHOLE_EIGHTHS 3
+
+/* After a lack of descriptors: time until twice as many tables may be open again. */
+#define RECOVER_NS (10 * KVI_SECOND_NS)
+
+/* How often a thread that lacks a descriptor yields while tables are being closed. */
+#define LACKS_MAX 1000u
+
+void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,
+                         kvi_os_dir *dir, kvi_epoch *epoch)
+{
+    t->env = env;
+    t->sst = sst;
+    t->dir = dir;
+    t->epoch = epoch;
+    kvi_os_mutex_init(&t->lock, KVI_RANK_TABLES, env->jitter);
+    kvi_list_init(&t->clock);
+    t->open_count = 0;
+    t->open_max = KVI_LSM_TABLES_OPEN;
+    t->open_max_before = 0;
+    t->changed_ns = 0;
+    t->lacks = 0;
+    t->memory = 0;
+    t->memory_max = sst->budget->limit / BUDGET_SHARE;
+    t->whole_max = sst->budget->limit / 8 * WHOLE_EIGHTHS;
+}
+
+void kvi_lsm_tables_deinit(kvi_lsm_tables *t)
+{
+    KVI_ASSERT(kvi_list_empty(&t->clock) && t->open_count == 0 && t->memory == 0);
+    kvi_os_mutex_deinit(&t->lock);
+}
+
+void kvi_lsm_table_ref(kvi_lsm_table *t)
+{
+    uint32_t before = atomic_fetch_add_explicit(&t->refs, 1, memory_order_relaxed);
+
+    KVI_ASSERT(before > 0);
+}
+
+void kvi_lsm_table_unref(kvi_lsm_table *t)
+{
+    uint32_t before = atomic_fetch_sub_explicit(&t->refs, 1, memory_order_acq_rel);
+
+    KVI_ASSERT(before > 0);
+    if (before > 1)
+        return;
+    kvi_sst_table_close(t->table);
+    kvi_mem_free(t->mem, t);
+}
+
+static void release(kvi_retired *retired)
+{
+    kvi_lsm_table_unref(KVI_CONTAINER_OF(retired, kvi_lsm_table, retired));
+}
+
+/* --- the clock, guarded by the lock ------------------------------------------------------- */
+
+static void clock_add(kvi_lsm_tables *t, kvi_lsm_table *table)
+{
+    KVI_ASSERT(kvi_os_mutex_held(&t->lock));
+    kvi_list_push_back(&t->clock, &table->link);
+    t->open_count++;
+    t->memory += kvi_sst_table_memory(table->table);
+    atomic_store(&table->file->table, table);
+}
+
+static void clock_remove(kvi_lsm_tables *t, kvi_lsm_table *table)
+{
+    KVI_ASSERT(kvi_os_mutex_held(&t->lock) && t->open_count > 0);
+    atomic_store(&table->file->table, NULL);
+    kvi_list_remove(&table->link);
+    t->open_count--;
+    t->memory -= kvi_sst_table_memory(table->table);
+}
+
+/* Returns whether the clock hand passes over the table: it was used since the last pass, or is
+ * referenced, so that closing it would free nothing. */
+static bool spared(kvi_lsm_table *table)
+{
+    bool used = atomic_exchange_explicit(&table->used, false, memory_order_relaxed);
+
+    return used || atomic_load_explicit(&table->refs, memory_order_relaxed) > 1;
+}
+
+/* Removes tables from the clock until it is within its limits, or each was checked twice. Never
+ * removes keep. */
+static void evict(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicted)
+{
+    uint32_t checks = 2 * t->open_count;
+
+    for (; checks > 0; checks--) {
+        kvi_lsm_table *table = KVI_LIST_FIRST(&t->clock, kvi_lsm_table, link);
+
+        if (t->open_count <= t->open_max && t->memory <= t->memory_max)
+            break;
+        if (table == keep || spared(table)) {
+            kvi_list_remove(&table->link);
+            kvi_list_push_back(&t->clock, &table->link);
+            continue;
+        }
+        clock_remove(t, table);
+        kvi_list_push_back(evicted, &table->link);
+    }
+}
+
+/* Retires evicted tables: readers that loaded one may use it until their epoch ends. Called without
+ * the lock. */
+static void retire_all(kvi_lsm_tables *t, kvi_list *evicted)
+{
+    while (!kvi_list_empty(evicted)) {
+        kvi_lsm_table *gone = KVI_LIST_FIRST(evicted, kvi_lsm_table, link);
+
+        kvi_list_remove(&gone->link);
+        kvi_epoch_retire(t->epoch, &gone->retired, release);
+    }
+}
+
+/* Raises open_max some time after a lack of descriptors. The next thread that opens a table finds
+ * out whether there are enough again. */
+static void recover(kvi_lsm_tables *t)
+{
+    uint64_t now;
+
+    KVI_ASSERT(kvi_os_mutex_held(&t->lock));
+    if (KVI_LIKELY(t->open_max >= t->open_max_before) || t->open_count <= t->open_max)
+        return;
+    now = kvi_os_mono_ns(t->env->clock);
+    if (now - t->changed_ns < RECOVER_NS)
+        return;
+    t->open_max = (uint32_t)kvi_min_u64(t->open_max_before, 2 * (uint64_t)t->open_max);
+    t->changed_ns = now;
+}
+
+/* Returns whether evicted tables may still hold their descriptors, until readers release them. */
+static bool are_closing(kvi_lsm_tables *t)
+{
+    bool closing = kvi_epoch_poll(t->epoch);
+
+    kvi_os_mutex_lock(&t->lock);
+    closing = closing && t->lacks < LACKS_MAX;
+    t->lacks += closing;
+    kvi_os_mutex_unlock(&t->lock);
+    return closing;
+}
+
+bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t)
+{
+    kvi_list evicted;
+    bool any;
+
+    if (are_closing(t)) {
+        kvi_os_yield();
+        return true;
+    }
+    kvi_list_init(&evicted);
+    kvi_os_mutex_lock(&t->lock);
+    t->open_max_before = (uint32_t)kvi_max_u64(t->open_max_before, t->open_max);
+    t->changed_ns = kvi_os_mono_ns(t->env->clock);
+    t->open_max = (uint32_t)kvi_min_u64(t->open_max, t->open_count / 2 + 1);
+    evict(t, NULL, &evicted);
+    kvi_os_mutex_unlock(&t->lock);
+    any = !kvi_list_empty(&evicted);
+    retire_all(t, &evicted);
+    return any;
+}
+
+/* --- opening ------------------------------------------------------------------------------ */
+
+int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_version_file *f, kvi_os_file **out)
+{
+    kvi_file_name name;
+    int err;
+
+    kvi_file_name_table(name, f->number);
+    err = t->dir->ops->open(t->dir, name, KVI_OS_READ, out);
+    if (err == KV_ENOENT)
+        err = kvi_error_set(KV_ECORRUPT, "table %s is missing", name);
+    return err;
+}
+
+/* Returns the memory that the next table may take for its whole index and filter. If it displaces
+ * another table, it will soon be closed too, and should read as little as possible. */
+static size_t space_for_whole(kvi_lsm_tables *t)
+{
+    size_t space = 0;
+
+    kvi_os_mutex_lock(&t->lock);
+    if (t->open_count < t->open_max && t->memory < t->whole_max)
+        space = t->whole_max - t->memory;
+    kvi_os_mutex_unlock(&t->lock);
+    return space;
+}
+
+static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
+{
+    const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
+    const kvi_mem *mem = t->sst->mem;
+    kvi_lsm_table *table = kvi_mem_zalloc(mem, 1, sizeof *table);
+    kvi_os_file *file = NULL;
+    int err;
+
+    if (!table)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a table");
+    err = kvi_lsm_tables_open_file(t, f, &file);
+    if (err)
+        goto fail;
+    err = kvi_sst_table_open_within(t->sst, file, f->number, space_for_whole(t), &table->table);
+    if (!err && t->sst->map_files) /* not a damaged table, which may have bad sectors */
+        kvi_sst_table_map(table->table);
+    if (err == KV_ECORRUPT || err == KV_EIO)
+        err = kvi_sst_table_open_damaged(t->sst, file, f->number, &recorded, &table->table);
+    if (err)
+        goto fail;
+    atomic_init(&table->refs, 1);
+    atomic_init(&table->used, false); /* tables that are used once are evicted first */
+    table->file = f;
+    table->mem = mem;
+    kvi_list_init(&table->link);
+    *out = table;
+    return KV_OK;
+
+fail:
+    if (file)
+        (void)file->ops->close(file); /* it was only read */
+    kvi_mem_free(mem, table);
+    if (!kvi_sst_is_damage(err))
+        return err;
+    if (t->sst->damaged)
+        t->sst->damaged(t->sst->user, f->number);
+    (void)kvi_sst_append_key_range(t->sst, f->smallest, f->largest, err);
+    return err;
+}
+
+/* Opens the table without the lock. If another thread was faster, its table is used. */
+static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
+{
+    kvi_lsm_table *mine = NULL, *table;
+    kvi_list evicted;
+    int err = open_table(t, f, &mine);
+
+    if (err)
+        return err;
+    kvi_list_init(&evicted);
+    kvi_os_mutex_lock(&t->lock);
+    table = atomic_load(&f->table);
+    if (!table) {
+        table = mine;
+        clock_add(t, table);
+        t->lacks = 0;
+        recover(t);
+        evict(t, table, &evicted);
+    }
+    kvi_os_mutex_unlock(&t->lock);
+
+    if (table != mine)
+        kvi_lsm_table_unref(mine);
+    retire_all(t, &evicted);
+    *out = table;
+    return KV_OK;
+}
+
+int kvi_lsm_tables_get(kvi_lsm_tables *t, kvi_version_file *f, bool memory_only,
+                       kvi_lsm_table **out)
+{
+    kvi_lsm_table *table = atomic_load(&f->table);
+
+    if (KVI_UNLIKELY(!table))
+        return memory_only ? KVI_AGAIN : open_and_add(t, f, out);
+    /* A reader writes here once per pass of the clock hand, not with every get. */
+    if (KVI_UNLIKELY(!atomic_load_explicit(&table->used, memory_order_relaxed)))
+        atomic_store_explicit(&table->used, true, memory_order_relaxed);
+    *out = table;
+    return KV_OK;
+}
+
+void kvi_lsm_tables_reopen(kvi_lsm_tables *t, kvi_version_file *f)
+{
+    kvi_lsm_table *table;
+    kvi_list evicted;
+
+    kvi_list_init(&evicted);
+    kvi_os_mutex_lock(&t->lock);
+    table = atomic_load(&f->table);
+    if (table) {
+        clock_remove(t, table);
+        kvi_list_push_back(&evicted, &table->link);
+    }
+    kvi_os_mutex_unlock(&t->lock);
+    retire_all(t, &evicted);
+}
+
+void kvi_lsm_tables_forget(kvi_lsm_tables *t, kvi_version_file *f)
+{
+    kvi_lsm_table *table;
+
+    kvi_os_mutex_lock(&t->lock);
+    table = atomic_load(&f->table);
+    if (table)
+        clock_remove(t, table);
+    kvi_os_mutex_unlock(&t->lock);
+    if (table)
+        kvi_lsm_table_unref(table);
+}
+
+/* --- cursors ------------------------------------------------------------------------------ */
+
+/* The operations of one table cursor: its own, except a close that also releases the table. So its
+ * moves cost nothing extra. */
+typedef struct pinning_ops {
+    struct kvi_cursor_ops ops; /* first: the cursor points to it */
+    void (*close)(kvi_cursor *c);
+    kvi_lsm_table *table; /* referenced */
+    const kvi_mem *mem;
+    struct pinning_ops *self; /* not const, so that it can be freed and changed */
+} pinning_ops;
+
+static pinning_ops *pinning_of(const kvi_cursor *c)
+{
+    return ((const pinning_ops *)(const void *)c->ops)->self;
+}
+
+static void pinning_close(kvi_cursor *c)
+{
+    pinning_ops *ops = pinning_of(c);
+
+    ops->close(c);
+    kvi_lsm_table_unref(ops->table);
+    kvi_mem_free(ops->mem, ops);
+}
+
+/* Returns the file's table, with a reference for the caller. */
+int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
+{
+    int err;
+
+    do {
+        kvi_epoch_guard guard = kvi_epoch_enter(t->epoch);
+
+        err = kvi_lsm_tables_get(t, f, false, out);
+        if (!err)
+            kvi_lsm_table_ref(*out);
+        kvi_epoch_leave(t->epoch, guard);
+    } while (err == KV_EMFILE && kvi_lsm_tables_free_descriptors(t));
+    return err;
+}
+
+int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_version_file *f, enum kvi_sst_scan how,
+                          kvi_cursor **out)
+{
+    const kvi_mem *mem = t->sst->mem;
+    pinning_ops *ops = kvi_mem_alloc(mem, sizeof *ops);
+    kvi_lsm_table *table = NULL;
+    kvi_cursor *c;
+    int err;
+
+    if (!ops)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a cursor");
+    err = kvi_lsm_tables_pin(t, f, &table);
+    if (err)
+        goto fail;
+    err = kvi_sst_table_cursor(table->table, how, &c);
+    if (err)
+        goto fail;
+    *ops = (pinning_ops){*c->ops, c->ops->close, table, mem, ops};
+    ops->ops.close = pinning_close;
+    c->ops = &ops->ops;
+    *out = c;
+    return KV_OK;
+
+fail:
+    if (table)
+        kvi_lsm_table_unref(table);
+    kvi_mem_free(mem, ops);
+    return err;
+}
+
+int kvi_lsm_tables_cursor_switch(kvi_lsm_tables *t, kvi_cursor *c, kvi_version_file *f)
+{
+    pinning_ops *ops = pinning_of(c);
+    kvi_lsm_table *table;
+    int err = kvi_lsm_tables_pin(t, f, &table);
+
+    if (err)
+        return err;
+    kvi_sst_table_cursor_set_table(c, table->table);
+    kvi_lsm_table_unref(ops->table);
+    ops->table = table;
+    return KV_OK;
+}

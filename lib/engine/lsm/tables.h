@@ -1,0 +1,105 @@
+/*
+ * The open tables of a store (a table cache). A table file is opened at its first use, and closed
+ * when too many are open or it is no longer needed.
+ *
+ * 1. f->table is the open table or NULL. Readers within an epoch use it without a reference. To
+ *    keep it longer, they take a reference within the epoch.
+ * 2. An evicted table is first unlinked from its file, then retired through the epoch. The last
+ *    reference closes it.
+ * 3. Beyond the tables in use, at most open_max are open, and their indexes and filters use at most
+ *    half of the budget.
+ * 4. A table is opened whole while that keeps all open tables within whole_max bytes, and no other
+ *    has to be closed for it. Otherwise it is opened in pieces (sstable/table.h).
+ */
+#ifndef KVI_LSM_TABLES_H
+#define KVI_LSM_TABLES_H
+
+#include "engine/manifest/version.h"
+#include "engine/sstable/table.h"
+#include "system/base/epoch.h"
+#include "system/os/env.h"
+
+#define KVI_LSM_TABLES_OPEN 256u
+
+typedef struct kvi_lsm_table {
+    kvi_retired retired;
+    _Atomic uint32_t refs;
+    _Atomic bool used; /* used since the clock hand last passed */
+    kvi_sst_table *table;
+    kvi_version_file *file; /* no reference: a file closes its table before it is freed */
+    kvi_list link;          /* in the clock (the eviction list) */
+    const kvi_mem *mem;
+} kvi_lsm_table;
+
+typedef struct kvi_lsm_tables {
+    const kvi_os_env *env;
+    const kvi_sst_env *sst;
+    kvi_os_dir *dir;   /* borrowed */
+    kvi_epoch *epoch;  /* borrowed */
+    kvi_os_mutex lock; /* rank TABLES; guards the clock; never held during I/O */
+    kvi_list clock;
+    uint32_t open_count, open_max;
+    uint32_t open_max_before;  /* open_max before file descriptors ran out; 0: they never did */
+    uint64_t changed_ns;       /* when open_max last changed after that */
+    uint32_t lacks;            /* failures for lack of descriptors since a table was last opened */
+    size_t memory, memory_max; /* of the indexes and filters of open tables, and its limit */
+    size_t whole_max;
+} kvi_lsm_tables;
+
+void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,
+                         kvi_os_dir *dir, kvi_epoch *epoch);
+/** Handles a lack of file descriptors. If tables are being closed, waits briefly for them.
+ *  Otherwise closes unused tables, and keeps fewer open for a while. Returns whether to try again.
+ *  The caller holds no lock and is not within an epoch. */
+bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t);
+
+/** All tables must be closed. */
+void kvi_lsm_tables_deinit(kvi_lsm_tables *t);
+
+/** Returns the file's open table, and opens it if necessary. The caller uses it only within its
+ *  current epoch. memory_only: returns KVI_AGAIN instead of opening it. */
+int kvi_lsm_tables_get(kvi_lsm_tables *t, kvi_version_file *f, bool memory_only,
+                       kvi_lsm_table **out) KVI_NODISCARD;
+
+/** Opens the file itself, for reading it without the table cache. The caller closes it. Returns
+ *  KV_ECORRUPT if it is missing. */
+int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_version_file *f, kvi_os_file **out)
+    KVI_NODISCARD;
+
+/** Returns the table's description from the manifest. The file owns its keys. */
+static inline kvi_sst_built kvi_lsm_file_recorded(const kvi_version_file *f)
+{
+    return (kvi_sst_built){
+        .file_size = f->size,
+        .entries = f->entries,
+        .deletes = f->deletes,
+        .seq_min = f->seq_min,
+        .seq_max = f->seq_max,
+        .smallest = f->smallest,
+        .largest = f->largest,
+    };
+}
+
+/** Like kvi_lsm_tables_get(), but outside an epoch. The caller gets a reference. */
+int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out) KVI_NODISCARD;
+
+void kvi_lsm_table_ref(kvi_lsm_table *t);
+void kvi_lsm_table_unref(kvi_lsm_table *t);
+
+/** Makes the next reader open the file again. For a file that was found to be intact, but may have
+ *  been opened while it could not be read. */
+void kvi_lsm_tables_reopen(kvi_lsm_tables *t, kvi_version_file *f);
+
+/** Closes the table of a file that is about to be freed: no reader uses it. */
+void kvi_lsm_tables_forget(kvi_lsm_tables *t, kvi_version_file *f);
+
+/** Opens a cursor over one table file, which keeps the table open until the cursor is closed. */
+int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_version_file *f, enum kvi_sst_scan how,
+                          kvi_cursor **out) KVI_NODISCARD;
+
+/** Switches such a cursor to another file, where it is not positioned. After a failure, it can only
+ *  be closed or switched again. */
+int kvi_lsm_tables_cursor_switch(kvi_lsm_tables *t, kvi_cursor *c, kvi_version_file *f)
+    KVI_NODISCARD;
+
+#endif

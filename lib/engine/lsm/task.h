@@ -1,0 +1,66 @@
+/*
+ * Tasks: each kind of background work is a task, which the executor runs on one thread at a time. A
+ * task is queued once, however often it is requested. If it is requested while it runs, it runs
+ * again.
+ *
+ * 1. A request never blocks and cannot fail. It is allowed under any lock of the engine.
+ * 2. A task group counts its tasks that are queued or running. kvi_lsm_task_group_stop() waits for
+ *    the last one. Once that wait has begun, queued tasks end without running.
+ * 3. A task group has one timer, which requests a task after a delay. It counts like a queued task,
+ *    and kvi_lsm_task_group_stop() cancels it.
+ */
+#ifndef KVI_LSM_TASK_H
+#define KVI_LSM_TASK_H
+
+#include <stdatomic.h>
+
+#include "system/os/event.h"
+#include "system/os/executor.h"
+
+typedef struct kvi_lsm_task_group {
+    kvi_os_executor *exec;    /* borrowed */
+    _Atomic uint32_t busy;    /* tasks queued or running, plus 1 until the group is stopped */
+    _Atomic uint32_t running; /* tasks inside run */
+    _Atomic bool stopping;
+    kvi_os_event idle;
+    void (*after)(void *user); /* called after each run, when it no longer counts as running */
+    void *user;
+    kvi_os_job timer;
+    _Atomic(struct kvi_lsm_task *) timed; /* the task that the timer requests */
+} kvi_lsm_task_group;
+
+typedef struct kvi_lsm_task {
+    kvi_os_job job;
+    kvi_lsm_task_group *task_group;
+    _Atomic uint32_t requests; /* requests since the last run began; 0: idle */
+    void (*run)(void *user);   /* does a limited amount of work, then returns */
+    void *user;
+} kvi_lsm_task;
+
+void kvi_lsm_task_group_init(kvi_lsm_task_group *c, kvi_os_executor *exec,
+                             void (*after)(void *user), void *user);
+
+/** Waits until no task is queued or running, and prevents further runs. Called once; the caller
+ *  holds no lock. */
+void kvi_lsm_task_group_stop(kvi_lsm_task_group *c);
+
+static inline bool kvi_lsm_task_group_is_stopping(const kvi_lsm_task_group *c)
+{
+    return atomic_load(&c->stopping);
+}
+
+void kvi_lsm_task_init(kvi_lsm_task *t, kvi_lsm_task_group *task_group, bool urgent,
+                       void (*run)(void *user), void *user);
+
+/** Runs the task, or runs it once more if it is running now. */
+void kvi_lsm_task_request(kvi_lsm_task *t);
+
+/** Runs the task again, no earlier than due_ns. Called by run itself, on an executor that delays
+ *  jobs. */
+void kvi_lsm_task_postpone(kvi_lsm_task *t, uint64_t due_ns);
+
+/** Sets the timer of the task's group to request the task after delay_ns, in place of its earlier
+ *  setting. KVI_OS_STEP_NONE: only cancels that. Calls for one group do not overlap. */
+void kvi_lsm_task_request_after(kvi_lsm_task *t, uint64_t delay_ns);
+
+#endif

@@ -1,0 +1,73 @@
+/*
+ * Write throttling: delays writers more and more as background work falls behind, so that they
+ * rarely have to stall for a whole flush or compaction.
+ *
+ * 1. The limit is the lowest of three rates, and does not apply while level 0 is short and
+ *    memtables are free.
+ *    - Writers are throttled to the measured rate at which compactions empty level 0; time spent on
+ *      deeper levels counts. Throttling starts when level 0 reaches a fifth of the stall threshold,
+ *      at twice that rate, and tightens as level 0 fills, so that inflow and compaction balance.
+ *    - If writers would stall before the tables now in level 0 are compacted, the remaining space
+ *      has to last until then.
+ *    - While the last free memtable fills, writers may add somewhat less than flushes write.
+ * 2. Bytes written ahead of the limit are a debt that all writers share and that time pays off.
+ *    When the debt is worth a sleep, the next writer is told to sleep after its write
+ *    (kvi_lsm_write.throttle_ns), for at most KVI_LSM_THROTTLE_MAX_NS. Debt beyond that is
+ *    forgiven: then only a stall helps. The engine itself never sleeps for this, least of all under
+ *    a lock.
+ * 3. No rate exceeds kv_options.write_rate, which also serves as the flush rate until a flush was
+ *    measured. Without that option, a clock that stands still during background work measures
+ *    nothing, and no writer is delayed.
+ *
+ * `write_lock` guards all of it.
+ */
+#ifndef KVI_LSM_THROTTLE_H
+#define KVI_LSM_THROTTLE_H
+
+#include "system/base/base.h"
+
+#define KVI_LSM_THROTTLE_MIN_NS      KVI_MS_NS
+#define KVI_LSM_THROTTLE_MAX_NS      (20 * KVI_MS_NS)
+/* Fractions of a table in which level 0 is measured. */
+#define KVI_LSM_THROTTLE_TABLE_PARTS UINT64_C(1024)
+
+typedef struct kvi_lsm kvi_lsm;
+
+/** Reasons for a throttling delay. */
+enum kvi_lsm_throttle_reason {
+    KVI_LSM_THROTTLE_MEMTABLE,
+    KVI_LSM_THROTTLE_LEVEL0,
+    KVI_LSM_THROTTLE_COUNT
+};
+
+typedef struct kvi_lsm_throttle {
+    uint64_t rate; /* bytes per second that writers may add; 0: no limit */
+    enum kvi_lsm_throttle_reason why;
+    uint64_t paid_ns;               /* monotonic time at which the debt is paid off */
+    uint64_t lowered, compacted_us; /* bytes that left level 0 recently, and the time that took */
+    uint64_t merged;     /* fractions of level 0 tables that the running compaction has merged */
+    uint64_t unmerged;   /* fractions that it still has to merge; 0: none */
+    uint64_t flush_rate; /* bytes per second of recent flushes; 0: unknown */
+} kvi_lsm_throttle;
+
+/** Starts throttling when the store is open and kv_options.write_rate is known. Takes `write_lock`,
+ *  as do the functions below unless they say otherwise. */
+void kvi_lsm_throttle_start(kvi_lsm *l);
+
+/** Computes the rate again after the number of level 0 tables or full memtables, or one of the
+ *  measurements, has changed. Requires `write_lock`. */
+void kvi_lsm_throttle_update(kvi_lsm *l);
+
+/** Records that a compaction worked for ns and moved bytes out of level 0. merged and unmerged:
+ *  fractions, done and to do, of the level 0 tables that it will remove. */
+void kvi_lsm_throttle_compacted(kvi_lsm *l, uint64_t ns, uint64_t bytes, uint64_t merged,
+                                uint64_t unmerged);
+
+/** Records that a flush wrote bytes in ns. */
+void kvi_lsm_throttle_flushed(kvi_lsm *l, uint64_t ns, uint64_t bytes);
+
+/** Returns how long the writer of bytes must sleep after its write, in nanoseconds. Requires
+ *  `write_lock`. */
+uint64_t kvi_lsm_throttle_delay(kvi_lsm *l, uint64_t bytes);
+
+#endif

@@ -1,0 +1,234 @@
+/*
+ * Verification: reads everything on disk to find corruption.
+ *
+ * 1. The version being checked is held until the end, so none of its tables is deleted meanwhile.
+ * 2. The manifest is read under its lock, so no thread appends to it. Tables are read without a
+ *    lock.
+ * 3. Logs are not read: the current one changes meanwhile, and everything in the others is in
+ *    tables. Opening a store checks them.
+ */
+#include <inttypes.h>
+#include <string.h>
+
+#include "engine/lsm/engine.h"
+#include "engine/manifest/file_names.h"
+#include "engine/sstable/table_verify.h"
+#include "system/base/check.h"
+
+typedef struct kvi_lsm_verification {
+    kvi_lsm *l;
+    kvi_version *version; /* referenced */
+    uint64_t flushed_seq; /* at or above all sequences in its tables */
+    kvi_sst_verify_result found;
+    uint64_t tables, damaged;
+    uint32_t level, index; /* of the next table */
+} verify;
+
+/* --- the manifest ------------------------------------------------------------------------- */
+
+static void free_loaded(kvi_version_file *f, void *user)
+{
+    const kvi_lsm *l = user;
+
+    kvi_mem_free(l->mem, f);
+}
+
+/* Returns whether two versions have the same tables in the same positions, and the same range
+ * tombstones. */
+static bool same_tables(const kvi_version *a, const kvi_version *b)
+{
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++) {
+        if (a->level[level].count != b->level[level].count)
+            return false;
+        for (uint32_t i = 0; i < a->level[level].count; i++)
+            if (a->level[level].files[i]->number != b->level[level].files[i]->number)
+                return false;
+    }
+    return kvi_range_tombstones_eq(a->ranges, b->ranges);
+}
+
+/* Checks CURRENT and the manifest as the next session will find them. Requires `manifest_lock`. */
+static int check_manifest(verify *v)
+{
+    kvi_lsm *l = v->l;
+    kvi_manifest_state state;
+    int err = kvi_manifest_load(l->mem, l->dir, free_loaded, l, &state);
+
+    if (err == KV_ENOENT)
+        err = kvi_error_set(KV_ECORRUPT, "%s is missing", KVI_FILE_NAME_CURRENT);
+    if (err)
+        return err;
+    /* A broken manifest may or may not have the last edit: see manifest/manifest.h. */
+    if (memcmp(state.store.id, l->store.id, sizeof state.store.id) != 0 ||
+        (!l->manifest.broken && !l->ephemeral && !same_tables(state.version, v->version)))
+        err = kvi_error_set(KV_ECORRUPT,
+                            "%s and its manifest do not match the tables of the open store",
+                            KVI_FILE_NAME_CURRENT);
+    kvi_version_unref(state.version);
+    return err;
+}
+
+/* Returns whether a step that ended with err should be repeated: it lacked a file descriptor, and
+ * there may be one now. */
+static bool again(verify *v, int err)
+{
+    return err == KV_EMFILE && kvi_lsm_tables_free_descriptors(&v->l->tables);
+}
+
+/* Takes the version, and compares it with the manifest on disk. */
+static int begin(verify *v)
+{
+    int err;
+
+    do {
+        kvi_version_unref(v->version);
+        kvi_os_mutex_lock(&v->l->manifest_lock);
+        v->version = kvi_lsm_version_current(v->l);
+        v->flushed_seq = atomic_load(&v->l->flushed_seq);
+        err = kvi_sst_verify_result_add(&v->found, check_manifest(v));
+        kvi_os_mutex_unlock(&v->l->manifest_lock);
+    } while (again(v, err));
+    if (v->found.problems > 0)
+        kvi_os_log(&v->l->env, KV_LOG_ERROR, "manifest-damaged",
+                   kvi_log_text("error", v->found.first));
+    return err;
+}
+
+/* --- tables ------------------------------------------------------------------------------- */
+
+/* Checks the manifest's description of one table against the other tables and the store. */
+static int check_place(const verify *v, uint32_t level, uint32_t i)
+{
+    kvi_version_file *const *files = v->version->level[level].files;
+    const kvi_version_file *f = files[i];
+
+    if (f->seq_max > v->flushed_seq)
+        return kvi_error_set(KV_ECORRUPT,
+                             "table %06" PRIu64 ".sst: its sequence numbers reach %" PRIu64
+                             ", but only those up to %" PRIu64 " were flushed",
+                             f->number, f->seq_max, v->flushed_seq);
+    if (i > 0 && (level == 0 ? files[i - 1]->seq_max < f->seq_max
+                             : kvi_slice_cmp(files[i - 1]->largest, f->smallest) >= 0))
+        return kvi_error_set(KV_ECORRUPT,
+                             "table %06" PRIu64 ".sst: it is out of order in level %" PRIu32
+                             ", after table %06" PRIu64 ".sst",
+                             f->number, level, files[i - 1]->number);
+    return KV_OK;
+}
+
+static int check_file(verify *v, const kvi_version_file *f, kvi_sst_verify_result *found)
+{
+    const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
+    kvi_os_file *file;
+    int err = kvi_lsm_tables_open_file(&v->l->tables, f, &file);
+
+    if (err)
+        return kvi_sst_verify_result_add(found, err);
+    err = kvi_sst_table_verify(&v->l->sst, file, f->number, &recorded, found);
+    (void)file->ops->close(file); /* it was only read */
+    return err;
+}
+
+/* Adds the findings for one table, and logs them. */
+static void add_findings(verify *v, const kvi_version_file *f, const kvi_sst_verify_result *found)
+{
+    kvi_file_name name;
+
+    v->tables++;
+    v->found.blocks += found->blocks;
+    v->found.bytes += found->bytes;
+    v->found.entries += found->entries;
+    if (found->problems == 0)
+        return;
+    if (v->found.problems == 0)
+        memcpy(v->found.first, found->first, sizeof found->first);
+    v->found.problems += found->problems;
+    v->damaged++;
+    kvi_lsm_damage_report(v->l, f->number);
+    kvi_file_name_table(name, f->number);
+    kvi_os_log(&v->l->env, KV_LOG_ERROR, "table-damaged", kvi_log_text("file", name),
+               kvi_log_number("problems", found->problems), kvi_log_text("error", found->first));
+}
+
+static int check_table(verify *v, uint32_t level, uint32_t i)
+{
+    const kvi_version_file *f = v->version->level[level].files[i];
+    kvi_sst_verify_result found = {.problems = 0};
+    int err = kvi_sst_verify_result_add(&found, check_place(v, level, i));
+
+    if (!err)
+        do
+            err = check_file(v, f, &found);
+        while (again(v, err));
+    if (!err)
+        add_findings(v, f, &found);
+    return err;
+}
+
+/* --- the whole verification --------------------------------------------------------------- */
+
+/* Checks the manifest or the next table, and returns KVI_AGAIN. KV_OK: nothing is left. */
+static int check_next(verify *v)
+{
+    int err;
+
+    if (!v->version) {
+        err = begin(v);
+        return err ? err : KVI_AGAIN;
+    }
+    for (; v->level < KVI_LSM_LEVELS; v->level++, v->index = 0)
+        if (v->index < v->version->level[v->level].count) {
+            err = check_table(v, v->level, v->index++);
+            return err ? err : KVI_AGAIN;
+        }
+    return KV_OK;
+}
+
+/* Releases the version, and returns the result. err: that of the last step. */
+static int finish(const verify *v, int err, kv_verify_report *out)
+{
+    kvi_version_unref(v->version);
+    if (err)
+        return err;
+    out->tables = v->tables;
+    out->damaged_tables = v->damaged;
+    out->blocks = v->found.blocks;
+    out->bytes = v->found.bytes;
+    out->entries = v->found.entries;
+    out->problems = v->found.problems;
+    if (v->found.problems == 0)
+        return KV_OK;
+    if (v->found.problems == 1)
+        return kvi_error_set(KV_ECORRUPT, "%s", v->found.first);
+    return kvi_error_set(KV_ECORRUPT, "%s (the first of %" PRIu64 " problems)", v->found.first,
+                         v->found.problems);
+}
+
+int kvi_lsm_verify(kvi_lsm *l, kv_verify_report *out)
+{
+    verify v = {.l = l};
+    int err;
+
+    do
+        err = check_next(&v);
+    while (err == KVI_AGAIN);
+    return finish(&v, err, out);
+}
+
+int kvi_lsm_verify_step(kvi_lsm *l, kvi_lsm_verification **state, bool cancel,
+                        kv_verify_report *out)
+{
+    verify *v = *state ? *state : kvi_mem_zalloc(l->mem, 1, sizeof *v);
+    int err;
+
+    if (!v)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a verification");
+    v->l = l;
+    err = cancel ? kvi_error_set(KV_ECANCELED, "the verification was canceled") : check_next(v);
+    *state = err == KVI_AGAIN ? v : NULL;
+    if (*state)
+        return err;
+    err = finish(v, err, out);
+    kvi_mem_free(l->mem, v);
+    return err;
+}

@@ -1,0 +1,150 @@
+/*
+ * Wakes writers and other callers that wait for space, a flush or a result. A waiter is in its
+ * caller's memory. It is linked into a list under a lock and woken with no lock held, because its
+ * callback may call the engine. Also stores the details of background failures for the callers that
+ * are woken by them.
+ */
+#include <stdio.h>
+
+#include "engine/lsm/engine.h"
+#include "system/base/check.h"
+
+#define SLICES_A_TRY 64u
+
+void kvi_lsm_waiters_take(kvi_list *from, kvi_list *to)
+{
+    kvi_list_init(to);
+    while (!kvi_list_empty(from)) {
+        kvi_list *n = from->next;
+
+        kvi_list_remove(n);
+        kvi_list_push_back(to, n);
+    }
+}
+
+void kvi_lsm_waiters_wake(kvi_list *waiters, int result)
+{
+    while (!kvi_list_empty(waiters)) {
+        kvi_lsm_waiter *w = KVI_LIST_FIRST(waiters, kvi_lsm_waiter, link);
+
+        kvi_list_remove(&w->link);
+        w->wake(w, result);
+    }
+}
+
+void kvi_lsm_save_failure_detail(kvi_lsm *l)
+{
+    (void)snprintf(l->failure, sizeof l->failure, "%s", kvi_error_detail());
+}
+
+static void wake_list(kvi_lsm *l, kvi_list *list, int result)
+{
+    kvi_list woken;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    if (result < 0)
+        kvi_lsm_save_failure_detail(l);
+    kvi_lsm_waiters_take(list, &woken);
+    kvi_os_mutex_unlock(&l->write_lock);
+    kvi_lsm_waiters_wake(&woken, result);
+}
+
+bool kvi_lsm_withdraw(kvi_lsm *l, kvi_lsm_waiter *waiter)
+{
+    bool found = false;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    KVI_LIST_EACH(n, &l->stalled) {
+        found = n == &waiter->link;
+        if (found)
+            break;
+    }
+    if (found)
+        kvi_list_remove(&waiter->link);
+    kvi_os_mutex_unlock(&l->write_lock);
+    return found;
+}
+
+void kvi_lsm_unstall(kvi_lsm *l)
+{
+    wake_list(l, &l->stalled, KVI_AGAIN);
+}
+
+void kvi_lsm_unstall_idle(void *lsm)
+{
+    kvi_lsm *l = lsm;
+
+    if (atomic_load(&l->task_group.running) > 0)
+        return;
+    /* A slice frees little memory, so writers do not retry after every slice. */
+    if (kvi_lsm_sliced(l) && atomic_load(&l->unfinished) > 0 &&
+        atomic_fetch_add(&l->slices, 1) % SLICES_A_TRY != 0)
+        return;
+    kvi_lsm_unstall(l);
+}
+
+void kvi_lsm_fail_stalled(kvi_lsm *l, int err)
+{
+    KVI_ASSERT(err < 0);
+    /* In a full store in memory, deletes may go on without the work that has failed. Admission
+     * refuses the other writers (disk_space.h, 3 and 6). */
+    if (l->ephemeral && err == KV_ENOSPC && atomic_load(&l->broken) == KV_OK)
+        kvi_lsm_unstall(l);
+    else
+        wake_list(l, &l->stalled, err);
+}
+
+void kvi_lsm_fail_flushes(kvi_lsm *l, int err)
+{
+    KVI_ASSERT(err < 0);
+    wake_list(l, &l->flush_waiters, err);
+}
+
+void kvi_lsm_note_broken(kvi_lsm *l, int err)
+{
+    KVI_ASSERT(err < 0);
+    kvi_os_mutex_lock(&l->write_lock);
+    if (atomic_load(&l->broken) == KV_OK) {
+        (void)snprintf(l->broken_why, sizeof l->broken_why, "%s", kvi_error_detail());
+        atomic_store(&l->broken, err);
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+}
+
+void kvi_lsm_break(kvi_lsm *l, int err)
+{
+    kvi_lsm_note_broken(l, err);
+    kvi_os_log(&l->env, KV_LOG_ERROR, "writes-stopped",
+               kvi_log_text("until", "the store is reopened"),
+               kvi_log_text("error", kvi_error_detail()));
+    kvi_lsm_fail_stalled(l, err);
+    kvi_lsm_fail_flushes(l, err);
+}
+
+bool kvi_lsm_is_broken(kvi_lsm *l)
+{
+    return atomic_load_explicit(&l->broken, memory_order_acquire) != KV_OK;
+}
+
+int kvi_lsm_check_broken(kvi_lsm *l)
+{
+    int err = atomic_load_explicit(&l->broken, memory_order_acquire);
+
+    if (KVI_LIKELY(err == KV_OK))
+        return KV_OK;
+    /* KV_EIO for every cause: KV_ENOSPC would suggest that writes work again when there is
+     * space. */
+    return kvi_error_set(KV_EIO, "%s; the store accepts no writes until it is reopened",
+                         l->broken_why);
+}
+
+int kvi_lsm_restore_failure_detail(kvi_lsm *l, int err)
+{
+    char failure[KVI_ERROR_DETAIL_MAX];
+
+    KVI_ASSERT(err < 0);
+    kvi_os_mutex_lock(&l->write_lock);
+    (void)snprintf(failure, sizeof failure, "%s", l->failure);
+    kvi_os_mutex_unlock(&l->write_lock);
+    return kvi_error_set(err, "%s", failure);
+}

@@ -1,0 +1,301 @@
+/*
+ * Writing the manifest; see manifest.h for the contract.
+ */
+#include "engine/manifest/manifest.h"
+
+#include "engine/manifest/file_names.h"
+#include "engine/manifest/manifest_record.h"
+#include "engine/manifest/new_file.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+#define PIECE_MIN 512u /* smallest piece of zeros that is tried on a full disk */
+
+void kvi_manifest_init(kvi_manifest *m, const kvi_mem *mem, kvi_os_dir *dir)
+{
+    *m = (kvi_manifest){.mem = mem, .dir = dir};
+}
+
+static int refuse(const kvi_manifest *m)
+{
+    return kvi_error_set(m->broken, "an earlier write to the manifest failed: reopen the store");
+}
+
+/* Seals the record in b, which has its payload after space for the header, then writes and syncs
+ * it. */
+static int write_record(kvi_journal *j, kvi_buf *b, uint32_t count, uint64_t at)
+{
+    size_t payload_len = b->len - KVI_JOURNAL_RECORD_HEADER;
+    size_t len = kvi_journal_record_len(payload_len);
+    int err;
+
+    KVI_ASSERT(payload_len > 0 && len <= b->cap);
+    kvi_journal_seal(j, b->data, at, (uint32_t)payload_len, count);
+    b->len = len;
+    err = kvi_journal_write(j, at, b->data, len);
+    return err ? err : kvi_journal_sync(j);
+}
+
+/* Reserves space for a record's header before the payload. */
+static int begin_record(kvi_buf *b, const kvi_mem *mem)
+{
+    int err;
+
+    kvi_buf_init(b, mem);
+    err = kvi_buf_reserve(b, KVI_JOURNAL_RECORD_HEADER);
+    if (!err)
+        b->len = KVI_JOURNAL_RECORD_HEADER;
+    return err;
+}
+
+/* Reserves space for the padding that kvi_journal_seal() adds. */
+static int end_record(kvi_buf *b)
+{
+    return kvi_buf_reserve(b, KVI_JOURNAL_ALIGN);
+}
+
+/* --- rolling ------------------------------------------------------------------------------ */
+
+/* Writes a new manifest and syncs its contents, but not its name. The watermark is synced too, so
+ * that damage to the new manifest is noticed from the start. */
+static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_store *store,
+                          uint64_t manifest_no, kvi_buf *record, uint32_t count, kvi_journal *out)
+{
+    kvi_journal j = {0};
+    kvi_os_file *file;
+    int err = kvi_new_file_create(dir, manifest_no, &file);
+
+    if (err)
+        return err;
+    err = kvi_journal_begin(&j, file, KVI_JOURNAL_MANIFEST, store->id, manifest_no);
+    if (err) {
+        (void)file->ops->close(file);
+        return err;
+    }
+    err = write_record(&j, record, count, KVI_JOURNAL_HEADER_LEN);
+    if (!err)
+        err = kvi_journal_watermark(&j, KVI_JOURNAL_HEADER_LEN + record->len);
+    if (!err)
+        err = kvi_journal_sync(&j);
+    if (!err)
+        err = kvi_new_file_name(dir, manifest_no, name);
+    if (err) {
+        (void)kvi_journal_close(&j);
+        return err;
+    }
+    *out = j;
+    return KV_OK;
+}
+
+/* Does the steps of a roll after the encoding. *switching: CURRENT may have changed. */
+static int roll(kvi_manifest *m, const kvi_manifest_store *store, uint64_t manifest_no,
+                kvi_buf *record, uint32_t count, kvi_journal *out, bool *switching)
+{
+    kvi_os_dir *dir = m->dir;
+    kvi_journal j = {0};
+    kvi_file_name name;
+    int err;
+
+    kvi_file_name_manifest(name, manifest_no);
+    err = write_manifest(dir, name, store, manifest_no, record, count, &j);
+    if (err) {
+        kvi_new_file_abandon(dir, manifest_no);
+        return err;
+    }
+    err = dir->ops->sync(dir);
+    m->dir_sync_failed = err != KV_OK;
+    if (!err)
+        err = kvi_current_prepare(dir, store->id, manifest_no);
+    if (!err) {
+        *switching = true;
+        err = kvi_current_switch(dir);
+        m->dir_sync_failed = err != KV_OK;
+    }
+    if (!err) {
+        *out = j;
+        return KV_OK;
+    }
+    (void)kvi_journal_close(&j);
+    if (!*switching) { /* if that fails, the next open deletes them */
+        kvi_os_dir_unlink_quietly(dir, name);
+        kvi_os_dir_unlink_quietly(dir, KVI_FILE_NAME_CURRENT_NEW);
+    }
+    return err;
+}
+
+/* Writes zeros after the end: enough for a record of len bytes and, if the disk has space, for
+ * later ones. A failure does no harm: there are only zeros, or nothing, after the last record. */
+static int make_space(kvi_manifest *m, uint64_t len)
+{
+    static const uint8_t zeros[KVI_MANIFEST_AHEAD];
+    uint64_t need = m->end + len;
+    size_t piece = sizeof zeros;
+    int err = KV_OK;
+
+    while (m->prepared < need + sizeof zeros / 2) {
+        err = m->journal.file->ops->write(m->journal.file, m->prepared, zeros, piece);
+        if (!err)
+            m->prepared += piece;
+        else if (err == KV_ENOSPC && piece > PIECE_MIN)
+            piece /= 2;
+        else
+            break;
+    }
+    m->bytes = kvi_max_u64(m->bytes, m->prepared);
+    return m->prepared >= need ? KV_OK : err;
+}
+
+int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t manifest_no)
+{
+    kvi_journal j;
+    bool switching = false;
+    uint32_t count = 0;
+    kvi_buf record;
+    int err;
+
+    KVI_ASSERT(manifest_no > 0 && manifest_no <= KVI_VERSION_FILE_NO_MAX);
+    KVI_ASSERT(!m->journal.file || manifest_no > m->journal.file_no);
+    m->dir_sync_failed = false;
+    if (m->broken)
+        return refuse(m);
+    err = begin_record(&record, m->mem);
+    if (!err)
+        err = kvi_manifest_encode_state(state, &record, &count);
+    if (!err)
+        err = end_record(&record);
+    if (!err)
+        err = roll(m, &state->store, manifest_no, &record, count, &j, &switching);
+    if (!err) {
+        (void)kvi_journal_close(&m->journal); /* its contents are no longer needed */
+        m->journal = j;
+        m->end = m->full_end = m->prepared = m->bytes = KVI_JOURNAL_HEADER_LEN + record.len;
+        /* Now, before the disk may be full; if it fails, the first edit tries again. */
+        (void)make_space(m, 0);
+    } else if (switching) {
+        m->broken = err;
+    }
+    kvi_buf_deinit(&record);
+    return err;
+}
+
+bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64_t bytes,
+                             bool low_space)
+{
+    uint64_t most = low_space ? kvi_min_u64(bytes, KVI_MANIFEST_AHEAD) : bytes;
+
+    if (m->end < most)
+        return false;
+    /* The state may have shrunk since the first record was written. */
+    return m->end / 2 >= m->full_end || m->end / 2 >= kvi_manifest_state_max_len(v);
+}
+
+/* --- appending ---------------------------------------------------------------------------- */
+
+/* Writes the mark that precedes the first edit of a session. */
+static int put_mark(kvi_manifest *m)
+{
+    int err = kvi_journal_resume(&m->journal, &m->end);
+
+    if (!err)
+        m->prepared = kvi_max_u64(m->prepared, m->end);
+    return err;
+}
+
+/* Appends a record with the payload in record. Every failure from its write on breaks the
+ * manifest. */
+static int append_record(kvi_manifest *m, kvi_buf *record, uint32_t count)
+{
+    int err = m->journal.salt ? put_mark(m) : KV_OK;
+
+    if (!err)
+        err = make_space(m, kvi_journal_record_len(record->len - KVI_JOURNAL_RECORD_HEADER));
+    if (err)
+        return err;
+    err = write_record(&m->journal, record, count, m->end);
+    if (err) {
+        m->broken = err;
+        return err;
+    }
+    m->end += record->len;
+    /* The edit is in force, even if this fails. */
+    m->broken = kvi_journal_watermark(&m->journal, m->end);
+    return KV_OK;
+}
+
+int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e)
+{
+    uint32_t count = 0;
+    kvi_buf record;
+    int err;
+
+    if (m->broken)
+        return refuse(m);
+    KVI_ASSERT(m->journal.file && m->end >= m->full_end);
+    err = begin_record(&record, m->mem);
+    if (!err)
+        err = kvi_manifest_encode_edit(e, &record, &count);
+    if (!err)
+        err = end_record(&record);
+    if (!err && count > 0)
+        err = append_record(m, &record, count);
+    kvi_buf_deinit(&record);
+    return err;
+}
+
+/* --- between sessions --------------------------------------------------------------------- */
+
+/* Makes sure that CURRENT on disk names this manifest. A mark or an edit proves that a session has
+ * done so. Otherwise the rename may be visible although its sync has failed, and another sync would
+ * not write it. A store must open on a full disk, so there a sync has to be enough. */
+static int confirm_current(const kvi_manifest *m, const kvi_manifest_store *store)
+{
+    int err;
+
+    if (m->end > m->full_end)
+        return m->dir->ops->sync(m->dir);
+    err = kvi_current_prepare(m->dir, store->id, m->journal.file_no);
+    if (!err)
+        return kvi_current_switch(m->dir);
+    kvi_os_dir_unlink_quietly(m->dir, KVI_FILE_NAME_CURRENT_NEW);
+    return err == KV_ENOSPC ? m->dir->ops->sync(m->dir) : err;
+}
+
+int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store)
+{
+    int err;
+
+    KVI_ASSERT(m->journal.salt);
+    if (kvi_journal_is_finished(&m->journal, m->end))
+        return KV_OK;
+    err = confirm_current(m, store);
+    if (!err)
+        err = put_mark(m);
+    return err ? err : kvi_journal_rewrite_tail(&m->journal, m->mem, m->end);
+}
+
+void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed)
+{
+    kvi_journal_note note = {{closed->last_log, 0, m->end}};
+    kvi_journal_note last = {{closed->last_seq, 0, closed->newest_log}};
+
+    /* A mark without an edit after it was not synced. */
+    if (!m->journal.file || m->broken || m->journal.watermark != m->end)
+        return;
+    if (kvi_journal_is_finished(&m->journal, m->end) &&
+        memcmp(&m->closed, closed, sizeof *closed) == 0)
+        return;
+    if (kvi_journal_finish(&m->journal, m->end) < 0)
+        return; /* the next open syncs it */
+    note.numbers[1] = last.numbers[1] = m->journal.generation - 1;
+    /* The next session works without these notes. */
+    if (closed->last_log > 0)
+        (void)!kvi_journal_put_note(&m->journal, KVI_JOURNAL_NOTE, &note);
+    if (closed->last_seq > 0)
+        (void)!kvi_journal_put_note(&m->journal, KVI_JOURNAL_LAST_NOTE, &last);
+}
+
+void kvi_manifest_close(kvi_manifest *m)
+{
+    (void)kvi_journal_close(&m->journal); /* each edit was synced when it was appended */
+    *m = (kvi_manifest){.mem = m->mem, .dir = m->dir};
+}

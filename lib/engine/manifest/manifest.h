@@ -1,0 +1,137 @@
+/*
+ * The manifest: the durable record of versions. It is one journal of edits; the file CURRENT has
+ * its name. One thread at a time uses it, the owner of the manifest lock.
+ *
+ * 1. An edit is in force once it is appended and synced. Only then may files that it removes be
+ *    deleted.
+ * 2. A roll writes the whole state to a new manifest, syncs it and its name, then switches CURRENT
+ *    by a synced rename. CURRENT names a complete manifest at every moment.
+ * 3. A failed write or sync of an append breaks the manifest, and so does a roll that fails at its
+ *    rename or later. Every further append and roll then fails with that error, until the store is
+ *    opened again.
+ * 4. If the manifest is broken, its last edit may or may not be on disk, and so may the new
+ *    manifest. Files that either state needs must not be deleted: neither those that the edit added
+ *    nor those that it removed.
+ * 5. A watermark follows each sync, so that damage to an edit in force can be told from a torn
+ *    edit.
+ * 6. Edits are written to space that the file already has: zeros, written ahead. So a full disk is
+ *    noticed before an edit is begun, and breaks nothing.
+ * 7. A new session continues the existing manifest. If it was finished (closed cleanly, and not
+ *    written since), all of it is in force, and so is CURRENT: nothing is synced, and nothing is
+ *    written before the first edit. Otherwise its last edit, the mark after it and its entry in the
+ *    directory may only be in the system's memory, and are synced before the session relies on
+ *    them. If it has only its first record, CURRENT is written again, because the sync of its
+ *    rename may have failed.
+ */
+#ifndef KVI_MANIFEST_MANIFEST_H
+#define KVI_MANIFEST_MANIFEST_H
+
+#include "engine/journal/journal.h"
+#include "engine/manifest/current.h"
+#include "engine/manifest/dir_listing.h"
+#include "engine/manifest/manifest_format.h"
+#include "engine/manifest/version.h"
+
+/* Default size in bytes at which a manifest is rolled. */
+#define KVI_MANIFEST_ROLL  (UINT64_C(64) << 10)
+#define KVI_MANIFEST_AHEAD (UINT64_C(16) << 10) /* zeros written ahead, about */
+
+/** The identity of a store, fixed at its creation. */
+typedef struct kvi_manifest_store {
+    uint8_t id[16];
+    uint8_t layout;
+    uint64_t filter_seed;  /* secret: seed of key hashes */
+    uint64_t context_seed; /* secret: seed of the MACs of causal contexts */
+    /* 0, or the random number of a copy that a checkpoint made of a placed store's directory. */
+    uint64_t copy;
+} kvi_manifest_store;
+
+/** Notes that closing a store leaves in its manifest. All 0: nothing is known. */
+typedef struct kvi_manifest_closed {
+    uint64_t last_log;   /* newest log with data that is in no table; 0: none */
+    uint64_t newest_log; /* newest log that existed; 0: none */
+    uint64_t last_seq;   /* last sequence of the store */
+} kvi_manifest_closed;
+
+typedef struct kvi_manifest_state {
+    kvi_manifest_store store;
+    uint64_t flushed_seq, log_floor, next_file;
+    kvi_version *version;       /* owned */
+    bool finished;              /* loaded: no edit was begun since the store was closed */
+    kvi_manifest_closed closed; /* loaded, if it is finished */
+} kvi_manifest_state;
+
+typedef struct kvi_manifest {
+    const kvi_mem *mem;
+    kvi_os_dir *dir; /* borrowed */
+    kvi_journal journal;
+    uint64_t end;               /* offset of the next record */
+    uint64_t prepared;          /* end of the space that the file has on disk, as far as is known */
+    uint64_t bytes;             /* size of the file */
+    kvi_manifest_closed closed; /* as loaded */
+    uint64_t full_end;          /* end of the first record, which has the whole state */
+    int broken;                 /* KV_OK, or the error that broke it */
+    bool dir_sync_failed;       /* the last roll may have failed in a sync of the directory */
+} kvi_manifest;
+
+/** Reads the manifest that CURRENT names into *out. out->next_file is above every file number in
+ *  it. Returns the errors of kvi_current_read(). File objects get on_obsolete and user; on
+ *  failure on_obsolete was not called. Changes nothing on disk. */
+int kvi_manifest_load(const kvi_mem *mem, kvi_os_dir *dir, kvi_version_obsolete_fn *on_obsolete,
+                      void *user, kvi_manifest_state *out) KVI_NODISCARD;
+
+/** For a salvage: reads manifest manifest_no of the store state->store.id, whatever CURRENT names.
+ *  Sets *state to the state before the first damaged record. *whole: no record is damaged. Appends
+ *  the numbers (uint64_t) of removed tables to removed. */
+int kvi_manifest_salvage(const kvi_mem *mem, kvi_os_dir *dir, uint64_t manifest_no,
+                         kvi_version_obsolete_fn *on_obsolete, void *user,
+                         kvi_manifest_state *state, kvi_buf *removed, bool *whole) KVI_NODISCARD;
+
+/** Compares a loaded version with the files in the directory. Returns KV_ECORRUPT if the manifest
+ *  may be out of date.
+ *
+ *  A table is deleted only after the edit that removes it is in force. So if the current manifest
+ *  names a table that is missing, the store did not delete it. If the directory has other tables
+ *  instead, the manifest may be an older copy, restored from a backup, and opening the store with
+ *  it would delete the newer tables as orphans. Otherwise the missing table is damage of its own
+ *  (lsm/damage.h). */
+int kvi_manifest_check_tables(const kvi_dir_listing *files, const kvi_version *v) KVI_NODISCARD;
+
+/** Returns whether the table's file exists. */
+bool kvi_manifest_table_exists(const kvi_dir_listing *files, const kvi_version_file *f);
+
+/** Initializes m without an open file. kvi_manifest_open() or the first roll opens one. */
+void kvi_manifest_init(kvi_manifest *m, const kvi_mem *mem, kvi_os_dir *dir);
+
+/** Does the same as kvi_manifest_load(), and keeps the file open in m, which has none. salt:
+ *  the random number of this session. Changes nothing on disk. */
+int kvi_manifest_open(kvi_manifest *m, uint64_t salt, kvi_version_obsolete_fn *on_obsolete,
+                      void *user, kvi_manifest_state *out) KVI_NODISCARD;
+
+/** Prepares an opened manifest for edits. Before that, nothing in it may be relied on after a crash
+ *  (7). A roll has the same effect. */
+int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store) KVI_NODISCARD;
+
+/** Writes state to a new manifest with number manifest_no, and makes CURRENT name it (2). No
+ *  manifest of the store had that number; KV_EEXIST: a file has its name. On success m is
+ *  open for appends, and its previous file is closed but not deleted. If it fails before the
+ *  rename, m is unchanged. */
+int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t manifest_no)
+    KVI_NODISCARD;
+
+/** Returns whether it is time to roll: the manifest has this many bytes, and more than half of them
+ *  are edits, or are not needed to describe v, the current version. low_space: disk space is low,
+ *  so a smaller size is enough. */
+bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64_t bytes,
+                             bool low_space);
+
+/** Appends the edit and syncs it. Writes nothing for an edit that changes nothing. After KV_ENOMEM,
+ *  KV_ETOOBIG, or KV_ENOSPC because there is no space for the edit, m is unchanged. */
+int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e) KVI_NODISCARD;
+
+/** Records that nothing more will be written, for the next session (7). closed: as in
+ *  kvi_manifest_state. */
+void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed);
+void kvi_manifest_close(kvi_manifest *m);
+
+#endif

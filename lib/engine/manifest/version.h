@@ -1,0 +1,148 @@
+/*
+ * Versions: a version is the set of tables that make up the store, level by level. It is immutable
+ * and reference-counted; an edit creates the next one.
+ *
+ * 1. Level 0 is ordered newest first, by highest sequence, and key ranges may overlap. Deeper
+ *    levels ascend by key and are disjoint: all entries of a key are in one table of a level.
+ * 2. For each key, data in a lower-numbered level is newer.
+ * 3. All versions that contain a file share one file object. When the last of them releases it, its
+ *    table is obsolete, and on_obsolete is called.
+ * 4. A version contains each file number at most once.
+ * 5. `ranges` has the range tombstones that were flushed. They apply only to the version's tables,
+ *    because data that is not in tables yet is newer.
+ * 6. One thread at a time, the owner of the manifest lock, creates and edits versions. Any thread
+ *    may read them.
+ */
+#ifndef KVI_MANIFEST_VERSION_H
+#define KVI_MANIFEST_VERSION_H
+
+#include <stdatomic.h>
+
+#include "engine/manifest/manifest_format.h"
+#include "engine/memtable/range_tombstones.h"
+#include "engine/sstable/tag.h"
+#include "system/base/buf.h"
+
+#define KVI_VERSION_FILES_MAX        1000000u          /* limit of a store's tables */
+#define KVI_VERSION_FILE_NO_MAX      (UINT64_MAX >> 8) /* limit of file numbers */
+/* Limit of a table's size: no sum over a store overflows. */
+#define KVI_VERSION_FILE_BYTES_MAX   (UINT64_C(1) << 42)
+/* Limit of a table's entries, for the same reason. */
+#define KVI_VERSION_FILE_ENTRIES_MAX (UINT64_C(1) << 42)
+
+typedef struct kvi_version_file kvi_version_file;
+struct kvi_lsm_table; /* lsm/tables.h */
+
+/** Called when the last reference to f is released, on any thread. Must free f in the end, by
+ *  kvi_mem_free(). */
+typedef void kvi_version_obsolete_fn(kvi_version_file *f, void *user);
+
+/** A table file, as versions refer to it. */
+struct kvi_version_file {
+    _Atomic uint32_t refs;
+    uint64_t number, size, entries, deletes, seq_min, seq_max;
+    kvi_slice smallest, largest; /* keys, in the same allocation */
+    /* No entry that a range tombstone up to here hides is in the table. Fixed before the table is
+     * in a version. Not recorded in the manifest: 0 after a restart, so the table may be rewritten
+     * once more. */
+    uint64_t cleared_seq;
+    /* No delete in the table is older than the first, and no other entry is newer than the second.
+     * Fixed before the table is in a version. Not recorded in the manifest: seq_min and seq_max
+     * after a restart. */
+    uint64_t delete_seq_min, value_seq_max;
+    /* Estimate of how many entries of a table of level 0 replace older ones in levels 0 and 1
+     * (lsm/overwrites.h). Fixed before the table is in a version. Not recorded in the manifest: 0
+     * after a restart. */
+    uint64_t replaced;
+    _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables.h */
+    _Atomic bool doomed;     /* removed by an edit in force: its file is to be deleted */
+    _Atomic bool kept;       /* if doomed: its file is kept for inspection instead (lsm/damage.h) */
+    _Atomic bool incomplete; /* some of it cannot be read: no compaction uses it (lsm/damage.h) */
+    _Atomic int64_t stale_ms; /* sstable/expiry.h; 0, for both: not known yet in this session */
+    _Atomic int64_t dead_ms;
+    kvi_version_file *next_obsolete; /* the engine's list of obsolete files */
+    kvi_version_obsolete_fn *on_obsolete;
+    void *user;
+};
+
+typedef struct kvi_version_file_info {
+    uint64_t number, size, entries, deletes, seq_min, seq_max;
+    kvi_slice smallest, largest;
+} kvi_version_file_info;
+
+/** Returns NULL if info can describe a table: values within their limits, keys present and in
+ *  order. Otherwise returns the reason. */
+const char *kvi_version_file_info_fault(const kvi_version_file_info *info);
+
+/** Creates a file object from valid info, which is copied with its keys. The caller gets one
+ *  reference. Returns NULL if there is no memory. */
+kvi_version_file *kvi_version_file_new(const kvi_mem *mem, const kvi_version_file_info *info,
+                                       kvi_version_obsolete_fn *on_obsolete, void *user);
+void kvi_version_file_ref(kvi_version_file *f);
+void kvi_version_file_unref(kvi_version_file *f);
+
+typedef struct kvi_version {
+    _Atomic uint32_t refs;
+    const kvi_mem *mem;
+    struct {
+        kvi_version_file **files;
+        uint32_t count;
+        uint64_t bytes;
+    } level[KVI_LSM_LEVELS];
+    kvi_range_tombstones *ranges; /* referenced; NULL: none */
+} kvi_version;
+
+/** One change of a version. Removes come before adds, so a file moves to another level by a remove
+ *  and an add of its number. The edit owns a reference to each added file until it ends. */
+typedef struct kvi_version_edit {
+    struct kvi_version_edit_add {
+        uint32_t level;
+        kvi_version_file *file;
+    } * adds;
+    struct kvi_version_edit_remove {
+        uint32_t level;
+        uint64_t number;
+    } * removes;
+    uint32_t add_count, remove_count, add_cap, remove_cap;
+    kvi_range_tombstone_edit ranges;
+    const kvi_mem *mem;
+    /* 0 in the fields below: unchanged. */
+    uint64_t flushed_seq; /* everything up to here is in tables */
+    uint64_t log_floor;   /* log segments with lower numbers are not needed */
+    uint64_t next_file;   /* this file number and higher ones were never used */
+} kvi_version_edit;
+
+void kvi_version_edit_init(kvi_version_edit *e, const kvi_mem *mem);
+/** Releases the edit's references to files. If the edit was not applied, that frees them. */
+void kvi_version_edit_deinit(kvi_version_edit *e);
+/** Takes over the reference to file, even on failure. */
+int kvi_version_edit_add(kvi_version_edit *e, uint32_t level, kvi_version_file *file) KVI_NODISCARD;
+int kvi_version_edit_remove(kvi_version_edit *e, uint32_t level, uint64_t number) KVI_NODISCARD;
+
+/** Creates an empty version with one reference. */
+int kvi_version_new(const kvi_mem *mem, kvi_version **out) KVI_NODISCARD;
+
+/** Creates the version that results from applying e to base, with one reference. base and e stay
+ *  unchanged, but their files get references. Returns KV_ECORRUPT if e removes a file that does not
+ *  exist, or adds one that violates invariant 1 or 4; KV_ENOSPC if there would be more than
+ *  KVI_VERSION_FILES_MAX tables; and the errors of kvi_range_tombstones_change(). */
+int kvi_version_apply(kvi_version *base, const kvi_version_edit *e, kvi_version **out)
+    KVI_NODISCARD;
+void kvi_version_ref(kvi_version *v);
+void kvi_version_unref(kvi_version *v); /* NULL is allowed */
+
+/** Returns the memory of the descriptions of a level's tables. Each has two keys. */
+size_t kvi_version_description_bytes(const kvi_version *v, uint32_t level);
+
+/** Returns the size of its tables. */
+uint64_t kvi_version_bytes(const kvi_version *v);
+
+/** Returns the index of the first file that ends at or above key, in a level from 1 on, or count if
+ *  there is none. */
+uint32_t kvi_version_find(const kvi_version *v, uint32_t level, kvi_slice key);
+
+/** Returns whether a file of the level may contain keys within [smallest, largest]. */
+bool kvi_version_overlaps(const kvi_version *v, uint32_t level, kvi_slice smallest,
+                          kvi_slice largest);
+
+#endif

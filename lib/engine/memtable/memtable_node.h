@@ -1,0 +1,191 @@
+/*
+ * The internals of a memtable, shared only by the files memtable*.c: memtable.c (creation, space,
+ * adding, samples), memtable_list.c (the order: a skip list), memtable_index.c (hash index of keys,
+ * getting), memtable_cursor.c.
+ *
+ * An entry is laid out as: links (one per level, the lowest last), header, key, tag u64, value
+ * length u32, value. Its offset is that of the header. So the parts that a search reads, a link and
+ * the first bytes of the key, are mostly on one cache line. The height is not stored: a search that
+ * reached the entry along a level knows that the entry has a link on that level.
+ *
+ * 1. Offset 0 is no entry, because the first one has links before it.
+ * 2. Keys are aligned to KVI_MEMTABLE_NODE_ALIGN, so they can be compared word by word.
+ * 3. A link only ever changes to an entry that is earlier in the order than its previous target.
+ * 4. The index leads to the entry of a key that was added first, and that entry leads to the newest
+ *    one.
+ * 5. An entry that was added to a key in the index keeps two of its predecessors in the list. The
+ *    search for the key's next entry begins there, because no entry is ever removed.
+ */
+#ifndef KVI_MEMTABLE_MEMTABLE_NODE_H
+#define KVI_MEMTABLE_MEMTABLE_NODE_H
+
+#include "engine/memtable/memtable.h"
+#include "system/base/bytes.h"
+
+#define KVI_MEMTABLE_NODE_ALIGN 8u
+
+/** Half of the entries of a level are on the next one too. Measured against a quarter: as fast with
+ *  60,000 entries and 25 % faster with a million, because the next candidates on the level below
+ *  can be prefetched. */
+#define KVI_MEMTABLE_HEIGHT_MAX 20u
+
+typedef _Atomic uint32_t kvi_memtable_link; /* offset of an entry; 0: none */
+
+/** The level of kvi_memtable_node.start_high. One entry in 16 is higher, and searches from the
+ *  head. */
+#define KVI_MEMTABLE_START_LEVEL 3u
+
+typedef struct kvi_memtable_node {
+    union {
+        struct { /* for the index, in the entry of a key that was added first */
+            kvi_memtable_link newest; /* the entry of this key with the highest tag */
+            kvi_memtable_link chain;  /* the next key in the bucket */
+        };
+        struct { /* in the others (5); unknown if start_low is the entry itself */
+            kvi_memtable_link start_low;  /* an earlier entry, or the head */
+            kvi_memtable_link start_high; /* the same on KVI_MEMTABLE_START_LEVEL */
+        };
+    };
+    uint32_t key_len;
+    uint8_t bytes[]; /* key, tag, value length, value */
+} kvi_memtable_node;
+
+#define KVI_MEMTABLE_NODE_TAIL (sizeof(uint64_t) + sizeof(uint32_t)) /* tag and value length */
+
+typedef _Atomic uint64_t kvi_memtable_bucket; /* see memtable_index.c */
+
+struct kvi_memtable {
+    _Atomic uint32_t refs;
+    const kvi_mem *mem;
+    kvi_budget *budget;
+    kvi_shortcuts *shortcuts; /* NULL except in tests */
+    size_t capacity;
+    size_t charged;
+    _Atomic bool left;          /* `charged` counts as lent */
+    kvi_memtable_bucket *index; /* owned; the same allocation contains `block` */
+    uint8_t *block;
+    uint64_t index_mask;
+    _Atomic(kvi_range_tombstones *) ranges;
+    /* The first entry of each level, laid out like an entry's links. */
+    kvi_memtable_link head[KVI_MEMTABLE_HEIGHT_MAX];
+    /* Fields that writers change, on another cache line than those that readers use. One word holds
+     * claimed << 32 | used, so that an insertion takes its space and returns the surplus in one
+     * step. */
+    _Alignas(KVI_CACHE_LINE) _Atomic uint64_t usage;
+    _Atomic uint64_t count;
+    /* For each level, an entry that was linked there recently; 0: the head. Only a hint. */
+    kvi_memtable_link recent[KVI_MEMTABLE_HEIGHT_MAX];
+};
+
+/* --- entries ------------------------------------------------------------------------------ */
+
+static inline kvi_memtable_node *kvi_memtable_node_at(const kvi_memtable *m, uint32_t at)
+{
+    return (kvi_memtable_node *)(void *)(m->block + at);
+}
+
+static inline kvi_slice kvi_memtable_node_key(const kvi_memtable_node *n)
+{
+    return kvi_slice_of(n->bytes, n->key_len);
+}
+
+static inline uint64_t kvi_memtable_node_tag(const kvi_memtable_node *n)
+{
+    return kvi_get_u64(n->bytes + n->key_len);
+}
+
+static inline kvi_slice kvi_memtable_node_value(const kvi_memtable_node *n)
+{
+    const uint8_t *tail = n->bytes + n->key_len;
+
+    return kvi_slice_of(tail + KVI_MEMTABLE_NODE_TAIL, kvi_get_u32(tail + sizeof(uint64_t)));
+}
+
+/* --- the list: memtable_list.c ------------------------------------------------------------ */
+
+/** Returns the link of an entry on a level; entry 0 is the head. */
+static inline kvi_memtable_link *kvi_memtable_link_of(kvi_memtable *m, uint32_t at, unsigned level)
+{
+    kvi_memtable_link *end =
+        at ? (kvi_memtable_link *)(void *)(m->block + at) : m->head + KVI_MEMTABLE_HEIGHT_MAX;
+
+    return end - 1 - level;
+}
+
+/** Returns the entry after at on a level; at 0: the first one. The lowest level has all entries. */
+static inline uint32_t kvi_memtable_link_next(const kvi_memtable *m, uint32_t at, unsigned level)
+{
+    const kvi_memtable_link *end = at ? (const kvi_memtable_link *)(const void *)(m->block + at)
+                                      : m->head + KVI_MEMTABLE_HEIGHT_MAX;
+
+    return atomic_load_explicit(end - 1 - level, memory_order_acquire);
+}
+
+/** Returns the height of an entry, which depends only on its tag. */
+static inline unsigned kvi_memtable_list_height(uint64_t tag)
+{
+    uint64_t bits = kvi_mix64(kvi_tag_seq(tag)) | UINT64_C(1) << (KVI_MEMTABLE_HEIGHT_MAX - 1);
+
+    return 1 + (unsigned)__builtin_ctzll(bits);
+}
+
+/** Returns the size of the links, padded so that the key after links and header is aligned. */
+static inline size_t kvi_memtable_links_len(unsigned height)
+{
+    size_t bytes = height * sizeof(kvi_memtable_link) + sizeof(kvi_memtable_node);
+
+    return (size_t)kvi_align_up(bytes, KVI_MEMTABLE_NODE_ALIGN) - sizeof(kvi_memtable_node);
+}
+
+/** The neighbours of a new entry: on each level the last entry before it, and the one after
+ *  that. */
+typedef struct kvi_memtable_splice {
+    uint32_t before[KVI_MEMTABLE_HEIGHT_MAX], after[KVI_MEMTABLE_HEIGHT_MAX];
+} kvi_memtable_splice;
+
+void kvi_memtable_list_find_splice(const kvi_memtable *m, kvi_slice key, uint64_t tag,
+                                   kvi_memtable_splice *out);
+
+/** An entry on its way into the list and the index. */
+typedef struct kvi_memtable_insertion {
+    kvi_slice key;
+    uint64_t tag, hash;
+    unsigned height;
+    uint32_t first; /* the index's entry of the key; 0: none was found */
+    /* Set on the entry's levels. If `first` is set, also before[KVI_MEMTABLE_START_LEVEL]. */
+    kvi_memtable_splice splice;
+} kvi_memtable_insertion;
+
+/** Finds the splices of up to KVI_MEMTABLE_ADDITIONS_MAX entries. */
+void kvi_memtable_list_find_splices(const kvi_memtable *m, kvi_memtable_insertion *all,
+                                    unsigned count);
+
+/** Links a written entry, which has space for its links, into the list. Other entries may have been
+ *  added since its splice was found. */
+void kvi_memtable_list_add(kvi_memtable *m, uint32_t at, kvi_memtable_insertion *e);
+
+/** Returns the offset of the first entry at or after (key, tag), or 0. */
+uint32_t kvi_memtable_list_ceiling(const kvi_memtable *m, kvi_slice key, uint64_t tag);
+
+/** Returns the offset of the last entry before (key, tag), or 0. */
+uint32_t kvi_memtable_list_below(const kvi_memtable *m, kvi_slice key, uint64_t tag);
+
+uint32_t kvi_memtable_list_last(const kvi_memtable *m);
+
+/* --- the index: memtable_index.c ---------------------------------------------------------- */
+
+/** Returns a suitable number of buckets for a block of capacity bytes: a power of two. */
+size_t kvi_memtable_index_buckets(size_t capacity);
+
+static inline kvi_memtable_bucket *kvi_memtable_index_bucket(const kvi_memtable *m, uint64_t hash)
+{
+    return &m->index[hash & m->index_mask];
+}
+
+/** Sets `first` of each entry. */
+void kvi_memtable_index_find(const kvi_memtable *m, kvi_memtable_insertion *all, unsigned count);
+
+/** Adds an entry, which is in the list already, to the index. */
+void kvi_memtable_index_add(kvi_memtable *m, uint32_t at, const kvi_memtable_insertion *e);
+
+#endif

@@ -1,0 +1,234 @@
+/*
+ * The only file that uses zstd; see the header for the contract.
+ */
+#define ZSTD_STATIC_LINKING_ONLY /* for contexts with a custom allocator */
+
+#include "engine/sstable/codec.h"
+
+#include <zstd.h>
+#include <zstd_errors.h>
+
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+/* The level of KV_COMPRESS_FAST. At negative levels zstd stores literals without Huffman codes,
+ * whose tables take most of the time to decompress a small block. The format is the same. */
+#define LEVEL_FAST (-1)
+
+struct kvi_sst_codec {
+    kvi_mem mem;
+    kvi_budget *budget; /* NULL: contexts are not charged */
+    kvi_os_mutex lock;
+    ZSTD_CCtx *packers[KVI_SST_CODEC_POOL]; /* idle contexts */
+    ZSTD_DCtx *unpackers[KVI_SST_CODEC_POOL];
+    unsigned packer_count, unpacker_count;
+};
+
+/** Precedes each block of zstd, and keeps it aligned for any type. */
+typedef union codec_head {
+    size_t charged;
+    max_align_t align;
+} codec_head;
+
+/* The memory is lent (budget.h, 4), because no flush releases it. */
+static void *codec_alloc(void *user, size_t bytes)
+{
+    const kvi_sst_codec *c = user;
+    codec_head *block = kvi_mem_alloc(&c->mem, sizeof *block + bytes);
+
+    if (!block)
+        return NULL;
+    block->charged = c->budget ? bytes : 0;
+    if (c->budget) {
+        kvi_budget_charge(c->budget, KVI_BUDGET_WORK, bytes);
+        kvi_budget_lend(c->budget, bytes);
+    }
+    return block + 1;
+}
+
+static void codec_free(void *user, void *ptr)
+{
+    const kvi_sst_codec *c = user;
+    codec_head *block = ptr ? (codec_head *)ptr - 1 : NULL;
+
+    if (block && block->charged > 0) {
+        kvi_budget_end_lend(c->budget, block->charged);
+        kvi_budget_release(c->budget, KVI_BUDGET_WORK, block->charged);
+    }
+    kvi_mem_free(&c->mem, block);
+}
+
+static ZSTD_customMem custom_mem(kvi_sst_codec *c)
+{
+    return (ZSTD_customMem){codec_alloc, codec_free, c};
+}
+
+int kvi_sst_codec_new(const kvi_mem *mem, kvi_os_jitter *jitter, kvi_sst_codec **out)
+{
+    kvi_sst_codec *c = kvi_mem_zalloc(mem, 1, sizeof *c);
+
+    if (!c)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for the codec", sizeof *c);
+    c->mem = *mem;
+    kvi_os_mutex_init(&c->lock, KVI_RANK_CODEC, jitter);
+    *out = c;
+    return KV_OK;
+}
+
+void kvi_sst_codec_charge(kvi_sst_codec *c, kvi_budget *budget)
+{
+    c->budget = budget;
+}
+
+void kvi_sst_codec_free(kvi_sst_codec *c)
+{
+    kvi_mem mem;
+
+    if (!c)
+        return;
+    while (c->packer_count > 0)
+        ZSTD_freeCCtx(c->packers[--c->packer_count]);
+    while (c->unpacker_count > 0)
+        ZSTD_freeDCtx(c->unpackers[--c->unpacker_count]);
+    kvi_os_mutex_deinit(&c->lock);
+    mem = c->mem;
+    kvi_mem_free(&mem, c);
+}
+
+/* Omits everything from the frame that the block's trailer contains already. */
+static ZSTD_CCtx *new_packer(kvi_sst_codec *c)
+{
+    ZSTD_CCtx *packer = ZSTD_createCCtx_advanced(custom_mem(c));
+
+    if (!packer)
+        return NULL;
+    if (ZSTD_isError(ZSTD_CCtx_setParameter(packer, ZSTD_c_contentSizeFlag, 0)) ||
+        ZSTD_isError(ZSTD_CCtx_setParameter(packer, ZSTD_c_checksumFlag, 0)) ||
+        ZSTD_isError(ZSTD_CCtx_setParameter(packer, ZSTD_c_dictIDFlag, 0))) {
+        ZSTD_freeCCtx(packer);
+        return NULL;
+    }
+    return packer;
+}
+
+static ZSTD_CCtx *take_packer(kvi_sst_codec *c)
+{
+    ZSTD_CCtx *packer = NULL;
+
+    kvi_os_mutex_lock(&c->lock);
+    if (c->packer_count > 0)
+        packer = c->packers[--c->packer_count];
+    kvi_os_mutex_unlock(&c->lock);
+    return packer ? packer : new_packer(c);
+}
+
+static bool may_keep(const kvi_sst_codec *c, size_t bytes)
+{
+    return bytes <= KVI_SST_CODEC_KEEP_MAX &&
+           (!c->budget || bytes <= c->budget->limit / KVI_SST_CODEC_BUDGET_DIVISOR);
+}
+
+static void give_packer(kvi_sst_codec *c, ZSTD_CCtx *packer)
+{
+    bool keep = may_keep(c, ZSTD_sizeof_CCtx(packer));
+
+    kvi_os_mutex_lock(&c->lock);
+    keep = keep && c->packer_count < KVI_SST_CODEC_POOL;
+    if (keep)
+        c->packers[c->packer_count++] = packer;
+    kvi_os_mutex_unlock(&c->lock);
+    if (!keep)
+        ZSTD_freeCCtx(packer);
+}
+
+static ZSTD_DCtx *take_unpacker(kvi_sst_codec *c)
+{
+    ZSTD_DCtx *unpacker = NULL;
+
+    kvi_os_mutex_lock(&c->lock);
+    if (c->unpacker_count > 0)
+        unpacker = c->unpackers[--c->unpacker_count];
+    kvi_os_mutex_unlock(&c->lock);
+    return unpacker ? unpacker : ZSTD_createDCtx_advanced(custom_mem(c));
+}
+
+static void give_unpacker(kvi_sst_codec *c, ZSTD_DCtx *unpacker)
+{
+    bool keep = may_keep(c, ZSTD_sizeof_DCtx(unpacker));
+
+    kvi_os_mutex_lock(&c->lock);
+    keep = keep && c->unpacker_count < KVI_SST_CODEC_POOL;
+    if (keep)
+        c->unpackers[c->unpacker_count++] = unpacker;
+    kvi_os_mutex_unlock(&c->lock);
+    if (!keep)
+        ZSTD_freeDCtx(unpacker);
+}
+
+static int out_of_memory(void)
+{
+    return kvi_error_set(KV_ENOMEM, "cannot allocate memory for zstd");
+}
+
+/* Appends a frame to out if it has at most `limit` bytes. */
+static int append_frame(kvi_sst_codec *c, int level, kvi_slice raw, size_t limit, kvi_buf *out)
+{
+    ZSTD_CCtx *packer;
+    size_t n;
+    int err;
+
+    KVI_ASSERT((level >= 1 || level == KV_COMPRESS_FAST) && raw.len > 0);
+    err = kvi_buf_reserve(out, limit);
+    if (err)
+        return err;
+    packer = take_packer(c);
+    if (!packer)
+        return out_of_memory();
+    n = ZSTD_CCtx_setParameter(packer, ZSTD_c_compressionLevel,
+                               level == KV_COMPRESS_FAST ? LEVEL_FAST : level);
+    if (!ZSTD_isError(n))
+        n = ZSTD_compress2(packer, out->data + out->len, limit, raw.data, raw.len);
+    if (ZSTD_isError(n))
+        err = ZSTD_getErrorCode(n) == ZSTD_error_memory_allocation ? out_of_memory() : KV_OK;
+    if (err) {
+        ZSTD_freeCCtx(packer);
+        return err;
+    }
+    give_packer(c, packer);
+    out->len += ZSTD_isError(n) ? 0 : n;
+    return KV_OK;
+}
+
+int kvi_sst_compress(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out, bool *smaller)
+{
+    int err;
+
+    kvi_buf_clear(out);
+    err = append_frame(c, level, raw, raw.len - raw.len / 8, out);
+    if (!err)
+        *smaller = out->len > 0;
+    return err;
+}
+
+int kvi_sst_compress_frame(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out)
+{
+    size_t before = out->len;
+    int err = append_frame(c, level, raw, ZSTD_compressBound(raw.len), out);
+
+    KVI_ASSERT(err || out->len > before); /* any frame fits into the bound */
+    return err;
+}
+
+int kvi_sst_decompress(kvi_sst_codec *c, kvi_slice packed, uint8_t *raw, size_t raw_len)
+{
+    ZSTD_DCtx *unpacker = take_unpacker(c);
+    size_t n;
+
+    if (!unpacker)
+        return out_of_memory();
+    n = ZSTD_decompressDCtx(unpacker, raw, raw_len, packed.data, packed.len);
+    give_unpacker(c, unpacker);
+    if (ZSTD_isError(n) && ZSTD_getErrorCode(n) == ZSTD_error_memory_allocation)
+        return out_of_memory();
+    return n == raw_len ? KV_OK : KV_ECORRUPT;
+}

@@ -1,0 +1,64 @@
+/*
+ * The interface of cursors over sorted entries: those of a block, a table, a level, a memtable, or
+ * a merge of several.
+ *
+ * 1. While `valid` is true, key, tag, value and cached describe the current entry. They are
+ *    borrowed until the cursor's next move or close.
+ * 2. Otherwise there is no current entry. next and prev may only be called on a valid cursor.
+ * 3. A move returns KV_OK or an error. Moving past either end is not an error; the cursor is then
+ *    not valid. After an error the cursor is not valid, and only first, last, seek or close may
+ *    follow.
+ * 4. One thread at a time. close frees the cursor and everything that it holds.
+ * 5. rest releases a large block while a merge does not need its source, or after the source has
+ *    ended. key and tag stay valid, but value has no data. wake reads the block again and must
+ *    precede next and prev. If the block has been damaged since and the cursor skips damage, wake
+ *    moves to the next entry in the direction of the iteration, if there is one.
+ * 6. rest is not a move: it never changes `valid`.
+ */
+#ifndef KVI_SSTABLE_CURSOR_H
+#define KVI_SSTABLE_CURSOR_H
+
+#include "engine/sstable/tag.h"
+
+typedef struct kvi_cursor kvi_cursor;
+struct kvi_sst_block;
+
+struct kvi_cursor_ops {
+    int (*first)(kvi_cursor *c);
+    int (*last)(kvi_cursor *c);
+    /* Moves to the first entry at or after (key, tag). key is borrowed during the call and must not
+     * be one that this cursor returned. */
+    int (*seek)(kvi_cursor *c, kvi_slice key, uint64_t tag);
+    int (*next)(kvi_cursor *c);
+    int (*prev)(kvi_cursor *c);
+    void (*close)(kvi_cursor *c);
+    void (*rest)(kvi_cursor *c); /* for a heavy cursor; NULL, with wake: never heavy */
+    int (*wake)(kvi_cursor *c, bool forward);
+    /* Returns a reference to the block that contains the current entry, which stays valid until the
+     * reference is dropped. NULL: the cursor does not read tables. */
+    struct kvi_sst_block *(*hold)(kvi_cursor *c);
+};
+
+enum kvi_cursor_weight {
+    KVI_CURSOR_LIGHT,
+    /* It holds a block that takes a large part of the budget, and may be rested. */
+    KVI_CURSOR_HEAVY,
+    KVI_CURSOR_RESTING
+};
+
+struct kvi_cursor {
+    const struct kvi_cursor_ops *ops;
+    bool valid;
+    /* The entry's block was in the cache (set only with KVI_SST_BYPASS_CACHE), or the entry is in a
+     * memtable. */
+    bool cached;
+    uint8_t weight; /* kvi_cursor_weight; also set while the cursor is not valid */
+    kvi_slice key;
+    uint64_t tag;
+    kvi_slice value;
+    /* The owner may set this before the first move: it needs no key from this one on, so reading
+     * ahead ends there. Borrowed until close. Empty: unknown. */
+    kvi_slice until;
+};
+
+#endif

@@ -1,0 +1,128 @@
+/*
+ * An open SSTable. It is immutable and may be read by any thread. Data blocks are read through the
+ * cache. A table that is open whole keeps its index, filter and meta block in memory, charged as
+ * KVI_BUDGET_TABLE. One that is open in pieces keeps only the meta block (table_pieces.h).
+ *
+ * 1. The caller that opened the table owns it. Readers ensure that it is not closed while they use
+ *    it (the engine's references or epochs).
+ * 2. Everything read from the file is checked before it is used. Malformed data causes KV_ECORRUPT
+ *    with the file and the offset.
+ * 3. The code that uses the entries checks whether their kinds are valid.
+ */
+#ifndef KVI_SSTABLE_TABLE_H
+#define KVI_SSTABLE_TABLE_H
+
+#include "engine/sstable/block.h"
+#include "engine/sstable/cursor.h"
+#include "engine/sstable/expiry.h"
+#include "engine/sstable/table_builder.h"
+
+typedef struct kvi_sst_table kvi_sst_table;
+
+/** Reads the footer, index, filter and meta block. On success the table owns file and closes it
+ *  later; on failure file still belongs to the caller. KV_EFORMAT: the table is intact, but has
+ *  another format version. */
+int kvi_sst_table_open(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
+                       kvi_sst_table **out) KVI_NODISCARD;
+/** Like kvi_sst_table_open(), but opens the table in pieces if it has some, and if its index and
+ *  filter would take more than whole_max bytes of memory. */
+int kvi_sst_table_open_within(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
+                              size_t whole_max, kvi_sst_table **out) KVI_NODISCARD;
+/** Opens a table for which kvi_sst_table_open() has returned KV_ECORRUPT. The parts that can still
+ *  be found are read like those of any table, and reads of the others return KV_ECORRUPT. recorded:
+ *  the known number of entries, smallest and largest key. The table has no meta. */
+int kvi_sst_table_open_damaged(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
+                               const kvi_sst_built *recorded, kvi_sst_table **out) KVI_NODISCARD;
+/** Tries to map the file of a table from kvi_sst_table_open_within(), before other threads use it.
+ *  From then on, single short blocks and pieces that may enter the cache are read from the mapping,
+ *  unless the reader must not wait. Such a read can raise SIGBUS (os/fs.h). */
+void kvi_sst_table_map(kvi_sst_table *t);
+/** NULL is allowed. */
+void kvi_sst_table_close(kvi_sst_table *t);
+
+/** Returns whether err of a read means damage: corrupt data, or a file that cannot be read. Other
+ *  errors concern the process, for example a lack of memory. */
+static inline bool kvi_sst_is_damage(int err)
+{
+    return err == KV_ECORRUPT || err == KV_EIO || err == KV_EACCES;
+}
+
+#define KVI_SST_KEY_TEXT 128u
+
+/** Formats a key for error details and logs, and returns out. The key is quoted, without its
+ *  internal prefix, and truncated if it is long. Bytes that are not printable appear as \\xNN. */
+const char *kvi_sst_key_text(const kvi_sst_env *ctx, kvi_slice key, char out[KVI_SST_KEY_TEXT]);
+
+/** Appends the range of affected keys to the detail of err. Returns err. */
+int kvi_sst_append_key_range(const kvi_sst_env *ctx, kvi_slice from, kvi_slice upto, int err);
+
+/** Returns the number of bytes that the table was charged for when it was opened. */
+size_t kvi_sst_table_memory(const kvi_sst_table *t);
+
+/** Removes all blocks of the table from the cache, because its file is about to be deleted. */
+void kvi_sst_table_drop_cached(const kvi_sst_table *t);
+
+/** The contents of the meta block. The slices belong to the table. */
+typedef struct kvi_sst_meta {
+    uint64_t entries, deletes, seq_min, seq_max, raw_bytes;
+    kvi_slice smallest, largest;
+    kvi_sst_expiry expiry;
+    kvi_slice index_pieces, filter_pieces; /* the directories; empty if the table has none */
+} kvi_sst_meta;
+const kvi_sst_meta *kvi_sst_table_meta(const kvi_sst_table *t);
+
+/** Returns whether the table has missing ranges: blocks that were already lost when it was written
+ *  (table_format.h), or that cannot be found now. */
+bool kvi_sst_table_has_missing_ranges(const kvi_sst_table *t);
+
+/** Sets *before to the number of data blocks before the one that may contain key, and *all to that
+ *  of all. May read the disk. */
+int kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t *before,
+                                uint32_t *all) KVI_NODISCARD;
+
+/** Details of a get, for statistics. */
+typedef struct kvi_sst_get_info {
+    bool filter_asked, filter_no;
+    bool peeked; /* the block was in the cache; the cache has not counted the hit yet */
+} kvi_sst_get_info;
+
+typedef struct kvi_sst_found {
+    bool found;
+    bool owned; /* the caller owns a reference to block; otherwise the block is borrowed */
+    uint64_t tag;
+    kvi_slice value;      /* points into block */
+    kvi_sst_block *block; /* NULL: the value is in the table's mapping, until the table is closed */
+} kvi_sst_found;
+
+/** Finds the newest entry of key with tag <= max_tag. hash is the hash of key with the store's
+ *  filter seed. memory_only: if the block is in no cache, starts a prefetch and returns
+ *  KVI_AGAIN. Sets *info even if it fails. Reads at most one data block. The caller is within the
+ *  epoch of the table's context. If the block is borrowed, the caller must finish using it or take
+ *  a reference before it leaves the epoch. */
+int kvi_sst_table_get(kvi_sst_table *t, kvi_slice key, uint64_t hash, uint64_t max_tag,
+                      bool memory_only, kvi_sst_found *out, kvi_sst_get_info *info) KVI_NODISCARD;
+
+/** Returns whether the table has a filter that may contain a key with this hash. Returns false if
+ *  it cannot read the filter or, with memory_only, would have to wait for the disk. */
+bool kvi_sst_table_filter_has(const kvi_sst_table *t, uint64_t hash, bool memory_only);
+
+/** How a cursor reads. CACHED: through the cache. BYPASS_CACHE: with large reads from the disk, for
+ *  compaction and verification. SKIP_DAMAGED: like CACHED, but skips damaged blocks. ONE_PASS:
+ *  like CACHED, but adds no block to the cache. */
+enum kvi_sst_scan { KVI_SST_CACHED, KVI_SST_BYPASS_CACHE, KVI_SST_SKIP_DAMAGED, KVI_SST_ONE_PASS };
+
+/* Maximum bytes that a KVI_SST_BYPASS_CACHE cursor reads at once. */
+#define KVI_SST_READAHEAD (UINT32_C(256) << 10)
+
+/** Creates a cursor over the table, which must stay open until the cursor is closed. */
+int kvi_sst_table_cursor(kvi_sst_table *t, enum kvi_sst_scan how, kvi_cursor **out) KVI_NODISCARD;
+
+/** Moves a cursor of kvi_sst_table_cursor() to the entry that lies at this share of the table's
+ *  bytes, from 0 to below 1. *end: the share at which that entry ends. Reads one data block. */
+int kvi_sst_table_cursor_seek_share(kvi_cursor *c, double share, double *end) KVI_NODISCARD;
+
+/** Switches a cursor to another table of the same store, which must stay open until the cursor is
+ *  closed. The previous table is no longer used. The cursor is not valid afterwards. */
+void kvi_sst_table_cursor_set_table(kvi_cursor *c, const kvi_sst_table *t);
+
+#endif

@@ -1,0 +1,429 @@
+/*
+ * The cursor over a table (table.h). It consists of a position in the index and a cursor over that
+ * data block.
+ *
+ * 1. While the cursor is valid, it holds the data block of the current entry: by a reference
+ *    or, with KVI_SST_BYPASS_CACHE, in its own buffers.
+ * 2. `loaded` is the block that `data` iterates over. `find` is the position in the table: the same
+ *    block, or temporarily the next one to load.
+ * 3. The table's cursor and that of `data` are the same kvi_cursor, with the ops of this file. So
+ *    nothing is copied from entry to entry.
+ */
+#include "engine/sstable/block_cache.h"
+#include "engine/sstable/block_cursor.h"
+#include "engine/sstable/table_finder.h"
+#include "engine/sstable/table_readahead.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+#define REST_PART 256u /* a cursor is heavy if it holds more than 1 / REST_PART of the budget */
+
+/* After ROW_MIN consecutive blocks that were not in the cache, the cursor reads ahead, ROW_AHEAD
+ * bytes at once. It begins to do so only while background work and iterators use less than 1 /
+ * AHEAD_PART of the budget. A cursor that knows its end wastes nothing and is soon closed, so it
+ * reads ahead from its first block on, up to 1 / BOUNDED_PART of the budget. */
+#define ROW_MIN      2u
+#define ROW_AHEAD    (64u << 10)
+#define AHEAD_PART   32u
+#define BOUNDED_PART 8u
+
+typedef struct table_cursor {
+    kvi_sst_block_cursor data;
+    kvi_sst_finder find;
+    enum kvi_sst_scan how;
+    kvi_sst_handle loaded; /* its length is 0 if there is none */
+    kvi_sst_block *block;  /* reference to the loaded block; unused with KVI_SST_BYPASS_CACHE */
+    /* Number of consecutive blocks before this one that were not in the cache. */
+    uint32_t row;
+    bool unreadable;        /* reading ahead has failed once */
+    uint64_t peeked;        /* number of blocks that were in the cache */
+    kvi_sst_readahead bulk; /* for KVI_SST_BYPASS_CACHE, and for reading ahead */
+    kvi_buf key;            /* key of the current entry while the cursor rests */
+} table_cursor;
+
+static table_cursor *self(kvi_cursor *c)
+{
+    return KVI_CONTAINER_OF(c, table_cursor, data.c);
+}
+
+/* If err is KV_ECORRUPT, reports the loaded block as damaged. Other errors have a detail
+ * already. */
+static int blame_data(const table_cursor *tc, int err)
+{
+    if (KVI_LIKELY(err != KV_ECORRUPT))
+        return err;
+    return kvi_sst_finder_report(&tc->find, kvi_sst_table_bad_data(tc->find.t, tc->loaded.offset));
+}
+
+static void unload(table_cursor *tc)
+{
+    int err = kvi_sst_block_cursor_set(&tc->data, kvi_slice_of(NULL, 0));
+
+    KVI_ASSERT(err == KV_OK);
+    kvi_sst_block_unref(tc->block);
+    tc->block = NULL;
+    tc->loaded.len = 0;
+    tc->data.c.weight = KVI_CURSOR_LIGHT;
+}
+
+static bool is_cached(const table_cursor *tc)
+{
+    const kvi_sst_place *p = &tc->find.place;
+
+    if (p->slot)
+        return atomic_load_explicit(&p->slot->block, memory_order_relaxed) != NULL;
+    return kvi_sst_cache_has(tc->find.t->ctx->cache, tc->find.t->file_no, p->at.offset);
+}
+
+/* Prefetches the beginning of the next block if a slot points to it. The block may have been freed,
+ * so it must not be read. */
+static void prefetch_next(const table_cursor *tc)
+{
+    const kvi_sst_index *index = &tc->find.t->index;
+    uint32_t next = tc->find.place.block + 1;
+    const kvi_sst_block *b = NULL;
+
+    if (next < index->count)
+        b = atomic_load_explicit(&index->places[next].slot.block, memory_order_relaxed);
+    if (b)
+        kvi_sst_block_prefetch(b);
+}
+
+/* Returns whether to read the current block, which is not in the cache, together with those after
+ * it. */
+static bool reads_ahead(const table_cursor *tc)
+{
+    const kvi_budget *budget = tc->find.t->ctx->budget;
+    bool bounded = tc->data.c.until.len > 0 && !tc->unreadable;
+    size_t budget_part = bounded ? BOUNDED_PART : AHEAD_PART;
+
+    if ((!bounded && tc->row < ROW_MIN) || tc->find.place.at.len > tc->bulk.ahead / 2)
+        return false;
+    return tc->bulk.charged > 0 ||
+           kvi_budget_held(budget, KVI_BUDGET_WORK) < budget->limit / budget_part;
+}
+
+/* Reads the current block, to which no slot points. */
+static int read_on(table_cursor *tc, kvi_sst_block **out)
+{
+    const kvi_sst_finder *f = &tc->find;
+    bool ahead = reads_ahead(tc);
+    kvi_sst_readahead *bulk = ahead ? &tc->bulk : NULL;
+    int err;
+
+    if (ahead && tc->data.c.until.len > 0 && bulk->until == UINT64_MAX)
+        bulk->until = kvi_sst_finder_end_of(f, tc->data.c.until);
+    err = tc->how == KVI_SST_ONE_PASS ? kvi_sst_table_block_once(f->t, &f->place, bulk, out)
+                                      : kvi_sst_table_block(f->t, &f->place, false, bulk, out);
+    /* If reading ahead has failed, do not try it again for each of the next blocks. */
+    tc->row = ahead && tc->bulk.window.len == 0 ? 0 : tc->row + 1;
+    tc->unreadable = tc->unreadable || tc->row == 0;
+    return err;
+}
+
+/* Returns the current block with a reference if it is in the cache. Takes no lock if the block has
+ * a slot. */
+static kvi_sst_block *from_cache(const table_cursor *tc)
+{
+    const kvi_sst_table *t = tc->find.t;
+    kvi_epoch_guard guard;
+    kvi_sst_block *b;
+
+    if (!tc->find.place.slot)
+        return kvi_sst_cache_find(t->ctx->cache, t->file_no, tc->find.place.at.offset, NULL);
+    guard = kvi_epoch_enter(t->ctx->epoch);
+    b = kvi_sst_cache_peek(tc->find.place.slot);
+    if (b) {
+        kvi_sst_block_prefetch(b);
+        kvi_sst_block_ref(b);
+    }
+    kvi_epoch_leave(t->ctx->epoch, guard);
+    return b;
+}
+
+/* Returns the current block with a reference. */
+static int fetch(table_cursor *tc, kvi_sst_block **out)
+{
+    kvi_sst_block *b = from_cache(tc);
+
+    if (!b)
+        return read_on(tc, out);
+    tc->row = 0;
+    tc->peeked++;
+    *out = b;
+    return KV_OK;
+}
+
+/* Returns whether the cursor holds a block that takes a large part of the budget. A read-ahead
+ * window of the usual size does not count: it is sized for merges, and a cursor that rested would
+ * read it again for each entry. Its buffer may have doubled once. */
+static bool is_heavy(const table_cursor *tc)
+{
+    size_t holds = tc->bulk.charged + (tc->block ? tc->block->charged : 0);
+
+    if (tc->find.piece && tc->find.piece->len > KVI_SST_AT_ONCE_MAX) /* it has long keys */
+        holds += tc->find.piece->charged;
+    if (tc->bulk.window.cap < 2 * (size_t)tc->bulk.ahead)
+        holds -= tc->bulk.window.cap;
+    return holds > tc->find.t->ctx->budget->limit / REST_PART;
+}
+
+/* Loads the current block unless it is loaded already. With KVI_SST_SKIP_DAMAGED a damaged block is
+ * skipped: it is not loaded, and `data` has no entries. */
+static int load(table_cursor *tc)
+{
+    const kvi_sst_handle at = tc->find.place.at;
+    kvi_slice raw;
+    int err;
+
+    if (at.offset == tc->loaded.offset && at.len == tc->loaded.len)
+        return KV_OK;
+    unload(tc);
+    if (KVI_UNLIKELY(tc->bulk.t != tc->find.t)) /* the table's substitute has taken over */
+        kvi_sst_readahead_set_table(&tc->bulk, tc->find.t);
+    if (tc->how == KVI_SST_BYPASS_CACHE) {
+        tc->data.c.cached = is_cached(tc);
+        err = kvi_sst_readahead_block(&tc->bulk, at, &raw);
+    } else {
+        err = fetch(tc, &tc->block);
+        KVI_ASSERT(err || tc->block);
+        if (!err)
+            raw = kvi_sst_block_raw(tc->block);
+    }
+    if (err) {
+        err = kvi_sst_finder_report(&tc->find, err);
+        return err == KV_ECORRUPT && tc->how == KVI_SST_SKIP_DAMAGED ? KV_OK : err;
+    }
+    tc->loaded = at;
+    tc->data.c.weight = is_heavy(tc) ? KVI_CURSOR_HEAVY : KVI_CURSOR_LIGHT;
+    err = kvi_sst_block_cursor_set(&tc->data, raw);
+    if (err) {
+        err = blame_data(tc, err);
+        unload(tc);
+    }
+    return err;
+}
+
+/* If the current block has no further entry in this direction, moves to the next block that has
+ * one. */
+static int cross(table_cursor *tc, bool forward)
+{
+    int err = KV_OK;
+
+    while (!err && !tc->data.c.valid) {
+        err = kvi_sst_finder_step(&tc->find, forward);
+        if (err || !tc->find.valid)
+            break;
+        err = load(tc);
+        if (forward && tc->how == KVI_SST_CACHED)
+            prefetch_next(tc);
+        if (!err)
+            err = blame_data(tc, forward ? kvi_sst_block_cursor_first(&tc->data)
+                                         : kvi_sst_block_cursor_last(&tc->data));
+    }
+    return err;
+}
+
+/* Moves to the first or the last entry of the table. */
+static int to_end(table_cursor *tc, bool first)
+{
+    int err = kvi_sst_finder_to_end(&tc->find, first);
+
+    tc->row = 0;
+    tc->data.c.valid = false;
+    if (!err)
+        err = load(tc);
+    if (!err)
+        err = blame_data(tc, first ? kvi_sst_block_cursor_first(&tc->data)
+                                   : kvi_sst_block_cursor_last(&tc->data));
+    return err ? err : cross(tc, first);
+}
+
+static int op_first(kvi_cursor *c)
+{
+    return to_end(self(c), true);
+}
+
+static int op_last(kvi_cursor *c)
+{
+    return to_end(self(c), false);
+}
+
+static int op_seek(kvi_cursor *c, kvi_slice key, uint64_t tag)
+{
+    table_cursor *tc = self(c);
+    int err = kvi_sst_finder_seek(&tc->find, key, tag);
+
+    if (!tc->find.valid) {
+        unload(tc);
+        return err;
+    }
+    tc->row = 0;
+    err = load(tc);
+    if (!err)
+        err = blame_data(tc, kvi_sst_block_cursor_seek(&tc->data, key, tag));
+    return err ? err : cross(tc, true);
+}
+
+static int op_next(kvi_cursor *c)
+{
+    table_cursor *tc = self(c);
+    int err;
+
+    KVI_ASSERT(c->valid);
+    err = kvi_sst_block_cursor_next(&tc->data);
+    if (KVI_LIKELY(!err && c->valid))
+        return KV_OK;
+    return err ? blame_data(tc, err) : cross(tc, true);
+}
+
+static int op_prev(kvi_cursor *c)
+{
+    table_cursor *tc = self(c);
+    int err;
+
+    KVI_ASSERT(c->valid);
+    err = kvi_sst_block_cursor_prev(&tc->data);
+    return err ? blame_data(tc, err) : cross(tc, false);
+}
+
+static uint32_t most_ahead(enum kvi_sst_scan how)
+{
+    return how == KVI_SST_BYPASS_CACHE ? UINT32_MAX : ROW_AHEAD;
+}
+
+static void op_rest(kvi_cursor *c)
+{
+    table_cursor *tc = self(c);
+    kvi_slice value = c->value;
+    uint64_t tag = c->tag;
+    bool valid = c->valid;
+
+    if (c->weight != KVI_CURSOR_HEAVY ||
+        (valid && kvi_buf_set(&tc->key, c->key.data, c->key.len) != KV_OK))
+        return;
+    unload(tc);
+    kvi_sst_finder_release(&tc->find);
+    kvi_sst_readahead_deinit(&tc->bulk);
+    kvi_sst_readahead_init(&tc->bulk, tc->find.t, most_ahead(tc->how));
+    c->weight = KVI_CURSOR_RESTING;
+    c->valid = valid;
+    c->key = kvi_buf_slice(&tc->key);
+    c->tag = tag;
+    c->value = kvi_slice_of(NULL, value.len);
+}
+
+static int op_wake(kvi_cursor *c, bool forward)
+{
+    table_cursor *tc = self(c);
+    uint64_t tag = c->tag;
+    int err;
+
+    KVI_ASSERT(c->valid && c->weight == KVI_CURSOR_RESTING);
+    err = load(tc);
+    if (!err)
+        err = blame_data(tc, kvi_sst_block_cursor_seek(&tc->data, kvi_buf_slice(&tc->key), tag));
+    /* With KVI_SST_SKIP_DAMAGED the block may have been damaged since. */
+    if (!err && tc->loaded.len == 0)
+        return cross(tc, forward);
+    KVI_ASSERT(err || (c->valid && c->tag == tag)); /* the checksum was correct both times */
+    return err;
+}
+
+static kvi_sst_block *op_hold(kvi_cursor *c)
+{
+    table_cursor *tc = self(c);
+
+    KVI_ASSERT(c->valid && tc->block); /* never called with KVI_SST_BYPASS_CACHE */
+    kvi_sst_block_ref(tc->block);
+    return tc->block;
+}
+
+static void op_close(kvi_cursor *c)
+{
+    table_cursor *tc = self(c);
+
+    unload(tc);
+    kvi_buf_deinit(&tc->key);
+    kvi_sst_cache_count_peeks(tc->find.t->ctx->cache, tc->peeked);
+    kvi_sst_finder_release(&tc->find);
+    kvi_sst_readahead_deinit(&tc->bulk);
+    kvi_mem_free(tc->find.t->ctx->mem, tc);
+}
+
+/* Moves to the entry at a share of the bytes of the loaded block. Sets *end to its end. */
+static int seek_share_of_block(table_cursor *tc, double share, double *end)
+{
+    const size_t overhead = 16; /* slot and tag */
+    const kvi_cursor *c = &tc->data.c;
+    size_t all = 0, upto = 0;
+    int err;
+
+    for (err = kvi_sst_block_cursor_first(&tc->data); !err && c->valid;
+         err = kvi_sst_block_cursor_next(&tc->data))
+        all += overhead + c->key.len + c->value.len;
+    if (!err)
+        err = kvi_sst_block_cursor_first(&tc->data);
+    for (; !err && c->valid; err = kvi_sst_block_cursor_next(&tc->data)) {
+        upto += overhead + c->key.len + c->value.len;
+        *end = (double)upto / (double)all;
+        if (*end > share || upto == all)
+            break;
+    }
+    return blame_data(tc, err);
+}
+
+int kvi_sst_table_cursor_seek_share(kvi_cursor *c, double share, double *end)
+{
+    table_cursor *tc = self(c);
+    uint64_t data_end = tc->find.t->data_end;
+    double bytes = (double)data_end, within = 1;
+    int err =
+        kvi_sst_finder_seek_offset(&tc->find, kvi_min_u64((uint64_t)(share * bytes), data_end - 1));
+    kvi_sst_handle at;
+
+    if (err) {
+        unload(tc);
+        return err;
+    }
+    at = tc->find.place.at;
+    tc->row = 0;
+    err = load(tc);
+    if (!err)
+        err =
+            seek_share_of_block(tc, (share * bytes - (double)at.offset) / (double)at.len, &within);
+    if (!err)
+        *end = ((double)at.offset + within * (double)at.len) / bytes;
+    return err;
+}
+
+void kvi_sst_table_cursor_set_table(kvi_cursor *c, const kvi_sst_table *t)
+{
+    table_cursor *tc = self(c);
+
+    KVI_ASSERT(t->ctx == tc->find.t->ctx);
+    unload(tc);
+    kvi_sst_readahead_set_table(&tc->bulk, t);
+    kvi_sst_finder_release(&tc->find);
+    kvi_sst_finder_init(&tc->find, t, tc->find.how);
+}
+
+int kvi_sst_table_cursor(kvi_sst_table *t, enum kvi_sst_scan how, kvi_cursor **out)
+{
+    static const struct kvi_cursor_ops ops = {
+        op_first, op_last, op_seek, op_next, op_prev, op_close, op_rest, op_wake, op_hold,
+    };
+    const kvi_mem *mem = t->ctx->mem;
+    bool once = how == KVI_SST_BYPASS_CACHE || how == KVI_SST_ONE_PASS;
+    table_cursor *tc = kvi_mem_zalloc(mem, 1, sizeof *tc);
+
+    if (!tc)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a cursor", sizeof *tc);
+    kvi_sst_finder_init(&tc->find, t, once ? KVI_SST_READ_UNCACHED : KVI_SST_READ_CACHED);
+    tc->how = how;
+    tc->data.c.ops = &ops;
+    kvi_sst_readahead_init(&tc->bulk, t, most_ahead(how));
+    kvi_buf_init(&tc->key, mem);
+    *out = &tc->data.c;
+    return KV_OK;
+}

@@ -1,0 +1,42 @@
+/*
+ * The state that all tables of a store share. The engine owns it, and it outlives every table.
+ */
+#ifndef KVI_SSTABLE_TABLE_ENV_H
+#define KVI_SSTABLE_TABLE_ENV_H
+
+#include "system/base/budget.h"
+#include "system/base/epoch.h"
+#include "system/base/mem.h"
+#include "system/base/slice.h"
+#include "system/os/lock.h"
+
+typedef struct kvi_sst_block_allocator kvi_sst_block_allocator;
+typedef struct kvi_sst_chunk kvi_sst_chunk; /* part of a block allocator */
+typedef struct kvi_sst_cache kvi_sst_cache;
+typedef struct kvi_sst_codec kvi_sst_codec;
+
+typedef struct kvi_sst_env {
+    const kvi_mem *mem;
+    kvi_budget *budget;
+    kvi_sst_block_allocator *arena; /* allocates blocks; NULL: they come from mem */
+    kvi_sst_cache *cache;
+    kvi_sst_codec *codec;
+    kvi_epoch *epoch;     /* for readers that access cached blocks without a reference */
+    uint64_t store_seed;  /* derived from the store's identity; binds checksums to the store */
+    uint64_t filter_seed; /* secret; for the key hashes of filters */
+    bool ignore_filters;  /* the filter seed was lost, so reads do not use the filters */
+    bool map_files;       /* the engine maps the tables that it opens for reads */
+    bool always_in_place; /* for tests: no get adds a mapped block to the cache */
+    uint32_t readahead;   /* bytes that a bulk reader reads at once; 0: KVI_SST_READAHEAD */
+    /* Reports a table by its file number each time that it is found damaged, and each time that a
+     * table with missing ranges is opened. Called on the thread that finds it, possibly within an
+     * epoch, while no lock of this module is held. Must keep the thread's error detail. NULL: not
+     * reported. */
+    void (*damaged)(void *user, uint64_t file_no);
+    /* Returns the length of a key's internal prefix, which error details omit. NULL: keys have
+     * none. */
+    size_t (*internal_prefix_len)(kvi_slice key);
+    void *user;
+} kvi_sst_env;
+
+#endif

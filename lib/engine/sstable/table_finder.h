@@ -1,0 +1,48 @@
+/*
+ * A position in the index of an open table, whole or in pieces. It gives the place of one data
+ * block. Private to this folder. One thread.
+ *
+ * 1. A move returns KV_OK, KVI_AGAIN (only with KVI_SST_READ_AT_ONCE), or an error that was
+ *    reported. After KV_OK, `valid` says whether there is such a block. A step past either end
+ *    leaves the place unchanged.
+ * 2. If a piece is damaged, the move continues in the table's substitute (table_pieces.h), and
+ *    changes `t`. The blocks of the substitute may have other numbers and lengths.
+ */
+#ifndef KVI_SSTABLE_TABLE_FINDER_H
+#define KVI_SSTABLE_TABLE_FINDER_H
+
+#include "engine/sstable/table_read.h"
+
+typedef struct kvi_sst_finder {
+    const kvi_sst_table *t;
+    enum kvi_sst_read how;
+    bool valid;
+    kvi_sst_place place;
+    /* With pieces: the one of the place, which describes the blocks [first, end). */
+    uint32_t piece_no, first, end;
+    kvi_sst_block *piece; /* referenced, or NULL */
+    kvi_sst_layout entries;
+} kvi_sst_finder;
+
+void kvi_sst_finder_init(kvi_sst_finder *f, const kvi_sst_table *t, enum kvi_sst_read how);
+
+/** Releases the piece, and keeps the position. Must be the last call. May be called earlier too. */
+void kvi_sst_finder_release(kvi_sst_finder *f);
+
+/** Moves to the only block that may contain (key, tag). */
+int kvi_sst_finder_seek(kvi_sst_finder *f, kvi_slice key, uint64_t tag) KVI_NODISCARD;
+/** Moves to the data block that contains the byte at this offset of the file. */
+int kvi_sst_finder_seek_offset(kvi_sst_finder *f, uint64_t offset) KVI_NODISCARD;
+/** Moves to the first or the last block. */
+int kvi_sst_finder_to_end(kvi_sst_finder *f, bool first) KVI_NODISCARD;
+/** Moves to the next or the previous block. */
+int kvi_sst_finder_step(kvi_sst_finder *f, bool forward) KVI_NODISCARD;
+
+/** Returns the offset at which the block that may contain key ends. UINT64_MAX: only another piece
+ *  could tell. */
+uint64_t kvi_sst_finder_end_of(const kvi_sst_finder *f, kvi_slice key);
+
+/** Like kvi_sst_table_report_block(), for the block at the place. */
+int kvi_sst_finder_report(const kvi_sst_finder *f, int err);
+
+#endif

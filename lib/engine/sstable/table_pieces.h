@@ -1,0 +1,64 @@
+/*
+ * The index and the filter of a table that is open in pieces. Only their directories
+ * (table_format.h) stay in memory. The pieces are read through the cache, like data blocks. Private
+ * to this folder. Any thread.
+ *
+ * 1. In memory, a piece of the index has the layout of an index block.
+ * 2. A damaged piece loses no entry, and the table is reported. Without a piece of the filter, a
+ *    get reads the index. Without a piece of the index, readers use the table's substitute: a
+ *    second instance that is open like a damaged table, until the first is closed.
+ */
+#ifndef KVI_SSTABLE_TABLE_PIECES_H
+#define KVI_SSTABLE_TABLE_PIECES_H
+
+#include "engine/sstable/table_read.h"
+
+struct kvi_sst_pieces {
+    kvi_sst_layout directory; /* of the index; borrows the meta block */
+    uint32_t blocks;          /* number of data blocks */
+    /* The filter. filter_count is 0 if the table has none. sums borrows the meta block. */
+    uint64_t filter_at;
+    uint32_t filter_count, lines, lines_each, probes;
+    const uint8_t *sums;
+    _Atomic uint8_t hits; /* rises when a get finds its key, and falls when it does not */
+    _Atomic(kvi_sst_table *) substitute; /* borrows the file */
+    size_t whole_bytes;                  /* estimated memory of the whole index and filter */
+    size_t bytes;                        /* size of this struct, charged as KVI_BUDGET_TABLE */
+    kvi_sst_slot slots[];                /* one for each piece of the index, then of the filter */
+};
+
+/** Sets t->pieces from the meta block, which has directories. KV_ECORRUPT: they are malformed. */
+int kvi_sst_pieces_open(kvi_sst_table *t, const kvi_sst_parts *parts) KVI_NODISCARD;
+/** Frees t->pieces, which may be NULL. It has no substitute any more. */
+void kvi_sst_pieces_close(kvi_sst_table *t);
+
+/** An entry of the index's directory. */
+typedef struct kvi_sst_piece {
+    kvi_sst_entry last;  /* key and tag of the piece's last entry */
+    uint32_t first, end; /* it describes the data blocks [first, end) */
+    uint64_t offset;     /* in the file */
+    uint32_t packed_len; /* 0: it is not compressed */
+    uint32_t raw_len;
+    uint64_t checksum;
+} kvi_sst_piece;
+
+kvi_sst_piece kvi_sst_pieces_describe(const kvi_sst_table *t, uint32_t piece);
+
+/** Returns the only piece of the index that may describe the block of (key, tag), or the number of
+ *  pieces if there is none. */
+uint32_t kvi_sst_pieces_search(const kvi_sst_table *t, kvi_slice key, uint64_t tag);
+
+/** Returns a piece of the index, with a reference for the caller. Does not report damage. */
+int kvi_sst_pieces_index(const kvi_sst_table *t, uint32_t piece, enum kvi_sst_read how,
+                         kvi_sst_block **out) KVI_NODISCARD;
+
+/** Sets *may_have to whether the filter may contain the hash. Returns KV_OK, KVI_AGAIN, or an error
+ *  if the piece cannot be read, and then does not report it. The table has a filter. */
+int kvi_sst_pieces_ask_filter(const kvi_sst_table *t, uint64_t hash, enum kvi_sst_read how,
+                              bool *may_have) KVI_NODISCARD;
+
+/** Reads all pieces from the disk, and compares them with the whole index and filter, which t has
+ *  too. KV_ECORRUPT: they differ. */
+int kvi_sst_pieces_verify(const kvi_sst_table *t) KVI_NODISCARD;
+
+#endif

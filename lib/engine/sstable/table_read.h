@@ -1,0 +1,138 @@
+/*
+ * Declarations shared by the files that implement an open table: table_parts.c reads its parts,
+ * table_open.c opens it, table.c and table_cursor.c read it, table_verify.c verifies it. Private to
+ * this folder.
+ */
+#ifndef KVI_SSTABLE_TABLE_READ_H
+#define KVI_SSTABLE_TABLE_READ_H
+
+#include "engine/sstable/bloom.h"
+#include "engine/sstable/table.h"
+#include "engine/sstable/table_builder.h"
+#include "engine/sstable/table_index.h"
+
+/** The state of a block in an index that was rebuilt by kvi_sst_table_rebuild_index(). */
+enum kvi_sst_gap {
+    KVI_SST_NO_GAP,    /* the block was found */
+    KVI_SST_GAP,       /* no block was found there */
+    KVI_SST_GAP_UNREAD /* the disk failed to read these bytes */
+};
+
+/* Longest block or piece that is read for a caller that must not wait. A longer one takes too long
+ * to verify and decompress. */
+#define KVI_SST_AT_ONCE_MAX 8192u
+
+/* Longest block or piece that is read from a mapping. If the page cache lacks them, each mapped
+ * page is a request to the disk of its own, whereas a call reads them all at once. */
+#define KVI_SST_MAPPED_MAX 16384u
+
+/** What a reader does if the cache lacks a piece. */
+enum kvi_sst_read {
+    KVI_SST_READ_CACHED,   /* reads it, and offers it to the cache */
+    KVI_SST_READ_UNCACHED, /* reads it */
+    KVI_SST_READ_AT_ONCE,  /* like CACHED, but returns KVI_AGAIN instead of waiting for the disk */
+    KVI_SST_READ_NOTHING   /* returns KVI_AGAIN */
+};
+
+typedef struct kvi_sst_pieces kvi_sst_pieces;
+
+struct kvi_sst_table {
+    const kvi_sst_env *ctx;
+    kvi_os_file *file; /* owned */
+    uint64_t file_no;
+    uint64_t data_end;       /* data blocks end here */
+    kvi_sst_handle index_at; /* for error details */
+    kvi_sst_block *index_block;
+    /* Borrows index_block. Set only by kvi_sst_table_open() and kvi_sst_table_rebuild_index(). */
+    kvi_sst_index index;
+    kvi_sst_block *filter; /* NULL: the table has no filter */
+    kvi_sst_block *meta_block;
+    kvi_sst_bloom bloom;
+    kvi_sst_meta meta; /* borrows meta_block */
+    uint8_t *gaps;     /* kvi_sst_gap for each block, if the index was rebuilt; otherwise NULL */
+    /* NULL: the table is open whole. Otherwise it has no index_block, index and filter. */
+    kvi_sst_pieces *pieces;
+    const struct kvi_os_map_ops *mapping; /* NULL: only calls read the file */
+};
+
+/** Returns the address of these bytes in the table's mapping, or NULL if a call must read them. */
+static inline const uint8_t *kvi_sst_table_mapped(const kvi_sst_table *t, uint64_t offset,
+                                                  uint64_t len)
+{
+    return t->mapping && len <= KVI_SST_MAPPED_MAX ? t->mapping->bytes(t->file, offset, (size_t)len)
+                                                   : NULL;
+}
+
+/** A data block. */
+typedef struct kvi_sst_place {
+    uint32_t block;
+    kvi_sst_handle at;
+    kvi_sst_slot *slot; /* NULL if the table is open in pieces */
+} kvi_sst_place;
+
+/** For a table that is open whole. */
+static inline kvi_sst_place kvi_sst_table_place(const kvi_sst_table *t, uint32_t block)
+{
+    return (kvi_sst_place){block, kvi_sst_index_handle(&t->index, block),
+                           &t->index.places[block].slot};
+}
+
+/** The locations of a table's parts, from its footer. */
+typedef struct kvi_sst_parts {
+    uint64_t at; /* offset of the footer */
+    kvi_sst_handle index, filter, meta;
+} kvi_sst_parts;
+
+/* The steps of opening a table. Before the first one, ctx, file and file_no are set and all other
+ * fields are zero. Each function sets the fields that its part provides (the footer: data_end,
+ * index_at). If it fails, that part must not be used. */
+int kvi_sst_table_read_footer(kvi_sst_table *t, kvi_sst_parts *out) KVI_NODISCARD;
+int kvi_sst_table_read_meta(kvi_sst_table *t, kvi_sst_handle at) KVI_NODISCARD;
+int kvi_sst_table_read_index(kvi_sst_table *t, kvi_sst_handle at) KVI_NODISCARD;
+int kvi_sst_table_read_filter(kvi_sst_table *t, kvi_sst_handle at) KVI_NODISCARD;
+void kvi_sst_table_release_parts(kvi_sst_table *t);
+
+/** Replaces all of these steps for a damaged table. Sets the index, data_end, and the filter if it
+ *  is intact. If the footer or the index is damaged, searches the file for blocks and builds an
+ *  index of them. Bytes without a block become gaps, and reading them returns KV_ECORRUPT.
+ *  recorded: the known number of entries, smallest and largest key. */
+int kvi_sst_table_rebuild_index(kvi_sst_table *t, const kvi_sst_built *recorded) KVI_NODISCARD;
+
+/** Reports a table that is open in pieces as damaged, and returns its substitute
+ *  (table_pieces.h), which the table owns. */
+int kvi_sst_table_substitute(const kvi_sst_table *t, const kvi_sst_table **out) KVI_NODISCARD;
+
+/** Reads bytes from the system's page cache. That costs less than to hand the read to another
+ *  thread. Returns false if it has asked the disk for them instead. */
+bool kvi_sst_table_read_at_once(const kvi_sst_table *t, uint64_t offset, uint8_t *to, size_t len);
+
+/** Returns KV_ECORRUPT or KV_EIO if the block is a gap. */
+int kvi_sst_table_check_gap(const kvi_sst_table *t, uint32_t block) KVI_NODISCARD;
+
+typedef struct kvi_sst_readahead kvi_sst_readahead;
+
+/** Returns a data block through the cache, with a reference for the caller. memory_only: returns
+ *  KVI_AGAIN instead of reading the disk. ahead: reads through this buffer, for callers that will
+ *  need the next blocks too; or NULL. */
+int kvi_sst_table_block(const kvi_sst_table *t, const kvi_sst_place *p, bool memory_only,
+                        kvi_sst_readahead *ahead, kvi_sst_block **out) KVI_NODISCARD;
+
+/** Reads a data block from the disk, and does not add it to the cache. The caller gets the only
+ *  reference. ahead: as above. */
+int kvi_sst_table_block_once(const kvi_sst_table *t, const kvi_sst_place *p,
+                             kvi_sst_readahead *ahead, kvi_sst_block **out) KVI_NODISCARD;
+
+/** Reports the table to the engine if err means damage. Returns err. Every read that fails must end
+ *  with this call. */
+int kvi_sst_table_report_damage(const kvi_sst_table *t, int err);
+
+/** Like kvi_sst_table_report_damage(), for a data block that could not be read. Also adds the range
+ *  of affected keys to the detail. The table is open whole, unless err does not mean damage. */
+int kvi_sst_table_report_block(const kvi_sst_table *t, uint32_t block, int err);
+
+/** Return KV_ECORRUPT with a detail: the entries of the index, or of the data block at offset, are
+ *  malformed. */
+int kvi_sst_table_bad_index(const kvi_sst_table *t);
+int kvi_sst_table_bad_data(const kvi_sst_table *t, uint64_t offset);
+
+#endif

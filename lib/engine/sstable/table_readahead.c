@@ -1,0 +1,161 @@
+/*
+ * Large reads that bypass the cache; see the header for the contract.
+ */
+#include "engine/sstable/table_readahead.h"
+
+#include "engine/sstable/codec.h"
+#include "system/base/check.h"
+#include "system/base/pages.h"
+
+void kvi_sst_readahead_init(kvi_sst_readahead *b, const kvi_sst_table *t, uint32_t most)
+{
+    uint32_t usual = t->ctx->readahead ? t->ctx->readahead : KVI_SST_READAHEAD;
+
+    *b = (kvi_sst_readahead){.t = t, .ahead = most < usual ? most : usual, .until = UINT64_MAX};
+    b->background = most == UINT32_MAX;
+    kvi_buf_init(&b->window, t->ctx->mem);
+    kvi_buf_init(&b->unpacked, t->ctx->mem);
+}
+
+void kvi_sst_readahead_deinit(kvi_sst_readahead *b)
+{
+    if (b->background)
+        kvi_pages_discard(b->window.mem, b->window.data, b->window.cap);
+    kvi_buf_deinit(&b->window);
+    kvi_buf_deinit(&b->unpacked);
+    kvi_budget_release(b->t->ctx->budget, KVI_BUDGET_WORK, b->charged);
+    b->charged = 0;
+}
+
+void kvi_sst_readahead_set_table(kvi_sst_readahead *b, const kvi_sst_table *t)
+{
+    b->t = t;
+    b->until = UINT64_MAX;
+    kvi_buf_clear(&b->window);
+}
+
+/* Frees a buffer that a large value has made much larger than its next content requires. */
+static void shrink(kvi_sst_readahead *b, kvi_buf *buf, size_t len)
+{
+    if (KVI_LIKELY(buf->cap <= 2 * (size_t)KVI_SST_READAHEAD || len > buf->cap / 4))
+        return;
+    kvi_budget_release(b->t->ctx->budget, KVI_BUDGET_WORK, buf->cap);
+    b->charged -= buf->cap;
+    kvi_buf_deinit(buf);
+}
+
+/* Empties the buffer and makes space for len bytes, which the caller writes. */
+static int make_space(kvi_sst_readahead *b, kvi_buf *buf, size_t len)
+{
+    size_t before;
+    int err;
+
+    shrink(b, buf, len);
+    before = buf->cap;
+    kvi_buf_clear(buf);
+    err = kvi_buf_reserve(buf, len);
+    if (err)
+        return err;
+    kvi_budget_charge_reclaiming(b->t->ctx->budget, KVI_BUDGET_WORK, buf->cap - before);
+    b->charged += buf->cap - before;
+    return KV_OK;
+}
+
+/* Moves the window to the block. The window begins with the block, or ends with it if the iteration
+ * runs backwards. */
+static int fill_window(kvi_sst_readahead *b, kvi_sst_handle at)
+{
+    const kvi_sst_table *t = b->t;
+    uint64_t wanted = kvi_max_u64(at.len, b->ahead);
+    uint64_t block_end = at.offset + at.len;
+    uint64_t limit = kvi_min_u64(t->data_end, kvi_max_u64(b->until, block_end));
+    bool backwards = b->window.len > 0 && at.offset < b->window_at;
+    uint64_t end = backwards ? block_end : at.offset + kvi_min_u64(wanted, limit - at.offset);
+    uint64_t start = backwards ? block_end - kvi_min_u64(wanted, block_end) : at.offset;
+    size_t len = (size_t)(end - start), got = 0;
+    int err = make_space(b, &b->window, len);
+
+    KVI_ASSERT(start <= at.offset && end >= block_end && end <= t->data_end);
+    if (!err)
+        err = t->file->ops->read(t->file, start, b->window.data, len, &got);
+    if (err)
+        return err;
+    if (got < len)
+        return kvi_sst_block_corrupt(t->file_no, at.offset, KVI_SST_DATA,
+                                     "the file ends within it, or soon after");
+    b->window.len = len;
+    b->window_at = start;
+    return KV_OK;
+}
+
+static bool in_window(const kvi_sst_readahead *b, kvi_sst_handle at)
+{
+    return at.offset >= b->window_at && at.offset - b->window_at <= b->window.len &&
+           at.len <= b->window.len - (at.offset - b->window_at);
+}
+
+int kvi_sst_readahead_stored_block(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice *bytes)
+{
+    int err = KV_OK;
+
+    if (at.len > (uint64_t)KVI_SST_BLOCK_MAX + KVI_SST_TRAILER_LEN)
+        return kvi_sst_table_bad_index(b->t);
+    if (!in_window(b, at))
+        err = fill_window(b, at);
+    if (err) {
+        kvi_buf_clear(&b->window); /* a retry reads from the file again */
+        return err;
+    }
+    *bytes = kvi_slice_of(b->window.data + (size_t)(at.offset - b->window_at), (size_t)at.len);
+    return KV_OK;
+}
+
+/* Verifies and decompresses the block at `at`. bytes are its stored bytes in the window. */
+static int unpack(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice bytes, kvi_slice *raw)
+{
+    const kvi_sst_table *t = b->t;
+    kvi_sst_stored stored;
+    int err = kvi_sst_block_check(t->ctx, t->file_no, at.offset, KVI_SST_DATA, bytes, &stored);
+
+    if (err)
+        return err;
+    if (stored.compression == KVI_SST_PLAIN) {
+        *raw = stored.payload;
+        return KV_OK;
+    }
+    err = make_space(b, &b->unpacked, stored.raw_len);
+    if (!err)
+        err = kvi_sst_decompress(t->ctx->codec, stored.payload, b->unpacked.data, stored.raw_len);
+    if (err == KV_ECORRUPT)
+        return kvi_sst_block_corrupt(t->file_no, at.offset, KVI_SST_DATA,
+                                     "it cannot be decompressed");
+    if (err)
+        return err;
+    b->unpacked.len = stored.raw_len;
+    *raw = kvi_buf_slice(&b->unpacked);
+    return KV_OK;
+}
+
+int kvi_sst_readahead_block(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice *raw)
+{
+    kvi_slice bytes = {NULL, 0};
+    int err = kvi_sst_readahead_stored_block(b, at, &bytes);
+
+    if (!err)
+        err = unpack(b, at, bytes, raw);
+    if (err)
+        kvi_buf_clear(&b->window);
+    return err;
+}
+
+bool kvi_sst_table_read_at_once(const kvi_sst_table *t, uint64_t offset, uint8_t *to, size_t len)
+{
+    const struct kvi_os_file_ops *ops = t->file->ops;
+
+    if (ops->read_cached && len <= KVI_SST_AT_ONCE_MAX &&
+        ops->read_cached(t->file, offset, to, len))
+        return true;
+    if (ops->prefetch)
+        ops->prefetch(t->file, offset, len);
+    return false;
+}

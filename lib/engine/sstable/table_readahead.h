@@ -1,0 +1,43 @@
+/*
+ * Reads consecutive data blocks. It reads the file in large pieces and returns the blocks in them,
+ * either verified and decompressed in its own buffers, or as stored. Part of a cursor; one thread.
+ *
+ * 1. The buffers are charged as KVI_BUDGET_WORK while they exist.
+ * 2. Returned bytes are valid until the next call.
+ * 3. After the first few blocks it allocates only for a block larger than all before, or after one
+ *    that was much larger.
+ */
+#ifndef KVI_SSTABLE_TABLE_READAHEAD_H
+#define KVI_SSTABLE_TABLE_READAHEAD_H
+
+#include "engine/sstable/table_read.h"
+
+struct kvi_sst_readahead {
+    const kvi_sst_table *t;
+    uint32_t ahead;     /* bytes that it reads at once, unless a block is larger */
+    uint64_t until;     /* file offset beyond which it does not read ahead */
+    uint64_t window_at; /* file offset of the window */
+    kvi_buf window;     /* bytes as stored */
+    kvi_buf unpacked;
+    size_t charged;
+    bool background;
+};
+
+/** most limits the number of bytes read at once, which also depends on the store's memory.
+ *  UINT32_MAX is for background work. That has many large windows, on any of the workers, so their
+ *  pages are returned to the operating system at the end. */
+void kvi_sst_readahead_init(kvi_sst_readahead *b, const kvi_sst_table *t, uint32_t most);
+void kvi_sst_readahead_deinit(kvi_sst_readahead *b);
+
+/** Switches to another table of the same store and keeps the buffers. */
+void kvi_sst_readahead_set_table(kvi_sst_readahead *b, const kvi_sst_table *t);
+
+/** Returns the stored bytes of the data block at `at`, a handle from the index. They are not
+ *  verified. */
+int kvi_sst_readahead_stored_block(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice *bytes)
+    KVI_NODISCARD;
+
+/** Returns the block's verified and decompressed payload. */
+int kvi_sst_readahead_block(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice *raw) KVI_NODISCARD;
+
+#endif

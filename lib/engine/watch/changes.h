@@ -1,0 +1,54 @@
+/*
+ * A set of changed keys. Each key has the number of its last change, so writes to one key coalesce.
+ *
+ * 1. The keys are in the order of their numbers. The owner's numbers never decrease.
+ * 2. The set takes at most KVI_WATCH_CHANGES_MAX bytes, unless it has a single key. If a key cannot
+ *    be added, the owner must make its readers list their range.
+ *
+ * The owner synchronizes access. No function sets an error detail.
+ */
+#ifndef KVI_WATCH_CHANGES_H
+#define KVI_WATCH_CHANGES_H
+
+#include "engine/watch/keys.h"
+
+#define KVI_WATCH_CHANGES_MAX ((size_t)64 << 10)
+
+typedef struct kvi_watch_change {
+    kvi_watch_key key;
+    uint64_t number;
+} kvi_watch_change;
+
+/** Must not move. */
+typedef struct kvi_watch_changes {
+    kvi_watch_keys keys;
+    kvi_list order; /* kvi_watch_change.key.link, oldest first; may be read */
+} kvi_watch_changes;
+
+/** Does not allocate. seed is a secret of the store. */
+void kvi_watch_changes_init(kvi_watch_changes *c, kvi_watch_pool *pool, uint64_t seed);
+/** Removes all keys. The set then holds no memory. */
+void kvi_watch_changes_clear(kvi_watch_changes *c);
+
+/** Adds a key, or gives it a new number. Returns false if the set or its pool is full, or if there
+ *  is no memory; the set is then unchanged. */
+bool kvi_watch_changes_add(kvi_watch_changes *c, kvi_slice key, uint64_t number) KVI_NODISCARD;
+
+/** Removes the keys whose last change has at most this number. */
+void kvi_watch_changes_drop(kvi_watch_changes *c, uint64_t number);
+
+/** Moves all keys to `to`, which is empty. */
+void kvi_watch_changes_move(kvi_watch_changes *to, kvi_watch_changes *from);
+
+static inline bool kvi_watch_changes_empty(const kvi_watch_changes *c)
+{
+    return c->keys.count == 0;
+}
+
+/** Returns the change of a node of `order`. */
+static inline kvi_watch_change *kvi_watch_change_of(kvi_list *link)
+{
+    return KVI_CONTAINER_OF(link, kvi_watch_change, key.link);
+}
+
+#endif

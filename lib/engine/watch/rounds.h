@@ -1,0 +1,141 @@
+/*
+ * The rounds of one watch: decides which keys to read, and which events the reads cause. A state
+ * machine without I/O, for ordered and placed stores. Its *driver* reads, lists and reports:
+ *
+ *     if (kvi_watch_rounds_is_due(r, now_ms))
+ *         kvi_watch_rounds_begin(r, now_ms);
+ *     switch (kvi_watch_rounds_step(r))      as often as the host asks for an event
+ *     KVI_WATCH_READ:   _peek(), get the keys, and for each _note() or _skip()
+ *     KVI_WATCH_LIST:   read a page of the range; _listed() for each key, _end_listing() at its end
+ *     KVI_WATCH_MISSED: _note_missed(), and report KV_EVENT_MISSED
+ *     KVI_WATCH_END:    if _end(), report KV_EVENT_CURRENT
+ *
+ * 1. A *known* key has the version and the expiry that were reported last. An event is a difference
+ *    between that and a read, so no event repeats the last one of its key.
+ * 2. A round begins by taking the changed keys, the keys whose expiry is due, and the flag `list`.
+ *    Keys that are marked later belong to the next round, even if this one still reads them.
+ * 3. No doubt is lost. A key that cannot be marked sets `list`. A round that fails puts back all
+ *    that it has not read.
+ * 4. A listing only finds the keys to read: those that are new, differ or are missing. A watch of
+ *    one key reads that key instead.
+ * 5. KV_EVENT_CURRENT ends the first round, each round with events, and the first complete round
+ *    after a failure.
+ * 6. With KV_WATCH_CHANGES no key is known, and each read is an event.
+ *
+ * A *version* is any number that changes when the host must be told; 0: the key has no value. Times
+ * are in milliseconds of the clock that judges expiry. The driver synchronizes access.
+ */
+#ifndef KVI_WATCH_ROUNDS_H
+#define KVI_WATCH_ROUNDS_H
+
+#include "engine/watch/changes.h"
+#include "system/base/heap.h"
+
+#define KVI_WATCH_NEVER INT64_MAX
+
+/** The memory of all watches of a store. */
+typedef struct kvi_watch_memory {
+    kvi_watch_pool kept;    /* the watches and their known keys */
+    kvi_watch_pool changed; /* sets of changed keys */
+    uint64_t seed;          /* secret, for hash tables */
+} kvi_watch_memory;
+
+enum kvi_watch_step {
+    KVI_WATCH_IDLE, /* no round is running */
+    KVI_WATCH_MISSED,
+    KVI_WATCH_READ,
+    KVI_WATCH_LIST,
+    KVI_WATCH_END
+};
+
+/** Must not move. `failing` may be read; the other fields are private. */
+typedef struct kvi_watch_rounds {
+    kvi_slice key; /* borrowed */
+    size_t limit;  /* of kvi_watch_rounds_bytes() */
+    kvi_watch_keys known;
+    /* Each known key is on one list. `unseen`: the listing has yet to find it. `doubtful`: it must
+     * be read. `skipped`: its read has failed in this round. */
+    kvi_list settled, unseen, doubtful, skipped;
+    kvi_heap timers;                  /* of the known keys that expire */
+    size_t timer_bytes;               /* taken from the pool */
+    kvi_watch_changes changed, taken; /* for the next round, and of this one */
+    bool prefix, forgets;             /* KV_WATCH_PREFIX, KV_WATCH_CHANGES */
+    bool key_changed, key_taken;      /* the same as the sets, if there is no prefix */
+    bool list, listing;               /* for the next round, and of this one */
+    bool running;
+    bool incomplete;   /* this round has skipped a key */
+    bool owes_current; /* see 5 */
+    bool failing;      /* a read has failed, and no round has been complete since */
+} kvi_watch_rounds;
+
+/** Does not allocate. flags: KV_WATCH_…. memory and key are borrowed until deinit. limit: of the
+ *  known keys, in bytes. The first round is due. */
+void kvi_watch_rounds_init(kvi_watch_rounds *r, kvi_watch_memory *memory, kvi_slice key,
+                           uint32_t flags, size_t limit);
+/** May be called more than once. */
+void kvi_watch_rounds_deinit(kvi_watch_rounds *r);
+
+/** Returns the memory of the known keys. */
+size_t kvi_watch_rounds_bytes(const kvi_watch_rounds *r);
+
+/* --- at any time -------------------------------------------------------------------------- */
+
+/** Notes that a key of the range may have changed. Copies it. */
+void kvi_watch_rounds_mark(kvi_watch_rounds *r, kvi_slice key);
+/** Notes that any key may have changed. */
+void kvi_watch_rounds_mark_all(kvi_watch_rounds *r);
+
+/** Returns the earliest expiry of a known key, or KVI_WATCH_NEVER. Leaves out keys that a round has
+ *  taken because of their expiry, and has not read yet. */
+int64_t kvi_watch_rounds_next_expiry_ms(const kvi_watch_rounds *r);
+
+/** Returns whether no round is running and the next one has work. While `failing` it always has, so
+ *  the driver must pause. */
+bool kvi_watch_rounds_is_due(const kvi_watch_rounds *r, int64_t now_ms);
+
+/** Returns what the driver has to do next. */
+enum kvi_watch_step kvi_watch_rounds_step(const kvi_watch_rounds *r);
+
+/* --- a round ------------------------------------------------------------------------------ */
+
+/** No round is running. Returns whether the driver must list from the beginning of the range. */
+bool kvi_watch_rounds_begin(kvi_watch_rounds *r, int64_t now_ms);
+
+/** KVI_WATCH_READ: stores the next keys to read, at most max, and returns their number. They
+ *  differ, and may be noted in any order. Each is returned again, and its bytes stay valid, until
+ *  it is noted or skipped, or the round fails. */
+size_t kvi_watch_rounds_peek(const kvi_watch_rounds *r, kvi_slice *keys, size_t max);
+
+/** Takes the result of a read that began in this round. expires_ms: when the version ends by
+ *  itself; 0: never. Sets *event to KV_EVENT_VALUE, KV_EVENT_GONE or 0. The event counts as
+ *  reported, and key may be invalid afterwards, so the driver prepares its result first. KV_ENOMEM,
+ *  and KV_ETOOBIG, which ends the watch: the key is still to be read. */
+int kvi_watch_rounds_note(kvi_watch_rounds *r, kvi_slice key, uint64_t version, int64_t expires_ms,
+                          uint8_t *event) KVI_NODISCARD;
+
+/** Leaves a key whose read has failed to the next round. This round goes on, and ends without
+ *  KV_EVENT_CURRENT. Returns whether the error must be reported: it is the first since the last
+ *  complete round. */
+bool kvi_watch_rounds_skip(kvi_watch_rounds *r, kvi_slice key);
+
+/** KVI_WATCH_LIST: takes a key that the listing has found with a value, in any order. If its
+ *  version is not the known one, it is to be read. A driver whose pages have all that an event
+ *  needs may call kvi_watch_rounds_note() instead. Fails like that. */
+int kvi_watch_rounds_listed(kvi_watch_rounds *r, kvi_slice key, uint64_t version) KVI_NODISCARD;
+/** Ends the listing. The known keys that it has not found are to be read. */
+void kvi_watch_rounds_end_listing(kvi_watch_rounds *r);
+
+/** KVI_WATCH_MISSED: notes that the event is reported. */
+void kvi_watch_rounds_note_missed(kvi_watch_rounds *r);
+
+/** KVI_WATCH_END: ends the round. Returns whether KV_EVENT_CURRENT must be reported. */
+bool kvi_watch_rounds_end(kvi_watch_rounds *r);
+
+/** Ends the round early, if one is running, and leaves the rest of its work to the next one. That
+ *  goes on with the listing, unless kvi_watch_rounds_begin() says otherwise. */
+void kvi_watch_rounds_put_back(kvi_watch_rounds *r);
+/** Does the same because of an error, but a listing begins again. Returns as
+ *  kvi_watch_rounds_skip() does. */
+bool kvi_watch_rounds_fail(kvi_watch_rounds *r);
+
+#endif

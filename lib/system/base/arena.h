@@ -1,0 +1,33 @@
+/*
+ * An arena: an allocator for the many small blocks of one request. It takes them from a region
+ * inside the request's own struct, and from a parent allocator when that region is used up.
+ *
+ * 1. Blocks are resized and freed like those of any kvi_mem, and all are freed before the region
+ *    is. Freeing a block of the region makes its space available again only if it was the last one.
+ * 2. Blocks of the parent may be resized and freed through the arena, too.
+ * 3. One thread at a time uses an arena, unlike other allocators.
+ */
+#ifndef KVI_BASE_ARENA_H
+#define KVI_BASE_ARENA_H
+
+#include "system/base/mem.h"
+
+/** A region is an array of these. */
+typedef max_align_t kvi_arena_unit;
+
+/** Declares a region of about this many bytes. */
+#define KVI_ARENA_REGION(name, bytes) kvi_arena_unit name[(bytes) / sizeof(kvi_arena_unit)]
+
+typedef struct kvi_arena {
+    kvi_mem mem; /* allocates from the arena */
+    /* private */
+    const kvi_mem *parent;
+    char *begin, *next, *end;
+} kvi_arena;
+
+/** parent and the region are borrowed. The region need not be initialized. a must not move. */
+void kvi_arena_init(kvi_arena *a, const kvi_mem *parent, kvi_arena_unit *region, size_t bytes);
+/** Gives the region back to its owner. All blocks were freed. */
+void kvi_arena_deinit(kvi_arena *a);
+
+#endif

@@ -1,0 +1,80 @@
+/*
+ * Epoch-based reclamation. Readers use shared, immutable objects without a lock or a reference
+ * count for each object. A writer that replaces such an object learns when no reader can still hold
+ * the old one (the grace period).
+ *
+ * Terms: an object is unlinked when no new reader can find it, retired when it is handed to this
+ * module, and released when its release function has run.
+ *
+ * The scheme is that of sleepable RCU (McKenney, "Sleepable RCU", 2006). Readers increment one of
+ * several counters when they enter and decrement it when they leave. A retired object waits until
+ * each counter has been seen at zero after the object was unlinked.
+ *
+ * 1. A read section covers one call. A reader may read from disk inside it, but never waits for the
+ *    progress of another thread.
+ * 2. An object is unlinked before it is retired.
+ * 3. Between enter and the matching leave, no object that was retired after enter is released.
+ * 4. No call waits: retire and poll release the objects that are due, and the others stay until a
+ *    later call.
+ *
+ * All functions except kvi_epoch_free() are thread-safe. Pointers that readers follow are loaded
+ * and stored with memory_order_seq_cst.
+ */
+#ifndef KVI_BASE_EPOCH_H
+#define KVI_BASE_EPOCH_H
+
+#include "system/base/mem.h"
+
+#define KVI_EPOCH_SLOTS 32 /* counters; threads are spread over them, and may share one */
+
+typedef struct kvi_epoch kvi_epoch;
+
+/** Embedded in an object that will be retired. release runs once, on the thread that polls. All
+ *  fields are private. */
+typedef struct kvi_retired {
+    struct kvi_retired *next;
+    void (*release)(struct kvi_retired *self);
+    uint64_t stamp;
+    bool deferred; /* retired by kvi_epoch_defer() */
+} kvi_retired;
+
+typedef struct kvi_epoch_guard {
+    uint32_t slot, parity;
+} kvi_epoch_guard;
+
+/** Returns NULL if out of memory. */
+kvi_epoch *kvi_epoch_new(const kvi_mem *mem) KVI_NODISCARD;
+
+/** Releases all retired objects. No reader may be inside. NULL is allowed. */
+void kvi_epoch_free(kvi_epoch *e);
+
+kvi_epoch_guard kvi_epoch_enter(kvi_epoch *e);
+void kvi_epoch_leave(kvi_epoch *e, kvi_epoch_guard guard);
+
+/** Retires an object that is already unlinked, then releases the objects that are due. These may
+ *  belong to others, so the caller holds no lock that any release function takes. A release
+ *  function may retire other objects. */
+void kvi_epoch_retire(kvi_epoch *e, kvi_retired *thing, void (*release)(kvi_retired *self));
+
+/** Like kvi_epoch_retire(), but releases nothing; the next poll does. For callers that hold locks.
+ *  The release function only frees memory and takes no locks except those of allocators. */
+void kvi_epoch_defer(kvi_epoch *e, kvi_retired *thing, void (*release)(kvi_retired *self));
+
+/** Releases the deferred objects that are due, and no others. The caller may hold any lock except
+ *  those of allocators. */
+void kvi_epoch_poll_deferred(kvi_epoch *e);
+
+/** Releases the objects that are due. The caller holds no lock that any release function takes.
+ *  Returns whether objects are still waiting, or being released by another thread. */
+bool kvi_epoch_poll(kvi_epoch *e);
+
+/** Returns whether objects wait that only kvi_epoch_poll() releases: those that were not deferred.
+ *  Called after kvi_epoch_poll_deferred(), which can make a concurrent poll return at once. */
+bool kvi_epoch_has_retired(kvi_epoch *e);
+
+/** Returns whether an earlier poll found readers inside, so that the caller must poll again. Called
+ *  after leave. Returns true to one caller for each such poll. Cheap: it reads a cache line that
+ *  enter has read already. */
+bool kvi_epoch_needs_poll(kvi_epoch *e);
+
+#endif

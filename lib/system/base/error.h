@@ -1,0 +1,47 @@
+/*
+ * Error codes are returned as int results. The detail, a text for the user, is kept for each
+ * thread.
+ *
+ * 1. The function that detects an error sets the detail. Its callers return the code unchanged and
+ *    add nothing.
+ * 2. The detail is thread-local, of limited length and never allocated. The library's only other
+ *    thread-local state is the signal mask of os/fork.c and, in test builds, the lock checks of
+ *    os/lock.c.
+ */
+#ifndef KVI_BASE_ERROR_H
+#define KVI_BASE_ERROR_H
+
+#include "system/base/base.h"
+
+#define KVI_ERROR_DETAIL_MAX 512
+
+/** Positive results that are used only inside the library:
+ *  - KVI_PENDING: the work continues elsewhere, and the caller's waiter gets the result.
+ *  - KVI_AGAIN: nothing was done, call again; or the data is not in memory.
+ *  - KVI_LEAD: call again, because this thread may now work for a group of waiters.
+ *  - KVI_STALE: another write has invalidated the condition of a conditional one. */
+enum { KVI_PENDING = 1, KVI_AGAIN = 2, KVI_LEAD = 3, KVI_STALE = 4 };
+
+/** Sets the detail and returns err, so that a failure takes one line: return
+ *  kvi_error_set(KV_EINVAL, "…"). */
+#define kvi_error_set(err, ...) (kvi_error_note(__VA_ARGS__), kvi_error_code(err))
+
+/* The two parts of kvi_error_set(). The error code stays visible where the error is set, so that
+ * compilers and analyzers know the function's result. */
+void kvi_error_note(const char *fmt, ...) KVI_PRINTF(1, 2) KVI_COLD;
+
+static inline int kvi_error_code(int err)
+{
+    return err;
+}
+
+/** Clears the detail. */
+void kvi_error_clear(void);
+
+/** Returns the detail of the calling thread. */
+const char *kvi_error_detail(void);
+
+/** Returns the text of an error code; never NULL. */
+const char *kvi_error_name(int err);
+
+#endif

@@ -1,0 +1,67 @@
+/*
+ * Only this file and hash_parts.c include xxHash.
+ */
+#include "system/base/hash.h"
+
+#include <xxhash.h>
+
+/* Selects the widest vector instructions of the processor at run time. A checksum then takes a
+ * third of the time and has the same value. The header exists only if xxHash was built with
+ * dispatching. */
+#if defined(__x86_64__) && defined(__has_include)
+#if __has_include(<xxh_x86dispatch.h>)
+#define XXH_DISPATCH_DISABLE_REPLACE
+#include <xxh_x86dispatch.h>
+/* Debian has these functions only in the shared library. In a static program they are NULL. */
+#pragma weak XXH3_64bits_withSeed_dispatch
+#pragma weak XXH3_128bits_withSeed_dispatch
+#define FASTEST(function) (function##_dispatch ? function##_dispatch : (function))
+#endif
+#endif
+#ifndef FASTEST
+#define FASTEST(function) (function)
+#endif
+
+KVI_NOINLINE static uint64_t long_hash64(const void *data, size_t len, uint64_t seed)
+{
+    return FASTEST(XXH3_64bits_withSeed)(data, len, seed);
+}
+
+KVI_NOINLINE static void long_hash128(const void *data, size_t len, uint64_t seed, uint64_t out[2])
+{
+    XXH128_hash_t hash = FASTEST(XXH3_128bits_withSeed)(data, len, seed);
+
+    out[0] = hash.low64;
+    out[1] = hash.high64;
+}
+
+/* XXH3 uses no vector instructions up to this length. The way into the library then takes as long
+ * as the hash of a key. So from here on, the names of xxHash are those of its inline functions. */
+#define SHORT_MAX 240u
+#define KEY_MAX   32u
+#define XXH_INLINE_ALL
+#include <xxhash.h> /* NOLINT(readability-duplicate-include) */
+
+KVI_NOINLINE KVI_FLATTEN static uint64_t longer_than_key(const void *data, size_t len,
+                                                         uint64_t seed)
+{
+    return len > SHORT_MAX ? long_hash64(data, len, seed) : XXH3_64bits_withSeed(data, len, seed);
+}
+
+KVI_FLATTEN uint64_t kvi_hash64(const void *data, size_t len, uint64_t seed)
+{
+    return len > KEY_MAX ? longer_than_key(data, len, seed) : XXH3_64bits_withSeed(data, len, seed);
+}
+
+KVI_FLATTEN void kvi_hash128(const void *data, size_t len, uint64_t seed, uint64_t out[2])
+{
+    XXH128_hash_t hash;
+
+    if (len > SHORT_MAX) {
+        long_hash128(data, len, seed, out);
+        return;
+    }
+    hash = XXH3_128bits_withSeed(data, len, seed);
+    out[0] = hash.low64;
+    out[1] = hash.high64;
+}

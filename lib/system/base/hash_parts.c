@@ -1,0 +1,46 @@
+/*
+ * XXH3 in its streaming form; see the header for the contract.
+ */
+#include "system/base/hash_parts.h"
+
+#include <xxhash.h>
+
+#include "system/base/check.h"
+
+/* As in hash.c. In the amalgamation, that file has made the names those of inline functions,
+ * and xxHash has then defined XXH_STATIC_LINKING_ONLY. */
+#if defined(__x86_64__) && defined(__has_include) && !defined(XXH_STATIC_LINKING_ONLY)
+#if __has_include(<xxh_x86dispatch.h>)
+#define XXH_DISPATCH_DISABLE_REPLACE
+#include <xxh_x86dispatch.h>
+#pragma weak XXH3_64bits_update_dispatch
+#define UPDATE (XXH3_64bits_update_dispatch ? XXH3_64bits_update_dispatch : XXH3_64bits_update)
+#endif
+#endif
+#ifndef UPDATE
+#define UPDATE XXH3_64bits_update
+#endif
+
+/* XXH3_createState() would call malloc(), so the state is on the stack. It has 576 bytes in xxHash
+ * 0.8. The shared library may be newer than its header, so the state gets far more. */
+#define STATE_BYTES 4096u
+
+typedef union state_space {
+    _Alignas(64) unsigned char bytes[STATE_BYTES];
+#ifdef XXH_STATIC_LINKING_ONLY
+    XXH3_state_t known;
+#endif
+} state_space;
+
+uint64_t kvi_hash64_parts(const kvi_slice *parts, size_t count)
+{
+    state_space space;
+    void *state = &space;
+    bool failed = XXH3_64bits_reset(state) != XXH_OK;
+
+    for (size_t i = 0; i < count; i++)
+        if (parts[i].len > 0)
+            failed |= UPDATE(state, parts[i].data, parts[i].len) != XXH_OK;
+    KVI_ASSERT(!failed);
+    return XXH3_64bits_digest(state);
+}

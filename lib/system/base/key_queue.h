@@ -1,0 +1,36 @@
+/*
+ * Queues by key, for operations that use several keys and must not overlap in any of them.
+ *
+ * An operation has a place for each of its keys. It enters all their queues in one step, and may
+ * run when each of its places is the first of its queue.
+ *
+ * 1. Operations that share a key run in the order in which they have entered. Others do not wait
+ *    for each other, except behind an operation that shares keys with both.
+ * 2. All queues have the same order, so no two operations wait for each other.
+ * 3. A key is given by its hash. Keys with the same hash share a queue, which costs only time.
+ *
+ * The queues are a kvi_map from the hash to the first place. The owner synchronizes access.
+ */
+#ifndef KVI_BASE_KEY_QUEUE_H
+#define KVI_BASE_KEY_QUEUE_H
+
+#include "system/base/list.h"
+#include "system/base/map.h"
+
+/** A zeroed place is in no queue. It must not move while it is in one. */
+typedef struct kvi_key_place {
+    uint64_t hash; /* set by the caller */
+    void *owner;   /* the operation; NULL: the place is in no queue */
+    kvi_list link; /* the places of the queue, in a circle */
+} kvi_key_place;
+
+/** Appends a place to the queue of its hash. Returns true if it is behind another one. The caller
+ *  has reserved an entry of the map (kvi_map_reserve()). */
+bool kvi_key_queue_enter(kvi_map *queues, kvi_key_place *place, void *owner);
+/** Removes a place from its queue, if it is in one. Returns the owner of the place that has become
+ *  the first; NULL: none has. */
+void *kvi_key_queue_leave(kvi_map *queues, kvi_key_place *place);
+/** Returns the place after this one; NULL: there is none. */
+kvi_key_place *kvi_key_queue_next(const kvi_map *queues, const kvi_key_place *place);
+
+#endif

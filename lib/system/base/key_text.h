@@ -1,0 +1,17 @@
+/*
+ * Shows a key in an error detail or in the log. Whatever its bytes are, the text is one short line.
+ *
+ * Pure.
+ */
+#ifndef KVI_BASE_KEY_TEXT_H
+#define KVI_BASE_KEY_TEXT_H
+
+#include "system/base/slice.h"
+
+#define KVI_KEY_TEXT_MAX 128u
+
+/** Writes the key in quotes, and returns out. A long key is truncated. Quotes, backslashes and
+ *  bytes that are not printable appear as \\xNN. */
+const char *kvi_key_text(kvi_slice key, char out[KVI_KEY_TEXT_MAX]);
+
+#endif

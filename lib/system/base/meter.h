@@ -1,0 +1,44 @@
+/*
+ * A meter is an allocator that counts the memory of all its blocks, and charges it to a budget. So
+ * the modules that use it need no accounts of their own, and none of them can be forgotten.
+ *
+ * 1. A block is resized and freed through the meter that has allocated it.
+ * 2. The budget follows the count when the owner calls kvi_meter_settle(), in steps of
+ *    KVI_METER_STEP. So an allocation costs no access to the budget.
+ * 3. No allocation fails because of the budget. The cache gives way instead, and the modules limit
+ *    their queues themselves. The memory is lent (budget.h, 4), because its holders may be waiting
+ *    for a write.
+ * 4. If the allocator below has a recycler, the meter has one too, and counts the blocks that wait
+ *    there. Otherwise each block has a head with its size.
+ *
+ * Any thread may use `mem`. The other functions belong to one owner.
+ */
+#ifndef KVI_BASE_METER_H
+#define KVI_BASE_METER_H
+
+#include "system/base/budget.h"
+#include "system/base/mem.h"
+#include "system/base/recycler.h"
+
+#define KVI_METER_STEP ((size_t)16 << 10)
+
+typedef struct kvi_meter {
+    kvi_mem mem; /* allocates from the meter */
+    kvi_budget *budget;
+    /* private */
+    const kvi_mem *below;
+    size_t charged;
+    _Atomic size_t bytes;
+    kvi_recycler recycler;
+} kvi_meter;
+
+/** below and budget are borrowed. m must not move. */
+void kvi_meter_init(kvi_meter *m, const kvi_mem *below, kvi_budget *budget);
+/** All blocks were freed. */
+void kvi_meter_deinit(kvi_meter *m);
+
+/** Charges the memory that the blocks have now. charged_elsewhere: bytes of them that their owners
+ *  have charged themselves. The caller holds no lock. */
+void kvi_meter_settle(kvi_meter *m, size_t charged_elsewhere);
+
+#endif

@@ -1,0 +1,54 @@
+/*
+ * The number that a counter holds (kv_add()): an int64_t as decimal text.
+ *
+ * 1. Each number has exactly one text: "0", or an optional "-" and digits of which the first is not
+ *    0. So two values are the same number only if they have the same bytes.
+ * 2. A request carries the delta of an addition in place of a value, as the bytes of an int64_t in
+ *    memory. These never leave the process.
+ *
+ * Pure, except for the error detail.
+ */
+#ifndef KVI_BASE_NUMBER_H
+#define KVI_BASE_NUMBER_H
+
+#include "system/base/slice.h"
+
+#define KVI_NUMBER_LEN_MAX 20u /* that of INT64_MIN */
+
+/** A number and its text. */
+typedef struct kvi_number {
+    int64_t value;
+    uint8_t len;
+    char text[KVI_NUMBER_LEN_MAX]; /* ends with the last byte, and has no NUL */
+} kvi_number;
+
+/** Returns false if text is not that of a number (1). */
+bool kvi_number_parse(kvi_slice text, int64_t *out) KVI_NODISCARD;
+
+void kvi_number_set(kvi_number *n, int64_t value);
+
+/** Returns the text, which n owns. */
+static inline kvi_slice kvi_number_text(const kvi_number *n)
+{
+    return kvi_slice_of(n->text + sizeof n->text - n->len, n->len);
+}
+
+/** Adds delta to a value. value NULL: the key has none, which counts as 0. value may be the text of
+ *  *sum. Returns NULL, or the error detail of KV_ERANGE in static storage; *sum is unchanged
+ *  then. */
+const char *kvi_number_try_add(const kvi_slice *value, int64_t delta, kvi_number *sum)
+    KVI_NODISCARD;
+
+/** The same, but returns KV_OK or KV_ERANGE, and sets the error detail. */
+int kvi_number_add(const kvi_slice *value, int64_t delta, kvi_number *sum) KVI_NODISCARD;
+
+/** Returns the delta that the value of a request carries (2). */
+static inline int64_t kvi_number_delta(kvi_slice value)
+{
+    int64_t delta;
+
+    memcpy(&delta, value.data, sizeof delta);
+    return delta;
+}
+
+#endif

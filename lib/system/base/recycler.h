@@ -1,0 +1,93 @@
+/*
+ * A recycler keeps small blocks that one thread has freed, and hands them to that thread again. A
+ * node allocates and frees dozens of blocks for each request, and handles many requests in a step.
+ * The C library keeps only a few free blocks of each size for a thread, so it is slow for this.
+ *
+ * 1. The blocks are those of the C library. So any thread may free a block that came from here, and
+ *    the recycler may keep a block that another thread has allocated.
+ * 2. Sizes are rounded to classes. A block is kept in the class of its requested size, or, if that
+ *    is unknown, in the largest class that it can serve.
+ * 3. The kept blocks have at most bytes_max. If one more does not fit, mem.c frees them all, so
+ *    that sizes that are no longer needed make way for those that are.
+ *
+ * Only mem.c uses it, on the thread that has entered it (kvi_mem_enter()).
+ */
+#ifndef KVI_BASE_RECYCLER_H
+#define KVI_BASE_RECYCLER_H
+
+#include <stdatomic.h>
+#include <string.h>
+
+#include "system/base/base.h"
+
+/* Classes are FINE bytes apart up to FINE_MAX, and COARSE bytes from there to BLOCK_MAX. */
+#define KVI_RECYCLER_FINE      32u
+#define KVI_RECYCLER_FINE_MAX  1024u
+#define KVI_RECYCLER_COARSE    256u
+#define KVI_RECYCLER_BLOCK_MAX 16384u
+#define KVI_RECYCLER_FINES     (KVI_RECYCLER_FINE_MAX / KVI_RECYCLER_FINE)
+#define KVI_RECYCLER_CLASSES  \
+    (1 + KVI_RECYCLER_FINES + \
+     (KVI_RECYCLER_BLOCK_MAX - KVI_RECYCLER_FINE_MAX) / KVI_RECYCLER_COARSE)
+
+/** Zeroed, except for bytes_max: it is empty, and no thread has entered it. */
+typedef struct kvi_recycler {
+    _Atomic uintptr_t thread; /* that has entered it; 0: none. All threads read this */
+    char apart[KVI_CACHE_LINE];
+    size_t bytes, bytes_max;
+    /* Counts the bytes that were taken from the C library and not returned (meter.h), or NULL. */
+    _Atomic size_t *taken;
+    void *lists[KVI_RECYCLER_CLASSES]; /* each block begins with a pointer to the next */
+} kvi_recycler;
+
+/** Returns the largest class that a block of this size can serve; 0: none. */
+static inline size_t kvi_recycler_class_within(size_t bytes)
+{
+    if (bytes <= KVI_RECYCLER_FINE_MAX)
+        return bytes / KVI_RECYCLER_FINE;
+    bytes = (bytes - KVI_RECYCLER_FINE_MAX) / KVI_RECYCLER_COARSE + KVI_RECYCLER_FINES;
+    return bytes < KVI_RECYCLER_CLASSES ? bytes : 0;
+}
+
+/** Returns the smallest class that serves a request for 1 to KVI_RECYCLER_BLOCK_MAX bytes. */
+static inline size_t kvi_recycler_class_for(size_t bytes)
+{
+    if (bytes <= KVI_RECYCLER_FINE_MAX)
+        return (bytes + KVI_RECYCLER_FINE - 1) / KVI_RECYCLER_FINE;
+    return KVI_RECYCLER_FINES + 1 + (bytes - KVI_RECYCLER_FINE_MAX - 1) / KVI_RECYCLER_COARSE;
+}
+
+static inline size_t kvi_recycler_class_bytes(size_t size_class)
+{
+    if (size_class <= KVI_RECYCLER_FINES)
+        return size_class * KVI_RECYCLER_FINE;
+    return KVI_RECYCLER_FINE_MAX + (size_class - KVI_RECYCLER_FINES) * KVI_RECYCLER_COARSE;
+}
+
+/** Returns the block of this class that was kept last; NULL: there is none. */
+static inline void *kvi_recycler_take(kvi_recycler *r, size_t size_class)
+{
+    void *block = r->lists[size_class];
+
+    if (block) {
+        memcpy(&r->lists[size_class], block, sizeof block);
+        KVI_PREFETCH(r->lists[size_class]); /* after a burst, the lists have left the cache */
+        r->bytes -= kvi_recycler_class_bytes(size_class);
+    }
+    return block;
+}
+
+/** Keeps a block. Returns false if there is no space for it. */
+static inline bool kvi_recycler_keep(kvi_recycler *r, size_t size_class, void *block)
+{
+    size_t bytes = r->bytes + kvi_recycler_class_bytes(size_class);
+
+    if (bytes > r->bytes_max)
+        return false;
+    memcpy(block, &r->lists[size_class], sizeof block);
+    r->lists[size_class] = block;
+    r->bytes = bytes;
+    return true;
+}
+
+#endif

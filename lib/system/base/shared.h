@@ -1,0 +1,46 @@
+/*
+ * A shared buffer: large bytes that several holders keep alive, instead of a copy for each.
+ *
+ * 1. The bytes do not change or move while a holder has a reference.
+ * 2. The last kvi_shared_unref() frees them. Their allocator outlives all holders.
+ *
+ * One thread takes and drops all references. Any thread may read the bytes.
+ */
+#ifndef KVI_BASE_SHARED_H
+#define KVI_BASE_SHARED_H
+
+#include "system/base/buf.h"
+
+/** Fewer bytes are copied. That takes a few microseconds, and ties no lifetimes together. */
+#define KVI_SHARED_MIN ((size_t)128 << 10)
+
+typedef struct kvi_shared {
+    kvi_buf buf;
+    uint32_t refs;
+} kvi_shared;
+
+/** Moves the bytes of b into a shared buffer with one reference, and leaves b empty. The bytes stay
+ *  at their address. Returns NULL if memory is lacking; then b is unchanged. */
+kvi_shared *kvi_shared_take(kvi_buf *b) KVI_NODISCARD;
+
+/** Returns s. */
+static inline kvi_shared *kvi_shared_ref(kvi_shared *s)
+{
+    s->refs++;
+    return s;
+}
+
+/** Does the work of kvi_shared_unref(). */
+void kvi_shared_drop(kvi_shared *s);
+
+/** NULL is allowed. */
+static inline void kvi_shared_unref(kvi_shared *s)
+{
+    if (KVI_UNLIKELY(s))
+        kvi_shared_drop(s);
+}
+
+/** Returns true if all these bytes are in s. */
+bool kvi_shared_has(const kvi_shared *s, kvi_slice bytes);
+
+#endif

@@ -1,0 +1,45 @@
+/*
+ * Short cuts. A short cut is a cheaper way to the result of the general code, for a usual case.
+ *
+ * 1. It leaves exactly the state that the general code leaves: the same messages, writes, timers
+ *    and random numbers. Only the use of memory may differ.
+ * 2. It asks kvi_shortcut() last, when it knows that it applies. So a test can switch it off and
+ *    compare the runs of a seed, and can count how often it was taken (tests/sim/c1_swarm.h).
+ *
+ * Thread: the simulator's. A store on a real machine has no kvi_shortcuts.
+ */
+#ifndef KVI_BASE_SHORTCUT_H
+#define KVI_BASE_SHORTCUT_H
+
+#include "system/base/base.h"
+
+#define KVI_SHORTCUT_TABLE(X)                             \
+    X(STORE_AS_RECEIVED) /* replica/update_items.c */     \
+    X(SHOW_AS_STORED)    /* replica/vote.c */             \
+    X(STORE_AS_PROPOSED) /* replica/vote.c */             \
+    X(STORE_UNCHANGED)   /* coordinator/write_update.c */ \
+    X(PAIR_ASKED)        /* coordinator/read.c */         \
+    X(PAIR_OWN_ANSWER)   /* coordinator/read.c */         \
+    X(PAIR_AGREES)       /* coordinator/read.c */         \
+    X(RESUME_SEARCH)     /* memtable/memtable_list.c */   \
+    X(ONLY_VALUE)        /* jobs/job.h */
+
+#define KVI_SHORTCUT_ENUMERATOR(name) KVI_SHORTCUT_##name,
+enum kvi_shortcut { KVI_SHORTCUT_TABLE(KVI_SHORTCUT_ENUMERATOR) KVI_SHORTCUTS };
+
+typedef struct kvi_shortcuts {
+    bool off;
+    uint64_t applied[KVI_SHORTCUTS];
+} kvi_shortcuts;
+
+/** Returns true if a short cut that applies is to be taken. s: kvi_os_env.shortcuts or
+ *  kvi_cluster.shortcuts. */
+static inline bool kvi_shortcut(kvi_shortcuts *s, enum kvi_shortcut which)
+{
+    if (KVI_LIKELY(!s))
+        return true;
+    s->applied[which]++;
+    return !s->off;
+}
+
+#endif

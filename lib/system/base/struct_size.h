@@ -1,0 +1,85 @@
+/*
+ * Public structs that begin with their size (kv.h, "How structs grow"). Those of a program that was
+ * compiled with an older kv.h are shorter than the library's.
+ *
+ *     kv_op own;
+ *     op = KVI_CURRENT_STRUCT(op, &own);
+ *
+ * Then op has the library's size: it is the program's struct, or own with a copy of it.
+ *
+ *     kv_verify_report own, *r = KVI_CURRENT_STRUCT(report, &own);
+ *     ... fill r ...
+ *     kvi_struct_copy_out(report, r);   copies the fields that the program's struct has
+ *
+ * 1. A public function converts each struct before it accesses any field except the size. All other
+ *    code gets structs of the library's size.
+ * 2. Nothing past the program's size is read or written. Fields that the program lacks are 0.
+ * 3. An impossible size, or one of a newer kv.h, is left alone: the caller compares it with the
+ *    library's and calls kvi_struct_reject().
+ *
+ * Any thread. transport/struct_size.h does the same for transports.
+ */
+#ifndef KVI_BASE_STRUCT_SIZE_H
+#define KVI_BASE_STRUCT_SIZE_H
+
+#include <string.h>
+
+#include "system/base/base.h"
+
+#define KVI_STRUCT_SIZE_MIN  8u             /* size and flags */
+#define KVI_STRUCT_SIZE_UNIT sizeof(void *) /* every public struct's size is a multiple of it */
+
+/** Returns whether size may be that of the same struct in this or an older kv.h. */
+static inline bool kvi_struct_size_valid(uint32_t size, size_t known_size)
+{
+    return size >= KVI_STRUCT_SIZE_MIN && size <= known_size && size % KVI_STRUCT_SIZE_UNIT == 0;
+}
+
+/** Returns whether given is NULL or has the library's size. Hot paths ask this first, and leave the
+ *  rest to a function of its own (KVI_COLD). */
+static inline bool kvi_struct_is_current(const void *given, size_t known_size)
+{
+    return !given || *(const uint32_t *)given == known_size;
+}
+
+/** Copies a program's struct to own and sets the fields that it lacks to 0. Returns own, or given
+ *  if its size does not fit. */
+void *kvi_struct_copy_in(const void *given, void *own, size_t known_size);
+
+/** Implements KVI_CURRENT_STRUCT(). */
+static inline void *kvi_struct_current(const void *given, void *own, size_t known_size)
+{
+    if (KVI_LIKELY(kvi_struct_is_current(given, known_size)))
+        return (void *)(uintptr_t)given;
+    return kvi_struct_copy_in(given, own, known_size);
+}
+
+/** Returns the program's struct, or own if that is an older, shorter one. given may be NULL, and is
+ *  returned then. own is memory for one struct; it must live as long as the returned pointer is
+ *  used. Both have the same type. */
+#define KVI_CURRENT_STRUCT(given, own) kvi_struct_current(1 ? (given) : (own), (own), sizeof *(own))
+
+/** Copies the fields that the program's struct has from ours, except the size. Both may be the
+ *  same, and given may be NULL. */
+static inline void kvi_struct_copy_out(void *given, const void *ours)
+{
+    uint32_t size;
+
+    if (KVI_LIKELY(given == ours || !given))
+        return;
+    size = *(const uint32_t *)given;
+    if (kvi_struct_size_valid(size, *(const uint32_t *)ours))
+        memcpy((char *)given + sizeof size, (const char *)ours + sizeof size, size - sizeof size);
+}
+
+/** Returns element i of a program's array. The stride is the size of the first element. */
+static inline void *kvi_struct_array_at(const void *array, size_t i)
+{
+    return (void *)((uintptr_t)array + i * *(const uint32_t *)array);
+}
+
+/** Sets the detail for a struct whose size is not known_size after KVI_CURRENT_STRUCT(). Returns
+ *  KV_EINVAL. */
+int kvi_struct_reject(const char *name, uint32_t size, size_t known_size) KVI_NODISCARD;
+
+#endif

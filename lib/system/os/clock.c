@@ -1,0 +1,66 @@
+/*
+ * The clocks of the operating system; see the header for the contract.
+ */
+#include "system/os/clock.h"
+
+#include <time.h>
+
+#include "system/base/check.h"
+#include "system/os/cancel.h"
+
+static struct timespec now(clockid_t which)
+{
+    struct timespec t;
+    int err = clock_gettime(which, &t);
+
+    KVI_ASSERT(err == 0);
+    return t;
+}
+
+static uint64_t real_mono_ns(kvi_os_clock *c)
+{
+    struct timespec t = now(CLOCK_MONOTONIC);
+
+    (void)c;
+    return (uint64_t)t.tv_sec * KVI_SECOND_NS + (uint64_t)t.tv_nsec;
+}
+
+static uint64_t real_boot_ns(kvi_os_clock *c)
+{
+#ifdef CLOCK_BOOTTIME
+    struct timespec t = now(CLOCK_BOOTTIME);
+
+    (void)c;
+    return (uint64_t)t.tv_sec * KVI_SECOND_NS + (uint64_t)t.tv_nsec;
+#else
+    return real_mono_ns(c);
+#endif
+}
+
+static int64_t real_wall_ms(kvi_os_clock *c)
+{
+    struct timespec t = now(CLOCK_REALTIME);
+
+    (void)c;
+    return (int64_t)t.tv_sec * KVI_SECOND_MS + t.tv_nsec / (long)KVI_MS_NS;
+}
+
+static void real_sleep_ns(kvi_os_clock *c, uint64_t ns)
+{
+    struct timespec t = {(time_t)(ns / KVI_SECOND_NS), (long)(ns % KVI_SECOND_NS)};
+
+    int cancel = kvi_os_cancel_defer();
+
+    (void)c;
+    (void)nanosleep(&t, NULL);
+    kvi_os_cancel_restore(cancel);
+}
+
+kvi_os_clock *kvi_os_clock_real(void)
+{
+    static const kvi_os_clock real = {real_mono_ns, real_wall_ms, real_sleep_ns, real_boot_ns};
+
+    /* The object has no state, so it is never written to. The interface is not const because other
+     * clocks have state. */
+    return (kvi_os_clock *)(uintptr_t)&real;
+}

@@ -1,0 +1,65 @@
+/*
+ * This process's file descriptors; see the header for the contract.
+ */
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE /* O_PATH */
+#endif
+#include "system/os/descriptors.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "system/os/cancel.h"
+
+#ifdef O_PATH
+#define PLACEHOLDER_FLAGS (O_PATH | O_CLOEXEC)
+#else
+#define PLACEHOLDER_FLAGS (O_RDONLY | O_CLOEXEC)
+#endif
+
+uint32_t kvi_os_descriptors_max(void)
+{
+    struct rlimit limit;
+
+    if (getrlimit(RLIMIT_NOFILE, &limit) < 0 || limit.rlim_cur > UINT32_MAX)
+        return UINT32_MAX;
+    return (uint32_t)limit.rlim_cur;
+}
+
+/* Opens a placeholder at the lowest free number. Returns false if it cannot. */
+static bool add_placeholder(void)
+{
+    int cancel = kvi_os_cancel_defer(), fd = open("/dev/null", PLACEHOLDER_FLAGS);
+
+    if (fd < 0) /* a changed root may have no devices */
+        fd = open("/", PLACEHOLDER_FLAGS);
+    if (fd > STDERR_FILENO) /* another thread has taken the number */
+        (void)close(fd);
+    kvi_os_cancel_restore(cancel);
+    return fd >= 0;
+}
+
+void kvi_os_descriptors_fill_standard(void)
+{
+    for (int fd = 0; fd <= STDERR_FILENO; fd++)
+        while (fcntl(fd, F_GETFD) < 0 && errno == EBADF)
+            if (!add_placeholder())
+                return;
+}
+
+int kvi_os_descriptors_above_standard(int fd)
+{
+    int cancel, above, errnum;
+
+    if (KVI_LIKELY(fd < 0 || fd > STDERR_FILENO))
+        return fd;
+    cancel = kvi_os_cancel_defer();
+    above = fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    errnum = errno == EINVAL ? EMFILE : errno; /* EINVAL: the limit allows no higher number */
+    (void)close(fd);
+    kvi_os_cancel_restore(cancel);
+    errno = errnum;
+    return above;
+}

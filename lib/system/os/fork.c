@@ -1,0 +1,247 @@
+/*
+ * Detects forks, and keeps the table of descriptors that a child closes; see the header for the
+ * contract.
+ */
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE /* MADV_WIPEONFORK */
+#endif
+#include "system/os/fork.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
+
+/* Default of fs.nr_open on Linux; descriptors above it are not closed. */
+#define FDS_MAX      (1u << 20)
+#define WORD_BITS    (sizeof(unsigned long) * CHAR_BIT)
+#define FORK_WAIT_NS (100 * KVI_MS_NS)
+#define FORK_STEP_NS 50000u
+
+/* --- the table ---------------------------------------------------------------------------- */
+
+static atomic_ulong listed[FDS_MAX / WORD_BITS]; /* one bit for each descriptor in the table */
+static atomic_ulong polled[FDS_MAX / WORD_BITS]; /* the subset that the host application polls */
+static atomic_uint words;                        /* words of the table that have ever been used */
+/* Threads that open or close a descriptor; threads in fork() */
+static atomic_uint opening, forking;
+static _Thread_local const sigset_t *child_mask; /* NULL: children inherit this thread's mask */
+
+/* Waits until the count is 0, for at most FORK_WAIT_NS. */
+static void wait_for(const atomic_uint *threads)
+{
+    static const struct timespec step = {0, FORK_STEP_NS};
+    int cancel = kvi_os_cancel_defer();
+
+    for (unsigned ns = 0; ns < FORK_WAIT_NS && atomic_load(threads) > 0; ns += FORK_STEP_NS)
+        (void)nanosleep(&step, NULL);
+    kvi_os_cancel_restore(cancel);
+}
+
+static void before_fork(void)
+{
+    atomic_fetch_add(&forking, 1);
+    wait_for(&opening);
+}
+
+static void after_fork(void)
+{
+    atomic_fetch_sub(&forking, 1);
+}
+
+/* Closes the descriptors of one word of the table, or replaces them by copies of `silent` if that
+ * is not -1. */
+static void close_word(unsigned word, unsigned long bits, int silent)
+{
+    for (unsigned bit = 0; bits > 0; bit++, bits >>= 1) {
+        int fd = (int)(word * WORD_BITS + bit);
+
+        if (!(bits & 1))
+            continue;
+        if (silent < 0 || dup2(silent, fd) < 0)
+            (void)close(fd);
+        else
+            (void)fcntl(fd, F_SETFD, FD_CLOEXEC);
+    }
+}
+
+/* Replaces the descriptors that the host application polls by an unbound socket, which never
+ * becomes readable. */
+static void silence_polled(unsigned count)
+{
+    int silent = -1;
+
+    for (unsigned i = 0; i < count; i++) {
+        unsigned long bits = atomic_exchange(&polled[i], 0);
+
+        if (bits && silent < 0)
+            silent = socket(AF_UNIX, SOCK_DGRAM, 0);
+        close_word(i, bits, silent);
+    }
+    if (silent >= 0)
+        (void)close(silent);
+}
+
+/* Runs in the child, on its only thread. */
+static void close_listed(void)
+{
+    int saved = errno, cancel = kvi_os_cancel_defer();
+    unsigned count = atomic_load(&words);
+
+    for (unsigned i = 0; i < count; i++)
+        close_word(i, atomic_exchange(&listed[i], 0) & ~atomic_load(&polled[i]), -1);
+    silence_polled(count); /* second, because descriptors are free by now */
+    atomic_store(&opening, 0);
+    atomic_store(&forking, 0);
+    kvi_os_cancel_restore(cancel);
+    errno = saved;
+}
+
+static void begin_child(void)
+{
+    close_listed();
+    if (child_mask)
+        (void)pthread_sigmask(SIG_SETMASK, child_mask, NULL);
+}
+
+static void add_handlers(void)
+{
+    int err = pthread_atfork(before_fork, after_fork, begin_child);
+
+    (void)err; /* out of memory: children keep the descriptors; nothing else is affected */
+}
+
+void kvi_os_fork_add_handlers(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+    (void)pthread_once(&once, add_handlers);
+}
+
+void kvi_os_fork_set_child_mask(const sigset_t *mask)
+{
+    child_mask = mask;
+}
+
+void kvi_os_fork_set_close(int fd, bool yes)
+{
+    unsigned word = (unsigned)fd / WORD_BITS, count;
+    unsigned long bit = 1ul << ((unsigned)fd % WORD_BITS);
+
+    if (fd < 0 || (unsigned)fd >= FDS_MAX)
+        return;
+    if (!yes) {
+        atomic_fetch_and(&polled[word], ~bit);
+        atomic_fetch_and(&listed[word], ~bit);
+        return;
+    }
+    kvi_os_fork_add_handlers();
+    atomic_fetch_or(&listed[word], bit);
+    count = atomic_load(&words);
+    while (count <= word && !atomic_compare_exchange_weak(&words, &count, word + 1))
+        ;
+}
+
+void kvi_os_fork_polled(int fd)
+{
+    unsigned word = (unsigned)fd / WORD_BITS;
+    unsigned long bit = 1ul << ((unsigned)fd % WORD_BITS);
+
+    if (fd >= 0 && (unsigned)fd < FDS_MAX && (atomic_load(&listed[word]) & bit))
+        atomic_fetch_or(&polled[word], bit);
+}
+
+void kvi_os_fork_begin_fd_change(void)
+{
+    kvi_os_fork_add_handlers();
+    atomic_fetch_add(&opening, 1);
+    if (KVI_LIKELY(atomic_load(&forking) == 0))
+        return;
+    atomic_fetch_sub(&opening, 1);
+    wait_for(&forking);
+    atomic_fetch_add(&opening, 1);
+}
+
+int kvi_os_fork_end_fd_change(int fd)
+{
+    int saved = errno;
+
+    kvi_os_fork_set_close(fd, true);
+    atomic_fetch_sub(&opening, 1);
+    errno = saved;
+    return fd;
+}
+
+int kvi_os_fork_close(int fd)
+{
+    int cancel = kvi_os_cancel_defer(), rc, saved;
+
+    kvi_os_fork_begin_fd_change();
+    /* First: another thread may get the same number as soon as it is closed. */
+    kvi_os_fork_set_close(fd, false);
+    rc = close(fd);
+    saved = errno;
+    atomic_fetch_sub(&opening, 1);
+    kvi_os_cancel_restore(cancel);
+    errno = saved;
+    return rc;
+}
+
+/* --- fork detection ----------------------------------------------------------------------- */
+
+static size_t page_size(void)
+{
+    long size = sysconf(_SC_PAGESIZE);
+
+    KVI_ASSERT(size > 0);
+    return (size_t)size;
+}
+
+/* Returns the page if it reads as zeros in a child, or NULL if the kernel does not support that. */
+static uint32_t *wiped_page(void *page)
+{
+#ifdef MADV_WIPEONFORK
+    if (madvise(page, page_size(), MADV_WIPEONFORK) == 0)
+        return page;
+#endif
+    (void)munmap(page, page_size());
+    return NULL;
+}
+
+int kvi_os_fork_detector_init(kvi_os_fork_detector *f)
+{
+    void *page =
+        mmap(NULL, page_size(), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    uint32_t *mark;
+
+    if (page == MAP_FAILED)
+        return kvi_error_set(KV_ENOMEM, "cannot map the page that detects a fork");
+    mark = wiped_page(page);
+    if (mark)
+        *mark = 1;
+    f->page = mark;
+    f->pid = (long)getpid();
+    return KV_OK;
+}
+
+void kvi_os_fork_detector_deinit(kvi_os_fork_detector *f)
+{
+    if (f->page)
+        (void)munmap((void *)(uintptr_t)f->page, page_size());
+    f->page = NULL;
+}
+
+bool kvi_os_forked_by_pid(const kvi_os_fork_detector *f)
+{
+    return (long)getpid() != f->pid;
+}

@@ -1,0 +1,228 @@
+/*
+ * The file system interface: only the operations that a store needs. Implementations:
+ * os/fs_posix.c, os/fs_mem.c (in-memory stores), sim/sim_fs.c. All of them follow this contract:
+ *
+ * 1. A store lives in one directory. Files have plain names (no '/') of at most KVI_OS_NAME_MAX
+ *    bytes.
+ * 2. All functions may be called concurrently from any thread. Concurrent writes never overlap, and
+ *    close is the last call on an object. A file may be closed after its directory. If its name is
+ *    unlinked or replaced, the file exists until it is closed.
+ * 3. Reads and writes are complete: the implementation handles EINTR and short transfers. A read
+ *    returns fewer bytes only at the end of the file, and reports their number.
+ * 4. When a call returns, its change is in the page cache, where it survives a crash of the
+ *    process. So the next process sees data and names that are not on disk, and cannot tell them
+ *    from others. Data is on disk once a later sync of the file has returned KV_OK, and a change of
+ *    a name after a later sync of the directory. Nothing else is guaranteed to be on disk: not by
+ *    close, and not by a sync of another file. A power loss keeps any part of the other changes, in
+ *    any order. Bytes of a file that were never on disk may then have any value. libkv does rely on
+ *    two things: an interrupted write changes no bytes outside of its range, and a rename is kept
+ *    or lost as a whole.
+ * 5. Errors are KV_EIO, KV_ENOSPC, KV_ENOENT, KV_EEXIST, KV_EACCES, KV_ENOTDIR, KV_EMFILE and
+ *    KV_ENOMEM, with a detail that names the file and the cause. Opening a directory by path may
+ *    also return KV_EINVAL. A failed write may have written any part of the data. A create, rename,
+ *    unlink or link that fails with KV_EIO may have taken effect. After a failed sync of a file or
+ *    a directory it is unknown which of its changes are on disk. A later sync may succeed without
+ *    writing the others, also in another thread or process, unless they are made again. Reads may
+ *    return the lost data for any time, and then the old data.
+ * 6. Links inside a directory are not followed: opening a name that is not a regular file fails
+ *    with KV_EIO. By default, directories are created with mode 0700, files with 0600. Descriptors
+ *    close on exec.
+ */
+#ifndef KVI_OS_FS_H
+#define KVI_OS_FS_H
+
+#include "system/base/base.h"
+#include "system/base/budget.h"
+#include "system/base/mem.h"
+
+#define KVI_OS_NAME_MAX 63
+
+typedef struct kvi_os_fs kvi_os_fs;
+typedef struct kvi_os_dir kvi_os_dir;
+typedef struct kvi_os_file kvi_os_file;
+
+enum kvi_os_open {
+    KVI_OS_READ,  /* an existing file, for reading; otherwise KV_ENOENT */
+    KVI_OS_WRITE, /* an existing file, for reading and writing; otherwise KV_ENOENT */
+    KVI_OS_CREATE /* a new, empty file, for reading and writing; KV_EEXIST if the name exists */
+};
+
+/** The process that holds the lock: another one, or this one through another handle. */
+enum kvi_os_locked { KVI_OS_LOCKED_BY_OTHER, KVI_OS_LOCKED_BY_US };
+
+/** What a name in a directory refers to. Links are not followed. */
+typedef struct kvi_os_entry {
+    enum { KVI_OS_ABSENT, KVI_OS_REGULAR, KVI_OS_SPECIAL /* directory, link, pipe … */ } type;
+    uint64_t size; /* of a regular file */
+} kvi_os_entry;
+
+typedef void kvi_os_list_fn(void *user, const char *name);
+
+/** Access to an open file through a shared mapping (mmap), which lasts until close. Reads and
+ *  writes by calls see the same bytes. An access to mapped bytes cannot return an error: if the
+ *  disk fails, or another program has truncated the file, the process gets SIGBUS. Any file may
+ *  refuse to be mapped, so a caller must be able to use the calls instead. */
+struct kvi_os_map_ops {
+    /* Tries to map a file that was opened with KVI_OS_READ, at its current size. Called once,
+     * before other threads use the file. */
+    void (*map)(kvi_os_file *f);
+    /* Returns the address of these bytes, and of no others, or NULL if they are not mapped. Using
+     * them may wait for the disk. */
+    const uint8_t *(*bytes)(kvi_os_file *f, uint64_t offset, size_t len);
+    /* Prepares a range of a writable file for store: maps the file, and gives the range its memory
+     * and disk space (MADV_POPULATE_WRITE). The file must not grow afterwards. Returns false if
+     * that fails, if the range exceeds the file, or if the file system needs new disk space for
+     * each overwrite. One thread at a time populates and stores. */
+    bool (*populate)(kvi_os_file *f, uint64_t offset, size_t len);
+    /* Copies data into a populated range. The effect is that of write, except that an interruption
+     * may leave any subset of the bytes. KV_EIO: a simulated process has ended. */
+    int (*store)(kvi_os_file *f, uint64_t offset, const void *data, size_t len);
+};
+
+struct kvi_os_file_ops {
+    /* Reads len bytes at offset. Sets *got to the number read, which is less than len only at the
+     * end of the file, and 0 for any offset past the end. */
+    int (*read)(kvi_os_file *f, uint64_t offset, void *buf, size_t len, size_t *got);
+    /* Writes all of data and extends the file if necessary; gaps read as zeros. The file must not
+     * have been opened with KVI_OS_READ. */
+    int (*write)(kvi_os_file *f, uint64_t offset, const void *data, size_t len);
+    /* Writes the file's data and size to disk, whichever handle or process has written them, but
+     * not its name (fdatasync). */
+    int (*sync)(kvi_os_file *f);
+    int (*size)(kvi_os_file *f, uint64_t *bytes);
+    /* Optional (NULL: not supported). Hints that these bytes will be read soon: the disk may start
+     * to read them. Does not wait and may have no effect. */
+    void (*prefetch)(kvi_os_file *f, uint64_t offset, size_t len);
+    /* Closes the file and frees f, even if it fails. */
+    int (*close)(kvi_os_file *f);
+    /* Optional (NULL: not supported). Hints that these bytes were written and will be synced: the
+     * disk may start to write them. Does not wait, and makes nothing durable (sync_file_range). */
+    void (*write_back)(kvi_os_file *f, uint64_t offset, size_t len);
+    /* Writes to a log. Sets *done to the number of bytes written, counted from the start of data.
+     * KV_ENOSPC: there was no disk space for the rest, and the file remains usable. synced: these
+     * bytes are on disk when the call returns KV_OK, but no other bytes of the file need be, not
+     * even adjacent ones (RWF_DSYNC). Then any error except KV_ENOSPC has the consequences of a
+     * failed sync. */
+    int (*append)(kvi_os_file *f, uint64_t offset, const void *data, size_t len, bool synced,
+                  size_t *done);
+    /* Optional (NULL: not supported). Extends a new, empty file to len zero bytes and allocates
+     * their disk space, so that writing and overwriting them needs no further space, as far as the
+     * file system can guarantee that. The size is on disk after a sync. After a failure the file
+     * may have any size up to len (fallocate). */
+    int (*reserve)(kvi_os_file *f, uint64_t len);
+    /* Optional (NULL: not supported). Reads len bytes if all of them are in the page cache, and
+     * never waits for the disk. Returns false otherwise, and after any error. */
+    bool (*read_cached)(kvi_os_file *f, uint64_t offset, void *buf, size_t len);
+    /* Optional (NULL: not supported). Hints that the file will not be read soon: the page cache may
+     * drop the pages that it takes to be on disk. Makes nothing durable (POSIX_FADV_DONTNEED). */
+    void (*evict)(kvi_os_file *f);
+    const struct kvi_os_map_ops *mapping; /* optional (NULL: not supported) */
+};
+
+struct kvi_os_dir_ops {
+    int (*open)(kvi_os_dir *d, const char *name, enum kvi_os_open how, kvi_os_file **out);
+    /* Atomically replaces `to` if it exists. Syncs neither the name nor the file: the new name may
+     * reach the disk before the data. */
+    int (*rename)(kvi_os_dir *d, const char *from, const char *to);
+    int (*unlink)(kvi_os_dir *d, const char *name);
+    /* Optional (NULL: not supported). Creates a hard link with the same name in the directory `to`,
+     * which is a different directory opened through the same file system object. The file is not
+     * written to after that. The name is on disk after a sync of `to`. KV_EEXIST: the name exists.
+     * KV_ENOTSUP: the two directories cannot share a file, so copy it instead.
+     * KV_ECONFLICT: the same for this file alone, because `to` is locked, and its new files give
+     * other rights to a group or to others. */
+    int (*link)(kvi_os_dir *d, const char *name, kvi_os_dir *to);
+    /* Calls fn for each name except "." and "..", in no particular order. The names include files
+     * of other programs and may have any length. A name that is created, renamed or unlinked
+     * meanwhile may be listed or not; only the lock excludes that. fn must not use the file system
+     * or take a lock. */
+    int (*list)(kvi_os_dir *d, kvi_os_list_fn *fn, void *user);
+    /* Writes the creates, renames, unlinks and links since the last sync to disk, but neither the
+     * data of files nor the directory's own name (fsync). */
+    int (*sync)(kvi_os_dir *d);
+    /* Locks the directory exclusively until it is closed, using the lock file `name`, which is
+     * created if missing. Excludes other handles even if the lock file was deleted after they had
+     * locked it. KV_EINUSE: another handle holds the lock. Then *locked_by is the process of that
+     * handle, the error detail names it, and the lock file is unchanged. Call it at most once per
+     * open directory. */
+    int (*lock)(kvi_os_dir *d, const char *name, enum kvi_os_locked *locked_by);
+    /* Like lock, but shared: excludes only handles that use lock. Does not modify the disk.
+     * KV_ENOENT: there is no lock file, and no other handle has locked the directory. Optional
+     * (NULL: only one handle can ever open the directory). */
+    int (*share)(kvi_os_dir *d, const char *name, enum kvi_os_locked *locked_by);
+    int (*close)(kvi_os_dir *d);
+    /* Optional (NULL: unknown). Returns the disk space that is available to files of the directory.
+     * Other programs may be using the same disk. */
+    int (*free_space)(kvi_os_dir *d, uint64_t *bytes);
+    /* Optional (NULL: unknown). Returns a number that identifies the file. It stays the same if the
+     * file system is mounted elsewhere or the directory is moved, and no copy of the file has the
+     * same one. 0: the file system does not provide one. KV_ENOENT. */
+    int (*birth)(kvi_os_dir *d, const char *name, uint64_t *number);
+    /* Optional (NULL: not needed). Writes the name of the directory itself to disk, by a sync of
+     * its parent. The parent's own name is not synced. */
+    int (*sync_name)(kvi_os_dir *d);
+    /* Describes a name. Needs no descriptor, and no permission for the file. A missing name is no
+     * error. */
+    int (*stat)(kvi_os_dir *d, const char *name, kvi_os_entry *out);
+    /* Like rename, but returns KV_EEXIST if `to` exists. On a file system that cannot check this
+     * within the rename, it is checked immediately before. */
+    int (*rename_new)(kvi_os_dir *d, const char *from, const char *to);
+};
+
+struct kvi_os_fs_ops {
+    /* Opens the directory path, which may contain symbolic links. create: if the directory is
+     * missing, creates it (one level only) and syncs its parent. Sets *created to whether it
+     * did. A directory that it finds may not be on disk yet. */
+    int (*open_dir)(kvi_os_fs *fs, const char *path, bool create, bool *created, kvi_os_dir **out);
+};
+
+/** The base structs. The structs of an implementation begin with them. */
+struct kvi_os_fs {
+    const struct kvi_os_fs_ops *ops;
+};
+struct kvi_os_dir {
+    const struct kvi_os_dir_ops *ops;
+};
+struct kvi_os_file {
+    const struct kvi_os_file_ops *ops;
+};
+
+/** The file system of the operating system. *fs is the caller's memory. mem is borrowed and must
+ *  outlive everything that is opened through fs. */
+typedef struct kvi_os_fs_posix {
+    kvi_os_fs base;
+    const kvi_mem *mem;
+    bool use_umask; /* new directories and files get the modes 0777 and 0666, less the umask */
+} kvi_os_fs_posix;
+void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem);
+
+/** Removes a directory of the operating system if it can. One that has files, is a mount point or
+ *  is named by a link stays. */
+void kvi_os_posix_remove_empty_dir(const char *path);
+
+/** Files in memory. Their bytes are charged to the budget (KVI_BUDGET_FILE), and a write that does
+ *  not fit returns KV_ENOSPC. Each open_dir() creates a new, empty directory, which exists until it
+ *  is closed. */
+typedef struct kvi_os_fs_mem {
+    kvi_os_fs base;
+    const kvi_mem *mem;
+    kvi_budget *budget;
+} kvi_os_fs_mem;
+void kvi_os_fs_mem_init(kvi_os_fs_mem *fs, const kvi_mem *mem, kvi_budget *budget);
+
+/** Returns KV_OK if the name exists, KV_ENOENT if it does not, or the error of stat. Keeps
+ *  this thread's error detail. */
+int kvi_os_dir_lookup(kvi_os_dir *dir, const char *name);
+
+/** Implements rename_new by stat and rename. */
+int kvi_os_dir_check_and_rename(kvi_os_dir *dir, const char *from, const char *to) KVI_NODISCARD;
+
+/** Deletes a file that is no longer needed. Keeps this thread's error detail, so it can be called
+ *  while an error is being returned. If the file cannot be deleted, it stays. */
+void kvi_os_dir_unlink_quietly(kvi_os_dir *dir, const char *name);
+
+/** Calls sync_name, if the directory has it. Call it before a store is created in a directory that
+ *  open_dir has not created: its creator may not have synced it. */
+int kvi_os_dir_sync_name(kvi_os_dir *dir) KVI_NODISCARD;
+
+#endif

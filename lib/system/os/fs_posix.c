@@ -1,0 +1,505 @@
+/*
+ * The file system interface on POSIX: directories and names. See os/fs.h for the contract,
+ * fs_posix_lock.c for the directory lock and fs_posix_file.c for the bytes of an open file.
+ *
+ * 1. Names are resolved relative to the directory's descriptor, and links are not followed. So no
+ *    file outside of the directory is accessed, even if the directory is moved. The path of the
+ *    directory itself may contain links.
+ * 2. A child of fork() closes every descriptor that is opened here (os/fork.h).
+ */
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE /* F_OFD_SETLK */
+#endif
+#include <dirent.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+#ifdef __linux__
+#include <sys/syscall.h>
+#endif
+
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/os/clock.h"
+#include "system/os/descriptors.h"
+#include "system/os/fork.h"
+#include "system/os/fs_posix_impl.h"
+
+#define DIR_FLAGS  (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+/* O_NONBLOCK: do not block if the name is a pipe. For regular files it affects only leases. */
+#define FILE_FLAGS (O_NOFOLLOW | O_CLOEXEC | O_NONBLOCK)
+#define NO_REPLACE 1u   /* RENAME_NOREPLACE, which not every C library defines */
+#define FILE_BITS  0666 /* of a directory's mode, those that its files get */
+
+/* Longest wait for another process to give up a lease. The kernel revokes it after
+ * /proc/sys/fs/lease-break-time, by default 45 s. */
+#define LEASE_WAIT_MS (5 * KVI_MINUTE_MS)
+#define LEASE_STEP_MS 5u
+
+typedef struct posix_dir {
+    kvi_os_dir base;
+    const kvi_mem *mem;
+    int fd;
+    int lock_fd;      /* -1: not locked */
+    mode_t file_mode; /* of new files */
+    char path[];      /* as passed to open_dir(); for error details */
+} posix_dir;
+
+static bool is_plain_name(const char *name)
+{
+    size_t len = strlen(name);
+
+    return len > 0 && len <= KVI_OS_NAME_MAX && !strchr(name, '/') && strcmp(name, ".") != 0 &&
+           strcmp(name, "..") != 0;
+}
+
+/* Calls openat(2) relative to the directory `at`, or to the working directory (AT_FDCWD). Forked
+ * children close the descriptor. */
+static int open_fd(int at, const char *path, int flags, mode_t mode)
+{
+    int fd;
+
+    kvi_os_fork_begin_fd_change();
+    KVI_OS_RETRY(fd, KVI_OS_NEW_FD(openat(at, path, flags, mode)));
+    return kvi_os_fork_end_fd_change(fd);
+}
+
+/* Opens name. Files opened for reading do not update their access time if the system allows that,
+ * because checking whether an update is due makes each read a little slower. Only the owner of a
+ * file may use this flag. */
+static int open_quietly(const posix_dir *d, const char *name, int flags)
+{
+#ifdef O_NOATIME
+    if (flags == O_RDONLY) {
+        int fd = open_fd(d->fd, name, flags | FILE_FLAGS | O_NOATIME, 0);
+
+        if (fd >= 0 || errno != EPERM)
+            return fd;
+    }
+#endif
+    return open_fd(d->fd, name, flags | FILE_FLAGS, d->file_mode);
+}
+
+/* Waits while another process holds a lease on the file, as a blocking open(2) does. The first
+ * attempt has made the kernel request the lease back. */
+static int open_leased(const posix_dir *d, const char *name, int flags)
+{
+    int fd = open_quietly(d, name, flags);
+
+    for (unsigned ms = 0; fd < 0 && errno == EWOULDBLOCK && ms < LEASE_WAIT_MS;
+         ms += LEASE_STEP_MS) {
+        kvi_os_clock *clock = kvi_os_clock_real();
+
+        clock->sleep_ns(clock, LEASE_STEP_MS * KVI_MS_NS);
+        fd = open_quietly(d, name, flags);
+    }
+    return fd;
+}
+
+/* Opens the regular file name in d. Returns its descriptor or a KV_E code, which is negative. */
+static int open_name(posix_dir *d, const char *name, int flags)
+{
+    struct stat st;
+    int fd, err;
+
+    KVI_ASSERT(is_plain_name(name));
+    fd = open_leased(d, name, flags);
+    if (fd < 0 && errno == ELOOP)
+        return kvi_error_set(KV_EIO, "cannot open %s/%s: it is a symbolic link", d->path, name);
+    if (fd < 0)
+        return kvi_os_posix_error(errno, "open %s/%s", d->path, name);
+    if (fstat(fd, &st) < 0)
+        err = kvi_os_posix_error(errno, "stat %s/%s", d->path, name);
+    else if (!S_ISREG(st.st_mode))
+        err = kvi_error_set(KV_EIO, "cannot open %s/%s: it is not a regular file", d->path, name);
+    else
+        return fd;
+    (void)kvi_os_fork_close(fd);
+    return err;
+}
+
+static int posix_open(kvi_os_dir *base, const char *name, enum kvi_os_open how, kvi_os_file **out)
+{
+    static const int flags[] = {
+        [KVI_OS_READ] = O_RDONLY,
+        [KVI_OS_WRITE] = O_RDWR,
+        [KVI_OS_CREATE] = O_RDWR | O_CREAT | O_EXCL,
+    };
+    posix_dir *d = (posix_dir *)(void *)base;
+    kvi_os_file *f = kvi_os_posix_file_new(d->mem, d->path, name, how != KVI_OS_READ);
+    int fd;
+
+    if (!f)
+        return kvi_error_set(KV_ENOMEM, "cannot open %s/%s: out of memory", d->path, name);
+    fd = open_name(d, name, flags[how]);
+    if (fd < 0) {
+        kvi_os_posix_file_free(f);
+        return fd;
+    }
+    kvi_os_posix_file_set(f, fd);
+    *out = f;
+    return KV_OK;
+}
+
+static int posix_rename(kvi_os_dir *base, const char *from, const char *to)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+    int rc;
+
+    KVI_ASSERT(is_plain_name(from) && is_plain_name(to));
+    KVI_OS_RETRY(rc, renameat(d->fd, from, d->fd, to));
+    return rc < 0 ? kvi_os_posix_error(errno, "rename %s/%s to %s", d->path, from, to) : KV_OK;
+}
+
+/* Older kernels, some sandboxes and some file systems, NFS for example, refuse the flag. */
+static int posix_rename_new(kvi_os_dir *base, const char *from, const char *to)
+{
+#ifdef SYS_renameat2
+    posix_dir *d = (posix_dir *)(void *)base;
+    long rc;
+
+    KVI_ASSERT(is_plain_name(from) && is_plain_name(to));
+    KVI_OS_RETRY(rc, syscall(SYS_renameat2, d->fd, from, d->fd, to, NO_REPLACE));
+    if (rc == 0)
+        return KV_OK;
+    if (errno != EINVAL && errno != ENOSYS && errno != EPERM && errno != ENOTSUP)
+        return kvi_os_posix_error(errno, "rename %s/%s to %s", d->path, from, to);
+#endif
+    return kvi_os_dir_check_and_rename(base, from, to);
+}
+
+static int posix_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+    struct stat st;
+    int rc;
+
+    KVI_ASSERT(is_plain_name(name));
+    KVI_OS_RETRY(rc, fstatat(d->fd, name, &st, AT_SYMLINK_NOFOLLOW));
+    if (rc < 0 && errno != ENOENT)
+        return kvi_os_posix_error(errno, "stat %s/%s", d->path, name);
+    if (rc == 0 && S_ISREG(st.st_mode))
+        *out = (kvi_os_entry){KVI_OS_REGULAR, (uint64_t)st.st_size};
+    else
+        *out = (kvi_os_entry){rc < 0 ? KVI_OS_ABSENT : KVI_OS_SPECIAL, 0};
+    return KV_OK;
+}
+
+static int posix_unlink(kvi_os_dir *base, const char *name)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+    int rc;
+
+    KVI_ASSERT(is_plain_name(name));
+    KVI_OS_RETRY(rc, unlinkat(d->fd, name, 0));
+    return rc < 0 ? kvi_os_posix_error(errno, "remove %s/%s", d->path, name) : KV_OK;
+}
+
+/* Returns whether hard links are impossible here: different file systems, no support for links, too
+ * many links to the file, or a file of another user (Linux's protected_hardlinks). */
+static bool cannot_link(int errnum)
+{
+    return errnum == EXDEV || errnum == EPERM || errnum == EMLINK || errnum == ENOTSUP ||
+           errnum == ENOSYS;
+}
+
+/* Returns whether others have the same rights to the file as to a new file of `to`. The lock file
+ * shows those, because no thread can read the umask without changing it. */
+static bool has_rights_of_new(const posix_dir *d, const char *name, const posix_dir *to)
+{
+    struct stat file, lock;
+
+    if (to->lock_fd < 0 || fstat(to->lock_fd, &lock) < 0 ||
+        fstatat(d->fd, name, &file, AT_SYMLINK_NOFOLLOW) < 0)
+        return true; /* the link reports the error */
+    return ((file.st_mode ^ lock.st_mode) & (S_IRWXG | S_IRWXO)) == 0 &&
+           (file.st_gid == lock.st_gid || !(lock.st_mode & S_IRWXG));
+}
+
+static int posix_link(kvi_os_dir *base, const char *name, kvi_os_dir *to_base)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+    posix_dir *to = (posix_dir *)(void *)to_base;
+    int rc;
+
+    KVI_ASSERT(is_plain_name(name) && to->base.ops == d->base.ops);
+    if (!has_rights_of_new(d, name, to))
+        return kvi_error_set(KV_ECONFLICT, "%s/%s has another mode or group than the files of %s",
+                             d->path, name, to->path);
+    KVI_OS_RETRY(rc, linkat(d->fd, name, to->fd, name, 0));
+    if (rc < 0 && cannot_link(errno))
+        return kvi_error_set(KV_ENOTSUP, "cannot hard-link files from %s to %s", d->path, to->path);
+    return rc < 0 ? kvi_os_posix_error(errno, "link %s/%s to %s", d->path, name, to->path) : KV_OK;
+}
+
+/* Calls fn for each name. Returns 0 or an errno. */
+static int read_names(DIR *stream, kvi_os_list_fn *fn, void *user)
+{
+    const struct dirent *entry;
+
+    for (;;) {
+        errno = 0;
+        entry = readdir(stream);
+        if (!entry)
+            return errno;
+        if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
+            fn(user, entry->d_name);
+    }
+}
+
+/* Opens a new descriptor, because descriptors that were duplicated would share the position in the
+ * directory. */
+static int posix_list(kvi_os_dir *base, kvi_os_list_fn *fn, void *user)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+    int cancel = kvi_os_cancel_defer();
+    int fd = open_fd(d->fd, ".", DIR_FLAGS, 0);
+    DIR *stream = fd >= 0 ? fdopendir(fd) : NULL;
+    int errnum = stream ? read_names(stream, fn, user) : errno;
+
+    if (stream) {
+        kvi_os_fork_begin_fd_change();
+        kvi_os_fork_set_close(fd, false);
+        (void)closedir(stream);
+        (void)kvi_os_fork_end_fd_change(-1);
+    } else if (fd >= 0) {
+        (void)kvi_os_fork_close(fd);
+    }
+    kvi_os_cancel_restore(cancel);
+    return errnum ? kvi_os_posix_error(errnum, "list %s", d->path) : KV_OK;
+}
+
+static int sync_fd(int fd, const char *what, const char *path)
+{
+    int rc;
+
+    KVI_OS_RETRY(rc, fsync(fd));
+    return rc < 0 ? kvi_os_posix_error(errno, "sync %s %s", what, path) : KV_OK;
+}
+
+static int posix_dir_sync(kvi_os_dir *base)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+
+    return sync_fd(d->fd, "directory", d->path);
+}
+
+/* Opens the lock file with these flags and locks it with take(). */
+static int lock_with(posix_dir *d, const char *name, int flags, enum kvi_os_locked *locked_by,
+                     int (*take)(int fd, int dir_fd, const char *dir_path, const char *name,
+                                 enum kvi_os_locked *locked_by))
+{
+    int fd, err;
+
+    KVI_ASSERT(d->lock_fd < 0);
+    fd = open_name(d, name, flags);
+    if (fd < 0)
+        return fd;
+    err = take(fd, d->fd, d->path, name, locked_by);
+    if (err)
+        (void)kvi_os_fork_close(fd);
+    else
+        d->lock_fd = fd;
+    return err;
+}
+
+static int posix_lock(kvi_os_dir *base, const char *name, enum kvi_os_locked *locked_by)
+{
+    return lock_with((posix_dir *)(void *)base, name, O_RDWR | O_CREAT, locked_by,
+                     kvi_os_posix_lock);
+}
+
+static int posix_share(kvi_os_dir *base, const char *name, enum kvi_os_locked *locked_by)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+    int err = lock_with(d, name, O_RDONLY, locked_by, kvi_os_posix_share);
+    int writer = err == KV_ENOENT ? kvi_os_posix_find_writer(d->fd, d->path, locked_by) : KV_OK;
+
+    return writer ? writer : err;
+}
+
+static int posix_dir_close(kvi_os_dir *base)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+    int err = KV_OK;
+
+    if (d->lock_fd >= 0)
+        kvi_os_posix_unlock(d->lock_fd, d->fd);
+    if (kvi_os_fork_close(d->fd) < 0 && errno != EINTR)
+        err = kvi_os_posix_error(errno, "close directory %s", d->path);
+    kvi_mem_free(d->mem, d);
+    return err;
+}
+
+static int posix_free_space(kvi_os_dir *base, uint64_t *bytes)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+    struct statvfs st;
+    int rc;
+
+    KVI_OS_RETRY(rc, fstatvfs(d->fd, &st));
+    if (rc < 0)
+        return kvi_os_posix_error(errno, "get the free space of %s", d->path);
+    /* A file system that reports no blocks does not limit its size, for example tmpfs without a
+     * limit. */
+    *bytes = st.f_blocks == 0 ? UINT64_MAX : (uint64_t)st.f_bavail * st.f_frsize;
+    return KV_OK;
+}
+
+/* Uses the file's creation time. On Linux no program can set it, so each copy of a file has its
+ * own. The inode number is not used, because some file systems renumber files at each mount. */
+static int posix_birth(kvi_os_dir *base, const char *name, uint64_t *number)
+{
+#ifdef STATX_BTIME
+    posix_dir *d = (posix_dir *)(void *)base;
+    struct statx st;
+    int rc;
+
+    KVI_ASSERT(is_plain_name(name));
+    KVI_OS_RETRY(rc, statx(d->fd, name, AT_SYMLINK_NOFOLLOW, STATX_BTIME, &st));
+    if (rc < 0 && errno == ENOENT)
+        return kvi_os_posix_error(errno, "stat %s/%s", d->path, name);
+    /* Older kernels and some sandboxes do not support statx(). */
+    *number = rc < 0 || !(st.stx_mask & STATX_BTIME)
+                  ? 0
+                  : (uint64_t)st.stx_btime.tv_sec * KVI_SECOND_NS + st.stx_btime.tv_nsec;
+#else
+    (void)base;
+    (void)name;
+    *number = 0;
+#endif
+    return KV_OK;
+}
+
+/* Syncs the whole file system that contains fd. */
+static int sync_file_system(int fd, const char *path)
+{
+    int rc = 0;
+
+#ifdef __linux__
+    KVI_OS_RETRY(rc, syncfs(fd));
+#else
+    (void)fd;
+    sync();
+#endif
+    return rc < 0 ? kvi_os_posix_error(errno, "sync the file system of directory %s", path) : KV_OK;
+}
+
+/* Syncs the directory entry of fd by syncing the parent directory. If this user may not read the
+ * parent, it cannot be opened, and the whole file system is synced instead. */
+static int sync_parent(int fd, const char *path)
+{
+    int parent = open_fd(fd, "..", DIR_FLAGS, 0), err;
+
+    if (parent < 0 && errno == EACCES)
+        return sync_file_system(fd, path);
+    if (parent < 0)
+        return kvi_os_posix_error(errno, "open the parent of directory %s", path);
+    err = sync_fd(parent, "the parent of directory", path);
+    (void)kvi_os_fork_close(parent);
+    return err;
+}
+
+/* The name of a mount point is not a part of its file system, and its parent may be on one that
+ * cannot be synced. */
+static int posix_sync_name(kvi_os_dir *base)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+    struct stat own, parent;
+
+    if (fstat(d->fd, &own) == 0 && fstatat(d->fd, "..", &parent, 0) == 0 &&
+        own.st_dev != parent.st_dev)
+        return KV_OK;
+    return sync_parent(d->fd, d->path);
+}
+
+static const struct kvi_os_dir_ops dir_ops = {
+    posix_open,     posix_rename,    posix_unlink, posix_link,       posix_list,
+    posix_dir_sync, posix_lock,      posix_share,  posix_dir_close,  posix_free_space,
+    posix_birth,    posix_sync_name, posix_stat,   posix_rename_new,
+};
+
+/* Opens path, which was just created, and syncs its parent. Returns a descriptor or a KV_E code,
+ * which is negative. */
+static int open_made(const char *path)
+{
+    int fd = open_fd(AT_FDCWD, path, DIR_FLAGS, 0), err;
+
+    if (fd < 0)
+        return kvi_os_posix_error(errno, "open directory %s", path);
+    err = sync_parent(fd, path);
+    if (!err)
+        return fd;
+    (void)kvi_os_fork_close(fd);
+    return err;
+}
+
+/* Opens path, and creates it first if it is missing and `create` is set. Returns a descriptor or a
+ * KV_E code, which is negative. */
+static int open_path(const char *path, bool create, mode_t mode, bool *made)
+{
+    int fd, rc;
+
+    *made = false;
+    fd = open_fd(AT_FDCWD, path, DIR_FLAGS, 0);
+    if (fd >= 0)
+        return fd;
+    if (errno != ENOENT || !create)
+        return kvi_os_posix_error(errno, "open directory %s", path);
+    KVI_OS_RETRY(rc, mkdir(path, mode));
+    if (rc < 0 && errno != EEXIST)
+        return kvi_os_posix_error(errno, "create directory %s", path);
+    *made = rc == 0;
+    fd = open_made(path);
+    if (fd < 0 && *made)
+        (void)rmdir(path);
+    return fd;
+}
+
+static int posix_open_dir(kvi_os_fs *base, const char *path, bool create, bool *created,
+                          kvi_os_dir **out)
+{
+    kvi_os_fs_posix *fs = (kvi_os_fs_posix *)(void *)base;
+    size_t cap = strlen(path) + 1;
+    mode_t mode = fs->use_umask ? 0777 : 0700;
+    posix_dir *d;
+    int fd;
+    bool made;
+
+    if (cap == 1)
+        return kvi_error_set(KV_EINVAL, "path is empty");
+    d = kvi_mem_zalloc(fs->mem, 1, sizeof *d + cap);
+    if (!d)
+        return kvi_error_set(KV_ENOMEM, "cannot open directory %s: out of memory", path);
+    fd = open_path(path, create, mode, &made);
+    if (fd < 0) {
+        kvi_mem_free(fs->mem, d);
+        return fd;
+    }
+    d->base.ops = &dir_ops;
+    d->mem = fs->mem;
+    d->fd = fd;
+    d->lock_fd = -1;
+    d->file_mode = mode & FILE_BITS;
+    memcpy(d->path, path, cap);
+    *created = made;
+    *out = &d->base;
+    return KV_OK;
+}
+
+void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem)
+{
+    static const struct kvi_os_fs_ops ops = {posix_open_dir};
+
+    fs->base.ops = &ops;
+    fs->mem = mem;
+    fs->use_umask = false;
+}
+
+void kvi_os_posix_remove_empty_dir(const char *path)
+{
+    (void)rmdir(path);
+}

@@ -1,0 +1,444 @@
+/*
+ * An open file on a POSIX file system: reads, writes and syncs. See os/fs.h for the contract and
+ * fs_posix.c for opening.
+ *
+ * 1. fd is open from kvi_os_posix_file_set() until close. Its position and flags never change, so
+ *    threads can share it.
+ * 2. Only the functions of kvi_os_map_ops use a mapping, because an access to it can raise SIGBUS
+ *    in the host application's thread.
+ * 3. No write exceeds the process's file size limit (RLIMIT_FSIZE), which would raise SIGXFSZ in
+ *    the host application's thread. Each write reads the limit again, except an append without
+ *    sync: a second system call would slow it down, so it reads the limit once for each LIMIT_STEP
+ *    of a file.
+ */
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE /* fallocate, preadv2, pwritev2, sync_file_range */
+#endif
+#include "system/os/fs_posix_impl.h"
+
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/uio.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+/* Only the C library's own definition shows that it has the calls. <linux/fs.h> defines the flags,
+ * too. */
+#ifdef RWF_NOWAIT
+#define HAS_RW_FLAGS
+#endif
+#if defined(__linux__) && __has_include(<linux/fs.h>)
+#include <linux/fs.h>
+#endif
+
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/os/errno_text.h"
+#include "system/os/fork.h"
+
+#define LIMIT_STEP ((uint64_t)1 << 20)
+#define HEAD_LEN   16u   /* bytes that tell a record from older data: they include its checksum */
+#define ZEROS      4096u /* bytes per write; larger writes create larger units in the page cache */
+
+typedef struct posix_file {
+    kvi_os_file base;
+    const kvi_mem *mem;
+    int fd;
+    bool writable;
+    kvi_os_posix_map map;
+    _Atomic bool plain;           /* the file system does not support RWF_DSYNC */
+    _Atomic uint64_t writable_to; /* the file size limit has been checked up to this offset */
+    char path[];                  /* for error details */
+} posix_file;
+
+static int code_of(int errnum)
+{
+    switch (errnum) {
+    case ENOENT:
+        return KV_ENOENT;
+    case EEXIST:
+        return KV_EEXIST;
+    case ENOTDIR:
+        return KV_ENOTDIR;
+    case EACCES:
+    case EPERM:
+    case EROFS:
+        return KV_EACCES;
+    case ENOSPC:
+    case EDQUOT:
+    case EFBIG:
+        return KV_ENOSPC;
+    case EMFILE:
+    case ENFILE:
+        return KV_EMFILE;
+    case ENOMEM:
+        return KV_ENOMEM;
+    case ENAMETOOLONG:
+        return KV_EINVAL;
+    default:
+        return KV_EIO;
+    }
+}
+
+int kvi_os_posix_error(int errnum, const char *what, ...)
+{
+    char text[KVI_ERROR_DETAIL_MAX];
+    kvi_os_errno_text cause;
+    va_list args;
+
+    va_start(args, what);
+    if (vsnprintf(text, sizeof text, what, args) < 0)
+        text[0] = '\0';
+    va_end(args);
+    return kvi_error_set(code_of(errnum), "cannot %s: %s", text,
+                         kvi_os_errno_format(errnum, &cause));
+}
+
+/* A corrupt file may contain offsets larger than any file can be. Reads at those find the end of
+ * the file. */
+static int posix_read(kvi_os_file *base, uint64_t offset, void *buf, size_t len, size_t *got)
+{
+    posix_file *f = (posix_file *)(void *)base;
+    size_t done = 0;
+
+    if (offset > INT64_MAX || len > INT64_MAX - offset) {
+        *got = 0;
+        return KV_OK;
+    }
+    while (done < len) {
+        ssize_t n;
+
+        KVI_OS_RETRY(n, pread(f->fd, (char *)buf + done, len - done, (off_t)(offset + done)));
+        if (n < 0)
+            return kvi_os_posix_error(errno, "read %s", f->path);
+        if (n == 0)
+            break;
+        done += (size_t)n;
+    }
+    *got = done;
+    return KV_OK;
+}
+
+static bool posix_read_cached(kvi_os_file *base, uint64_t offset, void *buf, size_t len)
+{
+    ssize_t n = -1;
+
+#ifdef HAS_RW_FLAGS
+    const posix_file *f = (const posix_file *)(const void *)base;
+    struct iovec piece = {buf, len};
+
+    if (offset <= INT64_MAX && len <= INT64_MAX - offset)
+        KVI_OS_RETRY(n, preadv2(f->fd, &piece, 1, (off_t)offset, RWF_NOWAIT));
+#else
+    (void)base;
+    (void)offset;
+    (void)buf;
+#endif
+    return n >= 0 && (size_t)n == len;
+}
+
+/* Returns KV_ENOSPC if a write up to offset end would exceed the process's file size limit. */
+static int check_limit(posix_file *f, uint64_t end)
+{
+    struct rlimit limit;
+
+    if (getrlimit(RLIMIT_FSIZE, &limit) < 0 || limit.rlim_cur == RLIM_INFINITY)
+        limit.rlim_cur = INT64_MAX;
+    atomic_store_explicit(&f->writable_to,
+                          kvi_min_u64(kvi_align_up(end, LIMIT_STEP), limit.rlim_cur),
+                          memory_order_relaxed);
+    if (end > limit.rlim_cur)
+        return kvi_error_set(KV_ENOSPC,
+                             "cannot write %s: the process's file size limit is %llu bytes; raise "
+                             "it (ulimit -f)",
+                             f->path, (unsigned long long)limit.rlim_cur);
+    return KV_OK;
+}
+
+static int posix_write(kvi_os_file *base, uint64_t offset, const void *data, size_t len)
+{
+    posix_file *f = (posix_file *)(void *)base;
+    size_t done = 0;
+    int err;
+
+    KVI_ASSERT(f->writable && offset <= INT64_MAX && len <= INT64_MAX - offset);
+    err = check_limit(f, offset + len);
+    if (err)
+        return err;
+    while (done < len) {
+        ssize_t n;
+
+        KVI_OS_RETRY(n,
+                     pwrite(f->fd, (const char *)data + done, len - done, (off_t)(offset + done)));
+        if (n <= 0)
+            return kvi_os_posix_error(n < 0 ? errno : EIO, "write %s", f->path);
+        done += (size_t)n;
+    }
+    return KV_OK;
+}
+
+static int posix_sync(kvi_os_file *base)
+{
+    posix_file *f = (posix_file *)(void *)base;
+    int rc;
+
+    KVI_OS_RETRY(rc, fdatasync(f->fd));
+    return rc < 0 ? kvi_os_posix_error(errno, "sync %s", f->path) : KV_OK;
+}
+
+static int posix_size(kvi_os_file *base, uint64_t *bytes)
+{
+    posix_file *f = (posix_file *)(void *)base;
+    struct stat st;
+
+    if (fstat(f->fd, &st) < 0)
+        return kvi_os_posix_error(errno, "stat %s", f->path);
+    *bytes = (uint64_t)st.st_size;
+    return KV_OK;
+}
+
+/* Like pwrite(2). synced: uses RWF_DSYNC, which writes and syncs in one system call. */
+static ssize_t write_some(const posix_file *f, uint64_t offset, const void *data, size_t len,
+                          bool synced)
+{
+    ssize_t n;
+
+#ifdef HAS_RW_FLAGS
+    if (synced) {
+        struct iovec piece = {(void *)(uintptr_t)data, len};
+
+        KVI_OS_RETRY(n, pwritev2(f->fd, &piece, 1, (off_t)offset, RWF_DSYNC));
+        return n;
+    }
+#else
+    KVI_ASSERT(!synced);
+#endif
+    KVI_OS_RETRY(n, pwrite(f->fd, data, len, (off_t)offset));
+    return n;
+}
+
+/* Returns whether the file may have the first bytes of data at offset. */
+static bool may_have(kvi_os_file *f, uint64_t offset, const void *data, size_t len)
+{
+    uint8_t head[HEAD_LEN];
+    size_t want = kvi_min_size(len, sizeof head), got = 0;
+
+    return posix_read(f, offset, head, want, &got) != KV_OK ||
+           (got == want && memcmp(head, data, want) == 0);
+}
+
+/* If a write with RWF_DSYNC fails, it is unknown whether the write or the sync has failed. So the
+ * bytes are written again without the flag. That fails again if there is no disk space. Otherwise
+ * it marks all of the bytes dirty for the sync that follows. If both attempts fail but the file has
+ * the bytes, the sync has failed, and KV_ENOSPC would wrongly say that nothing was written. */
+static int posix_append(kvi_os_file *base, uint64_t offset, const void *data, size_t len,
+                        bool synced, size_t *done)
+{
+    posix_file *f = (posix_file *)(void *)base;
+    bool at_once = false, again = false;
+    int err;
+
+    KVI_ASSERT(f->writable && offset <= INT64_MAX && len <= INT64_MAX - offset);
+    *done = 0;
+    if (synced || offset + len > atomic_load_explicit(&f->writable_to, memory_order_relaxed)) {
+        err = check_limit(f, offset + len);
+        if (err)
+            return err;
+    }
+#ifdef HAS_RW_FLAGS
+    at_once = synced && !atomic_load_explicit(&f->plain, memory_order_relaxed);
+#endif
+    while (*done < len) {
+        ssize_t n = write_some(f, offset + *done, (const char *)data + *done, len - *done, at_once);
+
+        if (n > 0) {
+            *done += (size_t)n;
+        } else if (n < 0 && at_once && (errno == EOPNOTSUPP || errno == ENOSYS)) {
+            atomic_store(&f->plain, true);
+            at_once = false;
+        } else if (n < 0 && at_once && code_of(errno) == KV_ENOSPC) {
+            at_once = false;
+            again = true;
+        } else {
+            err = kvi_os_posix_error(n < 0 ? errno : EIO, "write %s", f->path);
+            return again && *done == 0 && may_have(base, offset, data, len) ? KV_EIO : err;
+        }
+    }
+    err = synced && !at_once ? posix_sync(base) : KV_OK;
+    return err == KV_ENOSPC ? KV_EIO : err; /* a failed sync is final, whatever its cause */
+}
+
+/* POSIX and musl declare the request as an int, although the numbers of Linux need all 32 bits. */
+#ifdef __GLIBC__
+#define IOCTL_REQUEST(number) (number)
+#else
+#define IOCTL_REQUEST(number) ((int)(number))
+#endif
+
+/* Makes btrfs overwrite the file's blocks in place, unless they have been cloned. btrfs accepts the
+ * flag only for an empty file. */
+static void write_in_place(const posix_file *f)
+{
+#ifdef FS_NOCOW_FL
+    static const uint32_t btrfs = 0x9123683e;
+    struct statfs st;
+    int flags = 0;
+
+    if (fstatfs(f->fd, &st) < 0 || (uint32_t)st.f_type != btrfs ||
+        ioctl(f->fd, IOCTL_REQUEST(FS_IOC_GETFLAGS), &flags) < 0)
+        return;
+    flags |= FS_NOCOW_FL;
+    /* If this fails, deletes may fail on a full disk. */
+    (void)ioctl(f->fd, IOCTL_REQUEST(FS_IOC_SETFLAGS), &flags);
+#else
+    (void)f;
+#endif
+}
+
+/* Uses fallocate(2), which writes no data. If the file system does not support it, writes zeros. */
+static int posix_reserve(kvi_os_file *base, uint64_t len)
+{
+    static const uint8_t zeros[ZEROS];
+    posix_file *f = (posix_file *)(void *)base;
+    int err = check_limit(f, len);
+
+    KVI_ASSERT(f->writable && len > 0 && len <= INT64_MAX);
+    if (err)
+        return err;
+    write_in_place(f);
+#ifdef __linux__
+    int rc;
+
+    KVI_OS_RETRY(rc, fallocate(f->fd, 0, 0, (off_t)len));
+    if (rc == 0)
+        return KV_OK;
+    if (errno != EOPNOTSUPP && errno != ENOSYS)
+        return kvi_os_posix_error(errno, "allocate %llu bytes for %s", (unsigned long long)len,
+                                  f->path);
+#endif
+    for (uint64_t at = 0; !err && at < len; at += ZEROS)
+        err = posix_write(base, at, zeros, (size_t)kvi_min_u64(ZEROS, len - at));
+    return err;
+}
+
+static void posix_prefetch(kvi_os_file *base, uint64_t offset, size_t len)
+{
+    const posix_file *f = (const posix_file *)(const void *)base;
+
+    if (offset <= INT64_MAX && len <= INT64_MAX - offset)
+        (void)posix_fadvise(f->fd, (off_t)offset, (off_t)len, POSIX_FADV_WILLNEED);
+}
+
+static void posix_evict(kvi_os_file *base)
+{
+    const posix_file *f = (const posix_file *)(const void *)base;
+
+    (void)posix_fadvise(f->fd, 0, 0, POSIX_FADV_DONTNEED);
+}
+
+static void posix_write_back(kvi_os_file *base, uint64_t offset, size_t len)
+{
+#ifdef SYNC_FILE_RANGE_WRITE
+    const posix_file *f = (const posix_file *)(const void *)base;
+
+    int cancel = kvi_os_cancel_defer();
+
+    if (offset <= INT64_MAX && len <= INT64_MAX - offset)
+        (void)sync_file_range(f->fd, (off_t)offset, (off_t)len, SYNC_FILE_RANGE_WRITE);
+    kvi_os_cancel_restore(cancel);
+#else
+    (void)base;
+    (void)offset;
+    (void)len;
+#endif
+}
+
+static void posix_map(kvi_os_file *base)
+{
+    posix_file *f = (posix_file *)(void *)base;
+
+    KVI_ASSERT(!f->writable);
+    kvi_os_posix_map_open(&f->map, f->fd, false);
+}
+
+static const uint8_t *posix_mapped_bytes(kvi_os_file *base, uint64_t offset, size_t len)
+{
+    return kvi_os_posix_map_at(&((posix_file *)(void *)base)->map, offset, len);
+}
+
+static bool posix_populate(kvi_os_file *base, uint64_t offset, size_t len)
+{
+    posix_file *f = (posix_file *)(void *)base;
+
+    KVI_ASSERT(f->writable);
+    kvi_os_posix_map_open(&f->map, f->fd, true);
+    return kvi_os_posix_map_populate(&f->map, offset, len);
+}
+
+static int posix_store(kvi_os_file *base, uint64_t offset, const void *data, size_t len)
+{
+    uint8_t *to = kvi_os_posix_map_at(&((posix_file *)(void *)base)->map, offset, len);
+
+    KVI_ASSERT(to);
+    memcpy(to, data, len);
+    return KV_OK;
+}
+
+/* Does not retry after EINTR: the descriptor is closed already, and another thread may have reused
+ * its number. */
+static int close_file(kvi_os_file *base)
+{
+    posix_file *f = (posix_file *)(void *)base;
+    int err = KV_OK;
+
+    kvi_os_posix_map_close(&f->map);
+    if (kvi_os_fork_close(f->fd) < 0 && errno != EINTR)
+        err = kvi_os_posix_error(errno, "close %s", f->path);
+    kvi_mem_free(f->mem, f);
+    return err;
+}
+
+kvi_os_file *kvi_os_posix_file_new(const kvi_mem *mem, const char *dir_path, const char *name,
+                                   bool writable)
+{
+    static const struct kvi_os_map_ops mapping = {posix_map, posix_mapped_bytes, posix_populate,
+                                                  posix_store};
+    static const struct kvi_os_file_ops ops = {
+        posix_read,     posix_write,       posix_sync,       posix_size,
+        posix_prefetch, close_file,        posix_write_back, posix_append,
+        posix_reserve,  posix_read_cached, posix_evict,      &mapping,
+    };
+    size_t cap = strlen(dir_path) + strlen(name) + 2;
+    posix_file *f = kvi_mem_zalloc(mem, 1, sizeof *f + cap);
+
+    if (!f)
+        return NULL;
+    f->base.ops = &ops;
+    f->mem = mem;
+    f->fd = -1;
+    f->writable = writable;
+    (void)snprintf(f->path, cap, "%s/%s", dir_path, name);
+    return &f->base;
+}
+
+void kvi_os_posix_file_set(kvi_os_file *base, int fd)
+{
+    posix_file *f = (posix_file *)(void *)base;
+
+    KVI_ASSERT(f->fd < 0 && fd >= 0);
+    f->fd = fd;
+}
+
+void kvi_os_posix_file_free(kvi_os_file *base)
+{
+    posix_file *f = (posix_file *)(void *)base;
+
+    KVI_ASSERT(f->fd < 0);
+    kvi_mem_free(f->mem, f);
+}

@@ -1,0 +1,89 @@
+/*
+ * The mapping of an open file on a POSIX file system. See kvi_os_map_ops in os/fs.h for the
+ * contract.
+ *
+ * 1. A full disk raises no SIGBUS. MADV_POPULATE_WRITE reports the lack of space for the first
+ *    store to a page. But the kernel protects a page again when it writes it back, at any time, and
+ *    a file system that copies on write needs new space for the next store. So only files on file
+ *    systems that are known to overwrite in place are mapped for writing.
+ * 2. No msync() is needed. Writable mappings require Linux, which tracks their dirty pages in the
+ *    page cache (msync(2), NOTES), so fdatasync() writes them.
+ * 3. A forked child inherits no mapping, which would keep the disk space of a deleted file.
+ * 4. With addresses of 32 bits nothing is mapped, because the host application needs them.
+ */
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE /* madvise */
+#endif
+#include "system/os/fs_posix_impl.h"
+
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+#include "system/os/fork.h"
+
+/* Older C libraries lack the name. Kernels before 5.14 refuse the advice with EINVAL. */
+#ifndef MADV_POPULATE_WRITE
+#define MADV_POPULATE_WRITE 23
+#endif
+
+static bool overwrites_in_place(int fd)
+{
+    static const uint32_t ext4 = 0xef53, xfs = 0x58465342, tmpfs = 0x01021994;
+    struct statfs st;
+
+    return fstatfs(fd, &st) == 0 && ((uint32_t)st.f_type == ext4 || (uint32_t)st.f_type == xfs ||
+                                     (uint32_t)st.f_type == tmpfs);
+}
+
+/* Returns the mapping, or MAP_FAILED. No fork happens before the mapping is excluded from it. */
+static void *map_unforked(int fd, size_t len, bool writable)
+{
+    void *bytes;
+
+    kvi_os_fork_begin_fd_change();
+    bytes = mmap(NULL, len, writable ? PROT_READ | PROT_WRITE : PROT_READ, MAP_SHARED, fd, 0);
+    if (bytes != MAP_FAILED && madvise(bytes, len, MADV_DONTFORK) < 0) {
+        (void)munmap(bytes, len);
+        bytes = MAP_FAILED;
+    }
+    (void)kvi_os_fork_end_fd_change(-1);
+    return bytes;
+}
+
+void kvi_os_posix_map_open(kvi_os_posix_map *m, int fd, bool writable)
+{
+    struct stat st;
+    void *bytes;
+
+    if (m->tried)
+        return;
+    m->tried = true;
+    if (sizeof bytes < sizeof(uint64_t) || (writable && !overwrites_in_place(fd)) ||
+        fstat(fd, &st) < 0 || st.st_size == 0)
+        return;
+    bytes = map_unforked(fd, (size_t)st.st_size, writable);
+    if (bytes == MAP_FAILED)
+        return;
+    /* Otherwise a miss in the page cache reads many pages, into large units that a store would
+     * make dirty as a whole. */
+    (void)madvise(bytes, (size_t)st.st_size, MADV_RANDOM);
+    m->bytes = bytes;
+    m->len = (size_t)st.st_size;
+}
+
+void kvi_os_posix_map_close(kvi_os_posix_map *m)
+{
+    if (m->bytes)
+        (void)munmap(m->bytes, m->len);
+    *m = (kvi_os_posix_map){0};
+}
+
+bool kvi_os_posix_map_populate(const kvi_os_posix_map *m, uint64_t offset, size_t len)
+{
+    uint8_t *at = kvi_os_posix_map_at(m, offset, len);
+    size_t before = (size_t)(offset % (uint64_t)sysconf(_SC_PAGESIZE));
+
+    return at && madvise(at - before, before + len, MADV_POPULATE_WRITE) == 0;
+}

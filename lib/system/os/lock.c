@@ -1,0 +1,190 @@
+/*
+ * Mutexes and condition variables based on POSIX threads; see the header for the contract.
+ *
+ * The lock checks record for each thread which mutex it holds at each rank. They exist only in test
+ * builds.
+ */
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE /* PTHREAD_MUTEX_ADAPTIVE_NP */
+#endif
+#include "system/os/lock.h"
+
+#include <errno.h>
+#include <sched.h>
+#include <time.h>
+
+#include "system/base/check.h"
+#include "system/os/cancel.h"
+
+#ifdef KVI_CHECK_LOCKS
+
+static _Thread_local const kvi_os_mutex *held[KVI_RANK_LEAF + 1];
+static _Thread_local uint32_t held_ranks; /* bit n is set if held[n] is */
+
+static void check_lock(const kvi_os_mutex *m)
+{
+    KVI_ASSERT(held_ranks >> m->rank == 0);
+    held_ranks |= UINT32_C(1) << m->rank;
+    held[m->rank] = m;
+}
+
+static void check_unlock(const kvi_os_mutex *m)
+{
+    KVI_ASSERT(held[m->rank] == m);
+    held_ranks &= ~(UINT32_C(1) << m->rank);
+    held[m->rank] = NULL;
+}
+
+bool kvi_os_mutex_held(const kvi_os_mutex *m)
+{
+    return held[m->rank] == m;
+}
+
+#else
+
+static void check_lock(const kvi_os_mutex *m)
+{
+    (void)m;
+}
+
+static void check_unlock(const kvi_os_mutex *m)
+{
+    (void)m;
+}
+
+bool kvi_os_mutex_held(const kvi_os_mutex *m)
+{
+    (void)m;
+    return true;
+}
+
+#endif
+
+/* glibc's adaptive mutex spins for about as long as recent acquisitions took, then sleeps. */
+static int set_kind(pthread_mutexattr_t *attr)
+{
+#ifdef __GLIBC__
+    return pthread_mutexattr_settype(attr, PTHREAD_MUTEX_ADAPTIVE_NP);
+#else
+    return pthread_mutexattr_settype(attr, PTHREAD_MUTEX_NORMAL);
+#endif
+}
+
+void kvi_os_mutex_init(kvi_os_mutex *m, enum kvi_os_rank rank, kvi_os_jitter *jitter)
+{
+    pthread_mutexattr_t attr;
+    int err = pthread_mutexattr_init(&attr);
+
+    KVI_ASSERT(rank >= KVI_RANK_MANIFEST && rank <= KVI_RANK_LEAF);
+    if (!err)
+        err = set_kind(&attr);
+    if (!err)
+        err = pthread_mutex_init(&m->m, &attr);
+    KVI_ASSERT(err == 0);
+    (void)pthread_mutexattr_destroy(&attr);
+    m->jitter = jitter;
+    m->rank = rank;
+}
+
+void kvi_os_mutex_deinit(kvi_os_mutex *m)
+{
+    int err = pthread_mutex_destroy(&m->m);
+
+    KVI_ASSERT(err == 0);
+}
+
+void kvi_os_mutex_lock(kvi_os_mutex *m)
+{
+    int err;
+
+    if (m->jitter)
+        m->jitter->yield(m->jitter);
+    check_lock(m);
+    err = pthread_mutex_lock(&m->m);
+    KVI_ASSERT(err == 0);
+}
+
+bool kvi_os_mutex_try(kvi_os_mutex *m)
+{
+    if (m->jitter)
+        m->jitter->yield(m->jitter);
+    if (pthread_mutex_trylock(&m->m) != 0)
+        return false;
+    check_lock(m);
+    return true;
+}
+
+/* The next holder may free the mutex, so no field is read after it is unlocked. */
+void kvi_os_mutex_unlock(kvi_os_mutex *m)
+{
+    kvi_os_jitter *jitter = m->jitter;
+    int err;
+
+    check_unlock(m);
+    err = pthread_mutex_unlock(&m->m);
+    KVI_ASSERT(err == 0);
+    if (jitter)
+        jitter->yield(jitter);
+}
+
+void kvi_os_cond_init(kvi_os_cond *c)
+{
+    pthread_condattr_t attr;
+    int err = pthread_condattr_init(&attr);
+
+    if (!err)
+        err = pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
+    if (!err)
+        err = pthread_cond_init(&c->c, &attr);
+    KVI_ASSERT(err == 0);
+    (void)pthread_condattr_destroy(&attr);
+}
+
+void kvi_os_cond_deinit(kvi_os_cond *c)
+{
+    int err = pthread_cond_destroy(&c->c);
+
+    KVI_ASSERT(err == 0);
+}
+
+/* The mutex stays marked as held during the wait, because the sleeping thread takes no other
+ * lock. */
+void kvi_os_cond_wait(kvi_os_cond *c, kvi_os_mutex *m)
+{
+    int err, cancel = kvi_os_cancel_defer();
+
+    KVI_ASSERT(kvi_os_mutex_held(m));
+    err = pthread_cond_wait(&c->c, &m->m);
+    kvi_os_cancel_restore(cancel);
+    KVI_ASSERT(err == 0);
+}
+
+void kvi_os_cond_wait_until(kvi_os_cond *c, kvi_os_mutex *m, uint64_t end_ns)
+{
+    struct timespec end = {(time_t)(end_ns / KVI_SECOND_NS), (long)(end_ns % KVI_SECOND_NS)};
+    int err, cancel = kvi_os_cancel_defer();
+
+    KVI_ASSERT(kvi_os_mutex_held(m));
+    err = pthread_cond_timedwait(&c->c, &m->m, &end);
+    kvi_os_cancel_restore(cancel);
+    KVI_ASSERT(err == 0 || err == ETIMEDOUT);
+}
+
+void kvi_os_cond_signal(kvi_os_cond *c)
+{
+    int err = pthread_cond_signal(&c->c);
+
+    KVI_ASSERT(err == 0);
+}
+
+void kvi_os_cond_broadcast(kvi_os_cond *c)
+{
+    int err = pthread_cond_broadcast(&c->c);
+
+    KVI_ASSERT(err == 0);
+}
+
+void kvi_os_yield(void)
+{
+    (void)sched_yield();
+}

@@ -1,0 +1,50 @@
+/*
+ * A thread of the library.
+ *
+ * It blocks every signal that the host application may wait for, so these are delivered to the
+ * host's own threads. Crash signals stay unblocked (those that the kernel sends to the thread that
+ * caused them, and SIGABRT), so the host's crash handler also works on this thread. The thread has
+ * a name for top(1) and debuggers, and cannot be canceled. If a callback forks a child on this
+ * thread, the child gets the signal mask of the thread that started this one; otherwise only
+ * SIGKILL could end the child.
+ *
+ * The struct is in the caller's memory and must not move from start to join. Each started thread is
+ * joined once, by another thread.
+ */
+#ifndef KVI_OS_THREAD_H
+#define KVI_OS_THREAD_H
+
+#include <signal.h>
+
+#include "system/os/lock.h"
+
+#define KVI_OS_THREAD_NAME_MAX 15 /* bytes; the limit on Linux */
+
+/** Private. */
+typedef struct kvi_os_thread {
+    kvi_os_mutex starting; /* held until id is set */
+    char name[KVI_OS_THREAD_NAME_MAX + 1];
+    pthread_t id;
+    sigset_t starter_mask;
+    void (*fn)(void *user);
+    void *user;
+} kvi_os_thread;
+
+/** Runs fn(user) on a new thread; user is borrowed until fn returns. name is copied. Returns KV_OK,
+ *  or KV_ENOMEM if the system cannot create a thread. After an error there is nothing to join. */
+int kvi_os_thread_start(kvi_os_thread *t, const char *name, void (*fn)(void *user), void *user)
+    KVI_NODISCARD;
+
+/** Waits until fn has returned. The caller holds no lock that fn takes. */
+void kvi_os_thread_join(kvi_os_thread *t);
+
+/** Returns whether the caller runs on this thread. Valid between start and join, on any thread,
+ *  including inside fn. */
+bool kvi_os_thread_is_self(const kvi_os_thread *t);
+
+/** Executes a full memory barrier on every other running thread of the process, so that these
+ *  threads need none where they check a flag often. Returns false if the system does not support
+ *  that. */
+bool kvi_os_thread_barrier(void) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,324 @@
+/*
+ * Requests while links have long queues. The tests tell the nodes what receipts would show, and
+ * drop the messages that a queue would delay.
+ */
+#include <criterion/criterion.h>
+
+#include "cluster/coordinator/impl.h"
+#include "support/change.h"
+#include "support/check.h"
+
+#define OVERLOAD_TEST(name) Test(coordinator_overload, name, .init = begin, .fini = end)
+
+#define MS KVI_MS_NS
+
+static kvt_cluster *cl;
+static unsigned nodes[16]; /* of the key, the three primaries first */
+static cl_request q;
+
+static void begin(void)
+{
+    cl = kvt_cluster_new(41, 4, 3, NULL);
+    cl->delay_max_ns = 10000;
+    cl_preflist(cl, "key", 3, nodes);
+    cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
+}
+
+static void end(void)
+{
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+/* Returns how long the request takes at the node. It must succeed. */
+static uint64_t time_of_call(unsigned node)
+{
+    uint64_t begin_ns = cl->now_ns;
+
+    cr_assert_eq(kvt_cluster_call(cl, node, &q), KV_OK, "%s", q.r.detail);
+    return cl->now_ns - begin_ns;
+}
+
+static bool always(void *user, uint64_t node)
+{
+    (void)user, (void)node;
+    return true;
+}
+
+/* Lets a node see long queues, through which all members respond. waiting: requests wait there. */
+static void see_queues(kvi_cluster *c, bool waiting)
+{
+    c->responds = always;
+    c->load.queued_until_ns = KVI_NEVER;
+    c->load.waiting_until_ns = waiting ? KVI_NEVER : 0;
+}
+
+/* --- busy nodes ------------------------------------------------------------------------------- */
+
+OVERLOAD_TEST(busy_coordinator_keeps_its_write_for_half_of_the_time)
+{
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, false);
+    cl->cut[nodes[3]][nodes[0]] = true;
+    cr_assert_geq(time_of_call(nodes[3]), q.r.timeout_ns / 3);
+}
+
+OVERLOAD_TEST(idle_origin_gives_time_to_a_crowded_coordinator)
+{
+    kvi_cluster *c = &cl->nodes[nodes[3]].fx.cluster;
+    uint64_t took_ns;
+
+    c->responds = always;
+    c->load.crowded_until_ns = KVI_NEVER;
+    cl->cut[nodes[3]][nodes[0]] = true;
+    took_ns = time_of_call(nodes[3]);
+    cr_assert(took_ns > 200 * MS && took_ns < 400 * MS);
+}
+
+OVERLOAD_TEST(long_write_gets_time_for_its_bytes)
+{
+    static const char VALUE[8000];
+
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, false);
+    q.r.value = kvi_slice_of(VALUE, sizeof VALUE);
+    cl->cut[nodes[0]][nodes[3]] = true;
+    kvt_cluster_begin(cl, nodes[3], &q);
+    kvt_cluster_run_ns(cl, 500 * MS);
+    cr_assert_eq(cl->delivered[KVI_WIRE_FORWARD_WITNESSED], 1);
+    kvt_cluster_run_ns(cl, 1500 * MS);
+    cr_assert_eq(cl->delivered[KVI_WIRE_CLAIM], 0);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cr_assert(q.dones == 1 && q.r.err == KV_OK);
+}
+
+static size_t narrow(void *user, uint64_t node)
+{
+    (void)user, (void)node;
+    return 8192;
+}
+
+OVERLOAD_TEST(burst_gets_the_time_of_all_its_bytes)
+{
+    static cl_request burst[20];
+
+    cl->nodes[nodes[3]].fx.cluster.link_bytes = narrow;
+    cl->cut[nodes[3]][nodes[0]] = true;
+    for (unsigned i = 0; i < 20; i++) {
+        cl_request_init(cl, &burst[i], KVI_REQUEST_PUT, "key", "value");
+        kvt_cluster_begin(cl, nodes[3], &burst[i]);
+    }
+    kvt_cluster_run_ns(cl, 200 * MS);
+    cr_assert_eq(cl->delivered[KVI_WIRE_CLAIM], 0);
+    kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
+    cr_assert_gt(cl->delivered[KVI_WIRE_CLAIM], 0);
+    for (unsigned i = 0; i < 20; i++)
+        cl_request_deinit(&burst[i]);
+}
+
+OVERLOAD_TEST(get_asks_for_no_second_object_for_half_of_the_time)
+{
+    (void)time_of_call(nodes[0]);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cl_request_deinit(&q);
+    cl_request_init(cl, &q, KVI_REQUEST_GET, "key", NULL);
+    q.r.r = 1;
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
+    for (unsigned i = 0; i < 3; i++)
+        cl->cut[nodes[i]][nodes[3]] = true;
+    kvt_cluster_begin(cl, nodes[3], &q);
+    kvt_cluster_run_ns(cl, KVI_REQUEST_RESEND_NS - MS);
+    cr_assert_eq(cl->delivered[KVI_WIRE_READ], 1);
+    for (unsigned i = 0; i < 3; i++)
+        cl->cut[nodes[i]][nodes[3]] = false;
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cr_assert(q.dones == 1 && q.r.err == KV_OK);
+}
+
+static uint64_t stale_sending_ns(void *user, uint64_t node, size_t bytes)
+{
+    (void)user, (void)node, (void)bytes;
+    return KVI_MINUTE_NS;
+}
+
+/* A node drops a long offer if it has no space for its fragments. */
+OVERLOAD_TEST(dropped_offer_is_sent_again_although_the_link_seems_slow)
+{
+    cl->nodes[nodes[0]].fx.cluster.sending_ns = stale_sending_ns;
+    cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = true;
+    kvt_cluster_begin(cl, nodes[0], &q);
+    kvt_cluster_run_ns(cl, 10 * MS);
+    cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = false;
+    kvt_cluster_run_ns(cl, 1500 * MS);
+    cr_assert(q.dones == 1 && q.r.err == KV_OK, "the offer was not sent again");
+}
+
+/* --- jammed links ----------------------------------------------------------------------------- */
+
+static size_t jammed_bytes; /* the window of the link to the third primary */
+
+static uint64_t jammed_round_trip_ns(void *user, uint64_t node)
+{
+    (void)user;
+    return node == nodes[2] + 1 ? KVI_SECOND_NS : 0;
+}
+
+static size_t jammed_link_bytes(void *user, uint64_t node)
+{
+    (void)user;
+    return node == nodes[2] + 1 ? jammed_bytes : 100000;
+}
+
+static void jam_third_primary(size_t bytes)
+{
+    kvi_cluster *c = &cl->nodes[nodes[0]].fx.cluster;
+
+    see_queues(c, false);
+    c->round_trip_ns = jammed_round_trip_ns;
+    c->link_bytes = jammed_link_bytes;
+    jammed_bytes = bytes;
+    cl->cut[nodes[0]][nodes[2]] = true;
+}
+
+OVERLOAD_TEST(write_waits_a_while_for_a_jammed_link)
+{
+    uint64_t took_ns;
+
+    jam_third_primary(100000);
+    took_ns = time_of_call(nodes[0]);
+    cr_assert(took_ns > 500 * MS && took_ns < 1500 * MS);
+}
+
+OVERLOAD_TEST(write_does_not_wait_for_a_narrow_link)
+{
+    jam_third_primary(10000);
+    cr_assert_lt(time_of_call(nodes[0]), 100 * MS);
+}
+
+OVERLOAD_TEST(write_that_is_kept_back_is_not_forwarded_again)
+{
+    jam_third_primary(100000);
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
+    cr_assert_gt(time_of_call(nodes[3]), 500 * MS);
+    cr_assert_eq(cl->delivered[KVI_WIRE_FORWARD] + cl->delivered[KVI_WIRE_FORWARD_WITNESSED], 1);
+}
+
+/* --- changes of the ring ---------------------------------------------------------------------- */
+
+Test(coordinator_overload, primaries_do_not_forward_while_the_ring_changes)
+{
+    char key[16];
+    kvt_change c;
+
+    kvt_change_begin(&c, 1, 5, 3);
+    for (unsigned i = 0; i < 5; i++)
+        see_queues(&c.cl->nodes[i].fx.cluster, true);
+    kvt_change_adopt_all(&c, KVT_BEGUN);
+    for (unsigned i = 0; i < 20; i++) {
+        kvt_change_moving_key(&c, i, key);
+        if (!kvt_change_owns(&c, KVT_BEFORE, key, i % 5))
+            continue;
+        OK(kvt_change_put(&c, i % 5, key, "value", 0, &q));
+        cr_assert_geq(kvt_change_count(&c, KVT_BEFORE, key, "value"), 2);
+        cr_assert_geq(kvt_change_count(&c, KVT_AFTER, key, "value"), 2);
+    }
+    cr_assert_gt(c.cl->delivered[KVI_WIRE_OFFER], 0);
+    cr_assert_eq(c.cl->delivered[KVI_WIRE_FORWARD_WITNESSED], 0);
+    kvt_change_end(&c);
+}
+
+/* --- waiting ---------------------------------------------------------------------------------- */
+
+static void set_running_bytes(size_t bytes)
+{
+    for (unsigned i = 0; i < 3; i++)
+        cl->nodes[nodes[i]].c->forwarded.running_bytes = bytes;
+}
+
+OVERLOAD_TEST(forwarded_write_waits_for_memory)
+{
+    set_running_bytes(SIZE_MAX);
+    kvt_cluster_begin(cl, nodes[3], &q);
+    kvt_cluster_run_ns(cl, 10 * MS);
+    cr_assert_eq(cl_holders(cl, q.r.space, q.r.key, "value"), 0);
+    set_running_bytes(0);
+    kvt_cluster_run_ns(cl, 100 * MS);
+    cr_assert(q.dones == 1 && q.r.err == KV_OK);
+}
+
+OVERLOAD_TEST(forwarded_write_that_waits_too_long_is_refused)
+{
+    set_running_bytes(SIZE_MAX);
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
+    q.r.flags = KV_PRIMARIES_ONLY; /* or the origin coordinates it in the end */
+    cr_assert_eq(kvt_cluster_call(cl, nodes[3], &q), KV_EBUSY, "%s", q.r.detail);
+    set_running_bytes(0);
+    kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
+    cr_assert_eq(cl_holders(cl, q.r.space, q.r.key, "value"), 0);
+}
+
+/* No request is answered, so the gets fill their window. The writes have space in theirs. */
+OVERLOAD_TEST(writes_get_no_greater_share_than_gets)
+{
+    enum { GETS = 400, PUTS = 20 };
+    static cl_request all[GETS + PUTS];
+    const kvi_lane *lanes = cl->nodes[nodes[3]].c->jobs.lanes;
+
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
+    for (unsigned i = 0; i < 3; i++)
+        cl->cut[nodes[3]][nodes[i]] = true;
+    for (unsigned i = 0; i < GETS + PUTS; i++) {
+        cl_request_init(cl, &all[i], i < GETS ? KVI_REQUEST_GET : KVI_REQUEST_PUT, "key", "");
+        kvt_cluster_begin(cl, nodes[3], &all[i]);
+    }
+    cr_assert_lt(lanes[KVI_LANE_GETS].count, GETS / 10);
+    cr_assert(lanes[KVI_LANE_WRITES].count > 0 && lanes[KVI_LANE_WRITES].count <= PUTS / 10);
+    kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
+    for (unsigned i = 0; i < GETS + PUTS; i++)
+        cl_request_deinit(&all[i]);
+}
+
+/* One write of each lane and origin may be all that a narrow link carries. */
+OVERLOAD_TEST(frequent_writes_yield_to_gets_even_if_none_runs)
+{
+    enum { GETS = 400, PUTS = 20 };
+    static cl_request reads[GETS];
+
+    for (unsigned i = 0; i < PUTS; i++) {
+        (void)time_of_call(nodes[3]);
+        cl_request_deinit(&q);
+        cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
+    }
+    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
+    for (unsigned i = 0; i < GETS; i++) {
+        cl_request_init(cl, &reads[i], KVI_REQUEST_GET, "key", NULL);
+        kvt_cluster_begin(cl, nodes[3], &reads[i]);
+    }
+    kvt_cluster_begin(cl, nodes[3], &q);
+    cr_assert_eq(cl->nodes[nodes[3]].c->jobs.lanes[KVI_LANE_WRITES].count, 0);
+    kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
+    cr_assert(q.dones == 1 && q.r.err == KV_OK);
+    for (unsigned i = 0; i < GETS; i++)
+        cl_request_deinit(&reads[i]);
+}
+
+/* No answer arrives. That is a sign of a failure only if no link has had a queue lately. */
+OVERLOAD_TEST(slow_request_keeps_its_place_just_after_a_queue)
+{
+    kvi_lane *lane = &cl->nodes[nodes[3]].c->jobs.lanes[KVI_LANE_WRITES];
+    cl_request next;
+
+    lane->used_ns = cl->now_ns;
+    lane->window = 1;
+    lane->target_ns = 100 * MS;
+    cl->nodes[nodes[3]].fx.cluster.load.queued_until_ns = cl->now_ns + 1;
+    for (unsigned i = 0; i < 3; i++)
+        cl->cut[nodes[3]][nodes[i]] = true;
+    cl_request_init(cl, &next, KVI_REQUEST_PUT, "key", "next");
+    kvt_cluster_begin(cl, nodes[3], &q);
+    kvt_cluster_begin(cl, nodes[3], &next);
+    kvt_cluster_run_ns(cl, 180 * MS);
+    cr_assert_null(next.r.place.lane, "the lane doubles its load");
+    kvt_cluster_run_ns(cl, 80 * MS);
+    cr_assert_not_null(next.r.place.lane);
+    kvt_cluster_run_ns(cl, 2 * q.r.timeout_ns);
+    cl_request_deinit(&next);
+}

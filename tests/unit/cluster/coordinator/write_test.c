@@ -1,0 +1,545 @@
+/*
+ * Writes in a small cluster, one situation at a time.
+ */
+#include <criterion/criterion.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/replica/key.h"
+#include "cluster/vclock/context.h"
+#include "cluster/vclock/hlc.h"
+#include "support/cluster.h"
+
+static void put(kvt_cluster *cl, cl_request *q, const char *key, const char *value)
+{
+    cl_request_init(cl, q, KVI_REQUEST_PUT, key, value);
+}
+
+Test(coordinator_write, is_held_by_w_when_it_is_acknowledged_and_by_all_afterwards)
+{
+    kvt_cluster *cl = kvt_cluster_new(1, 5, 3, NULL);
+    cl_request q;
+
+    for (unsigned node = 0; node < 5; node++) {
+        char value[8];
+
+        snprintf(value, sizeof value, "v%u", node);
+        put(cl, &q, "key", value);
+        cr_assert_eq(kvt_cluster_call(cl, node, &q), KV_OK, "%s", q.r.detail);
+        cr_assert_eq(q.r.acks, 2);
+        cr_assert_eq(q.r.primaries, 2);
+        cr_assert_eq(q.r.reached, KV_DISK);
+        cr_assert(cl_holders(cl, 1, q.r.key, value) >= 2);
+        cr_assert_gt(q.r.sealed.len, 0);
+        kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+        cr_assert_eq(cl_holders(cl, 1, q.r.key, value), 3);
+        cl_request_deinit(&q);
+    }
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, from_a_node_without_a_log_is_as_durable_as_those_that_keep_it_make_it)
+{
+    static const uint8_t asked[] = {KV_DEFAULT, KV_OS, KV_DISK};
+    kvt_cluster *cl = kvt_cluster_new(1, 5, 3, NULL);
+    unsigned nodes[16];
+    cl_request q;
+
+    cl_preflist(cl, "key", 3, nodes);
+    cl->nodes[nodes[4]].fx.cluster.logged = false;
+    cl->nodes[nodes[4]].fx.cluster.durability = KV_MEMORY;
+    for (unsigned i = 0; i < sizeof asked; i++) {
+        put(cl, &q, "key", "value");
+        q.r.durability = asked[i];
+        cr_assert_eq(kvt_cluster_call(cl, nodes[4], &q), KV_OK, "%s", q.r.detail);
+        cr_assert_eq(q.r.reached, asked[i] ? asked[i] : KV_DISK, "asked for %u, reached %u",
+                     asked[i], q.r.reached);
+        cl_request_deinit(&q);
+    }
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, bypasses_an_unreachable_primary_with_a_hint)
+{
+    kvt_cluster *cl = kvt_cluster_new(2, 5, 3, NULL);
+    unsigned nodes[16];
+    cl_request q;
+
+    cl_preflist(cl, "key", 3, nodes);
+    cl_isolate(cl, nodes[0], true);
+    put(cl, &q, "key", "value");
+    q.r.w = KV_ALL;
+    cr_assert_eq(kvt_cluster_call(cl, nodes[4], &q), KV_OK, "%s", q.r.detail);
+    cr_assert_eq(q.r.acks, 3);
+    cr_assert_eq(q.r.primaries, 2);
+    cr_assert_eq(q.r.fallbacks, 1);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[3]].r->replica.hints, nodes[0] + 1), 1);
+    cl_isolate(cl, nodes[0], false);
+    kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
+    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[3]].r->replica.hints, 0), 0);
+    cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 3);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, is_unavailable_and_stores_nothing_if_w_is_unreachable)
+{
+    kvt_cluster *cl = kvt_cluster_new(3, 5, 3, NULL);
+    unsigned nodes[16];
+    cl_request q;
+
+    cl_preflist(cl, "key", 3, nodes);
+    cl_isolate(cl, nodes[0], true);
+    put(cl, &q, "key", "value");
+    q.r.w = 3;
+    q.r.flags = KV_PRIMARIES_ONLY;
+    cr_assert_eq(kvt_cluster_call(cl, nodes[1], &q), KV_EUNAVAILABLE);
+    cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 0);
+    cl_request_deinit(&q);
+    put(cl, &q, "key", "value");
+    q.r.w = 2;
+    cr_assert_eq(kvt_cluster_call(cl, nodes[0], &q), KV_EUNAVAILABLE);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 0);
+    cl_request_deinit(&q);
+    put(cl, &q, "key", "value");
+    q.r.w = 4;
+    cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_EINVAL);
+    cl_request_deinit(&q);
+    put(cl, &q, "key", "value");
+    q.r.space = 99;
+    cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_ENOENT);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, is_uncertain_if_fewer_than_w_confirm)
+{
+    kvt_cluster *cl = kvt_cluster_new(4, 3, 3, NULL);
+    unsigned nodes[16];
+    cl_request q;
+
+    cl_preflist(cl, "key", 3, nodes);
+    cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = true; /* no node notices */
+    put(cl, &q, "key", "value");
+    cr_assert_eq(kvt_cluster_call(cl, nodes[0], &q), KV_EUNCERTAIN);
+    cr_assert_eq(q.r.acks, 1);
+    cr_assert_eq(q.r.primaries, 1);
+    cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = false;
+    kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
+    cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 3, "a write goes on after its answer");
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+/* A put that was repeated after an uncertain outcome leaves equal siblings. */
+Test(coordinator_write, over_equal_siblings_is_taken)
+{
+    kvt_cluster *cl = kvt_cluster_new(5, 3, 3, NULL);
+    cl_request q;
+
+    for (unsigned i = 0; i < 2; i++) {
+        put(cl, &q, "key", "same");
+        cl_empty_context(cl, &q);
+        cr_assert_eq(kvt_cluster_call(cl, i, &q), KV_OK);
+        cl_request_deinit(&q);
+    }
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    put(cl, &q, "key", "next");
+    cr_assert_eq(kvt_cluster_call(cl, 2, &q), KV_OK, "%s", q.r.detail);
+    cl_request_deinit(&q);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("key", 3), "same"), 0);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, over_siblings_is_refused_with_them)
+{
+    kvt_cluster *cl = kvt_cluster_new(5, 3, 3, NULL);
+    kvi_object o;
+    cl_request q;
+
+    for (unsigned i = 0; i < 2; i++) {
+        put(cl, &q, "key", i ? "b" : "a");
+        cl_empty_context(cl, &q);
+        cr_assert_eq(kvt_cluster_call(cl, i, &q), KV_OK);
+        cl_request_deinit(&q);
+    }
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    put(cl, &q, "key", "c");
+    cr_assert_eq(kvt_cluster_call(cl, 2, &q), KV_ESIBLINGS);
+    kvi_object_init(&o, &cl->mem);
+    cr_assert_eq(kvi_object_decode(&o, kvi_buf_slice(&q.r.object)), KV_OK);
+    cr_assert_eq(o.count, 2);
+    kvi_object_deinit(&o);
+    cr_assert_eq(kvi_buf_set(&q.context, q.r.sealed.data, q.r.sealed.len), KV_OK);
+    q.r.context = kvi_buf_slice(&q.context);
+    cr_assert_eq(kvt_cluster_call(cl, 1, &q), KV_OK, "its context resolves them: %s", q.r.detail);
+    cl_request_deinit(&q);
+    cl_request_init(cl, &q, KVI_REQUEST_GET, "key", NULL);
+    cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_OK);
+    kvi_object_init(&o, &cl->mem);
+    cr_assert_eq(kvi_object_decode(&o, kvi_buf_slice(&q.r.object)), KV_OK);
+    cr_assert_eq(o.count, 1);
+    cr_assert_eq(cl_copies(&o, "c"), 1);
+    kvi_object_deinit(&o);
+    cl_request_deinit(&q);
+    for (unsigned i = 0; i < 70; i++) {
+        char value[8];
+        int err;
+
+        snprintf(value, sizeof value, "s%u", i);
+        put(cl, &q, "other", value);
+        cl_empty_context(cl, &q);
+        q.r.w = KV_ALL;
+        err = kvt_cluster_call(cl, i % 3, &q);
+        cr_assert_eq(err, i < KVI_OBJECT_SIBLINGS_CLIENT_MAX ? KV_OK : KV_ESIBLINGS, "%u: %d", i,
+                     err);
+        cl_request_deinit(&q);
+    }
+    put(cl, &q, "other", "one");
+    q.r.flags = KV_OVERWRITE;
+    cr_assert_eq(kvt_cluster_call(cl, 1, &q), KV_OK);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, delete_removes_the_values_of_r_replicas_and_accepts_an_absent_key)
+{
+    kvt_cluster *cl = kvt_cluster_new(6, 5, 3, NULL);
+    cl_request q;
+
+    cl_request_init(cl, &q, KVI_REQUEST_DELETE, "key", NULL);
+    cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_OK);
+    cr_assert_eq(q.r.acks, 2);
+    cr_assert_gt(q.r.sealed.len, 0);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cr_assert_eq(cl_holders(cl, 1, q.r.key, ""), 0, "nothing was written");
+    cl_request_deinit(&q);
+    for (unsigned i = 0; i < 2; i++) {
+        put(cl, &q, "key", i ? "b" : "a");
+        cl_empty_context(cl, &q);
+        cr_assert_eq(kvt_cluster_call(cl, i, &q), KV_OK);
+        cl_request_deinit(&q);
+    }
+    cl_request_init(cl, &q, KVI_REQUEST_DELETE, "key", NULL);
+    cr_assert_eq(kvt_cluster_call(cl, 3, &q), KV_OK);
+    cr_assert_eq(q.r.acks, 2);
+    cl_request_deinit(&q);
+    cl_request_init(cl, &q, KVI_REQUEST_GET, "key", NULL);
+    cr_assert_eq(kvt_cluster_call(cl, 4, &q), KV_ENOTFOUND);
+    cr_assert_gt(q.r.object.len, 0);
+    cr_assert_gt(q.r.sealed.len, 0);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, batch_is_of_one_part_and_the_last_write_to_a_key_counts)
+{
+    kvt_cluster *cl = kvt_cluster_new(7, 5, 3, NULL);
+    kvi_buf ops;
+    cl_request q;
+
+    kvi_buf_init(&ops, &cl->mem);
+    put(cl, &q, "{p}d", "gone");
+    cr_assert_eq(kvt_cluster_call(cl, 2, &q), KV_OK);
+    cl_request_deinit(&q);
+    cl_request_init(cl, &q, KVI_REQUEST_BATCH, "", NULL);
+    cl_batch_add(&ops, &q.r, KVI_WIRE_PUT, 1, "{p}a", "1");
+    cl_batch_add(&ops, &q.r, KVI_WIRE_PUT, 1, "{p}b", "2");
+    cl_batch_add(&ops, &q.r, KVI_WIRE_PUT, 1, "{p}a", "3");
+    cl_batch_add(&ops, &q.r, KVI_WIRE_DELETE, 1, "{p}d", "");
+    cl_batch_add(&ops, &q.r, KVI_WIRE_DELETE, 1, "{p}absent", "");
+    cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_OK, "%s", q.r.detail);
+    cr_assert_eq(q.r.acks, 2);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}a", 4), "3"), 3);
+    cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}a", 4), "1"), 0);
+    cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}b", 4), "2"), 3);
+    cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}d", 4), "gone"), 0);
+    cl_batch_add(&ops, &q.r, KVI_WIRE_PUT, 1, "{q}a", "1");
+    cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_EINVAL);
+    cl_request_deinit(&q);
+    kvi_buf_deinit(&ops);
+    kvt_cluster_free(cl);
+}
+
+/* A write whose stamp has lost is stamped again together with its whole batch. In a keyspace with
+ * siblings that would create a second dot. */
+Test(coordinator_write, a_batch_does_not_mix_siblings_and_last_write_wins)
+{
+    kvt_cluster *cl = kvt_cluster_new(7, 5, 3, NULL);
+    kvi_buf ops;
+    cl_request q;
+
+    kvi_buf_init(&ops, &cl->mem);
+    cl_request_init(cl, &q, KVI_REQUEST_BATCH, "", NULL);
+    cl_batch_add(&ops, &q.r, KVI_WIRE_PUT, 1, "{p}a", "1");
+    cl_batch_add(&ops, &q.r, KVI_WIRE_PUT, CL_LWW, "{p}b", "2");
+    cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_EINVAL);
+    cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}a", 4), "1"), 0);
+    cl_request_deinit(&q);
+    kvi_buf_deinit(&ops);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, waits_for_the_ring_to_serve)
+{
+    kvt_cluster *cl = kvt_cluster_new(8, 3, 3, NULL);
+    cl_request q;
+
+    cl_set_ring(cl, cl_ring(cl, 3, false));
+    put(cl, &q, "key", "value");
+    kvt_cluster_begin(cl, 0, &q);
+    kvt_cluster_run_ns(cl, 100 * KVI_MS_NS);
+    cr_assert_eq(q.dones, 0);
+    cr_assert_gt(cl->wanted, 0);
+    cl_set_ring(cl, cl_ring(cl, 3, true));
+    kvt_cluster_run_ns(cl, 100 * KVI_MS_NS);
+    cr_assert_eq(q.dones, 1);
+    cr_assert_eq(q.r.err, KV_OK);
+    cl_set_ring(cl, cl_ring(cl, 3, false));
+    cr_assert_eq(kvt_cluster_call(cl, 1, &q), KV_EUNAVAILABLE);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, is_uncertain_at_once_when_its_coordinator_restarts)
+{
+    kvt_cluster *cl = kvt_cluster_new(9, 5, 3, NULL);
+    unsigned nodes[16];
+    cl_request q;
+
+    cl->old = ~0u; /* so there are no witnesses */
+    cl_preflist(cl, "key", 3, nodes);
+    cl->cut[nodes[0]][nodes[4]] = true; /* the answer is lost */
+    put(cl, &q, "key", "value");
+    kvt_cluster_begin(cl, nodes[4], &q);
+    kvt_cluster_run_ns(cl, 500 * KVI_MS_NS);
+    cr_assert_eq(q.dones, 0);
+    kvt_cluster_crash(cl, nodes[0]);
+    kvt_cluster_notice(cl, nodes[4]);
+    kvt_cluster_run_ns(cl, KVI_MS_NS);
+    cr_assert_eq(q.dones, 0, "its answer may be on its way");
+    kvt_cluster_reopen(cl, nodes[0]);
+    cl->cut[nodes[0]][nodes[4]] = false;
+    kvt_cluster_notice(cl, nodes[4]);
+    kvt_cluster_run_ns(cl, KVI_MS_NS);
+    cr_assert_eq(q.dones, 1);
+    cr_assert_eq(q.r.err, KV_EUNCERTAIN);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, is_uncertain_soon_when_its_coordinator_is_out_of_reach_and_stays_there)
+{
+    kvt_cluster *cl = kvt_cluster_new(10, 5, 3, NULL);
+    unsigned nodes[16];
+    uint64_t session_id;
+    cl_request q;
+
+    cl->old = ~0u; /* so there are no witnesses */
+    cl_preflist(cl, "key", 3, nodes);
+    cl->cut[nodes[0]][nodes[4]] = true; /* the answer is lost */
+    put(cl, &q, "key", "value");
+    kvt_cluster_begin(cl, nodes[4], &q);
+    kvt_cluster_run_ns(cl, 10 * KVI_MS_NS);
+    session_id = cl->nodes[nodes[4]].known_session_ids[nodes[0]];
+    cl_set_view(&cl->nodes[nodes[4]], nodes[0], false, session_id);
+    kvt_cluster_run_ns(cl, 40 * KVI_MS_NS);
+    cl_set_view(&cl->nodes[nodes[4]], nodes[0], true, session_id);
+    kvt_cluster_run_ns(cl, 500 * KVI_MS_NS);
+    cr_assert_eq(q.dones, 0, "it was refuted");
+    cl_set_view(&cl->nodes[nodes[4]], nodes[0], false, session_id);
+    kvt_cluster_run_ns(cl, 300 * KVI_MS_NS);
+    cr_assert_eq(q.dones, 1);
+    cr_assert_eq(q.r.err, KV_EUNCERTAIN);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, canceled_before_it_was_begun_leaves_nothing_and_later_is_uncertain)
+{
+    kvt_cluster *cl = kvt_cluster_new(10, 5, 3, NULL);
+    unsigned nodes[16];
+    cl_request q;
+
+    cl_preflist(cl, "key", 3, nodes);
+    put(cl, &q, "key", "value");
+    kvt_cluster_begin(cl, nodes[0], &q);
+    kvi_coordinator_cancel(cl->nodes[nodes[0]].c, &q.r);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cr_assert_eq(q.dones, 1);
+    cr_assert_eq(q.r.err, KV_ECANCELED);
+    cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 0);
+    kvi_coordinator_cancel(cl->nodes[nodes[0]].c, &q.r);
+    kvt_cluster_begin(cl, nodes[4], &q);
+    kvi_coordinator_tick(cl->nodes[nodes[4]].c); /* sends the write */
+    kvi_coordinator_cancel(cl->nodes[nodes[4]].c, &q.r);
+    kvi_coordinator_tick(cl->nodes[nodes[4]].c);
+    cr_assert_eq(q.dones, 1);
+    cr_assert_eq(q.r.err, KV_EUNCERTAIN);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, last_write_wins_stamps_above_the_versions_of_replicas)
+{
+    kvt_cluster *cl = kvt_cluster_new(11, 3, 3, NULL);
+    unsigned nodes[16];
+    cl_request q;
+
+    cl_preflist(cl, "key", 3, nodes);
+    /* The other replicas get a stamp from a clock that is ahead, which the first primary does not
+     * receive. */
+    cl_isolate(cl, nodes[0], true);
+    put(cl, &q, "key", "ahead");
+    q.r.space = CL_LWW;
+    kvt_cluster_begin(cl, nodes[1], &q);
+    cl->nodes[nodes[1]].fx.cluster.wall_ms += 20000;
+    kvi_coordinator_tick(cl->nodes[nodes[1]].c);
+    while (q.dones == 0) {
+        cl->nodes[nodes[1]].fx.cluster.wall_ms = 1000020000 + (int64_t)(cl->now_ns / KVI_MS_NS);
+        kvt_cluster_step(cl);
+    }
+    cr_assert_eq(q.r.err, KV_OK, "%s", q.r.detail);
+    cl_request_deinit(&q);
+    kvt_cluster_run_ns(cl, 100 * KVI_MS_NS);
+    cl_isolate(cl, nodes[0], false);
+    put(cl, &q, "key", "later");
+    q.r.space = CL_LWW;
+    cr_assert_eq(kvt_cluster_call(cl, nodes[0], &q), KV_OK, "%s", q.r.detail);
+    cr_assert(cl_holders(cl, CL_LWW, q.r.key, "later") >= 2);
+    kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
+    cr_assert_eq(cl_holders(cl, CL_LWW, q.r.key, "later"), 3);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+/* Stores an object with a stamp that is ahead_ms ahead on one node only. */
+static void plant(kvt_cluster *cl, unsigned node, kvi_slice key, int64_t ahead_ms)
+{
+    const cl_node *n = &cl->nodes[node];
+    kvi_sibling s = {.value = kvi_slice_of("planted", 7)};
+    kvi_wire_message m = {.kind = KVI_WIRE_APPLY};
+    kvi_wire_object item = {CL_LWW, key, {NULL, 0}};
+    kvi_object o;
+    kvi_buf object, items;
+
+    s.dot.actor.session_id = 99;
+    s.dot.counter = (uint64_t)(n->fx.cluster.wall_ms + ahead_ms) << KVI_HLC_LOGICAL_BITS;
+    kvi_object_init(&o, &cl->mem);
+    kvi_buf_init(&object, &cl->mem);
+    kvi_buf_init(&items, &cl->mem);
+    o.lww = true;
+    cr_assert_eq(kvi_object_put(&o, NULL, &s), KV_OK);
+    cr_assert_eq(kvi_object_encode(&o, &object), KV_OK);
+    item.object = kvi_buf_slice(&object);
+    cr_assert_eq(kvi_wire_objects_put(&items, &item), KV_OK);
+    m.u.apply.space = CL_LWW;
+    m.u.apply.token = kvi_ring_token(cl->ring, key);
+    m.u.apply.items.count = 1;
+    m.u.apply.items.bytes = kvi_buf_slice(&items);
+    kvt_receive(n->r, node + 1, &m);
+    kvt_cluster_run_ns(cl, 10 * KVI_MS_NS);
+    cr_assert_eq(cl_holders(cl, CL_LWW, key, "planted"), 1);
+    kvi_object_deinit(&o);
+    kvi_buf_deinit(&object);
+    kvi_buf_deinit(&items);
+}
+
+static uint64_t stamp_at(kvt_cluster *cl, unsigned node, kvi_slice key)
+{
+    uint64_t stamp;
+    kvi_object o;
+
+    kvi_object_init(&o, &cl->mem);
+    cr_assert(cl_object(cl, node, CL_LWW, key, &o));
+    stamp = kvi_object_max_stamp(&o, NULL);
+    kvi_object_deinit(&o);
+    return stamp;
+}
+
+/* Returns the only stamp in a context. */
+static uint64_t stamp_of(kvt_cluster *cl, const cl_request *q)
+{
+    kvi_buf physical;
+    kvi_vv seen;
+    uint64_t stamp;
+
+    kvi_buf_init(&physical, &cl->mem);
+    kvi_vv_init(&seen, &cl->mem);
+    cr_assert_eq(kvi_key_data(&physical, q->r.space, kvi_ring_token(cl->ring, q->r.key), q->r.key),
+                 KV_OK);
+    cr_assert_eq(kvi_context_open(kvi_buf_slice(&q->r.sealed), kvi_ring_secret(cl->ring),
+                                  kvi_buf_slice(&physical), &seen),
+                 KV_OK);
+    cr_assert_eq(seen.count, 1);
+    stamp = seen.entries[0].counter;
+    kvi_buf_deinit(&physical);
+    kvi_vv_deinit(&seen);
+    return stamp;
+}
+
+/* The version of the second round cannot be written, so the answer has the context of the first
+ * one. */
+Test(coordinator_write, stamped_again_without_success_returns_the_first_context)
+{
+    kvt_cluster *cl = kvt_cluster_new(13, 3, 3, NULL);
+    unsigned nodes[16];
+    cl_request q;
+
+    cl->old = ~0u; /* with witnesses it would not be stamped again */
+    cl_preflist(cl, "key", 3, nodes);
+    put(cl, &q, "key", "value");
+    q.r.space = CL_LWW;
+    q.r.w = KV_ALL;
+    plant(cl, nodes[1], q.r.key, 500);
+    kvt_effects_fail(&cl->nodes[nodes[0]].fx, KVT_WRITE, 1, 1, KV_ENOMEM);
+    cr_assert_eq(kvt_cluster_call(cl, nodes[0], &q), KV_EUNCERTAIN);
+    cr_assert_geq(q.r.acks, 1);
+    cr_assert_eq(stamp_of(cl, &q), stamp_at(cl, nodes[0], q.r.key));
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+/* The hint of the first round was delivered when a newer stamp on another replica causes a second
+ * round. */
+Test(coordinator_write, stamped_again_reaches_a_primary_that_was_away_both_times)
+{
+    kvt_cluster *cl = kvt_cluster_new(12, 3, 3, NULL);
+    unsigned nodes[16];
+    cl_request q;
+
+    cl->old = ~0u; /* with witnesses it would not be stamped again */
+    cl_preflist(cl, "key", 3, nodes);
+    put(cl, &q, "key", "later");
+    q.r.space = CL_LWW;
+    q.r.w = KV_ALL;
+    q.r.timeout_ns = 30 * KVI_SECOND_NS;
+    plant(cl, nodes[1], q.r.key, 500);
+    kvt_cluster_begin(cl, nodes[0], &q);
+    kvt_cluster_step(cl);
+    cl_isolate(cl, nodes[1], true);
+    cl_isolate(cl, nodes[2], true);
+    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
+    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[0]].r->replica.hints, nodes[2] + 1), 1);
+    cl_isolate(cl, nodes[2], false);
+    kvt_cluster_run_ns(cl, 15 * KVI_SECOND_NS);
+    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[0]].r->replica.hints, nodes[2] + 1), 0);
+    cr_assert_eq(q.dones, 0);
+
+    cl_isolate(cl, nodes[1], false);
+    cl_isolate(cl, nodes[2], true);
+    while (q.dones == 0)
+        kvt_cluster_step(cl);
+    cr_assert_eq(q.r.err, KV_EUNCERTAIN, "%s", q.r.detail);
+    cr_assert_eq(cl_holders(cl, CL_LWW, q.r.key, "later"), 3);
+    cl_isolate(cl, nodes[2], false);
+    kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
+    for (unsigned i = 0; i < 3; i++)
+        cr_assert_eq(stamp_at(cl, i, q.r.key), stamp_at(cl, nodes[0], q.r.key), "node %u", i);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}

@@ -1,0 +1,200 @@
+/* lib/cluster/peers/features.c: members learn each other's features. */
+#include "cluster/peers/features.h"
+
+#include "cluster/decisions/join_proof.h"
+#include "cluster/membership/impl.h"
+
+#include "cluster/decisions/impl.h"
+#include "support/nodes.h"
+
+#define UNKNOWN (UINT64_C(1) << 63) /* a feature that no version has */
+
+static const kvi_peer *peer_of(const nodes *n, unsigned at, unsigned other)
+{
+    return kvi_peers_find(&n->m[at].node->peers, n->m[other].identity.node_id);
+}
+
+static bool all_know_all(const nodes *n)
+{
+    for (unsigned a = 0; a < n->count; a++)
+        for (unsigned b = 0; b < n->count; b++)
+            if (a != b && !peer_of(n, a, b)->features_known)
+                return false;
+    return true;
+}
+
+Test(peers_features, members_announce_them_to_each_other)
+{
+    nodes *n = nodes_form(3);
+
+    nodes_run(n, 3000);
+    cr_assert(all_know_all(n));
+    nodes_end(n);
+}
+
+/* After a restart a node may run another version. */
+Test(peers_features, a_restarted_node_announces_them_again)
+{
+    nodes *n = nodes_form(3);
+    kvi_peer *peer;
+
+    nodes_run(n, 3000);
+    peer = kvi_peers_find(&n->m[0].node->peers, n->m[1].identity.node_id);
+    peer->features = UINT64_MAX;
+    cr_assert(kvi_features_has(&n->m[0].node->local, peer->node, UNKNOWN));
+    kvi_peer_set_session(&n->m[0].node->peers, peer, peer->session_id + 1);
+    cr_assert_not(kvi_features_has(&n->m[0].node->local, peer->node, UNKNOWN));
+    nodes_close(n, 1);
+    nodes_open(n, 1);
+    nodes_run(n, 3000);
+    cr_assert(all_know_all(n));
+    nodes_end(n);
+}
+
+/* A node of a version without features ignores the question, so it is asked less and less often. */
+Test(peers_features, silent_peer_is_asked_with_back_off)
+{
+    nodes *n = nodes_form(2);
+    kvi_node *node = n->m[0].node;
+    kvi_peer *peer = kvi_peers_find(&node->peers, n->m[1].identity.node_id);
+    uint64_t begin = node->cluster.now_ns;
+    unsigned asked = 0;
+
+    peer->features = 0;
+    peer->features_known = false;
+    peer->features_retry.due_ns = peer->features_retry.pause_ns = 0;
+    for (unsigned s = 0; s < 600; s++) {
+        uint64_t at = peer->features_retry.due_ns;
+
+        node->cluster.now_ns = begin + s * 1000 * MS;
+        kvi_features_announce(&node->local, peer);
+        asked += peer->features_retry.due_ns != at;
+    }
+    cr_assert(asked > 10 && asked < 20, "asked %u times in 10 minutes", asked);
+    cr_assert_not(kvi_features_has(&node->local, peer->node, UNKNOWN));
+    nodes_end(n);
+}
+
+/* --- strong keyspaces, which earlier versions do not support ---------------------------------- */
+
+static const kvi_ring_policy strong = {2, KV_QUORUM, KV_QUORUM, KV_STRONG, KV_SIBLINGS, 0};
+
+/* Node 0 is the only voter of two. */
+Test(peers_features, a_strong_keyspace_waits_until_all_members_support_it)
+{
+    nodes *n = nodes_form(2);
+    kvi_peer *peer = kvi_peers_find(&n->m[0].node->peers, n->m[1].identity.node_id);
+    asking a;
+
+    nodes_run(n, 3000);
+    peer->features &= ~KVI_FEATURE_STRONG;
+    nodes_ask(n, 1, &a, "strong", &strong);
+    nodes_run(n, 500);
+    cr_assert(a.ended && a.ask.err == KV_ENOTSUP);
+    cr_assert_not_null(strstr(a.ask.detail, "m1 runs an older version"), "%s", a.ask.detail);
+    peer->features = 0;
+    peer->features_known = false;
+    peer->features_retry.due_ns = UINT64_MAX; /* it does not answer */
+    nodes_ask(n, 0, &a, "strong", &strong);
+    nodes_run(n, 1000);
+    cr_assert_eq(a.ended, 0, "it may answer yet");
+    nodes_run(n, 2000);
+    cr_assert(a.ended && a.ask.err == KV_EUNAVAILABLE);
+    cr_assert_not_null(strstr(a.ask.detail, "m1 has not announced"), "%s", a.ask.detail);
+    peer->features_retry.due_ns = 0;
+    nodes_ask(n, 0, &a, "strong", &strong);
+    nodes_run(n, 1900);
+    OK(a.ask.err);
+    cr_assert(a.ended && kvi_ring_has_strong(kvi_node_ring(n->m[1].node)));
+    nodes_end(n);
+}
+
+static int drop_at(nodes *n, unsigned i, asking *a)
+{
+    *a = (asking){.ask = {.drop = true, .name = "a", .timeout_ns = 2000 * MS, .done = asking_done}};
+    kvi_node_ask_space(n->m[i].node, &a->ask);
+    nodes_run(n, 500);
+    cr_assert(a->ended);
+    return a->ask.err;
+}
+
+/* An older voter is not even asked, and a newer one refuses for an older member. */
+Test(peers_features, a_keyspace_is_dropped_only_if_all_members_support_that)
+{
+    nodes *n = nodes_form(2);
+    asking a;
+
+    nodes_ask(n, 0, &a, "a", NULL);
+    nodes_run(n, 3000);
+    for (unsigned old = 0; old < 2; old++) {
+        kvi_peer *peer = kvi_peers_find(&n->m[!old].node->peers, n->m[old].identity.node_id);
+
+        peer->features &= ~KVI_FEATURE_DROP;
+        cr_assert_eq(drop_at(n, 1, &a), KV_ENOTSUP);
+        cr_assert_not_null(strstr(a.ask.detail, old ? "m1 runs an older" : "m0 runs an older"));
+        peer->features |= KVI_FEATURE_DROP;
+    }
+    OK(drop_at(n, 1, &a));
+    cr_assert_eq(kvi_ring_dropped_count(kvi_node_ring(n->m[0].node)), 1);
+    nodes_end(n);
+}
+
+/* Asks node 0 to admit node 77, which repeats this proof. */
+static int join(nodes *n, uint64_t proof)
+{
+    kvi_wire_join ask = {77, 100, {NULL, 0}, {"m77", 3}, proof};
+    int err = kvi_changes_queue_join(&n->m[0].node->decisions, 77, &ask);
+
+    kvi_timers_invalidate(&n->m[0].node->cluster);
+    nodes_run(n, 100);
+    return err;
+}
+
+static bool is_member(nodes *n, uint64_t node)
+{
+    return kvi_ring_member_of(kvi_node_ring(n->m[0].node), node) != NULL;
+}
+
+Test(peers_features, a_cluster_with_strong_keyspaces_admits_no_earlier_version)
+{
+    nodes *n = nodes_form(2);
+    uint64_t proof = kvi_join_proof(kvi_node_ring(n->m[0].node), KVI_JOIN_STRONG, 77, "m77");
+    uint64_t earlier = kvi_join_proof(kvi_node_ring(n->m[0].node), KVI_JOIN_ANY, 77, "m77");
+    asking a;
+
+    nodes_run(n, 3000);
+    nodes_ask(n, 0, &a, "strong", &strong);
+    nodes_run(n, 500);
+    OK(a.ask.err);
+    OK(join(n, 0)); /* it is sent the proof, without the bit that only later versions add */
+    cr_assert_not(is_member(n, 77));
+    OK(join(n, earlier)); /* from before the keyspace was created */
+    cr_assert_not(is_member(n, 77));
+    cr_assert_eq(join(n, kvi_join_challenge(KVI_JOIN_STRONG, proof).proof), KV_ENOTSUP);
+    cr_assert_not(is_member(n, 77));
+    OK(join(n, proof));
+    cr_assert(is_member(n, 77));
+    nodes_end(n);
+}
+
+Test(peers_features, a_voter_asks_distant_members)
+{
+    nodes *n = nodes_form(2); /* of two members, one is a voter */
+
+    nodes_run(n, 3000);
+    for (unsigned i = 0; i < n->count; i++) {
+        kvi_node *node = n->m[i].node;
+        kvi_peer *peer = kvi_peers_find(&node->peers, n->m[1 - i].identity.node_id);
+
+        for (unsigned distant = 0; distant <= 1; distant++) {
+            peer->distant = distant;
+            peer->features_known = false;
+            peer->features_retry.due_ns = peer->features_retry.pause_ns =
+                node->peers.features_poll_at = 0;
+            kvi_features_poll(&node->local);
+            cr_assert_eq(kvi_features_unanswered(&node->local, peer->node),
+                         distant && kvi_local_is_voter(&node->local));
+        }
+    }
+    nodes_end(n);
+}

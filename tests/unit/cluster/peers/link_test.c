@@ -1,0 +1,129 @@
+/*
+ * What a node knows of the queues of a link (peers/link.h).
+ */
+#include "cluster/peers/link.h"
+
+#include <criterion/criterion.h>
+
+#define START_NS KVI_MINUTE_NS
+#define DUE_NS   (START_NS + 200 * KVI_MS_NS)
+#define IDLE_NS  KVI_MS_NS
+
+static kvi_wire_receipt normal, urgent; /* of the last probe */
+static unsigned probes;
+
+/* Sends an envelope with a receipt. */
+static kvi_wire_receipt send(kvi_link *l, size_t bytes, uint64_t now_ns)
+{
+    kvi_link_count(l, bytes, now_ns);
+    return kvi_link_ask(l, bytes, now_ns);
+}
+
+/* Judges a message as the node does: sends the probe that is asked for. */
+static bool is_queued(kvi_link *l, uint64_t sent_ns, uint64_t now_ns)
+{
+    enum kvi_link_verdict verdict = kvi_link_judge(l, sent_ns, IDLE_NS, now_ns);
+
+    if (verdict == KVI_LINK_PROBE) {
+        normal = send(l, 100, now_ns);
+        urgent = kvi_link_probe(l, now_ns);
+        probes++;
+    }
+    return verdict != KVI_LINK_GONE;
+}
+
+/* Returns a link that is known to be fast, with a short message that was sent at START_NS. */
+static kvi_link fast_link(void)
+{
+    kvi_link l = {0};
+    kvi_wire_receipt first = send(&l, 64000, START_NS - KVI_SECOND_NS);
+
+    kvi_link_confirm(&l, &first, first.sent_ns + IDLE_NS);
+    kvi_link_count(&l, 300, START_NS);
+    probes = 0;
+    return l;
+}
+
+Test(peers_link, few_bytes_need_no_receipt)
+{
+    kvi_link l = fast_link();
+
+    cr_assert_not(kvi_link_needs_receipt(&l, START_NS, false));
+    kvi_link_count(&l, KVI_LINK_FEW_BYTES, START_NS);
+    cr_assert(kvi_link_needs_receipt(&l, START_NS, false));
+}
+
+Test(peers_link, message_is_gone_when_a_later_receipt_has_returned)
+{
+    kvi_link l = fast_link();
+
+    cr_assert(is_queued(&l, START_NS, DUE_NS));
+    kvi_link_confirm(&l, &normal, DUE_NS + IDLE_NS);
+    cr_assert_not(is_queued(&l, START_NS, DUE_NS + IDLE_NS));
+}
+
+Test(peers_link, message_is_queued_while_only_urgent_receipts_return_but_not_for_ever)
+{
+    kvi_link l = fast_link();
+    uint64_t now_ns = DUE_NS;
+
+    for (; is_queued(&l, START_NS, now_ns); now_ns += IDLE_NS) {
+        if (now_ns == urgent.sent_ns + IDLE_NS)
+            kvi_link_confirm(&l, &urgent, now_ns);
+        cr_assert_lt(now_ns, START_NS + 10 * KVI_SECOND_NS);
+    }
+    cr_assert_gt(now_ns, START_NS + 5 * KVI_SECOND_NS);
+    cr_assert(probes > 2 && probes < 20, "%u probes", probes);
+}
+
+Test(peers_link, known_queue_needs_no_probe_while_receipts_return)
+{
+    const uint64_t took_ns = 400 * KVI_MS_NS, now_ns = START_NS + took_ns;
+    kvi_link l = fast_link();
+    kvi_wire_receipt slow = send(&l, 300, START_NS);
+
+    kvi_link_confirm(&l, &slow, now_ns);
+    cr_assert_eq(kvi_link_judge(&l, DUE_NS, IDLE_NS, now_ns), KVI_LINK_ASK);
+    (void)send(&l, 100, now_ns);
+    cr_assert_eq(kvi_link_judge(&l, DUE_NS, IDLE_NS, now_ns + took_ns), KVI_LINK_QUEUED);
+    cr_assert_eq(kvi_link_judge(&l, DUE_NS, IDLE_NS, now_ns + 2 * took_ns), KVI_LINK_PROBE);
+}
+
+Test(peers_link, silence_of_a_fast_link_is_no_queue)
+{
+    kvi_link l = fast_link();
+
+    for (uint64_t at_ns = START_NS; at_ns < DUE_NS; at_ns += KVI_MS_NS)
+        (void)send(&l, 64000, at_ns);
+    cr_assert(is_queued(&l, START_NS, DUE_NS));
+    cr_assert_not(is_queued(&l, START_NS, DUE_NS + 20 * KVI_MS_NS));
+}
+
+Test(peers_link, many_bytes_are_awaited_although_nothing_overtakes_them)
+{
+    enum { ENVELOPES = 50, BYTES = 64000 };
+    const uint64_t each_ns = 160 * KVI_MS_NS; /* 400 KB/s */
+    kvi_wire_receipt receipts[ENVELOPES];
+    kvi_link l = {0};
+
+    for (unsigned i = 0; i < ENVELOPES; i++)
+        receipts[i] = send(&l, BYTES, START_NS + i);
+    for (unsigned i = 0; i < ENVELOPES; i++) {
+        uint64_t now_ns = START_NS + (i + 1) * each_ns;
+
+        cr_assert(is_queued(&l, START_NS + ENVELOPES - 2, now_ns - each_ns / 2));
+        cr_assert(is_queued(&l, START_NS + ENVELOPES - 2, now_ns), "before receipt %u", i);
+        kvi_link_confirm(&l, &receipts[i], now_ns);
+    }
+}
+
+Test(peers_link, receipt_that_was_never_sent_confirms_nothing)
+{
+    kvi_link l = {0};
+    kvi_wire_receipt sent = send(&l, 64000, START_NS), later = sent, longer = sent;
+
+    later.sent_ns = longer.bytes = UINT64_MAX;
+    kvi_link_confirm(&l, &later, START_NS + 1);
+    kvi_link_confirm(&l, &longer, START_NS + 1);
+    cr_assert(is_queued(&l, START_NS - 1, DUE_NS));
+}

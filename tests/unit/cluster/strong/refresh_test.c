@@ -1,0 +1,162 @@
+/*
+ * The refresh of a comparison (strong/strong.h, 12, 23, 24) makes the replicas of a key
+ * equal. A promise that a failed proposer has left at one voter does not stop it.
+ */
+#include <criterion/criterion.h>
+#include <string.h>
+
+#include "cluster/coordinator/impl.h"
+#include "cluster/replica/register.h"
+#include "cluster/strong/strong.h"
+#include "support/cluster.h"
+
+#define REPLICAS 3u
+#define SEEDS    4u
+#define HIGH     100000u /* the counter of the promise that is left; no retry skips that far */
+
+/* A cluster of four nodes, three of which have a replica of "k". */
+typedef struct scene {
+    kvt_cluster *cl;
+    uint32_t space;
+    unsigned replica[KVI_RING_LIST_MAX], writer; /* the writer has none */
+} scene;
+
+/* behind: the last replica misses the value. */
+static void begin(scene *s, uint64_t seed, const char *value, bool behind)
+{
+    kvi_ring_policy policy = {.n = REPLICAS, .r = KV_QUORUM, .w = KV_QUORUM, .mode = KV_STRONG};
+    kvi_ring *ring = NULL;
+    uint32_t spaces;
+    cl_request q;
+
+    s->cl = kvt_cluster_new(seed, REPLICAS + 1, REPLICAS, NULL);
+    cr_assert_eq(kvi_ring_add_space(s->cl->ring, "strong", &policy, &ring), KV_OK);
+    cl_set_ring(s->cl, ring);
+    (void)kvi_ring_spaces(ring, &spaces);
+    s->space = kvi_ring_spaces(ring, &spaces)[spaces - 1].id;
+    cr_assert_eq(cl_preflist(s->cl, "k", REPLICAS, s->replica), REPLICAS + 1);
+    s->writer = s->replica[REPLICAS];
+
+    cl_isolate(s->cl, s->replica[REPLICAS - 1], behind);
+    cl_request_init(s->cl, &q, KVI_REQUEST_PUT, "k", NULL);
+    q.r.space = s->space;
+    q.r.value = kvi_slice_of(value, strlen(value));
+    cr_assert_eq(kvt_cluster_call(s->cl, s->writer, &q), KV_OK, "%s", q.r.detail);
+    cl_request_deinit(&q);
+    kvt_cluster_run_ns(s->cl, KVI_STRONG_PROMISE_NS);
+    cl_isolate(s->cl, s->replica[REPLICAS - 1], false);
+}
+
+/* Lets a put fail that has reached only this voter, and has asked it for a high promise. */
+static void leave_promise(scene *s, unsigned voter)
+{
+    kvt_cluster *cl = s->cl;
+    unsigned asked = 0;
+    cl_request q;
+
+    for (unsigned i = 0; i < REPLICAS; i++)
+        cl->cut[s->writer][s->replica[i]] = i != voter;
+    cl_request_init(cl, &q, KVI_REQUEST_PUT, "k", "lost");
+    q.r.space = s->space;
+    kvt_cluster_begin(cl, s->writer, &q);
+    while (q.dones == 0) {
+        for (size_t i = 0; i < cl->parcel_count; i++) {
+            kvi_wire_message *m = &cl->parcels[i].sent.m;
+
+            if (m->kind == KVI_WIRE_REGISTER && m->u.reg.what == KVI_WIRE_REGISTER_PREPARE) {
+                m->u.reg.counter = HIGH;
+                asked += cl->parcels[i].to == s->replica[voter];
+            }
+        }
+        cr_assert(kvt_cluster_step(cl));
+    }
+    cr_assert(q.r.err == KV_EUNAVAILABLE && asked > 0, "%s", q.r.detail);
+    cl_request_deinit(&q);
+    kvt_cluster_run_ns(cl, KVI_STRONG_PROMISE_NS);
+}
+
+static void note_end(kvi_refresh *refresh)
+{
+    refresh->done = NULL;
+}
+
+static void refresh_at(scene *s, unsigned voter, bool patient)
+{
+    kvi_refresh refresh = {
+        .space = s->space, .key = kvi_slice_of("k", 1), .patient = patient, .done = note_end};
+
+    cr_assert_eq(kvi_strong_refresh(&s->cl->nodes[s->replica[voter]].c->proposer, &refresh), KV_OK);
+    while (refresh.done)
+        cr_assert(kvt_cluster_step(s->cl));
+    cr_assert_eq(refresh.err, KV_OK, "at voter %u: %s", voter, kv_strerror(refresh.err));
+}
+
+/* Returns how many replicas have accepted a version above the promise that was left. */
+static unsigned count_refreshed(const scene *s)
+{
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < REPLICAS; i++) {
+        kvi_register ballots;
+        kvi_object o;
+
+        kvi_object_init(&o, &s->cl->mem);
+        if (cl_object(s->cl, s->replica[i], s->space, kvi_slice_of("k", 1), &o)) {
+            cr_assert_eq(kvi_register_take(&o, &ballots), KV_OK);
+            count += ballots.accepted.counter > HIGH;
+        }
+        kvi_object_deinit(&o);
+    }
+    return count;
+}
+
+/* Tries each voter with the promise, and each one as the proposer: first in regular comparisons,
+ * then in those of kv_repair(). */
+static void refresh_past_a_promise(const char *value, bool behind)
+{
+    for (unsigned run = 0; run < 2 * SEEDS * REPLICAS * REPLICAS; run++) {
+        unsigned promiser = run % REPLICAS, proposer = run / REPLICAS % REPLICAS;
+        scene s;
+
+        begin(&s, run + 1, value, behind);
+        leave_promise(&s, promiser);
+        cr_assert_eq(cl_holders(s.cl, s.space, kvi_slice_of("k", 1), value), REPLICAS - behind);
+        refresh_at(&s, proposer, run < SEEDS * REPLICAS * REPLICAS);
+        cr_assert_eq(count_refreshed(&s), REPLICAS,
+                     "run %u: the replicas differ; voter %u has the promise, voter %u proposes",
+                     run, promiser, proposer);
+        cr_assert_eq(cl_holders(s.cl, s.space, kvi_slice_of("k", 1), value), REPLICAS);
+        kvt_cluster_free(s.cl);
+    }
+}
+
+Test(strong_refresh, a_short_version_passes_a_promise_that_is_left)
+{
+    refresh_past_a_promise("value", true);
+    refresh_past_a_promise("value", false);
+}
+
+Test(strong_refresh, a_long_version_passes_a_promise_that_is_left)
+{
+    static char value[2 * KVI_STRONG_LONG_BYTES];
+
+    memset(value, 'x', sizeof value - 1);
+    refresh_past_a_promise(value, true);
+    refresh_past_a_promise(value, false);
+}
+
+/* Such a voter has no say in the ballot. It would compare itself with the others without end. */
+Test(strong_refresh, a_voter_from_a_backup_gets_the_version_past_its_promise)
+{
+    for (unsigned run = 0; run < SEEDS * REPLICAS * 2; run++) {
+        scene s;
+
+        begin(&s, run + 1, "value", true);
+        leave_promise(&s, REPLICAS - 1);
+        s.cl->nodes[s.replica[REPLICAS - 1]].fx.cluster.restored = true;
+        refresh_at(&s, run % REPLICAS, run % 2);
+        cr_assert_eq(count_refreshed(&s), REPLICAS, "run %u: the voter from a backup stays behind",
+                     run);
+        kvt_cluster_free(s.cl);
+    }
+}
