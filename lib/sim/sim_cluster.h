@@ -13,7 +13,7 @@
 
 #include <kv_sim.h>
 
-#include "api/open.h"
+#include "api/calls/open.h"
 #include "sim/sim_env.h"
 #include "sim/sim_net.h"
 

@@ -14,7 +14,7 @@
 
 #include "engine/journal/journal.h"
 #include "engine/journal/journal_check.h"
-#include "engine/lsm/log_record.h"
+#include "engine/lsm/write/log_record.h"
 #include "support/memfile.h"
 #include "support/reseal.h"
 #include "system/base/check.h"

@@ -1,7 +1,7 @@
 /*
  * A cluster node as a process of its own, with today's library; see metal_node.h.
  */
-#include "api/open.h"
+#include "api/calls/open.h"
 #include "api/placed.h"
 #include "api/store.h"
 #include "cluster/node/impl.h"

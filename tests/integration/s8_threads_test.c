@@ -21,7 +21,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "api/open.h"
+#include "api/calls/open.h"
 #include "support/rng.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"

@@ -31,7 +31,7 @@
  *            as KV_EUNCERTAIN, and no coordinator has sent it to the replicas. It does not count if
  *            another write carries it along, but has offered its witnesses an object without it.
  *            The second cannot be renewed: its coordinator was a fallback replica and has delivered
- *            its copy, and a new generation has begun since (coordinator/write_renew.c).
+ *            its copy, and a new generation has begun since (coordinator/write/write_renew.c).
  *
  * Keys of C1_CONTEXTS are written and deleted only with the context of an earlier call. So the
  * oracle knows which requests each write replaces: those whose dots its context covers.

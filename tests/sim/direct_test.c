@@ -1,6 +1,7 @@
 /*
- * Direct writes (coordinator/origin_direct.c) in a cluster whose three nodes are all replicas: they
- * are not forwarded, and still replace each other as if one node had coordinated them all.
+ * Direct writes (coordinator/origin/origin_direct.c) in a cluster whose three nodes are all
+ * replicas: they are not forwarded, and still replace each other as if one node had coordinated
+ * them all.
  */
 #include <criterion/criterion.h>
 #include <kv_sim.h>

@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "api/open.h"
+#include "api/calls/open.h"
 #include "api/store.h"
 #include "cluster/tombstones/gc_scan.h"
 #include "sim/scale.h"

@@ -1,5 +1,5 @@
 /*
- * An ingestion (lsm/ingest.h) of keys of a history, for the workload and the twin.
+ * An ingestion (lsm/background/ingest.h) of keys of a history, for the workload and the twin.
  *
  * The history gets it as one write without sequence numbers. The engine decides which keys it
  * takes, but it may take none that has a value.
@@ -8,7 +8,7 @@
 #ifndef KVT_SIM_INGESTION_H
 #define KVT_SIM_INGESTION_H
 
-#include "engine/lsm/ingest.h"
+#include "engine/lsm/background/ingest.h"
 #include "sim/history.h"
 #include "sim/machine.h"
 

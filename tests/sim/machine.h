@@ -9,7 +9,7 @@
 #ifndef KVT_SIM_MACHINE_H
 #define KVT_SIM_MACHINE_H
 
-#include "api/open.h"
+#include "api/calls/open.h"
 #include "sim/history.h"
 #include "sim/sim_env.h"
 

@@ -262,7 +262,9 @@ const kvt_sources *kvt_sources_read(void)
     r->out = &sources;
     read_files(r, "include/kv.h", true);
     read_files(r, "lib/api/*.[ch]", true);
+    read_files(r, "lib/api/*/*.[ch]", true);
     read_files(r, "lib/engine/lsm/*.[ch]", true);
+    read_files(r, "lib/engine/lsm/*/*.[ch]", true);
     read_files(r, "lib/engine/manifest/*.[ch]", true);
     read_files(r, "lib/engine/memtable/*.[ch]", true);
     read_files(r, "lib/engine/journal/*.[ch]", true);

@@ -1,6 +1,6 @@
 /*
- * The ingestions of a twin (lsm/ingest.h). No public call of an ordered store makes one, but all
- * calls must treat the ingested keys like others.
+ * The ingestions of a twin (lsm/background/ingest.h). No public call of an ordered store makes one,
+ * but all calls must treat the ingested keys like others.
  */
 #include "sim/ingestion.h"
 #include "sim/twin_impl.h"

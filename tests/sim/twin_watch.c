@@ -143,7 +143,8 @@ static bool check_quiet(kvt_twin *m, watcher *w)
 /* --- events ------------------------------------------------------------------------------- */
 
 /** Returns the version that the context of an event names, or NULL. An ingestion has no sequence
- *  numbers of its own (lsm/ingest.h, 3), so any number below those of later writes names it. */
+ *  numbers of its own (lsm/background/ingest.h, 3), so any number below those of later writes names
+ *  it. */
 static const kvt_version *version_named(kvt_twin *m, const watcher *w, size_t key, kv_slice context)
 {
     const kvt_versions *all = &m->h.versions[kvt_history_slot(&m->h, w->space, key)];

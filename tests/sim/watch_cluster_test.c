@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "api/store.h"
-#include "cluster/coordinator/watch.h"
+#include "cluster/coordinator/watch/watch.h"
 #include "cluster/node/impl.h"
 #include "sim/watch_world.h"
 #include "sim/watcher.h"

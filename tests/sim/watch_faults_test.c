@@ -1,6 +1,6 @@
 /*
  * Watches in a cluster with faults. Each test plays a schedule that breaks a simpler protocol
- * (coordinator/watch_sources.h). The swarm has random ones (c1_watches.h).
+ * (coordinator/watch/watch_sources.h). The swarm has random ones (c1_watches.h).
  */
 #include <stdio.h>
 #include <stdlib.h>

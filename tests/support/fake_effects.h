@@ -89,8 +89,8 @@ void kvt_effects_reopen(kvt_effects *e);
 /* Reads the store directly. */
 bool kvt_effects_get(kvt_effects *e, kvi_slice key, kvi_slice *value);
 void kvt_effects_put(kvt_effects *e, kvi_slice key, kvi_slice value);
-/** Puts a key as lsm/ingest.h does: durably, and visible in all snapshots. Returns false if the key
- *  exists. */
+/** Puts a key as lsm/background/ingest.h does: durably, and visible in all snapshots. Returns false
+ *  if the key exists. */
 bool kvt_effects_ingest(kvt_effects *e, kvi_slice key, kvi_slice value);
 /** Returns the number of keys with this prefix. */
 size_t kvt_effects_count(kvt_effects *e, kvi_slice prefix);

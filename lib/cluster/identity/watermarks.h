@@ -15,9 +15,9 @@
  * 2. A member stores the watermarks within KVI_WATERMARKS_SAVE_NS, when it closes, and before it
  *    removes tombstones. That sync does not raise its own watermark, so an idle cluster is silent.
  * 3. A member that restarts first asks its neighbours for its watermark. Meanwhile it sends nothing
- *    else, ignores all other messages, and holds the requests of its clients (coordinator/held.c).
- *    It waits until each has answered or refused the connection, for at most
- *    KVI_WATERMARKS_WAIT_NS.
+ *    else, ignores all other messages, and holds the requests of its clients
+ *    (coordinator/dispatch/held.c). It waits until each has answered or refused the connection, for
+ *    at most KVI_WATERMARKS_WAIT_NS.
  * 4. A member that remembers an earlier session of a node sends that watermark ahead of its other
  *    messages to the node. So a node that could not reach the member at its start finds out before
  *    it answers that member, or uses its answers. The member also answers a JOIN with it, because a

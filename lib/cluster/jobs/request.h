@@ -120,7 +120,7 @@ struct kvi_request {
     /* Private to the coordinator: */
     kvi_list link;
     bool timed; /* according to this node's clock, some values in the result may have expired */
-    bool needs_proxy; /* a get that this reader cannot finish itself (coordinator/proxy.h) */
+    bool needs_proxy; /* a get that this reader cannot finish itself (coordinator/read/proxy.h) */
     void *state;
     uint64_t begun_ns;
     kvi_lane_place place;

@@ -3,7 +3,7 @@
  */
 #include "cluster/node/handlers.h"
 
-#include "cluster/coordinator/await_ring.h"
+#include "cluster/coordinator/dispatch/await_ring.h"
 #include "cluster/node/impl.h"
 #include "cluster/node/roles.h"
 #include "cluster/peers/address_check.h"

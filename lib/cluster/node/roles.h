@@ -7,7 +7,8 @@
  * 2. Each message needs the role that the row of its kind names (wire/kinds.h). Some messages of a
  *    kind need a stronger one.
  * 3. A reader makes no replica store anything that it has chosen. So it repairs nothing, and
- *    proposes nothing (coordinator/proxy.h). Like any first request, its own makes the ring serve.
+ *    proposes nothing (coordinator/read/proxy.h). Like any first request, its own makes the ring
+ *    serve.
  * 4. A writer makes versions itself, so it can give any key any value.
  *
  * A refused message is counted and dropped. libkv itself sends none (port/role.h).

@@ -21,7 +21,7 @@
 #define KVI_PORT_EFFECTS_H
 
 #include "cluster/wire/message.h"
-#include "engine/lsm/ingest.h"
+#include "engine/lsm/background/ingest.h"
 #include "engine/lsm/lsm.h"
 #include "system/base/buf.h"
 #include "system/base/list.h"
@@ -71,8 +71,9 @@ typedef struct kvi_store_sync {
     void (*done)(struct kvi_store_sync *s);
 } kvi_store_sync;
 
-/** Puts sorted entries straight into tables, as far as lsm/ingest.h allows. It cannot fail: the
- *  entries say whether they were taken, and come with `taken` false. One request at a time. */
+/** Puts sorted entries straight into tables, as far as lsm/background/ingest.h allows. It cannot
+ *  fail: the entries say whether they were taken, and come with `taken` false. One request at a
+ *  time. */
 typedef struct kvi_store_ingest {
     kvi_lsm_ingest_entry *entries;
     uint32_t count; /* at least 1 */

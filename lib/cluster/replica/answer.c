@@ -93,8 +93,8 @@ static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err
     r->effects->ops->send(r->effects, to, &m);
 }
 
-/* Says that the next answer may lack writes (coordinator/read.h, 7). It is a message of its own,
- * which older versions skip, because the features of a new client are not known yet. */
+/* Says that the next answer may lack writes (coordinator/read/read.h, 7). It is a message of its
+ * own, which older versions skip, because the features of a new client are not known yet. */
 KVI_COLD static void warn_reader(const read_job *job)
 {
     const kvi_wire_message m = {.kind = KVI_WIRE_DISK,

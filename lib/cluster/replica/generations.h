@@ -11,7 +11,7 @@
  *    a merged object with the least generation of its sources. So an object keeps its age, however
  *    long a message or a request holds it. No node sends objects older than its own generation. It
  *    reads them again from its store, which has the write or a newer one
- *    (coordinator/write_renew.c), or gives up.
+ *    (coordinator/write/write_renew.c), or gives up.
  * 2. Objects of other nodes are stored only through updates (update.h), which compare their
  *    generation with the floor under the lock of its keys.
  * 3. `own` rises when the new number is durable. So after a crash no object is sent with a newer

@@ -5,10 +5,10 @@
  *   mark, sync -> reserve the tokens -> ingest -> mark -> release them      (intake_ingest.c)
  *              -> an update for each other object -> sync -> done           (intake.c)
  *
- * 1. Objects of keys that the engine knows nothing of go straight into tables (lsm/ingest.h). Each
- *    other object is merged by an update, and so is every object that the engine has not taken, for
- *    whatever reason. The result is the same in both ways. Registers of strong keyspaces are not
- *    merged, but copied (register_copy.h).
+ * 1. Objects of keys that the engine knows nothing of go straight into tables
+ *    (lsm/background/ingest.h). Each other object is merged by an update, and so is every object
+ *    that the engine has not taken, for whatever reason. The result is the same in both ways.
+ *    Registers of strong keyspaces are not merged, but copied (register_copy.h).
  * 2. An ingestion has the locks of its tokens, and its objects pass the checks of an update
  *    (update.h, 1 and 5). The listeners of updates hear of each object before the lock is released.
  * 3. A mark is a write that changes nothing. The first one is synced, so that no ingested object

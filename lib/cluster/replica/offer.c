@@ -3,8 +3,8 @@
  * (apply.c), but only if the witness may take it. That is decided under the lock of its keys,
  * between the read and the write.
  *
- * A direct offer (coordinator/origin_direct.c) is refused with a promise, because a version of this
- * node that is in its way may be given up, and a copy of the offer may arrive after that.
+ * A direct offer (coordinator/origin/origin_direct.c) is refused with a promise, because a version
+ * of this node that is in its way may be given up, and a copy of the offer may arrive after that.
  */
 #include "cluster/replica/apply.h"
 #include "cluster/replica/key.h"

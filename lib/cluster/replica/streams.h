@@ -1,7 +1,7 @@
 /*
  * Streams: how a replica tells the nodes with watches which keys may have changed. Each such node,
- * an *origin* (coordinator/watch_sources.h), has one stream here for all its watches. A stream has
- * *ranges*, each a key or a prefix, and a queue of *notices*. It exists only in memory.
+ * an *origin* (coordinator/watch/watch_sources.h), has one stream here for all its watches. A
+ * stream has *ranges*, each a key or a prefix, and a queue of *notices*. It exists only in memory.
  *
  * 1. A notice names a key, never a value: only a get knows what the replicas have agreed on. It is
  *    made when the change is readable. A vote that leaves the version of a register makes none.

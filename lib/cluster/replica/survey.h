@@ -1,7 +1,7 @@
 /*
- * A survey tells an iterator (coordinator/iteration.h) which keys of some partitions have a value
- * on this replica. One pass over the store serves all of these partitions, which are its *cells*.
- * The result is a list of *findings* in the order of (token, key).
+ * A survey tells an iterator (coordinator/pages/iteration.h) which keys of some partitions have a
+ * value on this replica. One pass over the store serves all of these partitions, which are its
+ * *cells*. The result is a list of *findings* in the order of (token, key).
  *
  * 1. Each key with a value is a finding, with the digest of its object. It has the object itself
  *    only if its cell is `full`, and the object fits into the answer.

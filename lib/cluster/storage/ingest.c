@@ -1,5 +1,6 @@
 /*
- * Ingestions (lsm/ingest.h). The engine does the work, and the result returns like that of a job.
+ * Ingestions (lsm/background/ingest.h). The engine does the work, and the result returns like that
+ * of a job.
  */
 #include "cluster/storage/storage.h"
 #include "system/base/check.h"

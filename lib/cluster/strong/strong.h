@@ -82,7 +82,7 @@
  *    they have ended, or end with KV_EBUSY. Anti-entropy brings the other voters up to date.
  * 19. While writes wait for admission and a link has a long queue, they begin in several groups.
  * 20. A client that may only read proposes nothing. If its get has to (1, 5), a replica does the
- *    get for it (coordinator/proxy.h).
+ *    get for it (coordinator/read/proxy.h).
  * 21. An addition whose turn it is takes the additions and puts that wait after it into a bundle
  *    (bundle.h). It applies them in order, and proposes the result as one version. So one round
  *    serves them all, and they take effect together, once or not at all (4). A member whose

@@ -53,8 +53,8 @@
  * 6. Versions that clients have seen may come back with their contexts, however late. No dot that a
  *    context covers is issued again (kvi_object_next_dot_from()).
  * 7. An answer that one member gave before a removal, and one that another member gave after it,
- *    must not be combined. The coordinator detects that by their generations (coordinator/read.h,
- *    scan.h).
+ *    must not be combined. The coordinator detects that by their generations
+ *    (coordinator/read/read.h, scan.h).
  * 8. With last-write-wins, a new write must be stamped above a tombstone that a crash has left (4).
  *    The tombstone is KVI_GC_GRACE_MS older than the time of the members. Each node writes that
  *    time with the generation, as a bound of its stamps. After a restart it stamps above the bound

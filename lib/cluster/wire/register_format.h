@@ -132,7 +132,7 @@ KVI_WIRE_CODEC kvi_wire_code_register_answer(kvi_wire_io io, kvi_wire_register_a
     return NULL;
 }
 
-/** Asks a replica to do a get for a reader (coordinator/proxy.h). The answer is a
+/** Asks a replica to do a get for a reader (coordinator/read/proxy.h). The answer is a
  *  kvi_wire_forward_answer, whose `object` is the version. */
 typedef struct kvi_wire_proxy_get {
     uint64_t id;

@@ -265,7 +265,7 @@ KVI_WIRE_CODEC kvi_wire_code_scan_answer(kvi_wire_io io, kvi_wire_scan_answer *m
 
 /** Asks whether the receiver has disk space for a put, or answers that
  *  (coordinator/full_disks.h). An answer with the id of a READ says that the READ_ANSWER after it
- *  may lack writes (coordinator/read.h, 7). */
+ *  may lack writes (coordinator/read/read.h, 7). */
 typedef struct kvi_wire_disk {
     uint64_t id; /* not 0; the answer repeats it */
     bool answer;

@@ -61,7 +61,7 @@ typedef struct kvi_wire_offer {
     kvi_wire_apply apply;        /* hint_for and flags are 0 */
     uint64_t witness_session_id; /* the session of the witness; any other one ignores the offer */
     bool strict;                 /* accept only if the objects cover all versions stored there */
-    bool direct; /* strict, and the witness is the arbiter (coordinator/origin_direct.c) */
+    bool direct; /* strict, and the witness is the arbiter (coordinator/origin/origin_direct.c) */
     /* kvi_wire_offered. Older versions name none for a write of the coordinator's own clients. */
     kvi_wire_items offered;
 } kvi_wire_offer;

@@ -1,6 +1,6 @@
 /*
  * A list of the files in a directory that are named like those of a store, sorted by kind and
- * number. lsm/own_files.h finds out which of them are the store's. One thread.
+ * number. lsm/recovery/own_files.h finds out which of them are the store's. One thread.
  */
 #ifndef KVI_MANIFEST_DIR_LISTING_H
 #define KVI_MANIFEST_DIR_LISTING_H
@@ -18,7 +18,8 @@ typedef struct kvi_dir_listing {
     const kvi_dir_entry *files; /* sorted by kind, then by number */
     size_t count;
     uint64_t highest; /* highest number of all files */
-    /* Highest number of an ambiguous file (lsm/own_files.h), which is not listed; 0: none. */
+    /* Highest number of an ambiguous file (lsm/recovery/own_files.h), which is not listed; 0:
+     * none. */
     uint64_t ambiguous;
 } kvi_dir_listing;
 

@@ -1,8 +1,9 @@
 /*
  * The names of a store's files: LOCK, CURRENT, MANIFEST-000001, 000002.log, 000003.sst,
  * 000003.sst.damaged, and the temporary names CURRENT.libkv-new and 000004.libkv-new. Pure. A name
- * alone does not make a file the store's (lsm/own_files.h). A node's directory also has PLACE,
- * which is empty and never changes (lsm/birth_mark.c); a listing treats it like a foreign file.
+ * alone does not make a file the store's (lsm/recovery/own_files.h). A node's directory also has
+ * PLACE, which is empty and never changes (lsm/recovery/birth_mark.c); a listing treats it like a
+ * foreign file.
  */
 #ifndef KVI_MANIFEST_FILE_NAMES_H
 #define KVI_MANIFEST_FILE_NAMES_H

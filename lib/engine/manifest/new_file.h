@@ -3,7 +3,7 @@
  *
  * 1. A file is written under a temporary name that only libkv uses, and gets its real name when its
  *    contents are on disk. So a crash leaves files that are recognized either by their name or by
- *    their contents (lsm/own_files.h).
+ *    their contents (lsm/recovery/own_files.h).
  * 2. A file never replaces another one. Numbers whose name is taken are skipped. If another program
  *    takes the name meanwhile, the rename returns KV_EEXIST, and the work begins again.
  */

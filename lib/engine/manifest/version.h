@@ -51,8 +51,8 @@ struct kvi_version_file {
      * after a restart. */
     uint64_t delete_seq_min, value_seq_max;
     /* Estimate of how many entries of a table of level 0 replace older ones in levels 0 and 1
-     * (lsm/overwrites.h). Fixed before the table is in a version. Not recorded in the manifest: 0
-     * after a restart. */
+     * (lsm/background/overwrites.h). Fixed before the table is in a version. Not recorded in the
+     * manifest: 0 after a restart. */
     uint64_t replaced;
     _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables.h */
     _Atomic bool doomed;     /* removed by an edit in force: its file is to be deleted */

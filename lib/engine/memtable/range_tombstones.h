@@ -5,7 +5,7 @@
  * There are few of them, so they are not stored in tables. A memtable has a set of those written to
  * it (memtable.h). A version has a set of those that were flushed (manifest/version.h), and the
  * manifest records it. A tombstone is removed when it no longer hides anything
- * (lsm/range_reclaim.c).
+ * (lsm/background/range_reclaim.c).
  *
  * 1. A set is immutable and reference-counted; a change creates a new one.
  * 2. Its tombstones are ordered by sequence, and no two have the same.

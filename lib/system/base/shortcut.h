@@ -13,15 +13,15 @@
 
 #include "system/base/base.h"
 
-#define KVI_SHORTCUT_TABLE(X)                             \
-    X(STORE_AS_RECEIVED) /* replica/update_items.c */     \
-    X(SHOW_AS_STORED)    /* replica/vote.c */             \
-    X(STORE_AS_PROPOSED) /* replica/vote.c */             \
-    X(STORE_UNCHANGED)   /* coordinator/write_update.c */ \
-    X(PAIR_ASKED)        /* coordinator/read.c */         \
-    X(PAIR_OWN_ANSWER)   /* coordinator/read.c */         \
-    X(PAIR_AGREES)       /* coordinator/read.c */         \
-    X(RESUME_SEARCH)     /* memtable/memtable_list.c */   \
+#define KVI_SHORTCUT_TABLE(X)                                   \
+    X(STORE_AS_RECEIVED) /* replica/update_items.c */           \
+    X(SHOW_AS_STORED)    /* replica/vote.c */                   \
+    X(STORE_AS_PROPOSED) /* replica/vote.c */                   \
+    X(STORE_UNCHANGED)   /* coordinator/write/write_update.c */ \
+    X(PAIR_ASKED)        /* coordinator/read/read.c */          \
+    X(PAIR_OWN_ANSWER)   /* coordinator/read/read.c */          \
+    X(PAIR_AGREES)       /* coordinator/read/read.c */          \
+    X(RESUME_SEARCH)     /* memtable/memtable_list.c */         \
     X(ONLY_VALUE)        /* jobs/job.h */
 
 #define KVI_SHORTCUT_ENUMERATOR(name) KVI_SHORTCUT_##name,

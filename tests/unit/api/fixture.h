@@ -13,7 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "api/open.h"
+#include "api/calls/open.h"
 #include "sim/sim_env.h"
 #include "support/check.h"
 #include "support/small_sizes.h"

@@ -318,8 +318,8 @@ Test(node_stats, lifecycle_of_a_node_is_logged)
     nodes_end(n);
 }
 
-/* The coordinator counts these writes, which coordinator/takeover_test.c tests. This test checks
- * only that the node publishes the counter. */
+/* The coordinator counts these writes, which coordinator/origin/takeover_test.c tests. This test
+ * checks only that the node publishes the counter. */
 Test(node_stats, writes_that_another_coordinator_finished)
 {
     nodes *n = begin();

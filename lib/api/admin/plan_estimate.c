@@ -1,0 +1,96 @@
+/*
+ * Estimates what a plan moves; see the header for the contract.
+ *
+ * Tokens are uniformly distributed, so the partitions of one space have similar sizes. Those of
+ * different spaces do not, but spaces with the same number of replicas are placed on the same nodes
+ * and move together.
+ */
+#include "api/admin/plan_estimate.h"
+
+#include "cluster/ring/ring.h"
+#include "system/base/struct_size.h"
+
+/* Bytes that one node receives in a second on a local network, without kv_options.transfer_rate. A
+ * join reaches about that if all its nodes share two cores (kv_bench --moving), and a link of
+ * 1 Gbit/s carries it. */
+#define RATE_BYTES (UINT64_C(64) << 20)
+
+static int apply(const kvi_ring *ring, const kv_plan *plan, kvi_ring **out)
+{
+    kvi_ring_step steps[KVI_RING_STEPS_MAX];
+
+    for (size_t i = 0; i < plan->change_count; i++) {
+        const kv_ring_change *c = &plan->changes[i];
+
+        steps[i] = (kvi_ring_step){.what = c->what,
+                                   .weight = c->weight,
+                                   .node_id = c->node,
+                                   .newcomer = c->newcomer,
+                                   .zone = c->zone};
+    }
+    return kvi_ring_apply(ring, steps, (uint32_t)plan->change_count, out);
+}
+
+/* Returns the bytes of `partitions` partitions, if `all` partitions hold `bytes` together. */
+static uint64_t share(uint64_t partitions, uint64_t all, uint64_t bytes)
+{
+    return all > 0 ? bytes / all * partitions + bytes % all * partitions / all : 0;
+}
+
+/* Returns the largest number of partitions that one node receives. Moves to the same node are
+ * adjacent. */
+static uint64_t most_to_one(const kvi_ring_move *moves, uint32_t count)
+{
+    uint64_t most = 0, sum = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        sum = (i > 0 && moves[i - 1].to == moves[i].to ? sum : 0) + moves[i].partitions;
+        most = kvi_max_u64(most, sum);
+    }
+    return most;
+}
+
+static void fill(kv_plan *plan, const kvi_ring *ring, const kvi_ring_move *moves, uint32_t count,
+                 uint64_t stored, uint64_t rate)
+{
+    uint64_t all = kvi_ring_replicas(ring);
+
+    plan->epoch = kvi_ring_epoch(ring);
+    plan->partitions = 0;
+    for (uint32_t i = 0; i < count; i++)
+        plan->partitions += moves[i].partitions;
+    plan->bytes = share(plan->partitions, all, stored);
+    plan->seconds = (share(most_to_one(moves, count), all, stored) + rate - 1) / rate;
+    for (uint32_t i = 0; plan->moves && i < count && i < plan->move_count; i++) {
+        kv_ring_move move = KV_RING_MOVE_INIT;
+
+        move.from = moves[i].from;
+        move.to = moves[i].to;
+        move.partitions = moves[i].partitions;
+        move.bytes = share(moves[i].partitions, all, stored);
+        kvi_struct_copy_out(kvi_struct_array_at(plan->moves, i), &move);
+    }
+    plan->move_count = count;
+}
+
+int kvi_api_plan_estimate(const kvi_mem *mem, kvi_slice document, uint64_t stored, uint64_t rate,
+                          kv_plan *plan)
+{
+    kvi_ring *ring, *target = NULL;
+    kvi_ring_move *moves = NULL;
+    uint32_t count = 0;
+    int err = kvi_ring_decode(mem, document, &ring);
+
+    if (err)
+        return err;
+    err = apply(ring, plan, &target);
+    if (!err && target)
+        err = kvi_ring_compare(ring, target, &moves, &count);
+    if (!err)
+        fill(plan, ring, moves, count, stored,
+             rate > 0 ? kvi_min_u64(rate, RATE_BYTES) : RATE_BYTES);
+    kvi_mem_free(mem, moves);
+    kvi_ring_free(target);
+    kvi_ring_free(ring);
+    return err;
+}

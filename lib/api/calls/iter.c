@@ -1,0 +1,273 @@
+/*
+ * Iterators over the keys of one keyspace within the bounds of a range. In an ordered store an
+ * iterator wraps one of the engine over physical keys; in a placed store it reads pages
+ * (placed_iter.c).
+ *
+ * An iterator on a snapshot holds a reference to the snapshot. One in a transaction moves the
+ * engine's iterator through txn_iter.h.
+ *
+ * Used by one thread at a time, the caller's.
+ */
+#include "api/check.h"
+#include "api/placed.h"
+#include "api/range.h"
+#include "api/txn/txn_iter.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
+
+struct kv_iter {
+    kv space; /* a copy: the handle may be closed first */
+    kvi_lsm_iter *walk;
+    kv_snap *snap;               /* or NULL */
+    kvi_api_txn_iter *in_txn;    /* or NULL */
+    kvi_api_placed_iter *placed; /* placed store: used instead of the three above */
+};
+
+static inline int check_iter(const kv_iter *it)
+{
+    if (KVI_LIKELY(it && !kvi_os_forked(&it->space.store->fork)))
+        return kvi_api_check_not_in_callback(it->space.store);
+    return it ? kvi_api_check_store(it->space.store) : kvi_api_check_not_null(it, "iter");
+}
+
+static uint64_t seq_of(const kv_snap *snap)
+{
+    return snap ? snap->view.seq : KVI_LSM_SEQ_LATEST;
+}
+
+static void set_snapshot(kv_iter *it, kv_snap *snap)
+{
+    kv_snap *old = it->snap;
+
+    if (snap)
+        kvi_api_snap_ref(snap);
+    it->snap = snap;
+    if (old)
+        kvi_api_snap_unref(old);
+}
+
+/** Opens or renews the engine's iterator. After a failure the iterator is unchanged. */
+static int start_walk(kv_iter *it, const kv_range *range)
+{
+    uint64_t seq = seq_of(range->snapshot);
+    kvi_api_txn_iter *in_txn = NULL;
+    kvi_api_bounds b;
+    int err = kvi_api_bounds_init(&b, &it->space, range);
+
+    if (err)
+        return err;
+    if (range->txn)
+        err = kvi_api_txn_iter_new(range->txn, &b.physical, &in_txn, &seq);
+    if (!err)
+        err = it->walk ? kvi_lsm_iter_renew(it->walk, &b.physical, seq)
+                       : kvi_lsm_iter_open(it->space.store->lsm, &b.physical, seq, &it->walk);
+    kvi_api_bounds_deinit(&b, &it->space);
+    kvi_api_txn_iter_free(err ? in_txn : it->in_txn);
+    if (err)
+        return err;
+    it->in_txn = in_txn;
+    set_snapshot(it, range->snapshot);
+    return KV_OK;
+}
+
+static int open_walk(kv_iter *it, const kv_range *range)
+{
+    static const kv_range whole = KV_RANGE_INIT;
+
+    if (!range)
+        range = &whole;
+    if (it->space.store->placed)
+        return kvi_api_placed_iter_open(&it->space, range, &it->placed);
+    return start_walk(it, range);
+}
+
+int kv_iter_open(kv *db, const kv_range *range, kv_iter **out)
+{
+    kv_range own;
+    kv_iter *it;
+    int err = kvi_api_check_may_block(db);
+
+    kvi_os_cancel_point();
+    range = KVI_CURRENT_STRUCT(range, &own);
+    if (!err)
+        err = kvi_api_check_not_null(out, "out");
+    if (!err)
+        err = kvi_api_check_iter_range(db->store, range);
+    if (err)
+        return err;
+    it = kvi_mem_zalloc(db->store->env.mem, 1, sizeof *it);
+    if (!it)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for an iterator", sizeof *it);
+    it->space = *db;
+    err = open_walk(it, range);
+    if (err) {
+        kvi_mem_free(db->store->env.mem, it);
+        return err;
+    }
+    kvi_api_borrow(db->store, KVI_API_LIVE_ITERATORS);
+    *out = it;
+    return KV_OK;
+}
+
+int kv_iter_renew(kv_iter *iter, const kv_range *range)
+{
+    kv_range own;
+    int err = check_iter(iter);
+
+    kvi_os_cancel_point();
+    range = KVI_CURRENT_STRUCT(range, &own);
+    if (!err)
+        err = kvi_api_check_iter_range(iter->space.store, range);
+    if (err)
+        return err;
+    if (iter->placed)
+        return kvi_api_placed_iter_renew(iter->placed, range);
+    if (range)
+        return start_walk(iter, range);
+    if (iter->in_txn)
+        return kvi_api_txn_iter_rewind(iter->in_txn);
+    return kvi_lsm_iter_renew(iter->walk, NULL, seq_of(iter->snap));
+}
+
+static int check_move(const kv_iter *it, const kv_entry *entry)
+{
+    int err = check_iter(it);
+
+    if (!err && entry)
+        err = kvi_api_check_struct("kv_entry", entry->size, sizeof *entry, entry->flags,
+                                   KV_ENTRY_SIBLINGS);
+    return err;
+}
+
+/* Fills entry from the engine's entry, without the prefix of the keyspace. */
+static inline int lend(const kv_iter *it, const kvi_lsm_entry *e, kv_entry *entry)
+{
+    size_t prefix_len = it->space.prefix_len;
+
+    if (!entry)
+        return KV_OK;
+    if (e->key.len <= prefix_len) /* no write can create such a key */
+        return kvi_error_set(KV_ECORRUPT, "an entry has no key");
+    entry->flags = 0;
+    entry->key = kvi_slice_of(kvi_slice_bytes(e->key) + prefix_len, e->key.len - prefix_len);
+    entry->value = (kv_value){e->value.data, e->value.len, e->expires_ms, 0};
+    return KV_OK;
+}
+
+static inline int step_next(kv_iter *iter, kv_entry *entry)
+{
+    kvi_lsm_entry e;
+    int err = check_move(iter, entry);
+
+    if (!err && iter->placed)
+        return kvi_api_placed_iter_next(iter->placed, entry);
+    if (!err)
+        err = KVI_UNLIKELY(iter->in_txn != NULL)
+                  ? kvi_api_txn_iter_next(iter->in_txn, iter->walk, &e)
+                  : kvi_lsm_iter_next(iter->walk, &e);
+    return err ? err : lend(iter, &e, entry);
+}
+
+/** Steps for a program that was compiled with an older kv.h. */
+KVI_COLD static int step_older(kv_iter *iter, kv_entry *entry, int step(kv_iter *, kv_entry *))
+{
+    kv_entry own, *e = KVI_CURRENT_STRUCT(entry, &own);
+    int err = step(iter, e);
+
+    if (!err)
+        kvi_struct_copy_out(entry, e);
+    return err;
+}
+
+int kv_iter_next(kv_iter *iter, kv_entry *entry)
+{
+    return KVI_LIKELY(kvi_struct_is_current(entry, sizeof *entry))
+               ? step_next(iter, entry)
+               : step_older(iter, entry, step_next);
+}
+
+static int forwards_only(void)
+{
+    return kvi_error_set(KV_ENOTSUP, "iterators of a placed store move forwards only");
+}
+
+static inline int step_prev(kv_iter *iter, kv_entry *entry)
+{
+    kvi_lsm_entry e;
+    int err = check_move(iter, entry);
+
+    if (!err && iter->placed)
+        err = forwards_only();
+    if (!err)
+        err = KVI_UNLIKELY(iter->in_txn != NULL)
+                  ? kvi_api_txn_iter_prev(iter->in_txn, iter->walk, &e)
+                  : kvi_lsm_iter_prev(iter->walk, &e);
+    return err ? err : lend(iter, &e, entry);
+}
+
+int kv_iter_prev(kv_iter *iter, kv_entry *entry)
+{
+    return KVI_LIKELY(kvi_struct_is_current(entry, sizeof *entry))
+               ? step_prev(iter, entry)
+               : step_older(iter, entry, step_prev);
+}
+
+static int seek_walk(kv_iter *it, kvi_slice key)
+{
+    return it->in_txn ? kvi_api_txn_iter_seek(it->in_txn, key) : kvi_lsm_iter_seek(it->walk, key);
+}
+
+int kv_iter_seek(kv_iter *iter, const void *key, size_t key_len)
+{
+    kvi_slice user_key = kvi_slice_of(key, key_len);
+    kvi_api_key physical;
+    int err = check_iter(iter);
+
+    kvi_os_cancel_point();
+    if (!err)
+        err = kvi_api_check_bound(user_key, "key");
+    if (!err && iter->placed)
+        return kvi_api_placed_iter_seek(iter->placed, user_key);
+    if (!err)
+        err = kvi_api_key_init(&physical, &iter->space, user_key);
+    if (err)
+        return err;
+    err = seek_walk(iter, kvi_api_key_slice(&physical));
+    kvi_api_key_deinit(&physical, &iter->space);
+    return err;
+}
+
+int kv_iter_seek_last(kv_iter *iter)
+{
+    uint8_t next_space[KVI_KEYSPACE_PREFIX_MAX];
+    int err = check_iter(iter);
+
+    kvi_os_cancel_point();
+    if (err || iter->placed)
+        return err ? err : forwards_only();
+    return seek_walk(
+        iter, kvi_slice_of(next_space, kvi_keyspace_put_prefix(next_space, iter->space.space + 1)));
+}
+
+const kvi_api_placed_iter *kvi_api_placed_iter_of(const kv_iter *iter)
+{
+    return iter->placed;
+}
+
+void kv_iter_close(kv_iter *iter)
+{
+    kvi_api_store *s;
+
+    if (!iter || kvi_os_forked(&iter->space.store->fork))
+        return;
+    s = iter->space.store;
+    if (iter->placed)
+        kvi_api_placed_iter_close(iter->placed);
+    else
+        kvi_lsm_iter_close(iter->walk);
+    kvi_api_txn_iter_free(iter->in_txn);
+    set_snapshot(iter, NULL);
+    kvi_mem_free(s->env.mem, iter);
+    kvi_api_end_borrow(s, KVI_API_LIVE_ITERATORS);
+}

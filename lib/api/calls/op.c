@@ -1,0 +1,111 @@
+/*
+ * The blocking calls on one key: get, put, delete, add. After the arguments have been checked,
+ * ordered_op.c or placed_op.c runs the request.
+ */
+#include "api/check.h"
+#include "api/key_op.h"
+#include "api/latency.h"
+#include "api/placed.h"
+#include "api/result.h"
+#include "api/txn/txn_op.h"
+#include "api/wait.h"
+#include "system/os/cancel.h"
+
+static int write_counted(kv *db, const kvi_api_key_op *ask, kv_result *result)
+{
+    int err = kvi_api_ordered_write(db, ask, NULL, result, NULL);
+
+    if (!err)
+        kvi_api_count_write(db->store, ask);
+    return err;
+}
+
+/** Runs a request whose arguments have been checked. */
+static int run_checked(kv *db, const kvi_api_key_op *ask, kv_result *result)
+{
+    int err;
+
+    if (db->store->placed)
+        return kvi_api_placed_run(db, ask, result);
+    err = ask->call == KV_REQUEST_GET ? kvi_api_ordered_get(db, ask, result)
+                                      : write_counted(db, ask, result);
+    if (err && err != KV_ENOTFOUND && !kvi_api_keeps_result(ask, err))
+        kvi_api_result_clear(result);
+    return err;
+}
+
+static int run(kv *db, const kvi_api_key_op *ask, kv_result *result)
+{
+    enum kvi_api_latency_kind what = kvi_api_latency_kind_of(ask->call);
+    kvi_api_shard *shard;
+    uint64_t begin;
+    int err = kvi_api_result_check(result);
+
+    if (err)
+        return err;
+    kvi_os_cancel_point();
+    err = kvi_api_check_may_block(db);
+    if (!err)
+        err = kvi_api_check_key_op(db, ask);
+    if (err) {
+        kvi_api_result_clear(result);
+        return err;
+    }
+    if (ask->op && KVI_UNLIKELY(ask->op->txn != NULL))
+        return kvi_api_txn_run(db, ask, result);
+    shard = kvi_api_own_shard(&db->store->counters);
+    begin = kvi_api_latency_begin(db->store, shard, what);
+    err = run_checked(db, ask, result);
+    if (what == KVI_API_TIME_GET && !db->store->placed)
+        kvi_api_count_get(shard, err);
+    kvi_api_latency_end(db->store, what, begin, err);
+    return err;
+}
+
+/** Like run(), for a program that was compiled with an older kv.h. */
+KVI_COLD static int run_older(kv *db, kvi_api_key_op *ask, kv_result *given)
+{
+    kv_result own, *result = kvi_api_result_current(given, &own);
+    kv_op op;
+    int err;
+
+    ask->op = KVI_CURRENT_STRUCT(ask->op, &op);
+    err = run(db, ask, result);
+    kvi_struct_copy_out(given, result);
+    return err;
+}
+
+static inline bool is_today(const kv_op *op, const kv_result *result)
+{
+    return kvi_struct_is_current(op, sizeof *op) && kvi_struct_is_current(result, sizeof *result);
+}
+
+int kv_get(kv *db, const void *key, size_t key_len, const kv_op *op, kv_result *result)
+{
+    kvi_api_key_op ask = {KV_REQUEST_GET, {key, key_len}, {NULL, 0}, op};
+
+    return KVI_LIKELY(is_today(op, result)) ? run(db, &ask, result) : run_older(db, &ask, result);
+}
+
+int kv_put(kv *db, const void *key, size_t key_len, const void *value, size_t value_len,
+           const kv_op *op, kv_result *result)
+{
+    kvi_api_key_op ask = {KV_REQUEST_PUT, {key, key_len}, {value, value_len}, op};
+
+    return KVI_LIKELY(is_today(op, result)) ? run(db, &ask, result) : run_older(db, &ask, result);
+}
+
+int kv_delete(kv *db, const void *key, size_t key_len, const kv_op *op, kv_result *result)
+{
+    kvi_api_key_op ask = {KV_REQUEST_DELETE, {key, key_len}, {NULL, 0}, op};
+
+    return KVI_LIKELY(is_today(op, result)) ? run(db, &ask, result) : run_older(db, &ask, result);
+}
+
+int kv_add(kv *db, const void *key, size_t key_len, int64_t delta, const kv_op *op,
+           kv_result *result)
+{
+    kvi_api_key_op ask = {KV_REQUEST_ADD, {key, key_len}, {&delta, sizeof delta}, op};
+
+    return KVI_LIKELY(is_today(op, result)) ? run(db, &ask, result) : run_older(db, &ask, result);
+}

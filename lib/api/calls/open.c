@@ -1,0 +1,426 @@
+/*
+ * Opens and closes a store: its parts are created from the bottom up and freed in reverse order.
+ */
+#include "api/calls/open.h"
+
+#include <stdio.h>
+
+#include "api/calls/space.h"
+#include "api/check.h"
+#include "api/latency.h"
+#include "api/options.h"
+#include "api/ordered/ordered_watch.h"
+#include "api/placed.h"
+#include "api/submitted.h"
+#include "api/txn_state.h"
+#include "system/base/error.h"
+#include "system/base/recycler.h"
+#include "system/os/descriptors.h"
+
+/** The directory name of a store in memory. Never visible. */
+#define MEMORY_PATH "memory"
+
+#define TABLES_OPEN_MIN 4u
+#define TABLES_OPEN_MAX 256u
+
+/* Free blocks that are kept for further requests: a part of the budget. A put in flight has 5
+ * KiB. */
+#define RECYCLED_DIVISOR 32u
+#define RECYCLED_MAX     ((size_t)4 << 20)
+
+/** The environment of one store on the real machine. */
+struct kvi_api_machine_env {
+    kvi_mem mem;
+    kvi_recycler recycler; /* for the thread that runs the node */
+    kvi_os_fs_posix files;
+    kvi_os_executor *exec; /* a thread pool; if workers is 0, run by calls of the host */
+    bool host_works;
+    kv_tcp *tcp; /* made here if the host brought no transport */
+    kv_transport transport;
+    kvi_api_store *store; /* NULL until it is open */
+};
+
+/** Called when a job was submitted that a call of the host must run. */
+static void job_submitted(void *user)
+{
+    struct kvi_api_machine_env *machine_env = user;
+
+    if (machine_env->store)
+        kvi_api_wake_host(machine_env->store);
+}
+
+static int machine_env_new(const kvi_api_settings *set, struct kvi_api_machine_env **out)
+{
+    struct kvi_api_machine_env *machine_env;
+    kvi_mem mem;
+    int err;
+
+    kvi_mem_init(&mem, set->allocator);
+    machine_env = kvi_mem_zalloc(&mem, 1, sizeof *machine_env);
+    if (!machine_env)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a store",
+                             sizeof *machine_env);
+    machine_env->mem = mem;
+    kvi_mem_recycle(&machine_env->mem, &machine_env->recycler,
+                    kvi_min_size(set->memory / RECYCLED_DIVISOR, RECYCLED_MAX));
+    kvi_os_fs_posix_init(&machine_env->files, &machine_env->mem);
+    machine_env->files.use_umask = set->use_umask;
+    machine_env->host_works = set->workers == 0;
+    err = machine_env->host_works
+              ? kvi_os_step_executor_new(&machine_env->mem, kvi_os_clock_real(), job_submitted,
+                                         machine_env, &machine_env->exec)
+              : kvi_os_pool_new(&machine_env->mem, set->workers, &machine_env->exec);
+    if (err) {
+        kvi_mem_free(&mem, machine_env);
+        return err;
+    }
+    *out = machine_env;
+    return KV_OK;
+}
+
+/** Creates the TCP transport if the store has a network and the host brought no transport. */
+static int machine_env_network(struct kvi_api_machine_env *machine_env, kvi_api_settings *set)
+{
+    static const kv_transport unset = KV_TRANSPORT_INIT;
+    kv_tcp_options o = KV_TCP_OPTIONS_INIT;
+    int err;
+
+    if (!set->has_network || set->transport)
+        return KV_OK;
+    o.allocator = set->allocator;
+    /* NULL if the host did not set it */
+    o.advertise = set->advertise == set->listen ? NULL : set->advertise;
+    o.tls = set->tls;
+    o.cluster_key = set->cluster_key;
+    o.cluster_key_file = set->cluster_key_file;
+    err = kv_tcp_new(&o, &machine_env->tcp);
+    if (err)
+        return err;
+    machine_env->transport = unset;
+    err = kv_tcp_transport(machine_env->tcp, &machine_env->transport);
+    if (!err)
+        set->transport = &machine_env->transport;
+    return err;
+}
+
+/** Frees the environment. The store no longer uses it. home may be NULL. */
+static void machine_env_free(struct kvi_api_machine_env *machine_env)
+{
+    kvi_mem mem;
+
+    if (!machine_env)
+        return;
+    mem = machine_env->mem;
+    machine_env->store = NULL;
+    kv_tcp_free(machine_env->tcp);
+    if (machine_env->host_works)
+        kvi_os_step_executor_free(machine_env->exec);
+    else
+        kvi_os_pool_free(machine_env->exec);
+    kvi_mem_trim(&mem);
+    kvi_mem_free(&mem, machine_env);
+}
+
+static int store_new(const kvi_api_settings *set, const kvi_api_open_env *seams,
+                     kvi_api_store **out)
+{
+    const kvi_os_env *env = seams->env;
+    kvi_api_store *s = kvi_mem_zalloc_aligned(env->mem, sizeof *s);
+    int err;
+
+    if (!s)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a store", sizeof *s);
+    err = kvi_os_fork_detector_init(&s->fork);
+    if (err) {
+        kvi_mem_free_aligned(env->mem, s);
+        return err;
+    }
+    s->env = *env;
+    s->durability = set->durability;
+    s->read_only = set->read_only;
+    s->client = set->client;
+    s->has_network = set->has_network;
+    s->stepped = set->stepped;
+    s->callbacks_in_step = set->callbacks_in_step;
+    s->helps = set->stepped && !seams->external_exec;
+    s->host_works = seams->host_works;
+    s->merge = set->merge;
+    s->user = set->user;
+    s->timeout_ms = set->timeout_ms;
+    s->idle = seams->idle;
+    s->idle_user = seams->idle_user;
+    s->tcp = seams->tcp; /* before the node starts: its thread gives statistics to other nodes */
+    kvi_budget_init(&s->budget, set->memory);
+    kvi_os_mutex_init(&s->spaces_lock, KVI_RANK_LEAF, s->env.jitter);
+    kvi_list_init(&s->spaces_used);
+    kvi_list_init(&s->spaces_dropping);
+    kvi_api_submitted_state_init(s);
+    kvi_api_runner_init(s);
+    *out = s;
+    return KV_OK;
+}
+
+static void store_free(kvi_api_store *s)
+{
+    kvi_api_runner_deinit(s);
+    kvi_api_submitted_state_deinit(s);
+    kvi_os_mutex_deinit(&s->spaces_lock);
+    kvi_os_fork_detector_deinit(&s->fork);
+    kvi_mem_free_aligned(s->env.mem, s);
+}
+
+static int engine_open(kvi_api_store *s, const char *path, const kvi_api_settings *set,
+                       const kvi_lsm_sizes *shape)
+{
+    kvi_lsm_options o = {
+        .env = &s->env,
+        .budget = &s->budget,
+        .path = path ? path : MEMORY_PATH,
+        .may_create = set->may_create,
+        .must_create = set->must_create,
+        .log = kvi_api_logged(s),
+        .ephemeral = !path,
+        .read_only = set->read_only,
+        .salvage = set->salvage,
+        .map_files = set->map_files,
+        .layout = set->layout,
+        .compression = set->compression,
+        .disk = set->disk,
+        .write_rate = set->write_rate,
+        .log_limit = set->log_limit,
+        .tables_open = set->tables_open,
+    };
+    bool created;
+    int err;
+
+    if (shape)
+        o.shape = *shape;
+    if (!path) {
+        kvi_os_fs_mem_init(&s->memory_files, s->env.mem, &s->budget);
+        s->env.fs = &s->memory_files.base;
+    }
+    err = kvi_lsm_open(&o, &s->lsm, &created);
+    if (err)
+        return err;
+    s->context_seed = kvi_lsm_context_seed(s->lsm);
+    kvi_api_watches_init(&s->watches, s->env.mem, &s->budget, s->context_seed);
+    s->batch_max = kvi_lsm_write_max(s->lsm);
+    kvi_api_txns_init(s);
+    s->value_max = kvi_min_size(KVI_API_VALUE_MAX, set->memory / 8);
+    s->value_max = kvi_min_size(s->value_max, s->batch_max - KVI_LSM_KEY_MAX);
+    return KV_OK;
+}
+
+/** Closes the engine after upper_open() failed. Returns err with its detail, ignoring errors of the
+ *  close. */
+static int engine_abandon(kvi_api_store *s, int err, bool salvage)
+{
+    char detail[KVI_ERROR_DETAIL_MAX];
+
+    (void)snprintf(detail, sizeof detail, "%s", kvi_error_detail());
+    (void)kvi_lsm_close(s->lsm);
+    return kvi_error_set(
+        err,
+        err == KV_ECORRUPT && !salvage
+            ? "%s; open the store with KV_SALVAGE to recover what can still be read"
+            : "%s",
+        detail);
+}
+
+/** Opens the layer above the engine: the node, or the default keyspace. */
+static int upper_open(kvi_api_store *s, const kvi_api_settings *set, const kvi_api_open_env *seams)
+{
+    s->placed = kvi_lsm_layout(s->lsm) == KV_PLACED;
+    s->sampled = kvi_api_latency_sampled_kinds(s);
+    if (!s->placed)
+        kvi_api_ordered_watches_init(s);
+    return s->placed ? kvi_api_placed_open(s, set, seams->ring_bits)
+                     : kvi_api_space_open_default(s, set->policy);
+}
+
+static int open_over(const char *path, const kvi_api_settings *set, const kvi_api_open_env *seams,
+                     kvi_api_store **out)
+{
+    kvi_api_store *s;
+    int err = store_new(set, seams, &s);
+
+    if (err)
+        return err;
+    err = engine_open(s, path, set, seams->shape);
+    if (err)
+        goto fail;
+    err = upper_open(s, set, seams);
+    if (err) {
+        err = engine_abandon(s, err, set->salvage);
+        goto fail;
+    }
+    kvi_error_clear(); /* left by lookups of files that do not exist */
+    *out = s;
+    return KV_OK;
+fail:
+    store_free(s);
+    return err;
+}
+
+int kvi_api_open_over(const char *path, const kv_options *o, const kvi_api_open_env *seams,
+                      kv **out)
+{
+    kvi_api_settings set;
+    kvi_api_store *s;
+    int err = kvi_api_check_not_null(out, "out");
+
+    if (!err)
+        err = kvi_api_options_resolve(path, o, &set);
+    if (!err && set.has_network && !set.transport)
+        err = kvi_error_set(
+            KV_ENOTSUP,
+            "kv_options.transport is NULL, and this build of libkv has no TCP transport");
+    if (!err)
+        err = open_over(path, &set, seams, &s);
+    if (!err)
+        *out = &s->root;
+    return err;
+}
+
+int kvi_api_open(const char *path, const kv_options *o, const kvi_os_env *env,
+                 const kvi_lsm_sizes *shape, kv **out)
+{
+    kvi_api_open_env seams = {.env = env, .shape = shape};
+
+    return kvi_api_open_over(path, o, &seams, out);
+}
+
+/** Returns the maximum number of open tables: a quarter of the process's descriptor limit. The rest
+ *  is left for the host and for the store's other files. */
+static uint32_t tables_open(void)
+{
+    uint64_t share = kvi_os_descriptors_max() / 4;
+
+    return (uint32_t)kvi_max_u64(TABLES_OPEN_MIN, kvi_min_u64(TABLES_OPEN_MAX, share));
+}
+
+static kvi_os_env machine_env_of(struct kvi_api_machine_env *machine_env,
+                                 const kvi_api_settings *set)
+{
+    return (kvi_os_env){
+        .mem = &machine_env->mem,
+        .fs = &machine_env->files.base,
+        .clock = kvi_os_clock_real(),
+        .exec = machine_env->exec,
+        .rand = kvi_os_rand_real(),
+        .log = set->log,
+        .log_user = set->user,
+    };
+}
+
+int kv_open(const char *path, const kv_options *options, kv **out)
+{
+    struct kvi_api_machine_env *machine_env;
+    kvi_api_open_env seams = {0};
+    kvi_api_settings set;
+    kvi_api_store *s;
+    kvi_os_env env;
+    int err = kvi_api_check_not_null(out, "out");
+
+    if (!err)
+        err = kvi_api_options_resolve(path, options, &set);
+    if (!err)
+        err = machine_env_new(&set, &machine_env);
+    if (err)
+        return err;
+    env = machine_env_of(machine_env, &set);
+    seams.env = &env;
+    seams.host_works = machine_env->host_works;
+    set.tables_open = tables_open();
+    err = machine_env_network(machine_env, &set);
+    seams.tcp = machine_env->tcp;
+    if (!err)
+        err = open_over(path, &set, &seams, &s);
+    if (err) {
+        machine_env_free(machine_env);
+        return err;
+    }
+    s->machine_env = machine_env;
+    machine_env->store = s;
+    *out = &s->root;
+    return KV_OK;
+}
+
+/* --- closing ------------------------------------------------------------------------------ */
+
+static int store_check_idle(kvi_api_store *s)
+{
+    uint32_t live[KVI_API_LIVE_KINDS], sum = 0;
+
+    for (size_t i = 0; i < KVI_API_LIVE_KINDS; i++)
+        sum += live[i] = atomic_load(&s->live[i]);
+    if (sum == 0)
+        return KV_OK;
+    if (sum == live[KVI_API_LIVE_WATCHES])
+        return kvi_error_set(KV_EBUSY, "the store still has %u watches: close them first",
+                             (unsigned)sum);
+    if (live[KVI_API_LIVE_CALLS] > 0)
+        return kvi_error_set(KV_EBUSY, "kv_compact(), kv_dump() or kv_load() is still using the "
+                                       "store: close it after that call has returned");
+    if (sum == live[KVI_API_LIVE_TRANSACTIONS] + live[KVI_API_LIVE_WATCHES])
+        return kvi_error_set(KV_EBUSY, "the store still has %u transactions: free them first",
+                             (unsigned)live[KVI_API_LIVE_TRANSACTIONS]);
+    return kvi_error_set(
+        KV_EBUSY,
+        "the store still has %u keyspace handles, %u iterators, %u snapshots, %u batches and %u "
+        "lent values: release them first",
+        (unsigned)live[KVI_API_LIVE_SPACES], (unsigned)live[KVI_API_LIVE_ITERATORS],
+        (unsigned)live[KVI_API_LIVE_SNAPSHOTS], (unsigned)live[KVI_API_LIVE_BATCHES],
+        (unsigned)live[KVI_API_LIVE_PINNED_VALUES]);
+}
+
+/** Ends all submitted requests that are still running, and runs the remaining callbacks. */
+static void calls_close(kvi_api_store *s)
+{
+    kvi_os_mutex_lock(&s->calls.lock);
+    s->calls.closing = true;
+    kvi_os_mutex_unlock(&s->calls.lock);
+    if (s->placed)
+        kvi_api_placed_close(s);
+    else
+        kvi_api_runner_close(s);
+    kvi_api_run_callbacks(s, KVI_API_NO_DEADLINE);
+}
+
+static int store_close(kvi_api_store *s)
+{
+    struct kvi_api_machine_env *machine_env = s->machine_env;
+    bool in_memory = s->memory_files.mem != NULL;
+    int err = kvi_api_check_not_in_callback(s);
+
+    if (!err)
+        err = store_check_idle(s);
+    if (err)
+        return err;
+    calls_close(s);
+    if (!s->placed)
+        kvi_api_ordered_watches_close(s);
+    if (machine_env)
+        machine_env->store = NULL;
+    err = kvi_lsm_close(s->lsm);
+    if (in_memory)
+        err = KV_OK; /* the store is in memory: there was no data to save */
+    store_free(s);
+    machine_env_free(machine_env);
+    return err;
+}
+
+int kv_close(kv *db)
+{
+    int err;
+
+    if (!db)
+        return KV_OK;
+    err = kvi_api_check_store(db->store);
+    if (err)
+        return err;
+    if (db == &db->store->root)
+        return store_close(db->store);
+    kvi_api_space_close(db);
+    return KV_OK;
+}

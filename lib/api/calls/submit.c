@@ -1,0 +1,206 @@
+/*
+ * kv_submit() and kv_cancel(). They pass requests to the runner or the node (submitted.h).
+ */
+#include "api/check.h"
+#include "api/latency.h"
+#include "api/ordered/ordered_watch.h"
+#include "api/placed.h"
+#include "api/submitted.h"
+#include "api/watch.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
+
+/* --- submitting --------------------------------------------------------------------------- */
+
+#define NAMES_WATCH 1 /* a result of check_request(): the rest is checked by submit_watch() */
+
+static int check_request(const kv *db, const kv_request *request)
+{
+    kvi_api_key_op ask;
+    int err = kvi_api_check_not_null(request, "request");
+
+    if (!err)
+        err = kvi_api_check_struct("kv_request", request->size, sizeof *request, request->flags, 0);
+    if (err)
+        return err;
+    if (KVI_UNLIKELY(request->watch != NULL) || request->call == KV_REQUEST_WATCH)
+        return NAMES_WATCH;
+    if (request->call < KV_REQUEST_GET || request->call > KV_REQUEST_ADD)
+        return kvi_error_set(KV_EINVAL, "kv_request.call is %u, which is not defined",
+                             request->call);
+    if (request->call == KV_REQUEST_ADD ? request->value.len > 0 : request->delta != 0)
+        return kvi_error_set(KV_EINVAL, "kv_request.%s has no meaning for this call",
+                             request->call == KV_REQUEST_ADD ? "value" : "delta");
+    ask = (kvi_api_key_op){request->call, request->key, request->value, request->op};
+    err = kvi_api_check_key_op(db, &ask);
+    if (!err && request->op && KVI_UNLIKELY(request->op->txn != NULL))
+        err = kvi_error_set(KV_EINVAL, "kv_op.txn is set, but a submitted request cannot be part "
+                                       "of a transaction: use the blocking call");
+    if (!err && !db->store->placed)
+        err = kvi_api_ordered_check_context(db, &ask);
+    return err;
+}
+
+/* Converts the request and its op, like KVI_CURRENT_STRUCT(). Invalid structs stay unconverted, and
+ * check_request() refuses them. */
+static const kv_request *request_today(const kv_request *given, kv_request *own, kv_op *own_op)
+{
+    const kv_request *request = KVI_CURRENT_STRUCT(given, own);
+    const kv_op *op = request && request->size == sizeof *request ? request->op : NULL;
+
+    if (KVI_LIKELY(!op || op->size == sizeof *op))
+        return request;
+    *own = *request;
+    own->op = KVI_CURRENT_STRUCT(op, own_op);
+    return own;
+}
+
+/* Returns a copy of an addition whose value is its delta, as in a kvi_api_key_op. */
+static const kv_request *with_delta_as_value(const kv_request *request, kv_request *own)
+{
+    if (request != own)
+        *own = *request;
+    own->value = kvi_slice_of(&own->delta, sizeof own->delta);
+    return own;
+}
+
+static int count_refusal(kvi_api_store *s, const kv_request *request, int err)
+{
+    kvi_api_latency_end(s, kvi_api_latency_kind_of(request->call), KVI_API_UNTIMED, err);
+    return err;
+}
+
+/** Admits the call, and passes it to the node or the runner. Writes *ticket before the call can
+ *  end. */
+static int start(kvi_api_store *s, kvi_api_submitted *call, uint64_t *ticket)
+{
+    bool wake = false;
+    int err;
+
+    kvi_os_mutex_lock(&s->calls.lock);
+    err = kvi_api_submitted_admit(s, call);
+    if (!err) {
+        if (ticket)
+            *ticket = call->ticket;
+        if (s->placed)
+            wake = kvi_api_placed_begin(call);
+        else
+            kvi_list_push_back(&s->runner.waiting, &call->link);
+    }
+    kvi_os_mutex_unlock(&s->calls.lock);
+    if (wake)
+        kvi_node_wake(s->node);
+    else if (!err && !s->placed)
+        kvi_api_runner_wake(s);
+    return err;
+}
+
+KVI_NOINLINE static int submit_watch(kv *db, const kv_request *request, kv_done_fn *done,
+                                     void *user, uint64_t *ticket)
+{
+    int err = kvi_api_watch_check_request(db, request);
+
+    if (!err)
+        err = kvi_api_check_not_null((const void *)(uintptr_t)done, "done");
+    if (!err && !db->store->placed)
+        err = kvi_api_runner_start(db->store);
+    return err ? err : kvi_api_watch_submit(request->watch, done, user, ticket);
+}
+
+int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, uint64_t *ticket)
+{
+    kvi_api_submitted *call;
+    kvi_api_store *s;
+    kv_request own;
+    kv_op own_op;
+    int err = kvi_api_check_handle(db);
+
+    kvi_os_cancel_point();
+    request = request_today(request, &own, &own_op);
+    if (!err)
+        err = check_request(db, request);
+    if (!err)
+        err = kvi_api_check_not_null((const void *)(uintptr_t)done, "done");
+    if (err)
+        return err == NAMES_WATCH ? submit_watch(db, request, done, user, ticket) : err;
+    s = db->store;
+    if (request->call == KV_REQUEST_ADD)
+        request = with_delta_as_value(request, &own);
+    if (KVI_UNLIKELY(atomic_load_explicit(&s->calls.refusing, memory_order_relaxed)))
+        err = kvi_api_submitted_check(s, request);
+    if (err)
+        return count_refusal(s, request, err);
+    if (!s->placed)
+        err = kvi_api_runner_start(s);
+    if (!err)
+        err = kvi_api_submitted_new(db, request, &call);
+    if (err)
+        return err;
+    call->done = done;
+    call->user = user;
+    call->begin = s->sampled ? kvi_api_latency_begin(s, kvi_api_own_shard(&s->counters),
+                                                     kvi_api_latency_kind_of(request->call))
+                             : kvi_os_mono_ns(s->env.clock);
+    err = start(s, call, ticket);
+    if (!err)
+        return KV_OK;
+    kvi_api_submitted_free(call);
+    return count_refusal(s, request, err);
+}
+
+/* --- canceling ---------------------------------------------------------------------------- */
+
+/** What kv_cancel() must do with a call after it has released the lock. */
+enum cancel { CANCEL_NOTHING, CANCEL_END, CANCEL_POST };
+
+static enum cancel cancel_locked(kvi_api_submitted *call)
+{
+    if (call->space.store->placed) {
+        if (call->cancel_posted)
+            return CANCEL_NOTHING; /* already canceled */
+        call->cancel_posted = true;
+        return CANCEL_POST;
+    }
+    if (call->ask.call == KV_REQUEST_WATCH && !kvi_api_watch_runner_cancel(call))
+        return CANCEL_NOTHING;
+    kvi_list_remove(&call->link);
+    call->state = KVI_API_SUBMITTED_RUNNING;
+    return CANCEL_END;
+}
+
+/** Returns the call with this ticket if it can be canceled, or NULL. After the runner has started a
+ *  request, it is about to end. Requires calls.lock. */
+static kvi_api_submitted *find_cancelable(const kvi_api_store *s, uint64_t ticket)
+{
+    uint64_t *found = kvi_api_tickets_find(&s->calls.tickets, ticket);
+    kvi_api_submitted *call = found ? KVI_CONTAINER_OF(found, kvi_api_submitted, ticket) : NULL;
+
+    return call && call->state == KVI_API_SUBMITTED_WAITING ? call : NULL;
+}
+
+int kv_cancel(kv *db, uint64_t ticket)
+{
+    enum cancel what = CANCEL_NOTHING;
+    kvi_api_submitted *call;
+    kvi_api_store *s;
+    int err = kvi_api_check_handle(db);
+
+    if (err)
+        return err;
+    s = db->store;
+    kvi_os_mutex_lock(&s->calls.lock);
+    call = find_cancelable(s, ticket);
+    if (call)
+        what = cancel_locked(call);
+    kvi_os_mutex_unlock(&s->calls.lock);
+    if (!call)
+        return kvi_error_set(KV_ENOTFOUND, "no request with ticket %llu is in progress",
+                             (unsigned long long)ticket);
+    if (what == CANCEL_POST) {
+        kvi_api_placed_cancel(call);
+    } else if (what == CANCEL_END) {
+        kvi_api_submitted_end_ordered(call, kvi_error_set(KV_ECANCELED, "canceled by kv_cancel()"));
+        kvi_api_runner_wake(s);
+    }
+    return KV_OK;
+}

@@ -1,0 +1,177 @@
+/*
+ * kv_dump(): writes the entries of all spaces as chunks (dump_stream.h).
+ *
+ * An ordered store is read at one snapshot, including the list of spaces. In a placed store an
+ * iterator over each space returns the keys, and all values of those that have siblings.
+ */
+#include "api/calls/space.h"
+#include "api/check.h"
+#include "api/dump/dump_stream.h"
+#include "api/placed.h"
+#include "system/base/bytes.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
+
+typedef struct dump {
+    kv *db;
+    kv_snap *snap; /* NULL if the store is placed */
+    kvi_dump_stream out;
+    kv_result siblings;
+    uint64_t spaces, entries;
+    uint64_t pending; /* entries in the current chunk */
+} dump;
+
+static int end_entries(dump *d)
+{
+    int err = KV_OK;
+
+    if (d->pending > 0)
+        err = kvi_dump_end_chunk(&d->out, KVI_DUMP_ENTRIES);
+    if (!err)
+        d->entries += d->pending;
+    d->pending = 0;
+    return err;
+}
+
+static int add_entry(dump *d, const kv_entry *e)
+{
+    kvi_dump_entry entry = {e->key, {e->value.data, e->value.len}, e->value.expires_ms};
+    size_t len = KVI_DUMP_ENTRY_LEN + e->key.len + e->value.len;
+    int err = KV_OK;
+
+    if (kvi_dump_pending(&d->out) + len > KVI_DUMP_CHUNK)
+        err = end_entries(d);
+    if (!err)
+        err = kvi_dump_add_entry(&d->out, &entry);
+    d->pending += !err;
+    return err;
+}
+
+/* Adds all values of the iterator's entry. The host may merge them, and some may have expired by
+ * now. */
+static int add_siblings(dump *d, const kv_iter *it, kvi_slice key)
+{
+    kv_result *r = &d->siblings;
+    int err = kvi_api_placed_iter_values(kvi_api_placed_iter_of(it), key, r);
+
+    if (err == KV_ENOTFOUND)
+        return KV_OK;
+    if (err && err != KV_ESIBLINGS)
+        return err;
+    err = end_entries(d);
+    for (uint32_t i = 0; !err && i < r->count; i++) {
+        kvi_dump_entry entry = {
+            key, {r->values[i].data, r->values[i].len}, r->values[i].expires_ms};
+
+        err = kvi_dump_add_entry(&d->out, &entry);
+    }
+    if (!err)
+        err = kvi_dump_end_chunk(&d->out, KVI_DUMP_SIBLINGS);
+    d->entries += !err;
+    return err;
+}
+
+static int dump_entries(dump *d, kv *space)
+{
+    kv_range range = KV_RANGE_INIT;
+    kv_entry e = KV_ENTRY_INIT;
+    kv_iter *it;
+    int err;
+
+    range.snapshot = d->snap;
+    err = kv_iter_open(space, &range, &it);
+    if (err)
+        return err;
+    while (!err && (err = kv_iter_next(it, &e)) == KV_OK)
+        err = e.flags & KV_ENTRY_SIBLINGS ? add_siblings(d, it, e.key) : add_entry(d, &e);
+    kv_iter_close(it);
+    return err == KV_ENOTFOUND ? end_entries(d) : err;
+}
+
+static int begin_space(dump *d, const kvi_api_space_info *info)
+{
+    const kv_policy *p = &info->policy;
+    uint8_t head[KVI_DUMP_SPACE_LEN] = {0};
+    int err;
+
+    kvi_put_u64(head, p->ttl_ms == KV_TTL_NONE ? 0 : p->ttl_ms);
+    head[8] = p->n;
+    head[9] = p->r;
+    head[10] = p->w;
+    head[11] = p->mode;
+    head[12] = p->conflict;
+    err = kvi_dump_add(&d->out, head, sizeof head);
+    if (!err)
+        err = kvi_dump_add(&d->out, info->name, strlen(info->name));
+    if (!err)
+        err = kvi_dump_end_chunk(&d->out, KVI_DUMP_SPACE);
+    d->spaces += !err;
+    return err;
+}
+
+static int dump_space(void *user, const kvi_api_space_info *info)
+{
+    dump *d = user;
+    kv space = kvi_api_space_reader(d->db->store, info); /* kv_space() could create it again */
+    /* Only now: a node that has no list of keyspaces writes nothing. */
+    int err = d->spaces == 0 ? kvi_dump_begin(&d->out) : KV_OK;
+
+    if (!err)
+        err = begin_space(d, info);
+    return err ? err : dump_entries(d, &space);
+}
+
+static int end_dump(dump *d)
+{
+    uint8_t end[KVI_DUMP_END_LEN];
+    int err;
+
+    kvi_put_u64(end, d->spaces);
+    kvi_put_u64(end + 8, d->entries);
+    err = kvi_dump_add(&d->out, end, sizeof end);
+    return err ? err : kvi_dump_end_chunk(&d->out, KVI_DUMP_END);
+}
+
+static int dump_all(dump *d)
+{
+    kvi_api_store *s = d->db->store;
+    int err = KV_OK;
+
+    if (!s->placed)
+        err = kv_snapshot(d->db, &d->snap);
+    if (!err)
+        err = kvi_api_space_list(s, d->snap ? d->snap->view.seq : 0, dump_space, d);
+    if (!err)
+        err = end_dump(d);
+    kv_snapshot_free(d->snap);
+    return err;
+}
+
+int kv_dump(kv *db, kv_write_fn *write, void *user, kv_dump_report *given)
+{
+    kv_dump_report own, *report = KVI_CURRENT_STRUCT(given, &own);
+    dump d = {.db = db, .siblings = KV_RESULT_INIT};
+    int err = kvi_api_check_dump_args(db, write != NULL, "write", report), cancel;
+    kvi_api_store *s;
+
+    kvi_os_cancel_point();
+    if (err)
+        return err;
+    s = db->store;
+    kvi_dump_stream_init(&d.out, s->env.mem, &s->budget, user);
+    d.out.write = write;
+    kvi_api_borrow(s, KVI_API_LIVE_CALLS);
+    cancel = kvi_os_cancel_defer(); /* for the callback `write` and the pages between its calls */
+    err = dump_all(&d);
+    kvi_os_cancel_restore(cancel);
+    kvi_api_end_borrow(s, KVI_API_LIVE_CALLS);
+    if (report) {
+        report->spaces = d.spaces;
+        report->entries = d.entries;
+        report->bytes = d.out.bytes;
+        kvi_struct_copy_out(given, report);
+    }
+    kv_result_free(&d.siblings);
+    kvi_dump_stream_deinit(&d.out);
+    return err;
+}

@@ -1,0 +1,431 @@
+/*
+ * kv_load(): writes the entries of a dump (dump_stream.h) to the store. kv_dump_policy() tells the
+ * host beforehand with which policy to create that store.
+ *
+ * 1. A chunk is verified as a whole before any of its entries is written.
+ * 2. Ordered: each chunk of entries is one write of the engine, and all of them share one sync at
+ *    the end. After a crash the store holds a prefix of the dump. Placed: the entries of a chunk
+ *    are written as concurrent puts.
+ */
+#include <inttypes.h>
+
+#include "api/calls/space.h"
+#include "api/check.h"
+#include "api/dump/dump_stream.h"
+#include "api/placed.h"
+#include "api/result.h"
+#include "api/wait.h"
+#include "system/base/bytes.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+#include "system/os/cancel.h"
+
+#define PUTS_MAX 256u /* in flight at the same time */
+
+typedef struct load {
+    kv *db;
+    kvi_dump_stream in;
+    kv_policy own;   /* of the default space of this store */
+    kv *space;       /* NULL before the first space; root, or a handle to close */
+    kvi_buf entries; /* kvi_dump_entry[]: the entries of the current chunk */
+    kvi_buf keys;    /* ordered: physical keys, end to end */
+    kvi_buf ops;     /* kvi_lsm_op[], or kvi_request[] */
+    uint64_t last_seq;
+    uint64_t spaces, loaded;
+} load;
+
+static size_t count_of(const load *l)
+{
+    return l->entries.len / sizeof(kvi_dump_entry);
+}
+
+static const kvi_dump_entry *entry_at(const load *l, size_t i)
+{
+    return (const kvi_dump_entry *)(const void *)l->entries.data + i;
+}
+
+/* Decodes and checks all entries of a chunk. Fails if any of them is invalid, before anything is
+ * written. */
+static int take_entries(load *l, kvi_slice payload)
+{
+    kvi_dump_entry e;
+    int err;
+
+    kvi_buf_clear(&l->entries);
+    if (!l->space)
+        return kvi_dump_corrupt_error(&l->in, "entries come before their keyspace");
+    while ((err = kvi_dump_next_entry(&l->in, &payload, &e)) == KV_OK) {
+        err = kvi_api_check_key(e.key);
+        if (!err)
+            err = kvi_api_check_value(l->db->store, e.value);
+        if (!err)
+            err = kvi_buf_append(&l->entries, &e, sizeof e);
+        if (err)
+            return err;
+    }
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
+static void count_put(const load *l, const kvi_dump_entry *e)
+{
+    kvi_api_key_op ask = {KV_REQUEST_PUT, e->key, e->value, NULL};
+
+    kvi_api_count_write(l->db->store, &ask);
+}
+
+/* --- spaces ------------------------------------------------------------------------------- */
+
+static void leave_space(load *l)
+{
+    if (l->space && l->space != &l->db->store->root)
+        (void)kv_close(l->space); /* closing a space handle cannot fail */
+    l->space = NULL;
+}
+
+/* Converts the dump's policy to one for this store. */
+static kv_policy policy_here(const load *l, const kv_policy *dumped)
+{
+    kv_policy p = *dumped;
+
+    if (!l->db->store->placed) {
+        p = (kv_policy)KV_POLICY_INIT;
+        p.ttl_ms = dumped->ttl_ms;
+    } else if (dumped->n == 0) { /* the dump is of an ordered store */
+        p = l->own;
+        p.ttl_ms = dumped->ttl_ms;
+    }
+    return p;
+}
+
+static int check_default(const load *l, const kv_policy *dumped)
+{
+    uint64_t ttl_ms = l->own.ttl_ms == KV_TTL_NONE ? 0 : l->own.ttl_ms;
+
+    if (dumped->ttl_ms == ttl_ms)
+        return KV_OK;
+    return kvi_error_set(KV_ECONFLICT,
+                         "the default keyspace of the dump has a ttl_ms of %" PRIu64
+                         ", but that of this store has %" PRIu64
+                         ": open the store with the dump's ttl_ms in kv_options.policy",
+                         dumped->ttl_ms, ttl_ms);
+}
+
+static int enter_space(load *l, const kv_policy *dumped, const char *name)
+{
+    kv_policy policy = policy_here(l, dumped);
+    int err;
+
+    leave_space(l);
+    if (*name) {
+        err = kv_space(l->db, name, &policy, &l->space);
+    } else {
+        err = check_default(l, dumped);
+        l->space = err ? NULL : &l->db->store->root;
+    }
+    l->spaces += !err;
+    return err;
+}
+
+static int load_space(load *l, kvi_slice payload)
+{
+    char name[KVI_API_NAME_MAX + 1];
+    kv_policy policy;
+    int err = kvi_dump_decode_space(&l->in, payload, &policy, name, sizeof name);
+
+    return err ? err : enter_space(l, &policy, name);
+}
+
+/* --- entries of an ordered store ---------------------------------------------------------- */
+
+static int make_ops(load *l)
+{
+    const kv *space = l->space;
+    size_t at = 0;
+    int err = KV_OK;
+
+    kvi_buf_clear(&l->keys);
+    kvi_buf_clear(&l->ops);
+    for (size_t i = 0; !err && i < count_of(l); i++) {
+        err = kvi_buf_append(&l->keys, space->prefix, space->prefix_len);
+        if (!err)
+            err = kvi_buf_append(&l->keys, entry_at(l, i)->key.data, entry_at(l, i)->key.len);
+    }
+    /* Only now: appending to `keys` may move them. */
+    for (size_t i = 0; !err && i < count_of(l); i++) {
+        const kvi_dump_entry *e = entry_at(l, i);
+        size_t len = space->prefix_len + e->key.len;
+        kvi_lsm_op op = {e->expires_ms ? KVI_KIND_PUT_EXPIRING : KVI_KIND_PUT,
+                         {l->keys.data + at, len},
+                         e->value,
+                         e->expires_ms};
+
+        at += len;
+        err = kvi_buf_append(&l->ops, &op, sizeof op);
+    }
+    return err;
+}
+
+static int load_ordered(load *l)
+{
+    kvi_lsm_write w = {.count = (uint32_t)count_of(l)};
+    int err = make_ops(l);
+
+    if (err || w.count == 0)
+        return err;
+    w.ops = (const kvi_lsm_op *)(const void *)l->ops.data;
+    err = kvi_api_write(l->db->store, &w);
+    if (err)
+        return err;
+    l->last_seq = w.last_seq;
+    l->loaded += w.count;
+    for (size_t i = 0; i < w.count; i++)
+        count_put(l, entry_at(l, i));
+    return KV_OK;
+}
+
+/* --- entries of a placed store ------------------------------------------------------------ */
+
+/* Makes the options of a put. Returns false if the entry has expired. */
+static bool put_op(const load *l, const kvi_dump_entry *e, kv_op *op)
+{
+    int64_t now_ms = kvi_node_stats_cluster_ms(&l->db->store->figures, l->db->store->env.clock);
+
+    *op = (kv_op)KV_OP_INIT;
+    op->ttl_ms = KV_TTL_NONE;
+    if (e->expires_ms == 0)
+        return true;
+    if (e->expires_ms <= now_ms)
+        return false;
+    op->ttl_ms = kvi_min_u64((uint64_t)(e->expires_ms - now_ms), KV_TTL_MAX);
+    return true;
+}
+
+/* Puts the entries from `from` up to, not including, `end` concurrently. Returns the first
+ * error. */
+static int put_some(load *l, size_t from, size_t end)
+{
+    kvi_request *q = (kvi_request *)(void *)l->ops.data;
+    size_t count = 0;
+    int err = KV_OK;
+
+    for (size_t i = from; i < end; i++) {
+        const kvi_dump_entry *e = entry_at(l, i);
+        kvi_api_key_op ask = {KV_REQUEST_PUT, e->key, e->value, NULL};
+        kv_op op;
+
+        if (!put_op(l, e, &op))
+            continue;
+        op.flags = KV_OVERWRITE;
+        ask.op = &op;
+        kvi_api_request_init(&q[count++], l->space, &ask, NULL);
+    }
+    if (count > 0)
+        kvi_api_request_run_all(l->db->store, q, count);
+    for (size_t i = 0; i < count; i++) {
+        if (!err)
+            err = kvi_api_request_code(&q[i]);
+        kvi_api_request_deinit(&q[i]);
+    }
+    return err;
+}
+
+static int load_placed(load *l)
+{
+    int err = KV_OK;
+
+    kvi_buf_clear(&l->ops);
+    err = kvi_buf_reserve(&l->ops, PUTS_MAX * sizeof(kvi_request));
+    for (size_t at = 0; !err && at < count_of(l); at += PUTS_MAX) {
+        size_t end = kvi_min_size(at + PUTS_MAX, count_of(l));
+
+        err = put_some(l, at, end);
+        for (size_t i = at; !err && i < end; i++, l->loaded++)
+            count_put(l, entry_at(l, i));
+    }
+    return err;
+}
+
+/* Writes all siblings of a key. Each put carries the context of the old value, so it replaces
+ * that value and not the other siblings. */
+static int load_siblings(load *l)
+{
+    kv_result before = KV_RESULT_INIT;
+    kvi_slice key;
+    int err;
+
+    if (count_of(l) == 0)
+        return kvi_dump_corrupt_error(&l->in, "a key has siblings but no value");
+    key = entry_at(l, 0)->key;
+    if (!l->db->store->placed && count_of(l) > 1)
+        return kvi_error_set(KV_ESIBLINGS,
+                             "the key \"%.*s\" has %zu values, but an ordered store keeps only "
+                             "one: make the dump with kv_options.merge set",
+                             (int)kvi_min_size(key.len, 100), (const char *)key.data, count_of(l));
+    if (!l->db->store->placed)
+        return load_ordered(l);
+    err = kv_get(l->space, key.data, key.len, NULL, &before);
+    if (err == KV_ENOTFOUND || err == KV_ESIBLINGS)
+        err = KV_OK;
+    for (size_t i = 0; !err && i < count_of(l); i++) {
+        const kvi_dump_entry *e = entry_at(l, i);
+        kv_op op;
+
+        if (!put_op(l, e, &op))
+            continue;
+        op.context = before.context;
+        err = kv_put(l->space, key.data, key.len, e->value.data, e->value.len, &op, NULL);
+    }
+    kv_result_free(&before);
+    l->loaded += !err;
+    return err;
+}
+
+/* --- chunks and the call ------------------------------------------------------------------ */
+
+static int load_end(load *l, kvi_slice payload)
+{
+    kvi_api_store *s = l->db->store;
+    const uint8_t *p = kvi_slice_bytes(payload);
+
+    if (payload.len != KVI_DUMP_END_LEN || kvi_get_u64(p) != l->spaces ||
+        kvi_get_u64(p + 8) != l->loaded)
+        return kvi_dump_corrupt_error(
+            &l->in, "the numbers of keyspaces and entries differ from those at its end");
+    if (s->placed || l->last_seq == 0 || s->memory_files.mem)
+        return KV_OK;
+    return kvi_api_logged(s) ? kvi_api_sync(s, l->last_seq) : kvi_api_flush(s);
+}
+
+static int load_chunk(load *l, uint32_t kind, kvi_slice payload)
+{
+    int err;
+
+    if (kind == KVI_DUMP_SPACE)
+        return load_space(l, payload);
+    if (kind == KVI_DUMP_END)
+        return load_end(l, payload);
+    if (kind != KVI_DUMP_ENTRIES && kind != KVI_DUMP_SIBLINGS)
+        return kvi_dump_corrupt_error(&l->in, "a chunk has an unknown kind");
+    err = take_entries(l, payload);
+    if (err)
+        return err;
+    if (kind == KVI_DUMP_SIBLINGS)
+        return load_siblings(l);
+    return l->db->store->placed ? load_placed(l) : load_ordered(l);
+}
+
+static int load_all(load *l)
+{
+    uint32_t kind = 0;
+    kvi_slice payload;
+    int err = kvi_dump_open(&l->in);
+
+    if (!err)
+        err = kvi_api_space_default_policy(l->db->store, &l->own);
+    while (!err && kind != KVI_DUMP_END) {
+        err = kvi_dump_next(&l->in, &kind, &payload);
+        if (!err)
+            err = load_chunk(l, kind, payload);
+    }
+    return err;
+}
+
+int kvi_api_check_dump_args(const kv *db, bool given, const char *function,
+                            const kv_dump_report *report)
+{
+    int err = kvi_api_check_may_block(db);
+
+    if (!err && report)
+        err =
+            kvi_api_check_struct("kv_dump_report", report->size, sizeof *report, report->flags, 0);
+    return err || given ? err : kvi_error_set(KV_EINVAL, "%s is NULL", function);
+}
+
+int kv_load(kv *db, kv_read_fn *read, void *user, kv_dump_report *given)
+{
+    kv_dump_report own, *report = KVI_CURRENT_STRUCT(given, &own);
+    load l = {.db = db};
+    int err = kvi_api_check_dump_args(db, read != NULL, "read", report), cancel;
+    kvi_api_store *s;
+
+    kvi_os_cancel_point();
+    if (!err)
+        err = kvi_api_check_writable(db->store);
+    if (err)
+        return err;
+    s = db->store;
+    kvi_dump_stream_init(&l.in, s->env.mem, &s->budget, user);
+    l.in.read = read;
+    kvi_buf_init(&l.entries, db->store->env.mem);
+    kvi_buf_init(&l.keys, db->store->env.mem);
+    kvi_buf_init(&l.ops, db->store->env.mem);
+    kvi_api_borrow(s, KVI_API_LIVE_CALLS);
+    cancel = kvi_os_cancel_defer(); /* for the callback `read` and the calls between */
+    err = load_all(&l);
+    leave_space(&l);
+    kvi_os_cancel_restore(cancel);
+    kvi_api_end_borrow(s, KVI_API_LIVE_CALLS);
+    if (report) {
+        report->spaces = l.spaces;
+        report->entries = l.loaded;
+        report->bytes = l.in.bytes;
+        kvi_struct_copy_out(given, report);
+    }
+    kvi_buf_deinit(&l.ops);
+    kvi_buf_deinit(&l.keys);
+    kvi_buf_deinit(&l.entries);
+    kvi_dump_stream_deinit(&l.in);
+    return err;
+}
+
+static int read_slice(void *user, void *out, size_t capacity, size_t *len)
+{
+    kvi_slice *rest = user;
+
+    *len = kvi_min_size(capacity, rest->len);
+    if (*len == 0)
+        return KV_OK;
+    memcpy(out, rest->data, *len);
+    *rest = kvi_slice_of(kvi_slice_bytes(*rest) + *len, rest->len - *len);
+    return KV_OK;
+}
+
+static int read_default_policy(kvi_dump_stream *in, kv_policy *policy)
+{
+    uint32_t kind = 0;
+    kvi_slice payload;
+    char name[1];
+    int err = kvi_dump_open(in);
+
+    if (!err)
+        err = kvi_dump_next(in, &kind, &payload);
+    if (err == KV_ETOOBIG || (!err && kind != KVI_DUMP_SPACE))
+        return kvi_dump_corrupt_error(in, "it does not begin with the default keyspace");
+    return err ? err : kvi_dump_decode_space(in, payload, policy, name, sizeof name);
+}
+
+int kv_dump_policy(const void *head, size_t len, kv_policy *given)
+{
+    kv_policy own, *policy = KVI_CURRENT_STRUCT(given, &own);
+    kvi_slice rest = {head, len};
+    kvi_dump_stream in;
+    kvi_budget budget;
+    kvi_mem mem;
+    int err = kvi_api_check_not_null(policy, "policy");
+
+    if (!err)
+        err = kvi_api_check_struct("kv_policy", policy->size, sizeof *policy, policy->flags, 0);
+    if (!err && len > 0)
+        err = kvi_api_check_not_null(head, "head");
+    if (err)
+        return err;
+    kvi_mem_init(&mem, NULL);
+    kvi_budget_init(&budget, KV_DUMP_HEAD);
+    kvi_dump_stream_init(&in, &mem, &budget, &rest);
+    in.read = read_slice;
+    err = read_default_policy(&in, policy);
+    kvi_dump_stream_deinit(&in);
+    if (!err)
+        kvi_struct_copy_out(given, policy);
+    return err;
+}

@@ -1,0 +1,164 @@
+/*
+ * The side of a watch in an ordered store: its lifetime, and the wait of kv_watch_next(); see the
+ * header for the contract.
+ */
+#include "api/ordered/ordered_watch.h"
+
+/* --- waiting ------------------------------------------------------------------------------ */
+
+/** Reads until there is an event, or until a round that began in this call has found none. */
+static int read_until_idle(kvi_api_ordered_watch *ow, kv_result *result)
+{
+    bool began_earlier = kvi_watch_rounds_step(&ow->rounds) != KVI_WATCH_IDLE;
+
+    for (;;) {
+        int err = kvi_api_watch_read(ow, result);
+
+        if (err == KV_ENOTFOUND && began_earlier)
+            began_earlier = false;
+        else if (err != KVI_AGAIN)
+            return err;
+    }
+}
+
+/** Returns the nanoseconds until the watch has work without a write; UINT64_MAX: it has none. */
+static uint64_t until_due(const kvi_api_ordered_watch *ow, uint64_t now_ns)
+{
+    int64_t expires_ms = kvi_watch_rounds_next_expiry_ms(&ow->rounds);
+
+    if (ow->rounds.failing)
+        return ow->retry_ns - kvi_min_u64(ow->retry_ns, now_ns);
+    if (expires_ms == KVI_WATCH_NEVER)
+        return UINT64_MAX;
+    return kvi_api_watch_sleep_ns(ow->watch->space.store, expires_ms);
+}
+
+/** Sleeps until the next write to the range, for at most ns. Returns whether the time ran out. */
+static bool sleep_on_feed(kvi_api_store *s, kvi_api_ordered_watch *ow, uint64_t ns)
+{
+    kvi_api_feed_sleeper me;
+    bool sleeps, ran_out;
+
+    kvi_list_init(&me.link);
+    kvi_os_notifier_open(&me.woken);
+    kvi_os_mutex_lock(&s->calls.lock);
+    sleeps = ow->rounds.failing || kvi_api_feed_await(&ow->follower);
+    if (!ow->rounds.failing)
+        kvi_list_push_back(&ow->follower.feed->sleepers, &me.link);
+    kvi_os_mutex_unlock(&s->calls.lock);
+    ran_out = sleeps && !kvi_os_notifier_wait(&me.woken, ns);
+    kvi_os_mutex_lock(&s->calls.lock);
+    kvi_list_remove(&me.link);
+    kvi_os_mutex_unlock(&s->calls.lock);
+    kvi_os_notifier_close(&me.woken);
+    return ran_out;
+}
+
+/** Waits until the watch may have work, for at most wait_ns. Returns the time that has passed. A
+ *  sleep counts in full, also if the store's clock is not the real one. */
+static uint64_t wait_for_work(kvi_api_ordered_watch *ow, uint64_t wait_ns)
+{
+    kvi_api_store *s = ow->watch->space.store;
+    uint64_t begin_ns = kvi_os_mono_ns(s->env.clock), slept_ns;
+    uint64_t ns = kvi_min_u64(wait_ns, until_due(ow, begin_ns));
+
+    if (s->stepped) /* only this thread writes */
+        slept_ns = kvi_api_step_or_sleep(s, ns);
+    else
+        slept_ns = sleep_on_feed(s, ow, ns) ? ns : 0;
+    return kvi_max_u64(slept_ns, kvi_os_mono_ns(s->env.clock) - begin_ns);
+}
+
+static int ordered_next(kv_watch *w, uint64_t wait_ns, kv_result *result)
+{
+    for (;;) {
+        int err = read_until_idle(w->side, result);
+
+        if (err != KV_ENOTFOUND || wait_ns == 0)
+            return err;
+        wait_ns -= kvi_min_u64(wait_ns, wait_for_work(w->side, wait_ns));
+    }
+}
+
+/* --- opening and freeing ------------------------------------------------------------------ */
+
+/** Counts a watch, and reserves its place among the expiries. */
+static int count_watch(kvi_api_store *s)
+{
+    kvi_api_watches *ws = &s->watches;
+    int err;
+
+    kvi_os_mutex_lock(&s->calls.lock);
+    err = kvi_heap_reserve(&ws->expiries, ws->count + 1 - kvi_heap_count(&ws->expiries));
+    ws->count += !err;
+    kvi_os_mutex_unlock(&s->calls.lock);
+    return err;
+}
+
+static void uncount_watch(kvi_api_store *s)
+{
+    kvi_os_mutex_lock(&s->calls.lock);
+    if (--s->watches.count == 0)
+        kvi_heap_deinit(&s->watches.expiries);
+    kvi_os_mutex_unlock(&s->calls.lock);
+}
+
+static void ordered_free(kv_watch *w)
+{
+    kvi_api_store *s = w->space.store;
+    kvi_api_ordered_watch *ow = w->side;
+
+    kvi_api_watch_stop_reading(ow);
+    if (ow->follower.feed)
+        kvi_api_feed_leave(s, &ow->follower);
+    uncount_watch(s);
+    kvi_api_watch_free(s, ow, sizeof *ow);
+}
+
+int kvi_api_ordered_watch_open(kv_watch *w)
+{
+    static const kvi_api_watch_ops ops = {
+        .next = ordered_next,
+        .begin = kvi_api_watch_runner_begin,
+        .deliver = kvi_api_watch_runner_deliver,
+        .free = ordered_free,
+    };
+    kvi_api_store *s = w->space.store;
+    kvi_api_ordered_watch *ow;
+    int err = count_watch(s);
+
+    if (err)
+        return err;
+    err = kvi_api_watch_alloc(s, sizeof *ow, &w->side);
+    if (err) {
+        uncount_watch(s);
+        return err;
+    }
+    w->ops = &ops;
+    ow = w->side;
+    ow->watch = w;
+    ow->round_ms = INT64_MIN;
+    kvi_watch_rounds_init(&ow->rounds, &s->watches.memory, w->key, w->flags, w->memory);
+    kvi_buf_init(&ow->next_listed, s->env.mem);
+    err = kvi_api_feed_follow(s, &ow->follower, w->key, (w->flags & KV_WATCH_PREFIX) != 0);
+    if (err)
+        ordered_free(w);
+    return err;
+}
+
+void kvi_api_ordered_watches_init(kvi_api_store *s)
+{
+    kvi_api_watches *ws = &s->watches;
+
+    kvi_list_init(&ws->ready);
+    kvi_list_init(&ws->retrying);
+    kvi_heap_init(&ws->expiries, s->env.mem);
+    kvi_api_feeds_init(s);
+    kvi_api_watch_snapshots_init(s);
+}
+
+void kvi_api_ordered_watches_close(kvi_api_store *s)
+{
+    KVI_ASSERT(s->watches.count == 0);
+    kvi_api_watch_snapshots_close(s);
+}

@@ -1,0 +1,102 @@
+/*
+ * The side of a watch in an ordered store (watch.h).
+ *
+ *     ordered_watch.c   opens and frees it, and waits in kv_watch_next()
+ *     watch_runner.c    serves submitted requests, as a part of the runner (submitted.h)
+ *     watch_read.c      drives the rounds (watch/rounds.h) until there is an event
+ *     watch_snapshot.c  the snapshot of a round
+ *     watch_feed.c      the keys that writers have changed
+ *
+ * 1. A watch works only while it has a reader, on that reader's thread. It holds no value and no
+ *    iterator in between.
+ * 2. A round reads one snapshot, and judges expiry by the time at which it took that. So a slow
+ *    host is not told that a value has expired which was renewed in time. If the wall clock
+ *    is behind the time of the last round, the next one lists.
+ * 3. A request without an event is *parked* at its feed, and in watches.expiries if a known key
+ *    expires. A write or the timer moves it to watches.ready. If its watch cannot read, it waits on
+ *    watches.retrying instead.
+ * 4. A request is *served* from when the runner takes it until it is parked again or delivered. The
+ *    number of these is limited, because each may hold a value.
+ */
+#ifndef KVI_API_ORDERED_WATCH_H
+#define KVI_API_ORDERED_WATCH_H
+
+#include "api/ordered/watch_feed.h"
+#include "api/ordered/watch_snapshot.h"
+#include "api/watch.h"
+
+/* Between rounds that fail, after the second one. */
+#define KVI_API_WATCH_RETRY_NS     KVI_SECOND_NS
+/* Longest sleep until an expiry, because the wall clock may jump. */
+#define KVI_API_WATCH_SLEEP_MAX_MS 10000
+
+typedef struct kvi_api_ordered_watch {
+    kv_watch *watch;
+    /* The reader's. Keys are physical. */
+    kvi_api_follower follower;
+    kvi_watch_rounds rounds;
+    kvi_api_watch_snapshot *snapshot; /* NULL: the round has nothing left to read */
+    kvi_buf next_listed;              /* the user key at which the listing goes on */
+    int64_t round_ms;                 /* the wall clock when the last round began */
+    uint64_t retry_ns;                /* while rounds.failing: no round begins before this time */
+    int ended;                        /* the error that has ended the watch, or KV_OK */
+    bool may_lack;                    /* the round may have missed a value that was removed */
+    bool paused;                      /* `snapshot` is paused */
+    /* Of its request, under calls.lock. */
+    bool served;
+    bool canceled;        /* while it was served */
+    kvi_heap_node expiry; /* in watches.expiries */
+} kvi_api_ordered_watch;
+
+/* ordered_watch.c */
+
+/** For an ordered store whose engine is open. Nothing needs to be freed before the first watch. */
+void kvi_api_ordered_watches_init(kvi_api_store *s);
+/** For kv_close(), after the last callback. */
+void kvi_api_ordered_watches_close(kvi_api_store *s);
+
+/* watch_read.c */
+
+/** Does a limited amount of work. KV_OK: result, which was cleared, has an event. KVI_AGAIN: call
+ *  again. KV_ENOTFOUND: no round is running. Any other code is an error for the host. A result
+ *  without memory is that of a submitted request. */
+int kvi_api_watch_read(kvi_api_ordered_watch *ow, kv_result *result) KVI_NODISCARD;
+
+/** Frees the keys and the snapshot of a watch. */
+void kvi_api_watch_stop_reading(kvi_api_ordered_watch *ow);
+
+/** Returns the nanoseconds to sleep for an expiry at this time. */
+uint64_t kvi_api_watch_sleep_ns(const kvi_api_store *s, int64_t expires_ms);
+
+/* step.c */
+
+/** For a blocking call in a stepped, ordered store. Runs requests and jobs for a moment, or sleeps
+ *  until there are some, for at most wait_ns. Leaves callbacks to kv_step(). Returns the time that
+ *  it has slept if no work has ended the sleep, and otherwise 0. */
+uint64_t kvi_api_step_or_sleep(kvi_api_store *s, uint64_t wait_ns);
+
+/* watch_runner.c */
+
+/** Of kvi_api_watch_ops. */
+bool kvi_api_watch_runner_begin(kvi_api_submitted *call);
+void kvi_api_watch_runner_deliver(kvi_api_submitted *call);
+
+/** Cancels a waiting request. Returns false if the runner ends it; otherwise the caller does, as
+ *  with any other request. Requires calls.lock. */
+bool kvi_api_watch_runner_cancel(kvi_api_submitted *call);
+
+/** Returns whether the store has requests of watches. If not, the next two need not be called. */
+static inline bool kvi_api_watch_runner_is_used(const kvi_api_store *s)
+{
+    return atomic_load_explicit(&s->watches.requests, memory_order_relaxed) > 0;
+}
+
+/** Serves a limited number of the requests that are ready; only the first one after end_ns, a
+ *  monotonic time, or KVI_API_NO_DEADLINE. Returns whether there was any. */
+bool kvi_api_watch_runner_run(kvi_api_store *s, uint64_t end_ns);
+
+/** Returns the nanoseconds until kvi_api_watch_runner_run() has work; 0: it has some now; -1: not
+ *  before the runner is woken. */
+int64_t kvi_api_watch_runner_deadline(kvi_api_store *s);
+
+#endif

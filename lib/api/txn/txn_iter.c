@@ -1,0 +1,297 @@
+/*
+ * The iterator of a transaction; see the header for the contract.
+ *
+ * A move alternates between two kinds of stretches, until one has a value: keys that the snapshot
+ * answers for, and a key or a range that the transaction has written. The position is a key, so
+ * writes between two moves need not be told to the iterator.
+ */
+#include "api/txn/txn_iter.h"
+
+#include "api/txn_state.h"
+#include "system/base/error.h"
+
+enum place { PLACE_FRESH, PLACE_BEFORE, PLACE_ON };
+enum heading { HEADING_NONE, HEADING_UP, HEADING_DOWN };
+
+struct kvi_api_txn_iter {
+    kvi_api_txn_reader reader;
+    const kvi_mem *mem;
+    kvi_buf from, to; /* the bounds */
+    enum place place;
+    kvi_buf at;    /* the key that it stands before or on, and a 0 byte */
+    kvi_buf spare; /* the next `at` */
+    kvi_buf value; /* of the entry, if the transaction has written it */
+    /* The last move of the engine's iterator. No value of the snapshot lies between the position
+     * and `ahead`, unless the transaction has written its key. */
+    enum heading heading;
+    bool ended; /* that move found no entry */
+    kvi_lsm_entry ahead;
+};
+
+static bool is_below(kvi_slice a, kvi_slice b)
+{
+    return kvi_slice_cmp(a, b) < 0;
+}
+
+/** Returns the key in `at` or `spare`. The whole buffer is the lowest key above it. */
+static kvi_slice key_in(const kvi_buf *b)
+{
+    return kvi_slice_of(b->data, b->len - 1);
+}
+
+/* --- opening and seeking ------------------------------------------------------------------ */
+
+int kvi_api_txn_iter_new(kv_txn *t, const kvi_lsm_bounds *b, kvi_api_txn_iter **out, uint64_t *seq)
+{
+    const kvi_mem *mem = t->store->env.mem;
+    kvi_api_txn_iter *it = kvi_mem_zalloc(mem, 1, sizeof *it);
+    int err;
+
+    if (!it)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for an iterator", sizeof *it);
+    it->reader.txn = t;
+    kvi_list_push_back(&t->readers, &it->reader.link);
+    it->mem = mem;
+    kvi_buf_init(&it->from, mem);
+    kvi_buf_init(&it->to, mem);
+    kvi_buf_init(&it->at, mem);
+    kvi_buf_init(&it->spare, mem);
+    kvi_buf_init(&it->value, mem);
+    err = kvi_buf_set(&it->from, b->from.data, b->from.len);
+    if (!err)
+        err = kvi_buf_set(&it->to, b->to.data, b->to.len);
+    if (err) {
+        kvi_api_txn_iter_free(it);
+        return err;
+    }
+    *seq = kvi_lsm_read_set_seq(&t->reads);
+    *out = it;
+    return KV_OK;
+}
+
+void kvi_api_txn_iter_free(kvi_api_txn_iter *it)
+{
+    if (!it)
+        return;
+    kvi_list_remove(&it->reader.link);
+    kvi_buf_deinit(&it->from);
+    kvi_buf_deinit(&it->to);
+    kvi_buf_deinit(&it->at);
+    kvi_buf_deinit(&it->spare);
+    kvi_buf_deinit(&it->value);
+    kvi_mem_free(it->mem, it);
+}
+
+static int check_open(const kvi_api_txn_iter *it)
+{
+    if (it->reader.txn)
+        return KV_OK;
+    return kvi_error_set(KV_EINVAL, "the transaction of this iterator was committed or freed: "
+                                    "close the iterator, or renew it with a range");
+}
+
+/** Prepares a move to key, which take_place() completes. */
+static int set_spare(kvi_api_txn_iter *it, kvi_slice key)
+{
+    int err = kvi_buf_set(&it->spare, key.data, key.len);
+
+    return err ? err : kvi_buf_append(&it->spare, "", 1);
+}
+
+static void take_place(kvi_api_txn_iter *it, enum place place)
+{
+    kvi_buf_swap(&it->at, &it->spare);
+    it->place = place;
+}
+
+int kvi_api_txn_iter_rewind(kvi_api_txn_iter *it)
+{
+    it->place = PLACE_FRESH;
+    it->heading = HEADING_NONE;
+    return check_open(it);
+}
+
+int kvi_api_txn_iter_seek(kvi_api_txn_iter *it, kvi_slice key)
+{
+    int err = check_open(it);
+
+    if (is_below(key, kvi_buf_slice(&it->from)))
+        key = kvi_buf_slice(&it->from);
+    else if (is_below(kvi_buf_slice(&it->to), key))
+        key = kvi_buf_slice(&it->to);
+    if (!err)
+        err = set_spare(it, key);
+    if (err)
+        return err;
+    take_place(it, PLACE_BEFORE);
+    it->heading = HEADING_NONE;
+    return KV_OK;
+}
+
+/* --- the snapshot ------------------------------------------------------------------------- */
+
+static int step_walk(kvi_api_txn_iter *it, kvi_lsm_iter *walk)
+{
+    int err = it->heading == HEADING_UP ? kvi_lsm_iter_next(walk, &it->ahead)
+                                        : kvi_lsm_iter_prev(walk, &it->ahead);
+
+    it->ended = err == KV_ENOTFOUND;
+    return it->ended ? KV_OK : err;
+}
+
+static bool has_passed(const kvi_api_txn_iter *it, kvi_slice start)
+{
+    return !it->ended && is_below(it->ahead.key, start) == (it->heading == HEADING_UP);
+}
+
+/** Makes `ahead` the first value of the snapshot at or above start, or the last one below it. */
+static int look_ahead(kvi_api_txn_iter *it, kvi_lsm_iter *walk, enum heading heading,
+                      kvi_slice start)
+{
+    int err = KV_OK;
+
+    if (it->heading == heading) {
+        if (has_passed(it, start) ||
+            (!it->ended && kvi_api_txn_is_past(it->reader.txn, it->ahead.expires_ms)))
+            err = step_walk(it, walk);
+        if (err || !has_passed(it, start))
+            return err;
+    }
+    it->heading = heading;
+    err = kvi_lsm_iter_seek(walk, start);
+    return err ? err : step_walk(it, walk);
+}
+
+/** Reads the snapshot from one end of a stretch, from < to, up to its first value. KV_ENOTFOUND: it
+ *  has none. */
+static int read_stretch(kvi_api_txn_iter *it, kvi_lsm_iter *walk, enum heading heading,
+                        kvi_slice from, kvi_slice to, kvi_lsm_entry *out)
+{
+    kvi_lsm_read_set *reads = &it->reader.txn->reads;
+    bool up = heading == HEADING_UP;
+    int err = look_ahead(it, walk, heading, up ? from : to);
+
+    if (err)
+        return err;
+    if (it->ended || (up ? !is_below(it->ahead.key, to) : is_below(it->ahead.key, from))) {
+        err = kvi_lsm_read_set_add(reads, from, to);
+        return err ? err : KV_ENOTFOUND;
+    }
+    err = set_spare(it, it->ahead.key);
+    if (!err)
+        err = up ? kvi_lsm_read_set_add(reads, from, kvi_buf_slice(&it->spare))
+                 : kvi_lsm_read_set_add(reads, it->ahead.key, to);
+    if (err)
+        return err;
+    kvi_lsm_read_set_add_expiry(reads, it->ahead.expires_ms);
+    *out = it->ahead;
+    return KV_OK;
+}
+
+/* --- moving ------------------------------------------------------------------------------- */
+
+/** Copies the entry, because the transaction may replace it while it is lent. */
+static int read_own(kvi_api_txn_iter *it, const kvi_key_node *own, kvi_lsm_entry *out)
+{
+    int err = set_spare(it, own->key);
+
+    if (!err)
+        err = kvi_buf_set(&it->value, own->value.data, own->value.len);
+    if (!err)
+        *out = (kvi_lsm_entry){key_in(&it->spare), kvi_buf_slice(&it->value), own->note, 0};
+    return err;
+}
+
+/** Finds the first entry at or above `at`, and puts its key into `spare`. */
+static int find_up(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_slice at, kvi_lsm_entry *out)
+{
+    const kv_txn *t = it->reader.txn;
+    const kvi_slice bound = kvi_buf_slice(&it->to);
+
+    while (is_below(at, bound)) {
+        const kvi_key_node *own = kvi_key_map_from(&t->writes, at);
+        const kvi_key_node *gone = kvi_key_spans_from(&t->deleted, at);
+        kvi_slice end = own && is_below(own->key, bound) ? own->key : bound;
+
+        if (own && kvi_slice_eq(own->key, at)) {
+            if (kvi_api_txn_is_value(t, own))
+                return read_own(it, own, out);
+            at = kvi_key_node_after(own);
+        } else if (gone && !is_below(at, gone->key)) {
+            at = is_below(gone->value, end) ? gone->value : end;
+        } else {
+            int err;
+
+            end = gone && is_below(gone->key, end) ? gone->key : end;
+            err = read_stretch(it, walk, HEADING_UP, at, end, out);
+            if (err != KV_ENOTFOUND)
+                return err;
+            at = end;
+        }
+    }
+    return KV_ENOTFOUND;
+}
+
+/** Finds the last entry below `at`, and puts its key into `spare`. */
+static int find_down(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_slice at, kvi_lsm_entry *out)
+{
+    const kv_txn *t = it->reader.txn;
+    const kvi_slice bound = kvi_buf_slice(&it->from);
+
+    while (is_below(bound, at)) {
+        const kvi_key_node *own = kvi_key_map_below(&t->writes, at);
+        const kvi_key_node *gone = kvi_key_map_below(&t->deleted, at);
+        kvi_slice end = own && !is_below(own->key, bound) ? kvi_key_node_after(own) : bound;
+
+        if (own && kvi_slice_eq(kvi_key_node_after(own), at)) {
+            if (kvi_api_txn_is_value(t, own))
+                return read_own(it, own, out);
+            at = own->key;
+        } else if (gone && !is_below(gone->value, at)) {
+            at = is_below(end, gone->key) ? gone->key : end;
+        } else {
+            int err;
+
+            end = gone && is_below(end, gone->value) ? gone->value : end;
+            err = read_stretch(it, walk, HEADING_DOWN, end, at, out);
+            if (err != KV_ENOTFOUND)
+                return err;
+            at = end;
+        }
+    }
+    return KV_ENOTFOUND;
+}
+
+/** Takes the position that a search has found with the result err. bound: where it has ended if it
+ *  found nothing. */
+static int end_move(kvi_api_txn_iter *it, enum heading heading, const kvi_buf *bound, int err)
+{
+    if (err || it->heading != heading)
+        it->heading = HEADING_NONE;
+    if (!err)
+        take_place(it, PLACE_ON);
+    if (err != KV_ENOTFOUND)
+        return err;
+    err = kvi_api_txn_iter_seek(it, kvi_buf_slice(bound));
+    return err ? err : KV_ENOTFOUND;
+}
+
+int kvi_api_txn_iter_next(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_lsm_entry *out)
+{
+    kvi_slice at = kvi_buf_slice(it->place == PLACE_FRESH ? &it->from : &it->at);
+    int err = check_open(it);
+
+    if (!err)
+        err = find_up(it, walk, it->place == PLACE_BEFORE ? key_in(&it->at) : at, out);
+    return end_move(it, HEADING_UP, &it->to, err);
+}
+
+int kvi_api_txn_iter_prev(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_lsm_entry *out)
+{
+    kvi_slice at = it->place == PLACE_FRESH ? kvi_buf_slice(&it->to) : key_in(&it->at);
+    int err = check_open(it);
+
+    if (!err)
+        err = find_down(it, walk, at, out);
+    return end_move(it, HEADING_DOWN, &it->from, err);
+}

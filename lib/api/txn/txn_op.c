@@ -1,0 +1,245 @@
+/*
+ * The calls on keys within a transaction; see the header for the contract.
+ */
+#include "api/txn/txn_op.h"
+
+#include "api/check.h"
+#include "api/expiry.h"
+#include "api/range.h"
+#include "api/result.h"
+#include "api/space_use.h"
+#include "api/txn_state.h"
+#include "system/base/error.h"
+#include "system/base/number.h"
+
+/* --- reading ------------------------------------------------------------------------------ */
+
+/** Returns whether the transaction has written the key. *own: the put that gives it a value now, or
+ *  NULL. */
+static bool has_written(const kv_txn *t, kvi_slice key, const kvi_key_node **own)
+{
+    const kvi_key_node *n = kvi_key_map_find(&t->writes, key);
+
+    *own = n && kvi_api_txn_is_value(t, n) ? n : NULL;
+    return n || kvi_key_spans_have(&t->deleted, key);
+}
+
+/** Answers a read with own, which may be NULL. copy NULL: the value stays in the transaction. */
+static int read_own(const kvi_key_node *own, kvi_buf *copy, kvi_lsm_value *out)
+{
+    int err;
+
+    if (!own)
+        return KV_ENOTFOUND;
+    err = copy ? kvi_buf_set(copy, own->value.data, own->value.len) : KV_OK;
+    if (!err)
+        *out = (kvi_lsm_value){.data = copy ? kvi_buf_slice(copy) : own->value,
+                               .expires_ms = own->note};
+    return err;
+}
+
+/** Reads a physical key. copy NULL: the value is valid until the transaction's next call. */
+static int find(kv_txn *t, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
+{
+    const kvi_key_node *own;
+
+    (void)kvi_lsm_read_set_seq(&t->reads); /* any first read takes the snapshot */
+    if (has_written(t, key, &own))
+        return read_own(own, copy, out);
+    return kvi_lsm_read_set_get(&t->reads, key, copy, out);
+}
+
+static int get(kv_txn *t, kvi_slice key, kv_result *result)
+{
+    kvi_lsm_value v;
+    int err;
+
+    kvi_api_result_clear(result);
+    err = find(t, key, result ? &result->held->copy : NULL, &v);
+    if (!err && result)
+        kvi_api_result_set_value(result, t->store, &v);
+    else if (!err)
+        kvi_lsm_value_release(&v);
+    return err;
+}
+
+int kvi_api_txn_begin_reads(kv_txn *t, const kvi_slice *keys, size_t count, uint64_t *seq)
+{
+    const kvi_key_node *own;
+    int err = KV_OK;
+
+    *seq = kvi_lsm_read_set_seq(&t->reads);
+    for (size_t i = 0; !err && i < count; i++)
+        if (!has_written(t, keys[i], &own))
+            err = kvi_lsm_read_set_add_key(&t->reads, keys[i]);
+    return err;
+}
+
+void kvi_api_txn_end_read(kv_txn *t, kvi_lsm_read *read)
+{
+    const kvi_key_node *own;
+
+    if (has_written(t, read->key, &own)) {
+        if (!read->err)
+            kvi_lsm_value_release(&read->value);
+        read->err = read_own(own, read->copy, &read->value);
+    } else if (!read->err) {
+        kvi_lsm_read_set_add_expiry(&t->reads, read->value.expires_ms);
+    }
+}
+
+/* --- writing ------------------------------------------------------------------------------ */
+
+/** Keeps the keyspace from being dropped until the transaction is empty (space_use.h). */
+static int keep_use(kv_txn *t, const kv *db)
+{
+    kvi_api_space_use *const *uses = (kvi_api_space_use *const *)(const void *)t->uses.data;
+    int err;
+
+    if (!db->use)
+        return KV_OK;
+    for (size_t i = t->uses.len / sizeof(void *); i-- > 0;)
+        if (uses[i] == db->use)
+            return KV_OK;
+    err = kvi_buf_append(&t->uses, (const void *)&db->use, sizeof(void *));
+    if (!err)
+        kvi_api_space_use_ref(db->use);
+    return err;
+}
+
+/** note: as in txn_state.h. */
+static int record(kv_txn *t, const kv *db, kvi_slice key, kvi_slice value, int64_t note)
+{
+    int err = keep_use(t, db);
+
+    if (!err)
+        err = kvi_key_map_put(&t->writes, key, value, note);
+    if (err)
+        return err;
+    if (note == KVI_API_TXN_DELETE)
+        t->deletes++;
+    else
+        t->puts++;
+    t->user_bytes += (uint64_t)key.len - db->prefix_len + value.len;
+    return KV_OK;
+}
+
+/** Returns the expiry of a value that is put now; 0: it has none. */
+static int64_t new_expiry(const kv *db, const kv_op *op)
+{
+    uint64_t ttl_ms = kvi_api_ttl(db, op);
+    kvi_lsm_op put = {.expires_ms = 0};
+
+    if (ttl_ms > 0)
+        kvi_api_set_expiry(&put, ttl_ms, kvi_os_wall_ms(db->store->env.clock));
+    return put.expires_ms;
+}
+
+static int check_condition(kv_txn *t, kvi_slice key, uint8_t condition)
+{
+    int err = condition == KV_ALWAYS ? KV_OK : get(t, key, NULL);
+
+    if (err == KV_OK && condition == KV_IF_ABSENT)
+        return kvi_error_set(KV_ECONFLICT, "KV_IF_ABSENT: the key has a value");
+    if (err == KV_ENOTFOUND && condition == KV_IF_PRESENT)
+        return kvi_error_set(KV_ECONFLICT, "KV_IF_PRESENT: the key has no value");
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
+/* The value keeps its expiry, unless the addition creates it. */
+static int add(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_op *ask, kvi_number *sum)
+{
+    kvi_lsm_value old = {.unpin = NULL};
+    int err = find(t, key, NULL, &old);
+    bool found = err == KV_OK;
+
+    if (!found && err != KV_ENOTFOUND)
+        return err;
+    err = kvi_number_add(found ? &old.data : NULL, kvi_number_delta(ask->value), sum);
+    kvi_lsm_value_release(&old);
+    if (err)
+        return err;
+    return record(t, db, key, kvi_number_text(sum),
+                  found ? old.expires_ms : new_expiry(db, ask->op));
+}
+
+static int write_key(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_op *ask,
+                     kv_result *result)
+{
+    kvi_number sum = {.value = 0};
+    int err = check_condition(t, key, ask->op->condition);
+
+    if (err == KV_ECONFLICT && (ask->op->flags & KV_RETURN_CURRENT)) {
+        err = get(t, key, result);
+        return err && err != KV_ENOTFOUND ? err : KV_ECONFLICT;
+    }
+    if (!err && ask->call == KV_REQUEST_ADD)
+        err = add(t, db, key, ask, &sum);
+    else if (!err)
+        err = record(t, db, key, ask->value,
+                     ask->call == KV_REQUEST_PUT ? new_expiry(db, ask->op) : KVI_API_TXN_DELETE);
+    kvi_api_result_clear(result); /* only now, because the value may point into it */
+    if (!err && result)
+        result->sum = sum.value;
+    return err;
+}
+
+int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result)
+{
+    kv_txn *t = ask->op->txn;
+    kvi_api_key key;
+    int err = kvi_api_result_prepare(result, db->store);
+
+    if (!err)
+        err = kvi_api_key_init(&key, db, ask->key);
+    if (err) {
+        kvi_api_result_clear(result);
+        return err;
+    }
+    if (ask->call == KV_REQUEST_GET) {
+        err = get(t, kvi_api_key_slice(&key), result);
+        kvi_api_count_get(kvi_api_own_shard(&db->store->counters), err);
+    } else {
+        err = write_key(t, db, kvi_api_key_slice(&key), ask, result);
+    }
+    kvi_api_key_deinit(&key, db);
+    return err;
+}
+
+/* --- ranges ------------------------------------------------------------------------------- */
+
+static int delete_span(kv_txn *t, const kv *db, const kvi_lsm_bounds *b)
+{
+    int err;
+
+    if (kvi_slice_eq(b->from, b->to))
+        return KV_OK;
+    if (t->ranges == KV_BATCH_RANGES_MAX)
+        return kvi_error_set(KV_ETOOBIG,
+                             "the transaction deletes %u ranges already, which is the limit",
+                             KV_BATCH_RANGES_MAX);
+    err = keep_use(t, db);
+    if (!err)
+        err = kvi_key_spans_add(&t->deleted, b->from, b->to);
+    if (err)
+        return err;
+    kvi_key_map_remove(&t->writes, b->from, b->to);
+    t->ranges++;
+    t->deletes++;
+    t->user_bytes += (uint64_t)b->from.len + b->to.len;
+    return KV_OK;
+}
+
+int kvi_api_txn_delete_range(kv_txn *t, const kv *db, const kv_range *range)
+{
+    kvi_api_bounds b;
+    int err = kvi_api_check_writable(db->store);
+
+    if (!err)
+        err = kvi_api_bounds_init(&b, db, range);
+    if (err)
+        return err;
+    err = delete_span(t, db, &b.physical);
+    kvi_api_bounds_deinit(&b, db);
+    return err;
+}

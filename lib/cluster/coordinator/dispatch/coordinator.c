@@ -1,0 +1,340 @@
+/*
+ * The interface of the coordinator: starts requests, passes messages to their jobs, and calls done;
+ * see the header for the contract.
+ */
+#include "cluster/coordinator/coordinator.h"
+
+#include "cluster/coordinator/impl.h"
+#include "cluster/coordinator/read/proxy.h"
+#include "cluster/jobs/admission.h"
+#include "cluster/port/role.h"
+#include "cluster/replica/ballot_floor.h"
+#include "cluster/replica/cut_off.h"
+#include "system/base/error.h"
+
+/* Takes the vote of this node's own replica. */
+static void voted(void *user, const kvi_wire_message *answer)
+{
+    kvi_coordinator *c = user;
+
+    kvi_coordinator_receive(c, c->jobs.cluster->self, c->jobs.cluster->session_id, answer);
+}
+
+static int begin_refresh(void *user, kvi_refresh *refresh)
+{
+    kvi_coordinator *c = user;
+
+    return kvi_strong_refresh(&c->proposer, refresh);
+}
+
+static void restart(kvi_jobs *jobs, kvi_request *request);
+
+int kvi_coordinator_new(const kvi_coordinator_config *config, kvi_coordinator **out)
+{
+    kvi_coordinator *c = kvi_mem_zalloc(config->mem, 1, sizeof *c);
+    int err;
+
+    if (!c)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for the coordinator");
+    err = kvi_dedup_new(config->mem, &c->dedup);
+    if (err) {
+        kvi_mem_free(config->mem, c);
+        return err;
+    }
+    c->config = *config;
+    c->jobs = (kvi_jobs){.mem = config->mem,
+                         .effects = config->effects,
+                         .cluster = config->cluster,
+                         .replica = config->replica,
+                         .gc = config->gc,
+                         .budget = config->budget,
+                         .restart = restart};
+    kvi_jobs_init(&c->jobs);
+    kvi_strong_proposer_init(&c->proposer, &c->jobs);
+    kvi_full_disks_init(&c->full_disks, &c->jobs);
+    kvi_list_init(&c->numbered);
+    kvi_list_init(&c->forwarded.waiting);
+    kvi_map_init(&c->turns, c->jobs.mem);
+    kvi_map_init(&c->contended, c->jobs.mem);
+    kvi_map_init(&c->proxied, c->jobs.mem);
+    kvi_hlc_init(&c->hlc, config->hlc_bound);
+    config->replica->proposer = (kvi_replica_proposer){voted, begin_refresh, c};
+    *out = c;
+    return KV_OK;
+}
+
+void kvi_coordinator_free(kvi_coordinator *c)
+{
+    kvi_jobs_deinit(&c->jobs);
+    KVI_ASSERT(kvi_map_count(&c->turns) == 0 && kvi_map_count(&c->contended) == 0);
+    kvi_map_deinit(&c->turns);
+    kvi_map_deinit(&c->contended);
+    KVI_ASSERT(kvi_map_count(&c->proxied) == 0);
+    kvi_map_deinit(&c->proxied);
+    kvi_strong_proposer_deinit(&c->proposer);
+    kvi_full_disks_deinit(&c->full_disks);
+    kvi_dedup_free(c->dedup);
+    kvi_mem_free(c->jobs.mem, c);
+}
+
+/* Clears the result of a request. */
+static void no_answer(kvi_request *r)
+{
+    r->err = KV_OK;
+    r->acks = r->primaries = r->fallbacks = r->reached = 0;
+    kvi_buf_clear(&r->object);
+    kvi_buf_clear(&r->sealed);
+    kvi_buf_clear(&r->entries);
+    kvi_buf_clear(&r->resume);
+    r->entry_count = 0;
+    r->more = false;
+    r->detail[0] = 0;
+    r->timed = r->judged = r->only.known = false;
+    r->state = NULL;
+}
+
+/* Checks that this node's own replica may answer a get or a scan. */
+KVI_COLD static int check_cut_off(const kvi_cluster *cluster, const kvi_request *r)
+{
+    uint64_t token;
+
+    if (r->call == KVI_REQUEST_SCAN)
+        return kvi_cut_off_check(cluster, r->space, 0, UINT64_MAX);
+    if (r->call != KVI_REQUEST_GET)
+        return KV_OK;
+    token = kvi_ring_token(cluster->ring, r->key);
+    return kvi_cut_off_check(cluster, r->space, token, token);
+}
+
+KVI_COLD static int refuse_available(const char *what)
+{
+    return kvi_error_set(KV_ENOTSUP,
+                         "%s is not supported in the KV_AP keyspaces of a placed store: use a "
+                         "KV_STRONG keyspace",
+                         what);
+}
+
+static int begin(kvi_coordinator *c, kvi_request *request)
+{
+    bool one_key = request->call == KVI_REQUEST_GET || request->call == KVI_REQUEST_PUT ||
+                   request->call == KVI_REQUEST_DELETE || request->call == KVI_REQUEST_ADD;
+
+    KVI_ASSERT(request->timeout_ns > 0);
+    if (c->jobs.closing)
+        return kvi_error_set(KV_ECANCELED, "the store is being closed");
+    if (KVI_UNLIKELY(c->jobs.cluster->role == KV_ROLE_READER)) {
+        if (request->call != KVI_REQUEST_GET && request->call != KVI_REQUEST_SCAN)
+            return kvi_role_check(c->jobs.cluster, KV_ROLE_WRITER, "write");
+        if (request->needs_proxy)
+            return kvi_proxy_begin(c, request);
+    }
+    /* The ring document says whether the keyspace is strong. */
+    if (one_key && !request->alone &&
+        (!c->jobs.cluster->ring || kvi_cluster_is_strong(c->jobs.cluster, request->space)))
+        return kvi_strong_begin(&c->proposer, request);
+    if (request->condition != KV_ALWAYS || (request->flags & KV_RETURN_CURRENT))
+        return refuse_available(request->condition ? "kv_op.condition" : "KV_RETURN_CURRENT");
+    if (kvi_cut_off_is_possible(c->jobs.cluster) && check_cut_off(c->jobs.cluster, request))
+        return KV_EUNAVAILABLE;
+    switch (request->call) {
+    case KVI_REQUEST_GET:
+        return kvi_get_begin(c, request);
+    case KVI_REQUEST_SCAN:
+        return request->scan.others ? kvi_scanner_begin(c, request)
+                                    : kvi_iteration_begin(c, request);
+    case KVI_REQUEST_ADD:
+        return refuse_available("kv_add()");
+    case KVI_REQUEST_PUT:
+    case KVI_REQUEST_DELETE:
+    case KVI_REQUEST_BATCH:
+        break;
+    }
+    return kvi_origin_begin(c, request);
+}
+
+static void start(kvi_coordinator *c, kvi_request *request, bool hold)
+{
+    int err;
+
+    no_answer(request);
+    request->begun_ns = c->jobs.cluster->now_ns;
+    err = hold ? kvi_held_begin(c, request) : kvi_admission_ask(&c->jobs, request);
+    if (!hold && !err)
+        err = begin(c, request);
+    if (err && err != KVI_PENDING)
+        kvi_request_finish(&c->jobs, request, err);
+}
+
+static void restart(kvi_jobs *jobs, kvi_request *request)
+{
+    start(KVI_CONTAINER_OF(jobs, kvi_coordinator, jobs), request, false);
+}
+
+KVI_FLATTEN void kvi_coordinator_begin(kvi_coordinator *c, kvi_request *request)
+{
+    request->place.lane = NULL;
+    request->needs_proxy = false;
+    start(c, request, c->jobs.cluster->directory == KVI_DIRECTORY_CHECKING && !c->jobs.closing);
+}
+
+static void cancel(kvi_job *job)
+{
+    job->canceled = true;
+    kvi_job_wake(job, job->cluster->now_ns);
+}
+
+void kvi_coordinator_cancel(kvi_coordinator *c, kvi_request *request)
+{
+    (void)c;
+    if (request->state)
+        cancel(request->state);
+}
+
+void kvi_coordinator_cancel_all(kvi_coordinator *c)
+{
+    c->jobs.closing = true;
+    KVI_LIST_EACH(n, &c->jobs.all)
+        cancel(KVI_CONTAINER_OF(n, kvi_job, link));
+}
+
+const uint64_t *kvi_coordinator_last_write(const kvi_coordinator *c)
+{
+    return &c->last_number;
+}
+
+const kvi_request_stats *kvi_coordinator_statistics(const kvi_coordinator *c)
+{
+    return &c->jobs.stats;
+}
+
+bool kvi_coordinator_idle(const kvi_coordinator *c)
+{
+    return kvi_jobs_idle(&c->jobs);
+}
+
+static void receive_forward_answer(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
+                                   const kvi_wire_forward_answer *answer)
+{
+    kvi_jobs_peer *p = kvi_map_find(&c->jobs.peers, from);
+    kvi_job *job = p ? kvi_map_find(&p->forwards, answer->seq) : NULL;
+
+    if (job)
+        kvi_origin_receive(job, from, from_session_id, answer);
+}
+
+/* Answers a coordinator that has reached no witness and asks to keep the write permanently. */
+static void receive_keep(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
+                         const kvi_wire_keep *keep)
+{
+    kvi_jobs_peer *p = kvi_map_find(&c->jobs.peers, from);
+    kvi_job *job = p ? kvi_map_find(&p->forwards, keep->seq) : NULL;
+    kvi_wire_message m = {.kind = KVI_WIRE_KEEP_ANSWER};
+
+    m.u.keep_answer.id = keep->id;
+    m.u.keep_answer.kept = job && kvi_origin_keep(job, from, from_session_id, keep->seq);
+    c->jobs.effects->ops->send(c->jobs.effects, from, &m);
+}
+
+static inline void receive_for_job(kvi_coordinator *c, uint64_t from, const kvi_wire_message *m)
+{
+    kvi_job *job = kvi_map_find(&c->jobs.by_id, kvi_wire_id_of(m));
+
+    if (job && job->ops->receive)
+        job->ops->receive(job, from, m);
+}
+
+KVI_NOINLINE static void receive_other(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
+                                       const kvi_wire_message *m)
+{
+    if (m->kind == KVI_WIRE_FORWARD || m->kind == KVI_WIRE_FORWARD_WITNESSED ||
+        m->kind == KVI_WIRE_FINISH) {
+        kvi_forwarded_receive(c, from, from_session_id, m);
+        return;
+    }
+    if (m->kind == KVI_WIRE_DISK) {
+        kvi_full_disks_receive(&c->full_disks, from, &m->u.disk);
+        if (!m->u.disk.answer) /* an answer may be for a read */
+            return;
+    }
+    if (m->kind == KVI_WIRE_PROXY_GET) {
+        kvi_proxy_serve(c, from, &m->u.proxy_get);
+        return;
+    }
+    if (m->kind == KVI_WIRE_KEEP) {
+        receive_keep(c, from, from_session_id, &m->u.keep);
+        return;
+    }
+    if (m->kind == KVI_WIRE_FORWARD_ANSWER) {
+        receive_forward_answer(c, from, from_session_id, &m->u.forward_answer);
+        return;
+    }
+    if (m->kind == KVI_WIRE_CLAIM_ANSWER && m->u.claim_answer.id == 0) {
+        kvi_origin_introduced(c, from, from_session_id, &m->u.claim_answer);
+        return;
+    }
+    if (m->kind == KVI_WIRE_REGISTER_ANSWER) /* also if its request has ended */
+        kvi_ballot_floor_learn(c->jobs.cluster, m->u.reg_answer.floor);
+    receive_for_job(c, from, m);
+}
+
+void kvi_coordinator_receive(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
+                             const kvi_wire_message *m)
+{
+    if (m->kind == KVI_WIRE_READ_ANSWER || m->kind == KVI_WIRE_OFFER_ANSWER ||
+        m->kind == KVI_WIRE_APPLY_ACK)
+        receive_for_job(c, from, m);
+    else
+        receive_other(c, from, from_session_id, m);
+}
+
+void kvi_coordinator_tick(kvi_coordinator *c)
+{
+    kvi_jobs_tick(&c->jobs);
+}
+
+uint64_t kvi_coordinator_deadline(const kvi_coordinator *c)
+{
+    return kvi_jobs_deadline(&c->jobs);
+}
+
+void kvi_coordinator_ring_changed(kvi_coordinator *c)
+{
+    kvi_jobs_wake_all(&c->jobs);
+}
+
+void kvi_coordinator_peer_changed(kvi_coordinator *c, uint64_t node)
+{
+    (void)node;
+    kvi_jobs_wake_all(&c->jobs);
+}
+
+static bool has_stamps(const kvi_ring *ring)
+{
+    uint32_t count = 0;
+    const kvi_ring_space *spaces = ring ? kvi_ring_spaces(ring, &count) : NULL;
+
+    for (uint32_t i = 0; i < count; i++)
+        if (spaces[i].policy.conflict == KV_LAST_WRITE_WINS)
+            return true;
+    return false;
+}
+
+void kvi_coordinator_raise_stamp_bound(kvi_coordinator *c)
+{
+    int64_t wall_ms = c->jobs.cluster->wall_ms;
+
+    if (c->hlc_asked != 0 || kvi_hlc_ms(c->hlc.bound) >= wall_ms - KVI_HLC_DRIFT_MAX_MS ||
+        !has_stamps(c->jobs.cluster->ring))
+        return;
+    /* The bound ends at the present, so the stamps of the next session are not ahead. */
+    c->hlc_asked = kvi_hlc_next_bound(&c->hlc, wall_ms - KVI_HLC_AHEAD_MS);
+    c->config.persist_hlc(c->config.user, c->hlc_asked);
+}
+
+void kvi_coordinator_hlc_bounded(kvi_coordinator *c, uint64_t bound)
+{
+    if (bound > c->hlc.bound)
+        kvi_hlc_set_bound(&c->hlc, bound);
+    c->hlc_asked = 0;
+    kvi_jobs_wake_all(&c->jobs);
+}

@@ -1,0 +1,314 @@
+/*
+ * Asks all nodes of a key what they store of it; see the header for the contract.
+ */
+#include "cluster/coordinator/dispatch/explain.h"
+
+#include "cluster/coordinator/impl.h"
+#include "cluster/replica/key.h"
+#include "cluster/replica/register.h"
+#include "cluster/vclock/object.h"
+#include "system/base/error.h"
+
+/* The request to one node. */
+typedef struct question {
+    bool answered;
+    kvi_retry resend; /* counts since the node became reachable */
+} question;
+
+typedef struct explainer {
+    kvi_job job;
+    kvi_explain *ask; /* NULL after it was answered */
+    uint64_t deadline_ns;
+    uint64_t token;
+    unsigned asked; /* the first nodes of ask->replicas, which are asked */
+    question questions[KVI_EXPLAIN_MAX];
+
+    /* this node's replica: */
+    kvi_buf physical, object;
+    kvi_store_read read;
+    bool reading;
+} explainer;
+
+/* --- answers ---------------------------------------------------------------------------------- */
+
+static int64_t youngest_ms(const kvi_object *o)
+{
+    int64_t youngest = 0;
+
+    for (uint32_t i = 0; i < o->count; i++)
+        if (o->siblings[i].written_ms > youngest)
+            youngest = o->siblings[i].written_ms;
+    return youngest;
+}
+
+/* Returns the digest of a register's version, which does not depend on the ballots of the replica.
+ * KV_ENOTFOUND: the replica has only promised a ballot. KV_ECORRUPT, KV_ENOMEM. */
+static int digest_register(const kvi_jobs *jobs, kvi_object *o, uint64_t *out)
+{
+    kvi_register ballots;
+    kvi_buf version;
+    int err = kvi_register_take(o, &ballots);
+
+    if (!err && !kvi_register_version(o))
+        err = KV_ENOTFOUND;
+    if (err)
+        return err;
+    kvi_buf_init(&version, jobs->mem);
+    err = kvi_object_encode(o, &version);
+    *out = kvi_object_digest(kvi_buf_slice(&version));
+    kvi_buf_deinit(&version);
+    return err;
+}
+
+/* Fills in the description of an encoded object. KV_ENOTFOUND, KV_ECORRUPT, KV_ENOMEM. */
+static int describe(const kvi_jobs *jobs, uint32_t space, kvi_slice encoded, kvi_explained *out)
+{
+    uint64_t digest = kvi_object_digest(encoded);
+    kvi_object o;
+    int err;
+
+    kvi_object_init(&o, jobs->mem);
+    err = kvi_object_decode(&o, encoded);
+    if (!err && kvi_cluster_is_strong(jobs->cluster, space))
+        err = digest_register(jobs, &o, &digest);
+    if (!err) {
+        out->values = kvi_object_values(&o, jobs->cluster->wall_ms);
+        out->digest = digest;
+        out->bytes = encoded.len;
+        out->written_ms = youngest_ms(&o);
+    }
+    kvi_object_deinit(&o);
+    return err;
+}
+
+/* Takes the answer of a node: its object, KV_ENOTFOUND, or an error. */
+static void take(explainer *x, unsigned i, int err, kvi_slice encoded)
+{
+    kvi_explained *replica = &x->ask->replicas[i];
+
+    replica->err = err ? err : describe(x->job.jobs, x->ask->space, encoded, replica);
+    x->questions[i].answered = true;
+}
+
+static void take_answer(explainer *x, unsigned i, const kvi_wire_read_answer *a)
+{
+    if (kvi_error_is_temporary(a->err) && x->questions[i].resend.tries < KVI_EXPLAIN_SENDS)
+        x->ask->replicas[i].err = a->err; /* asked again later */
+    else if (a->err)
+        take(x, i, a->err, a->object);
+    else if (a->holds == KVI_WIRE_HOLDS_NONE || a->holds == KVI_WIRE_HOLDS_NOT_OWNED)
+        take(x, i, KV_ENOTFOUND, a->object);
+    else if (a->holds == KVI_WIRE_HOLDS_OBJECT)
+        take(x, i, KV_OK, a->object);
+    /* otherwise it is a digest, which was not requested */
+}
+
+/* Returns the index of a node whose answer is expected; x->asked: there is none. */
+static unsigned place_of(const explainer *x, uint64_t node)
+{
+    unsigned i = 0;
+
+    while (i < x->asked && (x->ask->replicas[i].node != node || x->questions[i].answered))
+        i++;
+    return i;
+}
+
+static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
+{
+    explainer *x = KVI_CONTAINER_OF(job, explainer, job);
+    unsigned i;
+
+    if (!x->ask || m->kind != KVI_WIRE_READ_ANSWER)
+        return;
+    i = place_of(x, from);
+    if (i < x->asked)
+        take_answer(x, i, &m->u.read_answer);
+    kvi_job_wake(job, job->cluster->now_ns);
+}
+
+static void own_read(kvi_store_read *read)
+{
+    explainer *x = KVI_CONTAINER_OF(read, explainer, read);
+
+    x->reading = false;
+    if (x->ask) {
+        unsigned own = place_of(x, x->job.cluster->self);
+
+        KVI_ASSERT(own < x->asked);
+        take(x, own, read->err, kvi_buf_slice(&x->object));
+    }
+    kvi_job_wake(&x->job, x->job.cluster->now_ns);
+}
+
+/* --- requests --------------------------------------------------------------------------------- */
+
+static void read_own(explainer *x)
+{
+    kvi_jobs *jobs = x->job.jobs;
+
+    KVI_ASSERT(!x->reading);
+    x->reading = true;
+    x->read.key = kvi_buf_slice(&x->physical);
+    x->read.value = &x->object;
+    x->read.done = own_read;
+    jobs->effects->ops->read(jobs->effects, &x->read);
+}
+
+static void send(explainer *x, uint64_t node)
+{
+    kvi_jobs *jobs = x->job.jobs;
+    kvi_wire_message m = {0};
+
+    m.kind = KVI_WIRE_READ;
+    m.u.read.id = x->job.id;
+    m.u.read.space = x->ask->space;
+    m.u.read.token = x->token;
+    m.u.read.key = x->ask->key;
+    jobs->effects->ops->send(jobs->effects, node, &m);
+}
+
+/* Sends a request, or repeats it. */
+static void put_question(explainer *x, unsigned i)
+{
+    const kvi_cluster *cluster = x->job.cluster;
+    question *q = &x->questions[i];
+    bool own = x->ask->replicas[i].node == cluster->self;
+
+    if (own || q->resend.tries >= KVI_EXPLAIN_SENDS) {
+        q->resend.due_ns = KVI_NEVER;
+    } else {
+        kvi_retry_sent(&q->resend, KVI_REQUEST_BACKOFF, cluster, x->ask->replicas[i].node);
+        send(x, x->ask->replicas[i].node);
+    }
+    if (own)
+        read_own(x);
+}
+
+/* Sends the requests that are due. Returns false if no answer is expected any more. */
+static bool ask_all(explainer *x)
+{
+    const kvi_cluster *cluster = x->job.cluster;
+    uint64_t next = x->deadline_ns;
+    bool open = false;
+
+    for (unsigned i = 0; i < x->asked; i++) {
+        question *q = &x->questions[i];
+
+        if (q->answered)
+            continue;
+        if (!kvi_node_reachable(cluster, x->ask->replicas[i].node)) {
+            x->ask->replicas[i].err = KV_EUNAVAILABLE;
+            kvi_retry_reset(&q->resend); /* ask again when it returns */
+            continue;
+        }
+        open = true;
+        if (kvi_retry_is_overdue(&q->resend, cluster, x->ask->replicas[i].node, x->job.id))
+            put_question(x, i);
+        next = kvi_min_u64(next, q->resend.due_ns);
+    }
+    if (open)
+        kvi_job_wake(&x->job, next);
+    return open;
+}
+
+/* --- the job ---------------------------------------------------------------------------------- */
+
+static void report(explainer *x, int err)
+{
+    kvi_explain *ask = x->ask;
+
+    x->ask = NULL;
+    ask->err = err;
+    ask->done(ask);
+}
+
+static void end(explainer *x)
+{
+    const kvi_mem *mem = x->job.jobs->mem;
+
+    KVI_ASSERT(!x->ask && !x->reading);
+    kvi_job_end(&x->job);
+    kvi_buf_deinit(&x->physical);
+    kvi_buf_deinit(&x->object);
+    kvi_mem_free(mem, x);
+}
+
+static void due(kvi_job *job)
+{
+    explainer *x = KVI_CONTAINER_OF(job, explainer, job);
+
+    if (x->ask && job->canceled)
+        report(x, kvi_error_set(KV_ECANCELED, "the request was canceled"));
+    else if (x->ask && (job->cluster->now_ns >= x->deadline_ns || !ask_all(x)))
+        report(x, KV_OK);
+    if (!x->ask && !x->reading)
+        end(x);
+}
+
+static const kvi_job_ops explainer_ops = {due, receive};
+
+static int check_ring(const kvi_coordinator *c)
+{
+    const kvi_cluster *cluster = c->jobs.cluster;
+
+    if (c->jobs.closing)
+        return kvi_error_set(KV_ECANCELED, "the store is being closed");
+    if (!cluster->ring)
+        return kvi_error_set(KV_EUNAVAILABLE, "this node is not a member of a cluster: %s",
+                             cluster->why);
+    if (kvi_ring_stage(cluster->ring) != KVI_RING_SERVING)
+        return kvi_error_set(KV_EUNAVAILABLE, "the cluster does not serve yet, as far as this node "
+                                              "knows: it starts serving with the first get or put");
+    return KV_OK;
+}
+
+/* Finds the nodes of the key, and marks them as unanswered. */
+static int place(explainer *x, kvi_explain *e)
+{
+    const kvi_cluster *cluster = x->job.cluster;
+    kvi_preflist preflist;
+    int err = kvi_preflist_init(cluster, e->space, 0, 0, &preflist);
+
+    if (err)
+        return err;
+    kvi_preflist_fill(cluster, kvi_ring_token(cluster->ring, e->key), &preflist);
+    x->token = preflist.token;
+    e->count = preflist.n;
+    if (!(e->flags & KV_PRIMARIES_ONLY) && !kvi_cluster_is_strong(cluster, e->space))
+        e->count = (unsigned)kvi_min_size(preflist.count, 2 * (size_t)preflist.n);
+    x->asked = (unsigned)kvi_min_size(e->capacity, e->count);
+    memset(e->replicas, 0, sizeof e->replicas);
+    for (unsigned i = 0; i < x->asked; i++) {
+        e->replicas[i].node = preflist.nodes[i];
+        e->replicas[i].primary = i < preflist.n;
+        e->replicas[i].err = KV_EUNAVAILABLE;
+    }
+    return kvi_key_data(&x->physical, e->space, preflist.token, e->key);
+}
+
+int kvi_explain_begin(kvi_coordinator *c, kvi_explain *e)
+{
+    explainer *x;
+    int err = check_ring(c);
+
+    KVI_ASSERT(e->timeout_ns > 0);
+    if (err)
+        return err;
+    x = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *x);
+    if (!x)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory to explain a key");
+    kvi_buf_init(&x->physical, c->jobs.mem);
+    kvi_buf_init(&x->object, c->jobs.mem);
+    x->job.jobs = &c->jobs;
+    x->job.cluster = c->jobs.cluster;
+    x->ask = e;
+    x->deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(e->timeout_ns, KVI_NEVER / 2);
+    err = place(x, e);
+    if (!err)
+        err = kvi_job_begin(&c->jobs, &x->job, &explainer_ops, true);
+    if (err) {
+        kvi_buf_deinit(&x->physical);
+        kvi_mem_free(c->jobs.mem, x);
+    }
+    return err;
+}

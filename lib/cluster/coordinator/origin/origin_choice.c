@@ -1,0 +1,144 @@
+/*
+ * Chooses the node that coordinates a client's write: the first one of the preference list that is
+ * reachable, and has not refused the write; see origin.h.
+ */
+#include "cluster/coordinator/origin/origin.h"
+#include "system/base/error.h"
+
+typedef kvi_origin_job origin;
+
+static bool was_tried(const origin *o, uint64_t node)
+{
+    for (unsigned i = 0; i < o->tried_count; i++)
+        if (o->tried[i] == node)
+            return true;
+    return false;
+}
+
+/* Finds the preference list of the write. A batch uses that of its first key. */
+static int place(const origin *o, kvi_preflist *preflist)
+{
+    const kvi_cluster *cluster = o->job.cluster;
+    const kvi_request *r = o->request;
+    uint32_t space = r->space;
+    kvi_slice key = r->key;
+    int err;
+
+    if (r->call == KVI_REQUEST_BATCH) {
+        kvi_wire_items_iter it;
+        kvi_wire_op op = {0};
+
+        kvi_wire_items_begin(&it, r->items);
+        if (!kvi_wire_ops_next(&it, &op))
+            return kvi_error_set(KV_EINVAL, "a batch has no writes");
+        space = op.space;
+        key = op.key;
+    }
+    err = kvi_preflist_init(cluster, space, r->r, r->w, preflist);
+    if (!err)
+        kvi_preflist_fill(cluster, kvi_ring_token(cluster->ring, key), preflist);
+    return err;
+}
+
+/* Returns true if a key is deleted without a context, so that r replicas are read first. */
+static bool reads_first(const origin *o)
+{
+    const kvi_request *r = o->request;
+    const kvi_ring *ring = o->job.cluster->ring;
+    kvi_wire_op op = {.op = r->call == KVI_REQUEST_DELETE ? KVI_WIRE_DELETE : KVI_WIRE_PUT,
+                      .space = r->space};
+    kvi_wire_items_iter it;
+
+    if (r->call == KVI_REQUEST_BATCH) {
+        kvi_wire_items_begin(&it, r->items);
+        while (kvi_wire_ops_next(&it, &op) && op.op != KVI_WIRE_DELETE)
+            ;
+    }
+    return op.op == KVI_WIRE_DELETE && r->context.len == 0 && kvi_ring_space_of(ring, op.space) &&
+           kvi_ring_space_of(ring, op.space)->policy.conflict != KV_LAST_WRITE_WINS;
+}
+
+/* Returns KV_EUNAVAILABLE if too few nodes are alive for any coordinator to succeed. */
+static int check_living(const origin *o, const kvi_preflist *preflist)
+{
+    const kvi_cluster *cluster = o->job.cluster;
+    kvi_preflist holders = *preflist;
+    unsigned dead = 0;
+
+    for (unsigned i = 0; i < preflist->n; i++)
+        dead += kvi_node_dead(cluster, preflist->nodes[i]);
+    if (dead == 0)
+        return KV_OK;
+    if (o->refusal && preflist->r <= preflist->n && preflist->n - dead < preflist->r &&
+        reads_first(o))
+        return kvi_preflist_unavailable_error(cluster, preflist, "r", preflist->r);
+    kvi_preflist_add_fallbacks(cluster, &holders);
+    return kvi_preflist_check_reachable(cluster, &holders, o->request->flags);
+}
+
+static bool comes_last(const origin *o, uint64_t node)
+{
+    return kvi_jobs_peer_is_avoided(o->job.jobs, node) ||
+           (node == o->job.cluster->self &&
+            kvi_coordinator_is_overfull(kvi_coordinator_of(&o->job)));
+}
+
+/* Returns the first node that may coordinate the write; 0: none is left. A node whose session id is
+ * unknown counts as unreachable, because the message must name the session. */
+static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool all)
+{
+    const kvi_cluster *cluster = o->job.cluster;
+    bool primaries_only = o->request->flags & KV_PRIMARIES_ONLY;
+    unsigned count = primaries_only ? preflist->n : preflist->count;
+
+    for (unsigned i = kvi_preflist_next_reachable(cluster, preflist, 0); i < count;
+         i = kvi_preflist_next_reachable(cluster, preflist, i + 1)) {
+        uint64_t node = preflist->nodes[i];
+
+        if (was_tried(o, node) || (!all && comes_last(o, node)))
+            continue;
+        if (node == cluster->self || cluster->session_id_of(cluster->user, node) != 0)
+            return node;
+    }
+    return 0;
+}
+
+/* Returns the node to coordinate the write. Nodes that have lost a write of this one come last,
+ * and so does this node while it is overfull. */
+static uint64_t choose(const origin *o, const kvi_preflist *preflist)
+{
+    uint64_t node = choose_from(o, preflist, false);
+
+    return node ? node : choose_from(o, preflist, true);
+}
+
+/* Returns true if the write was refused before, and a further refusal might arrive after the
+ * timeout. */
+static bool is_late(const origin *o)
+{
+    uint64_t margin_ns = kvi_request_margin(o->request->timeout_ns);
+
+    return o->refusal && o->job.cluster->now_ns + margin_ns >= o->deadline_ns;
+}
+
+int kvi_origin_choose(const origin *o, kvi_preflist *preflist, uint64_t *node)
+{
+    int err = place(o, preflist);
+
+    if (err)
+        return err;
+    *node = is_late(o) ? 0 : choose(o, preflist);
+    if (*node == 0 || o->refusal == KV_EUNAVAILABLE)
+        err = check_living(o, preflist);
+    if (!err && *node == 0 && o->refusal && o->refusal != KV_EUNAVAILABLE)
+        err = kvi_error_set(o->refusal, "%s", o->request->detail);
+    return err;
+}
+
+kvi_story_subject kvi_origin_subject(const void *origin_job)
+{
+    const origin *o = origin_job;
+    kvi_wire_op op = kvi_request_first_op(o->request);
+
+    return kvi_job_subject(&o->job, "origin", op.space, op.key);
+}

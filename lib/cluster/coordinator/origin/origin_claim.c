@@ -1,0 +1,340 @@
+/*
+ * Claims: asks the witnesses of a client's write what has become of it, when its coordinator is
+ * slow or has failed; see origin.h.
+ *
+ * Each witness is asked whether it has taken the write. One that has is told to finish it. If all
+ * promise never to take it, nothing was written and nothing ever will be, so another node gets the
+ * write, under a new number. A write that was left to its coordinator (kept) is never given to
+ * another node.
+ */
+#include "cluster/coordinator/origin/origin.h"
+#include "cluster/port/background.h"
+
+#define CLAIM_RESEND_NS (100 * KVI_MS_NS)
+/* A link carries kvi_cluster.link_bytes in about this time, apart from its distance. */
+#define WINDOW_NS       (200 * KVI_MS_NS)
+
+static const kvi_backoff FINISH = {.first_ns = KVI_ORIGIN_HEDGE_MAX_NS,
+                                   .max_ns = KVI_BACKOFF_UNLIMITED_NS};
+
+typedef kvi_origin_job origin;
+
+/* --- claims --------------------------------------------------------------------------------- */
+
+static size_t bytes_of(const origin *o)
+{
+    return o->request->value.len + o->request->items.bytes.len;
+}
+
+/* Returns true if the coordinator has answered other writes meanwhile, or is busy. Then it is slow
+ * but alive, and gets more time. */
+static bool answers_others(const origin *o)
+{
+    return o->to.known_peer->answered_ns > o->sent_ns ||
+           kvi_cluster_is_busy(o->job.cluster, o->to.node);
+}
+
+/* Returns the time that such a coordinator gets. Behind queues another one is no faster, and a
+ * takeover sends the value again. */
+static uint64_t slow_ns(const origin *o)
+{
+    uint64_t time_ns = o->deadline_ns - o->sent_ns;
+    uint64_t busy_ns = time_ns / 2 + kvi_min_u64(time_ns / 4, bytes_of(o) * KVI_TAKEOVER_BYTE_NS);
+
+    if (kvi_cluster_is_overloaded(o->job.cluster))
+        return time_ns - time_ns / 4;
+    return kvi_cluster_is_busy(o->job.cluster, o->to.node) ? busy_ns : KVI_ORIGIN_HEDGE_MAX_NS;
+}
+
+/* Returns true if the coordinator responds, and requests wait at other nodes only. The write may
+ * then be in a queue between two of them, which this node cannot see. */
+static bool is_crowded_elsewhere(const origin *o)
+{
+    const kvi_cluster *c = o->job.cluster;
+
+    return kvi_background_yields(c) && c->now_ns >= c->load.waiting_until_ns && c->responds &&
+           c->responds(c->user, o->to.node);
+}
+
+/* Returns the bytes that may travel with the write. The writes of a burst share their envelopes, so
+ * the coordinator answers none of them before all have reached a witness. */
+static uint64_t burst_bytes(const origin *o)
+{
+    const kvi_lane *lane = o->request->place.lane;
+
+    return lane && lane->count > 1 && lane->weight > KVI_LANE_SMALL_BYTES
+               ? kvi_max_u64(lane->weight, bytes_of(o))
+               : bytes_of(o);
+}
+
+/* Returns the time of these bytes to the coordinator and on to a witness. On a narrow link that is
+ * far more than the round trips. The queue of a longer write is found by receipts. */
+static uint64_t sending_ns(const origin *o)
+{
+    const kvi_cluster *c = o->job.cluster;
+    size_t window = c->link_bytes ? c->link_bytes(c->user, o->to.node) : SIZE_MAX;
+
+    if (window == SIZE_MAX) /* no limit; with 32 bits the quotient would not be 0 */
+        return 0;
+    return kvi_min_u64(2 * WINDOW_NS * burst_bytes(o) / window, KVI_ORIGIN_HEDGE_MAX_NS);
+}
+
+/* Returns until when the answer may be on its way, through the coordinator and a witness. The way
+ * between these two is no longer than that through this node. A claim that overtakes the offer bars
+ * the write, so each node that has failed in that way doubles the time. */
+static uint64_t way_ns(const origin *o)
+{
+    const kvi_cluster *c = o->job.cluster;
+    uint64_t longest_ns = 0;
+
+    for (unsigned i = 0; i < o->witness_count; i++)
+        if (o->witnesses[i].node != c->self)
+            longest_ns = kvi_max_u64(longest_ns, c->round_trip_ns(c->user, o->witnesses[i].node));
+    longest_ns += longest_ns / 2 + 2 * c->round_trip_ns(c->user, o->to.node) + sending_ns(o);
+    return kvi_max_u64(o->sent_ns + (longest_ns << kvi_min_u64(o->tried_count, 2)),
+                       kvi_jobs_peer_answer_ns(o->job.jobs, o->to.node, o->sent_ns));
+}
+
+/* Returns when to check again if one of the write's nodes has a queue; the present: none has. The
+ * answer may have been sent until the write became overdue, so only a later receipt counts. */
+static uint64_t queued_ns(origin *o)
+{
+    const kvi_cluster *c = o->job.cluster;
+    kvi_retry answer = {0};
+    uint64_t until_ns;
+
+    if (o->overdue_ns < o->sent_ns)
+        o->overdue_ns = c->now_ns - 1;
+    answer.sent_ns = o->overdue_ns;
+    until_ns = kvi_max_u64(c->now_ns, kvi_retry_queued_ns(&answer, c, o->to.node));
+    for (unsigned i = 0; i < o->witness_count; i++)
+        until_ns = kvi_max_u64(until_ns, kvi_retry_queued_ns(&o->resend, c, o->witnesses[i].node));
+    return until_ns;
+}
+
+bool kvi_origin_must_claim(origin *o)
+{
+    const kvi_jobs *jobs = o->job.jobs;
+    uint64_t now_ns = jobs->cluster->now_ns;
+    uint64_t limit_ns =
+        kvi_takeover_limit_ns(jobs->cluster, o->sent_ns, o->deadline_ns, bytes_of(o));
+
+    if (!kvi_node_reachable(jobs->cluster, o->to.node) ||
+        jobs->cluster->session_id_of(jobs->cluster->user, o->to.node) != o->to.session_id) {
+        o->claim_ns = now_ns;
+        return true;
+    }
+    if (now_ns >= o->claim_ns)
+        o->claim_ns = way_ns(o);
+    if (now_ns >= o->claim_ns &&
+        jobs->cluster->in_transit(jobs->cluster->user, o->to.node, o->to.seq))
+        o->claim_ns = kvi_origin_after_transit(o, KVI_ORIGIN_HEDGE_MIN_NS);
+    if (now_ns >= o->claim_ns && answers_others(o))
+        o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + slow_ns(o));
+    if (now_ns >= o->claim_ns && is_crowded_elsewhere(o))
+        o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + KVI_ORIGIN_HEDGE_MAX_NS);
+    if (now_ns >= o->claim_ns)
+        o->claim_ns = queued_ns(o);
+    if (kvi_cluster_is_busy(jobs->cluster, o->to.node)) /* so its connection is not blocked */
+        limit_ns = kvi_max_u64(limit_ns, o->sent_ns + slow_ns(o));
+    o->claim_ns = kvi_min_u64(o->claim_ns, limit_ns);
+    if (now_ns < o->claim_ns)
+        kvi_job_wake(&o->job, o->claim_ns);
+    if (now_ns < o->claim_ns)
+        return false;
+    if (!answers_others(o))
+        kvi_jobs_peer_lost_write(o->job.jobs, o->to.node);
+    return true;
+}
+
+static void ask(origin *o, kvi_origin_witness *w)
+{
+    kvi_jobs *jobs = o->job.jobs;
+    kvi_wire_message m = {.kind = KVI_WIRE_CLAIM};
+
+    m.u.claim = (kvi_wire_claim){o->job.id, kvi_origin_write_id(o), w->session_id};
+    if (w->node == jobs->cluster->self)
+        w->verdict = (uint8_t)kvi_offer_claim(jobs->replica, &m.u.claim);
+    else if (jobs->cluster->session_id_of(jobs->cluster->user, w->node) != w->session_id)
+        w->verdict = KVI_WIRE_VERDICT_UNKNOWN;
+    else
+        jobs->effects->ops->send(jobs->effects, w->node, &m);
+}
+
+static unsigned count_verdicts(const origin *o, enum kvi_wire_verdict verdict)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < o->witness_count; i++)
+        n += o->witnesses[i].verdict == verdict;
+    return n;
+}
+
+void kvi_origin_claimed(origin *o, uint64_t from, const kvi_wire_claim_answer *answer)
+{
+    if (o->state != KVI_ORIGIN_CLAIMING || answer->number != o->write.number)
+        return;
+    KVI_ORIGIN_STORY(o, "%s %s", kvi_job_name(&o->job, from), kvi_story_verdict(answer->said));
+    for (unsigned i = 0; i < o->witness_count; i++)
+        if (o->witnesses[i].node == from && o->witnesses[i].verdict == 0)
+            o->witnesses[i].verdict = answer->said;
+    kvi_job_wake(&o->job, o->job.cluster->now_ns);
+}
+
+bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint64_t seq)
+{
+    origin *o = KVI_CONTAINER_OF(job, origin, job);
+
+    if (o->to.node != from || o->to.seq != seq || o->to.session_id != from_session_id)
+        return false;
+    KVI_ORIGIN_STORY(o, "leave it to %s for good", kvi_job_name(&o->job, from));
+    o->kept = true;
+    for (unsigned i = 0; i < o->witness_count; i++) { /* the witnesses may have forgotten this
+                                                         client */
+        kvi_jobs_peer *p = kvi_map_find(&o->job.jobs->peers, o->witnesses[i].node);
+
+        if (p)
+            p->introduced = 0;
+    }
+    return true;
+}
+
+/* --- finishing through a witness ------------------------------------------------------------ */
+
+void kvi_origin_finish_later(origin *o)
+{
+    o->finish.due_ns = o->job.cluster->now_ns + CLAIM_RESEND_NS;
+    kvi_job_wake(&o->job, o->finish.due_ns);
+}
+
+/* Returns the next reachable witness that has taken the write; NULL: none. */
+static kvi_origin_witness *pick_finisher(origin *o)
+{
+    for (unsigned i = 0; i < o->witness_count; i++) {
+        kvi_origin_witness *w = &o->witnesses[o->finishers++ % o->witness_count];
+
+        if (w->verdict == KVI_WIRE_VERDICT_TAKEN &&
+            !kvi_origin_is_lost(o, w->node, w->session_id, &w->lost_ns))
+            return w;
+    }
+    return NULL;
+}
+
+static void describe_finish(origin *o, kvi_wire_forward *f)
+{
+    kvi_origin_fill_forward(o, f);
+    f->timeout_ns -= kvi_request_margin(f->timeout_ns);
+    f->value = kvi_slice_of(NULL, 0); /* the witness has the value */
+    f->write = kvi_origin_write_id(o);
+}
+
+static void finish_at(origin *o, const kvi_origin_witness *w, kvi_write_outcome_fn *finished_here)
+{
+    kvi_coordinator *c = kvi_coordinator_of(&o->job);
+    kvi_wire_message m = {.kind = KVI_WIRE_FINISH};
+
+    describe_finish(o, &m.u.forward);
+    if (w->node == c->jobs.cluster->self) {
+        kvi_write_ask ask = {.kind = KVI_WRITE_FINISH,
+                             .message = &m.u.forward,
+                             .origin = w->node,
+                             .link = o->job.id,
+                             .on_outcome = finished_here,
+                             .user = o};
+
+        if (kvi_writer_begin(c, &ask, &o->finishes))
+            o->finishes = NULL;
+        return;
+    }
+    o->finisher = (kvi_route){.node = w->node, .session_id = w->session_id};
+    o->finisher.known_peer = kvi_jobs_peer_of(&c->jobs, w->node);
+    if (!o->finisher.known_peer || kvi_route_open(o, &o->finisher))
+        return; /* try again later */
+    m.u.forward.seq = o->finisher.seq;
+    KVI_STORY(o->job.cluster, kvi_origin_subject, o, o->finisher.seq, "ask %s to finish it",
+              kvi_job_name(&o->job, w->node));
+    c->jobs.effects->ops->send(c->jobs.effects, w->node, &m);
+}
+
+/* Postpones the next FINISH while the answer to the last one is not overdue. */
+static void await_finisher(origin *o)
+{
+    const kvi_route *to = &o->finisher;
+
+    o->finish.due_ns =
+        kvi_jobs_peer_answer_ns(o->job.jobs, to->node, o->finish.sent_ns) + o->finish.pause_ns;
+    if (kvi_retry_is_due(&o->finish, o->job.cluster->now_ns))
+        (void)kvi_retry_awaits_transit(&o->finish, o->job.cluster, to->node, to->seq);
+}
+
+static void run_finisher(origin *o, kvi_write_outcome_fn *finished_here)
+{
+    uint64_t now_ns = o->job.cluster->now_ns;
+    const kvi_origin_witness *w;
+
+    if (o->finishes)
+        return;
+    if (o->finisher.seq != 0 &&
+        kvi_origin_is_lost(o, o->finisher.node, o->finisher.session_id, &o->finisher.lost_ns)) {
+        kvi_route_close(&o->finisher);
+        o->finish.due_ns = now_ns;
+    }
+    if (kvi_retry_is_due(&o->finish, now_ns) && o->finisher.seq != 0)
+        await_finisher(o);
+    if (kvi_retry_is_due(&o->finish, now_ns)) {
+        w = pick_finisher(o);
+        if (w) {
+            kvi_route_close(&o->finisher);
+            finish_at(o, w, finished_here);
+        }
+        if (w || o->finish.tries == 0)
+            kvi_retry_tried(&o->finish, FINISH, now_ns);
+        else
+            kvi_retry_postpone(&o->finish, now_ns);
+    }
+    kvi_job_wake(&o->job, o->finish.due_ns);
+}
+
+/* --- CLAIMING ------------------------------------------------------------------------------- */
+
+/* Returns true if no answer can be expected: neither from the coordinator nor from a witness that
+ * may have taken the write. */
+static bool is_hopeless(origin *o)
+{
+    if (o->to.seq != 0 && !kvi_origin_is_lost(o, o->to.node, o->to.session_id, &o->to.lost_ns))
+        return false;
+    for (unsigned i = 0; i < o->witness_count; i++) {
+        kvi_origin_witness *w = &o->witnesses[i];
+
+        if ((w->verdict == 0 || w->verdict == KVI_WIRE_VERDICT_TAKEN) &&
+            !kvi_origin_is_lost(o, w->node, w->session_id, &w->lost_ns))
+            return false;
+    }
+    return true;
+}
+
+enum kvi_claim_result kvi_origin_claim(origin *o, kvi_write_outcome_fn *finished_here)
+{
+    uint64_t now_ns = o->job.cluster->now_ns;
+
+    if (now_ns >= o->claim_ns) {
+        uint64_t answer_ns = now_ns;
+
+        for (unsigned i = 0; i < o->witness_count; i++) {
+            if (o->witnesses[i].verdict != 0)
+                continue;
+            ask(o, &o->witnesses[i]);
+            answer_ns =
+                kvi_max_u64(answer_ns, kvi_resend_answer_ns(o->job.cluster, o->witnesses[i].node));
+        }
+        o->claim_ns = answer_ns + CLAIM_RESEND_NS;
+    }
+    if (count_verdicts(o, KVI_WIRE_VERDICT_NEVER) == o->witness_count && !o->kept)
+        return KVI_CLAIM_BARRED;
+    if (is_hopeless(o))
+        return KVI_CLAIM_HOPELESS;
+    if (count_verdicts(o, KVI_WIRE_VERDICT_TAKEN) > 0)
+        run_finisher(o, finished_here);
+    kvi_job_wake(&o->job, kvi_min_u64(o->claim_ns, now_ns + KVI_ORIGIN_LOST_NS));
+    return KVI_CLAIM_OPEN;
+}

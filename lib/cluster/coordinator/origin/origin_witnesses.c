@@ -1,0 +1,189 @@
+/*
+ * Chooses the witnesses of a client's write (replica/witness.h), and gives the write the number by
+ * which they know it; see origin.h.
+ */
+#include "cluster/coordinator/origin/origin.h"
+
+typedef kvi_origin_job origin;
+
+/* Returns true if the write can have witnesses. A write that this node coordinates for its own
+ * client has them only if other nodes must confirm it anyway. */
+static bool may_have_witnesses(const origin *o, const kvi_preflist *preflist, uint64_t node)
+{
+    const kvi_cluster *cluster = o->job.cluster;
+
+    if (kvi_preflist_index(preflist, node) >= preflist->n)
+        return false;
+    if (node == cluster->self)
+        return preflist->w > 1;
+    return cluster->outside || kvi_ring_member_of(cluster->ring, cluster->self);
+}
+
+static uint64_t least_of(const kvi_coordinator *c)
+{
+    if (kvi_list_empty(&c->numbered))
+        return c->last_number;
+    return KVI_LIST_FIRST(&c->numbered, origin, numbered)->write.number;
+}
+
+/* Returns true if the node knows this client as an origin. A client that is not a member must first
+ * claim a write itself, before coordinators can name it to a witness. If it has not done so, this
+ * sends a claim for a write that does not exist, and returns false. */
+static bool is_introduced(const origin *o, uint64_t node, uint64_t session_id)
+{
+    kvi_coordinator *c = kvi_coordinator_of(&o->job);
+    kvi_jobs_peer *p = kvi_jobs_peer_of(&c->jobs, node);
+    kvi_wire_message m = {.kind = KVI_WIRE_CLAIM};
+
+    if (!c->jobs.cluster->outside || !p || p->introduced == session_id)
+        return p != NULL;
+    if (c->jobs.cluster->now_ns < p->introduce_ns)
+        return false;
+    p->introduce_ns = kvi_resend_answer_ns(c->jobs.cluster, node) + KVI_ORIGIN_HEDGE_MAX_NS;
+    m.u.claim.witness_session_id = session_id;
+    m.u.claim.write = (kvi_wire_write_id){c->jobs.cluster->self, c->jobs.cluster->session_id,
+                                          c->jobs.cluster->incarnation, ++c->last_number, 0};
+    m.u.claim.write.least = least_of(c);
+    c->jobs.effects->ops->send(c->jobs.effects, node, &m);
+    return false;
+}
+
+void kvi_origin_introduced(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
+                           const kvi_wire_claim_answer *answer)
+{
+    kvi_jobs_peer *p = kvi_map_find(&c->jobs.peers, from);
+
+    if (!p || p->introduced == from_session_id)
+        return;
+    if (answer->said == KVI_WIRE_VERDICT_NEVER)
+        p->introduced = from_session_id;
+    else /* a node knows nothing about a claim in the envelope that has opened the session */
+        p->introduce_ns = 0;
+    kvi_jobs_wake_all(&c->jobs);
+}
+
+/* Returns true if the node supports witnesses. A client that is not a member knows no features of a
+ * node before their first contact. The answer to its introduction proves this one. */
+static bool supports_witnesses(const origin *o, uint64_t node)
+{
+    const kvi_cluster *cluster = o->job.cluster;
+
+    return kvi_cluster_has(cluster, node, KVI_FEATURE_WITNESSES) ||
+           (cluster->outside &&
+            is_introduced(o, node, cluster->session_id_of(cluster->user, node)));
+}
+
+/* Chooses reachable primaries. lost: also those that have recently lost a write. They may have
+ * recovered, which nothing has tested since. Returns true if one does not know this client yet. */
+static bool choose_witnesses(origin *o, const kvi_preflist *preflist, uint64_t node, bool lost)
+{
+    const kvi_cluster *cluster = o->job.cluster;
+    bool unknown = false;
+
+    for (unsigned i = 0; i < preflist->n && o->witness_count < KVI_WIRE_WITNESSES; i++) {
+        uint64_t other = preflist->nodes[i],
+                 session_id = cluster->session_id_of(cluster->user, other);
+
+        if (other == node || session_id == 0 || !kvi_node_reachable(cluster, other) ||
+            (!lost && kvi_jobs_peer_loses_writes(o->job.jobs, other)))
+            continue;
+        if (supports_witnesses(o, other) && is_introduced(o, other, session_id))
+            o->witnesses[o->witness_count++] =
+                (kvi_origin_witness){.node = other, .session_id = session_id};
+        else
+            unknown = cluster->outside;
+    }
+    return unknown;
+}
+
+/* Returns true if the write is one of last-write-wins that other replicas must confirm. Without a
+ * witness, concurrent writes may reach them first. Then it is unknown which write was the later
+ * one, and this one ends as uncertain (write_replicate.h, 3). The keyspaces of a batch have one
+ * policy. */
+static bool needs_witness(const origin *o, const kvi_preflist *preflist)
+{
+    kvi_wire_op op = {.space = o->request->space};
+    const kvi_ring_space *space;
+    kvi_wire_items_iter it;
+
+    if (o->request->call == KVI_REQUEST_BATCH) {
+        kvi_wire_items_begin(&it, o->request->items);
+        if (!kvi_wire_ops_next(&it, &op))
+            return false;
+    }
+    space = kvi_ring_space_of(o->job.cluster->ring, op.space);
+    return preflist->w > 1 && space && space->policy.conflict == KV_LAST_WRITE_WINS;
+}
+
+bool kvi_origin_choose_witnesses(origin *o, const kvi_preflist *preflist, uint64_t node)
+{
+    uint64_t now_ns = o->job.cluster->now_ns;
+    bool unknown = o->job.cluster->outside;
+
+    KVI_ASSERT(o->witness_count == 0);
+    if (!may_have_witnesses(o, preflist, node))
+        return true;
+    if (supports_witnesses(o, node)) {
+        (void)choose_witnesses(o, preflist, node, false);
+        unknown = o->witness_count == 0 && choose_witnesses(o, preflist, node, true);
+    }
+    if (o->witness_count > 0 || !unknown || !needs_witness(o, preflist))
+        return true;
+    if (o->witness_wait_ns == 0)
+        o->witness_wait_ns =
+            now_ns + kvi_min_u64(KVI_ORIGIN_HEDGE_MAX_NS, (o->deadline_ns - now_ns) / 4);
+    if (now_ns >= o->witness_wait_ns)
+        return true;
+    kvi_job_wake(&o->job, o->witness_wait_ns);
+    return false;
+}
+
+/* Returns how long to wait for the coordinator before the witnesses are asked. */
+static uint64_t hedge_ns(const origin *o)
+{
+    size_t bytes = o->request->value.len + o->request->items.bytes.len;
+    uint64_t usual = 4 * o->to.known_peer->forwarding.p95_ns;
+
+    return kvi_min_u64(kvi_max_u64(usual, KVI_ORIGIN_HEDGE_MIN_NS), KVI_ORIGIN_HEDGE_MAX_NS) +
+           kvi_transmission_ns(o->job.cluster, o->to.node, bytes);
+}
+
+static void number(origin *o)
+{
+    kvi_coordinator *c = kvi_coordinator_of(&o->job);
+
+    o->write.origin = c->jobs.cluster->self;
+    o->write.session_id = c->jobs.cluster->session_id;
+    o->write.incarnation = c->jobs.cluster->incarnation;
+    o->write.number = ++c->last_number;
+    kvi_list_push_back(&c->numbered, &o->numbered);
+}
+
+kvi_wire_write_id kvi_origin_write_id(const origin *o)
+{
+    kvi_wire_write_id write = o->write;
+
+    write.least = least_of(kvi_coordinator_of(&o->job));
+    return write;
+}
+
+void kvi_origin_add_witnesses(origin *o, kvi_wire_forward *f)
+{
+    if (o->witness_count == 0)
+        return;
+    if (o->write.number == 0) {
+        number(o);
+        if (o->to.seq != 0)
+            o->claim_ns = o->job.cluster->now_ns + hedge_ns(o);
+    }
+    f->write = kvi_origin_write_id(o);
+    f->witness_count = (uint8_t)o->witness_count;
+    for (unsigned i = 0; i < o->witness_count; i++)
+        f->witnesses[i] = (kvi_wire_witness){o->witnesses[i].node, o->witnesses[i].session_id};
+}
+
+void kvi_coordinator_forgotten(kvi_coordinator *c)
+{
+    KVI_LIST_EACH(l, &c->numbered)
+        KVI_CONTAINER_OF(l, origin, numbered)->kept = true;
+}

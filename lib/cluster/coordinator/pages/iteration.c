@@ -1,0 +1,317 @@
+/*
+ * The job of a page: its position, its window, and its end; see iteration.h for the contract, to
+ * which the numbers in parentheses refer.
+ */
+#include "cluster/coordinator/pages/iteration.h"
+
+#include "system/base/bytes.h"
+#include "system/base/error.h"
+
+#define FILL_PERCENT 80u /* of a page that the next window aims at, so that it is seldom cut */
+
+/* --- the result ------------------------------------------------------------------------------- */
+
+static void finish(kvi_iteration *it, int err)
+{
+    kvi_request *r = it->request;
+
+    it->request = NULL;
+    it->state = KVI_ITERATION_ENDING;
+    if (err) {
+        kvi_buf_clear(&r->entries);
+        r->entry_count = 0;
+    }
+    r->judged = it->strong;
+    r->timed = r->entry_count > 0 && !it->strong;
+    kvi_request_finish(it->job.jobs, r, err);
+}
+
+/* Returns the window that is likely to fill the next page, if the keys lie as dense there. */
+static uint16_t next_window(const kvi_iteration *it)
+{
+    const kvi_request *r = it->request;
+    uint64_t fill = kvi_max_u64(UINT64_C(100) * it->keys / r->scan.limit,
+                                UINT64_C(100) * it->bytes / kvi_max_u64(r->scan.bytes, 1));
+    uint64_t cells = it->merged;
+
+    if (cells == 1 && it->start.key.len > 0)
+        return 1; /* the rest of a partition says nothing about a whole one */
+    if (cells < it->cell_count)
+        cells = cells * FILL_PERCENT / 100;
+    else
+        cells = cells * FILL_PERCENT / kvi_max_u64(fill, FILL_PERCENT / KVI_ITERATION_GROWTH);
+    return (uint16_t)kvi_min_u64(kvi_max_u64(cells, 1), KVI_ITERATION_WINDOW_MAX);
+}
+
+/* Ends the page where the merge has got to. */
+static void finish_page(kvi_iteration *it)
+{
+    kvi_request *r = it->request;
+    uint8_t cursor[KVI_ITERATION_CURSOR_LEN];
+    int err = KV_OK;
+
+    if (!it->through) {
+        kvi_put_be64(cursor, it->at.token);
+        kvi_put_u16(cursor + sizeof it->at.token, next_window(it));
+        err = kvi_buf_set(&r->resume, cursor, sizeof cursor);
+        if (!err)
+            err = kvi_buf_append(&r->resume, it->at.key.data, it->at.key.len);
+        r->more = err == KV_OK;
+    }
+    finish(it, err);
+}
+
+/* --- the position ----------------------------------------------------------------------------- */
+
+/* Finds the position at which the request continues, and takes the window that comes with it. */
+static int position_of(kvi_iteration *it, kvi_position *out)
+{
+    const kvi_request *r = it->request;
+    kvi_slice after = r->scan.after;
+
+    if (!r->scan.has_after)
+        return KV_OK;
+    if (!r->scan.after_is_position) {
+        *out = (kvi_position){kvi_ring_token(it->job.cluster->ring, after), after};
+        return KV_OK;
+    }
+    if (after.len < KVI_ITERATION_CURSOR_LEN ||
+        after.len > KVI_ITERATION_CURSOR_LEN + KVI_WIRE_KEY_MAX)
+        return kvi_error_set(
+            KV_EINVAL, "the position to continue an iteration from was not returned by a page");
+    out->token = kvi_get_be64(after.data);
+    it->window = kvi_get_u16(kvi_slice_bytes(after) + sizeof out->token);
+    if (it->window == 0 || it->window > KVI_ITERATION_WINDOW_MAX)
+        it->window = KVI_ITERATION_WINDOW_FIRST;
+    out->key = kvi_slice_of(kvi_slice_bytes(after) + KVI_ITERATION_CURSOR_LEN,
+                            after.len - KVI_ITERATION_CURSOR_LEN);
+    return KV_OK;
+}
+
+/* Sets the start of the page. KV_ENOTFOUND: no key with the prefix can follow. */
+static int set_start(kvi_iteration *it)
+{
+    kvi_slice prefix = it->request->scan.prefix;
+    kvi_position start = {0, kvi_slice_of("", 0)};
+    int err = position_of(it, &start);
+
+    it->one_token = kvi_ring_hash_tag(prefix).len != prefix.len;
+    if (!err && it->one_token) { /* the prefix without its last byte is before all its keys */
+        kvi_position first = {kvi_ring_token(it->job.cluster->ring, prefix),
+                              kvi_slice_of(prefix.data, prefix.len - 1)};
+
+        if (start.token > first.token)
+            return KV_ENOTFOUND;
+        if (kvi_position_cmp(start, first) < 0)
+            start = first;
+    }
+    if (!err)
+        err = kvi_buf_set(&it->after, start.key.data, start.key.len);
+    it->start = (kvi_position){start.token, kvi_buf_slice(&it->after)};
+    return err;
+}
+
+/* --- rounds ----------------------------------------------------------------------------------- */
+
+/* Returns the time by which the surveys tell expired values from others. Until this node knows the
+ * time, an available keyspace keeps all values for the caller to judge, and a strong one leaves
+ * those that may expire to gets. */
+static uint64_t expiry_time_ms(const kvi_iteration *it)
+{
+    const kvi_cluster *c = it->job.cluster;
+
+    if (it->strong && kvi_cluster_time_trust(c) == KVI_TIME_AWAITED)
+        return INT64_MAX;
+    if (c->wall_ms < 0 || (!it->strong && c->now_ns < c->time_ns))
+        return 0;
+    return (uint64_t)c->wall_ms;
+}
+
+static int begin_round(kvi_iteration *it)
+{
+    const kvi_cluster *c = it->job.cluster;
+    const kvi_request *r = it->request;
+    uint32_t left =
+        (UINT32_C(1) << kvi_ring_bits(c->ring)) - kvi_ring_partition(c->ring, it->start.token);
+    int err = kvi_preflist_init(c, r->space, r->r, 0, &it->preflist);
+
+    if (!err)
+        err = kvi_job_renew_id(&it->job);
+    if (err)
+        return err;
+    kvi_iteration_clear_asks(it);
+    it->cell_count = it->one_token ? 1 : (uint32_t)kvi_min_size(it->window, left);
+    it->cells = kvi_mem_zalloc(it->job.jobs->mem, it->cell_count, sizeof *it->cells);
+    if (!it->cells)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a page of an iteration");
+    it->strong = !r->alone && kvi_cluster_is_strong(c, r->space);
+    it->now_ms = expiry_time_ms(it);
+    it->bits = kvi_ring_bits(c->ring);
+    it->token_to = it->one_token ? it->start.token : UINT64_MAX;
+    it->token_to = kvi_iteration_cell_end(it, it->cell_count - 1);
+    it->ready = 0;
+    it->failure = KV_OK;
+    it->replans = true;
+    it->state = KVI_ITERATION_ASKING;
+    return KV_OK;
+}
+
+static void run_waiting(kvi_iteration *it)
+{
+    const kvi_cluster *c = it->job.cluster;
+    int err = KV_OK;
+
+    if (!c->ring || kvi_ring_stage(c->ring) != KVI_RING_SERVING) {
+        c->want_serving(c->user);
+        return;
+    }
+    if (!it->begun)
+        err = set_start(it);
+    it->begun = true;
+    if (!err)
+        err = begin_round(it);
+    if (err)
+        finish(it, err == KV_ENOTFOUND ? KV_OK : err);
+}
+
+static void repeat_round(kvi_iteration *it)
+{
+    it->state = KVI_ITERATION_WAITING;
+    kvi_job_wake(&it->job, it->job.cluster->now_ns);
+}
+
+static void end_round(kvi_iteration *it)
+{
+    int err = kvi_iteration_merge(it);
+    bool moved = it->through || kvi_position_cmp(it->at, it->start) > 0;
+
+    if (err == KVI_AGAIN && !moved && !it->names_deleted) {
+        it->names_deleted = true; /* (6) */
+        repeat_round(it);
+    } else if (err && err != KVI_AGAIN) {
+        finish(it, err);
+    } else if (!moved) {
+        finish(it, kvi_error_set(KV_ECORRUPT,
+                                 "a node has sent an empty page, although more entries follow"));
+    } else {
+        it->state = KVI_ITERATION_GETTING;
+        kvi_iteration_begin_gets(it);
+    }
+}
+
+static void run_asking(kvi_iteration *it)
+{
+    int err;
+
+    if (it->preflist.epoch != kvi_ring_epoch(it->job.cluster->ring)) {
+        repeat_round(it); /* (8) */
+        return;
+    }
+    err = kvi_iteration_gather(it);
+    if (!err) {
+        end_round(it);
+    } else if (err == it->failure && it->cell_count > 1) {
+        /* The replicas may have failed because of different later cells. */
+        it->window = (uint32_t)kvi_max_u64(it->cell_count / KVI_ITERATION_GROWTH, 1);
+        repeat_round(it);
+    } else if (err != KVI_PENDING) {
+        finish(it, err);
+    }
+}
+
+static void run_getting(kvi_iteration *it)
+{
+    int err;
+
+    if (it->getting > 0) {
+        if (it->job.canceled)
+            kvi_iteration_cancel_gets(it);
+        return;
+    }
+    err = kvi_iteration_end_gets(it);
+    if (err)
+        finish(it, err);
+    else
+        finish_page(it);
+}
+
+/* --- the job ---------------------------------------------------------------------------------- */
+
+static void give_up(kvi_iteration *it)
+{
+    if (it->job.canceled)
+        finish(it, kvi_error_set(KV_ECANCELED, "the request was canceled"));
+    else if (!it->begun)
+        finish(it, kvi_preflist_not_serving_error(it->job.cluster));
+    else
+        finish(it, kvi_error_set(KV_EUNAVAILABLE, "too few replicas have answered in time"));
+}
+
+static void end(kvi_iteration *it)
+{
+    kvi_job_end(&it->job);
+    kvi_iteration_clear_disputes(it);
+    kvi_iteration_clear_asks(it);
+    kvi_buf_deinit(&it->after);
+    kvi_mem_free(it->job.jobs->mem, it);
+}
+
+static void step(kvi_iteration *it)
+{
+    if (it->state < KVI_ITERATION_GETTING &&
+        (it->job.canceled || it->job.cluster->now_ns >= it->deadline_ns))
+        give_up(it);
+    if (it->state == KVI_ITERATION_WAITING)
+        run_waiting(it);
+    if (it->state == KVI_ITERATION_ASKING)
+        run_asking(it);
+    if (it->state == KVI_ITERATION_GETTING)
+        run_getting(it);
+    if (it->state < KVI_ITERATION_GETTING)
+        kvi_job_wake(&it->job, it->deadline_ns);
+    else if (it->state == KVI_ITERATION_ENDING && it->own_id == 0)
+        end(it);
+}
+
+static void due(kvi_job *job)
+{
+    kvi_iteration *it = KVI_CONTAINER_OF(job, kvi_iteration, job);
+
+    it->replans = true; /* other nodes may be reachable now */
+    step(it);
+}
+
+static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
+{
+    kvi_iteration *it = KVI_CONTAINER_OF(job, kvi_iteration, job);
+
+    if (it->state != KVI_ITERATION_ASKING)
+        return;
+    kvi_iteration_take(it, from, m);
+    step(it);
+}
+
+static const kvi_job_ops iteration_ops = {.due = due, .receive = receive};
+
+int kvi_iteration_begin(kvi_coordinator *c, kvi_request *request)
+{
+    kvi_iteration *it = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *it);
+    int err;
+
+    if (!it)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a page of an iteration");
+    KVI_ASSERT(request->scan.limit > 0);
+    it->request = request;
+    it->deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2);
+    it->window = KVI_ITERATION_WINDOW_FIRST;
+    kvi_buf_init(&it->after, c->jobs.mem);
+    kvi_buf_init(&it->asks, c->jobs.mem);
+    kvi_buf_init(&it->disputes, c->jobs.mem);
+    err = kvi_job_begin(&c->jobs, &it->job, &iteration_ops, true);
+    if (err) {
+        kvi_mem_free(c->jobs.mem, it);
+        return err;
+    }
+    request->state = &it->job;
+    return KV_OK;
+}

@@ -1,0 +1,598 @@
+/*
+ * Chooses the replicas to ask, and computes the result from their answers; see read.h for the
+ * contract.
+ */
+#include "cluster/coordinator/read/read.h"
+
+#include "cluster/jobs/nearest.h"
+#include "cluster/replica/key.h"
+#include "system/base/error.h"
+
+/* What the replicas have answered, and what is expected of them. */
+typedef struct tally {
+    unsigned done, primaries; /* settled replicas that count, and the primaries among these */
+    unsigned open, slow;      /* replicas in ASKED, and those among them that are not waited for */
+    unsigned unexplained;     /* digests of objects that were not received */
+    bool full;                /* an object was received, or is expected of a replica in time */
+    bool differ;              /* the answers do; comparing digests is cheaper than merging */
+    uint64_t next_ns;         /* when to check the open ones again */
+} tally;
+
+static void step(kvi_reader *r);
+static void end(kvi_reader *r);
+
+static const uint8_t legal[] = {
+    [KVI_READER_WAITING] = 1u << KVI_READER_ASKING | 1u << KVI_READER_ENDING,
+    [KVI_READER_ASKING] =
+        1u << KVI_READER_WAITING | 1u << KVI_READER_REPAIRING | 1u << KVI_READER_ENDING,
+    [KVI_READER_REPAIRING] = 1u << KVI_READER_ENDING,
+    [KVI_READER_ENDING] = 0,
+};
+
+static void set_state(kvi_reader *r, enum kvi_reader_state to)
+{
+    KVI_ASSERT(legal[r->state] & 1u << to);
+    r->state = to;
+}
+
+/* --- the result ------------------------------------------------------------------------------- */
+
+static void report(kvi_reader *r, const kvi_read_result *result)
+{
+    kvi_read_fn *on_result = r->on_result;
+
+    if (!on_result)
+        return;
+    r->on_result = NULL;
+    kvi_job_count(&r->job);
+    on_result(r->user, result);
+}
+
+static void fail(kvi_reader *r, int err)
+{
+    KVI_READ_STORY(r, "answer %s: %s", kvi_error_name(err), kvi_error_detail());
+    report(r, &(kvi_read_result){.err = err, .jobs = r->job.jobs});
+    set_state(r, KVI_READER_ENDING);
+}
+
+/* Returns true if the digest is that of a received object. Otherwise the replica's version is
+ * unknown. */
+static bool explained(const kvi_reader *r, uint64_t digest)
+{
+    for (unsigned i = 0; i < r->preflist.count; i++)
+        if (r->replicas[i].state == KVI_REPLICA_OBJECT && r->replicas[i].digest == digest)
+            return true;
+    return false;
+}
+
+static inline bool settled(const kvi_reader *r, const kvi_read_replica *p)
+{
+    return p->state == KVI_REPLICA_NOTHING || p->state == KVI_REPLICA_OBJECT ||
+           (p->state == KVI_REPLICA_DIGEST && explained(r, p->digest));
+}
+
+static bool counts(const kvi_read_replica *p)
+{
+    return p->primary || p->state != KVI_REPLICA_NOTHING;
+}
+
+/* If the answers agree, the object that was decoded last needs no merging. */
+static inline void succeed(kvi_reader *r, const tally *t)
+{
+    kvi_read_result result = {.jobs = r->job.jobs,
+                              .physical = r->physical,
+                              .merged = &r->decoded,
+                              .answered = (uint8_t)t->done,
+                              .primaries = (uint8_t)t->primaries};
+    bool repair = false;
+
+    KVI_READ_STORY(r, "%u of %u %s", result.answered, r->r,
+                   t->differ ? "differ: merge their versions" : "agree");
+    if (!t->differ && r->decoded_of && r->decoded_of->state == KVI_REPLICA_OBJECT) {
+        result.encoded = kvi_buf_slice(&r->decoded_of->object);
+    } else {
+        kvi_object_clear(&r->decoded);
+        result.err = kvi_reader_merge_all(r, &r->decoded);
+        repair = !result.err && t->differ && kvi_reader_repair_begin(r, &r->decoded);
+    }
+    report(r, &result);
+    set_state(r, repair ? KVI_READER_REPAIRING : KVI_READER_ENDING);
+}
+
+/* --- answers ---------------------------------------------------------------------------------- */
+
+/* A short cut for a pair, if this node's object arrives in the instant in which it was requested.
+ * The first step has counted on it, so another one would do nothing. Whatever else has happened
+ * since then has run the read, or has made it due. */
+static bool needs_no_step(const kvi_reader *r)
+{
+    const kvi_cluster *cluster = r->job.cluster;
+
+    return r->pair && r->own->state == KVI_REPLICA_OBJECT && r->own->asked_ns == cluster->now_ns &&
+           r->job.timer.key > cluster->now_ns &&
+           kvi_shortcut(cluster->shortcuts, KVI_SHORTCUT_PAIR_OWN_ANSWER);
+}
+
+static void own_read(kvi_store_read *read)
+{
+    kvi_reader *r = KVI_CONTAINER_OF(read, kvi_reader, read);
+
+    r->reading = false;
+    if (r->own->state == KVI_REPLICA_ASKED)
+        kvi_reader_take_own(r);
+    if (!needs_no_step(r))
+        step(r);
+}
+
+/* A short cut for a pair, if the other replica has the digest of this node's object, in time and
+ * by the same ring document. A step would count two primaries that agree. */
+static bool confirms_own(const kvi_reader *r, uint64_t from, const kvi_wire_read_answer *a)
+{
+    const kvi_cluster *cluster = r->job.cluster;
+
+    return r->pair && from == r->pair->node && a->holds == KVI_WIRE_HOLDS_DIGEST &&
+           r->own->state == KVI_REPLICA_OBJECT && a->digest == r->own->digest &&
+           !r->any_incomplete && !r->job.canceled && cluster->now_ns < r->deadline_ns &&
+           r->preflist.epoch == kvi_ring_epoch(cluster->ring) &&
+           kvi_shortcut(cluster->shortcuts, KVI_SHORTCUT_PAIR_AGREES);
+}
+
+static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
+{
+    kvi_reader *r = KVI_CONTAINER_OF(job, kvi_reader, job);
+
+    if (m->kind == KVI_WIRE_READ_ANSWER && confirms_own(r, from, &m->u.read_answer)) {
+        kvi_reader_take_answer(r, r->pair, &m->u.read_answer);
+        succeed(r, &(tally){.done = 2, .primaries = 2});
+        end(r);
+        return;
+    }
+    if (m->kind == KVI_WIRE_APPLY_ACK && r->state == KVI_READER_REPAIRING)
+        kvi_reader_repaired(r, from, &m->u.apply_ack);
+    for (unsigned i = 0; r->state == KVI_READER_ASKING && i < r->preflist.count; i++) {
+        kvi_read_replica *p = &r->replicas[i];
+
+        if (p->node == from && m->kind == KVI_WIRE_READ_ANSWER && p->state == KVI_REPLICA_ASKED)
+            kvi_reader_take_answer(r, p, &m->u.read_answer);
+        else if (p->node == from && m->kind == KVI_WIRE_DISK && m->u.disk.full)
+            kvi_reader_take_warning(r, p);
+    }
+    step(r);
+}
+
+/* --- requests --------------------------------------------------------------------------------- */
+
+static void send(kvi_reader *r, kvi_read_replica *p)
+{
+    kvi_jobs *jobs = r->job.jobs;
+    kvi_wire_message m;
+
+    KVI_READ_STORY(r, "ask %s for its %s", kvi_job_name(&r->job, p->node),
+                   p->full ? "object" : "digest");
+    m.kind = KVI_WIRE_READ;
+    m.u.read = (kvi_wire_read){.id = r->job.id,
+                               .space = r->space,
+                               .token = r->preflist.token,
+                               .flags = p->full ? 0 : KVI_WIRE_READ_DIGEST,
+                               .key = r->key};
+    kvi_retry_sent(&p->resend, KVI_REQUEST_BACKOFF, jobs->cluster, p->node);
+    jobs->effects->ops->send(jobs->effects, p->node, &m);
+}
+
+/* Gives the read a new id, so that late answers to its earlier requests are dropped. */
+static int renew_id(kvi_reader *r)
+{
+    uint64_t old_id = r->job.id;
+    int err = kvi_job_renew_id(&r->job);
+
+    if (!err)
+        KVI_STORY(r->job.cluster, kvi_read_subject, r, old_id, "answers are outdated: ask again");
+    return err;
+}
+
+static void read_own(kvi_reader *r, kvi_read_replica *p)
+{
+    kvi_jobs *jobs = r->job.jobs;
+
+    if (r->reading)
+        return;
+    r->own = p;
+    r->reading = true;
+    p->generation = kvi_generations_own(&jobs->replica->generations, r->preflist.token);
+    r->read.key = r->physical;
+    r->read.value = &p->object;
+    r->read.for_client = true;
+    r->read.done = own_read;
+    p->resend.due_ns = KVI_NEVER;
+    jobs->effects->ops->read(jobs->effects, &r->read);
+}
+
+static uint64_t usual_ns(const kvi_read_replica *p)
+{
+    return p->peer ? p->peer->latency.p95_ns : KVI_LATENCY_START_NS;
+}
+
+static inline void ask(kvi_reader *r, kvi_read_replica *p, bool full)
+{
+    kvi_jobs *jobs = r->job.jobs;
+
+    p->peer = kvi_jobs_peer_of(jobs, p->node);
+    p->known_generation = r->heard ? kvi_reader_latest(r) : 0;
+    r->unasked &= ~(UINT32_C(1) << (p - r->replicas));
+    p->state = KVI_REPLICA_ASKED;
+    p->full = full || p->node == jobs->cluster->self;
+    p->slow = false;
+    kvi_retry_forgive(&p->resend);
+    p->asked_ns = jobs->cluster->now_ns;
+    p->slow_ns = p->asked_ns + kvi_max_u64(usual_ns(p), KVI_REQUEST_HEDGE_MIN_NS);
+    if (p->node == jobs->cluster->self)
+        read_own(r, p);
+    else
+        send(r, p);
+}
+
+/* Returns the next replica to ask: the nearest primary, then fallback replicas if there are fewer
+ * than r primaries. NULL: none is left. */
+static kvi_read_replica *pick(kvi_reader *r)
+{
+    bool primaries_only = r->flags & KV_PRIMARIES_ONLY;
+    unsigned nearest = kvi_nearest(r->job.cluster, r->preflist.nodes,
+                                   r->unasked & ((UINT32_C(1) << r->preflist.n) - 1));
+
+    if (nearest != KVI_NEAREST_NONE)
+        return &r->replicas[nearest];
+    for (unsigned i = r->preflist.n; !primaries_only && i < r->preflist.count; i++)
+        if (r->replicas[i].state == KVI_REPLICA_UNASKED &&
+            kvi_node_reachable(r->job.cluster, r->replicas[i].node))
+            return &r->replicas[i];
+    return NULL;
+}
+
+/* Requests the objects of all unknown digests. */
+KVI_NOINLINE static void ask_digests(kvi_reader *r)
+{
+    for (unsigned i = 0; i < r->preflist.count; i++) {
+        kvi_read_replica *p = &r->replicas[i];
+
+        if (p->state == KVI_REPLICA_DIGEST && !explained(r, p->digest)) {
+            KVI_READ_STORY(r, "the digest of %s differs from all objects so far",
+                           kvi_job_name(&r->job, p->node));
+            ask(r, p, true);
+        }
+    }
+}
+
+/* For answers that differ. Asks those replicas again whose answers must not be merged with a later
+ * one (read.h, 5). Returns false if there are none. */
+KVI_NOINLINE static bool ask_outdated(kvi_reader *r)
+{
+    uint64_t now_ns = r->job.cluster->now_ns;
+    uint32_t outdated = kvi_reader_outdated(r);
+
+    if (outdated == 0)
+        return false;
+    if (renew_id(r)) {
+        kvi_job_wake(&r->job, now_ns + KVI_REQUEST_POLL_NS);
+        return true;
+    }
+    for (unsigned i = 0; i < r->preflist.count; i++) {
+        kvi_read_replica *p = &r->replicas[i];
+
+        if (outdated >> i & 1)
+            ask(r, p, true);
+        else if (p->state == KVI_REPLICA_ASKED && p->node != r->job.cluster->self)
+            send(r, p);
+    }
+    kvi_job_wake(&r->job, now_ns);
+    return true;
+}
+
+/* Returns when to check a replica in ASKED again. */
+static uint64_t next_check_ns(const kvi_read_replica *p)
+{
+    return p->slow ? p->resend.due_ns : kvi_min_u64(p->slow_ns, p->resend.due_ns);
+}
+
+/* Resends what is due, and stops waiting for slow or unreachable replicas. */
+static void step_replica(kvi_reader *r, kvi_read_replica *p)
+{
+    const kvi_cluster *cluster = r->job.cluster;
+    uint64_t now_ns = cluster->now_ns;
+
+    if (now_ns >= p->slow_ns && !p->slow) /* most reads end before they need this time */
+        p->slow_ns = p->asked_ns + kvi_nearest_patience_ns(cluster, p->node, usual_ns(p));
+    if (now_ns >= kvi_min_u64(p->slow_ns, p->resend.due_ns) &&
+        kvi_retry_awaits_transit(&p->resend, cluster, p->node, r->job.id))
+        p->slow_ns = kvi_max_u64(p->slow_ns, now_ns + KVI_REQUEST_POLL_NS);
+    /* Under overload another replica is no faster, and a second object only adds load. */
+    if (now_ns >= p->slow_ns && now_ns < p->asked_ns + (r->deadline_ns - p->asked_ns) / 2 &&
+        p->full && kvi_cluster_is_overloaded(cluster) && kvi_cluster_is_busy(cluster, p->node))
+        p->slow_ns = now_ns + KVI_REQUEST_POLL_NS;
+    if (now_ns >= p->slow_ns || !kvi_node_reachable(cluster, p->node)) {
+        if (!p->slow)
+            KVI_READ_STORY(r, "%s is late: do not wait for it", kvi_job_name(&r->job, p->node));
+        p->slow = true;
+    }
+    if (kvi_retry_is_due(&p->resend, now_ns)) {
+        if (p->resend.tries >= KVI_READER_SENDS)
+            p->resend.due_ns = KVI_NEVER;
+        else
+            send(r, p);
+    }
+}
+
+/* Returns true if too few replicas are alive for r answers. */
+static bool too_few_live(const kvi_reader *r)
+{
+    const kvi_cluster *cluster = r->job.cluster;
+    unsigned asked = r->flags & KV_PRIMARIES_ONLY ? r->preflist.n : r->preflist.count;
+    unsigned may = 0, dead = 0;
+
+    for (unsigned i = 0; i < r->preflist.count && may < r->r; i++) {
+        const kvi_read_replica *p = &r->replicas[i];
+
+        if (settled(r, p))
+            may += counts(p);
+        else if (p->state != KVI_REPLICA_FAILED && kvi_node_dead(cluster, p->node))
+            dead++;
+        else /* a failed replica is reported by its error */
+            may += i < asked;
+    }
+    return dead > 0 && may < r->r;
+}
+
+/* Asks further replicas because of incomplete answers (read.h, 7). Returns true while it waits. */
+KVI_COLD static bool ask_further(kvi_reader *r)
+{
+    uint32_t known = 0, unasked;
+
+    for (unsigned i = 0; i < r->preflist.count; i++)
+        known |= (uint32_t)settled(r, &r->replicas[i]) << i;
+    if (!kvi_reader_needs_more(r, known, &unasked))
+        return false;
+    for (unsigned i = 0; i < r->preflist.count; i++)
+        if (unasked >> i & 1)
+            ask(r, &r->replicas[i], !r->replicas[i].primary);
+    kvi_job_wake(&r->job,
+                 kvi_min_u64(r->further_until_ns, r->job.cluster->now_ns + KVI_REQUEST_POLL_NS));
+    return true;
+}
+
+/* Drops all answers, and lets the read wait for its replicas to be chosen again. */
+static void begin_again(kvi_reader *r)
+{
+    int err = renew_id(r);
+
+    if (err) {
+        fail(r, err);
+        return;
+    }
+    kvi_reader_drop_answers(r);
+    set_state(r, KVI_READER_WAITING);
+    kvi_job_wake(&r->job, r->job.cluster->now_ns);
+}
+
+/* Ends a read that has enough answers, unless the ring has overtaken it (read.h, 8). */
+static void conclude(kvi_reader *r, const tally *t)
+{
+    const kvi_cluster *cluster = r->job.cluster;
+
+    if (KVI_UNLIKELY(kvi_ring_epoch(cluster->ring) - r->preflist.epoch > 1) &&
+        kvi_preflist_has_moved(cluster, r->space, &r->preflist)) {
+        if (!r->reading) /* otherwise own_read() continues */
+            begin_again(r);
+    } else if (!t->differ || !ask_outdated(r)) {
+        succeed(r, t);
+    }
+}
+
+static inline bool have_same(const kvi_read_replica *a, const kvi_read_replica *b)
+{
+    if (a->state == KVI_REPLICA_NOTHING || b->state == KVI_REPLICA_NOTHING)
+        return a->state == b->state;
+    return a->digest == b->digest;
+}
+
+/* steps: each open replica gets its step first. */
+static inline tally count(kvi_reader *r, bool steps)
+{
+    tally t = {.next_ns = KVI_NEVER};
+    uint32_t asked = ~r->unasked & ((UINT32_C(1) << r->preflist.count) - 1);
+    const kvi_read_replica *last = NULL;
+
+    for (; asked != 0; asked &= asked - 1) {
+        kvi_read_replica *p = &r->replicas[__builtin_ctz(asked)];
+
+        if (p->state == KVI_REPLICA_ASKED) {
+            if (steps)
+                step_replica(r, p);
+            t.open++;
+            t.slow += p->slow;
+            t.full = t.full || (p->full && !p->slow);
+            t.next_ns = kvi_min_u64(t.next_ns, next_check_ns(p));
+        } else if (p->state != KVI_REPLICA_FAILED) {
+            t.full = t.full || p->state != KVI_REPLICA_DIGEST;
+            t.differ = t.differ || (last && !have_same(last, p));
+            last = p;
+            if (!settled(r, p)) {
+                t.unexplained++;
+                continue;
+            }
+            t.done += counts(p);
+            t.primaries += p->primary;
+        }
+    }
+    return t;
+}
+
+/* A short cut for the first step, if r is 2, this node is a primary, and another one can be asked.
+ * run_asking() would ask this *pair*. Returns false if it does not apply. */
+static bool ask_pair(kvi_reader *r)
+{
+    const kvi_cluster *cluster = r->job.cluster;
+    unsigned n = r->preflist.n, own = kvi_preflist_index(&r->preflist, cluster->self), other;
+
+    if (r->r != 2 || own >= n || r->own)
+        return false;
+    other = kvi_nearest(cluster, r->preflist.nodes, ((1u << n) - 1) & ~(1u << own));
+    if (other == KVI_NEAREST_NONE || kvi_ring_is_lost(cluster->ring, r->preflist.nodes[other]) ||
+        !kvi_shortcut(cluster->shortcuts, KVI_SHORTCUT_PAIR_ASKED))
+        return false;
+    r->pair = &r->replicas[other];
+    ask(r, &r->replicas[own], true);
+    ask(r, r->pair, false);
+    kvi_job_wake(&r->job, kvi_min_u64(next_check_ns(r->own), next_check_ns(r->pair)));
+    return true;
+}
+
+KVI_NOINLINE static void run_asking(kvi_reader *r)
+{
+    tally t = count(r, true);
+    unsigned hoped;
+    kvi_read_replica *p;
+
+    if (KVI_UNLIKELY(t.unexplained > 0 && t.open == t.slow)) { /* no object is expected any more */
+        ask_digests(r);
+        t = count(r, false);
+    }
+    if (t.done >= r->r) {
+        if (KVI_LIKELY(!r->any_incomplete) || !ask_further(r))
+            conclude(r, &t);
+        return;
+    }
+    if (too_few_live(r)) {
+        fail(r, kvi_preflist_unavailable_error(r->job.cluster, &r->preflist, "r", r->r));
+        return;
+    }
+    hoped = t.done + t.unexplained + t.open - t.slow;
+    for (; hoped < r->r && (p = pick(r)); hoped++) {
+        ask(r, p, !p->primary || !t.full);
+        t.full = t.full || p->full;
+        if (t.slow > 0) {
+            r->job.jobs->stats.hedged_reads++;
+            t.slow--;
+        }
+        t.open++;
+        t.next_ns = kvi_min_u64(t.next_ns, next_check_ns(p));
+    }
+    if (t.open == 0 && r->failure)
+        fail(r, kvi_error_set(r->failure, "the replicas could not read the key: %s",
+                              kvi_error_name(r->failure)));
+    else if (t.open == 0) /* wait until a replica returns or the timeout passes */
+        kvi_job_wake(&r->job, r->job.cluster->now_ns + KVI_REQUEST_POLL_NS);
+    else
+        kvi_job_wake(&r->job, t.next_ns);
+}
+
+/* --- the job ---------------------------------------------------------------------------------- */
+
+static void run_waiting(kvi_reader *r)
+{
+    const kvi_cluster *cluster = r->job.cluster;
+    int err;
+
+    /* Nodes that serve have the newest document that moves partitions. An older one would name
+     * other replicas. */
+    if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
+        KVI_READ_STORY(r, "wait until the cluster serves");
+        cluster->want_serving(cluster->user);
+        return;
+    }
+    err = kvi_preflist_init(cluster, r->space, r->asked_r, 0, &r->preflist);
+    if (err) {
+        fail(r, err);
+        return;
+    }
+    kvi_preflist_fill(cluster, kvi_ring_token(cluster->ring, r->key), &r->preflist);
+    r->physical =
+        kvi_key_data_before(r->bytes + KVI_KEY_HEAD_MAX, r->key.len, r->space, r->preflist.token);
+    r->r = r->preflist.r;
+    r->unasked = (UINT32_C(1) << r->preflist.count) - 1;
+    memset(r->replicas, 0, r->preflist.count * sizeof *r->replicas);
+    for (unsigned i = 0; i < r->preflist.count; i++) {
+        r->replicas[i].node = r->preflist.nodes[i];
+        r->replicas[i].primary = i < r->preflist.n;
+        r->replicas[i].object.mem = r->job.jobs->mem;
+    }
+    set_state(r, KVI_READER_ASKING);
+}
+
+static void end(kvi_reader *r)
+{
+    KVI_ASSERT(!r->on_result);
+    kvi_job_end(&r->job);
+    for (unsigned i = 0; i < r->preflist.count; i++)
+        kvi_buf_deinit(&r->replicas[i].object);
+    kvi_object_deinit(&r->decoded);
+    if (r->merged.mem)
+        kvi_reader_repair_end(r);
+    kvi_mem_free_sized(r->job.jobs->mem, r, sizeof *r + KVI_KEY_HEAD_MAX + r->key.len);
+}
+
+static void give_up(kvi_reader *r)
+{
+    if (r->job.canceled)
+        fail(r, kvi_error_set(KV_ECANCELED, "the request was canceled"));
+    else if (r->state == KVI_READER_WAITING)
+        fail(r, kvi_preflist_not_serving_error(r->job.cluster));
+    else
+        fail(r,
+             kvi_error_set(KV_EUNAVAILABLE, "fewer than %u replicas have answered in time", r->r));
+}
+
+static void step(kvi_reader *r)
+{
+    r->pair = NULL;
+    if (r->state == KVI_READER_ASKING && r->job.cluster->outside &&
+        r->preflist.epoch != kvi_ring_epoch(r->job.cluster->ring))
+        begin_again(r);
+    if (r->on_result && (r->job.canceled || r->job.cluster->now_ns >= r->deadline_ns))
+        give_up(r);
+    if (r->state == KVI_READER_WAITING)
+        run_waiting(r);
+    if (r->state == KVI_READER_ASKING && !ask_pair(r))
+        run_asking(r);
+    if (r->state == KVI_READER_REPAIRING &&
+        (r->job.canceled || r->job.hurried || kvi_reader_repair(r)))
+        set_state(r, KVI_READER_ENDING);
+    if (r->on_result)
+        kvi_job_wake(&r->job, r->deadline_ns);
+    if (r->state == KVI_READER_ENDING && !r->reading && !r->updating)
+        end(r);
+}
+
+static void due(kvi_job *job)
+{
+    step(KVI_CONTAINER_OF(job, kvi_reader, job));
+}
+
+static const kvi_job_ops reader_ops = {due, receive};
+
+int kvi_reader_begin(kvi_coordinator *c, const kvi_read_ask *ask, kvi_job **out)
+{
+    kvi_reader *r = kvi_mem_alloc(c->jobs.mem, sizeof *r + KVI_KEY_HEAD_MAX + ask->key.len);
+    int err;
+
+    if (!r)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a read");
+    memset(r, 0, offsetof(kvi_reader, preflist.lists));
+    r->key = kvi_slice_of(r->bytes + KVI_KEY_HEAD_MAX, ask->key.len);
+    if (ask->key.len > 0)
+        memcpy(r->bytes + KVI_KEY_HEAD_MAX, ask->key.data, ask->key.len);
+    kvi_object_init_in(&r->decoded, c->jobs.mem, &r->room);
+    r->on_result = ask->on_result;
+    r->user = ask->user;
+    r->space = ask->space;
+    r->flags = ask->flags;
+    r->r = r->asked_r = ask->r;
+    r->deadline_ns = ask->deadline_ns;
+    err = kvi_job_begin(&c->jobs, &r->job, &reader_ops, ask->counted);
+    if (err) {
+        kvi_mem_free(c->jobs.mem, r);
+        return err;
+    }
+    KVI_STORY(r->job.cluster, kvi_read_subject, r, ask->link ? ask->link : c->jobs.former_id, "%s",
+              ask->link ? "read what the delete replaces" : "get");
+    *out = &r->job;
+    return KV_OK;
+}

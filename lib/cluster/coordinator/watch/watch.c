@@ -1,0 +1,428 @@
+/*
+ * The job of a watch; see the header for the contract, to which the numbers in parentheses refer.
+ *
+ * The steps of the job return KV_OK if the wait has its event, KVI_AGAIN if the next step may
+ * follow, KVI_PENDING if something else wakes the job, or an error for the host.
+ */
+#include "cluster/coordinator/watch/watch.h"
+
+#include "cluster/coordinator/watch/watch_reads.h"
+#include "system/base/error.h"
+#include "system/base/key_text.h"
+
+#define POLL_FACTOR   10u /* see 4 */
+#define RETRY_NS      (100 * KVI_MS_NS)
+#define EXPIRY_MAX_MS 60000 /* longest sleep until an expiry, because clocks drift */
+#define TOO_LARGE     "a value is too large for the memory budget of this store (kv_options.memory)"
+
+/* --- events ----------------------------------------------------------------------------------- */
+
+/* What a read has found of a key. */
+typedef struct found {
+    kvi_slice key;
+    kvi_object object;
+    kvi_object_room room;
+    bool strong;
+    int64_t now_ms;     /* by which its values have expired or not */
+    uint64_t version;   /* a digest of the dots of its values, so a repair causes no event */
+    int64_t expires_ms; /* when it is to be read again; 0: never */
+} found;
+
+/* Only a decided tombstone ends the value of a strong key. If the read has returned it although it
+ * seems to have expired, it is read again after a pause that grows. */
+static int judge(const kvi_cluster_watch *w, kvi_slice key, kvi_slice encoded, found *f)
+{
+    const kvi_cluster *c = w->job.cluster;
+    const kvi_sibling *s;
+    int err;
+
+    *f = (found){.key = key, .strong = !w->alone && kvi_cluster_is_strong(c, w->range.space)};
+    f->now_ms = f->strong ? INT64_MIN : c->wall_ms;
+    kvi_object_init_in(&f->object, w->job.jobs->mem, &f->room);
+    err = encoded.len > 0 ? kvi_object_decode(&f->object, encoded) : KV_OK;
+    for (uint32_t at = 0; !err && (s = kvi_object_next_value(&f->object, f->now_ms, &at));) {
+        f->version = kvi_hash64(&s->dot, sizeof s->dot, f->version);
+        f->version += f->version == 0;
+        if (s->expires_ms != 0 && (f->expires_ms == 0 || s->expires_ms < f->expires_ms))
+            f->expires_ms = s->expires_ms;
+    }
+    if (f->expires_ms != 0 && f->expires_ms <= c->wall_ms)
+        f->expires_ms = c->wall_ms + 1 +
+                        (int64_t)kvi_min_u64((uint64_t)(c->wall_ms - f->expires_ms),
+                                             KVI_WATCH_POLL_NS / KVI_MS_NS);
+    return err;
+}
+
+static void clear_event(kvi_watch_wait *wait)
+{
+    wait->key_len = 0;
+    kvi_buf_clear(&wait->bytes);
+    kvi_buf_clear(&wait->values);
+    kvi_buf_clear(&wait->sealed);
+}
+
+/* Gives the wait the key, and the values and the context that a get returns. */
+static int copy_event(const kvi_cluster_watch *w, found *f)
+{
+    kvi_watch_wait *wait = w->wait;
+    kvi_vv seen = kvi_object_borrow_context(&f->object);
+    size_t bytes = f->key.len;
+    const kvi_sibling *s;
+    int err;
+
+    clear_event(wait);
+    for (uint32_t at = 0; (s = kvi_object_next_value(&f->object, f->now_ms, &at));)
+        bytes += s->value.len;
+    err = kvi_buf_reserve(&wait->bytes, bytes);
+    if (!err)
+        err = kvi_buf_append(&wait->bytes, f->key.data, f->key.len);
+    wait->key_len = f->key.len;
+    for (uint32_t at = 0; !err && (s = kvi_object_next_value(&f->object, f->now_ms, &at));) {
+        const kv_value v = {wait->bytes.data + wait->bytes.len, s->value.len, s->expires_ms, 0};
+
+        err = kvi_buf_append(&wait->bytes, s->value.data, s->value.len);
+        if (!err)
+            err = kvi_buf_append(&wait->values, &v, sizeof v);
+    }
+    if (f->strong) /* the context names the version, not its history */
+        seen = (kvi_vv){.entries = f->version ? &f->object.siblings->dot : NULL,
+                        .count = f->version != 0};
+    return err ? err : kvi_seal(w->job.jobs, w->range.space, f->key, &seen, &wait->sealed);
+}
+
+/* All that may fail comes before the rounds count the event as reported. */
+static int note(kvi_cluster_watch *w, found *f)
+{
+    int err = copy_event(w, f);
+
+    if (!err)
+        err = kvi_watch_rounds_note(&w->rounds, f->key, f->version, f->expires_ms, &w->wait->event);
+    return err || w->wait->event ? err : KVI_AGAIN;
+}
+
+static int report(kvi_cluster_watch *w, uint8_t event)
+{
+    clear_event(w->wait);
+    w->wait->event = event;
+    return KV_OK;
+}
+
+/* --- the results of reads --------------------------------------------------------------------- */
+
+/* Returns the error of a read. The codes that end a watch or a wait have another meaning there. */
+static int error_of(const kvi_request *q)
+{
+    bool misleads = q->err == KV_ENOENT || q->err == KV_ETOOBIG || q->err == KV_ECANCELED;
+    bool lists = q->call == KVI_REQUEST_SCAN;
+    char key[KVI_KEY_TEXT_MAX];
+
+    return kvi_error_set(misleads ? KV_EUNAVAILABLE : q->err, "the watch cannot %s %s: %s",
+                         lists ? "list the prefix" : "read the key",
+                         kvi_key_text(lists ? q->scan.prefix : q->key, key),
+                         q->err == KV_ETOOBIG ? TOO_LARGE : q->detail);
+}
+
+/* Ends the round because of an error, unless that ends the watch. */
+static int fail_round(kvi_cluster_watch *w, int err)
+{
+    kvi_watch_reads_drop(w);
+    if (err == KV_ETOOBIG) {
+        w->ended = err;
+        return err;
+    }
+    return kvi_watch_rounds_fail(&w->rounds) ? err : KVI_AGAIN;
+}
+
+static int take_get(kvi_cluster_watch *w, kvi_watch_read *read)
+{
+    const kvi_request *q = &read->request;
+    bool failed = q->err != KV_OK && q->err != KV_ENOTFOUND;
+    int err = KVI_AGAIN;
+    found f;
+
+    if (read->probes && failed)
+        return fail_round(w, error_of(q));
+    if (read->probes) {
+        w->probed = true;
+    } else if (failed) {
+        err = kvi_watch_rounds_skip(&w->rounds, q->key) ? error_of(q) : KVI_AGAIN;
+    } else {
+        bool absent = q->err && kvi_cluster_is_strong(w->job.cluster, q->space);
+
+        err = judge(w, q->key, absent ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&q->object), &f);
+        if (!err)
+            err = note(w, &f);
+        kvi_object_deinit(&f.object);
+        if (err != KV_OK && err != KVI_AGAIN)
+            return fail_round(w, err);
+    }
+    kvi_watch_read_drop(w, read);
+    return err;
+}
+
+/* The rounds ask for a read of an entry that differs. The page has its result already. */
+static int take_entry(kvi_cluster_watch *w, const kvi_wire_entry *e)
+{
+    found f;
+    int err = judge(w, e->key, e->object, &f);
+
+    if (!err && f.version != 0)
+        err = kvi_watch_rounds_listed(&w->rounds, e->key, f.version);
+    if (!err)
+        err = kvi_watch_rounds_step(&w->rounds) == KVI_WATCH_READ ? note(w, &f) : KVI_AGAIN;
+    kvi_object_deinit(&f.object);
+    return err == KV_OK || err == KVI_AGAIN ? err : fail_round(w, err);
+}
+
+static int take_page(kvi_cluster_watch *w, kvi_watch_read *read)
+{
+    kvi_request *q = &read->request;
+    kvi_wire_entry e;
+
+    if (q->err)
+        return fail_round(w, error_of(q));
+    if (kvi_wire_entries_next(&read->left, &e))
+        return take_entry(w, &e);
+    kvi_buf_swap(&w->after, &q->resume);
+    if (!q->more) {
+        kvi_buf_deinit(&w->after);
+        kvi_watch_rounds_end_listing(&w->rounds);
+    }
+    kvi_watch_read_drop(w, read);
+    return KVI_AGAIN;
+}
+
+/* --- rounds ----------------------------------------------------------------------------------- */
+
+/* Returns true if a time has come. Otherwise the job is due then. */
+static bool has_come(kvi_cluster_watch *w, uint64_t at_ns)
+{
+    if (at_ns <= w->job.cluster->now_ns)
+        return true;
+    kvi_job_wake(&w->job, at_ns);
+    return false;
+}
+
+static uint64_t pause_ns(kvi_cluster_watch *w)
+{
+    if (!w->rounds.failing)
+        return kvi_max_u64(KVI_WATCH_POLL_NS, POLL_FACTOR * w->listing_ns);
+    w->retry_ns = kvi_min_u64(kvi_max_u64(2 * w->retry_ns, RETRY_NS), KVI_WATCH_POLL_NS);
+    return kvi_max_u64(w->retry_ns, w->listing_ns);
+}
+
+/* Returns true if it is time for a poll or a retry (4). */
+static bool repeats(kvi_cluster_watch *w)
+{
+    kvi_watch_hub *hub = w->follower.topic->hub;
+    uint64_t now_ns = w->job.cluster->now_ns;
+
+    if (w->again_ns == 0)
+        w->again_ns = now_ns + pause_ns(w);
+    if (!has_come(w, w->again_ns))
+        return false;
+    if (w->paced_ns < w->again_ns) {
+        w->paced_ns = kvi_max_u64(hub->paced_ns, now_ns);
+        hub->paced_ns = w->paced_ns + KVI_WATCH_PACE_NS;
+    }
+    return has_come(w, w->paced_ns);
+}
+
+static void await_expiry(kvi_cluster_watch *w)
+{
+    const kvi_cluster *c = w->job.cluster;
+    int64_t at_ms = kvi_watch_rounds_next_expiry_ms(&w->rounds);
+
+    if (at_ms != KVI_WATCH_NEVER)
+        kvi_job_wake(&w->job,
+                     c->now_ns + KVI_MS_NS * kvi_min_u64((uint64_t)at_ms - (uint64_t)c->wall_ms,
+                                                         EXPIRY_MAX_MS));
+}
+
+static int begin_round(kvi_cluster_watch *w)
+{
+    const kvi_cluster *c = w->job.cluster;
+    bool gap = kvi_topic_has_gap(w->follower.topic), failing = w->rounds.failing;
+    bool doubts = w->follower.doubts;
+
+    if (!has_come(w, w->round_ns + KVI_WATCH_ROUND_NS))
+        return KVI_PENDING;
+    if (!gap && !failing)
+        w->again_ns = 0;
+    else if (!doubts && repeats(w))
+        doubts = true;
+    else if (!doubts && failing)
+        return KVI_PENDING;
+    if (doubts && gap)
+        kvi_watch_rounds_mark_all(&w->rounds);
+    if (!kvi_watch_rounds_is_due(&w->rounds, c->wall_ms)) {
+        await_expiry(w);
+        return KVI_PENDING;
+    }
+    w->lane = failing  ? KVI_WATCH_LANE_RETRIES
+              : doubts ? KVI_WATCH_LANE_DOUBTS
+                       : KVI_WATCH_LANE_CHANGES;
+    if (doubts)
+        w->again_ns = w->listing_ns = 0;
+    if (!failing)
+        w->retry_ns = 0;
+    w->probed = !w->forgets || !doubts;
+    w->follower.doubts = false;
+    w->round_ns = c->now_ns;
+    kvi_buf_deinit(&w->after);
+    kvi_watch_rounds_begin(&w->rounds, c->wall_ms);
+    return KVI_AGAIN;
+}
+
+/* Without a wait it goes as far as it can without an event. */
+static int take_step(kvi_cluster_watch *w)
+{
+    enum kvi_watch_step step = kvi_watch_rounds_step(&w->rounds);
+
+    if (step == KVI_WATCH_IDLE)
+        return begin_round(w);
+    if (!kvi_list_empty(&w->reads)) {
+        kvi_watch_read *read = KVI_LIST_FIRST(&w->reads, kvi_watch_read, link);
+
+        if (!read->ended || !w->wait)
+            return KVI_PENDING;
+        return read->request.call == KVI_REQUEST_GET ? take_get(w, read) : take_page(w, read);
+    }
+    if (!w->probed || step == KVI_WATCH_READ || step == KVI_WATCH_LIST) {
+        int err = kvi_watch_reads_begin(w, !w->probed);
+
+        return err && w->wait ? fail_round(w, err) : KVI_PENDING;
+    }
+    if (!w->wait)
+        return KVI_PENDING;
+    if (step == KVI_WATCH_END)
+        return kvi_watch_rounds_end(&w->rounds) ? report(w, KV_EVENT_CURRENT) : KVI_AGAIN;
+    kvi_watch_rounds_note_missed(&w->rounds);
+    return report(w, KV_EVENT_MISSED);
+}
+
+/* --- the job ---------------------------------------------------------------------------------- */
+
+static void end_wait(kvi_cluster_watch *w, int err)
+{
+    kvi_watch_wait *wait = w->wait;
+
+    w->wait = NULL;
+    if (wait)
+        wait->done(wait, err);
+}
+
+/* Frees all that the watch holds. */
+static void stop(kvi_cluster_watch *w)
+{
+    if (!w->follower.topic)
+        return;
+    kvi_watch_reads_drop(w);
+    kvi_topic_leave(&w->follower);
+    kvi_watch_rounds_deinit(&w->rounds);
+    kvi_buf_deinit(&w->after);
+}
+
+static void init_rounds(kvi_cluster_watch *w)
+{
+    uint32_t flags = w->range.prefix ? KV_WATCH_PREFIX : 0;
+
+    kvi_watch_rounds_init(&w->rounds, w->memory, w->range.key,
+                          w->forgets ? flags | KV_WATCH_CHANGES : flags, w->limit);
+}
+
+/* (2) With KV_WATCH_CHANGES, kv_watch_open() has not returned yet. So nothing was missed. */
+static bool settles(kvi_cluster_watch *w)
+{
+    const kvi_topic *t = w->follower.topic;
+
+    if (w->settled || (kvi_topic_has_gap(t) && !has_come(w, t->settled_ns)))
+        return w->settled;
+    kvi_watch_rounds_deinit(&w->rounds);
+    init_rounds(w);
+    w->settled = w->follower.doubts = true;
+    return true;
+}
+
+static int advance(kvi_cluster_watch *w)
+{
+    int err;
+
+    if (w->ended == KV_ETOOBIG)
+        return kvi_error_set(KV_ETOOBIG, "the watch has ended: its keys exceed its memory");
+    if (w->ended)
+        return kvi_error_set(w->ended, "the watch has ended: its keyspace is gone");
+    err = w->ended = kvi_topic_follow_ring(w->follower.topic);
+    if (err)
+        return err;
+    kvi_watch_hub_check_clock(w->follower.topic->hub);
+    if (!settles(w))
+        return KVI_PENDING;
+    if (w->wait && w->wait->opens)
+        return KV_OK;
+    for (err = w->wanted ? KVI_AGAIN : KVI_PENDING; err == KVI_AGAIN;)
+        err = take_step(w);
+    return err;
+}
+
+static void due(kvi_job *job)
+{
+    kvi_cluster_watch *w = KVI_CONTAINER_OF(job, kvi_cluster_watch, job);
+    int err = advance(w);
+
+    if (err != KVI_PENDING) {
+        w->wanted = false;
+        end_wait(w, err);
+    } else if (w->wait && has_come(w, w->deadline_ns)) {
+        end_wait(w, KV_ENOTFOUND);
+    }
+    if (w->ended)
+        stop(w);
+}
+
+static const kvi_job_ops watch_ops = {.due = due};
+
+int kvi_cluster_watch_begin(kvi_coordinator *c, kvi_cluster_watch *w)
+{
+    int err = kvi_job_begin(&c->jobs, &w->job, &watch_ops, false);
+
+    if (err)
+        return err;
+    init_rounds(w);
+    kvi_list_init(&w->reads);
+    kvi_list_init(&w->turn);
+    kvi_buf_init(&w->after, c->jobs.mem);
+    w->follower = (kvi_follower){.job = &w->job, .rounds = &w->rounds};
+    err = kvi_topic_join(c, &w->follower, &w->range);
+    if (!err)
+        err = kvi_topic_follow_ring(w->follower.topic);
+    if (err) {
+        stop(w);
+        kvi_job_end(&w->job);
+    }
+    return err;
+}
+
+void kvi_cluster_watch_wait(kvi_cluster_watch *w, kvi_watch_wait *wait)
+{
+    uint64_t now_ns = w->job.cluster->now_ns;
+
+    KVI_ASSERT(!w->wait);
+    w->wait = wait;
+    w->wanted = !wait->opens;
+    w->deadline_ns = wait->wait_ns == KVI_NEVER ? KVI_NEVER : now_ns + wait->wait_ns;
+    kvi_job_wake(&w->job, now_ns);
+}
+
+void kvi_cluster_watch_cancel(kvi_cluster_watch *w)
+{
+    if (w->wait)
+        end_wait(w, kvi_error_set(KV_ECANCELED, "canceled by kv_cancel()"));
+}
+
+void kvi_cluster_watch_end(kvi_cluster_watch *w)
+{
+    kvi_cluster_watch_cancel(w);
+    stop(w);
+    kvi_job_end(&w->job);
+}

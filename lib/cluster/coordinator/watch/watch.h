@@ -1,0 +1,98 @@
+/*
+ * A watch of a placed store. Its job drives the rounds (watch/rounds.h) by ordinary gets and pages,
+ * and its topic marks the keys (watch_sources.h).
+ *
+ *   watch.c        when a round begins, and the events that its reads cause
+ *   watch_reads.c  the reads, and the turns that the watches of a node take
+ *
+ * 1. A watch reads only while its host asks: from a wait until the next event. So a slow host costs
+ *    the cluster nothing, and a watch holds at most one page, or a few gets of as many bytes.
+ * 2. The first round waits until the topic has no gap, or has settled. Otherwise each subscription
+ *    would cause another listing.
+ * 3. Rounds begin at least KVI_WATCH_ROUND_NS apart, so the notices of all replicas for one write
+ *    cause two gets at most.
+ * 4. While the topic has a gap, the watch *polls*: it lists after KVI_WATCH_POLL_NS, or after ten
+ *    times the duration of the last listing. After a failure it tries again with a growing pause.
+ *    The polls and retries of all watches begin at least KVI_WATCH_PACE_NS apart.
+ * 5. Each lane (kvi_watch_lane) has at most KVI_WATCH_READS reads in flight, and its watches take
+ *    turns. So any number of watches delays the host's requests by a bounded time, and a change is
+ *    not read behind thousands of listings or of reads that time out.
+ * 6. With KV_WATCH_CHANGES a get takes the place of each listing, and of the first one. Its only
+ *    use is that a watch which is cut off reports an error.
+ *
+ * Step functions of the node's owner thread.
+ */
+#ifndef KVI_COORDINATOR_WATCH_H
+#define KVI_COORDINATOR_WATCH_H
+
+#include "cluster/coordinator/watch/watch_sources.h"
+
+#define KVI_WATCH_ROUND_NS   (10 * KVI_MS_NS)
+#define KVI_WATCH_POLL_NS    KVI_SECOND_NS
+#define KVI_WATCH_PACE_NS    (2 * KVI_MS_NS)
+#define KVI_WATCH_READS      32u
+#define KVI_WATCH_GETS       16u /* of one watch at a time */
+#define KVI_WATCH_PAGE_KEYS  1024u
+#define KVI_WATCH_PAGE_BYTES ((size_t)64 << 10) /* a page has at least one entry, however large */
+
+/** A wait for the next event. It belongs to the watch until `done` has begun. */
+typedef struct kvi_watch_wait {
+    uint64_t wait_ns; /* KVI_NEVER: no limit */
+    bool opens;       /* it waits for no event, but until later changes are sure to be noticed */
+    /** Called once, from the job or from a cancellation. err is that of kv_watch_next(),
+     *  and this thread has its detail. It must not call the watch. */
+    void (*done)(struct kvi_watch_wait *wait, int err);
+    /* The event. The caller has initialized the bufs. */
+    uint8_t event; /* KV_EVENT_… */
+    size_t key_len;
+    kvi_buf bytes;  /* the key, and then the values */
+    kvi_buf values; /* kv_value[], which point into `bytes` */
+    kvi_buf sealed; /* the context */
+} kvi_watch_wait;
+
+typedef struct kvi_cluster_watch {
+    /* Set by the caller; the other fields are 0: */
+    kvi_watch_range range;    /* its key is borrowed until the end */
+    bool forgets;             /* KV_WATCH_CHANGES */
+    bool alone;               /* as in kvi_request */
+    uint64_t timeout_ns;      /* of each read */
+    kvi_watch_memory *memory; /* these two: as in kvi_watch_rounds_init() */
+    size_t limit;
+    /** Starts a read, like kvi_coordinator_begin(). It may call `done` at once. */
+    void (*begin)(void *user, kvi_request *request);
+    void *user;
+
+    kvi_job job; /* kvi_coordinator_cancel_all() does not end it, but makes its reads fail */
+    kvi_follower follower;
+    kvi_watch_rounds rounds;
+    kvi_watch_wait *wait;
+    uint64_t deadline_ns; /* of the wait */
+    int ended;            /* the error that has ended the watch */
+    bool settled;         /* see 2 */
+    bool wanted;          /* see 1 */
+    bool probed;          /* see 6 */
+    uint64_t round_ns;    /* when the last round began */
+    uint64_t again_ns;    /* of the next poll or retry; 0: none is planned */
+    uint64_t paced_ns;    /* the time that the hub has given it for that; 0: none */
+    uint64_t retry_ns;    /* the last pause after a failure */
+    uint64_t listing_ns;  /* that the reads of the last listing have taken */
+
+    /* watch_reads.c */
+    kvi_list reads; /* in the order of their beginning */
+    kvi_list turn;  /* among those that wait in its lane */
+    uint8_t lane;   /* enum kvi_watch_lane; changes only while it has no read and no turn */
+    bool granted;   /* its turn has come, and counts as a read of the lane */
+    kvi_buf after;  /* the position of the listing; empty: its beginning */
+    size_t page_bytes, value_bytes; /* of the next page; of the largest of the last gets */
+} kvi_cluster_watch;
+
+/** Starts a watch, which must not move. KV_ENOENT, KV_ENOMEM: nothing has begun. */
+int kvi_cluster_watch_begin(kvi_coordinator *c, kvi_cluster_watch *w) KVI_NODISCARD;
+/** The watch has no other wait. */
+void kvi_cluster_watch_wait(kvi_cluster_watch *w, kvi_watch_wait *wait);
+/** Ends the wait with KV_ECANCELED, if there is one. No event is lost. */
+void kvi_cluster_watch_cancel(kvi_cluster_watch *w);
+/** Does the same, and ends the watch. The caller may free w afterwards. */
+void kvi_cluster_watch_end(kvi_cluster_watch *w);
+
+#endif

@@ -1,0 +1,184 @@
+/*
+ * A write at its coordinator. write.c has its whole way, from top to bottom.
+ *
+ * The simple way to write would be: add a new version to the stored object, store that here, send
+ * it to the other replicas, and answer when w nodes hold it. Three things go wrong with that.
+ *
+ * - The coordinator may fail after it has stored the version. The origin, which is the node of the
+ *   client, then cannot give the write to another node, because the write might take effect twice.
+ *   So the coordinator first *offers* the version to one or two other replicas, the *witnesses*,
+ *   and stores it only when one has taken it. The origin can ask the witnesses, and either has one
+ *   finish the write, or gets their promise that it will never exist (write_offer.h).
+ * - A version that is being offered is not in the store, so the next write of the key would not
+ *   see it. That write waits in a *queue*. Waiting writes of one key form a *group*, which makes
+ *   one version together, so a busy key costs no round trip for each write (write_group.c).
+ * - A primary may be down, or cease to be a primary. So the write has a *slot* for each primary,
+ *   which a fallback replica or a hint can fill in its place (write_replicate.h).
+ *
+ * The states, without those in parentheses for most writes:
+ *
+ *   WAITING            for a ring that serves, and for the check of disks that may be full
+ *   (READING_CONTEXT)  a delete without a context reads what it replaces (write_read_context.h)
+ *   (QUEUED)           after another write of its keys, or in the group of that write
+ *   DECIDING           an update of this node's replica makes the version (write_update.c)
+ *   (BOUNDING)         the version needs a timestamp above the durable bound; then DECIDING again
+ *   OFFERING           until a witness has taken the version. If all refuse it, DECIDING again
+ *   DECIDING           a second update stores the version. Without witnesses the first one does
+ *   REPLICATING        until all slots are settled. The client gets its answer on the way
+ *   ENDING             until no update or read points to the write
+ *
+ * 1. Only write.c changes the state. The parts that have a header of their own know nothing of
+ *    kvi_writer: they return a result, and make the job run when an effect completes.
+ * 2. on_outcome is called once: when w nodes hold the write, at the timeout, or with a refusal.
+ * 3. A refusal is definitive if and only if no write of this node's replica was attempted, and all
+ *    witnesses that were offered a version have refused it. Apart from offers, no node is sent the
+ *    object before it is readable here, unless a witness has taken it and this node's store cannot.
+ * 4. A write that was given up before it is decided is never written: the update refuses it.
+ */
+#ifndef KVI_COORDINATOR_WRITE_H
+#define KVI_COORDINATOR_WRITE_H
+
+#include "cluster/coordinator/write/write_read_context.h"
+#include "cluster/coordinator/write/write_replicate.h"
+
+enum kvi_writer_state {
+    KVI_WRITER_WAITING,
+    KVI_WRITER_READING_CONTEXT,
+    KVI_WRITER_QUEUED,
+    KVI_WRITER_DECIDING,
+    KVI_WRITER_BOUNDING,
+    KVI_WRITER_OFFERING,
+    KVI_WRITER_REPLICATING,
+    KVI_WRITER_ENDING
+};
+
+typedef struct kvi_writer kvi_writer;
+
+/** A write in the queues of its keys (write_queue.c). The places are in the request's items. */
+typedef struct kvi_write_queue {
+    uint64_t number; /* in the order of entering; 0: the write is in no queue */
+    uint32_t behind; /* number of its keys in whose queue it is not the first */
+    bool at_head;    /* it is the first in all */
+} kvi_write_queue;
+
+/** The part of a write in a version that it may share with others (write_group.c). */
+typedef struct kvi_write_group {
+    kvi_list members;   /* of a leader: the writes that have joined it */
+    kvi_list link;      /* of a member: in that list */
+    kvi_writer *leader; /* of a member; otherwise NULL */
+    uint8_t index;      /* of this write in the offer */
+    bool alone;         /* witnesses have refused a version because of it, so it shares none */
+    bool kept;          /* its origin gives it to no other node */
+    bool keep_denied;   /* the origin of this write, or of a former member, has refused that */
+} kvi_write_group;
+
+struct kvi_writer {
+    kvi_job job;
+    size_t bytes; /* its part of kvi_coordinator.writer_bytes */
+    enum kvi_writer_state state;
+    kvi_write_outcome_fn *on_outcome; /* NULL after it was called */
+    void *user;
+
+    kvi_write_request request;
+    kvi_disk_check disk_check;
+    bool met_full_disk; /* a node has refused the write with KV_ENOSPC */
+    kvi_context_read context_read;
+    kvi_write_queue queue;
+    kvi_write_group group;
+    kvi_decision decision;
+    kvi_write_offer offer;
+
+    kvi_update update; /* of this node's replica */
+    bool updating;     /* the update is in progress */
+
+    kvi_replicator replicator; /* last, because its slots are not zeroed */
+};
+
+/** Returns true if a version of the write is in this node's store, or is replicated without. */
+static inline bool kvi_writer_has_written(const kvi_writer *w)
+{
+    return w->replicator.round > 0;
+}
+
+/** Returns the write that a node of group.members belongs to. */
+static inline kvi_writer *kvi_writer_of_link(kvi_list *link)
+{
+    return KVI_CONTAINER_OF(link, kvi_writer, group.link);
+}
+
+/* --- write_update.c --------------------------------------------------------------------------- */
+
+/** Prepares w->update, except for its `done`. `written` is used if the update stores a version.
+ *  KV_ENOMEM. */
+int kvi_writer_prepare_update(kvi_writer *w, void (*written)(kvi_update *u)) KVI_NODISCARD;
+
+/** Returns true if the update stores the very bytes of the offer, which the replicator then takes
+ *  over. Otherwise the update has reserved the replicator's memory. */
+static inline bool kvi_writer_stores_as_offered(const kvi_update *u)
+{
+    for (uint32_t i = 0; i < u->count; i++)
+        if (!kvi_update_item_is_as_received(&u->items[i]))
+            return false;
+    return true;
+}
+
+/* --- write_space.c ---------------------------------------------------------------------------- */
+
+/** Returns the result of kvi_disk_check_step(), or KV_OK for a write that needs no disk space. */
+int kvi_writer_check_disks(kvi_writer *w) KVI_NODISCARD;
+/** Takes note that a node, which may be this one, has refused the write with KV_ENOSPC. */
+void kvi_writer_met_full_disk(kvi_writer *w, uint64_t node);
+/** Returns true if the witnesses may have refused the write because their disks are full. */
+bool kvi_writer_may_lack_space(const kvi_writer *w);
+
+/* --- write_answer.c --------------------------------------------------------------------------- */
+
+/** Calls on_outcome, unless that was done. An error has this thread's detail. */
+void kvi_writer_answer(kvi_writer *w, int err, bool definitive);
+/** Answers KV_EUNCERTAIN, with the reason and the counts in the detail. */
+void kvi_writer_answer_uncertain(kvi_writer *w, const char *why);
+
+/* --- write_queue.c ---------------------------------------------------------------------------- */
+
+/** Enters the queues of the keys, unless w is in them. KV_OK: the write may be decided now.
+ *  KVI_PENDING: it is woken when it is at the head. KV_ENOMEM. */
+int kvi_write_queue_enter(kvi_writer *w) KVI_NODISCARD;
+/** Takes w and the members of its group out of the queues, if they are in them. */
+void kvi_write_queue_leave(kvi_writer *w);
+/** Returns the write after w in the queue of its key with this index; NULL: there is none. */
+kvi_writer *kvi_write_queue_next(const kvi_writer *w, uint32_t key);
+/** Takes the direct writes that wait for w, or for one of these, out of the queues. Appends them to
+ *  out by group.link, in the order in which they have entered. members: also those of w's group. */
+void kvi_write_queue_take_direct(kvi_writer *w, bool members, kvi_list *out);
+
+/* --- write_group.c ---------------------------------------------------------------------------- */
+
+/** Returns true if a client waits for w or for a member of its group. */
+static inline bool kvi_group_is_awaited(const kvi_writer *w)
+{
+    return w->on_outcome || !kvi_list_empty(&w->group.members);
+}
+
+/** Adds those queued writes to the group of w that can be decided with it. */
+void kvi_group_gather(kvi_writer *w);
+/** Adds the members to the version in item. Those that cannot be added leave the group. On
+ *  failure the item must not be used. */
+int kvi_group_decide(kvi_writer *w, kvi_update_item *item) KVI_NODISCARD;
+/** Names w and its members in the offer, in the order of their indexes. KV_ENOMEM. */
+int kvi_group_describe(kvi_writer *w) KVI_NODISCARD;
+/** Returns true if no client of the group has given a context. */
+bool kvi_group_has_no_context(const kvi_writer *w);
+/** Takes a write out of its group, if it is in one. It keeps its place in the queue. */
+static inline void kvi_group_remove(kvi_writer *member)
+{
+    kvi_list_remove(&member->group.link);
+    member->group.leader = NULL;
+    kvi_decision_drop_bound(&member->decision);
+}
+
+/** Asks the origins of all writes in the version to leave them to this node. */
+void kvi_group_ask_origins(kvi_writer *w);
+/** Returns true if all these origins have agreed. */
+bool kvi_group_is_kept(const kvi_writer *w);
+
+#endif

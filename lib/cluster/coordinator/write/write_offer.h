@@ -1,0 +1,153 @@
+/*
+ * The offer of a write: sends a new version to its witnesses (replica/witness.h) before it is
+ * stored here, and tells write.c what follows from their answers. write.h has the reason.
+ *
+ *   take_version -> begin -> check: OPEN -> send -> check ...
+ *                                   TAKEN
+ *                                   UNANSWERED -> waive, once the origin has agreed
+ *                                   REFUSED -> retry -> take_version ...
+ *                                   OVERRULED
+ *
+ * 1. The version is stored here when the first witness has taken it, or when the origin has left
+ *    the write to this node permanently. From then on everything is as without witnesses.
+ * 2. A witness refuses the version if it holds another one that this version does not cover, and
+ *    that the client has not seen either. If all witnesses have refused it, none will ever take it,
+ *    and the write is decided again, based on the versions that they hold. If that happens again,
+ *    or if one has refused and the other stays silent for a while, witnesses are asked to store it
+ *    as a sibling instead. A last-write-wins version is always stamped again.
+ * 3. A witness *bars* a write if it has promised never to take it. If all witnesses do, the origin
+ *    has given the write to another node, so it is refused here.
+ * 4. If the witnesses do not answer, the origin is asked to leave the write to this node. Other
+ *    writes of the same key then wait no longer. Their versions get new actors, so that they do not
+ *    cover this one, which a witness may have taken.
+ * 5. The version holds its keys until it is stored here (kvi_gc_hold_begin()). So if a
+ *    tombstone collection begins meanwhile, the version remains valid in the new generation.
+ * 6. The only witness of a direct write is its arbiter (origin_direct.c). Its refusal is final.
+ */
+#ifndef KVI_COORDINATOR_WRITE_OFFER_H
+#define KVI_COORDINATOR_WRITE_OFFER_H
+
+#include "cluster/coordinator/write/write_decide.h"
+#include "system/base/retry.h"
+
+enum kvi_offer_result {
+    KVI_OFFER_OPEN,       /* answers are to come */
+    KVI_OFFER_TAKEN,      /* store the version (1) */
+    KVI_OFFER_UNANSWERED, /* ask the origins, now or again (4); the offer stays open */
+    KVI_OFFER_REFUSED,    /* by all witnesses (2, 3) */
+    KVI_OFFER_OVERRULED   /* by the arbiter (6) */
+};
+
+/** The answer of one witness. */
+typedef struct kvi_offer_witness {
+    uint8_t verdict; /* enum kvi_wire_verdict; 0: no answer yet */
+    bool held;       /* it has taken the version, with the requested durability */
+} kvi_offer_witness;
+
+typedef struct kvi_write_offer {
+    kvi_job *job;
+    const kvi_write_request *request;
+    kvi_decision *decision;
+
+    uint8_t witness_count; /* 0: the write needs no offer */
+    bool may_commit;       /* the version may be stored here (1) */
+    bool forced;     /* witnesses are asked to store the version even if it does not cover theirs */
+    uint32_t held;   /* number of the request's keys that it holds (5) */
+    uint32_t rounds; /* versions that were offered, and that a witness may have seen */
+
+    kvi_write_objects version;
+    kvi_buf basis;  /* the stored object of the first key when the version was made */
+    kvi_buf writes; /* kvi_wire_offered items: the writes in the version */
+    uint32_t writes_count;
+
+    /* The current round: */
+    kvi_offer_witness witnesses[KVI_WIRE_WITNESSES]; /* in the order of request->ask */
+    kvi_write_objects theirs;                        /* what witnesses hold instead (2) */
+    uint64_t barred_by_any, barred_by_all;           /* a bit for each of the writes (3) */
+    bool outdated;      /* a witness waits for the version in a later generation */
+    bool origins_asked; /* the result was UNANSWERED */
+    uint64_t begun_ns;
+    kvi_retry resend;
+    uint64_t sending_ns;    /* how long the version takes to the witnesses, as last estimated */
+    uint64_t unanswered_ns; /* when the result is UNANSWERED next */
+} kvi_write_offer;
+
+/** *o was zeroed. Allocates nothing. */
+void kvi_write_offer_init(kvi_write_offer *o, kvi_decision *decision);
+/** The offer was released. */
+void kvi_write_offer_deinit(kvi_write_offer *o);
+
+/** Returns true if the next version must be offered before it is stored. */
+static inline bool kvi_write_offer_is_needed(const kvi_write_offer *o)
+{
+    return o->witness_count > 0 && !o->may_commit;
+}
+
+/* --- in the update that makes the version ----------------------------------------------------- */
+
+/** Returns the generation of the objects that kvi_write_offer_merge_theirs() brings. */
+static inline uint64_t kvi_write_offer_their_generation(const kvi_write_offer *o)
+{
+    return o->theirs.count > 0 ? o->theirs.generation : KVI_GENERATION_FRESH;
+}
+
+/** Merges into u what the witnesses have answered to the previous version. */
+int kvi_write_offer_merge_theirs(const kvi_write_offer *o, kvi_update *u) KVI_NODISCARD;
+/** Returns true if the update has failed with err because these objects are from before a tombstone
+ *  collection. Drops them, so the next update does without. */
+bool kvi_write_offer_drop_outdated(kvi_write_offer *o, int err);
+
+static inline void kvi_write_offer_clear_writes(kvi_write_offer *o)
+{
+    kvi_buf_clear(&o->writes);
+    o->writes_count = 0;
+}
+
+/** Names a write that is part of the version. KV_ENOMEM. */
+int kvi_write_offer_add_write(kvi_write_offer *o, const kvi_decision *d) KVI_NODISCARD;
+/** Copies the objects of u as the version, and keeps u from storing them. KV_ENOMEM. */
+int kvi_write_offer_take_version(kvi_write_offer *o, kvi_update *u) KVI_NODISCARD;
+
+/* --- a round ---------------------------------------------------------------------------------- */
+
+void kvi_write_offer_begin(kvi_write_offer *o);
+/** Evaluates the answers and the time. Sends nothing. */
+enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o) KVI_NODISCARD;
+/** Sends the offers that are due, and has the job woken for the next check. blind: no client that
+ *  waits for the version has given a context. */
+void kvi_write_offer_send(kvi_write_offer *o, bool blind);
+/** Takes an answer, also after the round. Returns true if it counts, as that of *witness. */
+bool kvi_write_offer_receive(kvi_write_offer *o, uint64_t from, const kvi_wire_offer_answer *answer,
+                             unsigned *witness);
+
+/* --- after a round ---------------------------------------------------------------------------- */
+
+/** Lets the version be stored without a witness, because all its origins have agreed (4). */
+static inline void kvi_write_offer_waive(kvi_write_offer *o)
+{
+    o->may_commit = true;
+}
+
+/** Keeps later writes from an arbiter that has not answered. */
+void kvi_write_offer_avoid_arbiter(const kvi_write_offer *o);
+
+/** After REFUSED: returns true if a witness bars the write with this index in the version. */
+static inline bool kvi_write_offer_any_bars(const kvi_write_offer *o, unsigned index)
+{
+    return o->barred_by_any >> index & 1;
+}
+
+/** After REFUSED: returns true if all witnesses bar that write. */
+static inline bool kvi_write_offer_all_bar(const kvi_write_offer *o, unsigned index)
+{
+    return o->barred_by_all >> index & 1;
+}
+
+/** After REFUSED: prepares for the next version. kept: it needs no witnesses any more (4). */
+void kvi_write_offer_retry(kvi_write_offer *o, bool kept);
+/** Releases the keys (5): the version is in this node's store, or never will be. */
+void kvi_write_offer_release(kvi_write_offer *o);
+/** Frees the objects, when no further version will be offered or stored. */
+void kvi_write_offer_shrink(kvi_write_offer *o);
+
+#endif

@@ -1,0 +1,47 @@
+/*
+ * Reads the versions that a delete without a context replaces, from r replicas.
+ *
+ * If there are none, nothing is written, and the delete has succeeded. A tombstone replaces only
+ * the versions that its context covers. This context is empty, so a tombstone would have no effect.
+ * The read can miss an acknowledged write if r + w <= n, or if only a fallback replica has the
+ * write. Such a tombstone would not delete that write either. A write that is still in progress is
+ * concurrent, so either order is correct.
+ *
+ * If any version is found, even only tombstones, the delete is written to w replicas, because
+ * another replica may still hold the versions that these tombstones replaced.
+ *
+ * A last-write-wins delete reads nothing and is always written, because its stamp also wins over
+ * versions that this node does not know.
+ */
+#ifndef KVI_COORDINATOR_WRITE_READ_CONTEXT_H
+#define KVI_COORDINATOR_WRITE_READ_CONTEXT_H
+
+#include "cluster/coordinator/write/write_request.h"
+
+#define KVI_CONTEXT_READS_MAX 64u /* concurrent reads for a batch with deletes */
+
+/** Zeroed at first. */
+typedef struct kvi_context_read {
+    kvi_job *job;
+    uint32_t pending; /* reads in progress, which point to this struct */
+    uint32_t next;    /* index of the next item */
+    int err;
+    uint8_t answered, primaries; /* of the last read */
+} kvi_context_read;
+
+/** Returns true if an item must be read first. */
+static inline bool kvi_context_read_is_needed(const kvi_write_request *r)
+{
+    for (uint32_t i = 0; i < r->count; i++)
+        if (r->items[i].needs_read)
+            return r->kind != KVI_WRITE_FINISH;
+    return false;
+}
+
+/** Continues to read. KVI_PENDING: the job is woken later. KV_OK: the items have their contexts,
+ *  and those with nothing to delete are removed. If that was the key of a single delete, `sealed`
+ *  has the context for its answer. Otherwise the error of a read. */
+int kvi_context_read_step(kvi_context_read *read, kvi_write_request *r, kvi_buf *sealed)
+    KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,449 @@
+/*
+ * Replicates a write; see the header for the contract. Each step evaluates the whole state again:
+ * which replicas hold the write, which must be sent it again, and which fallback replicas can hold
+ * it for those that are unavailable.
+ */
+#include "cluster/coordinator/write/write_replicate.h"
+
+#define JAMMED_PART 3u /* of its time, for which a write waits for a jammed link */
+
+static const kvi_backoff RESEND = {.first_ns = KVI_REQUEST_RESEND_NS,
+                                   .max_ns = 32 * KVI_REQUEST_RESEND_NS};
+
+static bool reachable(const kvi_replicator *r, uint64_t node)
+{
+    return kvi_node_reachable(r->job->cluster, node);
+}
+
+/* --- rounds ----------------------------------------------------------------------------------- */
+
+static void reset_holder(kvi_holder *h)
+{
+    if (h->state == KVI_HOLDER_FAILED)
+        return;
+    h->state = KVI_HOLDER_NONE;
+    kvi_retry_forgive(&h->resend);
+    h->newer = false;
+}
+
+/* Requests the hint again, because that of the previous round lacks the new version. */
+static void renew_hint(kvi_slot *s)
+{
+    if (s->hint == KVI_WRITE_HINT_FAILED)
+        return;
+    if (s->hint == KVI_WRITE_HINT_WRITTEN)
+        s->hint = KVI_WRITE_HINT_NONE;
+    s->hint_tries = 0;
+    s->hint_ns = 0;
+}
+
+static void begin_round(kvi_replicator *r)
+{
+    r->round++;
+    r->needs_new_stamp = false;
+    for (unsigned i = 0; i < r->slot_count; i++) {
+        reset_holder(&r->slots[i].primary);
+        reset_holder(&r->slots[i].fallback);
+        renew_hint(&r->slots[i]);
+    }
+    for (unsigned i = 0; i < r->offer->witness_count; i++)
+        kvi_replicator_count_witness(r, i);
+}
+
+static void take_over(kvi_replicator *r, kvi_write_objects *version)
+{
+    kvi_write_objects unused = r->version;
+
+    r->version = *version;
+    *version = unused;
+}
+
+void kvi_replicator_begin(kvi_replicator *r, const kvi_update *u, kvi_write_objects *same)
+{
+    if (same) {
+        take_over(r, same);
+        r->version.generation = u->generation;
+    } else {
+        kvi_replicator_take_version(r, u);
+        kvi_write_objects_share(&r->version);
+    }
+    begin_round(r);
+    r->own->state = KVI_HOLDER_SENT;
+    r->own->resend.due_ns = KVI_NEVER;
+}
+
+void kvi_replicator_begin_unstored(kvi_replicator *r, kvi_write_objects *version, int err)
+{
+    take_over(r, version);
+    (void)kvi_replicator_place_own(r);
+    begin_round(r);
+    r->own->state = KVI_HOLDER_FAILED;
+    r->own->full = err == KV_ENOSPC;
+}
+
+/* --- sending ---------------------------------------------------------------------------------- */
+
+static void send(kvi_replicator *r, kvi_holder *h, uint64_t hint_for)
+{
+    kvi_jobs *jobs = r->job->jobs;
+    kvi_wire_message m;
+
+    KVI_WRITE_STORY(r->request, "send to %s%s%s", kvi_job_name(r->job, h->node),
+                    hint_for ? " in place of " : "",
+                    hint_for ? kvi_job_name(r->job, hint_for) : "");
+    m.kind = KVI_WIRE_APPLY;
+    m.u.apply.id = r->job->id;
+    m.u.apply.space = r->request->items[0].space;
+    m.u.apply.token = r->request->preflist.token;
+    m.u.apply.durability = r->request->durability;
+    m.u.apply.flags = 0;
+    m.u.apply.hint_for = hint_for;
+    m.u.apply.generation = r->version.generation;
+    m.u.apply.items = kvi_write_objects_items(&r->version);
+    m.u.apply.shared = r->version.shared;
+    h->state = KVI_HOLDER_SENT;
+    kvi_retry_sent(&h->resend, RESEND, jobs->cluster, h->node);
+    jobs->effects->ops->send(jobs->effects, h->node, &m);
+}
+
+/* Returns true if an answer is overdue. A request that is still being transmitted is never
+ * overdue. */
+static bool late(const kvi_replicator *r, kvi_holder *h)
+{
+    return h->state == KVI_HOLDER_SENT &&
+           kvi_retry_is_overdue(&h->resend, r->job->cluster, h->node, r->job->id);
+}
+
+static void step_primary(kvi_replicator *r, kvi_holder *h, bool awaited)
+{
+    if (h == r->own)
+        return;
+    if (h->state == KVI_HOLDER_NONE && reachable(r, h->node)) {
+        send(r, h, 0);
+    } else if (late(r, h)) {
+        if (!awaited && h->resend.tries >= KVI_REQUEST_RESENDS)
+            h->state = KVI_HOLDER_FAILED;
+        else if (reachable(r, h->node))
+            send(r, h, 0);
+        else
+            kvi_retry_postpone(&h->resend, r->job->cluster->now_ns);
+    }
+}
+
+/* Finds the next node that was not used as a fallback replica yet. Returns false if there is
+ * none. */
+static bool pick(kvi_replicator *r, kvi_holder *h)
+{
+    uint64_t self = r->job->cluster->self;
+
+    if (r->request->ask.flags & KV_PRIMARIES_ONLY)
+        return false;
+    for (unsigned i = r->request->preflist.holders; i < r->request->preflist.count; i++) {
+        uint64_t node = r->request->preflist.nodes[i];
+
+        if (node == self || (r->fallbacks_used & UINT32_C(1) << i) || !reachable(r, node))
+            continue;
+        r->fallbacks_used |= UINT32_C(1) << i;
+        h->node = node;
+        h->state = KVI_HOLDER_NONE;
+        kvi_retry_forgive(&h->resend);
+        return true;
+    }
+    return false;
+}
+
+/* Sends the write to the slot's fallback replica. Returns false if no node is left for that. */
+static bool step_fallback(kvi_replicator *r, kvi_slot *s)
+{
+    kvi_holder *h = &s->fallback;
+
+    if (h == r->own && h->state != KVI_HOLDER_FAILED)
+        return true;
+    if (h->state == KVI_HOLDER_SENT && reachable(r, h->node)) {
+        if (!late(r, h))
+            return true;
+        if (h->resend.tries < KVI_REPLICATOR_FALLBACK_SENDS) {
+            send(r, h, s->primary.node);
+            return true;
+        }
+    }
+    if (h->state != KVI_HOLDER_NONE || h->node == 0 || !reachable(r, h->node)) {
+        if (h == r->own) { /* this node's store has failed; another node takes its place in the
+                              slot */
+            r->failed_own = *h;
+            r->own = &r->failed_own;
+        }
+        if (!pick(r, h)) {
+            h->state = KVI_HOLDER_FAILED;
+            return false;
+        }
+    }
+    send(r, h, s->primary.node);
+    return true;
+}
+
+/* --- steps ------------------------------------------------------------------------------------ */
+
+static uint64_t step_slot(kvi_replicator *r, kvi_slot *s, bool awaited)
+{
+    uint64_t now_ns = r->job->cluster->now_ns, next = KVI_NEVER;
+    bool was_away;
+
+    if (s->lists == 0 || kvi_holder_has(&s->primary) || (!awaited && kvi_slot_is_settled(s)))
+        return next;
+    was_away = kvi_holder_has(&s->fallback) && kvi_holder_is_away(r, &s->primary);
+    step_primary(r, &s->primary, awaited);
+    if (s->primary.state == KVI_HOLDER_SENT)
+        next = s->primary.resend.due_ns;
+    if (!was_away && kvi_holder_has(&s->fallback) && kvi_holder_is_away(r, &s->primary))
+        next = now_ns; /* the fallback replica counts from now on (6) */
+    if (kvi_holder_is_away(r, &s->primary) && !kvi_holder_has(&s->fallback)) {
+        if (!step_fallback(r, s))
+            kvi_replicator_hint(r, s);
+        else
+            next = kvi_min_u64(next, s->fallback.resend.due_ns);
+    }
+    if (s->hint == KVI_WRITE_HINT_NONE && s->hint_tries > 0)
+        next = kvi_min_u64(next, now_ns + KVI_REQUEST_RESEND_NS);
+    return next;
+}
+
+/* Returns when the slots need the next step. */
+static uint64_t step_slots(kvi_replicator *r, bool awaited)
+{
+    const kvi_jobs *jobs = r->job->jobs;
+    uint64_t next = KVI_NEVER;
+
+    if (jobs->closing || kvi_replicator_renews(r))
+        return jobs->cluster->now_ns + KVI_REQUEST_RESEND_NS;
+    for (unsigned i = 0; i < r->slot_count; i++)
+        next = kvi_min_u64(next, step_slot(r, &r->slots[i], awaited));
+    /* Other nodes refuse the object while a generation begins. Check soon whether it can be
+     * renewed, without waiting for the next retransmission. */
+    if (next != KVI_NEVER &&
+        kvi_generations_is_rising(&jobs->replica->generations, r->request->preflist.token))
+        next = kvi_min_u64(next, jobs->cluster->now_ns + KVI_WRITE_GENERATION_POLL_NS);
+    return next;
+}
+
+/* Returns true if no further acknowledgement can arrive. */
+static bool has_no_more_acks(const kvi_replicator *r)
+{
+    if (kvi_replicator_is_syncing(r) || r->needs_new_stamp)
+        return false;
+    for (unsigned i = 0; i < r->slot_count; i++) {
+        const kvi_slot *s = &r->slots[i];
+
+        if (s->lists == 0)
+            continue;
+        if (s->primary.state == KVI_HOLDER_SENT || s->primary.state == KVI_HOLDER_NONE ||
+            s->fallback.state == KVI_HOLDER_SENT)
+            return false;
+    }
+    return true;
+}
+
+/* Returns true if the link to the node is jammed, and that to another primary is not (7). */
+static bool is_jammed(const kvi_replicator *r, uint64_t node)
+{
+    for (unsigned i = 0; i < r->slot_count; i++) {
+        const kvi_holder *h = &r->slots[i].primary;
+
+        if (h != r->own && h->state == KVI_HOLDER_HELD &&
+            kvi_link_is_jammed(r->job->cluster, node, h->node, kvi_write_objects_len(&r->version)))
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if the answer waits for a primary behind a jammed link (7). */
+static bool awaits_jammed(const kvi_replicator *r)
+{
+    const kvi_cluster *c = r->job->cluster;
+    uint64_t begun_ns = r->offer->begun_ns, deadline_ns = r->request->deadline_ns;
+    uint64_t until_ns = begun_ns + (deadline_ns - begun_ns) / JAMMED_PART;
+
+    if (r->offer->rounds == 0 || deadline_ns <= begun_ns || c->now_ns >= until_ns ||
+        r->needs_new_stamp || r->job->canceled || r->job->jobs->closing)
+        return false;
+    for (unsigned i = 0; i < r->slot_count; i++) {
+        const kvi_holder *h = &r->slots[i].primary;
+
+        if (r->slots[i].lists != 0 && h != r->own && h->state <= KVI_HOLDER_SENT &&
+            !kvi_holder_is_away(r, h) && is_jammed(r, h->node)) {
+            kvi_job_wake(r->job, until_ns);
+            return true;
+        }
+    }
+    return false;
+}
+
+enum kvi_replicator_result kvi_replicator_step(kvi_replicator *r, bool awaited)
+{
+    if (awaited && (KVI_LIKELY(!kvi_cluster_has_queue(r->job->cluster)) || !awaits_jammed(r))) {
+        kvi_write_acks tally = kvi_replicator_count(r);
+
+        if (tally.acks >= tally.wanted)
+            return KVI_REPLICATOR_CONFIRMED;
+        if (r->needs_new_stamp && !kvi_replicator_is_syncing(r))
+            return KVI_REPLICATOR_NEEDS_NEW_STAMP;
+    }
+    if (r->job->jobs->closing || r->job->hurried)
+        kvi_replicator_hint_rest(r);
+    kvi_job_wake(r->job, step_slots(r, awaited));
+    return awaited && has_no_more_acks(r) ? KVI_REPLICATOR_REFUSED : KVI_REPLICATOR_OPEN;
+}
+
+/* --- acknowledgements ------------------------------------------------------------------------- */
+
+/* Returns what the story says of a node that has answered with err. */
+static const char *standing(const kvi_holder *h, int err)
+{
+    if (h->state == KVI_HOLDER_HELD)
+        return "holds it";
+    if (h->state == KVI_HOLDER_WEAK)
+        return err || h->newer ? "has a newer version" : "holds it with less durability";
+    return h->state == KVI_HOLDER_FAILED ? "has failed" : "cannot store it now";
+}
+
+void kvi_replicator_count_own(kvi_replicator *r, int err)
+{
+    r->own->full = err == KV_ENOSPC;
+    if (err)
+        r->own->state = KVI_HOLDER_FAILED;
+    else if (kvi_cluster_durability(r->job->cluster, r->request->durability) <
+             r->request->durability)
+        r->own->state = KVI_HOLDER_WEAK;
+    else
+        r->own->state = KVI_HOLDER_HELD;
+    KVI_WRITE_STORY(r->request, "this node %s", standing(r->own, err));
+}
+
+void kvi_replicator_count_witness(kvi_replicator *r, unsigned i)
+{
+    const kvi_cluster *cluster = r->job->cluster;
+
+    for (unsigned k = 0; k < r->slot_count; k++) {
+        kvi_holder *h = &r->slots[k].primary;
+        uint8_t verdict = r->offer->witnesses[i].verdict;
+
+        if (r->slots[k].lists == 0 || h->node != r->request->ask.witnesses[i].node || h == r->own ||
+            (kvi_holder_has(h) && !(h->newer && r->offer->witnesses[i].held)) ||
+            h->state == KVI_HOLDER_FAILED)
+            continue;
+        if (r->offer->witnesses[i].held) {
+            h->state = KVI_HOLDER_HELD;
+            h->newer = false; /* that came after it */
+        } else if (verdict == 0 || verdict == KVI_WIRE_VERDICT_TAKEN) {
+            h->state = KVI_HOLDER_SENT;
+            h->resend.tries = h->resend.tries ? h->resend.tries : 1;
+            h->resend.sent_ns = kvi_max_u64(h->resend.sent_ns, r->offer->resend.sent_ns);
+            h->resend.pause_ns = KVI_REQUEST_RESEND_NS;
+            kvi_retry_postpone(
+                &h->resend,
+                cluster->now_ns +
+                    kvi_transmission_ns(cluster, h->node, kvi_write_objects_len(&r->version)));
+        } else if (h->resend.tries <= 1) {
+            /* It has refused the offer, but not the object that is sent now. */
+            h->state = KVI_HOLDER_NONE;
+        }
+    }
+}
+
+/* Returns true if two primaries have taken the write over everything that they had, this node when
+ * it decided. With three or four replicas, one of the two has whatever a majority acknowledged
+ * before, so a newer stamp elsewhere was written later. With five replicas that is not certain. But
+ * of several writes at the same time, few are taken by three replicas before the next one arrives,
+ * and the others would end as uncertain. */
+static bool is_latest(const kvi_replicator *r)
+{
+    unsigned taken = 0;
+
+    for (unsigned i = 0; i < r->slot_count; i++) {
+        const kvi_holder *h = &r->slots[i].primary;
+
+        taken += (r->slots[i].lists & KVI_PREFLIST_READS) &&
+                 (h == r->own || (h->state == KVI_HOLDER_HELD && !h->newer));
+    }
+    return taken >= 2 || r->request->kind == KVI_WRITE_FINISH;
+}
+
+/* Replicas that have a newer stamp confirm the write: a primary if it is known that its version was
+ * written later, a fallback replica in any case. What a fallback replica confirms says nothing
+ * about the order of writes, because a later read may not ask it. */
+void kvi_replicator_count_newer(kvi_replicator *r)
+{
+    bool latest;
+
+    if (!r->met_newer)
+        return;
+    latest = is_latest(r);
+    for (unsigned i = 0; i < r->slot_count; i++) {
+        kvi_holder *primary = &r->slots[i].primary, *fallback = &r->slots[i].fallback;
+
+        if (latest && primary->newer && primary->state == KVI_HOLDER_WEAK)
+            primary->state = KVI_HOLDER_HELD;
+        if (fallback->newer && fallback->state == KVI_HOLDER_WEAK)
+            fallback->state = KVI_HOLDER_HELD;
+    }
+}
+
+static bool was_taken_by(const kvi_replicator *r, uint64_t node)
+{
+    for (unsigned i = 0; i < r->offer->witness_count; i++)
+        if (r->request->ask.witnesses[i].node == node)
+            return r->offer->witnesses[i].verdict == KVI_WIRE_VERDICT_TAKEN;
+    return false;
+}
+
+/* Returns true if a write that meets a newer stamp gets a new stamp itself, while its client waits.
+ * A version that is readable here may have been read and deleted already, and would return with a
+ * new stamp. Nodes that do not support witnesses always had this risk. */
+static bool is_stamped_again(const kvi_replicator *r, const kvi_holder *h)
+{
+    return !r->offer->may_commit &&
+           !kvi_cluster_has(r->job->cluster, h->node, KVI_FEATURE_WITNESSES);
+}
+
+/* Handles a replica's newer stamp: the write is stamped again above it while its client waits. If
+ * it was acknowledged already, it has correctly lost to a later write. */
+static void take_newer(kvi_replicator *r, kvi_holder *h, const kvi_wire_apply_ack *ack,
+                       bool awaited)
+{
+    r->met_newer = true;
+    h->state = KVI_HOLDER_WEAK;
+    if (ack->newer.len > 0)
+        kvi_decision_learn_stamp(r->decision, ack->newer);
+    if (ack->newer.len == 0 || !is_stamped_again(r, h))
+        h->newer = ack->durability >= r->request->durability;
+    else if (awaited && r->round < KVI_REPLICATOR_ROUNDS)
+        r->needs_new_stamp = true;
+}
+
+static void take_ack(kvi_replicator *r, kvi_holder *h, const kvi_wire_apply_ack *ack, bool awaited)
+{
+    if (ack->err && ack->newer.len == 0) {
+        h->full = h->full || ack->err == KV_ENOSPC;
+        if (h->state == KVI_HOLDER_SENT && !kvi_error_is_temporary(ack->err))
+            h->state = KVI_HOLDER_FAILED;
+    } else if ((ack->newer.len > 0 || r->decision->superseded) && !was_taken_by(r, h->node)) {
+        take_newer(r, h, ack, awaited);
+    } else {
+        h->state = ack->durability >= r->request->durability ? KVI_HOLDER_HELD : KVI_HOLDER_WEAK;
+        h->newer = false;
+    }
+    KVI_WRITE_STORY(r->request, "%s %s", kvi_job_name(r->job, h->node), standing(h, ack->err));
+}
+
+void kvi_replicator_receive(kvi_replicator *r, uint64_t from, const kvi_wire_apply_ack *ack,
+                            bool awaited)
+{
+    for (unsigned i = 0; i < r->slot_count; i++) {
+        kvi_holder *both[2] = {&r->slots[i].primary, &r->slots[i].fallback};
+
+        for (unsigned k = 0; k < 2; k++)
+            if (both[k] != r->own && both[k]->node == from && both[k]->resend.tries > 0 &&
+                both[k]->state != KVI_HOLDER_HELD)
+                take_ack(r, both[k], ack, awaited);
+    }
+}

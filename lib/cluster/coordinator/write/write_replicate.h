@@ -1,0 +1,230 @@
+/*
+ * The replication of a write: sends its version to the replicas, counts their acknowledgements, and
+ * tells write.c when to answer. It goes on after the answer until no primary can miss the write.
+ *
+ *   place_own -> begin -> step: OPEN ... CONFIRMED or REFUSED, then OPEN ... until is_settled
+ *                               NEEDS_NEW_STAMP -> begin, with the next round
+ *
+ *   write_replicate.c  rounds, messages and acknowledgements
+ *   write_slots.c      the primaries that must hold the write, and how many do
+ *   write_hint.c       keeps the write here for a primary that no fallback replica replaces
+ *   write_renew.c      reads the objects again if a tombstone collection begins meanwhile
+ *
+ * 1. Each *slot* stands for one primary. A slot is settled when its primary holds the write, or a
+ *    fallback replica holds it with a hint, or this node has a hint for it. Until the answer, the
+ *    primary is sent the write even if there is a hint here, because a hint alone does not count as
+ *    an acknowledgement.
+ * 2. A *round* replicates one version. There is a second one only if the last write wins, and a
+ *    replica has a newer stamp.
+ * 3. Acknowledgements are counted per slot and per round. A primary and its fallback replica count
+ *    once, because the fallback replica drops its copy when the primary has the write.
+ *    Acknowledgements of an older stamp do not count. A replica that has a newer stamp instead of
+ *    the write counts only if that version was written later. This is known once two primaries have
+ *    taken the write. Otherwise an older write may have replaced this one.
+ * 4. While the ring changes there are two lists of primaries, and w nodes of each must confirm. A
+ *    node that is in both lists counts in both. The client gets the counts of the list that lacks
+ *    more acknowledgements.
+ * 5. A new ring document changes the slots of every write in progress. So once a node has adopted a
+ *    document, it acknowledges no write by an older one. When all nodes have adopted the target,
+ *    new owners can therefore fetch every acknowledged write.
+ * 6. A fallback replica counts only for a primary that is away, and never for a full one. A full
+ *    primary answers reads, and takes no hint until it has space. So r such primaries would hide
+ *    the write from gets and deletes for that long. The fallback replica still keeps a copy.
+ * 7. A write is answered without its slowest replica, so no origin would slow down for that one,
+ *    and the queue of its link could grow without bound. So the answer waits a while for a primary
+ *    behind a *jammed* link, and the origin's lane (jobs/lane.h) takes that as its signal. It does
+ *    not wait if that link is far narrower than another one: one replica must not slow all writes.
+ */
+#ifndef KVI_COORDINATOR_WRITE_REPLICATE_H
+#define KVI_COORDINATOR_WRITE_REPLICATE_H
+
+#include "cluster/coordinator/write/write_offer.h"
+#include "system/base/retry.h"
+
+/* Attempts to exceed the stamps of the replicas. */
+#define KVI_REPLICATOR_ROUNDS                4u
+/* Unanswered sends before a fallback replica is used. */
+#define KVI_REPLICATOR_SENDS_BEFORE_FALLBACK 2u
+/* Requests to a fallback replica before the next one is used. */
+#define KVI_REPLICATOR_FALLBACK_SENDS        3u
+/* Attempts to write a hint, or to read the objects again. */
+#define KVI_REPLICATOR_UPDATE_TRIES          3u
+/* Further attempts to write a hint while this node's disk has not stored a new generation yet. They
+ * last for most of a minute. */
+#define KVI_REPLICATOR_RISING_TRIES          250u
+/* The primaries of both documents, one slot for this node's copy, and one for a hint that is being
+ * written while the ring changes. */
+#define KVI_REPLICATOR_SLOTS                 (KVI_RING_HOLDERS_MAX + 2)
+
+/** All but OPEN are returned only while a client waits. */
+enum kvi_replicator_result {
+    KVI_REPLICATOR_OPEN,
+    KVI_REPLICATOR_CONFIRMED,       /* w nodes hold the write: answer, then step again */
+    KVI_REPLICATOR_NEEDS_NEW_STAMP, /* make a version for the next round, or call keep_stamp */
+    KVI_REPLICATOR_REFUSED          /* fewer than w nodes hold it, and no further one will */
+};
+
+enum kvi_holder_state {
+    KVI_HOLDER_NONE,  /* no request was sent */
+    KVI_HOLDER_SENT,  /* a request was sent, without an answer yet */
+    KVI_HOLDER_HELD,  /* holds the write with the requested durability */
+    KVI_HOLDER_WEAK,  /* holds it with less durability, or holds a newer version: no
+                         acknowledgement */
+    KVI_HOLDER_FAILED /* will not hold it */
+};
+
+typedef struct kvi_holder {
+    uint64_t node;
+    uint8_t state;
+    bool newer; /* it has a newer stamp instead, with the durability that was asked for */
+    bool full;  /* it has refused the write for lack of disk space */
+    kvi_retry resend;
+} kvi_holder;
+
+enum kvi_write_hint_state {
+    KVI_WRITE_HINT_NONE,
+    KVI_WRITE_HINT_WRITING,
+    KVI_WRITE_HINT_WRITTEN,
+    KVI_WRITE_HINT_FAILED
+};
+
+/** A primary, and the fallback replica that holds the write for it. */
+typedef struct kvi_slot {
+    kvi_holder primary, fallback;
+    uint8_t hint;       /* enum kvi_write_hint_state */
+    uint8_t hint_tries; /* attempts to write the hint */
+    uint8_t hint_waits; /* attempts that met a rising generation, and did not count */
+    uint64_t hint_ns;   /* earliest time of the next attempt */
+    uint8_t lists; /* KVI_PREFLIST_…; 0: it is no longer a primary, and nothing is required of the
+                         slot */
+} kvi_slot;
+
+/** The acknowledgements of a write. */
+typedef struct kvi_write_acks {
+    uint8_t acks, primaries, fallbacks; /* acks: the sum of both */
+    uint8_t wanted;                     /* required acks */
+} kvi_write_acks;
+
+typedef struct kvi_replicator {
+    kvi_job *job;
+    const kvi_write_request *request;
+    const kvi_write_offer *offer; /* the answer of a witness counts as that of a replica */
+    kvi_decision *decision;
+
+    uint32_t round;            /* 0: it has not begun */
+    kvi_write_objects version; /* of this round */
+    bool needs_new_stamp;
+    bool met_newer; /* some replica has answered with a newer stamp, in any round */
+
+    /* write_slots.c: */
+    uint8_t slot_count;
+    kvi_holder *own;         /* this node's place in the slots, or failed_own */
+    kvi_holder failed_own;   /* replaces that place if this node's store has failed */
+    uint32_t fallbacks_used; /* a bit for each node of the preference list */
+
+    /* write_hint.c and write_renew.c, one at a time: */
+    kvi_update update;
+    bool updating;
+    kvi_slot *hinted;    /* the slot whose hint the update writes; NULL: it renews the version */
+    uint32_t hint_round; /* the round that the hint belongs to */
+    uint8_t renewals_failed;
+
+    kvi_slot slots[KVI_REPLICATOR_SLOTS]; /* those from slot_count on are undefined */
+} kvi_replicator;
+
+/** *r was zeroed up to its slots. Allocates nothing. */
+static inline void kvi_replicator_init(kvi_replicator *r, const kvi_write_offer *offer)
+{
+    r->job = offer->job;
+    r->request = offer->request;
+    r->offer = offer;
+    r->decision = offer->decision;
+    kvi_buf_init(&r->version.bytes, r->job->jobs->mem);
+}
+
+static inline void kvi_replicator_deinit(kvi_replicator *r)
+{
+    KVI_ASSERT(!r->updating);
+    kvi_write_objects_deinit(&r->version);
+}
+
+/** Finds this node's place in the slots, unless it has one. Returns the primary for which this node
+ *  is a fallback replica; 0: it is a primary itself. */
+uint64_t kvi_replicator_place_own(kvi_replicator *r);
+
+/** Reserves memory for the version of the next round. That of this round is sent until then. */
+static inline int kvi_replicator_reserve(kvi_replicator *r, size_t bytes)
+{
+    return kvi_buf_reserve(&r->version.bytes, bytes);
+}
+
+/** Begins a round with the objects that u has just made readable here. same: NULL, or these
+ *  objects as a list, whose memory the replicator takes. */
+void kvi_replicator_begin(kvi_replicator *r, const kvi_update *u, kvi_write_objects *same);
+/** Begins a round with a version that this node's store has refused after a witness took it. Takes
+ *  the memory of the version. err: the store's error. */
+void kvi_replicator_begin_unstored(kvi_replicator *r, kvi_write_objects *version, int err);
+
+/** Sends what is due, settles slots if possible, and has the job woken for the next step. awaited:
+ *  a client waits for the write. Does nothing if it returns CONFIRMED or NEEDS_NEW_STAMP. */
+enum kvi_replicator_result kvi_replicator_step(kvi_replicator *r, bool awaited) KVI_NODISCARD;
+
+/** Goes on with this round, because there can be no next one. */
+static inline void kvi_replicator_keep_stamp(kvi_replicator *r)
+{
+    r->needs_new_stamp = false;
+}
+
+/** Takes the end of the update that has stored the version here. */
+void kvi_replicator_count_own(kvi_replicator *r, int err);
+/** Takes the answer of the i-th witness as that of a replica, because it was sent the same
+ *  objects. */
+void kvi_replicator_count_witness(kvi_replicator *r, unsigned i);
+/** Takes the answer of a replica. awaited: a client waits for the write. */
+void kvi_replicator_receive(kvi_replicator *r, uint64_t from, const kvi_wire_apply_ack *ack,
+                            bool awaited);
+/** Counts the replicas with a newer stamp that may count by now (3). Called after each answer. */
+void kvi_replicator_count_newer(kvi_replicator *r);
+/** Adapts the slots to a new preference list (5). */
+void kvi_replicator_follow_ring(kvi_replicator *r);
+
+kvi_write_acks kvi_replicator_count(const kvi_replicator *r);
+/** Returns true if all slots are settled, and no update is in progress. */
+bool kvi_replicator_is_settled(const kvi_replicator *r);
+
+/* --- between the files of the replication ----------------------------------------------------- */
+
+static inline bool kvi_holder_has(const kvi_holder *h)
+{
+    return h->state == KVI_HOLDER_HELD || h->state == KVI_HOLDER_WEAK;
+}
+
+static inline bool kvi_slot_is_settled(const kvi_slot *s)
+{
+    return s->lists == 0 || kvi_holder_has(&s->primary) || kvi_holder_has(&s->fallback) ||
+           s->hint == KVI_WRITE_HINT_WRITTEN || s->hint == KVI_WRITE_HINT_FAILED;
+}
+
+/** Returns true if a fallback replica should hold the write for this primary. */
+static inline bool kvi_holder_is_away(const kvi_replicator *r, const kvi_holder *h)
+{
+    return h->state == KVI_HOLDER_FAILED || !kvi_node_reachable(r->job->cluster, h->node) ||
+           h->resend.tries > KVI_REPLICATOR_SENDS_BEFORE_FALLBACK;
+}
+
+/** Returns true if the version is readable here, and its update has not ended. */
+static inline bool kvi_replicator_is_syncing(const kvi_replicator *r)
+{
+    return r->own->state == KVI_HOLDER_SENT;
+}
+
+/** Sets the version to the objects that u has read or stored. Their memory was reserved. */
+void kvi_replicator_take_version(kvi_replicator *r, const kvi_update *u);
+/** Begins to write a hint for the slot, unless there is one, or it is too early. */
+void kvi_replicator_hint(kvi_replicator *r, kvi_slot *s);
+/** Writes a hint for each slot that is not settled. */
+void kvi_replicator_hint_rest(kvi_replicator *r);
+/** Returns true while the version is outdated and is read again. No replica accepts it any more. */
+bool kvi_replicator_renews(kvi_replicator *r);
+
+#endif

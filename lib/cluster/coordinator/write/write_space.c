@@ -1,0 +1,45 @@
+/*
+ * A write and the full disks of its nodes (full_disks.h); see write.h.
+ *
+ * A full disk still takes deletes, and batches that mostly delete. Only the replica can tell which
+ * these are. So a batch with more deletes than puts is checked only after it was rejected.
+ */
+#include "cluster/coordinator/write/write.h"
+
+static kvi_full_disks *full_disks_of(const kvi_writer *w)
+{
+    return &kvi_coordinator_of(&w->job)->full_disks;
+}
+
+static uint32_t count_puts(const kvi_writer *w)
+{
+    uint32_t puts = 0;
+
+    for (uint32_t i = 0; i < w->request.count; i++)
+        puts += w->request.items[i].op == KVI_WIRE_PUT;
+    return puts;
+}
+
+int kvi_writer_check_disks(kvi_writer *w)
+{
+    const kvi_write_request *r = &w->request;
+    const kvi_disk_put put = {&w->job, &r->preflist, r->ask.flags, r->deadline_ns};
+
+    if (r->kind == KVI_WRITE_FINISH || (!w->disk_check.rejected && 2 * count_puts(w) < r->count))
+        return KV_OK;
+    return kvi_disk_check_step(full_disks_of(w), &w->disk_check, &put);
+}
+
+void kvi_writer_met_full_disk(kvi_writer *w, uint64_t node)
+{
+    w->met_full_disk = true;
+    kvi_full_disks_suspect(full_disks_of(w), node);
+}
+
+bool kvi_writer_may_lack_space(const kvi_writer *w)
+{
+    for (unsigned i = 0; i < w->request.ask.witness_count; i++)
+        if (kvi_full_disks_is_suspect(full_disks_of(w), w->request.ask.witnesses[i].node))
+            return count_puts(w) > 0;
+    return false;
+}

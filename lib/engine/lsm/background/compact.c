@@ -1,0 +1,513 @@
+/*
+ * Compaction: merges tables of one level and the tables under them into new tables of a deeper
+ * level. To remove hidden entries, it also rewrites tables within their level. One compaction at a
+ * time, in steps.
+ *
+ * 1. Input is read in bulk, and every block is checked. The merge must return as many entries as
+ *    the manifest says the input has.
+ * 2. All entries of a key go to one table.
+ * 3. A step ends after STEP_BYTES, so that a single worker thread can run flushes in between, and a
+ *    close does not wait long. If the executor asks for slices (os/executor.h), a step is one
+ *    slice, and the beginning, the end of each table and the installation are steps of their own.
+ * 4. Nothing takes effect before the last output is synced and the edit is in the manifest. A
+ *    failed compaction leaves no trace.
+ * 5. While level 0 stalls writers, a compaction begins or fails. Otherwise the writers would be
+ *    woken, and ask for it again, without end.
+ */
+#include "engine/lsm/background/ingest.h"
+#include "engine/lsm/ballast.h"
+#include "engine/lsm/engine.h"
+#include "engine/lsm/expiry.h"
+#include "engine/lsm/keyspace.h"
+#include "engine/lsm/merge.h"
+#include "engine/lsm/output.h"
+#include "engine/lsm/pick.h"
+#include "engine/lsm/requested.h"
+#include "engine/lsm/retention.h"
+#include "engine/lsm/table_size.h"
+#include "system/base/check.h"
+
+#define STEP_BYTES  (1u << 20)
+#define STEPS_PER_S 16u /* if the write rate is limited */
+#define PARTS       KVI_LSM_THROTTLE_TABLE_PARTS
+
+#define INDEX_BUDGET_DIVISOR 32u /* the index of an output has at most this part of the budget */
+#define INDEX_KEYS           16u /* unless it has space for fewer keys than this */
+
+struct kvi_lsm_compaction {
+    kvi_lsm *lsm;
+    kvi_version *version; /* referenced; holds the input */
+    kvi_lsm_pick pick;
+    kvi_lsm_request *request; /* that it is a step of, or NULL */
+    uint64_t written;         /* bytes of the finished outputs */
+    uint32_t outputs;         /* their number */
+    kvi_cursor *input;
+    kvi_lsm_retention retention;
+    kvi_lsm_output output;
+    kvi_version_edit edit; /* removes the input, adds the outputs so far */
+    kvi_buf last_key;      /* last key of the open output */
+    /* Per level: files before this index are below all keys to come. */
+    uint32_t beneath_at[KVI_LSM_LEVELS];
+    uint64_t cover, cover_max; /* bytes of the next level under the open output, and their limit */
+    uint32_t cover_at;         /* first file of the next level that is not counted yet */
+    uint64_t read_entries, expected_entries;
+    uint64_t level0_bytes;   /* size of the input from level 0 */
+    uint64_t reported_bytes; /* part of level0_bytes that throttling knows about */
+    uint64_t reported_ns;    /* end of the work that throttling knows about */
+};
+
+/** Returns whether a level below the output may contain key. Keys ascend, so each level is scanned
+ *  once. */
+static bool beneath(void *user, kvi_slice key)
+{
+    struct kvi_lsm_compaction *c = user;
+
+    for (uint32_t level = c->pick.to + 1; level < KVI_LSM_LEVELS; level++) {
+        uint32_t *at = &c->beneath_at[level];
+
+        while (*at < c->version->level[level].count) {
+            const kvi_version_file *f = c->version->level[level].files[*at];
+
+            if (kvi_slice_cmp(key, f->largest) <= 0) {
+                if (kvi_slice_cmp(key, f->smallest) >= 0)
+                    return true;
+                break;
+            }
+            ++*at;
+        }
+    }
+    return false;
+}
+
+static void compaction_free(struct kvi_lsm_compaction *c)
+{
+    kvi_lsm *l;
+
+    if (!c)
+        return;
+    l = c->lsm;
+    atomic_fetch_sub(&l->unfinished, 1);
+    kvi_lsm_output_abandon(&c->output);
+    atomic_store(&l->disk_space.building[KVI_LSM_BUILDING_COMPACTION], 0);
+    atomic_store(&l->disk_space.compacting, 0);
+    if (c->input)
+        c->input->ops->close(c->input);
+    kvi_lsm_retention_deinit(&c->retention);
+    kvi_version_edit_deinit(&c->edit);
+    kvi_buf_deinit(&c->last_key);
+    kvi_version_unref(c->version);
+    kvi_mem_free(l->mem, c);
+}
+
+/** Opens a merge source for a run. Tables of level 0 overlap, so each gets its own source. */
+static int open_run(struct kvi_lsm_compaction *c, uint32_t level, kvi_cursor **sources,
+                    uint32_t *count)
+{
+    kvi_lsm_tables *t = &c->lsm->tables;
+    const kvi_lsm_run *run = &c->pick.run[level];
+    int r = KV_OK;
+
+    if (level > 0 && run->count > 0) {
+        r = kvi_lsm_level_cursor(t, run->files, run->count, KVI_SST_BYPASS_CACHE, &sources[*count]);
+        *count += r == KV_OK;
+    }
+    for (uint32_t i = 0; level == 0 && r == KV_OK && i < run->count; i++) {
+        r = kvi_lsm_tables_cursor(t, run->files[i], KVI_SST_BYPASS_CACHE, &sources[*count]);
+        *count += r == KV_OK;
+    }
+    return r;
+}
+
+static int open_input(struct kvi_lsm_compaction *c)
+{
+    uint32_t most = c->pick.run[0].count + KVI_LSM_LEVELS, count = 0;
+    kvi_cursor **sources = kvi_mem_zalloc(c->lsm->mem, most, sizeof *sources);
+    int r = KV_OK;
+
+    if (!sources)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a compaction");
+    for (uint32_t level = 0; r == KV_OK && level < KVI_LSM_LEVELS; level++)
+        r = open_run(c, level, sources, &count);
+    if (r == KV_OK)
+        r = kvi_lsm_merge_cursor(c->lsm->mem, sources, count,
+                                 &c->input); /* closes them on failure */
+    else
+        for (uint32_t i = 0; i < count; i++)
+            sources[i]->ops->close(sources[i]);
+    kvi_mem_free(c->lsm->mem, sources);
+    return r < 0 ? r : c->input->ops->first(c->input);
+}
+
+static int note_inputs(struct kvi_lsm_compaction *c)
+{
+    int r = KV_OK;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++) {
+        const kvi_lsm_run *run = &c->pick.run[level];
+
+        for (uint32_t i = 0; r == KV_OK && i < run->count; i++) {
+            c->expected_entries += run->files[i]->entries;
+            c->level0_bytes += level == 0 ? run->files[i]->size : 0;
+            r = kvi_version_edit_remove(&c->edit, level, run->files[i]->number);
+        }
+    }
+    return r;
+}
+
+/** Reports to the write throttling how fast level 0 is compacted. done: fractions of the input that
+ *  are merged; with all of them, its tables are gone. */
+static void report_progress(struct kvi_lsm_compaction *c, uint64_t done)
+{
+    uint64_t now = kvi_os_mono_ns(c->lsm->env.clock);
+    uint64_t bytes = c->level0_bytes / PARTS * done, tables = c->pick.run[0].count;
+
+    KVI_ASSERT(done <= PARTS && bytes >= c->reported_bytes);
+    kvi_lsm_throttle_compacted(c->lsm, now - c->reported_ns, bytes - c->reported_bytes,
+                               done < PARTS ? tables * done : 0, tables * (PARTS - done));
+    c->reported_bytes = bytes;
+    c->reported_ns = now;
+}
+
+/** *out NULL: there is nothing to compact. */
+static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
+{
+    struct kvi_lsm_compaction *c = kvi_mem_zalloc(l->mem, 1, sizeof *c);
+    int r;
+
+    *out = NULL;
+    kvi_lsm_clean(l); /* frees the space of tables that the last compaction replaced */
+    if (!c)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a compaction");
+    c->lsm = l;
+    atomic_fetch_add(&l->unfinished, 1);
+    c->reported_ns = kvi_os_mono_ns(l->env.clock);
+    kvi_lsm_requested_admit(l);
+    kvi_lsm_garbage_watch_snapshots(l);
+    c->version = kvi_lsm_version_current(l);
+    kvi_version_edit_init(&c->edit, l->mem);
+    kvi_buf_init(&c->last_key, l->mem);
+    r = kvi_lsm_retention_init(&c->retention, l, beneath, c);
+    if (r < 0)
+        goto fail;
+    c->retention.ranges = c->version->ranges;
+    r = kvi_lsm_compact_choose(l, c->version, &c->retention, &c->pick, &c->request);
+    if (c->pick.level == KVI_LSM_PICK_NONE)
+        goto fail;
+    if (c->pick.level == 0)
+        atomic_store(&l->read_compaction_charged, 0);
+    c->cover_max = c->pick.to > c->pick.level ? UINT64_MAX
+                   : c->pick.cover            ? c->pick.cover
+                                              : l->shape.level_ratio * c->pick.size.bytes;
+    atomic_store(&l->disk_space.compacting, kvi_lsm_pick_bytes(&c->pick));
+    if (kvi_lsm_disk_space_check(l, kvi_lsm_pick_bytes(&c->pick)) < 0)
+        (void)kvi_lsm_ballast_release(l); /* the ballast was included when it was picked */
+    r = note_inputs(c);
+    if (r == KV_OK && !c->pick.trivial)
+        r = open_input(c);
+    if (r < 0)
+        goto fail;
+    *out = c;
+    return KV_OK;
+fail:
+    compaction_free(c);
+    return r;
+}
+
+static int close_output(struct kvi_lsm_compaction *c)
+{
+    kvi_version_file *f;
+    int r = kvi_lsm_output_finish(&c->output, &f);
+
+    if (r < 0)
+        return r;
+    atomic_store(&f->doomed, true); /* until it is installed */
+    f->cleared_seq = kvi_lsm_retention_cleared_seq(&c->retention, f->seq_min);
+    kvi_lsm_count(&c->lsm->stats.compaction_write_bytes, f->size);
+    c->written += f->size;
+    c->outputs++;
+    return kvi_version_edit_add(&c->edit, c->pick.to, f);
+}
+
+/** Counts the files of the next level under the open output. A file that does not end below key
+ *  counts later. */
+static void cover_up_to(struct kvi_lsm_compaction *c, kvi_slice key)
+{
+    uint32_t next = c->pick.to + 1;
+
+    while (next < KVI_LSM_LEVELS && c->cover_at < c->version->level[next].count &&
+           kvi_slice_cmp(c->version->level[next].files[c->cover_at]->largest, key) < 0)
+        c->cover += c->version->level[next].files[c->cover_at++]->size;
+}
+
+/** Returns whether the index of the open output takes too much memory. Long keys that compress well
+ *  make it far larger than the file. The builder holds it several times, and readers load it whole.
+ *  But each further table keeps two keys in memory, so the index first gets many more. */
+static bool index_is_full(const struct kvi_lsm_compaction *c, size_t key_len)
+{
+    size_t bytes = kvi_sst_builder_index_size(c->output.builder);
+
+    return bytes > c->lsm->sst.budget->limit / INDEX_BUDGET_DIVISOR && bytes / INDEX_KEYS > key_len;
+}
+
+/** Returns whether the open output has its full size, or has too much data under it to be compacted
+ *  later, or next belongs in a different table (keyspace.h). */
+static bool output_is_full(const struct kvi_lsm_compaction *c, kvi_slice next)
+{
+    uint64_t size = kvi_sst_builder_size(c->output.builder);
+
+    if (kvi_keyspace_is_copy(next) != kvi_keyspace_is_copy(kvi_buf_slice(&c->last_key)))
+        return true;
+    if (size >= c->lsm->shape.table_bytes && size / KVI_LSM_TABLE_KEYS >= next.len &&
+        (size >= c->pick.size.bytes ||
+         kvi_sst_builder_entries(c->output.builder) >= c->pick.size.entries))
+        return true;
+    return c->cover > c->cover_max || index_is_full(c, next.len);
+}
+
+static int write_entry(struct kvi_lsm_compaction *c, kvi_slice key, uint64_t tag, kvi_slice value)
+{
+    int r = KV_OK;
+
+    if (c->cover_max < UINT64_MAX)
+        cover_up_to(c, key);
+    if (c->output.lsm && output_is_full(c, key) && !kvi_slice_eq(key, kvi_buf_slice(&c->last_key)))
+        r = close_output(c);
+    if (r == KV_OK && !c->output.lsm) {
+        /* A table with nothing under it may move to the last level unchanged. */
+        r = beneath(c, key) ? kvi_lsm_output_open_upper(&c->output, c->lsm, c->pick.to)
+                            : kvi_lsm_output_open(&c->output, c->lsm, c->pick.to);
+        c->cover = 0;
+    }
+    if (r == KV_OK)
+        r = kvi_buf_set(&c->last_key, key.data, key.len);
+    if (r == KV_OK && c->input->cached)
+        kvi_sst_builder_cache_next(c->output.builder);
+    if (r == KV_OK)
+        r = kvi_lsm_output_add(&c->output, key, tag, value);
+    return r;
+}
+
+/** Merges STEP_BYTES of input, or less if the rate limit would make that take too long. */
+static int compaction_step(struct kvi_lsm_compaction *c)
+{
+    uint64_t rate = c->lsm->rate_limit.rate, bytes = 0;
+    uint64_t most =
+        kvi_lsm_slice(c->lsm, rate ? kvi_min_u64(STEP_BYTES, rate / STEPS_PER_S) : STEP_BYTES);
+    uint64_t each = kvi_lsm_sliced(c->lsm) ? KVI_LSM_SLICE_ENTRY : 0;
+    int r = KV_OK;
+
+    while (r == KV_OK && c->input->valid && bytes < most) {
+        uint64_t tag = c->input->tag;
+        kvi_slice value = c->input->value;
+        bool keep;
+
+        if (!kvi_kind_known(kvi_tag_kind(tag)))
+            return kvi_error_set(KV_ECORRUPT,
+                                 "cannot compact a table: an entry has an unknown kind");
+        bytes += each + c->input->key.len + value.len;
+        c->read_entries++;
+        r = kvi_lsm_retention_check(&c->retention, c->input->key, &tag, &value, &keep);
+        if (r == KV_OK && keep)
+            r = write_entry(c, c->input->key, tag, value);
+        if (r == KV_OK)
+            r = c->input->ops->next(c->input);
+    }
+    return r;
+}
+
+static int check_entries(const struct kvi_lsm_compaction *c)
+{
+    if (c->read_entries == c->expected_entries)
+        return KV_OK;
+    return kvi_error_set(KV_ECORRUPT,
+                         "a compaction of level %u read %llu entries, but its tables have %llu",
+                         c->pick.level, (unsigned long long)c->read_entries,
+                         (unsigned long long)c->expected_entries);
+}
+
+static int install_outputs(struct kvi_lsm_compaction *c)
+{
+    int r = kvi_lsm_dir_sync_added(c->lsm, &c->edit);
+
+    return r < 0 ? r : kvi_lsm_install(c->lsm, &c->edit, false);
+}
+
+/** Moves the tables down unchanged. */
+static int move_down(struct kvi_lsm_compaction *c)
+{
+    const kvi_lsm_run *run = &c->pick.run[c->pick.level];
+    int r = KV_OK;
+
+    for (uint32_t i = 0; r == KV_OK && i < run->count; i++) {
+        kvi_version_file_ref(run->files[i]);
+        r = kvi_version_edit_add(&c->edit, c->pick.to, run->files[i]);
+    }
+    return r < 0 ? r : kvi_lsm_install(c->lsm, &c->edit, false);
+}
+
+/** Continues the compaction. *done: it is installed. */
+static int compaction_some(struct kvi_lsm_compaction *c, bool *done)
+{
+    bool sliced = kvi_lsm_sliced(c->lsm);
+    int r = KV_OK;
+
+    *done = false;
+    if (c->pick.trivial) {
+        r = move_down(c);
+        *done = r == KV_OK;
+        return r;
+    }
+    if (c->input->valid) {
+        r = compaction_step(c);
+        if (r < 0 || c->input->valid || sliced)
+            return r;
+    }
+    r = check_entries(c);
+    if (r == KV_OK && c->output.lsm) {
+        r = close_output(c);
+        if (sliced)
+            return r;
+    }
+    if (r == KV_OK)
+        r = install_outputs(c);
+    *done = r == KV_OK;
+    return r;
+}
+
+static void count_compaction(kvi_lsm *l, const struct kvi_lsm_compaction *c)
+{
+    if (c->pick.trivial) {
+        kvi_lsm_count(&l->stats.trivial_moves, 1);
+        return;
+    }
+    kvi_lsm_count(&l->stats.compactions, 1);
+    kvi_lsm_count(&l->stats.compaction_read_bytes, kvi_lsm_pick_bytes(&c->pick));
+}
+
+/** Returns whether another attempt may need fewer file descriptors than the one that has just
+ *  failed. Each attempt closes unused tables. From the third on, each takes half as many tables of
+ *  level 0 as the one before. */
+static bool can_need_fewer(kvi_lsm *l)
+{
+    bool closed = kvi_lsm_tables_free_descriptors(&l->tables);
+    uint32_t tables = atomic_load(&l->level0_count);
+
+    if (closed && !l->compaction_lacked_fds)
+        return true;
+    if (l->level0_max_inputs > 0 && l->level0_max_inputs < tables)
+        tables = l->level0_max_inputs;
+    l->level0_max_inputs = tables / 2 + tables % 2;
+    return tables > 1;
+}
+
+static void compaction_done(kvi_lsm *l)
+{
+    l->compaction_lacked_fds = false;
+    l->level0_max_inputs =
+        l->level0_max_inputs < atomic_load(&l->level0_count) ? 2 * l->level0_max_inputs : 0;
+}
+
+/** Handles a failed compaction, of which nothing took effect and nothing is left. */
+static void compaction_failed(kvi_lsm *l, int err)
+{
+    bool again = err == KV_EMFILE && can_need_fewer(l);
+
+    l->compaction_lacked_fds = again;
+    /* KV_EEXIST: another program has taken the name of a table. */
+    if (err == KV_EEXIST || (err == KV_ENOSPC && kvi_lsm_ballast_release(l))) {
+        kvi_lsm_task_request(&l->compact_task);
+        return;
+    }
+    if (kvi_lsm_disk_space_work_failed(l, err))
+        kvi_os_log(&l->env, KV_LOG_ERROR, "compaction-failed",
+                   kvi_log_text("error", kvi_error_detail()));
+    if (again || (kvi_sst_is_damage(err) && atomic_load(&l->damage.fresh))) {
+        kvi_lsm_task_request(&l->compact_task); /* the damage will be avoided */
+        return;
+    }
+    kvi_lsm_fail_stalled(l, err);
+    kvi_lsm_requested_fail(l, err);
+    kvi_lsm_garbage_failed(l);
+}
+
+/** Returns whether tables were just removed, each of which is deleted in its own slice. */
+static bool has_trash(kvi_lsm *l)
+{
+    if (!kvi_lsm_sliced(l))
+        return false;
+    (void)kvi_epoch_poll(l->epoch);
+    return atomic_load(&l->obsolete_files) != NULL;
+}
+
+/** Begins a compaction if there is something to compact. */
+static void begin_next(kvi_lsm *l)
+{
+    int r;
+
+    kvi_lsm_damage_process(l);
+    r = kvi_lsm_ranges_reclaim(l);
+    if (r == KV_OK)
+        r = kvi_lsm_expiry_remove_dead(l);
+    if (r == KV_OK && has_trash(l)) {
+        kvi_lsm_task_request(&l->compact_task);
+        return;
+    }
+    if (r == KV_OK)
+        r = compaction_begin(l, &l->compaction);
+    if (r < 0)
+        compaction_failed(l, r);
+}
+
+void kvi_lsm_compact_run(void *lsm)
+{
+    kvi_lsm *l = lsm;
+    struct kvi_lsm_compaction *c;
+    bool done, fresh = !l->compaction;
+    int r;
+
+    if (kvi_lsm_rate_limit_postpone(l, 0, &l->compact_task))
+        return;
+    if (kvi_lsm_rate_limit_wait(l, 0) || (fresh && kvi_lsm_sliced(l) && kvi_lsm_clean_some(l)) ||
+        kvi_lsm_ingest_step(l, fresh ? 0 : l->compaction->pick.to)) {
+        kvi_lsm_task_request(&l->compact_task);
+        return;
+    }
+    if (fresh)
+        begin_next(l);
+    c = l->compaction;
+    if (!c)
+        return;
+    if (fresh && kvi_lsm_sliced(l)) {
+        kvi_lsm_task_request(&l->compact_task);
+        return;
+    }
+    r = compaction_some(c, &done);
+    if (r == KV_OK && !done) {
+        report_progress(c, kvi_min_u64(c->read_entries * PARTS / (c->expected_entries + 1),
+                                       PARTS - 1)); /* a damaged table may have more than it says */
+        kvi_lsm_task_request(&l->compact_task);
+        return;
+    }
+    if (done) {
+        compaction_done(l);
+        report_progress(c, PARTS);
+        count_compaction(l, c);
+        if (c->pick.join && c->outputs >= c->pick.run[c->pick.level].count)
+            l->join_after = kvi_lsm_join_postponed(c->version);
+        if (c->request)
+            kvi_lsm_requested_done(l, c->request, kvi_lsm_pick_bytes(&c->pick), c->written);
+    } else {
+        kvi_lsm_throttle_compacted(l, 0, 0, 0, 0);
+        compaction_failed(l, r);
+    }
+    l->compaction = NULL;
+    compaction_free(c);
+    if (done)
+        kvi_lsm_task_request(&l->compact_task); /* there may be more to do */
+}
+
+void kvi_lsm_compact_abandon(kvi_lsm *l)
+{
+    compaction_free(l->compaction);
+    l->compaction = NULL;
+}

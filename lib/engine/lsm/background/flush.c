@@ -1,0 +1,378 @@
+/*
+ * Flush: writes the oldest immutable memtable to a table of level 0. Afterwards its part of the log
+ * is no longer needed.
+ *
+ * 1. A memtable is flushed once everything in it is readable: then no writer is inserting into it.
+ * 2. Memtables are flushed one at a time, oldest first, so there are no gaps below `flushed_seq`.
+ * 3. A failed flush changes nothing. Stalled writers are told, and the next writer that needs space
+ *    triggers a retry.
+ * 4. If the executor asks for slices (os/executor.h), a flush takes many runs of its task.
+ */
+#include "engine/lsm/background/overwrites.h"
+#include "engine/lsm/ballast.h"
+#include "engine/lsm/engine.h"
+#include "engine/lsm/output.h"
+#include "engine/lsm/retention.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
+
+static bool in_any_level(void *user, kvi_slice key)
+{
+    const kvi_version *v = user;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        if (kvi_version_overlaps(v, level, key, key))
+            return true;
+    return false;
+}
+
+/** A table of level 0 that is built from a memtable, one slice at a time. */
+typedef struct table_build {
+    kvi_cursor *input;
+    kvi_lsm_retention retention;
+    kvi_lsm_output output; /* opened for the first entry that is kept */
+    kvi_lsm_overwrites garbage;
+} table_build;
+
+/** The caller ends b by build_deinit(), even after a failure. */
+static int build_begin(table_build *b, kvi_lsm *l, kvi_memtable *m, kvi_version *beneath)
+{
+    int r;
+
+    *b = (table_build){0};
+    r = kvi_lsm_retention_init(&b->retention, l, in_any_level, beneath);
+    b->retention.ranges = kvi_memtable_ranges(m);
+    if (r == KV_OK)
+        r = kvi_memtable_cursor(m, l->mem, &b->input);
+    return r < 0 ? r : b->input->ops->first(b->input);
+}
+
+/** Copies the entries to keep (retention.h), until all are read, or `most` bytes. */
+static int build_slice(table_build *b, kvi_lsm *l, uint64_t most)
+{
+    kvi_cursor *c = b->input;
+    uint64_t bytes = 0;
+    int r = KV_OK;
+
+    while (r == KV_OK && c->valid && bytes < most) {
+        uint64_t tag = c->tag;
+        kvi_slice value = c->value;
+        bool keep;
+
+        bytes += KVI_LSM_SLICE_ENTRY + c->key.len + value.len;
+        r = kvi_lsm_retention_check(&b->retention, c->key, &tag, &value, &keep);
+        if (r == KV_OK && keep && !b->output.lsm)
+            r = kvi_lsm_output_open(&b->output, l, 0);
+        if (r == KV_OK && keep) {
+            kvi_lsm_overwrites_sample(&b->garbage,
+                                      kvi_hash64(c->key.data, c->key.len, l->sst.filter_seed));
+            r = kvi_lsm_output_add(&b->output, c->key, tag, value);
+        }
+        if (r == KV_OK)
+            r = c->ops->next(c);
+    }
+    return r;
+}
+
+/** Completes and syncs the table. *out stays NULL if no entry was kept. */
+static int build_end(table_build *b, kvi_version_file **out)
+{
+    kvi_version_file *f;
+    int r;
+
+    KVI_ASSERT(!b->input->valid);
+    if (!b->output.lsm)
+        return KV_OK;
+    r = kvi_lsm_output_finish(&b->output, &f);
+    if (r < 0)
+        return r;
+    f->cleared_seq = kvi_lsm_retention_cleared_seq(&b->retention, f->seq_min);
+    *out = f;
+    return KV_OK;
+}
+
+static void build_deinit(table_build *b)
+{
+    kvi_lsm_output_abandon(&b->output);
+    if (b->input)
+        b->input->ops->close(b->input);
+    kvi_lsm_retention_deinit(&b->retention);
+}
+
+int kvi_lsm_build_level0(kvi_lsm *l, kvi_memtable *m, kvi_version *beneath, kvi_version_file **out)
+{
+    kvi_version_file *f = NULL;
+    table_build b;
+    int r = build_begin(&b, l, m, beneath);
+
+    if (r == KV_OK)
+        r = build_slice(&b, l, UINT64_MAX);
+    if (r == KV_OK)
+        r = build_end(&b, &f);
+    if (r == KV_OK)
+        *out = f;
+    build_deinit(&b);
+    return r;
+}
+
+/** A flush in progress. */
+struct kvi_lsm_flushing {
+    kvi_version *version; /* referenced; has the older tables */
+    uint64_t last_seq;    /* last sequence of the memtable */
+    uint64_t begin_ns;
+    table_build build;
+    kvi_version_edit edit;
+    kvi_version_file *table; /* complete and synced, not in the edit yet */
+    bool built;
+    bool shrunk; /* the log was shrunk, if nothing else was written */
+};
+
+/** Returns the oldest immutable memtable that is ready to be flushed, or NULL. The view holds it,
+ *  and only the flush removes it. */
+static kvi_memtable *oldest_full(kvi_lsm *l, uint64_t *last_seq, kvi_version **version)
+{
+    kvi_memtable *m = NULL;
+    const kvi_lsm_view *v;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    v = atomic_load(&l->view);
+    if (l->imm_count > 0 && l->imm_last_seq[l->imm_count - 1] <= atomic_load(&l->published)) {
+        m = v->imm[l->imm_count - 1];
+        *last_seq = l->imm_last_seq[l->imm_count - 1];
+        *version = v->version;
+        kvi_version_ref(*version);
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+    return m;
+}
+
+static void flushing_free(kvi_lsm *l, struct kvi_lsm_flushing *f)
+{
+    atomic_fetch_sub(&l->unfinished, 1);
+    build_deinit(&f->build);
+    atomic_store(&l->disk_space.building[KVI_LSM_BUILDING_FLUSH], 0);
+    if (f->table)
+        kvi_version_file_unref(f->table);
+    kvi_version_edit_deinit(&f->edit);
+    kvi_version_unref(f->version);
+    kvi_mem_free(l->mem, f);
+}
+
+/** *out NULL: no memtable is ready. */
+static int flushing_begin(kvi_lsm *l, struct kvi_lsm_flushing **out)
+{
+    struct kvi_lsm_flushing *f;
+    kvi_version *version = NULL;
+    uint64_t last_seq = 0;
+    kvi_memtable *m = oldest_full(l, &last_seq, &version);
+    int r;
+
+    *out = NULL;
+    if (!m)
+        return KV_OK;
+    f = kvi_mem_zalloc(l->mem, 1, sizeof *f);
+    if (!f) {
+        kvi_version_unref(version);
+        return kvi_error_set(KV_ENOMEM, "cannot flush a memtable: cannot allocate %zu bytes",
+                             sizeof *f);
+    }
+    atomic_fetch_add(&l->unfinished, 1);
+    f->version = version;
+    f->last_seq = last_seq;
+    f->begin_ns = kvi_os_mono_ns(l->env.clock);
+    kvi_version_edit_init(&f->edit, l->mem);
+    f->edit.flushed_seq = last_seq;
+    r = build_begin(&f->build, l, m, version);
+    if (r == KV_OK)
+        r = kvi_range_tombstone_edit_add_all(&f->edit.ranges, kvi_memtable_ranges(m));
+    if (r < 0) {
+        flushing_free(l, f);
+        return r;
+    }
+    *out = f;
+    return KV_OK;
+}
+
+/** Installs the table, if there is one, and removes the memtable from the view. */
+static int flushing_install(kvi_lsm *l, struct kvi_lsm_flushing *f)
+{
+    uint64_t size = 0;
+    int r = KV_OK;
+
+    if (f->table) {
+        kvi_version_file *table = f->table;
+
+        size = table->size;
+        r = kvi_lsm_dir_sync(l, table->number);
+        if (r < 0)
+            return r;
+        f->table = NULL;
+        r = kvi_version_edit_add(&f->edit, 0, table);
+    }
+    if (r == KV_OK)
+        r = kvi_lsm_install(l, &f->edit, true);
+    if (r == KV_OK)
+        kvi_lsm_throttle_flushed(l, kvi_os_mono_ns(l->env.clock) - f->begin_ns, size);
+    return r;
+}
+
+/** Does one step: some entries, the end of the table, the log, or the installation. *done: the
+ *  flush is complete. */
+static int flushing_step(kvi_lsm *l, struct kvi_lsm_flushing *f, bool *done)
+{
+    int r;
+
+    *done = false;
+    if (f->build.input->valid)
+        return build_slice(&f->build, l, kvi_lsm_slice(l, UINT64_MAX));
+    if (!f->built) {
+        r = build_end(&f->build, &f->table);
+        f->built = r == KV_OK;
+        if (f->table) {
+            f->table->replaced =
+                kvi_lsm_overwrites_estimate(&f->build.garbage, l, f->version, f->table);
+            kvi_lsm_count(&l->stats.flush_bytes, f->table->size);
+            atomic_store(&f->table->doomed, true); /* until it is installed */
+        }
+        return r;
+    }
+    if (!f->shrunk) {
+        kvi_lsm_log_shrink(l, f->last_seq);
+        f->shrunk = true;
+        return KV_OK;
+    }
+    r = flushing_install(l, f);
+    *done = r == KV_OK;
+    return r;
+}
+
+/** Continues the flush in progress, or begins one. *again: it is not complete, or there may be
+ *  another memtable. */
+static int flush_some(kvi_lsm *l, bool *again)
+{
+    bool done = false;
+    int r = KV_OK;
+
+    *again = false;
+    if (!l->flushing)
+        r = flushing_begin(l, &l->flushing);
+    if (r < 0 || !l->flushing)
+        return r;
+    do
+        r = flushing_step(l, l->flushing, &done);
+    while (r == KV_OK && !done && !kvi_lsm_sliced(l));
+    *again = r == KV_OK;
+    if (r == KV_OK && !done)
+        return KV_OK;
+    kvi_lsm_flush_abandon(l);
+    *again |= r == KV_EEXIST; /* another program has taken the table's name */
+    if (r < 0)
+        return *again ? KV_OK : r;
+    kvi_lsm_disk_space_work_succeeded(l);
+    kvi_lsm_task_request(&l->compact_task);
+    return KV_OK;
+}
+
+void kvi_lsm_flush_abandon(kvi_lsm *l)
+{
+    if (l->flushing)
+        flushing_free(l, l->flushing);
+    l->flushing = NULL;
+}
+
+int kvi_lsm_flush_oldest(kvi_lsm *l)
+{
+    uint64_t before = atomic_load(&l->stats.flushes);
+    bool again;
+    int r;
+
+    do
+        r = flush_some(l, &again);
+    while (r == KV_OK && again && atomic_load(&l->stats.flushes) == before);
+    return r;
+}
+
+void kvi_lsm_flush_run(void *lsm)
+{
+    kvi_lsm *l = lsm;
+    bool again;
+    int r;
+
+    if (kvi_lsm_rate_limit_postpone(l, KVI_LSM_RATE_LIMIT_FLUSH_DEBT_NS, &l->flush_task))
+        return;
+    r = flush_some(l, &again);
+    while (r == KV_EMFILE && kvi_lsm_tables_free_descriptors(&l->tables))
+        r = flush_some(l, &again);
+    /* A table needs the space more than the next log segment. */
+    if (r == KV_ENOSPC && kvi_lsm_segments_trim(l, 0))
+        r = flush_some(l, &again);
+    if (r == KV_ENOSPC && kvi_lsm_ballast_release(l))
+        r = flush_some(l, &again);
+    if (again)
+        kvi_lsm_task_request(&l->flush_task);
+    if (r == KV_OK) {
+        if (!l->flushing)
+            kvi_lsm_disk_space_measure(l);
+        return;
+    }
+    if (kvi_lsm_disk_space_work_failed(l, r))
+        kvi_os_log(&l->env, KV_LOG_ERROR, "flush-failed",
+                   kvi_log_text("error", kvi_error_detail()));
+    kvi_lsm_fail_stalled(l, r);
+    kvi_lsm_fail_flushes(l, r);
+}
+
+/** Stalls a flush until an immutable memtable was flushed, or until helper has checked whether
+ *  readers released memory. Requires `write_lock`. */
+static int wait_for_space(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
+{
+    /* In a store in memory, a flush that fails wakes the waiter without an error
+     * (kvi_lsm_fail_stalled()). Waiting again would repeat that flush without end. */
+    if (l->ephemeral && kvi_lsm_disk_space_in_backoff(l))
+        return kvi_lsm_disk_space_refuse(l);
+    kvi_list_push_back(&l->stalled, &waiter->link);
+    kvi_lsm_task_request(helper);
+    return KVI_PENDING;
+}
+
+/** Rotates the active memtable, or waits for memory for another one. Requires `write_lock`. */
+static int rotate(kvi_lsm *l, kvi_lsm_waiter *waiter)
+{
+    int r;
+
+    if (l->imm_count == KVI_LSM_IMM_MAX)
+        return wait_for_space(l, waiter, &l->flush_task);
+    r = kvi_lsm_rotate(l, 0);
+    if (r != KV_ENOMEM)
+        return r;
+    if (l->imm_count > 0)
+        return wait_for_space(l, waiter, &l->flush_task);
+    /* Active readers may hold flushed memtables. They finish soon, or have just done so. A running
+     * compaction holds buffers, which are large if its values are. */
+    if (kvi_epoch_poll(l->epoch) || atomic_load(&l->disk_space.compacting) > 0)
+        return wait_for_space(l, waiter, &l->clean_task);
+    return kvi_lsm_rotate_pressed(l, 0);
+}
+
+int kvi_lsm_flush(kvi_lsm *l, kvi_lsm_waiter *waiter)
+{
+    int r;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    r = kvi_lsm_check_broken(l);
+    if (r < 0)
+        goto out;
+    waiter->seq = atomic_load(&l->published);
+    if (atomic_load(&l->flushed_seq) >= waiter->seq)
+        goto out;
+    if (kvi_memtable_claimed(l->active) > 0)
+        r = rotate(l, waiter);
+    if (r != KV_OK)
+        goto out;
+    kvi_list_push_back(&l->flush_waiters, &waiter->link);
+    kvi_lsm_task_request(&l->flush_task);
+    r = KVI_PENDING;
+out:
+    kvi_os_mutex_unlock(&l->write_lock);
+    return r;
+}

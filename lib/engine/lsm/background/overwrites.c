@@ -1,0 +1,72 @@
+/*
+ * Estimating replaced entries; see the header for the contract.
+ */
+#include "engine/lsm/background/overwrites.h"
+
+#include "engine/lsm/engine.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
+
+/* Uses a mixed hash, because a filter's probes depend on the lower bits of the hash itself. */
+static bool is_in(const kvi_lsm_overwrites *g, uint64_t hash)
+{
+    return (kvi_mix64(hash) & g->mask) == 0;
+}
+
+/** Halves the fraction of keys that are sampled. */
+static void thin_out(kvi_lsm_overwrites *g)
+{
+    uint32_t kept = 0;
+
+    g->mask = g->mask * 2 + 1;
+    for (uint32_t i = 0; i < g->count; i++)
+        if (is_in(g, g->hashes[i]))
+            g->hashes[kept++] = g->hashes[i];
+    g->count = kept;
+}
+
+void kvi_lsm_overwrites_sample(kvi_lsm_overwrites *g, uint64_t hash)
+{
+    if (KVI_LIKELY(!is_in(g, hash)))
+        return;
+    while (g->count == KVI_LSM_OVERWRITES_SAMPLE && g->mask < UINT64_MAX)
+        thin_out(g);
+    if (g->count < KVI_LSM_OVERWRITES_SAMPLE && is_in(g, hash))
+        g->hashes[g->count++] = hash;
+}
+
+/** Removes from the sample the keys that the older table may contain. */
+static void look_up(kvi_lsm_overwrites *g, kvi_lsm *l, kvi_version_file *older)
+{
+    kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
+    kvi_lsm_table *t;
+
+    /* Opening a table may take longer than a slice. */
+    if (kvi_lsm_tables_get(&l->tables, older, kvi_lsm_sliced(l), &t) == KV_OK) {
+        uint32_t kept = 0;
+
+        for (uint32_t i = 0; i < g->count; i++)
+            if (!kvi_sst_table_filter_has(t->table, g->hashes[i], kvi_lsm_sliced(l)))
+                g->hashes[kept++] = g->hashes[i];
+        g->count = kept;
+    }
+    kvi_epoch_leave(l->epoch, guard);
+}
+
+uint64_t kvi_lsm_overwrites_estimate(kvi_lsm_overwrites *g, kvi_lsm *l, const kvi_version *beneath,
+                                     const kvi_version_file *f)
+{
+    uint32_t sampled = g->count, found;
+
+    for (uint32_t level = 0; level < 2; level++)
+        for (uint32_t i = 0; i < beneath->level[level].count && g->count > 0; i++) {
+            kvi_version_file *older = beneath->level[level].files[i];
+
+            if (kvi_slice_cmp(older->smallest, f->largest) <= 0 &&
+                kvi_slice_cmp(f->smallest, older->largest) <= 0)
+                look_up(g, l, older);
+        }
+    found = sampled - g->count;
+    *g = (kvi_lsm_overwrites){.count = 0};
+    return sampled ? f->entries / sampled * found + f->entries % sampled * found / sampled : 0;
+}

@@ -1,0 +1,95 @@
+/*
+ * Creates a store: its identity, an empty version, and the first manifest; see recover.h.
+ */
+#include "engine/lsm/recovery/own_files.h"
+#include "engine/lsm/recovery/recover.h"
+#include "system/base/hash.h"
+
+static int draw_identity(kvi_lsm *l, uint8_t layout)
+{
+    uint64_t drawn[4];
+    int r = kvi_os_rand_numbers(l->env.rand, drawn, 4);
+
+    if (r < 0)
+        return r;
+    kvi_put_u64(l->store.id, drawn[0]);
+    kvi_put_u64(l->store.id + 8, drawn[1]);
+    l->store.filter_seed = drawn[2];
+    l->store.context_seed = drawn[3];
+    l->store.layout = layout;
+    return KV_OK;
+}
+
+void kvi_lsm_set_identity(kvi_lsm *l, const kvi_manifest_store *store)
+{
+    l->store = *store;
+    l->sst.store_seed = kvi_hash64(l->store.id, sizeof l->store.id, 0);
+    l->sst.filter_seed = l->store.filter_seed;
+}
+
+int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains)
+{
+    const kvi_lsm_known nothing = {.prover = {l->mem, l->dir, NULL}};
+    kvi_dir_listing own;
+    int r;
+
+    kvi_dir_listing_init(&own, l->mem);
+    r = kvi_lsm_own_files_read(&own, &nothing);
+    *remains = false;
+    for (size_t i = 0; i < own.count; i++)
+        *remains |= own.files[i].kind == KVI_FILE_NAME_IS_LOG ||
+                    own.files[i].kind == KVI_FILE_NAME_IS_TABLE;
+    kvi_dir_listing_free(&own);
+    return r;
+}
+
+/** Moves the first file number past files of other programs that could be taken for damaged logs
+ *  (own_files.h). */
+static int avoid_other_logs(kvi_lsm *l, kvi_manifest_state *state)
+{
+    kvi_dir_listing all;
+    int r = kvi_dir_listing_read(&all, l->mem, l->dir);
+
+    if (r < 0)
+        return r;
+    for (size_t i = 0; i < all.count; i++)
+        if (all.files[i].kind == KVI_FILE_NAME_IS_LOG &&
+            all.files[i].number <= state->next_file + 2 * (uint64_t)KVI_LSM_LOG_DISTANCE_MAX) {
+            state->next_file = kvi_max_u64(state->next_file, all.files[i].number + 1);
+            state->log_floor = state->next_file;
+        }
+    kvi_dir_listing_free(&all);
+    return KV_OK;
+}
+
+int kvi_lsm_create(kvi_lsm *l, uint8_t layout)
+{
+    _Atomic uint64_t first = 1;
+    uint64_t manifest_no = kvi_new_file_number(l->dir, &first, kvi_file_name_manifest);
+    kvi_manifest_state state = {.next_file = manifest_no + 1};
+    bool remains;
+    int r = kvi_lsm_find_store_files(l, &remains);
+
+    if (r < 0)
+        return r;
+    if (remains)
+        return kvi_error_set(
+            KV_ECORRUPT,
+            "the directory contains tables or logs of a store, but CURRENT is missing");
+    r = avoid_other_logs(l, &state);
+    if (r == KV_OK)
+        r = draw_identity(l, layout);
+    if (r < 0)
+        return r;
+    r = kvi_version_new(l->mem, &state.version);
+    if (r < 0)
+        return r;
+    state.store = l->store;
+    r = kvi_manifest_roll(&l->manifest, &state, manifest_no);
+    if (r == KV_OK) { /* it is opened next, like any other store */
+        kvi_manifest_finish(&l->manifest, &(kvi_manifest_closed){0});
+        kvi_manifest_close(&l->manifest);
+    }
+    kvi_version_unref(state.version);
+    return r;
+}

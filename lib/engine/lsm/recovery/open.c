@@ -1,0 +1,563 @@
+/*
+ * Opens and closes the engine.
+ *
+ * Opening has these steps: check what the directory contains and whether this library supports it
+ * -> lock it -> create or recover the store -> create a log segment, unless one is continued ->
+ * start background work. Nothing in the directory is changed before it is locked, and nothing but
+ * the lock file before recovery has checked everything. A read-only session changes nothing at all:
+ * it shares the lock, recovers into memory, and has no log and no background work.
+ */
+#include "engine/lsm/charge.h"
+#include "engine/lsm/deleted_runs.h"
+#include "engine/lsm/engine.h"
+#include "engine/lsm/keyspace.h"
+#include "engine/lsm/recovery/foreign.h"
+#include "engine/lsm/recovery/recover.h"
+#include "engine/manifest/file_names.h"
+#include "system/base/check.h"
+
+#define MEMTABLE_MAX    ((size_t)512 << 20) /* a record of one write must fit a journal */
+#define MAP_STEP        (64u << 10)
+#define MAP_AFTER       64u
+#define SEGMENT_LEAST   ((size_t)2 << 20)
+#define SEGMENT_MOST    ((size_t)8 << 20)
+#define LOG_REST        ((size_t)2 << 20) /* more than is written while a segment is prepared */
+/* In memory: three memtables hold all writes in flight. */
+#define MEMTABLE_LEAST  ((size_t)192 << 10)
+#define TABLE_LEAST     ((size_t)2 << 20) /* each table costs a sync */
+/* With twice as many, and those of the upper levels, all tables can still be open. */
+#define LEVEL_TABLES    96u
+#define READ_LEAST      ((size_t)16 << 10)
+/* Tables in level 0 that trigger a compaction. A compaction rewrites the tables of level 1 under
+ * them, however few they are, so more of them cost less per byte. If readers pay for the wait,
+ * level 0 is compacted earlier (read_compaction.c). */
+#define LEVEL0_COMPACT  8u
+#define LEVEL0_OPEN     4u  /* limit of LEVEL0_COMPACT if few files can be open */
+#define SEGMENTS_MAX    16u /* segments per memtable, at most: each is an open file */
+/* With this value, overwriting costs at most 4/3 extra bytes per byte, and files have at most 7/4
+ * of the live data in levels 0 and 1. */
+#define GARBAGE_PERCENT 75u
+/* Free memory in the heap of a node: 1 / HEAP_PART of the budget, and at most HEAP_MOST. */
+#define HEAP_PART       10u
+#define HEAP_MOST       ((size_t)32 << 20)
+
+/** Returns the segment size. To prepare a segment costs syncs, whatever its size, so small ones are
+ *  full before the next is ready. After a crash, the segment in which the last flush ended is read
+ *  again, which is slow if segments are large. */
+static size_t derive_segment(size_t memtable)
+{
+    size_t least = kvi_min_size(2 * memtable, SEGMENT_LEAST);
+    size_t most = kvi_max_size(memtable / SEGMENTS_MAX, SEGMENT_MOST);
+
+    return kvi_min_size(kvi_max_size(memtable / 2, least), most);
+}
+
+/** Sets the sizes of a store in memory. There, the input and the output of a compaction share the
+ *  budget with all data. So compactions are small: small tables, and little data in the upper
+ *  levels, which are compacted as a whole. */
+static void derive_shape_in_memory(kvi_lsm_sizes *s, size_t memory)
+{
+    if (!s->write_bytes)
+        s->write_bytes = kvi_min_size(memory / 8, MEMTABLE_MAX);
+    if (!s->memtable_bytes)
+        s->memtable_bytes = kvi_max_size(s->write_bytes / 4, MEMTABLE_LEAST);
+    if (!s->table_bytes)
+        s->table_bytes = s->memtable_bytes / 2;
+    if (!s->level1_bytes)
+        s->level1_bytes = 2 * (uint64_t)s->memtable_bytes;
+    if (!s->level_ratio)
+        s->level_ratio = 4;
+    if (!s->description_bytes) /* they count as data, and larger tables would not fit */
+        s->description_bytes = UINT64_MAX;
+    if (!s->level0_compact)
+        s->level0_compact = 4;
+    if (!s->level0_stall)
+        s->level0_stall = 12;
+}
+
+/** Limits the writes that are only in the log: they are those in the memtables. The largest write
+ *  does not depend on that limit. */
+static void limit_memtables(kvi_lsm_sizes *s, size_t memory, uint64_t log_limit)
+{
+    size_t usual = kvi_min_size(memory / 8, MEMTABLE_MAX);
+
+    if (!s->write_bytes)
+        s->write_bytes = usual;
+    if (!s->memtable_bytes)
+        s->memtable_bytes = (size_t)kvi_min_u64(usual, log_limit / (KVI_LSM_IMM_MAX + 1));
+}
+
+static void derive_shape(kvi_lsm_sizes *s, size_t memory)
+{
+    if (!s->memtable_bytes)
+        s->memtable_bytes = kvi_min_size(memory / 8, MEMTABLE_MAX);
+    if (!s->write_bytes)
+        s->write_bytes = s->memtable_bytes;
+    if (!s->segment_bytes)
+        s->segment_bytes = derive_segment(s->memtable_bytes);
+    if (!s->idle_log_bytes)
+        s->idle_log_bytes = LOG_REST;
+    if (!s->map_step_bytes)
+        s->map_step_bytes = MAP_STEP;
+    if (!s->map_after)
+        s->map_after = MAP_AFTER;
+    if (!s->block_bytes)
+        s->block_bytes = 4096;
+    if (!s->table_bytes)
+        s->table_bytes = kvi_max_size(s->memtable_bytes, TABLE_LEAST);
+    if (!s->level_tables)
+        s->level_tables = LEVEL_TABLES;
+    /* A builder keeps 8 bytes for each key, for the filter. They take 1/8 of the budget at most. */
+    if (!s->table_entries)
+        s->table_entries = memory / 64;
+    if (!s->description_bytes)
+        s->description_bytes = memory / 8;
+    if (!s->level1_bytes)
+        s->level1_bytes = 16 * (uint64_t)s->memtable_bytes;
+    if (!s->level_ratio)
+        s->level_ratio = 10;
+    if (!s->reserve_bytes)
+        s->reserve_bytes = 2 * (uint64_t)memory;
+    if (!s->level0_compact)
+        s->level0_compact = LEVEL0_COMPACT;
+    if (!s->overwrite_percent)
+        s->overwrite_percent = GARBAGE_PERCENT;
+    if (!s->level0_stall)
+        s->level0_stall = 48;
+    if (!s->manifest_bytes)
+        s->manifest_bytes = KVI_MANIFEST_ROLL;
+    if (!s->ranges_memtable)
+        s->ranges_memtable = KVI_LSM_RANGES_MEMTABLE;
+    if (!s->ranges_urgent)
+        s->ranges_urgent = KVI_LSM_RANGES_URGENT;
+    if (!s->ranges_stall)
+        s->ranges_stall = KVI_LSM_RANGES_STALL;
+    KVI_ASSERT(s->level0_stall >= s->level0_compact && s->level_ratio > 1);
+}
+
+static void init_state(kvi_lsm *l)
+{
+    kvi_os_jitter *jitter = l->env.jitter;
+
+    kvi_os_mutex_init(&l->manifest_lock, KVI_RANK_MANIFEST, jitter);
+    kvi_os_mutex_init(&l->sync_lock, KVI_RANK_SYNC, jitter);
+    kvi_os_mutex_init(&l->log_sync_lock, KVI_RANK_LOG_SYNC, jitter);
+    kvi_os_mutex_init(&l->write_lock, KVI_RANK_WRITE, jitter);
+    kvi_os_mutex_init(&l->snapshot_lock, KVI_RANK_SNAPSHOT, jitter);
+    kvi_list_init(&l->sync_waiters);
+    kvi_list_init(&l->order);
+    kvi_list_init(&l->observers);
+    kvi_list_init(&l->stalled);
+    kvi_list_init(&l->flush_waiters);
+    kvi_list_init(&l->requests);
+    kvi_list_init(&l->segments);
+    kvi_list_init(&l->spare);
+    kvi_list_init(&l->snapshots);
+    kvi_list_init(&l->iters);
+    kvi_lsm_damage_init(&l->damage, jitter);
+    kvi_lsm_garbage_init(l);
+    kvi_lsm_task_group_init(&l->task_group, l->env.exec, kvi_lsm_unstall_idle, l);
+    kvi_lsm_task_init(&l->flush_task, &l->task_group, true, kvi_lsm_flush_run, l);
+    kvi_lsm_task_init(&l->segment_task, &l->task_group, true, kvi_lsm_segment_run, l);
+    kvi_lsm_task_init(&l->compact_task, &l->task_group, false, kvi_lsm_compact_run, l);
+    kvi_lsm_task_init(&l->clean_task, &l->task_group, false, kvi_lsm_clean_run, l);
+}
+
+static void deinit_state(kvi_lsm *l)
+{
+    kvi_os_mutex_deinit(&l->manifest_lock);
+    kvi_os_mutex_deinit(&l->sync_lock);
+    kvi_os_mutex_deinit(&l->log_sync_lock);
+    kvi_os_mutex_deinit(&l->write_lock);
+    kvi_os_mutex_deinit(&l->snapshot_lock);
+    kvi_lsm_damage_deinit(&l->damage);
+    kvi_lsm_garbage_deinit(l);
+}
+
+/** Returns the readahead of compactions. They read many tables at once, and their buffers should be
+ *  a small part of the budget. */
+static uint32_t derive_readahead(size_t memory)
+{
+    return (uint32_t)kvi_min_size(kvi_max_size(memory / 256, READ_LEAST), KVI_SST_READAHEAD);
+}
+
+/** Creates the allocator for blocks, unless the host application's allocator or a memory checker
+ *  should see each block. */
+static int init_arena(kvi_lsm *l)
+{
+    if (KVI_ADDRESS_SANITIZER || !kvi_mem_is_system(l->mem))
+        return KV_OK;
+    return kvi_sst_block_allocator_new(l->mem, l->budget->limit, l->env.jitter, &l->arena);
+}
+
+/** Keeps the cache of a node from memory that its process needs, beside that of zstd's contexts.
+ *  Other nodes write to it at any time, and then it needs a second memtable. The blocks that the
+ *  cache would evict for that are scattered, so their pages would stay. And the C library keeps
+ *  much of what the node's many requests have freed. */
+static void limit_cache(kvi_lsm *l)
+{
+    if (l->store.layout != KV_PLACED || l->ephemeral || l->read_only)
+        return;
+    kvi_sst_codec_charge(l->codec, l->budget);
+    kvi_sst_cache_leave(l->cache, 2 * l->shape.memtable_bytes,
+                        kvi_min_size(l->budget->limit / HEAP_PART, HEAP_MOST));
+}
+
+/** Creates what tables need: cache, codec, epochs. */
+static int init_parts(kvi_lsm *l)
+{
+    int r;
+
+    l->epoch = kvi_epoch_new(l->mem);
+    if (!l->epoch)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory to open the store");
+    r = kvi_sst_codec_new(l->mem, l->env.jitter, &l->codec);
+
+    if (r == KV_OK)
+        r = init_arena(l);
+    if (r == KV_OK)
+        r = kvi_sst_cache_new(l->mem, l->budget, l->epoch, l->env.jitter, &l->cache);
+    if (r < 0)
+        return r;
+    kvi_budget_set_reclaim(l->budget, kvi_sst_cache_reclaim, l->cache);
+    l->sst = (kvi_sst_env){.mem = l->mem,
+                           .budget = l->budget,
+                           .arena = l->arena,
+                           .cache = l->cache,
+                           .codec = l->codec,
+                           .epoch = l->epoch,
+                           .map_files = l->map_files,
+                           .always_in_place = l->shape.map_in_place,
+                           .readahead = derive_readahead(l->budget->limit),
+                           .damaged = kvi_lsm_damage_report,
+                           .internal_prefix_len = kvi_keyspace_prefix_len,
+                           .user = l};
+    return KV_OK;
+}
+
+/** Limits level 0 by the number of open files: a compaction opens all of its tables at once, in
+ *  addition to those of readers. */
+static void limit_level0(kvi_lsm_sizes *s, uint32_t tables_open)
+{
+    uint32_t least = s->level0_compact < LEVEL0_OPEN ? s->level0_compact : LEVEL0_OPEN;
+
+    s->level0_stall = (uint32_t)kvi_max_u64(least, kvi_min_u64(s->level0_stall, tables_open / 2));
+    if (s->level0_compact > s->level0_stall)
+        s->level0_compact = s->level0_stall;
+}
+
+static kvi_lsm *engine_new(const kvi_lsm_options *o)
+{
+    kvi_lsm *l = kvi_mem_zalloc_aligned(o->env->mem, sizeof *l);
+
+    if (!l)
+        return NULL;
+    l->env = *o->env;
+    l->mem = o->env->mem;
+    l->budget = o->budget;
+    l->shape = o->shape;
+    l->compression = o->compression;
+    l->log = o->log;
+    l->map_files = o->map_files;
+    l->ephemeral = o->ephemeral;
+    l->disk_space.limit = o->disk ? o->disk : UINT64_MAX;
+    l->read_only = o->read_only;
+    kvi_lsm_salvage_init(l, o->salvage, o->layout);
+    if (l->ephemeral)
+        derive_shape_in_memory(&l->shape, o->budget->limit);
+    if (o->log && o->log_limit)
+        limit_memtables(&l->shape, o->budget->limit, o->log_limit);
+    derive_shape(&l->shape, o->budget->limit);
+    if (o->tables_open)
+        limit_level0(&l->shape, o->tables_open);
+    init_state(l);
+    return l;
+}
+
+static void free_segments(kvi_lsm *l, kvi_list *list, bool delete_files)
+{
+    while (!kvi_list_empty(list)) {
+        kvi_lsm_segment *s = KVI_LIST_FIRST(list, kvi_lsm_segment, link);
+        kvi_file_name name;
+
+        kvi_list_remove(&s->link);
+        kvi_file_name_log(name, s->journal.file_no);
+        kvi_lsm_segment_free(l, s);
+        if (delete_files)
+            kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next open deletes it */
+    }
+}
+
+/** Frees everything, however far opening got. No task runs any more. */
+static void engine_free(kvi_lsm *l)
+{
+    kvi_lsm_view *view = atomic_load(&l->view);
+
+    kvi_lsm_compact_abandon(l);
+    kvi_lsm_flush_abandon(l);
+    if (l->ready)
+        kvi_list_push_back(&l->spare, &l->ready->link);
+    free_segments(l, &l->segments, false);
+    free_segments(l, &l->spare, true);
+    if (view) {
+        kvi_lsm_charge_version(l->budget, view->version, NULL);
+        kvi_lsm_view_unref(view);
+    }
+    while (l->epoch && kvi_epoch_poll(l->epoch))
+        ;
+    kvi_lsm_clean(l);
+    if (l->tables.env)
+        kvi_lsm_tables_deinit(&l->tables);
+    kvi_budget_set_reclaim(l->budget, NULL, NULL);
+    kvi_sst_cache_free(l->cache);
+    kvi_epoch_free(l->epoch);
+    kvi_sst_block_allocator_free(l->arena);
+    kvi_sst_codec_free(l->codec);
+    kvi_manifest_close(&l->manifest);
+    kvi_lsm_guards_free(l);
+    kvi_lsm_deleted_runs_free(l);
+    kvi_mem_free(l->mem, l->log_buffer);
+    kvi_lsm_charge_buffer(l->budget, l->log_buffer_len, 0);
+    if (l->dir)
+        (void)l->dir->ops->close(l->dir);
+    deinit_state(l);
+    kvi_lsm_salvage_deinit(l);
+    kvi_mem_free_aligned(l->mem, l);
+}
+
+/** Checks whether there is a store, and whether it may be opened. Changes nothing. */
+static int check_directory(kvi_lsm *l, const kvi_lsm_options *o, bool *exists)
+{
+    uint8_t id[16];
+    uint64_t manifest_no;
+    bool remains = false;
+    int r = kvi_current_read(l->dir, id, &manifest_no);
+
+    if (r == KV_ENOENT || r == KV_ECORRUPT) {
+        int foreign = kvi_lsm_foreign_check(l->dir, o->path, r, o->may_create);
+
+        if (foreign < 0)
+            return foreign;
+        r = kvi_current_read(l->dir, id, &manifest_no); /* restores its error detail */
+    }
+    if (r < 0 && r != KV_ENOENT && !(r == KV_ECORRUPT && o->salvage))
+        return r;
+    *exists = r != KV_ENOENT;
+    if (!*exists && (o->salvage || !o->may_create)) {
+        r = kvi_lsm_find_store_files(l, &remains);
+        if (r < 0)
+            return r;
+        *exists = remains && o->salvage;
+    }
+    if (!*exists && !o->may_create)
+        return kvi_error_set(
+            KV_ENOENT,
+            remains ? "cannot open %s: it contains tables or logs of a store, but CURRENT is "
+                      "missing; open it with KV_SALVAGE to recover what can still be read"
+                    : "cannot open %s: it contains no store",
+            o->path);
+    if (*exists && o->must_create)
+        return kvi_error_set(KV_EEXIST, "cannot create a store in %s: it already contains one",
+                             o->path);
+    return KV_OK;
+}
+
+/** Shares the lock for reading. Without a lock file there is no writer: the directory is a copy,
+ *  and no lock file is created. */
+static int share_dir(kvi_lsm *l, const kvi_lsm_options *o)
+{
+    enum kvi_os_locked locked_by = KVI_OS_LOCKED_BY_OTHER;
+    int r = l->dir->ops->share(l->dir, KVI_FILE_NAME_LOCK, &locked_by);
+
+    if (r == KV_ENOENT)
+        return KV_OK;
+    if (r == KV_EINUSE && locked_by == KVI_OS_LOCKED_BY_US)
+        return kvi_error_set(
+            KV_EOPEN, "cannot open %s: this process has already opened it for writing", o->path);
+    return r;
+}
+
+static int lock_dir(kvi_lsm *l, const kvi_lsm_options *o)
+{
+    enum kvi_os_locked locked_by = KVI_OS_LOCKED_BY_OTHER;
+    int r;
+
+    if (l->read_only)
+        return share_dir(l, o);
+    r = l->dir->ops->lock(l->dir, KVI_FILE_NAME_LOCK, &locked_by);
+    if (r == KV_EINUSE && locked_by == KVI_OS_LOCKED_BY_US)
+        return kvi_error_set(KV_EOPEN, "cannot open %s: this process has already opened it",
+                             o->path);
+    return r;
+}
+
+static int load(kvi_lsm *l, const kvi_lsm_options *o, bool exists)
+{
+    int r = KV_OK;
+
+    if (!exists)
+        r = kvi_lsm_create(l, o->layout ? o->layout : KV_ORDERED);
+    return r < 0 ? r : kvi_lsm_recover(l, o->layout);
+}
+
+static int open_dir(kvi_lsm *l, const kvi_lsm_options *o, bool *exists)
+{
+    bool made;
+    int r = l->env.fs->ops->open_dir(l->env.fs, o->path, o->may_create, &made, &l->dir);
+
+    if (r < 0)
+        return kvi_lsm_foreign_explain(l->env.fs, o->path, r);
+    r = check_directory(l, o, exists);
+    if (r == KV_OK)
+        r = lock_dir(l, o);
+    if (r == KV_OK)
+        /* Another process may have created or changed the store meanwhile. */
+        r = check_directory(l, o, exists);
+    if (r == KV_OK && !*exists && !made)
+        r = kvi_os_dir_sync_name(l->dir);
+    return r;
+}
+
+/** Starts what only a writable store needs. */
+static int start(kvi_lsm *l, const kvi_lsm_options *o)
+{
+    int r;
+
+    atomic_store(&l->disk_space.left, UINT64_MAX); /* unknown */
+    if (l->read_only)
+        return KV_OK;
+    atomic_store(&l->disk_space.manifest, l->manifest.bytes);
+    l->rate_limit.rate = o->write_rate; /* before any task is requested; recovery is not limited */
+    kvi_lsm_throttle_start(l);
+    if (l->log) {
+        r = kvi_lsm_segments_begin(l);
+        if (r < 0)
+            return r;
+    }
+    kvi_lsm_manifest_shorten(l);
+    kvi_lsm_disk_space_measure(l);
+    if (l->imm_count > 0)
+        kvi_lsm_task_request(&l->flush_task);
+    kvi_lsm_task_request(&l->compact_task);
+    return KV_OK;
+}
+
+int kvi_lsm_open(const kvi_lsm_options *o, kvi_lsm **out, bool *created)
+{
+    kvi_lsm *l = engine_new(o);
+    bool exists = false;
+    int r;
+
+    KVI_ASSERT(!o->read_only || !(o->may_create || o->log));
+    if (!l)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory to open the store");
+    r = init_parts(l);
+    if (r == KV_OK)
+        r = open_dir(l, o, &exists);
+    if (r < 0)
+        goto fail;
+    kvi_manifest_init(&l->manifest, l->mem, l->dir);
+    kvi_lsm_tables_init(&l->tables, &l->env, &l->sst, l->dir, l->epoch);
+    if (o->tables_open)
+        l->tables.open_max = o->tables_open;
+    if (l->shape.whole_bytes)
+        l->tables.whole_max = l->shape.whole_bytes;
+    r = load(l, o, exists);
+    if (r < 0)
+        goto fail;
+    limit_cache(l);
+    r = start(l, o);
+    if (r < 0)
+        goto fail;
+    *out = l;
+    *created = !exists;
+    kvi_os_log(&l->env, KV_LOG_INFO, "store-opened", kvi_log_text("path", o->path),
+               kvi_log_text("layout", l->store.layout == KV_PLACED ? "placed" : "ordered"),
+               kvi_log_text("created", exists ? "no" : "yes"),
+               kvi_log_text("writable", l->read_only ? "no" : "yes"),
+               kvi_log_number("sequence", atomic_load(&l->published)));
+    return KV_OK;
+fail:
+    if (r == KV_ECORRUPT && !o->salvage)
+        r = kvi_error_set(r, "%s; open the store with KV_SALVAGE to recover what can still be read",
+                          kvi_error_detail());
+    kvi_lsm_task_group_stop(&l->task_group);
+    engine_free(l);
+    return r;
+}
+
+/** Flushes all immutable memtables. No task runs any more. */
+static int flush_full(kvi_lsm *l)
+{
+    int r = KV_OK;
+
+    while (r == KV_OK && l->imm_count > 0)
+        r = kvi_lsm_flush_oldest(l);
+    return r;
+}
+
+/** Makes everything durable before a close: syncs the log or, without one, flushes all
+ *  memtables. */
+static int settle(kvi_lsm *l)
+{
+    kvi_lsm_waiter unused = {.wake = NULL};
+    int r;
+
+    if (l->ephemeral || l->read_only)
+        return KV_OK;
+    if (l->log) {
+        r = kvi_lsm_sync(l, atomic_load(&l->published), &unused);
+        return r < 0 ? r : kvi_lsm_check_broken(l);
+    }
+    kvi_lsm_compact_abandon(l); /* the flushes may need its memory and its disk space */
+    r = flush_full(l);          /* the view may have no space for another immutable memtable */
+    if (r < 0)
+        return r;
+    kvi_os_mutex_lock(&l->write_lock);
+    if (kvi_memtable_claimed(l->active) > 0)
+        r = kvi_lsm_rotate_pressed(l, 0);
+    kvi_os_mutex_unlock(&l->write_lock);
+    return r < 0 ? r : flush_full(l);
+}
+
+int kvi_lsm_close(kvi_lsm *l)
+{
+    int r;
+
+    KVI_ASSERT(kvi_list_empty(&l->order) && kvi_list_empty(&l->snapshots));
+    kvi_lsm_task_group_stop(&l->task_group);
+    r = settle(l);
+    if (r == KV_OK && !l->read_only && kvi_lsm_check_broken(l) == KV_OK) {
+        kvi_manifest_closed closed = {.last_log = kvi_lsm_segments_finish(l)};
+        const kvi_lsm_segment *newest = kvi_lsm_segment_newest(l);
+
+        if (!l->ephemeral)
+            closed.last_seq = atomic_load(&l->published);
+        if (l->log && newest)
+            closed.newest_log = newest->journal.file_no;
+        kvi_manifest_finish(&l->manifest, &closed);
+        kvi_lsm_disk_space_keep_ballast(l);
+    }
+    engine_free(l);
+    return r;
+}
+
+const uint8_t *kvi_lsm_store_id(const kvi_lsm *l)
+{
+    return l->store.id;
+}
+
+uint8_t kvi_lsm_layout(const kvi_lsm *l)
+{
+    return l->store.layout;
+}
+
+uint64_t kvi_lsm_context_seed(const kvi_lsm *l)
+{
+    return l->store.context_seed;
+}
+
+uint64_t kvi_lsm_copy(const kvi_lsm *l)
+{
+    return l->store.copy;
+}

@@ -1,0 +1,175 @@
+/*
+ * Tells the files of a store from others; see the header for the contract.
+ */
+#include "engine/lsm/recovery/own_files.h"
+
+#include "system/base/error.h"
+#include "system/base/sort.h"
+
+#define STUB_MAX 3u /* bytes of a truncated log that are too few for its magic number */
+
+typedef struct sifter {
+    const kvi_lsm_known *known;
+    kvi_buf named; /* kvi_dir_entry each, in order: files that CURRENT or the manifest names */
+    kvi_buf logs;  /* uint64_t each, ascending: files without proof, named like needed logs */
+    kvi_dir_listing *own;
+} sifter;
+
+static int add(kvi_buf *files, enum kvi_file_name_kind kind, uint64_t number)
+{
+    const kvi_dir_entry f = {number, kind};
+
+    return kvi_buf_append(files, &f, sizeof f);
+}
+
+static int collect_named(sifter *s)
+{
+    const kvi_manifest_state *state = s->known->state;
+    const kvi_version *v = state ? state->version : NULL;
+    int err = add(&s->named, KVI_FILE_NAME_IS_MANIFEST, s->known->manifest_no);
+
+    if (!err && state)
+        err = add(&s->named, KVI_FILE_NAME_IS_LOG, state->closed.last_log);
+    if (!err && state)
+        err = add(&s->named, KVI_FILE_NAME_IS_LOG, state->closed.newest_log);
+    if (!err && state)
+        err = add(&s->named, KVI_FILE_NAME_IS_CURRENT, 0);
+    for (uint32_t level = 0; v && level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; !err && i < v->level[level].count; i++)
+            err = add(&s->named, KVI_FILE_NAME_IS_TABLE, v->level[level].files[i]->number);
+    if (!err)
+        kvi_sort(s->named.data, s->named.len / sizeof(kvi_dir_entry), sizeof(kvi_dir_entry),
+                 kvi_dir_entry_cmp);
+    return err;
+}
+
+static bool is_named(const sifter *s, const kvi_dir_entry *f)
+{
+    return kvi_dir_entries_have((const void *)s->named.data, s->named.len / sizeof *f, f);
+}
+
+static bool may_be_needed_log(const kvi_lsm_known *known, const kvi_dir_entry *f)
+{
+    return f->kind == KVI_FILE_NAME_IS_LOG &&
+           (!known->state || f->number >= known->state->log_floor);
+}
+
+/** Returns whether the file can be passed over although reading it has failed with err. */
+static bool can_pass_over(const kvi_lsm_known *known, const kvi_dir_entry *f, int err)
+{
+    if (err != KV_EIO && err != KV_EACCES)
+        return err == KV_ENOENT;
+    if (f->kind == KVI_FILE_NAME_IS_TABLE)
+        return known->whole;
+    if (err == KV_EACCES) /* examine_log() tries again if it matters */
+        return true;
+    return f->kind == KVI_FILE_NAME_IS_MANIFEST ? known->whole : !may_be_needed_log(known, f);
+}
+
+static int sift_file(sifter *s, const kvi_dir_entry *f)
+{
+    bool own = is_named(s, f);
+    int err = own ? KV_OK : kvi_lsm_file_prove(&s->known->prover, f, &own);
+
+    if (err && !can_pass_over(s->known, f, err))
+        return err;
+    if (own)
+        return add(&s->own->bytes, f->kind, f->number);
+    if (s->known->state && may_be_needed_log(s->known, f))
+        return kvi_buf_append(&s->logs, &f->number, sizeof f->number);
+    return KV_OK;
+}
+
+/* --- logs without proof ------------------------------------------------------------------- */
+
+/** Returns whether the store may have given this number to a log. No two files share a number. */
+static bool is_possible_log(const sifter *s, uint64_t number)
+{
+    if (number > KVI_LSM_LOG_DISTANCE_MAX &&
+        number - KVI_LSM_LOG_DISTANCE_MAX >
+            kvi_max_u64(s->own->highest, s->known->state->next_file))
+        return false;
+    for (size_t i = 0; i < s->own->count; i++)
+        if (s->own->files[i].number == number)
+            return false;
+    return true;
+}
+
+/** Returns whether the oldest needed log has this number. Before the first flush, that is the first
+ *  number that the manifest leaves free. */
+static bool is_oldest_log(const kvi_lsm_known *known, uint64_t number)
+{
+    const kvi_manifest_state *state = known->state;
+
+    return known->logged && number == (state->log_floor ? state->log_floor : state->next_file);
+}
+
+/** Adds a file without proof to the store's files, or notes that it is ambiguous, or neither. A log
+ *  consists of whole pages, and keeps its size if it is overwritten. */
+static int examine_log(sifter *s, uint64_t number)
+{
+    const kvi_lsm_prover *p = &s->known->prover;
+    kvi_os_entry entry;
+    kvi_file_name name;
+    bool own = false;
+    int err;
+
+    if (!is_possible_log(s, number))
+        return KV_OK;
+    kvi_file_name_log(name, number);
+    err = p->dir->ops->stat(p->dir, name, &entry);
+    if (err || entry.type != KVI_OS_REGULAR)
+        return err;
+    if (entry.size > STUB_MAX && entry.size % KVI_JOURNAL_HEADER_LEN != 0 &&
+        !is_oldest_log(s->known, number))
+        return KV_OK;
+    if (entry.size > KVI_JOURNAL_HEADER_LEN)
+        err = kvi_lsm_file_prove_headless(p, number, &own);
+    if (err)
+        return err;
+    if (!own) {
+        s->own->ambiguous = number;
+        return KV_OK;
+    }
+    err = add(&s->own->bytes, KVI_FILE_NAME_IS_LOG, number);
+    kvi_dir_listing_sort(s->own);
+    return err;
+}
+
+static int sift(sifter *s, const kvi_dir_listing *all)
+{
+    int err = collect_named(s);
+
+    for (size_t i = 0; !err && i < all->count; i++)
+        err = sift_file(s, &all->files[i]);
+    kvi_dir_listing_sort(s->own);
+    for (size_t at = 0; !err && at < s->logs.len; at += sizeof(uint64_t)) {
+        uint64_t number;
+
+        memcpy(&number, s->logs.data + at, sizeof number);
+        err = examine_log(s, number);
+    }
+    return err;
+}
+
+int kvi_lsm_own_files_read(kvi_dir_listing *out, const kvi_lsm_known *known)
+{
+    const kvi_mem *mem = known->prover.mem;
+    kvi_dir_listing all, own;
+    sifter s = {.known = known, .own = &own};
+    int err = kvi_dir_listing_read(&all, mem, known->prover.dir);
+
+    if (err)
+        return err;
+    kvi_dir_listing_init(&own, mem);
+    kvi_buf_init(&s.named, mem);
+    kvi_buf_init(&s.logs, mem);
+    err = sift(&s, &all);
+    kvi_buf_deinit(&s.named);
+    kvi_buf_deinit(&s.logs);
+    kvi_dir_listing_free(&all);
+    kvi_dir_listing_free(err ? &own : out);
+    if (!err)
+        *out = own;
+    return err;
+}

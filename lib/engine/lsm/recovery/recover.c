@@ -1,0 +1,419 @@
+/*
+ * Recovery; see recover.h.
+ *
+ * After a clean close nothing is written or synced. Otherwise the order on disk is: rewrite and
+ * sync log segments, with a session mark in the one that is continued -> do the same with the
+ * manifest, or write a new one that includes the tables written by the replay -> empty the logs
+ * after a gap -> delete orphans. A crash between any two steps leaves a directory from which the
+ * same state is recovered. A read-only session does none of this: the replayed writes stay in
+ * memory.
+ */
+#include "engine/lsm/recovery/recover.h"
+#include "engine/lsm/charge.h"
+
+#include "engine/lsm/ballast.h"
+#include "engine/lsm/recovery/own_files.h"
+#include "engine/lsm/recovery/replay.h"
+#include "engine/manifest/file_names.h"
+#include "engine/manifest/manifest.h"
+#include "system/base/sort.h"
+
+/** Continues the newest segment of a log that was not finished. Writes a session mark first, which
+ *  invalidates anything that a crash may have left after the end. A full segment stays full. */
+static int revive(kvi_lsm_segment *s)
+{
+    uint64_t segment_bytes = kvi_lsm_segment_bytes(s);
+
+    if (kvi_journal_is_finished(&s->journal, s->used) ||
+        segment_bytes - s->used < KVI_JOURNAL_MARK_LEN)
+        return KV_OK;
+    s->capacity = segment_bytes;
+    return kvi_journal_resume(&s->journal, &s->used);
+}
+
+/** Makes the replayed log durable, so that what readers see now also exists after the next
+ *  crash. */
+static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
+{
+    KVI_LIST_EACH(n, &replay->segments) {
+        kvi_lsm_segment *s = KVI_CONTAINER_OF(n, kvi_lsm_segment, link);
+        int r = l->log && n->next == &replay->segments ? revive(s) : KV_OK;
+
+        if (r == KV_OK)
+            r = kvi_journal_rewrite_tail(&s->journal, l->mem, s->used);
+        if (r < 0)
+            return r;
+        s->published = s->synced = s->used;
+    }
+    return KV_OK;
+}
+
+static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
+{
+    kvi_os_file *file;
+    kvi_file_name name;
+    int r;
+
+    kvi_dir_entry_name(f, name);
+    r = l->dir->ops->open(l->dir, name, KVI_OS_WRITE, &file);
+    if (r < 0)
+        return r;
+    r = kvi_journal_invalidate(file, KVI_JOURNAL_HEADER_LEN);
+    (void)file->ops->close(file); /* the write was synced */
+    return r;
+}
+
+/** Empties the logs after the last used one on disk, before new records get their sequences. They
+ *  are those after a gap, and those that look empty, perhaps only in the page cache. To delete them
+ *  is not enough: if that sync is missed, no later session can see that it must repeat it. */
+static int empty_unused_logs(const kvi_lsm *l, const kvi_lsm_replay *replay)
+{
+    int r = KV_OK;
+
+    for (size_t i = 0; r == KV_OK && i < replay->files->count; i++) {
+        const kvi_dir_entry *f = &replay->files->files[i];
+
+        if (f->kind == KVI_FILE_NAME_IS_LOG && f->number >= replay->floor &&
+            f->number > replay->last_used)
+            r = empty_log(l, f);
+    }
+    return r;
+}
+
+/** Writes the state to a new manifest that includes the tables written by the replay. */
+static int roll(kvi_lsm *l, const kvi_lsm_replay *replay)
+{
+    kvi_manifest_state state = {
+        .store = l->store, .flushed_seq = replay->flushed, .version = replay->version};
+    uint64_t no = kvi_lsm_new_file_no(l, kvi_file_name_manifest);
+    int r;
+
+    state.next_file = atomic_load(&l->next_file);
+    state.log_floor =
+        kvi_list_empty(&replay->segments)
+            ? no
+            : KVI_LIST_FIRST(&replay->segments, kvi_lsm_segment, link)->journal.file_no;
+    r = kvi_manifest_roll(&l->manifest, &state, no);
+    if (r == KV_ENOSPC && l->manifest.broken == KV_OK &&
+        kvi_lsm_ballast_release_old(l, replay->files))
+        r = kvi_manifest_roll(&l->manifest, &state, no);
+    if (r < 0 && l->manifest.broken == KV_OK)
+        return r;
+    /* The new manifest is in force, or may be: keep the tables written by the replay. */
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < replay->version->level[level].count; i++)
+            atomic_store(&replay->version->level[level].files[i]->doomed, false);
+    return r;
+}
+
+/** Completes a salvage. Afterwards nothing refers to a damaged or missing file. */
+static int make_salvage_durable(kvi_lsm *l, kvi_lsm_replay *replay)
+{
+    int r = kvi_lsm_replay_flush(replay);
+
+    if (r == KV_OK && l->salvage.mixed)
+        r = kvi_lsm_salvage_merge(l, &replay->version);
+    else if (r == KV_OK && l->salvage.incomplete)
+        r = kvi_lsm_salvage_rewrite(l, &replay->version);
+    if (r == KV_OK)
+        r = kvi_lsm_salvage_mark_as_copy(l);
+    return r < 0 ? r : roll(l, replay);
+}
+
+static int make_durable(kvi_lsm *l, kvi_lsm_replay *replay)
+{
+    int r;
+
+    if (l->salvage.begun)
+        return make_salvage_durable(l, replay);
+    r = settle_segments(l, replay);
+    if (r == KV_OK)
+        r = replay->flushed > replay->settled ? roll(l, replay)
+                                              : kvi_manifest_resume(&l->manifest, &l->store);
+    return r == KV_OK ? empty_unused_logs(l, replay) : r;
+}
+
+/** Sets the engine's state from the replay. */
+static int adopt(kvi_lsm *l, kvi_lsm_replay *replay)
+{
+    kvi_lsm_view *view = kvi_lsm_view_new(l->mem);
+
+    if (!view)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory to open the store");
+    kvi_lsm_view_fill(view, replay->memtable, replay->full, replay->full_count, replay->version);
+    kvi_lsm_charge_version(l->budget, NULL, replay->version);
+    atomic_store(&l->view, view);
+    l->active = replay->memtable;
+    if (!l->read_only) { /* read-only, no task flushes them */
+        l->imm_count = replay->full_count;
+        memcpy(l->imm_last_seq, replay->full_last_seq, sizeof l->imm_last_seq);
+    }
+    l->next_seq = replay->last_seq + 1;
+    atomic_store(&l->published, replay->last_seq);
+    atomic_store(&l->synced_seq, replay->last_seq);
+    atomic_store(&l->flushed_seq, replay->flushed);
+    atomic_store(&l->level0_count, replay->version->level[0].count);
+    atomic_store(&l->read_compaction_cost, kvi_lsm_read_compaction_cost(replay->version));
+    if (replay->version->ranges)
+        atomic_store(&l->ranged, true);
+    kvi_lsm_waiters_take(&replay->segments, &l->segments);
+    if (l->imm_count > 0 && kvi_memtable_claimed(l->active) == 0)
+        /* Everything that was replayed is in immutable memtables. */
+        l->imm_log_end[0] = kvi_lsm_log_end(l);
+    return KV_OK;
+}
+
+/* --- orphans ------------------------------------------------------------------------------ */
+
+/** Collects all numbered files that the store refers to, in the order of a listing. */
+static int refer(const kvi_lsm *l, kvi_buf *files)
+{
+    const kvi_version *v = atomic_load(&l->view)->version;
+    kvi_dir_entry f = {l->manifest.journal.file_no, KVI_FILE_NAME_IS_MANIFEST};
+    int r = kvi_buf_append(files, &f, sizeof f);
+
+    f.kind = KVI_FILE_NAME_IS_TABLE;
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; r == KV_OK && i < v->level[level].count; i++) {
+            f.number = v->level[level].files[i]->number;
+            r = kvi_buf_append(files, &f, sizeof f);
+        }
+    f.kind = KVI_FILE_NAME_IS_LOG;
+    KVI_LIST_EACH(n, &l->segments) {
+        f.number = KVI_CONTAINER_OF(n, kvi_lsm_segment, link)->journal.file_no;
+        if (r == KV_OK)
+            r = kvi_buf_append(files, &f, sizeof f);
+    }
+    if (r == KV_OK)
+        kvi_sort(files->data, files->len / sizeof f, sizeof f, kvi_dir_entry_cmp);
+    return r;
+}
+
+static bool is_orphan(const kvi_dir_entry *f, const kvi_buf *referred)
+{
+    const kvi_dir_entry *all = (const void *)referred->data;
+
+    if (f->kind == KVI_FILE_NAME_IS_TMP || f->kind == KVI_FILE_NAME_IS_NEW)
+        return true;
+    return f->number > 0 && !kvi_dir_entries_have(all, referred->len / sizeof *all, f);
+}
+
+/** Deletes files that nothing refers to. The next open tries again to delete those that remain. */
+static void delete_orphans(kvi_lsm *l, const kvi_dir_listing *files)
+{
+    kvi_buf referred;
+    int r;
+
+    kvi_buf_init(&referred, l->mem);
+    r = refer(l, &referred);
+    for (size_t i = 0; r == KV_OK && i < files->count; i++) {
+        kvi_file_name name;
+        int gone;
+
+        kvi_dir_entry_name(&files->files[i], name);
+        if (files->files[i].kind == KVI_FILE_NAME_IS_KEPT) {
+            kvi_lsm_damage_count_kept_file(l, name);
+            continue;
+        }
+        if (kvi_lsm_ballast_adopt(l, &files->files[i]))
+            continue;
+        if (!is_orphan(&files->files[i], &referred) || kvi_lsm_salvage_keep_file(l, name))
+            continue;
+        gone = l->dir->ops->unlink(l->dir, name);
+        if (gone < 0 && gone != KV_ENOENT) /* recovery has deleted some already */
+            kvi_os_log(&l->env, KV_LOG_WARN, "orphan-not-deleted", kvi_log_text("file", name),
+                       kvi_log_text("error", kvi_error_detail()));
+    }
+    kvi_buf_deinit(&referred);
+}
+
+/* --- the whole recovery ------------------------------------------------------------------- */
+
+static int check_layout(const kvi_manifest_store *store, uint8_t wanted)
+{
+    if (store->layout != KV_ORDERED && store->layout != KV_PLACED)
+        return kvi_error_set(
+            KV_ELAYOUT,
+            "the store has layout %u, which this libkv does not support: use a newer version",
+            store->layout);
+    if (wanted != KV_LAYOUT_DEFAULT && wanted != store->layout)
+        return kvi_error_set(KV_ELAYOUT,
+                             "the store was created as %s, and its layout cannot be changed: copy "
+                             "its data to a new store with kv_dump() and kv_load()",
+                             store->layout == KV_ORDERED ? "KV_ORDERED" : "KV_PLACED");
+    return KV_OK;
+}
+
+/** Returns whether no session has written to the store since it was closed. */
+static bool is_as_closed(const kvi_manifest_state *state, const kvi_lsm_replay *replay)
+{
+    return state->finished && state->closed.last_seq > 0 &&
+           replay->last_log == state->closed.newest_log && !replay->last_log_continued;
+}
+
+/** Checks that no write is missing if an ambiguous file (own_files.h) is a destroyed log. */
+static int check_ambiguous(kvi_lsm *l, const kvi_manifest_state *state,
+                           const kvi_lsm_replay *replay)
+{
+    if (replay->files->ambiguous <= replay->last_with_records || is_as_closed(state, replay))
+        return KV_OK;
+    return kvi_lsm_salvage_accept_loss(
+        l, NULL,
+        kvi_error_set(KV_ECORRUPT,
+                      "%06llu.log: the log is truncated or overwritten, unless another program has "
+                      "made this file: then move it away",
+                      (unsigned long long)replay->files->ambiguous));
+}
+
+static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
+{
+    kvi_lsm_replay replay;
+    int r = kvi_lsm_replay_init(&replay, l, files, state);
+
+    if (r == KV_OK)
+        r = kvi_lsm_replay_run(&replay);
+    if (r == KV_OK)
+        r = check_ambiguous(l, state, &replay);
+    if (r == KV_OK && replay.last_seq < state->closed.last_seq)
+        r = kvi_lsm_salvage_accept_loss(
+            l, NULL,
+            kvi_error_set(KV_ECORRUPT,
+                          "the logs end at sequence number %llu, but the store was closed at %llu: "
+                          "a log may be an older copy",
+                          (unsigned long long)replay.last_seq,
+                          (unsigned long long)state->closed.last_seq));
+    if (r == KV_OK && l->salvage.guessed)
+        r = check_layout(&l->store, l->salvage.layout);
+    if (r == KV_OK && !l->read_only)
+        r = make_durable(l, &replay);
+    if (r == KV_OK)
+        r = adopt(l, &replay);
+    kvi_lsm_replay_deinit(&replay);
+    return r;
+}
+
+/** Checks that the newest log exists: no other file would show that it is missing. */
+static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
+{
+    const kvi_dir_entry log = {state->closed.last_log, KVI_FILE_NAME_IS_LOG};
+
+    if (log.number == 0 || kvi_dir_entries_have(files->files, files->count, &log))
+        return KV_OK;
+    return kvi_lsm_salvage_accept_loss(
+        l, NULL,
+        kvi_error_set(KV_ECORRUPT, "log %06llu.log, with the newest writes, is missing",
+                      (unsigned long long)log.number));
+}
+
+/** Warns if there is no log, although the previous session may have had one. After a crash, that is
+ *  the only sign that a log was deleted by mistake; but a session with KV_MEMORY has no log either.
+ *  If the host application asked for a salvage, it counts as a loss. */
+static int report_missing_log(kvi_lsm *l, const kvi_manifest_state *state,
+                              const kvi_dir_listing *files)
+{
+    uint64_t expected =
+        state->finished ? state->closed.newest_log : kvi_max_u64(state->log_floor, 1);
+
+    if (expected == 0 || l->salvage.begun || !(l->log || l->read_only))
+        return KV_OK;
+    for (size_t i = 0; i < files->count; i++)
+        if (files->files[i].kind == KVI_FILE_NAME_IS_LOG && files->files[i].number >= expected)
+            return KV_OK;
+    kvi_error_note("the store has no log: unless it was closed or used with KV_MEMORY, all writes "
+                   "since the last flush are lost");
+    if (l->salvage.wanted)
+        return kvi_lsm_salvage_accept_loss(l, NULL, KV_ECORRUPT);
+    kvi_os_log(&l->env, KV_LOG_WARN, "log-missing", kvi_log_text("error", kvi_error_detail()));
+    return KV_OK;
+}
+
+static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
+{
+    int r;
+
+    atomic_store(&l->next_file,
+                 kvi_max_u64(state->next_file, kvi_max_u64(files->highest, files->ambiguous) + 1));
+    l->first_file = atomic_load(&l->next_file);
+    l->log_floor = state->log_floor;
+    r = check_last_log(l, state, files);
+    if (r == KV_OK)
+        r = report_missing_log(l, state, files);
+    if (r == KV_OK)
+        r = recover_from(l, state, files);
+    if (r == KV_OK && !l->read_only)
+        delete_orphans(l, files);
+    if (r == KV_OK)
+        kvi_lsm_salvage_report(l);
+    return r;
+}
+
+/** Loads the manifest, and lists the store's files. */
+static int load_manifest(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *state)
+{
+    kvi_lsm_known known = {.prover = {l->mem, l->dir, state->store.id},
+                           .state = state,
+                           .whole = true,
+                           .logged = l->log || l->read_only};
+    int r;
+
+    r = l->read_only ? KV_OK : kvi_os_rand_numbers(l->env.rand, &l->salt, 1);
+    if (r < 0)
+        return r;
+    r = l->read_only ? kvi_manifest_load(l->mem, l->dir, kvi_lsm_file_obsolete, l, state)
+                     : kvi_manifest_open(&l->manifest, l->salt, kvi_lsm_file_obsolete, l, state);
+    if (r != KV_OK)
+        return r;
+    known.manifest_no = l->manifest.journal.file_no;
+    r = kvi_lsm_own_files_read(files, &known);
+    if (r == KV_OK)
+        r = kvi_manifest_check_tables(files, state->version);
+    if (r < 0) {
+        kvi_version_unref(state->version);
+        kvi_manifest_close(&l->manifest);
+    }
+    return r;
+}
+
+/** Loads the manifest, or the state that a salvage finds instead. */
+static int load_state(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *state)
+{
+    int r = load_manifest(l, files, state);
+
+    if (r == KV_ECORRUPT || r == KV_ENOENT)
+        r = kvi_lsm_salvage_state(l, files, r, state);
+    if (r < 0)
+        return r;
+    kvi_lsm_set_identity(l, &state->store);
+    if (l->salvage.wanted && !l->salvage.mixed)
+        r = kvi_lsm_salvage_tables(l, files, &state->version);
+    if (r < 0)
+        kvi_version_unref(state->version);
+    return r;
+}
+
+static int recover(kvi_lsm *l, uint8_t layout, kvi_dir_listing *files)
+{
+    kvi_manifest_state state;
+    int r = load_state(l, files, &state);
+
+    if (r < 0)
+        return r;
+    r = l->salvage.guessed ? KV_OK : check_layout(&state.store, layout);
+    if (r == KV_OK) {
+        kvi_lsm_disk_space_add(l, kvi_version_bytes(state.version));
+        r = recover_state(l, &state, files);
+    }
+    kvi_version_unref(state.version);
+    return r;
+}
+
+int kvi_lsm_recover(kvi_lsm *l, uint8_t layout)
+{
+    kvi_dir_listing files;
+    int r;
+
+    kvi_dir_listing_init(&files, l->mem);
+    r = recover(l, layout, &files);
+    kvi_dir_listing_free(&files);
+    return r;
+}

@@ -1,0 +1,134 @@
+/*
+ * Deletes the files of a store (kvi_lsm_remove()).
+ *
+ * 1. CURRENT is deleted first, and durably. So no crash leaves a store that opens with a part of
+ *    its data.
+ * 2. The lock file is deleted last. So it shows that the remaining files are those of a store, and
+ *    not copies of some.
+ * 3. Only the store's own files are deleted (own_files.h). Ambiguous ones stay.
+ */
+#include "engine/lsm/lsm.h"
+#include "engine/lsm/recovery/foreign.h"
+#include "engine/lsm/recovery/own_files.h"
+#include "engine/manifest/current.h"
+#include "system/base/error.h"
+
+static void free_table(kvi_version_file *f, void *mem)
+{
+    kvi_mem_free(*(const kvi_mem **)mem, f);
+}
+
+/* Lists the store's own files. The manifest, if it can be read, also names damaged ones. */
+static int list_own(kvi_lsm_known *known, kvi_dir_listing *out)
+{
+    kvi_lsm_prover *p = &known->prover;
+    kvi_manifest_state state = {.version = NULL};
+    int err =
+        p->store_id ? kvi_manifest_load(p->mem, p->dir, free_table, &p->mem, &state) : KV_ENOENT;
+
+    if (err == KV_ENOMEM || err == KV_EMFILE)
+        return err;
+    known->whole = err == KV_OK;
+    known->state = known->whole ? &state : NULL;
+    err = kvi_lsm_own_files_read(out, known);
+    if (known->whole)
+        kvi_version_unref(state.version);
+    known->state = NULL;
+    return err;
+}
+
+/* Lists the files, if they are those of a store that this version knows. */
+static int list_store(kvi_os_dir *dir, const kvi_mem *mem, const char *path, kvi_dir_listing *out)
+{
+    const kvi_dir_entry lock = {0, KVI_FILE_NAME_IS_LOCK};
+    kvi_lsm_known known = {.prover = {mem, dir, NULL}};
+    uint8_t id[16];
+    int current = kvi_current_read(dir, id, &known.manifest_no), err = current;
+
+    if (current == KV_ENOENT || current == KV_ECORRUPT)
+        err = kvi_lsm_foreign_check(dir, path, current, false);
+    known.prover.store_id = current ? NULL : id;
+    kvi_dir_listing_init(out, mem);
+    if (!err)
+        err = list_own(&known, out);
+    if (err || !current || (out->count > 1 && kvi_dir_entries_have(out->files, out->count, &lock)))
+        return err;
+    kvi_dir_listing_free(out);
+    return kvi_error_set(KV_ENOENT, "cannot remove %s: it contains no store", path);
+}
+
+static int unlink_if_there(kvi_os_dir *dir, const char *name)
+{
+    int err = dir->ops->unlink(dir, name);
+
+    return err == KV_ENOENT ? KV_OK : err;
+}
+
+/* Deletes LOCK or PLACE. The store leaves them empty, so one with contents is another program's. */
+static int unlink_if_empty(kvi_os_dir *dir, const char *name)
+{
+    kvi_os_entry entry;
+    int err = dir->ops->stat(dir, name, &entry);
+
+    if (err || entry.type != KVI_OS_REGULAR || entry.size > 0)
+        return err;
+    return unlink_if_there(dir, name);
+}
+
+static int unlink_all(kvi_os_dir *dir, const kvi_dir_listing *l)
+{
+    int err = unlink_if_there(dir, KVI_FILE_NAME_CURRENT);
+
+    if (!err)
+        err = dir->ops->sync(dir);
+    if (!err)
+        err = unlink_if_empty(dir, KVI_FILE_NAME_BIRTH_MARK);
+    for (size_t i = 0; !err && i < l->count; i++) {
+        kvi_file_name name;
+
+        if (l->files[i].kind == KVI_FILE_NAME_IS_LOCK ||
+            l->files[i].kind == KVI_FILE_NAME_IS_CURRENT)
+            continue;
+        kvi_dir_entry_name(&l->files[i], name);
+        err = unlink_if_there(dir, name);
+    }
+    if (!err)
+        err = dir->ops->sync(dir);
+    return err ? err : unlink_if_empty(dir, KVI_FILE_NAME_LOCK);
+}
+
+/* Looks before it locks, because that creates a file. Looks again afterwards, because another
+ * process may have used the store meanwhile. */
+static int remove_in(kvi_os_dir *dir, const kvi_mem *mem, const char *path)
+{
+    enum kvi_os_locked locked_by = KVI_OS_LOCKED_BY_OTHER;
+    kvi_dir_listing listing;
+    int err = list_store(dir, mem, path, &listing);
+
+    if (err)
+        return err;
+    kvi_dir_listing_free(&listing);
+    err = dir->ops->lock(dir, KVI_FILE_NAME_LOCK, &locked_by);
+    if (err == KV_EINUSE && locked_by == KVI_OS_LOCKED_BY_US)
+        return kvi_error_set(KV_EOPEN, "cannot remove %s: this process has opened it", path);
+    if (!err)
+        err = list_store(dir, mem, path, &listing);
+    if (err)
+        return err;
+    err = unlink_all(dir, &listing);
+    kvi_dir_listing_free(&listing);
+    return err;
+}
+
+int kvi_lsm_remove(kvi_os_fs *fs, const kvi_mem *mem, const char *path)
+{
+    kvi_os_dir *dir;
+    bool made;
+    int err = fs->ops->open_dir(fs, path, false, &made, &dir);
+
+    if (err)
+        return kvi_lsm_foreign_explain(fs, path, err);
+    err = remove_in(dir, mem, path);
+    (void)dir->ops->close(dir); /* nothing was written through it */
+    return err;
+}

@@ -1,0 +1,327 @@
+/*
+ * Group commit: one thread at a time leads the log. It writes the records of all queued writes with
+ * one system call, then inserts and publishes them.
+ *
+ * 1. Records reach the log in sequence order. If a write fails, all writes that were reserved after
+ *    it fail too, so the log has no hole. Their sequence numbers and their space in the log are
+ *    assigned again.
+ * 2. A group with a synced write is on disk before any of it is readable, so no reader has seen
+ *    data that a failed sync may have lost. An unsynced write waits for a sync only if it was
+ *    reserved while another thread was leading.
+ * 3. If there is no disk space for a record, its write fails with KV_ENOSPC, and recovery finds
+ *    nothing of it. A write that frees disk space is retried once in the next segment, which
+ *    already has its space.
+ * 4. Any other failure of a log write or sync leaves it unknown whether the record is in the log,
+ *    and breaks the engine.
+ * 5. A leader hands over after GROUPS_MAX groups, and where a group needs a sync: it wakes the next
+ *    queued writer with KVI_LEAD, and that writer's thread leads from then on.
+ * 6. A writer that needs no sync and may wait does not queue at once. It spins until no thread
+ *    leads, then leads itself, because sleeping and waking would cost more than the write. It has
+ *    no sequence number yet, so no other write waits for it, even if its thread never runs again.
+ *
+ * Functions that require `write_lock` say so. `logging` is set while a thread leads, or has been
+ * told to.
+ */
+#include <stdio.h>
+
+#include "engine/lsm/charge.h"
+#include "engine/lsm/engine.h"
+#include "engine/lsm/write/log_record.h"
+#include "system/base/check.h"
+
+#define GROUPS_MAX  8u
+#define GROUP_BYTES ((uint64_t)256 << 10) /* limit of a group with more than one record */
+#define BYTES_KEPT  ((size_t)512 << 10)   /* a larger buffer is freed after use */
+
+/** Consecutive writes of the queue with adjacent records in one segment. */
+typedef struct group {
+    kvi_lsm_write *first, *last; /* last is NULL if the group is empty */
+    bool synced;                 /* at least one of them needs a sync */
+    bool torn;                   /* part of the record after them was written */
+} group;
+
+static kvi_lsm_write *write_of(kvi_list *n)
+{
+    return KVI_CONTAINER_OF(n, kvi_lsm_write, order);
+}
+
+/** Returns the group that begins with first, the oldest write that is not logged. */
+static group take_group(kvi_lsm *l, kvi_lsm_write *first)
+{
+    group g = {first, first, first->synced, false};
+
+    /* It was reserved while no thread led: it is the only one. */
+    if (first->state == KVI_LSM_WRITE_IN_GROUP)
+        return g;
+    kvi_os_mutex_lock(&l->write_lock);
+    first->state = KVI_LSM_WRITE_IN_GROUP;
+    for (kvi_list *n = first->order.next; n != &l->order; n = n->next) {
+        kvi_lsm_write *w = write_of(n);
+
+        KVI_ASSERT(w->state == KVI_LSM_WRITE_QUEUED);
+        if (w->segment != first->segment || w->record_at != g.last->record_end ||
+            w->record_end - first->record_at > GROUP_BYTES)
+            break;
+        w->state = KVI_LSM_WRITE_IN_GROUP;
+        g.last = w;
+        g.synced |= w->synced;
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+    return g;
+}
+
+/* --- records ------------------------------------------------------------------------------ */
+
+static void encode(const kvi_lsm_write *w, uint8_t *record)
+{
+    uint8_t *p = record + KVI_JOURNAL_RECORD_HEADER;
+
+    p = kvi_lsm_log_payload_begin(p, w->last_seq - w->count + 1);
+    for (uint32_t i = 0; i < w->count; i++) {
+        const kvi_lsm_op *op = &w->ops[i];
+
+        p = kvi_lsm_op_encode(p, op->kind, op->key, op->expires_ms, op->value);
+    }
+    KVI_ASSERT((size_t)(p - record) == KVI_JOURNAL_RECORD_HEADER + w->payload);
+    kvi_journal_seal(&w->segment->journal, record, w->record_at, (uint32_t)w->payload, w->count);
+}
+
+static void drop_buffer(kvi_lsm *l)
+{
+    kvi_mem_free(l->mem, l->log_buffer);
+    kvi_lsm_charge_buffer(l->budget, l->log_buffer_len, 0);
+    l->log_buffer = NULL;
+    l->log_buffer_len = 0;
+}
+
+/** Returns the leader's buffer, with at least len bytes, or NULL if there is no memory. */
+static uint8_t *buffer(kvi_lsm *l, size_t len)
+{
+    size_t cap = (size_t)kvi_align_up(len, KVI_JOURNAL_HEADER_LEN);
+
+    if (KVI_LIKELY(len <= l->log_buffer_len))
+        return l->log_buffer;
+    drop_buffer(l);
+    l->log_buffer = kvi_mem_alloc(l->mem, cap);
+    l->log_buffer_len = l->log_buffer ? cap : 0;
+    kvi_lsm_charge_buffer(l->budget, 0, l->log_buffer_len);
+    if (!l->log_buffer)
+        (void)kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for log records", len);
+    return l->log_buffer;
+}
+
+static void encode_all(const group *g, uint8_t *bytes)
+{
+    const kvi_lsm_write *w = g->first;
+
+    encode(w, bytes);
+    while (w != g->last) {
+        w = write_of(w->order.next);
+        encode(w, bytes + (w->record_at - g->first->record_at));
+    }
+}
+
+/** Shortens g to the writes with records within the first done bytes. Returns the next write, which
+ *  is not in the log. */
+static kvi_lsm_write *split(group *g, size_t done)
+{
+    uint64_t end = g->first->record_at + done;
+    kvi_lsm_write *w = g->first;
+
+    KVI_ASSERT(end < g->last->record_end);
+    for (g->last = NULL; w->record_end <= end; w = write_of(w->order.next))
+        g->last = w;
+    g->torn = end > w->record_at;
+    return w;
+}
+
+/** Writes the records of g. On failure sets *lost to the first write that is not in the log, and
+ *  shortens g to the writes before it. */
+static int write_records(kvi_lsm *l, group *g, kvi_lsm_write **lost)
+{
+    uint64_t at = g->first->record_at;
+    size_t len = (size_t)(g->last->record_end - at), done = 0;
+    uint8_t *bytes = NULL;
+    int r = kvi_lsm_check_broken(l);
+
+    if (r == KV_OK) {
+        bytes = buffer(l, len);
+        r = bytes ? KV_OK : KV_ENOMEM;
+    }
+    if (r == KV_OK) {
+        encode_all(g, bytes);
+        if (g->synced)
+            r = kvi_lsm_sync_records(l, g->first, g->last->last_seq, bytes, len, &done);
+        else if (l->map_files)
+            r = kvi_lsm_map_records(l, g->first, bytes, len, &done);
+        else
+            r = kvi_journal_append(&g->first->segment->journal, at, bytes, len, false, &done);
+    }
+    kvi_lsm_count(&l->stats.log_bytes, done);
+    if (KVI_UNLIKELY(l->log_buffer_len > BYTES_KEPT))
+        drop_buffer(l);
+    if (KVI_UNLIKELY(r != KV_OK))
+        *lost = split(g, r == KV_ENOSPC ? done : 0);
+    return r;
+}
+
+/* --- failures ----------------------------------------------------------------------------- */
+
+/** Moves first and all writes after it from the queue to failed, and releases their sequence
+ *  numbers and their space in the log. Requires `write_lock`. */
+static void take_back(kvi_lsm *l, kvi_lsm_write *first, kvi_list *failed)
+{
+    uint64_t last = first->last_seq - first->count;
+    kvi_lsm_write *w;
+
+    do {
+        w = write_of(l->order.prev);
+        if (w->ranged)
+            kvi_lsm_ranges_undo(l, w);
+        w->segment->used = w->record_at;
+        w->segment->last_seq = w->record_at > KVI_JOURNAL_HEADER_LEN ? w->last_seq - w->count : 0;
+        kvi_list_remove(&w->order);
+        kvi_list_push_back(failed, &w->order);
+    } while (w != first);
+    l->next_seq = last + 1;
+    kvi_lsm_guards_lower(l, last);
+    for (uint32_t i = 0; i < l->imm_count; i++) {
+        if (l->imm_last_seq[i] <= last)
+            continue;
+        l->imm_last_seq[i] = last; /* the writes that replace them go to a later memtable */
+        l->imm_log_end[i] = kvi_lsm_log_end(l);
+    }
+    if (l->imm_count > 0 && l->imm_last_seq[l->imm_count - 1] <= atomic_load(&l->published))
+        kvi_lsm_task_request(&l->flush_task);
+}
+
+/** Returns whether w is retried after it failed for lack of disk space. */
+static bool is_retried(const kvi_lsm_write *w, int err)
+{
+    return err == KV_ENOSPC && w->frees && !w->retried;
+}
+
+/** Returns whether any write on the list is retried. Requires `write_lock`. */
+static bool any_retried(const kvi_list *failed, int err)
+{
+    KVI_LIST_EACH(n, failed)
+        if (is_retried(write_of(n), err))
+            return true;
+    return false;
+}
+
+/** Wakes the writers on failed with their results, except own. Returns the result of own, or
+ *  KVI_PENDING if it is not on the list. */
+static int notify_failed(kvi_list *failed, const kvi_lsm_write *own, int err)
+{
+    int mine = KVI_PENDING;
+
+    while (!kvi_list_empty(failed)) {
+        kvi_lsm_write *w = write_of(failed->prev); /* oldest first */
+        int result = is_retried(w, err) ? KVI_AGAIN : err;
+
+        kvi_list_remove(&w->order);
+        w->retried |= result == KVI_AGAIN;
+        if (w == own)
+            mine = result;
+        else
+            w->waiter->wake(w->waiter, result);
+    }
+    return mine;
+}
+
+/** Fails lost and all writes after it, which the log did not take because of err and this thread's
+ *  detail. Ends this thread's lead. torn: part of the record of lost was written. Returns the
+ *  result of own, as notify_failed(). */
+static int fail(kvi_lsm *l, kvi_lsm_write *lost, bool torn, kvi_lsm_write *own, int err)
+{
+    bool refused = err == KV_ENOSPC || err == KV_ENOMEM;
+    kvi_list failed;
+    int r = KV_OK;
+
+    /* The old bytes after the written part may happen to complete the record. */
+    if (refused && torn)
+        r = kvi_lsm_sync_refusal(l, lost);
+    if (r < 0 || !refused) {
+        err = KV_EIO; /* the record may be in the log, and other codes say that it is not */
+        if (!kvi_lsm_is_broken(l))
+            kvi_lsm_break(l, err);
+    } else if (err == KV_ENOSPC && kvi_lsm_disk_space_work_failed(l, err)) {
+        kvi_os_log(&l->env, KV_LOG_WARN, "log-not-written",
+                   kvi_log_text("error", kvi_error_detail()));
+    }
+    kvi_list_init(&failed);
+    kvi_os_mutex_lock(&l->write_lock);
+    (void)snprintf(l->failure, sizeof l->failure, "%s", kvi_error_detail());
+    take_back(l, lost, &failed);
+    lost->segment->full |= any_retried(&failed, err);
+    atomic_store_explicit(&l->logging, false, memory_order_relaxed);
+    kvi_os_mutex_unlock(&l->write_lock);
+    return notify_failed(&failed, own, err);
+}
+
+/* --- leading ------------------------------------------------------------------------------ */
+
+void kvi_lsm_write_spin(kvi_lsm *l, const kvi_lsm_write *w)
+{
+    uint32_t iteration = 0;
+
+    /* The lead was given to it: it would wait for itself. */
+    if (w->synced || w->state == KVI_LSM_WRITE_NEXT_LEADER)
+        return;
+    while (atomic_load_explicit(&l->logging, memory_order_relaxed) &&
+           kvi_os_spin(l->env.exec, &iteration))
+        ;
+}
+
+/** Returns the write that this thread logs next if it continues to lead. Returns NULL if no write
+ *  is queued, or after telling the next writer's thread to lead. */
+static kvi_lsm_write *pass_on(kvi_lsm *l, const group *g, unsigned groups)
+{
+    kvi_lsm_write *next = NULL;
+    bool mine = false;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    for (kvi_list *n = l->order.next; n != &l->order && !next; n = n->next)
+        if (write_of(n)->state == KVI_LSM_WRITE_QUEUED)
+            next = write_of(n);
+    if (next) {
+        mine = !g->synced && !next->synced && groups < GROUPS_MAX;
+        next->state = mine ? KVI_LSM_WRITE_QUEUED : KVI_LSM_WRITE_NEXT_LEADER;
+    } else {
+        atomic_store_explicit(&l->logging, false, memory_order_relaxed);
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+    if (next && !mine)
+        next->waiter->wake(next->waiter, KVI_LEAD);
+    return mine ? next : NULL;
+}
+
+/** Wakes the writers of a synced group before it hands over, so that their next writes can join the
+ *  next sync. */
+int kvi_lsm_group_commit(kvi_lsm *l, kvi_lsm_write *own)
+{
+    kvi_lsm_write *next = own;
+    int result = KVI_PENDING;
+
+    for (unsigned groups = 1; next; groups++) {
+        kvi_lsm_write *lost = NULL;
+        group g = take_group(l, next);
+        int mine = KVI_PENDING, r = write_records(l, &g, &lost);
+
+        next = NULL;
+        if (KVI_UNLIKELY(lost))
+            mine = fail(l, lost, g.torn, own, r);
+        else if (!g.synced)
+            next = pass_on(l, &g, groups);
+        if (mine == KVI_PENDING && g.last)
+            mine = kvi_lsm_write_finish(l, g.first, g.last, own);
+        else if (g.last)
+            (void)kvi_lsm_write_finish(l, g.first, g.last, NULL);
+        if (!lost && g.synced)
+            next = pass_on(l, &g, groups);
+        if (mine != KVI_PENDING)
+            result = mine;
+    }
+    return result;
+}
