@@ -104,13 +104,13 @@ browser:  ## kvctl dashboard in Chromium, and its metrics in promtool; needs dep
 RELEASED     = 9eb56f1 e9a7010 6ae4130a
 RELEASED_DIR = $(BUILD)/released
 RELEASED_LIB = $(RELEASED:%=$(RELEASED_DIR)/%/$(SONAME))
-OLDER_NODE   = tests/older/node.c tests/integration/metal_node.c tests/support/names.c
+OLDER_NODE   = tests/older/node.c tests/integration/processes/node_program.c tests/support/names.c
 
 $(RELEASED_LIB): $(RELEASED_DIR)/%/$(SONAME): .ci/released
 	+$(call say,RELEASED,$*)sh .ci/released $* '$(@D)'
 
-$(RELEASED_DIR)/node: $(OLDER_NODE) tests/older/kv.h tests/integration/metal_node.h \
-  tests/integration/metal_protocol.h | $(firstword $(RELEASED_LIB))
+$(RELEASED_DIR)/node: $(OLDER_NODE) tests/older/kv.h tests/integration/processes/node_program.h \
+  tests/integration/processes/protocol.h | $(firstword $(RELEASED_LIB))
 	$(call say,LINK,$@)$(CC) -Itests/older $(FLAGS.tests) -O1 -g $(CFLAGS) -o $@ $(OLDER_NODE) $| -lpthread -ldl
 
 .PHONY: upgrade upgrade-last abi corpus

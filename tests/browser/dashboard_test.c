@@ -2,7 +2,7 @@
  * kvctl dashboard as other programs see it: its page in Chromium, and its metrics in promtool.
  * `make browser` runs these tests, and `make deps-ci` installs both programs.
  */
-#include "integration/kvctl_nodes.h"
+#include "integration/kvctl/nodes.h"
 
 #include "support/certificates.h"
 #include "support/tags.h"

@@ -14,7 +14,7 @@
 
 #include "engine/manifest/file_names.h"
 #include "engine/manifest/manifest_format.h"
-#include "sim/scene.h"
+#include "sim/engine/scene.h"
 #include "support/reseal.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"

@@ -2,7 +2,7 @@
  * A node process as a program that was compiled with an older kv.h, the one beside this file. It
  * runs with the shared library of whichever version is to serve: see metal_start().
  */
-#include "integration/metal_node.h"
+#include "integration/processes/node_program.h"
 
 static int open_store(const metal_setup *setup, const char *path, kv_options *o, kv **out)
 {

@@ -26,7 +26,7 @@
 #endif
 
 /** Returns the number of seeds that a check runs. The environment variable SEEDS is the number for
- *  the cluster swarm (c1_swarm_test.c). Other checks run SEEDS / worth seeds, but at least one.
+ *  the cluster swarm (swarm/swarm_test.c). Other checks run SEEDS / worth seeds, but at least one.
  *  worth: the number of swarm seeds that take as long as one seed of this check. If SEEDS is not
  *  set or 0, returns fallback. */
 static inline uint64_t kvt_seeds(uint64_t worth, uint64_t fallback)

@@ -2,8 +2,8 @@
  * Nodes of released versions and of today's in one cluster of real processes. Released nodes form
  * the cluster. They are upgraded one by one at their old addresses, while clients write, read,
  * delete and iterate. Then one goes back to an older version, if that can read the data of the
- * newer one. The answers to the clients are checked as c7_history.h describes. KV_CLIENT processes
- * of both versions run at the same time.
+ * newer one. The answers to the clients are checked as processes/history.h describes. KV_CLIENT
+ * processes of both versions run at the same time.
  *
  * `make upgrade` builds the released versions (RELEASED in the Makefile) from the repository's
  * history. SEED= another run.
@@ -13,9 +13,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "integration/c7_enemy.h"
-#include "integration/c7_run.h"
-#include "integration/metal_keys.h"
+#include "integration/processes/faults.h"
+#include "integration/processes/keys.h"
+#include "integration/processes/run.h"
 #include "support/rng.h"
 #include "support/tags.h"
 #include "system/base/base.h"

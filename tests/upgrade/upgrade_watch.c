@@ -6,7 +6,7 @@
 #include <criterion/criterion.h>
 #include <string.h>
 
-#include "integration/metal_keys.h"
+#include "integration/processes/keys.h"
 
 /* Waits until a watch reports the text. Its reads may fail while a node restarts. */
 static void await_event(kv_watch *watch, const char *text)

@@ -4,7 +4,8 @@
  * 1. It leaves exactly the state that the general code leaves: the same messages, writes, timers
  *    and random numbers. Only the use of memory may differ.
  * 2. It asks kvi_shortcut() last, when it knows that it applies. So a test can switch it off and
- *    compare the runs of a seed, and can count how often it was taken (tests/sim/c1_swarm.h).
+ *    compare the runs of a seed, and can count how often it was taken
+ *    (tests/sim/cluster/swarm/swarm.h).
  *
  * Thread: the simulator's. A store on a real machine has no kvi_shortcuts.
  */

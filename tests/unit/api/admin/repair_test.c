@@ -1,6 +1,6 @@
 /*
  * kv_repair(): its arguments, on a single node, and its report, in a cluster of simulated machines.
- * tests/sim/c4_heal_test.c checks that replicas are equal afterwards.
+ * tests/sim/cluster/repair/heal_test.c checks that replicas are equal afterwards.
  */
 #define MACHINES 3
 

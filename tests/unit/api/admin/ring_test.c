@@ -1,6 +1,6 @@
 /*
  * The calls that change the ring: their arguments, on a single node, and their effects, in a
- * cluster of simulated machines. tests/sim/c1_swarm_test.c checks that no data is lost.
+ * cluster of simulated machines. tests/sim/cluster/swarm/swarm_test.c checks that no data is lost.
  */
 #define MACHINES 4
 

@@ -1,5 +1,5 @@
 /*
- * Listing and dropping keyspaces, in both layouts. sim/drop_test.c has the clusters.
+ * Listing and dropping keyspaces, in both layouts. ring/drop_test.c has the clusters.
  */
 #include "unit/api/fixture.h"
 

@@ -1,6 +1,7 @@
 /*
  * The calls of a strong keyspace (KV_STRONG): what each returns, and what it refuses. The cluster
- * has one node, so every answer is there at once. tests/sim/strong_test.c has concurrent clients.
+ * has one node, so every answer is there at once. tests/sim/cluster/strong/strong_test.c has
+ * concurrent clients.
  */
 #include "unit/api/placed_fixture.h"
 

@@ -1,6 +1,6 @@
 /*
  * Transactions (api/txn*.c): the known anomalies, keyspaces, limits and refusals. S6 compares all
- * their calls with a model (sim/twin_txn.c).
+ * their calls with a model (model/txn.c).
  */
 #include <stdlib.h>
 

@@ -1,6 +1,6 @@
 /*
  * Exchanges between two replicas: their cost, lost messages, and invalid answers. Whole clusters:
- * tests/sim/c4_heal_test.c.
+ * tests/sim/cluster/repair/heal_test.c.
  *
  * KEYS: size of the partition whose differences are measured in bytes (100,000). If it is set, the
  * test prints the results.

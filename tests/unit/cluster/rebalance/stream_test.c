@@ -1,7 +1,7 @@
 /*
  * The stream of pages by which a newcomer gets its partitions: each object crosses the network
  * once, and the window, the rate and the requests of clients limit it. How long a move takes:
- * tests/sim/moving_test.c.
+ * tests/sim/cluster/ring/moving_test.c.
  */
 #include "cluster/port/background.h"
 #include "unit/cluster/rebalance/plant.h"

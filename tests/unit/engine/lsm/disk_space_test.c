@@ -1,7 +1,7 @@
 /*
  * The limit of disk usage and the rate limit of background writes (lsm/disk_space.h,
  * lsm/rate_limit.h). For the effects of a full disk on a whole store see
- * tests/sim/full_disk_test.c.
+ * tests/sim/engine/space/full_disk_test.c.
  */
 #include "support/rot.h"
 #include "unit/engine/lsm/fixture.h"

@@ -1,6 +1,6 @@
 /*
  * Ingested tables are short, so each one takes over from the last whether its data compresses.
- * The simulated workloads check what an ingestion stores (sim/ingestion.h).
+ * The simulated workloads check what an ingestion stores (sim/engine/ingestion.h).
  */
 #include "engine/lsm/background/ingest.h"
 

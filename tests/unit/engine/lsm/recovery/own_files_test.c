@@ -1,6 +1,6 @@
 /*
  * Own and foreign files on a real file system: names that are no regular files, remains of libkv
- * 0.1.0, and files that look like destroyed logs. sim/foreign_files_test.c has whole workloads.
+ * 0.1.0, and files that look like destroyed logs. faults/foreign_files_test.c has whole workloads.
  */
 #include <criterion/criterion.h>
 #include <dirent.h>

@@ -1,5 +1,5 @@
 /*
- * The mapped log: which records use it, and that a full disk is an error. sim/s1_power_test.c tests
+ * The mapped log: which records use it, and that a full disk is an error. power/power_test.c tests
  * what a crash leaves of it.
  */
 #include "unit/engine/lsm/fixture.h"

@@ -1,0 +1,72 @@
+/*
+ * The parts of the format corpus's generator (corpus_worker.c), and how tests read the corpus.
+ *
+ * Each kind is a directory with the files of a store and the list of its contents. The lists come
+ * from the generator's own record of its writes.
+ *
+ * tests/corpus/FORMAT has what the first library of that format wrote. tests/corpus/FORMAT-COMMIT
+ * has what the library of that commit wrote. The releases are 9eb56f1, e9a7010 and 6ae4130a. The
+ * stores of the commits between them show the stages of the format, and cost no build:
+ *
+ *   1          0.1.0 as of commit 9eb56f1
+ *   1-3e5dc2c  0.1.0 as of commit 3e5dc2c: a manifest has a second note (journal/journal_format.h)
+ *   1-2abfcd8  0.1.0 as of commit 2abfcd8: a node keeps more records (identity/record.h)
+ *   1-e87614a  0.1.0 as of commit e87614a
+ *   1-d99fd80  0.1.0 as of commit d99fd80: the cluster has a strong keyspace
+ *   1-e9a7010  0.1.0 as of commit e9a7010: all kinds, and a cluster whose ring was split
+ *   1-e6dac48  0.2.0 as of commit e6dac48: a node records its sessions and the watermarks of
+ *              others (identity/record.h); registers have longer histories
+ *   1-83a02c7  0.2.0 as of commit 83a02c7: tables have pieces (sstable/table_format.h)
+ *   1-6ae4130  release 0.2.0
+ */
+#ifndef KVT_CORPUS_H
+#define KVT_CORPUS_H
+
+#include <stdio.h>
+#include <string.h>
+
+#include "sim/engine/machine.h"
+
+#define CORPUS_PATH_MAX 512
+
+/** Ends the process unless err is KV_OK. */
+void corpus_check(int err, const char *what);
+_Noreturn void corpus_fail(const char *what, const char *why);
+
+/** Makes a directory; false: it exists. */
+bool corpus_make_dir(const char *path);
+/** Opens dir/name for writing; the file must not exist. */
+FILE *corpus_new_file(const char *dir, const char *name);
+/** Writes the bytes in hexadecimal ("-": none), then a space. */
+void corpus_write_hex(FILE *f, kv_slice bytes);
+/** Copies every file of a simulated store into the new directory dir, except LOCK, which names its
+ *  holder. */
+void corpus_copy_store(kvi_sim_fs *disk, const char *dir);
+
+/** Makes ordered stores, closed and killed, in dir/<kind>. Skips kinds that exist.
+ *  (corpus_ordered.c) */
+void corpus_make_ordered(const char *dir);
+
+/** Makes clusters of three nodes in dir/cluster*. Skips those that exist. (corpus_cluster.c) */
+void corpus_make_cluster(const char *dir);
+
+/* --- for tests (corpus_read.c): a failure ends the test --------------------------------------- */
+
+#define CORPUS "tests/corpus"
+
+static inline bool corpus_is_cluster(const char *kind)
+{
+    return strncmp(kind, "cluster", strlen("cluster")) == 0;
+}
+
+/** Joins dir and name to a path of CORPUS_PATH_MAX bytes. */
+void corpus_join(char *out, const char *dir, const char *name);
+/** Calls fn for each name in dir except hidden ones; returns their number. */
+unsigned corpus_each(const char *dir, void (*fn)(void *user, const char *dir, const char *name),
+                     void *user);
+/** Reads a file into out, which the call initializes and the caller frees. */
+void corpus_read_file(const char *path, kvi_buf *out);
+/** Decodes the next word of a list's line in place, moves *line past it, and returns the bytes. */
+kv_slice corpus_take_bytes(char **line);
+
+#endif

@@ -1,0 +1,255 @@
+/*
+ * Stores that released versions have left, closed and killed, tests/corpus/<format>/<kind>. Today's
+ * library opens them, also read-only, verifies them, finds exactly the listed entries, and can
+ * write to them. It refuses a newer format and leaves such a directory unchanged.
+ *
+ * The files never change. `make corpus` adds missing kinds (corpus_worker.c).
+ */
+#include <criterion/criterion.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include <kv.h>
+
+#include "engine/journal/journal_check.h"
+#include "engine/manifest/manifest_format.h"
+#include "integration/compatibility/corpus.h"
+#include "support/tags.h"
+#include "support/tmpdir.h"
+#include "system/base/bytes.h"
+#include "system/base/hash.h"
+
+#define OK(call) cr_assert_eq((call), KV_OK, "%s: %s: %s", place, #call, kv_error_detail())
+
+typedef char path[CORPUS_PATH_MAX];
+
+/** The store that is being checked, for error messages. */
+static path place;
+
+static void write_file(const char *name, const kvi_buf *bytes)
+{
+    FILE *f = fopen(name, "wb");
+
+    cr_assert(f && fwrite(bytes->data, 1, bytes->len, f) == bytes->len && fclose(f) == 0,
+              "%s cannot be written", name);
+}
+
+static void copy_file(void *to, const char *dir, const char *name)
+{
+    path from, target;
+    kvi_buf bytes;
+
+    corpus_join(from, dir, name);
+    corpus_join(target, to, name);
+    corpus_read_file(from, &bytes);
+    write_file(target, &bytes);
+    kvi_buf_deinit(&bytes);
+}
+
+/* --- contents ----------------------------------------------------------------------------- */
+
+/** The space whose entries are being read from the list. The entries of a space are adjacent
+ *  there. */
+typedef struct reading {
+    kv *db, *space; /* space equals db for the default space */
+    char name[64];
+    unsigned listed, lost; /* number of entries in this space */
+    unsigned all_lost;
+} reading;
+
+static void check_entry(reading *r, char *line)
+{
+    kv_slice key = corpus_take_bytes(&line), value;
+    kv_result result = KV_RESULT_INIT;
+
+    r->listed++;
+    if (*line == '!') {
+        r->lost++;
+        r->all_lost++;
+        cr_assert_eq(kv_get(r->space, key.data, key.len, NULL, &result), KV_ECORRUPT,
+                     "%s: entry %u of %s was lost by damage", place, r->listed, r->name);
+        kv_result_free(&result);
+        return;
+    }
+    value = corpus_take_bytes(&line);
+    OK(kv_get(r->space, key.data, key.len, NULL, &result));
+    cr_assert(result.count == 1 && result.values[0].len == value.len &&
+                  (value.len == 0 || memcmp(result.values[0].data, value.data, value.len) == 0) &&
+                  result.values[0].expires_ms == strtoll(line, NULL, 10),
+              "%s: entry %u of %s has another value", place, r->listed, r->name);
+    kv_result_free(&result);
+}
+
+/** Ends the checks of a space: deleted and expired entries must not have come back. */
+static void end_space(reading *r)
+{
+    unsigned count = 0;
+    kv_iter *it;
+
+    if (!r->space)
+        return;
+    if (r->lost == 0) {
+        OK(kv_iter_open(r->space, NULL, &it));
+        while (kv_iter_next(it, NULL) == KV_OK)
+            count++;
+        kv_iter_close(it);
+        cr_assert_eq(count, r->listed, "%s: %s has %u entries, and its list %u", place, r->name,
+                     count, r->listed);
+    }
+    if (r->space != r->db)
+        OK(kv_close(r->space));
+}
+
+static void begin_space(reading *r, const char *name)
+{
+    end_space(r);
+    r->listed = r->lost = 0;
+    r->space = r->db;
+    (void)snprintf(r->name, sizeof r->name, "%s", name);
+    if (strcmp(name, "-") != 0)
+        OK(kv_space(r->db, name, NULL, &r->space));
+}
+
+/** Returns the number of entries that were lost by damage. */
+static unsigned check_entries(kv *db, const char *list)
+{
+    reading r = {.db = db};
+    char *line = NULL;
+    size_t cap = 0;
+    FILE *f = fopen(list, "r");
+
+    cr_assert(f, "%s is missing", list);
+    while (getline(&line, &cap, f) > 0) {
+        char *rest = line;
+        const char *name = strsep(&rest, " ");
+
+        if (strcmp(name, r.name) != 0)
+            begin_space(&r, name);
+        check_entry(&r, rest);
+    }
+    cr_assert_gt(r.listed, 0, "%s is empty", list);
+    end_space(&r);
+    free(line);
+    (void)fclose(f);
+    return r.all_lost;
+}
+
+/* --- each store --------------------------------------------------------------------------- */
+
+static void check_store(const char *dir, const char *list)
+{
+    kv_verify_report report = KV_VERIFY_REPORT_INIT;
+    kv_options o = KV_OPTIONS_INIT;
+    unsigned lost;
+    kv *db;
+
+    for (int life = 0; life < 3; life++) {
+        o.flags = life == 0 ? KV_READ_ONLY : KV_MUST_EXIST;
+        OK(kv_open(dir, &o, &db));
+        lost = check_entries(db, list);
+        cr_assert_eq(kv_verify(db, &report), lost ? KV_ECORRUPT : KV_OK, "%s: %s", place,
+                     kv_error_detail());
+        cr_assert_gt(report.tables, 0);
+        if (life == 1) {
+            OK(kv_put(db, "new", 3, "value", 5, NULL, NULL));
+            OK(kv_flush(db));
+            OK(kv_delete(db, "new", 3, NULL, NULL));
+        }
+        OK(kv_close(db));
+    }
+}
+
+static void try_kind(void *user, const char *format, const char *kind)
+{
+    path store, list, copy;
+
+    (void)user;
+    if (corpus_is_cluster(kind)) /* see cluster_corpus_test.c */
+        return;
+    corpus_join(place, format, kind);
+    corpus_join(store, place, "store");
+    corpus_join(list, place, "entries");
+    kvt_tmpdir(copy, sizeof copy);
+    cr_assert_gt(corpus_each(store, copy_file, copy), 3, "%s has hardly a file", store);
+    check_store(copy, list);
+    kvt_rmtree(copy);
+}
+
+static void try_format(void *user, const char *corpus, const char *format)
+{
+    path dir;
+
+    corpus_join(dir, corpus, format);
+    cr_assert_geq(corpus_each(dir, try_kind, NULL), 2, "%s has too few stores", dir);
+    *(bool *)user |= strtoul(format, NULL, 10) == KVI_CURRENT_FORMAT;
+}
+
+Test(s7, stores_of_each_format, TAGS(clock))
+{
+    bool has_ours = false;
+
+    (void)corpus_each(CORPUS, try_format, &has_ours);
+    cr_assert(has_ours, "there are none of format %u: run make corpus", KVI_CURRENT_FORMAT);
+}
+
+/* --- newer formats ------------------------------------------------------------------------ */
+
+/** Adds a file to the hash. Skips LOCK, which names its last holder. */
+static void add_hash(void *sum, const char *dir, const char *name)
+{
+    path file;
+    kvi_buf bytes;
+
+    if (strcmp(name, "LOCK") == 0)
+        return;
+    corpus_join(file, dir, name);
+    corpus_read_file(file, &bytes);
+    *(uint64_t *)sum += kvi_hash64(bytes.data, bytes.len, kvi_hash64(name, strlen(name), 0));
+    kvi_buf_deinit(&bytes);
+}
+
+/** Changes the file so that it looks like one of the next format. */
+static void make_newer(void *user, const char *dir, const char *name)
+{
+    const char *which = *(const char **)user;
+    path file;
+    kvi_buf b;
+
+    if (!strstr(name, which))
+        return;
+    corpus_join(file, dir, name);
+    corpus_read_file(file, &b);
+    if (strcmp(which, "CURRENT") == 0) {
+        kvi_put_u32(b.data + KVI_CURRENT_AT_FORMAT, KVI_CURRENT_FORMAT + 1);
+        kvi_put_u64(b.data + b.len - 8, kvi_hash64(b.data, b.len - 8, 0));
+    } else {
+        kvi_put_u32(b.data + KVI_JOURNAL_AT_FORMAT, KVI_JOURNAL_FORMAT + 1);
+        kvi_put_u64(b.data + KVI_JOURNAL_AT_CHECKSUM, kvi_journal_header_sum(b.data));
+    }
+    write_file(file, &b);
+    kvi_buf_deinit(&b);
+}
+
+Test(s7, a_newer_format_is_refused_and_left_alone, TAGS(clock))
+{
+    static const char *const files[] = {"CURRENT", "MANIFEST-", ".log"};
+
+    for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
+        uint64_t before = 0, after = 0;
+        const char *which = files[i];
+        path store, copy;
+        kv *db;
+
+        (void)snprintf(store, sizeof store, "%s/%u/ordered/store", CORPUS, KVI_CURRENT_FORMAT);
+        kvt_tmpdir(copy, sizeof copy);
+        (void)corpus_each(store, copy_file, copy);
+        (void)corpus_each(copy, make_newer, &which);
+        (void)corpus_each(copy, add_hash, &before);
+        cr_assert_eq(kv_open(copy, NULL, &db), KV_EFORMAT, "%s: %s", which, kv_error_detail());
+        (void)corpus_each(copy, add_hash, &after);
+        cr_assert_eq(after, before, "%s: the directory is not what it was", which);
+        kvt_rmtree(copy);
+    }
+}

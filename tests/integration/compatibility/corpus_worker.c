@@ -1,0 +1,204 @@
+/*
+ * Makes the stores of the format corpus with this version of libkv (see corpus_test.c).
+ *
+ *   corpus_worker DIR
+ *
+ * For each kind of store it makes DIR/<kind>/store, the directory of a closed or killed store, and
+ * DIR/<kind>/entries, the list of its contents. Each line has an entry: the name of the space ("-":
+ * the default one), key and value in hexadecimal ("-": empty, "!": lost by damage), and the expiry.
+ * DIR/cluster has the stores of three nodes, m0 to m2, and a list in a format of its own
+ * (corpus_cluster.c).
+ *
+ * Existing kinds are never replaced. All stores come from simulated machines, so the same libkv
+ * makes the same bytes.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "integration/compatibility/corpus.h"
+#include "sim/engine/scene.h"
+
+#define SEED         7u
+#define YEARS_100_MS (UINT64_C(36525) * 24 * 3600 * 1000)
+
+_Noreturn void corpus_fail(const char *what, const char *why)
+{
+    fprintf(stderr, "corpus: %s: %s\n", what, why);
+    exit(1);
+}
+
+void corpus_check(int err, const char *what)
+{
+    if (err)
+        corpus_fail(what, kv_error_detail());
+}
+
+bool corpus_make_dir(const char *path)
+{
+    if (mkdir(path, 0755) == 0)
+        return true;
+    if (errno != EEXIST)
+        corpus_fail(path, strerror(errno));
+    return false;
+}
+
+/* --- the lists ---------------------------------------------------------------------------- */
+
+FILE *corpus_new_file(const char *dir, const char *name)
+{
+    char path[CORPUS_PATH_MAX];
+    FILE *f;
+
+    (void)snprintf(path, sizeof path, "%s/%s", dir, name);
+    f = fopen(path, "wbx");
+    if (!f)
+        corpus_fail(path, strerror(errno));
+    return f;
+}
+
+void corpus_write_hex(FILE *f, kv_slice bytes)
+{
+    for (size_t i = 0; i < bytes.len; i++)
+        fprintf(f, "%02x", ((const uint8_t *)bytes.data)[i]);
+    fputs(bytes.len == 0 ? "- " : " ", f);
+}
+
+static void write_entries(FILE *f, kv *db, const char *space)
+{
+    kv_entry e = KV_ENTRY_INIT;
+    kv_iter *it;
+    int err;
+
+    corpus_check(kv_iter_open(db, NULL, &it), "an iterator");
+    while ((err = kv_iter_next(it, &e)) == KV_OK) {
+        fprintf(f, "%s ", space);
+        corpus_write_hex(f, e.key);
+        corpus_write_hex(f, (kv_slice){e.value.data, e.value.len});
+        fprintf(f, "%lld\n", (long long)e.value.expires_ms);
+    }
+    if (err != KV_ENOTFOUND)
+        corpus_check(err, "a walk");
+    kv_iter_close(it);
+}
+
+typedef struct target {
+    kvi_sim_fs *disk;
+    const char *path;
+} target;
+
+static void write_file(void *user, const char *name)
+{
+    const target *t = user;
+    kvi_buf bytes;
+    FILE *f;
+
+    if (strcmp(name, "LOCK") == 0)
+        return;
+    kvi_buf_init(&bytes, kvt_machine_mem());
+    corpus_check(kvi_sim_fs_file_bytes(t->disk, KVT_STORE_PATH, name, &bytes), name);
+    f = corpus_new_file(t->path, name);
+    if (fwrite(bytes.data, 1, bytes.len, f) != bytes.len || fclose(f) != 0)
+        corpus_fail(name, strerror(errno));
+    kvi_buf_deinit(&bytes);
+}
+
+void corpus_copy_store(kvi_sim_fs *disk, const char *dir)
+{
+    target t = {disk, dir};
+
+    if (!corpus_make_dir(dir))
+        corpus_fail(dir, "it exists");
+    corpus_check(kvi_sim_fs_each_file(disk, KVT_STORE_PATH, write_file, &t), dir);
+}
+
+static void end_kind(FILE *entries, kvi_sim_fs *disk, const char *dir)
+{
+    char store[CORPUS_PATH_MAX];
+
+    if (fclose(entries) != 0)
+        corpus_fail(dir, strerror(errno));
+    (void)snprintf(store, sizeof store, "%s/store", dir);
+    corpus_copy_store(disk, store);
+}
+
+/* --- the kinds ---------------------------------------------------------------------------- */
+
+/** Makes a store with two spaces, tables in several levels, compressed and uncompressed, deletes, a
+ *  large value, and a log. */
+static void make_ordered(const char *dir)
+{
+    FILE *entries = corpus_new_file(dir, "entries");
+    kv_op op = KV_OP_INIT;
+    kvt_scene scene;
+    kvt_stage g;
+
+    kvt_scene_init(&scene, SEED, false);
+    scene.plan.options.compression = KV_COMPRESS_NONE;
+    kvt_stage_begin(&g, &scene);
+    corpus_check(kvt_stage_open(&g), "open");
+    op.ttl_ms = YEARS_100_MS;
+    corpus_check(kvt_stage_put(&g, 5, 100, &op), "put");
+    corpus_check(kv_flush(g.m.db), "flush");
+    corpus_check(kvt_stage_put(&g, 6, 0, &op), "put");
+    corpus_check(kvt_stage_delete(&g, 7, NULL), "delete");
+    write_entries(entries, g.m.db, "-");
+    write_entries(entries, g.other, KVT_SCENE_OTHER);
+    corpus_check(kvt_stage_close(&g), "close");
+    end_kind(entries, g.m.env.fs, dir);
+    kvt_stage_end(&g);
+    kvt_scene_deinit(&scene);
+}
+
+/** Makes the only node of a cluster, with its identity, its ring document, and stored objects. */
+static void make_placed(const char *dir)
+{
+    FILE *entries = corpus_new_file(dir, "entries");
+    char key[16], value[64];
+    kvi_api_open_env seams = {.ring_bits = 4};
+    kvt_machine m;
+    kvt_plan plan;
+
+    kvt_plan_tiny(&plan);
+    plan.options.layout = KV_PLACED;
+    plan.options.mode = KV_STEPPED;
+    kvt_machine_init(&m, &plan, SEED);
+    seams.env = &m.env.os;
+    seams.shape = &plan.shape;
+    corpus_check(kvi_api_open_over(KVT_STORE_PATH, &plan.options, &seams, &m.db), "open");
+    for (int i = 0; i < 40; i++) {
+        (void)snprintf(key, sizeof key, "key-%02d", i % 30);
+        (void)snprintf(value, sizeof value, "value %d of a placed store", i);
+        corpus_check(kv_put(m.db, key, strlen(key), value, strlen(value), NULL, NULL), "put");
+        if (i == 20)
+            corpus_check(kv_flush(m.db), "flush");
+    }
+    corpus_check(kv_delete(m.db, "key-03", 6, NULL, NULL), "delete");
+    write_entries(entries, m.db, "-");
+    corpus_check(kvt_machine_close(&m), "close");
+    end_kind(entries, m.env.fs, dir);
+    kvt_machine_deinit(&m);
+}
+
+static void make_kind(const char *dir, const char *kind, void (*make)(const char *dir))
+{
+    char path[CORPUS_PATH_MAX];
+
+    (void)snprintf(path, sizeof path, "%s/%s", dir, kind);
+    if (corpus_make_dir(path))
+        make(path);
+}
+
+int main(int argc, char **argv)
+{
+    if (argc != 2)
+        corpus_fail("usage", "corpus_worker DIR");
+    (void)corpus_make_dir(argv[1]);
+    make_kind(argv[1], "ordered", make_ordered);
+    make_kind(argv[1], "placed", make_placed);
+    corpus_make_ordered(argv[1]);
+    corpus_make_cluster(argv[1]);
+    return 0;
+}

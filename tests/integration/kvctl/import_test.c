@@ -1,0 +1,222 @@
+/*
+ * kvctl import: files as people save them, the choice of columns, and what a failure leaves.
+ */
+#include "integration/kvctl/shell.h"
+#include "support/tags.h"
+
+#include <stdio.h>
+
+#define TEST(...) Test(kvctl_import, __VA_ARGS__, .init = kvt_shell_begin, .fini = kvt_shell_end)
+
+#define HEADER "key,value,expires,key_encoding,value_encoding\n"
+#define IMPORT "TMPDIR=. kvctl import -d db"
+
+static void write_input(const char *text)
+{
+    FILE *file = fopen(kvt_shell_path("in"), "w");
+
+    cr_assert(file && fputs(text, file) >= 0 && fclose(file) == 0);
+}
+
+/** Requires that the file gives these rows of an export, and a message that contains note. */
+static void gives(const char *options, const char *text, const char *rows, const char *note)
+{
+    write_input(text);
+    PRINTS(rows, IMPORT " %s in >/dev/null && kvctl export -d db | sed 1d && rm -r db", options);
+    cr_assert(strstr(kvt_shell_last.err, note), "the message is: %s", kvt_shell_last.err);
+}
+
+/** Requires that the file is refused, and that neither a store nor a temporary file is left. */
+static void refused(const char *options, const char *text, const char *message)
+{
+    write_input(text);
+    EXITS(3, message, IMPORT " %s in", options);
+    PRINTS("in\n", "ls -A");
+}
+
+TEST(files_as_people_save_them_give_the_same_keys, TAGS(clock))
+{
+    static const char ROWS[] = "a,Zo\xc3\xab,,,\nb,\"x, y\",,,\n";
+    static const char *const FILES[] = {
+        "\xef\xbb\xbfkey,value\r\na,Zo\xc3\xab\r\nb,\"x, y\"\r\n",
+        "key,value\ra,Zo\xc3\xab\rb,\"x, y\"",
+        "Value;Key;\nZo\xc3\xab;a;\n;;\n\n  \nx, y;b;\n",
+        "sep=|\n\"key\"|\"value\"\n a | Zo\xc3\xab\nb|x, y\n",
+        "Report, final\t\n\t\n# made: today\nname\tcity\na\tZo\xc3\xab\nb\tx, y\n",
+        "Made:,today\nBy:,me\n\nkey,value\na,Zo\xc3\xab\nb,\"x, y\"\n",
+        "\n{\"key\":\"a\",\"value\":\"Zo\\u00eb\"}\r\n\r\n {\"value\":\"x, y\",\"key\":\"b\"}",
+    };
+
+    for (size_t i = 0; i < sizeof FILES / sizeof *FILES; i++)
+        gives("", FILES[i], ROWS, "");
+    gives("--encoding ISO-8859-1", "key,value\na,Zo\xeb\nb,\"x, y\"\n", ROWS, "");
+    write_input(FILES[1]);
+    PRINTS("", "for e in UTF-16 UTF-16LE UTF-16BE UTF-32; do iconv -f UTF-8 -t $e in |"
+               " kvctl import -d $e - >/dev/null && kvctl get -d $e b | grep -q 'x, y' || echo $e;"
+               " done");
+}
+
+/* The sample ends within the first key, which contains another delimiter. */
+TEST(the_header_of_an_export_decides_on_the_delimiter, TAGS(clock))
+{
+    for (const char *d = ",;\t|"; *d; d++)
+        for (const char *other = ",;\t|"; *other; other++)
+            if (*other != *d)
+                PRINTS("v",
+                       "printf 'key%cvalue\\na%c%%065533d%cv\\n' 0 >in && " IMPORT " in >/dev/null"
+                       " && kvctl get -d db \"$(printf 'a%c%%065533d' 0)\" && rm -r db",
+                       *d, *other, *d, *other);
+}
+
+TEST(columns_are_chosen_and_the_choice_is_reported, TAGS(clock))
+{
+    static const char PEOPLE[] = "name,ID,city\nAnn,007,3.5\" Rd\n";
+
+    write_input(PEOPLE);
+    PRINTS("imported 1 key\n{\"name\":\"Ann\",\"ID\":\"007\",\"city\":\"3.5\\\" Rd\"}",
+           IMPORT " in && kvctl get -d db 007 && rm -r db");
+    gives("--key NAME --value 2", PEOPLE, "Ann,'007,,,apostrophe\n", "line 1 is the header");
+    gives("--row", "key,value\na,b\n", "a,\"{\"\"key\"\":\"\"a\"\",\"\"value\"\":\"\"b\"\"}\",,,\n",
+          "the row as JSON");
+    gives("", "key,value,remark\na,b,c\n", "a,b,,,\n", "not imported: \"remark\"");
+    gives("", "Title\nk,v\na,b\n", "a,b,,,\n", "above line 2 is skipped");
+    gives("", "k,v\nTotal,b\n", "Total,b,,,\n", "line 2 looks like a row of totals");
+    gives("--no-header", "a,\nc,d\n", "a,,,,\nc,d,,,\n", "");
+    gives("--header 2", "x,y\nk,2024\na,b\n", "a,b,,,\n", "");
+    gives("--no-quotes", "k\tv\nx\"\t\"b\n", "\"x\"\"\",\"'\"\"b\",,,apostrophe\n", "");
+    /* Without the columns of an export, an apostrophe is data. */
+    gives("", "key,value\na,'b\n", "a,''b,,,apostrophe\n", "");
+}
+
+TEST(row_that_may_be_a_title_or_not_needs_an_option, TAGS(clock))
+{
+    static const char UNNAMED[] = "name,\nann,Paris\nbob,Rome\n";
+    static const char HEADLESS[] = "ann,\nbob,Rome\ncy,Oslo\n";
+
+    refused("", UNNAMED, "line 1: the row ends with an empty cell");
+    refused("", HEADLESS, "--header 2 if it is a title, --header 1 if it is the header, or --no-h");
+    refused("", "ann,,\nbob,Rome,1\ncy,Oslo,2\ndi,Bern,3\n", "line 1: the row ends");
+    refused("", "Title,\n,\nname,\nann,Paris\nbob,Rome\n", "line 3: the row ends");
+    refused("", "ann,Paris,\n\nbob,Rome,x\ncy,Oslo,y\n", "line 1: the row ends");
+    gives("--header 1", UNNAMED, "ann,Paris,,,\nbob,Rome,,,\n", "");
+    gives("--header 2", UNNAMED, "bob,Rome,,,\n", "");
+    gives("--no-header", HEADLESS, "ann,,,,\nbob,Rome,,,\ncy,Oslo,,,\n", "");
+}
+
+TEST(title_with_empty_cells_is_skipped_if_the_file_shows_that_it_is_one, TAGS(clock))
+{
+    gives("", "Title,\n,\nk,v\na,b\n", "a,b,,,\n", "above line 3");
+    gives("", "Title,\nkey,value\na,b\n", "a,b,,,\n", "above line 2");
+    gives("--key k", "Title,\nk,v\na,b\n", "a,b,,,\n", "above line 2");
+    gives("--value v", "Title,,\nk,v,n\na,b,1\nc,d,2\n", "a,b,,,\nc,d,,,\n", "above line 2");
+    gives("--value v", "By:,me,\n,,\nk,v,w\na,b,c\n", "a,b,,,\n", "above line 3");
+}
+
+TEST(json_values_keep_their_digits, TAGS(clock))
+{
+    write_input("{\"s\":\"},\\\"\",\"id\":123456789012345678901,\"v\": [0.10, {\"a\":1}] }\n");
+    PRINTS("[0.10, {\"a\":1}]",
+           IMPORT " --value v in >/dev/null && kvctl get -d db 123456789012345678901");
+    PRINTS("",
+           IMPORT " in >/dev/null && { kvctl get -d db 123456789012345678901; echo; } | cmp - in"
+                  " && rm -r db");
+    gives("", "{\"key\":\"a\",\"value\":\"b\",\"x\":1}\n", "a,b,,,\n", "such as \"x\" in line 1");
+}
+
+TEST(mistake_is_named_with_its_line_and_changes_nothing, TAGS(clock))
+{
+    refused("", "", "the input is empty");
+    refused("", "PK\3\4", "save the sheet as CSV");
+    refused("", "k,v\r\na,\"b\r\nc\"\r\nd,Zo\xeb\r\n", "line 4: byte 0xeb is not valid UTF-8");
+    refused("--encoding UTF-8//IGNORE", "k,v\n", "is unknown");
+    refused("", "k v\na b\n", "line 1: no comma, semicolon");
+    refused("", "k,l;v\na,b;c\n", "line 1: both \",\" and \";\"");
+    refused("", "a,1\nb,2\n", "line 1: \"1\" looks like data");
+    refused("", "k,,v\na,b,c\n", "line 1: column 2 has no name");
+    refused("", "k,v,v\na,b,c\n", "line 1: two columns are named \"v\"");
+    refused("--key 3", "k,v\n", "the columns are \"k\", \"v\"");
+    refused("", "k,v\na,b\nc,d,e\n", "line 3: the row has 3 cells");
+    refused("", "k,v\na,b\n\033c\n", "line 3: the row \"\\x1bc\" ends after 1 of the 2 cells");
+    refused("", "k,v\na,\"b\nc,d\n", "line 2: a quote is not closed");
+    refused("", "k,v\na,\"b\" c\nd,\"e\"\n", "line 2: text follows the closing quote");
+    refused("", "k,v\na,b\n,c\n", "line 3: the key is empty");
+    refused("", "k,v\na,b\n\na,c\n", "line 4: the key \"a\" is also in line 2");
+    refused("", HEADER "7,b,,apostrophe,\n", "line 2: the key has lost its apostrophe");
+    refused("", HEADER "a,b!==,,,base64\n", "line 2: the value is marked as base64");
+    refused("", HEADER "a,b,,,hex\n", "line 2: value_encoding is \"hex\"");
+    refused("", HEADER "a,b,2030-02-30T00:00:00Z,,\n", "line 2: expires is");
+    refused("", HEADER "a,b,9999-12-31T00:00:00Z,,\n", "line 2: the expiry is more than");
+    refused("", "[{\"id\":1}]", "line 1: an array begins here");
+    refused("", "{\"id\":1}\n{\"id\":2,}\n", "line 2: invalid JSON");
+    refused("", "{\"id\":1,\"id\":2}\n", "duplicate object key");
+    refused("", "{\"id\":1}\n{\"x\":2}\n", "line 2: the object has no member \"id\"");
+    refused("", "{\"id\":null}\n", "neither a string nor a number");
+    refused("", "{\"key\":1,\"value\":2,\"expires_ms\":\"x\"}\n", "line 1: expires_ms must be");
+    EXITS(3, "TMPDIR selects", "TMPDIR=missing kvctl import -d db in");
+    EXITS(2, "first or last", IMPORT " --duplicates all in");
+}
+
+TEST(limits_of_a_record_are_enforced, TAGS(clock))
+{
+    EXITS(3, "line 2: the key has 65536 bytes", "printf 'k,v\\n%%065536d,b' 0 | " IMPORT " -");
+    EXITS(3, "line 2: the row has more than 16384 cells",
+          "{ echo k,v; printf '%%016384d\\n' 0 | tr 0 ,; } | " IMPORT " --delimiter , -");
+    EXITS(3, "line 1: the object has more than 1000000 JSON values",
+          "{ printf '{\"a\":'; printf '%%01000000d' 0 | tr 0 [; } | " IMPORT " -");
+    EXITS(3, "line 1: the line has more than 102400 bytes",
+          "{ printf '{\"a\":'; cat /dev/zero; } | " IMPORT " --max-record 100K -");
+    EXITS(3, "line 2: the row has more than 102400 bytes",
+          "{ printf 'k,v\\na,\"'; cat /dev/zero; } | " IMPORT " --max-record 100K -");
+    PRINTS("", "ls -A");
+}
+
+/* The lines have 7 bytes, so each of their bytes is once the last one of the input's buffer. */
+TEST(lines_are_counted_across_buffers, TAGS(clock))
+{
+    EXITS(3, "line 70002: the key is empty",
+          "{ echo k,v; yes 'a,\xc3\xab!\r' | head -n 70000; echo ,x; } | " IMPORT
+          " --duplicates first -");
+}
+
+TEST(duplicates_and_expired_records_are_counted, TAGS(clock))
+{
+    static const char FILE_TEXT[] = HEADER "a,x,,,\nb,y,2001-01-01 00:00:00+02:00,,\na,z,,,\n";
+
+    gives("--duplicates first", FILE_TEXT, "a,x,,,\n", "the same key: 1");
+    gives("--duplicates last", FILE_TEXT, "a,z,,,\n", "have expired: 1");
+    PRINTS("{\"imported\":1,\"duplicates\":1,\"expired\":1}\n", IMPORT " -j --duplicates last in");
+}
+
+TEST(default_expiry_of_the_keyspace_applies_only_if_the_file_has_none, TAGS(clock))
+{
+    kv_options options = KV_OPTIONS_INIT;
+    kv_policy policy = KV_POLICY_INIT;
+    kv *db;
+
+    policy.ttl_ms = 3600000;
+    options.policy = &policy;
+    OK(kv_open(kvt_shell_path("db"), &options, &db));
+    OK(kv_close(db));
+    PRINTS("a,x,T,,\nb,x,,,\nc,x,T,,\n",
+           "{ printf 'k,v\\na,x' | " IMPORT " - && printf '" HEADER "b,x,,,' | " IMPORT " - &&"
+           " printf '" HEADER "c,x,,,' | " IMPORT " --ttl 1d -; } >/dev/null &&"
+           " kvctl export -d db | sed '1d; s/2.*Z/T/'");
+}
+
+TEST(refused_put_says_which_records_are_stored, TAGS(clock))
+{
+    EXITS(3, "cannot store line 1002",
+          "{ echo k,v; seq 1000 | sed 's/$/,x/'; printf 'big,%%01000000d\\n' 0; } |" IMPORT
+          " --memory 4M --overwrite -");
+    cr_assert(strstr(kvt_shell_last.err, "up to line 1001 are stored"), "%s", kvt_shell_last.err);
+    PRINTS("1001\n", "kvctl export -d db | grep -c ''");
+}
+
+TEST(signal_leaves_no_temporary_files, TAGS(clock))
+{
+    /* The write of 1 MB ends only when kvctl has begun to read. The pipe stays open, and has more
+       lines for it, because the signal may arrive just before a read. */
+    PRINTS("143\npipe\n", "mkfifo pipe; " IMPORT " pipe & exec 4>pipe; echo k,v >&4;"
+                          " seq 100000 | sed 's/$/,xxx/' >&4; kill $!; yes '' | head -n 200000 >&4;"
+                          " exec 4>&-; wait $!; echo $?; ls -A");
+}

@@ -1,0 +1,160 @@
+/*
+ * kvctl keygen and serve: keys, options, the file of options, signals and the log.
+ */
+#include "integration/kvctl/nodes.h"
+
+#include "support/certificates.h"
+#include "support/tags.h"
+
+#include <signal.h>
+#include <stdio.h>
+
+#define TEST(...) Test(kvctl_serve, __VA_ARGS__, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
+
+#define SERVE "kvctl serve -d n1 -l $A1 --key-file cluster.key "
+
+TEST(keygen_makes_a_private_new_key_and_replaces_no_file, TAGS(clock))
+{
+    PRINTS("600 65\n", "umask 0; kvctl keygen a && stat -c '%%a %%s' a && cp a before");
+    EXITS(3, "cannot create a", "kvctl keygen a");
+    EXITS(3, "cannot create missing/a", "kvctl keygen missing/a");
+    PRINTS("3\n", "cmp a before && kvctl keygen b && kvctl keygen >c &&"
+                  " sort -u a b c | grep -c '^[0-9a-f]\\{64\\}$'");
+}
+
+TEST(wrong_options_are_named_and_create_nothing, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    EXITS(2, "needs --dir and --listen", "KVCTL_DIR=n1 kvctl serve -l $A1");
+    EXITS(2, "needs --key-file", "KVCTL_KEY_FILE=cluster.key kvctl serve -d n1 -l $A1");
+    EXITS(2, "not a number from 1 to 8", SERVE "--replicas 9");
+    EXITS(2, "not disk or os", SERVE "--durability none");
+    EXITS(2, "not error, warn", SERVE "--log-level loud");
+    EXITS(2, "exclude each other", SERVE "--restored --new-cluster");
+    EXITS(3, "cannot serve n1", SERVE "--restored");
+    EXITS(3, "cannot serve n1", SERVE "--new-cluster");
+    EXITS(3, "cannot serve n1", SERVE "--lost $A2");
+    EXITS(3, "cannot read none", SERVE "--config none");
+    PRINTS("cluster.key\n", "ls -A");
+}
+
+static void refuses_file(const char *text, const char *message)
+{
+    EXITS(2, message, "printf '%s' >f; " SERVE "-c f", text);
+}
+
+TEST(wrong_file_of_options_is_named_and_creates_nothing, TAGS(clock))
+{
+    refuses_file("", "f:1: ");
+    refuses_file("{\\n\"zone\": \"a\",\\n}", "f:3: ");
+    refuses_file("[]", "must be an object");
+    refuses_file("\\377\\376{\\0}\\0", "not text in UTF-8");
+    refuses_file("{\"zone\": \"a\", \"zone\": \"b\"}", "duplicate");
+    refuses_file("{\"sead\\\\u001b\": 1}", "\"sead\\x1b\" is not an option");
+    refuses_file("{\"create\": \"no\"}", "\"create\" must be true or false");
+    refuses_file("{\"zone\": [\"a\"]}", "\"zone\" must be a string");
+    refuses_file("{\"seeds\": [null]}", "\"seeds\" must be a string");
+    refuses_file("{\"restored\": true}", "\"restored\" is only for the command line");
+    EXITS(2, "more than 65536 bytes", "head -c 65537 /dev/zero >f; " SERVE "-c f");
+    PRINTS("f\n", "ls -A");
+}
+
+TEST(missing_directory_for_backups_is_named_at_the_start, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    EXITS(3, "backups will fail: cannot write to none", SERVE "--checkpoint-dir none --restored");
+}
+
+/* The client has more memory, so only the node knows the limit. */
+TEST(value_that_the_node_cannot_receive_is_refused_at_once, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    kvt_node_start(1, "--create --replicas 1 --memory 8M");
+    PRINTS("", K AWAIT "await 'k status'");
+    EXITS(3, "longer than the node accepts",
+          K "head -c 6000000 /dev/zero | k put big --timeout 20s");
+    PRINTS("v", K "k put k v && k get k");
+}
+
+TEST(node_serves_from_a_file_and_the_command_line_wins, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    PRINTS("",
+           "printf '\\357\\273\\277{\"dir\": \"n1\", \"listen\": \"%%s\", \"create\": true,\\r\\n"
+           "\"key-file\": \"cluster.key\", \"replicas\": 1, \"weight\": 70, \"zone\": \"file\","
+           "\"seeds\": [], \"log-requests\": false, \"json\": true}\\r\\n' $A1 >node.json");
+    kvt_node_start_bare(1, "--config node.json --zone \"$(printf 'a\\033b')\"");
+    PRINTS("alive a\\x1bb 70 100.0% yes taken\n",
+           K "k status --wait 60s | awk 'NR == 2 { print $3, $4, $5, $6, $7, $12 }'");
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+    PRINTS("\"level\":\"info\",\"message\":\"serve-ends reason=signal\"}\n",
+           "! grep -v '^{\"time\":\".*}$' n1.log && tail -n 1 n1.log | cut -d, -f2-");
+}
+
+TEST(default_keyspace_gets_the_policy_of_the_first_node, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    kvt_node_start(1, "--create --replicas 1 --strong --ttl 1h");
+    PRINTS("", K "k put --timeout 60s --if-absent a b");
+    EXITS(6, "cannot put", K "k put --if-absent a c");
+    PRINTS("1\n", K "k get --json a | grep -c expires_ms");
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+    EXITS(6, "leave out --replicas", SERVE "--replicas 1 --last-write-wins");
+}
+
+TEST(sigterm_closes_the_store_in_order, TAGS(clock))
+{
+    kvt_nodes_serve(1);
+    PRINTS("", K "k put hello world");
+    EXITS(4, "cannot serve n1", "kvctl serve -d n1 -l $A2 --key-file cluster.key");
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+    PRINTS("info  serve-ends reason=signal\n", "tail -n 1 n1.log | cut -d' ' -f2-");
+    PRINTS("", "! grep -v '^[-0-9]*T[0-9:.]*Z \\(info \\|warn \\) [a-z-]*' n1.log");
+    PRINTS("world", "kvctl get -d n1 hello");
+}
+
+TEST(journal_gets_priorities_instead_of_times, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    PRINTS("<6>serve-ends reason=signal\n",
+           AWAIT ": >log; JOURNAL_STREAM=$(stat -c %%d:%%i log) " SERVE "--create 2>log &"
+                 " await 'grep serve-begins log'; kill $!; wait $! && tail -n 1 log");
+}
+
+#ifndef KV_WITHOUT_TLS
+/** Writes NAME.pem and NAME.key, and the authority's certificate as NAME.ca. */
+static void write_certificate(const struct kvt_authority *authority, const char *name)
+{
+    struct kvt_pem pem = kvt_certificate(authority, &(struct kvt_leaf){.hosts = "IP:127.0.0.1"});
+    const char *const texts[] = {pem.certificate, pem.key, pem.ca};
+    const char *const endings[] = {"pem", "key", "ca"};
+    char file[32];
+
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        snprintf(file, sizeof file, "%s.%s", name, endings[i]);
+        kvt_pem_write(kvt_shell_path(file), texts[i]);
+    }
+    kvt_pem_free(&pem);
+}
+
+TEST(node_and_client_work_with_certificates, TAGS(clock))
+{
+#define TLS(name) " --tls-ca node.ca --tls-cert " name ".pem --tls-key " name ".key "
+    struct kvt_authority *own = kvt_authority_new("own"), *other = kvt_authority_new("other");
+
+    write_certificate(own, "node");
+    write_certificate(own, "client");
+    write_certificate(other, "stranger");
+    kvt_authority_free(own);
+    kvt_authority_free(other);
+    kvt_node_start_bare(1, "-d n1 -l $A1 --create --replicas 1" TLS("node"));
+    PRINTS("", "kvctl put -s $A1 --timeout 60s" TLS("client") "hello world");
+    PRINTS("world", "KVCTL_TLS_CA=node.ca KVCTL_TLS_CERT=client.pem KVCTL_TLS_KEY=client.key"
+                    " kvctl get -s $A1 hello");
+    EXITS(8, "handshake failed",
+          "cat node.ca stranger.ca >both.ca;"
+          "kvctl get -s $A1 --timeout 2s" TLS("stranger") "--tls-ca both.ca a");
+    EXITS(3, "client.key", "kvctl get -s $A1" TLS("node") "--tls-key client.key a");
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+}
+#endif

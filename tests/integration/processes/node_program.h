@@ -1,0 +1,29 @@
+/*
+ * The program of a node process. It opens a store as the test requests over the socket METAL_FD,
+ * and then serves the test's requests (protocol.h). Programs differ in how they open a store:
+ *
+ *   node_worker.c   today's kv.h and library, also with a wrong clock
+ *   older/node.c     tests/older/kv.h, and the shared library of any version since
+ *
+ * Gets, puts and deletes are submitted, so any number can be in progress. Their callbacks send the
+ * answers: on the node's thread, or, if the node is stepped, from this program's own event loop,
+ * which polls the socket and kv_pollfd() together.
+ */
+#ifndef KVT_INTEGRATION_METAL_NODE_H
+#define KVT_INTEGRATION_METAL_NODE_H
+
+#include "integration/processes/protocol.h"
+
+typedef struct metal_node_kind {
+    /** Opens a store like kv_open(). All options are set, except those that only newer versions
+     *  have. */
+    int (*open)(const metal_setup *setup, const char *path, kv_options *o, kv **out);
+    void (*closed)(void); /* called when the store is closed or did not open; may be NULL */
+    /** Answers METAL_STORED and METAL_SWEEP. May be NULL. */
+    void (*inspect)(kv *db, const metal_request *q, metal_answer *a);
+} metal_node_kind;
+
+/** Does everything that main() has to do. */
+int metal_node_main(const metal_node_kind *kind);
+
+#endif

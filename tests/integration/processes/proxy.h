@@ -1,0 +1,44 @@
+/*
+ * A network with faults. Each node advertises an address of the proxy, which forwards the bytes to
+ * the port at which the node listens. A connecting node sends a hello with its own address (the
+ * plain text of transport/tcp_format.h), so the proxy knows which link and direction it is.
+ *
+ *     proxy_stall   holds all bytes back and delivers them when the link is healed, as after lost
+ *                   and repeated packets. New connections seem to succeed.
+ *     proxy_cut     resets all connections of the link, also new ones, and drops the bytes in
+ *                   flight
+ *     proxy_reset   does the same once
+ *
+ * metal_turn() runs it, on its own thread.
+ */
+#ifndef KVT_INTEGRATION_METAL_PROXY_H
+#define KVT_INTEGRATION_METAL_PROXY_H
+
+#include <poll.h>
+
+#include "integration/processes/nodes.h"
+
+#define PROXY_FDS_MAX 512u
+
+typedef struct metal_proxy metal_proxy;
+
+/** ports: where the nodes listen. addresses: receives the addresses that they must advertise. */
+metal_proxy *proxy_new(unsigned nodes, const unsigned *ports, char (*addresses)[METAL_ADDRESS_MAX]);
+void proxy_free(metal_proxy *p);
+
+void proxy_stall(metal_proxy *p, unsigned from, unsigned to);
+void proxy_cut(metal_proxy *p, unsigned from, unsigned to);
+void proxy_reset(metal_proxy *p, unsigned from, unsigned to);
+void proxy_heal(metal_proxy *p, unsigned from, unsigned to);
+void proxy_heal_all(metal_proxy *p);
+
+/** Fills in the descriptors to poll and returns their number. After poll(), pass the same array to
+ *  proxy_turn(). */
+unsigned proxy_wants(metal_proxy *p, struct pollfd fds[PROXY_FDS_MAX]);
+void proxy_turn(metal_proxy *p, const struct pollfd *fds, unsigned count);
+
+/** Return the number of forwarded bytes, and of connections that the proxy has reset. */
+uint64_t proxy_bytes(const metal_proxy *p);
+uint64_t proxy_resets(const metal_proxy *p);
+
+#endif

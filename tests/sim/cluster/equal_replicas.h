@@ -1,0 +1,27 @@
+/*
+ * C4: checks whether the replicas of a cluster have converged. It reads the engines and the Merkle
+ * trees of the machines between the steps of their stores, and changes nothing.
+ */
+#ifndef KVT_SIM_C4_EQUAL_H
+#define KVT_SIM_C4_EQUAL_H
+
+#include "cluster/antientropy/exchange.h"
+#include "sim/cluster/swarm/cluster.h"
+
+/** Simulated time in which each pair of nodes runs anti-entropy three times. */
+#define C4_ROUNDS_NS (3 * KVI_EXCHANGE_PERIOD_NS + KVI_EXCHANGE_RECENT_MS * C1_MS)
+
+/** Requires that all machines are up. Returns true if every object of every machine is byte for
+ *  byte the same at all primaries of its key, if the Merkle trees of any two machines agree about
+ *  the data that they share, and if no hints are left. Otherwise writes the first difference to
+ *  why, which has size bytes. */
+bool c4_equal(c1_cluster *c, char *why, size_t size);
+
+/** Returns the number of objects that differ between the primaries of their key. */
+unsigned c4_differences(c1_cluster *c);
+
+/** Returns true if a primary still has an expired value that another one has stripped. Each node
+ *  does that in its own time (tombstones/sweep.h). */
+bool c4_is_stripping(c1_cluster *c);
+
+#endif

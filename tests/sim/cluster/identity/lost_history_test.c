@@ -1,0 +1,296 @@
+/*
+ * Most or all nodes of a cluster are restored from backups that lack the last changes of the ring.
+ * The restored nodes change the ring in another way. Then the nodes and the client that know the
+ * lost changes return. Each seed chooses the nodes and the changes.
+ *
+ * Each keyspace has a key whose value is the name of the keyspace. In the end all stores must list
+ * the same keyspaces, none may have the value of another, and those from the backups and from after
+ * the restore must have their own.
+ */
+#include "api/store.h"
+#include "cluster/node/impl.h"
+#include "sim/cluster/copied_dirs.h"
+#include "support/rng.h"
+
+#define MACHINES 7
+#include "unit/api/machines.h"
+
+#define NEWCOMER 5u /* the machine of a node that joins later */
+#define CLIENT   6u
+#define NAMES    16u
+
+typedef struct history {
+    kvt_rng rng;
+    unsigned long long seed;
+    unsigned nodes, names;
+    bool must_exist[NAMES];
+    bool restored[NEWCOMER];
+    uint64_t ids[NEWCOMER];
+} history;
+
+static unsigned draw(history *h, unsigned below)
+{
+    return (unsigned)kvt_rng_below(&h->rng, below);
+}
+
+static void start(unsigned machine, uint32_t flags)
+{
+    static const char *const seeds[] = {"m0", "m1", "m2"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.listen = "anything";
+    o.flags = flags | (machine == CLIENT ? KV_CLIENT : 0);
+    o.start = machine == 0 ? KV_CREATE : KV_JOIN;
+    o.seeds = seeds;
+    o.seed_count = 3;
+    OK(kv_sim_open(sim, machine, &o, &machines[machine]));
+}
+
+static void stop(unsigned machine)
+{
+    if (machines[machine])
+        OK(kv_close(machines[machine]));
+    machines[machine] = NULL;
+}
+
+static kv *any_node(history *h)
+{
+    unsigned machine = draw(h, h->nodes);
+
+    while (!machines[machine])
+        machine = (machine + 1) % h->nodes;
+    return machines[machine];
+}
+
+/* Creates a keyspace, and writes its name into it. Every running node is a replica. */
+static void create_space(history *h, bool must_exist)
+{
+    const char name[2] = {(char)('a' + h->names), '\0'};
+    kv_policy policy = KV_POLICY_INIT;
+    kv *db = any_node(h), *space;
+
+    policy.n = (uint8_t)h->nodes;
+    cr_assert_eq(kv_space(db, name, &policy, &space), KV_OK, "seed %llu: %s", h->seed,
+                 kv_error_detail());
+    kv_sim_run(sim, SECOND);
+    cr_assert_eq(kv_put(space, "name", 4, name, 1, NULL, NULL), KV_OK, "seed %llu: %s", h->seed,
+                 kv_error_detail());
+    OK(kv_close(space));
+    h->must_exist[h->names++] = must_exist;
+}
+
+static void note_ids(history *h)
+{
+    kv_member members[MACHINES];
+    size_t count = MACHINES;
+
+    for (unsigned i = 0; i < MACHINES; i++)
+        members[i] = (kv_member)KV_MEMBER_INIT;
+    OK(kv_members(machines[0], members, &count));
+    for (size_t i = 0; i < count; i++)
+        h->ids[members[i].address[1] - '0'] = members[i].node;
+}
+
+static void begin(history *h)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+
+    o.seed = h->seed;
+    o.machines = MACHINES;
+    o.partitions_log2 = 7;
+    OK(kv_sim_new(&o, &sim));
+    h->nodes = draw(h, 3) == 0 ? 5 : 3;
+    for (unsigned i = 0; i < h->nodes; i++)
+        start(i, 0);
+    kv_sim_run(sim, 6 * SECOND);
+    put_edition(0, 1, 1);
+    create_space(h, true);
+    note_ids(h);
+    start(CLIENT, 0);
+    for (unsigned i = 0; i < h->nodes; i++)
+        OK(kv_checkpoint(machines[i], "backup"));
+}
+
+/* Makes changes that the backups lack, and stops all stores. */
+static void make_lost_changes(history *h)
+{
+    for (unsigned i = 1 + draw(h, 4); i > 0; i--)
+        create_space(h, false);
+    if (draw(h, 4) == 0)
+        OK(kv_space_drop(any_node(h), "b"));
+    kv_sim_run(sim, 3 * SECOND);
+    for (unsigned i = 0; i < MACHINES; i++)
+        stop(i);
+}
+
+static void restore_most(history *h)
+{
+    unsigned first = draw(h, h->nodes), count = h->nodes - draw(h, h->nodes / 2 + 1);
+
+    if (count == h->nodes && draw(h, 2) == 0)
+        count--;
+    for (unsigned i = 0; i < count; i++) {
+        unsigned machine = (first + i) % h->nodes;
+
+        h->restored[machine] = true;
+        kvt_copy_dir(sim, machine, "backup", KVT_STORE_DIR);
+        start(machine, KV_RESTORED);
+    }
+    kv_sim_run(sim, 8 * SECOND);
+    if (draw(h, 3) > 0)
+        return;
+    for (unsigned i = 0; i < h->nodes; i++) { /* the flag is needed while members are away */
+        stop(i);
+        if (h->restored[i])
+            start(i, count < h->nodes ? KV_RESTORED : 0);
+    }
+    kv_sim_run(sim, 8 * SECOND);
+}
+
+static void make_new_changes(history *h)
+{
+    unsigned other = draw(h, 4);
+
+    if (other == 0) {
+        start(NEWCOMER, 0);
+        kv_sim_run(sim, 3 * SECOND);
+    }
+    for (unsigned i = 1 + draw(h, 3); i > 0; i--)
+        create_space(h, true);
+    for (unsigned i = 0; other == 1 && i < h->nodes; i++)
+        if (!h->restored[i])
+            cr_assert_eq(kv_ring_lose(any_node(h), h->ids[i], NULL), KV_OK, "seed %llu: %s",
+                         h->seed, kv_error_detail());
+    for (unsigned i = 0; i < h->nodes; i++) {
+        if (h->restored[i])
+            continue;
+        start(i, 0);
+        if (other == 1) { /* it learns that it was declared lost, and joins as a new node */
+            kv_sim_run(sim, 5 * SECOND);
+            stop(i);
+            start(i, 0);
+        }
+    }
+}
+
+/* The client writes to the last lost keyspace as soon as it is open, by its stored document. */
+static void reopen_client(const history *h)
+{
+    char name[2] = {'a', '\0'};
+    kv *space;
+
+    for (unsigned i = 0; i < h->names; i++)
+        if (!h->must_exist[i] && (name[0] == 'a' || h->seed % 2 == 0))
+            name[0] = (char)('a' + i);
+    start(CLIENT, 0);
+    if (kv_space(machines[CLIENT], name, NULL, &space))
+        return;
+    if (kv_put(space, "name", 4, name, 1, NULL, NULL) != KV_OK)
+        kv_sim_run(sim, SECOND);
+    OK(kv_close(space));
+}
+
+static void check_space(const history *h, unsigned machine, const char *name)
+{
+    kv_result r = KV_RESULT_INIT;
+    kv *space;
+    int err;
+
+    OK(kv_space(machines[machine], name, NULL, &space));
+    err = kv_get(space, "name", 4, NULL, &r);
+    cr_assert_leq(r.count, 1, "seed %llu: wrong keyspace: %s at m%u has the value of another too",
+                  h->seed, name, machine);
+    cr_assert(err == KV_OK || (err == KV_ENOTFOUND && !h->must_exist[name[0] - 'a']),
+              "seed %llu: cannot read %s at m%u: %s", h->seed, name, machine, kv_error_detail());
+    for (size_t i = 0; !err && i < r.count; i++)
+        cr_assert_eq(*(const char *)r.values[i].data, name[0],
+                     "seed %llu: wrong keyspace: %s at m%u has the value of another", h->seed, name,
+                     machine);
+    kv_result_free(&r);
+    OK(kv_close(space));
+}
+
+/* Checks the keyspaces that a store lists. Returns a bit for each. */
+static unsigned check_store(const history *h, unsigned machine)
+{
+    kv_space_info spaces[NAMES];
+    size_t count = NAMES;
+    unsigned listed = 0;
+
+    for (unsigned i = 0; i < NAMES; i++)
+        spaces[i] = (kv_space_info)KV_SPACE_INFO_INIT;
+    OK(kv_spaces(machines[machine], spaces, &count));
+    for (size_t i = 0; i < count; i++) {
+        if (spaces[i].name[0] == '\0')
+            continue;
+        listed |= 1u << (spaces[i].name[0] - 'a');
+        check_space(h, machine, spaces[i].name);
+    }
+    for (unsigned i = 0; i < h->names; i++)
+        cr_assert(!h->must_exist[i] || (listed >> i & 1),
+                  "seed %llu: wrong keyspaces: m%u lacks %c", h->seed, machine, 'a' + i);
+    return listed;
+}
+
+static void run(uint64_t seed, bool with_client)
+{
+    history h = {.seed = seed};
+    unsigned listed;
+
+    kvt_rng_init(&h.rng, seed);
+    begin(&h);
+    make_lost_changes(&h);
+    restore_most(&h);
+    make_new_changes(&h);
+    if (with_client)
+        reopen_client(&h);
+    kv_sim_run(sim, 15 * SECOND);
+    listed = check_store(&h, 0);
+    for (unsigned i = 1; i < MACHINES; i++)
+        cr_assert(!machines[i] || check_store(&h, i) == listed,
+                  "seed %llu: wrong keyspaces: m%u lists others than m0", h.seed, i);
+    end_cluster();
+}
+
+static void run_seeds(uint64_t first, bool with_client)
+{
+    first = kvt_env_u64("SEED", first);
+    for (uint64_t i = 0; i < kvt_env_u64("SEEDS", 12); i++)
+        run(first + i, with_client);
+}
+
+Test(lost_history, nodes_return)
+{
+    run_seeds(1, false);
+}
+
+Test(lost_history, a_client_returns_too)
+{
+    run_seeds(101, true);
+}
+
+/* Nodes of older versions have no era, and give the id of a lost keyspace to the next one. */
+Test(lost_history, a_running_client_refuses_an_id_that_is_used_again)
+{
+    history h = {.seed = 1};
+    kv *lost;
+
+    kvt_rng_init(&h.rng, h.seed);
+    begin(&h);
+    create_space(&h, false);
+    OK(kv_space(machines[CLIENT], "b", NULL, &lost));
+    for (unsigned i = 0; i < h.nodes; i++)
+        stop(i);
+    for (unsigned i = 0; i < h.nodes; i++) {
+        kvt_copy_dir(sim, i, "backup", KVT_STORE_DIR);
+        start(i, KV_RESTORED);
+        machines[i]->store->node->watermarks.lineage.era = 0;
+    }
+    kv_sim_run(sim, 8 * SECOND);
+    create_space(&h, true);
+    kv_sim_run(sim, 3 * SECOND);
+    cr_assert_eq(kv_put(lost, "name", 4, "b", 1, NULL, NULL), KV_ENOENT, "wrong keyspace");
+    check_space(&h, 0, "c");
+    OK(kv_close(lost));
+    end_cluster();
+}

@@ -1,0 +1,253 @@
+/*
+ * Backups that are opened at other addresses (identity/probation.h, backup.h): real restores of
+ * some or all nodes must take effect, and drills must not. The swarm has the random cases
+ * (swarm/copies.h).
+ */
+#define MACHINES 7 /* the cluster, its backups, and a client */
+
+#include "api/store.h"
+#include "cluster/node/impl.h"
+#include "sim/cluster/copied_dirs.h"
+#include "unit/api/machines.h"
+
+#define NODES  3u
+#define CLIENT 6u
+#define KEYS   30u
+
+#define PROBATION_TEST(name) Test(probation, name, .init = begin, .fini = end_cluster)
+
+static const char *const ADDRESSES[MACHINES] = {"m0", "m1", "m2", "m3", "m4", "m5", "m6"};
+
+/* Opens a machine whose seeds are `count` machines, starting with `first`. */
+static void start(unsigned machine, uint32_t flags, unsigned first, unsigned count)
+{
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.listen = "anything";
+    o.flags = flags;
+    o.seeds = count > 0 ? ADDRESSES + first : NULL;
+    o.seed_count = count;
+    OK(kv_sim_open(sim, machine, &o, &machines[machine]));
+}
+
+static void shut(unsigned machine)
+{
+    OK(kv_close(machines[machine]));
+    machines[machine] = NULL;
+}
+
+/* Starts the cluster. The backups have edition 1, and the cluster has edition 2. */
+static void begin(void)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+
+    o.machines = MACHINES;
+    o.partitions_log2 = 6;
+    OK(kv_sim_new(&o, &sim));
+    for (unsigned i = 0; i < NODES; i++)
+        open_machine(i);
+    kv_sim_run(sim, 10 * SECOND);
+    put_edition(0, KEYS, 1);
+    kv_sim_run(sim, SECOND);
+    for (unsigned i = 0; i < NODES; i++) {
+        OK(kv_checkpoint(machines[i], "backup"));
+        kvt_copy_dir_to(sim, i, "backup", NODES + i, KVT_STORE_DIR);
+    }
+    put_edition(0, KEYS, 2);
+    kv_sim_run(sim, SECOND);
+}
+
+static unsigned count_alive(unsigned machine)
+{
+    kv_member members[MACHINES];
+    size_t count = MACHINES;
+    unsigned alive = 0;
+
+    for (unsigned i = 0; i < MACHINES; i++)
+        members[i] = (kv_member)KV_MEMBER_INIT;
+    OK(kv_members(machines[machine], members, &count));
+    for (size_t i = 0; i < count; i++)
+        alive += members[i].state == KV_MEMBER_ALIVE;
+    return alive;
+}
+
+static void keep_apart(void)
+{
+    for (unsigned i = 0; i < NODES; i++)
+        for (unsigned k = NODES; k < MACHINES; k++) {
+            kv_sim_cut(sim, i, k, 1);
+            kv_sim_cut(sim, k, i, 1);
+        }
+}
+
+/* Requires that the backups take writes, and that the cluster sees none of them. */
+static void expect_apart(void)
+{
+    kv_sim_heal(sim);
+    kv_sim_run(sim, 30 * SECOND);
+    cr_assert_eq(count_edition(NODES, KEYS, 1), KEYS);
+    put_edition(NODES, KEYS, 3);
+    kv_sim_run(sim, 30 * SECOND);
+    for (unsigned i = 0; i < NODES; i++) {
+        cr_assert_eq(count_edition(i, KEYS, 2), KEYS, "the drill has reached machine %u", i);
+        cr_assert_eq(count_alive(i), NODES);
+    }
+}
+
+/* --- real restores ---------------------------------------------------------------------------- */
+
+/* Restores machines 1 and 2, whose seeds are `count` machines from `first` on. */
+static void expect_two_restored(unsigned first, unsigned count)
+{
+    shut(1);
+    shut(2);
+    start(NODES + 1, KV_RESTORED, first, count);
+    start(NODES + 2, KV_RESTORED, first, count);
+    kv_sim_run(sim, 40 * SECOND);
+    cr_assert_eq(count_alive(0), NODES);
+    shut(0);
+    cr_assert_eq(count_edition(NODES + 1, KEYS, 2), KEYS);
+}
+
+PROBATION_TEST(some_nodes_are_restored_with_the_old_seeds)
+{
+    expect_two_restored(0, NODES);
+}
+
+PROBATION_TEST(some_nodes_are_restored_with_each_other_as_seeds)
+{
+    expect_two_restored(NODES + 1, 2);
+}
+
+PROBATION_TEST(some_nodes_are_restored_without_seeds)
+{
+    expect_two_restored(0, 0);
+}
+
+PROBATION_TEST(one_node_is_restored_at_its_address_and_two_at_others)
+{
+    for (unsigned i = 0; i < NODES; i++)
+        shut(i);
+    kvt_copy_dir(sim, 0, "backup", KVT_STORE_DIR);
+    start(0, KV_RESTORED, 0, 0);
+    start(NODES + 1, KV_RESTORED, NODES + 1, 2);
+    start(NODES + 2, KV_RESTORED, NODES + 1, 2);
+    kv_sim_run(sim, 15 * SECOND);
+    cr_assert_eq(count_alive(0), NODES);
+    cr_assert_eq(count_edition(0, KEYS, 1), KEYS);
+}
+
+PROBATION_TEST(a_majority_serves_clients_although_the_others_never_return)
+{
+    for (unsigned i = 0; i < NODES; i++)
+        shut(i);
+    start(NODES, KV_RESTORED, NODES, 2);
+    start(NODES + 1, KV_RESTORED, NODES, 2);
+    start(CLIENT, KV_CLIENT, NODES, 2);
+    kv_sim_run(sim, 25 * SECOND);
+    cr_assert_eq(count_edition(CLIENT, KEYS, 1), KEYS);
+}
+
+static const kvi_probation *probation_of(unsigned machine)
+{
+    return &machines[machine]->store->node->identity.probation;
+}
+
+/* Returns true if a backup knows the last one, and that its last seed leads there. */
+static bool has_met_the_last(unsigned machine)
+{
+    return count_alive(machine) == NODES && probation_of(machine)->copy_seeds >> (NODES - 1);
+}
+
+/* Starts two backups, and much later the third. That stops before the addresses are recorded. */
+static void start_all_and_stop_the_last(void)
+{
+    uint64_t last;
+
+    start(NODES, KV_RESTORED, NODES, NODES);
+    start(NODES + 1, KV_RESTORED, NODES, NODES);
+    kv_sim_run(sim, 15 * SECOND);
+    start(NODES + 2, KV_RESTORED, NODES, NODES);
+    for (unsigned i = 0; !has_met_the_last(NODES) || !has_met_the_last(NODES + 1); i++) {
+        cr_assert_lt(i, 500, "the backups do not meet");
+        kv_sim_run(sim, SECOND / 100);
+    }
+    last = kvi_node_id(machines[NODES + 2]->store->node);
+    shut(NODES + 2);
+    for (unsigned i = NODES; i < NODES + 2; i++) { /* as if its connections were reset */
+        kvi_node *n = machines[i]->store->node;
+
+        kvi_gossip_suspect(n->local.gossip, n->cluster.now_ns, last, n->local.gossip_port);
+    }
+}
+
+PROBATION_TEST(a_majority_serves_clients_although_a_backup_fails_for_good)
+{
+    for (unsigned i = 0; i < NODES; i++)
+        shut(i);
+    start_all_and_stop_the_last();
+    start(CLIENT, KV_CLIENT, NODES, 2);
+    kv_sim_run(sim, 75 * SECOND);
+    cr_assert_eq(count_edition(CLIENT, KEYS, 1), KEYS);
+}
+
+/* --- drills ----------------------------------------------------------------------------------- */
+
+/* The node does not take the place of its original, because its seeds show that others follow. */
+PROBATION_TEST(the_first_node_of_a_drill_waits_although_its_original_is_down)
+{
+    shut(0);
+    start(NODES, KV_RESTORED, NODES, NODES);
+    kv_sim_run(sim, 100 * SECOND);
+    open_machine(0);
+    start(NODES + 1, KV_RESTORED, NODES, NODES);
+    start(NODES + 2, KV_RESTORED, NODES, NODES);
+    expect_apart();
+}
+
+PROBATION_TEST(an_original_that_was_seen_is_not_replaced_when_it_stops)
+{
+    start(NODES, KV_RESTORED, 0, NODES);
+    start(NODES + 1, KV_RESTORED, 0, 2 * NODES);
+    kv_sim_run(sim, 5 * SECOND);
+    shut(0);
+    shut(1);
+    kv_sim_run(sim, 100 * SECOND);
+    open_machine(0);
+    open_machine(1);
+    expect_apart();
+}
+
+/* Its client would get a ring document with the address of an original. */
+PROBATION_TEST(a_drill_that_is_cut_off_waits_for_its_node_that_restarts)
+{
+    keep_apart();
+    start_all_and_stop_the_last();
+    kv_sim_run(sim, 20 * SECOND);
+    for (unsigned i = NODES; i < NODES + 2; i++)
+        cr_assert(probation_of(i)->on, "machine %u has taken over", i);
+    start(CLIENT, KV_CLIENT, NODES, NODES);
+    kv_sim_heal(sim);
+    kv_sim_run(sim, 5 * SECOND);
+    start(NODES + 2, 0, NODES, NODES);
+    kv_sim_run(sim, 15 * SECOND);
+    put_edition(CLIENT, KEYS, 1);
+    expect_apart();
+}
+
+/* With KV_RESTORED nothing tells this from a real restore. */
+PROBATION_TEST(new_cluster_stays_separate_from_an_unreachable_old_one)
+{
+    keep_apart();
+    for (unsigned round = 0; round < 2; round++) /* the second time changes nothing */
+        for (unsigned i = NODES; i < NODES + 2 - round; i++) {
+            if (machines[i])
+                shut(i);
+            start(i, KV_NEW_CLUSTER, 0, 2 * NODES);
+        }
+    kv_sim_run(sim, 100 * SECOND);
+    expect_apart();
+    start(CLIENT, KV_CLIENT, NODES, 2);
+    kv_sim_run(sim, 10 * SECOND);
+    cr_assert_eq(count_edition(CLIENT, KEYS, 3), KEYS);
+}

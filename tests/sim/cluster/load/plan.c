@@ -1,0 +1,174 @@
+/*
+ * Draws the plan of a loaded seed; see load.h. All sizes that affect its duration are here.
+ */
+#include <stdio.h>
+
+#include "sim/cluster/load/load.h"
+
+#define MIB             ((size_t)1 << 20)
+#define LINK_VALUES     60u     /* that the links of a machine send in a second of a flood */
+#define RATE_MIN        16000u  /* leaves most of a link to requests */
+#define RATE_MAX        300000u /* of a flood */
+#define FIRST_BYTES_MAX 400000u
+
+/* The act that a seed has by its number. */
+enum act { FLOOD, CHANGE, DEATH, FLOOD_OF_LARGE, FILL, DEATH_WHILE_AWAY, BULK };
+
+#define ONE_OF(r, array) (array)[kvt_rng_below(r, sizeof(array) / sizeof(array)[0])]
+
+static void draw_cluster(c1_load_plan *p, kvt_rng *r)
+{
+    static const uint64_t TRIPS_MS[] = {0, 4, 30, 80, 80, 150, 250};
+    static const size_t MEMORIES[] = {4 * MIB, 16 * MIB, 64 * MIB};
+
+    p->nodes = c1_chance(r, 50) ? 3 : (unsigned)c1_between(r, 4, 5);
+    p->clients = (unsigned)c1_between(r, 0, 2);
+    p->zones = c1_chance(r, 50) ? (unsigned)c1_between(r, 2, 3) : 0;
+    p->spaces = (unsigned)c1_between(r, 1, C1_LOAD_SPACES);
+    for (unsigned i = 0; i < p->spaces; i++)
+        p->kinds[i] = c1_chance(r, 40) ? C1_LOAD_STRONG : (enum c1_load_kind)c1_between(r, 0, 1);
+    p->n = 3;
+    p->ring_bits = (uint8_t)c1_between(r, 7, 8);
+    p->memory = ONE_OF(r, MEMORIES);
+    p->timeout_ms = KV_TIMEOUT_DEFAULT_MS;
+    p->links.far_ns = ONE_OF(r, TRIPS_MS) * C1_MS / 2;
+    p->links.per_peer = c1_chance(r, 30);
+    if (c1_chance(r, 50))
+        p->links.rate = c1_between(r, 50, 1000) * 1000;
+}
+
+static void draw_workload(c1_load_plan *p, kvt_rng *r)
+{
+    static const uint32_t LENGTHS[] = {C1_LOAD_VALUE_MIN, 100, 1000, 4000};
+    unsigned all = (1u << (p->nodes + p->clients)) - 1, nodes = (1u << p->nodes) - 1;
+    const unsigned origins[] = {1, nodes, all, p->clients ? all - nodes : 1,
+                                p->clients ? 1u << p->nodes : 1};
+
+    p->origins = ONE_OF(r, origins);
+    p->value_len = ONE_OF(r, LENGTHS);
+    p->keys = (unsigned)c1_between(r, 30, 200);
+    p->tagged = c1_chance(r, 20);
+}
+
+/* Narrow links make a flood cheap. */
+static void draw_flood(c1_load_plan *p, kvt_rng *r, bool large)
+{
+    static const unsigned FACTORS[] = {2, 10, 10, 10}, GETS[] = {0, 0, 50, 90};
+
+    p->flood = ONE_OF(r, FACTORS);
+    p->flood_burst = c1_chance(r, 50) ? (unsigned)c1_between(r, 100, 2000) : 0;
+    p->get_percent = ONE_OF(r, GETS);
+    if (large) {
+        p->value_len = c1_chance(r, 50) ? 20000 : C1_LOAD_VALUE_MAX;
+        p->real_sizes = true;
+        p->links.per_peer = false;
+        p->memory = 64 * MIB;
+        p->flood_burst /= 20;
+    } else if (p->links.far_ns <= 15 * C1_MS && c1_chance(r, 50)) {
+        p->timeout_ms = 2000;
+    }
+    p->links.rate = (uint64_t)LINK_VALUES * (p->value_len + C1_LOAD_OVERHEAD);
+    p->links.rate = kvi_min_u64(p->links.rate / (p->links.per_peer ? p->nodes : 1), RATE_MAX);
+    p->links.rate = kvi_max_u64(p->links.rate, RATE_MIN);
+}
+
+static void draw_change(c1_load_plan *p, kvt_rng *r)
+{
+    p->change = (enum c1_load_change)c1_between(r, C1_LOAD_JOIN, C1_LOAD_WIPE);
+    if ((p->change == C1_LOAD_LEAVE && p->nodes == 3) || (p->change == C1_LOAD_WIPE && p->flood))
+        p->change = C1_LOAD_JOIN;
+    p->lossy = !p->flood && c1_chance(r, 25);
+}
+
+/* Few large values show on the disks. Many small ones exceed the batches of a collection. */
+static void draw_death(c1_load_plan *p, kvt_rng *r, bool away)
+{
+    static const unsigned EXPIRING[] = {0, 50, 100, 100};
+    bool many = !away && c1_chance(r, 60);
+
+    p->away = away;
+    p->dead = many ? (unsigned)c1_between(r, 600, 1200) : (unsigned)c1_between(r, 150, 200);
+    p->dead_len = many ? C1_LOAD_VALUE_MIN : 8000;
+    p->expiring_percent = ONE_OF(r, EXPIRING);
+    p->tagged = p->tagged || (many && c1_chance(r, 40));
+    if (p->links.rate)
+        p->links.rate = kvi_max_u64(p->links.rate, 200000);
+}
+
+/* One node writes more than its memory holds. */
+static void draw_bulk(c1_load_plan *p, kvt_rng *r)
+{
+    p->memory = 4 * MIB;
+    p->real_sizes = true;
+    p->value_len = (uint32_t)c1_between(r, 3000, 12000);
+    p->key_pad = c1_chance(r, 70) ? (unsigned)c1_between(r, 2000, C1_LOAD_PAD_MAX) : 0;
+    p->keys = (unsigned)(5 * MIB / p->value_len);
+    p->origins = 1;
+    p->spaces = 1;
+    p->kinds[0] = c1_chance(r, 60) ? C1_LOAD_STRONG : p->kinds[0];
+    p->links.rate = 0;
+}
+
+static void draw_acts(c1_load_plan *p, kvt_rng *r, enum act act)
+{
+    if (act == FLOOD || act == FLOOD_OF_LARGE || (act == CHANGE && c1_chance(r, 20)))
+        draw_flood(p, r, act == FLOOD_OF_LARGE && c1_chance(r, 60));
+    if (act == CHANGE || c1_chance(r, 25))
+        draw_change(p, r);
+    if (act == CHANGE && !p->flood) {
+        p->ring_bits = (uint8_t)c1_between(r, 8, 10);
+        p->keys = (unsigned)c1_between(r, 100, 1000);
+    }
+    if (act == DEATH || act == DEATH_WHILE_AWAY)
+        draw_death(p, r, act == DEATH_WHILE_AWAY);
+    p->fills = act == FILL || (act != BULK && !p->real_sizes && !p->flood && c1_chance(r, 10));
+    if (act == FILL && c1_chance(r, 25))
+        p->disk_option = p->memory = 4 * MIB;
+    p->keys = (unsigned)kvi_min_u64(p->keys, kvi_max_u64(FIRST_BYTES_MAX / p->value_len, 16));
+    if (act == BULK)
+        draw_bulk(p, r);
+}
+
+void c1_load_plan_draw(c1_load_plan *p, uint64_t seed)
+{
+    static const uint64_t QUEUES[] = {256u << 10, 1u << 20, 4u << 20};
+    kvt_rng r;
+
+    kvt_rng_init(&r, seed);
+    *p = (c1_load_plan){.seed = seed};
+    draw_cluster(p, &r);
+    draw_workload(p, &r);
+    draw_acts(p, &r, (enum act)(seed % C1_LOAD_ACTS));
+    p->links.queue_bytes = ONE_OF(&r, QUEUES);
+    if (c1_chance(&r, 30))
+        p->transfer_rate = c1_between(&r, 64, 1024) << 10;
+}
+
+void c1_load_plan_print(const c1_load_plan *p)
+{
+    static const char *const KINDS[] = {"siblings", "last-write-wins", "strong"};
+    static const char *const CHANGES[] = {"", "; a join", "; a leave", "; a wiped node"};
+
+    fprintf(stderr, "c1: SEED=%llu loaded: %u nodes, %u clients, %u zones, %u partitions, %zu MiB,",
+            (unsigned long long)p->seed, p->nodes, p->clients, p->zones, 1u << p->ring_bits,
+            p->memory / MIB);
+    for (unsigned i = 0; i < p->spaces; i++)
+        fprintf(stderr, " %s", KINDS[p->kinds[i]]);
+    fprintf(stderr, "; round trip %u ms, timeout %u ms", (unsigned)(2 * p->links.far_ns / C1_MS),
+            (unsigned)p->timeout_ms);
+    if (p->links.rate)
+        fprintf(stderr, ", %u B/s and a queue of %u KiB for each %s", (unsigned)p->links.rate,
+                (unsigned)(p->links.queue_bytes >> 10), p->links.per_peer ? "peer" : "machine");
+    fprintf(stderr, "; %u %skeys of %u B%s from machines 0x%x", p->keys, p->key_pad ? "long " : "",
+            (unsigned)p->value_len, p->tagged ? " with one tag" : "", p->origins);
+    if (p->flood)
+        fprintf(stderr, "; a flood of %u times the best after a burst of %u, %u %% gets", p->flood,
+                p->flood_burst, p->get_percent);
+    fprintf(stderr, "%s%s", CHANGES[p->change], p->lossy ? " with loss" : "");
+    if (p->transfer_rate)
+        fprintf(stderr, "; transfers of %u B/s", (unsigned)p->transfer_rate);
+    if (p->dead)
+        fprintf(stderr, "; %u keys of %u B die, %u %% by expiry%s", p->dead, (unsigned)p->dead_len,
+                p->expiring_percent, p->away ? ", while a node is away" : "");
+    fprintf(stderr, "%s\n", p->fills ? "; the disks fill up" : "");
+}

@@ -1,0 +1,177 @@
+/*
+ * The acts of a loaded seed that read: gets in a zone, scans and dumps; see load.h.
+ */
+#include <string.h>
+
+#include "sim/cluster/load/load.h"
+
+#define ZONE_GETS      30u
+#define ZONE_FAR_MAX   (ZONE_GETS / 10)
+#define SCAN_TRIPS     12u         /* for any scan */
+#define SCAN_TRIP_SIZE (16u << 10) /* bytes for each further round trip */
+#define EXPIRY_BYTES   2000u       /* what an expiry in a strong keyspace may cost, as bytes */
+#define DEAD_FREE      16u
+#define DEAD_PART      10u /* one in this number of dead keys may be sent */
+
+/* --- zones ------------------------------------------------------------------------------------ */
+
+/* Reads keys with r = 1, one at a time. Returns how many gets have asked another zone. */
+static unsigned count_far_gets(c1_load *l, unsigned machine)
+{
+    unsigned far = 0, gets = 0;
+
+    for (unsigned i = 0; i < 10 * ZONE_GETS && gets < ZONE_GETS; i++) {
+        c1_load_key *k = &l->keys[c1_load_draw(l, l->count)];
+        uint64_t before = l->wire.far_keys;
+
+        if (k->state != C1_LOAD_STORED || l->plan.kinds[k->space] == C1_LOAD_STRONG ||
+            k->len > C1_LOAD_OVERHEAD * 20)
+            continue;
+        c1_load_submit(k, machine, KV_REQUEST_GET, 1);
+        c1_load_drain(l);
+        far += l->wire.far_keys > before;
+        gets++;
+    }
+    return far;
+}
+
+/* Each zone has a replica of each key, because there are no more zones than replicas. */
+void c1_load_read_in_zones(c1_load *l)
+{
+    if (l->plan.zones == 0 || l->plan.links.far_ns == 0)
+        return;
+    c1_load_run(l, 2 * C1_S); /* the last replicas get their copies */
+    for (unsigned i = 0; i < l->plan.nodes + l->plan.clients; i++) {
+        unsigned far;
+
+        if (i != 0 && i != l->plan.nodes)
+            continue;
+        (void)count_far_gets(l, i); /* the store learns how long its answers take */
+        far = count_far_gets(l, i);
+        (void)c1_load_judge(l, C1_RULE_ZONE, far <= ZONE_FAR_MAX,
+                            "%u of %u gets at %s %u ask another zone", far, ZONE_GETS,
+                            c1_load_is_client(l, i) ? "client" : "node", i);
+    }
+}
+
+/* --- scans ------------------------------------------------------------------------------------ */
+
+static void take_entry(c1_load *l, unsigned space, const kv_entry *e)
+{
+    const uint8_t *end = (const uint8_t *)e->key.data + e->key.len;
+    c1_load_key *k = e->key.len > C1_LOAD_DIGITS ? c1_load_key_at(l, end - C1_LOAD_DIGITS) : NULL;
+
+    if (!k || k->space != space || k->listed) {
+        (void)c1_load_judge(l, C1_RULE_DATA, false, "a scan returns a key twice, or a foreign one");
+        return;
+    }
+    k->listed = true;
+    c1_load_judge_value(k, &e->value);
+}
+
+static void list_keys(c1_load *l, unsigned machine, unsigned space, bool by_tag)
+{
+    kv_range range = KV_RANGE_INIT;
+    kv_entry e = KV_ENTRY_INIT;
+    kv_iter *it = NULL;
+    int err;
+
+    for (unsigned i = 0; i < l->count; i++)
+        l->keys[i].listed = false;
+    if (by_tag)
+        range.prefix = (kv_slice){C1_LOAD_TAG, strlen(C1_LOAD_TAG)};
+    err = kv_iter_open(l->db[machine][space], &range, &it);
+    while (!err && (err = kv_iter_next(it, &e)) == KV_OK)
+        take_entry(l, space, &e);
+    if (c1_load_succeeds(l, err == KV_ENOTFOUND ? KV_OK : err, "a scan"))
+        for (c1_load_key *k = l->keys; k < l->keys + l->count; k++)
+            if (k->space == space && !k->listed && (k->tagged || !by_tag))
+                c1_load_judge_value(k, NULL);
+    kv_iter_close(it);
+}
+
+static unsigned count_dead(const c1_load *l, unsigned space)
+{
+    unsigned dead = 0;
+
+    for (unsigned i = 0; i < l->count; i++)
+        dead += l->keys[i].state == C1_LOAD_DEAD && l->keys[i].space == space;
+    return dead;
+}
+
+/* Each replica may send all that is alive. Dead keys may cost the replicas a little time. In a
+ * strong keyspace an expiry is a write, which the first scan has to make. */
+static uint64_t scan_limit_ns(const c1_load *l, unsigned space)
+{
+    uint64_t bytes = c1_load_live_bytes(l, space) + SCAN_TRIP_SIZE;
+    uint64_t trips;
+
+    for (const c1_load_key *k = l->keys; k < l->keys + l->count; k++)
+        bytes += k->undecided && k->space == space ? EXPIRY_BYTES : 0;
+    trips = SCAN_TRIPS + (bytes + count_dead(l, space) * 32ull) / SCAN_TRIP_SIZE;
+    return trips * c1_load_trip_ns(l) + c1_load_sending_ns(l, l->plan.n * bytes) + C1_S / 2;
+}
+
+static void scan_space(c1_load *l, unsigned space)
+{
+    unsigned machine = c1_load_any(l, UINT32_MAX), dead = count_dead(l, space);
+    uint64_t begin_ns = c1_load_now(l), limit_ns = scan_limit_ns(l, space), took_ns;
+
+    l->wire.dead_keys = 0;
+    list_keys(l, machine, space, l->plan.tagged && c1_load_draw(l, 2));
+    took_ns = c1_load_now(l) - begin_ns;
+    (void)c1_load_judge(
+        l, C1_RULE_SCAN, took_ns <= limit_ns,
+        "a scan of %llu bytes in keyspace %u at machine %u takes %.3f s, not %.3f s",
+        (unsigned long long)c1_load_live_bytes(l, space), space, machine, c1_load_seconds(took_ns),
+        c1_load_seconds(limit_ns));
+    for (c1_load_key *k = l->keys; k < l->keys + l->count; k++)
+        k->undecided = k->undecided && k->space != space;
+    if (dead > 0)
+        (void)c1_load_judge(l, C1_RULE_SCAN_DEAD, l->wire.dead_keys <= DEAD_FREE + dead / DEAD_PART,
+                            "a scan of keyspace %u at machine %u sends its %u dead keys %llu times",
+                            space, machine, dead, (unsigned long long)l->wire.dead_keys);
+}
+
+static int discard(void *user, const void *data, size_t len)
+{
+    (void)user;
+    (void)data;
+    (void)len;
+    return KV_OK;
+}
+
+static void dump(c1_load *l)
+{
+    uint64_t begin_ns = c1_load_now(l), limit_ns = 0, stored = 0, took_ns;
+    unsigned machine = c1_load_any(l, UINT32_MAX);
+    kv_dump_report report = KV_DUMP_REPORT_INIT;
+
+    for (unsigned space = 0; space < l->plan.spaces; space++)
+        limit_ns += scan_limit_ns(l, space);
+    for (unsigned i = 0; i < l->count; i++)
+        stored += l->keys[i].state == C1_LOAD_STORED;
+    if (!c1_load_succeeds(l, kv_dump(l->db[machine][0], discard, NULL, &report), "kv_dump()"))
+        return;
+    took_ns = c1_load_now(l) - begin_ns;
+    (void)c1_load_judge(l, C1_RULE_DATA, report.entries >= stored, "a dump has %llu of %llu keys",
+                        (unsigned long long)report.entries, (unsigned long long)stored);
+    (void)c1_load_judge(l, C1_RULE_SCAN, took_ns <= limit_ns,
+                        "a dump of %llu bytes at machine %u takes %.3f s, not %.3f s",
+                        (unsigned long long)report.bytes, machine, c1_load_seconds(took_ns),
+                        c1_load_seconds(limit_ns));
+}
+
+void c1_load_scan(c1_load *l)
+{
+    l->scanning = true;
+    for (unsigned space = 0; space < l->plan.spaces; space++) {
+        scan_space(l, space);
+        c1_load_drain(l);
+    }
+    if (c1_load_draw(l, 4) == 0)
+        dump(l);
+    c1_load_run(l, 2 * c1_load_trip_ns(l));
+    c1_load_drain(l);
+    l->scanning = false;
+}

@@ -1,0 +1,331 @@
+/*
+ * Nodes that forget, in the swarm; see the header.
+ */
+#include "sim/cluster/swarm/backups.h"
+
+#include <stdio.h>
+
+#include "api/store.h"
+#include "cluster/node/impl.h"
+#include "sim/cluster/copied_dirs.h"
+#include "sim/sim_cluster.h"
+#include "system/base/check.h"
+
+#define BACKUP_DIR "backup"
+#define TURN_NS    (100 * C1_MS)
+#define SPREAD_NS  (3 * C1_S) /* until all nodes have heard from each other, and stored that */
+
+static c1_cluster *cluster_of(const c1_backups *b)
+{
+    return b->clients->cluster;
+}
+
+static const kvi_node *node_of(const c1_backups *b, unsigned machine)
+{
+    const kv *db = cluster_of(b)->machines[machine].db;
+
+    return db ? db->store->node : NULL;
+}
+
+static unsigned other_than(c1_backups *b, unsigned machine)
+{
+    unsigned count = cluster_of(b)->plan->machines;
+
+    return (machine + 1 + (unsigned)kvt_rng_below(&b->rng, count - 1)) % count;
+}
+
+static void isolate(c1_backups *b, unsigned machine)
+{
+    c1_cluster *c = cluster_of(b);
+
+    for (unsigned i = 0; i < c->plan->machines; i++) {
+        kv_sim_cut(c->sim, machine, i, i != machine);
+        kv_sim_cut(c->sim, i, machine, i != machine);
+    }
+}
+
+/* Lets the clients of both keyspaces work, without faults. */
+static void traffic(c1_backups *b, uint64_t ns)
+{
+    c1_cluster *c = cluster_of(b);
+    uint64_t end = kv_sim_now(c->sim) + ns;
+
+    while (kv_sim_now(c->sim) < end) {
+        kv *spaces[C1_MACHINES_MAX];
+
+        c1_cluster_open_strong(c);
+        for (unsigned i = 0; i < c->plan->machines; i++)
+            spaces[i] = c->machines[i].strong;
+        if (c1_chance(&b->rng, 30))
+            kvt_register_clients_ask(b->registers, spaces);
+        c1_clients_step(b->clients);
+        kv_sim_run(c->sim, 1 + kvt_rng_below(&b->rng, 2 * TURN_NS));
+    }
+}
+
+/* --- backups ---------------------------------------------------------------------------------- */
+
+static void take_backup(c1_backups *b)
+{
+    c1_cluster *c = cluster_of(b);
+    unsigned machine = (unsigned)kvt_rng_below(&b->rng, c->plan->machines);
+    bool synced_only = c->plan->durability == KV_DISK && c1_chance(&b->rng, 50);
+    int err;
+
+    if (c->machines[machine].dead)
+        return;
+    kvi_sim_fs_free(b->image);
+    b->image = NULL;
+    b->machine = machine;
+    b->node = c->machines[machine].node;
+    c->judged[C1_COUNT_BACKUPS]++;
+    if (c1_chance(&b->rng, 40)) {
+        kvt_copy_dir(c->sim, machine, KVT_STORE_DIR, BACKUP_DIR);
+        return;
+    }
+    err = kvi_sim_fs_crash_copy(c->sim->machines[machine].env.fs,
+                                synced_only ? KVI_SIM_DROP : KVI_SIM_KEEP, 0, &b->image);
+    KVI_ASSERT(err == KV_OK);
+}
+
+static void put_back(c1_backups *b)
+{
+    c1_cluster *c = cluster_of(b);
+    kvi_sim_machine *m = &c->sim->machines[b->machine];
+    int err;
+
+    b->reset = b->node;
+    b->node = 0;
+    c->judged[C1_COUNT_RESETS]++;
+    if (!b->image) {
+        kvt_copy_dir(c->sim, b->machine, BACKUP_DIR, KVT_STORE_DIR);
+        return;
+    }
+    err = kv_sim_wipe(c->sim, b->machine);
+    KVI_ASSERT(err == KV_OK);
+    kvi_sim_fs_free(m->env.fs);
+    m->env.fs = b->image;
+    b->image = NULL;
+    kvi_sim_env_restart(&m->env);
+}
+
+/* Opens the restored directory and closes it again: without a network, or with one in which no
+ * member can be reached. */
+static bool inspect(c1_backups *b)
+{
+    c1_cluster *c = cluster_of(b);
+    kv_options o = KV_OPTIONS_INIT;
+    kv *db;
+
+    c->judged[C1_COUNT_INSPECTIONS]++;
+    if (c1_chance(&b->rng, 25)) {
+        isolate(b, b->machine);
+        if (!c1_cluster_open(c, b->machine))
+            return false;
+        kv_sim_run(c->sim, c1_between(&b->rng, 1, 1500) * C1_MS);
+        c1_cluster_kill(c, b->machine, c1_chance(&b->rng, 70));
+        return true;
+    }
+    o.memory = (size_t)32 << 20;
+    if (kv_sim_open(c->sim, b->machine, &o, &db) == KV_OK && kv_close(db) == KV_OK)
+        return true;
+    (void)snprintf(c->why, sizeof c->why, "a backup cannot be inspected: %s", kv_error_detail());
+    return false;
+}
+
+/* --- forgetting ------------------------------------------------------------------------------- */
+
+/* Restarts the other nodes, which then know of the reset one only what they have stored. */
+static bool restart_others(c1_backups *b)
+{
+    c1_cluster *c = cluster_of(b);
+
+    kv_sim_run(c->sim, SPREAD_NS);
+    for (unsigned i = 0; i < c->plan->machines; i++) {
+        if (i == b->machine)
+            continue;
+        c1_cluster_kill(c, i, c1_chance(&b->rng, 50));
+        if (!c1_cluster_open(c, i))
+            return false;
+    }
+    return true;
+}
+
+/* Starts the node that has forgotten, at first perhaps without a member that it can reach. Then
+ * cuts off another one. */
+static bool come_back(c1_backups *b)
+{
+    c1_cluster *c = cluster_of(b);
+
+    kv_sim_heal(c->sim);
+    if (c1_chance(&b->rng, 25)) {
+        isolate(b, b->machine);
+        c->machines[b->machine].unwarned = c->plan->durability != KV_MEMORY;
+        if (!c1_cluster_open(c, b->machine))
+            return false;
+        traffic(b, c1_between(&b->rng, 500, 3000) * C1_MS);
+        kv_sim_heal(c->sim);
+    } else if (!c1_cluster_open(c, b->machine)) {
+        return false;
+    }
+    traffic(b, c1_between(&b->rng, 0, 600) * C1_MS);
+    isolate(b, other_than(b, b->machine));
+    traffic(b, c1_between(&b->rng, 2000, 4000) * C1_MS);
+    kv_sim_heal(c->sim);
+    b->clients->resting = 0;
+    return true;
+}
+
+/* Returns true if the ring could make no decision without the node of the backup, now or after the
+ * plan in progress. An operator would then need kv_cluster(7), "Losing a majority". */
+static bool is_only_voter(const c1_backups *b)
+{
+    const kvi_ring *ring = node_of(b, b->machine)->cluster.ring;
+
+    for (; ring; ring = kvi_ring_target(ring)) {
+        uint32_t count;
+        const uint64_t *voters = kvi_ring_voters(ring, &count);
+
+        if (count == 1 && voters[0] == b->node)
+            return true;
+    }
+    return false;
+}
+
+static bool reset_disk(c1_backups *b)
+{
+    c1_cluster *c = cluster_of(b);
+    unsigned inspections = c1_chance(&b->rng, 40) ? 0 : 1u << kvt_rng_below(&b->rng, 5);
+
+    traffic(b, SPREAD_NS);
+    if (c1_chance(&b->rng, 50)) {
+        c->judged[C1_COUNT_COLLECTED_SINCE_BACKUP] += c1_collector_sweep(b->collector);
+    } else {
+        isolate(b, other_than(b, b->machine));
+        traffic(b, c1_between(&b->rng, 1000, 4000) * C1_MS);
+    }
+    if (is_only_voter(b)) {
+        kv_sim_heal(c->sim);
+        b->clients->resting = 0;
+        return true;
+    }
+    c1_cluster_kill(c, b->machine, c1_chance(&b->rng, 40));
+    put_back(b);
+    while (inspections-- > 0)
+        if (!inspect(b))
+            return false;
+    return (c1_chance(&b->rng, 70) || restart_others(b)) && come_back(b);
+}
+
+static bool crash_without_log(c1_backups *b)
+{
+    c1_cluster *c = cluster_of(b);
+
+    b->machine = (unsigned)kvt_rng_below(&b->rng, c->plan->machines);
+    if (c1_chance(&b->rng, 50) && kv_flush(c->machines[b->machine].db))
+        return true;
+    isolate(b, other_than(b, b->machine));
+    traffic(b, c1_between(&b->rng, 1000, 3000) * C1_MS);
+    c1_cluster_kill(c, b->machine, false);
+    c->forgot_at = kv_sim_now(c->sim);
+    c->judged[C1_COUNT_CRASHES_WITHOUT_LOG]++;
+    return come_back(b);
+}
+
+/* Returns true if all replicas have all writes afterwards. */
+static bool repair(c1_cluster *c)
+{
+    int err = KV_OK;
+
+    for (unsigned i = 0; !err && i < c->plan->machines; i++) {
+        c1_cluster_blocking(c, i, true);
+        err = kv_repair(c->machines[i].db, NULL, NULL);
+        c1_cluster_blocking(c, i, false);
+    }
+    return err == KV_OK;
+}
+
+/* Returns true if all nodes are members, and have made up for what one has forgotten before. */
+static bool may_forget(c1_backups *b)
+{
+    c1_cluster *c = cluster_of(b);
+    uint64_t hints;
+    char why[256];
+
+    for (unsigned i = 0; i < c->plan->machines; i++) {
+        const kvi_node *n = node_of(b, i);
+
+        if (!n || !n->cluster.ring || n->local.gone || n->cluster.restored)
+            return false;
+    }
+    if (!c1_cluster_quiet(c, &hints))
+        return false;
+    return (b->reset == 0 && c->forgot_at == 0) ||
+           (hints == 0 && c1_changes_settled(b->changes, why, sizeof why) && repair(c));
+}
+
+bool c1_backups_watch(c1_backups *b)
+{
+    c1_cluster *c = cluster_of(b);
+
+    for (unsigned i = 0; i < c->plan->machines; i++) {
+        const kvi_node *n = node_of(b, i);
+
+        if (!n || !n->local.is_duplicate)
+            continue;
+        if (c->machines[i].node != b->reset) {
+            (void)snprintf(c->why, sizeof c->why, "machine %u has stopped, but has lost nothing",
+                           i);
+            return false;
+        }
+        c->judged[C1_COUNT_RESETS_NOTICED]++;
+        c1_cluster_kill(c, i, true);
+        c->machines[i].unwarned = false;
+        c->machines[i].node = 0;
+        c->machines[i].renewed = true;
+        if (!c1_cluster_open(c, i))
+            return false;
+    }
+    return true;
+}
+
+bool c1_backups_step(c1_backups *b)
+{
+    c1_cluster *c = cluster_of(b);
+    bool logged = c->plan->durability != KV_MEMORY, first = b->due_ns == 0;
+
+    if (!c1_backups_watch(b))
+        return false;
+    if (!c->plan->backups || kv_sim_now(c->sim) < b->due_ns)
+        return true;
+    b->due_ns = kv_sim_now(c->sim) + c1_between(&b->rng, 500, 10000) * C1_MS;
+    if (first)
+        return true;
+    if (logged && (b->node != c->machines[b->machine].node || c1_chance(&b->rng, 20))) {
+        take_backup(b);
+        return true;
+    }
+    if (!c1_nemesis_end(b->nemesis))
+        return false;
+    traffic(b, SPREAD_NS);
+    if (!may_forget(b))
+        return c1_backups_watch(b);
+    return (logged ? reset_disk(b) : crash_without_log(b)) && c1_backups_watch(b);
+}
+
+void c1_backups_init(c1_backups *b)
+{
+    const c1_plan *plan = cluster_of(b)->plan;
+
+    kvt_rng_init(&b->rng, plan->seed ^ UINT64_C(0x4261636b));
+    if (!plan->backups)
+        return;
+    b->changes->died = true; /* no second replica may be lost */
+    if (plan->machines <= plan->n || c1_chance(&b->rng, 60))
+        c1_changes_end(b->changes);
+}
+
+void c1_backups_deinit(c1_backups *b)
+{
+    kvi_sim_fs_free(b->image);
+}

@@ -1,0 +1,109 @@
+/*
+ * The calm seeds of the swarm: nothing fails, so every request must succeed, unless it has earned
+ * its error (calm_judge.h).
+ *
+ * A seed draws 1 to 7 nodes, up to 64 stores with KV_CLIENT, up to 40 keyspaces of all kinds, and 1
+ * to 64 workers with one request each. They use a few hot keys or many, with one hash tag or none.
+ * A run has several bursts of requests, at once or in turn, with pauses between them. A burst may
+ * begin just when a tombstone collection does. Batches and scans run meanwhile. One seed in
+ * C1_CALM_CROWD_EVERY has a crowd instead: 100 to 200 clients, and one key of a strong keyspace.
+ * One seed in C1_CALM_FAR_EVERY has round trips of up to 250 ms, and half of those narrow links.
+ * At the end, a few machines add to a counter (counters.h), in a strong keyspace of its own.
+ *
+ * During a last, short burst, nodes and clients watch the keys. They have the rules of watcher.h,
+ * and their copies must become equal to the store.
+ *
+ * calm.c has the cluster and the run, calm_workers.c the requests, calm_watches.c the
+ * watches.
+ */
+#ifndef KVT_SIM_C1_CALM_H
+#define KVT_SIM_C1_CALM_H
+
+#include "sim/cluster/swarm/calm_judge.h"
+#include "sim/cluster/swarm/counters.h"
+#include "sim/cluster/watches/watcher.h"
+#include "support/rng.h"
+
+#define C1_CALM_CROWD_EVERY 16u
+#define C1_CALM_LONG_EVERY  64u /* a crowd whose first burst lasts for a time-out */
+#define C1_CALM_FAR_EVERY   5u
+#define C1_CALM_NODES_MAX   7u
+#define C1_CALM_WORKERS_MAX 200u
+#define C1_CALM_SPACES_MAX  40u
+#define C1_CALM_KEYS_MAX    64u /* of a keyspace */
+#define C1_CALM_VALUE_MAX   2000u
+#define C1_CALM_WATCHERS    4u
+#define C1_CALM_TAG         "{tag}"
+
+/** How the workers use a key of a strong keyspace. */
+enum c1_calm_use {
+    C1_CALM_STATUS,  /* writes without conditions, and gets */
+    C1_CALM_COUNTER, /* a get, then a put with its context */
+    C1_CALM_LOCK,    /* KV_IF_ABSENT; after a success, a delete with the context */
+    C1_CALM_ANY,     /* everything; only with few workers, because it is hard to judge */
+    C1_CALM_USES
+};
+
+typedef struct c1_calm_worker {
+    struct c1_calm *run;
+    unsigned machine, space, key;
+    uint32_t number;  /* of its last request */
+    bool goes_on;     /* its next request is a write with the context of that one */
+    uint8_t *context; /* owned */
+    size_t context_len;
+} c1_calm_worker;
+
+typedef struct c1_calm_watcher {
+    kvt_watcher host;
+    struct c1_calm *run;
+    unsigned space;
+    /* For each key, the number of the get that is its next event. */
+    uint32_t reads[C1_CALM_KEYS_MAX];
+} c1_calm_watcher;
+
+typedef struct c1_calm {
+    kvt_rng rng;
+    kv_sim *sim;
+    c1_calm_judge judge;
+
+    unsigned nodes, machines, workers, spaces, keys; /* the machines after the nodes are clients */
+    unsigned value_len, get_percent, delete_percent;
+    bool tagged;
+    enum c1_calm_kind kinds[C1_CALM_SPACES_MAX];
+    enum c1_calm_use uses[C1_CALM_SPACES_MAX];
+    /* By machine and keyspace. Keyspace 0 is the default one, and its handle is the store. */
+    kv *db[C1_CALM_NODES_MAX + C1_CALM_WORKERS_MAX][C1_CALM_SPACES_MAX];
+
+    c1_counters counters;
+    c1_calm_worker worker[C1_CALM_WORKERS_MAX];
+    c1_calm_watcher watchers[C1_CALM_WATCHERS];
+    unsigned left;    /* requests of this burst that follow at once on an answer */
+    uint64_t end_ns;  /* when the burst ends at the latest */
+    unsigned running; /* requests */
+    bool collects;    /* a collection has begun while the run waited for one */
+} c1_calm;
+
+/** Runs a share of SEEDS, from SEED on. The test fails if any seed fails. */
+void c1_calm_swarm(void);
+
+/* --- calm_workers.c ------------------------------------------------------------------------ */
+
+static inline unsigned c1_calm_draw(c1_calm *c, unsigned n)
+{
+    return (unsigned)kvt_rng_below(&c->rng, n);
+}
+
+/** Sends the next request of a worker that has none. */
+void c1_calm_ask(c1_calm_worker *w);
+/** Commits a batch, if the keyspace has batches. */
+void c1_calm_batch(c1_calm *c, unsigned machine, unsigned space);
+/** Reads all keys of a keyspace with an iterator. */
+void c1_calm_scan(c1_calm *c, unsigned machine, unsigned space);
+
+/* --- calm_watches.c ------------------------------------------------------------------------ */
+
+void c1_calm_watches_begin(c1_calm *c);
+/** Judges the copies, and closes the watches. No request is in progress. */
+void c1_calm_watches_end(c1_calm *c);
+
+#endif

@@ -1,0 +1,70 @@
+/*
+ * Judges the answers of a calm seed (calm.h). The clients record each request before they send
+ * it, and after it has returned.
+ *
+ * 1. A request may fail only in a way that it has earned: KV_ENOTFOUND, KV_ESIBLINGS in a keyspace
+ *    with siblings, and KV_ECONFLICT if it has a condition or a context in a strong keyspace.
+ *    Over distance the workers may ask more of a key than it can do in time. Then a request may be
+ *    refused with KV_EBUSY or, in a strong keyspace, KV_EUNAVAILABLE, but is never KV_EUNCERTAIN.
+ * 2. The keys of strong keyspaces are linearizable (kv_history_check()).
+ * 3. In the other keyspaces a majority reads and writes, and no fallback replica is needed. So a
+ *    read returns only values that were written, none that was replaced before the read began, and
+ *    every acknowledged one unless some write can have replaced it.
+ *
+ * Times are the numbers of the calls of this file.
+ */
+#ifndef KVT_SIM_C1_CALM_JUDGE_H
+#define KVT_SIM_C1_CALM_JUDGE_H
+
+#include <kv_sim.h>
+#include <stdbool.h>
+
+enum c1_calm_kind { C1_CALM_SIBLINGS, C1_CALM_LWW, C1_CALM_STRONG, C1_CALM_KINDS };
+
+typedef struct c1_calm_op {
+    uint32_t key; /* identifies the keyspace, too */
+    enum c1_calm_kind kind;
+    uint8_t call;
+    bool conditional, overwrites;
+    bool partial;  /* a read that shows only the first sibling */
+    uint32_t read; /* the get whose context a write was given; 0: none */
+    /* Set by the judge: */
+    uint64_t begin, end, recorded;
+    int err;
+    uint32_t *values, count; /* of a read: the numbers of the puts */
+    uint64_t seen_at; /* of a put: the first begin of a write whose context has it; 0: none */
+    uint64_t gone_at; /* of a put: the first end of a write that must replace it; 0: none */
+} c1_calm_op;
+
+typedef struct c1_calm_judge {
+    c1_calm_op *ops; /* by their numbers, from 1 */
+    uint32_t count, cap;
+    uint64_t now;
+    bool far;
+    kv_history *history;
+    char why[1024]; /* the first violation; empty: none */
+} c1_calm_judge;
+
+void c1_calm_judge_init(c1_calm_judge *j);
+void c1_calm_judge_deinit(c1_calm_judge *j);
+
+/** Records a violation. */
+void c1_calm_fail(c1_calm_judge *j, const char *format, ...) __attribute__((format(printf, 2, 3)));
+
+/** Returns the number of the next request. The value of a put begins with it, in decimal. */
+static inline uint32_t c1_calm_next(const c1_calm_judge *j)
+{
+    return j->count + 1;
+}
+
+/** Records that q is about to be sent, and returns its number. op has key, kind and read. */
+uint32_t c1_calm_begin(c1_calm_judge *j, c1_calm_op op, const kv_request *q);
+/** Records the answer. result may be NULL for a write and after an error. */
+void c1_calm_end(c1_calm_judge *j, uint32_t number, int err, const kv_result *result);
+/** Ends a get that has no answer, and is not to be judged. */
+void c1_calm_forget(c1_calm_judge *j, uint32_t number);
+
+/** Judges all requests, which have ended. */
+void c1_calm_check(c1_calm_judge *j);
+
+#endif

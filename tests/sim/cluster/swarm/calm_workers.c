@@ -1,0 +1,205 @@
+/*
+ * The requests of a calm seed; see calm.h.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "sim/cluster/swarm/calm.h"
+#include "system/base/check.h"
+
+#define TAG       C1_CALM_TAG
+#define BATCH_MAX 8u
+
+/* A request, with all that it refers to. */
+typedef struct request {
+    kv_request q;
+    kv_op op;
+    char key[16], value[C1_CALM_VALUE_MAX + 16];
+} request;
+
+static bool chance(c1_calm *c, unsigned percent)
+{
+    return c1_calm_draw(c, 100) < percent;
+}
+
+/* Prepares the request that is recorded next. */
+static void prepare(const c1_calm *c, request *r, uint8_t call, unsigned key)
+{
+    int len = snprintf(r->key, sizeof r->key, "%s%02u", c->tagged ? TAG : "", key);
+
+    r->q = (kv_request)KV_REQUEST_INIT;
+    r->op = (kv_op)KV_OP_INIT;
+    r->q.call = call;
+    r->q.key = (kv_slice){r->key, (size_t)len};
+    r->q.op = &r->op;
+    if (call != KV_REQUEST_PUT)
+        return;
+    len = snprintf(r->value, sizeof r->value, "%u", c1_calm_next(&c->judge));
+    memset(r->value + len, '.', c->value_len);
+    r->q.value = (kv_slice){r->value, (size_t)len + c->value_len};
+}
+
+static uint32_t record(c1_calm *c, const request *r, unsigned space, unsigned key, uint32_t read)
+{
+    const c1_calm_op op = {
+        .key = space * C1_CALM_KEYS_MAX + key, .kind = c->kinds[space], .read = read};
+
+    return c1_calm_begin(&c->judge, op, &r->q);
+}
+
+static uint8_t draw_write(c1_calm *c)
+{
+    return chance(c, c->delete_percent) ? KV_REQUEST_DELETE : KV_REQUEST_PUT;
+}
+
+/* --- workers ---------------------------------------------------------------------------------- */
+
+static enum c1_calm_use use_of(const c1_calm_worker *w)
+{
+    return w->run->kinds[w->space] == C1_CALM_STRONG ? w->run->uses[w->space] : C1_CALM_ANY;
+}
+
+static void answered(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    c1_calm_worker *w = user;
+    c1_calm *c = w->run;
+    uint8_t call = c->judge.ops[w->number].call;
+    bool read = call == KV_REQUEST_GET && result && result->context.len > 0;
+
+    (void)ticket;
+    c1_calm_end(&c->judge, w->number, err, result);
+    c->running--;
+    if (use_of(w) == C1_CALM_LOCK)
+        w->goes_on = call == KV_REQUEST_PUT && err == KV_OK;
+    else
+        w->goes_on =
+            read && (use_of(w) == C1_CALM_COUNTER || (use_of(w) == C1_CALM_ANY && chance(c, 70)));
+    if (w->goes_on) {
+        KVI_ASSERT(result);
+        free(w->context);
+        w->context_len = result->context.len;
+        w->context = malloc(w->context_len);
+        KVI_ASSERT(w->context);
+        memcpy(w->context, result->context.data, w->context_len);
+    }
+    if (c->left > 0 && !c->judge.why[0]) {
+        c->left--;
+        c1_calm_ask(w);
+    }
+}
+
+static uint8_t draw_call(c1_calm_worker *w)
+{
+    c1_calm *c = w->run;
+
+    if (w->goes_on)
+        return use_of(w) == C1_CALM_LOCK ? KV_REQUEST_DELETE : draw_write(c);
+    if (use_of(w) == C1_CALM_COUNTER || chance(c, c->get_percent))
+        return KV_REQUEST_GET;
+    return use_of(w) == C1_CALM_LOCK ? KV_REQUEST_PUT : draw_write(c);
+}
+
+void c1_calm_ask(c1_calm_worker *w)
+{
+    c1_calm *c = w->run;
+    bool strong;
+    request r;
+    int err;
+
+    if (!w->goes_on) {
+        w->space = c1_calm_draw(c, c->spaces);
+        w->key = c1_calm_draw(c, c->keys);
+    }
+    strong = c->kinds[w->space] == C1_CALM_STRONG;
+    prepare(c, &r, draw_call(w), w->key);
+    if (w->goes_on)
+        r.op.context = (kv_slice){w->context, w->context_len};
+    else if (r.q.call != KV_REQUEST_GET && use_of(w) == C1_CALM_LOCK)
+        r.op.condition = KV_IF_ABSENT;
+    else if (r.q.call != KV_REQUEST_GET && strong && use_of(w) == C1_CALM_ANY)
+        r.op.condition = (uint8_t)c1_calm_draw(c, 3);
+    else if (r.q.call == KV_REQUEST_PUT && chance(c, 50))
+        r.op.flags = KV_OVERWRITE;
+    w->number = record(c, &r, w->space, w->key, w->goes_on ? w->number : 0);
+    err = kv_submit(c->db[w->machine][w->space], &r.q, answered, w, NULL);
+    if (err)
+        c1_calm_end(&c->judge, w->number, err, NULL);
+    else
+        c->running++;
+}
+
+/* --- blocking calls --------------------------------------------------------------------------- */
+
+void c1_calm_batch(c1_calm *c, unsigned machine, unsigned space)
+{
+    unsigned first = c1_calm_draw(c, c->keys), count = 0;
+    unsigned most = c->tagged ? 1 + c1_calm_draw(c, BATCH_MAX) : 1;
+    uint32_t number = c1_calm_next(&c->judge);
+    kv_batch *batch = NULL;
+    request r;
+    int err;
+
+    if (c->kinds[space] == C1_CALM_STRONG)
+        return;
+    err = kv_batch_new(c->db[machine][space], &batch);
+    KVI_ASSERT(err == KV_OK);
+    for (; !err && count < most && first + count < c->keys; count++) {
+        prepare(c, &r, draw_write(c), first + count);
+        r.op.flags = KV_OVERWRITE;
+        (void)record(c, &r, space, first + count, 0);
+        if (r.q.call == KV_REQUEST_PUT)
+            err = kv_batch_put(batch, r.key, r.q.key.len, r.value, r.q.value.len, NULL);
+        else
+            err = kv_batch_delete(batch, r.key, r.q.key.len);
+    }
+    if (!err)
+        err = kv_batch_commit(batch, &r.op, NULL);
+    for (unsigned i = 0; i < count; i++)
+        c1_calm_end(&c->judge, number + i, err, NULL);
+    kv_batch_free(batch);
+}
+
+/* Records an entry as the answer to the get of its key. first: the number of the get of key 0. */
+static void take_entry(c1_calm *c, uint32_t first, const kv_entry *e)
+{
+    const char *digits = (const char *)e->key.data + e->key.len - 2;
+    unsigned key = (unsigned)(digits[0] - '0') * 10 + (unsigned)(digits[1] - '0');
+    kv_result result = KV_RESULT_INIT;
+
+    if (key >= c->keys || c->judge.ops[first + key].end) {
+        c1_calm_fail(&c->judge, "a scan returns the key %u twice, or has made it up", key);
+        return;
+    }
+    result.values = &e->value;
+    result.count = 1;
+    c->judge.ops[first + key].partial = e->flags & KV_ENTRY_SIBLINGS;
+    c1_calm_end(&c->judge, first + key, KV_OK, &result);
+}
+
+void c1_calm_scan(c1_calm *c, unsigned machine, unsigned space)
+{
+    uint32_t first = c1_calm_next(&c->judge);
+    kv_range range = KV_RANGE_INIT;
+    kv_entry e = KV_ENTRY_INIT;
+    kv_iter *it = NULL;
+    request r;
+    int err;
+
+    for (unsigned key = 0; key < c->keys; key++) {
+        prepare(c, &r, KV_REQUEST_GET, key);
+        (void)record(c, &r, space, key, 0);
+    }
+    if (c->tagged && chance(c, 50))
+        range.prefix = (kv_slice){TAG, strlen(TAG)};
+    err = kv_iter_open(c->db[machine][space], &range, &it);
+    while (!err && (err = kv_iter_next(it, &e)) == KV_OK)
+        take_entry(c, first, &e);
+    if (err != KV_ENOTFOUND)
+        c1_calm_fail(&c->judge, "without a fault, a scan is %s: %s", kv_strerror(err),
+                     kv_error_detail());
+    for (unsigned key = 0; key < c->keys; key++)
+        if (!c->judge.ops[first + key].end)
+            c1_calm_end(&c->judge, first + key, err, NULL);
+    kv_iter_close(it);
+}

@@ -1,0 +1,527 @@
+/*
+ * Changes of the ring in the swarm; see the header.
+ */
+#include "sim/cluster/swarm/changes.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "api/store.h"
+#include "cluster/node/impl.h"
+#include "cluster/replica/key.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
+
+#define TURN_MS_MAX 3000u
+#define AWAY_MAX    (10 * C1_S)
+#define ASK_MS_MAX  4000u
+#define HEIR_MIN    (10 * C1_S) /* how long a machine stays down whose address a new one gets */
+#define PATIENCE_NS (10 * C1_S) /* of the voters with a newcomer, in an impatient run */
+#define WATCH_NS    (2 * C1_S)  /* after a join, with a look at its plan in each LOOK_NS */
+#define LOOK_NS     (2 * C1_MS)
+#define HEIR_MAX    (40 * C1_S)
+
+static kvi_node *node_of(const c1_changes *x, unsigned machine)
+{
+    const kv *db = x->cluster->machines[machine].db;
+
+    return db ? db->store->node : NULL;
+}
+
+/* --- requests to nodes ------------------------------------------------------------------------ */
+
+static void ended(kvi_plan_request *ask)
+{
+    KVI_CONTAINER_OF(ask, c1_asking, ask)->busy = false;
+}
+
+static void begin(kvi_post *post, kvi_node *n)
+{
+    c1_asking *a = KVI_CONTAINER_OF(post, c1_asking, post);
+
+    if (!n->cluster.ring) {
+        a->busy = false;
+        return;
+    }
+    if (a->ask.plan.what == KVI_WIRE_PLAN_BEGIN)
+        a->ask.plan.epoch = kvi_ring_epoch(n->cluster.ring);
+    kvi_node_ask_plan(n, &a->ask);
+}
+
+/* Asks a machine's node to begin or abort a plan, or to leave. step NULL: abort this plan. */
+static void ask(c1_changes *x, unsigned machine, enum kvi_plan_request_kind what, uint8_t how,
+                const kvi_wire_step *step, uint64_t plan)
+{
+    c1_asking *a = x->asks;
+    int err = KV_OK;
+
+    while (a < x->asks + C1_ASKS_MAX && a->busy)
+        a++;
+    if (a == x->asks + C1_ASKS_MAX || !node_of(x, machine))
+        return;
+    kvi_buf_clear(&a->steps);
+    if (step)
+        err = kvi_wire_steps_put(&a->steps, step);
+    KVI_ASSERT(err == KV_OK);
+    a->busy = true;
+    a->post = (kvi_post){.run = begin};
+    kvi_list_init(&a->post.link);
+    a->ask = (kvi_plan_request){
+        .what = what,
+        .plan = {.what = how, .plan = plan, .steps = {step ? 1 : 0, kvi_buf_slice(&a->steps)}},
+        .timeout_ns = c1_between(&x->rng, 200, ASK_MS_MAX) * C1_MS,
+        .done = ended};
+    kvi_node_post(node_of(x, machine), &a->post);
+}
+
+/* Finds a machine whose node is a member. Returns false if there is none. */
+static bool pick(c1_changes *x, unsigned *out)
+{
+    unsigned count = x->cluster->plan->machines, at = (unsigned)kvt_rng_below(&x->rng, count);
+
+    for (unsigned i = 0; i < count; i++) {
+        const kvi_node *n = node_of(x, (at + i) % count);
+
+        *out = (at + i) % count;
+        if (n && n->cluster.ring && !n->local.gone)
+            return true;
+    }
+    return false;
+}
+
+static void begin_plan(c1_changes *x, const kvi_wire_step *step)
+{
+    unsigned machine;
+
+    if (pick(x, &machine))
+        ask(x, machine, KVI_PLAN_REQUEST_CHANGE, KVI_WIRE_PLAN_BEGIN, step,
+            kvt_rng_next(&x->rng) | 1);
+}
+
+/* --- members ---------------------------------------------------------------------------------- */
+
+/* Returns the machine of a live node; plan->machines: there is none. */
+static unsigned machine_of(const c1_changes *x, uint64_t node)
+{
+    unsigned i = 0;
+
+    while (i < x->cluster->plan->machines &&
+           (x->cluster->machines[i].node != node || x->cluster->machines[i].dead))
+        i++;
+    return i;
+}
+
+/* Returns true if the member is a client. It is one until the other nodes know that clients need
+ * not be members (guests.h). */
+static bool is_guest(const c1_changes *x, const kvi_ring_member *m)
+{
+    char address[16];
+
+    for (unsigned i = 0; i < C1_GUESTS; i++) {
+        (void)snprintf(address, sizeof address, "m%u", x->cluster->plan->machines + i);
+        if (strcmp(m->address, address) == 0)
+            return true;
+    }
+    return false;
+}
+
+static bool is_dead(const c1_changes *x, const kvi_ring_member *m)
+{
+    return !is_guest(x, m) && (m->lost || machine_of(x, m->node_id) == x->cluster->plan->machines);
+}
+
+/* Counts the members that keep data, and are neither lost nor missed. */
+static unsigned count_keepers(const c1_changes *x, const kvi_ring *ring)
+{
+    uint32_t count;
+    const kvi_ring_member *m = kvi_ring_members(ring, &count);
+    unsigned keepers = 0;
+
+    for (uint32_t i = 0; i < count; i++)
+        keepers += m[i].weight > 0 && !m[i].missed && !is_dead(x, &m[i]);
+    return keepers;
+}
+
+/* Returns true if a member with data may leave. A pending request or a plan in progress may still
+ * remove one. */
+static bool can_spare(const c1_changes *x, const kvi_ring *ring)
+{
+    for (unsigned i = 0; i < C1_ASKS_MAX; i++)
+        if (x->asks[i].busy)
+            return false;
+    return !kvi_ring_target(ring) && count_keepers(x, ring) > x->cluster->plan->n;
+}
+
+/* Returns true if the voters have to end the plan of this member without help (5). */
+static bool is_left_to_voters(const c1_changes *x, const kvi_ring *ring, const kvi_ring_member *m)
+{
+    return x->impatient && kvi_ring_is_newcomer(ring, m) && kvi_ring_can_abandon(ring);
+}
+
+/* Declares a member lost that never returns, and removes or replaces it. Returns true if it has
+ * requested something. */
+static bool bury(c1_changes *x, const kvi_ring *ring)
+{
+    uint32_t count;
+    const kvi_ring_member *m = kvi_ring_members(ring, &count), *dead = NULL, *fresh = NULL;
+    kvi_wire_step step = {.what = KVI_RING_STEP_REMOVE};
+    unsigned machine;
+
+    for (uint32_t i = 0; i < count; i++) {
+        if (is_dead(x, &m[i]) && is_left_to_voters(x, ring, &m[i]))
+            continue;
+        if (is_dead(x, &m[i]))
+            dead = &m[i];
+        else if (m[i].weight == 0 && !m[i].missed && !is_guest(x, &m[i]))
+            fresh = &m[i];
+    }
+    if (!dead || !pick(x, &machine))
+        return false;
+    step.node = dead->node_id;
+    step.lost = !dead->lost;
+    if (kvi_ring_target(ring) || (!dead->lost && c1_chance(&x->rng, 50))) {
+        step.lost = true;
+        ask(x, machine, KVI_PLAN_REQUEST_CHANGE, KVI_WIRE_PLAN_LOSE, &step, 0);
+        return !kvi_ring_target(ring);
+    }
+    if (dead->weight > 0 && !fresh && count_keepers(x, ring) < x->cluster->plan->n)
+        return false; /* each key must keep all its replicas */
+    if (fresh && dead->weight > 0 &&
+        (c1_chance(&x->rng, 70) || count_keepers(x, ring) < x->cluster->plan->n)) {
+        step.what = KVI_RING_STEP_REPLACE;
+        step.newcomer = fresh->node_id;
+    }
+    begin_plan(x, &step);
+    return true;
+}
+
+/* Returns true if a machine may be missing for a while. A disk that failed permanently may have
+ * held the only copy of some data, and so may this machine's disk until it is back. Until then no
+ * other disk may lose anything (c1_plan.unreadable). */
+static bool can_miss(const c1_changes *x, unsigned machine)
+{
+    const c1_cluster *c = x->cluster;
+
+    if (x->ends || x->died || c->plan->rot || c->plan->unreadable || c1_cluster_up(c) < 3)
+        return false;
+    for (unsigned i = 0; i < c->plan->machines; i++)
+        if (c->machines[i].ailing || c->machines[i].rotten)
+            return false;
+    return c->machines[machine].db != NULL;
+}
+
+/* Gives a new machine the address of one that goes down, and thereby its place in the ring. The old
+ * one returns at another address, with all its data, as the same node (decisions/missed.c). */
+static bool take_place(c1_changes *x, unsigned heir)
+{
+    c1_cluster *c = x->cluster;
+    unsigned away = (unsigned)kvt_rng_below(&x->rng, c->plan->machines);
+    char address[sizeof c->machines->address];
+
+    if (!can_miss(x, away))
+        return true;
+    memcpy(address, c->machines[away].address, sizeof address);
+    c1_cluster_kill(c, away, c1_chance(&x->rng, 50));
+    c->machines[away].up_at = kv_sim_now(c->sim) + c1_between(&x->rng, HEIR_MIN, HEIR_MAX);
+    x->died = true;
+    x->heirs++;
+    return c1_cluster_rename(c, away, NULL) && c1_cluster_rename(c, heir, address);
+}
+
+/* Wipes the disks of machines whose nodes have left, and starts them again as new nodes. */
+static bool come_back(c1_changes *x, unsigned i)
+{
+    c1_machine *m = &x->cluster->machines[i];
+    const kvi_node *n = node_of(x, i);
+    uint64_t now = kv_sim_now(x->cluster->sim);
+
+    if (n && n->local.gone) {
+        c1_cluster_kill(x->cluster, i, c1_chance(&x->rng, 70));
+        m->dead = true;
+        x->leaves++;
+    }
+    if (!m->dead)
+        return true;
+    if (x->joins_at[i] == 0)
+        x->joins_at[i] = now + c1_between(&x->rng, 0, AWAY_MAX);
+    if (x->joins_at[i] > now)
+        return true;
+    x->joins_at[i] = 0;
+    x->joins++;
+    x->watch_until = now + WATCH_NS;
+    if (x->cluster->plan->days & 1u << C1_DAY_MOVES && !take_place(x, i))
+        return false;
+    return c1_cluster_renew(x->cluster, i);
+}
+
+/* --- changes ---------------------------------------------------------------------------------- */
+
+/* Lets a machine die permanently: once per run, and not if other disks may lose the same data,
+ * before or after. */
+static void die(c1_changes *x, unsigned machine)
+{
+    if (x->died || x->cluster->plan->rot || x->cluster->plan->unreadable ||
+        !x->cluster->machines[machine].db || c1_cluster_up(x->cluster) < 2)
+        return;
+    x->died = true;
+    x->deaths++;
+    c1_cluster_kill(x->cluster, machine, false);
+    x->cluster->machines[machine].dead = true;
+}
+
+/* Shortens the times after which the voters abort a plan, and lets a newcomer die now and then. */
+static void try_patience(c1_changes *x)
+{
+    for (unsigned i = 0; i < x->cluster->plan->machines; i++) {
+        const kvi_ring *ring = c1_cluster_ring(x->cluster);
+        kvi_node *n = node_of(x, i);
+        const kvi_ring_member *m = n && ring ? kvi_ring_member_of(ring, n->cluster.self) : NULL;
+
+        if (n)
+            n->decisions.hostage_ns = n->decisions.silent_ns = PATIENCE_NS;
+        if (m && !x->ends && kvi_ring_is_newcomer(ring, m) && c1_chance(&x->rng, 50))
+            die(x, i);
+    }
+}
+
+static void change(c1_changes *x, const kvi_ring *ring)
+{
+    static const char *const ZONES[] = {"", "east", "west"};
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(ring, &count);
+    const kvi_ring_member *m = &members[kvt_rng_below(&x->rng, count)];
+    /* A newcomer without data may leave at any time. One that waits for its weight may be about to
+     * take the place of a member that is away, and then owns data. */
+    bool may_leave = can_spare(x, ring) || (m->weight == 0 && m->wanted == 0);
+    kvi_wire_step step = {.what = KVI_RING_STEP_WEIGHT, .node = m->node_id};
+    unsigned machine = machine_of(x, m->node_id);
+
+    /* Removed while it is away, a node returns as a new one. */
+    if (is_dead(x, m) || is_guest(x, m) || m->missed)
+        return;
+    switch (kvt_rng_below(&x->rng, 8)) {
+    case 0:
+        step.what = KVI_RING_STEP_ZONE;
+        step.zone = kvi_slice_of(ZONES[1], strlen(ZONES[1]));
+        if (strcmp(m->zone, ZONES[1]) == 0)
+            step.zone = kvi_slice_of(ZONES[2], strlen(ZONES[2]));
+        begin_plan(x, &step);
+        break;
+    case 1:
+    case 2:
+        if (!may_leave)
+            break;
+        step.what = KVI_RING_STEP_REMOVE;
+        begin_plan(x, &step);
+        break;
+    case 3:
+    case 4:
+        step.what = KVI_RING_STEP_REMOVE;
+        if (may_leave)
+            ask(x, machine, KVI_PLAN_REQUEST_LEAVE, KVI_WIRE_PLAN_BEGIN, &step, 0);
+        break;
+    case 5:
+        if (may_leave && !x->impatient)
+            die(x, machine);
+        break;
+    default:
+        step.weight = m->weight == 0 ? 100 : (uint16_t)(50 * c1_between(&x->rng, 0, 4));
+        if (step.weight > 0 || may_leave)
+            begin_plan(x, &step);
+        break;
+    }
+}
+
+static void count_plans(c1_changes *x, const kvi_ring *ring)
+{
+    bool moving = kvi_ring_target(ring) != NULL;
+
+    if (kvi_ring_epoch(ring) <= x->epoch)
+        return;
+    x->epoch = kvi_ring_epoch(ring);
+    x->plans += moving && !x->moving;
+    x->aborts += !moving && x->moving && kvi_ring_plan_id(ring) == 0;
+    x->moving = moving;
+}
+
+/* Gives a weight to a member that has none, before the run ends. */
+static void give_weight(c1_changes *x, const kvi_ring *ring)
+{
+    uint32_t count;
+    const kvi_ring_member *m = kvi_ring_members(ring, &count);
+
+    for (uint32_t i = 0; i < count; i++) {
+        const kvi_wire_step step = {
+            .what = KVI_RING_STEP_WEIGHT, .weight = 100, .node = m[i].node_id};
+
+        if (m[i].weight == 0 && m[i].wanted == 0 && !is_dead(x, &m[i]) && !is_guest(x, &m[i])) {
+            begin_plan(x, &step);
+            return;
+        }
+    }
+}
+
+/* Returns true if a node is lost although its disk is intact. No request declares that. */
+static bool is_lost_alive(const c1_changes *x, const kvi_ring *ring)
+{
+    c1_cluster *c = x->cluster;
+
+    for (unsigned i = 0; ring && i < c->plan->machines; i++) {
+        if (c->machines[i].dead || !kvi_ring_is_lost(ring, c->machines[i].node))
+            continue;
+        (void)snprintf(c->why, sizeof c->why, "machine %u was declared lost, but has its data", i);
+        return true;
+    }
+    return false;
+}
+
+uint64_t c1_changes_step(c1_changes *x)
+{
+    const kvi_ring *ring = c1_cluster_ring(x->cluster);
+    unsigned machine;
+
+    if (is_lost_alive(x, ring))
+        return UINT64_MAX;
+    for (unsigned i = 0; i < x->cluster->plan->machines; i++)
+        if (!come_back(x, i))
+            return UINT64_MAX;
+    if (x->impatient)
+        try_patience(x);
+    if (x->impatient && !x->died && !x->ends && kv_sim_now(x->cluster->sim) < x->watch_until)
+        return LOOK_NS;
+    ring = c1_cluster_ring(x->cluster);
+    if (ring && kvi_ring_stage(ring) == KVI_RING_SERVING) {
+        count_plans(x, ring);
+        if (bury(x, ring))
+            return c1_between(&x->rng, 100, TURN_MS_MAX) * C1_MS;
+        if (x->ends && !kvi_ring_target(ring))
+            give_weight(x, ring);
+        else if (!x->ends && !(x->impatient && x->died) && kvi_ring_target(ring) &&
+                 c1_chance(&x->rng, 8) && pick(x, &machine))
+            ask(x, machine, KVI_PLAN_REQUEST_CHANGE, KVI_WIRE_PLAN_ABORT, NULL,
+                kvi_ring_plan_id(ring));
+        for (unsigned i = 0; i < 2 && !x->ends; i++) {
+            ring = c1_cluster_ring(x->cluster); /* the node that held the previous document may have
+                                                   died */
+            if (ring && (i == 0 ? c1_chance(&x->rng, 70) : c1_chance(&x->rng, 30)))
+                change(x, ring);
+        }
+    }
+    return c1_between(&x->rng, 100, TURN_MS_MAX) * C1_MS;
+}
+
+/* --- the end ---------------------------------------------------------------------------------- */
+
+void c1_changes_end(c1_changes *x)
+{
+    x->ends = true;
+}
+
+bool c1_has_orphans(kvi_node *n)
+{
+    kvi_lsm_bounds all = {0};
+    kvi_lsm_iter *it;
+    kvi_lsm_entry e;
+    bool found = false;
+    int err = kvi_lsm_iter_open(n->storage.lsm, &all, KVI_LSM_SEQ_LATEST, &it);
+
+    KVI_ASSERT(err == KV_OK);
+    while (!found && kvi_lsm_iter_next(it, &e) == KV_OK) {
+        kvi_slice key;
+        uint64_t token;
+        uint32_t space;
+
+        found = kvi_key_parse_data(e.key, &space, &token, &key) == KV_OK &&
+                !kvi_cluster_holds(&n->cluster, space, token);
+    }
+    kvi_lsm_iter_close(it);
+    return found;
+}
+
+/* Returns what is wrong with a machine at the end; NULL: nothing. */
+static const char *fault_of(const c1_changes *x, unsigned i, const kvi_ring *ring)
+{
+    const kvi_node *n = node_of(x, i);
+    const kvi_ring_member *m = n ? kvi_ring_member_of(ring, n->cluster.self) : NULL;
+
+    if (!n || x->cluster->machines[i].dead)
+        return "is down";
+    if (!m)
+        return n->local.gone ? "was removed" : "is no member";
+    if (m->weight == 0)
+        return "has no weight";
+    if (!n->cluster.ring || kvi_ring_epoch(n->cluster.ring) != kvi_ring_epoch(ring))
+        return "has an older document";
+    return NULL;
+}
+
+/* Returns which member the ring waits for, according to the node that knows most about it. */
+static const char *awaited(const c1_changes *x)
+{
+    static kvi_plan_state best;
+
+    best = (kvi_plan_state){.blockers = UINT32_MAX};
+    for (unsigned i = 0; i < x->cluster->plan->machines; i++) {
+        const kvi_node *n = node_of(x, i);
+        kvi_plan_state state;
+
+        if (!n || !n->cluster.ring || n->local.gone)
+            continue;
+        kvi_node_plan_state(n, &state);
+        if (state.blockers < best.blockers)
+            best = state;
+    }
+    return best.why;
+}
+
+bool c1_changes_settled(c1_changes *x, char *why, size_t size)
+{
+    const kvi_ring *ring = c1_cluster_ring(x->cluster);
+    uint32_t count = 0;
+
+    for (unsigned i = 0; ring && i < x->cluster->plan->machines; i++) {
+        const char *fault = fault_of(x, i, ring);
+
+        if (!fault)
+            continue;
+        (void)snprintf(why, size, "machine %u %s; %s", i, fault, awaited(x));
+        return false;
+    }
+    for (unsigned i = 0; i < C1_ASKS_MAX; i++)
+        if (x->asks[i].busy) { /* a node that has asked to leave would still do so */
+            (void)snprintf(why, size, "something is still asked for");
+            return false;
+        }
+    if (ring)
+        (void)kvi_ring_members(ring, &count);
+    if (!ring || count != x->cluster->plan->machines || kvi_ring_target(ring) ||
+        kvi_ring_has_waiting(ring)) {
+        (void)snprintf(why, size, "%u members, and %s plan is under way; %s", (unsigned)count,
+                       ring && kvi_ring_target(ring) ? "a" : "no", awaited(x));
+        return false;
+    }
+    for (unsigned i = 0; i < x->cluster->plan->machines; i++)
+        if (c1_has_orphans(node_of(x, i))) {
+            (void)snprintf(why, size, "machine %u keeps what others own", i);
+            return false;
+        }
+    return true;
+}
+
+void c1_changes_init(c1_changes *x, c1_cluster *c, uint64_t seed)
+{
+    memset(x, 0, sizeof *x);
+    x->cluster = c;
+    x->impatient = kvi_mix64(seed) % 3 == 0;
+    kvt_rng_init(&x->rng, seed ^ UINT64_C(0x52696e67));
+    for (unsigned i = 0; i < C1_ASKS_MAX; i++)
+        kvi_buf_init(&x->asks[i].steps, &c->mem);
+}
+
+void c1_changes_deinit(c1_changes *x)
+{
+    for (unsigned i = 0; i < C1_ASKS_MAX; i++) {
+        KVI_ASSERT(!x->asks[i].busy);
+        kvi_buf_deinit(&x->asks[i].steps);
+    }
+}

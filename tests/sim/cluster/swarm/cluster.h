@@ -1,0 +1,112 @@
+/*
+ * The simulated cluster of the swarm: it forms a ring, its machines crash, pause and restart, and
+ * the oracle reads their engines.
+ *
+ * 1. Reading an engine changes nothing. It happens between the steps of the stores.
+ * 2. Crashes and pauses are recorded, so that the oracle knows which machines could not answer.
+ * 3. A caller announces a blocking call with c1_cluster_blocking(), because callbacks are delayed
+ *    meanwhile.
+ * 4. With LOG=1 in the environment, the logs of all machines are printed.
+ */
+#ifndef KVT_SIM_C1_CLUSTER_H
+#define KVT_SIM_C1_CLUSTER_H
+
+#include "cluster/ring/ring.h"
+#include "engine/lsm/lsm.h"
+#include "sim/cluster/swarm/floors.h"
+#include "sim/cluster/swarm/plan.h"
+#include "system/base/buf.h"
+
+/** The shape of stores that flush and compact all the time: see c1_plan_tiny(). */
+extern const kvi_lsm_sizes c1_tiny;
+
+#define C1_GUESTS      2u      /* additional machines for clients: guests.h */
+#define C1_CHECKPOINTS "calls" /* kv_options.checkpoint_dir: calls.h */
+
+typedef struct c1_machine {
+    char address[16];
+    kv *db;     /* NULL: the machine is down */
+    kv *strong; /* its handle for the strong keyspace; NULL: none yet */
+    uint64_t node;
+    bool paused;
+    uint64_t idle_since; /* start of a pause or of a blocking call; 0: it runs */
+    uint64_t idle_ns;    /* total before that */
+    uint64_t downs;      /* number of crashes and closes */
+    uint64_t down_at;    /* time of the last one */
+    uint64_t up_at;      /* when it is to restart */
+    int64_t jumped_ms;
+    bool ailing;   /* its disk returns errors */
+    bool full;     /* other files have taken the space of its disk */
+    bool rotten;   /* bits of its tables have flipped, and not all is repaired yet */
+    bool dead;     /* its node never returns; the machine waits for a new one */
+    bool renewed;  /* its node is not the original one */
+    bool unwarned; /* its disk was reset, and it could reach no member when it started */
+} c1_machine;
+
+typedef struct c1_cluster {
+    const c1_plan *plan; /* borrowed */
+    kv_sim *sim;
+    kvi_mem mem;
+    c1_machine machines[C1_MACHINES_MAX];
+    kvi_buf physical; /* buffer for a physical key */
+    kvi_ring *formed; /* the first complete ring document, for its constant parts; NULL: none yet */
+    uint64_t opens, crashes, closes, rots, renames;
+    int64_t aged_ms;            /* how far all wall clocks were set forward together: collector.h */
+    uint64_t forgot_at;         /* when a node without a log has last crashed; 0: never */
+    uint64_t judged[C1_COUNTS]; /* floors.h */
+    char why[256];              /* the step that failed unexpectedly */
+    /** Closes what borrows from the store of a machine. May be NULL. */
+    void (*before_kill)(void *user, unsigned machine);
+    void *before_kill_user;
+} c1_cluster;
+
+/** Returns false on failure; then c->why has the reason. */
+bool c1_cluster_init(c1_cluster *c, const c1_plan *plan);
+/** Crashes the machines that are still up. */
+void c1_cluster_deinit(c1_cluster *c);
+
+/** Runs until every node knows all others as members. */
+bool c1_cluster_form(c1_cluster *c);
+
+bool c1_cluster_open(c1_cluster *c, unsigned machine);
+/** Opens the strong keyspace on each machine that is up and knows it. */
+void c1_cluster_open_strong(c1_cluster *c);
+/** Wipes the disk of a machine that is down, and starts it as a new node. */
+bool c1_cluster_renew(c1_cluster *c, unsigned machine);
+/** Adds the keys that have moved in the current session of a machine, by the way that they took. */
+void c1_cluster_count_moves(const c1_cluster *c, unsigned machine, uint64_t judged[C1_COUNTS]);
+/** Ends a machine's store: closes it, or simulates a power loss or the end of its process. */
+void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes);
+/** Gives a machine that is down another address; NULL: an unused one. */
+bool c1_cluster_rename(c1_cluster *c, unsigned machine, const char *address);
+/** Moves each machine to the address of the one `places` further; 0: to unused addresses. All must
+ *  be down. */
+bool c1_cluster_rotate(c1_cluster *c, unsigned places);
+/** On machine `from`, makes the address of machine `of` lead to machine `to`. */
+void c1_cluster_misroute(c1_cluster *c, unsigned from, unsigned of, unsigned to);
+void c1_cluster_pause(c1_cluster *c, unsigned machine, bool paused);
+void c1_cluster_blocking(c1_cluster *c, unsigned machine, bool begins);
+/** Returns the total time in nanoseconds in which the machine was paused or blocked. */
+uint64_t c1_cluster_idle_ns(const c1_cluster *c, unsigned machine);
+unsigned c1_cluster_up(const c1_cluster *c);
+
+/** Flips a bit in one of the machine's tables, and lets the store verify itself. */
+void c1_cluster_corrupt(c1_cluster *c, unsigned machine, kvt_rng *rng);
+/** Returns true if the machine has recovered all its data. */
+bool c1_cluster_is_repaired(c1_cluster *c, unsigned machine);
+
+/** Returns true if each machine considers all others alive. *hints: the number of hints that they
+ *  keep. */
+bool c1_cluster_quiet(c1_cluster *c, uint64_t *hints);
+
+/** Returns the newest ring document; NULL: no machine that is up has one. */
+const kvi_ring *c1_cluster_ring(const c1_cluster *c);
+/** Writes the machines of a key: its primaries, then the possible fallback replicas, without those
+ *  that never return. Returns their number. */
+unsigned c1_cluster_preflist(const c1_cluster *c, kvi_slice key, unsigned *out_machines,
+                             unsigned *primaries);
+
+/** Reads the object of a key in this keyspace from a machine that is up. KV_ENOTFOUND. */
+int c1_cluster_object(c1_cluster *c, unsigned machine, uint32_t space, kvi_slice key, kvi_buf *out);
+
+#endif

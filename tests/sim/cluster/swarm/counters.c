@@ -1,0 +1,167 @@
+/*
+ * The counter of the swarm; see the header for the contract.
+ */
+#include "sim/cluster/swarm/counters.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "system/base/base.h"
+
+#define KEY            "counter"
+#define STREAM         UINT64_C(0x636f756e74657273)
+#define GOES_ON_ONE_IN 3u
+#define CANCEL_ONE_IN  12u
+
+_Static_assert(64 > (C1_ADDERS) * (C1_DIGIT_BITS), "the sum fits into an int64_t");
+
+static unsigned draw(c1_counters *c, unsigned n)
+{
+    return (unsigned)kvt_rng_below(&c->rng, n);
+}
+
+static int64_t delta_of(unsigned adder)
+{
+    return INT64_C(1) << adder * C1_DIGIT_BITS;
+}
+
+void c1_counters_init(c1_counters *c, uint64_t seed)
+{
+    memset(c, 0, sizeof *c);
+    kvt_rng_init(&c->rng, seed ^ STREAM);
+    for (unsigned i = 0; i < C1_ADDERS; i++)
+        c->adders[i].all = c;
+}
+
+/* --- the adders ------------------------------------------------------------------------------- */
+
+static void end(c1_adder *a, int err, int64_t sum)
+{
+    c1_counters *c = a->all;
+
+    a->running->end = ++c->now;
+    a->running->err = err;
+    a->running->sum = sum;
+    a->running = NULL;
+    c->running--;
+    c->sums += err == KV_OK;
+}
+
+static void ask(c1_adder *a);
+
+static void answered(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    c1_adder *a = user;
+    c1_counters *c = a->all;
+    c1_adder *other = &c->adders[draw(c, C1_ADDERS)];
+
+    (void)ticket;
+    end(a, err, result->sum);
+    if (!c->calm && other->running && *other->space && draw(c, CANCEL_ONE_IN) == 0)
+        (void)kv_cancel(*other->space, other->ticket);
+    if (err == KV_OK && draw(c, GOES_ON_ONE_IN) == 0)
+        ask(a);
+}
+
+static void ask(c1_adder *a)
+{
+    c1_counters *c = a->all;
+    unsigned adder = (unsigned)(a - c->adders);
+    kv_request q = KV_REQUEST_INIT;
+    kv_op op = KV_OP_INIT;
+    int err;
+
+    if (!*a->space || a->count == C1_ADDITIONS_MAX)
+        return;
+    q.call = KV_REQUEST_ADD;
+    q.key = (kv_slice){KEY, strlen(KEY)};
+    q.delta = delta_of(adder);
+    q.op = &op;
+    /* Of equal time-outs, those of later requests end later, so these can share a proposal. */
+    if (!c->calm)
+        op.timeout_ms = draw(c, 4) ? 2500 : 20 + draw(c, 2000);
+    a->count++;
+    a->running = &c->additions[c->count++];
+    *a->running = (c1_addition){.begin = ++c->now, .adder = adder};
+    c->running++;
+    err = kv_submit(*a->space, &q, answered, a, &a->ticket);
+    if (err)
+        end(a, err, 0);
+}
+
+void c1_counters_ask(c1_counters *c, kv *const *const *spaces, unsigned machines)
+{
+    unsigned first = draw(c, machines), competing = draw(c, 4) ? 2 + draw(c, 2) : 1;
+
+    for (unsigned i = 0; i < C1_ADDERS; i++) {
+        c1_adder *a = &c->adders[i];
+
+        if (a->running)
+            continue;
+        a->space = spaces[(first + i % competing) % machines];
+        ask(a);
+    }
+}
+
+/* --- the judge -------------------------------------------------------------------------------- */
+
+/* Successful additions come first, by their sums. The others follow, by their begins. */
+static int compare(const void *left, const void *right)
+{
+    const c1_addition *a = left, *b = right;
+
+    if ((a->err == KV_OK) != (b->err == KV_OK))
+        return a->err == KV_OK ? -1 : 1;
+    if (a->err == KV_OK && a->sum != b->sum)
+        return a->sum < b->sum ? -1 : 1;
+    return (a->begin > b->begin) - (a->begin < b->begin);
+}
+
+/* Subtracts the uncertain additions from `gap` that may have taken effect directly before `next`.
+ * It takes the earliest ones of each adder, because they are the first to be ruled out. fence: the
+ * latest begin of the successful additions before `next`. */
+static int64_t explain(c1_counters *c, int64_t gap, const c1_addition *next, uint32_t fence)
+{
+    for (c1_addition *u = c->additions + c->sums; gap > 0 && u < c->additions + c->count; u++)
+        if (u->err == KV_EUNCERTAIN && u->end > fence && u->begin < next->end &&
+            (gap / delta_of(u->adder) & C1_ADDITIONS_MAX) > 0) {
+            gap -= delta_of(u->adder);
+            u->end = 0; /* it is used up */
+        }
+    return gap;
+}
+
+static const char *wrong(c1_counters *c, const c1_addition *a, const char *what, int64_t before)
+{
+    (void)snprintf(c->why, sizeof c->why,
+                   "addition %u to the counter, of %#llx, is %s with the sum %#llx after %#llx: %s",
+                   a->begin, (unsigned long long)delta_of(a->adder), kv_strerror(a->err),
+                   (unsigned long long)a->sum, (unsigned long long)before, what);
+    return c->why;
+}
+
+const char *c1_counters_check(c1_counters *c)
+{
+    int64_t before = 0;
+    uint32_t fence = 0;
+
+    if (c->running > 0)
+        return "an addition to the counter has not ended";
+    qsort(c->additions, c->count, sizeof *c->additions, compare);
+    for (const c1_addition *a = c->additions; a < c->additions + c->count; a++) {
+        if (a->err == KV_ERANGE || a->err == KV_ECONFLICT || a->err == KV_ENOTSUP ||
+            a->err == KV_EINVAL)
+            return wrong(c, a, "nothing explains that error", before);
+        if (a->err)
+            continue;
+        if (a->end < fence)
+            return wrong(c, a, "it has ended before one with a lower sum began", before);
+        if (a->sum - before < delta_of(a->adder) ||
+            explain(c, a->sum - before - delta_of(a->adder), a, fence) != 0)
+            return wrong(c, a, "an addition is lost or doubled, or a sum is wrong", before);
+        before = a->sum;
+        fence = a->begin > fence ? a->begin : fence;
+    }
+    return NULL;
+}

@@ -1,0 +1,286 @@
+/*
+ * The oracle of the swarm. It records every request with its answer, sees every message, reads
+ * every engine, and reports which of the properties below is violated. A report begins with the
+ * name of the property. The oracle uses the library's decoders to read objects, but not its merge.
+ *
+ * Each put writes a unique value, which identifies its request. From the objects in messages and
+ * engines the oracle learns which dot belongs to which request.
+ *
+ * For all keys:
+ *   twice    A request has one dot: if it were executed twice, it would have two. (A
+ *            last-write-wins put may be stamped again.) A dot has one value.
+ *   truth 1  When a write returns KV_OK, the number of machines in its receipt is at least w, and
+ *            as many hold an object that includes the receipt's context and the write. This is
+ *            checked when the coordinator answers. A machine may lack the object if it went down,
+ *            has a failing disk, or has delivered its copy to the owner since the request began.
+ *            The counts of KV_EUNCERTAIN must be true as well, but may be below w. They are not
+ *            checked for last write wins, where a write may end between two stamps.
+ *   fallback A write with KV_PRIMARIES_ONLY counts no fallback replica.
+ *   truth 2  The value of a request that was refused, canceled or timed out before it was executed
+ *            never appears anywhere.
+ *   read     A value that is read was put to this key.
+ *   seen     A get from primaries only that begins after a write was acknowledged has seen the
+ *            write, if their primaries overlap (the receipt's primaries + r > n). At the end every
+ *            replica has seen it, whatever the receipt says.
+ *   live     A request at a machine that stays up ends within twice its timeout, not counting the
+ *            time in which the machine was paused or blocked.
+ *   the end  All primaries hold the same bytes, and there are no hints.
+ *   spread   If no machine went down and no disk was full, the primaries are equal without read or
+ *            anti-entropy: a write continues until each has it, acknowledged or not. A primary
+ *            may lack only two kinds of version. The first stays with a witness: its request ended
+ *            as KV_EUNCERTAIN, and no coordinator has sent it to the replicas. It does not count if
+ *            another write carries it along, but has offered its witnesses an object without it.
+ *            The second cannot be renewed: its coordinator was a fallback replica and has delivered
+ *            its copy, and a new generation has begun since (coordinator/write/write_renew.c).
+ *
+ * Keys of C1_CONTEXTS are written and deleted only with the context of an earlier call. So the
+ * oracle knows which requests each write replaces: those whose dots its context covers.
+ *   truth 3  A value that was seen and is gone was covered by the context of a request that was not
+ *            refused. In the final state that request must be included in the object, or be a
+ *            delete.
+ *   truth 4  The context in the answer to a write covers only what the write had seen, the write
+ *            itself, and versions that are replaced already.
+ *   truth 5  A version that the context of an acknowledged request covers is not in the final
+ *            state, nor in the result of a get that must have seen that request. No version in the
+ *            final state covers another one there.
+ *
+ * Keys of C1_BLIND and C1_NEVER_DELETED are written without contexts. A put replaces the versions
+ * that its coordinator holds, which the client does not learn.
+ *   truth 3  If an acknowledged put is missing at the end, there is a write to its key that did not
+ *            end before it began.
+ *   unseen   A put without KV_OVERWRITE replaces at most one value. The object with the put shows
+ *            what its coordinator held: if the put's value is the only one, the coordinator had
+ *            seen everything in that object except the put. Objects that have seen the same have
+ *            the same siblings. So if any object was found in that state with several values, the
+ *            put has replaced them all, which is a violation. States that were never found are not
+ *            checked.
+ *   deleted  A delete that reads primaries only has seen every write that was acknowledged before
+ *            it began, if their primaries overlap. A later get from primaries only shows nothing
+ *            that an acknowledged delete has seen, if their primaries overlap.
+ *   nothing  A get finds a value of a key that is never deleted if it begins after a put was
+ *            acknowledged by primaries only, and w + r > n: the r replicas of a get are primaries,
+ *            or fallback replicas that hold something.
+ *
+ * When a tombstone collection asks about an object (tombstones/gc.h), replicas may forget the
+ * actors that have no value in it. Where a property says that a write was seen, it may be forgotten
+ * in this way instead. All other writes of the key are checked as before.
+ *   buried   After all members have agreed on an object, no get that begins later and no final
+ *   state
+ *            shows a value that the object had replaced.
+ *
+ * While the ring changes, a receipt may refer to the owners before or after the change. Then only
+ * the number of holders is checked, and properties that need overlapping primaries only for writes
+ * with KV_PRIMARIES_ONLY. If a node has died permanently, `spread` is not checked.
+ *
+ * Last-write-wins keyspaces: twice (a dot is a stamp), truths 1 and 2, read, live, the end and
+ * spread, and also:
+ *   truth 3  The final stamp is at least the highest acknowledged one.
+ *
+ * One oracle per run. It keeps the text of the first violation, and counts the others.
+ */
+#ifndef KVT_SIM_C1_ORACLE_H
+#define KVT_SIM_C1_ORACLE_H
+
+#include "cluster/vclock/object.h"
+#include "cluster/wire/envelope.h"
+#include "sim/cluster/swarm/cluster.h"
+#include "system/base/hash.h"
+
+#define C1_OPS_LIMIT   4096u
+#define C1_KNOWN_LIMIT 8192u /* objects whose dots were learned already */
+#define C1_CROWDED_MAX 4096u /* remembered states with several values */
+#define C1_OUTCOMES    32u
+#define C1_VALUE_MAX   65500u
+
+/** A request with its result. */
+typedef struct c1_op {
+    uint32_t id;  /* its number, from 1 */
+    uint8_t call; /* KV_REQUEST_… */
+    unsigned key, machine;
+    uint8_t r, w; /* as numbers of replicas */
+    bool primaries_only, overwrite;
+    bool canceled; /* kv_cancel() was called */
+    uint32_t timeout_ms;
+    uint64_t ticket;
+    uint64_t begin_ns, end_ns; /* end_ns 0: in progress */
+    uint64_t idle_ns, downs;   /* of its machine, at the start of the request */
+    bool forwarded;            /* a message that forwards it was seen */
+    uint64_t seq;              /* the sequence number of that message */
+    uint64_t number;           /* its number for witnesses; 0: it has none */
+    uint64_t finish_seq;       /* sequence number of the message that tells a witness to finish
+                                  it */
+    bool judged;               /* truth 1 was checked */
+    bool has_given;            /* the request had a context */
+    kvi_vv given, made;        /* the context of the request, and that of its result */
+    int err;
+    uint8_t acks, primaries, fallbacks;
+    bool forbidden;     /* truth 2: its value must never appear */
+    uint64_t buried_ns; /* when a collection has agreed that its value is replaced; 0: never */
+    bool dot_known;
+    kvi_dot dot; /* last write wins: the latest one */
+} c1_op;
+
+/** The value that a dot stands for. */
+typedef struct c1_content {
+    kvi_dot dot;
+    uint32_t id;     /* of the request; 0: a tombstone */
+    bool replicated; /* a coordinator has sent it to a replica */
+    /* Only if it is replicated: */
+    unsigned coordinator; /* the machine that sent it first */
+    uint64_t generation;  /* of that message */
+    bool delivered;       /* that machine has delivered it as a fallback replica */
+} c1_content;
+
+typedef struct c1_contents {
+    c1_content *items;
+    unsigned count, cap;
+} c1_contents;
+
+/** What tombstone collections have done with a key. */
+typedef struct c1_collected {
+    kvi_vv dead;     /* the dots that replicas may forget */
+    kvi_vv asked;    /* those of the last object that was asked about */
+    uint64_t digest; /* of that object */
+    bool removed;    /* its removal was ordered */
+    bool unknown;    /* a removal named an object that the oracle could not read: any dot may go */
+} c1_collected;
+
+typedef struct c1_oracle {
+    c1_cluster *cluster;
+    c1_op *ops;
+    unsigned count;
+    unsigned open; /* requests in progress */
+    c1_contents contents[C1_KEYS];
+    uint64_t known[C1_KNOWN_LIMIT];
+    uint64_t offered[C1_KNOWN_LIMIT]; /* hashes of the ids of offers, alone and with each dot */
+    uint64_t crowded[C1_CROWDED_MAX]; /* hashes of the version vectors of objects with several
+                                         values */
+    uint64_t handed_ns[C1_KEYS][C1_MACHINES_MAX]; /* when it last delivered a hint for the key */
+    c1_collected collected[C1_KEYS];
+    uint64_t removals;   /* of deleted keys, ordered by collections */
+    uint64_t collect_ns; /* when the last COLLECT was sent; 0: never */
+    uint64_t generation; /* the highest that a COLLECT or an APPLY has named */
+    kvi_buf look;
+    bool final; /* the final state is being checked */
+    uint64_t violations;
+    uint64_t outcomes[C1_OUTCOMES]; /* by -err */
+    uint64_t looks, messages, digest;
+    unsigned most_siblings;
+    char why[512];
+} c1_oracle;
+
+void c1_oracle_init(c1_oracle *o, c1_cluster *c);
+void c1_oracle_deinit(c1_oracle *o);
+
+/** Writes the value of a put to out, and returns its length. */
+size_t c1_value_of(const c1_plan *p, uint32_t id, uint8_t out[C1_VALUE_MAX]);
+
+/** Records a request that is about to begin. NULL: there are too many. The oracle owns the
+ *  result. */
+c1_op *c1_oracle_begin(c1_oracle *o, uint8_t call, unsigned key, unsigned machine,
+                       const kv_op *options);
+/** Records that kv_submit() has refused the request. */
+void c1_oracle_refused(c1_oracle *o, c1_op *op, int err);
+/** Records the result of a request, and checks it. */
+void c1_oracle_end(c1_oracle *o, c1_op *op, int err, const kv_result *result);
+
+/** oracle_tap.c: checks a message. For kvi_sim_net_tap(). */
+void c1_oracle_tap(void *oracle, unsigned from, unsigned to, kvi_slice message);
+
+/** Checks an entry that a scan has returned. */
+void c1_oracle_scanned(c1_oracle *o, kvi_slice key, const kv_value *value);
+
+/** oracle_final.c: checks `spread`. All faults have ended, nothing was read since, and no
+ *  machine has crashed in this run. */
+void c1_oracle_spread(c1_oracle *o);
+/** oracle_final.c: checks the final state. All faults have ended, and every key was read from
+ *  all replicas. */
+void c1_oracle_final(c1_oracle *o);
+
+/* --- shared by the files of the oracle -------------------------------------------------------- */
+
+/** The answer to a write, for truth 1. */
+typedef struct c1_receipt {
+    unsigned key;
+    const kvi_vv *made;
+    const kvi_dot *dot;
+    unsigned acks, primaries, fallbacks;
+    uint64_t since_ns; /* when the request began */
+} c1_receipt;
+
+/** Checks truth 1. what: the kind of write, for the report. */
+void c1_oracle_check_receipt(c1_oracle *o, const c1_receipt *r, const char *what);
+/** Returns true if the counts in the answer are those of the version in its context. Not so for a
+ *  last-write-wins request that ends between two stamps. */
+bool c1_oracle_has_receipt(const c1_oracle *o, int err);
+/** Decodes a context that a client holds for a key. */
+void c1_oracle_open_context(c1_oracle *o, unsigned key, kvi_slice context, kvi_vv *out);
+
+/** Reports a violation. */
+void c1_oracle_report(c1_oracle *o, const char *format, ...) KVI_PRINTF(2, 3);
+
+/** oracle_learn.c: learns all dots of an object. Returns false if the object cannot be decoded.
+ *  */
+bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded);
+/** oracle_learn.c: records that the write with this id has offered the object to a witness. */
+void c1_oracle_saw_offered(c1_oracle *o, kvi_slice encoded, uint64_t id);
+/** oracle_learn.c: records that a coordinator has sent this object, whose dots are learned. */
+void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine,
+                              const kvi_wire_apply *apply);
+/** oracle_learn.c: records that a fallback replica has delivered this object. */
+void c1_oracle_saw_delivered(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine);
+/** oracle_learn.c: returns what a dot stands for. NULL: the dot was never seen. */
+c1_content *c1_oracle_content(const c1_oracle *o, unsigned key, const kvi_dot *dot);
+/** oracle_learn.c: reads the object of a machine to o->look, and learns its dots. Returns false
+ *  if there is none. */
+bool c1_oracle_look(c1_oracle *o, unsigned machine, unsigned key);
+/** Returns the request that put this value to the key. NULL: there is none, which is reported as a
+ *  violation. */
+c1_op *c1_oracle_op_of(c1_oracle *o, unsigned key, kvi_slice value);
+
+/** The same without a check. NULL: no request has put this value. */
+c1_op *c1_op_by_value(c1_oracle *o, kvi_slice value);
+
+/** Records that a witness is told to finish a write. It then answers instead of the coordinator. */
+void c1_oracle_saw_finish(c1_oracle *o, unsigned from, const kvi_wire_forward *f);
+
+/** Returns true if b covers every dot of a. */
+bool c1_clock_within(const kvi_vv *a, const kvi_vv *b);
+/** Last write wins: orders dots by stamp, then by actor. */
+static inline bool c1_is_older(const kvi_dot *a, const kvi_dot *b)
+{
+    return a->counter != b->counter ? a->counter < b->counter
+                                    : kvi_actor_cmp(&a->actor, &b->actor) < 0;
+}
+
+/** oracle_collect.c: learns from a COLLECT. */
+void c1_oracle_saw_collect(c1_oracle *o, const kvi_wire_collect *m);
+/** oracle_collect.c: learns what the only member of the ring may collect, if all others are
+ *  lost. It asks no other node, so no message shows its collections. */
+void c1_oracle_watch_only_member(c1_oracle *o);
+/** oracle_collect.c: returns true if a collection allows replicas to forget the dot. */
+bool c1_oracle_may_forget(const c1_oracle *o, unsigned key, const kvi_dot *dot);
+/** oracle_collect.c: return true if the object has seen the dot, or each dot of the version
+ *  vector, or may have forgotten it. */
+bool c1_oracle_has_dot(const c1_oracle *o, unsigned key, const kvi_object *object,
+                       const kvi_dot *dot);
+bool c1_oracle_has(const c1_oracle *o, unsigned key, const kvi_object *object, const kvi_vv *clock);
+/** oracle_collect.c: checks `buried` for a value that a read has found. since_ns: when the read
+ *  began. */
+void c1_oracle_check_buried(c1_oracle *o, const c1_op *put, uint64_t since_ns);
+
+/** Returns true if a request whose context covers the dot may have replaced it. */
+bool c1_oracle_covered(const c1_oracle *o, unsigned key, const kvi_dot *dot, const kvi_vv *applied);
+
+/** Returns true for the keys of guests.h, which checks them itself. */
+static inline bool c1_is_guest_key(kvi_slice key)
+{
+    return key.len > 0 && *(const char *)key.data == '~';
+}
+
+static inline kvi_slice c1_key_slice(unsigned key)
+{
+    return kvi_slice_of(c1_key_name(key), strlen(c1_key_name(key)));
+}
+
+#endif

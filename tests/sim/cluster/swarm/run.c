@@ -1,0 +1,457 @@
+/*
+ * Runs one seed of the swarm; see the header.
+ */
+#include "sim/cluster/swarm/run.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "api/store.h"
+#include "cluster/node/impl.h"
+#include "cluster/node/replication.h"
+#include "sim/cluster/equal_replicas.h"
+#include "sim/cluster/register_clients.h"
+#include "sim/cluster/swarm/backups.h"
+#include "sim/cluster/swarm/calls.h"
+#include "sim/cluster/swarm/changes.h"
+#include "sim/cluster/swarm/clients.h"
+#include "sim/cluster/swarm/collector.h"
+#include "sim/cluster/swarm/copies.h"
+#include "sim/cluster/swarm/counters.h"
+#include "sim/cluster/swarm/days.h"
+#include "sim/cluster/swarm/nemesis.h"
+#include "sim/cluster/swarm/splits.h"
+#include "sim/cluster/swarm/watches.h"
+#include "sim/sim_cluster.h"
+#include "system/base/check.h"
+
+#define CALM_STEP_NS (500 * C1_MS)
+#define CALM_STEPS   240u /* two minutes, for the long pauses between retries */
+/* Steps until a client is forgotten that died before any node knew its version. */
+#define LATER_STEPS  1300u
+#define LOSSY_STEPS  10u
+#define SETTLE_STEPS 480u /* for changes to end, and old owners to delete data */
+#define REPAIR_NS    (2 * C1_S)
+#define REQUESTS_NS  (15 * C1_S) /* more than twice the longest timeout */
+#define RETURN_NS    (50 * C1_MS)
+
+typedef struct run {
+    c1_plan plan;
+    c1_cluster cluster;
+    c1_oracle oracle;
+    c1_clients clients;
+    c1_nemesis nemesis;
+    c1_changes changes;
+    c1_copies copies;
+    c1_days days;
+    c1_calls calls;
+    c1_watches watches;
+    c1_splits splits;
+    c1_collector collector;
+    c1_backups backups;
+    kvt_register_clients registers; /* clients of the strong keyspace */
+    c1_counters counters;
+    kvi_shortcuts shortcuts;
+} run;
+
+static void broken(run *r)
+{
+    c1_oracle_report(&r->oracle, "%s", r->cluster.why);
+}
+
+/* Changes the ring when that is due. Returns false if a machine does not start. */
+static bool change(run *r, uint64_t *at)
+{
+    uint64_t now = kv_sim_now(r->cluster.sim), pause;
+
+    if (!r->plan.changes || now < *at)
+        return true;
+    pause = c1_changes_step(&r->changes);
+    *at = now + pause;
+    return pause != UINT64_MAX;
+}
+
+/* Steps of the other clients for each step of those of the strong keyspace, which have few keys and
+ * so conflict in every run. */
+#define REGISTERS_EVERY 8u
+
+/* Lets the clients of the strong keyspace ask. The runs with operating problems have none:
+ * strong_test moves machines and their disks, too. */
+static void ask_registers(run *r)
+{
+    kv *spaces[C1_MACHINES_MAX];
+
+    if (r->plan.days)
+        return;
+    c1_cluster_open_strong(&r->cluster);
+    for (unsigned i = 0; i < r->plan.machines; i++)
+        spaces[i] = r->cluster.machines[i].strong;
+    kvt_register_clients_ask(&r->registers, spaces);
+}
+
+static void judge_registers(run *r)
+{
+    const char *wrong;
+
+    ask_registers(r);
+    for (uint64_t ns = 0; ns < REQUESTS_NS && kvt_register_clients_busy(&r->registers);
+         ns += CALM_STEP_NS)
+        kv_sim_run(r->cluster.sim, CALM_STEP_NS);
+    if (kvt_register_clients_busy(&r->registers))
+        c1_oracle_report(&r->oracle, "live: a request to the strong keyspace has not ended");
+    wrong = kvt_register_clients_check(&r->registers);
+    if (wrong)
+        c1_oracle_report(&r->oracle, "truth 7: the strong keyspace: %s", wrong);
+}
+
+/* Steps of the other clients for each step of the adders. */
+#define COUNTERS_EVERY 40u
+
+static void ask_counters(run *r)
+{
+    kv *const *spaces[C1_MACHINES_MAX];
+
+    c1_cluster_open_strong(&r->cluster);
+    for (unsigned i = 0; i < r->plan.machines; i++)
+        spaces[i] = &r->cluster.machines[i].strong;
+    c1_counters_ask(&r->counters, spaces, r->plan.machines);
+}
+
+/* The last additions show what has become of all earlier ones. */
+static void judge_counters(run *r)
+{
+    const char *wrong;
+
+    ask_counters(r);
+    for (uint64_t ns = 0; ns < REQUESTS_NS && r->counters.running > 0; ns += RETURN_NS)
+        kv_sim_run(r->cluster.sim, RETURN_NS);
+    wrong = c1_counters_check(&r->counters);
+    if (wrong)
+        c1_oracle_report(&r->oracle, "truth 7: %s", wrong);
+    r->cluster.judged[C1_COUNT_SUMS] += r->counters.sums;
+}
+
+/* Alternates between clients, faults and simulated time. */
+static bool faulty(run *r)
+{
+    uint64_t begin = kv_sim_now(r->cluster.sim), end = begin + C1_FAULTY_NS;
+    uint64_t pause = 2 * C1_FAULTY_NS / r->plan.ops;
+    uint64_t client_at = begin, fault_at = begin + r->plan.pause_ms * C1_MS, now = begin;
+    uint64_t change_at = 0;
+
+    while (now < end && r->oracle.violations == 0) {
+        uint64_t next = client_at < fault_at ? client_at : fault_at;
+
+        next = next < now + RETURN_NS ? next : now + RETURN_NS;
+        if (next > now)
+            kv_sim_run(r->cluster.sim, next - now);
+        now = kv_sim_now(r->cluster.sim);
+        if (!c1_nemesis_return(&r->nemesis))
+            return false;
+        c1_nemesis_fill(&r->nemesis);
+        if (now >= fault_at)
+            fault_at = now + c1_nemesis_step(&r->nemesis);
+        if (!c1_days_step(&r->days) || !c1_backups_step(&r->backups))
+            return false;
+        if (!change(r, &change_at))
+            return false;
+        c1_collector_step(&r->collector);
+        c1_copies_step(&r->copies);
+        c1_calls_step(&r->calls);
+        c1_watches_step(&r->watches);
+        if (now >= client_at) {
+            c1_splits_check(&r->splits, &r->oracle);
+            c1_splits_step(&r->splits);
+            c1_clients_step(&r->clients);
+            if (kvt_rng_below(&r->registers.rng, REGISTERS_EVERY) == 0)
+                ask_registers(r);
+            if (kvt_rng_below(&r->counters.rng, COUNTERS_EVERY) == 0)
+                ask_counters(r);
+            client_at = now + kvt_rng_below(&r->clients.rng, pause + 1);
+        }
+        now = kv_sim_now(r->cluster.sim);
+    }
+    return true;
+}
+
+static bool all_repaired(run *r)
+{
+    bool all = true;
+
+    for (unsigned i = 0; i < r->plan.machines; i++)
+        all = c1_cluster_is_repaired(&r->cluster, i) && all;
+    return all;
+}
+
+/* Checks that the ring settles in a limited time, in whatever state the faults have left it. */
+static bool settle(run *r)
+{
+    char why[256] = "";
+    uint64_t change_at = 0;
+    unsigned steps = r->plan.days & 1u << C1_DAY_CLIENTS ? LATER_STEPS : SETTLE_STEPS;
+
+    if (!r->plan.changes)
+        return true;
+    c1_changes_end(&r->changes);
+    for (unsigned i = 0; i < steps; i++) {
+        if (!c1_backups_watch(&r->backups) || !change(r, &change_at))
+            return false;
+        c1_oracle_watch_only_member(&r->oracle);
+        if (c1_changes_settled(&r->changes, why, sizeof why))
+            return true;
+        kv_sim_run(r->cluster.sim, CALM_STEP_NS);
+    }
+    c1_oracle_report(&r->oracle, "stuck: the ring is not settled: %s", why);
+    return true;
+}
+
+/* Ends faults and writes, and waits until all hints are delivered, at first over the unreliable
+ * network. */
+static bool calm(run *r)
+{
+    uint64_t hints = 0, end = kv_sim_now(r->cluster.sim) + REQUESTS_NS;
+    unsigned steps = r->plan.days & 1u << C1_DAY_CLIENTS ? LATER_STEPS : CALM_STEPS;
+
+    c1_days_end(&r->days);
+    if (!c1_nemesis_end(&r->nemesis) || !settle(r))
+        return false;
+    for (unsigned i = 0; i < steps; i++) {
+        kv_sim_run(r->cluster.sim, CALM_STEP_NS);
+        if (i == LOSSY_STEPS)
+            c1_nemesis_set_network(&r->nemesis, false);
+        if ((r->oracle.open > 0 || r->cluster.crashes + r->cluster.closes == 0) &&
+            kv_sim_now(r->cluster.sim) < end)
+            continue; /* writes in progress may take this long */
+        if (c1_cluster_quiet(&r->cluster, &hints) && hints == 0 && all_repaired(r))
+            break;
+    }
+    c1_nemesis_set_network(&r->nemesis, false); /* the loop may have ended before that */
+    return true;
+}
+
+/* Returns true if any node has pruned version vectors. */
+static bool prunes(const c1_cluster *c)
+{
+    kv_statistics s = KV_STATISTICS_INIT;
+    uint64_t pruned = 0;
+
+    for (unsigned i = 0; i < c->plan->machines; i++)
+        if (c->machines[i].db && kv_stats(c->machines[i].db, &s) == KV_OK)
+            pruned += s.keys_folded;
+    return pruned > 0;
+}
+
+/* Returns true if a leader has told the replicas to prune, and has not counted that yet. */
+static bool is_pruning(const c1_cluster *c)
+{
+    for (unsigned i = 0; i < c->plan->machines; i++) {
+        const kv *db = c->machines[i].db;
+        const kvi_gc *gc = db ? &db->store->node->replication->gc : NULL;
+
+        if (gc && gc->state == KVI_GC_REMOVING && gc->prune_count > 0)
+            return true;
+    }
+    return false;
+}
+
+/* Sets when the next round of anti-entropy begins, in seeds that check `spread` (oracle.h). An
+ * earlier round would deliver the writes that their coordinators have failed to deliver. */
+static void set_next_round(run *r, uint64_t at_ns)
+{
+    for (unsigned i = 0; i < r->plan.machines && c1_plan_keeps_machines(&r->plan); i++)
+        if (r->cluster.machines[i].db) {
+            kvi_node *n = r->cluster.machines[i].db->store->node;
+
+            n->replication->exchange.round_ns = at_ns;
+            kvi_timers_invalidate(&n->cluster);
+        }
+}
+
+/* C4: checks that replicas become equal without any reads. */
+static void converge(run *r)
+{
+    char why[256];
+
+    kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
+    if (!settle(r)) /* a late message may have left an object on a node that does not own it */
+        broken(r);
+    /* Writes with a clock that was ahead become recent once more when their time comes. After many
+     * restarts, version vectors are pruned (tombstones/gc_scan.h), on one replica after the
+     * other. */
+    if ((r->plan.days || prunes(&r->cluster)) && !c4_equal(&r->cluster, why, sizeof why))
+        kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
+    if (c4_equal(&r->cluster, why, sizeof why))
+        return;
+    if (c4_is_stripping(&r->cluster))
+        kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
+    if (!c4_equal(&r->cluster, why, sizeof why))
+        c1_oracle_report(&r->oracle, "C4: %s", why);
+}
+
+static void play(run *r)
+{
+    char why[256];
+
+    if (!c1_cluster_form(&r->cluster)) {
+        broken(r);
+        return;
+    }
+    if (!r->plan.cold && !c1_clients_warm(&r->clients)) {
+        c1_oracle_report(&r->oracle, "a cluster without faults takes no put");
+        return;
+    }
+    c1_watches_begin(&r->watches);
+    c1_copies_begin(&r->copies);
+    c1_nemesis_set_network(&r->nemesis, true);
+    set_next_round(r, UINT64_MAX);
+    if (!faulty(r) || r->oracle.violations > 0 || !calm(r) || r->oracle.violations > 0) {
+        if (r->oracle.violations == 0)
+            broken(r);
+        return;
+    }
+    if (!all_repaired(r))
+        c1_oracle_report(&r->oracle,
+                         "truth 9: a disk has lost something, and it does not come back");
+    if (r->cluster.crashes + r->cluster.closes + r->cluster.rots == 0 && !r->plan.changes &&
+        !r->plan.fills)
+        c1_oracle_spread(&r->oracle);
+    c1_watches_finish(&r->watches);
+    set_next_round(r, 0);
+    c1_copies_clone(&r->copies);
+    if (r->plan.copies && r->oracle.violations > 0)
+        return; /* machines may be down */
+    converge(r);
+    c1_clients_read_all(&r->clients, false);
+    kv_sim_run(r->cluster.sim, REPAIR_NS);
+    c1_clients_read_all(&r->clients, true);
+    /* A version vector may be pruned at this moment, on one replica after the other. */
+    if ((prunes(&r->cluster) || is_pruning(&r->cluster)) && !c4_equal(&r->cluster, why, sizeof why))
+        kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
+    c1_splits_check(&r->splits, &r->oracle);
+    c1_oracle_final(&r->oracle);
+    c1_guests_judge(&r->days.guests, &r->oracle);
+    judge_registers(r);
+    judge_counters(r);
+    if (r->oracle.violations == 0)
+        c1_collector_finish(&r->collector);
+    c1_copies_restore(&r->copies);
+}
+
+static void add(c1_totals *f, const run *r)
+{
+    const kvi_ring *ring = c1_cluster_ring(&r->cluster);
+    uint64_t judged[C1_COUNTS];
+
+    f->seeds++;
+    memcpy(judged, r->cluster.judged, sizeof judged);
+    for (unsigned i = 0; i < r->plan.machines; i++)
+        c1_cluster_count_moves(&r->cluster, i, judged);
+    c1_tally_add(&f->judged, &r->plan, judged);
+    f->splits += ring ? kvi_ring_splits(ring) : 0;
+    f->events += kv_sim_events(r->cluster.sim);
+    f->messages += r->oracle.messages;
+    f->looks += r->oracle.looks;
+    f->violations += r->oracle.violations;
+    f->ops += r->oracle.count;
+    f->batches += r->clients.batches;
+    f->walks += r->clients.walks;
+    for (unsigned i = 0; i < C1_OUTCOMES; i++)
+        f->outcomes[i] += r->oracle.outcomes[i];
+    f->cuts += r->nemesis.cuts;
+    f->heals += r->nemesis.heals;
+    f->crashes += r->cluster.crashes;
+    f->pauses += r->nemesis.pauses;
+    f->jumps += r->nemesis.jumps;
+    f->storms += r->nemesis.storms;
+    f->disks += r->nemesis.disks;
+    f->closes += r->cluster.closes;
+    f->rots += r->cluster.rots;
+    f->plans += r->changes.plans;
+    f->aborts += r->changes.aborts;
+    f->leaves += r->changes.leaves;
+    f->deaths += r->changes.deaths;
+    f->joins += r->changes.joins;
+    f->heirs += r->changes.heirs;
+    for (unsigned i = 0; i < C1_DAYS; i++)
+        f->days[i] += r->days.days[i];
+    for (unsigned i = 0; i < KVI_SHORTCUTS; i++)
+        f->shortcuts[i] += r->shortcuts.applied[i];
+    f->guests += r->days.guests.lives;
+    f->guest_puts += r->days.guests.count;
+    for (unsigned i = 0; i < r->days.guests.count; i++)
+        f->guest_good += r->days.guests.puts[i].ended && r->days.guests.puts[i].err == KV_OK;
+    if (r->oracle.most_siblings > f->most_siblings)
+        f->most_siblings = r->oracle.most_siblings;
+}
+
+static uint64_t hash_stored(run *r)
+{
+    kvi_buf *object = &r->oracle.look;
+    uint64_t hash = 0;
+
+    for (unsigned i = 0; i < r->plan.machines; i++)
+        for (unsigned key = 0; r->cluster.machines[i].db && key < C1_KEYS; key++)
+            if (c1_cluster_object(&r->cluster, i, KVI_RING_SPACE_DEFAULT, c1_key_slice(key),
+                                  object) == KV_OK)
+                hash = kvi_hash64(object->data, object->len, hash + (uint64_t)i * C1_KEYS + key);
+    return hash;
+}
+
+void c1_run(uint64_t seed, enum c1_mode mode, enum c1_turn turn, c1_totals *figures,
+            c1_verdict *out)
+{
+    run *r = calloc(1, sizeof *r);
+
+    KVI_ASSERT(r);
+    memset(out, 0, sizeof *out);
+    c1_plan_draw(&r->plan, seed);
+    c1_plan_mode(&r->plan, mode);
+    if (!c1_cluster_init(&r->cluster, &r->plan)) {
+        (void)snprintf(out->why, sizeof out->why, "%s", r->cluster.why);
+        free(r);
+        return;
+    }
+    r->shortcuts.off = turn == C1_WITHOUT_SHORTCUTS;
+    for (unsigned i = 0; i < r->cluster.sim->count; i++)
+        r->cluster.sim->machines[i].env.os.shortcuts = &r->shortcuts;
+    c1_oracle_init(&r->oracle, &r->cluster);
+    c1_clients_init(&r->clients, &r->cluster, &r->oracle, seed);
+    c1_collector_init(&r->collector, &r->clients, seed);
+    c1_nemesis_init(&r->nemesis, &r->cluster, seed);
+    c1_days_init(&r->days, &r->nemesis, seed);
+    c1_calls_init(&r->calls, &r->cluster, &r->oracle, seed);
+    r->calls.no_stats = turn != C1_ONLY_RUN;
+    c1_watches_init(&r->watches, &r->cluster, &r->oracle, seed);
+    c1_changes_init(&r->changes, &r->cluster, seed);
+    c1_splits_init(&r->splits, &r->cluster, seed);
+    kvt_register_clients_init(&r->registers, seed, r->plan.machines);
+    c1_counters_init(&r->counters, seed);
+    r->backups = (c1_backups){.clients = &r->clients,
+                              .collector = &r->collector,
+                              .nemesis = &r->nemesis,
+                              .changes = &r->changes,
+                              .registers = &r->registers};
+    c1_backups_init(&r->backups);
+    kvi_sim_net_tap(&r->cluster.sim->net, c1_oracle_tap, &r->oracle);
+    c1_copies_init(&r->copies, &r->plan, &r->oracle, &r->changes);
+    play(r);
+    out->good = r->oracle.violations == 0;
+    out->trace = kv_sim_trace(r->cluster.sim);
+    out->digest = r->oracle.digest;
+    out->events = kv_sim_events(r->cluster.sim);
+    (void)snprintf(out->why, sizeof out->why, "%s", r->oracle.why);
+    add(figures, r);
+    out->stored = hash_stored(r);
+    c1_watches_end(&r->watches);
+    c1_guests_end(&r->days.guests);
+    c1_copies_deinit(&r->copies);
+    c1_backups_deinit(&r->backups);
+    c1_cluster_deinit(&r->cluster); /* requests in progress end here */
+    c1_watches_deinit(&r->watches);
+    c1_days_deinit(&r->days);
+    c1_changes_deinit(&r->changes);
+    kvt_register_clients_deinit(&r->registers);
+    c1_clients_deinit(&r->clients);
+    c1_oracle_deinit(&r->oracle);
+    free(r);
+}

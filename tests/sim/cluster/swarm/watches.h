@@ -1,0 +1,68 @@
+/*
+ * Watches in the swarm, on every seed: at a node and at a client that may only read, in the
+ * available and the strong keyspace, on a prefix, on a hash tag or on one key. Their hosts are slow
+ * at times, and the links of the client break. The watches have keys and writers of their own,
+ * because their reads would repair the replicas that the oracle wants to find unequal. To
+ * save time, most seeds begin with them in the last fifth of the faults.
+ *
+ * 1. The rules of watcher.h.
+ * 2. An event has only values that were put to its key, by a request that was not refused.
+ * 3. In the strong keyspace, each event counts as a get that began at the previous event of its
+ *    key, and the history is linearizable. So no version is undecided, or older than the last one.
+ * 4. After the faults each copy becomes equal to the store, without a further write. It does so
+ *    again after writes during which only messages to and from the client are lost. A watch whose
+ *    store cannot read has reported an error instead.
+ */
+#ifndef KVT_SIM_C1_WATCHES_H
+#define KVT_SIM_C1_WATCHES_H
+
+#include "sim/cluster/swarm/oracle.h"
+#include "sim/cluster/watches/watcher.h"
+
+#define C1_WATCHERS     4u
+#define C1_WATCHED_KEYS 4u /* in each keyspace; the values of the last one expire */
+#define C1_WATCHED_OPS  256u
+
+typedef struct c1_watched_op {
+    struct c1_watches *all;
+    bool strong, refused, shown;
+    unsigned key;
+    uint64_t recorded; /* in the history; 0: it is not */
+} c1_watched_op;
+
+typedef struct c1_watcher {
+    kvt_watcher host;
+    struct c1_watches *all;
+    unsigned machine;
+    uint64_t due_ns;                 /* when it opens, or wakes */
+    uint64_t reads[C1_WATCHED_KEYS]; /* in the history (3) */
+} c1_watcher;
+
+typedef struct c1_watches {
+    c1_cluster *cluster;
+    c1_oracle *oracle;
+    kvt_rng rng;
+    const char *prefix;
+    unsigned client; /* its machine */
+    kv *db, *strong; /* of the client; NULL: it is closed */
+    uint64_t write_at, cut_until;
+    c1_watcher watchers[C1_WATCHERS];
+    c1_watched_op ops[C1_WATCHED_OPS];
+    unsigned count;
+    kv_history *history;
+} c1_watches;
+
+void c1_watches_init(c1_watches *x, c1_cluster *c, c1_oracle *o, uint64_t seed);
+/** Called after c1_watches_end(), and after the cluster has ended its requests. */
+void c1_watches_deinit(c1_watches *x);
+
+/** Starts the client. The cluster has formed, and has no faults yet. */
+void c1_watches_begin(c1_watches *x);
+/** Does what is due, and reports violations. Called often while the faults go on. */
+void c1_watches_step(c1_watches *x);
+/** Checks 3 and 4, and ends the watches. All faults have ended. */
+void c1_watches_finish(c1_watches *x);
+/** Closes the watches and the client, if they are still open. */
+void c1_watches_end(c1_watches *x);
+
+#endif

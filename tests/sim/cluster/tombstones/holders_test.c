@@ -1,0 +1,279 @@
+/*
+ * C3 in a ring with bounded preference lists: deletions are confirmed only by the nodes that may
+ *    hold
+ * the key, and deleted keys still never return (tombstones/holders.h).
+ *
+ * SEED: the first seed. SEEDS / 200 seeds of random faults run (sim/scale.h).
+ */
+#include <criterion/criterion.h>
+#include <stdio.h>
+
+#include "cluster/ring/preference.h"
+#include "sim/cluster/copied_dirs.h"
+#include "sim/cluster/tombstones/world.h"
+#include "sim/scale.h"
+#include "support/check.h"
+
+#define WORTH       200u
+#define ROUNDS      4u
+#define KEYS        80u  /* put at a time */
+#define COLLECT_S   100u /* in which a leader that has just started scans all its partitions */
+#define STRONG_KEYS 40u
+#define AWAY        5u
+
+static c3_world w;
+
+static void expect_all(enum c3_state state)
+{
+    for (unsigned key = 0; key < w.key_count; key++)
+        cr_assert_eq(w.keys[key].state, state, "a request for key %u has failed", key);
+}
+
+static void begin_with_keys(void)
+{
+    c3_begin(&w, kvt_env_u64("SEED", 1));
+    c3_put(&w, KEYS, 0);
+    c3_run(&w, 5);
+    expect_all(C3_PUT);
+}
+
+/* Starts a plan that changes the weight of a running member. The plan may be refused. No weight is
+ * 0, because the voters would remove such a member when it is down. */
+static void reweight_any(void)
+{
+    static const uint16_t WEIGHTS[] = {1, 1, 50, 300};
+    kv_ring_change change = KV_RING_CHANGE_INIT;
+    kv_plan plan = KV_PLAN_INIT;
+    kv_op op = KV_OP_INIT;
+    kv *db = w.db[c3_any(&w)];
+
+    change.what = KV_RING_WEIGHT;
+    change.node = c3_node(&w, c3_any(&w));
+    change.weight = WEIGHTS[kvt_rng_below(&w.rng, sizeof WEIGHTS / sizeof *WEIGHTS)];
+    plan.changes = &change;
+    plan.change_count = 1;
+    op.timeout_ms = 3000;
+    if (kv_ring_plan(db, &plan, &op) == KV_OK)
+        (void)kv_ring_commit(db, &plan, &op);
+}
+
+/* Replaces the directory of a machine by its backup, and starts it as a new node. */
+static void restore(unsigned machine)
+{
+    if (w.db[machine])
+        c3_crash(&w, machine);
+    kvt_copy_dir(w.sim, machine, "backup", KVT_STORE_DIR);
+    c3_open(&w, machine);
+}
+
+/* Requires that exactly the keys marked in `blocked` have tombstones, and that some have none. */
+static void expect_blocked(const bool blocked[C3_KEYS])
+{
+    bool left[C3_KEYS];
+
+    cr_assert_lt(c3_tombstones(&w, left), w.key_count, "an offline member blocks all partitions");
+    for (unsigned key = 0; key < w.key_count; key++)
+        cr_assert_eq(left[key], blocked[key], "the tombstone of key %u is %s", key,
+                     left[key] ? "blocked by a member that cannot hold it" : "removed too early");
+}
+
+/* Another machine gets the address and the place of the member, and all others restart. */
+Test(c3_holders, a_missed_member_blocks_only_the_partitions_that_it_had)
+{
+    bool blocked[C3_KEYS];
+    uint64_t node;
+
+    begin_with_keys();
+    node = c3_node(&w, AWAY);
+    for (unsigned key = 0; key < w.key_count; key++)
+        blocked[key] = kvi_preference_names(c3_ring(&w), c3_partition(c3_ring(&w), key), node);
+    c3_crash(&w, AWAY);
+    OK(kv_sim_move(w.sim, AWAY, "elsewhere"));
+    OK(kv_sim_move(w.sim, C3_FOUNDERS, "m5"));
+    c3_open(&w, C3_FOUNDERS);
+    c3_settle(&w);
+    cr_assert(kvi_ring_is_missed(c3_ring(&w), node));
+    c3_delete(&w, 100);
+    c3_run(&w, 20);
+    expect_all(C3_DELETED);
+    for (unsigned i = 0; i <= C3_FOUNDERS; i++)
+        if (i != AWAY)
+            c3_crash(&w, i);
+    c3_ripen(&w);
+    for (unsigned i = 0; i <= C3_FOUNDERS; i++)
+        if (i != AWAY)
+            c3_open(&w, i);
+    c3_run(&w, COLLECT_S);
+    expect_blocked(blocked);
+    cr_assert(w.asked_listed > 0 && w.asked_unlisted == 0, "a leader asks nodes of other lists");
+    c3_open(&w, AWAY);
+    c3_settle(&w);
+    c3_judge(&w);
+    c3_end(&w);
+}
+
+Test(c3_holders, a_copy_learns_of_collections_from_the_lists)
+{
+    begin_with_keys();
+    OK(kv_checkpoint(w.db[AWAY], "backup"));
+    c3_delete(&w, 70);
+    c3_run(&w, 5);
+    c3_ripen(&w);
+    c3_judge(&w);
+    restore(AWAY);
+    c3_settle(&w);
+    c3_run(&w, 20);
+    c3_judge(&w);
+    c3_end(&w);
+}
+
+/* Runs a call for each key of a strong keyspace, each at another machine. */
+static void for_strong_keys(unsigned call, int expected)
+{
+    kv_policy policy = KV_POLICY_INIT;
+    kv_op absent = KV_OP_INIT;
+
+    policy.mode = KV_STRONG;
+    absent.condition = KV_IF_ABSENT;
+    for (unsigned key = 0; key < STRONG_KEYS; key++) {
+        char name[16];
+        size_t len = (size_t)snprintf(name, sizeof name, "%u", C3_KEYS - 1 - key);
+        kv *space;
+        int err;
+
+        OK(kv_space(w.db[c3_any(&w)], "strong", &policy, &space));
+        if (call == KV_REQUEST_PUT)
+            err = kv_put(space, name, len, name, len, &absent, NULL);
+        else if (call == KV_REQUEST_DELETE)
+            err = kv_delete(space, name, len, NULL, NULL);
+        else
+            err = kv_get(space, name, len, NULL, NULL);
+        cr_assert_eq(err, expected, "key %s: %s", name, kv_strerror(err));
+        OK(kv_close(space));
+    }
+}
+
+/* The proposers have not taken part in the collections, and some replicas have entered their lists
+ * afterwards. */
+Test(c3_holders, strong_keys_are_written_again_at_once_after_a_collection)
+{
+    uint64_t began;
+
+    c3_begin(&w, kvt_env_u64("SEED", 1));
+    for_strong_keys(KV_REQUEST_PUT, KV_OK);
+    for_strong_keys(KV_REQUEST_DELETE, KV_OK);
+    c3_run(&w, 1);
+    c3_ripen(&w);
+    c3_judge(&w);
+    for (unsigned i = C3_FOUNDERS; i < C3_MACHINES; i++)
+        c3_open(&w, i);
+    c3_settle(&w);
+    began = kv_sim_now(w.sim);
+    for_strong_keys(KV_REQUEST_GET, KV_ENOTFOUND);
+    for_strong_keys(KV_REQUEST_PUT, KV_OK);
+    for_strong_keys(KV_REQUEST_GET, KV_OK);
+    cr_assert_lt(kv_sim_now(w.sim) - began, STRONG_KEYS * C3_S / 20,
+                 "requests wait for generations");
+    c3_end(&w);
+}
+
+/* --- random faults ---------------------------------------------------------------------------- */
+
+static bool chance(unsigned percent)
+{
+    return kvt_rng_below(&w.rng, 100) < percent;
+}
+
+static void set_weather(bool bad)
+{
+    kv_sim_network net = KV_SIM_NETWORK_INIT;
+
+    if (bad) {
+        net.loss_ppm = 5000;
+        net.duplicate_ppm = 50000;
+        net.slow_ppm = 10000;
+        net.slow_ns = 120 * C3_S;
+    }
+    OK(kv_sim_set_network(w.sim, &net));
+}
+
+/* Separates about this percentage of the machines from the others. */
+static void cut_network(unsigned percent)
+{
+    bool apart[C3_MACHINES];
+
+    for (unsigned i = 0; i < C3_MACHINES; i++)
+        apart[i] = chance(percent);
+    for (unsigned i = 0; i < C3_MACHINES; i++)
+        for (unsigned k = 0; k < C3_MACHINES; k++)
+            kv_sim_cut(w.sim, i, k, apart[i] != apart[k]);
+}
+
+/* Fallback replicas take writes during a network partition, the ring changes, and a node crashes at
+ * some moment of that. While it is down, keys are deleted and collected. */
+static void round_of_faults(unsigned *machines)
+{
+    unsigned down;
+
+    cut_network(chance(70) ? 25 : 0);
+    c3_run(&w, 8);
+    c3_put(&w, KEYS, chance(50) ? 1 : 2);
+    c3_run(&w, 4);
+    kv_sim_heal(w.sim);
+    if (chance(30) && *machines < C3_MACHINES)
+        c3_open(&w, (*machines)++);
+    else
+        reweight_any();
+    if (chance(70))
+        c3_settle(&w);
+    kv_sim_run(w.sim, kvt_rng_below(&w.rng, chance(50) ? C3_S : 10 * C3_S));
+    down = c3_any(&w);
+    c3_crash(&w, down);
+    c3_delete(&w, 60);
+    c3_run(&w, 5);
+    c3_ripen(&w);
+    c3_run(&w, 30 + (unsigned)kvt_rng_below(&w.rng, 60));
+    c3_open(&w, down);
+    c3_run(&w, (unsigned)kvt_rng_below(&w.rng, 20));
+}
+
+static void run_seed(uint64_t seed)
+{
+    unsigned machines = C3_FOUNDERS, copied, backup_round;
+
+    c3_begin(&w, seed);
+    copied = c3_any(&w);
+    backup_round = (unsigned)kvt_rng_below(&w.rng, ROUNDS);
+    set_weather(true);
+    for (unsigned round = 0; round < ROUNDS; round++) {
+        round_of_faults(&machines);
+        if (round == backup_round)
+            OK(kv_checkpoint(w.db[copied], "backup"));
+    }
+    set_weather(false);
+    c3_settle(&w);
+    c3_judge(&w);
+    if (chance(50)) {
+        uint64_t former = c3_node(&w, copied);
+
+        c3_run(&w, 60); /* no key is left that only this machine has */
+        restore(copied);
+        c3_settle(&w);
+        OK(kv_ring_lose(w.db[c3_any(&w)], former, NULL));
+        c3_settle(&w);
+    }
+    c3_run(&w, 60);
+    c3_judge(&w);
+    printf("c3_holders: SEED=%llu: %u machines, %llu requests to listed nodes, %llu to others\n",
+           (unsigned long long)seed, machines, (unsigned long long)w.asked_listed,
+           (unsigned long long)w.asked_unlisted);
+    c3_end(&w);
+}
+
+Test(c3_holders, no_fault_brings_a_deleted_key_back)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), count = kvt_seeds(WORTH, 1);
+
+    for (uint64_t seed = first; seed < first + count; seed++)
+        run_seed(seed);
+}
