@@ -11,8 +11,8 @@ has_header  = $(shell echo '$(hash)include <$1>' | $(CC) $(CPPFLAGS) $(PEER_FLAG
 PEER_LIBS   = $(strip $(call if_peers,-L$(PEERS)/lib -Wl$(comma)-rpath$(comma)$(PEERS)/lib) \
               $(call has_header,rocksdb/c.h,-lrocksdb) \
               $(call has_header,leveldb/c.h,-lleveldb) $(call has_header,lmdb.h,-llmdb))
-PEER_OBJ    = $(call objects,release,$(wildcard bench/engine_rocksdb.c bench/engine_leveldb.c \
-              bench/engine_lmdb.c bench/engine_report.c))
+PEER_OBJ    = $(call objects,release,$(wildcard bench/engines/rocksdb.c bench/engines/leveldb.c \
+              bench/engines/lmdb.c bench/engines/report.c))
 $(RELEASE)/bench/peers: FORCE
 	$(call record,'$(PEER_LIBS)')
 $(PEER_OBJ): $(RELEASE)/bench/peers
@@ -22,20 +22,22 @@ $(PEER_OBJ): private FLAGS.bench += $(PEER_FLAGS)
 bench_objects = $(1:%=$(RELEASE)/bench/%.o)
 
 # These begin separate programs. All other files are kv_bench.
-BENCH_ALONE = kv_cost cost_instructions cost_copies kv_ring kv_sync kv_merkle kv_scale cluster_node
+BENCH_ALONE = cost/kv_cost cost/instructions cost/copies ring/kv_ring repair/kv_sync repair/kv_merkle \
+              cluster/kv_scale cluster/node
 BENCH_PARTS = $(filter-out $(call bench_objects,$(BENCH_ALONE)),$(call objects,release,$(filter bench/%,$(SOURCES))))
 
 $(RELEASE)/bench/kv_bench: $(BENCH_PARTS) $(RELEASE)/libkv.a | $(RELEASE)/bench/kv_node
 	$(call link,release,$(PEER_LIBS) $(LDLIBS) -lm)
 
-$(RELEASE)/bench/kv_node: $(call bench_objects,cluster_node cluster_load cluster_fixed_rate cluster_large_puts \
-                            cluster_watcher temp_store latency record socket_io)
-$(RELEASE)/bench/kv_scale: $(call bench_objects,kv_scale cluster_process interrupts socket_io temp_store)
-$(RELEASE)/bench/kv_ring: $(call bench_objects,kv_ring)
-$(RELEASE)/bench/kv_merkle: $(call bench_objects,kv_merkle)
-$(RELEASE)/bench/kv_sync: $(call bench_objects,kv_sync) $(RELEASE)/libkvsim.a
-$(RELEASE)/bench/kv_cost: $(call bench_objects,kv_cost cost_instructions)
-$(RELEASE)/bench/kv_copies: $(call bench_objects,kv_cost cost_copies)
+$(RELEASE)/bench/kv_node: $(call bench_objects,cluster/node cluster/load cluster/fixed_rate cluster/large_puts \
+                            cluster/watcher common/temp_store common/latency common/record common/socket_io)
+$(RELEASE)/bench/kv_scale: $(call bench_objects,cluster/kv_scale cluster/process common/interrupts common/socket_io \
+                             common/temp_store)
+$(RELEASE)/bench/kv_ring: $(call bench_objects,ring/kv_ring)
+$(RELEASE)/bench/kv_merkle: $(call bench_objects,repair/kv_merkle)
+$(RELEASE)/bench/kv_sync: $(call bench_objects,repair/kv_sync) $(RELEASE)/libkvsim.a
+$(RELEASE)/bench/kv_cost: $(call bench_objects,cost/kv_cost cost/instructions)
+$(RELEASE)/bench/kv_copies: $(call bench_objects,cost/kv_cost cost/copies)
 $(RELEASE)/bench/kv_copies: private LDLIBS += -Wl,--wrap=memcpy,--wrap=memmove,--wrap=realloc
 $(addprefix $(RELEASE)/bench/kv_,node scale ring merkle sync cost copies): $(RELEASE)/libkv.a
 	$(call link,release,$(LDLIBS))
@@ -45,7 +47,7 @@ bench: $(RELEASE)/bench/kv_bench  ## compare with other engines, then measure a 
 	@$< $(ARGS)
 
 bench-cost: $(RELEASE)/bench/kv_cost $(RELEASE)/bench/kv_copies  ## instructions and copies of a request to a cluster; fails if they have risen by 5 %
-	@CC='$(CC)' sh bench/cost.sh $^
+	@CC='$(CC)' sh bench/cost/cost.sh $^
 
 # The binding as pip installs it. Debian's plyvel is for Debian's Python; BENCH_PYTHON= names another one.
 BENCH_PYTHON ?= /usr/bin/python3
@@ -57,13 +59,13 @@ $(BUILD)/python/installed: $$(call files_below,include lib transport bindings/py
 	@touch $@
 
 bench-python: $(BUILD)/python/installed  ## processor time of the Python binding beside plyvel's; ARGS= goes to the benchmark
-	@PYTHONPATH='$(<D)' $(BENCH_PYTHON) bench/python_calls.py $(ARGS)
+	@PYTHONPATH='$(<D)' $(BENCH_PYTHON) bench/python/calls.py $(ARGS)
 
-# Measures, then draws the plots $2 in the build directory by bench/$1.gnuplot.
+# Measures, then draws the plots $2 in the build directory by bench/engines/$1.gnuplot.
 define measure_and_draw
 	@command -v gnuplot >/dev/null || { echo '$@: no gnuplot: make deps-bench installs it'; exit 1; }
 	@$< $3 --values='$(BUILD)/$1.tsv' $(ARGS)
-	@gnuplot -c bench/$1.gnuplot '$(BUILD)/$1.tsv' $(patsubst %,'$(BUILD)/%.svg',$2)
+	@gnuplot -c bench/engines/$1.gnuplot '$(BUILD)/$1.tsv' $(patsubst %,'$(BUILD)/%.svg',$2)
 	@echo $(patsubst %,'$(BUILD)/%.svg',$2)
 endef
 
@@ -82,4 +84,4 @@ bench-scale: $(RELEASE)/bench/kv_scale  ## cost of an idle node among N= process
 bench-sync: $(RELEASE)/bench/kv_sync $(RELEASE)/bench/kv_merkle  ## cost of Merkle trees and of repairing differences; draws build/sync.svg
 	@$(RELEASE)/bench/kv_merkle
 	@$< $(N) | tee '$(BUILD)/sync.tsv'
-	@gnuplot -c bench/sync.gnuplot '$(BUILD)/sync.tsv' '$(BUILD)/sync.svg'
+	@gnuplot -c bench/repair/sync.gnuplot '$(BUILD)/sync.tsv' '$(BUILD)/sync.svg'

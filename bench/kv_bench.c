@@ -5,11 +5,11 @@
  * Exit status: 0 if everything was measured and all results were right, 1 if a result was wrong or
  * a call failed, 2 for a usage error.
  */
-#include "cluster.h"
-#include "cluster_join.h"
-#include "cluster_moving.h"
-#include "engine.h"
-#include "report.h"
+#include "alone/report.h"
+#include "cluster/cluster.h"
+#include "cluster/join.h"
+#include "cluster/moving.h"
+#include "engines/engines.h"
 
 #include <signal.h>
 #include <stdio.h>

@@ -1,0 +1,42 @@
+/*
+ * The measuring thread; see the header for the contract.
+ */
+#include "engines/disk_gauge.h"
+
+#include <stdio.h>
+#include <time.h>
+
+#include "system/base/base.h"
+
+#define GAUGE_MS 10
+
+static void *weigh_on(void *of)
+{
+    const struct timespec pause = {0, GAUGE_MS * (long)KVI_MS_NS};
+    engine_disk_gauge *g = of;
+    while (!atomic_load(&g->stopping)) {
+        uint64_t bytes = engine_store_disk(g->store);
+        if (bytes > g->most)
+            g->most = bytes;
+        nanosleep(&pause, NULL);
+    }
+    return NULL;
+}
+
+bool engine_disk_gauge_start(engine_disk_gauge *g, const engine_store *s)
+{
+    g->store = s;
+    g->most = 0;
+    atomic_init(&g->stopping, false);
+    if (pthread_create(&g->thread, NULL, weigh_on, g) == 0)
+        return true;
+    fprintf(stderr, "kv_bench: cannot start a thread\n");
+    return false;
+}
+
+uint64_t engine_disk_gauge_stop(engine_disk_gauge *g)
+{
+    atomic_store(&g->stopping, true);
+    pthread_join(g->thread, NULL);
+    return g->most;
+}

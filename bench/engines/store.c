@@ -1,0 +1,241 @@
+/*
+ * Creates and settles stores, and measures their resource use.
+ */
+#include "engines/store.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "common/interrupts.h"
+#include "common/memory_limit.h"
+#include "system/base/base.h"
+
+/* A store has settled when, for QUIET_NS, its process has written nothing to disk and has used at
+ * most QUIET_CPU_NS of processor time. */
+#define QUIET_NS      (150 * KVI_MS_NS)
+#define QUIET_CPU_NS  (6 * KVI_MS_NS)
+#define SETTLE_MAX_NS (5 * KVI_MINUTE_NS)
+#define BLOCK_BYTES   512u /* unit of st_blocks */
+
+/* ---- resource use ----------------------------------------------------------------------- */
+
+/** Returns the number after a name in a file of /proc, multiplied by unit; 0: not found. */
+static uint64_t read_proc(const char *path, const char *name, uint64_t unit)
+{
+    char line[256];
+    uint64_t value = 0;
+    FILE *f = fopen(path, "re");
+    if (f == NULL)
+        return 0;
+    while (fgets(line, sizeof line, f) != NULL)
+        if (strncmp(line, name, strlen(name)) == 0 &&
+            sscanf(line + strlen(name), "%" SCNu64, &value) == 1)
+            break;
+    fclose(f);
+    return value * unit;
+}
+
+engine_usage engine_usage_now(void)
+{
+    struct rusage u;
+    getrusage(RUSAGE_SELF, &u);
+    return (engine_usage){
+        .cpu_ns = ((uint64_t)u.ru_utime.tv_sec + (uint64_t)u.ru_stime.tv_sec) * KVI_SECOND_NS +
+                  ((uint64_t)u.ru_utime.tv_usec + (uint64_t)u.ru_stime.tv_usec) * 1000u,
+        .written = read_proc("/proc/self/io", "write_bytes:", 1),
+        .read = read_proc("/proc/self/io", "rchar:", 1)};
+}
+
+uint64_t engine_peak(void)
+{
+    return read_proc("/proc/self/status", "VmHWM:", 1024);
+}
+
+void engine_peak_reset(void)
+{
+    FILE *f = fopen("/proc/self/clear_refs", "we");
+    if (f == NULL)
+        return;
+    fputs("5", f);
+    fclose(f);
+}
+
+/* ---- the store -------------------------------------------------------------------------- */
+
+bool engine_store_open(engine_store *s)
+{
+    s->db = s->ops->open(s->path, &s->settings, false);
+    return s->db != NULL;
+}
+
+bool engine_store_close(engine_store *s)
+{
+    void *db = s->db;
+    s->db = NULL;
+    return db == NULL || s->ops->close(db) == KV_OK;
+}
+
+bool engine_store_drop(engine_store *s)
+{
+    bool closed = engine_store_close(s);
+    bool removed = s->path[0] == '\0' || place_remove_store(s->path);
+    s->path[0] = '\0';
+    s->records = 0;
+    return closed && removed;
+}
+
+bool engine_store_begin(engine_store *s, bool sync)
+{
+    if (!engine_store_drop(s))
+        return false;
+    place_store(s->place, s->number++, s->path);
+    s->settings.sync = sync;
+    s->least = s->latest = 0;
+    s->warm = false;
+    s->db = s->ops->open(s->path, &s->settings, true);
+    return s->db != NULL;
+}
+
+bool engine_store_sessions(engine_store *s, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++)
+        if ((s->sessions[i] = s->ops->begin(s->db)) == NULL) {
+            fprintf(stderr, "kv_bench: out of memory\n");
+            return false;
+        }
+    return true;
+}
+
+void engine_store_end_sessions(engine_store *s)
+{
+    for (unsigned i = 0; i <= BENCH_THREADS_MAX; i++) {
+        if (s->sessions[i] != NULL)
+            s->ops->end(s->sessions[i]);
+        s->sessions[i] = NULL;
+    }
+}
+
+/* ---- its files -------------------------------------------------------------------------- */
+
+/** Calls visit for each file. Returns the sum of the results. */
+static uint64_t each_file(const engine_store *s, uint64_t (*visit)(int dir, const char *name))
+{
+    uint64_t sum = 0;
+    DIR *d = opendir(s->path);
+    if (d == NULL)
+        return 0;
+    for (struct dirent *e = readdir(d); e != NULL; e = readdir(d))
+        if (e->d_name[0] != '.')
+            sum += visit(dirfd(d), e->d_name);
+    closedir(d);
+    return sum;
+}
+
+static uint64_t weigh(int dir, const char *name)
+{
+    struct stat st;
+    return fstatat(dir, name, &st, 0) == 0 ? (uint64_t)st.st_blocks * BLOCK_BYTES : 0;
+}
+
+/** Syncs a file, so that it has no dirty pages. It may have been deleted meanwhile. */
+static uint64_t clean(int dir, const char *name)
+{
+    int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        fsync(fd);
+        close(fd);
+    }
+    return 0;
+}
+
+uint64_t engine_store_disk(const engine_store *s)
+{
+    return each_file(s, weigh);
+}
+
+/** Drops a clean file from the system's page cache. */
+static uint64_t forget(int dir, const char *name)
+{
+    int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+        close(fd);
+    }
+    return 0;
+}
+
+bool engine_store_confine(engine_store *s, size_t bytes)
+{
+    each_file(s, clean);
+    each_file(s, forget);
+    s->confined = memory_limit_set(bytes);
+    return s->confined && engine_store_open(s);
+}
+
+static bool flush(engine_store *s)
+{
+    if (s->ops->flush != NULL)
+        return s->ops->flush(s->db) == KV_OK;
+    return !s->ops->reopens || (engine_store_close(s) && engine_store_open(s));
+}
+
+bool engine_store_settle(engine_store *s, uint64_t *ns)
+{
+    const struct timespec pause = {0, (long)QUIET_NS};
+    uint64_t begin = clock_ns();
+    uint64_t checked;
+    engine_usage old, new;
+    if (!flush(s))
+        return false;
+    do {
+        old = engine_usage_now();
+        checked = clock_ns();
+        if (checked - begin > SETTLE_MAX_NS) {
+            fprintf(stderr, "kv_bench: %s: compaction does not finish\n", s->ops->name);
+            return false;
+        }
+        nanosleep(&pause, NULL);
+        if (interrupts_pending())
+            return false;
+        new = engine_usage_now();
+    } while (new.cpu_ns - old.cpu_ns > QUIET_CPU_NS || new.written != old.written);
+    *ns = checked - begin;
+    each_file(s, clean);
+    return true;
+}
+
+/* ---- records ---------------------------------------------------------------------------- */
+
+void engine_store_key(const engine_store *s, char key[RECORD_KEY_LEN], uint64_t number)
+{
+    record_key(key, s->scatter.count > 0 ? shuffle_at(&s->scatter, number) : number);
+}
+
+void engine_store_value(const engine_store *s, unsigned char *value, uint64_t number,
+                        uint32_t version)
+{
+    record_value(value, s->value_size, s->seed + version, number);
+    if (s->value_size >= sizeof version)
+        memcpy(value, &version, sizeof version);
+}
+
+bool engine_store_is_value(const engine_store *s, kv_slice value, unsigned char *scratch,
+                           uint64_t number)
+{
+    uint32_t version = s->latest;
+    if (value.len != s->value_size)
+        return false;
+    if (value.len >= sizeof version)
+        memcpy(&version, value.data, sizeof version);
+    if (version < s->least || version > s->latest)
+        return false;
+    engine_store_value(s, scratch, number, version);
+    return value.len == 0 || memcmp(value.data, scratch, value.len) == 0;
+}
