@@ -269,6 +269,6 @@ clean:  ## remove the build directory
 help:  ## this list
 	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' $(filter-out %.d,$(MAKEFILE_LIST))
 
-include examples/examples.mk tests/tests.mk bench/bench.mk build-aux/lint.mk
+include build-aux/examples.mk tests/tests.mk bench/bench.mk build-aux/lint.mk
 
 endif

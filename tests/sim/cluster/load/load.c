@@ -120,7 +120,7 @@ static bool report(const c1_load *l)
     }
     if (!good)
         fprintf(stderr,
-                "c1: again: make test-one T=tests/sim/cluster/load/load_test SEEDS=1 SEED=%llu\n",
+                "c1: again: make test T=tests/sim/cluster/load/load_test SEEDS=1 SEED=%llu\n",
                 (unsigned long long)l->plan.seed);
     return good;
 }
