@@ -11,8 +11,8 @@ with that generation may arrive at any node, at any later time, any number of ti
 writes, hints, offers to witnesses, read repair by any node, and anti-entropy. A leader knows all
 reports at once; one that knows fewer asks more members. A node that is offline takes no step.
 
-The check of one member is a single step here. tests/unit/cluster/tombstones/gc_test.c has the schedules
-within it.
+The check of one member is a single step here. tests/unit/cluster/tombstones/gc_test.c has the
+schedules within it.
 
 Each rule is then switched off in turn, and the search must find a schedule that needs it.
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Plays random schedules against the rules for the identity of a node (lib/cluster/identity/directory.h,
-missed.c, copied_survey.h, lib/cluster/identity/watermarks.h): writes, deletes, collections, crashes,
-copies, backups, lost and reset disks, and network partitions. Then everything heals, and the
-outcome is judged:
+"""Plays random schedules against the rules for the identity of a node
+(lib/cluster/identity/directory.h, missed.c, copied_survey.h, lib/cluster/identity/watermarks.h):
+writes, deletes, collections, crashes, copies, backups, lost and reset disks, and network
+partitions. Then everything heals, and the outcome is judged:
 
   dot    no two writes have the same dot
   lost   no acknowledged write is lost while a disk that has acknowledged it is left
