@@ -9,6 +9,8 @@
 # store, `db`. The README's first block must equal examples/hello.c. Every page must have an
 # example. Uses CC.
 
+# shellcheck disable=SC2016,SC2094 # programs of awk; take_blocks only names its first argument
+
 cc=${CC:-cc}
 work=${1:-}
 if [ -z "$work" ]; then
