@@ -3,11 +3,17 @@
  * choose and count them rightly.
  */
 #include <criterion/criterion.h>
+#include <stdlib.h>
 
 #include "support/skip.h"
 #include "support/tags.h"
 
-Test(planted, has_no_tag)
+static void fail_on_request(void)
+{
+    cr_assert_null(getenv("FAIL_IN_FINI"));
+}
+
+Test(planted, has_no_tag, .fini = fail_on_request)
 {
 }
 Test(planted, needs_the_clock, TAGS(clock))

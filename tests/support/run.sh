@@ -43,6 +43,7 @@ one() {
     skipped=$(grep -ac '^\[skipped\] ' "$log")
     [ "$status" -ne 124 ] || echo "$1: stopped after $LIMIT_S seconds" >>"$log"
     [ -n "$tested" ] || echo "$1: ended without a summary" >>"$log"
+    ! grep -aq 'Assertion Failed' "$log" || status=1 # Criterion lets a test pass whose .fini fails
     if [ "$bad" -eq 0 ] && { [ "$status" -ne 0 ] || [ -z "$tested" ]; }; then bad=1; fi
     echo "$good $bad $skipped" >>"$work/counts"
     [ $((good + bad + skipped)) -gt 0 ] || return 0
