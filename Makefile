@@ -139,13 +139,14 @@ $(BUILD)/$1/%.o: %.c $(BUILD)/$1/flags
 	$$(call say,CC,$$@)$$(CC.$1) $$(call folder_flags,$$<) $$(WERROR) $$(CPPFLAGS) $$(CFLAGS) -MMD -MP -c -o $$@ $$<
 
 $(BUILD)/$1/flags: FORCE
-	$$(call record,$$(call quote,$$(CC.$1) $$(FLAGS.lib) $$(FLAGS.transport) $$(FLAGS.examples) $$(CPPFLAGS) $$(CFLAGS)))
+	$$(call record,$$(call quote,$$(CC.$1) $$(CPPFLAGS) $$(CFLAGS) $$(LDFLAGS) \
+	  $$(FLAGS.lib) $$(FLAGS.transport) $$(FLAGS.examples) $$(FLAGS.bench)))
 
 $(BUILD)/$1/libkv.a: $(call objects,$1,$(KV_SRC))
 $(BUILD)/$1/libkvsim.a: $(call objects,$1,$(KV_SRC) $(SIM_SRC))
 
 # The files of the dashboard's page, as arrays.
-$(BUILD)/$1/examples/kvctl/page.o: $(PAGE_FILES) build-aux/embed $(BUILD)/$1/flags
+$(BUILD)/$1/examples/kvctl/page.o: $(PAGE_FILES) build-aux/embed $(BUILD)/$1/flags $(BUILD)/sources
 	$$(Q)mkdir -p $$(@D) && sh build-aux/embed $(PAGE_FILES) >$$(@:.o=.c)
 	$$(call say,CC,$$@)$$(CC.$1) $$(CFLAGS) -c -o $$@ $$(@:.o=.c)
 
@@ -155,7 +156,7 @@ $(foreach profile,release test asan tsan,$(eval $(call PROFILE_RULES,$(profile))
 
 # Changes if a source is added or removed. No archive or program may keep the object of a removed one.
 $(BUILD)/sources: FORCE
-	$(call record,$(SOURCES))
+	$(call record,$(SOURCES) $(PAGE_FILES))
 
 $(BUILD)/%.a: $(BUILD)/sources
 	@rm -f $@

@@ -8,6 +8,7 @@
 
 PROFILE ?= test
 OUT      = $(BUILD)/$(PROFILE)
+$(if $(CC.$(PROFILE)),,$(error there is no profile $(PROFILE)))
 
 ifndef T
 T        = tests/unit tests/sim tests/integration
