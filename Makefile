@@ -204,17 +204,14 @@ DESCRIPTIONS = pkgconfig/kv.pc pkgconfig/kvsim.pc cmake/kv/kvConfig.cmake cmake/
 PUBLIC       = include/kv.h include/kv_sim.h bindings/cpp/kv.hpp
 CPP_PARTS    = $(wildcard bindings/cpp/libkv/*.hpp)
 
-INSTALLED = $(addprefix $(BINDIR)/,kv-dump kv-salvage kvctl) $(COMPLETIONDIR)/kvctl $(UNITDIR)/kvctl.service \
-            $(addprefix $(LIBDIR)/,libkv.a libkvsim.a libkv.so.$(VERSION) $(SONAME) libkv.so $(DESCRIPTIONS)) \
-            $(addprefix $(INCLUDEDIR)/,$(notdir $(PUBLIC)) $(CPP_PARTS:bindings/cpp/%=%)) \
-            $(foreach page,$(MAN),$(MANDIR)/man$(subst .,,$(suffix $(page)))/$(notdir $(page)))
-
 # Root builds as the owner of the build directory, or of the sources. Otherwise the owner could not build again.
 OWNER    = $(if $(filter 0,$(shell id -u)),$(filter-out 0:%,$(shell stat -L -c %u:%g '$(firstword $(wildcard $(BUILD)) .)')))
 AS_OWNER = $(if $(OWNER),setpriv --reuid=$(subst :, --regid=,$(OWNER)) --clear-groups)
 
 # $1 mode, $2 files, $3 directory
 put = $(Q)$(INSTALL) -d '$(DESTDIR)$3' && $(INSTALL) -m $1 $2 '$(DESTDIR)$3'
+# $1 names, $2 directory
+remove = $(Q)rm -f $(addprefix '$(DESTDIR)$2'/,$1)
 
 .PHONY: install install-build uninstall
 install-build: all
@@ -242,7 +239,12 @@ ifneq ($(HAS_KVCTL),)
 endif
 
 uninstall:  ## remove the installed files
-	$(Q)rm -f $(patsubst %,'$(DESTDIR)%',$(INSTALLED))
+	$(call remove,$(notdir $(PUBLIC)) $(CPP_PARTS:bindings/cpp/%=%),$(INCLUDEDIR))
+	$(call remove,libkv.a libkvsim.a libkv.so.$(VERSION) $(SONAME) libkv.so $(DESCRIPTIONS),$(LIBDIR))
+	$(call remove,kv-dump kv-salvage kvctl,$(BINDIR))
+	$(call remove,$(foreach n,1 3 7,$(patsubst man/%,man$n/%,$(filter %.$n,$(MAN)))),$(MANDIR))
+	$(call remove,kvctl,$(COMPLETIONDIR))
+	$(call remove,kvctl.service,$(UNITDIR))
 	$(Q)rmdir '$(DESTDIR)$(INCLUDEDIR)/libkv' 2>/dev/null || :
 
 # ---- other forms of the sources -----------------------------------------------------------
