@@ -32,10 +32,12 @@ lint-words:
 	@grep -nE '(/\*+|^ *\*|//) (Who|Whoever|What|So many)\b' $(filter-out tests/older/%,$(SOURCES) $(HEADERS)) || :
 	@echo 'lint: words listed'
 
-# Finds other ways to the machine's resolver than getaddrinfo(), and skips that tests/support/run.sh would not count.
+# Finds other ways to the machine's resolver than getaddrinfo(), skips that tests/support/run.sh would not count, and
+# tests that would never run, because the name of their file does not end in _test.c.
 lint-tests:
 	@! grep -nE '\b(gethostby(name|addr)\w*|getaddrinfo_a|(uv_)?getnameinfo|res_n?(query|search))\(' $(SOURCES) $(HEADERS)
 	@! grep -nE '\bcr_skip|\.disabled\b' $(filter-out tests/support/skip.h tests/support/plain/%,$(filter tests/%,$(SOURCES) $(HEADERS)))
+	@! grep -n '^Test(' $(HELPER_SRC) $(WORKER_SRC)
 	@echo 'lint: tests ok'
 
 lint-planted:  ## check that each planted bug still fits the sources
