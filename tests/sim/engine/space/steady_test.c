@@ -3,7 +3,8 @@
  * samples that expire, a queue, and old ranges that are deleted.
  *
  * 1. All live entries are found, and no others.
- * 2. The files are not larger at the end than at the beginning.
+ * 2. On average, the files are not larger at the end than at the beginning. At no time do they take
+ *    twice that space, although a compaction has its input and its output on the disk at once.
  * 3. Finding the first live key reads only a few blocks, however many dead entries precede it.
  *    It may also read the entries of a queue that were deleted since the last search, and the
  *    sessions that have expired since then. Their table may stay until all of it has expired
@@ -23,6 +24,7 @@
 #define PER_MINUTE   40u /* keys per minute */
 #define LIVE         50u /* lifetime in minutes */
 #define EARLY        200u
+#define WINDOW       100u /* minutes of an average: those before EARLY, and the last ones */
 #define MINUTES      1500u
 #define VALUE_LEN    100u
 #define SEARCH_EVERY 7u   /* minutes */
@@ -36,7 +38,8 @@ typedef struct steady {
     kvt_plan plan;
     kvt_rng rng;
     const char *name;
-    uint64_t early, late;  /* largest disk usage in bytes, in the first and the second part */
+    uint64_t early, late;  /* average disk usage in bytes, in the two windows */
+    uint64_t peak;         /* largest disk usage in bytes */
     uint64_t blocks;       /* most blocks read to find the first key */
     uint64_t blocks_again; /* the same for a search that follows another at once */
 } steady;
@@ -185,10 +188,11 @@ static void run(const char *name, minute_fn *happens, uint32_t least)
         kvi_sim_clock_advance(&s.m.env.clock, MINUTE_NS);
         (void)kvi_sim_exec_run_all(&s.m.env.exec, 1 + (size_t)kvt_rng_below(&s.rng, 40));
         used = kvi_sim_fs_used(s.m.env.fs);
-        if (minute < EARLY)
-            s.early = used > s.early ? used : s.early;
-        else
-            s.late = used > s.late ? used : s.late;
+        s.peak = kvi_max_u64(s.peak, used);
+        if (minute >= EARLY - WINDOW && minute < EARLY)
+            s.early += used / WINDOW;
+        if (minute >= MINUTES - WINDOW)
+            s.late += used / WINDOW;
         if (minute > EARLY && minute % SEARCH_EVERY == 0) {
             find_first(&s, minute, &s.blocks);
             find_first(&s, minute, &s.blocks_again);
@@ -200,12 +204,15 @@ static void run(const char *name, minute_fn *happens, uint32_t least)
         }
     }
     fprintf(stderr,
-            "steady: %s: %llu KB, then %llu KB; the first key in %llu blocks, again in %llu\n",
+            "steady: %s: %llu KB, then %llu KB, at most %llu KB; the first key in %llu blocks, "
+            "again in %llu\n",
             name, (unsigned long long)s.early >> 10, (unsigned long long)s.late >> 10,
-            (unsigned long long)s.blocks, (unsigned long long)s.blocks_again);
+            (unsigned long long)s.peak >> 10, (unsigned long long)s.blocks,
+            (unsigned long long)s.blocks_again);
     cr_assert_geq(count_keys(&s), least);
     cr_assert_leq(count_keys(&s), (LIVE + 10) * PER_MINUTE);
-    cr_assert_leq(s.late, s.early + s.early / 4);
+    cr_assert_leq(s.late, s.early + s.early / 10);
+    cr_assert_lt(s.peak, 2 * s.early);
     cr_assert_leq(s.blocks, BLOCKS_MAX + blocks_dying(happens));
     cr_assert_leq(s.blocks_again, BLOCKS_MAX);
     leave_alone(&s);
