@@ -41,9 +41,18 @@ void kvi_sim_links_place(kvi_sim_links *l, uint32_t machine, uint32_t site)
     l->sites[machine] = site;
 }
 
+static bool has_queue(const kvi_sim_links *l, uint32_t from, uint32_t to)
+{
+    return l->shape.rate > 0 && !(l->shape.per_site && l->sites[from] == l->sites[to]);
+}
+
 /** Returns the link that holds the queue. A machine's link to itself holds its shared queue. */
 static kvi_sim_link *queue_link(const kvi_sim_links *l, uint32_t from, uint32_t to)
 {
+    if (l->shape.per_site) {
+        KVI_ASSERT(l->sites[from] < l->count && l->sites[to] < l->count);
+        return &l->links[(size_t)l->sites[from] * l->count + l->sites[to]];
+    }
     return &l->links[(size_t)from * l->count + (l->shape.per_peer ? to : from)];
 }
 
@@ -57,7 +66,7 @@ bool kvi_sim_links_is_full(const kvi_sim_links *l, uint32_t from, uint32_t to, s
 {
     uint64_t empty_ns;
 
-    if (l->shape.rate == 0 || l->shape.queue_bytes == 0)
+    if (!has_queue(l, from, to) || l->shape.queue_bytes == 0)
         return false;
     empty_ns = queue_link(l, from, to)->empty_ns;
     return empty_ns > now_ns &&
@@ -72,7 +81,7 @@ kvi_sim_passage kvi_sim_links_pass(kvi_sim_links *l, uint32_t from, uint32_t to,
 
     if (l->shape.rate == 0 && l->shape.far_ns == 0)
         return p;
-    if (l->shape.rate > 0) {
+    if (has_queue(l, from, to)) {
         link = queue_link(l, from, to);
         link->empty_ns = kvi_max_u64(link->empty_ns, now_ns) + sending_ns(l, len);
         p.left_ns = urgent ? now_ns + sending_ns(l, len) : link->empty_ns;
@@ -87,6 +96,9 @@ kvi_sim_passage kvi_sim_links_pass(kvi_sim_links *l, uint32_t from, uint32_t to,
 
 void kvi_sim_links_clear(kvi_sim_links *l, uint32_t from)
 {
-    for (uint32_t to = 0; l->links && to < l->count; to++)
-        l->links[(size_t)from * l->count + to] = (kvi_sim_link){0};
+    for (uint32_t to = 0; l->links && to < l->count; to++) {
+        kvi_sim_link *link = &l->links[(size_t)from * l->count + to];
+
+        *link = (kvi_sim_link){.empty_ns = l->shape.per_site ? link->empty_ns : 0};
+    }
 }

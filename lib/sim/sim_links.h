@@ -8,6 +8,8 @@
  * 3. An urgent message overtakes the queue and is never refused, but its bytes delay later ones.
  * 4. With a shape, the other messages from one machine to another arrive in order, as on a
  *    connection. Only a fault of the network reorders them.
+ * 5. With per_site, the machines of a site share one queue to each other site. Messages within a
+ *    site have no queue.
  */
 #ifndef KVI_SIM_LINKS_H
 #define KVI_SIM_LINKS_H
@@ -19,6 +21,7 @@ typedef struct kvi_sim_link_shape {
     uint64_t rate;        /* bytes that leave a queue in a second; 0: no limit */
     uint64_t queue_bytes; /* limit of a queue; 0: none */
     bool per_peer;        /* a machine has one queue for each peer, instead of one for all */
+    bool per_site;        /* see 5; the sites are numbers below that of the machines */
 } kvi_sim_link_shape;
 
 /** One direction between two machines. */
@@ -54,7 +57,7 @@ bool kvi_sim_links_is_full(const kvi_sim_links *l, uint32_t from, uint32_t to, s
 /** Queues a message, and returns its times. delay_ns: its delay on a link without a shape. */
 kvi_sim_passage kvi_sim_links_pass(kvi_sim_links *l, uint32_t from, uint32_t to, size_t len,
                                    bool urgent, uint64_t now_ns, uint64_t delay_ns);
-/** Empties the queues of a machine whose store has stopped. */
+/** Empties the queues of a machine whose store has stopped, except those of its site. */
 void kvi_sim_links_clear(kvi_sim_links *l, uint32_t from);
 
 #endif

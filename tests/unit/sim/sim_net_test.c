@@ -455,6 +455,23 @@ Test(sim_net, a_queue_delays_and_refuses_all_but_urgent_messages)
     }
 }
 
+Test(sim_net, machines_of_a_site_share_the_queue_to_another_site)
+{
+    scene s;
+
+    begin(&s, 1);
+    shape(&s, (kvi_sim_link_shape){.rate = 1000, .queue_bytes = 15, .per_site = true});
+    kvi_sim_links_place(&s.net.links, 1, 0);
+    OK(say(&s, 0, "m2", "1 is first"));
+    cr_assert_eq(say(&s, 1, "m2", "is refused"), KV_EBUSY);
+    OK(say(&s, 0, "m1", "2 is local"));
+    run(&s, MS);
+    cr_assert(s.store[1].got == 1 && s.store[2].got == 0);
+    run(&s, 10 * MS);
+    cr_assert_eq(s.store[2].got, 1);
+    end(&s);
+}
+
 Test(sim_net, a_store_that_stops_loses_its_queue)
 {
     scene s;
