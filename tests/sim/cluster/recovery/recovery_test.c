@@ -1,0 +1,175 @@
+/*
+ * Runs the phases of each seed of C10, and reports the violations; see recovery.h.
+ *
+ * SEED: the first seed. SEEDS: their number. Two tests share the seeds, so that they use two
+ * processors.
+ */
+#include "sim/cluster/recovery/recovery.h"
+
+#include <criterion/criterion.h>
+#include <stdio.h>
+
+#include "sim/scale.h"
+
+#define SEEDS          KVT_SCALED(5 * C10_ACTS)
+#define WARM_UP_NS     (5 * C10_S)
+#define MINUTE_NS      (60 * C10_S)
+#define BACKLOG_NS     (90 * C10_S) /* and BACKLOG_FACTOR times what a narrow link needs */
+#define BACKLOG_FACTOR 20u
+
+static const char *const RULES[C10_RULES] = {
+    [C10_RULE_CALLS] = "calls",       [C10_RULE_SICK] = "sick",       [C10_RULE_HANG] = "hang",
+    [C10_RULE_CATCH_UP] = "catch-up", [C10_RULE_BACKLOG] = "backlog", [C10_RULE_ERRORS] = "errors",
+    [C10_RULE_TIME] = "time",         [C10_RULE_EVENTS] = "events",   [C10_RULE_SENT] = "sent",
+    [C10_RULE_WRITTEN] = "written",   [C10_RULE_HEALTH] = "health",
+};
+
+/* --- one seed --------------------------------------------------------------------------------- */
+
+static bool is_moving(c10_run *r)
+{
+    unsigned newcomer = r->plan.faults[0].machine, asker = (newcomer + 1) % r->plan.nodes;
+    kv_ring_status status = KV_RING_STATUS_INIT;
+
+    if (r->lost && c10_member_at(r, asker, newcomer) &&
+        kv_ring_progress(r->db[asker][C10_AVAILABLE], NULL, &status) == KV_OK &&
+        status.stage == KV_RING_SETTLED)
+        r->lost = 0;
+    return r->lost != 0;
+}
+
+/* Returns the kind of backlog that the nodes have; NULL: none. *repaired: the keys that they had
+ * repaired at the last call. */
+static const char *find_backlog(c10_run *r, uint64_t *repaired)
+{
+    uint64_t hints = 0, earlier = *repaired;
+
+    *repaired = 0;
+    for (unsigned i = 0; i < r->plan.nodes; i++) {
+        kv_statistics s = KV_STATISTICS_INIT;
+
+        (void)c10_succeeds(r, kv_stats(r->db[i][C10_AVAILABLE], &s), "kv_stats()");
+        hints += s.hints;
+        *repaired += s.sync_received + s.sync_sent;
+    }
+    return is_moving(r) ? "moves" : hints > 0 ? "hints" : *repaired != earlier ? "repairs" : NULL;
+}
+
+/* Runs until the nodes have had no backlog for a minute. Meanwhile the nodes that have restarted
+ * open what the faults have kept them from. */
+static bool recover(c10_run *r)
+{
+    uint64_t limit_ns = BACKLOG_NS + BACKLOG_FACTOR * c10_catch_up_ns(&r->plan);
+    uint64_t healed_ns = c10_now(r), drained_ns = healed_ns, repaired = 0;
+    int err = KV_OK;
+
+    while (c10_now(r) < drained_ns + MINUTE_NS) {
+        const char *backlog = find_backlog(r, &repaired);
+
+        drained_ns = backlog ? c10_now(r) : drained_ns;
+        if (!c10_judge(r, C10_RULE_BACKLOG, drained_ns <= healed_ns + limit_ns,
+                       "there are still %s after %u s", backlog ? backlog : "",
+                       (unsigned)(limit_ns / C10_S)))
+            return false;
+        err = KV_OK;
+        for (unsigned i = 0; !err && i < r->plan.nodes; i++)
+            err = c10_attach(r, i);
+        if (r->plan.rests)
+            kv_sim_run(r->sim, C10_S);
+        else
+            c10_work(r, C10_S);
+    }
+    return c10_succeeds(r, err, "kv_space() or kv_watch_open() after the faults");
+}
+
+static void play(c10_run *r)
+{
+    if (!c10_form(r))
+        return;
+    c10_preload(r);
+    c10_work(r, WARM_UP_NS + 20 * c10_trip_ns(&r->plan));
+    c10_measure(r, &r->before);
+    c10_judge_errors(r, C10_RULE_CALLS, &r->before);
+    if (!c10_inflict(r))
+        return;
+    if (recover(r)) {
+        c10_measure(r, &r->after);
+        c10_judge_errors(r, C10_RULE_ERRORS, &r->after);
+        c10_judge_costs(r);
+        c10_judge_health(r, C10_RULE_HEALTH);
+    }
+    c10_judge_during(r);
+}
+
+/* Returns true if the seed has no violation. */
+static bool report(const c10_run *r)
+{
+    unsigned long long seed = r->plan.seed;
+    bool good = true;
+
+    for (unsigned rule = 0; rule < C10_RULES; rule++) {
+        if (!r->why[rule][0])
+            continue;
+        if (good)
+            c10_plan_print(&r->plan);
+        good = false;
+        fprintf(stderr, "c10: SEED=%llu %s: %s\n", seed, RULES[rule], r->why[rule]);
+    }
+    if (!good || getenv("LOG")) {
+        c10_measurement_print(&r->before, "before");
+        c10_measurement_print(&r->after, "after");
+    }
+    if (!good)
+        fprintf(stderr, "c10: again: make test T=tests/sim/cluster/recovery SEEDS=1 SEED=%llu\n",
+                seed);
+    return good;
+}
+
+static bool run_seed(uint64_t seed, uint64_t judged[C10_RULES])
+{
+    c10_run *r = calloc(1, sizeof *r);
+    bool good;
+
+    cr_assert_not_null(r);
+    c10_plan_draw(&r->plan, seed);
+    kvt_rng_init(&r->rng, kvi_mix64(seed));
+    play(r);
+    c10_dissolve(r);
+    good = report(r);
+    for (unsigned rule = 0; rule < C10_RULES; rule++)
+        judged[rule] += r->judged[rule] > 0;
+    free(r);
+    return good;
+}
+
+/* --- all seeds -------------------------------------------------------------------------------- */
+
+static void run_seeds(uint64_t half)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), end = first + kvt_seeds(1, SEEDS);
+    uint64_t failed = 0, failed_max = kvt_env_u64("FAILURES", 5), seeds = 0;
+    uint64_t judged[C10_RULES] = {0};
+
+    for (uint64_t seed = first; seed < end && failed < failed_max; seed++)
+        if (seed % 2 == half) {
+            failed += !run_seed(seed, judged);
+            seeds++;
+        }
+    fprintf(stderr, "c10: %llu seeds; those that judged each rule:", (unsigned long long)seeds);
+    for (unsigned rule = 0; rule < C10_RULES; rule++)
+        fprintf(stderr, " %s %llu", RULES[rule], (unsigned long long)judged[rule]);
+    fprintf(stderr, "\n");
+    cr_assert_eq(failed, 0, "%llu seeds failed", (unsigned long long)failed);
+    for (unsigned rule = 0; rule < C10_RULES && seeds >= C10_ACTS / 2; rule++)
+        cr_assert(judged[rule] > 0, "no seed has judged the rule \"%s\"", RULES[rule]);
+}
+
+Test(c10, even)
+{
+    run_seeds(0);
+}
+
+Test(c10, odd)
+{
+    run_seeds(1);
+}
