@@ -55,14 +55,33 @@ static const char *find_backlog(c10_run *r, uint64_t *repaired)
     return is_moving(r) ? "moves" : hints > 0 ? "hints" : *repaired != earlier ? "repairs" : NULL;
 }
 
+/* A node counts the keys of a comparison only at its end, which may be minutes away. So the node
+ * that lacks data is asked. A key that one repair has failed on is left to the next. */
+static bool await_repair(c10_run *r, uint64_t end_ns)
+{
+    kv_op op = KV_OP_INIT;
+    int err;
+
+    c10_finish(r);
+    op.timeout_ms = MINUTE_NS / C10_MS;
+    do {
+        kv_sim_run(r->sim, C10_S);
+        err = kv_repair(r->db[r->plan.faults[0].machine][C10_AVAILABLE], &op, NULL);
+    } while (err && c10_now(r) < end_ns);
+    return c10_judge(r, C10_RULE_BACKLOG, err == KV_OK, "the repair fails: %s", kv_error_detail());
+}
+
 /* Runs until the nodes have had no backlog for a minute. Meanwhile the nodes that have restarted
  * open what the faults have kept them from. */
 static bool recover(c10_run *r)
 {
     uint64_t limit_ns = BACKLOG_NS + BACKLOG_FACTOR * c10_catch_up_ns(&r->plan);
-    uint64_t healed_ns = c10_now(r), drained_ns = healed_ns, repaired = 0;
+    uint64_t healed_ns = c10_now(r), drained_ns, repaired = 0;
     int err = KV_OK;
 
+    if (r->plan.faults[0].kind == C10_REPAIR && !await_repair(r, healed_ns + limit_ns))
+        return false;
+    drained_ns = c10_now(r);
     while (c10_now(r) < drained_ns + MINUTE_NS) {
         const char *backlog = find_backlog(r, &repaired);
 
