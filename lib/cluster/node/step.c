@@ -343,6 +343,7 @@ bool kvi_node_iterate(kvi_node *n)
     any = run_posts(n);
     any |= receive(n);
     any |= kvi_storage_complete(&n->storage);
+    n->cluster.disk_wait_ns = kvi_storage_wait_ns(&n->storage, n->cluster.now_ns);
     late = tick(n);
     late |= kvi_storage_complete(&n->storage);
     any |= late;

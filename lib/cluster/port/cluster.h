@@ -22,6 +22,10 @@
 #define KVI_BIRTH_FLOOR_BITS 10u
 #define KVI_BIRTH_FLOORS     (1u << KVI_BIRTH_FLOOR_BITS)
 
+/* A node whose disk has kept a request waiting for this time is *stalled*. It leaves the requests
+ * of its own clients to the other replicas. */
+#define KVI_DISK_STALLED_NS (500 * KVI_MS_NS)
+
 /** How far this node can trust its time (node/cluster_time.h). */
 enum kvi_time_trust {
     KVI_TIME_CHECKED,  /* enough other clocks have confirmed it, or there are none */
@@ -53,6 +57,7 @@ typedef struct kvi_cluster {
     uint64_t restarts;
     kvi_slice lost_spaces; /* an array of kvi_lost_space */
     uint64_t now_ns;       /* monotonic clock */
+    uint64_t disk_wait_ns; /* see kvi_storage_wait_ns() */
     /* The cluster's wall clock (node/cluster_time.h): the true value is between wall_ms and wall_ms
      * + apart_ms. apart_ms is above 0 if the members' clocks disagree. */
     int64_t wall_ms, apart_ms;
@@ -193,6 +198,11 @@ static inline bool kvi_cluster_has(const kvi_cluster *c, uint64_t node, uint64_t
 static inline bool kvi_cluster_refuses_puts(const kvi_cluster *c)
 {
     return KVI_UNLIKELY(c->refuses_puts && c->refuses_puts(c->user));
+}
+
+static inline bool kvi_cluster_is_stalled(const kvi_cluster *c)
+{
+    return KVI_UNLIKELY(c->disk_wait_ns >= KVI_DISK_STALLED_NS);
 }
 
 static inline uint64_t *kvi_cluster_birth_floor(kvi_cluster *c, uint64_t token)

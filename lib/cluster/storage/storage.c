@@ -46,6 +46,8 @@ static void read_back(kvi_storage_job *job)
     read_job *j = KVI_CONTAINER_OF(job, read_job, base);
     kvi_storage *s = job->storage;
 
+    s->disk_reads--;
+    s->read_at = kvi_os_mono_ns(s->env->clock);
     kvi_list_push_back(&s->reads, &j->read->link);
     kvi_mem_free(s->env->mem, j);
 }
@@ -60,6 +62,8 @@ KVI_NOINLINE static void read_from_disk(kvi_storage *s, kvi_store_read *r)
         return;
     }
     j->read = r;
+    if (s->disk_reads++ == 0)
+        s->read_at = kvi_os_mono_ns(s->env->clock);
     kvi_storage_job_begin(s, &j->base, read_run, read_back);
 }
 
@@ -161,6 +165,7 @@ void kvi_storage_start_sync(kvi_storage *s)
         kvi_list_push_back(&s->sync_now, &y->link);
     }
     s->syncing = true;
+    s->sync_began_at = kvi_os_mono_ns(s->env->clock);
     s->sync_tries = 0;
     sync_submit(s);
 }

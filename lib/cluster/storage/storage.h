@@ -52,6 +52,9 @@ typedef struct kvi_storage {
     const kvi_store_sync *unnoted; /* a request that does not count for synced_seq */
     unsigned sync_tries;
     bool syncing;
+    uint64_t sync_began_at;
+    uint32_t disk_reads;      /* reads that wait for the disk */
+    uint64_t read_at;         /* when one of them has last returned, or the first one began */
     kvi_store_ingest *ingest; /* in progress, or NULL */
     kvi_lsm_waiter ingest_waiter;
     bool ingest_ended; /* its `done` is due */
@@ -94,6 +97,21 @@ void kvi_storage_start_sync(kvi_storage *s);
 bool kvi_storage_ready(kvi_storage *s);
 /** Returns true if every request has completed. */
 bool kvi_storage_idle(const kvi_storage *s);
+
+/** Returns how long the disk has kept the sync, the write or the reads in progress waiting; 0: none
+ *  waits. Without a log a sync does not count, because a flush may take long on a sound disk. */
+static inline uint64_t kvi_storage_wait_ns(const kvi_storage *s, uint64_t now_ns)
+{
+    uint64_t since = now_ns;
+
+    if (s->syncing && s->logged)
+        since = kvi_min_u64(since, s->sync_began_at);
+    if (s->writing)
+        since = kvi_min_u64(since, s->stalled_at);
+    if (s->disk_reads > 0)
+        since = kvi_min_u64(since, s->read_at);
+    return now_ns - since;
+}
 
 /* write.c, for storage.c */
 
