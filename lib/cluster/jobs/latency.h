@@ -1,37 +1,37 @@
 /*
- * Estimates the 95th percentile of a peer's response time, without storing samples: a larger sample
- * raises the estimate, a smaller one lowers it by 1/19 of that step (Frugal Streaming: Ma,
- * Muthukrishnan, Sandler, 2013). So a read notices when a replica is slower than usual, and asks
- * another one.
+ * How long a node takes for one kind of request: its longest answer of the last few seconds
+ * (base/recent.h). So a request notices when a replica is slower than usual, and asks another one.
  *
- * Pure, in integers. One for each peer, and one for this node's own replica.
+ * The answer of a late node mostly arrives after its request has ended, and is dropped unseen. So
+ * that node counts as taking twice as long as it was awaited, like a retransmission time-out.
+ *
+ * Pure. Each peer has its own, and so has this node's replica. Zeroed, it has no sample.
  */
 #ifndef KVI_JOBS_LATENCY_H
 #define KVI_JOBS_LATENCY_H
 
-#include "system/base/base.h"
+#include "system/base/recent.h"
 
-#define KVI_LATENCY_START_NS (10 * KVI_MS_NS)
+#define KVI_LATENCY_START_NS (10 * KVI_MS_NS) /* without a sample */
 #define KVI_LATENCY_MAX_NS   KVI_SECOND_NS
-#define KVI_LATENCY_UNIT_NS  UINT64_C(500) /* the smallest step */
 
-typedef struct kvi_latency {
-    uint64_t p95_ns;
-} kvi_latency;
+typedef kvi_recent kvi_latency;
 
-static inline void kvi_latency_init(kvi_latency *l)
+static inline void kvi_latency_took(kvi_latency *l, uint64_t began_ns, uint64_t now_ns)
 {
-    l->p95_ns = KVI_LATENCY_START_NS;
+    kvi_recent_note_greatest(l, now_ns - began_ns + 1, now_ns); /* 0 would be no sample */
 }
 
-static inline void kvi_latency_took(kvi_latency *l, uint64_t ns)
+static inline void kvi_latency_is_late(kvi_latency *l, uint64_t began_ns, uint64_t now_ns)
 {
-    uint64_t unit = kvi_max_u64(l->p95_ns / 256, KVI_LATENCY_UNIT_NS);
+    kvi_recent_note_greatest(l, 2 * (now_ns - began_ns), now_ns);
+}
 
-    if (ns > l->p95_ns)
-        l->p95_ns = kvi_min_u64(l->p95_ns + 19 * unit, KVI_LATENCY_MAX_NS);
-    else
-        l->p95_ns -= kvi_min_u64(unit, l->p95_ns);
+/** l may be NULL. */
+static inline uint64_t kvi_latency_usual_ns(const kvi_latency *l, uint64_t now_ns)
+{
+    return l ? kvi_min_u64(kvi_recent_greatest(l, now_ns, KVI_LATENCY_START_NS), KVI_LATENCY_MAX_NS)
+             : KVI_LATENCY_START_NS;
 }
 
 #endif

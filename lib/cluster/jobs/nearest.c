@@ -3,11 +3,12 @@
  */
 #include "cluster/jobs/nearest.h"
 
-#include "cluster/jobs/latency.h"
+#include "cluster/jobs/peer.h"
 #include "cluster/jobs/preflist.h"
 #include "cluster/jobs/request.h"
 
-#define ZONE_PATIENCE 4u /* times the usual time */
+#define MARGIN_NS      (5 * KVI_MS_NS)
+#define ZONE_MARGIN_NS (20 * KVI_MS_NS)
 
 /* Returns this node's zone; "": none. That of a member is in the ring, where a plan may change
  * it. */
@@ -27,10 +28,28 @@ static bool is_in_zone(const kvi_cluster *c, uint64_t node, const char *zone)
     return member && strcmp(member->zone, zone) == 0;
 }
 
-unsigned kvi_nearest(const kvi_cluster *c, const uint64_t *nodes, uint32_t among)
+static inline uint64_t delay_ns(const kvi_jobs *jobs, uint64_t node)
 {
-    unsigned best = KVI_NEAREST_NONE;
-    uint64_t best_ns = 0;
+    const kvi_cluster *c = jobs->cluster;
+    const kvi_jobs_peer *p = kvi_map_find(&jobs->peers, node);
+    uint64_t ns = p ? kvi_recent_greatest(&p->latency, c->now_ns, 0) : 0;
+
+    if (node == c->self)
+        return kvi_cluster_is_stalled(c) ? kvi_max_u64(ns, c->disk_wait_ns) : ns;
+    return ns > 0 ? ns : c->round_trip_ns(c->user, node);
+}
+
+static uint64_t margin_ns(const kvi_cluster *c, uint64_t node)
+{
+    const char *zone = own_zone(c);
+
+    return node == c->self || (zone[0] && is_in_zone(c, node, zone)) ? ZONE_MARGIN_NS : MARGIN_NS;
+}
+
+/* Returns the first reachable node by rule 1. */
+static inline unsigned first_by_rank(const kvi_cluster *c, const uint64_t *nodes, uint32_t among)
+{
+    unsigned first = KVI_NEAREST_NONE;
     const char *zone;
 
     for (uint32_t i = 0, left = among; left; i++, left >>= 1)
@@ -38,19 +57,43 @@ unsigned kvi_nearest(const kvi_cluster *c, const uint64_t *nodes, uint32_t among
             return i;
     zone = own_zone(c);
     for (uint32_t i = 0, left = among; left; i++, left >>= 1) {
-        uint64_t ns;
-
         if (!(left & 1) || !kvi_node_reachable(c, nodes[i]))
             continue;
         if (!zone[0] || is_in_zone(c, nodes[i], zone))
             return i;
-        ns = c->round_trip_ns(c->user, nodes[i]);
-        if (best == KVI_NEAREST_NONE || (ns > 0 && ns < best_ns / 2)) {
-            best = i;
-            best_ns = ns;
-        }
+        if (first == KVI_NEAREST_NONE)
+            first = i;
     }
-    return best;
+    return first;
+}
+
+/* Returns those of the nodes that are reachable, and not passed over (3). */
+KVI_NOINLINE static uint32_t without_slow(const kvi_jobs *jobs, const uint64_t *nodes,
+                                          uint32_t among)
+{
+    uint64_t delays[KVI_NEAREST_NONE] = {0}, least_ns = UINT64_MAX;
+    uint32_t kept = 0;
+
+    for (uint32_t i = 0, left = among; left; i++, left >>= 1) {
+        if (!(left & 1) || !kvi_node_reachable(jobs->cluster, nodes[i]))
+            continue;
+        kept |= UINT32_C(1) << i;
+        delays[i] = delay_ns(jobs, nodes[i]);
+        least_ns = kvi_min_u64(least_ns, delays[i]);
+    }
+    for (uint32_t i = 0, left = kept; left; i++, left >>= 1)
+        if ((left & 1) && delays[i] > 2 * least_ns + margin_ns(jobs->cluster, nodes[i]))
+            kept &= ~(UINT32_C(1) << i);
+    return kept;
+}
+
+unsigned kvi_nearest(const kvi_jobs *jobs, const uint64_t *nodes, uint32_t among)
+{
+    unsigned first = first_by_rank(jobs->cluster, nodes, among);
+
+    if (first == KVI_NEAREST_NONE || delay_ns(jobs, nodes[first]) <= MARGIN_NS)
+        return first;
+    return first_by_rank(jobs->cluster, nodes, without_slow(jobs, nodes, among));
 }
 
 uint64_t kvi_nearest_patience_ns(const kvi_cluster *c, uint64_t node, uint64_t usual_ns)
@@ -61,6 +104,6 @@ uint64_t kvi_nearest_patience_ns(const kvi_cluster *c, uint64_t node, uint64_t u
     if (node != c->self)
         ns = kvi_max_u64(ns, c->round_trip_ns(c->user, node));
     if (zone[0] && (node == c->self || is_in_zone(c, node, zone)))
-        ns *= ZONE_PATIENCE;
+        ns = kvi_max_u64(ns, ZONE_MARGIN_NS);
     return kvi_min_u64(ns, KVI_LATENCY_MAX_NS);
 }

@@ -2,25 +2,29 @@
  * Which replica a read asks next, and how long it waits for that one before it asks another.
  *
  * 1. The order is: this node, the nodes of its zone, the others. Nodes of the same rank keep the
- *    order of the preference list, which spreads the load. But a node of another zone goes first
- *    if its round trip is less than half as long. A node without a zone ranks all others equally.
- * 2. A replica is late if it takes longer than it usually does, and longer than its own round trip.
- *    One in this node's zone gets several times as long, because the next one may be far away.
+ *    order of the preference list, which spreads the load.
+ * 2. The *delay* of a node is its latency for reads (latency.h). Without samples it is its round
+ *    trip, so a node that is no longer asked gets another chance. That of this node is at least the
+ *    time for which its disk has been stalled.
+ * 3. A node is passed over if its delay exceeds twice that of another one by a margin. The margin
+ *    is wider for this node and its zone, because other zones cost more.
+ * 4. A replica is late if it takes longer than it usually does, and longer than its own round trip.
+ *    One in this node's zone gets at least that wider margin.
  *
  * Lookups only. Thread: the node's owner.
  */
 #ifndef KVI_JOBS_NEAREST_H
 #define KVI_JOBS_NEAREST_H
 
-#include "cluster/port/cluster.h"
+#include "cluster/jobs/job.h"
 
 #define KVI_NEAREST_NONE 32u
 
-/** Returns the index of the first reachable node by rule 1; KVI_NEAREST_NONE: there is none. among:
- *  a bit for each of `nodes` that may be chosen. There is a ring. */
-unsigned kvi_nearest(const kvi_cluster *cluster, const uint64_t *nodes, uint32_t among);
+/** Returns the index of the first reachable node by rules 1 to 3; KVI_NEAREST_NONE: there is none.
+ *  among: a bit for each of `nodes` that may be chosen. There is a ring. */
+unsigned kvi_nearest(const kvi_jobs *jobs, const uint64_t *nodes, uint32_t among);
 
-/** Returns the time after which a node's answer is late (2). usual_ns: its 95th percentile. */
+/** Returns the time after which a node's answer is late (4). usual_ns: its latency. */
 uint64_t kvi_nearest_patience_ns(const kvi_cluster *cluster, uint64_t node, uint64_t usual_ns);
 
 #endif

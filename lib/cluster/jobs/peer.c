@@ -27,9 +27,6 @@ KVI_COLD static kvi_jobs_peer *add(kvi_jobs *jobs, uint64_t node)
         kvi_mem_free(jobs->mem, p);
         return NULL;
     }
-    kvi_latency_init(&p->latency);
-    kvi_latency_init(&p->votes);
-    kvi_latency_init(&p->forwarding);
     p->next_seq = p->least_seq =
         (kvi_rng_next(&jobs->cluster->rng) >> 2) + 1; /* random start, as for
                                                                                ids */

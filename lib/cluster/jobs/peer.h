@@ -48,7 +48,7 @@ static inline void kvi_jobs_peer_coordinated(kvi_jobs_peer *p, uint64_t sent_ns,
 {
     p->took_ns = now_ns - sent_ns;
     p->latest_sent_ns = kvi_max_u64(p->latest_sent_ns, sent_ns);
-    kvi_latency_took(&p->forwarding, p->took_ns);
+    kvi_latency_took(&p->forwarding, sent_ns, now_ns);
 }
 
 /** Returns until when the answer to a write that was forwarded at sent_ns is not overdue. The

@@ -19,7 +19,7 @@
 #define KVI_REQUEST_RESENDS   6u                /* retransmissions; the pause doubles each time */
 #define KVI_REQUEST_BACKOFF \
     ((kvi_backoff){.first_ns = KVI_REQUEST_RESEND_NS, .max_ns = KVI_BACKOFF_UNLIMITED_NS})
-#define KVI_REQUEST_HEDGE_MIN_NS (2 * KVI_MS_NS) /* least delay of a hedged read; else the p95 */
+#define KVI_REQUEST_HEDGE_MIN_NS (2 * KVI_MS_NS) /* least delay of a hedged read */
 
 /** Upper bound of the time that is subtracted from a client's timeout for another coordinator. It
  *  allows the answer of a write that has timed out there to arrive. */

@@ -92,13 +92,13 @@ static unsigned choose_reader(const kvi_strong *s, uint32_t among)
 {
     const kvi_cluster *c = s->job.cluster;
     uint32_t old = among & s->voters.groups[0].members, both = old & s->voters.groups[1].members;
-    unsigned i = kvi_nearest(c, s->voters.nodes, old), keeper;
+    unsigned i = kvi_nearest(s->job.jobs, s->voters.nodes, old), keeper;
 
     if (i == KVI_NEAREST_NONE)
-        return kvi_nearest(c, s->voters.nodes, among);
+        return kvi_nearest(s->job.jobs, s->voters.nodes, among);
     if (!both || s->voters.nodes[i] == c->self)
         return i;
-    keeper = kvi_nearest(c, s->voters.nodes, both);
+    keeper = kvi_nearest(s->job.jobs, s->voters.nodes, both);
     return keeper != KVI_NEAREST_NONE ? keeper : i;
 }
 
@@ -116,7 +116,7 @@ static uint32_t choose_first(const kvi_strong *s)
         uint32_t among = kvi_electorate_wanted(&s->voters, first);
         unsigned i = s->state != KVI_STRONG_PREPARING
                          ? choose_reader(s, among)
-                         : kvi_nearest(s->job.cluster, s->voters.nodes, among);
+                         : kvi_nearest(s->job.jobs, s->voters.nodes, among);
 
         if (i == KVI_NEAREST_NONE)
             return all;
@@ -145,7 +145,7 @@ static uint64_t patience_ns(kvi_strong *s, bool by_distance)
 
     for (unsigned i = 0; i < s->voters.count; i++) {
         const kvi_latency *latency = s->asked >> i & 1 ? latency_of(s, i) : NULL;
-        uint64_t ns = latency ? latency->p95_ns : 0;
+        uint64_t ns = latency ? kvi_latency_usual_ns(latency, s->round_ns) : 0;
 
         if (latency && by_distance)
             ns = kvi_nearest_patience_ns(s->job.cluster, s->voters.nodes[i], ns);
@@ -161,7 +161,8 @@ uint64_t kvi_strong_votes_ns(const kvi_strong *s)
     for (unsigned i = 0; i < s->voters.count; i++) {
         const kvi_jobs_peer *peer = kvi_jobs_peer_of(s->job.jobs, s->voters.nodes[i]);
 
-        shortest = peer ? kvi_min_u64(shortest, peer->votes.p95_ns) : shortest;
+        if (peer)
+            shortest = kvi_min_u64(shortest, kvi_latency_usual_ns(&peer->votes, kvi_strong_now(s)));
     }
     return shortest;
 }
@@ -171,7 +172,7 @@ void kvi_strong_note_latency(kvi_strong *s, unsigned i)
     kvi_latency *latency = s->state <= KVI_STRONG_PREPARING ? latency_of(s, i) : NULL;
 
     if (latency && s->voter[i].resend.tries == 1)
-        kvi_latency_took(latency, kvi_strong_now(s) - s->voter[i].asked_ns);
+        kvi_latency_took(latency, s->voter[i].asked_ns, kvi_strong_now(s));
 }
 
 /* Returns true if queues explain why these voters have not accepted the proposal yet. Further

@@ -142,7 +142,8 @@ bool kvi_origin_choose_witnesses(origin *o, const kvi_preflist *preflist, uint64
 static uint64_t hedge_ns(const origin *o)
 {
     size_t bytes = o->request->value.len + o->request->items.bytes.len;
-    uint64_t usual = 4 * o->to.known_peer->forwarding.p95_ns;
+    uint64_t usual =
+        4 * kvi_latency_usual_ns(&o->to.known_peer->forwarding, o->job.cluster->now_ns);
 
     return kvi_min_u64(kvi_max_u64(usual, KVI_ORIGIN_HEDGE_MIN_NS), KVI_ORIGIN_HEDGE_MAX_NS) +
            kvi_transmission_ns(o->job.cluster, o->to.node, bytes);

@@ -227,7 +227,7 @@ static void begin_ask(kvi_iteration *it, uint32_t part)
     const kvi_cluster *c = it->job.cluster;
     kvi_ask *a = kvi_iteration_ask(it, part);
     const kvi_jobs_peer *peer = kvi_jobs_peer_of(it->job.jobs, a->node);
-    uint64_t usual_ns = peer ? peer->latency.p95_ns : KVI_LATENCY_START_NS;
+    uint64_t usual_ns = kvi_latency_usual_ns(peer ? &peer->latency : NULL, c->now_ns);
 
     a->state = KVI_ASK_SENT;
     a->asked_ns = c->now_ns;
@@ -410,8 +410,8 @@ static unsigned choose_replica(const kvi_iteration *it, const cell_census *n)
     for (i = 0; i < e->count && it->own_id; i++) /* this node runs one survey at a time */
         if (e->nodes[i] == it->job.cluster->self)
             left &= ~(UINT32_C(1) << i);
-    i = kvi_nearest(it->job.cluster, e->nodes, left & e->groups[0].members & e->groups[1].members);
-    return i != KVI_NEAREST_NONE ? i : kvi_nearest(it->job.cluster, e->nodes, left);
+    i = kvi_nearest(it->job.jobs, e->nodes, left & e->groups[0].members & e->groups[1].members);
+    return i != KVI_NEAREST_NONE ? i : kvi_nearest(it->job.jobs, e->nodes, left);
 }
 
 /* Adds a cell to the asks of as many further replicas as it needs. */

@@ -123,14 +123,15 @@ static void ask(kvi_scanner *s, kvi_replica_page *p)
 {
     kvi_jobs *jobs = s->job.jobs;
     kvi_jobs_peer *known_peer = kvi_jobs_peer_of(jobs, p->node);
-    uint64_t p95_ns = known_peer ? known_peer->latency.p95_ns : KVI_LATENCY_START_NS;
+    uint64_t usual_ns =
+        kvi_latency_usual_ns(known_peer ? &known_peer->latency : NULL, jobs->cluster->now_ns);
 
     p->known_generation = kvi_scanner_latest(s);
     p->state = KVI_PAGE_ASKED;
     p->slow = false;
     kvi_retry_forgive(&p->resend);
-    /* p95 is that of reading a single key. A page takes longer. */
-    p->slow_ns = jobs->cluster->now_ns + 4 * kvi_max_u64(p95_ns, KVI_REQUEST_HEDGE_MIN_NS);
+    /* The latency is that of reading a single key. A page takes longer. */
+    p->slow_ns = jobs->cluster->now_ns + 4 * kvi_max_u64(usual_ns, KVI_REQUEST_HEDGE_MIN_NS);
     send(s, p);
 }
 

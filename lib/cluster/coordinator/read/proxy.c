@@ -62,13 +62,13 @@ static bool ask_next(asker *a)
 {
     const kvi_cluster *c = a->job.cluster;
     uint32_t able = kvi_electorate_all(&a->voters) & ~a->failed;
-    unsigned i = kvi_nearest(c, a->voters.nodes, able & ~a->asked);
+    unsigned i = kvi_nearest(a->job.jobs, a->voters.nodes, able & ~a->asked);
     uint64_t left_ns = a->deadline_ns - c->now_ns;
     kvi_wire_message m = {.kind = KVI_WIRE_PROXY_GET};
 
     if (i == KVI_NEAREST_NONE) {
         a->asked = 0;
-        i = kvi_nearest(c, a->voters.nodes, able);
+        i = kvi_nearest(a->job.jobs, a->voters.nodes, able);
     }
     if (i == KVI_NEAREST_NONE)
         return false;

@@ -207,11 +207,6 @@ static void read_own(kvi_reader *r, kvi_read_replica *p)
     jobs->effects->ops->read(jobs->effects, &r->read);
 }
 
-static uint64_t usual_ns(const kvi_read_replica *p)
-{
-    return p->peer ? p->peer->latency.p95_ns : KVI_LATENCY_START_NS;
-}
-
 static inline void ask(kvi_reader *r, kvi_read_replica *p, bool full)
 {
     kvi_jobs *jobs = r->job.jobs;
@@ -224,7 +219,8 @@ static inline void ask(kvi_reader *r, kvi_read_replica *p, bool full)
     p->slow = false;
     kvi_retry_forgive(&p->resend);
     p->asked_ns = jobs->cluster->now_ns;
-    p->slow_ns = p->asked_ns + kvi_max_u64(usual_ns(p), KVI_REQUEST_HEDGE_MIN_NS);
+    p->usual_ns = kvi_latency_usual_ns(p->peer ? &p->peer->latency : NULL, p->asked_ns);
+    p->slow_ns = p->asked_ns + kvi_max_u64(p->usual_ns, KVI_REQUEST_HEDGE_MIN_NS);
     if (p->node == jobs->cluster->self)
         read_own(r, p);
     else
@@ -236,7 +232,7 @@ static inline void ask(kvi_reader *r, kvi_read_replica *p, bool full)
 static kvi_read_replica *pick(kvi_reader *r)
 {
     bool primaries_only = r->flags & KV_PRIMARIES_ONLY;
-    unsigned nearest = kvi_nearest(r->job.cluster, r->preflist.nodes,
+    unsigned nearest = kvi_nearest(r->job.jobs, r->preflist.nodes,
                                    r->unasked & ((UINT32_C(1) << r->preflist.n) - 1));
 
     if (nearest != KVI_NEAREST_NONE)
@@ -300,7 +296,7 @@ static void step_replica(kvi_reader *r, kvi_read_replica *p)
     uint64_t now_ns = cluster->now_ns;
 
     if (now_ns >= p->slow_ns && !p->slow) /* most reads end before they need this time */
-        p->slow_ns = p->asked_ns + kvi_nearest_patience_ns(cluster, p->node, usual_ns(p));
+        p->slow_ns = p->asked_ns + kvi_nearest_patience_ns(cluster, p->node, p->usual_ns);
     if (now_ns >= kvi_min_u64(p->slow_ns, p->resend.due_ns) &&
         kvi_retry_awaits_transit(&p->resend, cluster, p->node, r->job.id))
         p->slow_ns = kvi_max_u64(p->slow_ns, now_ns + KVI_REQUEST_POLL_NS);
@@ -308,9 +304,10 @@ static void step_replica(kvi_reader *r, kvi_read_replica *p)
     if (now_ns >= p->slow_ns && now_ns < p->asked_ns + (r->deadline_ns - p->asked_ns) / 2 &&
         p->full && kvi_cluster_is_overloaded(cluster) && kvi_cluster_is_busy(cluster, p->node))
         p->slow_ns = now_ns + KVI_REQUEST_POLL_NS;
-    if (now_ns >= p->slow_ns || !kvi_node_reachable(cluster, p->node)) {
-        if (!p->slow)
-            KVI_READ_STORY(r, "%s is late: do not wait for it", kvi_job_name(&r->job, p->node));
+    if (!p->slow && (now_ns >= p->slow_ns || !kvi_node_reachable(cluster, p->node))) {
+        KVI_READ_STORY(r, "%s is late: do not wait for it", kvi_job_name(&r->job, p->node));
+        if (p->peer)
+            kvi_latency_is_late(&p->peer->latency, p->asked_ns, now_ns);
         p->slow = true;
     }
     if (kvi_retry_is_due(&p->resend, now_ns)) {
@@ -425,16 +422,18 @@ static inline tally count(kvi_reader *r, bool steps)
     return t;
 }
 
-/* A short cut for the first step, if r is 2, this node is a primary, and another one can be asked.
- * run_asking() would ask this *pair*. Returns false if it does not apply. */
+/* A short cut for the first step, if r is 2, this node is the nearest primary, and another one can
+ * be asked. run_asking() would ask this *pair*. Returns false if it does not apply. */
 static bool ask_pair(kvi_reader *r)
 {
     const kvi_cluster *cluster = r->job.cluster;
-    unsigned n = r->preflist.n, own = kvi_preflist_index(&r->preflist, cluster->self), other;
+    uint32_t primaries = (UINT32_C(1) << r->preflist.n) - 1;
+    unsigned own = kvi_preflist_index(&r->preflist, cluster->self), other;
 
-    if (r->r != 2 || own >= n || r->own)
+    if (r->r != 2 || own >= r->preflist.n || r->own ||
+        kvi_nearest(r->job.jobs, r->preflist.nodes, primaries) != own)
         return false;
-    other = kvi_nearest(cluster, r->preflist.nodes, ((1u << n) - 1) & ~(1u << own));
+    other = kvi_nearest(r->job.jobs, r->preflist.nodes, primaries & ~(1u << own));
     if (other == KVI_NEAREST_NONE || kvi_ring_is_lost(cluster->ring, r->preflist.nodes[other]) ||
         !kvi_shortcut(cluster->shortcuts, KVI_SHORTCUT_PAIR_ASKED))
         return false;

@@ -75,6 +75,7 @@ typedef struct kvi_read_replica {
     bool slow;       /* ASKED, but no longer waited for */
     bool incomplete; /* see 7 */
     uint64_t asked_ns, slow_ns;
+    uint64_t usual_ns; /* its latency at asked_ns */
     kvi_retry resend;
     uint64_t digest; /* set in DIGEST and OBJECT */
     kvi_buf object;

@@ -61,7 +61,7 @@ static const char *standing(const kvi_read_replica *p)
 static void note_time(const kvi_reader *r, const kvi_read_replica *p)
 {
     if (p->peer)
-        kvi_latency_took(&p->peer->latency, r->job.cluster->now_ns - p->asked_ns);
+        kvi_latency_took(&p->peer->latency, p->asked_ns, r->job.cluster->now_ns);
 }
 
 void kvi_reader_take_warning(kvi_reader *r, kvi_read_replica *p)

@@ -7,6 +7,7 @@
 
 #include "support/check.h"
 #include "support/cluster.h"
+#include "system/base/recent.h"
 
 #define NODES  6u
 #define EAST   4u /* the nodes before this one; each of the others is a zone of its own */
@@ -115,5 +116,6 @@ Test(jobs_nearest, distant_replica_is_not_late_within_its_round_trip, .init = be
         while (q.dones == 0)
             cr_assert(kvt_cluster_step(cl));
         cl_request_deinit(&q);
+        kvt_cluster_run_ns(cl, 2 * KVI_RECENT_NS); /* late replicas get more time until then */
     }
 }
