@@ -203,6 +203,10 @@ static void ask_others(kvi_strong *s)
     if (s->asked == all || ((silent & s->asked) && kvi_strong_now(s) < s->ask_all_ns))
         return;
     s->job.jobs->stats.hedged_reads += s->state == KVI_STRONG_READING && (silent & s->asked);
+    for (unsigned i = 0; s->state == KVI_STRONG_READING && s->ask_all_ns && i < s->voters.count;
+         i++)
+        if ((silent & s->asked) >> i & 1 && latency_of(s, i))
+            kvi_latency_is_late(latency_of(s, i), s->round_ns, kvi_strong_now(s));
     s->asked = all;
 }
 
