@@ -87,7 +87,7 @@ bool kvi_jobs_peer_loses_writes(const kvi_jobs *jobs, uint64_t node)
 {
     const kvi_jobs_peer *p = find(jobs, node);
 
-    return p && p->lost.tries > 0;
+    return p && p->lost.tries > 0 && jobs->cluster->now_ns < p->lost.due_ns + AVOID.max_ns;
 }
 
 bool kvi_jobs_peer_is_avoided(const kvi_jobs *jobs, uint64_t node)

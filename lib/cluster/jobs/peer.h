@@ -61,7 +61,7 @@ uint64_t kvi_jobs_peer_answer_ns(const kvi_jobs *jobs, uint64_t node, uint64_t s
 /** Records that a peer has not answered a write in time. */
 void kvi_jobs_peer_lost_write(kvi_jobs *jobs, uint64_t node);
 void kvi_jobs_peer_answered(kvi_jobs *jobs, uint64_t node);
-/** Returns true if a peer has lost a write, and has answered none since. */
+/** Returns true if a peer has lost a write lately, and has answered none since. */
 bool kvi_jobs_peer_loses_writes(const kvi_jobs *jobs, uint64_t node);
 /** Returns true if a peer has lost a write, and it is too early to try it again. */
 bool kvi_jobs_peer_is_avoided(const kvi_jobs *jobs, uint64_t node);
