@@ -226,7 +226,8 @@ uint64_t kvi_gossip_round_trip_us(const kvi_gossip *g, uint64_t node)
 {
     const kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, node);
 
-    if (s && s->rtt_us == 0 && kvi_gossip_is_distant(g, s))
+    if (s && kvi_gossip_is_distant(g, s) &&
+        (s->rtt_us == 0 || g->now_ns - s->probe_ns > KVI_GOSSIP_RTT_AGE_NS))
         return g->neighbours_rtt_us;
     return s ? kvi_gossip_rtt_bound_us(s) : 0;
 }

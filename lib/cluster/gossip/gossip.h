@@ -259,7 +259,7 @@ uint64_t kvi_gossip_session_id(const kvi_gossip *g, uint64_t node);
 
 /** Returns an upper estimate of the round-trip time of a ping: the smoothed time plus four times
  *  its deviation, but at most twice the shorter of the last two. For a distant member that was not
- *  measured, returns the mean of the neighbours. 0: not measured. */
+ *  measured lately, returns the mean of the neighbours. 0: not measured. */
 uint64_t kvi_gossip_round_trip_us(const kvi_gossip *g, uint64_t node);
 
 /** Returns NULL if the address is unknown. Valid until the next call that is not a query. */

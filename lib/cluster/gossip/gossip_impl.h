@@ -41,6 +41,12 @@
 #define KVI_GOSSIP_LAST_PERIODS 3u
 #define KVI_GOSSIP_LAST_PINGS   4u
 
+/** The round trip to a distant member counts for this time, because no regular probe renews it. */
+#define KVI_GOSSIP_RTT_AGE_NS (30 * KVI_SECOND_NS)
+
+/** After this number of misses (table.h) the link to a member counts as broken. */
+#define KVI_GOSSIP_MISSES_MAX 2u
+
 /** Longest pause between two probes of a dead node. */
 #define KVI_GOSSIP_DEAD_PROBE_NS (30 * KVI_SECOND_NS)
 
