@@ -71,6 +71,12 @@ static inline bool kvi_coordinator_is_overfull(const kvi_coordinator *c)
                                                KVI_WRITERS_SHARES * kvi_admission_share(&c->jobs);
 }
 
+/** Returns true if this node should leave the writes of its own clients to another one. */
+static inline bool kvi_coordinator_lags(const kvi_coordinator *c)
+{
+    return kvi_coordinator_is_overfull(c) || kvi_cluster_is_stalled(c->jobs.cluster);
+}
+
 /** An overfull node still coordinates its own writes if no other one will. Returns KV_EBUSY if it
  *  must not: its budget is used up, and the writes take half of that. */
 int kvi_coordinator_check_memory(const kvi_coordinator *c) KVI_NODISCARD;
@@ -117,6 +123,14 @@ typedef struct kvi_write_ask {
 int kvi_writer_begin(kvi_coordinator *c, const kvi_write_ask *ask, kvi_job **out) KVI_NODISCARD;
 /** The job no longer calls on_outcome. */
 void kvi_writer_detach(kvi_job *job);
+
+enum kvi_write_progress {
+    KVI_WRITE_UNDECIDED, /* no node has a version, and after kvi_writer_detach() none gets one */
+    KVI_WRITE_UNSTORED,  /* a witness has taken the version, which waits for this node's store */
+    KVI_WRITE_OTHERWISE  /* any other state */
+};
+
+enum kvi_write_progress kvi_writer_progress(kvi_job *job);
 
 /** Handles a FORWARD, FORWARD_WITNESSED or FINISH from a peer. */
 void kvi_forwarded_receive(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,

@@ -3,6 +3,7 @@
  * client. The functions are in the order in which they run.
  *
  *   PARKED -> CHOOSING -> LOCAL -> CHOOSING (refused)
+ *                         LOCAL -> CLAIMING (this node is stalled)
  *                      -> QUEUED -> FORWARDED -> CHOOSING (refused)
  *                                   FORWARDED -> CLAIMING -> CHOOSING (never done)
  *   any of them -> ended
@@ -19,6 +20,8 @@
  *    all are tried again after a pause. That ends some time before the client's timeout: a write
  *    sent to a node just then would end as uncertain, not as unavailable. It ends at once if so
  *    many nodes are dead that no coordinator can succeed.
+ * 5. If this node is stalled (port/cluster.h), it takes a write back from its own coordinator.
+ *    Another node gets a write that is not decided yet. A witness finishes one that it has taken.
  */
 #include "cluster/coordinator/origin/origin.h"
 
@@ -44,6 +47,7 @@ static void try_next(origin *o, int err, kvi_slice detail);
 static void forward_instead(origin *o);
 static bool may_be_finished(const origin *o, const kvi_write_outcome *outcome);
 static void find_out(origin *o, const kvi_write_outcome *outcome);
+static void run_local(origin *o);
 static void run_claiming(origin *o);
 static void take_from_finisher(origin *o, const kvi_write_outcome *outcome);
 static void give_up(origin *o);
@@ -51,7 +55,7 @@ static void give_up(origin *o);
 static const uint8_t legal[] = {
     [KVI_ORIGIN_PARKED] = 1u << KVI_ORIGIN_CHOOSING,
     [KVI_ORIGIN_CHOOSING] = 1u << KVI_ORIGIN_LOCAL | 1u << KVI_ORIGIN_QUEUED,
-    [KVI_ORIGIN_LOCAL] = 1u << KVI_ORIGIN_CHOOSING,
+    [KVI_ORIGIN_LOCAL] = 1u << KVI_ORIGIN_CHOOSING | 1u << KVI_ORIGIN_CLAIMING,
     [KVI_ORIGIN_QUEUED] = 1u << KVI_ORIGIN_FORWARDED | 1u << KVI_ORIGIN_CHOOSING,
     [KVI_ORIGIN_FORWARDED] = 1u << KVI_ORIGIN_CLAIMING | 1u << KVI_ORIGIN_CHOOSING,
     [KVI_ORIGIN_CLAIMING] = 1u << KVI_ORIGIN_CHOOSING,
@@ -150,6 +154,8 @@ static void due(kvi_job *job)
         return;
     if (o->state == KVI_ORIGIN_CHOOSING)
         run_choosing(o);
+    else if (o->state == KVI_ORIGIN_LOCAL)
+        run_local(o);
     else if (o->state == KVI_ORIGIN_QUEUED)
         run_queued(o);
     else if (o->state == KVI_ORIGIN_FORWARDED)
@@ -217,6 +223,7 @@ static void begin_local(origin *o)
     int err;
 
     set_state(o, KVI_ORIGIN_LOCAL);
+    kvi_job_wake(&o->job, o->job.cluster->now_ns + KVI_DISK_STALLED_NS);
     kvi_origin_fill_forward(o, &message);
     kvi_origin_add_witnesses(o, &message);
     err = kvi_coordinator_check_memory(kvi_coordinator_of(&o->job));
@@ -423,6 +430,33 @@ static void find_out(origin *o, const kvi_write_outcome *outcome)
         o->claim_ns = o->job.cluster->now_ns;
     }
     kvi_job_wake(&o->job, o->job.cluster->now_ns);
+}
+
+/* Takes the write back if this node is stalled (5). The writer goes on when the disk does. */
+static void run_local(origin *o)
+{
+    const kvi_cluster *c = o->job.cluster;
+    bool stuck = kvi_cluster_is_stalled(c) && o->witness_count > 0;
+    enum kvi_write_progress progress = stuck ? kvi_writer_progress(o->writer) : KVI_WRITE_OTHERWISE;
+
+    if (progress == KVI_WRITE_OTHERWISE || (progress == KVI_WRITE_UNDECIDED && o->taken_back)) {
+        kvi_job_wake(&o->job, c->now_ns + KVI_ORIGIN_HEDGE_MAX_NS);
+        return;
+    }
+    KVI_ORIGIN_STORY(o, "the disk of this node does not answer: take the write back");
+    kvi_writer_detach(o->writer);
+    kvi_job_wake(o->writer, c->now_ns);
+    o->writer = NULL;
+    o->taken_back = true;
+    if (progress == KVI_WRITE_UNDECIDED) {
+        refuse(o, kvi_error_set(KV_EUNAVAILABLE, "the disk of this node does not answer, and "
+                                                 "nothing was written"));
+        return;
+    }
+    o->kept = true;
+    o->claim_ns = c->now_ns;
+    set_state(o, KVI_ORIGIN_CLAIMING);
+    run_claiming(o);
 }
 
 static void finished_here(void *user, const kvi_write_outcome *outcome)

@@ -54,6 +54,7 @@ typedef struct kvi_origin_job {
     unsigned tried_count;
     int refusal;     /* the last refusal; its detail is in the request */
     kvi_job *writer; /* LOCAL: the write at this node's coordinator */
+    bool taken_back; /* from that coordinator. If no other node takes the write, it stays there */
 
     /* origin_direct.c: */
     enum kvi_origin_way way;

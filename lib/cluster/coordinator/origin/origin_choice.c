@@ -79,8 +79,7 @@ static int check_living(const origin *o, const kvi_preflist *preflist)
 static bool comes_last(const origin *o, uint64_t node)
 {
     return kvi_jobs_peer_is_avoided(o->job.jobs, node) ||
-           (node == o->job.cluster->self &&
-            kvi_coordinator_is_overfull(kvi_coordinator_of(&o->job)));
+           (node == o->job.cluster->self && kvi_coordinator_lags(kvi_coordinator_of(&o->job)));
 }
 
 /* Returns the first node that may coordinate the write; 0: none is left. A node whose session id is
@@ -104,7 +103,7 @@ static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool 
 }
 
 /* Returns the node to coordinate the write. Nodes that have lost a write of this one come last,
- * and so does this node while it is overfull. */
+ * and so does this node while its disk lags. */
 static uint64_t choose(const origin *o, const kvi_preflist *preflist)
 {
     uint64_t node = choose_from(o, preflist, false);

@@ -17,8 +17,8 @@
  *
  * This file decides whether a write is direct:
  *
- * 4. The origin is a primary, w is more than 1, and no node has refused the write so far. The
- *    origin is not overfull (impl.h). While the ring changes, writes are direct only under
+ * 4. The origin is a primary, w is more than 1, and no node has refused the write so far. Its
+ *    disk does not lag (impl.h). While the ring changes, writes are direct only under
  *    overload: forwarding takes one more copy, and puts all others on the first primary's link.
  * 5. A direct write that fails before anything was written is forwarded, whatever the error. So the
  *    client gets the answer of the first primary, also if the replica here is stale or damaged.
@@ -104,7 +104,7 @@ bool kvi_origin_go_direct(origin *o, const kvi_preflist *preflist, uint64_t firs
         kvi_preflist_index(preflist, first) >= preflist->n ||
         !kvi_cluster_has(cluster, first, KVI_FEATURE_ARBITER) ||
         !kvi_jobs_peer_of(&c->jobs, first) || kvi_jobs_peer_loses_writes(&c->jobs, first) ||
-        kvi_coordinator_is_overfull(c))
+        kvi_coordinator_lags(c))
         return false;
     o->way = KVI_ORIGIN_DIRECT;
     o->witnesses[o->witness_count++] = (kvi_origin_witness){

@@ -73,6 +73,12 @@ static bool supports_witnesses(const origin *o, uint64_t node)
             is_introduced(o, node, cluster->session_id_of(cluster->user, node)));
 }
 
+static bool loses_writes(const origin *o, uint64_t node)
+{
+    return node == o->job.cluster->self ? kvi_cluster_is_stalled(o->job.cluster)
+                                        : kvi_jobs_peer_loses_writes(o->job.jobs, node);
+}
+
 /* Chooses reachable primaries. lost: also those that have recently lost a write. They may have
  * recovered, which nothing has tested since. Returns true if one does not know this client yet. */
 static bool choose_witnesses(origin *o, const kvi_preflist *preflist, uint64_t node, bool lost)
@@ -85,7 +91,7 @@ static bool choose_witnesses(origin *o, const kvi_preflist *preflist, uint64_t n
                  session_id = cluster->session_id_of(cluster->user, other);
 
         if (other == node || session_id == 0 || !kvi_node_reachable(cluster, other) ||
-            (!lost && kvi_jobs_peer_loses_writes(o->job.jobs, other)))
+            (!lost && loses_writes(o, other)))
             continue;
         if (supports_witnesses(o, other) && is_introduced(o, other, session_id))
             o->witnesses[o->witness_count++] =

@@ -59,6 +59,20 @@ void kvi_writer_answer(kvi_writer *w, int err, bool definitive)
     on_outcome(w->user, &out);
 }
 
+enum kvi_write_progress kvi_writer_progress(kvi_job *job)
+{
+    const kvi_writer *w = KVI_CONTAINER_OF(job, kvi_writer, job), *leader = leader_of(w);
+
+    if (kvi_writer_has_written(leader))
+        return KVI_WRITE_OTHERWISE;
+    if (w == leader && w->offer.rounds == 0 && !w->decision.decided)
+        return KVI_WRITE_UNDECIDED;
+    for (unsigned i = 0; i < leader->offer.witness_count; i++)
+        if (leader->offer.witnesses[i].verdict == KVI_WIRE_VERDICT_TAKEN)
+            return KVI_WRITE_UNSTORED;
+    return KVI_WRITE_OTHERWISE;
+}
+
 void kvi_writer_answer_uncertain(kvi_writer *w, const char *why)
 {
     kvi_write_acks tally = kvi_replicator_count(&leader_of(w)->replicator);
