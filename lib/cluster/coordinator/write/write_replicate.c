@@ -114,11 +114,24 @@ static bool late(const kvi_replicator *r, kvi_holder *h)
            kvi_retry_is_overdue(&h->resend, r->job->cluster, h->node, r->job->id);
 }
 
+/* Counts the time for which this node is stalled like unanswered sends to another primary (8). */
+static void step_own(const kvi_replicator *r, kvi_holder *h, bool awaited)
+{
+    const kvi_cluster *c = r->job->cluster;
+
+    if (!awaited)
+        h->resend.due_ns = KVI_NEVER;
+    else if (!kvi_cluster_is_stalled(c))
+        h->resend.due_ns = c->now_ns + KVI_DISK_STALLED_NS;
+    else if (h->resend.tries == 0 || kvi_retry_is_due(&h->resend, c->now_ns))
+        kvi_retry_tried(&h->resend, RESEND, c->now_ns);
+}
+
 static void step_primary(kvi_replicator *r, kvi_holder *h, bool awaited)
 {
-    if (h == r->own)
-        return;
-    if (h->state == KVI_HOLDER_NONE && reachable(r, h->node)) {
+    if (h == r->own) {
+        step_own(r, h, awaited);
+    } else if (h->state == KVI_HOLDER_NONE && reachable(r, h->node)) {
         send(r, h, 0);
     } else if (late(r, h)) {
         if (!awaited && h->resend.tries >= KVI_REQUEST_RESENDS)
@@ -198,10 +211,10 @@ static uint64_t step_slot(kvi_replicator *r, kvi_slot *s, bool awaited)
     if (!was_away && kvi_holder_has(&s->fallback) && kvi_holder_is_away(r, &s->primary))
         next = now_ns; /* the fallback replica counts from now on (6) */
     if (kvi_holder_is_away(r, &s->primary) && !kvi_holder_has(&s->fallback)) {
-        if (!step_fallback(r, s))
-            kvi_replicator_hint(r, s);
-        else
+        if (step_fallback(r, s))
             next = kvi_min_u64(next, s->fallback.resend.due_ns);
+        else if (&s->primary != r->own || !kvi_replicator_is_syncing(r))
+            kvi_replicator_hint(r, s);
     }
     if (s->hint == KVI_WRITE_HINT_NONE && s->hint_tries > 0)
         next = kvi_min_u64(next, now_ns + KVI_REQUEST_RESEND_NS);

@@ -34,6 +34,8 @@
  *    and the queue of its link could grow without bound. So the answer waits a while for a primary
  *    behind a *jammed* link, and the origin's lane (jobs/lane.h) takes that as its signal. It does
  *    not wait if that link is far narrower than another one: one replica must not slow all writes.
+ * 8. If this node stays stalled (port/cluster.h) while a client waits, it is away like a primary
+ *    that does not answer.
  */
 #ifndef KVI_COORDINATOR_WRITE_REPLICATE_H
 #define KVI_COORDINATOR_WRITE_REPLICATE_H
