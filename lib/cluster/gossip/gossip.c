@@ -256,7 +256,7 @@ uint32_t kvi_gossip_count(const kvi_gossip *g)
     return g->table.count;
 }
 
-static void describe(const kvi_gossip_slot *s, kvi_gossip_member *out)
+static void describe(const kvi_gossip *g, const kvi_gossip_slot *s, kvi_gossip_member *out)
 {
     out->node = s->node;
     out->session_id = s->session_id;
@@ -266,12 +266,14 @@ static void describe(const kvi_gossip_slot *s, kvi_gossip_member *out)
     out->rtt_us = s->rtt_us;
     out->state = (enum kvi_gossip_state)s->state;
     out->in_ring = s->in_ring;
+    out->since_ns = s->since_ns;
+    out->unlinked = s->misses >= KVI_GOSSIP_MISSES_MAX && !kvi_gossip_is_distant(g, s);
 }
 
 void kvi_gossip_at(const kvi_gossip *g, uint32_t i, kvi_gossip_member *out)
 {
     KVI_ASSERT(i < g->table.count);
-    describe(&g->table.slots[g->table.by_id[i]], out);
+    describe(g, &g->table.slots[g->table.by_id[i]], out);
 }
 
 bool kvi_gossip_find(const kvi_gossip *g, uint64_t node, kvi_gossip_member *out)
@@ -279,6 +281,6 @@ bool kvi_gossip_find(const kvi_gossip *g, uint64_t node, kvi_gossip_member *out)
     const kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, node);
 
     if (s)
-        describe(s, out);
+        describe(g, s, out);
     return s != NULL;
 }

@@ -132,10 +132,14 @@ typedef struct kvi_gossip_member {
     uint64_t node, session_id; /* session_id 0: no record yet */
     const char *address;       /* "": unknown */
     uint64_t heard_ns;         /* last sign of life from the member itself; 0: none */
+    uint64_t since_ns;         /* when it entered its state */
     uint32_t incarnation;      /* 0: no record yet */
     uint32_t rtt_us;           /* smoothed round trip; 0: not measured */
     enum kvi_gossip_state state;
     bool in_ring;
+    /* It is alive, but has answered none of the last pings of this node, except through relays. So
+     * the link is broken, in at least one direction. Never set for a distant member. */
+    bool unlinked;
 } kvi_gossip_member;
 
 /** Creates the state of one node. now_ns: the monotonic clock; the first period begins within the

@@ -77,6 +77,8 @@ static void take_pong(kvi_gossip *g, const kvi_gossip_message *m, kvi_gossip_slo
 {
     bool direct = m->subject == m->sender.node;
 
+    if (direct && from)
+        from->misses = 0;
     if (m->seq == 0)
         return;
     if (direct && from && from->probe_seq == m->seq) { /* a late pong is measured, too */
@@ -307,11 +309,11 @@ void kvi_gossip_sign_of_life(kvi_gossip *g, uint64_t now_ns, uint64_t node, uint
         return;
     if (s->session_id == session_id) {
         s->heard_ns = g->now_ns;
-        if (s->state == KVI_GOSSIP_ALIVE)
+        if (s->state == KVI_GOSSIP_ALIVE && s->misses < KVI_GOSSIP_MISSES_MAX)
             return;
     }
-    /* Either the node does not know that it is suspected, or this node does not know of its
-     * restart. A ping resolves both. */
+    /* The node does not know that it is suspected, or this node does not know of its restart, or
+     * the link may work again. A ping resolves each of these. */
     kvi_gossip_ping_now(g, s, port);
 }
 

@@ -54,6 +54,7 @@ typedef struct kvi_gossip_slot {
                                                        change */
     uint8_t back_off;
     uint8_t address_len;
+    uint8_t misses;       /* probes since its last pong at which it was alive, but did not answer */
     bool in_ring, queued; /* queued: the record is still to be sent */
     bool neighbour;       /* kvi_gossip_set_neighbours has named it */
     bool behind;          /* the member does not know yet what others say of it */

@@ -88,6 +88,8 @@ static void conclude_probe(kvi_gossip *g, const kvi_gossip_port *port)
     if (p->answered || s->heard_ns > p->start_ns) {
         g->health -= g->health > 0;
         s->spared = false;
+        if (s->probe_seq != 0 && s->misses < KVI_GOSSIP_MISSES_MAX)
+            s->misses++;
         return;
     }
     /* If relays are silent as well, the fault is probably this node's. */
