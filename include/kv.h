@@ -1297,7 +1297,7 @@ typedef struct kv_member {
        four fields are 0. */
     uint64_t disk_bytes, disk_left; /* as in its kv_statistics, but measured now */
     char version[32];               /* its kv_version() */
-    uint8_t refuses_writes;         /* 1: its disk is full, or has failed */
+    uint8_t refuses_writes;         /* 1: its disk is full, hangs, or has failed */
     uint8_t answered;               /* 1: it has given its report */
     uint8_t voter;                  /* 1: it is one of the members that decide on the ring */
     uint8_t reserved2[5];
@@ -2165,12 +2165,14 @@ enum {
     KV_HEALTH_REPLICAS = 1u << 2,
     KV_HEALTH_DISK = 1u << 3,    /* a member refuses writes */
     KV_HEALTH_DAMAGE = 1u << 4,  /* a member has damage: kv_statistics.damaged_places */
-    KV_HEALTH_LINKS = 1u << 5,   /* a member sees fewer members alive than have answered */
+    KV_HEALTH_LINKS = 1u << 5,   /* a member does not reach another one that runs */
     KV_HEALTH_CLOCK = 1u << 6,   /* a member's clock differs: kv_statistics.clock_ahead_ms */
     KV_HEALTH_UNKNOWN = 1u << 7, /* a member runs, but gives no report: its libkv may be older */
     KV_HEALTH_CERTIFICATE = 1u << 8, /* a member's certificate has ended */
     /* The handshake of this store with a member fails: a key or certificate is not accepted. */
-    KV_HEALTH_HANDSHAKE = 1u << 9
+    KV_HEALTH_HANDSHAKE = 1u << 9,
+    KV_HEALTH_HINTS = 1u << 10,   /* hints for a member that runs are not delivered */
+    KV_HEALTH_REQUESTS = 1u << 11 /* some requests fail: tolerated_failures is negative */
 };
 
 /** The result of kv_cluster_health(). */
@@ -2183,6 +2185,10 @@ typedef struct kv_health {
     uint32_t reserved;
     uint64_t hints; /* that these members keep for others; no problem by itself */
     char why[2048]; /* one line for a person: each problem, and the first member that has it */
+    /* How many more members may stop, whichever they are, before gets or puts with the r and w of
+       their keyspace fail. -1: some fail now, at a member that runs. */
+    int32_t tolerated_failures;
+    uint32_t reserved2;
 } kv_health;
 
 /**
@@ -2232,7 +2238,7 @@ KV_API int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_memb
 #define KV_SIZE_ESTIMATE_INIT {sizeof(kv_size_estimate), 0, 0, 0}
 #define KV_MEMBER_INIT \
     {sizeof(kv_member), 0, 0, 0, 0, 0, {0}, {0}, 0, 0, 0, 0, {0}, 0, 0, 0, {0}, 0}
-#define KV_HEALTH_INIT    {sizeof(kv_health), 0, 0, 0, 0, 0, 0, {0}}
+#define KV_HEALTH_INIT    {sizeof(kv_health), 0, 0, 0, 0, 0, 0, {0}, 0, 0}
 #define KV_REPLICA_INIT   {sizeof(kv_replica), 0, 0, {0}, 0, 0, {0}, 0, 0, 0, 0, 0, 0}
 #define KV_REPAIR_REPORT_INIT {sizeof(kv_repair_report), 0, 0, 0, 0, 0, 0, 0, 0, 0}
 #define KV_RING_CHANGE_INIT {sizeof(kv_ring_change), 0, 0, 0, NULL, 0, 0, {0}}

@@ -88,6 +88,8 @@ static void print_health(printer *p)
         {KV_HEALTH_UNKNOWN, "unknown"},
         {KV_HEALTH_CERTIFICATE, "certificate"},
         {KV_HEALTH_HANDSHAKE, "handshake"},
+        {KV_HEALTH_HINTS, "hints"},
+        {KV_HEALTH_REQUESTS, "requests"},
     };
     const dashboard_survey *s = p->survey;
 
@@ -101,6 +103,9 @@ static void print_health(printer *p)
     for (size_t i = 0; i < sizeof PROBLEMS / sizeof *PROBLEMS; i++)
         fprintf(p->out, "%s{problem=\"%s\"} %d\n", p->name, PROBLEMS[i].name,
                 (s->health.problems & PROBLEMS[i].bit) != 0);
+    begin(p, "gauge", "cluster_tolerated_failures",
+          "How many more members may stop before requests fail; -1 if some fail now");
+    fprintf(p->out, "%s %" PRId32 "\n", p->name, s->health.tolerated_failures);
 }
 
 static void print_ring(printer *p)

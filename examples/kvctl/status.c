@@ -151,6 +151,17 @@ static void print_members(const view *v)
     }
 }
 
+static void print_requests(int32_t tolerated)
+{
+    if (tolerated < 0)
+        puts("Requests: some fail");
+    else if (tolerated == 0)
+        puts("Requests: work, but some fail if one more node stops");
+    else
+        printf("Requests: work, also if %" PRId32 " more %s\n", tolerated,
+               tolerated == 1 ? "node stops" : "nodes stop");
+}
+
 static void print_text(const view *v)
 {
     const kv_ring_status *r = &v->follower.ring;
@@ -168,6 +179,7 @@ static void print_text(const view *v)
     }
     if (v->health.hints > 0)
         printf("Hints: %" PRIu64 " writes wait for their replicas\n", v->health.hints);
+    print_requests(v->health.tolerated_failures);
     fputs(v->problem[0]        ? "Not healthy: "
           : v->health.problems ? "Healthy, but "
                                : "Healthy",
@@ -218,6 +230,7 @@ static void print_json(const view *v)
     if (v->problem[0])
         kvctl_json_set_bytes(all, "why", v->problem, strlen(v->problem));
     json_object_set_new(all, "hints", json_integer((json_int_t)v->health.hints));
+    json_object_set_new(all, "tolerated_failures", json_integer(v->health.tolerated_failures));
     json_object_set_new(all, "ring", ring);
     json_object_set_new(all, "members", members);
     kvctl_print_json(all);

@@ -92,7 +92,8 @@ RECORD(ring, U(epoch), U(plan), U(bytes), U(bytes_moved), U(partitions), U(parti
        U(waits_for), FIELD(TEXT, why), U(waiting), U(stage), U(ring_partitions), U(splits));
 #undef STRUCT
 #define STRUCT kv_health
-RECORD(health, U(problems), U(members), U(answered), U(hints), FIELD(TEXT, why));
+RECORD(health, U(problems), U(members), U(answered), U(hints), FIELD(TEXT, why),
+       FIELD(SIGNED, tolerated_failures));
 #undef STRUCT
 /* clang-format on */
 

@@ -66,6 +66,7 @@ class ClusterTest(Case):
         two[b"k"] = b"v"
         health = one.cluster.health()
         self.assertEqual((health.problems, health.answered), (0, 2), health.why)
+        self.assertEqual(health.tolerated_failures, 0)
         for member in health.members:
             self.assertEqual((member.state, member.version), (MemberState.ALIVE, libkv.version()))
             self.assertAlmostEqual(member.certificate_ends, time.time() + 2 * 86400, delta=3600)

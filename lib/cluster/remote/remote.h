@@ -2,8 +2,8 @@
  * Calls on another node. The *caller* (call.c), a member or a client, sends a call to one member.
  * That member, the *server* (serve.c), answers with a report.
  *
- * An *inquiry* changes nothing, and is answered at once. A *task* (task.h) works on the server's
- * data, and may take long.
+ * An *inquiry* changes nothing, and is answered at once, unless it waits for a probe of the disk
+ * (status.h). A *task* (task.h) works on the server's data, and may take long.
  *
  * 1. The caller repeats its call until it has the report, the server is dead, or the time is over.
  *    It sends only to a reachable server, and gives up after KVI_REMOTE_PATIENCE_NS without one: a
@@ -26,6 +26,7 @@
 
 #include "cluster/peers/local.h"
 #include "cluster/port/timer.h"
+#include "cluster/remote/status.h"
 #include "cluster/remote/task.h"
 
 #define KVI_REMOTE_RECORDS       16u
@@ -78,6 +79,8 @@ typedef struct kvi_remote {
     kvi_list calls;
     uint64_t last_id;
     struct kvi_remote_tasks *tasks; /* NULL until the first task arrives */
+    kvi_disk_probe probe;
+    uint64_t waiting_from, waiting_id; /* the last inquiry that waits for the probe; from 0: none */
     /* Takes the reports that this node sends to itself (6). */
     void (*deliver)(struct kvi_remote *r, uint64_t from, const kvi_wire_report *report);
 } kvi_remote;

@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "cluster/remote/remote.h"
-#include "engine/lsm/disk_space.h"
 #include "system/base/bytes.h"
 
 /* A repair ends this part of the caller's time early, so that its report arrives in time. */
@@ -81,22 +80,10 @@ _Static_assert(KVI_REMOTE_STATS_NUMBERS <= KVI_WIRE_NUMBERS_BYTES_MAX / KVI_VARI
 
 static kvi_slice encode_status(const kvi_remote *r, figures *f)
 {
-    const kvi_cluster *c = r->local->cluster;
-    uint64_t ends = c->certificate_ends ? c->certificate_ends(c->user) : 0, left;
-    bool is_full = kvi_lsm_disk_space_is_low_now(r->storage->lsm, &left);
-    const uint64_t numbers[KVI_WIRE_STATUS_NUMBERS] = {
-        [KVI_WIRE_STATUS_REFUSES_WRITES] = is_full || kvi_lsm_is_broken(r->storage->lsm),
-        [KVI_WIRE_STATUS_DISK_BYTES] = f->stats.disk_bytes,
-        [KVI_WIRE_STATUS_DISK_LEFT] = left,
-        [KVI_WIRE_STATUS_DAMAGED_PLACES] = f->stats.damaged_places,
-        [KVI_WIRE_STATUS_CLOCK_AHEAD_MS] = f->stats.clock_ahead_ms,
-        [KVI_WIRE_STATUS_CLOCK_BEHIND_MS] = f->stats.clock_behind_ms,
-        [KVI_WIRE_STATUS_MEMBERS_ALIVE] = f->stats.members_alive,
-        [KVI_WIRE_STATUS_HINTS] = f->stats.hints,
-        [KVI_WIRE_STATUS_CERTIFICATE_ENDS] = ends,
-        [KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED] =
-            ends != 0 && c->wall_ms > 0 && (uint64_t)c->wall_ms / 1000 >= ends};
+    uint64_t numbers[KVI_WIRE_STATUS_NUMBERS] = {0};
 
+    kvi_status_fill(r->local, r->storage, &r->probe, &r->exchanges->replica->hints, &f->stats,
+                    numbers);
     return encode(numbers, KVI_WIRE_STATUS_NUMBERS, f->encoded);
 }
 
@@ -129,6 +116,32 @@ static int answer_inquiry(kvi_remote *r, uint64_t from, const kvi_wire_call *cal
     }
     kvi_mem_free(r->local->mem, f);
     return err;
+}
+
+static void probe_ended(kvi_disk_probe *probe)
+{
+    kvi_remote *r = KVI_CONTAINER_OF(probe, kvi_remote, probe);
+    const kvi_wire_call call = {.id = r->waiting_id, .what = KVI_WIRE_CALL_STATUS};
+    uint64_t from = r->waiting_from;
+    int err;
+
+    r->waiting_from = 0;
+    err = from != 0 && !r->local->closing ? answer_inquiry(r, from, &call) : KV_OK;
+    if (err)
+        send_error(r, from, call.id, err);
+}
+
+/** Returns true if the inquiry waits for a probe of the disk. Its caller repeats it meanwhile, so
+ *  it waits only if there is time for that. */
+static bool awaits_probe(kvi_remote *r, uint64_t from, const kvi_wire_call *call)
+{
+    if (call->what != KVI_WIRE_CALL_STATUS ||
+        !kvi_disk_probe_run(&r->probe, r->local, r->storage, probe_ended) ||
+        call->timeout_ms * KVI_MS_NS < 2 * KVI_REMOTE_PAUSE_MAX_NS)
+        return false;
+    r->waiting_from = from;
+    r->waiting_id = call->id;
+    return true;
 }
 
 /* --- tasks ------------------------------------------------------------------------------------ */
@@ -271,7 +284,7 @@ void kvi_remote_serve(kvi_remote *r, uint64_t from, const kvi_wire_message *m)
     if (r->local->cluster->outside || r->local->gone)
         err = kvi_error_set(KV_EUNAVAILABLE, "it is not a member of the cluster any more");
     else if (m->kind == KVI_WIRE_INQUIRY)
-        err = answer_inquiry(r, from, call);
+        err = awaits_probe(r, from, call) ? KV_OK : answer_inquiry(r, from, call);
     else
         err = answer_task(r, from, call);
     if (err)

@@ -69,6 +69,8 @@ static int find_or_make(kvi_hints *h, uint64_t node, kvi_hint_owner **out)
 static void add(kvi_hints *h, kvi_hint_owner *o, int64_t count, int64_t bytes)
 {
     kvi_timers_invalidate(h->cluster);
+    if (count < 0 || o->count == 0)
+        o->moved_ns = h->cluster->now_ns;
     o->count += (uint64_t)count;
     o->bytes += (uint64_t)bytes;
     h->count += (uint64_t)count;

@@ -31,6 +31,7 @@ typedef struct kvi_hint_owner {
     uint64_t node;
     uint64_t count, bytes;
     int64_t oldest_ms; /* no hint is older than this; wall clock */
+    uint64_t moved_ns; /* when the count last fell, or rose from 0 */
 
     /* Private to lib/cluster/handoff: the scan of this node's hints. */
     struct kvi_handoff *handoff;

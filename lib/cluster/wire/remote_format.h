@@ -26,6 +26,8 @@ enum {
     KVI_WIRE_CALL_CHECKPOINT = 6
 };
 
+#define KVI_WIRE_UNREACHED_MAX 64u
+
 /** The numbers of KVI_WIRE_CALL_STATUS. Most are fields of kv_statistics or kv_member. */
 enum {
     KVI_WIRE_STATUS_REFUSES_WRITES,
@@ -38,7 +40,11 @@ enum {
     KVI_WIRE_STATUS_HINTS,
     KVI_WIRE_STATUS_CERTIFICATE_ENDS,
     KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED, /* by the cluster's time */
-    KVI_WIRE_STATUS_NUMBERS
+    KVI_WIRE_STATUS_DISK_HANGS,            /* it also refuses writes then */
+    KVI_WIRE_STATUS_STUCK_HINTS_FOR,       /* a member that is alive, but takes none; 0: none */
+    /* The first KVI_WIRE_UNREACHED_MAX members that it does not reach, then zeros. */
+    KVI_WIRE_STATUS_UNREACHED,
+    KVI_WIRE_STATUS_NUMBERS = KVI_WIRE_STATUS_UNREACHED + KVI_WIRE_UNREACHED_MAX
 };
 
 typedef struct kvi_wire_call {

@@ -71,6 +71,8 @@ class Problem(enum.IntFlag):
     UNKNOWN = 1 << 7
     CERTIFICATE = 1 << 8
     HANDSHAKE = 1 << 9
+    HINTS = 1 << 10
+    REQUESTS = 1 << 11
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -82,6 +84,7 @@ class Health:
     members: tuple[Member, ...]
     answered: int
     hints: int
+    tolerated_failures: int  # further members that may stop; -1: some requests fail now
 
 
 @dataclass(frozen=True, kw_only=True)

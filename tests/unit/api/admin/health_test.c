@@ -107,8 +107,26 @@ HEALTH_TEST(two_stopped_members_leave_no_majority)
 {
     close_node(1);
     close_node(2);
-    expect_health(0, KV_HEALTH_UNREACHABLE | KV_HEALTH_NO_MAJORITY, "only 1 of 3 voters");
+    expect_health(0, KV_HEALTH_UNREACHABLE | KV_HEALTH_NO_MAJORITY | KV_HEALTH_REQUESTS,
+                  "only 1 of 3 voters");
     cr_assert_not_null(strstr(health.why, "(and 1 more) is down"), "%s", health.why);
+}
+
+HEALTH_TEST(the_keyspace_that_needs_most_decides_how_many_may_fail)
+{
+    kv_policy all = KV_POLICY_INIT;
+    kv *space;
+
+    expect_health(0, 0, "");
+    cr_assert_eq(health.tolerated_failures, 1);
+    all.w = KV_ALL;
+    OK(kv_space(machines[0], "all", &all, &space));
+    OK(kv_close(space));
+    expect_health(0, 0, "");
+    cr_assert_eq(health.tolerated_failures, 0);
+    close_node(1);
+    expect_health(0, KV_HEALTH_UNREACHABLE | KV_HEALTH_REQUESTS, "; some requests fail");
+    cr_assert_eq(health.tolerated_failures, -1);
 }
 
 HEALTH_TEST(a_lost_member_leaves_too_few_replicas)

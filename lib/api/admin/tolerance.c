@@ -1,0 +1,149 @@
+/*
+ * How many more members may stop before requests fail; see the header for the rules.
+ */
+#include "api/admin/tolerance.h"
+
+#include <kv.h>
+
+/** The most that the keyspaces with one n need of the nodes of a partition; 0: nothing. */
+typedef struct needs {
+    int r, w, majority;
+} needs;
+
+size_t kvi_api_status_index(const kvi_member_statuses *all, uint64_t node)
+{
+    size_t low = 0, high = all->count;
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (all->at[middle].node < node)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low < all->count && all->at[low].node == node ? low : all->count;
+}
+
+size_t kvi_api_first_unreached(const kvi_member_statuses *all, size_t i)
+{
+    const uint64_t *unreached = &all->at[i].numbers[KVI_WIRE_STATUS_UNREACHED];
+
+    for (unsigned k = 0; k < KVI_WIRE_UNREACHED_MAX && unreached[k] != 0; k++) {
+        size_t other = kvi_api_status_index(all, unreached[k]);
+
+        if (other < all->count && all->at[other].runs)
+            return other;
+    }
+    return all->count;
+}
+
+static bool reports_unreached(const kvi_member_status *s, uint64_t node)
+{
+    const uint64_t *unreached = &s->numbers[KVI_WIRE_STATUS_UNREACHED];
+
+    for (unsigned k = 0; k < KVI_WIRE_UNREACHED_MAX && unreached[k] != 0; k++)
+        if (unreached[k] == node)
+            return true;
+    return false;
+}
+
+static int least(int a, int b)
+{
+    return a < b ? a : b;
+}
+
+static void raise_to(int *need, unsigned quorum, unsigned n)
+{
+    int number = (int)(quorum == KV_QUORUM ? n / 2 + 1 : quorum == KV_ALL ? n : quorum);
+
+    if (number > *need)
+        *need = number;
+}
+
+static needs needs_of(const kvi_ring *ring, const kvi_ring *document, unsigned n)
+{
+    uint32_t count = 0;
+    const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
+    unsigned primaries = kvi_ring_effective_n(document, n);
+    needs all = {0};
+
+    for (uint32_t i = 0; i < count; i++) {
+        const kvi_ring_policy *p = &spaces[i].policy;
+
+        if (p->n == n && p->mode == KV_STRONG) {
+            raise_to(&all.majority, KV_QUORUM, primaries);
+        } else if (p->n == n) {
+            raise_to(&all.w, p->w, primaries);
+            if (document == kvi_ring_for_reads(ring))
+                raise_to(&all.r, p->r, primaries);
+        }
+    }
+    return all;
+}
+
+/** Returns the surplus of one partition. origin: NULL for one that reaches all members that run. */
+static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *origin,
+                      const uint64_t *nodes, unsigned count, unsigned n, needs need)
+{
+    int readers = 0, voters = 0, fallbacks = 0, full, surplus = (int)all->count;
+
+    for (unsigned i = 0; i < count; i++) {
+        const kvi_member_status *s = &all->at[kvi_api_status_index(all, nodes[i])];
+        bool accepts = !s->numbers[KVI_WIRE_STATUS_REFUSES_WRITES];
+
+        if (!s->runs || s->numbers[KVI_WIRE_STATUS_DISK_HANGS] ||
+            (origin && (reports_unreached(origin, s->node) || reports_unreached(s, origin->node))))
+            continue;
+        readers += i < n;
+        voters += i < n && accepts;
+        fallbacks += i >= n && accepts;
+    }
+    full = readers - voters;
+    fallbacks -= least(fallbacks, full);
+    if (need.r > 0)
+        surplus = least(surplus, readers - need.r);
+    if (need.w > 0)
+        surplus = least(surplus, (int)n - full < need.w ? -1 : voters + fallbacks - need.w);
+    return need.majority > 0 ? least(surplus, voters - need.majority) : surplus;
+}
+
+/** Returns the least of `surplus` and those of all partitions of one document, as an origin sees
+ *  them. Stops at the first negative one. */
+static int surplus_at(const kvi_ring *ring, const kvi_ring *document,
+                      const kvi_member_statuses *all, const kvi_member_status *origin, int surplus)
+{
+    for (unsigned n = 1; n <= KVI_RING_N_MAX; n++) {
+        needs need = needs_of(ring, document, n);
+
+        if (need.w == 0 && need.majority == 0)
+            continue;
+        for (uint32_t p = 0; surplus >= 0 && p < UINT32_C(1) << kvi_ring_bits(document); p++) {
+            uint64_t nodes[KVI_RING_LIST_MAX];
+            unsigned count = kvi_ring_walk(document, p, n, nodes, KVI_RING_LIST_MAX);
+
+            surplus = least(surplus, surplus_of(all, origin, nodes, count,
+                                                kvi_ring_effective_n(document, n), need));
+        }
+    }
+    return surplus;
+}
+
+static int surplus_in_ring(const kvi_ring *ring, const kvi_member_statuses *all,
+                           const kvi_member_status *origin, int surplus)
+{
+    const kvi_ring *target = kvi_ring_target(ring);
+
+    surplus = surplus_at(ring, ring, all, origin, surplus);
+    return target ? surplus_at(ring, target, all, origin, surplus) : surplus;
+}
+
+int kvi_api_tolerated_failures(const kvi_ring *ring, const kvi_member_statuses *all)
+{
+    int surplus = surplus_in_ring(ring, all, NULL, (int)all->count);
+
+    for (size_t i = 0; i < all->count && surplus >= 0; i++)
+        if (kvi_api_first_unreached(all, i) < all->count)
+            surplus = surplus_in_ring(ring, all, &all->at[i], surplus);
+    return surplus < 0 ? -1 : surplus;
+}

@@ -1,0 +1,45 @@
+/*
+ * How many more members may stop before requests fail: kv_health.tolerated_failures.
+ *
+ * The result is the least surplus of usable replicas, over all partitions, all keyspaces, and all
+ * members that run as the origin of the request. A replica is usable if it runs, its disk does not
+ * hang, and neither it nor the origin reports the other as unreached.
+ *
+ * 1. A get needs r primaries. The "nothing" of a fallback replica does not count.
+ * 2. A put needs w nodes that accept writes. A fallback replica counts for a primary that is away.
+ *    A primary that refuses writes takes a fallback replica, too, but that one does not count.
+ * 3. In a strong keyspace, both need a majority of primaries that accept writes.
+ * 4. While the ring changes, puts need that in both documents.
+ *
+ * Pure. Any thread.
+ */
+#ifndef KVI_API_TOLERANCE_H
+#define KVI_API_TOLERANCE_H
+
+#include "cluster/ring/ring.h"
+#include "cluster/wire/remote_format.h"
+
+/** What a member has answered. */
+typedef struct kvi_member_status {
+    uint64_t node;
+    bool runs; /* it has answered, or has shown that its version cannot */
+    uint64_t numbers[KVI_WIRE_STATUS_NUMBERS];
+} kvi_member_status;
+
+/** The members of a ring, sorted by node id. */
+typedef struct kvi_member_statuses {
+    kvi_member_status *at;
+    size_t count;
+} kvi_member_statuses;
+
+/** Returns all->count if the node is no member. */
+size_t kvi_api_status_index(const kvi_member_statuses *all, uint64_t node);
+
+/** Returns the index of a member that runs, and that the i-th one reports as unreached; all->count:
+ *  there is none. */
+size_t kvi_api_first_unreached(const kvi_member_statuses *all, size_t i);
+
+/** Returns the least surplus; -1: it is negative. */
+int kvi_api_tolerated_failures(const kvi_ring *ring, const kvi_member_statuses *all);
+
+#endif

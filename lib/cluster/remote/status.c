@@ -1,0 +1,96 @@
+/*
+ * The status of this node; see the header for the contract.
+ */
+#include "cluster/remote/status.h"
+
+#include "engine/lsm/disk_space.h"
+#include "engine/lsm/engine.h"
+
+static bool disk_hangs(const kvi_storage *storage, const kvi_disk_probe *p, uint64_t now_ns)
+{
+    return kvi_storage_wait_ns(storage, now_ns) >= KVI_STATUS_HANGS_NS ||
+           (p->running && now_ns - p->began_ns >= KVI_STATUS_HANGS_NS);
+}
+
+/* --- the probe -------------------------------------------------------------------------------- */
+
+/* Only the time counts. The engine itself handles a sync that fails. */
+static void probe_sync(kvi_storage_job *job)
+{
+    int ignored = kvi_lsm_dir_sync(job->storage->lsm, UINT64_MAX);
+
+    (void)ignored;
+}
+
+static void probe_back(kvi_storage_job *job)
+{
+    kvi_disk_probe *p = KVI_CONTAINER_OF(job, kvi_disk_probe, job);
+
+    p->running = false;
+    p->ended(p);
+}
+
+bool kvi_disk_probe_run(kvi_disk_probe *p, const kvi_local *local, kvi_storage *storage,
+                        void (*ended)(kvi_disk_probe *probe))
+{
+    uint64_t now_ns = local->cluster->now_ns;
+
+    if (!p->running && !local->ephemeral && !local->closing &&
+        now_ns >= kvi_max_u64(p->began_ns, storage->sync_began_at) + KVI_STATUS_PROBE_NS) {
+        p->running = true;
+        p->began_ns = now_ns;
+        p->ended = ended;
+        kvi_storage_job_begin(storage, &p->job, probe_sync, probe_back);
+    }
+    return p->running && !disk_hangs(storage, p, now_ns);
+}
+
+/* --- the numbers ------------------------------------------------------------------------------ */
+
+static bool has_stuck_hints(const kvi_hints *hints, const kvi_gossip_member *m)
+{
+    const kvi_hint_owner *o = kvi_hints_owner(hints, m->node);
+
+    return o && o->count > 0 && m->state == KVI_GOSSIP_ALIVE &&
+           hints->cluster->now_ns >= kvi_max_u64(o->moved_ns, m->since_ns) + KVI_STATUS_STUCK_NS;
+}
+
+static void fill_members(const kvi_gossip *gossip, const kvi_hints *hints, uint64_t *numbers)
+{
+    unsigned unreached = 0;
+
+    for (uint32_t i = 0; i < kvi_gossip_count(gossip); i++) {
+        kvi_gossip_member m;
+
+        kvi_gossip_at(gossip, i, &m);
+        if (!m.in_ring)
+            continue;
+        if ((m.state >= KVI_GOSSIP_SUSPECT || m.unlinked) && unreached < KVI_WIRE_UNREACHED_MAX)
+            numbers[KVI_WIRE_STATUS_UNREACHED + unreached++] = m.node;
+        if (has_stuck_hints(hints, &m))
+            numbers[KVI_WIRE_STATUS_STUCK_HINTS_FOR] = m.node;
+    }
+}
+
+void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
+                     const kvi_disk_probe *probe, const kvi_hints *hints,
+                     const kv_statistics *stats, uint64_t *numbers)
+{
+    const kvi_cluster *c = local->cluster;
+    uint64_t ends = c->certificate_ends ? c->certificate_ends(c->user) : 0;
+    bool is_full = kvi_lsm_disk_space_is_low_now(storage->lsm, &numbers[KVI_WIRE_STATUS_DISK_LEFT]);
+    bool hangs = disk_hangs(storage, probe, c->now_ns);
+
+    numbers[KVI_WIRE_STATUS_REFUSES_WRITES] = is_full || hangs || kvi_lsm_is_broken(storage->lsm);
+    numbers[KVI_WIRE_STATUS_DISK_HANGS] = hangs;
+    numbers[KVI_WIRE_STATUS_DISK_BYTES] = stats->disk_bytes;
+    numbers[KVI_WIRE_STATUS_DAMAGED_PLACES] = stats->damaged_places;
+    numbers[KVI_WIRE_STATUS_CLOCK_AHEAD_MS] = stats->clock_ahead_ms;
+    numbers[KVI_WIRE_STATUS_CLOCK_BEHIND_MS] = stats->clock_behind_ms;
+    numbers[KVI_WIRE_STATUS_MEMBERS_ALIVE] = stats->members_alive;
+    numbers[KVI_WIRE_STATUS_HINTS] = stats->hints;
+    numbers[KVI_WIRE_STATUS_CERTIFICATE_ENDS] = ends;
+    numbers[KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED] =
+        ends != 0 && c->wall_ms > 0 && (uint64_t)c->wall_ms / 1000 >= ends;
+    fill_members(local->gossip, hints, numbers);
+}

@@ -1,0 +1,43 @@
+/*
+ * The status of this node, from which kv_cluster_health() judges the cluster.
+ *
+ * 1. The disk *hangs* if it has kept a request waiting for KVI_STATUS_HANGS_NS. An idle node would
+ *    not notice that. So a status is preceded by a *probe*, which syncs the store's directory and
+ *    changes nothing. No probe begins within KVI_STATUS_PROBE_NS of the last one, or of a sync.
+ * 2. A member is *unreached* if gossip suspects it, has declared it dead, or has found that the
+ *    link to it is broken.
+ * 3. The hints for a member are *stuck* if it has been alive for KVI_STATUS_STUCK_NS, and none was
+ *    delivered in that time.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_REMOTE_STATUS_H
+#define KVI_REMOTE_STATUS_H
+
+#include "cluster/peers/local.h"
+#include "cluster/replica/hints.h"
+#include "cluster/storage/job.h"
+
+#define KVI_STATUS_HANGS_NS (3 * KVI_SECOND_NS) /* less than the default time-out of a call */
+#define KVI_STATUS_PROBE_NS (2 * KVI_SECOND_NS)
+#define KVI_STATUS_STUCK_NS (30 * KVI_SECOND_NS)
+
+/** It is zeroed at first. */
+typedef struct kvi_disk_probe {
+    kvi_storage_job job;
+    bool running;
+    uint64_t began_ns;
+    void (*ended)(struct kvi_disk_probe *probe);
+} kvi_disk_probe;
+
+/** Starts a probe if one is due (1). Returns true if one is in progress, and the disk does not
+ *  count as hanging yet. `ended` is called at the end of each probe, never from this call. */
+bool kvi_disk_probe_run(kvi_disk_probe *probe, const kvi_local *local, kvi_storage *storage,
+                        void (*ended)(kvi_disk_probe *probe));
+
+/** Sets the numbers of KVI_WIRE_CALL_STATUS, which were zeroed. */
+void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
+                     const kvi_disk_probe *probe, const kvi_hints *hints,
+                     const kv_statistics *stats, uint64_t *numbers);
+
+#endif
