@@ -1,0 +1,226 @@
+/*
+ * C6, health: kv_cluster_health() says what requests then do.
+ *
+ * Each seed draws a cluster, the n, r and w of its keyspace, and up to three lasting faults. Half
+ * of the seeds have no request before the client asks.
+ *
+ * 1. Each fault is reported as its kind of problem, and no other kind is.
+ * 2. Gets and puts at every member that runs fail if and only if tolerated_failures is negative.
+ * 3. If it is 0, some member cannot stop without failures. If it is more, any member can.
+ * 4. A minute after the faults have ended, there is no problem, and the number is as before.
+ *
+ * SEED: the first seed. SEEDS / 4 seeds run (sim/scale.h).
+ */
+#include "sim/cluster/liveness/ward.h"
+
+#define SEEDS   KVT_SCALED(10u)
+#define WORTH   4u
+#define KEYS    96u   /* so that each set of three primaries has some */
+#define SMALL   1400u /* largest message, in bytes, that passes a narrow link */
+#define NOTICED (30 * SECOND)
+
+enum fault { STOP, DISK_HANGS, DISK_FULL, ONE_WAY, LINK, FAULTS };
+
+static const char *const NAMES[FAULTS] = {"stop", "disk hangs", "disk full", "one way", "link"};
+
+typedef struct trial {
+    ward w;
+    uint32_t sick;     /* a bit for each node that has a fault, or a broken link */
+    uint32_t stopped;  /* likewise */
+    uint32_t expected; /* problems */
+    bool hangs, is_full;
+    unsigned next_key;
+    kv_health health;
+} trial;
+
+static void ask(trial *t)
+{
+    t->health = (kv_health)KV_HEALTH_INIT;
+    OK(kv_cluster_health(t->w.db[t->w.nodes], NULL, &t->health, NULL, NULL));
+}
+
+/* Returns the number of requests that fail. The gets ask for keys that no fallback replica has. */
+static unsigned try_requests(trial *t)
+{
+    ward *w = &t->w;
+
+    w->failed = 0;
+    for (unsigned machine = 0; machine <= w->nodes && w->failed == 0; machine++) {
+        for (unsigned i = 0; !(t->stopped >> machine & 1) && i < KEYS; i++) {
+            ward_submit(w, machine, KV_REQUEST_GET, t->next_key++, 0);
+            ward_submit(w, machine, KV_REQUEST_PUT, t->next_key++, 20);
+        }
+        ward_await(w);
+    }
+    return w->failed;
+}
+
+static void set_capacity(ward *w, unsigned node, uint64_t left)
+{
+    kvi_sim_fs *fs = w->sim->machines[node].env.fs;
+
+    kvi_sim_fs_set_faults(fs, &(kvi_sim_fs_faults){.capacity = kvi_sim_fs_used(fs) + left});
+}
+
+/* Faults meet different nodes, so that none hides another. */
+static void inflict(trial *t)
+{
+    ward *w = &t->w;
+    enum fault fault = (enum fault)ward_draw(w, FAULTS);
+    unsigned one = ward_draw(w, w->nodes);
+    unsigned other = fault < ONE_WAY ? one : (one + 1 + ward_draw(w, w->nodes - 1)) % w->nodes;
+
+    if (t->sick & (1u << one | 1u << other))
+        return;
+    t->sick |= 1u << one | 1u << other;
+    ward_note(w, NAMES[fault], one, other);
+    t->expected |= fault == STOP     ? KV_HEALTH_UNREACHABLE
+                   : fault < ONE_WAY ? KV_HEALTH_DISK
+                                     : KV_HEALTH_LINKS;
+    if (fault == STOP) {
+        t->stopped |= 1u << one;
+        kv_sim_pause(w->sim, one, 1);
+    } else if (fault == DISK_HANGS) {
+        t->hangs = true;
+        kv_sim_disk_pause(w->sim, one, 1);
+    } else if (fault == DISK_FULL) {
+        t->is_full = true;
+        set_capacity(w, one, 64 << 10);
+    } else {
+        kv_sim_cut(w->sim, one, other, 1);
+        kv_sim_cut(w->sim, other, one, fault == LINK);
+    }
+}
+
+static void heal(trial *t)
+{
+    kv_sim_heal(t->w.sim);
+    for (unsigned i = 0; i < t->w.nodes; i++) {
+        kv_sim_pause(t->w.sim, i, 0);
+        kv_sim_disk_pause(t->w.sim, i, 0);
+        set_capacity(&t->w, i, UINT64_C(1) << 40);
+    }
+    t->stopped = 0;
+}
+
+static unsigned try_without(trial *t, unsigned node)
+{
+    unsigned failed;
+
+    t->stopped |= 1u << node;
+    kv_sim_pause(t->w.sim, node, 1);
+    kv_sim_run(t->w.sim, NOTICED / 2);
+    failed = try_requests(t);
+    t->stopped &= ~(1u << node);
+    kv_sim_pause(t->w.sim, node, 0);
+    kv_sim_run(t->w.sim, NOTICED / 2);
+    return failed;
+}
+
+/* Health counts on no request at a disk that hangs or is full. But the keys here are in memory, and
+ * the last small puts still fit. So it may be too cautious then, but never too confident. */
+static void judge_requests(trial *t)
+{
+    ward *w = &t->w;
+    const kv_health *h = &t->health;
+    bool is_exact = !t->is_full && (!t->hangs || w->policy.mode == KV_STRONG);
+    unsigned failed = try_requests(t), first = ward_draw(w, w->nodes);
+
+    WARD_ASSERT(w, (h->tolerated_failures < 0) == ((h->problems & KV_HEALTH_REQUESTS) != 0), "%s",
+                h->why);
+    WARD_ASSERT(w, h->tolerated_failures < 0 || failed == 0,
+                "health hides that %u requests fail (%s): %s", failed, w->error, h->why);
+    for (unsigned i = 0; h->tolerated_failures >= 0 && failed == 0 && i < w->nodes; i++)
+        if (!(t->stopped >> (first + i) % w->nodes & 1))
+            failed = try_without(t, (first + i) % w->nodes);
+    WARD_ASSERT(w, h->tolerated_failures <= 0 || failed == 0,
+                "health hides that one more failure stops %u requests (%s): %s", failed, w->error,
+                h->why);
+    WARD_ASSERT(w, h->tolerated_failures > 0 || failed > 0 || !is_exact,
+                "health warns in vain, with %d: %s", h->tolerated_failures, h->why);
+}
+
+static void draw_policy(ward *w)
+{
+    if (w->nodes == 5 && ward_draw(w, 2))
+        w->policy.n = 5;
+    if (w->policy.mode == KV_AP && ward_draw(w, 2)) {
+        w->policy.r = (uint8_t)(1 + ward_draw(w, 2));
+        w->policy.w = (uint8_t)(1 + ward_draw(w, 3));
+    }
+}
+
+static void expect_recovery(trial *t, int tolerated)
+{
+    heal(t);
+    kv_sim_run(t->w.sim, 60 * SECOND);
+    ask(t);
+    WARD_ASSERT(&t->w, t->health.problems == 0 && t->health.tolerated_failures == tolerated,
+                "health does not recover: %s", t->health.why);
+}
+
+/* Returns tolerated_failures during the faults. */
+static int run_seed(uint64_t seed)
+{
+    /* These follow from the faults, depending on the ring and on the requests. */
+    const uint32_t follow = KV_HEALTH_REQUESTS | KV_HEALTH_NO_MAJORITY | KV_HEALTH_HINTS;
+    trial t = {0};
+    int before, during;
+
+    ward_init(&t.w, seed);
+    draw_policy(&t.w);
+    ward_begin(&t.w);
+    ask(&t);
+    WARD_ASSERT(&t.w, t.health.problems == 0, "a problem without a fault: %s", t.health.why);
+    before = t.health.tolerated_failures;
+    for (unsigned faults = 1 + ward_draw(&t.w, 3); faults > 0; faults--)
+        inflict(&t);
+    if (ward_draw(&t.w, 2))
+        (void)try_requests(&t);
+    kv_sim_run(t.w.sim, NOTICED);
+    ask(&t);
+    WARD_ASSERT(&t.w, (t.health.problems & ~follow) == t.expected,
+                "health names the problems %#x instead of %#x: %s", t.health.problems, t.expected,
+                t.health.why);
+    during = t.health.tolerated_failures;
+    judge_requests(&t);
+    expect_recovery(&t, before);
+    ward_end(&t.w);
+    return during;
+}
+
+Test(c6, health_says_what_requests_do)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
+    unsigned verdicts[3] = {0};
+
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        int tolerated = run_seed(seed);
+
+        verdicts[tolerated > 0 ? 2 : tolerated + 1]++;
+    }
+    fprintf(stderr, "c6: requests failed in %u seeds, had no reserve in %u, and had one in %u\n",
+            verdicts[0], verdicts[1], verdicts[2]);
+}
+
+/* Gossip passes a link that drops large messages, so only the hints show it. */
+Test(c6, health_names_hints_that_do_not_drain)
+{
+    trial t = {0};
+    ward *w = &t.w;
+
+    ward_init(w, kvt_env_u64("SEED", 1));
+    w->policy.mode = KV_AP;
+    ward_begin(w);
+    for (unsigned i = 1; i < w->nodes; i++)
+        kv_sim_narrow(w->sim, i, 0, SMALL);
+    for (unsigned i = 0; i < KEYS; i++)
+        ward_submit(w, 1, KV_REQUEST_PUT, i, 3 * SMALL / 2);
+    ward_await(w);
+    kv_sim_run(w->sim, 60 * SECOND);
+    ask(&t);
+    WARD_ASSERT(w, t.health.problems == KV_HEALTH_HINTS && strstr(t.health.why, "such as m0"),
+                "health misses %llu hints: %s", (unsigned long long)t.health.hints, t.health.why);
+    expect_recovery(&t, 1);
+    ward_end(w);
+}

@@ -1,0 +1,173 @@
+/*
+ * C6, a sick node: it is alive, but starved of processor time, or its disk hangs. In most seeds,
+ * the keys are then in tables that no cache has yet.
+ *
+ * 1. Gets at the other nodes and at a client do not wait for it, and few are even sent to it.
+ * 2. If its disk hangs, its own gets and puts succeed, also those in progress at that moment. Only
+ *    the first ones wait for the disk.
+ * 3. Half a minute after it is well again, it gets its share of the gets, with or without traffic
+ *    in between.
+ *
+ * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
+ */
+#include "sim/cluster/liveness/ward.h"
+
+#define SEEDS    KVT_SCALED(20u)
+#define WORTH    2u
+#define KEYS     300u
+#define BURST    200u /* keys */
+#define LATE     (50 * MS)
+#define STARVED  400u /* ms between two moments in which a starved node runs */
+#define LATE_MAX (KEYS / 30)
+
+typedef struct trial {
+    ward w;
+    unsigned sick, asker;
+    bool starves;
+    unsigned ms;       /* that run_ms() has run */
+    unsigned messages; /* from the asker to the sick node */
+} trial;
+
+static void count_message(void *user, unsigned from, unsigned to, kvi_slice message)
+{
+    trial *t = user;
+
+    (void)message;
+    t->messages += from == t->asker && to == t->sick;
+}
+
+static void run_ms(trial *t, unsigned count)
+{
+    for (; count > 0; count--) {
+        kv_sim_pause(t->w.sim, t->sick, t->starves && ++t->ms % STARVED > 2);
+        kv_sim_run(t->w.sim, MS);
+    }
+}
+
+/* Makes one request for each key, one after the other. Returns how many were late. */
+static unsigned request_all(trial *t, unsigned machine, uint8_t call, size_t value_len)
+{
+    ward *w = &t->w;
+    unsigned late = 0;
+
+    t->messages = 0;
+    for (unsigned key = 0; key < KEYS; key++) {
+        uint64_t began_ns = kv_sim_now(w->sim);
+
+        ward_submit(w, machine, call, key, value_len);
+        while (w->running > 0)
+            run_ms(t, 1);
+        WARD_ASSERT(w, w->failed == 0, "a request at %u fails: %s", machine, w->error);
+        late += kv_sim_now(w->sim) - began_ns > LATE;
+        run_ms(t, ward_draw(w, 20));
+    }
+    return late;
+}
+
+static void move_keys_to_disk(trial *t)
+{
+    OK(kv_flush(t->w.db[t->sick]));
+    OK(kv_close(t->w.db[t->sick]));
+    ward_open(&t->w, t->sick);
+    kv_sim_run(t->w.sim, 15 * SECOND);
+}
+
+/* The order of the two decides whether the first puts wait for a read, or for a write. */
+static void use_own_disk(trial *t)
+{
+    bool puts_first = ward_draw(&t->w, 2);
+
+    for (unsigned i = 0; i < 2; i++) {
+        bool puts = puts_first == (i == 0);
+        unsigned late = request_all(t, t->sick, puts ? KV_REQUEST_PUT : KV_REQUEST_GET, 4000);
+
+        WARD_ASSERT(&t->w, late <= LATE_MAX, "%u %s wait for the own disk", late,
+                    puts ? "puts" : "gets");
+    }
+}
+
+/* New keys, every fourth twice. They fill the log before the node notices that its disk hangs. */
+static void put_burst(trial *t)
+{
+    ward *w = &t->w;
+
+    for (unsigned i = 0; i < BURST + BURST / 4; i++) {
+        ward_submit(w, t->sick, KV_REQUEST_PUT, KEYS + i - i / 5, 4000);
+        do
+            kv_sim_run(w->sim, MS / 4);
+        while (w->running >= BURST / 4);
+    }
+    ward_await(w);
+    WARD_ASSERT(w, w->failed == 0, "%u puts in progress fail: %s", w->failed, w->error);
+}
+
+static void expect_burst(trial *t)
+{
+    for (unsigned i = 0; i < BURST; i++) {
+        char key[16];
+        int err = kv_get(t->w.db[t->sick], key, (size_t)snprintf(key, sizeof key, "%u", KEYS + i),
+                         NULL, NULL);
+
+        WARD_ASSERT(&t->w, err == KV_OK || (err == KV_ESIBLINGS && i % 4 == 0),
+                    "the put of key %s was not done once: %s", key, kv_strerror(err));
+    }
+}
+
+static void run_seed(uint64_t seed)
+{
+    trial t = {0};
+    ward *w = &t.w;
+    bool starves, is_cold, bursts;
+    unsigned usual, late;
+
+    ward_init(w, seed);
+    ward_begin(w);
+    starves = ward_draw(w, 2);
+    is_cold = !starves && ward_draw(w, 4) > 0;
+    bursts = !starves && ward_draw(w, 2);
+    t.sick = ward_draw(w, w->nodes);
+    t.asker = (t.sick + 1 + ward_draw(w, w->nodes)) % (w->nodes + 1);
+    ward_note(w, starves ? "starved, asker" : "disk hangs, asker", t.sick, t.asker);
+    kvi_sim_net_tap(&w->sim->net, count_message, &t);
+    (void)request_all(&t, t.asker, KV_REQUEST_PUT, 2000);
+    kv_sim_run(w->sim, 10 * SECOND);
+    (void)request_all(&t, t.asker, KV_REQUEST_GET, 0);
+    usual = t.messages;
+    if (is_cold)
+        move_keys_to_disk(&t);
+
+    t.starves = starves;
+    kv_sim_disk_pause(w->sim, t.sick, !starves);
+    if (bursts)
+        put_burst(&t);
+    run_ms(&t, starves ? ward_draw(w, 20000) : 0);
+    late = request_all(&t, t.asker, KV_REQUEST_GET, 0);
+    WARD_ASSERT(w, late <= LATE_MAX, "%u gets wait for the sick node", late);
+    /* After a burst, the asker may repeat the writes that the sick node has not confirmed. */
+    WARD_ASSERT(w, !(starves || is_cold) || bursts || t.messages <= KEYS / 6,
+                "gets still ask the sick node: %u messages", t.messages);
+    if (!starves)
+        use_own_disk(&t);
+
+    t.starves = false;
+    kv_sim_pause(w->sim, t.sick, 0);
+    kv_sim_disk_pause(w->sim, t.sick, 0);
+    if (ward_draw(w, 2))
+        (void)request_all(&t, t.asker, KV_REQUEST_GET, 0);
+    kv_sim_run(w->sim, 30 * SECOND);
+    (void)request_all(&t, t.asker, KV_REQUEST_GET, 0);
+    WARD_ASSERT(w, t.messages + KEYS / 15 >= usual * 3 / 4,
+                "gets still avoid a node that is well: %u messages instead of %u", t.messages,
+                usual);
+    if (bursts)
+        expect_burst(&t);
+    ward_end(w);
+}
+
+Test(c6, one_sick_node_stays_one)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
+
+    for (uint64_t seed = first; seed < first + seeds; seed++)
+        run_seed(seed);
+}

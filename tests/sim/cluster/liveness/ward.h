@@ -1,0 +1,138 @@
+/*
+ * A simulated cluster with one keyspace and a client, for the checks of nodes that are sick but
+ * alive. The client is the machine after the last node.
+ */
+#ifndef KVT_SIM_LIVENESS_WARD_H
+#define KVT_SIM_LIVENESS_WARD_H
+
+#include <criterion/criterion.h>
+#include <kv_sim.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "sim/scale.h"
+#include "sim/sim_cluster.h"
+#include "support/check.h"
+
+#define WARD_NODES_MAX 5u
+#define MS             KVI_MS_NS
+#define SECOND         KVI_SECOND_NS
+
+typedef struct ward {
+    uint64_t seed;
+    kvt_rng rng;
+    kv_sim *sim;
+    unsigned nodes;
+    bool zones; /* node i is in zone i modulo 3, and the client in that of node 0 */
+    kv_policy policy;
+    kv *db[WARD_NODES_MAX + 1];
+    unsigned running, failed; /* requests */
+    char error[200];          /* of the last one that has failed */
+    char plan[200];           /* what the seed has drawn */
+} ward;
+
+#define WARD_ASSERT(w, holds, format, ...)                                                \
+    cr_assert(holds, "SEED=%llu (%s): " format, (unsigned long long)(w)->seed, (w)->plan, \
+              __VA_ARGS__)
+
+static inline unsigned ward_draw(ward *w, unsigned below)
+{
+    return (unsigned)kvt_rng_below(&w->rng, below);
+}
+
+static inline void ward_note(ward *w, const char *what, unsigned one, unsigned other)
+{
+    size_t len = strlen(w->plan);
+
+    (void)snprintf(w->plan + len, sizeof w->plan - len, "; %s %u %u", what, one, other);
+}
+
+/** Draws the size of the cluster, its zones, and the mode of its keyspace. */
+static inline void ward_init(ward *w, uint64_t seed)
+{
+    *w = (ward){.seed = seed, .policy = KV_POLICY_INIT};
+    kvt_rng_init(&w->rng, seed);
+    w->nodes = 3 + ward_draw(w, WARD_NODES_MAX - 2);
+    w->zones = ward_draw(w, 2);
+    w->policy.mode = ward_draw(w, 2) ? KV_STRONG : KV_AP;
+    w->policy.n = 3;
+}
+
+static inline void ward_open(ward *w, unsigned i)
+{
+    static const char *const SEED_NODES[] = {"m0", "m1"}, *const ZONES[] = {"a", "b", "c"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.listen = "m";
+    o.start = i || w->db[i] ? KV_JOIN : KV_CREATE;
+    o.seeds = SEED_NODES;
+    o.seed_count = o.start == KV_JOIN ? 2 : 0;
+    o.flags = i == w->nodes ? KV_CLIENT : 0;
+    o.policy = i == w->nodes ? NULL : &w->policy;
+    o.zone = w->zones ? ZONES[i % w->nodes % 3] : NULL;
+    OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
+}
+
+static inline void ward_begin(ward *w)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+    const kv_policy *p = &w->policy;
+
+    (void)snprintf(w->plan, sizeof w->plan, "%u nodes%s, %s, n %u r %u w %u", w->nodes,
+                   w->zones ? " in zones" : "", p->mode == KV_STRONG ? "strong" : "available", p->n,
+                   p->r, p->w);
+    o.seed = w->seed;
+    o.machines = w->nodes + 1;
+    o.partitions_log2 = 7;
+    OK(kv_sim_new(&o, &w->sim));
+    for (unsigned i = 0; i < w->nodes; i++)
+        ward_open(w, i);
+    kv_sim_run(w->sim, 10 * SECOND);
+    ward_open(w, w->nodes);
+    OK(kv_put(w->db[w->nodes], "first", 5, "", 0, NULL, NULL));
+    kv_sim_run(w->sim, 10 * SECOND);
+}
+
+static inline void ward_end(ward *w)
+{
+    for (unsigned i = 0; i <= w->nodes; i++)
+        OK(kv_close(w->db[i]));
+    kv_sim_free(w->sim);
+}
+
+static inline void ward_done(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    ward *w = user;
+
+    (void)ticket;
+    (void)result;
+    w->running--;
+    if (err == KV_OK || err == KV_ENOTFOUND || err == KV_ESIBLINGS)
+        return;
+    w->failed++;
+    (void)snprintf(w->error, sizeof w->error, "%s", kv_error_detail());
+}
+
+/** Starts a request for a numbered key. value_len: of a put, at most 4096. */
+static inline void ward_submit(ward *w, unsigned machine, uint8_t call, unsigned key,
+                               size_t value_len)
+{
+    static const char value[4096];
+    kv_request q = KV_REQUEST_INIT;
+    char text[16];
+
+    q.call = call;
+    q.key = (kv_slice){text, (size_t)snprintf(text, sizeof text, "%u", key)};
+    if (call == KV_REQUEST_PUT)
+        q.value = (kv_slice){value, value_len};
+    OK(kv_submit(w->db[machine], &q, ward_done, w, NULL));
+    w->running++;
+}
+
+static inline void ward_await(ward *w)
+{
+    while (w->running > 0)
+        kv_sim_run(w->sim, 10 * MS);
+}
+
+#endif
