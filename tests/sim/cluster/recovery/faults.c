@@ -3,15 +3,16 @@
  */
 #include "sim/cluster/recovery/recovery.h"
 
-#define TICK_NS      (50 * C10_MS)
-#define TURN_NS      (2 * C10_MS) /* for which a slow node runs */
-#define CLOCK_MID_MS 20000        /* the amount of a clock that is right */
-#define FLOOD_NS     (4 * C10_S)  /* then only the narrow links remain */
-#define FLOOD_PUTS   4u           /* in a tick */
-#define OTHER_KEYS   32u
-#define NOTICE_NS    (10 * C10_S) /* in which all must have noticed that a node is slow */
-#define RETURN_NS    (3 * C10_S)  /* the same for a node that is back */
-#define COMPARE_NS   (10 * C10_S) /* until a repair begins */
+#define TICK_NS       (50 * C10_MS)
+#define TURN_NS       (2 * C10_MS) /* for which a slow node runs */
+#define CLOCK_MID_MS  20000        /* the amount of a clock that is right */
+#define FLOOD_NS      (4 * C10_S)  /* then only the narrow links remain */
+#define FLOOD_PUTS    4u           /* in a tick */
+#define QUEUE_SECONDS 20u          /* that a narrow link needs for its full queue */
+#define OTHER_KEYS    32u
+#define NOTICE_NS     (10 * C10_S) /* in which all must have noticed that a node is slow */
+#define RETURN_NS     (3 * C10_S)  /* the same for a node that is back */
+#define COMPARE_NS    (10 * C10_S) /* until a repair begins */
 
 static kvi_sim_fs *disk_of(c10_run *r, unsigned machine)
 {
@@ -74,7 +75,19 @@ static void set_rate(c10_run *r, const c10_fault *f, bool on)
     kvi_sim_link_shape links = r->plan.links;
 
     links.rate = on ? f->amount : 0;
+    links.queue_bytes = kvi_min_u64(links.queue_bytes, QUEUE_SECONDS * f->amount);
     (void)c10_succeeds(r, kvi_sim_links_shape(&r->sim->net.links, &links), "a change of the links");
+}
+
+/* Messages keep their times when a link becomes fast, and later ones wait behind them. */
+static void empty_queues(c10_run *r)
+{
+    const kvi_sim_links *l = &r->sim->net.links;
+    uint64_t end_ns = c10_now(r);
+
+    for (unsigned i = 0; i < l->count * l->count; i++)
+        end_ns = kvi_max_u64(end_ns, l->links[i].arrival_ns);
+    c10_work(r, end_ns - c10_now(r));
 }
 
 /* --- disks ------------------------------------------------------------------------------------ */
@@ -221,6 +234,7 @@ bool c10_inflict(c10_run *r)
             c10_scan(r, scanner);
         c10_work(r, TICK_NS);
     }
+    empty_queues(r);
     if (p->act == C10_CATCH_UP) {
         c10_work(r, RETURN_NS);
         r->current = &r->during;
