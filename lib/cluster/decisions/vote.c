@@ -7,6 +7,8 @@
  *    that a crash could undo.
  * 2. An older image of the disk lacks votes. So each vote raises the incarnation in the same batch,
  *    by which other members recognize such an image (gossip.h, 7).
+ * 3. A request that arrives before the previous document is in force here waits for it. Otherwise
+ *    the proposer would wait for its next attempt.
  */
 #include "cluster/decisions/impl.h"
 #include "cluster/decisions/skip.h"
@@ -177,10 +179,27 @@ int kvi_vote_check_document(const kvi_decisions *d, uint64_t epoch, kvi_slice do
     return is ? KV_OK : KV_ECORRUPT;
 }
 
+/** Returns true if a request waits for the previous document (3). One that has not arrived may
+ *  never come. So only one request of each voter waits for it, which leaves most of KVI_VOTES_MAX
+ *  free. None does in an unused cluster, because it would keep this node from switching to another
+ *  one (membership/bootstrap.c). */
+static bool is_early(const kvi_decisions *d, uint64_t from, uint64_t epoch)
+{
+    const kvi_ring *ring = d->cluster->ring;
+
+    if (d->local->next)
+        return epoch == kvi_ring_epoch(d->local->next) + 1;
+    KVI_LIST_EACH(l, &d->votes)
+        if (KVI_CONTAINER_OF(l, vote, link)->from == from)
+            return false;
+    return epoch == kvi_ring_epoch(ring) + 2 && kvi_ring_is_voter(ring, from) &&
+           kvi_ring_is_used(ring);
+}
+
 static void begin_vote(kvi_decisions *d, uint64_t from, uint64_t epoch,
                        const kvi_paxos_request *request, kvi_vote_done *done)
 {
-    bool early = d->local->next && epoch == kvi_ring_epoch(d->local->next) + 1;
+    bool early = is_early(d, from, epoch);
     vote *v;
 
     if ((epoch != kvi_ring_epoch(d->cluster->ring) + 1 && !early) || d->vote_count >= KVI_VOTES_MAX)

@@ -409,13 +409,13 @@ static cost idle_cost(world *w)
                   kvi_budget_held(&w->db[0]->store->budget, KVI_BUDGET_TREE)};
 }
 
-Test(c4_spaces, empty_keyspaces_cost_next_to_nothing)
+static void judge_empty_keyspaces(uint64_t seed)
 {
     static world w;
     cost none, all;
     uint64_t took_ns;
 
-    begin(&w, kvt_env_u64("SEED", 1), 5, 10, KVI_API_MEMORY_DEFAULT);
+    begin(&w, seed, 5, 10, KVI_API_MEMORY_DEFAULT);
     w.keys[0] = 100;
     write_all(&w);
     none = idle_cost(&w);
@@ -435,4 +435,16 @@ Test(c4_spaces, empty_keyspaces_cost_next_to_nothing)
     cr_assert_leq(all.bytes, none.bytes * 5 / 4, "empty keyspaces cause traffic");
     cr_assert_leq(all.memory, none.memory, "empty keyspaces take memory");
     end(&w);
+}
+
+Test(c4_spaces, empty_keyspaces_cost_next_to_nothing)
+{
+    judge_empty_keyspaces(kvt_env_u64("SEED", 1));
+}
+
+/* The node that creates the keyspaces is the first voter. So its next proposal overtakes the last
+ * ring document (decisions/vote.c, 3). */
+Test(c4_spaces, first_voter_creates_keyspaces_as_fast)
+{
+    judge_empty_keyspaces(5);
 }
