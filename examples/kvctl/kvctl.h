@@ -229,6 +229,13 @@ KVCTL_PRINTF(2, 3) int kvctl_usage(const kvctl *ctl, const char *format, ...);
  *  prints "cannot ", the action, and kv_error_detail(), or only the detail if it begins so. */
 KVCTL_PRINTF(2, 3) int kvctl_check(int err, const char *action_format, ...);
 
+/** Prints a message to out, as kvctl_note() does to the standard error. Any thread. */
+void kvctl_print_message(FILE *out, const char *message);
+
+/** Passes all further messages to take, on the thread that has them, instead of printing them.
+ *  NULL: prints them again. */
+void kvctl_divert_messages(void (*take)(const char *message));
+
 /** Prints "cannot ", the verb, the path and the text of errno. Returns the exit code for errno. */
 int kvctl_fail_system(const char *verb, const char *path);
 

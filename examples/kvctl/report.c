@@ -20,6 +20,7 @@
 #define CLEAR_LINE  "\r\033[K"
 
 static atomic_bool bar_is_shown; /* ThreadSanitizer does not see the lock of a stream */
+static void (*_Atomic diverted)(const char *message);
 
 void kvctl_progress_end(void)
 {
@@ -88,13 +89,29 @@ void kvctl_progress(const char *task, uint64_t done, uint64_t total, const char 
     funlockfile(stderr);
 }
 
+void kvctl_print_message(FILE *out, const char *message)
+{
+    fputs("kvctl: ", out);
+    kvctl_print_text(out, message);
+    fputc('\n', out);
+}
+
+void kvctl_divert_messages(void (*take)(const char *message))
+{
+    diverted = take;
+}
+
 static void print_message(const char *message)
 {
+    void (*take)(const char *message) = diverted;
+
+    if (take) {
+        take(message);
+        return;
+    }
     flockfile(stderr);
     kvctl_progress_end();
-    fputs("kvctl: ", stderr);
-    kvctl_print_text(stderr, message);
-    fputc('\n', stderr);
+    kvctl_print_message(stderr, message);
     funlockfile(stderr);
 }
 
@@ -190,8 +207,10 @@ void *kvctl_resize(void *old, size_t bytes)
 {
     void *memory = realloc(old, bytes ? bytes : 1);
 
-    if (!memory)
+    if (!memory) {
+        kvctl_divert_messages(NULL);
         _exit(kvctl_fail(KVCTL_FAILED, "out of memory"));
+    }
     return memory;
 }
 

@@ -44,7 +44,7 @@ static void on_event(void *user, int level, const char *message)
 {
     server *s = user;
 
-    kvctl_node_log_write(&s->log, level, message);
+    kvctl_node_log_write(level, message);
     for (const struct ending *e = ENDINGS; e < ENDINGS + sizeof ENDINGS / sizeof *e; e++)
         if (level == e->level && strncmp(message, e->event, strlen(e->event)) == 0) {
             atomic_store(&s->ending, e);
@@ -220,13 +220,13 @@ static int serve(kvctl *ctl, server *s)
         code = go_on_without_lost(ctl, s);
     if (code != KVCTL_OK)
         return code;
-    kvctl_node_log_write(&s->log, KV_LOG_INFO, "serve-begins");
+    kvctl_node_log_write(KV_LOG_INFO, "serve-begins");
     sigwait(&s->signals, &number);
     ending = atomic_load(&s->ending);
     code = kvctl_close(ctl);
     if (code != KVCTL_OK)
         return code;
-    kvctl_node_log_write(&s->log, ending ? ending->level : KV_LOG_INFO,
+    kvctl_node_log_write(ending ? ending->level : KV_LOG_INFO,
                          ending ? ending->last_line : "serve-ends reason=signal");
     return ending ? ending->code : KVCTL_OK;
 }
@@ -245,11 +245,15 @@ static int run(kvctl *ctl)
 
     if (code != KVCTL_OK)
         return code;
-    check_checkpoint_dir(s.options.checkpoint_dir);
     kvctl_block_signals(&s.signals);
+    code = kvctl_node_log_start(&s.log);
+    if (code != KVCTL_OK)
+        return code;
+    check_checkpoint_dir(s.options.checkpoint_dir);
     code = serve(ctl, &s);
     /* The store logs through s, so the frame would close it too late. */
     closed = kvctl_close(ctl);
+    kvctl_node_log_finish();
     return code != KVCTL_OK ? code : closed;
 }
 

@@ -24,7 +24,14 @@ typedef struct kvctl_node_log {
 /** Sets up the log from --log-level, --log-requests and --json. */
 int kvctl_node_log_init(kvctl_node_log *log, const kvctl *ctl);
 
-/** Prints an event as one line. Any thread. */
-void kvctl_node_log_write(const kvctl_node_log *log, int level, const char *message);
+/** Starts the thread that writes the log, and all messages of kvctl. It inherits the blocked
+ *  signals of the caller. At most once in a process. */
+int kvctl_node_log_start(const kvctl_node_log *log);
+
+/** Waits until the lines are written, but not long for a standard error that takes none. */
+void kvctl_node_log_finish(void);
+
+/** Adds an event to the log, as one line. Never waits for the standard error. Any thread. */
+void kvctl_node_log_write(int level, const char *message);
 
 #endif

@@ -121,6 +121,31 @@ TEST(journal_gets_priorities_instead_of_times, TAGS(clock))
                  " await 'grep serve-begins log'; kill $!; wait $! && tail -n 1 log");
 }
 
+/* Starts a node whose log is a pipe that the shell holds open and does not read. Then makes it log
+ * more than the pipe and the queue hold. Each put logs several lines. */
+#define FLOODED_LOG                                                                    \
+    K "mkfifo log; exec 3<>log; " SERVE "--create --replicas 1 --durability os "       \
+      "--log-requests 2>log 3>&- & node=$!; trap 'kill -9 $node 2>/dev/null' EXIT;"    \
+      "seq 6000 | sed 's/.*/{\"key\":\"&\",\"value\":\"v\"}/' >keys.jsonl;"            \
+      "timeout 30 kvctl import -s $A1 --key-file cluster.key --timeout 20s keys.jsonl" \
+      " >/dev/null || { echo the node has stopped; exit; }; "
+
+TEST(node_serves_and_ends_while_its_log_is_not_read, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    PRINTS("v0\n", FLOODED_LOG "k get 6000; kill $node; wait $node; echo $?");
+}
+
+TEST(dropped_lines_of_the_log_are_counted, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    PRINTS("info  serve-ends reason=signal\n",
+           AWAIT FLOODED_LOG "exec 4<log 3>&-; cat <&4 >lines &"
+                             "await 'grep \"error log-lines-dropped count=[1-9]\" lines';"
+                             "kill $node; wait; ! grep -v '^[-0-9]*T[0-9:.]*Z ' lines &&"
+                             " tail -n 1 lines | cut -d' ' -f2-");
+}
+
 #ifndef KV_WITHOUT_TLS
 /** Writes NAME.pem and NAME.key, and the authority's certificate as NAME.ca. */
 static void write_certificate(const struct kvt_authority *authority, const char *name)
