@@ -290,12 +290,16 @@ static void delete_next(deletion *s)
 }
 
 /** Returns true if the original has given the data of a partition to another owner. The ring does
- *  not show that for a member that was replaced or removed. */
+ *  not show that for a member that was replaced or removed. If such a member has left by a plan,
+ *  its own last document does. */
 static bool was_passed_on(const kvi_identity *me, uint32_t partition)
 {
     const kvi_ring *ring = kvi_copied_survey_ring(me->copy.survey);
     const kvi_ring_member *former = kvi_ring_member_of(ring, me->directory.former);
 
+    if (kvi_ring_is_turned(me->copy.ring) &&
+        !kvi_ring_member_of(kvi_ring_target(me->copy.ring), me->directory.former))
+        return true;
     return former && !former->lost && !former->missed &&
            kvi_ring_owner(ring, partition) != former->node_id;
 }

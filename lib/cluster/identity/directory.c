@@ -85,19 +85,6 @@ static bool is_copy(const kvi_ring *ring, const kvi_directory *o, const kvi_dire
     return o->copy != here->copy || (elsewhere && self && strcmp(self->address, ask->address) != 0);
 }
 
-/* Returns true if the other members have continued without this one, although it may have data that
- * they lack. A member that leaves by a plan has sent them all its data, and its ring document has
- * the plan. A member that still waits for its weight leaves without a plan, so its document does
- * not show whether it was asked to leave: it stays out. */
-static bool was_given_up(const kvi_ring *ring, uint64_t node_id)
-{
-    const kvi_ring_member *self = ring ? kvi_ring_member_of(ring, node_id) : NULL;
-    const kvi_ring *target = ring ? kvi_ring_target(ring) : NULL;
-
-    return self && (self->weight > 0 || self->missed) && kvi_ring_stage(ring) == KVI_RING_SERVING &&
-           (!target || kvi_ring_member_of(target, node_id));
-}
-
 /* Returns true if the directory is no copy, but has lost files. Then a salvage has changed
  * kvi_lsm_copy(), and the mark is the same. If a node was told that its directory is a copy, it has
  * recorded another number (duplicate.c). */
@@ -140,8 +127,7 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
         *o = (kvi_directory){here->copy, 0, o->birth_mark, false, split};
         return KV_OK;
     }
-    if (!ask->address || !(is_copy(ring, o, ask, id->node_id, here) ||
-                           (here->gone && was_given_up(ring, id->node_id))))
+    if (!ask->address || !(is_copy(ring, o, ask, id->node_id, here) || here->gone))
         return KV_OK;
     err = kvi_identity_draw(env, &id->node_id);
     if (err)

@@ -11,8 +11,7 @@
  *    of the directory, kvi_lsm_birth_mark(), nor the address of the node is the recorded one. This
  *    finds copies that were made in other ways. A new address alone proves nothing, because a node
  *    may return at any address. If the old or the new mark is unknown, this case does not apply.
- *    (d) The member was declared lost while it was away, and the others have continued without it.
- *    A member that has left by a plan stays out instead.
+ *    (d) The member was removed or declared lost, and the others have continued without it.
  * 3. The ring document stays until the new node is in a newer one. The node finds the members by
  *    it, and can until then return to its old identity (KV_RESTORED).
  * 4. The only member of a ring keeps its identity, because no other node knows more than it does.

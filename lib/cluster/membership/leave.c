@@ -3,7 +3,8 @@
  *
  * 1. A node is no longer a member if a member with a newer epoch says so: by a ring document in
  *    which the node is missing or lost, or by a JOIN_ANSWER with KV_ENOENT. The node records that
- *    on disk, so it does not serve after a restart either.
+ *    on disk. Its next session with a network joins as a new node (identity/directory.h). One with
+ *    KV_RESTORED keeps the node id, and so stays removed.
  * 2. The data stays on the disk. The node refuses requests, sends none, and can be closed.
  * 3. If a node that was removed or declared lost still sends messages as a member, they have no
  *    effect. The node is notified, at most one such node per KVI_MEMBERSHIP_REPEAT_NS. The notice
@@ -21,15 +22,15 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-static void set_removed(kvi_membership *m)
+static void set_removed(kvi_membership *m, uint64_t epoch)
 {
     m->local->gone = true;
-    kvi_local_set_why(
-        m->local,
-        "node %016" PRIx64
-        " was removed from the cluster: to join as a new node, open the store again, or,"
-        " after kv_leave(), one in a new directory",
-        m->cluster->self);
+    kvi_local_log(m->local, KV_LOG_INFO, "removed-from-cluster",
+                  kvi_log_id("node", m->cluster->self), kvi_log_number("epoch", epoch));
+    kvi_local_set_why(m->local,
+                      "node %016" PRIx64
+                      " was removed from the cluster: to join as a new node, open the store again",
+                      m->cluster->self);
 }
 
 static void written(kvi_record_write *w, int err)
@@ -50,9 +51,7 @@ void kvi_leave_removed(kvi_membership *m, uint64_t epoch)
         return;
     KVI_ASSERT(m->ring && epoch > kvi_ring_epoch(m->ring) &&
                w->bytes.cap >= KVI_RECORD_REMOVED_LEN);
-    set_removed(m);
-    kvi_local_log(m->local, KV_LOG_INFO, "removed-from-cluster",
-                  kvi_log_id("node", m->cluster->self), kvi_log_number("epoch", epoch));
+    set_removed(m, epoch);
     w->bytes.data[0] = KVI_RECORD_VERSION;
     kvi_put_u64(w->bytes.data + 1, epoch);
     w->bytes.len = KVI_RECORD_REMOVED_LEN;
@@ -88,7 +87,7 @@ int kvi_leave_open(kvi_membership *m, kvi_lsm *lsm)
     if (err)
         kvi_buf_clear(bytes);
     else
-        set_removed(m);
+        set_removed(m, bytes->len == KVI_RECORD_REMOVED_LEN ? kvi_get_u64(bytes->data + 1) : 0);
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 

@@ -160,6 +160,10 @@ TEST(removed_node_hands_over_its_data_and_ends, TAGS(clock))
     EXITS(0, "complete", K "k remove --yes $A1");
     cr_assert_eq(kvt_node_stop(1, 0), 0);
     directory_has_keys(2);
+
+    kvt_node_start(2, "");
+    kvt_node_start(1, "--create");
+    PRINTS("", K AWAIT "await 'k status | grep \"$A1  *alive\"'");
 }
 
 TEST(last_node_goes_on_after_the_majority_is_lost, TAGS(slow, clock))

@@ -319,10 +319,7 @@ static kvi_ring *last_document(home *h, int says)
     return made[count - 1];
 }
 
-/* A node with data that was removed while it was away had been declared lost, so it may return as a
- * new node. A node that waits for its weight may have left by kv_leave(), which needs no plan, so
- * it stays out. */
-Test(identity_directory, lost_node_returns_as_a_new_one_and_a_departed_node_does_not)
+Test(identity_directory, removed_node_returns_as_a_new_one)
 {
     static const uint8_t gone[KVI_RECORD_REMOVED_LEN] = {KVI_RECORD_VERSION, 99};
 
@@ -337,7 +334,7 @@ Test(identity_directory, lost_node_returns_as_a_new_one_and_a_departed_node_does
         nodes_put_record(h.m, KVI_RECORD_RING, bytes.data, bytes.len);
         nodes_put_record(h.m, KVI_RECORD_REMOVED, gone, sizeof gone);
         (void)next(&h, "m0", false);
-        cr_assert_eq(h.id.node_id == node, says == WAITS_FOR_WEIGHT, "document %d", says);
+        cr_assert_neq(h.id.node_id, node, "document %d", says);
         kvi_buf_deinit(&bytes);
         kvi_ring_free(ring);
         end(&h);
