@@ -1578,7 +1578,10 @@ enum {
     /* The transport serves clients that do not listen. Its start accepts NULL for listen. For a
        message of such a client, kv_peer.address is a name that the receiving transport has made up.
        A send to that name reaches the client, or is KV_EUNAVAILABLE once it has disconnected. */
-    KV_TRANSPORT_ANSWERS = 1u << 0
+    KV_TRANSPORT_ANSWERS = 1u << 0,
+    /* The transport sets kv_peer.address. While sends to an address fail to connect, it calls
+       kv_connect_failed() at least every ten seconds. KV_CREATE then waits for a silent seed. */
+    KV_TRANSPORT_REPORTS = 1u << 1
 };
 
 /** The urgency of kv_transport.send. */
@@ -1602,7 +1605,7 @@ enum {
  */
 typedef struct kv_transport {
     uint32_t size;      /* set by KV_TRANSPORT_INIT */
-    uint32_t flags;     /* 0, or KV_TRANSPORT_ANSWERS */
+    uint32_t flags;     /* KV_TRANSPORT_… */
     size_t max_message; /* bytes, at least 1,200 */
     void *self;
 

@@ -226,6 +226,8 @@ static int loop_send(void *self, const char *address, const kv_slice *parts, siz
     unlock(e->loop);
     if (err)
         free_bytes(e->loop, m);
+    if (err == KV_EUNAVAILABLE)
+        (void)kv_connect_failed(e->inbox, address, err, "no store listens there");
     return err;
 }
 
@@ -405,6 +407,7 @@ int kv_loop_new(const kv_allocator *allocator, kv_loop **out)
 
 static void fill_transport(struct endpoint *e, kv_transport *out)
 {
+    out->flags = KV_TRANSPORT_REPORTS;
     out->max_message = MESSAGE_MAX;
     out->self = e;
     out->start = loop_start;

@@ -364,7 +364,7 @@ int kv_tcp_transport(kv_tcp *tcp, kv_transport *given)
         return kv_fail(KV_EINVAL, tcp ? "out is NULL" : "tcp is NULL");
     if (kvi_transport_struct_check("kv_transport", out, sizeof *out) != KV_OK)
         return KV_EINVAL;
-    out->flags = KV_TRANSPORT_ANSWERS;
+    out->flags = KV_TRANSPORT_ANSWERS | KV_TRANSPORT_REPORTS;
     out->max_message = KVI_TCP_MESSAGE_MAX;
     out->self = tcp;
     out->start = tcp_start;

@@ -48,12 +48,15 @@ static void back_off(struct kvi_tcp_peer *p, bool was_steady)
 }
 
 /* Tells the store the cause of a failure. A peer that requires TLS closes a connection in plain
- * text without a reason. */
+ * text without a reason. A peer that has accepted the connection and is silent can be reached, so
+ * it is not reported (KV_TRANSPORT_REPORTS). */
 static void report(const struct kvi_tcp_peer *p, enum kvi_tcp_counter what, const char *why)
 {
     const kv_tcp *t = p->tcp;
     int err = KV_EUNAVAILABLE;
 
+    if (what == KVI_TCP_FAILED_SLOW)
+        return;
     if (what == KVI_TCP_FAILED_HANDSHAKE || what == KVI_TCP_FAILED_FRAME) {
         err = KV_EACCES;
     } else if (what == KVI_TCP_FAILED_RESOLVE) {

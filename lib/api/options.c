@@ -137,8 +137,8 @@ static int check_text(const char *field, const char *text, size_t max)
 static int check_transport(const kv_transport *t)
 {
     const char *missing;
-    int err =
-        kvi_api_check_struct("kv_transport", t->size, sizeof *t, t->flags, KV_TRANSPORT_ANSWERS);
+    int err = kvi_api_check_struct("kv_transport", t->size, sizeof *t, t->flags,
+                                   KV_TRANSPORT_ANSWERS | KV_TRANSPORT_REPORTS);
 
     if (err)
         return err;
@@ -194,6 +194,8 @@ static int check_seeds(const kv_options *o)
 
         if (err)
             return err;
+        if (o->seeds[i][strspn(o->seeds[i], " \t\r\n")] == '\0')
+            return kvi_error_set(KV_EINVAL, "kv_options.seeds[%zu] has only spaces", i);
     }
     return KV_OK;
 }

@@ -243,6 +243,16 @@ static int find_receiver(const kvi_sim_endpoint *e, const char *address, kvi_sim
     return KV_OK;
 }
 
+/** Reports that the endpoint cannot connect to an address (8). to NULL: it leads nowhere. */
+static void report_failure(const kvi_sim_endpoint *e, const char *address,
+                           const kvi_sim_endpoint *to)
+{
+    if (!to || !to->inbox)
+        (void)kv_connect_failed(e->inbox, address, KV_EUNAVAILABLE, "no store listens there");
+    else if (is_cut(e->net, e->index, to->index, 1))
+        (void)kv_connect_failed(e->inbox, address, KV_EUNAVAILABLE, "the path is cut");
+}
+
 static int net_send(void *self, const char *address, const kv_slice *parts, size_t count,
                     int urgency)
 {
@@ -254,6 +264,8 @@ static int net_send(void *self, const char *address, const kv_slice *parts, size
     parcel *p;
     int err = find_receiver(e, address, &to, &serial);
 
+    if (e->reports)
+        report_failure(e, address, err ? NULL : to);
     if (err)
         return err;
     for (size_t i = 0; i < count; i++)
@@ -385,7 +397,7 @@ static void net_stop(void *self)
 void kvi_sim_net_transport(kvi_sim_endpoint *e, kv_transport *out)
 {
     *out = (kv_transport)KV_TRANSPORT_INIT;
-    out->flags = KV_TRANSPORT_ANSWERS;
+    out->flags = KV_TRANSPORT_ANSWERS | (e->reports ? (uint32_t)KV_TRANSPORT_REPORTS : 0);
     out->max_message = KVI_SIM_NET_MESSAGE_MAX;
     out->self = e;
     out->start = net_start;

@@ -18,6 +18,8 @@
  *    none. That machine can answer only to the name of the connection: the client's address, '#'
  *    and a serial number. As with TCP, a connection ends if one of the two stops, or if one of its
  *    messages is lost or meets a partition in either direction. Answers in flight are lost then.
+ * 8. An endpoint with `reports` has KV_TRANSPORT_REPORTS. It reports each send on a path that is
+ *    cut, or to an address at which no store listens.
  *
  * One thread.
  */
@@ -60,6 +62,7 @@ typedef struct kvi_sim_endpoint {
     bool woken, blocked, paused;
     uint8_t role;               /* KV_ROLE_… of its credential */
     bool only_connects;         /* its last store did not listen */
+    bool reports;               /* see 8; set before kvi_sim_net_transport() */
     void (*notify)(void *user); /* called when there is a reason to step */
     void *user;
 } kvi_sim_endpoint;

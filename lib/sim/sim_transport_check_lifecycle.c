@@ -19,7 +19,8 @@ int kvi_tcheck_fields(kvi_tcheck *c)
     for (unsigned i = 0; i < KVI_TCHECK_ENDPOINTS; i++) {
         const kv_transport *t = &c->end[i].transport;
 
-        if (t->size != sizeof *t || (t->flags & ~(uint32_t)KV_TRANSPORT_ANSWERS))
+        if (t->size != sizeof *t ||
+            (t->flags & ~(uint32_t)(KV_TRANSPORT_ANSWERS | KV_TRANSPORT_REPORTS)))
             return kvi_tcheck_fail(c, "size differs from KV_TRANSPORT_INIT, or a flag is unknown");
         if (t->max_message < 1200)
             return kvi_tcheck_fail(c, "max_message is %zu, less than 1,200", t->max_message);

@@ -2,9 +2,9 @@
  * Creates a new cluster, unless a seed already belongs to one (membership.h).
  *
  * 1. A store that is configured to create a cluster may have been in one before: its disk was lost,
- *    and it was started again with the same options. So it first asks its seeds for admission, for
- *    KVI_BOOTSTRAP_ASK_NS. If any member answers, a cluster exists, and the node joins it, however
- *    long that takes.
+ *    and it was started again with the same options. So it first asks its seeds for admission, and
+ *    whether they are in a cluster (question.c), for KVI_BOOTSTRAP_ASK_NS. If any store says that a
+ *    cluster exists, the node joins it, however long that takes.
  * 2. If several nodes want to create a cluster at the same time, the one with the smallest node id
  *    does. Each time it asks the others, their waiting time starts again. They also ask it for
  *    admission in return, because they may have no seed that leads there.
@@ -21,7 +21,8 @@
  * 6. A node that switches forgets its votes, but never votes twice on one document. It returns to a
  *    cluster only if that was used in the meantime, and then gets a later document.
  * 7. A wrong key or a mistyped seed silences the seeds, too. So the node goes on asking, and
- *    creates no cluster, while a seed refuses the handshake or no seed is usable (seeds.c).
+ *    creates no cluster, while a seed refuses the handshake or no seed is usable (seeds.c). It does
+ *    the same while a seed that it can reach has not denied having a cluster.
  */
 #include <string.h>
 
@@ -161,15 +162,12 @@ static void tick(void *module)
 const kvi_timer kvi_bootstrap_unused_timer = {.due_ns = due_ns, .run = tick};
 
 /** Asks a node for admission at the address that it has sent. */
-static void ask_back(kvi_membership *m, kvi_slice address)
+static void ask_back(kvi_membership *m, const kvi_wire_join *join)
 {
-    char text[KVI_RING_ADDRESS_MAX + 1];
+    char address[KVI_RING_ADDRESS_MAX + 1];
 
-    if (address.len == 0 || address.len >= sizeof text || memchr(address.data, '\0', address.len))
-        return;
-    memcpy(text, address.data, address.len);
-    text[address.len] = '\0';
-    kvi_local_send_join(m->local, text);
+    if (kvi_join_address(join, address))
+        kvi_local_send_join(m->local, address);
 }
 
 bool kvi_bootstrap_yields(kvi_membership *m, const kvi_wire_join *join)
@@ -177,7 +175,7 @@ bool kvi_bootstrap_yields(kvi_membership *m, const kvi_wire_join *join)
     if (join->proof != KVI_JOIN_BOOTSTRAP || join->node_id >= m->cluster->self ||
         !kvi_bootstrap_is_unused(m) || kvi_ring_epoch(m->ring) != 1)
         return false;
-    ask_back(m, join->address);
+    ask_back(m, join);
     return true;
 }
 
@@ -199,8 +197,12 @@ int kvi_bootstrap_open(kvi_membership *m, const kvi_membership_config *config)
 /** Returns true if the silence of the seeds does not show yet that they have no cluster (1, 7). */
 static bool must_ask_again(kvi_membership *m)
 {
-    if (!kvi_seeds_may_hide_cluster(m))
-        return m->bootstrap.rounds < KVI_BOOTSTRAP_ROUNDS;
+    if (!kvi_seeds_may_hide_cluster(m)) {
+        if (!kvi_seeds_await_denial(m))
+            return m->bootstrap.rounds < KVI_BOOTSTRAP_ROUNDS;
+        if (m->bootstrap.rounds < KVI_BOOTSTRAP_WARN_ROUNDS)
+            return true;
+    }
     if (!m->bootstrap.warned)
         kvi_local_log(m->local, KV_LOG_ERROR, "cluster-not-created",
                       kvi_log_text("error", m->local->why));
@@ -229,9 +231,14 @@ void kvi_bootstrap_tick(kvi_membership *m)
     if (now < m->local->join.at)
         return;
     ask_seeds(m);
-    if (m->bootstrap.rounds < KVI_BOOTSTRAP_ROUNDS)
+    for (uint32_t i = 0; i < m->local->join.seed_count; i++)
+        if (kvi_seeds_is_other(m, i))
+            kvi_question_send(m, i);
+    if (m->bootstrap.rounds < KVI_BOOTSTRAP_WARN_ROUNDS)
         m->bootstrap.rounds++;
-    m->local->join.at = now + KVI_BOOTSTRAP_PERIOD_NS;
+    /* The pause varies, or an older seed might always answer another founder (question.c, 3). */
+    m->local->join.at = now + KVI_BOOTSTRAP_PERIOD_NS * 4 / 5 +
+                        kvi_rng_below(&m->cluster->rng, KVI_BOOTSTRAP_PERIOD_NS * 2 / 5);
 }
 
 void kvi_bootstrap_join_received(kvi_membership *m, const kvi_wire_join *join)
@@ -240,11 +247,16 @@ void kvi_bootstrap_join_received(kvi_membership *m, const kvi_wire_join *join)
         kvi_seeds_forget_faults(m);
         m->bootstrap.rounds = 0; /* so the faults that remain are reported before it creates one */
     }
+    /* A node of 9eb56f1 denies only by asking for admission itself. */
+    for (uint32_t i = 0; join->proof == 0 && i < m->local->join.seed_count; i++)
+        if (kvi_slice_eq(join->address,
+                         kvi_slice_of(m->local->join.seeds[i], strlen(m->local->join.seeds[i]))))
+            kvi_seeds_denies(m, i);
     if (m->bootstrap.at == 0 || join->proof != KVI_JOIN_BOOTSTRAP ||
         join->node_id >= m->cluster->self)
         return;
     m->bootstrap.at = m->cluster->now_ns + KVI_BOOTSTRAP_ASK_NS;
-    ask_back(m, join->address);
+    ask_back(m, join);
 }
 
 void kvi_bootstrap_cancel(kvi_membership *m)
@@ -252,6 +264,8 @@ void kvi_bootstrap_cancel(kvi_membership *m)
     if (m->bootstrap.at == 0)
         return;
     m->bootstrap.at = 0;
+    m->seeds.awaited = false;
+    m->local->join.proof = 0; /* so no unused cluster yields to this node */
     kvi_local_log(m->local, KV_LOG_WARN, "joins-instead-of-creating",
                   kvi_log_id("node", m->cluster->self));
 }

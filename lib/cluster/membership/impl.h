@@ -13,13 +13,15 @@
 
 /* How long a node asks its seeds for an existing cluster before it creates one (bootstrap.c). */
 #define KVI_BOOTSTRAP_ASK_NS           (3 * KVI_SECOND_NS)
-/* Pause between these requests, and between those of a member of an unused cluster. */
+/* Mean pause between these requests; pause between those of a member of an unused cluster. */
 #define KVI_BOOTSTRAP_PERIOD_NS        (500 * KVI_MS_NS)
 #define KVI_BOOTSTRAP_UNUSED_PERIOD_NS (3 * KVI_SECOND_NS)
 /* It asks at least this often, because its host may not run it for most of that time. */
 #define KVI_BOOTSTRAP_ROUNDS           5u
-/* How long the report counts that a seed is no usable address (seeds.c, 3). */
-#define KVI_SEEDS_INVALID_NS           (10 * KVI_SECOND_NS)
+/* It logs a silent seed after this number of rounds, when an attempt to connect has ended. */
+#define KVI_BOOTSTRAP_WARN_ROUNDS      20u
+/* How long the report counts that a seed is down, or is no usable address (seeds.c, 5). */
+#define KVI_SEEDS_REPORT_NS            (10 * KVI_SECOND_NS)
 /* A node that may create a cluster sends this instead of a proof, which it has not received yet. */
 #define KVI_JOIN_BOOTSTRAP             UINT64_C(1)
 
@@ -70,15 +72,26 @@ bool kvi_spread_take(kvi_membership *m, kvi_buf *document);
 
 /* --- joining and leaving ---------------------------------------------------------------------- */
 
+/** Copies the seeds of the configuration, and passes them to gossip. KV_ENOMEM, KV_EINVAL. */
+int kvi_seeds_open(kvi_membership *m, const char *const *seeds, size_t count) KVI_NODISCARD;
 /** Returns false if this seed is the node's own address. */
 bool kvi_seeds_is_other(const kvi_membership *m, uint32_t seed);
 /** Names a seed as the reason why there is no ring yet. There is at least one. */
 void kvi_seeds_begin(kvi_membership *m);
 /** Returns true if the seeds are silent for a reason that a cluster behind them would have, too. */
 bool kvi_seeds_may_hide_cluster(const kvi_membership *m);
-/** Forgets what the transport has reported. It reports the faults that remain again. */
+/** Forgets these reasons. The transport reports those that remain again. */
 void kvi_seeds_forget_faults(kvi_membership *m);
+/** Takes note that a seed has said that it is in no cluster. */
+void kvi_seeds_denies(kvi_membership *m, uint32_t seed);
+/** Returns true if a seed can be reached and has not said so. Then names it in local->why. */
+bool kvi_seeds_await_denial(kvi_membership *m);
 
+/** Asks a seed whether it is in a cluster. */
+void kvi_question_send(kvi_membership *m, uint32_t seed);
+
+/** Copies the address in a JOIN to out, as a string. Returns false if it is malformed. */
+bool kvi_join_address(const kvi_wire_join *join, char out[KVI_RING_ADDRESS_MAX + 1]);
 /** Asks the next seed for admission. */
 void kvi_join_ask_next_seed(kvi_membership *m);
 
@@ -142,7 +155,7 @@ bool kvi_bootstrap_may_switch(const kvi_membership *m, const kvi_ring *other);
 bool kvi_bootstrap_yields(kvi_membership *m, const kvi_wire_join *join);
 /** Handles a JOIN while this node has no cluster itself. */
 void kvi_bootstrap_join_received(kvi_membership *m, const kvi_wire_join *join);
-/** A member has answered, so there is a cluster: this node does not create one. */
+/** A store has said that there is a cluster: this node does not create one, but joins. */
 void kvi_bootstrap_cancel(kvi_membership *m);
 
 /** Records that a member was declared lost, because no majority can decide that. Returns false if a

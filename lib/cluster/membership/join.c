@@ -1,7 +1,10 @@
 /*
  * Joins a cluster (membership.h, 4 and 5): asks the seeds for admission, and handles their answers.
- * As a member, passes the requests of other nodes on to a voter.
+ * As a member, passes the requests of other nodes on to a voter. A store that is in a cluster and
+ * cannot do that says so, and the other node goes on asking.
  */
+#include <string.h>
+
 #include "cluster/decisions/join_proof.h"
 #include "cluster/membership/impl.h"
 #include "system/base/check.h"
@@ -63,6 +66,7 @@ void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_jo
         m->local->counters.misdirected++; /* late: an earlier answer has admitted this node */
         return;
     }
+    m->bootstrap.found = true;
     kvi_bootstrap_cancel(m);
     if (answer->proof != 0) {
         take_challenge(m, kvi_join_respond(answer));
@@ -90,16 +94,57 @@ static uint64_t voter_for_joins(kvi_membership *m)
                                                     KVI_CHANGE_RESEND_NS));
 }
 
+bool kvi_join_address(const kvi_wire_join *join, char out[KVI_RING_ADDRESS_MAX + 1])
+{
+    kvi_slice address = join->address;
+
+    if (address.len == 0 || address.len > KVI_RING_ADDRESS_MAX ||
+        memchr(address.data, '\0', address.len))
+        return false;
+    memcpy(out, address.data, address.len);
+    out[address.len] = '\0';
+    return true;
+}
+
+/** Returns why no voter gets a JOIN from this store, which is in a cluster; NULL: one may. */
+static const char *obstacle(kvi_membership *m)
+{
+    if (m->local->gone)
+        return "a seed was removed from its cluster: use a member as a seed";
+    if (m->cluster->outside)
+        return "a seed is a client of a cluster: use a member as a seed";
+    if (!kvi_local_is_voter(m->local) && kvi_local_knows_dead(m->local, voter_for_joins(m)))
+        return "a seed is in a cluster, but reaches none of its voters";
+    return NULL;
+}
+
+static void refuse(kvi_membership *m, const kvi_wire_join *join, const char *why)
+{
+    const kvi_wire_message msg = {
+        .kind = KVI_WIRE_JOIN_ANSWER,
+        .u.join_answer = {.err = KV_EUNAVAILABLE, .detail = {why, strlen(why)}}};
+    char address[KVI_RING_ADDRESS_MAX + 1];
+
+    if (kvi_join_address(join, address))
+        kvi_peers_send_urgent(m->local->peers, address, 0, &msg);
+}
+
 void kvi_join_receive(kvi_membership *m, uint64_t from, const kvi_wire_join *join,
                       const kvi_wire_message *msg)
 {
     const kvi_peer *peer = kvi_peers_find(m->local->peers, from);
+    const char *why;
 
     if (!m->ring)
         kvi_bootstrap_join_received(m, join);
     /* A client that has a session here asks only in case this version knows no sessions. */
     if (!m->ring || join->node_id == m->cluster->self || (peer && peer->client) ||
         kvi_bootstrap_yields(m, join))
+        return;
+    why = obstacle(m);
+    if (why && from == join->node_id)
+        refuse(m, join, why);
+    if (m->local->gone)
         return;
     if (!kvi_local_is_voter(m->local)) {
         if (from == join->node_id) /* forwarded only once, so never in circles */

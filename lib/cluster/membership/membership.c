@@ -99,10 +99,7 @@ static int copy_settings(kvi_membership *m, const kvi_membership_config *config)
 {
     int err = kvi_local_set_join(m->local, config->zone, config->weight);
 
-    KVI_ASSERT(config->seed_count <= KVI_SEEDS_MAX);
-    for (size_t i = 0; !err && i < config->seed_count; i++)
-        err = kvi_local_add_seed(m->local, config->seeds[i]);
-    return err;
+    return err ? err : kvi_seeds_open(m, config->seeds, config->seed_count);
 }
 
 /** Reserves the memory of the short records, so that writing them cannot fail with KV_ENOMEM. */

@@ -25,6 +25,7 @@
  * 6. At most KVI_CHANGES_MAX changes wait for a decision; more are refused with KV_EBUSY. A change
  *    that is not requested again is dropped after KVI_CHANGE_AGE_NS.
  * 7. A node that was removed or declared lost is told so, and serves no more requests (leave.c).
+ *    Its next session joins as a new node (identity/directory.h).
  *    Members without data that stop without leaving are removed. If they were only unreachable,
  *    they join again without intervention (rejoin.c).
  * 8. A member may return at any address. The voters record its new address in the ring document
@@ -62,15 +63,17 @@ typedef struct kvi_bootstrap {
     uint64_t ask_again_at;
     kvi_ring_policy policy; /* of the default keyspace */
     uint8_t ring_bits;
-    uint8_t rounds; /* in which the seeds were asked, up to KVI_BOOTSTRAP_ROUNDS */
+    uint8_t rounds; /* in which the seeds were asked, up to KVI_BOOTSTRAP_WARN_ROUNDS */
     bool warned;    /* the log says why the cluster is not created */
+    bool found;     /* a store that is in a cluster has answered this node */
 } kvi_bootstrap;
 
 /** What the transport has reported about the seeds and the members (seeds.c). */
 typedef struct kvi_seeds {
-    uint8_t faults[KVI_SEEDS_MAX]; /* of each seed */
-    uint32_t named;                /* the seed that local->why names */
-    uint64_t invalid_until_ns;
+    uint8_t faults[KVI_SEEDS_MAX];       /* of each seed */
+    uint64_t reported_ns[KVI_SEEDS_MAX]; /* when each fault was reported last */
+    uint32_t named;                      /* the seed that local->why names */
+    bool awaited; /* this node would create a cluster if that seed denied having one */
     /* The last member that has refused the handshake, and the advice that says so. */
     char refuser[KVI_PEERS_ADDRESS_MAX + 1], refusal[KVI_ERROR_DETAIL_MAX];
 } kvi_seeds;
@@ -208,6 +211,11 @@ void kvi_spread_to_client(kvi_membership *m, const kvi_wire_header *h);
  *  it. address: of the sender; "": unknown. */
 bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                                 kvi_wire_reader messages);
+
+/** Returns true if an envelope has the question of a founder, or the answer to this node's, and
+ *  then handles it (question.c). address: of the sender; "": unknown. */
+bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *address,
+                       kvi_wire_reader messages);
 
 /** Handles a report of kv_connect_failed(). */
 void kvi_membership_connect_failed(kvi_membership *m, const char *address, int err,

@@ -1,13 +1,18 @@
 /*
- * Why seeds and members do not answer. The transport reports failed connections
- * (kv_connect_failed()). This file names the cause in the details of failed requests, and tells
- * bootstrap.c whether it may take the silence of the seeds for the absence of a cluster.
+ * What this node knows of its seeds, and why members do not answer. The transport reports failed
+ * connections (kv_connect_failed()). This file names the cause in the details of failed requests,
+ * and tells bootstrap.c whether a seed may have a cluster.
  *
- * 1. A detail names one seed: one with the gravest fault. It never replaces the answer of a seed.
+ * 1. A detail names one seed: one that a founder waits for, or else one with the gravest fault. It
+ *    never replaces the answer of a seed.
  * 2. A seed that refuses the handshake may belong to a cluster. So a node that would create one
  *    remembers the refusal even if that seed stops, until another node asks it for admission.
- * 3. If no seed is a usable address, no seed was asked. That ends without a report when a host name
- *    begins to resolve, so it counts only for KVI_SEEDS_INVALID_NS after the last report.
+ * 3. If no seed is a usable address, no seed was asked.
+ * 4. A seed that can be reached may belong to a cluster until it denies that (question.c). With
+ *    KV_TRANSPORT_REPORTS, each seed without a report can be reached. Without that flag, a silent
+ *    seed counts as one that cannot.
+ * 5. The transport does not report that a seed has started, or that its name has begun to resolve.
+ *    So these faults count only for KVI_SEEDS_REPORT_NS after their last report.
  *
  * The node's owner thread.
  */
@@ -15,13 +20,14 @@
 #include <string.h>
 
 #include "cluster/membership/impl.h"
+#include "system/base/check.h"
 
 #define UNANSWERED "no seed has answered yet"
 #define QUOTED_MAX 128u /* bytes of an address in a detail, with the NUL */
 #define CAUSE_MAX  256u /* the same for a cause */
 
-/* In the order of their gravity. */
-enum fault { SILENT, DOWN, INVALID, REFUSES };
+/* In the order of their gravity. DENIES is none: the seed has said that it is in no cluster. */
+enum fault { DENIES, SILENT, DOWN, INVALID, REFUSES };
 
 /** Copies as much of text as fits. Escapes control characters, so that a detail stays one line and
  *  shows a line end that was read with a seed. */
@@ -47,6 +53,7 @@ static void describe(char *out, size_t cap, const char *before, const char *addr
                      enum fault fault, const char *why)
 {
     static const char *const verbs[] = {
+        [DENIES] = "no cluster at",
         [SILENT] = "no answer from",
         [DOWN] = "cannot reach",
         [INVALID] = "cannot use",
@@ -66,13 +73,41 @@ bool kvi_seeds_is_other(const kvi_membership *m, uint32_t seed)
     return strcmp(m->local->join.seeds[seed], m->local->advertise) != 0;
 }
 
+int kvi_seeds_open(kvi_membership *m, const char *const *seeds, size_t count)
+{
+    const char *others[KVI_SEEDS_MAX];
+    uint32_t other_count = 0;
+
+    KVI_ASSERT(count <= KVI_SEEDS_MAX);
+    memset(m->seeds.faults, SILENT, sizeof m->seeds.faults);
+    for (uint32_t i = 0; i < count; i++) {
+        int err = kvi_local_add_seed(m->local, seeds[i]);
+
+        if (err)
+            return err;
+        if (kvi_seeds_is_other(m, i))
+            others[other_count++] = m->local->join.seeds[i];
+    }
+    /* Gossip pings them while it knows no living member, because all addresses may have changed. */
+    return kvi_gossip_set_seeds(m->local->gossip, others, other_count);
+}
+
+/** Returns the fault of a seed that still counts (5). */
+static enum fault fault_of(const kvi_membership *m, uint32_t seed)
+{
+    enum fault fault = (enum fault)m->seeds.faults[seed];
+    bool is_old = m->cluster->now_ns >= m->seeds.reported_ns[seed] + KVI_SEEDS_REPORT_NS;
+
+    return is_old && (fault == DOWN || fault == INVALID) ? SILENT : fault;
+}
+
 static void name_seed(kvi_membership *m, uint32_t seed, const char *why)
 {
     m->seeds.named = seed;
     m->local->why_is_silence = true;
     describe(m->local->why, sizeof m->local->why,
              m->bootstrap.at != 0 ? UNANSWERED ", and no cluster was created: " : UNANSWERED ": ",
-             m->local->join.seeds[seed], (enum fault)m->seeds.faults[seed], why);
+             m->local->join.seeds[seed], fault_of(m, seed), why);
 }
 
 void kvi_seeds_begin(kvi_membership *m)
@@ -91,32 +126,53 @@ static void seed_failed(kvi_membership *m, uint32_t seed, enum fault fault, cons
     if (m->bootstrap.at != 0 && s->faults[seed] == REFUSES && fault != REFUSES)
         return;
     s->faults[seed] = (uint8_t)fault;
-    if (fault == INVALID)
-        s->invalid_until_ns = m->cluster->now_ns + KVI_SEEDS_INVALID_NS;
-    if (s->faults[seed] < s->faults[s->named])
+    s->reported_ns[seed] = m->cluster->now_ns;
+    if (fault < s->faults[s->named] || (s->awaited && seed != s->named && fault != REFUSES))
         return;
     /* The reason of a copied directory suggests KV_RESTORED, which is no remedy for a wrong key. */
     if (m->local->why_is_silence || (m->identity->copy.ring && fault == REFUSES && !m->local->gone))
         name_seed(m, seed, why);
 }
 
+void kvi_seeds_denies(kvi_membership *m, uint32_t seed)
+{
+    m->seeds.faults[seed] = DENIES;
+}
+
 bool kvi_seeds_may_hide_cluster(const kvi_membership *m)
 {
-    bool all_invalid = m->cluster->now_ns < m->seeds.invalid_until_ns;
+    bool all_invalid = true;
 
     for (uint32_t i = 0; i < m->local->join.seed_count; i++) {
         if (!kvi_seeds_is_other(m, i))
             continue;
-        if (m->seeds.faults[i] == REFUSES)
+        if (fault_of(m, i) == REFUSES)
             return true;
-        all_invalid = all_invalid && m->seeds.faults[i] == INVALID;
+        all_invalid = all_invalid && fault_of(m, i) == INVALID;
     }
     return all_invalid;
 }
 
+bool kvi_seeds_await_denial(kvi_membership *m)
+{
+    const kv_transport *transport = m->local->peers->transport;
+
+    m->seeds.awaited = false;
+    if (!transport || !(transport->flags & KV_TRANSPORT_REPORTS))
+        return false;
+    for (uint32_t i = 0; i < m->local->join.seed_count && !m->seeds.awaited; i++) {
+        m->seeds.awaited = kvi_seeds_is_other(m, i) && fault_of(m, i) == SILENT;
+        if (m->seeds.awaited)
+            name_seed(m, i, "it may be in a cluster");
+    }
+    return m->seeds.awaited;
+}
+
 void kvi_seeds_forget_faults(kvi_membership *m)
 {
-    memset(m->seeds.faults, SILENT, sizeof m->seeds.faults);
+    for (uint32_t i = 0; i < m->local->join.seed_count; i++)
+        if (m->seeds.faults[i] > DOWN)
+            m->seeds.faults[i] = SILENT;
 }
 
 /* --- in a cluster ----------------------------------------------------------------------------- */

@@ -55,20 +55,6 @@ static int read_hlc(kvi_lsm *lsm, const kvi_mem *mem, uint64_t *bound)
 
 /* --- parts -------------------------------------------------------------------------------- */
 
-/** Sets the seeds, except this node itself. Gossip pings them while it knows no living member,
- *  because all addresses may have changed. */
-static int set_seeds(kvi_node *n, const kvi_node_config *c)
-{
-    const char *others[KVI_SEEDS_MAX];
-    uint32_t count = 0;
-
-    KVI_ASSERT(c->seed_count <= KVI_SEEDS_MAX);
-    for (size_t i = 0; i < c->seed_count; i++)
-        if (strcmp(c->seeds[i], n->advertise) != 0)
-            others[count++] = c->seeds[i];
-    return kvi_gossip_set_seeds(n->gossip, others, count);
-}
-
 static int open_gossip(kvi_node *n, const kvi_node_config *c)
 {
     kvi_gossip_config config = {.node_id = n->cluster.self,
@@ -86,7 +72,7 @@ static int open_gossip(kvi_node *n, const kvi_node_config *c)
                                        kvi_node_gossip_persist, kvi_node_gossip_duplicate};
     err = kvi_gossip_new(&n->gossip, &n->meter.mem, &config, n->cluster.now_ns);
     n->local.gossip = n->gossip;
-    return err ? err : set_seeds(n, c);
+    return err;
 }
 
 static int open_modules(kvi_node *n, const kvi_node_config *config)

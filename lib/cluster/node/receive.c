@@ -15,6 +15,7 @@
  * 4. It is meant for this session. A node that no member has answered yet takes a newer document
  *    that is meant for any session.
  *
+ * The question of a founder and its answer need only be complete (membership/question.c).
  * A node that has just restarted takes only WATERMARKS at first (identity/watermarks.h, 3).
  */
 #include "cluster/node/handlers.h"
@@ -136,6 +137,11 @@ static bool check_header(kvi_node *n, kvi_sender *from, const kvi_wire_reader *r
 {
     kvi_wire_header *h = &from->header;
 
+    if (KVI_UNLIKELY(h->epoch == 0 || !n->cluster.ring) &&
+        kvi_question_take(&n->membership, h, from->address, *reader))
+        return false;
+    if (n->local.is_duplicate)
+        return false;
     if (from->role != KV_ROLE_NODE && !kvi_roles_admit_envelope(n, from))
         return false;
     if (from->role == KV_ROLE_NODE &&
@@ -287,6 +293,5 @@ void kvi_node_receive(kvi_node *n, const kvi_mail *mail)
 {
     n->local.counters.received++;
     n->local.counters.received_bytes += mail->bytes.len;
-    if (!n->local.is_duplicate)
-        receive_envelope(n, mail->address, mail->role, mail->bytes, false, NULL);
+    receive_envelope(n, mail->address, mail->role, mail->bytes, false, NULL);
 }

@@ -10,6 +10,7 @@
 #include "system/base/error.h"
 
 #define UNWRITTEN_QUIET_NS (10 * KVI_SECOND_NS)
+#define SPACES             " \t\r\n" /* around a seed, as a list or a line of a file leaves them */
 
 void kvi_local_set_why(kvi_local *local, const char *format, ...)
 {
@@ -59,10 +60,13 @@ static char *copy_string(const kvi_mem *mem, const char *s)
 
 int kvi_local_add_seed(kvi_local *local, const char *address)
 {
-    char *copy = copy_string(local->mem, address);
+    const char *begin = address + strspn(address, SPACES);
+    char *copy = copy_string(local->mem, begin);
 
     if (!copy)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a node's settings");
+    for (size_t len = strlen(copy); len > 0 && strchr(SPACES, copy[len - 1]); len--)
+        copy[len - 1] = '\0';
     local->join.seeds[local->join.seed_count++] = copy;
     return KV_OK;
 }

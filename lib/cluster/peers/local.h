@@ -101,8 +101,8 @@ void kvi_local_deinit(kvi_local *local);
 
 /** Prepares local->join, without seeds. Copies zone, which may be NULL. KV_ENOMEM. */
 int kvi_local_set_join(kvi_local *local, const char *zone, uint16_t weight) KVI_NODISCARD;
-/** Adds a copy of an address to the seeds, of which there are less than KVI_SEEDS_MAX.
- *  KV_ENOMEM. */
+/** Adds a copy of an address, without the spaces around it, to the seeds. There are less than
+ *  KVI_SEEDS_MAX of them. KV_ENOMEM. */
 int kvi_local_add_seed(kvi_local *local, const char *address) KVI_NODISCARD;
 /** Asks the node at this address to let this one join. */
 void kvi_local_send_join(kvi_local *local, const char *seed);

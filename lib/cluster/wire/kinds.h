@@ -145,7 +145,7 @@
     X(30, FEATURES, kvi_wire_features, features, kvi_wire_code_features,                           \
       kvi_node_on_features, NO_ID, MEMBER | CLIENT | RETURNING | AS_READER)                        \
     /* A node to the address of a member, if it is not sure which node is there. Strangers are     \
-     * answered, too. Answer: IDENTIFY. */                                                         \
+     * answered, too. A founder to its seeds: asks for their cluster. Answer: IDENTIFY. */         \
     X(31, IDENTIFY, kvi_wire_identify, identify, kvi_wire_code_identify,                           \
       kvi_node_on_identify, NO_ID,                                                                 \
       MEMBER | APPLICANT | HOST | ELSEWHERE | NEWER | CLIENT | RETURNING | AS_READER)              \

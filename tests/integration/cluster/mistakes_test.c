@@ -33,7 +33,7 @@ static const struct mistake {
 } mistakes[] = {
     {"tcp://127.0.0.1:", "", KEYED, RIGHT_KEY, "\"tcp://127.0.0.1:", "host:port"},
     {"127.0.0.1.", "", KEYED, RIGHT_KEY, "\"127.0.0.1.", "host:port"},
-    {"127.0.0.1:", "\n", KEYED, RIGHT_KEY, "\\n\"", "host:port"},
+    {"127.0.0.1:", "\n1", KEYED, RIGHT_KEY, "\\n1\"", "host:port"},
     {"127.0.0.1:", ",127.0.0.1:1", KEYED, RIGHT_KEY, ",127.0.0.1:1\"", "one address"},
     {"localhots:", "", KEYED, RIGHT_KEY, "\"localhots:", "cannot use"},
     {"127.0.0.1:", "", KEYED, KEY_WITH_LINE_END, "\"127.0.0.1:", "cluster key differs"},
@@ -158,6 +158,30 @@ Test(mistakes, seed_at_which_nothing_listens_is_named, TAGS(clock), .timeout = 1
     (void)snprintf(seed, sizeof seed, "127.0.0.1:%u", (unsigned)ports[0]);
     db = open_node(NULL, ports[1], seed, RIGHT_KEY, KV_JOIN, 1);
     await_detail(db, seed, "connection refused");
+    cr_assert_eq(kv_close(db), KV_OK);
+}
+
+/* The host of the seed does not step it at first. So the seed accepts connections, and is silent
+ * for longer than a handshake may take. */
+Test(mistakes, silent_seed_prevents_a_second_cluster, TAGS(slow, clock), .timeout = 100)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    uint16_t ports[2];
+    char listen[32], seed[40];
+    kv *silent, *db;
+
+    kvt_free_ports(ports, 2);
+    (void)snprintf(listen, sizeof listen, "127.0.0.1:%u", (unsigned)ports[0]);
+    (void)snprintf(seed, sizeof seed, " %s\r\n", listen);
+    o.mode = KV_STEPPED;
+    o.listen = listen;
+    o.start = KV_CREATE;
+    o.cluster_key = (kv_slice){KEY, strlen(KEY)};
+    cr_assert_eq(kv_open(NULL, &o, &silent), KV_OK, "%s", kv_error_detail());
+    db = open_node(NULL, ports[1], seed, RIGHT_KEY, KV_CREATE, 1);
+    cr_assert_eq(put(db, 2 * ASKS_MS), KV_EUNAVAILABLE, "a second cluster serves");
+    await_detail(db, listen, "it may be in a cluster");
+    cr_assert_eq(kv_close(silent), KV_OK);
     cr_assert_eq(kv_close(db), KV_OK);
 }
 

@@ -168,8 +168,11 @@ Test(membership_bootstrap, a_client_follows_its_node_to_another_cluster)
         OK(nodes_open_as(n, 3, 0));
         nodes_run(n, 1000);
         cr_assert(n->m[3].node->cluster.outside);
+        n->net.cuts[1 * 4 + 0] = n->net.cuts[2 * 4 + 0] = true; /* so they create clusters */
         open_creator(n, 1);
         open_creator(n, 2);
+        nodes_run(n, 4000);
+        n->net.cuts[1 * 4 + 0] = n->net.cuts[2 * 4 + 0] = false;
         nodes_run(n, 20000);
         cr_assert(is_of(n, 3, kvi_ring_uuid(kvi_node_ring(n->m[0].node))),
                   "draw %u: the client has lost its cluster", (unsigned)draw);

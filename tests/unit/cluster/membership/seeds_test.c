@@ -2,7 +2,7 @@
 #include "cluster/membership/impl.h"
 #include "support/nodes.h"
 
-#define LONG_MS 12000u /* longer than KVI_SEEDS_INVALID_NS */
+#define LONG_MS 12000u /* longer than KVI_SEEDS_REPORT_NS */
 
 /* Opens node 0, which creates a cluster unless m1 or m2 has one. Its own address is a seed, too. */
 static nodes *begin_with_creator(void)
@@ -97,6 +97,30 @@ Test(membership_seeds, first_node_creates_the_cluster_before_its_seeds_have_star
     report(n, 0, "m2", KV_EUNAVAILABLE, "down");
     nodes_run(n, 3100);
     cr_assert_eq(nodes_epoch(n, 0), 1);
+    nodes_end(n);
+}
+
+/* The seed is no voter, and the only voter is dead. A founder of an older version has only the
+ * answer to its JOIN, too. */
+Test(membership_seeds, member_without_a_voter_tells_a_joining_node_of_its_cluster)
+{
+    static const char *const seed = "m1";
+    nodes *n = nodes_begin(3);
+    kvi_node_config config;
+
+    nodes_open(n, 0);
+    nodes_open(n, 1);
+    nodes_run(n, 1000);
+    nodes_close(n, 0);
+    nodes_run(n, 30000);
+    nodes_open_engine(&n->m[2]);
+    nodes_identify(&n->m[2]);
+    config = nodes_config(n, 2);
+    config.seeds = &seed;
+    config.seed_count = 1;
+    OK(kvi_node_open(&config, &n->m[2].node));
+    nodes_run(n, 1000);
+    must_say(n, 2, "a seed is in a cluster, but reaches none of its voters");
     nodes_end(n);
 }
 

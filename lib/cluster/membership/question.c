@@ -1,0 +1,100 @@
+/*
+ * The question whether a store is in a cluster. A founder, which is a node that is about to create
+ * a cluster, puts it to each of its seeds (bootstrap.c).
+ *
+ * The question is an IDENTIFY without a UUID, and its token names the seed. The header of the
+ * answer has the UUID of the seed's cluster. An answer without a UUID is a denial.
+ *
+ * 1. Every store answers, whatever its state: also a client, a removed node, a copy that joins, and
+ *    a backup on probation. The question changes nothing there.
+ * 2. A node that a cluster has answered, but not admitted yet, does not deny. Its answer has no
+ *    epoch, and the founder does not pass it on. Otherwise nodes that restart in turn could tell
+ *    each other of a cluster long after its end.
+ * 3. Older versions answer as to any IDENTIFY (peers/address_check.h), to one stranger at a time.
+ *    Their copies deny, and their backups on probation are silent. 9eb56f1 does not answer.
+ *
+ * The node's owner thread.
+ */
+#include <string.h>
+
+#include "cluster/membership/impl.h"
+#include "system/base/hash.h"
+
+static bool has_uuid(const kvi_wire_header *h)
+{
+    static const uint8_t NONE[KVI_WIRE_UUID_LEN];
+
+    return memcmp(h->uuid, NONE, sizeof NONE) != 0;
+}
+
+/** Returns the token of the first seed. Those of the others follow it. None is 0. */
+static uint64_t first_token(const kvi_membership *m)
+{
+    return (kvi_mix64(m->cluster->session_id) >> 1) + 1;
+}
+
+void kvi_question_send(kvi_membership *m, uint32_t seed)
+{
+    const kvi_wire_message msg = {.kind = KVI_WIRE_IDENTIFY,
+                                  .u.identify = {first_token(m) + seed, false}};
+
+    kvi_peers_send_joining(m->local->peers, m->local->join.seeds[seed], &msg);
+}
+
+static void answer(kvi_membership *m, const kvi_wire_header *asker, const char *address,
+                   uint64_t token)
+{
+    const kvi_wire_message msg = {.kind = KVI_WIRE_IDENTIFY, .u.identify = {token, true}};
+    const kvi_ring *ring = m->ring ? m->ring : m->identity->copy.ring;
+    kvi_wire_header h = {.from_node = m->cluster->self,
+                         .from_session_id = m->cluster->session_id,
+                         .to_session_id = asker->from_session_id};
+
+    if (ring) {
+        memcpy(h.uuid, kvi_ring_uuid(ring), sizeof h.uuid);
+        h.epoch = kvi_ring_epoch(ring);
+    } else if (m->local->next || m->bootstrap.found) {
+        memset(h.uuid, 0xff, sizeof h.uuid); /* 2 */
+    }
+    kvi_peers_send_as(m->local->peers, &h, address, 0, &msg);
+}
+
+static void answered(kvi_membership *m, const kvi_wire_header *h, uint32_t seed)
+{
+    m->bootstrap.found = m->bootstrap.found || h->epoch > 0;
+    if (m->bootstrap.at == 0)
+        return;
+    if (!has_uuid(h)) {
+        kvi_seeds_denies(m, seed);
+        return;
+    }
+    kvi_bootstrap_cancel(m);
+    kvi_local_set_why(
+        m->local, "the seed \"%.128s\" knows a cluster, but no voter has admitted this node yet",
+        m->local->join.seeds[seed]);
+}
+
+bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *address,
+                       kvi_wire_reader messages)
+{
+    kvi_wire_message msg;
+    uint64_t seed;
+    int err = kvi_wire_next(&messages, &msg);
+
+    if (!err && msg.kind == KVI_WIRE_SESSION) /* from a client */
+        err = kvi_wire_next(&messages, &msg);
+    if (err || msg.kind != KVI_WIRE_IDENTIFY || m->local->closing)
+        return false;
+    if (!msg.u.identify.answer) {
+        if (has_uuid(h) || address[0] == '\0')
+            return false;
+        answer(m, h, address, msg.u.identify.token);
+        return true;
+    }
+    seed = msg.u.identify.token - first_token(m);
+    if (seed >= m->local->join.seed_count)
+        return false;
+    answered(m, h, (uint32_t)seed);
+    kvi_timers_invalidate(m->cluster);
+    return true;
+}
