@@ -12,7 +12,7 @@
 
 /** kvi_wire_survey.flags. Unknown bits are refused. */
 enum {
-    KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* the keyspace is strong: sum up the deleted keys */
+    KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* sum up the deleted keys, as a voter must */
     KVI_WIRE_SURVEY_DELETED = 1u << 1,   /* with REGISTERS: name each deleted key instead */
     KVI_WIRE_SURVEY_LEADS = 1u << 2,     /* the page begins here: find one key, however large */
     KVI_WIRE_SURVEY_FLAGS = (1u << 3) - 1

@@ -13,10 +13,11 @@
  *    survey (replica/survey.h) for all cells for which it was chosen. The window of the next page
  *    is as wide as is likely to fill that page. So the round trips follow the bytes.
  * 3. Each cell needs the answers of r primaries, or of a quorum of the voters in a strong keyspace
- *    (strong/electorate.h). The nearest one sends objects, the others digests. Fallback replicas
- *    are not asked: they have only what they were given, so they cannot prove that a key is
- *    missing. If a node fails or is late, others are asked for its cells. The same is done if it
- *    refuses puts (read.h, 7), but its answer counts when no other primary is left.
+ *    (strong/electorate.h). The nearest one sends objects, the others digests. If a node fails or
+ *    is late, others are asked for its cells. If too many primaries refuse puts, the cell needs the
+ *    answers of all reachable replicas, including the fallback replicas (read.h, 7). These have
+ *    only what they were given. So they name their deleted keys, too, and a key that they lack
+ *    proves nothing. Unlike a get, a page fails rather than go on without a silent one.
  * 4. The page ends at the first position up to which one of these answers is complete, or before
  *    the first cell that cannot get its answers.
  * 5. Objects are never merged here. A key is an entry if all answers have the same object for it.
@@ -27,7 +28,8 @@
  *    If that is at its beginning, the round is repeated, and names each deleted key.
  * 7. A node without KVI_FEATURE_SURVEYS gets a SCAN of the whole window, and its page is surveyed
  *    here. In a strong keyspace such a page may show votes that are not durable, so all keys of
- *    its cells are read by gets.
+ *    its cells are read by gets. A fallback replica with another ring document refuses a survey,
+ *    and then gets a SCAN, too.
  * 8. Each round has its own id. It starts again when the ring changes, because former owners may
  *    have deleted their keys.
  * 9. The size of a page follows the time of earlier pages, which may have come from other nodes.
@@ -77,9 +79,12 @@ enum kvi_ask_state { KVI_ASK_NEW, KVI_ASK_SENT, KVI_ASK_ANSWERED, KVI_ASK_FAILED
 typedef struct kvi_ask {
     uint64_t node;
     uint8_t state;
-    bool leads; /* it has the first cell of the window */
-    bool full;  /* it sends the objects of some cell */
-    bool slow;  /* SENT, but no longer waited for */
+    bool fallback;    /* the node is a fallback replica of its cells */
+    bool scans;       /* it was sent as a SCAN (7) */
+    bool leads;       /* it has the first cell of the window */
+    bool full;        /* it sends the objects of some cell */
+    bool slow;        /* SENT, but no longer waited for */
+    uint8_t refusals; /* because the node's ring document lacks the keyspace or the cells */
     uint64_t asked_ns, slow_ns;
     uint32_t bytes; /* that the answer may have */
     kvi_retry resend;
@@ -97,7 +102,8 @@ typedef struct kvi_ask {
     bool has_head;
 } kvi_ask;
 
-/** A partition of the window. Both fields follow the order of its electorate. */
+/** A partition of the window. Both fields follow the order of its electorate, or of its preference
+ *  list. */
 typedef struct kvi_cell {
     uint16_t asks[KVI_RING_HOLDERS_MAX]; /* the part of each replica's ask; 0: it has none */
     uint32_t full;                       /* the replicas that send objects */

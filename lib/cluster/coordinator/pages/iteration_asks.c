@@ -7,7 +7,7 @@
 #include "system/base/error.h"
 
 #define READING_NS     (20 * KVI_MS_NS) /* that a survey may take longer than the read of one key */
-#define AWAITED_SENDS  2u          /* of an ask whose answer is wanted, but not necessary (3) */
+#define REFUSALS_MAX   3u /* after which an answer that is not necessary is not awaited (3) */
 #define ANY_LINK_BYTES (16u << 10) /* that a node is asked for without a known rate (9) */
 #define TIMEOUT_PART   3u          /* an answer is to arrive in this fraction of the time-out (9) */
 
@@ -52,8 +52,8 @@ static uint32_t share_of(const kvi_iteration *it, const kvi_ask *a)
 static kvi_wire_survey survey_of(const kvi_iteration *it, uint32_t part)
 {
     const kvi_ask *a = kvi_iteration_ask(it, part);
-    unsigned flags = (it->strong ? KVI_WIRE_SURVEY_REGISTERS : 0u) |
-                     (it->names_deleted ? KVI_WIRE_SURVEY_DELETED : 0u) |
+    unsigned flags = (it->strong || a->fallback ? KVI_WIRE_SURVEY_REGISTERS : 0u) |
+                     (it->names_deleted || a->fallback ? KVI_WIRE_SURVEY_DELETED : 0u) |
                      (a->leads ? KVI_WIRE_SURVEY_LEADS : 0u);
 
     return (kvi_wire_survey){.id = it->job.id,
@@ -95,7 +95,8 @@ static void send_ask(kvi_iteration *it, uint32_t part)
     kvi_wire_survey survey = survey_of(it, part);
     kvi_wire_message m = {.kind = KVI_WIRE_SURVEY, .u.survey = survey};
 
-    if (!tries_survey(jobs->cluster, a)) {
+    if (!tries_survey(jobs->cluster, a) || (a->fallback && a->scans)) {
+        a->scans = true;
         m.kind = KVI_WIRE_SCAN;
         m.u.scan = (kvi_wire_scan){.id = survey.id,
                                    .space = survey.space,
@@ -116,6 +117,12 @@ static void fail_ask(kvi_iteration *it, kvi_ask *a, int err)
     it->replans = true;
     if (kvi_error_is_temporary(err) && a->node != it->job.cluster->self) {
         a->slow = true; /* it is asked again later */
+        if ((err == KV_ENOENT || err == KV_EUNAVAILABLE) && a->refusals < REFUSALS_MAX)
+            a->refusals++;
+        if (a->fallback && !a->scans) {
+            a->scans = true;
+            kvi_retry_reset(&a->resend);
+        }
         return;
     }
     a->state = KVI_ASK_FAILED;
@@ -185,7 +192,7 @@ void kvi_iteration_take(kvi_iteration *it, uint64_t from, const kvi_wire_message
 
         if (a->node != from || a->state != KVI_ASK_SENT)
             continue;
-        if (m->kind == KVI_WIRE_SCAN_ANSWER)
+        if (m->kind == KVI_WIRE_SCAN_ANSWER && a->scans)
             take_page(it, part, &m->u.scan_answer);
         else if (m->kind == KVI_WIRE_SURVEY_ANSWER &&
                  (answer->part == part || (answer->part == 0 && answer->err)))
@@ -248,7 +255,7 @@ static void step_ask(kvi_iteration *it, uint32_t part)
     const kvi_cluster *c = it->job.cluster;
     kvi_ask *a = kvi_iteration_ask(it, part);
 
-    if (a->state == KVI_ASK_NEW)
+    if (a->state == KVI_ASK_NEW && (a->node != c->self || it->own_id == 0))
         begin_ask(it, part);
     if (a->state != KVI_ASK_SENT)
         return;
@@ -271,10 +278,10 @@ static void step_asks(kvi_iteration *it)
 
 /* Returns the part of a node's ask that is not sent yet, and adds one if necessary; 0: no memory.
  * fresh: these parts by node. */
-static uint32_t new_ask_of(kvi_iteration *it, kvi_map *fresh, uint64_t node)
+static uint32_t new_ask_of(kvi_iteration *it, kvi_map *fresh, uint64_t node, bool fallback)
 {
     uintptr_t part = (uintptr_t)kvi_map_find(fresh, node);
-    kvi_ask a = {.node = node};
+    kvi_ask a = {.node = node, .fallback = fallback};
 
     if (part)
         return (uint32_t)part;
@@ -313,7 +320,8 @@ void kvi_iteration_clear_asks(kvi_iteration *it)
 
 /* How the replicas of a cell stand, with a bit for each. */
 typedef struct cell_census {
-    kvi_electorate replicas;
+    kvi_electorate replicas; /* the fallback replicas are in no group */
+    uint32_t fallbacks;
     uint32_t asked, failed;
     uint32_t answered, incomplete;
     uint32_t awaited; /* with incomplete answers of an available keyspace: those that may come */
@@ -346,11 +354,23 @@ static bool may_answer(const kvi_iteration *it, uint32_t part, uint64_t node)
 {
     const kvi_ask *a = part ? kvi_iteration_ask(it, part) : NULL;
 
-    if (a && (a->state == KVI_ASK_ANSWERED || a->state == KVI_ASK_FAILED))
-        return false;
-    if (a && a->slow && (node == it->job.cluster->self || a->resend.tries > AWAITED_SENDS))
+    if (a &&
+        (a->state == KVI_ASK_ANSWERED || a->state == KVI_ASK_FAILED || a->refusals == REFUSALS_MAX))
         return false;
     return kvi_node_reachable(it->job.cluster, node);
+}
+
+/* Appends the fallback replicas to the primaries of an available keyspace. */
+static void add_fallbacks(const kvi_iteration *it, uint64_t token, cell_census *n)
+{
+    uint32_t primaries = kvi_electorate_all(&n->replicas);
+    kvi_preflist list = it->preflist;
+
+    _Static_assert(KVI_RING_LIST_MAX <= KVI_RING_HOLDERS_MAX, "a cell has space for a whole list");
+    kvi_preflist_fill(it->job.cluster, token, &list);
+    for (; n->replicas.count < list.count; n->replicas.count++)
+        n->replicas.nodes[n->replicas.count] = list.nodes[n->replicas.count];
+    n->fallbacks = kvi_electorate_all(&n->replicas) & ~primaries;
 }
 
 static void count_cell(const kvi_iteration *it, uint32_t cell, cell_census *out)
@@ -375,6 +395,9 @@ static void count_cell(const kvi_iteration *it, uint32_t cell, cell_census *out)
             out->open |= bit;
         }
         out->hoped |= a->state == KVI_ASK_ANSWERED || !a->slow ? bit : 0;
+        if (out->incomplete && !out->fallbacks && !it->strong &&
+            !(it->request->flags & KV_PRIMARIES_ONLY))
+            add_fallbacks(it, end, out);
     }
     out->strong = it->strong;
     for (unsigned i = 0; out->incomplete && !it->strong && i < out->replicas.count; i++)
@@ -383,7 +406,7 @@ static void count_cell(const kvi_iteration *it, uint32_t cell, cell_census *out)
 }
 
 /* Returns true if the answers of these replicas are enough. Incomplete ones count only if all
- * voters answer (strong/electorate.h, 3), or all primaries that can (3). */
+ * voters answer (strong/electorate.h, 3), or all replicas that can (3). */
 static bool are_enough(const cell_census *n, uint32_t replicas)
 {
     kvi_electorate all;
@@ -400,7 +423,7 @@ static bool are_enough(const cell_census *n, uint32_t replicas)
 
 /* Returns the replica of a cell that is asked next; KVI_NEAREST_NONE: none is left. While the ring
  * changes, the voters of both groups go first: the others have not got all keys yet, or will not
- * keep them. */
+ * keep them. Fallback replicas go last. */
 static unsigned choose_replica(const kvi_iteration *it, const cell_census *n)
 {
     const kvi_electorate *e = &n->replicas;
@@ -411,18 +434,22 @@ static unsigned choose_replica(const kvi_iteration *it, const cell_census *n)
         if (e->nodes[i] == it->job.cluster->self)
             left &= ~(UINT32_C(1) << i);
     i = kvi_nearest(it->job.jobs, e->nodes, left & e->groups[0].members & e->groups[1].members);
+    if (i == KVI_NEAREST_NONE)
+        i = kvi_nearest(it->job.jobs, e->nodes, left & ~n->fallbacks);
     return i != KVI_NEAREST_NONE ? i : kvi_nearest(it->job.jobs, e->nodes, left);
 }
 
-/* Adds a cell to the asks of as many further replicas as it needs. */
-static int plan_cell(kvi_iteration *it, uint32_t index, cell_census *n, kvi_map *fresh)
+/* Adds a cell to the asks of as many further replicas as it needs. fresh: see new_ask_of(), for
+ * primaries and for fallback replicas. */
+static int plan_cell(kvi_iteration *it, uint32_t index, cell_census *n, kvi_map fresh[2])
 {
     kvi_cell *cell = &it->cells[index];
     unsigned i;
 
     while (!are_enough(n, n->hoped) && (i = choose_replica(it, n)) != KVI_NEAREST_NONE) {
-        uint32_t bit = UINT32_C(1) << i, part = new_ask_of(it, fresh, n->replicas.nodes[i]);
-        bool full = !(cell->full & n->hoped);
+        uint32_t bit = UINT32_C(1) << i;
+        bool fallback = n->fallbacks & bit, full = !fallback && !(cell->full & n->hoped);
+        uint32_t part = new_ask_of(it, &fresh[fallback], n->replicas.nodes[i], fallback);
 
         if (!part || add_cell(kvi_iteration_ask(it, part), index, full))
             return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a page of an iteration");
@@ -438,20 +465,22 @@ static int plan_cell(kvi_iteration *it, uint32_t index, cell_census *n, kvi_map 
 /* Plans the cells that the page may still reach (4). */
 static int plan_cells(kvi_iteration *it)
 {
-    kvi_map fresh;
+    kvi_map fresh[2];
     int err = KV_OK;
 
     it->replans = false;
-    kvi_map_init(&fresh, it->job.jobs->mem);
+    kvi_map_init(&fresh[0], it->job.jobs->mem);
+    kvi_map_init(&fresh[1], it->job.jobs->mem);
     for (uint32_t cell = it->ready; cell < it->cell_count && !err; cell++) {
         cell_census n;
 
         count_cell(it, cell, &n);
-        err = plan_cell(it, cell, &n, &fresh);
+        err = plan_cell(it, cell, &n, fresh);
         if (n.cut || !are_enough(&n, n.answered | n.open))
             break;
     }
-    kvi_map_deinit(&fresh);
+    kvi_map_deinit(&fresh[0]);
+    kvi_map_deinit(&fresh[1]);
     return err;
 }
 

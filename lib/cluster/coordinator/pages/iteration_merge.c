@@ -9,9 +9,10 @@
 typedef struct cell_answers {
     kvi_ask *asks[KVI_RING_HOLDERS_MAX];
     unsigned count;
-    uint64_t last; /* token of the cell */
-    bool unsure;   /* see 7 */
-    bool cut;      /* they are complete only up to `end` */
+    uint64_t last;  /* token of the cell */
+    bool unsure;    /* see 7 */
+    bool fallbacks; /* some are those of fallback replicas */
+    bool cut;       /* they are complete only up to `end` */
     kvi_position end;
 } cell_answers;
 
@@ -48,6 +49,7 @@ static void find_answers(const kvi_iteration *it, uint32_t cell, cell_answers *o
             continue;
         out->asks[out->count++] = a;
         out->unsure = out->unsure || a->unsure;
+        out->fallbacks = out->fallbacks || a->fallback;
         if (a->more && a->end.token <= out->last &&
             (!out->cut || kvi_position_cmp(a->end, out->end) < 0)) {
             out->cut = true;
@@ -92,6 +94,8 @@ static void compare(const cell_answers *c, const kvi_ask *least, key_verdict *v)
         bool here = a == least ||
                     (a->has_head && kvi_position_cmp(head_position(a), head_position(least)) == 0);
 
+        if (!here && a->fallback)
+            continue; /* (3) */
         any_gap = any_gap || (has_head(c, a) && f->gap != 0);
         same_gaps = same_gaps && here && f->gap == least->head.gap;
         v->agreed =
@@ -108,13 +112,14 @@ static void compare(const cell_answers *c, const kvi_ask *least, key_verdict *v)
 
 /* --- the page --------------------------------------------------------------------------------- */
 
-static int add_dispute(kvi_iteration *it, const kvi_wire_finding *f)
+static int add_dispute(kvi_iteration *it, const cell_answers *c, const kvi_wire_finding *f)
 {
     const kvi_request *r = it->request;
     kvi_dispute d = {
         .token = f->token, .before = it->at, .offset = r->entries.len, .index = r->entry_count};
 
     d.get.key = f->key;
+    d.get.flags = it->strong ? KVI_STRONG_MAY_HAVE_EXPIRED : c->fallbacks ? 0 : KV_PRIMARIES_ONLY;
     kvi_buf_init(&d.get.object, it->job.jobs->mem);
     kvi_buf_init(&d.get.sealed, it->job.jobs->mem);
     kvi_buf_init(&d.get.entries, it->job.jobs->mem);
@@ -123,7 +128,7 @@ static int add_dispute(kvi_iteration *it, const kvi_wire_finding *f)
 }
 
 /* Makes an entry of a key, or a dispute, or nothing (5). */
-static int take_key(kvi_iteration *it, const key_verdict *v)
+static int take_key(kvi_iteration *it, const cell_answers *c, const key_verdict *v)
 {
     const kvi_wire_finding *f = &v->found;
     kvi_request *r = it->request;
@@ -135,7 +140,7 @@ static int take_key(kvi_iteration *it, const key_verdict *v)
         !kvi_slice_has_prefix(f->key, r->scan.prefix))
         return KV_OK;
     if (!v->agreed || f->object.len == 0)
-        return add_dispute(it, f);
+        return add_dispute(it, c, f);
     err = kvi_wire_entries_put(&r->entries, &(kvi_wire_entry){f->token, f->key, f->object});
     r->entry_count += !err;
     return err;
@@ -163,7 +168,7 @@ static int merge_cell(kvi_iteration *it, const cell_answers *c)
         if (is_page_full(it))
             return KVI_PENDING;
         compare(c, least, &v);
-        err = v.gaps_differ ? KVI_AGAIN : take_key(it, &v);
+        err = v.gaps_differ ? KVI_AGAIN : take_key(it, c, &v);
         if (err)
             return err;
         it->at = head_position(least);
@@ -209,7 +214,6 @@ void kvi_iteration_begin_gets(kvi_iteration *it)
 
         get->call = KVI_REQUEST_GET;
         get->space = r->space;
-        get->flags = it->strong ? KVI_STRONG_MAY_HAVE_EXPIRED : KV_PRIMARIES_ONLY; /* (3) */
         get->r = it->strong ? 0 : r->r;
         get->alone = r->alone;
         get->timeout_ns = it->deadline_ns - it->job.cluster->now_ns;

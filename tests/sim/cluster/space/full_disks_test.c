@@ -4,11 +4,13 @@
  * A seed draws the size of the cluster and the kind of keyspace. Then disks fill up one after the
  * other. Nodes and a client write with any w, and the test knows from the full nodes of each key
  * which answer is right. In the end all disks are full, and they get space again, or a node joins.
- * A second test has nodes miss writes, and return with disks that take no more.
+ * A second test has nodes miss writes, and return with disks that take no more. Gets must find
+ * these writes, and iterators and dumps must return what the gets do.
  *
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "api/store.h"
 #include "engine/lsm/disk_space.h"
@@ -31,6 +33,7 @@ typedef struct world {
     bool full[C9_MACHINES];
     unsigned keys, deleted;
     unsigned uncertain; /* writes since the last disk has filled up */
+    bool crippled;      /* two disks have failed, and a node is away: one copy of a write must do */
 } world;
 
 static void set_full(world *w, unsigned machine, bool full)
@@ -224,57 +227,100 @@ Test(c9_full, writes_get_the_true_answer_at_once)
 
 /* --- nodes that return, and cannot store what they have missed -------------------------------- */
 
-#define MISSED_KEYS 24u
+#define MISSED_KEYS 96u
 #define NOTICE_NS   (15 * C9_S) /* until all know that a node has gone, or is back */
+#define SCAN_NS     (500 * KVI_MS_NS)
 
-/* Puts the edition of a key, over all that a get finds. */
-static void put_edition(world *w, unsigned key, uint8_t edition)
+/* Odd keys have a first edition before the nodes go. Then each key gets its second one, except that
+ * some of the odd ones are deleted or stay as they are. */
+static uint8_t last_edition(unsigned key)
+{
+    return key % 16 == 15 ? 1 : key % 4 == 3 ? 0 : 2;
+}
+
+/* Puts the edition of a key over the one in *last, which takes the result. 0: deletes the key. */
+static void put_edition(world *w, unsigned key, uint8_t edition, kv_result *last)
 {
     kv *db = w->c.db[w->c.nodes];
-    kv_result old = KV_RESULT_INIT;
+    kv_result result = KV_RESULT_INIT;
     kv_op op = KV_OP_INIT;
     char text[32];
     kv_slice name = name_of(key, "", text);
+    int err;
 
-    op.r = 1;
-    if (edition > 1 && key % 2 && kv_get(db, name.data, name.len, &op, &old) == KV_OK)
-        op.context = old.context;
-    op.r = 0;
-    C9_REQUIRE(&w->c, kv_put(db, name.data, name.len, &edition, 1, &op, NULL) == KV_OK, "put: %s",
-               kv_error_detail());
-    kv_result_free(&old);
+    op.context = last->context;
+    err = edition ? kv_put(db, name.data, name.len, &edition, 1, &op, &result)
+                  : kv_delete(db, name.data, name.len, &op, &result);
+    C9_REQUIRE(&w->c, err == KV_OK || (err == KV_EUNCERTAIN && w->crippled && result.acks > 0),
+               "put: %s", kv_error_detail());
+    kv_result_free(last);
+    *last = result;
 }
 
-/* Returns true if a get at this machine finds the edition. */
-static bool finds(world *w, unsigned machine, unsigned key, uint8_t edition)
+/* Returns the edition that a get at this machine finds; 0: none. */
+static uint8_t get_edition(world *w, unsigned machine, unsigned key)
 {
     kv_result result = KV_RESULT_INIT;
     char text[32];
     kv_slice name = name_of(key, "", text);
     int err = kv_get(w->c.db[machine], name.data, name.len, NULL, &result);
-    bool found = false;
+    uint8_t edition = err ? 0 : *(const uint8_t *)result.values->data;
 
-    C9_REQUIRE(&w->c, !err || err == KV_ENOTFOUND || result.count > 1, "get: %s",
-               kv_error_detail());
-    for (size_t i = 0; i < result.count; i++)
-        found = found || *(const uint8_t *)result.values[i].data == edition;
+    C9_REQUIRE(&w->c, !err || err == KV_ENOTFOUND, "get: %s", kv_error_detail());
     kv_result_free(&result);
-    return found;
+    return edition;
 }
 
-static unsigned count_entries(world *w, unsigned machine)
+static int discard(void *user, const void *data, size_t len)
 {
-    kv_entry entry = KV_ENTRY_INIT;
-    unsigned count = 0;
+    (void)user;
+    (void)data;
+    (void)len;
+    return KV_OK;
+}
+
+/* Scans the hash tag of one key. only MISSED_KEYS: scans the keyspace. */
+static void scan_editions(world *w, unsigned machine, unsigned only)
+{
+    uint64_t begun_ns = kv_sim_now(w->c.sim);
+    uint8_t editions[MISSED_KEYS] = {0};
+    kv_range range = KV_RANGE_INIT;
+    kv_entry e = KV_ENTRY_INIT;
+    char text[32];
     kv_iter *it;
     int err;
 
-    cr_assert_eq(kv_iter_open(w->c.db[machine], NULL, &it), KV_OK);
-    while ((err = kv_iter_next(it, &entry)) == KV_OK)
-        count++;
+    if (only < MISSED_KEYS)
+        range.prefix = name_of(only, "", text);
+    cr_assert_eq(kv_iter_open(w->c.db[machine], &range, &it), KV_OK);
+    while ((err = kv_iter_next(it, &e)) == KV_OK)
+        editions[strtoul((const char *)e.key.data + 1, NULL, 10)] = *(const uint8_t *)e.value.data;
     C9_REQUIRE(&w->c, err == KV_ENOTFOUND, "scan: %s", kv_error_detail());
     kv_iter_close(it);
-    return count;
+    for (unsigned key = 0; key < MISSED_KEYS; key++)
+        C9_REQUIRE(&w->c, editions[key] == last_edition(key) || (range.prefix.len && key != only),
+                   "a scan at machine %u misses a write of key %u", machine, key);
+    C9_REQUIRE(&w->c, kv_sim_now(w->c.sim) - begun_ns < SCAN_NS, "a scan at machine %u waits",
+               machine);
+}
+
+/* The scans come first, because gets repair replicas. */
+static void read_editions(world *w, unsigned machine)
+{
+    kv_dump_report report = KV_DUMP_REPORT_INIT;
+    unsigned values = 0;
+
+    scan_editions(w, machine, c9_draw(&w->c, MISSED_KEYS));
+    scan_editions(w, machine, MISSED_KEYS);
+    C9_REQUIRE(&w->c, kv_dump(w->c.db[machine], discard, NULL, &report) == KV_OK,
+               "a dump at machine %u fails in keyspace %u: %s", machine, report.spaces,
+               kv_error_detail());
+    for (unsigned key = 0; key < MISSED_KEYS; key++) {
+        C9_REQUIRE(&w->c, get_edition(w, machine, key) == last_edition(key),
+                   "a get of key %u at machine %u misses a put", key, machine);
+        values += last_edition(key) > 0;
+    }
+    C9_REQUIRE(&w->c, report.entries == values, "a dump at machine %u misses a write", machine);
 }
 
 static void break_disk(world *w, unsigned machine)
@@ -285,18 +331,46 @@ static void break_disk(world *w, unsigned machine)
     cr_assert_neq(kv_flush(w->c.db[machine]), KV_OK);
 }
 
-/* The first nodes are away or have failed disks, while the client puts. Odd keys are older. */
-static void miss_writes(world *w, unsigned absent, bool fails)
+/* Changes the ring document, which nodes with failed disks cannot follow. */
+static void change_document(world *w)
 {
-    for (unsigned key = 1; key < MISSED_KEYS; key += 2)
-        put_edition(w, key, 1);
+    kv *other;
+
+    C9_REQUIRE(&w->c, kv_space(w->c.db[w->c.nodes], "other", NULL, &other) == KV_OK, "keyspace: %s",
+               kv_error_detail());
+    cr_assert_eq(kv_close(other), KV_OK);
+    cr_assert_eq(kv_space_drop(w->c.db[w->c.nodes], "other"), KV_OK);
     kv_sim_run(w->c.sim, C9_S);
-    for (unsigned i = 0; i < absent; i++)
-        fails ? break_disk(w, i) : c9_close(&w->c, i);
+}
+
+/* The first nodes have failed disks, and the next ones are away, while the client writes. These
+ * return with full disks, except that a single one may stay away. */
+static void miss_writes(world *w, unsigned failed, unsigned away)
+{
+    kv_result results[MISSED_KEYS];
+    bool returns = away > 1 || c9_draw(&w->c, 2);
+
+    for (unsigned key = 0; key < MISSED_KEYS; key++) {
+        results[key] = (kv_result)KV_RESULT_INIT;
+        if (key % 2)
+            put_edition(w, key, 1, &results[key]);
+    }
+    kv_sim_run(w->c.sim, C9_S);
+    for (unsigned i = 0; i < failed; i++)
+        break_disk(w, i);
     kv_sim_run(w->c.sim, NOTICE_NS);
-    for (unsigned key = 0; key < MISSED_KEYS; key++)
-        put_edition(w, key, 2);
-    for (unsigned i = 0; i < absent && !fails; i++) {
+    if (failed > 0 && c9_draw(&w->c, 2))
+        change_document(w);
+    for (unsigned i = failed; i < failed + away; i++)
+        c9_close(&w->c, i);
+    w->crippled = failed > 1 && away > 0;
+    kv_sim_run(w->c.sim, NOTICE_NS);
+    for (unsigned key = 0; key < MISSED_KEYS; key++) {
+        if (last_edition(key) != 1)
+            put_edition(w, key, last_edition(key), &results[key]);
+        kv_result_free(&results[key]);
+    }
+    for (unsigned i = failed; i < failed + away && returns; i++) {
         c9_open(&w->c, i);
         set_full(w, i, true);
     }
@@ -305,24 +379,20 @@ static void miss_writes(world *w, unsigned absent, bool fails)
 
 static void return_full(world *w, uint64_t seed)
 {
-    unsigned absent = seed % 3 == 1 ? 3 : 2;
+    static const unsigned FAILED[] = {1, 0, 2, 2, 1, 0}, AWAY[] = {1, 3, 1, 0, 2, 2};
+    unsigned failed = FAILED[seed % 6];
     kv_policy policy = KV_POLICY_INIT;
-    bool fails = seed % 3 == 0;
 
     *w = (world){0};
-    policy.conflict = seed % 2 ? KV_LAST_WRITE_WINS : policy.conflict;
+    policy.conflict = (seed + seed / 6) % 2 ? KV_LAST_WRITE_WINS : policy.conflict;
     c9_begin(&w->c, seed, C9_NODES_MAX, &policy);
-    miss_writes(w, absent, fails);
+    miss_writes(w, failed, AWAY[seed % 6]);
     c9_close(&w->c, w->c.nodes); /* no node knows the features of a new client */
     c9_open(&w->c, w->c.nodes);
-    for (unsigned m = w->c.nodes + 1; m-- > 0;) {
-        for (unsigned key = 0; key < MISSED_KEYS; key++)
-            C9_REQUIRE(&w->c, finds(w, m, key, 2), "a get of key %u at machine %u misses a put",
-                       key, m);
-        C9_REQUIRE(&w->c, absent == 3 || count_entries(w, m) == MISSED_KEYS,
-                   "a scan at machine %u misses a put", m);
-    }
-    for (unsigned i = 0; i < absent && fails; i++) {
+    for (unsigned m = w->c.nodes + 1; m-- > 0;)
+        if (w->c.db[m])
+            read_editions(w, m);
+    for (unsigned i = 0; i < failed; i++) {
         (void)kv_close(w->c.db[i]);
         w->c.db[i] = NULL;
     }
@@ -331,7 +401,7 @@ static void return_full(world *w, uint64_t seed)
 
 Test(c9_full, reads_find_the_writes_that_primaries_cannot_store)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(10, 3);
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(10, 4);
     static world w;
 
     for (uint64_t seed = first; seed < first + seeds; seed++)
