@@ -4,6 +4,7 @@
 #include "cluster/coordinator/watch/watch_sources.h"
 
 #include "system/base/error.h"
+#include "system/base/retry.h"
 
 /* What a subscription is to its topic (2), and what a source is to those that its stream has. */
 enum state { GAP, COVERS, UNREACHABLE };
@@ -252,12 +253,14 @@ static uint64_t question_ns(const kvi_source *s)
 static void ask(kvi_source *s)
 {
     uint64_t now_ns = s->job.cluster->now_ns;
-    bool answered = s->heard_ns >= s->asked_ns || s->pause_ns == 0;
+    const kvi_backoff backoff = {
+        .first_ns = kvi_min_u64(KVI_REQUEST_RESEND_NS + 2 * round_trip_ns(s), KVI_SOURCE_ASK_NS),
+        .max_ns = KVI_SOURCE_ASK_NS};
+    bool answered = s->heard_ns >= s->asked_ns;
 
     if (batch_ns(s) <= now_ns)
         begin_batch(s);
-    s->pause_ns = answered ? KVI_REQUEST_RESEND_NS + 2 * round_trip_ns(s) : 2 * s->pause_ns;
-    s->pause_ns = kvi_min_u64(s->pause_ns, KVI_SOURCE_ASK_NS);
+    s->pause_ns = kvi_backoff_next_ns(backoff, answered ? 0 : s->pause_ns);
     s->asked_ns = now_ns;
     s->acknowledged = s->number;
     send_watch(s, false);
