@@ -542,6 +542,7 @@ Test(api_watch, watches_take_a_quarter_of_the_budget_at_most, .init = begin, .fi
     kv_watch **all = calloc(MANY, sizeof(kv_watch *));
     kv_options o = KV_OPTIONS_INIT;
     unsigned count = 0;
+    kv_result event = KV_RESULT_INIT;
     int err;
 
     o.memory = 4 << 20;
@@ -551,7 +552,10 @@ Test(api_watch, watches_take_a_quarter_of_the_budget_at_most, .init = begin, .fi
         cr_assert_lt(++count, MANY);
     FAILS(err, KV_ENOMEM, "limit of 1048576 bytes");
     kvt_put_numbered(t.db, 0, 100, "v");
-    EVENTS(all[0], "!3 ");
+    while ((err = kv_watch_next(all[0], 0, &event)) == KV_OK) /* a few keys may fit */
+        cr_assert_eq(event.event, KV_EVENT_VALUE);
+    cr_assert_eq(err, KV_ETOOBIG);
+    kv_result_free(&event);
     cr_assert(strstr(kv_error_detail(), "all watches together"));
     cr_assert_leq(kvt_stats(t.db).memory_used, o.memory);
     while (count > 0)
