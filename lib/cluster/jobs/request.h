@@ -75,6 +75,11 @@ struct kvi_request {
                               one */
         uint32_t limit;  /* maximum number of entries, at least 1 */
         size_t bytes;
+        /* The page leaves out the keys that cannot be read, instead of failing. It may then take
+         * several time-outs. */
+        bool skips;
+        int skipped;   /* out: the first error of such keys, with `detail`; KV_OK: there are none */
+        bool read_any; /* out: some partition could be read */
         /* Recovers keys that this node has lost. Reads all other primaries that are not lost,
          * instead of r replicas, and only keys that this node stores or is fetching. At least one
          * of these primaries must have read its keys without gaps. KV_EUNAVAILABLE: there is no

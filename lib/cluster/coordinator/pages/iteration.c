@@ -4,6 +4,8 @@
  */
 #include "cluster/coordinator/pages/iteration.h"
 
+#include <stdio.h>
+
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 
@@ -24,6 +26,16 @@ static void finish(kvi_iteration *it, int err)
     r->judged = it->strong;
     r->timed = r->entry_count > 0 && !it->strong;
     kvi_request_finish(it->job.jobs, r, err);
+}
+
+void kvi_iteration_skip(kvi_iteration *it, int err, const char *detail)
+{
+    kvi_request *r = it->request;
+
+    if (r->scan.skipped)
+        return;
+    r->scan.skipped = err;
+    (void)snprintf(r->detail, sizeof r->detail, "%s", detail);
 }
 
 /* Returns the window that is likely to fill the next page, if the keys lie as dense there. */
@@ -149,6 +161,7 @@ static int begin_round(kvi_iteration *it)
     it->bits = kvi_ring_bits(c->ring);
     it->token_to = it->one_token ? it->start.token : UINT64_MAX;
     it->token_to = kvi_iteration_cell_end(it, it->cell_count - 1);
+    it->request->scan.skipped = KV_OK;
     it->ready = 0;
     it->failure = KV_OK;
     it->replans = true;
@@ -199,6 +212,11 @@ static void end_round(kvi_iteration *it)
     }
 }
 
+static void set_deadline(kvi_iteration *it)
+{
+    it->deadline_ns = it->job.cluster->now_ns + kvi_min_u64(it->request->timeout_ns, KVI_NEVER / 2);
+}
+
 static void run_asking(kvi_iteration *it)
 {
     int err;
@@ -209,7 +227,12 @@ static void run_asking(kvi_iteration *it)
     }
     err = kvi_iteration_gather(it);
     if (!err) {
+        if (it->request->scan.skips)
+            set_deadline(it); /* holes may have used up the time */
         end_round(it);
+    } else if (err == KV_ETOOBIG && it->request->scan.skips && !it->no_objects) {
+        it->no_objects = true;
+        repeat_round(it);
     } else if (err == it->failure && it->cell_count > 1) {
         /* The replicas may have failed because of different later cells. */
         it->window = (uint32_t)kvi_max_u64(it->cell_count / KVI_ITERATION_GROWTH, 1);
@@ -244,7 +267,7 @@ static void give_up(kvi_iteration *it)
     else if (!it->begun)
         finish(it, kvi_preflist_not_serving_error(it->job.cluster));
     else
-        finish(it, kvi_error_set(KV_EUNAVAILABLE, "too few replicas have answered in time"));
+        finish(it, kvi_error_set(KV_EUNAVAILABLE, KVI_ITERATION_TOO_LATE));
 }
 
 static void end(kvi_iteration *it)
@@ -258,8 +281,10 @@ static void end(kvi_iteration *it)
 
 static void step(kvi_iteration *it)
 {
+    bool makes_holes = it->state == KVI_ITERATION_ASKING && it->request->scan.skips;
+
     if (it->state < KVI_ITERATION_GETTING &&
-        (it->job.canceled || it->job.cluster->now_ns >= it->deadline_ns))
+        (it->job.canceled || (it->job.cluster->now_ns >= it->deadline_ns && !makes_holes)))
         give_up(it);
     if (it->state == KVI_ITERATION_WAITING)
         run_waiting(it);
@@ -302,7 +327,6 @@ int kvi_iteration_begin(kvi_coordinator *c, kvi_request *request)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a page of an iteration");
     KVI_ASSERT(request->scan.limit > 0);
     it->request = request;
-    it->deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2);
     it->window = KVI_ITERATION_WINDOW_FIRST;
     kvi_buf_init(&it->after, c->jobs.mem);
     kvi_buf_init(&it->asks, c->jobs.mem);
@@ -312,6 +336,7 @@ int kvi_iteration_begin(kvi_coordinator *c, kvi_request *request)
         kvi_mem_free(c->jobs.mem, it);
         return err;
     }
+    set_deadline(it);
     request->state = &it->job;
     return KV_OK;
 }

@@ -35,6 +35,9 @@
  * 9. The size of a page follows the time of earlier pages, which may have come from other nodes.
  *    So a node that sends objects is asked for no more bytes than its link has shown to carry in a
  *    part of the time-out. Others are not limited, because the objects count as their bytes, too.
+ * 10. With scan.skips, a cell that cannot get its answers in time is a *hole*, and the page goes on
+ *    after it. It also goes on after a key whose get fails. If an answer is too large, the round is
+ *    repeated without objects, so that only one get fails.
  *
  * Step functions of the node's owner thread.
  */
@@ -49,6 +52,7 @@
 #define KVI_ITERATION_WINDOW_MAX   4096u /* partitions */
 #define KVI_ITERATION_GROWTH       8u    /* greatest factor from one window to the next */
 #define KVI_ITERATION_GETS_MAX     512u  /* of one page */
+#define KVI_ITERATION_TOO_LATE     "too few replicas have answered in time"
 
 /* request.resume = token u64 big-endian, window of the next page u16 little-endian, key */
 #define KVI_ITERATION_CURSOR_LEN 10u
@@ -102,11 +106,12 @@ typedef struct kvi_ask {
     bool has_head;
 } kvi_ask;
 
-/** A partition of the window. Both fields follow the order of its electorate, or of its preference
+/** A partition of the window. Its replicas are in the order of its electorate, or of its preference
  *  list. */
 typedef struct kvi_cell {
     uint16_t asks[KVI_RING_HOLDERS_MAX]; /* the part of each replica's ask; 0: it has none */
     uint32_t full;                       /* the replicas that send objects */
+    bool hole;                           /* see 10 */
 } kvi_cell;
 
 /** A key that is read by a get (5). */
@@ -132,12 +137,13 @@ typedef struct kvi_iteration {
     /* The round. */
     bool strong;
     bool names_deleted; /* see 6 */
+    bool no_objects;    /* see 10 */
     kvi_preflist preflist;
     unsigned bits;
     uint64_t token_to, now_ms;
     kvi_cell *cells;
     uint32_t cell_count;
-    uint32_t ready;  /* the cells before this one have their answers */
+    uint32_t ready;  /* the cells before this one have their answers, or are holes */
     kvi_buf asks;    /* an array of kvi_ask; the part of each is its index + 1 */
     bool replans;    /* some cells may need further replicas */
     int failure;     /* the last error of a replica */
@@ -173,6 +179,9 @@ static inline uint64_t kvi_iteration_cell_end(const kvi_iteration *it, uint32_t 
     return kvi_min_u64((it->start.token | rest) + cell * (rest + 1), it->token_to);
 }
 
+/** Notes that the page leaves out keys because of an error (10). */
+void kvi_iteration_skip(kvi_iteration *it, int err, const char *detail);
+
 /* --- iteration_asks.c ------------------------------------------------------------------------- */
 
 /** Asks replicas until the page can be merged, and wakes the job for that. KV_OK: the cells before
@@ -192,7 +201,7 @@ int kvi_iteration_merge(kvi_iteration *it) KVI_NODISCARD;
 void kvi_iteration_begin_gets(kvi_iteration *it);
 void kvi_iteration_cancel_gets(kvi_iteration *it);
 /** Puts the results of the gets between the entries. If one has failed, the page ends before its
- *  key. Returns that error if nothing is left of the page. */
+ *  key, except with scan.skips. Returns that error if nothing is left of the page. */
 int kvi_iteration_end_gets(kvi_iteration *it) KVI_NODISCARD;
 /** Frees the disputes. No get is in progress. */
 void kvi_iteration_clear_disputes(kvi_iteration *it);

@@ -448,7 +448,8 @@ static int plan_cell(kvi_iteration *it, uint32_t index, cell_census *n, kvi_map 
 
     while (!are_enough(n, n->hoped) && (i = choose_replica(it, n)) != KVI_NEAREST_NONE) {
         uint32_t bit = UINT32_C(1) << i;
-        bool fallback = n->fallbacks & bit, full = !fallback && !(cell->full & n->hoped);
+        bool fallback = n->fallbacks & bit,
+             full = !fallback && !it->no_objects && !(cell->full & n->hoped);
         uint32_t part = new_ask_of(it, &fresh[fallback], n->replicas.nodes[i], fallback);
 
         if (!part || add_cell(kvi_iteration_ask(it, part), index, full))
@@ -476,7 +477,7 @@ static int plan_cells(kvi_iteration *it)
 
         count_cell(it, cell, &n);
         err = plan_cell(it, cell, &n, fresh);
-        if (n.cut || !are_enough(&n, n.answered | n.open))
+        if (n.cut || (!are_enough(&n, n.answered | n.open) && !it->request->scan.skips))
             break;
     }
     kvi_map_deinit(&fresh[0]);
@@ -486,7 +487,7 @@ static int plan_cells(kvi_iteration *it)
 
 /* --- the round -------------------------------------------------------------------------------- */
 
-/* Returns the error of the first cell, which lacks answers; KVI_PENDING: they may still come. */
+/* Returns the error of the first cell that lacks answers; KVI_PENDING: they may still come. */
 static int first_cell_error(kvi_iteration *it, const cell_census *n)
 {
     const kvi_cluster *c = it->job.cluster;
@@ -496,7 +497,7 @@ static int first_cell_error(kvi_iteration *it, const cell_census *n)
         living |= kvi_node_dead(c, n->replicas.nodes[i]) ? 0 : UINT32_C(1) << i;
     if (are_enough(n, all) && !are_enough(n, living)) {
         it->failure = KV_OK;
-        kvi_preflist_fill(c, it->start.token, &it->preflist);
+        kvi_preflist_fill(c, kvi_iteration_cell_end(it, it->ready), &it->preflist);
         return kvi_preflist_unavailable_error(c, &it->preflist, "r", it->preflist.r);
     }
     if (n->open)
@@ -506,6 +507,22 @@ static int first_cell_error(kvi_iteration *it, const cell_census *n)
                              kvi_error_name(it->failure));
     kvi_job_wake(&it->job, c->now_ns + KVI_REQUEST_POLL_NS); /* a replica may return */
     return KVI_PENDING;
+}
+
+/* Makes a hole of the first cell that lacks answers (10). KVI_PENDING: they may still come. The
+ * error of a replica: another round may get them. */
+static int make_hole(kvi_iteration *it, const cell_census *n)
+{
+    int err = first_cell_error(it, n);
+
+    if (err == KVI_PENDING && it->job.cluster->now_ns >= it->deadline_ns)
+        err = kvi_error_set(KV_EUNAVAILABLE, KVI_ITERATION_TOO_LATE);
+    else if (err == KVI_PENDING ||
+             (err == it->failure && (it->cell_count > 1 || (err == KV_ETOOBIG && !it->no_objects))))
+        return err;
+    it->cells[it->ready].hole = true;
+    kvi_iteration_skip(it, err, kvi_error_detail());
+    return KV_OK;
 }
 
 int kvi_iteration_gather(kvi_iteration *it)
@@ -524,8 +541,14 @@ int kvi_iteration_gather(kvi_iteration *it)
     }
     for (;;) {
         count_cell(it, it->ready, &n);
-        if (!are_enough(&n, n.answered))
-            break;
+        if (!are_enough(&n, n.answered)) {
+            int err = it->request->scan.skips ? make_hole(it, &n) : KVI_AGAIN;
+
+            if (err == KVI_PENDING)
+                return err;
+            if (err)
+                break;
+        }
         if (++it->ready == it->cell_count || n.cut)
             return KV_OK;
     }

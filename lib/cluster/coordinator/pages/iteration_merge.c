@@ -184,7 +184,8 @@ int kvi_iteration_merge(kvi_iteration *it)
         int err;
 
         find_answers(it, it->merged, &c);
-        err = merge_cell(it, &c);
+        err = it->cells[it->merged].hole ? KV_OK : merge_cell(it, &c);
+        it->request->scan.read_any |= !it->cells[it->merged].hole;
         if (err)
             return err == KVI_PENDING ? KV_OK : err;
         it->through = it->one_token || c.last == UINT64_MAX;
@@ -262,6 +263,10 @@ int kvi_iteration_end_gets(kvi_iteration *it)
 
         if (d->get.err == KV_ENOTFOUND)
             continue;
+        if (d->get.err && r->scan.skips && !it->job.canceled) {
+            kvi_iteration_skip(it, d->get.err, d->get.detail);
+            continue;
+        }
         if (d->get.err) {
             if (it->job.canceled || kvi_position_cmp(d->before, it->start) == 0)
                 err = kvi_error_set(d->get.err, "%s", d->get.detail);
