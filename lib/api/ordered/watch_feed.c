@@ -243,6 +243,7 @@ int64_t kvi_api_feed_take(kvi_api_store *s, kvi_api_follower *f, kvi_watch_round
     kvi_list_remove(&f->link);
     kvi_list_push_back(&feed->followers, &f->link);
     trim_feed(feed);
+    kvi_watch_changes_allow_for(&feed->changes, kvi_watch_rounds_bytes(rounds));
     kvi_lsm_observers_unlock(s->lsm);
     if (missed)
         kvi_watch_rounds_mark_all(rounds);

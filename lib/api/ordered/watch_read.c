@@ -52,6 +52,7 @@ static int begin_round(kvi_api_ordered_watch *ow)
 
     if (ow->rounds.failing && kvi_os_mono_ns(s->env.clock) < ow->retry_ns)
         return KV_ENOTFOUND;
+    kvi_watch_rounds_retry(&ow->rounds);
     now_ms = kvi_os_wall_ms(s->env.clock);
     if (now_ms >= ow->round_ms && !kvi_api_feed_has_news(&ow->follower) &&
         !kvi_watch_rounds_is_due(&ow->rounds, now_ms))

@@ -9,6 +9,13 @@ void kvi_watch_changes_init(kvi_watch_changes *c, kvi_watch_pool *pool, uint64_t
 {
     kvi_watch_keys_init(&c->keys, pool, seed, sizeof(kvi_watch_change));
     kvi_list_init(&c->order);
+    c->limit = KVI_WATCH_CHANGES_BYTES;
+}
+
+void kvi_watch_changes_allow_for(kvi_watch_changes *c, size_t known_bytes)
+{
+    c->limit =
+        kvi_max_size(c->limit, KVI_WATCH_CHANGES_BYTES + known_bytes / KVI_WATCH_CHANGES_DIVISOR);
 }
 
 void kvi_watch_changes_clear(kvi_watch_changes *c)
@@ -20,7 +27,7 @@ bool kvi_watch_changes_add(kvi_watch_changes *c, kvi_slice key, uint64_t number)
 {
     kvi_watch_key *k = kvi_watch_keys_find(&c->keys, key);
     size_t bytes = c->keys.bytes + kvi_watch_keys_cost(&c->keys, key.len);
-    bool fits = bytes <= KVI_WATCH_CHANGES_MAX || kvi_watch_changes_empty(c);
+    bool fits = bytes <= c->limit || kvi_watch_changes_empty(c);
 
     if (k) {
         kvi_list_remove(&k->link);

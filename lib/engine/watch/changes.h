@@ -2,8 +2,10 @@
  * A set of changed keys. Each key has the number of its last change, so writes to one key coalesce.
  *
  * 1. The keys are in the order of their numbers. The owner's numbers never decrease.
- * 2. The set takes at most KVI_WATCH_CHANGES_MAX bytes, unless it has a single key. If a key cannot
- *    be added, the owner must make its readers list their range.
+ * 2. The set takes at most `limit` bytes, unless it has a single key. If a key cannot be added, the
+ *    owner must make its readers list their range.
+ * 3. A listing takes longer the more keys a reader knows. With a fixed limit, the changes during
+ *    one listing would cause the next. So the limit grows with the known keys.
  *
  * The owner synchronizes access. No function sets an error detail.
  */
@@ -12,7 +14,8 @@
 
 #include "engine/watch/keys.h"
 
-#define KVI_WATCH_CHANGES_MAX ((size_t)64 << 10)
+#define KVI_WATCH_CHANGES_BYTES   ((size_t)64 << 10) /* the limit without known keys */
+#define KVI_WATCH_CHANGES_DIVISOR 4u                 /* it grows by this part of their memory */
 
 typedef struct kvi_watch_change {
     kvi_watch_key key;
@@ -23,12 +26,16 @@ typedef struct kvi_watch_change {
 typedef struct kvi_watch_changes {
     kvi_watch_keys keys;
     kvi_list order; /* kvi_watch_change.key.link, oldest first; may be read */
+    size_t limit;
 } kvi_watch_changes;
 
 /** Does not allocate. seed is a secret of the store. */
 void kvi_watch_changes_init(kvi_watch_changes *c, kvi_watch_pool *pool, uint64_t seed);
 /** Removes all keys. The set then holds no memory. */
 void kvi_watch_changes_clear(kvi_watch_changes *c);
+
+/** Raises the limit for a reader whose known keys take known_bytes (3). */
+void kvi_watch_changes_allow_for(kvi_watch_changes *c, size_t known_bytes);
 
 /** Adds a key, or gives it a new number. Returns false if the set or its pool is full, or if there
  *  is no memory; the set is then unchanged. */

@@ -157,6 +157,7 @@ void kvi_watch_rounds_init(kvi_watch_rounds *r, kvi_watch_memory *memory, kvi_sl
     kvi_heap_init(&r->timers, memory->kept.mem);
     kvi_watch_changes_init(&r->changed, &memory->changed, memory->seed);
     kvi_watch_changes_init(&r->taken, &memory->changed, memory->seed);
+    kvi_watch_changes_init(&r->failed, &memory->changed, memory->seed);
     if (!r->forgets)
         kvi_watch_rounds_mark_all(r);
 }
@@ -171,21 +172,55 @@ void kvi_watch_rounds_deinit(kvi_watch_rounds *r)
     kvi_heap_deinit(&r->timers);
     kvi_watch_changes_clear(&r->changed);
     kvi_watch_changes_clear(&r->taken);
+    kvi_watch_changes_clear(&r->failed);
+}
+
+static bool add_change(const kvi_watch_rounds *r, kvi_watch_changes *set, kvi_slice key)
+{
+    kvi_watch_changes_allow_for(set, kvi_watch_rounds_bytes(r));
+    return kvi_watch_changes_add(set, key, 0);
 }
 
 void kvi_watch_rounds_mark(kvi_watch_rounds *r, kvi_slice key)
 {
-    if (!r->prefix)
+    if (!r->prefix) {
         r->key_changed = true;
-    else if (!r->list && !kvi_watch_changes_add(&r->changed, key, 0))
-        kvi_watch_rounds_mark_all(r);
+    } else if (!r->overflowed && !add_change(r, &r->changed, key)) {
+        kvi_watch_changes_clear(&r->changed);
+        r->list = r->overflowed = true;
+    }
 }
 
+/* The changed keys stay, because the listing may be late, or may fail. */
 void kvi_watch_rounds_mark_all(kvi_watch_rounds *r)
 {
-    kvi_watch_changes_clear(&r->changed);
     r->list = r->prefix || r->forgets;
     r->key_changed = !r->list;
+}
+
+/** Moves the keys of a set to the changed ones. */
+static void mark_again(kvi_watch_rounds *r, kvi_watch_changes *set)
+{
+    KVI_LIST_EACH(l, &set->order)
+        kvi_watch_rounds_mark(r, kvi_watch_keys_slice(&set->keys, &kvi_watch_change_of(l)->key));
+    kvi_watch_changes_clear(set);
+}
+
+static bool holds_work(const kvi_watch_rounds *r)
+{
+    return r->list_failed || r->key_failed || !kvi_watch_changes_empty(&r->failed) ||
+           !kvi_list_empty(&r->skipped);
+}
+
+void kvi_watch_rounds_retry(kvi_watch_rounds *r)
+{
+    KVI_ASSERT(!r->running);
+    if (r->list_failed)
+        kvi_watch_rounds_mark_all(r);
+    r->key_changed |= r->key_failed;
+    r->list_failed = r->key_failed = false;
+    mark_again(r, &r->failed);
+    kvi_list_move(&r->doubtful, &r->skipped);
 }
 
 int64_t kvi_watch_rounds_next_expiry_ms(const kvi_watch_rounds *r)
@@ -206,9 +241,14 @@ bool kvi_watch_rounds_is_due(const kvi_watch_rounds *r, int64_t now_ms)
 {
     if (r->running)
         return false;
-    return r->list || r->listing || r->key_changed || r->owes_current ||
+    return r->list || r->listing || r->key_changed || (r->owes_current && !holds_work(r)) ||
            !kvi_watch_changes_empty(&r->changed) || !kvi_list_empty(&r->doubtful) ||
            expiry_is_due(r, now_ms);
+}
+
+bool kvi_watch_rounds_has_changes(const kvi_watch_rounds *r)
+{
+    return r->key_taken || !kvi_watch_changes_empty(&r->taken);
 }
 
 enum kvi_watch_step kvi_watch_rounds_step(const kvi_watch_rounds *r)
@@ -217,12 +257,19 @@ enum kvi_watch_step kvi_watch_rounds_step(const kvi_watch_rounds *r)
         return KVI_WATCH_IDLE;
     if (r->listing && r->forgets)
         return KVI_WATCH_MISSED;
-    if (r->key_taken || !kvi_watch_changes_empty(&r->taken) || !kvi_list_empty(&r->doubtful))
+    if (kvi_watch_rounds_has_changes(r) || !kvi_list_empty(&r->doubtful))
         return KVI_WATCH_READ;
     return r->listing ? KVI_WATCH_LIST : KVI_WATCH_END;
 }
 
 /* --- a round ------------------------------------------------------------------------------ */
+
+void kvi_watch_rounds_take_changes(kvi_watch_rounds *r)
+{
+    r->key_taken = r->key_changed;
+    r->key_changed = false;
+    kvi_watch_changes_move(&r->taken, &r->changed);
+}
 
 bool kvi_watch_rounds_begin(kvi_watch_rounds *r, int64_t now_ms)
 {
@@ -230,11 +277,9 @@ bool kvi_watch_rounds_begin(kvi_watch_rounds *r, int64_t now_ms)
 
     KVI_ASSERT(!r->running);
     r->running = true;
-    r->incomplete = false;
     r->listing |= lists_anew;
-    r->key_taken = r->key_changed;
-    r->list = r->key_changed = false;
-    kvi_watch_changes_move(&r->taken, &r->changed);
+    r->list = r->overflowed = false;
+    kvi_watch_rounds_take_changes(r);
     if (lists_anew)
         kvi_list_move(&r->unseen, &r->settled);
     while (expiry_is_due(r, now_ms)) {
@@ -293,6 +338,7 @@ int kvi_watch_rounds_note(kvi_watch_rounds *r, kvi_slice key, uint64_t version, 
                           uint8_t *event)
 {
     kvi_watch_key *taken = kvi_watch_keys_find(&r->taken.keys, key);
+    kvi_watch_key *failed = kvi_watch_keys_find(&r->failed.keys, key);
     known_key *k = find_known(r, key);
     bool differs = r->forgets || version != (k ? k->version : 0);
     int err = KV_OK;
@@ -305,12 +351,15 @@ int kvi_watch_rounds_note(kvi_watch_rounds *r, kvi_slice key, uint64_t version, 
     if (err)
         return err;
     finish_key(r, taken);
+    r->key_failed = false;
+    if (failed)
+        kvi_watch_keys_remove(&r->failed.keys, failed);
     r->owes_current |= differs;
     *event = !differs ? 0 : version != 0 ? KV_EVENT_VALUE : KV_EVENT_GONE;
     return KV_OK;
 }
 
-/** Returns whether this is the first failure since the last complete round. */
+/** Returns whether this is the first failure since the last KV_EVENT_CURRENT. */
 static bool note_failure(kvi_watch_rounds *r)
 {
     bool first = !r->failing;
@@ -319,17 +368,30 @@ static bool note_failure(kvi_watch_rounds *r)
     return first;
 }
 
-bool kvi_watch_rounds_skip(kvi_watch_rounds *r, kvi_slice key)
+static void hold_key(kvi_watch_rounds *r, kvi_slice key)
 {
     known_key *k = find_known(r, key);
 
-    KVI_ASSERT(r->running);
     if (k)
         move_to(&r->skipped, k);
-    else
-        kvi_watch_rounds_mark(r, key);
+    else if (!r->prefix)
+        r->key_failed = true;
+    else if (!add_change(r, &r->failed, key))
+        r->list_failed = true;
     finish_key(r, kvi_watch_keys_find(&r->taken.keys, key));
-    r->incomplete = true;
+}
+
+bool kvi_watch_rounds_skip(kvi_watch_rounds *r, kvi_slice key)
+{
+    KVI_ASSERT(r->running);
+    hold_key(r, key);
+    return note_failure(r);
+}
+
+bool kvi_watch_rounds_skip_listing(kvi_watch_rounds *r, bool goes_on)
+{
+    r->list_failed = true;
+    r->listing = r->listing && goes_on;
     return note_failure(r);
 }
 
@@ -357,16 +419,16 @@ void kvi_watch_rounds_end_listing(kvi_watch_rounds *r)
 void kvi_watch_rounds_note_missed(kvi_watch_rounds *r)
 {
     KVI_ASSERT(kvi_watch_rounds_step(r) == KVI_WATCH_MISSED);
-    r->listing = false;
+    kvi_watch_changes_clear(&r->taken);
+    r->listing = r->key_taken = false;
     r->owes_current = true;
 }
 
 bool kvi_watch_rounds_end(kvi_watch_rounds *r)
 {
-    bool current = r->owes_current && !r->incomplete;
+    bool current = r->owes_current && !holds_work(r);
 
     KVI_ASSERT(kvi_watch_rounds_step(r) == KVI_WATCH_END);
-    kvi_list_move(&r->doubtful, &r->skipped);
     r->running = false;
     if (current)
         r->owes_current = r->failing = false;
@@ -376,18 +438,16 @@ bool kvi_watch_rounds_end(kvi_watch_rounds *r)
 void kvi_watch_rounds_put_back(kvi_watch_rounds *r)
 {
     r->key_changed |= r->key_taken;
-    KVI_LIST_EACH(l, &r->taken.order)
-        kvi_watch_rounds_mark(r,
-                              kvi_watch_keys_slice(&r->taken.keys, &kvi_watch_change_of(l)->key));
-    kvi_watch_changes_clear(&r->taken);
-    kvi_list_move(&r->doubtful, &r->skipped);
+    mark_again(r, &r->taken);
     r->running = r->key_taken = false;
 }
 
 bool kvi_watch_rounds_fail(kvi_watch_rounds *r)
 {
-    if (r->listing)
-        kvi_watch_rounds_mark_all(r);
-    kvi_watch_rounds_put_back(r);
-    return note_failure(r);
+    kvi_slice key;
+
+    while (r->running && kvi_watch_rounds_peek(r, &key, 1) > 0)
+        hold_key(r, key);
+    r->running = false;
+    return r->listing ? kvi_watch_rounds_skip_listing(r, false) : note_failure(r);
 }

@@ -13,13 +13,14 @@
  * 1. A *known* key has the version and the expiry that were reported last. An event is a difference
  *    between that and a read, so no event repeats the last one of its key.
  * 2. A round begins by taking the changed keys, the keys whose expiry is due, and the flag `list`.
- *    Keys that are marked later belong to the next round, even if this one still reads them.
- * 3. No doubt is lost. A key that cannot be marked sets `list`. A round that fails puts back all
- *    that it has not read.
+ *    Keys that are marked later belong to the next round, even if this one still reads them. A
+ *    driver without snapshots may add them to this round, so that they wait for no listing.
+ * 3. No doubt is lost. A key that cannot be marked sets `list`. Keys and listings that have failed
+ *    are *held* until the driver retries them. Rounds for other keys go on meanwhile.
  * 4. A listing only finds the keys to read: those that are new, differ or are missing. A watch of
  *    one key reads that key instead.
- * 5. KV_EVENT_CURRENT ends the first round, each round with events, and the first complete round
- *    after a failure.
+ * 5. KV_EVENT_CURRENT ends the first round, and each round after events or a failure. It is
+ *    withheld while anything is held.
  * 6. With KV_WATCH_CHANGES no key is known, and each read is an event.
  *
  * A *version* is any number that changes when the host must be told; 0: the key has no value. Times
@@ -54,16 +55,17 @@ typedef struct kvi_watch_rounds {
     size_t limit;  /* of kvi_watch_rounds_bytes() */
     kvi_watch_keys known;
     /* Each known key is on one list. `unseen`: the listing has yet to find it. `doubtful`: it must
-     * be read. `skipped`: its read has failed in this round. */
+     * be read. `skipped`: it is held. */
     kvi_list settled, unseen, doubtful, skipped;
-    kvi_heap timers;                  /* of the known keys that expire */
-    size_t timer_bytes;               /* taken from the pool */
-    kvi_watch_changes changed, taken; /* for the next round, and of this one */
-    bool prefix, forgets;             /* KV_WATCH_PREFIX, KV_WATCH_CHANGES */
-    bool key_changed, key_taken;      /* the same as the sets, if there is no prefix */
-    bool list, listing;               /* for the next round, and of this one */
+    kvi_heap timers;                         /* of the known keys that expire */
+    size_t timer_bytes;                      /* taken from the pool */
+    kvi_watch_changes changed, taken;        /* for the next round, and of this one */
+    kvi_watch_changes failed;                /* the held keys that are not known */
+    bool prefix, forgets;                    /* KV_WATCH_PREFIX, KV_WATCH_CHANGES */
+    bool key_changed, key_taken, key_failed; /* the same as the sets, if there is no prefix */
+    bool list, listing, list_failed;         /* the same for a listing */
+    bool overflowed; /* `changed` was full, and takes no key before the next round */
     bool running;
-    bool incomplete;   /* this round has skipped a key */
     bool owes_current; /* see 5 */
     bool failing;      /* a read has failed, and no round has been complete since */
 } kvi_watch_rounds;
@@ -85,12 +87,14 @@ void kvi_watch_rounds_mark(kvi_watch_rounds *r, kvi_slice key);
 /** Notes that any key may have changed. */
 void kvi_watch_rounds_mark_all(kvi_watch_rounds *r);
 
+/** Makes all that is held the work of the next round. No round is running. */
+void kvi_watch_rounds_retry(kvi_watch_rounds *r);
+
 /** Returns the earliest expiry of a known key, or KVI_WATCH_NEVER. Leaves out keys that a round has
  *  taken because of their expiry, and has not read yet. */
 int64_t kvi_watch_rounds_next_expiry_ms(const kvi_watch_rounds *r);
 
-/** Returns whether no round is running and the next one has work. While `failing` it always has, so
- *  the driver must pause. */
+/** Returns whether no round is running and the next one has work. */
 bool kvi_watch_rounds_is_due(const kvi_watch_rounds *r, int64_t now_ms);
 
 /** Returns what the driver has to do next. */
@@ -100,6 +104,12 @@ enum kvi_watch_step kvi_watch_rounds_step(const kvi_watch_rounds *r);
 
 /** No round is running. Returns whether the driver must list from the beginning of the range. */
 bool kvi_watch_rounds_begin(kvi_watch_rounds *r, int64_t now_ms);
+
+/** Returns whether this round has changed keys left to read. They come before its other work. */
+bool kvi_watch_rounds_has_changes(const kvi_watch_rounds *r);
+/** Adds the keys that were marked meanwhile to this round (2). It has no changed keys left, and no
+ *  read in progress. */
+void kvi_watch_rounds_take_changes(kvi_watch_rounds *r);
 
 /** KVI_WATCH_READ: stores the next keys to read, at most max, and returns their number. They
  *  differ, and may be noted in any order. Each is returned again, and its bytes stay valid, until
@@ -113,15 +123,17 @@ size_t kvi_watch_rounds_peek(const kvi_watch_rounds *r, kvi_slice *keys, size_t 
 int kvi_watch_rounds_note(kvi_watch_rounds *r, kvi_slice key, uint64_t version, int64_t expires_ms,
                           uint8_t *event) KVI_NODISCARD;
 
-/** Leaves a key whose read has failed to the next round. This round goes on, and ends without
- *  KV_EVENT_CURRENT. Returns whether the error must be reported: it is the first since the last
- *  complete round. */
+/** Holds a key whose read has failed. The round goes on. Returns whether the error must be
+ *  reported: it is the first since the last KV_EVENT_CURRENT. */
 bool kvi_watch_rounds_skip(kvi_watch_rounds *r, kvi_slice key);
 
 /** KVI_WATCH_LIST: takes a key that the listing has found with a value, in any order. If its
  *  version is not the known one, it is to be read. A driver whose pages have all that an event
  *  needs may call kvi_watch_rounds_note() instead. Fails like that. */
 int kvi_watch_rounds_listed(kvi_watch_rounds *r, kvi_slice key, uint64_t version) KVI_NODISCARD;
+/** Holds a listing, because a part of the range cannot be read. goes_on: the present one, if any,
+ *  continues after that part. Returns as kvi_watch_rounds_skip() does. */
+bool kvi_watch_rounds_skip_listing(kvi_watch_rounds *r, bool goes_on);
 /** Ends the listing. The known keys that it has not found are to be read. */
 void kvi_watch_rounds_end_listing(kvi_watch_rounds *r);
 
@@ -134,7 +146,7 @@ bool kvi_watch_rounds_end(kvi_watch_rounds *r);
 /** Ends the round early, if one is running, and leaves the rest of its work to the next one. That
  *  goes on with the listing, unless kvi_watch_rounds_begin() says otherwise. */
 void kvi_watch_rounds_put_back(kvi_watch_rounds *r);
-/** Does the same because of an error, but a listing begins again. Returns as
+/** Ends the round because of an error, and holds the rest of its work. Returns as
  *  kvi_watch_rounds_skip() does. */
 bool kvi_watch_rounds_fail(kvi_watch_rounds *r);
 

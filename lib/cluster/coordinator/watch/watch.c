@@ -9,6 +9,7 @@
 #include "cluster/coordinator/watch/watch_reads.h"
 #include "system/base/error.h"
 #include "system/base/key_text.h"
+#include "system/base/retry.h"
 
 #define POLL_FACTOR   10u /* see 4 */
 #define RETRY_NS      (100 * KVI_MS_NS)
@@ -140,10 +141,10 @@ static int take_get(kvi_cluster_watch *w, kvi_watch_read *read)
     int err = KVI_AGAIN;
     found f;
 
-    if (read->probes && failed)
-        return fail_round(w, error_of(q));
     if (read->probes) {
         w->probed = true;
+        if (failed && kvi_watch_rounds_skip_listing(&w->rounds, false))
+            err = error_of(q);
     } else if (failed) {
         err = kvi_watch_rounds_skip(&w->rounds, q->key) ? error_of(q) : KVI_AGAIN;
     } else {
@@ -177,19 +178,25 @@ static int take_entry(kvi_cluster_watch *w, const kvi_wire_entry *e)
 static int take_page(kvi_cluster_watch *w, kvi_watch_read *read)
 {
     kvi_request *q = &read->request;
+    int err = KVI_AGAIN;
     kvi_wire_entry e;
+    bool goes_on;
 
-    if (q->err)
-        return fail_round(w, error_of(q));
     if (kvi_wire_entries_next(&read->left, &e))
         return take_entry(w, &e);
+    /* If nothing could be listed, the gets of all known keys would fail, too. */
+    w->listed = w->listed || q->scan.read_any;
+    goes_on = !q->err && (q->more || w->listed || !q->scan.skipped);
+    q->err = q->err ? q->err : q->scan.skipped;
+    if (q->err && kvi_watch_rounds_skip_listing(&w->rounds, goes_on))
+        err = error_of(q);
     kvi_buf_swap(&w->after, &q->resume);
-    if (!q->more) {
+    if (!q->more)
         kvi_buf_deinit(&w->after);
+    if (!q->more && goes_on)
         kvi_watch_rounds_end_listing(&w->rounds);
-    }
     kvi_watch_read_drop(w, read);
-    return KVI_AGAIN;
+    return err;
 }
 
 /* --- rounds ----------------------------------------------------------------------------------- */
@@ -205,10 +212,14 @@ static bool has_come(kvi_cluster_watch *w, uint64_t at_ns)
 
 static uint64_t pause_ns(kvi_cluster_watch *w)
 {
+    const kvi_backoff backoff = {.first_ns = RETRY_NS,
+                                 .max_ns =
+                                     kvi_max_u64(KVI_WATCH_POLL_NS, POLL_FACTOR * w->listing_ns)};
+
     if (!w->rounds.failing)
-        return kvi_max_u64(KVI_WATCH_POLL_NS, POLL_FACTOR * w->listing_ns);
-    w->retry_ns = kvi_min_u64(kvi_max_u64(2 * w->retry_ns, RETRY_NS), KVI_WATCH_POLL_NS);
-    return kvi_max_u64(w->retry_ns, w->listing_ns);
+        return backoff.max_ns;
+    w->retry_ns = kvi_max_u64(kvi_backoff_next_ns(backoff, w->retry_ns), w->listing_ns);
+    return w->retry_ns;
 }
 
 /* Returns true if it is time for a poll or a retry (4). */
@@ -249,28 +260,29 @@ static int begin_round(kvi_cluster_watch *w)
         return KVI_PENDING;
     if (!gap && !failing)
         w->again_ns = 0;
-    else if (!doubts && repeats(w))
-        doubts = true;
-    else if (!doubts && failing)
-        return KVI_PENDING;
+    else if (!doubts)
+        doubts = repeats(w);
+    if (doubts)
+        kvi_watch_rounds_retry(&w->rounds);
     if (doubts && gap)
         kvi_watch_rounds_mark_all(&w->rounds);
     if (!kvi_watch_rounds_is_due(&w->rounds, c->wall_ms)) {
         await_expiry(w);
         return KVI_PENDING;
     }
-    w->lane = failing  ? KVI_WATCH_LANE_RETRIES
-              : doubts ? KVI_WATCH_LANE_DOUBTS
-                       : KVI_WATCH_LANE_CHANGES;
+    w->lane = !doubts   ? KVI_WATCH_LANE_CHANGES
+              : failing ? KVI_WATCH_LANE_RETRIES
+                        : KVI_WATCH_LANE_DOUBTS;
     if (doubts)
-        w->again_ns = w->listing_ns = 0;
+        w->again_ns = 0;
     if (!failing)
         w->retry_ns = 0;
     w->probed = !w->forgets || !doubts;
-    w->follower.doubts = false;
+    w->follower.doubts = w->yields = w->listed = false;
     w->round_ns = c->now_ns;
     kvi_buf_deinit(&w->after);
-    kvi_watch_rounds_begin(&w->rounds, c->wall_ms);
+    if (kvi_watch_rounds_begin(&w->rounds, c->wall_ms) || doubts)
+        w->listing_ns = 0;
     return KVI_AGAIN;
 }
 
@@ -281,16 +293,22 @@ static int take_step(kvi_cluster_watch *w)
 
     if (step == KVI_WATCH_IDLE)
         return begin_round(w);
-    if (!kvi_list_empty(&w->reads)) {
-        kvi_watch_read *read = KVI_LIST_FIRST(&w->reads, kvi_watch_read, link);
+    if (!kvi_list_empty(&w->ended_reads)) {
+        kvi_watch_read *read = KVI_LIST_FIRST(&w->ended_reads, kvi_watch_read, link);
 
-        if (!read->ended || !w->wait)
+        if (!w->wait)
             return KVI_PENDING;
         return read->request.call == KVI_REQUEST_GET ? take_get(w, read) : take_page(w, read);
     }
+    if (!kvi_list_empty(&w->reads))
+        return KVI_PENDING;
     if (!w->probed || step == KVI_WATCH_READ || step == KVI_WATCH_LIST) {
-        int err = kvi_watch_reads_begin(w, !w->probed);
+        int err;
 
+        if (w->yields)
+            kvi_watch_rounds_take_changes(&w->rounds); /* (7) */
+        w->yields = false;
+        err = kvi_watch_reads_begin(w);
         return err && w->wait ? fail_round(w, err) : KVI_PENDING;
     }
     if (!w->wait)
@@ -389,8 +407,7 @@ int kvi_cluster_watch_begin(kvi_coordinator *c, kvi_cluster_watch *w)
     if (err)
         return err;
     init_rounds(w);
-    kvi_list_init(&w->reads);
-    kvi_list_init(&w->turn);
+    kvi_watch_reads_init(w);
     kvi_buf_init(&w->after, c->jobs.mem);
     w->follower = (kvi_follower){.job = &w->job, .rounds = &w->rounds};
     err = kvi_topic_join(c, &w->follower, &w->range);

@@ -6,19 +6,27 @@
  *   watch_reads.c  the reads, and the turns that the watches of a node take
  *
  * 1. A watch reads only while its host asks: from a wait until the next event. So a slow host costs
- *    the cluster nothing, and a watch holds at most one page, or a few gets of as many bytes.
+ *    the cluster nothing, and a watch holds at most one page, or one *batch* of gets. The bytes of
+ *    both grow while the reads are quick, and shrink if they are slow.
  * 2. The first round waits until the topic has no gap, or has settled. Otherwise each subscription
  *    would cause another listing.
  * 3. Rounds begin at least KVI_WATCH_ROUND_NS apart, so the notices of all replicas for one write
  *    cause two gets at most.
  * 4. While the topic has a gap, the watch *polls*: it lists after KVI_WATCH_POLL_NS, or after ten
- *    times the duration of the last listing. After a failure it tries again with a growing pause.
- *    The polls and retries of all watches begin at least KVI_WATCH_PACE_NS apart.
- * 5. Each lane (kvi_watch_lane) has at most KVI_WATCH_READS reads in flight, and its watches take
- *    turns. So any number of watches delays the host's requests by a bounded time, and a change is
- *    not read behind thousands of listings or of reads that time out.
+ *    times the duration of the last listing. After a failure it tries again with a pause that grows
+ *    up to that time. The polls and retries of all watches begin at least KVI_WATCH_PACE_NS apart.
+ * 5. Each lane (kvi_watch_lane) has KVI_WATCH_TURNS *turns*, which its watches take in order. A
+ *    turn allows one read, or gets of KVI_WATCH_TURN_BYTES. So any number of watches delays the
+ *    host's requests by a bounded time, and a change is not read behind thousands of listings or
+ *    of reads that time out.
  * 6. With KV_WATCH_CHANGES a get takes the place of each listing, and of the first one. Its only
  *    use is that a watch which is cut off reports an error.
+ * 7. After each page, and each batch of doubtful keys, the watch reads the keys that have changed
+ *    meanwhile. So a listing delays them by one read, and they cause no further listing. A page and
+ *    a batch are never in flight together, because the older result could come second.
+ * 8. Neither a key nor a part of the range that cannot be read stops the others. The watch goes on
+ *    after it, and only the retry waits for the pause (4). But a read that fails only by its
+ *    time-out delays the next page or batch until then.
  *
  * Step functions of the node's owner thread.
  */
@@ -27,13 +35,14 @@
 
 #include "cluster/coordinator/watch/watch_sources.h"
 
-#define KVI_WATCH_ROUND_NS   (10 * KVI_MS_NS)
-#define KVI_WATCH_POLL_NS    KVI_SECOND_NS
-#define KVI_WATCH_PACE_NS    (2 * KVI_MS_NS)
-#define KVI_WATCH_READS      32u
-#define KVI_WATCH_GETS       16u /* of one watch at a time */
-#define KVI_WATCH_PAGE_KEYS  1024u
-#define KVI_WATCH_PAGE_BYTES ((size_t)64 << 10) /* a page has at least one entry, however large */
+#define KVI_WATCH_ROUND_NS    (10 * KVI_MS_NS)
+#define KVI_WATCH_POLL_NS     KVI_SECOND_NS
+#define KVI_WATCH_PACE_NS     (2 * KVI_MS_NS)
+#define KVI_WATCH_TURNS       32u
+#define KVI_WATCH_TURN_BYTES  ((size_t)16 << 10)
+#define KVI_WATCH_BATCH_BYTES ((size_t)256 << 10) /* at most; less with a small budget */
+#define KVI_WATCH_PAGE_KEYS   1024u
+#define KVI_WATCH_PAGE_BYTES  ((size_t)64 << 10) /* a page has at least one entry, however large */
 
 /** A wait for the next event. It belongs to the watch until `done` has begun. */
 typedef struct kvi_watch_wait {
@@ -71,6 +80,8 @@ typedef struct kvi_cluster_watch {
     bool settled;         /* see 2 */
     bool wanted;          /* see 1 */
     bool probed;          /* see 6 */
+    bool yields;          /* the changed keys are next (7) */
+    bool listed;          /* this round could list a part of the range */
     uint64_t round_ns;    /* when the last round began */
     uint64_t again_ns;    /* of the next poll or retry; 0: none is planned */
     uint64_t paced_ns;    /* the time that the hub has given it for that; 0: none */
@@ -78,12 +89,15 @@ typedef struct kvi_cluster_watch {
     uint64_t listing_ns;  /* that the reads of the last listing have taken */
 
     /* watch_reads.c */
-    kvi_list reads; /* in the order of their beginning */
-    kvi_list turn;  /* among those that wait in its lane */
+    kvi_list reads, ended_reads; /* in flight; in the order of their ends */
+    kvi_list turn;               /* among those that wait in its lane */
     uint8_t lane;   /* enum kvi_watch_lane; changes only while it has no read and no turn */
-    bool granted;   /* its turn has come, and counts as a read of the lane */
+    uint32_t turns; /* that it has */
+    size_t flying;  /* the sum of kvi_watch_read.weight in `reads` */
     kvi_buf after;  /* the position of the listing; empty: its beginning */
-    size_t page_bytes, value_bytes; /* of the next page; of the largest of the last gets */
+    size_t page_bytes, batch_bytes;  /* of the next page and the next batch */
+    bool batch_is_full;              /* more keys have waited than the last batch could take */
+    size_t received, received_count; /* the bytes and the keys of the last results */
 } kvi_cluster_watch;
 
 /** Starts a watch, which must not move. KV_ENOENT, KV_ENOMEM: nothing has begun. */

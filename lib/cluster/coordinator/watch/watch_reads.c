@@ -7,41 +7,92 @@
 #include "cluster/strong/strong.h"
 #include "system/base/error.h"
 
-#define FIRST_PAGE_BYTES (KVI_WATCH_PAGE_BYTES / 4) /* because the links may be narrow */
-#define LEAST_PAGE_BYTES (KVI_WATCH_PAGE_BYTES / 32)
+#define FIRST_BYTES   (KVI_WATCH_PAGE_BYTES / 4) /* because the links may be narrow */
+#define LEAST_BYTES   (KVI_WATCH_PAGE_BYTES / 32)
+#define GET_BYTES     256u  /* that a get costs beside its key and its value */
+#define GUESSED_BYTES 1024u /* of a key with its value, until the watch has read one */
+#define POOL_DIVISOR  8u    /* a batch has at most this part of the memory for all changed keys */
+#define QUICK_DIVISOR 8u    /* a read is quick if it takes less than this part of its time-out */
+#define SLOW_DIVISOR  4u
 
 /* --- turns (5) -------------------------------------------------------------------------------- */
 
-/* Gives the place of a read in the watch's lane to the watch that has waited longest. */
-static void pass_turn(kvi_cluster_watch *w)
+/* Gives the turns that the reads in flight do not need to the watches that have waited longest. */
+static void pass_turns(kvi_cluster_watch *w)
 {
     kvi_watch_hub *hub = w->follower.topic->hub;
     kvi_list *waiting = &hub->lanes[w->lane].waiting;
-    kvi_cluster_watch *next;
 
-    if (kvi_list_empty(waiting)) {
-        hub->lanes[w->lane].reading--;
-        return;
+    for (; w->turns * KVI_WATCH_TURN_BYTES >= w->flying + KVI_WATCH_TURN_BYTES; w->turns--) {
+        kvi_cluster_watch *next;
+
+        if (kvi_list_empty(waiting)) {
+            hub->lanes[w->lane].taken--;
+            continue;
+        }
+        next = KVI_LIST_FIRST(waiting, kvi_cluster_watch, turn);
+        kvi_list_remove(&next->turn);
+        next->turns++;
+        kvi_job_wake(&next->job, next->job.cluster->now_ns);
     }
-    next = KVI_LIST_FIRST(waiting, kvi_cluster_watch, turn);
-    kvi_list_remove(&next->turn);
-    next->granted = true;
-    kvi_job_wake(&next->job, next->job.cluster->now_ns);
 }
 
-/* Takes a place in the lane, if one is free. Then no watch waits. */
-static bool take_turn(kvi_cluster_watch *w)
+/* Returns true if the watch's turns allow a further read of this weight. Takes another turn if
+ * necessary, and if one is free. Then no watch waits. */
+static bool has_turn(kvi_cluster_watch *w, size_t weight)
 {
-    uint32_t *reading = &w->follower.topic->hub->lanes[w->lane].reading;
+    uint32_t *taken = &w->follower.topic->hub->lanes[w->lane].taken;
 
-    if (w->granted) {
-        w->granted = false;
+    if (w->flying + weight <= w->turns * KVI_WATCH_TURN_BYTES)
         return true;
-    }
-    if (*reading == KVI_WATCH_READS)
+    if (*taken == KVI_WATCH_TURNS)
         return false;
-    ++*reading;
+    ++*taken;
+    w->turns++;
     return true;
+}
+
+/* --- the sizes of pages and batches (1) ------------------------------------------------------- */
+
+static size_t batch_bytes_max(const kvi_cluster_watch *w)
+{
+    return kvi_min_size(KVI_WATCH_BATCH_BYTES, w->memory->changed.limit / POOL_DIVISOR);
+}
+
+/* A page that has read nothing in a long time may be too large for a narrow link. Otherwise the
+ * time of one that has skipped keys says nothing about its size. */
+static void measure_page(kvi_cluster_watch *w, const kvi_request *q, uint64_t took_ns)
+{
+    bool quick = took_ns < w->timeout_ns / QUICK_DIVISOR;
+
+    if (q->err || !q->scan.read_any) {
+        if (!quick)
+            w->page_bytes = kvi_max_size(q->scan.bytes / 4, LEAST_BYTES);
+        return;
+    }
+    w->received += q->entries.len;
+    w->received_count += q->entry_count;
+    if (quick || !q->scan.skipped)
+        w->listing_ns += took_ns;
+    if (quick || q->scan.skipped)
+        w->page_bytes = kvi_min_size(2 * q->scan.bytes, KVI_WATCH_PAGE_BYTES);
+}
+
+/* A full batch of quick gets doubles the next one, and a batch of slow gets halves it. Other
+ * failures than KV_EBUSY do not count, because they concern only some keys (8). */
+static void measure_get(kvi_cluster_watch *w, const kvi_watch_read *read, uint64_t took_ns)
+{
+    const kvi_request *q = &read->request;
+    bool answered = q->err == KV_OK || q->err == KV_ENOTFOUND;
+
+    if (answered) {
+        w->received += q->key.len + q->object.len;
+        w->received_count++;
+    }
+    if (q->err == KV_EBUSY || (answered && took_ns > w->timeout_ns / SLOW_DIVISOR))
+        w->batch_bytes -= kvi_min_size(read->weight / 2, w->batch_bytes - LEAST_BYTES);
+    else if (answered && w->batch_is_full && took_ns < w->timeout_ns / QUICK_DIVISOR)
+        w->batch_bytes = kvi_min_size(w->batch_bytes + read->weight, KVI_WATCH_BATCH_BYTES);
 }
 
 /* --- reads ------------------------------------------------------------------------------------ */
@@ -55,20 +106,13 @@ static void free_read(kvi_watch_read *read)
     kvi_mem_free(read->mem, read);
 }
 
-/* Pages shrink after a failure, which may be a time-out on a narrow link. */
-static void measure(kvi_cluster_watch *w, const kvi_request *q)
+static void drop_all(kvi_cluster_watch *w, kvi_list *reads)
 {
-    w->value_bytes = kvi_max_size(w->value_bytes, q->object.len);
-    if (q->call != KVI_REQUEST_SCAN)
-        return;
-    if (q->err) {
-        w->page_bytes = kvi_max_size(q->scan.bytes / 4, LEAST_PAGE_BYTES);
-    } else {
-        uint64_t took_ns = w->job.cluster->now_ns - q->begun_ns;
+    for (kvi_list *link = reads->next; link != reads;) {
+        kvi_watch_read *read = KVI_CONTAINER_OF(link, kvi_watch_read, link);
 
-        w->listing_ns += took_ns;
-        if (took_ns < w->timeout_ns / 8)
-            w->page_bytes = kvi_min_size(2 * q->scan.bytes, KVI_WATCH_PAGE_BYTES);
+        link = link->next;
+        kvi_watch_read_drop(w, read);
     }
 }
 
@@ -76,16 +120,26 @@ static void read_ended(kvi_request *q)
 {
     kvi_watch_read *read = q->user;
     kvi_cluster_watch *w = read->watch;
+    uint64_t now_ns;
 
     if (!w) {
         free_read(read);
         return;
     }
+    now_ns = w->job.cluster->now_ns;
     read->ended = true;
+    kvi_list_remove(&read->link);
+    kvi_list_push_back(&w->ended_reads, &read->link);
     kvi_wire_items_begin(&read->left, (kvi_wire_items){q->entry_count, kvi_buf_slice(&q->entries)});
-    measure(w, q);
-    pass_turn(w);
-    kvi_job_wake(&w->job, w->job.cluster->now_ns);
+    if (q->call == KVI_REQUEST_SCAN)
+        measure_page(w, q, now_ns - q->begun_ns);
+    else
+        measure_get(w, read, now_ns - q->begun_ns);
+    w->flying -= read->weight;
+    pass_turns(w);
+    if (w->received > 2 * batch_bytes_max(w)) /* the values are larger than expected */
+        drop_all(w, &w->reads);
+    kvi_job_wake(&w->job, now_ns);
 }
 
 /* Copies s to the bytes of a read from *at on. */
@@ -99,8 +153,9 @@ static kvi_slice keep(uint8_t **at, kvi_slice s)
     return kvi_slice_of(copy, s.len);
 }
 
-/* Starts a get of key, or a page of the keys with that prefix. The watch has taken a turn. */
-static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slice key, bool probes)
+/* Starts a get of key, or a page of the keys with that prefix. The watch has a turn for it. */
+static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slice key,
+                      size_t weight)
 {
     const kvi_mem *mem = w->job.jobs->mem;
     kvi_slice after = call == KVI_REQUEST_SCAN ? kvi_buf_slice(&w->after) : kvi_slice_of(NULL, 0);
@@ -108,13 +163,13 @@ static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slic
     kvi_request *q;
     uint8_t *at;
 
-    if (!read) {
-        pass_turn(w);
+    if (!read)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a read of a watch");
-    }
     read->watch = w;
     read->mem = mem;
-    read->probes = probes;
+    read->probes = !w->probed;
+    read->weight = weight;
+    w->flying += weight;
     at = read->bytes;
     q = &read->request;
     q->call = call;
@@ -127,8 +182,9 @@ static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slic
     *(call == KVI_REQUEST_SCAN ? &q->scan.prefix : &q->key) = keep(&at, key);
     q->scan.after = keep(&at, after);
     q->scan.has_after = q->scan.after_is_position = after.len > 0;
+    q->scan.skips = true;
     q->scan.limit = KVI_WATCH_PAGE_KEYS;
-    q->scan.bytes = w->page_bytes > 0 ? w->page_bytes : FIRST_PAGE_BYTES;
+    q->scan.bytes = w->page_bytes;
     kvi_buf_init(&q->object, mem);
     kvi_buf_init(&q->sealed, mem);
     kvi_buf_init(&q->entries, mem);
@@ -141,36 +197,64 @@ static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slic
     return KV_OK;
 }
 
-/* Begins with one get, and goes on with as many as are likely to fill a page (1). */
-static int begin_gets(kvi_cluster_watch *w)
+/* Starts a batch of as many gets as are likely to have its bytes. expected: of each key with its
+ * value. */
+static int begin_gets(kvi_cluster_watch *w, size_t expected)
 {
-    kvi_slice keys[KVI_WATCH_GETS];
-    size_t fit = w->value_bytes > 0 ? KVI_WATCH_PAGE_BYTES / w->value_bytes : 1;
-    size_t count =
-        kvi_watch_rounds_peek(&w->rounds, keys, kvi_min_size(kvi_max_size(fit, 1), KVI_WATCH_GETS));
+    const kvi_mem *mem = w->job.jobs->mem;
+    size_t bytes = kvi_min_size(w->batch_bytes, batch_bytes_max(w));
+    size_t fit = kvi_max_size(bytes / (expected + GET_BYTES), 1), count;
+    size_t weight = kvi_min_size(expected + GET_BYTES, KVI_WATCH_TURN_BYTES);
+    kvi_slice *keys = kvi_mem_alloc(mem, fit * sizeof *keys);
     int err = KV_OK;
 
-    w->value_bytes = kvi_max_size(w->value_bytes / 2, 1);
-    for (size_t i = 0; i < count && !err && (i == 0 || take_turn(w)); i++)
-        err = begin_read(w, KVI_REQUEST_GET, keys[i], false);
+    if (!keys)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a read of a watch");
+    count = kvi_watch_rounds_peek(&w->rounds, keys, fit);
+    w->batch_is_full = count == fit;
+    for (size_t i = 0; i < count && !err && has_turn(w, weight); i++)
+        err = begin_read(w, KVI_REQUEST_GET, keys[i], weight);
+    kvi_mem_free(mem, keys);
     return err;
 }
 
-int kvi_watch_reads_begin(kvi_cluster_watch *w, bool probes)
+/* The watch has a turn. */
+static int begin_reads(kvi_cluster_watch *w)
 {
+    size_t expected = w->received_count > 0 ? w->received / w->received_count : GUESSED_BYTES;
     kvi_slice key = w->range.key;
+
+    w->received = kvi_min_size(expected, batch_bytes_max(w)); /* it counts as one more result */
+    w->received_count = 1;
+    w->yields = !kvi_watch_rounds_has_changes(&w->rounds);
+    if (!w->probed)
+        return begin_read(w, KVI_REQUEST_GET, key.len > 0 ? key : kvi_slice_of("", 1), GET_BYTES);
+    if (kvi_watch_rounds_step(&w->rounds) == KVI_WATCH_LIST)
+        return begin_read(w, KVI_REQUEST_SCAN, key, KVI_WATCH_TURN_BYTES);
+    return begin_gets(w, expected);
+}
+
+void kvi_watch_reads_init(kvi_cluster_watch *w)
+{
+    kvi_list_init(&w->reads);
+    kvi_list_init(&w->ended_reads);
+    kvi_list_init(&w->turn);
+    w->page_bytes = w->batch_bytes = FIRST_BYTES;
+}
+
+int kvi_watch_reads_begin(kvi_cluster_watch *w)
+{
+    int err;
 
     if (!kvi_list_empty(&w->turn))
         return KV_OK;
-    if (!take_turn(w)) {
+    if (!has_turn(w, KVI_WATCH_TURN_BYTES)) {
         kvi_list_push_back(&w->follower.topic->hub->lanes[w->lane].waiting, &w->turn);
         return KV_OK;
     }
-    if (probes)
-        return begin_read(w, KVI_REQUEST_GET, key.len > 0 ? key : kvi_slice_of("", 1), true);
-    if (kvi_watch_rounds_step(&w->rounds) == KVI_WATCH_LIST)
-        return begin_read(w, KVI_REQUEST_SCAN, key, false);
-    return begin_gets(w);
+    err = begin_reads(w);
+    pass_turns(w);
+    return err;
 }
 
 void kvi_watch_read_drop(kvi_cluster_watch *w, kvi_watch_read *read)
@@ -181,20 +265,15 @@ void kvi_watch_read_drop(kvi_cluster_watch *w, kvi_watch_read *read)
         return;
     }
     read->watch = NULL;
-    pass_turn(w);
+    w->flying -= read->weight;
+    pass_turns(w);
     kvi_coordinator_cancel(kvi_coordinator_of(&w->job), &read->request);
 }
 
 void kvi_watch_reads_drop(kvi_cluster_watch *w)
 {
     kvi_list_remove(&w->turn);
-    if (w->granted)
-        pass_turn(w);
-    w->granted = false;
-    for (kvi_list *link = w->reads.next; link != &w->reads;) {
-        kvi_watch_read *read = KVI_CONTAINER_OF(link, kvi_watch_read, link);
-
-        link = link->next;
-        kvi_watch_read_drop(w, read);
-    }
+    drop_all(w, &w->reads);
+    drop_all(w, &w->ended_reads);
+    pass_turns(w);
 }

@@ -1,6 +1,6 @@
 /*
  * The reads of a watch; see watch.h for the contract. A read that ends wakes the job of its watch,
- * and stays in kvi_cluster_watch.reads until the job drops it.
+ * and stays in kvi_cluster_watch.ended_reads until the job drops it.
  */
 #ifndef KVI_COORDINATOR_WATCH_READS_H
 #define KVI_COORDINATOR_WATCH_READS_H
@@ -12,19 +12,22 @@ typedef struct kvi_watch_read {
     kvi_cluster_watch *watch; /* NULL: it was dropped, and frees itself when it ends */
     const kvi_mem *mem;
     kvi_request request;
+    size_t weight; /* the part of a turn that it takes (watch.h, 5) */
     bool ended;
     bool probes;              /* see watch.h, 6 */
     kvi_wire_items_iter left; /* the entries of a page that the job has not taken */
     uint8_t bytes[];          /* the key of a get; the prefix and the position of a page */
 } kvi_watch_read;
 
+void kvi_watch_reads_init(kvi_cluster_watch *w);
+
 /** Starts the reads for the step of the round, or a probe, or waits for the watch's turn. The watch
  *  has no read. KV_ENOMEM. */
-int kvi_watch_reads_begin(kvi_cluster_watch *w, bool probes) KVI_NODISCARD;
+int kvi_watch_reads_begin(kvi_cluster_watch *w) KVI_NODISCARD;
 
 /** Frees a read, and cancels it if it has not ended. */
 void kvi_watch_read_drop(kvi_cluster_watch *w, kvi_watch_read *read);
-/** Drops all reads, and gives up the turn. */
+/** Drops all reads, and gives up the turns. */
 void kvi_watch_reads_drop(kvi_cluster_watch *w);
 
 #endif

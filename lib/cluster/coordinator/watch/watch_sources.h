@@ -56,7 +56,7 @@ typedef struct kvi_watch_hub {
     /* Of watch.c and watch_reads.c: */
     struct {
         kvi_list waiting;
-        uint32_t reading;
+        uint32_t taken; /* turns */
     } lanes[KVI_WATCH_LANES];
     uint64_t paced_ns; /* the next free time for a poll or a retry */
 } kvi_watch_hub;

@@ -89,6 +89,7 @@ static const count_floor FLOORS[C1_COUNTS] = {
     [C1_COUNT_SUMS] = {"sums of additions", 15, 75, NULL},
     [C1_COUNT_EVENTS] = {"events of watches", 8, 70, NULL},
     [C1_COUNT_EQUAL_COPIES] = {"copies of watches held against gets", 8, 85, NULL},
+    [C1_COUNT_PARTIAL_COPIES] = {"copies of which only some keys can be read", 1, 5, NULL},
 };
 
 bool c1_is_below_floor(uint64_t reached, uint64_t seeds, unsigned percent)

@@ -48,6 +48,7 @@ enum c1_count {
     C1_COUNT_SUMS,
     C1_COUNT_EVENTS,
     C1_COUNT_EQUAL_COPIES,
+    C1_COUNT_PARTIAL_COPIES,
     C1_COUNTS
 };
 

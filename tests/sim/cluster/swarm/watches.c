@@ -5,6 +5,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "sim/sim_cluster.h"
 #include "sim/sim_history.h"
@@ -233,17 +234,80 @@ static void await_all_equal(c1_watches *x)
         await_equal(x, &x->watchers[i]);
 }
 
+/* Returns true if the copy has the keys that gets find. *key: one that differs. */
+static bool has_readable_keys(c1_watcher *w, unsigned *key, unsigned *readable)
+{
+    *readable = 0;
+    for (*key = w->host.first; *key < w->host.first + w->host.count; ++*key) {
+        int err = kvt_watcher_compare_key(&w->host, *key);
+
+        if (err == KV_ECONFLICT)
+            return false;
+        *readable += err == KV_OK;
+    }
+    return true;
+}
+
+/* (5) */
+static void await_readable_equal(c1_watches *x, c1_watcher *w)
+{
+    unsigned key, readable, steps = 0;
+    char why[128];
+
+    while (!has_readable_keys(w, &key, &readable)) {
+        if (++steps == WAIT_STEPS) {
+            (void)snprintf(why, sizeof why, "key %u can be read, and is not reported", key);
+            report(x, w, why);
+            return;
+        }
+        kv_sim_run(x->cluster->sim, WAIT_STEP_NS);
+        revive(x, w);
+    }
+    x->cluster->judged[C1_COUNT_PARTIAL_COPIES] += readable > 0 && readable < w->host.count;
+}
+
+static void write_some(c1_watches *x)
+{
+    for (unsigned i = 0; i < LAST_WRITES; i++) {
+        ask(x);
+        kv_sim_run(x->cluster->sim, kvt_rng_below(&x->rng, 30 * C1_MS));
+    }
+}
+
+/* (5) */
+static void watch_from_a_partition(c1_watches *x)
+{
+    unsigned machines = x->cluster->plan->machines, away = (machines + c1_chance(&x->rng, 50)) / 2;
+    unsigned first = (unsigned)kvt_rng_below(&x->rng, machines);
+
+    for (unsigned i = 0; i < away; i++) {
+        kv_sim_cut(x->cluster->sim, x->client, (first + i) % machines, true);
+        kv_sim_cut(x->cluster->sim, (first + i) % machines, x->client, true);
+    }
+    kv_sim_run(x->cluster->sim, kvt_rng_below(&x->rng, 10 * C1_S));
+    write_some(x);
+    for (c1_watcher *w = x->watchers; w < x->watchers + C1_WATCHERS; w++) {
+        if (w->machine != x->client || x->oracle->violations > 0)
+            continue;
+        if (c1_chance(&x->rng, 30)) {
+            kvt_watcher_close(&w->host);
+            kv_sim_run(x->cluster->sim, 100 * C1_MS);
+        }
+        revive(x, w);
+        await_readable_equal(x, w);
+    }
+}
+
 void c1_watches_finish(c1_watches *x)
 {
     kv_history_report history = KV_HISTORY_REPORT_INIT;
 
     cut_client(x, 0);
     await_all_equal(x);
+    if (!strchr(x->prefix, '{'))
+        watch_from_a_partition(x);
     cut_client(x, 70);
-    for (unsigned i = 0; i < LAST_WRITES; i++) {
-        ask(x);
-        kv_sim_run(x->cluster->sim, kvt_rng_below(&x->rng, 30 * C1_MS));
-    }
+    write_some(x);
     cut_client(x, 0);
     await_all_equal(x);
     for (unsigned i = 0; i < x->count; i++)

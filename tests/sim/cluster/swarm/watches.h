@@ -12,6 +12,9 @@
  * 4. After the faults each copy becomes equal to the store, without a further write. It does so
  *    again after writes during which only messages to and from the client are lost. A watch whose
  *    store cannot read has reported an error instead.
+ * 5. While the client is cut off from some nodes, its copies become equal in the keys that it can
+ *    still get. That holds for keys that change meanwhile, and for a watch that opens meanwhile.
+ *    It is checked if the keys have no hash tag, because otherwise all have the same replicas.
  */
 #ifndef KVT_SIM_C1_WATCHES_H
 #define KVT_SIM_C1_WATCHES_H
@@ -60,7 +63,7 @@ void c1_watches_deinit(c1_watches *x);
 void c1_watches_begin(c1_watches *x);
 /** Does what is due, and reports violations. Called often while the faults go on. */
 void c1_watches_step(c1_watches *x);
-/** Checks 3 and 4, and ends the watches. All faults have ended. */
+/** Checks 3 to 5, and ends the watches. All faults have ended. */
 void c1_watches_finish(c1_watches *x);
 /** Closes the watches and the client, if they are still open. */
 void c1_watches_end(c1_watches *x);

@@ -294,6 +294,25 @@ Test(watch_faults, a_value_that_is_too_large_for_the_watcher_is_named_and_ends_n
     free(value);
 }
 
+Test(watch_faults, a_listing_goes_on_after_a_value_that_is_too_large)
+{
+    static const char value[65536];
+    watch_world w = {.nodes = 3};
+    kv_watch *watch;
+
+    watch_world_begin(&w);
+    w.db[w.client]->store->node->peers.reassembly_bytes_max = sizeof value / 2;
+    OK(kv_put(w.space[0], "{k}1", 4, value, sizeof value, NULL, NULL));
+    watch_world_put(&w, 0, "{k}2", "small");
+    watch = watch_world_watch(w.space[w.client], "{k}", KV_WATCH_PREFIX);
+    FAILS(kv_watch_next(watch, 10000, &w.result), KV_EUNAVAILABLE, "a value is too large");
+    watch_world_expect(&w, watch, LATE_MS, "{k}2=small");
+    watch_world_expect_none(&w, watch, 5000);
+    watch_world_put(&w, 0, "{k}1", NULL);
+    watch_world_expect(&w, watch, LATE_MS, ".");
+    end(&w, watch);
+}
+
 Test(watch_faults, a_value_that_returns_with_the_clock_is_reported_again)
 {
     watch_world w;

@@ -129,28 +129,34 @@ void kvt_watcher_close(kvt_watcher *w)
     w->watch = NULL;
 }
 
-int kvt_watcher_compare(kvt_watcher *w, unsigned *key)
+int kvt_watcher_compare_key(kvt_watcher *w, unsigned key)
 {
+    char text[KVT_WATCHER_KEY_MAX];
+    kv_slice name = kvt_watcher_key(w->prefix, key, text);
     kv_result result = KV_RESULT_INIT;
     kv_op op = KV_OP_INIT;
-    int err = KV_OK;
+    kvt_watched stored;
+    int err;
 
     op.flags = KV_PRIMARIES_ONLY;
-    for (unsigned i = w->first; i < w->first + w->count && !err; i++) {
-        char text[KVT_WATCHER_KEY_MAX];
-        kv_slice name = kvt_watcher_key(w->prefix, i, text);
-        kvt_watched stored;
-
-        *key = i;
-        err = kv_get(w->db, name.data, name.len, &op, &result);
-        if (err && err != KV_ENOTFOUND && err != KV_ESIBLINGS)
-            break;
-        stored = state_of(&result);
-        err = KV_OK;
-        if (stored.values != w->copy[i].values ||
-            (w->strong && stored.context != w->copy[i].context))
-            err = KV_ECONFLICT;
-    }
+    err = kv_get(w->db, name.data, name.len, &op, &result);
+    stored = state_of(&result);
     kv_result_free(&result);
-    return err || w->current ? err : KV_ECONFLICT;
+    if (err && err != KV_ENOTFOUND && err != KV_ESIBLINGS)
+        return err;
+    if (stored.values != w->copy[key].values ||
+        (w->strong && stored.context != w->copy[key].context))
+        return KV_ECONFLICT;
+    return KV_OK;
+}
+
+int kvt_watcher_compare(kvt_watcher *w, unsigned *key)
+{
+    for (*key = w->first; *key < w->first + w->count; ++*key) {
+        int err = kvt_watcher_compare_key(w, *key);
+
+        if (err)
+            return err;
+    }
+    return w->current ? KV_OK : KV_ECONFLICT;
 }

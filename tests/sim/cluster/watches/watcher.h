@@ -52,6 +52,9 @@ void kvt_watcher_wake(kvt_watcher *w);
 /** Writes the name of a key to out, and returns it. */
 kv_slice kvt_watcher_key(const char *prefix, unsigned key, char out[KVT_WATCHER_KEY_MAX]);
 
+/** Makes a get of a key at the watcher's store. KV_OK: the copy has its result. KV_ECONFLICT: it
+ *  has not. Otherwise the error of the get. */
+int kvt_watcher_compare_key(kvt_watcher *w, unsigned key);
 /** Makes a get of each key at the watcher's store. KV_OK: the copy has caught up, and is equal.
  *  KV_ECONFLICT: it is not; *key is one that differs. Otherwise the error of a get. */
 int kvt_watcher_compare(kvt_watcher *w, unsigned *key);

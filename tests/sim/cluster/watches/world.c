@@ -43,6 +43,7 @@ static void tap(void *user, unsigned from, unsigned to, kvi_slice envelope)
     while (kvi_wire_next(&reader, &m) == KV_OK) {
         has |= loss_of(&m);
         w->watch_messages += m.kind == KVI_WIRE_WATCH || m.kind == KVI_WIRE_WATCH_ANSWER;
+        w->surveys += m.kind == KVI_WIRE_SURVEY;
         w->reads +=
             from == w->client && (loss_of(&m) == WATCH_LOSE_READS || m.kind == KVI_WIRE_REGISTER);
     }

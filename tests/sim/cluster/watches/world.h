@@ -34,8 +34,8 @@ typedef struct watch_world {
     unsigned client;
     kv *db[WATCH_MACHINES_MAX], *space[WATCH_MACHINES_MAX];
     uint8_t losses[WATCH_MACHINES_MAX][WATCH_MACHINES_MAX];
-    uint64_t watch_messages, reads; /* that were sent */
-    kv_result result;               /* of the last event */
+    uint64_t watch_messages, reads, surveys; /* that were sent */
+    kv_result result;                        /* of the last event */
 } watch_world;
 
 void watch_world_begin(watch_world *w);

@@ -130,7 +130,7 @@ Test(api_watch, a_slow_watch_lists_and_a_quick_one_of_the_same_prefix_does_not, 
     EVENTS(w, ". ");
     for (unsigned i = 0; i < 2000; i += 100) {
         kvt_put_numbered(t.db, i, i + 100, "v");
-        cr_assert_leq(t.db->store->watches.memory.changed.used, KVI_WATCH_CHANGES_MAX);
+        cr_assert_leq(t.db->store->watches.memory.changed.used, KVI_WATCH_CHANGES_BYTES);
         cr_assert_eq(count_round(quick), 100);
     }
     cr_assert_eq(count_round(w), 2000, "a full feed has lost keys");

@@ -99,6 +99,8 @@ static void list_key(world *w)
 
     if (key == w->key_count)
         kvi_watch_rounds_end_listing(&w->r);
+    else if (one_in(w, 50))
+        note_error(w, kvi_watch_rounds_skip_listing(&w->r, !one_in(w, 3)));
     else if (one_in(w, 100) ||
              (version_of(w, key) &&
               kvi_watch_rounds_listed(&w->r, name_of(w, key), version_of(w, key))))
@@ -110,6 +112,8 @@ static bool drive(world *w)
 {
     switch (kvi_watch_rounds_step(&w->r)) {
     case KVI_WATCH_IDLE:
+        if (!w->faulty || one_in(w, 4))
+            kvi_watch_rounds_retry(&w->r);
         if (!kvi_watch_rounds_is_due(&w->r, w->now_ms))
             return false;
         if (kvi_watch_rounds_begin(&w->r, w->now_ms))
@@ -125,6 +129,8 @@ static bool drive(world *w)
         break;
     case KVI_WATCH_LIST:
         list_key(w);
+        if (kvi_watch_rounds_step(&w->r) == KVI_WATCH_LIST && one_in(w, 2))
+            kvi_watch_rounds_take_changes(&w->r);
         break;
     case KVI_WATCH_END:
         if (!kvi_watch_rounds_end(&w->r))
@@ -205,7 +211,7 @@ Test(watch_rounds, a_full_set_of_changed_keys_causes_a_listing)
     come_to_rest(&w);
     do {
         kvi_watch_rounds_mark(&w.r, kvi_slice_of(&marked, sizeof marked));
-        cr_assert_leq(w.memory.changed.used, KVI_WATCH_CHANGES_MAX);
+        cr_assert_leq(w.memory.changed.used, KVI_WATCH_CHANGES_BYTES);
     } while (++marked < 2000 && w.memory.changed.used > 0);
     cr_assert_gt(marked, 500);
     cr_assert(kvi_watch_rounds_begin(&w.r, 0), "a full set has lost a key");
