@@ -159,11 +159,19 @@ static void expect_recovery(trial *t, int tolerated)
                 "health does not recover: %s", t->health.why);
 }
 
+/* Returns the problems that depend on the ring, on the requests, or on what the client has heard.
+ * If only two members run, their broken link has no relay, so each declares the other dead. */
+static uint32_t optional_problems(const trial *t)
+{
+    bool has_relay = t->w.nodes - (unsigned)__builtin_popcount(t->stopped) > 2;
+
+    return KV_HEALTH_REQUESTS | KV_HEALTH_NO_MAJORITY | KV_HEALTH_HINTS |
+           (has_relay ? 0 : t->expected & KV_HEALTH_LINKS);
+}
+
 /* Returns tolerated_failures during the faults. */
 static int run_seed(uint64_t seed)
 {
-    /* These follow from the faults, depending on the ring and on the requests. */
-    const uint32_t follow = KV_HEALTH_REQUESTS | KV_HEALTH_NO_MAJORITY | KV_HEALTH_HINTS;
     trial t = {0};
     int before, during;
 
@@ -179,7 +187,7 @@ static int run_seed(uint64_t seed)
         (void)try_requests(&t);
     kv_sim_run(t.w.sim, NOTICED);
     ask(&t);
-    WARD_ASSERT(&t.w, (t.health.problems & ~follow) == t.expected,
+    WARD_ASSERT(&t.w, ((t.health.problems ^ t.expected) & ~optional_problems(&t)) == 0,
                 "health names the problems %#x instead of %#x: %s", t.health.problems, t.expected,
                 t.health.why);
     during = t.health.tolerated_failures;
