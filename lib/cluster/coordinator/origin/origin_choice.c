@@ -87,7 +87,8 @@ static bool comes_last(const origin *o, uint64_t node)
 static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool all)
 {
     const kvi_cluster *cluster = o->job.cluster;
-    bool primaries_only = o->request->flags & KV_PRIMARIES_ONLY;
+    bool primaries_only = (o->request->flags & KV_PRIMARIES_ONLY) ||
+                          (!all && preflist->w > 1 && preflist->w >= preflist->n);
     unsigned count = primaries_only ? preflist->n : preflist->count;
 
     for (unsigned i = kvi_preflist_next_reachable(cluster, preflist, 0); i < count;
@@ -103,7 +104,8 @@ static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool 
 }
 
 /* Returns the node to coordinate the write. Nodes that have lost a write of this one come last,
- * and so does this node while its disk lags. */
+ * and so does this node while its disk lags. If w needs all primaries, one of them still precedes
+ * the fallback replicas, whose own copy might replace a primary that is well. */
 static uint64_t choose(const origin *o, const kvi_preflist *preflist)
 {
     uint64_t node = choose_from(o, preflist, false);
