@@ -101,6 +101,8 @@ static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *o
     }
     full = readers - voters;
     fallbacks -= least(fallbacks, full);
+    if (need.w == 1 && full > 0)
+        need.w = 2;
     if (need.r > 0)
         surplus = least(surplus, readers - need.r);
     if (need.w > 0)

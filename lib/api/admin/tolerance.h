@@ -8,6 +8,7 @@
  * 1. A get needs r primaries. The "nothing" of a fallback replica does not count.
  * 2. A put needs w nodes that accept writes. A fallback replica counts for a primary that is away.
  *    A primary that refuses writes takes a fallback replica, too, but that one does not count.
+ *    Beside such a primary a put needs at least two nodes, because one may have to be its witness.
  * 3. In a strong keyspace, both need a majority of primaries that accept writes.
  * 4. While the ring changes, puts need that in both documents.
  *
