@@ -191,7 +191,10 @@ void c10_judge_costs(c10_run *r)
             judge_time(r, kind, 1u << i,
                        trip_ns + (kind == C10_EVENT ? EVENT_FREE_NS : TIME_FREE_NS));
     }
-    judge_bytes(r, C10_RULE_SENT, "are sent", before->sent, after->sent, free_bytes(r));
+    /* Now and then the replicas compare keys that keep changing one by one. */
+    judge_bytes(r, C10_RULE_SENT, "are sent", before->sent, after->sent,
+                free_bytes(r) +
+                    (uint64_t)(REPLICAS - 1) * r->plan.feed_keys * r->plan.feed_key_len);
     judge_bytes(r, C10_RULE_WRITTEN, "go to the logs", before->logged, after->logged,
                 free_bytes(r));
     /* A flush and a compaction of everything may fall into either measurement. */
