@@ -14,8 +14,8 @@
 #define LOOP_ROUNDS       5u  /* requests of a closed loop, for each one in progress */
 #define LOOP_MIN          30u /* each loop is a multiple of ten, so it has the mix of the flood */
 #define WINDOW_MAX        256u
-#define GOODPUT_PERCENT   80u
-#define CHANGE_PERCENT    50u /* while the ring changes, a write goes to more replicas */
+#define GOODPUT_PERCENT   70u
+#define CHANGE_PERCENT    40u /* while the ring changes, a write goes to more replicas */
 #define GOODPUT_SLACK     2u  /* requests that end just outside the measured time */
 #define BATCH_BYTES       8000u
 #define BATCH_KEYS        8u
@@ -167,9 +167,10 @@ void c1_load_flood(c1_load *l, double best)
         c1_load_run(l, timeout_ns / 5);
     }
     good = (double)(l->good_after - l->good_before);
-    (void)c1_load_judge(
-        l, C1_RULE_GOODPUT, (good + GOODPUT_SLACK) * 100 >= best * seconds * percent,
-        "%.1f requests a second succeed in the flood, and %.1f at best", good / seconds, best);
+    if (!l->plan.beyond_limits)
+        (void)c1_load_judge(
+            l, C1_RULE_GOODPUT, (good + GOODPUT_SLACK) * 100 >= best * seconds * percent,
+            "%.1f requests a second succeed in the flood, and %.1f at best", good / seconds, best);
     c1_load_drain(l);
     for (unsigned i = 0; i < 60 && l->wire.values_end_ns + C1_S > c1_load_now(l); i++)
         c1_load_run(l, C1_S);

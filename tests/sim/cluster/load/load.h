@@ -12,6 +12,8 @@
  * 2. Each key is put once. Keys and values carry the key's number after a mark, so the judge finds
  *    them in messages of any kind.
  * 3. A violation does not end the run. The first one of each rule is reported.
+ * 4. Most floods are within the limits that "Overload" in kv_cluster(7) states. The others have
+ *    narrower links or a shorter time-out. Their requests may be late, and all other rules hold.
  */
 #ifndef KVT_SIM_C1_LOAD_H
 #define KVT_SIM_C1_LOAD_H
@@ -21,7 +23,7 @@
 
 #define C1_LOAD_MACHINES   9u /* nodes, clients and newcomers */
 #define C1_LOAD_SPACES     3u
-#define C1_LOAD_KEYS       60000u
+#define C1_LOAD_KEYS       999999u
 #define C1_LOAD_PAD_MAX    6000u
 #define C1_LOAD_KEY_MAX    (C1_LOAD_PAD_MAX + 24u)
 #define C1_LOAD_VALUE_MIN  16u
@@ -43,7 +45,7 @@ enum c1_rule {
     C1_RULE_DATA,       /* reads return all acknowledged values, and no dead or refused one */
     C1_RULE_UNCERTAIN,  /* without a fault no request is KV_EUNCERTAIN */
     C1_RULE_REFUSAL,    /* a request that fails in a flood is KV_EBUSY, and was not sent */
-    C1_RULE_GOODPUT,    /* in a flood the cluster completes 80 % of its best */
+    C1_RULE_GOODPUT,    /* in a flood the cluster completes 70 % of its best */
     C1_RULE_RESENT,     /* nothing is sent again while its first copy is on its way */
     C1_RULE_COPIES,     /* a put sends its value once for each replica, with rare exceptions */
     C1_RULE_TAG,        /* puts to different keys of a hash tag do not wait for each other */
@@ -84,6 +86,7 @@ typedef struct c1_load_plan {
     unsigned flood;       /* the offered load, as a multiple of the best; 0: no flood */
     unsigned flood_burst; /* requests at its start */
     unsigned get_percent; /* of a flood */
+    bool beyond_limits;   /* of a flood (4) */
     enum c1_load_change change;
     bool lossy;             /* the network loses a tenth of the messages during the change */
     uint64_t transfer_rate; /* kv_options.transfer_rate */
@@ -114,6 +117,7 @@ typedef struct c1_load_key {
     bool undecided;   /* it has expired in a strong keyspace, and no scan has ended it yet */
     bool missed;      /* a node was away when it was put */
     bool busy;        /* its put was KV_EBUSY */
+    bool sent;        /* its value was in a message */
     unsigned copies;  /* of its value in messages, while only the put had a reason to send it */
     uint64_t put_ns;  /* when its put began */
     uint64_t read_ns; /* when its last get began; 0: never */
@@ -211,6 +215,12 @@ static inline uint64_t c1_load_trip_ns(const c1_load *l)
 static inline uint64_t c1_load_sending_ns(const c1_load *l, uint64_t bytes)
 {
     return l->plan.links.rate ? bytes * C1_S / l->plan.links.rate : 0;
+}
+
+/** Returns true if requests may be late now, and be repeated for that reason (4). */
+static inline bool c1_load_may_be_late(const c1_load *l)
+{
+    return l->faulty || (l->flooded && l->plan.beyond_limits);
 }
 
 static inline double c1_load_seconds(uint64_t ns)

@@ -8,6 +8,7 @@
 #define MIB             ((size_t)1 << 20)
 #define LINK_VALUES     60u     /* that the links of a machine send in a second of a flood */
 #define RATE_MIN        16000u  /* leaves most of a link to requests */
+#define RATE_PROMISED   125000u /* 1 Mbit/s */
 #define RATE_MAX        300000u /* of a flood */
 #define FIRST_BYTES_MAX 400000u
 
@@ -18,7 +19,7 @@ enum act { FLOOD, CHANGE, DEATH, FLOOD_OF_LARGE, FILL, DEATH_WHILE_AWAY, BULK };
 
 static void draw_cluster(c1_load_plan *p, kvt_rng *r)
 {
-    static const uint64_t TRIPS_MS[] = {0, 4, 30, 80, 80, 150, 250};
+    static const uint64_t TRIPS_MS[] = {0, 4, 30, 80, 80, 150, 300};
     static const size_t MEMORIES[] = {4 * MIB, 16 * MIB, 64 * MIB};
 
     p->nodes = c1_chance(r, 50) ? 3 : (unsigned)c1_between(r, 4, 5);
@@ -50,7 +51,7 @@ static void draw_workload(c1_load_plan *p, kvt_rng *r)
     p->tagged = c1_chance(r, 20);
 }
 
-/* Narrow links make a flood cheap. */
+/* Narrow links make a flood cheap. So short values are more often beyond the limits. */
 static void draw_flood(c1_load_plan *p, kvt_rng *r, bool large)
 {
     static const unsigned FACTORS[] = {2, 10, 10, 10}, GETS[] = {0, 0, 50, 90};
@@ -58,18 +59,20 @@ static void draw_flood(c1_load_plan *p, kvt_rng *r, bool large)
     p->flood = ONE_OF(r, FACTORS);
     p->flood_burst = c1_chance(r, 50) ? (unsigned)c1_between(r, 100, 2000) : 0;
     p->get_percent = ONE_OF(r, GETS);
+    p->beyond_limits = !large && c1_chance(r, p->value_len < 1000 ? 60 : 20);
     if (large) {
         p->value_len = c1_chance(r, 50) ? 20000 : C1_LOAD_VALUE_MAX;
         p->real_sizes = true;
         p->links.per_peer = false;
         p->memory = 64 * MIB;
         p->flood_burst /= 20;
-    } else if (p->links.far_ns <= 15 * C1_MS && c1_chance(r, 50)) {
+    } else if (p->beyond_limits && p->links.far_ns <= 15 * C1_MS && c1_chance(r, 50)) {
         p->timeout_ms = 2000;
     }
     p->links.rate = (uint64_t)LINK_VALUES * (p->value_len + C1_LOAD_OVERHEAD);
     p->links.rate = kvi_min_u64(p->links.rate / (p->links.per_peer ? p->nodes : 1), RATE_MAX);
-    p->links.rate = kvi_max_u64(p->links.rate, RATE_MIN);
+    p->links.rate = kvi_max_u64(p->links.rate, p->beyond_limits ? RATE_MIN : RATE_PROMISED);
+    p->beyond_limits = p->links.rate < RATE_PROMISED || p->timeout_ms < KV_TIMEOUT_DEFAULT_MS;
 }
 
 static void draw_change(c1_load_plan *p, kvt_rng *r)

@@ -81,7 +81,7 @@ static void judge_error(c1_load_key *k, const char *call, int err)
 
     l->good += err == KV_OK;
     l->failed += err != KV_OK;
-    if (l->faulty)
+    if (c1_load_may_be_late(l))
         return;
     if (c1_load_judge(l, C1_RULE_UNCERTAIN, err != KV_EUNCERTAIN,
                       "the %s of key %u (%s) %s a flood is KV_EUNCERTAIN: %s", call, number_of(k),
@@ -98,7 +98,7 @@ static void end_put(c1_load_key *k, const char *call, int err)
     k->state = !err ? C1_LOAD_STORED : err == KV_EUNCERTAIN ? C1_LOAD_UNKNOWN : C1_LOAD_REFUSED;
     k->busy = err == KV_EBUSY;
     if (k->busy && !k->run->faulty)
-        (void)c1_load_judge(k->run, C1_RULE_REFUSAL, k->copies == 0,
+        (void)c1_load_judge(k->run, C1_RULE_REFUSAL, !k->sent,
                             "the %s of key %u is KV_EBUSY after its value was sent: %s", call,
                             number_of(k), kv_error_detail());
 }

@@ -58,7 +58,8 @@ static void saw_value(c1_load *l, const kvi_sim_flight *f, c1_load_key *k, const
         return;
     (void)c1_load_judge(l, C1_RULE_REFUSAL, !k->busy,
                         "the value of key %u is sent after its put was KV_EBUSY", number);
-    if (is_put_in_change(l, k))
+    k->sent = true;
+    if (is_put_in_change(l, k) || c1_load_may_be_late(l))
         return;
     left_ns = note_flight(l, f, mark, C1_LOAD_MARK_LEN + C1_LOAD_DIGITS);
     (void)c1_load_judge(
@@ -131,7 +132,8 @@ void c1_load_watch(void *load, const kvi_sim_flight *f)
         find_marks(l, f, bytes + at, len);
         if (bytes[at] == KVI_WIRE_SCAN)
             l->wire.fetched_ns[f->from][f->to] = f->arrival_ns;
-        if (!f->urgent && !l->faulty && (!is_preamble(bytes[at]) || at + len == f->message.len)) {
+        if (!f->urgent && !c1_load_may_be_late(l) &&
+            (!is_preamble(bytes[at]) || at + len == f->message.len)) {
             bool repeated = note_flight(l, f, bytes + at, len) > 0;
 
             l->wire.messages++;
