@@ -617,8 +617,8 @@ typedef struct kv_options {
        more flushes and compactions. A single write of more than a third of it may exceed it. */
     uint64_t log_limit;
     /* Clusters: rate limit for the keys and values that this node fetches or sends when partitions
-       move or replicas are repaired, mean bytes per second, at least 64 KiB; 0: none. It does not
-       apply to hints, or to transfers that other nodes have started. */
+       move, replicas are repaired or hints are delivered, mean bytes per second, at least 64 KiB;
+       0: none. A transfer counts at the node that starts it. */
     uint64_t transfer_rate;
     /* Only for the default transport: see kv_tcp_options.cluster_key_file. */
     const char *cluster_key_file;

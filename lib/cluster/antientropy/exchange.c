@@ -305,7 +305,7 @@ static int ask_sums(kvi_exchange *s, uint32_t most)
 /* Returns true if there is space for the ranges and pieces that more sums may bring. */
 static bool wants_sums(const kvi_exchange *s)
 {
-    return s->waiting_count + s->sum_requests * KVI_WIRE_SPANS_MAX < 2 * s->all->window.steps_max &&
+    return s->waiting_count + s->sum_requests * KVI_WIRE_SPANS_MAX < 2 * s->all->steps_max &&
            (s->sum_requests == 0 ||
             (s->sum_requests < SUM_REQUESTS && s->range_count + s->sums_asked < SUMS_AHEAD));
 }

@@ -26,9 +26,8 @@
  *    repetition loses anything. What an aborted exchange has repaired stays repaired, and the next
  *    one finds it equal. An exchange ends only when all that it has received is durable.
  * 6. No range waits for the answer about another one: an exchange has many requests in flight, and
- *    repeats only those that were lost. The link to the peer limits them (exchange_request.c), and
- *    so does the window of the node (window.h).
- * 7. Memory is bounded: pending ranges by KVI_EXCHANGE_RANGES_MAX, pages and objects by the window.
+ *    repeats only those that were lost. They are background work (port/background.h).
+ * 7. Memory is bounded: pending ranges by KVI_EXCHANGE_RANGES_MAX, pages and objects by bytes_max.
  *
  * rounds.c starts exchanges, and runs them from its timer. exchange.c compares ranges, and alone
  * decides what comes next. The files below it do one kind of step each: exchange_keys.c compares
@@ -41,7 +40,6 @@
 #define KVI_ANTIENTROPY_EXCHANGE_H
 
 #include "cluster/antientropy/trees.h"
-#include "cluster/antientropy/window.h"
 #include "cluster/port/resend.h"
 #include "cluster/port/timer.h"
 #include "cluster/replica/digests.h"
@@ -56,10 +54,6 @@
 #define KVI_EXCHANGE_SOURCE_PEERS 16u /* exchanges that one source has at a time */
 #define KVI_EXCHANGE_SPLIT_BITS   4u  /* each range is split into 2^4 parts */
 #define KVI_EXCHANGE_RANGES_MAX   16384u
-
-/* The bytes of the steps of one kind that an exchange may have in flight, at first and at least. */
-#define KVI_EXCHANGE_FLIGHT_FIRST (UINT64_C(64) << 10)
-#define KVI_EXCHANGE_FLIGHT_MIN   (UINT64_C(16) << 10)
 
 /* A range is fetched in pages if the peer has at least this many keys of it, and this many times as
  * many as this node. */
@@ -163,7 +157,9 @@ typedef struct kvi_exchange_stream {
 typedef struct kvi_exchanges {
     kvi_replica *replica;
     kvi_trees *trees;
-    kvi_window window;
+    uint64_t bytes_max; /* of the pages that are requested or being stored; objects have half */
+    uint32_t steps_max; /* of pages in flight */
+    uint64_t resume_ns; /* when a step that was refused may begin; UINT64_MAX: none was */
     kvi_exchange_stream stream;
     kvi_list running;   /* kvi_exchange */
     kvi_exchange *own;  /* the one of a round or a repair; NULL: none */
@@ -206,16 +202,12 @@ struct kvi_exchange {
     uint32_t sum_requests, sums_asked; /* in flight */
 
     /* exchange_request.c */
-    kvi_map requests;              /* id -> kvi_exchange_request */
-    uint64_t resend_ns;            /* no request is overdue before then */
-    uint64_t answers;              /* so far */
-    uint64_t long_sent_ns;         /* when the request with the last long answer was sent */
-    uint64_t long_until_ns;        /* until when further long answers are expected */
-    bool silent;                   /* a request was sent three times since the last answer */
-    uint64_t allowed;              /* bytes in flight, for each kind of step */
-    bool limited;                  /* `allowed` has held back a step in this flight */
-    uint64_t idle_ns, shortest_ns; /* round trips: the usual one at first; the shortest so far */
-    uint64_t flight_ns, flight_delay_ns; /* when this flight began, and its shortest round trip */
+    kvi_map requests;       /* id -> kvi_exchange_request */
+    uint64_t resend_ns;     /* no request is overdue before then */
+    uint64_t answers;       /* so far */
+    uint64_t long_sent_ns;  /* when the request with the last long answer was sent */
+    uint64_t long_until_ns; /* until when further long answers are expected */
+    bool silent;            /* a request was sent three times since the last answer */
 
     /* exchange_keys.c */
     kvi_list key_ranges;
@@ -235,9 +227,9 @@ struct kvi_exchange {
     uint64_t repair_bytes;
 };
 
-/** period_ns: see kvi_replication_config. budget may be NULL. rate: as in kvi_window_init(). */
+/** period_ns: see kvi_replication_config. budget may be NULL. */
 void kvi_exchanges_init(kvi_exchanges *all, kvi_replica *r, kvi_trees *trees, uint64_t period_ns,
-                        const kvi_budget *budget, uint64_t rate);
+                        const kvi_budget *budget);
 /** No effect may be pending. Only answers of other nodes may be outstanding. */
 void kvi_exchanges_deinit(kvi_exchanges *all);
 /** Returns true while an exchange that this node has begun with the peer is running. */
@@ -335,8 +327,10 @@ int kvi_exchange_request_begin(kvi_exchange *s, kvi_exchange_request *q,
 bool kvi_exchange_request_answer(kvi_exchange *s, const kvi_wire_message *m);
 /** Repeats the overdue requests. If the exchange is aborted, fails all. */
 void kvi_exchange_request_tick(kvi_exchange *s);
-/** Returns true if the link allows another step beside those of this many bytes in flight. */
-bool kvi_exchange_link_allows(kvi_exchange *s, uint64_t bytes);
+/** Returns the bytes that the steps of one kind may have in flight (port/background.h). */
+uint64_t kvi_exchange_allowed(const kvi_exchange *s);
+/** Returns true if a step that is expected to move these bytes may begin now, and pays for them. */
+bool kvi_exchange_admit(kvi_exchanges *all, uint64_t bytes);
 
 /* exchange.c */
 

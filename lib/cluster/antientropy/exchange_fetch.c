@@ -24,7 +24,6 @@
 
 /* The bytes that a piece is cut to: a part of those that the link allows, within limits. */
 #define FLIGHT_PAGES   4u
-#define RATE_PAGES     8u          /* a second, at least */
 #define PAGE_BYTES_MAX (96u << 10) /* a much longer one costs fragments, and memory mappings */
 #define PAGE_SLACK     4096u       /* a SCAN allows these bytes beyond twice the expected ones */
 #define PAGE_OVERHEAD  128u        /* bytes of the messages for an empty page */
@@ -135,9 +134,7 @@ static uint64_t width_to(const piece *p, uint64_t token)
 
 static uint64_t page_bytes(const kvi_exchange *s)
 {
-    uint64_t bytes = kvi_min_u64(s->allowed / FLIGHT_PAGES, PAGE_BYTES_MAX);
-
-    return s->all->window.rate > 0 ? kvi_min_u64(bytes, s->all->window.rate / RATE_PAGES) : bytes;
+    return kvi_min_u64(kvi_exchange_allowed(s) / FLIGHT_PAGES, PAGE_BYTES_MAX);
 }
 
 /* Returns the bytes that the peer is expected to have in the range of a piece. */
@@ -245,7 +242,6 @@ static void page_stored(kvi_intake_page *page)
     }
     s->held_bytes -= p->items.len;
     s->all->stream.held_bytes -= p->items.len;
-    s->all->window.busy--;
     free_piece(p);
     kvi_exchange_wake(s);
 }
@@ -259,7 +255,6 @@ static void take_page(piece *p, const kvi_wire_scan_answer *m)
     p->exchange->held_bytes += p->items.len;
     all->stream.held_bytes += p->items.len;
     all->stream.push_ns = kvi_min_u64(all->stream.push_ns, r->cluster->now_ns + PUSH_AFTER_NS);
-    all->window.busy++;
     p->page = (kvi_intake_page){.space = p->space,
                                 .generation = m->generation,
                                 .items = {m->items.count, kvi_buf_slice(&p->items)},
@@ -333,13 +328,12 @@ static void end_request(piece *p, uint64_t bytes)
     s->asked_bytes -= p->expected;
     s->all->stream.asked_bytes -= p->expected;
     s->all->stream.asked_count--;
-    s->all->window.busy--;
-    kvi_window_settle(&s->all->window, p->expected, bytes);
+    kvi_background_pay(s->replica->cluster, p->expected, bytes);
 }
 
 static bool has_space_for(const kvi_exchanges *all, uint64_t bytes)
 {
-    uint64_t held = all->stream.held_bytes, most = all->window.bytes_max;
+    uint64_t held = all->stream.held_bytes, most = all->bytes_max;
 
     return held == 0 || held + bytes <= most + most / 4;
 }
@@ -427,17 +421,16 @@ static const kvi_exchange_request_ops PAGE_OPS = {KVI_WIRE_SCAN_ANSWER, send_sca
 static bool ask_page(kvi_exchange *s)
 {
     kvi_exchange_stream *stream = &s->all->stream;
-    kvi_window *window = &s->all->window;
     uint64_t used = stream->asked_bytes + stream->held_bytes;
     piece *p = piece_at(s->waiting.next);
     int err;
 
-    if (stream->asked_count >= window->steps_max || !kvi_exchange_link_allows(s, s->asked_bytes))
+    if (stream->asked_count >= s->all->steps_max || s->asked_bytes >= kvi_exchange_allowed(s))
         return false;
     cut(p);
     p->expected = expected_of(p);
-    if ((used > 0 && used + p->expected > window->bytes_max) ||
-        !kvi_window_admit(window, p->expected))
+    if ((used > 0 && used + p->expected > s->all->bytes_max) ||
+        !kvi_exchange_admit(s->all, p->expected))
         return false;
     err = kvi_exchange_request_begin(s, &p->request, &PAGE_OPS);
     if (err) {
@@ -449,7 +442,6 @@ static bool ask_page(kvi_exchange *s)
     s->asked_bytes += p->expected;
     stream->asked_bytes += p->expected;
     stream->asked_count++;
-    window->busy++;
     return true;
 }
 
@@ -483,7 +475,7 @@ void kvi_exchange_fetch_advance(kvi_exchanges *all)
         continue;
     while ((s = lowest_waiting(all)) != NULL && ask_page(s))
         continue;
-    more_come = stream->asked_count > 0 || all->window.resume_ns != UINT64_MAX;
+    more_come = stream->asked_count > 0 || all->resume_ns != UINT64_MAX;
     if (stream->push_ns <= all->replica->cluster->now_ns ||
         (stream->push_ns != UINT64_MAX && !more_come)) {
         stream->push_ns = UINT64_MAX;

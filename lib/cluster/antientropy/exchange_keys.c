@@ -10,9 +10,9 @@
  *    selected partitions. If it fits one page, that page is all it costs. Otherwise its partitions
  *    are compared by their sums, and the page has shown how much each of them has.
  * 3. If this node lacks most keys of the peer's page, it fetches the range in pages.
- * 4. While background work yields, a page is no longer than the link allows, and each one is a step
- *    of the window. A whole page would occupy a narrow link for seconds. A congested peer shortens
- *    its page itself, because a newcomer asks for the first one before it was told to yield.
+ * 4. A page is no longer than the link allows (port/background.h). A whole page would occupy a
+ *    narrow link for seconds. A congested peer shortens its page itself, because a newcomer asks
+ *    for the first one before it has met the queue.
  */
 #include "cluster/antientropy/exchange.h"
 #include "cluster/port/background.h"
@@ -307,14 +307,12 @@ static void digests_answered(kvi_exchange_request *q, const kvi_wire_message *an
     key_range *k = KVI_CONTAINER_OF(q, key_range, request);
     const kvi_wire_digests_answer *m = &answer->u.digests_answer;
 
-    k->exchange->all->window.busy--;
     k->state = KEYS_ANSWERED;
     check(k, m->err ? give_up(k, kvi_exchange_there(m->err)) : take_answer(k, m));
 }
 
 static void digests_failed(kvi_exchange_request *q, kvi_exchange_problem why)
 {
-    q->exchange->all->window.busy--;
     KVI_CONTAINER_OF(q, key_range, request)->state = KEYS_OVER;
     kvi_exchange_abort(q->exchange, why);
 }
@@ -342,8 +340,7 @@ uint32_t kvi_exchange_page_keys(const kvi_cluster *c, uint64_t peer)
 {
     size_t bytes = (size_t)KVI_DIGESTS_LIMIT_MAX * DIGEST_BYTES;
 
-    if (kvi_background_yields(c))
-        bytes = kvi_background_bytes(c, peer, 2 * bytes) / 2;
+    bytes = kvi_background_bytes(c, peer, 2 * bytes) / 2;
     return (uint32_t)kvi_max_u64(bytes / DIGEST_BYTES, PAGE_KEYS_MIN);
 }
 
@@ -353,7 +350,6 @@ static int ask_digests(key_range *k)
 
     k->limit = kvi_exchange_page_keys(k->exchange->replica->cluster, k->exchange->peer);
     err = kvi_exchange_request_begin(k->exchange, &k->request, &DIGESTS_OPS);
-    k->exchange->all->window.busy += !err;
     k->state = err ? KEYS_OVER : KEYS_ASKED;
     return err;
 }
@@ -406,7 +402,7 @@ static int compare_next(key_range *k, bool *waits)
     included = is_included(k, first->token);
     if (included && (c != 0 ? is_wanted(k, c) : own->next.digest != theirs->next.digest)) {
         bytes = kvi_max_u64(c <= 0 ? own->next.bytes : 0, c >= 0 ? theirs->next.bytes : 0);
-        bytes = kvi_min_u64(bytes, s->all->window.bytes_max); /* the peer may claim any size */
+        bytes = kvi_min_u64(bytes, s->all->bytes_max); /* the peer may claim any size */
         *waits = !kvi_key_repair_admit(s, k->space, bytes);
         if (*waits)
             return KV_OK;
@@ -440,7 +436,7 @@ static int next_pages(key_range *k)
         k->state = KEYS_OVER;
         return KV_OK;
     }
-    if (!kvi_window_admit(&k->exchange->all->window, RANGE_OVERHEAD))
+    if (!kvi_exchange_admit(k->exchange->all, RANGE_OVERHEAD))
         return KV_OK;
     k->token_from = ended->token;
     if (kvi_buf_set(&k->after, ended->next.key.data, ended->next.key.len))
@@ -501,12 +497,9 @@ void kvi_exchange_keys_advance(kvi_exchange *s)
  * follow them. Its pieces may have to wait, too. */
 bool kvi_exchange_keys_admit(kvi_exchange *s)
 {
-    kvi_window *window = &s->all->window;
-
-    return s->key_range_count < KEY_RANGES_MAX && s->waiting_count < 2 * window->steps_max &&
-           kvi_exchange_link_allows(s,
-                                    s->key_range_count * (s->key_range_bytes + RANGE_OVERHEAD)) &&
-           kvi_window_admit(window, RANGE_OVERHEAD);
+    return s->key_range_count < KEY_RANGES_MAX && s->waiting_count < 2 * s->all->steps_max &&
+           s->key_range_count * (s->key_range_bytes + RANGE_OVERHEAD) < kvi_exchange_allowed(s) &&
+           kvi_exchange_admit(s->all, RANGE_OVERHEAD);
 }
 
 int kvi_exchange_keys_begin(kvi_exchange *s, const kvi_exchange_range *range)

@@ -1,68 +1,43 @@
 /*
- * The requests of an exchange that are in flight, and how many bytes of them the link to the peer
- * allows; see exchange.h.
+ * The requests of an exchange that are in flight, and when further ones may begin; see exchange.h.
  *
  * 1. Each request is repeated by itself. While the peer answers others, a missing answer means a
  *    lost message: the pause does not grow, and the copy counts as no try.
- * 2. A flight lasts until a request that was sent during it is answered. If even its shortest round
- *    trip was much longer than an idle one, requests wait in a queue of the link or of the peer,
- *    and so do those of clients. The next flight then has half the bytes. Without a queue it may
- *    have twice as many. Loss changes nothing, because it is no sign of load on every link.
- * 3. The first flight, and each one while background work yields, has no more bytes than the link
- *    is known to carry. On a narrow link one flight could otherwise outlast a client's time-out.
- * 4. The peer reads its disk for an answer, so a receipt (peers/link.h) may overtake that. While
+ * 2. The peer reads its disk for an answer, so a receipt (peers/link.h) may overtake that. While
  *    background work yields, only a receipt that was sent after the request became overdue counts.
- * 5. Receipts also overtake the long answers that wait at the peer. So no request is repeated while
+ * 3. Receipts also overtake the long answers that wait at the peer. So no request is repeated while
  *    a long answer to an earlier one is arriving, or for a pause after that.
  */
 #include "cluster/antientropy/exchange.h"
 #include "cluster/port/background.h"
-#include "cluster/wire/window.h"
 
-/* Flights grow while they wait less than this, and shrink if they wait more than four times it. */
-#define QUEUE_SHORT_NS (KVI_WIRE_QUEUING_DELAY_MAX_NS / 4)
-#define SILENT_SENDS   3u
-#define LONG_BYTES     (64u << 10) /* a page of this size may have needed fragments */
-/* One peer gets this part of the window, because it has to queue the answers in its own budget. */
-#define PEER_DIVISOR   3u
+#define SILENT_SENDS 3u
+#define LONG_BYTES   (64u << 10) /* a page of this size may have needed fragments */
+/* One peer gets this part of bytes_max, because it has to queue the answers in its own budget. */
+#define PEER_DIVISOR 3u
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_EXCHANGE_RESEND_NS,
                                     .max_ns = 8 * KVI_EXCHANGE_RESEND_NS};
 
 /* --- the link -------------------------------------------------------------------------------- */
 
-static void follow_link(kvi_exchange *s)
+uint64_t kvi_exchange_allowed(const kvi_exchange *s)
 {
-    s->allowed = kvi_background_bytes(s->replica->cluster, s->peer, (size_t)s->allowed);
+    return kvi_background_bytes(s->replica->cluster, s->peer,
+                                (size_t)(s->all->bytes_max / PEER_DIVISOR));
 }
 
-bool kvi_exchange_link_allows(kvi_exchange *s, uint64_t bytes)
+bool kvi_exchange_admit(kvi_exchanges *all, uint64_t bytes)
 {
-    if (kvi_background_yields(s->replica->cluster))
-        follow_link(s);
-    s->limited = s->limited || bytes >= s->allowed;
-    return bytes < s->allowed;
-}
+    kvi_cluster *c = all->replica->cluster;
+    uint64_t due_ns = kvi_max_u64(c->transfer.paid_ns, kvi_background_turn_ns(c));
 
-/* Takes the round trip of a request that was sent once. */
-static void measure(kvi_exchange *s, uint64_t sent_ns)
-{
-    uint64_t now_ns = s->replica->cluster->now_ns, usual_ns;
-
-    s->shortest_ns = kvi_min_u64(s->shortest_ns, now_ns - sent_ns);
-    s->flight_delay_ns = kvi_min_u64(s->flight_delay_ns, now_ns - sent_ns);
-    if (sent_ns < s->flight_ns)
-        return;
-    usual_ns = kvi_max_u64(s->idle_ns, s->shortest_ns);
-    if (s->flight_delay_ns > usual_ns + 4 * QUEUE_SHORT_NS)
-        s->allowed /= 2;
-    else if (s->limited && s->flight_delay_ns <= usual_ns + QUEUE_SHORT_NS)
-        s->allowed *= 2;
-    s->allowed = kvi_min_u64(s->allowed, s->all->window.bytes_max / PEER_DIVISOR);
-    s->allowed = kvi_max_u64(s->allowed, KVI_EXCHANGE_FLIGHT_MIN);
-    s->limited = false;
-    s->flight_ns = now_ns;
-    s->flight_delay_ns = UINT64_MAX;
+    if (c->now_ns < due_ns) {
+        all->resume_ns = kvi_min_u64(all->resume_ns, due_ns);
+        return false;
+    }
+    kvi_background_pay(c, 0, bytes);
+    return true;
 }
 
 /* --- requests -------------------------------------------------------------------------------- */
@@ -83,8 +58,6 @@ int kvi_exchange_request_begin(kvi_exchange *s, kvi_exchange_request *q,
 {
     int err;
 
-    if (s->answers == 0)
-        follow_link(s);
     *q = (kvi_exchange_request){.exchange = s,
                                 .ops = ops,
                                 .id = kvi_replica_new_id(s->replica),
@@ -116,8 +89,6 @@ bool kvi_exchange_request_answer(kvi_exchange *s, const kvi_wire_message *m)
         s->long_until_ns =
             kvi_resend_answer_ns(s->replica->cluster, s->peer) + KVI_EXCHANGE_RESEND_NS;
     }
-    if (!q->repeated)
-        measure(s, q->sent_ns);
     kvi_exchange_wake(s);
     q->ops->answered(q, m);
     return true;
@@ -134,7 +105,7 @@ static kvi_exchange_problem repeat(kvi_exchange_request *q)
     return kvi_exchange_here(send_copy(q));
 }
 
-/* Returns when the oldest request was sent whose long answer is arriving, or has just arrived (5).
+/* Returns when the oldest request was sent whose long answer is arriving, or has just arrived (3).
  * UINT64_MAX: there is none. */
 static uint64_t arriving_ns(const kvi_exchange *s)
 {
@@ -158,7 +129,7 @@ static bool is_overdue(kvi_exchange_request *q, uint64_t ahead_ns)
         q->resend.due_ns = c->now_ns + KVI_EXCHANGE_RESEND_NS;
     if (kvi_retry_is_due(&q->resend, c->now_ns) && !q->doubted && kvi_background_yields(c)) {
         q->doubted = true;
-        q->resend.sent_ns = c->now_ns - 1; /* 4 */
+        q->resend.sent_ns = c->now_ns - 1; /* 2 */
     }
     return kvi_retry_is_overdue(&q->resend, c, q->exchange->peer, q->id);
 }

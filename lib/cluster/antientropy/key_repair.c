@@ -70,7 +70,6 @@ static void free_repair(key_repair *m)
     s->repair_count--;
     s->repair_bytes -= m->bytes + REPAIR_OVERHEAD;
     s->all->key_repair_bytes -= m->bytes + REPAIR_OVERHEAD;
-    s->all->window.busy--;
     kvi_update_release(&m->update, mem);
     kvi_object_deinit(&m->incoming);
     kvi_buf_deinit(&m->key);
@@ -344,21 +343,14 @@ static int refresh(key_repair *m)
 
 /* --- starting -------------------------------------------------------------------------------- */
 
-/* A slow disk delays the answers as a queue on the link does, but needs many writes for each sync.
- * So the repairs may always have the bytes of a first flight. */
 bool kvi_key_repair_admit(kvi_exchange *s, uint32_t space, uint64_t bytes)
 {
-    kvi_window *window = &s->all->window;
-
-    if (s->repair_count > 0 && s->all->key_repair_bytes >= window->bytes_max / 2)
+    if (s->repair_count > 0 && s->all->key_repair_bytes >= s->all->bytes_max / 2)
         return false;
     if (s->repair_count >= REFRESHES_MAX && !s->copying &&
         kvi_cluster_is_strong(s->replica->cluster, space))
         return false;
-    return (kvi_exchange_link_allows(s, s->repair_bytes) ||
-            s->repair_bytes <
-                kvi_background_bytes(s->replica->cluster, s->peer, KVI_EXCHANGE_FLIGHT_FIRST)) &&
-           kvi_window_admit(window, bytes);
+    return s->repair_bytes < kvi_exchange_allowed(s) && kvi_exchange_admit(s->all, bytes);
 }
 
 int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_slice key,
@@ -378,7 +370,6 @@ int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_sl
     s->repair_count++;
     s->repair_bytes += bytes + REPAIR_OVERHEAD;
     s->all->key_repair_bytes += bytes + REPAIR_OVERHEAD;
-    s->all->window.busy++;
     kvi_list_init(&m->turn);
     kvi_buf_init(&m->key, mem);
     kvi_buf_init(&m->theirs, mem);

@@ -7,7 +7,12 @@
 #include "cluster/port/background.h"
 #include "system/base/check.h"
 
-#define POSTPONED_MAX 5u /* periods, for one round */
+#define POSTPONED_MAX  5u /* periods, for one round */
+/* The memory of all exchanges, and the pages in flight: one for each STEP_BYTES of it. */
+#define BUDGET_DIVISOR 8u
+#define BYTES_MAX      (UINT64_C(32) << 20)
+#define STEP_BYTES     4096u
+#define STEPS_MAX      1024u
 
 static const kvi_cluster *cluster_of(const kvi_exchanges *all)
 {
@@ -21,14 +26,18 @@ static uint64_t later(const kvi_exchanges *all, uint64_t ns)
 }
 
 void kvi_exchanges_init(kvi_exchanges *all, kvi_replica *r, kvi_trees *trees, uint64_t period_ns,
-                        const kvi_budget *budget, uint64_t rate)
+                        const kvi_budget *budget)
 {
+    uint64_t bytes = budget ? budget->limit / BUDGET_DIVISOR : BYTES_MAX / 4;
+
     *all = (kvi_exchanges){.replica = r, .trees = trees};
     all->period_ns = period_ns ? period_ns : KVI_EXCHANGE_PERIOD_NS;
     kvi_list_init(&all->running);
     kvi_list_init(&all->repairs);
     kvi_list_init(&all->refreshing);
-    kvi_window_init(&all->window, r->cluster, budget, rate);
+    all->bytes_max = kvi_min_u64(bytes, BYTES_MAX);
+    all->steps_max = (uint32_t)kvi_min_u64(bytes / STEP_BYTES + 1, STEPS_MAX);
+    all->resume_ns = UINT64_MAX;
     kvi_exchange_fetch_init(all);
     /* Spreads the first rounds of a cluster's nodes over time, and leaves the cluster time to
      * settle. */
@@ -129,11 +138,7 @@ static kvi_exchange *begin_exchange(kvi_exchanges *all, uint64_t peer,
                         .epoch = kvi_ring_epoch(c->ring),
                         .bits = kvi_ring_bits(c->ring),
                         .resend_ns = UINT64_MAX,
-                        .allowed = KVI_EXCHANGE_FLIGHT_FIRST,
-                        .idle_ns = c->round_trip_ns(c->user, peer),
-                        .shortest_ns = UINT64_MAX,
-                        .flight_delay_ns = UINT64_MAX,
-                        .key_range_bytes = KVI_EXCHANGE_FLIGHT_MIN};
+                        .key_range_bytes = UINT64_C(4) * STEP_BYTES};
     kvi_map_init(&s->requests, all->replica->mem);
     kvi_list_init(&s->key_ranges);
     kvi_list_init(&s->waiting);
@@ -228,7 +233,7 @@ static uint64_t due_ns(const void *module)
         due = kvi_min_u64(due, all->round_ns);
     KVI_LIST_EACH(l, &all->running)
         due = kvi_min_u64(due, KVI_CONTAINER_OF(l, kvi_exchange, link)->resend_ns);
-    return kvi_min_u64(due, kvi_min_u64(all->window.resume_ns, all->stream.push_ns));
+    return kvi_min_u64(due, kvi_min_u64(all->resume_ns, all->stream.push_ns));
 }
 
 static void tick(void *module)
@@ -238,7 +243,7 @@ static void tick(void *module)
     kvi_list *next;
 
     all->woken = false;
-    all->window.resume_ns = UINT64_MAX;
+    all->resume_ns = UINT64_MAX;
     kvi_repair_tick(all);
     for (kvi_list *l = all->running.next; l != &all->running; l = next) {
         kvi_exchange *s = KVI_CONTAINER_OF(l, kvi_exchange, link);

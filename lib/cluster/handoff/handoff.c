@@ -20,6 +20,7 @@
 #include "cluster/handoff/handoff.h"
 
 #include "cluster/port/background.h"
+#include "cluster/port/resend.h"
 #include "cluster/replica/key.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -86,7 +87,7 @@ static void log_progress(kvi_handoff *h, kvi_hint_owner *o)
 static int meet(kvi_handoff *h, kvi_hint_owner *o, kvi_slice physical, int64_t made_ms,
                 uint64_t bytes)
 {
-    const kvi_cluster *c = h->replica->cluster;
+    kvi_cluster *c = h->replica->cluster;
     /* A hint for this node itself is useless: the object is here. */
     bool drop = o->node == c->self || !is_member(c, o) || is_old(h, made_ms);
 
@@ -94,9 +95,14 @@ static int meet(kvi_handoff *h, kvi_hint_owner *o, kvi_slice physical, int64_t m
         o->scan_oldest_ms = made_ms;
     if (drop)
         return kvi_delivery_begin_discard(&h->deliveries, o, physical, made_ms);
-    return kvi_delivery_is_possible(h->replica->cluster, o)
-               ? kvi_delivery_begin(&h->deliveries, o, physical, bytes)
-               : KV_OK;
+    /* The write that has left a young hint may still be in the queue to the owner. */
+    if (!kvi_delivery_is_possible(c, o) ||
+        (kvi_cluster_is_busy(c, o->node) && made_ms <= c->wall_ms &&
+         made_ms > c->wall_ms - (int64_t)KV_TIMEOUT_DEFAULT_MS))
+        return KV_OK;
+    kvi_background_pay(c, 0, bytes);
+    o->resume_ns = c->transfer.paid_ns;
+    return kvi_delivery_begin(&h->deliveries, o, physical, bytes);
 }
 
 /* Starts work on the hints of the page, up to the limit of bytes. Sets *more if hints are left. */
@@ -184,8 +190,7 @@ static bool may_scan(const kvi_handoff *h, const kvi_hint_owner *o)
     if (!o->walking && (o->count == 0 || o->active > 0))
         return false;
     return !r->closing && r->hints.counted && r->cluster->ring && !o->scanning &&
-           o->active <= (o->yields ? 0 : KVI_HANDOFF_IN_FLIGHT_MAX / 2) &&
-           o->active_bytes <= o->bytes_max / 2;
+           o->active <= KVI_HANDOFF_IN_FLIGHT_MAX / 2 && o->active_bytes <= o->bytes_max / 2;
 }
 
 /* Returns when there is work for this owner by time alone; UINT64_MAX: never. */
@@ -217,6 +222,9 @@ static void pump(kvi_handoff *h, kvi_hint_owner *o)
 
     if (owner_due_ns(h, o) > c->now_ns)
         return;
+    o->resume_ns = kvi_background_turn_ns(c);
+    if (o->resume_ns > c->now_ns)
+        return;
     if (!o->walking && !o->judged && o->scan_settled == 0) {
         back_off(h, o);
         return;
@@ -226,8 +234,6 @@ static void pump(kvi_handoff *h, kvi_hint_owner *o)
         return;
     }
     o->scanning = true;
-    o->page_ns = c->now_ns;
-    o->yields = kvi_background_yields(c);
     o->bytes_max = kvi_background_bytes(c, o->node, BYTES_MAX);
     kvi_pager_read(&o->pager, e, KVI_HANDOFF_IN_FLIGHT_MAX - o->active, PAGE_BYTES, page_done);
 }
@@ -237,10 +243,7 @@ static void pump(kvi_handoff *h, kvi_hint_owner *o)
 static void delivery_done(kvi_hint_owner *o, enum kvi_delivery_outcome outcome)
 {
     kvi_handoff *h = o->handoff;
-    const kvi_cluster *c = h->replica->cluster;
 
-    if (o->active == 0)
-        o->resume_ns = c->now_ns + kvi_background_pause_ns(c, c->now_ns - o->page_ns);
     if (outcome == KVI_DELIVERY_FAILED) {
         back_off(h, o);
     } else if (outcome != KVI_DELIVERY_POSTPONED) {

@@ -3,7 +3,7 @@
  */
 #include "cluster/jobs/peer.h"
 
-#define JAMMED_NS (700 * KVI_MS_NS) /* by which the round trip of a jammed link is longer */
+#define JAMMED_NS (300 * KVI_MS_NS) /* by which the round trip of a jammed link is longer */
 #define NARROWER  4u /* a link with less than this part of another one's rate is not jammed */
 
 void kvi_jobs_peers_deinit(kvi_jobs *jobs)
@@ -119,6 +119,7 @@ static uint64_t delay_ns(const kvi_cluster *c, uint64_t node, size_t own_bytes)
 
 bool kvi_link_is_jammed(const kvi_cluster *c, uint64_t node, uint64_t other, size_t own_bytes)
 {
-    return c->link_bytes && delay_ns(c, node, own_bytes) > delay_ns(c, other, 0) + JAMMED_NS &&
-           c->link_bytes(c->user, node) >= c->link_bytes(c->user, other) / NARROWER;
+    return c->link_ns && delay_ns(c, node, own_bytes) > delay_ns(c, other, 0) + JAMMED_NS &&
+           c->link_ns(c->user, node, UINT16_MAX) / NARROWER <=
+               c->link_ns(c->user, other, UINT16_MAX);
 }

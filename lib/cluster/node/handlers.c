@@ -13,10 +13,6 @@
 #include "cluster/replica/vote.h"
 #include "system/base/error.h"
 
-/* A link whose round trip is longer than usual by this much holds up requests. It is more than the
- * window of fragments aims at. */
-#define CROWDED_LINK_NS (2 * KVI_WIRE_QUEUING_DELAY_MAX_NS)
-
 /* Tells a node that asks for a page that it has to yield (port/background.h, 4). */
 static void warn_of_congestion(kvi_node *n, const kvi_sender *from)
 {
@@ -366,9 +362,9 @@ void kvi_node_on_receipt(kvi_node *n, const kvi_sender *from, const kvi_wire_mes
     if (!peer || peer->session_id != from->header.from_session_id)
         return;
     kvi_peers_receive_receipt(&n->peers, peer, &m->u.receipt, c->now_ns);
-    if (m->u.receipt.waiting || (c->now_ns < c->load.used_until_ns &&
-                                 kvi_link_round_trip_ns(&peer->link, c->now_ns) >
-                                     kvi_node_idle_round_trip_ns(n, peer->node) + CROWDED_LINK_NS))
+    if (m->u.receipt.waiting ||
+        (c->now_ns < c->load.used_until_ns &&
+         kvi_link_queue_ns(&peer->link, peer->idle_ns, c->now_ns) > 2 * KVI_LINK_LONG_QUEUE_NS))
         kvi_background_note_crowd(c);
     if (m->u.receipt.waiting && n->replication &&
         kvi_exchanges_has(&n->replication->exchange, peer->node))

@@ -151,6 +151,7 @@ bool kvi_node_can_reach(void *user, uint64_t node);
 uint64_t kvi_node_idle_round_trip_ns(void *user, uint64_t node);
 bool kvi_node_responds(void *user, uint64_t node);
 size_t kvi_node_link_bytes(void *user, uint64_t node);
+uint64_t kvi_node_link_ns(void *user, uint64_t node, size_t bytes);
 size_t kvi_node_backlog_bytes(void *user, uint64_t node);
 bool kvi_node_queued(void *user, uint64_t node, uint64_t sent_ns);
 uint64_t kvi_node_round_trip_ns(void *user, uint64_t node);

@@ -213,6 +213,7 @@ static void init_cluster(kvi_node *n, const kvi_node_config *config)
     n->cluster.in_transit = kvi_node_in_transit;
     n->cluster.too_long = kvi_node_too_long;
     n->cluster.sending_ns = kvi_node_transmission_ns;
+    n->cluster.link_ns = kvi_node_link_ns;
     n->cluster.dead = kvi_node_dead_member;
     n->cluster.want_member = kvi_node_want_member;
     n->cluster.session_id_of = kvi_node_open_id_of;
@@ -552,7 +553,7 @@ void kvi_node_ask_plan(kvi_node *n, kvi_plan_request *ask)
 void kvi_node_plan_state(const kvi_node *n, kvi_plan_state *out)
 {
     kvi_progress_state(&n->decisions, out);
-    out->rate = n->replication->exchange.window.rate;
+    out->rate = n->cluster.transfer.rate;
 }
 
 void kvi_node_ask_space(kvi_node *n, kvi_space_request *ask)

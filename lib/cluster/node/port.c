@@ -194,7 +194,17 @@ uint64_t kvi_node_transmission_ns(void *user, uint64_t node, size_t bytes)
     const kvi_node *n = user;
     const kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
-    return peer ? kvi_wire_window_sending_ns(&peer->window, bytes) : UINT64_MAX;
+    return peer && kvi_link_is_narrow(&peer->link, n->cluster.now_ns)
+               ? kvi_link_time_ns(&peer->link, bytes, 0, n->cluster.now_ns)
+               : UINT64_MAX;
+}
+
+uint64_t kvi_node_link_ns(void *user, uint64_t node, size_t bytes)
+{
+    const kvi_node *n = user;
+    const kvi_peer *peer = kvi_peers_find(&n->peers, node);
+
+    return peer ? kvi_link_time_ns(&peer->link, bytes, peer->idle_ns, n->cluster.now_ns) : 0;
 }
 
 size_t kvi_node_backlog_bytes(void *user, uint64_t node)
@@ -235,10 +245,9 @@ size_t kvi_node_link_bytes(void *user, uint64_t node)
     const kvi_node *n = user;
     const kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
-    if (!peer || !(peer->features & KVI_FEATURE_RECEIPTS))
-        return SIZE_MAX;
-    return (size_t)kvi_min_u64(
-        kvi_link_window(&peer->link, kvi_peers_idle_round_trip_ns(&n->peers, peer)), SIZE_MAX);
+    if (!peer || !(peer->features & KVI_FEATURE_RECEIPTS)) /* nothing measures the link */
+        return 2 * KVI_LINK_MANY_BYTES;
+    return (size_t)kvi_min_u64(kvi_link_window(&peer->link, n->cluster.now_ns), SIZE_MAX);
 }
 
 uint64_t kvi_node_open_id_of(void *user, uint64_t node)

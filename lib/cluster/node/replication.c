@@ -64,8 +64,9 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
     set_hints(r, config);
     updates = r->replica.updates;
     kvi_trees_init(&r->trees, config->mem, config->effects, config->cluster, config->budget);
-    kvi_exchanges_init(&r->exchange, &r->replica, &r->trees, config->sync_period_ns, config->budget,
-                       config->transfer_rate);
+    kvi_exchanges_init(&r->exchange, &r->replica, &r->trees, config->sync_period_ns,
+                       config->budget);
+    config->cluster->transfer.rate = config->transfer_rate;
     kvi_gc_init(&r->gc, &r->replica, !config->collects);
     r->gc.garbage.is_empty = is_empty;
     kvi_handoff_init(&r->handoff, &r->replica);

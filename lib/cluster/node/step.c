@@ -319,6 +319,7 @@ void kvi_node_flush(kvi_node *n)
     n->peers.waiting = n->cluster.now_ns < n->cluster.load.waiting_until_ns;
     n->peers.crowded = kvi_background_yields(&n->cluster);
     n->cluster.load.queued_until_ns = n->peers.long_queue_until_ns;
+    n->cluster.load.distance_ns = kvi_recent_greatest(&n->peers.farthest_ns, n->cluster.now_ns, 0);
     kvi_peers_flush(&n->peers, n->cluster.now_ns);
     if (n->peers.failed) {
         kvi_node_log(n, KV_LOG_WARN, "transport-failed", kvi_log_text("method", "send"),

@@ -10,12 +10,19 @@
 /* The pause after a fragment was taken back, and how often that is done in a row (12). */
 #define REFUSED_PAUSE_NS (20 * KVI_MS_NS)
 #define REFUSALS_MAX     100u
+/* Fragments of requests that may always be in flight. A link without a queue gets twice as many. */
+#define FLIGHTS_MIN      2u
+/* An envelope of background work has no more fragments than this, unless the transport needs it. */
+#define PIECES_MAX       512u
+/* The time-out of a fragment beyond the round trip. */
+#define MARGIN_NS        (100 * KVI_MS_NS)
 
 static void fragmenter_free(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s)
 {
     kvi_list_remove(&s->link);
     KVI_ASSERT(peer->fragmenter_count > 0);
     peer->fragmenter_count--;
+    peer->link.flying = 0; /* until the next flush */
     peer->fragmenter_bytes -= s->fragmenter.len;
     p->fragmenter_bytes -= s->fragmenter.len;
     p->fragmenter_count--;
@@ -141,8 +148,12 @@ void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, k
         return;
     }
     s->label = peer->first; /* the only message, except a client's SESSION */
+    s->background = (s->label.id & KVI_REPLICATION_ID) != 0;
+    if (s->background)
+        most = (size_t)kvi_min_u64(
+            most, kvi_max_u64(kvi_peers_background_window(p, peer) / 2, len / PIECES_MAX));
     if (kvi_wire_fragmenter_init(&s->fragmenter, p->next_fragmenter_id++, envelope, tail, most,
-                                 KVI_WIRE_TIMEOUT_UNMEASURED_NS)) {
+                                 KVI_PEERS_UNMEASURED_NS)) {
         kvi_mem_free(p->mem, s);
         p->dropped++;
         return;
@@ -155,15 +166,52 @@ void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, k
     p->fragmenter_count++;
 }
 
-/* Returns the number of fragments in flight. Fragments that were sent again count as lost, so they
- * do not hold up others. */
-static uint32_t flights_of(const kvi_peer *peer)
+/* Returns the bytes of the fragments in flight, of background work or of requests. Fragments that
+ * were sent again count as lost, so they do not hold up others. */
+static uint64_t flying_bytes(const kvi_peer *peer, bool background)
 {
-    uint32_t flights = 0;
+    uint64_t bytes = 0;
 
-    KVI_LIST_EACH(n, &peer->fragmenters)
-        flights += KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link)->fragmenter.fresh;
-    return flights;
+    KVI_LIST_EACH(n, &peer->fragmenters) {
+        const kvi_peer_fragmenter *s = KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link);
+
+        if (s->background == background)
+            bytes += s->fragmenter.fresh * (s->fragmenter.len / s->fragmenter.count);
+    }
+    return bytes;
+}
+
+/* Returns true if the window of the link has space for another fragment of the envelope. */
+static bool has_space(const kvi_peers *p, const kvi_peer *peer, const kvi_peer_fragmenter *s,
+                      uint64_t now_ns)
+{
+    uint64_t len = s->fragmenter.len / s->fragmenter.count;
+    uint64_t least = (uint64_t)kvi_peers_whole_max(p) * FLIGHTS_MIN *
+                     (kvi_link_is_narrow(&peer->link, now_ns) ? 1 : 2);
+
+    return flying_bytes(peer, s->background) + len <=
+           (s->background ? kvi_max_u64(kvi_peers_background_window(p, peer), len)
+                          : kvi_max_u64(kvi_link_window(&peer->link, now_ns), least));
+}
+
+/* Returns the time-out of a fragment. trip_ns: a round trip of the link; 0: none is known. */
+static uint64_t timeout_ns(const kvi_peers *p, const kvi_peer *peer, uint64_t trip_ns)
+{
+    uint64_t known_ns = p->round_trip_ns ? p->round_trip_ns(p->user, peer->node) : 0;
+
+    return kvi_max_u64(trip_ns + trip_ns / 2, known_ns) +
+           (trip_ns ? MARGIN_NS : KVI_PEERS_UNMEASURED_NS);
+}
+
+/* Takes note that a fragment is sent again. If the link has shown no round trip for two time-outs,
+ * that may have become longer. Only a longer time-out can show it (Karn and Partridge, "Improving
+ * round-trip time estimates in reliable transport protocols", 1987). */
+static void note_resent(kvi_link *l, const kvi_wire_fragmenter *s, uint64_t now_ns)
+{
+    if (now_ns - l->sampled_ns < 2 * s->first_ns)
+        return;
+    kvi_recent_note_greatest(&l->longest_ns, kvi_min_u64(s->first_ns, KVI_LINK_STALLED_NS), now_ns);
+    l->carried = (kvi_recent){0};
 }
 
 /** Sends one fragment of an envelope, and frees the envelope if that was complete or has failed.
@@ -176,18 +224,16 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
     int err;
 
     header.to_session_id = peer->session_id;
-    s->fragmenter.window =
-        s->fragmenter.fresh + (flights_of(peer) < kvi_wire_window_size(&peer->window));
+    s->fragmenter.window = s->fragmenter.fresh + has_space(p, peer, s, now_ns);
     err = kvi_wire_fragmenter_next(&s->fragmenter, &header, now_ns, &p->urgent, parts);
     if (!err) {
         size_t len = parts[0].len + parts[1].len + parts[2].len;
 
         err = kvi_peers_send_parts(p, peer, parts, KVI_WIRE_FRAGMENT_PARTS, len);
-        kvi_link_count(&peer->link, err ? 0 : len, now_ns);
-        if (err)
-            kvi_wire_window_refused(&peer->window, now_ns);
-        else if (s->fragmenter.unsent == before)
-            kvi_wire_window_resent(&peer->window, now_ns);
+        if (!err)
+            kvi_link_count(&peer->link, len, KVI_LINK_FRAGMENT, peer->idle_ns, now_ns);
+        if (!err && s->fragmenter.unsent == before)
+            note_resent(&peer->link, &s->fragmenter, now_ns);
         s->refusals = err ? s->refusals : 0;
         if (err == KV_EBUSY && s->fragmenter.unsent > before && s->refusals < REFUSALS_MAX) {
             kvi_wire_fragmenter_take_back(&s->fragmenter);
@@ -209,23 +255,29 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
 static void await_queued(kvi_peers *p, kvi_peer *peer, kvi_wire_fragmenter *s,
                          kvi_peers_queued_fn *is_queued, uint64_t now_ns)
 {
+    const kvi_link *l = &peer->link;
+
     if (kvi_wire_fragmenter_due(s) > now_ns)
         return;
-    for (kvi_wire_fragment_in_flight *f = s->flight; f < s->flight + KVI_WIRE_WINDOW; f++)
-        if (f->used && f->resends == 0 && f->due_ns <= now_ns &&
-            is_queued(p, peer, f->sent_ns, now_ns))
-            f->due_ns = now_ns + kvi_max_u64((now_ns - f->sent_ns) / 8, KVI_LINK_QUEUE_NS);
+    for (kvi_wire_fragment_in_flight *f = s->flight; f < s->flight + KVI_WIRE_WINDOW; f++) {
+        if (!f->used || f->resends > 0 || f->due_ns > now_ns)
+            continue;
+        if (l->sampled_ns - l->took_ns < f->sent_ns && now_ns < l->sampled_ns + s->first_ns)
+            f->due_ns = l->sampled_ns + s->first_ns; /* earlier ones are still arriving */
+        else if (is_queued(p, peer, f->sent_ns, now_ns))
+            f->due_ns = now_ns + kvi_max_u64((now_ns - f->sent_ns) / 8, REFUSED_PAUSE_NS);
+    }
 }
 
-/** Sends the fragments that the window allows, one of each envelope in turn. Only the
- *  KVI_PEERS_FRAGMENTERS_MAX oldest envelopes take part, because the peer cannot reassemble many
- *  more at a time. */
+/** Sends the fragments that the window allows. Only the KVI_PEERS_FRAGMENTERS_MAX oldest envelopes
+ *  of requests take part, and as many of background work, because the peer cannot reassemble more
+ *  at a time. The former take turns, and the latter go one after the other. */
 static void send_fragments(kvi_peers *p, kvi_peer *peer, kvi_peers_queued_fn *is_queued,
                            uint64_t now_ns)
 {
-    uint64_t known_ns = p->round_trip_ns ? p->round_trip_ns(p->user, peer->node) : 0;
-    uint64_t first_ns = kvi_wire_window_first_timeout_ns(&peer->window, known_ns);
-    uint64_t resend_ns = kvi_wire_window_timeout_ns(&peer->window, known_ns);
+    uint64_t longest_ns = kvi_recent_greatest(&peer->link.longest_ns, now_ns, 0);
+    uint64_t first_ns = timeout_ns(p, peer, longest_ns);
+    uint64_t resend_ns = timeout_ns(p, peer, kvi_min_u64(longest_ns, peer->link.took_ns));
     bool any = true, refused = false;
 
     if (now_ns < peer->resume_ns)
@@ -241,21 +293,27 @@ static void send_fragments(kvi_peers *p, kvi_peer *peer, kvi_peers_queued_fn *is
                      is_queued, now_ns);
     while (any && !refused) {
         kvi_list *n = peer->fragmenters.next;
+        unsigned seen[2] = {0, 0};
 
         any = false;
-        for (unsigned i = 0; i < KVI_PEERS_FRAGMENTERS_MAX && n != &peer->fragmenters && !refused;
-             i++) {
+        while (n != &peer->fragmenters && !refused) {
             kvi_peer_fragmenter *s = KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link);
+            bool background = s->background;
             int err;
 
             n = n->next;
+            if (seen[background]++ >= KVI_PEERS_FRAGMENTERS_MAX)
+                continue;
             s->fragmenter.first_ns = first_ns;
             s->fragmenter.resend_ns = resend_ns;
-            err = send_one(p, peer, s, now_ns);
+            do
+                err = send_one(p, peer, s, now_ns);
+            while (!err && background);
             any = any || !err;
             refused = err && err != KV_ENOTFOUND;
         }
     }
+    peer->link.flying = flying_bytes(peer, false) + flying_bytes(peer, true);
 }
 
 void kvi_peers_send_fragments(kvi_peers *p, kvi_peers_queued_fn *is_queued, uint64_t now_ns)
@@ -333,7 +391,6 @@ void kvi_peers_receive_fragment_ack(kvi_peers *p, kvi_peer *peer, const kvi_wire
         if (s->fragmenter.id == ack->id)
             peer->acked_at = now_ns;
         if (sent_ns != 0)
-            kvi_wire_window_acked(&peer->window, sent_ns, now_ns,
-                                  s->fragmenter.len / s->fragmenter.count);
+            kvi_link_sample(&peer->link, sent_ns, s->fragmenter.len / s->fragmenter.count, now_ns);
     }
 }

@@ -13,6 +13,15 @@ static inline size_t kvi_peers_whole_max(const kvi_peers *p)
     return kvi_min_size(p->transport->max_message, KVI_PEERS_FRAGMENT_MAX);
 }
 
+/** Returns the window of a link for the long messages of background work. While requests wait for a
+ *  narrow link, even the gaps between them are too short for more than the floor. */
+static inline uint64_t kvi_peers_background_window(const kvi_peers *p, const kvi_peer *peer)
+{
+    return p->crowded && kvi_link_is_narrow(&peer->link, p->now_ns)
+               ? KVI_LINK_FLOOR_BYTES
+               : kvi_link_window(&peer->link, p->now_ns);
+}
+
 /** Hands a finished envelope to the transport. Returns the transport's result, which is counted
  *  already. */
 int kvi_peers_send_envelope(kvi_peers *p, const char *address, uint64_t node, kvi_slice bytes,

@@ -1,16 +1,98 @@
 /*
- * What is still on its way to a peer; see the header for the contract.
+ * The link to a peer; see the header for the contract.
  */
 #include "cluster/peers/link.h"
 
-/* A receipt that takes this long may show that the link has become slower. */
-#define SLOW_NS         (50 * KVI_MS_NS)
 /* An urgent receipt may take this much longer than usual. */
-#define PROBE_MARGIN_NS (10 * KVI_MS_NS)
-/* A queue from which nothing returns for this long is stuck. */
-#define STUCK_NS        (2 * KVI_LINK_STALLED_NS)
-/* For this long after a check, a slow receipt counts as a queue without another one. */
-#define BELIEF_NS       (30 * KVI_SECOND_NS)
+#define MARGIN_NS  (10 * KVI_MS_NS)
+/* A ping has this many bytes with its answer. */
+#define PING_BYTES 256u
+
+/* --- estimates -------------------------------------------------------------------------------- */
+
+/* Returns the time in which `carried` is counted (2). */
+static uint64_t span_ns(const kvi_link *l, uint64_t now_ns)
+{
+    uint64_t least_ns = kvi_recent_least(&l->least_ns, now_ns, 0);
+
+    return least_ns + kvi_max_u64(least_ns / 4, KVI_LINK_QUEUE_NS);
+}
+
+static uint64_t carried(const kvi_link *l, uint64_t now_ns)
+{
+    return kvi_max_u64(kvi_recent_greatest(&l->carried, now_ns, 0), KVI_LINK_FLOOR_BYTES);
+}
+
+bool kvi_link_is_narrow(const kvi_link *l, uint64_t now_ns)
+{
+    return kvi_recent_greatest(&l->longest_ns, now_ns, 0) > span_ns(l, now_ns) + KVI_LINK_QUEUE_NS;
+}
+
+uint64_t kvi_link_window(const kvi_link *l, uint64_t now_ns)
+{
+    uint64_t least_ns = kvi_recent_least(&l->least_ns, now_ns, 0), span = span_ns(l, now_ns);
+    uint64_t aim_ns = span - least_ns, window = carried(l, now_ns);
+
+    if (kvi_recent_greatest(&l->longest_ns, now_ns, 0) < least_ns + aim_ns / 2)
+        return 2 * window;
+    if (l->took_ns > span)
+        window = window * 2 * aim_ns / (aim_ns + l->took_ns - least_ns);
+    if (now_ns % KVI_RECENT_NS < span) /* a standing queue would become part of least_ns */
+        window /= 2;
+    return kvi_max_u64(window, KVI_LINK_FLOOR_BYTES);
+}
+
+/* A link without a queue may be much faster than it has shown, as the time of a ping reveals. */
+uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes, uint64_t known_ns, uint64_t now_ns)
+{
+    uint64_t ns = bytes * span_ns(l, now_ns) / carried(l, now_ns);
+
+    return kvi_link_is_narrow(l, now_ns) ? ns : kvi_min_u64(ns, bytes * known_ns / PING_BYTES);
+}
+
+void kvi_link_sample(kvi_link *l, uint64_t sent_ns, uint64_t bytes, uint64_t now_ns)
+{
+    uint64_t span, elapsed_ns;
+
+    if (sent_ns > l->sampled_ns + l->took_ns + KVI_LINK_LONG_QUEUE_NS) { /* the link was idle */
+        l->counted = 0;
+        l->counted_ns = sent_ns;
+    }
+    l->took_ns = kvi_min_u64(now_ns - sent_ns + 1, KVI_MINUTE_NS);
+    l->sampled_ns = now_ns;
+    kvi_recent_note_least(&l->distance_ns, l->took_ns, now_ns);
+    kvi_recent_note_least(&l->least_ns, l->took_ns, now_ns);
+    kvi_recent_note_greatest(&l->longest_ns, l->took_ns, now_ns);
+    span = span_ns(l, now_ns);
+    elapsed_ns = kvi_max_u64(now_ns - l->counted_ns, span);
+    l->counted = kvi_min_u64(l->counted + bytes, UINT32_MAX);
+    if (elapsed_ns >= l->took_ns && l->took_ns > span + KVI_LINK_QUEUE_NS)
+        l->carried = (kvi_recent){0}; /* the link was busy all the time, so it carries no more */
+    kvi_recent_note_greatest(
+        &l->carried, l->counted * (span / 1024) / (kvi_max_u64(elapsed_ns, l->took_ns) / 1024),
+        now_ns);
+    if (now_ns - l->counted_ns >= kvi_max_u64(span, l->took_ns - 1)) {
+        l->counted = 0;
+        l->counted_ns = now_ns;
+    }
+}
+
+/* --- receipts --------------------------------------------------------------------------------- */
+
+void kvi_link_count(kvi_link *l, size_t bytes, enum kvi_link_traffic traffic, uint64_t known_ns,
+                    uint64_t now_ns)
+{
+    uint64_t ns = 2 * kvi_link_time_ns(l, bytes, known_ns, now_ns);
+
+    l->unasked += bytes;
+    l->busy_ns = kvi_min_u64(kvi_max_u64(l->busy_ns, now_ns) + ns, now_ns + KVI_LINK_STALLED_NS);
+    if (traffic == KVI_LINK_ENVELOPE) {
+        l->sent += bytes;
+    } else if (traffic == KVI_LINK_RECEIVED) { /* a receipt that is awaited may be behind it */
+        l->counted += bytes;
+        l->awaited_ns = kvi_min_u64(l->awaited_ns + ns, l->stalled_ns);
+    }
+}
 
 static bool awaits_receipt(const kvi_link *l)
 {
@@ -20,128 +102,85 @@ static bool awaits_receipt(const kvi_link *l)
 /* Begins to wait for a receipt whose bytes have arrived at arrival_ns. */
 static void await(kvi_link *l, uint64_t arrival_ns, uint64_t now_ns)
 {
-    uint64_t took_ns = l->returned_ns - l->confirmed_ns;
+    uint64_t took_ns = kvi_recent_least(&l->least_ns, now_ns, 0) ? l->took_ns : 0;
 
     l->stalled_ns = now_ns + KVI_LINK_STALLED_NS;
-    l->awaited_ns = kvi_min_u64(arrival_ns + 2 * took_ns + KVI_LINK_QUEUE_NS, l->stalled_ns);
+    l->awaited_ns = kvi_min_u64(arrival_ns + 2 * (took_ns + MARGIN_NS), l->stalled_ns);
 }
 
-kvi_wire_receipt kvi_link_ask(kvi_link *l, size_t envelope_bytes, uint64_t now_ns)
+kvi_wire_receipt kvi_link_ask(kvi_link *l, uint64_t now_ns)
 {
     if (!awaits_receipt(l)) /* a peer that has failed gains no time by further receipts */
         await(l, kvi_max_u64(l->busy_ns, now_ns), now_ns);
     l->asked_ns = now_ns;
-    l->asked_bytes = l->bytes;
-    return (kvi_wire_receipt){
-        .sent_ns = now_ns, .bytes = l->bytes, .envelope_bytes = (uint32_t)envelope_bytes};
+    l->asked_bytes = l->sent;
+    l->unasked = 0;
+    return (kvi_wire_receipt){.sent_ns = now_ns, .bytes = l->sent};
 }
 
-/* The link has carried the receipt's envelope since that was sent, and all bytes after the previous
- * receipt since that one was sent. It may be faster than both show, because it may have been idle.
- * So only a slow receipt lowers the rate. */
-static void measure(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t now_ns)
+kvi_wire_receipt kvi_link_ask_urgently(kvi_link *l, bool probe, uint64_t now_ns)
 {
-    uint64_t took_ns = now_ns - receipt->sent_ns;
-    uint64_t since_ns = kvi_min_u64(now_ns - l->confirmed_ns, 60 * KVI_MINUTE_NS);
-    uint64_t ns =
-        kvi_min_u64(kvi_min_u64(took_ns, since_ns) * 1024 / kvi_max_u64(receipt->envelope_bytes, 1),
-                    since_ns * 1024 / (receipt->bytes - l->confirmed_bytes + 1));
-
-    ns = kvi_min_u64(2 * ns + 1, KVI_LINK_SLOWEST_NS);
-    if (l->ns_per_kib == 0 || ns < l->ns_per_kib || took_ns >= SLOW_NS)
-        l->ns_per_kib = ns;
-}
-
-void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t now_ns)
-{
-    uint64_t left;
-
-    if (receipt->urgent) {
-        if (receipt->sent_ns <= l->probed_ns && receipt->sent_ns > 0) {
-            /* It only doubles, because a pause of the peer may have delayed the receipt. */
-            uint64_t most_ns = l->idle_ns ? 2 * l->idle_ns + PROBE_MARGIN_NS : KVI_LINK_STALLED_NS;
-
-            l->idle_ns = kvi_min_u64(now_ns - receipt->sent_ns + 1,
-                                     kvi_min_u64(most_ns, KVI_LINK_STALLED_NS));
-            l->alive = l->alive || receipt->sent_ns == l->probed_ns;
-        }
-        if (receipt->sent_ns <= kvi_max_u64(l->probed_ns, l->doubted_ns) && receipt->sent_ns > 0) {
-            l->urgent_ns = kvi_min_u64(now_ns - receipt->sent_ns, KVI_LINK_STALLED_NS);
-            l->urgent_until_ns = now_ns + KVI_LINK_STALLED_NS;
-        }
-        return;
-    }
-    if (!awaits_receipt(l) || receipt->sent_ns < l->confirmed_ns ||
-        receipt->sent_ns > l->asked_ns || receipt->bytes < l->confirmed_bytes ||
-        receipt->bytes > l->asked_bytes)
-        return;
-    measure(l, receipt, now_ns);
-    l->confirmed_ns = receipt->sent_ns;
-    l->confirmed_bytes = receipt->bytes;
-    l->returned_ns = now_ns;
-    left = l->bytes - l->confirmed_bytes;
-    l->busy_ns = now_ns + kvi_min_u64(kvi_link_time_ns(l, left), KVI_LINK_STALLED_NS);
-    left = kvi_min_u64(left, 2 * KVI_LINK_MANY_BYTES); /* the next receipt is within these */
-    await(l, now_ns + kvi_link_time_ns(l, left), now_ns);
-}
-
-kvi_wire_receipt kvi_link_probe(kvi_link *l, uint64_t now_ns)
-{
-    l->probed_ns = now_ns;
-    l->alive = false;
+    l->urgent_ns = now_ns;
+    l->probed_ns = probe ? now_ns : l->probed_ns;
+    l->alive = l->alive && !probe;
     return (kvi_wire_receipt){.sent_ns = now_ns, .urgent = true};
 }
 
-bool kvi_link_doubt(kvi_link *l, uint64_t known_ns, uint64_t now_ns)
+void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t known_ns,
+                      uint64_t now_ns)
 {
-    uint64_t last_ns = kvi_max_u64(l->doubted_ns, l->probed_ns);
-    bool risen = l->urgent_ns > 2 * known_ns + KVI_LINK_QUEUE_NS;
+    uint64_t left;
 
-    if (last_ns != 0 && now_ns - last_ns < (risen ? KVI_LINK_STALLED_NS : BELIEF_NS))
-        return false;
-    l->doubted_ns = now_ns;
-    return true;
+    if (receipt->urgent && receipt->sent_ns <= l->urgent_ns && receipt->sent_ns > 0) {
+        uint64_t took_ns = kvi_min_u64(now_ns - receipt->sent_ns + 1, KVI_LINK_STALLED_NS);
+
+        l->distance_ns = (kvi_recent){0};
+        kvi_recent_note_least(&l->distance_ns, took_ns, now_ns);
+        kvi_recent_note_least(&l->least_ns, took_ns, now_ns);
+        l->alive = l->alive || receipt->sent_ns == l->probed_ns;
+    }
+    if (receipt->urgent || !awaits_receipt(l) || receipt->sent_ns < l->confirmed_ns ||
+        receipt->sent_ns > l->asked_ns || receipt->bytes < l->confirmed_bytes ||
+        receipt->bytes > l->asked_bytes)
+        return;
+    kvi_link_sample(l, receipt->sent_ns, receipt->bytes - l->confirmed_bytes, now_ns);
+    l->confirmed_ns = receipt->sent_ns;
+    l->confirmed_bytes = receipt->bytes;
+    l->returned_ns = now_ns;
+    left = kvi_min_u64(l->sent - l->confirmed_bytes + l->flying, 2 * KVI_LINK_MANY_BYTES);
+    l->busy_ns =
+        now_ns + kvi_min_u64(2 * kvi_link_time_ns(l, left, known_ns, now_ns), KVI_LINK_STALLED_NS);
+    await(l, l->busy_ns, now_ns); /* the next receipt is within those bytes */
 }
 
-/* A message that has waited in a queue has only just arrived when its receipt returns. So the peer
- * gets the time of the queue once more for its answer. */
-static bool has_just_arrived(const kvi_link *l, uint64_t sent_ns, uint64_t idle_ns, uint64_t now_ns)
-{
-    uint64_t took_ns = kvi_link_round_trip_ns(l, now_ns);
-
-    return took_ns > idle_ns &&
-           now_ns < sent_ns + took_ns + kvi_min_u64(took_ns - idle_ns, 2 * KVI_LINK_PERIOD_NS);
-}
-
-/* Returns true if the last receipt has waited in a queue, and the next one is not overdue (6). */
-static bool has_known_queue(const kvi_link *l, uint64_t idle_ns, uint64_t now_ns)
-{
-    uint64_t took_ns = kvi_link_round_trip_ns(l, now_ns);
-
-    return took_ns > kvi_link_distance_ns(l, idle_ns, now_ns) + KVI_LINK_PERIOD_NS &&
-           now_ns < l->returned_ns + KVI_LINK_EAGER_NS + took_ns;
-}
-
-enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64_t idle_ns,
+enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64_t known_ns,
                                      uint64_t now_ns)
 {
-    uint64_t wait_ns = idle_ns + idle_ns / 8 + PROBE_MARGIN_NS, age_ns = now_ns - l->probed_ns;
-    uint64_t pause_ns = kvi_max_u64(wait_ns, KVI_LINK_PERIOD_NS);
+    uint64_t idle_ns = kvi_link_distance_ns(l, known_ns, now_ns), age_ns = now_ns - l->probed_ns;
+    uint64_t queue_ns = kvi_link_queue_ns(l, known_ns, now_ns);
+    uint64_t wait_ns = idle_ns + idle_ns / 8 + MARGIN_NS;
+    uint64_t pause_ns = kvi_max_u64(wait_ns, KVI_LINK_LONG_QUEUE_NS);
 
+    /* A message that has waited in a queue has only just arrived when its receipt returns. So the
+     * peer gets some more time for its answer. */
     if (sent_ns < l->confirmed_ns)
-        return has_just_arrived(l, sent_ns, idle_ns, now_ns) ? KVI_LINK_QUEUED : KVI_LINK_GONE;
-    if (now_ns >= kvi_max_u64(sent_ns, l->returned_ns) + STUCK_NS)
+        return queue_ns > 0 && now_ns < sent_ns + idle_ns + queue_ns +
+                                            kvi_min_u64(queue_ns, 2 * KVI_LINK_LONG_QUEUE_NS)
+                   ? KVI_LINK_QUEUED
+                   : KVI_LINK_GONE;
+    if (now_ns >= kvi_max_u64(sent_ns, l->returned_ns) + 2 * KVI_LINK_STALLED_NS)
         return KVI_LINK_GONE;
-    if (has_known_queue(l, idle_ns, now_ns))
-        return l->asked_ns > sent_ns || now_ns - l->asked_ns < KVI_LINK_EAGER_NS ? KVI_LINK_QUEUED
-                                                                                 : KVI_LINK_ASK;
+    if (queue_ns > KVI_LINK_LONG_QUEUE_NS &&
+        now_ns < l->returned_ns + 2 * KVI_LINK_LONG_QUEUE_NS + idle_ns + queue_ns)
+        return l->asked_ns <= sent_ns && kvi_link_needs_receipt(l, now_ns, true) ? KVI_LINK_ASK
+                                                                                 : KVI_LINK_QUEUED;
     if (age_ns < wait_ns)
         return KVI_LINK_QUEUED;
     if (l->alive && l->confirmed_ns < l->probed_ns) /* the other receipt may also be lost */
         return age_ns >= kvi_max_u64(pause_ns, (now_ns - sent_ns) / 4) ? KVI_LINK_PROBE
                                                                        : KVI_LINK_QUEUED;
     if (l->confirmed_ns >= l->probed_ns) /* the last probe has returned, and was too early */
-        return age_ns >= KVI_LINK_QUEUE_NS ? KVI_LINK_PROBE : KVI_LINK_QUEUED;
+        return age_ns >= 2 * MARGIN_NS ? KVI_LINK_PROBE : KVI_LINK_QUEUED;
     if (l->probed_ns <= sent_ns && age_ns >= pause_ns)
         return KVI_LINK_PROBE;
     return now_ns < l->awaited_ns ? KVI_LINK_QUEUED : KVI_LINK_GONE;

@@ -42,10 +42,14 @@ static size_t outbox_max(const kvi_peers *p)
                         : KVI_WIRE_ENVELOPE_MAX;
 }
 
+static uint64_t gossip_round_trip_ns(const kvi_peers *p, const kvi_peer *peer)
+{
+    return p->round_trip_ns ? p->round_trip_ns(p->user, peer->node) : 0;
+}
+
 static kvi_wire_message receipt_for(const kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
 {
-    kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT,
-                          .u.receipt = kvi_link_ask(&peer->link, peer->outbox.len, now_ns)};
+    kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT, .u.receipt = kvi_link_ask(&peer->link, now_ns)};
 
     m.u.receipt.waiting = p->waiting;
     return m;
@@ -80,6 +84,23 @@ KVI_NOINLINE static void send_in_fragments(kvi_peers *p, kvi_peer *peer, kvi_wir
     kvi_peer_send_fragmented(p, peer, &peer->outbox, tail);
 }
 
+/** Sends an urgent receipt if a queue may hide the distance, or if gossip does not measure that. */
+KVI_NOINLINE static void measure_distance(kvi_peers *p, kvi_peer *peer)
+{
+    uint64_t gossip_ns = gossip_round_trip_ns(p, peer);
+    kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT};
+
+    peer->idle_ns = kvi_peers_idle_round_trip_ns(p, peer);
+    peer->measure_ns = p->now_ns + KVI_LINK_LONG_QUEUE_NS;
+    if (!(peer->features & KVI_FEATURE_RECEIPTS) ||
+        p->now_ns < peer->link.urgent_ns + KVI_RECENT_NS ||
+        ((gossip_ns > 0 || !peer->member) &&
+         kvi_link_round_trip_ns(&peer->link, p->now_ns) <= gossip_ns + KVI_LINK_QUEUE_NS))
+        return;
+    m.u.receipt = kvi_link_ask_urgently(&peer->link, false, p->now_ns);
+    kvi_peers_send_urgent(p, peer->address, peer->node, &m);
+}
+
 /** Sends the outbox, as one message of the transport or in fragments. */
 static void outbox_leave(kvi_peers *p, kvi_peer *peer)
 {
@@ -88,9 +109,9 @@ static void outbox_leave(kvi_peers *p, kvi_peer *peer)
     if (p->transport && peer->outbox.len > kvi_peers_whole_max(p)) {
         send_in_fragments(p, peer, (kvi_wire_tail){NULL, {NULL, 0}});
     } else {
-        if (KVI_UNLIKELY(peer->link.ns_per_kib == 0))
-            kvi_link_guess_rate(&peer->link, kvi_peers_idle_round_trip_ns(p, peer));
-        kvi_link_count(&peer->link, peer->outbox.len, p->now_ns);
+        if (KVI_UNLIKELY(p->now_ns >= peer->measure_ns))
+            measure_distance(p, peer);
+        kvi_link_count(&peer->link, peer->outbox.len, KVI_LINK_ENVELOPE, peer->idle_ns, p->now_ns);
         if (!kvi_link_needs_receipt(&peer->link, p->now_ns, p->crowded) ||
             !(peer->features & KVI_FEATURE_RECEIPTS) || add_receipt(p, peer))
             send_outbox(p, peer);
@@ -112,7 +133,6 @@ void kvi_peer_set_session(kvi_peers *p, kvi_peer *peer, uint64_t session_id)
             kvi_wire_reassembler_reset(peer->reassembler);
     }
     peer->session_id = session_id;
-    peer->window = (kvi_wire_window){0};
     peer->link = (kvi_link){0};
     peer->owed.answer = false;
     peer->too_long = 0;
@@ -184,11 +204,30 @@ KVI_NOINLINE static void send_first(kvi_peers *p, kvi_peer *peer, const kvi_wire
         p->dropped++; /* like a lost message: its sender has a timeout */
 }
 
+/** Sends a message of background work in short fragments, if it is long for its link (4). Returns
+ *  false if it is not. */
+KVI_NOINLINE static bool send_in_pieces(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
+{
+    if (!p->transport || kvi_wire_message_len(m) <= 2 * kvi_peers_background_window(p, peer))
+        return false;
+    if (!kvi_list_empty(&peer->dirty))
+        outbox_leave(p, peer);
+    send_first(p, peer, m, KV_OK);
+    if (peer->first.kind != 0 && peer->outbox.len > 2 * kvi_peers_background_window(p, peer)) {
+        kvi_list_remove(&peer->dirty);
+        send_in_fragments(p, peer, (kvi_wire_tail){NULL, {NULL, 0}});
+        outbox_empty(peer);
+    }
+    return true;
+}
+
 void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
 {
     int err = KV_OK;
 
     if (KVI_UNLIKELY(peer->too_long | peer->fragmenter_count) && is_left_out(p, peer, m))
+        return;
+    if (KVI_UNLIKELY(kvi_wire_id_of(m) & KVI_REPLICATION_ID) && send_in_pieces(p, peer, m))
         return;
     if (!kvi_list_empty(&peer->dirty))
         err = kvi_wire_add_within(&peer->outbox, m, outbox_max(p));
@@ -198,11 +237,13 @@ void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
 
 uint64_t kvi_peers_idle_round_trip_ns(const kvi_peers *p, const kvi_peer *peer)
 {
-    uint64_t gossip_ns = p->round_trip_ns ? p->round_trip_ns(p->user, peer->node) : 0;
+    uint64_t ns = gossip_round_trip_ns(p, peer);
 
-    if (gossip_ns != 0)
-        return gossip_ns;
-    return peer->link.idle_ns ? peer->link.idle_ns : p->idle_ns;
+    if (ns == 0)
+        ns = kvi_recent_least(&peer->link.distance_ns, p->now_ns, 0);
+    return ns ? ns
+              : kvi_recent_greatest(&p->farthest_ns, p->now_ns,
+                                    p->is_client ? KVI_PEERS_UNKNOWN_TRIP_NS : 0);
 }
 
 static void send_receipt(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
@@ -234,7 +275,7 @@ void kvi_peers_probe(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
     send_receipt(p, peer, now_ns);
     if (!kvi_list_empty(&peer->dirty))
         outbox_leave(p, peer);
-    m.u.receipt = kvi_link_probe(&peer->link, now_ns);
+    m.u.receipt = kvi_link_ask_urgently(&peer->link, true, now_ns);
     kvi_peers_send_urgent(p, peer->address, peer->node, &m);
 }
 
@@ -248,7 +289,7 @@ bool kvi_peers_is_queued(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_
     if (verdict != KVI_LINK_GONE && peer->link.alive &&
         peer->link.confirmed_ns < peer->link.probed_ns &&
         now_ns - peer->link.probed_ns >=
-            kvi_link_distance_ns(&peer->link, peer->link.idle_ns, now_ns) + KVI_PEERS_LONG_QUEUE_NS)
+            kvi_link_distance_ns(&peer->link, 0, now_ns) + KVI_LINK_LONG_QUEUE_NS)
         p->long_queue_until_ns = now_ns + KVI_SECOND_NS;
     if (verdict == KVI_LINK_ASK)
         send_receipt(p, peer, now_ns);
@@ -262,22 +303,21 @@ static void take_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_receipt *r
 {
     kvi_link *l = &peer->link;
     uint64_t known_ns = kvi_peers_idle_round_trip_ns(p, peer);
-    uint64_t long_ns = kvi_link_distance_ns(l, known_ns, now_ns) + KVI_PEERS_LONG_QUEUE_NS;
+    uint64_t before_ns = kvi_link_distance_ns(l, known_ns, now_ns);
 
-    kvi_link_confirm(l, receipt, now_ns);
-    if (receipt->urgent) {
-        p->idle_ns = l->idle_ns ? l->idle_ns : p->idle_ns;
-        /* The distance was taken for a queue. The next receipt finds a real one again. */
-        if (kvi_link_distance_ns(l, 0, now_ns) > long_ns)
-            p->long_queue_until_ns = 0;
-    } else if (kvi_link_round_trip_ns(l, now_ns) > long_ns) {
-        const kvi_wire_message m = {.kind = KVI_WIRE_RECEIPT,
-                                    .u.receipt = {.sent_ns = now_ns, .urgent = true}};
-
+    kvi_link_confirm(l, receipt, known_ns, now_ns);
+    peer->idle_ns = kvi_peers_idle_round_trip_ns(p, peer);
+    /* Only an urgent receipt shows that the distance is longer than gossip knows. */
+    kvi_recent_note_greatest(
+        &p->farthest_ns,
+        kvi_min_u64(kvi_link_distance_ns(l, 0, now_ns),
+                    receipt->urgent ? UINT64_MAX : gossip_round_trip_ns(p, peer)),
+        now_ns);
+    if (!receipt->urgent && kvi_link_queue_ns(l, known_ns, now_ns) > KVI_LINK_LONG_QUEUE_NS)
         p->long_queue_until_ns = now_ns + KVI_SECOND_NS;
-        if (kvi_link_doubt(l, known_ns, now_ns))
-            kvi_peers_send_urgent(p, peer->address, peer->node, &m);
-    }
+    /* The distance was taken for a queue. The next receipt finds a real one again. */
+    if (receipt->urgent && kvi_link_distance_ns(l, 0, now_ns) > before_ns + KVI_LINK_LONG_QUEUE_NS)
+        p->long_queue_until_ns = 0;
 }
 
 void kvi_peers_receive_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_receipt *receipt,
@@ -358,7 +398,7 @@ KVI_NOINLINE static bool hold(kvi_peers *p, kvi_peer *peer)
         return false;
     if (peer->held_until_ns == 0) {
         queue_ns = kvi_link_queue_ns(&peer->link, kvi_peers_idle_round_trip_ns(p, peer), p->now_ns);
-        if (queue_ns <= KVI_PEERS_LONG_QUEUE_NS)
+        if (queue_ns <= KVI_LINK_LONG_QUEUE_NS)
             return false;
         peer->held_until_ns =
             p->now_ns + kvi_min_u64(queue_ns / KVI_PEERS_HOLD_PART, KVI_PEERS_HOLD_MAX_NS);

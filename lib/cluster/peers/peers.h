@@ -8,11 +8,12 @@
  *    for one session has no effect on the next.
  * 3. Nothing here blocks, and no delivery is guaranteed: a message that the transport refuses is
  *    lost. Peers that refused a connection are marked for kvi_peers_take_unreachable().
- * 4. A long envelope is sent once, at the rate of the link (wire/window.h). While a message is
+ * 4. A long envelope is sent once, at the rate of the link (link.h). While a message is
  *    being sent in fragments, it is not sent again, and requests that wait for its answer can find
  *    out that it is still in transit. No message of the transport is longer than
  *    KVI_PEERS_FRAGMENT_MAX. So a short message waits for about one fragment, because the transport
- *    may send it before long ones that have not left yet.
+ *    may send it before long ones that have not left yet. A message of background work that exceeds
+ *    the window of its link is cut into shorter fragments, which never exceed that window.
  * 5. A message that is longer than an envelope may be, than fragmenter_bytes_max, or than the peer
  *    accepts, is refused. kvi_peers.oversized reports it, so that the request that waits for it
  *    ends. No message of that length is sent again to that session of the peer.
@@ -47,9 +48,9 @@
 #include "cluster/peers/link.h"
 #include "cluster/wire/fragment.h"
 #include "cluster/wire/message.h"
-#include "cluster/wire/window.h"
 #include "system/base/list.h"
 #include "system/base/map.h"
+#include "system/base/recent.h"
 #include "system/base/retry.h"
 
 #define KVI_PEERS_STRANGERS_MAX     16u
@@ -64,7 +65,9 @@
 #define KVI_PEERS_FRAGMENT_MAX      (128u << 10)
 #define KVI_PEERS_REASSEMBLY_AGE_NS (30 * KVI_SECOND_NS)
 #define KVI_PEERS_STALLED_NS        (3 * KVI_SECOND_NS)
-#define KVI_PEERS_LONG_QUEUE_NS     (100 * KVI_MS_NS)
+#define KVI_PEERS_UNMEASURED_NS     (500 * KVI_MS_NS) /* the first time-out of fragments */
+/* The round trip to a peer while none is known: the longest that the manual promises to bear. */
+#define KVI_PEERS_UNKNOWN_TRIP_NS   (300 * KVI_MS_NS)
 /* An outbox of fewer bytes is held for this part of the queue's time, within a limit (10). */
 #define KVI_PEERS_HOLD_BYTES        1024u
 #define KVI_PEERS_HOLD_PART         4u
@@ -80,6 +83,7 @@ typedef struct kvi_peer_fragmenter {
     kvi_list link;
     kvi_wire_fragmenter fragmenter;
     kvi_wire_label label; /* of its message */
+    bool background;      /* its message is background work (4) */
     uint32_t refusals;    /* of its fragments that were taken back in a row (12) */
 } kvi_peer_fragmenter;
 
@@ -109,10 +113,10 @@ typedef struct kvi_peer {
     size_t fragmenter_bytes; /* length of all long envelopes */
     size_t too_long; /* this session refuses envelopes of this length or more; 0: none so far */
     kvi_link link;   /* what is in the queues to and from this session */
-    kvi_wire_receipt owed;  /* to be returned by the next flush, if `answer` is set */
-    kvi_wire_window window; /* for the fragments of all long envelopes */
-    uint64_t resume_ns;     /* no fragment is sent before this time (12) */
-    uint64_t acked_at;      /* when a fragment was last acknowledged, or the first one was sent */
+    uint64_t idle_ns, measure_ns; /* kvi_peers_idle_round_trip_ns(); when an envelope renews it */
+    kvi_wire_receipt owed;        /* to be returned by the next flush, if `answer` is set */
+    uint64_t resume_ns;           /* no fragment is sent before this time (12) */
+    uint64_t acked_at; /* when a fragment was last acknowledged, or the first one was sent */
     kvi_wire_reassembler *reassembler; /* NULL: the peer has sent no fragment */
     /* When to send these again, at the earliest: an empty envelope that names this session; a ping
      * to another address that uses the peer's id. */
@@ -160,12 +164,12 @@ typedef struct kvi_peers {
     uint64_t next_fragmenter_id;
     size_t reassembly_bytes_max;              /* limit for the fragments of one peer */
     kvi_wire_reassembly_pool reassembly_pool; /* limit for those of all peers */
-    uint64_t expire_at; /* the next search for envelopes that make no progress */
-    uint64_t now_ns;    /* of the last flush, or of the current iteration */
-    bool waiting;       /* requests wait at this node; receipts say so */
-    bool crowded;       /* requests wait at this node or for it */
-    uint64_t idle_ns;   /* the round trip of the last probe of any peer; 0: there was none */
-    /* Until then some link counts as having a queue of KVI_PEERS_LONG_QUEUE_NS or more. */
+    uint64_t expire_at;     /* the next search for envelopes that make no progress */
+    uint64_t now_ns;        /* of the last flush, or of the current iteration */
+    bool waiting;           /* requests wait at this node; receipts say so */
+    bool crowded;           /* requests wait at this node or for it */
+    kvi_recent farthest_ns; /* the longest distance of a link (link.h, 1) */
+    /* Until then some link counts as having a queue of KVI_LINK_LONG_QUEUE_NS or more. */
     uint64_t long_queue_until_ns;
     size_t overtake_bytes; /* that short outboxes may still send as urgent messages (11) */
     /* When the next node that is no member may be answered (address_check.h). */
@@ -282,12 +286,12 @@ bool kvi_peer_refuses(const kvi_peer *peer, uint64_t bytes);
  *  sent in fragments. One that has made no progress for KVI_PEERS_STALLED_NS does not count. */
 bool kvi_peer_in_transit(const kvi_peer *peer, uint64_t id, uint64_t now_ns);
 
-/** Returns the round trip without queues: that of gossip, or of a probe. A client that has not
- *  probed this peer yet takes that of another one. 0: unknown. */
+/** Returns the round trip without queues: that of gossip, or else of receipts. A client that has no
+ *  recent one of this peer takes that of another one, or KVI_PEERS_UNKNOWN_TRIP_NS. */
 uint64_t kvi_peers_idle_round_trip_ns(const kvi_peers *p, const kvi_peer *peer);
 /** Tells a peer that requests wait for this node, by a receipt. */
 void kvi_peers_tell_waiting(kvi_peers *p, kvi_peer *peer, uint64_t now_ns);
-/** Probes the link to a peer that returns receipts (link.h, 2). */
+/** Probes the link to a peer that returns receipts (link.h, 4). */
 void kvi_peers_probe(kvi_peers *p, kvi_peer *peer, uint64_t now_ns);
 /** Returns true if a message that was sent at sent_ns, or its answer, may still be in a queue
  *  (link.h). Probes the link if needed. Always false for a peer that returns no receipts. */

@@ -2,12 +2,15 @@
  * How much background work may do beside the requests of clients. Background work is what no client
  * waits for: hints, anti-entropy, moving partitions, removing tombstones.
  *
- * 1. Without requests it may take all the capacity.
- * 2. It yields while requests wait: at this node, at an origin that sends requests to this node, or
- *    in the queue of a link. It then does one step at a time, with a pause after each.
- * 3. It is never stopped, because a pause is at most KVI_BACKGROUND_PAUSE_MAX_NS.
+ * 1. The window of a link limits the bytes in flight on it (peers/link.h). A longer object travels
+ *    in short pieces (peers/peers.h, 4).
+ * 2. The steps that this node begins pay for their bytes at kv_options.transfer_rate. A step begins
+ *    only when the earlier ones are paid for.
+ * 3. A processor or a disk may be the limit, which no link shows. So background work *yields* while
+ *    requests wait at this node, or for it: steps then begin only in one eighth of each second,
+ *    and have a quarter of the window.
  * 4. A node without requests, such as a newcomer, would not notice that its donors are overloaded.
- *    So they tell it with each answer, and it remembers that for longer than a pause.
+ *    So they tell it with each answer.
  *
  * The results change without kvi_timers_invalidate(). So a module asks when it begins or ends a
  * step, and never in the `due_ns` of a timer. Thread: the node's owner.
@@ -18,32 +21,48 @@
 #include "cluster/port/cluster.h"
 
 /** How long a request, or the news that requests wait, has an effect. */
-#define KVI_BACKGROUND_MEMORY_NS    (500 * KVI_MS_NS)
-/** A pause is this many times as long as the step before it. */
-#define KVI_BACKGROUND_PAUSE_FACTOR 7u
-#define KVI_BACKGROUND_PAUSE_MAX_NS (4 * KVI_SECOND_NS)
+#define KVI_BACKGROUND_MEMORY_NS (500 * KVI_MS_NS)
+/** The rate makes up for this much time without steps, because timers are not exact. */
+#define KVI_BACKGROUND_CREDIT_NS (50 * KVI_MS_NS)
 
-/** Returns true if background work is to begin no step while another one is in flight (2). */
 static inline bool kvi_background_yields(const kvi_cluster *c)
 {
     return c->now_ns < c->load.crowded_until_ns;
 }
 
-/** Returns the pause after a step that took this long; 0: the next one may begin at once. */
-static inline uint64_t kvi_background_pause_ns(const kvi_cluster *c, uint64_t took_ns)
+/** Returns the next time at which a step may begin, apart from the rate (3). */
+static inline uint64_t kvi_background_turn_ns(const kvi_cluster *c)
 {
-    if (!kvi_background_yields(c))
-        return 0;
-    return kvi_min_u64(KVI_BACKGROUND_PAUSE_FACTOR * took_ns, KVI_BACKGROUND_PAUSE_MAX_NS);
+    uint64_t phase_ns = c->now_ns % KVI_SECOND_NS;
+
+    return kvi_background_yields(c) && phase_ns >= KVI_SECOND_NS / 8
+               ? c->now_ns - phase_ns + KVI_SECOND_NS
+               : c->now_ns;
 }
 
-/** Returns how many bytes of background work may be in flight to or from a member, at most `most`.
- *  More would only make a queue, in which the next request would wait. One object may exceed it. */
+/** Returns how many bytes may be in flight to or from a member, at most `most` (1). One object may
+ *  exceed it. With a rate it is at most the bytes of half a second. */
 static inline size_t kvi_background_bytes(const kvi_cluster *c, uint64_t node, size_t most)
 {
-    size_t bytes = c->link_bytes ? c->link_bytes(c->user, node) : SIZE_MAX;
+    if (c->transfer.rate > 0)
+        most = (size_t)kvi_min_u64(most, c->transfer.rate / 2);
+    if (!c->link_bytes)
+        return most;
+    return kvi_min_size(c->link_bytes(c->user, node) / (kvi_background_yields(c) ? 4 : 1), most);
+}
 
-    return kvi_min_size(kvi_background_yields(c) ? bytes / 4 : bytes, most);
+/** Pays for the bytes of a step (2). expected: what was paid for that step before. */
+static inline void kvi_background_pay(kvi_cluster *c, uint64_t expected, uint64_t bytes)
+{
+    uint64_t paid_ns = c->now_ns - kvi_min_u64(c->now_ns, KVI_BACKGROUND_CREDIT_NS);
+
+    if (c->transfer.rate == 0)
+        return;
+    /* A peer may claim any size for an object. */
+    paid_ns = kvi_max_u64(paid_ns, c->transfer.paid_ns) +
+              kvi_min_u64(bytes, UINT32_MAX) * KVI_SECOND_NS / c->transfer.rate;
+    c->transfer.paid_ns = paid_ns - kvi_min_u64(paid_ns, kvi_min_u64(expected, UINT32_MAX) *
+                                                             KVI_SECOND_NS / c->transfer.rate);
 }
 
 /** Takes note that a request of a client is at this node. */
@@ -62,7 +81,7 @@ static inline void kvi_background_note_crowd(kvi_cluster *c)
 /** Takes note that requests wait for a node from which this one gets data (4). */
 static inline void kvi_background_note_busy_donor(kvi_cluster *c)
 {
-    c->load.crowded_until_ns = c->now_ns + KVI_BACKGROUND_PAUSE_MAX_NS + KVI_BACKGROUND_MEMORY_NS;
+    c->load.crowded_until_ns = c->now_ns + 4 * KVI_SECOND_NS; /* until its next steps have ended */
 }
 
 /** Returns true if requests wait for this node, and one of its links has a long queue. */

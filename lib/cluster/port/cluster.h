@@ -101,7 +101,12 @@ typedef struct kvi_cluster {
     struct {
         uint64_t used_until_ns, crowded_until_ns, waiting_until_ns;
         uint64_t queued_until_ns; /* until then some link of this node has a long queue */
+        uint64_t distance_ns;     /* the longest round trip of a busy link, without its queue */
     } load;                       /* by the requests of clients: port/background.h */
+    struct {
+        uint64_t rate;    /* kv_options.transfer_rate */
+        uint64_t paid_ns; /* when all bytes so far are paid for */
+    } transfer;           /* of background work: port/background.h */
     void *user;
     /** Returns true if a member is expected to respond, judged by gossip and by the transport.
      *  Always true for this node. */
@@ -118,6 +123,8 @@ typedef struct kvi_cluster {
     /** Returns how long a message of this size takes to a member, at the measured rate of the link.
      *  UINT64_MAX, or a NULL pointer: unknown. */
     uint64_t (*sending_ns)(void *user, uint64_t node, size_t bytes);
+    /** The same at the least rate that the link is expected to have. NULL: unknown. */
+    uint64_t (*link_ns)(void *user, uint64_t node, size_t bytes);
     /** Returns the bytes of the long messages that wait at this node for a member, or are on their
      *  way. round_trip_ns does not include their time. NULL: there are none. */
     size_t (*backlog_bytes)(void *user, uint64_t node);
@@ -131,8 +138,7 @@ typedef struct kvi_cluster {
     /** Returns true if a member has returned a receipt within the last second, so its links work in
      *  both directions. NULL: none has. */
     bool (*responds)(void *user, uint64_t node);
-    /** Returns how many bytes in flight keep the link to a member busy without a long queue, as far
-     *  as its rate is known. SIZE_MAX, or a NULL pointer: there is no limit. */
+    /** Returns the window of the link to a member (peers/link.h). NULL: there is no limit. */
     size_t (*link_bytes)(void *user, uint64_t node);
     /** Returns true if an object of this size, including its key, is longer than a member accepts.
      *  Replicas that differ by it remain different until the member is opened with more memory, or

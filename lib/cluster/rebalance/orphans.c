@@ -200,7 +200,7 @@ static bool add_by_trees(kvi_orphans *s, uint32_t space, uint32_t first, uint32_
 {
     uint32_t p = first;
 
-    for (; p <= last && s->batch.count < 2 * s->sync->window.steps_max; p++) {
+    for (; p <= last && s->batch.count < 2 * s->sync->steps_max; p++) {
         const kvi_trees_slot *slot = kvi_trees_slot_of(s->sync->trees, space, p);
 
         if (!slot || !slot->known || slot->tree.keys == 0 ||
@@ -223,7 +223,7 @@ static void run_scanning(kvi_orphans *s)
     uint32_t spaces, first = 0, last = 0;
     const kvi_ring_space *space = kvi_ring_spaces(cluster_of(s)->ring, &spaces);
 
-    if (s->batch.count >= 2 * s->sync->window.steps_max) {
+    if (s->batch.count >= 2 * s->sync->steps_max) {
         give(s);
         return;
     }

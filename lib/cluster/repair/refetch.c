@@ -3,6 +3,7 @@
  */
 #include "cluster/repair/refetch.h"
 
+#include "cluster/jobs/preflist.h"
 #include "cluster/port/background.h"
 #include "cluster/port/timer.h"
 #include "cluster/replica/placement.h"
@@ -10,9 +11,9 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define COPIES      3u  /* of a page, usually: those of two replicas, and their merge */
-#define PAGES_PER_S 16u /* at least, at the rate of the node */
-#define USUAL_PAGES 8u  /* kvi_refetch.usual follows about this many pages */
+#define COPIES       3u /* of a page, usually: those of two replicas, and their merge */
+#define FLIGHT_PAGES 8u /* that fit into the window of a link */
+#define USUAL_PAGES  8u /* kvi_refetch.usual follows about this many pages */
 
 enum slice_state { SLICE_WAITING, SLICE_PAGING, SLICE_ENDED };
 
@@ -79,14 +80,8 @@ static void end_page(slice *s)
 static void leave_page(slice *s)
 {
     const kvi_request *q = &s->request;
-    const kvi_cluster *c = cluster_of(s->refetch);
 
     end_page(s);
-    if (kvi_background_yields(c))
-        s->refetch->pages_max = 1;
-    s->refetch->resume_ns =
-        kvi_max_u64(s->refetch->window->paid_ns,
-                    c->now_ns + kvi_background_pause_ns(c, c->now_ns - q->begun_ns));
     s->outdated = 0;
     if (!q->more)
         pass(s, q->scan.last);
@@ -242,13 +237,28 @@ static void send_generations(slice *s)
     s->resume_ns = r->cluster->now_ns + KVI_REFETCH_OUTDATED_NS;
 }
 
-static size_t page_bytes(const kvi_refetch *f)
+/* Returns the bytes that may be in flight from each replica of a token, at most `most`. */
+static size_t allowed_bytes(const kvi_refetch *f, uint64_t token, size_t most)
+{
+    const kvi_cluster *c = cluster_of(f);
+    kvi_preflist replicas;
+
+    if (kvi_preflist_init(c, f->space, 0, 0, &replicas))
+        return most;
+    kvi_preflist_fill(c, token, &replicas);
+    for (unsigned i = 0; i < replicas.n; i++)
+        if (replicas.nodes[i] != c->self && kvi_node_reachable(c, replicas.nodes[i]))
+            most = kvi_background_bytes(c, replicas.nodes[i], most);
+    return most;
+}
+
+static size_t page_bytes(const kvi_refetch *f, uint64_t token)
 {
     size_t bytes =
         kvi_min_size(f->budget / KVI_REFETCH_BUDGET_DIVISOR / COPIES / KVI_REFETCH_SLICES + 1,
                      KVI_REFETCH_PAGE_BYTES_MAX);
 
-    return f->window->rate > 0 ? (size_t)kvi_min_u64(bytes, f->window->rate / PAGES_PER_S) : bytes;
+    return allowed_bytes(f, token, FLIGHT_PAGES * bytes) / FLIGHT_PAGES;
 }
 
 /* Pays for a page of these bytes from each other replica, instead of one of the expected bytes. */
@@ -258,7 +268,8 @@ static void pay(kvi_refetch *f, size_t expected, size_t bytes)
     const kvi_ring_space *space = ring ? kvi_ring_space_of(ring, f->space) : NULL;
     uint64_t others = space ? kvi_max_u64(kvi_ring_effective_n(ring, space->policy.n), 2) - 1 : 1;
 
-    kvi_window_settle(f->window, others * expected, others * bytes);
+    kvi_background_pay(f->replica->cluster, others * expected, others * bytes);
+    f->resume_ns = cluster_of(f)->transfer.paid_ns;
 }
 
 static void page_done(kvi_request *request)
@@ -277,7 +288,8 @@ static void page_done(kvi_request *request)
     }
     f->usual = f->usual - f->usual / USUAL_PAGES + request->entries.len / USUAL_PAGES;
     f->largest = kvi_max_size(f->largest, request->entries.len);
-    fit = f->budget / KVI_REFETCH_BUDGET_DIVISOR / COPIES / f->largest;
+    fit = kvi_min_size(f->budget / KVI_REFETCH_BUDGET_DIVISOR / COPIES / f->largest,
+                       allowed_bytes(f, s->token, SIZE_MAX) / (f->usual + 1));
     f->pages_max = (uint32_t)kvi_min_size(f->pages_max + 1, kvi_max_size(fit, 1));
     kvi_timers_invalidate(f->replica->cluster); /* the node takes the scan for a client's request */
     kvi_wire_items_begin(&s->it,
@@ -310,14 +322,13 @@ static int ask_page(slice *s)
     q->scan.unanimous = &s->unanimous;
     q->scan.generation = UINT64_MAX;
     q->scan.limit = KVI_REFETCH_PAGE_ENTRIES;
-    q->scan.bytes = page_bytes(f);
+    q->scan.bytes = page_bytes(f, s->token);
     q->done = page_done;
     q->user = s;
     s->epoch = kvi_ring_epoch(c->ring);
     s->state = SLICE_PAGING;
     s->expected = f->usual;
     pay(f, 0, s->expected);
-    f->resume_ns = kvi_max_u64(f->resume_ns, f->window->paid_ns);
     f->pages++;
     kvi_coordinator_begin(f->coordinator, q);
     return KV_OK;
@@ -359,7 +370,7 @@ int kvi_refetch_begin(kvi_refetch *f, uint64_t first, uint64_t last)
     }
     f->pages = 0;
     f->pages_max = 2;
-    f->largest = f->usual = page_bytes(f);
+    f->largest = f->usual = page_bytes(f, first);
     f->err = KV_OK;
     kvi_timers_invalidate(f->replica->cluster);
     return KV_OK;
@@ -408,6 +419,7 @@ void kvi_refetch_tick(kvi_refetch *f)
 {
     if (!f->slices)
         return;
+    f->resume_ns = kvi_max_u64(f->resume_ns, kvi_background_turn_ns(cluster_of(f)));
     for (slice *s = f->slices; s < f->slices + f->count; s++)
         if (may_ask(f, s) && kvi_max_u64(s->resume_ns, f->resume_ns) <= cluster_of(f)->now_ns)
             fail(f, ask_page(s));

@@ -10,9 +10,8 @@
  *    other replicas are in an earlier one than this node, they are told, and are asked again.
  * 2. The pages in memory take about a sixteenth of the budget. A page may exceed its size by one
  *    object. So their number starts small, and is limited by the largest page so far.
- * 3. While requests of clients wait, there is one page at a time (port/background.h). The
- *    pages of all replicas count towards the rate of the node (antientropy/window.h). Each is paid
- *    for when it is requested, so that no burst of them exceeds the rate.
+ * 3. The pages of all replicas are background work (port/background.h). Each is paid for when it
+ *    is requested, so that no burst of them exceeds the rate.
  * 4. The first failure ends all slices. Nothing is synced here.
  *
  * The node's owner thread.
@@ -20,7 +19,6 @@
 #ifndef KVI_REPAIR_REFETCH_H
 #define KVI_REPAIR_REFETCH_H
 
-#include "cluster/antientropy/window.h"
 #include "cluster/coordinator/coordinator.h"
 #include "cluster/repair/table_repair_registers.h"
 
@@ -43,8 +41,7 @@ typedef struct kvi_refetch {
     const kvi_mem *mem;
     kvi_replica *replica;
     kvi_coordinator *coordinator;
-    kvi_window *window; /* for its rate */
-    size_t budget;      /* bytes of the store's memory budget */
+    size_t budget; /* bytes of the store's memory budget */
     uint32_t space;
     uint64_t fence;   /* strong keyspaces: the generation that was begun for the lost range */
     uint64_t objects; /* is increased by each object that is written again */

@@ -38,7 +38,6 @@ void kvi_table_repair_open(kvi_table_repair *r, kvi_lsm *lsm, kvi_replica *repli
     r->refetch = (kvi_refetch){.mem = r->local->mem,
                                .replica = replica,
                                .coordinator = coordinator,
-                               .window = &exchanges->window,
                                .budget = r->trees->budget ? r->trees->budget->limit : SIZE_MAX,
                                .done = refetched};
 }

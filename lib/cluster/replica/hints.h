@@ -43,9 +43,7 @@ typedef struct kvi_hint_owner {
     uint32_t active;       /* deliveries and deletions in flight */
     uint64_t active_bytes; /* size of their objects */
     uint64_t bytes_max;    /* their limit, as of the last page */
-    bool yields;           /* the last page has met requests that wait (port/background.h) */
-    uint64_t page_ns;      /* when it began */
-    uint64_t resume_ns;    /* the end of the pause after it */
+    uint64_t resume_ns;    /* of the next page (port/background.h) */
     uint32_t scan_settled; /* hints that the current scan has delivered or deleted */
     uint64_t delivered;    /* hints delivered since the last log line about them */
     int64_t scan_began_ms, scan_oldest_ms;

@@ -47,10 +47,6 @@
 #define KVI_SCAN_BYTES_MAX   (UINT32_C(1) << 20) /* bytes of it, unless a single entry is larger */
 #define KVI_REPLICA_JOBS_MAX 65536u /* requests of other nodes in progress; above it: KV_EBUSY */
 
-/** Ids of requests that replicas send have this bit set, those of the coordinator do not. So an
- *  answer finds the module that asked. */
-#define KVI_REPLICATION_ID (UINT64_C(1) << 63)
-
 /** Counters since the replica was created. Each module counts its own. */
 typedef struct kvi_replication_stats {
     uint64_t applied;           /* objects merged, whether they changed anything or not */

@@ -19,7 +19,7 @@
  * 1. Fragments may be lost, duplicated and reordered. An envelope is delivered complete and
  *    unchanged, or not at all. kvi_wire_open() checks its own checksum as usual.
  * 2. At most KVI_WIRE_WINDOW fragments of one envelope are in flight, or fewer if the sender lowers
- *    kvi_wire_fragmenter.window (window.h).
+ *    kvi_wire_fragmenter.window.
  * 3. A reassembler limits the bytes, the number and the age of the envelopes that a peer can make
  *    it hold. A fragment over these limits is not acknowledged, so it is sent again.
  * 4. A fragment of an envelope that was delivered recently is acknowledged and dropped. The

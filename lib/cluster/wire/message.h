@@ -112,6 +112,10 @@ static inline uint64_t kvi_wire_id_of(const kvi_wire_message *m)
     return id;
 }
 
+/** Ids of requests that replicas send have this bit set, those of the coordinator do not. So an
+ *  answer finds the module that asked, and background work is known by it. */
+#define KVI_REPLICATION_ID (UINT64_C(1) << 63)
+
 /** Returns true if the row of the kind names this sender. */
 static inline bool kvi_wire_may_send(enum kvi_wire_kind kind, enum kvi_wire_sender sender)
 {

@@ -11,8 +11,6 @@
 #include "cluster/port/background.h"
 
 #define CLAIM_RESEND_NS (100 * KVI_MS_NS)
-/* A link carries kvi_cluster.link_bytes in about this time, apart from its distance. */
-#define WINDOW_NS       (200 * KVI_MS_NS)
 
 static const kvi_backoff FINISH = {.first_ns = KVI_ORIGIN_HEDGE_MAX_NS,
                                    .max_ns = KVI_BACKOFF_UNLIMITED_NS};
@@ -62,7 +60,7 @@ static uint64_t burst_bytes(const origin *o)
 {
     const kvi_lane *lane = o->request->place.lane;
 
-    return lane && lane->count > 1 && lane->weight > KVI_LANE_SMALL_BYTES
+    return lane && lane->count > 1 && lane->weight > KVI_LANE_START_BYTES / 2
                ? kvi_max_u64(lane->weight, bytes_of(o))
                : bytes_of(o);
 }
@@ -72,11 +70,11 @@ static uint64_t burst_bytes(const origin *o)
 static uint64_t sending_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
-    size_t window = c->link_bytes ? c->link_bytes(c->user, o->to.node) : SIZE_MAX;
 
-    if (window == SIZE_MAX) /* no limit; with 32 bits the quotient would not be 0 */
+    if (!c->link_ns)
         return 0;
-    return kvi_min_u64(2 * WINDOW_NS * burst_bytes(o) / window, KVI_ORIGIN_HEDGE_MAX_NS);
+    return kvi_min_u64(4 * c->link_ns(c->user, o->to.node, (size_t)burst_bytes(o)),
+                       KVI_ORIGIN_HEDGE_MAX_NS);
 }
 
 /* Returns until when the answer may be on its way, through the coordinator and a witness. The way

@@ -90,17 +90,17 @@ OVERLOAD_TEST(long_write_gets_time_for_its_bytes)
     cr_assert(q.dones == 1 && q.r.err == KV_OK);
 }
 
-static size_t narrow(void *user, uint64_t node)
+static uint64_t narrow(void *user, uint64_t node, size_t bytes)
 {
     (void)user, (void)node;
-    return 8192;
+    return bytes * 12000;
 }
 
 OVERLOAD_TEST(burst_gets_the_time_of_all_its_bytes)
 {
     static cl_request burst[20];
 
-    cl->nodes[nodes[3]].fx.cluster.link_bytes = narrow;
+    cl->nodes[nodes[3]].fx.cluster.link_ns = narrow;
     cl->cut[nodes[3]][nodes[0]] = true;
     for (unsigned i = 0; i < 20; i++) {
         cl_request_init(cl, &burst[i], KVI_REQUEST_PUT, "key", "value");
@@ -153,7 +153,7 @@ OVERLOAD_TEST(dropped_offer_is_sent_again_although_the_link_seems_slow)
 
 /* --- jammed links ----------------------------------------------------------------------------- */
 
-static size_t jammed_bytes; /* the window of the link to the third primary */
+static uint64_t jammed_rate; /* of the link to the third primary, in bytes a second */
 
 static uint64_t jammed_round_trip_ns(void *user, uint64_t node)
 {
@@ -161,20 +161,20 @@ static uint64_t jammed_round_trip_ns(void *user, uint64_t node)
     return node == nodes[2] + 1 ? KVI_SECOND_NS : 0;
 }
 
-static size_t jammed_link_bytes(void *user, uint64_t node)
+static uint64_t jammed_link_ns(void *user, uint64_t node, size_t bytes)
 {
     (void)user;
-    return node == nodes[2] + 1 ? jammed_bytes : 100000;
+    return bytes * KVI_SECOND_NS / (node == nodes[2] + 1 ? jammed_rate : 100000);
 }
 
-static void jam_third_primary(size_t bytes)
+static void jam_third_primary(uint64_t rate)
 {
     kvi_cluster *c = &cl->nodes[nodes[0]].fx.cluster;
 
     see_queues(c, false);
     c->round_trip_ns = jammed_round_trip_ns;
-    c->link_bytes = jammed_link_bytes;
-    jammed_bytes = bytes;
+    c->link_ns = jammed_link_ns;
+    jammed_rate = rate;
     cl->cut[nodes[0]][nodes[2]] = true;
 }
 

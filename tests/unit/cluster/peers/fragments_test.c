@@ -183,7 +183,8 @@ Test(peers_fragments, long_message_is_sent_once_at_any_latency)
 
         /* The first fragments may be repeated until a round trip was measured. */
         send_long(s, LONG_ID, (size_t)2 << 20);
-        run(s, s->now_ns + 60 * SECOND);
+        for (unsigned k = 0; k < 60 && s->a.p.fragmenter_count + (k == 0) > 0; k++)
+            run(s, s->now_ns + SECOND);
         cr_assert_eq(s->wholes, 1);
         s->a.sent_bytes = 0;
         send_long(s, LONG_ID + 1, len);
@@ -299,14 +300,13 @@ Test(peers_fragments, the_rate_of_the_link_is_measured)
         scene *s = begin(5 * MS, ns_per_byte[i]);
         uint64_t real = ns_per_byte[i] * 1000 * 1000, reported;
 
-        cr_assert_eq(kvi_wire_window_sending_ns(&s->a.other->window, 1000 * 1000),
-                     KVI_WIRE_RATE_UNKNOWN);
         for (unsigned k = 0; k < 3; k++) {
             send_long(s, LONG_ID + k, (size_t)16 << 20);
-            run(s, s->now_ns + 100 * SECOND); /* includes idle time */
+            while (s->wholes <= k)
+                run(s, s->now_ns + 10 * MS);
+            run(s, s->now_ns + SECOND); /* idle time */
         }
-        cr_assert_eq(s->wholes, 3);
-        reported = kvi_wire_window_sending_ns(&s->a.other->window, 1000 * 1000);
+        reported = kvi_link_time_ns(&s->a.other->link, 1000 * 1000, 10 * MS, s->now_ns);
         cr_assert(reported > real * 3 / 4 && reported < real * 3 / 2,
                   "%llu us for a megabyte, not %llu", (unsigned long long)(reported / 1000),
                   (unsigned long long)(real / 1000));

@@ -426,7 +426,7 @@ Test(peers_peers, a_new_session_drops_messages_for_the_one_before)
     say(&s->a, b, LONG, sizeof LONG);
     kvi_peers_flush(&s->a.p, 0);
     cr_assert_eq(s->a.p.fragmenter_count, 1);
-    cr_assert_eq(kvi_peers_deadline(&s->a.p), KVI_WIRE_TIMEOUT_UNMEASURED_NS);
+    cr_assert_eq(kvi_peers_deadline(&s->a.p), KVI_PEERS_UNMEASURED_NS);
     forget(&s->a);
     say(&s->a, b, "y", 1);
     kvi_peer_set_session(&s->a.p, b, 200);

@@ -59,7 +59,7 @@ static void find_queue(uint64_t ns)
 {
     peer->link.confirmed_ns = now_ns - ns;
     peer->link.returned_ns = now_ns;
-    peers.long_queue_until_ns = ns > KVI_PEERS_LONG_QUEUE_NS ? now_ns + KVI_SECOND_NS : 0;
+    peers.long_queue_until_ns = ns > KVI_LINK_LONG_QUEUE_NS ? now_ns + KVI_SECOND_NS : 0;
 }
 
 static void step_with(size_t len)
@@ -145,7 +145,7 @@ QUEUE_TEST(nothing_else_is_held)
     peers.crowded = true;
     step_with(KVI_PEERS_HOLD_BYTES);
     cr_assert_eq(sent[KV_SEND_NORMAL], 2, "the outbox is long");
-    find_queue(KVI_PEERS_LONG_QUEUE_NS);
+    find_queue(KVI_LINK_LONG_QUEUE_NS);
     step_with(20);
     cr_assert_eq(sent[KV_SEND_NORMAL], 3, "the queue is short");
 }

@@ -127,7 +127,7 @@ static void check_window(void)
 {
     const kvi_exchanges *all = &newcomer()->exchange;
 
-    cr_assert_leq(all->stream.held_bytes, all->window.bytes_max * 5 / 4, "the window is exceeded");
+    cr_assert_leq(all->stream.held_bytes, all->bytes_max * 5 / 4, "the window is exceeded");
 }
 
 /* The estimate is made far too low, so that each page is longer than expected. */
@@ -140,7 +140,7 @@ static void expect_too_little(void)
 Test(rebalance_stream, long_pages_stay_within_the_window, .fini = end)
 {
     begin(ALL_PARTITIONS, 20000);
-    newcomer()->exchange.window.bytes_max = 100000;
+    newcomer()->exchange.bytes_max = 100000;
     (void)fetch_all(expect_too_little);
 }
 
@@ -155,7 +155,7 @@ Test(rebalance_stream, the_rate_limits_the_bytes, .fini = end)
     uint64_t took_ns;
 
     begin(ALL_PARTITIONS, 1000);
-    newcomer()->exchange.window.rate = KEYS * 1000 / 2;
+    c.cl->nodes[c.newcomer].fx.cluster.transfer.rate = KEYS * 1000 / 2;
     took_ns = fetch_all(check_bytes_done);
     cr_assert(took_ns > 18 * SECOND / 10 && took_ns < 3 * SECOND, "two seconds of bytes take %u ms",
               (unsigned)(took_ns / KVI_MS_NS));
@@ -189,6 +189,7 @@ Test(rebalance_stream, the_stream_yields_to_clients_but_goes_on, .fini = end)
     alone_ns = nearly_done_ns - begin_ns;
     end();
     begin(ALL_PARTITIONS, 10000);
+    kvt_cluster_run_ns(c.cl, SECOND + SECOND / 8 - c.cl->now_ns % SECOND); /* its turn is over */
     begin_ns = c.cl->now_ns;
     (void)fetch_all(crowd);
     cr_assert_gt(nearly_done_ns - begin_ns, 3 * alone_ns, "the stream does not yield: %llu %llu",

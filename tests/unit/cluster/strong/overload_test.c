@@ -474,10 +474,10 @@ static size_t backlog_bytes(void *user, uint64_t node)
     return node == old[2] + 1 ? 10000000 : 0;
 }
 
-static size_t equal_link_bytes(void *user, uint64_t node)
+static uint64_t equal_link_ns(void *user, uint64_t node, size_t bytes)
 {
     (void)user, (void)node;
-    return 100000;
+    return bytes * 1000;
 }
 
 static uint64_t time_of(enum kvi_request_call what)
@@ -494,7 +494,7 @@ OVERLOAD_TEST(a_write_waits_a_while_for_long_messages_to_one_voter)
     uint64_t took_ns;
 
     report_queues();
-    c->link_bytes = equal_link_bytes;
+    c->link_ns = equal_link_ns;
     c->backlog_bytes = backlog_bytes;
     cr_assert_lt(time_of(KVI_REQUEST_PUT), 100 * MS, "the write waits for a silent voter");
     c->responds = responds;
