@@ -17,10 +17,9 @@ void kvi_jobs_init(kvi_jobs *jobs)
     kvi_heap_init(&jobs->timers, jobs->mem);
     kvi_map_init(&jobs->by_id, jobs->mem);
     kvi_map_init(&jobs->peers, jobs->mem);
-    for (unsigned i = 0; i < KVI_LANES; i++) {
-        kvi_lane_init(&jobs->lanes[i]);
-        kvi_depth_init(&jobs->depths[i]);
-    }
+    kvi_lane_init(&jobs->lane);
+    for (unsigned i = 0; i < KVI_LANE_KINDS; i++)
+        kvi_list_init(&jobs->queues[i]);
     jobs->answer_bytes = KVI_LANE_REQUEST_BYTES;
     /* Answers to requests of an earlier session may still arrive. Ids start at a random number, so
      * no such answer matches a new request. */
@@ -152,17 +151,14 @@ static bool waits_for_time(const kvi_jobs *jobs, const kvi_request *request)
 
 static void leave_lane(kvi_jobs *jobs, kvi_request *request, int err)
 {
-    const kvi_lane *lane = request->place.lane;
-    kvi_depth *depth = &jobs->depths[lane - jobs->lanes];
-    uint64_t now_ns = jobs->cluster->now_ns;
+    const kvi_cluster *c = jobs->cluster;
+    const kvi_lane_load load = {jobs->waiting > 0, kvi_cluster_has_queue(c), c->load.distance_ns};
     bool done = err != KV_EUNAVAILABLE && err != KV_EUNCERTAIN && err != KV_ECANCELED;
 
     if (done && err != KV_EBUSY && request->call == KVI_REQUEST_GET)
         jobs->answer_bytes = (3 * jobs->answer_bytes + request->object.len) / 4;
-    if (done && kvi_depth_in_flood(depth, lane->count))
-        kvi_depth_count(depth, lane->count, now_ns - request->place.entered_ns, now_ns);
-    kvi_lane_leave(&request->place, done, kvi_cluster_has_queue(jobs->cluster), now_ns);
-    kvi_jobs_wake_waiter(lane);
+    kvi_lane_leave(&request->place, done, load, c->now_ns);
+    kvi_jobs_wake_waiters(jobs);
 }
 
 /* A member that refuses the handshake looks like one that is down. */

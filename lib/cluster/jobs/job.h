@@ -17,7 +17,6 @@
 #ifndef KVI_JOBS_JOB_H
 #define KVI_JOBS_JOB_H
 
-#include "cluster/jobs/depth.h"
 #include "cluster/jobs/request.h"
 #include "cluster/port/story.h"
 #include "cluster/replica/replica.h"
@@ -64,13 +63,12 @@ typedef struct kvi_backlog {
     size_t count, bytes;
 } kvi_backlog;
 
-enum { KVI_LANE_GETS, KVI_LANE_WRITES, KVI_LANE_LARGE, KVI_LANE_STRONG, KVI_LANES };
-
-/** A request that waits for space in its lane (admission.h). */
+/** A request that waits for space in the lane (admission.h). */
 typedef struct kvi_waiter {
     kvi_job job;
-    kvi_list link; /* in lane->waiting */
-    kvi_lane *lane;
+    kvi_list *queue; /* of its kind */
+    kvi_list link;
+    uint64_t turn; /* orders the waiters of all queues */
     kvi_request *request;
 } kvi_waiter;
 
@@ -98,9 +96,10 @@ struct kvi_jobs {
     kvi_list finished; /* requests whose done is to be called */
     kvi_list untimed;  /* finished requests that wait for cluster->time_ns first */
     kvi_map peers;     /* kvi_jobs_peer by node id (peer.h) */
-    kvi_lane lanes[KVI_LANES];
-    kvi_depth depths[KVI_LANES];
-    uint32_t waiting;       /* kvi_waiters in all lanes */
+    kvi_lane lane;
+    kvi_list queues[KVI_LANE_KINDS]; /* kvi_waiter, the oldest first */
+    uint32_t waiting;                /* in all queues */
+    uint64_t last_turn;
     size_t answer_bytes;    /* the usual size of the object that a get returns */
     uint64_t stuck_poll_ns; /* private to admission.c */
     bool closing;
@@ -143,19 +142,17 @@ static inline uint64_t kvi_jobs_cost(uint64_t requests, uint64_t bytes)
 {
     return requests * KVI_JOBS_REQUEST_BYTES + KVI_JOBS_COPIES * bytes;
 }
-/** Returns the memory for the running requests of one lane, and for the forwarded writes. */
+/** Returns the memory for the running requests, and for the forwarded writes. */
 static inline size_t kvi_jobs_share(const kvi_jobs *jobs)
 {
     return jobs->budget->limit / KVI_JOBS_BUDGET_DIVISOR;
 }
-/** Makes the first request that waits for this lane due, if there is one. */
-static inline void kvi_jobs_wake_waiter(const kvi_lane *lane)
+/** Makes the first waiting request of each kind due. */
+static inline void kvi_jobs_wake_waiters(kvi_jobs *jobs)
 {
-    if (!kvi_list_empty(&lane->waiting)) {
-        kvi_job *job = &KVI_LIST_FIRST(&lane->waiting, kvi_waiter, link)->job;
-
-        kvi_job_wake(job, job->cluster->now_ns);
-    }
+    for (kvi_list *q = jobs->queues; q < jobs->queues + KVI_LANE_KINDS && jobs->waiting > 0; q++)
+        if (!kvi_list_empty(q))
+            kvi_job_wake(&KVI_LIST_FIRST(q, kvi_waiter, link)->job, jobs->cluster->now_ns);
 }
 /** Runs the job now, because an effect that it requested has completed. That may free it. */
 static inline void kvi_job_run(kvi_job *job)

@@ -1,5 +1,5 @@
 /*
- * A bundle: the writes of one key that this node proposes as one version (strong.h, 21). The
+ * A bundle: the writes of one key that this node proposes as one version (strong.h, 19). The
  * addition whose turn it is *leads* it, and its job sends all messages. The other *members* stay in
  * the queue of the key. decide.c applies the writes, and answers them.
  *

@@ -69,21 +69,19 @@ typedef struct kvi_strong {
     uint64_t reserve_ns; /* when the time begins that is reserved for learning the outcome (6) */
     uint32_t space;
     uint64_t token;
-    kvi_slice key;        /* in `bytes` */
-    uint64_t writer;      /* in its ballots and in the dot of its write (11) */
-    int64_t expired_ms;   /* the time that it tells the voters (5); 0: none */
-    uint64_t restarts;    /* kvi_cluster.restarts when the attempt began */
-    uint64_t begun;       /* the first id of the job */
-    unsigned tries;       /* interruptions so far */
-    bool reads_first;     /* the attempt begins with one round of reads (4) */
-    uint64_t quorum_ns;   /* how long the last quorum took that answered without a resend */
-    uint64_t crowd_ns;    /* the time of a round in a crowd (14); 0: it is in none */
-    uint64_t rank;        /* of its guards (17); 0: it has asked for none yet */
-    uint32_t guard_ms;    /* for how long the current attempt asks for a guard; 0: it does not */
-    bool hurried;         /* the current attempt has followed a refusal without a pause (17) */
-    bool queued;          /* a link of this node has had a long queue since it began (16) */
-    bool completes;       /* it counts in kvi_strong_proposer.completing */
-    uint64_t large_epoch; /* the ring in which it counts as a large write (18); 0: it does not */
+    kvi_slice key;      /* in `bytes` */
+    uint64_t writer;    /* in its ballots and in the dot of its write (11) */
+    int64_t expired_ms; /* the time that it tells the voters (5); 0: none */
+    uint64_t restarts;  /* kvi_cluster.restarts when the attempt began */
+    uint64_t begun;     /* the first id of the job */
+    unsigned tries;     /* interruptions so far */
+    bool reads_first;   /* the attempt begins with one round of reads (4) */
+    uint64_t quorum_ns; /* how long the last quorum took that answered without a resend */
+    uint64_t crowd_ns;  /* the time of a round in a crowd (14); 0: it is in none */
+    uint64_t rank;      /* of its guards (17); 0: it has asked for none yet */
+    uint32_t guard_ms;  /* for how long the current attempt asks for a guard; 0: it does not */
+    bool hurried;       /* the current attempt has followed a refusal without a pause (17) */
+    bool queued;        /* a link of this node has had a long queue since it began (16) */
 
     kvi_strong_key *turn; /* NULL: none yet, or it need not propose anything */
     kvi_list waits;       /* in kvi_strong_key.waiting */
@@ -98,8 +96,8 @@ typedef struct kvi_strong {
     uint32_t no_space;   /* voters of the current round whose disk is full */
     uint32_t erring;     /* voters of the current round that have a fault instead of a vote */
     bool insists;        /* it has asked full disks to use their reserve (13, 15) */
-    bool left_behind;    /* a voter has refused the version of the current attempt (24) */
-    uint32_t outbid;     /* voters that have refused the promise of the current attempt (24) */
+    bool left_behind;    /* a voter has refused the version of the current attempt (22) */
+    uint32_t outbid;     /* voters that have refused the promise of the current attempt (22) */
     uint32_t restored;   /* voters whose answers do not count (8) */
     bool whole;          /* all voters are needed, because of these */
     uint32_t accepted;   /* voters that have accepted the current proposal */
@@ -122,7 +120,7 @@ typedef struct kvi_strong {
     const char *why; /* error detail */
     bool own;        /* the current proposal is the own write */
     bool replaced;   /* another write of this node has replaced the own one at once */
-    bool adds;       /* the job has begun as an addition, so it writes by a bundle (21) */
+    bool adds;       /* the job has begun as an addition, so it writes by a bundle (19) */
     bool yielded;    /* it has let other requests enter the queue before its first attempt */
     bool bundled;    /* it leads a bundle, or is a member of one */
 
@@ -191,27 +189,11 @@ uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter);
 
 /** Returns KV_EBUSY or KV_EUNAVAILABLE if s is a write that is too late to be proposed (6). */
 int kvi_strong_check_time(const kvi_strong *s) KVI_NODISCARD;
-/** Before an attempt. Returns KV_EBUSY if s is a get that has to propose a version, and too many
- *  others do so (16). */
-int kvi_strong_check_get(kvi_strong *s) KVI_NODISCARD;
 /** After a round of promises. Returns KV_EBUSY if s has proposed nothing yet, and the queues leave
  *  too little time to learn the outcome of a proposal (16). */
-int kvi_strong_check_queue(kvi_strong *s) KVI_NODISCARD;
-/** Returns when a request that has just been admitted may begin (19). */
-uint64_t kvi_strong_start_ns(kvi_strong *s);
-/** Takes note that s sends its own write. */
-void kvi_strong_count_proposal(kvi_strong *s);
-/** Removes s from the counts of its proposer. */
-void kvi_strong_count_end(kvi_strong *s);
-/** Keeps the round that a new ring interrupts out of the time that the lane of s measures. */
-void kvi_strong_excuse_round(kvi_strong *s);
-/** Makes s wait, and returns true, while the link to one of its voters is jammed (22). */
+int kvi_strong_check_queue(const kvi_strong *s) KVI_NODISCARD;
+/** Makes s wait, and returns true, while the link to one of its voters is jammed (20). */
 bool kvi_strong_awaits_jammed(kvi_strong *s);
-/** Makes s wait or end, and returns true, if it has to leave the links to the writes of an
- *  earlier ring (18). */
-bool kvi_strong_gives_way(kvi_strong *s);
-/** Returns true if s is such a write, and sends its version only to a quorum at first. */
-bool kvi_strong_spares_links(const kvi_strong *s);
 /** At the time-out. Returns KV_EBUSY if s has sent no write, and load explains the delay (16). */
 int kvi_strong_check_overload(const kvi_strong *s) KVI_NODISCARD;
 
@@ -232,7 +214,7 @@ static inline bool kvi_strong_regains(const kvi_strong *s)
     return s->refresh && s->refresh->regains;
 }
 
-/** Returns true if s sends its proposal to the other voters only after this node's vote (23). */
+/** Returns true if s sends its proposal to the other voters only after this node's vote (21). */
 static inline bool kvi_strong_proposes_here_first(const kvi_strong *s)
 {
     return s->state == KVI_STRONG_ACCEPTING && s->refresh && s->refresh->patient &&

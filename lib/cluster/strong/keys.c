@@ -53,7 +53,7 @@ static void free_key(kvi_strong_proposer *proposer, kvi_strong_key *k)
 
 void kvi_strong_proposer_init(kvi_strong_proposer *proposer, kvi_jobs *jobs)
 {
-    *proposer = (kvi_strong_proposer){.jobs = jobs, .quickest_ns = KVI_NEVER};
+    *proposer = (kvi_strong_proposer){.jobs = jobs};
     kvi_map_init(&proposer->keys, jobs->mem);
     kvi_list_init(&proposer->idle);
 }

@@ -84,7 +84,7 @@ static void decide(kvi_strong *s, kvi_slice encoded, bool settled, bool proposin
         if (s->turn)
             s->turn->epoch = 0; /* another node has written since this one */
         end_reads(s);           /* now it has to write */
-    } else if (!kvi_strong_gives_way(s)) {
+    } else {
         if (next == KVI_STRONG_WRITE) { /* otherwise paxos.value is the version already */
             kvi_buf_clear(&s->paxos.value);
             err = kvi_object_encode(&s->object, &s->paxos.value);
@@ -110,7 +110,7 @@ static void decided(kvi_strong *s)
         kvi_strong_answer(s, kvi_buf_slice(&s->paxos.value));
     }
     s->resume_ns = kvi_strong_now(s) + KVI_STRONG_LINGER_NS;
-    if (s->left_behind) /* (24) */
+    if (s->left_behind) /* (22) */
         back_off(s);
 }
 
@@ -127,7 +127,6 @@ void kvi_strong_advance(kvi_strong *s, enum kvi_paxos_next next)
                 s->first_epoch = s->first ? s->first_epoch : s->voters.epoch;
                 s->first = s->first ? s->first : s->paxos.ballot.counter;
                 s->proposed = s->voters;
-                kvi_strong_count_proposal(s);
                 if (s->bundled)
                     kvi_strong_bundle_sent(s);
             }
@@ -385,7 +384,7 @@ void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_ans
     kvi_strong_hear(s, i);
     s->removed = kvi_max_u64(s->removed, kvi_removals_reported(a->epoch));
     if (!a->granted && s->state == KVI_STRONG_ACCEPTING && s->refresh && !s->refresh->moves &&
-        !s->refresh->regains) { /* (24) */
+        !s->refresh->regains) { /* (22) */
         s->paxos.highest = kvi_max_u64(s->paxos.highest, a->seen_counter);
         s->left_behind = true;
     }
@@ -405,7 +404,7 @@ void kvi_strong_take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_ans
     if (!a->granted && s->state == KVI_STRONG_PREPARING)
         s->outbid |= bit;
     if (!a->granted && s->asked == bit && kvi_strong_proposes_here_first(s)) {
-        if (s->outbid & bit) /* (24) */
+        if (s->outbid & bit) /* (22) */
             back_off(s);
         else
             kvi_strong_fail(s, KV_OK); /* the other proposer sends the version to all voters */

@@ -110,7 +110,7 @@ static uint32_t choose_first(const kvi_strong *s)
     for (unsigned i = 0; kvi_strong_proposes_here_first(s) && i < s->voters.count; i++)
         if (s->voters.nodes[i] == s->job.cluster->self)
             return UINT32_C(1) << i;
-    if (s->state == KVI_STRONG_ACCEPTING ? !kvi_strong_spares_links(s) : s->refresh || s->tries > 0)
+    if (s->state == KVI_STRONG_ACCEPTING || s->refresh || s->tries > 0)
         return all;
     while (!kvi_electorate_is_quorum(&s->voters, first)) {
         uint32_t among = kvi_electorate_wanted(&s->voters, first);

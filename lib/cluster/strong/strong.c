@@ -149,9 +149,7 @@ static void attempt(kvi_strong *s)
         err = kvi_strong_check_time(s);
     if (!err)
         err = check_clock(s);
-    if (!err)
-        err = kvi_strong_check_get(s);
-    if (err == KVI_PENDING || (!err && (kvi_strong_gives_way(s) || kvi_strong_awaits_jammed(s))))
+    if (err == KVI_PENDING || (!err && kvi_strong_awaits_jammed(s)))
         return;
     if (err) {
         kvi_strong_fail(s, err);
@@ -195,7 +193,6 @@ static size_t size_of(kvi_slice key)
 static void end(kvi_strong *s)
 {
     KVI_ASSERT(!s->request && !s->refresh);
-    kvi_strong_count_end(s);
     if (s->bundled)
         kvi_strong_bundle_leave(s);
     kvi_strong_leave(s);
@@ -292,7 +289,7 @@ static void run_waiting(kvi_strong *s)
         return;
     }
     if (s->request && s->reads >= KVI_STRONG_READS && cluster->role == KV_ROLE_READER) {
-        s->request->needs_proxy = true; /* (20) */
+        s->request->needs_proxy = true; /* (18) */
         hand_over(s);
         return;
     }
@@ -317,7 +314,6 @@ static void follow_ring(kvi_strong *s)
     if (s->state < KVI_STRONG_READING || s->state > KVI_STRONG_ACCEPTING ||
         s->voters.epoch == kvi_ring_epoch(cluster->ring))
         return;
-    kvi_strong_excuse_round(s);
     if (!s->whole && !kvi_electorate_find(cluster, s->space, s->token, &now) &&
         kvi_electorate_equal(&now, &s->voters)) {
         s->voters.epoch = now.epoch;
@@ -547,7 +543,6 @@ int kvi_strong_begin(kvi_strong_proposer *proposer, kvi_request *request)
     s->request = request;
     s->adds = request->call == KVI_REQUEST_ADD;
     s->reads = request->call == KVI_REQUEST_GET ? 0 : KVI_STRONG_READS;
-    s->resume_ns = kvi_strong_start_ns(s);
     request->state = &s->job;
     KVI_STRONG_STORY(s, "%s", kvi_request_call_name(request->call));
     return KV_OK;

@@ -45,7 +45,7 @@
  *    others are no quorum, the request starts again and needs the answers of all voters.
  * 9. Reads and promises are first requested from a quorum, with this node if it is a voter. The
  *    other voters are asked when one of these is late, and in every round after an interruption.
- *    Versions are sent to all voters, but see 18. During a plan, reads prefer the voters that keep
+ *    Versions are sent to all voters. During a plan, reads prefer the voters that keep
  *    the key.
  * 10. A write succeeds only by a version that a majority has accepted after the request began. So a
  *    delete writes a tombstone even if the key has no value. That ballot is above those of all
@@ -70,34 +70,29 @@
  *    quorum can be reached without that replica, it asks for the reserve, too. If the replica still
  *    refuses, and the missing voters are dead, the request fails at once and names the disk.
  * 16. While a link has a long queue, a version is first proposed only if the time that is left
- *    covers several rounds like that of its promises. While requests also wait for admission, only
- *    a few gets propose a version at once. The other requests end with KV_EBUSY. So does one that
- *    a queue or a crowd has delayed until its time-out, if it has sent no write (overload.c).
+ *    covers several rounds like that of its promises. Otherwise the request ends with KV_EBUSY. So
+ *    does one that a queue or a crowd has delayed until its time-out, if it has sent no write.
  * 17. A write that was proposed to far voters and interrupted asks for a guard with its next
  *    promises (replica/guards.h). The write with the earliest deadline gets it, and no promise to
  *    another proposer comes before its version. If its ballot is refused, it tries a higher one at
  *    once, while it has the guard.
- * 18. A new ring makes all writes in flight send their versions again. If these are large and a
- *    link has a long queue, they go only to a quorum at first, and further large writes wait until
- *    they have ended, or end with KV_EBUSY. Anti-entropy brings the other voters up to date.
- * 19. While writes wait for admission and a link has a long queue, they begin in several groups.
- * 20. A client that may only read proposes nothing. If its get has to (1, 5), a replica does the
+ * 18. A client that may only read proposes nothing. If its get has to (1, 5), a replica does the
  *    get for it (coordinator/read/proxy.h).
- * 21. An addition whose turn it is takes the additions and puts that wait after it into a bundle
+ * 19. An addition whose turn it is takes the additions and puts that wait after it into a bundle
  *    (bundle.h). It applies them in order, and proposes the result as one version. So one round
  *    serves them all, and they take effect together, once or not at all (4). A member whose
  *    condition fails is answered with the others (3). An addition that is refused itself takes no
  *    members.
- * 22. A write is decided without its slowest voter, so the queue of that link could grow without
+ * 20. A write is decided without its slowest voter, so the queue of that link could grow without
  *    bound. So a write waits a while before it begins, if the link to a voter is jammed
- *    (jobs/peer.h). Its lane then admits fewer.
- * 23. Two replicas often find at the same time that the third lacks a version. So the refresh of a
+ *    (jobs/peer.h). The lane then admits fewer.
+ * 21. Two replicas often find at the same time that the third lacks a version. So the refresh of a
  *    regular comparison proposes a long version to this node first. If that has promised a higher
  *    ballot meanwhile, the refresh ends, and leaves the key to the other proposer.
- * 24. A proposer that has failed may leave a high promise at one voter. A quorum decides without
+ * 22. A proposer that has failed may leave a high promise at one voter. A quorum decides without
  *    that voter, so no comparison would ever bring it up to date. So the refresh of any comparison
  *    tries again above the promise if a voter refuses its version, also one that does not count
- *    (8). It gives way (23) only to a promise that this node has made after the one to the refresh.
+ *    (8). It gives way (21) only to a promise that this node has made after the one to the refresh.
  *
  * Step functions of the node's owner thread.
  */
@@ -136,15 +131,9 @@ _Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
 /** This node as a proposer: the keys that it writes or has written (keys.c). */
 typedef struct kvi_strong_proposer {
     kvi_jobs *jobs;
-    kvi_map keys;         /* kvi_strong_key by the hash of the key */
-    kvi_list idle;        /* the keys without a request, the least recently used first */
-    size_t idle_bytes;    /* memory of these */
-    unsigned completing;  /* gets that propose a version (16) */
-    uint64_t quickest_ns; /* the shortest round of promises so far */
-    /* Large writes in progress that were first proposed in that ring, or in earlier ones (18). */
-    uint64_t large_epoch;
-    unsigned large, large_before;
-    uint64_t group_ns, group_count; /* when the last group of writes begins, and its size (19) */
+    kvi_map keys;      /* kvi_strong_key by the hash of the key */
+    kvi_list idle;     /* the keys without a request, the least recently used first */
+    size_t idle_bytes; /* memory of these */
 } kvi_strong_proposer;
 
 void kvi_strong_proposer_init(kvi_strong_proposer *proposer, kvi_jobs *jobs);

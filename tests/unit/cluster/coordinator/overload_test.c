@@ -5,6 +5,7 @@
 #include <criterion/criterion.h>
 
 #include "cluster/coordinator/impl.h"
+#include "cluster/jobs/admission.h"
 #include "support/change.h"
 #include "support/check.h"
 
@@ -255,70 +256,44 @@ OVERLOAD_TEST(forwarded_write_that_waits_too_long_is_refused)
     cr_assert_eq(cl_holders(cl, q.r.space, q.r.key, "value"), 0);
 }
 
-/* No request is answered, so the gets fill their window. The writes have space in theirs. */
-OVERLOAD_TEST(writes_get_no_greater_share_than_gets)
+/* No request is answered, so the first ones fill the window. */
+OVERLOAD_TEST(a_few_gets_pass_the_writes_that_wait)
 {
-    enum { GETS = 400, PUTS = 20 };
-    static cl_request all[GETS + PUTS];
-    const kvi_lane *lanes = cl->nodes[nodes[3]].c->jobs.lanes;
+    enum { PUTS = 400, GETS = 100 };
+    static cl_request all[PUTS + GETS];
+    const kvi_lane *lane = &cl->nodes[nodes[3]].c->jobs.lane;
 
-    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
     for (unsigned i = 0; i < 3; i++)
         cl->cut[nodes[3]][nodes[i]] = true;
-    for (unsigned i = 0; i < GETS + PUTS; i++) {
-        cl_request_init(cl, &all[i], i < GETS ? KVI_REQUEST_GET : KVI_REQUEST_PUT, "key", "");
+    for (unsigned i = 0; i < PUTS + GETS; i++) {
+        cl_request_init(cl, &all[i], i < PUTS ? KVI_REQUEST_PUT : KVI_REQUEST_GET, "key", "");
         kvt_cluster_begin(cl, nodes[3], &all[i]);
     }
-    cr_assert_lt(lanes[KVI_LANE_GETS].count, GETS / 10);
-    cr_assert(lanes[KVI_LANE_WRITES].count > 0 && lanes[KVI_LANE_WRITES].count <= PUTS / 10);
+    cr_assert(all[PUTS].r.place.lane && !all[PUTS - 1].r.place.lane);
+    cr_assert_leq(lane->weights[KVI_LANE_GETS], KVI_ADMISSION_FEW_BYTES);
     kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
-    for (unsigned i = 0; i < GETS + PUTS; i++)
+    for (unsigned i = 0; i < PUTS + GETS; i++)
         cl_request_deinit(&all[i]);
 }
 
-/* One write of each lane and origin may be all that a narrow link carries. */
-OVERLOAD_TEST(frequent_writes_yield_to_gets_even_if_none_runs)
+/* No answer arrives. That is a sign of a failure only if no link has a queue. */
+OVERLOAD_TEST(slow_requests_keep_their_places_while_a_link_has_a_queue)
 {
-    enum { GETS = 400, PUTS = 20 };
-    static cl_request reads[GETS];
+    enum { PUTS = 40 };
+    static cl_request puts[PUTS];
 
-    for (unsigned i = 0; i < PUTS; i++) {
-        (void)time_of_call(nodes[3]);
-        cl_request_deinit(&q);
-        cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
-    }
-    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
-    for (unsigned i = 0; i < GETS; i++) {
-        cl_request_init(cl, &reads[i], KVI_REQUEST_GET, "key", NULL);
-        kvt_cluster_begin(cl, nodes[3], &reads[i]);
-    }
-    kvt_cluster_begin(cl, nodes[3], &q);
-    cr_assert_eq(cl->nodes[nodes[3]].c->jobs.lanes[KVI_LANE_WRITES].count, 0);
-    kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
-    cr_assert(q.dones == 1 && q.r.err == KV_OK);
-    for (unsigned i = 0; i < GETS; i++)
-        cl_request_deinit(&reads[i]);
-}
-
-/* No answer arrives. That is a sign of a failure only if no link has had a queue lately. */
-OVERLOAD_TEST(slow_request_keeps_its_place_just_after_a_queue)
-{
-    kvi_lane *lane = &cl->nodes[nodes[3]].c->jobs.lanes[KVI_LANE_WRITES];
-    cl_request next;
-
-    lane->used_ns = cl->now_ns;
-    lane->window = 1;
-    lane->target_ns = 100 * MS;
-    cl->nodes[nodes[3]].fx.cluster.load.queued_until_ns = cl->now_ns + 1;
+    cl->nodes[nodes[3]].fx.cluster.load.queued_until_ns = cl->now_ns + 800 * MS;
     for (unsigned i = 0; i < 3; i++)
         cl->cut[nodes[3]][nodes[i]] = true;
-    cl_request_init(cl, &next, KVI_REQUEST_PUT, "key", "next");
-    kvt_cluster_begin(cl, nodes[3], &q);
-    kvt_cluster_begin(cl, nodes[3], &next);
-    kvt_cluster_run_ns(cl, 180 * MS);
-    cr_assert_null(next.r.place.lane, "the lane doubles its load");
+    for (unsigned i = 0; i < PUTS; i++) {
+        cl_request_init(cl, &puts[i], KVI_REQUEST_PUT, "key", "value");
+        kvt_cluster_begin(cl, nodes[3], &puts[i]);
+    }
+    kvt_cluster_run_ns(cl, 780 * MS);
+    cr_assert_null(puts[PUTS - 1].r.place.lane, "the lane doubles its load");
     kvt_cluster_run_ns(cl, 80 * MS);
-    cr_assert_not_null(next.r.place.lane);
+    cr_assert_not_null(puts[PUTS - 1].r.place.lane);
     kvt_cluster_run_ns(cl, 2 * q.r.timeout_ns);
-    cl_request_deinit(&next);
+    for (unsigned i = 0; i < PUTS; i++)
+        cl_request_deinit(&puts[i]);
 }

@@ -139,9 +139,9 @@ static uint64_t puts_that_run(enum kvi_budget_consumer consumer, size_t held)
 
     begin(BUDGET / 2);
     kvi_budget_charge(&cl->nodes[0].budget, consumer, held);
-    lane = &cl->nodes[0].c->jobs.lanes[KVI_LANE_WRITES];
-    lane->window = KVI_LANE_MAX_BYTES;
-    lane->used_ns = cl->now_ns;
+    lane = &cl->nodes[0].c->jobs.lane;
+    lane->window = BUDGET;
+    kvi_recent_note_greatest(&lane->used, BUDGET, cl->now_ns);
     for (unsigned i = 0; i < KEYS; i++) {
         cl_request_init(cl, &q[i], KVI_REQUEST_PUT, keys[i], "value");
         kvt_cluster_begin(cl, 0, &q[i]);

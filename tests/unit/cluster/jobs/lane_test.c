@@ -28,8 +28,7 @@ typedef struct request {
 typedef struct model {
     shape shape;
     kvi_lane lanes[ORIGINS_MAX];
-    kvi_list waiters[ORIGINS_MAX][2]; /* stand for the waiting requests; one would be no flood */
-    request flying[FLYING_MAX];       /* a ring, in the order of the server */
+    request flying[FLYING_MAX]; /* a ring, in the order of the server */
     uint64_t begun, ended, now_ns, free_ns;
 } model;
 
@@ -45,23 +44,34 @@ static model *model_new(shape s)
     cr_assert_not_null(m);
     m->shape = s;
     m->now_ns = KVI_MINUTE_NS;
-    for (unsigned i = 0; i < s.origins; i++) {
+    for (unsigned i = 0; i < s.origins; i++)
         kvi_lane_init(&m->lanes[i]);
-        kvi_list_push_back(&m->lanes[i].waiting, &m->waiters[i][0]);
-        kvi_list_push_back(&m->lanes[i].waiting, &m->waiters[i][1]);
-    }
     return m;
+}
+
+static void enter(model *m, kvi_lane *l, kvi_lane_place *place)
+{
+    *place = (kvi_lane_place){.weight = m->shape.bytes + KVI_LANE_REQUEST_BYTES,
+                              .timeout_ns = TIMEOUT_NS};
+    kvi_lane_enter(l, place, m->now_ns);
+}
+
+static kvi_lane_load load_of(const model *m)
+{
+    return (kvi_lane_load){.waiting = true,
+                           .queued = m->shape.is_link && m->free_ns > m->now_ns + 100 * MS,
+                           .distance_ns = m->shape.is_link ? m->shape.delay_ns : 0};
 }
 
 static void fill(model *m, kvi_lane *l)
 {
-    while (kvi_lane_has_space(l)) {
+    while (kvi_lane_has_space(l, m->now_ns)) {
         request *r = &m->flying[m->begun++ % FLYING_MAX];
 
         cr_assert_leq(m->begun - m->ended, FLYING_MAX);
         m->free_ns = kvi_max_u64(m->free_ns, m->now_ns) + m->shape.each_ns;
         r->done_ns = m->free_ns + m->shape.delay_ns;
-        kvi_lane_enter(l, &r->place, m->shape.bytes, TIMEOUT_NS, m->now_ns);
+        enter(m, l, &r->place);
     }
 }
 
@@ -79,8 +89,7 @@ static figures run(model *m, uint64_t seconds)
         m->now_ns = kvi_max_u64(m->now_ns, r->done_ns);
         f.longest_ns = kvi_max_u64(f.longest_ns, m->now_ns - r->place.entered_ns);
         done[l - m->lanes]++;
-        kvi_lane_leave(&r->place, true, m->shape.is_link && m->free_ns > m->now_ns + 100 * MS,
-                       m->now_ns);
+        kvi_lane_leave(&r->place, true, load_of(m), m->now_ns);
         fill(m, l);
     }
     f.busy_percent = 100 * all * m->shape.each_ns / (seconds * KVI_SECOND_NS);
@@ -118,7 +127,7 @@ Test(jobs_lane, one_origin_keeps_the_queue_of_a_lan_short)
 {
     model *m = model_new((shape){1, MS, MS / 10, 100, false});
 
-    cr_assert_lt(run(m, 20).longest_ns, 2 * KVI_LANE_QUEUE_NS);
+    cr_assert_lt(run(m, 20).longest_ns, TIMEOUT_NS / 10);
     free(m);
 }
 
@@ -130,50 +139,54 @@ Test(jobs_lane, window_follows_the_capacity_and_the_distance)
     m->shape.each_ns = 2 * MS;
     (void)run(m, 8);
     cr_assert_lt(run(m, 2).longest_ns, 500 * MS);
-    m->shape = (shape){1, 300 * MS, MS / 2, 100, false};
+    m->shape = (shape){1, 300 * MS, MS / 2, 100, true};
     (void)run(m, 8);
     cr_assert_geq(run(m, 4).busy_percent, 95);
     free(m);
 }
 
+Test(jobs_lane, window_returns_to_its_start_after_a_rest)
+{
+    static const shape SHAPES[] = {{1, MS, MS / 10, 100, false}, {10, MS, 20 * MS, 1000, true}};
+
+    for (unsigned i = 0; i < 2; i++) {
+        model *m = model_new(SHAPES[i]);
+
+        (void)run(m, 20);
+        cr_assert_neq(m->lanes->window, KVI_LANE_START_BYTES);
+        (void)kvi_lane_has_space(m->lanes, m->now_ns + 2 * KVI_RECENT_NS);
+        cr_assert_eq(m->lanes->window, KVI_LANE_START_BYTES);
+        free(m);
+    }
+}
+
 Test(jobs_lane, requests_that_are_set_aside_and_fail_leave_the_window_alone)
 {
-    kvi_lane_place place;
+    kvi_lane_place place = {.weight = KVI_LANE_START_BYTES, .timeout_ns = TIMEOUT_NS};
     kvi_lane l;
 
     kvi_lane_init(&l);
-    kvi_lane_enter(&l, &place, KVI_LANE_START_BYTES, TIMEOUT_NS, 1);
-    cr_assert_not(kvi_lane_has_space(&l));
+    kvi_lane_enter(&l, &place, 1);
+    cr_assert_not(kvi_lane_has_space(&l, 1));
     kvi_lane_set_aside(&place);
-    cr_assert(kvi_lane_has_space(&l));
-    kvi_lane_leave(&place, false, false, 1 + TIMEOUT_NS);
+    cr_assert(kvi_lane_has_space(&l, 1));
+    kvi_lane_leave(&place, false, (kvi_lane_load){.queued = true}, 1 + TIMEOUT_NS);
     cr_assert(l.window == KVI_LANE_START_BYTES && l.weight == 0 && l.aside == 0);
 }
 
 /* --- requests that take different times ------------------------------------------------------- */
 
-/* Lets requests begin together, while others wait. The first `slow` ones take slow_ns, and the rest
- * 20 ms. */
-static void run_round(model *m, unsigned count, unsigned slow, uint64_t slow_ns, bool queued)
-{
-    for (unsigned i = 0; i < count; i++)
-        kvi_lane_enter(m->lanes, &m->flying[i].place, m->shape.bytes, TIMEOUT_NS, m->now_ns);
-    for (unsigned i = slow; i < count; i++)
-        kvi_lane_leave(&m->flying[i].place, true, queued, m->now_ns + 20 * MS);
-    m->now_ns += slow > 0 ? slow_ns : 20 * MS;
-    for (unsigned i = 0; i < slow; i++)
-        kvi_lane_leave(&m->flying[i].place, true, queued, m->now_ns);
-    m->now_ns++;
-}
+static const kvi_lane_load QUEUED = {.waiting = true, .queued = true};
 
-/* Returns a model whose lane has measured its base, and has a window for `count` requests. */
+/* Returns a model whose lane is full with `count` requests, which are one round. */
 static model *model_with_window(size_t bytes, unsigned count)
 {
     model *m = model_new((shape){.origins = 1, .bytes = bytes});
 
-    run_round(m, 1, 0, 0, false);
-    m->lanes->window = count * (bytes + KVI_LANE_REQUEST_BYTES);
-    m->lanes->round.begun_ns = m->now_ns + 1; /* the next requests are one round */
+    for (unsigned i = 0; i < count; i++)
+        enter(m, m->lanes, &m->flying[i].place);
+    m->lanes->window = m->lanes->weight;
+    m->lanes->round.begun_ns = m->now_ns + 1;
     return m;
 }
 
@@ -182,78 +195,18 @@ Test(jobs_lane, quick_requests_do_not_hide_the_queue_of_one_link)
     model *m = model_with_window(1000, 40);
     uint64_t before = m->lanes->window;
 
-    run_round(m, 40, 4, 1500 * MS, true);
+    for (unsigned i = 40; i-- > 0;)
+        kvi_lane_leave(&m->flying[i].place, true, QUEUED, m->now_ns + (i < 4 ? 1500 : 20) * MS);
     cr_assert_lt(m->lanes->window, before);
     free(m);
 }
 
-Test(jobs_lane, quick_rounds_do_not_outrun_a_slow_request)
-{
-    for (unsigned queued = 0; queued < 2; queued++) {
-        model *m = model_with_window(70000, 2);
-        uint64_t before;
-
-        run_round(m, 1, 1, 1000 * MS, true);
-        before = m->lanes->window;
-        for (unsigned i = 0; i < 10; i++)
-            run_round(m, 2, 0, 0, queued);
-        cr_assert(m->lanes->window > before && m->lanes->window < before + 70000, "%u", queued);
-        free(m);
-    }
-}
-
-Test(jobs_lane, heavy_requests_keep_more_of_their_time)
-{
-    model *light = model_with_window(100, 1), *heavy = model_with_window(70000, 1);
-
-    run_round(light, 1, 1, 700 * MS, true);
-    run_round(heavy, 1, 1, 700 * MS, true);
-    cr_assert_lt(kvi_lane_patience_ns(heavy->lanes, TIMEOUT_NS, true),
-                 kvi_lane_patience_ns(light->lanes, TIMEOUT_NS, true));
-    free(light);
-    free(heavy);
-}
-
-Test(jobs_lane, a_single_heavy_request_may_wait_for_the_one_before_it)
-{
-    model *m = model_with_window(70000, 1);
-
-    run_round(m, 1, 1, 800 * MS, true);
-    cr_assert_lt(kvi_lane_patience_ns(m->lanes, TIMEOUT_NS, true), 800 * MS);
-    kvi_list_remove(&m->waiters[0][1]);
-    cr_assert_gt(kvi_lane_patience_ns(m->lanes, TIMEOUT_NS, true), 800 * MS);
-    free(m);
-}
-
-static uint64_t window_after(uint64_t took_ns, uint64_t timeout_ns)
-{
-    kvi_lane_place place;
-    kvi_lane l;
-
-    kvi_lane_init(&l);
-    kvi_lane_enter(&l, &place, 100, timeout_ns, 1);
-    kvi_lane_leave(&place, true, false, 1 + took_ns);
-    return l.window;
-}
-
-Test(jobs_lane, first_window_fits_a_short_time_out)
-{
-    cr_assert_leq(window_after(200 * MS, 2 * KVI_SECOND_NS), KVI_LANE_START_BYTES / 2);
-    cr_assert_eq(window_after(200 * MS, TIMEOUT_NS), KVI_LANE_START_BYTES);
-    cr_assert_eq(window_after(MS, 2 * KVI_SECOND_NS), KVI_LANE_START_BYTES);
-}
-
-Test(jobs_lane, no_heavy_request_follows_while_one_is_slow)
+Test(jobs_lane, no_request_follows_while_one_is_slow)
 {
     model *m = model_with_window(70000, 3);
 
-    for (unsigned i = 0; i < 3; i++)
-        kvi_lane_enter(m->lanes, &m->flying[i].place, 70000, TIMEOUT_NS, m->now_ns);
-    kvi_lane_leave(&m->flying[1].place, true, true, m->now_ns + 100 * MS);
-    cr_assert(kvi_lane_has_space(m->lanes));
-    kvi_lane_leave(&m->flying[2].place, true, true, m->now_ns + 1000 * MS);
-    cr_assert_not(kvi_lane_has_space(m->lanes));
-    kvi_lane_leave(&m->flying[0].place, true, true, m->now_ns + 1500 * MS);
-    cr_assert(kvi_lane_has_space(m->lanes));
+    kvi_lane_leave(&m->flying[1].place, true, QUEUED, m->now_ns + 100 * MS);
+    cr_assert(kvi_lane_has_space(m->lanes, m->now_ns + 100 * MS));
+    cr_assert_not(kvi_lane_has_space(m->lanes, m->now_ns + 1500 * MS));
     free(m);
 }

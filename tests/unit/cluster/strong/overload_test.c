@@ -1,6 +1,6 @@
 /*
  * What requests to a strong keyspace cost while the ring changes, and what they give up while a
- * link has a long queue (strong/strong.h, 9, 16 to 19, 22). Their origin has no replica of the key.
+ * link has a long queue (strong/strong.h, 9, 16, 17, 20). Their origin has no replica of the key.
  */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -299,14 +299,13 @@ OVERLOAD_TEST(a_write_is_not_proposed_if_its_outcome_may_come_too_late)
     delay_all(700 * MS);
     cr_assert_eq(call(KVI_REQUEST_PUT, "b{k}"), KV_EBUSY, "the write is proposed too late");
     cr_assert_eq(seen.proposals, 0);
-    cr_assert_geq(q.r.place.lane ? 0 : cl->now_ns - q.r.place.entered_ns, 1400 * MS,
-                  "the lane takes the refused write for a quick one");
 }
 
 OVERLOAD_TEST(distance_alone_refuses_no_write)
 {
     report_queues();
     delay_all(700 * MS);
+    cl->nodes[origin].fx.cluster.load.distance_ns = 700 * MS;
     cr_assert_eq(call(KVI_REQUEST_PUT, "k"), KV_OK, "%s", q.r.detail);
 }
 
@@ -331,125 +330,12 @@ OVERLOAD_TEST(a_request_that_times_out_in_a_queue_is_refused)
     cr_assert_eq(call(KVI_REQUEST_GET, "k"), KV_EUNAVAILABLE, "a failure is taken for overload");
 }
 
-/* Each get has to propose its version, because two of the new owners lack it. */
-OVERLOAD_TEST(few_gets_propose_at_once_while_requests_wait)
-{
-    static const char *const KEYS[] = {"a{k}", "b{k}", "c{k}", "d{k}", "e{k}", "f{k}"};
-    cl_request gets[6];
-    unsigned refused = 0;
-
-    prepare_plan(2);
-    for (unsigned i = 0; i < 6; i++)
-        store(KEYS[i]);
-    cl_set_ring(cl, plan);
-    report_queues();
-    cl->nodes[origin].fx.cluster.load.waiting_until_ns = KVI_NEVER;
-    for (unsigned i = 0; i < 6; i++)
-        start(&gets[i], KVI_REQUEST_GET, KEYS[i]);
-    for (unsigned i = 0; i < 6; i++)
-        refused += finish(&gets[i]) == KV_EBUSY;
-    cr_assert_eq(refused, 4, "%u gets propose at once", 6 - refused);
-    for (unsigned i = 0; i < 6; i++)
-        cr_assert_eq(call(KVI_REQUEST_GET, KEYS[i]), KV_OK);
-}
-
 /* --- sharing a narrow link -------------------------------------------------------------------- */
 
 static bool responds(void *user, uint64_t node)
 {
     (void)user, (void)node;
     return true;
-}
-
-static void start_large(cl_request *r, const char *key)
-{
-    static const char value[KVI_ADMISSION_LARGE_BYTES];
-
-    cl_request_init(cl, r, KVI_REQUEST_PUT, key, "");
-    r->r.value = kvi_slice_of(value, sizeof value);
-    r->r.space = space;
-    cl->nodes[origin].c->jobs.lanes[KVI_LANE_LARGE].window = 4 * sizeof value;
-    kvt_cluster_begin(cl, origin, r);
-}
-
-/* Starts a large put behind queues. The plan begins while its proposal is on its way. */
-static void meet_the_plan(void)
-{
-    prepare_plan(1);
-    report_queues();
-    cl->nodes[origin].fx.cluster.responds = responds;
-    delay_all(20 * MS);
-    start_large(&q, "a{k}");
-    while (seen.proposals < 3)
-        step();
-    cl_set_ring(cl, plan);
-    memset(&seen, 0, sizeof seen);
-}
-
-OVERLOAD_TEST(a_large_write_that_meets_a_new_ring_has_the_links_first)
-{
-    cl_request later;
-
-    meet_the_plan();
-    start_large(&later, "b{k}");
-    while (seen.proposals == 0)
-        step();
-    delay_all(400 * MS);
-    cr_assert_eq(finish(&q), KV_OK);
-    cr_assert_eq(seen.proposals, 2, "%u large values are sent at once", seen.proposals);
-    delay_all(MS);
-    cr_assert_eq(finish(&later), KV_OK);
-    cr_assert_eq(seen.proposals, 2 + 4);
-}
-
-OVERLOAD_TEST(a_large_write_that_has_given_way_for_long_is_refused)
-{
-    cl_request later;
-
-    meet_the_plan();
-    start_large(&later, "b{k}");
-    delay_all(600 * MS);
-    cr_assert_eq(finish(&q), KV_OK);
-    cr_assert_eq(finish(&later), KV_EBUSY, "the write is proposed late");
-}
-
-OVERLOAD_TEST(a_large_write_goes_to_all_if_its_quorum_hangs)
-{
-    meet_the_plan();
-    delay_ns[old[1]] = 5000 * MS;
-    cr_assert_eq(finish(&q), KV_OK, "the write waits for one voter");
-}
-
-OVERLOAD_TEST(distant_writes_begin_in_groups_while_others_wait)
-{
-    enum { PUTS = 30, WINDOW = 12 };
-    kvi_lane *lane = &cl->nodes[origin].c->jobs.lanes[KVI_LANE_STRONG];
-    cl_request puts[PUTS];
-    char keys[PUTS][8];
-    unsigned most = 0;
-
-    store("k");
-    report_queues();
-    delay_all(100 * MS);
-    lane->used_ns = cl->now_ns;
-    lane->window = 1;
-    lane->base_ns = 200 * MS;
-    lane->target_ns = 400 * MS;
-    for (unsigned i = 0; i < PUTS; i++) {
-        (void)snprintf(keys[i], sizeof keys[i], "%u{k}", i);
-        start(&puts[i], KVI_REQUEST_PUT, keys[i]);
-    }
-    lane->window = (uint64_t)WINDOW * puts[0].r.place.weight;
-    while (seen.proposals == 0) {
-        uint64_t now_ns = cl->now_ns;
-
-        step();
-        most = seen.promises > most ? seen.promises : most;
-        seen.promises = cl->now_ns > now_ns ? 0 : seen.promises;
-    }
-    cr_assert(most > 2 && most <= WINDOW, "%u writes begin together", most / 2);
-    for (unsigned i = 0; i < PUTS; i++)
-        cr_assert_eq(finish(&puts[i]), KV_OK);
 }
 
 /* Its answer waits behind other long ones, which no receipt shows. */

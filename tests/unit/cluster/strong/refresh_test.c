@@ -1,5 +1,5 @@
 /*
- * The refresh of a comparison (strong/strong.h, 12, 23, 24) makes the replicas of a key
+ * The refresh of a comparison (strong/strong.h, 12, 21, 22) makes the replicas of a key
  * equal. A promise that a failed proposer has left at one voter does not stop it.
  */
 #include <criterion/criterion.h>

@@ -91,8 +91,8 @@ static void open_windows(void)
     for (unsigned i = 0; i < cl->count; i++) {
         kvi_jobs *jobs = &cl->nodes[i].c->jobs;
 
-        jobs->lanes[KVI_LANE_WRITES].window = KVI_LANE_MAX_BYTES;
-        jobs->lanes[KVI_LANE_WRITES].used_ns = jobs->cluster->now_ns;
+        jobs->lane.window = UINT32_MAX;
+        kvi_recent_note_greatest(&jobs->lane.used, UINT32_MAX, jobs->cluster->now_ns);
     }
 }
 

@@ -273,8 +273,8 @@ static void begin_generation_after(unsigned steps)
     cl_isolate(cl, nodes[0], false);
     cl->delay_max_ns = MS / 100;
     /* All writes are admitted at once, so more of them wait than one offer can have. */
-    origin->lanes[KVI_LANE_WRITES].window = KVI_LANE_MAX_BYTES;
-    origin->lanes[KVI_LANE_WRITES].used_ns = origin->cluster->now_ns;
+    origin->lane.window = UINT32_MAX;
+    kvi_recent_note_greatest(&origin->lane.used, UINT32_MAX, origin->cluster->now_ns);
     for (unsigned i = 0; i < MANY; i++) {
         cl_request_init(cl, &many[i], KVI_REQUEST_PUT, "key", "after");
         kvt_cluster_begin(cl, nodes[3], &many[i]);
