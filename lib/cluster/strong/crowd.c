@@ -73,9 +73,13 @@ void kvi_strong_crowd_expect(kvi_strong *s)
     s->reads_first = s->reads >= KVI_STRONG_READS;
 }
 
+/* Whatever the estimate of a round is, the first third of the time-out is never too late. */
 bool kvi_strong_crowd_is_late(const kvi_strong *s)
 {
-    return s->crowd_ns && kvi_strong_now(s) + LEARN_ROUNDS * s->crowd_ns >= s->deadline_ns;
+    uint64_t needed_ns =
+        kvi_min_u64(LEARN_ROUNDS * s->crowd_ns, (s->deadline_ns - s->since_ns) / 3 * 2);
+
+    return s->crowd_ns && kvi_strong_now(s) + needed_ns >= s->deadline_ns;
 }
 
 uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter)
