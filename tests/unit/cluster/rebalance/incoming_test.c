@@ -152,13 +152,14 @@ Test(rebalance_incoming, after_a_split_nothing_is_deleted_until_all_have_the_doc
     kvt_change c;
 
     begin_turned(&c);
+    kvt_cluster_run_ns(c.cl, 60 * SECOND); /* differences are repaired */
     OK(kvi_ring_split(c.docs[KVT_AFTER], &split));
     kvi_ring_free(c.docs[KVT_AFTER]);
     c.docs[KVT_AFTER] = split;
     kvt_change_adopt_all(&c, KVT_AFTER);
     before = orphans(&c);
     kvt_cluster_run_ns(c.cl, 10 * SECOND);
-    cr_assert(before > 0 && orphans(&c) >= before, "data was deleted too early");
+    cr_assert(before > 0 && orphans(&c) == before, "data was deleted too early");
     cr_assert(c.cl->nodes[0].fx.cluster.asks_adopted_by_all);
     for (unsigned i = 0; i < c.cl->count; i++)
         c.cl->nodes[i].fx.cluster.adopted_by_all = kvi_ring_epoch(split);
