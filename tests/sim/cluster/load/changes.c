@@ -136,6 +136,7 @@ static bool tidy_up(c1_load *l, enum c1_load_change change)
     if (change == C1_LOAD_JOIN)
         return c1_load_open_spaces(l, last_newcomer(l));
     err = kv_ring_lose(l->db[0][0], l->former, NULL);
+    c1_load_run(l, 2 * C1_S); /* its ring documents make strong writes begin again */
     return c1_load_succeeds(l, err == KV_ENOENT ? KV_OK : err, "kv_ring_lose()") &&
            c1_load_open_spaces(l, last);
 }
