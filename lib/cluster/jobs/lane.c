@@ -4,9 +4,11 @@
 #include "cluster/jobs/lane.h"
 
 #define GROWTH_MAX  4u
-#define TARGET_PART 20u /* of the time-out (3) */
-#define FEW_PART    8u  /* the same for FEW requests, which keep several links busy */
-#define FEW         3u
+/* The target is this part of the time-out (3). It is longer with few requests in flight, up to
+ * FEW_PART with FEW of them. So they keep several links busy, and origins get similar shares. */
+#define TARGET_PART 20
+#define FEW_PART    8
+#define FEW         4
 
 static uint64_t oldest_ns(const kvi_lane *l)
 {
@@ -48,11 +50,11 @@ void kvi_lane_enter(kvi_lane *l, kvi_lane_place *place, uint64_t now_ns)
 
 static uint64_t target_ns(const struct kvi_lane_round *r, uint64_t timeout_ns, uint64_t base_ns)
 {
-    uint64_t part = r->ahead <= FEW * r->each ? FEW_PART : TARGET_PART;
+    double few = r->ahead > FEW * r->each ? FEW * r->each / r->ahead : 1;
+    double queue_ns = (double)kvi_min_u64(timeout_ns, KV_TIMEOUT_DEFAULT_MS * KVI_MS_NS) *
+                      (few / FEW_PART + (1 - few) / TARGET_PART);
 
-    return kvi_min_u64(kvi_min_u64(timeout_ns, KV_TIMEOUT_DEFAULT_MS * KVI_MS_NS) / part +
-                           2 * base_ns,
-                       timeout_ns / 3);
+    return kvi_min_u64((uint64_t)queue_ns + 2 * base_ns, timeout_ns / 3);
 }
 
 KVI_NOINLINE static void end_round(kvi_lane *l, kvi_lane_load load, uint64_t now_ns)
