@@ -93,7 +93,8 @@ static void set_stuck_aside(kvi_jobs *jobs)
 }
 
 /* Returns until when the request may wait (3). It keeps half of its time-out, or a multiple of the
- * slowest recent time if that is more. While the cluster does not serve, none is sent. */
+ * slowest recent time if that is more. But it may wait for the round before it. While the cluster
+ * does not serve, none is sent. */
 static uint64_t limit_ns(const kvi_waiter *w)
 {
     const kvi_cluster *c = w->job.cluster;
@@ -101,8 +102,10 @@ static uint64_t limit_ns(const kvi_waiter *w)
     uint64_t kept_ns = (kvi_cluster_has_queue(c) ? 4 : 2) *
                        kvi_recent_greatest(&w->job.jobs->lane.longest_ns, c->now_ns, 0);
 
-    kept_ns = kvi_min_u64(kvi_max_u64(kept_ns, timeout_ns / 2), timeout_ns - timeout_ns / 8);
-    return w->request->begun_ns + timeout_ns - (serves(c) ? kept_ns : 0);
+    kept_ns = kvi_min_u64(
+        kept_ns, timeout_ns - kvi_min_u64(timeout_ns / 8 + 2 * c->load.distance_ns, timeout_ns));
+    return w->request->begun_ns + timeout_ns -
+           (serves(c) ? kvi_max_u64(kept_ns, timeout_ns / 2) : 0);
 }
 
 static int refusal(const kvi_waiter *w)
