@@ -70,6 +70,16 @@ static bool is_old(const kvi_handoff *h, int64_t made_ms)
     return h->replica->cluster->wall_ms > expiry_ms(h, made_ms);
 }
 
+/* Returns true if the write that has left the hint may still be on its way to the owner. */
+static bool is_young(const kvi_cluster *c, const kvi_hint_owner *o, int64_t made_ms)
+{
+    uint64_t way_ms = kvi_cluster_is_busy(c, o->node)
+                          ? KV_TIMEOUT_DEFAULT_MS
+                          : 2 * c->round_trip_ns(c->user, o->node) / KVI_MS_NS;
+
+    return made_ms <= c->wall_ms && made_ms > c->wall_ms - (int64_t)way_ms;
+}
+
 /* Logs how many hints were delivered to o since the last such line, if any. */
 static void log_progress(kvi_handoff *h, kvi_hint_owner *o)
 {
@@ -95,10 +105,7 @@ static int meet(kvi_handoff *h, kvi_hint_owner *o, kvi_slice physical, int64_t m
         o->scan_oldest_ms = made_ms;
     if (drop)
         return kvi_delivery_begin_discard(&h->deliveries, o, physical, made_ms);
-    /* The write that has left a young hint may still be in the queue to the owner. */
-    if (!kvi_delivery_is_possible(c, o) ||
-        (kvi_cluster_is_busy(c, o->node) && made_ms <= c->wall_ms &&
-         made_ms > c->wall_ms - (int64_t)KV_TIMEOUT_DEFAULT_MS))
+    if (!kvi_delivery_is_possible(c, o) || is_young(c, o, made_ms))
         return KV_OK;
     kvi_background_pay(c, 0, bytes);
     o->resume_ns = c->transfer.paid_ns;
