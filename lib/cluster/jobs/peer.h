@@ -25,7 +25,7 @@ typedef struct kvi_jobs_peer {
     uint64_t answered_ns;    /* when it last answered such a write */
     uint64_t latest_sent_ns; /* when the newest of the writes that it has answered was sent */
     uint64_t took_ns;        /* of the last write that it has answered, and that was sent once */
-    uint64_t survey_rate;    /* bytes a second at which its surveys have arrived; 0: unknown */
+    kvi_recent survey_rate;  /* bytes a second at which its surveys have arrived */
     /* Has tries if a write was not answered in time, and none has been since. When it is due, a
      * write may go to the peer although another node is available. */
     kvi_retry lost;

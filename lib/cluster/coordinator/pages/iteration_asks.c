@@ -20,7 +20,7 @@ static uint64_t answer_time_ns(const kvi_iteration *it)
 
 static uint64_t link_limit(const kvi_iteration *it, const kvi_jobs_peer *peer)
 {
-    uint64_t rate = peer ? peer->survey_rate : 0;
+    uint64_t rate = peer ? kvi_recent_greatest(&peer->survey_rate, it->job.cluster->now_ns, 0) : 0;
 
     return kvi_max_u64(rate * (answer_time_ns(it) / KVI_MS_NS) / 1000, ANY_LINK_BYTES);
 }
@@ -33,8 +33,10 @@ static void measure_link(const kvi_iteration *it, const kvi_ask *a, uint64_t byt
     uint64_t took_ns = kvi_max_u64(it->job.cluster->now_ns - a->asked_ns, KVI_MS_NS / 10);
     uint64_t rate = bytes * KVI_SECOND_NS / took_ns;
 
-    if (peer && (rate > peer->survey_rate || took_ns > answer_time_ns(it)))
-        peer->survey_rate = rate;
+    if (peer && took_ns > answer_time_ns(it))
+        peer->survey_rate = (kvi_recent){0};
+    if (peer)
+        kvi_recent_note_greatest(&peer->survey_rate, rate, it->job.cluster->now_ns);
 }
 
 /* --- requests --------------------------------------------------------------------------------- */
