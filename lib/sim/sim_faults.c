@@ -87,14 +87,31 @@ uint64_t kvi_sim_fs_used(const kvi_sim_fs *fs)
     return bytes;
 }
 
+/* Returns the bytes of the pages that were overwritten, and are on the disk twice until a sync. */
+static uint64_t copied_bytes(const kvi_sim_fs *fs)
+{
+    uint64_t pages = 0;
+
+    KVI_LIST_EACH(at, &fs->nodes) {
+        const kvi_sim_inode *n = KVI_CONTAINER_OF(at, kvi_sim_inode, link);
+
+        for (size_t i = 0; (n->named || n->opens > 0) && i < n->count; i++)
+            pages += n->slots[i].dirty && n->slots[i].cur != n->slots[i].disk &&
+                     (uint64_t)i * KVI_SIM_PAGE < n->disk_size;
+    }
+    return pages * KVI_SIM_PAGE;
+}
+
 size_t kvi_sim_space_left(const kvi_sim_fs *fs, const kvi_sim_inode *n, uint64_t offset, size_t len)
 {
-    uint64_t used, end;
+    uint64_t used, left, end;
 
     if (fs->faults.capacity == 0)
         return len;
-    used = kvi_sim_fs_used(fs);
-    end = n->cur_size + (fs->faults.capacity > used ? fs->faults.capacity - used : 0);
+    used = kvi_sim_fs_used(fs) + (fs->faults.copies_on_write ? copied_bytes(fs) : 0);
+    left = fs->faults.capacity > used ? fs->faults.capacity - used : 0;
+    end = fs->faults.copies_on_write ? (offset / KVI_SIM_PAGE + left / KVI_SIM_PAGE) * KVI_SIM_PAGE
+                                     : n->cur_size + left;
     return offset >= end ? 0 : (size_t)kvi_min_u64(len, end - offset);
 }
 

@@ -124,9 +124,12 @@ typedef struct kvi_sim_fs_faults {
     bool uncertain;
     /* Fails calls of a kind at random. [KVI_SIM_CALL_ANY] applies to all kinds. */
     uint32_t error_ppm[KVI_SIM_CALLS];
-    int error;          /* error code of random failures; KV_OK: KV_EIO */
-    uint64_t capacity;  /* size of the disk in bytes, compared to kvi_sim_fs_used(); 0: no limit */
-    bool evict;         /* after a failed sync, reads return the data on disk */
+    int error;         /* error code of random failures; KV_OK: KV_EIO */
+    uint64_t capacity; /* size of the disk in bytes, compared to kvi_sim_fs_used(); 0: no limit */
+    bool evict;        /* after a failed sync, reads return the data on disk */
+    /* As on btrfs, or in shared blocks: each page of a write needs a free page of the capacity,
+     * also in place. The page that it replaces is free after the next sync. */
+    bool copies_on_write;
     uint32_t evict_ppm; /* of reads: the same happens only now, however long ago the sync failed */
     uint32_t rot_ppm;   /* of reads: a bit in the range flips on disk first, permanently */
     uint32_t misdirect_ppm;   /* of reads: the data comes from another place on the disk */
