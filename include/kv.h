@@ -329,7 +329,8 @@ KV_API int kv_get(kv *db, const void *key, size_t key_len, const kv_op *op, kv_r
  * bytes. Puts succeed again as soon as there is space.
  *
  * KV_EIO while writing or syncing the log: the write may or may not be present after the store is
- * opened again. Until then the store refuses further writes; reads continue.
+ * opened again. Until then the store refuses further writes; reads continue. If the cause is a full
+ * disk, as the detail says, writes resume by themselves when there is space.
  *
  * Placed: returns when w replicas have stored the value as durably as requested; the result counts
  * them. One replica, usually the first that is reachable, coordinates the write. Without a context,
@@ -952,8 +953,8 @@ KV_API void kv_watch_close(kv_watch *watch);
  * ------------------------------------------------------------------------------------------ */
 
 /** Makes all writes durable (KV_DISK) that were acknowledged before this call, whatever their
- *  durability. KV_ENOTSUP in a store without a log (KV_MEMORY): use kv_flush(). KV_EIO like
- *  kv_put(). */
+ *  durability. KV_ENOTSUP in a store without a log (KV_MEMORY): use kv_flush(). KV_ENOSPC: the
+ *  disk is full; call it again when there is space. KV_EIO like kv_put(). */
 KV_API int kv_sync(kv *db);
 
 /** Writes all data that was written before this call from memory to tables, and waits for it.

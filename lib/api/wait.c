@@ -257,7 +257,7 @@ bool kvi_api_await_unblocked(kvi_api_store *s, kvi_lsm_read_set *reads)
     return false;
 }
 
-int kvi_api_sync(kvi_api_store *s, uint64_t seq)
+int kvi_api_sync_earlier(kvi_api_store *s, uint64_t seq)
 {
     for (unsigned tries = 0;; tries++) {
         waiter me;
@@ -267,8 +267,13 @@ int kvi_api_sync(kvi_api_store *s, uint64_t seq)
         waiter_init(&me);
         r = settle(s, &me, kvi_lsm_sync(s->lsm, seq, &me.base));
         if (r != KVI_LEAD)
-            return r == KV_OK ? KV_OK : KV_EIO; /* the detail names the actual error */
+            return r == KV_OK || r == KV_ENOSPC ? r : KV_EIO; /* the detail names the error */
     }
+}
+
+int kvi_api_sync(kvi_api_store *s, uint64_t seq)
+{
+    return kvi_api_sync_earlier(s, seq) == KV_OK ? KV_OK : KV_EIO;
 }
 
 int kvi_api_flush(kvi_api_store *s)

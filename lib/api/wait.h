@@ -47,6 +47,9 @@ bool kvi_api_await_unblocked(kvi_api_store *s, kvi_lsm_read_set *reads);
  *  failure is KV_EIO, because other codes would imply that nothing was written. */
 int kvi_api_sync(kvi_api_store *s, uint64_t seq) KVI_NODISCARD;
 
+/** Does the same for a call that has written nothing itself, and so may return KV_ENOSPC. */
+int kvi_api_sync_earlier(kvi_api_store *s, uint64_t seq) KVI_NODISCARD;
+
 /** Waits until all data that was readable before the call is in tables. */
 int kvi_api_flush(kvi_api_store *s) KVI_NODISCARD;
 

@@ -108,10 +108,7 @@ static int file_append(kvi_os_file *f, uint64_t offset, const void *data, size_t
 {
     int err = write_part(handle_of(f), offset, data, len, done);
 
-    if (err || !synced)
-        return err;
-    err = sync_part(handle_of(f), offset, len);
-    return err == KV_ENOSPC ? KV_EIO : err;
+    return err || !synced ? err : sync_part(handle_of(f), offset, len);
 }
 
 static int file_reserve(kvi_os_file *f, uint64_t len)

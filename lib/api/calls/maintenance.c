@@ -20,7 +20,7 @@ int kv_sync(kv *db)
     if (!kvi_api_logged(db->store))
         return kvi_error_set(
             KV_ENOTSUP, "the store was opened without a log (KV_MEMORY): call kv_flush() instead");
-    err = kvi_api_sync(db->store, kvi_lsm_last_seq(db->store->lsm));
+    err = kvi_api_sync_earlier(db->store, kvi_lsm_last_seq(db->store->lsm));
     /* A failed write may be lost although all readable data is on disk. */
     return err ? err : kvi_lsm_check_broken(db->store->lsm);
 }

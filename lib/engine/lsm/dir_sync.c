@@ -12,10 +12,11 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-void kvi_lsm_dir_sync_failed(kvi_lsm *l)
+void kvi_lsm_dir_sync_failed(kvi_lsm *l, int err)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->manifest_lock));
     l->doubtful_below = atomic_load(&l->next_file);
+    l->doubtful_err = err;
 }
 
 int kvi_lsm_dir_sync(kvi_lsm *l, uint64_t file_no)
@@ -24,14 +25,14 @@ int kvi_lsm_dir_sync(kvi_lsm *l, uint64_t file_no)
 
     kvi_os_mutex_lock(&l->manifest_lock);
     if (file_no < l->doubtful_below) {
-        r = kvi_error_set(KV_EIO,
+        r = kvi_error_set(l->doubtful_err == KV_ENOSPC ? KV_ENOSPC : KV_EIO,
                           "cannot sync the name of file %llu: a sync of the directory has "
                           "failed since it was created",
                           (unsigned long long)file_no);
     } else {
         r = l->dir->ops->sync(l->dir);
         if (r < 0)
-            kvi_lsm_dir_sync_failed(l);
+            kvi_lsm_dir_sync_failed(l, r);
     }
     kvi_os_mutex_unlock(&l->manifest_lock);
     return r;

@@ -24,6 +24,7 @@
 
 #include "engine/lsm/damage.h"
 #include "engine/lsm/disk_space.h"
+#include "engine/lsm/doubt.h"
 #include "engine/lsm/garbage.h"
 #include "engine/lsm/lsm.h"
 #include "engine/lsm/rate_limit.h"
@@ -61,7 +62,9 @@ typedef struct kvi_lsm_segment {
     bool populated;
     /* The newest watermark is not on disk yet. `log_sync_lock` guards this. */
     bool watermark_unsynced;
-    bool full; /* it takes no more records, whatever its capacity */
+    bool full;         /* it takes no more records, whatever its capacity */
+    bool in_doubt;     /* doubt.h: its file is not used again */
+    uint64_t torn_end; /* the leader's: no partly written record reaches past this offset */
 } kvi_lsm_segment;
 
 /** Progress of a write. */
@@ -133,6 +136,7 @@ struct kvi_lsm {
     char broken_why[KVI_ERROR_DETAIL_MAX]; /* written once, before `broken` */
     kvi_lsm_replaced replaced;             /* `write_lock` guards it */
     kvi_lsm_disk_space disk_space;
+    kvi_lsm_doubt doubt;
     kvi_lsm_rate_limit rate_limit;
     kvi_lsm_damage damage;
     kvi_lsm_garbage garbage;
@@ -161,6 +165,7 @@ struct kvi_lsm {
     kvi_os_mutex manifest_lock; /* held during the manifest's I/O, by background work and open */
     kvi_manifest manifest;
     uint64_t doubtful_below; /* new files with lower numbers may lack their name on disk */
+    int doubtful_err;        /* the error of the sync that has made them so */
 
     kvi_os_mutex sync_lock;
     kvi_list sync_waiters; /* linked by kvi_lsm_waiter.link */
@@ -315,6 +320,8 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed) KVI_NODISC
 
 /** Rolls the manifest if an earlier session has left it too long. Takes `manifest_lock`. */
 void kvi_lsm_manifest_shorten(kvi_lsm *l);
+/** Rolls the manifest if it is in doubt (doubt.h). Takes `manifest_lock`. */
+int kvi_lsm_manifest_renew(kvi_lsm *l) KVI_NODISCARD;
 
 /* --- names of new files (dir_sync.c) ---------------------------------------------------------- */
 
@@ -323,8 +330,8 @@ void kvi_lsm_manifest_shorten(kvi_lsm *l);
 int kvi_lsm_dir_sync(kvi_lsm *l, uint64_t file_no) KVI_NODISCARD;
 /** Does the same for the tables that edit adds, which are all new. */
 int kvi_lsm_dir_sync_added(kvi_lsm *l, const kvi_version_edit *edit) KVI_NODISCARD;
-/** Records that a sync of the directory has failed. Requires `manifest_lock`. */
-void kvi_lsm_dir_sync_failed(kvi_lsm *l);
+/** Records that a sync of the directory has failed with err. Requires `manifest_lock`. */
+void kvi_lsm_dir_sync_failed(kvi_lsm *l, int err);
 
 /* --- writing the log (group_commit.c, log_sync.c, log_map.c) ---------------------------------- */
 
@@ -336,16 +343,20 @@ int kvi_lsm_group_commit(kvi_lsm *l, kvi_lsm_write *own) KVI_NODISCARD;
  *  is not one of these writes. */
 int kvi_lsm_write_finish(kvi_lsm *l, kvi_lsm_write *first, kvi_lsm_write *last, kvi_lsm_write *own);
 /** Writes the records of first and the writes after it, up to last_seq, and makes the log durable
- *  up to there. Returns the errors of append in os/fs.h; all except KV_ENOSPC have broken the
- *  engine. */
+ *  up to there. Sets *done and returns errors as append in os/fs.h. A failed sync has put the log
+ *  in doubt (KV_ENOSPC), or has broken the engine. */
 int kvi_lsm_sync_records(kvi_lsm *l, const kvi_lsm_write *first, uint64_t last_seq,
                          const uint8_t *bytes, size_t len, size_t *done) KVI_NODISCARD;
 /** Writes the records of first and the writes after it without a sync, through the mapping of their
  *  segment if that pays. Returns the errors of append in os/fs.h. */
 int kvi_lsm_map_records(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *bytes, size_t len,
                         size_t *done) KVI_NODISCARD;
-/** Invalidates the partly written record of w on disk. A failure has broken the engine. */
-int kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w) KVI_NODISCARD;
+/** Makes sure that recovery never finds the record of w, of which only `written` bytes are in the
+ *  log. Returns false if it may. */
+bool kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w, const uint8_t *record,
+                          size_t written);
+/** Syncs all published writes. KV_ENOSPC: the log is in doubt (doubt.h). */
+int kvi_lsm_sync_published(kvi_lsm *l) KVI_NODISCARD;
 
 /* --- the log (log_segment.c, log_shrink.c) ---------------------------------------------------- */
 
@@ -353,6 +364,8 @@ int kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w) KVI_NODISCARD;
  *  next segment if necessary. If none is ready, notes the size that the next one needs. Requires
  *  `write_lock`. */
 bool kvi_lsm_segment_has_space(kvi_lsm *l, size_t record_len);
+/** Makes the prepared segment the newest. Requires `write_lock`. */
+void kvi_lsm_segment_switch(kvi_lsm *l);
 /** Creates and prepares a segment of at least bytes, reusing a spare one if possible. */
 int kvi_lsm_segment_prepare(kvi_lsm *l, uint64_t bytes, kvi_lsm_segment **out) KVI_NODISCARD;
 void kvi_lsm_segment_free(kvi_lsm *l, kvi_lsm_segment *s);
@@ -374,7 +387,7 @@ uint64_t kvi_lsm_segments_finish(kvi_lsm *l);
 uint64_t kvi_lsm_segment_first_bytes(const kvi_lsm *l);
 /** Closes spare segments: they hold no file descriptors. */
 void kvi_lsm_segments_close_spare(kvi_lsm *l);
-/** Deletes spare segments until keep are left. Returns whether there were more. */
+/** Deletes spare segments until keep are left, none of them in doubt. Returns whether it has. */
 bool kvi_lsm_segments_trim(kvi_lsm *l, uint32_t keep);
 /** Makes flushed segments spare, if their number is below floor, the log floor in the manifest: a
  *  segment that the next session would read keeps its name and header. Requires `write_lock`. */

@@ -6,7 +6,8 @@
  * 2. Removed files are marked for deletion only after that, and deleted when the last version that
  *    contains them is freed.
  * 3. The manifest is rolled when it has grown, or when the state has shrunk. A failed roll does no
- *    harm: the old manifest stays in use.
+ *    harm: the old manifest stays in use. A manifest in doubt is rolled before the next edit
+ *    (doubt.h).
  * 4. A store in memory records no edits, because no later session reads them. With long keys they
  *    would take much of its budget.
  */
@@ -15,18 +16,12 @@
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
 
-/** Keeps the files of an edit that may or may not be on disk: the next open decides. */
-static void spare_files(const kvi_version_edit *edit)
-{
-    for (uint32_t i = 0; i < edit->add_count; i++)
-        atomic_store(&edit->adds[i].file->doomed, false);
-}
-
 /** Unmarks the files that are now in force, and marks the removed ones for deletion. A file that
  *  only moved to another level stays. */
 static void settle_files(const kvi_version_edit *edit, const kvi_version *before)
 {
-    spare_files(edit);
+    for (uint32_t i = 0; i < edit->add_count; i++)
+        atomic_store(&edit->adds[i].file->doomed, false);
     for (uint32_t i = 0; i < edit->remove_count; i++) {
         uint32_t level = edit->removes[i].level;
         bool moved = false;
@@ -83,31 +78,65 @@ static void wake_flushed(kvi_lsm *l)
     kvi_lsm_waiters_wake(&woken, KV_OK);
 }
 
-/** Writes the current state to a new manifest if the old one has grown too long. Requires
- *  `manifest_lock`. */
-static void roll_if_long(kvi_lsm *l, kvi_version *version, uint64_t log_floor)
+/** Replaces the manifest by a new one with the current state. Requires `manifest_lock`. */
+static int roll(kvi_lsm *l, kvi_version *version, uint64_t log_floor, uint64_t *no)
 {
     kvi_manifest_state state = {.store = l->store,
                                 .flushed_seq = atomic_load(&l->flushed_seq),
                                 .log_floor = log_floor,
                                 .version = version};
-    uint64_t old_no = l->manifest.journal.file_no, no;
+    uint64_t old_no = l->manifest.journal.file_no;
     kvi_file_name name;
+    int r;
 
-    if (!kvi_manifest_needs_roll(&l->manifest, version, l->shape.manifest_bytes,
-                                 atomic_load(&l->disk_space.low)))
-        return;
-    no = kvi_lsm_new_file_no(l, kvi_file_name_manifest);
+    *no = kvi_lsm_new_file_no(l, kvi_file_name_manifest);
     state.next_file = atomic_load(&l->next_file);
-    if (kvi_manifest_roll(&l->manifest, &state, no) < 0) {
+    r = kvi_manifest_roll(&l->manifest, &state, *no);
+    if (r < 0) {
         if (l->manifest.dir_sync_failed)
-            kvi_lsm_dir_sync_failed(l);
-        kvi_os_log(&l->env, KV_LOG_WARN, "manifest-not-renewed", kvi_log_number("manifest", no),
-                   kvi_log_text("error", kvi_error_detail()));
-        return;
+            kvi_lsm_dir_sync_failed(l, r);
+        return r;
     }
     kvi_file_name_manifest(name, old_no);
     kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next open deletes it */
+    kvi_version_unref(l->doubt.version);
+    l->doubt.version = NULL;
+    return KV_OK;
+}
+
+/** Requires `manifest_lock`. */
+static void roll_if_long(kvi_lsm *l, kvi_version *version, uint64_t log_floor)
+{
+    uint64_t no;
+
+    if (kvi_manifest_needs_roll(&l->manifest, version, l->shape.manifest_bytes,
+                                atomic_load(&l->disk_space.low)) &&
+        roll(l, version, log_floor, &no) < 0)
+        kvi_os_log(&l->env, KV_LOG_WARN, "manifest-not-renewed", kvi_log_number("manifest", no),
+                   kvi_log_text("error", kvi_error_detail()));
+}
+
+/** Requires `manifest_lock`. */
+static int roll_if_in_doubt(kvi_lsm *l, kvi_version *version)
+{
+    uint64_t no;
+
+    if (l->manifest.broken != KV_ENOSPC)
+        return KV_OK;
+    return roll(l, version, kvi_lsm_segments_floor(l, atomic_load(&l->flushed_seq)), &no);
+}
+
+/** Publishes the state of the manifest, and releases `manifest_lock`. result: that of the work
+ *  under the lock. */
+static void unlock_manifest(kvi_lsm *l, int result)
+{
+    int broken = l->manifest.broken;
+
+    atomic_store(&l->disk_space.manifest, l->manifest.bytes);
+    atomic_store(&l->doubt.manifest, broken == KV_ENOSPC);
+    kvi_os_mutex_unlock(&l->manifest_lock);
+    if (result < 0 && broken < 0 && broken != KV_ENOSPC)
+        kvi_lsm_break(l, broken);
 }
 
 void kvi_lsm_manifest_shorten(kvi_lsm *l)
@@ -117,35 +146,56 @@ void kvi_lsm_manifest_shorten(kvi_lsm *l)
     kvi_os_mutex_lock(&l->manifest_lock);
     version = kvi_lsm_version_current(l);
     roll_if_long(l, version, kvi_lsm_segments_floor(l, atomic_load(&l->flushed_seq)));
-    atomic_store(&l->disk_space.manifest, l->manifest.bytes);
-    kvi_os_mutex_unlock(&l->manifest_lock);
+    unlock_manifest(l, KV_OK);
     kvi_version_unref(version);
+}
+
+int kvi_lsm_manifest_renew(kvi_lsm *l)
+{
+    kvi_version *version;
+    int r;
+
+    kvi_os_mutex_lock(&l->manifest_lock);
+    version = kvi_lsm_version_current(l);
+    r = roll_if_in_doubt(l, version);
+    unlock_manifest(l, r);
+    kvi_version_unref(version);
+    return r;
+}
+
+/** Appends the edit that leads to version. If the edit may or may not be on disk, keeps its tables.
+ *  Requires `manifest_lock`. */
+static int record(kvi_lsm *l, const kvi_version_edit *edit, kvi_version *version)
+{
+    int r = l->ephemeral ? KV_OK : kvi_manifest_append(&l->manifest, edit);
+
+    if (r < 0 && l->manifest.broken < 0 && !l->doubt.version) {
+        kvi_version_ref(version);
+        l->doubt.version = version;
+    }
+    return r;
 }
 
 int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
 {
     kvi_version *base, *version = NULL;
     kvi_lsm_view *next = kvi_lsm_view_new(l->mem);
-    int broken = KV_OK, r;
+    int r;
 
     if (!next)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a new version");
     kvi_os_mutex_lock(&l->manifest_lock);
     base = kvi_lsm_version_current(l);
+    r = roll_if_in_doubt(l, base);
     edit->log_floor =
         kvi_lsm_segments_floor(l, kvi_max_u64(edit->flushed_seq, atomic_load(&l->flushed_seq)));
     edit->next_file = atomic_load(&l->next_file);
-    r = kvi_version_apply(base, edit, &version);
-    if (r == KV_OK && !l->ephemeral) {
-        r = kvi_manifest_append(&l->manifest, edit);
-        broken = l->manifest.broken;
-    }
+    if (r == KV_OK)
+        r = kvi_version_apply(base, edit, &version);
+    if (r == KV_OK)
+        r = record(l, edit, version);
     if (r < 0) {
-        kvi_os_mutex_unlock(&l->manifest_lock);
-        if (broken < 0) {
-            spare_files(edit);
-            kvi_lsm_break(l, broken);
-        }
+        unlock_manifest(l, r);
         kvi_version_unref(base);
         kvi_version_unref(version);
         kvi_lsm_view_unref(next);
@@ -163,8 +213,7 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
     kvi_lsm_segments_retire(l, edit->log_floor);
     kvi_os_mutex_unlock(&l->write_lock);
     roll_if_long(l, version, edit->log_floor);
-    atomic_store(&l->disk_space.manifest, l->manifest.bytes);
-    kvi_os_mutex_unlock(&l->manifest_lock);
+    unlock_manifest(l, KV_OK);
     kvi_version_unref(base);
     kvi_version_unref(version); /* the view holds a reference */
     wake_flushed(l);

@@ -24,9 +24,15 @@
 
 #define SEGMENT_FIRST ((uint64_t)24 << 10) /* so that opening is fast, and a small store is small */
 
-static bool is_large(const kvi_lsm_segment *s, uint64_t bytes)
+static bool is_reusable(const kvi_lsm_segment *s, uint64_t bytes)
 {
-    return kvi_lsm_segment_bytes(s) >= bytes;
+    return kvi_lsm_segment_bytes(s) >= bytes && !s->in_doubt;
+}
+
+static bool is_in_doubt(const kvi_lsm_segment *s, uint64_t unused)
+{
+    (void)unused;
+    return s->in_doubt;
 }
 
 static bool is_open(const kvi_lsm_segment *s, uint64_t unused)
@@ -61,7 +67,7 @@ static kvi_lsm_segment *take_spare(kvi_lsm *l, bool (*as_asked)(const kvi_lsm_se
 static int open_file(kvi_lsm *l, uint64_t no, uint64_t bytes, kvi_file_name name,
                      kvi_lsm_segment *s, kvi_os_file **out)
 {
-    kvi_lsm_segment *spare = take_spare(l, is_large, bytes);
+    kvi_lsm_segment *spare = take_spare(l, is_reusable, bytes);
     kvi_os_file *file;
     kvi_file_name old;
     int r;
@@ -199,6 +205,13 @@ kvi_lsm_segment *kvi_lsm_segment_newest(const kvi_lsm *l)
     return KVI_CONTAINER_OF(l->segments.prev, kvi_lsm_segment, link);
 }
 
+void kvi_lsm_segment_switch(kvi_lsm *l)
+{
+    kvi_list_push_back(&l->segments, &l->ready->link);
+    l->ready = NULL;
+    kvi_lsm_task_request(&l->segment_task);
+}
+
 bool kvi_lsm_segment_has_space(kvi_lsm *l, size_t record_len)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
@@ -209,9 +222,7 @@ bool kvi_lsm_segment_has_space(kvi_lsm *l, size_t record_len)
             return true;
     }
     if (l->ready && l->ready->capacity - l->ready->used >= record_len) {
-        kvi_list_push_back(&l->segments, &l->ready->link);
-        l->ready = NULL;
-        kvi_lsm_task_request(&l->segment_task);
+        kvi_lsm_segment_switch(l);
         return true;
     }
     l->ready_min_bytes = kvi_max_u64(l->ready_min_bytes, record_len + KVI_JOURNAL_HEADER_LEN);
@@ -261,7 +272,8 @@ uint64_t kvi_lsm_segments_finish(kvi_lsm *l)
     if (!s) /* without a log, the remains of an old log were left as they are */
         return 0;
     /* If this fails, the next open syncs the segment, or reads more of it. */
-    if (s->synced == s->used && kvi_journal_finish(&s->journal, s->used) == KV_OK &&
+    if (atomic_load(&l->doubt.log) == 0 && s->synced == s->used &&
+        kvi_journal_finish(&s->journal, s->used) == KV_OK &&
         l->flushed_log_end.file_no == s->journal.file_no)
         (void)!kvi_journal_shortcut(&s->journal, &l->flushed_log_end);
     return newest_needed(l);
@@ -291,6 +303,8 @@ void kvi_lsm_segments_retire(kvi_lsm *l, uint64_t floor)
     uint64_t flushed = atomic_load(&l->flushed_seq);
 
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    if (floor > atomic_load(&l->doubt.log))
+        atomic_store(&l->doubt.log, 0);
     while (!kvi_list_empty(&l->segments)) {
         kvi_lsm_segment *s = KVI_LIST_FIRST(&l->segments, kvi_lsm_segment, link);
 
@@ -334,10 +348,10 @@ static void discard(kvi_lsm *l, kvi_lsm_segment *s)
 bool kvi_lsm_segments_trim(kvi_lsm *l, uint32_t keep)
 {
     for (bool any = false;; any = true) {
-        kvi_lsm_segment *s = NULL;
+        kvi_lsm_segment *s = take_spare(l, is_in_doubt, 0);
 
         kvi_os_mutex_lock(&l->write_lock);
-        if (l->spare_count > keep) {
+        if (!s && l->spare_count > keep) {
             s = KVI_LIST_FIRST(&l->spare, kvi_lsm_segment, link);
             kvi_list_remove(&s->link);
             l->spare_count--;

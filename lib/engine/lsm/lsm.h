@@ -14,8 +14,7 @@
  *    once kvi_lsm_sync() has succeeded for its sequence number.
  * 5. If a write or sync of the log or the manifest fails, the engine is broken: reads go on, but
  *    every further write and sync fails until the store is opened again. Writes in flight are not
- *    acknowledged. A lack of disk space that is found before a record is complete fails only that
- *    write.
+ *    acknowledged. A lack of disk space never breaks the engine (doubt.h).
  *
  * Keys here are physical keys: the user's key behind the caller's prefix, 1 to KVI_LSM_KEY_MAX
  * bytes.
@@ -214,6 +213,7 @@ size_t kvi_lsm_write_max(const kvi_lsm *l);
  *   unchanged: other writers wait for this thread to write the log), or an error.
  * - KVI_STALE: the guard no longer holds, and nothing was written.
  * - KV_ETOOBIG, KV_ENOMEM, KV_ENOSPC: nothing was written. KV_ENOSPC passes once there is space.
+ * - KV_EIO: it is not readable, but the next session may find it, unless a later write succeeds.
  */
 int kvi_lsm_write_ops(kvi_lsm *l, kvi_lsm_write *w) KVI_NODISCARD;
 
@@ -234,7 +234,8 @@ int kvi_lsm_guard_take(kvi_lsm *l, kvi_slice key, kvi_lsm_guard *out) KVI_NODISC
 /** Makes every write up to seq durable. seq must be published. Returns KV_OK when it is done. One
  *  caller at a time is the leader and blocks in a sync that covers everything published by then.
  *  The others get KVI_PENDING, and their waiter gets KV_OK, an error, or KVI_LEAD: call again, to
- *  lead the next sync. */
+ *  lead the next sync. After a lack of disk space a flush takes the place of the sync, with its
+ *  errors; a later call may succeed. */
 int kvi_lsm_sync(kvi_lsm *l, uint64_t seq, kvi_lsm_waiter *waiter) KVI_NODISCARD;
 
 /** Returns whether the engine is broken (5): a write requested now would leave nothing in the

@@ -14,6 +14,7 @@
 void kvi_manifest_init(kvi_manifest *m, const kvi_mem *mem, kvi_os_dir *dir)
 {
     *m = (kvi_manifest){.mem = mem, .dir = dir};
+    kvi_buf_init(&m->unsure, mem);
 }
 
 static int refuse(const kvi_manifest *m)
@@ -145,6 +146,19 @@ static int make_space(kvi_manifest *m, uint64_t len)
     return m->prepared >= need ? KV_OK : err;
 }
 
+static void delete_unsure(kvi_manifest *m)
+{
+    for (size_t at = 0; at < m->unsure.len; at += sizeof(uint64_t)) {
+        kvi_file_name name;
+        uint64_t number;
+
+        memcpy(&number, m->unsure.data + at, sizeof number);
+        kvi_file_name_manifest(name, number);
+        kvi_os_dir_unlink_quietly(m->dir, name);
+    }
+    kvi_buf_clear(&m->unsure);
+}
+
 int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t manifest_no)
 {
     kvi_journal j;
@@ -156,7 +170,7 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
     KVI_ASSERT(manifest_no > 0 && manifest_no <= KVI_VERSION_FILE_NO_MAX);
     KVI_ASSERT(!m->journal.file || manifest_no > m->journal.file_no);
     m->dir_sync_failed = false;
-    if (m->broken)
+    if (m->broken && m->broken != KV_ENOSPC)
         return refuse(m);
     err = begin_record(&record, m->mem);
     if (!err)
@@ -168,11 +182,15 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
     if (!err) {
         (void)kvi_journal_close(&m->journal); /* its contents are no longer needed */
         m->journal = j;
+        m->broken = KV_OK;
+        delete_unsure(m);
         m->end = m->full_end = m->prepared = m->bytes = KVI_JOURNAL_HEADER_LEN + record.len;
         /* Now, before the disk may be full; if it fails, the first edit tries again. */
         (void)make_space(m, 0);
     } else if (switching) {
         m->broken = err;
+        /* If this fails, the next open deletes the file. */
+        (void)!kvi_buf_append(&m->unsure, &manifest_no, sizeof manifest_no);
     }
     kvi_buf_deinit(&record);
     return err;
@@ -297,5 +315,6 @@ void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed)
 void kvi_manifest_close(kvi_manifest *m)
 {
     (void)kvi_journal_close(&m->journal); /* each edit was synced when it was appended */
-    *m = (kvi_manifest){.mem = m->mem, .dir = m->dir};
+    kvi_buf_deinit(&m->unsure);
+    kvi_manifest_init(m, m->mem, m->dir);
 }

@@ -7,15 +7,15 @@
  * 2. A roll writes the whole state to a new manifest, syncs it and its name, then switches CURRENT
  *    by a synced rename. CURRENT names a complete manifest at every moment.
  * 3. A failed write or sync of an append breaks the manifest, and so does a roll that fails at its
- *    rename or later. Every further append and roll then fails with that error, until the store is
- *    opened again.
+ *    rename or later. Every further append then fails with that error. So does every roll, unless
+ *    the error is KV_ENOSPC: then a roll repairs the manifest, because it writes new files.
  * 4. If the manifest is broken, its last edit may or may not be on disk, and so may the new
  *    manifest. Files that either state needs must not be deleted: neither those that the edit added
  *    nor those that it removed.
  * 5. A watermark follows each sync, so that damage to an edit in force can be told from a torn
  *    edit.
  * 6. Edits are written to space that the file already has: zeros, written ahead. So a full disk is
- *    noticed before an edit is begun, and breaks nothing.
+ *    noticed before an edit is begun, and breaks nothing, unless it copies on write.
  * 7. A new session continues the existing manifest. If it was finished (closed cleanly, and not
  *    written since), all of it is in force, and so is CURRENT: nothing is synced, and nothing is
  *    written before the first edit. Otherwise its last edit, the mark after it and its entry in the
@@ -71,7 +71,8 @@ typedef struct kvi_manifest {
     kvi_manifest_closed closed; /* as loaded */
     uint64_t full_end;          /* end of the first record, which has the whole state */
     int broken;                 /* KV_OK, or the error that broke it */
-    bool dir_sync_failed;       /* the last roll may have failed in a sync of the directory */
+    kvi_buf unsure;       /* numbers (uint64_t) of failed rolls that CURRENT may name on disk */
+    bool dir_sync_failed; /* the last roll may have failed in a sync of the directory */
 } kvi_manifest;
 
 /** Reads the manifest that CURRENT names into *out. out->next_file is above every file number in
@@ -126,7 +127,7 @@ bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64
                              bool low_space);
 
 /** Appends the edit and syncs it. Writes nothing for an edit that changes nothing. After KV_ENOMEM,
- *  KV_ETOOBIG, or KV_ENOSPC because there is no space for the edit, m is unchanged. */
+ *  KV_ETOOBIG or KV_ENOSPC, m is unchanged unless it is broken. */
 int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e) KVI_NODISCARD;
 
 /** Records that nothing more will be written, for the next session (7). closed: as in

@@ -101,8 +101,8 @@ struct kvi_os_file_ops {
     /* Writes to a log. Sets *done to the number of bytes written, counted from the start of data.
      * KV_ENOSPC: there was no disk space for the rest, and the file remains usable. synced: these
      * bytes are on disk when the call returns KV_OK, but no other bytes of the file need be, not
-     * even adjacent ones (RWF_DSYNC). Then any error except KV_ENOSPC has the consequences of a
-     * failed sync. */
+     * even adjacent ones (RWF_DSYNC). Then any other error has the consequences of a failed
+     * sync, and so has KV_ENOSPC if *done is len. */
     int (*append)(kvi_os_file *f, uint64_t offset, const void *data, size_t len, bool synced,
                   size_t *done);
     /* Optional (NULL: not supported). Extends a new, empty file to len zero bytes and allocates

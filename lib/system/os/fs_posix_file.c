@@ -236,7 +236,7 @@ static bool may_have(kvi_os_file *f, uint64_t offset, const void *data, size_t l
 /* If a write with RWF_DSYNC fails, it is unknown whether the write or the sync has failed. So the
  * bytes are written again without the flag. That fails again if there is no disk space. Otherwise
  * it marks all of the bytes dirty for the sync that follows. If both attempts fail but the file has
- * the bytes, the sync has failed, and KV_ENOSPC would wrongly say that nothing was written. */
+ * the bytes, the sync has failed, and all bytes count as written. */
 static int posix_append(kvi_os_file *base, uint64_t offset, const void *data, size_t len,
                         bool synced, size_t *done)
 {
@@ -267,11 +267,12 @@ static int posix_append(kvi_os_file *base, uint64_t offset, const void *data, si
             again = true;
         } else {
             err = kvi_os_posix_error(n < 0 ? errno : EIO, "write %s", f->path);
-            return again && *done == 0 && may_have(base, offset, data, len) ? KV_EIO : err;
+            if (again && *done == 0 && may_have(base, offset, data, len))
+                *done = len;
+            return err;
         }
     }
-    err = synced && !at_once ? posix_sync(base) : KV_OK;
-    return err == KV_ENOSPC ? KV_EIO : err; /* a failed sync is final, whatever its cause */
+    return synced && !at_once ? posix_sync(base) : KV_OK;
 }
 
 /* POSIX and musl declare the request as an int, although the numbers of Linux need all 32 bits. */

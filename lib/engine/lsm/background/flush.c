@@ -255,6 +255,8 @@ static int flush_some(kvi_lsm *l, bool *again)
 
     *again = false;
     if (!l->flushing)
+        r = kvi_lsm_doubt_resolve(l);
+    if (r == KV_OK && !l->flushing)
         r = flushing_begin(l, &l->flushing);
     if (r < 0 || !l->flushing)
         return r;

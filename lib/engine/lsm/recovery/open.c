@@ -295,6 +295,7 @@ static void engine_free(kvi_lsm *l)
 
     kvi_lsm_compact_abandon(l);
     kvi_lsm_flush_abandon(l);
+    kvi_lsm_doubt_deinit(&l->doubt);
     if (l->ready)
         kvi_list_push_back(&l->spare, &l->ready->link);
     free_segments(l, &l->segments, false);
@@ -496,25 +497,27 @@ static int flush_full(kvi_lsm *l)
     return r;
 }
 
-/** Makes everything durable before a close: syncs the log or, without one, flushes all
- *  memtables. */
+/** Makes everything durable before a close: syncs the log. If there is none, or if it is in doubt,
+ *  flushes all memtables. */
 static int settle(kvi_lsm *l)
 {
-    kvi_lsm_waiter unused = {.wake = NULL};
     int r;
 
     if (l->ephemeral || l->read_only)
         return KV_OK;
     if (l->log) {
-        r = kvi_lsm_sync(l, atomic_load(&l->published), &unused);
-        return r < 0 ? r : kvi_lsm_check_broken(l);
+        bool synced = atomic_load(&l->synced_seq) == atomic_load(&l->published);
+
+        r = synced ? kvi_lsm_check_broken(l) : kvi_lsm_sync_published(l);
+        if (r != KV_ENOSPC)
+            return r;
     }
     kvi_lsm_compact_abandon(l); /* the flushes may need its memory and its disk space */
     r = flush_full(l);          /* the view may have no space for another immutable memtable */
     if (r < 0)
         return r;
     kvi_os_mutex_lock(&l->write_lock);
-    if (kvi_memtable_claimed(l->active) > 0)
+    if (atomic_load(&l->flushed_seq) < atomic_load(&l->published))
         r = kvi_lsm_rotate_pressed(l, 0);
     kvi_os_mutex_unlock(&l->write_lock);
     return r < 0 ? r : flush_full(l);

@@ -169,6 +169,8 @@ int kvi_lsm_admit_write(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *
     }
     if (size->record && !kvi_lsm_segment_has_space(l, size->record))
         return stall(l, w, KVI_LSM_STALL_LOG, &l->segment_task);
+    if (KVI_UNLIKELY(kvi_lsm_doubt_exists(&l->doubt)))
+        return stall(l, w, KVI_LSM_STALL_DISK_SPACE, &l->flush_task);
     if (size->ranges > 0 && atomic_load(&l->ranges_overdue))
         return stall(l, w, KVI_LSM_STALL_RANGES, &l->compact_task);
     return claim_memtable(l, w, size);

@@ -4,6 +4,7 @@
  *   reason, in the order of the checks       ends by                      in kv_stats()
  *   disk space is low (disk_space.h)         compactions that free some   stalls_disk
  *   no log segment is ready                  the segment task             stalls_log
+ *   a file is in doubt (doubt.h)             the flush task               stalls_disk
  *   too many range tombstones                compactions                  stalls_ranges
  *   both full memtables wait for a flush     a flush                      stalls_memtable
  *   level 0 has too many tables              compactions                  stalls_level0

@@ -11,8 +11,8 @@
  * 3. If there is no disk space for a record, its write fails with KV_ENOSPC, and recovery finds
  *    nothing of it. A write that frees disk space is retried once in the next segment, which
  *    already has its space.
- * 4. Any other failure of a log write or sync leaves it unknown whether the record is in the log,
- *    and breaks the engine.
+ * 4. If it is unknown whether a record is in the log, its write fails with KV_EIO. A lack of disk
+ *    space then puts the log in doubt (doubt.h). Any other failure breaks the engine.
  * 5. A leader hands over after GROUPS_MAX groups, and where a group needs a sync: it wakes the next
  *    queued writer with KVI_LEAD, and that writer's thread leads from then on.
  * 6. A writer that needs no sync and may wait does not queue at once. It spins until no thread
@@ -37,7 +37,7 @@
 typedef struct group {
     kvi_lsm_write *first, *last; /* last is NULL if the group is empty */
     bool synced;                 /* at least one of them needs a sync */
-    bool torn;                   /* part of the record after them was written */
+    uint64_t doubted_seq; /* the writes after them, up to this one, may be in the log; 0: none */
 } group;
 
 static kvi_lsm_write *write_of(kvi_list *n)
@@ -48,7 +48,7 @@ static kvi_lsm_write *write_of(kvi_list *n)
 /** Returns the group that begins with first, the oldest write that is not logged. */
 static group take_group(kvi_lsm *l, kvi_lsm_write *first)
 {
-    group g = {first, first, first->synced, false};
+    group g = {first, first, first->synced, 0};
 
     /* It was reserved while no thread led: it is the only one. */
     if (first->state == KVI_LSM_WRITE_IN_GROUP)
@@ -121,17 +121,29 @@ static void encode_all(const group *g, uint8_t *bytes)
     }
 }
 
-/** Shortens g to the writes with records within the first done bytes. Returns the next write, which
- *  is not in the log. */
-static kvi_lsm_write *split(group *g, size_t done)
+/** Returns whether the store goes on after the log has failed with err. */
+static bool is_refusal(int err)
 {
-    uint64_t end = g->first->record_at + done;
+    return err == KV_ENOSPC || err == KV_ENOMEM;
+}
+
+/** Shortens g, whose records are in bytes, to the writes that are in the log although writing them
+ *  has failed with err after done bytes. Returns the next write. */
+static kvi_lsm_write *split(kvi_lsm *l, group *g, const uint8_t *bytes, size_t done, int err)
+{
+    uint64_t begin = g->first->record_at, end = begin + done;
     kvi_lsm_write *w = g->first;
 
-    KVI_ASSERT(end < g->last->record_end);
+    if (!is_refusal(err) || end == g->last->record_end) {
+        g->doubted_seq = g->last->last_seq;
+        g->last = NULL;
+        return w;
+    }
     for (g->last = NULL; w->record_end <= end; w = write_of(w->order.next))
         g->last = w;
-    g->torn = end > w->record_at;
+    if (end > w->record_at &&
+        !kvi_lsm_sync_refusal(l, w, bytes + (w->record_at - begin), (size_t)(end - w->record_at)))
+        g->doubted_seq = w->last_seq;
     return w;
 }
 
@@ -142,7 +154,7 @@ static int write_records(kvi_lsm *l, group *g, kvi_lsm_write **lost)
     uint64_t at = g->first->record_at;
     size_t len = (size_t)(g->last->record_end - at), done = 0;
     uint8_t *bytes = NULL;
-    int r = kvi_lsm_check_broken(l);
+    int r = kvi_lsm_doubt_check_log(l);
 
     if (r == KV_OK) {
         bytes = buffer(l, len);
@@ -158,10 +170,10 @@ static int write_records(kvi_lsm *l, group *g, kvi_lsm_write **lost)
             r = kvi_journal_append(&g->first->segment->journal, at, bytes, len, false, &done);
     }
     kvi_lsm_count(&l->stats.log_bytes, done);
+    if (KVI_UNLIKELY(r != KV_OK))
+        *lost = split(l, g, bytes, done, r);
     if (KVI_UNLIKELY(l->log_buffer_len > BYTES_KEPT))
         drop_buffer(l);
-    if (KVI_UNLIKELY(r != KV_OK))
-        *lost = split(g, r == KV_ENOSPC ? done : 0);
     return r;
 }
 
@@ -212,13 +224,13 @@ static bool any_retried(const kvi_list *failed, int err)
 
 /** Wakes the writers on failed with their results, except own. Returns the result of own, or
  *  KVI_PENDING if it is not on the list. */
-static int notify_failed(kvi_list *failed, const kvi_lsm_write *own, int err)
+static int notify_failed(kvi_list *failed, uint64_t doubted_seq, const kvi_lsm_write *own, int err)
 {
     int mine = KVI_PENDING;
 
     while (!kvi_list_empty(failed)) {
         kvi_lsm_write *w = write_of(failed->prev); /* oldest first */
-        int result = is_retried(w, err) ? KVI_AGAIN : err;
+        int result = w->last_seq <= doubted_seq ? KV_EIO : is_retried(w, err) ? KVI_AGAIN : err;
 
         kvi_list_remove(&w->order);
         w->retried |= result == KVI_AGAIN;
@@ -231,18 +243,12 @@ static int notify_failed(kvi_list *failed, const kvi_lsm_write *own, int err)
 }
 
 /** Fails lost and all writes after it, which the log did not take because of err and this thread's
- *  detail. Ends this thread's lead. torn: part of the record of lost was written. Returns the
- *  result of own, as notify_failed(). */
-static int fail(kvi_lsm *l, kvi_lsm_write *lost, bool torn, kvi_lsm_write *own, int err)
+ *  detail. Ends this thread's lead. Returns the result of own, as notify_failed(). */
+static int fail(kvi_lsm *l, kvi_lsm_write *lost, uint64_t doubted_seq, kvi_lsm_write *own, int err)
 {
-    bool refused = err == KV_ENOSPC || err == KV_ENOMEM;
     kvi_list failed;
-    int r = KV_OK;
 
-    /* The old bytes after the written part may happen to complete the record. */
-    if (refused && torn)
-        r = kvi_lsm_sync_refusal(l, lost);
-    if (r < 0 || !refused) {
+    if (!is_refusal(err) || kvi_lsm_is_broken(l)) {
         err = KV_EIO; /* the record may be in the log, and other codes say that it is not */
         if (!kvi_lsm_is_broken(l))
             kvi_lsm_break(l, err);
@@ -257,7 +263,7 @@ static int fail(kvi_lsm *l, kvi_lsm_write *lost, bool torn, kvi_lsm_write *own, 
     lost->segment->full |= any_retried(&failed, err);
     atomic_store_explicit(&l->logging, false, memory_order_relaxed);
     kvi_os_mutex_unlock(&l->write_lock);
-    return notify_failed(&failed, own, err);
+    return notify_failed(&failed, doubted_seq, own, err);
 }
 
 /* --- leading ------------------------------------------------------------------------------ */
@@ -311,7 +317,7 @@ int kvi_lsm_group_commit(kvi_lsm *l, kvi_lsm_write *own)
 
         next = NULL;
         if (KVI_UNLIKELY(lost))
-            mine = fail(l, lost, g.torn, own, r);
+            mine = fail(l, lost, g.doubted_seq, own, r);
         else if (!g.synced)
             next = pass_on(l, &g, groups);
         if (mine == KVI_PENDING && g.last)

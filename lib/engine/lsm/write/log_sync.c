@@ -8,11 +8,12 @@
  * 1. Segments are synced oldest first, so that the data on disk is a prefix of the log, whatever
  *    fails.
  * 2. No sync runs under `write_lock`.
- * 3. A failed sync is final. It is unknown which part of the file is on disk, and a retry could
- *    succeed falsely, because the kernel may have marked the pages clean. `log_sync_lock` is held
- *    until the engine is broken.
+ * 3. A failed sync is final for its file. It is unknown which part of the file is on disk, and a
+ *    retry could succeed falsely, because the kernel may have marked the pages clean.
+ *    `log_sync_lock` is held until the log is in doubt (doubt.h), or the engine is broken.
  * 4. A watermark adds a disk page to the next sync. So one is written only after every
- *    WATERMARK_BYTES, and with each sync near the end of a segment.
+ *    WATERMARK_BYTES, and with each sync near the end of a segment. It only helps to find damage,
+ *    so one that has no disk space is left to the next sync.
  * 5. A synced append makes only its own bytes durable (os/fs.h). So the leader uses it only if
  *    everything before the group is on disk, the watermark included. Otherwise it syncs the whole
  *    file.
@@ -21,6 +22,7 @@
 #include "system/base/check.h"
 
 #define WATERMARK_BYTES 16384u
+#define COMPARED_BYTES  512u /* read at a time */
 
 /** Records that the segment is synced up to upto. Requires `log_sync_lock`. */
 static int note_synced(kvi_lsm *l, kvi_lsm_segment *s, uint64_t upto)
@@ -33,7 +35,7 @@ static int note_synced(kvi_lsm *l, kvi_lsm_segment *s, uint64_t upto)
         upto > j->watermark && (upto - j->watermark >= WATERMARK_BYTES || left < WATERMARK_BYTES);
     if (s->watermark_unsynced)
         r = kvi_journal_watermark(j, upto);
-    if (r < 0)
+    if (r < 0 && r != KV_ENOSPC)
         return r;
     kvi_os_mutex_lock(&l->write_lock);
     s->synced = kvi_max_u64(s->synced, upto);
@@ -101,12 +103,18 @@ static int sync_segments(kvi_lsm *l, const kvi_lsm_write *writer, uint64_t *targ
 }
 
 /** Releases `log_sync_lock` after a sync failed with err, so that no other sync follows. Breaking
- *  the engine wakes waiters, which must happen without the lock. */
-static void break_unlocked(kvi_lsm *l, int err)
+ *  the engine wakes waiters, which must happen without the lock. Returns KV_ENOSPC or KV_EIO. */
+static int unlock_failed(kvi_lsm *l, int err)
 {
+    if (err == KV_ENOSPC) {
+        kvi_lsm_doubt_log(l);
+        kvi_os_mutex_unlock(&l->log_sync_lock);
+        return KV_ENOSPC;
+    }
     kvi_lsm_note_broken(l, err);
     kvi_os_mutex_unlock(&l->log_sync_lock);
     kvi_lsm_break(l, err);
+    return KV_EIO;
 }
 
 /** Records that everything up to seq is on disk. Requires `log_sync_lock`. */
@@ -120,22 +128,17 @@ static void raise_synced(kvi_lsm *l, uint64_t seq)
     atomic_store(&l->synced_seq, seq);
 }
 
-/** Syncs until everything is on disk that was published at some moment during this call, seq
- *  included. */
-static int sync_published(kvi_lsm *l, uint64_t seq)
+int kvi_lsm_sync_published(kvi_lsm *l)
 {
     uint64_t target = 0;
     int r;
 
     kvi_os_mutex_lock(&l->log_sync_lock);
-    r = kvi_lsm_check_broken(l);
+    r = kvi_lsm_doubt_check_log(l);
     if (r == KV_OK) {
         r = sync_segments(l, NULL, &target);
-        if (r < 0) {
-            break_unlocked(l, r);
-            return r;
-        }
-        KVI_ASSERT(target >= seq);
+        if (r < 0)
+            return unlock_failed(l, r);
         raise_synced(l, target);
     }
     kvi_os_mutex_unlock(&l->log_sync_lock);
@@ -162,7 +165,7 @@ static int write_synced(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *b
     uint64_t begin = kvi_os_mono_ns(l->env.clock), unused;
     int r = kvi_journal_append(&s->journal, first->record_at, bytes, len, alone, done);
 
-    if (r == KV_ENOSPC)
+    if (r == KV_ENOSPC && *done < len)
         return r;
     if (r == KV_OK && !alone) {
         r = sync_segments(l, first, &unused);
@@ -173,7 +176,7 @@ static int write_synced(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *b
     if (r == KV_OK)
         r = note_synced(l, s, first->record_at + len);
     if (r < 0)
-        return KV_EIO; /* KV_ENOSPC would say that nothing was written */
+        return r;
     kvi_histogram_add(&l->stats.syncs, kvi_os_mono_ns(l->env.clock) - begin);
     return KV_OK;
 }
@@ -184,13 +187,11 @@ int kvi_lsm_sync_records(kvi_lsm *l, const kvi_lsm_write *first, uint64_t last_s
     int r;
 
     kvi_os_mutex_lock(&l->log_sync_lock);
-    r = kvi_lsm_check_broken(l);
+    r = kvi_lsm_doubt_check_log(l);
     if (r == KV_OK) {
         r = write_synced(l, first, bytes, len, done);
-        if (r < 0 && r != KV_ENOSPC) {
-            break_unlocked(l, r);
-            return r;
-        }
+        if (r < 0 && (r != KV_ENOSPC || *done == len))
+            return unlock_failed(l, r);
     }
     if (r == KV_OK)
         raise_synced(l, last_seq);
@@ -198,17 +199,44 @@ int kvi_lsm_sync_records(kvi_lsm *l, const kvi_lsm_write *first, uint64_t last_s
     return r;
 }
 
-int kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w)
+/** Returns whether the disk lacks a byte of the record of w. The page cache shows what the disk has
+ *  only past the records that were partly written. */
+static bool is_incomplete(const kvi_lsm_write *w, const uint8_t *record)
 {
+    kvi_os_file *file = w->segment->journal.file;
+    /* No checksum covers the padding. */
+    uint64_t end = w->record_at + KVI_JOURNAL_RECORD_HEADER + w->payload;
+    uint8_t old[COMPARED_BYTES];
+
+    if (file->ops->evict) /* a failed sync of an earlier session may have left other bytes there */
+        file->ops->evict(file);
+    for (uint64_t at = w->segment->torn_end; at < end; at += sizeof old) {
+        size_t len = (size_t)kvi_min_u64(end - at, sizeof old), got;
+
+        if (file->ops->read(file, at, old, len, &got) < 0)
+            return false;
+        if (memcmp(old, record + (at - w->record_at), got) != 0)
+            return true;
+    }
+    return false;
+}
+
+/* The old bytes after the written part may happen to complete the record, and so may those of the
+ * next record. So its header is overwritten. If that fails, no other record follows. */
+bool kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w, const uint8_t *record, size_t written)
+{
+    kvi_lsm_segment *s = w->segment;
     int r;
 
+    s->torn_end = kvi_max_u64(s->torn_end, w->record_at + written);
     kvi_os_mutex_lock(&l->log_sync_lock);
-    r = kvi_journal_invalidate(w->segment->journal.file, w->record_at);
+    r = kvi_lsm_doubt_check_log(l);
+    if (r == KV_OK)
+        r = kvi_journal_invalidate(s->journal.file, w->record_at);
     if (r < 0)
-        break_unlocked(l, KV_EIO);
-    else
-        kvi_os_mutex_unlock(&l->log_sync_lock);
-    return r;
+        return unlock_failed(l, r) == KV_ENOSPC && is_incomplete(w, record);
+    kvi_os_mutex_unlock(&l->log_sync_lock);
+    return true;
 }
 
 /** Ends this thread's lead: wakes the callers that its sync served, and makes the first of the
@@ -242,6 +270,23 @@ static void hand_over(kvi_lsm *l, int result)
     kvi_lsm_waiters_wake(&served, result);
 }
 
+/** Waits until seq is in a table, for a sync while the log is in doubt. */
+static int await_flush(kvi_lsm *l, uint64_t seq, kvi_lsm_waiter *waiter)
+{
+    int r = KV_OK;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    if (atomic_load(&l->flushed_seq) < seq)
+        r = kvi_lsm_disk_space_in_backoff(l) ? kvi_lsm_disk_space_refuse(l) : KVI_PENDING;
+    if (r == KVI_PENDING) {
+        waiter->seq = seq;
+        kvi_list_push_back(&l->flush_waiters, &waiter->link);
+        kvi_lsm_task_request(&l->flush_task);
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+    return r;
+}
+
 int kvi_lsm_sync(kvi_lsm *l, uint64_t seq, kvi_lsm_waiter *waiter)
 {
     int r;
@@ -269,7 +314,8 @@ int kvi_lsm_sync(kvi_lsm *l, uint64_t seq, kvi_lsm_waiter *waiter)
     if (r != KV_OK)
         return r;
 
-    r = sync_published(l, seq);
-    hand_over(l, r);
-    return r;
+    r = kvi_lsm_sync_published(l);
+    KVI_ASSERT(r < 0 || atomic_load(&l->synced_seq) >= seq);
+    hand_over(l, r == KV_ENOSPC ? KV_OK : r); /* each of the others then waits for the flush, too */
+    return r == KV_ENOSPC ? await_flush(l, seq, waiter) : r;
 }

@@ -4,7 +4,8 @@
  *
  * 1. The public call returns its result, with the code of the disk error or KV_EIO. Acknowledged
  *    writes are present after each kind of power loss; refused ones are not.
- * 2. Reads continue to work. After a failed write or sync of the log, nothing more is acknowledged.
+ * 2. Reads continue to work. After a failed write or sync of the log, nothing more is acknowledged,
+ *    unless it was a lack of disk space: then writes go on.
  * 3. The next session finds a prefix of the writes and makes it durable. Pages that a failed sync
  *    left clean but not on the disk are written again.
  *
@@ -85,13 +86,18 @@ static int put_more(kvt_stage *g, size_t value_len)
 }
 
 /** Writes once more. Either the write is durable, together with exactly the writes that were
- *  readable before it; or it is refused, like all later ones. */
-static bool write_on(kvt_stage *g)
+ *  readable before it; or it is refused, like all later ones. A full disk is never final. */
+static bool write_on(kvt_stage *g, const trial *t)
 {
     enum { VALUE_LEN = 40 };
     kvt_history *h = &g->scene->h;
-    int synced = kv_sync(g->m.db), r = put_more(g, VALUE_LEN);
+    bool was_full = t->faults.fail_with == KV_ENOSPC;
+    int synced, r;
 
+    if (was_full)
+        g->m.env.clock.now_ns += PAUSE_NS;
+    synced = kv_sync(g->m.db);
+    r = put_more(g, VALUE_LEN);
     if (synced == KV_OK)
         g->acked = g->synced = g->shown;
     if (synced == KV_OK && r == KV_OK) {
@@ -101,7 +107,7 @@ static bool write_on(kvt_stage *g)
         g->acked = g->synced = h->writes;
         return true;
     }
-    if (r == KV_EIO && (synced == KV_OK || synced == KV_EIO))
+    if (!was_full && r == KV_EIO && (synced == KV_OK || synced == KV_EIO))
         return true;
     return kvt_stage_fail(g, "then a sync answered %d, and a put %d (%s)", synced, r,
                           kv_error_detail());
@@ -140,7 +146,7 @@ static bool run_stage(kvt_stage *g, trial *t, kvt_power *p)
         return false;
     kvt_stage_release(g);
     cut(g, p);
-    if (g->m.db && g->other && !(kvt_stage_check(g) && write_on(g)))
+    if (g->m.db && g->other && !(kvt_stage_check(g) && write_on(g, t)))
         return false;
     cut(g, p);
     if (t->failed && t->faults.evict)

@@ -193,7 +193,10 @@ static void fail_call(uint64_t n, int code, bool from_then_on, bool *failed)
         if (s.m.broken) {
             cr_assert_eq(s.m.broken, code);
             cr_assert_eq(kvi_manifest_append(&s.m, &e), code);
-            cr_assert_eq(kvi_manifest_roll(&s.m, &s.states[s.done], 1000), code);
+            s.states[s.done].next_file = 1001;
+            cr_assert_eq(kvi_manifest_roll(&s.m, &s.states[s.done], 1000),
+                         code == KV_ENOSPC ? KV_OK : code);
+            cr_assert_eq(s.m.broken, code == KV_ENOSPC ? KV_OK : code);
         } else {
             cr_assert(script[s.done] == STEP_ROLL || s.m.prepared == s.m.end,
                       "a failed append breaks the manifest, unless it had not begun");

@@ -334,13 +334,14 @@ static bool flush_failing(kvi_sim_fs *disk, uint64_t n, int err, enum kvi_sim_cr
     engine_idle(&t);
     failed = engine_failed(&t);
     broken = kvi_lsm_check_broken(t.l) < 0;
+    cr_assert(!broken || err != KV_ENOSPC, "a full disk has broken the store");
     cr_assert(w[0].woken == 1 && w[1].woken == 1, "each waiter is woken once");
     cr_assert_eq(w[0].result, w[1].result);
     if (w[0].result < 0) {
         cr_assert(failed && w[0].result == err);
         FAILS(kvi_lsm_restore_failure_detail(t.l, err), err, "(simulated)");
         cr_assert_eq(engine_flushed_seq(&t), ENTRIES);
-        if (!broken)
+        if (!broken && !t.l->doubt.manifest)
             cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), 1, "its table stays");
     }
     check_entries();

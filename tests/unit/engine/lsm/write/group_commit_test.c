@@ -136,6 +136,24 @@ Test(lsm_group_commit, a_write_whose_sync_fails_is_never_readable, .init = setup
     cr_assert_eq(engine_try_put(&t, 11, 0), KV_EIO);
 }
 
+Test(lsm_group_commit, a_watermark_without_disk_space_fails_no_write, .init = setup,
+     .fini = teardown)
+{
+    unsigned i = 0;
+
+    for (bool refused = false; !refused; i++) {
+        cr_assert_lt(i, 1000, "no watermark is written");
+        engine_idle(&t);
+        engine_fail(&t, KVI_SIM_CALL_WRITE, 1, KV_ENOSPC); /* the first is that of the record */
+        OK(put_synced(i));
+        refused = engine_failed(&t);
+        engine_repair(&t);
+    }
+    engine_crash(&t, KVI_SIM_DROP, 1);
+    engine_open(&t);
+    engine_check(&t, 0, i, 0);
+}
+
 Test(lsm_group_commit, a_synced_write_makes_all_earlier_ones_durable, .init = setup,
      .fini = teardown)
 {
