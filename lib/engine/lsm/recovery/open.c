@@ -443,7 +443,8 @@ static int start(kvi_lsm *l, const kvi_lsm_options *o)
     return KV_OK;
 }
 
-int kvi_lsm_open(const kvi_lsm_options *o, kvi_lsm **out, bool *created)
+/** KVI_AGAIN: as kvi_lsm_recover(). */
+static int open_engine(const kvi_lsm_options *o, kvi_lsm **out, bool *created)
 {
     kvi_lsm *l = engine_new(o);
     bool exists = false;
@@ -464,7 +465,7 @@ int kvi_lsm_open(const kvi_lsm_options *o, kvi_lsm **out, bool *created)
     if (l->shape.whole_bytes)
         l->tables.whole_max = l->shape.whole_bytes;
     r = load(l, o, exists);
-    if (r < 0)
+    if (r != KV_OK)
         goto fail;
     limit_cache(l);
     r = start(l, o);
@@ -485,6 +486,15 @@ fail:
     kvi_lsm_task_group_stop(&l->task_group);
     engine_free(l);
     return r;
+}
+
+int kvi_lsm_open(const kvi_lsm_options *o, kvi_lsm **out, bool *created)
+{
+    int r = open_engine(o, out, created);
+
+    if (r == KVI_AGAIN)
+        r = open_engine(o, out, created);
+    return r == KVI_AGAIN ? KV_ENOSPC : r;
 }
 
 /** Flushes all immutable memtables. No task runs any more. */

@@ -94,9 +94,6 @@ static int roll(kvi_lsm *l, const kvi_lsm_replay *replay)
             ? no
             : KVI_LIST_FIRST(&replay->segments, kvi_lsm_segment, link)->journal.file_no;
     r = kvi_manifest_roll(&l->manifest, &state, no);
-    if (r == KV_ENOSPC && l->manifest.broken == KV_OK &&
-        kvi_lsm_ballast_release_old(l, replay->files))
-        r = kvi_manifest_roll(&l->manifest, &state, no);
     if (r < 0 && l->manifest.broken == KV_OK)
         return r;
     /* The new manifest is in force, or may be: keep the tables written by the replay. */
@@ -414,6 +411,8 @@ int kvi_lsm_recover(kvi_lsm *l, uint8_t layout)
 
     kvi_dir_listing_init(&files, l->mem);
     r = recover(l, layout, &files);
+    if (r == KV_ENOSPC && kvi_lsm_ballast_release_old(l, &files))
+        r = KVI_AGAIN;
     kvi_dir_listing_free(&files);
     return r;
 }

@@ -3,7 +3,6 @@
  */
 #include "engine/lsm/recovery/replay.h"
 
-#include "engine/lsm/ballast.h"
 #include "engine/lsm/write/log_record.h"
 #include "engine/manifest/file_names.h"
 #include "system/base/bytes.h"
@@ -99,8 +98,6 @@ static int spill(kvi_lsm_replay *r)
     atomic_store(&l->published, r->last_seq); /* newest sequence for retention.h */
     result = kvi_range_tombstone_edit_add_all(&edit.ranges, kvi_memtable_ranges(oldest));
     if (result == KV_OK)
-        result = kvi_lsm_build_level0(l, oldest, r->version, &f);
-    if (result == KV_ENOSPC && kvi_lsm_ballast_release_old(l, r->files))
         result = kvi_lsm_build_level0(l, oldest, r->version, &f);
     if (result == KV_OK && f) {
         /* Deleted if no manifest names it. But after a failed salvage, the next one uses it. */

@@ -33,7 +33,8 @@ typedef struct disk_run {
     kvt_machine m;
     kvt_plan plan;
     kvt_rng rng;
-    uint64_t capacity;  /* size of the disk; 0: the store's own limit applies instead */
+    uint64_t capacity; /* size of the disk; 0: the store's own limit applies instead */
+    bool copies_on_write;
     uint32_t value_max; /* in bytes */
     bool batches;       /* some deletes come in batches with a put */
     bool keeps_up;      /* background tasks keep up, as with threads of their own */
@@ -111,7 +112,7 @@ static void check_all(disk_run *r, uint32_t upto)
 
 static void open_store(disk_run *r)
 {
-    kvi_sim_fs_faults faults = {.capacity = r->capacity};
+    kvi_sim_fs_faults faults = {.capacity = r->capacity, .copies_on_write = r->copies_on_write};
 
     kvi_sim_fs_set_faults(r->m.env.fs, &faults);
     cr_assert_eq(kvt_machine_open(&r->m), KV_OK, "after %llu openings, %llu bytes on the disk: %s",
@@ -497,6 +498,33 @@ Test(full_disk, recovers_after_others_took_the_rest)
         cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
         kvt_machine_deinit(&r.m);
     }
+}
+
+/* Other files take all space but that of the ballast. The recovery needs it to write in place. */
+Test(full_disk, opens_after_a_crash_on_a_disk_that_copies_on_write)
+{
+    static disk_run r;
+    uint32_t full;
+
+    begin(&r);
+    r.keeps_up = true;
+    kvt_rng_init(&r.rng, 1);
+    kvt_machine_init(&r.m, &r.plan, 1);
+    open_store(&r);
+    full = fill(&r);
+    cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
+    kvi_sim_env_restart(&r.m.env);
+    r.capacity = kvi_sim_fs_used(r.m.env.fs);
+    open_store(&r);
+    cr_assert_eq(kv_delete(r.m.db, "none", 4, NULL, NULL), KV_OK);
+    cr_assert(r.m.db->store->lsm->disk_space.held > 0, "there is no ballast");
+    kvt_machine_kill(&r.m);
+    r.capacity = kvi_sim_fs_used(r.m.env.fs);
+    r.copies_on_write = true;
+    open_store(&r);
+    check_all(&r, full);
+    cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
+    kvt_machine_deinit(&r.m);
 }
 
 #define LONG_KEY_MAX 4000u

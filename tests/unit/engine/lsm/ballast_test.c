@@ -139,11 +139,28 @@ Test(lsm_ballast, it_has_space_for_the_rewrite_of_a_large_table)
     engine_end(&t);
 }
 
+/* Returns a number that tells one ballast file from the next; 0: there is none. */
+static uint64_t birth_of_ballast(void)
+{
+    kvi_os_fs *fs = t.env.os.fs;
+    uint64_t birth = 0;
+    kvi_file_name name;
+    kvi_os_dir *dir;
+    bool created;
+
+    kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
+    OK(fs->ops->open_dir(fs, t.options.path, false, &created, &dir));
+    (void)dir->ops->birth(dir, name, &birth);
+    OK(dir->ops->close(dir));
+    return birth;
+}
+
 /* With smaller memtables, the recovery has to flush some of the log. Returns true if it has needed
  * the ballast beside these free bytes. */
 static bool recover_with(uint64_t free_bytes)
 {
     unsigned n = fill();
+    uint64_t before;
     bool released;
 
     OK(engine_flush(&t));
@@ -151,10 +168,12 @@ static bool recover_with(uint64_t free_bytes)
         engine_delete(&t, i);
     OK(engine_close(&t));
     kvi_sim_env_restart(&t.env);
+    before = birth_of_ballast();
+    cr_assert_neq(before, 0);
     set_capacity(kvi_sim_fs_used(t.env.fs) + free_bytes);
     t.options.shape.memtable_bytes = 4 << 10;
     engine_open(&t);
-    released = atomic_load(&t.l->disk_space.given) > 0;
+    released = birth_of_ballast() != before;
     engine_check_none(&t, 0, 400);
     engine_check(&t, 400, n, 0);
     engine_end(&t);
