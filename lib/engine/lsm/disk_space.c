@@ -9,15 +9,17 @@
 #include "engine/lsm/engine.h"
 #include "engine/lsm/pick.h"
 #include "system/base/check.h"
+#include "system/base/retry.h"
 
 #define PAUSE_MIN_NS    (10 * KVI_MS_NS)
-#define PAUSE_MAX_NS    KVI_SECOND_NS
 #define MANIFEST_RECORD 256u                  /* of a table in a manifest, beside its keys */
 #define WORK_BYTES      (UINT64_C(768) << 10) /* buffers of a flush and a compaction */
 /* Keys in those buffers, and in the bounds and indexes of the parts of a table that is split. */
 #define WORK_KEYS       96u
 /* Bytes that a delete frees by assumption, if average entries are smaller or unknown. */
 #define ENTRY_LEAST     64u
+
+static const kvi_backoff FAILURE_PAUSES = {.first_ns = PAUSE_MIN_NS, .max_ns = KVI_SECOND_NS};
 
 /* --- the reserve -------------------------------------------------------------------------- */
 
@@ -300,8 +302,7 @@ bool kvi_lsm_disk_space_work_failed(kvi_lsm *l, int err)
     kvi_os_mutex_lock(&l->write_lock);
     r->seen_full = !has_reserve_on_disk(l);
     first = r->failures++ == 0;
-    r->retry_ns = kvi_os_mono_ns(l->env.clock) +
-                  kvi_min_u64(PAUSE_MAX_NS, PAUSE_MIN_NS << kvi_min_u64(r->failures - 1, 16));
+    r->retry_ns = kvi_os_mono_ns(l->env.clock) + kvi_backoff_ns(FAILURE_PAUSES, r->failures - 1);
     (void)snprintf(r->why, sizeof r->why, "%s", kvi_error_detail());
     kvi_os_mutex_unlock(&l->write_lock);
     atomic_store(&r->low, true);

@@ -26,10 +26,13 @@
 #define SECOND_ERROR  22u
 #define TABLE_POINTS  32u
 
-#define FUTILE_PART  32u /* a collection that frees less than this part of the store is futile */
-#define FUTILE_SHIFT 4u  /* each futile collection multiplies the pause by 2 ^ FUTILE_SHIFT */
-#define FUTILE_MAX   5u  /* so the longest pause is 12 days */
-#define BLOCKED_MAX  3u  /* the same if it could not compact: space may return, so about an hour */
+#define FUTILE_PART 32u /* a collection that frees less than this part of the store is futile */
+
+static const kvi_backoff SURVEY_PAUSES = {.first_ns = IDLE_NS, .max_ns = PAUSE_MAX_NS};
+/* After a collection that could not compact. Space may return at any time. */
+static const kvi_backoff BLOCKED_PAUSES = {.first_ns = 16 * IDLE_NS, .max_ns = PAUSE_MAX_NS};
+/* After a futile collection, which may have rewritten the store. At most 12 days. */
+static const kvi_backoff FUTILE_PAUSES = {.first_ns = PAUSE_MAX_NS, .max_ns = IDLE_NS << 20};
 
 static uint64_t now_ns(const kvi_lsm *l)
 {
@@ -81,7 +84,7 @@ void kvi_lsm_garbage_watch_snapshots(kvi_lsm *l)
     if (atomic_exchange(&l->garbage.pinned_below, kvi_max_u64(atomic_load(&l->published), 1)) > 0)
         return;
     make_due(l);
-    l->garbage.pause_ns = 0;
+    kvi_retry_reset(&l->garbage.surveys);
 }
 
 void kvi_lsm_garbage_snapshot_ended(kvi_lsm *l, uint64_t seq)
@@ -138,7 +141,7 @@ static void notice_changes(kvi_lsm *l, const kvi_version *v, int64_t now_ms)
     if (seq != g->seen_seq)
         g->written_ns = now_ns(l);
     if (flushes != g->seen_flushes) /* a flush costs more than a survey */
-        g->pause_ns = 0;
+        kvi_retry_reset(&g->surveys);
     g->seen_seq = seq;
     g->seen_bytes = bytes;
     g->seen_flushes = flushes;
@@ -161,8 +164,8 @@ static void begin_survey(kvi_lsm *l, const kvi_version *v)
         return;
     }
     g->busy = now < idle_ns;
-    at_ns = kvi_max_u64(g->busy ? g->due_ns + PAUSE_MAX_NS : g->surveyed_ns + g->pause_ns,
-                        g->wait_until_ns);
+    at_ns =
+        kvi_max_u64(g->busy ? g->due_ns + PAUSE_MAX_NS : g->surveys.due_ns, g->collections.due_ns);
     if (now < at_ns) {
         rest(l, (g->busy ? idle_ns : at_ns) - now, false);
         return;
@@ -170,10 +173,8 @@ static void begin_survey(kvi_lsm *l, const kvi_version *v)
     g->due = g->busy; /* a busy store is surveyed again when it has come to rest */
     g->due_ns = now;
     g->expiry_ms = 0;
-    if (!g->busy) {
-        g->surveyed_ns = now;
-        g->pause_ns = kvi_min_u64(kvi_max_u64(2 * g->pause_ns, IDLE_NS), PAUSE_MAX_NS);
-    }
+    if (!g->busy)
+        kvi_retry_tried(&g->surveys, SURVEY_PAUSES, now);
     kvi_lsm_survey_begin(&g->survey, FIRST_POINTS);
     g->phase = KVI_LSM_GARBAGE_SURVEYING;
 }
@@ -187,7 +188,7 @@ static void begin_collection(kvi_lsm *l)
         (void)!kvi_lsm_rotate(l, 0); /* without memory for that, it collects what it can */
     g->collection.seq = l->imm_count > 0 ? l->imm_last_seq[0] : atomic_load(&l->flushed_seq);
     kvi_os_mutex_unlock(&l->write_lock);
-    g->wait_until_ns = now_ns(l) + PAUSE_MAX_NS;
+    g->flush_until_ns = now_ns(l) + PAUSE_MAX_NS;
     g->phase = KVI_LSM_GARBAGE_FLUSHING;
 }
 
@@ -218,7 +219,7 @@ static void end_survey(kvi_lsm *l, const kvi_version *v)
         begin_collection(l);
     } else {
         g->expiry_ms = expiry_of(s, enough, error);
-        g->futile = 0;
+        kvi_retry_reset(&g->collections);
         g->phase = KVI_LSM_GARBAGE_RESTING;
     }
 }
@@ -236,11 +237,10 @@ static void await_flush(kvi_lsm *l, const kvi_version *v)
     kvi_os_mutex_lock(&l->write_lock);
     flushed = atomic_load(&l->flushed_seq) >= c->seq && atomic_load(&l->view)->version == v;
     kvi_os_mutex_unlock(&l->write_lock);
-    if (!flushed && now < g->wait_until_ns) { /* each flush requests the compaction task */
-        rest(l, g->wait_until_ns - now, false);
+    if (!flushed && now < g->flush_until_ns) { /* each flush requests the compaction task */
+        rest(l, g->flush_until_ns - now, false);
         return;
     }
-    g->wait_until_ns = 0;
     c->first_file = atomic_load(&l->next_file);
     c->next_file = 0;
     c->bytes = kvi_version_bytes(v);
@@ -251,17 +251,11 @@ static void await_flush(kvi_lsm *l, const kvi_version *v)
     kvi_lsm_task_request(&l->compact_task); /* with the snapshots of now */
 }
 
-/** Ends a survey or a collection. Another survey follows after a pause. It counts as futile, up to
- *  futile_max times in a row, unless that is 0. */
-static void stop(kvi_lsm *l, uint32_t futile_max)
+/** Ends a survey or a collection. Another survey follows. */
+static void stop(kvi_lsm *l)
 {
     kvi_lsm_garbage *g = &l->garbage;
 
-    g->wait_until_ns = 0;
-    if (futile_max > 0) {
-        g->futile = g->futile < futile_max ? g->futile + 1 : futile_max;
-        g->wait_until_ns = now_ns(l) + (IDLE_NS << FUTILE_SHIFT * g->futile);
-    }
     g->phase = KVI_LSM_GARBAGE_RESTING;
     kvi_buf_deinit(&g->collection.keys);
     make_due(l);
@@ -269,15 +263,18 @@ static void stop(kvi_lsm *l, uint32_t futile_max)
 
 static void end_collection(kvi_lsm *l, const kvi_version *v)
 {
-    const kvi_lsm_collection *c = &l->garbage.collection;
+    kvi_lsm_garbage *g = &l->garbage;
+    const kvi_lsm_collection *c = &g->collection;
     uint64_t added = atomic_load(&l->stats.flush_bytes) - c->flush_bytes;
     bool freed = kvi_version_bytes(v) + c->bytes / FUTILE_PART <= c->bytes + added;
 
     if (freed) {
-        l->garbage.futile = 0;
-        l->garbage.pause_ns = 0;
+        kvi_retry_reset(&g->collections);
+        kvi_retry_reset(&g->surveys);
+    } else {
+        kvi_retry_tried(&g->collections, c->compacted ? FUTILE_PAUSES : BLOCKED_PAUSES, now_ns(l));
     }
-    stop(l, freed ? 0 : c->compacted ? FUTILE_MAX : BLOCKED_MAX);
+    stop(l);
 }
 
 /** Returns the oldest table that the collection has not looked at, or NULL. */
@@ -365,7 +362,7 @@ void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retent
         break;
     case KVI_LSM_GARBAGE_SURVEYING:
         if (kvi_version_bytes(v) == 0)
-            stop(l, 0);
+            stop(l);
         else if (kvi_lsm_survey_is_done(&g->survey))
             end_survey(l, v);
         else
@@ -382,7 +379,7 @@ void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retent
         break;
     }
     if (err)
-        stop(l, 0);
+        stop(l);
     if (out->level == KVI_LSM_PICK_NONE)
         kvi_lsm_task_request(&l->compact_task);
 }
@@ -390,11 +387,14 @@ void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retent
 void kvi_lsm_garbage_failed(kvi_lsm *l)
 {
     kvi_lsm_garbage *g = &l->garbage;
+    uint64_t now = now_ns(l);
 
     if (kvi_lsm_is_broken(l))
         return;
     /* Failures within one pause count once, however many writes or flushes cause them. */
-    if (g->phase != KVI_LSM_GARBAGE_RESTING || now_ns(l) >= g->wait_until_ns)
-        stop(l, BLOCKED_MAX);
-    rest(l, g->wait_until_ns - kvi_min_u64(g->wait_until_ns, now_ns(l)), false);
+    if (g->phase != KVI_LSM_GARBAGE_RESTING || kvi_retry_is_due(&g->collections, now)) {
+        kvi_retry_tried(&g->collections, BLOCKED_PAUSES, now);
+        stop(l);
+    }
+    rest(l, g->collections.due_ns - now, false);
 }

@@ -13,8 +13,8 @@
  *    workloads stay below that, and pay nothing.
  * 4. A collection rewrites at most the store, once for each level that has data. So its cost is in
  *    proportion to what it frees, and a snapshot causes no rewrites of the data that it pins.
- * 5. Surveys that find nothing become rarer. So do collections that free nothing, as those that
- *    damaged tables or a full disk block.
+ * 5. Surveys that find nothing become rarer. So do collections that free nothing. One that a full
+ *    disk or damaged tables block is repeated after a minute at most.
  * 6. The timer of the tasks (task.h) is set only while a survey is due or values will expire.
  *
  * The compaction task, except where a function says otherwise.
@@ -23,6 +23,7 @@
 #define KVI_LSM_GARBAGE_H
 
 #include "engine/lsm/survey.h"
+#include "system/base/retry.h"
 
 struct kvi_lsm_pick;
 
@@ -56,10 +57,10 @@ typedef struct kvi_lsm_garbage {
     bool due;                                    /* a survey is due */
     uint64_t due_ns;                             /* since when, or since the last busy survey */
     bool busy;                                   /* the last survey began while writes went on */
-    uint64_t surveyed_ns, pause_ns; /* the last survey at rest, and the pause after it */
-    uint32_t futile;                /* collections in a row that have freed nothing */
-    uint64_t wait_until_ns;         /* end of the pause after those, or of the wait for the flush */
-    int64_t expiry_ms;              /* when expiry makes a survey due; 0: never */
+    kvi_retry surveys;                           /* at rest */
+    kvi_retry collections;                       /* those in a row that have freed nothing */
+    uint64_t flush_until_ns;                     /* FLUSHING: end of the wait */
+    int64_t expiry_ms;                           /* when expiry makes a survey due; 0: never */
     kvi_lsm_survey survey;
     kvi_lsm_collection collection;
 } kvi_lsm_garbage;

@@ -217,7 +217,7 @@ GARBAGE_TEST(a_store_that_never_rests_collects_when_half_is_garbage)
     cr_assert_lt(stored(), full / 2, "garbage is left");
 }
 
-GARBAGE_TEST(a_collection_that_fails_is_repeated_later_and_ever_more_rarely)
+GARBAGE_TEST(a_collection_that_fails_is_repeated_once_a_minute)
 {
     kvi_sim_fs_faults full = {.capacity = 1};
 
@@ -225,9 +225,9 @@ GARBAGE_TEST(a_collection_that_fails_is_repeated_later_and_ever_more_rarely)
     delete_contents(FILES);
     OK(kv_flush(t.db));
     kvi_sim_fs_set_faults(t.env.fs, &full);
-    cr_assert_lt(idle(HOUR), 20, "an idle store wakes up");
+    cr_assert_lt(idle(HOUR), 2 * HOUR / MINUTE, "an idle store wakes up");
     cr_assert_geq(stored(), FILES);
     kvi_sim_fs_set_faults(t.env.fs, NULL);
-    (void)idle(2 * HOUR);
+    (void)idle(MINUTE + 5);
     cr_assert_lt(stored(), FILES / 4, "garbage is left");
 }
