@@ -9,7 +9,9 @@
  * 2. No msync() is needed. Writable mappings require Linux, which tracks their dirty pages in the
  *    page cache (msync(2), NOTES), so fdatasync() writes them.
  * 3. A forked child inherits no mapping, which would keep the disk space of a deleted file.
- * 4. With addresses of 32 bits nothing is mapped, because the host application needs them.
+ * 4. If addresses are scarce, nothing is mapped: they have 32 bits, or the process has a limit
+ *    (RLIMIT_AS). Any allocation may need them, also one of the host application, and a mapping
+ *    cannot be given back while a reader uses it.
  */
 #ifndef _GNU_SOURCE
 #define _GNU_SOURCE /* madvise */
@@ -17,6 +19,7 @@
 #include "system/os/fs_posix_impl.h"
 
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
@@ -35,6 +38,14 @@ static bool overwrites_in_place(int fd)
 
     return fstatfs(fd, &st) == 0 && ((uint32_t)st.f_type == ext4 || (uint32_t)st.f_type == xfs ||
                                      (uint32_t)st.f_type == tmpfs);
+}
+
+static bool are_addresses_scarce(void)
+{
+    struct rlimit limit;
+
+    return sizeof(void *) < sizeof(uint64_t) ||
+           (getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY);
 }
 
 /* Returns the mapping, or MAP_FAILED. No fork happens before the mapping is excluded from it. */
@@ -60,8 +71,8 @@ void kvi_os_posix_map_open(kvi_os_posix_map *m, int fd, bool writable)
     if (m->tried)
         return;
     m->tried = true;
-    if (sizeof bytes < sizeof(uint64_t) || (writable && !overwrites_in_place(fd)) ||
-        fstat(fd, &st) < 0 || st.st_size == 0)
+    if (are_addresses_scarce() || (writable && !overwrites_in_place(fd)) || fstat(fd, &st) < 0 ||
+        st.st_size == 0)
         return;
     bytes = map_unforked(fd, (size_t)st.st_size, writable);
     if (bytes == MAP_FAILED)

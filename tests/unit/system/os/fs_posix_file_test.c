@@ -211,6 +211,29 @@ Test(os_fs_posix_file, a_mapping_shows_the_file_and_ends_with_it, TAGS(clock), .
     cr_assert_eq(count_mappings(NULL), 0);
 }
 
+static int map_within_a_limit(void *unused)
+{
+    struct rlimit limit;
+
+    (void)unused;
+    if (getrlimit(RLIMIT_AS, &limit) < 0)
+        return 100;
+    limit.rlim_cur = limit.rlim_max == RLIM_INFINITY ? RLIM_INFINITY / 2 : limit.rlim_max;
+    if (setrlimit(RLIMIT_AS, &limit) < 0 ||
+        fs.base.ops->open_dir(&fs.base, root, false, &(bool){false}, &dir) < 0 ||
+        dir->ops->open(dir, "a", KVI_OS_READ, &file) < 0)
+        return 100;
+    file->ops->mapping->map(file);
+    return count_mappings(NULL);
+}
+
+Test(os_fs_posix_file, a_process_with_a_limit_of_addresses_maps_nothing, TAGS(clock), .init = setup,
+     .fini = teardown)
+{
+    cr_assert_eq(file->ops->write(file, 0, "abcdef", 6), KV_OK);
+    cr_assert_eq(kvt_in_child(map_within_a_limit, NULL), 0);
+}
+
 /* A truncated file stands for a full disk: a store to either raises SIGBUS. */
 Test(os_fs_posix_file, populating_reports_what_would_be_a_signal, TAGS(clock), .init = setup,
      .fini = teardown)
