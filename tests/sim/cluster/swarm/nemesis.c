@@ -8,7 +8,10 @@
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
 
-#define FULL_MAX_NS (12 * C1_S)
+#define FULL_MAX_NS       (12 * C1_S)
+/* A full disk that refuses syncs: the most that it has left, and the rate. */
+#define REFUSING_BYTES    (256u << 10)
+#define REFUSED_SYNCS_PPM 200000u
 
 static unsigned any(c1_nemesis *n)
 {
@@ -139,7 +142,8 @@ static void free_disks(c1_nemesis *n)
     }
 }
 
-/* Leaves no space, or a little, on all disks or on some. A store goes on without a restart. */
+/* Leaves no space, or a little, on all disks or on some. Half of them also refuse writes in place,
+ * and half of those syncs. A store goes on without a restart. */
 void c1_nemesis_fill(c1_nemesis *n)
 {
     c1_cluster *c = n->cluster;
@@ -162,6 +166,12 @@ void c1_nemesis_fill(c1_nemesis *n)
             continue;
         if (c1_chance(&n->fill_rng, 70))
             faults.capacity += kvt_rng_below(&n->fill_rng, c1_plan_longest(c->plan));
+        faults.copies_on_write = c1_chance(&n->fill_rng, 50);
+        if (faults.copies_on_write && c1_chance(&n->fill_rng, 50)) {
+            faults.capacity += kvt_rng_below(&n->fill_rng, REFUSING_BYTES);
+            faults.error = KV_ENOSPC;
+            faults.error_ppm[KVI_SIM_CALL_SYNC] = REFUSED_SYNCS_PPM;
+        }
         kvi_sim_fs_set_faults(fs, &faults);
         c->machines[i].full = true;
     }
