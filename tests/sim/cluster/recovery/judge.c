@@ -12,6 +12,7 @@
 #define TIME_FREE_NS   (2 * C10_MS)  /* and a round trip, in the mean of a kind at a machine */
 #define EVENT_FREE_NS  (10 * C10_MS) /* and a round trip */
 #define BYTES_FREE     4000u
+#define ANSWER_BYTES   1000u
 #define REPLICAS       3u
 #define WRITERS_BYTES  100u /* by which the list of the writers of a strong key may grow */
 #define CONFLICT_TRIPS 6u   /* that one conflict of two requests may cost */
@@ -140,6 +141,12 @@ static bool is_as_before(uint64_t before, uint64_t after, uint64_t constant)
     return after <= before + before / 4 + constant;
 }
 
+/* A request may choose a replica behind the narrow link in one measurement only. */
+static uint64_t free_trip_ns(const c10_plan *p)
+{
+    return c10_trip_ns(p) + (p->links.rate ? ANSWER_BYTES * C10_S / p->links.rate : 0);
+}
+
 static void judge_time(c10_run *r, enum c10_kind kind, uint32_t machines, uint64_t free_ns)
 {
     c10_tally before = sum(&r->before, 1u << kind, machines);
@@ -147,7 +154,7 @@ static void judge_time(c10_run *r, enum c10_kind kind, uint32_t machines, uint64
 
     if (before.count == 0 || after.count == 0)
         return;
-    free_ns += CONFLICT_TRIPS * c10_trip_ns(&r->plan) / after.count;
+    free_ns += CONFLICT_TRIPS * free_trip_ns(&r->plan) / after.count;
     before.total_ns /= before.count;
     after.total_ns /= after.count;
     (void)c10_judge(
@@ -166,20 +173,21 @@ static void judge_bytes(c10_run *r, enum c10_rule rule, const char *what, uint64
                     (unsigned long long)before);
 }
 
-/* A strong key lists its last writers, and a write that meets another may be stored twice. */
+/* A strong key lists its last writers. A write that meets another may be stored twice more: with
+ * its promise, and by a second attempt. */
 static uint64_t free_bytes(const c10_run *r)
 {
     uint64_t alone = sum(&r->before, 1u << C10_STRONG_PUT, ALL_MACHINES).count;
     uint64_t crowded = sum(&r->before, 1u << C10_CONTEND | 1u << C10_ADD, ALL_MACHINES).count;
 
     return BYTES_FREE +
-           REPLICAS * ((alone + crowded) * WRITERS_BYTES + crowded * r->plan.value_len);
+           REPLICAS * (alone * WRITERS_BYTES + 2 * crowded * (r->plan.value_len + WRITERS_BYTES));
 }
 
 void c10_judge_costs(c10_run *r)
 {
     const c10_measurement *before = &r->before, *after = &r->after;
-    uint64_t trip_ns = c10_trip_ns(&r->plan);
+    uint64_t trip_ns = free_trip_ns(&r->plan);
 
     for (enum c10_kind kind = 0; kind < C10_KINDS; kind++) {
         /* A writer may have to wait for the two round trips of each writer. */
