@@ -16,6 +16,7 @@
 #define MINUTE_NS      (60 * C10_S)
 #define BACKLOG_NS     (90 * C10_S) /* and BACKLOG_FACTOR times what a narrow link needs */
 #define BACKLOG_FACTOR 20u
+#define REPAIRS_NS     (30 * C10_S) /* three periods of the comparisons */
 
 static const char *const RULES[C10_RULES] = {
     [C10_RULE_CALLS] = "calls",       [C10_RULE_SICK] = "sick",       [C10_RULE_HANG] = "hang",
@@ -39,8 +40,9 @@ static bool is_moving(c10_run *r)
 }
 
 /* Returns the kind of backlog that the nodes have; NULL: none. *repaired: the keys that they had
- * repaired at the last call. */
-static const char *find_backlog(c10_run *r, uint64_t *repaired)
+ * repaired at the last call. Repairs count only until repairs_end_ns, because a comparison also
+ * repairs a key whose write is in flight. */
+static const char *find_backlog(c10_run *r, uint64_t *repaired, uint64_t repairs_end_ns)
 {
     uint64_t hints = 0, earlier = *repaired;
 
@@ -52,7 +54,9 @@ static const char *find_backlog(c10_run *r, uint64_t *repaired)
         hints += s.hints;
         *repaired += s.sync_received + s.sync_sent;
     }
-    return is_moving(r) ? "moves" : hints > 0 ? "hints" : *repaired != earlier ? "repairs" : NULL;
+    if (*repaired != earlier && c10_now(r) < repairs_end_ns)
+        return "repairs";
+    return is_moving(r) ? "moves" : hints > 0 ? "hints" : NULL;
 }
 
 /* A node counts the keys of a comparison only at its end, which may be minutes away. So the node
@@ -83,7 +87,7 @@ static bool recover(c10_run *r)
         return false;
     drained_ns = c10_now(r);
     while (c10_now(r) < drained_ns + MINUTE_NS) {
-        const char *backlog = find_backlog(r, &repaired);
+        const char *backlog = find_backlog(r, &repaired, healed_ns + REPAIRS_NS);
 
         drained_ns = backlog ? c10_now(r) : drained_ns;
         if (!c10_judge(r, C10_RULE_BACKLOG, drained_ns <= healed_ns + limit_ns,
