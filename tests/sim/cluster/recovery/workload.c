@@ -2,8 +2,8 @@
  * The workload of a seed, and its measurement; see recovery.h.
  *
  * A script draws the time, the kind, the machine and the key of each request, whatever the answers.
- * Only the contended key and the counter have concurrent writers. They begin at the same moment, so
- * that few requests cause many conflicts.
+ * Of the strong keys, only the contended one and the counter have several writers. These begin at
+ * the same moment, so that few requests cause many conflicts.
  */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -11,7 +11,7 @@
 
 #include "sim/cluster/recovery/recovery.h"
 
-#define KEYS          8u /* that are read, and as many that are written, in each keyspace */
+#define KEYS          (C10_MACHINES + 1) /* that are read, and as many that are written, in a keyspace */
 #define PREFIX        "{work}/"
 #define MEASURE_NS    (10 * C10_S) /* the period of the comparisons of replicas */
 #define FINISH_NS     (2 * KV_TIMEOUT_DEFAULT_MS * C10_MS)
@@ -180,8 +180,9 @@ static uint64_t beat(c10_run *r)
     uint64_t beat_ns = r->current == &r->during ? BEAT_NS / 4 : BEAT_NS;
     unsigned machine = (unsigned)kvt_rng_below(&r->script, r->plan.machines);
     unsigned key = (unsigned)kvt_rng_below(&r->script, KEYS);
+    enum c10_kind kind = (enum c10_kind)kvt_rng_below(&r->script, C10_FEED);
 
-    c10_submit(r, (enum c10_kind)kvt_rng_below(&r->script, C10_FEED), machine, key);
+    c10_submit(r, kind, machine, kind == C10_STRONG_PUT ? machine : key);
     return c10_between(&r->script, beat_ns / 2, beat_ns * 3 / 2);
 }
 
