@@ -23,7 +23,7 @@ void kvi_jobs_init(kvi_jobs *jobs)
     jobs->answer_bytes = KVI_LANE_REQUEST_BYTES;
     /* Answers to requests of an earlier session may still arrive. Ids start at a random number, so
      * no such answer matches a new request. */
-    jobs->last_id = kvi_rng_next(&jobs->cluster->rng) >> 2;
+    jobs->last_id = kvi_rng_next(&jobs->cluster->rng) >> 3;
 }
 
 void kvi_jobs_deinit(kvi_jobs *jobs)
@@ -57,7 +57,7 @@ KVI_FLATTEN int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *o
     job->ops = ops;
     job->id = jobs->last_id + 1;
     job->counted = counted;
-    job->canceled = job->hurried = false;
+    job->canceled = job->background = job->hurried = false;
     job->backlog_bytes = 0;
     kvi_heap_node_init(&job->timer);
     err = kvi_heap_reserve(&jobs->timers, jobs->count + 1 - kvi_heap_count(&jobs->timers));
@@ -119,12 +119,14 @@ void kvi_job_count(kvi_job *job)
 int kvi_job_renew_id(kvi_job *job)
 {
     kvi_jobs *jobs = job->jobs;
-    int err = kvi_map_insert(&jobs->by_id, jobs->last_id + 1, job);
+    uint64_t id = (jobs->last_id + 1) | (job->background ? KVI_BACKGROUND_ID : 0);
+    int err = kvi_map_insert(&jobs->by_id, id, job);
 
     if (err)
         return err;
     (void)kvi_map_remove(&jobs->by_id, job->id);
-    job->id = ++jobs->last_id;
+    job->id = id;
+    jobs->last_id++;
     return KV_OK;
 }
 

@@ -50,9 +50,10 @@ struct kvi_job {
     kvi_list link;       /* in kvi_jobs.all */
     kvi_heap_node timer; /* its key is KVI_NEVER while it is not in kvi_jobs.timers */
     uint64_t id;
-    bool counted;  /* counts towards KVI_REQUESTS_MAX */
-    bool canceled; /* the job is to end when it is next due */
-    bool hurried;  /* the job is to wait for no other node any more (backlog.c) */
+    bool counted;    /* counts towards KVI_REQUESTS_MAX */
+    bool canceled;   /* the job is to end when it is next due */
+    bool background; /* set by its owner: kvi_job_renew_id() adds KVI_BACKGROUND_ID */
+    bool hurried;    /* the job is to wait for no other node any more (backlog.c) */
     kvi_list backlog_link;
     size_t backlog_bytes; /* 0: it has not entered the backlog */
 };
@@ -174,6 +175,11 @@ static inline const char *kvi_job_name(const kvi_job *job, uint64_t node)
 void kvi_job_count(kvi_job *job);
 /** Gives a job that receives messages a new id. KV_ENOMEM. */
 int kvi_job_renew_id(kvi_job *job) KVI_NODISCARD;
+/** Returns a number that is greater for each job or id that came later. */
+static inline uint64_t kvi_job_order(const kvi_job *job)
+{
+    return job->id & ~KVI_BACKGROUND_ID;
+}
 void kvi_jobs_wake_all(kvi_jobs *jobs);
 
 /** Takes note that the job goes on after its answer, and holds this much memory. Called once. */

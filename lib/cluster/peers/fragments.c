@@ -148,7 +148,7 @@ void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, k
         return;
     }
     s->label = peer->first; /* the only message, except a client's SESSION */
-    s->background = (s->label.id & KVI_REPLICATION_ID) != 0;
+    s->background = kvi_wire_is_background(s->label.id);
     if (s->background)
         most = (size_t)kvi_min_u64(
             most, kvi_max_u64(kvi_peers_background_window(p, peer) / 2, len / PIECES_MAX));

@@ -227,7 +227,7 @@ void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
 
     if (KVI_UNLIKELY(peer->too_long | peer->fragmenter_count) && is_left_out(p, peer, m))
         return;
-    if (KVI_UNLIKELY(kvi_wire_id_of(m) & KVI_REPLICATION_ID) && send_in_pieces(p, peer, m))
+    if (KVI_UNLIKELY(kvi_wire_is_background(kvi_wire_id_of(m))) && send_in_pieces(p, peer, m))
         return;
     if (!kvi_list_empty(&peer->dirty))
         err = kvi_wire_add_within(&peer->outbox, m, outbox_max(p));

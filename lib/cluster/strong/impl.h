@@ -49,7 +49,7 @@ typedef struct kvi_strong_key {
     uint64_t epoch;            /* of the ring in which `promised` was given; 0: nothing is known */
     kvi_paxos_ballot promised; /* for the next write */
     kvi_buf version;           /* the decided version, without its value unless `complete` */
-    uint64_t round;            /* the id of the job in the round that has decided it */
+    uint64_t round;            /* kvi_job_order() in the round that has decided it */
     uint64_t round_ns;         /* when that round began */
     uint32_t accepted;         /* of the writer: the voters that have accepted it … */
     uint8_t durability;        /* … and what they have reached */
@@ -194,6 +194,8 @@ int kvi_strong_check_time(const kvi_strong *s) KVI_NODISCARD;
 int kvi_strong_check_queue(const kvi_strong *s) KVI_NODISCARD;
 /** Makes s wait, and returns true, while the link to one of its voters is jammed (20). */
 bool kvi_strong_awaits_jammed(kvi_strong *s);
+/** Gives a refresh more time while a long version of it is on its way (23). */
+void kvi_strong_await_pieces(kvi_strong *s);
 /** At the time-out. Returns KV_EBUSY if s has sent no write, and load explains the delay (16). */
 int kvi_strong_check_overload(const kvi_strong *s) KVI_NODISCARD;
 

@@ -182,7 +182,7 @@ bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o)
 
 bool kvi_strong_is_fresh(const kvi_strong *s)
 {
-    return s->job.id < s->turn->round; /* ids grow, also those of rounds */
+    return kvi_job_order(&s->job) < s->turn->round;
 }
 
 void kvi_strong_replace_waiting(const kvi_strong *s)
@@ -221,7 +221,7 @@ void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_obj
         err = kvi_buf_set(&k->key, s->key.data, s->key.len);
     k->space = s->space;
     k->promised = kvi_register_next(accepted);
-    k->round = s->job.id;
+    k->round = kvi_job_order(&s->job);
     k->round_ns = s->round_ns;
     k->accepted = s->accepted;
     k->durability = s->durability;

@@ -363,6 +363,8 @@ static void step(kvi_strong *s)
         follow_ring(s);
     if (!has_ended(s))
         follow_restarts(s);
+    if (s->refresh)
+        kvi_strong_await_pieces(s);
     if (!has_ended(s) && (s->job.canceled || kvi_strong_now(s) >= s->deadline_ns))
         give_up(s);
     if (!has_ended(s))
@@ -557,6 +559,7 @@ int kvi_strong_refresh(kvi_strong_proposer *proposer, kvi_refresh *refresh)
         return err;
     refresh->wrote = false;
     s->refresh = refresh;
+    s->job.background = true;
     KVI_STRONG_STORY(s, "bring the replicas up to date");
     s->reads = refresh->regains ? KVI_STRONG_READS : 0;
     return KV_OK;

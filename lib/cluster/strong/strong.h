@@ -93,6 +93,8 @@
  *    that voter, so no comparison would ever bring it up to date. So the refresh of any comparison
  *    tries again above the promise if a voter refuses its version, also one that does not count
  *    (8). It gives way (21) only to a promise that this node has made after the one to the refresh.
+ * 23. A refresh is background work, so a long version travels slowly on a narrow link. Its time-out
+ *    does not pass meanwhile, unless a request of this node waits for the key.
  *
  * Step functions of the node's owner thread.
  */

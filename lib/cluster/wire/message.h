@@ -113,8 +113,16 @@ static inline uint64_t kvi_wire_id_of(const kvi_wire_message *m)
 }
 
 /** Ids of requests that replicas send have this bit set, those of the coordinator do not. So an
- *  answer finds the module that asked, and background work is known by it. */
+ *  answer finds the module that asked. */
 #define KVI_REPLICATION_ID (UINT64_C(1) << 63)
+/** Ids of the coordinator have this bit set if no client waits for their job. */
+#define KVI_BACKGROUND_ID  (UINT64_C(1) << 62)
+
+/** Returns true if a request or answer with this id is background work (port/background.h). */
+static inline bool kvi_wire_is_background(uint64_t id)
+{
+    return id >= KVI_BACKGROUND_ID;
+}
 
 /** Returns true if the row of the kind names this sender. */
 static inline bool kvi_wire_may_send(enum kvi_wire_kind kind, enum kvi_wire_sender sender)

@@ -186,6 +186,8 @@ static uint64_t step_page(kvi_scanner *s, kvi_replica_page *p)
 
     if (p->state != KVI_PAGE_ASKED)
         return KVI_NEVER;
+    if (p->node != cluster->self && cluster->in_transit(cluster->user, p->node, s->job.id))
+        s->deadline_ns = kvi_max_u64(s->deadline_ns, now_ns + KV_TIMEOUT_DEFAULT_MS * KVI_MS_NS);
     if (now_ns >= kvi_min_u64(p->slow_ns, p->resend.due_ns) &&
         kvi_retry_awaits_transit(&p->resend, cluster, p->node, s->job.id))
         p->slow_ns = kvi_max_u64(p->slow_ns, now_ns + KVI_REQUEST_POLL_NS);
@@ -445,6 +447,7 @@ int kvi_scanner_begin(kvi_coordinator *c, kvi_request *request)
         kvi_mem_free(c->jobs.mem, s);
         return err;
     }
+    s->job.background = true;
     request->state = &s->job;
     return KV_OK;
 }
