@@ -19,6 +19,7 @@
 
 static kv_sim *sim;
 static kv *db[MACHINES];
+static uint64_t transfer_rate; /* of the nodes that are opened next */
 static unsigned pending, stored, busy, canceled, failed, last_key;
 
 static void open_one(unsigned i)
@@ -30,6 +31,7 @@ static void open_one(unsigned i)
     o.durability = KV_OS;
     o.memory = (size_t)64 << 20;
     o.start = i == 0 ? KV_CREATE : KV_JOIN;
+    o.transfer_rate = transfer_rate;
     o.seeds = seeds;
     o.seed_count = 1;
     cr_assert_eq(kv_sim_open(sim, i, &o, &db[i]), KV_OK, "%s", kv_error_detail());
@@ -55,6 +57,7 @@ static void end(void)
     for (unsigned i = 0; i < MACHINES; i++)
         cr_assert(!db[i] || kv_close(db[i]) == KV_OK, "%s", kv_error_detail());
     kv_sim_free(sim);
+    transfer_rate = 0;
 }
 
 static void narrow_links(void)
@@ -244,6 +247,25 @@ Test(overload, put_does_not_wait_behind_all_hints, .init = begin, .fini = end)
         /* A short put may overtake the queue, but a long one would wait in it. */
         cr_assert_lt(longest_queue_ns(), SECOND / 4);
     }
+}
+
+Test(overload, hints_keep_to_the_transfer_rate, .fini = end)
+{
+    const kvi_sim_link_shape fast = {0};
+    const uint64_t seconds = 4;
+    uint64_t sent;
+
+    transfer_rate = 64 << 10;
+    begin();
+    leave_hints();
+    postpone_rounds();
+    cr_assert_eq(kvi_sim_links_shape(&sim->net.links, &fast), KV_OK);
+    sent = bytes_sent(0);
+    kv_sim_run(sim, seconds * SECOND);
+    sent = bytes_sent(0) - sent;
+    cr_assert_lt(sent, (seconds + 1) * transfer_rate * 5 / 4, "%u bytes of hints", (unsigned)sent);
+    kv_sim_run(sim, 20 * SECOND);
+    cr_assert_eq(hints_left(), 0);
 }
 
 Test(overload, hints_yield_to_a_flood_but_go_on, .init = begin, .fini = end)
