@@ -163,6 +163,19 @@ static void refuse(const served *s, int err)
     answer(s, &outcome);
 }
 
+/* Returns true if this node is stalled, and the origin could not take the write to another replica
+ * later, because it has no witnesses. The first write of a client may have none. */
+static bool would_strand(const kvi_cluster *c, enum kvi_write_kind kind,
+                         const kvi_wire_forward *forward)
+{
+    const kvi_ring_space *space;
+
+    if (!kvi_cluster_is_stalled(c) || kind != KVI_WRITE_ORDINARY || forward->witness_count > 0)
+        return false;
+    space = c->ring ? kvi_ring_space_of(c->ring, forward->space) : NULL;
+    return space && space->policy.n > 1;
+}
+
 /* Executes a write that was received for the first time. */
 static void execute(const served *s, enum kvi_write_kind kind, const kvi_wire_forward *forward)
 {
@@ -180,6 +193,11 @@ static void execute(const served *s, enum kvi_write_kind kind, const kvi_wire_fo
     if (c->jobs.closing) {
         refuse(s, kvi_error_set(KV_EUNAVAILABLE,
                                 "the node that coordinates the write is closing its store"));
+        return;
+    }
+    if (would_strand(c->jobs.cluster, kind, forward)) {
+        refuse(s, kvi_error_set(KV_EUNAVAILABLE, "the disk of the node that coordinates the write "
+                                                 "does not answer, and nothing was written"));
         return;
     }
     kept = kvi_mem_dup(c->jobs.mem, s, sizeof *s);
