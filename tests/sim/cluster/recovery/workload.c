@@ -182,7 +182,10 @@ static uint64_t beat(c10_run *r)
     unsigned key = (unsigned)kvt_rng_below(&r->script, KEYS);
     enum c10_kind kind = (enum c10_kind)kvt_rng_below(&r->script, C10_FEED);
 
-    c10_submit(r, kind, machine, kind == C10_STRONG_PUT ? machine : key);
+    /* Beside a silent replica, one of two concurrent writes may be uncertain if the last wins. */
+    if (kind == C10_STRONG_PUT || (kind == C10_PUT && r->plan.last_write_wins))
+        key = machine;
+    c10_submit(r, kind, machine, key);
     return c10_between(&r->script, beat_ns / 2, beat_ns * 3 / 2);
 }
 
