@@ -11,7 +11,7 @@
 
 #include "sim/cluster/recovery/recovery.h"
 
-#define KEYS          (C10_MACHINES + 1) /* that are read, and as many that are written, in a keyspace */
+#define KEYS          (C10_MACHINES + 1) /* of each kind of request */
 #define PREFIX        "{work}/"
 #define MEASURE_NS    (10 * C10_S) /* the period of the comparisons of replicas */
 #define FINISH_NS     (2 * KV_TIMEOUT_DEFAULT_MS * C10_MS)
