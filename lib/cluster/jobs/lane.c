@@ -9,6 +9,7 @@
 #define TARGET_PART 20
 #define FEW_PART    8
 #define FEW         4
+#define MANY        256 /* requests (5) */
 
 static uint64_t oldest_ns(const kvi_lane *l)
 {
@@ -48,13 +49,29 @@ void kvi_lane_enter(kvi_lane *l, kvi_lane_place *place, uint64_t now_ns)
     place->stuck = false;
 }
 
-static uint64_t target_ns(const struct kvi_lane_round *r, uint64_t timeout_ns, uint64_t base_ns)
+static uint64_t target_ns(const struct kvi_lane_round *r, uint64_t base_ns)
 {
+    uint64_t timeout_ns = (uint64_t)(r->timeout_ns / r->took_ns);
     double few = r->ahead > FEW * r->each ? FEW * r->each / r->ahead : 1;
     double queue_ns = (double)kvi_min_u64(timeout_ns, KV_TIMEOUT_DEFAULT_MS * KVI_MS_NS) *
                       (few / FEW_PART + (1 - few) / TARGET_PART);
 
     return kvi_min_u64((uint64_t)queue_ns + 2 * base_ns, timeout_ns / 3);
+}
+
+/* Returns the factor by which the weight of the round may change (2, 5). */
+static double factor_of(kvi_lane *l, uint64_t base_ns, uint64_t now_ns)
+{
+    const struct kvi_lane_round *r = &l->round;
+    double took_ns = r->squares / r->took_ns, factor = (double)l->target_ns / took_ns;
+    double many = MANY * r->each / r->ahead, useful;
+
+    if (many > 0.8 && many < 2)
+        kvi_recent_note_least(&l->many_ns, (uint64_t)took_ns, now_ns);
+    useful = (double)kvi_max_u64(kvi_recent_least(&l->many_ns, now_ns, 0) * 3 / 2, 4 * base_ns) /
+             took_ns;
+    useful = useful > many ? useful : many;
+    return factor < useful ? factor : useful;
 }
 
 KVI_NOINLINE static void end_round(kvi_lane *l, kvi_lane_load load, uint64_t now_ns)
@@ -63,19 +80,21 @@ KVI_NOINLINE static void end_round(kvi_lane *l, kvi_lane_load load, uint64_t now
     double took_ns = r->squares / r->took_ns, weight = r->ahead / r->took_ns;
     bool queued = kvi_recent_greatest(&l->queued, now_ns, false);
     double most = queued ? 1.25 : GROWTH_MAX, factor;
-    uint64_t timeout_ns = (uint64_t)(r->timeout_ns / r->took_ns), fitting;
+    uint64_t base_ns, fitting;
 
     if (queued || weight <= KVI_LANE_START_BYTES * 1.25 || took_ns < (double)l->base_ns)
         l->base_ns = queued ? 0 : (uint64_t)took_ns;
-    l->target_ns = target_ns(r, timeout_ns, kvi_max_u64(load.distance_ns, l->base_ns));
-    factor = (double)l->target_ns / took_ns;
+    base_ns = kvi_max_u64(load.distance_ns, l->base_ns);
+    l->target_ns = target_ns(r, base_ns);
+    factor = factor_of(l, base_ns, now_ns);
     fitting = (uint64_t)(weight * (factor < most ? factor : most));
-    if (factor < 1)
+    if (factor < 1) {
         l->window = kvi_min_u64(l->window, kvi_max_u64(fitting, l->window / GROWTH_MAX + 1));
-    else if (r->full)
-        l->window =
-            kvi_max_u64(l->window, kvi_min_u64(fitting, (uint64_t)(most * (double)l->window) +
-                                                            KVI_LANE_REQUEST_BYTES));
+    } else if (r->full) {
+        uint64_t limit = (uint64_t)(most * (double)l->window) + KVI_LANE_REQUEST_BYTES;
+
+        l->window = kvi_max_u64(l->window, kvi_min_u64(fitting, limit));
+    }
     if (!load.queued)
         l->window = kvi_max_u64(l->window, KVI_LANE_START_BYTES);
     l->round = (struct kvi_lane_round){.begun_ns = now_ns};

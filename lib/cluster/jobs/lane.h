@@ -14,7 +14,9 @@
  * 4. A long queue in a link shows that the capacity is reached. Then a round lasts at least the
  *    target time, and the window grows only by a quarter. Without such a queue a failure may make
  *    requests slow. So only such a queue makes the window fall below its start.
- * 5. The window and the base start again after a few seconds without use (base/recent.h).
+ * 5. Thousands of requests push each other out of the processor's caches. So more than a few
+ *    hundred are in flight only while that makes them little slower, or the base is long.
+ * 6. The window and the base start again after a few seconds without use (base/recent.h).
  *
  * Pure. Times are monotonic.
  */
@@ -64,6 +66,7 @@ struct kvi_lane {
     uint64_t window, target_ns;
     uint64_t base_ns;      /* the time of a few requests (3); 0 after a queue */
     kvi_recent queued;     /* a request has ended while a link had a long queue */
+    kvi_recent many_ns;    /* the least time of a round with a few hundred requests (5) */
     kvi_recent used;       /* the greatest weight in flight */
     kvi_recent longest_ns; /* of a request that has succeeded */
     struct kvi_lane_round {

@@ -131,6 +131,17 @@ Test(jobs_lane, one_origin_keeps_the_queue_of_a_lan_short)
     free(m);
 }
 
+Test(jobs_lane, flood_of_a_processor_runs_a_few_hundred_requests)
+{
+    model *m = model_new((shape){1, MS / 5, MS / 50, 100, false});
+
+    for (unsigned i = 0; i < 20; i++) {
+        cr_assert_geq(run(m, 1).busy_percent, 95);
+        cr_assert_lt(m->lanes->count, 512);
+    }
+    free(m);
+}
+
 Test(jobs_lane, window_follows_the_capacity_and_the_distance)
 {
     model *m = model_new((shape){1, MS, MS / 10, 100, false});
