@@ -7,7 +7,8 @@
 #include "cluster/strong/bundle.h"
 #include "system/base/error.h"
 
-#define BUSY_PART 3u /* of its time, for which a get waits for the version of a busy voter */
+#define BUSY_PART    3u /* of its time, for which a get waits for the version of a busy voter */
+#define RIVAL_ROUNDS 4u /* as long as the lost one, for which a refresh may pause */
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_STRONG_PAUSE_NS,
                                     .max_ns = KVI_STRONG_PAUSE_MAX_NS};
@@ -28,6 +29,8 @@ static void back_off(kvi_strong *s)
         longest = kvi_max_u64(longest, 2 * kvi_strong_votes_ns(s));
     else if (pauses == 0)
         longest = 0;
+    if (s->refresh && !s->refresh->moves && s->paxos.value.len >= KVI_STRONG_LONG_BYTES) /* (23) */
+        longest = kvi_max_u64(longest, RIVAL_ROUNDS * (cluster->now_ns - s->round_ns));
     if (s->first && cluster->now_ns < s->deadline_ns) /* it needs attempts to learn its outcome */
         longest = kvi_min_u64(longest, (s->deadline_ns - cluster->now_ns) / 4);
     s->reads_first = s->request && (pauses > 0 || crowd_ns) && s->reads >= KVI_STRONG_READS;
