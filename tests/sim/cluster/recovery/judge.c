@@ -184,6 +184,18 @@ static uint64_t free_bytes(const c10_run *r)
            REPLICAS * (alone * WRITERS_BYTES + 2 * crowded * (r->plan.value_len + WRITERS_BYTES));
 }
 
+/* kv_cluster(7) states this limit: after a conflict over distance, each write of a strong key may
+ * be stored twice. A fault causes such conflicts for all keys that are written often. */
+static uint64_t promised_bytes(const c10_run *r)
+{
+    const c10_plan *p = &r->plan;
+
+    if (p->act != C10_BUSY_WATCH || p->feed_space != C10_STRONG)
+        return 0;
+    return sum(&r->before, 1u << C10_FEED, ALL_MACHINES).count * REPLICAS *
+           (p->feed_key_len + p->value_len);
+}
+
 void c10_judge_costs(c10_run *r)
 {
     const c10_measurement *before = &r->before, *after = &r->after;
@@ -204,7 +216,7 @@ void c10_judge_costs(c10_run *r)
                 free_bytes(r) +
                     (uint64_t)(REPLICAS - 1) * r->plan.feed_keys * r->plan.feed_key_len);
     judge_bytes(r, C10_RULE_WRITTEN, "go to the logs", before->logged, after->logged,
-                free_bytes(r));
+                free_bytes(r) + promised_bytes(r));
     /* A flush and a compaction of everything may fall into either measurement. */
     judge_bytes(r, C10_RULE_WRITTEN, "go to tables", before->rewritten, after->rewritten,
                 2 * after->stored);
