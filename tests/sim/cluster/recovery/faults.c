@@ -132,6 +132,13 @@ static void flood(c10_run *r, const c10_fault *f)
 
 /* --- a node that misses much data ------------------------------------------------------------- */
 
+/* The simulated link would carry messages to a node that is down, which no connection does. */
+static void set_absent(c10_run *r, unsigned machine, bool absent)
+{
+    for (unsigned i = 0; i < r->plan.machines; i++)
+        kv_sim_cut(r->sim, i, machine, absent && i != machine);
+}
+
 /* Strong keyspaces have no hints. */
 static void leave(c10_run *r, const c10_fault *f)
 {
@@ -139,17 +146,25 @@ static void leave(c10_run *r, const c10_fault *f)
     uint64_t id = c10_member_at(r, writer, f->machine);
 
     c10_stop(r, f->machine, C10_CLOSE);
+    set_absent(r, f->machine, true);
     c10_work(r, RETURN_NS);
     for (unsigned key = 0; key < f->amount / r->plan.missed_len; key++) {
         c10_submit_other(r, f->kind == C10_REPAIR ? C10_STRONG : C10_AVAILABLE, writer, key,
                          r->plan.missed_len);
         c10_work(r, 5 * C10_MS + (uint64_t)r->plan.missed_len * 100);
     }
+
     if (f->kind != C10_MOVES)
         return;
     r->lost = id;
     (void)c10_succeeds(r, kv_sim_wipe(r->sim, f->machine), "kv_sim_wipe()");
     (void)c10_succeeds(r, kv_ring_lose(r->db[writer][C10_AVAILABLE], id, NULL), "kv_ring_lose()");
+}
+
+static void come_back(c10_run *r, const c10_fault *f)
+{
+    set_absent(r, f->machine, false);
+    restart(r, f->machine);
 }
 
 /* --- the phase -------------------------------------------------------------------------------- */
@@ -190,13 +205,17 @@ static void set_fault(c10_run *r, const c10_fault *f, bool on)
         if (on)
             burst(r, f);
         break;
-    default:
-        if (!on)
-            restart(r, f->machine);
-        else if (f->kind == C10_RESTART)
+    case C10_RESTART:
+        if (on)
             c10_stop(r, f->machine, (enum c10_stop)f->amount);
         else
+            restart(r, f->machine);
+        break;
+    default:
+        if (on)
             leave(r, f);
+        else
+            come_back(r, f);
     }
 }
 
@@ -234,8 +253,9 @@ bool c10_inflict(c10_run *r)
             c10_scan(r, scanner);
         c10_work(r, TICK_NS);
     }
-    empty_queues(r);
-    if (p->act == C10_CATCH_UP) {
+    if (p->act != C10_CATCH_UP) {
+        empty_queues(r);
+    } else {
         c10_work(r, RETURN_NS);
         r->current = &r->during;
         c10_work(r, COMPARE_NS + c10_catch_up_ns(p));

@@ -91,7 +91,7 @@ static bool recover(c10_run *r)
 
         drained_ns = backlog ? c10_now(r) : drained_ns;
         if (!c10_judge(r, C10_RULE_BACKLOG, drained_ns <= healed_ns + limit_ns,
-                       "there are still %s after %u s", backlog ? backlog : "",
+                       "there are still %s after %u s", backlog ? backlog : "repairs",
                        (unsigned)(limit_ns / C10_S)))
             return false;
         err = KV_OK;
