@@ -35,8 +35,8 @@ static inline void kvi_recent_note_greatest(kvi_recent *r, uint64_t sample, uint
 static inline uint64_t kvi_recent_greatest(const kvi_recent *r, uint64_t now_ns, uint64_t otherwise)
 {
     uint64_t period = now_ns / KVI_RECENT_NS;
-    uint64_t best = kvi_max_u64(period <= r->period + 1 ? r->best[0] : 0,
-                                period <= r->period ? r->best[1] : 0);
+    uint64_t best =
+        kvi_max_u64(period <= r->period + 1 ? r->best[0] : 0, period <= r->period ? r->best[1] : 0);
 
     return best ? best : otherwise;
 }
