@@ -4,8 +4,6 @@
  */
 #include "cluster/coordinator/pages/iteration.h"
 
-#include <stdio.h>
-
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 
@@ -26,16 +24,6 @@ static void finish(kvi_iteration *it, int err)
     r->judged = it->strong;
     r->timed = r->entry_count > 0 && !it->strong;
     kvi_request_finish(it->job.jobs, r, err);
-}
-
-void kvi_iteration_skip(kvi_iteration *it, int err, const char *detail)
-{
-    kvi_request *r = it->request;
-
-    if (r->scan.skipped)
-        return;
-    r->scan.skipped = err;
-    (void)snprintf(r->detail, sizeof r->detail, "%s", detail);
 }
 
 /* Returns the window that is likely to fill the next page, if the keys lie as dense there. */

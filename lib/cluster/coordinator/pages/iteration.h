@@ -179,9 +179,6 @@ static inline uint64_t kvi_iteration_cell_end(const kvi_iteration *it, uint32_t 
     return kvi_min_u64((it->start.token | rest) + cell * (rest + 1), it->token_to);
 }
 
-/** Notes that the page leaves out keys because of an error (10). */
-void kvi_iteration_skip(kvi_iteration *it, int err, const char *detail);
-
 /* --- iteration_asks.c ------------------------------------------------------------------------- */
 
 /** Asks replicas until the page can be merged, and wakes the job for that. KV_OK: the cells before
@@ -194,6 +191,8 @@ void kvi_iteration_clear_asks(kvi_iteration *it);
 
 /* --- iteration_merge.c ------------------------------------------------------------------------ */
 
+/** Notes that the page leaves out keys because of an error (10). */
+void kvi_iteration_skip(kvi_iteration *it, int err, const char *detail);
 /** Appends the agreed entries to the request, notes the disputes, and moves `at`. KVI_AGAIN: it has
  *  stopped at gaps that differ (6). KV_ENOMEM. */
 int kvi_iteration_merge(kvi_iteration *it) KVI_NODISCARD;

@@ -2,6 +2,8 @@
  * Compares the findings of the replicas of each cell, and reads the keys on which they differ; see
  * iteration.h for the contract, to which the numbers in parentheses refer.
  */
+#include <stdio.h>
+
 #include "cluster/coordinator/pages/iteration.h"
 #include "system/base/error.h"
 
@@ -111,6 +113,16 @@ static void compare(const cell_answers *c, const kvi_ask *least, key_verdict *v)
 }
 
 /* --- the page --------------------------------------------------------------------------------- */
+
+void kvi_iteration_skip(kvi_iteration *it, int err, const char *detail)
+{
+    kvi_request *r = it->request;
+
+    if (r->scan.skipped)
+        return;
+    r->scan.skipped = err;
+    (void)snprintf(r->detail, sizeof r->detail, "%s", detail);
+}
 
 static int add_dispute(kvi_iteration *it, const cell_answers *c, const kvi_wire_finding *f)
 {
