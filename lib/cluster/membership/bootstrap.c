@@ -166,7 +166,7 @@ static void ask_back(kvi_membership *m, const kvi_wire_join *join)
 {
     char address[KVI_RING_ADDRESS_MAX + 1];
 
-    if (kvi_join_address(join, address))
+    if (kvi_membership_join_address(join, address))
         kvi_local_send_join(m->local, address);
 }
 
@@ -257,15 +257,4 @@ void kvi_bootstrap_join_received(kvi_membership *m, const kvi_wire_join *join)
         return;
     m->bootstrap.at = m->cluster->now_ns + KVI_BOOTSTRAP_ASK_NS;
     ask_back(m, join);
-}
-
-void kvi_bootstrap_cancel(kvi_membership *m)
-{
-    if (m->bootstrap.at == 0)
-        return;
-    m->bootstrap.at = 0;
-    m->seeds.awaited = false;
-    m->local->join.proof = 0; /* so no unused cluster yields to this node */
-    kvi_local_log(m->local, KV_LOG_WARN, "joins-instead-of-creating",
-                  kvi_log_id("node", m->cluster->self));
 }

@@ -5,6 +5,8 @@
 #ifndef KVI_MEMBERSHIP_IMPL_H
 #define KVI_MEMBERSHIP_IMPL_H
 
+#include <string.h>
+
 #include "cluster/membership/membership.h"
 #include "cluster/port/timer.h"
 
@@ -37,6 +39,20 @@ typedef struct kvi_peer_membership {
 static inline kvi_peer_membership *kvi_membership_of(const kvi_membership *m, const kvi_peer *peer)
 {
     return kvi_peer_part_of(peer, m->part);
+}
+
+/** Copies the address in a JOIN to out, as a string. Returns false if it is malformed. */
+static inline bool kvi_membership_join_address(const kvi_wire_join *join,
+                                               char out[KVI_RING_ADDRESS_MAX + 1])
+{
+    kvi_slice address = join->address;
+
+    if (address.len == 0 || address.len > KVI_RING_ADDRESS_MAX ||
+        memchr(address.data, '\0', address.len))
+        return false;
+    memcpy(out, address.data, address.len);
+    out[address.len] = '\0';
+    return true;
 }
 
 /* --- adopting a document ---------------------------------------------------------------------- */
@@ -86,12 +102,12 @@ void kvi_seeds_forget_faults(kvi_membership *m);
 void kvi_seeds_denies(kvi_membership *m, uint32_t seed);
 /** Returns true if a seed can be reached and has not said so. Then names it in local->why. */
 bool kvi_seeds_await_denial(kvi_membership *m);
+/** A store has said that there is a cluster: this node does not create one, but joins. */
+void kvi_seeds_cluster_exists(kvi_membership *m);
 
 /** Asks a seed whether it is in a cluster. */
 void kvi_question_send(kvi_membership *m, uint32_t seed);
 
-/** Copies the address in a JOIN to out, as a string. Returns false if it is malformed. */
-bool kvi_join_address(const kvi_wire_join *join, char out[KVI_RING_ADDRESS_MAX + 1]);
 /** Asks the next seed for admission. */
 void kvi_join_ask_next_seed(kvi_membership *m);
 
@@ -155,8 +171,6 @@ bool kvi_bootstrap_may_switch(const kvi_membership *m, const kvi_ring *other);
 bool kvi_bootstrap_yields(kvi_membership *m, const kvi_wire_join *join);
 /** Handles a JOIN while this node has no cluster itself. */
 void kvi_bootstrap_join_received(kvi_membership *m, const kvi_wire_join *join);
-/** A store has said that there is a cluster: this node does not create one, but joins. */
-void kvi_bootstrap_cancel(kvi_membership *m);
 
 /** Records that a member was declared lost, because no majority can decide that. Returns false if a
  *  majority, or the member, is reachable. If m->lost.writing is set afterwards, done is called when

@@ -67,7 +67,7 @@ void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_jo
         return;
     }
     m->bootstrap.found = true;
-    kvi_bootstrap_cancel(m);
+    kvi_seeds_cluster_exists(m);
     if (answer->proof != 0) {
         take_challenge(m, kvi_join_respond(answer));
         return;
@@ -94,18 +94,6 @@ static uint64_t voter_for_joins(kvi_membership *m)
                                                     KVI_CHANGE_RESEND_NS));
 }
 
-bool kvi_join_address(const kvi_wire_join *join, char out[KVI_RING_ADDRESS_MAX + 1])
-{
-    kvi_slice address = join->address;
-
-    if (address.len == 0 || address.len > KVI_RING_ADDRESS_MAX ||
-        memchr(address.data, '\0', address.len))
-        return false;
-    memcpy(out, address.data, address.len);
-    out[address.len] = '\0';
-    return true;
-}
-
 /** Returns why no voter gets a JOIN from this store, which is in a cluster; NULL: one may. */
 static const char *obstacle(kvi_membership *m)
 {
@@ -125,7 +113,7 @@ static void refuse(kvi_membership *m, const kvi_wire_join *join, const char *why
         .u.join_answer = {.err = KV_EUNAVAILABLE, .detail = {why, strlen(why)}}};
     char address[KVI_RING_ADDRESS_MAX + 1];
 
-    if (kvi_join_address(join, address))
+    if (kvi_membership_join_address(join, address))
         kvi_peers_send_urgent(m->local->peers, address, 0, &msg);
 }
 

@@ -68,7 +68,7 @@ static void answered(kvi_membership *m, const kvi_wire_header *h, uint32_t seed)
         kvi_seeds_denies(m, seed);
         return;
     }
-    kvi_bootstrap_cancel(m);
+    kvi_seeds_cluster_exists(m);
     kvi_local_set_why(
         m->local, "the seed \"%.128s\" knows a cluster, but no voter has admitted this node yet",
         m->local->join.seeds[seed]);

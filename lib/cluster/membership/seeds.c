@@ -139,6 +139,17 @@ void kvi_seeds_denies(kvi_membership *m, uint32_t seed)
     m->seeds.faults[seed] = DENIES;
 }
 
+void kvi_seeds_cluster_exists(kvi_membership *m)
+{
+    if (m->bootstrap.at == 0)
+        return;
+    m->bootstrap.at = 0;
+    m->seeds.awaited = false;
+    m->local->join.proof = 0; /* so no unused cluster yields to this node */
+    kvi_local_log(m->local, KV_LOG_WARN, "joins-instead-of-creating",
+                  kvi_log_id("node", m->cluster->self));
+}
+
 bool kvi_seeds_may_hide_cluster(const kvi_membership *m)
 {
     bool all_invalid = true;
