@@ -266,6 +266,16 @@ HEALTH_TEST(an_older_member_is_unknown_and_counts_as_a_voter)
     expect_health(CLIENT, KV_HEALTH_UNKNOWN, "(and 1 more) runs, but gives no report");
 }
 
+HEALTH_TEST(a_struct_of_an_older_header_ends_before_tolerated_failures)
+{
+    health.size = offsetof(kv_health, tolerated_failures);
+    health.tolerated_failures = 77;
+    close_node(1);
+    expect_health(0, KV_HEALTH_UNREACHABLE, "is down");
+    cr_assert_eq(health.size, 2080);
+    cr_assert_eq(health.tolerated_failures, 77);
+}
+
 HEALTH_TEST(arrays_may_be_short_and_arguments_are_checked)
 {
     size_t count = 1;
