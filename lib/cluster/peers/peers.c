@@ -258,8 +258,9 @@ void kvi_peers_tell_waiting(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
 {
     kvi_wire_message m;
 
-    if (!(peer->features & KVI_FEATURE_RECEIPTS))
+    if (!(peer->features & KVI_FEATURE_RECEIPTS) || peer->told_ns == now_ns)
         return;
+    peer->told_ns = now_ns;
     m = receipt_for(p, peer, now_ns);
     m.u.receipt.waiting = true;
     kvi_peers_send(p, peer, &m);

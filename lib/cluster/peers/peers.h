@@ -114,6 +114,7 @@ typedef struct kvi_peer {
     size_t too_long; /* this session refuses envelopes of this length or more; 0: none so far */
     kvi_link link;   /* what is in the queues to and from this session */
     uint64_t idle_ns, measure_ns; /* kvi_peers_idle_round_trip_ns(); when an envelope renews it */
+    uint64_t told_ns;             /* when it was last told that requests wait */
     kvi_wire_receipt owed;        /* to be returned by the next flush, if `answer` is set */
     uint64_t resume_ns;           /* no fragment is sent before this time (12) */
     uint64_t acked_at; /* when a fragment was last acknowledged, or the first one was sent */
