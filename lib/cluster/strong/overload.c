@@ -27,7 +27,7 @@ static bool is_busy(const kvi_strong *s)
 int kvi_strong_check_time(const kvi_strong *s)
 {
     if (!s->request || is_get(s) || s->first ||
-        (kvi_strong_now(s) < s->reserve_ns && !(s->tries > 0 && kvi_strong_crowd_is_late(s))))
+        (kvi_strong_now(s) < s->reserve_ns && !kvi_strong_crowd_is_late(s)))
         return KV_OK;
     /* KV_EBUSY says that the value was not sent. */
     return kvi_error_set(s->last == 0 && is_busy(s) ? KV_EBUSY : KV_EUNAVAILABLE,
