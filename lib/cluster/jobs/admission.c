@@ -99,8 +99,7 @@ static uint64_t limit_ns(const kvi_waiter *w)
 {
     const kvi_cluster *c = w->job.cluster;
     uint64_t timeout_ns = kvi_min_u64(w->request->timeout_ns, KVI_NEVER / 2);
-    uint64_t kept_ns = (kvi_cluster_has_queue(c) ? 4 : 2) *
-                       kvi_recent_greatest(&w->job.jobs->lane.longest_ns, c->now_ns, 0);
+    uint64_t kept_ns = 3 * kvi_recent_greatest(&w->job.jobs->lane.longest_ns, c->now_ns, 0);
 
     kept_ns = kvi_min_u64(
         kept_ns, timeout_ns - kvi_min_u64(timeout_ns / 8 + 2 * c->load.distance_ns, timeout_ns));

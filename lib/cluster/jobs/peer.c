@@ -3,7 +3,7 @@
  */
 #include "cluster/jobs/peer.h"
 
-#define JAMMED_NS (300 * KVI_MS_NS) /* by which the round trip of a jammed link is longer */
+#define JAMMED_NS (450 * KVI_MS_NS) /* by which the round trip of a jammed link is longer */
 #define NARROWER  4u /* a link with less than this part of another one's rate is not jammed */
 
 void kvi_jobs_peers_deinit(kvi_jobs *jobs)
