@@ -84,7 +84,7 @@ class Health:
     members: tuple[Member, ...]
     answered: int
     hints: int
-    tolerated_failures: int  # further members that may stop; -1: some requests fail now
+    tolerated_failures: int = 0  # further members that may stop; -1: some requests fail now
 
 
 @dataclass(frozen=True, kw_only=True)
