@@ -9,6 +9,7 @@
 
 #include "api/options.h"
 #include "api/store.h"
+#include "cluster/node/impl.h"
 #include "cluster/node/node.h"
 #include "cluster/replica/key.h"
 #include "sim/sim_cluster.h"
@@ -54,6 +55,14 @@ static bool failed(c1_cluster *c, unsigned machine, const char *what, int err)
     return false;
 }
 
+/* A node may also learn that while it closes. Another one then has the document. */
+static bool was_removed(const c1_cluster *c, const c1_machine *m)
+{
+    const kvi_ring *ring = c1_cluster_ring(c);
+
+    return m->gone || (ring && !kvi_ring_member_of(ring, m->node));
+}
+
 bool c1_cluster_open(c1_cluster *c, unsigned machine)
 {
     c1_machine *m = &c->machines[machine];
@@ -96,11 +105,14 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine)
     c->opens++;
     m->up_at = 0;
     node = kvi_node_id(m->db->store->node);
-    if (m->node && m->node != node) {
+    if (m->node && m->node != node && was_removed(c, m)) {
+        m->renewed = true; /* with the data of the old one */
+    } else if (m->node && m->node != node) {
         (void)snprintf(c->why, sizeof c->why, "machine %u has come back as another node", machine);
         return false;
     }
     m->node = node;
+    m->gone = false;
     return true;
 }
 
@@ -153,6 +165,7 @@ void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)
     c1_cluster_count_moves(c, machine, c->judged);
     c1_cluster_pause(c, machine, false);
     kv_sim_disk_pause(c->sim, machine, 0);
+    m->gone = db->store->node->local.gone;
     m->db = NULL; /* callbacks must not use the store */
     if (m->strong && kv_close(m->strong))
         KVI_ASSERT(false);

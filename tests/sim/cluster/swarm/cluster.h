@@ -39,6 +39,7 @@ typedef struct c1_machine {
     bool full;     /* other files have taken the space of its disk */
     bool rotten;   /* bits of its tables have flipped, and not all is repaired yet */
     bool dead;     /* its node never returns; the machine waits for a new one */
+    bool gone;     /* its node knew that it was removed when it went down */
     bool renewed;  /* its node is not the original one */
     bool unwarned; /* its disk was reset, and it could reach no member when it started */
 } c1_machine;
