@@ -92,14 +92,16 @@ static void set_stuck_aside(kvi_jobs *jobs)
     }
 }
 
-/* Returns until when the request may wait (3). It keeps half of its time-out, or a multiple of the
- * slowest recent time if that is more. But it may wait for the round before it. While the cluster
- * does not serve, none is sent. */
+/* Returns until when the request may wait (3). It keeps half of its time-out. While a link has a
+ * queue, it keeps three times the slowest recent time if that is more, but may still wait for the
+ * round before it. While the cluster does not serve, none is sent. */
 static uint64_t limit_ns(const kvi_waiter *w)
 {
     const kvi_cluster *c = w->job.cluster;
     uint64_t timeout_ns = kvi_min_u64(w->request->timeout_ns, KVI_NEVER / 2);
-    uint64_t kept_ns = 3 * kvi_recent_greatest(&w->job.jobs->lane.longest_ns, c->now_ns, 0);
+    uint64_t kept_ns = kvi_cluster_has_queue(c)
+                           ? 3 * kvi_recent_greatest(&w->job.jobs->lane.longest_ns, c->now_ns, 0)
+                           : 0;
 
     kept_ns = kvi_min_u64(
         kept_ns, timeout_ns - kvi_min_u64(timeout_ns / 8 + 2 * c->load.distance_ns, timeout_ns));

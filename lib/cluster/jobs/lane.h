@@ -27,7 +27,7 @@
 #include "system/base/recent.h"
 
 #define KVI_LANE_REQUEST_BYTES 256u
-#define KVI_LANE_START_BYTES   (8u << 10)
+#define KVI_LANE_START_BYTES   (16u << 10)
 
 /** Requests of one kind take similar times. */
 enum kvi_lane_kind {

@@ -60,7 +60,7 @@ static uint64_t burst_bytes(const origin *o)
 {
     const kvi_lane *lane = o->request->place.lane;
 
-    return lane && lane->count > 1 && lane->weight > KVI_LANE_START_BYTES / 2
+    return lane && lane->count > 1 && lane->weight > KVI_LANE_START_BYTES / 4
                ? kvi_max_u64(lane->weight, bytes_of(o))
                : bytes_of(o);
 }

@@ -279,7 +279,7 @@ OVERLOAD_TEST(a_few_gets_pass_the_writes_that_wait)
 /* No answer arrives. That is a sign of a failure only if no link has a queue. */
 OVERLOAD_TEST(slow_requests_keep_their_places_while_a_link_has_a_queue)
 {
-    enum { PUTS = 40 };
+    enum { PUTS = KVI_LANE_START_BYTES / KVI_LANE_REQUEST_BYTES + 8 };
     static cl_request puts[PUTS];
 
     cl->nodes[nodes[3]].fx.cluster.load.queued_until_ns = cl->now_ns + 800 * MS;
