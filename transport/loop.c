@@ -429,6 +429,8 @@ int kv_loop_transport(kv_loop *loop, kv_transport *given)
 
     if (!loop || !out)
         return kv_fail(KV_EINVAL, loop ? "out is NULL" : "loop is NULL");
+    if (out->size == sizeof *out) /* a host may have this call fill one struct several times */
+        out->flags &= ~(uint32_t)KV_TRANSPORT_REPORTS;
     if (kvi_transport_struct_check("kv_transport", out, sizeof *out) != KV_OK)
         return KV_EINVAL;
     e = new_bytes(loop, sizeof *e);
