@@ -55,10 +55,10 @@ void kvi_origin_introduced(kvi_coordinator *c, uint64_t from, uint64_t from_sess
 
     if (!p || p->introduced == from_session_id)
         return;
+    /* A node knows nothing about a claim in the envelope that has opened the session. */
     if (answer->said == KVI_WIRE_VERDICT_NEVER)
         p->introduced = from_session_id;
-    else /* a node knows nothing about a claim in the envelope that has opened the session */
-        p->introduce_ns = 0;
+    p->introduce_ns = 0;
     kvi_jobs_wake_all(&c->jobs);
 }
 
