@@ -25,6 +25,8 @@
 /* A node whose disk has kept a request waiting for this time is *stalled*. It leaves the requests
  * of its own clients to the other replicas. */
 #define KVI_DISK_STALLED_NS (500 * KVI_MS_NS)
+/* After this time the disk *hangs*. It is less than the default time-out of a call. */
+#define KVI_DISK_HANGS_NS   (3 * KVI_SECOND_NS)
 
 /** How far this node can trust its time (node/cluster_time.h). */
 enum kvi_time_trust {
@@ -304,6 +306,14 @@ static inline uint8_t kvi_cluster_durability(const kvi_cluster *c, uint8_t asked
 static inline uint8_t kvi_cluster_asks(const kvi_cluster *c, uint8_t asked)
 {
     return asked || !c->logged ? asked : c->durability;
+}
+
+/** Returns true if a write with this durability would wait for a disk that hangs. This node then
+ *  refuses it at once, so that its sender can turn to another node. */
+static inline bool kvi_cluster_would_hang(const kvi_cluster *c, uint8_t durability)
+{
+    return KVI_UNLIKELY(c->disk_wait_ns >= KVI_DISK_HANGS_NS) &&
+           kvi_cluster_durability(c, durability) == KV_DISK;
 }
 
 #endif

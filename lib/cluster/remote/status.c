@@ -8,8 +8,8 @@
 
 static bool disk_hangs(const kvi_storage *storage, const kvi_disk_probe *p, uint64_t now_ns)
 {
-    return kvi_storage_wait_ns(storage, now_ns) >= KVI_STATUS_HANGS_NS ||
-           (p->running && now_ns - p->began_ns >= KVI_STATUS_HANGS_NS);
+    return kvi_storage_wait_ns(storage, now_ns) >= KVI_DISK_HANGS_NS ||
+           (p->running && now_ns - p->began_ns >= KVI_DISK_HANGS_NS);
 }
 
 /* --- the probe -------------------------------------------------------------------------------- */

@@ -1,7 +1,7 @@
 /*
  * The status of this node, from which kv_cluster_health() judges the cluster.
  *
- * 1. The disk *hangs* if it has kept a request waiting for KVI_STATUS_HANGS_NS. An idle node would
+ * 1. The disk *hangs* if it has kept a request waiting for KVI_DISK_HANGS_NS. An idle node would
  *    not notice that. So a status is preceded by a *probe*, which syncs the store's directory and
  *    changes nothing. No probe begins within KVI_STATUS_PROBE_NS of the last one, or of a sync.
  * 2. A member is *unreached* if gossip suspects it, has declared it dead, or has found that the
@@ -18,7 +18,6 @@
 #include "cluster/replica/hints.h"
 #include "cluster/storage/job.h"
 
-#define KVI_STATUS_HANGS_NS (3 * KVI_SECOND_NS) /* less than the default time-out of a call */
 #define KVI_STATUS_PROBE_NS (2 * KVI_SECOND_NS)
 #define KVI_STATUS_STUCK_NS (30 * KVI_SECOND_NS)
 

@@ -10,6 +10,7 @@
  * 4. Other nodes do not wait for a replica whose disk lags, so their objects pile up there. While
  *    those take a quarter of the memory budget, further ones are refused with KV_EBUSY. The sender
  *    repeats them, or keeps a hint. The share shrinks while the budget is used up.
+ * 5. While the disk hangs, objects that need a sync are refused with KV_EUNAVAILABLE.
  */
 #include "cluster/replica/apply.h"
 
@@ -147,8 +148,11 @@ static int check_apply_memory(kvi_replica *r)
 static int check_message(kvi_replica *r, const kvi_wire_apply *m)
 {
     const kvi_cluster *c = r->cluster;
-    int err = kvi_answer_check_ready(r);
+    int err;
 
+    if (kvi_cluster_would_hang(c, m->durability))
+        return kvi_error_set(KV_EUNAVAILABLE, "the disk of this node hangs");
+    err = kvi_answer_check_ready(r);
     if (!err)
         err = check_apply_memory(r);
     if (err)

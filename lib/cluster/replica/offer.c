@@ -5,6 +5,8 @@
  *
  * A direct offer (coordinator/origin/origin_direct.c) is refused with a promise, because a version
  * of this node that is in its way may be given up, and a copy of the offer may arrive after that.
+ *
+ * A witness whose disk hangs answers UNKNOWN, so the coordinator goes on without it at once.
  */
 #include "cluster/replica/apply.h"
 #include "cluster/replica/key.h"
@@ -240,6 +242,11 @@ void kvi_offer_receive(kvi_replica *r, uint64_t from, const kvi_wire_offer *m)
         return; /* the coordinator repeats the offer */
     if (m->witness_session_id != r->cluster->session_id) {
         o->said = KVI_WIRE_VERDICT_UNKNOWN;
+        answer_alone(o, 0);
+    } else if (kvi_cluster_would_hang(r->cluster, m->apply.durability)) {
+        o->said = KVI_WIRE_VERDICT_UNKNOWN;
+        if (o->direct)
+            promise(o);
         answer_alone(o, 0);
     } else {
         int err = kvi_apply_job_new(r, from, &m->apply, &o->job);

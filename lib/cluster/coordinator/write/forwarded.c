@@ -164,13 +164,15 @@ static void refuse(const served *s, int err)
 }
 
 /* Returns true if this node is stalled, and the origin could not take the write to another replica
- * later, because it has no witnesses. The first write of a client may have none. */
+ * later, because it has no witnesses. The first write of a client may have none. Once the disk
+ * hangs, a refusal is also faster than a takeover. */
 static bool would_strand(const kvi_cluster *c, enum kvi_write_kind kind,
                          const kvi_wire_forward *forward)
 {
     const kvi_ring_space *space;
 
-    if (!kvi_cluster_is_stalled(c) || kind != KVI_WRITE_ORDINARY || forward->witness_count > 0)
+    if (!kvi_cluster_is_stalled(c) || kind != KVI_WRITE_ORDINARY ||
+        (forward->witness_count > 0 && !kvi_cluster_would_hang(c, forward->durability)))
         return false;
     space = c->ring ? kvi_ring_space_of(c->ring, forward->space) : NULL;
     return space && space->policy.n > 1;

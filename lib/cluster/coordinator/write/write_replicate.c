@@ -159,6 +159,7 @@ static bool pick(kvi_replicator *r, kvi_holder *h)
         r->fallbacks_used |= UINT32_C(1) << i;
         h->node = node;
         h->state = KVI_HOLDER_NONE;
+        h->unavailable = false;
         kvi_retry_forgive(&h->resend);
         return true;
     }
@@ -172,7 +173,7 @@ static bool step_fallback(kvi_replicator *r, kvi_slot *s)
 
     if (h == r->own && h->state != KVI_HOLDER_FAILED)
         return true;
-    if (h->state == KVI_HOLDER_SENT && reachable(r, h->node)) {
+    if (h->state == KVI_HOLDER_SENT && !h->unavailable && reachable(r, h->node)) {
         if (!late(r, h))
             return true;
         if (h->resend.tries < KVI_REPLICATOR_FALLBACK_SENDS) {
@@ -435,6 +436,7 @@ static void take_newer(kvi_replicator *r, kvi_holder *h, const kvi_wire_apply_ac
 
 static void take_ack(kvi_replicator *r, kvi_holder *h, const kvi_wire_apply_ack *ack, bool awaited)
 {
+    h->unavailable = ack->err == KV_EUNAVAILABLE;
     if (ack->err && ack->newer.len == 0) {
         h->full = h->full || ack->err == KV_ENOSPC;
         if (h->state == KVI_HOLDER_SENT && !kvi_error_is_temporary(ack->err))

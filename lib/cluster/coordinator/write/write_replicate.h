@@ -36,6 +36,8 @@
  *    not wait if that link is far narrower than another one: one replica must not slow all writes.
  * 8. If this node stays stalled (port/cluster.h) while a client waits, it is away like a primary
  *    that does not answer.
+ * 9. A primary that answers KV_EUNAVAILABLE is away at once, because its disk hangs, or it has no
+ *    ring. It is still sent the write again. A fallback replica that answers so is replaced.
  */
 #ifndef KVI_COORDINATOR_WRITE_REPLICATE_H
 #define KVI_COORDINATOR_WRITE_REPLICATE_H
@@ -78,8 +80,9 @@ enum kvi_holder_state {
 typedef struct kvi_holder {
     uint64_t node;
     uint8_t state;
-    bool newer; /* it has a newer stamp instead, with the durability that was asked for */
-    bool full;  /* it has refused the write for lack of disk space */
+    bool newer;       /* it has a newer stamp instead, with the durability that was asked for */
+    bool full;        /* it has refused the write for lack of disk space */
+    bool unavailable; /* its last answer was KV_EUNAVAILABLE (9) */
     kvi_retry resend;
 } kvi_holder;
 
@@ -210,7 +213,8 @@ static inline bool kvi_slot_is_settled(const kvi_slot *s)
 /** Returns true if a fallback replica should hold the write for this primary. */
 static inline bool kvi_holder_is_away(const kvi_replicator *r, const kvi_holder *h)
 {
-    return h->state == KVI_HOLDER_FAILED || !kvi_node_reachable(r->job->cluster, h->node) ||
+    return h->state == KVI_HOLDER_FAILED || h->unavailable ||
+           !kvi_node_reachable(r->job->cluster, h->node) ||
            h->resend.tries > KVI_REPLICATOR_SENDS_BEFORE_FALLBACK;
 }
 

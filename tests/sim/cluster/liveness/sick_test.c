@@ -4,12 +4,13 @@
  *
  * 1. Gets at the other nodes and at a client do not wait for it, and few are even sent to it.
  * 2. If its disk hangs, its own gets and puts succeed, also those in progress at that moment. Only
- *    the first ones wait for the disk.
+ *    the first ones wait for the disk. Nor do puts wait that need a fallback replica for it.
  * 3. Half a minute after it is well again, it gets its share of the gets, with or without traffic
  *    in between.
  *
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
+#include "cluster/port/cluster.h"
 #include "sim/cluster/liveness/ward.h"
 
 #define SEEDS    KVT_SCALED(20u)
@@ -84,6 +85,27 @@ static void use_own_disk(trial *t)
         WARD_ASSERT(&t->w, late <= LATE_MAX, "%u %s wait for the own disk", late,
                     puts ? "puts" : "gets");
     }
+}
+
+/* The disk hangs again. The sick node still coordinates the first puts, and refuses the later. */
+static void need_fallback(trial *t)
+{
+    ward *w = &t->w;
+    kv_op op = KV_OP_INIT;
+    unsigned late;
+
+    op.w = KV_ALL;
+    w->op = &op;
+    kv_sim_disk_pause(w->sim, t->sick, 1);
+    for (unsigned i = 0; i < KEYS / 5; i++)
+        ward_submit(w, i % (w->nodes + 1), KV_REQUEST_PUT, i, 20);
+    ward_await(w);
+    WARD_ASSERT(w, w->failed == 0, "%u puts get no fallback replica: %s", w->failed, w->error);
+    kv_sim_run(w->sim, KVI_DISK_HANGS_NS);
+    late = request_all(t, t->asker, KV_REQUEST_PUT, 20);
+    kv_sim_disk_pause(w->sim, t->sick, 0);
+    w->op = NULL;
+    WARD_ASSERT(w, late <= LATE_MAX, "%u puts are late to use a fallback replica", late);
 }
 
 /* New keys, every fourth twice. They fill the log before the node notices that its disk hangs. */
@@ -161,6 +183,8 @@ static void run_seed(uint64_t seed)
                 usual);
     if (bursts)
         expect_burst(&t);
+    if (!starves && w->policy.mode == KV_AP && w->nodes > w->policy.n)
+        need_fallback(&t);
     ward_end(w);
 }
 

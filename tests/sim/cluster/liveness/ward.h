@@ -26,6 +26,7 @@ typedef struct ward {
     bool zones; /* node i is in zone i modulo 3, and the client in that of node 0 */
     kv_policy policy;
     kv *db[WARD_NODES_MAX + 1];
+    const kv_op *op;          /* of all requests; may be NULL */
     unsigned running, failed; /* requests */
     char error[200];          /* of the last one that has failed */
     char plan[200];           /* what the seed has drawn */
@@ -122,6 +123,7 @@ static inline void ward_submit(ward *w, unsigned machine, uint8_t call, unsigned
     char text[16];
 
     q.call = call;
+    q.op = w->op;
     q.key = (kv_slice){text, (size_t)snprintf(text, sizeof text, "%u", key)};
     if (call == KV_REQUEST_PUT)
         q.value = (kv_slice){value, value_len};
