@@ -10,6 +10,13 @@ typedef struct needs {
     int r, w, majority;
 } needs;
 
+/** The nodes of a partition: the primaries, the fallback replicas, and then the nodes that are
+ *  primaries only by the other document. */
+typedef struct replicas {
+    uint64_t nodes[KVI_RING_LIST_MAX + KVI_RING_HOLDERS_MAX];
+    unsigned n, fallbacks_end, count;
+} replicas;
+
 size_t kvi_api_status_index(const kvi_member_statuses *all, uint64_t node)
 {
     size_t low = 0, high = all->count;
@@ -82,31 +89,70 @@ static needs needs_of(const kvi_ring *ring, const kvi_ring *document, unsigned n
     return all;
 }
 
+static bool leaves(const kvi_ring *ring, uint64_t node)
+{
+    const kvi_ring *target = kvi_ring_target(ring);
+    const kvi_ring_member *member = target ? kvi_ring_member_of(target, node) : NULL;
+
+    return target && (!member || member->weight == 0);
+}
+
+static bool is_among(const uint64_t *nodes, unsigned count, uint64_t node)
+{
+    for (unsigned i = 0; i < count; i++)
+        if (nodes[i] == node)
+            return true;
+    return false;
+}
+
+static replicas replicas_of(const kvi_ring *ring, const kvi_ring *document, uint32_t p, unsigned n)
+{
+    uint64_t list[KVI_RING_LIST_MAX], holders[KVI_RING_HOLDERS_MAX];
+    unsigned listed = kvi_ring_walk(kvi_ring_for_reads(ring), p, n, list, KVI_RING_LIST_MAX);
+    unsigned primaries = 0, holder_count = kvi_ring_holders(ring, p, n, holders, &primaries);
+    replicas r = {0};
+
+    r.n = r.count = kvi_ring_walk(document, p, n, r.nodes, kvi_ring_effective_n(document, n));
+    for (unsigned i = 0; i < listed; i++)
+        if (!is_among(holders, holder_count, list[i]) && !leaves(ring, list[i]))
+            r.nodes[r.count++] = list[i];
+    r.fallbacks_end = r.count;
+    for (unsigned i = 0; i < holder_count; i++)
+        if (!is_among(r.nodes, r.n, holders[i]))
+            r.nodes[r.count++] = holders[i];
+    return r;
+}
+
 /** Returns the surplus of one partition. origin: NULL for one that reaches all members that run. */
 static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *origin,
-                      const uint64_t *nodes, unsigned count, unsigned n, needs need)
+                      const replicas *r, needs need)
 {
-    int readers = 0, voters = 0, fallbacks = 0, full, surplus = (int)all->count;
+    int readers = 0, voters = 0, fallbacks = 0, taken = 0, full, surplus = (int)all->count;
 
-    for (unsigned i = 0; i < count; i++) {
-        const kvi_member_status *s = &all->at[kvi_api_status_index(all, nodes[i])];
-        bool accepts = !s->numbers[KVI_WIRE_STATUS_REFUSES_WRITES];
+    for (unsigned i = 0; i < r->count; i++) {
+        const kvi_member_status *s = &all->at[kvi_api_status_index(all, r->nodes[i])];
+        bool is_usable =
+            s->runs && !s->numbers[KVI_WIRE_STATUS_DISK_HANGS] &&
+            !(origin && (reports_unreached(origin, s->node) || reports_unreached(s, origin->node)));
+        bool accepts = is_usable && !s->numbers[KVI_WIRE_STATUS_REFUSES_WRITES];
 
-        if (!s->runs || s->numbers[KVI_WIRE_STATUS_DISK_HANGS] ||
-            (origin && (reports_unreached(origin, s->node) || reports_unreached(s, origin->node))))
-            continue;
-        readers += i < n;
-        voters += i < n && accepts;
-        fallbacks += i >= n && accepts;
+        if (i < r->n) {
+            readers += is_usable;
+            voters += accepts;
+        } else if (i < r->fallbacks_end) {
+            fallbacks += accepts;
+        } else {
+            taken += !accepts;
+        }
     }
     full = readers - voters;
-    fallbacks -= least(fallbacks, full);
+    fallbacks -= least(fallbacks, full + taken);
     if (need.w == 1 && full > 0)
         need.w = 2;
     if (need.r > 0)
         surplus = least(surplus, readers - need.r);
     if (need.w > 0)
-        surplus = least(surplus, (int)n - full < need.w ? -1 : voters + fallbacks - need.w);
+        surplus = least(surplus, (int)r->n - full < need.w ? -1 : voters + fallbacks - need.w);
     return need.majority > 0 ? least(surplus, voters - need.majority) : surplus;
 }
 
@@ -121,11 +167,9 @@ static int surplus_at(const kvi_ring *ring, const kvi_ring *document,
         if (need.w == 0 && need.majority == 0)
             continue;
         for (uint32_t p = 0; surplus >= 0 && p < UINT32_C(1) << kvi_ring_bits(document); p++) {
-            uint64_t nodes[KVI_RING_LIST_MAX];
-            unsigned count = kvi_ring_walk(document, p, n, nodes, KVI_RING_LIST_MAX);
+            replicas r = replicas_of(ring, document, p, n);
 
-            surplus = least(surplus, surplus_of(all, origin, nodes, count,
-                                                kvi_ring_effective_n(document, n), need));
+            surplus = least(surplus, surplus_of(all, origin, &r, need));
         }
     }
     return surplus;
@@ -140,10 +184,32 @@ static int surplus_in_ring(const kvi_ring *ring, const kvi_member_statuses *all,
     return target ? surplus_at(ring, target, all, origin, surplus) : surplus;
 }
 
+static bool has_strong_keyspace(const kvi_ring *ring)
+{
+    uint32_t count = 0;
+    const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (spaces[i].policy.mode == KV_STRONG)
+            return true;
+    return false;
+}
+
+/** Returns true if the member's disk keeps it at an older document (5). */
+static bool is_left_behind(const kvi_ring *ring, const kvi_member_status *s)
+{
+    uint64_t epoch = s->numbers[KVI_WIRE_STATUS_EPOCH];
+
+    return s->numbers[KVI_WIRE_STATUS_REFUSES_WRITES] && epoch != 0 && epoch < kvi_ring_epoch(ring);
+}
+
 int kvi_api_tolerated_failures(const kvi_ring *ring, const kvi_member_statuses *all)
 {
     int surplus = surplus_in_ring(ring, all, NULL, (int)all->count);
 
+    for (size_t i = 0; i < all->count; i++)
+        if (is_left_behind(ring, &all->at[i]) && has_strong_keyspace(ring))
+            return -1;
     for (size_t i = 0; i < all->count && surplus >= 0; i++)
         if (kvi_api_first_unreached(all, i) < all->count)
             surplus = surplus_in_ring(ring, all, &all->at[i], surplus);

@@ -10,7 +10,10 @@
  *    A primary that refuses writes takes a fallback replica, too, but that one does not count.
  *    Beside such a primary a put needs at least two nodes, because one may have to be its witness.
  * 3. In a strong keyspace, both need a majority of primaries that accept writes.
- * 4. While the ring changes, puts need that in both documents.
+ * 4. While the ring changes, puts need that in both documents. A primary of the other document
+ *    is no fallback replica, and takes one if it is away. A node that leaves is none either.
+ * 5. A member that cannot store the current ring document keeps an older one. The replicas of
+ *    strong keyspaces refuse its requests.
  *
  * Pure. Any thread.
  */

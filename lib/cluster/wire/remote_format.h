@@ -44,7 +44,8 @@ enum {
     KVI_WIRE_STATUS_STUCK_HINTS_FOR,       /* a member that is alive, but takes none; 0: none */
     /* The first KVI_WIRE_UNREACHED_MAX members that it does not reach, then zeros. */
     KVI_WIRE_STATUS_UNREACHED,
-    KVI_WIRE_STATUS_NUMBERS = KVI_WIRE_STATUS_UNREACHED + KVI_WIRE_UNREACHED_MAX
+    KVI_WIRE_STATUS_EPOCH = KVI_WIRE_STATUS_UNREACHED + KVI_WIRE_UNREACHED_MAX, /* of its ring */
+    KVI_WIRE_STATUS_NUMBERS
 };
 
 typedef struct kvi_wire_call {

@@ -8,6 +8,7 @@
  * 2. Gets and puts at every member that runs fail if and only if tolerated_failures is negative.
  * 3. If it is 0, some member cannot stop without failures. If it is more, any member can.
  * 4. A minute after the faults have ended, there is no problem, and the number is as before.
+ * 5. If a disk hangs while the ring changes, no request fails unless the number is negative.
  *
  * SEED: the first seed. SEEDS / 4 seeds run (sim/scale.h).
  */
@@ -209,6 +210,59 @@ Test(c6, health_says_what_requests_do)
     }
     fprintf(stderr, "c6: requests failed in %u seeds, had no reserve in %u, and had one in %u\n",
             verdicts[0], verdicts[1], verdicts[2]);
+}
+
+static void commit_plan(ward *w)
+{
+    kv_member members[WARD_NODES_MAX];
+    kv_ring_change change = KV_RING_CHANGE_INIT;
+    kv_plan plan = KV_PLAN_INIT;
+    size_t count = w->nodes;
+
+    for (size_t i = 0; i < count; i++)
+        members[i] = (kv_member)KV_MEMBER_INIT;
+    OK(kv_members(w->db[0], members, &count));
+    change.what = KV_RING_WEIGHT;
+    change.node = members[ward_draw(w, w->nodes)].node;
+    change.weight = w->nodes > w->policy.n && ward_draw(w, 2) ? 0 : 300;
+    plan.changes = &change;
+    plan.change_count = 1;
+    OK(kv_ring_plan(w->db[0], &plan, NULL));
+    OK(kv_ring_commit(w->db[0], &plan, NULL));
+}
+
+static void run_plan_seed(uint64_t seed)
+{
+    trial t = {0};
+    ward *w = &t.w;
+    unsigned sick;
+
+    ward_init(w, seed);
+    if (w->policy.mode == KV_AP) {
+        w->policy.n = (uint8_t)(2 + ward_draw(w, 2));
+        w->policy.r = 1;
+        w->policy.w = KV_ALL;
+    }
+    ward_begin(w);
+    commit_plan(w);
+    sick = ward_draw(w, w->nodes);
+    ward_note(w, "plan, disk hangs", sick, sick);
+    kv_sim_disk_pause(w->sim, sick, 1);
+    kv_sim_run(w->sim, 2 * NOTICED);
+    ask(&t);
+    WARD_ASSERT(w, t.health.tolerated_failures < 0 || try_requests(&t) == 0,
+                "health hides that %u requests fail in a plan (%s): %s", w->failed, w->error,
+                t.health.why);
+    heal(&t);
+    ward_end(w);
+}
+
+Test(c6, health_hides_nothing_in_a_plan)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
+
+    for (uint64_t seed = first; seed < first + seeds; seed++)
+        run_plan_seed(seed);
 }
 
 /* Gossip passes a link that drops large messages, so only the hints show it. */
