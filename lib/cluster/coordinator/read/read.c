@@ -429,8 +429,9 @@ static bool ask_pair(kvi_reader *r)
     const kvi_cluster *cluster = r->job.cluster;
     uint32_t primaries = (UINT32_C(1) << r->preflist.n) - 1;
     unsigned own = kvi_preflist_index(&r->preflist, cluster->self), other;
+    bool first = r->unasked == (UINT32_C(1) << r->preflist.count) - 1;
 
-    if (r->r != 2 || own >= r->preflist.n || r->own ||
+    if (r->r != 2 || own >= r->preflist.n || !first ||
         kvi_nearest(r->job.jobs, r->preflist.nodes, primaries) != own)
         return false;
     other = kvi_nearest(r->job.jobs, r->preflist.nodes, primaries & ~(1u << own));
