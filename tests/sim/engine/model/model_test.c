@@ -35,6 +35,7 @@ static const char *const out_of_reach[] = {
     /* Bits and initial values. */
     "KVI_JOURNAL_MARK_BIT",
     "GHOST_CLOCK_START",
+    "DISK_HANGS",
     /* Limits of formats, against which readers check damaged files. */
     "KVI_SEQ_MAX",
     "KVI_VERSION_FILE_BYTES_MAX",
