@@ -382,12 +382,12 @@ static int put_until_stored(c1_load *l)
     return err;
 }
 
-/* If each zone has one replica of every key, a node makes space only in its own zone. A put needs
- * two zones, and so two new nodes. A join frees a share of each node's data, which may be less than
+/* A node that joins a full cluster makes space only in its own zone. A put may need two zones, and
+ * so two new nodes. A join frees a share of each node's data, which may be less than
  * the node lacked before. Returns false if the run cannot continue. */
 static bool grow(c1_load *l)
 {
-    bool needs_two = l->plan.zones >= l->plan.n;
+    bool needs_two = l->plan.zones > 1;
     uint64_t lacked[C1_LOAD_MACHINES];
     int err;
 
