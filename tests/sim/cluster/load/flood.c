@@ -5,7 +5,8 @@
 #include "system/base/check.h"
 
 #define TAG_PUTS          48u
-#define TAG_TRIPS         12u  /* for all of them */
+#define TAG_TRIPS         12u /* for all of them */
+#define LONG_QUEUE_NS     (50 * C1_MS)
 #define CROWD_PUTS        300u /* in progress at each machine */
 #define CROWD_ROUNDS      3u
 #define CROWD_PAUSE_NS    (200 * C1_MS)
@@ -30,10 +31,13 @@ void c1_load_write_one_tag(c1_load *l)
 {
     uint64_t bytes = (uint64_t)TAG_PUTS * l->plan.n * 2 * C1_LOAD_OVERHEAD;
     uint64_t limit_ns = TAG_TRIPS * c1_load_trip_ns(l) + c1_load_sending_ns(l, bytes) + 20 * C1_MS;
-    uint64_t begin_ns = c1_load_now(l), took_ns;
+    uint64_t begin_ns, took_ns;
 
     if (limit_ns > l->plan.timeout_ms * C1_MS)
         return; /* the puts would be a flood */
+    if (c1_load_sending_ns(l, l->plan.value_len) > LONG_QUEUE_NS)
+        c1_load_run(l, C1_S); /* the first puts have caused a queue, which counts for that long */
+    begin_ns = c1_load_now(l);
     l->cursor = c1_load_any(l, UINT32_MAX);
     l->put = (c1_load_put){c1_load_draw(l, l->plan.spaces), C1_LOAD_VALUE_MIN, true, false, 0};
     c1_load_loop(l, ask_tagged, TAG_PUTS, TAG_PUTS);
