@@ -141,6 +141,7 @@ typedef struct c1_load_wire {
     c1_load_flight flights[C1_LOAD_FLIGHTS]; /* by hash; a collision hides a repetition */
     uint64_t messages, repeated;             /* without a fault, and not urgent */
     uint64_t repeated_kinds[256];
+    uint64_t crossed;       /* values, without those of pages (wire.c) */
     uint64_t values_end_ns; /* when the last value arrives */
     /* [a][b]: when the last request of machine a for a page arrives at machine b */
     uint64_t fetched_ns[C1_LOAD_MACHINES][C1_LOAD_MACHINES];

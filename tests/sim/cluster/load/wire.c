@@ -1,9 +1,11 @@
 /*
  * Judges what the stores of a loaded seed send; see load.h.
  *
- * A value is found by its mark, in whatever message. Other messages are compared by their bytes.
- * A few of those may be repeated, because a node asks some questions by the clock, or before it has
- * measured a round trip.
+ * A value is found by its mark, in whatever message. No message with a value is repeated while it is
+ * on its way. Two different ones may *cross* with the same value, because a comparison does not know
+ * what is on its way, and may interrupt a strong write. Except for pages, that must be rare.
+ * Other messages are compared by their bytes. A few of those may be repeated, because a node asks
+ * some questions by the clock, or before it has measured a round trip.
  */
 #include <stdio.h>
 #include <string.h>
@@ -13,14 +15,17 @@
 #include "system/base/hash.h"
 
 #define FINISHED_PART 20u /* one in this number of writes may be finished by another node */
+#define CROSSED_FREE  2u  /* values of one seed */
 #define REPEATED_FREE 20u
 #define REPEATED_PART 100u        /* one in this number of messages may be a repetition */
 #define PAGE_NS       (3 * C1_MS) /* in which a node reads a page */
 
-/* Notes that something is on its way. Returns for how long an earlier copy still is, or 0. */
-static uint64_t note_flight(c1_load *l, const kvi_sim_flight *f, const uint8_t *bytes, size_t len)
+/* Notes that something is on its way. Returns for how long an earlier copy still is, or 0. within:
+ * a number that the two copies must share, too. */
+static uint64_t note_flight(c1_load *l, const kvi_sim_flight *f, const uint8_t *bytes, size_t len,
+                            uint64_t within)
 {
-    uint64_t hash = kvi_hash64(bytes, len, f->from * C1_LOAD_MACHINES + f->to);
+    uint64_t hash = kvi_hash64(bytes, len, within + f->from * C1_LOAD_MACHINES + f->to);
     c1_load_flight *slot = &l->wire.flights[hash % C1_LOAD_FLIGHTS];
     uint64_t now_ns = c1_load_now(l);
     uint64_t left_ns =
@@ -47,10 +52,11 @@ static bool may_be_page(const c1_load *l, const kvi_sim_flight *f)
 }
 
 static void saw_value(c1_load *l, const kvi_sim_flight *f, c1_load_key *k, const uint8_t *mark,
-                      unsigned kind)
+                      const uint8_t *message, uint64_t message_hash)
 {
     uint64_t now_ns = c1_load_now(l), life_ns = 3 * C1_MS * l->plan.timeout_ms, left_ns;
-    unsigned number = (unsigned)(k - l->keys);
+    unsigned number = (unsigned)(k - l->keys), kind = message[0];
+    bool repeated;
 
     l->wire.values_end_ns = kvi_max_u64(l->wire.values_end_ns, f->arrival_ns);
     l->wire.dead_keys += l->scanning && k->state == C1_LOAD_DEAD;
@@ -61,18 +67,22 @@ static void saw_value(c1_load *l, const kvi_sim_flight *f, c1_load_key *k, const
     k->sent = true;
     if (is_put_in_change(l, k) || c1_load_may_be_late(l))
         return;
-    left_ns = note_flight(l, f, mark, C1_LOAD_MARK_LEN + C1_LOAD_DIGITS);
+    left_ns = note_flight(l, f, mark, C1_LOAD_MARK_LEN + C1_LOAD_DIGITS, 0);
+    repeated = note_flight(l, f, mark, C1_LOAD_MARK_LEN + C1_LOAD_DIGITS, message_hash) > 0;
     (void)c1_load_judge(
-        l, C1_RULE_RESENT, left_ns == 0 || may_be_page(l, f),
+        l, C1_RULE_RESENT,
+        !repeated && (left_ns == 0 || may_be_page(l, f) || ++l->wire.crossed <= CROSSED_FREE),
         "machine %u sends the value of key %u to machine %u again (kind %u), %.3f s after "
         "its put began and %.3f s before an earlier copy arrives",
         f->from, number, f->to, kind, c1_load_seconds(now_ns - k->put_ns),
         c1_load_seconds(left_ns));
     if (now_ns > k->put_ns + life_ns || (k->put_ns < l->change_begin_ns))
         return;
+    /* The put sends n copies. A request for a promise that its proposal has overtaken is answered
+     * with another one, and causes a refresh. That takes two for each other replica. */
     k->copies++;
     (void)c1_load_judge(
-        l, C1_RULE_COPIES, k->copies <= 2 * l->plan.n + 1,
+        l, C1_RULE_COPIES, k->copies <= 3 * l->plan.n - 1,
         "the value of key %u is sent %u times, last from machine %u to %u (kind %u)", number,
         k->copies, f->from, f->to, kind);
 }
@@ -86,6 +96,7 @@ static void saw_key(c1_load *l, const kvi_sim_flight *f, const c1_load_key *k)
 static void find_marks(c1_load *l, const kvi_sim_flight *f, const uint8_t *message, size_t len)
 {
     const uint8_t *at = message, *end = message + len;
+    uint64_t hash = kvi_hash64(message, len, 0);
 
     for (; (at = memchr(at, '#', (size_t)(end - at))) != NULL; at++) {
         c1_load_key *k;
@@ -98,7 +109,7 @@ static void find_marks(c1_load *l, const kvi_sim_flight *f, const uint8_t *messa
                     c1_load_seconds(c1_load_now(l)), c1_load_seconds(f->arrival_ns),
                     (const char *)at, f->from, f->to, message[0]);
         if (k && memcmp(at, C1_LOAD_VALUE_MARK, C1_LOAD_MARK_LEN) == 0)
-            saw_value(l, f, k, at, message[0]);
+            saw_value(l, f, k, at, message, hash);
         else if (k && memcmp(at, C1_LOAD_KEY_MARK, C1_LOAD_MARK_LEN) == 0)
             saw_key(l, f, k);
     }
@@ -134,7 +145,7 @@ void c1_load_watch(void *load, const kvi_sim_flight *f)
             l->wire.fetched_ns[f->from][f->to] = f->arrival_ns;
         if (!f->urgent && !c1_load_may_be_late(l) &&
             (!is_preamble(bytes[at]) || at + len == f->message.len)) {
-            bool repeated = note_flight(l, f, bytes + at, len) > 0;
+            bool repeated = note_flight(l, f, bytes + at, len, 0) > 0;
 
             l->wire.messages++;
             l->wire.repeated += repeated;
