@@ -282,11 +282,15 @@ void kvi_peers_probe(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
 
 bool kvi_peers_is_queued(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_t now_ns)
 {
+    /* The round trip of another peer may be far shorter than that of this one. */
+    uint64_t known_ns =
+        p->is_client ? kvi_recent_least(&peer->link.distance_ns, now_ns, KVI_PEERS_UNKNOWN_TRIP_NS)
+                     : kvi_peers_idle_round_trip_ns(p, peer);
     enum kvi_link_verdict verdict;
 
     if (!(peer->features & KVI_FEATURE_RECEIPTS))
         return false;
-    verdict = kvi_link_judge(&peer->link, sent_ns, kvi_peers_idle_round_trip_ns(p, peer), now_ns);
+    verdict = kvi_link_judge(&peer->link, sent_ns, known_ns, now_ns);
     if (verdict != KVI_LINK_GONE && peer->link.alive &&
         peer->link.confirmed_ns < peer->link.probed_ns &&
         now_ns - peer->link.probed_ns >=
