@@ -132,10 +132,12 @@ static void page_ask(const kvi_api_placed_iter *w, kvi_request *q)
 /** Returns the bytes of the page after q, which has taken took_ns (4). */
 static size_t next_page_bytes(const kvi_api_store *s, const kvi_request *q, uint64_t took_ns)
 {
-    uint64_t growth = kvi_min_u64(q->timeout_ns / 3 / kvi_max_u64(took_ns, 1), PAGE_GROWTH);
+    double growth = (double)q->timeout_ns / 3 / (double)kvi_max_u64(took_ns, 1);
     uint64_t most = kvi_max_u64(s->budget.limit / PAGE_BUDGET_PART, PAGE_BYTES_ALWAYS);
-    uint64_t bytes = kvi_max_u64(q->entries.len * growth, q->scan.bytes);
+    uint64_t bytes =
+        (uint64_t)((double)q->entries.len * (growth < PAGE_GROWTH ? growth : PAGE_GROWTH));
 
+    bytes = kvi_max_u64(bytes, q->scan.bytes);
     if (took_ns > q->timeout_ns / 2)
         bytes = kvi_max_u64(q->scan.bytes / (q->err ? PAGE_GROWTH : 2), PAGE_BYTES_MIN);
     return (size_t)kvi_min_u64(bytes, kvi_min_u64(most, PAGE_BYTES_MAX));
