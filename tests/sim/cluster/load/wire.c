@@ -1,9 +1,9 @@
 /*
  * Judges what the stores of a loaded seed send; see load.h.
  *
- * A value is found by its mark, in whatever message. No message with a value is repeated while it is
- * on its way. Two different ones may *cross* with the same value, because a comparison does not know
- * what is on its way, and may interrupt a strong write. Except for pages, that must be rare.
+ * A value is found by its mark, in whatever message. No message with a value is repeated while it
+ * is on its way. Two different ones may *cross* with the same value, because a comparison does not
+ * know what is on its way, and may interrupt a strong write. Except for pages, that must be rare.
  * Other messages are compared by their bytes. A few of those may be repeated, because a node asks
  * some questions by the clock, or before it has measured a round trip.
  */
