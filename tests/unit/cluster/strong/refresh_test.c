@@ -160,3 +160,55 @@ Test(strong_refresh, a_voter_from_a_backup_gets_the_version_past_its_promise)
         kvt_cluster_free(s.cl);
     }
 }
+
+static bool has_accepted(const scene *s, unsigned node, uint64_t counter)
+{
+    kvi_register ballots;
+    kvi_object o;
+
+    kvi_object_init(&o, &s->cl->mem);
+    cr_assert(cl_object(s->cl, node, s->space, kvi_slice_of("k", 1), &o));
+    cr_assert_eq(kvi_register_take(&o, &ballots), KV_OK);
+    kvi_object_deinit(&o);
+    return ballots.accepted.counter == counter;
+}
+
+/* Returns true for a proposal. promising: a voter was asked for a promise. */
+static bool judge_long(const scene *s, const cl_parcel *p, bool *promising)
+{
+    const kvi_wire_message *m = &p->sent.m;
+    uint8_t what = m->kind == KVI_WIRE_REGISTER ? m->u.reg.what : 0;
+
+    *promising = *promising || what == KVI_WIRE_REGISTER_PREPARE;
+    if (m->kind == KVI_WIRE_REGISTER_ANSWER && !*promising)
+        cr_assert_lt(m->u.reg_answer.version.len, KVI_STRONG_LONG_BYTES, "a read brings the value");
+    if (what == KVI_WIRE_REGISTER_ACCEPT)
+        cr_assert(has_accepted(s, p->from, m->u.reg.counter),
+                  "the version is sent although another refresh may have outbid it");
+    return what == KVI_WIRE_REGISTER_ACCEPT;
+}
+
+Test(strong_refresh, a_long_version_travels_only_when_it_is_needed)
+{
+    static char value[2 * KVI_STRONG_LONG_BYTES];
+
+    memset(value, 'x', sizeof value - 1);
+    for (unsigned seed = 1; seed <= SEEDS; seed++) {
+        kvi_refresh refresh = {.key = kvi_slice_of("k", 1), .patient = true, .done = note_end};
+        bool promising = false, proposed = false;
+        scene s;
+
+        begin(&s, seed, value, true);
+        kvt_cluster_run_ns(s.cl, KVI_STRONG_PROMISE_NS);
+        refresh.space = s.space;
+        cr_assert_eq(kvi_strong_refresh(&s.cl->nodes[s.replica[0]].c->proposer, &refresh), KV_OK);
+        while (refresh.done) {
+            cr_assert(kvt_cluster_step(s.cl));
+            for (size_t i = 0; i < s.cl->parcel_count && !proposed; i++)
+                proposed = judge_long(&s, &s.cl->parcels[i], &promising);
+        }
+        cr_assert(proposed);
+        cr_assert_eq(cl_holders(s.cl, s.space, kvi_slice_of("k", 1), value), REPLICAS);
+        kvt_cluster_free(s.cl);
+    }
+}
