@@ -17,6 +17,10 @@
 #define BUDGET_SHARE  2
 #define WHOLE_EIGHTHS 3
 
+/* Upper levels that together have at most 1 / STAYING_SHARE of the open tables are asked so often
+ * that the clock keeps them open. */
+#define STAYING_SHARE 8u
+
 /* After a lack of descriptors: time until twice as many tables may be open again. */
 #define RECOVER_NS (10 * KVI_SECOND_NS)
 
@@ -40,6 +44,10 @@ void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst
     t->memory = 0;
     t->memory_max = sst->budget->limit / BUDGET_SHARE;
     t->whole_max = sst->budget->limit / 8 * WHOLE_EIGHTHS;
+    for (uint32_t i = 0; i < KVI_LSM_LEVELS; i++) {
+        t->level[i] = (kvi_lsm_open_level){.count = 0};
+        kvi_list_init(&t->level[i].whole);
+    }
 }
 
 void kvi_lsm_tables_deinit(kvi_lsm_tables *t)
@@ -73,10 +81,48 @@ static void release(kvi_retired *retired)
 
 /* --- the clock, guarded by the lock ------------------------------------------------------- */
 
+static void level_add(kvi_lsm_tables *t, kvi_lsm_table *table)
+{
+    kvi_lsm_open_level *level = &t->level[table->file->level];
+
+    level->count++;
+    if (kvi_sst_table_can_shrink(table->table)) {
+        kvi_list_push_back(&level->whole, &table->whole_link);
+        level->whole_memory += kvi_sst_table_memory(table->table);
+    }
+}
+
+static void level_remove(kvi_lsm_tables *t, kvi_lsm_table *table)
+{
+    kvi_lsm_open_level *level = &t->level[table->file->level];
+
+    level->count--;
+    if (kvi_sst_table_can_shrink(table->table)) {
+        kvi_list_remove(&table->whole_link);
+        level->whole_memory -= kvi_sst_table_memory(table->table);
+    }
+}
+
+void kvi_lsm_tables_set_level(kvi_lsm_tables *t, kvi_version_file *f, uint32_t level)
+{
+    kvi_lsm_table *table;
+
+    KVI_ASSERT(level < KVI_LSM_LEVELS);
+    kvi_os_mutex_lock(&t->lock);
+    table = atomic_load(&f->table);
+    if (table)
+        level_remove(t, table);
+    f->level = (uint8_t)level;
+    if (table)
+        level_add(t, table);
+    kvi_os_mutex_unlock(&t->lock);
+}
+
 static void clock_add(kvi_lsm_tables *t, kvi_lsm_table *table)
 {
     KVI_ASSERT(kvi_os_mutex_held(&t->lock));
     kvi_list_push_back(&t->clock, &table->link);
+    level_add(t, table);
     t->open_count++;
     t->memory += kvi_sst_table_memory(table->table);
     atomic_store(&table->file->table, table);
@@ -87,6 +133,7 @@ static void clock_remove(kvi_lsm_tables *t, kvi_lsm_table *table)
     KVI_ASSERT(kvi_os_mutex_held(&t->lock) && t->open_count > 0);
     atomic_store(&table->file->table, NULL);
     kvi_list_remove(&table->link);
+    level_remove(t, table);
     t->open_count--;
     t->memory -= kvi_sst_table_memory(table->table);
 }
@@ -118,6 +165,25 @@ static void evict(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicte
         }
         clock_remove(t, table);
         kvi_list_push_back(evicted, &table->link);
+    }
+}
+
+/* Removes whole tables of the levels deeper than `upper` until all tables are within whole_max.
+ * Leaves referenced tables, because closing them would free nothing. */
+static void evict_deeper(kvi_lsm_tables *t, uint32_t upper, kvi_list *evicted)
+{
+    for (uint32_t i = KVI_LSM_LEVELS - 1; i > upper; i--) {
+        kvi_list *whole = &t->level[i].whole;
+
+        for (kvi_list *n = whole->next; n != whole && t->memory > t->whole_max;) {
+            kvi_lsm_table *table = KVI_CONTAINER_OF(n, kvi_lsm_table, whole_link);
+
+            n = n->next;
+            if (atomic_load_explicit(&table->refs, memory_order_relaxed) > 1)
+                continue;
+            clock_remove(t, table);
+            kvi_list_push_back(evicted, &table->link);
+        }
     }
 }
 
@@ -196,17 +262,25 @@ int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_version_file *f,
     return err;
 }
 
-/* Returns the memory that the next table may take for its whole index and filter. If it displaces
- * another table, it will soon be closed too, and should read as little as possible. */
-static size_t space_for_whole(kvi_lsm_tables *t)
+/* Returns the memory that the table of f may take for its whole index and filter. If open_max
+ * tables are open, one of a large level will soon be closed, and should read as little as
+ * possible. */
+static size_t space_for_whole(kvi_lsm_tables *t, const kvi_version_file *f)
 {
-    size_t space = 0;
+    size_t taken;
+    uint32_t upper;
+    bool stays;
 
     kvi_os_mutex_lock(&t->lock);
-    if (t->open_count < t->open_max && t->memory < t->whole_max)
-        space = t->whole_max - t->memory;
+    taken = t->memory;
+    upper = t->open_count;
+    for (uint32_t i = f->level + 1u; i < KVI_LSM_LEVELS; i++) {
+        taken -= t->level[i].whole_memory;
+        upper -= t->level[i].count;
+    }
+    stays = t->open_count < t->open_max || upper < t->open_max / STAYING_SHARE;
     kvi_os_mutex_unlock(&t->lock);
-    return space;
+    return stays && taken < t->whole_max ? t->whole_max - taken : 0;
 }
 
 static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
@@ -222,7 +296,7 @@ static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **ou
     err = kvi_lsm_tables_open_file(t, f, &file);
     if (err)
         goto fail;
-    err = kvi_sst_table_open_within(t->sst, file, f->number, space_for_whole(t), &table->table);
+    err = kvi_sst_table_open_within(t->sst, file, f->number, space_for_whole(t, f), &table->table);
     if (!err && t->sst->map_files) /* not a damaged table, which may have bad sectors */
         kvi_sst_table_map(table->table);
     if (err == KV_ECORRUPT || err == KV_EIO)
@@ -266,6 +340,8 @@ static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **
         clock_add(t, table);
         t->lacks = 0;
         recover(t);
+        if (kvi_sst_table_can_shrink(table->table))
+            evict_deeper(t, f->level, &evicted);
         evict(t, table, &evicted);
     }
     kvi_os_mutex_unlock(&t->lock);

@@ -8,8 +8,11 @@
  *    reference closes it.
  * 3. Beyond the tables in use, at most open_max are open, and their indexes and filters use at most
  *    half of the budget.
- * 4. A table is opened whole while that keeps all open tables within whole_max bytes, and no other
- *    has to be closed for it. Otherwise it is opened in pieces (sstable/table.h).
+ * 4. A table is opened whole while that keeps all open tables within whole_max bytes. Otherwise it
+ *    is opened in pieces (sstable/table.h).
+ * 5. Upper levels get that allowance first, because lookups ask each of their tables more often.
+ *    Whole tables of deeper levels are closed for them, the deepest first, and are opened again at
+ *    their next use.
  */
 #ifndef KVI_LSM_TABLES_H
 #define KVI_LSM_TABLES_H
@@ -28,8 +31,16 @@ typedef struct kvi_lsm_table {
     kvi_sst_table *table;
     kvi_version_file *file; /* no reference: a file closes its table before it is freed */
     kvi_list link;          /* in the clock (the eviction list) */
+    kvi_list whole_link;    /* in `whole` of its level, if it could be opened in pieces */
     const kvi_mem *mem;
 } kvi_lsm_table;
+
+/** The open tables of one level. */
+typedef struct kvi_lsm_open_level {
+    uint32_t count;
+    kvi_list whole;      /* the tables that are open whole, but could be opened in pieces */
+    size_t whole_memory; /* memory of the tables in `whole` */
+} kvi_lsm_open_level;
 
 typedef struct kvi_lsm_tables {
     const kvi_os_env *env;
@@ -44,6 +55,7 @@ typedef struct kvi_lsm_tables {
     uint32_t lacks;            /* failures for lack of descriptors since a table was last opened */
     size_t memory, memory_max; /* of the indexes and filters of open tables, and its limit */
     size_t whole_max;
+    kvi_lsm_open_level level[KVI_LSM_LEVELS];
 } kvi_lsm_tables;
 
 void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,
@@ -55,6 +67,9 @@ bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t);
 
 /** All tables must be closed. */
 void kvi_lsm_tables_deinit(kvi_lsm_tables *t);
+
+/** Notes that the file, which may be open, was added or moved to this level. */
+void kvi_lsm_tables_set_level(kvi_lsm_tables *t, kvi_version_file *f, uint32_t level);
 
 /** Returns the file's open table, and opens it if necessary. The caller uses it only within its
  *  current epoch. memory_only: returns KVI_AGAIN instead of opening it. */

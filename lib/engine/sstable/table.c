@@ -25,6 +25,11 @@ size_t kvi_sst_table_memory(const kvi_sst_table *t)
            (t->meta_block ? t->meta_block->charged : 0) + (t->filter ? t->filter->charged : 0);
 }
 
+bool kvi_sst_table_can_shrink(const kvi_sst_table *t)
+{
+    return !t->pieces && t->meta.index_pieces.len > 0;
+}
+
 void kvi_sst_table_drop_cached(const kvi_sst_table *t)
 {
     if (t->pieces)

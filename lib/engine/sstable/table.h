@@ -59,6 +59,9 @@ int kvi_sst_append_key_range(const kvi_sst_env *ctx, kvi_slice from, kvi_slice u
 /** Returns the number of bytes that the table was charged for when it was opened. */
 size_t kvi_sst_table_memory(const kvi_sst_table *t);
 
+/** Returns whether the table is open whole, but could be opened in pieces. */
+bool kvi_sst_table_can_shrink(const kvi_sst_table *t);
+
 /** Removes all blocks of the table from the cache, because its file is about to be deleted. */
 void kvi_sst_table_drop_cached(const kvi_sst_table *t);
 

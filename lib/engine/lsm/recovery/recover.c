@@ -139,6 +139,9 @@ static int adopt(kvi_lsm *l, kvi_lsm_replay *replay)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory to open the store");
     kvi_lsm_view_fill(view, replay->memtable, replay->full, replay->full_count, replay->version);
     kvi_lsm_charge_version(l->budget, NULL, replay->version);
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < replay->version->level[level].count; i++)
+            kvi_lsm_tables_set_level(&l->tables, replay->version->level[level].files[i], level);
     atomic_store(&l->view, view);
     l->active = replay->memtable;
     if (!l->read_only) { /* read-only, no task flushes them */

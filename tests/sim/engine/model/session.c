@@ -95,9 +95,21 @@ static void count_session(kvt_twin *m)
             m->deepest = level;
 }
 
+/** Checks that the open tables know the level of each file, by which they share their memory. */
+static bool check_levels(kvt_twin *m)
+{
+    const kvi_version *v = atomic_load(&m->m.db->store->lsm->view)->version;
+
+    for (unsigned level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            if (v->level[level].files[i]->level != level)
+                return kvt_twin_fail(m, "a table of level %u counts for another level", level);
+    return true;
+}
+
 bool kvt_twin_close(kvt_twin *m, bool kill)
 {
-    bool good = kvt_twin_close_watches(m);
+    bool good = kvt_twin_close_watches(m) && check_levels(m);
 
     let_go(m);
     count_session(m);

@@ -242,6 +242,69 @@ Test(lsm_tables, no_memory_leaves_nothing_behind, .init = setup, .fini = teardow
     }
 }
 
+/* --- the allowance for whole tables ------------------------------------------------------- */
+
+#define LAST (KVI_LSM_LEVELS - 1u)
+
+static bool is_whole(uint32_t i)
+{
+    return is_open(i) && kvi_sst_table_can_shrink(atomic_load(&files[i]->table)->table);
+}
+
+static bool opens_whole(uint32_t i, uint32_t level)
+{
+    kvi_lsm_tables_set_level(&f.l->tables, files[i], level);
+    cr_assert_eq(use(i, i), KV_OK);
+    return is_whole(i);
+}
+
+/* Makes tables that have pieces. The first two take the allowance, in the last level. */
+static void setup_allowance(void)
+{
+    setup();
+    kvt_model_deinit(&model);
+    kvt_model_counted(&model, 5000, 50);
+    make(FILES);
+    cr_assert(opens_whole(0, LAST) && opens_whole(1, LAST));
+    f.l->tables.whole_max = f.l->tables.memory * 7 / 5;
+}
+
+Test(lsm_tables, upper_levels_take_the_allowance_from_the_deepest, .init = setup_allowance,
+     .fini = teardown)
+{
+    cr_assert(opens_whole(2, 3));
+    cr_assert(!is_open(0) && is_whole(1), "one is enough");
+    cr_assert(opens_whole(3, 0));
+    cr_assert(!is_open(1) && is_whole(2));
+    cr_assert_leq(f.l->tables.memory, f.l->tables.whole_max);
+    cr_assert_not(opens_whole(0, 3), "a level takes nothing from itself");
+    kvi_lsm_tables_set_level(&f.l->tables, files[3], LAST);
+    cr_assert(opens_whole(4, 3));
+    cr_assert(!is_open(3) && is_whole(2), "a table that has moved counts at its new level");
+}
+
+Test(lsm_tables, a_table_with_a_cursor_keeps_its_allowance, .init = setup_allowance,
+     .fini = teardown)
+{
+    kvi_cursor *c;
+
+    cr_assert_eq(kvi_lsm_tables_cursor(&f.l->tables, files[0], KVI_SST_CACHED, &c), KV_OK);
+    cr_assert(opens_whole(2, 0));
+    cr_assert(is_whole(0) && !is_open(1));
+    c->ops->close(c);
+}
+
+Test(lsm_tables, at_the_limit_of_open_tables_only_small_levels_open_whole, .init = setup_allowance,
+     .fini = teardown)
+{
+    f.l->tables.whole_max = SIZE_MAX;
+    f.l->tables.open_max = 8;
+    for (uint32_t i = 2; i < 10; i++)
+        cr_assert_eq(opens_whole(i, LAST), i < 8);
+    cr_assert(opens_whole(10, 0));
+    cr_assert_not(opens_whole(11, 0));
+}
+
 /* --- threads ------------------------------------------------------------------------------ */
 
 static void *use_many(void *arg)
