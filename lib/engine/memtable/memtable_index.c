@@ -225,6 +225,8 @@ KVI_NOINLINE static bool get_long(const kvi_memtable *m, kvi_slice key, uint64_t
 bool kvi_memtable_get(const kvi_memtable *m, kvi_slice key, uint64_t hash, uint64_t max_tag,
                       uint64_t *tag, kvi_slice *value)
 {
+    if (kvi_memtable_list_is_empty(m)) /* saves the cache miss of the bucket */
+        return false;
     if (KVI_UNLIKELY(key.len > KVI_BYTES_SHORT))
         return get_long(m, key, hash, max_tag, tag, value);
     return get(m, key, hash, max_tag, tag, value);

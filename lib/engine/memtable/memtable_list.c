@@ -113,6 +113,8 @@ uint32_t kvi_memtable_list_ceiling(const kvi_memtable *m, kvi_slice key, uint64_
 {
     kvi_memtable_splice s;
 
+    if (kvi_memtable_list_is_empty(m))
+        return 0;
     kvi_memtable_list_find_splice(m, key, tag, &s);
     return s.after[0];
 }

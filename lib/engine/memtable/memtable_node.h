@@ -121,6 +121,11 @@ static inline uint32_t kvi_memtable_link_next(const kvi_memtable *m, uint32_t at
     return atomic_load_explicit(end - 1 - level, memory_order_acquire);
 }
 
+static inline bool kvi_memtable_list_is_empty(const kvi_memtable *m)
+{
+    return kvi_memtable_link_next(m, 0, 0) == 0;
+}
+
 /** Returns the height of an entry, which depends only on its tag. */
 static inline unsigned kvi_memtable_list_height(uint64_t tag)
 {
