@@ -41,7 +41,7 @@ typedef struct hit {
 
 /* --- searching ---------------------------------------------------------------------------- */
 
-static int search_file(lookup *k, kvi_version_file *f, hit *out)
+static KVI_ALWAYS_INLINE int search_file(lookup *k, kvi_version_file *f, hit *out)
 {
     kvi_sst_get_info info = {0};
     kvi_lsm_table *table;
