@@ -204,7 +204,6 @@ void kvi_memtable_add(kvi_memtable *m, kvi_slice key, uint64_t tag, int64_t expi
 void kvi_memtable_add_many(kvi_memtable *m, const kvi_memtable_addition *entries, unsigned count)
 {
     kvi_memtable_insertion all[KVI_MEMTABLE_ADDITIONS_MAX];
-    size_t offsets[KVI_MEMTABLE_ADDITIONS_MAX]; /* from the beginning of the first entry */
     size_t bytes = 0, slack = 0, begin;
 
     KVI_ASSERT(count <= KVI_MEMTABLE_ADDITIONS_MAX);
@@ -215,7 +214,7 @@ void kvi_memtable_add_many(kvi_memtable *m, const kvi_memtable_addition *entries
         unsigned height = kvi_memtable_list_height(e->tag);
 
         KVI_ASSERT(e->key.len > 0 && kvi_kind_known(kvi_tag_kind(e->tag)));
-        offsets[i] = bytes + kvi_memtable_links_len(height);
+        all[i].at = (uint32_t)(bytes + kvi_memtable_links_len(height));
         bytes += entry_len(height, e->key.len, expiry_len(e->tag) + e->value.len);
         /* Links of any height leave the key aligned, so the padding is the same. */
         slack += kvi_memtable_links_len(KVI_MEMTABLE_HEIGHT_MAX) - kvi_memtable_links_len(height);
@@ -226,10 +225,12 @@ void kvi_memtable_add_many(kvi_memtable *m, const kvi_memtable_addition *entries
         KVI_PREFETCH(kvi_memtable_index_bucket(m, all[i].hash));
     }
     begin = take_space(m, bytes, slack);
+    for (unsigned i = 0; i < count; i++)
+        all[i].at += (uint32_t)begin;
     kvi_memtable_index_find(m, all, count);
     kvi_memtable_list_find_splices(m, all, count);
     for (unsigned i = 0; i < count; i++) {
-        uint32_t at = (uint32_t)(begin + offsets[i]);
+        uint32_t at = all[i].at;
 
         write_entry(m, at, &entries[i], &all[i]);
         kvi_memtable_list_add(m, at, &all[i]);

@@ -256,14 +256,47 @@ static void search_together(const kvi_memtable *m, kvi_memtable_insertion **entr
         }
 }
 
+static bool are_new_and_ascend(const kvi_memtable_insertion *all, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++)
+        if (all[i].first != 0 || (i > 0 && kvi_slice_cmp(all[i - 1].key, all[i].key) >= 0))
+            return false;
+    return true;
+}
+
+/* A short cut for new keys that ascend: searches only for the first. Each further key in the same
+ * gap of the list follows the ones before it. Returns the number of splices that it has set. */
+static unsigned chain_splices(const kvi_memtable *m, kvi_memtable_insertion *all, unsigned count)
+{
+    kvi_memtable_splice gap;
+    unsigned done = 0;
+
+    if (!are_new_and_ascend(all, count) || !kvi_shortcut(m->shortcuts, KVI_SHORTCUT_ASCENDING_KEYS))
+        return 0;
+    kvi_memtable_list_find_splice(m, all->key, all->tag, &gap);
+    for (; done < count; done++) {
+        kvi_memtable_insertion *e = &all[done];
+        const place p = place_of(e->key, e->tag);
+
+        if (gap.after[0] != 0 && is_before(kvi_memtable_node_at(m, gap.after[0]), &p))
+            break;
+        for (unsigned level = 0; level < e->height; level++) {
+            e->splice.before[level] = gap.before[level];
+            e->splice.after[level] = gap.after[level];
+            gap.before[level] = e->at;
+        }
+    }
+    return done;
+}
+
 void kvi_memtable_list_find_splices(const kvi_memtable *m, kvi_memtable_insertion *all,
                                     unsigned count)
 {
     kvi_memtable_insertion *rest[KVI_MEMTABLE_ADDITIONS_MAX];
-    unsigned left = 0;
+    unsigned left = 0, chained = count > 1 ? chain_splices(m, all, count) : 0;
 
     KVI_ASSERT(count <= KVI_MEMTABLE_ADDITIONS_MAX);
-    for (kvi_memtable_insertion *e = all; e < all + count; e++)
+    for (kvi_memtable_insertion *e = all + chained; e < all + count; e++)
         if (!(e->first != 0 ? resume_splice(m, e) : count == 1 && guess_splice(m, e)))
             rest[left++] = e;
     if (left == 1)

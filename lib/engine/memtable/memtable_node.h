@@ -156,12 +156,14 @@ typedef struct kvi_memtable_insertion {
     kvi_slice key;
     uint64_t tag, hash;
     unsigned height;
+    uint32_t at;    /* its offset in the block */
     uint32_t first; /* the index's entry of the key; 0: none was found */
     /* Set on the entry's levels. If `first` is set, also before[KVI_MEMTABLE_START_LEVEL]. */
     kvi_memtable_splice splice;
 } kvi_memtable_insertion;
 
-/** Finds the splices of up to KVI_MEMTABLE_ADDITIONS_MAX entries. */
+/** Finds the splices of up to KVI_MEMTABLE_ADDITIONS_MAX entries. The caller adds them in this
+ *  order, because a splice may refer to an earlier one of them. */
 void kvi_memtable_list_find_splices(const kvi_memtable *m, kvi_memtable_insertion *all,
                                     unsigned count);
 

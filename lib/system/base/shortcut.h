@@ -15,6 +15,7 @@
 #include "system/base/base.h"
 
 #define KVI_SHORTCUT_TABLE(X)                                   \
+    X(ASCENDING_KEYS)    /* memtable/memtable_list.c */         \
     X(STORE_AS_RECEIVED) /* replica/update_items.c */           \
     X(SHOW_AS_STORED)    /* replica/vote.c */                   \
     X(STORE_AS_PROPOSED) /* replica/vote.c */                   \

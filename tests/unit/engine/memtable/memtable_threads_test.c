@@ -27,6 +27,7 @@ typedef struct writer {
 
 static writer writers[WRITERS];
 static bool side_by_side; /* all write to neighbouring keys */
+static bool in_groups;    /* each adds groups of ascending keys, between those of the others */
 static _Atomic unsigned ready;
 static _Atomic unsigned complaints;
 
@@ -37,23 +38,35 @@ static uint64_t seq_of(uint64_t writer_no, uint64_t i)
 
 static void key_of(uint64_t writer_no, uint64_t i, uint8_t key[8])
 {
+    if (in_groups) {
+        kvi_put_be64(key, seq_of(writer_no, i));
+        return;
+    }
     kvi_put_be64(key, side_by_side ? i / 8 : kvi_mix64(kvi_mix64(writer_no + 1) + i) % SHARED_KEYS);
 }
 
 static void *write_many(void *arg)
 {
+    const unsigned count = in_groups ? KVI_MEMTABLE_ADDITIONS_MAX : 1;
     writer *w = arg;
 
     atomic_fetch_add(&ready, 1);
     while (atomic_load(&ready) < WRITERS) /* all start at the same time */
         sched_yield();
-    for (uint64_t i = 0; i < ADDED_EACH; i++) {
-        uint8_t key[8];
-        kvt_entry e = {{key, 8}, kvi_tag(seq_of(w->number, i), KVI_KIND_PUT), {key, 8}};
+    for (uint64_t i = 0; i < ADDED_EACH; i += count) {
+        kvi_memtable_addition group[KVI_MEMTABLE_ADDITIONS_MAX];
+        uint8_t keys[KVI_MEMTABLE_ADDITIONS_MAX][8];
 
-        key_of(w->number, i, key);
-        kvt_lsm_add(table, &e);
-        atomic_store_explicit(&w->published, i + 1, memory_order_release);
+        for (unsigned k = 0; k < count; k++) {
+            uint64_t tag = kvi_tag(seq_of(w->number, i + k), KVI_KIND_PUT);
+
+            key_of(w->number, i + k, keys[k]);
+            group[k] = (kvi_memtable_addition){{keys[k], 8}, {keys[k], 8}, tag, 0};
+        }
+        if (!kvi_memtable_claim(table, count * kvi_memtable_need(8, 8)))
+            abort();
+        kvi_memtable_add_many(table, group, count);
+        atomic_store_explicit(&w->published, i + count, memory_order_release);
     }
     return NULL;
 }
@@ -185,14 +198,15 @@ static void run_threads(size_t reader_count)
 
 Test(memtable, threads_add_while_others_read, TAGS(clock), .init = setup, .fini = teardown)
 {
-    side_by_side = false;
+    side_by_side = in_groups = false;
     run_threads(READERS);
 }
 
 Test(memtable, threads_add_at_the_same_place, TAGS(clock), .init = setup, .fini = teardown)
 {
     side_by_side = true;
-    for (int turn = 0; turn < 5; turn++) {
+    for (int turn = 0; turn < 10; turn++) {
+        in_groups = turn % 2 == 1;
         run_threads(0);
         kvi_memtable_unref(table);
         table = NULL;
