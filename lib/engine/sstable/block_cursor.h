@@ -14,6 +14,8 @@
 #include "engine/sstable/cursor.h"
 #include "system/base/check.h"
 
+#define KVI_SST_PREFETCH_BYTES 768u /* distance at which a forward step prefetches entries */
+
 /** A zeroed struct is a cursor over an empty payload. */
 typedef struct kvi_sst_block_cursor {
     kvi_cursor c; /* the current entry; its ops belong to the code that embeds this cursor */
@@ -38,6 +40,15 @@ static inline void kvi_sst_block_cursor_lend(kvi_sst_block_cursor *bc, uint32_t 
     bc->c.value = e->value;
     bc->c.valid = true;
     bc->at = at;
+}
+
+/** Prefetches for later steps forward, as many bytes as a short entry has. */
+static inline void kvi_sst_block_cursor_prefetch(const kvi_sst_block_cursor *bc)
+{
+    const uint8_t *ahead = kvi_slice_bytes(bc->c.key) + KVI_SST_PREFETCH_BYTES;
+
+    KVI_PREFETCH(ahead);
+    KVI_PREFETCH(ahead + KVI_CACHE_LINE);
 }
 
 /** Moves to entry i. After an error, or if i is past the last entry, the cursor is not valid. */

@@ -75,6 +75,12 @@ static bool is_cached(const table_cursor *tc)
     return kvi_sst_cache_has(tc->find.t->ctx->cache, tc->find.t->file_no, p->at.offset);
 }
 
+static void prefetch_bytes(const void *from, size_t len)
+{
+    for (size_t at = 0; at < len; at += KVI_CACHE_LINE)
+        KVI_PREFETCH((const uint8_t *)from + at);
+}
+
 /* Prefetches the beginning of the next block if a slot points to it. The block may have been freed,
  * so it must not be read. */
 static void prefetch_next(const table_cursor *tc)
@@ -86,7 +92,7 @@ static void prefetch_next(const table_cursor *tc)
     if (next < index->count)
         b = atomic_load_explicit(&index->places[next].slot.block, memory_order_relaxed);
     if (b)
-        kvi_sst_block_prefetch(b);
+        prefetch_bytes(b, sizeof *b + KVI_SST_PREFETCH_BYTES);
 }
 
 /* Returns whether to read the current block, which is not in the cache, together with those after
@@ -262,6 +268,8 @@ static int op_seek(kvi_cursor *c, kvi_slice key, uint64_t tag)
     err = load(tc);
     if (!err)
         err = blame_data(tc, kvi_sst_block_cursor_seek(&tc->data, key, tag));
+    if (c->valid)
+        prefetch_bytes(c->key.data, KVI_SST_PREFETCH_BYTES);
     return err ? err : cross(tc, true);
 }
 
@@ -271,6 +279,7 @@ static int op_next(kvi_cursor *c)
     int err;
 
     KVI_ASSERT(c->valid);
+    kvi_sst_block_cursor_prefetch(&tc->data);
     err = kvi_sst_block_cursor_next(&tc->data);
     if (KVI_LIKELY(!err && c->valid))
         return KV_OK;
