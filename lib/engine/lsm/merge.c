@@ -57,7 +57,7 @@ static uint32_t find_place(const merge *m, const kvi_cursor *c, uint32_t low, ui
 }
 
 /* Builds the line from all valid sources, wherever they are positioned. */
-static void line_up(merge *m, bool forward)
+KVI_FLATTEN static void line_up(merge *m, bool forward)
 {
     m->forward = forward;
     m->live = 0;
@@ -86,11 +86,12 @@ static void reorder(merge *m)
     kvi_cursor *c = m->line[0];
     uint32_t at = c->valid ? find_place(m, c, 2, m->live) : m->live;
 
-    for (uint32_t i = 1; i < at; i++)
+    /* Swaps, because compilers turn a shift of these few pointers into a call of memmove(). */
+    for (uint32_t i = 1; i < at; i++) {
         m->line[i - 1] = m->line[i];
-    if (c->valid)
-        m->line[at - 1] = c;
-    else
+        m->line[i] = c;
+    }
+    if (!c->valid)
         m->live--;
 }
 
@@ -232,7 +233,7 @@ int kvi_lsm_seek_below(kvi_cursor *c, kvi_slice key, uint64_t tag)
 }
 
 /* Changes the direction: moves all sources except the first to its other side. */
-static int turn(merge *m, bool forward)
+KVI_NOINLINE static int turn(merge *m, bool forward)
 {
     const kvi_cursor *first = m->line[0];
     int err = KV_OK;
@@ -253,7 +254,8 @@ static int turn(merge *m, bool forward)
     return err;
 }
 
-static int op_next(kvi_cursor *c)
+/* Flattened, because a scan over several runs comes here for most entries. */
+KVI_FLATTEN static int op_next(kvi_cursor *c)
 {
     merge *m = self(c);
     int err = KV_OK;
