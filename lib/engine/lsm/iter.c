@@ -10,16 +10,13 @@
  * iterator, and are skipped like others that are too new.
  */
 #include "engine/lsm/entry.h"
-#include "engine/lsm/iter_impl.h"
+#include "engine/lsm/iter_span.h"
 #include "engine/lsm/merge.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 
 /* Entries of a key that are skipped one by one before the cursor seeks past the rest. */
 #define PASSED_MAX 32u
-
-/* A value buffer larger than this is freed when it is not needed. */
-#define VALUE_KEPT_MAX ((size_t)64 << 10)
 
 /* --- helpers ------------------------------------------------------------------------------ */
 
@@ -74,7 +71,7 @@ static int save_value(kvi_lsm_iter *it, kvi_slice value)
     size_t before;
     int err;
 
-    if (it->value.cap > VALUE_KEPT_MAX && value.len <= VALUE_KEPT_MAX)
+    if (it->value.cap > KVI_LSM_ITER_VALUE_KEPT_MAX && value.len <= KVI_LSM_ITER_VALUE_KEPT_MAX)
         kvi_buf_deinit(&it->value);
     kvi_buf_clear(&it->value);
     err = kvi_buf_append(&it->value, value.data, value.len);
@@ -214,7 +211,7 @@ static int pass_key(kvi_lsm_iter *it, unsigned *passed, bool *passing)
 }
 
 /* Finds the first visible entry from the cursor's position on. passing: skips entries of `key`. */
-static int find_up(kvi_lsm_iter *it, bool passing, kvi_lsm_content *found)
+KVI_NOINLINE static int find_up(kvi_lsm_iter *it, bool passing, kvi_lsm_content *found)
 {
     unsigned passed = 0;
     int err = KV_OK;
@@ -263,11 +260,11 @@ static inline bool is_plain(const kvi_lsm_iter *it)
 }
 
 /* Moves from the current entry to the next. */
-static inline int step_up(kvi_lsm_iter *it, kvi_lsm_content *found)
+KVI_FLATTEN static inline int step_up(kvi_lsm_iter *it, kvi_lsm_content *found)
 {
-    int err = save_key(it, it->c->key);
+    int err = save_key(it, kvi_lsm_iter_key(it));
 
-    it->lost += (uint64_t)it->spare * KVI_LSM_READ_COMPACTION_NEXT;
+    kvi_lsm_iter_count_step(it);
     if (!err)
         err = it->c->ops->next(it->c);
     if (err)
@@ -320,7 +317,7 @@ static int lend_entry(kvi_lsm_iter *it, const kvi_lsm_content *found, kvi_lsm_en
             err = save_value(it, value);
         key = kvi_buf_slice(&it->key);
         value = kvi_buf_slice(&it->value);
-    } else if (KVI_UNLIKELY(value.len > VALUE_KEPT_MAX)) {
+    } else if (KVI_UNLIKELY(value.len > KVI_LSM_ITER_VALUE_KEPT_MAX)) {
         kvi_lsm_iter_begin_loan(it);
     }
     if (!err && out)
@@ -328,7 +325,7 @@ static int lend_entry(kvi_lsm_iter *it, const kvi_lsm_content *found, kvi_lsm_en
     return err;
 }
 
-static int next_entry(kvi_lsm_iter *it, kvi_lsm_entry *out)
+KVI_NOINLINE static int next_entry(kvi_lsm_iter *it, kvi_lsm_entry *out)
 {
     kvi_lsm_content found;
     int err = kvi_lsm_iter_ready(it);
@@ -343,7 +340,10 @@ static int next_entry(kvi_lsm_iter *it, kvi_lsm_entry *out)
         KVI_ASSERT(it->place == ITER_ON_ENTRY);
         err = lend_entry(it, &found, out);
     }
-    return err ? fail(it, err) : KV_OK;
+    if (err)
+        return fail(it, err);
+    kvi_lsm_span_begin(it);
+    return KV_OK;
 }
 
 int kvi_lsm_iter_next(kvi_lsm_iter *it, kvi_lsm_entry *out)
@@ -351,7 +351,7 @@ int kvi_lsm_iter_next(kvi_lsm_iter *it, kvi_lsm_entry *out)
     int err;
 
     kvi_lsm_iter_enter(it);
-    err = next_entry(it, out);
+    err = KVI_LIKELY(kvi_lsm_span_step(it, out)) ? KV_OK : next_entry(it, out);
     kvi_lsm_iter_leave(it);
     return err;
 }
@@ -463,7 +463,7 @@ static int move_down(kvi_lsm_iter *it)
     case ITER_ON_SAVED:
         break;
     case ITER_ON_ENTRY:
-        err = save_key(it, it->c->key);
+        err = save_key(it, kvi_lsm_iter_key(it));
         if (!err)
             err = to_below(it, kvi_buf_slice(&it->key));
         break;
@@ -486,8 +486,8 @@ static int prev_entry(kvi_lsm_iter *it, kvi_lsm_entry *out)
     if (err)
         return err == KV_ENOTFOUND ? err : fail(it, err);
     KVI_ASSERT(it->place == ITER_ON_SAVED);
-    if (KVI_UNLIKELY(it->value.len > VALUE_KEPT_MAX ||
-                     (it->c->valid && it->c->value.len > VALUE_KEPT_MAX)))
+    if (KVI_UNLIKELY(it->value.len > KVI_LSM_ITER_VALUE_KEPT_MAX ||
+                     (it->c->valid && it->c->value.len > KVI_LSM_ITER_VALUE_KEPT_MAX)))
         kvi_lsm_iter_drop_cursor(it); /* the cursor holds another large value, or soon will */
     if (out)
         *out = (kvi_lsm_entry){

@@ -1,7 +1,7 @@
 /*
  * The internals of an iterator, shared only by iter_sources.c (the cursor that it moves),
- * iter_release.c (releasing the view while it is idle), iter_open.c (opening and closing)
- * and iter.c (its moves).
+ * iter_release.c (releasing the view while it is idle), iter_open.c (opening and closing),
+ * iter.c (its moves) and iter_span.h (its steps within a block).
  *
  * 1. `c` is a cursor over all entries in the parts of the view, of any sequence, within the bounds
  *    and possibly beyond them.
@@ -17,7 +17,11 @@
 
 #include "engine/lsm/deleted_runs.h"
 #include "engine/lsm/engine.h"
+#include "engine/sstable/block_cursor.h"
 #include "system/base/buf.h"
+
+/* A value buffer larger than this is freed when it is not needed. */
+#define KVI_LSM_ITER_VALUE_KEPT_MAX ((size_t)64 << 10)
 
 enum kvi_lsm_iter_position {
     ITER_UNPOSITIONED, /* unpositioned: next returns the first entry, prev the last */
@@ -37,6 +41,13 @@ typedef struct kvi_lsm_iter_stretch {
     kvi_buf start;    /* one of the first; empty: there is nothing to tell */
     kvi_lsm_run_reader reader;
 } kvi_lsm_iter_stretch;
+
+/** The entries that the iterator can return from its current block alone (iter_span.h). */
+typedef struct kvi_lsm_span {
+    kvi_sst_block_cursor *block; /* that of `c`; NULL: there is no span */
+    uint64_t head_limit;         /* entries with a lower head are in the span */
+    uint64_t seq_min;            /* range tombstones hide older entries */
+} kvi_lsm_span;
 
 struct kvi_lsm_iter {
     kvi_lsm *l;
@@ -69,7 +80,20 @@ struct kvi_lsm_iter {
     bool now_known;
     bool now_fixed; /* kvi_lsm_iter_set_time() has set now_ms for all moves */
     kvi_lsm_iter_stretch stretch;
+    kvi_lsm_span span;
 };
+
+/** Returns the key of an iterator at ITER_ON_ENTRY. That of `c` is outdated within a span. */
+static inline kvi_slice kvi_lsm_iter_key(const kvi_lsm_iter *it)
+{
+    return it->span.block ? it->span.block->c.key : it->c->key;
+}
+
+/** Counts the cost of one step towards a read-triggered compaction. */
+static inline void kvi_lsm_iter_count_step(kvi_lsm_iter *it)
+{
+    it->lost += (uint64_t)it->spare * KVI_LSM_READ_COMPACTION_NEXT;
+}
 
 /* --- iter_sources.c ------------------------------------------------------------------------- */
 

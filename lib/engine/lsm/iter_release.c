@@ -50,7 +50,9 @@ void kvi_lsm_iter_end_loan(kvi_lsm_iter *it)
 static bool position_on_key(kvi_lsm_iter *it, bool lending)
 {
     if (it->place == ITER_ON_ENTRY && !it->c->cached) {
-        if (kvi_buf_set(&it->key, it->c->key.data, it->c->key.len) != KV_OK)
+        kvi_slice key = kvi_lsm_iter_key(it);
+
+        if (kvi_buf_set(&it->key, key.data, key.len) != KV_OK)
             return false;
         if (lending && !it->lent)
             kvi_lsm_iter_begin_loan(it);

@@ -59,6 +59,7 @@ static void lend(level_cursor *lc)
     lc->c.key = lc->table->key;
     lc->c.tag = lc->table->tag;
     lc->c.value = lc->table->value;
+    lc->c.block = lc->table->block;
     lc->c.cached = lc->table->cached;
     lc->c.weight = lc->table->weight;
 }

@@ -121,6 +121,7 @@ static void lend(merge *m, const kvi_cursor *first)
     m->c.key = first->key;
     m->c.tag = first->tag;
     m->c.value = first->value;
+    m->c.block = first->block;
     m->c.cached = first->cached;
 }
 
@@ -149,6 +150,7 @@ static int settle(merge *m, int err)
     if (!err && m->live > 0 && KVI_UNLIKELY(m->line[0]->weight == KVI_CURSOR_RESTING))
         err = wake_first(m);
     m->c.valid = !err && m->live > 0;
+    m->c.second = m->live > 1 ? m->line[1] : NULL;
     if (m->c.valid)
         lend(m, m->line[0]);
     return err;
@@ -251,7 +253,7 @@ KVI_NOINLINE static int turn(merge *m, bool forward)
         line_up(m, forward);
         KVI_ASSERT(m->line[0] == first);
     }
-    return err;
+    return settle(m, err);
 }
 
 /* Flattened, because a scan over several runs comes here for most entries. */
@@ -263,7 +265,7 @@ KVI_FLATTEN static int op_next(kvi_cursor *c)
     KVI_ASSERT(m->c.valid);
     if (KVI_UNLIKELY(!m->forward))
         err = turn(m, true);
-    return err ? settle(m, err) : step(m, m->line[0]->ops->next(m->line[0]));
+    return err ? err : step(m, m->line[0]->ops->next(m->line[0]));
 }
 
 static int op_prev(kvi_cursor *c)
@@ -274,7 +276,7 @@ static int op_prev(kvi_cursor *c)
     KVI_ASSERT(m->c.valid);
     if (KVI_UNLIKELY(m->forward))
         err = turn(m, false);
-    return err ? settle(m, err) : step(m, m->line[0]->ops->prev(m->line[0]));
+    return err ? err : step(m, m->line[0]->ops->prev(m->line[0]));
 }
 
 /* --- opening and closing ------------------------------------------------------------------ */

@@ -65,6 +65,7 @@ static int settle(shaded *s, int err)
         s->c.key = s->tables->key;
         s->c.tag = s->tables->tag;
         s->c.value = s->tables->value;
+        s->c.block = s->tables->block;
     }
     return err;
 }

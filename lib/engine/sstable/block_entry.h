@@ -54,6 +54,12 @@ static inline uint64_t kvi_sst_layout_slot(const kvi_sst_layout *l, uint32_t i)
     return kvi_get_u64(l->base + KVI_SST_PAYLOAD_HEAD + (size_t)i * KVI_SST_SLOT_LEN);
 }
 
+/** Returns the kvi_sst_head() of entry i < count. */
+static inline uint32_t kvi_sst_layout_head(const kvi_sst_layout *l, uint32_t i)
+{
+    return (uint32_t)(kvi_sst_layout_slot(l, i) >> 32);
+}
+
 /** Reads entry i < count. Returns false if it is malformed. */
 static inline bool kvi_sst_layout_entry(const kvi_sst_layout *l, uint32_t i, kvi_sst_entry *e)
 {

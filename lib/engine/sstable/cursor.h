@@ -14,6 +14,8 @@
  *    precede next and prev. If the block has been damaged since and the cursor skips damage, wake
  *    moves to the next entry in the direction of the iteration, if there is one.
  * 6. rest is not a move: it never changes `valid`.
+ * 7. After first, seek or next, the owner may move `block` forward itself, to an entry before that
+ *    of `second`. Only `block` then describes the current entry, and prev may not follow.
  */
 #ifndef KVI_SSTABLE_CURSOR_H
 #define KVI_SSTABLE_CURSOR_H
@@ -22,6 +24,7 @@
 
 typedef struct kvi_cursor kvi_cursor;
 struct kvi_sst_block;
+struct kvi_sst_block_cursor;
 
 struct kvi_cursor_ops {
     int (*first)(kvi_cursor *c);
@@ -56,6 +59,9 @@ struct kvi_cursor {
     kvi_slice key;
     uint64_t tag;
     kvi_slice value;
+    /* The cursor over the block of the current entry. NULL: the entry is not in a table. */
+    struct kvi_sst_block_cursor *block;
+    const kvi_cursor *second; /* of a merge: the source after that of the current entry, or NULL */
     /* The owner may set this before the first move: it needs no key from this one on, so reading
      * ahead ends there. Borrowed until close. Empty: unknown. */
     kvi_slice until;

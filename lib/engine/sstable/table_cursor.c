@@ -431,6 +431,7 @@ int kvi_sst_table_cursor(kvi_sst_table *t, enum kvi_sst_scan how, kvi_cursor **o
     kvi_sst_finder_init(&tc->find, t, once ? KVI_SST_READ_UNCACHED : KVI_SST_READ_CACHED);
     tc->how = how;
     tc->data.c.ops = &ops;
+    tc->data.c.block = &tc->data;
     kvi_sst_readahead_init(&tc->bulk, t, most_ahead(how));
     kvi_buf_init(&tc->key, mem);
     *out = &tc->data.c;

@@ -106,7 +106,7 @@ static bool has_its_slot(const kvi_sst_block_cursor *bc, kvi_slice first)
 
     return key.len >= l->skip && first.len >= l->skip &&
            (l->skip == 0 || memcmp(key.data, first.data, l->skip) == 0) &&
-           kvi_sst_layout_slot(l, bc->at) >> 32 == kvi_sst_head(key, l->skip);
+           kvi_sst_layout_head(l, bc->at) == kvi_sst_head(key, l->skip);
 }
 
 /* Checks all entries of the block at offset. Reports the first fault. */
