@@ -9,10 +9,12 @@
  * 2. An iterator knows only its own sequence. So it extends a run only as far as no newer put has
  *    come. For that, a run notes the lowest key that was put after its last extension.
  * 3. A run grows upwards. To grow downwards, another one is created below it, and they join.
- * 4. Runs are only in memory, and may be forgotten at any time. The least recently used one gives
- *    way to a new one. Until there is one, they cost each write one load.
- * 5. All runs have space for the longest key so far. The longer that is, the fewer there are, but
- *    at least one.
+ * 4. Runs are only in memory, and may be forgotten at any time. They take a part of the budget, or
+ *    the space of one run. Beyond that, random ones give way. Until there is a run, they cost each
+ *    write one load.
+ * 5. The part of a run above a put becomes another run, so that an urgent item does not make the
+ *    reader pass the other items' tombstones again. Readers earn these splits, so writes that fill
+ *    a deleted range again make only few.
  *
  * `write_lock` guards the runs. Iterators take it only after several deleted keys in a row. They
  * never wait for it: while a writer has it, they go on without the runs.
@@ -21,9 +23,6 @@
 #define KVI_LSM_DELETED_RUNS_H
 
 #include "engine/lsm/lsm.h"
-
-#define KVI_LSM_RUNS_MAX    64u
-#define KVI_LSM_RUN_KEY_MIN 127u /* space for a key, at first */
 
 /** A reader that asks for runs or reports them. */
 typedef struct kvi_lsm_run_reader {

@@ -144,10 +144,12 @@ static int failed_before(const kvi_lsm_iter *it)
  * keys. */
 
 #define CREATE_AFTER 64u /* deleted keys in a row that are worth a run */
+#define FIRST_AFTER  16u /* the same before an iterator's first entry, where queues have them */
 #define ASK_AFTER    8u  /* deleted keys in a row that cost more than a seek */
 
 static inline void stretch_begin(kvi_lsm_iter *it)
 {
+    it->stretch.worth = it->place <= ITER_GAP ? FIRST_AFTER : CREATE_AFTER;
     it->stretch.deleted = 0;
     it->stretch.ask_at = ASK_AFTER;
     it->stretch.start.len = 0;
@@ -182,7 +184,7 @@ static inline void stretch_end(kvi_lsm_iter *it, bool down)
     if (KVI_UNLIKELY(start.len > 0))
         kvi_lsm_deleted_runs_report(it->l, &s->reader,
                                     (kvi_lsm_bounds){down ? end : start, down ? start : end},
-                                    s->deleted >= CREATE_AFTER);
+                                    s->deleted >= s->worth);
 }
 
 /* --- forward ------------------------------------------------------------------------------ */

@@ -38,6 +38,7 @@ enum kvi_lsm_iter_position {
 typedef struct kvi_lsm_iter_stretch {
     uint64_t deleted; /* their number */
     uint64_t ask_at;  /* the number at which the iterator looks for a run */
+    uint64_t worth;   /* the number from which it creates one */
     kvi_buf start;    /* one of the first; empty: there is nothing to tell */
     kvi_lsm_run_reader reader;
 } kvi_lsm_iter_stretch;

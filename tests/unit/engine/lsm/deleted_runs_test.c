@@ -201,7 +201,7 @@ static unsigned steps_to_take(size_t key_len, bool ascending, bool is_stack)
 
 RUNS_TEST(queues_and_stacks_cost_the_same_in_both_directions_with_any_keys)
 {
-    static const size_t lengths[] = {9, KVI_LSM_RUN_KEY_MIN, KVI_LSM_RUN_KEY_MIN + 1, 3000};
+    static const size_t lengths[] = {9, 127, 128, 3000};
 
     for (unsigned i = 0; i < 4 * sizeof lengths / sizeof *lengths; i++) {
         cr_assert_lt(steps_to_take(lengths[i / 4], i & 1, i & 2), 200, "case %u is slow", i);
@@ -230,7 +230,7 @@ RUNS_TEST(the_longest_keys_get_one_run_in_a_small_budget)
     cr_assert_lt(steps, 30);
 }
 
-/* There are more stretches than runs, and each iterator is older than some writes. */
+/* Each iterator is older than some writes. */
 RUNS_TEST(random_writes_and_searches_agree_with_a_model)
 {
     static bool present[KEYS];
@@ -263,7 +263,7 @@ RUNS_TEST(random_writes_and_searches_agree_with_a_model)
 
 RUNS_TEST(long_keys_are_found)
 {
-    char key[2 * KVI_LSM_RUN_KEY_MIN];
+    char key[254];
     kvi_lsm_op op = {.kind = KVI_KIND_DELETE, .key = {key, sizeof key}};
 
     delete_all(0, 100);
