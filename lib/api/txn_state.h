@@ -1,11 +1,14 @@
 /*
  * The struct of a transaction, private to this folder.
  *
- * 1. The engine knows nothing of its writes before the commit. `writes` has the last put or delete
- *    of each key, and `deleted` the ranges. A deleted range removes the earlier writes within it,
- *    so each write is newer than the ranges.
+ * 1. The engine knows nothing of its writes before the commit. The last write of a key is in
+ *    `values` or in `tombstones`, and `deleted` has the ranges. A deleted range removes the earlier
+ *    writes within it, so each write is newer than the ranges.
  * 2. The snapshot answers for all other keys, and only these count as read (lsm/read_set.h).
  * 3. A failed call leaves the writes unchanged. What it has read may count as read.
+ * 4. `passed` has spans in which iterators have found no value. Each key there is written, or has
+ *    been read from the snapshot in vain. So later moves there need to search only `values`. The
+ *    spans may be forgotten, and do not count for the limits of the transaction.
  *
  * One thread at a time uses a transaction and its iterators.
  */
@@ -15,19 +18,23 @@
 #include "api/store.h"
 #include "engine/lsm/read_set.h"
 
-/** The note of a node of `writes` is this, or the expiry of its value; 0: it has none. */
+/** The note of a node of `tombstones`. That of a value is its expiry; 0: it has none. */
 #define KVI_API_TXN_DELETE (-1)
 
 struct kv_txn {
     kvi_api_store *store;
     kvi_key_pool pool;
     kvi_lsm_read_set reads;
-    kvi_key_map writes;  /* physical keys */
-    kvi_key_map deleted; /* spans */
-    kvi_buf uses;        /* kvi_api_space_use *[]: the keyspaces that it writes to */
-    kvi_list readers;    /* its iterators, linked by kvi_api_txn_reader.link */
+    kvi_key_map values, tombstones; /* physical keys */
+    kvi_key_map deleted;            /* spans */
+    kvi_buf uses;                   /* kvi_api_space_use *[]: the keyspaces that it writes to */
+    kvi_list readers;               /* its iterators, linked by kvi_api_txn_reader.link */
+    kvi_key_pool passed_pool;
+    kvi_key_map passed;
+    int64_t passed_ms; /* `passed` holds from this time on, because values there may have expired */
     uint64_t user_bytes, puts, deletes;
     uint32_t ranges; /* number of range deletes */
+    uint64_t steps;  /* stretches that its iterators have ever passed */
 };
 
 /** What a transaction knows of one of its iterators. */
@@ -45,10 +52,12 @@ static inline bool kvi_api_txn_is_past(const kv_txn *t, int64_t expires_ms)
     return expires_ms != 0 && expires_ms <= kvi_os_wall_ms(t->store->env.clock);
 }
 
-/** Returns whether a node of `writes` gives its key a value now. */
-static inline bool kvi_api_txn_is_value(const kv_txn *t, const kvi_key_node *own)
+/** Empties `passed`, and frees its memory. */
+static inline void kvi_api_txn_forget_passed(kv_txn *t)
 {
-    return own->note != KVI_API_TXN_DELETE && !kvi_api_txn_is_past(t, own->note);
+    kvi_key_pool_deinit(&t->passed_pool);
+    kvi_key_pool_init(&t->passed_pool, t->pool.mem, t->pool.budget, t->pool.limit);
+    kvi_key_map_init(&t->passed, &t->passed_pool);
 }
 
 #endif

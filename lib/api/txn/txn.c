@@ -28,6 +28,14 @@ void kvi_api_txns_init(kvi_api_store *s)
     atomic_init(&g->used, 0);
 }
 
+static void init_maps(kv_txn *t)
+{
+    kvi_key_map_init(&t->values, &t->pool);
+    kvi_key_map_init(&t->tombstones, &t->pool);
+    kvi_key_map_init(&t->deleted, &t->pool);
+    kvi_api_txn_forget_passed(t);
+}
+
 int kv_txn_new(kv *db, kv_txn **out)
 {
     kvi_api_store *s;
@@ -48,8 +56,7 @@ int kv_txn_new(kv *db, kv_txn **out)
     kvi_key_pool_init(&t->pool, s->env.mem, &s->budget, s->batch_max);
     t->pool.group = &s->txn_pools;
     kvi_lsm_read_set_init(&t->reads, s->lsm, &t->pool);
-    kvi_key_map_init(&t->writes, &t->pool);
-    kvi_key_map_init(&t->deleted, &t->pool);
+    init_maps(t);
     kvi_buf_init(&t->uses, s->env.mem);
     kvi_list_init(&t->readers);
     kvi_api_borrow(s, KVI_API_LIVE_TRANSACTIONS);
@@ -71,8 +78,7 @@ static void empty(kv_txn *t)
         kvi_api_space_use_unref(uses[i]);
     kvi_buf_clear(&t->uses);
     kvi_lsm_read_set_clear(&t->reads);
-    kvi_key_map_init(&t->writes, &t->pool);
-    kvi_key_map_init(&t->deleted, &t->pool);
+    init_maps(t);
     kvi_key_pool_clear(&t->pool);
     t->user_bytes = t->puts = t->deletes = 0;
     t->ranges = 0;
@@ -95,6 +101,11 @@ void kv_txn_free(kv_txn *txn)
 
 /* --- committing --------------------------------------------------------------------------- */
 
+static size_t op_count(const kv_txn *t)
+{
+    return t->deleted.count + t->values.count + t->tombstones.count;
+}
+
 static kvi_lsm_op op_of(const kvi_key_node *own)
 {
     if (own->note == KVI_API_TXN_DELETE)
@@ -107,7 +118,9 @@ static kvi_lsm_op op_of(const kvi_key_node *own)
  *  limit refuses these, or a full transaction could not be committed. */
 static int make_ops(kv_txn *t, kvi_lsm_write *w)
 {
-    size_t count = t->deleted.count + t->writes.count;
+    size_t count = op_count(t);
+    const kvi_key_node *put = kvi_key_map_first(&t->values);
+    const kvi_key_node *gone = kvi_key_map_first(&t->tombstones);
     kvi_lsm_op *op;
     uint8_t *bytes;
     int err = kvi_key_pool_take_briefly(&t->pool, count * sizeof *op, &bytes);
@@ -118,8 +131,13 @@ static int make_ops(kv_txn *t, kvi_lsm_write *w)
     w->count = (uint32_t)count;
     for (const kvi_key_node *n = kvi_key_map_first(&t->deleted); n; n = kvi_key_node_next(n))
         *op++ = (kvi_lsm_op){KVI_KIND_DELETE_RANGE, n->key, n->value, 0};
-    for (const kvi_key_node *n = kvi_key_map_first(&t->writes); n; n = kvi_key_node_next(n))
-        *op++ = op_of(n);
+    while (put || gone) {
+        const kvi_key_node **lower =
+            !gone || (put && kvi_slice_cmp(put->key, gone->key) < 0) ? &put : &gone;
+
+        *op++ = op_of(*lower);
+        *lower = kvi_key_node_next(*lower);
+    }
     return KV_OK;
 }
 
@@ -178,7 +196,7 @@ static int commit(kv_txn *t, uint8_t durability)
     uint64_t begin = KVI_API_UNTIMED;
     int err;
 
-    if (t->writes.count + t->deleted.count > 0) {
+    if (op_count(t) > 0) {
         begin = kvi_api_latency_begin(s, kvi_api_own_shard(&s->counters), KVI_API_TIME_BATCH);
         err = commit_writes(t, durability);
     } else {

@@ -2,13 +2,15 @@
  * The iterator of a transaction; see the header for the contract.
  *
  * A move alternates between two kinds of stretches, until one has a value: keys that the snapshot
- * answers for, and a key or a range that the transaction has written. The position is a key, so
- * writes between two moves need not be told to the iterator.
+ * answers for, and a key or a range that the transaction has written or passed before. The position
+ * is a key, so writes between two moves need not be told to the iterator.
  */
 #include "api/txn/txn_iter.h"
 
 #include "api/txn_state.h"
 #include "system/base/error.h"
+
+#define REMEMBER_AFTER 16u /* stretches of one move that are worth a span in `passed` */
 
 enum place { PLACE_FRESH, PLACE_BEFORE, PLACE_ON };
 enum heading { HEADING_NONE, HEADING_UP, HEADING_DOWN };
@@ -26,6 +28,7 @@ struct kvi_api_txn_iter {
     enum heading heading;
     bool ended; /* that move found no entry */
     kvi_lsm_entry ahead;
+    bool met_passed; /* the current move has skipped a span of `passed` */
 };
 
 static bool is_below(kvi_slice a, kvi_slice b)
@@ -202,31 +205,72 @@ static int read_own(kvi_api_txn_iter *it, const kvi_key_node *own, kvi_lsm_entry
     return err;
 }
 
+/** Keys for which the snapshot need not be read: from <= key < to. */
+typedef struct gap {
+    kvi_slice from, to;
+    bool passed;
+} gap;
+
+/** Returns the first gap from `at` upwards, or an empty one at `end` if none begins below that. Of
+ *  those that include `at`, it prefers a span that was passed. */
+static gap gap_above(const kv_txn *t, kvi_slice at, kvi_slice end)
+{
+    const kvi_key_node *n = kvi_key_spans_from(&t->passed, at);
+    gap g = {end, end, false};
+
+    if (n && is_below(n->key, g.from))
+        g = (gap){n->key, n->value, true};
+    if (!is_below(at, g.from))
+        return g;
+    n = kvi_key_map_from(&t->tombstones, at);
+    if (n && is_below(n->key, g.from))
+        g = (gap){n->key, kvi_key_node_after(n), false};
+    n = kvi_key_spans_from(&t->deleted, at);
+    return n && is_below(n->key, g.from) ? (gap){n->key, n->value, false} : g;
+}
+
+/** Does the same for the keys below `at`, down to `end`. */
+static gap gap_below(const kv_txn *t, kvi_slice at, kvi_slice end)
+{
+    const kvi_key_node *n = kvi_key_map_below(&t->passed, at);
+    gap g = {end, end, false};
+
+    if (n && is_below(g.to, n->value))
+        g = (gap){n->key, n->value, true};
+    if (!is_below(g.to, at))
+        return g;
+    n = kvi_key_map_below(&t->tombstones, at);
+    if (n && !is_below(n->key, g.to))
+        g = (gap){n->key, kvi_key_node_after(n), false};
+    n = kvi_key_map_below(&t->deleted, at);
+    return n && is_below(g.to, n->value) ? (gap){n->key, n->value, false} : g;
+}
+
 /** Finds the first entry at or above `at`, and puts its key into `spare`. */
 static int find_up(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_slice at, kvi_lsm_entry *out)
 {
-    const kv_txn *t = it->reader.txn;
+    kv_txn *t = it->reader.txn;
     const kvi_slice bound = kvi_buf_slice(&it->to);
 
     while (is_below(at, bound)) {
-        const kvi_key_node *own = kvi_key_map_from(&t->writes, at);
-        const kvi_key_node *gone = kvi_key_spans_from(&t->deleted, at);
+        const kvi_key_node *own = kvi_key_map_from(&t->values, at);
         kvi_slice end = own && is_below(own->key, bound) ? own->key : bound;
+        gap g = gap_above(t, at, end);
 
+        t->steps++;
         if (own && kvi_slice_eq(own->key, at)) {
-            if (kvi_api_txn_is_value(t, own))
+            if (!kvi_api_txn_is_past(t, own->note))
                 return read_own(it, own, out);
             at = kvi_key_node_after(own);
-        } else if (gone && !is_below(at, gone->key)) {
-            at = is_below(gone->value, end) ? gone->value : end;
+        } else if (!is_below(at, g.from)) {
+            it->met_passed |= g.passed;
+            at = is_below(g.to, end) ? g.to : end;
         } else {
-            int err;
+            int err = read_stretch(it, walk, HEADING_UP, at, g.from, out);
 
-            end = gone && is_below(gone->key, end) ? gone->key : end;
-            err = read_stretch(it, walk, HEADING_UP, at, end, out);
             if (err != KV_ENOTFOUND)
                 return err;
-            at = end;
+            at = g.from;
         }
     }
     return KV_ENOTFOUND;
@@ -235,31 +279,55 @@ static int find_up(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_slice at, kvi_l
 /** Finds the last entry below `at`, and puts its key into `spare`. */
 static int find_down(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_slice at, kvi_lsm_entry *out)
 {
-    const kv_txn *t = it->reader.txn;
+    kv_txn *t = it->reader.txn;
     const kvi_slice bound = kvi_buf_slice(&it->from);
 
     while (is_below(bound, at)) {
-        const kvi_key_node *own = kvi_key_map_below(&t->writes, at);
-        const kvi_key_node *gone = kvi_key_map_below(&t->deleted, at);
+        const kvi_key_node *own = kvi_key_map_below(&t->values, at);
         kvi_slice end = own && !is_below(own->key, bound) ? kvi_key_node_after(own) : bound;
+        gap g = gap_below(t, at, end);
 
+        t->steps++;
         if (own && kvi_slice_eq(kvi_key_node_after(own), at)) {
-            if (kvi_api_txn_is_value(t, own))
+            if (!kvi_api_txn_is_past(t, own->note))
                 return read_own(it, own, out);
             at = own->key;
-        } else if (gone && !is_below(gone->value, at)) {
-            at = is_below(end, gone->key) ? gone->key : end;
+        } else if (!is_below(g.to, at)) {
+            it->met_passed |= g.passed;
+            at = is_below(end, g.from) ? g.from : end;
         } else {
-            int err;
+            int err = read_stretch(it, walk, HEADING_DOWN, g.to, at, out);
 
-            end = gone && is_below(end, gone->value) ? gone->value : end;
-            err = read_stretch(it, walk, HEADING_DOWN, end, at, out);
             if (err != KV_ENOTFOUND)
                 return err;
-            at = end;
+            at = g.to;
         }
     }
     return KV_ENOTFOUND;
+}
+
+/** Finds the next entry from `at`. Adds the keys before it to `passed` if they were many, or if
+ *  that only extends a span. */
+static int find_entry(kvi_api_txn_iter *it, kvi_lsm_iter *walk, bool up, kvi_slice at,
+                      kvi_lsm_entry *out)
+{
+    kv_txn *t = it->reader.txn;
+    uint64_t steps = t->steps;
+    kvi_slice end = kvi_buf_slice(up ? &it->to : &it->from);
+    int err;
+
+    if (t->passed.count > 0 && kvi_os_wall_ms(t->store->env.clock) < t->passed_ms)
+        kvi_api_txn_forget_passed(t);
+    it->met_passed = false;
+    err = up ? find_up(it, walk, at, out) : find_down(it, walk, at, out);
+    if ((err && err != KV_ENOTFOUND) || (!it->met_passed && t->steps - steps < REMEMBER_AFTER))
+        return err;
+    if (!err)
+        end = up ? key_in(&it->spare) : kvi_buf_slice(&it->spare);
+    t->passed_ms = kvi_os_wall_ms(t->store->env.clock);
+    if (kvi_key_spans_add(&t->passed, up ? at : end, up ? end : at) != KV_OK)
+        kvi_api_txn_forget_passed(t);
+    return err;
 }
 
 /** Takes the position that a search has found with the result err. bound: where it has ended if it
@@ -282,7 +350,7 @@ int kvi_api_txn_iter_next(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_lsm_entr
     int err = check_open(it);
 
     if (!err)
-        err = find_up(it, walk, it->place == PLACE_BEFORE ? key_in(&it->at) : at, out);
+        err = find_entry(it, walk, true, it->place == PLACE_BEFORE ? key_in(&it->at) : at, out);
     return end_move(it, HEADING_UP, &it->to, err);
 }
 
@@ -292,6 +360,6 @@ int kvi_api_txn_iter_prev(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_lsm_entr
     int err = check_open(it);
 
     if (!err)
-        err = find_down(it, walk, at, out);
+        err = find_entry(it, walk, false, at, out);
     return end_move(it, HEADING_DOWN, &it->from, err);
 }

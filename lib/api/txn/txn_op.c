@@ -18,10 +18,10 @@
  *  NULL. */
 static bool has_written(const kv_txn *t, kvi_slice key, const kvi_key_node **own)
 {
-    const kvi_key_node *n = kvi_key_map_find(&t->writes, key);
+    const kvi_key_node *n = kvi_key_map_find(&t->values, key);
 
-    *own = n && kvi_api_txn_is_value(t, n) ? n : NULL;
-    return n || kvi_key_spans_have(&t->deleted, key);
+    *own = n && !kvi_api_txn_is_past(t, n->note) ? n : NULL;
+    return n || kvi_key_map_find(&t->tombstones, key) || kvi_key_spans_have(&t->deleted, key);
 }
 
 /** Answers a read with own, which may be NULL. copy NULL: the value stays in the transaction. */
@@ -112,8 +112,10 @@ static int record(kv_txn *t, const kv *db, kvi_slice key, kvi_slice value, int64
 {
     int err = keep_use(t, db);
 
-    if (!err)
-        err = kvi_key_map_put(&t->writes, key, value, note);
+    if (!err && note == KVI_API_TXN_DELETE)
+        err = kvi_key_map_put_moving(&t->tombstones, &t->values, key, value, note);
+    else if (!err)
+        err = kvi_key_map_put_moving(&t->values, &t->tombstones, key, value, note);
     if (err)
         return err;
     if (note == KVI_API_TXN_DELETE)
@@ -223,7 +225,8 @@ static int delete_span(kv_txn *t, const kv *db, const kvi_lsm_bounds *b)
         err = kvi_key_spans_add(&t->deleted, b->from, b->to);
     if (err)
         return err;
-    kvi_key_map_remove(&t->writes, b->from, b->to);
+    kvi_key_map_remove(&t->values, b->from, b->to);
+    kvi_key_map_remove(&t->tombstones, b->from, b->to);
     t->ranges++;
     t->deletes++;
     t->user_bytes += (uint64_t)b->from.len + b->to.len;

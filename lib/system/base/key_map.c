@@ -108,6 +108,29 @@ static unsigned draw_height(kvi_key_map *m)
     return height;
 }
 
+static void link_node(kvi_key_map *m, const path *p, kvi_key_node *n, unsigned height)
+{
+    for (unsigned level = 0; level < height; level++) {
+        kvi_key_node **link = level < m->height ? p->links[level] : &m->heads[level];
+
+        n->next[level] = *link;
+        *link = n;
+    }
+    m->height = height > m->height ? height : m->height;
+    m->count++;
+}
+
+/** Takes out n, to which p leads. Returns its height. */
+static unsigned unlink_node(kvi_key_map *m, const path *p, const kvi_key_node *n)
+{
+    unsigned level = 0;
+
+    for (; level < m->height && *p->links[level] == n; level++)
+        *p->links[level] = n->next[level];
+    m->count--;
+    return level;
+}
+
 static int insert(kvi_key_map *m, const path *p, kvi_slice key, kvi_slice value, int64_t note)
 {
     unsigned height = draw_height(m);
@@ -126,14 +149,7 @@ static int insert(kvi_key_map *m, const path *p, kvi_slice key, kvi_slice value,
     n->note = note;
     overwrite_key(n, key);
     overwrite(&n->value, value);
-    for (unsigned level = 0; level < height; level++) {
-        kvi_key_node **link = level < m->height ? p->links[level] : &m->heads[level];
-
-        n->next[level] = *link;
-        *link = n;
-    }
-    m->height = height > m->height ? height : m->height;
-    m->count++;
+    link_node(m, p, n, height);
     return KV_OK;
 }
 
@@ -155,17 +171,33 @@ int kvi_key_map_put(kvi_key_map *m, kvi_slice key, kvi_slice value, int64_t note
     return KV_OK;
 }
 
+int kvi_key_map_put_moving(kvi_key_map *m, kvi_key_map *other, kvi_slice key, kvi_slice value,
+                           int64_t note)
+{
+    path from, to;
+    kvi_key_node *n;
+    int err;
+
+    (void)find_path(other, key, &from);
+    n = *from.links[0];
+    if (!n || !kvi_slice_eq(n->key, key))
+        return kvi_key_map_put(m, key, value, note);
+    err = kvi_key_map_put(other, key, value, note);
+    if (err)
+        return err;
+    (void)find_path(m, key, &to);
+    link_node(m, &to, n, unlink_node(other, &from, n));
+    return KV_OK;
+}
+
 void kvi_key_map_remove(kvi_key_map *m, kvi_slice from, kvi_slice to)
 {
     const kvi_key_node *n;
     path p;
 
     (void)find_path(m, from, &p);
-    while ((n = *p.links[0]) != NULL && kvi_slice_cmp(n->key, to) < 0) {
-        for (unsigned level = 0; level < m->height && *p.links[level] == n; level++)
-            *p.links[level] = n->next[level];
-        m->count--;
-    }
+    while ((n = *p.links[0]) != NULL && kvi_slice_cmp(n->key, to) < 0)
+        (void)unlink_node(m, &p, n);
 }
 
 /* --- sets of spans ------------------------------------------------------------------------ */

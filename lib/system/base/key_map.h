@@ -63,6 +63,11 @@ static inline kvi_slice kvi_key_node_after(const kvi_key_node *n)
 /** Adds key, or replaces its value. Copies both. Fails like kvi_key_pool_take(). */
 int kvi_key_map_put(kvi_key_map *m, kvi_slice key, kvi_slice value, int64_t note) KVI_NODISCARD;
 
+/** Does the same for a key that may be in `other` instead, a map of the same pool. Then its node
+ *  moves to m, and so takes no more memory. */
+int kvi_key_map_put_moving(kvi_key_map *m, kvi_key_map *other, kvi_slice key, kvi_slice value,
+                           int64_t note) KVI_NODISCARD;
+
 /** Removes the nodes with from <= key < to. The bounds may point into the map. */
 void kvi_key_map_remove(kvi_key_map *m, kvi_slice from, kvi_slice to);
 
