@@ -135,8 +135,12 @@ static uint32_t take_some(kvi_lsm *l, taken *out)
     KVI_LIST_EACH(n, &l->iters) {
         kvi_lsm_iter *it = KVI_CONTAINER_OF(n, kvi_lsm_iter, link);
 
-        if (count == TAKEN_MAX)
+        if (count == TAKEN_MAX) {
+            /* The list now begins here, so that the next call does not pass the others again. */
+            kvi_list_remove(&l->iters);
+            kvi_list_push_back(n, &l->iters);
             break;
+        }
         if (!can_take(l, it) || !position_on_key(it, true))
             continue;
         out[count++] = (taken){it->c, it->view, it->shade};
