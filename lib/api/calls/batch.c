@@ -54,25 +54,39 @@ static size_t count_of(const kv_batch *b)
     return b->entries.len / sizeof(entry);
 }
 
-static void charge(kv_batch *b, size_t bytes)
-{
-    kvi_budget_charge_reclaiming(&b->store->budget, KVI_BUDGET_WORK, bytes);
-    kvi_budget_lend(&b->store->budget, bytes);
-    b->charged += bytes;
-}
-
 /** Adjusts the budget to the current capacity of the buffers. */
 static void settle(kv_batch *b)
 {
     size_t now = b->bytes.cap + b->entries.cap + b->ops.cap;
 
     if (now > b->charged) {
-        charge(b, now - b->charged);
+        kvi_budget_charge_reclaiming(&b->store->budget, KVI_BUDGET_WORK, now - b->charged);
+        kvi_budget_lend(&b->store->budget, now - b->charged);
     } else if (now < b->charged) {
         kvi_budget_end_lend(&b->store->budget, b->charged - now);
         kvi_budget_release(&b->store->budget, KVI_BUDGET_WORK, b->charged - now);
-        b->charged = now;
     }
+    b->charged = now;
+}
+
+/** Makes space in one of the buffers, which needs `most` bytes at most, and grows no further. The
+ *  cache shrinks first, because the allocator may hold the old and the new buffer together. */
+static int reserve(kv_batch *b, kvi_buf *buf, size_t more, size_t most)
+{
+    size_t growth = buf->cap <= WARM_MAX ? buf->cap : buf->cap / 8, cap;
+    uint8_t *data;
+
+    if (more <= buf->cap - buf->len)
+        return KV_OK;
+    cap = kvi_max_size(buf->len + more, kvi_min_size(buf->cap + growth, most));
+    kvi_budget_make_space(&b->store->budget, cap);
+    data = kvi_mem_resize(buf->mem, buf->data, cap);
+    if (!data)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a batch", cap);
+    buf->data = data;
+    buf->cap = cap;
+    settle(b);
+    return KV_OK;
 }
 
 static void free_buffers(kv_batch *b)
@@ -222,10 +236,11 @@ static int add(kv_batch *b, enum kvi_kind kind, kvi_slice user_key, kvi_slice va
         return kvi_error_set(KV_ETOOBIG,
                              "the batch has %zu bytes, and %zu more would exceed the limit of %zu",
                              b->bytes.len, bytes, b->store->batch_max);
-    if (bytes > b->bytes.cap - b->bytes.len)
-        charge(b, bytes); /* before the allocation, so that the block cache makes space first */
-    err = add_bytes(b, &e, user_key, value);
-    settle(b);
+    err = reserve(b, &b->bytes, bytes, b->store->batch_max);
+    if (!err)
+        err = reserve(b, &b->entries, sizeof e, SIZE_MAX);
+    if (!err)
+        err = add_bytes(b, &e, user_key, value);
     if (err) {
         b->bytes.len = e.key_at;
         return err;
@@ -326,7 +341,7 @@ static int make_ops(kv_batch *b)
     int err;
 
     kvi_buf_clear(&b->ops);
-    err = kvi_buf_reserve(&b->ops, count_of(b) * sizeof *ops);
+    err = reserve(b, &b->ops, count_of(b) * sizeof *ops, SIZE_MAX);
     if (err)
         return err;
     ops = (kvi_lsm_op *)(void *)b->ops.data;

@@ -16,6 +16,7 @@
 void kvi_budget_init(kvi_budget *b, size_t limit)
 {
     b->limit = limit;
+    b->headroom = 0;
     atomic_init(&b->used, 0);
     atomic_init(&b->lent, 0);
     atomic_init(&b->pressed, false);
@@ -61,6 +62,14 @@ static size_t shortfall(const kvi_budget *b, size_t bytes)
     return used > allowed ? used - allowed : 0;
 }
 
+void kvi_budget_make_space(kvi_budget *b, size_t bytes)
+{
+    size_t missing = shortfall(b, kvi_min_size(bytes, b->limit - b->headroom) + b->headroom);
+
+    if (missing > 0 && b->reclaim)
+        (void)b->reclaim(b->reclaim_user, missing);
+}
+
 /* Returns the limit for a pressed writer. The reclaimer has just failed, so readers have pinned all
  * blocks that are left in the cache. */
 static size_t pressed_limit(const kvi_budget *b)
@@ -73,6 +82,8 @@ static size_t pressed_limit(const kvi_budget *b)
 
 int kvi_budget_reserve(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes)
 {
+    if (b->headroom > 0 && bytes <= b->limit)
+        kvi_budget_make_space(b, bytes);
     if (kvi_budget_try(b, consumer, bytes))
         return KV_OK;
     for (int round = 0; b->reclaim && bytes <= b->limit && round < BUDGET_RECLAIM_ROUNDS; round++) {
@@ -103,10 +114,7 @@ void kvi_budget_charge(kvi_budget *b, enum kvi_budget_consumer consumer, size_t 
 
 void kvi_budget_charge_reclaiming(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes)
 {
-    if (kvi_budget_try(b, consumer, bytes))
-        return;
-    if (b->reclaim)
-        (void)b->reclaim(b->reclaim_user, shortfall(b, kvi_min_size(bytes, b->limit)));
+    kvi_budget_make_space(b, bytes);
     kvi_budget_charge(b, consumer, bytes);
 }
 

@@ -11,6 +11,8 @@
  * 4. Memory that is lent to callers does not block writes: after a writer has waited in vain, a
  *    memtable may exceed the limit by the lent bytes and the pinned blocks. Idle iterators release
  *    their blocks only at the next flush, which needs that memtable.
+ * 5. The reclaimer is asked to keep `headroom` bytes free, for small allocations that are charged
+ *    late or never. All other consumers may use these bytes.
  */
 #ifndef KVI_BASE_BUDGET_H
 #define KVI_BASE_BUDGET_H
@@ -40,6 +42,7 @@ typedef size_t kvi_budget_reclaim_fn(void *user, size_t want);
 
 typedef struct kvi_budget {
     size_t limit;
+    size_t headroom; /* see invariant 5; 0 unless it is set before the budget is shared */
     _Atomic size_t used;
     _Atomic size_t lent;  /* part of used: held by results and idle iterators */
     _Atomic bool pressed; /* a writer has waited in vain: see invariant 4 */
@@ -65,8 +68,11 @@ bool kvi_budget_try(kvi_budget *b, enum kvi_budget_consumer consumer, size_t byt
 
 void kvi_budget_charge(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes);
 
-/** Like kvi_budget_charge(), but calls the reclaimer first if the bytes do not fit. For large
- *  memory that is about to be allocated. The caller holds no lock that the reclaimer takes. */
+/** Calls the reclaimer if these bytes do not fit. For memory that is about to be allocated, and is
+ *  charged afterwards. The caller holds no lock that the reclaimer takes. */
+void kvi_budget_make_space(kvi_budget *b, size_t bytes);
+
+/** Calls kvi_budget_make_space(), then kvi_budget_charge(). */
 void kvi_budget_charge_reclaiming(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes);
 
 /** Records that a caller of the library holds bytes for an unlimited time, or has returned them.

@@ -40,6 +40,9 @@
 /* Free memory in the heap of a node: 1 / HEAP_PART of the budget, and at most HEAP_MOST. */
 #define HEAP_PART       10u
 #define HEAP_MOST       ((size_t)32 << 20)
+/* The headroom of an ordered store's budget, in the same way. */
+#define HEADROOM_PART   16u
+#define HEADROOM_MOST   ((size_t)1 << 20)
 
 /** Returns the segment size. To prepare a segment costs syncs, whatever its size, so small ones are
  *  full before the next is ready. After a crash, the segment in which the last flush ended is read
@@ -193,12 +196,17 @@ static int init_arena(kvi_lsm *l)
 /** Keeps the cache of a node from memory that its process needs, beside that of zstd's contexts.
  *  Other nodes write to it at any time, and then it needs a second memtable. The blocks that the
  *  cache would evict for that are scattered, so their pages would stay. And the C library keeps
- *  much of what the node's many requests have freed. */
+ *  much of what the node's many requests have freed. An ordered store needs only headroom. */
 static void limit_cache(kvi_lsm *l)
 {
-    if (l->store.layout != KV_PLACED || l->ephemeral || l->read_only)
+    if (l->ephemeral || l->read_only)
         return;
     kvi_sst_codec_charge(l->codec, l->budget);
+    if (l->store.layout != KV_PLACED) {
+        l->budget->headroom = kvi_min_size(l->budget->limit / HEADROOM_PART, HEADROOM_MOST);
+        kvi_sst_cache_leave(l->cache, 0, l->budget->headroom);
+        return;
+    }
     kvi_sst_cache_leave(l->cache, 2 * l->shape.memtable_bytes,
                         kvi_min_size(l->budget->limit / HEAP_PART, HEAP_MOST));
 }

@@ -102,6 +102,7 @@ static uint8_t *buffer(kvi_lsm *l, size_t len)
     if (KVI_LIKELY(len <= l->log_buffer_len))
         return l->log_buffer;
     drop_buffer(l);
+    kvi_budget_make_space(l->budget, cap);
     l->log_buffer = kvi_mem_alloc(l->mem, cap);
     l->log_buffer_len = l->log_buffer ? cap : 0;
     kvi_lsm_charge_buffer(l->budget, 0, l->log_buffer_len);
