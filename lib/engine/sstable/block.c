@@ -257,16 +257,22 @@ int kvi_sst_block_check(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offse
     return KV_OK;
 }
 
+void kvi_sst_block_begin_trailer(uint8_t *trailer, enum kvi_sst_block_kind kind, bool packed,
+                                 size_t raw_len)
+{
+    memset(trailer, 0, KVI_SST_TRAILER_LEN);
+    trailer[TRAILER_COMPRESSION] = packed ? KVI_SST_ZSTD : KVI_SST_PLAIN;
+    trailer[TRAILER_KIND] = (uint8_t)kind;
+    kvi_put_u32(trailer + TRAILER_RAW_LEN, (uint32_t)raw_len);
+}
+
 void kvi_sst_block_put_trailer(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset,
                                enum kvi_sst_block_kind kind, uint8_t *payload, size_t len,
                                bool packed, size_t raw_len)
 {
     uint8_t *trailer = payload + len;
 
-    memset(trailer, 0, KVI_SST_TRAILER_LEN);
-    trailer[TRAILER_COMPRESSION] = packed ? KVI_SST_ZSTD : KVI_SST_PLAIN;
-    trailer[TRAILER_KIND] = (uint8_t)kind;
-    kvi_put_u32(trailer + TRAILER_RAW_LEN, (uint32_t)raw_len);
+    kvi_sst_block_begin_trailer(trailer, kind, packed, raw_len);
     kvi_put_u64(trailer + TRAILER_CHECKSUM,
                 kvi_hash64(payload, len + TRAILER_CHECKSUM,
                            kvi_sst_block_seed(ctx->store_seed, file_no, offset, kind)));

@@ -131,6 +131,10 @@ int kvi_sst_block_encode(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offs
                          enum kvi_sst_block_kind kind, int level, kvi_slice raw, kvi_buf *scratch,
                          kvi_buf *out) KVI_NODISCARD;
 
+/** Writes a trailer except for its last field, the checksum. */
+void kvi_sst_block_begin_trailer(uint8_t *trailer, enum kvi_sst_block_kind kind, bool packed,
+                                 size_t raw_len);
+
 /** Writes the trailer of a stored block directly after its payload, which must have
  *  KVI_SST_TRAILER_LEN bytes of space there. raw_len is the length before compression. */
 void kvi_sst_block_put_trailer(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset,

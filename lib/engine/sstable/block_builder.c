@@ -149,3 +149,27 @@ kvi_slice kvi_sst_block_builder_finish(kvi_sst_block_builder *b)
     }
     return kvi_slice_of(payload, len);
 }
+
+bool kvi_sst_shorten_key(kvi_buf *key, kvi_slice next)
+{
+    const uint8_t *above = next.data;
+    size_t n = kvi_min_size(key->len, next.len);
+    size_t differ = n > 0 ? kvi_sst_common_prefix(key->data, above, n) : 0;
+
+    if (differ == n)
+        return false; /* one is a prefix of the other */
+    KVI_ASSERT(key->data[differ] < above[differ]);
+    for (size_t i = differ; i + 1 < key->len; i++) {
+        /* The byte at `differ` can be incremented if the result stays below next, or becomes a
+         * proper prefix of it. After `differ`, any byte below the maximum can be incremented. */
+        bool can_rise = i == differ ? key->data[i] + 1 < above[i] || i + 1 < next.len
+                                    : key->data[i] < UINT8_MAX;
+
+        if (can_rise) {
+            key->data[i]++;
+            key->len = i + 1;
+            return true;
+        }
+    }
+    return false;
+}

@@ -44,4 +44,8 @@ kvi_slice kvi_sst_block_builder_finish(kvi_sst_block_builder *b);
 
 void kvi_sst_block_builder_reset(kvi_sst_block_builder *b);
 
+/** Replaces key, the last one of a block, by a shorter one that sorts after it and before next, the
+ *  first key of the next block. Returns false and keeps key if there is no such key. */
+bool kvi_sst_shorten_key(kvi_buf *key, kvi_slice next);
+
 #endif

@@ -15,6 +15,12 @@
  * whose tables take most of the time to decompress a small block. The format is the same. */
 #define LEVEL_FAST (-1)
 
+/* A stream finds repetitions within a window of this part of the budget. Its context takes up to
+ * eight windows at the usual levels. */
+#define WINDOW_DIVISOR 128u
+#define WINDOW_LOG_MIN 15
+#define WINDOW_LOG_MAX 23
+
 struct kvi_sst_codec {
     kvi_mem mem;
     kvi_budget *budget; /* NULL: contexts are not charged */
@@ -34,8 +40,11 @@ typedef union codec_head {
 static void *codec_alloc(void *user, size_t bytes)
 {
     const kvi_sst_codec *c = user;
-    codec_head *block = kvi_mem_alloc(&c->mem, sizeof *block + bytes);
+    codec_head *block;
 
+    if (c->budget)
+        kvi_budget_make_space(c->budget, bytes);
+    block = kvi_mem_alloc(&c->mem, sizeof *block + bytes);
     if (!block)
         return NULL;
     block->charged = c->budget ? bytes : 0;
@@ -216,6 +225,68 @@ int kvi_sst_compress_frame(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *
     int err = append_frame(c, level, raw, ZSTD_compressBound(raw.len), out);
 
     KVI_ASSERT(err || out->len > before); /* any frame fits into the bound */
+    return err;
+}
+
+typedef struct frame_stream {
+    ZSTD_CCtx *packer;
+    const kvi_slice *parts;
+    size_t piece_len; /* bytes that are compressed at a time */
+    kvi_buf packed;   /* has space for the result of a piece */
+    bool smaller;
+} frame_stream;
+
+/** Compresses the parts to `out`. If that is NULL, it stops as soon as it has saved an eighth. */
+static int stream_frame(frame_stream *s, const kvi_sst_sink *out)
+{
+    size_t first = s->parts[0].len, len = first + s->parts[1].len, made = 0;
+    int err = KV_OK;
+
+    (void)ZSTD_CCtx_reset(s->packer, ZSTD_reset_session_only);
+    (void)ZSTD_CCtx_setPledgedSrcSize(s->packer, len);
+    for (size_t at = 0; !err && at < len && (out || !s->smaller);) {
+        kvi_slice part = s->parts[at >= first];
+        size_t from = at >= first ? at - first : at, left;
+        ZSTD_inBuffer raw = {part.data, kvi_min_size(from + s->piece_len, part.len), from};
+        ZSTD_outBuffer packed = {s->packed.data, s->packed.cap, 0};
+
+        at += raw.size - from;
+        left = ZSTD_compressStream2(s->packer, &packed, &raw, at < len ? ZSTD_e_flush : ZSTD_e_end);
+        if (ZSTD_isError(left))
+            return out_of_memory();
+        KVI_ASSERT(left == 0 && raw.pos == raw.size);
+        made += packed.pos;
+        s->smaller = s->smaller || made + len / 8 <= at;
+        if (out)
+            err = out->write(out->user, s->packed.data, packed.pos);
+    }
+    return err;
+}
+
+int kvi_sst_compress_stream(const kvi_sst_env *ctx, int level, const kvi_slice parts[2],
+                            kvi_sst_sink out, bool *smaller)
+{
+    frame_stream s = {.packer = new_packer(ctx->codec), .parts = parts};
+    int window_log = WINDOW_LOG_MAX, err;
+
+    if (!s.packer)
+        return out_of_memory();
+    while (window_log > WINDOW_LOG_MIN && (ctx->budget->limit / WINDOW_DIVISOR) >> window_log == 0)
+        window_log--;
+    (void)ZSTD_CCtx_setParameter(s.packer, ZSTD_c_windowLog, window_log);
+    (void)ZSTD_CCtx_setParameter(s.packer, ZSTD_c_compressionLevel,
+                                 level == KV_COMPRESS_FAST ? LEVEL_FAST : level);
+    s.piece_len = kvi_min_size((size_t)1 << window_log, ZSTD_BLOCKSIZE_MAX);
+    kvi_buf_init(&s.packed, ctx->mem);
+    err = kvi_buf_reserve(&s.packed, ZSTD_compressBound(s.piece_len));
+    if (!err)
+        err = stream_frame(&s, NULL);
+    if (!err && s.smaller)
+        err = stream_frame(&s, &out);
+    if (!err)
+        *smaller = s.smaller;
+    kvi_buf_deinit(&s.packed);
+    ZSTD_freeCCtx(s.packer);
     return err;
 }
 

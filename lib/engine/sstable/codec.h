@@ -33,6 +33,17 @@ int kvi_sst_compress(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out, b
  *  of frames like one. KV_OK, KV_ENOMEM. */
 int kvi_sst_compress_frame(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out) KVI_NODISCARD;
 
+/** Takes bytes in their order. */
+typedef struct kvi_sst_sink {
+    int (*write)(void *user, const uint8_t *data, size_t len);
+    void *user;
+} kvi_sst_sink;
+
+/** Works like kvi_sst_compress() on two parts, neither of them empty, with a small part of the
+ *  budget. Passes the frame to `out` only if it sets *smaller. Also returns the errors of `out`. */
+int kvi_sst_compress_stream(const kvi_sst_env *ctx, int level, const kvi_slice parts[2],
+                            kvi_sst_sink out, bool *smaller) KVI_NODISCARD;
+
 /** Returns an upper bound for the decompressed size of packed_len bytes: a zstd block takes at
  *  least 4 bytes and contains at most 128 KiB. So a few corrupt bytes cannot cause a large
  *  allocation. */

@@ -11,6 +11,7 @@
 #include "engine/sstable/block_builder.h"
 #include "engine/sstable/block_cache.h"
 #include "engine/sstable/block_entry.h"
+#include "engine/sstable/block_stream.h"
 #include "engine/sstable/bloom.h"
 #include "engine/sstable/codec.h"
 #include "engine/sstable/table_cut.h"
@@ -152,8 +153,9 @@ uint64_t kvi_sst_builder_entries(const kvi_sst_builder *b)
 
 /* --- blocks ------------------------------------------------------------------------------- */
 
-static int write_on(kvi_sst_builder *b, const uint8_t *data, size_t len)
+static int write_on(void *builder, const uint8_t *data, size_t len)
 {
+    kvi_sst_builder *b = builder;
     int err = b->file->ops->write(b->file, b->written, data, len);
 
     if (err)
@@ -277,33 +279,26 @@ static int close_block(kvi_sst_builder *b)
     return KV_OK;
 }
 
-/* --- the index ---------------------------------------------------------------------------- */
-
-/* Replaces key, the last one of a block, by a shorter one that sorts after it and before next, the
- * first key of the next block. Returns false and keeps key if there is no such key. */
-static bool shorten(kvi_buf *key, kvi_slice next)
+/* Ends the data block with the value of its last entry, which was added without it. */
+static int close_with(kvi_sst_builder *b, kvi_slice value)
 {
-    const uint8_t *above = next.data;
-    size_t n = kvi_min_size(key->len, next.len);
-    size_t differ = n > 0 ? kvi_sst_common_prefix(key->data, above, n) : 0;
+    kvi_slice head = kvi_sst_block_builder_finish(&b->data);
+    int level = b->untried > 0 ? KV_COMPRESS_NONE : b->options.compression;
+    int err = b->out.len > 0 ? write_out(b) : KV_OK;
+    uint64_t offset = b->written;
 
-    if (differ == n)
-        return false; /* one is a prefix of the other */
-    KVI_ASSERT(key->data[differ] < above[differ]);
-    for (size_t i = differ; i + 1 < key->len; i++) {
-        /* The byte at `differ` can be incremented if the result stays below next, or becomes a
-         * proper prefix of it. After `differ`, any byte below the maximum can be incremented. */
-        bool can_rise = i == differ ? key->data[i] + 1 < above[i] || i + 1 < next.len
-                                    : key->data[i] < UINT8_MAX;
-
-        if (can_rise) {
-            key->data[i]++;
-            key->len = i + 1;
-            return true;
-        }
-    }
-    return false;
+    if (!err)
+        err = kvi_sst_block_stream(b->ctx, b->options.file_no, offset, level, head, value,
+                                   (kvi_sst_sink){write_on, b});
+    b->closed = (kvi_sst_handle){offset, b->written - offset};
+    note_compression(b, head.len + value.len);
+    b->keep = false;
+    kvi_sst_block_builder_reset(&b->data);
+    charge(b);
+    return err;
 }
+
+/* --- the index ---------------------------------------------------------------------------- */
 
 /* Adds the index entry of the block at `closed`. next is the first key after it, or NULL. Modifies
  * last_key. */
@@ -311,7 +306,7 @@ static int put_index_entry(kvi_sst_builder *b, const kvi_slice *next)
 {
     uint8_t value[2 * KVI_VARINT64_MAX];
     uint8_t *end = kvi_put_varint(kvi_put_varint(value, b->closed.offset), b->closed.len);
-    bool other_key = next && shorten(&b->last_key, *next);
+    bool other_key = next && kvi_sst_shorten_key(&b->last_key, *next);
 
     KVI_ASSERT(b->closed.len > 0);
     b->closed = (kvi_sst_handle){0, 0};
@@ -368,7 +363,7 @@ static bool ends_before(const kvi_sst_builder *b, size_t value_len)
 }
 
 /* Returns whether a block of long keys ends before next after all, because its key in the index is
- * a short one (shorten()). Otherwise builders and readers would hold eight keys in each buffer. */
+ * a short one. Otherwise builders and readers would hold eight keys in each buffer. */
 static bool ends_at_short_key(const kvi_sst_builder *b, kvi_slice next)
 {
     size_t n = kvi_min_size(b->last_key.len, next.len), differ;
@@ -382,6 +377,7 @@ static bool ends_at_short_key(const kvi_sst_builder *b, kvi_slice next)
 int kvi_sst_builder_add(kvi_sst_builder *b, kvi_slice key, uint64_t tag, kvi_slice value)
 {
     bool first = b->built.entries == 0;
+    bool huge = kvi_sst_is_huge(b->ctx, value.len) && value.len / 8 >= key.len;
     int order = first ? -1 : kvi_slice_cmp(kvi_buf_slice(&b->last_key), key);
     int err = KV_OK;
 
@@ -395,13 +391,13 @@ int kvi_sst_builder_add(kvi_sst_builder *b, kvi_slice key, uint64_t tag, kvi_sli
     if (!err && order < 0)
         err = begin_key(b, key);
     if (!err)
-        err = kvi_sst_block_builder_add(&b->data, key, tag, value);
+        err = kvi_sst_block_builder_add(&b->data, key, tag, huge ? (kvi_slice){0} : value);
     if (!err) {
         b->last_tag = tag;
         count_entry(b, tag, key.len + value.len);
         kvi_sst_expiry_add(&b->expiry, key, tag, value);
-        if (is_full(b, key.len))
-            err = close_block(b);
+        if (huge || is_full(b, key.len))
+            err = huge ? close_with(b, value) : close_block(b);
     }
     b->ended = err != KV_OK;
     return err;

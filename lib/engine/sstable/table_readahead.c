@@ -3,7 +3,7 @@
  */
 #include "engine/sstable/table_readahead.h"
 
-#include "engine/sstable/codec.h"
+#include "engine/sstable/block_stream.h"
 #include "system/base/check.h"
 #include "system/base/pages.h"
 
@@ -34,29 +34,33 @@ void kvi_sst_readahead_set_table(kvi_sst_readahead *b, const kvi_sst_table *t)
     kvi_buf_clear(&b->window);
 }
 
-/* Frees a buffer that a large value has made much larger than its next content requires. */
-static void shrink(kvi_sst_readahead *b, kvi_buf *buf, size_t len)
+static void free_buffer(kvi_sst_readahead *b, kvi_buf *buf)
 {
-    if (KVI_LIKELY(buf->cap <= 2 * (size_t)KVI_SST_READAHEAD || len > buf->cap / 4))
-        return;
     kvi_budget_release(b->t->ctx->budget, KVI_BUDGET_WORK, buf->cap);
     b->charged -= buf->cap;
     kvi_buf_deinit(buf);
 }
 
-/* Empties the buffer and makes space for len bytes, which the caller writes. */
+/* Empties the buffer and makes space for len bytes, which the caller writes. Replaces a buffer that
+ * a large value has made much too large, and a huge one instead of enlarging it. */
 static int make_space(kvi_sst_readahead *b, kvi_buf *buf, size_t len)
 {
+    kvi_budget *budget = b->t->ctx->budget;
     size_t before;
     int err;
 
-    shrink(b, buf, len);
+    if (len > buf->cap ? kvi_sst_is_huge(b->t->ctx, len)
+                       : buf->cap > 2 * (size_t)KVI_SST_READAHEAD && len <= buf->cap / 4)
+        free_buffer(b, buf);
     before = buf->cap;
     kvi_buf_clear(buf);
+    if (len <= before)
+        return KV_OK;
+    kvi_budget_make_space(budget, len);
     err = kvi_buf_reserve(buf, len);
     if (err)
         return err;
-    kvi_budget_charge_reclaiming(b->t->ctx->budget, KVI_BUDGET_WORK, buf->cap - before);
+    kvi_budget_charge_reclaiming(budget, KVI_BUDGET_WORK, buf->cap - before);
     b->charged += buf->cap - before;
     return KV_OK;
 }
@@ -120,6 +124,8 @@ static int unpack(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice bytes, kvi_
     if (err)
         return err;
     if (stored.compression == KVI_SST_PLAIN) {
+        if (kvi_sst_is_huge(t->ctx, b->unpacked.cap))
+            free_buffer(b, &b->unpacked);
         *raw = stored.payload;
         return KV_OK;
     }
@@ -131,6 +137,8 @@ static int unpack(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice bytes, kvi_
                                      "it cannot be decompressed");
     if (err)
         return err;
+    if (b->window.cap >= 2 * (size_t)b->ahead && kvi_sst_is_huge(t->ctx, stored.raw_len))
+        free_buffer(b, &b->window);
     b->unpacked.len = stored.raw_len;
     *raw = kvi_buf_slice(&b->unpacked);
     return KV_OK;

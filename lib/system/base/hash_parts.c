@@ -21,26 +21,45 @@
 #define UPDATE XXH3_64bits_update
 #endif
 
-/* XXH3_createState() would call malloc(), so the state is on the stack. It has 576 bytes in xxHash
+/* XXH3_createState() would call malloc(), so the state is made here. It has 576 bytes in xxHash
  * 0.8. The shared library may be newer than its header, so the state gets far more. */
 #define STATE_BYTES 4096u
 
-typedef union state_space {
+union kvi_hasher {
     _Alignas(64) unsigned char bytes[STATE_BYTES];
 #ifdef XXH_STATIC_LINKING_ONLY
     XXH3_state_t known;
 #endif
-} state_space;
+};
+
+kvi_hasher *kvi_hasher_new(const kvi_mem *mem, uint64_t seed)
+{
+    void *state = kvi_mem_zalloc_aligned(mem, sizeof(kvi_hasher));
+    bool failed = state && XXH3_64bits_reset_withSeed(state, seed) != XXH_OK;
+
+    KVI_ASSERT(!failed);
+    return state;
+}
+
+void kvi_hasher_add(kvi_hasher *h, const void *data, size_t len)
+{
+    bool failed = len > 0 && UPDATE((void *)h, data, len) != XXH_OK;
+
+    KVI_ASSERT(!failed);
+}
+
+uint64_t kvi_hasher_sum(const kvi_hasher *h)
+{
+    return XXH3_64bits_digest((const void *)h);
+}
 
 uint64_t kvi_hash64_parts(const kvi_slice *parts, size_t count)
 {
-    state_space space;
-    void *state = &space;
-    bool failed = XXH3_64bits_reset(state) != XXH_OK;
+    kvi_hasher h;
+    bool failed = XXH3_64bits_reset((void *)&h) != XXH_OK;
 
-    for (size_t i = 0; i < count; i++)
-        if (parts[i].len > 0)
-            failed |= UPDATE(state, parts[i].data, parts[i].len) != XXH_OK;
     KVI_ASSERT(!failed);
-    return XXH3_64bits_digest(state);
+    for (size_t i = 0; i < count; i++)
+        kvi_hasher_add(&h, parts[i].data, parts[i].len);
+    return kvi_hasher_sum(&h);
 }
