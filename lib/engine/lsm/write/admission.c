@@ -7,7 +7,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define READERS_MS 1000u /* longest wait for readers to release flushed memtables */
+#define READERS_MS    1000u /* longest wait for readers to release flushed memtables */
+#define LARGE_DIVISOR 16u /* a large write needs more than this part of the budget in a memtable */
 
 /** Puts the writer on the list of stalled writers and requests helper, the task that can free what
  *  it needs. Returns KVI_PENDING, or KV_ENOSPC if background work has just run out of disk space.
@@ -123,6 +124,17 @@ static int wait_in_full_memory(kvi_lsm *l, kvi_lsm_write *w)
                          l->budget->limit);
 }
 
+/** Returns how many full memtables a write may leave behind. A large one is also in its batch and
+ *  in the buffer of the log, which take the memory of the last memtable. A node has other limits
+ *  for its requests, and a store in memory has no log. */
+static uint32_t full_max(kvi_lsm *l, size_t need)
+{
+    bool large = need > l->budget->limit / LARGE_DIVISOR && l->store.layout != KV_PLACED &&
+                 !l->ephemeral && !l->read_only && !kvi_lsm_disk_space_in_backoff(l);
+
+    return large ? KVI_LSM_IMM_MAX - 1 : KVI_LSM_IMM_MAX;
+}
+
 /** Claims space in the active memtable. Rotates a memtable that is full, or stalls the write if
  *  that is not possible yet. Requires `write_lock`. */
 static int claim_memtable(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
@@ -131,12 +143,14 @@ static int claim_memtable(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size
     bool claimed;
     int r;
 
+    if (l->imm_count == KVI_LSM_IMM_MAX && l->imm_count > full_max(l, need))
+        return stall(l, w, KVI_LSM_STALL_MEMTABLE, &l->flush_task);
     if (kvi_lsm_ranges_have_space(l, size->ranges) && kvi_memtable_claim(l->active, need))
         return KV_OK;
     if (l->read_only)
         return kvi_error_set(
             KV_ENOMEM, "the memtable is full, and a store that is open read-only cannot flush it");
-    if (l->imm_count == KVI_LSM_IMM_MAX)
+    if (l->imm_count >= full_max(l, need))
         return stall(l, w, KVI_LSM_STALL_MEMTABLE, &l->flush_task);
     if (atomic_load(&l->level0_count) >= kvi_lsm_level0_stall(atomic_load(&l->view)->version,
                                                               &l->shape,

@@ -7,6 +7,7 @@
  *   a file is in doubt (doubt.h)             the flush task               stalls_disk
  *   too many range tombstones                compactions                  stalls_ranges
  *   both full memtables wait for a flush     a flush                      stalls_memtable
+ *   one does, and the write is large         a flush                      stalls_memtable
  *   level 0 has too many tables              compactions                  stalls_level0
  *   in memory: no space for a compaction     compactions                  stalls_disk
  *   no memory for another memtable           flushes, readers             stalls_memtable
