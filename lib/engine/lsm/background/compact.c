@@ -33,6 +33,7 @@
 
 #define INDEX_BUDGET_DIVISOR 32u /* the index of an output has at most this part of the budget */
 #define INDEX_KEYS           16u /* unless it has space for fewer keys than this */
+#define BUDGET_PER_ENTRY     64u /* of an output, whose builder keeps 8 bytes for the filter */
 
 struct kvi_lsm_compaction {
     kvi_lsm *lsm;
@@ -239,13 +240,16 @@ static void cover_up_to(struct kvi_lsm_compaction *c, kvi_slice key)
         c->cover += c->version->level[next].files[c->cover_at++]->size;
 }
 
-/** Returns whether the index of the open output takes too much memory. Long keys that compress well
- *  make it far larger than the file. The builder holds it several times, and readers load it whole.
- *  But each further table keeps two keys in memory, so the index first gets many more. */
+/** Returns whether the filter or the index of the open output takes too much memory. Long keys that
+ *  compress well make the index far larger than the file. The builder holds it several times, and
+ *  readers load it whole. But each further table keeps two keys in memory, so the index first gets
+ *  many more. */
 static bool index_is_full(const struct kvi_lsm_compaction *c, size_t key_len)
 {
     size_t bytes = kvi_sst_builder_index_size(c->output.builder);
 
+    if (kvi_sst_builder_entries(c->output.builder) >= c->lsm->budget->limit / BUDGET_PER_ENTRY)
+        return true;
     return bytes > c->lsm->sst.budget->limit / INDEX_BUDGET_DIVISOR && bytes / INDEX_KEYS > key_len;
 }
 
