@@ -25,12 +25,13 @@ bench_objects = $(1:%=$(RELEASE)/bench/%.o)
 BENCH_ALONE = cost/kv_cost cost/instructions cost/copies ring/kv_ring repair/kv_sync repair/kv_merkle \
               cluster/kv_scale cluster/node
 BENCH_PARTS = $(filter-out $(call bench_objects,$(BENCH_ALONE)),$(call objects,release,$(filter bench/%,$(SOURCES))))
+NODE_PARTS  = $(call bench_objects,cluster/node cluster/load cluster/fixed_rate cluster/large_puts cluster/watcher \
+                common/temp_store common/latency common/record common/socket_io)
 
 $(RELEASE)/bench/kv_bench: $(BENCH_PARTS) $(RELEASE)/libkv.a | $(RELEASE)/bench/kv_node
 	$(call link,release,$(PEER_LIBS) $(LDLIBS) -lm)
 
-$(RELEASE)/bench/kv_node: $(call bench_objects,cluster/node cluster/load cluster/fixed_rate cluster/large_puts \
-                            cluster/watcher common/temp_store common/latency common/record common/socket_io)
+$(RELEASE)/bench/kv_node: $(NODE_PARTS)
 $(RELEASE)/bench/kv_scale: $(call bench_objects,cluster/kv_scale cluster/process common/interrupts common/socket_io \
                              common/temp_store)
 $(RELEASE)/bench/kv_ring: $(call bench_objects,ring/kv_ring)
@@ -42,9 +43,34 @@ $(RELEASE)/bench/kv_copies: private LDLIBS += -Wl,--wrap=memcpy,--wrap=memmove,-
 $(addprefix $(RELEASE)/bench/kv_,node scale ring merkle sync cost copies): $(RELEASE)/libkv.a
 	$(call link,release,$(LDLIBS))
 
-.PHONY: bench bench-cost bench-python bench-plots bench-growth bench-ring bench-scale bench-sync
+# The same objects with the library of another commit, which gets the same compiler options. An old library lacks some
+# calls. The linker names them, and the rows that need them fail.
+AGAINST   ?= $(lastword $(RELEASED))
+PAIRS     ?= 5
+COMMITS    = $(BUILD)/commits
+LACKS_SOME = -Wl,--warn-unresolved-symbols
+
+# $1 commit: its kv_bench. The folder is named by the hash, because a branch may move.
+bench_of = $(COMMITS)/$(or $(shell git rev-parse -q --verify --short=12 '$1^{commit}'),$1)/kv_bench
+
+.PRECIOUS: $(COMMITS)/%/libkv.a $(COMMITS)/%/kv_node
+$(COMMITS)/%/libkv.a: .ci/released $(RELEASE)/flags
+	+$(call say,RELEASED,$*)sh .ci/released $* '$(@D)' $(call quote,$(filter -%,$(CC.release)) -g0 $(CFLAGS))
+$(COMMITS)/%/kv_node: $(NODE_PARTS) $(COMMITS)/%/libkv.a
+	$(call link,release,$(LACKS_SOME) $(LDLIBS))
+$(COMMITS)/%/kv_bench: $(BENCH_PARTS) $(COMMITS)/%/libkv.a | $(COMMITS)/%/kv_node
+	$(call link,release,$(LACKS_SOME) $(PEER_LIBS) $(LDLIBS) -lm)
+
+COMPARED = $(if $(COMMIT),$(call bench_of,$(COMMIT)),$(RELEASE)/bench/kv_bench) $(call bench_of,$(AGAINST))
+
+.PHONY: bench bench-release bench-cost bench-python bench-plots bench-growth bench-ring bench-scale bench-sync
 bench: $(RELEASE)/bench/kv_bench  ## compare with other engines, then measure a cluster (10 minutes); ARGS= goes to kv_bench
 	@$< $(ARGS)
+
+bench-release:  ## times of this tree, or of COMMIT=, divided by those of the last release, or of AGAINST=; ARGS= PAIRS=
+	@$(MAKE) $(COMPARED)
+	@echo '$(or $(COMMIT),this tree) against $(AGAINST)'
+	@python3 bench/python/pairs.py $(PAIRS) $(COMPARED) $(ARGS)
 
 bench-cost: $(RELEASE)/bench/kv_cost $(RELEASE)/bench/kv_copies  ## instructions and copies of a request to a cluster; fails if they have risen by 5 %
 	@CC='$(CC)' sh bench/cost/cost.sh $^

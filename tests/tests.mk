@@ -101,7 +101,7 @@ browser:  ## kvctl dashboard in Chromium, and its metrics in promtool; needs dep
 
 # ---- releases -----------------------------------------------------------------------------
 
-# Only their shared libraries are built. Their node is one program, compiled with the oldest kv.h, that runs with each.
+# Only their libraries are built. Their node is one program, compiled with the oldest kv.h, that runs with each.
 RELEASED     = 9eb56f1 e9a7010 6ae4130a
 RELEASED_DIR = $(BUILD)/released
 RELEASED_LIB = $(RELEASED:%=$(RELEASED_DIR)/%/$(SONAME))

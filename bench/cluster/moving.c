@@ -304,6 +304,12 @@ static void print_rows(const moving *m, const cost *smaller)
                                             "leave", "scan", "plain copy"};
     for (unsigned row = 0; row < ROWS; row++) {
         const cost *c = &m->costs[row];
+        if (m->options->tsv) {
+            printf("%s\t%.0f\t%.3f\t%.3f\t%.3f\n", names[row],
+                   (double)m->costs[ROW_SCAN].bytes / 1e6, (double)c->wall_ns / (double)c->bytes,
+                   cpu_per_gb(c), (double)c->written / (double)c->bytes);
+            continue;
+        }
         printf("%-18s %8.0f %9.0f %8.1f %10.1f %13.2f", names[row],
                (double)m->costs[ROW_SCAN].bytes / 1e6, (double)c->bytes / 1e6,
                (double)c->wall_ns / (double)KVI_SECOND_NS, cpu_per_gb(c),
@@ -318,10 +324,13 @@ static void print_rows(const moving *m, const cost *smaller)
 static bool measure_sizes(moving *m)
 {
     cost smaller[ROWS];
-    printf("libkv %s: processes on loopback, with TLS and %zu MiB each\n"
-           "%-18s %8s %9s %8s %10s %13s %11s\n",
-           kv_version(), m->options->memory >> 20, "", "data MB", "moved MB", "wall s", "CPU s/GB",
-           "written/byte", "CPU growth");
+    if (m->options->tsv)
+        puts("work\tdata_mb\ts_per_gb\tcpu_s_per_gb\twritten_per_byte");
+    else
+        printf("libkv %s: processes on loopback, with TLS and %zu MiB each\n"
+               "%-18s %8s %9s %8s %10s %13s %11s\n",
+               kv_version(), m->options->memory >> 20, "", "data MB", "moved MB", "wall s",
+               "CPU s/GB", "written/byte", "CPU growth");
     m->records = m->options->num > 0 ? m->options->num : SMALL;
     if (!measure(m))
         return false;

@@ -29,7 +29,9 @@ static const char usage[] =
     "  all run the same work in turns, with the same memory\n"
     "  --groups=LIST       of memory, large (values of 1 KiB), cold (ten times the memory),\n"
     "                      packed (compressed), tight (also limits the system's cache),\n"
-    "                      queue, accounts (transactions), crash (opening after kill -9) (all)\n"
+    "                      queue, accounts (transactions), crash (opening after kill -9) (all);\n"
+    "                      only if named, for the bytes written when compactions keep up: grown\n"
+    "                      (100 times a --memory of 4M), blobs (values of 100 KB, 30 times 16M)\n"
     "  --rows=LIST         names of rows, such as readrandom or readrandom:4 (all)\n"
     "  --repeat=N          runs of each row, of which the median is shown (1)\n"
     "  --systems=LIST      of libkv,rocksdb,leveldb,lmdb, and libkv with other options: mapped\n"
@@ -258,8 +260,8 @@ static bool parse_loads(options *o, const char *list)
 
 static bool parse_groups(options *o, const char *list)
 {
-    static const char *const words[] = {"memory", "large",    "cold",  "packed", "tight",
-                                        "queue",  "accounts", "crash", NULL};
+    static const char *const words[] = {"memory",   "large", "cold",  "packed", "tight", "queue",
+                                        "accounts", "crash", "grown", "blobs",  NULL};
     return parse_words(list, words, &o->groups);
 }
 
@@ -367,7 +369,7 @@ static bool check_mode(const options *o, const struct option *table, const char 
     static const char *const known[] = {
         [BENCH_ENGINES] = "EGRNYnyrWmdsTV", [BENCH_ALONE] = "AbnyrvtmcdsT",
         [BENCH_CLUSTER] = "CYFLINSfnvmdsT", [BENCH_JOIN] = "JSnvmdsW",
-        [BENCH_MOVING] = "Mnvmds",          [BENCH_GROWTH] = "gYSrmdsTV"};
+        [BENCH_MOVING] = "MnvmdsT",         [BENCH_GROWTH] = "gYSrmdsTV"};
     static const char *const strangers[] = {[BENCH_ENGINES] = "only with --alone or --cluster",
                                             [BENCH_ALONE] = "not an option of --alone",
                                             [BENCH_CLUSTER] = "not an option of --cluster",

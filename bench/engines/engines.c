@@ -28,121 +28,119 @@ typedef struct group {
     unsigned times, part; /* number of records: --num * times / part */
     bool fits;            /* the budget is four times the data; otherwise a tenth of it */
     bool compressed;
-    bool confined;                   /* the limit includes the system's page cache */
+    bool confined; /* the limit includes the system's page cache */
+    /* If not 0, the group counts written bytes: its data is `times` the budget, which is this by
+     * default, and its one writer waits for the background work. It runs only if it is named. */
+    size_t paced_memory;
     engine_row rows[GROUP_ROWS_MAX]; /* the last one has 0 threads */
 } group;
 
 static const group groups[] = {
-    {"memory",
-     "values of 100 bytes, all in memory",
-     100,
-     1,
-     1,
-     true,
-     false,
-     false,
-     {{ENGINE_FILLSEQ, 1},     {ENGINE_FILLBATCH, 1},   {ENGINE_FILLSYNC, 1},
-      {ENGINE_FILLSYNC, 8},    {ENGINE_FILLRANDOM, 4},  {ENGINE_FILLRANDOM, 1},
-      {ENGINE_READRANDOM, 1},  {ENGINE_READRANDOM, 2},  {ENGINE_READRANDOM, 4},
-      {ENGINE_READZIPF, 1},    {ENGINE_READZIPF, 4},    {ENGINE_READMISSING, 1},
-      {ENGINE_READMISSING, 4}, {ENGINE_SEEK, 1},        {ENGINE_SEEK, 4},
-      {ENGINE_SCAN, 1},        {ENGINE_OVERWRITE, 1},   {ENGINE_OVERWRITE, 2},
-      {ENGINE_OVERWRITE, 4},   {ENGINE_YCSB_A, 1},      {ENGINE_YCSB_B, 1},
-      {ENGINE_YCSB_C, 1},      {ENGINE_YCSB_F, 1},      {ENGINE_YCSB_E, 1},
-      {ENGINE_REOPEN, 1},      {ENGINE_READWRITING, 4}, {ENGINE_YCSB_A, 4},
-      {ENGINE_YCSB_B, 4},      {ENGINE_YCSB_C, 4},      {ENGINE_YCSB_F, 4},
-      {ENGINE_YCSB_E, 4},      {ENGINE_DELETE, 1},      {ENGINE_KINDS, 0}}},
-    {"large",
-     "values of 1 KiB, all in memory",
-     1024,
-     1,
-     8,
-     true,
-     false,
-     false,
-     {{ENGINE_FILLSEQ, 1},
-      {ENGINE_FILLRANDOM, 1},
-      {ENGINE_READRANDOM, 1},
-      {ENGINE_READRANDOM, 4},
-      {ENGINE_READZIPF, 1},
-      {ENGINE_SEEK, 1},
-      {ENGINE_SCAN, 1},
-      {ENGINE_OVERWRITE, 1},
-      {ENGINE_OVERWRITE, 4},
-      {ENGINE_YCSB_A, 4},
-      {ENGINE_DELETE, 1},
-      {ENGINE_KINDS, 0}}},
-    {"cold",
-     "values of 100 bytes, ten times the memory",
-     100,
-     4,
-     1,
-     false,
-     false,
-     false,
-     {{ENGINE_FILLSETTLE, 1},
-      {ENGINE_READRANDOM, 1},
-      {ENGINE_READRANDOM, 4},
-      {ENGINE_READZIPF, 1},
-      {ENGINE_READMISSING, 1},
-      {ENGINE_SEEK, 1},
-      {ENGINE_SCAN, 1},
-      {ENGINE_YCSB_A, 4},
-      {ENGINE_OVERWRITE, 1},
-      {ENGINE_KINDS, 0}}},
-    {"packed",
-     "values of 100 bytes, compressed, ten times the memory",
-     100,
-     2,
-     1,
-     false,
-     true,
-     false,
-     {{ENGINE_FILLRANDOM, 1}, {ENGINE_READRANDOM, 1}, {ENGINE_SCAN, 1}, {ENGINE_KINDS, 0}}},
-    {"tight",
-     "values of 100 bytes, ten times the memory, which also limits the system's cache",
-     100,
-     8,
-     1,
-     false,
-     false,
-     true,
-     {{ENGINE_READRANDOM, 1},
-      {ENGINE_READZIPF, 4},
-      {ENGINE_READMISSING, 1},
-      {ENGINE_SEEK, 1},
-      {ENGINE_KINDS, 0}}},
-    {"queue",
-     "values of 100 bytes, put at the tail and taken from the head",
-     100,
-     1,
-     1,
-     true,
-     false,
-     false,
-     {{ENGINE_QUEUE, 1}, {ENGINE_LONG_QUEUE, 1}, {ENGINE_KINDS, 0}}},
-    {"accounts",
-     "balances of 8 bytes, changed in pairs by transactions",
-     sizeof(int64_t),
-     1,
-     1,
-     true,
-     false,
-     false,
-     {{ENGINE_TRANSFER, 1},
-      {ENGINE_TRANSFER, 4},
-      {ENGINE_TRANSFER_SYNC, 1},
-      {ENGINE_TRANSFER_SYNC, 4},
-      {ENGINE_KINDS, 0}}},
-    {"crash",
-     "values of 100 bytes, opened after their writer was killed",
-     100,
-     1,
-     1,
-     true,
-     false,
-     false,
-     {{ENGINE_RECOVER, 1}, {ENGINE_KINDS, 0}}},
+    {.name = "memory",
+     .what = "values of 100 bytes, all in memory",
+     .value_size = 100,
+     .times = 1,
+     .part = 1,
+     .fits = true,
+     .rows = {{ENGINE_FILLSEQ, 1},     {ENGINE_FILLBATCH, 1},   {ENGINE_FILLSYNC, 1},
+              {ENGINE_FILLSYNC, 8},    {ENGINE_FILLRANDOM, 4},  {ENGINE_FILLRANDOM, 1},
+              {ENGINE_READRANDOM, 1},  {ENGINE_READRANDOM, 2},  {ENGINE_READRANDOM, 4},
+              {ENGINE_READZIPF, 1},    {ENGINE_READZIPF, 4},    {ENGINE_READMISSING, 1},
+              {ENGINE_READMISSING, 4}, {ENGINE_SEEK, 1},        {ENGINE_SEEK, 4},
+              {ENGINE_SCAN, 1},        {ENGINE_OVERWRITE, 1},   {ENGINE_OVERWRITE, 2},
+              {ENGINE_OVERWRITE, 4},   {ENGINE_YCSB_A, 1},      {ENGINE_YCSB_B, 1},
+              {ENGINE_YCSB_C, 1},      {ENGINE_YCSB_F, 1},      {ENGINE_YCSB_E, 1},
+              {ENGINE_REOPEN, 1},      {ENGINE_READWRITING, 4}, {ENGINE_YCSB_A, 4},
+              {ENGINE_YCSB_B, 4},      {ENGINE_YCSB_C, 4},      {ENGINE_YCSB_F, 4},
+              {ENGINE_YCSB_E, 4},      {ENGINE_DELETE, 1},      {ENGINE_KINDS, 0}}},
+    {.name = "large",
+     .what = "values of 1 KiB, all in memory",
+     .value_size = 1024,
+     .times = 1,
+     .part = 8,
+     .fits = true,
+     .rows = {{ENGINE_FILLSEQ, 1},
+              {ENGINE_FILLRANDOM, 1},
+              {ENGINE_READRANDOM, 1},
+              {ENGINE_READRANDOM, 4},
+              {ENGINE_READZIPF, 1},
+              {ENGINE_SEEK, 1},
+              {ENGINE_SCAN, 1},
+              {ENGINE_OVERWRITE, 1},
+              {ENGINE_OVERWRITE, 4},
+              {ENGINE_YCSB_A, 4},
+              {ENGINE_DELETE, 1},
+              {ENGINE_KINDS, 0}}},
+    {.name = "cold",
+     .what = "values of 100 bytes, ten times the memory",
+     .value_size = 100,
+     .times = 4,
+     .part = 1,
+     .rows = {{ENGINE_FILLSETTLE, 1},
+              {ENGINE_READRANDOM, 1},
+              {ENGINE_READRANDOM, 4},
+              {ENGINE_READZIPF, 1},
+              {ENGINE_READMISSING, 1},
+              {ENGINE_SEEK, 1},
+              {ENGINE_SCAN, 1},
+              {ENGINE_YCSB_A, 4},
+              {ENGINE_OVERWRITE, 1},
+              {ENGINE_KINDS, 0}}},
+    {.name = "packed",
+     .what = "values of 100 bytes, compressed, ten times the memory",
+     .value_size = 100,
+     .times = 2,
+     .part = 1,
+     .compressed = true,
+     .rows = {{ENGINE_FILLRANDOM, 1}, {ENGINE_READRANDOM, 1}, {ENGINE_SCAN, 1}, {ENGINE_KINDS, 0}}},
+    {.name = "tight",
+     .what = "values of 100 bytes, ten times the memory, which also limits the system's cache",
+     .value_size = 100,
+     .times = 8,
+     .part = 1,
+     .confined = true,
+     .rows = {{ENGINE_READRANDOM, 1},
+              {ENGINE_READZIPF, 4},
+              {ENGINE_READMISSING, 1},
+              {ENGINE_SEEK, 1},
+              {ENGINE_KINDS, 0}}},
+    {.name = "queue",
+     .what = "values of 100 bytes, put at the tail and taken from the head",
+     .value_size = 100,
+     .times = 1,
+     .part = 1,
+     .fits = true,
+     .rows = {{ENGINE_QUEUE, 1}, {ENGINE_LONG_QUEUE, 1}, {ENGINE_KINDS, 0}}},
+    {.name = "accounts",
+     .what = "balances of 8 bytes, changed in pairs by transactions",
+     .value_size = sizeof(int64_t),
+     .times = 1,
+     .part = 1,
+     .fits = true,
+     .rows = {{ENGINE_TRANSFER, 1},
+              {ENGINE_TRANSFER, 4},
+              {ENGINE_TRANSFER_SYNC, 1},
+              {ENGINE_TRANSFER_SYNC, 4},
+              {ENGINE_KINDS, 0}}},
+    {.name = "crash",
+     .what = "values of 100 bytes, opened after their writer was killed",
+     .value_size = 100,
+     .times = 1,
+     .part = 1,
+     .fits = true,
+     .rows = {{ENGINE_RECOVER, 1}, {ENGINE_KINDS, 0}}},
+    {.name = "grown",
+     .what = "values of 100 bytes, 100 times the memory; puts wait for compactions",
+     .value_size = 100,
+     .times = 100,
+     .paced_memory = (size_t)4 << 20,
+     .rows = {{ENGINE_FILLRANDOM, 1}, {ENGINE_KINDS, 0}}},
+    {.name = "blobs",
+     .what = "values of 100 KB, 30 times the memory; puts wait for compactions",
+     .value_size = 100000,
+     .times = 30,
+     .paced_memory = (size_t)16 << 20,
+     .rows = {{ENGINE_FILLRANDOM, 1}, {ENGINE_OVERWRITE, 1}, {ENGINE_KINDS, 0}}},
 };
 
 #define GROUPS (sizeof groups / sizeof *groups)
@@ -153,6 +151,11 @@ static bool answers(engine_row row, const char *list)
     char name[32];
     snprintf(name, sizeof name, "%s:%u", engine_row_name(row.kind), row.threads);
     return options_names(list, engine_row_name(row.kind)) || options_names(list, name);
+}
+
+static bool is_selected(const options *o, const group *g)
+{
+    return o->groups == NULL ? g->paced_memory == 0 : options_names(o->groups, g->name);
 }
 
 static void print_rows(void)
@@ -176,7 +179,7 @@ static bool check_rows(const options *o)
         snprintf(word, sizeof word, "%.*s", (int)len, at);
         for (size_t i = 0; i < GROUPS; i++)
             for (const engine_row *r = groups[i].rows; r->threads > 0; r++)
-                known = known || (options_names(o->groups, groups[i].name) && answers(*r, word));
+                known = known || (is_selected(o, &groups[i]) && answers(*r, word));
         if (!known) {
             fprintf(stderr, "kv_bench: no such row in these groups: %s\n", word);
             print_rows();
@@ -190,15 +193,18 @@ static bool check_rows(const options *o)
 /** Sets the parameters that are the same for all engines in a group. */
 static void measure_out(const options *o, const group *g, engine_store *s, engine_amount *e)
 {
-    uint64_t records = o->num * g->times / g->part;
+    size_t memory = o->memory > 0 ? o->memory : g->paced_memory;
+    uint64_t records = g->paced_memory > 0
+                           ? (uint64_t)memory * g->times / (RECORD_KEY_LEN + g->value_size)
+                           : o->num * g->times / g->part;
     if (records < 2)
         records = 2;
     uint64_t data = records * (RECORD_KEY_LEN + g->value_size);
-    size_t memory = o->memory;
     if (memory == 0)
         memory = (size_t)(g->fits ? data * 4 : data / 10);
     memset(s, 0, sizeof *s);
     s->seed = o->seed;
+    s->paced = g->paced_memory > 0;
     s->value_size = g->value_size;
     s->settings =
         (engine_settings){.memory = memory < ENGINE_MEMORY_LEAST ? ENGINE_MEMORY_LEAST : memory,
@@ -283,7 +289,7 @@ bool engine_run(const options *o)
         return false;
     bool ok = engine_report_begin(&r, t);
     for (size_t i = 0; ok && i < GROUPS; i++)
-        if (options_names(o->groups, groups[i].name))
+        if (is_selected(o, &groups[i]))
             ok = run_group(t, &r, &groups[i]);
     ok = engine_report_end(&r, ok) && ok;
     return engine_schedule_free(t) && ok;

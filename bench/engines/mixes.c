@@ -38,6 +38,8 @@ int engine_put(team_member *m, uint64_t number)
     char key[RECORD_KEY_LEN];
     engine_store_key(s, key, number);
     engine_store_value(s, m->value, number, s->latest);
+    if (s->paced)
+        engine_store_pace(job->store);
     return s->ops->put(s->sessions[m->index], key, (kv_slice){m->value, s->value_size});
 }
 

@@ -24,6 +24,10 @@
 #define SETTLE_MAX_NS (5 * KVI_MINUTE_NS)
 #define BLOCK_BYTES   512u /* unit of st_blocks */
 
+#define PACE_WAITS   16u /* while as many bytes are put as the budget has */
+#define PACE_POLL_NS (1 * KVI_MS_NS)
+#define PACE_POLLS   2u /* in a row, because one may miss work that passes between threads */
+
 /* ---- resource use ----------------------------------------------------------------------- */
 
 /** Returns the number after a name in a file of /proc, multiplied by unit; 0: not found. */
@@ -125,10 +129,10 @@ void engine_store_end_sessions(engine_store *s)
 /* ---- its files -------------------------------------------------------------------------- */
 
 /** Calls visit for each file. Returns the sum of the results. */
-static uint64_t each_file(const engine_store *s, uint64_t (*visit)(int dir, const char *name))
+static uint64_t each_file(const char *path, uint64_t (*visit)(int dir, const char *name))
 {
     uint64_t sum = 0;
-    DIR *d = opendir(s->path);
+    DIR *d = opendir(path);
     if (d == NULL)
         return 0;
     for (struct dirent *e = readdir(d); e != NULL; e = readdir(d))
@@ -157,7 +161,7 @@ static uint64_t clean(int dir, const char *name)
 
 uint64_t engine_store_disk(const engine_store *s)
 {
-    return each_file(s, weigh);
+    return each_file(s->path, weigh);
 }
 
 /** Drops a clean file from the system's page cache. */
@@ -173,8 +177,8 @@ static uint64_t forget(int dir, const char *name)
 
 bool engine_store_confine(engine_store *s, size_t bytes)
 {
-    each_file(s, clean);
-    each_file(s, forget);
+    each_file(s->path, clean);
+    each_file(s->path, forget);
     s->confined = memory_limit_set(bytes);
     return s->confined && engine_store_open(s);
 }
@@ -207,8 +211,34 @@ bool engine_store_settle(engine_store *s, uint64_t *ns)
         new = engine_usage_now();
     } while (new.cpu_ns - old.cpu_ns > QUIET_CPU_NS || new.written != old.written);
     *ns = checked - begin;
-    each_file(s, clean);
+    each_file(s->path, clean);
     return true;
+}
+
+/** Returns 1 if a thread in /proc/self/task runs, or waits for a processor or the disk. */
+static uint64_t has_work(int dir, const char *name)
+{
+    char path[PLACE_PATH_MAX], stat[64] = "";
+    snprintf(path, sizeof path, "%s/stat", name);
+    int fd = openat(dir, path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return 0;
+    const char *name_end = read(fd, stat, sizeof stat - 1) > 0 ? strrchr(stat, ')') : NULL;
+    close(fd);
+    return name_end != NULL && (name_end[2] == 'R' || name_end[2] == 'D');
+}
+
+void engine_store_pace(engine_store *s)
+{
+    const struct timespec pause = {0, (long)PACE_POLL_NS};
+    s->unpaced_bytes += RECORD_KEY_LEN + s->value_size;
+    if (s->unpaced_bytes < s->settings.memory / PACE_WAITS)
+        return;
+    s->unpaced_bytes = 0;
+    for (unsigned idle = 0; idle < PACE_POLLS && !interrupts_pending();) {
+        nanosleep(&pause, NULL);
+        idle = each_file("/proc/self/task", has_work) > 1 ? 0 : idle + 1;
+    }
 }
 
 /* ---- records ---------------------------------------------------------------------------- */

@@ -31,8 +31,10 @@ typedef struct engine_store {
     atomic_uint_fast64_t insertions; /* by the current row, in addition to `records` */
     /* Maps record numbers to keys; count 0: the key is that of the number. */
     shuffle scatter;
-    bool warm;     /* all records were read since the last write */
-    bool confined; /* the system limits the process's memory */
+    bool paced;           /* puts call engine_store_pace() */
+    size_t unpaced_bytes; /* put since it has last waited */
+    bool warm;            /* all records were read since the last write */
+    bool confined;        /* the system limits the process's memory */
     /* One for each thread, and one for the background writer. */
     void *sessions[BENCH_THREADS_MAX + 1];
 } engine_store;
@@ -64,6 +66,9 @@ void engine_store_end_sessions(engine_store *s);
 /** Flushes the store and waits until it has settled. Sets *ns to the time until the last
  *  activity. */
 bool engine_store_settle(engine_store *s, uint64_t *ns);
+/** Counts a put of the only writer. Several times for each memtable, waits until no other thread of
+ *  the process has work. So the bytes that compactions write do not depend on their speed. */
+void engine_store_pace(engine_store *s);
 /** Returns the disk usage of the store's files in bytes. */
 uint64_t engine_store_disk(const engine_store *s);
 
