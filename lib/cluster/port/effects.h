@@ -23,6 +23,7 @@
 #include "cluster/wire/message.h"
 #include "engine/lsm/background/ingest.h"
 #include "engine/lsm/lsm.h"
+#include "engine/lsm/read_mark.h"
 #include "system/base/buf.h"
 #include "system/base/list.h"
 #include "system/base/log_line.h"
@@ -36,6 +37,12 @@ typedef struct kvi_store_read {
     kvi_buf *value; /* out: replaced by the value; emptied if there is none */
     int err;        /* out: KV_OK, KV_ENOTFOUND, or the reason why the value is unknown */
     bool for_client;
+    /* The caller may make this request again, with the key, `err` and *value as they were left.
+     * If the key is known to be `unchanged` then, they stay, and no table is searched. */
+    bool repeatable;
+    bool unchanged; /* out */
+    bool marked;    /* private to the node, like `mark`; false at first */
+    kvi_lsm_read_mark mark;
     void (*done)(struct kvi_store_read *r);
 } kvi_store_read;
 

@@ -518,6 +518,7 @@ static void start(kvi_update *u)
         item->read.key = kvi_buf_slice(&item->physical);
         item->read.value = &item->found;
         item->read.for_client = u->for_client;
+        item->read.repeatable |= u->repeatable;
         item->read.done = item_read;
         e->ops->read(e, &item->read);
     }

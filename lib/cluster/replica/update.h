@@ -98,6 +98,7 @@ struct kvi_update {
     bool needed;        /* accepted on a full disk, like a delete (kvi_store_write) */
     bool optional;      /* refused on a full disk, even if it writes no value */
     bool decodes;       /* decide calls kvi_update_decode() or kvi_update_replace() for each item */
+    bool repeatable;    /* kvi_update_repeat() may follow */
     bool for_client;    /* as in port/effects.h, 5 */
     int64_t delete_hints_until_ms; /* deletes only hints made no later than this; INT64_MAX: all */
     uint32_t unhinted;             /* from `written` on: number of hints deleted */
@@ -132,6 +133,9 @@ struct kvi_update {
  *  KV_ENOMEM, u may be released but need not be. mem: that of kvi_updates_new(), or an arena over
  *  it if count is 1. The reads of several items may allocate on several threads at once. */
 int kvi_update_init(kvi_update *u, const kvi_mem *mem, uint32_t count) KVI_NODISCARD;
+/** Like kvi_update_init(), but keeps the token and the keys of a repeatable update that has
+ *  succeeded without a change. Objects that have not changed since then are not read again. */
+void kvi_update_repeat(kvi_update *u);
 /** Frees the memory of kvi_update_init() and of the update itself. Called after `done`, or if the
  *  update was never begun. */
 void kvi_update_release(kvi_update *u, const kvi_mem *mem);

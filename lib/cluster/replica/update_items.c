@@ -32,17 +32,22 @@ static kvi_store_put *puts_of_items(const kvi_update *u)
     return (kvi_store_put *)(void *)(u->items + u->count);
 }
 
-int kvi_update_init(kvi_update *u, const kvi_mem *mem, uint32_t count)
+static void reset(kvi_update *u, const kvi_mem *mem)
 {
-    room *block;
-
-    KVI_ASSERT(count >= 1 && count <= KVI_UPDATE_KEYS_MAX);
     memset(u, 0, sizeof *u);
     u->mem = mem;
     kvi_list_init(&u->link);
     kvi_list_init(&u->parked);
     u->delete_hints_until_ms = INT64_MAX;
     u->generation = KVI_GENERATION_FRESH;
+}
+
+int kvi_update_init(kvi_update *u, const kvi_mem *mem, uint32_t count)
+{
+    room *block;
+
+    KVI_ASSERT(count >= 1 && count <= KVI_UPDATE_KEYS_MAX);
+    reset(u, mem);
     block = kvi_mem_alloc(mem, block_bytes(count));
     if (!block)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for an update of %u keys",
@@ -57,6 +62,27 @@ int kvi_update_init(kvi_update *u, const kvi_mem *mem, uint32_t count)
     }
     kvi_object_init_in(&u->items->object, mem, &block->object);
     return KV_OK;
+}
+
+void kvi_update_repeat(kvi_update *u)
+{
+    kvi_update_item *items = u->items;
+    uint64_t token = u->token;
+    uint32_t count = u->count;
+
+    KVI_ASSERT(u->repeatable && u->write.count == 0 && !u->marks && u->puts == puts_of_items(u));
+    reset(u, u->mem);
+    u->token = token;
+    u->items = items;
+    u->count = count;
+    u->puts = puts_of_items(u);
+    for (kvi_update_item *item = items; item < items + count; item++) {
+        KVI_ASSERT(!item->changed && !item->drop && item->found.len == 0);
+        kvi_object_clear(&item->object);
+        kvi_buf_swap(&item->found, &item->bytes);
+        kvi_buf_deinit(&item->physical);
+        item->received = kvi_slice_of(NULL, 0);
+    }
 }
 
 void kvi_update_release(kvi_update *u, const kvi_mem *mem)

@@ -517,7 +517,7 @@ static kvi_vote *new_vote(kvi_replica *r, uint64_t from, const kvi_wire_register
     v->needed = (m->flags & KVI_WIRE_REGISTER_NEEDED) != 0;
     v->awaited = (m->flags & KVI_WIRE_REGISTER_AWAITED) != 0;
     v->regains = regains;
-    v->updates = v->counted = false;
+    v->updates = v->counted = v->read.repeatable = false;
     kvi_arena_init(&v->arena, r->mem, v->region, sizeof v->region);
     kvi_buf_init(&v->found, r->mem); /* one block costs less without the arena */
     kvi_buf_init(&v->value, &v->arena.mem);

@@ -67,9 +67,25 @@ KVI_NOINLINE static void read_from_disk(kvi_storage *s, kvi_store_read *r)
     kvi_storage_job_begin(s, &j->base, read_run, read_back);
 }
 
+/** Returns true if the last result of a repeatable read holds. Otherwise takes a new mark. */
+static bool keeps_result(kvi_storage *s, kvi_store_read *r)
+{
+    r->unchanged = r->marked && (r->err == KV_OK || r->err == KV_ENOTFOUND) &&
+                   kvi_lsm_is_unchanged(s->lsm, r->key, r->mark);
+    if (!r->unchanged)
+        r->mark = kvi_lsm_read_mark_now(s->lsm);
+    r->marked = true;
+    return r->unchanged;
+}
+
 void kvi_storage_read(kvi_storage *s, kvi_store_read *r)
 {
-    r->err = s->closing ? KV_ECANCELED : read_key(s->lsm, r, true);
+    if (s->closing)
+        r->err = KV_ECANCELED;
+    else if (r->repeatable && keeps_result(s, r))
+        s->spared_reads++;
+    else
+        r->err = read_key(s->lsm, r, true);
     if (r->err == KVI_AGAIN)
         read_from_disk(s, r);
     else

@@ -55,6 +55,7 @@ typedef struct kvi_storage {
     uint64_t sync_began_at;
     uint32_t disk_reads;      /* reads that wait for the disk */
     uint64_t read_at;         /* when one of them has last returned, or the first one began */
+    uint64_t spared_reads;    /* repeated reads whose key was unchanged */
     kvi_store_ingest *ingest; /* in progress, or NULL */
     kvi_lsm_waiter ingest_waiter;
     bool ingest_ended; /* its `done` is due */

@@ -91,6 +91,7 @@ typedef struct kvi_version {
         uint64_t bytes;
     } level[KVI_LSM_LEVELS];
     kvi_range_tombstones *ranges; /* referenced; NULL: none */
+    uint64_t edits;               /* that have led to it in this session */
 } kvi_version;
 
 /** One change of a version. Removes come before adds, so a file moves to another level by a remove

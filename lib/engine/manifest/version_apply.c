@@ -258,6 +258,7 @@ int kvi_version_apply(kvi_version *base, const kvi_version_edit *e, kvi_version 
         return err;
     }
     v->ranges = ranges;
+    v->edits = base->edits + 1;
     *out = v;
     return KV_OK;
 }

@@ -42,7 +42,6 @@ void kvi_write_offer_init(kvi_write_offer *o, kvi_decision *decision)
     kvi_buf_init(&o->version.bytes, mem);
     kvi_buf_init(&o->theirs.bytes, mem);
     kvi_buf_init(&o->writes, mem);
-    kvi_buf_init(&o->basis, mem);
 }
 
 void kvi_write_offer_deinit(kvi_write_offer *o)
@@ -392,5 +391,4 @@ void kvi_write_offer_shrink(kvi_write_offer *o)
 {
     kvi_write_objects_deinit(&o->version);
     kvi_buf_deinit(&o->theirs.bytes);
-    kvi_buf_deinit(&o->basis);
 }

@@ -56,7 +56,6 @@ typedef struct kvi_write_offer {
     uint32_t rounds; /* versions that were offered, and that a witness may have seen */
 
     kvi_write_objects version;
-    kvi_buf basis;  /* the stored object of the first key when the version was made */
     kvi_buf writes; /* kvi_wire_offered items: the writes in the version */
     uint32_t writes_count;
 

@@ -71,7 +71,7 @@ static int merge_offered(kvi_writer *w, kvi_update_item *item, kvi_slice encoded
  * has all that this object has, and a new dot. So their merge is the version. */
 static bool is_unchanged(const kvi_writer *w, const kvi_update *u)
 {
-    return kvi_slice_eq(kvi_buf_slice(&u->items[0].found), kvi_buf_slice(&w->offer.basis)) &&
+    return u->items[0].read.unchanged &&
            kvi_shortcut(w->job.cluster->shortcuts, KVI_SHORTCUT_STORE_UNCHANGED);
 }
 
@@ -89,7 +89,6 @@ static int store_offered(kvi_update *u)
     for (uint32_t i = 0; !err && i < u->count && kvi_wire_objects_next(&it, &from); i++)
         err = i == 0 && is_unchanged(w, u) ? kvi_update_replace(&u->items[i], from.object)
                                            : merge_offered(w, &u->items[i], from.object);
-    kvi_buf_deinit(&w->offer.basis);
     if (err || kvi_writer_stores_as_offered(u))
         return err;
     for (uint32_t i = 0; i < u->count; i++)
@@ -140,18 +139,21 @@ int kvi_writer_prepare_update(kvi_writer *w, void (*written)(kvi_update *u))
             return err;
         KVI_STORY(w->job.cluster, kvi_write_subject, &w->request, old_id, "make a new version");
     }
-    if (u->decide == make_for_offer && u->items)
-        kvi_buf_swap(&w->offer.basis, &u->items[0].bytes);
-    kvi_update_release(u, w->job.jobs->mem);
-    err = kvi_write_request_init_update(&w->request, u);
-    if (err)
-        return err;
+    if (u->repeatable && w->state == KVI_WRITER_OFFERING && w->offer.may_commit) {
+        kvi_update_repeat(u);
+    } else {
+        kvi_update_release(u, w->job.jobs->mem);
+        err = kvi_write_request_init_update(&w->request, u);
+        if (err)
+            return err;
+    }
     u->user = w;
     kvi_decision_reset(&w->decision);
     if (kvi_write_offer_is_needed(&w->offer)) {
         kvi_group_gather(w);
         u->durability = KV_MEMORY;
         u->generation = kvi_write_offer_their_generation(&w->offer);
+        u->repeatable = true;
         u->decide = make_for_offer;
         return KV_OK;
     }

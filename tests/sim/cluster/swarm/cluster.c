@@ -141,7 +141,7 @@ bool c1_cluster_renew(c1_cluster *c, unsigned machine)
     return c1_cluster_open(c, machine);
 }
 
-void c1_cluster_count_moves(const c1_cluster *c, unsigned machine, uint64_t judged[C1_COUNTS])
+void c1_cluster_count_session(const c1_cluster *c, unsigned machine, uint64_t judged[C1_COUNTS])
 {
     const kv *db = c->machines[machine].db;
     const kvi_replication *r = db ? kvi_node_replication(db->store->node) : NULL;
@@ -151,6 +151,7 @@ void c1_cluster_count_moves(const c1_cluster *c, unsigned machine, uint64_t judg
     judged[C1_COUNT_REGISTERS_COPIED] += r->replica.stats.registers_copied;
     judged[C1_COUNT_REGISTERS_DECIDED] += r->replica.stats.registers_decided;
     judged[C1_COUNT_INGESTED] += r->replica.intake.ingested;
+    judged[C1_COUNT_SPARED_READS] += db->store->node->storage.spared_reads;
 }
 
 void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)
@@ -162,7 +163,7 @@ void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)
     KVI_ASSERT(db);
     if (c->before_kill)
         c->before_kill(c->before_kill_user, machine);
-    c1_cluster_count_moves(c, machine, c->judged);
+    c1_cluster_count_session(c, machine, c->judged);
     c1_cluster_pause(c, machine, false);
     kv_sim_disk_pause(c->sim, machine, 0);
     m->gone = db->store->node->local.gone;

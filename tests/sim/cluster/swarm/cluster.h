@@ -74,8 +74,8 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine);
 void c1_cluster_open_strong(c1_cluster *c);
 /** Wipes the disk of a machine that is down, and starts it as a new node. */
 bool c1_cluster_renew(c1_cluster *c, unsigned machine);
-/** Adds the keys that have moved in the current session of a machine, by the way that they took. */
-void c1_cluster_count_moves(const c1_cluster *c, unsigned machine, uint64_t judged[C1_COUNTS]);
+/** Adds what a machine has counted in its current session: moved keys, and spared reads. */
+void c1_cluster_count_session(const c1_cluster *c, unsigned machine, uint64_t judged[C1_COUNTS]);
 /** Ends a machine's store: closes it, or simulates a power loss or the end of its process. */
 void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes);
 /** Gives a machine that is down another address; NULL: an unused one. */

@@ -345,7 +345,7 @@ static void add(c1_totals *f, const run *r)
     f->seeds++;
     memcpy(judged, r->cluster.judged, sizeof judged);
     for (unsigned i = 0; i < r->plan.machines; i++)
-        c1_cluster_count_moves(&r->cluster, i, judged);
+        c1_cluster_count_session(&r->cluster, i, judged);
     c1_tally_add(&f->judged, &r->plan, judged);
     f->splits += ring ? kvi_ring_splits(ring) : 0;
     f->events += kv_sim_events(r->cluster.sim);
