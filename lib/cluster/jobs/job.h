@@ -187,19 +187,6 @@ void kvi_backlog_enter(kvi_job *job, size_t bytes);
 /** Does nothing for a job that has not entered, or is hurried. kvi_job_end() calls it. */
 void kvi_backlog_leave(kvi_job *job);
 
-/** o is the request's object. A short cut, if it has one value and no other sibling: the caller of
- *  the request then need not decode it again. */
-static inline void kvi_request_show_only(const kvi_jobs *jobs, kvi_request *request,
-                                         const kvi_object *o)
-{
-    if (o->count != 1 || (o->siblings->flags & KVI_SIBLING_TOMBSTONE) ||
-        !kvi_shortcut(jobs->cluster->shortcuts, KVI_SHORTCUT_ONLY_VALUE))
-        return;
-    request->only.known = true;
-    request->only.len = o->siblings->value.len;
-    request->only.expires_ms = o->siblings->expires_ms;
-}
-
 /** Sets the request's err and detail (this thread's, unless err is KV_OK), and schedules the call
  *  of done. */
 void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err);

@@ -97,11 +97,6 @@ struct kvi_request {
     /* The result, set before done is called. The caller has initialized the bufs. */
     int err;
     uint8_t acks, primaries, fallbacks, reached; /* reached: the durability */
-    struct {
-        bool known; /* `object` has one sibling, a value. That is its last `len` bytes */
-        size_t len;
-        int64_t expires_ms;
-    } only;
     kvi_buf object;  /* GET: the merged object, encoded. Writes: the same with KV_ESIBLINGS, and
                         for KV_RETURN_CURRENT; otherwise empty */
     kvi_buf sealed;  /* the sealed context of the versions read or written */

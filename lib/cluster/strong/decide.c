@@ -349,8 +349,6 @@ static inline void answer(kvi_strong *s, const kvi_strong *by, kvi_slice encoded
 
         if (!failed && r->call == KVI_REQUEST_GET && err == KV_OK)
             failed = kvi_buf_append(&r->object, encoded.data, encoded.len);
-        if (!failed && r->call == KVI_REQUEST_GET && err == KV_OK)
-            kvi_request_show_only(s->job.jobs, r, &by->object);
         err = failed ? error_of(s, failed) : err;
     } else {
         err = refuse(s, &by->object, encoded);

@@ -21,11 +21,7 @@
     X(SHOW_AS_STORED)    /* replica/vote.c */                   \
     X(STORE_AS_PROPOSED) /* replica/vote.c */                   \
     X(STORE_UNCHANGED)   /* coordinator/write/write_update.c */ \
-    X(PAIR_ASKED)        /* coordinator/read/read.c */          \
-    X(PAIR_OWN_ANSWER)   /* coordinator/read/read.c */          \
-    X(PAIR_AGREES)       /* coordinator/read/read.c */          \
-    X(RESUME_SEARCH)     /* memtable/memtable_list.c */         \
-    X(ONLY_VALUE)        /* jobs/job.h */
+    X(RESUME_SEARCH)     /* memtable/memtable_list.c */
 
 #define KVI_SHORTCUT_ENUMERATOR(name) KVI_SHORTCUT_##name,
 enum kvi_shortcut { KVI_SHORTCUT_TABLE(KVI_SHORTCUT_ENUMERATOR) KVI_SHORTCUTS };

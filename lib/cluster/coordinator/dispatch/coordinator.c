@@ -89,7 +89,7 @@ static void no_answer(kvi_request *r)
     r->entry_count = 0;
     r->more = false;
     r->detail[0] = 0;
-    r->timed = r->judged = r->only.known = false;
+    r->timed = r->judged = false;
     r->state = NULL;
 }
 

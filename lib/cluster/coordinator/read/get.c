@@ -54,12 +54,10 @@ static void on_result(void *user, const kvi_read_result *result)
     kvi_request *request = user;
     int err = result->err ? result->err : take_object(request, result);
 
-    if (err) {
+    if (err)
         kvi_buf_clear(&request->object);
-    } else {
-        kvi_request_show_only(result->jobs, request, result->merged);
+    else
         err = judge(cluster, result->merged, &request->timed);
-    }
     if (!result->err) {
         request->acks = result->answered;
         request->primaries = result->primaries;

@@ -19,7 +19,6 @@ typedef struct tally {
 } tally;
 
 static void step(kvi_reader *r);
-static void end(kvi_reader *r);
 
 static const uint8_t legal[] = {
     [KVI_READER_WAITING] = 1u << KVI_READER_ASKING | 1u << KVI_READER_ENDING,
@@ -101,18 +100,6 @@ static inline void succeed(kvi_reader *r, const tally *t)
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
-/* A short cut for a pair, if this node's object arrives in the instant in which it was requested.
- * The first step has counted on it, so another one would do nothing. Whatever else has happened
- * since then has run the read, or has made it due. */
-static bool needs_no_step(const kvi_reader *r)
-{
-    const kvi_cluster *cluster = r->job.cluster;
-
-    return r->pair && r->own->state == KVI_REPLICA_OBJECT && r->own->asked_ns == cluster->now_ns &&
-           r->job.timer.key > cluster->now_ns &&
-           kvi_shortcut(cluster->shortcuts, KVI_SHORTCUT_PAIR_OWN_ANSWER);
-}
-
 static void own_read(kvi_store_read *read)
 {
     kvi_reader *r = KVI_CONTAINER_OF(read, kvi_reader, read);
@@ -120,33 +107,13 @@ static void own_read(kvi_store_read *read)
     r->reading = false;
     if (r->own->state == KVI_REPLICA_ASKED)
         kvi_reader_take_own(r);
-    if (!needs_no_step(r))
-        step(r);
-}
-
-/* A short cut for a pair, if the other replica has the digest of this node's object, in time and
- * by the same ring document. A step would count two primaries that agree. */
-static bool confirms_own(const kvi_reader *r, uint64_t from, const kvi_wire_read_answer *a)
-{
-    const kvi_cluster *cluster = r->job.cluster;
-
-    return r->pair && from == r->pair->node && a->holds == KVI_WIRE_HOLDS_DIGEST &&
-           r->own->state == KVI_REPLICA_OBJECT && a->digest == r->own->digest &&
-           !r->any_incomplete && !r->job.canceled && cluster->now_ns < r->deadline_ns &&
-           r->preflist.epoch == kvi_ring_epoch(cluster->ring) &&
-           kvi_shortcut(cluster->shortcuts, KVI_SHORTCUT_PAIR_AGREES);
+    step(r);
 }
 
 static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
 {
     kvi_reader *r = KVI_CONTAINER_OF(job, kvi_reader, job);
 
-    if (m->kind == KVI_WIRE_READ_ANSWER && confirms_own(r, from, &m->u.read_answer)) {
-        kvi_reader_take_answer(r, r->pair, &m->u.read_answer);
-        succeed(r, &(tally){.done = 2, .primaries = 2});
-        end(r);
-        return;
-    }
     if (m->kind == KVI_WIRE_APPLY_ACK && r->state == KVI_READER_REPAIRING)
         kvi_reader_repaired(r, from, &m->u.apply_ack);
     for (unsigned i = 0; r->state == KVI_READER_ASKING && i < r->preflist.count; i++) {
@@ -422,30 +389,7 @@ static inline tally count(kvi_reader *r, bool steps)
     return t;
 }
 
-/* A short cut for the first step, if r is 2, this node is the nearest primary, and another one can
- * be asked. run_asking() would ask this *pair*. Returns false if it does not apply. */
-static bool ask_pair(kvi_reader *r)
-{
-    const kvi_cluster *cluster = r->job.cluster;
-    uint32_t primaries = (UINT32_C(1) << r->preflist.n) - 1;
-    unsigned own = kvi_preflist_index(&r->preflist, cluster->self), other;
-    bool first = r->unasked == (UINT32_C(1) << r->preflist.count) - 1;
-
-    if (r->r != 2 || own >= r->preflist.n || !first ||
-        kvi_nearest(r->job.jobs, r->preflist.nodes, primaries) != own)
-        return false;
-    other = kvi_nearest(r->job.jobs, r->preflist.nodes, primaries & ~(1u << own));
-    if (other == KVI_NEAREST_NONE || kvi_ring_is_lost(cluster->ring, r->preflist.nodes[other]) ||
-        !kvi_shortcut(cluster->shortcuts, KVI_SHORTCUT_PAIR_ASKED))
-        return false;
-    r->pair = &r->replicas[other];
-    ask(r, &r->replicas[own], true);
-    ask(r, r->pair, false);
-    kvi_job_wake(&r->job, kvi_min_u64(next_check_ns(r->own), next_check_ns(r->pair)));
-    return true;
-}
-
-KVI_NOINLINE static void run_asking(kvi_reader *r)
+static void run_asking(kvi_reader *r)
 {
     tally t = count(r, true);
     unsigned hoped;
@@ -542,7 +486,6 @@ static void give_up(kvi_reader *r)
 
 static void step(kvi_reader *r)
 {
-    r->pair = NULL;
     if (r->state == KVI_READER_ASKING && r->job.cluster->outside &&
         r->preflist.epoch != kvi_ring_epoch(r->job.cluster->ring))
         begin_again(r);
@@ -550,7 +493,7 @@ static void step(kvi_reader *r)
         give_up(r);
     if (r->state == KVI_READER_WAITING)
         run_waiting(r);
-    if (r->state == KVI_READER_ASKING && !ask_pair(r))
+    if (r->state == KVI_READER_ASKING)
         run_asking(r);
     if (r->state == KVI_READER_REPAIRING &&
         (r->job.canceled || r->job.hurried || kvi_reader_repair(r)))

@@ -103,7 +103,6 @@ typedef struct kvi_reader {
     uint64_t deadline_ns;
     kvi_slice key, physical; /* in `bytes` */
     kvi_read_replica *own;   /* this node's replica; NULL: it is not asked */
-    kvi_read_replica *pair;  /* the other replica of ask_pair(), until the next step; or NULL */
     kvi_store_read read;
     bool reading;
     int failure;                        /* the last error of a replica */
