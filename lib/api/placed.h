@@ -46,6 +46,9 @@ bool kvi_api_run_one_job(kvi_api_store *s);
  *  NULL, will receive the answer. Allocates nothing. */
 void kvi_api_request_init(kvi_request *q, const kv *db, const kvi_api_key_op *ask,
                           const kv_result *result);
+/** The same, if *q was zeroed as a part of another struct. */
+void kvi_api_request_init_zeroed(kvi_request *q, const kv *db, const kvi_api_key_op *ask,
+                                 const kv_result *result);
 /** Returns the time by which the values in an answer have expired or not. */
 int64_t kvi_api_expiry_ms(const kvi_api_store *s, const kvi_request *q);
 

@@ -16,16 +16,12 @@ void kvi_paxos_init(kvi_paxos_proposer *p, const kvi_mem *mem, uint64_t node, ui
                     const uint64_t *voters, unsigned voter_count)
 {
     KVI_ASSERT(voter_count > 0 && voter_count <= KVI_PAXOS_VOTERS_MAX);
-    p->ballot = (kvi_paxos_ballot){after, node};
-    p->top = p->base = NONE;
-    p->agreed = p->granted = p->refused = 0;
-    p->settled = p->reading = p->open = false;
-    p->voters = voters;
-    p->voter_count = voter_count;
-    p->asked = 0;
-    p->highest = after;
-    p->sent_count = 0; /* so `sent` needs no value */
-    memset(p->groups, 0, sizeof p->groups);
+    *p = (kvi_paxos_proposer){.ballot = {after, node},
+                              .top = NONE,
+                              .base = NONE,
+                              .voters = voters,
+                              .voter_count = voter_count,
+                              .highest = after};
     p->groups[0] = (kvi_paxos_group){all_voters(p), voter_count / 2 + 1};
     kvi_buf_init(&p->value, mem);
 }

@@ -22,7 +22,7 @@ _Static_assert((int)KVI_WIRE_REGISTER_READ == (int)KVI_PAXOS_READ &&
                    (int)KVI_WIRE_REGISTER_ACCEPT == (int)KVI_PAXOS_ACCEPT,
                "messages have the numbers of enum kvi_paxos_kind");
 
-/* A request of a proposer, with the answer. It is not zeroed: new_vote() sets what is read. */
+/* A request of a proposer, with the answer. */
 typedef struct kvi_vote {
     kvi_replica *replica;
     uint64_t from, id;
@@ -492,6 +492,7 @@ static kvi_vote *new_vote(kvi_replica *r, uint64_t from, const kvi_wire_register
 
     if (!v)
         return NULL;
+    memset(v, 0, sizeof *v);
     key = memcpy(v->bytes + KVI_KEY_HEAD_MAX, m->key.data, m->key.len);
     if (m->version.len > 0)
         memcpy(key + m->key.len, m->version.data, m->version.len);
@@ -508,7 +509,6 @@ static kvi_vote *new_vote(kvi_replica *r, uint64_t from, const kvi_wire_register
                                      {m->counter, m->node},
                                      kvi_slice_of(key + m->key.len, m->version.len)};
     v->expired_ms = m->flags & KVI_WIRE_REGISTER_EXPIRED ? (int64_t)m->expired_ms : 0;
-    v->guard = (kvi_guard_wish){0, 0};
     if (m->flags & KVI_WIRE_REGISTER_GUARD)
         v->guard = (kvi_guard_wish){m->rank, m->hold_ms * KVI_MS_NS};
     v->brief = (m->flags & KVI_WIRE_REGISTER_BRIEF) != 0;
@@ -517,7 +517,6 @@ static kvi_vote *new_vote(kvi_replica *r, uint64_t from, const kvi_wire_register
     v->needed = (m->flags & KVI_WIRE_REGISTER_NEEDED) != 0;
     v->awaited = (m->flags & KVI_WIRE_REGISTER_AWAITED) != 0;
     v->regains = regains;
-    v->updates = v->counted = v->read.repeatable = false;
     kvi_arena_init(&v->arena, r->mem, v->region, sizeof v->region);
     kvi_buf_init(&v->found, r->mem); /* one block costs less without the arena */
     kvi_buf_init(&v->value, &v->arena.mem);

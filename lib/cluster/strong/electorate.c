@@ -45,8 +45,7 @@ int kvi_electorate_find(const kvi_cluster *cluster, uint32_t space, uint64_t tok
 
     if (!s)
         return kvi_cluster_no_space_error(cluster, space);
-    kvi_electorate_init(out);
-    out->epoch = kvi_ring_epoch(ring);
+    *out = (kvi_electorate){.epoch = kvi_ring_epoch(ring)};
     add_group(cluster, ring, partition, s->policy.n, out, 0);
     if (target)
         add_group(cluster, target, partition, s->policy.n, out, 1);

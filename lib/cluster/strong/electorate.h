@@ -19,21 +19,12 @@
 #include "cluster/port/cluster.h"
 
 typedef struct kvi_electorate {
-    uint64_t epoch;                       /* of the ring document; 0: none */
-    uint64_t nodes[KVI_RING_HOLDERS_MAX]; /* those after `count` are not initialized */
+    uint64_t epoch; /* of the ring document; 0: none */
+    uint64_t nodes[KVI_RING_HOLDERS_MAX];
     unsigned count;
     kvi_paxos_group groups[KVI_PAXOS_GROUPS]; /* bits by the order of `nodes` */
     unsigned living[KVI_PAXOS_GROUPS];        /* members of each group that are not lost */
 } kvi_electorate;
-
-/** Makes e empty: it has no ring document and no voters. */
-static inline void kvi_electorate_init(kvi_electorate *e)
-{
-    e->epoch = 0;
-    e->count = 0;
-    memset(e->groups, 0, sizeof e->groups);
-    memset(e->living, 0, sizeof e->living);
-}
 
 /** Finds the voters of a token. KV_ENOENT: the ring document known here lacks the keyspace. There
  *  is a ring. */

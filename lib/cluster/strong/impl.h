@@ -124,7 +124,6 @@ typedef struct kvi_strong {
     bool yielded;    /* it has let other requests enter the queue before its first attempt */
     bool bundled;    /* it leads a bundle, or is a member of one */
 
-    /* The fields from here on are large, and are not zeroed. */
     kvi_electorate voters;
     struct kvi_strong_bundle *bundle; /* set with `bundled`; the leader owns it */
     size_t seat;                      /* its index there */

@@ -508,8 +508,7 @@ static int begin(kvi_strong_proposer *proposer, uint32_t space, kvi_slice key, u
     s = kvi_mem_alloc(jobs->mem, size_of(key));
     if (!s)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a request");
-    memset(s, 0, offsetof(kvi_strong, voters));
-    kvi_electorate_init(&s->voters);
+    memset(s, 0, sizeof *s);
     kvi_arena_init(&s->arena, jobs->mem, s->region, sizeof s->region);
     s->proposer = proposer;
     s->space = space;

@@ -452,7 +452,6 @@ static void run_waiting(kvi_reader *r)
         kvi_key_data_before(r->bytes + KVI_KEY_HEAD_MAX, r->key.len, r->space, r->preflist.token);
     r->r = r->preflist.r;
     r->unasked = (UINT32_C(1) << r->preflist.count) - 1;
-    memset(r->replicas, 0, r->preflist.count * sizeof *r->replicas);
     for (unsigned i = 0; i < r->preflist.count; i++) {
         r->replicas[i].node = r->preflist.nodes[i];
         r->replicas[i].primary = i < r->preflist.n;
@@ -518,7 +517,7 @@ int kvi_reader_begin(kvi_coordinator *c, const kvi_read_ask *ask, kvi_job **out)
 
     if (!r)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a read");
-    memset(r, 0, offsetof(kvi_reader, preflist.lists));
+    memset(r, 0, sizeof *r);
     r->key = kvi_slice_of(r->bytes + KVI_KEY_HEAD_MAX, ask->key.len);
     if (ask->key.len > 0)
         memcpy(r->bytes + KVI_KEY_HEAD_MAX, ask->key.data, ask->key.len);

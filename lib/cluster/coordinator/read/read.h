@@ -121,14 +121,12 @@ typedef struct kvi_reader {
     bool updating;
     bool repairing; /* counted in kvi_coordinator.repairs */
     kvi_retry repair;
-
-    kvi_preflist preflist;
-
-    /* From the lists of `preflist` on, most is unused. So a new read does not zero it. */
-    kvi_object_room room; /* of `decoded` */
-    kvi_update update;    /* from `repairing` on, like `fresh` */
-    kvi_object fresh;     /* borrows from merged */
+    kvi_update update;
+    kvi_object fresh; /* borrows from merged */
     kvi_reader_other others[KVI_RING_N_MAX];
+
+    kvi_object_room room; /* of `decoded` */
+    kvi_preflist preflist;
     kvi_read_replica replicas[KVI_RING_LIST_MAX];
     uint8_t bytes[]; /* KVI_KEY_HEAD_MAX bytes, then the user's key */
 } kvi_reader;

@@ -113,6 +113,7 @@ void kvi_reader_drop_answers(kvi_reader *r)
     KVI_ASSERT(!r->reading);
     for (unsigned i = 0; i < r->preflist.count; i++)
         kvi_buf_deinit(&r->replicas[i].object);
+    memset(r->replicas, 0, sizeof r->replicas);
     r->decoded_of = r->own = NULL;
     r->any_incomplete = false;
     r->failure = KV_OK;

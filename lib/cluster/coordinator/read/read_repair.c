@@ -119,7 +119,6 @@ bool kvi_reader_repair_begin(kvi_reader *r, const kvi_object *merged)
         return false;
     r->generation = oldest(r);
     r->repairing = true;
-    r->update = (kvi_update){0};
     kvi_object_init(&r->fresh, c->jobs.mem);
     c->repairs++;
     kvi_backlog_enter(&r->job, bytes_held(r));

@@ -72,7 +72,7 @@ int kvi_writer_begin(kvi_coordinator *c, const kvi_write_ask *ask, kvi_job **out
 
     if (!w)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a write");
-    memset(w, 0, offsetof(kvi_writer, replicator.slots));
+    memset(w, 0, sizeof *w);
     w->job.jobs = &c->jobs;
     w->job.cluster = c->jobs.cluster;
     w->on_outcome = ask->on_outcome;

@@ -91,7 +91,7 @@ struct kvi_writer {
     kvi_update update; /* of this node's replica */
     bool updating;     /* the update is in progress */
 
-    kvi_replicator replicator; /* last, because its slots are not zeroed */
+    kvi_replicator replicator;
 };
 
 /** Returns true if a version of the write is in this node's store, or is replicated without. */

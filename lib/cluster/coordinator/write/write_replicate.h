@@ -134,10 +134,10 @@ typedef struct kvi_replicator {
     uint32_t hint_round; /* the round that the hint belongs to */
     uint8_t renewals_failed;
 
-    kvi_slot slots[KVI_REPLICATOR_SLOTS]; /* those from slot_count on are undefined */
+    kvi_slot slots[KVI_REPLICATOR_SLOTS]; /* those from slot_count on are unused */
 } kvi_replicator;
 
-/** *r was zeroed up to its slots. Allocates nothing. */
+/** *r was zeroed. Allocates nothing. */
 static inline void kvi_replicator_init(kvi_replicator *r, const kvi_write_offer *offer)
 {
     r->job = offer->job;
