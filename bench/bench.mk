@@ -43,8 +43,8 @@ $(RELEASE)/bench/kv_copies: private LDLIBS += -Wl,--wrap=memcpy,--wrap=memmove,-
 $(addprefix $(RELEASE)/bench/kv_,node scale ring merkle sync cost copies): $(RELEASE)/libkv.a
 	$(call link,release,$(LDLIBS))
 
-# The same objects with the library of another commit, which gets the same compiler options. An old library lacks some
-# calls. The linker names them, and the rows that need them fail.
+# The same objects with the library of another commit, which gets the same compiler options and kv.h. An old library
+# lacks some calls. The linker names them, and the rows that need them fail.
 AGAINST   ?= $(lastword $(RELEASED))
 PAIRS     ?= 5
 COMMITS    = $(BUILD)/commits
@@ -54,8 +54,8 @@ LACKS_SOME = -Wl,--warn-unresolved-symbols
 bench_of = $(COMMITS)/$(or $(shell git rev-parse -q --verify --short=12 '$1^{commit}'),$1)/kv_bench
 
 .PRECIOUS: $(COMMITS)/%/libkv.a $(COMMITS)/%/kv_node
-$(COMMITS)/%/libkv.a: .ci/released $(RELEASE)/flags
-	+$(call say,RELEASED,$*)sh .ci/released $* '$(@D)' $(call quote,$(filter -%,$(CC.release)) -g0 $(CFLAGS))
+$(COMMITS)/%/libkv.a: .ci/released include/kv.h $(RELEASE)/flags
+	+$(call say,RELEASED,$*)sh .ci/released $* '$(@D)' $(call quote,$(filter -%,$(CC.release)) -g0 $(CFLAGS)) include/kv.h
 $(COMMITS)/%/kv_node: $(NODE_PARTS) $(COMMITS)/%/libkv.a
 	$(call link,release,$(LACKS_SOME) $(LDLIBS))
 $(COMMITS)/%/kv_bench: $(BENCH_PARTS) $(COMMITS)/%/libkv.a | $(COMMITS)/%/kv_node
