@@ -14,6 +14,7 @@ typedef struct tally {
     unsigned open, slow;      /* replicas in ASKED, and those among them that are not waited for */
     unsigned unexplained;     /* digests of objects that were not received */
     bool full;                /* an object was received, or is expected of a replica in time */
+    bool lost;                /* one of the open replicas was declared lost */
     bool differ;              /* the answers do; comparing digests is cheaper than merging */
     uint64_t next_ns;         /* when to check the open ones again */
 } tally;
@@ -47,7 +48,7 @@ static void report(kvi_reader *r, const kvi_read_result *result)
     on_result(r->user, result);
 }
 
-static void fail(kvi_reader *r, int err)
+KVI_COLD static void fail(kvi_reader *r, int err)
 {
     KVI_READ_STORY(r, "answer %s: %s", kvi_error_name(err), kvi_error_detail());
     report(r, &(kvi_read_result){.err = err, .jobs = r->job.jobs});
@@ -113,15 +114,16 @@ static void own_read(kvi_store_read *read)
 static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
 {
     kvi_reader *r = KVI_CONTAINER_OF(job, kvi_reader, job);
+    unsigned i = kvi_preflist_index(&r->preflist, from);
 
     if (m->kind == KVI_WIRE_APPLY_ACK && r->state == KVI_READER_REPAIRING)
         kvi_reader_repaired(r, from, &m->u.apply_ack);
-    for (unsigned i = 0; r->state == KVI_READER_ASKING && i < r->preflist.count; i++) {
+    if (r->state == KVI_READER_ASKING && i < r->preflist.count) {
         kvi_read_replica *p = &r->replicas[i];
 
-        if (p->node == from && m->kind == KVI_WIRE_READ_ANSWER && p->state == KVI_REPLICA_ASKED)
+        if (m->kind == KVI_WIRE_READ_ANSWER && p->state == KVI_REPLICA_ASKED)
             kvi_reader_take_answer(r, p, &m->u.read_answer);
-        else if (p->node == from && m->kind == KVI_WIRE_DISK && m->u.disk.full)
+        else if (m->kind == KVI_WIRE_DISK && m->u.disk.full)
             kvi_reader_take_warning(r, p);
     }
     step(r);
@@ -286,7 +288,7 @@ static void step_replica(kvi_reader *r, kvi_read_replica *p)
 }
 
 /* Returns true if too few replicas are alive for r answers. */
-static bool too_few_live(const kvi_reader *r)
+KVI_COLD static bool too_few_live(const kvi_reader *r)
 {
     const kvi_cluster *cluster = r->job.cluster;
     unsigned asked = r->flags & KV_PRIMARIES_ONLY ? r->preflist.n : r->preflist.count;
@@ -323,7 +325,7 @@ KVI_COLD static bool ask_further(kvi_reader *r)
 }
 
 /* Drops all answers, and lets the read wait for its replicas to be chosen again. */
-static void begin_again(kvi_reader *r)
+KVI_COLD static void begin_again(kvi_reader *r)
 {
     int err = renew_id(r);
 
@@ -357,23 +359,26 @@ static inline bool have_same(const kvi_read_replica *a, const kvi_read_replica *
     return a->digest == b->digest;
 }
 
-/* steps: each open replica gets its step first. */
-static inline tally count(kvi_reader *r, bool steps)
+static void count_open(const kvi_reader *r, const kvi_read_replica *p, tally *t)
+{
+    t->open++;
+    t->slow += p->slow;
+    t->full |= p->full && !p->slow;
+    t->lost |= p != r->own && kvi_ring_is_lost(r->job.cluster->ring, p->node);
+    t->next_ns = kvi_min_u64(t->next_ns, next_check_ns(p));
+}
+
+static inline tally count(const kvi_reader *r)
 {
     tally t = {.next_ns = KVI_NEVER};
     uint32_t asked = ~r->unasked & ((UINT32_C(1) << r->preflist.count) - 1);
     const kvi_read_replica *last = NULL;
 
     for (; asked != 0; asked &= asked - 1) {
-        kvi_read_replica *p = &r->replicas[__builtin_ctz(asked)];
+        const kvi_read_replica *p = &r->replicas[__builtin_ctz(asked)];
 
         if (p->state == KVI_REPLICA_ASKED) {
-            if (steps)
-                step_replica(r, p);
-            t.open++;
-            t.slow += p->slow;
-            t.full = t.full || (p->full && !p->slow);
-            t.next_ns = kvi_min_u64(t.next_ns, next_check_ns(p));
+            count_open(r, p, &t);
         } else if (p->state != KVI_REPLICA_FAILED) {
             t.full = t.full || p->state != KVI_REPLICA_DIGEST;
             t.differ = t.differ || (last && !have_same(last, p));
@@ -391,35 +396,32 @@ static inline tally count(kvi_reader *r, bool steps)
 
 static void run_asking(kvi_reader *r)
 {
-    tally t = count(r, true);
+    tally t = count(r);
     unsigned hoped;
     kvi_read_replica *p;
 
     if (KVI_UNLIKELY(t.unexplained > 0 && t.open == t.slow)) { /* no object is expected any more */
         ask_digests(r);
-        t = count(r, false);
+        t = count(r);
     }
     if (t.done >= r->r) {
         if (KVI_LIKELY(!r->any_incomplete) || !ask_further(r))
             conclude(r, &t);
         return;
     }
-    if (too_few_live(r)) {
-        fail(r, kvi_preflist_unavailable_error(r->job.cluster, &r->preflist, "r", r->r));
-        return;
-    }
     hoped = t.done + t.unexplained + t.open - t.slow;
     for (; hoped < r->r && (p = pick(r)); hoped++) {
         ask(r, p, !p->primary || !t.full);
-        t.full = t.full || p->full;
         if (t.slow > 0) {
             r->job.jobs->stats.hedged_reads++;
             t.slow--;
         }
-        t.open++;
-        t.next_ns = kvi_min_u64(t.next_ns, next_check_ns(p));
+        count_open(r, p, &t);
     }
-    if (t.open == 0 && r->failure)
+    /* The replicas that it hopes for are reachable, so they are dead only if they are lost. */
+    if ((hoped < r->r || t.lost) && too_few_live(r))
+        fail(r, kvi_preflist_unavailable_error(r->job.cluster, &r->preflist, "r", r->r));
+    else if (t.open == 0 && r->failure)
         fail(r, kvi_error_set(r->failure, "the replicas could not read the key: %s",
                               kvi_error_name(r->failure)));
     else if (t.open == 0) /* wait until a replica returns or the timeout passes */
@@ -472,7 +474,12 @@ static void end(kvi_reader *r)
     kvi_mem_free_sized(r->job.jobs->mem, r, sizeof *r + KVI_KEY_HEAD_MAX + r->key.len);
 }
 
-static void give_up(kvi_reader *r)
+static bool is_over(const kvi_reader *r)
+{
+    return r->job.canceled || r->job.cluster->now_ns >= r->deadline_ns;
+}
+
+KVI_COLD static void give_up(kvi_reader *r)
 {
     if (r->job.canceled)
         fail(r, kvi_error_set(KV_ECANCELED, "the request was canceled"));
@@ -483,12 +490,12 @@ static void give_up(kvi_reader *r)
              kvi_error_set(KV_EUNAVAILABLE, "fewer than %u replicas have answered in time", r->r));
 }
 
-static void step(kvi_reader *r)
+KVI_FLATTEN static void step(kvi_reader *r)
 {
     if (r->state == KVI_READER_ASKING && r->job.cluster->outside &&
         r->preflist.epoch != kvi_ring_epoch(r->job.cluster->ring))
         begin_again(r);
-    if (r->on_result && (r->job.canceled || r->job.cluster->now_ns >= r->deadline_ns))
+    if (r->on_result && is_over(r))
         give_up(r);
     if (r->state == KVI_READER_WAITING)
         run_waiting(r);
@@ -503,9 +510,16 @@ static void step(kvi_reader *r)
         end(r);
 }
 
+/* Only time and changes of peers make a replica late, and both make the job due. So an answer
+ * need not check the other replicas. */
 static void due(kvi_job *job)
 {
-    step(KVI_CONTAINER_OF(job, kvi_reader, job));
+    kvi_reader *r = KVI_CONTAINER_OF(job, kvi_reader, job);
+
+    for (unsigned i = 0; r->state == KVI_READER_ASKING && i < r->preflist.count; i++)
+        if (r->replicas[i].state == KVI_REPLICA_ASKED && !is_over(r))
+            step_replica(r, &r->replicas[i]);
+    step(r);
 }
 
 static const kvi_job_ops reader_ops = {due, receive};
