@@ -969,7 +969,7 @@ typedef struct kv_compact_report {
     uint32_t flags;         /* 0 */
     uint64_t bytes_read;    /* of the tables that were replaced */
     uint64_t bytes_written; /* of those that took their place; the difference was freed */
-    uint64_t bytes_left;    /* of the tables that are still to be rewritten, some more than once */
+    uint64_t bytes_left;    /* of the tables that are still to be read, some more than once */
 } kv_compact_report;
 
 /** Returns KV_OK to go on. Any other code cancels kv_compact(). */
@@ -977,9 +977,10 @@ typedef int kv_compact_fn(void *user, const kv_compact_report *report);
 
 /**
  * Frees the disk space of deleted, replaced and expired values now, and waits for that. It flushes
- * the store, and rewrites the tables that have keys of range in db's keyspace. range NULL: the
- * whole store, with all keyspaces. Values stay if a snapshot or an iterator sees them, or if a
- * damaged table is in their way. Other calls go on meanwhile; what they write may stay as it is.
+ * the store, merges the tables that have keys of range in db's keyspace, and joins small ones.
+ * Tables that are compact already are only read. range NULL: the whole store, with all keyspaces.
+ * Values stay if a snapshot or an iterator sees them, or if a damaged table is in their way. Other
+ * calls go on meanwhile; what they write may stay as it is.
  *
  * progress, which may be NULL, is called on the caller's thread after every few tables, without any
  * lock held. It may use the store, but kv_close() of the store returns KV_EBUSY. If it cancels the
@@ -1905,7 +1906,7 @@ typedef struct kv_statistics {
     uint64_t log_bytes, log_syncs, log_synced_writes;
     uint64_t flushes, flush_bytes;
     uint64_t compactions, compaction_read_bytes, compaction_write_bytes;
-    uint64_t trivial_moves; /* compactions that only moved tables to the next level */
+    uint64_t trivial_moves; /* compactions that only moved tables to a deeper level */
     uint64_t stalls,
         stall_ns; /* write stalls and their total duration; the next five are their causes */
     uint64_t stalls_memtable; /* flushes have fallen behind, or readers hold the memory */

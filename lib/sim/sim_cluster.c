@@ -24,8 +24,7 @@ static const kvi_lsm_sizes SMALL = {
     .segment_bytes = 64 << 10,
     .block_bytes = 1024,
     .table_bytes = 64 << 10,
-    .level1_bytes = 256 << 10,
-    .level_ratio = 4,
+    .merge_tables = 4,
     .level0_compact = 4,
     .level0_stall = 12,
 };

@@ -11,8 +11,7 @@ static const kvi_lsm_sizes kvt_small_sizes = {
     .segment_bytes = 32 << 10,
     .block_bytes = 1 << 10,
     .table_bytes = 32 << 10,
-    .level1_bytes = 64 << 10,
-    .level_ratio = 4,
+    .merge_tables = 4,
     .level0_compact = 2,
     .level0_stall = 6,
 };

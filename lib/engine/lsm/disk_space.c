@@ -66,7 +66,7 @@ static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v, uint64_
 {
     uint64_t upper = v->level[0].bytes + v->level[1].bytes;
     uint64_t table = l->shape.table_bytes + l->shape.memtable_bytes;
-    uint64_t lower = kvi_lsm_pick_overlap_max(&l->shape) + 2 * table;
+    uint64_t lower = l->shape.merge_tables * l->shape.table_bytes + 2 * table;
     uint64_t most = l->shape.reserve_bytes - kvi_min_u64(meanwhile, l->shape.reserve_bytes);
     uint64_t usual = kvi_min_u64(kvi_max_u64(upper, lower), most);
     uint64_t least = KVI_LSM_PICK_SPLIT_TABLES * extremes_of(v).table;

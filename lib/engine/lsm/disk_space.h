@@ -22,8 +22,7 @@
  *    earlier ones. If a snapshot prevents that, they are refused before they take the space that
  *    compactions need after its end. If background work fails for lack of space, they go on.
  * 7. The reserve is at most `reserve_bytes` of the shape, unless four of the largest table or the
- *    running compaction need more. A compaction that does not fit is divided: tables of level 1 go
- *    down before level 0 follows, and a table with much data under it is split.
+ *    running compaction need more. A compaction that does not fit is divided (pick.h).
  *
  * Any thread may call these functions, unless they say otherwise.
  */

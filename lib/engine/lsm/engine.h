@@ -100,13 +100,6 @@ typedef struct kvi_lsm_reads {
     _Atomic uint64_t peeked; /* blocks found in the cache without taking its lock */
 } kvi_lsm_reads;
 
-/** A pass that frees the space of replaced entries (replaced.c). */
-typedef struct kvi_lsm_replaced {
-    uint64_t seq;  /* it waits until this write is in a table */
-    uint64_t left; /* bytes that it may still rewrite; 0: there is no pass */
-    bool level0;   /* it has not compacted level 0 yet */
-} kvi_lsm_replaced;
-
 struct kvi_lsm {
     /* Fixed after open: */
     kvi_os_env env;
@@ -134,7 +127,7 @@ struct kvi_lsm {
 
     _Atomic int broken;                    /* KV_OK, or the reason why writes are refused */
     char broken_why[KVI_ERROR_DETAIL_MAX]; /* written once, before `broken` */
-    kvi_lsm_replaced replaced;             /* `write_lock` guards it */
+    uint64_t replaced_seq; /* end of the pass (replaced.c), or 0; `write_lock` guards it */
     kvi_lsm_disk_space disk_space;
     kvi_lsm_doubt doubt;
     kvi_lsm_rate_limit rate_limit;
@@ -147,10 +140,10 @@ struct kvi_lsm {
     /* Everything up to here is in tables; written under `write_lock`. */
     _Atomic uint64_t flushed_seq;
     _Atomic uint32_t level0_count; /* number of tables in level 0 of the current version */
-    /* Read-triggered compaction (read_compaction.c): the bytes that a compaction of all of level 0
-     * would write, and the cost that level 0 has caused to readers since its last compaction. */
-    _Atomic uint64_t read_compaction_cost;
-    _Atomic uint64_t read_compaction_charged;
+    /* What one run has cost the readers of this session, in bytes, and the cost at which the policy
+     * has work (COMPACTION.md). */
+    _Atomic uint64_t read_cost, read_cost_due;
+    _Atomic uint32_t upper_runs;  /* of the current version: all but the oldest */
     _Atomic(kvi_lsm_view *) view; /* the current view; replaced under `write_lock` */
     _Atomic bool ranged; /* a range tombstone existed in this session: readers check for them */
     _Atomic uint64_t ranged_seq; /* no range tombstone that was written in this session is newer */
@@ -217,7 +210,7 @@ struct kvi_lsm {
     bool compaction_lacked_fds;
     _Atomic uint32_t request_holds; /* See kvi_lsm_request_hold(). */
     bool last_requested;            /* The last compaction was requested. The compaction task's. */
-    uint32_t join_after;            /* For kvi_lsm_pick_join(). The compaction task's. */
+    uint32_t join_after;            /* See kvi_lsm_join_postponed(). The compaction task's. */
     /* Most tables of level 0 in one compaction; 0: all. The compaction task's. */
     uint32_t level0_max_inputs;
     /* Fewest range tombstones since all were checked (range_reclaim.c). The compaction task's. */
@@ -502,6 +495,7 @@ int kvi_lsm_range_filter_cursor(const kvi_mem *mem, const kvi_lsm_range_filter *
 bool kvi_lsm_range_filter_hides(kvi_lsm_range_filter *s, kvi_slice key, uint64_t entry_seq);
 
 struct kvi_lsm_pick;
+struct kvi_lsm_pick_limits;
 struct kvi_lsm_retention;
 
 /** Removes tables in which every entry is hidden, without reading them, and tombstones that no
@@ -509,35 +503,29 @@ struct kvi_lsm_retention;
 int kvi_lsm_ranges_reclaim(kvi_lsm *l) KVI_NODISCARD;
 /** Picks a table to rewrite without its hidden entries, if *pick has no other work or there are
  *  many tombstones. retention: the retention of the next compaction, which knows the snapshots.
- *  left: the disk space that the new tables may take. Writers do not stall for a rewrite that needs
- *  more. */
+ *  Writers do not stall for a rewrite that exceeds the limits. */
 void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v,
-                         const struct kvi_lsm_retention *retention, uint64_t left,
-                         struct kvi_lsm_pick *pick);
+                         const struct kvi_lsm_retention *retention,
+                         const struct kvi_lsm_pick_limits *limits, struct kvi_lsm_pick *pick);
 
-/* --- read-triggered compaction of level 0 (read_compaction.c) --------------------------------- */
+/* --- the cost of runs for readers (read_cost.c) ----------------------------------------------- */
 
-#define KVI_LSM_READ_COMPACTION_NEVER UINT64_MAX
+/* Cost for a reader of each further run, in bytes that a compaction writes in about four times the
+ * time. Readers wait for their lookups, but not for compactions. */
+#define KVI_LSM_READ_COST_SEEK       4096u
+#define KVI_LSM_READ_COST_NEXT       32u
+#define KVI_LSM_READ_COST_GET        128u
+/* A node reads each key before it writes it. A merge spares it little, as new runs keep coming. */
+#define KVI_LSM_READ_COST_PLACED_GET (KVI_LSM_READ_COST_GET / 8)
 
-/* Cost for a reader of each table or level that a compacted level 0 would save it, in bytes that a
- * compaction writes in eight times the time: readers wait for their lookups, but not for
- * compactions. */
-#define KVI_LSM_READ_COMPACTION_SEEK 4096u
-#define KVI_LSM_READ_COMPACTION_NEXT 128u
-#define KVI_LSM_READ_COMPACTION_GET  128u
+/** Notes the runs of the version that becomes current. */
+void kvi_lsm_read_cost_count_runs(kvi_lsm *l, const kvi_version *v);
+/** Adds what all further runs have cost a reader. Requests a compaction if one becomes due. */
+void kvi_lsm_read_cost_charge(kvi_lsm *l, uint64_t bytes);
 
-/** Returns how many bytes a compaction of all of level 0 writes, or KVI_LSM_READ_COMPACTION_NEVER
- *  if it would merge nothing. */
-uint64_t kvi_lsm_read_compaction_cost(const kvi_version *v);
-/** Adds what level 0 has cost a reader. Requests its compaction if the total is enough. */
-void kvi_lsm_read_compaction_charge(kvi_lsm *l, uint64_t bytes);
-/** Picks level 0 if readers have paid for its compaction; otherwise leaves *out unchanged. */
-void kvi_lsm_read_compaction_pick(kvi_lsm *l, const kvi_version *v, struct kvi_lsm_pick *out);
-
-/** Picks the next step of a pass of kvi_lsm_reclaim(), with at most `left` bytes of new tables.
- *  Otherwise leaves *out without a pick. */
-void kvi_lsm_replaced_pick(kvi_lsm *l, const kvi_version *v, uint64_t left,
-                           struct kvi_lsm_pick *out);
+/** Picks the next step of a pass of kvi_lsm_reclaim(), or leaves *out without a pick. */
+void kvi_lsm_replaced_pick(kvi_lsm *l, const kvi_version *v,
+                           const struct kvi_lsm_pick_limits *limits, struct kvi_lsm_pick *out);
 
 /** Draws the number of a copy of a placed store's directory (checkpoint.c). */
 int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy) KVI_NODISCARD;
@@ -553,7 +541,7 @@ void kvi_lsm_flush_abandon(kvi_lsm *l);
 void kvi_lsm_compact_run(void *lsm);
 struct kvi_lsm_request;
 /** Sets *out to the next compaction of v, or to no pick, and *request to the request that it is a
- *  step of, or to NULL. KV_ENOSPC: writers are stalled, and no compaction can help them. */
+ *  step of, or to NULL. KV_ENOSPC, KV_ECORRUPT: writers are stalled, and no compaction can help. */
 int kvi_lsm_compact_choose(kvi_lsm *l, const kvi_version *v,
                            const struct kvi_lsm_retention *retention, struct kvi_lsm_pick *out,
                            struct kvi_lsm_request **request) KVI_NODISCARD;

@@ -4,7 +4,6 @@
 #include "engine/lsm/expiry.h"
 
 #include "engine/lsm/engine.h"
-#include "engine/lsm/pick.h"
 #include "engine/sstable/expiry.h"
 #include "system/base/check.h"
 
@@ -162,38 +161,4 @@ void kvi_lsm_expiry_check(kvi_lsm *l, int64_t now_ms)
         return;
     atomic_store(&l->expiry_next_ms, 0); /* request it only once */
     kvi_lsm_task_request(&l->compact_task);
-}
-
-/* --- stale tables ------------------------------------------------------------------------- */
-
-/* Adds neighbours to the pick, so that the small remains of several tables become one table. */
-static void take_neighbours(const kvi_version *v, uint64_t table_bytes, kvi_lsm_pick *pick)
-{
-    kvi_lsm_run *run = &pick->run[pick->level];
-    kvi_version_file **end = v->level[pick->level].files + v->level[pick->level].count;
-    uint64_t bytes = run->files[0]->size;
-
-    while (run->files + run->count < end && is_usable(run->files[run->count]) &&
-           bytes + run->files[run->count]->size <= table_bytes)
-        bytes += run->files[run->count++]->size;
-}
-
-void kvi_lsm_expiry_pick(const kvi_version *v, const kvi_lsm_sizes *shape, int64_t now_ms,
-                         bool quiet, uint64_t left, kvi_lsm_pick *out)
-{
-    for (uint32_t level = quiet ? 0 : 1; level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++) {
-            int64_t stale_ms = atomic_load(&v->level[level].files[i]->stale_ms);
-            kvi_lsm_pick found;
-
-            if (stale_ms == 0 || stale_ms > now_ms)
-                continue;
-            kvi_lsm_pick_rewrite(v, level, i, &found);
-            if (found.level == KVI_LSM_PICK_NONE || kvi_lsm_pick_bytes(&found) > left)
-                continue;
-            if (level > 0)
-                take_neighbours(v, shape->table_bytes, &found);
-            *out = found;
-            return;
-        }
 }

@@ -3,7 +3,7 @@
  * stale.
  *
  * 1. A dead table with nothing older beneath it hides nothing, and is removed without being read.
- * 2. A stale table is rewritten within its level, without its expired entries.
+ * 2. A stale table is worth a rewrite without its expired entries (policy.h).
  * 3. Tables are checked after each flush and compaction, and by a timer when the next one becomes
  *    stale or dead (garbage.h). The timer does not follow a jump of the wall clock. So writes,
  *    reads that find an expired entry, and the statistics trigger the check too
@@ -13,9 +13,6 @@
 #define KVI_LSM_EXPIRY_H
 
 #include "engine/lsm/lsm.h"
-
-struct kvi_version;
-struct kvi_lsm_pick;
 
 /** Removes dead tables that have nothing beneath them. After the store was opened, also reads when
  *  the next few tables expire. Run by the compaction task between compactions. */
@@ -37,10 +34,5 @@ int64_t kvi_lsm_expiry_removed_ms(kvi_lsm *l);
 /** Sets that time back to the present if the wall clock has gone back, so that it shows the next
  *  removal. A reader calls it before it chooses its time. Any thread. */
 void kvi_lsm_expiry_rewind(kvi_lsm *l);
-
-/** Picks a stale table, with small ones next to it, if the new tables take at most left bytes.
- *  Otherwise leaves *out unchanged. quiet: includes level 0, which may not be compacted soon. */
-void kvi_lsm_expiry_pick(const struct kvi_version *v, const kvi_lsm_sizes *shape, int64_t now_ms,
-                         bool quiet, uint64_t left, struct kvi_lsm_pick *out);
 
 #endif

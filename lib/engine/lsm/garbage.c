@@ -241,7 +241,7 @@ static void await_flush(kvi_lsm *l, const kvi_version *v)
         rest(l, g->flush_until_ns - now, false);
         return;
     }
-    c->first_file = atomic_load(&l->next_file);
+    c->first_file = kvi_lsm_request_first_file(l);
     c->next_file = 0;
     c->bytes = kvi_version_bytes(v);
     c->flush_bytes = atomic_load(&l->stats.flush_bytes);
@@ -328,7 +328,8 @@ static int search(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rea
     return err;
 }
 
-static void compact(kvi_lsm *l, const kvi_version *v, uint64_t left, kvi_lsm_pick *out)
+static void compact(kvi_lsm *l, const kvi_version *v, const kvi_lsm_pick_limits *limits,
+                    kvi_lsm_pick *out)
 {
     kvi_lsm_collection *c = &l->garbage.collection;
     kvi_lsm_request r = {
@@ -338,7 +339,7 @@ static void compact(kvi_lsm *l, const kvi_version *v, uint64_t left, kvi_lsm_pic
         .first_file = c->first_file,
     };
 
-    kvi_lsm_request_pick(l, &r, v, left, out);
+    kvi_lsm_request_pick(l, &r, v, limits, out);
     if (out->level == KVI_LSM_PICK_NONE)
         l->garbage.phase = KVI_LSM_GARBAGE_SEARCHING;
     else
@@ -346,7 +347,7 @@ static void compact(kvi_lsm *l, const kvi_version *v, uint64_t left, kvi_lsm_pic
 }
 
 void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *readers,
-                          uint64_t left, kvi_lsm_pick *out)
+                          const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out)
 {
     kvi_lsm_garbage *g = &l->garbage;
     int err = KV_OK;
@@ -375,7 +376,7 @@ void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retent
         err = search(l, v, readers);
         break;
     case KVI_LSM_GARBAGE_COMPACTING:
-        compact(l, v, left, out);
+        compact(l, v, limits, out);
         break;
     }
     if (err)

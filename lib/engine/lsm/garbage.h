@@ -1,6 +1,6 @@
 /*
  * Frees the disk space of garbage (survey.h) that other compactions leave. Those are due by the
- * sizes of levels and by counts of entries, so they stop with the writes, and miss large values.
+ * sizes of runs and by counts of entries, so they stop with the writes, and miss large values.
  *
  * A *collection* flushes the memtable, surveys each table, oldest first, and compacts the keys of
  * those with much garbage as kv_compact() does (requested.h). It has the lowest priority.
@@ -26,6 +26,7 @@
 #include "system/base/retry.h"
 
 struct kvi_lsm_pick;
+struct kvi_lsm_pick_limits;
 
 enum kvi_lsm_garbage_phase {
     KVI_LSM_GARBAGE_RESTING,
@@ -72,10 +73,10 @@ void kvi_lsm_garbage_deinit(kvi_lsm *l);
 /** Called before the snapshots for a pick are read. The end of one of them sets the timer. */
 void kvi_lsm_garbage_watch_snapshots(kvi_lsm *l);
 
-/** Called if no other compaction is due. Does a step of a survey, or picks a compaction with at
- *  most `left` bytes of new tables, or sets the timer. *out has no pick on entry. */
+/** Called if no other compaction is due. Does a step of a survey, or picks a compaction within
+ *  the limits, or sets the timer. *out has no pick on entry. */
 void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const struct kvi_lsm_retention *readers,
-                          uint64_t left, struct kvi_lsm_pick *out);
+                          const struct kvi_lsm_pick_limits *limits, struct kvi_lsm_pick *out);
 
 /** Called after any compaction has failed. Ends the collection, and sets the timer for a retry. */
 void kvi_lsm_garbage_failed(kvi_lsm *l);

@@ -54,7 +54,7 @@ static void replace_view(kvi_lsm *l, kvi_lsm_view *next, kvi_version *version, b
         l->flushed_log_end = l->imm_log_end[--l->imm_count];
     }
     atomic_store(&l->level0_count, version->level[0].count);
-    atomic_store(&l->read_compaction_cost, kvi_lsm_read_compaction_cost(version));
+    kvi_lsm_read_cost_count_runs(l, version);
     kvi_lsm_throttle_update(l);
     kvi_lsm_view_retire(l->epoch, old);
 }

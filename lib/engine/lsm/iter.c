@@ -285,11 +285,11 @@ static int move_up(kvi_lsm_iter *it, kvi_lsm_content *found)
     switch (it->place) {
     case ITER_UNPOSITIONED:
     case ITER_BEGIN:
-        it->lost += (uint64_t)it->spare * KVI_LSM_READ_COMPACTION_SEEK;
+        it->lost += (uint64_t)it->spare * KVI_LSM_READ_COST_SEEK;
         err = to_first(it);
         break;
     case ITER_GAP:
-        it->lost += (uint64_t)it->spare * KVI_LSM_READ_COMPACTION_SEEK;
+        it->lost += (uint64_t)it->spare * KVI_LSM_READ_COST_SEEK;
         err = it->c->ops->seek(it->c, key, KVI_TAG_SEEK(it->seq));
         break;
     case ITER_ON_SAVED:

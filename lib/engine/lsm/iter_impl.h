@@ -63,8 +63,8 @@ struct kvi_lsm_iter {
     kvi_sst_block *lent; /* block that contains the lent entry, since the view was taken; or NULL */
     enum kvi_sst_scan how;   /* how `c` reads tables */
     bool within_bounds_only; /* `c` omits parts of the view that have nothing within the bounds */
-    uint32_t spare;          /* number of sources of `c` that a compaction of level 0 would save */
-    uint64_t lost; /* what these have cost since that was last charged: read_compaction.c */
+    uint32_t spare;          /* number of sources of `c` that a merge of all runs would save */
+    uint64_t lost;           /* what these have cost since that was last charged: read_cost.c */
     uint64_t seq;
     kvi_lsm_range_filter shade; /* range tombstones that it sees */
     /* `c` omits entries that readers at or above this sequence do not see; 0: none. */
@@ -90,10 +90,10 @@ static inline kvi_slice kvi_lsm_iter_key(const kvi_lsm_iter *it)
     return it->span.block ? it->span.block->c.key : it->c->key;
 }
 
-/** Counts the cost of one step towards a read-triggered compaction. */
+/** Adds one step to the read cost. */
 static inline void kvi_lsm_iter_count_step(kvi_lsm_iter *it)
 {
-    it->lost += (uint64_t)it->spare * KVI_LSM_READ_COMPACTION_NEXT;
+    it->lost += (uint64_t)it->spare * KVI_LSM_READ_COST_NEXT;
 }
 
 /* --- iter_sources.c ------------------------------------------------------------------------- */

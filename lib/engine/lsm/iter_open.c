@@ -4,7 +4,7 @@
 #include "engine/lsm/iter_impl.h"
 #include "system/base/check.h"
 
-/* A renewed iterator charges its accumulated cost (read_compaction.c) only if it is at least this
+/* A renewed iterator charges its accumulated cost (read_cost.c) only if it is at least this
  * many bytes, because all threads share the counter. */
 #define LOST_PAID ((uint64_t)64 << 10)
 
@@ -137,7 +137,7 @@ static void swap_bufs(kvi_buf *a, kvi_buf *b)
 
 static void pay(kvi_lsm_iter *it)
 {
-    kvi_lsm_read_compaction_charge(it->l, it->lost);
+    kvi_lsm_read_cost_charge(it->l, it->lost);
     it->lost = 0;
 }
 

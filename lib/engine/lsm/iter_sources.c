@@ -98,7 +98,7 @@ int kvi_lsm_iter_open_cursor(kvi_lsm *l, const kvi_lsm_view *v, const kvi_lsm_bo
 {
     size_t most = 1 + v->imm_count + v->version->level[0].count + KVI_LSM_LEVELS - 1;
     sources s = {l, b->from, b->to, NULL, 0, false, shade, out->how};
-    uint32_t memtables = 1 + v->imm_count, level0_sources = 0;
+    uint32_t memtables = 1 + v->imm_count;
     int err;
 
     s.list = kvi_mem_zalloc(l->mem, most, sizeof *s.list);
@@ -107,11 +107,8 @@ int kvi_lsm_iter_open_cursor(kvi_lsm *l, const kvi_lsm_view *v, const kvi_lsm_bo
     err = add_memtables(&s, v);
     if (!err)
         err = add_level0(&s, v->version);
-    for (uint32_t level = 1; !err && level < KVI_LSM_LEVELS; level++) {
+    for (uint32_t level = 1; !err && level < KVI_LSM_LEVELS; level++)
         err = add_level(&s, v->version, level);
-        if (level == 1)
-            level0_sources = s.count - memtables;
-    }
     KVI_ASSERT(s.count <= most);
     if (!err)
         err = kvi_lsm_merge_cursor(l->mem, s.list, s.count, &out->c); /* closes them on failure */
@@ -121,7 +118,8 @@ int kvi_lsm_iter_open_cursor(kvi_lsm *l, const kvi_lsm_view *v, const kvi_lsm_bo
     kvi_mem_free(l->mem, s.list);
     if (!err) {
         out->within_bounds_only = s.within_bounds_only;
-        out->spare = level0_sources > 1 && out->how != KVI_SST_ONE_PASS ? level0_sources - 1 : 0;
+        out->spare =
+            s.count > memtables && out->how != KVI_SST_ONE_PASS ? s.count - memtables - 1 : 0;
     }
     return err;
 }

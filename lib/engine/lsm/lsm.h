@@ -52,13 +52,12 @@ typedef struct kvi_lsm_sizes {
     uint32_t level_tables;  /* tables grow so that a level has about this many (table_size.h) */
     uint64_t table_entries; /* a table that has grown ends at this many */
     uint64_t description_bytes; /* tables grow so that their descriptions take at most this */
-    uint64_t level1_bytes;
-    uint32_t level_ratio;
+    uint32_t merge_tables;      /* a merge of more than this many tables may be divided (pick.h) */
     uint64_t reserve_bytes;  /* usual limit of the reserve (disk_space.h); default: two budgets */
     uint32_t level0_compact; /* number of tables in level 0 that triggers a compaction */
     uint32_t level0_stall;   /* number of tables in level 0 that stalls writers */
     uint64_t manifest_bytes; /* size at which the manifest is rewritten if most of it is edits */
-    /* Replaced entries in levels 0 and 1, per 100 live ones, that trigger a compaction. */
+    /* Replaced bytes, per 100 live ones, that are worth a merge into the last level. */
     uint32_t overwrite_percent;
     size_t whole_bytes; /* memory of the tables that are open whole (tables.h) */
     /* Numbers of range tombstones; engine.h has their meaning and their defaults. */
@@ -333,7 +332,7 @@ typedef struct kvi_lsm_entry {
 int kvi_lsm_iter_open(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, kvi_lsm_iter **out)
     KVI_NODISCARD;
 /** Opens an iterator for entries that are not going to be read again soon. Its blocks displace none
- *  in the cache, and its reads do not count towards a read-triggered compaction. */
+ *  in the cache, and its reads do not add to the read cost (read_cost.c). */
 int kvi_lsm_iter_open_one_pass(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq,
                                kvi_lsm_iter **out) KVI_NODISCARD;
 /** Opens an iterator that silently skips entries that damage made unreadable. So the version of a

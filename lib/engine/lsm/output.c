@@ -4,7 +4,6 @@
 #include "engine/lsm/output.h"
 
 #include "engine/lsm/engine.h"
-#include "engine/lsm/late_compaction.h"
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
 
@@ -30,12 +29,15 @@ static void count(kvi_lsm_output *o, uint64_t size)
 }
 
 /** Returns the size of data blocks. A node decompresses a block for most gets and puts, so its
- *  blocks have half the size. They take up to a tenth more disk space, which is ample while it
- *  compacts late. */
+ *  blocks have half the size. They take up to a tenth more disk space, so they are used only while
+ *  the disk could hold the store a second time. */
 static uint32_t block_bytes(const kvi_lsm *l, int compression)
 {
-    bool half = compression != KV_COMPRESS_NONE && kvi_lsm_compacts_late(l) &&
-                atomic_load(&l->disk_space.used) / HALF_BLOCKS_BUDGETS < l->budget->limit;
+    const kvi_lsm_disk_space *d = &l->disk_space;
+    uint64_t used = atomic_load(&d->used);
+    bool half = compression != KV_COMPRESS_NONE && l->store.layout == KV_PLACED && !l->ephemeral &&
+                used / HALF_BLOCKS_BUDGETS < l->budget->limit &&
+                atomic_load(&d->left) >= atomic_load(&d->reserve) + used;
 
     return half ? (l->shape.block_bytes + 1) / 2 : l->shape.block_bytes;
 }
@@ -159,6 +161,8 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
     }
     f->delete_seq_min = o->delete_seq_min;
     f->value_seq_max = o->value_seq_max;
+    f->new_keys = o->work == KVI_LSM_BUILDING_INGESTION ? f->entries : 0;
+    f->read_cost_before = atomic_load(&l->read_cost);
     atomic_store(&f->stale_ms, built.expiry.stale_ms);
     atomic_store(&f->dead_ms, built.expiry.dead_ms);
     count(o, kvi_max_u64(o->counted, built.file_size));

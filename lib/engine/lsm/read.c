@@ -12,11 +12,10 @@
  */
 #include "engine/lsm/engine.h"
 #include "engine/lsm/entry.h"
-#include "engine/lsm/late_compaction.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
-#define REFUSALS_PAID 512u /* negative filter checks that are charged to level 0 at once */
+#define REFUSALS_PAID 512u /* negative filter checks that are charged at once */
 
 /* A lookup and its counters. */
 typedef struct lookup {
@@ -121,16 +120,16 @@ static int search_unordered(lookup *k, const kvi_version *v, hit *out)
     return r;
 }
 
-/* Counts tables that the filter excluded. Charges them, many at once, to the read-triggered
- * compaction of level 0. */
+/* Counts tables that the filter excluded. Charges them, many at once, to the read cost. */
 static void count_refusals(kvi_lsm *l, kvi_lsm_reads *reads, uint64_t n)
 {
     uint64_t before = atomic_fetch_add_explicit(&reads->filters_no, n, memory_order_relaxed);
 
     if (KVI_UNLIKELY(before / REFUSALS_PAID != (before + n) / REFUSALS_PAID)) {
-        uint64_t each = kvi_lsm_compacts_late(l) ? KVI_LSM_LATE_GET : KVI_LSM_READ_COMPACTION_GET;
+        uint64_t each =
+            l->store.layout == KV_PLACED ? KVI_LSM_READ_COST_PLACED_GET : KVI_LSM_READ_COST_GET;
 
-        kvi_lsm_read_compaction_charge(l, REFUSALS_PAID * each);
+        kvi_lsm_read_cost_charge(l, REFUSALS_PAID * each);
     }
 }
 

@@ -4,7 +4,6 @@
 #include "engine/lsm/requested.h"
 
 #include "engine/lsm/engine.h"
-#include "engine/lsm/pick.h"
 #include "engine/lsm/table_size.h"
 
 void kvi_lsm_request_hold(kvi_lsm *l)
@@ -56,6 +55,11 @@ static void wake_caller(kvi_lsm *l, kvi_lsm_request *r, int result)
     r->waiter->wake(r->waiter, result);
 }
 
+uint64_t kvi_lsm_request_first_file(kvi_lsm *l)
+{
+    return atomic_fetch_add(&l->next_file, 1) + 1;
+}
+
 void kvi_lsm_requested_admit(kvi_lsm *l)
 {
     kvi_os_mutex_lock(&l->write_lock);
@@ -63,7 +67,7 @@ void kvi_lsm_requested_admit(kvi_lsm *l)
         kvi_lsm_request *r = KVI_CONTAINER_OF(n, kvi_lsm_request, link);
 
         if (r->first_file == 0)
-            r->first_file = atomic_load(&l->next_file);
+            r->first_file = kvi_lsm_request_first_file(l);
     }
     kvi_os_mutex_unlock(&l->write_lock);
 }
@@ -82,69 +86,84 @@ static bool is_covered(const kvi_lsm_request *r, const kvi_version_file *f)
            (r->keys.to.len == 0 || kvi_slice_cmp(f->smallest, r->keys.to) < 0);
 }
 
-static bool has_table_beneath(const kvi_version *v, uint32_t level, const kvi_version_file *f)
+/** Returns the adjacent tables of the request from `at` on. */
+static kvi_lsm_run covered_from(const kvi_lsm_request *r, const kvi_version *v, uint32_t level,
+                                uint32_t at)
 {
-    while (++level < KVI_LSM_LEVELS)
-        if (kvi_version_overlaps(v, level, f->smallest, f->largest))
-            return true;
-    return false;
+    kvi_lsm_run run = {v->level[level].files + at, 0};
+
+    while (at + run.count < v->level[level].count && is_covered(r, run.files[run.count]))
+        run.count++;
+    return run;
 }
 
-/** Sets *out to the step that a table needs. Returns false if it needs none, or cannot have it. */
-static bool step_of(const kvi_lsm_request *r, const kvi_version *v, uint32_t level, uint32_t at,
-                    kvi_lsm_pick *out)
+/** Returns whether a table of the request needs a step that no damaged table prevents. */
+static bool needs_step(const kvi_lsm_request *r, const kvi_version *v, uint32_t level, uint32_t at)
 {
     kvi_version_file **f = &v->level[level].files[at];
+    kvi_lsm_pick step;
 
-    if (!is_covered(r, *f))
+    if (level == KVI_LSM_LAST_LEVEL && kvi_max_u64((*f)->number, (*f)->checked) >= r->first_file)
         return false;
-    if (level > 0 && has_table_beneath(v, level, *f))
-        kvi_lsm_pick_down(v, level, f, 1, out);
-    else if (level == 0 || (*f)->number < r->first_file)
-        kvi_lsm_pick_rewrite(v, level, at, out);
-    else
-        return false;
-    return out->level != KVI_LSM_PICK_NONE && !kvi_lsm_pick_has_missing_ranges(out);
+    kvi_lsm_pick_merge(v, level, level == 0 ? kvi_lsm_run_of(v, 0) : (kvi_lsm_run){f, 1}, level + 1,
+                       &step);
+    return !kvi_lsm_pick_has_missing_ranges(&step);
 }
 
-/** Returns whether a step needs at most `space`. A table with much data under it is split first, so
- *  that the steps are short and need little space. After a split, only a lack of space causes
- *  another: a join (table_size.h) may have undone the first one, and would do so for ever. */
-static bool fits(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version *v, uint64_t space,
-                 kvi_lsm_pick *step)
+/** Picks a step for a table that needs one, unless there is no space for it. */
+static void pick_step(const kvi_lsm_request *r, const kvi_version *v,
+                      const kvi_lsm_pick_limits *limits, uint32_t level, uint32_t at,
+                      kvi_lsm_pick *out)
 {
-    kvi_lsm_pick small = *step;
-    uint64_t most;
+    kvi_lsm_run top = {v->level[level].files + at, 1};
+    kvi_lsm_pick step;
 
-    if (step->level == 0 || step->to == step->level)
-        return kvi_lsm_pick_bytes(step) <= space;
-    if (r->has_split && kvi_lsm_pick_bytes(step) <= space)
-        return true;
-    /* Tables with long keys must stay large. */
-    most = kvi_max_u64(kvi_lsm_pick_overlap_max(&l->shape),
-                       l->shape.level_ratio * kvi_lsm_table_size_for_descriptions(v, &l->shape));
-    kvi_lsm_pick_limit(v, &l->shape, kvi_min_u64(space, most), &small);
-    if (small.level != KVI_LSM_PICK_NONE)
-        *step = small;
-    else
-        kvi_lsm_pick_limit(v, &l->shape, space, step);
-    return step->level != KVI_LSM_PICK_NONE;
+    if (level < KVI_LSM_LAST_LEVEL)
+        top = level == 0 ? kvi_lsm_run_of(v, 0) : covered_from(r, v, level, at);
+    kvi_lsm_pick_merge(v, level, top, KVI_LSM_LAST_LEVEL, &step);
+    step.if_garbage = level == KVI_LSM_LAST_LEVEL;
+    if (kvi_lsm_pick_divide(v, limits, &step))
+        *out = step;
 }
 
-void kvi_lsm_request_pick(const kvi_lsm *l, kvi_lsm_request *r, const kvi_version *v,
-                          uint64_t space, kvi_lsm_pick *out)
+static void pick_join(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version *v,
+                      const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out)
 {
-    r->left = 0;
+    kvi_lsm_run run;
+
+    for (uint32_t at = 0; at < v->level[KVI_LSM_LAST_LEVEL].count; at += run.count + 1) {
+        run = covered_from(r, v, KVI_LSM_LAST_LEVEL, at);
+        if (run.count > 1 && kvi_lsm_pick_join(v, &l->shape, limits, KVI_LSM_LAST_LEVEL, run, out))
+            return;
+    }
+}
+
+/** Returns the size of the tables that need a step. */
+static uint64_t bytes_left(const kvi_lsm_request *r, const kvi_version *v)
+{
+    uint64_t left = 0;
+
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++) {
-            kvi_lsm_pick step;
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            if (is_covered(r, v->level[level].files[i]) && needs_step(r, v, level, i))
+                left += v->level[level].files[i]->size;
+    return left;
+}
 
-            if (!step_of(r, v, level, i, &step))
-                continue;
-            r->left += v->level[level].files[i]->size;
-            if (out && out->level == KVI_LSM_PICK_NONE && fits(l, r, v, space, &step))
-                *out = step;
-        }
+void kvi_lsm_request_pick(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version *v,
+                          const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out)
+{
+    kvi_lsm_pick_limits step = *limits; /* short, so that the caller can report progress or stop */
+
+    step.usual_bytes =
+        kvi_min_u64(step.usual_bytes, kvi_lsm_step_bytes(v, &l->shape, step.spare_bytes));
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS && out->level == KVI_LSM_PICK_NONE; level++) {
+        if (level == KVI_LSM_LAST_LEVEL)
+            pick_join(l, r, v, &step, out);
+        for (uint32_t i = 0; i < v->level[level].count && out->level == KVI_LSM_PICK_NONE; i++)
+            if (is_covered(r, v->level[level].files[i]) && needs_step(r, v, level, i))
+                pick_step(r, v, &step, level, i, out);
+    }
 }
 
 static int no_space(const kvi_lsm_request *r)
@@ -154,8 +173,8 @@ static int no_space(const kvi_lsm_request *r)
                          (unsigned long long)r->left);
 }
 
-kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v, uint64_t space,
-                                        kvi_lsm_pick *out)
+kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v,
+                                        const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out)
 {
     kvi_lsm_request *r;
 
@@ -163,10 +182,10 @@ kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v, uint64
     while ((r = first_request(l)) != NULL) {
         if (r->first_file == 0) /* its caller requests the task once more */
             return NULL;
-        kvi_lsm_request_pick(l, r, v, space, out);
-        r->has_split = out->cover > 0;
+        kvi_lsm_request_pick(l, r, v, limits, out);
         if (out->level != KVI_LSM_PICK_NONE)
             break;
+        r->left = bytes_left(r, v);
         r->done = r->left == 0;
         wake_caller(l, r, r->done ? KV_OK : no_space(r));
     }
@@ -179,7 +198,7 @@ void kvi_lsm_requested_done(kvi_lsm *l, kvi_lsm_request *r, uint64_t read, uint6
 
     r->read += read;
     r->written += written;
-    kvi_lsm_request_pick(l, r, v, 0, NULL);
+    r->left = bytes_left(r, v);
     kvi_version_unref(v);
     wake_caller(l, r, KV_OK);
 }

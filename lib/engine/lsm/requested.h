@@ -1,13 +1,14 @@
 /*
  * Requested compactions (kv_compact()). A request covers a range of keys and the writes up to one
- * sequence. It moves each table of the range down until no other lies beneath it, and rewrites the
- * older tables that lie lowest already. Then the range has only entries that some reader can see.
+ * sequence. It merges the tables of the range into the last level, and joins small ones there. It
+ * reads the older tables of that level, and rewrites those that have garbage. Then the range has
+ * only entries that some reader can see.
  *
  * 1. The caller asks for one compaction at a time. So it can report progress or stop in between,
  *    and the engine knows a request only while its caller waits.
  * 2. A request has no position: each step looks at the current version. It ends although writes go
- *    on, because each step moves old entries down, or gives their table a new number, or splits a
- *    table before such a step.
+ *    on, because each step moves old entries down, or splits a table before such a step, or joins
+ *    tables, or checks an old one.
  * 3. Requested and other compactions take turns, so writers do not wait for the whole request.
  * 4. Tables with missing ranges (damage.h) stay, and so do the tables that they block.
  * 5. The caller flushes first, which wakes the compaction task. Until the first step has ended, the
@@ -19,10 +20,7 @@
 #ifndef KVI_LSM_REQUESTED_H
 #define KVI_LSM_REQUESTED_H
 
-#include "engine/lsm/lsm.h"
-
-struct kvi_version;
-struct kvi_lsm_pick;
+#include "engine/lsm/pick.h"
 
 /** The caller sets `keys` and `seq`, and zeroes the rest. */
 typedef struct kvi_lsm_request {
@@ -35,7 +33,6 @@ typedef struct kvi_lsm_request {
     kvi_list link;
     kvi_lsm_waiter *waiter;
     uint64_t first_file; /* of the tables that were written since it was admitted; 0: it is new */
-    bool has_split;      /* its last step has split a table */
 } kvi_lsm_request;
 
 /** The caller holds other work from before its flush until its first step has ended (5). */
@@ -48,19 +45,22 @@ int kvi_lsm_request_step(kvi_lsm *l, kvi_lsm_request *r, kvi_lsm_waiter *waiter)
 
 /* --- for the compaction task, which holds no lock --------------------------------------------- */
 
+/** Returns `first_file` for a new request. It is above every table's `number` and `checked`. */
+uint64_t kvi_lsm_request_first_file(kvi_lsm *l);
+
 /** Admits the new requests. Called before the version and the snapshots for a pick are read, which
  *  then are at least as new as those requests. */
 void kvi_lsm_requested_admit(kvi_lsm *l);
 
-/** Picks a step with at most `space` bytes of new tables, and returns its request. Returns NULL,
- *  and *out without a pick, if no request has one. Wakes the callers of those that have none. */
-kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const struct kvi_version *v, uint64_t space,
-                                        struct kvi_lsm_pick *out);
+/** Picks a step, and returns its request. Returns NULL, and *out without a pick, if no request has
+ *  one. Wakes the callers of those that have none. */
+kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v,
+                                        const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out);
 
-/** Sets r->left. Picks the highest step that fits into `space`, unless out is NULL. *out has no
- *  pick on entry. Also for a request that has no caller, with `first_file` set (garbage.h). */
-void kvi_lsm_request_pick(const kvi_lsm *l, kvi_lsm_request *r, const struct kvi_version *v,
-                          uint64_t space, struct kvi_lsm_pick *out);
+/** Picks the highest step within the limits. *out has no pick on entry. Also for a request that has
+ *  no caller. If its `first_file` is 0, it checks no table of the last level. */
+void kvi_lsm_request_pick(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version *v,
+                          const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out);
 
 /** Wakes the caller after its step was installed. */
 void kvi_lsm_requested_done(kvi_lsm *l, kvi_lsm_request *r, uint64_t read, uint64_t written);

@@ -50,10 +50,13 @@ struct kvi_version_file {
      * Fixed before the table is in a version. Not recorded in the manifest: seq_min and seq_max
      * after a restart. */
     uint64_t delete_seq_min, value_seq_max;
-    /* Estimate of how many entries of a table of level 0 replace older ones in levels 0 and 1
-     * (lsm/background/overwrites.h). Fixed before the table is in a version. Not recorded in the
-     * manifest: 0 after a restart. */
-    uint64_t replaced;
+    /* For lsm/policy.h: the entries that are known to replace no older ones, and the read cost of
+     * the session when the table was made. Fixed before the table is in a version. Not recorded in
+     * the manifest: 0 after a restart. */
+    uint64_t new_keys, read_cost_before;
+    /* The next file number when a requested compaction last found no garbage in the table, or 0.
+     * The compaction task's. */
+    uint64_t checked;
     _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables.h */
     uint8_t level;           /* its latest level; guarded by the lock of lsm/tables.h */
     _Atomic bool doomed;     /* removed by an edit in force: its file is to be deleted */

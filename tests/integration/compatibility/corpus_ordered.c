@@ -274,7 +274,6 @@ static void make_kind(const char *dir, const corpus_kind *kind, life *l)
 
     kvt_plan_tiny(&plan);
     plan.shape.table_bytes = 4 << 10;
-    plan.shape.level1_bytes = 4 << 10;
     plan.options.durability = kind->durability;
     plan.options.mode = KV_STEPPED;
     kvt_machine_init(&l->m, &plan, SEED);

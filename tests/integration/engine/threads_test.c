@@ -69,8 +69,7 @@ typedef struct scene {
 
 static void scene_init(scene *s)
 {
-    static const kvi_lsm_sizes shape = {
-        .memtable_bytes = 256u << 10, .level1_bytes = 1u << 20, .level_ratio = 4};
+    static const kvi_lsm_sizes shape = {.memtable_bytes = 256u << 10, .merge_tables = 4};
     kv_options o = KV_OPTIONS_INIT;
 
     memset(s, 0, sizeof *s);

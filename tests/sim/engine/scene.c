@@ -87,7 +87,6 @@ void kvt_scene_init(kvt_scene *s, uint64_t seed, bool synced)
     /* Otherwise submitted requests would run on another thread. */
     s->plan.options.mode = KV_STEPPED;
     s->plan.shape.table_bytes = 4 << 10;
-    s->plan.shape.level1_bytes = 4 << 10;
     kvt_rng_init(&rng, seed);
     /* The store's own records: two for the default space, four for the other. */
     kvt_history_init(&s->h, &rng, &key_shape, KVT_SCENE_SPACES,

@@ -6,8 +6,8 @@
  * 1. Input is read in bulk, and every block is checked. The merge must return as many entries as
  *    the manifest says the input has.
  * 2. All entries of a key go to one table.
- * 3. A step ends after STEP_BYTES, so that a single worker thread can run flushes in between, and a
- *    close does not wait long. If the executor asks for slices (os/executor.h), a step is one
+ * 3. A step ends after STEP_BYTES, so that a single worker thread can run flushes in between.
+ *    If the executor asks for slices (os/executor.h), a step is one
  *    slice, and the beginning, the end of each table and the installation are steps of their own.
  * 4. Nothing takes effect before the last output is synced and the edit is in the manifest. A
  *    failed compaction leaves no trace.
@@ -49,20 +49,23 @@ struct kvi_lsm_compaction {
     kvi_buf last_key;      /* last key of the open output */
     /* Per level: files before this index are below all keys to come. */
     uint32_t beneath_at[KVI_LSM_LEVELS];
-    uint64_t cover, cover_max; /* bytes of the next level under the open output, and their limit */
-    uint32_t cover_at;         /* first file of the next level that is not counted yet */
+    uint64_t cover;    /* of a split: bytes of the next level under the open output */
+    uint32_t cover_at; /* first file of the next level that is not counted yet */
     uint64_t read_entries, expected_entries;
     uint64_t level0_bytes;   /* size of the input from level 0 */
     uint64_t reported_bytes; /* part of level0_bytes that throttling knows about */
     uint64_t reported_ns;    /* end of the work that throttling knows about */
 };
 
-/** Returns whether a level below the output may contain key. Keys ascend, so each level is scanned
- *  once. */
+/** Returns whether an older table outside the input may contain key. Keys ascend, so each level is
+ *  scanned once. */
 static bool beneath(void *user, kvi_slice key)
 {
     struct kvi_lsm_compaction *c = user;
+    const kvi_lsm_run all = kvi_lsm_run_of(c->version, 0), *own = &c->pick.run[0];
 
+    if (c->pick.to == 0 && own->files + own->count < all.files + all.count)
+        return true;
     for (uint32_t level = c->pick.to + 1; level < KVI_LSM_LEVELS; level++) {
         uint32_t *at = &c->beneath_at[level];
 
@@ -194,11 +197,6 @@ static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
     r = kvi_lsm_compact_choose(l, c->version, &c->retention, &c->pick, &c->request);
     if (c->pick.level == KVI_LSM_PICK_NONE)
         goto fail;
-    if (c->pick.level == 0)
-        atomic_store(&l->read_compaction_charged, 0);
-    c->cover_max = c->pick.to > c->pick.level ? UINT64_MAX
-                   : c->pick.cover            ? c->pick.cover
-                                              : l->shape.level_ratio * c->pick.size.bytes;
     atomic_store(&l->disk_space.compacting, kvi_lsm_pick_bytes(&c->pick));
     if (kvi_lsm_disk_space_check(l, kvi_lsm_pick_bytes(&c->pick)) < 0)
         (void)kvi_lsm_ballast_release(l); /* the ballast was included when it was picked */
@@ -259,20 +257,22 @@ static bool output_is_full(const struct kvi_lsm_compaction *c, kvi_slice next)
 {
     uint64_t size = kvi_sst_builder_size(c->output.builder);
 
+    if (c->pick.to == 0) /* each table there is a run */
+        return false;
     if (kvi_keyspace_is_copy(next) != kvi_keyspace_is_copy(kvi_buf_slice(&c->last_key)))
         return true;
     if (size >= c->lsm->shape.table_bytes && size / KVI_LSM_TABLE_KEYS >= next.len &&
         (size >= c->pick.size.bytes ||
          kvi_sst_builder_entries(c->output.builder) >= c->pick.size.entries))
         return true;
-    return c->cover > c->cover_max || index_is_full(c, next.len);
+    return c->cover > c->pick.cover || index_is_full(c, next.len);
 }
 
 static int write_entry(struct kvi_lsm_compaction *c, kvi_slice key, uint64_t tag, kvi_slice value)
 {
     int r = KV_OK;
 
-    if (c->cover_max < UINT64_MAX)
+    if (c->pick.cover > 0)
         cover_up_to(c, key);
     if (c->output.lsm && output_is_full(c, key) && !kvi_slice_eq(key, kvi_buf_slice(&c->last_key)))
         r = close_output(c);
@@ -280,6 +280,7 @@ static int write_entry(struct kvi_lsm_compaction *c, kvi_slice key, uint64_t tag
         /* A table with nothing under it may move to the last level unchanged. */
         r = beneath(c, key) ? kvi_lsm_output_open_upper(&c->output, c->lsm, c->pick.to)
                             : kvi_lsm_output_open(&c->output, c->lsm, c->pick.to);
+        c->output.work = KVI_LSM_BUILDING_COMPACTION;
         c->cover = 0;
     }
     if (r == KV_OK)
@@ -289,6 +290,15 @@ static int write_entry(struct kvi_lsm_compaction *c, kvi_slice key, uint64_t tag
     if (r == KV_OK)
         r = kvi_lsm_output_add(&c->output, key, tag, value);
     return r;
+}
+
+/** Begins again, because a table that was only read so far has garbage. */
+static int begin_to_write(struct kvi_lsm_compaction *c)
+{
+    c->pick.if_garbage = false;
+    c->read_entries = 0;
+    c->retention.any = false;
+    return c->input->ops->first(c->input);
 }
 
 /** Merges STEP_BYTES of input, or less if the rate limit would make that take too long. */
@@ -311,7 +321,9 @@ static int compaction_step(struct kvi_lsm_compaction *c)
         bytes += each + c->input->key.len + value.len;
         c->read_entries++;
         r = kvi_lsm_retention_check(&c->retention, c->input->key, &tag, &value, &keep);
-        if (r == KV_OK && keep)
+        if (r == KV_OK && c->pick.if_garbage && (!keep || tag != c->input->tag))
+            return begin_to_write(c);
+        if (r == KV_OK && keep && !c->pick.if_garbage)
             r = write_entry(c, c->input->key, tag, value);
         if (r == KV_OK)
             r = c->input->ops->next(c->input);
@@ -372,7 +384,9 @@ static int compaction_some(struct kvi_lsm_compaction *c, bool *done)
         if (sliced)
             return r;
     }
-    if (r == KV_OK)
+    if (r == KV_OK && c->pick.if_garbage)
+        c->pick.run[c->pick.level].files[0]->checked = atomic_load(&c->lsm->next_file);
+    else if (r == KV_OK)
         r = install_outputs(c);
     *done = r == KV_OK;
     return r;
@@ -384,7 +398,7 @@ static void count_compaction(kvi_lsm *l, const struct kvi_lsm_compaction *c)
         kvi_lsm_count(&l->stats.trivial_moves, 1);
         return;
     }
-    kvi_lsm_count(&l->stats.compactions, 1);
+    kvi_lsm_count(&l->stats.compactions, !c->pick.if_garbage);
     kvi_lsm_count(&l->stats.compaction_read_bytes, kvi_lsm_pick_bytes(&c->pick));
 }
 
@@ -462,12 +476,40 @@ static void begin_next(kvi_lsm *l)
         compaction_failed(l, r);
 }
 
+/** Does a step of the compaction in progress. Returns false if it has failed. */
+static bool advance(kvi_lsm *l)
+{
+    struct kvi_lsm_compaction *c = l->compaction;
+    bool done;
+    int r = compaction_some(c, &done);
+
+    if (r == KV_OK && !done) {
+        report_progress(c, kvi_min_u64(c->read_entries * PARTS / (c->expected_entries + 1),
+                                       PARTS - 1)); /* a damaged table may have more than it says */
+        return true;
+    }
+    if (done) {
+        compaction_done(l);
+        report_progress(c, PARTS);
+        count_compaction(l, c);
+        if (c->pick.join && c->outputs > 1)
+            l->join_after = kvi_lsm_join_postponed(c->version);
+        if (c->request)
+            kvi_lsm_requested_done(
+                l, c->request, c->pick.if_garbage ? 0 : kvi_lsm_pick_bytes(&c->pick), c->written);
+    } else {
+        kvi_lsm_throttle_compacted(l, 0, 0, 0, 0);
+        compaction_failed(l, r);
+    }
+    l->compaction = NULL;
+    compaction_free(c);
+    return done;
+}
+
 void kvi_lsm_compact_run(void *lsm)
 {
     kvi_lsm *l = lsm;
-    struct kvi_lsm_compaction *c;
-    bool done, fresh = !l->compaction;
-    int r;
+    bool fresh = !l->compaction;
 
     if (kvi_lsm_rate_limit_postpone(l, 0, &l->compact_task))
         return;
@@ -478,36 +520,8 @@ void kvi_lsm_compact_run(void *lsm)
     }
     if (fresh)
         begin_next(l);
-    c = l->compaction;
-    if (!c)
-        return;
-    if (fresh && kvi_lsm_sliced(l)) {
+    if (l->compaction && ((fresh && kvi_lsm_sliced(l)) || advance(l)))
         kvi_lsm_task_request(&l->compact_task);
-        return;
-    }
-    r = compaction_some(c, &done);
-    if (r == KV_OK && !done) {
-        report_progress(c, kvi_min_u64(c->read_entries * PARTS / (c->expected_entries + 1),
-                                       PARTS - 1)); /* a damaged table may have more than it says */
-        kvi_lsm_task_request(&l->compact_task);
-        return;
-    }
-    if (done) {
-        compaction_done(l);
-        report_progress(c, PARTS);
-        count_compaction(l, c);
-        if (c->pick.join && c->outputs >= c->pick.run[c->pick.level].count)
-            l->join_after = kvi_lsm_join_postponed(c->version);
-        if (c->request)
-            kvi_lsm_requested_done(l, c->request, kvi_lsm_pick_bytes(&c->pick), c->written);
-    } else {
-        kvi_lsm_throttle_compacted(l, 0, 0, 0, 0);
-        compaction_failed(l, r);
-    }
-    l->compaction = NULL;
-    compaction_free(c);
-    if (done)
-        kvi_lsm_task_request(&l->compact_task); /* there may be more to do */
 }
 
 void kvi_lsm_compact_abandon(kvi_lsm *l)

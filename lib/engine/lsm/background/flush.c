@@ -229,8 +229,8 @@ static int flushing_step(kvi_lsm *l, struct kvi_lsm_flushing *f, bool *done)
         r = build_end(&f->build, &f->table);
         f->built = r == KV_OK;
         if (f->table) {
-            f->table->replaced =
-                kvi_lsm_overwrites_estimate(&f->build.garbage, l, f->version, f->table);
+            f->table->new_keys =
+                kvi_lsm_overwrites_new_keys(&f->build.garbage, l, f->version, f->table);
             kvi_lsm_count(&l->stats.flush_bytes, f->table->size);
             atomic_store(&f->table->doomed, true); /* until it is installed */
         }

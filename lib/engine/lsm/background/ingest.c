@@ -41,9 +41,8 @@ typedef struct kvi_lsm_ingestion {
     kvi_cursor *stored; /* over all entries of the view */
 
     kvi_lsm_output output;
-    uint32_t table_end;             /* the entry after the last one of the open output */
-    uint32_t level;                 /* of the open output */
-    uint64_t added[KVI_LSM_LEVELS]; /* bytes that the edit adds to each level */
+    uint32_t table_end; /* the entry after the last one of the open output */
+    uint32_t level;     /* of the open output */
     kvi_version_edit edit;
 } ingestion;
 
@@ -217,9 +216,15 @@ static int look_up_some(ingestion *g)
 
 /* --- writing tables ----------------------------------------------------------------------- */
 
+/* The keys of the next table, and the size of its entries. */
+typedef struct table_place {
+    kvi_slice smallest, largest;
+    uint64_t bytes;
+} table_place;
+
 /* The engine keeps the first and last key of each table in memory. Compaction leaves a table alone
  * unless it overlaps another one. So the longer these keys are, the larger a new table must be. */
-static bool is_worth_a_table(const kvi_lsm *l, const kvi_lsm_free_place *place)
+static bool is_worth_a_table(const kvi_lsm *l, const table_place *place)
 {
     size_t bounds = place->smallest.len + place->largest.len;
 
@@ -232,7 +237,7 @@ static bool is_worth_a_table(const kvi_lsm *l, const kvi_lsm_free_place *place)
 static int open_table(ingestion *g, uint32_t busy_level)
 {
     kvi_lsm *l = g->lsm;
-    kvi_lsm_free_place place = {.smallest = g->entries[g->at].key, .busy_level = busy_level};
+    table_place place = {.smallest = g->entries[g->at].key};
     kvi_version *v = kvi_lsm_version_current(l);
     uint32_t end = g->at;
     int r;
@@ -245,7 +250,7 @@ static int open_table(ingestion *g, uint32_t busy_level)
         end++;
     } while (end < g->count && !g->entries[end].after_gap && place.bytes < l->shape.table_bytes);
     g->table_end = end;
-    g->level = kvi_lsm_pick_free_level(v, &l->shape, g->added, &place);
+    g->level = kvi_lsm_pick_free_level(v, place.smallest, place.largest, busy_level);
     kvi_version_unref(v);
     if (g->level == KVI_LSM_PICK_NONE || !is_worth_a_table(l, &place)) {
         while (g->at < end)
@@ -283,7 +288,6 @@ static int close_table(ingestion *g)
     if (r < 0)
         return r;
     atomic_store(&f->doomed, true); /* until it is installed */
-    g->added[g->level] += f->size;
     kvi_lsm_count(&g->lsm->stats.flush_bytes, f->size);
     return kvi_version_edit_add(&g->edit, g->level, f);
 }

@@ -4,6 +4,7 @@
 #include "engine/lsm/background/overwrites.h"
 
 #include "engine/lsm/engine.h"
+#include "engine/lsm/table_size.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
@@ -53,12 +54,14 @@ static void look_up(kvi_lsm_overwrites *g, kvi_lsm *l, kvi_version_file *older)
     kvi_epoch_leave(l->epoch, guard);
 }
 
-uint64_t kvi_lsm_overwrites_estimate(kvi_lsm_overwrites *g, kvi_lsm *l, const kvi_version *beneath,
+uint64_t kvi_lsm_overwrites_new_keys(kvi_lsm_overwrites *g, kvi_lsm *l, const kvi_version *beneath,
                                      const kvi_version_file *f)
 {
-    uint32_t sampled = g->count, found;
+    uint32_t sampled = g->count, absent;
 
-    for (uint32_t level = 0; level < 2; level++)
+    if (kvi_lsm_table_count(beneath) > KVI_LSM_OVERWRITES_TABLES)
+        g->count = 0;
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < beneath->level[level].count && g->count > 0; i++) {
             kvi_version_file *older = beneath->level[level].files[i];
 
@@ -66,7 +69,7 @@ uint64_t kvi_lsm_overwrites_estimate(kvi_lsm_overwrites *g, kvi_lsm *l, const kv
                 kvi_slice_cmp(f->smallest, older->largest) <= 0)
                 look_up(g, l, older);
         }
-    found = sampled - g->count;
+    absent = g->count;
     *g = (kvi_lsm_overwrites){.count = 0};
-    return sampled ? f->entries / sampled * found + f->entries % sampled * found / sampled : 0;
+    return sampled ? f->entries * absent / sampled : 0;
 }

@@ -1,8 +1,9 @@
 /*
  * Estimates how many entries of a new table replace older ones in the tables under it. About as
  * many entries are garbage, which a compaction of both would free. A sample of the table's keys is
- * looked up in the Bloom filters of levels 0 and 1. Deeper levels do not count, because a
- * compaction of level 0 leaves them unchanged.
+ * looked up in the Bloom filters of those tables. That spares a small store the merges that would
+ * free nothing. In a large one, level 0 is too small to matter, and all its entries count as
+ * replacements.
  *
  * 1. The sample is chosen by hash: at most KVI_LSM_OVERWRITES_SAMPLE keys, independent of their
  *    order.
@@ -18,6 +19,7 @@
 #include "engine/manifest/version.h"
 
 #define KVI_LSM_OVERWRITES_SAMPLE 256u
+#define KVI_LSM_OVERWRITES_TABLES 24u /* a store with more tables is large */
 
 /** A sample of keys. Zeroed: empty. */
 typedef struct kvi_lsm_overwrites {
@@ -29,10 +31,9 @@ typedef struct kvi_lsm_overwrites {
 /** Offers a key of the new table to the sample. hash: computed with the store's filter seed. */
 void kvi_lsm_overwrites_sample(kvi_lsm_overwrites *g, uint64_t hash);
 
-/** Estimates how many entries of f have an older one in levels 0 and 1 of beneath. The sample
- *  has the keys of f. Tables that cannot be opened now count as if they had none. Empties the
- *  sample. */
-uint64_t kvi_lsm_overwrites_estimate(kvi_lsm_overwrites *g, kvi_lsm *l, const kvi_version *beneath,
+/** Estimates how many entries of f have no older one in beneath. The sample has the keys of f.
+ *  Tables that cannot be opened now count as empty. Empties the sample. */
+uint64_t kvi_lsm_overwrites_new_keys(kvi_lsm_overwrites *g, kvi_lsm *l, const kvi_version *beneath,
                                      const kvi_version_file *f);
 
 #endif

@@ -3,9 +3,9 @@
  * needed. Runs in the compaction task, between compactions.
  *
  * - A table with no entry that any reader can see is removed without being read.
- * - A table that may have some hidden entries is rewritten within its level without them. A table
- *   of level 0 is compacted with the others there. Then the table has no entry that a tombstone up
- *   to kvi_version_file.cleared_seq hides, so it is not rewritten again for one of these.
+ * - A table that may have some hidden entries is rewritten within its level without them. Then it
+ *   has no entry that a tombstone up to kvi_version_file.cleared_seq hides, so it is not rewritten
+ *   again for one of these.
  * - A tombstone is removed when no table has entries that it may hide: each table that overlaps its
  *   range is newer, or was cleared up to it. It is also removed when a newer tombstone covers its
  *   range and no snapshot is between the two. Data that is not in tables yet is newer than the
@@ -270,7 +270,7 @@ int kvi_lsm_ranges_reclaim(kvi_lsm *l)
 /* --- picking a table ---------------------------------------------------------------------- */
 
 void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *retention,
-                         uint64_t left, kvi_lsm_pick *pick)
+                         const kvi_lsm_pick_limits *limits, kvi_lsm_pick *pick)
 {
     uint32_t count = kvi_range_tombstones_count(v->ranges), level = 0, at = 0;
     bool wanted =
@@ -281,9 +281,8 @@ void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retenti
     for (; wanted && !found && find_file(v, &flushed, has_hidden, &level, &at); at++) {
         kvi_lsm_pick rewrite;
 
-        kvi_lsm_pick_rewrite(v, level, at, &rewrite);
-        found = rewrite.level != KVI_LSM_PICK_NONE &&
-                (level == 0 || kvi_lsm_pick_bytes(&rewrite) <= left);
+        kvi_lsm_pick_rewrite(level, (kvi_lsm_run){v->level[level].files + at, 1}, &rewrite);
+        found = kvi_lsm_pick_divide(v, limits, &rewrite);
         if (found)
             *pick = rewrite;
     }

@@ -28,14 +28,12 @@
 /* With twice as many, and those of the upper levels, all tables can still be open. */
 #define LEVEL_TABLES    96u
 #define READ_LEAST      ((size_t)16 << 10)
-/* Tables in level 0 that trigger a compaction. A compaction rewrites the tables of level 1 under
- * them, however few they are, so more of them cost less per byte. If readers pay for the wait,
- * level 0 is compacted earlier (read_compaction.c). */
+/* Tables that fill level 0. Each costs readers a lookup, and a wider merge writes fewer bytes. */
 #define LEVEL0_COMPACT  8u
 #define LEVEL0_OPEN     4u  /* limit of LEVEL0_COMPACT if few files can be open */
 #define SEGMENTS_MAX    16u /* segments per memtable, at most: each is an open file */
-/* With this value, overwriting costs at most 4/3 extra bytes per byte, and files have at most 7/4
- * of the live data in levels 0 and 1. */
+/* With this value, an overwritten byte costs 4/3 bytes in the last level, and files have about 7/4
+ * of the live data at most. */
 #define GARBAGE_PERCENT 75u
 /* Free memory in the heap of a node: 1 / HEAP_PART of the budget, and at most HEAP_MOST. */
 #define HEAP_PART       10u
@@ -56,8 +54,7 @@ static size_t derive_segment(size_t memtable)
 }
 
 /** Sets the sizes of a store in memory. There, the input and the output of a compaction share the
- *  budget with all data. So compactions are small: small tables, and little data in the upper
- *  levels, which are compacted as a whole. */
+ *  budget with all data. So compactions are small: they take a few small tables. */
 static void derive_shape_in_memory(kvi_lsm_sizes *s, size_t memory)
 {
     if (!s->write_bytes)
@@ -66,10 +63,8 @@ static void derive_shape_in_memory(kvi_lsm_sizes *s, size_t memory)
         s->memtable_bytes = kvi_max_size(s->write_bytes / 4, MEMTABLE_LEAST);
     if (!s->table_bytes)
         s->table_bytes = s->memtable_bytes / 2;
-    if (!s->level1_bytes)
-        s->level1_bytes = 2 * (uint64_t)s->memtable_bytes;
-    if (!s->level_ratio)
-        s->level_ratio = 4;
+    if (!s->merge_tables)
+        s->merge_tables = 4;
     if (!s->description_bytes) /* they count as data, and larger tables would not fit */
         s->description_bytes = UINT64_MAX;
     if (!s->level0_compact)
@@ -115,10 +110,8 @@ static void derive_shape(kvi_lsm_sizes *s, size_t memory)
         s->table_entries = memory / 64;
     if (!s->description_bytes)
         s->description_bytes = memory / 8;
-    if (!s->level1_bytes)
-        s->level1_bytes = 16 * (uint64_t)s->memtable_bytes;
-    if (!s->level_ratio)
-        s->level_ratio = 10;
+    if (!s->merge_tables)
+        s->merge_tables = 10;
     if (!s->reserve_bytes)
         s->reserve_bytes = 2 * (uint64_t)memory;
     if (!s->level0_compact)
@@ -135,7 +128,7 @@ static void derive_shape(kvi_lsm_sizes *s, size_t memory)
         s->ranges_urgent = KVI_LSM_RANGES_URGENT;
     if (!s->ranges_stall)
         s->ranges_stall = KVI_LSM_RANGES_STALL;
-    KVI_ASSERT(s->level0_stall >= s->level0_compact && s->level_ratio > 1);
+    KVI_ASSERT(s->level0_stall >= s->level0_compact && s->merge_tables > 1);
 }
 
 static void init_state(kvi_lsm *l)

@@ -153,7 +153,7 @@ static int adopt(kvi_lsm *l, kvi_lsm_replay *replay)
     atomic_store(&l->synced_seq, replay->last_seq);
     atomic_store(&l->flushed_seq, replay->flushed);
     atomic_store(&l->level0_count, replay->version->level[0].count);
-    atomic_store(&l->read_compaction_cost, kvi_lsm_read_compaction_cost(replay->version));
+    kvi_lsm_read_cost_count_runs(l, replay->version);
     if (replay->version->ranges)
         atomic_store(&l->ranged, true);
     kvi_lsm_waiters_take(&replay->segments, &l->segments);

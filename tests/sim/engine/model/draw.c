@@ -240,13 +240,13 @@ static void draw_shape(kvt_twin *m)
     s->map_in_place = s->map_after > 1;
     s->block_bytes = blocks[kvt_twin_draw(m, 4)];
     s->level0_compact = 2 + (uint32_t)kvt_twin_draw(m, 3);
-    s->level_ratio = 2 + (uint32_t)kvt_twin_draw(m, 4);
+    s->merge_tables = 2 + (uint32_t)kvt_twin_draw(m, 4);
     s->level_tables = s->level0_compact > 3 ? 0 : 4 * s->level0_compact - 6;
     if (m->kind != KVT_TWIN_IN_MEMORY && s->map_after == 1) /* a quarter of the seeds */
         s->description_bytes = 2 * (uint64_t)s->map_step_bytes;
     if (s->map_after == 2) /* another quarter */
         s->table_entries = s->map_step_bytes / 16;
-    s->whole_bytes = wholes[s->level_ratio - 2];
+    s->whole_bytes = wholes[s->merge_tables - 2];
     if (m->kind == KVT_TWIN_TINY || kvt_twin_one_in(m, 4))
         return;
     if (memory <= FILLED_MAX && kvt_twin_one_in(m, m->kind == KVT_TWIN_IN_MEMORY ? 2 : 3)) {
@@ -256,7 +256,6 @@ static void draw_shape(kvt_twin *m)
     s->memtable_bytes = (size_t)kvt_twin_draw_number(m, false, 8 << 10, SHAPE_MAX);
     s->block_bytes = (uint32_t)kvt_twin_draw_number(m, false, 64, SHAPE_MAX / 4);
     s->table_bytes = kvt_twin_draw_number(m, false, 2 << 10, SHAPE_MAX);
-    s->level1_bytes = s->table_bytes * (2 + kvt_twin_draw(m, 8));
     s->level0_stall = s->level0_compact + (uint32_t)kvt_twin_draw(m, 20);
 }
 

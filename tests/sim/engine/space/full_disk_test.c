@@ -359,14 +359,13 @@ Test(full_disk, table_of_deletes_over_many_tables_is_split)
         r.value_max = VALUE_MAX;
         r.plan.options.compression = KV_COMPRESS_NONE;
         r.plan.shape.memtable_bytes = 32 << 10;
-        r.plan.shape.level1_bytes = 4 << 10;
         r.in_order = true;
         r.capacity = 8 * DISK;
         run(&r, seed);
     }
 }
 
-/* The sizes are in the proportions of a host's. Levels 0 and 1 together exceed the reserve. */
+/* The sizes are in the proportions of a host's. Whole runs exceed the reserve. */
 Test(full_disk, compactions_are_divided_to_fit_the_reserve)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(2 * WORTH, 1);
@@ -382,8 +381,8 @@ Test(full_disk, compactions_are_divided_to_fit_the_reserve)
         r.keeps_up = seed % 2 == 1;
         r.in_order = seed % 4 == 0;
         s->table_bytes = s->segment_bytes = s->memtable_bytes = 32 << 10;
-        s->level1_bytes = s->reserve_bytes = 16 * s->memtable_bytes;
-        s->level_ratio = 10;
+        s->reserve_bytes = 16 * s->memtable_bytes;
+        s->merge_tables = 10;
         s->level0_compact = 8;
         s->level0_stall = 48;
         run(&r, seed);
@@ -397,29 +396,23 @@ Test(full_disk, replaced_tables_count_as_free_space)
     run_large(118, false);
 }
 
-static void run_placed(bool late)
+static void run_placed(uint64_t capacity)
 {
     static disk_run r;
 
     begin(&r);
     r.plan.options.layout = KV_PLACED;
     r.plan.options.mode = KV_STEPPED;
-    r.plan.shape.level0_stall *= late ? 2 : 1;
     r.batches = false; /* its keys are in different partitions */
-    r.capacity = late ? DISK : DISK / 2;
+    r.capacity = capacity;
     r.reopen_one_in = 400;
     run(&r, kvt_env_u64("SEED", 1));
 }
 
 Test(full_disk, placed)
 {
-    run_placed(false);
-}
-
-/* Its levels are larger while the disk is empty (lsm/late_compaction.h). */
-Test(full_disk, late_compaction_leaves_space_for_deletes)
-{
-    run_placed(true);
+    run_placed(DISK / 2);
+    run_placed(DISK);
 }
 
 Test(full_disk, opens_at_any_point)
@@ -460,8 +453,7 @@ Test(full_disk, survives_others_that_fill_it)
 }
 
 /* The store fills the disk and is closed. Then other files take the remaining space. Deletes make
- * the store usable again. With a host's sizes level 1 is larger than the ballast, so half of the
- * seeds have such a level. */
+ * the store usable again. Half of the seeds have larger runs, which are not compressed. */
 Test(full_disk, recovers_after_others_took_the_rest)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
@@ -475,7 +467,6 @@ Test(full_disk, recovers_after_others_took_the_rest)
         r.keeps_up = true;
         r.capacity = 4 * DISK;
         if (seed % 4 < 2) {
-            r.plan.shape.level1_bytes = r.capacity;
             r.plan.shape.memtable_bytes = 16 << 10;
             r.plan.shape.level0_compact = 4;
             r.plan.options.compression = KV_COMPRESS_NONE;
@@ -558,8 +549,7 @@ static void delete_long_keys(size_t key_len, uint64_t limit)
     r.plan.options.compression = KV_COMPRESS_NONE;
     r.plan.shape.memtable_bytes = r.plan.shape.segment_bytes = 32 << 10;
     r.plan.shape.table_bytes = 64 << 10;
-    r.plan.shape.level1_bytes = 384 << 10;
-    r.plan.shape.level_ratio = 10;
+    r.plan.shape.merge_tables = 10;
     r.plan.shape.level0_compact = 6;
     kvt_machine_init(&r.m, &r.plan, kvt_env_u64("SEED", 1));
     open_store(&r);
@@ -573,7 +563,7 @@ static void delete_long_keys(size_t key_len, uint64_t limit)
 }
 
 /* The tombstone of a long key is as large as the entry that it hides. At these limits the reserve
- * covers all tombstones on their way down, unless they pile up in level 1. At larger ones, deletes
+ * covers all tombstones on their way down, unless they pile up. At larger ones, deletes
  * exceed the limit for a while, as kv.h allows. */
 Test(full_disk, deletes_of_long_keys_keep_to_the_limit)
 {

@@ -115,24 +115,37 @@ COMPACT_TEST(values_of_a_snapshot_stay_until_it_ends)
     cr_assert_lt(stored(), FILES / 4, "garbage is left");
 }
 
+/* Returns the size of the tables that a compaction looks at, none of which has garbage. */
+static uint64_t bytes_checked(kv *db, const kv_range *range)
+{
+    kv_statistics before = KV_STATISTICS_INIT, after = KV_STATISTICS_INIT;
+    kv_compact_report report = KV_COMPACT_REPORT_INIT;
+
+    OK(kv_stats(db, &before));
+    OK(kv_compact(db, range, NULL, NULL, &report));
+    OK(kv_stats(db, &after));
+    cr_assert(report.bytes_read == 0 && report.bytes_written == 0, "compact tables are rewritten");
+    return after.compaction_read_bytes - before.compaction_read_bytes;
+}
+
 COMPACT_TEST(a_range_or_keyspace_leaves_other_tables_alone)
 {
-    kv_compact_report report = KV_COMPACT_REPORT_INIT;
     kv_range range = KV_RANGE_INIT;
+    uint64_t bytes;
     kv *other;
 
     OK(kv_space(t.db, "other", NULL, &other));
     put_files(t.db);
     put_files(other);
     OK(kv_compact(t.db, NULL, NULL, NULL, NULL));
-    OK(kv_compact(other, &range, NULL, NULL, &report));
-    cr_assert(report.bytes_read > FILES * LARGE && report.bytes_read < FILES * LARGE * 3 / 2);
+    bytes = bytes_checked(other, &range);
+    cr_assert(bytes > FILES * LARGE && bytes < FILES * LARGE * 3 / 2);
     range.prefix = (kv_slice){"05", 2};
-    OK(kv_compact(other, &range, NULL, NULL, &report));
-    cr_assert(report.bytes_read > 10 * LARGE && report.bytes_read < 30 * LARGE);
+    bytes = bytes_checked(other, &range);
+    cr_assert(bytes > 10 * LARGE && bytes < 30 * LARGE);
     range.to = (kv_slice){"01", 2};
-    OK(kv_compact(other, &range, NULL, NULL, &report));
-    cr_assert_eq(report.bytes_read, 0);
+    bytes = bytes_checked(other, &range);
+    cr_assert_eq(bytes, 0);
     OK(kv_close(other));
 }
 

@@ -115,7 +115,6 @@ Test(lsm_ballast, it_has_space_for_the_rewrite_of_a_large_table)
     engine_begin(&t);
     t.options.shape.memtable_bytes = 1 << 20;
     t.options.shape.table_bytes = 512 << 10;
-    t.options.shape.level1_bytes = 4 << 20;
     t.options.shape.level0_compact = 1;
     engine_open(&t);
     engine_put_all(&t, 0, keys, 0);

@@ -169,7 +169,7 @@ Test(lsm_clean, a_version_keeps_its_tables, .init = setup, .fini = teardown)
     cr_assert_not_null(atomic_load(&e.l->obsolete_files), "it waits for the cleaner");
     engine_idle(&e);
     cr_assert(!engine_has_table(&e, first));
-    cr_assert(engine_has_table(&e, newest_table(1)));
+    cr_assert(engine_has_table(&e, newest_table(0)));
 }
 
 /* A file that no edit has removed is released but not deleted, because it may belong to the

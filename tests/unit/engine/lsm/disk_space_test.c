@@ -3,7 +3,6 @@
  * lsm/rate_limit.h). For the effects of a full disk on a whole store see
  * tests/sim/engine/space/full_disk_test.c.
  */
-#include "support/rot.h"
 #include "unit/engine/lsm/fixture.h"
 
 #define LIMIT (600u << 10)
@@ -398,7 +397,6 @@ Test(lsm_disk_space, deletes_of_everything_free_a_full_disk)
 
     engine_begin(&t);
     t.options.shape.memtable_bytes = 1 << 20;
-    t.options.shape.level1_bytes = 4 << 20; /* nothing goes below level 1 */
     t.options.shape.level0_compact = 1;
     engine_open(&t);
     engine_put_all(&t, 0, 4000, 0);
@@ -475,39 +473,40 @@ static void flush_every(engine *d, unsigned first, unsigned step)
     engine_idle(d);
 }
 
-/* Leaves a table with missing ranges in level 1, over two levels that overlap each other. */
+/* Moves the oldest table of level 0 to another level. */
+static void place_oldest(engine *d, uint32_t level)
+{
+    const kvi_version *v = engine_version(d);
+    kvi_version_file *f = v->level[0].files[v->level[0].count - 1];
+    kvi_version_edit edit;
+
+    kvi_version_edit_init(&edit, d->l->mem);
+    kvi_version_file_ref(f);
+    OK(kvi_version_edit_add(&edit, level, f));
+    OK(kvi_version_edit_remove(&edit, 0, f->number));
+    OK(kvi_lsm_install(d->l, &edit, false));
+    kvi_version_edit_deinit(&edit);
+}
+
+/* Leaves two tables in level 0, and one in each other level. That of level 1 has missing ranges. */
 static void damage_level_1(engine *d)
 {
-    kvi_file_name name;
-    unsigned edition;
-
-    flush_every(d, 0, 1);
-    for (unsigned i = 0;
-         engine_version(d)->level[2].count < 2 || engine_version(d)->level[3].count < 2; i++)
-        flush_every(d, i, 100);
-    while (engine_version(d)->level[1].count == 0 || engine_version(d)->level[0].count > 0)
-        flush_every(d, 0, DAMAGE_KEYS - 1);
-    kvi_file_name_table(name, engine_version(d)->level[1].files[0]->number);
-    kvt_rot_flip(d->env.fs, ENGINE_PATH, name, 30);
-    engine_restart(d);
-    cr_assert_eq(engine_get(d, 0, KVI_LSM_SEQ_LATEST, &edition), KV_ECORRUPT);
-    engine_idle(d);
+    while (engine_version(d)->level[0].count < KVI_LSM_LEVELS + 1)
+        flush_every(d, 0, DAMAGE_KEYS / 100);
+    for (uint32_t level = KVI_LSM_LEVELS - 1; level > 0; level--)
+        place_oldest(d, level);
+    atomic_store(&engine_version(d)->level[1].files[0]->incomplete, true);
 }
 
 /* The table can go down only after the tables under it, for which there is no space. Writers must
  * get an error, because level 0 would stall them for ever. */
 Test(lsm_disk_space, writers_learn_that_a_damaged_table_blocks_level_0)
 {
-    kvi_lsm_sizes shape = kvt_small_sizes;
     kvi_sim_fs_faults faults = {0};
     engine d;
 
-    shape.table_bytes = shape.level1_bytes = 8 << 10;
-    engine_start(&d, 4 << 20, shape);
+    engine_start(&d, 4 << 20, manual_shape);
     damage_level_1(&d);
-    engine_compact_at(&d, 1000);
-    while (engine_version(&d)->level[0].count < 2)
-        flush_every(&d, 0, DAMAGE_KEYS - 1);
     faults.capacity = kvi_sim_fs_used(d.env.fs);
     kvi_sim_fs_set_faults(d.env.fs, &faults);
     kvi_lsm_disk_space_measure(d.l);

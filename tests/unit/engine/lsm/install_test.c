@@ -195,7 +195,6 @@ static void begin_long(void)
     t.options.shape.segment_bytes = 128 << 10;
     t.options.shape.level0_compact = 2;
     t.options.shape.table_bytes = 32 << 20; /* one output table for each compaction */
-    t.options.shape.level1_bytes = 32 << 20;
     engine_open(&t);
 }
 

@@ -14,7 +14,6 @@ static void setup(void)
 {
     engine_begin(&t);
     t.options.shape.level0_compact = 2;
-    t.options.shape.level1_bytes = 1 << 20;
     engine_open(&t);
     for (unsigned turn = 0; turn < 2; turn++) {
         for (unsigned i = turn; i < ALL; i += 2)
@@ -27,7 +26,7 @@ static void setup(void)
     engine_put(&t, 300, 2);
     OK(engine_flush(&t));
     engine_idle(&t);
-    cr_assert_gt(engine_stats(&t).table_files[1], 4);
+    cr_assert_gt(engine_stats(&t).table_files[KV_LEVELS - 1], 4);
 }
 
 static void teardown(void)

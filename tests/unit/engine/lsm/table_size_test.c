@@ -17,8 +17,7 @@ static void setup(void)
     t.options.compression = KV_COMPRESS_NONE;
     t.options.shape.memtable_bytes = TABLE_BYTES;
     t.options.shape.table_bytes = TABLE_BYTES;
-    t.options.shape.level1_bytes = 2 * TABLE_BYTES;
-    t.options.shape.level_ratio = 8;
+    t.options.shape.merge_tables = 8;
     t.options.shape.level0_compact = 2;
     t.options.shape.level_tables = LEVEL_TABLES;
 }

@@ -217,7 +217,6 @@ static void begin_writing(size_t memtable)
 {
     engine_begin(&t);
     t.options.shape.memtable_bytes = t.options.shape.table_bytes = memtable;
-    t.options.shape.level1_bytes = 16 * (uint64_t)memtable;
 }
 
 static void open_slow(uint64_t rate)

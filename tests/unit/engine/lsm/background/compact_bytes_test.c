@@ -8,6 +8,7 @@
 #define KEYS      16000u
 #define VALUE_LEN 1000u
 #define USER      ((uint64_t)KEYS * (VALUE_LEN + 9)) /* 9: length of engine_key() */
+#define UPPER     (KV_LEVELS - 2u)                   /* the level above the last */
 
 static engine t;
 
@@ -126,7 +127,7 @@ Test(lsm_compact_bytes, a_compaction_reads_its_tables_once)
         t.options.compression = 1;
         t.memory = budgets[b];
         engine_open(&t);
-        for (unsigned table = 0; table < 2 * TABLES; table++) { /* only level 1 is compressed */
+        for (unsigned table = 0; table < 2 * TABLES; table++) { /* level 0 is not compressed */
             for (unsigned i = table % TABLES; i < ENTRIES; i += TABLES)
                 put_half_random(&rng, i);
             OK(engine_flush(&t));
@@ -171,8 +172,8 @@ Test(lsm_compact_bytes, long_keys_make_no_index_that_fills_the_budget)
 }
 
 /* Puts values that repeat one half, so that both kinds of compression shrink them. Only Huffman
- * codes shrink the half itself, which has 4 random bits in each byte. Ends early when levels 1
- * and 2 both have tables. */
+ * codes shrink the half itself, which has 4 random bits in each byte. Ends early when the last two
+ * levels both have tables. */
 static void put_digits(unsigned entries)
 {
     kvt_rng rng;
@@ -186,26 +187,25 @@ static void put_digits(unsigned entries)
         OK(engine_put_pair(&t, engine_key(key, i * 7919 % entries),
                            kvi_slice_of(value, VALUE_LEN)));
         engine_idle(&t);
-        if (engine_version(&t)->level[1].count > 0 && engine_version(&t)->level[2].count > 0 &&
-            i > entries / 2)
+        if (engine_version(&t)->level[UPPER].count > 0 &&
+            engine_version(&t)->level[UPPER + 1].count > 0 && i > entries / 2)
             return;
     }
 }
 
-/* Sets *upper and *last to the size of the tables of levels 1 and 2, in percent of their values. */
+/* Sets *upper and *last to the size of the last two levels, in percent of their values. */
 static void measure_levels(int compression, uint64_t disk, uint64_t *upper, uint64_t *last)
 {
     engine_begin(&t);
     t.options.shape = (kvi_lsm_sizes){.memtable_bytes = 8 << 10,
                                       .segment_bytes = 32 << 10,
                                       .table_bytes = 16 << 10,
-                                      .level1_bytes = 64 << 10,
                                       .level0_compact = 2};
     t.options.compression = compression;
     t.options.disk = disk;
     engine_open(&t);
     put_digits(900);
-    for (unsigned level = 1; level <= 2; level++) {
+    for (unsigned level = UPPER; level < KV_LEVELS; level++) {
         const kvi_version *v = engine_version(&t);
         uint64_t bytes = 0, entries = 0;
 
@@ -214,7 +214,7 @@ static void measure_levels(int compression, uint64_t disk, uint64_t *upper, uint
             entries += v->level[level].files[i]->entries;
         }
         cr_assert_gt(entries, 0, "level %u is empty", level);
-        *(level == 1 ? upper : last) = bytes * 100 / (entries * VALUE_LEN);
+        *(level == UPPER ? upper : last) = bytes * 100 / (entries * VALUE_LEN);
     }
     engine_end(&t);
 }
@@ -224,7 +224,7 @@ Test(lsm_compact_bytes, tables_above_older_data_are_compressed_fast_if_there_is_
     uint64_t upper, last;
 
     measure_levels(1, 0, &upper, &last);
-    cr_assert(upper > 45 && upper < 75, "level 1 has %d %%", (int)upper);
+    cr_assert(upper > 45 && upper < 75, "the upper level has %d %%", (int)upper);
     cr_assert_lt(last, 40, "the last level has %d %%", (int)last);
     measure_levels(KV_COMPRESS_FAST, 0, &upper, &last);
     cr_assert(last > 45 && last < 75, "KV_COMPRESS_FAST leaves %d %%", (int)last);

@@ -1,9 +1,11 @@
 /*
  * Compaction: the entries that it drops and keeps, trivial moves, and the state after failures.
  */
+#include "engine/lsm/requested.h"
 #include "unit/engine/lsm/fixture.h"
 
 #define LATEST KVI_LSM_SEQ_LATEST
+#define LAST   KVI_LSM_LAST_LEVEL
 
 static engine t;
 
@@ -11,7 +13,6 @@ static void setup(void)
 {
     engine_begin(&t);
     t.options.shape.level0_compact = 2;
-    t.options.shape.level1_bytes = 1 << 20; /* nothing goes below level 1 */
     engine_open(&t);
     engine_idle(&t);
 }
@@ -41,20 +42,23 @@ static void flush_and_run(void)
     engine_idle(&t);
 }
 
-/* Adds tables to level 0 until all of it is compacted, with the tables below. */
+/* Adds a table over all keys, and merges it with all others. */
 static void compact_all(void)
 {
-    int turns = 0;
+    kvi_lsm_request request = {.seq = LATEST};
 
-    do {
-        cr_assert_lt(turns++, 3, "level 0 is not compacted: %s", t.env.log_last);
-        engine_put(&t, 0, 3);
-        engine_put(&t, 999999, 3);
-        flush_and_run();
-    } while (tables_in(0) > 0);
+    engine_put(&t, 0, 3);
+    engine_put(&t, 999999, 3);
+    OK(engine_flush(&t));
+    while (!request.done) {
+        engine_waiter w = engine_waiter_new();
+
+        OK(engine_await(&t, &w, kvi_lsm_request_step(t.l, &request, &w.waiter)));
+    }
+    engine_idle(&t);
 }
 
-Test(lsm_compact, merges_level_0_into_the_next, .init = setup, .fini = teardown)
+Test(lsm_compact, merges_level_0_into_the_deepest_free_level, .init = setup, .fini = teardown)
 {
     kv_statistics s = KV_STATISTICS_INIT;
 
@@ -64,9 +68,9 @@ Test(lsm_compact, merges_level_0_into_the_next, .init = setup, .fini = teardown)
     engine_put_all(&t, 100, 200, 1);
     flush_and_run();
     cr_assert_eq(tables_in(0), 0);
-    cr_assert_gt(tables_in(1), 2, "tables end at their size");
-    for (uint32_t i = 0; i < tables_in(1); i++)
-        cr_assert_lt(engine_version(&t)->level[1].files[i]->size, 10u << 10);
+    cr_assert_gt(tables_in(LAST), 2, "tables end at their size");
+    for (uint32_t i = 0; i < tables_in(LAST); i++)
+        cr_assert_lt(engine_version(&t)->level[LAST].files[i]->size, 10u << 10);
     kvi_lsm_stats(t.l, &s);
     cr_assert_eq(s.compactions, 1);
     cr_assert(s.compaction_read_bytes > 0 && s.compaction_write_bytes == table_bytes());
@@ -118,7 +122,7 @@ Test(lsm_compact, frees_the_disk_space_of_deleted_keys, .init = setup, .fini = t
     flush_and_run();
     compact_all();
     cr_assert_lt(table_bytes() * 20, full);
-    cr_assert_eq(engine_version(&t)->level[1].files[0]->deletes, 0, "nothing is left to hide");
+    cr_assert_eq(engine_version(&t)->level[LAST].files[0]->deletes, 0, "nothing is left to hide");
     engine_check_none(&t, 1, 600);
     engine_check_tidy(&t);
 }
@@ -185,9 +189,9 @@ Test(lsm_compact, does_not_split_a_key_between_tables, .init = setup, .fini = te
     }
     compact_all();
     cr_assert_eq(tables_in(0), 0);
-    cr_assert_gt(tables_in(1), 1);
-    for (uint32_t i = 0; i < tables_in(1); i++)
-        cr_assert_lt(engine_version(&t)->level[1].files[i]->size, 2 * usual + (4 << 10));
+    cr_assert_gt(tables_in(LAST), 1);
+    for (uint32_t i = 0; i < tables_in(LAST); i++)
+        cr_assert_lt(engine_version(&t)->level[LAST].files[i]->size, 2 * usual + (4 << 10));
     for (unsigned n = 0; n < EDITIONS; n++)
         engine_check_at(&t, 5, 7, n, snapshots[n].seq);
     for (unsigned n = 0; n < EDITIONS; n++)
@@ -201,24 +205,24 @@ Test(lsm_compact, moves_a_table_without_overlap)
     engine_begin(&t);
     t.options.shape.level0_compact = 1;
     engine_open(&t);
-    engine_put_all(&t, 0, 50, 0);
+    engine_put_all(&t, 0, 100, 0);
     OK(engine_flush(&t));
     if (tables_in(0) == 1)
         number = engine_version(&t)->level[0].files[0]->number;
     else
-        number = engine_version(&t)->level[1].files[0]->number;
+        number = engine_version(&t)->level[LAST].files[0]->number;
     engine_idle(&t);
     cr_assert_eq(tables_in(0), 0);
-    cr_assert_eq(tables_in(1), 1);
-    cr_assert_eq(engine_version(&t)->level[1].files[0]->number, number);
+    cr_assert_eq(tables_in(LAST), 1);
+    cr_assert_eq(engine_version(&t)->level[LAST].files[0]->number, number);
     cr_assert_eq(engine_stats(&t).trivial_moves, 1);
     cr_assert_eq(engine_stats(&t).compaction_write_bytes, 0);
-    engine_check(&t, 0, 50, 0);
+    engine_check(&t, 0, 100, 0);
     engine_check_tidy(&t);
     engine_crash(&t, KVI_SIM_DROP, 1);
     engine_open(&t);
-    cr_assert_eq(tables_in(1), 1);
-    engine_check(&t, 0, 50, 0);
+    cr_assert_eq(tables_in(LAST), 1);
+    engine_check(&t, 0, 100, 0);
     engine_end(&t);
 }
 
@@ -231,7 +235,7 @@ Test(lsm_compact, fills_deeper_levels)
         engine_put_all(&t, n * 300, n * 300 + 1000, n);
         flush_and_run();
     }
-    cr_assert_gt(tables_in(2), 0);
+    cr_assert_gt(tables_in(LAST), 0);
     for (unsigned n = 0; n < 5; n++)
         engine_check(&t, n * 300, n * 300 + 300, n);
     engine_check(&t, 1500, 2500, 5);
@@ -254,7 +258,7 @@ Test(lsm_compact, keeps_entries_visible_to_an_iterator_and_deletes_inputs, .init
     engine_put_all(&t, 0, 300, 1);
     flush_and_run();
     cr_assert_eq(tables_in(0), 0);
-    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), tables_in(1));
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), tables_in(LAST));
     while (kvi_lsm_iter_next(it, &entry) == KV_OK) {
         char key[16], value[ENGINE_VALUE_LEN];
 
@@ -416,13 +420,19 @@ Test(lsm_compact, is_abandoned_when_the_store_closes)
     OK(engine_close(&t));
     kvi_sim_env_restart(&t.env);
     tables = engine_count(&t, KVI_FILE_NAME_IS_TABLE);
-    t.options.shape.level0_compact = 2;
     engine_open(&t);
+    engine_idle(&t);
+    engine_compact_at(&t, 2);
+    engine_request_compaction(&t);
     while (!t.l->compaction)
         cr_assert_eq(kvi_sim_exec_run_all(&t.env.exec, 1), 1);
     cr_assert_gt(engine_count(&t, KVI_FILE_NAME_IS_TABLE), tables);
     OK(engine_close(&t));
     cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), tables);
+    kvi_sim_env_restart(&t.env);
+    t.options.shape.level0_compact = 2;
+    engine_open(&t);
+    OK(engine_close(&t));
     kvi_sim_env_restart(&t.env);
     engine_open(&t);
     engine_check(&t, 0, 12000, 1);
@@ -521,12 +531,11 @@ Test(lsm_compact, lack_of_descriptors_is_reported_to_stalled_writers, .init = se
     engine_check(&t, 1, 10, 1);
 }
 
-/* Makes two tables in level 0, over a table with a delete in level 1, over data in level 2. */
+/* Makes two tables in level 0, over a table with a delete, over data in the last level. */
 static void stack_three_levels(void)
 {
     engine_begin(&t);
-    t.options.shape.level1_bytes = 1 << 10;
-    t.options.shape.level_ratio = 100;
+    t.options.shape.merge_tables = 100;
     t.options.shape.level0_compact = 1;
     engine_open(&t);
     engine_put_all(&t, 0, 100, 0);
@@ -540,8 +549,7 @@ static void stack_three_levels(void)
         engine_put_all(&t, 0, 60, edition);
         OK(engine_flush(&t));
     }
-    for (unsigned level = 0; level < 3; level++)
-        cr_assert_gt(engine_stats(&t).table_files[level], 0, "level %u", level);
+    cr_assert(tables_in(0) > 0 && tables_in(LAST - 1) > 0 && tables_in(LAST) > 0);
 }
 
 /* While disk space is low, two tables in level 0 stall writers. Such a writer asks for a compaction

@@ -28,7 +28,7 @@ static uint64_t flush_keys(unsigned from, unsigned to, unsigned edition)
     engine_idle(&t);
     f = engine_version(&t)->level[0].files[0];
     cr_assert_eq(f->entries, to - from);
-    return f->replaced * 100 / f->entries;
+    return (f->entries - f->new_keys) * 100 / f->entries;
 }
 
 Test(lsm_overwrites, old_keys_are_distinguished_from_new_ones, .init = setup, .fini = teardown)
@@ -43,11 +43,10 @@ Test(lsm_overwrites, old_keys_are_distinguished_from_new_ones, .init = setup, .f
     cr_assert(half > 35 && half < 65, "%llu of 100, not half", (unsigned long long)half);
 }
 
-Test(lsm_overwrites, those_of_level_1_count, .init = setup, .fini = teardown)
+Test(lsm_overwrites, those_of_deeper_levels_count, .init = setup, .fini = teardown)
 {
     uint64_t replaced;
 
-    t.l->shape.level1_bytes = 1 << 20;
     (void)flush_keys(0, 300, 0);
     (void)flush_keys(0, 300, 1);
     engine_compact_at(&t, 1);
@@ -82,6 +81,6 @@ Test(lsm_overwrites, tables_that_cannot_be_opened_count_for_none, .init = setup,
     engine_fail(&t, KVI_SIM_CALL_OPEN, 0, KV_EMFILE);
     OK(engine_flush(&t));
     cr_assert(engine_failed(&t));
-    cr_assert_eq(engine_version(&t)->level[0].files[0]->replaced, 0);
+    cr_assert_eq(engine_version(&t)->level[0].files[0]->new_keys, 300);
     engine_check(&t, 0, 300, 1);
 }

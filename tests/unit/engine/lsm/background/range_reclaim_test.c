@@ -16,7 +16,6 @@ static void setup(void)
 {
     engine_begin(&t);
     t.options.shape.level0_compact = 2;
-    t.options.shape.level1_bytes = 1 << 20; /* nothing goes below level 1 */
     engine_open(&t);
     for (unsigned turn = 0; turn < 2; turn++) { /* two tables that overlap, so none is moved */
         for (unsigned i = turn; i < ALL; i += 2)
@@ -25,7 +24,7 @@ static void setup(void)
     }
     engine_idle(&t);
     cr_assert_eq(engine_stats(&t).table_files[0], 0);
-    cr_assert_gt(engine_stats(&t).table_files[1], 4);
+    cr_assert_gt(engine_stats(&t).table_files[KV_LEVELS - 1], 4);
     engine_compact_at(&t, 100);
 }
 

@@ -1,9 +1,7 @@
 /*
- * The bytes that a placed store writes while it is loaded, and the conditions of late compaction.
+ * The bytes that a placed store writes while it is loaded, also onto a disk that fills.
  * The sizes are in the proportions of the defaults, for a budget of 8 memtables.
  */
-#include "engine/lsm/late_compaction.h"
-
 #include "unit/engine/lsm/fixture.h"
 
 #define MEMTABLE  (32u << 10)
@@ -55,38 +53,34 @@ static void load(bool read_first)
     engine_check(&t, 0, KEYS, 0);
 }
 
-Test(lsm_late_compaction, loading_rewrites_each_byte_few_times, .fini = teardown)
+Test(lsm_compact_choice, loading_rewrites_each_byte_few_times, .fini = teardown)
 {
     load(false);
 }
 
-Test(lsm_late_compaction, loading_with_reads_rewrites_each_byte_few_times, .fini = teardown)
+Test(lsm_compact_choice, loading_with_reads_rewrites_each_byte_few_times, .fini = teardown)
 {
     load(true);
 }
 
-Test(lsm_late_compaction, ordered_store_compacts_at_the_usual_time, .fini = teardown)
+Test(lsm_compact_choice, level_0_goes_down_when_it_is_full, .fini = teardown)
 {
     begin(KV_ORDERED, 0);
     for (unsigned i = 0; i < KEYS / 8; i++) {
         OK(put_next(i, true));
         cr_assert_leq(engine_version(&t)->level[0].count, t.l->shape.level0_compact);
     }
-    cr_assert_not(kvi_lsm_compacts_late(t.l));
 }
 
-Test(lsm_late_compaction, ends_before_the_disk_is_full, .fini = teardown)
+Test(lsm_compact_choice, merges_keep_to_the_limit_of_the_disk, .fini = teardown)
 {
     const uint64_t disk = 17 * BUDGET;
-    unsigned late = 0, i = 0;
+    unsigned i = 0;
     int err = KV_OK;
 
     begin(KV_PLACED, disk);
-    for (; i < KEYS && (err = put_next(i, true)) == KV_OK; i++) {
-        late = kvi_lsm_compacts_late(t.l) ? i : late;
+    for (; i < KEYS && (err = put_next(i, true)) == KV_OK; i++)
         cr_assert_leq(atomic_load(&t.l->disk_space.used), disk);
-    }
     cr_assert_eq(err, KV_ENOSPC);
-    cr_assert(late > 0 && late < i / 2, "it is late until put %u of %u", late, i);
     cr_assert_gt(i, KEYS * 3 / 4, "the disk is full after %u puts", i);
 }

@@ -1,5 +1,5 @@
 /*
- * Read-triggered compaction of level 0: which reads add to its account, and how much.
+ * The cost of runs for readers: which reads add to it, and when it pays for a merge.
  */
 #include "unit/engine/lsm/fixture.h"
 
@@ -10,7 +10,6 @@ static void setup(void)
     engine_begin(&t);
     t.options.shape.level0_compact = 8; /* the usual compaction does not start */
     t.options.shape.level0_stall = 12;
-    t.options.shape.level1_bytes = 1 << 20;
     engine_open(&t);
     engine_idle(&t);
 }
@@ -56,51 +55,46 @@ static void seek(uint64_t times)
     engine_idle(&t);
 }
 
-Test(lsm_read_compaction, iterators_pay_for_it, .init = setup, .fini = teardown)
+Test(lsm_read_cost, iterators_pay_for_it, .init = setup, .fini = teardown)
 {
-    uint64_t price,
-        each = 2 * KVI_LSM_READ_COMPACTION_SEEK; /* a merge would save two of three tables */
+    uint64_t price, each = 2 * KVI_LSM_READ_COST_SEEK; /* a merge would save two of three tables */
 
     for (unsigned i = 0; i < 3; i++)
         add_table(i);
     cr_assert_eq(tables_in(0), 3);
-    price = kvi_lsm_read_compaction_cost(engine_version(&t));
-    cr_assert_eq(price, engine_stats(&t).table_bytes[0]);
+    price = engine_stats(&t).table_bytes[0];
     seek(price / each - 1);
     cr_assert_eq(tables_in(0), 3, "it is not paid for yet");
     seek(2);
     cr_assert_eq(tables_in(0), 0);
-    cr_assert_gt(tables_in(1), 0);
+    cr_assert_gt(tables_in(KV_LEVELS - 1), 0);
     cr_assert_eq(compactions(), 1);
     engine_check(&t, 0, 300, 2);
     seek(2 * price / each);
     cr_assert_eq(compactions(), 1, "there is nothing left to merge");
 }
 
-Test(lsm_read_compaction, gets_pay_for_it, .init = setup, .fini = teardown)
+Test(lsm_read_cost, gets_pay_for_it, .init = setup, .fini = teardown)
 {
     uint64_t price;
 
     add_table(0);
     engine_put(&t, 0, 1);
-    engine_put(&t, 999999, 1);
+    engine_put_all(&t, 999900, 999999, 1);
     OK(engine_flush(&t));
     engine_idle(&t);
     cr_assert_eq(tables_in(0), 2);
-    price = kvi_lsm_read_compaction_cost(engine_version(&t));
-    for (uint64_t paid = 0; paid <= 2 * price; paid += 299 * KVI_LSM_READ_COMPACTION_GET)
+    price = engine_stats(&t).table_bytes[0];
+    for (uint64_t paid = 0; paid <= 2 * price; paid += 299 * KVI_LSM_READ_COST_GET)
         engine_check(&t, 1, 300, 0);
     engine_idle(&t);
-    cr_assert_eq(tables_in(0), 0);
+    cr_assert_eq(compactions(), 1);
     engine_check(&t, 1, 300, 0);
 }
 
-Test(lsm_read_compaction, each_table_is_paid_for_separately, .init = setup, .fini = teardown)
+Test(lsm_read_cost, each_table_is_paid_for_separately, .init = setup, .fini = teardown)
 {
-    cr_assert_eq(kvi_lsm_read_compaction_cost(engine_version(&t)), KVI_LSM_READ_COMPACTION_NEVER);
     add_table(0);
-    cr_assert_eq(kvi_lsm_read_compaction_cost(engine_version(&t)), KVI_LSM_READ_COMPACTION_NEVER,
-                 "one by itself");
     seek(10000);
     cr_assert_eq(tables_in(0), 1);
     add_table(1);
@@ -109,14 +103,12 @@ Test(lsm_read_compaction, each_table_is_paid_for_separately, .init = setup, .fin
     cr_assert_eq(tables_in(0), 0);
     add_table(2);
     cr_assert_eq(tables_in(0), 1);
-    cr_assert_gt(kvi_lsm_read_compaction_cost(engine_version(&t)), engine_stats(&t).table_bytes[1],
-                 "what lies under it is written anew, too");
     seek(10000);
     cr_assert_eq(tables_in(0), 0);
     engine_check(&t, 0, 300, 2);
 }
 
-Test(lsm_read_compaction, single_pass_reads_a_range_at_once, .init = setup, .fini = teardown)
+Test(lsm_read_cost, single_pass_reads_a_range_at_once, .init = setup, .fini = teardown)
 {
     char from[16], to[16];
     const kvi_lsm_bounds range = {engine_key(from, 100), engine_key(to, 160)};
@@ -137,7 +129,7 @@ Test(lsm_read_compaction, single_pass_reads_a_range_at_once, .init = setup, .fin
     cr_assert_leq(reads, 2, "%u reads of two tables", (unsigned)reads);
 }
 
-Test(lsm_read_compaction, single_passes_do_not_pay_for_it, .init = setup, .fini = teardown)
+Test(lsm_read_cost, single_passes_do_not_pay_for_it, .init = setup, .fini = teardown)
 {
     static const kvi_lsm_bounds whole = {{0}, {0}};
     kvi_lsm_iter *it;
