@@ -125,9 +125,11 @@ static void open_store(disk_run *r)
 static void reopen(disk_run *r, uint32_t upto)
 {
     enum kvi_sim_crash variant = (enum kvi_sim_crash)draw(r, KVI_SIM_CRASHES);
+    uint64_t errors = r->m.env.log_counts[KV_LOG_ERROR];
 
     if (draw(r, 4) == 0) {
         cr_assert_eq(kvt_machine_close(&r->m), KV_OK, "%s", kv_error_detail());
+        errors = r->m.env.log_counts[KV_LOG_ERROR];
         kvi_sim_env_restart(&r->m.env);
     } else if (draw(r, 2) == 0) {
         kvt_machine_kill(&r->m);
@@ -136,6 +138,7 @@ static void reopen(disk_run *r, uint32_t upto)
         (void)kvt_machine_close(&r->m);
         cr_assert_eq(kvi_sim_env_crash(&r->m.env, variant, draw(r, UINT64_MAX)), KV_OK);
     }
+    r->m.env.log_counts[KV_LOG_ERROR] = errors; /* a process logs nothing after its end */
     open_store(r);
     check_all(r, draw(r, 8) == 0 ? upto : upto / 50);
 }
