@@ -211,6 +211,7 @@ struct kvi_lsm {
     _Atomic uint32_t request_holds; /* See kvi_lsm_request_hold(). */
     bool last_requested;            /* The last compaction was requested. The compaction task's. */
     uint32_t join_after;            /* See kvi_lsm_join_postponed(). The compaction task's. */
+    bool caught_up; /* At some time of this session no compaction was due. The compaction task's. */
     /* Most tables of level 0 in one compaction; 0: all. The compaction task's. */
     uint32_t level0_max_inputs;
     /* Fewest range tombstones since all were checked (range_reclaim.c). The compaction task's. */
@@ -545,6 +546,9 @@ struct kvi_lsm_request;
 int kvi_lsm_compact_choose(kvi_lsm *l, const kvi_version *v,
                            const struct kvi_lsm_retention *retention, struct kvi_lsm_pick *out,
                            struct kvi_lsm_request **request) KVI_NODISCARD;
+/** Does the compactions that a closing session must not leave to the next. begun: one was running,
+ *  which the last flushes may have abandoned. No task runs. */
+void kvi_lsm_compact_before_close(kvi_lsm *l, bool begun);
 /** Abandons the compaction in progress and deletes its files. Nothing else runs. */
 void kvi_lsm_compact_abandon(kvi_lsm *l);
 void kvi_lsm_clean_run(void *lsm);

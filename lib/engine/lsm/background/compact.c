@@ -13,6 +13,9 @@
  *    failed compaction leaves no trace.
  * 5. While level 0 stalls writers, a compaction begins or fails. Otherwise the writers would be
  *    woken, and ask for it again, without end.
+ * 6. A close abandons the running compaction. But if compactions have been due ever since the open,
+ *    it completes one, and goes on while level 0 would stall writers. Otherwise short sessions
+ *    would begin the same work for ever.
  */
 #include "engine/lsm/background/ingest.h"
 #include "engine/lsm/ballast.h"
@@ -522,6 +525,22 @@ void kvi_lsm_compact_run(void *lsm)
         begin_next(l);
     if (l->compaction && ((fresh && kvi_lsm_sliced(l)) || advance(l)))
         kvi_lsm_task_request(&l->compact_task);
+}
+
+void kvi_lsm_compact_before_close(kvi_lsm *l, bool begun)
+{
+    bool due = begun || atomic_load(&l->level0_count) >= l->shape.level0_compact;
+
+    if (l->caught_up || l->read_only || l->ephemeral)
+        return;
+    kvi_lsm_flush_abandon(l); /* its version would keep the replaced tables on the disk */
+    while (due) {
+        if (kvi_lsm_is_broken(l) || (!l->compaction && compaction_begin(l, &l->compaction) < 0))
+            return;
+        if (!l->compaction || l->caught_up || !advance(l))
+            return;
+        due = l->compaction || atomic_load(&l->level0_count) >= l->shape.level0_stall;
+    }
 }
 
 void kvi_lsm_compact_abandon(kvi_lsm *l)

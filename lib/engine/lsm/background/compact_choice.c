@@ -74,6 +74,7 @@ static void pick_own(kvi_lsm *l, const kvi_version *v, kvi_lsm_policy p, kvi_lsm
         return;
     atomic_store(&l->read_cost_due, kvi_lsm_policy_pick(&p, v, out));
     kvi_lsm_ranges_pick(l, v, p.readers, &p.limits, out);
+    l->caught_up = l->caught_up || out->level == KVI_LSM_PICK_NONE;
     if (out->level == KVI_LSM_PICK_NONE)
         kvi_lsm_replaced_pick(l, v, &p.limits, out);
     if (out->level == KVI_LSM_PICK_NONE)

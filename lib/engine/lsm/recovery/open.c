@@ -536,11 +536,15 @@ static int settle(kvi_lsm *l)
 
 int kvi_lsm_close(kvi_lsm *l)
 {
+    bool compacting;
     int r;
 
     KVI_ASSERT(kvi_list_empty(&l->order) && kvi_list_empty(&l->snapshots));
     kvi_lsm_task_group_stop(&l->task_group);
+    compacting = l->compaction != NULL;
     r = settle(l);
+    if (r == KV_OK)
+        kvi_lsm_compact_before_close(l, compacting);
     if (r == KV_OK && !l->read_only && kvi_lsm_check_broken(l) == KV_OK) {
         kvi_manifest_closed closed = {.last_log = kvi_lsm_segments_finish(l)};
         const kvi_lsm_segment *newest = kvi_lsm_segment_newest(l);

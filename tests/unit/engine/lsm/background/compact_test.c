@@ -405,7 +405,7 @@ Test(lsm_compact, refuses_inputs_with_many_more_entries_than_were_named)
 }
 
 /* Closing abandons a running compaction and deletes its output. */
-Test(lsm_compact, is_abandoned_when_the_store_closes)
+Test(lsm_compact, is_abandoned_once_when_the_store_closes)
 {
     unsigned tables;
 
@@ -435,6 +435,7 @@ Test(lsm_compact, is_abandoned_when_the_store_closes)
     OK(engine_close(&t));
     kvi_sim_env_restart(&t.env);
     engine_open(&t);
+    cr_assert_eq(tables_in(0), 0, "it is abandoned again");
     engine_check(&t, 0, 12000, 1);
     engine_end(&t);
 }
