@@ -958,8 +958,9 @@ KV_API void kv_watch_close(kv_watch *watch);
 KV_API int kv_sync(kv *db);
 
 /** Writes all data that was written before this call from memory to tables, and waits for it.
- *  Compaction continues in the background. KV_ENOSPC, KV_EIO: the data stays in memory and in the
- *  log. KV_EBUSY: some of the data stays there, because of concurrent writers. */
+ *  Like a put, it waits for compactions only if they are far behind. KV_ENOSPC, KV_EIO: the data
+ *  stays in memory and in the log. KV_EBUSY: some of the data stays there, because of concurrent
+ *  writers. */
 KV_API int kv_flush(kv *db);
 
 /** The progress of kv_compact(), in bytes of tables. It does not count what background work frees

@@ -324,8 +324,7 @@ void kvi_lsm_flush_run(void *lsm)
     kvi_lsm_fail_flushes(l, r);
 }
 
-/** Stalls a flush until an immutable memtable was flushed, or until helper has checked whether
- *  readers released memory. Requires `write_lock`. */
+/** Stalls a flush until helper has made space, or has checked for it. Requires `write_lock`. */
 static int wait_for_space(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
 {
     /* In a store in memory, a flush that fails wakes the waiter without an error
@@ -337,13 +336,15 @@ static int wait_for_space(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *help
     return KVI_PENDING;
 }
 
-/** Rotates the active memtable, or waits for memory for another one. Requires `write_lock`. */
+/** Rotates the active memtable, or waits as a writer would. Requires `write_lock`. */
 static int rotate(kvi_lsm *l, kvi_lsm_waiter *waiter)
 {
     int r;
 
     if (l->imm_count == KVI_LSM_IMM_MAX)
         return wait_for_space(l, waiter, &l->flush_task);
+    if (atomic_load(&l->level0_count) >= l->shape.level0_stall)
+        return wait_for_space(l, waiter, &l->compact_task);
     r = kvi_lsm_rotate(l, 0);
     if (r != KV_ENOMEM)
         return r;
