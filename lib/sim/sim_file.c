@@ -66,6 +66,7 @@ static int write_part(kvi_sim_file_handle *h, uint64_t offset, const void *data,
     if (err)
         return err;
     *done = part;
+    h->fs->counts.written_bytes += part;
     if (injected)
         return injected;
     if (part < len)
