@@ -10,6 +10,7 @@
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
+#include "system/base/hash.h"
 
 /* Open tables take at most 1 / BUDGET_SHARE of the budget. Those that are open whole leave a part
  * of that to the others: they take at most WHOLE_EIGHTHS eighths of the budget. Whole tables are
@@ -147,17 +148,34 @@ static bool spared(kvi_lsm_table *table)
     return used || atomic_load_explicit(&table->refs, memory_order_relaxed) > 1;
 }
 
+static bool is_within_limits(const kvi_lsm_tables *t)
+{
+    return t->open_count <= t->open_max && t->memory <= t->memory_max;
+}
+
+/* Sets the clock hand to a place that depends only on a file's number. If readers use the tables in
+ * turn, the oldest one is needed next, so a hand that keeps its place would make every use miss. */
+static void move_hand(kvi_lsm_tables *t, uint64_t number)
+{
+    kvi_list *first = t->clock.next;
+
+    for (uint64_t steps = kvi_mix64(number) % t->open_count; steps > 0; steps--)
+        first = first->next;
+    kvi_list_remove(&t->clock);
+    kvi_list_push_back(first, &t->clock);
+}
+
 /* Removes tables from the clock until it is within its limits, or each was checked twice. Never
  * removes keep. */
 static void evict(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicted)
 {
     uint32_t checks = 2 * t->open_count;
 
-    for (; checks > 0; checks--) {
+    if (keep && !is_within_limits(t))
+        move_hand(t, keep->file->number);
+    for (; checks > 0 && !is_within_limits(t); checks--) {
         kvi_lsm_table *table = KVI_LIST_FIRST(&t->clock, kvi_lsm_table, link);
 
-        if (t->open_count <= t->open_max && t->memory <= t->memory_max)
-            break;
         if (table == keep || spared(table)) {
             kvi_list_remove(&table->link);
             kvi_list_push_back(&t->clock, &table->link);

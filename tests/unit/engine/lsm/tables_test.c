@@ -138,6 +138,19 @@ static void limit_memory(uint32_t tables)
     f.l->tables.memory_max = tables * f.l->tables.memory / f.l->tables.open_count;
 }
 
+Test(lsm_tables, most_stay_open_if_a_few_too_many_are_used_in_turn, .init = setup, .fini = teardown)
+{
+    unsigned opened = 0;
+
+    f.l->tables.open_max = 48;
+    make(53);
+    for (uint32_t i = 0; i < 20 * file_count; i++) {
+        opened += !is_open(i % file_count);
+        cr_assert_eq(use(i % file_count, i), KV_OK);
+    }
+    cr_assert_lt(opened, 10 * file_count, "%u uses have opened their table", opened);
+}
+
 Test(lsm_tables, indexes_and_filters_stay_within_their_share, .init = setup, .fini = teardown)
 {
     make(FILES);
