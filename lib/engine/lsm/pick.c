@@ -143,15 +143,27 @@ static bool is_possible(const kvi_lsm_pick *pick, const kvi_lsm_pick_limits *lim
     return kvi_lsm_pick_bytes(pick) <= limits->max_bytes && !kvi_lsm_pick_has_missing_ranges(pick);
 }
 
-/** Replaces the merge of one table with the next level by the split of that table, if the merge is
- *  too large and the table would have several parts. */
+/** Returns whether f has keys beside a table with missing ranges under it. */
+static bool reaches_past_damage(const kvi_version_file *f, const kvi_lsm_run *under)
+{
+    for (uint32_t i = 0; i < under->count; i++)
+        if (is_incomplete(under->files[i]))
+            return kvi_slice_cmp(f->smallest, under->files[i]->smallest) < 0 ||
+                   kvi_slice_cmp(f->largest, under->files[i]->largest) > 0;
+    return false;
+}
+
+/** Replaces the merge of one table with the next level by the split of that table, if the merge
+ *  does not fit and the table would have several parts. */
 static void split(const kvi_lsm_pick_limits *limits, kvi_lsm_pick *pick)
 {
     const kvi_lsm_run *under = &pick->run[pick->level + 1];
     uint64_t cover = limits->usual_bytes / 2 + 1;
 
-    if (kvi_lsm_pick_bytes(pick) <= limits->usual_bytes || under->count == 0 ||
-        kvi_lsm_run_bytes(under) <= cover + under->files[under->count - 1]->size)
+    if (kvi_lsm_pick_fits(pick, limits) || under->count == 0)
+        return;
+    if (kvi_lsm_run_bytes(under) <= cover + under->files[under->count - 1]->size &&
+        !reaches_past_damage(pick->run[pick->level].files[0], under))
         return;
     kvi_lsm_pick_rewrite(pick->level, pick->run[pick->level], pick);
     pick->cover = cover;
@@ -166,9 +178,13 @@ static bool clear_way(const kvi_version *v, const kvi_lsm_pick_limits *limits, u
         kvi_lsm_run blocking = {NULL, 0};
 
         for (uint32_t i = 0; i < run.count; i++) {
+            const kvi_lsm_run *under = &out->run[level + 1];
+
             kvi_lsm_pick_merge(v, level, (kvi_lsm_run){run.files + i, 1}, level + 1, out);
-            if (kvi_lsm_pick_has_missing_ranges(out))
-                blocking = out->run[level + 1];
+            if (kvi_lsm_pick_has_missing_ranges(out)) {
+                blocking.files = blocking.files ? blocking.files : under->files;
+                blocking.count = (uint32_t)(under->files - blocking.files) + under->count;
+            }
             split(limits, out);
             if (is_possible(out, limits))
                 return true;

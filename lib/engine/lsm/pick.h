@@ -5,7 +5,8 @@
  *
  * 1. Tables go down only with all tables that they overlap on their way.
  * 2. The output goes to the deepest level that is free under the input.
- * 3. No compaction reads a table with missing ranges (damage.h). Such a table is only moved.
+ * 3. No compaction reads a table with missing ranges (damage.h). Such a table is only moved. A
+ *    table above it is split at its edges, so that it blocks only its own keys.
  * 4. Each part of a divided pick moves entries down, or splits a table. So repeated picks end.
  */
 #ifndef KVI_LSM_PICK_H

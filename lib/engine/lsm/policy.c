@@ -194,23 +194,23 @@ static void judge(search *s, const kvi_lsm_pick *pick, bool deepest)
 static void judge_depths(search *s, uint32_t level, kvi_lsm_run top, uint32_t to)
 {
     kvi_lsm_pick pick, next;
-    bool last = false;
 
     kvi_lsm_pick_merge(s->v, level, top, to, &next);
-    while (!last) {
+    do {
+        bool deepest = next.to == KVI_LSM_LAST_LEVEL;
+
         pick = next;
         if (level > 0 && top.count > 1 && !kvi_lsm_pick_fits(&pick, &s->p->limits))
             return; /* its halves are candidates too */
-        last = pick.to == KVI_LSM_LAST_LEVEL;
-        if (!last) {
+        if (!deepest) {
             kvi_lsm_pick_merge(s->v, level, top, pick.to + 1, &next);
-            last = kvi_lsm_pick_has_missing_ranges(&next);
+            deepest = pick.to > level && kvi_lsm_pick_has_missing_ranges(&next);
         }
         if (pick.trivial)
             offer(s, pick, 1);
         else
-            judge(s, &pick, last && (pick.to > level || level == KVI_LSM_LAST_LEVEL));
-    }
+            judge(s, &pick, deepest);
+    } while (pick.to < KVI_LSM_LAST_LEVEL);
 }
 
 /** Judges the whole level, its halves, and so on down to each table. */

@@ -100,6 +100,8 @@ static kvi_lsm_run covered_from(const kvi_lsm_request *r, const kvi_version *v, 
 /** Returns whether a table of the request needs a step that no damaged table prevents. */
 static bool needs_step(const kvi_lsm_request *r, const kvi_version *v, uint32_t level, uint32_t at)
 {
+    static const kvi_lsm_pick_limits none = {
+        .usual_bytes = UINT64_MAX, .max_bytes = UINT64_MAX, .inputs = UINT32_MAX};
     kvi_version_file **f = &v->level[level].files[at];
     kvi_lsm_pick step;
 
@@ -107,7 +109,7 @@ static bool needs_step(const kvi_lsm_request *r, const kvi_version *v, uint32_t 
         return false;
     kvi_lsm_pick_merge(v, level, level == 0 ? kvi_lsm_run_of(v, 0) : (kvi_lsm_run){f, 1}, level + 1,
                        &step);
-    return !kvi_lsm_pick_has_missing_ranges(&step);
+    return kvi_lsm_pick_divide(v, &none, &step);
 }
 
 /** Picks a step for a table that needs one, unless there is no space for it. */

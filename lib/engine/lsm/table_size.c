@@ -108,9 +108,9 @@ bool kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape,
         run = gather((kvi_lsm_run){among.files + at, among.count - at}, aim);
         if (run.count < 2 || kvi_lsm_run_bytes(&run) / (run.count - 1) >= least)
             continue;
-        /* With much data under it, the table would be split again. */
+        /* With much data or with damage under it, the table would be split again. */
         kvi_lsm_pick_merge(v, level, run, level + 1, &down);
-        if (kvi_lsm_pick_bytes(&down) > step / 2)
+        if (kvi_lsm_pick_bytes(&down) > step / 2 || kvi_lsm_pick_has_missing_ranges(&down))
             continue;
         least = kvi_lsm_run_bytes(&run) / (run.count - 1);
         kvi_lsm_pick_rewrite(level, run, out);

@@ -231,14 +231,22 @@ static int close_output(struct kvi_lsm_compaction *c)
 }
 
 /** Counts the files of the next level under the open output. A file that does not end below key
- *  counts later. */
+ *  counts later. Each edge of a table with missing ranges ends the output (pick.h, 3). */
 static void cover_up_to(struct kvi_lsm_compaction *c, kvi_slice key)
 {
-    uint32_t next = c->pick.to + 1;
+    const kvi_lsm_run next = kvi_lsm_run_of(c->version, c->pick.to + 1);
 
-    while (next < KVI_LSM_LEVELS && c->cover_at < c->version->level[next].count &&
-           kvi_slice_cmp(c->version->level[next].files[c->cover_at]->largest, key) < 0)
-        c->cover += c->version->level[next].files[c->cover_at++]->size;
+    for (; c->cover_at < next.count; c->cover_at++) {
+        const kvi_version_file *f = next.files[c->cover_at];
+        bool passed = kvi_slice_cmp(f->largest, key) < 0;
+
+        if (atomic_load(&f->incomplete) && kvi_slice_cmp(f->smallest, key) <= 0 &&
+            (passed || kvi_slice_cmp(kvi_buf_slice(&c->last_key), f->smallest) < 0))
+            c->cover = c->pick.cover + 1;
+        if (!passed)
+            return;
+        c->cover += f->size;
+    }
 }
 
 /** Returns whether the filter or the index of the open output takes too much memory. Long keys that

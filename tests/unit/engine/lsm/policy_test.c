@@ -177,7 +177,7 @@ Test(lsm_policy, readers_pay_for_a_merge_but_not_for_any, .init = begin, .fini =
 Test(lsm_policy, incomplete_table_blocks_only_the_tables_above, .init = begin, .fini = teardown)
 {
     lose(add(LAST, 50, 51, MEMTABLE));
-    add(5, 40, 60, MEMTABLE);
+    add(5, 50, 51, MEMTABLE);
     cr_assert(rests());
     add(5, 70, 80, MEMTABLE);
     add(LAST, 70, 90, MEMTABLE);
