@@ -14,6 +14,7 @@
 /* Larger entries count as this many bytes there. A survey finds their garbage (garbage.h). */
 #define DELETE_ENTRY_BYTES 512u
 #define TIGHT_PERCENT      12u /* replaces shape.overwrite_percent on a full disk */
+#define LOW_SPACE_WEIGHT   4u  /* there, merges that free space must keep ahead of new deletes */
 /* Replaced entries of less than this part of a memtable are ignored. Otherwise a small store would
  * be rewritten with every flush. */
 #define REPLACED_PART      4u
@@ -177,12 +178,15 @@ static void judge(search *s, const kvi_lsm_pick *pick, bool deepest)
     uint64_t merge = merge_gain(s, pick, &t);
     double gain = (double)kvi_max_u64(merge, space_gain(s, pick, &t, deepest));
     double reads = read_gain(s, &t), worth = (reads > gain ? reads : gain) / (double)t.bytes;
-    bool needed = (s->full && merge > 0) || (s->p->low_space && deepest && may_free(s, &t));
+    bool frees = s->p->low_space && deepest && may_free(s, &t);
+    bool needed = frees || (s->full && merge > 0);
 
     if (worth < 1 && !needed)
         return;
     if (divided && worth > 1) /* work that is done in one piece costs less */
         worth = 1;
+    if (frees)
+        worth *= LOW_SPACE_WEIGHT;
     if (pick->level == 0 && s->full)
         worth = worth * s->v->level[0].count / s->p->level0_full;
     offer(s, *pick, worth);

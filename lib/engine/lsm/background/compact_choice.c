@@ -34,10 +34,13 @@ static kvi_lsm_pick_limits limits_of(kvi_lsm *l, const kvi_version *v, uint64_t 
         .inputs = l->level0_max_inputs > 0 ? l->level0_max_inputs : UINT32_MAX,
         .may_join = kvi_lsm_table_count(v) > l->join_after,
     };
+    uint64_t by_time =
+        shape->merge_tables * level0 + kvi_lsm_step_bytes(v, shape, limits.spare_bytes);
+    /* Writers go on meanwhile, and max_bytes may reach past kv_options.disk (disk_space.h, 4). */
+    uint64_t by_space = kvi_max_u64(atomic_load(&l->disk_space.left) / 2,
+                                    KVI_LSM_PICK_SPLIT_TABLES * shape->table_bytes);
 
-    limits.usual_bytes =
-        kvi_min_u64(limits.max_bytes, shape->merge_tables * level0 +
-                                          kvi_lsm_step_bytes(v, shape, limits.spare_bytes));
+    limits.usual_bytes = kvi_min_u64(kvi_min_u64(by_time, by_space), limits.max_bytes);
     return limits;
 }
 

@@ -215,9 +215,9 @@ static void check_costs(routine *r, uint64_t rounds)
 
     /* Two full memtables may still follow, and those of a replayed log. */
     check_bound(r, "tables in level 0", t.level0, level0 + 4);
+    /* Joins may be behind. But a table that leaves level 0 has an eighth of a memtable. */
     check_bound(r, "tables", t.count - t.level0,
-                2 * LEVEL_TABLES +
-                    (r->pace == KEEPS_UP ? 2 * LEVEL_TABLES : 2 * t.bytes / MEMTABLE));
+                4 * LEVEL_TABLES + (r->pace == KEEPS_UP ? 0 : 8 * t.bytes / MEMTABLE));
     if (r->pace == KEEPS_UP)
         check_bound(r, "bytes in tables", t.bytes, 2 * live + LEVEL0_FULL * MEMTABLE);
     if (r->ending != FLUSH_AND_KILL || r->pace == KEEPS_UP) /* a kill wastes any work in progress */
