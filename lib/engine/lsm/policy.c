@@ -135,12 +135,16 @@ static double read_gain(search *s, const tally *t)
 }
 
 /** Returns whether a deepest candidate may free any space. Deletes free none while a snapshot is
- *  older than all of them, and sees every value. */
+ *  older than all of them, and sees every value. Puts count while the upper runs together have more
+ *  than their share. */
 static bool may_free(const search *s, const tally *t)
 {
+    uint64_t last = s->v->level[KVI_LSM_LAST_LEVEL].bytes;
+
     if (t->largest_run == t->bytes)
         return t->oldest_delete <= s->oldest_seq;
     return s->p->puts_free ||
+           (t->replaced > 0 && kvi_version_bytes(s->v) - last > last / 100 * TIGHT_PERCENT) ||
            t->oldest_delete <= kvi_lsm_retention_first_reader(s->p->readers, t->newest_value);
 }
 

@@ -8,6 +8,7 @@
  * 4. The store opens at every moment, however full the disk is.
  * 5. The same holds if other files took the rest of the disk while the store was closed.
  * 6. When puts are refused, the reserve is within the limit that kv.h states.
+ * 7. Four fifths of the keys that fit can be overwritten for ever.
  *
  * SEED: the first seed. SEEDS / 100 seeds run (sim/scale.h).
  */
@@ -38,6 +39,7 @@ typedef struct disk_run {
     uint32_t value_max; /* in bytes */
     bool batches;       /* some deletes come in batches with a put */
     bool keeps_up;      /* background tasks keep up, as with threads of their own */
+    bool overwrites;    /* the run ends with 7 */
     bool in_order;      /* keys are written in ascending order; otherwise all over the key range */
     uint16_t len[KEYS]; /* length of the value plus 1; 0: no value */
     uint32_t edition[KEYS];
@@ -273,6 +275,14 @@ static uint32_t delete_until_full(disk_run *r, uint32_t upto)
     }
 }
 
+static void overwrite(disk_run *r, uint32_t keys)
+{
+    for (uint32_t i = 0; i < 4 * keys; i++) {
+        cr_assert_eq(put(r, (uint32_t)draw(r, keys)), KV_OK, "overwrite: %s", kv_error_detail());
+        maybe(r, keys);
+    }
+}
+
 static void run(disk_run *r, uint64_t seed)
 {
     uint32_t most = 0;
@@ -292,6 +302,8 @@ static void run(disk_run *r, uint64_t seed)
         check_all(r, full);
         kvi_sim_clock_advance(&r->m.env.clock, PAUSE_NS);
     }
+    if (r->overwrites)
+        overwrite(r, most * 4 / 5);
     cr_assert_eq(r->m.env.log_counts[KV_LOG_ERROR], 0,
                  "SEED=%llu: background work has found no room %llu times",
                  (unsigned long long)seed, (unsigned long long)r->m.env.log_counts[KV_LOG_ERROR]);
@@ -369,25 +381,34 @@ Test(full_disk, table_of_deletes_over_many_tables_is_split)
 }
 
 /* The sizes are in the proportions of a host's. Whole runs exceed the reserve. */
+static void begin_like_a_host(disk_run *r, uint64_t seed)
+{
+    kvi_lsm_sizes *s = &r->plan.shape;
+
+    begin(r);
+    r->plan.options.compression = KV_COMPRESS_NONE;
+    r->value_max = VALUE_MAX;
+    r->capacity = 5 * DISK;
+    r->keeps_up = seed % 2 == 1;
+    r->in_order = seed % 4 == 0;
+    s->table_bytes = s->segment_bytes = s->memtable_bytes = 32 << 10;
+    s->reserve_bytes = 16 * s->memtable_bytes;
+    s->merge_tables = 10;
+    s->level0_compact = 8;
+    s->level0_stall = 48;
+}
+
 Test(full_disk, compactions_are_divided_to_fit_the_reserve)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(2 * WORTH, 1);
     static disk_run r;
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
-        kvi_lsm_sizes *s = &r.plan.shape;
-
-        begin(&r);
-        r.plan.options.compression = KV_COMPRESS_NONE;
-        r.value_max = VALUE_MAX;
-        r.capacity = 5 * DISK;
-        r.keeps_up = seed % 2 == 1;
-        r.in_order = seed % 4 == 0;
-        s->table_bytes = s->segment_bytes = s->memtable_bytes = 32 << 10;
-        s->reserve_bytes = 16 * s->memtable_bytes;
-        s->merge_tables = 10;
-        s->level0_compact = 8;
-        s->level0_stall = 48;
+        begin_like_a_host(&r, seed);
+        run(&r, seed);
+        begin_like_a_host(&r, seed);
+        r.capacity *= 2;
+        r.overwrites = true;
         run(&r, seed);
     }
 }
