@@ -47,6 +47,8 @@ class StoreTest(unittest.TestCase):
         self.store.flush()
         self.assertRaises(KeyError, self.store.compact, progress=cancel)
         self.assertEqual(space.compact_range(prefix=b"b").bytes_read, 0)
+        self.assertEqual(space.compact_range(stop=b"b").bytes_written, 0)
+        space.put(b"a", os.urandom(20000))
         self.assertGreater(space.compact_range(stop=b"b").bytes_written, 20000)
         space.delete(b"a")
         steps: list[libkv.CompactReport] = []
