@@ -69,7 +69,7 @@ class CompactReport:
 
     bytes_read: int  # of the tables that were replaced
     bytes_written: int  # of those that took their place; the difference was freed
-    bytes_left: int  # of the tables that are still to be rewritten
+    bytes_left: int  # of the tables that are still to be read
 
 
 @dataclass(frozen=True)
