@@ -278,6 +278,13 @@ static void check_compact(routine *r)
     t = tables_of(r);
     check_bound(r, "tables after kv_compact()", t.count,
                 4 + 3 * kvi_min_u64(t.bytes / MEMTABLE, LEVEL_TABLES));
+    if (r->pattern == ASCENDING && t.bytes < DATA_MAX / 2) {
+        for (unsigned i = 0; i < 16; i++) { /* each makes a table of one entry */
+            change(r);
+            MUST(r, kv_compact(r->m.db, NULL, NULL, NULL, NULL));
+        }
+        check_bound(r, "tables after kv_compact() of single puts", tables_of(r).count, t.count + 6);
+    }
     if (kvt_rng_below(&r->rng, 2))
         restart(r, false);
     MUST(r, kv_compact(r->m.db, NULL, NULL, NULL, &report));
@@ -305,7 +312,7 @@ static void draw(routine *r, uint64_t seed)
         kvt_rng_below(&r->rng, 2) ? entries >> kvt_rng_below(&r->rng, 5) : draw_scale(r, entries);
     r->writes = draw_scale(r, 8 * MEMTABLE / r->value_len);
     r->rounds = (uint32_t)kvi_min_u64(ROUNDS_MAX, entries / r->writes);
-    r->seeks = kvt_rng_below(&r->rng, 4) ? 0 : draw_scale(r, 64);
+    r->seeks = kvt_rng_below(&r->rng, 4) ? 0 : (uint32_t)kvt_rng_below(&r->rng, 128);
     kvt_plan_tiny(&r->plan);
     r->plan.shape = (kvi_lsm_sizes){
         .memtable_bytes = MEMTABLE, .table_bytes = MEMTABLE, .level_tables = LEVEL_TABLES};
