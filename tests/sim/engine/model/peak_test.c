@@ -22,6 +22,7 @@
 #define KEY_LEN 8u
 
 #define SMALL_BUDGET  ((size_t)8 << 20)
+#define SMALL_BLOCK   4000u
 #define SHORT_ENTRY   1024u
 #define BUDGET_PER_OP 2048u /* of a batch */
 
@@ -106,16 +107,21 @@ static void write_and_read(load *l)
     check(l, err == KV_ENOTFOUND ? KV_OK : err, "kv_get");
 }
 
-/** Fills the cache with small blocks. */
-static void warm_up(load *l)
+static void write_small_blocks(load *l)
 {
-    static const uint8_t value[4000];
-    kv_result got = KV_RESULT_INIT;
+    static const uint8_t value[SMALL_BLOCK];
 
-    for (uint32_t i = 0; i < l->budget / sizeof value; i++)
+    for (uint32_t i = 0; i < l->budget / SMALL_BLOCK; i++)
         check(l, kv_put(l->m.db, &i, sizeof i, value, sizeof value, NULL, NULL), "kv_put");
     check(l, kv_flush(l->m.db), "kv_flush");
-    for (uint32_t i = 0; i < l->budget / sizeof value; i++)
+}
+
+/** Fills the cache, so that the next work finds no free memory. */
+static void read_small_blocks(load *l)
+{
+    kv_result got = KV_RESULT_INIT;
+
+    for (uint32_t i = 1; i < l->budget / SMALL_BLOCK; i++)
         check(l, kv_get(l->m.db, &i, sizeof i, NULL, &got), "kv_get");
     kv_result_free(&got);
 }
@@ -135,6 +141,7 @@ static void run(uint64_t seed)
 {
     static load l;
     uint64_t jobs;
+    bool warm;
 
     l = (load){.seed = seed, .plan.options = KV_OPTIONS_INIT};
     kvt_rng_init(&l.rng, seed);
@@ -142,6 +149,8 @@ static void run(uint64_t seed)
     l.budget = l.plan.options.memory = (size_t)4 << 20 << kvt_rng_below(&l.rng, 3);
     l.plan.options.durability = KV_OS;
     l.value_len = l.budget / 8 >> (seed % 2 ? 0 : kvt_rng_below(&l.rng, 15));
+    if (seed % 4 == 0) /* just below the thresholds, which are powers of two */
+        l.value_len -= l.value_len / 32;
     l.allowed =
         l.budget + (l.budget < SMALL_BUDGET && l.value_len < SHORT_ENTRY ? l.budget / 4 : 0);
     l.keys = WRITES * (l.budget / 8 / l.value_len);
@@ -149,9 +158,12 @@ static void run(uint64_t seed)
     make_value(&l);
     kvt_machine_init(&l.m, &l.plan, seed);
     check(&l, kvt_machine_open(&l.m), "kv_open");
-    if (kvt_rng_below(&l.rng, 2))
-        warm_up(&l);
+    warm = kvt_rng_below(&l.rng, 4) > 0;
+    if (warm)
+        write_small_blocks(&l);
     for (unsigned i = 0; i < WRITES; i++) {
+        if (warm && i % 8 == 0)
+            read_small_blocks(&l);
         write_and_read(&l);
         (void)kvi_sim_exec_run_all(&l.m.env.exec, (size_t)kvt_rng_below(&l.rng, jobs));
         check(&l, KV_OK, "background work");
