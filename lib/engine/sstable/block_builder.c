@@ -44,11 +44,6 @@ size_t kvi_sst_block_builder_len(const kvi_sst_block_builder *b)
     return head_len(b->count) + b->bytes.len - b->gap;
 }
 
-size_t kvi_sst_block_builder_memory(const kvi_sst_block_builder *b)
-{
-    return b->bytes.cap + b->places.cap;
-}
-
 /* Enlarges the gap by at least one slot. */
 static int widen_gap(kvi_sst_block_builder *b)
 {

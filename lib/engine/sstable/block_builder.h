@@ -34,9 +34,6 @@ int kvi_sst_block_builder_add(kvi_sst_block_builder *b, kvi_slice key, uint64_t 
 /** Returns the length of the payload if it were finished now. */
 size_t kvi_sst_block_builder_len(const kvi_sst_block_builder *b);
 
-/** Returns the number of bytes allocated. */
-size_t kvi_sst_block_builder_memory(const kvi_sst_block_builder *b);
-
 /** Completes the payload and returns it. It belongs to the builder and is valid until reset, which
  *  must be the next call. If there are entries, it is followed by KVI_SST_TRAILER_LEN bytes of
  *  space for a trailer. */

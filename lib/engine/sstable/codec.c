@@ -8,6 +8,7 @@
 #include <zstd.h>
 #include <zstd_errors.h>
 
+#include "system/base/budget_mem.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 
@@ -23,53 +24,26 @@
 
 struct kvi_sst_codec {
     kvi_mem mem;
-    kvi_budget *budget; /* NULL: contexts are not charged */
+    kvi_budget_mem charged; /* zeroed: contexts are not charged */
     kvi_os_mutex lock;
     ZSTD_CCtx *packers[KVI_SST_CODEC_POOL]; /* idle contexts */
     ZSTD_DCtx *unpackers[KVI_SST_CODEC_POOL];
     unsigned packer_count, unpacker_count;
 };
 
-/** Precedes each block of zstd, and keeps it aligned for any type. */
-typedef union codec_head {
-    size_t charged;
-    max_align_t align;
-} codec_head;
-
-/* The memory is lent (budget.h, 4), because no flush releases it. */
-static void *codec_alloc(void *user, size_t bytes)
+static void *codec_alloc(void *mem, size_t bytes)
 {
-    const kvi_sst_codec *c = user;
-    codec_head *block;
-
-    if (c->budget)
-        kvi_budget_make_space(c->budget, bytes);
-    block = kvi_mem_alloc(&c->mem, sizeof *block + bytes);
-    if (!block)
-        return NULL;
-    block->charged = c->budget ? bytes : 0;
-    if (c->budget) {
-        kvi_budget_charge(c->budget, KVI_BUDGET_WORK, bytes);
-        kvi_budget_lend(c->budget, bytes);
-    }
-    return block + 1;
+    return kvi_mem_alloc(mem, bytes);
 }
 
-static void codec_free(void *user, void *ptr)
+static void codec_free(void *mem, void *ptr)
 {
-    const kvi_sst_codec *c = user;
-    codec_head *block = ptr ? (codec_head *)ptr - 1 : NULL;
-
-    if (block && block->charged > 0) {
-        kvi_budget_end_lend(c->budget, block->charged);
-        kvi_budget_release(c->budget, KVI_BUDGET_WORK, block->charged);
-    }
-    kvi_mem_free(&c->mem, block);
+    kvi_mem_free(mem, ptr);
 }
 
 static ZSTD_customMem custom_mem(kvi_sst_codec *c)
 {
-    return (ZSTD_customMem){codec_alloc, codec_free, c};
+    return (ZSTD_customMem){codec_alloc, codec_free, c->charged.budget ? &c->charged.mem : &c->mem};
 }
 
 int kvi_sst_codec_new(const kvi_mem *mem, kvi_os_jitter *jitter, kvi_sst_codec **out)
@@ -86,7 +60,7 @@ int kvi_sst_codec_new(const kvi_mem *mem, kvi_os_jitter *jitter, kvi_sst_codec *
 
 void kvi_sst_codec_charge(kvi_sst_codec *c, kvi_budget *budget)
 {
-    c->budget = budget;
+    kvi_budget_mem_init(&c->charged, &c->mem, budget, true); /* no flush releases a context */
 }
 
 void kvi_sst_codec_free(kvi_sst_codec *c)
@@ -134,7 +108,7 @@ static ZSTD_CCtx *take_packer(kvi_sst_codec *c)
 static bool may_keep(const kvi_sst_codec *c, size_t bytes)
 {
     return bytes <= KVI_SST_CODEC_KEEP_MAX &&
-           (!c->budget || bytes <= c->budget->limit / KVI_SST_CODEC_BUDGET_DIVISOR);
+           (!c->charged.budget || bytes <= c->charged.budget->limit / KVI_SST_CODEC_BUDGET_DIVISOR);
 }
 
 static void give_packer(kvi_sst_codec *c, ZSTD_CCtx *packer)

@@ -15,6 +15,7 @@
 #include "engine/sstable/bloom.h"
 #include "engine/sstable/codec.h"
 #include "engine/sstable/table_cut.h"
+#include "system/base/budget_mem.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -36,6 +37,7 @@ struct kvi_sst_builder {
     const kvi_sst_env *ctx;
     kvi_sst_builder_options options;
     kvi_os_file *file;
+    kvi_budget_mem buffers; /* allocates all of the following */
     kvi_sst_block_builder data, index;
     kvi_sst_cut cut;
     kvi_buf out;     /* finished blocks that are not written yet */
@@ -56,29 +58,10 @@ struct kvi_sst_builder {
     uint32_t incompressible; /* data blocks in a row that zstd has not made smaller */
     uint32_t untried;        /* data blocks that are still to be stored without an attempt */
     uint32_t *series;        /* follows `incompressible`; NULL: the table is not one of a series */
-    size_t charged;
-    bool ended; /* finished or failed; only free may follow */
+    bool ended;              /* finished or failed; only free may follow */
 };
 
 /* --- creation and memory ------------------------------------------------------------------ */
-
-static size_t memory_of(const kvi_sst_builder *b)
-{
-    return sizeof *b + kvi_sst_block_builder_memory(&b->data) +
-           kvi_sst_block_builder_memory(&b->index) + b->out.cap + b->scratch.cap + b->hashes.cap +
-           b->smallest.cap + b->last_key.cap + kvi_sst_block_builder_memory(&b->cut.index) +
-           b->cut.filter.cap;
-}
-
-/* Updates the charge for the buffers, which only grow. */
-static void charge(kvi_sst_builder *b)
-{
-    size_t now = memory_of(b);
-
-    KVI_ASSERT(now >= b->charged);
-    kvi_budget_charge_reclaiming(b->ctx->budget, KVI_BUDGET_WORK, now - b->charged);
-    b->charged = now;
-}
 
 int kvi_sst_builder_new(const kvi_sst_env *ctx, const kvi_sst_builder_options *o, kvi_os_file *file,
                         kvi_sst_builder **out)
@@ -92,16 +75,17 @@ int kvi_sst_builder_new(const kvi_sst_env *ctx, const kvi_sst_builder_options *o
     b->ctx = ctx;
     b->options = *o;
     b->file = file;
+    kvi_budget_charge_reclaiming(ctx->budget, KVI_BUDGET_WORK, sizeof *b);
+    kvi_budget_mem_init(&b->buffers, ctx->mem, ctx->budget, false);
     kvi_sst_expiry_begin(&b->expiry, 0);
-    kvi_sst_block_builder_init(&b->data, ctx->mem);
-    kvi_sst_block_builder_init(&b->index, ctx->mem);
-    kvi_sst_cut_init(&b->cut, ctx, o->file_no, o->block_size);
-    kvi_buf_init(&b->out, ctx->mem);
-    kvi_buf_init(&b->scratch, ctx->mem);
-    kvi_buf_init(&b->hashes, ctx->mem);
-    kvi_buf_init(&b->smallest, ctx->mem);
-    kvi_buf_init(&b->last_key, ctx->mem);
-    charge(b);
+    kvi_sst_block_builder_init(&b->data, &b->buffers.mem);
+    kvi_sst_block_builder_init(&b->index, &b->buffers.mem);
+    kvi_sst_cut_init(&b->cut, ctx, &b->buffers.mem, o->file_no, o->block_size);
+    kvi_buf_init(&b->out, &b->buffers.mem);
+    kvi_buf_init(&b->scratch, &b->buffers.mem);
+    kvi_buf_init(&b->hashes, &b->buffers.mem);
+    kvi_buf_init(&b->smallest, &b->buffers.mem);
+    kvi_buf_init(&b->last_key, &b->buffers.mem);
     *out = b;
     return KV_OK;
 }
@@ -131,7 +115,7 @@ void kvi_sst_builder_free(kvi_sst_builder *b)
     kvi_buf_deinit(&b->hashes);
     kvi_buf_deinit(&b->smallest);
     kvi_buf_deinit(&b->last_key);
-    kvi_budget_release(b->ctx->budget, KVI_BUDGET_WORK, b->charged);
+    kvi_budget_release(b->ctx->budget, KVI_BUDGET_WORK, sizeof *b);
     kvi_mem_free(b->ctx->mem, b);
 }
 
@@ -188,7 +172,6 @@ static int put_block(kvi_sst_builder *b, enum kvi_sst_block_kind kind, int level
     if (err)
         return err;
     *at = (kvi_sst_handle){offset, b->written + b->out.len - offset};
-    charge(b);
     return b->out.len >= kvi_min_size(KVI_SST_WRITE_CHUNK, part) ? write_out(b) : KV_OK;
 }
 
@@ -206,7 +189,6 @@ static int put_large(kvi_sst_builder *b, int level, kvi_slice raw, kvi_sst_handl
         err = kvi_sst_compress(b->ctx->codec, level, raw, &b->scratch, &packed);
     if (!err && packed)
         err = kvi_buf_reserve(&b->scratch, KVI_SST_TRAILER_LEN);
-    charge(b);
     if (!err && b->out.len > 0)
         err = write_out(b);
     if (err)
@@ -294,7 +276,6 @@ static int close_with(kvi_sst_builder *b, kvi_slice value)
     note_compression(b, head.len + value.len);
     b->keep = false;
     kvi_sst_block_builder_reset(&b->data);
-    charge(b);
     return err;
 }
 
@@ -479,7 +460,6 @@ static int put_index(kvi_sst_builder *b, kvi_sst_handle *at)
         level = KV_COMPRESS_NONE;
     err = kvi_sst_cut_index(&b->cut, offset, level, raw, &b->out);
     *at = (kvi_sst_handle){offset, b->written + b->out.len - offset};
-    charge(b);
     return err;
 }
 

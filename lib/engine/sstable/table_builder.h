@@ -6,8 +6,7 @@
  *    it.
  * 3. A data block ends when it reaches block_size, or before a value of four times that size. The
  *    versions of one key may be in two blocks.
- * 4. The builder's buffers are charged as KVI_BUDGET_WORK, updated when a block is written, until
- *    the builder is freed.
+ * 4. The builder's buffers are charged as KVI_BUDGET_WORK until the builder is freed.
  */
 #ifndef KVI_SSTABLE_TABLE_BUILDER_H
 #define KVI_SSTABLE_TABLE_BUILDER_H

@@ -12,13 +12,14 @@
 #define FILTER_PIECES_PER_BLOCK 4u
 #define PIECE_KEYS              16u /* a piece of the index is at least as long as this many keys */
 
-void kvi_sst_cut_init(kvi_sst_cut *c, const kvi_sst_env *ctx, uint64_t file_no, uint32_t block_size)
+void kvi_sst_cut_init(kvi_sst_cut *c, const kvi_sst_env *ctx, const kvi_mem *mem, uint64_t file_no,
+                      uint32_t block_size)
 {
     c->ctx = ctx;
     c->file_no = file_no;
     c->block_size = block_size;
-    kvi_sst_block_builder_init(&c->index, ctx->mem);
-    kvi_buf_init(&c->filter, ctx->mem);
+    kvi_sst_block_builder_init(&c->index, mem);
+    kvi_buf_init(&c->filter, mem);
 }
 
 void kvi_sst_cut_deinit(kvi_sst_cut *c)

@@ -24,7 +24,8 @@ typedef struct kvi_sst_cut {
     kvi_buf filter;              /* the directory of the filter */
 } kvi_sst_cut;
 
-void kvi_sst_cut_init(kvi_sst_cut *c, const kvi_sst_env *ctx, uint64_t file_no,
+/** mem allocates the directories, and outlives c. */
+void kvi_sst_cut_init(kvi_sst_cut *c, const kvi_sst_env *ctx, const kvi_mem *mem, uint64_t file_no,
                       uint32_t block_size);
 void kvi_sst_cut_deinit(kvi_sst_cut *c);
 

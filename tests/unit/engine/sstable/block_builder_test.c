@@ -80,7 +80,7 @@ Test(block_builder, is_empty_after_reset, .init = setup, .fini = teardown)
     memcpy(first, raw.data, raw.len);
     kvi_sst_block_builder_reset(&builder);
     cr_assert_eq(add("abc", 1, "x"), KV_OK);
-    cr_assert(kvi_sst_block_builder_memory(&builder) >= raw.len);
+    cr_assert(builder.bytes.cap >= raw.len);
     finishes_as(first, raw.len);
 }
 

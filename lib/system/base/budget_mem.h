@@ -1,0 +1,27 @@
+/*
+ * An allocator that charges its blocks to a budget, as KVI_BUDGET_WORK. It is for buffers that grow
+ * inside other code, where their owner would learn the new size too late. Thread-safe.
+ *
+ * 1. The reclaimer makes space before a block is allocated. For a resize that is the whole new
+ *    size, because the underlying allocator may hold both blocks together.
+ * 2. A full budget refuses nothing.
+ * 3. The caller holds no lock that the reclaimer takes.
+ */
+#ifndef KVI_BASE_BUDGET_MEM_H
+#define KVI_BASE_BUDGET_MEM_H
+
+#include "system/base/budget.h"
+#include "system/base/mem.h"
+
+typedef struct kvi_budget_mem {
+    kvi_mem mem; /* allocate through this */
+    kvi_mem underlying;
+    kvi_budget *budget;
+    bool lent; /* budget.h, 4 */
+} kvi_budget_mem;
+
+/** m must not move, and it and the budget outlive the blocks. */
+void kvi_budget_mem_init(kvi_budget_mem *m, const kvi_mem *underlying, kvi_budget *budget,
+                         bool lent);
+
+#endif
