@@ -63,7 +63,7 @@ $(COMMITS)/%/kv_bench: $(BENCH_PARTS) $(COMMITS)/%/libkv.a | $(COMMITS)/%/kv_nod
 
 COMPARED = $(if $(COMMIT),$(call bench_of,$(COMMIT)),$(RELEASE)/bench/kv_bench) $(call bench_of,$(AGAINST))
 
-.PHONY: bench bench-release bench-cost bench-python bench-plots bench-growth bench-ring bench-scale bench-sync
+.PHONY: bench bench-release bench-cost bench-python bench-import bench-plots bench-growth bench-ring bench-scale bench-sync
 bench: $(RELEASE)/bench/kv_bench  ## compare with other engines, then measure a cluster (10 minutes); ARGS= goes to kv_bench
 	@$< $(ARGS)
 
@@ -86,6 +86,9 @@ $(BUILD)/python/installed: $$(call files_below,include lib transport bindings/py
 
 bench-python: $(BUILD)/python/installed  ## processor time of the Python binding beside plyvel's; ARGS= goes to the benchmark
 	@PYTHONPATH='$(<D)' $(BENCH_PYTHON) bench/python/calls.py $(ARGS)
+
+bench-import: $(RELEASE)/kvctl  ## processor time of kvctl import and export beside the sqlite3 shell's; N= rows (100000), PAIRS=
+	@LD_LIBRARY_PATH='$(abspath $(RELEASE))' python3 -B bench/python/files.py $< $(or $(N),100000) $(PAIRS)
 
 # Measures, then draws the plots $2 in the build directory by bench/engines/$1.gnuplot.
 define measure_and_draw
