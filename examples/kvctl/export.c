@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -128,6 +129,28 @@ static void report(const kvctl *ctl, const struct export_run *e)
         kvctl_note("exported %" PRIu64 " key%s", e->keys, e->keys == 1 ? "" : "s");
 }
 
+/* Refuses a name that promises another format, because its program could not open the file. */
+static int check_extension(const kvctl *ctl, const char *path)
+{
+    static const struct {
+        const char *advice, *extensions[12];
+    } OTHERS[] = {
+        {"export to a .csv file with --bom, and open that in the spreadsheet",
+         {"xlsx", "xls", "xlsm", "xlsb", "ods", "fods", "numbers"}},
+        {"export to the standard output, and pipe that through the compressor",
+         {"gz", "zst", "bz2", "xz", "lz4", "zip", "7z", "tgz"}},
+        {"export to a .csv, .tsv or .jsonl file, and convert that",
+         {"parquet", "avro", "sqlite", "sqlite3", "sql", "xml", "html", "yaml", "yml", "pdf"}},
+    };
+    const char *dot = strrchr(path, '.');
+
+    for (size_t i = 0; dot && i < sizeof OTHERS / sizeof *OTHERS; i++)
+        for (const char *const *name = OTHERS[i].extensions; *name; name++)
+            if (strcasecmp(dot + 1, *name) == 0)
+                return kvctl_usage(ctl, "cannot write %s files: %s", dot, OTHERS[i].advice);
+    return KVCTL_OK;
+}
+
 static int read_options(kvctl *ctl, struct export_run *e)
 {
     struct record_writer *w = &e->writer;
@@ -136,6 +159,8 @@ static int read_options(kvctl *ctl, struct export_run *e)
     if (ctl->argument_count > 0 && strcmp(ctl->arguments[0], "-") != 0)
         e->path = ctl->arguments[0];
     code = record_options(ctl, e->path, &w->format, &w->delimiter);
+    if (code == KVCTL_OK && e->path && w->format == RECORD_ANY)
+        code = check_extension(ctl, e->path);
     if (code != KVCTL_OK)
         return code;
     if (w->format == RECORD_ANY)
@@ -190,7 +215,8 @@ const kvctl_command kvctl_export_command = {
     .options = OPTIONS,
     .help = "Writes each key with its value and expiry to FILE, or to the standard output.\n"
             "kvctl import restores them exactly. Binary data becomes base64. In CSV and\n"
-            "TSV, text that a spreadsheet would calculate or convert gets an apostrophe.\n",
+            "TSV, text that a spreadsheet would calculate or convert gets an apostrophe.\n"
+            "Without --format, a name of another format, such as x.xlsx, is refused.\n",
     .examples = "kvctl export -d data keys.csv\n"
                 "kvctl export -d data --bom --delimiter ';' for-excel.csv\n"
                 "kvctl export -d data -k users --format jsonl | jq .value\n",

@@ -205,6 +205,18 @@ TEST(siblings_are_neither_dropped_nor_replaced_silently, TAGS(clock))
     OK(kv_get(node, "k", 1, NULL, NULL));
 }
 
+TEST(name_of_another_format_is_refused, TAGS(clock))
+{
+    PRINTS("", "kvctl put -d db a b && echo old >x.xlsx");
+    EXITS(2, "cannot write .xlsx files: export to a .csv", "kvctl export -d db x.xlsx");
+    EXITS(2, "spreadsheet", "kvctl export -d db X.ODS");
+    EXITS(2, "compressor", "kvctl export -d db x.csv.gz");
+    EXITS(2, "convert", "kvctl export -d db --json x.parquet");
+    PRINTS("old\ndb\nx.xlsx\n", "cat x.xlsx; ls -A");
+    PRINTS("", "mkdir d.zip && kvctl export -d db d.zip/xls && kvctl export -d db x.txt &&"
+               " kvctl export -d db -f csv x.xls && cmp x.txt x.xls && cmp x.txt d.zip/xls");
+}
+
 TEST(failed_export_leaves_the_old_file, TAGS(clock))
 {
     PRINTS("", "printf '%%020000d' 0 | kvctl put -d db a && echo old >out.csv");
