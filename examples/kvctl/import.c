@@ -24,6 +24,7 @@ struct import_run {
     FILE *in;
     struct reader_options options;
     enum duplicates rule;
+    bool dry_run;
     uint64_t duplicates;
     struct spool spool;
     struct import_puts puts;
@@ -80,6 +81,7 @@ static int read_options(kvctl *ctl, const char *path, struct import_run *m)
     o->note = on_note;
     o->user = m;
     m->puts.overwrite = kvctl_value(ctl, "overwrite") != NULL;
+    m->dry_run = kvctl_value(ctl, "dry-run") != NULL;
     m->puts.stop = &caught;
     if (o->value && o->whole_row)
         return kvctl_usage(ctl, "--value and --row exclude each other");
@@ -156,11 +158,13 @@ static void report(const kvctl *ctl, const struct import_run *m)
     if (m->puts.expired > 0)
         kvctl_note("records skipped because they have expired: %" PRIu64, m->puts.expired);
     if (ctl->json)
-        kvctl_print_json(json_pack("{sIsIsI}", "imported", (json_int_t)m->puts.stored, "duplicates",
-                                   (json_int_t)m->duplicates, "expired",
-                                   (json_int_t)m->puts.expired));
+        kvctl_print_json(json_pack("{sIsIsIso*}", "imported", (json_int_t)m->puts.stored,
+                                   "duplicates", (json_int_t)m->duplicates, "expired",
+                                   (json_int_t)m->puts.expired, "dry_run",
+                                   m->dry_run ? json_true() : NULL));
     else
-        printf("imported %" PRIu64 " key%s\n", m->puts.stored, m->puts.stored == 1 ? "" : "s");
+        printf("%s %" PRIu64 " key%s\n", m->dry_run ? "would import" : "imported", m->puts.stored,
+               m->puts.stored == 1 ? "" : "s");
 }
 
 static int import(kvctl *ctl, struct import_run *m)
@@ -168,6 +172,8 @@ static int import(kvctl *ctl, struct import_run *m)
     int code = read_all(m);
     size_t members = 0;
 
+    if (code == KVCTL_OK && m->dry_run)
+        return import_count_all(&m->puts, &m->spool);
     if (code == KVCTL_OK)
         code = kvctl_open(ctl, KVCTL_CREATE, &m->puts.db);
     if (code != KVCTL_OK)
@@ -187,7 +193,7 @@ static int run(kvctl *ctl)
     int code = read_options(ctl, path, &m);
 
     /* kvctl_open() would notice a missing target only after the whole input has been read. */
-    if (code == KVCTL_OK)
+    if (code == KVCTL_OK && !m.dry_run)
         code = kvctl_target_options(ctl, &unused);
     if (code != KVCTL_OK)
         return code;
@@ -210,6 +216,7 @@ static int run(kvctl *ctl)
 }
 
 static const kvctl_option OPTIONS[] = {
+    {"dry-run", 'n', NULL, "only check the file; needs no store or cluster"},
     {"key", 0, "COLUMN", "name or number; default: key, else id, else the first"},
     {"value", 0, "COLUMN", "default: the other of two, or value beside key, else --row"},
     {"row", 0, NULL, "the value is the whole row as a JSON object"},
@@ -239,6 +246,7 @@ const kvctl_command kvctl_import_command = {
             "standard input. Creates the store and the keyspace if they are missing. Checks\n"
             "the whole file first, with a copy in $TMPDIR: a mistake in it changes nothing.\n",
     .examples = "kvctl import -d data people.csv\n"
+                "kvctl import --dry-run people.csv\n"
                 "kvctl import -d data -k phones --key email --value phone people.csv\n"
                 "gzip -dc events.jsonl.gz | kvctl import -d data --key id --ttl 30d -\n",
     .run = run,

@@ -151,6 +151,8 @@ static int fill_group(struct import_puts *puts, struct spool *spool, struct grou
 
         if (code != KVCTL_OK || slot->record.line == 0)
             return code;
+        if (*puts->stop)
+            return kvctl_fail(KVCTL_FAILED, "interrupted");
         if (slot->record.expires_ms > 0 && slot->record.expires_ms <= import_now_ms()) {
             puts->expired++;
         } else {
@@ -161,6 +163,19 @@ static int fill_group(struct import_puts *puts, struct spool *spool, struct grou
     return KVCTL_OK;
 }
 
+int import_count_all(struct import_puts *puts, struct spool *spool)
+{
+    struct group group = {.count = 0};
+    int code;
+
+    while ((code = fill_group(puts, spool, &group)) == KVCTL_OK && group.count > 0) {
+        puts->stored += group.count;
+        empty_group(&group);
+    }
+    empty_group(&group);
+    return code;
+}
+
 int import_put_all(struct import_puts *puts, struct spool *spool)
 {
     struct group group = {.lock = PTHREAD_MUTEX_INITIALIZER, .idle = PTHREAD_COND_INITIALIZER};
@@ -168,10 +183,6 @@ int import_put_all(struct import_puts *puts, struct spool *spool)
     int code;
 
     while ((code = fill_group(puts, spool, &group)) == KVCTL_OK && group.count > 0) {
-        if (*puts->stop) {
-            code = kvctl_fail(KVCTL_FAILED, "interrupted");
-            break;
-        }
         run_group(puts, &group);
         code = finish_group(puts, &group, &done);
         if (code != KVCTL_OK)

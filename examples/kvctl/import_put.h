@@ -23,6 +23,9 @@ struct import_puts {
 /* Returns an exit code. After a failure it has also printed which records are stored. */
 int import_put_all(struct import_puts *puts, struct spool *spool);
 
+/* Counts like import_put_all(), but stores nothing and does not use puts->db. */
+int import_count_all(struct import_puts *puts, struct spool *spool);
+
 /* Returns the wall clock, in milliseconds since 1970. */
 int64_t import_now_ms(void);
 

@@ -31,6 +31,7 @@ static void refused(const char *options, const char *text, const char *message)
 {
     write_input(text);
     EXITS(3, message, IMPORT " %s in", options);
+    EXITS(3, message, IMPORT " --dry-run %s in", options);
     PRINTS("in\n", "ls -A");
 }
 
@@ -185,6 +186,17 @@ TEST(duplicates_and_expired_records_are_counted, TAGS(clock))
     gives("--duplicates first", FILE_TEXT, "a,x,,,\n", "the same key: 1");
     gives("--duplicates last", FILE_TEXT, "a,z,,,\n", "have expired: 1");
     PRINTS("{\"imported\":1,\"duplicates\":1,\"expired\":1}\n", IMPORT " -j --duplicates last in");
+}
+
+TEST(dry_run_counts_like_an_import_and_changes_nothing, TAGS(clock))
+{
+    write_input(HEADER "a,x,,,\nb,y,,,\nb,y,2001-01-01T00:00:00Z,,\n");
+    PRINTS("would import 2 keys\nin\n", IMPORT " --dry-run --duplicates first in && ls -A");
+    PRINTS("{\"imported\":1,\"duplicates\":1,\"expired\":1,\"dry_run\":true}\n",
+           "kvctl import -n -j --duplicates last in");
+    PRINTS("would import 5000 keys\n1\told\n",
+           "kvctl put -d db 1 old && seq 5000 | sed 's/$/,x/' | " IMPORT " -n --no-header - &&"
+           " kvctl scan -d db");
 }
 
 TEST(default_expiry_of_the_keyspace_applies_only_if_the_file_has_none, TAGS(clock))
