@@ -14,6 +14,8 @@ struct record_reader {
     struct reader_options options;
     FILE *in;
     bool started;
+    bool is_export; /* the key and the value are the columns or members of these names */
+    bool noted_unused;
 
     /* The next record. An absent field is empty. */
     uint64_t line; /* 0: the input has ended */
@@ -24,13 +26,12 @@ struct record_reader {
     struct dialect dialect;
     struct row header, row;      /* without a header, the names are the numbers of the columns */
     size_t columns[FIELD_COUNT]; /* ROW_CELLS_MAX: none; for the value: the whole row */
-    bool was_total;              /* the previous row began with "Total" */
+    size_t named_columns;
+    bool was_total; /* the previous row began with "Total" */
 
     /* JSON Lines. */
     struct bytes text; /* of the line */
     char *key_name;    /* NULL until the first record has been read */
-    bool is_export;    /* the key and the value are the members of these names */
-    bool noted_unused;
 
     struct record_input input;
 };

@@ -23,6 +23,26 @@ static bool is_chosen(const struct record_reader *r, size_t column)
     return false;
 }
 
+static bool has_name(const struct record_reader *r, size_t column)
+{
+    return row_cell(&r->header, column).len > 0;
+}
+
+/* Returns the column whose number an option gives, or NONE. option may be NULL. */
+static size_t column_numbered(const char *option)
+{
+    unsigned long number = 0;
+
+    if (option && option[strspn(option, "0123456789")] == '\0')
+        number = strtoul(option, NULL, 10);
+    return number > 0 && number <= ROW_CELLS_MAX ? (size_t)number - 1 : NONE;
+}
+
+static bool is_given_by_number(const struct record_reader *r, size_t column)
+{
+    return column == column_numbered(r->options.key) || column == column_numbered(r->options.value);
+}
+
 /* Lists the names of all columns, or of those that no field uses. */
 static struct name_list list_columns(const struct record_reader *r, bool only_unused)
 {
@@ -32,7 +52,7 @@ static struct name_list list_columns(const struct record_reader *r, bool only_un
     for (size_t i = 0; i < r->header.used; i++) {
         struct excerpt name = record_excerpt(row_cell(&r->header, i));
 
-        if (only_unused && is_chosen(r, i))
+        if (only_unused && (is_chosen(r, i) || !has_name(r, i)))
             continue;
         if (len + strlen(name.text) + 10 > sizeof list.text) {
             memcpy(list.text + len, ", ...", 6);
@@ -96,59 +116,65 @@ static bool check_is_header(struct record_reader *r)
     return true;
 }
 
-/* Sets r->header from r->row. Without a header, a column is named by its number. So is a first
-   column without a name, in which many programs write the labels of the rows. So are the
-   empty cells of a row that looks like a title, if the user has said that it is the header. */
+/* Sets r->header from r->row. Without a header, a column is named by its number. So is a column
+   without a name if an option gives that number, or if it is the first, in which many programs
+   write the labels of the rows. So are the empty cells of a row that looks like a title, if the
+   user has said that it is the header. */
 static bool name_columns(struct record_reader *r)
 {
     bool is_like_title = r->options.header_line > 0 && r->row.used == 1;
-    size_t count = r->options.no_header || is_like_title ? r->row.count : r->row.used;
     struct row *h = &r->header;
 
-    for (size_t i = 0; i < count; i++) {
-        kv_slice name = row_cell(&r->row, i);
+    for (size_t i = 0; i < r->row.count; i++) {
+        kv_slice name = r->options.no_header ? slice_of_string("") : row_cell(&r->row, i);
         char number[24];
 
-        if (r->options.no_header || ((i == 0 || is_like_title) && name.len == 0))
-            name = (kv_slice){number, (size_t)snprintf(number, sizeof number, "%zu", i + 1)};
         while (name.len > 0 && ((const char *)name.data)[name.len - 1] == ' ')
             name.len--;
-        if (name.len == 0)
-            return input_fail(&r->input, r->row.line,
-                              "column %zu has no name; name it, or give the line of the header "
-                              "with --header",
-                              i + 1);
+        if (name.len == 0 &&
+            (r->options.no_header || is_like_title || i == 0 || is_given_by_number(r, i)))
+            name = (kv_slice){number, (size_t)snprintf(number, sizeof number, "%zu", i + 1)};
         if (!bytes_add(&h->text, name.data, name.len) ||
             !bytes_add(&h->ends, &h->text.len, sizeof h->text.len))
             return input_fail(&r->input, r->row.line, "out of memory");
+        if (name.len > 0) {
+            h->used = i + 1;
+            r->named_columns++;
+        }
     }
-    h->count = h->used = count;
+    h->count = r->row.count;
     h->line = r->row.line;
     return true;
 }
 
-/* Refuses names that cannot be those of the members of one JSON object. */
+static bool needs_unique_name(const struct record_reader *r, size_t column)
+{
+    if (r->columns[FIELD_VALUE] == NONE)
+        return has_name(r, column);
+    return is_chosen(r, column) && !is_given_by_number(r, column);
+}
+
+/* Refuses a name that is not text, and a repeated name that the import depends on. */
 static bool check_names(struct record_reader *r)
 {
-    json_t *seen = json_object();
-    bool ok = seen || input_fail(&r->input, r->header.line, "out of memory");
+    json_t *unique = json_object(); /* for each name so far, whether it must be unique */
+    bool ok = unique || input_fail(&r->input, r->header.line, "out of memory");
 
     for (size_t i = 0; ok && i < r->header.used; i++) {
         kv_slice cell = row_cell(&r->header, i);
-        char *name = calloc(1, cell.len + 1);
+        char *name = strndup(cell.data, cell.len);
 
-        if (name)
-            memcpy(name, cell.data, cell.len);
-        if (name && json_object_get(seen, name))
+        if (name && json_is_true(json_object_get(unique, name)))
             ok = input_fail(&r->input, r->header.line,
-                            "two columns are named \"%s\"; rename one, or use --no-header if this "
-                            "line is data",
+                            "two columns are named \"%s\"; rename one, give --key and --value the "
+                            "numbers of columns, or use --no-header if this line is data",
                             record_excerpt(cell).text);
-        else if (!name || strlen(name) < cell.len || json_object_set_new(seen, name, json_null()))
+        else if (!name || strlen(name) < cell.len ||
+                 json_object_set_new(unique, name, json_boolean(needs_unique_name(r, i))))
             ok = input_fail(&r->input, r->header.line, "the name of column %zu is not text", i + 1);
         free(name);
     }
-    json_decref(seen);
+    json_decref(unique);
     return ok;
 }
 
@@ -158,8 +184,8 @@ static bool find_column(struct record_reader *r, enum record_field field, const 
 {
     size_t column = row_find(&r->header, name);
 
-    if (column == NONE && name[strspn(name, "0123456789")] == '\0')
-        column = (size_t)strtoul(name, NULL, 10) - 1;
+    if (!has_name(r, column))
+        column = column_numbered(name);
     if (column >= r->header.used)
         return input_fail(&r->input, r->header.line,
                           "--%s names the column \"%s\", but the columns are %s",
@@ -167,6 +193,15 @@ static bool find_column(struct record_reader *r, enum record_field field, const 
                           list_columns(r, false).text);
     r->columns[field] = column;
     return true;
+}
+
+/* Returns the first column that has a name and is not chosen, or 0. */
+static size_t first_unused(const struct record_reader *r)
+{
+    for (size_t i = 0; i < r->header.used; i++)
+        if (has_name(r, i) && !is_chosen(r, i))
+            return i;
+    return 0;
 }
 
 static bool choose_key(struct record_reader *r)
@@ -179,7 +214,7 @@ static bool choose_key(struct record_reader *r)
     if (*key == NONE)
         *key = row_find(&r->header, "id");
     if (*key == NONE)
-        *key = r->columns[FIELD_VALUE] == 0 && r->header.used > 1 ? 1 : 0;
+        *key = first_unused(r);
     return true;
 }
 
@@ -210,21 +245,19 @@ static bool choose_columns(struct record_reader *r)
     if ((r->options.value && !find_column(r, FIELD_VALUE, r->options.value)) || !choose_key(r))
         return false;
     has_named_key = *key == row_find(&r->header, "key");
-    if (*value == NONE && !r->options.whole_row && r->header.used == 2)
-        *value = 1 - *key;
+    if (*value == NONE && !r->options.whole_row && r->named_columns == 2)
+        *value = first_unused(r);
     else if (*value == NONE && !r->options.whole_row && has_named_key)
         *value = named_value;
-    if (*value == NONE) {
-        note_choice(r);
-        return true;
-    }
-    if (has_named_key && *value == named_value)
-        for (int i = FIELD_EXPIRES; i < FIELD_COUNT; i++)
-            r->columns[i] = row_find(&r->header, record_field_names[i]);
-    else
+    r->is_export = has_named_key && *value != NONE && *value == named_value;
+    for (int i = FIELD_EXPIRES; r->is_export && i < FIELD_COUNT; i++)
+        r->columns[i] = row_find(&r->header, record_field_names[i]);
+    if (!check_names(r))
+        return false;
+    if (!r->is_export)
         note_choice(r);
     unused = list_columns(r, true);
-    if (*unused.text && !r->options.value)
+    if (*unused.text && *value != NONE && !r->options.value)
         reader_note(r, "these columns are not imported: %s; --row imports all", unused.text);
     return true;
 }
@@ -245,7 +278,7 @@ bool table_start(struct record_reader *r)
         return false;
     if (r->row.line == 0)
         return input_fail(&r->input, 0, "the input has no header and no rows");
-    if ((!o->no_header && !check_is_header(r)) || !name_columns(r) || !check_names(r))
+    if ((!o->no_header && !check_is_header(r)) || !name_columns(r))
         return false;
     if (!o->no_header)
         r->row.used = 0; /* Otherwise table_next() begins with this row. */
@@ -276,12 +309,36 @@ static bool set_whole_row(struct record_reader *r)
     struct bytes *out = &r->fields[FIELD_VALUE];
 
     for (size_t i = 0; i < r->header.used; i++)
-        if (!bytes_add(out, i == 0 ? "{" : ",", 1) || !add_string(out, row_cell(&r->header, i)) ||
-            !bytes_add(out, ":", 1) || !add_string(out, row_cell(&r->row, i)))
+        if (has_name(r, i) &&
+            (!bytes_add(out, i == 0 ? "{" : ",", 1) || !add_string(out, row_cell(&r->header, i)) ||
+             !bytes_add(out, ":", 1) || !add_string(out, row_cell(&r->row, i))))
             return input_fail(&r->input, r->line,
                               "cell %zu is not UTF-8, or makes the row longer than a value may be",
                               i + 1);
     return reader_set(r, FIELD_VALUE, slice_of_string("}"));
+}
+
+/* Text in a column without a name is left out only if an option or the header names the value. */
+static bool check_unnamed(struct record_reader *r)
+{
+    if (r->options.value || r->named_columns == r->header.count)
+        return true;
+    for (size_t i = 0; i < r->row.used && !r->noted_unused; i++) {
+        if (has_name(r, i) || row_cell(&r->row, i).len == 0)
+            continue;
+        if (!r->is_export)
+            return input_fail(
+                &r->input, r->header.line,
+                "column %zu has no name, but has text in line %" PRIu64 "; name it, "
+                "choose a column with --value, or give the line of the header with --header",
+                i + 1, r->line);
+        reader_note(
+            r,
+            "text in columns without a name is not imported, such as column %zu in line %" PRIu64,
+            i + 1, r->line);
+        r->noted_unused = true;
+    }
+    return true;
 }
 
 bool table_next(struct record_reader *r)
@@ -296,12 +353,12 @@ bool table_next(struct record_reader *r)
     r->line = r->row.line;
     if (r->line == 0)
         return true;
-    if (r->row.used > r->header.used)
+    if (r->row.used > r->header.used && r->row.count > r->header.count)
         return input_fail(&r->input, r->line,
                           "the row has %zu cells, but the %s in line %" PRIu64 " has %zu; put "
                           "quotes around a cell that has the separator, or give the line of the "
                           "header with --header",
-                          r->row.used, model, r->header.line, r->header.used);
+                          r->row.count, model, r->header.line, r->header.count);
     if (r->row.count < r->header.used)
         return input_fail(
             &r->input, r->line,
@@ -309,6 +366,8 @@ bool table_next(struct record_reader *r)
             "; complete or remove it",
             record_excerpt(row_cell(&r->row, 0)).text, r->row.count, r->header.used, model,
             r->header.line);
+    if (!check_unnamed(r))
+        return false;
     for (int i = 0; i < FIELD_COUNT; i++)
         if (!reader_set(r, (enum record_field)i, row_cell(&r->row, r->columns[i])))
             return false;

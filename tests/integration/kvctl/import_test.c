@@ -89,6 +89,37 @@ TEST(columns_are_chosen_and_the_choice_is_reported, TAGS(clock))
     gives("", "key,value\na,'b\n", "a,''b,,,apostrophe\n", "");
 }
 
+TEST(unused_columns_change_nothing_in_any_position, TAGS(clock))
+{
+    /* The cells of the header, and those of a row. */
+    static const char *const UNUSED[][2] = {
+        {"", ""}, {"", "x"}, {",", "x,y"}, {"\" \"", "x"}, {"n,n", "x,y"}};
+    static const char *const LAYOUTS[] = {"%s,key,value\n%s,a,b\n", "key,%s,value\na,%s,b\n",
+                                          "key,value,%s\na,b,%s\n"};
+
+    for (size_t u = 0; u < sizeof UNUSED / sizeof *UNUSED; u++)
+        for (size_t l = 0; l < sizeof LAYOUTS / sizeof *LAYOUTS; l++) {
+            char text[64];
+
+            snprintf(text, sizeof text, LAYOUTS[l], UNUSED[u][0], UNUSED[u][1]);
+            gives("", text, "a,b,,,\n", *UNUSED[u][1] ? "not imported" : "");
+            gives("--key value --value key", text, "b,a,,,\n", "");
+        }
+}
+
+TEST(used_column_needs_a_unique_name_or_its_number, TAGS(clock))
+{
+    gives("", "k,,v\na,,b\n", "a,b,,,\n", "");
+    gives("--row", "k,,v\na,,b\n", "a,\"{\"\"k\"\":\"\"a\"\",\"\"v\"\":\"\"b\"\"}\",,,\n", "");
+    gives("--key 2 --value 4", "k,,v,\na,b,c,d\n", "b,d,,,\n", "");
+    gives("--key 2 --value 3", "k,v,v\na,b,c\n", "b,c,,,\n", "");
+    refused("--value v", "k,v,v\na,b,c\n", "two columns are named \"v\"");
+    refused("", "key,value,expires,expires\na,b,,\n", "two columns are named \"expires\"");
+    refused("--row", "k,v,\na,b,\nc,d,e\n", "column 3 has no name, but has text in line 3");
+    refused("--value ''", "k,,v\na,b,c\n", "--value names the column \"\"");
+    refused("--value v", "k,v,\na,Portland, Oregon,\n", "line 2: the row has 4 cells");
+}
+
 TEST(row_that_may_be_a_title_or_not_needs_an_option, TAGS(clock))
 {
     static const char UNNAMED[] = "name,\nann,Paris\nbob,Rome\n";
