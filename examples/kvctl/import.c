@@ -78,6 +78,7 @@ static int read_options(kvctl *ctl, const char *path, struct import_run *m)
     o->whole_row = kvctl_value(ctl, "row") != NULL;
     o->no_header = kvctl_value(ctl, "no-header") != NULL;
     o->no_quotes = kvctl_value(ctl, "no-quotes") != NULL;
+    o->keep_spaces = kvctl_value(ctl, "keep-spaces") != NULL;
     o->note = on_note;
     o->user = m;
     m->puts.overwrite = kvctl_value(ctl, "overwrite") != NULL;
@@ -230,6 +231,7 @@ static const kvctl_option OPTIONS[] = {
     {"header", 0, "LINE", "the line with the names of the columns; default: detected"},
     {"no-header", 0, NULL, "the first row is data; columns are named 1, 2, ..."},
     {"no-quotes", 0, NULL, "quotes are ordinary text"},
+    {"keep-spaces", 0, NULL, "keep spaces around cells; default: in quotes and exports"},
     {"max-record", 0, "SIZE", "refuse longer records; default and at most: 129M"},
     {NULL, 0, NULL, NULL},
 };

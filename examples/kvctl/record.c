@@ -147,6 +147,18 @@ bool record_is_text(kv_slice data)
     return true;
 }
 
+kv_slice record_trimmed(kv_slice text)
+{
+    const char *at = text.data;
+    size_t len = text.len;
+
+    while (len > 0 && memchr(" \t\r\n", at[len - 1], 4))
+        len--;
+    for (; len > 0 && memchr(" \t\r\n", *at, 4); len--)
+        at++;
+    return (kv_slice){at, len};
+}
+
 static int folded(char c)
 {
     return c == ' ' ? '_' : c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c;

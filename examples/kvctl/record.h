@@ -69,6 +69,9 @@ size_t record_char(const char *text, size_t len, uint32_t *code);
 /* Returns whether record_char() accepts all characters of data. */
 bool record_is_text(kv_slice data);
 
+/* Returns text without the spaces, tabs and line ends around it. */
+kv_slice record_trimmed(kv_slice text);
+
 /* Returns whether text is name, apart from ASCII case, and from spaces for underscores. */
 bool record_is_name(kv_slice text, const char *name);
 

@@ -18,15 +18,6 @@
 
 #define EXPIRES_MAX_MS 253402300799999.0 /* the end of the year 9999 */
 
-static kv_slice trimmed(const char *text, size_t len)
-{
-    while (len > 0 && memchr(" \t\r\n", text[len - 1], 4))
-        len--;
-    for (; len > 0 && memchr(" \t", *text, 2); len--)
-        text++;
-    return (kv_slice){text, len};
-}
-
 /* Reads the next line that is not blank, and sets r->line. */
 static bool read_line(struct record_reader *r, kv_slice *line)
 {
@@ -44,7 +35,7 @@ static bool read_line(struct record_reader *r, kv_slice *line)
             if (!bytes_add(&r->text, piece.data, piece.len))
                 return input_fail(&r->input, r->line, "out of memory");
         } while (piece.len > 0 && r->input.line == r->line);
-        *line = trimmed(r->text.data, r->text.len);
+        *line = record_trimmed(bytes_slice(&r->text));
     } while (line->len == 0 && piece.len > 0);
     if (line->len == 0)
         r->line = 0;
@@ -99,7 +90,7 @@ static kv_slice text_of_member(kv_slice line, json_t *object, const char *name)
         if (strcmp(json_object_iter_key(i), name) == 0)
             break;
     }
-    return trimmed(text + start, end - start);
+    return record_trimmed((kv_slice){text + start, end - start});
 }
 
 /* Returns the name under which object has the key or the value of an export, or NULL. */

@@ -15,7 +15,7 @@ struct record_reader {
     FILE *in;
     bool started;
     bool is_export; /* the key and the value are the columns or members of these names */
-    bool noted_unused;
+    bool noted_unused, noted_spaces;
 
     /* The next record. An absent field is empty. */
     uint64_t line; /* 0: the input has ended */

@@ -101,7 +101,7 @@ static void undo_crlf(struct bytes *b)
 
 static bool decode(struct record_reader *r, enum record_field field, enum record_field encoding)
 {
-    kv_slice name = bytes_slice(&r->fields[encoding]);
+    kv_slice name = record_trimmed(bytes_slice(&r->fields[encoding]));
     bool base64 = record_is_name(name, ENCODING_BASE64);
     struct bytes *b = &r->fields[field];
 
@@ -128,7 +128,7 @@ static bool decode(struct record_reader *r, enum record_field field, enum record
 
 static bool finish(struct record_reader *r, struct record *record)
 {
-    kv_slice expires = bytes_slice(&r->fields[FIELD_EXPIRES]);
+    kv_slice expires = record_trimmed(bytes_slice(&r->fields[FIELD_EXPIRES]));
     int64_t expires_ms = r->expires_ms;
     size_t key_len;
 

@@ -25,7 +25,7 @@ struct reader_options {
     size_t record_bytes;       /* limit for the text of a record, as UTF-8 */
     /* CSV and TSV only. */
     char delimiter;
-    bool no_quotes, no_header;
+    bool no_quotes, no_header, keep_spaces;
     uint64_t header_line;
     /* Receives each decision that the user should know of, as one line. May be NULL. */
     void (*note)(void *user, const char *message);

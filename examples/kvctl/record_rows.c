@@ -69,6 +69,22 @@ static int is_space(unsigned char c)
     return c == ' ';
 }
 
+static int is_nothing(unsigned char c)
+{
+    (void)c;
+    return false;
+}
+
+static size_t count_spaces(kv_slice text)
+{
+    const char *at = text.data, *end = at + text.len;
+    size_t count = 0;
+
+    for (; (at = memchr(at, ' ', (size_t)(end - at))); at++)
+        count++;
+    return count;
+}
+
 /* Returns false if the parser has stopped before the end of the piece. */
 static bool parse_piece(struct csv_parser *parser, kv_slice piece, struct row *row)
 {
@@ -89,8 +105,9 @@ static bool parse_piece(struct csv_parser *parser, kv_slice piece, struct row *r
     return true;
 }
 
+/* Adds the number of spaces that it reads to *spaces. */
 static bool parse_row(struct csv_parser *parser, struct row *row, struct record_input *input,
-                      size_t limit)
+                      size_t limit, size_t *spaces)
 {
     for (size_t bytes = 0; !row->complete && !row->failed;) {
         kv_slice piece;
@@ -110,6 +127,7 @@ static bool parse_row(struct csv_parser *parser, struct row *row, struct record_
                               "the row has more than %zu bytes; check that its quotes are closed",
                               limit);
         bytes += piece.len;
+        *spaces += count_spaces(piece);
         if (parse_piece(parser, piece, row))
             continue;
         if (csv_error(parser) != CSV_EPARSE)
@@ -127,6 +145,7 @@ bool row_read(struct row *row, struct record_input *input, const struct dialect 
     /* A sample may end inside quotes, and may be read with the wrong delimiter. */
     unsigned char strict = input->sampling ? 0 : CSV_STRICT | CSV_STRICT_FINI;
     struct csv_parser parser;
+    size_t spaces = 0;
     bool ok;
 
     row->text.len = row->ends.len = row->count = row->used = 0;
@@ -135,9 +154,12 @@ bool row_read(struct row *row, struct record_input *input, const struct dialect 
     (void)csv_init(&parser, (unsigned char)(strict | CSV_REPALL_NL));
     csv_set_delim(&parser, (unsigned char)dialect->delimiter);
     csv_set_quote(&parser, dialect->no_quotes ? NEVER_IN_UTF8 : '"');
-    csv_set_space_func(&parser, is_space);
-    ok = parse_row(&parser, row, input, input->sampling ? SIZE_MAX : dialect->row_bytes);
+    csv_set_space_func(&parser, dialect->keep_spaces ? is_nothing : is_space);
+    ok = parse_row(&parser, row, input, input->sampling ? SIZE_MAX : dialect->row_bytes, &spaces);
     csv_free(&parser);
+    row->trimmed = spaces > count_spaces(bytes_slice(&row->text));
+    if (dialect->keep_spaces && row->count == 1 && spaces == row->text.len)
+        row->used = 0; /* A line of spaces is empty in every dialect. */
     if (ok && row->count > ROW_CELLS_MAX)
         return input_fail(input, row->line, "the row has more than %u cells", ROW_CELLS_MAX);
     return ok && (!row->failed || input_fail(input, row->line, "out of memory"));

@@ -2,9 +2,9 @@
  * Splits CSV and TSV into rows and cells with libcsv, and finds the delimiter and the header of a
  * file from a sample: the text in the input's buffer.
  *
- * Spaces around a cell are dropped unless they are in quotes. A quote inside a cell that does not
- * begin with one is text. Every other departure from RFC 4180 is refused, because a lenient parser
- * would join rows without a word.
+ * Spaces around a cell are dropped unless they are in quotes or the dialect keeps them. A quote
+ * inside a cell that does not begin with one is text. Every other departure from RFC 4180 is
+ * refused, because a lenient parser would join rows without a word.
  */
 #ifndef KVCTL_RECORD_ROWS_H
 #define KVCTL_RECORD_ROWS_H
@@ -19,12 +19,14 @@ struct row {
     size_t count;      /* cells */
     size_t used;       /* cells up to the last one that is not empty */
     uint64_t line;     /* at which the row begins; 0: the input has ended */
+    bool trimmed;      /* spaces around a cell were dropped */
     bool complete, failed;
 };
 
 struct dialect {
     char delimiter;
     bool no_quotes;   /* quotes are text everywhere */
+    bool keep_spaces; /* spaces are text everywhere */
     size_t row_bytes; /* limit for the text of a row */
 };
 

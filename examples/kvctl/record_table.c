@@ -262,13 +262,22 @@ static bool choose_columns(struct record_reader *r)
     return true;
 }
 
+/* An export pads no cell, and a spreadsheet saves it without the quotes that protect a space. So
+   its spaces are data, unless the header in r->row shows that the columns were padded later. */
+static bool has_exact_cells(const struct record_reader *r)
+{
+    return !r->row.trimmed &&
+           (r->columns[FIELD_KEY_ENCODING] != NONE || r->columns[FIELD_VALUE_ENCODING] != NONE);
+}
+
 bool table_start(struct record_reader *r)
 {
     const struct reader_options *o = &r->options;
 
     for (int i = 0; i < FIELD_COUNT; i++)
         r->columns[i] = NONE;
-    r->dialect = (struct dialect){o->delimiter, o->no_quotes, o->record_bytes};
+    r->dialect = (struct dialect){o->delimiter, o->no_quotes, o->keep_spaces && o->no_header,
+                                  o->record_bytes};
     if (!read_separator_line(r) || !input_skip_to(&r->input, o->header_line))
         return false;
     if (!r->dialect.delimiter &&
@@ -282,7 +291,10 @@ bool table_start(struct record_reader *r)
         return false;
     if (!o->no_header)
         r->row.used = 0; /* Otherwise table_next() begins with this row. */
-    return choose_columns(r);
+    if (!choose_columns(r))
+        return false;
+    r->dialect.keep_spaces = o->keep_spaces || has_exact_cells(r);
+    return true;
 }
 
 /* --- The rows --------------------------------------------------------------------------------- */
@@ -341,6 +353,30 @@ static bool check_unnamed(struct record_reader *r)
     return true;
 }
 
+static bool begins_with_space(const struct bytes *field)
+{
+    return field->len > 0 && field->data[0] == ' ';
+}
+
+/* Reports the first spaces that may be padding or data. No exported cell begins with a space. */
+static void note_spaces(struct record_reader *r)
+{
+    if (r->noted_spaces || r->options.keep_spaces)
+        return;
+    if (r->row.trimmed)
+        reader_note(r,
+                    "spaces around cells are dropped, first in line %" PRIu64
+                    "; --keep-spaces keeps them",
+                    r->line);
+    else if (r->dialect.keep_spaces && (begins_with_space(&r->fields[FIELD_KEY]) ||
+                                        begins_with_space(&r->fields[FIELD_VALUE])))
+        reader_note(r, "spaces around the cells of an export are kept, as in line %" PRIu64,
+                    r->line);
+    else
+        return;
+    r->noted_spaces = true;
+}
+
 bool table_next(struct record_reader *r)
 {
     const char *model = r->options.no_header ? "first row" : "header";
@@ -375,6 +411,7 @@ bool table_next(struct record_reader *r)
         return false;
     if (r->columns[FIELD_EXPIRES] != NONE)
         r->expires_ms = RECORD_NEVER;
+    note_spaces(r);
     r->was_total =
         r->columns[FIELD_KEY_ENCODING] == NONE && record_is_name(row_cell(&r->row, 0), "total");
     r->row.used = 0;

@@ -44,6 +44,7 @@ static struct reader_options options_of(uint8_t bits)
     o.encoding = (bits >> 2 & 7) == 5 ? "ISO-8859-1" : NULL;
     o.record_bytes = (bits >> 2 & 7) == 6 ? SMALL_RECORD_BYTES : 0;
     o.whole_row = (bits >> 2 & 7) == 7;
+    o.keep_spaces = bits & 0x20;
     o.key = bits & 0x40 ? "a" : NULL;
     o.value = bits & 0x80 && !o.whole_row ? "2" : NULL;
     return o;

@@ -19,6 +19,14 @@
 #define LONG_VALUE    150000 /* longer than two buffers of the reader */
 #define DRIFT_MS      120000 /* a put counts its time to live from a later moment than kvctl */
 
+/* Keeps only the quotes that RFC 4180 demands. The even records of awk are the text in quotes, and
+   an empty odd one is a doubled quote. */
+#define FEWEST_QUOTES(delimiter)                                               \
+    " | LC_ALL=C awk -v RS='\"' -v ORS= 'NR % 2 == 0 { cell = cell $0; next }" \
+    " $0 == \"\" { cell = cell RS RS; next }"                                  \
+    " { quote = cell ~ /[\"\\n" delimiter                                      \
+    "]/ ? RS : \"\"; print quote cell quote $0; cell = \"\" }'"
+
 /** Fills out with pieces that mean something to a format, a spreadsheet or a terminal. */
 static size_t random_bytes(kvt_rng *rng, char *out, size_t min, size_t max)
 {
@@ -110,7 +118,7 @@ static kv *open_source(uint64_t seed)
 
 TEST(import_restores_any_keys_values_and_expiry_times, TAGS(clock))
 {
-    /* The last two change the file as Windows does. */
+    /* The filters change the file as Windows and spreadsheets do. */
     static const char *const EXPORTS[] = {
         "-f csv",
         "-f tsv",
@@ -118,6 +126,8 @@ TEST(import_restores_any_keys_values_and_expiry_times, TAGS(clock))
         "--bom --delimiter ';'",
         "--delimiter '|' | sed 's/$/\r/'",
         "-f tsv | iconv -f UTF-8 -t UTF-16",
+        "-f csv" FEWEST_QUOTES(","),
+        "--bom --delimiter ';'" FEWEST_QUOTES(";"),
     };
     uint64_t first = kvt_env_u64("SEED", 1);
     uint64_t seeds = kvt_seeds(SEEDS_WORTH, SEEDS_DEFAULT);
@@ -126,7 +136,7 @@ TEST(import_restores_any_keys_values_and_expiry_times, TAGS(clock))
         kv *source = open_source(seed);
 
         for (size_t i = 0; i < sizeof EXPORTS / sizeof *EXPORTS; i++) {
-            char what[128];
+            char what[320];
 
             snprintf(what, sizeof what, "SEED=%" PRIu64 ", %s", seed, EXPORTS[i]);
             kvt_shell("rm -rf copy; kvctl export -d source %s | kvctl import -d copy -",
@@ -166,6 +176,7 @@ TEST(cells_stay_text_in_a_spreadsheet_and_on_a_terminal, TAGS(clock))
            "e,\"{\"\"a\"\":-1}\",,,\n"
            "'true,'CSsx,,apostrophe,base64\n",
            "kvctl export -d db");
+    PRINTS("s,\"x \",,,\n", "kvctl put -d db s 'x ' && kvctl export -d db --prefix s | sed 1d");
     PRINTS("{\"key\":\"d\",\"value_base64\":\"wps=\",\"expires_ms\":null}\n",
            "kvctl export -d db --json --prefix d");
 }

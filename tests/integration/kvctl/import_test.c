@@ -120,6 +120,15 @@ TEST(used_column_needs_a_unique_name_or_its_number, TAGS(clock))
     refused("--value v", "k,v,\na,Portland, Oregon,\n", "line 2: the row has 4 cells");
 }
 
+TEST(spaces_around_cells_are_kept_or_reported, TAGS(clock))
+{
+    gives("", "k,v\na,\"b \"\nc,d ", "a,\"b \",,,\nc,d,,,\n", "dropped, first in line 3");
+    gives("--keep-spaces --value v", "k, v\n  \na,b \n", "a,\"b \",,,\n", "");
+    gives("--keep-spaces --no-header", "a ,b\n", "\"a \",b,,,\n", "");
+    gives("", HEADER "a, b, , , \n \n", "a,' b,,,apostrophe\n", "kept, as in line 2");
+    gives("", "key , value , value_encoding\na   , \"b\"   ,\n", "a,b,,,\n", "dropped");
+}
+
 TEST(row_that_may_be_a_title_or_not_needs_an_option, TAGS(clock))
 {
     static const char UNNAMED[] = "name,\nann,Paris\nbob,Rome\n";
