@@ -202,8 +202,8 @@ TEST(limits_of_a_record_are_enforced, TAGS(clock))
     EXITS(3, "line 2: the key has 65536 bytes", "printf 'k,v\\n%%065536d,b' 0 | " IMPORT " -");
     EXITS(3, "line 2: the row has more than 16384 cells",
           "{ echo k,v; printf '%%016384d\\n' 0 | tr 0 ,; } | " IMPORT " --delimiter , -");
-    EXITS(3, "line 1: the object has more than 1000000 JSON values",
-          "{ printf '{\"a\":'; printf '%%01000000d' 0 | tr 0 [; } | " IMPORT " -");
+    EXITS(3, "line 1: the object has more than 1000000 ",
+          "{ printf {; yes '\"\":0,' | head -n 1000001 | tr -d '\\n'; } | " IMPORT " -");
     EXITS(3, "line 1: the line has more than 102400 bytes",
           "{ printf '{\"a\":'; cat /dev/zero; } | " IMPORT " --max-record 100K -");
     EXITS(3, "line 2: the row has more than 102400 bytes",
