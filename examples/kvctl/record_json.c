@@ -7,14 +7,10 @@
 #include "record_parts.h"
 
 #include <inttypes.h>
-#include <jansson.h>
 #include <stdlib.h>
 
-/* Numbers are only checked here. As reals, they may have more than 64 bits. */
-#define PARSING (JSON_DECODE_ANY | JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL)
-
-/* jansson needs up to 300 bytes for each value in a line, however short its text is. */
-#define ITEMS_MAX 1000000u
+#define STRING_START "\""
+#define NUMBER_START "-0123456789"
 
 #define EXPIRES_MAX_MS 253402300799999.0 /* the end of the year 9999 */
 
@@ -42,177 +38,191 @@ static bool read_line(struct record_reader *r, kv_slice *line)
     return true;
 }
 
-/* Returns whether the line has too many elements, members and nested values. */
-static bool has_too_many_items(kv_slice line)
+static bool is_same(kv_slice a, kv_slice b)
 {
-    const char *text = line.data;
-    bool in_string = false;
-    size_t items = 0;
-
-    for (size_t at = 0; line.len > ITEMS_MAX && at < line.len; at++) {
-        if (text[at] == '"')
-            in_string = !in_string;
-        else if (in_string)
-            at += text[at] == '\\';
-        else
-            items += text[at] == ',' || text[at] == '[' || text[at] == '{';
-    }
-    return items > ITEMS_MAX;
+    return a.len == b.len && memcmp(a.data, b.data, a.len) == 0;
 }
 
-/* Returns the end of the member's name or value that begins at text[at]: the position of the colon,
-   comma or brace after it. jansson has accepted text, but does not tell where a member is. */
-static size_t end_of_part(const char *text, size_t at)
+static bool begins_with_one_of(kv_slice value, const char *set)
 {
-    for (size_t depth = 0; depth > 0 || !memchr(":,}", text[at], 3); at++) {
-        if (text[at] == '"') {
-            while (text[++at] != '"')
-                at += text[at] == '\\';
-        } else if (text[at] == '{' || text[at] == '[') {
-            depth++;
-        } else if (text[at] == '}' || text[at] == ']') {
-            depth--;
+    return strchr(set, *(const char *)value.data) != NULL;
+}
+
+/* Returns how many members have the name. Sets *value to the text of the last of them. */
+static size_t find_members(const struct record_reader *r, kv_slice name, kv_slice *value)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < r->object.count; i++) {
+        struct member member = object_member(&r->object, i);
+
+        if (is_same(member.name, name)) {
+            *value = member.value;
+            count++;
         }
     }
-    return at;
+    return count;
 }
 
-/* Returns the text of a member of object, which was parsed from line. jansson keeps the members in
-   their order, and has refused duplicates. */
-static kv_slice text_of_member(kv_slice line, json_t *object, const char *name)
+static bool has_member(const struct record_reader *r, const char *name)
 {
-    const char *text = line.data;
-    size_t start = 0, end = 0;
+    kv_slice value;
 
-    for (void *i = json_object_iter(object); i; i = json_object_iter_next(object, i)) {
-        start = end_of_part(text, end + 1) + 1;
-        end = end_of_part(text, start);
-        if (strcmp(json_object_iter_key(i), name) == 0)
-            break;
-    }
-    return record_trimmed((kv_slice){text + start, end - start});
+    return find_members(r, slice_of_string(name), &value) > 0;
 }
 
-/* Returns the name under which object has the key or the value of an export, or NULL. */
-static const char *exported_name(const json_t *object, enum record_field field)
+/* Sets *value to the text of a member that the import uses. It is empty if there is none. */
+static bool get_member(struct record_reader *r, kv_slice name, kv_slice *value)
+{
+    *value = slice_of_string("");
+    return find_members(r, name, value) <= 1 ||
+           input_fail(&r->input, r->line,
+                      "duplicate object key \"%s\"; remove one of these members",
+                      record_excerpt(name).text);
+}
+
+/* Returns the name under which the object has the key or the value of an export, or NULL. */
+static const char *exported_name(const struct record_reader *r, enum record_field field)
 {
     const char *base64 = field == FIELD_KEY ? MEMBER_KEY_BASE64 : MEMBER_VALUE_BASE64;
 
-    if (json_object_get(object, record_field_names[field]))
+    if (has_member(r, record_field_names[field]))
         return record_field_names[field];
-    return json_object_get(object, base64) ? base64 : NULL;
+    return has_member(r, base64) ? base64 : NULL;
+}
+
+static bool set_string(struct record_reader *r, enum record_field field, kv_slice string)
+{
+    bool has_half = false;
+
+    if (!bytes_add_unquoted(&r->fields[field], string, &has_half))
+        return input_fail(&r->input, r->line, "out of memory");
+    if (has_half && !r->noted_half)
+        reader_note(r,
+                    "the %s in line %" PRIu64 " has half a surrogate pair, such as a cut emoji; "
+                    "each half is stored as three bytes that are not valid UTF-8",
+                    record_field_names[field], r->line);
+    r->noted_half |= has_half;
+    return true;
 }
 
 /* Sets the key or the value. */
-static bool set_member(struct record_reader *r, enum record_field field, kv_slice line,
-                       json_t *object, const char *name)
+static bool set_member(struct record_reader *r, enum record_field field, kv_slice name)
 {
-    const char *exported = r->is_export ? exported_name(object, field) : NULL;
-    const json_t *member = json_object_get(object, exported ? exported : name);
+    const char *exported = r->is_export ? exported_name(r, field) : NULL;
+    kv_slice value;
 
-    if (!member)
+    if (!get_member(r, exported ? slice_of_string(exported) : name, &value))
+        return false;
+    if (value.len == 0)
         return input_fail(&r->input, r->line,
                           "the object has no member \"%s\"; add it, or choose the %s with --%s",
-                          record_excerpt(slice_of_string(name)).text, record_field_names[field],
+                          record_excerpt(name).text, record_field_names[field],
                           field == FIELD_KEY ? "key" : "value or --row");
     if (exported && exported != record_field_names[field]) {
-        if (!json_is_string(member))
+        if (!begins_with_one_of(value, STRING_START))
             return input_fail(&r->input, r->line, "%s is not a string", exported);
         if (!reader_set(r, field == FIELD_KEY ? FIELD_KEY_ENCODING : FIELD_VALUE_ENCODING,
                         slice_of_string(ENCODING_BASE64)))
             return false;
     }
-    if (json_is_string(member))
-        return reader_set(r, field,
-                          (kv_slice){json_string_value(member), json_string_length(member)});
-    if (field == FIELD_KEY && !json_is_number(member))
+    if (begins_with_one_of(value, STRING_START))
+        return set_string(r, field, value);
+    if (field == FIELD_KEY && !begins_with_one_of(value, NUMBER_START))
         return input_fail(&r->input, r->line, "the key \"%s\" is neither a string nor a number",
-                          record_excerpt(slice_of_string(name)).text);
-    return reader_set(r, field, text_of_member(line, object, name));
+                          record_excerpt(name).text);
+    return reader_set(r, field, value);
 }
 
-static bool set_expiry(struct record_reader *r, const json_t *object)
+static bool set_expiry(struct record_reader *r)
 {
-    const json_t *member = json_object_get(object, MEMBER_EXPIRES);
-    double ms = json_number_value(member);
+    kv_slice value;
+    double ms = -1;
 
-    if (!member)
+    if (!get_member(r, slice_of_string(MEMBER_EXPIRES), &value))
+        return false;
+    if (value.len == 0)
         return true;
-    if (!json_is_null(member) && (!json_is_number(member) || ms < 0 || ms > EXPIRES_MAX_MS))
+    if (is_same(value, slice_of_string("null"))) {
+        ms = RECORD_NEVER;
+    } else if (begins_with_one_of(value, NUMBER_START)) {
+        char *number = strndup(value.data, value.len);
+
+        if (!number)
+            return input_fail(&r->input, r->line, "out of memory");
+        ms = strtod(number, NULL);
+        free(number);
+    }
+    if (ms < 0 || ms > EXPIRES_MAX_MS)
         return input_fail(&r->input, r->line,
                           MEMBER_EXPIRES " must be null or the milliseconds since 1970");
     r->expires_ms = (int64_t)ms;
     return true;
 }
 
-static bool choose_members(struct record_reader *r, json_t *object)
+static bool choose_members(struct record_reader *r)
 {
     struct reader_options *o = &r->options;
-    const char *key = o->key;
+    kv_slice key;
 
-    if (!key && json_object_size(object) == 0)
+    if (!o->key && r->object.count == 0)
         return input_fail(&r->input, r->line, "the object is empty");
-    if (!key)
-        key = exported_name(object, FIELD_KEY) ? "key"
-              : json_object_get(object, "id")  ? "id"
-                                               : json_object_iter_key(json_object_iter(object));
-    r->key_name = strdup(key);
-    if (!r->key_name)
+    key = o->key                        ? slice_of_string(o->key)
+          : exported_name(r, FIELD_KEY) ? slice_of_string("key")
+          : has_member(r, "id")         ? slice_of_string("id")
+                                        : object_member(&r->object, 0).name;
+    if (!bytes_add(&r->key_name, key.data, key.len))
         return input_fail(&r->input, r->line, "out of memory");
-    r->is_export = strcmp(key, "key") == 0 && !o->whole_row &&
-                   (o->value ? !strcmp(o->value, "value") : !!exported_name(object, FIELD_VALUE));
+    r->is_export = is_same(key, slice_of_string("key")) && !o->whole_row &&
+                   (o->value ? !strcmp(o->value, "value") : !!exported_name(r, FIELD_VALUE));
     if (r->is_export)
         o->value = "value";
     else if (!o->value)
         reader_note(r, "the key is member \"%s\", and the value is the whole object",
-                    record_excerpt(slice_of_string(key)).text);
+                    record_excerpt(key).text);
     else if (!o->key)
-        reader_note(r, "the key is member \"%s\"", record_excerpt(slice_of_string(key)).text);
+        reader_note(r, "the key is member \"%s\"", record_excerpt(key).text);
     return true;
 }
 
-static void note_unused(struct record_reader *r, json_t *object)
+static void note_unused(struct record_reader *r)
 {
-    const char *used[] = {exported_name(object, FIELD_KEY), exported_name(object, FIELD_VALUE),
+    const char *used[] = {exported_name(r, FIELD_KEY), exported_name(r, FIELD_VALUE),
                           MEMBER_EXPIRES};
 
-    for (void *i = json_object_iter(object); i && !r->noted_unused;
-         i = json_object_iter_next(object, i)) {
-        const char *name = json_object_iter_key(i);
+    for (size_t i = 0; i < r->object.count && !r->noted_unused; i++) {
+        kv_slice name = object_member(&r->object, i).name;
 
         r->noted_unused = true;
         for (size_t u = 0; u < sizeof used / sizeof *used; u++)
-            if (used[u] && strcmp(name, used[u]) == 0)
+            if (used[u] && is_same(name, slice_of_string(used[u])))
                 r->noted_unused = false;
         if (r->noted_unused)
             reader_note(r,
                         "further members, such as \"%s\" in line %" PRIu64
                         ", are not imported; --row imports all",
-                        record_excerpt(slice_of_string(name)).text, r->line);
+                        record_excerpt(name).text, r->line);
     }
 }
 
-static bool set_fields(struct record_reader *r, kv_slice line, json_t *object)
+static bool set_fields(struct record_reader *r, kv_slice line)
 {
-    if ((!r->key_name && !choose_members(r, object)) ||
-        !set_member(r, FIELD_KEY, line, object, r->key_name))
+    if ((!r->key_name.data && !choose_members(r)) ||
+        !set_member(r, FIELD_KEY, bytes_slice(&r->key_name)))
         return false;
     if (!r->options.value)
         return reader_set(r, FIELD_VALUE, line);
-    if (!set_member(r, FIELD_VALUE, line, object, r->options.value))
+    if (!set_member(r, FIELD_VALUE, slice_of_string(r->options.value)))
         return false;
     if (!r->is_export)
         return true;
-    note_unused(r, object);
-    return set_expiry(r, object);
+    note_unused(r);
+    return set_expiry(r);
 }
 
 bool jsonl_next(struct record_reader *r)
 {
-    json_error_t error;
-    json_t *object;
     kv_slice line;
-    bool ok;
 
     if (!read_line(r, &line))
         return false;
@@ -222,17 +232,8 @@ bool jsonl_next(struct record_reader *r)
         return input_fail(&r->input, r->line,
                           "an array begins here, but each line must be one object; jq -c '.[]' "
                           "converts an array");
-    if (*(const char *)line.data != '{' || memchr(line.data, '\0', line.len))
+    if (*(const char *)line.data != '{')
         return input_fail(&r->input, r->line, "\"%s\" is not a JSON object",
                           record_excerpt(line).text);
-    if (has_too_many_items(line))
-        return input_fail(&r->input, r->line, "the object has more than %u JSON values", ITEMS_MAX);
-    object = json_loadb(line.data, line.len, PARSING | JSON_REJECT_DUPLICATES, &error);
-    if (!object)
-        return input_fail(&r->input, r->line,
-                          "invalid JSON at character %d: %s; each line must be one whole object",
-                          error.column, record_excerpt(slice_of_string(error.text)).text);
-    ok = set_fields(r, line, object);
-    json_decref(object);
-    return ok;
+    return object_parse(&r->object, line, &r->input, r->line) && set_fields(r, line);
 }

@@ -7,6 +7,7 @@
 
 #include "record_reader.h"
 #include "record_rows.h"
+#include "record_syntax.h"
 
 #include <string.h>
 
@@ -15,7 +16,7 @@ struct record_reader {
     FILE *in;
     bool started;
     bool is_export; /* the key and the value are the columns or members of these names */
-    bool noted_unused, noted_spaces;
+    bool noted_unused, noted_spaces, noted_half;
 
     /* The next record. An absent field is empty. */
     uint64_t line; /* 0: the input has ended */
@@ -31,7 +32,8 @@ struct record_reader {
 
     /* JSON Lines. */
     struct bytes text; /* of the line */
-    char *key_name;    /* NULL until the first record has been read */
+    struct object object;
+    struct bytes key_name; /* its data is NULL until the first record has been read */
 
     struct record_input input;
 };

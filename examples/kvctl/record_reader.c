@@ -26,7 +26,8 @@ void reader_free(struct record_reader *r)
     row_deinit(&r->header);
     row_deinit(&r->row);
     free(r->text.data);
-    free(r->key_name);
+    object_deinit(&r->object);
+    free(r->key_name.data);
     input_close(&r->input);
     free(r);
 }

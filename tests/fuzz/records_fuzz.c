@@ -7,12 +7,16 @@
  * have a valid length, and lines ascend. The records that were read, and the file itself as a key
  * and a value, are then written in a format: the output is safe for a terminal, and reading it
  * without options gives the same records and no note.
+ *
+ * jansson judges the syntax of JSON, except for the valid texts that it cannot convert.
  */
 #include "../../examples/kvctl/record_reader.h"
+#include "../../examples/kvctl/record_syntax.h"
 #include "../../examples/kvctl/record_writer.h"
 
 #include "system/base/check.h"
 
+#include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -83,6 +87,58 @@ static enum reader_step read_all(kv_slice file, const struct reader_options *opt
     return step;
 }
 
+#define PARSING \
+    (JSON_DECODE_ANY | JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL | JSON_REJECT_DUPLICATES)
+
+static bool is_limit_of_jansson(const json_error_t *error)
+{
+    enum json_error_code code = json_error_code(error);
+
+    return code == json_error_numeric_overflow || code == json_error_stack_overflow ||
+           code == json_error_null_byte_in_key || code == json_error_duplicate_key ||
+           strstr(error->text, "invalid Unicode '");
+}
+
+static void compare_member(struct member member, const char *name, json_t *expected)
+{
+    json_t *value = json_loadb(member.value.data, member.value.len, PARSING, NULL);
+    struct bytes text = {0};
+    bool has_half = false;
+
+    KVI_ASSERT(member.name.len == strlen(name) && !memcmp(member.name.data, name, strlen(name)));
+    KVI_ASSERT(json_equal(value, expected));
+    if (json_is_string(value)) {
+        KVI_ASSERT(bytes_add_unquoted(&text, member.value, &has_half) && !has_half);
+        KVI_ASSERT(text.len == json_string_length(value) &&
+                   !memcmp(text.data, json_string_value(value), text.len));
+    }
+    json_decref(value);
+    free(text.data);
+}
+
+static void compare_parsing(kv_slice text)
+{
+    static struct record_input input;
+    struct object object = {0};
+    json_error_t error;
+    json_t *expected = json_loadb(text.data, text.len, PARSING, &error);
+    size_t count = 0;
+
+    if (!object_parse(&object, text, &input, 1)) {
+        /* jansson overlooks a NUL after a number or a word. */
+        KVI_ASSERT(!json_is_object(expected) || memchr(text.data, '\0', text.len));
+    } else if (!expected) {
+        KVI_ASSERT(is_limit_of_jansson(&error));
+    } else {
+        KVI_ASSERT(json_is_object(expected) && json_object_size(expected) == object.count);
+        for (void *i = json_object_iter(expected); i; i = json_object_iter_next(expected, i))
+            compare_member(object_member(&object, count++), json_object_iter_key(i),
+                           json_object_iter_value(i));
+    }
+    json_decref(expected);
+    object_deinit(&object);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct reader_options options, plain = {.note = refuse_note};
@@ -96,6 +152,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     options = options_of(data[0]);
     whole = (struct record){{data + 1, size - 1}, {data, size}, RECORD_NEVER, 0};
+    compare_parsing(whole.key);
     writer.delimiter = writer.format == RECORD_CSV ? ",;|"[size / 3 % 3] : '\0';
     writer.out = open_memstream(&text, &len);
     KVI_ASSERT(writer.out && record_writer_start(&writer) && record_write(&writer, &whole));

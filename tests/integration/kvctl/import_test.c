@@ -2,8 +2,12 @@
  * kvctl import: files as people save them, the choice of columns, and what a failure leaves.
  */
 #include "integration/kvctl/shell.h"
+
+#include "sim/scale.h"
+#include "support/rng.h"
 #include "support/tags.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
 #define TEST(...) Test(kvctl_import, __VA_ARGS__, .init = kvt_shell_begin, .fini = kvt_shell_end)
@@ -162,6 +166,81 @@ TEST(json_values_keep_their_digits, TAGS(clock))
            IMPORT " in >/dev/null && { kvctl get -d db 123456789012345678901; echo; } | cmp - in"
                   " && rm -r db");
     gives("", "{\"key\":\"a\",\"value\":\"b\",\"x\":1}\n", "a,b,,,\n", "such as \"x\" in line 1");
+}
+
+/** Writes a value by the grammar of RFC 8259. */
+static void write_json(FILE *out, kvt_rng *rng, int depth)
+{
+    /* clang-format off */
+    static const char *const STRINGS[] = {
+        "\"\"", "\"id\"", "\"\\ud83d\"", "\"\\uDE00\\ud83d\\n\"", "\"\\ud83d\\ude00\"",
+        "\"\\u0000\"", "\"]},:\\\"\\\\\"", "\"\\/\\b\\f\\r\\t\xc3\xab\""};
+    static const char *const OTHERS[] = {
+        "true", "false", "null", "-0", "0.10", "1e999", "-2.5E-999", "12345678901234567890123e+0"};
+    /* clang-format on */
+    enum { STRING, OTHER, ARRAY, OBJECT } kind = kvt_rng_below(rng, depth > 0 ? 4 : 2);
+    const char *space = kvt_rng_below(rng, 2) ? "" : " \t";
+
+    if (kind < ARRAY) {
+        fprintf(out, "%s%s%s", space, (kind == STRING ? STRINGS : OTHERS)[kvt_rng_below(rng, 8)],
+                space);
+        return;
+    }
+    fprintf(out, "%c%s", kind == ARRAY ? '[' : '{', space);
+    for (uint64_t left = kvt_rng_below(rng, 4); left > 0; left--) {
+        if (kind == OBJECT)
+            fprintf(out, "%s%s:", STRINGS[kvt_rng_below(rng, 8)], space);
+        write_json(out, rng, depth - 1);
+        fprintf(out, "%s%s", left > 1 ? "," : "", space);
+    }
+    fputc(kind == ARRAY ? ']' : '}', out);
+}
+
+TEST(any_json_in_a_line_is_stored_as_it_is, TAGS(clock))
+{
+    FILE *file = fopen(kvt_shell_path("in"), "w");
+    uint64_t seed = kvt_env_u64("SEED", 1);
+    kvt_rng rng;
+
+    cr_assert(file);
+    kvt_rng_init(&rng, seed);
+    for (int id = 1000; id < 2000; id++) {
+        fputs("{\"v\":", file);
+        write_json(file, &rng, 5);
+        fprintf(file, ",\"id\":%d,\"v\":0}\n", id);
+    }
+    cr_assert_eq(fclose(file), 0);
+    PRINTS("", "deep() { printf %%0100000d 0 | tr 0 $1; };"
+               " { printf '{\"id\":2000,\"v\":'; deep [; deep ]; echo }; } >>in");
+    /* sed escapes the lines as scan does. */
+    kvt_shell(IMPORT " in && kvctl scan -d db | cut -f 2 >out &&"
+                     " sed 's/\\\\/&&/g; s/\t/\\\\t/g' in | cmp - out >&2");
+    cr_assert_eq(kvt_shell_last.code, 0, "SEED=%" PRIu64 ": %s", seed, kvt_shell_last.err);
+}
+
+TEST(json_string_gives_its_characters, TAGS(clock))
+{
+    gives("", "{\"k\\u0065y\":\"a\\/\",\"value\":\"b\\u20ac\\ud83d\\ude00\"}",
+          "a/,b\xe2\x82\xac\xf0\x9f\x98\x80,,,\n", "");
+    gives("", "{\"key\":\"a\",\"value\":\"\\ud83d\\u0041\"}", "a,'7aC9QQ==,,,base64\n",
+          "the value in line 1 has half a surrogate pair");
+}
+
+TEST(text_outside_the_grammar_of_json_is_refused, TAGS(clock))
+{
+    /* clang-format off */
+    static const char *const VALUES[] = {
+        "", "01", "1.", ".5", "+1", "-", "1e", "NaN", "tru", "'a'", "\"a", "\"\t\"", "\"\\x\"",
+        "\"\\u12\"", "\"\\u0x12\"", "[1,]", "[,1]", "[1 2]", "[1}", "{1:2}", "{\"a\"}", "{", "1}"};
+    /* clang-format on */
+
+    for (size_t i = 0; i < sizeof VALUES / sizeof *VALUES; i++) {
+        char line[64];
+
+        snprintf(line, sizeof line, "{\"id\":1,\"v\":%s}\n", VALUES[i]);
+        refused("", line, "line 1: invalid JSON");
+    }
+    refused("", "{\"\xc3\xab\":x}", "at character 6: unexpected \"x}\"");
 }
 
 TEST(mistake_is_named_with_its_line_and_changes_nothing, TAGS(clock))
