@@ -179,9 +179,7 @@ static int import(kvctl *ctl, struct import_run *m)
         code = kvctl_open(ctl, KVCTL_CREATE, &m->puts.db);
     if (code != KVCTL_OK)
         return kvctl_fail(code, "nothing was imported");
-    /* An ordered store has no siblings, and refuses the flag. */
-    if (m->puts.overwrite && kv_members(ctl->store, NULL, &members) == KV_ENOTSUP)
-        m->puts.overwrite = false;
+    m->puts.is_ordered = kv_members(ctl->store, NULL, &members) == KV_ENOTSUP;
     code = import_put_all(&m->puts, &m->spool);
     return code == KVCTL_OK ? kvctl_close(ctl) : code;
 }

@@ -39,7 +39,8 @@ static kv_op op_for(const struct import_puts *puts, const struct record *record)
 {
     kv_op op = puts->op;
 
-    op.flags |= puts->overwrite ? KV_OVERWRITE : 0;
+    /* An ordered store has no siblings, and refuses the flag. */
+    op.flags |= puts->overwrite && !puts->is_ordered ? KV_OVERWRITE : 0;
     if (record->expires_ms > 0) {
         int64_t left_ms = record->expires_ms - import_now_ms();
 
@@ -62,6 +63,25 @@ static void on_done(void *user, uint64_t ticket, int err, const kv_result *resul
     if (--group->running == 0)
         pthread_cond_signal(&group->idle);
     pthread_mutex_unlock(&group->lock);
+}
+
+/* Returns whether the store has taken the group as one batch, which is one write to its log. */
+static bool commit_group(const struct import_puts *puts, struct group *group)
+{
+    kv_batch *batch = NULL;
+    int err = kv_batch_new(puts->db, &batch);
+
+    for (size_t i = 0; i < group->count && err == KV_OK; i++) {
+        const struct record *r = &group->slots[i].record;
+        kv_op op = op_for(puts, r);
+
+        err = kv_batch_put(batch, r->key.data, r->key.len, r->value.data, r->value.len, &op);
+        group->slots[i].err = err;
+    }
+    if (err == KV_OK)
+        err = kv_batch_commit(batch, NULL, NULL);
+    kv_batch_free(batch);
+    return err == KV_OK;
 }
 
 /* Submits all puts, and waits until they have ended. */
@@ -183,7 +203,9 @@ int import_put_all(struct import_puts *puts, struct spool *spool)
     int code;
 
     while ((code = fill_group(puts, spool, &group)) == KVCTL_OK && group.count > 0) {
-        run_group(puts, &group);
+        /* Single puts need less memory than a batch, and show which record is refused. */
+        if (!puts->is_ordered || !commit_group(puts, &group))
+            run_group(puts, &group);
         code = finish_group(puts, &group, &done);
         if (code != KVCTL_OK)
             break;
