@@ -16,7 +16,7 @@ static const char base64_digits[] =
 
 /* --- Bytes ------------------------------------------------------------------------------------ */
 
-static bool reserve(struct bytes *b, size_t more)
+bool bytes_reserve(struct bytes *b, size_t more)
 {
     size_t capacity;
     char *data;
@@ -34,26 +34,11 @@ static bool reserve(struct bytes *b, size_t more)
     return true;
 }
 
-bool bytes_add(struct bytes *b, const void *data, size_t len)
-{
-    if (!reserve(b, len))
-        return false;
-    if (len > 0)
-        memcpy(b->data + b->len, data, len);
-    b->len += len;
-    return true;
-}
-
-kv_slice bytes_slice(const struct bytes *b)
-{
-    return (kv_slice){b->data ? b->data : "", b->len};
-}
-
 bool bytes_add_base64(struct bytes *b, kv_slice data)
 {
     const uint8_t *in = data.data;
 
-    if (!reserve(b, data.len / 3 * 4 + 4))
+    if (!bytes_reserve(b, data.len / 3 * 4 + 4))
         return false;
     for (size_t at = 0; at < data.len; at += 3) {
         size_t count = data.len - at < 3 ? data.len - at : 3;
@@ -137,12 +122,18 @@ size_t record_char(const char *text, size_t len, uint32_t *code)
 
 bool record_is_text(kv_slice data)
 {
-    uint32_t code;
+    const char *text = data.data;
 
-    for (size_t at = 0, count; at < data.len; at += count) {
-        count = record_char((const char *)data.data + at, data.len - at, &code);
+    for (size_t at = 0; at < data.len; at++) {
+        uint32_t code;
+        size_t count;
+
+        if (text[at] >= ' ' && text[at] <= '~')
+            continue;
+        count = record_char(text + at, data.len - at, &code);
         if (count == 0)
             return false;
+        at += count - 1;
     }
     return true;
 }

@@ -7,6 +7,7 @@
 
 #include <kv.h>
 #include <stdbool.h>
+#include <string.h>
 
 #define RECORD_KEY_MAX   65535u
 #define RECORD_VALUE_MAX ((size_t)64 << 20)
@@ -49,11 +50,24 @@ struct bytes {
     size_t len, capacity;
 };
 
-/* Both return false if memory is exhausted. data must not point into b. */
-bool bytes_add(struct bytes *b, const void *data, size_t len);
+/* These three return false if memory is exhausted. data must not point into b. */
+bool bytes_reserve(struct bytes *b, size_t more);
 bool bytes_add_base64(struct bytes *b, kv_slice data);
 
-kv_slice bytes_slice(const struct bytes *b);
+static inline bool bytes_add(struct bytes *b, const void *data, size_t len)
+{
+    if (len >= b->capacity - b->len && !bytes_reserve(b, len))
+        return false;
+    if (len > 0)
+        memcpy(b->data + b->len, data, len);
+    b->len += len;
+    return true;
+}
+
+static inline kv_slice bytes_slice(const struct bytes *b)
+{
+    return (kv_slice){b->data ? b->data : "", b->len};
+}
 
 /* Decodes base64 with padding in place. Returns false if b has anything else. */
 bool bytes_decode_base64(struct bytes *b);

@@ -79,6 +79,36 @@ bool bytes_add_unquoted(struct bytes *b, kv_slice string, bool *has_half)
     return bytes_add(b, at, (size_t)(end - at));
 }
 
+static bool add_escape(struct bytes *b, char c)
+{
+    const char *named = memchr(NAMED, c, sizeof NAMED - 1);
+    char escape[8];
+
+    if (named)
+        return bytes_add(b, (char[]){'\\', LETTERS[named - NAMED]}, 2);
+    snprintf(escape, sizeof escape, "\\u%04X", (unsigned)(uint8_t)c);
+    return bytes_add(b, escape, 6);
+}
+
+bool bytes_add_quoted(struct bytes *b, kv_slice text, size_t limit)
+{
+    const char *at = text.len > 0 ? text.data : "", *end = at + text.len;
+
+    if (!bytes_add(b, "\"", 1))
+        return false;
+    for (;;) {
+        const char *stop = skip_literal(at, end);
+
+        if (!bytes_add(b, at, (size_t)(stop - at)) || b->len >= limit)
+            return false;
+        if (stop == end)
+            return bytes_add(b, "\"", 1);
+        if ((uint8_t)*stop >= 0x80 || !add_escape(b, *stop))
+            return false;
+        at = stop + 1;
+    }
+}
+
 /* --- Values. A function take_x() consumes an x, or returns false at the first wrong byte. ----- */
 
 struct scan {

@@ -36,4 +36,8 @@ void object_deinit(struct object *object);
    pair becomes three bytes, as in WTF-8, and sets *has_half. Returns false without memory. */
 bool bytes_add_unquoted(struct bytes *b, kv_slice string, bool *has_half);
 
+/* Adds text as a string with quotes. Returns false if text is not UTF-8, if b would have more than
+   limit bytes, or without memory. */
+bool bytes_add_quoted(struct bytes *b, kv_slice text, size_t limit);
+
 #endif

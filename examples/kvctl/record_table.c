@@ -299,34 +299,24 @@ bool table_start(struct record_reader *r)
 
 /* --- The rows --------------------------------------------------------------------------------- */
 
-static int add_json(const char *text, size_t len, void *user)
+static bool add_member(struct bytes *out, kv_slice name, kv_slice cell)
 {
-    struct bytes *out = user;
-
-    return out->len + len <= RECORD_VALUE_MAX && bytes_add(out, text, len) ? 0 : -1;
-}
-
-static bool add_string(struct bytes *out, kv_slice text)
-{
-    json_t *string = json_stringn(text.data, text.len);
-    bool ok = string && json_dump_callback(string, add_json, out, JSON_ENCODE_ANY) == 0;
-
-    json_decref(string);
-    return ok;
+    return bytes_add(out, out->len == 0 ? "{" : ",", 1) &&
+           bytes_add_quoted(out, name, RECORD_VALUE_MAX) && bytes_add(out, ":", 1) &&
+           bytes_add_quoted(out, cell, RECORD_VALUE_MAX);
 }
 
 /* Every cell becomes a string, because a number would lose its leading zeros or its last digits. */
 static bool set_whole_row(struct record_reader *r)
 {
-    struct bytes *out = &r->fields[FIELD_VALUE];
+    for (size_t i = 0; i < r->header.used; i++) {
+        kv_slice name = row_cell(&r->header, i);
 
-    for (size_t i = 0; i < r->header.used; i++)
-        if (has_name(r, i) &&
-            (!bytes_add(out, i == 0 ? "{" : ",", 1) || !add_string(out, row_cell(&r->header, i)) ||
-             !bytes_add(out, ":", 1) || !add_string(out, row_cell(&r->row, i))))
+        if (name.len > 0 && !add_member(&r->fields[FIELD_VALUE], name, row_cell(&r->row, i)))
             return input_fail(&r->input, r->line,
                               "cell %zu is not UTF-8, or makes the row longer than a value may be",
                               i + 1);
+    }
     return reader_set(r, FIELD_VALUE, slice_of_string("}"));
 }
 

@@ -1,11 +1,14 @@
 /* Writes records as CSV, TSV or JSON Lines: see record_writer.h. */
 #include "record_writer.h"
 
+#include "record_syntax.h"
+
 #include <csv.h>
 #include <errno.h>
-#include <jansson.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 static bool is_one_of(char c, const char *set)
 {
@@ -20,23 +23,27 @@ static bool has_one_of(kv_slice text, const char *set)
     return false;
 }
 
+static bool add_text(struct record_writer *w, const char *text)
+{
+    return bytes_add(&w->line, text, strlen(text));
+}
+
 /* --- CSV and TSV ------------------------------------------------------------------------------ */
 
 /* A spreadsheet that expects another separator ignores the quotes of a cell. It then starts a new
    cell at each of its separators and line ends. Returns whether such a cell could be a formula. */
 static bool hides_formula(kv_slice text, char delimiter)
 {
-    const char *in = text.data;
-    bool at_start = false;
+    const char *in = text.len > 0 ? text.data : "", *end = in + text.len;
 
-    for (size_t i = 0; i < text.len; i++) {
-        if (at_start && is_one_of(in[i], "=+-@"))
-            return true;
-        if (is_one_of(in[i], ",;\t\n") && (in[i] != delimiter || delimiter != ','))
-            at_start = true;
-        else if (!is_one_of(in[i], " \""))
-            at_start = false;
-    }
+    for (const char *c = delimiter == ',' ? ";\t\n" : ",;\t\n"; *c; c++)
+        for (const char *at = in; (at = memchr(at, *c, (size_t)(end - at)));) {
+            do
+                at++;
+            while (at < end && (*at == ' ' || *at == '"'));
+            if (at < end && is_one_of(*at, "=+-@"))
+                return true;
+        }
     return false;
 }
 
@@ -44,26 +51,37 @@ static bool hides_formula(kv_slice text, char delimiter)
 static bool may_be_converted(kv_slice text)
 {
     static const char months[] = "janfebmaraprmayjunjulaugsepoctnovdec";
-    bool has_digit = has_one_of(text, "0123456789");
+    static const char digits[] = "0123456789";
     uint32_t c = 0;
 
     (void)record_char(text.data, text.len, &c);
     if (c >= 0x80) /* Other scripts have their own signs, digits and months. */
-        return has_digit || c < 0xc0 || (c >= 0x600 && c < 0x1100) ||
+        return has_one_of(text, digits) || c < 0xc0 || (c >= 0x600 && c < 0x1100) ||
                (c >= 0x2000 && c <= 0x3000) || (c >= 0xfe00 && c <= 0xffff);
     if ((c | 0x20) < 'a' || (c | 0x20) > 'z')
         return !is_one_of((char)c, "{[/_<");
-    for (const char *month = months; has_digit && text.len > 3 && *month; month += 3)
-        if (record_is_name((kv_slice){text.data, 3}, (char[]){month[0], month[1], month[2], 0}))
-            return true;
+    for (const char *month = months; text.len > 3 && *month; month += 3)
+        if ((char)(c | 0x20) == *month && strncasecmp(text.data, month, 3) == 0)
+            return has_one_of(text, digits);
     return record_is_name(text, "true") || record_is_name(text, "false");
 }
 
-/* Writes a key or a value and the delimiter. Returns its encoding, or NULL without memory. */
-static const char *write_cell(struct record_writer *w, kv_slice data)
+static bool add_in_quotes(struct bytes *line, kv_slice text)
+{
+    size_t most = 2 * text.len + 2;
+
+    if (!bytes_reserve(line, most))
+        return false;
+    line->len += csv_write(line->data + line->len, most, text.data, text.len);
+    return true;
+}
+
+/* Adds a key or a value and the delimiter. Returns its encoding, or NULL without memory. */
+static const char *add_cell(struct record_writer *w, kv_slice data)
 {
     const char special[] = {w->delimiter, '"', '\n', ',', ';', '\t', '\0'};
     const char *encoding = "";
+    bool ok;
 
     if (!record_is_text(data) || hides_formula(data, w->delimiter))
         encoding = ENCODING_BASE64;
@@ -77,35 +95,32 @@ static const char *write_cell(struct record_writer *w, kv_slice data)
             return NULL;
         data = bytes_slice(&w->cell);
     }
-    if (data.len > 0) {
-        if (has_one_of(data, special) || ((const char *)data.data)[data.len - 1] == ' ')
-            (void)csv_fwrite(w->out, data.data, data.len);
-        else
-            (void)fwrite(data.data, 1, data.len, w->out);
-    }
-    fputc(w->delimiter, w->out);
-    return encoding;
+    if (has_one_of(data, special) ||
+        (data.len > 0 && ((const char *)data.data)[data.len - 1] == ' '))
+        ok = add_in_quotes(&w->line, data);
+    else
+        ok = bytes_add(&w->line, data.data, data.len);
+    return ok && bytes_add(&w->line, &w->delimiter, 1) ? encoding : NULL;
 }
 
-static bool write_row(struct record_writer *w, const struct record *record)
+static bool add_row(struct record_writer *w, const struct record *record)
 {
-    const char *key_encoding = write_cell(w, record->key);
-    const char *value_encoding = key_encoding ? write_cell(w, record->value) : NULL;
+    const char *key_encoding = add_cell(w, record->key);
+    const char *value_encoding = key_encoding ? add_cell(w, record->value) : NULL;
     char expires[RECORD_TIME_SIZE] = "";
 
     if (!value_encoding)
         return false;
     if (record->expires_ms > 0)
         record_format_time(record->expires_ms, expires);
-    fprintf(w->out, "%s%c%s%c%s\n", expires, w->delimiter, key_encoding, w->delimiter,
-            value_encoding);
-    return true;
+    return add_text(w, expires) && bytes_add(&w->line, &w->delimiter, 1) &&
+           add_text(w, key_encoding) && bytes_add(&w->line, &w->delimiter, 1) &&
+           add_text(w, value_encoding) && add_text(w, "\n");
 }
 
 /* --- JSON Lines ------------------------------------------------------------------------------- */
 
-static bool set_data(struct record_writer *w, json_t *object, enum record_field field,
-                     kv_slice data)
+static bool add_member(struct record_writer *w, enum record_field field, kv_slice data)
 {
     const char *name = record_field_names[field];
 
@@ -116,22 +131,19 @@ static bool set_data(struct record_writer *w, json_t *object, enum record_field 
             return false;
         data = bytes_slice(&w->cell);
     }
-    return json_object_set_new(object, name, json_stringn(data.len ? data.data : "", data.len)) ==
-           0;
+    return add_text(w, "\"") && add_text(w, name) && add_text(w, "\":") &&
+           bytes_add_quoted(&w->line, data, SIZE_MAX) && add_text(w, ",");
 }
 
-static bool write_object(struct record_writer *w, const struct record *record)
+static bool add_object(struct record_writer *w, const struct record *record)
 {
-    int64_t ms = record->expires_ms;
-    json_t *object = json_object();
-    bool ok =
-        object && set_data(w, object, FIELD_KEY, record->key) &&
-        set_data(w, object, FIELD_VALUE, record->value) &&
-        !json_object_set_new(object, MEMBER_EXPIRES, ms > 0 ? json_integer(ms) : json_null()) &&
-        json_dumpf(object, w->out, JSON_COMPACT) == 0 && fputc('\n', w->out) != EOF;
+    char expires[RECORD_TIME_SIZE] = "null";
 
-    json_decref(object);
-    return ok;
+    if (record->expires_ms > 0)
+        snprintf(expires, sizeof expires, "%" PRId64, record->expires_ms);
+    return add_text(w, "{") && add_member(w, FIELD_KEY, record->key) &&
+           add_member(w, FIELD_VALUE, record->value) && add_text(w, "\"" MEMBER_EXPIRES "\":") &&
+           add_text(w, expires) && add_text(w, "}\n");
 }
 
 /* --- Both ------------------------------------------------------------------------------------- */
@@ -149,17 +161,18 @@ bool record_writer_start(struct record_writer *w)
 
 bool record_write(struct record_writer *w, const struct record *record)
 {
-    bool ok = w->format == RECORD_JSONL ? write_object(w, record) : write_row(w, record);
-
-    if (ferror(w->out))
-        return false;
-    if (!ok)
+    w->line.len = 0;
+    if (!(w->format == RECORD_JSONL ? add_object(w, record) : add_row(w, record))) {
         errno = ENOMEM;
-    return ok;
+        return false;
+    }
+    (void)fwrite(w->line.data, 1, w->line.len, w->out);
+    return !ferror(w->out);
 }
 
 void record_writer_deinit(struct record_writer *w)
 {
     free(w->cell.data);
-    w->cell = (struct bytes){0};
+    free(w->line.data);
+    w->cell = w->line = (struct bytes){0};
 }

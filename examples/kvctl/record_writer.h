@@ -18,7 +18,7 @@ struct record_writer {
     enum record_format format;
     char delimiter; /* CSV, TSV: one of , ; | and tab; 0: that of the format */
     bool bom;       /* begin with a byte order mark */
-    struct bytes cell;
+    struct bytes cell, line;
 };
 
 /* The caller sets the first four fields, and zeroes the rest. Both functions return false and set

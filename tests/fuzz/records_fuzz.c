@@ -139,6 +139,22 @@ static void compare_parsing(kv_slice text)
     object_deinit(&object);
 }
 
+static void compare_quoting(kv_slice text)
+{
+    json_t *string = json_stringn(text.data, text.len);
+    char *expected = string ? json_dumps(string, JSON_ENCODE_ANY) : NULL;
+    struct bytes quoted = {0};
+
+    KVI_ASSERT(bytes_add_quoted(&quoted, text, SIZE_MAX) == (expected != NULL));
+    if (expected) {
+        KVI_ASSERT(quoted.len == strlen(expected) && !memcmp(quoted.data, expected, quoted.len));
+        KVI_ASSERT(!bytes_add_quoted(&quoted, text, 2 * quoted.len - 1));
+    }
+    free(quoted.data);
+    free(expected);
+    json_decref(string);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct reader_options options, plain = {.note = refuse_note};
@@ -153,6 +169,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     options = options_of(data[0]);
     whole = (struct record){{data + 1, size - 1}, {data, size}, RECORD_NEVER, 0};
     compare_parsing(whole.key);
+    compare_quoting(whole.key);
     writer.delimiter = writer.format == RECORD_CSV ? ",;|"[size / 3 % 3] : '\0';
     writer.out = open_memstream(&text, &len);
     KVI_ASSERT(writer.out && record_writer_start(&writer) && record_write(&writer, &whole));
