@@ -1,7 +1,8 @@
 /*
  * Keeps the records of an import on disk, so that all of them are checked before the first one is
- * stored. The records are in a file without a name. Their keys are in a temporary store, which
- * finds duplicates in bounded memory. Both are below $TMPDIR.
+ * stored. The records are in a file without a name. To find duplicates in bounded memory, each key
+ * is in a hash table of fixed size, or else in a temporary store. The file and the store are below
+ * $TMPDIR.
  *
  * A function that returns int returns an exit code, as in kvctl.h.
  */
@@ -14,7 +15,11 @@
 struct spool {
     FILE *file;
     char *dir;
-    kv *keys; /* the line of the record that counts, for each key */
+    /* The line of the record that counts, for each key. */
+    struct spool_key **table;
+    char *entries; /* the memory that table points into */
+    size_t entries_len;
+    kv *keys;
     kv_result found;
     uint64_t replaced; /* records in the file that a later one has replaced */
 };

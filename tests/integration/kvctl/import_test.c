@@ -307,6 +307,29 @@ TEST(duplicates_and_expired_records_are_counted, TAGS(clock))
     PRINTS("{\"imported\":1,\"duplicates\":1,\"expired\":1}\n", IMPORT " -j --duplicates last in");
 }
 
+/* Many keys use up the slots near some of them, and long keys the memory of the hash table. */
+TEST(duplicates_are_found_among_more_keys_than_memory_holds, TAGS(clock))
+{
+    static const struct {
+        int count, len;
+    } KEYS[] = {{150000, 6}, {220, 60000}};
+
+    for (size_t i = 0; i < sizeof KEYS / sizeof *KEYS; i++) {
+        FILE *file = fopen(kvt_shell_path("in"), "w");
+        int count = KEYS[i].count;
+        char expected[96];
+
+        cr_assert(file && fputs("k,v\n", file) >= 0);
+        for (int row = 0; row < 2 * count; row++)
+            fprintf(file, "%0*d,x\n", KEYS[i].len, row % count);
+        cr_assert_eq(fclose(file), 0);
+        snprintf(expected, sizeof expected,
+                 "{\"imported\":%d,\"duplicates\":%d,\"expired\":0,\"dry_run\":true}\n", count,
+                 count);
+        PRINTS(expected, IMPORT " -n -j --duplicates last in");
+    }
+}
+
 TEST(dry_run_counts_like_an_import_and_changes_nothing, TAGS(clock))
 {
     write_input(HEADER "a,x,,,\nb,y,,,\nb,y,2001-01-01T00:00:00Z,,\n");
