@@ -62,7 +62,6 @@ static int open_file(struct spool *spool)
 
 int spool_open(struct spool *spool)
 {
-    kv_options options = KV_OPTIONS_INIT;
     int code = open_file(spool);
 
     spool->found = (kv_result)KV_RESULT_INIT;
@@ -77,8 +76,14 @@ int spool_open(struct spool *spool)
         code = fail(strerror(errno));
         free(spool->dir);
         spool->dir = NULL;
-        return code;
     }
+    return code;
+}
+
+static int open_store(struct spool *spool)
+{
+    kv_options options = KV_OPTIONS_INIT;
+
     options.memory = KEYS_MEMORY;
     options.durability = KV_MEMORY;
     options.compression = KV_COMPRESS_FAST;
@@ -139,6 +144,8 @@ static int look_up(struct spool *spool, kv_slice key, const struct spool_key *en
     *line = entry ? entry->line : 0;
     if (entry)
         return KVCTL_OK;
+    if (!spool->keys && open_store(spool) != KVCTL_OK)
+        return KVCTL_FAILED;
     err = kv_get(spool->keys, key.data, key.len, NULL, &spool->found);
     if (err == KV_OK)
         memcpy(line, spool->found.values[0].data, sizeof *line);

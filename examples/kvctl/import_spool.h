@@ -19,7 +19,7 @@ struct spool {
     struct spool_key **table;
     char *entries; /* the memory that table points into */
     size_t entries_len;
-    kv *keys;
+    kv *keys; /* NULL until a key does not fit into the table */
     kv_result found;
     uint64_t replaced; /* records in the file that a later one has replaced */
 };

@@ -327,6 +327,7 @@ TEST(duplicates_are_found_among_more_keys_than_memory_holds, TAGS(clock))
                  "{\"imported\":%d,\"duplicates\":%d,\"expired\":0,\"dry_run\":true}\n", count,
                  count);
         PRINTS(expected, IMPORT " -n -j --duplicates last in");
+        PRINTS("in\n", "ls -A");
     }
 }
 
@@ -368,9 +369,9 @@ TEST(refused_put_says_which_records_are_stored, TAGS(clock))
 
 TEST(signal_leaves_no_temporary_files, TAGS(clock))
 {
-    /* The write of 1 MB ends only when kvctl has begun to read. The pipe stays open, and has more
+    /* The write of 2 MB ends only when kvctl has begun to read. The pipe stays open, and has more
        lines for it, because the signal may arrive just before a read. */
     PRINTS("143\npipe\n", "mkfifo pipe; " IMPORT " pipe & exec 4>pipe; echo k,v >&4;"
-                          " seq 100000 | sed 's/$/,xxx/' >&4; kill $!; yes '' | head -n 200000 >&4;"
+                          " seq 200000 | sed 's/$/,xxx/' >&4; kill $!; yes '' | head -n 200000 >&4;"
                           " exec 4>&-; wait $!; echo $?; ls -A");
 }
