@@ -38,9 +38,13 @@ static size_t column_numbered(const char *option)
     return number > 0 && number <= ROW_CELLS_MAX ? (size_t)number - 1 : NONE;
 }
 
+/* r->row is the header. A name in it takes precedence over the same number. */
 static bool is_given_by_number(const struct record_reader *r, size_t column)
 {
-    return column == column_numbered(r->options.key) || column == column_numbered(r->options.value);
+    const char *option =
+        column == column_numbered(r->options.key) ? r->options.key : r->options.value;
+
+    return option && column == column_numbered(option) && row_find(&r->row, option) == NONE;
 }
 
 /* Lists the names of all columns, or of those that no field uses. */
@@ -289,10 +293,10 @@ bool table_start(struct record_reader *r)
         return input_fail(&r->input, 0, "the input has no header and no rows");
     if ((!o->no_header && !check_is_header(r)) || !name_columns(r))
         return false;
-    if (!o->no_header)
-        r->row.used = 0; /* Otherwise table_next() begins with this row. */
     if (!choose_columns(r))
         return false;
+    if (!o->no_header)
+        r->row.used = 0; /* Otherwise table_next() begins with this row. */
     r->dialect.keep_spaces = o->keep_spaces || has_exact_cells(r);
     return true;
 }
@@ -323,12 +327,12 @@ static bool set_whole_row(struct record_reader *r)
 /* Text in a column without a name is left out only if an option or the header names the value. */
 static bool check_unnamed(struct record_reader *r)
 {
-    if (r->options.value || r->named_columns == r->header.count)
+    if (r->named_columns == r->header.count)
         return true;
     for (size_t i = 0; i < r->row.used && !r->noted_unused; i++) {
         if (has_name(r, i) || row_cell(&r->row, i).len == 0)
             continue;
-        if (!r->is_export)
+        if (!r->is_export && !r->options.value)
             return input_fail(
                 &r->input, r->header.line,
                 "column %zu has no name, but has text in line %" PRIu64 "; name it, "

@@ -117,6 +117,7 @@ TEST(used_column_needs_a_unique_name_or_its_number, TAGS(clock))
     gives("--row", "k,,v\na,,b\n", "a,\"{\"\"k\"\":\"\"a\"\",\"\"v\"\":\"\"b\"\"}\",,,\n", "");
     gives("--key 2 --value 4", "k,,v,\na,b,c,d\n", "b,d,,,\n", "");
     gives("--key 2 --value 3", "k,v,v\na,b,c\n", "b,c,,,\n", "");
+    gives("--header 1 --value 2", "k,,2\na,b,c\n", "a,c,,,\n", "such as column 2 in line 2");
     refused("--value v", "k,v,v\na,b,c\n", "two columns are named \"v\"");
     refused("", "key,value,expires,expires\na,b,,\n", "two columns are named \"expires\"");
     refused("--row", "k,v,\na,b,\nc,d,e\n", "column 3 has no name, but has text in line 3");
