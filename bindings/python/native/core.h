@@ -197,11 +197,12 @@ bool request_parse(PyObject *const *args, Py_ssize_t count, request *r);
 void request_clear(request *r);
 
 kv_log_fn log_line;
-extern _Thread_local bool thread_delivers; /* it passes log lines to Python */
 void log_set_receiver(PyObject *receiver);
 void log_forked(void);
+PyObject *py_deliver_log(PyObject *module, PyObject *function);
 PyObject *py_wait_for_log(PyObject *module, PyObject *unused);
 PyObject *py_pause_log(PyObject *module, PyObject *unused);
+PyObject *py_end_log(PyObject *module, PyObject *unused);
 PyObject *py_resume_log(PyObject *module, PyObject *unused);
 
 void submit_wake(session *s);

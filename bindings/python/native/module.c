@@ -80,7 +80,7 @@ static PyMethodDef functions[] = {
     METHOD(version, NOARGS),      METHOD(dump_policy, VARARGS), METHOD(to_bytes, O),
     METHOD(percentile, VARARGS),  METHOD(milliseconds, O),      METHOD(save_and_exit, VARARGS),
     METHOD(wait_for_log, NOARGS), METHOD(pause_log, NOARGS),    METHOD(resume_log, NOARGS),
-    {NULL, NULL, 0, NULL},
+    METHOD(end_log, NOARGS),      METHOD(deliver_log, O),       {NULL, NULL, 0, NULL},
 };
 
 static int set_up(PyObject *module)

@@ -38,8 +38,6 @@ static PyObject *open_store(const char *path, const char *name, kv_options *opti
     }
     h->session = s;
     s->on_disk = path != NULL;
-    /* A handler that opens a store for each line would otherwise cause lines without end. */
-    options->log = thread_delivers ? NULL : log_line;
     options->user = s;
     thread = PyEval_SaveThread();
     err = kv_open(path, options, &s->db);
@@ -62,10 +60,10 @@ PyObject *py_open(PyObject *Py_UNUSED(module), PyObject *args)
     kv_options options;
     kv_policy policy;
     kv_tls tls;
-    int merges;
+    int merges, logs;
 
-    if (!PyArg_ParseTuple(args, "OyOOOO!p", &path_bytes, &name, &fields, &policy_fields,
-                          &tls_fields, &PyTuple_Type, &addresses, &merges) ||
+    if (!PyArg_ParseTuple(args, "OyOOOO!pp", &path_bytes, &name, &fields, &policy_fields,
+                          &tls_fields, &PyTuple_Type, &addresses, &merges, &logs) ||
         (path_bytes != Py_None && PyBytes_AsStringAndSize(path_bytes, &path, NULL) < 0) ||
         !record_fill(&options_record, fields, &options) ||
         (policy_fields != Py_None && !record_fill(&policy_record, policy_fields, &policy)) ||
@@ -76,6 +74,7 @@ PyObject *py_open(PyObject *Py_UNUSED(module), PyObject *args)
     options.tls = tls_fields != Py_None ? &tls : NULL;
     options.seeds = options.seed_count ? seeds : NULL;
     options.merge = merges ? merge_for_dump : NULL;
+    options.log = logs ? log_line : NULL;
     store = open_store(path, name, &options);
     free((void *)seeds);
     return store;

@@ -20,6 +20,10 @@ LIMIT_S = 300  # of one test; only a hang takes so long
 # Only a store that was closed or saved keeps its writes with these options.
 UNLOGGED = Options(durability=Durability.MEMORY, memory=4 << 20, workers=1)
 
+HEAD = """import os, signal, sys, threading, libkv
+unlogged = libkv.Options(durability=libkv.Durability.MEMORY)
+"""
+
 logging.getLogger("asyncio").setLevel(logging.ERROR)  # a busy machine is no finding
 
 
@@ -64,10 +68,8 @@ class Case(unittest.TestCase):
             for i, own in enumerate(each)
         ]
 
-    def program(self, text, status=0):
+    def program(self, text, status=0, head=HEAD):
         """Runs a program in `top`, and returns its output. It must print no error."""
-        head = "import os, signal, sys, threading, libkv\n"
-        head += "unlogged = libkv.Options(durability=libkv.Durability.MEMORY)\n"
         (self.top / "program.py").write_text(head + textwrap.dedent(text))
         paths = os.pathsep.join(os.path.abspath(path) for path in sys.path)
         ran = subprocess.run(

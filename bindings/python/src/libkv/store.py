@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from types import CoroutineType, GeneratorType
 from typing import TYPE_CHECKING, TypeVar
 
-from . import _core, _process
+from . import _core, _log, _process
 from ._core import to_bytes
 from ._types import Buffer, PathName, c_string, c_string_or_none
 from .cluster import Cluster, Replica, replica_of
@@ -182,10 +182,11 @@ class Store(Keyspace):
             tls_fields(options.tls),
             tuple(map(c_string, options.seeds)),
             options.merge is not None,
+            not _log.delivering.get(),  # a store for each line would cause lines without end
         )
         super().__init__(handle, None, options.merge)
         self.cluster = Cluster(handle)
-        _process.wait_for_log()
+        _log.flush()
 
     def __enter__(self) -> "Store":
         return self
@@ -202,7 +203,7 @@ class Store(Keyspace):
         """
         self._handle.close()
         if not self._finalizing():  # the names of modules may be gone by then
-            _process.wait_for_log()
+            _log.flush()
 
     def space(self, name: str, policy: Policy | None = None) -> Keyspace:
         """Opens a named keyspace, and creates it if it does not exist."""
