@@ -67,6 +67,7 @@ session *session_new(const char *name);
 void session_opened(session *s);
 void session_free(session *s);
 bool session_is_inherited(const session *s);
+int session_save(const session *s);
 bool session_close(session *s);
 void session_end_call(session *s);
 PyObject *py_save_and_exit(PyObject *module, PyObject *args);

@@ -41,7 +41,7 @@ bool session_is_inherited(const session *s)
 }
 
 /** Makes the acknowledged writes as durable as kv_close() would. Other calls may be running. */
-static int save(const session *s)
+int session_save(const session *s)
 {
     int err = s->on_disk ? kv_sync(s->db) : KV_OK;
 
@@ -61,7 +61,7 @@ static void save_all(void)
             continue;
         while (s->state == SESSION_CLOSING)
             sleep_briefly();
-        if (s->state != SESSION_CLOSED && save(s) != KV_OK)
+        if (s->state != SESSION_CLOSED && session_save(s) != KV_OK)
             (void)fprintf(stderr, "libkv: cannot save %s at exit: %s\n", s->name,
                           kv_error_detail());
     }
@@ -161,7 +161,7 @@ static bool close_later(session *s)
     s->cancels = true;
     s->calls++;
     thread = PyEval_SaveThread();
-    err = save(s);
+    err = session_save(s);
     PyEval_RestoreThread(thread);
     if (err)
         (void)raise_error(err, kv_error_detail());

@@ -177,7 +177,7 @@ PyObject *py_sync(PyObject *self, PyObject *Py_UNUSED(unused))
 {
     call c;
 
-    return none_if(call_start(&c, self) && call_finish(&c, kv_sync(c.object)));
+    return none_if(call_start(&c, self) && call_finish(&c, session_save(c.self->session)));
 }
 
 PyObject *py_flush(PyObject *self, PyObject *Py_UNUSED(unused))

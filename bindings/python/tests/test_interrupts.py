@@ -242,6 +242,31 @@ class InterruptTest(Case):
                 check()
             self.assertGreater(number, 10)
 
+    def test_calls_of_a_mapping_that_race_end_as_in_one_of_their_orders(self):
+        def begin(key):
+            def check():
+                self.assertIn((got[0], got[1], store.get(key)), allowed)
+
+            got = {}
+            if before:
+                store[key] = before
+            return lambda: got.update({0: one(key)}), lambda: got.update({1: two(key)}), check
+
+        def pop(key):
+            return store.pop(key, None)
+
+        def offer(value):
+            return lambda key: store.setdefault(key, value)
+
+        store = self.open(options=UNLOGGED)
+        for before, one, two, allowed in [
+            (b"1", pop, pop, [(b"1", None, None), (None, b"1", None)]),
+            (b"1", pop, store.add, [(b"1", 1, b"1"), (b"2", 2, None)]),
+            (None, offer(b"1"), offer(b"2"), [(b"1",) * 3, (b"2",) * 3]),
+        ]:
+            store.clear()
+            self.race(begin)
+
     def test_a_put_at_the_end_of_its_batch_is_either_written_or_refused(self):
         def begin(key):
             def put():

@@ -4,7 +4,7 @@ A key or a value is any buffer. A range is the keys with a prefix and with start
 empty bound is no limit. r, w, timeout and primaries_only are for clusters, as in kv_op.
 """
 
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, MutableMapping
 from functools import wraps
 from typing import TYPE_CHECKING, TypeVar, overload
 
@@ -14,7 +14,13 @@ from .errors import ConflictError, NotSupportedError, SiblingsError
 from .options import Condition, Durability
 from .result import Entry, Result, merged
 
+if TYPE_CHECKING:
+    from _typeshed import SupportsKeysAndGetItem
+
 T = TypeVar("T")
+K = TypeVar("K", bound=Buffer)
+
+_MISSING = object()
 
 
 def bounds_of(prefix: Buffer, start: Buffer, stop: Buffer) -> Bounds:
@@ -122,6 +128,27 @@ class Reader:
 
     def __iter__(self) -> Iterator[bytes]:
         return self.keys()
+
+    def __reversed__(self) -> Iterator[bytes]:
+        return self.keys(reverse=True)
+
+    def __len__(self) -> int:
+        """Visits all keys to count them. Keyspace.size() estimates their number at once."""
+        return sum(1 for _ in Reader.keys(self))
+
+    def __bool__(self) -> bool:
+        """True even without keys, unless a subclass has its own len()."""
+        return type(self).__len__ is Reader.__len__ or len(self) > 0
+
+    def __eq__(self, other: object) -> bool:
+        """Compares the items with those of a mapping. Two objects of libkv are never equal."""
+        if isinstance(other, Reader) or not isinstance(other, Mapping):
+            return super().__eq__(other)
+        left = dict(other.items())
+        return all(left.pop(key, _MISSING) == value for key, value in self.items()) and not left
+
+    def __hash__(self) -> int:
+        return object.__hash__(self)
 
     def read(
         self,
@@ -330,3 +357,67 @@ class Writer(Reader):
         """Deletes the keys of a range by one write, as kv_delete_range(). No bounds: all keys."""
         bounds = bounds_of(prefix, start, stop)
         return self._handle.delete_range(bounds, self._view, None, False, 0, durability)
+
+    @overload
+    def pop(self, key: Buffer) -> bytes:
+        ...
+
+    @overload
+    def pop(self, key: Buffer, default: T) -> bytes | T:
+        ...
+
+    def pop(self, key: Buffer, default: object = _MISSING) -> object:
+        """Deletes a key and returns its value.
+
+        Of concurrent callers only one gets it, unless the keyspace is placed and not strong.
+        """
+        while (found := self.read(key)).value is not None:
+            try:
+                self.delete(key, context=found.context)
+                return found.value
+            except ConflictError:
+                pass  # another writer has changed the key
+        if default is _MISSING:
+            raise KeyError(key)
+        return default
+
+    def popitem(self) -> tuple[bytes, bytes]:
+        """Deletes the first key of keys() as pop() does, and returns it with its value."""
+        for key in self.keys():
+            if (value := self.pop(key, None)) is not None:
+                return key, value
+        raise KeyError("the keyspace is empty")
+
+    def setdefault(self, key: Buffer, default: Buffer) -> bytes:
+        """Returns the value of a key. If there is none, it puts default first.
+
+        Concurrent callers get the same value, unless the keyspace is placed and not strong.
+        """
+        while (value := self.get(key)) is None:
+            try:
+                self.put(key, default, condition=Condition.IF_ABSENT)
+            except ConflictError:
+                continue
+            except NotSupportedError:
+                self.put(key, default)
+            return to_bytes(default)
+        return value
+
+    def update(
+        self, other: "SupportsKeysAndGetItem[K, Buffer] | Iterable[tuple[K, Buffer]]" = (), /
+    ) -> None:
+        """Puts the items of a mapping, or pairs, one by one. A batch is atomic, and faster."""
+        MutableMapping.update(self, other)  # type: ignore[call-overload]
+
+    def clear(self) -> None:
+        """Deletes all keys of this keyspace: by one write, or one by one if it is placed."""
+        try:
+            self.delete_range()
+        except NotSupportedError:
+            for key in self.keys():
+                self.delete(key)
+
+
+# As bases, these would give the subclasses of programs another metaclass.
+Mapping.register(Reader)
+MutableMapping.register(Writer)

@@ -227,7 +227,10 @@ class Store(Keyspace):
         return Statistics(self._handle.stats())
 
     def sync(self) -> None:
-        """Makes all acknowledged writes survive a power loss."""
+        """Makes all acknowledged writes survive a power loss. A store without a log is flushed.
+
+        It does nothing in a store that is read-only or in memory.
+        """
         self._handle.sync()
 
     def flush(self) -> None:
