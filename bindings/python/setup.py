@@ -307,6 +307,12 @@ class SourcesWithLibkv(sdist):
             shutil.copy(path, copy)
 
 
+if sysconfig.get_config_var("Py_GIL_DISABLED"):
+    sys.exit(
+        "error: cannot build libkv for free-threaded Python: its module needs the global "
+        "interpreter lock.\nUse the default build of Python. Calls of libkv run in parallel there."
+    )
+
 NATIVE = sorted(f"native/{path.name}" for path in HERE.glob("native/*.c"))
 setup(
     license="MIT",
