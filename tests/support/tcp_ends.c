@@ -68,7 +68,7 @@ struct kvt_end *kvt_end_new(const kv_tcp_options *options)
     cr_assert_lt(i, KVT_ENDS_MAX);
     ends[i] = e;
     e->inbox.deliver = take;
-    e->inbox.unreachable = note_unreachable;
+    e->inbox.note_unreachable = note_unreachable;
     e->t = (kv_transport)KV_TRANSPORT_INIT;
     cr_assert_eq(kv_tcp_new(options, &e->tcp), KV_OK, "%s", kv_error_detail());
     cr_assert_eq(kv_tcp_transport(e->tcp, &e->t), KV_OK);

@@ -54,8 +54,8 @@ int kv_unreachable(kv_inbox *inbox, const char *address)
 {
     int err = check_report(inbox, address);
 
-    if (!err && inbox->unreachable)
-        inbox->unreachable(inbox, address);
+    if (!err && inbox->note_unreachable)
+        inbox->note_unreachable(inbox, address);
     return err;
 }
 

@@ -17,7 +17,7 @@ struct kv_inbox {
      *  from which the transport delivers. */
     int (*deliver)(struct kv_inbox *inbox, const kv_peer *from, const void *message, size_t len);
     /** See kv_unreachable(). The address is valid. May be NULL. */
-    void (*unreachable)(struct kv_inbox *inbox, const char *address);
+    void (*note_unreachable)(struct kv_inbox *inbox, const char *address);
     /** See kv_connect_failed(). The arguments are valid. May be NULL. */
     void (*connect_failed)(struct kv_inbox *inbox, const char *address, int err, const char *why);
     /** See kv_report_credential(). The role is valid. May be NULL. */

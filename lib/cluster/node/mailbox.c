@@ -133,7 +133,7 @@ static int deliver(kv_inbox *inbox, const kv_peer *from, const void *message, si
     return err;
 }
 
-static void unreachable(kv_inbox *inbox, const char *address)
+static void note_unreachable(kv_inbox *inbox, const char *address)
 {
     kvi_mailbox *m = KVI_CONTAINER_OF(inbox, kvi_mailbox, base);
 
@@ -175,7 +175,7 @@ static void credential(kv_inbox *inbox, unsigned role, uint64_t ends)
 void kvi_mailbox_init(kvi_mailbox *m, const kvi_mem *mem, size_t message_max, size_t bytes_max,
                       bool trusted, void (*wake)(void *), void *user)
 {
-    *m = (kvi_mailbox){.base = {deliver, unreachable, connect_failed, credential},
+    *m = (kvi_mailbox){.base = {deliver, note_unreachable, connect_failed, credential},
                        .mem = mem,
                        .message_max = message_max,
                        .bytes_max = bytes_max,

@@ -37,7 +37,7 @@ static void lose_it(struct kv_inbox *inbox, const char *address)
 
 Test(node_inbox, forwards_messages_and_returns_the_result_of_the_store)
 {
-    catcher c = {.inbox = {.deliver = catch_it, .unreachable = lose_it}, .answer = KV_EBUSY};
+    catcher c = {.inbox = {.deliver = catch_it, .note_unreachable = lose_it}, .answer = KV_EBUSY};
     kv_peer from = KV_PEER_INIT;
     char message[3] = "abc";
 
@@ -50,7 +50,7 @@ Test(node_inbox, forwards_messages_and_returns_the_result_of_the_store)
 
 Test(node_inbox, arguments_are_checked)
 {
-    catcher c = {.inbox = {.deliver = catch_it, .unreachable = lose_it}};
+    catcher c = {.inbox = {.deliver = catch_it, .note_unreachable = lose_it}};
     const kv_peer good = KV_PEER_INIT;
     kv_peer bad = good;
 
@@ -73,7 +73,7 @@ Test(node_inbox, arguments_are_checked)
 
 Test(node_inbox, unreachable_peer_is_reported)
 {
-    catcher c = {.inbox = {.deliver = catch_it, .unreachable = lose_it}};
+    catcher c = {.inbox = {.deliver = catch_it, .note_unreachable = lose_it}};
     char longest[257];
 
     cr_assert_eq(kv_unreachable(&c.inbox, "there"), KV_OK);
@@ -88,7 +88,7 @@ Test(node_inbox, unreachable_peer_is_reported)
     cr_assert_null(c.lost);
     longest[255] = '\0';
     cr_assert_eq(kv_unreachable(&c.inbox, longest), KV_OK);
-    c.inbox.unreachable = NULL; /* the function is optional */
+    c.inbox.note_unreachable = NULL; /* the function is optional */
     cr_assert_eq(kv_unreachable(&c.inbox, "there"), KV_OK);
 }
 
