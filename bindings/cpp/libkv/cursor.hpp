@@ -174,6 +174,12 @@ public:
     }
     bool operator==(cursor_end) const noexcept { return !current_.has_value(); }
     bool operator!=(cursor_end) const noexcept { return current_.has_value(); }
+    /* A range needs both orders. C++20 does not reverse an == that has a matching != (P2468R2). */
+    friend bool operator==(cursor_end, const cursor_iterator &i) noexcept { return !i.current_; }
+    friend bool operator!=(cursor_end, const cursor_iterator &i) noexcept
+    {
+        return i.current_.has_value();
+    }
 
 private:
     std::shared_ptr<open_cursor> open_;

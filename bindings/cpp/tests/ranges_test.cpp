@@ -1,8 +1,18 @@
 /*
- * Tests of cursors as ranges of C++20, and of its designated initializers. In C++17 this file is
- * empty.
+ * Tests of cursors as ranges of C++20, and of its designated initializers. In C++17 only the
+ * comparisons are tested.
  */
 #include "test.hpp"
+
+TEST(the_end_of_a_cursor_is_compared_in_either_order)
+{
+    const libkv::cursor::sentinel end;
+    auto at = store_of("a").scan().begin();
+
+    assert(at != end && end != at && !(at == end) && !(end == at));
+    ++at;
+    assert(at == end && end == at && !(at != end) && !(end != at));
+}
 
 #ifdef __cpp_lib_ranges
 
@@ -61,6 +71,15 @@ TEST(views_take_cursors_and_temporaries)
         keys += k;
     assert(keys == "edca" && db.get_many(db.scan() | key).at(4) == "ee");
 }
+
+#ifdef __cpp_lib_ranges_to_container
+TEST(owned_entries_become_a_container)
+{
+    const auto all = store_of("abc").scan().owned() | std::ranges::to<std::vector>();
+
+    assert(all.size() == 3 && all[0].value == "aa" && all[2].value == "cc");
+}
+#endif
 
 #endif
 #endif
