@@ -47,12 +47,23 @@ public:
             [&](kv_result *r) { return kv_batch_commit(open(), detail::sized_op(op), r); });
     }
 
+#ifndef KV_HPP_0_1
     /** Releases this handle. The last one drops the writes that are not committed. */
-    void close() noexcept { batch_.reset(); }
-    [[nodiscard]] kv_batch *handle() const noexcept { return batch_.get(); }
+    void close() noexcept
+    {
+        batch_.reset();
+    }
+#endif
+    [[nodiscard]] kv_batch *handle() const noexcept
+    {
+        return batch_.get();
+    }
 
 private:
-    [[nodiscard]] kv_batch *open() const { return detail::require(handle(), "batch"); }
+    [[nodiscard]] kv_batch *open() const
+    {
+        return detail::require(handle(), "batch");
+    }
 
     std::shared_ptr<kv_batch> batch_;
 };

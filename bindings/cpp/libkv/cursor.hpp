@@ -203,8 +203,21 @@ public:
     {
     }
 
-    [[nodiscard]] iterator begin() const { return iterator(*this); }
-    static sentinel end() noexcept { return {}; }
+#ifdef KV_HPP_0_1
+    iterator begin()
+    {
+        return iterator(*this);
+    }
+#else
+    [[nodiscard]] iterator begin() const
+    {
+        return iterator(*this);
+    }
+#endif
+    static sentinel end() noexcept
+    {
+        return {};
+    }
 
     /** Returns the same entries as copies, which any algorithm may keep. */
     [[nodiscard]] inline owned_entries owned() const;
@@ -219,17 +232,35 @@ public:
     }
 
     /** These move by one entry: next() in the direction of a loop, and prev() against it. */
-    std::optional<entry> next() { return detail::step<entry>(use(), backwards_); }
-    std::optional<entry> prev() { return detail::step<entry>(use(), !backwards_); }
+    std::optional<entry> next()
+    {
+        return detail::step<entry>(use(), backwards_);
+    }
+    std::optional<entry> prev()
+    {
+        return detail::step<entry>(use(), !backwards_);
+    }
 
-    void seek(std::string_view key) { check(kv_iter_seek(use(), key.data(), key.size())); }
-    void seek_last() { check(kv_iter_seek_last(use())); }
+    void seek(std::string_view key)
+    {
+        check(kv_iter_seek(use(), key.data(), key.size()));
+    }
+    void seek_last()
+    {
+        check(kv_iter_seek_last(use()));
+    }
 
     /** Starts again in the current state of the store, or in the same snapshot or transaction. */
-    void renew() { check(kv_iter_renew(use(), nullptr)); }
+    void renew()
+    {
+        check(kv_iter_renew(use(), nullptr));
+    }
 
     /** The same with another range. */
-    void renew(const range &keys) { renew(keys, open_ ? open_->at : nullptr); }
+    void renew(const range &keys)
+    {
+        renew(keys, open_ ? open_->at : nullptr);
+    }
 
     /** The same in another snapshot, or with nullptr in the current state. */
     void renew(const range &keys, snapshot at)
@@ -241,15 +272,26 @@ public:
         open_->at = std::move(at);
     }
 
+#ifndef KV_HPP_0_1
     /** Releases this handle. */
-    void close() noexcept { open_.reset(); }
-    [[nodiscard]] kv_iter *handle() const noexcept { return open_ ? open_->iter.get() : nullptr; }
+    void close() noexcept
+    {
+        open_.reset();
+    }
+#endif
+    [[nodiscard]] kv_iter *handle() const noexcept
+    {
+        return open_ ? open_->iter.get() : nullptr;
+    }
 
 private:
     template <class, class> friend class detail::cursor_iterator;
     friend class owned_entries;
 
-    [[nodiscard]] kv_iter *use() const { return detail::iter_of(open_); }
+    [[nodiscard]] kv_iter *use() const
+    {
+        return detail::iter_of(open_);
+    }
 
     std::shared_ptr<detail::open_cursor> open_;
     bool backwards_ = false;

@@ -192,6 +192,7 @@ public:
         return std::vector<replica>(all.begin(), all.end());
     }
 
+#ifndef KV_HPP_0_1
     /**
      * Releases this handle of a named keyspace, or closes the store. Does nothing a second time.
      *
@@ -222,9 +223,16 @@ public:
         check(code);
         whole->callbacks().rethrow();
     }
+#endif
 
-    [[nodiscard]] bool is_open() const noexcept { return handle() != nullptr; }
-    [[nodiscard]] kv *handle() const noexcept { return db_.get(); }
+    [[nodiscard]] bool is_open() const noexcept
+    {
+        return handle() != nullptr;
+    }
+    [[nodiscard]] kv *handle() const noexcept
+    {
+        return db_.get();
+    }
 
 private:
     friend class store;
@@ -260,7 +268,10 @@ private:
     }
 
     /** Like shared(), but throws if the store is closed. */
-    [[nodiscard]] std::shared_ptr<kv> held() const { return {shared(), use()}; }
+    [[nodiscard]] std::shared_ptr<kv> held() const
+    {
+        return {shared(), use()};
+    }
 
     /** Returns a handle that keeps the store open, and does not prevent a drop of this keyspace. */
     [[nodiscard]] detail::store_handle root() const

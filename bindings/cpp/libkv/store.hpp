@@ -26,6 +26,14 @@ struct policy_arg {
 namespace detail
 {
 
+#ifdef KV_HPP_0_1
+using name_parameter = const char *;
+using policy_parameter = const kv_policy *;
+#else
+using name_parameter = const text_arg &;
+using policy_parameter = policy_arg;
+#endif
+
 template <class Path>
 using if_other_path = std::enable_if_t<std::is_convertible_v<const Path &, text_arg> &&
                                            !std::is_convertible_v<const Path &, const char *> &&
@@ -77,11 +85,13 @@ public:
     }
 
     /** Opens a named keyspace, and creates it if it does not exist. */
-    [[nodiscard]] keyspace space(const text_arg &name, policy_arg policy = nullptr)
+    [[nodiscard]] keyspace space(detail::name_parameter name,
+                                 detail::policy_parameter policy = nullptr)
     {
         kv *named = nullptr;
 
-        check(kv_space(use(), name.c_str("the name of the keyspace"), policy.pointer, &named));
+        check(kv_space(use(), text_arg(name).c_str("the name of the keyspace"),
+                       policy_arg(policy).pointer, &named));
         return {detail::adopt(named, shared(), kv_close), db_.store};
     }
 
@@ -106,9 +116,9 @@ public:
     }
 
     /** Drops a named keyspace. In an ordered store, only its watches may be left. */
-    void drop_space(const text_arg &name)
+    void drop_space(detail::name_parameter name)
     {
-        check(kv_space_drop(use(), name.c_str("the name of the keyspace")));
+        check(kv_space_drop(use(), text_arg(name).c_str("the name of the keyspace")));
     }
 
     [[nodiscard]] snapshot take_snapshot() const
@@ -121,7 +131,10 @@ public:
 
     void sync() { check(kv_sync(use())); }
     void flush() { check(kv_flush(use())); }
-    void checkpoint(const text_arg &dir) { check(kv_checkpoint(use(), dir.c_str("the path"))); }
+    void checkpoint(detail::name_parameter dir)
+    {
+        check(kv_checkpoint(use(), text_arg(dir).c_str("the path")));
+    }
 
     /** Frees the space of deleted, replaced and expired values of all keyspaces now. */
     kv_compact_report compact(const progress &follow = nullptr)

@@ -1,6 +1,7 @@
 /*
  * A program that was written for an earlier kv.hpp. It has every line of the test of release
  * e9a7010, and must work without a change. It creates stores in the working directory.
+ * It is compiled with and without KV_HPP_0_1.
  */
 #undef NDEBUG
 #include <cassert>
@@ -238,6 +239,46 @@ void entries_and_ranges_are_plain_structs()
     assert(found == "b" && !(cursor.begin() != libkv::cursor::sentinel{}));
 }
 
+#ifdef KV_HPP_0_1
+struct file {
+    int close() { return 7; }
+};
+template <class Base> struct with_file : Base, file {
+};
+
+void members_are_those_of_the_release()
+{
+    using libkv::store;
+    libkv::keyspace (store::*space)(const char *, const kv_policy *) = &store::space;
+    void (store::*drop_space)(const char *) = &store::drop_space;
+    void (store::*checkpoint)(const char *) = &store::checkpoint;
+    libkv::cursor::iterator (libkv::cursor::*begin)() = &libkv::cursor::begin;
+    store db("members");
+
+    (db.*space)("s", nullptr).put("k", "v");
+    (db.*checkpoint)("members-copy");
+    (db.*drop_space)("s");
+    assert((*(store("members-copy").space("s").scan().*begin)()).value == "v");
+    assert((with_file<store>{db, {}}.close() == 7));
+    assert((with_file<libkv::cursor>{db.scan(), {}}.close() == 7));
+    assert((with_file<libkv::batch>{db.new_batch(), {}}.close() == 7));
+}
+#else
+/* An overload for the pointers above would break each of these, which 6ae4130a compiles. */
+void members_are_those_of_the_release()
+{
+    using libkv::store;
+    store db("deduced");
+
+    std::invoke(&store::space, db, "s"s, nullptr).put("k", "v");
+    std::invoke(&store::checkpoint, db, "deduced-copy"s);
+    std::invoke(&store::drop_space, db, "s"s);
+    const libkv::cursor all = store("deduced-copy").space("s").scan();
+
+    assert(std::invoke(&libkv::cursor::begin, all)->value == "v");
+}
+#endif
+
 } // namespace
 
 int main()
@@ -256,6 +297,7 @@ int main()
         functions_have_addresses();
         a_submitted_get_takes_a_plain_op();
         entries_and_ranges_are_plain_structs();
+        members_are_those_of_the_release();
     } catch (const std::exception &e) {
         std::cerr << e.what() << '\n';
         return 1;
