@@ -33,6 +33,9 @@ HEAD = """\
 #if defined(KV_WITHOUT_TCP) && !defined(KV_WITHOUT_TLS)
 #define KV_WITHOUT_TLS
 #endif
+#ifdef __clang__ /* it would warn of the inline functions of headers that only tests use */
+#pragma clang diagnostic ignored "-Wunused-function"
+#endif
 #include "kv.h"
 """
 

@@ -223,12 +223,14 @@ static void check_reports(kvi_decisions *d)
 {
     kvi_blocker blocker;
     kvi_ring_step step;
+    uint32_t steps;
 
     if (!is_in_progress(d->cluster->ring) || !kvi_local_is_voter(d->local) ||
         !kvi_voters_is_driver(d))
         return;
     kvi_own_disk_check(d);
-    if (kvi_progress_find_blocker(d, &step, kvi_missed_find_replacement(d, &step), &blocker) > 0) {
+    steps = kvi_missed_find_replacement(d, &step);
+    if (kvi_progress_find_blocker(d, &step, steps, &blocker) > 0) {
         if (blocker.why == KVI_BLOCKER_MOVING_DATA &&
             d->moving_epoch != kvi_ring_epoch(d->cluster->ring))
             d->advance_at = d->cluster->now_ns; /* all have the plan: the next tick tells them */
