@@ -192,9 +192,9 @@ $(RELEASE)/options: FORCE
 
 # ---- packages of the system ---------------------------------------------------------------
 
-.PHONY: deps deps-ci deps-recipes deps-bench deps-systems
+.PHONY: deps deps-ci deps-recipes deps-bench deps-systems deps-compilers
 deps:  ## install what the library and its tests need; deps-ci, deps-recipes, deps-bench: what those need, too
-deps deps-ci deps-recipes deps-bench deps-systems:
+deps deps-ci deps-recipes deps-bench deps-systems deps-compilers:
 	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' FETCHED='$(FETCHED)' PEERS='$(PEERS)' sh .ci/deps $@
 
 # ---- install ------------------------------------------------------------------------------
