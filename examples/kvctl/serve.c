@@ -7,6 +7,8 @@
  *    may name another cluster or a weaker credential.
  * 3. A removed node ends with KVCTL_OK, so that no supervisor restarts it: it would join again. A
  *    node that has to be reopened ends with KVCTL_FAILED, so that a supervisor does restart it.
+ * 4. The node is ready when its store is open and it listens. If it waited for its cluster, too,
+ *    nodes could not be started one after the other.
  */
 #include "serve.h"
 #include "cluster.h"
@@ -221,7 +223,9 @@ static int serve(kvctl *ctl, server *s)
     if (code != KVCTL_OK)
         return code;
     kvctl_node_log_write(KV_LOG_INFO, "serve-begins");
+    kvctl_notify("READY=1");
     sigwait(&s->signals, &number);
+    kvctl_notify("STOPPING=1");
     ending = atomic_load(&s->ending);
     code = kvctl_close(ctl);
     if (code != KVCTL_OK)
@@ -245,6 +249,7 @@ static int run(kvctl *ctl)
 
     if (code != KVCTL_OK)
         return code;
+    signal(SIGHUP, SIG_IGN); /* a closed terminal or a rotation of logs must not end a node */
     kvctl_block_signals(&s.signals);
     code = kvctl_node_log_start(&s.log);
     if (code != KVCTL_OK)

@@ -11,6 +11,9 @@
 /** Blocks SIGTERM, and also SIGINT and SIGHUP unless they are ignored, as under nohup. */
 void kvctl_block_signals(sigset_t *signals);
 
+/** Sends a state such as "READY=1" to systemd, if that has asked for it. */
+void kvctl_notify(const char *state);
+
 /** Adds the options in a file of JSON to ctl, except those that the command line has. */
 int kvctl_read_config(kvctl *ctl, const char *path);
 

@@ -24,6 +24,7 @@ void kvt_nodes_begin(void)
     char name[8], text[64];
 
     kvt_shell_begin();
+    unsetenv("NOTIFY_SOCKET"); /* of a supervisor of the tests */
     kvt_free_ports(ports, KVT_NODES + 1);
     for (unsigned i = 0; i <= KVT_NODES; i++) {
         snprintf(name, sizeof name, "A%u", i);

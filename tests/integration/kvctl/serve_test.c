@@ -4,10 +4,16 @@
 #include "integration/kvctl/nodes.h"
 
 #include "support/certificates.h"
+#include "support/skip.h"
 #include "support/tags.h"
 
 #include <signal.h>
+#include <stddef.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
 
 #define TEST(...) Test(kvctl_serve, __VA_ARGS__, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
 
@@ -111,6 +117,43 @@ TEST(sigterm_closes_the_store_in_order, TAGS(clock))
     PRINTS("info  serve-ends reason=signal\n", "tail -n 1 n1.log | cut -d' ' -f2-");
     PRINTS("", "! grep -v '^[-0-9]*T[0-9:.]*Z \\(info \\|warn \\) [a-z-]*' n1.log");
     PRINTS("world", "kvctl get -d n1 hello");
+}
+
+static void expect_state(int fd, const char *expected)
+{
+    char state[32] = "";
+
+    cr_assert_gt(recv(fd, state, sizeof state - 1, 0), 0);
+    cr_assert_str_eq(state, expected);
+}
+
+TEST(supervisor_is_told_the_state_and_sighup_is_ignored, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    for (unsigned abstract = 0; abstract < 2; abstract++) {
+        struct sockaddr_un at = {.sun_family = AF_UNIX};
+        int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+        size_t len = (size_t)snprintf(at.sun_path, sizeof at.sun_path, "%s%s", abstract ? "@" : "",
+                                      kvt_shell_path("notify"));
+        char byte;
+
+        if (len >= sizeof at.sun_path)
+            SKIP("the path of the test is too long for a socket");
+        setenv("NOTIFY_SOCKET", at.sun_path, 1);
+        at.sun_path[0] = abstract ? '\0' : '/';
+        len += offsetof(struct sockaddr_un, sun_path);
+        cr_assert_eq(bind(fd, (struct sockaddr *)&at, (socklen_t)len), 0);
+        EXITS(3, "cannot serve", SERVE "-d missing/n1");
+        cr_assert_lt(recv(fd, &byte, 1, MSG_DONTWAIT), 0, "a node that has failed is ready");
+        kvt_node_start(1, "--create --replicas 1");
+        expect_state(fd, "READY=1");
+        PRINTS("v", K "kill -HUP $P1 && k put k v && k get k");
+        cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+        expect_state(fd, "STOPPING=1");
+        close(fd);
+    }
+    kvt_node_start(1, "");
+    PRINTS("v", K AWAIT "await 'grep \"cannot send READY=1\" n1.log'; k get k");
 }
 
 TEST(journal_gets_priorities_instead_of_times, TAGS(clock))
