@@ -113,6 +113,7 @@ struct kvi_lsm {
     bool ephemeral;
     bool map_files;
     bool read_only;      /* no task runs, and `flushed_seq` does not change */
+    bool log_missing;    /* this session has warned that the store had no log */
     uint64_t log_floor;  /* read-only: first log that may hold data which is in no table */
     uint64_t first_file; /* files created in this session have this number or a higher one */
     uint64_t salt;       /* random number of this session, for journals that it continues */

@@ -296,6 +296,13 @@ static void take_state(checkpoint *c)
     kvi_os_mutex_unlock(&l->manifest_lock);
 }
 
+/* Returns whether the tables have all writes. The manifest then says so, or the first session of
+ * the copy would warn of a missing log. A read-only store passes its own warning on. */
+static bool needs_no_log(const checkpoint *c)
+{
+    return !c->l->read_only || (c->logs.len == 0 && !c->l->log_missing);
+}
+
 /* Writes the manifest and CURRENT. *begun: on failure, CURRENT may exist. */
 static int write_manifest(checkpoint *c, bool *begun)
 {
@@ -308,7 +315,7 @@ static int write_manifest(checkpoint *c, bool *begun)
     kvi_manifest_init(&m, c->l->mem, c->to);
     err = kvi_manifest_roll(&m, &c->state, number);
     *begun = err && m.broken;
-    if (!err && !c->l->read_only) /* otherwise its first session would warn of a missing log */
+    if (!err && needs_no_log(c))
         kvi_manifest_finish(&m, &(kvi_manifest_closed){0});
     kvi_manifest_close(&m);
     return err;

@@ -323,6 +323,7 @@ static int report_missing_log(kvi_lsm *l, const kvi_manifest_state *state,
                    "since the last flush are lost");
     if (l->salvage.wanted)
         return kvi_lsm_salvage_accept_loss(l, NULL, KV_ECORRUPT);
+    l->log_missing = true;
     kvi_os_log(&l->env, KV_LOG_WARN, "log-missing", kvi_log_text("error", kvi_error_detail()));
     return KV_OK;
 }

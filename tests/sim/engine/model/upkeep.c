@@ -211,25 +211,52 @@ bool kvt_twin_refusals(kvt_twin *m, uint64_t n)
 
 /* --- copies ------------------------------------------------------------------------------- */
 
+static void note_loss(void *user, int level, const char *line)
+{
+    *(bool *)user |= level == KV_LOG_WARN && strstr(line, "log-missing");
+}
+
+/* Makes a checkpoint of db, opens it and checks it. The caller calls drop_copy() in any case. */
+static bool take_copy(kvt_twin *m, kv *db, const char *path, const kv_options *o,
+                      const kvi_os_env *os, kv **copy)
+{
+    return EXPECT(m, KV_OK, kv_checkpoint, db, path) &&
+           kvt_twin_expect(m, "opening a checkpoint",
+                           kvi_api_open(path, o, os, &m->plan.shape, copy), KV_OK) &&
+           kvt_twin_check_copy(m, "a checkpoint", *copy, kvt_machine_now_ms(&m->m));
+}
+
+static bool drop_copy(kvt_twin *m, kv *copy, const char *path, bool good)
+{
+    const kvi_os_env *os = &m->m.env.os;
+
+    return EXPECT(m, KV_OK, kv_close, copy) && good &&
+           kvt_twin_expect(m, "removing a checkpoint", kvi_lsm_remove(os->fs, os->mem, path),
+                           KV_OK);
+}
+
+/* A read-only checkpoint is copied again, as a restore does. */
 bool kvt_twin_checkpoint(kvt_twin *m, uint64_t n)
 {
     kv_options o = m->plan.options;
-    const kvi_os_env *os = &m->m.env.os;
-    kv *copy = NULL;
-    bool good;
+    kvi_os_env os = m->m.env.os;
+    kv *copy = NULL, *restored = NULL;
+    bool good, warned = false;
 
     (void)n;
     if (m->kind == KVT_TWIN_IN_MEMORY)
         return EXPECT(m, KV_ENOTSUP, kv_checkpoint, m->m.db, COPY_PATH);
+    os.log = note_loss;
+    os.log_user = &warned;
     o.flags = KV_MUST_EXIST | (kvt_twin_one_in(m, 2) ? KV_READ_ONLY : 0);
-    good = EXPECT(m, KV_OK, kv_checkpoint, m->m.db, COPY_PATH) &&
-           kvt_twin_expect(m, "opening a checkpoint",
-                           kvi_api_open(COPY_PATH, &o, os, &m->plan.shape, &copy), KV_OK) &&
-           kvt_twin_check_copy(m, "a checkpoint", copy, kvt_machine_now_ms(&m->m));
+    good = take_copy(m, m->m.db, COPY_PATH, &o, &os, &copy);
+    if (good && o.flags & KV_READ_ONLY) {
+        good = take_copy(m, copy, "restored", &o, &os, &restored);
+        good = drop_copy(m, restored, "restored", good);
+    }
     m->work += m->h.key_count / 4;
-    return EXPECT(m, KV_OK, kv_close, copy) && good &&
-           kvt_twin_expect(m, "removing a checkpoint", kvi_lsm_remove(os->fs, os->mem, COPY_PATH),
-                           KV_OK);
+    return drop_copy(m, copy, COPY_PATH, good) &&
+           (!warned || kvt_twin_fail(m, "a complete copy warns of lost writes"));
 }
 
 typedef struct stream {
