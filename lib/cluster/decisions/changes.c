@@ -112,7 +112,7 @@ static void change_expires(kvi_decisions *d)
 
     kvi_local_log(d->local, KV_LOG_WARN, "no-majority",
                   kvi_log_number("epoch", kvi_ring_epoch(d->cluster->ring)),
-                  kvi_log_number("voters", voters));
+                  kvi_log_number("voters", voters), kvi_log_text("step", KVI_MAJORITY_STEP));
     change_end(d, first_change(d),
                kvi_error_set(KV_EUNAVAILABLE, "no majority of the cluster's %u voters has answered",
                              voters));

@@ -37,10 +37,7 @@ int kvi_identity_join_as_copy(kvi_identity *me, kvi_ring *ring)
     for (uint32_t i = 0; !err && i < count && me->local->join.seed_count < KVI_SEEDS_MAX; i++)
         if (strcmp(members[i].address, me->local->advertise) != 0)
             err = kvi_local_add_seed(me->local, members[i].address);
-    kvi_local_set_why(
-        me->local,
-        "the directory is a copy of a node's directory, and joins as a new node when a member "
-        "answers; if all nodes were restored from copies, open them with KV_RESTORED");
+    kvi_local_set_why(me->local, KVI_COPY_STEP);
     return err;
 }
 

@@ -38,6 +38,14 @@ typedef struct kvi_original {
     uint64_t dead_since;  /* the first of the reports that it is dead; 0: the last was another */
 } kvi_original;
 
+/* The operator's steps if a cluster has no majority, and if it does not admit a copy. kvctl
+ * replaces phrases of these texts by its commands (examples/kvctl/terms.c). */
+#define KVI_MAJORITY_STEP \
+    "start the stopped members; if most are gone for good, see Losing a majority in kv_cluster(7)"
+#define KVI_COPY_STEP                                                                              \
+    "the directory is a copy of a node's directory, and joins when most members run: start them; " \
+    "if they are gone for good, open each copy with KV_RESTORED; for a drill, with KV_NEW_CLUSTER"
+
 /** A copy of a member's directory (directory.h), which joins the cluster of that member as a new
  *  node. It deletes the outdated part of its data first (copied_data.c). */
 typedef struct kvi_copy {

@@ -335,6 +335,16 @@ static bool follows_document(const kvi_identity *me)
     return !is_elsewhere(me);
 }
 
+const char *kvi_probation_step(const kvi_identity *me)
+{
+    if (me->probation.original_runs)
+        return "the node is a backup, and an original still runs: for a drill, open each copy "
+               "with KV_NEW_CLUSTER; to give up the writes since the backups, stop the originals "
+               "and restart the backups";
+    return "the node is a backup, and waits for those of the other members: start them, with each "
+           "other as seeds; if most have none, see Losing a majority in kv_cluster(7)";
+}
+
 bool kvi_probation_tick(kvi_identity *me)
 {
     kvi_probation *p = &me->probation;
@@ -359,7 +369,8 @@ bool kvi_probation_tick(kvi_identity *me)
         kvi_local_log(me->local, KV_LOG_WARN, "backup-stays-apart",
                       kvi_log_text("why", p->original_runs     ? "an original is in use"
                                           : expects_copies(me) ? "a seed has not answered"
-                                                               : "the original may be in use"));
+                                                               : "the original may be in use"),
+                      kvi_log_text("step", kvi_probation_step(me)));
     }
     inquire(me);
     return false;

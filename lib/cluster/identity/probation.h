@@ -77,6 +77,9 @@ bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h);
 /** Returns true if the new addresses of members must not be recorded yet (4). */
 bool kvi_probation_keeps_addresses(const kvi_identity *me);
 
+/** Returns what this node waits for, and how an operator ends the wait. */
+const char *kvi_probation_step(const kvi_identity *me);
+
 /** Takes the step that is due. Returns true if that has ended the probation. */
 bool kvi_probation_tick(kvi_identity *me);
 /** Returns when tick is next due; UINT64_MAX: never. */

@@ -16,6 +16,7 @@
 void kvi_join_ask_next_seed(kvi_membership *m)
 {
     KVI_ASSERT(!m->ring && m->local->join.seed_count > 0);
+    kvi_waiting_log(m);
     do {
         kvi_local_send_join(m->local, m->local->join.seeds[m->local->join.seed_next]);
         m->local->join.seed_next = (m->local->join.seed_next + 1) % m->local->join.seed_count;
@@ -66,6 +67,11 @@ void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_jo
         m->local->counters.misdirected++; /* late: an earlier answer has admitted this node */
         return;
     }
+    if (m->client->pending && answer->err == KV_EBUSY) { /* waiting.c, 2 */
+        kvi_local_set_why(m->local, "a seed does not serve yet: %.*s", (int)answer->detail.len,
+                          (const char *)answer->detail.data);
+        return;
+    }
     m->bootstrap.found = true;
     kvi_seeds_cluster_exists(m);
     if (answer->proof != 0) {
@@ -78,6 +84,7 @@ void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_jo
     }
     kvi_local_set_why(m->local, "%.*s (%s)", (int)answer->detail.len,
                       (const char *)answer->detail.data, kvi_error_name(answer->err));
+    m->wait_logged |= answer->err != KV_EUNAVAILABLE; /* the refusal has its own remedy */
     kvi_local_log(m->local, KV_LOG_WARN, "not-let-in", kvi_log_id("node", m->cluster->self),
                   kvi_log_text("error", m->local->why));
 }

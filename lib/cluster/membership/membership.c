@@ -218,6 +218,7 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config)
     kvi_ring *ring;
     int err;
 
+    m->opened_ns = m->cluster->now_ns;
     kvi_local_set_why(m->local, "no seed has answered yet");
     m->local->why_is_silence = true;
     (void)snprintf(m->serve.why, sizeof m->serve.why, "no voter of the cluster has answered yet");

@@ -142,6 +142,8 @@ struct kvi_membership {
     /* Joining and leaving. */
     kvi_bootstrap bootstrap;
     kvi_seeds seeds;
+    uint64_t opened_ns;
+    bool wait_logged;                            /* the log says why this node is not admitted */
     uint64_t forwarding_epoch, forwarding_since; /* of the first JOIN forwarded in that epoch */
     kvi_record_write removed_write;
     uint64_t notify_sender_at; /* when the next former member may be told that it was removed */
@@ -213,7 +215,8 @@ bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, con
                                 kvi_wire_reader messages);
 
 /** Returns true if an envelope has the question of a founder, or the answer to this node's, and
- *  then handles it (question.c). address: of the sender; "": unknown. */
+ *  then handles it (question.c). Also tells a new client what this node waits for (waiting.c).
+ *  address: of the sender; "": unknown. */
 bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *address,
                        kvi_wire_reader messages);
 

@@ -41,10 +41,9 @@ void kvi_question_send(kvi_membership *m, uint32_t seed)
     kvi_peers_send_joining(m->local->peers, m->local->join.seeds[seed], &msg);
 }
 
-static void answer(kvi_membership *m, const kvi_wire_header *asker, const char *address,
-                   uint64_t token)
+void kvi_question_reply(kvi_membership *m, const kvi_wire_header *asker, const char *address,
+                        const kvi_wire_message *msg)
 {
-    const kvi_wire_message msg = {.kind = KVI_WIRE_IDENTIFY, .u.identify = {token, true}};
     const kvi_ring *ring = m->ring ? m->ring : m->identity->copy.ring;
     kvi_wire_header h = {.from_node = m->cluster->self,
                          .from_session_id = m->cluster->session_id,
@@ -52,11 +51,11 @@ static void answer(kvi_membership *m, const kvi_wire_header *asker, const char *
 
     if (ring) {
         memcpy(h.uuid, kvi_ring_uuid(ring), sizeof h.uuid);
-        h.epoch = kvi_ring_epoch(ring);
+        h.epoch = msg->kind == KVI_WIRE_IDENTIFY ? kvi_ring_epoch(ring) : 0; /* waiting.c, 3 */
     } else if (m->local->next || m->bootstrap.found) {
         memset(h.uuid, 0xff, sizeof h.uuid); /* 2 */
     }
-    kvi_peers_send_as(m->local->peers, &h, address, 0, &msg);
+    kvi_peers_send_as(m->local->peers, &h, address, 0, msg);
 }
 
 static void answered(kvi_membership *m, const kvi_wire_header *h, uint32_t seed)
@@ -81,14 +80,20 @@ bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *
     uint64_t seed;
     int err = kvi_wire_next(&messages, &msg);
 
-    if (!err && msg.kind == KVI_WIRE_SESSION) /* from a client */
+    if (!err && msg.kind == KVI_WIRE_SESSION) { /* from a client */
         err = kvi_wire_next(&messages, &msg);
+        if (!has_uuid(h) && address[0] != '\0' && !m->local->closing)
+            kvi_waiting_tell_client(m, h, address);
+    }
+    if (!err && m->ring && msg.kind == KVI_WIRE_JOIN_ANSWER && msg.u.join_answer.err == KV_EBUSY)
+        return true; /* waiting.c, 3 */
     if (err || msg.kind != KVI_WIRE_IDENTIFY || m->local->closing)
         return false;
     if (!msg.u.identify.answer) {
         if (has_uuid(h) || address[0] == '\0')
             return false;
-        answer(m, h, address, msg.u.identify.token);
+        msg.u.identify.answer = true;
+        kvi_question_reply(m, h, address, &msg);
         return true;
     }
     seed = msg.u.identify.token - first_token(m);

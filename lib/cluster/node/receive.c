@@ -16,6 +16,7 @@
  *    that is meant for any session.
  *
  * The question of a founder and its answer need only be complete (membership/question.c).
+ * So does the envelope of a new client that is told why this node waits (membership/waiting.c).
  * A node that has just restarted takes only WATERMARKS at first (identity/watermarks.h, 3).
  */
 #include "cluster/node/handlers.h"

@@ -9,8 +9,9 @@
  *    cluster.
  * 3. A member that has left joins as a new node when it is opened again. It brings no deleted key
  *    back.
+ * 4. A backup that cannot serve beside the stores of 1 tells a new client the operator's step.
  *
- * SEED: the first seed. SEEDS / 2 seeds run, and SEEDS / 10 of the third kind (sim/scale.h).
+ * SEED: the first seed. SEEDS / 2 seeds run, and SEEDS / 10 of the kinds 3 and 4 (sim/scale.h).
  */
 #include <criterion/criterion.h>
 #include <kv_sim.h>
@@ -223,6 +224,31 @@ static void found_beside_cluster(world *w)
 Test(founders, no_cluster_is_created_beside_a_seed_that_has_one)
 {
     for_seeds(found_beside_cluster, 2, KVT_SCALED(100u));
+}
+
+static void ask_waiting_backup(world *w)
+{
+    const kvi_identity *backup;
+
+    form_used_cluster(w);
+    disturb(w);
+    w->paused[BACKUP] = false;
+    kv_sim_pause(w->sim, BACKUP, 0);
+    start(w, FOUNDER, KV_JOIN, KV_CLIENT, 1u << BACKUP);
+    if (kv_wait_cluster(w->db[FOUNDER], NULL) == KV_OK)
+        return;
+    /* A copy that was admitted waits for no operator, and neither does a node that has a ring. */
+    backup = &w->db[BACKUP]->store->node->identity;
+    if (backup->probation.on ||
+        (!ring_of(w, BACKUP) && !backup->copy.survey && !backup->copy.deleted))
+        cr_assert(strstr(kv_error_detail(), "start them") || strstr(kv_error_detail(), "stop the"),
+                  "SEED=%llu: a %s names no step: %s", w->seed, w->state[BACKUP],
+                  kv_error_detail());
+}
+
+Test(founders, waiting_backup_names_the_step_to_clients)
+{
+    for_seeds(ask_waiting_backup, 10, KVT_SCALED(20u));
 }
 
 /* --- empty nodes ------------------------------------------------------------------------------ */

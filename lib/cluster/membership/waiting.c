@@ -1,0 +1,55 @@
+/*
+ * A node that may wait for an operator names the step that ends the wait. Such a node is a copy
+ * that no cluster admits, a backup on probation, or an empty node whose cluster does not admit it.
+ *
+ * 1. A node that joins logs the step once, after PATIENCE_NS. A probation has its own log event.
+ * 2. A client that has no cluster yet gets the step as a JOIN_ANSWER with KV_EBUSY, and goes on
+ *    asking its seeds. The answer has no ring document, so it leads to no other node.
+ * 3. The answer has no epoch either. By that, a client that another seed has served meanwhile drops
+ *    it without a warning of a stranger.
+ *
+ * The node's owner thread.
+ */
+#include <string.h>
+
+#include "cluster/membership/impl.h"
+
+#define PATIENCE_NS (5 * KVI_SECOND_NS)
+
+/** Returns NULL if this node waits for no operator. */
+static const char *step_of(const kvi_membership *m)
+{
+    const kvi_copy *copy = &m->identity->copy;
+
+    if (m->identity->probation.on)
+        return kvi_probation_step(m->identity);
+    if (m->ring || m->local->next || m->client->pending)
+        return NULL;
+    if (copy->ring)
+        return copy->survey || copy->deleting || copy->deleted ? NULL : KVI_COPY_STEP;
+    if (m->bootstrap.found && m->cluster->now_ns - m->opened_ns >= PATIENCE_NS)
+        return "the node is empty, and no majority of its cluster has admitted "
+               "it: " KVI_MAJORITY_STEP;
+    return NULL;
+}
+
+void kvi_waiting_log(kvi_membership *m)
+{
+    const char *step = step_of(m);
+
+    if (!step || m->wait_logged || m->cluster->now_ns - m->opened_ns < PATIENCE_NS)
+        return;
+    m->wait_logged = true;
+    kvi_local_log(m->local, KV_LOG_WARN, "waits-to-join", kvi_log_text("step", step));
+}
+
+void kvi_waiting_tell_client(kvi_membership *m, const kvi_wire_header *client, const char *address)
+{
+    const char *step = step_of(m);
+    kvi_wire_message msg = {.kind = KVI_WIRE_JOIN_ANSWER, .u.join_answer.err = KV_EBUSY};
+
+    if (!step)
+        return;
+    msg.u.join_answer.detail = kvi_slice_of(step, strlen(step));
+    kvi_question_reply(m, client, address, &msg);
+}
