@@ -4,30 +4,39 @@
  * 1. Both verify a backup on this machine. A new backup that fails the check is removed, and an old
  *    one is not restored.
  * 2. Neither writes to a directory that has files.
+ * 3. A restored store is removed if its purpose cannot be recorded (purpose.h).
  */
 #include "../tools.h"
 #include "maintain.h"
+#include "purpose.h"
 
+#include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
-/** Opens and verifies a backup. Copies it to the directory `to`, unless that is NULL. */
-static int use_backup(kvctl *ctl, const char *backup, const char *to)
+/** Opens a backup as ctl->store, and verifies it. Sets *options, also after a failure. */
+static int open_backup(kvctl *ctl, kv_options *options, kv_verify_report *report)
+{
+    const char *backup = ctl->arguments[0];
+    int code = kvctl_target_options(ctl, options);
+
+    options->flags = KV_READ_ONLY;
+    if (code == KVCTL_OK)
+        code = kvctl_check(tool_open(backup, *options, &ctl->store), "open the backup %s", backup);
+    if (code == KVCTL_OK)
+        code = kvctl_check(kv_verify(ctl->store, report), "rely on the backup %s", backup);
+    return code;
+}
+
+static int check_backup(kvctl *ctl)
 {
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
     kv_options options;
-    kv *db = NULL;
-    int code = kvctl_target_options(ctl, &options);
+    int code = open_backup(ctl, &options, &report);
 
-    options.flags = KV_READ_ONLY;
     if (code == KVCTL_OK)
-        code = kvctl_check(tool_open(backup, options, &db), "open the backup %s", backup);
-    if (code == KVCTL_OK)
-        code = kvctl_check(kv_verify(db, &report), "rely on the backup %s", backup);
-    if (code == KVCTL_OK && to)
-        code = kvctl_check(kv_checkpoint(db, to), "restore to %s", to);
-    if (code == KVCTL_OK)
-        kvctl_print_verified(ctl, NULL, to ? "restored" : "backed up", &report);
-    kv_close(db); /* it was only read */
+        kvctl_print_verified(ctl, NULL, "backed up", &report);
+    kvctl_close(ctl); /* it was only read */
     return code;
 }
 
@@ -59,7 +68,7 @@ static int run_backup(kvctl *ctl)
         return code;
     code = kvctl_close(ctl);
     if (code == KVCTL_OK)
-        code = use_backup(ctl, backup, NULL);
+        code = check_backup(ctl);
     if (code != KVCTL_OK &&
         kvctl_check(tool_remove(backup, existed), "remove the copy %s", backup) == KVCTL_OK)
         kvctl_note("the copy is removed; kvctl verify checks the store itself");
@@ -87,21 +96,133 @@ const kvctl_command kvctl_backup_command = {
     .run = run_backup,
 };
 
+/* --- Restoring ----------------------------------------------------------------------------- */
+
+static const struct {
+    const char *name, *effect, *next;
+} PURPOSES[] = {
+    [KVCTL_FOR_UNKNOWN] =
+        {NULL,
+         "without --for, kvctl serve makes this copy join the LIVE cluster, whatever its seeds "
+         "are; writes to it then change live data",
+         "for a drill, restore with --for drill instead (or serve once with --new-cluster); if "
+         "most "
+         "nodes are lost, with --for cluster (or serve once with --restored)"},
+    [KVCTL_FOR_NODE] =
+        {"node",
+         "kvctl serve makes this copy join the live cluster as a new node, if most members run",
+         "when kvctl status shows the old node as dead, run kvctl lose with its address"},
+    [KVCTL_FOR_CLUSTER] =
+        {"cluster",
+         "kvctl serve makes this copy replace its original in the live cluster: writes since the "
+         "backup are lost unless an intact node has them, and deleted keys may return",
+         "restore each lost node from its own backup, and start them while the intact nodes run; "
+         "never start the originals again"},
+    [KVCTL_FOR_DRILL] =
+        {"drill", "this copy belongs to a second cluster, which the live one refuses",
+         "restore each node's backup, and serve the copies at new addresses; give them and their "
+         "clients only these as seeds (also in KVCTL_SEEDS)"},
+};
+
+static int read_purpose(const kvctl *ctl, kvctl_purpose *out)
+{
+    const char *name = kvctl_value(ctl, "for");
+
+    *out = KVCTL_FOR_UNKNOWN;
+    for (kvctl_purpose p = KVCTL_FOR_NODE; name && p <= KVCTL_FOR_DRILL; p++)
+        if (strcmp(name, PURPOSES[p].name) == 0)
+            *out = p;
+    if (name && *out == KVCTL_FOR_UNKNOWN)
+        return kvctl_usage(ctl, "--for is \"%s\", not node, cluster or drill", name);
+    return KVCTL_OK;
+}
+
+static void explain_purpose(kvctl_purpose purpose, size_t members)
+{
+    if (members == 0 && purpose != KVCTL_FOR_UNKNOWN) {
+        kvctl_note("--for has no effect: the backup is not that of a member of a cluster");
+    } else if (members == 1 && purpose == KVCTL_FOR_UNKNOWN) {
+        kvctl_note("without --for, kvctl serve makes this copy go on as its cluster of one node at "
+                   "the old address, and as a second cluster at any other");
+    } else if (members > 0) {
+        kvctl_note("%s", PURPOSES[purpose].effect);
+        kvctl_note("%s", PURPOSES[purpose].next);
+    }
+}
+
+/** In a directory of root, libkv finds no other owner for the copy. */
+static void explain_owner(const char *backup, const char *dir)
+{
+    struct stat from, to;
+
+    if (stat(backup, &from) == 0 && stat(dir, &to) == 0 && to.st_uid == 0 && from.st_uid != 0)
+        kvctl_note("%s belongs to root, unlike the backup: another user needs chown -R", dir);
+}
+
 static int run_restore(kvctl *ctl)
 {
-    return use_backup(ctl, ctl->arguments[0], kvctl_value(ctl, "dir"));
+    const char *dir = kvctl_value(ctl, "dir");
+    bool existed = dir && access(dir, F_OK) == 0;
+    kv_verify_report report = KV_VERIFY_REPORT_INIT;
+    kv_options options;
+    kvctl_purpose purpose;
+    size_t members = 0;
+    int err, code = read_purpose(ctl, &purpose);
+
+    if (code == KVCTL_OK)
+        code = open_backup(ctl, &options, &report);
+    if (code == KVCTL_OK && (err = kv_members(ctl->store, NULL, &members)) != KV_ENOTSUP)
+        code = kvctl_check(err, "list the members");
+    if (code == KVCTL_OK)
+        code = kvctl_check(kv_checkpoint(ctl->store, dir), "restore to %s", dir);
+    if (code != KVCTL_OK)
+        return code;
+    kvctl_close(ctl);                              /* it was only read */
+    if (members == 1 && purpose == KVCTL_FOR_NODE) /* there is no other member to join */
+        purpose = KVCTL_FOR_CLUSTER;
+    if (members > 0 && (code = kvctl_record_purpose(dir, options, purpose)) != KVCTL_OK) {
+        kvctl_check(tool_remove(dir, existed), "remove the copy %s", dir);
+        return code;
+    }
+    kvctl_print_verified(ctl, NULL, "restored", &report);
+    explain_purpose(purpose, members);
+    explain_owner(ctl->arguments[0], dir);
+    return KVCTL_OK;
 }
+
+static const kvctl_option RESTORE_OPTIONS[] = {
+    {"for", 0, "PURPOSE", "for the backup of a node: node, cluster or drill"},
+    {0},
+};
 
 const kvctl_command kvctl_restore_command = {
     .name = "restore",
-    .summary = "create a store from a backup",
+    .summary = "create a store from a backup: after lost disks, or for a drill",
     .arguments = "BACKUP",
     .min_arguments = 1,
     .max_arguments = 1,
     .shared = KVCTL_DIR,
+    .options = RESTORE_OPTIONS,
     .help =
         "Verifies BACKUP, and copies it to --dir, which must be new or empty. The backup stays\n"
-        "as it is. kv_cluster(7) explains how a restored node returns to its cluster.\n",
-    .examples = "kvctl restore -d data /mnt/backups/monday\n",
+        "as it is. To restore a node, stop it, move its directory away, and name the purpose.\n"
+        "Then start it with the usual kvctl serve, or its service.\n"
+        "\n"
+        "--for node: one disk is lost, and most nodes run. The copy joins the LIVE cluster,\n"
+        "whatever its seeds are, as it does without --for. When kvctl status shows the old node\n"
+        "as dead, run kvctl lose ADDRESS. An empty directory works, too, if other replicas exist.\n"
+        "\n"
+        "--for cluster: half of the disks or more are lost, such as two or three of three.\n"
+        "Restore each lost node from its own backup, and leave intact nodes running. Writes since\n"
+        "the backups are lost unless an intact node has them, and deleted keys may return.\n"
+        "\n"
+        "--for drill: the copies form a second cluster, which the live one refuses. Restore the\n"
+        "backup of each node. Serve them at new addresses, and use only these as seeds.\n"
+        "\n"
+        "If half of the nodes or more have neither a disk nor a backup, stop them. Start each\n"
+        "other node once with kvctl serve --lost ADDRESS for each of them. Then add empty nodes.\n",
+    .examples = "kvctl restore -d data /mnt/backups/monday\n"
+                "kvctl restore --for cluster -d /var/lib/kvctl/data /mnt/backups/monday\n"
+                "kvctl restore --for drill -d copy1 backups1/monday\n",
     .run = run_restore,
 };

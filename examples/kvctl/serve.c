@@ -12,6 +12,7 @@
  */
 #include "serve.h"
 #include "cluster.h"
+#include "purpose.h"
 #include "request.h"
 
 #include <errno.h>
@@ -37,6 +38,7 @@ static const struct ending {
 typedef struct server {
     kv_options options;
     kv_policy policy;
+    kvctl_purpose purpose; /* of a restore since the last start */
     kvctl_node_log log;
     sigset_t signals;
     _Atomic(const struct ending *) ending; /* NULL: none has happened */
@@ -46,7 +48,10 @@ static void on_event(void *user, int level, const char *message)
 {
     server *s = user;
 
-    kvctl_node_log_write(level, message);
+    if (level == KV_LOG_WARN && strstr(message, " step="))
+        kvctl_node_log_write(level, kvctl_own_terms(message).text);
+    else
+        kvctl_node_log_write(level, message);
     for (const struct ending *e = ENDINGS; e < ENDINGS + sizeof ENDINGS / sizeof *e; e++)
         if (level == e->level && strncmp(message, e->event, strlen(e->event)) == 0) {
             atomic_store(&s->ending, e);
@@ -95,13 +100,19 @@ static int read_numbers(const kvctl *ctl, server *s)
     return code;
 }
 
-static int read_start(const kvctl *ctl, kv_options *o)
+static int read_start(const kvctl *ctl, server *s)
 {
+    kv_options *o = &s->options;
     bool restored = kvctl_value(ctl, "restored"), separate = kvctl_value(ctl, "new-cluster");
     bool lost = kvctl_value(ctl, "lost");
 
     if (restored + separate + lost > 1)
         return kvctl_usage(ctl, "--restored, --new-cluster and --lost exclude each other");
+    s->purpose = kvctl_recorded_purpose(kvctl_value(ctl, "dir"));
+    if (s->purpose == KVCTL_FOR_DRILL && separate)
+        return kvctl_usage(ctl, "leave out --new-cluster: the directory was restored for a drill, "
+                                "and is in a second cluster already");
+    restored |= s->purpose != KVCTL_FOR_UNKNOWN;
     o->start = kvctl_value(ctl, "create") ? KV_CREATE : KV_JOIN;
     o->flags |= (restored ? (uint32_t)KV_RESTORED : 0) | (separate ? (uint32_t)KV_NEW_CLUSTER : 0);
     /* A mistyped directory must not become an empty node that counts as restored. */
@@ -134,7 +145,7 @@ static int read_options(kvctl *ctl, server *s)
         o->durability = KV_OS;
     else if (durability && strcmp(durability, "disk") != 0)
         return kvctl_usage(ctl, "--durability is \"%s\", not disk or os", durability);
-    code = read_start(ctl, o);
+    code = read_start(ctl, s);
     if (code == KVCTL_OK)
         code = read_numbers(ctl, s);
     if (code == KVCTL_OK)
@@ -220,6 +231,8 @@ static int serve(kvctl *ctl, server *s)
 
     if (code == KVCTL_OK && kvctl_value(ctl, "lost"))
         code = go_on_without_lost(ctl, s);
+    if (code == KVCTL_OK)
+        code = kvctl_forget_purpose(kvctl_value(ctl, "dir"), s->purpose);
     if (code != KVCTL_OK)
         return code;
     kvctl_node_log_write(KV_LOG_INFO, "serve-begins");
@@ -298,8 +311,10 @@ const kvctl_command kvctl_serve_command = {
         "Runs a node until SIGTERM or SIGINT, or until it is removed from its cluster. It logs\n"
         "to the standard error. A new cluster serves when it has as many nodes as replicas.\n"
         "The same options are right for every later start, also after a lost disk, if each\n"
-        "node has seeds. The variables KVCTL_... have no effect. The policy is that of the\n"
-        "default keyspace of a new cluster, and cannot be changed later.\n",
+        "node has the others as seeds. The variables KVCTL_... have no effect. The policy is\n"
+        "that of the default keyspace of a new cluster, and cannot be changed later.\n"
+        "\n"
+        "kvctl restore --help has the steps after the loss of one disk, of most, or of all.\n",
     .examples =
         "kvctl serve -d n1 -l 10.0.0.1:7000 --key-file cluster.key -s 10.0.0.2:7000 --create\n"
         "kvctl serve -d n2 -l 10.0.0.2:7000 --key-file cluster.key -s 10.0.0.1:7000\n"
