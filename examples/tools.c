@@ -158,6 +158,18 @@ static bool is_missing_or_empty(const char *dir)
     return is_empty;
 }
 
+static void make_again(const char *dir, const struct stat *old)
+{
+    int fd = mkdir(dir, old->st_mode & 07777) == 0
+                 ? open(dir, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+                 : -1;
+
+    if (fd < 0)
+        return;
+    (void)!fchown(fd, old->st_uid, old->st_gid);
+    close(fd);
+}
+
 int tool_remove(const char *dir, bool keeps_dir)
 {
     char guard[PATH_MAX], lock[PATH_MAX];
@@ -178,7 +190,7 @@ int tool_remove(const char *dir, bool keeps_dir)
         close(fd);
         unlink(guard);
     } else if (keeps_dir && existed) { /* a full disk may refuse the guard */
-        (void)mkdir(dir, status.st_mode & 07777);
+        make_again(dir, &status);
     }
     return err;
 }
@@ -253,6 +265,18 @@ static bool make_partial(const char *dir, char partial[PATH_MAX])
            mkdtemp(partial) != NULL;
 }
 
+/** Removes an empty directory of root in that of another user, so that libkv creates it for that
+ *  user. If all users may write to the parent, it stays, because they could take its name. */
+static void leave_to_owner(const char *partial)
+{
+    char path[PATH_MAX];
+    struct stat parent;
+
+    if (geteuid() == 0 && path_in(path, partial, "..") && stat(path, &parent) == 0 &&
+        parent.st_uid != 0 && !(parent.st_mode & S_IWOTH))
+        rmdir(partial);
+}
+
 /** Gives the full store its name, durably. */
 static int publish(const char *partial, const char *dir)
 {
@@ -284,6 +308,7 @@ int tool_load(const char *dir, kv_options options, tool_input *in, kv_policy *po
     options.policy = policy;
     if (!make_partial(dir, partial))
         return fill(dir, access(dir, F_OK) == 0, options, in, report);
+    leave_to_owner(partial);
     err = fill(partial, false, options, in, report);
     if (err == KV_OK)
         return publish(partial, dir);

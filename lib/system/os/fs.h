@@ -130,7 +130,7 @@ struct kvi_os_dir_ops {
      * written to after that. The name is on disk after a sync of `to`. KV_EEXIST: the name exists.
      * KV_ENOTSUP: the two directories cannot share a file, so copy it instead.
      * KV_ECONFLICT: the same for this file alone, because `to` is locked, and its new files give
-     * other rights to a group or to others. */
+     * other rights to its owner, to a group or to others. */
     int (*link)(kvi_os_dir *d, const char *name, kvi_os_dir *to);
     /* Calls fn for each name except "." and "..", in no particular order. The names include files
      * of other programs and may have any length. A name that is created, renamed or unlinked

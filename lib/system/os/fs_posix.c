@@ -99,6 +99,20 @@ static int open_leased(const posix_dir *d, const char *name, int flags)
     return fd;
 }
 
+/* Leaves the new file fd to the owner of d, or else closes and removes it. Returns fd or a KV_E
+ * code, which is negative. */
+static int give_file(const posix_dir *d, const char *name, int fd)
+{
+    int errnum = kvi_os_posix_give_file(fd, d->fd, name, d->lock_fd);
+
+    if (!errnum)
+        return fd;
+    (void)kvi_os_fork_close(fd);
+    (void)unlinkat(d->fd, name, 0);
+    return kvi_os_posix_error(errnum, "give %s/%s to the owner of the store (run as that user)",
+                              d->path, name);
+}
+
 /* Opens the regular file name in d. Returns its descriptor or a KV_E code, which is negative. */
 static int open_name(posix_dir *d, const char *name, int flags)
 {
@@ -106,7 +120,12 @@ static int open_name(posix_dir *d, const char *name, int flags)
     int fd, err;
 
     KVI_ASSERT(is_plain_name(name));
-    fd = open_leased(d, name, flags);
+    /* Only O_EXCL shows that the file is new. */
+    fd = open_leased(d, name, flags & O_CREAT ? flags | O_EXCL : flags);
+    if (fd >= 0 && flags & O_CREAT)
+        return give_file(d, name, fd);
+    if (fd < 0 && errno == EEXIST && !(flags & O_EXCL))
+        fd = open_leased(d, name, flags);
     if (fd < 0 && errno == ELOOP)
         return kvi_error_set(KV_EIO, "cannot open %s/%s: it is a symbolic link", d->path, name);
     if (fd < 0)
@@ -215,6 +234,8 @@ static bool has_rights_of_new(const posix_dir *d, const char *name, const posix_
     if (to->lock_fd < 0 || fstat(to->lock_fd, &lock) < 0 ||
         fstatat(d->fd, name, &file, AT_SYMLINK_NOFOLLOW) < 0)
         return true; /* the link reports the error */
+    if (geteuid() == 0 && lock.st_uid != 0 && file.st_uid != lock.st_uid)
+        return false;
     return ((file.st_mode ^ lock.st_mode) & (S_IRWXG | S_IRWXO)) == 0 &&
            (file.st_gid == lock.st_gid || !(lock.st_mode & S_IRWXG));
 }
@@ -227,8 +248,9 @@ static int posix_link(kvi_os_dir *base, const char *name, kvi_os_dir *to_base)
 
     KVI_ASSERT(is_plain_name(name) && to->base.ops == d->base.ops);
     if (!has_rights_of_new(d, name, to))
-        return kvi_error_set(KV_ECONFLICT, "%s/%s has another mode or group than the files of %s",
-                             d->path, name, to->path);
+        return kvi_error_set(KV_ECONFLICT,
+                             "%s/%s has another mode, owner or group than the files of %s", d->path,
+                             name, to->path);
     KVI_OS_RETRY(rc, linkat(d->fd, name, to->fd, name, 0));
     if (rc < 0 && cannot_link(errno))
         return kvi_error_set(KV_ENOTSUP, "cannot hard-link files from %s to %s", d->path, to->path);
@@ -459,6 +481,22 @@ static int open_path(const char *path, bool create, mode_t mode, bool *made)
     return fd;
 }
 
+static void note_not_empty(void *user, const char *name)
+{
+    (void)name;
+    *(bool *)user = false;
+}
+
+/* Leaves a directory that root has made to the owner of its parent. That user may have put another
+ * directory in its place, so it must still be empty. */
+static void give_dir(posix_dir *d)
+{
+    bool empty = true;
+
+    if (geteuid() == 0 && posix_list(&d->base, note_not_empty, &empty) == KV_OK && empty)
+        kvi_os_posix_give_dir(d->fd);
+}
+
 static int posix_open_dir(kvi_os_fs *base, const char *path, bool create, bool *created,
                           kvi_os_dir **out)
 {
@@ -485,6 +523,8 @@ static int posix_open_dir(kvi_os_fs *base, const char *path, bool create, bool *
     d->lock_fd = -1;
     d->file_mode = mode & FILE_BITS;
     memcpy(d->path, path, cap);
+    if (made)
+        give_dir(d);
     *created = made;
     *out = &d->base;
     return KV_OK;

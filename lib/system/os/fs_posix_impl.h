@@ -1,7 +1,7 @@
 /*
  * Declarations shared by the files of the POSIX file system: fs_posix.c (directories and names),
- * fs_posix_lock.c (the directory lock), fs_posix_file.c (the bytes of an open file) and
- * fs_posix_map.c (its mapping). No other file includes it.
+ * fs_posix_lock.c (the directory lock), fs_posix_owner.c (the owner of new files), fs_posix_file.c
+ * (the bytes of an open file) and fs_posix_map.c (its mapping). No other file includes it.
  */
 #ifndef KVI_OS_FS_POSIX_IMPL_H
 #define KVI_OS_FS_POSIX_IMPL_H
@@ -56,6 +56,13 @@ static inline uint8_t *kvi_os_posix_map_at(const kvi_os_posix_map *m, uint64_t o
 
 /** Does the work of kvi_os_map_ops.populate for a writable mapping. */
 bool kvi_os_posix_map_populate(const kvi_os_posix_map *m, uint64_t offset, size_t len);
+
+/** If root has just created the file fd, as `name` in dir_fd, gives it to the owner of the store.
+ *  lock_fd: the lock file, or -1. Returns 0, or an errno if the file must not stay. */
+int kvi_os_posix_give_file(int fd, int dir_fd, const char *name, int lock_fd) KVI_NODISCARD;
+
+/** Gives a directory that root has just created to the owner of its parent, if possible. */
+void kvi_os_posix_give_dir(int fd);
 
 /** Takes the exclusive lock for kvi_os_dir_ops.lock, on the open lock file fd and its directory
  *  dir_fd. If this fails, the caller closes fd. */
