@@ -1,130 +1,24 @@
 /*
- * kv_cluster_health(): asks every member for its status (remote/remote.h), and judges the answers.
+ * kv_cluster_health(): asks every member for its status (checkup.h), and judges the answers.
  *
- * The call waits for a ring document, copies it and the list of members, and asks them in groups.
  * Each kind of problem gets one sentence, about the first member that has it. The last sentence
  * says what the problems mean for requests (tolerance.h).
  */
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "api/admin/node_calls.h"
-#include "api/admin/tolerance.h"
+#include "api/admin/checkup.h"
 #include "api/check.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
-#define ASKED_AT_ONCE 64u /* members; so a large cluster needs few connections at a time */
-
 /* Problems of a member that have a sentence of their own, beside the KV_HEALTH_… bits. */
 #define DISK_HANGS (UINT32_C(1) << 31)
-
-typedef struct checkup {
-    kvi_api_owner_call owner_call;
-    const kvi_mem *mem;
-    size_t count;
-    kv_member *members; /* `count` of them, like the next */
-    kvi_member_status *statuses;
-    kvi_buf document; /* the encoded ring; empty: there was no memory */
-    kvi_ring *ring;
-    kvi_remote_call *calls;               /* for one group */
-    unsigned replicas;                    /* the greatest n of all keyspaces */
-    char handshake[KVI_ERROR_DETAIL_MAX]; /* why one fails; empty: none does */
-    kv_health health;
-} checkup;
-
-/* --- asking ----------------------------------------------------------------------------------- */
-
-/** Copies the members. Leaves c->members NULL if there is no memory or no ring document. */
-static void copy_ring(kvi_post *post, kvi_node *n)
-{
-    checkup *c =
-        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), checkup, owner_call);
-    const kvi_ring_space *spaces = NULL;
-    uint32_t space_count = 0;
-
-    c->count = kvi_api_members_list(n, NULL, 0);
-    if (c->count > 0) {
-        c->members = kvi_mem_zalloc(c->mem, c->count, sizeof *c->members);
-        spaces = kvi_ring_spaces(kvi_node_ring(n), &space_count);
-        if (kvi_ring_encode(kvi_node_ring(n), &c->document))
-            kvi_buf_clear(&c->document);
-    }
-    for (size_t i = 0; c->members && i < c->count; i++)
-        c->members[i].size = sizeof *c->members;
-    if (c->members)
-        (void)kvi_api_members_list(n, c->members, c->count);
-    for (uint32_t i = 0; i < space_count; i++)
-        if (spaces[i].policy.n > c->replicas)
-            c->replicas = spaces[i].policy.n;
-    kvi_api_owner_call_end(&c->owner_call);
-}
-
-static int list_members(kvi_api_store *s, checkup *c, uint64_t timeout_ns)
-{
-    kvi_remote_call for_ring = {.timeout_ns = timeout_ns};
-
-    kvi_api_node_calls_run(s, &for_ring, 1);
-    if (for_ring.err)
-        return kvi_error_set(for_ring.err, "%s", for_ring.text);
-    kvi_api_owner_call_run(s, &c->owner_call, copy_ring);
-    if (c->count == 0)
-        return kvi_error_set(KV_EUNAVAILABLE, "this store is in no cluster any more");
-    c->statuses = kvi_mem_zalloc(c->mem, c->count, sizeof *c->statuses);
-    c->calls = kvi_mem_zalloc(c->mem, kvi_min_size(c->count, ASKED_AT_ONCE), sizeof *c->calls);
-    if (!c->members || !c->statuses || !c->calls || c->document.len == 0)
-        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %zu members", c->count);
-    return kvi_ring_decode(c->mem, kvi_buf_slice(&c->document), &c->ring);
-}
-
-static void take_answer(kv_member *m, kvi_member_status *s, const kvi_remote_call *call)
-{
-    s->node = m->node;
-    s->runs = call->seems_old || (call->err != KV_EUNAVAILABLE && call->err != KV_ENOENT);
-    if (!s->runs && m->state == KV_MEMBER_ALIVE) /* the list is older than the answers */
-        m->state = KV_MEMBER_SUSPECT;
-    if (call->err)
-        return;
-    m->state = KV_MEMBER_ALIVE;
-    m->answered = 1;
-    m->refuses_writes = s->numbers[KVI_WIRE_STATUS_REFUSES_WRITES] != 0;
-    m->disk_bytes = s->numbers[KVI_WIRE_STATUS_DISK_BYTES];
-    m->disk_left = s->numbers[KVI_WIRE_STATUS_DISK_LEFT];
-    m->certificate_ends = s->numbers[KVI_WIRE_STATUS_CERTIFICATE_ENDS];
-    (void)snprintf(m->version, sizeof m->version, "%.*s", (int)sizeof m->version - 1, call->text);
-}
-
-static void ask_members(kvi_api_store *s, checkup *c, uint64_t timeout_ns)
-{
-    for (size_t first = 0; first < c->count; first += ASKED_AT_ONCE) {
-        size_t count = kvi_min_size(c->count - first, ASKED_AT_ONCE);
-
-        for (size_t i = 0; i < count; i++)
-            c->calls[i] = (kvi_remote_call){.node = c->members[first + i].node,
-                                            .what = KVI_WIRE_CALL_STATUS,
-                                            .timeout_ns = timeout_ns,
-                                            .numbers = c->statuses[first + i].numbers,
-                                            .capacity = KVI_WIRE_STATUS_NUMBERS};
-        kvi_api_node_calls_run(s, c->calls, count);
-        for (size_t i = 0; i < count; i++)
-            take_answer(&c->members[first + i], &c->statuses[first + i], &c->calls[i]);
-    }
-}
-
-static void copy_handshake_failure(kvi_post *post, kvi_node *n)
-{
-    checkup *c =
-        KVI_CONTAINER_OF(KVI_CONTAINER_OF(post, kvi_api_owner_call, post), checkup, owner_call);
-    const char *why = kvi_node_handshake_failure(n);
-
-    (void)snprintf(c->handshake, sizeof c->handshake, "%s", why ? why : "");
-    kvi_api_owner_call_end(&c->owner_call);
-}
 
 /* --- judging ---------------------------------------------------------------------------------- */
 
 /** Returns the other member that a problem of the i-th one is about, if it runs; or NULL. */
-static const kv_member *other_of(const checkup *c, size_t i, uint32_t problem)
+static const kv_member *other_of(const kvi_checkup *c, size_t i, uint32_t problem)
 {
     const kvi_member_statuses all = {c->statuses, c->count};
     uint64_t stuck_for = c->statuses[i].numbers[KVI_WIRE_STATUS_STUCK_HINTS_FOR];
@@ -136,7 +30,7 @@ static const kv_member *other_of(const checkup *c, size_t i, uint32_t problem)
 }
 
 /** Returns the KV_HEALTH_… bits of one member. c->health has the counts. */
-static uint32_t problems_of(const checkup *c, size_t i)
+static uint32_t problems_of(const kvi_checkup *c, size_t i)
 {
     const kv_member *m = &c->members[i];
     const uint64_t *n = c->statuses[i].numbers;
@@ -166,7 +60,7 @@ static void add_problem(kv_health *h, uint32_t problem, const char *sentence)
 }
 
 /** Names the first member that has the problem, if there is one. */
-static void judge_members(checkup *c, uint32_t problem, const char *predicate)
+static void judge_members(kvi_checkup *c, uint32_t problem, const char *predicate)
 {
     char sentence[KVI_ERROR_DETAIL_MAX + sizeof c->members->address], others[48] = "";
     const kv_member *first = NULL, *other;
@@ -187,7 +81,7 @@ static void judge_members(checkup *c, uint32_t problem, const char *predicate)
 }
 
 /** Counts the members, and adds the problems that no single member has. */
-static void judge_cluster(checkup *c)
+static void judge_cluster(kvi_checkup *c)
 {
     unsigned voters = 0, voters_running = 0, owners = 0;
     kv_health *h = &c->health;
@@ -217,7 +111,7 @@ static void judge_cluster(checkup *c)
     }
 }
 
-static void judge_requests(checkup *c)
+static void judge_requests(kvi_checkup *c)
 {
     kv_health *h = &c->health;
 
@@ -231,7 +125,7 @@ static void judge_requests(checkup *c)
                                                : "requests work, also after one more failure");
 }
 
-static void judge(checkup *c)
+static void judge(kvi_checkup *c)
 {
     judge_cluster(c);
     judge_members(c, KV_HEALTH_UNREACHABLE, "is down or unreachable");
@@ -270,7 +164,7 @@ static int check(const kv *db, const kv_op *op, const kv_health *health, const k
 
 int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_member *members, size_t *count)
 {
-    checkup c = {.health = KV_HEALTH_INIT};
+    kvi_checkup c;
     kv_health own;
     kv_op own_op;
     int err;
@@ -280,12 +174,8 @@ int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_member *mem
     err = check(db, op, KVI_CURRENT_STRUCT(health, &own), members, count);
     if (err)
         return err;
-    c.mem = db->store->env.mem;
-    kvi_buf_init(&c.document, c.mem);
-    err = list_members(db->store, &c, kvi_api_timeout_ns(db->store, op));
+    err = kvi_checkup_init(&c, db->store, op);
     if (!err) {
-        ask_members(db->store, &c, kvi_api_timeout_ns(db->store, op));
-        kvi_api_owner_call_run(db->store, &c.owner_call, copy_handshake_failure);
         judge(&c);
         kvi_struct_copy_out(health, &c.health);
         for (size_t i = 0; members && i < kvi_min_size(*count, c.count); i++)
@@ -293,10 +183,6 @@ int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_member *mem
         if (count)
             *count = c.count;
     }
-    kvi_ring_free(c.ring);
-    kvi_buf_deinit(&c.document);
-    kvi_mem_free(c.mem, c.calls);
-    kvi_mem_free(c.mem, c.statuses);
-    kvi_mem_free(c.mem, c.members);
+    kvi_checkup_deinit(&c);
     return err;
 }

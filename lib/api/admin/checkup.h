@@ -1,0 +1,33 @@
+/*
+ * A checkup: a copy of the ring document, and the status of every member (remote/remote.h).
+ *
+ * It waits for a ring document, copies it and the list of members, and asks them in groups. Runs in
+ * the caller's thread, and blocks it.
+ */
+#ifndef KVI_API_CHECKUP_H
+#define KVI_API_CHECKUP_H
+
+#include "api/admin/node_calls.h"
+#include "api/admin/tolerance.h"
+#include "system/base/error.h"
+
+typedef struct kvi_checkup {
+    kvi_api_owner_call owner_call;
+    const kvi_mem *mem;
+    size_t count;
+    kv_member *members; /* `count` of them, like the next */
+    kvi_member_status *statuses;
+    kvi_buf document; /* the encoded ring; empty: there was no memory */
+    kvi_ring *ring;
+    kvi_remote_call *calls;               /* for one group */
+    unsigned replicas;                    /* the greatest n of all keyspaces */
+    char handshake[KVI_ERROR_DETAIL_MAX]; /* why one fails; empty: none does */
+    kv_health health;                     /* empty, for the verdict of the caller */
+} kvi_checkup;
+
+/** Asks the members. The caller calls kvi_checkup_deinit(), also after a failure. KV_EUNAVAILABLE:
+ *  the store is in no cluster. KV_ENOMEM. */
+int kvi_checkup_init(kvi_checkup *c, kvi_api_store *s, const kv_op *op) KVI_NODISCARD;
+void kvi_checkup_deinit(kvi_checkup *c);
+
+#endif
