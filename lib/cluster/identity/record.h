@@ -16,6 +16,8 @@
  *        and u32 incarnation of each other member
  *   'L'  the members declared lost without a majority (membership/force_new.c): u8 version,
  *        u64 epoch, u64 node ids
+ *   'X'  the last losses of all replicas (membership/losses.c): u8 version, then a u64 for each of
+ *        KVI_WIRE_LOSSES_NUMBERS (wire/remote_format.h)
  *   'B'  continues from a backup, and is not compared yet (repair/restored.h): u8 version
  *   'A'  was opened from a backup (backup.h): u8 version, u64 hash, u64 hash
  *   'F'  the bound of promises without a sync (node/ballot_bound.h): u8 version, u32 bound
@@ -55,6 +57,7 @@
 #define KVI_RECORD_REMOVED       'G'
 #define KVI_RECORD_BIRTH_MARK    'P'
 #define KVI_RECORD_LOST          'L'
+#define KVI_RECORD_LOSSES        'X'
 #define KVI_RECORD_LAST_SESSIONS 'K'
 #define KVI_RECORD_CLIENT        'C'
 #define KVI_RECORD_RESTORED      'B'

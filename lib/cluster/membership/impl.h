@@ -74,6 +74,11 @@ int kvi_adopt_update_peers(kvi_membership *m);
 /** Calls kvi_adopt_update_peers() again after a failure. */
 extern const kvi_timer kvi_adopt_timer;
 
+/** Reads the losses that this node remembers. KV_ENOMEM, KV_EIO. */
+int kvi_losses_open(kvi_membership *m, kvi_lsm *lsm) KVI_NODISCARD;
+/** Remembers the keys with no replica in m->ring if some had one in `old`, which may be NULL. */
+void kvi_losses_adopted(kvi_membership *m, const kvi_ring *old);
+
 /* --- spreading documents ---------------------------------------------------------------------- */
 
 void kvi_spread_open(kvi_membership *m);

@@ -211,6 +211,7 @@ void kvi_membership_init(kvi_membership *m, kvi_client *client, kvi_decisions *d
     kvi_pager_init(&m->rejoin.pager, m->mem);
     kvi_buf_init(&m->removed_write.bytes, m->mem);
     kvi_buf_init(&m->lost.write.bytes, m->mem);
+    kvi_buf_init(&m->losses.write.bytes, m->mem);
 }
 
 int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config)
@@ -226,6 +227,8 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config)
     err = reserve_records(m);
     if (!err)
         err = kvi_identity_open(m->identity, config->lsm);
+    if (!err)
+        err = kvi_losses_open(m, config->lsm);
     if (!err)
         err = copy_settings(m, config);
     if (err)
@@ -270,4 +273,5 @@ void kvi_membership_close(kvi_membership *m)
     kvi_pager_deinit(&m->rejoin.pager);
     kvi_buf_deinit(&m->removed_write.bytes);
     kvi_buf_deinit(&m->lost.write.bytes);
+    kvi_buf_deinit(&m->losses.write.bytes);
 }

@@ -152,6 +152,10 @@ struct kvi_membership {
     uint32_t departed_next;
     kvi_rejoin rejoin;
     kvi_lost lost;
+    struct {
+        kvi_record_write write;
+        bool writing, unwritten; /* unwritten: kvi_local.losses is newer than the record */
+    } losses;                    /* losses.c */
 
     /* Requesting changes. */
     uint64_t next_change_id;

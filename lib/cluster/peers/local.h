@@ -88,6 +88,7 @@ typedef struct kvi_local {
     kvi_join_request join;
     kvi_membership_counters counters;
     kvi_unwritten unwritten_rings, unwritten_votes;
+    uint64_t losses[KVI_WIRE_LOSSES_NUMBERS]; /* membership/losses.c */
 } kvi_local;
 
 /** Returns false for a client that cannot be a member, not even one without data. */

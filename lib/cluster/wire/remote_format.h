@@ -28,6 +28,23 @@ enum {
 
 #define KVI_WIRE_UNREACHED_MAX 64u
 
+/** The numbers of the last loss of all replicas, in the keyspaces with one n. All 0: none. */
+enum {
+    KVI_WIRE_LOSS_MS,         /* since 1970 */
+    KVI_WIRE_LOSS_SHARE,      /* of the ring, which is KVI_WIRE_LOSS_WHOLE */
+    KVI_WIRE_LOSS_NEXT_SPACE, /* the keyspaces from this id on were created after it */
+    KVI_WIRE_LOSS_NUMBERS,
+    KVI_WIRE_LOSSES_NUMBERS = 8 * KVI_WIRE_LOSS_NUMBERS /* for each n from 1 to 8 */
+};
+
+#define KVI_WIRE_LOSS_WHOLE (UINT32_C(1) << 16)
+
+/** Returns the index of the first number for this n, among KVI_WIRE_LOSSES_NUMBERS. */
+static inline size_t kvi_wire_loss_at(size_t n)
+{
+    return (n - 1) * KVI_WIRE_LOSS_NUMBERS;
+}
+
 /** The numbers of KVI_WIRE_CALL_STATUS. Most are fields of kv_statistics or kv_member. */
 enum {
     KVI_WIRE_STATUS_REFUSES_WRITES,
@@ -45,7 +62,8 @@ enum {
     /* The first KVI_WIRE_UNREACHED_MAX members that it does not reach, then zeros. */
     KVI_WIRE_STATUS_UNREACHED,
     KVI_WIRE_STATUS_EPOCH = KVI_WIRE_STATUS_UNREACHED + KVI_WIRE_UNREACHED_MAX, /* of its ring */
-    KVI_WIRE_STATUS_NUMBERS
+    KVI_WIRE_STATUS_LOSSES,
+    KVI_WIRE_STATUS_NUMBERS = KVI_WIRE_STATUS_LOSSES + KVI_WIRE_LOSSES_NUMBERS
 };
 
 typedef struct kvi_wire_call {

@@ -1,0 +1,143 @@
+/*
+ * Remembers that keys have lost all their replicas (membership.h). The ring document shows that
+ * only until the lost members are replaced, which may take less than a second.
+ *
+ * 1. Each member compares the documents that it adopts. It keeps the last loss for each number of
+ *    replicas in a record, and reports it in its status. A node that joins later knows of none.
+ * 2. The record only informs operators. So no step waits for it, and a corrupt one is ignored. If
+ *    its write fails, the node tries again with the next document.
+ */
+#include "cluster/membership/impl.h"
+#include "engine/sstable/table.h"
+#include "system/base/bytes.h"
+#include "system/base/error.h"
+
+#define LOSSES_LEN (1u + 8u * KVI_WIRE_LOSSES_NUMBERS) /* bytes of the record */
+
+_Static_assert(KVI_WIRE_LOSSES_NUMBERS / KVI_WIRE_LOSS_NUMBERS == KVI_RING_N_MAX, "one for each n");
+_Static_assert(KVI_WIRE_LOSS_WHOLE >> KVI_RING_BITS_MAX > 0, "one partition has a share");
+
+/* --- the record ------------------------------------------------------------------------------- */
+
+static void write_losses(kvi_membership *m)
+{
+    kvi_buf *bytes = &m->losses.write.bytes;
+
+    if (!m->losses.unwritten || m->losses.writing || m->local->closing)
+        return;
+    m->losses.unwritten = false;
+    m->losses.writing = true;
+    bytes->data[0] = KVI_RECORD_VERSION;
+    for (size_t i = 0; i < KVI_WIRE_LOSSES_NUMBERS; i++)
+        kvi_put_u64(bytes->data + 1 + 8 * i, m->local->losses[i]);
+    bytes->len = LOSSES_LEN;
+    kvi_record_begin(m->identity, KVI_RECORD_LOSSES, &m->losses.write);
+}
+
+static void losses_written(kvi_record_write *w, int err)
+{
+    kvi_membership *m = w->user;
+
+    m->losses.writing = false;
+    if (!err) {
+        write_losses(m);
+        return;
+    }
+    m->losses.unwritten = true;
+    kvi_local_log(m->local, KV_LOG_ERROR, "record-not-written", kvi_log_text("record", "losses"),
+                  kvi_log_text("error", kvi_error_name(err)));
+}
+
+int kvi_losses_open(kvi_membership *m, kvi_lsm *lsm)
+{
+    kvi_buf *bytes = &m->losses.write.bytes;
+    int err = kvi_buf_reserve(bytes, LOSSES_LEN);
+
+    m->losses.write.done = losses_written;
+    m->losses.write.user = m;
+    if (!err)
+        err = kvi_record_read(lsm, KVI_RECORD_LOSSES, bytes);
+    if (err)
+        return err == KV_ENOTFOUND || kvi_sst_is_damage(err) ? KV_OK : err;
+    if (bytes->len == LOSSES_LEN && bytes->data[0] == KVI_RECORD_VERSION)
+        for (size_t i = 0; i < KVI_WIRE_LOSSES_NUMBERS; i++)
+            m->local->losses[i] = kvi_get_u64(bytes->data + 1 + 8 * i);
+    return KV_OK;
+}
+
+/* --- finding a loss --------------------------------------------------------------------------- */
+
+/** Returns true if a primary of the token in `document` is a member of `now`, and is not lost. */
+static bool has_replica(const kvi_ring *document, const kvi_ring *now, uint64_t token, unsigned n)
+{
+    uint64_t nodes[KVI_RING_N_MAX];
+    unsigned count = kvi_ring_walk(document, kvi_ring_partition(document, token), n, nodes, n);
+
+    for (unsigned i = 0; i < count; i++)
+        if (kvi_ring_member_of(now, nodes[i]) && !kvi_ring_is_lost(now, nodes[i]))
+            return true;
+    return false;
+}
+
+/** Counts the partitions without a replica. Returns 0 if none had one in `old`. After a plan
+ *  has turned, an old owner that remains a member keeps its copy (rebalance/orphans.h). */
+static uint32_t count_new_loss(const kvi_ring *old, const kvi_ring *ring, unsigned n)
+{
+    const kvi_ring *now = kvi_ring_for_reads(ring), *before = old ? kvi_ring_for_reads(old) : NULL;
+    uint32_t count = 0;
+    bool is_new = false;
+
+    for (uint32_t p = 0; p < UINT32_C(1) << kvi_ring_bits(ring); p++) {
+        uint64_t token = kvi_ring_first_token(ring, p);
+
+        if (has_replica(now, now, token, n) || has_replica(ring, now, token, n))
+            continue;
+        count++;
+        is_new = is_new || !before || has_replica(before, before, token, n);
+    }
+    return is_new ? count : 0;
+}
+
+static void note_loss(kvi_membership *m, const kvi_ring *old, unsigned n)
+{
+    uint64_t *loss = &m->local->losses[kvi_wire_loss_at(n)];
+    uint64_t count = count_new_loss(old, m->ring, n);
+    unsigned bits = kvi_ring_bits(m->ring);
+
+    if (count == 0)
+        return;
+    loss[KVI_WIRE_LOSS_MS] = m->cluster->wall_ms > 0 ? (uint64_t)m->cluster->wall_ms : 1;
+    loss[KVI_WIRE_LOSS_SHARE] = count * (KVI_WIRE_LOSS_WHOLE >> bits);
+    loss[KVI_WIRE_LOSS_NEXT_SPACE] = kvi_ring_next_space_id(m->ring);
+    m->losses.unwritten = true;
+    kvi_local_log(m->local, KV_LOG_WARN, "keys-lost", kvi_log_number("replicas", n),
+                  kvi_log_number("partitions", count), kvi_log_number("of", UINT64_C(1) << bits));
+}
+
+static bool has_lost_member(const kvi_ring *ring)
+{
+    uint32_t count;
+    const kvi_ring_member *members = kvi_ring_members(ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].lost)
+            return true;
+    return false;
+}
+
+void kvi_losses_adopted(kvi_membership *m, const kvi_ring *old)
+{
+    /* A member has no old document if it goes on without a majority (force_new.c). */
+    bool was_member = (old || m->identity->opened_epoch != 0) && !m->cluster->outside;
+    bool seen[KVI_RING_N_MAX + 1] = {false};
+    uint32_t count;
+    const kvi_ring_space *spaces = kvi_ring_spaces(m->ring, &count);
+
+    if (was_member && kvi_ring_is_used(m->ring) && has_lost_member(m->ring))
+        for (uint32_t i = 0; i < count; i++) {
+            if (!seen[spaces[i].policy.n])
+                note_loss(m, old, spaces[i].policy.n);
+            seen[spaces[i].policy.n] = true;
+        }
+    write_losses(m);
+}
