@@ -1307,6 +1307,7 @@ typedef struct kv_member {
     /* Also of its report: when its certificate, or that of an authority above it, ends. Seconds
        since 1970; 0: it has none. */
     uint64_t certificate_ends;
+    uint64_t problems; /* the KV_HEALTH_… bits that kv_cluster_health() finds at this member */
 } kv_member;
 
 /** Waits until the store knows its cluster: a node has joined or created one, or a client has heard
@@ -1416,7 +1417,8 @@ enum {
     KV_RING_ZONE = 2,   /* change the member's zone */
     KV_RING_REMOVE = 3, /* remove the member; a running node can also call kv_leave() */
     /* Remove the member and give its place to newcomer, which has no data yet. */
-    KV_RING_REPLACE = 4
+    KV_RING_REPLACE = 4,
+    KV_RING_LOSE = 5 /* only for kv_ring_redundancy(): declare the member lost */
 };
 
 /** One change of a member. */
@@ -1464,6 +1466,36 @@ typedef struct kv_plan {
  *  members. KV_ENOENT: a change names a node that is not a member. KV_EINVAL: impossible, because
  *  no node would be left to store the data. KV_EBUSY: another plan is in progress. */
 KV_API int kv_ring_plan(kv *db, kv_plan *plan, const kv_op *op);
+
+/** The replicas that are left of a keyspace. Keys are spread evenly over the partitions. */
+typedef struct kv_redundancy {
+    uint32_t size;              /* set by KV_REDUNDANCY_INIT */
+    uint32_t flags;             /* 0 */
+    char name[256];             /* empty: the default keyspace */
+    uint32_t partitions;        /* of the ring */
+    uint32_t partitions_lost;   /* of these, with keys that have no replica */
+    uint32_t partitions_silent; /* with replicas only on members that do not answer */
+    /* The last time that keys have lost all replicas, in ms since 1970 UTC, and their partitions.
+       0: no member that answers remembers a loss. The changes have no effect on these two. */
+    uint32_t last_loss_partitions;
+    int64_t last_loss_ms;
+    uint8_t n;                /* kv_policy.n */
+    uint8_t replicas;         /* the fewest that a key has */
+    uint8_t replicas_running; /* the fewest that a key has on members that answer */
+    uint8_t reserved[5];
+} kv_redundancy;
+
+/**
+ * Shows how many replicas each keyspace would have after changes, without making them. Call it
+ * before kv_ring_lose() or kv_ring_commit(). With change_count 0 it shows the present state. Fills
+ * spaces (each set up by KV_REDUNDANCY_INIT) up to *count, the default keyspace first, and sets
+ * *count to the total number. spaces NULL: only the number.
+ *
+ * The call asks the members like kv_cluster_health(), and needs no majority. It fails like
+ * kv_ring_plan(), but accepts KV_RING_LOSE, also while a plan is in progress.
+ */
+KV_API int kv_ring_redundancy(kv *db, const kv_ring_change *changes, size_t change_count,
+                              const kv_op *op, kv_redundancy *spaces, size_t *count);
 
 /**
  * Commits a plan that kv_ring_plan() has filled in. KV_OK: the cluster has accepted it and carries
@@ -2243,12 +2275,13 @@ KV_API int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_memb
 #define KV_SPACE_INFO_INIT {sizeof(kv_space_info), 0, {0}, 0, 0, 0, 0, 0, 0, {0}}
 #define KV_SIZE_ESTIMATE_INIT {sizeof(kv_size_estimate), 0, 0, 0}
 #define KV_MEMBER_INIT \
-    {sizeof(kv_member), 0, 0, 0, 0, 0, {0}, {0}, 0, 0, 0, 0, {0}, 0, 0, 0, {0}, 0}
+    {sizeof(kv_member), 0, 0, 0, 0, 0, {0}, {0}, 0, 0, 0, 0, {0}, 0, 0, 0, {0}, 0, 0}
 #define KV_HEALTH_INIT    {sizeof(kv_health), 0, 0, 0, 0, 0, 0, {0}, 0, 0}
 #define KV_REPLICA_INIT   {sizeof(kv_replica), 0, 0, {0}, 0, 0, {0}, 0, 0, 0, 0, 0, 0}
 #define KV_REPAIR_REPORT_INIT {sizeof(kv_repair_report), 0, 0, 0, 0, 0, 0, 0, 0, 0}
 #define KV_RING_CHANGE_INIT {sizeof(kv_ring_change), 0, 0, 0, NULL, 0, 0, {0}}
 #define KV_RING_MOVE_INIT {sizeof(kv_ring_move), 0, 0, 0, 0, 0}
+#define KV_REDUNDANCY_INIT {sizeof(kv_redundancy), 0, {0}, 0, 0, 0, 0, 0, 0, 0, 0, {0}}
 #define KV_PLAN_INIT      {sizeof(kv_plan), 0, NULL, 0, NULL, 0, 0, 0, 0, 0, 0}
 #define KV_RING_STATUS_INIT {sizeof(kv_ring_status), 0, 0, 0, 0, 0, 0, 0, 0, {0}, 0, 0, {0}, 0, 0}
 #define KV_PEER_INIT      {sizeof(kv_peer), 0, NULL, {NULL, 0}, 0}

@@ -38,6 +38,11 @@ struct ring_status : kv_ring_status {
     std::string why;
 };
 
+struct space_redundancy : kv_redundancy {
+    explicit space_redundancy(const kv_redundancy &r) : kv_redundancy(r), name(r.name) {}
+    std::string name;
+};
+
 /** One change of a member. */
 struct ring_change {
     uint8_t what = 0; /* KV_RING_… */
@@ -52,6 +57,8 @@ struct ring_change {
     }
     static ring_change remove(uint64_t id) { return {KV_RING_REMOVE, id}; }
     static ring_change replace(uint64_t id, uint64_t by) { return {KV_RING_REPLACE, id, by}; }
+    /** Is only for cluster::redundancy(). */
+    static ring_change lose(uint64_t id) { return {KV_RING_LOSE, id}; }
 };
 
 /** A kv_plan that owns its arrays. */
@@ -170,6 +177,20 @@ public:
 
         return {std::move(changes), std::move(moves), p.id,     p.epoch,
                 p.partitions,       p.bytes,          p.seconds};
+    }
+
+    /** Returns the replicas that each keyspace would have after changes, without making them. */
+    [[nodiscard]] std::vector<space_redundancy> redundancy(
+        const std::vector<ring_change> &changes = {}, const kv_op &op = default_op) const
+    {
+        const std::vector<kv_ring_change> structs = structs_of(changes);
+        const std::vector<kv_redundancy> all =
+            detail::list<kv_redundancy>(KV_REDUNDANCY_INIT, [&](kv_redundancy *r, size_t *n) {
+                return kv_ring_redundancy(use(), structs.data(), structs.size(),
+                                          detail::sized_op(op), r, n);
+            });
+
+        return std::vector<space_redundancy>(all.begin(), all.end());
     }
 
     /** Starts to carry out a plan. */

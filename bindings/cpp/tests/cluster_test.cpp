@@ -151,6 +151,8 @@ TEST(the_ring_is_changed_by_plans)
         cluster.plan({change::set_weight(second, 50), change::set_zone(second, "other"s)});
 
     assert(removal.partitions > 0 && removal.moves.at(0).partitions > 0);
+    assert(cluster.redundancy().at(0).replicas == 3);
+    assert(cluster.redundancy({change::lose(second)}).at(0).replicas == 2);
     assert(CODE_OF(cluster.plan({change::replace(second, 1)})) == KV_ENOENT);
     cluster.commit(plan);
     assert(settled(cluster).plan == plan.id && CODE_OF(cluster.commit(removal)) == KV_ECONFLICT);

@@ -137,6 +137,24 @@ PyObject *py_plan(PyObject *self, PyObject *args)
                        &q.plan, make);
 }
 
+static int list_redundancy(kv *db, void *user, void *items, size_t *count)
+{
+    const question *q = user;
+
+    return kv_ring_redundancy(db, q->changes, q->plan.change_count, &q->op, items, count);
+}
+
+PyObject *py_redundancy(PyObject *self, PyObject *args)
+{
+    question q = {.op = KV_OP_INIT};
+    PyObject *make, *changes;
+
+    if (!PyArg_ParseTuple(args, "OOO&", &make, &changes, to_timeout, &q.op) ||
+        !set_changes(&q, changes))
+        return NULL;
+    return record_list(self, &redundancy_record, make, list_redundancy, &q);
+}
+
 PyObject *py_commit_plan(PyObject *self, PyObject *args)
 {
     question q = {.op = KV_OP_INIT};

@@ -175,7 +175,7 @@ PyObject *none_if(bool good);
 typedef struct record record;
 extern const record options_record, policy_record, tls_record, space_record, estimate_record,
     compact_record, verify_record, dump_record, member_record, replica_record, repair_record,
-    change_record, move_record, plan_record, ring_record, health_record;
+    change_record, move_record, plan_record, ring_record, health_record, redundancy_record;
 
 typedef int list_fn(kv *db, void *user, void *items, size_t *count);
 
@@ -235,7 +235,8 @@ method py_compact, py_dump, py_load, py_dump_policy;
 
 /* cluster.c */
 method py_wait_cluster, py_members, py_health, py_explain, py_repair, py_plan, py_commit_plan,
-    py_abort_plan, py_ring_progress, py_lose, py_leave, py_node_compact, py_node_checkpoint;
+    py_abort_plan, py_ring_progress, py_lose, py_redundancy, py_leave, py_node_compact,
+    py_node_checkpoint;
 
 /* submit.c */
 method py_wake_fd, py_submit, py_collect, py_cancel;

@@ -49,6 +49,7 @@ static PyMethodDef handle_methods[] = {
     METHOD(commit_plan, VARARGS),
     METHOD(abort_plan, VARARGS),
     METHOD(ring_progress, VARARGS),
+    METHOD(redundancy, VARARGS),
     METHOD(lose, VARARGS),
     METHOD(leave, O),
     METHOD(node_compact, VARARGS),

@@ -68,7 +68,7 @@ RECORD(dump, U(spaces), U(entries), U(bytes));
 #define STRUCT kv_member
 RECORD(member, U(node), U(partitions), U(weight), U(state), FIELD(TEXT, zone),
        FIELD(TEXT, address), U(hints), U(disk_bytes), U(disk_left), FIELD(TEXT, version),
-       U(refuses_writes), U(answered), U(voter), U(certificate_ends));
+       U(refuses_writes), U(answered), U(voter), U(certificate_ends), U(problems));
 #undef STRUCT
 #define STRUCT kv_replica
 RECORD(replica, U(node), FIELD(TEXT, address), U(role), U(state), FIELD(SIGNED, answer),
@@ -86,6 +86,11 @@ RECORD(move, U(from), U(to), U(partitions), U(bytes));
 #undef STRUCT
 #define STRUCT kv_plan
 RECORD(plan, U(id), U(epoch), U(partitions), U(bytes), U(seconds));
+#undef STRUCT
+#define STRUCT kv_redundancy
+RECORD(redundancy, FIELD(TEXT, name), U(partitions), U(partitions_lost), U(partitions_silent),
+       U(last_loss_partitions), FIELD(SIGNED, last_loss_ms), U(n), U(replicas),
+       U(replicas_running));
 #undef STRUCT
 #define STRUCT kv_ring_status
 RECORD(ring, U(epoch), U(plan), U(bytes), U(bytes_moved), U(partitions), U(partitions_moved),

@@ -106,3 +106,7 @@ class ClusterTest(Case):
         plan = one.cluster.plan([libkv.Remove(second)])
         moves = [(move.source, move.target, move.partitions) for move in plan.moves]
         self.assertEqual(moves, [(second, first, plan.partitions)])
+        (now,) = one.cluster.redundancy()
+        (then,) = one.cluster.redundancy([libkv.Lose(second)])
+        self.assertEqual((now.name, now.replicas, now.partitions_lost), ("", 1, 0))
+        self.assertEqual((then.replicas, then.partitions_lost), (0, plan.partitions))

@@ -59,16 +59,21 @@ static void add_problem(kv_health *h, uint32_t problem, const char *sentence)
     (void)snprintf(h->why + len, sizeof h->why - len, "%s%s", len > 0 ? "; " : "", sentence);
 }
 
-/** Names the first member that has the problem, if there is one. */
+/** Marks the members that have the problem, and names the first one. */
 static void judge_members(kvi_checkup *c, uint32_t problem, const char *predicate)
 {
     char sentence[KVI_ERROR_DETAIL_MAX + sizeof c->members->address], others[48] = "";
+    uint32_t bit = problem == DISK_HANGS ? KV_HEALTH_DISK : problem;
     const kv_member *first = NULL, *other;
     size_t count = 0;
 
-    for (size_t i = 0; i < c->count; i++)
-        if ((problems_of(c, i) & problem) && count++ == 0)
+    for (size_t i = 0; i < c->count; i++) {
+        if (!(problems_of(c, i) & problem))
+            continue;
+        c->members[i].problems |= bit;
+        if (count++ == 0)
             first = &c->members[i];
+    }
     if (!first)
         return;
     if (count > 1)
@@ -77,7 +82,7 @@ static void judge_members(kvi_checkup *c, uint32_t problem, const char *predicat
     (void)snprintf(sentence, sizeof sentence, "node %016" PRIx64 "%s%s%s %s%s%s", first->node,
                    *first->address ? " at " : "", first->address, others, predicate,
                    other ? ", such as " : "", other ? other->address : "");
-    add_problem(&c->health, problem == DISK_HANGS ? KV_HEALTH_DISK : problem, sentence);
+    add_problem(&c->health, bit, sentence);
 }
 
 /** Counts the members, and adds the problems that no single member has. */

@@ -7,7 +7,6 @@
  */
 #include "api/admin/plan_estimate.h"
 
-#include "cluster/ring/ring.h"
 #include "system/base/struct_size.h"
 
 /* Bytes that one node receives in a second on a local network, without kv_options.transfer_rate. A
@@ -15,20 +14,23 @@
  * 1 Gbit/s carries it. */
 #define RATE_BYTES (UINT64_C(64) << 20)
 
-static int apply(const kvi_ring *ring, const kv_plan *plan, kvi_ring **out)
+int kvi_api_plan_apply(const kvi_ring *ring, const kv_plan *plan, kvi_ring **out)
 {
     kvi_ring_step steps[KVI_RING_STEPS_MAX];
+    uint32_t count = 0;
 
     for (size_t i = 0; i < plan->change_count; i++) {
         const kv_ring_change *c = &plan->changes[i];
 
-        steps[i] = (kvi_ring_step){.what = c->what,
-                                   .weight = c->weight,
-                                   .node_id = c->node,
-                                   .newcomer = c->newcomer,
-                                   .zone = c->zone};
+        if (c->what == KV_RING_LOSE)
+            continue;
+        steps[count++] = (kvi_ring_step){.what = c->what,
+                                         .weight = c->weight,
+                                         .node_id = c->node,
+                                         .newcomer = c->newcomer,
+                                         .zone = c->zone};
     }
-    return kvi_ring_apply(ring, steps, (uint32_t)plan->change_count, out);
+    return kvi_ring_apply(ring, steps, count, out);
 }
 
 /* Returns the bytes of `partitions` partitions, if `all` partitions hold `bytes` together. */
@@ -83,7 +85,7 @@ int kvi_api_plan_estimate(const kvi_mem *mem, kvi_slice document, uint64_t store
 
     if (err)
         return err;
-    err = apply(ring, plan, &target);
+    err = kvi_api_plan_apply(ring, plan, &target);
     if (!err && target)
         err = kvi_ring_compare(ring, target, &moves, &count);
     if (!err)

@@ -5,8 +5,12 @@
 #ifndef KVI_API_PLAN_ESTIMATE_H
 #define KVI_API_PLAN_ESTIMATE_H
 
+#include "cluster/ring/ring.h"
 #include "system/base/mem.h"
 #include "system/base/slice.h"
+
+/** Applies the changes of a checked plan, except KV_RING_LOSE, like kvi_ring_apply(). */
+int kvi_api_plan_apply(const kvi_ring *ring, const kv_plan *plan, kvi_ring **out) KVI_NODISCARD;
 
 /** Fills in plan, which has been checked, except its id. stored: bytes on all members together.
  *  rate: kv_options.transfer_rate, which is assumed for all members. On failure plan is unchanged.

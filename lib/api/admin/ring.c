@@ -9,10 +9,12 @@
 #include <stdio.h>
 
 #include "api/admin/plan_estimate.h"
+#include "api/admin/redundancy.h"
 #include "api/check.h"
 #include "api/placed.h"
 #include "system/base/error.h"
 #include "system/base/hash.h"
+#include "system/os/cancel.h"
 
 _Static_assert(sizeof((kv_ring_status){0}.why) >= KVI_BLOCKER_TEXT_MAX, "a reason fits");
 _Static_assert(KV_RING_CHANGES_MAX == KVI_RING_STEPS_MAX, "what is taken can be sent");
@@ -115,10 +117,11 @@ static int check_may(const kv *db, const kv_op **op, kv_op *own)
 
 /* Returns the reason if a field is missing or belongs to another kind of change; NULL: the
  * change is valid. */
-static const char *wrong_field(const kv_ring_change *c)
+static const char *wrong_field(const kv_ring_change *c, bool may_lose)
 {
-    if (c->what == 0 || c->what > KV_RING_REPLACE)
-        return "what is not one of KV_RING_WEIGHT to KV_RING_REPLACE";
+    if (c->what == 0 || c->what > (may_lose ? KV_RING_LOSE : KV_RING_REPLACE))
+        return may_lose ? "what is not one of KV_RING_WEIGHT to KV_RING_LOSE"
+                        : "what is not one of KV_RING_WEIGHT to KV_RING_REPLACE";
     if (c->node == 0)
         return "node is 0, which is not a member";
     if (c->weight != 0 && c->what != KV_RING_WEIGHT)
@@ -132,7 +135,7 @@ static const char *wrong_field(const kv_ring_change *c)
     return NULL;
 }
 
-static int check_change(const kv_ring_change *c)
+static int check_change(const kv_ring_change *c, bool may_lose)
 {
     int err = kvi_api_check_struct("kv_ring_change", c->size, sizeof *c, c->flags, 0);
     const char *wrong;
@@ -141,7 +144,7 @@ static int check_change(const kv_ring_change *c)
         err = kvi_api_check_reserved(c->reserved, sizeof c->reserved, "kv_ring_change.reserved");
     if (err)
         return err;
-    wrong = wrong_field(c);
+    wrong = wrong_field(c, may_lose);
     return wrong ? kvi_error_set(KV_EINVAL, "kv_ring_change.%s", wrong) : KV_OK;
 }
 
@@ -157,7 +160,7 @@ static int check_plan(const kv_plan *plan)
         err = kvi_error_set(KV_EINVAL, "kv_plan.change_count is %zu; it must be 1 to %u",
                             plan->change_count, KV_RING_CHANGES_MAX);
     for (size_t i = 0; !err && i < plan->change_count; i++)
-        err = check_change(&plan->changes[i]);
+        err = check_change(&plan->changes[i], false);
     return err;
 }
 
@@ -247,6 +250,32 @@ int kv_ring_plan(kv *db, kv_plan *given, const kv_op *op)
     }
     asking_deinit(&x);
     return err;
+}
+
+int kv_ring_redundancy(kv *db, const kv_ring_change *changes, size_t change_count, const kv_op *op,
+                       kv_redundancy *spaces, size_t *count)
+{
+    const kv_plan given = {.size = sizeof given,
+                           .changes = change_count > 0 ? changes : NULL,
+                           .change_count = change_count};
+    today own;
+    const kv_plan *plan = plan_today(&given, &own);
+    kv_op own_op;
+    int err = check(db, &op, &own_op);
+
+    kvi_os_cancel_point();
+    if (!err && change_count > KV_RING_CHANGES_MAX)
+        err = kvi_error_set(KV_EINVAL, "change_count is %zu; it must be at most %u", change_count,
+                            KV_RING_CHANGES_MAX);
+    if (!err && change_count > 0)
+        err = kvi_api_check_not_null(plan->changes, "changes");
+    for (size_t i = 0; !err && i < change_count; i++)
+        err = check_change(&plan->changes[i], true);
+    if (!err)
+        err = kvi_api_check_not_null(count, "count");
+    if (!err && spaces)
+        err = kvi_api_check_array("kv_redundancy", spaces, *count, sizeof *spaces);
+    return err ? err : kvi_api_redundancy(db->store, plan, op, spaces, count);
 }
 
 int kv_ring_commit(kv *db, const kv_plan *plan, const kv_op *op)

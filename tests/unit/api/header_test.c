@@ -44,8 +44,10 @@ Test(api_header, an_initializer_is_the_size_and_zeros)
     static kv_ring_status status = KV_RING_STATUS_INIT;
     static kv_stat stat = KV_STAT_INIT;
     static kv_health health = KV_HEALTH_INIT;
+    static kv_redundancy redundancy = KV_REDUNDANCY_INIT;
 
     cr_assert(zero_behind_size(&health, sizeof health));
+    cr_assert(zero_behind_size(&redundancy, sizeof redundancy));
     cr_assert(zero_behind_size(&stat, sizeof stat));
     cr_assert(zero_behind_size(&repair, sizeof repair));
     cr_assert(zero_behind_size(&change, sizeof change));

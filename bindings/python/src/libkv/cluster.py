@@ -27,6 +27,26 @@ class MemberState(enum.IntEnum):
     LOST = 5
 
 
+class Problem(enum.IntFlag):
+    """What is wrong with a cluster, as KV_HEALTH_…."""
+
+    UNREACHABLE = 1 << 0
+    NO_MAJORITY = 1 << 1
+    REPLICAS = 1 << 2
+    DISK = 1 << 3
+    DAMAGE = 1 << 4
+    LINKS = 1 << 5
+    CLOCK = 1 << 6
+    UNKNOWN = 1 << 7
+    CERTIFICATE = 1 << 8
+    HANDSHAKE = 1 << 9
+    HINTS = 1 << 10
+    REQUESTS = 1 << 11
+
+
+_NO_PROBLEM = Problem(0)
+
+
 @dataclass(frozen=True, kw_only=True)
 class Member:
     """A member of the cluster."""
@@ -46,6 +66,7 @@ class Member:
     disk_left: int
     refuses_writes: bool
     certificate_ends: int  # as time.time(); 0: it has none
+    problems: Problem = _NO_PROBLEM  # those that health() finds at this member
 
 
 def _member(*, state: int, voter: int, answered: int, refuses_writes: int, **rest: Any) -> Member:
@@ -54,25 +75,9 @@ def _member(*, state: int, voter: int, answered: int, refuses_writes: int, **res
         voter=bool(voter),
         answered=bool(answered),
         refuses_writes=bool(refuses_writes),
+        problems=Problem(rest.pop("problems")),
         **rest,
     )
-
-
-class Problem(enum.IntFlag):
-    """What is wrong with a cluster, as KV_HEALTH_…."""
-
-    UNREACHABLE = 1 << 0
-    NO_MAJORITY = 1 << 1
-    REPLICAS = 1 << 2
-    DISK = 1 << 3
-    DAMAGE = 1 << 4
-    LINKS = 1 << 5
-    CLOCK = 1 << 6
-    UNKNOWN = 1 << 7
-    CERTIFICATE = 1 << 8
-    HANDSHAKE = 1 << 9
-    HINTS = 1 << 10
-    REQUESTS = 1 << 11
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -153,10 +158,17 @@ class Replace:
     newcomer: int
 
 
+@dataclass(frozen=True)
+class Lose:
+    """Stands for Cluster.lose() in Cluster.redundancy()."""
+
+    node: int
+
+
 Change = SetWeight | SetZone | Remove | Replace
 
 
-def _change_fields(change: Change) -> Fields:
+def _change_fields(change: Change | Lose) -> Fields:
     if isinstance(change, SetWeight):
         return {"what": 1, "node": change.node, "weight": change.weight}
     if isinstance(change, SetZone):
@@ -165,6 +177,8 @@ def _change_fields(change: Change) -> Fields:
         return {"what": 3, "node": change.node}
     if isinstance(change, Replace):
         return {"what": 4, "node": change.node, "newcomer": change.newcomer}
+    if isinstance(change, Lose):
+        return {"what": 5, "node": change.node}
     raise TypeError(f"expected a change of the ring, not {type(change).__name__}")
 
 
@@ -193,6 +207,21 @@ class Plan:
     partitions: int
     bytes: int
     seconds: int
+
+
+@dataclass(frozen=True, kw_only=True)
+class Redundancy:
+    """The replicas that are left of a keyspace. Keys are spread evenly over the partitions."""
+
+    name: str  # empty: the default keyspace
+    n: int
+    replicas: int  # the fewest that a key has
+    replicas_running: int  # the same on members that answer
+    partitions: int
+    partitions_lost: int  # with keys that have no replica
+    partitions_silent: int  # with replicas only on members that do not answer
+    last_loss_ms: int  # when keys last lost all replicas, since 1970; 0: no loss is known
+    last_loss_partitions: int
 
 
 class Stage(enum.IntEnum):
@@ -288,6 +317,12 @@ class Cluster:
         structs = tuple(map(_change_fields, wanted))
         fields, moves = self._handle.plan(dict[str, Any], _move, structs, timeout)
         return Plan(changes=wanted, moves=tuple(moves), **fields)
+
+    def redundancy(
+        self, changes: Iterable[Change | Lose] = (), *, timeout: float | None = None
+    ) -> list[Redundancy]:
+        """Returns the replicas that each keyspace would have after changes, without making them."""
+        return self._handle.redundancy(Redundancy, tuple(map(_change_fields, changes)), timeout)
 
     def commit(self, plan: Plan, *, timeout: float | None = None) -> None:
         """Makes the cluster carry out a plan. ConflictError: the ring has changed; plan again."""

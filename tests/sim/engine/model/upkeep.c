@@ -183,6 +183,7 @@ static bool refuses_cluster_calls(kvt_twin *m)
            EXPECT(m, KV_ENOTSUP, kv_node_verify, db, 1, NULL, NULL) &&
            EXPECT(m, KV_ENOTSUP, kv_node_compact, db, 1, NULL, NULL) &&
            EXPECT(m, KV_ENOTSUP, kv_node_checkpoint, db, 1, "name", NULL) &&
+           EXPECT(m, KV_ENOTSUP, kv_ring_redundancy, db, NULL, 0, NULL, NULL, NULL) &&
            EXPECT(m, KV_ENOTSUP, kv_cluster_health, db, NULL, NULL, NULL, NULL) &&
            EXPECT(m, KV_ENOTSUP, kv_ring_plan, db, &plan, NULL) &&
            EXPECT(m, KV_ENOTSUP, kv_ring_commit, db, &plan, NULL) &&

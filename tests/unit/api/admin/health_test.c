@@ -110,6 +110,8 @@ HEALTH_TEST(two_stopped_members_leave_no_majority)
     expect_health(0, KV_HEALTH_UNREACHABLE | KV_HEALTH_NO_MAJORITY | KV_HEALTH_REQUESTS,
                   "only 1 of 3 voters");
     cr_assert_not_null(strstr(health.why, "(and 1 more) is down"), "%s", health.why);
+    for (unsigned i = 0; i < 3; i++)
+        cr_assert_eq(member_of(i)->problems, i > 0 ? KV_HEALTH_UNREACHABLE : 0);
 }
 
 HEALTH_TEST(the_keyspace_that_needs_most_decides_how_many_may_fail)

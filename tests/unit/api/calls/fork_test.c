@@ -130,6 +130,7 @@ static int call_the_rest(void)
     MUST(kv_node_checkpoint(db, 1, "name", NULL));
     MUST(kv_cluster_health(db, NULL, NULL, NULL, NULL));
     MUST(kv_ring_plan(db, &(kv_plan)KV_PLAN_INIT, NULL));
+    MUST(kv_ring_redundancy(db, NULL, 0, NULL, NULL, NULL));
     MUST(kv_ring_commit(db, &(kv_plan)KV_PLAN_INIT, NULL));
     MUST(kv_ring_abort(db, 1, NULL));
     MUST(kv_ring_progress(db, NULL, &(kv_ring_status)KV_RING_STATUS_INIT));

@@ -1,0 +1,151 @@
+/*
+ * Counts the replicas that changes of the ring leave; see the header for the rules.
+ */
+#include "api/admin/redundancy.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "api/admin/checkup.h"
+#include "api/admin/plan_estimate.h"
+#include "system/base/struct_size.h"
+
+/** The replicas of one partition. */
+typedef struct replica_count {
+    uint8_t left, running;
+} replica_count;
+
+static size_t index_of(const kvi_checkup *c, uint64_t node)
+{
+    return kvi_api_status_index(&(kvi_member_statuses){c->statuses, c->count}, node);
+}
+
+static int assume_losses(kvi_checkup *c, const kv_plan *plan)
+{
+    for (size_t i = 0; i < plan->change_count; i++) {
+        const kv_ring_change *change = &plan->changes[i];
+        size_t at = index_of(c, change->node);
+
+        if (at == c->count)
+            return kvi_error_set(KV_ENOENT, "node %016" PRIx64 " is not a member", change->node);
+        if (change->what == KV_RING_LOSE)
+            c->members[at].state = KV_MEMBER_LOST;
+    }
+    return KV_OK;
+}
+
+static replica_count count_in(const kvi_checkup *c, const kvi_ring *document, uint32_t p,
+                              unsigned n)
+{
+    uint64_t nodes[KVI_RING_N_MAX];
+    unsigned count = kvi_ring_walk(document, p, n, nodes, n);
+    replica_count found = {0, 0};
+
+    for (unsigned i = 0; i < count; i++) {
+        size_t at = index_of(c, nodes[i]);
+
+        if (c->members[at].state == KV_MEMBER_LOST)
+            continue;
+        found.left++;
+        if (c->statuses[at].runs)
+            found.running++;
+    }
+    return found;
+}
+
+static replica_count fewer_of(replica_count a, replica_count b)
+{
+    return (replica_count){a.left < b.left ? a.left : b.left,
+                           a.running < b.running ? a.running : b.running};
+}
+
+/** Counts the replicas of a partition. planned: the result of the changes, or NULL. */
+static replica_count count_after(const kvi_checkup *c, const kvi_ring *planned, uint32_t p,
+                                 unsigned n)
+{
+    replica_count now = count_in(c, kvi_ring_for_reads(c->ring), p, n), then;
+
+    if (kvi_ring_target(c->ring))
+        return fewer_of(now, count_in(c, kvi_ring_target(c->ring), p, n));
+    if (!planned || now.left == 0)
+        return now;
+    then = count_in(c, planned, p, n);
+    if (now.running == 0)
+        then.running = 0;
+    return then;
+}
+
+/** Returns the figures that all keyspaces with this n share. */
+static kv_redundancy count_all(const kvi_checkup *c, const kvi_ring *planned, uint8_t n)
+{
+    kv_redundancy all = KV_REDUNDANCY_INIT;
+    replica_count fewest = {n, n};
+
+    all.partitions = UINT32_C(1) << kvi_ring_bits(c->ring);
+    for (uint32_t p = 0; p < all.partitions; p++) {
+        replica_count one = count_after(c, planned, p, n);
+
+        all.partitions_lost += one.left == 0;
+        all.partitions_silent += one.left > 0 && one.running == 0;
+        fewest = fewer_of(fewest, one);
+    }
+    all.n = n;
+    all.replicas = fewest.left;
+    all.replicas_running = fewest.running;
+    return all;
+}
+
+/** Adds the latest loss of the keyspace that a member reports (membership/losses.c). */
+static void add_last_loss(const kvi_checkup *c, const kvi_ring_space *space, kv_redundancy *out)
+{
+    for (size_t i = 0; i < c->count; i++) {
+        const uint64_t *loss =
+            &c->statuses[i].numbers[KVI_WIRE_STATUS_LOSSES + kvi_wire_loss_at(space->policy.n)];
+        uint64_t share = kvi_min_u64(loss[KVI_WIRE_LOSS_SHARE], KVI_WIRE_LOSS_WHOLE);
+        int64_t ms = (int64_t)kvi_min_u64(loss[KVI_WIRE_LOSS_MS], INT64_MAX);
+
+        if (space->id >= loss[KVI_WIRE_LOSS_NEXT_SPACE] || ms <= out->last_loss_ms)
+            continue;
+        out->last_loss_ms = ms;
+        out->last_loss_partitions = (uint32_t)(share * out->partitions / KVI_WIRE_LOSS_WHOLE);
+    }
+}
+
+static void fill_spaces(const kvi_checkup *c, const kvi_ring *planned, kv_redundancy *out,
+                        size_t *count)
+{
+    kv_redundancy by_n[KVI_RING_N_MAX + 1] = {{0}};
+    uint32_t space_count;
+    const kvi_ring_space *spaces = kvi_ring_spaces(c->ring, &space_count);
+
+    for (size_t i = 0; out && i < kvi_min_size(*count, space_count); i++) {
+        uint8_t n = spaces[i].policy.n;
+        kv_redundancy one;
+
+        if (by_n[n].n == 0)
+            by_n[n] = count_all(c, planned, n);
+        one = by_n[n];
+        (void)snprintf(one.name, sizeof one.name, "%s", spaces[i].name);
+        add_last_loss(c, &spaces[i], &one);
+        kvi_struct_copy_out(kvi_struct_array_at(out, i), &one);
+    }
+    *count = space_count;
+}
+
+int kvi_api_redundancy(kvi_api_store *s, const kv_plan *plan, const kv_op *op,
+                       kv_redundancy *spaces, size_t *count)
+{
+    kvi_ring *planned = NULL;
+    kvi_checkup c;
+    int err = kvi_checkup_init(&c, s, op);
+
+    if (!err)
+        err = assume_losses(&c, plan);
+    if (!err)
+        err = kvi_api_plan_apply(c.ring, plan, &planned);
+    if (!err)
+        fill_spaces(&c, planned, spaces, count);
+    kvi_ring_free(planned);
+    kvi_checkup_deinit(&c);
+    return err;
+}

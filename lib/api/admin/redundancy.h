@@ -1,0 +1,21 @@
+/*
+ * Counts the replicas that changes of the ring leave: kv_ring_redundancy().
+ *
+ * 1. A replica is a primary that is not lost. Fallback replicas and orphaned data do not count.
+ * 2. A plan copies a partition to all its new primaries if one of the old ones is left. A lost
+ *    member that keeps its weight can be a new primary, and stores nothing.
+ * 3. A plan in progress may not have copied anything before it turns. Until then, the document with
+ *    fewer replicas counts.
+ *
+ * Runs in the caller's thread, and blocks it.
+ */
+#ifndef KVI_API_REDUNDANCY_H
+#define KVI_API_REDUNDANCY_H
+
+#include "api/store.h"
+
+/** Implements kv_ring_redundancy() for the changes of plan. All arguments have been checked. */
+int kvi_api_redundancy(kvi_api_store *s, const kv_plan *plan, const kv_op *op,
+                       kv_redundancy *spaces, size_t *count) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,297 @@
+/*
+ * The figures of kv_ring_redundancy(), against the keys that are really lost.
+ *
+ * Each keyspace has one key in every partition, so the figures must be exact. A seed chooses the
+ * number of nodes, their zones and weights, the disks that are lost, and the plan that follows.
+ */
+#define MACHINES 6
+
+#include "api/store.h"
+#include "cluster/node/node.h"
+#include "sim/scale.h"
+#include "unit/api/machines.h"
+
+#include <inttypes.h>
+
+#define BITS       7u
+#define PARTITIONS (1u << BITS)
+#define SPACES     4u /* the default one, and those with 1, 2 and 3 replicas */
+
+#define SAME(a, b) \
+    cr_assert_eq(a, b, "seed %" PRIu64 ": " #a " is %u, not %u", seed, (unsigned)(a), (unsigned)(b))
+
+static const char *const NAMES[SPACES] = {"", "single", "double", "strong"};
+
+static uint64_t seed, ids[MACHINES];
+static kvt_rng rng;
+static unsigned node_count;
+static uint32_t keys[PARTITIONS];
+static kv_ring_change changes[MACHINES];
+static size_t change_count;
+
+typedef struct figures {
+    kv_redundancy of[SPACES + 1];
+} figures;
+
+static figures preview(size_t with_changes)
+{
+    figures f;
+    size_t count = SPACES + 1;
+
+    for (size_t i = 0; i < count; i++)
+        f.of[i] = (kv_redundancy)KV_REDUNDANCY_INIT;
+    OK(kv_ring_redundancy(machines[0], changes, with_changes, NULL, f.of, &count));
+    for (unsigned s = 0; s < SPACES; s++)
+        cr_assert_str_eq(f.of[s].name, NAMES[s]);
+    return f;
+}
+
+static kv_ring_change *add_change(uint8_t what, unsigned machine)
+{
+    changes[change_count] =
+        (kv_ring_change){.size = sizeof *changes, .what = what, .node = ids[machine]};
+    return &changes[change_count++];
+}
+
+static void settle(void)
+{
+    kv_ring_status status = KV_RING_STATUS_INIT;
+
+    for (unsigned i = 0; i < 60 && status.stage != KV_RING_SETTLED; i++) {
+        kv_sim_run(sim, 5 * SECOND);
+        OK(kv_ring_progress(machines[0], NULL, &status));
+    }
+    SAME(status.stage, KV_RING_SETTLED);
+}
+
+/** Carries out the changes. Returns their preview. */
+static figures carry_out(void)
+{
+    kv_plan plan = {.size = sizeof plan, .changes = changes, .change_count = change_count};
+    figures f = preview(change_count);
+
+    OK(kv_ring_plan(machines[0], &plan, NULL));
+    OK(kv_ring_commit(machines[0], &plan, NULL));
+    change_count = 0;
+    settle();
+    return f;
+}
+
+static kv *open_space(const char *name, unsigned n)
+{
+    const kv_policy policy = {
+        .size = sizeof policy, .n = (uint8_t)n, .mode = n == 3 ? KV_STRONG : KV_AP};
+    kv *space;
+
+    OK(kv_space(machines[0], name, &policy, &space));
+    return space;
+}
+
+static void put_keys(void)
+{
+    const kvi_ring *ring = kvi_node_ring(machines[0]->store->node);
+
+    for (uint32_t key = 0; key < 40 * PARTITIONS; key++)
+        keys[kvi_ring_partition(ring, kvi_ring_token(ring, kvi_slice_of(&key, sizeof key)))] = key;
+    for (unsigned s = 1; s < SPACES; s++) {
+        kv *space = open_space(NAMES[s], s);
+
+        for (unsigned p = 0; p < PARTITIONS; p++)
+            OK(kv_put(space, &keys[p], sizeof *keys, "v", 1, NULL, NULL));
+        OK(kv_close(space));
+    }
+    kv_sim_run(sim, 30 * SECOND);
+}
+
+static void begin(void)
+{
+    const kv_sim_options o = {
+        .size = sizeof o, .seed = seed, .machines = MACHINES, .partitions_log2 = BITS};
+
+    kvt_rng_init(&rng, seed);
+    node_count = 3 + (unsigned)kvt_rng_below(&rng, MACHINES - 2);
+    change_count = 0;
+    OK(kv_sim_new(&o, &sim));
+    for (unsigned i = 0; i < node_count; i++) {
+        open_machine(i);
+        ids[i] = kvi_node_id(machines[i]->store->node);
+    }
+    kv_sim_run(sim, 10 * SECOND);
+    put_keys();
+}
+
+/** Compares the figures with the copies that the running nodes have of each key. */
+static void judge(const figures *f)
+{
+    const kv_op op = {.size = sizeof op, .flags = KV_PRIMARIES_ONLY};
+
+    for (unsigned s = 1; s < SPACES; s++) {
+        kv *space = open_space(NAMES[s], s);
+        unsigned fewest = s, gone = 0;
+
+        for (unsigned p = 0; p < PARTITIONS; p++) {
+            kv_replica replicas[] = {KV_REPLICA_INIT, KV_REPLICA_INIT, KV_REPLICA_INIT};
+            size_t count = s;
+            unsigned copies = 0;
+
+            OK(kv_explain(space, &keys[p], sizeof *keys, &op, replicas, &count));
+            for (size_t i = 0; i < count; i++)
+                copies += replicas[i].answer == KV_OK && replicas[i].values > 0;
+            gone += copies == 0;
+            fewest = copies < fewest ? copies : fewest;
+        }
+        SAME(f->of[s].partitions, PARTITIONS);
+        SAME(f->of[s].partitions_lost, gone);
+        SAME(f->of[s].replicas, fewest);
+        OK(kv_close(space));
+    }
+}
+
+static void reopen(unsigned count, uint32_t flags)
+{
+    for (unsigned i = 0; i < count; i++)
+        OK(kv_close(machines[i]));
+    for (unsigned i = 0; i < count; i++)
+        open_machine_as(i, flags);
+    settle();
+}
+
+/** Loses the disks of all nodes from `left` on. Returns the preview of declaring them lost. */
+static figures lose_disks(unsigned left)
+{
+    figures f, silent;
+
+    for (unsigned i = left; i < node_count; i++) {
+        OK(kv_close(machines[i]));
+        machines[i] = NULL;
+        OK(kv_sim_wipe(sim, i));
+        add_change(KV_RING_LOSE, i);
+    }
+    kv_sim_run(sim, 30 * SECOND);
+    f = preview(change_count);
+    silent = preview(0);
+    change_count = 0;
+    judge(&f);
+    for (unsigned s = 0; s < SPACES; s++) {
+        SAME(silent.of[s].partitions_silent, f.of[s].partitions_lost);
+        SAME(silent.of[s].replicas_running, f.of[s].replicas);
+        SAME(silent.of[s].partitions_lost + silent.of[s].last_loss_partitions, 0);
+    }
+    return f;
+}
+
+/** Returns false if there is no majority, so that the remaining nodes have gone on alone. */
+static bool declare_lost(unsigned left)
+{
+    if (kv_ring_lose(machines[0], ids[left], NULL) == KV_EUNAVAILABLE) {
+        for (unsigned at = 0; at < left; at++)
+            for (unsigned i = left; i < node_count; i++)
+                SAME(kv_ring_lose(machines[at], ids[i], NULL), KV_EUNAVAILABLE);
+        reopen(left, KV_RESTORED);
+        return false;
+    }
+    for (unsigned i = left + 1; i < node_count; i++)
+        OK(kv_ring_lose(machines[0], ids[i], NULL));
+    settle();
+    return true;
+}
+
+/** Checks that the loss outlasts its members and a restart, but is not one of a later keyspace. */
+static void judge_memory(const figures *loss, unsigned left)
+{
+    figures f;
+
+    reopen(left, 0);
+    OK(kv_close(open_space("later", 1)));
+    f = preview(0);
+    for (unsigned s = 0; s < SPACES; s++) {
+        SAME(f.of[s].last_loss_partitions, loss->of[s].partitions_lost);
+        SAME(f.of[s].last_loss_ms != 0, loss->of[s].partitions_lost != 0);
+    }
+    SAME(f.of[SPACES].n, 1);
+    SAME(f.of[SPACES].last_loss_partitions, 0);
+}
+
+static void run_seed(void)
+{
+    unsigned left = 1 + (unsigned)kvt_rng_below(&rng, node_count - 1);
+    figures f, loss;
+
+    add_change(KV_RING_WEIGHT, 1)->weight = (uint16_t)(30 + kvt_rng_below(&rng, 200));
+    for (unsigned i = 1; i < node_count; i++)
+        if (kvt_rng_below(&rng, 3) == 0)
+            add_change(KV_RING_ZONE, i)->zone = "east";
+    f = carry_out();
+    judge(&f);
+    kv_sim_run(sim, 120 * SECOND); /* the old owners delete their copies */
+    loss = lose_disks(left);
+    if (declare_lost(left)) {
+        for (unsigned i = left; i < node_count; i++)
+            add_change(KV_RING_REMOVE, i);
+        if (left > 1 && kvt_rng_below(&rng, 2))
+            add_change(KV_RING_WEIGHT, 1);
+        f = carry_out();
+        judge(&f);
+    }
+    judge_memory(&loss, left);
+}
+
+Test(redundancy, previews_count_the_keys_that_are_really_lost)
+{
+    uint64_t first = kvt_env_u64("SEED", 1);
+
+    for (seed = first; seed < first + kvt_seeds(30, 8); seed++) {
+        begin();
+        run_seed();
+        end_cluster();
+    }
+}
+
+Test(redundancy, plan_that_gives_keys_to_a_lost_member_loses_them, .init = begin,
+     .fini = end_cluster)
+{
+    figures loss = lose_disks(node_count - 1), f;
+
+    cr_assert(declare_lost(node_count - 1));
+    add_change(KV_RING_REMOVE, 1);
+    f = carry_out();
+    judge(&f);
+    cr_assert_gt(f.of[1].partitions_lost, loss.of[1].partitions_lost);
+    loss = preview(0);
+    SAME(loss.of[1].last_loss_partitions, f.of[1].partitions_lost);
+}
+
+Test(redundancy, loss_during_a_plan_counts_old_and_new_owners, .init = begin, .fini = end_cluster)
+{
+    kv_plan plan = {.size = sizeof plan, .changes = changes + 1, .change_count = 1};
+    figures before, during;
+    size_t count;
+
+    add_change(KV_RING_LOSE, 2);
+    add_change(KV_RING_REMOVE, 1);
+    before = preview(2);
+    OK(kv_ring_plan(machines[0], &plan, NULL));
+    OK(kv_ring_commit(machines[0], &plan, NULL));
+    kv_sim_pause(sim, 2, 1);
+    during = preview(1);
+    SAME(during.of[1].partitions_lost, before.of[1].partitions_lost);
+    SAME(kv_ring_redundancy(machines[0], changes, 2, NULL, NULL, &count), KV_EBUSY);
+    kv_sim_pause(sim, 2, 0);
+}
+
+Test(redundancy, wrong_arguments_are_refused, .init = begin, .fini = end_cluster)
+{
+    kv_plan plan = {.size = sizeof plan, .changes = add_change(KV_RING_LOSE, 1), .change_count = 1};
+    kv *db = machines[0];
+    size_t count = 1;
+
+    SAME(kv_ring_plan(db, &plan, NULL), KV_EINVAL);
+    SAME(kv_ring_redundancy(db, NULL, 1, NULL, NULL, &count), KV_EINVAL);
+    SAME(kv_ring_redundancy(db, changes, KV_RING_CHANGES_MAX + 1, NULL, NULL, &count), KV_EINVAL);
+    SAME(kv_ring_redundancy(db, NULL, 0, NULL, NULL, NULL), KV_EINVAL);
+    SAME(kv_ring_redundancy(db, NULL, 0, NULL, &(kv_redundancy){0}, &count), KV_EINVAL);
+    changes->node = 1;
+    SAME(kv_ring_redundancy(db, changes, 1, NULL, NULL, &count), KV_ENOENT);
+    OK(kv_ring_redundancy(db, NULL, 0, NULL, NULL, &count));
+    SAME(count, SPACES);
+}
