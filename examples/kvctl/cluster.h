@@ -57,6 +57,44 @@ const char *kvctl_stage_name(uint8_t stage);
 /** Returns an object that says what a node has of a key. Any thread. */
 json_t *kvctl_json_replica(const kv_replica *replica);
 
+/* --- The replicas that are left (redundancy.c) --------------------------------------------- */
+
+typedef struct kvctl_redundancy {
+    kv_redundancy *at;
+    size_t count;
+} kvctl_redundancy;
+
+/** Fills the list, which starts as {0}, as it would be after the changes. The caller frees
+ *  spaces->at, also after a failure. */
+int kvctl_list_redundancy(kv *db, const kv_ring_change *changes, size_t change_count,
+                          const kv_op *op, kvctl_redundancy *spaces);
+
+/** Returns a part of the keyspace's partitions in percent; at least 0.1, unless it is empty. */
+double kvctl_percent_of(const kv_redundancy *space, uint32_t partitions);
+
+/** Prints a table with a row for each keyspace to the standard output. */
+void kvctl_print_redundancy(const kvctl_redundancy *spaces);
+
+/** Returns an array with an object for each keyspace. */
+json_t *kvctl_json_redundancy(const kvctl_redundancy *spaces);
+
+/** Prints a warning to the standard error if a change leaves keys with too few replicas. */
+void kvctl_warn_of_redundancy(const kvctl_redundancy *spaces);
+
+/* --- Problems and next steps (findings.c) -------------------------------------------------- */
+
+#define KVCTL_STEP_WITHOUT_NODES                                                                \
+    "check the seeds and the network, and start the nodes. If all disks are lost, restore the " \
+    "backups before you start any node: see kvctl restore --help"
+
+/** Returns an array of objects, each with the printable strings "problem" and "next", and the ids
+ *  of all "nodes" that have the problem. health and members are of one kv_cluster_health(). */
+json_t *kvctl_findings(const kv_health *health, const kvctl_members *members,
+                       const kvctl_redundancy *spaces);
+
+/** Returns whether requests work, as the text after "Requests: ". */
+kvctl_long_text kvctl_requests(const kv_health *health);
+
 /* --- Asking and waiting (follow.c) --------------------------------------------------------- */
 
 /* clang-format off */

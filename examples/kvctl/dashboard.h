@@ -33,6 +33,7 @@ typedef struct dashboard_survey {
     dashboard_node *nodes; /* one for each member */
     kv_space_info *spaces;
     size_t space_count;
+    kvctl_redundancy redundancy;
 } dashboard_survey;
 
 /** Asks the cluster, and fills *survey, also if no member answers. */

@@ -47,6 +47,8 @@ import {drawPlots} from "./dashboard_plots.js";
  * @property {boolean} reachable
  * @property {boolean} healthy
  * @property {string} why
+ * @property {string} requests whether they work; empty: unknown
+ * @property {{problem: string, next: string}[]} findings
  * @property {?Ring} ring
  * @property {Member[]} members
  * @property {string[]} keyspaces
@@ -88,6 +90,19 @@ function drawHealth(verdict, tone, why) {
     setText("why", why);
     byId("verdict").className = tone;
     document.title = `${verdict} · libkv`;
+}
+
+/**
+ * Keeps a list that has not changed, so that the user can select and copy a command.
+ * @param {Pick<State, "requests" | "findings">} state
+ */
+function drawFindings({requests, findings}) {
+    const items = findings.map(({problem, next}) =>
+        html("li", "", html("strong", "", problem), html("p", "", `Next: ${next}`)));
+    setText("requests-work", requests && `Requests: ${requests}`);
+    if (byId("findings").textContent !== items.map((item) => item.textContent).join("")) {
+        byId("findings").replaceChildren(...items);
+    }
 }
 
 /** @param {{node: string, address: string}} member */
@@ -321,6 +336,7 @@ function draw(state) {
     } else {
         drawHealth("Healthy", state.why ? "warn" : "good", state.why);
     }
+    drawFindings(state);
     setText("updated", `As of ${clock(state.time_ms)}`);
     drawMembers(state.members);
     drawPlan(state.ring);
@@ -353,6 +369,7 @@ async function refresh() {
         draw(state);
     } else {
         drawHealth("No connection", "warn", `${NO_SERVER}. The page keeps trying.`);
+        drawFindings({requests: "", findings: []});
     }
 }
 

@@ -61,6 +61,14 @@ static json_t *json_ring(const kv_ring_status *r)
                      json_count(kvctl_plan_percent(r)), "why", dashboard_json_text(r->why));
 }
 
+static json_t *json_findings(const dashboard_survey *s)
+{
+    if (s->members.count == 0)
+        return json_pack("[{ss s[] ss}]", "problem", "no node answers", "nodes", "next",
+                         KVCTL_STEP_WITHOUT_NODES);
+    return kvctl_findings(&s->health, &s->members, &s->redundancy);
+}
+
 char *dashboard_state(const dashboard_survey *s, const dashboard_history *history,
                       uint64_t interval_ms)
 {
@@ -71,11 +79,12 @@ char *dashboard_state(const dashboard_survey *s, const dashboard_history *histor
     for (size_t i = 0; i < s->space_count; i++)
         json_array_append_new(spaces, json_escaped(s->spaces[i].name, strlen(s->spaces[i].name)));
     return dashboard_json_dump(json_pack(
-        "{sI so sb sb so so so so so}", "time_ms", (json_int_t)s->time_ms, "interval_ms",
+        "{sI so sb sb so so so so so ss so}", "time_ms", (json_int_t)s->time_ms, "interval_ms",
         json_count(interval_ms), "reachable", !s->error[0], "healthy", dashboard_is_healthy(s),
         "why", dashboard_json_text(s->error[0] ? s->error : s->health.why), "ring",
         json_ring(&s->ring), "members", members, "keyspaces", spaces, "history",
-        dashboard_history_json(history)));
+        dashboard_history_json(history), "requests",
+        s->error[0] ? "" : kvctl_requests(&s->health).text, "findings", json_findings(s)));
 }
 
 /* --- Where a key lies ---------------------------------------------------------------------- */

@@ -15,7 +15,7 @@
 #include <time.h>
 
 #define ASKERS_MAX  16   /* threads, besides the caller */
-#define PROGRESS_MS 1000 /* kv_ring_progress() waits this long for a silent member */
+#define PROGRESS_MS 1000 /* a call about the ring waits this long for a silent member */
 
 typedef struct asking {
     kv *db;
@@ -94,6 +94,7 @@ static void ask_ring(kv *db, dashboard_survey *s)
     op.timeout_ms = PROGRESS_MS;
     if (kv_ring_progress(db, &op, &ring) == KV_OK)
         s->ring = ring;
+    (void)kvctl_list_redundancy(db, NULL, 0, &op, &s->redundancy); /* the list then stays empty */
 }
 
 void dashboard_survey_init(dashboard_survey *s, kv *db)
@@ -125,6 +126,7 @@ void dashboard_survey_deinit(dashboard_survey *s)
     free(s->members.at);
     free(s->nodes);
     free(s->spaces);
+    free(s->redundancy.at);
 }
 
 bool dashboard_is_healthy(const dashboard_survey *s)

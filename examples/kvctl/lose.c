@@ -13,6 +13,7 @@ typedef struct loss {
     kvctl_members members;
     uint64_t nodes[KV_RING_CHANGES_MAX];
     size_t count;
+    kvctl_redundancy spaces; /* after the loss */
 } loss;
 
 static int choose(const kvctl *ctl, loss *l)
@@ -33,24 +34,39 @@ static int choose(const kvctl *ctl, loss *l)
     return KVCTL_OK;
 }
 
+static int count_replicas(loss *l)
+{
+    kv_ring_change changes[KV_RING_CHANGES_MAX];
+
+    for (size_t i = 0; i < KV_RING_CHANGES_MAX; i++)
+        changes[i] =
+            (kv_ring_change){.size = sizeof *changes, .what = KV_RING_LOSE, .node = l->nodes[i]};
+    return kvctl_list_redundancy(l->db, changes, l->count, NULL, &l->spaces);
+}
+
 static void print_loss(const kvctl *ctl, const loss *l)
 {
     for (size_t i = 0; i < l->count; i++) {
         const kv_member *m = kvctl_member_with(&l->members, l->nodes[i]);
 
         if (ctl->json) {
-            kvctl_print_json(kvctl_json_member(m));
+            json_t *object = kvctl_json_member(m);
+
+            json_object_set_new(object, "keyspaces", kvctl_json_redundancy(&l->spaces));
+            kvctl_print_json(object);
             continue;
         }
         fputs("Declare ", stdout);
         kvctl_print_member(&l->members, m->node);
         printf(" lost. It is %s, and owns %" PRIu32 " partitions.\n", kvctl_state_name(m->state),
                m->partitions);
-        if (m->partitions > 0)
-            puts("Its keys have one replica fewer until it is removed or replaced.");
     }
-    if (!ctl->json)
+    if (!ctl->json) {
+        puts("Replicas after the loss:");
+        kvctl_print_redundancy(&l->spaces);
         puts("Data that only a lost node has is given up. This cannot be undone.");
+    }
+    kvctl_warn_of_redundancy(&l->spaces);
 }
 
 static bool is_known(const loss *l)
@@ -98,14 +114,29 @@ static int await_effect(loss *l)
     return code;
 }
 
+static bool has_majority(const kvctl_members *members)
+{
+    int surplus = 0;
+
+    for (size_t i = 0; i < members->count; i++)
+        if (members->at[i].voter)
+            surplus += members->at[i].state == KV_MEMBER_ALIVE ? 1 : -1;
+    return surplus > 0;
+}
+
 static int declare(const loss *l, uint64_t node)
 {
     int err = kv_ring_lose(l->db, node, NULL);
-    int code = kvctl_check(err, "declare node " KVCTL_ID " lost", node);
 
-    if (err == KV_EUNAVAILABLE)
-        kvctl_note("if most nodes are gone for good, restart the others with kvctl serve --lost");
-    return code;
+    /* The library's detail is for a node, which records the loss. This client keeps nothing. */
+    if (err == KV_EUNAVAILABLE && !has_majority(&l->members))
+        return kvctl_fail(KVCTL_UNAVAILABLE,
+                          "cannot declare node " KVCTL_ID
+                          " lost: no majority of the voters runs; if "
+                          "they are gone for good, restart the others with kvctl serve --lost: "
+                          "kvctl status gives the options",
+                          node);
+    return kvctl_check(err, "declare node " KVCTL_ID " lost", node);
 }
 
 static int run_lose(kvctl *ctl)
@@ -118,6 +149,8 @@ static int run_lose(kvctl *ctl)
         code = kvctl_list_members(l.db, &l.members);
     if (code == KVCTL_OK)
         code = choose(ctl, &l);
+    if (code == KVCTL_OK)
+        code = count_replicas(&l);
     if (code == KVCTL_OK) {
         print_loss(ctl, &l);
         code = kvctl_confirm(ctl, &go);
@@ -126,6 +159,7 @@ static int run_lose(kvctl *ctl)
         code = declare(&l, l.nodes[i]);
     if (go && code == KVCTL_OK && !kvctl_value(ctl, "no-wait"))
         code = await_effect(&l);
+    free(l.spaces.at);
     free(l.members.at);
     return code;
 }
@@ -172,8 +206,23 @@ const kvctl_command kvctl_lose_command = {
     .options = LOSE_OPTIONS,
     .help = "Declares nodes lost, so that the cluster no longer waits for them. Do this after a\n"
             "lost disk, and never to a node that can be started again. A node is named by its id\n"
-            "or address. If a new node has taken the address, it stands for the old one.\n",
-    .examples = "kvctl lose 10.0.0.3:7000\n",
+            "or address. If a new node has taken the address, it stands for the old one.\n"
+            "The command first shows the replicas that each keyspace has left, and the share of\n"
+            "keys with none. Only a backup can save these keys, so restore it before.\n"
+            "\nAfter the loss of disks:\n"
+            "  fewer than half  Start the nodes as usual, with empty directories or restored\n"
+            "                   backups. When kvctl status shows the old ones as dead, run\n"
+            "                   kvctl lose for them.\n"
+            "  half or more     See the loss with kvctl lose --dry-run. Restart each remaining\n"
+            "                   node once with its usual kvctl serve, and --lost NODE for each\n"
+            "                   lost one. Start the lost nodes with empty directories, and\n"
+            "                   restart the clients. To use backups instead, declare no node\n"
+            "                   lost: see kvctl restore --help.\n"
+            "  all              Start no node yet, because empty nodes form an empty cluster.\n"
+            "                   Restore the backups: see kvctl restore --help.\n"
+            "Then follow kvctl status until the cluster is healthy.\n",
+    .examples = "kvctl lose 10.0.0.3:7000\n"
+                "kvctl lose --dry-run 10.0.0.2:7000 10.0.0.3:7000\n",
     .run = run_lose,
 };
 

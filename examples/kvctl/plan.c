@@ -18,6 +18,7 @@ typedef struct draft {
     kvctl_members members;
     kv_ring_change changes[KV_RING_CHANGES_MAX];
     kv_plan plan;
+    kvctl_redundancy spaces; /* after the plan */
 } draft;
 
 static kv_ring_change *add_change(draft *d, uint8_t what, const kv_member *member)
@@ -98,6 +99,8 @@ static void print_text(const draft *d)
     }
     if (p->move_count > MOVES_SHOWN)
         printf("  and between %zu more pairs of nodes\n", p->move_count - MOVES_SHOWN);
+    puts("Replicas after the plan:");
+    kvctl_print_redundancy(&d->spaces);
 }
 
 static void print_json(const draft *d)
@@ -122,10 +125,23 @@ static void print_json(const draft *d)
                                         "to", kvctl_json_id(p->moves[i].to), "partitions",
                                         (json_int_t)p->moves[i].partitions, "bytes",
                                         (json_int_t)p->moves[i].bytes));
-    kvctl_print_json(json_pack("{so so sI sI sI so}", "id", kvctl_json_id(p->id), "changes",
+    kvctl_print_json(json_pack("{so so sI sI sI so so}", "id", kvctl_json_id(p->id), "changes",
                                changes, "partitions", (json_int_t)p->partitions, "bytes",
                                (json_int_t)p->bytes, "seconds", (json_int_t)p->seconds, "moves",
-                               moves));
+                               moves, "keyspaces", kvctl_json_redundancy(&d->spaces)));
+}
+
+static void warn_of_lost_receiver(const draft *d)
+{
+    for (size_t i = 0; i < d->plan.move_count; i++) {
+        const kv_member *m = kvctl_member_with(&d->members, d->plan.moves[i].to);
+
+        if (m && m->state == KV_MEMBER_LOST) {
+            kvctl_note("warning: the plan gives keys to a lost node: first take out all lost "
+                       "nodes with one kvctl remove");
+            return;
+        }
+    }
 }
 
 /* --- Carrying it out ----------------------------------------------------------------------- */
@@ -144,7 +160,9 @@ static int calculate(draft *d)
             d->plan.moves[i] = (kv_ring_move)KV_RING_MOVE_INIT;
         err = kv_ring_plan(d->db, &d->plan, NULL);
     } while (err == KV_OK && d->plan.move_count > capacity);
-    return kvctl_check(err, "make the plan");
+    if (err != KV_OK)
+        return kvctl_check(err, "make the plan");
+    return kvctl_list_redundancy(d->db, d->changes, d->plan.change_count, NULL, &d->spaces);
 }
 
 static int await_end(draft *d)
@@ -178,6 +196,8 @@ static int carry_out(kvctl *ctl, draft *d)
         kvctl_note("the cluster is like this already");
         return KVCTL_OK;
     }
+    kvctl_warn_of_redundancy(&d->spaces);
+    warn_of_lost_receiver(d);
     code = kvctl_confirm(ctl, &go);
     if (!go)
         return code;
@@ -197,6 +217,7 @@ static int change_ring(kvctl *ctl, int (*fill)(kvctl *ctl, draft *d))
         code = fill(ctl, &d);
     if (code == KVCTL_OK)
         code = carry_out(ctl, &d);
+    free(d.spaces.at);
     free(d.plan.moves);
     free(d.members.at);
     return code;
@@ -292,6 +313,7 @@ static const kvctl_option OPTIONS[] = {KVCTL_CHANGE_OPTIONS, {0}};
 
 #define HOW                                                                                     \
     "\nA node is named by its id or address, as in kvctl status. The command shows its plan,\n" \
+    "the replicas that each keyspace has left, and the share of keys with none. It then\n"      \
     "asks, and waits until the data has moved. The plan goes on if kvctl is interrupted.\n"
 
 const kvctl_command kvctl_remove_command = {

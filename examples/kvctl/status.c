@@ -8,10 +8,13 @@
 #include <string.h>
 #include <time.h>
 
+#define NAMED_MAX 8 /* members in the last line; the findings name all */
+
 typedef struct view {
     kvctl_members members;
     kvctl_follower follower;
     kv_health health;
+    kvctl_redundancy spaces;
     kv_op op;           /* for the reports of the members */
     bool awaits_hints;  /* hints count as a problem */
     char problem[3072]; /* why the cluster is not healthy; empty: it is */
@@ -48,17 +51,20 @@ static void judge(view *v)
 {
     /* A node of an older release gives no report. That must not stop a rolling upgrade. */
     uint32_t problems = v->health.problems & ~(uint32_t)KV_HEALTH_UNKNOWN;
+    size_t away = 0;
 
     v->problem[0] = '\0';
-    for (size_t i = 0; i < v->members.count && !v->problem[0]; i++) {
+    for (size_t i = 0; i < v->members.count; i++) {
         const kv_member *m = &v->members.at[i];
 
-        if (m->state == KV_MEMBER_ALIVE)
+        if (m->state == KV_MEMBER_ALIVE || ++away > NAMED_MAX)
             continue;
         add_problem(v, "node " KVCTL_ID " at %s is %s%s", m->node, m->address,
                     kvctl_state_name(m->state), remedy_for(m));
         problems &= ~(uint32_t)KV_HEALTH_UNREACHABLE;
     }
+    if (away > NAMED_MAX)
+        add_problem(v, "further nodes that are not alive: %zu", away - NAMED_MAX);
     if (problems)
         add_problem(v, "%s", v->health.why);
     if (v->follower.ring.stage != KV_RING_SETTLED)
@@ -151,15 +157,17 @@ static void print_members(const view *v)
     }
 }
 
-static void print_requests(int32_t tolerated)
+static void print_findings(const view *v)
 {
-    if (tolerated < 0)
-        puts("Requests: some fail");
-    else if (tolerated == 0)
-        puts("Requests: work, but some fail if one more node stops");
-    else
-        printf("Requests: work, also if %" PRId32 " more %s\n", tolerated,
-               tolerated == 1 ? "node stops" : "nodes stop");
+    json_t *all = kvctl_findings(&v->health, &v->members, &v->spaces);
+
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        const json_t *one = json_array_get(all, i);
+
+        printf("Problem: %s\n  Next: %s\n", json_string_value(json_object_get(one, "problem")),
+               json_string_value(json_object_get(one, "next")));
+    }
+    json_decref(all);
 }
 
 static void print_text(const view *v)
@@ -179,7 +187,12 @@ static void print_text(const view *v)
     }
     if (v->health.hints > 0)
         printf("Hints: %" PRIu64 " writes wait for their replicas\n", v->health.hints);
-    print_requests(v->health.tolerated_failures);
+    if (v->health.problems & (KV_HEALTH_UNREACHABLE | KV_HEALTH_REPLICAS)) {
+        puts("Replicas:");
+        kvctl_print_redundancy(&v->spaces);
+    }
+    printf("Requests: %s\n", kvctl_requests(&v->health).text);
+    print_findings(v);
     fputs(v->problem[0]        ? "Not healthy: "
           : v->health.problems ? "Healthy, but "
                                : "Healthy",
@@ -233,6 +246,8 @@ static void print_json(const view *v)
     json_object_set_new(all, "tolerated_failures", json_integer(v->health.tolerated_failures));
     json_object_set_new(all, "ring", ring);
     json_object_set_new(all, "members", members);
+    json_object_set_new(all, "keyspaces", kvctl_json_redundancy(&v->spaces));
+    json_object_set_new(all, "findings", kvctl_findings(&v->health, &v->members, &v->spaces));
     kvctl_print_json(all);
 }
 
@@ -251,17 +266,22 @@ static int run(kvctl *ctl)
     }
     if (code == KVCTL_OK)
         code = kvctl_open(ctl, KVCTL_READ, &db);
+    if (code == KVCTL_UNAVAILABLE)
+        kvctl_note("next: " KVCTL_STEP_WITHOUT_NODES);
     if (code != KVCTL_OK)
         return code;
     while ((code = look(db, &v)) == KVCTL_OK && v.problem[0] && kvctl_now_ms() - begin_ms < wait_ms)
         kvctl_pause();
     kvctl_progress_end();
+    if (code == KVCTL_OK)
+        code = kvctl_list_redundancy(db, NULL, 0, &v.op, &v.spaces);
     if (code == KVCTL_OK) {
         if (v.members.count > 1)
             qsort(v.members.at, v.members.count, sizeof *v.members.at, by_address);
         (ctl->json ? print_json : print_text)(&v);
         code = v.problem[0] ? KVCTL_NO : KVCTL_OK;
     }
+    free(v.spaces.at);
     free(v.members.at);
     return code;
 }
@@ -276,8 +296,11 @@ const kvctl_command kvctl_status_command = {
     .summary = "show the members, the ring and the health of a cluster",
     .shared = KVCTL_CLUSTER,
     .options = OPTIONS,
-    .help = "Lists the members with their share of the ring, and shows the plan in progress. The\n"
-            "exit code is 1 if the cluster is not healthy; the last line then says why.\n",
+    .help =
+        "Lists the members with their share of the ring, and shows the plan in progress. The\n"
+        "exit code is 1 if the cluster is not healthy; the last line then says why. The lines\n"
+        "before it say whether requests work, and give each problem with its nodes and the next\n"
+        "step. They also name keyspaces that have lost keys.\n",
     .examples = "export KVCTL_SEEDS=10.0.0.1:7000 KVCTL_KEY_FILE=cluster.key\n"
                 "kvctl status\n"
                 "kvctl status --wait 10m    # follow a join\n",

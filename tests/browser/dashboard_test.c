@@ -45,6 +45,8 @@ TEST(page_shows_the_cluster_and_keeps_markup_as_text, TAGS(clock))
            "until all('body img, body script, body u').length === 0\n"
            "run kill -KILL $P3\n"
            "until text('#verdict') === 'Not healthy' && text('#why').includes('$A3')\n"
+           "until /$A3.*Next: .*kvctl lose/.test(text('#findings'))\n"
+           "until text('#requests-work').startsWith('Requests: work, but')\n"
            "until column('#members', 2).join() === 'alive,alive,dead'\n"
            "until all('#ring .down').length === 1 && text('#ring .large') === '2 of 3'\n"
            "press Enter\n"

@@ -109,6 +109,23 @@ TEST(only_primaries_are_used_on_request, TAGS(clock))
     EXITS(4, "cannot get", K "k get --primaries-only $(cat key)");
 }
 
+TEST(loss_of_keys_is_shown_before_and_after, TAGS(clock))
+{
+    kvt_nodes_serve(3);
+    put_keys();
+    PRINTS("", K "k keyspaces create \"$(printf 'one\\033')\" --replicas 1");
+    EXITS(0, "fewer replicas", K "k remove -n $A2 $A3 | grep '(default)  *1 of 3  *1  *0.0%%'");
+    EXITS(0, "fewer replicas", K "k weight -n --json $A3 0 | grep '\"replicas_left\":2'");
+    lose_disk(3);
+    await_dead(3);
+    EXITS(1, "of keyspace one\\x1b are left with no replica", K "k lose $A3 >plan");
+    PRINTS("2\n", "grep -c '2 of 3  *2  *0.0%%\\|0 of 1  *0  *33.[34]%%' plan");
+    EXITS(0, "DATA LOSS", K "k lose --yes --json $A3 | grep '\"partitions_lost\":34[12]'");
+    EXITS(0, "gives keys to a lost node", K "k remove --dry-run $A2");
+    kvt_node_start(3, LATER);
+    PRINTS("1\n", HEALTHY "grep -c '^Problem: DATA LOSS on .* 33.[34]%% .* one.x1b ' status");
+}
+
 TEST(plan_is_shown_first_and_needs_consent, TAGS(clock))
 {
     kvt_nodes_serve(4);
@@ -176,6 +193,9 @@ TEST(last_node_goes_on_after_the_majority_is_lost, TAGS(slow, clock))
     lose_disk(3);
     await_dead(2);
     await_dead(3);
+    EXITS(1, "", K "k status >status");
+    PRINTS("2\n", "grep '^Problem: \\|^Not healthy: ' status | grep $A2 | grep -c $A3");
+    PRINTS("2\n", "grep -o -e '--lost [0-9a-f]*' status | wc -l");
     EXITS(4, "kvctl serve --lost", K "k lose --yes $A2 $A3");
     cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
     EXITS(3, "no member has", "kvctl serve -d n1 -l $A1 --key-file cluster.key --lost $A4");
