@@ -191,7 +191,11 @@ enum {
     KV_PRIMARIES_ONLY = 1u << 1, /* use only the key's own replicas, no fallback replicas */
     /* Ordered, KV_STRONG: if a put, delete or addition fails with KV_ECONFLICT, the result has what
        a get would have returned then: the value, if there is one, and the context. */
-    KV_RETURN_CURRENT = 1u << 2
+    KV_RETURN_CURRENT = 1u << 2,
+    /* A put, delete or addition fails with KV_EINVAL if kv_op.context is empty, as that of a failed
+       call is. Without this flag, it would replace any version. Set it to renew or release a lock.
+       Batches, ranges and transactions take no context, so they refuse the flag. */
+    KV_REQUIRE_CONTEXT = 1u << 3
 };
 
 #define KV_TIMEOUT_DEFAULT_MS 5000u
@@ -199,7 +203,7 @@ enum {
 /** Options of one request. Every call accepts NULL for all defaults. */
 typedef struct kv_op {
     uint32_t size;      /* set by KV_OP_INIT */
-    uint32_t flags;     /* KV_RETURN_CURRENT; placed: KV_OVERWRITE, KV_PRIMARIES_ONLY */
+    uint32_t flags;     /* KV_OVERWRITE, KV_PRIMARIES_ONLY, KV_RETURN_CURRENT, KV_REQUIRE_CONTEXT */
     uint8_t durability; /* writes: KV_OS, KV_DISK */
     uint8_t condition;  /* writes of one key, not in a KV_AP keyspace: KV_IF_… */
     uint8_t r;          /* KV_AP: replicas that must answer a read; 0: the keyspace's default */
@@ -216,7 +220,8 @@ typedef struct kv_op {
        write takes effect only if the key was not written since that call, else KV_ECONFLICT. If the
        key had no value then, the write takes effect if it has none now. KV_AP: the write replaces
        the values that the earlier call returned or wrote; kv_cluster(7) has one exception. Values
-       that others have written since then remain, as siblings of the new one. */
+       that others have written since then remain, as siblings of the new one. An empty context is
+       the same as none: see KV_REQUIRE_CONTEXT. */
     kv_slice context;
     /* Gets, in an ordered store: read from this snapshot. */
     kv_snap *snapshot;

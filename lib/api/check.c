@@ -204,6 +204,8 @@ static const char *unknown_flag(uint32_t flags, unsigned known)
         return "flags (KV_OVERWRITE)";
     if ((flags & KV_RETURN_CURRENT) && !(known & KVI_API_OP_CONDITION))
         return "flags (KV_RETURN_CURRENT)";
+    if ((flags & KV_REQUIRE_CONTEXT) && !(known & KVI_API_OP_CONDITION))
+        return "flags (KV_REQUIRE_CONTEXT)";
     return NULL;
 }
 
@@ -237,10 +239,11 @@ static int check_unknown_fields(const kv_op *op, unsigned known)
 static int check_for_ordered(const kv_op *op)
 {
     const char *field = op->r ? "r" : op->w ? "w" : op->timeout_ms ? "timeout_ms" : NULL;
+    uint32_t placed_flags = op->flags & (KV_OVERWRITE | KV_PRIMARIES_ONLY);
 
-    if (op->flags & ~(uint32_t)KV_RETURN_CURRENT)
+    if (placed_flags)
         return kvi_error_set(KV_EINVAL, "kv_op.flags has 0x%x, which is only for placed stores",
-                             (unsigned)(op->flags & ~(uint32_t)KV_RETURN_CURRENT));
+                             (unsigned)placed_flags);
     return field ? kvi_error_set(KV_EINVAL, "kv_op.%s is only for placed stores", field) : KV_OK;
 }
 
@@ -285,6 +288,9 @@ static int check_known_fields(const kvi_api_store *s, const kv_op *op)
     if (!op->context.data && op->context.len > 0)
         return kvi_error_set(KV_EINVAL, "kv_op.context is NULL, but its length is %zu",
                              op->context.len);
+    if ((op->flags & KV_REQUIRE_CONTEXT) && op->context.len == 0)
+        return kvi_error_set(KV_EINVAL, "cannot write with KV_REQUIRE_CONTEXT: kv_op.context is "
+                                        "empty, as after a failed call or in a transaction");
     return s->placed ? check_for_placed(op) : check_for_ordered(op);
 }
 
@@ -317,7 +323,8 @@ int kvi_api_check_op(const kv *db, const kv_op *op, unsigned known)
     if (!op)
         return KV_OK;
     err = kvi_api_check_struct("kv_op", op->size, sizeof *op, op->flags,
-                               KV_OVERWRITE | KV_PRIMARIES_ONLY | KV_RETURN_CURRENT);
+                               KV_OVERWRITE | KV_PRIMARIES_ONLY | KV_RETURN_CURRENT |
+                                   KV_REQUIRE_CONTEXT);
     if (!err)
         err = check_unknown_fields(op, known);
     if (!err && KVI_UNLIKELY((op->reserved | (uintptr_t)op->txn) != 0))

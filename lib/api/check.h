@@ -17,7 +17,7 @@
 /** The fields of kv_op that a call supports. Some apply to ordered or to placed stores only. */
 enum {
     KVI_API_OP_DURABILITY = 1u << 0,
-    KVI_API_OP_CONDITION = 1u << 1, /* also: context, KV_RETURN_CURRENT */
+    KVI_API_OP_CONDITION = 1u << 1, /* also: context, KV_RETURN_CURRENT, KV_REQUIRE_CONTEXT */
     KVI_API_OP_TTL = 1u << 2,
     KVI_API_OP_SNAPSHOT = 1u << 3,
     KVI_API_OP_R = 1u << 4,

@@ -44,6 +44,8 @@ public:
     }
     /** Makes try_put(), try_erase() and try_add() return the value and context after a conflict. */
     [[nodiscard]] request_options return_current() const { return flag(KV_RETURN_CURRENT); }
+    /** Makes a write fail with KV_EINVAL unless it has a context(). */
+    [[nodiscard]] request_options require_context() const { return flag(KV_REQUIRE_CONTEXT); }
     [[nodiscard]] request_options overwrite() const { return flag(KV_OVERWRITE); }
     [[nodiscard]] request_options primaries_only() const { return flag(KV_PRIMARIES_ONLY); }
     /** Takes KV_OS or KV_DISK. */

@@ -45,6 +45,8 @@ TEST(an_empty_context_is_refused)
     const std::string none = db.new_transaction().read("a").context;
 
     assert(CODE_OF(db.put("a", "new", request_options().context(none))) == KV_EINVAL);
+    assert(CODE_OF(db.put("a", "new", request_options().require_context())) == KV_EINVAL);
+    db.put("c", "new", request_options().require_context().context(db.read("c").context));
     assert(db.get("a") == "aa");
     db.put("b", "new", request_options().context(db.read("b").context)); /* of a missing key */
 }

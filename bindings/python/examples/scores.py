@@ -10,8 +10,9 @@ async def add(scores: libkv.aio.Keyspace, player: bytes, points: int) -> None:
     """Reads the score, and writes the new one unless another task has written it meanwhile."""
     while True:
         read = await scores.read(player)
+        score = b"%d" % (int(read.value or 0) + points)
         try:
-            await scores.put(player, b"%d" % (int(read.value or 0) + points), context=read.context)
+            await scores.put(player, score, context=read.context, require_context=True)
             return
         except libkv.ConflictError:
             continue

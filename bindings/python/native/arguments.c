@@ -121,8 +121,8 @@ static bool to_context(PyObject *buffer, settings *out)
 }
 
 /** Converts these arguments, of which any number of last ones may be missing: view, timeout,
- *  primaries_only, r or w, durability, overwrite, condition, return_current, context, ttl. The
- *  caller releases out->context, also after a failure. */
+ *  primaries_only, r or w, durability, overwrite, condition, return_current, require_context,
+ *  context, ttl. The caller releases out->context, also after a failure. */
 bool to_settings(PyObject *const *args, Py_ssize_t count, bool writes, settings *out)
 {
     kv_op *op = &out->op;
@@ -135,8 +135,9 @@ bool to_settings(PyObject *const *args, Py_ssize_t count, bool writes, settings 
         (count > 5 && !to_flag(args[5], KV_OVERWRITE, op)) ||
         (count > 6 && !to_byte(args[6], "condition", &op->condition)) ||
         (count > 7 && !to_flag(args[7], KV_RETURN_CURRENT, op)) ||
-        (count > 8 && !to_context(args[8], out)) ||
-        (count > 9 && !to_milliseconds(args[9], "ttl", KV_TTL_NONE, &op->ttl_ms)))
+        (count > 8 && !to_flag(args[8], KV_REQUIRE_CONTEXT, op)) ||
+        (count > 9 && !to_context(args[9], out)) ||
+        (count > 10 && !to_milliseconds(args[10], "ttl", KV_TTL_NONE, &op->ttl_ms)))
         return false;
     use_view(out->view, &op->snapshot, &op->txn);
     return true;

@@ -22,6 +22,15 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
         await self.store.delete(keys[0])
         self.assertEqual(await asyncio.gather(*map(self.store.get, keys)), [None, *keys[1:]])
 
+    async def test_a_required_context_must_not_be_empty(self) -> None:
+        for write in (
+            self.store.put(b"k", b"1", require_context=True),
+            self.store.add(b"k", require_context=True),
+            self.store.delete(b"k", require_context=True),
+        ):
+            with self.assertRaisesRegex(libkv.InvalidError, "context is empty"):
+                await write
+
     async def test_errors_reach_the_caller(self) -> None:
         with self.assertRaises(libkv.ConflictError):
             await self.store.put(b"k", b"v", condition=libkv.Condition.IF_PRESENT)

@@ -37,6 +37,14 @@ class KeysTest(Case):
         self.assertRaises(KeyError, store.__getitem__, b"c")
         self.assertRaises(KeyError, store.__delitem__, b"c")
 
+    def test_a_required_context_must_not_be_empty(self):
+        store = self.store
+        for write, args in (store.put, [b"2"]), (store.add, []), (store.delete, []):
+            context = store.put(b"k", b"1").context
+            with self.assertRaisesRegex(libkv.InvalidError, "context is empty"):
+                write(b"k", *args, context=b"", require_context=True)
+            write(b"k", *args, context=context, require_context=True)
+
     def test_a_subclass_changes_all_reads_by_read(self):
         class Prefixed(libkv.Store):
             def read(self, key):

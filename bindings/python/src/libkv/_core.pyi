@@ -1,8 +1,8 @@
 """The compiled module: see native/core.h.
 
 `settings` are view, timeout, primaries_only, r or w, durability, overwrite, condition,
-return_current, context and ttl, of which any number of last ones may be missing. `make` gets the
-fields of a struct of kv.h as keyword arguments.
+return_current, require_context, context and ttl, of which any number of last ones may be missing.
+`make` gets the fields of a struct of kv.h as keyword arguments.
 """
 
 from collections import deque

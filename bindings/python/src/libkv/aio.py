@@ -208,6 +208,7 @@ class Keyspace:
         *,
         ttl: float | None = None,
         context: Buffer = b"",
+        require_context: bool = False,
         condition: Condition = Condition.ALWAYS,
         durability: Durability = Durability.DEFAULT,
         overwrite: bool = False,
@@ -219,7 +220,8 @@ class Keyspace:
         """Sets the value of a key, as libkv.Keyspace.put()."""
         return await self._requests.run(  # type: ignore[no-any-return]
             self._handle, PUT, to_bytes(key), to_bytes(value), None, timeout, primaries_only, w,
-            durability, overwrite, condition, return_current, to_bytes(context), ttl,
+            durability, overwrite, condition, return_current, require_context, to_bytes(context),
+            ttl,
         )
 
     async def delete(
@@ -227,6 +229,7 @@ class Keyspace:
         key: Buffer,
         *,
         context: Buffer = b"",
+        require_context: bool = False,
         condition: Condition = Condition.ALWAYS,
         durability: Durability = Durability.DEFAULT,
         return_current: bool = False,
@@ -237,7 +240,7 @@ class Keyspace:
         """Deletes a key, as libkv.Keyspace.delete()."""
         return await self._requests.run(  # type: ignore[no-any-return]
             self._handle, DELETE, to_bytes(key), None, None, timeout, primaries_only, w,
-            durability, False, condition, return_current, to_bytes(context),
+            durability, False, condition, return_current, require_context, to_bytes(context),
         )
 
     async def add(
@@ -247,6 +250,7 @@ class Keyspace:
         *,
         ttl: float | None = None,
         context: Buffer = b"",
+        require_context: bool = False,
         condition: Condition = Condition.ALWAYS,
         durability: Durability = Durability.DEFAULT,
         return_current: bool = False,
@@ -255,7 +259,7 @@ class Keyspace:
         """Adds to a counter exactly once, and returns the sum, as libkv.Keyspace.add()."""
         return await self._requests.run(  # type: ignore[no-any-return]
             self._handle, ADD, to_bytes(key), delta, None, timeout, False, 0,
-            durability, False, condition, return_current, to_bytes(context), ttl,
+            durability, False, condition, return_current, require_context, to_bytes(context), ttl,
         )
 
     async def items(

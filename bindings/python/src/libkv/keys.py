@@ -286,6 +286,7 @@ class Writer(Reader):
         *,
         ttl: float | None = None,
         context: Buffer = b"",
+        require_context: bool = False,
         condition: Condition = Condition.ALWAYS,
         durability: Durability = Durability.DEFAULT,
         overwrite: bool = False,
@@ -298,10 +299,12 @@ class Writer(Reader):
 
         ttl math.inf: no expiry, even if the keyspace has one. overwrite: replaces siblings, too.
         return_current: the `result` of a ConflictError has the present value and context.
+        require_context: an empty context, such as that of a failed call, is an error. Otherwise it
+        is the same as none. Set it to renew or release a lock.
         """
         return self._handle.request(  # type: ignore[no-any-return]
             PUT, key, value, self._view, timeout, primaries_only, w, durability, overwrite,
-            condition, return_current, context, ttl,
+            condition, return_current, require_context, context, ttl,
         )
 
     if not TYPE_CHECKING:
@@ -312,6 +315,7 @@ class Writer(Reader):
         key: Buffer,
         *,
         context: Buffer = b"",
+        require_context: bool = False,
         condition: Condition = Condition.ALWAYS,
         durability: Durability = Durability.DEFAULT,
         return_current: bool = False,
@@ -322,7 +326,7 @@ class Writer(Reader):
         """Deletes a key, as kv_delete(). A missing key is no error."""
         return self._handle.request(  # type: ignore[no-any-return]
             DELETE, key, None, self._view, timeout, primaries_only, w, durability, False,
-            condition, return_current, context,
+            condition, return_current, require_context, context,
         )
 
     def add(
@@ -332,6 +336,7 @@ class Writer(Reader):
         *,
         ttl: float | None = None,
         context: Buffer = b"",
+        require_context: bool = False,
         condition: Condition = Condition.ALWAYS,
         durability: Durability = Durability.DEFAULT,
         return_current: bool = False,
@@ -343,7 +348,7 @@ class Writer(Reader):
         """
         return self._handle.request(  # type: ignore[no-any-return]
             ADD, key, delta, self._view, timeout, False, 0, durability, False,
-            condition, return_current, context, ttl,
+            condition, return_current, require_context, context, ttl,
         )
 
     def delete_range(

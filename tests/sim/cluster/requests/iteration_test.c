@@ -75,6 +75,7 @@ static void write_key(world *w, unsigned key, uint8_t edition)
     op.flags = KV_PRIMARIES_ONLY;
     if (w->editions[key] && edition) {
         OK(kv_get(w->db[0], name, len, &op, &old));
+        op.flags |= KV_REQUIRE_CONTEXT;
         op.context = old.context;
     }
     memset(value, edition, sizeof value);

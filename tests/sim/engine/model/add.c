@@ -1,6 +1,6 @@
 /*
  * The counters of a twin: additions, and the puts and deletes that come between them. Any of these
- * may have a condition, a context and KV_RETURN_CURRENT, and may be submitted.
+ * may have a condition, a context and the flags for these, and may be submitted.
  */
 #include <stdio.h>
 #include <string.h>
@@ -72,6 +72,8 @@ static void draw_request(kvt_twin *m, tally *t)
             break;
         }
     }
+    if (t->number % (t->context.len > 0 ? 2 : 16) == 0)
+        t->op.flags |= KV_REQUIRE_CONTEXT;
 }
 
 /** Sets the code that the write must return, and the version that it must make. */
@@ -89,6 +91,8 @@ static void foresee(tally *t)
         (t->op.condition == KV_IF_PRESENT && !t->found) ||
         (t->context.len > 0 && t->context.write != (t->found ? t->before.write : 0)))
         t->expected = KV_ECONFLICT;
+    if ((t->op.flags & KV_REQUIRE_CONTEXT) && t->context.len == 0)
+        t->expected = KV_EINVAL;
     if (t->expected || t->request.call != KV_REQUEST_ADD)
         return;
     if ((t->found && !kvt_version_number(&t->before, t->slot, &old)) ||
@@ -113,7 +117,7 @@ static bool take(tally *t, int err, const kv_result *r)
         return false;
     if (r->sum != sum)
         return kvt_twin_fail(m, "the sum is %lld, not %lld", (long long)r->sum, (long long)sum);
-    if (err == KV_ECONFLICT && t->op.flags) {
+    if (err == KV_ECONFLICT && (t->op.flags & KV_RETURN_CURRENT)) {
         m->returned++;
         kvt_twin_keep_context(m, r, t->slot, t->found ? t->before.write : 0);
         return kvt_twin_check_answer(m, "KV_RETURN_CURRENT", r->count ? KV_OK : KV_ENOTFOUND, r,
@@ -161,8 +165,11 @@ static void on_done(void *user, uint64_t ticket, int err, const kv_result *resul
 
 static bool submit(kvt_twin *m, tally *t)
 {
-    bool good = EXPECT(m, KV_OK, kv_submit, m->spaces[t->space], &t->request, on_done, t, NULL);
+    int at_once = t->expected == KV_EINVAL ? KV_EINVAL : KV_OK;
+    bool good = EXPECT(m, at_once, kv_submit, m->spaces[t->space], &t->request, on_done, t, NULL);
 
+    if (good && at_once != KV_OK)
+        return true;
     for (unsigned steps = 0; good && !t->ended; steps++) {
         int64_t wait_ns = kv_next_deadline(m->m.db);
 

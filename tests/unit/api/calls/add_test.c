@@ -1,6 +1,7 @@
 /*
- * kv_add() and KV_RETURN_CURRENT: what they return, and what they refuse. Each test runs in an
- * ordered store and in a strong keyspace of one node, with blocking and with submitted calls.
+ * kv_add(), KV_RETURN_CURRENT and KV_REQUIRE_CONTEXT: what they return, and what they refuse. Each
+ * test runs in an ordered store and in a strong keyspace of one node, with blocking and with
+ * submitted calls.
  */
 #include "unit/api/placed_fixture.h"
 
@@ -241,6 +242,53 @@ ADD_TEST(the_result_may_hold_the_arguments)
     op.context = kvi_slice_of(NULL, 0);
     op.condition = KV_IF_ABSENT;
     cr_assert_eq(kv_delete(space, "k", 1, &op, NULL), KV_ECONFLICT);
+}
+
+ADD_TEST(a_lost_context_writes_nothing_if_it_is_required)
+{
+    for (uint8_t call = KV_REQUEST_PUT; call <= KV_REQUEST_ADD; call++) {
+        const char *value = call == KV_REQUEST_PUT ? "3" : NULL;
+
+        OK(kv_put(space, "k", 1, "1", 1, NULL, &r));
+        kvt_put(space, "k", "2");
+        op.flags = KV_REQUIRE_CONTEXT;
+        op.context = r.context;
+        cr_assert_eq(write_key(call, value, 0), KV_ECONFLICT);
+        op.context = kvi_slice_of(got.context, got.context_len);
+        FAILS(write_key(call, value, 0), KV_EINVAL, "kv_op.context is empty");
+        cr_assert(kvt_has(space, "k", "2"));
+        OK(kv_get(space, "k", 1, NULL, &r));
+        op.context = r.context;
+        OK(write_key(call, value, 0));
+    }
+}
+
+Test(api_add, an_available_keyspace_can_require_the_context, .init = begin, .fini = end)
+{
+    op.flags = KV_REQUIRE_CONTEXT;
+    FAILS(put("k", "1"), KV_EINVAL, "kv_op.context is empty");
+    cr_assert_eq(kv_get(t.db, "k", 1, NULL, &r), KV_ENOTFOUND);
+    op.context = r.context;
+    OK(put("k", "1"));
+}
+
+Test(api_add, writes_that_take_no_context_fail_if_it_is_required)
+{
+    kv_batch *batch;
+
+    begin_machine();
+    options.layout = KV_ORDERED;
+    OK(reopen());
+    op.flags = KV_REQUIRE_CONTEXT;
+    OK(kv_batch_new(t.db, &batch));
+    FAILS(kv_batch_commit(batch, &op, &r), KV_EINVAL, "KV_REQUIRE_CONTEXT");
+    kv_batch_free(batch);
+    FAILS(kv_delete_range(t.db, NULL, &op, &r), KV_EINVAL, "KV_REQUIRE_CONTEXT");
+    OK(kv_txn_new(t.db, &op.txn));
+    FAILS(put("k", "1"), KV_EINVAL, "KV_REQUIRE_CONTEXT");
+    FAILS(kv_txn_commit(op.txn, &op, &r), KV_EINVAL, "KV_REQUIRE_CONTEXT");
+    kv_txn_free(op.txn);
+    end();
 }
 
 ADD_TEST(what_has_no_meaning_is_refused)

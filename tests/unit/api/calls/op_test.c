@@ -215,8 +215,8 @@ STORE_TEST(a_wrong_field_of_op_is_named)
     put_refuses(KV_EINVAL, "kv_op.size");
     op.flags = 1;
     put_refuses(KV_EINVAL, "kv_op.flags has 0x1");
-    op.flags = 1u << 3;
-    put_refuses(KV_EINVAL, "kv_op.flags has 0x8, which is not defined");
+    op.flags = 1u << 31;
+    put_refuses(KV_EINVAL, "kv_op.flags has 0x80000000, which is not defined");
     op.w = 1;
     put_refuses(KV_EINVAL, "kv_op.w is only for placed stores");
     op.timeout_ms = 1;
