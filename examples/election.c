@@ -9,6 +9,8 @@
  * 3. All places expire unless they are renewed. So a process that dies gives up its place.
  * 4. A paused holder may not know that its lock has expired. So it passes a fencing token to the
  *    resource, which refuses a token if it has seen a greater one (see lock.c).
+ * 5. A failed put leaves no context in its result. KV_REQUIRE_CONTEXT makes the holder's later
+ *    writes fail then. Without it, they would replace the lock of the next leader.
  *
  * Exit status: 0 if the candidates lead in the order of their arrival, otherwise 1.
  */
@@ -80,22 +82,25 @@ static int join_queue(struct candidate *c)
     return err ? err : keep_place(c);
 }
 
-/** KV_ECONFLICT: the lock has expired, so c is no longer the leader. */
+/** After any error, c is no longer the leader, and has to join the queue again (5). KV_ECONFLICT:
+ *  the lock has expired. */
 static int renew(struct candidate *c)
 {
     kv_op if_mine = KV_OP_INIT;
 
+    if_mine.flags = KV_REQUIRE_CONTEXT;
     if_mine.context = c->lock.context;
     if_mine.ttl_ms = LEAD_MS;
     return put_name(c, place_of(0), &if_mine, &c->lock);
 }
 
-/** KV_ECONFLICT: the lock had expired. */
+/** KV_ECONFLICT: the lock had expired. KV_EINVAL: a renewal had failed. */
 static int resign(struct candidate *c)
 {
     const struct place lock = place_of(0);
     kv_op if_mine = KV_OP_INIT;
 
+    if_mine.flags = KV_REQUIRE_CONTEXT;
     if_mine.context = c->lock.context;
     return kv_delete(c->space, lock.key, strlen(lock.key), &if_mine, NULL);
 }
@@ -219,6 +224,7 @@ int main(void)
     for (int i = 0; i < NODES; i++)
         pthread_join(threads[i], NULL);
     good = !use_resource(&candidates[1]) && renew(&candidates[1]) == KV_ECONFLICT &&
+           renew(&candidates[1]) == KV_EINVAL && resign(&candidates[1]) == KV_EINVAL &&
            strcmp(resource.users, "abe") == 0;
     printf("%s: all have led in turn, and the one that stalled is fenced off\n",
            good ? "ok" : "WRONG");

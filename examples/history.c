@@ -55,6 +55,7 @@ static void ask(struct client *c)
         request.call = KV_REQUEST_PUT;
         request.value = (kv_slice){text, (size_t)snprintf(text, sizeof text, "%ld", c->value + 1)};
         request.op = &op;
+        op.flags = KV_REQUIRE_CONTEXT;
         op.context = (kv_slice){c->context, c->context_len};
     }
     must(kv_history_begin(c->history, &request, 0, &c->operation), "begin");

@@ -23,12 +23,13 @@ static const char TOKEN[] = "printer/token"; /* the last token; never deleted */
 
 /* --- the lock --------------------------------------------------------------------------------- */
 
-/** Releases the lock. KV_ECONFLICT: it had expired. Without the context, this would delete the lock
- *  of the next holder. */
+/** Releases the lock. KV_ECONFLICT: it had expired. KV_EINVAL: it was not taken, so the result has
+ *  no context. A delete without one would remove the lock of another holder. */
 static int release(kv *locks, const kv_result *lock)
 {
     kv_op if_mine = KV_OP_INIT;
 
+    if_mine.flags = KV_REQUIRE_CONTEXT;
     if_mine.context = lock->context;
     return kv_delete(locks, LOCK, strlen(LOCK), &if_mine, NULL);
 }
@@ -57,6 +58,7 @@ static int take(kv *locks, uint64_t *token, kv_result *lock)
     if (err == KV_OK || err == KV_ENOTFOUND)
         err = kv_put(locks, LOCK, strlen(LOCK), "", 0, &if_free, lock);
     if (err == KV_OK) {
+        if_same.flags = KV_REQUIRE_CONTEXT;
         if_same.context = last.context;
         if_same.ttl_ms = KV_TTL_NONE;
         err = kv_put(locks, TOKEN, strlen(TOKEN), &next, sizeof next, &if_same, NULL);
@@ -105,6 +107,7 @@ static void compete(kv_sim *sim, kv *const locks[NODES])
 
     expect(take(locks[0], &first_token, &first) == KV_OK, "the first client takes the lock");
     expect(take(locks[1], &second_token, &second) == KV_ECONFLICT, "the second cannot take it");
+    expect(release(locks[1], &second) == KV_EINVAL, "nor can it release it");
     expect(print(&printer, first_token, "first 1"), "the first prints");
 
     kv_sim_pause(sim, 0, 1); /* the first machine, for longer than it has the lock */
