@@ -25,6 +25,31 @@ TEST(scan_selects_and_escapes, TAGS(clock))
     EXITS(3, "cannot write", "kvctl scan -d db >/dev/full");
 }
 
+TEST(prefix_is_counted_and_deleted_only_with_consent, TAGS(clock))
+{
+    static const char *const TARGETS[] = {"-d db", "$CLUSTER", "$CLUSTER -k strong"};
+
+    kvt_shell_cluster();
+    PRINTS("", "kvctl keyspaces $CLUSTER create strong --strong --replicas 1 &&"
+               "(echo key,value; echo a,v; echo b,v; seq -f a/%%g,v 600) >keys.csv");
+    for (size_t i = 0; i < sizeof TARGETS / sizeof *TARGETS; i++) {
+        const char *t = TARGETS[i];
+
+        PRINTS("", "kvctl import %s keys.csv >log", t);
+        EXITS(1, "nothing was changed", "echo y | kvctl delete %s --prefix a/", t);
+        PRINTS("Keys to delete: 600\n", "kvctl delete %s --prefix a/ --dry-run --yes", t);
+        PRINTS("Keys to delete: 600\nKeys deleted: 600\n", "kvctl delete %s -yep 'a\\x2f'", t);
+        PRINTS("Keys to delete: 0\n", "kvctl delete %s --prefix a/", t);
+        PRINTS("{\"keys\":2}\n{\"deleted\":2}\n", "kvctl delete %s --all -jy", t);
+    }
+    put_three("$CLUSTER");
+    EXITS(3, "cannot delete a key", "kvctl delete $CLUSTER --all -y --write-quorum 3");
+    EXITS(2, "--prefix is empty", "kvctl delete -d db --prefix '' --yes");
+    EXITS(2, "only one of them", "kvctl delete -d db --prefix a b --yes");
+    EXITS(2, "--dry-run is for", "kvctl delete -d db a --dry-run");
+    EXITS(2, "for one key", "kvctl delete -d db --all --context c");
+}
+
 TEST(keyspaces_are_created_listed_and_dropped, TAGS(clock))
 {
     PRINTS("a\nb\tttl=2000ms\n", "export KVCTL_DIR=db; kvctl keyspaces create b --ttl 2s &&"
