@@ -134,6 +134,7 @@ corpus: $(WORKER_DIR)/corpus_worker  ## add the stores that this commit writes t
 FUZZERS = $(FUZZ_SRC:%.c=$(BUILD)/asan/%)
 $(FUZZERS): %: %.o $(BUILD)/asan/libkvtest.a $(BUILD)/asan/libkvsim.a
 	$(call link,asan,-fsanitize=fuzzer $(LDLIBS) $(KVCTL_LIBS))
+$(BUILD)/asan/tests/fuzz/words_fuzz: $(BUILD)/asan/examples/kvctl/shell_words.o
 $(BUILD)/asan/tests/fuzz/loopback_fuzz: $(BUILD)/asan/examples/kvctl/dashboard_address.o
 $(BUILD)/asan/tests/fuzz/records_fuzz: $(call objects,asan,$(filter-out %_options.c,$(wildcard examples/kvctl/record*.c)))
 

@@ -42,7 +42,10 @@ static int run(kvctl *ctl)
         code = kvctl_fail(KVCTL_CONFLICT, "concurrent writes left %u values; a put replaces them",
                           (unsigned)result.count);
     for (uint32_t i = 0; i < result.count; i++)
-        print_value(ctl, key, &result.values[i], result.count > 1 || isatty(STDOUT_FILENO));
+        print_value(ctl, key, &result.values[i],
+                    result.count > 1 || ctl->shell || isatty(STDOUT_FILENO));
+    if (err == KV_ENOTFOUND && ctl->shell) /* the reader of a shell waits for a line */
+        print_value(ctl, key, ctl->json ? NULL : &(kv_value){.data = ""}, true);
     kv_result_free(&result);
     return code;
 }

@@ -81,6 +81,7 @@ typedef struct kvctl_command {
     X(scan) \
     X(watch) \
     X(keyspaces) \
+    X(shell) \
     X(import) \
     X(export) \
     X(dump) \
@@ -125,7 +126,8 @@ struct kvctl {
     char **arguments; /* those that are not options; the command may change their bytes */
     int argument_count;
     bool json, verbose;
-    kv *store; /* after kvctl_open(): the handle of the default keyspace */
+    kv *store;    /* after kvctl_open(): the handle of the default keyspace */
+    kvctl *shell; /* for a line of kvctl shell: the run that owns the store; otherwise NULL */
 
     /* The rest belongs to the frame. */
     struct {
@@ -134,10 +136,14 @@ struct kvctl {
     } given[KVCTL_GIVEN_MAX];
     size_t given_count;
     kv *space;
+    bool read_only; /* of store */
     char *seeds[KVCTL_SEEDS_MAX];
     size_t seed_count;
     kv_tls tls;
 };
+
+/** Parses the words, runs ctl->command, and releases all that ctl owns. */
+int kvctl_run(kvctl *ctl, int argc, char **argv);
 
 /* --- Options (options.c) ------------------------------------------------------------------- */
 
@@ -190,6 +196,9 @@ typedef enum kvctl_access {
 /** Opens the target, once. Sets *db to the keyspace of --keyspace, or to the default one. The frame
  *  closes it after the command. */
 int kvctl_open(kvctl *ctl, kvctl_access access, kv **db);
+
+/** Opens only ctl->store, unless it is open for this access already. */
+int kvctl_open_store(kvctl *ctl, kvctl_access access);
 
 /** Closes the target early, so that a command reports success only for data that is stored. */
 int kvctl_close(kvctl *ctl);

@@ -39,19 +39,20 @@ static int help(const char *name)
     return KVCTL_OK;
 }
 
-static int run(const kvctl_command *command, int argc, char **argv)
+int kvctl_run(kvctl *ctl, int argc, char **argv)
 {
-    kvctl ctl = {.command = command};
-    int closed, code = kvctl_parse(&ctl, argc, argv);
+    int closed, code = kvctl_parse(ctl, argc, argv);
 
-    if (code == KVCTL_OK)
-        code = kvctl_value(&ctl, "help") ? help(command->name) : command->run(&ctl);
+    if (code == KVCTL_OK && kvctl_value(ctl, "help"))
+        kvctl_print_help(ctl->command);
+    else if (code == KVCTL_OK)
+        code = ctl->command->run(ctl);
     kvctl_progress_end();
-    closed = kvctl_close(&ctl);
-    for (size_t i = 0; i < ctl.given_count; i++)
-        free(ctl.given[i].value);
-    for (size_t i = 0; i < ctl.seed_count; i++)
-        free(ctl.seeds[i]);
+    closed = kvctl_close(ctl);
+    for (size_t i = 0; i < ctl->given_count; i++)
+        free(ctl->given[i].value);
+    for (size_t i = 0; i < ctl->seed_count; i++)
+        free(ctl->seeds[i]);
     return code != KVCTL_OK ? code : closed;
 }
 
@@ -61,7 +62,7 @@ static int dispatch(int argc, char **argv)
     const kvctl_command *command = kvctl_command_named(name);
 
     if (command)
-        return run(command, argc, argv);
+        return kvctl_run(&(kvctl){.command = command}, argc, argv);
     if (strcmp(name, "help") == 0 || strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0)
         return help(argv[1]);
     if (strcmp(name, "--complete") == 0) {

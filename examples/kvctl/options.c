@@ -183,6 +183,7 @@ int kvctl_parse(kvctl *ctl, int argc, char **argv)
     int found;
 
     init_grammar(&g, c);
+    optind = 0; /* getopt_long() forgets an earlier line */
     while ((found = getopt_long(argc, argv, g.letters, g.longs, NULL)) != -1) {
         const kvctl_option *o = option_for(&g, found);
         int code = o ? kvctl_add_value(ctl, o->name, o->argument ? optarg : "")

@@ -71,6 +71,8 @@ static int run(kvctl *ctl)
         code = kvctl_argument_key(ctl, ctl->arguments[0], &key);
     if (code == KVCTL_OK && ctl->argument_count == 2) {
         code = kvctl_argument_bytes(ctl, ctl->arguments[1], &value);
+    } else if (code == KVCTL_OK && ctl->shell) {
+        code = kvctl_usage(ctl, "in the shell, put needs VALUE");
     } else if (code == KVCTL_OK) {
         code = read_value(&input, &value.len);
         value.data = input;

@@ -197,20 +197,39 @@ int kvctl_target_options(kvctl *ctl, kv_options *options)
                                               : "--seeds");
 }
 
-int kvctl_open(kvctl *ctl, kvctl_access access, kv **db)
+int kvctl_open_store(kvctl *ctl, kvctl_access access)
 {
-    const char *dir = kvctl_value(ctl, "dir"), *name = kvctl_value(ctl, "keyspace");
+    const char *dir = kvctl_value(ctl, "dir");
+    bool reads = access == KVCTL_READ || access == KVCTL_READ_FILES;
     kv_options options;
-    int code = kvctl_target_options(ctl, &options);
+    int code;
 
-    if (code == KVCTL_OK && name)
-        code = kvctl_check_space_name(ctl, name);
+    if (ctl->store && (reads || !ctl->read_only))
+        return KVCTL_OK;
+    code = kvctl_target_options(ctl, &options);
+    if (code == KVCTL_OK)
+        code = kvctl_close(ctl);
     if (code == KVCTL_OK)
         code = dir ? open_directory(ctl, dir, access, &options) : open_cluster(ctl, &options);
+    ctl->read_only = dir && reads;
     if (code == KVCTL_OK && dir && access == KVCTL_READ && is_placed(ctl->store))
         kvctl_note("%s is one node of a cluster: keys may be missing or out of date here; --seeds "
                    "reads the cluster",
                    dir);
+    return code;
+}
+
+int kvctl_open(kvctl *ctl, kvctl_access access, kv **db)
+{
+    const char *name = kvctl_value(ctl, "keyspace");
+    kvctl *owner = ctl->shell ? ctl->shell : ctl;
+    int code = name ? kvctl_check_space_name(ctl, name) : KVCTL_OK;
+
+    if (code == KVCTL_OK && ctl->shell && kvctl_value(ctl, "zone"))
+        code = kvctl_usage(owner, "--zone is for the whole shell, not for a line");
+    if (code == KVCTL_OK)
+        code = kvctl_open_store(owner, access);
+    ctl->store = owner->store;
     if (code == KVCTL_OK && name && access != KVCTL_CREATE &&
         (access != KVCTL_CREATE_ORDERED || is_placed(ctl->store)))
         code = require_space(ctl->store, name);
@@ -225,7 +244,7 @@ int kvctl_close(kvctl *ctl)
 {
     int err = kv_close(ctl->space);
 
-    if (err == KV_OK)
+    if (err == KV_OK && !ctl->shell)
         err = kv_close(ctl->store);
     ctl->space = ctl->store = NULL;
     return kvctl_check(err, "close the store");

@@ -1,0 +1,32 @@
+/*
+ * The words of a line: see shell_words.h.
+ */
+#include "shell_words.h"
+
+#include <string.h>
+
+#define BLANKS " \t"
+
+const char *shell_next_word(char **rest, char **word)
+{
+    char *in = *rest + strspn(*rest, BLANKS), *out = in, quote = 0;
+
+    *word = *in && *in != '#' ? in : NULL;
+    if (!*word)
+        return NULL;
+    for (; *in && (quote || !strchr(BLANKS, *in)); in++) {
+        if (*in == quote)
+            quote = 0;
+        else if (!quote && (*in == '\'' || *in == '"'))
+            quote = *in;
+        else if (*in == '\\' && !in[1])
+            return "the line ends with a backslash";
+        else if (*in == '\\' && (!quote || (quote == '"' && strchr("\"\\$`", in[1]))))
+            *out++ = *++in;
+        else
+            *out++ = *in;
+    }
+    *rest = *in ? in + 1 : in;
+    *out = '\0';
+    return quote ? "a quote is not closed" : NULL;
+}
