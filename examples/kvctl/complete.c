@@ -45,6 +45,8 @@ static void complete_command(const kvctl_command *command, int count, char **wor
     bool has_argument = false;
 
     for (int i = 0; i < count - 1; i++) {
+        if (command->takes_program && strcmp(words[i], "--") == 0)
+            return;
         has_argument |= words[i][0] != '-';
         if (takes_argument(options, option_count, words[i]) && ++i == count - 1)
             return;

@@ -23,7 +23,7 @@ void kvctl_print_overview(FILE *out)
           "After a failure, kvctl status names the next step. For lost disks: kvctl lose --help.\n"
           "\nExit codes: 0 done, 1 no (no value, not healthy, no consent, nothing to abort),\n"
           "2 wrong usage, 3 failed, 4 unavailable or in use, 5 damaged, 6 conflict, 7 the write\n"
-          "may or may not take effect, 8 permission denied.\n",
+          "may or may not take effect, 8 permission denied, 9 the lock was lost.\n",
           out);
 }
 

@@ -33,7 +33,8 @@ enum {
     KVCTL_DAMAGED = 5,     /* a store or a dump is damaged */
     KVCTL_CONFLICT = 6,    /* a condition or a policy does not match, or a key has siblings */
     KVCTL_UNCERTAIN = 7,   /* the write may or may not take effect */
-    KVCTL_DENIED = 8       /* the credential is refused, or lacks the role; a file is forbidden */
+    KVCTL_DENIED = 8,      /* the credential is refused, or lacks the role; a file is forbidden */
+    KVCTL_LOCK_LOST = 9    /* kvctl lock has lost the lock while its command ran */
 };
 
 /* --- Commands (main.c) --------------------------------------------------------------------- */
@@ -65,6 +66,7 @@ typedef struct kvctl_command {
     int min_arguments, max_arguments;
     const char *words; /* the choices for the first argument, with spaces between; NULL: any */
     unsigned shared;
+    bool takes_program;          /* "--" must follow the arguments, and then another command line */
     const kvctl_option *options; /* NULL: none */
     const char *help;            /* paragraphs; each line ends with a line end */
     const char *examples;        /* lines of shell, likewise */
@@ -80,6 +82,7 @@ typedef struct kvctl_command {
     X(add) \
     X(scan) \
     X(watch) \
+    X(lock) \
     X(keyspaces) \
     X(shell) \
     X(import) \
@@ -125,6 +128,7 @@ struct kvctl {
     const kvctl_command *command;
     char **arguments; /* those that are not options; the command may change their bytes */
     int argument_count;
+    char **program; /* with takes_program: the words after "--", and NULL */
     bool json, verbose;
     kv *store;    /* after kvctl_open(): the handle of the default keyspace */
     kvctl *shell; /* for a line of kvctl shell: the run that owns the store; otherwise NULL */

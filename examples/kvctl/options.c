@@ -182,6 +182,11 @@ int kvctl_parse(kvctl *ctl, int argc, char **argv)
     grammar g;
     int found;
 
+    for (int i = 1; c->takes_program && i < argc; i++)
+        if (strcmp(argv[i], "--") == 0) {
+            ctl->program = i + 1 < argc ? argv + i + 1 : NULL;
+            argc = i;
+        }
     init_grammar(&g, c);
     optind = 0; /* getopt_long() forgets an earlier line */
     while ((found = getopt_long(argc, argv, g.letters, g.longs, NULL)) != -1) {
@@ -196,7 +201,7 @@ int kvctl_parse(kvctl *ctl, int argc, char **argv)
     ctl->argument_count = argc - optind;
     if (kvctl_value(ctl, "help"))
         return KVCTL_OK;
-    if (ctl->argument_count < c->min_arguments)
+    if (ctl->argument_count < c->min_arguments || (c->takes_program && !ctl->program))
         return kvctl_usage(ctl, "%s needs %s", c->name, c->arguments);
     if (ctl->argument_count > c->max_arguments)
         return kvctl_usage(ctl, "\"%s\" is one argument too many",
