@@ -42,3 +42,17 @@ void kvctl_print_json_entry(kv_slice key, const kv_value *value)
         kvctl_json_set_value(entry, value);
     kvctl_print_json(entry);
 }
+
+void kvctl_print_entry(const kvctl *ctl, kv_slice key, const kv_value *value)
+{
+    if (ctl->json) {
+        kvctl_print_json_entry(key, value);
+        return;
+    }
+    kvctl_print_escaped(stdout, key.data, key.len);
+    if (value) {
+        putchar('\t');
+        kvctl_print_escaped(stdout, value->data, value->len);
+    }
+    putchar('\n');
+}

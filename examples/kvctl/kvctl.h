@@ -328,4 +328,7 @@ void kvctl_json_set_value(json_t *object, const kv_value *value);
 /** Prints a key with its value and expiry as a line of JSON. value NULL: only the key. */
 void kvctl_print_json_entry(kv_slice key, const kv_value *value);
 
+/** The same with --json. Otherwise prints a line of the key, a tab and the value, with escapes. */
+void kvctl_print_entry(const kvctl *ctl, kv_slice key, const kv_value *value);
+
 #endif

@@ -37,20 +37,6 @@ static int read_options(const kvctl *ctl, scan *s)
     return code;
 }
 
-static void print_entry(const kvctl *ctl, const scan *s, const kv_entry *e)
-{
-    if (ctl->json) {
-        kvctl_print_json_entry(e->key, s->keys_only ? NULL : &e->value);
-        return;
-    }
-    kvctl_print_escaped(stdout, e->key.data, e->key.len);
-    if (!s->keys_only) {
-        putchar('\t');
-        kvctl_print_escaped(stdout, e->value.data, e->value.len);
-    }
-    putchar('\n');
-}
-
 static int visit(const kvctl *ctl, scan *s, kv *db)
 {
     kv_entry entry = KV_ENTRY_INIT;
@@ -66,7 +52,7 @@ static int visit(const kvctl *ctl, scan *s, kv *db)
         if (s->counts)
             kvctl_progress("scan", s->count, 0, "keys");
         else
-            print_entry(ctl, s, &entry);
+            kvctl_print_entry(ctl, entry.key, s->keys_only ? NULL : &entry.value);
     }
     code = kvctl_check(err == KV_ENOTFOUND ? KV_OK : err, "scan");
     kv_iter_close(iter);

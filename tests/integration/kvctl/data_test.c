@@ -50,6 +50,25 @@ TEST(prefix_is_counted_and_deleted_only_with_consent, TAGS(clock))
     EXITS(2, "for one key", "kvctl delete -d db --all --context c");
 }
 
+TEST(get_prints_several_keys_and_names_the_missing_ones, TAGS(clock))
+{
+    kvt_shell_cluster();
+    for (int i = 0; i < 2; i++) {
+        const char *target = i ? "$CLUSTER" : "-d db";
+
+        put_three(target);
+        PRINTS("b\t\na\\xff\ty\\tz\nb\t\n", "kvctl get %s -e b 'a\\xff' b", target);
+        EXITS(1, "\"c\" has no value", "kvctl get %s --json c a1", target);
+        cr_assert_str_eq(kvt_shell_last.out, "{\"key\":\"a1\",\"value\":\"x\"}\n");
+    }
+    PRINTS("a1\tx\n", "kvctl get -d db --with-keys a1");
+    EXITS(2, "for one key", "kvctl get -d db --context c a1 b");
+    EXITS(2, "a key has 1 to", "kvctl get -d db a1 ''");
+    EXITS(6, "\"b\" has several",
+          "kvctl get $CLUSTER --context c b; for v in 1 2; do"
+          " kvctl put $CLUSTER --context c b $v; done; kvctl get $CLUSTER c b d");
+}
+
 TEST(keyspaces_are_created_listed_and_dropped, TAGS(clock))
 {
     PRINTS("a\nb\tttl=2000ms\n", "export KVCTL_DIR=db; kvctl keyspaces create b --ttl 2s &&"
