@@ -75,8 +75,8 @@ const kvctl_command kvctl_compact_command = {
     .shared = KVCTL_TARGET | KVCTL_KEYSPACE,
     .options = OPTIONS,
     .help =
-        "Rewrites the tables of the store, or of one keyspace, without their deleted, replaced\n"
-        "and expired values. In a cluster, one node after the other rewrites all its tables.\n"
+        "Removes deleted, replaced and expired values from the store, or from one keyspace, and\n"
+        "joins small tables. In a cluster, one node after the other compacts its whole store.\n"
         "The exit code is 5 if it meets a damaged table.\n",
     .examples = "kvctl compact -d data\n",
     .run = run,
