@@ -43,7 +43,7 @@ bool kvi_lsm_descriptions_fill_level0(const kvi_version *v, const kvi_lsm_sizes 
 
 bool kvi_lsm_tables_are_many(const kvi_version *v, const kvi_lsm_sizes *shape)
 {
-    return kvi_lsm_table_count(v) > 2 * (uint64_t)shape->level_tables ||
+    return kvi_lsm_table_count(v) - v->level[0].count > 2 * (uint64_t)shape->level_tables ||
            description_bytes(v, 1) > shape->description_bytes;
 }
 

@@ -33,7 +33,8 @@ uint64_t kvi_lsm_step_bytes(const kvi_version *v, const kvi_lsm_sizes *shape, ui
 /** Returns whether level 0 is full by its descriptions (6). */
 bool kvi_lsm_descriptions_fill_level0(const kvi_version *v, const kvi_lsm_sizes *shape);
 
-/** Returns whether the store has twice the tables that it aims at (1, 5). */
+/** Returns whether the store has twice the tables that it aims at (1, 5). Level 0 does not count,
+ *  or a few small flushes would cause joins of old data. */
 bool kvi_lsm_tables_are_many(const kvi_version *v, const kvi_lsm_sizes *shape);
 
 /** Picks the join (4) that writes the fewest bytes for each table that it saves, among adjacent
