@@ -125,7 +125,7 @@ int kvi_order_search(kvi_order *o, const kvi_order_op *ops, uint32_t count, uint
 
 /** Reduces ops, for which there is no order, to a small part for which there is none either,
  *  whatever the others did. The work is bounded, so the part may not be the smallest. KV_ENOMEM:
- *  ops are unchanged. (sim_order_window.c) */
+ *  ops are unchanged. (sim_order_shrink.c) */
 int kvi_order_shrink(kvi_order *o, kvi_order_op *ops, uint32_t *count) KVI_NODISCARD;
 
 #endif

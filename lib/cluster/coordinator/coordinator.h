@@ -5,10 +5,10 @@
  *    primary, it usually coordinates a write itself, and the first one checks the version
  *    (origin_direct.c). Otherwise the write is sent there as a FORWARD, with a sequence number of
  *    this session. The node that receives a read from its client also coordinates it.
- * 2. A FORWARD is executed at most once: the receiver keeps a window of the sequence numbers that
- *    each origin has used (dedup.h). The origin repeats it to the same session of the same node.
- *    It gives the write to another node only if the first one answered that nothing was done and
- *    never will be, or if witnesses have promised that (replica/witness.h).
+ * 2. A FORWARD is executed at most once: the receiver keeps a scoreboard of the sequence numbers
+ *    that each origin has used (dedup.h). The origin repeats it to the same session of the same
+ *    node. It gives the write to another node only if the first one answered that nothing was done
+ *    and never will be, or if witnesses have promised that (replica/witness.h).
  * 3. w (kv_op.w) counts distinct nodes that hold the write with the requested durability. A
  *    fallback replica holds it with a durable hint. It does not count in addition to its primary,
  *    because it drops its copy when that has the write. A delete that finds nothing on r replicas

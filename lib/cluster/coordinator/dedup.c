@@ -1,8 +1,8 @@
 /*
- * The windows and the stored answers; see the header for the contract. A map finds windows by a
- * hash of origin and session; windows with the same hash are chained. A list orders them by last
- * use. The answers are in a list by age, which is searched linearly, because only repetitions need
- * it.
+ * The scoreboards and the stored answers; see the header for the contract. A map finds scoreboards
+ * by a hash of origin and session; scoreboards with the same hash are chained. A list orders them
+ * by last use. The answers are in a list by age, which is searched linearly, because only
+ * repetitions need it.
  */
 #include "cluster/coordinator/dedup.h"
 
@@ -12,15 +12,14 @@
 #include "system/base/list.h"
 #include "system/base/map.h"
 
-typedef struct window {
-    kvi_list used;       /* in kvi_dedup.used, the longest unused first */
-    struct window *next; /* in the chain of its hash */
+typedef struct scoreboard {
+    kvi_list used;           /* in kvi_dedup.used, the longest unused first */
+    struct scoreboard *next; /* in the chain of its hash */
     uint64_t origin, session_id;
     uint64_t top; /* the highest sequence number checked; 0: none */
     uint64_t used_ns;
-    uint64_t bits[KVI_DEDUP_WINDOW / 64]; /* bit of a sequence number: its value modulo the
-                                              window */
-} window;
+    uint64_t bits[KVI_DEDUP_NUMBERS / 64]; /* by sequence number, modulo their count */
+} scoreboard;
 
 typedef struct answer {
     kvi_list link; /* in kvi_dedup.answers, the oldest first */
@@ -30,9 +29,9 @@ typedef struct answer {
 
 struct kvi_dedup {
     const kvi_mem *mem;
-    kvi_map windows;
+    kvi_map scoreboards;
     kvi_list used, answers;
-    uint32_t window_count, answer_count;
+    uint32_t scoreboard_count, answer_count;
     size_t answer_bytes;
 };
 
@@ -47,9 +46,9 @@ int kvi_dedup_new(const kvi_mem *mem, kvi_dedup **out)
 
     if (!r)
         return kvi_error_set(KV_ENOMEM,
-                             "cannot allocate memory for the windows of forwarded requests");
+                             "cannot allocate memory for the scoreboards of forwarded requests");
     r->mem = mem;
-    kvi_map_init(&r->windows, mem);
+    kvi_map_init(&r->scoreboards, mem);
     kvi_list_init(&r->used);
     kvi_list_init(&r->answers);
     *out = r;
@@ -73,112 +72,112 @@ void kvi_dedup_free(kvi_dedup *r)
     while (!kvi_list_empty(&r->answers))
         drop_answer(r);
     while (!kvi_list_empty(&r->used)) {
-        window *w = KVI_LIST_FIRST(&r->used, window, used);
+        scoreboard *b = KVI_LIST_FIRST(&r->used, scoreboard, used);
 
-        kvi_list_remove(&w->used);
-        kvi_mem_free(r->mem, w);
+        kvi_list_remove(&b->used);
+        kvi_mem_free(r->mem, b);
     }
-    kvi_map_deinit(&r->windows);
+    kvi_map_deinit(&r->scoreboards);
     kvi_mem_free(r->mem, r);
 }
 
-static window *find(const kvi_dedup *r, uint64_t origin, uint64_t session_id)
+static scoreboard *find(const kvi_dedup *r, uint64_t origin, uint64_t session_id)
 {
-    window *w = kvi_map_find(&r->windows, key_of(origin, session_id));
+    scoreboard *b = kvi_map_find(&r->scoreboards, key_of(origin, session_id));
 
-    while (w && (w->origin != origin || w->session_id != session_id))
-        w = w->next;
-    return w;
+    while (b && (b->origin != origin || b->session_id != session_id))
+        b = b->next;
+    return b;
 }
 
-/* Removes w from its chain. The map points to the first window of a chain. */
-static void forget(kvi_dedup *r, window *w)
+/* Removes b from its chain. The map points to the first scoreboard of a chain. */
+static void forget(kvi_dedup *r, scoreboard *b)
 {
-    uint64_t key = key_of(w->origin, w->session_id);
-    window *first = kvi_map_remove(&r->windows, key);
+    uint64_t key = key_of(b->origin, b->session_id);
+    scoreboard *first = kvi_map_remove(&r->scoreboards, key);
 
-    if (first == w) {
-        first = w->next;
+    if (first == b) {
+        first = b->next;
     } else {
-        window *before = first;
+        scoreboard *before = first;
 
-        while (before->next != w)
+        while (before->next != b)
             before = before->next;
-        before->next = w->next;
+        before->next = b->next;
     }
     if (first) {
-        int err = kvi_map_insert(&r->windows, key, first);
+        int err = kvi_map_insert(&r->scoreboards, key, first);
 
         /* An insert after a remove allocates no memory. */
         KVI_ASSERT(err == KV_OK);
     }
-    kvi_list_remove(&w->used);
-    r->window_count--;
-    kvi_mem_free(r->mem, w);
+    kvi_list_remove(&b->used);
+    r->scoreboard_count--;
+    kvi_mem_free(r->mem, b);
 }
 
-static window *make(kvi_dedup *r, uint64_t origin, uint64_t session_id, uint64_t now_ns)
+static scoreboard *make(kvi_dedup *r, uint64_t origin, uint64_t session_id, uint64_t now_ns)
 {
     uint64_t key = key_of(origin, session_id);
-    window *w, *first;
+    scoreboard *b, *first;
 
-    if (r->window_count >= KVI_DEDUP_ORIGINS) {
-        window *oldest = KVI_LIST_FIRST(&r->used, window, used);
+    if (r->scoreboard_count >= KVI_DEDUP_ORIGINS) {
+        scoreboard *oldest = KVI_LIST_FIRST(&r->used, scoreboard, used);
 
         if (now_ns - oldest->used_ns < KVI_DEDUP_QUIET_NS)
             return NULL;
         forget(r, oldest);
     }
-    w = kvi_mem_zalloc(r->mem, 1, sizeof *w);
-    if (!w)
+    b = kvi_mem_zalloc(r->mem, 1, sizeof *b);
+    if (!b)
         return NULL;
-    w->origin = origin;
-    w->session_id = session_id;
-    first = kvi_map_find(&r->windows, key);
+    b->origin = origin;
+    b->session_id = session_id;
+    first = kvi_map_find(&r->scoreboards, key);
     if (first) {
-        w->next = first->next;
-        first->next = w;
-    } else if (kvi_map_insert(&r->windows, key, w)) {
-        kvi_mem_free(r->mem, w);
+        b->next = first->next;
+        first->next = b;
+    } else if (kvi_map_insert(&r->scoreboards, key, b)) {
+        kvi_mem_free(r->mem, b);
         return NULL;
     }
-    kvi_list_push_back(&r->used, &w->used);
-    r->window_count++;
-    return w;
+    kvi_list_push_back(&r->used, &b->used);
+    r->scoreboard_count++;
+    return b;
 }
 
-/* Raises the top of the window to seq. The new numbers are unseen. */
-static void rise(window *w, uint64_t seq)
+/* Raises the top of the scoreboard to seq. The new numbers are unseen. */
+static void rise(scoreboard *b, uint64_t seq)
 {
-    if (seq - w->top >= KVI_DEDUP_WINDOW) {
-        memset(w->bits, 0, sizeof w->bits);
-        w->top = seq;
+    if (seq - b->top >= KVI_DEDUP_NUMBERS) {
+        memset(b->bits, 0, sizeof b->bits);
+        b->top = seq;
         return;
     }
-    while (w->top < seq) {
-        w->top++;
-        w->bits[w->top % KVI_DEDUP_WINDOW / 64] &= ~(UINT64_C(1) << (w->top % 64));
+    while (b->top < seq) {
+        b->top++;
+        b->bits[b->top % KVI_DEDUP_NUMBERS / 64] &= ~(UINT64_C(1) << (b->top % 64));
     }
 }
 
 enum kvi_dedup_verdict kvi_dedup_check(kvi_dedup *r, uint64_t origin, uint64_t session_id,
                                        uint64_t seq, uint64_t now_ns)
 {
-    window *w = find(r, origin, session_id);
+    scoreboard *b = find(r, origin, session_id);
     uint64_t *word, bit = UINT64_C(1) << (seq % 64);
 
-    if (!w)
-        w = make(r, origin, session_id, now_ns);
-    if (!w)
+    if (!b)
+        b = make(r, origin, session_id, now_ns);
+    if (!b)
         return KVI_DEDUP_BELOW;
-    w->used_ns = now_ns;
-    kvi_list_remove(&w->used);
-    kvi_list_push_back(&r->used, &w->used);
-    if (seq > w->top)
-        rise(w, seq);
-    if (w->top - seq >= KVI_DEDUP_WINDOW)
+    b->used_ns = now_ns;
+    kvi_list_remove(&b->used);
+    kvi_list_push_back(&r->used, &b->used);
+    if (seq > b->top)
+        rise(b, seq);
+    if (b->top - seq >= KVI_DEDUP_NUMBERS)
         return KVI_DEDUP_BELOW;
-    word = &w->bits[seq % KVI_DEDUP_WINDOW / 64];
+    word = &b->bits[seq % KVI_DEDUP_NUMBERS / 64];
     if (*word & bit)
         return KVI_DEDUP_SEEN;
     *word |= bit;

@@ -1,16 +1,16 @@
 /*
  * Deduplicates writes that other nodes forward to this one. For each session of each origin it has
- * a window of sequence numbers, and the answers that were given. So a repeated FORWARD gets the
+ * a scoreboard of sequence numbers, and the answers that were given. So a repeated FORWARD gets the
  * same answer and is not executed again.
  *
- * 1. A sequence number is NEW once: when it is first checked while within the window, whose top is
- *    the highest number checked so far. After that it is SEEN.
- * 2. Nothing is known of numbers BELOW the window, so these writes must not be executed. The origin
- *    keeps fewer than KVI_DEDUP_WINDOW numbers in use, so it no longer waits for any write below
- *    the window.
- * 3. A window is dropped only if there are KVI_DEDUP_ORIGINS and a new one is needed. That is the
- *    one unused for the longest time, and only if that is at least KVI_DEDUP_QUIET_NS. Otherwise
- *    writes of the new origin are refused (BELOW).
+ * 1. A sequence number is NEW once: when it is first checked while within the scoreboard, whose top
+ *    is the highest number checked so far. After that it is SEEN.
+ * 2. Nothing is known of numbers BELOW the scoreboard, so these writes must not be executed. The
+ *    origin keeps fewer than KVI_DEDUP_NUMBERS numbers in use, so it no longer waits for any write
+ *    below the scoreboard.
+ * 3. A scoreboard is dropped only if there are KVI_DEDUP_ORIGINS and a new one is needed. That is
+ *    the one unused for the longest time, and only if that is at least KVI_DEDUP_QUIET_NS.
+ *    Otherwise writes of the new origin are refused (BELOW).
  * 4. At most KVI_DEDUP_ANSWERS answers with KVI_DEDUP_BYTES bytes are kept. The oldest are
  *    dropped first. That is safe: a later repetition gets no answer.
  *
@@ -21,7 +21,7 @@
 
 #include "system/base/buf.h"
 
-#define KVI_DEDUP_WINDOW   16384u /* sequence numbers of one origin */
+#define KVI_DEDUP_NUMBERS  16384u /* sequence numbers of one origin */
 #define KVI_DEDUP_ANSWERS  1024u  /* stored answers, of all origins together */
 #define KVI_DEDUP_BYTES    (UINT32_C(4) << 20)
 #define KVI_DEDUP_ORIGINS  8192u
@@ -35,7 +35,7 @@ int kvi_dedup_new(const kvi_mem *mem, kvi_dedup **out) KVI_NODISCARD;
 /** NULL is allowed. */
 void kvi_dedup_free(kvi_dedup *r);
 
-/** Checks the sequence number of a FORWARD. BELOW also if there is no memory for a window. */
+/** Checks the sequence number of a FORWARD. BELOW also if there is no memory for a scoreboard. */
 enum kvi_dedup_verdict kvi_dedup_check(kvi_dedup *r, uint64_t origin, uint64_t session_id,
                                        uint64_t seq, uint64_t now_ns);
 

@@ -149,7 +149,7 @@ typedef struct kvi_request_stats {
     uint64_t forwards_served;   /* writes coordinated for other nodes */
     uint64_t forwards_repeated; /* retransmissions received from other nodes */
     uint64_t forwards_refused;  /* writes of other nodes refused because they were below the
-                                   window */
+                                   scoreboard */
     uint64_t hedged_reads;      /* replicas asked in place of a slow or unreachable one */
     uint64_t read_repairs;      /* reads that repaired a replica */
     uint64_t drift_met;         /* writes over a stamp that is too far ahead */

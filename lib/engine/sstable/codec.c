@@ -16,11 +16,11 @@
  * whose tables take most of the time to decompress a small block. The format is the same. */
 #define LEVEL_FAST (-1)
 
-/* A stream finds repetitions within a window of this part of the budget. Its context takes up to
- * eight windows at the usual levels. */
-#define WINDOW_DIVISOR 128u
-#define WINDOW_LOG_MIN 15
-#define WINDOW_LOG_MAX 23
+/* A stream finds repetitions within its lookback, this part of the budget. Its context takes up to
+ * eight times as much at the usual levels. */
+#define LOOKBACK_DIVISOR 128u
+#define LOOKBACK_LOG_MIN 15
+#define LOOKBACK_LOG_MAX 23
 
 struct kvi_sst_codec {
     kvi_mem mem;
@@ -241,16 +241,17 @@ int kvi_sst_compress_stream(const kvi_sst_env *ctx, int level, const kvi_slice p
                             kvi_sst_sink out, bool *smaller)
 {
     frame_stream s = {.packer = new_packer(ctx->codec), .parts = parts};
-    int window_log = WINDOW_LOG_MAX, err;
+    int lookback_log = LOOKBACK_LOG_MAX, err;
 
     if (!s.packer)
         return out_of_memory();
-    while (window_log > WINDOW_LOG_MIN && (ctx->budget->limit / WINDOW_DIVISOR) >> window_log == 0)
-        window_log--;
-    (void)ZSTD_CCtx_setParameter(s.packer, ZSTD_c_windowLog, window_log);
+    while (lookback_log > LOOKBACK_LOG_MIN &&
+           (ctx->budget->limit / LOOKBACK_DIVISOR) >> lookback_log == 0)
+        lookback_log--;
+    (void)ZSTD_CCtx_setParameter(s.packer, ZSTD_c_windowLog, lookback_log);
     (void)ZSTD_CCtx_setParameter(s.packer, ZSTD_c_compressionLevel,
                                  level == KV_COMPRESS_FAST ? LEVEL_FAST : level);
-    s.piece_len = kvi_min_size((size_t)1 << window_log, ZSTD_BLOCKSIZE_MAX);
+    s.piece_len = kvi_min_size((size_t)1 << lookback_log, ZSTD_BLOCKSIZE_MAX);
     kvi_buf_init(&s.packed, ctx->mem);
     err = kvi_buf_reserve(&s.packed, ZSTD_compressBound(s.piece_len));
     if (!err)

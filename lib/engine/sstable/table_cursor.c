@@ -122,7 +122,7 @@ static int read_on(table_cursor *tc, kvi_sst_block **out)
     err = tc->how == KVI_SST_ONE_PASS ? kvi_sst_table_block_once(f->t, &f->place, bulk, out)
                                       : kvi_sst_table_block(f->t, &f->place, false, bulk, out);
     /* If reading ahead has failed, do not try it again for each of the next blocks. */
-    tc->row = ahead && tc->bulk.window.len == 0 ? 0 : tc->row + 1;
+    tc->row = ahead && tc->bulk.chunk.len == 0 ? 0 : tc->row + 1;
     tc->unreadable = tc->unreadable || tc->row == 0;
     return err;
 }
@@ -161,7 +161,7 @@ static int fetch(table_cursor *tc, kvi_sst_block **out)
 }
 
 /* Returns whether the cursor holds a block that takes a large part of the budget. A read-ahead
- * window of the usual size does not count: it is sized for merges, and a cursor that rested would
+ * chunk of the usual size does not count: it is sized for merges, and a cursor that rested would
  * read it again for each entry. Its buffer may have doubled once. */
 static bool is_heavy(const table_cursor *tc)
 {
@@ -169,8 +169,8 @@ static bool is_heavy(const table_cursor *tc)
 
     if (tc->find.piece && tc->find.piece->len > KVI_SST_AT_ONCE_MAX) /* it has long keys */
         holds += tc->find.piece->charged;
-    if (tc->bulk.window.cap < 2 * (size_t)tc->bulk.ahead)
-        holds -= tc->bulk.window.cap;
+    if (tc->bulk.chunk.cap < 2 * (size_t)tc->bulk.ahead)
+        holds -= tc->bulk.chunk.cap;
     return holds > tc->find.t->ctx->budget->limit / REST_PART;
 }
 

@@ -13,15 +13,15 @@ void kvi_sst_readahead_init(kvi_sst_readahead *b, const kvi_sst_table *t, uint32
 
     *b = (kvi_sst_readahead){.t = t, .ahead = most < usual ? most : usual, .until = UINT64_MAX};
     b->background = most == UINT32_MAX;
-    kvi_buf_init(&b->window, t->ctx->mem);
+    kvi_buf_init(&b->chunk, t->ctx->mem);
     kvi_buf_init(&b->unpacked, t->ctx->mem);
 }
 
 void kvi_sst_readahead_deinit(kvi_sst_readahead *b)
 {
     if (b->background)
-        kvi_pages_discard(b->window.mem, b->window.data, b->window.cap);
-    kvi_buf_deinit(&b->window);
+        kvi_pages_discard(b->chunk.mem, b->chunk.data, b->chunk.cap);
+    kvi_buf_deinit(&b->chunk);
     kvi_buf_deinit(&b->unpacked);
     kvi_budget_release(b->t->ctx->budget, KVI_BUDGET_WORK, b->charged);
     b->charged = 0;
@@ -31,7 +31,7 @@ void kvi_sst_readahead_set_table(kvi_sst_readahead *b, const kvi_sst_table *t)
 {
     b->t = t;
     b->until = UINT64_MAX;
-    kvi_buf_clear(&b->window);
+    kvi_buf_clear(&b->chunk);
 }
 
 static void free_buffer(kvi_sst_readahead *b, kvi_buf *buf)
@@ -65,37 +65,37 @@ static int make_space(kvi_sst_readahead *b, kvi_buf *buf, size_t len)
     return KV_OK;
 }
 
-/* Moves the window to the block. The window begins with the block, or ends with it if the iteration
+/* Moves the chunk to the block. The chunk begins with the block, or ends with it if the iteration
  * runs backwards. */
-static int fill_window(kvi_sst_readahead *b, kvi_sst_handle at)
+static int fill_chunk(kvi_sst_readahead *b, kvi_sst_handle at)
 {
     const kvi_sst_table *t = b->t;
     uint64_t wanted = kvi_max_u64(at.len, b->ahead);
     uint64_t block_end = at.offset + at.len;
     uint64_t limit = kvi_min_u64(t->data_end, kvi_max_u64(b->until, block_end));
-    bool backwards = b->window.len > 0 && at.offset < b->window_at;
+    bool backwards = b->chunk.len > 0 && at.offset < b->chunk_at;
     uint64_t end = backwards ? block_end : at.offset + kvi_min_u64(wanted, limit - at.offset);
     uint64_t start = backwards ? block_end - kvi_min_u64(wanted, block_end) : at.offset;
     size_t len = (size_t)(end - start), got = 0;
-    int err = make_space(b, &b->window, len);
+    int err = make_space(b, &b->chunk, len);
 
     KVI_ASSERT(start <= at.offset && end >= block_end && end <= t->data_end);
     if (!err)
-        err = t->file->ops->read(t->file, start, b->window.data, len, &got);
+        err = t->file->ops->read(t->file, start, b->chunk.data, len, &got);
     if (err)
         return err;
     if (got < len)
         return kvi_sst_block_corrupt(t->file_no, at.offset, KVI_SST_DATA,
                                      "the file ends within it, or soon after");
-    b->window.len = len;
-    b->window_at = start;
+    b->chunk.len = len;
+    b->chunk_at = start;
     return KV_OK;
 }
 
-static bool in_window(const kvi_sst_readahead *b, kvi_sst_handle at)
+static bool in_chunk(const kvi_sst_readahead *b, kvi_sst_handle at)
 {
-    return at.offset >= b->window_at && at.offset - b->window_at <= b->window.len &&
-           at.len <= b->window.len - (at.offset - b->window_at);
+    return at.offset >= b->chunk_at && at.offset - b->chunk_at <= b->chunk.len &&
+           at.len <= b->chunk.len - (at.offset - b->chunk_at);
 }
 
 int kvi_sst_readahead_stored_block(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice *bytes)
@@ -104,17 +104,17 @@ int kvi_sst_readahead_stored_block(kvi_sst_readahead *b, kvi_sst_handle at, kvi_
 
     if (at.len > (uint64_t)KVI_SST_BLOCK_MAX + KVI_SST_TRAILER_LEN)
         return kvi_sst_table_bad_index(b->t);
-    if (!in_window(b, at))
-        err = fill_window(b, at);
+    if (!in_chunk(b, at))
+        err = fill_chunk(b, at);
     if (err) {
-        kvi_buf_clear(&b->window); /* a retry reads from the file again */
+        kvi_buf_clear(&b->chunk); /* a retry reads from the file again */
         return err;
     }
-    *bytes = kvi_slice_of(b->window.data + (size_t)(at.offset - b->window_at), (size_t)at.len);
+    *bytes = kvi_slice_of(b->chunk.data + (size_t)(at.offset - b->chunk_at), (size_t)at.len);
     return KV_OK;
 }
 
-/* Verifies and decompresses the block at `at`. bytes are its stored bytes in the window. */
+/* Verifies and decompresses the block at `at`. bytes are its stored bytes in the chunk. */
 static int unpack(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice bytes, kvi_slice *raw)
 {
     const kvi_sst_table *t = b->t;
@@ -137,8 +137,8 @@ static int unpack(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice bytes, kvi_
                                      "it cannot be decompressed");
     if (err)
         return err;
-    if (b->window.cap >= 2 * (size_t)b->ahead && kvi_sst_is_huge(t->ctx, stored.raw_len))
-        free_buffer(b, &b->window);
+    if (b->chunk.cap >= 2 * (size_t)b->ahead && kvi_sst_is_huge(t->ctx, stored.raw_len))
+        free_buffer(b, &b->chunk);
     b->unpacked.len = stored.raw_len;
     *raw = kvi_buf_slice(&b->unpacked);
     return KV_OK;
@@ -152,7 +152,7 @@ int kvi_sst_readahead_block(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice *
     if (!err)
         err = unpack(b, at, bytes, raw);
     if (err)
-        kvi_buf_clear(&b->window);
+        kvi_buf_clear(&b->chunk);
     return err;
 }
 

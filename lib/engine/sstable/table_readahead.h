@@ -14,17 +14,17 @@
 
 struct kvi_sst_readahead {
     const kvi_sst_table *t;
-    uint32_t ahead;     /* bytes that it reads at once, unless a block is larger */
-    uint64_t until;     /* file offset beyond which it does not read ahead */
-    uint64_t window_at; /* file offset of the window */
-    kvi_buf window;     /* bytes as stored */
+    uint32_t ahead;    /* bytes that it reads at once, unless a block is larger */
+    uint64_t until;    /* file offset beyond which it does not read ahead */
+    uint64_t chunk_at; /* file offset of the chunk */
+    kvi_buf chunk;     /* bytes as stored */
     kvi_buf unpacked;
     size_t charged;
     bool background;
 };
 
 /** most limits the number of bytes read at once, which also depends on the store's memory.
- *  UINT32_MAX is for background work. That has many large windows, on any of the workers, so their
+ *  UINT32_MAX is for background work. That has many large chunks, on any of the workers, so their
  *  pages are returned to the operating system at the end. */
 void kvi_sst_readahead_init(kvi_sst_readahead *b, const kvi_sst_table *t, uint32_t most);
 void kvi_sst_readahead_deinit(kvi_sst_readahead *b);

@@ -23,8 +23,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define WINDOW      (64u << 10)          /* bytes that are searched at once */
-#define OVERLAP     KVI_SST_TRAILER_LEN  /* of consecutive windows */
+#define CHUNK       (64u << 10)          /* bytes that are searched at once */
+#define OVERLAP     KVI_SST_TRAILER_LEN  /* of consecutive chunks */
 #define FRAMES_MAX  8u                   /* number of possible starts that are remembered */
 #define FRAME_MAGIC UINT32_C(0xfd2fb528) /* a compressed payload begins with it */
 /* Limit on the bytes read without a result: WASTE_MIN plus WASTE_TIMES the size of the file. */
@@ -40,8 +40,8 @@ typedef struct block_search {
     uint64_t end;        /* no block extends past this offset */
     uint64_t at;         /* the search has reached this offset */
     uint64_t waste_left; /* bytes that may still be read without a result */
-    kvi_buf window;
-    uint64_t window_at;
+    kvi_buf chunk;
+    uint64_t chunk_at;
     uint32_t unread_pages; /* number of pages that the disk failed to read */
     bool unread;           /* a read has failed since the last block was found */
     /* The most recent offsets at which a compressed payload may begin. */
@@ -64,18 +64,18 @@ typedef struct finding {
 
 /* --- searching for blocks ----------------------------------------------------------------- */
 
-/** Fills the window from h->at on. KVI_AGAIN: the page cannot be read and was skipped. */
-static int fill_window(block_search *h)
+/** Fills the chunk from h->at on. KVI_AGAIN: the page cannot be read and was skipped. */
+static int fill_chunk(block_search *h)
 {
     kvi_os_file *file = h->t->file;
-    size_t want = (size_t)kvi_min_u64(WINDOW + OVERLAP, h->end - h->at);
+    size_t want = (size_t)kvi_min_u64(CHUNK + OVERLAP, h->end - h->at);
     size_t page = PAGE - (size_t)(h->at % PAGE), got = 0;
-    int err = file->ops->read(file, h->at, h->window.data, want, &got);
+    int err = file->ops->read(file, h->at, h->chunk.data, want, &got);
 
     if (err == KV_EIO && page >= OVERLAP && page < want)
-        err = file->ops->read(file, h->at, h->window.data, page, &got);
-    h->window_at = h->at;
-    h->window.len = err ? 0 : got;
+        err = file->ops->read(file, h->at, h->chunk.data, page, &got);
+    h->chunk_at = h->at;
+    h->chunk.len = err ? 0 : got;
     if (err != KV_EIO || h->unread_pages++ == UNREAD_MAX)
         return err;
     h->unread = true;
@@ -84,7 +84,7 @@ static int fill_window(block_search *h)
 }
 
 /** Returns the bytes at h->at, at least as many as a trailer has, or NULL at the end of the file.
- *  KVI_AGAIN: as for fill_window(). */
+ *  KVI_AGAIN: as for fill_chunk(). */
 static int peek(block_search *h, const uint8_t **out)
 {
     int err = KV_OK;
@@ -92,10 +92,10 @@ static int peek(block_search *h, const uint8_t **out)
     *out = NULL;
     if (h->at >= h->end || h->end - h->at < OVERLAP)
         return KV_OK;
-    if (h->at < h->window_at || h->at + OVERLAP > h->window_at + h->window.len)
-        err = fill_window(h);
-    if (!err && h->window.len >= OVERLAP)
-        *out = h->window.data + (size_t)(h->at - h->window_at);
+    if (h->at < h->chunk_at || h->at + OVERLAP > h->chunk_at + h->chunk.len)
+        err = fill_chunk(h);
+    if (!err && h->chunk.len >= OVERLAP)
+        *out = h->chunk.data + (size_t)(h->at - h->chunk_at);
     return err;
 }
 
@@ -288,7 +288,7 @@ static int use_index(block_search *h)
 static int search(block_search *h)
 {
     finding f;
-    int err = kvi_buf_reserve(&h->window, WINDOW + OVERLAP);
+    int err = kvi_buf_reserve(&h->chunk, CHUNK + OVERLAP);
 
     do {
         f.block = NULL;
@@ -313,11 +313,11 @@ static int make_index(kvi_sst_table *t, const kvi_sst_built *recorded, bool has_
         return err;
     h.end = has_footer ? t->data_end : size;
     h.waste_left = WASTE_MIN + WASTE_TIMES * size;
-    kvi_buf_init(&h.window, mem);
+    kvi_buf_init(&h.chunk, mem);
     kvi_buf_init(&h.gaps, mem);
     kvi_sst_block_builder_init(&h.index, mem);
     err = search(&h);
-    kvi_buf_deinit(&h.window);
+    kvi_buf_deinit(&h.chunk);
     kvi_buf_deinit(&h.gaps);
     kvi_sst_block_builder_deinit(&h.index);
     return err;

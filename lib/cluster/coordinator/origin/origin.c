@@ -13,7 +13,7 @@
  * 2. A FORWARD is sent to one session of one node. If that node is slow, restarts or becomes
  *    unreachable, the witnesses are asked for the state of the write. Without witnesses the state
  *    is unknown: KV_EUNCERTAIN.
- * 3. Fewer than KVI_DEDUP_WINDOW sequence numbers are in use for one node. Further writes stay
+ * 3. Fewer than KVI_DEDUP_NUMBERS sequence numbers are in use for one node. Further writes stay
  *    QUEUED.
  * 4. If a node refuses the write itself, the client gets that error. If a node only cannot execute
  *    it at the moment, the next node gets it. After the last one, if too few nodes were reachable,

@@ -57,12 +57,12 @@ static void send(origin *o)
 
 /* --- sequence numbers ----------------------------------------------------------------------- */
 
-/* Returns true if the peer's window has space for one more sequence number. */
+/* Returns true if the peer's scoreboard has space for one more sequence number. */
 static bool has_free_seq(kvi_jobs_peer *p)
 {
     while (p->least_seq < p->next_seq && !kvi_map_find(&p->forwards, p->least_seq))
         p->least_seq++;
-    return p->next_seq - p->least_seq < KVI_DEDUP_WINDOW;
+    return p->next_seq - p->least_seq < KVI_DEDUP_NUMBERS;
 }
 
 int kvi_route_open(origin *o, kvi_route *route)

@@ -1,5 +1,5 @@
 /*
- * The job of a page: its position, its window, and its end; see iteration.h for the contract, to
+ * The job of a page: its position, its span, and its end; see iteration.h for the contract, to
  * which the numbers in parentheses refer.
  */
 #include "cluster/coordinator/pages/iteration.h"
@@ -7,7 +7,7 @@
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 
-#define FILL_PERCENT 80u /* of a page that the next window aims at, so that it is seldom cut */
+#define FILL_PERCENT 80u /* of a page that the next span aims at, so that it is seldom cut */
 
 /* --- the result ------------------------------------------------------------------------------- */
 
@@ -26,8 +26,8 @@ static void finish(kvi_iteration *it, int err)
     kvi_request_finish(it->job.jobs, r, err);
 }
 
-/* Returns the window that is likely to fill the next page, if the keys lie as dense there. */
-static uint16_t next_window(const kvi_iteration *it)
+/* Returns the span that is likely to fill the next page, if the keys lie as dense there. */
+static uint16_t next_span(const kvi_iteration *it)
 {
     const kvi_request *r = it->request;
     uint64_t fill = kvi_max_u64(UINT64_C(100) * it->keys / r->scan.limit,
@@ -40,7 +40,7 @@ static uint16_t next_window(const kvi_iteration *it)
         cells = cells * FILL_PERCENT / 100;
     else
         cells = cells * FILL_PERCENT / kvi_max_u64(fill, FILL_PERCENT / KVI_ITERATION_GROWTH);
-    return (uint16_t)kvi_min_u64(kvi_max_u64(cells, 1), KVI_ITERATION_WINDOW_MAX);
+    return (uint16_t)kvi_min_u64(kvi_max_u64(cells, 1), KVI_ITERATION_SPAN_MAX);
 }
 
 /* Ends the page where the merge has got to. */
@@ -52,7 +52,7 @@ static void finish_page(kvi_iteration *it)
 
     if (!it->through) {
         kvi_put_be64(cursor, it->at.token);
-        kvi_put_u16(cursor + sizeof it->at.token, next_window(it));
+        kvi_put_u16(cursor + sizeof it->at.token, next_span(it));
         err = kvi_buf_set(&r->resume, cursor, sizeof cursor);
         if (!err)
             err = kvi_buf_append(&r->resume, it->at.key.data, it->at.key.len);
@@ -63,7 +63,7 @@ static void finish_page(kvi_iteration *it)
 
 /* --- the position ----------------------------------------------------------------------------- */
 
-/* Finds the position at which the request continues, and takes the window that comes with it. */
+/* Finds the position at which the request continues, and takes the span that comes with it. */
 static int position_of(kvi_iteration *it, kvi_position *out)
 {
     const kvi_request *r = it->request;
@@ -80,9 +80,9 @@ static int position_of(kvi_iteration *it, kvi_position *out)
         return kvi_error_set(
             KV_EINVAL, "the position to continue an iteration from was not returned by a page");
     out->token = kvi_get_be64(after.data);
-    it->window = kvi_get_u16(kvi_slice_bytes(after) + sizeof out->token);
-    if (it->window == 0 || it->window > KVI_ITERATION_WINDOW_MAX)
-        it->window = KVI_ITERATION_WINDOW_FIRST;
+    it->span = kvi_get_u16(kvi_slice_bytes(after) + sizeof out->token);
+    if (it->span == 0 || it->span > KVI_ITERATION_SPAN_MAX)
+        it->span = KVI_ITERATION_SPAN_FIRST;
     out->key = kvi_slice_of(kvi_slice_bytes(after) + KVI_ITERATION_CURSOR_LEN,
                             after.len - KVI_ITERATION_CURSOR_LEN);
     return KV_OK;
@@ -140,7 +140,7 @@ static int begin_round(kvi_iteration *it)
     if (err)
         return err;
     kvi_iteration_clear_asks(it);
-    it->cell_count = it->one_token ? 1 : (uint32_t)kvi_min_size(it->window, left);
+    it->cell_count = it->one_token ? 1 : (uint32_t)kvi_min_size(it->span, left);
     it->cells = kvi_mem_zalloc(it->job.jobs->mem, it->cell_count, sizeof *it->cells);
     if (!it->cells)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a page of an iteration");
@@ -223,7 +223,7 @@ static void run_asking(kvi_iteration *it)
         repeat_round(it);
     } else if (err == it->failure && it->cell_count > 1) {
         /* The replicas may have failed because of different later cells. */
-        it->window = (uint32_t)kvi_max_u64(it->cell_count / KVI_ITERATION_GROWTH, 1);
+        it->span = (uint32_t)kvi_max_u64(it->cell_count / KVI_ITERATION_GROWTH, 1);
         repeat_round(it);
     } else if (err != KVI_PENDING) {
         finish(it, err);
@@ -315,7 +315,7 @@ int kvi_iteration_begin(kvi_coordinator *c, kvi_request *request)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a page of an iteration");
     KVI_ASSERT(request->scan.limit > 0);
     it->request = request;
-    it->window = KVI_ITERATION_WINDOW_FIRST;
+    it->span = KVI_ITERATION_SPAN_FIRST;
     kvi_buf_init(&it->after, c->jobs.mem);
     kvi_buf_init(&it->asks, c->jobs.mem);
     kvi_buf_init(&it->disputes, c->jobs.mem);

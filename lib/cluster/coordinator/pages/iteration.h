@@ -3,14 +3,14 @@
  *
  *   WAITING -> ASKING -> GETTING -> ENDING
  *
- *   iteration.c        the position, the window, and the end of the page
+ *   iteration.c        the position, the span, and the end of the page
  *   iteration_asks.c   chooses the replicas of each partition, and has them surveyed
  *   iteration_merge.c  compares their findings, and reads the keys on which they differ
  *
  * 1. The order is (token, key). A position is just after a (token, key); an empty key stands for
  *    the position before the first key of that token.
- * 2. A page covers a *window* of partitions, its *cells*, in one round trip. Each node gets one
- *    survey (replica/survey.h) for all cells for which it was chosen. The window of the next page
+ * 2. A page covers a *span* of partitions, its *cells*, in one round trip. Each node gets one
+ *    survey (replica/survey.h) for all cells for which it was chosen. The span of the next page
  *    is as wide as is likely to fill that page. So the round trips follow the bytes.
  * 3. Each cell needs the answers of r primaries, or of a quorum of the voters in a strong keyspace
  *    (strong/electorate.h). The nearest one sends objects, the others digests. If a node fails or
@@ -26,7 +26,7 @@
  * 6. In a strong keyspace a key is absent only if the voters also have the same tombstone: a
  *    delete that is not decided may never take effect. So the page ends where their gaps differ.
  *    If that is at its beginning, the round is repeated, and names each deleted key.
- * 7. A node without KVI_FEATURE_SURVEYS gets a SCAN of the whole window, and its page is surveyed
+ * 7. A node without KVI_FEATURE_SURVEYS gets a SCAN of the whole span, and its page is surveyed
  *    here. In a strong keyspace such a page may show votes that are not durable, so all keys of
  *    its cells are read by gets. A fallback replica with another ring document refuses a survey,
  *    and then gets a SCAN, too.
@@ -48,13 +48,13 @@
 #include "cluster/replica/survey.h"
 #include "cluster/strong/electorate.h"
 
-#define KVI_ITERATION_WINDOW_FIRST 128u  /* partitions, if nothing is known of the keyspace */
-#define KVI_ITERATION_WINDOW_MAX   4096u /* partitions */
-#define KVI_ITERATION_GROWTH       8u    /* greatest factor from one window to the next */
-#define KVI_ITERATION_GETS_MAX     512u  /* of one page */
-#define KVI_ITERATION_TOO_LATE     "too few replicas have answered in time"
+#define KVI_ITERATION_SPAN_FIRST 128u  /* partitions, if nothing is known of the keyspace */
+#define KVI_ITERATION_SPAN_MAX   4096u /* partitions */
+#define KVI_ITERATION_GROWTH     8u    /* greatest factor from one span to the next */
+#define KVI_ITERATION_GETS_MAX   512u  /* of one page */
+#define KVI_ITERATION_TOO_LATE   "too few replicas have answered in time"
 
-/* request.resume = token u64 big-endian, window of the next page u16 little-endian, key */
+/* request.resume = token u64 big-endian, span of the next page u16 little-endian, key */
 #define KVI_ITERATION_CURSOR_LEN 10u
 
 enum kvi_iteration_state {
@@ -85,7 +85,7 @@ typedef struct kvi_ask {
     uint8_t state;
     bool fallback;    /* the node is a fallback replica of its cells */
     bool scans;       /* it was sent as a SCAN (7) */
-    bool leads;       /* it has the first cell of the window */
+    bool leads;       /* it has the first cell of the span */
     bool full;        /* it sends the objects of some cell */
     bool slow;        /* SENT, but no longer waited for */
     uint8_t refusals; /* because the node's ring document lacks the keyspace or the cells */
@@ -106,7 +106,7 @@ typedef struct kvi_ask {
     bool has_head;
 } kvi_ask;
 
-/** A partition of the window. Its replicas are in the order of its electorate, or of its preference
+/** A partition of the span. Its replicas are in the order of its electorate, or of its preference
  *  list. */
 typedef struct kvi_cell {
     uint16_t asks[KVI_RING_HOLDERS_MAX]; /* the part of each replica's ask; 0: it has none */
@@ -132,7 +132,7 @@ typedef struct kvi_iteration {
     bool one_token; /* the prefix has a hash tag */
     kvi_buf after;
     kvi_position start; /* its key is in `after` */
-    uint32_t window;    /* partitions that the next round wants */
+    uint32_t span;      /* partitions that the next round wants */
 
     /* The round. */
     bool strong;

@@ -228,7 +228,7 @@ static uint64_t longest_queue_ns(void)
     return empty_ns - sim->world.now_ns;
 }
 
-/* A round of anti-entropy would send the same objects, in bursts of up to KVI_WINDOW_BURST_BYTES.
+/* A round of anti-entropy would send the same objects, in bursts.
  * One of those takes longer than the hints may. */
 static void postpone_rounds(void)
 {

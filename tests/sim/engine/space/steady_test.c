@@ -24,7 +24,7 @@
 #define PER_MINUTE   40u /* keys per minute */
 #define LIVE         50u /* lifetime in minutes */
 #define EARLY        200u
-#define WINDOW       100u /* minutes of an average: those before EARLY, and the last ones */
+#define PERIOD       100u /* minutes of an average: those before EARLY, and the last ones */
 #define MINUTES      1500u
 #define VALUE_LEN    100u
 #define SEARCH_EVERY 7u   /* minutes */
@@ -38,7 +38,7 @@ typedef struct steady {
     kvt_plan plan;
     kvt_rng rng;
     const char *name;
-    uint64_t early, late;  /* average disk usage in bytes, in the two windows */
+    uint64_t early, late;  /* average disk usage in bytes, in the two periods */
     uint64_t peak;         /* largest disk usage in bytes */
     uint64_t blocks;       /* most blocks read to find the first key */
     uint64_t blocks_again; /* the same for a search that follows another at once */
@@ -189,10 +189,10 @@ static void run(const char *name, minute_fn *happens, uint32_t least)
         (void)kvi_sim_exec_run_all(&s.m.env.exec, 1 + (size_t)kvt_rng_below(&s.rng, 40));
         used = kvi_sim_fs_used(s.m.env.fs);
         s.peak = kvi_max_u64(s.peak, used);
-        if (minute >= EARLY - WINDOW && minute < EARLY)
-            s.early += used / WINDOW;
-        if (minute >= MINUTES - WINDOW)
-            s.late += used / WINDOW;
+        if (minute >= EARLY - PERIOD && minute < EARLY)
+            s.early += used / PERIOD;
+        if (minute >= MINUTES - PERIOD)
+            s.late += used / PERIOD;
         if (minute > EARLY && minute % SEARCH_EVERY == 0) {
             find_first(&s, minute, &s.blocks);
             find_first(&s, minute, &s.blocks_again);

@@ -1,5 +1,6 @@
 /*
- * Forwarded writes are executed once, whatever the network does; and the windows that ensure it.
+ * Forwarded writes are executed once, whatever the network does; and the scoreboards that ensure
+ * it.
  */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -103,7 +104,7 @@ Test(coordinator_forward, one_that_waits_for_a_sequence_number_goes_to_another_n
     cl->cut[nodes[3]][nodes[0]] = true;
     kvt_cluster_begin(cl, nodes[3], &first);
     kvt_cluster_run_ns(cl, KVI_MS_NS);
-    kvi_jobs_peer_of(&cl->nodes[nodes[3]].c->jobs, nodes[0] + 1)->next_seq += KVI_DEDUP_WINDOW;
+    kvi_jobs_peer_of(&cl->nodes[nodes[3]].c->jobs, nodes[0] + 1)->next_seq += KVI_DEDUP_NUMBERS;
     kvt_cluster_begin(cl, nodes[3], &q);
     kvt_cluster_run_ns(cl, 5 * KVI_MS_NS);
     cr_assert_eq(q.dones, 0);
@@ -117,7 +118,7 @@ Test(coordinator_forward, one_that_waits_for_a_sequence_number_goes_to_another_n
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_forward, window_knows_each_sequence_once)
+Test(coordinator_forward, scoreboard_knows_each_sequence_once)
 {
     kvi_dedup *r = NULL;
     kvi_slice kept;
@@ -130,7 +131,7 @@ Test(coordinator_forward, window_knows_each_sequence_once)
     cr_assert_eq(kvi_dedup_check(r, 1, 10, 3, 0), KVI_DEDUP_NEW);
     cr_assert_eq(kvi_dedup_check(r, 1, 11, 5, 0), KVI_DEDUP_NEW, "another opening");
     cr_assert_eq(kvi_dedup_check(r, 2, 10, 5, 0), KVI_DEDUP_NEW, "another origin");
-    cr_assert_eq(kvi_dedup_check(r, 1, 10, 5 + KVI_DEDUP_WINDOW - 1, 0), KVI_DEDUP_NEW);
+    cr_assert_eq(kvi_dedup_check(r, 1, 10, 5 + KVI_DEDUP_NUMBERS - 1, 0), KVI_DEDUP_NEW);
     cr_assert_eq(kvi_dedup_check(r, 1, 10, 5, 0), KVI_DEDUP_SEEN);
     cr_assert_eq(kvi_dedup_check(r, 1, 10, 6, 0), KVI_DEDUP_NEW);
     cr_assert_eq(kvi_dedup_check(r, 1, 10, 4, 0), KVI_DEDUP_BELOW);
@@ -147,7 +148,7 @@ Test(coordinator_forward, window_knows_each_sequence_once)
     kvi_dedup_free(r);
 }
 
-Test(coordinator_forward, windows_are_bounded_and_forgotten_only_when_quiet)
+Test(coordinator_forward, scoreboards_are_bounded_and_forgotten_only_when_quiet)
 {
     kvi_dedup *r = NULL;
     kvi_mem mem;
