@@ -43,7 +43,7 @@ static bool same_ranges(const kvi_range_tombstone_edit *a, const kvi_range_tombs
 
 static bool same_edit(const kvi_version_edit *a, const kvi_version_edit *b)
 {
-    if (a->flushed_seq != b->flushed_seq || a->log_floor != b->log_floor ||
+    if (a->flushed_seq != b->flushed_seq || a->min_log != b->min_log ||
         a->next_file != b->next_file || a->add_count != b->add_count ||
         a->remove_count != b->remove_count)
         return false;

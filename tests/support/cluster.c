@@ -148,7 +148,7 @@ static void cl_open(kvt_cluster *cl, unsigned node)
     n->fx.cluster.incarnation = (uint32_t)cl->opens;
     kvi_rng_init(&n->fx.cluster.rng, kvt_rng_next(&cl->rng));
     n->fx.cluster.next_birth = 0;
-    memset(n->fx.cluster.birth_floors, 0, sizeof n->fx.cluster.birth_floors);
+    memset(n->fx.cluster.min_births, 0, sizeof n->fx.cluster.min_births);
     n->fx.cluster.ballots.own = n->fx.cluster.ballots.highest = n->fx.cluster.ballots.bound;
     n->fx.cluster.raise_ballot_bound = cl_raise_ballot_bound;
     n->persisting = 0;

@@ -485,7 +485,7 @@ void kvt_effects_reopen(kvt_effects *e)
     e->closing = false;
     e->cluster.session_id += 1000;
     e->cluster.next_birth = 0;
-    memset(e->cluster.birth_floors, 0, sizeof e->cluster.birth_floors);
+    memset(e->cluster.min_births, 0, sizeof e->cluster.min_births);
 }
 
 /* --- messages -------------------------------------------------------------------------------- */

@@ -246,7 +246,7 @@ size_t kvi_node_link_bytes(void *user, uint64_t node)
     const kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
     if (!peer || !peer->features_known) /* such as a node that has just come back */
-        return 4 * KVI_LINK_FLOOR_BYTES;
+        return 4 * KVI_LINK_MIN_BYTES;
     if (!(peer->features & KVI_FEATURE_RECEIPTS)) /* nothing measures the link */
         return 2 * KVI_LINK_MANY_BYTES;
     return (size_t)kvi_min_u64(kvi_link_window(&peer->link, n->cluster.now_ns), SIZE_MAX);

@@ -14,11 +14,11 @@ static inline size_t kvi_peers_whole_max(const kvi_peers *p)
 }
 
 /** Returns the window of a link for the long messages of background work. While requests wait for a
- *  narrow link, even the gaps between them are too short for more than the floor. */
+ *  narrow link, even the gaps between them are too short for more than the minimum. */
 static inline uint64_t kvi_peers_background_window(const kvi_peers *p, const kvi_peer *peer)
 {
     return p->crowded && kvi_link_is_narrow(&peer->link, p->now_ns)
-               ? KVI_LINK_FLOOR_BYTES
+               ? KVI_LINK_MIN_BYTES
                : kvi_link_window(&peer->link, p->now_ns);
 }
 

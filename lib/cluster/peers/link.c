@@ -20,7 +20,7 @@ static uint64_t span_ns(const kvi_link *l, uint64_t now_ns)
 
 static uint64_t carried(const kvi_link *l, uint64_t now_ns)
 {
-    return kvi_max_u64(kvi_recent_greatest(&l->carried, now_ns, 0), KVI_LINK_FLOOR_BYTES);
+    return kvi_max_u64(kvi_recent_greatest(&l->carried, now_ns, 0), KVI_LINK_MIN_BYTES);
 }
 
 bool kvi_link_is_narrow(const kvi_link *l, uint64_t now_ns)
@@ -39,7 +39,7 @@ uint64_t kvi_link_window(const kvi_link *l, uint64_t now_ns)
         window = window * 2 * aim_ns / (aim_ns + l->took_ns - least_ns);
     if (now_ns % KVI_RECENT_NS < span) /* a standing queue would become part of least_ns */
         window /= 2;
-    return kvi_max_u64(window, KVI_LINK_FLOOR_BYTES);
+    return kvi_max_u64(window, KVI_LINK_MIN_BYTES);
 }
 
 /* A link without a queue may be much faster than it has shown, as the time of a ping reveals. */

@@ -31,7 +31,7 @@
 #define KVI_LINK_QUEUE_NS      (50 * KVI_MS_NS)        /* that the window aims at */
 #define KVI_LINK_LONG_QUEUE_NS (2 * KVI_LINK_QUEUE_NS) /* and the period of receipts */
 #define KVI_LINK_STALLED_NS    (3 * KVI_SECOND_NS)     /* the longest wait for a receipt */
-#define KVI_LINK_FLOOR_BYTES   UINT64_C(4096)          /* that any link is assumed to carry */
+#define KVI_LINK_MIN_BYTES     UINT64_C(4096)          /* that any link is assumed to carry */
 #define KVI_LINK_MANY_BYTES    (UINT64_C(128) << 10)   /* after which a receipt follows at once */
 
 /** Zeroed: nothing was sent or received yet. */
@@ -88,7 +88,7 @@ static inline bool kvi_link_needs_receipt(const kvi_link *l, uint64_t now_ns, bo
     uint64_t age_ns = now_ns - l->asked_ns;
 
     return l->unasked >= KVI_LINK_MANY_BYTES || (eager && age_ns >= 2 * KVI_LINK_LONG_QUEUE_NS) ||
-           (l->unasked >= KVI_LINK_FLOOR_BYTES && age_ns >= KVI_LINK_LONG_QUEUE_NS);
+           (l->unasked >= KVI_LINK_MIN_BYTES && age_ns >= KVI_LINK_LONG_QUEUE_NS);
 }
 
 /** Returns true if the link has had a long queue lately, so it was used to its capacity. */

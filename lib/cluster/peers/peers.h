@@ -26,7 +26,7 @@
  * 8. Peers are the members of the ring, the clients that have a client session with this node
  *    (clients/client_session.h) and, while this node is joining, up to KVI_PEERS_STRANGERS_MAX
  *    others: the strangers.
- * 9. A module of a higher floor keeps what it knows of a peer in a part of that peer, whose type
+ * 9. A module of a higher layer keeps what it knows of a peer in a part of that peer, whose type
  *    only the module knows. A part is all zero at first, and is freed with its peer.
  * 10. The header of an envelope is longer than most messages. So while requests wait and the link
  *    has a long queue, a short outbox is *held* for a part of the queue's time, and further
@@ -136,7 +136,7 @@ typedef struct kvi_peer {
     bool lacks_sessions;  /* this peer supports no client sessions */
     bool unreachable;     /* the transport could not reach it */
     uint64_t epoch;       /* the highest ring epoch that it has named */
-    unsigned char *parts; /* of higher floors, after this struct in the same block */
+    unsigned char *parts; /* of higher layers, after this struct in the same block */
 } kvi_peer;
 
 /** Where each peer has the part of one module (9). */

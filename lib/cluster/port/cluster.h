@@ -17,10 +17,10 @@
 #include "system/base/shortcut.h"
 
 /* An actor is the author of a dot (vclock/object.h): a session of this store and a birth number.
- * Tokens with the same upper bits share a floor of births. Raising the floor gives all keys with
+ * Tokens with the same upper bits share a minimum birth. Raising it gives all keys with
  * such tokens a new actor. */
-#define KVI_BIRTH_FLOOR_BITS 10u
-#define KVI_BIRTH_FLOORS     (1u << KVI_BIRTH_FLOOR_BITS)
+#define KVI_MIN_BIRTH_BITS 10u
+#define KVI_MIN_BIRTHS     (1u << KVI_MIN_BIRTH_BITS)
 
 /* A node whose disk has kept a request waiting for this time is *stalled*. It leaves the requests
  * of its own clients to the other replicas. */
@@ -93,10 +93,10 @@ typedef struct kvi_cluster {
     bool timers_known; /* private to port/timer.h */
     kvi_rng rng;
     kvi_shortcuts *shortcuts; /* NULL except in tests */
-    /* The last birth number given to an actor, and the floors of births. When this node drops an
-     * object, it raises the floor of the object's token above next_birth, so that no dot is used
+    /* The last birth number given to an actor, and the minimum births. When this node drops an
+     * object, it raises the minimum of the object's token above next_birth, so that no dot is used
      * twice. */
-    uint64_t next_birth, birth_floors[KVI_BIRTH_FLOORS];
+    uint64_t next_birth, min_births[KVI_MIN_BIRTHS];
     struct {
         uint32_t own, highest, bound;
     } ballots; /* floors of the ballots of registers, and their bound: replica/ballot_floor.h */
@@ -213,9 +213,9 @@ static inline bool kvi_cluster_is_stalled(const kvi_cluster *c)
     return KVI_UNLIKELY(c->disk_wait_ns >= KVI_DISK_STALLED_NS);
 }
 
-static inline uint64_t *kvi_cluster_birth_floor(kvi_cluster *c, uint64_t token)
+static inline uint64_t *kvi_cluster_min_birth(kvi_cluster *c, uint64_t token)
 {
-    return &c->birth_floors[token >> (64 - KVI_BIRTH_FLOOR_BITS)];
+    return &c->min_births[token >> (64 - KVI_MIN_BIRTH_BITS)];
 }
 
 /** Returns true if this node has to store objects with this token, by the ring or by the plan to

@@ -111,11 +111,11 @@ static void spare_updates(kvi_orphan_batch *b, uint32_t space)
     }
 }
 
-static void raise_floors(kvi_cluster *c, uint64_t from, uint64_t to)
+static void raise_min_births(kvi_cluster *c, uint64_t from, uint64_t to)
 {
-    for (uint64_t *floor = kvi_cluster_birth_floor(c, from);
-         floor <= kvi_cluster_birth_floor(c, to); floor++)
-        *floor = c->next_birth + 1;
+    for (uint64_t *min_birth = kvi_cluster_min_birth(c, from);
+         min_birth <= kvi_cluster_min_birth(c, to); min_birth++)
+        *min_birth = c->next_birth + 1;
 }
 
 bool kvi_orphan_batch_delete(kvi_orphan_batch *b, void (*done)(kvi_store_write *w), bool *left)
@@ -136,7 +136,7 @@ bool kvi_orphan_batch_delete(kvi_orphan_batch *b, void (*done)(kvi_store_write *
             *left = true;
             continue;
         }
-        raise_floors(r->cluster, first, last);
+        raise_min_births(r->cluster, first, last);
         b->puts[n++] = (kvi_store_put){
             .key = kvi_buf_slice(from), .value = kvi_buf_slice(after), .remove = true};
     }

@@ -4,7 +4,7 @@
  * 1. A partition is not deleted if an owner may lack some of its data, if anything in it was
  *    written since kvi_orphan_batch_watch(), or if it is being written.
  * 2. The dots that this node has issued for deleted objects are not issued again
- *    (kvi_cluster_birth_floor()).
+ *    (kvi_cluster_min_birth()).
  *
  * Used by orphans.c alone; the node's owner thread.
  */

@@ -67,8 +67,8 @@ static void end_table(kvi_table_repair *r)
  * has, and an old version with such a dot may still arrive. */
 static void raise_births(kvi_cluster *c)
 {
-    for (uint32_t i = 0; i < KVI_BIRTH_FLOORS; i++)
-        c->birth_floors[i] = c->next_birth + 1;
+    for (uint32_t i = 0; i < KVI_MIN_BIRTHS; i++)
+        c->min_births[i] = c->next_birth + 1;
 }
 
 /* --- the lost range ----------------------------------------------------------------------- */

@@ -174,10 +174,10 @@ static uint32_t take_back(kvi_update *u, kvi_store_put *puts)
     u->unhinted = n;
     /* If a peer brings an old state of a dropped object back, the dots that this node has issued
      * for it must not be issued again (vclock/object.h). The token is locked until the write has
-     * ended. Collected keys need no floor, because no old state of them is left
+     * ended. Collected keys need no minimum birth, because no old state of them is left
      * (tombstones/gc.h). */
     if (u->delete_hints_for && others_matter(u))
-        *kvi_cluster_birth_floor(u->owner->cluster, u->token) = u->owner->cluster->next_birth + 1;
+        *kvi_cluster_min_birth(u->owner->cluster, u->token) = u->owner->cluster->next_birth + 1;
     return n;
 }
 

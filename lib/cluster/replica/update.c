@@ -483,7 +483,7 @@ KVI_FLATTEN static void item_read(kvi_store_read *r)
 
     item->lost = r->err == KV_ECORRUPT && u->regains;
     if (item->lost) /* as for a dropped object: its dots must not be issued again */
-        *kvi_cluster_birth_floor(u->owner->cluster, u->token) = u->owner->cluster->next_birth + 1;
+        *kvi_cluster_min_birth(u->owner->cluster, u->token) = u->owner->cluster->next_birth + 1;
     if (r->err == KV_ENOTFOUND || item->lost)
         kvi_buf_clear(&item->found);
     else if (r->err && !u->err)

@@ -40,15 +40,15 @@ int kvi_object_grow(kvi_object *o, size_t count)
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-/* Finds the youngest actor of session_id in c. Returns whether its birth is at least floor. */
-static bool own_actor(const kvi_vv *c, uint64_t session_id, uint64_t floor, kvi_actor *actor)
+/* Finds the youngest actor of session_id in c. Returns whether its birth is at least min_birth. */
+static bool own_actor(const kvi_vv *c, uint64_t session_id, uint64_t min_birth, kvi_actor *actor)
 {
     for (uint32_t i = c->count; i > 0; i--) {
         const kvi_actor *a = &c->entries[i - 1].actor;
 
         if (a->session_id == session_id) {
             *actor = *a;
-            return a->birth >= floor;
+            return a->birth >= min_birth;
         }
     }
     return false;
@@ -62,13 +62,13 @@ static uint64_t greatest(const kvi_vv *seen, const kvi_vv *context, const kvi_ac
 }
 
 kvi_dot kvi_object_next_dot_from(const kvi_object *o, const kvi_vv *context, uint64_t session_id,
-                                 uint64_t birth_floor, uint64_t *next_birth)
+                                 uint64_t min_birth, uint64_t *next_birth)
 {
     kvi_dot dot = {{session_id, 0}, UINT64_MAX};
     bool known;
 
     KVI_ASSERT(!o->lww || kvi_object_empty(o));
-    known = own_actor(&o->seen, session_id, birth_floor, &dot.actor);
+    known = own_actor(&o->seen, session_id, min_birth, &dot.actor);
     if (known)
         dot.counter = kvi_max_u64(greatest(&o->seen, context, &dot.actor), *next_birth);
     /* There is no such actor, or its counter has reached the maximum. */

@@ -157,7 +157,7 @@ int kvi_object_merge_encoded(kvi_object *into, kvi_slice from, unsigned *out) KV
 
 /** Returns the dot for a put to o, which is not last-write-wins, at the node with session id
  *  session_id. context is the version vector that the client has seen, or NULL. The actor is the
- *  youngest of this session in o->seen whose birth is at least birth_floor. If there is none, it is
+ *  youngest of this session in o->seen whose birth is at least min_birth. If there is none, it is
  *  a new one with birth ++*next_birth. Neither o nor context covers the dot.
  *
  *  *next_birth also increases with each dot of an existing actor, over all keys, and the dot's
@@ -168,10 +168,10 @@ int kvi_object_merge_encoded(kvi_object *into, kvi_slice from, unsigned *out) KV
  *  The caller has to persist nothing, because session ids are never reused. But if the node drops
  *  an object during this session, a peer may send an old state of it back, and the node would issue
  *  dots again that it had issued before the drop. To prevent this, the caller sets the key's
- *  birth_floor to *next_birth + 1 when it drops the object. Keys may share a floor. Each time that
+ *  min_birth to *next_birth + 1 when it drops the object. Keys may share a minimum. Each time that
  *  it rises, the other keys get a new actor too. */
 kvi_dot kvi_object_next_dot_from(const kvi_object *o, const kvi_vv *context, uint64_t session_id,
-                                 uint64_t birth_floor, uint64_t *next_birth);
+                                 uint64_t min_birth, uint64_t *next_birth);
 
 /** Like kvi_object_next_dot_from(), for a node that has dropped no object during this session. */
 static inline kvi_dot kvi_object_next_dot(const kvi_object *o, const kvi_vv *context,

@@ -28,8 +28,8 @@ int kvi_lsm_doubt_check_log(kvi_lsm *l)
     return kvi_error_set(KV_ENOSPC, "cannot write the log: the disk was full; try again");
 }
 
-/** Raises the log floor by an edit that changes no table. */
-static int install_floor(kvi_lsm *l)
+/** Raises the minimum log number by an edit that changes no table. */
+static int install_min_log(kvi_lsm *l)
 {
     kvi_version_edit edit;
     int err;
@@ -54,7 +54,7 @@ static int leave_log(kvi_lsm *l)
     if (!flushed && l->imm_count == 0)
         err = kvi_lsm_rotate_pressed(l, 0);
     kvi_os_mutex_unlock(&l->write_lock);
-    return flushed && has_new_segment ? install_floor(l) : err;
+    return flushed && has_new_segment ? install_min_log(l) : err;
 }
 
 int kvi_lsm_doubt_resolve(kvi_lsm *l)

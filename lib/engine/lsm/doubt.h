@@ -6,8 +6,8 @@
  *    memory to new files: the state to a new manifest, and the memtables to tables.
  * 2. Until then writes wait for that task, or fail with KV_ENOSPC (disk_space.h, 3). So nothing is
  *    built on a record or an edit that a crash may bring back or take away.
- * 3. The doubt about the log covers all segments that were in use. It ends when the log floor in
- *    the manifest is above them. Until then a flush takes the place of a sync.
+ * 3. The doubt about the log covers all segments that were in use. It ends when the minimum log
+ *    number in the manifest is above them. Until then a flush takes the place of a sync.
  * 4. The doubt about the manifest ends with a roll. Until then, the tables that its last edit would
  *    have added are kept.
  *

@@ -114,7 +114,7 @@ struct kvi_lsm {
     bool map_files;
     bool read_only;      /* no task runs, and `flushed_seq` does not change */
     bool log_missing;    /* this session has warned that the store had no log */
-    uint64_t log_floor;  /* read-only: first log that may hold data which is in no table */
+    uint64_t min_log;    /* read-only: first log that may hold data which is in no table */
     uint64_t first_file; /* files created in this session have this number or a higher one */
     uint64_t salt;       /* random number of this session, for journals that it continues */
     kvi_sst_codec *codec;
@@ -384,12 +384,12 @@ uint64_t kvi_lsm_segment_first_bytes(const kvi_lsm *l);
 void kvi_lsm_segments_close_spare(kvi_lsm *l);
 /** Deletes spare segments until keep are left, none of them in doubt. Returns whether it has. */
 bool kvi_lsm_segments_trim(kvi_lsm *l, uint32_t keep);
-/** Makes flushed segments spare, if their number is below floor, the log floor in the manifest: a
+/** Makes flushed segments spare, if their number is below min_log, as stored in the manifest: a
  *  segment that the next session would read keeps its name and header. Requires `write_lock`. */
-void kvi_lsm_segments_retire(kvi_lsm *l, uint64_t floor);
+void kvi_lsm_segments_retire(kvi_lsm *l, uint64_t min_log);
 /** Returns the number of the first segment that takes records or contains a sequence above seq. If
  *  there is none, returns a number that no later segment is below. */
-uint64_t kvi_lsm_segments_floor(kvi_lsm *l, uint64_t seq);
+uint64_t kvi_lsm_segments_min_log(kvi_lsm *l, uint64_t seq);
 /** Switches a large log to a small segment if nothing was written after last_seq, so that a flush
  *  up to last_seq frees all other segments. Called before that flush is installed. */
 void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq);

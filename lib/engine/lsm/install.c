@@ -79,11 +79,11 @@ static void wake_flushed(kvi_lsm *l)
 }
 
 /** Replaces the manifest by a new one with the current state. Requires `manifest_lock`. */
-static int roll(kvi_lsm *l, kvi_version *version, uint64_t log_floor, uint64_t *no)
+static int roll(kvi_lsm *l, kvi_version *version, uint64_t min_log, uint64_t *no)
 {
     kvi_manifest_state state = {.store = l->store,
                                 .flushed_seq = atomic_load(&l->flushed_seq),
-                                .log_floor = log_floor,
+                                .min_log = min_log,
                                 .version = version};
     uint64_t old_no = l->manifest.journal.file_no;
     kvi_file_name name;
@@ -105,13 +105,13 @@ static int roll(kvi_lsm *l, kvi_version *version, uint64_t log_floor, uint64_t *
 }
 
 /** Requires `manifest_lock`. */
-static void roll_if_long(kvi_lsm *l, kvi_version *version, uint64_t log_floor)
+static void roll_if_long(kvi_lsm *l, kvi_version *version, uint64_t min_log)
 {
     uint64_t no;
 
     if (kvi_manifest_needs_roll(&l->manifest, version, l->shape.manifest_bytes,
                                 atomic_load(&l->disk_space.low)) &&
-        roll(l, version, log_floor, &no) < 0)
+        roll(l, version, min_log, &no) < 0)
         kvi_os_log(&l->env, KV_LOG_WARN, "manifest-not-renewed", kvi_log_number("manifest", no),
                    kvi_log_text("error", kvi_error_detail()));
 }
@@ -123,7 +123,7 @@ static int roll_if_in_doubt(kvi_lsm *l, kvi_version *version)
 
     if (l->manifest.broken != KV_ENOSPC)
         return KV_OK;
-    return roll(l, version, kvi_lsm_segments_floor(l, atomic_load(&l->flushed_seq)), &no);
+    return roll(l, version, kvi_lsm_segments_min_log(l, atomic_load(&l->flushed_seq)), &no);
 }
 
 /** Publishes the state of the manifest, and releases `manifest_lock`. result: that of the work
@@ -145,7 +145,7 @@ void kvi_lsm_manifest_shorten(kvi_lsm *l)
 
     kvi_os_mutex_lock(&l->manifest_lock);
     version = kvi_lsm_version_current(l);
-    roll_if_long(l, version, kvi_lsm_segments_floor(l, atomic_load(&l->flushed_seq)));
+    roll_if_long(l, version, kvi_lsm_segments_min_log(l, atomic_load(&l->flushed_seq)));
     unlock_manifest(l, KV_OK);
     kvi_version_unref(version);
 }
@@ -187,8 +187,8 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
     kvi_os_mutex_lock(&l->manifest_lock);
     base = kvi_lsm_version_current(l);
     r = roll_if_in_doubt(l, base);
-    edit->log_floor =
-        kvi_lsm_segments_floor(l, kvi_max_u64(edit->flushed_seq, atomic_load(&l->flushed_seq)));
+    edit->min_log =
+        kvi_lsm_segments_min_log(l, kvi_max_u64(edit->flushed_seq, atomic_load(&l->flushed_seq)));
     edit->next_file = atomic_load(&l->next_file);
     if (r == KV_OK)
         r = kvi_version_apply(base, edit, &version);
@@ -212,9 +212,9 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
     if (edit->flushed_seq)
         atomic_store(&l->flushed_seq, edit->flushed_seq);
     replace_view(l, next, version, flushed);
-    kvi_lsm_segments_retire(l, edit->log_floor);
+    kvi_lsm_segments_retire(l, edit->min_log);
     kvi_os_mutex_unlock(&l->write_lock);
-    roll_if_long(l, version, edit->log_floor);
+    roll_if_long(l, version, edit->min_log);
     unlock_manifest(l, KV_OK);
     kvi_version_unref(base);
     kvi_version_unref(version); /* the view holds a reference */

@@ -279,36 +279,36 @@ uint64_t kvi_lsm_segments_finish(kvi_lsm *l)
     return newest_needed(l);
 }
 
-uint64_t kvi_lsm_segments_floor(kvi_lsm *l, uint64_t seq)
+uint64_t kvi_lsm_segments_min_log(kvi_lsm *l, uint64_t seq)
 {
-    uint64_t floor = 0;
+    uint64_t min_log = 0;
 
     kvi_os_mutex_lock(&l->write_lock);
     KVI_LIST_EACH(n, &l->segments) {
         const kvi_lsm_segment *s = KVI_CONTAINER_OF(n, kvi_lsm_segment, link);
 
         if (s->last_seq > seq || (l->log && n->next == &l->segments)) {
-            floor = s->journal.file_no;
+            min_log = s->journal.file_no;
             break;
         }
     }
     kvi_os_mutex_unlock(&l->write_lock);
-    if (floor)
-        return floor;
+    if (min_log)
+        return min_log;
     return l->log ? l->first_file : atomic_load(&l->next_file);
 }
 
-void kvi_lsm_segments_retire(kvi_lsm *l, uint64_t floor)
+void kvi_lsm_segments_retire(kvi_lsm *l, uint64_t min_log)
 {
     uint64_t flushed = atomic_load(&l->flushed_seq);
 
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
-    if (floor > atomic_load(&l->doubt.log))
+    if (min_log > atomic_load(&l->doubt.log))
         atomic_store(&l->doubt.log, 0);
     while (!kvi_list_empty(&l->segments)) {
         kvi_lsm_segment *s = KVI_LIST_FIRST(&l->segments, kvi_lsm_segment, link);
 
-        if (s->last_seq > flushed || s->pins > 0 || s->journal.file_no >= floor)
+        if (s->last_seq > flushed || s->pins > 0 || s->journal.file_no >= min_log)
             return;
         kvi_list_remove(&s->link);
         kvi_list_push_back(&l->spare, &s->link);

@@ -3,8 +3,8 @@
  * While all writes are in tables, they hold nothing that is needed. So a flush of everything
  * (kv_flush()) leaves one small segment and no spare ones.
  *
- * 1. The small segment becomes the newest before the flush takes effect, so that the log floor in
- *    the manifest frees all others at once.
+ * 1. The small segment becomes the newest before the flush takes effect, so that the minimum log
+ *    number in the manifest frees all others at once.
  * 2. The next segment is prepared when half of the small one is used, and is larger again
  *    (log_segment.c).
  * 3. If preparing it fails, the log stays as it is.

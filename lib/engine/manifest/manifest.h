@@ -55,7 +55,7 @@ typedef struct kvi_manifest_closed {
 
 typedef struct kvi_manifest_state {
     kvi_manifest_store store;
-    uint64_t flushed_seq, log_floor, next_file;
+    uint64_t flushed_seq, min_log, next_file;
     kvi_version *version;       /* owned */
     bool finished;              /* loaded: no edit was begun since the store was closed */
     kvi_manifest_closed closed; /* loaded, if it is finished */

@@ -5,7 +5,7 @@
  * payload = fields…, in any order, each: id u8, then
  *   1 STORE       layout u8, filter seed u64, context seed u64
  *   2 FLUSHED     sequence u64, not 0
- *   3 LOG_FLOOR   file number u64, not 0
+ *   3 MIN_LOG     file number u64, not 0
  *   4 NEXT_FILE   file number u64, not 0
  *   5 ADD         level u8, number, size, entries, deletes, lowest sequence, highest sequence
  *                 (varints), smallest key's length varint, its bytes, largest key's length varint,
@@ -21,7 +21,7 @@
  *
  * The first record of a manifest is the whole state, and the only one with STORE and COPY. Each
  * further record is one edit. Removes take effect before adds, whatever their order. FLUSHED,
- * LOG_FLOOR and NEXT_FILE only grow, so the greatest value counts. Each added tombstone is newer
+ * MIN_LOG and NEXT_FILE only grow, so the greatest value counts. Each added tombstone is newer
  * than all before it.
  *
  * CURRENT (48 bytes) = magic u32, format u32, store id [16], manifest number u64, zero u64,
@@ -58,7 +58,7 @@ enum {
 enum kvi_manifest_field {
     KVI_MANIFEST_STORE = 1,
     KVI_MANIFEST_FLUSHED = 2,
-    KVI_MANIFEST_LOG_FLOOR = 3,
+    KVI_MANIFEST_MIN_LOG = 3,
     KVI_MANIFEST_NEXT_FILE = 4,
     KVI_MANIFEST_ADD = 5,
     KVI_MANIFEST_REMOVE = 6,

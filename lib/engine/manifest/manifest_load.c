@@ -49,7 +49,7 @@ static int take_record(loader *l, const kvi_manifest_record *r)
         l->has_first = true;
     }
     s->flushed_seq = kvi_max_u64(s->flushed_seq, r->edit.flushed_seq);
-    s->log_floor = kvi_max_u64(s->log_floor, r->edit.log_floor);
+    s->min_log = kvi_max_u64(s->min_log, r->edit.min_log);
     s->next_file = kvi_max_u64(s->next_file, r->edit.next_file);
     for (uint32_t i = 0; i < r->edit.add_count; i++)
         s->next_file = kvi_max_u64(s->next_file, r->edit.adds[i].file->number + 1);

@@ -159,12 +159,12 @@ static int put_range_edit(encoder *w, const kvi_range_tombstone_edit *e)
     return err;
 }
 
-static int put_numbers(encoder *w, uint64_t flushed_seq, uint64_t log_floor, uint64_t next_file)
+static int put_numbers(encoder *w, uint64_t flushed_seq, uint64_t min_log, uint64_t next_file)
 {
     int err = put_number(w, KVI_MANIFEST_FLUSHED, flushed_seq);
 
     if (!err)
-        err = put_number(w, KVI_MANIFEST_LOG_FLOOR, log_floor);
+        err = put_number(w, KVI_MANIFEST_MIN_LOG, min_log);
     if (!err)
         err = put_number(w, KVI_MANIFEST_NEXT_FILE, next_file);
     return err;
@@ -180,7 +180,7 @@ int kvi_manifest_encode_edit(const kvi_version_edit *e, kvi_buf *out, uint32_t *
         bytes += 1 + add_max_len(e->adds[i].file);
     err = reserve_fields(&w, bytes);
     if (!err)
-        err = put_numbers(&w, e->flushed_seq, e->log_floor, e->next_file);
+        err = put_numbers(&w, e->flushed_seq, e->min_log, e->next_file);
     for (uint32_t i = 0; i < e->remove_count && !err; i++)
         err = put_remove(&w, e->removes[i].level, e->removes[i].number);
     for (uint32_t i = 0; i < e->add_count && !err; i++)
@@ -220,7 +220,7 @@ int kvi_manifest_encode_state(const kvi_manifest_state *s, kvi_buf *out, uint32_
     if (!err)
         err = put_number(&w, KVI_MANIFEST_COPY, s->store.copy);
     if (!err)
-        err = put_numbers(&w, s->flushed_seq, s->log_floor, s->next_file);
+        err = put_numbers(&w, s->flushed_seq, s->min_log, s->next_file);
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < s->version->level[level].count && !err; i++)
             err = put_add(&w, level, s->version->level[level].files[i]);
@@ -369,8 +369,8 @@ static int get_field(decoder *r)
         return get_number(r, UINT64_MAX, &r->out->store.copy);
     case KVI_MANIFEST_FLUSHED:
         return get_number(r, KVI_SEQ_MAX, &e->flushed_seq);
-    case KVI_MANIFEST_LOG_FLOOR:
-        return get_number(r, KVI_VERSION_FILE_NO_MAX, &e->log_floor);
+    case KVI_MANIFEST_MIN_LOG:
+        return get_number(r, KVI_VERSION_FILE_NO_MAX, &e->min_log);
     case KVI_MANIFEST_NEXT_FILE:
         return get_number(r, KVI_VERSION_FILE_NO_MAX, &e->next_file);
     case KVI_MANIFEST_ADD:

@@ -113,7 +113,7 @@ typedef struct kvi_version_edit {
     const kvi_mem *mem;
     /* 0 in the fields below: unchanged. */
     uint64_t flushed_seq; /* everything up to here is in tables */
-    uint64_t log_floor;   /* log segments with lower numbers are not needed */
+    uint64_t min_log;     /* log segments with lower numbers are not needed */
     uint64_t next_file;   /* this file number and higher ones were never used */
 } kvi_version_edit;
 

@@ -160,7 +160,7 @@ static int mint(kvi_decision *d, const kvi_write_item *item, kvi_object *o, cons
         return stamp(d, o, context, dot);
     }
     *dot = kvi_object_next_dot_from(o, context, cluster->session_id,
-                                    *kvi_cluster_birth_floor(cluster, d->request->preflist.token),
+                                    *kvi_cluster_min_birth(cluster, d->request->preflist.token),
                                     &cluster->next_birth);
     return KV_OK;
 }

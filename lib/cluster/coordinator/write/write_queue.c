@@ -44,11 +44,11 @@ int kvi_write_queue_enter(kvi_writer *w)
 }
 
 /* Gives later versions of this token at this node new actors. */
-static void raise_floor(const kvi_writer *w)
+static void raise_min_birth(const kvi_writer *w)
 {
     kvi_cluster *cluster = w->job.cluster;
 
-    *kvi_cluster_birth_floor(cluster, w->request.preflist.token) = cluster->next_birth + 1;
+    *kvi_cluster_min_birth(cluster, w->request.preflist.token) = cluster->next_birth + 1;
 }
 
 static void leave_places(kvi_writer *w)
@@ -70,7 +70,7 @@ void kvi_write_queue_leave(kvi_writer *w)
         return;
     /* Other nodes may have the version, but this one has not. */
     if (w->queue.at_head && w->offer.rounds > 0 && !kvi_writer_has_written(w))
-        raise_floor(w);
+        raise_min_birth(w);
     KVI_LIST_EACH(n, &w->group.members) /* first, so that none of them gets to the head */
         leave_places(kvi_writer_of_link(n));
     leave_places(w);

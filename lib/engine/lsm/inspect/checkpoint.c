@@ -223,7 +223,7 @@ static int find_logs(checkpoint *c)
         kvi_file_name name = "";
         bool own = false;
 
-        if (f->kind == KVI_FILE_NAME_IS_LOG && f->number >= c->l->log_floor &&
+        if (f->kind == KVI_FILE_NAME_IS_LOG && f->number >= c->l->min_log &&
             f->number < c->l->first_file)
             err = kvi_lsm_file_prove(&prover, f, &own);
         kvi_dir_entry_name(f, name);
@@ -310,7 +310,7 @@ static int write_manifest(checkpoint *c, bool *begun)
     uint64_t number = atomic_load(&c->l->next_file); /* above those of its tables */
     int err;
 
-    c->state.log_floor = c->l->read_only ? c->l->log_floor : number;
+    c->state.min_log = c->l->read_only ? c->l->min_log : number;
     c->state.next_file = number + 1;
     kvi_manifest_init(&m, c->l->mem, c->to);
     err = kvi_manifest_roll(&m, &c->state, number);

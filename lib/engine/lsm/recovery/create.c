@@ -56,7 +56,7 @@ static int avoid_other_logs(kvi_lsm *l, kvi_manifest_state *state)
         if (all.files[i].kind == KVI_FILE_NAME_IS_LOG &&
             all.files[i].number <= state->next_file + 2 * (uint64_t)KVI_LSM_LOG_DISTANCE_MAX) {
             state->next_file = kvi_max_u64(state->next_file, all.files[i].number + 1);
-            state->log_floor = state->next_file;
+            state->min_log = state->next_file;
         }
     kvi_dir_listing_free(&all);
     return KV_OK;

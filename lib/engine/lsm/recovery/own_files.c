@@ -50,8 +50,7 @@ static bool is_named(const sifter *s, const kvi_dir_entry *f)
 
 static bool may_be_needed_log(const kvi_lsm_known *known, const kvi_dir_entry *f)
 {
-    return f->kind == KVI_FILE_NAME_IS_LOG &&
-           (!known->state || f->number >= known->state->log_floor);
+    return f->kind == KVI_FILE_NAME_IS_LOG && (!known->state || f->number >= known->state->min_log);
 }
 
 /** Returns whether the file can be passed over although reading it has failed with err. */
@@ -101,7 +100,7 @@ static bool is_oldest_log(const kvi_lsm_known *known, uint64_t number)
 {
     const kvi_manifest_state *state = known->state;
 
-    return known->logged && number == (state->log_floor ? state->log_floor : state->next_file);
+    return known->logged && number == (state->min_log ? state->min_log : state->next_file);
 }
 
 /** Adds a file without proof to the store's files, or notes that it is ambiguous, or neither. A log

@@ -73,7 +73,7 @@ static int empty_unused_logs(const kvi_lsm *l, const kvi_lsm_replay *replay)
     for (size_t i = 0; r == KV_OK && i < replay->files->count; i++) {
         const kvi_dir_entry *f = &replay->files->files[i];
 
-        if (f->kind == KVI_FILE_NAME_IS_LOG && f->number >= replay->floor &&
+        if (f->kind == KVI_FILE_NAME_IS_LOG && f->number >= replay->min_log &&
             f->number > replay->last_used)
             r = empty_log(l, f);
     }
@@ -89,10 +89,9 @@ static int roll(kvi_lsm *l, const kvi_lsm_replay *replay)
     int r;
 
     state.next_file = atomic_load(&l->next_file);
-    state.log_floor =
-        kvi_list_empty(&replay->segments)
-            ? no
-            : KVI_LIST_FIRST(&replay->segments, kvi_lsm_segment, link)->journal.file_no;
+    state.min_log = kvi_list_empty(&replay->segments)
+                        ? no
+                        : KVI_LIST_FIRST(&replay->segments, kvi_lsm_segment, link)->journal.file_no;
     r = kvi_manifest_roll(&l->manifest, &state, no);
     if (r < 0 && l->manifest.broken == KV_OK)
         return r;
@@ -311,8 +310,7 @@ static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi
 static int report_missing_log(kvi_lsm *l, const kvi_manifest_state *state,
                               const kvi_dir_listing *files)
 {
-    uint64_t expected =
-        state->finished ? state->closed.newest_log : kvi_max_u64(state->log_floor, 1);
+    uint64_t expected = state->finished ? state->closed.newest_log : kvi_max_u64(state->min_log, 1);
 
     if (expected == 0 || l->salvage.begun || !(l->log || l->read_only))
         return KV_OK;
@@ -335,7 +333,7 @@ static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
     atomic_store(&l->next_file,
                  kvi_max_u64(state->next_file, kvi_max_u64(files->highest, files->ambiguous) + 1));
     l->first_file = atomic_load(&l->next_file);
-    l->log_floor = state->log_floor;
+    l->min_log = state->min_log;
     r = check_last_log(l, state, files);
     if (r == KV_OK)
         r = report_missing_log(l, state, files);

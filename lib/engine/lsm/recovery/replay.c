@@ -32,7 +32,7 @@ int kvi_lsm_replay_init(kvi_lsm_replay *r, kvi_lsm *l, const kvi_dir_listing *fi
 {
     *r = (kvi_lsm_replay){.lsm = l,
                           .files = files,
-                          .floor = state->log_floor,
+                          .min_log = state->min_log,
                           .last_seq = state->flushed_seq,
                           .flushed = state->flushed_seq,
                           .settled = state->flushed_seq,
@@ -451,7 +451,7 @@ int kvi_lsm_replay_run(kvi_lsm_replay *r)
     for (size_t i = 0; result == KV_OK && !end && i < r->files->count; i++) {
         const kvi_dir_entry *f = &r->files->files[i];
 
-        if (f->kind != KVI_FILE_NAME_IS_LOG || f->number < r->floor)
+        if (f->kind != KVI_FILE_NAME_IS_LOG || f->number < r->min_log)
             continue;
         if (++logs > KVI_LSM_LOGS_MAX)
             return kvi_error_set(KV_ECORRUPT, "the directory contains more than %u logs",

@@ -31,7 +31,7 @@
 typedef struct kvi_lsm_replay {
     kvi_lsm *lsm;
     const kvi_dir_listing *files; /* borrowed */
-    uint64_t floor;               /* logs with lower numbers are not needed */
+    uint64_t min_log;             /* logs with lower numbers are not needed */
     uint64_t last_seq;            /* newest sequence that was replayed or flushed */
     uint64_t flushed;             /* everything up to here is in tables */
     uint64_t settled;       /* everything up to here is in tables that the manifest on disk names */

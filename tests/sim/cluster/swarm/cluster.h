@@ -13,7 +13,7 @@
 
 #include "cluster/ring/ring.h"
 #include "engine/lsm/lsm.h"
-#include "sim/cluster/swarm/floors.h"
+#include "sim/cluster/swarm/coverage.h"
 #include "sim/cluster/swarm/plan.h"
 #include "system/base/buf.h"
 
@@ -54,7 +54,7 @@ typedef struct c1_cluster {
     uint64_t opens, crashes, closes, rots, renames;
     int64_t aged_ms;            /* how far all wall clocks were set forward together: collector.h */
     uint64_t forgot_at;         /* when a node without a log has last crashed; 0: never */
-    uint64_t judged[C1_COUNTS]; /* floors.h */
+    uint64_t judged[C1_COUNTS]; /* coverage.h */
     char why[256];              /* the step that failed unexpectedly */
     /** Closes what borrows from the store of a machine. May be NULL. */
     void (*before_kill)(void *user, unsigned machine);

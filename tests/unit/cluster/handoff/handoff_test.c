@@ -80,7 +80,7 @@ HANDOFF_TEST(delivered_hint_is_deleted_with_its_object)
     kvt_answer(&t, 2, replay->id, KV_OK, KV_DISK);
     kvt_effects_run(&t.fx);
     cr_assert(!kvt_hinted(&t, key, 2) && !kvt_stored(&t, key, &found));
-    cr_assert_eq(*kvi_cluster_birth_floor(&t.fx.cluster, kvt_token(&t, key)), 42);
+    cr_assert_eq(*kvi_cluster_min_birth(&t.fx.cluster, kvt_token(&t, key)), 42);
     cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 0), 0);
     cr_assert_eq(kvi_replication_deadline(t.r), UINT64_MAX);
     cr_assert_eq(t.r->replica.stats.objects_dropped, 1);
@@ -96,7 +96,7 @@ HANDOFF_TEST(a_primary_keeps_its_object)
     kvt_answer(&t, 2, kvt_replayed(&t, 2)->id, KV_OK, KV_DISK);
     kvt_effects_run(&t.fx);
     cr_assert(!kvt_hinted(&t, key, 2) && kvt_holds(&t, key, &a));
-    cr_assert_eq(*kvi_cluster_birth_floor(&t.fx.cluster, kvt_token(&t, key)), 0);
+    cr_assert_eq(*kvi_cluster_min_birth(&t.fx.cluster, kvt_token(&t, key)), 0);
     kvi_buf_deinit(&a);
 }
 

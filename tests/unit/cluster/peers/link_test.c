@@ -49,7 +49,7 @@ Test(peers_link, few_bytes_need_no_receipt)
     kvi_link l = fast_link();
 
     cr_assert_not(kvi_link_needs_receipt(&l, START_NS, false));
-    kvi_link_count(&l, KVI_LINK_FLOOR_BYTES, KVI_LINK_ENVELOPE, IDLE_NS, START_NS);
+    kvi_link_count(&l, KVI_LINK_MIN_BYTES, KVI_LINK_ENVELOPE, IDLE_NS, START_NS);
     cr_assert(kvi_link_needs_receipt(&l, START_NS, false));
 }
 

@@ -40,7 +40,7 @@ typedef struct replica {
     kvi_object o;
     kvi_buf bytes[2]; /* o borrows from bytes[at] */
     unsigned at;
-    uint64_t session_id, births, floor;
+    uint64_t session_id, births, min_birth;
     set known;
     kvi_buf disk; /* an old state of the object */
     set on_disk;
@@ -154,7 +154,7 @@ static void put(history *h, replica *r, const kvi_vv *context, set past)
         s.flags = KVI_SIBLING_TOMBSTONE;
     else
         s.value = kvi_slice_of(&values[e], 1);
-    s.dot = kvi_object_next_dot_from(&r->o, context, r->session_id, r->floor, &r->births);
+    s.dot = kvi_object_next_dot_from(&r->o, context, r->session_id, r->min_birth, &r->births);
     MUST(event_of(h, &s.dot) == e); /* no dot is used twice */
     h->events[e] = (event){s.dot, s.flags == KVI_SIBLING_TOMBSTONE, past};
     h->event_count++;
@@ -205,7 +205,7 @@ static void drop(replica *r)
 {
     kvi_object_clear(&r->o);
     r->known = 0;
-    r->floor = r->births + 1;
+    r->min_birth = r->births + 1;
 }
 
 static void restore(history *h, replica *r)
@@ -220,7 +220,7 @@ static void restore(history *h, replica *r)
     r->known = r->on_disk;
     r->session_id = h->next_open_id;
     h->next_open_id = h->next_open_id * UINT64_C(6364136223846793005) + 1;
-    r->births = r->floor = 0;
+    r->births = r->min_birth = 0;
 }
 
 /* Returns whether all replicas have the same object, or none. */

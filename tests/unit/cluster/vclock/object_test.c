@@ -93,7 +93,7 @@ Test(vclock_object, mints_on_with_the_youngest_actor_of_its_own, .init = setup, 
     cr_assert(minted(kvi_object_next_dot(&o, &context, 77, &births), 77, 22, 1));
 }
 
-Test(vclock_object, mints_a_new_actor_above_the_floor, .init = setup, .fini = teardown)
+Test(vclock_object, mints_a_new_actor_above_the_min_birth, .init = setup, .fini = teardown)
 {
     births = 5;
     put_text(&o, NULL, dot_of(9, 5, 3), "a");

@@ -223,7 +223,7 @@ Test(manifest_damage, numbers_only_grow_and_are_above_all_that_is_named)
     put_manifest(dir, records, 2, true);
     OK(load(dir, &o, &got));
     cr_assert_eq(got.flushed_seq, 9);
-    cr_assert_eq(got.log_floor, 8);
+    cr_assert_eq(got.min_log, 8);
     cr_assert_eq(got.next_file, 6, "the manifest itself is number 5");
     kvi_version_unref(got.version);
     put_manifest(dir, records, 4, true);

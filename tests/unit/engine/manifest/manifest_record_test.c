@@ -24,7 +24,7 @@ static int decode(owner *o, const void *bytes, size_t len, uint32_t count, kvi_m
 static void same_edit(const kvi_version_edit *a, const kvi_version_edit *b)
 {
     cr_assert_eq(a->flushed_seq, b->flushed_seq);
-    cr_assert_eq(a->log_floor, b->log_floor);
+    cr_assert_eq(a->min_log, b->min_log);
     cr_assert_eq(a->next_file, b->next_file);
     cr_assert_eq(a->add_count, b->add_count);
     cr_assert_eq(a->remove_count, b->remove_count);
@@ -99,7 +99,7 @@ static void random_edit(kvt_rng *rng, owner *o, kvi_version_edit *e)
     if (kvt_rng_below(rng, 2))
         e->flushed_seq = any(rng, KVI_SEQ_MAX);
     if (kvt_rng_below(rng, 2))
-        e->log_floor = any(rng, KVI_VERSION_FILE_NO_MAX);
+        e->min_log = any(rng, KVI_VERSION_FILE_NO_MAX);
     if (kvt_rng_below(rng, 2))
         e->next_file = any(rng, KVI_VERSION_FILE_NO_MAX);
     for (uint64_t i = kvt_rng_below(rng, 5); i > 0; i--)
@@ -182,7 +182,7 @@ Test(manifest_record, states_come_back, .init = setup)
     cr_assert_eq(r.store.context_seed, s.store.context_seed);
     cr_assert_eq(r.store.copy, 12);
     cr_assert_eq(r.edit.flushed_seq, 77);
-    cr_assert_eq(r.edit.log_floor, 0);
+    cr_assert_eq(r.edit.min_log, 0);
     cr_assert_eq(r.edit.next_file, 1000);
     OK(kvi_version_new(&plain, &empty));
     OK(kvi_version_apply(empty, &r.edit, &v));
@@ -223,7 +223,7 @@ Test(manifest_record, the_bytes_are_those_of_format_1, .init = setup)
     kvi_version_unref(s.version);
     kvi_buf_clear(&b);
     e.flushed_seq = 9;
-    e.log_floor = 8;
+    e.min_log = 8;
     OK(kvi_version_edit_remove(&e, 4, 300));
     OK(kvi_manifest_encode_edit(&e, &b, &count));
     cr_assert_eq(count, 3);

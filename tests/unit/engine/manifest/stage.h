@@ -60,7 +60,7 @@ static inline int make_edit(stage *s, size_t n, kvi_version_edit *e)
 
     if (script[n] == STEP_ADD) {
         e->flushed_seq = 10 * (n + 1);
-        e->log_floor = n + 1;
+        e->min_log = n + 1;
         f = file_make(&s->owner, now->next_file, e->flushed_seq, n, 100 + n);
         err = f ? kvi_version_edit_add(e, 0, f) : KV_ENOMEM;
     } else if (script[n] == STEP_COMPACT) { /* merges all of level 0 into one table of level 1 */
@@ -94,7 +94,7 @@ static inline int step_edit(stage *s, size_t n)
     if (!err) {
         *next = s->states[n];
         next->flushed_seq = kvi_max_u64(next->flushed_seq, e.flushed_seq);
-        next->log_floor = kvi_max_u64(next->log_floor, e.log_floor);
+        next->min_log = kvi_max_u64(next->min_log, e.min_log);
         next->next_file = e.next_file;
         next->version = v;
         err = kvi_manifest_append(&s->m, &e);
@@ -143,7 +143,7 @@ static inline bool state_same(const kvi_manifest_state *a, const kvi_manifest_st
     return memcmp(a->store.id, b->store.id, sizeof a->store.id) == 0 &&
            a->store.layout == b->store.layout && a->store.filter_seed == b->store.filter_seed &&
            a->store.context_seed == b->store.context_seed && a->store.copy == b->store.copy &&
-           a->flushed_seq == b->flushed_seq && a->log_floor == b->log_floor &&
+           a->flushed_seq == b->flushed_seq && a->min_log == b->min_log &&
            a->next_file >= b->next_file && version_same(a->version, b->version);
 }
 

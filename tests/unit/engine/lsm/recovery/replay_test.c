@@ -283,7 +283,7 @@ Test(lsm_replay, whole_records_after_a_torn_one_never_return, .init = setup, .fi
         engine_check(&t, 0, 3, edition);
         engine_check_none(&t, 10, 20);
         put_sized(10, 1, 100 - KVI_JOURNAL_MARK_LEN);
-        cr_assert_eq(segment_at(0)->journal.file_no, kvi_lsm_segments_floor(t.l, 0));
+        cr_assert_eq(segment_at(0)->journal.file_no, kvi_lsm_segments_min_log(t.l, 0));
         engine_crash(&t, KVI_SIM_KEEP, 2);
         engine_open(&t);
         engine_check_none(&t, 11, 20);

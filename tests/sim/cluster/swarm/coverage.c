@@ -1,18 +1,18 @@
 /*
- * The floors of the swarm; see the header for the contract.
+ * The minimum coverage of the swarm; see the header for the contract.
  */
-#include "sim/cluster/swarm/floors.h"
+#include "sim/cluster/swarm/coverage.h"
 
 #include <stdio.h>
 
 #include "system/base/check.h"
 
-typedef struct count_floor {
+typedef struct count_minimum {
     const char *name; /* of the things that are counted */
     uint64_t least;
     unsigned percent;
     bool (*applies)(const c1_plan *p); /* NULL: to all seeds */
-} count_floor;
+} count_minimum;
 
 static bool has_siblings(const c1_plan *p)
 {
@@ -56,7 +56,7 @@ static bool moves_registers(const c1_plan *p)
     return p->changes && !p->days && !p->backups && !p->copies;
 }
 
-static const count_floor FLOORS[C1_COUNTS] = {
+static const count_minimum MINIMUMS[C1_COUNTS] = {
     [C1_COUNT_RECEIPTS] = {"receipts held against the replicas", 30, 90, NULL},
     [C1_COUNT_GETS] = {"answers of gets", 50, 90, NULL},
     [C1_COUNT_OVERLAPS] = {"writes that a later get must have seen", 20, 85, has_siblings},
@@ -94,7 +94,7 @@ static const count_floor FLOORS[C1_COUNTS] = {
     [C1_COUNT_PARTIAL_COPIES] = {"copies of which only some keys can be read", 1, 5, NULL},
 };
 
-bool c1_is_below_floor(uint64_t reached, uint64_t seeds, unsigned percent)
+bool c1_is_below_minimum(uint64_t reached, uint64_t seeds, unsigned percent)
 {
     double odds = percent / (100.0 - percent), few = 1, more = 0, weight = 1;
 
@@ -107,17 +107,17 @@ bool c1_is_below_floor(uint64_t reached, uint64_t seeds, unsigned percent)
         few += weight;
     }
     weight = 1;
-    for (uint64_t k = reached; k < seeds && more <= few * C1_FLOOR_ODDS; k++) {
+    for (uint64_t k = reached; k < seeds && more <= few * C1_COVERAGE_ODDS; k++) {
         weight *= (double)(seeds - k) / (double)(k + 1) * odds;
         more += weight;
     }
-    return more > few * C1_FLOOR_ODDS;
+    return more > few * C1_COVERAGE_ODDS;
 }
 
 void c1_tally_add(c1_tally *t, const c1_plan *plan, const uint64_t judged[C1_COUNTS])
 {
     for (unsigned i = 0; i < C1_COUNTS; i++) {
-        const count_floor *f = &FLOORS[i];
+        const count_minimum *f = &MINIMUMS[i];
 
         KVI_ASSERT(f->name && f->least > 0 && f->percent > 0);
         t->sum[i] += judged[i];
@@ -133,12 +133,12 @@ unsigned c1_tally_report(const c1_tally *t)
     unsigned below = 0;
 
     for (unsigned i = 0; i < C1_COUNTS; i++) {
-        const count_floor *f = &FLOORS[i];
-        bool low = c1_is_below_floor(t->reached[i], t->seeds[i], f->percent);
+        const count_minimum *f = &MINIMUMS[i];
+        bool low = c1_is_below_minimum(t->reached[i], t->seeds[i], f->percent);
 
         if (t->sum[i] > 0 || t->seeds[i] > 0)
-            fprintf(stderr, "c1: %s %llu %s; %llu or more in %llu of %llu seeds, floor %u %%\n",
-                    low ? "BELOW THE FLOOR:" : "judged", (unsigned long long)t->sum[i], f->name,
+            fprintf(stderr, "c1: %s %llu %s; %llu or more in %llu of %llu seeds, minimum %u %%\n",
+                    low ? "BELOW THE MINIMUM:" : "judged", (unsigned long long)t->sum[i], f->name,
                     (unsigned long long)f->least, (unsigned long long)t->reached[i],
                     (unsigned long long)t->seeds[i], f->percent);
         below += low;
