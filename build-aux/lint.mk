@@ -87,7 +87,7 @@ lint-warnings:
 lint-objects: all $(call objects,release,$(filter-out tests/%,$(SOURCES))) \
   $(call objects,$(PROFILE),$(filter tests/%,$(filter-out tests/support/plain/%,$(SOURCES))))
 	@sh .ci/lint-symbols $(RELEASE) $(SONAME) $(call objects,release,$(LIB_SRC))
-	@sh .ci/lint-rings $(call objects,release,$(LIB_SRC))
+	@sh .ci/lint-cycles $(call objects,release,$(LIB_SRC))
 
 # clang-tidy. A stamp for each source lets a second run read only what has changed. TIDY_STATES limits the states that
 # the analyzer examines in a function. Its own limit of 225000 takes eight times as long.
