@@ -3,7 +3,7 @@
  *
  * 1. It listens only on loopback, because it asks for no password.
  * 2. A cluster that does not answer is shown as such, also at the start. The command goes on.
- * 3. All threads block the signals that end it, and the main thread takes them between two surveys.
+ * 3. All threads block the signals that end it, and the main thread takes them between two polls.
  */
 #include "dashboard.h"
 #include "serve.h"
@@ -80,7 +80,7 @@ static void print_url(const kvctl *ctl, dashboard *d)
     fflush(stdout);
 }
 
-/** Waits for the time of the next survey. Returns false if a signal has come. */
+/** Waits for the time of the next poll. Returns false if a signal has come. */
 static bool await_turn(const dashboard *d)
 {
     const struct timespec pause = {(time_t)(d->interval_ms / 1000),
@@ -92,25 +92,25 @@ static bool await_turn(const dashboard *d)
 static int serve(kvctl *ctl, dashboard *d, int listener)
 {
     dashboard_server *server = NULL;
-    dashboard_survey before, now;
+    dashboard_poll before, now;
     int code;
 
-    dashboard_survey_init(&now, ctl->store);
+    dashboard_poll_init(&now, ctl->store);
     code = dashboard_start(listener, ctl->store, dashboard_metrics(&now),
                            dashboard_state(&now, &d->history, d->interval_ms), &server);
     if (code == KVCTL_OK) {
         print_url(ctl, d);
         while (await_turn(d)) {
             before = now;
-            dashboard_survey_init(&now, ctl->store);
+            dashboard_poll_init(&now, ctl->store);
             dashboard_history_add(&d->history, &before, &now);
-            dashboard_survey_deinit(&before);
+            dashboard_poll_deinit(&before);
             dashboard_publish(server, dashboard_metrics(&now),
                               dashboard_state(&now, &d->history, d->interval_ms));
         }
         dashboard_stop(server);
     }
-    dashboard_survey_deinit(&now);
+    dashboard_poll_deinit(&now);
     return code;
 }
 
@@ -139,7 +139,7 @@ static int run(kvctl *ctl)
 
 static const kvctl_option OPTIONS[] = {
     {"http", 0, "HOST:PORT", "serve at this loopback address (" HTTP_DEFAULT ")"},
-    {"interval", 0, "DURATION", "between two surveys of the cluster (2s)"},
+    {"interval", 0, "DURATION", "between two polls of the cluster (2s)"},
     {0},
 };
 

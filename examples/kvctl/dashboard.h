@@ -1,11 +1,11 @@
 /*
  * The parts of kvctl dashboard. The rules of kvctl.h hold.
  *
- * A survey is what the cluster has answered at one time. The main thread takes one after the other,
+ * A poll is what the cluster has answered at one time. The main thread takes one after the other,
  * and publishes each as two texts: the metrics, and the state that the page shows.
  *
  * 1. The threads of the HTTP server send the texts that were published last. So a silent node
- *    delays the next survey, but no scrape and no page.
+ *    delays the next poll, but no scrape and no page.
  * 2. The dashboard only reads, and shows no value of a key.
  */
 #ifndef KVCTL_DASHBOARD_H
@@ -15,7 +15,7 @@
 
 #include <netinet/in.h>
 
-/* --- Surveys (dashboard_survey.c) ---------------------------------------------------------- */
+/* --- Polls (dashboard_poll.c) -------------------------------------------------------------- */
 
 typedef struct dashboard_node {
     bool up;              /* it has sent its statistics; otherwise the other fields are 0 */
@@ -24,7 +24,7 @@ typedef struct dashboard_node {
     kv_statistics stats;
 } dashboard_node;
 
-typedef struct dashboard_survey {
+typedef struct dashboard_poll {
     int64_t time_ms;  /* of its end, since 1970 */
     char error[1024]; /* why the cluster is unreachable; empty: a member has answered */
     kv_health health;
@@ -34,13 +34,13 @@ typedef struct dashboard_survey {
     kv_space_info *spaces;
     size_t space_count;
     kvctl_redundancy redundancy;
-} dashboard_survey;
+} dashboard_poll;
 
-/** Asks the cluster, and fills *survey, also if no member answers. */
-void dashboard_survey_init(dashboard_survey *survey, kv *db);
-void dashboard_survey_deinit(dashboard_survey *survey);
+/** Asks the cluster, and fills *poll, also if no member answers. */
+void dashboard_poll_init(dashboard_poll *poll, kv *db);
+void dashboard_poll_deinit(dashboard_poll *poll);
 
-bool dashboard_is_healthy(const dashboard_survey *survey);
+bool dashboard_is_healthy(const dashboard_poll *poll);
 
 /* --- Texts (dashboard_text.c). Any thread. ------------------------------------------------- */
 
@@ -67,8 +67,8 @@ char *dashboard_json_dump(json_t *value);
 
 /* --- Metrics (dashboard_metrics.c) --------------------------------------------------------- */
 
-/** Returns the survey in the text format of Prometheus. The caller frees it. */
-char *dashboard_metrics(const dashboard_survey *survey);
+/** Returns the poll in the text format of Prometheus. The caller frees it. */
+char *dashboard_metrics(const dashboard_poll *poll);
 
 /* --- The history of the plots (dashboard_history.c) ---------------------------------------- */
 
@@ -84,9 +84,9 @@ typedef struct dashboard_history {
     } points[DASHBOARD_POINTS];
 } dashboard_history;
 
-/** Adds a point for the time between two surveys. */
-void dashboard_history_add(dashboard_history *history, const dashboard_survey *before,
-                           const dashboard_survey *now);
+/** Adds a point for the time between two polls. */
+void dashboard_history_add(dashboard_history *history, const dashboard_poll *before,
+                           const dashboard_poll *now);
 
 /** Returns an object with an array for each series, and for "time_ms", oldest point first. */
 json_t *dashboard_history_json(const dashboard_history *history);
@@ -94,7 +94,7 @@ json_t *dashboard_history_json(const dashboard_history *history);
 /* --- What the page asks for (dashboard_state.c) -------------------------------------------- */
 
 /** Returns the State of dashboard.js. The caller frees it. */
-char *dashboard_state(const dashboard_survey *survey, const dashboard_history *history,
+char *dashboard_state(const dashboard_poll *poll, const dashboard_history *history,
                       uint64_t interval_ms);
 
 /** Sets *json to the Placement of dashboard.js, which the caller frees, and returns a status of

@@ -1,9 +1,9 @@
 /*
- * The rates and latencies that kvctl dashboard plots, from the differences between two surveys.
+ * The rates and latencies that kvctl dashboard plots, from the differences between two polls.
  *
- * 1. A member counts only if it has answered both surveys, and its counters have not begun again.
+ * 1. A member counts only if it has answered both polls, and its counters have not begun again.
  *    So a node that joins, returns or restarts causes no peak.
- * 2. A percentile is that of the measurements of all members between the two surveys.
+ * 2. A percentile is that of the measurements of all members between the two polls.
  */
 #include "dashboard.h"
 
@@ -89,8 +89,8 @@ static void add_member(double *values, kv_latency *sums, const dashboard_node *b
         add_latency(&sums[i], a.latencies[i], b.latencies[i]);
 }
 
-void dashboard_history_add(dashboard_history *history, const dashboard_survey *before,
-                           const dashboard_survey *now)
+void dashboard_history_add(dashboard_history *history, const dashboard_poll *before,
+                           const dashboard_poll *now)
 {
     struct dashboard_point *point = &history->points[history->added++ % DASHBOARD_POINTS];
     kv_latency sums[LATENCIES] = {{0}};

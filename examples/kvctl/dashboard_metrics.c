@@ -1,5 +1,5 @@
 /*
- * Prints a survey of kvctl dashboard in the text format of Prometheus, version 0.0.4.
+ * Prints a poll of kvctl dashboard in the text format of Prometheus, version 0.0.4.
  *
  * 1. The figures of the nodes come from kv_stat_at(), so a new one needs no change here.
  * 2. All samples of a metric follow its one HELP and TYPE. Units are seconds and bytes.
@@ -19,7 +19,7 @@
 
 typedef struct printer {
     FILE *out;
-    const dashboard_survey *survey;
+    const dashboard_poll *poll;
     char **labels;           /* of each member: its id and address */
     char name[NAME_MAX_LEN]; /* of the current metric */
 } printer;
@@ -91,7 +91,7 @@ static void print_health(printer *p)
         {KV_HEALTH_HINTS, "hints"},
         {KV_HEALTH_REQUESTS, "requests"},
     };
-    const dashboard_survey *s = p->survey;
+    const dashboard_poll *s = p->poll;
 
     print_gauge(p, "survey_timestamp_seconds", (uint64_t)s->time_ms / 1000,
                 "When the dashboard last asked the cluster");
@@ -110,7 +110,7 @@ static void print_health(printer *p)
 
 static void print_ring(printer *p)
 {
-    const kv_ring_status *r = &p->survey->ring;
+    const kv_ring_status *r = &p->poll->ring;
 
     if (r->stage == 0)
         return;
@@ -130,34 +130,34 @@ static void print_ring(printer *p)
 static void print_keyspaces(printer *p)
 {
     begin(p, "gauge", "keyspace_replicas", "Replicas of each key of a named keyspace");
-    for (size_t i = 0; i < p->survey->space_count; i++) {
+    for (size_t i = 0; i < p->poll->space_count; i++) {
         fputs(p->name, p->out);
-        print_label(p->out, "{", "keyspace", p->survey->spaces[i].name);
-        end_sample(p, p->survey->spaces[i].n, "");
+        print_label(p->out, "{", "keyspace", p->poll->spaces[i].name);
+        end_sample(p, p->poll->spaces[i].n, "");
     }
 }
 
 /* --- The members --------------------------------------------------------------------------- */
 
 /** Prints a gauge for the members. The two expressions may use the member m and its node n. */
-#define PRINT_MEMBERS(p, name, is_known, value, unit, help)       \
-    do {                                                          \
-        begin(p, "gauge", name, help);                            \
-        for (size_t i = 0; i < (p)->survey->members.count; i++) { \
-            const kv_member *m = &(p)->survey->members.at[i];     \
-            const dashboard_node *n = &(p)->survey->nodes[i];     \
-                                                                  \
-            (void)m, (void)n;                                     \
-            if (is_known) {                                       \
-                begin_sample(p, "", i);                           \
-                end_sample(p, value, unit);                       \
-            }                                                     \
-        }                                                         \
+#define PRINT_MEMBERS(p, name, is_known, value, unit, help)     \
+    do {                                                        \
+        begin(p, "gauge", name, help);                          \
+        for (size_t i = 0; i < (p)->poll->members.count; i++) { \
+            const kv_member *m = &(p)->poll->members.at[i];     \
+            const dashboard_node *n = &(p)->poll->nodes[i];     \
+                                                                \
+            (void)m, (void)n;                                   \
+            if (is_known) {                                     \
+                begin_sample(p, "", i);                         \
+                end_sample(p, value, unit);                     \
+            }                                                   \
+        }                                                       \
     } while (0)
 
 static void print_members(printer *p)
 {
-    const kvctl_members *all = &p->survey->members;
+    const kvctl_members *all = &p->poll->members;
 
     PRINT_MEMBERS(p, "up", true, n->up, "", "Whether the member has sent its statistics");
     PRINT_MEMBERS(p, "member_weight", true, m->weight, "", "Weight of the member");
@@ -246,7 +246,7 @@ static void print_stat(const printer *p, size_t member, const kv_stat *stat)
 static void print_statistics(printer *p)
 {
     static const kv_statistics NONE = KV_STATISTICS_INIT;
-    const dashboard_survey *s = p->survey;
+    const dashboard_poll *s = p->poll;
     kv_stat stat = KV_STAT_INIT;
 
     for (size_t index = 0; kv_stat_at(&NONE, index, &stat) == KV_OK; index++) {
@@ -258,11 +258,11 @@ static void print_statistics(printer *p)
     }
 }
 
-char *dashboard_metrics(const dashboard_survey *survey)
+char *dashboard_metrics(const dashboard_poll *poll)
 {
-    const kvctl_members *all = &survey->members;
+    const kvctl_members *all = &poll->members;
     dashboard_text text, labels;
-    printer p = {.out = dashboard_text_open(&text), .survey = survey};
+    printer p = {.out = dashboard_text_open(&text), .poll = poll};
 
     p.labels = kvctl_resize(NULL, all->count * sizeof *p.labels);
     for (size_t i = 0; i < all->count; i++) {

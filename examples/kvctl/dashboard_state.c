@@ -61,7 +61,7 @@ static json_t *json_ring(const kv_ring_status *r)
                      json_count(kvctl_plan_percent(r)), "why", dashboard_json_text(r->why));
 }
 
-static json_t *json_findings(const dashboard_survey *s)
+static json_t *json_findings(const dashboard_poll *s)
 {
     if (s->members.count == 0)
         return json_pack("[{ss s[] ss}]", "problem", "no node answers", "nodes", "next",
@@ -69,7 +69,7 @@ static json_t *json_findings(const dashboard_survey *s)
     return kvctl_findings(&s->health, &s->members, &s->redundancy);
 }
 
-char *dashboard_state(const dashboard_survey *s, const dashboard_history *history,
+char *dashboard_state(const dashboard_poll *s, const dashboard_history *history,
                       uint64_t interval_ms)
 {
     json_t *members = json_array(), *spaces = json_array();

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Plays random schedules against the rules for the identity of a node
-(lib/cluster/identity/directory.h, missed.c, copied_survey.h, lib/cluster/identity/watermarks.h):
+(lib/cluster/identity/directory.h, missed.c, copied_audit.h, lib/cluster/identity/watermarks.h):
 writes, deletes, collections, crashes, copies, backups, lost and reset disks, and network
 partitions. Then everything heals, and the outcome is judged:
 
@@ -210,7 +210,7 @@ class World:
                 self.may_hold.get(node, set()).add(key)
         self.adopt(m, new)
 
-    def survey(self, m: Machine, document: Document) -> bool:
+    def audit(self, m: Machine, document: Document) -> bool:
         """Deletes the stale partitions of a new node. Returns False if it lacks an answer."""
         d = m.disk
         admitting = [o.disk for o in self.reached(m) if o.disk.is_member() and o is not m and
@@ -235,7 +235,7 @@ class World:
         d = m.disk
         if document.epoch <= d.document.epoch:
             return
-        if d.node in document.members and not d.was_member and not self.survey(m, document):
+        if d.node in document.members and not d.was_member and not self.audit(m, document):
             return
         d.document = document
         d.copied_epoch = document.epoch if d.is_member() else d.copied_epoch

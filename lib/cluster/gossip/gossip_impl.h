@@ -178,7 +178,7 @@ static inline uint64_t kvi_gossip_rtt_bound_us(const kvi_gossip_slot *s)
 /* ---- neighbours.c ---- */
 
 /** Updates neighbours_away and neighbours_rtt_us. */
-void kvi_gossip_survey_neighbours(kvi_gossip *g);
+void kvi_gossip_measure_neighbours(kvi_gossip *g);
 
 /** Returns the node to probe in this period; NULL: there is none. any: the next one in the order of
  *  all known nodes, or NULL. */

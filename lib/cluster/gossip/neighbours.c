@@ -67,7 +67,7 @@ int kvi_gossip_set_neighbours(kvi_gossip *g, const kvi_gossip_neighbour *neighbo
     return KV_OK;
 }
 
-void kvi_gossip_survey_neighbours(kvi_gossip *g)
+void kvi_gossip_measure_neighbours(kvi_gossip *g)
 {
     uint64_t sum_us = 0, measured = 0;
 

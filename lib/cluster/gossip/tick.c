@@ -257,7 +257,7 @@ static void begin_period(kvi_gossip *g, const kvi_gossip_port *port)
     g->sent = g->sent_distant = g->pushes = g->fetches = 0;
     conclude_probe(g, port);
     kvi_gossip_expire_suspicions(g, port);
-    kvi_gossip_survey_neighbours(g);
+    kvi_gossip_measure_neighbours(g);
     begin_probe(g, port);
     kvi_gossip_ping_wards(g, port);
     probe_dead(g, port);

@@ -7,7 +7,7 @@
  * 2. It must not keep partitions in which tombstones were collected since the copy was made
  *    (tombstones/gc.h). No other node remembers the keys that were deleted, so this node would
  *    bring them back. It therefore asks members for the tombstone generations of all partitions
- *    (copied_survey.h), and deletes each partition whose generation is lower here. If it becomes an
+ *    (copied_audit.h), and deletes each partition whose generation is lower here. If it becomes an
  *    owner of such a partition, it fetches the data from other nodes.
  * 3. In a keyspace with one replica, this directory may have the only copy that is left. So unless
  *    the original runs (copied_original.c), the node keeps the partitions whose data the original
@@ -17,7 +17,7 @@
  * 5. All this happens before the node adopts the ring document, so a crash never leaves a member
  *    with data that it must not have.
  */
-#include "cluster/identity/copied_survey.h"
+#include "cluster/identity/copied_audit.h"
 #include "cluster/identity/identity.h"
 #include "cluster/replica/key.h"
 #include "system/base/bytes.h"
@@ -42,24 +42,24 @@ static uint64_t own_generation(void *user, const kvi_ring *ring, uint32_t range)
 }
 
 /** Asks members for the generations. Returns false if there is nothing left to wait for. Until a
- *  member has answered, the survey follows the ring, because the members may have moved. */
+ *  member has answered, the audit follows the ring, because the members may have moved. */
 static bool ask(kvi_identity *me, const kvi_ring *ring)
 {
     const kvi_ring_member *former = kvi_ring_member_of(ring, me->directory.former);
-    const kvi_copied_survey_port port = {me, ask_member, own_generation, !former || former->lost};
+    const kvi_copied_audit_port port = {me, ask_member, own_generation, !former || former->lost};
     uint64_t now = me->cluster->now_ns;
 
-    if (me->copy.survey && !kvi_copied_survey_has_answers(me->copy.survey) &&
-        kvi_ring_epoch(kvi_copied_survey_ring(me->copy.survey)) < kvi_ring_epoch(ring)) {
-        kvi_copied_survey_free(me->copy.survey);
-        me->copy.survey = NULL;
+    if (me->copy.audit && !kvi_copied_audit_has_answers(me->copy.audit) &&
+        kvi_ring_epoch(kvi_copied_audit_ring(me->copy.audit)) < kvi_ring_epoch(ring)) {
+        kvi_copied_audit_free(me->copy.audit);
+        me->copy.audit = NULL;
     }
-    if (!me->copy.survey &&
-        kvi_copied_survey_new(me->mem, ring, me->copy.ring, &port, &me->copy.survey))
+    if (!me->copy.audit &&
+        kvi_copied_audit_new(me->mem, ring, me->copy.ring, &port, &me->copy.audit))
         return true; /* the next answer to JOIN leads here again */
-    if (me->copy.survey_until == 0)
-        me->copy.survey_until = now + KVI_COPIED_DATA_ASK_NS;
-    return now < me->copy.survey_until && kvi_copied_survey_ask(me->copy.survey);
+    if (me->copy.audit_until == 0)
+        me->copy.audit_until = now + KVI_COPIED_DATA_ASK_NS;
+    return now < me->copy.audit_until && kvi_copied_audit_ask(me->copy.audit);
 }
 
 /** Lists a partition and the ranges that it was split from, if it is their first part. A range is
@@ -81,7 +81,7 @@ static int list_ranges(const kvi_identity *me, uint32_t partition, kvi_buf *list
 
         if (epoch == 0) /* an earlier session has raised it */
             epoch = me->opened_epoch ? me->opened_epoch : kvi_ring_epoch(me->cluster->ring);
-        kvi_put_u32(item, range | KVI_COPIED_SURVEY_EPOCH);
+        kvi_put_u32(item, range | KVI_COPIED_AUDIT_EPOCH);
         kvi_put_u64(item + 4, epoch);
         kvi_put_u32(item + KVI_WIRE_GENERATION_LEN, range);
         kvi_put_u64(item + KVI_WIRE_GENERATION_LEN + 4, generation);
@@ -119,8 +119,8 @@ void kvi_copied_data_receive(kvi_identity *me, uint64_t from, const kvi_wire_gen
             answer(me, from);
         return;
     }
-    if (me->copy.survey && !me->copy.deleting &&
-        kvi_copied_survey_take(me->copy.survey, from, g->list))
+    if (me->copy.audit && !me->copy.deleting &&
+        kvi_copied_audit_take(me->copy.audit, from, g->list))
         me->local->join.at = me->cluster->now_ns; /* to get the ring document again */
 }
 
@@ -172,8 +172,8 @@ static void end(deletion *s, int err)
     else
         me->local->join.at = me->cluster->now_ns; /* to get the ring document again */
     if (me->copy.deleted) {
-        kvi_copied_survey_free(me->copy.survey);
-        me->copy.survey = NULL;
+        kvi_copied_audit_free(me->copy.audit);
+        me->copy.audit = NULL;
     }
     me->local->port->recount(me->local->user);
     free_ranges(s);
@@ -294,7 +294,7 @@ static void delete_next(deletion *s)
  *  its own last document does. */
 static bool was_passed_on(const kvi_identity *me, uint32_t partition)
 {
-    const kvi_ring *ring = kvi_copied_survey_ring(me->copy.survey);
+    const kvi_ring *ring = kvi_copied_audit_ring(me->copy.audit);
     const kvi_ring_member *former = kvi_ring_member_of(ring, me->directory.former);
 
     if (kvi_ring_is_turned(me->copy.ring) &&
@@ -310,7 +310,7 @@ static uint32_t mark_stale(deletion *s, bool original_runs)
     uint32_t count = 0;
 
     for (uint32_t p = 0; p < UINT32_C(1) << s->bits; p++) {
-        if (!kvi_copied_survey_is_stale(s->me->copy.survey, p))
+        if (!kvi_copied_audit_is_stale(s->me->copy.audit, p))
             continue;
         s->stale[p] = MORE_REPLICAS;
         if (original_runs || was_passed_on(s->me, p))
@@ -324,14 +324,14 @@ static uint32_t mark_stale(deletion *s, bool original_runs)
 static bool depends_on_original(const kvi_identity *me, const kvi_ring *ring)
 {
     uint32_t count, partitions = UINT32_C(1)
-                                 << kvi_ring_bits(kvi_copied_survey_ring(me->copy.survey));
+                                 << kvi_ring_bits(kvi_copied_audit_ring(me->copy.audit));
     const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
     bool single = false, stale = false;
 
     for (uint32_t i = 0; i < count; i++)
         single = single || spaces[i].policy.n == 1;
     for (uint32_t p = 0; single && !stale && p < partitions; p++)
-        stale = kvi_copied_survey_is_stale(me->copy.survey, p);
+        stale = kvi_copied_audit_is_stale(me->copy.audit, p);
     return stale;
 }
 
@@ -355,7 +355,7 @@ void kvi_copied_data_delete(kvi_identity *me, const kvi_ring *ring)
         return; /* the next answer to JOIN leads here again */
     me->copy.deleting = true;
     s->me = me;
-    s->bits = kvi_ring_bits(kvi_copied_survey_ring(me->copy.survey));
+    s->bits = kvi_ring_bits(kvi_copied_audit_ring(me->copy.audit));
     s->stale = kvi_mem_zalloc(mem, (size_t)1 << s->bits, 1);
     s->spaces = kvi_mem_zalloc(mem, count, sizeof *s->spaces);
     if (!s->stale || !s->spaces) {

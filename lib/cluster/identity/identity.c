@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-#include "cluster/identity/copied_survey.h"
+#include "cluster/identity/copied_audit.h"
 
 void kvi_identity_init(kvi_identity *me, kvi_local *local, const kvi_node_identity *stored,
                        const kvi_directory *directory)
@@ -44,7 +44,7 @@ int kvi_identity_join_as_copy(kvi_identity *me, kvi_ring *ring)
 void kvi_identity_deinit(kvi_identity *me)
 {
     kvi_ring_free(me->copy.ring);
-    kvi_copied_survey_free(me->copy.survey);
+    kvi_copied_audit_free(me->copy.audit);
     kvi_buf_deinit(&me->last_sessions_write.bytes);
     kvi_buf_deinit(&me->directory_write.bytes);
 }

@@ -50,8 +50,8 @@ typedef struct kvi_original {
  *  node. It deletes the outdated part of its data first (copied_data.c). */
 typedef struct kvi_copy {
     kvi_ring *ring; /* the document that came with it; NULL: the directory is no copy */
-    struct kvi_copied_survey *survey; /* of that cluster's generations, while it is in progress */
-    uint64_t survey_until;
+    struct kvi_copied_audit *audit; /* of that cluster's generations, while it is in progress */
+    uint64_t audit_until;
     kvi_original original;
     bool deleting, deleted; /* the outdated data */
 } kvi_copy;

@@ -26,7 +26,7 @@ static const char *step_of(const kvi_membership *m)
     if (m->ring || m->local->next || m->client->pending)
         return NULL;
     if (copy->ring)
-        return copy->survey || copy->deleting || copy->deleted ? NULL : KVI_COPY_STEP;
+        return copy->audit || copy->deleting || copy->deleted ? NULL : KVI_COPY_STEP;
     if (m->bootstrap.found && m->cluster->now_ns - m->opened_ns >= PATIENCE_NS)
         return "the node is empty, and no majority of its cluster has admitted "
                "it: " KVI_MAJORITY_STEP;

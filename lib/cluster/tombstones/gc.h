@@ -67,7 +67,7 @@
  * 10. A member that is removed from the ring may have begun generations that no other node has
  *    heard of. So a copy of its directory does not rely on its own numbers. It deletes each
  *    partition in which a generation has begun in a later epoch than its own
- *    (identity/copied_survey.h, 5).
+ *    (identity/copied_audit.h, 5).
  *
  * Expired values do not wait for a collection that is held up (sweep.h).
  *

@@ -428,7 +428,7 @@ static uint64_t find_away(const kvi_cluster *c)
 }
 
 /* Finds out whether collections are held up, and for which ranges this node acts. */
-static void survey(kvi_sweep *s)
+static void check_held(kvi_sweep *s)
 {
     const kvi_cluster *c = s->replica->cluster;
 
@@ -472,7 +472,7 @@ static void sweep_tick(void *module)
 
     follow_owners(s);
     if (r->cluster->now_ns >= s->poll_ns)
-        survey(s);
+        check_held(s);
     if (s->walking && kvi_expiry_is_behind(&s->garbage->expiry)) {
         s->resume_ns = r->cluster->now_ns + KVI_EXPIRY_POLL_NS;
         return;

@@ -39,7 +39,7 @@ static bool is_lost(const quarantine *a, int err)
 
 /* Finds the damaged blocks. Fails for other errors, which do not tell whether a block is
  * damaged. */
-static int survey(quarantine *a)
+static int find_damage(quarantine *a)
 {
     for (uint32_t i = 0; i < kvi_sst_table_salvage_blocks(&a->left); i++) {
         int err = kvi_sst_table_salvage_read(&a->left, i);
@@ -239,7 +239,7 @@ static bool is_quarantined(const quarantine *a)
 
 static int run_quarantine(quarantine *a)
 {
-    int err = a->open ? survey(a) : KV_OK;
+    int err = a->open ? find_damage(a) : KV_OK;
 
     if (err)
         return err;

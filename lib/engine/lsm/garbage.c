@@ -1,5 +1,5 @@
 /*
- * Deciding when to survey and what to collect; see garbage.h.
+ * Deciding when to sample and what to collect; see garbage.h.
  */
 #include "engine/lsm/garbage.h"
 
@@ -9,7 +9,7 @@
 #include "engine/lsm/retention.h"
 
 #define IDLE_NS      KVI_SECOND_NS        /* without a write for this long, the store is at rest */
-#define PAUSE_MAX_NS (60 * KVI_SECOND_NS) /* between surveys; also that of a busy store */
+#define PAUSE_MAX_NS (60 * KVI_SECOND_NS) /* between samplings; also that of a busy store */
 /* The wall clock may jump, and the monotonic one stops while the machine is suspended. */
 #define SLEEP_MAX_NS (600 * KVI_SECOND_NS)
 
@@ -18,7 +18,7 @@
 #define BUSY_PART      2u
 #define LOW_SPACE_PART 8u
 
-/* A survey with n points errs by less than 1 / sqrt(n) in 19 of 20 cases. If the first one ends
+/* A sampling with n points errs by less than 1 / sqrt(n) in 19 of 20 cases. If the first one ends
  * that close to the threshold, a larger one decides. */
 #define FIRST_POINTS  64u
 #define FIRST_ERROR   8u /* in points */
@@ -28,7 +28,7 @@
 
 #define FUTILE_PART 32u /* a collection that frees less than this part of the store is futile */
 
-static const kvi_backoff SURVEY_PAUSES = {.first_ns = IDLE_NS, .max_ns = PAUSE_MAX_NS};
+static const kvi_backoff SAMPLING_PAUSES = {.first_ns = IDLE_NS, .max_ns = PAUSE_MAX_NS};
 /* After a collection that could not compact. Space may return at any time. */
 static const kvi_backoff BLOCKED_PAUSES = {.first_ns = 16 * IDLE_NS, .max_ns = PAUSE_MAX_NS};
 /* After a futile collection, which may have rewritten the store. At most 12 days. */
@@ -84,7 +84,7 @@ void kvi_lsm_garbage_watch_snapshots(kvi_lsm *l)
     if (atomic_exchange(&l->garbage.pinned_below, kvi_max_u64(atomic_load(&l->published), 1)) > 0)
         return;
     make_due(l);
-    kvi_retry_reset(&l->garbage.surveys);
+    kvi_retry_reset(&l->garbage.samplings);
 }
 
 void kvi_lsm_garbage_snapshot_ended(kvi_lsm *l, uint64_t seq)
@@ -128,7 +128,7 @@ static void rest(kvi_lsm *l, uint64_t delay_ns, bool asleep)
     kvi_os_mutex_unlock(&l->write_lock);
 }
 
-/* --- surveys of all tables ---------------------------------------------------------------- */
+/* --- samplings of all tables -------------------------------------------------------------- */
 
 static void notice_changes(kvi_lsm *l, const kvi_version *v, int64_t now_ms)
 {
@@ -140,15 +140,15 @@ static void notice_changes(kvi_lsm *l, const kvi_version *v, int64_t now_ms)
         make_due(l);
     if (seq != g->seen_seq)
         g->written_ns = now_ns(l);
-    if (flushes != g->seen_flushes) /* a flush costs more than a survey */
-        kvi_retry_reset(&g->surveys);
+    if (flushes != g->seen_flushes) /* a flush costs more than a sampling */
+        kvi_retry_reset(&g->samplings);
     g->seen_seq = seq;
     g->seen_bytes = bytes;
     g->seen_flushes = flushes;
 }
 
-/** Begins a survey if one is due now. Otherwise sets the timer. */
-static void begin_survey(kvi_lsm *l, const kvi_version *v)
+/** Begins a sampling if one is due now. Otherwise sets the timer. */
+static void begin_sampling(kvi_lsm *l, const kvi_version *v)
 {
     kvi_lsm_garbage *g = &l->garbage;
     uint64_t now = now_ns(l), idle_ns = g->written_ns + IDLE_NS, at_ns;
@@ -164,19 +164,19 @@ static void begin_survey(kvi_lsm *l, const kvi_version *v)
         return;
     }
     g->busy = now < idle_ns;
-    at_ns =
-        kvi_max_u64(g->busy ? g->due_ns + PAUSE_MAX_NS : g->surveys.due_ns, g->collections.due_ns);
+    at_ns = kvi_max_u64(g->busy ? g->due_ns + PAUSE_MAX_NS : g->samplings.due_ns,
+                        g->collections.due_ns);
     if (now < at_ns) {
         rest(l, (g->busy ? idle_ns : at_ns) - now, false);
         return;
     }
-    g->due = g->busy; /* a busy store is surveyed again when it has come to rest */
+    g->due = g->busy; /* a busy store is sampled again when it has come to rest */
     g->due_ns = now;
     g->expiry_ms = 0;
     if (!g->busy)
-        kvi_retry_tried(&g->surveys, SURVEY_PAUSES, now);
-    kvi_lsm_survey_begin(&g->survey, FIRST_POINTS);
-    g->phase = KVI_LSM_GARBAGE_SURVEYING;
+        kvi_retry_tried(&g->samplings, SAMPLING_PAUSES, now);
+    kvi_lsm_sampling_begin(&g->sampling, FIRST_POINTS);
+    g->phase = KVI_LSM_GARBAGE_SAMPLING;
 }
 
 static void begin_collection(kvi_lsm *l)
@@ -193,28 +193,28 @@ static void begin_collection(kvi_lsm *l)
 }
 
 /** Returns when the garbage may reach `enough` points by expiry, or 0. */
-static int64_t expiry_of(const kvi_lsm_survey *s, uint32_t enough, uint32_t error)
+static int64_t expiry_of(const kvi_lsm_sampling *s, uint32_t enough, uint32_t error)
 {
-    uint32_t more = error / 2; /* so that the next survey sees a difference */
+    uint32_t more = error / 2; /* so that the next sampling sees a difference */
 
     if (s->garbage + more + error < enough)
         more = enough - error - s->garbage;
-    if (more > KVI_LSM_SURVEY_EXPIRIES)
-        more = KVI_LSM_SURVEY_EXPIRIES;
+    if (more > KVI_LSM_SAMPLING_EXPIRIES)
+        more = KVI_LSM_SAMPLING_EXPIRIES;
     return more <= s->expiry_count ? s->expiries_ms[more - 1] : 0;
 }
 
-static void end_survey(kvi_lsm *l, const kvi_version *v)
+static void end_sampling(kvi_lsm *l, const kvi_version *v)
 {
     kvi_lsm_garbage *g = &l->garbage;
-    kvi_lsm_survey *s = &g->survey;
+    kvi_lsm_sampling *s = &g->sampling;
     bool first = s->points == FIRST_POINTS;
     uint32_t error = first ? FIRST_ERROR : SECOND_ERROR;
     uint32_t enough = (uint32_t)kvi_max_u64(
         s->points / garbage_part(l), least_bytes(l, g->busy) * s->points / kvi_version_bytes(v));
 
     if (first && s->garbage > 0 && s->garbage + error > enough && s->garbage < enough + error) {
-        kvi_lsm_survey_begin(s, SECOND_POINTS);
+        kvi_lsm_sampling_begin(s, SECOND_POINTS);
     } else if (s->garbage >= enough) {
         begin_collection(l);
     } else {
@@ -246,12 +246,12 @@ static void await_flush(kvi_lsm *l, const kvi_version *v)
     c->bytes = kvi_version_bytes(v);
     c->flush_bytes = atomic_load(&l->stats.flush_bytes);
     c->compacted = false;
-    kvi_lsm_survey_begin(&g->survey, TABLE_POINTS);
+    kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
     g->phase = KVI_LSM_GARBAGE_SEARCHING;
     kvi_lsm_task_request(&l->compact_task); /* with the snapshots of now */
 }
 
-/** Ends a survey or a collection. Another survey follows. */
+/** Ends a sampling or a collection. Another sampling follows. */
 static void stop(kvi_lsm *l)
 {
     kvi_lsm_garbage *g = &l->garbage;
@@ -270,7 +270,7 @@ static void end_collection(kvi_lsm *l, const kvi_version *v)
 
     if (freed) {
         kvi_retry_reset(&g->collections);
-        kvi_retry_reset(&g->surveys);
+        kvi_retry_reset(&g->samplings);
     } else {
         kvi_retry_tried(&g->collections, c->compacted ? FUTILE_PAUSES : BLOCKED_PAUSES, now_ns(l));
     }
@@ -314,17 +314,17 @@ static int search(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rea
         return KV_OK;
     }
     if (f->number != c->next_file) /* also if another compaction has taken the last table */
-        kvi_lsm_survey_begin(&g->survey, TABLE_POINTS);
+        kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
     c->next_file = f->number;
-    err = kvi_lsm_survey_step(&g->survey, l, v, f, readers);
-    if (err || !kvi_lsm_survey_is_done(&g->survey))
+    err = kvi_lsm_sampling_step(&g->sampling, l, v, f, readers);
+    if (err || !kvi_lsm_sampling_is_done(&g->sampling))
         return err;
     c->next_file++;
-    if (2 * g->survey.garbage * garbage_part(l) >= TABLE_POINTS) {
+    if (2 * g->sampling.garbage * garbage_part(l) >= TABLE_POINTS) {
         err = note_keys(c, f);
         g->phase = KVI_LSM_GARBAGE_COMPACTING;
     }
-    kvi_lsm_survey_begin(&g->survey, TABLE_POINTS);
+    kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
     return err;
 }
 
@@ -357,17 +357,17 @@ void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retent
     notice_changes(l, v, readers->now_ms);
     switch (g->phase) {
     case KVI_LSM_GARBAGE_RESTING:
-        begin_survey(l, v);
+        begin_sampling(l, v);
         if (g->phase == KVI_LSM_GARBAGE_RESTING)
             return;
         break;
-    case KVI_LSM_GARBAGE_SURVEYING:
+    case KVI_LSM_GARBAGE_SAMPLING:
         if (kvi_version_bytes(v) == 0)
             stop(l);
-        else if (kvi_lsm_survey_is_done(&g->survey))
-            end_survey(l, v);
+        else if (kvi_lsm_sampling_is_done(&g->sampling))
+            end_sampling(l, v);
         else
-            err = kvi_lsm_survey_step(&g->survey, l, v, NULL, readers);
+            err = kvi_lsm_sampling_step(&g->sampling, l, v, NULL, readers);
         break;
     case KVI_LSM_GARBAGE_FLUSHING:
         await_flush(l, v);

@@ -1,28 +1,28 @@
 /*
- * Frees the disk space of garbage (survey.h) that other compactions leave. Those are due by the
+ * Frees the disk space of garbage (sampling.h) that other compactions leave. Those are due by the
  * sizes of runs and by counts of entries, so they stop with the writes, and miss large values.
  *
- * A *collection* flushes the memtable, surveys each table, oldest first, and compacts the keys of
+ * A *collection* flushes the memtable, samples each table, oldest first, and compacts the keys of
  * those with much garbage as kv_compact() does (requested.h). It has the lowest priority.
  *
- * 1. A survey of all tables is due after each change: a write, a new version, the end of a
+ * 1. A sampling of all tables is due after each change: a write, a new version, the end of a
  *    snapshot, or the time at which enough of the last sample has expired.
  * 2. If writes have stopped, a collection begins when a quarter of the bytes is garbage. So the
  *    tables of a store at rest have at most 1.5 times the live data, plus half a memtable.
- * 3. While writes go on, surveys are rare, and half of the bytes must be garbage. Ordinary
+ * 3. While writes go on, samplings are rare, and half of the bytes must be garbage. Ordinary
  *    workloads stay below that, and pay nothing.
  * 4. A collection rewrites at most the store, once for each level that has data. So its cost is in
  *    proportion to what it frees, and a snapshot causes no rewrites of the data that it pins.
- * 5. Surveys that find nothing become rarer. So do collections that free nothing. One that a full
+ * 5. Samplings that find nothing become rarer. So do collections that free nothing. One that a full
  *    disk or damaged tables block is repeated after a minute at most.
- * 6. The timer of the tasks (task.h) is set only while a survey is due or values will expire.
+ * 6. The timer of the tasks (task.h) is set only while a sampling is due or values will expire.
  *
  * The compaction task, except where a function says otherwise.
  */
 #ifndef KVI_LSM_GARBAGE_H
 #define KVI_LSM_GARBAGE_H
 
-#include "engine/lsm/survey.h"
+#include "engine/lsm/sampling.h"
 #include "system/base/retry.h"
 
 struct kvi_lsm_pick;
@@ -30,7 +30,7 @@ struct kvi_lsm_pick_limits;
 
 enum kvi_lsm_garbage_phase {
     KVI_LSM_GARBAGE_RESTING,
-    KVI_LSM_GARBAGE_SURVEYING, /* all tables */
+    KVI_LSM_GARBAGE_SAMPLING, /* all tables */
     KVI_LSM_GARBAGE_FLUSHING,
     KVI_LSM_GARBAGE_SEARCHING, /* for the next table with much garbage */
     KVI_LSM_GARBAGE_COMPACTING /* the keys of that table */
@@ -55,14 +55,14 @@ typedef struct kvi_lsm_garbage {
     enum kvi_lsm_garbage_phase phase;
     uint64_t seen_seq, seen_bytes, seen_flushes; /* the store when it was last checked */
     uint64_t written_ns;                         /* when a write was last noticed */
-    bool due;                                    /* a survey is due */
-    uint64_t due_ns;                             /* since when, or since the last busy survey */
-    bool busy;                                   /* the last survey began while writes went on */
-    kvi_retry surveys;                           /* at rest */
+    bool due;                                    /* a sampling is due */
+    uint64_t due_ns;                             /* since when, or since the last busy sampling */
+    bool busy;                                   /* the last sampling began while writes went on */
+    kvi_retry samplings;                         /* at rest */
     kvi_retry collections;                       /* those in a row that have freed nothing */
     uint64_t flush_until_ns;                     /* FLUSHING: end of the wait */
-    int64_t expiry_ms;                           /* when expiry makes a survey due; 0: never */
-    kvi_lsm_survey survey;
+    int64_t expiry_ms;                           /* when expiry makes a sampling due; 0: never */
+    kvi_lsm_sampling sampling;
     kvi_lsm_collection collection;
 } kvi_lsm_garbage;
 
@@ -73,7 +73,7 @@ void kvi_lsm_garbage_deinit(kvi_lsm *l);
 /** Called before the snapshots for a pick are read. The end of one of them sets the timer. */
 void kvi_lsm_garbage_watch_snapshots(kvi_lsm *l);
 
-/** Called if no other compaction is due. Does a step of a survey, or picks a compaction within
+/** Called if no other compaction is due. Does a step of a sampling, or picks a compaction within
  *  the limits, or sets the timer. *out has no pick on entry. */
 void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const struct kvi_lsm_retention *readers,
                           const struct kvi_lsm_pick_limits *limits, struct kvi_lsm_pick *out);

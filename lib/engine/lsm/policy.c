@@ -11,7 +11,7 @@
 #define MERGE_PERCENT      150u
 #define READ_REWRITES      32u /* the same for one merged byte, if readers have paid for it */
 #define DELETE_ENTRIES     8u  /* entries that may be written to drop a delete */
-/* Larger entries count as this many bytes there. A survey finds their garbage (garbage.h). */
+/* Larger entries count as this many bytes there. Sampling finds their garbage (garbage.h). */
 #define DELETE_ENTRY_BYTES 512u
 #define TIGHT_PERCENT      12u /* replaces shape.overwrite_percent on a full disk */
 #define LOW_SPACE_WEIGHT   4u  /* there, merges that free space must keep ahead of new deletes */

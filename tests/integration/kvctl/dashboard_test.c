@@ -159,7 +159,7 @@ TEST(silent_nodes_are_down_and_stall_nothing, TAGS(clock))
     await_metric("kv_cluster_healthy 1");
     dashboard_ends_on(SIGTERM);
 
-    /* This dashboard would wait an hour for a node, in its survey and in a lookup. */
+    /* This dashboard would wait an hour for a node, in its poll and in a lookup. */
     kvt_dashboard_start("-s $NODE_SEEDS --timeout 1h");
     PRINTS("200 200 200 ", GET "kill -STOP $P1 $P2 $P3; get explain?key=a -m 0.5 >replicas;"
                                " for p in metrics state ''; do get \"$p\" -m 30" STATUS "; done");
@@ -211,7 +211,7 @@ TEST(work_for_clients_is_counted_and_timed, TAGS(clock))
     dashboard_ends_on(SIGINT);
 }
 
-TEST(history_has_what_happened_between_two_surveys, TAGS(clock))
+TEST(history_has_what_happened_between_two_polls, TAGS(clock))
 {
 /* Prints the points of a series that are neither 0 nor unknown. */
 #define SERIES                                                                              \

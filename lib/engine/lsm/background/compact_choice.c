@@ -1,6 +1,6 @@
 /*
  * Chooses the next compaction. The policy (policy.h) and the callers of kv_compact() take turns.
- * Deleted ranges and the garbage that only a survey finds get the time that is left. This file
+ * Deleted ranges and the garbage that only sampling finds get the time that is left. This file
  * tells all of them the state of the engine: disk space, file descriptors and writers. Runs in the
  * compaction task.
  */

@@ -240,7 +240,7 @@ static void ask_waiting_backup(world *w)
     /* A copy that was admitted waits for no operator, and neither does a node that has a ring. */
     backup = &w->db[BACKUP]->store->node->identity;
     if (backup->probation.on ||
-        (!ring_of(w, BACKUP) && !backup->copy.survey && !backup->copy.deleted))
+        (!ring_of(w, BACKUP) && !backup->copy.audit && !backup->copy.deleted))
         cr_assert(strstr(kv_error_detail(), "start them") || strstr(kv_error_detail(), "stop the"),
                   "SEED=%llu: a %s names no step: %s", w->seed, w->state[BACKUP],
                   kv_error_detail());

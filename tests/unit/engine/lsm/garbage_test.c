@@ -130,10 +130,10 @@ GARBAGE_TEST(values_that_will_expire_cause_few_wakes_and_no_reads)
     expect_sleep();
 }
 
-GARBAGE_TEST(rare_writes_cause_a_survey_a_minute_and_no_compaction)
+GARBAGE_TEST(rare_writes_cause_a_sampling_a_minute_and_no_compaction)
 {
     uint64_t compactions;
-    unsigned surveys = 0;
+    unsigned samplings = 0;
 
     put_files(KV_TTL_NONE);
     compactions = kvt_stats(t.db).compactions;
@@ -142,9 +142,9 @@ GARBAGE_TEST(rare_writes_cause_a_survey_a_minute_and_no_compaction)
 
         kvt_put(t.db, "clock", "tick");
         (void)idle(3);
-        surveys += reads() != before;
+        samplings += reads() != before;
     }
-    cr_assert_leq(surveys, 10 + 6, "too many surveys: %u", surveys); /* 6 until the pause is long */
+    cr_assert_leq(samplings, 10 + 6, "%u samplings", samplings); /* 6 until the pause is long */
     cr_assert_eq(kvt_stats(t.db).compactions, compactions);
 }
 
@@ -160,7 +160,7 @@ GARBAGE_TEST(data_that_a_snapshot_pins_is_not_rewritten)
     OK(kv_flush(t.db));
     (void)idle(2 * MINUTE);
     written = kvt_stats(t.db).compaction_write_bytes;
-    for (unsigned i = 0; i < 10; i++) { /* each round makes a survey due */
+    for (unsigned i = 0; i < 10; i++) { /* each round makes a sampling due */
         OK(kv_snapshot(t.db, &young));
         kvt_put(t.db, "clock", "tick");
         (void)idle(MINUTE);

@@ -1,7 +1,7 @@
 /*
- * The survey of generations for a copied directory; see the header for the contract.
+ * The audit of generations for a copied directory; see the header for the contract.
  */
-#include "cluster/identity/copied_survey.h"
+#include "cluster/identity/copied_audit.h"
 
 #include "cluster/ring/preference.h"
 #include "cluster/wire/tombstones_format.h"
@@ -16,9 +16,9 @@ enum {
     HIGHER = 8    /* partition: a member has a higher generation */
 };
 
-struct kvi_copied_survey {
+struct kvi_copied_audit {
     const kvi_mem *mem;
-    kvi_copied_survey_port port;
+    kvi_copied_audit_port port;
     kvi_ring *ring;
     const kvi_ring *copied;
     uint8_t *partitions, *members; /* flags; the members in the order of the ring */
@@ -42,18 +42,18 @@ static int copy_ring(const kvi_mem *mem, const kvi_ring *ring, kvi_ring **out)
     return err;
 }
 
-int kvi_copied_survey_new(const kvi_mem *mem, const kvi_ring *ring, const kvi_ring *copied,
-                          const kvi_copied_survey_port *port, kvi_copied_survey **out)
+int kvi_copied_audit_new(const kvi_mem *mem, const kvi_ring *ring, const kvi_ring *copied,
+                         const kvi_copied_audit_port *port, kvi_copied_audit **out)
 {
     uint32_t members, partitions = UINT32_C(1) << kvi_ring_bits(ring);
-    kvi_copied_survey *s;
+    kvi_copied_audit *s;
     int err;
 
     (void)kvi_ring_members(ring, &members);
     s = kvi_mem_zalloc(mem, 1, sizeof *s + partitions + members);
     if (!s)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory to clear a copied store");
-    *s = (kvi_copied_survey){
+    *s = (kvi_copied_audit){
         .mem = mem, .port = *port, .copied = copied, .partition_count = partitions};
     s->partitions = (uint8_t *)(s + 1);
     s->members = s->partitions + partitions;
@@ -64,14 +64,14 @@ int kvi_copied_survey_new(const kvi_mem *mem, const kvi_ring *ring, const kvi_ri
         memset(s->partitions, ANSWERED, partitions);
     err = copy_ring(mem, ring, &s->ring);
     if (err) {
-        kvi_copied_survey_free(s);
+        kvi_copied_audit_free(s);
         return err;
     }
     *out = s;
     return KV_OK;
 }
 
-void kvi_copied_survey_free(kvi_copied_survey *s)
+void kvi_copied_audit_free(kvi_copied_audit *s)
 {
     if (!s)
         return;
@@ -79,12 +79,12 @@ void kvi_copied_survey_free(kvi_copied_survey *s)
     kvi_mem_free(s->mem, s);
 }
 
-const kvi_ring *kvi_copied_survey_ring(const kvi_copied_survey *s)
+const kvi_ring *kvi_copied_audit_ring(const kvi_copied_audit *s)
 {
     return s->ring;
 }
 
-static uint8_t *flags_of(const kvi_copied_survey *s, const kvi_ring_member *member)
+static uint8_t *flags_of(const kvi_copied_audit *s, const kvi_ring_member *member)
 {
     uint32_t count;
 
@@ -93,7 +93,7 @@ static uint8_t *flags_of(const kvi_copied_survey *s, const kvi_ring_member *memb
 
 /* Sets a flag of all partitions without an answer whose lists name the node. Returns their
  * number. */
-static uint32_t mark_listed(kvi_copied_survey *s, uint64_t node, uint8_t flag)
+static uint32_t mark_listed(kvi_copied_audit *s, uint64_t node, uint8_t flag)
 {
     uint32_t count = 0;
 
@@ -115,19 +115,19 @@ static bool has_data(const kvi_ring *ring, uint64_t node)
     return member && member->weight > 0 && !member->lost;
 }
 
-static bool is_senior(const kvi_copied_survey *s, uint64_t node)
+static bool is_senior(const kvi_copied_audit *s, uint64_t node)
 {
     return has_data(s->ring, node) && has_data(s->copied, node);
 }
 
-static void ask(kvi_copied_survey *s, const kvi_ring_member *member)
+static void ask(kvi_copied_audit *s, const kvi_ring_member *member)
 {
     *flags_of(s, member) |= ASKED;
     s->port.ask(s->port.user, member);
 }
 
 /* Asks the next senior member. Returns false if there is none. */
-static bool ask_senior(kvi_copied_survey *s)
+static bool ask_senior(kvi_copied_audit *s)
 {
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(s->ring, &count);
@@ -144,7 +144,7 @@ static bool ask_senior(kvi_copied_survey *s)
 }
 
 /* Asks a node of a partition's list, another one in each round. */
-static void ask_listed(kvi_copied_survey *s, uint32_t partition)
+static void ask_listed(kvi_copied_audit *s, uint32_t partition)
 {
     kvi_preference list = kvi_preference_of(s->ring, partition);
 
@@ -162,15 +162,15 @@ static void ask_listed(kvi_copied_survey *s, uint32_t partition)
     }
 }
 
-static void fill_window(kvi_copied_survey *s)
+static void fill_window(kvi_copied_audit *s)
 {
-    for (; s->next_partition < s->partition_count && s->pending < KVI_COPIED_SURVEY_WINDOW;
+    for (; s->next_partition < s->partition_count && s->pending < KVI_COPIED_AUDIT_WINDOW;
          s->next_partition++)
         if (!(s->partitions[s->next_partition] & (ANSWERED | PENDING)))
             ask_listed(s, s->next_partition);
 }
 
-bool kvi_copied_survey_ask(kvi_copied_survey *s)
+bool kvi_copied_audit_ask(kvi_copied_audit *s)
 {
     uint32_t members;
 
@@ -187,10 +187,10 @@ bool kvi_copied_survey_ask(kvi_copied_survey *s)
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
-/* Marks the partitions of a range whose generation is lower here. A range that the survey's
+/* Marks the partitions of a range whose generation is lower here. A range that the audit's
  * document lacks is from a later split. It tells of no collection that its parent does not (the
  * header, 1). */
-static void compare_generation(kvi_copied_survey *s, uint32_t range, uint64_t generation,
+static void compare_generation(kvi_copied_audit *s, uint32_t range, uint64_t generation,
                                uint64_t epoch)
 {
     const kvi_ring *ring = s->ring;
@@ -208,7 +208,7 @@ static void compare_generation(kvi_copied_survey *s, uint32_t range, uint64_t ge
     }
 }
 
-bool kvi_copied_survey_take(kvi_copied_survey *s, uint64_t from, kvi_slice list)
+bool kvi_copied_audit_take(kvi_copied_audit *s, uint64_t from, kvi_slice list)
 {
     const kvi_ring_member *member = kvi_ring_member_of(s->ring, from);
     const uint8_t *items = kvi_slice_bytes(list);
@@ -223,9 +223,9 @@ bool kvi_copied_survey_take(kvi_copied_survey *s, uint64_t from, kvi_slice list)
     for (size_t at = 0; at + KVI_WIRE_GENERATION_LEN <= list.len; at += KVI_WIRE_GENERATION_LEN) {
         uint32_t range = kvi_get_u32(items + at);
 
-        if (!(range & KVI_COPIED_SURVEY_EPOCH))
+        if (!(range & KVI_COPIED_AUDIT_EPOCH))
             compare_generation(s, range, kvi_get_u64(items + at + 4), epoch);
-        epoch = range & KVI_COPIED_SURVEY_EPOCH ? kvi_get_u64(items + at + 4) : UINT64_MAX;
+        epoch = range & KVI_COPIED_AUDIT_EPOCH ? kvi_get_u64(items + at + 4) : UINT64_MAX;
     }
     s->open -= mark_listed(s, from, ANSWERED);
     s->needs_senior = s->needs_senior && !is_senior(s, from);
@@ -233,12 +233,12 @@ bool kvi_copied_survey_take(kvi_copied_survey *s, uint64_t from, kvi_slice list)
     return !s->needs_senior && s->open == 0;
 }
 
-bool kvi_copied_survey_has_answers(const kvi_copied_survey *s)
+bool kvi_copied_audit_has_answers(const kvi_copied_audit *s)
 {
     return s->has_answers;
 }
 
-bool kvi_copied_survey_is_stale(const kvi_copied_survey *s, uint32_t partition)
+bool kvi_copied_audit_is_stale(const kvi_copied_audit *s, uint32_t partition)
 {
     return s->needs_senior || (s->partitions[partition] & (ANSWERED | HIGHER)) != ANSWERED;
 }

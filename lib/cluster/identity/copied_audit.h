@@ -20,51 +20,50 @@
  *
  * The node's owner thread.
  */
-#ifndef KVI_IDENTITY_COPIED_SURVEY_H
-#define KVI_IDENTITY_COPIED_SURVEY_H
+#ifndef KVI_IDENTITY_COPIED_AUDIT_H
+#define KVI_IDENTITY_COPIED_AUDIT_H
 
 #include "cluster/ring/ring.h"
 
-#define KVI_COPIED_SURVEY_WINDOW 8u /* nodes of preference lists that are asked at a time */
+#define KVI_COPIED_AUDIT_WINDOW 8u /* nodes of preference lists that are asked at a time */
 
 /* In the range of an item of the answer: its number is the epoch (5) of the next item. Older
  * versions know no such range, and skip the item. */
-#define KVI_COPIED_SURVEY_EPOCH (UINT32_C(1) << 31)
+#define KVI_COPIED_AUDIT_EPOCH (UINT32_C(1) << 31)
 
-typedef struct kvi_copied_survey_port {
+typedef struct kvi_copied_audit_port {
     void *user;
     /** Sends a member the request for its generations. */
     void (*ask)(void *user, const kvi_ring_member *member);
     /** Returns this store's generation of a range of `ring`. */
     uint64_t (*generation)(void *user, const kvi_ring *ring, uint32_t range);
     bool removed; /* the original is no member any more, or is lost (5) */
-} kvi_copied_survey_port;
+} kvi_copied_audit_port;
 
-typedef struct kvi_copied_survey kvi_copied_survey;
+typedef struct kvi_copied_audit kvi_copied_audit;
 
-/** Prepares a survey. ring: a document that names the new node; it is copied. copied: the document
+/** Prepares an audit. ring: a document that names the new node; it is copied. copied: the document
  *  that came with the directory; borrowed, and so is mem. KV_ENOMEM. */
-int kvi_copied_survey_new(const kvi_mem *mem, const kvi_ring *ring, const kvi_ring *copied,
-                          const kvi_copied_survey_port *port, kvi_copied_survey **out)
-    KVI_NODISCARD;
+int kvi_copied_audit_new(const kvi_mem *mem, const kvi_ring *ring, const kvi_ring *copied,
+                         const kvi_copied_audit_port *port, kvi_copied_audit **out) KVI_NODISCARD;
 /** NULL is allowed. */
-void kvi_copied_survey_free(kvi_copied_survey *s);
+void kvi_copied_audit_free(kvi_copied_audit *s);
 
-/** Returns the document whose partitions the survey is about. It lives as long as the survey. */
-const kvi_ring *kvi_copied_survey_ring(const kvi_copied_survey *s);
+/** Returns the document whose partitions the audit is about. It lives as long as the audit. */
+const kvi_ring *kvi_copied_audit_ring(const kvi_copied_audit *s);
 
 /** Asks for the missing answers, other members than the last time. Returns false if no answer is
  *  missing, or if a senior member is needed and there is none. */
-bool kvi_copied_survey_ask(kvi_copied_survey *s);
+bool kvi_copied_audit_ask(kvi_copied_audit *s);
 
 /** Takes the list of a GENERATIONS answer, and asks further members. Ignores a node that was not
  *  asked. Returns true if this was the last answer that was missing. */
-bool kvi_copied_survey_take(kvi_copied_survey *s, uint64_t from, kvi_slice list);
+bool kvi_copied_audit_take(kvi_copied_audit *s, uint64_t from, kvi_slice list);
 
 /** Returns true if any member has answered. */
-bool kvi_copied_survey_has_answers(const kvi_copied_survey *s);
+bool kvi_copied_audit_has_answers(const kvi_copied_audit *s);
 
 /** Returns true if the data of a partition must be deleted, by the answers so far. */
-bool kvi_copied_survey_is_stale(const kvi_copied_survey *s, uint32_t partition);
+bool kvi_copied_audit_is_stale(const kvi_copied_audit *s, uint32_t partition);
 
 #endif

@@ -1,7 +1,7 @@
 /*
- * Sampling tables for garbage; see survey.h.
+ * Sampling tables for garbage; see sampling.h.
  */
-#include "engine/lsm/survey.h"
+#include "engine/lsm/sampling.h"
 
 #include "engine/lsm/engine.h"
 #include "engine/lsm/entry.h"
@@ -147,7 +147,7 @@ static int take_sample(kvi_lsm *l, kvi_version_file *f, double share,
 
 /* --- the points --------------------------------------------------------------------------- */
 
-void kvi_lsm_survey_begin(kvi_lsm_survey *s, uint32_t points)
+void kvi_lsm_sampling_begin(kvi_lsm_sampling *s, uint32_t points)
 {
     s->points = points;
     s->seen = s->garbage = s->expiry_count = 0;
@@ -155,7 +155,7 @@ void kvi_lsm_survey_begin(kvi_lsm_survey *s, uint32_t points)
 
 /** Returns the next point, as a share of all bytes. Each point has its own stretch, and a random
  *  place within it, so that no regular pattern of values can hide between the points. */
-static double next_point(const kvi_lsm_survey *s)
+static double next_point(const kvi_lsm_sampling *s)
 {
     return (s->seen + (double)(uint16_t)kvi_mix64(s->draws + 1) / (UINT16_MAX + 1)) / s->points;
 }
@@ -174,11 +174,11 @@ static kvi_version_file *table_at(const kvi_version *v, uint64_t byte, uint64_t 
     return v->level[level].files[at];
 }
 
-static void note_expiry(kvi_lsm_survey *s, int64_t expires_ms)
+static void note_expiry(kvi_lsm_sampling *s, int64_t expires_ms)
 {
     uint32_t at = s->expiry_count;
 
-    if (at < KVI_LSM_SURVEY_EXPIRIES)
+    if (at < KVI_LSM_SAMPLING_EXPIRIES)
         s->expiry_count++;
     else if (s->expiries_ms[--at] <= expires_ms)
         return;
@@ -189,7 +189,7 @@ static void note_expiry(kvi_lsm_survey *s, int64_t expires_ms)
 
 /** Counts the sample for the next point, and for further ones below end: a large value is read
  *  once, however many points lie in it. */
-static void count_points(kvi_lsm_survey *s, const sample *e, double end)
+static void count_points(kvi_lsm_sampling *s, const sample *e, double end)
 {
     do {
         s->seen++;
@@ -197,11 +197,11 @@ static void count_points(kvi_lsm_survey *s, const sample *e, double end)
         s->garbage += e->garbage;
         if (!e->garbage && e->expires_ms != 0)
             note_expiry(s, e->expires_ms);
-    } while (!kvi_lsm_survey_is_done(s) && next_point(s) < end);
+    } while (!kvi_lsm_sampling_is_done(s) && next_point(s) < end);
 }
 
-int kvi_lsm_survey_step(kvi_lsm_survey *s, kvi_lsm *l, const kvi_version *v, kvi_version_file *only,
-                        const kvi_lsm_retention *readers)
+int kvi_lsm_sampling_step(kvi_lsm_sampling *s, kvi_lsm *l, const kvi_version *v,
+                          kvi_version_file *only, const kvi_lsm_retention *readers)
 {
     uint64_t all = only ? only->size : kvi_version_bytes(v), most = kvi_lsm_slice(l, STEP_BYTES);
     sample e;
@@ -209,7 +209,7 @@ int kvi_lsm_survey_step(kvi_lsm_survey *s, kvi_lsm *l, const kvi_version *v, kvi
 
     KVI_ASSERT(all > 0);
     kvi_buf_init(&e.key, l->mem);
-    for (uint64_t spent = 0; !err && !kvi_lsm_survey_is_done(s) && spent < most;
+    for (uint64_t spent = 0; !err && !kvi_lsm_sampling_is_done(s) && spent < most;
          spent += POINT_BYTES + e.bytes) {
         uint64_t byte = kvi_min_u64((uint64_t)(next_point(s) * (double)all), all - 1), before = 0;
         kvi_version_file *f = only ? only : table_at(v, byte, &before);

@@ -1,8 +1,8 @@
 /*
- * Takes a survey for kvctl dashboard: asks a cluster for its health, its ring and the statistics of
+ * Polls for kvctl dashboard: asks a cluster for its health, its ring and the statistics of
  * all members.
  *
- * 1. Only members that have just reported their health are asked for statistics. So the survey
+ * 1. Only members that have just reported their health are asked for statistics. So the poll
  *    waits once for all silent members together.
  * 2. Each of the askers writes only the nodes whose index it has drawn.
  */
@@ -19,7 +19,7 @@
 
 typedef struct asking {
     kv *db;
-    dashboard_survey *survey;
+    dashboard_poll *poll;
     atomic_size_t next; /* index of a member */
 } asking;
 
@@ -31,7 +31,7 @@ static uint64_t now_ns(clockid_t clock)
     return (uint64_t)now.tv_sec * 1000 * 1000 * 1000 + (uint64_t)now.tv_nsec;
 }
 
-static int ask_health(kv *db, dashboard_survey *s)
+static int ask_health(kv *db, dashboard_poll *s)
 {
     size_t capacity, found = 0;
     int err = kv_members(db, NULL, &found);
@@ -55,9 +55,9 @@ static void *ask_for_statistics(void *user)
     asking *a = user;
     size_t i;
 
-    while ((i = atomic_fetch_add(&a->next, 1)) < a->survey->members.count) {
-        const kv_member *m = &a->survey->members.at[i];
-        dashboard_node *n = &a->survey->nodes[i];
+    while ((i = atomic_fetch_add(&a->next, 1)) < a->poll->members.count) {
+        const kv_member *m = &a->poll->members.at[i];
+        dashboard_node *n = &a->poll->nodes[i];
         uint64_t begin_ns = now_ns(CLOCK_MONOTONIC);
 
         *n = (dashboard_node){.stats = KV_STATISTICS_INIT};
@@ -70,9 +70,9 @@ static void *ask_for_statistics(void *user)
     return NULL;
 }
 
-static void ask_members(kv *db, dashboard_survey *s)
+static void ask_members(kv *db, dashboard_poll *s)
 {
-    asking a = {.db = db, .survey = s};
+    asking a = {.db = db, .poll = s};
     pthread_t askers[ASKERS_MAX];
     size_t count = 0;
 
@@ -86,7 +86,7 @@ static void ask_members(kv *db, dashboard_survey *s)
         pthread_join(askers[--count], NULL);
 }
 
-static void ask_ring(kv *db, dashboard_survey *s)
+static void ask_ring(kv *db, dashboard_poll *s)
 {
     kv_ring_status ring = KV_RING_STATUS_INIT;
     kv_op op = KV_OP_INIT;
@@ -97,11 +97,11 @@ static void ask_ring(kv *db, dashboard_survey *s)
     (void)kvctl_list_redundancy(db, NULL, 0, &op, &s->redundancy); /* the list then stays empty */
 }
 
-void dashboard_survey_init(dashboard_survey *s, kv *db)
+void dashboard_poll_init(dashboard_poll *s, kv *db)
 {
     int err;
 
-    *s = (dashboard_survey){.health = KV_HEALTH_INIT};
+    *s = (dashboard_poll){.health = KV_HEALTH_INIT};
     err = ask_health(db, s);
     if (err == KV_OK) {
         ask_members(db, s);
@@ -121,7 +121,7 @@ void dashboard_survey_init(dashboard_survey *s, kv *db)
     s->time_ms = (int64_t)(now_ns(CLOCK_REALTIME) / 1000 / 1000);
 }
 
-void dashboard_survey_deinit(dashboard_survey *s)
+void dashboard_poll_deinit(dashboard_poll *s)
 {
     free(s->members.at);
     free(s->nodes);
@@ -129,7 +129,7 @@ void dashboard_survey_deinit(dashboard_survey *s)
     free(s->redundancy.at);
 }
 
-bool dashboard_is_healthy(const dashboard_survey *s)
+bool dashboard_is_healthy(const dashboard_poll *s)
 {
     /* As in kvctl status, a rolling upgrade raises no alarm. */
     return !s->error[0] && !(s->health.problems & ~(uint32_t)KV_HEALTH_UNKNOWN);

@@ -1,8 +1,8 @@
 /*
- * The survey of a copied directory: a partition is kept only on the word of a node that has its
+ * The audit of a copied directory: a partition is kept only on the word of a node that has its
  * generation.
  */
-#include "cluster/identity/copied_survey.h"
+#include "cluster/identity/copied_audit.h"
 
 #include <criterion/criterion.h>
 
@@ -11,7 +11,7 @@
 #include "support/fake_effects.h"
 #include "system/base/bytes.h"
 
-#define SURVEY_TEST(name) Test(identity_copied_survey, name, .init = begin, .fini = end)
+#define AUDIT_TEST(name) Test(identity_copied_audit, name, .init = begin, .fini = end)
 
 #define NODES      32u
 #define PARTITIONS 1024u
@@ -19,7 +19,7 @@
 
 static kvt_effects fx;
 static kvi_ring *bounded;
-static kvi_copied_survey *survey;
+static kvi_copied_audit *audit;
 static bool asked[NODES + 1];
 
 static void ask(void *user, const kvi_ring_member *member)
@@ -46,19 +46,19 @@ static void begin(void)
 
 static void end(void)
 {
-    kvi_copied_survey_free(survey);
+    kvi_copied_audit_free(audit);
     kvi_ring_free(bounded);
     kvt_effects_deinit(&fx);
 }
 
 static void start(const kvi_ring *ring, const kvi_ring *copied)
 {
-    OK(kvi_copied_survey_new(&fx.mem, ring, copied,
-                             &(kvi_copied_survey_port){NULL, ask, generation, false}, &survey));
+    OK(kvi_copied_audit_new(&fx.mem, ring, copied,
+                            &(kvi_copied_audit_port){NULL, ask, generation, false}, &audit));
 }
 
 /* Each third partition has had a collection since the copy, of which only its list knows. Returns
- * true if the survey is complete. */
+ * true if the audit is complete. */
 static bool answer(uint64_t node)
 {
     static uint8_t list[PARTITIONS][KVI_WIRE_GENERATION_LEN];
@@ -71,10 +71,10 @@ static bool answer(uint64_t node)
         kvi_put_u64(list[count++] + 4, p % 3 == 0 ? OWN + 1 : OWN);
     }
     asked[node] = false;
-    return kvi_copied_survey_take(survey, node, kvi_slice_of(list, count * sizeof *list));
+    return kvi_copied_audit_take(audit, node, kvi_slice_of(list, count * sizeof *list));
 }
 
-/* Lets all nodes from `first` on answer until none is asked any more. Returns true if the survey is
+/* Lets all nodes from `first` on answer until none is asked any more. Returns true if the audit is
  * complete. */
 static bool answer_from(uint64_t first)
 {
@@ -90,62 +90,62 @@ static bool answer_from(uint64_t first)
 static void expect_each_third_stale(void)
 {
     for (uint32_t p = 0; p < PARTITIONS; p++)
-        cr_assert_eq(kvi_copied_survey_is_stale(survey, p), p % 3 == 0,
-                     "partition %u is wrongly %s", (unsigned)p, p % 3 == 0 ? "kept" : "deleted");
+        cr_assert_eq(kvi_copied_audit_is_stale(audit, p), p % 3 == 0, "partition %u is wrongly %s",
+                     (unsigned)p, p % 3 == 0 ? "kept" : "deleted");
 }
 
-SURVEY_TEST(a_node_of_each_list_is_asked)
+AUDIT_TEST(a_node_of_each_list_is_asked)
 {
     start(bounded, bounded);
-    cr_assert(kvi_copied_survey_ask(survey));
+    cr_assert(kvi_copied_audit_ask(audit));
     cr_assert(answer_from(1));
-    cr_assert_not(kvi_copied_survey_ask(survey));
+    cr_assert_not(kvi_copied_audit_ask(audit));
     expect_each_third_stale();
 }
 
-SURVEY_TEST(silent_nodes_are_replaced_in_later_rounds)
+AUDIT_TEST(silent_nodes_are_replaced_in_later_rounds)
 {
     unsigned rounds = 0;
 
     start(bounded, bounded);
-    while (kvi_copied_survey_ask(survey) && !answer_from(7))
+    while (kvi_copied_audit_ask(audit) && !answer_from(7))
         cr_assert_lt(++rounds, KVI_PREFERENCE_MAX);
     expect_each_third_stale();
 }
 
-SURVEY_TEST(a_partition_without_an_answer_of_its_list_is_stale)
+AUDIT_TEST(a_partition_without_an_answer_of_its_list_is_stale)
 {
     uint64_t node = 1;
 
     start(bounded, bounded);
-    cr_assert_not(answer(1) || kvi_copied_survey_has_answers(survey), "it was not asked");
-    cr_assert(kvi_copied_survey_ask(survey));
+    cr_assert_not(answer(1) || kvi_copied_audit_has_answers(audit), "it was not asked");
+    cr_assert(kvi_copied_audit_ask(audit));
     while (!asked[node])
         node++;
     cr_assert_not(answer(node));
     for (uint32_t p = 0; p < PARTITIONS; p++)
-        cr_assert_eq(kvi_copied_survey_is_stale(survey, p),
+        cr_assert_eq(kvi_copied_audit_is_stale(audit, p),
                      p % 3 == 0 || !kvi_preference_names(bounded, p, node),
                      "a partition is kept without the word of its list");
 }
 
 /* Node 1 alone has had data in the ring of the copy. */
-SURVEY_TEST(a_copy_from_before_the_split_needs_a_senior_member)
+AUDIT_TEST(a_copy_from_before_the_split_needs_a_senior_member)
 {
     kvt_effects_ring(&fx, 1, 9, 3);
     start(bounded, fx.cluster.ring);
     for (unsigned i = 0; i < KVI_PREFERENCE_MAX; i++)
-        cr_assert(kvi_copied_survey_ask(survey) && !answer_from(2));
-    cr_assert(kvi_copied_survey_is_stale(survey, 1));
+        cr_assert(kvi_copied_audit_ask(audit) && !answer_from(2));
+    cr_assert(kvi_copied_audit_is_stale(audit, 1));
     cr_assert(answer(1));
     expect_each_third_stale();
 }
 
-SURVEY_TEST(one_member_is_enough_if_the_lists_are_not_bounded)
+AUDIT_TEST(one_member_is_enough_if_the_lists_are_not_bounded)
 {
     start(fx.cluster.ring, fx.cluster.ring);
-    cr_assert(kvi_copied_survey_ask(survey));
-    cr_assert(asked[1] && !asked[2] && kvi_copied_survey_is_stale(survey, 1));
-    cr_assert(kvi_copied_survey_take(survey, 1, kvi_slice_of(NULL, 0)));
-    cr_assert_not(kvi_copied_survey_is_stale(survey, 1));
+    cr_assert(kvi_copied_audit_ask(audit));
+    cr_assert(asked[1] && !asked[2] && kvi_copied_audit_is_stale(audit, 1));
+    cr_assert(kvi_copied_audit_take(audit, 1, kvi_slice_of(NULL, 0)));
+    cr_assert_not(kvi_copied_audit_is_stale(audit, 1));
 }
