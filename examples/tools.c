@@ -172,9 +172,9 @@ static void make_again(const char *dir, const struct stat *old)
 
 int tool_remove(const char *dir, bool keeps_dir)
 {
-    char guard[PATH_MAX], lock[PATH_MAX];
+    char placeholder[PATH_MAX], lock[PATH_MAX];
     /* kv_remove() keeps a directory that has another file. */
-    int fd = keeps_dir && path_in(guard, dir, "keep-XXXXXX") ? mkstemp(guard) : -1;
+    int fd = keeps_dir && path_in(placeholder, dir, "keep-XXXXXX") ? mkstemp(placeholder) : -1;
     struct stat status;
     bool existed = stat(dir, &status) == 0;
     int err = kv_remove(dir);
@@ -188,8 +188,8 @@ int tool_remove(const char *dir, bool keeps_dir)
     }
     if (fd >= 0) {
         close(fd);
-        unlink(guard);
-    } else if (keeps_dir && existed) { /* a full disk may refuse the guard */
+        unlink(placeholder);
+    } else if (keeps_dir && existed) { /* a full disk may refuse the placeholder */
         make_again(dir, &status);
     }
     return err;

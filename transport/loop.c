@@ -11,8 +11,8 @@
  * The whole network is a list of endpoints, one for each store. Sending copies a message into the
  * queue of the endpoint that listens at the address. That store's step takes it from there.
  *
- * 1. One lock guards the network: the list, and the fields of each endpoint that are marked below.
- *    It is held to move pointers, never while memory is copied or kv_deliver() runs.
+ * 1. One lock protects the network: the list, and the fields of each endpoint that are marked
+ *    below. It is held to move pointers, never while memory is copied or kv_deliver() runs.
  * 2. A message belongs to exactly one queue, or to the step that is delivering it. It carries its
  *    sender's address, because the sender may be gone before it is delivered.
  * 3. An endpoint is due while it was woken or has a message that is ready. Exactly then its
@@ -46,7 +46,7 @@
 struct endpoint {
     kv_loop *loop;
 
-    /* Guarded by the lock: */
+    /* Protected by the lock: */
     struct endpoint *next;         /* in the list of all endpoints */
     char address[ADDRESS_MAX + 1]; /* empty: not listening. Written only by start and stop, so the
                                       endpoint's own thread reads it without the lock */

@@ -52,7 +52,7 @@ void dashboard_stop(dashboard_server *server)
 struct dashboard_server {
     struct MHD_Daemon *daemon;
     kv *db;
-    pthread_mutex_t lock; /* guards the texts */
+    pthread_mutex_t lock; /* protects the texts */
     char *metrics, *state;
 };
 

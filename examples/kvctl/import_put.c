@@ -22,7 +22,7 @@ struct slot {
 struct group {
     pthread_mutex_t lock;
     pthread_cond_t idle;
-    size_t running; /* submitted puts whose callback has not run; guarded by lock */
+    size_t running; /* submitted puts whose callback has not run; protected by lock */
     size_t count;
     struct slot slots[GROUP_RECORDS];
 };

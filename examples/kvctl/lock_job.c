@@ -2,7 +2,8 @@
  * The processes of kvctl lock: see lock_job.h.
  *
  * kvctl sends numbers to each child over a socket: the token to the command, and deadlines to the
- * guard. The guard closes its socket before its first signal, which tells kvctl why the job ends.
+ * watchdog. The watchdog closes its socket before its first signal, which tells kvctl why the job
+ * ends.
  */
 #include "lock_job.h"
 
@@ -83,7 +84,7 @@ static int run_command(int from_kvctl, char **words)
                       strerror(errno));
 }
 
-static int run_guard(const lock_job *job, int from_kvctl, int64_t grace_ms)
+static int run_watchdog(const lock_job *job, int from_kvctl, int64_t grace_ms)
 {
     int64_t deadline_ms, kill_ms;
     sigset_t all;
@@ -129,7 +130,7 @@ static pid_t fork_group(int *fd)
 
 int lock_job_open(lock_job *job, char **words, int64_t grace_ms)
 {
-    *job = (lock_job){.to_command = -1, .to_guard = -1, .terminal = -1};
+    *job = (lock_job){.to_command = -1, .to_watchdog = -1, .terminal = -1};
     /* A socket in the place of a closed standard descriptor would get the messages of kvctl. */
     for (int fd = 0; fd <= STDERR_FILENO; fd++)
         if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDWR | O_CLOEXEC) < 0)
@@ -141,10 +142,10 @@ int lock_job_open(lock_job *job, char **words, int64_t grace_ms)
     job->command = fork_group(&job->to_command);
     if (job->command == 0)
         _exit(run_command(job->to_command, words));
-    job->guard = job->command > 0 ? fork_group(&job->to_guard) : -1;
-    if (job->guard == 0)
-        _exit(run_guard(job, job->to_guard, grace_ms));
-    if (job->guard < 0)
+    job->watchdog = job->command > 0 ? fork_group(&job->to_watchdog) : -1;
+    if (job->watchdog == 0)
+        _exit(run_watchdog(job, job->to_watchdog, grace_ms));
+    if (job->watchdog < 0)
         return kvctl_fail_system("start", words[0]);
     job->terminal = open("/dev/tty", O_RDWR | O_CLOEXEC);
     return KVCTL_OK;
@@ -185,12 +186,12 @@ void lock_job_start(lock_job *job, int64_t token, int64_t deadline_ms)
 
 void lock_job_extend(const lock_job *job, int64_t deadline_ms)
 {
-    send_number(job->to_guard, deadline_ms);
+    send_number(job->to_watchdog, deadline_ms);
 }
 
 void lock_job_revoke(lock_job *job)
 {
-    shutdown(job->to_guard, SHUT_WR);
+    shutdown(job->to_watchdog, SHUT_WR);
     job->revoked = true;
 }
 
@@ -202,9 +203,9 @@ static void note_child(lock_job *job, pid_t pid, int status)
             kill(-job->command, SIGCONT);
     } else if (pid == job->command) {
         job->status = status;
-    } else if (pid == job->guard) {
-        job->guard = 0;
-        kill(-job->command, SIGKILL); /* no job runs without a guard */
+    } else if (pid == job->watchdog) {
+        job->watchdog = 0;
+        kill(-job->command, SIGKILL); /* no job runs without a watchdog */
     }
 }
 
@@ -215,7 +216,7 @@ static bool has_ended(lock_job *job)
 
     for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0;)
         note_child(job, pid, status);
-    job->revoked |= is_readable(job->to_guard, 0);
+    job->revoked |= is_readable(job->to_watchdog, 0);
     return waitid(P_PGID, (id_t)job->command, &unused, WEXITED | WNOHANG | WNOWAIT) != 0 &&
            waitid(P_PID, (id_t)job->command, &unused, WEXITED | WNOHANG | WNOWAIT) != 0;
 }
@@ -247,10 +248,10 @@ bool lock_job_await_end(lock_job *job, int64_t until_ms)
 
 void lock_job_close(lock_job *job)
 {
-    const int fds[] = {job->to_command, job->to_guard, job->terminal};
+    const int fds[] = {job->to_command, job->to_watchdog, job->terminal};
 
-    if (job->guard > 0 && kill(job->guard, SIGKILL) == 0)
-        waitpid(job->guard, NULL, 0);
+    if (job->watchdog > 0 && kill(job->watchdog, SIGKILL) == 0)
+        waitpid(job->watchdog, NULL, 0);
     pass_terminal(job, job->command, getpgrp());
     for (size_t i = 0; i < sizeof fds / sizeof *fds; i++)
         if (fds[i] >= 0)

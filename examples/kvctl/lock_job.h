@@ -2,9 +2,10 @@
  * The job of kvctl lock: the command, and the processes that it starts in its process group.
  *
  * 1. The job runs only until a deadline, which kvctl moves with each renewal of the lock. A second
- *    process, the guard, enforces it. So that also works if kvctl hangs, is stopped or is killed.
- * 2. The guard sends SIGTERM one grace period before the deadline, or when kvctl revokes the job or
- *    dies. It sends SIGKILL after the grace period, and at the latest at the deadline.
+ *    process, the watchdog, enforces it. So that also works if kvctl hangs, is stopped or is
+ *    killed.
+ * 2. The watchdog sends SIGTERM one grace period before the deadline, or when kvctl revokes the job
+ *    or dies. It sends SIGKILL after the grace period, and at the latest at the deadline.
  * 3. The job has ended when all its processes have.
  * 4. The job gets the terminal only when it stops for lack of it. So the other programs of a
  *    pipeline usually keep it. Ctrl-Z suspends nothing, because the lock would expire.
@@ -21,11 +22,11 @@
 
 typedef struct lock_job {
     int status;   /* of the command, as from waitpid(), once the job has ended */
-    bool revoked; /* the guard has begun to end the job */
+    bool revoked; /* the watchdog has begun to end the job */
 
     /* The rest is private. */
-    pid_t command, guard; /* the first is also the process group */
-    int to_command, to_guard, terminal;
+    pid_t command, watchdog; /* the first is also the process group */
+    int to_command, to_watchdog, terminal;
     bool wants_terminal;
     sigset_t signals;
 } lock_job;
@@ -52,7 +53,7 @@ void lock_job_revoke(lock_job *job);
 /** Returns whether the job has ended by until_ms. Passes signals on to it meanwhile. */
 bool lock_job_await_end(lock_job *job, int64_t until_ms);
 
-/** Ends the guard, and takes the terminal back. The job has ended, or was not started. */
+/** Ends the watchdog, and takes the terminal back. The job has ended, or was not started. */
 void lock_job_close(lock_job *job);
 
 #endif

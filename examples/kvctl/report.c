@@ -1,7 +1,8 @@
 /*
  * What kvctl writes to the standard error: messages, and the progress bar.
  *
- * 1. The lock of the standard error guards the bar, because the library logs from its own threads.
+ * 1. The lock of the standard error protects the bar, because the library logs from its own
+ *    threads.
  */
 #include "kvctl.h"
 

@@ -22,7 +22,7 @@
 
 /** Used by any thread, under `lock` unless stated otherwise. */
 typedef struct kvi_api_submitted_state {
-    kvi_os_mutex lock;       /* a node guards its posts with it, too */
+    kvi_os_mutex lock;       /* a node protects its posts with it, too */
     kvi_api_tickets tickets; /* kvi_api_submitted.ticket, until the call is on `taken` */
     /* The calls in flight, and their memory, are the differences of these totals, which may wrap
      * around. The delivering thread raises the second pair without the lock. */

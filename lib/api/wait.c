@@ -230,10 +230,10 @@ int kvi_api_try_write(kvi_api_store *s, kvi_api_deferred_write *a)
     return r;
 }
 
-int kvi_api_guard(kvi_api_store *s, kvi_slice key, kvi_lsm_guard *out)
+int kvi_api_precondition(kvi_api_store *s, kvi_slice key, kvi_lsm_precondition *out)
 {
     for (unsigned tries = 0; tries < KVI_API_TRIES_MAX; tries++) {
-        int r = kvi_lsm_guard_take(s->lsm, key, out);
+        int r = kvi_lsm_precondition_take(s->lsm, key, out);
 
         if (r != KVI_AGAIN)
             return r;

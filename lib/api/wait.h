@@ -36,8 +36,8 @@ bool kvi_api_deferred_wait_pending(kvi_api_deferred_wait *w, int *result);
 /** Sleeps until the wait has ended, and returns its result. For kv_close(). */
 int kvi_api_deferred_wait_join(kvi_api_deferred_wait *w);
 
-/** Takes a guard of the physical key. Waits for writes to that key that are in flight. */
-int kvi_api_guard(kvi_api_store *s, kvi_slice key, kvi_lsm_guard *out) KVI_NODISCARD;
+/** Takes a precondition on the physical key. Waits for writes to that key that are in flight. */
+int kvi_api_precondition(kvi_api_store *s, kvi_slice key, kvi_lsm_precondition *out) KVI_NODISCARD;
 
 /** Waits while a write in flight blocks the commit of a transaction. Returns false if that takes
  *  very long. */

@@ -1,7 +1,7 @@
 /*
  * An allocator that counts and fails; see the header for the contract.
  *
- * Each block is preceded by a header with its size and a guard value derived from the size.
+ * Each block is preceded by a header with its size and a canary value derived from the size.
  */
 #include "sim/sim_alloc.h"
 
@@ -14,11 +14,11 @@
 #define JUNK 0xa5
 
 typedef struct head {
-    alignas(max_align_t) uint64_t guard;
+    alignas(max_align_t) uint64_t canary;
     size_t bytes;
 } head;
 
-static uint64_t guard_of(size_t bytes)
+static uint64_t canary_of(size_t bytes)
 {
     return kvi_mix64((uint64_t)bytes ^ UINT64_C(0x6b76736d616c6c63));
 }
@@ -56,7 +56,7 @@ static void *take(kvi_sim_alloc *a, size_t bytes, size_t kept)
     h = kvi_mem_alloc(a->mem, sizeof *h + bytes);
     if (!h)
         return NULL;
-    h->guard = guard_of(bytes);
+    h->canary = canary_of(bytes);
     h->bytes = bytes;
     memset((char *)(h + 1) + kept, JUNK, bytes - kept);
     (void)count_up(a, &a->blocks, 1);
@@ -70,7 +70,7 @@ static head *head_of(void *block)
 {
     head *h = (head *)block - 1;
 
-    KVI_ASSERT(h->guard == guard_of(h->bytes));
+    KVI_ASSERT(h->canary == canary_of(h->bytes));
     return h;
 }
 
@@ -81,7 +81,7 @@ static void give(kvi_sim_alloc *a, void *block)
     size_t bytes = count_up(a, &a->bytes, -h->bytes);
 
     KVI_ASSERT(blocks > 0 && bytes >= h->bytes);
-    h->guard = 0;
+    h->canary = 0;
     kvi_mem_free(a->mem, h);
 }
 

@@ -5,7 +5,7 @@
  * 1. Every alloc and every resize is a call. Calls are numbered from 0 since init or reset.
  * 2. Memory is filled with junk, and a resize always moves the block. So code that relies on zeroed
  *    memory or on the old address fails, and fails with every seed.
- * 3. The guard of a block is checked when the block is freed.
+ * 3. The canary of a block is checked when the block is freed.
  *
  * Any thread may allocate and free, unless one_thread is set. The settings change only while no
  * thread does. Memory comes from the plain allocator passed to init.

@@ -209,13 +209,13 @@ int kvt_sst_build(kvt_sst *s, const kvt_model *m, const kvi_sst_builder_options 
 int kvt_sst_get(kvt_sst *s, kvi_sst_table *t, kvi_slice key, uint64_t max_tag, bool memory_only,
                 kvi_sst_found *out, kvi_sst_get_info *info)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(s->ctx.epoch);
+    kvi_epoch_section section = kvi_epoch_enter(s->ctx.epoch);
     kvi_sst_get_info unused;
     int err = kvi_sst_table_get(t, key, kvi_hash64(key.data, key.len, s->ctx.filter_seed), max_tag,
                                 memory_only, out, info ? info : &unused);
 
     if (!err && out->found && !out->owned)
         kvi_sst_block_ref(out->block);
-    kvi_epoch_leave(s->ctx.epoch, guard);
+    kvi_epoch_leave(s->ctx.epoch, section);
     return err;
 }

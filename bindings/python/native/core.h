@@ -86,8 +86,8 @@ enum kind { KIND_SPACE, KIND_SNAPSHOT, KIND_TXN, KIND_ITER, KIND_WATCH };
 typedef struct handle {
     PyObject ob_base;
     session *session;
-    struct handle *root;  /* a reference to the store's handle, which owns the session; or NULL */
-    struct handle *guard; /* a reference to the transaction that an iterator reads in; or NULL */
+    struct handle *root; /* a reference to the store's handle, which owns the session; or NULL */
+    struct handle *txn;  /* a reference to the transaction that an iterator reads in; or NULL */
     struct handle *next, **previous;
     void *object;   /* NULL: it was released */
     PyObject *name; /* of a named keyspace, as bytes; or NULL */

@@ -99,12 +99,12 @@ static void wait_for_turn(handle *h)
 static void close_child(handle *h)
 {
     h->closed = true;
-    while (h->guard && h->object && h->users == 0 && is_taken_by_another(h->guard)) {
+    while (h->txn && h->object && h->users == 0 && is_taken_by_another(h->txn)) {
         if (!Py_IsInitialized()) {
-            h->guard->closed = true; /* a stopped daemon thread has it, so later calls must fail */
+            h->txn->closed = true; /* a stopped daemon thread has it, so later calls must fail */
             return;
         }
-        wait_for_turn(h->guard);
+        wait_for_turn(h->txn);
     }
     if (h->object && h->users == 0)
         handle_release(h);
@@ -122,7 +122,7 @@ void handle_dealloc(PyObject *self)
     if (h->root && h->object)
         return; /* the session still lists it, and the process is about to end */
     Py_XDECREF(h->name);
-    Py_XDECREF((PyObject *)h->guard);
+    Py_XDECREF((PyObject *)h->txn);
     Py_XDECREF((PyObject *)h->root);
     PyObject_Free(self);
     Py_DECREF((PyObject *)type);
@@ -204,8 +204,8 @@ bool call_enter(call *c, PyObject *self, enum kind kind, handle *view)
 
     if (thread_merges)
         return refuse_in_merge();
-    if (h->guard)
-        view = h->guard;
+    if (h->txn)
+        view = h->txn;
     if (view && view->session != h->session) {
         PyErr_SetString(PyExc_ValueError, "the keyspace belongs to another store");
         return false;

@@ -21,7 +21,7 @@ PyObject *py_iterate(PyObject *self, PyObject *args)
     h->reverse = reverse;
     h->keys_only = keys_only;
     if (view && view->kind == KIND_TXN)
-        h->guard = (handle *)Py_NewRef((PyObject *)view);
+        h->txn = (handle *)Py_NewRef((PyObject *)view);
     use_view(view, &range.snapshot, &range.txn);
     call_unlock(&c);
     err = kv_iter_open(c.object, &range, &iter);

@@ -170,10 +170,10 @@ static int counter_read(kvi_api_store *s, const own_key *key, uint32_t *next)
     return kvi_sst_is_damage(err) ? KV_OK : err;
 }
 
-/** Writes the record of a new keyspace under a guard of the id counter. For a named keyspace, also
- *  writes the counter. KVI_STALE: another keyspace was created concurrently. */
+/** Writes the record of a new keyspace under a precondition on the id counter. For a named
+ *  keyspace, also writes the counter. KVI_STALE: another keyspace was created concurrently. */
 static int record_write(kvi_api_store *s, const own_key *record_key, const own_key *counter_key,
-                        const record *r, const kvi_lsm_guard *guard)
+                        const record *r, const kvi_lsm_precondition *precondition)
 {
     uint8_t value[KVI_KEYSPACE_RECORD_LEN], counter[KVI_KEYSPACE_COUNTER_LEN];
     kvi_lsm_op ops[] = {
@@ -184,9 +184,9 @@ static int record_write(kvi_api_store *s, const own_key *record_key, const own_k
     };
     kvi_lsm_write w = {.ops = ops,
                        .count = r->id == KVI_KEYSPACE_DEFAULT ? 2 : 4,
-                       .guarded = true,
+                       .conditional = true,
                        .needed = true,
-                       .guard = *guard};
+                       .precondition = *precondition};
     int err;
 
     value[KVI_KEYSPACE_VERSION_AT] = counter[KVI_KEYSPACE_VERSION_AT] = KVI_KEYSPACE_VERSION;
@@ -245,13 +245,13 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
                                record *out)
 {
     own_key record_key, counter_key;
-    kvi_lsm_guard guard;
+    kvi_lsm_precondition precondition;
     bool lost;
     int err;
 
     own_key_make(&record_key, KVI_KEYSPACE_RECORD_KEY, name);
     own_key_make(&counter_key, KVI_KEYSPACE_COUNTER_KEY, kvi_slice_of(NULL, 0));
-    err = kvi_api_guard(s, counter_key.own, &guard);
+    err = kvi_api_precondition(s, counter_key.own, &precondition);
     if (!err)
         err = record_read(s, &record_key, out);
     if (!err)
@@ -275,7 +275,7 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
      * because it crashed before the record was written. */
     if (s->read_only || (lost && !policy))
         return KV_OK;
-    return record_write(s, &record_key, &counter_key, out, &guard);
+    return record_write(s, &record_key, &counter_key, out, &precondition);
 }
 
 /** Initializes the handle of the keyspace called name, and creates the keyspace if it does not

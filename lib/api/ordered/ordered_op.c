@@ -2,10 +2,10 @@
  * Get, put, delete and add in an ordered store. They call the engine directly, in the caller's
  * thread.
  *
- * A write with a condition or a context takes a guard of the key, reads the current version, checks
- * the condition, and writes under the guard. If another write to the key intervened, the engine
- * returns KVI_STALE and all steps are repeated. An addition does the same, and computes its value
- * from the one that it has read.
+ * A write with a condition or a context takes a precondition on the key, reads the current version,
+ * checks the condition, and writes under the precondition. If another write to the key intervened,
+ * the engine returns KVI_STALE and all steps are repeated. An addition does the same, and computes
+ * its value from the one that it has read.
  *
  * A durable addition is readable before its sync, like a submitted write. Otherwise the next
  * addition to the key would wait for that sync, and no two could share one.
@@ -221,9 +221,9 @@ KVI_NOINLINE static int write_demanding(kv *db, kvi_lsm_write *w, kvi_api_deferr
 {
     kvi_slice key = w->ops[0].key;
 
-    w->guarded = true;
+    w->conditional = true;
     for (unsigned tries = 0; tries < KVI_API_TRIES_MAX; tries++) {
-        int err = kvi_api_guard(db->store, key, &w->guard);
+        int err = kvi_api_precondition(db->store, key, &w->precondition);
 
         if (!err)
             err = examine(db, key, d, a, current);

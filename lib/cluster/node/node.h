@@ -64,7 +64,7 @@ typedef struct kvi_node_config {
     /** Returns true if after_step has callbacks to run. May be NULL. */
     bool (*callbacks_due)(void *user);
     void *user;
-    /** Guards the posts, for kvi_node_post_locked(). Borrowed. NULL: the node has its own. */
+    /** Protects the posts, for kvi_node_post_locked(). Borrowed. NULL: the node has its own. */
     kvi_os_mutex *posts_lock;
     kvi_node_stats *figures; /* written at the end of each step; may be NULL */
     kvi_remote_host host;

@@ -61,7 +61,7 @@ typedef struct kvi_storage {
     bool ingest_ended; /* its `done` is due */
     uint32_t jobs;     /* submitted, and not returned yet */
     bool closing;      /* reads and scans that are requested from now on are canceled */
-    /* Results of other threads, guarded by `lock`. */
+    /* Results of other threads, protected by `lock`. */
     kvi_os_mutex lock;
     kvi_list back;
     bool write_back, sync_back, ingest_back;

@@ -110,7 +110,7 @@ static void write_try(kvi_storage *s)
         s->write_waiter.wake = write_wake;
         s->write.waiter = &s->write_waiter;
         r = kvi_lsm_write_ops(s->lsm, &s->write);
-        KVI_ASSERT(r != KVI_STALE); /* the write has no guard */
+        KVI_ASSERT(r != KVI_STALE); /* the write has no precondition */
     } while (r == KVI_AGAIN && ++s->write_tries < KVI_STORAGE_RETRIES_MAX);
     if (r == KVI_PENDING) {
         s->stalled_at = kvi_os_mono_ns(s->env->clock);

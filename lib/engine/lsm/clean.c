@@ -34,12 +34,12 @@ void kvi_lsm_file_obsolete(kvi_version_file *f, void *lsm)
  *  be closing it. */
 static void uncache(kvi_lsm *l, const kvi_version_file *f)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
+    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
     kvi_lsm_table *t = atomic_load(&f->table);
 
     if (t)
         kvi_lsm_table_ref(t);
-    kvi_epoch_leave(l->epoch, guard);
+    kvi_epoch_leave(l->epoch, section);
     if (t) {
         kvi_sst_table_drop_cached(t->table);
         kvi_lsm_table_unref(t);

@@ -21,7 +21,7 @@ void kvi_lsm_damage_deinit(kvi_lsm_damage *d)
     kvi_os_mutex_deinit(&d->lock);
 }
 
-/* --- the list, guarded by the lock -------------------------------------------------------- */
+/* --- the list, protected by the lock ------------------------------------------------------ */
 
 static kvi_lsm_damaged *find(kvi_lsm_damage *d, uint64_t table)
 {

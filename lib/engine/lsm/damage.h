@@ -54,7 +54,7 @@ typedef struct kvi_lsm_damaged {
 } kvi_lsm_damaged;
 
 typedef struct kvi_lsm_damage {
-    kvi_os_mutex lock; /* a leaf; guards the list */
+    kvi_os_mutex lock; /* a leaf; protects the list */
     kvi_lsm_damaged list[KVI_LSM_DAMAGED_MAX];
     uint32_t count;
     _Atomic uint32_t lost; /* number of tables in the list that are lost and not repaired */

@@ -16,7 +16,7 @@
  *    reader pass the other items' tombstones again. Readers earn these splits, so writes that fill
  *    a deleted range again make only few.
  *
- * `write_lock` guards the runs. Iterators take it only after several deleted keys in a row. They
+ * `write_lock` protects the runs. Iterators take it only after several deleted keys in a row. They
  * never wait for it: while a writer has it, they go on without the runs.
  */
 #ifndef KVI_LSM_DELETED_RUNS_H

@@ -59,7 +59,7 @@ typedef struct kvi_lsm_disk_space {
     _Atomic uint64_t left, reserve; /* bytes, as last measured */
     _Atomic uint64_t entry_bytes;   /* average size of entries with a value, as last measured */
     _Atomic uint32_t measurements;  /* number of measurements */
-    /* `write_lock` guards the rest. */
+    /* `write_lock` protects the rest. */
     uint32_t failures;              /* consecutive failures of background work for lack of space */
     uint64_t retry_ns;              /* if failures > 0: earliest time of the next attempt */
     uint64_t next_check_ns;         /* puts are refused without another check until then */

@@ -26,7 +26,8 @@ typedef struct kvi_lsm_doubt {
     /* Number of the newest segment in doubt; 0: none. Written under `write_lock`. */
     _Atomic uint64_t log;
     _Atomic bool manifest; /* written under `manifest_lock` */
-    /* The result of an edit that may be on disk, referenced; or NULL. `manifest_lock` guards it. */
+    /* The result of an edit that may be on disk, referenced; or NULL. `manifest_lock` protects
+     * it. */
     struct kvi_version *version;
 } kvi_lsm_doubt;
 

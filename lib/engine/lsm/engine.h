@@ -1,10 +1,10 @@
 /*
- * The internals of the engine: the struct behind kvi_lsm, grouped by the lock that guards each
+ * The internals of the engine: the struct behind kvi_lsm, grouped by the lock that protects each
  * part, and the functions that the files of this folder offer each other. No other folder includes
  * it.
  *
  * Locks, by rank: manifest < sync < log sync < write < snapshot < tables. Everything that no lock
- * guards is atomic, or fixed after open.
+ * protects is atomic, or fixed after open.
  *
  * - A write (write.c) reserves its sequence numbers, log space and memtable space under
  *   `write_lock`. It is written to the log with others (group_commit.c), inserted, and published
@@ -42,7 +42,7 @@
 #include "system/base/error.h"
 #include "system/base/histogram.h"
 
-/** One segment of the log. No record crosses a segment boundary. `write_lock` guards all fields,
+/** One segment of the log. No record crosses a segment boundary. `write_lock` protects all fields,
  *  unless their comments say otherwise. */
 typedef struct kvi_lsm_segment {
     kvi_list link;
@@ -60,7 +60,7 @@ typedef struct kvi_lsm_segment {
      * that succeeded. */
     uint64_t populate_end;
     bool populated;
-    /* The newest watermark is not on disk yet. `log_sync_lock` guards this. */
+    /* The newest watermark is not on disk yet. `log_sync_lock` protects this. */
     bool watermark_unsynced;
     bool full;         /* it takes no more records, whatever its capacity */
     bool in_doubt;     /* doubt.h: its file is not used again */
@@ -128,7 +128,7 @@ struct kvi_lsm {
 
     _Atomic int broken;                    /* KV_OK, or the reason why writes are refused */
     char broken_why[KVI_ERROR_DETAIL_MAX]; /* written once, before `broken` */
-    uint64_t replaced_seq; /* end of the pass (replaced.c), or 0; `write_lock` guards it */
+    uint64_t replaced_seq; /* end of the pass (replaced.c), or 0; `write_lock` protects it */
     kvi_lsm_disk_space disk_space;
     kvi_lsm_doubt doubt;
     kvi_lsm_rate_limit rate_limit;
@@ -151,7 +151,8 @@ struct kvi_lsm {
     /* There are too many range tombstones, and compactions that remove some. */
     _Atomic bool ranges_overdue;
     _Atomic(kvi_version_file *) obsolete_files; /* obsolete tables, for the cleaner */
-    _Atomic(struct kvi_lsm_guards *) guards;    /* NULL until the first conditional write */
+    /* NULL until the first conditional write */
+    _Atomic(struct kvi_lsm_preconditions *) preconditions;
     _Atomic(struct kvi_lsm_deleted_runs *) deleted_runs; /* NULL until the first one */
     _Atomic(struct kvi_lsm_ingestion *) ingestion;       /* in progress (ingest.h), or NULL */
     uint32_t ingested_series; /* of the compaction task; see kvi_sst_builder_set_series() */
@@ -201,7 +202,7 @@ struct kvi_lsm {
     kvi_lsm_throttle throttle;
     uint64_t deleted_runs_seq; /* iterators below this sequence report no deleted runs */
 
-    kvi_os_mutex snapshot_lock; /* guards `snapshots` and `iters` */
+    kvi_os_mutex snapshot_lock; /* protects `snapshots` and `iters` */
     kvi_list snapshots;         /* ascending by seq; includes the snapshots of iterators */
     kvi_list iters;             /* all open iterators, linked by kvi_lsm_iter.link */
 
@@ -405,9 +406,9 @@ void kvi_lsm_segment_run(void *lsm);
 /** Ends a reader's epoch. If this reader has held up a poll, it frees the evicted blocks itself:
  *  that costs less than waking a thread. For replaced tables it requests the cleaner, because no
  *  later reader or writer may do so. */
-static inline void kvi_lsm_leave(kvi_lsm *l, kvi_epoch_guard guard)
+static inline void kvi_lsm_leave(kvi_lsm *l, kvi_epoch_section section)
 {
-    kvi_epoch_leave(l->epoch, guard);
+    kvi_epoch_leave(l->epoch, section);
     if (!kvi_epoch_needs_poll(l->epoch))
         return;
     kvi_epoch_poll_deferred(l->epoch);
@@ -417,7 +418,7 @@ static inline void kvi_lsm_leave(kvi_lsm *l, kvi_epoch_guard guard)
 
 /** Does the work of kvi_lsm_get_value() for a view, within an epoch. g->seq was loaded after the
  *  view. */
-int kvi_lsm_get_from(kvi_lsm *l, const kvi_lsm_view *view, kvi_epoch_guard guard,
+int kvi_lsm_get_from(kvi_lsm *l, const kvi_lsm_view *view, kvi_epoch_section section,
                      const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value *out) KVI_NODISCARD;
 
 /** Makes idle iterators release views that are not current, with their memtables and tables
@@ -429,15 +430,15 @@ void kvi_lsm_iters_release_views(kvi_lsm *l);
 /** Adds a snapshot of what is published now to the list. Requires `snapshot_lock`. */
 void kvi_lsm_snapshot_add(kvi_lsm *l, kvi_lsm_snapshot *out);
 
-/* --- guards (guard.c) --------------------------------------------------------------------- */
+/* --- preconditions (precondition.c) ----------------------------------------------------------- */
 
-/** Returns whether the guard of w still holds. Requires `write_lock`. */
-bool kvi_lsm_guard_holds(const kvi_lsm *l, const kvi_lsm_write *w);
+/** Returns whether the precondition of w still holds. Requires `write_lock`. */
+bool kvi_lsm_precondition_holds(const kvi_lsm *l, const kvi_lsm_write *w);
 /** Records that the ops of w are reserved. Requires `write_lock`. */
-void kvi_lsm_guard_note(kvi_lsm *l, const kvi_lsm_write *w);
+void kvi_lsm_precondition_note(kvi_lsm *l, const kvi_lsm_write *w);
 /** Forgets sequences above last, which were released. Requires `write_lock`. */
-void kvi_lsm_guards_lower(kvi_lsm *l, uint64_t last);
-void kvi_lsm_guards_free(kvi_lsm *l);
+void kvi_lsm_preconditions_lower(kvi_lsm *l, uint64_t last);
+void kvi_lsm_preconditions_free(kvi_lsm *l);
 
 /* --- range tombstones (range_write.c, range_read.c, range_cursor.c, range_reclaim.c) -------- */
 

@@ -49,7 +49,7 @@ typedef struct kvi_lsm_collection {
 
 /** Times are monotonic, unless they are in ms. */
 typedef struct kvi_lsm_garbage {
-    bool asleep; /* the next write must set the timer; `write_lock` guards it, and the timer */
+    bool asleep; /* the next write must set the timer; `write_lock` protects it, and the timer */
     /* The end of a snapshot below this sequence must set the timer; 0: one has ended. */
     _Atomic uint64_t pinned_below;
     enum kvi_lsm_garbage_phase phase;

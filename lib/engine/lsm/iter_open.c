@@ -13,7 +13,7 @@
  * `own` is not on the list. The view is loaded after the sequence: see view.h. */
 static kvi_lsm_view *pin_view(kvi_lsm *l, uint64_t *seq, kvi_lsm_snapshot *own)
 {
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
     kvi_lsm_view *view;
 
     kvi_list_init(&own->link);
@@ -22,10 +22,10 @@ static kvi_lsm_view *pin_view(kvi_lsm *l, uint64_t *seq, kvi_lsm_snapshot *own)
         *seq = own->seq;
     }
     KVI_ASSERT(*seq <= KVI_SEQ_MAX);
-    guard = kvi_epoch_enter(l->epoch);
+    section = kvi_epoch_enter(l->epoch);
     view = atomic_load(&l->view);
     kvi_lsm_view_ref(view);
-    kvi_lsm_leave(l, guard);
+    kvi_lsm_leave(l, section);
     return view;
 }
 

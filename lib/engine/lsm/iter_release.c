@@ -83,7 +83,7 @@ void kvi_lsm_iter_keep_view(kvi_lsm_iter *it)
 int kvi_lsm_iter_resume(kvi_lsm_iter *it)
 {
     kvi_lsm *l = it->l;
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
     kvi_lsm_view *view;
     int err;
 
@@ -92,10 +92,10 @@ int kvi_lsm_iter_resume(kvi_lsm_iter *it)
         kvi_lsm_iter_end_loan(it);
         return KV_OK;
     }
-    guard = kvi_epoch_enter(l->epoch);
+    section = kvi_epoch_enter(l->epoch);
     view = atomic_load(&l->view);
     kvi_lsm_view_ref(view);
-    kvi_lsm_leave(l, guard);
+    kvi_lsm_leave(l, section);
     err = kvi_lsm_iter_switch_view(it, view);
     if (err)
         kvi_lsm_view_unref(view);

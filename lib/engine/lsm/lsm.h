@@ -144,22 +144,23 @@ typedef struct kvi_lsm_op {
 } kvi_lsm_op;
 
 /** Detects conflicts of a conditional write: valid as long as no other write touched the key, or
- *  another key in its slot. The guard of a transaction is its read set instead (read_set.h). */
-typedef struct kvi_lsm_guard {
+ *  another key in its slot. The precondition of a transaction is its read set instead
+ *  (read_set.h). */
+typedef struct kvi_lsm_precondition {
     uint32_t slot;
     union {
         uint64_t seen;
         struct kvi_lsm_read_set *reads;
     };
-} kvi_lsm_guard;
+} kvi_lsm_precondition;
 
 /** Operations that take effect atomically. The caller owns everything in it and does not change it
  *  until the write is decided. */
 typedef struct kvi_lsm_write {
     const kvi_lsm_op *ops;
     uint32_t count; /* at least 1 */
-    bool guarded;
-    kvi_lsm_guard guard;
+    bool conditional;
+    kvi_lsm_precondition precondition;
     /* Accepted even while disk space is low: for writes that free space in the end, and for the
      * store's own records. A write that deletes more than it puts is always accepted. */
     bool needed;
@@ -210,7 +211,7 @@ size_t kvi_lsm_write_max(const kvi_lsm *l);
  * - KVI_PENDING: the waiter receives the result. That is KV_OK (readable now), KVI_AGAIN (a stall
  *   is over and nothing was written: call again), KVI_LEAD (call again at once with the write
  *   unchanged: other writers wait for this thread to write the log), or an error.
- * - KVI_STALE: the guard no longer holds, and nothing was written.
+ * - KVI_STALE: the precondition no longer holds, and nothing was written.
  * - KV_ETOOBIG, KV_ENOMEM, KV_ENOSPC: nothing was written. KV_ENOSPC passes once there is space.
  * - KV_EIO: it is not readable, but the next session may find it, unless a later write succeeds.
  */
@@ -226,9 +227,9 @@ void kvi_lsm_write_spin(kvi_lsm *l, const kvi_lsm_write *w);
  *  disk. The waiter is woken as usual. */
 void kvi_lsm_write_prepare_segment(kvi_lsm *l, const kvi_lsm_write *w);
 
-/** Begins a conditional write: take the guard, read the key, then write with the guard. Returns
- *  KVI_AGAIN if a write to the key is in flight: yield and call again. */
-int kvi_lsm_guard_take(kvi_lsm *l, kvi_slice key, kvi_lsm_guard *out) KVI_NODISCARD;
+/** Begins a conditional write: take the precondition, read the key, then write with the
+ *  precondition. Returns KVI_AGAIN if a write to the key is in flight: yield and call again. */
+int kvi_lsm_precondition_take(kvi_lsm *l, kvi_slice key, kvi_lsm_precondition *out) KVI_NODISCARD;
 
 /** Makes every write up to seq durable. seq must be published. Returns KV_OK when it is done. One
  *  caller at a time is the leader and blocks in a sync that covers everything published by then.

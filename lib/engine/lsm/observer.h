@@ -8,7 +8,7 @@
  *    unreadable (damage.h); an ingestion adds keys, which only a node does (ingest.h).
  * 3. The engine calls an observer under `write_lock`, on the thread of any writer. So the function
  *    must be short, must not call the engine, and may take only locks that rank above `write`
- *    (os/lock.h). `write_lock` can guard the observer's own state: see kvi_lsm_observers_lock().
+ *    (os/lock.h). `write_lock` can protect the observer's own state: see kvi_lsm_observers_lock().
  * 4. Without observers a write pays one load.
  *
  * Any thread. No observer is registered when the engine is closed.

@@ -43,18 +43,18 @@ static void add_parts(kvi_lsm_range_filter *s, kvi_range_tombstones *ranges)
 void kvi_lsm_range_filter_init(kvi_lsm_range_filter *s, kvi_lsm *l, const kvi_lsm_view *v,
                                uint64_t seq)
 {
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
 
     s->seq = seq;
     s->count = 0;
     if (KVI_LIKELY(!atomic_load(&l->ranged)))
         return;
-    guard = kvi_epoch_enter(l->epoch); /* the set of the active memtable may be replaced */
+    section = kvi_epoch_enter(l->epoch); /* the set of the active memtable may be replaced */
     add_parts(s, kvi_memtable_ranges(v->mem));
     for (uint32_t i = 0; i < v->imm_count; i++)
         add_parts(s, kvi_memtable_ranges(v->imm[i]));
     add_parts(s, v->version->ranges);
-    kvi_epoch_leave(l->epoch, guard);
+    kvi_epoch_leave(l->epoch, section);
 }
 
 void kvi_lsm_range_filter_deinit(kvi_lsm_range_filter *s)

@@ -279,11 +279,11 @@ static int answer(const kvi_lsm *l, const hit *h, int64_t now_ms, kvi_buf *copy,
     return r;
 }
 
-int kvi_lsm_get_from(kvi_lsm *l, const kvi_lsm_view *view, kvi_epoch_guard guard,
+int kvi_lsm_get_from(kvi_lsm *l, const kvi_lsm_view *view, kvi_epoch_section section,
                      const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value *out)
 {
     hit h;
-    int r = find(l, view, guard.slot, g, g->seq, &h);
+    int r = find(l, view, section.slot, g, g->seq, &h);
 
     return r == KV_OK ? answer(l, &h, g->now_ms, copy, out) : r;
 }
@@ -296,14 +296,14 @@ static uint64_t reader_seq(kvi_lsm *l, const kvi_lsm_get *g)
 
 static int get_value(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value *out)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
+    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
     const kvi_lsm_view *view = atomic_load(&l->view);
     kvi_lsm_get at = *g;
     int r;
 
     at.seq = reader_seq(l, g);
-    r = kvi_lsm_get_from(l, view, guard, &at, copy, out);
-    kvi_lsm_leave(l, guard);
+    r = kvi_lsm_get_from(l, view, section, &at, copy, out);
+    kvi_lsm_leave(l, section);
     return r;
 }
 
@@ -319,11 +319,11 @@ int kvi_lsm_get_value(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_v
 
 static int get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
+    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
     const kvi_lsm_view *view = atomic_load(&l->view);
     kvi_lsm_content content;
     hit h;
-    int r = find(l, view, guard.slot, g, reader_seq(l, g), &h);
+    int r = find(l, view, section.slot, g, reader_seq(l, g), &h);
 
     if (r == KV_OK) {
         r = kvi_lsm_entry_open(h.tag, h.value, g->now_ms, &content);
@@ -332,7 +332,7 @@ static int get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out)
         if (h.owned)
             kvi_sst_block_unref(h.block);
     }
-    kvi_lsm_leave(l, guard);
+    kvi_lsm_leave(l, section);
     return r;
 }
 

@@ -21,7 +21,7 @@
 
 typedef struct reading {
     kvi_lsm *l;
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
     kvi_lsm_view *view;
     size_t reads;    /* reads so far, including those without a result */
     kvi_lsm_get get; /* parameters of the current read */
@@ -37,8 +37,8 @@ static void count_read(reading *g)
     if (KVI_UNLIKELY(g->reads > 0 && g->reads % EPOCH_READS == 0)) {
         if (g->reads == EPOCH_READS)
             kvi_lsm_view_ref(g->view);
-        kvi_lsm_leave(g->l, g->guard);
-        g->guard = kvi_epoch_enter(g->l->epoch);
+        kvi_lsm_leave(g->l, g->section);
+        g->section = kvi_epoch_enter(g->l->epoch);
     }
     g->reads++;
 }
@@ -47,7 +47,7 @@ static void read_one(reading *g, kvi_lsm_read *r)
 {
     count_read(g);
     g->get.key = r->key;
-    r->err = kvi_lsm_get_from(g->l, g->view, g->guard, &g->get, r->copy, &r->value);
+    r->err = kvi_lsm_get_from(g->l, g->view, g->section, &g->get, r->copy, &r->value);
     if (KVI_LIKELY(r->err == KV_OK || r->err == KV_ENOTFOUND || r->err == KVI_AGAIN) || g->failed)
         return;
     g->failed = true;
@@ -78,8 +78,8 @@ static size_t read_or_ask(reading *g, kvi_lsm_read *reads, size_t count)
  * once tables were closed. */
 static bool read_all(kvi_lsm *l, const kvi_lsm_get *get, kvi_lsm_read *reads, size_t count)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
-    reading g = {.l = l, .guard = guard, .view = atomic_load(&l->view), .get = *get};
+    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
+    reading g = {.l = l, .section = section, .view = atomic_load(&l->view), .get = *get};
     size_t left;
 
     if (get->seq == KVI_LSM_SEQ_LATEST)
@@ -93,7 +93,7 @@ static bool read_all(kvi_lsm *l, const kvi_lsm_get *get, kvi_lsm_read *reads, si
         read_one(&g, &reads[i]);
         left--;
     }
-    kvi_lsm_leave(l, g.guard);
+    kvi_lsm_leave(l, g.section);
     if (g.reads > EPOCH_READS)
         kvi_lsm_view_unref(g.view);
     if (g.failed)

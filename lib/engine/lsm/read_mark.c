@@ -7,11 +7,11 @@
 
 kvi_lsm_read_mark kvi_lsm_read_mark_now(kvi_lsm *l)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
+    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
     kvi_lsm_read_mark mark = {.edits = atomic_load(&l->view)->version->edits};
 
     mark.seq = atomic_load(&l->published); /* after the view, so no table has a later entry */
-    kvi_lsm_leave(l, guard);
+    kvi_lsm_leave(l, section);
     return mark;
 }
 
@@ -31,10 +31,10 @@ static bool has_newer(const kvi_lsm_view *v, kvi_slice key, uint64_t seq)
 
 bool kvi_lsm_is_unchanged(kvi_lsm *l, kvi_slice key, kvi_lsm_read_mark since)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
+    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
     const kvi_lsm_view *view = atomic_load(&l->view);
     bool unchanged = view->version->edits == since.edits && !has_newer(view, key, since.seq);
 
-    kvi_lsm_leave(l, guard);
+    kvi_lsm_leave(l, section);
     return unchanged;
 }

@@ -29,7 +29,8 @@ static void on_published(kvi_lsm_observer *self, const kvi_lsm_write *w)
 {
     kvi_lsm_read_set *r = KVI_CONTAINER_OF(self, kvi_lsm_read_set, observer);
 
-    if (w->guarded && w->guard.slot == KVI_LSM_GUARD_READS && w->guard.reads == r) {
+    if (w->conditional && w->precondition.slot == KVI_LSM_PRECONDITION_READS &&
+        w->precondition.reads == r) {
         kvi_lsm_observer_leave(self);
         r->registered = false;
     } else if (!r->stale) {
@@ -269,8 +270,8 @@ int kvi_lsm_read_set_check(kvi_lsm_read_set *r, kvi_lsm_write *w)
     if (r->spans.count == 0)
         return KV_OK;
     stop_observing(r);
-    w->guarded = true;
-    w->guard = (kvi_lsm_guard){.slot = KVI_LSM_GUARD_READS, .reads = r};
+    w->conditional = true;
+    w->precondition = (kvi_lsm_precondition){.slot = KVI_LSM_PRECONDITION_READS, .reads = r};
     r->registered = true;
     published = kvi_lsm_observer_add(r->lsm, &r->observer);
     if (published != r->snapshot.seq)

@@ -22,8 +22,8 @@
 #include "engine/lsm/observer.h"
 #include "system/base/key_map.h"
 
-/** kvi_lsm_guard.slot of a guard that is a read set. */
-#define KVI_LSM_GUARD_READS UINT32_MAX
+/** kvi_lsm_precondition.slot of a precondition that is a read set. */
+#define KVI_LSM_PRECONDITION_READS UINT32_MAX
 
 /** Must not move. */
 typedef struct kvi_lsm_read_set {
@@ -34,7 +34,7 @@ typedef struct kvi_lsm_read_set {
     bool has_snapshot;
     int64_t expires_ms; /* the earliest of the values that were read; 0: none */
     kvi_buf scratch;
-    /* While it is registered, `write_lock` guards the rest. */
+    /* While it is registered, `write_lock` protects the rest. */
     kvi_lsm_observer observer;
     bool registered, stale;
     uint64_t awaited; /* the unpublished write for which step 3 has refused; 0: none */
@@ -61,8 +61,8 @@ void kvi_lsm_read_set_add_expiry(kvi_lsm_read_set *r, int64_t expires_ms);
 int kvi_lsm_read_set_get(kvi_lsm_read_set *r, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
     KVI_NODISCARD;
 
-/** Does steps 1 and 2 for w, and gives it the guard for step 3, which kvi_lsm_write_ops() does.
- *  Returns KV_OK, KV_ECONFLICT, or the error of a read. */
+/** Does steps 1 and 2 for w, and gives it the precondition for step 3, which kvi_lsm_write_ops()
+ *  does. Returns KV_OK, KV_ECONFLICT, or the error of a read. */
 int kvi_lsm_read_set_check(kvi_lsm_read_set *r, kvi_lsm_write *w) KVI_NODISCARD;
 
 /** After KVI_STALE: returns whether the write that was the reason is still in flight. Until it has

@@ -107,7 +107,7 @@ static int judge_by_table(kvi_lsm *l, kvi_version_file *f, sample *e)
 /** Judges an entry of the table own by all newer data. */
 static int judge_by_newer(kvi_lsm *l, const kvi_version_file *own, sample *e)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
+    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
     const kvi_lsm_view *view = atomic_load(&l->view);
     const kvi_version *v = view->version;
     kvi_slice key = kvi_buf_slice(&e->key);
@@ -128,7 +128,7 @@ static int judge_by_newer(kvi_lsm *l, const kvi_version_file *own, sample *e)
                 err = judge_by_table(l, v->level[level].files[at], e);
         }
     }
-    kvi_lsm_leave(l, guard);
+    kvi_lsm_leave(l, section);
     return err;
 }
 

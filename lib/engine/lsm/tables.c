@@ -80,7 +80,7 @@ static void release(kvi_retired *retired)
     kvi_lsm_table_unref(KVI_CONTAINER_OF(retired, kvi_lsm_table, retired));
 }
 
-/* --- the clock, guarded by the lock ------------------------------------------------------- */
+/* --- the clock, protected by the lock ----------------------------------------------------- */
 
 static void level_add(kvi_lsm_tables *t, kvi_lsm_table *table)
 {
@@ -446,12 +446,12 @@ int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **o
     int err;
 
     do {
-        kvi_epoch_guard guard = kvi_epoch_enter(t->epoch);
+        kvi_epoch_section section = kvi_epoch_enter(t->epoch);
 
         err = kvi_lsm_tables_get(t, f, false, out);
         if (!err)
             kvi_lsm_table_ref(*out);
-        kvi_epoch_leave(t->epoch, guard);
+        kvi_epoch_leave(t->epoch, section);
     } while (err == KV_EMFILE && kvi_lsm_tables_free_descriptors(t));
     return err;
 }

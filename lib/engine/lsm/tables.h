@@ -47,7 +47,7 @@ typedef struct kvi_lsm_tables {
     const kvi_sst_env *sst;
     kvi_os_dir *dir;   /* borrowed */
     kvi_epoch *epoch;  /* borrowed */
-    kvi_os_mutex lock; /* rank TABLES; guards the clock; never held during I/O */
+    kvi_os_mutex lock; /* rank TABLES; protects the clock; never held during I/O */
     kvi_list clock;
     uint32_t open_count, open_max;
     uint32_t open_max_before;  /* open_max before file descriptors ran out; 0: they never did */

@@ -19,7 +19,7 @@
  *    measured. Without that option, a clock that stands still during background work measures
  *    nothing, and no writer is delayed.
  *
- * `write_lock` guards all of it.
+ * `write_lock` protects all of it.
  */
 #ifndef KVI_LSM_THROTTLE_H
 #define KVI_LSM_THROTTLE_H

@@ -58,7 +58,7 @@ struct kvi_version_file {
      * The compaction task's. */
     uint64_t checked;
     _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables.h */
-    uint8_t level;           /* its latest level; guarded by the lock of lsm/tables.h */
+    uint8_t level;           /* its latest level; protected by the lock of lsm/tables.h */
     _Atomic bool doomed;     /* removed by an edit in force: its file is to be deleted */
     _Atomic bool kept;       /* if doomed: its file is kept for inspection instead (lsm/damage.h) */
     _Atomic bool incomplete; /* some of it cannot be read: no compaction uses it (lsm/damage.h) */

@@ -132,18 +132,18 @@ static int read_on(table_cursor *tc, kvi_sst_block **out)
 static kvi_sst_block *from_cache(const table_cursor *tc)
 {
     const kvi_sst_table *t = tc->find.t;
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
     kvi_sst_block *b;
 
     if (!tc->find.place.slot)
         return kvi_sst_cache_find(t->ctx->cache, t->file_no, tc->find.place.at.offset, NULL);
-    guard = kvi_epoch_enter(t->ctx->epoch);
+    section = kvi_epoch_enter(t->ctx->epoch);
     b = kvi_sst_cache_peek(tc->find.place.slot);
     if (b) {
         kvi_sst_block_prefetch(b);
         kvi_sst_block_ref(b);
     }
-    kvi_epoch_leave(t->ctx->epoch, guard);
+    kvi_epoch_leave(t->ctx->epoch, section);
     return b;
 }
 

@@ -322,13 +322,13 @@ static int read_piece(const kvi_sst_table *t, uint32_t piece, enum kvi_sst_read 
 static int fetch(const kvi_sst_table *t, uint32_t piece, enum kvi_sst_read how, kvi_sst_block **out)
 {
     kvi_sst_slot *slot = &t->pieces->slots[piece];
-    kvi_epoch_guard guard = kvi_epoch_enter(t->ctx->epoch);
+    kvi_epoch_section section = kvi_epoch_enter(t->ctx->epoch);
     kvi_sst_block *b = kvi_sst_cache_peek(slot);
     int err = KV_OK;
 
     if (b)
         kvi_sst_block_ref(b);
-    kvi_epoch_leave(t->ctx->epoch, guard);
+    kvi_epoch_leave(t->ctx->epoch, section);
     if (!b && how == KVI_SST_READ_NOTHING)
         return KVI_AGAIN;
     if (!b)

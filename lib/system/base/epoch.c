@@ -87,17 +87,17 @@ static uint32_t slot_of_this_thread(void)
     return (uint32_t)(kvi_mix64(kvi_thread_id()) % KVI_EPOCH_SLOTS);
 }
 
-kvi_epoch_guard kvi_epoch_enter(kvi_epoch *e)
+kvi_epoch_section kvi_epoch_enter(kvi_epoch *e)
 {
-    kvi_epoch_guard guard = {slot_of_this_thread(), atomic_load(&e->parity)};
+    kvi_epoch_section section = {slot_of_this_thread(), atomic_load(&e->parity)};
 
-    atomic_fetch_add(&e->slots[guard.slot].inside[guard.parity], 1);
-    return guard;
+    atomic_fetch_add(&e->slots[section.slot].inside[section.parity], 1);
+    return section;
 }
 
-void kvi_epoch_leave(kvi_epoch *e, kvi_epoch_guard guard)
+void kvi_epoch_leave(kvi_epoch *e, kvi_epoch_section section)
 {
-    uint32_t before = atomic_fetch_sub(&e->slots[guard.slot].inside[guard.parity], 1);
+    uint32_t before = atomic_fetch_sub(&e->slots[section.slot].inside[section.parity], 1);
 
     KVI_ASSERT(before > 0);
 }

@@ -38,9 +38,9 @@ typedef struct kvi_retired {
     bool deferred; /* retired by kvi_epoch_defer() */
 } kvi_retired;
 
-typedef struct kvi_epoch_guard {
+typedef struct kvi_epoch_section {
     uint32_t slot, parity;
-} kvi_epoch_guard;
+} kvi_epoch_section;
 
 /** Returns NULL if out of memory. */
 kvi_epoch *kvi_epoch_new(const kvi_mem *mem) KVI_NODISCARD;
@@ -48,8 +48,8 @@ kvi_epoch *kvi_epoch_new(const kvi_mem *mem) KVI_NODISCARD;
 /** Releases all retired objects. No reader may be inside. NULL is allowed. */
 void kvi_epoch_free(kvi_epoch *e);
 
-kvi_epoch_guard kvi_epoch_enter(kvi_epoch *e);
-void kvi_epoch_leave(kvi_epoch *e, kvi_epoch_guard guard);
+kvi_epoch_section kvi_epoch_enter(kvi_epoch *e);
+void kvi_epoch_leave(kvi_epoch *e, kvi_epoch_section section);
 
 /** Retires an object that is already unlinked, then releases the objects that are due. These may
  *  belong to others, so the caller holds no lock that any release function takes. A release

@@ -1,6 +1,6 @@
 /*
  * The timers of an executor (executor.h): a list of jobs that ascends by due_ns. An executor has
- * few of them. The caller guards the list, and has initialized the link of each job.
+ * few of them. The caller protects the list, and has initialized the link of each job.
  */
 #ifndef KVI_OS_TIMERS_H
 #define KVI_OS_TIMERS_H

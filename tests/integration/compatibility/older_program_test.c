@@ -3,7 +3,7 @@
  * It uses every public struct. This file must not include today's kv.h, directly or through other
  * headers.
  *
- * Each struct has exactly the size that the older header gives it. Guard bytes follow, which the
+ * Each struct has exactly the size that the older header gives it. Canary bytes follow, which the
  * library must not write.
  */
 #include "older/kv.h"
@@ -16,56 +16,56 @@
 #include "support/tags.h"
 #include "support/tmpdir.h"
 
-#define OK(call)    check_call((call), #call)
-#define GUARD_BYTES 64u
-#define GUARD       0xa5
-#define NODES       3u
+#define OK(call)     check_call((call), #call)
+#define CANARY_BYTES 64u
+#define CANARY       0xa5
+#define NODES        3u
 
-/* --- structs with guard bytes ----------------------------------------------------------------- */
+/* --- structs with canary bytes ---------------------------------------------------------------- */
 
-static struct guarded {
+static struct tracked {
     const char *name;
     uint8_t *bytes;
     size_t len;
-} guarded[64];
-static size_t guarded_count;
+} tracked[64];
+static size_t tracked_count;
 
-/** Allocates count structs, each a copy of init. free_guarded() frees them. */
-static void *guard(const char *name, const void *init, size_t size, size_t count)
+/** Allocates count structs, each a copy of init. free_tracked() frees them. */
+static void *with_canary(const char *name, const void *init, size_t size, size_t count)
 {
-    uint8_t *bytes = malloc(count * size + GUARD_BYTES);
+    uint8_t *bytes = malloc(count * size + CANARY_BYTES);
 
-    cr_assert(bytes && guarded_count < sizeof guarded / sizeof guarded[0]);
+    cr_assert(bytes && tracked_count < sizeof tracked / sizeof tracked[0]);
     for (size_t i = 0; i < count; i++)
         memcpy(bytes + i * size, init, size);
-    memset(bytes + count * size, GUARD, GUARD_BYTES);
-    guarded[guarded_count++] = (struct guarded){name, bytes, count * size};
+    memset(bytes + count * size, CANARY, CANARY_BYTES);
+    tracked[tracked_count++] = (struct tracked){name, bytes, count * size};
     return bytes;
 }
 
-#define ARRAY(type, init, count) ((type *)guard(#type, &(type)init, sizeof(type), (count)))
-#define NEW(type, init)          ((type *)guard(#type, &(type)init, sizeof(type), 1))
+#define ARRAY(type, init, count) ((type *)with_canary(#type, &(type)init, sizeof(type), (count)))
+#define NEW(type, init)          ((type *)with_canary(#type, &(type)init, sizeof(type), 1))
 
-static void check_guards(void)
+static void check_canaries(void)
 {
-    for (const struct guarded *g = guarded; g < guarded + guarded_count; g++)
-        for (size_t i = 0; i < GUARD_BYTES; i++)
-            if (g->bytes[g->len + i] != GUARD)
+    for (const struct tracked *g = tracked; g < tracked + tracked_count; g++)
+        for (size_t i = 0; i < CANARY_BYTES; i++)
+            if (g->bytes[g->len + i] != CANARY)
                 cr_assert_fail("byte %zu after %s was written", i, g->name);
 }
 
-/* The guards come first: a later call may crash on what was overwritten, and hide the cause. */
+/* The canaries come first: a later call may crash on what was overwritten, and hide the cause. */
 static void check_call(int err, const char *call)
 {
-    check_guards();
+    check_canaries();
     cr_assert_eq(err, KV_OK, "%s: %s", call, kv_error_detail());
 }
 
-static void free_guarded(void)
+static void free_tracked(void)
 {
-    check_guards();
-    while (guarded_count > 0)
-        free(guarded[--guarded_count].bytes);
+    check_canaries();
+    while (tracked_count > 0)
+        free(tracked[--tracked_count].bytes);
 }
 
 /* --- the header ------------------------------------------------------------------------------- */
@@ -220,7 +220,7 @@ Test(older_program, uses_an_ordered_store, TAGS(clock))
     OK(kv_close(db));
     cr_assert_gt(allocated, 0);
     kvt_rmtree(dir);
-    free_guarded();
+    free_tracked();
 }
 
 /* --- a cluster -------------------------------------------------------------------------------- */
@@ -353,7 +353,7 @@ Test(older_program, uses_a_cluster, TAGS(clock))
         cr_assert_eq(relays[i].stranger, KV_EACCES);
     }
     kv_loop_free(loop);
-    free_guarded();
+    free_tracked();
 }
 
 #ifndef KV_WITHOUT_TLS
@@ -376,7 +376,7 @@ Test(older_program, makes_a_network_of_tcp, TAGS(clock))
     OK(kv_tcp_stats(tcp, s));
     cr_assert(t->max_message > 0 && t->start && t->stop && s->connected == 0);
     kv_tcp_free(tcp);
-    free_guarded();
+    free_tracked();
 }
 
 #endif

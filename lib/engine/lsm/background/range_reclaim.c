@@ -225,7 +225,7 @@ static int drop_ranges(reclaim_scan *t)
 static void flush_for_ranges(reclaim_scan *t)
 {
     kvi_lsm *l = t->l;
-    kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
+    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
     const kvi_lsm_view *view = atomic_load(&l->view);
     const hiding active = {l, kvi_memtable_ranges(view->mem), &t->readers};
     uint32_t level = 0, at = 0;
@@ -238,7 +238,7 @@ static void flush_for_ranges(reclaim_scan *t)
             (void)!kvi_lsm_rotate(l, 0);
         kvi_os_mutex_unlock(&l->write_lock);
     }
-    kvi_epoch_leave(l->epoch, guard);
+    kvi_epoch_leave(l->epoch, section);
 }
 
 int kvi_lsm_ranges_reclaim(kvi_lsm *l)

@@ -123,7 +123,7 @@ static void cut(part *p, kvi_range_tombstones *const sets[SETS])
 
 int kvi_lsm_estimate(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t *keys, uint64_t *bytes)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(l->epoch);
+    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
     kvi_lsm_view *v = atomic_load(&l->view);
     kvi_range_tombstones *sets[SETS] = {kvi_memtable_ranges(v->mem), v->version->ranges};
     double key_sum = 0, byte_sum = 0;
@@ -135,7 +135,7 @@ int kvi_lsm_estimate(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t *keys, uint64
         sets[2 + i] = kvi_memtable_ranges(v->imm[i]);
     for (unsigned i = 0; i < SETS; i++)
         kvi_range_tombstones_ref(sets[i]);
-    kvi_lsm_leave(l, guard);
+    kvi_lsm_leave(l, section);
     while (!err && kvi_slice_cmp(p.to, b->to) < 0) {
         p = (part){.from = p.to, .to = b->to};
         cut(&p, sets);

@@ -316,7 +316,7 @@ static void engine_free(kvi_lsm *l)
     kvi_sst_block_allocator_free(l->arena);
     kvi_sst_codec_free(l->codec);
     kvi_manifest_close(&l->manifest);
-    kvi_lsm_guards_free(l);
+    kvi_lsm_preconditions_free(l);
     kvi_lsm_deleted_runs_free(l);
     kvi_mem_free(l->mem, l->log_buffer);
     kvi_lsm_charge_buffer(l->budget, l->log_buffer_len, 0);

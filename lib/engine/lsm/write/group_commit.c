@@ -197,7 +197,7 @@ static void take_back(kvi_lsm *l, kvi_lsm_write *first, kvi_list *failed)
         kvi_list_push_back(failed, &w->order);
     } while (w != first);
     l->next_seq = last + 1;
-    kvi_lsm_guards_lower(l, last);
+    kvi_lsm_preconditions_lower(l, last);
     for (uint32_t i = 0; i < l->imm_count; i++) {
         if (l->imm_last_seq[i] <= last)
             continue;

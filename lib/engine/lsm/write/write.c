@@ -69,7 +69,7 @@ static int reserve(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
     r = kvi_lsm_check_broken(l);
     if (r < 0)
         return r;
-    if (!kvi_lsm_guard_holds(l, w))
+    if (!kvi_lsm_precondition_holds(l, w))
         return KVI_STALE;
     if (l->next_seq + w->count > KVI_SEQ_MAX)
         return kvi_error_set(KV_ENOTSUP, "the store has no sequence numbers left");
@@ -101,7 +101,7 @@ static int reserve(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
         s->last_seq = w->last_seq;
         KVI_ASSERT(s->used <= s->capacity);
     }
-    kvi_lsm_guard_note(l, w);
+    kvi_lsm_precondition_note(l, w);
     kvi_lsm_deleted_runs_note(l, w);
     w->stalled = 0;
     /* Once `write_lock` is released, a queued write belongs to the leader. */

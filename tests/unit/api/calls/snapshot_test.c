@@ -84,7 +84,7 @@ STORE_TEST(values_expire_in_it_too)
 }
 
 /* Reads a key in a snapshot, and writes it only if it has not changed since. */
-STORE_TEST(a_context_from_it_guards_a_write)
+STORE_TEST(a_context_from_it_makes_a_write_conditional)
 {
     kv_result r = KV_RESULT_INIT;
     kv_op at = KV_OP_INIT, under = KV_OP_INIT;

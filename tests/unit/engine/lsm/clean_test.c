@@ -78,7 +78,7 @@ Test(lsm_clean, unreferenced_tables_are_deleted, .init = setup, .fini = teardown
  * afterwards that would run the task. */
 Test(lsm_clean, the_last_reader_has_them_deleted, .init = setup, .fini = teardown)
 {
-    kvi_epoch_guard reader;
+    kvi_epoch_section reader;
     uint64_t first;
 
     flush_value("1");
@@ -95,7 +95,7 @@ Test(lsm_clean, the_last_reader_has_them_deleted, .init = setup, .fini = teardow
 /* Every get beyond the budget evicts a block from inside its epoch. */
 Test(lsm_clean, evicted_blocks_wake_no_task, .init = setup, .fini = teardown)
 {
-    kvi_epoch_guard reader;
+    kvi_epoch_section reader;
 
     flush_value("1");
     clean();
@@ -138,16 +138,16 @@ Test(lsm_clean, an_idle_iterator_keeps_no_tables, .init = setup, .fini = teardow
 
 Test(lsm_clean, a_reader_of_a_view_keeps_its_tables, .init = setup, .fini = teardown)
 {
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
     uint64_t first;
 
     flush_value("1");
     first = newest_table(0);
-    guard = kvi_epoch_enter(e.l->epoch);
+    section = kvi_epoch_enter(e.l->epoch);
     flush_value("2");
     clean();
     cr_assert(engine_has_table(&e, first));
-    kvi_epoch_leave(e.l->epoch, guard);
+    kvi_epoch_leave(e.l->epoch, section);
     clean();
     cr_assert(!engine_has_table(&e, first));
 }

@@ -47,7 +47,7 @@ static void teardown(void)
 /* Gets an entry of a table. Returns the error of the open or of the get. */
 static int use(uint32_t i, uint64_t n)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(f.l->epoch);
+    kvi_epoch_section section = kvi_epoch_enter(f.l->epoch);
     const kvt_entry *e = &model.entries[n % model.count];
     kvi_sst_found found;
     kvi_lsm_table *table;
@@ -61,7 +61,7 @@ static int use(uint32_t i, uint64_t n)
         else
             kvi_sst_block_unref(found.block);
     }
-    kvi_epoch_leave(f.l->epoch, guard);
+    kvi_epoch_leave(f.l->epoch, section);
     return err;
 }
 
@@ -72,7 +72,7 @@ static bool is_open(uint32_t i)
 
 Test(lsm_tables, a_table_is_opened_once, .init = setup, .fini = teardown)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(f.l->epoch);
+    kvi_epoch_section section = kvi_epoch_enter(f.l->epoch);
     kvi_lsm_table *table = NULL, *again = NULL;
 
     make(1);
@@ -84,7 +84,7 @@ Test(lsm_tables, a_table_is_opened_once, .init = setup, .fini = teardown)
     cr_assert(table == again);
     cr_assert_eq(f.l->tables.open_count, 1);
     cr_assert_eq(f.l->tables.memory, kvi_sst_table_memory(table->table));
-    kvi_epoch_leave(f.l->epoch, guard);
+    kvi_epoch_leave(f.l->epoch, section);
 
     kvi_lsm_tables_forget(&f.l->tables, files[0]);
     cr_assert_not(is_open(0));
@@ -209,13 +209,13 @@ Test(lsm_tables, a_cursor_keeps_its_table, .init = setup, .fini = teardown)
 
 Test(lsm_tables, one_that_is_evicted_stays_good_within_the_epoch, .init = setup, .fini = teardown)
 {
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
     kvi_sst_found found;
     kvi_lsm_table *table;
 
     make(FILES);
     limit_memory(2);
-    guard = kvi_epoch_enter(f.l->epoch);
+    section = kvi_epoch_enter(f.l->epoch);
     cr_assert_eq(kvi_lsm_tables_get(&f.l->tables, files[0], false, &table), KV_OK);
     for (uint32_t i = 1; i < FILES; i++)
         cr_assert_eq(use(i, i), KV_OK);
@@ -225,7 +225,7 @@ Test(lsm_tables, one_that_is_evicted_stays_good_within_the_epoch, .init = setup,
         KV_OK);
     cr_assert(found.found);
     kvi_sst_block_unref(found.block);
-    kvi_epoch_leave(f.l->epoch, guard);
+    kvi_epoch_leave(f.l->epoch, section);
     cr_assert_not(kvi_epoch_poll(f.l->epoch));
     cr_assert_eq(kvi_budget_held(&f.s.budget, KVI_BUDGET_TABLE), f.l->tables.memory);
 }

@@ -68,7 +68,7 @@ Test(lsm_view, holds_its_parts, .init = setup, .fini = teardown)
 Test(lsm_view, a_reader_within_its_epoch_keeps_one_that_was_replaced, .init = setup,
      .fini = teardown)
 {
-    kvi_epoch_guard guard = kvi_epoch_enter(f.l->epoch);
+    kvi_epoch_section section = kvi_epoch_enter(f.l->epoch);
     kvi_lsm_view *before = atomic_load(&f.l->view);
     size_t held = kvi_budget_held(&f.s.budget, KVI_BUDGET_MEMTABLE), held_both;
 
@@ -78,7 +78,7 @@ Test(lsm_view, a_reader_within_its_epoch_keeps_one_that_was_replaced, .init = se
     cr_assert(held_both >= held + 1000);
     cr_assert_eq(kvi_memtable_count(before->mem), 0);
     kvi_lsm_view_ref(before); /* the reader takes a reference, so the view outlives the epoch */
-    kvi_epoch_leave(f.l->epoch, guard);
+    kvi_epoch_leave(f.l->epoch, section);
     cr_assert_not(kvi_epoch_poll(f.l->epoch), "nothing waits any more");
     cr_assert_eq(kvi_memtable_count(before->mem), 0);
     kvi_lsm_view_unref(before);

@@ -284,19 +284,19 @@ Test(cache, peeked_block_stays_until_the_epoch_is_left, .init = setup, .fini = t
 {
     size_t empty = kvt_failmem_live(&s.failmem), nothing = used();
     kvi_sst_slot slot = {NULL};
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
     kvi_sst_block *b = read_block();
 
     kvi_sst_cache_put(s.ctx.cache, 1, 0, &slot, b);
     kvi_sst_block_unref(b);
-    guard = kvi_epoch_enter(s.ctx.epoch);
+    section = kvi_epoch_enter(s.ctx.epoch);
     cr_assert_eq(kvi_sst_cache_peek(&slot), b);
     (void)kvi_sst_cache_reclaim(s.ctx.cache, SIZE_MAX);
     cr_assert_eq(used(), nothing, "what others need is given back at once");
     (void)kvi_epoch_poll(s.ctx.epoch);
     cr_assert_eq(kvt_failmem_live(&s.failmem), empty + 1);
     cr_assert_eq(b->data[2], 3);
-    kvi_epoch_leave(s.ctx.epoch, guard);
+    kvi_epoch_leave(s.ctx.epoch, section);
     (void)kvi_epoch_poll(s.ctx.epoch);
     cr_assert_eq(kvt_failmem_live(&s.failmem), empty);
 }
@@ -307,7 +307,7 @@ Test(cache, peeked_block_stays_until_the_epoch_is_left, .init = setup, .fini = t
  * must stay limited. */
 Test(cache, admits_no_block_while_evicted_ones_cannot_be_freed, .init = setup, .fini = teardown)
 {
-    kvi_epoch_guard sleeper = kvi_epoch_enter(s.ctx.epoch);
+    kvi_epoch_section sleeper = kvi_epoch_enter(s.ctx.epoch);
     size_t capacity = s.budget.limit / BLOCK_LEN;
 
     for (uint64_t i = 0; i < 20 * capacity; i++) {
@@ -325,17 +325,17 @@ Test(cache, charges_evicted_blocks_while_they_are_pinned, .init = setup, .fini =
 {
     kvi_sst_slot slot = {NULL};
     size_t nothing = used();
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
     kvi_sst_block *b = read_block();
 
     kvi_sst_cache_put(s.ctx.cache, 1, 0, &slot, b);
     kvi_sst_block_unref(b);
-    guard = kvi_epoch_enter(s.ctx.epoch);
+    section = kvi_epoch_enter(s.ctx.epoch);
     b = kvi_sst_cache_peek(&slot);
     (void)kvi_sst_cache_reclaim(s.ctx.cache, SIZE_MAX);
     cr_assert_eq(used(), nothing);
     kvi_sst_block_ref(b);
-    kvi_epoch_leave(s.ctx.epoch, guard);
+    kvi_epoch_leave(s.ctx.epoch, section);
     (void)kvi_epoch_poll(s.ctx.epoch);
     cr_assert_eq(used(), nothing + b->charged);
     kvi_sst_block_unref(b);

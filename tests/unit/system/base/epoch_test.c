@@ -53,18 +53,18 @@ Test(base_epoch, without_readers_it_is_released_at_once, .init = setup, .fini = 
 
 Test(base_epoch, reader_delays_the_release, .init = setup, .fini = teardown)
 {
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
     thing t = {.released = 0};
 
     /* In every phase of the epoch counter. */
     for (int turn = 0; turn < 8; turn++) {
         t.released = 0;
-        guard = kvi_epoch_enter(epoch);
+        section = kvi_epoch_enter(epoch);
         kvi_epoch_retire(epoch, &t.retired, note_release);
         for (int i = 0; i < 10; i++)
             cr_assert(kvi_epoch_poll(epoch), "still waiting");
         cr_assert_eq(t.released, 0);
-        kvi_epoch_leave(epoch, guard);
+        kvi_epoch_leave(epoch, section);
         cr_assert_eq(t.released, 0, "leaving releases nothing");
         cr_assert_not(kvi_epoch_poll(epoch));
         cr_assert_eq(t.released, 1);
@@ -75,12 +75,12 @@ Test(base_epoch, reader_delays_the_release, .init = setup, .fini = teardown)
 Test(base_epoch, reader_that_delayed_a_release_is_asked_to_poll, .init = setup, .fini = teardown)
 {
     for (int turn = 0; turn < 8; turn++) {
-        kvi_epoch_guard guard = kvi_epoch_enter(epoch);
+        kvi_epoch_section section = kvi_epoch_enter(epoch);
         thing t = {.released = 0};
 
         cr_assert_not(kvi_epoch_needs_poll(epoch));
         kvi_epoch_retire(epoch, &t.retired, note_release);
-        kvi_epoch_leave(epoch, guard);
+        kvi_epoch_leave(epoch, section);
         cr_assert(kvi_epoch_needs_poll(epoch));
         cr_assert_not(kvi_epoch_needs_poll(epoch), "one reader is enough");
         cr_assert_not(kvi_epoch_poll(epoch));
@@ -90,7 +90,7 @@ Test(base_epoch, reader_that_delayed_a_release_is_asked_to_poll, .init = setup, 
 
 Test(base_epoch, each_of_several_readers_delays_the_release, .init = setup, .fini = teardown)
 {
-    kvi_epoch_guard first = kvi_epoch_enter(epoch), second;
+    kvi_epoch_section first = kvi_epoch_enter(epoch), second;
     thing a = {.released = 0}, b = {.released = 0};
 
     kvi_epoch_retire(epoch, &a.retired, note_release);
@@ -110,21 +110,21 @@ Test(base_epoch, a_steady_stream_of_readers_does_not_starve_it, .init = setup, .
 {
     enum { TURNS = 1000, BEHIND_MAX = 4 };
     static thing things[TURNS];
-    kvi_epoch_guard guard = kvi_epoch_enter(epoch);
+    kvi_epoch_section section = kvi_epoch_enter(epoch);
 
     for (int i = 0; i < TURNS; i++) {
-        kvi_epoch_guard next;
+        kvi_epoch_section next;
 
         things[i].released = 0;
         kvi_epoch_retire(epoch, &things[i].retired, note_release);
         next = kvi_epoch_enter(epoch);
-        kvi_epoch_leave(epoch, guard);
-        guard = next;
+        kvi_epoch_leave(epoch, section);
+        section = next;
         (void)kvi_epoch_poll(epoch);
         if (i >= BEHIND_MAX)
             cr_assert_eq(things[i - BEHIND_MAX].released, 1, "turn %d", i);
     }
-    kvi_epoch_leave(epoch, guard);
+    kvi_epoch_leave(epoch, section);
     cr_assert_not(kvi_epoch_poll(epoch));
     for (int i = 0; i < TURNS; i++)
         cr_assert_eq(things[i].released, 1);
@@ -156,13 +156,13 @@ Test(base_epoch, a_release_may_retire, .init = setup, .fini = teardown)
 
 Test(base_epoch, free_releases_all_retired_objects)
 {
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
     thing t = {.released = 0};
 
     setup();
-    guard = kvi_epoch_enter(epoch);
+    section = kvi_epoch_enter(epoch);
     kvi_epoch_retire(epoch, &t.retired, note_release);
-    kvi_epoch_leave(epoch, guard);
+    kvi_epoch_leave(epoch, section);
     kvi_epoch_free(epoch);
     cr_assert_eq(t.released, 1);
     kvi_epoch_free(NULL);
@@ -180,12 +180,12 @@ Test(base_epoch, without_memory_there_is_none)
 
 Test(base_epoch, leaving_twice_is_a_bug, TAGS(clock), .signal = SIGABRT)
 {
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
 
     setup();
-    guard = kvi_epoch_enter(epoch);
-    kvi_epoch_leave(epoch, guard);
-    kvi_epoch_leave(epoch, guard);
+    section = kvi_epoch_enter(epoch);
+    kvi_epoch_leave(epoch, section);
+    kvi_epoch_leave(epoch, section);
 }
 
 Test(base_epoch, freeing_under_a_reader_is_a_bug, TAGS(clock), .signal = SIGABRT)
@@ -231,7 +231,7 @@ static void *read_objects(void *arg)
     unsigned turn = *(unsigned *)arg;
 
     while (atomic_load(&arena->writers_left) > 0) {
-        kvi_epoch_guard guard = kvi_epoch_enter(epoch);
+        kvi_epoch_section section = kvi_epoch_enter(epoch);
         const object *o = atomic_load(&arena->shared[turn % SHARED]);
 
         if (o->magic != LIVE)
@@ -240,7 +240,7 @@ static void *read_objects(void *arg)
             sched_yield();
         if (o->magic != LIVE)
             atomic_fetch_add(&arena->robbed, 1);
-        kvi_epoch_leave(epoch, guard);
+        kvi_epoch_leave(epoch, section);
         turn++;
     }
     return NULL;

@@ -13,7 +13,7 @@
 
 typedef struct counter {
     kvi_os_mutex lock;
-    unsigned value; /* guarded by lock */
+    unsigned value; /* protected by lock */
 } counter;
 
 static void *count_up(void *arg)
@@ -46,7 +46,7 @@ Test(os_lock, mutex_excludes, TAGS(clock))
 typedef struct ping_pong {
     kvi_os_mutex lock;
     kvi_os_cond cond;
-    unsigned value; /* guarded by lock */
+    unsigned value; /* protected by lock */
 } ping_pong;
 
 static void take_turns(ping_pong *p, unsigned parity)

@@ -148,11 +148,11 @@ Test(lsm_flush, waits_if_two_memtables_are_full, .init = setup, .fini = teardown
 Test(lsm_flush, waits_for_memory_that_a_reader_holds, .init = setup, .fini = teardown)
 {
     engine_waiter w = engine_waiter_new();
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
     uint64_t free_bytes;
 
     engine_put(&t, 1, 0);
-    guard = kvi_epoch_enter(t.l->epoch);
+    section = kvi_epoch_enter(t.l->epoch);
     OK(engine_flush(&t));
     engine_put(&t, 2, 0);
     free_bytes = t.budget.limit - atomic_load(&t.budget.used);
@@ -160,7 +160,7 @@ Test(lsm_flush, waits_for_memory_that_a_reader_holds, .init = setup, .fini = tea
     cr_assert_eq(kvi_lsm_flush(t.l, &w.waiter), KVI_PENDING);
     engine_idle(&t);
     cr_assert(w.woken == 1 && w.result == KVI_AGAIN, "%d", w.result);
-    kvi_epoch_leave(t.l->epoch, guard);
+    kvi_epoch_leave(t.l->epoch, section);
     OK(engine_flush(&t));
     kvi_budget_release(&t.budget, KVI_BUDGET_WORK, (size_t)free_bytes - 1024);
     engine_check(&t, 1, 3, 0);

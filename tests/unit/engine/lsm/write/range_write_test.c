@@ -73,12 +73,12 @@ ENGINE_TEST(counts_as_a_write_to_every_key)
     kvi_slice key = engine_key(name, 5);
     kvi_lsm_op put = {.kind = KVI_KIND_PUT, .key = key};
     engine_waiter w = engine_waiter_new();
-    kvi_lsm_write write = {.ops = &put, .count = 1, .guarded = true, .waiter = &w.waiter};
+    kvi_lsm_write write = {.ops = &put, .count = 1, .conditional = true, .waiter = &w.waiter};
 
     engine_put(&t, 5, 1);
-    OK(kvi_lsm_guard_take(t.l, key, &write.guard));
+    OK(kvi_lsm_precondition_take(t.l, key, &write.precondition));
     engine_delete_range(&t, 0, 9);
     cr_assert_eq(kvi_lsm_write_ops(t.l, &write), KVI_STALE);
-    OK(kvi_lsm_guard_take(t.l, key, &write.guard));
+    OK(kvi_lsm_precondition_take(t.l, key, &write.precondition));
     OK(kvi_lsm_write_ops(t.l, &write));
 }

@@ -325,11 +325,11 @@ Test(lsm_write, stalled_writer_gets_memory_that_a_reader_releases)
 {
     kvi_slice value = kvi_slice_of(filled(20000), 20000);
     kvi_lsm_op op = put_of(text("key"), value);
-    kvi_epoch_guard guard;
+    kvi_epoch_section section;
     unsigned again = 0;
 
     engine_start(&e, (size_t)1 << 20, kvt_small_sizes);
-    guard = kvi_epoch_enter(e.l->epoch);
+    section = kvi_epoch_enter(e.l->epoch);
     while (again < 20) {
         kvi_lsm_write w = {.ops = &op, .count = 1};
         int r = KVI_AGAIN;
@@ -338,7 +338,7 @@ Test(lsm_write, stalled_writer_gets_memory_that_a_reader_releases)
             engine_waiter t = engine_waiter_new();
 
             if (again == 20)
-                kvi_epoch_leave(e.l->epoch, guard);
+                kvi_epoch_leave(e.l->epoch, section);
             cr_assert_lt(again, 30);
             w.waiter = &t.waiter;
             r = kvi_lsm_write_ops(e.l, &w);

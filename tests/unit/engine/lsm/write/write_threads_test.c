@@ -143,12 +143,12 @@ Test(lsm_write_threads, the_later_write_waits_for_the_earlier, TAGS(clock), .ini
 {
     pthread_t thread;
     one_write late[2];
-    kvi_lsm_guard g;
+    kvi_lsm_precondition g;
     int early = KV_EIO, r[2];
 
     cr_assert_eq(pthread_create(&thread, NULL, write_early, &early), 0);
     OK(kvi_os_event_wait(&s.gate.reached, NULL));
-    cr_assert_eq(kvi_lsm_guard_take(s.l, (kvi_slice){"early", 5}, &g), KVI_AGAIN);
+    cr_assert_eq(kvi_lsm_precondition_take(s.l, (kvi_slice){"early", 5}, &g), KVI_AGAIN);
     for (size_t i = 0; i < 2; i++) {
         r[i] = write_begin(&late[i], i ? "second" : "first");
         cr_assert_eq(r[i], KVI_PENDING);

@@ -1,0 +1,121 @@
+/*
+ * Preconditions detect whether another write touched a key between the read and the write of a
+ * conditional write. This is optimistic concurrency control (Kung, Robinson, "On Optimistic Methods
+ * for Concurrency Control", 1981), with hash slots as read sets.
+ *
+ * Each key hashes to one of PRECONDITION_SLOTS slots. A slot holds the last sequence reserved for
+ * any of its keys. A precondition is that sequence, taken before the key is read and when
+ * everything up to it is readable. The write succeeds if the slot is unchanged when the write is
+ * reserved. Keys that share a slot only cause retries.
+ *
+ * 1. The slots are allocated by the first conditional write. Until then, they cost each write one
+ *    load.
+ * 2. A deleted range writes to every key in it, and so changes all slots.
+ * 3. Sequences that are released after a full disk are removed from the slots, which then hold the
+ *    newest remaining one. At worst a writer retries needlessly.
+ * 4. The slots are created under `write_lock`, each with the newest reserved sequence, which covers
+ *    everything reserved before.
+ */
+#include "engine/lsm/engine.h"
+#include "engine/lsm/read_set.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
+
+#define PRECONDITION_SLOTS 4096u /* a power of two */
+
+struct kvi_lsm_preconditions {
+    _Atomic uint64_t last[PRECONDITION_SLOTS];
+};
+
+static uint32_t slot_of(const kvi_lsm *l, kvi_slice key)
+{
+    return (uint32_t)(kvi_hash64(key.data, key.len, l->sst.filter_seed) & (PRECONDITION_SLOTS - 1));
+}
+
+static int preconditions_make(kvi_lsm *l)
+{
+    struct kvi_lsm_preconditions *g = kvi_mem_alloc(l->mem, sizeof *g);
+
+    if (!g)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for conditional writes");
+    kvi_os_mutex_lock(&l->write_lock);
+    if (!atomic_load(&l->preconditions)) {
+        for (uint32_t i = 0; i < PRECONDITION_SLOTS; i++)
+            atomic_init(&g->last[i], l->next_seq - 1);
+        atomic_store(&l->preconditions, g);
+        g = NULL;
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+    kvi_mem_free(l->mem, g);
+    return KV_OK;
+}
+
+int kvi_lsm_precondition_take(kvi_lsm *l, kvi_slice key, kvi_lsm_precondition *out)
+{
+    struct kvi_lsm_preconditions *g = atomic_load(&l->preconditions);
+    uint32_t slot = slot_of(l, key);
+    uint64_t seen;
+
+    if (!g) {
+        int r = preconditions_make(l);
+
+        if (r < 0)
+            return r;
+        g = atomic_load(&l->preconditions);
+    }
+    seen = atomic_load(&g->last[slot]);
+    if (seen > atomic_load(&l->published)) {
+        int r = kvi_lsm_check_broken(l); /* a write that broke the log is never published */
+
+        return r < 0 ? r : KVI_AGAIN;
+    }
+    out->slot = slot;
+    out->seen = seen;
+    return KV_OK;
+}
+
+bool kvi_lsm_precondition_holds(const kvi_lsm *l, const kvi_lsm_write *w)
+{
+    struct kvi_lsm_preconditions *g = atomic_load(&l->preconditions);
+
+    if (!w->conditional)
+        return true;
+    if (w->precondition.slot == KVI_LSM_PRECONDITION_READS)
+        return kvi_lsm_read_set_holds(w->precondition.reads);
+    KVI_ASSERT(g && w->precondition.slot < PRECONDITION_SLOTS);
+    return atomic_load(&g->last[w->precondition.slot]) == w->precondition.seen;
+}
+
+void kvi_lsm_precondition_note(kvi_lsm *l, const kvi_lsm_write *w)
+{
+    struct kvi_lsm_preconditions *g = atomic_load_explicit(&l->preconditions, memory_order_relaxed);
+
+    if (KVI_LIKELY(!g))
+        return;
+    for (uint32_t i = 0; i < w->count; i++) {
+        if (KVI_UNLIKELY(w->ops[i].kind == KVI_KIND_DELETE_RANGE)) {
+            /* No fence for each slot: a precondition that is taken from an old value fails under
+             * `write_lock`. */
+            for (uint32_t slot = 0; slot < PRECONDITION_SLOTS; slot++)
+                atomic_store_explicit(&g->last[slot], w->last_seq, memory_order_release);
+            return; /* all slots are changed */
+        }
+        atomic_store(&g->last[slot_of(l, w->ops[i].key)], w->last_seq);
+    }
+}
+
+void kvi_lsm_preconditions_lower(kvi_lsm *l, uint64_t last)
+{
+    struct kvi_lsm_preconditions *g = atomic_load(&l->preconditions);
+
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    for (uint32_t i = 0; g && i < PRECONDITION_SLOTS; i++)
+        if (atomic_load(&g->last[i]) > last)
+            atomic_store(&g->last[i], last);
+}
+
+void kvi_lsm_preconditions_free(kvi_lsm *l)
+{
+    kvi_mem_free(l->mem, atomic_load(&l->preconditions));
+    atomic_store(&l->preconditions, NULL);
+}
