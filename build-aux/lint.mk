@@ -27,8 +27,17 @@ lint-format:
 lint-size:
 	@sh .ci/lint-size $(SOURCES) $(HEADERS) $(CPP_SRC)
 
-# Comments that begin with these words often hide who does what. It lists them, and never fails.
+# $1 word, $2 folders of lib/cluster: fails if a source of the library has the word outside of these.
+only_in = ! grep -niE '(^|[^a-z])$1(s|ed|ing)?([^a-z]|$$)' $(filter lib/% transport/%,$(SOURCES) $(HEADERS)) | \
+          grep -vE '^lib/cluster/($2)' || { echo 'lint: "$1" has one meaning; see the glossary in lib/README.md'; false; }
+
+# Keeps four words of the glossary in the modules that have their meaning. Also lists comments whose first words often
+# hide who does what; these never fail it.
 lint-words:
+	@$(call only_in,window,antientropy|identity|jobs|node|peers|port|repair|wire)
+	@$(call only_in,floor,antientropy|coordinator/dispatch|gossip|node|port|rebalance|repair|replica|strong|tombstones|wire)
+	@$(call only_in,survey,coordinator/pages|jobs|node|repair|replica|strong|wire)
+	@$(call only_in,guard,replica|strong|wire)
 	@grep -nE '(/\*+|^ *\*|//) (Who|Whoever|What|So many)\b' $(filter-out tests/older/%,$(SOURCES) $(HEADERS)) || :
 	@echo 'lint: words listed'
 
