@@ -219,7 +219,7 @@ typedef struct kv_op {
     /* Puts and deletes: kv_result.context of an earlier call on this key. Ordered, KV_STRONG: the
        write takes effect only if the key was not written since that call, else KV_ECONFLICT. If the
        key had no value then, the write takes effect if it has none now. KV_AP: the write replaces
-       the values that the earlier call returned or wrote; kv_cluster(7) has one exception. Values
+       the values that the earlier call returned or wrote; kv_put(3) has one exception. Values
        that others have written since then remain, as siblings of the new one. An empty context is
        the same as none: see KV_REQUIRE_CONTEXT. */
     kv_slice context;
@@ -383,7 +383,7 @@ enum {
     KV_CALLBACKS_IN_STEP = 1u << 2, /* KV_THREADED: run callbacks only in kv_step() */
     KV_TRUSTED_NETWORK = 1u << 3, /* accept peers of a transport that does not authenticate them */
     KV_READ_ONLY = 1u << 4,       /* read without changing the directory: see below */
-    KV_RESTORED = 1u << 5, /* continue from a backup, or without most voters: see kv_cluster(7) */
+    KV_RESTORED = 1u << 5, /* continue from a backup, or without most voters: see kv_recovery(7) */
     KV_CLIENT = 1u << 6,   /* use a cluster without being a member: see below */
     KV_SALVAGE = 1u << 7,  /* open the readable part of a damaged store: see below */
     /* The umask alone limits the modes of new files and directories, also of checkpoints, so that a
@@ -1284,7 +1284,7 @@ KV_API int64_t kv_next_deadline(kv *db);
 enum {
     KV_MEMBER_ALIVE = 1,
     KV_MEMBER_SUSPECT = 2,
-    KV_MEMBER_DEAD = 3, /* if its weight is 0, another node may have replaced it: kv_cluster(7) */
+    KV_MEMBER_DEAD = 3, /* if its weight is 0, another node may have replaced it: kv_recovery(7) */
     KV_MEMBER_UNKNOWN = 4,
     KV_MEMBER_LOST = 5 /* declared lost by kv_ring_lose() */
 };
@@ -1559,7 +1559,7 @@ KV_API int kv_ring_progress(kv *db, const kv_op *op, kv_ring_status *status);
  *
  * If no majority of the voters can be reached, nothing is decided and the call returns
  * KV_EUNAVAILABLE, but this store records the declaration. Declare every lost node, then open the
- * store again with KV_RESTORED: the cluster continues without them. See kv_cluster(7).
+ * store again with KV_RESTORED: the cluster continues without them. See kv_recovery(7).
  *
  * KV_ENOENT: no such member. KV_EUNAVAILABLE: also if the member still responds. KV_EINVAL: it is
  * this node, or the last member with a weight.
@@ -1728,7 +1728,7 @@ KV_API int kv_unreachable(kv_inbox *inbox, const char *address);
  *  is copied. The details of failed requests quote it. err KV_EACCES: a program listens there, but
  *  the handshake failed. KV_EINVAL: the address is malformed, or its name does not resolve.
  *  KV_EUNAVAILABLE: any other cause. The first two keep KV_CREATE from creating a second cluster:
- *  see kv_cluster(7). The call is optional, and does not replace kv_unreachable(). Returns as that
+ *  see kv_deliver(3). The call is optional, and does not replace kv_unreachable(). Returns as that
  *  does, and KV_EINVAL for another err or if why is NULL. Called like kv_deliver(), or from send or
  *  flush. */
 KV_API int kv_connect_failed(kv_inbox *inbox, const char *address, int err, const char *why);
@@ -1904,7 +1904,7 @@ typedef struct kv_statistics {
     /* KV_EUNAVAILABLE: kv_members() shows which members are not alive. A w or r below n tolerates
        some. */
     uint64_t failed_unavailable;
-    /* KV_EUNCERTAIN: too few replicas confirmed the write in time; kv_cluster(7) lists the causes.
+    /* KV_EUNCERTAIN: too few replicas confirmed the write in time; kv_put(3) lists the causes.
        Read each such key before writing it again. */
     uint64_t failed_uncertain;
     /* Requests in failed_unavailable and failed_uncertain that timed out: allow more time

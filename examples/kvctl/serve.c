@@ -195,7 +195,7 @@ static int await_silence(kvctl *ctl, server *s, kvctl_members *members, uint64_t
     return KVCTL_OK;
 }
 
-/** Takes the first two steps of "Losing a majority" in kv_cluster(7). If a majority is left after
+/** Takes the second step of "Losing a majority" in kv_recovery(7). If a majority is left after
  *  all, it decides the losses, and the node stays in its cluster. */
 static int go_on_without_lost(kvctl *ctl, server *s)
 {

@@ -57,7 +57,7 @@ static const struct term {
      "restore each backup with kvctl restore --for cluster (or serve it once with --restored)"},
     {"open each copy with KV_NEW_CLUSTER", "restore each backup with kvctl restore --for drill"},
     {"for a drill, with KV_NEW_CLUSTER", "for a drill, with --for drill (or --new-cluster)"},
-    {"see Losing a majority in kv_cluster(7)", "see kvctl restore --help"},
+    {"see Losing a majority in kv_recovery(7)", "see kvctl restore --help"},
     {"KV_ALL", "all"},
     {"KV_QUORUM", "most"},
     {"KV_RESTORED", "kvctl serve --restored"},

@@ -122,7 +122,7 @@ static uint64_t tell_silent(text *t, uint64_t node)
                                 : kvi_gossip_address(d->local->gossip, d->cluster->self));
     if (!kvi_voters_reach_majority(d))
         add(t, "; without a majority of the voters nothing can be decided (see \"Losing a "
-               "majority\" in kv_cluster(7))");
+               "majority\" in kv_recovery(7))");
     else if (member && kvi_ring_is_newcomer(ring, member) && kvi_ring_can_abandon(ring))
         add(t, ", or wait until the plan is aborted by itself, and then declare it lost");
     else

@@ -40,8 +40,9 @@ typedef struct kvi_original {
 
 /* The operator's steps if a cluster has no majority, and if it does not admit a copy. kvctl
  * replaces phrases of these texts by its commands (examples/kvctl/terms.c). */
-#define KVI_MAJORITY_STEP \
-    "start the stopped members; if most are gone for good, see Losing a majority in kv_cluster(7)"
+#define KVI_MAJORITY_STEP                                                             \
+    "start the stopped members; if most are gone for good, see Losing a majority in " \
+    "kv_recovery(7)"
 #define KVI_COPY_STEP                                                                              \
     "the directory is a copy of a node's directory, and joins when most members run: start them; " \
     "if they are gone for good, open each copy with KV_RESTORED; for a drill, with KV_NEW_CLUSTER"

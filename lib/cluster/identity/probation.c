@@ -342,7 +342,7 @@ const char *kvi_probation_step(const kvi_identity *me)
                "with KV_NEW_CLUSTER; to give up the writes since the backups, stop the originals "
                "and restart the backups";
     return "the node is a backup, and waits for those of the other members: start them, with each "
-           "other as seeds; if most have none, see Losing a majority in kv_cluster(7)";
+           "other as seeds; if most have none, see Losing a majority in kv_recovery(7)";
 }
 
 bool kvi_probation_tick(kvi_identity *me)

@@ -1,5 +1,5 @@
 /*
- * The steps of kv_cluster(7), taken with kvctl alone, on nodes that kvctl serves.
+ * The steps of kv_operations(7), taken with kvctl alone, on nodes that kvctl serves.
  */
 #include "integration/kvctl/nodes.h"
 #include "support/tags.h"

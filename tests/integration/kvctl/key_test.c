@@ -1,5 +1,5 @@
 /*
- * kvctl key: the edits of key files. readme_test.c changes the key of running nodes.
+ * kvctl key: the edits of key files. walk_test.c changes the key of running nodes.
  */
 #include "integration/kvctl/nodes.h"
 #include "support/tags.h"

@@ -1,6 +1,6 @@
 """The cluster of a store: its members, its health, changes of its ring, and work on other nodes.
 
-The reports have the fields of the structs in kv.h. kv_cluster(7) explains the steps. Each call
+The reports have the fields of the structs in kv.h. kv_operations(7) explains the steps. Each call
 waits up to its timeout, or that of Options, and then raises UnavailableError.
 """
 

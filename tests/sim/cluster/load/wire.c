@@ -43,7 +43,7 @@ static bool is_put_in_change(const c1_load *l, const c1_load_key *k)
 }
 
 /* Returns true if the message may be the page that a comparison has just asked for. That sends a
- * value even if it is still on its way; see "Overload" in kv_cluster(7). */
+ * value even if it is still on its way; see lib/OVERLOAD.md. */
 static bool may_be_page(const c1_load *l, const kvi_sim_flight *f)
 {
     uint64_t fetched_ns = l->wire.fetched_ns[f->to][f->from], now_ns = c1_load_now(l);

@@ -184,7 +184,7 @@ static uint64_t free_bytes(const c10_run *r)
            REPLICAS * (alone * WRITERS_BYTES + 2 * crowded * (r->plan.value_len + WRITERS_BYTES));
 }
 
-/* kv_cluster(7) states this limit: after a conflict over distance, each write of a strong key may
+/* lib/OVERLOAD.md states this limit: after a conflict over distance, each write of a strong key may
  * be stored twice. A fault causes such conflicts for all keys that are written often. */
 static uint64_t promised_bytes(const c10_run *r)
 {

@@ -177,7 +177,7 @@ static bool come_back(c1_backups *b)
 }
 
 /* Returns true if the ring could make no decision without the node of the backup, now or after the
- * plan in progress. An operator would then need kv_cluster(7), "Losing a majority". */
+ * plan in progress. An operator would then need kv_recovery(7), "Losing a majority". */
 static bool is_only_voter(const c1_backups *b)
 {
     const kvi_ring *ring = node_of(b, b->machine)->cluster.ring;

@@ -3,7 +3,7 @@
  *
  * The backups are of different moments. Their nodes start in any order and crash, and at first may
  * not reach the cluster. They write the keys of the oracle, which reports such a value in the
- * cluster. Drills that kv_cluster(7) calls unsafe with KV_RESTORED use KV_NEW_CLUSTER.
+ * cluster. Drills that kv_recovery(7) calls unsafe with KV_RESTORED use KV_NEW_CLUSTER.
  */
 #include <stdio.h>
 #include <string.h>

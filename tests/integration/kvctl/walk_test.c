@@ -1,5 +1,5 @@
 /*
- * Runs the lines of "From the shell" in README.md, as they are printed, but at free ports.
+ * Runs the lines of "A first walk" in man/kv_operations.md, as they are printed, but at free ports.
  */
 #include "integration/kvctl/nodes.h"
 
@@ -10,9 +10,9 @@
 #include <stdlib.h>
 
 /* Writes the blocks to the files step1, step2, … */
-#define EXTRACT                                                                                 \
-    "sed 's/127\\.0\\.0\\.1:700\\([1-6]\\)/$A\\1/g' \"$README\" | awk '/^## / { section = $0 }" \
-    " /^```/ { on = section == \"## From the shell\" && /sh$/; n += on; next }"                 \
+#define EXTRACT                                                                                \
+    "sed 's/127\\.0\\.0\\.1:700\\([1-6]\\)/$A\\1/g' \"$GUIDE\" | awk '/^## / { section = $0 }" \
+    " /^```/ { on = section == \"## A first walk\" && /sh$/; n += on; next }"                  \
     " on { print >(\"step\" n) }'"
 
 /* One bash runs all steps, and ends at the first command that fails. */
@@ -48,15 +48,15 @@ static const char SESSION[] =
     "nodes=$(jobs -p); kill $nodes; for n in $nodes; do wait $n; done\n"
     "sed -n '/Sanitizer\\|runtime error/,$p' nodes.log\n";
 
-Test(kvctl_readme, steps_work_as_printed, TAGS(slow, clock), .init = kvt_nodes_begin,
+Test(kvctl_walk, steps_work_as_printed, TAGS(slow, clock), .init = kvt_nodes_begin,
      .fini = kvt_nodes_end)
 {
-    char *readme = realpath("README.md", NULL);
+    char *guide = realpath("man/kv_operations.md", NULL);
     FILE *session;
 
-    cr_assert(readme, "run the test from the top of the source tree");
-    setenv("README", readme, 1);
-    free(readme);
+    cr_assert(guide, "run the test from the top of the source tree");
+    setenv("GUIDE", guide, 1);
+    free(guide);
 #ifdef KV_WITHOUT_TLS
     SKIP("the library was built without TLS");
 #endif
