@@ -10,10 +10,10 @@
 
 #define WORKERS 3
 
-/* A client needs an address of its own, at which the node answers it. It may end in any way. */
-static void work(unsigned number, const char *address, const char *node)
+/* A client needs no address: the node answers over its connection. It may end in any way. */
+static void work(unsigned number, const char *node)
 {
-    kv_options o = recipe_node(address, &node);
+    kv_options o = recipe_node(NULL, &node);
     kv *db;
 
     o.flags = KV_CLIENT;
@@ -36,12 +36,11 @@ int main(void)
     o.policy = &alone;
     MUST(kv_open("data", &o, &db));
     for (unsigned i = 0; i < WORKERS; i++) {
-        const char *address = recipe_address();
         pid_t worker = fork();
 
         EXPECT(worker >= 0);
         if (worker == 0) {
-            work(i, address, node); /* db is the parent's: here its calls fail with KV_EFORK */
+            work(i, node); /* db is the parent's: here its calls fail with KV_EFORK */
             _exit(0);
         }
     }
