@@ -42,9 +42,10 @@
  *   store whose event loop the host runs (KV_STEPPED). Only one thread at a time may call it,
  *   except that any thread may call kv_submit() and kv_cancel(). One kv_result, kv_batch, kv_iter,
  *   kv_txn or kv_watch is for one thread at a time.
- * - Processes. There is no global state: any number of stores may be open at once. The library
- *   raises and handles no signals, prints nothing and never calls exit(). There is one exception:
- *   if an internal check finds a bug in libkv, the library prints a message and calls abort().
+ * - Processes. Any number of stores may be open at once. They share only a table of the descriptors
+ *   that fork() closes in the child, and each thread's kv_error_detail(). The library raises and
+ *   handles no signals, prints nothing and never calls exit(). There is one exception: if an
+ *   internal check finds a bug in libkv, the library prints a message and calls abort().
  *   After fork(), the child cannot use the parent's stores and their iterators, snapshots, batches,
  *   transactions and watches: calls that return a code return KV_EFORK, and calls without a return
  *   value do nothing.
