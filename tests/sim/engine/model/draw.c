@@ -264,7 +264,8 @@ static void draw_options(kvt_twin *m, size_t memory)
     kv_options *o = &m->plan.options;
 
     o->memory = memory > 0 ? memory : draw_budget(m);
-    /* Twice the least budget of kv(7), so that the reserve leaves a quarter of it for data. */
+    /* Twice the least budget of kv_production(7), so that the reserve leaves a quarter of it for
+     * data. */
     for (size_t i = 0; m->kind == KVT_TWIN_IN_MEMORY && i < m->h.key_count; i++)
         o->memory = kvi_max_size(o->memory, 512 * m->h.keys[i].len);
     o->compression = kvt_twin_one_in(m, 2) ? KV_COMPRESS_NONE : 1;

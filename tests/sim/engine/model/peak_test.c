@@ -6,8 +6,9 @@
  * 1. Every write is accepted, and a value that is read has the bytes that were written.
  * 2. At no moment is more allocated than the budget. The allocator counts, so memory that no
  *    account knows of counts too.
- * 3. The exceptions of kv(7) apply. A batch has a limited number of writes. A get may briefly take
- *    twice the size of a value more, and short entries in a small budget a quarter of it.
+ * 3. The exceptions of kv_production(7) apply. A batch has a limited number of writes. A get may
+ *    briefly take twice the size of a value more, and short entries in a small budget a quarter of
+ *    it.
  *
  * SEED: the first seed. SEEDS / WORTH programs.
  */

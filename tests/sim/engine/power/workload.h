@@ -53,7 +53,7 @@ typedef struct kvt_workload {
     uint64_t trace;
     bool lax; /* this session asks for no KV_DISK, unless that is the default */
     /* A sync of the directory has failed since the last open. The next open needs disk space to
-     * make up for that (kv(7)), so it gets no mishap that takes the space away. */
+     * make up for that (kv_production(7)), so it gets no mishap that takes the space away. */
     bool names_hit;
     bool interrupted; /* a call has failed because of this session's mishap */
     kvt_held held[KVT_HELD_MAX];

@@ -2,7 +2,7 @@
  * A stepped store in memory that is filled until it is full, emptied by deletes and filled again:
  * deletes are never refused, and always make room for as much as before. On every fourth seed keys
  * have up to 65,535 bytes, so a tombstone may be as large as the entry that it hides. If keys are
- * longer than kv(7) advises for the budget, only the room for puts may shrink.
+ * longer than kv_production(7) advises for the budget, only the room for puts may shrink.
  *
  * SEED: the first seed. SEEDS / 20 seeds run (sim/scale.h).
  */
@@ -23,7 +23,7 @@
 #define ROUNDS    3u
 #define VALUE_MAX 20000u
 #define KEY_MAX   65535u
-#define KEY_SHARE 256u /* the least budget that kv(7) advises, in keys */
+#define KEY_SHARE 256u /* the least budget that kv_production(7) advises, in keys */
 #define TICK_NS   UINT64_C(1000)
 #define PAUSE_NS  (20 * KVI_MS_NS) /* after which a refused put looks again */
 
