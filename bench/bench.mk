@@ -101,6 +101,12 @@ endef
 bench-plots: $(RELEASE)/bench/kv_bench  ## the same, drawn in build/ratios.svg and build/latencies.svg
 	$(call measure_and_draw,engines,ratios latencies)
 
+.PHONY: bench-summary
+bench-summary:  ## draw the plot of the README again, from the figures in bench/RESULTS.md
+	@mkdir -p '$(BUILD)'
+	@gnuplot -c bench/engines/summary.gnuplot bench/RESULTS.md '$(BUILD)/summary.svg'
+	@mv '$(BUILD)/summary.svg' bench/summary.svg
+
 bench-growth: $(RELEASE)/bench/kv_bench  ## costs as the data grows to N= records (10M), 100 times the memory; draws build/growth.svg
 	$(call measure_and_draw,growth,growth,--growth=$(or $(N),10M))
 
