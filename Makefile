@@ -192,9 +192,9 @@ $(RELEASE)/options: FORCE
 
 # ---- packages of the system ---------------------------------------------------------------
 
-.PHONY: deps deps-ci deps-recipes deps-bench deps-systems deps-compilers
-deps:  ## install what the library and its tests need; deps-ci, deps-recipes, deps-bench: what those need, too
-deps deps-ci deps-recipes deps-bench deps-systems deps-compilers:
+.PHONY: deps deps-ci deps-recipes deps-bench deps-site deps-systems deps-compilers
+deps:  ## install what the library and its tests need; deps-ci, deps-recipes, deps-bench, deps-site: what those need, too
+deps deps-ci deps-recipes deps-bench deps-site deps-systems deps-compilers:
 	@CC='$(CC)' TCP='$(TCP)' TLS='$(TLS)' FETCHED='$(FETCHED)' PEERS='$(PEERS)' sh .ci/deps $@
 
 # ---- install ------------------------------------------------------------------------------
@@ -252,11 +252,19 @@ uninstall:  ## remove the installed files
 AMALGAMATION ?= $(BUILD)/amalgamation
 DIST          = $(BUILD)/libkv-$(VERSION)
 
-.PHONY: amalgamation dist clean help
+.PHONY: amalgamation site dist clean help
 amalgamation:  ## the library as kv.c and kv.h, in build/amalgamation; needs Python 3.9
 	$(Q)mkdir -p '$(AMALGAMATION)'
 	$(Q)python3 build-aux/amalgamate.py >'$(AMALGAMATION)/kv.c'
 	$(Q)cp include/kv.h '$(AMALGAMATION)'
+
+site:  ## the manual as HTML with a search, in build/site; needs deps-site
+	@command -v mkdocs >/dev/null && command -v mandoc >/dev/null || \
+	  { echo 'site: needs MkDocs and mandoc, which `make deps-site` installs' >&2; exit 1; }
+	$(Q)python3 build-aux/site/pages.py '$(BUILD)/site-work' '$(BUILD)/site'
+	$(Q)PYTHONDONTWRITEBYTECODE=1 mkdocs build --quiet --config-file '$(BUILD)/site-work/mkdocs.yml'
+	$(Q)python3 build-aux/site/links.py '$(BUILD)/site'
+	@echo 'site: the search needs a server, such as: python3 -m http.server -b 127.0.0.1 -d $(BUILD)/site'
 
 dist:  ## a tarball of HEAD or, without git, of the sources as they are
 	$(Q)mkdir -p $(BUILD)

@@ -73,7 +73,7 @@ lint-shell:
 	@echo 'lint: shell ok'
 
 PYTHON_SRC = $(wildcard tests/models/*.py build-aux/*.py tests/support/*.py bench/python/*.py bindings/python/*.py \
-               $(addprefix bindings/python/,src/*/*.py src/*/*.pyi examples/*.py))
+               build-aux/site/*.py $(addprefix bindings/python/,src/*/*.py src/*/*.pyi examples/*.py))
 # A stub has no blank lines between definitions, and may use a name before its definition. mypy checks its names.
 lint-python:
 	@flake8 --max-line-length 100 --per-file-ignores='*.pyi:E301,E302,F821' $(PYTHON_SRC) $(wildcard bindings/python/tests/*.py)
