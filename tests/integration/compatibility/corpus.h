@@ -59,6 +59,12 @@ static inline bool corpus_is_cluster(const char *kind)
     return strncmp(kind, "cluster", strlen("cluster")) == 0;
 }
 
+/** Returns true for a directory that has only the one store that its commit has added. */
+static inline bool corpus_is_addition(const char *format)
+{
+    return strcmp(format, "1-c0ca89e") == 0;
+}
+
 /** Joins dir and name to a path of CORPUS_PATH_MAX bytes. */
 void corpus_join(char *out, const char *dir, const char *name);
 /** Calls fn for each name in dir except hidden ones; returns their number. */

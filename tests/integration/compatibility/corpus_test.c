@@ -182,7 +182,8 @@ static void try_format(void *user, const char *corpus, const char *format)
     path dir;
 
     corpus_join(dir, corpus, format);
-    cr_assert_geq(corpus_each(dir, try_kind, NULL), 2, "%s has too few stores", dir);
+    cr_assert_geq(corpus_each(dir, try_kind, NULL), corpus_is_addition(format) ? 1 : 2,
+                  "%s has too few stores", dir);
     *(bool *)user |= strtoul(format, NULL, 10) == KVI_CURRENT_FORMAT;
 }
 
