@@ -38,12 +38,13 @@ static const char *step_for_unreachable(const kv_health *h)
     if (h->answered == 0 && !(h->problems & KV_HEALTH_UNKNOWN))
         return KVCTL_STEP_WITHOUT_NODES;
     if (h->problems & KV_HEALTH_NO_MAJORITY)
-        return "start these nodes, or repair the network. If their disks are lost, run "
-               "kvctl lose --dry-run" IDS ". If you accept that loss, restart each remaining "
-               "node once with its usual kvctl serve and" LOST_OPTIONS ", then start the lost "
-               "nodes with empty directories. To use backups instead, see kvctl restore --help";
-    return "start each node as usual. If its disk is lost, start it with its restored backup "
-           "or an empty directory, and then run kvctl lose" IDS;
+        return "start these nodes, or repair the network. If their disks are lost, restore "
+               "their backups with kvctl restore --for cluster: see kvctl restore --help. "
+               "Without backups, run kvctl lose --dry-run" IDS ". If you accept that loss, "
+               "restart each remaining node once with its usual kvctl serve and" LOST_OPTIONS
+               ", then start the lost nodes with empty directories";
+    return "start each node as usual. If its disk is lost, start it after kvctl restore --for node "
+           "or with an empty directory, and then run kvctl lose" IDS;
 }
 
 /** Closes the text, and returns it as a printable string. */

@@ -28,11 +28,14 @@ const char *kvctl_stage_name(uint8_t stage)
                                       : "turned";
 }
 
-static const char *remedy_for(const kv_member *m)
+static const char *remedy_for(const view *v, const kv_member *m)
 {
     if (m->state == KV_MEMBER_LOST)
         return ": see kvctl remove and kvctl replace";
-    return m->state == KV_MEMBER_DEAD ? ": start it, or see kvctl lose" : "";
+    if (m->state != KV_MEMBER_DEAD)
+        return "";
+    return v->health.problems & KV_HEALTH_NO_MAJORITY ? ": start it, or see kvctl restore --help"
+                                                      : ": start it, or see kvctl lose";
 }
 
 KVCTL_PRINTF(2, 3) static void add_problem(view *v, const char *format, ...)
@@ -60,7 +63,7 @@ static void judge(view *v)
         if (m->state == KV_MEMBER_ALIVE || ++away > NAMED_MAX)
             continue;
         add_problem(v, "node " KVCTL_ID " at %s is %s%s", m->node, m->address,
-                    kvctl_state_name(m->state), remedy_for(m));
+                    kvctl_state_name(m->state), remedy_for(v, m));
         problems &= ~(uint32_t)KV_HEALTH_UNREACHABLE;
     }
     if (away > NAMED_MAX)

@@ -53,6 +53,7 @@ TEST(node_with_a_lost_disk_is_replaced_and_has_all_data, TAGS(clock))
                        " k status | grep \"$A1  *dead\"'");
     EXITS(1, "", K "k status >status");
     PRINTS("1\n", "grep -c '^Not healthy: .*kvctl lose' status");
+    PRINTS("1\n", "grep -c '^  Next: .*restore --for node.*kvctl lose' status");
     EXITS(3, "2 members have the address", K "k remove --yes $A1");
     EXITS(1, "nothing was changed", K "k lose $A1");
     EXITS(0, "is lost", K "k lose --yes $A1");
@@ -195,6 +196,7 @@ TEST(last_node_goes_on_after_the_majority_is_lost, TAGS(slow, clock))
     await_dead(3);
     EXITS(1, "", K "k status >status");
     PRINTS("2\n", "grep '^Problem: \\|^Not healthy: ' status | grep $A2 | grep -c $A3");
+    PRINTS("2\n", "grep -c '^\\(  Next: .*--for cluster\\|Not healthy\\).*restore --help' status");
     PRINTS("2\n", "grep -o -e '--lost [0-9a-f]*' status | wc -l");
     EXITS(4, "kvctl serve --lost", K "k lose --yes $A2 $A3");
     cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
