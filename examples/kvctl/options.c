@@ -4,6 +4,8 @@
  *
  * 1. The environment fills in only what the command line leaves open. If the command line names a
  *    target, or a credential, the environment names no second one.
+ * 2. An abbreviation that a release has accepted keeps its meaning. If a new option begins with it,
+ *    too, it becomes a further name of the old option, because an exact name is never ambiguous.
  */
 #include "kvctl.h"
 
@@ -44,6 +46,15 @@ static const struct variable {
     {CREDENTIAL, "tls-ca", "KVCTL_TLS_CA"},
     {CREDENTIAL, "tls-cert", "KVCTL_TLS_CERT"},
     {CREDENTIAL, "tls-key", "KVCTL_TLS_KEY"},
+};
+
+/* The further names of rule 2. tests/integration/kvctl/frame_test.c finds missing ones. */
+static const struct alias {
+    const char *command, *name, *option;
+} ALIASES[] = {
+    {"delete", "d", "dir"},
+    {"delete", "p", "primaries-only"},
+    {"delete", "pr", "primaries-only"},
 };
 
 #define COUNT(array) (sizeof(array) / sizeof(array)[0])
@@ -109,13 +120,14 @@ int kvctl_add_value(kvctl *ctl, const char *name, const char *value)
 typedef struct grammar {
     const kvctl_option *options[KVCTL_OPTIONS_MAX];
     size_t count;
-    struct option longs[KVCTL_OPTIONS_MAX + 1];
+    struct option longs[KVCTL_OPTIONS_MAX + COUNT(ALIASES) + 1];
     char letters[2 * KVCTL_OPTIONS_MAX + 3];
 } grammar;
 
 static void init_grammar(grammar *g, const kvctl_command *command)
 {
     char *letter = g->letters;
+    size_t aliases = 0;
 
     memset(g, 0, sizeof *g);
     g->count = kvctl_options_of(command, g->options);
@@ -125,6 +137,11 @@ static void init_grammar(grammar *g, const kvctl_command *command)
 
         g->longs[i] = (struct option){o->name, o->argument ? required_argument : no_argument, NULL,
                                       FIRST_LONG + (int)i};
+        for (const struct alias *a = ALIASES; a < ALIASES + COUNT(ALIASES); a++)
+            if (strcmp(a->command, command->name) == 0 && strcmp(a->option, o->name) == 0) {
+                g->longs[g->count + aliases] = g->longs[i];
+                g->longs[g->count + aliases++].name = a->name;
+            }
         if (o->letter)
             *letter++ = o->letter;
         if (o->letter && o->argument)
