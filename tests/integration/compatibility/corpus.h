@@ -18,6 +18,7 @@
  *              others (identity/record.h); registers have longer histories
  *   1-83a02c7  0.2.0 as of commit 83a02c7: tables have pieces (sstable/table_format.h)
  *   1-6ae4130  release 0.2.0
+ *   1-c0ca89e  0.3.0 as of commit c0ca89e: only a node that records a loss (membership/losses.c)
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H

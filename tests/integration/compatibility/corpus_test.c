@@ -161,6 +161,28 @@ static void check_store(const char *dir, const char *list)
     }
 }
 
+/** Requires that the node in dir reports the loss that it has reported before it was closed. */
+static void check_loss(const char *dir)
+{
+    kv_redundancy r = KV_REDUNDANCY_INIT;
+    kvi_buf listed;
+    char *rest;
+    path list;
+    kv *db;
+
+    corpus_join(list, place, "loss");
+    corpus_read_file(list, &listed);
+    OK(kvi_buf_append(&listed, "", 1));
+    OK(kv_open(dir, NULL, &db));
+    OK(kv_ring_redundancy(db, NULL, 0, NULL, &r, &(size_t){1}));
+    cr_assert_eq(r.partitions_lost, 0, "%s: the ring still shows the loss", place);
+    cr_assert_gt(r.last_loss_partitions, 0, "%s has forgotten its loss", place);
+    cr_assert_eq(r.last_loss_partitions, strtoul((const char *)listed.data, &rest, 10));
+    cr_assert_eq(r.last_loss_ms, strtoll(rest, NULL, 10));
+    OK(kv_close(db));
+    kvi_buf_deinit(&listed);
+}
+
 static void try_kind(void *user, const char *format, const char *kind)
 {
     path store, list, copy;
@@ -174,6 +196,8 @@ static void try_kind(void *user, const char *format, const char *kind)
     kvt_tmpdir(copy, sizeof copy);
     cr_assert_gt(corpus_each(store, copy_file, copy), 3, "%s has hardly a file", store);
     check_store(copy, list);
+    if (strcmp(kind, "after-loss") == 0)
+        check_loss(copy);
     kvt_rmtree(copy);
 }
 

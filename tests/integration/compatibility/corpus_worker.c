@@ -18,8 +18,11 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "api/store.h"
+#include "cluster/node/node.h"
 #include "integration/compatibility/corpus.h"
 #include "sim/engine/scene.h"
+#include "sim/sim_cluster.h"
 
 #define SEED         7u
 #define YEARS_100_MS (UINT64_C(36525) * 24 * 3600 * 1000)
@@ -182,6 +185,62 @@ static void make_placed(const char *dir)
     kvt_machine_deinit(&m);
 }
 
+/** Declares the last of three nodes lost, and removes all nodes except the first. */
+static void lose_and_shrink(kv_sim *sim, kv *db, const uint64_t ids[3])
+{
+    const kv_ring_change changes[] = {
+        {.size = sizeof *changes, .what = KV_RING_REMOVE, .node = ids[1]},
+        {.size = sizeof *changes, .what = KV_RING_REMOVE, .node = ids[2]}};
+    kv_plan plan = {.size = sizeof plan, .changes = changes, .change_count = 2};
+
+    kv_sim_run(sim, 20 * KVI_SECOND_NS);
+    corpus_check(kv_ring_lose(db, ids[2], NULL), "lose");
+    corpus_check(kv_ring_plan(db, &plan, NULL), "plan");
+    corpus_check(kv_ring_commit(db, &plan, NULL), "commit");
+    kv_sim_run(sim, 60 * KVI_SECOND_NS);
+}
+
+/** Makes the last node of a cluster with one replica, which has lost a third of its partitions.
+ *  dir/loss has their number, and the time of the loss in ms. */
+static void make_after_loss(const char *dir)
+{
+    static const char *const seeds[] = {"m0"};
+    const kv_sim_options machines = {
+        .size = sizeof machines, .seed = SEED, .machines = 3, .partitions_log2 = 6};
+    const kv_policy policy = {.size = sizeof policy, .n = 1};
+    FILE *entries = corpus_new_file(dir, "entries"), *loss = corpus_new_file(dir, "loss");
+    kv_options o = {.size = sizeof o, .listen = "simulated", .seeds = seeds, .policy = &policy};
+    kv_redundancy r = KV_REDUNDANCY_INIT;
+    uint64_t ids[3];
+    kvt_plan plan;
+    kv_sim *sim;
+    kv *db[3];
+
+    kvt_plan_tiny(&plan);
+    corpus_check(kv_sim_new(&machines, &sim), "simulation");
+    for (unsigned i = 0; i < 3; i++) {
+        o.seed_count = i ? 1 : 0;
+        o.start = i ? KV_JOIN : KV_CREATE;
+        corpus_check(kvi_sim_open_sized(sim, i, &o, &plan.shape, &db[i]), "open");
+        kv_sim_run(sim, 10 * KVI_SECOND_NS);
+        ids[i] = kvi_node_id(db[i]->store->node);
+    }
+    for (const char *key = "abcdefghijkl"; *key; key++)
+        corpus_check(kv_put(db[0], key, 1, "value", 5, NULL, NULL), "put");
+    corpus_check(kv_close(db[2]), "close");
+    lose_and_shrink(sim, db[0], ids);
+    corpus_check(kv_ring_redundancy(db[0], NULL, 0, NULL, &r, &(size_t){1}), "redundancy");
+    fprintf(loss, "%u %lld\n", (unsigned)r.last_loss_partitions, (long long)r.last_loss_ms);
+    if (fclose(loss) != 0)
+        corpus_fail(dir, strerror(errno));
+    write_entries(entries, db[0], "-");
+    corpus_check(kv_flush(db[0]), "flush");
+    corpus_check(kv_close(db[1]), "close");
+    corpus_check(kv_close(db[0]), "close");
+    end_kind(entries, sim->machines[0].env.fs, dir);
+    kv_sim_free(sim);
+}
+
 static void make_kind(const char *dir, const char *kind, void (*make)(const char *dir))
 {
     char path[CORPUS_PATH_MAX];
@@ -198,6 +257,7 @@ int main(int argc, char **argv)
     (void)corpus_make_dir(argv[1]);
     make_kind(argv[1], "ordered", make_ordered);
     make_kind(argv[1], "placed", make_placed);
+    make_kind(argv[1], "after-loss", make_after_loss);
     corpus_make_ordered(argv[1]);
     corpus_make_cluster(argv[1]);
     return 0;
