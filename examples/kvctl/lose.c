@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #define LOSS_KNOWN_MS 10000 /* longest wait until this client has the ring with the loss */
+#define NEW_MEMBER_MS 5000  /* longest wait until this client hears of a member that runs */
 
 typedef struct loss {
     kv *db;
@@ -80,13 +81,18 @@ static bool is_known(const loss *l)
     return true;
 }
 
-/** Returns whether a plan can end: it waits for every member that is not lost. */
-static bool all_others_answer(const loss *l)
+/** Returns a member that keeps all plans from ending, or NULL. A member that has never answered
+ *  stays unknown. One that joins is unknown only for a moment. */
+static const kv_member *silent_member(const loss *l, uint64_t waited_ms)
 {
-    for (size_t i = 0; i < l->members.count; i++)
-        if (l->members.at[i].state == KV_MEMBER_DEAD)
-            return false;
-    return true;
+    for (size_t i = 0; i < l->members.count; i++) {
+        const kv_member *m = &l->members.at[i];
+
+        if (m->state == KV_MEMBER_DEAD ||
+            (m->state == KV_MEMBER_UNKNOWN && waited_ms >= NEW_MEMBER_MS))
+            return m;
+    }
+    return NULL;
 }
 
 /** Waits for the plans that the lost nodes have held up, and names the next step. */
@@ -94,12 +100,14 @@ static int await_effect(loss *l)
 {
     uint64_t begin_ms = kvctl_now_ms();
     kvctl_follower f = {0};
+    const kv_member *silent = NULL;
     int code;
 
     while ((code = kvctl_list_members(l->db, &l->members)) == KVCTL_OK && !is_known(l) &&
            kvctl_now_ms() - begin_ms < LOSS_KNOWN_MS)
         kvctl_pause();
-    while (code == KVCTL_OK && all_others_answer(l) && f.ring.stage != KV_RING_SETTLED) {
+    while (code == KVCTL_OK && f.ring.stage != KV_RING_SETTLED &&
+           (silent = silent_member(l, kvctl_now_ms() - begin_ms)) == NULL) {
         kvctl_pause();
         code = kvctl_follow(l->db, &f);
         if (code == KVCTL_OK)
@@ -111,6 +119,9 @@ static int await_effect(loss *l)
         kvctl_note("node " KVCTL_ID " is lost%s", l->nodes[i],
                    m && m->weight > 0 ? "; go on with kvctl replace or kvctl remove" : "");
     }
+    if (silent)
+        kvctl_note("node " KVCTL_ID " is %s, and can hold up changes of the ring: see kvctl status",
+                   silent->node, kvctl_state_name(silent->state));
     return code;
 }
 
