@@ -31,7 +31,20 @@ static const struct kind {
     {KV_HEALTH_UNKNOWN, "no report, as from an older release", "complete the upgrade"},
 };
 
-static const char *step_for_unreachable(const kv_health *h)
+/** Returns true if each unreachable member was admitted, but has not taken part since then. */
+static bool only_new_members_are_silent(const kvctl_members *members)
+{
+    for (size_t i = 0; i < members->count; i++) {
+        const kv_member *m = &members->at[i];
+
+        if ((m->problems & KV_HEALTH_UNREACHABLE) &&
+            (m->state != KV_MEMBER_UNKNOWN || m->partitions > 0))
+            return false;
+    }
+    return true;
+}
+
+static const char *step_for_unreachable(const kv_health *h, const kvctl_members *members)
 {
     if (h->problems & KV_HEALTH_HANDSHAKE)
         return "a handshake fails, so compare the keys or certificates of kvctl and the nodes";
@@ -43,6 +56,10 @@ static const char *step_for_unreachable(const kv_health *h)
                "Without backups, run kvctl lose --dry-run" IDS ". If you accept that loss, "
                "restart each remaining node once with its usual kvctl serve and" LOST_OPTIONS
                ", then start the lost nodes with empty directories";
+    if (only_new_members_are_silent(members))
+        return "these nodes have not completed their join, so read their logs. A backup from "
+               "before kvctl serve --lost cannot join: stop its node, move its directory away, "
+               "and start it empty. After that, or if the nodes are gone, run kvctl lose" IDS;
     return "start each node as usual. If its disk is lost, start it after kvctl restore --for node "
            "or with an empty directory, and then run kvctl lose" IDS;
 }
@@ -142,7 +159,7 @@ json_t *kvctl_findings(const kv_health *health, const kvctl_members *members,
                        const kvctl_redundancy *spaces)
 {
     const struct kind down = {KV_HEALTH_UNREACHABLE, "down or unreachable",
-                              step_for_unreachable(health)};
+                              step_for_unreachable(health, members)};
     json_t *all = json_array();
 
     add_members(all, members, &down);

@@ -235,6 +235,7 @@ void kvi_adopt_encoded(kvi_membership *m, kvi_slice document)
         m->local->counters.malformed++;
         return;
     }
+    kvi_waiting_document_received(m, ring);
     if (is_forged(m, ring)) {
         m->local->counters.malformed++;
         kvi_ring_free(ring);

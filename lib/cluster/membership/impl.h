@@ -118,6 +118,8 @@ void kvi_question_reply(kvi_membership *m, const kvi_wire_header *asker, const c
 
 /** Logs the operator's step, if this node has asked for admission for too long. */
 void kvi_waiting_log(kvi_membership *m);
+/** Changes the step of a copy, if the document shows that another cluster has admitted it. */
+void kvi_waiting_document_received(kvi_membership *m, const kvi_ring *ring);
 /** Sends the operator's step, if there is one, to a client that has no cluster yet. */
 void kvi_waiting_tell_client(kvi_membership *m, const kvi_wire_header *client, const char *address);
 

@@ -143,6 +143,7 @@ struct kvi_membership {
     kvi_bootstrap bootstrap;
     kvi_seeds seeds;
     uint64_t opened_ns;
+    bool admitted_elsewhere;                     /* this copy, by a cluster that is not its own */
     bool wait_logged;                            /* the log says why this node is not admitted */
     uint64_t forwarding_epoch, forwarding_since; /* of the first JOIN forwarded in that epoch */
     kvi_record_write removed_write;

@@ -2,11 +2,13 @@
  * A node that may wait for an operator names the step that ends the wait. Such a node is a copy
  * that no cluster admits, a backup on probation, or an empty node whose cluster does not admit it.
  *
- * 1. A node that joins logs the step once, after PATIENCE_NS. A probation has its own log event.
+ * 1. A node that joins logs each step once, after PATIENCE_NS. A probation has its own log event.
  * 2. A client that has no cluster yet gets the step as a JOIN_ANSWER with KV_EBUSY, and goes on
  *    asking its seeds. The answer has no ring document, so it leads to no other node.
  * 3. The answer has no epoch either. By that, a client that another seed has served meanwhile drops
  *    it without a warning of a stranger.
+ * 4. A request to join names no cluster, so any cluster admits a copy. The copy accepts only its
+ *    own. Survivors that went on without a majority are another cluster (force_new.c).
  *
  * The node's owner thread.
  */
@@ -15,6 +17,11 @@
 #include "cluster/membership/impl.h"
 
 #define PATIENCE_NS (5 * KVI_SECOND_NS)
+
+static const char OTHER_CLUSTER_STEP[] =
+    "the directory is a copy, and cannot join its seeds: they have gone on without a majority, or "
+    "are another cluster; stop this node, move its directory away, and start it empty (or correct "
+    "the seeds); then declare the silent member at this address lost in their cluster";
 
 /** Returns NULL if this node waits for no operator. */
 static const char *step_of(const kvi_membership *m)
@@ -25,8 +32,10 @@ static const char *step_of(const kvi_membership *m)
         return kvi_probation_step(m->identity);
     if (m->ring || m->local->next || m->client->pending)
         return NULL;
+    if (copy->audit || copy->deleting || copy->deleted)
+        return NULL;
     if (copy->ring)
-        return copy->audit || copy->deleting || copy->deleted ? NULL : KVI_COPY_STEP;
+        return m->admitted_elsewhere ? OTHER_CLUSTER_STEP : KVI_COPY_STEP;
     if (m->bootstrap.found && m->cluster->now_ns - m->opened_ns >= PATIENCE_NS)
         return "the node is empty, and no majority of its cluster has admitted "
                "it: " KVI_MAJORITY_STEP;
@@ -41,6 +50,18 @@ void kvi_waiting_log(kvi_membership *m)
         return;
     m->wait_logged = true;
     kvi_local_log(m->local, KV_LOG_WARN, "waits-to-join", kvi_log_text("step", step));
+}
+
+void kvi_waiting_document_received(kvi_membership *m, const kvi_ring *ring)
+{
+    const kvi_ring *own = m->identity->copy.ring;
+
+    if (!own || m->ring || m->admitted_elsewhere || !kvi_ring_member_of(ring, m->cluster->self) ||
+        memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(own), KVI_WIRE_UUID_LEN) == 0)
+        return;
+    m->admitted_elsewhere = true;
+    m->wait_logged = false;
+    kvi_local_set_why(m->local, "%s", OTHER_CLUSTER_STEP);
 }
 
 void kvi_waiting_tell_client(kvi_membership *m, const kvi_wire_header *client, const char *address)

@@ -137,6 +137,28 @@ TEST(two_copies_without_a_majority_name_the_step, TAGS(slow, clock))
     serves(LIVE, "new");
 }
 
+TEST(copies_that_the_survivor_has_left_behind_name_the_step, TAGS(slow, clock))
+{
+    begin();
+    lose_disks(2);
+    restore(1, "--for node", "");
+    EXITS(0, "", "kvctl restore -d n2 b2/monday");
+    start(2);
+    cr_assert_eq(kvt_node_stop(3, SIGTERM), 0);
+    kvt_node_start(3, "--lost $A1 --lost $A2");
+    PRINTS("",
+           AWAIT "for i in 1 2; do await 'grep \"waits-to-join .*start it empty\" n$i.log'; done");
+    PRINTS("1\n", LIVE "k status | grep -c 'Next: .*start it empty.*kvctl lose'");
+    lose_disks(2);
+    start(1);
+    start(2);
+    PRINTS("", LIVE "await 'k status --timeout 1s | grep -c \" alive \" | grep 3'");
+    PRINTS("", LIVE "k status --timeout 1s | awk '$3 == \"unknown\" { print $1 }' >ids");
+    EXITS(0, "is unknown, and can hold up", LIVE "k lose --yes $(head -n 1 ids)");
+    EXITS(0, "is lost", LIVE "k lose --yes $(tail -n 1 ids)");
+    serves(LIVE, "new");
+}
+
 TEST(two_empty_nodes_without_a_majority_name_the_step, TAGS(slow, clock))
 {
     begin();
