@@ -116,12 +116,14 @@ static void judge_cluster(kvi_checkup *c)
     }
 }
 
-static void judge_requests(kvi_checkup *c)
+static void judge_requests(kvi_checkup *c, bool has_network)
 {
     kv_health *h = &c->health;
 
     h->tolerated_failures =
         kvi_api_tolerated_failures(c->ring, &(kvi_member_statuses){c->statuses, c->count});
+    if (has_network && kvi_ring_awaits_members(c->ring))
+        h->tolerated_failures = -1;
     if (h->tolerated_failures < 0)
         add_problem(h, KV_HEALTH_REQUESTS, "some requests fail");
     else if (h->problems)
@@ -130,7 +132,7 @@ static void judge_requests(kvi_checkup *c)
                                                : "requests work, also after one more failure");
 }
 
-static void judge(kvi_checkup *c)
+static void judge(kvi_checkup *c, bool has_network)
 {
     judge_cluster(c);
     judge_members(c, KV_HEALTH_UNREACHABLE, "is down or unreachable");
@@ -146,7 +148,7 @@ static void judge(kvi_checkup *c)
     judge_members(c, KV_HEALTH_CERTIFICATE,
                   "has a certificate that has ended, so it cannot connect");
     judge_members(c, KV_HEALTH_UNKNOWN, "runs, but gives no report; its libkv may be older");
-    judge_requests(c);
+    judge_requests(c, has_network);
 }
 
 /* --- the call --------------------------------------------------------------------------------- */
@@ -181,7 +183,7 @@ int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_member *mem
         return err;
     err = kvi_checkup_init(&c, db->store, op);
     if (!err) {
-        judge(&c);
+        judge(&c, db->store->has_network);
         kvi_struct_copy_out(health, &c.health);
         for (size_t i = 0; members && i < kvi_min_size(*count, c.count); i++)
             kvi_struct_copy_out(kvi_struct_array_at(members, i), &c.members[i]);

@@ -98,8 +98,7 @@ static int decide_serve(const kvi_decisions *d, const kvi_ring *ring, kvi_ring *
     const kvi_ring_space *space = kvi_ring_space_of(ring, KVI_RING_SPACE_DEFAULT);
 
     KVI_ASSERT(space != NULL);
-    if (d->local->has_network && kvi_ring_stage(ring) == KVI_RING_FORMING &&
-        kvi_ring_weighted(ring) < space->policy.n)
+    if (d->local->has_network && kvi_ring_awaits_members(ring))
         return kvi_error_set(KV_EUNAVAILABLE,
                              "the cluster is forming: it has %u of the %u nodes that the replicas "
                              "of the default keyspace need",

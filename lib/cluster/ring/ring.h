@@ -489,6 +489,13 @@ int kvi_ring_delta(const kvi_ring *base, const kvi_ring *next, kvi_buf *out) KVI
  *  from another base. KV_ENOMEM. */
 int kvi_ring_patch(const kvi_ring *base, kvi_slice delta, kvi_buf *document) KVI_NODISCARD;
 
+/** Returns true if a cluster with a network needs more members before its first request. */
+static inline bool kvi_ring_awaits_members(const kvi_ring *ring)
+{
+    return kvi_ring_stage(ring) == KVI_RING_FORMING &&
+           kvi_ring_weighted(ring) < kvi_ring_space_of(ring, KVI_RING_SPACE_DEFAULT)->policy.n;
+}
+
 /** Returns true if the cluster serves requests, or has had named keyspaces. */
 static inline bool kvi_ring_is_used(const kvi_ring *ring)
 {

@@ -55,6 +55,23 @@ HEALTH_TEST(a_certificate_that_has_ended_is_a_problem_until_it_is_renewed)
     expect_health(CLIENT, 0, "");
 }
 
+Test(api_health, requests_fail_until_a_new_cluster_has_enough_nodes, .fini = end_cluster)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+
+    o.machines = MACHINES;
+    OK(kv_sim_new(&o, &sim));
+    for (unsigned i = 0; i < NODES; i++) {
+        kv_health h = KV_HEALTH_INIT;
+
+        open_machine(i);
+        kv_sim_run(sim, 10 * SECOND);
+        OK(kv_cluster_health(machines[0], NULL, &h, NULL, NULL));
+        cr_assert_eq(h.tolerated_failures >= 0, i == NODES - 1, "%s", h.why);
+        cr_assert_eq(kv_put(machines[0], "k", 1, "v", 1, NULL, NULL) == KV_OK, i == NODES - 1);
+    }
+}
+
 HEALTH_TEST(members_of_a_healthy_cluster_report)
 {
     size_t count = NODES;
