@@ -214,7 +214,8 @@ const kvctl_command kvctl_export_command = {
     .shared = KVCTL_TARGET | KVCTL_KEYSPACE,
     .options = OPTIONS,
     .help = "Writes each key with its value and expiry to FILE, or to the standard output.\n"
-            "kvctl import restores them exactly. Binary data becomes base64. In CSV and\n"
+            "kvctl import restores them exactly, except siblings: each is a record, and\n"
+            "import --duplicates keeps only one. Binary data becomes base64. In CSV and\n"
             "TSV, text that a spreadsheet would calculate or convert gets an apostrophe.\n"
             "Without --format, a name of another format, such as x.xlsx, is refused.\n",
     .examples = "kvctl export -d data keys.csv\n"

@@ -244,7 +244,8 @@ const kvctl_command kvctl_import_command = {
     .options = OPTIONS,
     .help = "Stores one key for each row of FILE, and replaces its old value. FILE - is the\n"
             "standard input. Creates the store and the keyspace if they are missing. Checks\n"
-            "the whole file first, with a copy in $TMPDIR: a mistake in it changes nothing.\n",
+            "the whole file first, with a copy in $TMPDIR: a mistake in it changes nothing.\n"
+            "--dry-run opens no store, so it does not check a store's limit for values.\n",
     .examples = "kvctl import -d data people.csv\n"
                 "kvctl import --dry-run people.csv\n"
                 "kvctl import -d data -k phones --key email --value phone people.csv\n"

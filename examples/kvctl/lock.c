@@ -334,11 +334,13 @@ const kvctl_command kvctl_lock_command = {
     .options = OPTIONS,
     .help =
         "Waits for the lock NAME, a key in a strong keyspace, and runs COMMAND. Renews the lock\n"
-        "until all processes of the command have ended, and releases it. Signals are passed\n"
-        "on. The exit code is that of the command.\n"
+        "until the command's process group has ended, and releases it. A process that leaves\n"
+        "the group, such as a daemon, is not covered. Signals are passed on. The exit code is\n"
+        "that of the command.\n"
         "\nIf the lock is lost, or is about to expire, the command gets SIGTERM and then\n"
         "SIGKILL, and the exit code is 9. A paused machine can still act too late. So each\n"
-        "holder gets a greater number in KVCTL_LOCK_TOKEN, for its resource to check.\n",
+        "holder gets a greater number in KVCTL_LOCK_TOKEN, for its resource to check. The key\n"
+        "NAME" TOKEN_SUFFIX " has the last number. Deleting that key resets the numbers.\n",
     .examples = "kvctl keyspaces create locks --strong\n"
                 "kvctl lock -k locks schema -- ./migrate --all\n"
                 "kvctl lock -k locks --no-wait printer -- sh -c './print $KVCTL_LOCK_TOKEN'\n",

@@ -170,7 +170,9 @@ const kvctl_command kvctl_shell_command = {
         "Quotes, backslashes and comments are those of sh, but nothing is expanded. get prints\n"
         "a value as a line with escapes, and an empty line if there is none. The exit code is\n"
         "then 1. Any other failure ends the shell with its code, except at a terminal. The\n"
-        "lines before it stay in effect.\n",
+        "lines before it stay in effect.\n"
+        "\nA command ends with its line, also within quotes. For a newline in a key or value,\n"
+        "use --escaped and '\\n'.\n",
     .examples = "kvctl shell -d data\n"
                 "printf '%s\\n' 'put city \"New York\"' 'get city' | kvctl shell -d data\n",
     .run = run,
