@@ -7,9 +7,11 @@
  * 3. A restored store is removed if its purpose cannot be recorded (purpose.h).
  */
 #include "../tools.h"
+#include "cluster.h"
 #include "maintain.h"
 #include "purpose.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -150,6 +152,22 @@ static void explain_purpose(kvctl_purpose purpose, size_t members)
     }
 }
 
+/** Names the keyspaces of the open backup whose later writes no other node has. */
+static void warn_of_single_replicas(kv *backup)
+{
+    const kv_op op = {.size = sizeof op, .timeout_ms = 1}; /* a backup reaches no member */
+    kvctl_redundancy spaces = {0};
+
+    (void)kvctl_list_redundancy(backup, NULL, 0, &op, &spaces); /* the restore goes on anyway */
+    for (size_t i = 0; i < spaces.count; i++)
+        if (spaces.at[i].n == 1)
+            kvctl_note("warning: %s%s has one replica: this node's writes to it since the backup "
+                       "are lost with its disk, and kvctl status does not show that",
+                       spaces.at[i].name[0] ? "keyspace " : "the default keyspace",
+                       spaces.at[i].name);
+    free(spaces.at);
+}
+
 /** In a directory of root, libkv finds no other owner for the copy. */
 static void explain_owner(const char *backup, const char *dir)
 {
@@ -177,6 +195,8 @@ static int run_restore(kvctl *ctl)
         code = kvctl_check(kv_checkpoint(ctl->store, dir), "restore to %s", dir);
     if (code != KVCTL_OK)
         return code;
+    if (members > 0 && purpose != KVCTL_FOR_DRILL)
+        warn_of_single_replicas(ctl->store);
     kvctl_close(ctl);                              /* it was only read */
     if (members == 1 && purpose == KVCTL_FOR_NODE) /* there is no other member to join */
         purpose = KVCTL_FOR_CLUSTER;
@@ -211,6 +231,7 @@ const kvctl_command kvctl_restore_command = {
         "--for node: one disk is lost, and most nodes run. The copy joins the LIVE cluster,\n"
         "whatever its seeds are, as it does without --for. When kvctl status shows the old node\n"
         "as dead, run kvctl lose ADDRESS. An empty directory works, too, if other replicas exist.\n"
+        "A keyspace with one replica loses this node's writes and deletes since the backup.\n"
         "\n"
         "--for cluster: half of the disks or more are lost, such as two or three of three.\n"
         "Restore each lost node from its own backup, and leave intact nodes running. Writes since\n"

@@ -204,6 +204,23 @@ TEST(only_node_is_restored_for_any_purpose, TAGS(slow, clock))
     }
 }
 
+TEST(keyspaces_with_one_replica_are_named, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    kvt_node_start(1, "--create --replicas 1");
+    kvt_node_start(2, LATER);
+    PRINTS("",
+           K AWAIT "await 'k status | grep \"$A2 .* 100 \"';"
+                   " k keyspaces create one --replicas 1 && k keyspaces create two --replicas 2");
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+    EXITS(0, "", "kvctl backup -d n1 saved");
+    EXITS(0, "keyspace one has one replica", "kvctl restore --for node -d a saved");
+    EXITS(0, "the default keyspace has one replica", "kvctl restore -d b saved");
+    cr_assert_not(strstr(kvt_shell_last.err, "keyspace two"));
+    EXITS(0, "", "kvctl restore --for drill -d c saved");
+    cr_assert_not(strstr(kvt_shell_last.err, "one replica"));
+}
+
 TEST(purpose_is_checked_and_means_nothing_without_a_cluster, TAGS(clock))
 {
     EXITS(0, "", "kvctl put -d db key value && kvctl backup -d db saved");
