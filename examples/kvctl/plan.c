@@ -12,6 +12,7 @@
 #include <string.h>
 
 #define MOVES_SHOWN 20 /* in text; JSON has all */
+#define ID_WIDTH    17 /* a space and the id of a node */
 
 typedef struct draft {
     kv *db;
@@ -133,15 +134,31 @@ static void print_json(const draft *d)
 
 static void warn_of_lost_receiver(const draft *d)
 {
-    for (size_t i = 0; i < d->plan.move_count; i++) {
-        const kv_member *m = kvctl_member_with(&d->members, d->plan.moves[i].to);
+    char ids[KV_RING_CHANGES_MAX * ID_WIDTH + 1] = "";
+    bool receives = false;
+    size_t len = 0;
 
-        if (m && m->state == KV_MEMBER_LOST) {
-            kvctl_note("warning: the plan gives keys to a lost node: first take out all lost "
-                       "nodes with one kvctl remove");
-            return;
-        }
+    for (const kv_member *m = d->members.at; m < d->members.at + d->members.count; m++) {
+        if (m->state != KV_MEMBER_LOST)
+            continue;
+        for (size_t i = 0; i < d->plan.move_count; i++)
+            receives = receives || d->plan.moves[i].to == m->node;
+        if (len + ID_WIDTH < sizeof ids)
+            len += (size_t)snprintf(ids + len, sizeof ids - len, " " KVCTL_ID, m->node);
     }
+    if (receives)
+        kvctl_note("warning: the plan gives keys to a lost node, which destroys intact replicas; "
+                   "to keep them, first run kvctl remove%s",
+                   ids);
+}
+
+static void warn_of_dead_members(const draft *d)
+{
+    for (const kv_member *m = d->members.at; m < d->members.at + d->members.count; m++)
+        if (m->state == KV_MEMBER_DEAD && m->weight > 0)
+            kvctl_note("node " KVCTL_ID " is dead, so the cluster refuses this plan or cannot "
+                       "complete it: start the node, or see kvctl lose",
+                       m->node);
 }
 
 /* --- Carrying it out ----------------------------------------------------------------------- */
@@ -198,6 +215,7 @@ static int carry_out(kvctl *ctl, draft *d)
     }
     kvctl_warn_of_redundancy(&d->spaces);
     warn_of_lost_receiver(d);
+    warn_of_dead_members(d);
     code = kvctl_confirm(ctl, &go);
     if (!go)
         return code;

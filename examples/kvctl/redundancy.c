@@ -87,7 +87,8 @@ void kvctl_warn_of_redundancy(const kvctl_redundancy *spaces)
 
         if (s->partitions_lost > 0)
             kvctl_note(
-                "warning: DATA LOSS: %.1f%% of the keys of keyspace %s are left with no replica",
+                "warning: DATA LOSS: up to %.1f%% of the keys of keyspace %s are left with no "
+                "replica",
                 kvctl_percent_of(s, s->partitions_lost), s->name[0] ? s->name : DEFAULT_NAME);
         loses = loses || s->partitions_lost > 0;
         silent = silent || s->partitions_silent > 0;
@@ -95,7 +96,8 @@ void kvctl_warn_of_redundancy(const kvctl_redundancy *spaces)
     }
     if (loses)
         kvctl_note(
-            "if a node that is gone has a backup, restore that first: see kvctl restore --help");
+            "a restored copy of a lost node brings back the keys of its backup; if none runs "
+            "yet, restore it first: see kvctl restore --help");
     else if (fewer)
         kvctl_note("warning: keys are left with fewer replicas than their keyspace asks for");
     if (silent)

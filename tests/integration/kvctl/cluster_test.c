@@ -119,10 +119,14 @@ TEST(loss_of_keys_is_shown_before_and_after, TAGS(clock))
     EXITS(0, "fewer replicas", K "k weight -n --json $A3 0 | grep '\"replicas_left\":2'");
     lose_disk(3);
     await_dead(3);
+    EXITS(0, "is dead, so the cluster refuses", K "k remove --dry-run $A3");
     EXITS(1, "of keyspace one\\x1b are left with no replica", K "k lose $A3 >plan");
     PRINTS("2\n", "grep -c '2 of 3  *2  *0.0%%\\|0 of 1  *0  *33.[34]%%' plan");
-    EXITS(0, "DATA LOSS", K "k lose --yes --json $A3 | grep '\"partitions_lost\":34[12]'");
+    EXITS(0, "DATA LOSS: up to 33.",
+          K "k lose --yes --json $A3 | grep '\"partitions_lost\":34[12]'");
     EXITS(0, "gives keys to a lost node", K "k remove --dry-run $A2");
+    PRINTS("1\n", K "id=$(k status | awk '$3 == \"lost\" { print $1 }');"
+                    " k weight -n $A2 50 2>&1 | grep -c \"first run kvctl remove $id$\"");
     kvt_node_start(3, LATER);
     PRINTS("1\n", HEALTHY "grep -c '^Problem: DATA LOSS on .* 33.[34]%% .* one.x1b ' status");
 }
