@@ -8,7 +8,9 @@
 #include <string.h>
 #include <time.h>
 
-#define NAMED_MAX 8 /* members in the last line; the findings name all */
+#define NAMED_MAX      8    /* members in the last line; the findings name all */
+#define ANSWER_MIN_MS  1000 /* members get this long to answer, also at the end of --wait */
+#define RECONNECTS_MAX 8
 
 typedef struct view {
     kvctl_members members;
@@ -95,6 +97,58 @@ static int look(kv *db, view *v)
     all->count = found;
     judge(v);
     return KVCTL_OK;
+}
+
+static uint32_t time_left_ms(uint64_t end_ms)
+{
+    uint64_t now_ms = kvctl_now_ms();
+
+    return now_ms + ANSWER_MIN_MS < end_ms ? (uint32_t)(end_ms - now_ms) : ANSWER_MIN_MS;
+}
+
+/** Replaces ctl->store by a new client. Keeps the old one, and returns false, if the new one
+ *  reaches no cluster in time. */
+static bool reconnect(kvctl *ctl, uint64_t end_ms)
+{
+    kv *old = ctl->store;
+    char timeout[16];
+    bool reached;
+
+    snprintf(timeout, sizeof timeout, "%" PRIu32 "ms", time_left_ms(end_ms));
+    ctl->store = NULL;
+    reached = kvctl_add_value(ctl, "timeout", timeout) == KVCTL_OK &&
+              kvctl_open_store(ctl, KVCTL_READ) == KVCTL_OK;
+    kvctl_check(kv_close(reached ? old : ctl->store), "close the client");
+    if (!reached)
+        ctl->store = old;
+    return reached;
+}
+
+/** Gives silent members a quarter of the time that is left, so that further checks fit in. */
+static void limit_timeout(view *v, uint64_t end_ms)
+{
+    uint32_t limit_ms = time_left_ms(end_ms) / 4;
+
+    if (limit_ms < ANSWER_MIN_MS)
+        limit_ms = ANSWER_MIN_MS;
+    if (v->op.timeout_ms > limit_ms)
+        v->op.timeout_ms = limit_ms;
+}
+
+static int await_health(kvctl *ctl, view *v, uint64_t end_ms)
+{
+    int code, reconnects = RECONNECTS_MAX;
+
+    for (;;) {
+        limit_timeout(v, end_ms);
+        code = look(ctl->store, v);
+        if (code != KVCTL_OK || !v->problem[0] || kvctl_now_ms() >= end_ms)
+            return code;
+        /* After kvctl serve --lost, the nodes are a new cluster, which ignores old clients. */
+        if (reconnects > 0 && v->health.answered == 0 && !(v->health.problems & KV_HEALTH_UNKNOWN))
+            reconnects = reconnect(ctl, end_ms) ? reconnects - 1 : 0;
+        kvctl_pause();
+    }
 }
 
 static int by_address(const void *left, const void *right)
@@ -256,28 +310,27 @@ static void print_json(const view *v)
 
 static int run(kvctl *ctl)
 {
-    uint64_t wait_ms = 0, begin_ms = kvctl_now_ms();
+    uint64_t wait_ms = 0, timeout_ms = 0, begin_ms = kvctl_now_ms();
     view v = {.health = KV_HEALTH_INIT, .op = KV_OP_INIT};
-    kv *db;
     int code = kvctl_duration(ctl, "wait", UINT32_MAX, &wait_ms);
 
+    if (code == KVCTL_OK)
+        code = kvctl_duration(ctl, "timeout", UINT32_MAX, &timeout_ms);
+    v.op.timeout_ms = timeout_ms ? (uint32_t)timeout_ms : KV_TIMEOUT_DEFAULT_MS;
     v.awaits_hints = wait_ms > 0;
     /* The nodes may still be starting. But once they run, a silent one must not use up the time. */
-    if (code == KVCTL_OK && wait_ms > 0 && !kvctl_value(ctl, "timeout")) {
+    if (code == KVCTL_OK && wait_ms > 0 && !kvctl_value(ctl, "timeout"))
         code = kvctl_add_value(ctl, "timeout", kvctl_value(ctl, "wait"));
-        v.op.timeout_ms = KV_TIMEOUT_DEFAULT_MS;
-    }
     if (code == KVCTL_OK)
-        code = kvctl_open(ctl, KVCTL_READ, &db);
+        code = kvctl_open_store(ctl, KVCTL_READ);
     if (code == KVCTL_UNAVAILABLE)
         kvctl_note("next: " KVCTL_STEP_WITHOUT_NODES);
     if (code != KVCTL_OK)
         return code;
-    while ((code = look(db, &v)) == KVCTL_OK && v.problem[0] && kvctl_now_ms() - begin_ms < wait_ms)
-        kvctl_pause();
+    code = wait_ms > 0 ? await_health(ctl, &v, begin_ms + wait_ms) : look(ctl->store, &v);
     kvctl_progress_end();
     if (code == KVCTL_OK)
-        code = kvctl_list_redundancy(db, NULL, 0, &v.op, &v.spaces);
+        code = kvctl_list_redundancy(ctl->store, NULL, 0, &v.op, &v.spaces);
     if (code == KVCTL_OK) {
         if (v.members.count > 1)
             qsort(v.members.at, v.members.count, sizeof *v.members.at, by_address);

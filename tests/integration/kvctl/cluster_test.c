@@ -215,6 +215,22 @@ TEST(last_node_goes_on_after_the_majority_is_lost, TAGS(slow, clock))
     directory_has_keys(5);
 }
 
+TEST(wait_for_health_follows_the_survivor_to_its_new_cluster, TAGS(slow, clock))
+{
+    kvt_nodes_serve(3);
+    put_keys();
+    lose_disk(2);
+    lose_disk(3);
+    PRINTS("", K "(k status --wait 40s; echo $? >code) >status 2>&1 &");
+    await_dead(2);
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+    kvt_node_start(1, "--lost $A2 --lost $A3");
+    PRINTS("", AWAIT "await 'grep goes-on-without-majority n1.log'");
+    kvt_node_start(2, LATER);
+    kvt_node_start(3, LATER);
+    PRINTS("0\n", AWAIT "await '[ -s code ]'; grep -x 0 code || cat status");
+}
+
 TEST(backups_of_all_nodes_go_on_as_their_cluster, TAGS(clock))
 {
     kvt_nodes_keygen();
