@@ -1558,6 +1558,9 @@ KV_API int kv_ring_progress(kv *db, const kv_op *op, kv_ring_status *status);
  * replaced the member while it was unreachable, the call removes the member without a plan. Until
  * then, the member blocks the removal of tombstones: see kv_cluster(7).
  *
+ * The call aborts a plan at KV_RING_MOVING that gives the member its first weight, or the only
+ * replica of keys that still have one. It does not if new owners may have the only copy of a write.
+ *
  * If no majority of the voters can be reached, nothing is decided and the call returns
  * KV_EUNAVAILABLE, but this store records the declaration. Declare every lost node, then open the
  * store again with KV_RESTORED: the cluster continues without them. See kv_recovery(7).

@@ -220,6 +220,8 @@ const kvctl_command kvctl_lose_command = {
             "or address. If a new node has taken the address, it stands for the old one.\n"
             "The command first shows the replicas that each keyspace has left, and the share of\n"
             "keys with none. Only a backup can save these keys, so restore it before.\n"
+            "Until its new owners are in use, a plan is aborted if a lost node was joining by\n"
+            "it, or was to get the only replica of keys.\n"
             "\nAfter the loss of disks:\n"
             "  fewer than half  Start the nodes as usual, after kvctl restore --for node or with\n"
             "                   empty directories. When kvctl status shows the old ones as dead,\n"

@@ -8,6 +8,7 @@
 
 #include "api/admin/checkup.h"
 #include "api/admin/plan_estimate.h"
+#include "cluster/ring/loss.h"
 #include "system/base/struct_size.h"
 
 /** The replicas of one partition. */
@@ -30,6 +31,33 @@ static int assume_losses(kvi_checkup *c, const kv_plan *plan)
             return kvi_error_set(KV_ENOENT, "node %016" PRIx64 " is not a member", change->node);
         if (change->what == KV_RING_LOSE)
             c->members[at].state = KV_MEMBER_LOST;
+    }
+    return KV_OK;
+}
+
+static bool keeps_majority(const kvi_checkup *c)
+{
+    uint32_t count, left = 0;
+    const uint64_t *voters = kvi_ring_voters(c->ring, &count);
+
+    for (uint32_t i = 0; i < count; i++)
+        left += c->members[index_of(c, voters[i])].state != KV_MEMBER_LOST;
+    return left > count / 2;
+}
+
+/** Applies the losses to c->ring for as long as it has a plan that they may abort (4). */
+static int assume_abort(kvi_checkup *c, const kv_plan *plan)
+{
+    for (size_t i = 0; i < plan->change_count && kvi_ring_target(c->ring); i++) {
+        kvi_ring *next = NULL;
+        int err = kvi_ring_lose(c->ring, plan->changes[i].node, &next);
+
+        if (err)
+            return err;
+        if (next) {
+            kvi_ring_free(c->ring);
+            c->ring = next;
+        }
     }
     return KV_OK;
 }
@@ -65,8 +93,10 @@ static replica_count count_after(const kvi_checkup *c, const kvi_ring *planned, 
 {
     replica_count now = count_in(c, kvi_ring_for_reads(c->ring), p, n), then;
 
-    if (kvi_ring_target(c->ring))
-        return fewer_of(now, count_in(c, kvi_ring_target(c->ring), p, n));
+    if (kvi_ring_target(c->ring)) {
+        then = count_in(c, kvi_ring_target(c->ring), p, n);
+        return fewer_of(now, (replica_count){then.left, then.left});
+    }
     if (!planned || now.left == 0)
         return now;
     then = count_in(c, planned, p, n);
@@ -143,6 +173,8 @@ int kvi_api_redundancy(kvi_api_store *s, const kv_plan *plan, const kv_op *op,
         err = assume_losses(&c, plan);
     if (!err)
         err = kvi_api_plan_apply(c.ring, plan, &planned);
+    if (!err && keeps_majority(&c))
+        err = assume_abort(&c, plan);
     if (!err)
         fill_spaces(&c, planned, spaces, count);
     kvi_ring_free(planned);

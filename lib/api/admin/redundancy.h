@@ -5,7 +5,8 @@
  * 2. A plan copies a partition to all its new primaries if one of the old ones is left. A lost
  *    member that keeps its weight can be a new primary, and stores nothing.
  * 3. A plan in progress may not have copied anything before it turns. Until then, the document with
- *    fewer replicas counts.
+ *    fewer replicas counts. But a silent new owner takes no running replica away.
+ * 4. A loss may abort the plan (ring/loss.h), unless no majority of the voters is left.
  *
  * Runs in the caller's thread, and blocks it.
  */

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cluster/decisions/impl.h"
+#include "cluster/ring/loss.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 
@@ -99,6 +100,33 @@ static int decide_abort(const kvi_decisions *d, const kvi_wire_plan *plan, kvi_r
     return kvi_ring_abort(ring, out);
 }
 
+/** Returns true if a running member may still read from the new owners of a plan that was turned
+ *  back (abandon.c, 2). */
+static bool is_turning_back(const kvi_decisions *d)
+{
+    const kvi_ring *ring = d->cluster->ring;
+    uint32_t count;
+    const kvi_ring_member *member = kvi_ring_members(ring, &count);
+
+    for (uint32_t i = 0; d->turned_plan == kvi_ring_plan_id(ring) && i < count; i++, member++) {
+        kvi_report report;
+
+        kvi_progress_report_of(d, member->node_id, &report);
+        if (!member->lost && !member->missed && kvi_local_reaches(d->local, member->node_id) &&
+            report.progress.epoch != kvi_ring_epoch(ring))
+            return true;
+    }
+    return false;
+}
+
+static int decide_lose(kvi_decisions *d, uint64_t node, kvi_ring **out)
+{
+    if (!kvi_ring_loss_aborts(d->cluster->ring, node) || !is_turning_back(d))
+        return kvi_ring_lose(d->cluster->ring, node, out);
+    kvi_progress_poll(d);
+    return kvi_error_set(KV_EUNAVAILABLE, "a change of the ring is being undone; try again");
+}
+
 /** Refuses to declare a member lost that is still reachable, because a lost member can never
  *  return. */
 static int check_lost(const kvi_decisions *d, const steps *s)
@@ -138,7 +166,7 @@ int kvi_plan_decide(kvi_decisions *d, const kvi_wire_plan *plan, kvi_ring **out)
     case KVI_WIRE_PLAN_LOSE:
     default:
         KVI_ASSERT(s.count == 1);
-        return kvi_ring_mark_lost(d->cluster->ring, s.step[0].node_id, out);
+        return decide_lose(d, s.step[0].node_id, out);
     }
 }
 

@@ -64,8 +64,8 @@ static void settle(void)
     SAME(status.stage, KV_RING_SETTLED);
 }
 
-/** Carries out the changes. Returns their preview. */
-static figures carry_out(void)
+/** Begins a plan with the changes. Returns their preview. */
+static figures commit(void)
 {
     kv_plan plan = {.size = sizeof plan, .changes = changes, .change_count = change_count};
     figures f = preview(change_count);
@@ -73,6 +73,13 @@ static figures carry_out(void)
     OK(kv_ring_plan(machines[0], &plan, NULL));
     OK(kv_ring_commit(machines[0], &plan, NULL));
     change_count = 0;
+    return f;
+}
+
+static figures carry_out(void)
+{
+    figures f = commit();
+
     settle();
     return f;
 }
@@ -162,7 +169,8 @@ static figures lose_disks(unsigned left)
     figures f, silent;
 
     for (unsigned i = left; i < node_count; i++) {
-        OK(kv_close(machines[i]));
+        if (machines[i])
+            OK(kv_close(machines[i]));
         machines[i] = NULL;
         OK(kv_sim_wipe(sim, i));
         add_change(KV_RING_LOSE, i);
@@ -250,33 +258,58 @@ Test(redundancy, previews_count_the_keys_that_are_really_lost)
 Test(redundancy, plan_that_gives_keys_to_a_lost_member_loses_them, .init = begin,
      .fini = end_cluster)
 {
-    figures loss = lose_disks(node_count - 1), f;
+    figures loss = lose_disks(node_count - 1), f, during;
 
     cr_assert(declare_lost(node_count - 1));
     add_change(KV_RING_REMOVE, 1);
-    f = carry_out();
+    f = commit();
+    during = preview(0);
+    settle();
     judge(&f);
+    SAME(during.of[1].partitions_lost, f.of[1].partitions_lost);
     cr_assert_gt(f.of[1].partitions_lost, loss.of[1].partitions_lost);
     loss = preview(0);
     SAME(loss.of[1].last_loss_partitions, f.of[1].partitions_lost);
 }
 
-Test(redundancy, loss_during_a_plan_counts_old_and_new_owners, .init = begin, .fini = end_cluster)
+/** Begins a plan that gives partitions to the last node: its join, or the removal of another. */
+static void begin_plan(bool joins)
 {
-    kv_plan plan = {.size = sizeof plan, .changes = changes + 1, .change_count = 1};
-    figures before, during;
     size_t count;
 
-    add_change(KV_RING_LOSE, 2);
-    add_change(KV_RING_REMOVE, 1);
-    before = preview(2);
-    OK(kv_ring_plan(machines[0], &plan, NULL));
-    OK(kv_ring_commit(machines[0], &plan, NULL));
-    kv_sim_pause(sim, 2, 1);
-    during = preview(1);
-    SAME(during.of[1].partitions_lost, before.of[1].partitions_lost);
-    SAME(kv_ring_redundancy(machines[0], changes, 2, NULL, NULL, &count), KV_EBUSY);
-    kv_sim_pause(sim, 2, 0);
+    if (joins) {
+        open_machine(node_count);
+        ids[node_count] = kvi_node_id(machines[node_count]->store->node);
+        node_count++;
+    } else {
+        add_change(KV_RING_REMOVE, 1);
+        (void)commit();
+    }
+    while (!kvi_ring_target(kvi_node_ring(machines[0]->store->node)))
+        kv_sim_run(sim, SECOND / 1000);
+    OK(kv_close(machines[node_count - 1]));
+    machines[node_count - 1] = NULL;
+    if (!joins)
+        SAME(kv_ring_redundancy(machines[0], changes, 1, NULL, NULL, &count), KV_EBUSY);
+}
+
+Test(redundancy, loss_of_a_new_owner_costs_only_the_keys_that_it_had)
+{
+    uint64_t first = kvt_env_u64("SEED", 1);
+
+    for (seed = first; seed < first + kvt_seeds(12, 4); seed++) {
+        figures loss, after;
+
+        begin();
+        begin_plan(seed % 2 && node_count < MACHINES);
+        loss = lose_disks(node_count - 1);
+        cr_assert(declare_lost(node_count - 1));
+        judge(&loss);
+        after = preview(0);
+        judge(&after);
+        judge_memory(&loss, node_count - 1);
+        end_cluster();
+    }
 }
 
 Test(redundancy, wrong_arguments_are_refused, .init = begin, .fini = end_cluster)

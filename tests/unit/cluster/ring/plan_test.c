@@ -1,5 +1,6 @@
 /* Plans: a document with a target, the changes that are possible meanwhile, and those that have to
  * wait. */
+#include "cluster/ring/loss.h"
 #include "cluster/ring/ring_format.h"
 #include "rings.h"
 #include "system/base/bytes.h"
@@ -400,6 +401,44 @@ Test(ring_plan, missed_member_can_be_declared_lost, .init = setup, .fini = teard
     commit();
     cr_assert(kvi_ring_is_lost(ring, id_of(1)));
     cr_assert_eq(format_of(ring), 2);
+}
+
+/* Declares member i lost, which takes one document. Returns true if the plan goes on. */
+static bool goes_on_without(unsigned i)
+{
+    kvi_ring *made = NULL;
+
+    OK(kvi_ring_lose(ring, id_of(i), &made));
+    cr_assert(kvi_ring_epoch(made) == kvi_ring_epoch(ring) + 1 && kvi_ring_is_lost(made, id_of(i)));
+    replace(&ring, made);
+    same_bytes_after_decoding();
+    return kvi_ring_target(ring) != NULL;
+}
+
+Test(ring_plan, loss_of_a_newcomer_aborts_until_the_turn, .init = setup, .fini = teardown)
+{
+    add_idle(8);
+    add_idle(9);
+    begin_weight(8, WEIGHT);
+    cr_assert(goes_on_without(0));
+    cr_assert_not(goes_on_without(8));
+    begin_weight(9, WEIGHT);
+    turn();
+    cr_assert(goes_on_without(9));
+}
+
+Test(ring_plan, loss_aborts_no_plan_whose_owners_may_have_the_only_copy, .init = setup,
+     .fini = teardown)
+{
+    kvi_ring *target = NULL, *made = NULL;
+
+    add_waiting(8);
+    add_waiting(9);
+    OK(kvi_ring_admit_waiting(ring, &target));
+    OK(kvi_ring_begin(ring, target, NULL, 0, &made));
+    kvi_ring_free(target);
+    replace(&ring, made);
+    cr_assert(goes_on_without(0) && goes_on_without(1) && goes_on_without(8));
 }
 
 /* The owners in both documents, each node once. */
