@@ -108,8 +108,7 @@ static const struct {
          "without --for, kvctl serve makes this copy join the LIVE cluster, whatever its seeds "
          "are; writes to it then change live data",
          "for a drill, restore with --for drill instead (or serve once with --new-cluster); if "
-         "most "
-         "nodes are lost, with --for cluster (or serve once with --restored)"},
+         "most nodes are lost, with --for cluster (or serve once with --restored)"},
     [KVCTL_FOR_NODE] =
         {"node",
          "kvctl serve makes this copy join the live cluster as a new node, if most members run",

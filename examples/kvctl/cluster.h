@@ -83,9 +83,9 @@ void kvctl_warn_of_redundancy(const kvctl_redundancy *spaces);
 
 /* --- Problems and next steps (findings.c) -------------------------------------------------- */
 
-#define KVCTL_STEP_WITHOUT_NODES                                                                \
-    "check the seeds and the network, and start the nodes. If all disks are lost, restore the " \
-    "backups before you start any node: see kvctl restore --help"
+#define KVCTL_STEP_WITHOUT_NODES                                                              \
+    "check the seeds and the network, name all nodes as seeds, and start them. If all disks " \
+    "are lost, restore the backups before you start any node: see kvctl restore --help"
 
 /** Returns an array of objects, each with the printable strings "problem" and "next", and the ids
  *  of all "nodes" that have the problem. health and members are of one kv_cluster_health(). */

@@ -55,7 +55,8 @@ static const char *step_for_unreachable(const kv_health *h, const kvctl_members 
                "their backups with kvctl restore --for cluster: see kvctl restore --help. "
                "Without backups, run kvctl lose --dry-run" IDS ". If you accept that loss, "
                "restart each remaining node once with its usual kvctl serve and" LOST_OPTIONS
-               ", then start the lost nodes with empty directories";
+               ", then start the lost nodes with empty directories, without --create, and with a "
+               "remaining node as seed";
     if (only_new_members_are_silent(members))
         return "these nodes have not completed their join, so read their logs. A backup from "
                "before kvctl serve --lost cannot join: stop its node, move its directory away, "
