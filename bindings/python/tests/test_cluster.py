@@ -64,6 +64,8 @@ class ClusterTest(Case):
         one, two = self.cluster({}, {"tls": text, "checkpoint_dir": self.top}, tls=files)
         two.cluster.wait()
         two[b"k"] = b"v"
+        while min(one.stats().members_alive, two.stats().members_alive) < 2:
+            pass  # gossip about a new member may come after its first put
         health = one.cluster.health()
         self.assertEqual((health.problems, health.answered), (0, 2), health.why)
         self.assertEqual(health.tolerated_failures, 0)
