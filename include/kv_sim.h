@@ -151,7 +151,7 @@ enum {
 
 /** Crashes a machine's store: its handle becomes invalid, and the callbacks of pending requests run
  *  once. Before this call, close its keyspaces, iterators and batches, and free the results of
- *  its calls. */
+ *  its calls. Otherwise the call prints what the program still holds, and aborts. */
 KV_API int kv_sim_crash(kv_sim *sim, unsigned machine, int how);
 
 /** Erases a machine's disk. The machine must not have an open store. */

@@ -295,8 +295,10 @@ int kvi_sim_open_sized(kv_sim *sim, unsigned machine, const kv_options *options,
     kvi_sim_machine_detect_close(m);
     if (m->db)
         return kvi_error_set(KV_EOPEN, "machine %u has an open store", machine);
-    if (m->lived)
+    if (m->lived) {
+        kvi_sim_machine_check_released(m);
         kvi_sim_env_restart(&m->env);
+    }
     m->lived = true;
     m->env.alloc.one_thread = true;
     o.mode = KV_STEPPED;
@@ -356,9 +358,11 @@ int kv_sim_crash(kv_sim *sim, unsigned machine, int how)
         /* Fails, because the disk is gone; KV_EBUSY would mean open handles. */
         err = kv_close(m->db);
         m->stepping = false;
-        KVI_ASSERT(err != KV_EBUSY && err != KV_EDEADLK);
+        if (err == KV_EBUSY || err == KV_EDEADLK)
+            kvi_sim_machine_abort(m, kvi_error_detail());
         m->db = NULL;
     }
+    kvi_sim_machine_check_released(m);
     kvi_sim_cancel(&sim->world, &m->step);
     kvi_sim_cancel(&sim->world, &m->job);
     m->step_due = m->job_due = false;
@@ -387,6 +391,7 @@ int kv_sim_wipe(kv_sim *sim, unsigned machine)
     err = kvi_sim_fs_new(&sim->mem, kvi_sim_rng_next(&sim->world.rng), &disk);
     if (err)
         return err;
+    kvi_sim_machine_check_released(m);
     kvi_sim_fs_free(m->env.fs);
     m->env.fs = disk;
     kvi_sim_env_restart(&m->env);

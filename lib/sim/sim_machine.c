@@ -2,10 +2,13 @@
  * A machine of a simulated cluster: schedules the steps of its store and the jobs of its disk, and
  * skews its clocks; see sim_cluster.h for the contract.
  */
+#include <stdio.h>
+
 #include "api/store.h"
 #include "cluster/node/node.h"
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
+#include "system/base/error.h"
 
 /* --- clocks ------------------------------------------------------------------------------- */
 
@@ -58,10 +61,27 @@ static void rearm_jobs(kvi_sim_machine *m)
                              kvi_sim_rng_below(&w->rng, KVI_SIM_JOB_MAX_NS - KVI_SIM_JOB_MIN_NS));
 }
 
+void kvi_sim_machine_abort(const kvi_sim_machine *m, const char *reason)
+{
+    char text[2 * KVI_ERROR_DETAIL_MAX];
+
+    (void)snprintf(text, sizeof text, "cannot end the process of simulated machine %u: %s",
+                   m->index, reason);
+    kvi_check_failed(text, __FILE__, __LINE__);
+}
+
+void kvi_sim_machine_check_released(const kvi_sim_machine *m)
+{
+    if (atomic_load(&m->env.alloc.blocks) > 0)
+        kvi_sim_machine_abort(m, "memory of its store is still in use; call kv_result_free() on "
+                                 "each kv_result of the store before kv_sim_crash() or kv_close()");
+}
+
+/* An open store always has its directory open. */
 void kvi_sim_machine_detect_close(kvi_sim_machine *m)
 {
-    if (m->db && atomic_load(&m->env.alloc.blocks) == 0)
-        m->db = NULL; /* an open store always holds memory */
+    if (m->db && kvi_sim_fs_open_count(m->env.fs) == 0)
+        m->db = NULL;
 }
 
 void kvi_sim_machine_schedule_step(kvi_sim_machine *m)
@@ -220,7 +240,9 @@ int kvi_sim_machine_init(kvi_sim_machine *m, kv_sim *sim, unsigned index)
 void kvi_sim_machine_deinit(kvi_sim_machine *m)
 {
     kvi_sim_machine_detect_close(m);
-    KVI_ASSERT(!m->db);
+    if (m->db)
+        kvi_sim_machine_abort(m, "its store is open; close it before kv_sim_free()");
+    kvi_sim_machine_check_released(m);
     kvi_sim_cancel(&m->sim->world, &m->step);
     kvi_sim_cancel(&m->sim->world, &m->job);
     kvi_sim_cancel(&m->sim->world, &m->timer);
