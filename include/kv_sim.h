@@ -157,6 +157,17 @@ KV_API int kv_sim_crash(kv_sim *sim, unsigned machine, int how);
 /** Erases a machine's disk. The machine must not have an open store. */
 KV_API int kv_sim_wipe(kv_sim *sim, unsigned machine);
 
+/** Replaces the disk of machine `to` by a snapshot of the disk of `from`, which may be running. The
+ *  snapshot has everything that was written, also checkpoints. A spare machine can keep it until it
+ *  is copied back. KV_EOPEN: `to` has an open store. */
+KV_API int kv_sim_copy_disk(kv_sim *sim, unsigned from, unsigned to);
+
+/** Replaces the store of machine `to` by a copy of a checkpoint, which the next kv_sim_open() there
+ *  opens. dir: the path that kv_checkpoint() was given on machine `from`, which may be `to`. The
+ *  checkpoints on both disks remain. KV_ENOENT: dir is missing or empty. KV_EOPEN: `to` has an open
+ *  store. After an error both disks are unchanged. */
+KV_API int kv_sim_restore(kv_sim *sim, unsigned from, const char *dir, unsigned to);
+
 /** Pauses a machine, or resumes it. While it is paused its clocks continue, and messages to it
  *  wait. */
 KV_API void kv_sim_pause(kv_sim *sim, unsigned machine, int paused);

@@ -203,6 +203,18 @@ static int check_machine(const kv_sim *sim, unsigned machine)
     return KV_OK;
 }
 
+static int check_closed(kv_sim *sim, unsigned machine)
+{
+    int err = check_machine(sim, machine);
+
+    if (err)
+        return err;
+    kvi_sim_machine_detect_close(&sim->machines[machine]);
+    if (sim->machines[machine].db)
+        return kvi_error_set(KV_EOPEN, "machine %u has an open store", machine);
+    return KV_OK;
+}
+
 static int check_address(const char *address)
 {
     size_t len = address ? strlen(address) : 0;
@@ -240,9 +252,9 @@ int kv_sim_set_role(kv_sim *sim, unsigned machine, int role)
     if (role < KV_ROLE_NODE || role > KV_ROLE_READER)
         return kvi_error_set(KV_EINVAL, "role is %d, which is not defined", role);
     m = &sim->machines[machine];
-    kvi_sim_machine_detect_close(m);
-    if (m->db)
-        return kvi_error_set(KV_EOPEN, "machine %u has an open store", machine);
+    err = check_closed(sim, machine);
+    if (err)
+        return err;
     m->endpoint->role = (uint8_t)role;
     return KV_OK;
 }
@@ -259,9 +271,9 @@ int kv_sim_move(kv_sim *sim, unsigned machine, const char *address)
     if (err)
         return err;
     m = &sim->machines[machine];
-    kvi_sim_machine_detect_close(m);
-    if (m->db)
-        return kvi_error_set(KV_EOPEN, "machine %u has an open store", machine);
+    err = check_closed(sim, machine);
+    if (err)
+        return err;
     kvi_sim_endpoint_move(m->endpoint, address ? address : first);
     return KV_OK;
 }
@@ -292,9 +304,9 @@ int kvi_sim_open_sized(kv_sim *sim, unsigned machine, const kv_options *options,
         return kvi_struct_reject("kv_options", options->size, sizeof o);
     if (options)
         o = *options;
-    kvi_sim_machine_detect_close(m);
-    if (m->db)
-        return kvi_error_set(KV_EOPEN, "machine %u has an open store", machine);
+    err = check_closed(sim, machine);
+    if (err)
+        return err;
     if (m->lived) {
         kvi_sim_machine_check_released(m);
         kvi_sim_env_restart(&m->env);
@@ -376,27 +388,65 @@ int kv_sim_crash(kv_sim *sim, unsigned machine, int how)
     return KV_OK;
 }
 
-int kv_sim_wipe(kv_sim *sim, unsigned machine)
+/** The machine takes over the disk. It has no open store. */
+static void replace_disk(kvi_sim_machine *m, kvi_sim_fs *disk)
 {
-    kvi_sim_machine *m;
-    kvi_sim_fs *disk;
-    int err = check_machine(sim, machine);
-
-    if (err)
-        return err;
-    m = machine_of(sim, machine);
-    kvi_sim_machine_detect_close(m);
-    if (m->db)
-        return kvi_error_set(KV_EOPEN, "machine %u has an open store", machine);
-    err = kvi_sim_fs_new(&sim->mem, kvi_sim_rng_next(&sim->world.rng), &disk);
-    if (err)
-        return err;
     kvi_sim_machine_check_released(m);
     kvi_sim_fs_free(m->env.fs);
     m->env.fs = disk;
     kvi_sim_env_restart(&m->env);
     m->lived = false;
-    return KV_OK;
+}
+
+static int snapshot_disk(kv_sim *sim, unsigned machine, kvi_sim_fs **out)
+{
+    return kvi_sim_fs_crash_copy(machine_of(sim, machine)->env.fs, KVI_SIM_KEEP,
+                                 kvi_sim_rng_next(&sim->world.rng), out);
+}
+
+int kv_sim_wipe(kv_sim *sim, unsigned machine)
+{
+    kvi_sim_fs *disk;
+    int err = check_closed(sim, machine);
+
+    if (!err)
+        err = kvi_sim_fs_new(&sim->mem, kvi_sim_rng_next(&sim->world.rng), &disk);
+    if (!err)
+        replace_disk(machine_of(sim, machine), disk);
+    return err;
+}
+
+int kv_sim_copy_disk(kv_sim *sim, unsigned from, unsigned to)
+{
+    kvi_sim_fs *disk;
+    int err = check_machine(sim, from);
+
+    if (!err)
+        err = check_closed(sim, to);
+    if (!err)
+        err = snapshot_disk(sim, from, &disk);
+    if (!err)
+        replace_disk(machine_of(sim, to), disk);
+    return err;
+}
+
+/* Works on a snapshot of the target's disk, so that a failure changes nothing. */
+int kv_sim_restore(kv_sim *sim, unsigned from, const char *dir, unsigned to)
+{
+    kvi_sim_fs *disk = NULL;
+    int err = dir ? check_machine(sim, from) : kvi_error_set(KV_EINVAL, "dir is NULL");
+
+    if (!err)
+        err = check_closed(sim, to);
+    if (!err)
+        err = snapshot_disk(sim, to, &disk);
+    if (!err)
+        err = kvi_sim_fs_copy_dir(machine_of(sim, from)->env.fs, dir, disk, PATH);
+    if (err)
+        kvi_sim_fs_free(disk);
+    else
+        replace_disk(machine_of(sim, to), disk);
+    return err;
 }
 
 void kv_sim_pause(kv_sim *sim, unsigned machine, int paused)

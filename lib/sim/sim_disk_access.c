@@ -111,6 +111,34 @@ int kvi_sim_fs_remove_file(kvi_sim_fs *fs, const char *path, const char *name)
     return KV_OK;
 }
 
+int kvi_sim_fs_copy_dir(kvi_sim_fs *fs, const char *path, kvi_sim_fs *to_fs, const char *to_path)
+{
+    const kvi_sim_dir *from = kvi_sim_fs_find_dir(fs, path);
+    const kvi_sim_dir *to = kvi_sim_fs_find_dir(to_fs, to_path);
+    kvi_buf bytes;
+    int err = KV_OK;
+
+    if (!from || from->current.count == 0)
+        return kvi_error_set(KV_ENOENT,
+                             "cannot copy %s: the directory is missing or empty (simulated)", path);
+    KVI_ASSERT(from != to);
+    while (!err && to && to->current.count > 0) {
+        kvi_sim_entry first = to->current.entries[0]; /* the removal overwrites the entry */
+
+        err = kvi_sim_fs_remove_file(to_fs, to_path, first.name);
+    }
+    kvi_buf_init(&bytes, fs->mem);
+    for (size_t i = 0; !err && i < from->current.count; i++) {
+        const char *name = from->current.entries[i].name;
+
+        err = kvi_sim_fs_file_bytes(fs, path, name, &bytes);
+        if (!err)
+            err = kvi_sim_fs_put_file(to_fs, to_path, name, bytes.data, bytes.len);
+    }
+    kvi_buf_deinit(&bytes);
+    return err;
+}
+
 int kvi_sim_fs_patch(kvi_sim_fs *fs, const char *path, const char *name, uint64_t offset,
                      const void *data, size_t len)
 {

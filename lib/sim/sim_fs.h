@@ -177,6 +177,12 @@ int kvi_sim_fs_make_dir(kvi_sim_fs *fs, const char *path) KVI_NODISCARD;
 int kvi_sim_fs_put_file(kvi_sim_fs *fs, const char *path, const char *name, const void *data,
                         size_t len) KVI_NODISCARD;
 
+/** Replaces the files of the directory to_path by new files with the contents of those in path,
+ *  which is another directory. KV_ENOENT: path is missing or empty. After KV_ENOMEM the copy is
+ *  incomplete. */
+int kvi_sim_fs_copy_dir(kvi_sim_fs *fs, const char *path, kvi_sim_fs *to_fs, const char *to_path)
+    KVI_NODISCARD;
+
 /** Overwrites bytes of a file. KV_EINVAL beyond its end. */
 int kvi_sim_fs_patch(kvi_sim_fs *fs, const char *path, const char *name, uint64_t offset,
                      const void *data, size_t len) KVI_NODISCARD;

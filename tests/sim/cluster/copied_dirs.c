@@ -32,13 +32,6 @@ void kvt_each_file(kv_sim *sim, unsigned machine, const char *dir,
         each(sim, machine, dir, n.list[i]);
 }
 
-static void remove_file(kv_sim *sim, unsigned machine, const char *dir, const char *name)
-{
-    int err = kvi_sim_fs_remove_file(sim->machines[machine].env.fs, dir, name);
-
-    KVI_ASSERT(err == KV_OK);
-}
-
 void kvt_copy_dir(kv_sim *sim, unsigned machine, const char *from, const char *to)
 {
     kvt_copy_dir_to(sim, machine, from, machine, to);
@@ -47,20 +40,8 @@ void kvt_copy_dir(kv_sim *sim, unsigned machine, const char *from, const char *t
 void kvt_copy_dir_to(kv_sim *sim, unsigned machine, const char *from, unsigned other,
                      const char *to)
 {
-    kvi_sim_fs *disk = sim->machines[machine].env.fs;
-    names n = {.count = 0};
-    kvi_buf bytes;
-    int err;
+    int err =
+        kvi_sim_fs_copy_dir(sim->machines[machine].env.fs, from, sim->machines[other].env.fs, to);
 
-    kvt_each_file(sim, other, to, remove_file);
-    kvi_buf_init(&bytes, &sim->mem);
-    err = kvi_sim_fs_each_file(disk, from, take_name, &n);
-    for (unsigned i = 0; !err && i < n.count; i++) {
-        err = kvi_sim_fs_file_bytes(disk, from, n.list[i], &bytes);
-        if (!err)
-            err = kvi_sim_fs_put_file(sim->machines[other].env.fs, to, n.list[i], bytes.data,
-                                      bytes.len);
-    }
     KVI_ASSERT(err == KV_OK);
-    kvi_buf_deinit(&bytes);
 }
