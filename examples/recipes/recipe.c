@@ -18,6 +18,8 @@
 #define PLAYERS       100
 #define PATIENCE_MS   60000
 
+char recipe_case[96];
+
 static char directory[4096];
 static pid_t owner;
 
@@ -25,7 +27,8 @@ void recipe_check(bool holds, const char *text, int line)
 {
     if (holds)
         return;
-    fprintf(stderr, "line %d: %s has failed; the last error: %s\n", line, text, kv_error_detail());
+    fprintf(stderr, "%sline %d: %s has failed; the last error: %s\n", recipe_case, line, text,
+            kv_error_detail());
     exit(1);
 }
 

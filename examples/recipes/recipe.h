@@ -17,6 +17,9 @@
 #define EXPECT(condition) recipe_check((condition), #condition, __LINE__)
 void recipe_check(bool holds, const char *text, int line);
 
+/** Begins the message of a failed check, for example with the seed of a simulation. */
+extern char recipe_case[96];
+
 /** Changes to a new, empty directory, which is removed when this process exits. */
 void recipe_begin(void);
 
