@@ -125,12 +125,12 @@ TEST(refused_write_creates_neither_store_nor_keyspace, TAGS(clock))
                "kvctl put $CLUSTER -k new --if-absent a b");
 }
 
-TEST(store_in_use_is_unavailable, TAGS(clock))
+TEST(store_in_use_is_unavailable_for_writes, TAGS(clock))
 {
     kv *db;
 
     OK(kv_open(kvt_shell_path("db"), NULL, &db));
-    EXITS(4, "cannot open db", "kvctl get -d db a");
+    EXITS(4, "cannot open db", "kvctl put -d db a 1");
     cr_assert(!strstr(kvt_shell_last.err, "db: cannot open"), "%s", kvt_shell_last.err);
     OK(kv_close(db));
 }
