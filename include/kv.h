@@ -114,7 +114,7 @@ enum {
     KV_EUNAVAILABLE = -23,
     KV_ECANCELED = -24, /* canceled by the host before any key was written */
     KV_EDEADLK = -25,   /* a callback made a blocking call, which would wait for the callback */
-    KV_EREADONLY = -26, /* the store was opened with KV_READ_ONLY; nothing was written */
+    KV_EREADONLY = -26, /* the store was opened for reading only; nothing was written */
     KV_ERANGE = -27     /* the value is no number, or the sum does not fit; nothing was written */
 };
 
@@ -272,11 +272,11 @@ typedef struct kv_result {
  * Overwriting or deleting values frees memory. options NULL: 64 MiB of memory, KV_DISK, two
  * background threads.
  *
- * A directory can be open only once, except with KV_READ_ONLY. Opening includes recovery: every
- * acknowledged write is present, and an incomplete write at the end of the log is dropped. After
- * other damage to the log, the manifest or the file CURRENT, the call fails with KV_ECORRUPT; see
- * KV_SALVAGE. Damaged tables do not prevent opening, unless the store's own records are affected,
- * such as those of keyspaces.
+ * A directory can be open only once, except with KV_READ_ONLY or KV_FROZEN. Opening includes
+ * recovery: every acknowledged write is present, and an incomplete write at the end of the log is
+ * dropped. After other damage to the log, the manifest or the file CURRENT, the call fails with
+ * KV_ECORRUPT; see KV_SALVAGE. Damaged tables do not prevent opening, unless the store's own
+ * records are affected, such as those of keyspaces.
  *
  * Errors that leave the disk unchanged: KV_EINVAL (a field), KV_ENOTDIR (path is a file), KV_ENOENT
  * (the parent directory is missing, or KV_MUST_EXIST), KV_EEXIST (KV_MUST_CREATE), KV_EACCES,
@@ -394,7 +394,8 @@ enum {
     /* Placed: log each decision about a put, delete or get at KV_LOG_DEBUG, with its key: see
        kv_events(7). */
     KV_LOG_REQUESTS = 1u << 10,
-    KV_MAP_FILES = 1u << 11 /* faster, but some errors become SIGBUS: see below */
+    KV_MAP_FILES = 1u << 11, /* faster, but some errors become SIGBUS: see below */
+    KV_FROZEN = 1u << 12     /* like KV_READ_ONLY, but also beside a writer: see below */
 };
 
 /*
@@ -427,6 +428,18 @@ enum {
  * node: r is 1 unless kv_op sets it, and a get of a key without a replica there fails with
  * KV_EUNAVAILABLE. This also applies to KV_STRONG keyspaces, so the node may lack their latest
  * writes.
+ */
+
+/*
+ * KV_FROZEN is like KV_READ_ONLY, but takes no lock, so a process on the same machine may have the
+ * store open for writing. The handle shows one moment of the store, with whole batches, and with
+ * every write that was acknowledged before kv_open() began. Of a writer with KV_MEMORY it shows the
+ * flushed writes. It may show a write that is not synced yet. To see later writes, open it again.
+ *
+ * The handle holds a descriptor for each table (KV_EMFILE), and deleted tables keep their disk
+ * space until it is closed. It also holds copies of the logs and of the manifest, in memory
+ * beyond the budget. If the writer spoils 20 attempts in a row, kv_open() fails with KV_EBUSY. The
+ * flag excludes KV_SALVAGE (KV_EINVAL), and a missing table makes kv_open() fail (KV_ECORRUPT).
  */
 
 /*

@@ -53,7 +53,7 @@ int kvi_api_check_writable(const kvi_api_store *s)
     return KVI_LIKELY(!s->read_only)
                ? KV_OK
                : kvi_error_set(KV_EREADONLY,
-                               "the store was opened for reading only (KV_READ_ONLY)");
+                               "the store was opened for reading only (KV_READ_ONLY or KV_FROZEN)");
 }
 
 int kvi_api_no_space_error(kvi_slice name)

@@ -13,19 +13,22 @@
 #define FLAGS                                                                                    \
     (KV_MUST_EXIST | KV_MUST_CREATE | KV_CALLBACKS_IN_STEP | KV_TRUSTED_NETWORK | KV_READ_ONLY | \
      KV_RESTORED | KV_CLIENT | KV_SALVAGE | KV_USE_UMASK | KV_NEW_CLUSTER | KV_LOG_REQUESTS |    \
-     KV_MAP_FILES)
+     KV_MAP_FILES | KV_FROZEN)
+#define READING (KV_READ_ONLY | KV_FROZEN)
 
 static int check_read_only(const char *path, const kv_options *o)
 {
-    const char *other = !path                       ? "a store in memory (path NULL)"
-                        : o->flags & KV_MUST_CREATE ? "KV_MUST_CREATE"
-                        : o->listen                 ? "listen"
-                        : o->flags & KV_CLIENT      ? "KV_CLIENT"
-                                                    : NULL;
+    bool frozen = (o->flags & KV_FROZEN) != 0;
+    const char *other = !path                               ? "a store in memory (path NULL)"
+                        : o->flags & KV_MUST_CREATE         ? "KV_MUST_CREATE"
+                        : o->listen                         ? "listen"
+                        : o->flags & KV_CLIENT              ? "KV_CLIENT"
+                        : frozen && (o->flags & KV_SALVAGE) ? "KV_SALVAGE"
+                                                            : NULL;
 
-    return other ? kvi_error_set(
-                       KV_EINVAL,
-                       "kv_options.flags has KV_READ_ONLY, which cannot be combined with %s", other)
+    return other ? kvi_error_set(KV_EINVAL,
+                                 "kv_options.flags has %s, which cannot be combined with %s",
+                                 frozen ? "KV_FROZEN" : "KV_READ_ONLY", other)
                  : KV_OK;
 }
 
@@ -38,7 +41,7 @@ static int check_flags(const char *path, const kv_options *o)
     if (!path && (o->flags & (KV_MUST_EXIST | KV_MUST_CREATE)))
         return kvi_error_set(KV_EINVAL, "kv_options.flags has KV_MUST_EXIST or KV_MUST_CREATE, but "
                                         "a store in memory (path NULL) is always new");
-    return o->flags & KV_READ_ONLY ? check_read_only(path, o) : KV_OK;
+    return o->flags & READING ? check_read_only(path, o) : KV_OK;
 }
 
 /** Checks a field that takes one of the constants from 0 to most. */
@@ -395,9 +398,10 @@ int kvi_api_options_resolve(const char *path, const kv_options *o, kvi_api_setti
         .durability = o->durability,
         .default_durability = o->durability == KV_DEFAULT,
         .layout = o->layout,
-        .may_create = !(o->flags & (KV_MUST_EXIST | KV_READ_ONLY)),
+        .may_create = !(o->flags & (KV_MUST_EXIST | READING)),
         .must_create = (o->flags & KV_MUST_CREATE) != 0,
-        .read_only = (o->flags & KV_READ_ONLY) != 0,
+        .read_only = (o->flags & READING) != 0,
+        .frozen = (o->flags & KV_FROZEN) != 0,
         .salvage = (o->flags & KV_SALVAGE) != 0,
         .use_umask = (o->flags & KV_USE_UMASK) != 0,
         .map_files = (o->flags & KV_MAP_FILES) != 0,

@@ -36,6 +36,7 @@ typedef struct kvi_api_settings {
     bool may_create, must_create;
     bool default_durability; /* the host has not chosen one */
     bool read_only;          /* then durability is KV_MEMORY, and both of the above are false */
+    bool frozen;             /* then read_only is set, too */
     bool salvage;            /* KV_SALVAGE */
     bool use_umask;          /* KV_USE_UMASK */
     bool map_files;          /* KV_MAP_FILES */

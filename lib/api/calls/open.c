@@ -181,6 +181,7 @@ static int engine_open(kvi_api_store *s, const char *path, const kvi_api_setting
         .log = kvi_api_logged(s),
         .ephemeral = !path,
         .read_only = set->read_only,
+        .frozen = set->frozen,
         .salvage = set->salvage,
         .map_files = set->map_files,
         .layout = set->layout,

@@ -113,6 +113,7 @@ struct kvi_lsm {
     bool ephemeral;
     bool map_files;
     bool read_only;      /* no task runs, and `flushed_seq` does not change */
+    bool frozen;         /* read-only, and `dir` is one moment of a writer's directory */
     bool log_missing;    /* this session has warned that the store had no log */
     uint64_t min_log;    /* read-only: first log that may hold data which is in no table */
     uint64_t first_file; /* files created in this session have this number or a higher one */

@@ -75,6 +75,7 @@ typedef struct kvi_lsm_options {
      * log. Writes stay in memory, which has little space for them: they are for the records of the
      * layer above, not for data. */
     bool read_only;
+    bool frozen;     /* with read_only: beside a writer (lsm/recovery/freeze.h) */
     bool salvage;    /* open what is left if files are missing or damaged: lsm/salvage.h */
     bool map_files;  /* KV_MAP_FILES */
     uint8_t layout;  /* the layout that the store must have, or KV_LAYOUT_DEFAULT */

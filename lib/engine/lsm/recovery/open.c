@@ -5,13 +5,15 @@
  * -> lock it -> create or recover the store -> create a log segment, unless one is continued ->
  * start background work. Nothing in the directory is changed before it is locked, and nothing but
  * the lock file before recovery has checked everything. A read-only session changes nothing at all:
- * it shares the lock, recovers into memory, and has no log and no background work.
+ * it shares the lock, recovers into memory, and has no log and no background work. A frozen
+ * one freezes the directory (freeze.h) instead of locking it.
  */
 #include "engine/lsm/charge.h"
 #include "engine/lsm/deleted_runs.h"
 #include "engine/lsm/engine.h"
 #include "engine/lsm/keyspace.h"
 #include "engine/lsm/recovery/foreign.h"
+#include "engine/lsm/recovery/freeze.h"
 #include "engine/lsm/recovery/recover.h"
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
@@ -263,6 +265,7 @@ static kvi_lsm *engine_new(const kvi_lsm_options *o)
     l->ephemeral = o->ephemeral;
     l->disk_space.limit = o->disk ? o->disk : UINT64_MAX;
     l->read_only = o->read_only;
+    l->frozen = o->frozen;
     kvi_lsm_salvage_init(l, o->salvage, o->layout);
     if (l->ephemeral)
         derive_shape_in_memory(&l->shape, o->budget->limit);
@@ -402,7 +405,7 @@ static int load(kvi_lsm *l, const kvi_lsm_options *o, bool exists)
     return r < 0 ? r : kvi_lsm_recover(l, o->layout);
 }
 
-static int open_dir(kvi_lsm *l, const kvi_lsm_options *o, bool *exists)
+static int open_dir(kvi_lsm *l, const kvi_lsm_options *o, kvi_lsm_race *race, bool *exists)
 {
     bool made;
     int r = l->env.fs->ops->open_dir(l->env.fs, o->path, o->may_create, &made, &l->dir);
@@ -411,7 +414,7 @@ static int open_dir(kvi_lsm *l, const kvi_lsm_options *o, bool *exists)
         return kvi_lsm_foreign_explain(l->env.fs, o->path, r);
     r = check_directory(l, o, exists);
     if (r == KV_OK)
-        r = lock_dir(l, o);
+        r = l->frozen ? kvi_lsm_freeze(l, race) : lock_dir(l, o);
     if (r == KV_OK)
         /* Another process may have created or changed the store meanwhile. */
         r = check_directory(l, o, exists);
@@ -444,8 +447,8 @@ static int start(kvi_lsm *l, const kvi_lsm_options *o)
     return KV_OK;
 }
 
-/** KVI_AGAIN: as kvi_lsm_recover(). */
-static int open_engine(const kvi_lsm_options *o, kvi_lsm **out, bool *created)
+/** KVI_AGAIN: as kvi_lsm_recover(), or a writer has spoiled a frozen directory. */
+static int open_engine(const kvi_lsm_options *o, kvi_lsm_race *race, kvi_lsm **out, bool *created)
 {
     kvi_lsm *l = engine_new(o);
     bool exists = false;
@@ -456,7 +459,7 @@ static int open_engine(const kvi_lsm_options *o, kvi_lsm **out, bool *created)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory to open the store");
     r = init_parts(l);
     if (r == KV_OK)
-        r = open_dir(l, o, &exists);
+        r = open_dir(l, o, race, &exists);
     if (r < 0)
         goto fail;
     kvi_manifest_init(&l->manifest, l->mem, l->dir);
@@ -466,6 +469,8 @@ static int open_engine(const kvi_lsm_options *o, kvi_lsm **out, bool *created)
     if (l->shape.whole_bytes)
         l->tables.whole_max = l->shape.whole_bytes;
     r = load(l, o, exists);
+    if (r == KV_ECORRUPT && race->disturbed)
+        r = kvi_lsm_freeze_spoiled(l, race);
     if (r != KV_OK)
         goto fail;
     limit_cache(l);
@@ -491,10 +496,13 @@ fail:
 
 int kvi_lsm_open(const kvi_lsm_options *o, kvi_lsm **out, bool *created)
 {
-    int r = open_engine(o, out, created);
+    kvi_lsm_race race = {0};
+    int r = open_engine(o, &race, out, created);
 
+    while (r == KVI_AGAIN && o->frozen) /* the race has a limit */
+        r = open_engine(o, &race, out, created);
     if (r == KVI_AGAIN)
-        r = open_engine(o, out, created);
+        r = open_engine(o, &race, out, created);
     return r == KVI_AGAIN ? KV_ENOSPC : r;
 }
 

@@ -314,6 +314,8 @@ static int report_missing_log(kvi_lsm *l, const kvi_manifest_state *state,
 
     if (expected == 0 || l->salvage.begun || !(l->log || l->read_only))
         return KV_OK;
+    if (l->frozen) /* the writer may have flushed all logs that were listed */
+        return KV_OK;
     for (size_t i = 0; i < files->count; i++)
         if (files->files[i].kind == KVI_FILE_NAME_IS_LOG && files->files[i].number >= expected)
             return KV_OK;

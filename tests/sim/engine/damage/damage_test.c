@@ -108,13 +108,12 @@ static bool is_table(const file *f)
 
 /** Opens and checks the store. tables_only: only tables are damaged, so the store must open and
  *  lose no more than the damaged data. */
-static bool judge(kvt_stage *g, figures *sum, bool tables_only)
+static bool judge_as(kvt_stage *g, figures *sum, bool tables_only, uint32_t flags)
 {
     uint64_t before = hash_of(g);
     int r;
 
-    /* A period of 5 has no factor in common with that of the kinds of damage. */
-    g->scene->plan.options.flags = ++sum->trials % 5 < 2 ? KV_MAP_FILES : 0;
+    g->scene->plan.options.flags = flags;
     r = kvt_machine_open(&g->m);
     if (r == KV_ECORRUPT && !tables_only) {
         sum->refused++;
@@ -128,6 +127,23 @@ static bool judge(kvt_stage *g, figures *sum, bool tables_only)
         return true;
     (void)kvi_sim_exec_run_all(&g->m.env.exec, 1000);
     return look(g, sum);
+}
+
+/* The periods have no factor in common with that of the kinds of damage. A frozen view must not
+ * take damage for a race. */
+static bool judge(kvt_stage *g, figures *sum, bool tables_only)
+{
+    uint32_t flags = ++sum->trials % 5 < 2 ? KV_MAP_FILES : 0;
+
+    if (sum->trials % 7 == 0) {
+        figures uncounted = *sum;
+
+        if (!judge_as(g, &uncounted, tables_only, flags | KV_FROZEN))
+            return false;
+        if (g->m.db)
+            cr_assert_eq(kvt_stage_close(g), KV_OK);
+    }
+    return judge_as(g, sum, tables_only, flags);
 }
 
 /* --- bytes -------------------------------------------------------------------------------- */

@@ -67,16 +67,26 @@ static int open_store(kvt_stage *g)
 }
 
 /* Opens a second, read-only handle, which replays the log into memory. */
-static int open_read_only(kvt_stage *g)
+static int open_reader(kvt_stage *g, uint32_t flag)
 {
     kv_options options = g->scene->plan.options;
     kv *db = NOTHING;
     int r;
 
-    options.flags |= KV_READ_ONLY;
+    options.flags |= flag;
     r = given(g, kvi_api_open(KVT_STORE_PATH, &options, &g->m.env.os, &g->scene->plan.shape, &db),
               &db, "the handle of a store that is only read");
     return r == KV_OK ? kv_close(db) : r;
+}
+
+static int open_read_only(kvt_stage *g)
+{
+    return open_reader(g, KV_READ_ONLY);
+}
+
+static int open_frozen(kvt_stage *g)
+{
+    return open_reader(g, KV_FROZEN);
 }
 
 static int create_store(kvt_stage *g)
@@ -464,6 +474,7 @@ static int statistics(kvt_stage *g)
 const kvt_deed kvt_deeds[] = {
     {.name = "open", .act = open_store, .opens = true, .durable = true},
     {.name = "open to read", .act = open_read_only, .opens = true},
+    {.name = "open frozen", .act = open_frozen, .opens = true},
     {.name = "create", .act = create_store, .opens = true},
     {.name = "close", .before = write_some, .act = close_store, .durable = true},
     {.name = "a space", .act = space_known},

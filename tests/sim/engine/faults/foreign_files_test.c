@@ -289,7 +289,7 @@ static void salvage_without(sharing *s, const char *lost)
     remove_copy(s, &m);
 }
 
-static void read_and_copy(sharing *s)
+static void read_and_copy(sharing *s, uint32_t flag)
 {
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
     kvt_plan plan = s->w.plan;
@@ -297,7 +297,7 @@ static void read_and_copy(sharing *s)
     names copied = {.count = 0};
     kv *copy;
 
-    plan.options.flags |= KV_READ_ONLY;
+    plan.options.flags |= flag;
     start_copy(s, &m, &plan);
     open_copy(s, &m, "a reader");
     OK(kv_verify(m.db, &report));
@@ -344,7 +344,8 @@ static void use_closed(sharing *s)
         kvi_file_name_log(f.name, kvi_max_u64(s->next + draw(s, 2 * NEAR), NEAR + 1) - NEAR);
         create(s, disk, &f);
     }
-    read_and_copy(s);
+    read_and_copy(s, KV_READ_ONLY);
+    read_and_copy(s, KV_FROZEN);
     list(&all, disk);
     for (size_t i = 0; i < all.count; i++) {
         enum kvi_file_name_kind kind = kvi_file_name_parse(all.at[i], &number);

@@ -104,6 +104,11 @@ bool kvt_twin_check_answer(kvt_twin *m, const char *call, int err, const kv_resu
 
 bool kvt_twin_check_copy(kvt_twin *m, const char *what, kv *db, int64_t now_ms)
 {
+    return kvt_twin_check_state(m, what, db, m->h.writes, now_ms);
+}
+
+bool kvt_twin_check_state(kvt_twin *m, const char *what, kv *db, uint64_t state, int64_t now_ms)
+{
     const char *wrong = NULL;
     char why[384];
 
@@ -112,7 +117,7 @@ bool kvt_twin_check_copy(kvt_twin *m, const char *what, kv *db, int64_t now_ms)
 
         if (s > 0 && !kvt_twin_expect(m, what, kvt_twin_open_space(m, db, s, &space), KV_OK))
             return false;
-        wrong = kvt_history_compare(&m->h, s, m->h.writes, now_ms, space, NULL, 0, why, sizeof why);
+        wrong = kvt_history_compare(&m->h, s, state, now_ms, space, NULL, 0, why, sizeof why);
         if (s > 0)
             (void)kv_close(space);
         m->scans++;

@@ -38,6 +38,8 @@ bool kvt_twin_check_answer(kvt_twin *m, const char *call, int err, const kv_resu
                            const kvt_version *v, size_t slot);
 /** Compares all keyspaces of another store with the latest state at this time. */
 bool kvt_twin_check_copy(kvt_twin *m, const char *what, kv *db, int64_t now_ms);
+/** The same for any state. */
+bool kvt_twin_check_state(kvt_twin *m, const char *what, kv *db, uint64_t state, int64_t now_ms);
 
 /** Sometimes makes one of the next allocations, or one of the next calls of the disk, fail. */
 void kvt_twin_begin_risk(kvt_twin *m);
@@ -141,6 +143,13 @@ bool kvt_twin_batch_ranges(kvt_twin *m, uint64_t n);  /* of n ranges, with puts 
 
 /** Sometimes makes a few writes to a counter. */
 bool kvt_twin_count(kvt_twin *m);
+
+/* --- frozen.c -------------------------------------------------------------------------- */
+
+/** Lets readers open frozen views from now on, and judges those that are due. */
+bool kvt_twin_freeze(kvt_twin *m);
+/** Judges and closes all views. None is opened until the next kvt_twin_freeze(). */
+bool kvt_twin_close_views(kvt_twin *m);
 
 /* --- ingest.c -------------------------------------------------------------------------- */
 

@@ -22,7 +22,8 @@ enum {
     TIME = 1u << 1,   /* its size is a time */
     RANGES = 1u << 2, /* it deletes ranges; these operations are left out together */
     BYTES = 1u << 3,  /* its size needs a budget of eight times as much */
-    SLOW = 1u << 4    /* only a full sweep goes beyond its usual sizes */
+    SLOW = 1u << 4,   /* only a full sweep goes beyond its usual sizes */
+    UNSEEN = 1u << 5  /* the array lacks the states within it, so no frozen view may see them */
 };
 
 typedef struct operation {
@@ -61,7 +62,7 @@ static const operation operations[] = {
     {NULL, kvt_twin_checkpoint, 2, 0, 0, 0, 0},
     {NULL, kvt_twin_dump, 1, 0, 0, 0, 0},
     {NULL, kvt_twin_restart, 8, ALWAYS, 0, 0, 0},
-    {NULL, kvt_twin_recreate, 2, RANGES, 1, 2, 0},
+    {NULL, kvt_twin_recreate, 2, RANGES | UNSEEN, 1, 2, 0},
     {"keys in a batch", kvt_twin_batch, 3, 0, 1, 1024, 4096},
     {"keys in one get", kvt_twin_get_many, 30, 0, 1, 256, KV_GET_MANY_MAX},
     {"submitted requests", kvt_twin_submit, 2, SLOW, 1, 256, 4096},
@@ -69,7 +70,7 @@ static const operation operations[] = {
     {"deleted keys in a row", kvt_twin_delete_row, 10, 0, 1, 256, 1024},
     {"deleted ranges", kvt_twin_delete_ranges, 1, RANGES | SLOW, 1, 256, 1024},
     {"ranges in a batch", kvt_twin_batch_ranges, 1, RANGES, 1, 256, KV_BATCH_RANGES_MAX},
-    {"ingested keys", kvt_twin_ingest, 10, 0, 2, 128, 128},
+    {"ingested keys", kvt_twin_ingest, 10, UNSEEN, 2, 128, 128},
     {"times", kvt_twin_pass_time, 10, TIME, 1, 1000 * KVT_NS_PER_MS, 60 * MINUTE_NS},
     {"lengths of keys", kvt_twin_put_key, 20, 0, 1, 4096, KVT_KEY_MAX},
     {"budgets", kvt_twin_restart, 0, 0, KVI_API_MEMORY_MIN + 1, 0, UINT64_C(1) << 30},
@@ -153,7 +154,9 @@ static void trim(kvt_twin *m)
 static bool run(kvt_twin *m, const operation *o, uint64_t n)
 {
     m->work++;
-    if (++m->ops % TRIM_EVERY == 0)
+    if ((++m->ops % TRIM_EVERY == 0 || (o->flags & UNSEEN)) && !kvt_twin_close_views(m))
+        return false;
+    if (m->ops % TRIM_EVERY == 0)
         trim(m);
     return o->run(m, n);
 }
@@ -192,8 +195,9 @@ bool kvt_twin_run(kvt_twin *m, uint64_t work)
 
     while (good && m->work < work)
         good = step(m) && (!m->counts || kvt_twin_count(m)) &&
-               (!m->transacts || kvt_twin_transact(m)) && (!m->watches || kvt_twin_watch(m));
-    return end(m, good);
+               (!m->transacts || kvt_twin_transact(m)) && (!m->watches || kvt_twin_watch(m)) &&
+               (!m->freezes || kvt_twin_freeze(m));
+    return end(m, kvt_twin_close_views(m) && good);
 }
 
 /* --- the sweep ---------------------------------------------------------------------------- */

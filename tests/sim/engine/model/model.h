@@ -132,6 +132,9 @@ typedef struct kvt_twin {
     uint64_t events, currents;              /* statistics of the watches */
     bool counts; /* a setting: writes to counters follow the random operations */
     uint64_t sums, out_of_range, returned; /* statistics of these: KV_OK, KV_ERANGE, KV_ECONFLICT */
+    bool freezes; /* a setting: frozen views are opened during the random operations */
+    struct kvt_readers *readers; /* NULL: none */
+    uint64_t views, spoiled;     /* statistics of these: judged views, repeated attempts */
     kvt_interruption interruption;
     int disk_error;                     /* that the disk may return to the current call, or KV_OK */
     const char *called[KVT_CALL_SLOTS]; /* names of the calls made, hashed by their address */

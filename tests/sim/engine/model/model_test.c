@@ -211,6 +211,28 @@ Test(s6, additions)
     }
 }
 
+/* Each seed is a store of another kind, except in memory. */
+Test(s6, frozen_views)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(20 * WORTH, 2 * KINDS);
+
+    (void)sources();
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        static kvt_twin m;
+        bool good;
+
+        kvt_twin_init(&m, (enum kvt_twin_kind)(seed % KVT_TWIN_IN_MEMORY), seed);
+        m.freezes = true;
+        good = kvt_twin_run(&m, WORK / 4);
+        fprintf(stderr, "s6: SEED=%llu: %llu frozen views, %llu spoiled attempts, %llu reopened\n",
+                (unsigned long long)seed, (unsigned long long)m.views,
+                (unsigned long long)m.spoiled, (unsigned long long)m.reopened);
+        kvt_twin_deinit(&m);
+        cr_assert(good, "%s", m.why);
+        cr_assert_gt(m.views, 0);
+    }
+}
+
 Test(s6, sweep_makes_every_call_with_every_size, TAGS(slow))
 {
     double begin = kvt_seconds();

@@ -1,0 +1,298 @@
+/*
+ * Freezing; see the header for the order of the steps, and for their reasons.
+ */
+#include "engine/lsm/recovery/freeze.h"
+
+#include "engine/lsm/recovery/frozen_dir.h"
+#include "system/base/bytes.h"
+#include "system/base/hash.h"
+
+typedef struct freezer {
+    kvi_lsm *l;
+    kvi_lsm_race *race;
+    kvi_lsm_frozen_dir *dir;
+    uint8_t header[KVI_JOURNAL_HEADER_LEN]; /* of the file that is being copied */
+    size_t header_len;
+    kvi_slice copy;           /* the last complete one */
+    kvi_manifest_state state; /* of the last manifest; version NULL: none yet */
+    uint64_t manifest_hash;
+    kvi_dir_entry sought; /* the file that was opened last */
+    bool disturbed;
+} freezer;
+
+/* --- copies ------------------------------------------------------------------------------- */
+
+/** Opens a live file, and copies its header. A manifest grows, so the size is read afterwards. */
+static int begin_copy(freezer *z, const kvi_dir_entry *f, kvi_os_file **file, uint64_t *size)
+{
+    kvi_os_dir *live = z->dir->live;
+    kvi_file_name name;
+    int err;
+
+    z->sought = *f;
+    kvi_dir_entry_name(f, name);
+    err = live->ops->open(live, name, KVI_OS_READ, file);
+    if (err)
+        return err;
+    err = (*file)->ops->read(*file, 0, z->header, sizeof z->header, &z->header_len);
+    if (!err)
+        err = (*file)->ops->size(*file, size);
+    if (err)
+        (void)(*file)->ops->close(*file);
+    return err;
+}
+
+/** Adds the file to the frozen directory, with its bytes up to the offset end. */
+static int finish_copy(freezer *z, kvi_os_file *file, uint64_t end, uint64_t size)
+{
+    size_t len = (size_t)kvi_min_u64(kvi_min_u64(end, size), SIZE_MAX);
+    size_t at = kvi_min_size(z->header_len, len), got = 0;
+    uint8_t *bytes;
+    int err = kvi_lsm_frozen_dir_put(z->dir, &z->sought, len, size, &bytes);
+
+    if (!err && at < len)
+        err = file->ops->read(file, at, bytes + at, len - at, &got);
+    if (err)
+        return err;
+    memcpy(bytes, z->header, at);
+    memset(bytes + at + got, 0, len - at - got); /* another program may have truncated the file */
+    z->copy = kvi_slice_of(bytes, len);
+    return KV_OK;
+}
+
+static int copy_whole(freezer *z, const kvi_dir_entry *f)
+{
+    kvi_os_file *file;
+    uint64_t size;
+    int err = begin_copy(z, f, &file, &size);
+
+    if (err)
+        return err;
+    err = finish_copy(z, file, size, size);
+    (void)file->ops->close(file); /* it was only read */
+    return err;
+}
+
+/* --- logs --------------------------------------------------------------------------------- */
+
+/** Lowers *end to the end of the records, because much of a log is unused. Leaves it if the log
+ *  seems damaged: recovery judges that. */
+static int find_end(const freezer *z, kvi_os_file *file, uint64_t number, uint64_t *end)
+{
+    kvi_journal_reader reader;
+    kvi_journal_record record;
+    kvi_file_name name;
+    int err;
+
+    kvi_file_name_log(name, number);
+    err = kvi_journal_reader_open(&reader, z->l->mem, file, name, KVI_JOURNAL_LOG,
+                                  z->state.store.id, number);
+    if (!err) {
+        while (!err)
+            err = kvi_journal_reader_next(&reader, &record);
+        if (err == KV_ENOTFOUND)
+            *end = reader.at;
+        kvi_journal_reader_close(&reader);
+    }
+    return err == KV_ENOTFOUND || err == KV_ECORRUPT ? KV_OK : err;
+}
+
+/** Completes the copy of a log, unless the file has got another header meanwhile. Then the log was
+ *  either flushed, or it was begun after the listing. */
+static int copy_records(freezer *z, const kvi_dir_entry *f, kvi_os_file *file, uint64_t size)
+{
+    uint8_t header[KVI_JOURNAL_HEADER_USED];
+    uint64_t end = size;
+    size_t got;
+    int err = find_end(z, file, f->number, &end);
+
+    if (!err)
+        err = file->ops->read(file, 0, header, sizeof header, &got);
+    if (err || memcmp(header, z->header, got) != 0)
+        return err;
+    /* All of a segment fills huge pages, which cost less than most of it in small ones. */
+    return finish_copy(z, file, end > size / 2 ? size : end, size);
+}
+
+/** Copies a log. A file that is only named like one may be another program's, and of any size. It
+ *  is left to recovery (own_files.h). */
+static int take_log(freezer *z, const kvi_dir_entry *f)
+{
+    kvi_os_entry entry;
+    kvi_file_name name;
+    kvi_os_file *file;
+    uint64_t size;
+    int err;
+
+    kvi_dir_entry_name(f, name);
+    err = z->dir->live->ops->stat(z->dir->live, name, &entry);
+    if (err || entry.type != KVI_OS_REGULAR)
+        return err;
+    err = begin_copy(z, f, &file, &size);
+    if (err == KV_EACCES)
+        return kvi_lsm_frozen_dir_pass(z->dir, f);
+    if (err)
+        return err == KV_ENOENT ? KV_OK : err;
+    if (z->header_len == KVI_JOURNAL_HEADER_LEN &&
+        kvi_get_u32(z->header + KVI_JOURNAL_AT_MAGIC) == KVI_JOURNAL_MAGIC)
+        err = copy_records(z, f, file, size);
+    else
+        err = kvi_lsm_frozen_dir_pass(z->dir, f);
+    (void)file->ops->close(file); /* it was only read */
+    return err;
+}
+
+static bool has_logs_of(const kvi_dir_listing *a, const kvi_dir_listing *b)
+{
+    for (size_t i = 0; i < b->count; i++)
+        if (b->files[i].kind == KVI_FILE_NAME_IS_LOG &&
+            !kvi_dir_entries_have(a->files, a->count, &b->files[i]))
+            return false;
+    return true;
+}
+
+/** Copies the logs, and then lists the directory again into *after. */
+static int take_logs(freezer *z, kvi_dir_listing *after)
+{
+    kvi_dir_listing before;
+    int err = kvi_dir_listing_read(&before, z->l->mem, z->dir->live);
+
+    if (err)
+        return err;
+    for (size_t i = before.count; !err && i-- > 0;)
+        if (before.files[i].kind == KVI_FILE_NAME_IS_LOG &&
+            before.files[i].number >= z->state.min_log)
+            err = take_log(z, &before.files[i]);
+    if (!err)
+        err = kvi_dir_listing_read(after, z->l->mem, z->dir->live);
+    if (!err)
+        z->disturbed |= !has_logs_of(&before, after) || !has_logs_of(after, &before);
+    kvi_dir_listing_free(&before);
+    return err;
+}
+
+/* --- the manifest and its tables ---------------------------------------------------------- */
+
+static void free_description(kvi_version_file *f, void *user)
+{
+    kvi_mem_free(((const freezer *)user)->l->mem, f);
+}
+
+/** Copies CURRENT and its manifest, and loads the state if it has changed. */
+static int take_manifest(freezer *z)
+{
+    kvi_dir_entry f = {0, KVI_FILE_NAME_IS_CURRENT};
+    uint8_t id[16];
+    uint64_t hash;
+    int err = copy_whole(z, &f);
+
+    if (!err)
+        err = kvi_current_read(&z->dir->base, id, &f.number);
+    f.kind = KVI_FILE_NAME_IS_MANIFEST;
+    if (!err)
+        err = copy_whole(z, &f);
+    if (err)
+        return err;
+    hash = kvi_hash64(z->copy.data, z->copy.len, 0);
+    if (z->state.version && hash == z->manifest_hash)
+        return KV_OK;
+    kvi_lsm_frozen_dir_retain(z->dir, f.kind, &(kvi_dir_listing){.files = &f, .count = 1}, 0);
+    z->disturbed |= z->state.version != NULL;
+    z->manifest_hash = hash;
+    kvi_version_unref(z->state.version);
+    z->state.version = NULL;
+    return kvi_manifest_load(z->l->mem, &z->dir->base, free_description, z, &z->state);
+}
+
+/** Holds exactly the tables of the state. The newest come first, because they vanish soonest. */
+static int hold_tables(freezer *z)
+{
+    const kvi_version *v = z->state.version;
+    kvi_dir_listing tables;
+    int err = KV_OK;
+
+    kvi_dir_listing_init(&tables, z->l->mem);
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; !err && i < v->level[level].count; i++) {
+            const kvi_dir_entry f = {v->level[level].files[i]->number, KVI_FILE_NAME_IS_TABLE};
+
+            err = kvi_buf_append(&tables.bytes, &f, sizeof f);
+        }
+    kvi_dir_listing_sort(&tables);
+    kvi_lsm_frozen_dir_retain(z->dir, KVI_FILE_NAME_IS_TABLE, &tables, 0);
+    for (size_t i = tables.count; !err && i-- > 0;) {
+        z->sought = tables.files[i];
+        err = kvi_lsm_frozen_dir_hold(z->dir, &z->sought, z->l->map_files);
+    }
+    if (err == KV_EMFILE)
+        kvi_error_note("cannot keep all %zu tables open, as a reader beside a writer must: raise "
+                       "the limit of open files (ulimit -n)",
+                       tables.count);
+    kvi_dir_listing_free(&tables);
+    return err;
+}
+
+static int take_manifest_and_tables(freezer *z)
+{
+    int err = take_manifest(z);
+
+    return err ? err : hold_tables(z);
+}
+
+/* --- the whole freezing ------------------------------------------------------------------- */
+
+int kvi_lsm_freeze_spoiled(const kvi_lsm *l, kvi_lsm_race *race)
+{
+    race->spoiled++;
+    kvi_os_log(&l->env, KV_LOG_DEBUG, "freeze-spoiled", kvi_log_number("attempt", race->spoiled),
+               kvi_log_text("error", kvi_error_detail()));
+    if (race->spoiled < KVI_LSM_FREEZE_ATTEMPTS_MAX)
+        return KVI_AGAIN;
+    return kvi_error_set(KV_EBUSY,
+                         "cannot read the store beside its writer: the files changed during each "
+                         "of %u attempts; try again",
+                         race->spoiled);
+}
+
+/** Repeats a step as long as it misses another file each time. */
+static int repeat(freezer *z, int (*step)(freezer *))
+{
+    kvi_dir_entry missed = {0, KVI_FILE_NAME_OTHER};
+    kvi_file_name name;
+    int err;
+
+    while ((err = step(z)) == KV_ENOENT && z->sought.kind != KVI_FILE_NAME_IS_CURRENT) {
+        kvi_dir_entry_name(&z->sought, name);
+        if (kvi_dir_entry_cmp(&missed, &z->sought) == 0)
+            return kvi_error_set(KV_ECORRUPT, "%s is missing", name);
+        missed = z->sought;
+        err = kvi_lsm_freeze_spoiled(z->l, z->race);
+        if (err != KVI_AGAIN)
+            break;
+    }
+    return err;
+}
+
+int kvi_lsm_freeze(kvi_lsm *l, kvi_lsm_race *race)
+{
+    freezer z = {.l = l, .race = race};
+    kvi_dir_listing remaining;
+    int err = kvi_lsm_frozen_dir_new(l->mem, l->dir, &z.dir);
+
+    if (err)
+        return err;
+    l->dir = &z.dir->base;
+    kvi_dir_listing_init(&remaining, l->mem);
+    err = repeat(&z, take_manifest);
+    if (!err)
+        err = take_logs(&z, &remaining);
+    if (!err)
+        err = repeat(&z, take_manifest_and_tables);
+    if (!err) {
+        kvi_lsm_frozen_dir_retain(z.dir, KVI_FILE_NAME_IS_LOG, &remaining, z.state.min_log);
+        race->disturbed = z.disturbed;
+    }
+    kvi_dir_listing_free(&remaining);
+    kvi_version_unref(z.state.version);
+    return err;
+}

@@ -1,0 +1,44 @@
+/*
+ * Freezing (KV_FROZEN): takes the files of a store while a writer may change them. In this order
+ * they look like the files after a crash, so the read-only recovery runs on them:
+ *
+ *   manifest -> list -> copy the logs -> list -> manifest -> hold its tables
+ *
+ * 1. The first manifest only tells which logs are not worth copying.
+ * 2. The logs are copied newest first. If a copy has a record, the older logs were complete before
+ *    they were copied, so there is no false gap.
+ * 3. The header of a journal is copied before its records, so the copy has all records below its
+ *    watermark.
+ * 4. The manifest that counts is copied after the logs. A writer reuses or deletes a log only if it
+ *    is empty or below the minimum log number. So this manifest covers each log that has vanished.
+ * 5. A writer deletes a table or a manifest only after it has ceased to name it. If one is missing,
+ *    the manifest is copied again. If the same file is then missing again, the store is damaged.
+ * 6. Recovery can still fail because of a race: the notes of a close may name writes that came
+ *    after the copies. So its KV_ECORRUPT counts only if both manifests and both lists are equal.
+ * 7. An ingestion is no write in the order of the log (background/ingest.h, 3). One that ends
+ *    during the freezing may be present, although earlier writes from that time are not.
+ *
+ * One thread, while the store is being opened.
+ */
+#ifndef KVI_LSM_FREEZE_H
+#define KVI_LSM_FREEZE_H
+
+#include "engine/lsm/engine.h"
+
+#define KVI_LSM_FREEZE_ATTEMPTS_MAX 20u
+
+/** The race of one kv_open() with the writer. It begins zeroed. */
+typedef struct kvi_lsm_race {
+    unsigned spoiled; /* attempts */
+    bool disturbed;   /* the last freezing has succeeded, but the writer has changed files (6) */
+} kvi_lsm_race;
+
+/** Replaces the engine's directory by a frozen one (frozen_dir.h). The engine closes its directory
+ *  also after a failure. KV_EBUSY: too many attempts were spoiled. */
+int kvi_lsm_freeze(kvi_lsm *l, kvi_lsm_race *race) KVI_NODISCARD;
+
+/** Counts an attempt that the writer has spoiled, and logs this thread's error detail. Returns
+ *  KVI_AGAIN, or KV_EBUSY after the last attempt. */
+int kvi_lsm_freeze_spoiled(const kvi_lsm *l, kvi_lsm_race *race) KVI_NODISCARD;
+
+#endif
