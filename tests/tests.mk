@@ -114,8 +114,12 @@ $(RELEASED_DIR)/node: $(OLDER_NODE) tests/older/kv.h tests/integration/processes
   tests/integration/processes/protocol.h | $(firstword $(RELEASED_LIB))
 	$(call say,LINK,$@)$(CC) -Itests/older $(FLAGS.tests) -O1 -g $(CFLAGS) -o $@ $(OLDER_NODE) $| -lpthread -ldl
 
+$(RELEASED_DIR)/kill_worker: tests/integration/engine/kill_worker.c tests/integration/engine/kill_shared.h \
+  tests/older/kv.h | $(firstword $(RELEASED_LIB))
+	$(call say,LINK,$@)$(CC) -Itests/older $(FLAGS.tests) -O1 -g $(CFLAGS) -o $@ $< $| -lpthread
+
 .PHONY: upgrade upgrade-last abi corpus
-upgrade: $(RELEASED_LIB) $(RELEASED_DIR)/node  ## nodes of the releases and of this version in one cluster
+upgrade: $(RELEASED_LIB) $(RELEASED_DIR)/node $(RELEASED_DIR)/kill_worker  ## nodes of the releases and of this version in one cluster
 	@$(MAKE) test T=tests/upgrade
 
 upgrade-last:  ## the same, and `abi`, with the last release alone

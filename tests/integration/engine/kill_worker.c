@@ -1,13 +1,12 @@
 /*
- * The writer process of kill_test.c: S2_THREADS threads, each of which writes its versions as
+ * The writer process of writer.h: S2_THREADS threads, each of which writes its versions as
  * fast as it can until the process is killed.
  *
- *   s2_kill_worker DIR SHARED-FILE DURABILITY mapped|plain
+ *   s2_kill_worker DIR SHARED-FILE DURABILITY FLAGS
  */
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -75,7 +74,7 @@ int main(int argc, char **argv)
         return 2;
     durability = (uint8_t)atoi(argv[3]);
     o.memory = 4u << 20;
-    o.flags = strcmp(argv[4], "mapped") == 0 ? KV_MAP_FILES : 0;
+    o.flags = (uint32_t)atoi(argv[4]);
     check(kv_open(argv[1], &o, &db));
     for (int t = 0; t < S2_THREADS; t++)
         if (pthread_create(&threads[t], NULL, writer, (void *)(intptr_t)t))

@@ -10,26 +10,30 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <kv.h>
 
 #include "integration/engine/kill_shared.h"
+#include "support/check.h"
 #include "support/rng.h"
 #include "support/tmpdir.h"
 
-#define ACKS_MAX 3000 /* most acknowledgements before a kill */
+#define ACKS_MAX       3000 /* most acknowledgements before a kill */
+#define VIEWS_PER_LIFE 8u   /* of the writer */
 
 typedef struct scene {
     char dir[256], data[300], file[300], worker[300];
+    char library[300]; /* directory of a released libkv.so; "": none */
     s2_shared *shared;
     kvt_rng rng;
     uint64_t seed;
     bool mapped; /* the next worker uses KV_MAP_FILES */
 } scene;
 
-static void scene_init(scene *s, uint64_t seed)
+static void scene_init(scene *s, uint64_t seed, const char *release)
 {
     const char *bin = getenv("KVT_BIN_DIR");
     int fd;
@@ -38,7 +42,11 @@ static void scene_init(scene *s, uint64_t seed)
     kvt_tmpdir(s->dir, sizeof s->dir);
     (void)snprintf(s->data, sizeof s->data, "%s/data", s->dir);
     (void)snprintf(s->file, sizeof s->file, "%s/shared", s->dir);
-    (void)snprintf(s->worker, sizeof s->worker, "%s/kill_worker", bin);
+    (void)snprintf(s->worker, sizeof s->worker, "%s/%skill_worker", bin,
+                   release ? "../../../released/" : "");
+    s->library[0] = '\0';
+    if (release)
+        (void)snprintf(s->library, sizeof s->library, "%s/../../../released/%s", bin, release);
     fd = open(s->file, O_RDWR | O_CREAT, 0600);
     cr_assert(fd >= 0 && ftruncate(fd, sizeof *s->shared) == 0);
     s->shared = mmap(NULL, sizeof *s->shared, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
@@ -56,15 +64,18 @@ static void scene_deinit(scene *s)
 
 static pid_t start(const scene *s, int durability)
 {
-    char text[16];
+    char text[16], flags[16];
     pid_t pid;
 
     (void)snprintf(text, sizeof text, "%d", durability);
+    (void)snprintf(flags, sizeof flags, "%d", s->mapped ? KV_MAP_FILES : 0);
     pid = fork();
     cr_assert(pid >= 0);
     if (pid == 0) {
-        (void)execl(s->worker, s->worker, s->data, s->file, text, s->mapped ? "mapped" : "plain",
-                    (char *)NULL);
+        (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+        if (s->library[0])
+            (void)setenv("LD_LIBRARY_PATH", s->library, 1);
+        (void)execl(s->worker, s->worker, s->data, s->file, text, flags, (char *)NULL);
         _exit(127);
     }
     return pid;
@@ -79,11 +90,11 @@ static uint64_t total_acked(const scene *s)
     return sum;
 }
 
-/* Kills the writer after it has acknowledged `acks` more writes. */
-static void run_and_kill(scene *s, int durability, uint64_t acks)
+/* Waits until the writer has acknowledged `acks` more writes. */
+static void await_acks(const scene *s, pid_t pid, uint64_t acks)
 {
     uint64_t until = total_acked(s) + acks;
-    pid_t pid = start(s, durability), ended = 0;
+    pid_t ended = 0;
     int status = 0;
 
     while (ended == 0 && total_acked(s) < until) {
@@ -92,8 +103,13 @@ static void run_and_kill(scene *s, int durability, uint64_t acks)
     }
     cr_assert(ended == 0, "the writer ended by itself: status %d, error %d: %s", status,
               atomic_load(&s->shared->failed), s->shared->detail);
+}
+
+static void kill_after(const scene *s, pid_t pid, uint64_t acks)
+{
+    await_acks(s, pid, acks);
     (void)kill(pid, SIGKILL);
-    cr_assert(waitpid(pid, &status, 0) == pid);
+    cr_assert(waitpid(pid, NULL, 0) == pid);
 }
 
 static void expect_value(const scene *s, kv *db, kv_result *r, const char *key, size_t key_len,
@@ -110,12 +126,10 @@ static void expect_value(const scene *s, kv *db, kv_result *r, const char *key, 
               (unsigned long long)version);
 }
 
-/* Checks the newest version of a thread: it is the last acknowledged one, or the one in
- * progress. */
-static uint64_t judge_thread(const scene *s, kv *db, kv_result *r, int thread)
+/* Checks the newest version of a thread: it is at least acked, and it has been begun. */
+static uint64_t judge_thread(const scene *s, kv *db, kv_result *r, int thread, uint64_t acked)
 {
-    uint64_t acked = atomic_load(&s->shared->acked[thread]),
-             begun = atomic_load(&s->shared->begun[thread]), found = 0;
+    uint64_t begun = atomic_load(&s->shared->begun[thread]), found = 0;
     char key[S2_KEY_MAX];
     size_t len = s2_counter_key(key, thread);
     int err = kv_get(db, key, len, NULL, r);
@@ -150,7 +164,7 @@ static void judge(scene *s)
     cr_assert(err == KV_OK, "seed %llu: %s: %s", (unsigned long long)s->seed, kv_strerror(err),
               kv_error_detail());
     for (int t = 0; t < S2_THREADS; t++) {
-        uint64_t found = judge_thread(s, db, &r, t);
+        uint64_t found = judge_thread(s, db, &r, t, atomic_load(&s->shared->acked[t]));
 
         atomic_store(&s->shared->acked[t], found); /* the next writer continues from this version */
         atomic_store(&s->shared->begun[t], found);
@@ -163,12 +177,83 @@ void kvt_kill_again_and_again(uint64_t seed, int durability, uint64_t kills)
 {
     scene s;
 
-    scene_init(&s, seed);
+    scene_init(&s, seed, NULL);
     for (uint64_t i = 0; i < kills; i++) {
         s.mapped = kvt_rng_below(&s.rng, 2) == 0;
-        run_and_kill(&s, durability,
-                     1 + kvt_rng_below(&s.rng, durability == KV_DISK ? ACKS_MAX / 10 : ACKS_MAX));
+        kill_after(&s, start(&s, durability),
+                   1 + kvt_rng_below(&s.rng, durability == KV_DISK ? ACKS_MAX / 10 : ACKS_MAX));
         judge(&s);
     }
+    scene_deinit(&s);
+}
+
+/* --- frozen views ------------------------------------------------------------------------- */
+
+static void count_attempt(void *attempts, int level, const char *line)
+{
+    (void)level;
+    if (strstr(line, "freeze-spoiled"))
+        ++*(unsigned *)attempts;
+}
+
+/* Opens a view, lets the writer go on, and judges the view and its checkpoint. Returns the number
+ * of attempts. */
+static unsigned judge_view(scene *s, pid_t pid, uint64_t acks)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    kv_result r = KV_RESULT_INIT;
+    uint64_t acked[S2_THREADS];
+    unsigned attempts = 1;
+    char path[300];
+    kv *view, *copy;
+
+    o.flags = KV_FROZEN | (kvt_rng_below(&s->rng, 2) ? KV_MAP_FILES : 0);
+    o.memory = 4u << 20; /* as the writer's */
+    o.log = count_attempt;
+    o.user = &attempts;
+    for (int t = 0; t < S2_THREADS; t++)
+        acked[t] = atomic_load(&s->shared->acked[t]);
+    OK(kv_open(s->data, &o, &view));
+    await_acks(s, pid, acks);
+    (void)snprintf(path, sizeof path, "%s/copy", s->dir);
+    OK(kv_checkpoint(view, path));
+    OK(kv_open(path, NULL, &copy));
+    for (int t = 0; t < S2_THREADS; t++) {
+        uint64_t found = judge_thread(s, view, &r, t, acked[t]);
+
+        cr_assert_eq(judge_thread(s, copy, &r, t, found), found);
+    }
+    kv_result_free(&r);
+    OK(kv_close(view));
+    OK(kv_close(copy));
+    OK(kv_remove(path));
+    return attempts;
+}
+
+void kvt_read_beside_writer(uint64_t seed, const char *release, unsigned views)
+{
+    unsigned repeated = 0, most = 0;
+    scene s;
+
+    scene_init(&s, seed, release);
+    for (unsigned life = 0; life * VIEWS_PER_LIFE < views; life++) {
+        bool syncs = life % 3 == 2;
+        pid_t pid;
+
+        s.mapped = !release && life % 2 == 1;
+        pid = start(&s, syncs ? KV_DISK : KV_OS);
+        await_acks(&s, pid, life == 0); /* later, the first view meets the writer's recovery */
+        for (unsigned i = 0; i < VIEWS_PER_LIFE; i++) {
+            unsigned attempts = judge_view(&s, pid, kvt_rng_below(&s.rng, syncs ? 30 : ACKS_MAX));
+
+            repeated += attempts > 1;
+            most = attempts > most ? attempts : most;
+        }
+        kill_after(&s, pid, 1);
+    }
+    fprintf(stderr,
+            "s8: %u frozen views beside %llu writes of %s; %u repeated, at most %u attempts\n",
+            views, (unsigned long long)total_acked(&s), release ? release : "this version",
+            repeated, most);
     scene_deinit(&s);
 }

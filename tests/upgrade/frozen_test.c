@@ -1,0 +1,23 @@
+/*
+ * Frozen views beside writers of the releases, which know nothing of such readers.
+ */
+#include <criterion/criterion.h>
+
+#include "integration/engine/writer.h"
+#include "support/rng.h"
+#include "support/tags.h"
+
+Test(upgrade, frozen_views_of_the_first_release, TAGS(clock), .timeout = 300)
+{
+    kvt_read_beside_writer(kvt_env_u64("SEED", 1), "9eb56f1", 48);
+}
+
+Test(upgrade, frozen_views_of_the_second_release, TAGS(clock), .timeout = 300)
+{
+    kvt_read_beside_writer(kvt_env_u64("SEED", 1), "e9a7010", 48);
+}
+
+Test(upgrade, frozen_views_of_the_last_release, TAGS(clock), .timeout = 300)
+{
+    kvt_read_beside_writer(kvt_env_u64("SEED", 1), "6ae4130a", 24);
+}
