@@ -43,8 +43,7 @@ static int save(const char *dir)
     kv *db;
     int closed, err;
 
-    options.flags = KV_READ_ONLY;
-    err = tell(tool_open(dir, options, &db));
+    err = tell(tool_open_to_read(dir, options, &db, NULL));
     if (err != KV_OK)
         return err;
     err = tell(kv_dump(db, write_file, stdout, &report));

@@ -11,6 +11,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -44,6 +45,25 @@ int tool_open(const char *dir, kv_options options, kv **out)
            options.memory <= SIZE_MAX / 2)
         options.memory *= 2;
     return err;
+}
+
+int tool_open_to_read(const char *dir, kv_options options, kv **out, bool *frozen)
+{
+    struct rlimit files;
+    int err;
+
+    options.flags = KV_READ_ONLY;
+    err = tool_open(dir, options, out);
+    if (frozen)
+        *frozen = err == KV_EINUSE;
+    if (err != KV_EINUSE)
+        return err;
+    if (getrlimit(RLIMIT_NOFILE, &files) == 0) { /* each table takes a descriptor */
+        files.rlim_cur = files.rlim_max;
+        (void)setrlimit(RLIMIT_NOFILE, &files);
+    }
+    options.flags |= KV_FROZEN;
+    return tool_open(dir, options, out);
 }
 
 /* --- Reading a dump ------------------------------------------------------------------------ */

@@ -26,6 +26,10 @@ bool tool_answers(int argc, char **argv, const char *name, const char *usage);
  *  more as a read-only store needs for its log. */
 int tool_open(const char *dir, kv_options options, kv **out);
 
+/** Like tool_open() with KV_READ_ONLY, or with KV_FROZEN if the directory is in use. Sets *frozen
+ *  to whether it is. frozen may be NULL. */
+int tool_open_to_read(const char *dir, kv_options options, kv **out, bool *frozen);
+
 /** The same with KV_MUST_CREATE. After a failure it removes the store that it has begun. */
 int tool_create(const char *dir, kv_options options, kv **out);
 

@@ -89,7 +89,7 @@ const kvctl_command kvctl_backup_command = {
     .options = BACKUP_OPTIONS,
     .help = "Copies the store to the new or empty directory BACKUP, and verifies the copy. On one\n"
             "file system both share their tables by hard links, so only a backup on another disk\n"
-            "outlasts damage.\n"
+            "outlasts damage. If a program has the store open, all tables are copied.\n"
             "\n"
             "In a cluster, BACKUP is a name. Each node makes a copy of that name in the directory\n"
             "for checkpoints that its host has set. These copies are not verified.\n",

@@ -141,6 +141,7 @@ struct kvctl {
     size_t given_count;
     kv *space;
     bool read_only; /* of store */
+    bool frozen;    /* store shows one moment of a directory that another program writes */
     char *seeds[KVCTL_SEEDS_MAX];
     size_t seed_count;
     kv_tls tls;
@@ -185,7 +186,7 @@ void kvctl_complete(int count, char **words);
 /* --- The target (target.c) ----------------------------------------------------------------- */
 
 typedef enum kvctl_access {
-    KVCTL_READ,           /* a directory is opened with KV_READ_ONLY */
+    KVCTL_READ,           /* a directory is opened with KV_READ_ONLY, or KV_FROZEN if in use */
     KVCTL_READ_FILES,     /* the same without the note that a node is only one replica */
     KVCTL_WRITE,          /* the store and the keyspace must exist */
     KVCTL_CREATE_ORDERED, /* like KVCTL_CREATE, but in a cluster the keyspace must exist */

@@ -119,6 +119,8 @@ static int run_lines(kvctl *ctl, input *in)
         code = read_words(in);
         if (code == KVCTL_OK && in->count > 0)
             code = run_words(ctl, in);
+        if (ctl->frozen) /* the next line must see the writes until then */
+            kvctl_close(ctl);
         if (fflush(stdout) != 0 || ferror(stdout))
             return kvctl_fail(code > KVCTL_NO ? code : KVCTL_FAILED,
                               "cannot write the output of line %" PRIu64 "; no later line was run",

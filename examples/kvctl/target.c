@@ -116,8 +116,10 @@ static int open_directory(kvctl *ctl, const char *dir, kvctl_access access, kv_o
     bool creates = access == KVCTL_CREATE || access == KVCTL_CREATE_ORDERED;
     int err = creates ? tool_create(dir, *options, &ctl->store) : KV_EEXIST;
 
-    options->flags = creates || access == KVCTL_WRITE ? KV_MUST_EXIST : KV_READ_ONLY;
-    if (err == KV_EEXIST)
+    options->flags = KV_MUST_EXIST;
+    if (!creates && access != KVCTL_WRITE)
+        err = tool_open_to_read(dir, *options, &ctl->store, &ctl->frozen);
+    else if (err == KV_EEXIST)
         err = tool_open(dir, *options, &ctl->store);
     return kvctl_check(err, "open %s", dir);
 }
@@ -247,5 +249,6 @@ int kvctl_close(kvctl *ctl)
     if (err == KV_OK && !ctl->shell)
         err = kv_close(ctl->store);
     ctl->space = ctl->store = NULL;
+    ctl->frozen = false;
     return kvctl_check(err, "close the store");
 }

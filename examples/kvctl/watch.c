@@ -1,6 +1,6 @@
 /*
  * kvctl watch: prints the changes of a key or a prefix in a cluster. A directory has none to show,
- * because no other program can write to it while kvctl has it open.
+ * because kvctl reads only one moment of it.
  */
 #include "../tools.h"
 #include "kvctl.h"

@@ -207,6 +207,31 @@ TEST(running_node_is_compacted_backed_up_and_verified, TAGS(clock))
           "conv=notrunc; kvctl verify $CLUSTER");
 }
 
+TEST(store_in_use_is_read_and_backed_up, TAGS(clock))
+{
+    kv *db;
+
+    OK(kv_open(kvt_shell_path("db"), NULL, &db));
+    OK(kv_put(db, "a", 1, "1", 1, NULL, NULL));
+    OK(kv_flush(db));
+    OK(kv_put(db, "b", 1, "2", 1, NULL, NULL));
+    PRINTS("2", "kvctl get -d db b");
+    PRINTS("", "for c in verify keyspaces export dump; do kvctl $c -d db >out || exit; done");
+    PRINTS("a\t1\nb\t2\n", "kvctl backup -d db copy >out && kvctl scan -d copy");
+    PRINTS("a\t1\nb\t2\n", "kv-dump save db | kv-dump load loaded && kvctl scan -d loaded");
+    OK(kv_close(db));
+}
+
+TEST(running_node_is_read_again_for_each_line_of_a_shell, TAGS(clock))
+{
+    kvt_shell_cluster_on_disk();
+    PRINTS("1 2\n",
+           "mkfifo in out; kvctl shell -d node <in >out & exec 3>in 4<out; "
+           "kvctl put $CLUSTER a 1; echo get a >&3; read x <&4; "
+           "kvctl put $CLUSTER a 2; echo get a >&3; read y <&4; exec 3>&-; wait; echo $x $y");
+    PRINTS("2", "kvctl backup -d node copy >said && kvctl get -d copy a");
+}
+
 /* The end of a table has its filter, its index and its footer, whose damage may lose no key. */
 TEST(salvage_mends_all_that_verify_finds, TAGS(clock))
 {
