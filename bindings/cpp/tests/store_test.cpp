@@ -52,6 +52,19 @@ TEST(paths_and_names_have_any_type_of_string)
     assert(!std::filesystem::exists("copy") && CODE_OF(libkv::remove_store("copy")) == KV_ENOENT);
 }
 
+TEST(frozen_store_keeps_its_moment_beside_the_writer)
+{
+    libkv::store db("data");
+    libkv::store_options options;
+
+    db.put("k", "old");
+    options.flags = KV_FROZEN;
+    libkv::store view("data", options);
+
+    db.put("k", "new");
+    assert(view.get("k") == "old" && CODE_OF(view.put("k", "v")) == KV_EREADONLY);
+}
+
 TEST(each_option_reaches_its_field)
 {
     const kv_allocator allocator = KV_ALLOCATOR_INIT;

@@ -33,6 +33,13 @@ class StoreTest(unittest.TestCase):
             self.assertIsNone(copy.get(b"deleted"))
             self.assertRaisesRegex(libkv.Error, "READ_ONLY|read-only", copy.put, b"k", b"v")
 
+    def test_frozen_store_keeps_its_moment_beside_the_writer(self) -> None:
+        self.store.put(b"k", b"old")
+        with Store(self.top / "store", Options(frozen=True)) as view:
+            self.store.put(b"k", b"new")
+            self.assertEqual(view.get(b"k"), b"old")
+            self.assertRaisesRegex(libkv.Error, "FROZEN", view.put, b"k", b"v")
+
     def test_compression_is_passed_on(self) -> None:
         Store(self.top / "fast", Options(compression=libkv.COMPRESS_FAST)).close()
         with self.assertRaisesRegex(libkv.Error, "compression is 20"):

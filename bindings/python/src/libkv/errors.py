@@ -100,7 +100,7 @@ class RangeError(Error):
 
 
 class ReadOnlyError(Error):
-    """The store was opened with read_only. Nothing was written."""
+    """The store was opened with read_only or frozen. Nothing was written."""
 
 
 class SiblingsError(Error):

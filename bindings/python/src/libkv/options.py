@@ -30,6 +30,7 @@ _FLAGS = {
     "new_cluster": 9,
     "log_requests": 10,
     "map_files": 11,
+    "frozen": 12,
 }
 
 
@@ -83,6 +84,7 @@ class Options:
     must_exist: bool = False
     must_create: bool = False
     read_only: bool = False
+    frozen: bool = False  # read one moment of a store that another process may be writing
     salvage: bool = False  # open the readable part of a damaged store
     use_umask: bool = False
     map_files: bool = False  # faster, but some disk errors become SIGBUS: see kv_open(3)
