@@ -310,10 +310,11 @@ static int get_value(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_va
 int kvi_lsm_get_value(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value *out)
 {
     int r;
+    unsigned idle = 0;
 
     do
         r = get_value(l, g, copy, out);
-    while (KVI_UNLIKELY(r == KV_EMFILE) && kvi_lsm_tables_free_descriptors(&l->tables));
+    while (KVI_UNLIKELY(r == KV_EMFILE) && kvi_lsm_tables_may_retry(&l->tables, &idle));
     return r;
 }
 
@@ -339,10 +340,11 @@ static int get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out)
 int kvi_lsm_get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out)
 {
     int r;
+    unsigned idle = 0;
 
     do
         r = get_copy(l, g, out);
-    while (KVI_UNLIKELY(r == KV_EMFILE) && kvi_lsm_tables_free_descriptors(&l->tables));
+    while (KVI_UNLIKELY(r == KV_EMFILE) && kvi_lsm_tables_may_retry(&l->tables, &idle));
     return r;
 }
 

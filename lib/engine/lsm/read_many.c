@@ -104,9 +104,10 @@ static bool read_all(kvi_lsm *l, const kvi_lsm_get *get, kvi_lsm_read *reads, si
 void kvi_lsm_get_many(kvi_lsm *l, uint64_t seq, int64_t now_ms, kvi_lsm_read *reads, size_t count)
 {
     kvi_lsm_get get = {.seq = seq, .now_ms = now_ms};
+    unsigned idle = 0;
 
     while (KVI_UNLIKELY(read_all(l, &get, reads, count)) &&
-           kvi_lsm_tables_free_descriptors(&l->tables))
+           kvi_lsm_tables_may_retry(&l->tables, &idle))
         for (size_t i = 0; i < count; i++)
             if (reads[i].err == KV_OK)
                 kvi_lsm_value_release(&reads[i].value);

@@ -28,6 +28,11 @@
 /* How often a thread that lacks a descriptor yields while tables are being closed. */
 #define LACKS_MAX 1000u
 
+/* How often a reader tries again although it has found nothing to close, and its pause while a
+ * thread without a processor keeps tables open. A yield does not help one on another processor. */
+#define IDLE_RETRIES  50u
+#define IDLE_PAUSE_NS (10 * KVI_MS_NS)
+
 void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,
                          kvi_os_dir *dir, kvi_epoch *epoch)
 {
@@ -266,6 +271,15 @@ bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t)
     return any;
 }
 
+bool kvi_lsm_tables_may_retry(kvi_lsm_tables *t, unsigned *idle)
+{
+    if (kvi_lsm_tables_free_descriptors(t))
+        return true;
+    if (kvi_epoch_poll(t->epoch) && t->env->clock->sleep_ns)
+        t->env->clock->sleep_ns(t->env->clock, IDLE_PAUSE_NS);
+    return (*idle)++ < IDLE_RETRIES;
+}
+
 /* --- opening ------------------------------------------------------------------------------ */
 
 int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_version_file *f, kvi_os_file **out)
@@ -444,6 +458,7 @@ static void pinning_close(kvi_cursor *c)
 int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
 {
     int err;
+    unsigned idle = 0;
 
     do {
         kvi_epoch_section section = kvi_epoch_enter(t->epoch);
@@ -452,7 +467,7 @@ int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **o
         if (!err)
             kvi_lsm_table_ref(*out);
         kvi_epoch_leave(t->epoch, section);
-    } while (err == KV_EMFILE && kvi_lsm_tables_free_descriptors(t));
+    } while (err == KV_EMFILE && kvi_lsm_tables_may_retry(t, &idle));
     return err;
 }
 

@@ -64,6 +64,10 @@ void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst
  *  Otherwise closes unused tables, and keeps fewer open for a while. Returns whether to try again.
  *  The caller holds no lock and is not within an epoch. */
 bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t);
+/** The same for a reader. It also tries again if nothing is left to close, because tables may have
+ *  been closed just after its attempt. It sleeps while other threads delay that.
+ *  *idle counts these retries, and begins at 0. */
+bool kvi_lsm_tables_may_retry(kvi_lsm_tables *t, unsigned *idle);
 
 /** All tables must be closed. */
 void kvi_lsm_tables_deinit(kvi_lsm_tables *t);

@@ -165,6 +165,20 @@ Test(lsm_tables, indexes_and_filters_stay_within_their_share, .init = setup, .fi
     cr_assert_eq(f.l->tables.open_count, 1);
 }
 
+Test(lsm_tables, a_lack_of_descriptors_is_retried_after_a_close, .init = setup, .fini = teardown)
+{
+    unsigned idle = 0, retries = 0;
+
+    make(1);
+    cr_assert_eq(use(0, 0), KV_OK);
+    kvi_lsm_tables_reopen(&f.l->tables, files[0]);
+    while (kvi_epoch_poll(f.l->epoch)) /* as another thread may, just after the failed attempt */
+        ;
+    while (kvi_lsm_tables_may_retry(&f.l->tables, &idle))
+        cr_assert_lt(++retries, 100);
+    cr_assert_gt(retries, 0);
+}
+
 Test(lsm_tables, those_in_use_stay_before_others, .init = setup, .fini = teardown)
 {
     make(FILES);
