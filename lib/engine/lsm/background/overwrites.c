@@ -59,7 +59,9 @@ uint64_t kvi_lsm_overwrites_new_keys(kvi_lsm_overwrites *g, kvi_lsm *l, const kv
 {
     uint32_t sampled = g->count, absent;
 
-    if (kvi_lsm_table_count(beneath) > KVI_LSM_OVERWRITES_TABLES)
+    /* An open table holds its two keys, so with long keys the lookups would exceed the budget. */
+    if (kvi_lsm_table_count(beneath) > KVI_LSM_OVERWRITES_TABLES ||
+        f->smallest.len + f->largest.len > l->shape.description_bytes / KVI_LSM_OVERWRITES_TABLES)
         g->count = 0;
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < beneath->level[level].count && g->count > 0; i++) {

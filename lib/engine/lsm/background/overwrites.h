@@ -3,7 +3,7 @@
  * many entries are garbage, which a compaction of both would free. A sample of the table's keys is
  * looked up in the Bloom filters of those tables. That spares a small store the merges that would
  * free nothing. In a large one, level 0 is too small to matter, and all its entries count as
- * replacements.
+ * replacements. So do those of a table with very long keys.
  *
  * 1. The sample is chosen by hash: at most KVI_LSM_OVERWRITES_SAMPLE keys, independent of their
  *    order.
