@@ -146,11 +146,11 @@ static bool set_expiry(struct record_reader *r)
     if (is_same(value, slice_of_string("null"))) {
         ms = RECORD_NEVER;
     } else if (begins_with_one_of(value, NUMBER_START)) {
-        char *number = strndup(value.data, value.len);
+        char *number = calloc(value.len + 1, 1);
 
         if (!number)
             return input_fail(&r->input, r->line, "out of memory");
-        ms = strtod(number, NULL);
+        ms = strtod(memcpy(number, value.data, value.len), NULL);
         free(number);
     }
     if (ms < 0 || ms > EXPIRES_MAX_MS)

@@ -16,11 +16,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    char *line = strndup((const char *)data, size), *quoted = calloc(2 * size + 1, 1);
+    char *line = calloc(size + 1, 1), *quoted = calloc(2 * size + 1, 1);
     char *rest = quoted, *word;
 
     if (!line || !quoted)
         abort();
+    memcpy(line, data, size);
     for (size_t i = 0; line[i]; i++) {
         quoted[2 * i] = '\\';
         quoted[2 * i + 1] = line[i];
