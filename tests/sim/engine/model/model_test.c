@@ -212,7 +212,7 @@ Test(s6, additions)
 }
 
 /* Each seed is a store of another kind, except in memory. */
-Test(s6, frozen_views)
+Test(s6, frozen_views, TAGS(clock))
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(20 * WORTH, 2 * KINDS);
 
