@@ -166,8 +166,10 @@ static bool check_names(struct record_reader *r)
 
     for (size_t i = 0; ok && i < r->header.used; i++) {
         kv_slice cell = row_cell(&r->header, i);
-        char *name = strndup(cell.data, cell.len);
+        char *name = calloc(cell.len + 1, 1);
 
+        if (name && cell.len > 0)
+            memcpy(name, cell.data, cell.len);
         if (name && json_is_true(json_object_get(unique, name)))
             ok = input_fail(&r->input, r->header.line,
                             "two columns are named \"%s\"; rename one, give --key and --value the "
