@@ -112,16 +112,13 @@ void kvi_seeds_cluster_exists(kvi_membership *m);
 
 /** Asks a seed whether it is in a cluster. */
 void kvi_question_send(kvi_membership *m, uint32_t seed);
-/** Sends a message to a store that is in no cluster, whatever the state of this node. */
-void kvi_question_reply(kvi_membership *m, const kvi_wire_header *asker, const char *address,
-                        const kvi_wire_message *msg);
 
 /** Logs the operator's step, if this node has asked for admission for too long. */
 void kvi_waiting_log(kvi_membership *m);
 /** Changes the step of a copy, if the document shows that another cluster has admitted it. */
 void kvi_waiting_document_received(kvi_membership *m, const kvi_ring *ring);
-/** Sends the operator's step, if there is one, to a client that has no cluster yet. */
-void kvi_waiting_tell_client(kvi_membership *m, const kvi_wire_header *client, const char *address);
+/** Returns the operator's step, or NULL if this node waits for no operator. */
+const char *kvi_waiting_step(const kvi_membership *m);
 
 /** Asks the next seed for admission. */
 void kvi_join_ask_next_seed(kvi_membership *m);

@@ -41,8 +41,8 @@ void kvi_question_send(kvi_membership *m, uint32_t seed)
     kvi_peers_send_joining(m->local->peers, m->local->join.seeds[seed], &msg);
 }
 
-void kvi_question_reply(kvi_membership *m, const kvi_wire_header *asker, const char *address,
-                        const kvi_wire_message *msg)
+static void reply_to_asker(kvi_membership *m, const kvi_wire_header *asker, const char *address,
+                           const kvi_wire_message *msg)
 {
     const kvi_ring *ring = m->ring ? m->ring : m->identity->copy.ring;
     kvi_wire_header h = {.from_node = m->cluster->self,
@@ -56,6 +56,18 @@ void kvi_question_reply(kvi_membership *m, const kvi_wire_header *asker, const c
         memset(h.uuid, 0xff, sizeof h.uuid); /* 2 */
     }
     kvi_peers_send_as(m->local->peers, &h, address, 0, msg);
+}
+
+/** Sends the operator's step, if there is one, to a client that has no cluster yet. */
+static void tell_step(kvi_membership *m, const kvi_wire_header *client, const char *address)
+{
+    const char *step = kvi_waiting_step(m);
+    kvi_wire_message msg = {.kind = KVI_WIRE_JOIN_ANSWER, .u.join_answer.err = KV_EBUSY};
+
+    if (!step)
+        return;
+    msg.u.join_answer.detail = kvi_slice_of(step, strlen(step));
+    reply_to_asker(m, client, address, &msg);
 }
 
 static void answered(kvi_membership *m, const kvi_wire_header *h, uint32_t seed)
@@ -83,7 +95,7 @@ bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *
     if (!err && msg.kind == KVI_WIRE_SESSION) { /* from a client */
         err = kvi_wire_next(&messages, &msg);
         if (!has_uuid(h) && address[0] != '\0' && !m->local->closing)
-            kvi_waiting_tell_client(m, h, address);
+            tell_step(m, h, address);
     }
     if (!err && m->ring && msg.kind == KVI_WIRE_JOIN_ANSWER && msg.u.join_answer.err == KV_EBUSY)
         return true; /* waiting.c, 3 */
@@ -93,7 +105,7 @@ bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *
         if (has_uuid(h) || address[0] == '\0')
             return false;
         msg.u.identify.answer = true;
-        kvi_question_reply(m, h, address, &msg);
+        reply_to_asker(m, h, address, &msg);
         return true;
     }
     seed = msg.u.identify.token - first_token(m);

@@ -23,8 +23,7 @@ static const char OTHER_CLUSTER_STEP[] =
     "are another cluster; stop this node, move its directory away, and start it empty (or correct "
     "the seeds); then declare the silent member at this address lost in their cluster";
 
-/** Returns NULL if this node waits for no operator. */
-static const char *step_of(const kvi_membership *m)
+const char *kvi_waiting_step(const kvi_membership *m)
 {
     const kvi_copy *copy = &m->identity->copy;
 
@@ -44,7 +43,7 @@ static const char *step_of(const kvi_membership *m)
 
 void kvi_waiting_log(kvi_membership *m)
 {
-    const char *step = step_of(m);
+    const char *step = kvi_waiting_step(m);
 
     if (!step || m->wait_logged || m->cluster->now_ns - m->opened_ns < PATIENCE_NS)
         return;
@@ -62,15 +61,4 @@ void kvi_waiting_document_received(kvi_membership *m, const kvi_ring *ring)
     m->admitted_elsewhere = true;
     m->wait_logged = false;
     kvi_local_set_why(m->local, "%s", OTHER_CLUSTER_STEP);
-}
-
-void kvi_waiting_tell_client(kvi_membership *m, const kvi_wire_header *client, const char *address)
-{
-    const char *step = step_of(m);
-    kvi_wire_message msg = {.kind = KVI_WIRE_JOIN_ANSWER, .u.join_answer.err = KV_EBUSY};
-
-    if (!step)
-        return;
-    msg.u.join_answer.detail = kvi_slice_of(step, strlen(step));
-    kvi_question_reply(m, client, address, &msg);
 }
