@@ -87,8 +87,7 @@ static bool comes_last(const origin *o, uint64_t node)
 static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool all)
 {
     const kvi_cluster *cluster = o->job.cluster;
-    bool primaries_only =
-        (o->request->flags & KV_PRIMARIES_ONLY) || (!all && preflist->w >= preflist->n);
+    bool primaries_only = !all || (o->request->flags & KV_PRIMARIES_ONLY);
     unsigned count = primaries_only ? preflist->n : preflist->count;
 
     for (unsigned i = kvi_preflist_next_reachable(cluster, preflist, 0); i < count;
@@ -103,9 +102,9 @@ static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool 
     return 0;
 }
 
-/* Returns the node to coordinate the write. Nodes that have lost a write of this one come last,
- * and so does this node while its disk lags. If w needs all primaries, one of them still precedes
- * the fallback replicas, whose own copy might replace a primary that is well. */
+/* Returns the node to coordinate the write. Primaries that have lost a write of this node follow
+ * the others, and so does this node while its disk lags. They still precede the fallback replicas,
+ * which lack the last value: a put there would become its sibling. */
 static uint64_t choose(const origin *o, const kvi_preflist *preflist)
 {
     uint64_t node = choose_from(o, preflist, false);

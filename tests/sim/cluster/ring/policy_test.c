@@ -394,25 +394,25 @@ Test(c1_policy, a_plan_ends_by_itself_if_a_replica_that_was_to_stay_alone_is_sil
     pw_deinit(w);
 }
 
-/* Late messages make origins avoid a coordinator. A former replica in its place would lack the last
- * value. */
-Test(c1_policy, consecutive_puts_are_no_siblings_when_one_replica_is_left)
+/* Late messages make origins avoid primaries, and at times all of them. A fallback replica in their
+ * place would lack the last value. */
+Test(c1_policy, consecutive_puts_are_no_siblings_with_any_number_of_replicas)
 {
-    const kv_policy one = policy_of(1, 1, 1);
+    for (uint64_t seed = 1; seed <= 60; seed++) {
+        const kv_policy policy = policy_of(1 + seed % 3, KV_ALL, KV_QUORUM);
 
-    for (uint64_t seed = 1; seed <= 6; seed++) {
         pw_init(w, seed);
-        begin(3, NULL, false);
+        begin(5, NULL, false);
         w->sim->net.knobs.slow_ns = 60 * KVI_MS_NS;
         w->sim->net.knobs.slow_ppm = 100000;
-        (void)begin_plan(&one);
+        (void)begin_plan(&policy);
         held_epoch = UINT64_MAX;
         for (unsigned i = 0; i < 200; i++) {
             unsigned key = i % 20;
 
-            PW_OK(w, kv_put(w->db[pw_draw(w, 3)][0], &key, sizeof key, &i, sizeof i, NULL, NULL));
+            PW_OK(w, kv_put(w->db[pw_draw(w, 5)][0], &key, sizeof key, &i, sizeof i, NULL, NULL));
         }
-        check_policy(&one);
+        check_policy(&policy);
         pw_deinit(w);
     }
 }
