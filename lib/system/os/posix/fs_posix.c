@@ -385,7 +385,7 @@ static int sync_parent(int fd, const char *path)
 {
     int parent = open_fd(fd, "..", DIR_FLAGS, 0), err;
 
-    if (parent < 0 && errno == EACCES)
+    if (parent < 0 && (errno == EACCES || (!KVI_LINUX && errno == EPERM))) /* macOS's sandbox */
         return sync_file_system(fd, path);
     if (parent < 0)
         return kvi_os_posix_error(errno, "open the parent of directory %s", path);
