@@ -25,8 +25,15 @@
 
 static HANDLE open_handle(const kvi_os_win_dir *d, DWORD access)
 {
-    return CreateFileW(d->full_path, access, KVI_OS_WIN_SHARE_DATA, NULL, OPEN_EXISTING,
-                       FILE_FLAG_BACKUP_SEMANTICS, NULL);
+    unsigned pauses = 0;
+    HANDLE h;
+
+    do
+        h = CreateFileW(d->full_path, access, KVI_OS_WIN_SHARE_DATA, NULL, OPEN_EXISTING,
+                        FILE_FLAG_BACKUP_SEMANTICS, NULL);
+    while (h == INVALID_HANDLE_VALUE &&
+           kvi_os_win_pause_if_held(d->clock, GetLastError(), 0, &pauses));
+    return h;
 }
 
 static DWORD read_names(const WCHAR *pattern, kvi_os_list_fn *fn, void *user)

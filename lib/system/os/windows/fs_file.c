@@ -21,6 +21,7 @@
 typedef struct win_file {
     kvi_os_file base;
     const kvi_mem *mem;
+    kvi_os_clock *clock; /* for the pauses between attempts */
     HANDLE handle;
     bool writable;
     _Atomic(HANDLE) spare_event; /* saves creating one; NULL: none, or in use */
@@ -80,12 +81,23 @@ static int win_read(kvi_os_file *base, uint64_t offset, void *buf, size_t len, s
     return KV_OK;
 }
 
+static HANDLE reopen_to_write(const win_file *f)
+{
+    unsigned pauses = 0;
+    HANDLE h;
+
+    do
+        h = ReOpenFile(f->handle, GENERIC_WRITE, KVI_OS_WIN_SHARE_ALL, 0);
+    while (h == INVALID_HANDLE_VALUE &&
+           kvi_os_win_pause_if_held(f->clock, GetLastError(), 0, &pauses));
+    return h;
+}
+
 /* FlushFileBuffers() needs a handle that may write. */
 static int win_sync(kvi_os_file *base)
 {
     const win_file *f = file_of(base);
-    HANDLE h =
-        f->writable ? f->handle : ReOpenFile(f->handle, GENERIC_WRITE, KVI_OS_WIN_SHARE_ALL, 0);
+    HANDLE h = f->writable ? f->handle : reopen_to_write(f);
     DWORD error = kvi_os_win_result(h != INVALID_HANDLE_VALUE && FlushFileBuffers(h));
 
     if (!f->writable && h != INVALID_HANDLE_VALUE)
@@ -180,6 +192,7 @@ int kvi_os_win_open(kvi_os_dir *base, const char *name, enum kvi_os_open how, kv
     }
     f->base.ops = &ops;
     f->mem = d->mem;
+    f->clock = d->clock;
     f->writable = how != KVI_OS_READ;
     (void)snprintf(f->path, cap, "%s/%s", d->path, name);
     *out = &f->base;

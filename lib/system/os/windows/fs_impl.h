@@ -62,6 +62,12 @@ WCHAR *kvi_os_win_path_of(const kvi_os_win_dir *d, const char *name) KVI_NODISCA
 
 /* fs_names.c */
 
+/** Pauses and returns true if the call should be tried again. Windows also denies access to a file
+ *  that is being deleted, that is mapped, or that is open and should be replaced. denied_pauses is
+ *  the limit for that error. */
+bool kvi_os_win_pause_if_held(kvi_os_clock *clock, DWORD error, unsigned denied_pauses,
+                              unsigned *pauses);
+
 /** Arguments of CreateFileW(). */
 typedef struct kvi_os_win_how {
     DWORD access, share, creation, flags;

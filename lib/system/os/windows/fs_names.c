@@ -38,18 +38,15 @@ static const kvi_os_win_how to_describe = {
 static const kvi_os_win_how to_move = {DELETE | FILE_READ_ATTRIBUTES, KVI_OS_WIN_SHARE_ALL,
                                        OPEN_EXISTING, FILE_FLAG_OPEN_REPARSE_POINT};
 
-/* Pauses and returns true if the call should be tried again. Windows also denies access to a file
- * that is being deleted, that is mapped, or that is open and should be replaced. denied_pauses is
- * the limit for that error. */
-static bool pause_if_held(const kvi_os_win_dir *d, DWORD error, unsigned denied_pauses,
-                          unsigned *pauses)
+bool kvi_os_win_pause_if_held(kvi_os_clock *clock, DWORD error, unsigned denied_pauses,
+                              unsigned *pauses)
 {
     bool is_held = error == ERROR_SHARING_VIOLATION || error == ERROR_LOCK_VIOLATION ||
                    error == ERROR_USER_MAPPED_FILE;
 
     if (*pauses >= (is_held ? HELD_PAUSES : error == ERROR_ACCESS_DENIED ? denied_pauses : 0))
         return false;
-    d->clock->sleep_ns(d->clock, FIRST_PAUSE_NS << (*pauses)++);
+    clock->sleep_ns(clock, FIRST_PAUSE_NS << (*pauses)++);
     return true;
 }
 
@@ -86,7 +83,7 @@ static DWORD open_name(const kvi_os_win_dir *d, const char *name, kvi_os_win_how
 
     do
         error = open_once(d, name, how, out);
-    while (pause_if_held(d, error, DENIED_PAUSES, &pauses));
+    while (kvi_os_win_pause_if_held(d->clock, error, DENIED_PAUSES, &pauses));
     if (error)
         return error;
     error = kvi_os_win_result(GetFileInformationByHandle(*out, info));
@@ -218,7 +215,7 @@ static int rename_file(const kvi_os_win_dir *d, const char *from, const char *to
             error = set_name(d, h, to, replace);
             (void)CloseHandle(h);
         }
-    } while (pause_if_held(d, error, HELD_PAUSES, &pauses));
+    } while (kvi_os_win_pause_if_held(d->clock, error, HELD_PAUSES, &pauses));
     return error ? kvi_os_win_error(error, "rename %s/%s to %s", d->path, from, to) : KV_OK;
 }
 
@@ -291,7 +288,7 @@ int kvi_os_win_unlink(kvi_os_dir *base, const char *name)
         error = delete_once(d, name);
         if (error == ERROR_ACCESS_DENIED)
             make_deletable(d, name);
-    } while (pause_if_held(d, error, HELD_PAUSES, &pauses));
+    } while (kvi_os_win_pause_if_held(d->clock, error, HELD_PAUSES, &pauses));
     return error ? kvi_os_win_error(error, "remove %s/%s", d->path, name) : KV_OK;
 }
 
@@ -323,7 +320,7 @@ static int link_paths(const kvi_os_win_dir *d, const char *name, const kvi_os_wi
                              name, to->path);
     do
         error = kvi_os_win_result(CreateHardLinkW(new_path, old_path, NULL));
-    while (pause_if_held(d, error, 0, &pauses));
+    while (kvi_os_win_pause_if_held(d->clock, error, 0, &pauses));
     /* Windows refuses the link if the user has only read access to the file. */
     if (is_unsupported(error) || error == ERROR_NOT_SAME_DEVICE || error == ERROR_TOO_MANY_LINKS ||
         error == ERROR_ACCESS_DENIED)

@@ -123,8 +123,8 @@ static void hold(kvi_os_dir *d, const char *name, uint64_t ns)
     scanner.clock = *kvi_os_clock_real();
     scanner.clock.sleep_ns = let_time_pass;
     scanner.left_ns = ns;
-    scanner.file =
-        CreateFileA(at(name), GENERIC_READ, FILE_SHARE_READ, NULL, OPEN_EXISTING, 0, NULL);
+    scanner.file = CreateFileA(at(name), GENERIC_READ, FILE_SHARE_READ, NULL, OPEN_EXISTING,
+                               FILE_FLAG_BACKUP_SEMANTICS, NULL);
     cr_assert(scanner.file != INVALID_HANDLE_VALUE);
     kvi_os_win_dir_of(d)->clock = &scanner.clock;
 }
@@ -136,6 +136,12 @@ TEST(calls_wait_for_a_scanner)
 
     create(d, "a");
     create(d, "c");
+    hold(d, ".", 3 * KVI_SECOND_NS);
+    OK(d->ops->sync(d));
+    hold(d, "a", 3 * KVI_SECOND_NS);
+    OK(d->ops->open(d, "a", KVI_OS_READ, &f));
+    OK(f->ops->sync(f));
+    OK(f->ops->close(f));
     hold(d, "a", 3 * KVI_SECOND_NS);
     OK(d->ops->open(d, "a", KVI_OS_WRITE, &f));
     OK(f->ops->close(f));
