@@ -3,8 +3,8 @@
  *
  * 1. Files are named by full paths. These stay right, because the links in the directory's path are
  *    resolved once, and the directory is open without FILE_SHARE_DELETE, so it cannot be moved.
- * 2. FlushFileBuffers() on a directory writes it and all directories above it to disk ([MS-FSA],
- *    "Server Requests Flushing Cached Data"). So one call serves for sync and for sync_name.
+ * 2. On NTFS, FlushFileBuffers() on a directory writes "the directory structure" to disk ([MS-FSA],
+ *    "Server Requests Flushing Cached Data"). That one call serves for sync and for sync_name.
  * 3. A new directory admits only its user, the administrators and the system, unless use_umask is
  *    set. Files inherit the rights of their directory. So a session of an administrator leaves no
  *    file that the user of the store cannot open.
