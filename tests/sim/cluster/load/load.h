@@ -14,6 +14,8 @@
  * 3. A violation does not end the run. The first one of each rule is reported.
  * 4. Most floods are within the limits that "Overload" in kv_cluster(7) states. The others have
  *    narrower links or a shorter time-out. Their requests may be late, and all other rules hold.
+ * 5. When the ring changes, each strong put in flight sends its value again, to the old and the new
+ *    owners. So in a flood it may be uncertain if one copy takes a link for a fifth of a second.
  */
 #ifndef KVT_SIM_C1_LOAD_H
 #define KVT_SIM_C1_LOAD_H

@@ -73,6 +73,15 @@ uint64_t c1_load_live_bytes(const c1_load *l, unsigned space)
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
+/* Returns true for a put that "Overload" in kv_cluster(7) leaves out of its promise (load.h, 5). */
+static bool may_be_uncertain(const c1_load_key *k)
+{
+    const c1_load *l = k->run;
+
+    return l->flooded && l->change_end_ns == UINT64_MAX &&
+           l->plan.kinds[k->space] == C1_LOAD_STRONG && c1_load_sending_ns(l, k->len) >= C1_S / 5;
+}
+
 static void judge_error(c1_load_key *k, const char *call, int err)
 {
     static const char *const KINDS[] = {"siblings", "last-write-wins", "strong"};
@@ -81,7 +90,7 @@ static void judge_error(c1_load_key *k, const char *call, int err)
 
     l->good += err == KV_OK;
     l->failed += err != KV_OK;
-    if (c1_load_may_be_late(l))
+    if (c1_load_may_be_late(l) || (err == KV_EUNCERTAIN && may_be_uncertain(k)))
         return;
     if (c1_load_judge(l, C1_RULE_UNCERTAIN, err != KV_EUNCERTAIN,
                       "the %s of key %u (%s) %s a flood is KV_EUNCERTAIN: %s", call, number_of(k),
