@@ -35,7 +35,7 @@ static inline int64_t expiry_of(const kvi_strong *s)
 }
 
 /* Replaces the version in o by the put or delete of the request. */
-static int write(kvi_strong *s, kvi_object *o, uint64_t counter)
+static int write_own(kvi_strong *s, kvi_object *o, uint64_t counter)
 {
     const kvi_cluster *c = s->job.cluster;
     bool put = s->request->call == KVI_REQUEST_PUT;
@@ -239,7 +239,7 @@ static int decide_write(kvi_strong *s, kvi_object *o, bool live, bool settled, u
                                          : next;
     }
     if (!s->why)
-        return write(s, o, counter);
+        return write_own(s, o, counter);
     s->outcome = KV_ECONFLICT;
     return conclude(s, o, !live && !deleted, settled, counter);
 }
