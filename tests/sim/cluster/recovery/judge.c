@@ -147,6 +147,13 @@ static uint64_t free_trip_ns(const c10_plan *p)
     return c10_trip_ns(p) + (p->links.rate ? ANSWER_BYTES * C10_S / p->links.rate : 0);
 }
 
+/* lib/OVERLOAD.md states this limit: a comparison of replicas may interrupt distant writers that
+ * compete for a strong key. That is one more conflict. */
+static uint64_t free_conflicts(const c10_run *r, enum c10_kind kind)
+{
+    return (kind == C10_CONTEND || kind == C10_ADD) && r->after.repaired > 0 ? 2 : 1;
+}
+
 static void judge_time(c10_run *r, enum c10_kind kind, uint32_t machines, uint64_t free_ns)
 {
     c10_tally before = sum(&r->before, 1u << kind, machines);
@@ -154,7 +161,7 @@ static void judge_time(c10_run *r, enum c10_kind kind, uint32_t machines, uint64
 
     if (before.count == 0 || after.count == 0)
         return;
-    free_ns += CONFLICT_TRIPS * free_trip_ns(&r->plan) / after.count;
+    free_ns += free_conflicts(r, kind) * CONFLICT_TRIPS * free_trip_ns(&r->plan) / after.count;
     before.total_ns /= before.count;
     after.total_ns /= after.count;
     (void)c10_judge(

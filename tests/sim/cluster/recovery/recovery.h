@@ -141,6 +141,7 @@ typedef struct c10_measurement {
     c10_tally tallies[C10_KINDS][C10_MACHINES];
     uint64_t sent, logged, rewritten; /* bytes of all stores; rewritten: as tables */
     uint64_t stored;                  /* bytes of their tables and memtables at the end */
+    uint64_t repaired;                /* keys that comparisons of replicas have updated */
 } c10_measurement;
 
 typedef struct c10_watcher {

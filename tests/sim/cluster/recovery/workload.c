@@ -259,12 +259,13 @@ void c10_preload(c10_run *r)
 
 /* --- measurements ----------------------------------------------------------------------------- */
 
-/* Replaces each counter of bytes in m by its growth since then. */
-static void read_bytes(c10_run *r, c10_measurement *m)
+/* Replaces each counter in m by its growth since then. */
+static void read_counters(c10_run *r, c10_measurement *m)
 {
     m->sent = 0 - m->sent;
     m->logged = 0 - m->logged;
     m->rewritten = 0 - m->rewritten;
+    m->repaired = 0 - m->repaired;
     m->stored = 0;
     for (unsigned i = 0; i < r->plan.machines; i++) {
         kv_statistics s = KV_STATISTICS_INIT;
@@ -273,6 +274,7 @@ static void read_bytes(c10_run *r, c10_measurement *m)
         m->sent += s.bytes_sent;
         m->logged += s.log_bytes;
         m->rewritten += s.flush_bytes + s.compaction_write_bytes;
+        m->repaired += s.sync_received + s.sync_sent;
         m->stored += s.memory_memtables;
         for (unsigned level = 0; level < KV_LEVELS; level++)
             m->stored += s.table_bytes[level];
@@ -282,10 +284,10 @@ static void read_bytes(c10_run *r, c10_measurement *m)
 void c10_measure(c10_run *r, c10_measurement *m)
 {
     rewind_script(r);
-    read_bytes(r, m);
+    read_counters(r, m);
     r->current = m;
     c10_work(r, MEASURE_NS);
-    read_bytes(r, m);
+    read_counters(r, m);
     c10_finish(r);
     c10_watches_finish(r);
     for (unsigned i = 0; i < r->plan.machines; i++)
