@@ -91,4 +91,14 @@ static inline bool kvi_keyspace_is_copy(kvi_slice key)
            p[2] == 0xff && p[3] == 0xff && p[4] == 0xff;
 }
 
+/** Returns the physical key of KVI_KEYSPACE_NODE, or that of its copy. */
+static inline kvi_slice kvi_keyspace_node_key(bool copy)
+{
+    static const uint8_t own[] = {KVI_KEYSPACE_OWN, KVI_KEYSPACE_NODE};
+    static const uint8_t copied[] = {KVI_KEYSPACE_LONG + 3, 0xff, 0xff, 0xff, 0xff,
+                                     KVI_KEYSPACE_NODE};
+
+    return copy ? kvi_slice_of(copied, sizeof copied) : kvi_slice_of(own, sizeof own);
+}
+
 #endif

@@ -111,10 +111,8 @@ void kvi_lsm_salvage_note_table(void *lsm, uint64_t table)
 
 void kvi_lsm_salvage_note_key(kvi_lsm *l, kvi_slice key)
 {
-    static const uint8_t identity[] = {KVI_KEYSPACE_OWN, KVI_KEYSPACE_NODE};
-
     if (KVI_UNLIKELY(l->salvage.guessed) &&
-        kvi_slice_eq(key, kvi_slice_of(identity, sizeof identity)))
+        kvi_slice_eq(key, kvi_keyspace_node_key(kvi_keyspace_is_copy(key))))
         l->store.layout = KV_PLACED;
 }
 

@@ -131,7 +131,6 @@ static int read_manifests(kvi_lsm *l, const kvi_dir_listing *files, uint64_t nam
 /** Derives the layout from the keys of a table, if it was lost. */
 static int note_keys(kvi_lsm *l, kvi_sst_table *t)
 {
-    static const uint8_t own[] = {KVI_KEYSPACE_OWN, KVI_KEYSPACE_NODE};
     kvi_cursor *c;
     int r;
 
@@ -140,9 +139,11 @@ static int note_keys(kvi_lsm *l, kvi_sst_table *t)
     r = kvi_sst_table_cursor(t, KVI_SST_SKIP_DAMAGED, &c);
     if (r != KV_OK)
         return r;
-    r = c->ops->seek(c, kvi_slice_of(own, sizeof own), KVI_TAG_NEWEST);
-    if (r == KV_OK && c->valid)
-        kvi_lsm_salvage_note_key(l, c->key);
+    for (unsigned copy = 0; r == KV_OK && copy < 2; copy++) {
+        r = c->ops->seek(c, kvi_keyspace_node_key(copy), KVI_TAG_NEWEST);
+        if (r == KV_OK && c->valid)
+            kvi_lsm_salvage_note_key(l, c->key);
+    }
     c->ops->close(c);
     return r;
 }

@@ -15,8 +15,12 @@
  * 4. If any file system call fails once, the next salvage finds the same.
  * 5. After the salvage the store opens without the flag, with the same contents.
  *
+ * A placed store also loses its manifest, which has the layout, and then any one bit of its table.
+ * If a salvage finds any of its data, the store is still a placed one.
+ *
  * SEED: the first seed. SEEDS / 100 stores (sim/scale.h).
  */
+#include "engine/lsm/keyspace.h"
 #include "engine/manifest/dir_listing.h"
 #include "sim/scale.h"
 #include "unit/engine/lsm/fixture.h"
@@ -27,6 +31,7 @@
 #define DAMAGED     63u
 #define COPIES_MAX  400u
 #define FAIL_STRIDE 7u
+#define FLIP_STRIDE 37u /* bytes */
 #define WORTH       100u
 
 typedef struct model {
@@ -320,4 +325,71 @@ Test(salvage, damaged_file_loses_only_its_own_data)
     for (uint64_t seed = first; seed < first + runs; seed++)
         run_seed(seed);
     cr_assert_gt(salvages, 0);
+}
+
+/* --- the layout ----------------------------------------------------------------------------- */
+
+/* Makes a closed placed store with one table and no manifest. Sets the name of the table. */
+static void make_placed(engine *s, kvi_file_name table)
+{
+    kvi_file_name manifest;
+
+    engine_begin(s);
+    s->options.layout = KV_PLACED;
+    engine_open(s);
+    for (unsigned copy = 0; copy < 2; copy++) {
+        const kvi_lsm_op op = {KVI_KIND_PUT, kvi_keyspace_node_key(copy), kvi_slice_of("node", 4),
+                               0};
+
+        OK(engine_write_op(s, &op));
+    }
+    engine_put_all(s, 0, KEYS, 0);
+    OK(engine_flush(s));
+    cr_assert_eq(engine_tables(s), 1);
+    kvi_file_name_table(table, engine_list(s, KVI_FILE_NAME_IS_TABLE).numbers[0]);
+    kvi_file_name_manifest(manifest, engine_manifest(s));
+    OK(engine_close(s));
+    kvi_sim_env_restart(&s->env);
+    OK(kvi_sim_fs_remove_file(s->env.fs, ENGINE_PATH, manifest));
+}
+
+/* Returns true if a salvage of the disk finds any key. */
+static bool salvages_as_placed(kvi_sim_fs *disk, size_t flipped)
+{
+    uint8_t found[KEYS];
+    bool any = false;
+    engine s;
+
+    open_on(&s, disk, true, false);
+    read_all(&s, found);
+    for (unsigned i = 0; i < KEYS; i++)
+        any = any || found[i] != NONE;
+    cr_assert(!any || kvi_lsm_layout(s.l) == KV_PLACED, "damage at %zu makes the store ordered",
+              flipped);
+    engine_end(&s);
+    return any;
+}
+
+Test(salvage, placed_store_keeps_its_layout)
+{
+    unsigned with_data = 0;
+    kvi_file_name table;
+    kvi_buf bytes;
+    engine s;
+
+    make_placed(&s, table);
+    kvi_buf_init(&bytes, engine_mem());
+    OK(kvi_sim_fs_file_bytes(s.env.fs, ENGINE_PATH, table, &bytes));
+    for (size_t at = 0; at < bytes.len; at += FLIP_STRIDE) {
+        const uint8_t flipped = bytes.data[at] ^ 1;
+        kvi_sim_fs *disk;
+
+        OK(kvi_sim_fs_crash_copy(s.env.fs, KVI_SIM_KEEP, at, &disk));
+        OK(kvi_sim_fs_patch(disk, ENGINE_PATH, table, at, &flipped, 1));
+        with_data += salvages_as_placed(disk, at);
+        kvi_sim_fs_free(disk);
+    }
+    cr_assert_gt(with_data, 0);
+    kvi_buf_deinit(&bytes);
+    engine_end(&s);
 }
