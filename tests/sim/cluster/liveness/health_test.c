@@ -118,13 +118,22 @@ static unsigned try_without(trial *t, unsigned node)
     return failed;
 }
 
+/* If only two members run, their broken link has no relay, so each declares the other dead. */
+static bool lacks_relay(const trial *t)
+{
+    return t->expected & KV_HEALTH_LINKS &&
+           t->w.nodes - (unsigned)__builtin_popcount(t->stopped) <= 2;
+}
+
 /* Health counts on no request at a disk that hangs or is full. But the keys here are in memory, and
- * the last small puts still fit. So it may be too cautious then, but never too confident. */
+ * the last small puts still fit. Nor does it count a member that the client takes for dead. So it
+ * may be too cautious then, but never too confident. */
 static void judge_requests(trial *t)
 {
     ward *w = &t->w;
     const kv_health *h = &t->health;
-    bool is_exact = !t->is_full && (!t->hangs || w->policy.mode == KV_STRONG);
+    bool misses_member = lacks_relay(t) && h->answered < 2;
+    bool is_exact = !t->is_full && (!t->hangs || w->policy.mode == KV_STRONG) && !misses_member;
     unsigned failed = try_requests(t), first = ward_draw(w, w->nodes);
 
     WARD_ASSERT(w, (h->tolerated_failures < 0) == ((h->problems & KV_HEALTH_REQUESTS) != 0), "%s",
@@ -160,14 +169,11 @@ static void expect_recovery(trial *t, int tolerated)
                 "health does not recover: %s", t->health.why);
 }
 
-/* Returns the problems that depend on the ring, on the requests, or on what the client has heard.
- * If only two members run, their broken link has no relay, so each declares the other dead. */
+/* Returns the problems that depend on the ring, the requests, or what the client has heard. */
 static uint32_t optional_problems(const trial *t)
 {
-    bool has_relay = t->w.nodes - (unsigned)__builtin_popcount(t->stopped) > 2;
-
     return KV_HEALTH_REQUESTS | KV_HEALTH_NO_MAJORITY | KV_HEALTH_HINTS |
-           (has_relay ? 0 : t->expected & KV_HEALTH_LINKS);
+           (lacks_relay(t) ? KV_HEALTH_LINKS : 0u);
 }
 
 /* Returns tolerated_failures during the faults. */
