@@ -82,10 +82,11 @@ void kvi_link_sample(kvi_link *l, uint64_t sent_ns, uint64_t bytes, uint64_t now
 void kvi_link_count(kvi_link *l, size_t bytes, enum kvi_link_traffic traffic, uint64_t known_ns,
                     uint64_t now_ns)
 {
-    uint64_t ns = 2 * kvi_link_time_ns(l, bytes, known_ns, now_ns);
+    uint64_t ns = kvi_link_time_ns(l, bytes, known_ns, now_ns);
 
     l->unasked += bytes;
-    l->busy_ns = kvi_min_u64(kvi_max_u64(l->busy_ns, now_ns) + ns, now_ns + KVI_LINK_STALLED_NS);
+    l->busy_ns =
+        kvi_min_u64(kvi_max_u64(l->busy_ns, now_ns) + 2 * ns, now_ns + KVI_LINK_STALLED_NS);
     if (traffic == KVI_LINK_ENVELOPE) {
         l->sent += bytes;
     } else if (traffic == KVI_LINK_RECEIVED) { /* a receipt that is awaited may be behind it */

@@ -18,7 +18,9 @@
  *    queue. If none returns, the peer or the link may have failed. While slow receipts keep
  *    returning, the queue is known, and probes would only take a fifth of a narrow link.
  * 5. An urgent message cannot overtake in all queues, such as that of a socket. So a receipt is
- *    also awaited for twice the time that the bytes before it need, in both directions.
+ *    also awaited for twice the time that the bytes before it need, in both directions. Bytes that
+ *    arrive meanwhile add their time only once. Otherwise a peer that can send but not receive
+ *    would prolong the wait faster than time passes.
  *
  * Pure. Times are monotonic. known_ns: the round trip as gossip has measured it; 0: unknown.
  */
