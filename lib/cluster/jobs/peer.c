@@ -73,13 +73,14 @@ void kvi_jobs_peer_lost_write(kvi_jobs *jobs, uint64_t node)
         kvi_retry_tried(&p->lost, AVOID, jobs->cluster->now_ns);
 }
 
-void kvi_jobs_peer_answered(kvi_jobs *jobs, uint64_t node)
+void kvi_jobs_peer_answered(kvi_jobs *jobs, uint64_t node, uint64_t sent_ns)
 {
     kvi_jobs_peer *p = find(jobs, node);
 
     if (!p)
         return;
     p->answered_ns = jobs->cluster->now_ns;
+    p->latest_sent_ns = kvi_max_u64(p->latest_sent_ns, sent_ns);
     kvi_retry_reset(&p->lost);
 }
 

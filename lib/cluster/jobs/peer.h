@@ -47,7 +47,6 @@ kvi_jobs_peer *kvi_jobs_peer_of(kvi_jobs *jobs, uint64_t node);
 static inline void kvi_jobs_peer_coordinated(kvi_jobs_peer *p, uint64_t sent_ns, uint64_t now_ns)
 {
     p->took_ns = now_ns - sent_ns;
-    p->latest_sent_ns = kvi_max_u64(p->latest_sent_ns, sent_ns);
     kvi_latency_took(&p->forwarding, sent_ns, now_ns);
 }
 
@@ -60,7 +59,8 @@ uint64_t kvi_jobs_peer_answer_ns(const kvi_jobs *jobs, uint64_t node, uint64_t s
 
 /** Records that a peer has not answered a write in time. */
 void kvi_jobs_peer_lost_write(kvi_jobs *jobs, uint64_t node);
-void kvi_jobs_peer_answered(kvi_jobs *jobs, uint64_t node);
+/** Records that a peer has answered a write first sent at sent_ns, also as its witness. */
+void kvi_jobs_peer_answered(kvi_jobs *jobs, uint64_t node, uint64_t sent_ns);
 /** Returns true if a peer has lost a write lately, and has answered none since. */
 bool kvi_jobs_peer_loses_writes(const kvi_jobs *jobs, uint64_t node);
 /** Returns true if a peer has lost a write, and it is too early to try it again. */

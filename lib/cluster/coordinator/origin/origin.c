@@ -289,7 +289,7 @@ void kvi_origin_receive(kvi_job *job, uint64_t from, uint64_t from_session_id,
     KVI_ASSERT(route->node == from && route->seq == answer->seq);
     if (from_session_id != route->session_id)
         return;
-    kvi_jobs_peer_answered(o->job.jobs, from);
+    kvi_jobs_peer_answered(o->job.jobs, from, o->sent_ns);
     if (!finishes && o->resend.tries == 1)
         kvi_jobs_peer_coordinated(route->known_peer, o->sent_ns, now_ns);
     if (finishes)

@@ -336,7 +336,7 @@ bool kvi_write_offer_receive(kvi_write_offer *o, uint64_t from, const kvi_wire_o
     if (i == o->witness_count || o->witnesses[i].held)
         return false;
     if (is_direct(o))
-        kvi_jobs_peer_answered(o->job->jobs, from);
+        kvi_jobs_peer_answered(o->job->jobs, from, o->begun_ns);
     if (answer->said == KVI_WIRE_VERDICT_NOT_COVERED && o->forced)
         return false; /* a late answer to an offer before force() */
     KVI_WRITE_STORY(
