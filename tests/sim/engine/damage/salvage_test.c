@@ -16,7 +16,7 @@
  * 5. After the salvage the store opens without the flag, with the same contents.
  *
  * A placed store also loses its manifest, which has the layout, and then any one bit of its table.
- * If a salvage finds any of its data, the store is still a placed one.
+ * If a salvage can open that table, the store is still a placed one.
  *
  * SEED: the first seed. SEEDS / 100 stores (sim/scale.h).
  */
@@ -353,21 +353,21 @@ static void make_placed(engine *s, kvi_file_name table)
     OK(kvi_sim_fs_remove_file(s->env.fs, ENGINE_PATH, manifest));
 }
 
-/* Returns true if a salvage of the disk finds any key. */
+/* Returns true if a salvage of the disk reads the table. The log has only the last few keys. */
 static bool salvages_as_placed(kvi_sim_fs *disk, size_t flipped)
 {
     uint8_t found[KEYS];
-    bool any = false;
+    unsigned count = 0;
     engine s;
 
     open_on(&s, disk, true, false);
     read_all(&s, found);
     for (unsigned i = 0; i < KEYS; i++)
-        any = any || found[i] != NONE;
-    cr_assert(!any || kvi_lsm_layout(s.l) == KV_PLACED, "damage at %zu makes the store ordered",
-              flipped);
+        count += found[i] != NONE;
+    cr_assert(count < KEYS / 2 || kvi_lsm_layout(s.l) == KV_PLACED,
+              "damage at %zu makes the store ordered", flipped);
     engine_end(&s);
-    return any;
+    return count >= KEYS / 2;
 }
 
 Test(salvage, placed_store_keeps_its_layout)
