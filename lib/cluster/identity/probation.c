@@ -204,10 +204,12 @@ static bool lists_this_copy(const kvi_identity *me, kvi_wire_items list)
 }
 
 /** Ends the probation by such a list (7). This node first takes its addresses, because those in its
- *  own ring document may lead to the originals. */
-static void resume(kvi_identity *me, kvi_wire_items list)
+ *  own ring document may lead to the originals. A client would get that document (2), so this node
+ *  also waits for a newer one of the sender. epoch: that of the sender. */
+static void resume(kvi_identity *me, kvi_wire_items list, uint64_t epoch)
 {
     kvi_probation *p = &me->probation;
+    bool is_current = epoch <= kvi_ring_epoch(me->cluster->ring);
     kvi_wire_items_iter it;
     kvi_wire_contact c;
 
@@ -230,7 +232,8 @@ static void resume(kvi_identity *me, kvi_wire_items list)
         p->known_since = me->cluster->now_ns;
     /* The sender may have restarted, too, and not have heard of all members yet. */
     if (!(p->other_seeds && p->original_runs) &&
-        (are_complete(me) || me->cluster->now_ns - p->known_since >= KVI_INQUIRY_STEADY_NS))
+        ((is_current && are_complete(me)) ||
+         me->cluster->now_ns - p->known_since >= KVI_INQUIRY_STEADY_NS))
         end(me, "a member knows it at this address");
 }
 
@@ -247,7 +250,7 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
     if (!on_probation && lists_this_copy(me, list)) {
         if (tag < me->local->join.seed_count && strcmp(me->local->join.seeds[tag], address) == 0)
             p->other_seeds &= ~(UINT64_C(1) << tag); /* (9) */
-        resume(me, list);
+        resume(me, list, h->epoch);
         return !p->on;
     }
     if (on_probation || (copy && (is_of_known_session(me, h) || strcmp(copy, address) == 0))) {
