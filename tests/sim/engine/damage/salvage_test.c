@@ -15,8 +15,9 @@
  * 4. If any file system call fails once, the next salvage finds the same.
  * 5. After the salvage the store opens without the flag, with the same contents.
  *
- * A placed store also loses its manifest, which has the layout, and then any one bit of its table.
- * If a salvage can open that table, the store is still a placed one.
+ * A placed store also loses its manifest, which has the layout. In turn, one bit in each
+ * FLIP_STRIDE bytes of its table is flipped. If a salvage can open that table, the store is still a
+ * placed one.
  *
  * SEED: the first seed. SEEDS / 100 stores (sim/scale.h).
  */
