@@ -165,6 +165,14 @@ uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const kvi_version *v)
     return left - kvi_min_u64(meanwhile_bytes(l, v), left / 2);
 }
 
+bool kvi_lsm_disk_space_awaits_flush(const kvi_lsm *l, const kvi_version *v)
+{
+    const kvi_version *held = atomic_load(&l->disk_space.flush_version);
+
+    /* `low` may be outdated: nothing measures while no table is deleted. */
+    return held && held != v && bytes_left(l) < atomic_load(&l->disk_space.reserve);
+}
+
 void kvi_lsm_disk_space_renew_ballast(kvi_lsm *l)
 {
     uint64_t disk;

@@ -23,6 +23,9 @@
  *    compactions need after its end. If background work fails for lack of space, they go on.
  * 7. The reserve is at most `reserve_bytes` of the shape, unless four of the largest table or the
  *    running compaction need more. A compaction that does not fit is divided (pick.h).
+ * 8. A flush keeps the tables that existed when it began, so compactions meanwhile free nothing.
+ *    The reserve has space for one of them. So while disk space is low, the next one waits for the
+ *    end of the flush.
  *
  * Any thread may call these functions, unless they say otherwise.
  */
@@ -59,6 +62,8 @@ typedef struct kvi_lsm_disk_space {
     _Atomic uint64_t left, reserve; /* bytes, as last measured */
     _Atomic uint64_t entry_bytes;   /* average size of entries with a value, as last measured */
     _Atomic uint32_t measurements;  /* number of measurements */
+    /* The version that the running flush holds (8), or NULL. It is only compared. */
+    _Atomic(const struct kvi_version *) flush_version;
     /* `write_lock` protects the rest. */
     uint32_t failures;              /* consecutive failures of background work for lack of space */
     uint64_t retry_ns;              /* if failures > 0: earliest time of the next attempt */
@@ -77,6 +82,9 @@ uint64_t kvi_lsm_disk_space_available(kvi_lsm *l);
  *  kvi_lsm_disk_space_available() less what other work writes meanwhile, but at least half of
  *  them. */
 uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const struct kvi_version *v);
+
+/** Returns whether a compaction of the version must wait for the running flush (8). */
+bool kvi_lsm_disk_space_awaits_flush(const kvi_lsm *l, const struct kvi_version *v);
 
 /** Returns whether disk space was low (1) when it was last measured. */
 bool kvi_lsm_disk_space_is_low(const kvi_lsm *l);

@@ -12,7 +12,7 @@
  * 4. Nothing takes effect before the last output is synced and the edit is in the manifest. A
  *    failed compaction leaves no trace.
  * 5. While level 0 stalls writers, a compaction begins or fails. Otherwise the writers would be
- *    woken, and ask for it again, without end.
+ *    woken, and ask for it again, without end. It may wait for a running flush (disk_space.h, 8).
  * 6. A close abandons the running compaction. But if compactions have been due ever since the open,
  *    it completes one, and goes on while level 0 would stall writers. Otherwise short sessions
  *    would begin the same work for ever.
@@ -175,7 +175,7 @@ static void report_progress(struct kvi_lsm_compaction *c, uint64_t done)
     c->reported_ns = now;
 }
 
-/** *out NULL: there is nothing to compact. */
+/** *out NULL: there is nothing to compact now. */
 static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
 {
     struct kvi_lsm_compaction *c = kvi_mem_zalloc(l->mem, 1, sizeof *c);
@@ -194,7 +194,7 @@ static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
     kvi_version_edit_init(&c->edit, l->mem);
     kvi_buf_init(&c->last_key, l->mem);
     r = kvi_lsm_retention_init(&c->retention, l, beneath, c);
-    if (r < 0)
+    if (r < 0 || kvi_lsm_disk_space_awaits_flush(l, c->version))
         goto fail;
     c->retention.ranges = c->version->ranges;
     r = kvi_lsm_compact_choose(l, c->version, &c->retention, &c->pick, &c->request);

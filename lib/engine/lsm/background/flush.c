@@ -155,7 +155,10 @@ static void flushing_free(kvi_lsm *l, struct kvi_lsm_flushing *f)
         kvi_version_file_unref(f->table);
     kvi_version_edit_deinit(&f->edit);
     kvi_version_unref(f->version);
+    atomic_store(&l->disk_space.flush_version, NULL);
     kvi_mem_free(l->mem, f);
+    /* Even after a failure, because a compaction may have waited (disk_space.h, 8). */
+    kvi_lsm_task_request(&l->compact_task);
 }
 
 /** *out NULL: no memtable is ready. */
@@ -177,6 +180,7 @@ static int flushing_begin(kvi_lsm *l, struct kvi_lsm_flushing **out)
                              sizeof *f);
     }
     atomic_fetch_add(&l->unfinished, 1);
+    atomic_store(&l->disk_space.flush_version, version);
     f->version = version;
     f->last_seq = last_seq;
     f->begin_ns = kvi_os_mono_ns(l->env.clock);
@@ -271,7 +275,6 @@ static int flush_some(kvi_lsm *l, bool *again)
     if (r < 0)
         return *again ? KV_OK : r;
     kvi_lsm_disk_space_work_succeeded(l);
-    kvi_lsm_task_request(&l->compact_task);
     return KV_OK;
 }
 

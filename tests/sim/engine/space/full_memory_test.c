@@ -4,6 +4,9 @@
  * have up to 65,535 bytes, so a tombstone may be as large as the entry that it hides. If keys are
  * longer than kv_production(7) advises for the budget, only the room for puts may shrink.
  *
+ * On odd seeds a job may be preempted between two slices, as a thread is on a busy machine. Then
+ * compactions overtake a flush.
+ *
  * SEED: the first seed. SEEDS / 20 seeds run (sim/scale.h).
  */
 #include <criterion/criterion.h>
@@ -28,6 +31,7 @@
 #define TICK_NS   UINT64_C(1000)
 #define PAUSE_NS  (20 * KVI_MS_NS) /* after which a refused put looks again */
 
+#define PREEMPT_NS        (10 * KVI_MS_NS)    /* at most */
 #define COLLECT_NS        (3 * KVI_MINUTE_NS) /* after the grace period of tombstones */
 #define COLLECT_STEPS_MAX 10000u              /* a node that retries without a pause takes more */
 
@@ -36,6 +40,9 @@ typedef struct memory_run {
     kvi_sim_env env;
     kvi_os_env os;
     kvi_os_executor *exec;
+    struct kvi_os_executor_ops ops; /* of exec, with preempt_some() */
+    void (*submit)(kvi_os_executor *e, kvi_os_job *job);
+    uint32_t preempt_one_in; /* jobs */
     kv *db;
     kvt_rng rng;
     uint64_t seed;
@@ -51,6 +58,24 @@ typedef struct memory_run {
 static uint32_t draw(memory_run *r, uint32_t n)
 {
     return (uint32_t)kvt_rng_below(&r->rng, n);
+}
+
+static void preempt_some(kvi_os_executor *e, kvi_os_job *job)
+{
+    memory_run *r = KVI_CONTAINER_OF(e->ops, memory_run, ops);
+
+    if (job->due_ns == 0 && draw(r, r->preempt_one_in) == 0)
+        job->due_ns = kvi_os_mono_ns(r->os.clock) + draw(r, PREEMPT_NS);
+    r->submit(e, job);
+}
+
+static void allow_preemption(memory_run *r)
+{
+    r->preempt_one_in = 4u << draw(r, 6);
+    r->ops = *r->exec->ops;
+    r->submit = r->ops.submit;
+    r->ops.submit = preempt_some;
+    r->exec->ops = &r->ops;
 }
 
 static void begin(memory_run *r, uint64_t seed)
@@ -84,6 +109,8 @@ static void begin(memory_run *r, uint64_t seed)
         r->common_prefix = draw(r, 3) == 0;
         r->snapshots = o.layout == KV_ORDERED && draw(r, 3) == 0;
     }
+    if (seed % 2 == 1)
+        allow_preemption(r);
     cr_assert_eq(kvi_api_open_over(NULL, &o, &seams, &r->db), KV_OK, "%s", kv_error_detail());
     r->len = calloc(r->memory / 100, sizeof *r->len);
     cr_assert_not_null(r->len);
