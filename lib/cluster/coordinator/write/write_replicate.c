@@ -251,7 +251,8 @@ static bool has_no_more_acks(const kvi_replicator *r)
         if (s->lists == 0)
             continue;
         if (s->primary.state == KVI_HOLDER_SENT || s->primary.state == KVI_HOLDER_NONE ||
-            s->fallback.state == KVI_HOLDER_SENT)
+            s->fallback.state == KVI_HOLDER_SENT ||
+            (s->hint == KVI_WRITE_HINT_WRITING && kvi_replicator_has_spare_copy(r)))
             return false;
     }
     return true;

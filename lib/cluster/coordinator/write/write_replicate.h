@@ -13,7 +13,8 @@
  * 1. Each *slot* stands for one primary. A slot is settled when its primary holds the write, or a
  *    fallback replica holds it with a hint, or this node has a hint for it. Until the answer, the
  *    primary is sent the write even if there is a hint here, because a hint alone does not count as
- *    an acknowledgement.
+ *    an acknowledgement. It counts if this node's copy is *spare*: this node is a fallback replica,
+ *    and the primary for which it has stored the write holds it as well.
  * 2. A *round* replicates one version. There is a second one only if the last write wins, and a
  *    replica has a newer stamp.
  * 3. Acknowledgements are counted per slot and per round. A primary and its fallback replica count
@@ -224,6 +225,8 @@ static inline bool kvi_replicator_is_syncing(const kvi_replicator *r)
     return r->own->state == KVI_HOLDER_SENT;
 }
 
+/** Returns true if this node holds the write, and counts in no slot (1). */
+bool kvi_replicator_has_spare_copy(const kvi_replicator *r);
 /** Sets the version to the objects that u has read or stored. Their memory was reserved. */
 void kvi_replicator_take_version(kvi_replicator *r, const kvi_update *u);
 /** Begins to write a hint for the slot, unless there is one, or it is too early. */

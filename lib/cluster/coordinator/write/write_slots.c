@@ -164,12 +164,21 @@ KVI_NOINLINE static bool is_replaceable(const kvi_replicator *r, const kvi_holde
            !kvi_full_disks_is_suspect(&kvi_coordinator_of(r->job)->full_disks, h->node);
 }
 
+bool kvi_replicator_has_spare_copy(const kvi_replicator *r)
+{
+    for (const kvi_slot *s = r->slots; s < r->slots + r->slot_count; s++)
+        if (r->own == &s->fallback)
+            return r->own->state == KVI_HOLDER_HELD && s->primary.state == KVI_HOLDER_HELD;
+    return false;
+}
+
 /* Counts the acknowledgements of one list. The coordinator may have been a primary when it offered
  * the write to witnesses, and no longer be one when it stores it. That copy does not count if only
  * primaries may hold the write. */
 static inline kvi_write_acks count_list(const kvi_replicator *r, unsigned list)
 {
     kvi_write_acks t = {.wanted = (uint8_t)wanted(r, list)};
+    bool hinted = false; /* this node keeps the write for a primary without a fallback replica */
 
     for (unsigned i = 0; i < r->slot_count; i++) {
         const kvi_slot *s = &r->slots[i];
@@ -180,7 +189,11 @@ static inline kvi_write_acks count_list(const kvi_replicator *r, unsigned list)
             t.primaries++;
         else if (s->fallback.state == KVI_HOLDER_HELD && is_replaceable(r, &s->primary))
             t.fallbacks++;
+        else if (s->hint == KVI_WRITE_HINT_WRITTEN && is_replaceable(r, &s->primary))
+            hinted = true;
     }
+    if (hinted && kvi_replicator_has_spare_copy(r))
+        t.fallbacks++;
     t.acks = (uint8_t)(t.primaries + t.fallbacks);
     return t;
 }
