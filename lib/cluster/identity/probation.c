@@ -204,12 +204,10 @@ static bool lists_this_copy(const kvi_identity *me, kvi_wire_items list)
 }
 
 /** Ends the probation by such a list (7). This node first takes its addresses, because those in its
- *  own ring document may lead to the originals. A client would get that document (2), so this node
- *  also waits for a newer one of the sender. epoch: that of the sender. */
+ *  own ring document may lead to the originals. epoch: that of the sender's document. */
 static void resume(kvi_identity *me, kvi_wire_items list, uint64_t epoch)
 {
     kvi_probation *p = &me->probation;
-    bool is_current = epoch <= kvi_ring_epoch(me->cluster->ring);
     kvi_wire_items_iter it;
     kvi_wire_contact c;
 
@@ -230,10 +228,10 @@ static void resume(kvi_identity *me, kvi_wire_items list, uint64_t epoch)
     }
     if (p->known_since == 0)
         p->known_since = me->cluster->now_ns;
+    p->known_epoch = kvi_max_u64(p->known_epoch, epoch);
     /* The sender may have restarted, too, and not have heard of all members yet. */
     if (!(p->other_seeds && p->original_runs) &&
-        ((is_current && are_complete(me)) ||
-         me->cluster->now_ns - p->known_since >= KVI_INQUIRY_STEADY_NS))
+        (are_complete(me) || me->cluster->now_ns - p->known_since >= KVI_INQUIRY_STEADY_NS))
         end(me, "a member knows it at this address");
 }
 
@@ -270,6 +268,13 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
 
 /* --- other envelopes -------------------------------------------------------------------------- */
 
+/** Returns true if the sender could get a ring document with the addresses of the originals (7). */
+static bool is_too_early(const kvi_identity *me, const kvi_wire_header *h)
+{
+    return kvi_ring_epoch(me->cluster->ring) < me->probation.known_epoch &&
+           !kvi_ring_member_of(me->cluster->ring, h->from_node);
+}
+
 bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h)
 {
     bool on = me->probation.on;
@@ -277,6 +282,8 @@ bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h)
 
     if (!me->cluster->ring)
         return true;
+    if (KVI_UNLIKELY(me->probation.known_epoch > 0) && !on && is_too_early(me, h))
+        return false;
     if (memcmp(h->uuid, kvi_ring_uuid(me->cluster->ring), sizeof uuid) == 0)
         return KVI_LIKELY(!on) || is_of_known_session(me, h);
     probation_uuid(me->cluster->ring, uuid);

@@ -159,11 +159,9 @@ static bool has_met_the_last(unsigned machine)
     return count_alive(machine) == NODES && probation_of(machine)->copy_seeds >> (NODES - 1);
 }
 
-/* Starts two backups, and much later the third. That stops before the addresses are recorded. */
-static void start_all_and_stop_the_last(void)
+/* Starts two backups, and much later the third. Returns before the addresses are recorded. */
+static void start_all(void)
 {
-    uint64_t last;
-
     start(NODES, KV_RESTORED, NODES, NODES);
     start(NODES + 1, KV_RESTORED, NODES, NODES);
     kv_sim_run(sim, 15 * SECOND);
@@ -172,6 +170,13 @@ static void start_all_and_stop_the_last(void)
         cr_assert_lt(i, 500, "the backups do not meet");
         kv_sim_run(sim, SECOND / 100);
     }
+}
+
+static void start_all_and_stop_the_last(void)
+{
+    uint64_t last;
+
+    start_all();
     last = kvi_node_id(machines[NODES + 2]->store->node);
     shut(NODES + 2);
     for (unsigned i = NODES; i < NODES + 2; i++) { /* as if its connections were reset */
@@ -231,6 +236,21 @@ PROBATION_TEST(a_drill_that_is_cut_off_waits_for_its_node_that_restarts)
     kv_sim_run(sim, 5 * SECOND);
     start(NODES + 2, 0, NODES, NODES);
     kv_sim_run(sim, 15 * SECOND);
+    put_edition(CLIENT, KEYS, 1);
+    expect_apart();
+}
+
+/* The others have recorded the new addresses, but the last one cannot store that document. */
+PROBATION_TEST(a_drill_gives_its_client_no_old_document)
+{
+    start_all();
+    kv_sim_disk_pause(sim, NODES + 2, 1);
+    kv_sim_run(sim, 20 * SECOND);
+    cr_assert_not(probation_of(NODES)->on, "the addresses were not recorded");
+    start(CLIENT, KV_CLIENT, NODES + 2, 1);
+    kv_sim_run(sim, 10 * SECOND);
+    kv_sim_disk_pause(sim, NODES + 2, 0);
+    kv_sim_run(sim, 10 * SECOND);
     put_edition(CLIENT, KEYS, 1);
     expect_apart();
 }
