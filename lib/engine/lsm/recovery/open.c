@@ -23,6 +23,7 @@
 #define MAP_AFTER       64u
 #define SEGMENT_LEAST   ((size_t)2 << 20)
 #define SEGMENT_MOST    ((size_t)8 << 20)
+#define SEGMENT_PART    16u               /* a segment takes at most this part of kv_options.disk */
 #define LOG_REST        ((size_t)2 << 20) /* more than is written while a segment is prepared */
 /* In memory: three memtables hold all writes in flight. */
 #define MEMTABLE_LEAST  ((size_t)192 << 10)
@@ -53,6 +54,15 @@ static size_t derive_segment(size_t memtable)
     size_t most = kvi_max_size(memtable / SEGMENTS_MAX, SEGMENT_MOST);
 
     return kvi_min_size(kvi_max_size(memtable / 2, least), most);
+}
+
+/** Returns the size of a segment within the limit of the store's files. An empty store keeps up to
+ *  four segments and reserves a fifth, which no delete frees. */
+static size_t within_disk(size_t segment, uint64_t disk)
+{
+    uint64_t pages = disk / SEGMENT_PART / KVI_JOURNAL_HEADER_LEN;
+
+    return (size_t)kvi_min_u64(segment, pages * KVI_JOURNAL_HEADER_LEN);
 }
 
 /** Sets the sizes of a store in memory. There, the input and the output of a compaction share the
@@ -87,16 +97,16 @@ static void limit_memtables(kvi_lsm_sizes *s, size_t memory, uint64_t log_limit)
         s->memtable_bytes = (size_t)kvi_min_u64(usual, log_limit / (KVI_LSM_IMM_MAX + 1));
 }
 
-static void derive_shape(kvi_lsm_sizes *s, size_t memory)
+static void derive_shape(kvi_lsm_sizes *s, size_t memory, uint64_t disk)
 {
     if (!s->memtable_bytes)
         s->memtable_bytes = kvi_min_size(memory / 8, MEMTABLE_MAX);
     if (!s->write_bytes)
         s->write_bytes = s->memtable_bytes;
     if (!s->segment_bytes)
-        s->segment_bytes = derive_segment(s->memtable_bytes);
+        s->segment_bytes = within_disk(derive_segment(s->memtable_bytes), disk);
     if (!s->idle_log_bytes)
-        s->idle_log_bytes = LOG_REST;
+        s->idle_log_bytes = within_disk(LOG_REST, disk);
     if (!s->map_step_bytes)
         s->map_step_bytes = MAP_STEP;
     if (!s->map_after)
@@ -272,7 +282,7 @@ static kvi_lsm *engine_new(const kvi_lsm_options *o)
         derive_shape_in_memory(&l->shape, o->budget->limit);
     if (o->log && o->log_limit)
         limit_memtables(&l->shape, o->budget->limit, o->log_limit);
-    derive_shape(&l->shape, o->budget->limit);
+    derive_shape(&l->shape, o->budget->limit, l->disk_space.limit);
     if (o->tables_open)
         limit_level0(&l->shape, o->tables_open);
     init_state(l);
