@@ -41,8 +41,9 @@ kvi_lsm_ingest_sizes kvi_lsm_ingest_sizes_of(const kvi_lsm *l);
 
 /** Starts to ingest count entries, at least 1, whose keys ascend strictly. They belong to the
  *  engine until the waiter is woken. Its result is KV_OK, or the failure for which nothing was
- *  taken; after KV_EIO the next session may have the entries nevertheless. If this call fails, with
- *  KV_ENOMEM or with KV_ENOTSUP for a store that is read-only, the waiter is not woken. */
+ *  taken. If that has broken the engine, or left the manifest in doubt (doubt.h), the next session
+ *  may have the entries nevertheless. If this call fails, with KV_ENOMEM or with KV_ENOTSUP for a
+ *  store that is read-only, the waiter is not woken. */
 int kvi_lsm_ingest(kvi_lsm *l, kvi_lsm_ingest_entry *entries, uint32_t count,
                    kvi_lsm_waiter *waiter) KVI_NODISCARD;
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "api/store.h"
+#include "engine/lsm/engine.h"
 #include "sim/engine/ingestion.h"
 #include "sim/engine/power/session_fault.h"
 #include "sim/engine/power/workload_impl.h"
@@ -337,6 +338,7 @@ static bool do_rest(kvt_workload *w)
 static bool do_ingest(kvt_workload *w)
 {
     size_t low = (size_t)draw(w, w->h.key_count - INGEST_KEYS);
+    kvi_lsm *l = w->m.db->store->lsm;
     kvt_ingestion g;
     uint32_t taken;
     bool doubtful;
@@ -347,7 +349,7 @@ static bool do_ingest(kvt_workload *w)
     kvt_ingestion_begin(&g, &w->h, &w->rng, w->m.db, 0, low, 1 + (uint32_t)draw(w, INGEST_KEYS));
     while (!g.ended)
         kvt_ingestion_step(&g, &w->m);
-    doubtful = g.result < 0 && kvi_lsm_is_broken(w->m.db->store->lsm);
+    doubtful = g.result < 0 && (kvi_lsm_is_broken(l) || atomic_load(&l->doubt.manifest));
     if (!kvt_ingestion_end(&g, kvt_machine_now_ms(&w->m), doubtful, &taken) && !doubtful)
         return fail(w, "an ingestion has taken a key that has a value");
     if (g.result < 0 && !doubtful && w->mishaps && kvt_mishap_explains(w->m.env.fs, g.result))
