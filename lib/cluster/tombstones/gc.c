@@ -433,6 +433,9 @@ static bool is_ready(kvi_gc *c)
 
 static void resume(kvi_gc *c)
 {
+    kvi_gc_scan_follow(&c->garbage);
+    if (!kvi_gc_scan_may_find(&c->garbage))
+        return;
     if (!is_ready(c)) {
         rest(c, KVI_GC_RETRY_NS);
         return;

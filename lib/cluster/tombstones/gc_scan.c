@@ -201,14 +201,12 @@ static void forget(kvi_gc_scan *g)
     g->count = 0;
 }
 
-/* If the ring has changed which partitions this node leads, searches all of them again, as after a
- * start. */
-static void follow(kvi_gc_scan *g)
+void kvi_gc_scan_follow(kvi_gc_scan *g)
 {
     const kvi_ring *ring = g->cluster->ring;
     uint64_t led = 1;
 
-    if (g->epoch == kvi_ring_epoch(ring))
+    if (!ring || g->epoch == kvi_ring_epoch(ring))
         return;
     for (uint32_t p = 0; p < UINT32_C(1) << kvi_ring_bits(ring); p++)
         led = leads(g, p) ? kvi_mix64(led ^ p) : led;
@@ -473,7 +471,6 @@ static void next_page(kvi_gc_scan *g)
 bool kvi_gc_scan_gather(kvi_gc_scan *g)
 {
     KVI_ASSERT(!g->gathering && g->cluster->ring);
-    follow(g);
     kvi_buf_clear(&g->items);
     g->object_bytes = 0;
     g->item_count = 0;

@@ -117,14 +117,20 @@ static inline bool kvi_gc_has_value(const kvi_object *o)
  *  kvi_gc_scan. */
 void kvi_gc_scan_updated(void *user, const kvi_update *u);
 
-/** Returns true if there is garbage, or may be. */
+/** If the ring has changed which partitions this node leads, searches all of them again, as after a
+ *  start. No batch is being gathered. */
+void kvi_gc_scan_follow(kvi_gc_scan *g);
+
+/** Returns true if there is garbage, or may be. A ring that was not followed yet may give this node
+ *  partitions that have some. */
 static inline bool kvi_gc_scan_may_find(const kvi_gc_scan *g)
 {
-    return !g->first_done || kvi_map_count(&g->ranges) > 0;
+    return !g->first_done || kvi_map_count(&g->ranges) > 0 ||
+           (g->cluster->ring && g->epoch != kvi_ring_epoch(g->cluster->ring));
 }
 
 /** Starts to gather a batch. `gathered` is called later, when the batch is complete; it may be
- *  empty. Returns false if nothing is due. The cluster is serving. */
+ *  empty. Returns false if nothing is due. The cluster is serving, and its ring was followed. */
 bool kvi_gc_scan_gather(kvi_gc_scan *g);
 /** Leaves the range of a batch alone for a while, because the batch was not collected. */
 void kvi_gc_scan_postpone(kvi_gc_scan *g);
