@@ -127,6 +127,35 @@ Test(c3_holders, a_copy_learns_of_collections_from_the_lists)
     c3_end(&w);
 }
 
+static void set_weight(unsigned machine, uint16_t weight)
+{
+    kv_ring_change change = KV_RING_CHANGE_INIT;
+    kv_plan plan = KV_PLAN_INIT;
+
+    change.what = KV_RING_WEIGHT;
+    change.node = c3_node(&w, machine);
+    change.weight = weight;
+    plan.changes = &change;
+    plan.change_count = 1;
+    OK(kv_ring_plan(w.db[0], &plan, NULL));
+    OK(kv_ring_commit(w.db[0], &plan, NULL));
+    c3_settle(&w);
+}
+
+/* With the lowest weight, the member leads no partition with garbage, so its collection rests. */
+Test(c3_holders, an_idle_leader_collects_its_new_partitions)
+{
+    begin_with_keys();
+    set_weight(AWAY, 1);
+    c3_delete(&w, 100);
+    c3_run(&w, 2 * COLLECT_S);
+    expect_all(C3_DELETED);
+    set_weight(AWAY, 300);
+    c3_ripen(&w);
+    c3_judge(&w);
+    c3_end(&w);
+}
+
 /* Runs a call for each key of a strong keyspace, each at another machine. */
 static void for_strong_keys(unsigned call, int expected)
 {
