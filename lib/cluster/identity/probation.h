@@ -21,8 +21,9 @@
  *    KVI_PROBATION_LONGEST_NS. A copy that has failed gets as much time to return, because 4 may
  *    then end the probation, which leaves no way to the originals.
  * 7. Copies that know each other's sessions go on working together when one of them has ended its
- *    probation. That of the other one ends when a member knows it at its new address. Only
- *    then can it get the ring document of that member. Until it has that, 2 still holds.
+ *    probation. That of the other one ends when a member knows it at its new address. The member
+ *    may send its ring document only afterwards. So the node refuses clients and joining nodes (2)
+ *    until it has adopted that document.
  * 8. A node on probation ignores the sessions that its backup remembers. Gossip would spread them
  *    with the addresses of the originals, and the copies would later send messages there.
  * 9. A copy that has ended its probation looks like any member until it lists this node at its new
@@ -57,7 +58,7 @@ typedef struct kvi_probation {
     uint64_t together_at; /* the last round in which all known copies were alive */
     uint64_t gone_since;  /* the first of the reports of no living original; 0: none */
     uint64_t known_since; /* the first report of this node at its new address; 0: none */
-    uint64_t known_epoch; /* the newest ring document of those who reported that (7) */
+    uint64_t known_epoch; /* highest ring epoch of a member that knows the new address (7) */
 } kvi_probation;
 
 /** Begins the probation if this node needs one. It has read its ring document, and has sent

@@ -24,8 +24,8 @@
  * 7. The reserve is at most `reserve_bytes` of the shape, unless four of the largest table or the
  *    running compaction need more. A compaction that does not fit is divided (pick.h).
  * 8. A flush keeps the tables that existed when it began, so compactions meanwhile free nothing.
- *    The reserve has space for one of them. So while disk space is low, the next one waits for the
- *    end of the flush.
+ *    The reserve has space for one such compaction. So while disk space is low, the next compaction
+ *    waits for the end of the flush.
  *
  * Any thread may call these functions, unless they say otherwise.
  */
