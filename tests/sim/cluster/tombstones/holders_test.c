@@ -37,24 +37,33 @@ static void begin_with_keys(void)
     expect_all(C3_PUT);
 }
 
-/* Starts a plan that changes the weight of a running member. The plan may be refused. No weight is
- * 0, because the voters would remove such a member when it is down. */
-static void reweight_any(void)
+/* Has db start a plan that changes the weight of a running member. */
+static int reweight(kv *db, unsigned machine, uint16_t weight)
 {
-    static const uint16_t WEIGHTS[] = {1, 1, 50, 300};
     kv_ring_change change = KV_RING_CHANGE_INIT;
     kv_plan plan = KV_PLAN_INIT;
     kv_op op = KV_OP_INIT;
-    kv *db = w.db[c3_any(&w)];
+    int err;
 
     change.what = KV_RING_WEIGHT;
-    change.node = c3_node(&w, c3_any(&w));
-    change.weight = WEIGHTS[kvt_rng_below(&w.rng, sizeof WEIGHTS / sizeof *WEIGHTS)];
+    change.node = c3_node(&w, machine);
+    change.weight = weight;
     plan.changes = &change;
     plan.change_count = 1;
     op.timeout_ms = 3000;
-    if (kv_ring_plan(db, &plan, &op) == KV_OK)
-        (void)kv_ring_commit(db, &plan, &op);
+    err = kv_ring_plan(db, &plan, &op);
+    return err ? err : kv_ring_commit(db, &plan, &op);
+}
+
+/* The plan may be refused. No weight is 0, because the voters would remove such a member when it is
+ * down. */
+static void reweight_any(void)
+{
+    static const uint16_t WEIGHTS[] = {1, 1, 50, 300};
+    kv *db = w.db[c3_any(&w)];
+    unsigned machine = c3_any(&w);
+
+    (void)reweight(db, machine, WEIGHTS[kvt_rng_below(&w.rng, sizeof WEIGHTS / sizeof *WEIGHTS)]);
 }
 
 /* Replaces the directory of a machine by its backup, and starts it as a new node. */
@@ -127,30 +136,17 @@ Test(c3_holders, a_copy_learns_of_collections_from_the_lists)
     c3_end(&w);
 }
 
-static void set_weight(unsigned machine, uint16_t weight)
-{
-    kv_ring_change change = KV_RING_CHANGE_INIT;
-    kv_plan plan = KV_PLAN_INIT;
-
-    change.what = KV_RING_WEIGHT;
-    change.node = c3_node(&w, machine);
-    change.weight = weight;
-    plan.changes = &change;
-    plan.change_count = 1;
-    OK(kv_ring_plan(w.db[0], &plan, NULL));
-    OK(kv_ring_commit(w.db[0], &plan, NULL));
-    c3_settle(&w);
-}
-
 /* With the lowest weight, the member leads no partition with garbage, so its collection rests. */
 Test(c3_holders, an_idle_leader_collects_its_new_partitions)
 {
     begin_with_keys();
-    set_weight(AWAY, 1);
+    OK(reweight(w.db[0], AWAY, 1));
+    c3_settle(&w);
     c3_delete(&w, 100);
     c3_run(&w, 2 * COLLECT_S);
     expect_all(C3_DELETED);
-    set_weight(AWAY, 300);
+    OK(reweight(w.db[0], AWAY, 300));
+    c3_settle(&w);
     c3_ripen(&w);
     c3_judge(&w);
     c3_end(&w);
