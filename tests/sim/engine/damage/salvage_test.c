@@ -15,9 +15,6 @@
  * 4. If any file system call fails once, the next salvage finds the same.
  * 5. After the salvage the store opens without the flag, with the same contents.
  *
- * One case is left out, which kv_open(3) names: damage that begins in an edit of the manifest whose
- * watermark the power loss has taken.
- *
  * A placed store also loses its manifest, which has the layout. In turn, one bit in each
  * FLIP_STRIDE bytes of its table is flipped. If a salvage can open that table, the store is still a
  * placed one.
@@ -44,7 +41,6 @@ typedef struct model {
     uint8_t next[KEYS]; /* next edition */
     /* Bit set of the editions since the last flush, and of the last one before it. */
     uint64_t recent[KEYS];
-    uint64_t unproven_from, unproven_to; /* offsets of the edits after the manifest's watermark */
 } model;
 
 static void set(model *m, unsigned key, unsigned value)
@@ -74,38 +70,6 @@ static void step(engine *s, model *m)
     }
 }
 
-/* Returns the watermark that a manifest has on the disk. */
-static uint64_t watermark_of(engine *s, const uint8_t *store_id, uint64_t number)
-{
-    kvi_journal_reader reader;
-    kvi_file_name name;
-    kvi_os_file *file;
-    kvi_os_dir *dir;
-    uint64_t synced;
-    bool made;
-
-    kvi_file_name_manifest(name, number);
-    OK(s->env.os.fs->ops->open_dir(s->env.os.fs, ENGINE_PATH, false, &made, &dir));
-    OK(dir->ops->open(dir, name, KVI_OS_READ, &file));
-    OK(kvi_journal_reader_open(&reader, engine_mem(), file, name, KVI_JOURNAL_MANIFEST, store_id,
-                               number));
-    synced = reader.synced;
-    kvi_journal_reader_close(&reader);
-    OK(file->ops->close(file));
-    OK(dir->ops->close(dir));
-    return synced;
-}
-
-static void lose_power(engine *s, model *m, uint64_t seed)
-{
-    const kvi_manifest_store store = s->l->store;
-    uint64_t number = s->l->manifest.journal.file_no;
-
-    m->unproven_to = s->l->manifest.end;
-    engine_crash(s, KVI_SIM_DROP, seed);
-    m->unproven_from = watermark_of(s, store.id, number);
-}
-
 /* Makes a disk with a store that was closed, or that was synced when the power failed. */
 static void draw_store(engine *s, model *m, uint64_t seed)
 {
@@ -122,7 +86,7 @@ static void draw_store(engine *s, model *m, uint64_t seed)
     } else {
         OK(engine_sync(s));
         engine_idle(s);
-        lose_power(s, m, seed);
+        engine_crash(s, KVI_SIM_DROP, seed);
     }
 }
 
@@ -130,8 +94,7 @@ static void draw_store(engine *s, model *m, uint64_t seed)
 
 enum harm { HARM_REMOVE, HARM_CUT, HARM_BIT, HARM_SECTOR, HARMS };
 
-/* Returns the offset at which the damage begins. */
-static size_t harm(kvi_sim_fs *fs, const char *name, enum harm how, kvt_rng *rng)
+static void harm(kvi_sim_fs *fs, const char *name, enum harm how, kvt_rng *rng)
 {
     static const uint8_t zeros[512];
     kvi_buf bytes;
@@ -153,7 +116,6 @@ static size_t harm(kvi_sim_fs *fs, const char *name, enum harm how, kvt_rng *rng
                             kvi_min_size(sizeof zeros, bytes.len - at)));
     }
     kvi_buf_deinit(&bytes);
-    return how == HARM_REMOVE ? 0 : at;
 }
 
 /* --- checks --------------------------------------------------------------------------------- */
@@ -342,7 +304,6 @@ static void run_seed(uint64_t seed)
             kvi_sim_fs *disk;
             kvi_file_name name;
             char what[100];
-            size_t at;
 
             if (files.files[i].kind == KVI_FILE_NAME_IS_LOCK)
                 continue;
@@ -350,10 +311,8 @@ static void run_seed(uint64_t seed)
             (void)snprintf(what, sizeof what, "SEED=%llu: %s %s", (unsigned long long)seed, name,
                            harm_names[how]);
             OK(kvi_sim_fs_crash_copy(s.env.fs, KVI_SIM_KEEP, seed, &disk));
-            at = harm(disk, name, (enum harm)how, &m.rng);
-            if (files.files[i].kind != KVI_FILE_NAME_IS_MANIFEST || at < m.unproven_from ||
-                at >= m.unproven_to)
-                try(disk, &m, files.files[i].kind, what);
+            harm(disk, name, (enum harm)how, &m.rng);
+            try(disk, &m, files.files[i].kind, what);
             kvi_sim_fs_free(disk);
         }
     kvi_dir_listing_free(&files);
