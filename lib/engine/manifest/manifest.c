@@ -37,6 +37,14 @@ static int write_record(kvi_journal *j, kvi_buf *b, uint32_t count, uint64_t at)
     return err ? err : kvi_journal_sync(j);
 }
 
+/* Records that everything before end is in force (5). */
+static int sync_watermark(kvi_journal *j, uint64_t end)
+{
+    int err = kvi_journal_watermark(j, end);
+
+    return err ? err : kvi_journal_sync(j);
+}
+
 /* Reserves space for a record's header before the payload. */
 static int begin_record(kvi_buf *b, const kvi_mem *mem)
 {
@@ -57,8 +65,7 @@ static int end_record(kvi_buf *b)
 
 /* --- rolling ------------------------------------------------------------------------------ */
 
-/* Writes a new manifest and syncs its contents, but not its name. The watermark is synced too, so
- * that damage to the new manifest is noticed from the start. */
+/* Writes a new manifest and syncs its contents, but not its name. */
 static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_store *store,
                           uint64_t manifest_no, kvi_buf *record, uint32_t count, kvi_journal *out)
 {
@@ -75,9 +82,7 @@ static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_
     }
     err = write_record(&j, record, count, KVI_JOURNAL_HEADER_LEN);
     if (!err)
-        err = kvi_journal_watermark(&j, KVI_JOURNAL_HEADER_LEN + record->len);
-    if (!err)
-        err = kvi_journal_sync(&j);
+        err = sync_watermark(&j, KVI_JOURNAL_HEADER_LEN + record->len);
     if (!err)
         err = kvi_new_file_name(dir, manifest_no, name);
     if (err) {
@@ -230,14 +235,12 @@ static int append_record(kvi_manifest *m, kvi_buf *record, uint32_t count)
     if (err)
         return err;
     err = write_record(&m->journal, record, count, m->end);
-    if (err) {
-        m->broken = err;
-        return err;
-    }
-    m->end += record->len;
-    /* The edit is in force, even if this fails. */
-    m->broken = kvi_journal_watermark(&m->journal, m->end);
-    return KV_OK;
+    if (!err)
+        err = sync_watermark(&m->journal, m->end + record->len);
+    if (!err)
+        m->end += record->len;
+    m->broken = err;
+    return err;
 }
 
 int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e)
@@ -280,6 +283,7 @@ static int confirm_current(const kvi_manifest *m, const kvi_manifest_store *stor
 
 int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store)
 {
+    bool lacks_watermark = m->journal.watermark < m->end;
     int err;
 
     KVI_ASSERT(m->journal.salt);
@@ -288,7 +292,11 @@ int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store)
     err = confirm_current(m, store);
     if (!err)
         err = put_mark(m);
-    return err ? err : kvi_journal_rewrite_tail(&m->journal, m->mem, m->end);
+    if (!err)
+        err = kvi_journal_rewrite_tail(&m->journal, m->mem, m->end);
+    if (!err && lacks_watermark) /* the last edit has got it only now (5) */
+        err = kvi_journal_sync(&m->journal);
+    return err;
 }
 
 void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed)

@@ -2,8 +2,8 @@
  * The manifest: the durable record of versions. It is one journal of edits; the file CURRENT has
  * its name. One thread at a time uses it, the owner of the manifest lock.
  *
- * 1. An edit is in force once it is appended and synced. Only then may files that it removes be
- *    deleted.
+ * 1. An edit is in force once it and its watermark (5) are synced. Only then may files that it
+ *    removes be deleted.
  * 2. A roll writes the whole state to a new manifest, syncs it and its name, then switches CURRENT
  *    by a synced rename. CURRENT names a complete manifest at every moment.
  * 3. A failed write or sync of an append breaks the manifest, and so does a roll that fails at its
@@ -12,8 +12,9 @@
  * 4. If the manifest is broken, its last edit may or may not be on disk, and so may the new
  *    manifest. Files that either state needs must not be deleted: neither those that the edit added
  *    nor those that it removed.
- * 5. A watermark follows each sync, so that damage to an edit in force can be told from a torn
- *    edit.
+ * 5. A watermark follows each edit, so that damage to an edit in force can be told from a torn
+ *    edit. The watermark has a sync of its own. Otherwise a power loss could take it, and damage
+ *    to the edit of a flush would drop writes whose log is already gone.
  * 6. Edits are written to space that the file already has: zeros, written ahead. So a full disk is
  *    noticed before an edit is begun, and breaks nothing, unless it copies on write.
  * 7. A new session continues the existing manifest. If it was finished (closed cleanly, and not

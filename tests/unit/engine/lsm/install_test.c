@@ -81,42 +81,43 @@ static void break_flush(enum kvi_sim_fs_call call, uint64_t n, enum kvi_sim_cras
     engine_end(&t);
 }
 
+/* The last call of this kind is for the watermark, and the one before it for the edit. */
+static void break_edit_and_watermark(enum kvi_sim_fs_call call)
+{
+    uint64_t calls = calls_of_flush(call);
+
+    for (uint64_t n = calls - 2; n < calls; n++)
+        for (int v = 0; v < KVI_SIM_CRASHES; v++)
+            break_flush(call, n, (enum kvi_sim_crash)v);
+}
+
 Test(lsm_install, a_manifest_that_cannot_be_synced_breaks_the_store)
 {
-    uint64_t n = calls_of_flush(KVI_SIM_CALL_SYNC);
-
-    for (int v = 0; v < KVI_SIM_CRASHES; v++)
-        break_flush(KVI_SIM_CALL_SYNC, n - 1, (enum kvi_sim_crash)v);
+    break_edit_and_watermark(KVI_SIM_CALL_SYNC);
 }
 
 Test(lsm_install, a_manifest_that_cannot_be_written_breaks_the_store)
 {
-    uint64_t n = calls_of_flush(KVI_SIM_CALL_WRITE); /* the last write is that of the watermark */
-
-    for (int v = 0; v < KVI_SIM_CRASHES; v++)
-        break_flush(KVI_SIM_CALL_WRITE, n - 2, (enum kvi_sim_crash)v);
+    break_edit_and_watermark(KVI_SIM_CALL_WRITE);
 }
 
-/* The edit before the watermark is in force. The manifest takes no other. */
-Test(lsm_install, a_watermark_that_cannot_be_written_ends_the_manifest)
+/* The next session relies on the edit, and reuses the log. So damage must not pass for a tear. */
+Test(lsm_install, an_edit_without_a_watermark_gets_a_durable_one_at_the_next_open)
 {
-    uint64_t n = calls_of_flush(KVI_SIM_CALL_WRITE);
+    uint64_t n = calls_of_flush(KVI_SIM_CALL_WRITE), edit_at;
+    kvi_file_name name;
 
     begin();
+    edit_at = t.l->manifest.end;
+    kvi_file_name_manifest(name, t.l->manifest.journal.file_no);
     engine_fail(&t, KVI_SIM_CALL_WRITE, n - 1, KV_EIO);
-    OK(engine_flush(&t));
-    cr_assert(engine_failed(&t));
-    cr_assert_eq(engine_stats(&t).table_files[0], 2);
-    engine_put_all(&t, 0, 50, 2);
-    OK(engine_sync(&t));
-    FAILS(engine_flush(&t), KV_EIO, "manifest");
-    cr_assert_eq(kvi_lsm_check_broken(t.l), KV_EIO);
-    engine_check(&t, 0, 50, 2);
-    engine_crash(&t, KVI_SIM_DROP, 1);
+    FAILS(engine_flush(&t), KV_EIO, "MANIFEST");
+    engine_crash(&t, KVI_SIM_KEEP, 1);
     engine_open(&t);
-    cr_assert_geq(engine_stats(&t).table_files[0], 2);
-    engine_check(&t, 0, 50, 2);
-    engine_check(&t, 50, ENTRIES, 1);
+    cr_assert_eq(engine_stats(&t).table_files[0], 2);
+    engine_crash(&t, KVI_SIM_DROP, 1);
+    OK(kvi_sim_fs_patch(t.env.fs, ENGINE_PATH, name, edit_at, "damage", 6));
+    FAILS(engine_try_open(&t), KV_ECORRUPT, "MANIFEST");
     engine_end(&t);
 }
 
