@@ -148,8 +148,7 @@ void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, k
         return;
     }
     s->label = peer->first; /* the only message, except a client's SESSION */
-    s->background = kvi_wire_is_background(s->label.id);
-    if (s->background)
+    if (s->label.background)
         most = (size_t)kvi_min_u64(
             most, kvi_max_u64(kvi_peers_background_window(p, peer) / 2, len / PIECES_MAX));
     if (kvi_wire_fragmenter_init(&s->fragmenter, p->next_fragmenter_id++, envelope, tail, most,
@@ -175,7 +174,7 @@ static uint64_t flying_bytes(const kvi_peer *peer, bool background)
     KVI_LIST_EACH(n, &peer->fragmenters) {
         const kvi_peer_fragmenter *s = KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link);
 
-        if (s->background == background)
+        if (s->label.background == background)
             bytes += s->fragmenter.fresh * (s->fragmenter.len / s->fragmenter.count);
     }
     return bytes;
@@ -189,9 +188,9 @@ static bool has_space(const kvi_peers *p, const kvi_peer *peer, const kvi_peer_f
     uint64_t least = (uint64_t)kvi_peers_whole_max(p) * FLIGHTS_MIN *
                      (kvi_link_is_narrow(&peer->link, now_ns) ? 1 : 2);
 
-    return flying_bytes(peer, s->background) + len <=
-           (s->background ? kvi_max_u64(kvi_peers_background_window(p, peer), len)
-                          : kvi_max_u64(kvi_link_window(&peer->link, now_ns), least));
+    return flying_bytes(peer, s->label.background) + len <=
+           (s->label.background ? kvi_max_u64(kvi_peers_background_window(p, peer), len)
+                                : kvi_max_u64(kvi_link_window(&peer->link, now_ns), least));
 }
 
 /* Returns the time-out of a fragment. trip_ns: a round trip of the link; 0: none is known. */
@@ -298,7 +297,7 @@ static void send_fragments(kvi_peers *p, kvi_peer *peer, kvi_peers_queued_fn *is
         any = false;
         while (n != &peer->fragmenters && !refused) {
             kvi_peer_fragmenter *s = KVI_CONTAINER_OF(n, kvi_peer_fragmenter, link);
-            bool background = s->background;
+            bool background = s->label.background;
             int err;
 
             n = n->next;

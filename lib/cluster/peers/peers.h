@@ -83,7 +83,6 @@ typedef struct kvi_peer_fragmenter {
     kvi_list link;
     kvi_wire_fragmenter fragmenter;
     kvi_wire_label label; /* of its message */
-    bool background;      /* its message is background work (4) */
     uint32_t refusals;    /* of its fragments that were taken back in a row (12) */
 } kvi_peer_fragmenter;
 

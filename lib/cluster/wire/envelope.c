@@ -24,8 +24,9 @@ kvi_wire_label kvi_wire_label_of(const kvi_wire_message *m)
 {
     unsigned use = kvi_wire_row_of(m->kind)->id_use;
     bool labels = use == KVI_WIRE_ID_LONG_REQUEST || use == KVI_WIRE_ID_LONG_ANSWER;
+    uint64_t id = kvi_wire_id_of(m);
 
-    return (kvi_wire_label){m->kind, labels ? kvi_wire_id_of(m) : 0};
+    return (kvi_wire_label){m->kind, kvi_wire_is_background(id), labels ? id : 0};
 }
 
 kvi_wire_label kvi_wire_peek(kvi_slice beginning)
@@ -43,6 +44,7 @@ kvi_wire_label kvi_wire_peek(kvi_slice beginning)
         return label;
     label.kind = (enum kvi_wire_kind)kind;
     label.id = kvi_field_get_varint64(&c);
+    label.background = kvi_wire_is_background(label.id);
     return label;
 }
 

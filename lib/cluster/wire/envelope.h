@@ -32,6 +32,7 @@ typedef struct kvi_wire_header {
  *  same sender has it. id 0: the message cannot be identified. */
 typedef struct kvi_wire_label {
     enum kvi_wire_kind kind;
+    bool background; /* kvi_wire_is_background(), also if the message cannot be identified */
     uint64_t id;
 } kvi_wire_label;
 

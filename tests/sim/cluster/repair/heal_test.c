@@ -1,6 +1,7 @@
 /*
  * C4, convergence: replicas that differ, and whose hints are lost, are equal three rounds of
  * anti-entropy after the faults have ended, without any reads; or at once after kv_repair().
+ * In one seed of four, some keys are so long that a request with one exceeds the window of a link.
  *
  * SEED: the first seed. SEEDS / 24 seeds run (sim/scale.h).
  */
@@ -19,6 +20,8 @@
 #define WORTH 24u
 #define KEYS  400u
 
+#define KEY_MAX 40000u
+
 #define OUTAGES 6u
 #define OPS     250u /* in each round */
 
@@ -26,6 +29,7 @@ typedef struct world {
     c1_plan plan;
     c1_cluster cluster;
     kvt_rng rng;
+    bool long_keys;
     unsigned failed; /* number of failed requests */
 } world;
 
@@ -34,21 +38,27 @@ static void write_one(world *w)
     unsigned machine = (unsigned)kvt_rng_below(&w->rng, w->plan.machines);
     kv *db = w->cluster.machines[machine].db;
     kv_op op = KV_OP_INIT;
-    char key[32], value[64];
+    static char key[KEY_MAX];
+    char value[64];
+    unsigned number;
+    size_t len;
 
     if (!db)
         return;
     /* Some keys share a token. */
-    (void)snprintf(key, sizeof key, kvt_rng_below(&w->rng, 4) ? "key%u" : "{one}%u",
-                   (unsigned)kvt_rng_below(&w->rng, KEYS));
+    number = (unsigned)kvt_rng_below(&w->rng, KEYS);
+    memset(key, 0, 32);
+    len = (size_t)snprintf(key, 32, kvt_rng_below(&w->rng, 4) ? "key%u" : "{one}%u", number);
+    if (w->long_keys && number % 10 == 0)
+        len += (size_t)number * (KEY_MAX / KEYS);
     (void)snprintf(value, sizeof value, "%llx", (unsigned long long)kvt_rng_next(&w->rng));
     op.flags = KV_OVERWRITE | KV_PRIMARIES_ONLY;
     op.w = 1;
     op.timeout_ms = 100;
     if (kvt_rng_below(&w->rng, 8))
-        w->failed += kv_put(db, key, strlen(key), value, strlen(value), &op, NULL) != KV_OK;
+        w->failed += kv_put(db, key, len, value, strlen(value), &op, NULL) != KV_OK;
     else
-        w->failed += kv_delete(db, key, strlen(key), &op, NULL) != KV_OK;
+        w->failed += kv_delete(db, key, len, &op, NULL) != KV_OK;
 }
 
 /* --- lost hints ------------------------------------------------------------------------------- */
@@ -128,6 +138,7 @@ static void begin(world *w, uint64_t seed)
     memset(w, 0, sizeof *w);
     c1_plan_draw(&w->plan, seed);
     w->plan.durability = KV_DISK;
+    w->long_keys = seed % 4 == 3;
     kvt_rng_init(&w->rng, seed ^ 0xc4);
     cr_assert(c1_cluster_init(&w->cluster, &w->plan), "%s", w->cluster.why);
     cr_assert(c1_cluster_form(&w->cluster), "%s", w->cluster.why);

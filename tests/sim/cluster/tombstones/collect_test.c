@@ -4,7 +4,8 @@
  * Clients write with the contexts of their gets, so the test knows which values each write has
  * replaced. Messages are duplicated and delayed by up to 90 seconds. Nodes are cut off or down
  * while others delete keys, and lose power just after a collection. Some values expire. Clocks
- * jump, so that tombstones become old enough at once.
+ * jump, so that tombstones become old enough at once. In one seed of five the keys are long, so
+ * that a batch of them exceeds the window of a link.
  *
  * SEED: the first seed. SEEDS / 8 seeds run (sim/scale.h).
  */
@@ -24,6 +25,7 @@
 
 #define KEYS          40u
 #define HOT           3u /* keys that more nodes write than a key's version vector may hold */
+#define KEY_MAX       12000u
 #define ROUNDS        4u
 #define OPS           120u /* writes in each half of a round */
 #define OPS_NS        (15 * C1_S)
@@ -42,6 +44,7 @@ typedef struct world {
     bool renews; /* nodes restart all the time */
     /* Nodes stay offline for weeks, longer than hints for them are kept. */
     bool weeks;
+    size_t padding;               /* bytes of each key after its name */
     unsigned count;               /* number of values; they start at 1 */
     bool ended[VALUES];           /* its put has ended */
     bool replaced[VALUES];        /* by a successful write, so it must never be seen again */
@@ -56,10 +59,12 @@ typedef struct op {
     unsigned seen[KVI_OBJECT_SIBLINGS_CLIENT_MAX];
 } op;
 
-static kvi_slice key_of(unsigned key, char text[16])
+static kvi_slice key_of(const world *w, unsigned key, char text[KEY_MAX])
 {
-    (void)snprintf(text, 16, "k%u", key);
-    return kvi_slice_of(text, strlen(text));
+    size_t len = (size_t)snprintf(text, KEY_MAX, "k%u", key);
+
+    memset(text + len, 0, w->padding);
+    return kvi_slice_of(text, len + w->padding);
 }
 
 static unsigned value_of(kvi_slice value)
@@ -94,10 +99,10 @@ static void write_back(op *o, kvi_slice context)
     bool deletes = o->seen_count > 0 && kvt_rng_below(&w->rng, 100) < 60;
     kv_request q = KV_REQUEST_INIT;
     kv_op options = KV_OP_INIT;
-    char key[16], value[16];
+    char key[KEY_MAX], value[16];
 
     q.call = deletes ? KV_REQUEST_DELETE : KV_REQUEST_PUT;
-    q.key = key_of(o->key, key);
+    q.key = key_of(w, o->key, key);
     q.op = &options;
     options.context = context;
     options.timeout_ms = TIMEOUT_MS;
@@ -145,7 +150,7 @@ static void begin_op(world *w)
     kv *db = w->cluster.machines[machine].db;
     kv_request q = KV_REQUEST_INIT;
     kv_op options = KV_OP_INIT;
-    char key[16];
+    char key[KEY_MAX];
     op *o;
 
     if (!db)
@@ -156,7 +161,7 @@ static void begin_op(world *w)
     o->machine = machine;
     o->key = (unsigned)kvt_rng_below(&w->rng, kvt_rng_below(&w->rng, 3) == 0 ? HOT : KEYS);
     q.call = KV_REQUEST_GET;
-    q.key = key_of(o->key, key);
+    q.key = key_of(w, o->key, key);
     q.op = &options;
     options.timeout_ms = TIMEOUT_MS;
     w->open++;
@@ -324,6 +329,7 @@ static void begin(world *w, uint64_t seed)
     w->weeks = seed % 3 == 0;
     /* Restarts only in some runs: afterwards, late messages to the old session are dropped. */
     w->renews = seed % 2 == 0;
+    w->padding = seed % 5 == 3 ? (KEY_MAX - 16) >> seed % 4 : 0;
     kvt_rng_init(&w->rng, seed ^ 0xc3);
     cr_assert(c1_cluster_init(&w->cluster, &w->plan), "%s", w->cluster.why);
     cr_assert(c1_cluster_form(&w->cluster), "%s", w->cluster.why);
@@ -385,14 +391,14 @@ static uint64_t removed_now(world *w)
 static void lose_power(world *w, uint64_t seed)
 {
     kv_op unsynced = KV_OP_INIT;
-    char text[16];
+    char text[KEY_MAX];
     kvi_slice key;
     unsigned machine;
 
     begin(w, seed);
     machine = (unsigned)kvt_rng_below(&w->rng, w->plan.machines);
     for (unsigned i = 0; i < KEYS; i++) {
-        key = key_of(i, text);
+        key = key_of(w, i, text);
         cr_assert_eq(kv_put(w->cluster.machines[0].db, key.data, key.len, "1", 1, NULL, NULL),
                      KV_OK);
     }
@@ -400,13 +406,16 @@ static void lose_power(world *w, uint64_t seed)
     kv_sim_run(w->cluster.sim, KVI_GC_SCAN_FIRST_NS);
     unsynced.durability = KV_OS;
     for (unsigned i = 0; i < KEYS; i++) {
-        key = key_of(i, text);
+        key = key_of(w, i, text);
         cr_assert_eq(kv_delete(w->cluster.machines[0].db, key.data, key.len, &unsynced, NULL),
                      KV_OK);
     }
     ripen(w);
-    while (removed_now(w) == 0)
+    for (uint64_t ns = 0; removed_now(w) == 0; ns += C1_MS) {
+        cr_assert_lt(ns, 2 * COLLECTS, "SEED=%llu: nothing was collected",
+                     (unsigned long long)seed);
         kv_sim_run(w->cluster.sim, C1_MS);
+    }
     c1_cluster_kill(&w->cluster, machine, false);
     reopen(w, machine);
     kv_sim_run(w->cluster.sim, C4_ROUNDS_NS);

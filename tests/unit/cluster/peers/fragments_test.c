@@ -41,6 +41,7 @@ typedef struct scene {
     uint64_t now_ns, delay_ns; /* one way */
     uint64_t ns_per_byte;
     unsigned wholes, smalls; /* long and short messages that have arrived */
+    unsigned others;         /* further messages that have arrived without fragments */
     uint64_t asked_ns;       /* when a short message was sent */
     uint64_t longest_ns;     /* longest time that one of them took */
     kvi_buf whole;
@@ -120,6 +121,8 @@ static void take(scene *s, end *to, const flight *f)
                                                     &s->whole) == KV_OK;
         else if (m.kind == KVI_WIRE_GOSSIP)
             s->smalls++;
+        else
+            s->others += m.kind != KVI_WIRE_RECEIPT;
     }
 }
 
@@ -194,6 +197,42 @@ Test(peers_fragments, long_message_is_sent_once_at_any_latency)
                   (unsigned long long)s->a.sent_bytes, len);
         finish(s);
     }
+}
+
+/* Sends a COLLECT with keys of len bytes in all. Unlike an answer to a read, it has no label. */
+static void send_keys(scene *s, uint64_t id, size_t len)
+{
+    static const uint8_t key[KVI_WIRE_KEY_MAX];
+    kvi_wire_message m = {.kind = KVI_WIRE_COLLECT, .u.collect = {.id = id, .generation = 1}};
+    kvi_buf items;
+
+    kvi_buf_init(&items, &s->mem);
+    for (size_t at = 0; at < len; at += sizeof key, m.u.collect.items.count++) {
+        const kvi_wire_digest digest = {.key = {key, kvi_min_size(len - at, sizeof key)}};
+
+        OK(kvi_wire_digests_put(&items, &digest));
+    }
+    m.u.collect.items.bytes = kvi_buf_slice(&items);
+    kvi_peers_send(&s->a.p, s->a.other, &m);
+    kvi_buf_deinit(&items);
+}
+
+Test(peers_fragments, message_of_any_length_and_purpose_arrives)
+{
+    static const uint64_t ids[] = {LONG_ID, KVI_BACKGROUND_ID, KVI_REPLICATION_ID};
+
+    for (unsigned i = 0; i < 2 * sizeof ids / sizeof *ids; i++)
+        for (size_t len = 1000; len < 3 * KVI_PEERS_FRAGMENT_MAX; len += len / 4) {
+            scene *s = begin(MS, 1);
+            uint64_t id = ids[i / 2], window = kvi_link_window(&s->a.other->link, s->now_ns);
+
+            (i % 2 ? send_keys : send_long)(s, id, len);
+            run(s, s->now_ns + 10 * SECOND);
+            cr_assert_eq(s->wholes + s->others, 1, "case %u, %zu bytes: not arrived", i, len);
+            cr_assert(!kvi_wire_is_background(id) || s->a.longest <= 2 * window + 100,
+                      "case %u: %zu bytes were sent at once", i, s->a.longest);
+            finish(s);
+        }
 }
 
 /* Sends an APPLY with these objects, and returns when it has arrived. */
