@@ -125,9 +125,15 @@ uint64_t kvi_replication_deadline(const kvi_replication *r)
 
 void kvi_replication_rebalance_progress(const kvi_replication *r, kvi_rebalance_progress *out)
 {
+    const kvi_ring *ring = r->replica.cluster->ring;
     uint64_t silent;
 
     kvi_incoming_progress(&r->incoming, out);
+    /* A forming cluster has no data. Its plans have stages only so that voters can leave. */
+    if (ring && kvi_ring_stage(ring) == KVI_RING_FORMING) {
+        out->complete = true;
+        return;
+    }
     if (out->complete && kvi_donor_floors_are_awaited(&r->donor_floors, &silent)) {
         out->complete = false;
         out->err = silent ? KV_EUNAVAILABLE : KV_OK;
