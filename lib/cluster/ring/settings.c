@@ -33,13 +33,20 @@ int kvi_ring_serve(const kvi_ring *ring, kvi_ring **out)
 {
     kvi_ring_tables tables = kvi_ring_tables_of(ring);
     kvi_ring_head head = kvi_ring_next_head(ring);
+    kvi_ring *made, *target = NULL;
+    int err;
 
     if (ring->head.stage == KVI_RING_SERVING) {
         *out = NULL;
         return KV_OK;
     }
     head.stage = KVI_RING_SERVING;
-    return kvi_ring_derive(ring, &head, &tables, out);
+    err = kvi_ring_derive(ring, &head, &tables, &made);
+    if (err)
+        return err;
+    if (ring->target)
+        err = kvi_ring_serve(ring->target, &target);
+    return kvi_ring_continue_plan(ring, err, made, target, out);
 }
 
 typedef struct addresses {
