@@ -1,0 +1,118 @@
+/*
+ * Plans in a cluster that is still forming, because it has had no request.
+ *
+ * A seed draws 2 to 5 members, a keyspace that is strong or none, and a plan: it removes a member,
+ * takes its weight, changes its zone, or changes the policy. During the plan a member may restart,
+ * a node may join, and the first puts may arrive, so that the cluster begins to serve.
+ *
+ * 1. The plan ends, with its result.
+ * 2. With enough members the cluster then serves, and has each put that it has acknowledged.
+ *
+ * SEED: the first seed. SEEDS / 4 seeds run (sim/scale.h).
+ */
+#include <string.h>
+
+#include "sim/cluster/ring/plan_world.h"
+#include "sim/scale.h"
+
+#define SEEDS   KVT_SCALED(60u)
+#define WORTH   4u
+#define KEYS    20u
+#define NEW_N   2u
+#define JOINERS 2u /* that have joined at the end */
+
+/* Begins a plan at machine 0 for the member of another machine. Returns what it changes. */
+static uint8_t begin_plan(plan_world *w, unsigned machine)
+{
+    static const uint8_t WHAT[] = {KV_RING_REMOVE, KV_RING_REMOVE, KV_RING_WEIGHT, KV_RING_ZONE,
+                                   KV_RING_POLICY};
+    kv_ring_change change = KV_RING_CHANGE_INIT;
+    kv_policy policy = KV_POLICY_INIT;
+    kv_plan plan = KV_PLAN_INIT;
+
+    change.what = WHAT[pw_draw(w, sizeof WHAT)];
+    if (change.what == KV_RING_POLICY) {
+        policy.n = NEW_N;
+        change.space = "";
+        change.policy = &policy;
+    } else {
+        change.node = w->node[machine];
+        change.zone = change.what == KV_RING_ZONE ? "other" : NULL;
+    }
+    plan.changes = &change;
+    plan.change_count = 1;
+    PW_OK(w, kv_ring_plan(w->db[0][0], &plan, NULL));
+    PW_OK(w, kv_ring_commit(w->db[0][0], &plan, NULL));
+    return change.what;
+}
+
+static bool put(plan_world *w, unsigned key)
+{
+    return kv_put(w->db[0][0], &key, sizeof key, "value", 5, NULL, NULL) == KV_OK;
+}
+
+static void check_result(plan_world *w, unsigned machine, uint8_t what)
+{
+    const kvi_ring_member *m = kvi_ring_member_of(pw_ring(w, 0), w->node[machine]);
+
+    if (what == KV_RING_REMOVE)
+        PW_MUST(w, !m, "the member was not removed");
+    else if (what == KV_RING_WEIGHT)
+        PW_MUST(w, m && m->weight == 0, "the member has kept its weight");
+    else if (what == KV_RING_ZONE)
+        PW_MUST(w, m && strcmp(m->zone, "other") == 0, "the member has kept its zone");
+    else
+        PW_MUST(w, kvi_ring_space_of(pw_ring(w, 0), KVI_RING_SPACE_DEFAULT)->policy.n == NEW_N,
+                "the keyspace has kept its policy");
+}
+
+static void run_seed(plan_world *w, uint64_t seed)
+{
+    unsigned members, machine, early = 0;
+    uint8_t what;
+
+    pw_init(w, seed);
+    members = 2 + pw_draw(w, 4);
+    for (unsigned i = 0; i < members; i++)
+        pw_open(w, i, 0);
+    kv_sim_run(w->sim, 5 * KVI_SECOND_NS);
+    if (pw_draw(w, 3) == 0)
+        (void)pw_space(w, 0, 1);
+    machine = 1 + pw_draw(w, members - 1);
+    what = begin_plan(w, machine);
+    kv_sim_run(w->sim, pw_draw(w, 2) * pw_draw(w, 500) * KVI_MS_NS);
+    if (machine != 1 && pw_draw(w, 3) == 0) {
+        pw_crash(w, 1);
+        pw_open(w, 1, 0);
+    }
+    if (pw_draw(w, 3) == 0)
+        pw_open(w, members, 0);
+    if (pw_draw(w, 3) == 0)
+        while (early < KEYS && put(w, early))
+            early++;
+    pw_settle(w, 60);
+    check_result(w, machine, what);
+
+    for (unsigned i = members; i < members + JOINERS; i++)
+        if (!w->db[i][0])
+            pw_open(w, i, 0);
+    kv_sim_run(w->sim, 10 * KVI_SECOND_NS);
+    pw_settle(w, 60);
+    PW_MUST(w, put(w, KEYS), "the cluster does not serve: %s", kv_error_detail());
+    for (unsigned key = 0; key < early; key++) {
+        kv_result result = KV_RESULT_INIT;
+
+        PW_OK(w, kv_get(w->db[0][0], &key, sizeof key, NULL, &result));
+        kv_result_free(&result);
+    }
+    pw_deinit(w);
+}
+
+Test(unused, plan_before_the_first_request_ends)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
+    static plan_world w;
+
+    for (uint64_t seed = first; seed < first + seeds; seed++)
+        run_seed(&w, seed);
+}
