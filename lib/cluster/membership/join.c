@@ -124,6 +124,15 @@ static void refuse(kvi_membership *m, const kvi_wire_join *join, const char *why
         kvi_peers_send_urgent(m->local->peers, address, 0, &msg);
 }
 
+/** Returns true if the node is a member at the address of its JOIN, so only the answer was lost. */
+static bool is_admitted(const kvi_membership *m, const kvi_wire_join *join)
+{
+    const kvi_ring_member *member = kvi_ring_member_of(m->ring, join->node_id);
+
+    return member && !member->lost &&
+           kvi_slice_eq(join->address, kvi_slice_of(member->address, strlen(member->address)));
+}
+
 void kvi_join_receive(kvi_membership *m, uint64_t from, const kvi_wire_join *join,
                       const kvi_wire_message *msg)
 {
@@ -142,6 +151,9 @@ void kvi_join_receive(kvi_membership *m, uint64_t from, const kvi_wire_join *joi
     if (m->local->gone)
         return;
     if (!kvi_local_is_voter(m->local)) {
+        /* The node may be the voter that this one does not reach. */
+        if (why && !m->cluster->outside && is_admitted(m, join))
+            kvi_spread_send(m, join->node_id, 0);
         if (from == join->node_id) /* forwarded only once, so never in circles */
             kvi_local_send(m->local, voter_for_joins(m), msg);
         return;

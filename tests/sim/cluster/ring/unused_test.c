@@ -3,7 +3,8 @@
  *
  * A seed draws 2 to 5 members, a keyspace that is strong or none, and a plan: it removes a member,
  * takes its weight, changes its zone, or changes the policy. During the plan a member may restart,
- * a node may join, and the first puts may arrive, so that the cluster begins to serve.
+ * a node may join, and the first puts may arrive, so that the cluster begins to serve. When
+ * the plan begins, one member may not know yet that it was admitted.
  *
  * 1. The plan ends, with its result.
  * 2. With enough members the cluster then serves, and has each put that it has acknowledged.
@@ -21,8 +22,9 @@
 #define NEW_N   2u
 #define JOINERS 2u /* that have joined at the end */
 
-/* Begins a plan at machine 0 for the member of another machine. Returns what it changes. */
-static uint8_t begin_plan(plan_world *w, unsigned machine)
+/* Begins a plan at machine 0 for the member of another machine. Returns what it changes. A policy
+ * changes only if all members are reachable. */
+static uint8_t begin_plan(plan_world *w, unsigned machine, bool all_reachable)
 {
     static const uint8_t WHAT[] = {KV_RING_REMOVE, KV_RING_REMOVE, KV_RING_WEIGHT, KV_RING_ZONE,
                                    KV_RING_POLICY};
@@ -30,7 +32,7 @@ static uint8_t begin_plan(plan_world *w, unsigned machine)
     kv_policy policy = KV_POLICY_INIT;
     kv_plan plan = KV_PLAN_INIT;
 
-    change.what = WHAT[pw_draw(w, sizeof WHAT)];
+    change.what = WHAT[pw_draw(w, (unsigned)sizeof WHAT - !all_reachable)];
     if (change.what == KV_RING_POLICY) {
         policy.n = NEW_N;
         change.space = "";
@@ -44,6 +46,15 @@ static uint8_t begin_plan(plan_world *w, unsigned machine)
     PW_OK(w, kv_ring_plan(w->db[0][0], &plan, NULL));
     PW_OK(w, kv_ring_commit(w->db[0][0], &plan, NULL));
     return change.what;
+}
+
+/* Lets a node join that receives no message, so that it does not learn of its admission. */
+static void admit_unawares(plan_world *w, unsigned machine)
+{
+    for (unsigned i = 0; i < machine; i++)
+        kv_sim_cut(w->sim, i, machine, 1);
+    pw_open(w, machine, 0);
+    kv_sim_run(w->sim, 5 * KVI_SECOND_NS);
 }
 
 static bool put(plan_world *w, unsigned key)
@@ -78,14 +89,17 @@ static void run_seed(plan_world *w, uint64_t seed)
     kv_sim_run(w->sim, 5 * KVI_SECOND_NS);
     if (pw_draw(w, 3) == 0)
         (void)pw_space(w, 0, 1);
+    if (pw_draw(w, 2) == 0)
+        admit_unawares(w, members);
     machine = 1 + pw_draw(w, members - 1);
-    what = begin_plan(w, machine);
+    what = begin_plan(w, machine, !w->db[members][0]);
+    kv_sim_heal(w->sim);
     kv_sim_run(w->sim, pw_draw(w, 2) * pw_draw(w, 500) * KVI_MS_NS);
     if (machine != 1 && pw_draw(w, 3) == 0) {
         pw_crash(w, 1);
         pw_open(w, 1, 0);
     }
-    if (pw_draw(w, 3) == 0)
+    if (!w->db[members][0] && pw_draw(w, 3) == 0)
         pw_open(w, members, 0);
     if (pw_draw(w, 3) == 0)
         while (early < KEYS && put(w, early))
