@@ -37,6 +37,8 @@
  *    forward, and the only way to its node.
  * 10. A client whose credential is not that of a node never asks to join either (node/roles.h). A
  *    session belongs to one role: an envelope of another role begins a new one.
+ * 11. All members that a client knows may have left. So it also takes a newer document of its
+ *    cluster from a node that it does not know, such as a seed.
  *
  * This header has the side of the node, client.h that of the client. All functions run on the owner
  * thread.

@@ -266,7 +266,8 @@ extern const kvi_timer kvi_addresses_timer;
  *  belonged to before. */
 void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_former *former);
 /** Handles an envelope of an unknown node. Returns true if that node has a newer document of this
- *  cluster, and introduces this node to it, at its address, so that it sends the document. */
+ *  cluster. A member then introduces itself, at that address, so that the node sends the document.
+ *  A client has done that by its SESSION. */
 bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, const char *address);
 /** Checks whether missed members have returned. */
 extern const kvi_timer kvi_missed_timer;

@@ -172,13 +172,12 @@ void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_
 
 bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, const char *address)
 {
-
-    if (!d->cluster->ring || d->local->gone || d->cluster->outside ||
-        kvi_local_is_switching(d->local) || h->epoch <= kvi_ring_epoch(d->cluster->ring) ||
+    if (!d->cluster->ring || d->local->gone || kvi_local_is_switching(d->local) ||
+        h->epoch <= kvi_ring_epoch(d->cluster->ring) ||
         kvi_ring_member_of(d->cluster->ring, h->from_node) ||
         memcmp(h->uuid, kvi_ring_uuid(d->cluster->ring), KVI_WIRE_UUID_LEN) != 0)
         return false;
-    if (address[0] != '\0' && d->cluster->now_ns >= d->introduce_at) {
+    if (!d->cluster->outside && address[0] != '\0' && d->cluster->now_ns >= d->introduce_at) {
         d->introduce_at = d->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
         kvi_gossip_ping_address(d->local->gossip, d->cluster->now_ns, address,
                                 d->local->gossip_port);

@@ -210,7 +210,7 @@ static void receive_message(kvi_node *n, const kvi_sender *from, const kvi_wire_
     if (from->role != KV_ROLE_NODE && !kvi_roles_allow(from->role, m))
         kvi_sender_refuse(n, from, &n->local.counters.denied);
     else if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_JOIN_ANSWER &&
-             kvi_leave_is_proved(&n->membership, &m->u.join_answer))
+             !n->cluster.outside && kvi_leave_is_proved(&n->membership, &m->u.join_answer))
         kvi_leave_removed(&n->membership, from->header.epoch);
     else if (kvi_sender_may_send(n, from, m))
         kvi_node_handle(n, from, m);
