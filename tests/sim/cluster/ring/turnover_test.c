@@ -1,7 +1,7 @@
 /*
  * A client whose cluster replaces all the members that it knows.
  *
- * A seed draws the number of these members, and whether the client listens. While they are replaced,
+ * A run draws the number of these members, and whether the client listens. While they are replaced,
  * the client is closed, cut off, or runs. One of its seeds is a new member. Then the client must
  * read its key, and write another one.
  *
