@@ -1,7 +1,8 @@
 /*
  * C4, convergence: replicas that differ, and whose hints are lost, are equal three rounds of
  * anti-entropy after the faults have ended, without any reads; or at once after kv_repair().
- * In one seed of four, some keys are so long that a request with one exceeds the window of a link.
+ * Every fourth seed also writes long keys. A request that contains such a key exceeds the link's
+ * window, so its sender must split it into fragments.
  *
  * SEED: the first seed. SEEDS / 24 seeds run (sim/scale.h).
  */
