@@ -164,9 +164,9 @@ static void reopen(unsigned count, uint32_t flags)
 }
 
 /** Loses the disks of all nodes from `left` on. Returns the preview of declaring them lost. */
-static figures lose_disks(unsigned left)
+static figures wipe(unsigned left)
 {
-    figures f, silent;
+    figures f;
 
     for (unsigned i = left; i < node_count; i++) {
         if (machines[i])
@@ -177,8 +177,15 @@ static figures lose_disks(unsigned left)
     }
     kv_sim_run(sim, 30 * SECOND);
     f = preview(change_count);
-    silent = preview(0);
     change_count = 0;
+    return f;
+}
+
+/** Like wipe(), for a loss whose declaration costs no further key. */
+static figures lose_disks(unsigned left)
+{
+    figures f = wipe(left), silent = preview(0);
+
     judge(&f);
     for (unsigned s = 0; s < SPACES; s++) {
         SAME(silent.of[s].partitions_silent, f.of[s].partitions_lost);
@@ -313,17 +320,28 @@ static void begin_plan(bool joins)
         SAME(kv_ring_redundancy(machines[0], changes, 1, NULL, NULL, &count), KV_EBUSY);
 }
 
+static bool is_only_voter(unsigned machine)
+{
+    uint32_t count;
+    const uint64_t *voters = kvi_ring_voters(kvi_node_ring(machines[0]->store->node), &count);
+
+    return count == 1 && voters[0] == ids[machine];
+}
+
+/* Without a majority the plan goes on. The preview must then show what that costs. */
 Test(redundancy, loss_of_a_new_owner_costs_only_the_keys_that_it_had)
 {
     uint64_t first = kvt_env_u64("SEED", 1);
 
     for (seed = first; seed < first + kvt_seeds(12, 4); seed++) {
         figures loss, after;
+        bool has_majority;
 
         begin();
         begin_plan(seed % 2 && node_count < MACHINES);
-        loss = lose_disks(node_count - 1);
-        cr_assert(declare_lost(node_count - 1));
+        has_majority = !is_only_voter(node_count - 1);
+        loss = has_majority ? lose_disks(node_count - 1) : wipe(node_count - 1);
+        SAME(declare_lost(node_count - 1), has_majority);
         judge(&loss);
         after = preview(0);
         judge(&after);
