@@ -49,7 +49,8 @@ static int take_out(const kvi_ring *ring, const uint64_t *lost, uint32_t count, 
     return kvi_ring_plan(ring, plan, steps, count, out);
 }
 
-/* Marks the members as lost. The plan in progress continues without them. */
+/* Marks the members as lost. The plan in progress continues without them, even where ring/loss.h
+ * would abort it, because survivors of every release must make the same document. */
 static int mark(const kvi_ring *ring, const uint64_t *lost, uint32_t count, kvi_ring **out)
 {
     kvi_ring *made = NULL;
