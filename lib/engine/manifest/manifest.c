@@ -283,7 +283,6 @@ static int confirm_current(const kvi_manifest *m, const kvi_manifest_store *stor
 
 int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store)
 {
-    bool lacks_watermark = m->journal.watermark < m->end;
     int err;
 
     KVI_ASSERT(m->journal.salt);
@@ -294,9 +293,8 @@ int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store)
         err = put_mark(m);
     if (!err)
         err = kvi_journal_rewrite_tail(&m->journal, m->mem, m->end);
-    if (!err && lacks_watermark) /* the last edit has got it only now (5) */
-        err = kvi_journal_sync(&m->journal);
-    return err;
+    /* The new watermark (5). The one that was read may be only in the system's memory. */
+    return err ? err : kvi_journal_sync(&m->journal);
 }
 
 void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed)

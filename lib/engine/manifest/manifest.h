@@ -19,10 +19,10 @@
  *    noticed before an edit is begun, and breaks nothing, unless it copies on write.
  * 7. A new session continues the existing manifest. If it was finished (closed cleanly, and not
  *    written since), all of it is in force, and so is CURRENT: nothing is synced, and nothing is
- *    written before the first edit. Otherwise its last edit, the mark after it and its entry in the
- *    directory may only be in the system's memory, and are synced before the session relies on
- *    them. If it has only its first record, CURRENT is written again, because the sync of its
- *    rename may have failed.
+ *    written before the first edit. Otherwise its last edit, its watermark, the mark after it and
+ *    its entry in the directory may only be in the system's memory, and are synced before the
+ *    session relies on them. If it has only its first record, CURRENT is written again, because
+ *    the sync of its rename may have failed.
  */
 #ifndef KVI_MANIFEST_MANIFEST_H
 #define KVI_MANIFEST_MANIFEST_H

@@ -102,23 +102,29 @@ Test(lsm_install, a_manifest_that_cannot_be_written_breaks_the_store)
 }
 
 /* The next session relies on the edit, and reuses the log. So damage must not pass for a tear. */
-Test(lsm_install, an_edit_without_a_watermark_gets_a_durable_one_at_the_next_open)
+static void fail_watermark_and_reopen(enum kvi_sim_fs_call call)
 {
-    uint64_t n = calls_of_flush(KVI_SIM_CALL_WRITE), edit_at;
+    uint64_t n = calls_of_flush(call), edit_at;
     kvi_file_name name;
 
     begin();
     edit_at = t.l->manifest.end;
     kvi_file_name_manifest(name, t.l->manifest.journal.file_no);
-    engine_fail(&t, KVI_SIM_CALL_WRITE, n - 1, KV_EIO);
+    engine_fail(&t, call, n - 1, KV_EIO);
     FAILS(engine_flush(&t), KV_EIO, "MANIFEST");
-    engine_crash(&t, KVI_SIM_KEEP, 1);
+    (void)engine_close(&t);
     engine_open(&t);
     cr_assert_eq(engine_stats(&t).table_files[0], 2);
     engine_crash(&t, KVI_SIM_DROP, 1);
     OK(kvi_sim_fs_patch(t.env.fs, ENGINE_PATH, name, edit_at, "damage", 6));
     FAILS(engine_try_open(&t), KV_ECORRUPT, "MANIFEST");
     engine_end(&t);
+}
+
+Test(lsm_install, an_edit_without_a_watermark_gets_a_durable_one_at_the_next_open)
+{
+    fail_watermark_and_reopen(KVI_SIM_CALL_WRITE);
+    fail_watermark_and_reopen(KVI_SIM_CALL_SYNC); /* the open reads it from the system's memory */
 }
 
 /* If a compaction's edit may be on the disk, both its input and its output tables stay. */

@@ -337,8 +337,8 @@ Test(lsm_replay, open_after_a_close_changes_nothing, .init = setup, .fini = tear
     engine_check(&t, 50, 60, 1);
 }
 
-/* One sync of the log, one of the manifest, and one of the directory. */
-Test(lsm_replay, open_after_a_crash_syncs_three_times, .init = setup, .fini = teardown)
+/* One sync each for the log, the manifest, its watermark and the directory. */
+Test(lsm_replay, open_after_a_crash_syncs_four_times, .init = setup, .fini = teardown)
 {
     t.options.shape.segment_bytes = 64 << 10;
     engine_open(&t);
@@ -348,7 +348,7 @@ Test(lsm_replay, open_after_a_crash_syncs_three_times, .init = setup, .fini = te
     engine_crash(&t, KVI_SIM_KEEP, 1);
     kvi_sim_fs_reset_counts(t.env.fs);
     engine_open(&t);
-    cr_assert_eq(calls(KVI_SIM_CALL_SYNC), 2);
+    cr_assert_eq(calls(KVI_SIM_CALL_SYNC), 3);
     cr_assert_eq(calls(KVI_SIM_CALL_SYNC_DIR), 1);
     engine_check(&t, 0, 10, 0);
     engine_check(&t, 10, 30, 1);
