@@ -1292,10 +1292,10 @@ KV_API int64_t kv_next_deadline(kv *db);
  * it may have taken effect, or may still do so. See kv_consistency(7).
  *
  * A new cluster first forms: nodes join and adopt its policies. The first request waits until there
- * are as many members as the default keyspace has replicas (KV_EUNAVAILABLE if they do not join in
- * time). After that, the cluster is serving. A node that joins later is a member at once, and
- * receives its share of the data in the background. "Changing the ring" below explains this, and
- * how nodes leave or are replaced.
+ * are as many members with weight as the default keyspace has replicas (KV_EUNAVAILABLE if they do
+ * not join in time). After that, the cluster is serving. A node that joins later is a member at
+ * once, and receives its share of the data in the background. "Changing the ring" below explains
+ * this, and how nodes leave or are replaced.
  * ------------------------------------------------------------------------------------------ */
 
 /** kv_entry.flags: the key has siblings; a get returns them all. */
