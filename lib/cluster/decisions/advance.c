@@ -318,10 +318,16 @@ static void report_adopted(kvi_decisions *d)
 
 void kvi_advance_adopted(kvi_decisions *d)
 {
+    const kvi_ring *ring = d->cluster->ring;
+    uint64_t plan = kvi_ring_target(ring) ? kvi_ring_plan_id(ring) : 0;
+
+    if (plan == 0 || plan != d->plan)
+        d->plan_epoch = kvi_ring_epoch(ring);
+    d->plan = plan;
     d->adopted_at = d->cluster->now_ns;
     d->client_members_at = d->cluster->now_ns;
     d->log_blocked_at = d->cluster->now_ns + KVI_ADVANCE_LOG_BLOCKED_NS;
-    if (!is_in_progress(d->cluster->ring) || d->cluster->outside)
+    if (!is_in_progress(ring) || d->cluster->outside)
         return;
     d->advance_at = d->cluster->now_ns + (kvi_delegates_are_used(d) ? KVI_ADVANCE_PERIOD_NS : 0);
     report_adopted(d);

@@ -119,6 +119,7 @@ struct kvi_decisions {
     uint64_t collect_until;    /* until then it asks those without its document */
     uint64_t check_reports_at; /* when to check the reports that have arrived; UINT64_MAX: never */
     uint64_t moving_epoch;     /* epoch for which this node has told the members to move data */
+    uint64_t plan, plan_epoch; /* the plan in progress, or 0, and its first document known here */
     uint64_t log_blocked_at;   /* when the log may name again the member that a plan waits for */
     uint64_t ask_adopted_at;   /* when to ask again whether all have adopted the document */
     int adopt_err;             /* of this node's last attempt to adopt a document */

@@ -3,7 +3,8 @@
  *
  * The donors report how much a plan moves, and the receivers how much has arrived. So the total is
  * known from the start. If a member of an older version takes part, the total is the share of the
- * stored data that the number of moving partitions gives.
+ * stored data that the number of moving partitions gives. A report about any document of the plan
+ * counts, because the members adopt each one at different times.
  *
  * A donor may lack data, for example because its disk is full. If all donors own the same keys,
  * each counts like the one that has most. Otherwise they may differ because the data is uneven.
@@ -90,7 +91,7 @@ void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
         const kvi_wire_progress progress = progress_of(d, member->node_id), *p = &progress;
 
         donors += member->weight > 0 && !member->lost && !member->missed;
-        if (member->lost || p->epoch != out->epoch)
+        if (member->lost || p->epoch < d->plan_epoch || p->epoch > out->epoch)
             continue;
         older = older || is_older(d, member->node_id);
         out->bytes_done += p->bytes_done;

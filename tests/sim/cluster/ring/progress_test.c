@@ -323,14 +323,14 @@ Test(progress, a_full_disk_changes_neither_total_nor_share)
 
 /* --- single cases ----------------------------------------------------------------------------- */
 
-static void begin_slow_join(unsigned count)
+static void begin_slow_join(unsigned members, unsigned count)
 {
     pw_init(w, kvt_env_u64("SEED", 1));
     w->rate = RATE_LEAST;
-    pw_form(w, 3, true); /* the default keyspace never has a summary */
+    pw_form(w, members, true); /* the default keyspace never has a summary */
     keys = count;
     fill(false);
-    pw_open(w, 3, 0);
+    pw_open(w, members, 0);
     for (unsigned i = 0; w->status.stage != KV_RING_MOVING || w->status.bytes_moved == 0; i++) {
         PW_MUST(w, i < 600, "the plan does not begin");
         kv_sim_run(w->sim, 100 * KVI_MS_NS);
@@ -341,7 +341,7 @@ static void begin_slow_join(unsigned count)
 /* The keyspace has only a summary, and most of its keys reach the newcomer as writes. */
 Test(progress, keys_that_a_newcomer_is_sent_count_as_moved)
 {
-    begin_slow_join(200);
+    begin_slow_join(3, 200);
     keys = 400;
     fill(false);
     pw_look(w);
@@ -382,7 +382,7 @@ Test(progress, the_share_stays_while_others_have_a_newer_document)
     kvi_plan_state before, after;
     kvi_decisions *d;
 
-    begin_slow_join(100);
+    begin_slow_join(3, 100);
     d = &w->db[0][0]->store->node->decisions;
     kvi_progress_state(d, &before);
     cr_assert(kvi_advance_receive_progress(d, w->node[3],
@@ -391,5 +391,22 @@ Test(progress, the_share_stays_while_others_have_a_newer_document)
     PW_MUST(w, before.bytes_done > 0 && after.bytes_done == before.bytes_done,
             "wrong share: it goes from %.0f to %.0f bytes", (double)before.bytes_done,
             (double)after.bytes_done);
+    pw_deinit(w);
+}
+
+/* Each stage has its own document, which the members adopt one after the other. */
+Test(progress, the_total_stays_while_others_have_an_older_document)
+{
+    begin_slow_join(4, 200);
+    truth = to_move(pw_ring(w, 0));
+    for (unsigned ms = 0; kvi_ring_target(pw_ring(w, 0)); ms++) {
+        kvi_plan_state state;
+
+        kvi_progress_state(&w->db[0][0]->store->node->decisions, &state);
+        PW_MUST(w, ms < 60000, "the plan does not end");
+        PW_MUST(w, is_close((double)state.bytes / truth, 1, SIZE_ERROR),
+                "wrong estimate: the total is %.0f bytes, not %.0f", (double)state.bytes, truth);
+        kv_sim_run(w->sim, KVI_MS_NS);
+    }
     pw_deinit(w);
 }
