@@ -1,10 +1,11 @@
 /*
  * Sums up the reports of the members (progress.c) for kv_ring_plan() and kv_ring_progress().
  *
- * The donors report how much a plan moves, and the receivers how much has arrived. So the total is
- * known from the start. If a member of an older version takes part, the total is the share of the
- * stored data that the number of moving partitions gives. A report about any document of the plan
- * counts, because the members adopt each one at different times.
+ * The ring document says how many partitions a plan moves. The donors report how many bytes that
+ * is, and the receivers how much has arrived. So the total is known from the start. If a member of
+ * an older version takes part, the total is the share of the stored data that the number of moving
+ * partitions gives. A report about any document of the plan counts, because the members adopt each
+ * one at different times.
  *
  * A donor may lack data, for example because its disk is full. If all donors own the same keys,
  * each counts like the one that has most. Otherwise they may differ because the data is uneven.
@@ -77,6 +78,34 @@ static kvi_wire_progress progress_of(const kvi_decisions *d, uint64_t node)
     return report.progress;
 }
 
+/** Returns the new replicas that the plan gives to the partitions of one keyspace. */
+static uint64_t count_gained(const kvi_ring *ring, unsigned placement)
+{
+    uint64_t nodes[KVI_RING_HOLDERS_MAX], sum = 0;
+
+    for (uint32_t p = 0; p < UINT32_C(1) << kvi_ring_bits(ring); p++) {
+        unsigned old, count = kvi_ring_holders(ring, p, placement, nodes, &old);
+
+        sum += count - old;
+    }
+    return sum;
+}
+
+/** Returns the replicas of partitions that the plan in progress moves, in all keyspaces. */
+static uint64_t count_moving(const kvi_ring *ring)
+{
+    uint32_t count, alike[KVI_RING_PLACEMENTS] = {0};
+    const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
+    uint64_t sum = 0;
+
+    for (uint32_t i = 0; kvi_ring_target(ring) && i < count; i++)
+        alike[spaces[i].placement]++;
+    for (unsigned placement = 0; placement < KVI_RING_PLACEMENTS; placement++)
+        if (alike[placement] > 0)
+            sum += alike[placement] * count_gained(ring, placement);
+    return sum;
+}
+
 void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
 {
     const kvi_ring *ring = d->cluster->ring;
@@ -98,8 +127,8 @@ void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
         out->bytes += p->bytes;
         most = kvi_max_u64(most, p->bytes);
         out->partitions_done += p->partitions_done;
-        out->partitions += p->partitions;
     }
+    out->partitions = kvi_max_u64(count_moving(ring), out->partitions_done);
     if (all_own_all(ring))
         out->bytes = most * donors;
     out->ring_partitions = UINT32_C(1) << kvi_ring_bits(ring);
@@ -108,8 +137,10 @@ void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out)
     if (out->partitions > 0 && (older || out->bytes == 0))
         out->bytes = share(out->stored, out->partitions, kvi_ring_replicas(ring));
     out->bytes = kvi_max_u64(out->bytes, out->bytes_done);
-    if (kvi_ring_is_turned(ring))
+    if (kvi_ring_is_turned(ring)) {
         out->bytes_done = out->bytes;
+        out->partitions_done = out->partitions;
+    }
     out->blockers = kvi_progress_find_blocker(d, NULL, 0, &blocker);
     if (out->blockers > 0)
         out->waits_for = kvi_obstacle_explain(d, &blocker, out->why, sizeof out->why);

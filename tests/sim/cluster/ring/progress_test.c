@@ -74,6 +74,20 @@ static double to_move(const kvi_ring *ring)
     return bytes;
 }
 
+/* Returns the replicas of partitions that a plan moves, as kv_ring_plan() counts them. */
+static uint64_t partitions_to_move(const kvi_ring *ring)
+{
+    kvi_ring_move *moves;
+    uint32_t count;
+    uint64_t sum = 0;
+
+    PW_OK(w, kvi_ring_compare(ring, kvi_ring_target(ring), &moves, &count));
+    for (uint32_t i = 0; i < count; i++)
+        sum += moves[i].partitions;
+    kvi_mem_free(w->db[0][0]->store->env.mem, moves);
+    return sum;
+}
+
 /* Returns the bytes of the keys and values that the new owners of a plan have in their stores. */
 static double stored(const kvi_ring *ring)
 {
@@ -397,8 +411,11 @@ Test(progress, the_share_stays_while_others_have_a_newer_document)
 /* Each stage has its own document, which the members adopt one after the other. */
 Test(progress, the_total_stays_while_others_have_an_older_document)
 {
+    uint64_t partitions;
+
     begin_slow_join(4, 200);
     truth = to_move(pw_ring(w, 0));
+    partitions = partitions_to_move(pw_ring(w, 0));
     for (unsigned ms = 0; kvi_ring_target(pw_ring(w, 0)); ms++) {
         kvi_plan_state state;
 
@@ -406,6 +423,10 @@ Test(progress, the_total_stays_while_others_have_an_older_document)
         PW_MUST(w, ms < 60000, "the plan does not end");
         PW_MUST(w, is_close((double)state.bytes / truth, 1, SIZE_ERROR),
                 "wrong estimate: the total is %.0f bytes, not %.0f", (double)state.bytes, truth);
+        PW_MUST(w, state.partitions == partitions, "wrong count: %u partitions, not %u",
+                (unsigned)state.partitions, (unsigned)partitions);
+        PW_MUST(w, !kvi_ring_is_turned(pw_ring(w, 0)) || state.partitions_done == partitions,
+                "wrong count: %u partitions have moved", (unsigned)state.partitions_done);
         kv_sim_run(w->sim, KVI_MS_NS);
     }
     pw_deinit(w);
