@@ -193,11 +193,17 @@ void metal_await_value(metal *m, unsigned node, const char *key, const char *tex
     metal_until(m, has_value, &w, key);
 }
 
+static char put_failure[METAL_DETAIL_MAX + 64];
+
 static bool takes_value(metal *m, void *user)
 {
+    static metal_answer a;
     const wanted *w = user;
+    int err = metal_put(m, w->node, w->key, w->text, w->like, &a);
 
-    return metal_put(m, w->node, w->key, w->text, w->like, NULL) == KV_OK;
+    (void)snprintf(put_failure, sizeof put_failure, "a put at node %u: %s: %s", w->node,
+                   kv_strerror(err), a.detail);
+    return err == KV_OK;
 }
 
 void metal_await_put(metal *m, unsigned node, const char *key, const char *text,
@@ -205,7 +211,7 @@ void metal_await_put(metal *m, unsigned node, const char *key, const char *text,
 {
     wanted w = {node, key, text, like};
 
-    metal_until(m, takes_value, &w, "a put that succeeds");
+    metal_until(m, takes_value, &w, put_failure);
 }
 
 /* --- statistics ------------------------------------------------------------------------------- */
