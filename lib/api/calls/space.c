@@ -282,7 +282,7 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
  *  exist. */
 static int handle_init(kv *db, kvi_api_store *s, kvi_slice name, const kv_policy *policy)
 {
-    record r;
+    record r = {0};
     int err = KVI_STALE;
 
     for (unsigned tries = 0; err == KVI_STALE && tries < KVI_API_TRIES_MAX; tries++)
