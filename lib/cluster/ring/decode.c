@@ -280,7 +280,7 @@ static int get_owners(reader *r, kvi_ring *ring)
     bool *owns;
     int err;
 
-    if (r->in.why || (!r->has_target && !kvi_field_reader_finish(&r->in)))
+    if (!table || (!r->has_target && !kvi_field_reader_finish(&r->in)))
         return corrupt("its length does not match its number of partitions");
     for (uint32_t p = 0; p < ring->partitions; p++) {
         ring->owners[p] = len == 1 ? table[p] : kvi_get_u16(table + p * len);
