@@ -71,7 +71,7 @@ typedef struct c7_op {
     unsigned key, node;
     uint8_t r, w; /* as numbers, with defaults applied */
     bool primaries_only, has_context;
-    bool disturbed; /* its node was stopped or killed in the meantime */
+    bool disturbed; /* its node was stopped, killed or held up by the test in the meantime */
     uint32_t timeout_ms;
     uint64_t begin_ms, end_ms;
     int err;

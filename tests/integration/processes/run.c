@@ -214,14 +214,22 @@ static void clients_turn(run *r)
 /* --- faults ----------------------------------------------------------------------------------- */
 
 /** Requests in progress at this node need not end in time. */
-static void disturb(void *user, unsigned node)
+static void excuse(void *user, unsigned node)
 {
     run *r = user;
 
     for (unsigned i = 0; i < CLIENTS; i++)
         if (r->clients[i].busy && c7_op_of(r->h, r->clients[i].id)->node == node)
             c7_op_of(r->h, r->clients[i].id)->disturbed = true;
-    c7_strong_disturb(&r->strong, node);
+    c7_strong_excuse(&r->strong, node);
+}
+
+static void disturb(void *user, unsigned node)
+{
+    run *r = user;
+
+    excuse(r, node);
+    c7_strong_forget_writes(&r->strong);
 }
 
 /* --- the final state -------------------------------------------------------------------------- */
@@ -352,6 +360,7 @@ static void run_init(run *r, const c7_plan *plan)
                           .user = r,
                           .steps = plan->steps,
                           .step_count = plan->step_count};
+    r->walks = (c7_walks){.m = r->m, .excuse = excuse, .user = r};
     kvt_rng_init(&r->enemy.rng, plan->seed + 1);
     keys = keys < KEYS_MIN ? KEYS_MIN : keys > C7_KEYS_MAX ? C7_KEYS_MAX : keys;
     r->h = c7_history_new(plan->nodes, 3, keys, GRACE_MS);
@@ -399,7 +408,7 @@ void c7_run(const c7_plan *plan)
     metal_open_all(r.m);
     metal_meet(r.m, plan->nodes);
     if (plan->steps)
-        c7_walks_begin(&r.walks, r.m);
+        c7_walks_begin(&r.walks);
     begin_ms = metal_now_ms();
     while (!is_over(&r, begin_ms)) {
         r.enemy.steps_wait = plan->strong && !c7_strong_all_write(&r.strong);

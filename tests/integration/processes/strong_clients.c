@@ -98,11 +98,15 @@ void c7_strong_turn(c7_strong *s)
     }
 }
 
-void c7_strong_disturb(c7_strong *s, unsigned node)
+void c7_strong_excuse(c7_strong *s, unsigned node)
 {
     for (unsigned i = 0; i < KVT_REGISTER_CLIENTS; i++)
         if (s->clients[i].node == node)
             s->clients[i].disturbed = true;
+}
+
+void c7_strong_forget_writes(c7_strong *s)
+{
     memset(s->written, 0, sizeof s->written);
 }
 

@@ -36,10 +36,11 @@ void c7_strong_deinit(c7_strong *s);
 void c7_strong_turn(c7_strong *s);
 
 /** Requests in progress at this node need not end in time. */
-void c7_strong_disturb(c7_strong *s, unsigned node);
+void c7_strong_excuse(c7_strong *s, unsigned node);
 
-/** Returns true if writes have succeeded at every node since the last c7_strong_disturb(). */
+/** Returns true if writes have succeeded at every node since c7_strong_forget_writes(). */
 bool c7_strong_all_write(const c7_strong *s);
+void c7_strong_forget_writes(c7_strong *s);
 
 /** Waits until every node has answered again, then checks the whole history. No fault may
  *  remain. */

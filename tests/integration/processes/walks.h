@@ -1,6 +1,9 @@
 /*
  * Iterators during a C7 run. They move over keys that no client changes, so each one that succeeds
  * must return all of these keys exactly once.
+ *
+ * The program of a node reads no request while it walks. On a busy machine, release e9a7010 walks
+ * for seconds. That delay is excused at nodes of a release, and never at those of this version.
  */
 #ifndef KVT_INTEGRATION_C7_WALKS_H
 #define KVT_INTEGRATION_C7_WALKS_H
@@ -9,13 +12,16 @@
 
 typedef struct c7_walks {
     metal *m;
+    void (*excuse)(void *user, unsigned node); /* the requests at the node have had to wait */
+    void *user;
     bool busy;
-    uint64_t next_ms;
+    unsigned node;
+    uint64_t begin_ms, next_ms;
     unsigned good, failed;
 } c7_walks;
 
-/** Writes the keys to all replicas. */
-void c7_walks_begin(c7_walks *w, metal *m);
+/** Writes the keys to all replicas. The caller has set m, excuse and user. */
+void c7_walks_begin(c7_walks *w);
 
 /** Starts the next iteration at this node if it is due. */
 void c7_walks_turn(c7_walks *w, unsigned node);
