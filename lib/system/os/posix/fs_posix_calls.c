@@ -21,9 +21,6 @@
 
 #include <sys/mount.h>
 #endif
-#if KVI_LINUX && __has_include(<linux/fs.h>)
-#include <linux/fs.h>
-#endif
 
 #include "system/base/hash.h"
 
@@ -101,24 +98,26 @@ int kvi_os_call_sync_file_system(int fd)
 #define IOCTL_REQUEST(number) ((int)(number))
 #endif
 
+/* The attributes of ioctl_iflags(2). <linux/fs.h> has them, but in the amalgamation it would make
+ * fs_posix_file.c use calls that the C library may lack. */
+#define GET_ATTRIBUTES   IOCTL_REQUEST(_IOR('f', 1, long))
+#define SET_ATTRIBUTES   IOCTL_REQUEST(_IOW('f', 2, long))
+#define NO_COPY_ON_WRITE 0x00800000
+
 /* Makes btrfs overwrite the file's blocks in place, unless they have been cloned. btrfs accepts the
  * flag only for an empty file. */
 static void write_in_place(int fd)
 {
-#ifdef FS_NOCOW_FL
     static const uint32_t btrfs = 0x9123683e;
     struct statfs st;
     int flags = 0;
 
     if (fstatfs(fd, &st) < 0 || (uint32_t)st.f_type != btrfs ||
-        ioctl(fd, IOCTL_REQUEST(FS_IOC_GETFLAGS), &flags) < 0)
+        ioctl(fd, GET_ATTRIBUTES, &flags) < 0)
         return;
-    flags |= FS_NOCOW_FL;
+    flags |= NO_COPY_ON_WRITE;
     /* If this fails, deletes may fail on a full disk. */
-    (void)ioctl(fd, IOCTL_REQUEST(FS_IOC_SETFLAGS), &flags);
-#else
-    (void)fd;
-#endif
+    (void)ioctl(fd, SET_ATTRIBUTES, &flags);
 }
 
 int kvi_os_call_allocate(int fd, off_t len)
