@@ -208,8 +208,14 @@ Test(transport_tcp, refused_connection_is_reported_at_once, TAGS(clock), .fini =
 
 Test(transport_tcp, a_name_that_cannot_be_resolved, TAGS(clock), .fini = kvt_ends_close)
 {
-    struct kvt_end *a = kvt_end_open(NULL);
+    struct kvt_end *a = kvt_end_new(NULL);
+    char address[64];
+    uint16_t port;
 
+    kvt_free_ports(&port, 1);
+    (void)snprintf(address, sizeof address, "127.0.0.1:%u", (unsigned)port);
+    a->tcp->limits.backoff_min_ms = a->tcp->limits.backoff_max_ms = 3600000;
+    cr_assert_eq(kvt_end_start(a, address), KV_OK);
     cr_assert_eq(kvt_post(a, "no-such-host.invalid:7000", "x"), KV_OK);
     cr_assert(kvt_until_unreachable(a, 1));
     cr_assert_str_eq(a->who, "no-such-host.invalid:7000");
