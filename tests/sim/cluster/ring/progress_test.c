@@ -408,6 +408,18 @@ Test(progress, the_share_stays_while_others_have_a_newer_document)
     pw_deinit(w);
 }
 
+static void judge_partitions(unsigned machine, uint64_t partitions)
+{
+    const kvi_ring *ring = pw_ring(w, machine);
+    kvi_plan_state state;
+
+    kvi_progress_state(&w->db[machine][0]->store->node->decisions, &state);
+    PW_MUST(w, !kvi_ring_target(ring) || state.partitions == partitions,
+            "wrong count: %u partitions, not %u", (unsigned)state.partitions, (unsigned)partitions);
+    PW_MUST(w, !kvi_ring_is_turned(ring) || state.partitions_done == partitions,
+            "wrong count: %u partitions have moved", (unsigned)state.partitions_done);
+}
+
 /* Each stage has its own document, which the members adopt one after the other. */
 Test(progress, the_total_stays_while_others_have_an_older_document)
 {
@@ -423,10 +435,8 @@ Test(progress, the_total_stays_while_others_have_an_older_document)
         PW_MUST(w, ms < 60000, "the plan does not end");
         PW_MUST(w, is_close((double)state.bytes / truth, 1, SIZE_ERROR),
                 "wrong estimate: the total is %.0f bytes, not %.0f", (double)state.bytes, truth);
-        PW_MUST(w, state.partitions == partitions, "wrong count: %u partitions, not %u",
-                (unsigned)state.partitions, (unsigned)partitions);
-        PW_MUST(w, !kvi_ring_is_turned(pw_ring(w, 0)) || state.partitions_done == partitions,
-                "wrong count: %u partitions have moved", (unsigned)state.partitions_done);
+        for (unsigned i = 0; i <= w->old; i++)
+            judge_partitions(i, partitions);
         kv_sim_run(w->sim, KVI_MS_NS);
     }
     pw_deinit(w);
