@@ -102,7 +102,7 @@ Test(lsm_install, a_manifest_that_cannot_be_written_breaks_the_store)
 }
 
 /* The next session relies on the edit, and reuses the log. So damage must not pass for a tear. */
-static void fail_watermark_and_reopen(enum kvi_sim_fs_call call)
+static void fail_watermark_and_reopen(enum kvi_sim_fs_call call, bool crashes)
 {
     uint64_t n = calls_of_flush(call), edit_at;
     kvi_file_name name;
@@ -112,7 +112,10 @@ static void fail_watermark_and_reopen(enum kvi_sim_fs_call call)
     kvi_file_name_manifest(name, t.l->manifest.journal.file_no);
     engine_fail(&t, call, n - 1, KV_EIO);
     FAILS(engine_flush(&t), KV_EIO, "MANIFEST");
-    (void)engine_close(&t);
+    if (crashes)
+        engine_crash(&t, KVI_SIM_KEEP, 1);
+    else
+        (void)engine_close(&t);
     engine_open(&t);
     cr_assert_eq(engine_stats(&t).table_files[0], 2);
     engine_crash(&t, KVI_SIM_DROP, 1);
@@ -123,8 +126,10 @@ static void fail_watermark_and_reopen(enum kvi_sim_fs_call call)
 
 Test(lsm_install, an_edit_without_a_watermark_gets_a_durable_one_at_the_next_open)
 {
-    fail_watermark_and_reopen(KVI_SIM_CALL_WRITE);
-    fail_watermark_and_reopen(KVI_SIM_CALL_SYNC); /* the open reads it from the system's memory */
+    fail_watermark_and_reopen(KVI_SIM_CALL_WRITE, true);
+    fail_watermark_and_reopen(KVI_SIM_CALL_WRITE, false);
+    /* This open reads the watermark from the system's memory. */
+    fail_watermark_and_reopen(KVI_SIM_CALL_SYNC, false);
 }
 
 /* If a compaction's edit may be on the disk, both its input and its output tables stay. */
