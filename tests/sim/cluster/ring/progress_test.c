@@ -424,6 +424,7 @@ static void judge_partitions(unsigned machine, uint64_t partitions)
 Test(progress, the_total_stays_while_others_have_an_older_document)
 {
     uint64_t partitions;
+    bool turned = false;
 
     begin_slow_join(4, 200);
     truth = to_move(pw_ring(w, 0));
@@ -437,7 +438,9 @@ Test(progress, the_total_stays_while_others_have_an_older_document)
                 "wrong estimate: the total is %.0f bytes, not %.0f", (double)state.bytes, truth);
         for (unsigned i = 0; i <= w->old; i++)
             judge_partitions(i, partitions);
+        turned = turned || kvi_ring_is_turned(pw_ring(w, 0));
         kv_sim_run(w->sim, KVI_MS_NS);
     }
+    PW_MUST(w, turned && partitions > 0, "no sample shows a turned plan that moves partitions");
     pw_deinit(w);
 }
