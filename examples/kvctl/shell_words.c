@@ -3,18 +3,26 @@
  */
 #include "shell_words.h"
 
+#include <stdbool.h>
 #include <string.h>
 
-#define BLANKS " \t"
+static bool is_blank(char c)
+{
+    return c == ' ' || c == '\t';
+}
 
 const char *shell_next_word(char **rest, char **word)
 {
-    char *in = *rest + strspn(*rest, BLANKS), *out = in, quote = 0;
+    char *in = *rest, *out, quote = 0;
 
+    /* AddressSanitizer's strict strspn() would read the rest of the line for each word. */
+    while (is_blank(*in))
+        in++;
+    out = in;
     *word = *in && *in != '#' ? in : NULL;
     if (!*word)
         return NULL;
-    for (; *in && (quote || !strchr(BLANKS, *in)); in++) {
+    for (; *in && (quote || !is_blank(*in)); in++) {
         if (*in == quote)
             quote = 0;
         else if (!quote && (*in == '\'' || *in == '"'))
