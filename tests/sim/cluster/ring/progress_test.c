@@ -74,6 +74,20 @@ static double to_move(const kvi_ring *ring)
     return bytes;
 }
 
+/* Returns the replicas of partitions that a plan moves, as kv_ring_plan() counts them. */
+static uint64_t partitions_to_move(const kvi_ring *ring)
+{
+    kvi_ring_move *moves;
+    uint32_t count;
+    uint64_t sum = 0;
+
+    PW_OK(w, kvi_ring_compare(ring, kvi_ring_target(ring), &moves, &count));
+    for (uint32_t i = 0; i < count; i++)
+        sum += moves[i].partitions;
+    kvi_mem_free(w->db[0][0]->store->env.mem, moves);
+    return sum;
+}
+
 /* Returns the bytes of the keys and values that the new owners of a plan have in their stores. */
 static double stored(const kvi_ring *ring)
 {
@@ -394,13 +408,27 @@ Test(progress, the_share_stays_while_others_have_a_newer_document)
     pw_deinit(w);
 }
 
+static void judge_partitions(unsigned machine, uint64_t partitions)
+{
+    const kvi_ring *ring = pw_ring(w, machine);
+    kvi_plan_state state;
+
+    kvi_progress_state(&w->db[machine][0]->store->node->decisions, &state);
+    PW_MUST(w, !kvi_ring_target(ring) || state.partitions == partitions,
+            "wrong count: %u partitions, not %u", (unsigned)state.partitions, (unsigned)partitions);
+    PW_MUST(w, !kvi_ring_is_turned(ring) || state.partitions_done == partitions,
+            "wrong count: %u partitions have moved", (unsigned)state.partitions_done);
+}
+
 /* Each stage has its own document, which the members adopt one after the other. */
 Test(progress, the_total_stays_while_others_have_an_older_document)
 {
+    uint64_t partitions;
     bool turned = false;
 
     begin_slow_join(4, 200);
     truth = to_move(pw_ring(w, 0));
+    partitions = partitions_to_move(pw_ring(w, 0));
     for (unsigned ms = 0; kvi_ring_target(pw_ring(w, 0)); ms++) {
         kvi_plan_state state;
 
@@ -408,9 +436,11 @@ Test(progress, the_total_stays_while_others_have_an_older_document)
         PW_MUST(w, ms < 60000, "the plan does not end");
         PW_MUST(w, is_close((double)state.bytes / truth, 1, SIZE_ERROR),
                 "wrong estimate: the total is %.0f bytes, not %.0f", (double)state.bytes, truth);
+        for (unsigned i = 0; i <= w->old; i++)
+            judge_partitions(i, partitions);
         turned = turned || kvi_ring_is_turned(pw_ring(w, 0));
         kv_sim_run(w->sim, KVI_MS_NS);
     }
-    PW_MUST(w, turned, "no sample shows the plan turned");
+    PW_MUST(w, turned && partitions > 0, "no sample shows a turned plan that moves partitions");
     pw_deinit(w);
 }
