@@ -16,6 +16,7 @@
 
 #define MEMBERS    5u
 #define PLANS      5u
+#define PLANS_MAX  50u
 #define KEYS       200u
 #define VALUE_LEN  1500u
 #define RATE       (64u << 10) /* kv_options.transfer_rate */
@@ -158,9 +159,12 @@ Test(series, each_plan_shows_its_own_progress)
         w->rate = RATE;
         pw_form(w, MEMBERS, seed % 2);
         fill();
-        for (unsigned i = 0; i < PLANS; i++)
+        turns = 0;
+        /* The first plans of a seed may all be aborted, or move nothing. */
+        for (unsigned i = 0; i < PLANS || turns == 0; i++) {
+            PW_MUST(w, i < PLANS_MAX, "no sample shows a turned plan that moves partitions");
             run_plan();
+        }
         pw_deinit(w);
     }
-    cr_assert(turns > 0, "no sample shows a turned plan that moves partitions");
 }
