@@ -128,13 +128,27 @@ static bool open_spaces(c1_calm *c)
     return true;
 }
 
+/* Keeps the values within the limit of "Overload" in kv_cluster(7): a link carries one request of
+ * each machine in a second. A request carries all siblings of its key, one for each writer. */
+static void shorten_siblings(c1_calm *c, uint64_t rate)
+{
+    uint64_t senders = kvi_min_u64(c->workers, c->machines);
+    uint64_t siblings = kvi_max_u64(1, c->workers / (c->spaces * c->keys));
+
+    for (unsigned i = 0; i < c->spaces; i++)
+        if (c->kinds[i] == C1_CALM_SIBLINGS)
+            c->value_len = (unsigned)kvi_min_u64(c->value_len, rate / (senders * siblings));
+}
+
 /* The shape applies from the start, so that no round trip grows suddenly. */
 static void stretch_links(c1_calm *c)
 {
     kvi_sim_link_shape links = {.far_ns = (1 + c1_calm_draw(c, 125)) * MS, .queue_bytes = 1u << 20};
 
-    if (c1_calm_draw(c, 2))
+    if (c1_calm_draw(c, 2)) {
         links.rate = 100000u << c1_calm_draw(c, 4);
+        shorten_siblings(c, links.rate);
+    }
     cr_assert_eq(kvi_sim_links_shape(&c->sim->net.links, &links), KV_OK);
     c->judge.far = true;
 }
