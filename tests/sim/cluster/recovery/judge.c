@@ -14,6 +14,7 @@
 #define BYTES_FREE     4000u
 #define ANSWER_BYTES   1000u
 #define REPLICAS       3u
+#define REPLICA_PAIRS  (REPLICAS * (REPLICAS - 1) / 2)
 #define WRITERS_BYTES  100u /* by which the list of the writers of a strong key may grow */
 #define CONFLICT_TRIPS 6u   /* that one conflict of two requests may cost */
 #define SLOW_PART      10u  /* one in this number of gets may wait for a sick node */
@@ -218,10 +219,10 @@ void c10_judge_costs(c10_run *r)
             judge_time(r, kind, 1u << i,
                        trip_ns + (kind == C10_EVENT ? EVENT_FREE_NS : TIME_FREE_NS));
     }
-    /* Now and then the replicas compare keys that keep changing one by one. */
+    /* Each pair of replicas has one comparison in a measurement. It may list the keys that keep
+     * changing. */
     judge_bytes(r, C10_RULE_SENT, "are sent", before->sent, after->sent,
-                free_bytes(r) +
-                    (uint64_t)(REPLICAS - 1) * r->plan.feed_keys * r->plan.feed_key_len);
+                free_bytes(r) + (uint64_t)REPLICA_PAIRS * r->plan.feed_keys * r->plan.feed_key_len);
     judge_bytes(r, C10_RULE_WRITTEN, "go to the logs", before->logged, after->logged,
                 free_bytes(r) + promised_bytes(r));
     /* A flush and a compaction of everything may fall into either measurement. */
