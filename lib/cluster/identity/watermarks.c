@@ -127,7 +127,7 @@ void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer, enum kvi_wire_kin
 
     if (kvi_list_empty(&peer->dirty))
         marks->carried = false;
-    if ((known->seq == 0 || known->session_id == peer->session_id) &&
+    if ((known->seq == 0 || (known->session_id == peer->session_id && kind != KVI_WIRE_RING)) &&
         (!is_behind(w, peer) || (marks->judged && confirms_nothing(kind) && is_recent(w, marks))))
         return;
     send_before(w, peer, marks);
@@ -297,7 +297,7 @@ void kvi_watermarks_receive(kvi_watermarks *w, const kvi_wire_header *h, const c
         return;
     if (!elsewhere && !(peer && kvi_watermarks_of(w, peer)->judged))
         judge(w, h->from_node, &m->yours);
-    if (!peer || !w->cluster->ring || w->local->gone)
+    if (!peer || !peer->member || !w->cluster->ring || w->local->gone)
         return;
     if (!elsewhere) {
         kvi_watermarks_of(w, peer)->judged = true;

@@ -235,7 +235,7 @@
     /* A member to members: how far both have synced their writes. A node that has restarted asks  \
      * for this first. Answer: WATERMARKS. */                                                      \
     X(55, WATERMARKS, kvi_wire_watermarks, watermarks, kvi_wire_code_watermarks,                   \
-      kvi_node_on_watermarks, NO_ID, MEMBER | HOST | ELSEWHERE | RETURNING)                        \
+      kvi_node_on_watermarks, NO_ID, MEMBER | HOST | ELSEWHERE | NEWER | RETURNING)                \
     /* A node to a peer, behind many bytes or an overdue request: asks whether the link has them.  \
      * Answer: RECEIPT. */                                                                         \
     X(56, RECEIPT, kvi_wire_receipt, receipt, kvi_wire_code_receipt,                               \
