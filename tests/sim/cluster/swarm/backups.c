@@ -152,6 +152,18 @@ static bool restart_others(c1_backups *b)
     return true;
 }
 
+/* Opens the node that has forgotten, and notes its ring document. Without one it has no data. */
+static bool open_again(c1_backups *b)
+{
+    const kvi_ring *ring;
+
+    if (!c1_cluster_open(cluster_of(b), b->machine))
+        return false;
+    ring = node_of(b, b->machine) ? node_of(b, b->machine)->cluster.ring : NULL;
+    b->reset_epoch = ring ? kvi_ring_epoch(ring) : UINT64_MAX;
+    return true;
+}
+
 /* Starts the node that has forgotten, at first perhaps without a member that it can reach. Then
  * cuts off another one. */
 static bool come_back(c1_backups *b)
@@ -162,11 +174,11 @@ static bool come_back(c1_backups *b)
     if (c1_chance(&b->rng, 25)) {
         isolate(b, b->machine);
         c->machines[b->machine].unwarned = c->plan->durability != KV_MEMORY;
-        if (!c1_cluster_open(c, b->machine))
+        if (!open_again(b))
             return false;
         traffic(b, c1_between(&b->rng, 500, 3000) * C1_MS);
         kv_sim_heal(c->sim);
-    } else if (!c1_cluster_open(c, b->machine)) {
+    } else if (!open_again(b)) {
         return false;
     }
     traffic(b, c1_between(&b->rng, 0, 600) * C1_MS);
@@ -276,6 +288,12 @@ bool c1_backups_watch(c1_backups *b)
             continue;
         if (c->machines[i].node != b->reset) {
             (void)snprintf(c->why, sizeof c->why, "machine %u has stopped, but has lost nothing",
+                           i);
+            return false;
+        }
+        if (n->cluster.ring && kvi_ring_epoch(n->cluster.ring) > b->reset_epoch) {
+            (void)snprintf(c->why, sizeof c->why,
+                           "machine %u has adopted a ring document that is newer than its backup",
                            i);
             return false;
         }

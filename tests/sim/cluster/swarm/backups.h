@@ -14,6 +14,8 @@
  * 5. A node that stops because of its directory is opened again, and joins as a new node. The swarm
  *    then declares the former one lost (changes.h).
  * 6. In every mode of the swarm, no other node may stop because of its directory.
+ * 7. A node that stops has adopted no ring document since its reset. The document of a copy decides
+ *    which of its data may be kept (identity/copied_audit.h).
  */
 #ifndef KVT_SIM_C1_BACKUPS_H
 #define KVT_SIM_C1_BACKUPS_H
@@ -33,11 +35,12 @@ typedef struct c1_backups {
     c1_policies *policies;
     kvt_register_clients *registers;
     kvt_rng rng;
-    uint64_t due_ns;   /* of the next backup or reset; 0: not drawn yet */
-    uint64_t node;     /* whose backup there is; 0: none */
-    unsigned machine;  /* of that node */
-    kvi_sim_fs *image; /* the snapshot; NULL: the backup is a directory on that machine */
-    uint64_t reset;    /* the node that was last reset; 0: none */
+    uint64_t due_ns;      /* of the next backup or reset; 0: not drawn yet */
+    uint64_t node;        /* whose backup there is; 0: none */
+    unsigned machine;     /* of that node */
+    kvi_sim_fs *image;    /* the snapshot; NULL: the backup is a directory on that machine */
+    uint64_t reset;       /* the node that was last reset; 0: none */
+    uint64_t reset_epoch; /* of the ring document in its backup */
 } c1_backups;
 
 /** The caller has set the borrowed fields, and zeroed the others. */
@@ -48,7 +51,7 @@ void c1_backups_deinit(c1_backups *b);
  *  failed; the cluster has the reason. */
 bool c1_backups_step(c1_backups *b);
 
-/** Checks 6, and does 5. Returns false as c1_backups_step() does. */
+/** Checks 6 and 7, and does 5. Returns false as c1_backups_step() does. */
 bool c1_backups_watch(c1_backups *b);
 
 #endif
