@@ -22,8 +22,8 @@
  *    messages to the node. So a node that could not reach the member at its start finds out before
  *    it answers that member, or uses its answers. The member also answers a JOIN with it, because a
  *    backup may be from before its node was admitted. The node judges it even if it does not know
- *    the member yet, and every whole ring document follows one. Otherwise the node would adopt the
- *    document first, and its data would seem to be of that time (identity/copied_audit.h).
+ *    the member yet. A member that remembers any watermark sends it ahead of KVI_WIRE_RING. If the
+ *    node adopted the document first, its data would seem to be of that time (copied_audit.h).
  * 5. A node that lacks writes up to a watermark (identity/lineage.h) stops, and its next session
  *    joins as a new node (identity/duplicate.c). A session with KV_RESTORED continues.
  * 6. A member replaces a watermark only by one of the session that gossip knows, and a node sends
