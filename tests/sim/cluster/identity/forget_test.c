@@ -141,7 +141,8 @@ FORGET_TEST(a_member_tells_a_node_at_another_address)
     FAILS(get(1, 0, &took_ns), KV_EUNAVAILABLE, "older copy");
 }
 
-/* The snapshot of machine 1 knows only machine 0, which has left. Machine 2 has joined since. */
+/* The snapshot of machine 1 knows only machine 0, which has left. Machine 2 has joined since. Its
+ * ring document would make the snapshot look younger than it is (identity/copied_audit.h). */
 Test(forget, a_node_learns_it_from_a_member_that_it_does_not_know, .fini = end_cluster)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
@@ -167,6 +168,9 @@ Test(forget, a_node_learns_it_from_a_member_that_it_does_not_know, .fini = end_c
     machines_n = 0;
     kv_sim_run(sim, 30 * SECOND);
     cr_assert(has_stopped(1));
+    cr_assert_null(kvi_ring_member_of(machines[1]->store->node->cluster.ring,
+                                      kvi_node_id(machines[2]->store->node)),
+                   "the node has adopted a newer ring document");
 }
 
 /* Machine 2 is down during the session with KV_RESTORED, so it still has the watermark from
