@@ -62,6 +62,9 @@ void kvi_coordinator_cancel(kvi_coordinator *c, kvi_request *request);
 /** Cancels all requests, because the store closes. New ones are refused from now on. Each call
  *  also ends the pauses of jobs that wait to try something again. */
 void kvi_coordinator_cancel_all(kvi_coordinator *c);
+/** Does the same, because the node has no part in its cluster any more. Requests get
+ *  KV_EUNAVAILABLE instead of KV_ECANCELED. why: their detail; it must outlive the coordinator. */
+void kvi_coordinator_stop(kvi_coordinator *c, const char *why);
 /** Returns true if nothing is in progress, including work that continues after an answer. */
 bool kvi_coordinator_idle(const kvi_coordinator *c);
 

@@ -272,7 +272,6 @@ static void judge(kvi_watermarks *w, uint64_t member, const kvi_wire_watermark *
                   kvi_log_id("opening", proof->session_id), kvi_log_number("synced", proof->seq),
                   kvi_log_id("told-by", member));
     w->cluster->directory = KVI_DIRECTORY_OUTDATED;
-    w->cluster->why = w->local->why;
     kvi_duplicate_found(w->identity, proof->session_id, kvi_slice_of(NULL, 0), true);
 }
 

@@ -187,6 +187,8 @@ KVI_NOINLINE static void note_failure(kvi_jobs *jobs, kvi_request *request, int 
 
 void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
 {
+    if (KVI_UNLIKELY(err == KV_ECANCELED) && jobs->gone) /* the host has canceled nothing */
+        err = kvi_error_set(KV_EUNAVAILABLE, "%s", jobs->gone);
     if (request->place.lane)
         leave_lane(jobs, request, err);
     request->err = err;

@@ -104,6 +104,7 @@ struct kvi_jobs {
     size_t answer_bytes;    /* the usual size of the object that a get returns */
     uint64_t stuck_poll_ns; /* private to admission.c */
     bool closing;
+    const char *gone; /* NULL, or why the node has stopped without being closed; borrowed */
     kvi_request_stats stats;
 };
 

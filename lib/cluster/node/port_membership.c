@@ -18,7 +18,7 @@ static void cancel(void *user)
     kvi_node *n = user;
 
     kvi_replication_cancel(n->replication);
-    kvi_coordinator_cancel_all(n->coordinator);
+    kvi_coordinator_stop(n->coordinator, n->local.why);
 }
 
 static void forgotten(void *user)

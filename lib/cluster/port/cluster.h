@@ -39,7 +39,7 @@ enum kvi_time_trust {
 enum kvi_directory_state {
     KVI_DIRECTORY_TRUSTED,  /* no member has said otherwise */
     KVI_DIRECTORY_CHECKING, /* the node has restarted, and asks the members */
-    KVI_DIRECTORY_OUTDATED  /* it has not, so the node has stopped; `why` says so */
+    KVI_DIRECTORY_OUTDATED  /* it has not, so the node has stopped */
 };
 
 /** The id of a keyspace that a restore has lost, and that a client may still use for that keyspace

@@ -197,6 +197,12 @@ void kvi_coordinator_cancel_all(kvi_coordinator *c)
         cancel(KVI_CONTAINER_OF(n, kvi_job, link));
 }
 
+void kvi_coordinator_stop(kvi_coordinator *c, const char *why)
+{
+    c->jobs.gone = why;
+    kvi_coordinator_cancel_all(c);
+}
+
 const uint64_t *kvi_coordinator_last_write(const kvi_coordinator *c)
 {
     return &c->last_number;

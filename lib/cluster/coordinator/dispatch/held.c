@@ -21,9 +21,7 @@ static void due(kvi_job *job)
     uint64_t spent = jobs->cluster->now_ns - request->begun_ns;
     int err = KV_OK;
 
-    if (jobs->cluster->directory == KVI_DIRECTORY_OUTDATED)
-        err = kvi_error_set(KV_EUNAVAILABLE, "%s", jobs->cluster->why);
-    else if (job->canceled)
+    if (job->canceled)
         err = kvi_error_set(KV_ECANCELED, "the request was canceled");
     else if (spent >= request->timeout_ns)
         err = kvi_error_set(KV_EUNAVAILABLE, "the time-out was over before the node had started");
