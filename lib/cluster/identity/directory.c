@@ -85,13 +85,26 @@ static bool is_copy(const kvi_ring *ring, const kvi_directory *o, const kvi_dire
     return o->copy != here->copy || (elsewhere && self && strcmp(self->address, ask->address) != 0);
 }
 
+/* Returns true if another node has said that the directory is a copy. The node has then recorded a
+ * number that no checkpoint has made (duplicate.c). */
+static bool was_called_a_copy(const kvi_directory *o, const directory *here)
+{
+    return here->copy == ~o->copy;
+}
+
+/* Returns true if another node has contradicted the directory, in the last session or before the
+ * node got its present id. So the cluster has more members than the ring document may show. */
+static bool was_contradicted(const kvi_directory *o, const directory *here)
+{
+    return was_called_a_copy(o, here) || here->gone || o->former != 0;
+}
+
 /* Returns true if the directory is no copy, but has lost files. Then a salvage has changed
- * kvi_lsm_copy(), and the mark is the same. If a node was told that its directory is a copy, it has
- * recorded another number (duplicate.c). */
+ * kvi_lsm_copy(), and the mark is the same. */
 static bool is_salvaged(const kvi_directory *o, const directory *here)
 {
     return here->birth_mark != 0 && here->birth_mark == o->birth_mark && here->copy != o->copy &&
-           here->copy != ~o->copy;
+           !was_called_a_copy(o, here);
 }
 
 /* For the only member of a ring: returns true if the directory is a copy, and its original may be
@@ -121,7 +134,7 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
         o->former = 0; /* in no cluster, or not a newcomer any more */
     if (ask->restored && o->former && !self)
         id->node_id = o->former;
-    if (ask->restored || (members == 1 && ask->address)) {
+    if (ask->restored || (members == 1 && ask->address && !was_contradicted(o, here))) {
         bool split = !ask->restored && needs_new_uuid(ring, o, ask, was, here);
 
         *o = (kvi_directory){here->copy, 0, o->birth_mark, false, split};

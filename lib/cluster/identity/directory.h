@@ -14,10 +14,12 @@
  *    (d) The member was removed or declared lost, and the others have continued without it.
  * 3. The ring document stays until the new node is in a newer one. The node finds the members by
  *    it, and can until then return to its old identity (KV_RESTORED).
- * 4. The only member of a ring keeps its identity, because no other node knows more than it does.
- *    But its original may be in use, too, and admit members. So if a copy is opened at another
- *    address, its cluster gets another UUID, and the two clusters never mix. A store that is opened
- *    without a network, for example to inspect a backup, keeps its identity.
+ * 4. The only member of a ring keeps its identity, because it knows no cluster to join. That ends
+ *    when another node contradicts it (2b, 2d): the cluster has grown since the copy was made.
+ *    The original may also be in use, and admit members. So if a copy is opened at another
+ *    address, its cluster gets another UUID, and the two clusters never mix.
+ * 5. A store that is opened without a network, such as a backup that is inspected, keeps its
+ *    identity.
  *
  * Called while a store is opened, after kvi_identity_next(). May wait for the disk.
  */
