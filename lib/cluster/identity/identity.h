@@ -44,8 +44,9 @@ typedef struct kvi_original {
     "start the stopped members; if most are gone for good, see Losing a majority in " \
     "kv_recovery(7)"
 #define KVI_COPY_STEP                                                                              \
-    "the directory is a copy of a node's directory, and joins when most members run: start them; " \
-    "if they are gone for good, open each copy with KV_RESTORED; for a drill, with KV_NEW_CLUSTER"
+    "the directory is a copy of a node's directory, and joins when most members run: start them, " \
+    "and make a present member its seed; if they are gone for good, open each copy with "          \
+    "KV_RESTORED; for a drill, with KV_NEW_CLUSTER"
 
 /** A copy of a member's directory (directory.h), which joins the cluster of that member as a new
  *  node. It deletes the outdated part of its data first (copied_data.c). */
