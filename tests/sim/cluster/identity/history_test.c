@@ -125,7 +125,7 @@ static uint64_t tombstones(const world *w)
 static void change_keys(world *w, bool collect)
 {
     for (unsigned key = 0; key < KEYS; key++) {
-        unsigned fate = w->editions[key] ? below(w, 3) : 0;
+        unsigned fate = below(w, 3);
 
         if (fate == 1)
             put(w, key);
