@@ -313,7 +313,7 @@ static void read_editions(world *w, unsigned machine)
     scan_editions(w, machine, c9_draw(&w->c, MISSED_KEYS));
     scan_editions(w, machine, MISSED_KEYS);
     C9_REQUIRE(&w->c, kv_dump(w->c.db[machine], discard, NULL, &report) == KV_OK,
-               "a dump at machine %u fails in keyspace %u: %s", machine, report.spaces,
+               "a dump at machine %u fails in keyspace %u: %s", machine, (unsigned)report.spaces,
                kv_error_detail());
     for (unsigned key = 0; key < MISSED_KEYS; key++) {
         C9_REQUIRE(&w->c, get_edition(w, machine, key) == last_edition(key),
