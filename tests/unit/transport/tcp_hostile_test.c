@@ -258,6 +258,9 @@ Test(transport_tcp_hostile, a_peer_that_never_reads, TAGS(clock), .fini = kvt_en
     o.queue_bytes = 1 << 20;
     e = kvt_end_open(&o);
     shorten_writing(&e->tcp->limits);
+    /* The failure is followed by a pause that lasts to the end, however slowly this test runs. */
+    e->tcp->limits.steady_ms = 3600000;
+    e->tcp->limits.backoff_min_ms = e->tcp->limits.backoff_max_ms = 3600000;
     while (err == KV_OK && sent < 1000) {
         err = kvt_post(e, address, message);
         sent += err == KV_OK;
