@@ -129,6 +129,13 @@ kv_tcp_statistics kvt_stats_of(const struct kvt_end *e)
     return stats;
 }
 
+void kvt_hold_pauses(struct kvt_end *e)
+{
+    struct kvi_tcp_limits *limits = &e->tcp->limits;
+
+    limits->steady_ms = limits->backoff_min_ms = limits->backoff_max_ms = 3600000;
+}
+
 /* --- steps -------------------------------------------------------------------------------- */
 
 void kvt_turn(void)

@@ -52,6 +52,9 @@ void kvt_ends_close(void);
 /** Sends a text and flushes. Returns the result of send. */
 int kvt_post(struct kvt_end *e, const char *to, const char *text);
 kv_tcp_statistics kvt_stats_of(const struct kvt_end *e);
+/** From now on, a pause follows every failure of a connection, and lasts until
+ *  kvi_tcp_peer_end_backoff(). A test then sees the pause however slowly it runs. */
+void kvt_hold_pauses(struct kvt_end *e);
 
 /** Steps all started transports, and waits for a short time at the first. */
 void kvt_turn(void);

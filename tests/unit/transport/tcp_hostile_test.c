@@ -258,9 +258,7 @@ Test(transport_tcp_hostile, a_peer_that_never_reads, TAGS(clock), .fini = kvt_en
     o.queue_bytes = 1 << 20;
     e = kvt_end_open(&o);
     shorten_writing(&e->tcp->limits);
-    /* The failure is followed by a pause that lasts to the end, however slowly this test runs. */
-    e->tcp->limits.steady_ms = 3600000;
-    e->tcp->limits.backoff_min_ms = e->tcp->limits.backoff_max_ms = 3600000;
+    kvt_hold_pauses(e);
     while (err == KV_OK && sent < 1000) {
         err = kvt_post(e, address, message);
         sent += err == KV_OK;
@@ -439,15 +437,16 @@ Test(transport_tcp_hostile, peer_that_always_disconnects_is_retried_with_back_of
     char address[64];
     int listener = kvt_listen(address);
 
+    kvt_hold_pauses(e);
     for (unsigned i = 1; i <= 3; i++) {
         int fd;
 
-        while (kvt_post(e, address, "x") != KV_OK)
-            kvt_turn();
+        cr_assert_eq(kvt_post(e, address, "x"), KV_OK);
         fd = accept(listener, NULL, NULL);
         (void)close(fd);
         cr_assert(kvt_until_unreachable(e, i));
         cr_assert_eq(kvt_post(e, address, "x"), KV_EUNAVAILABLE, "not at once");
+        kvi_tcp_peer_end_backoff(e->tcp, address);
     }
     cr_assert_eq(kvt_stats_of(e).failed_reset, 3);
     (void)close(listener);

@@ -154,9 +154,11 @@ Test(transport_tcp_names, another_number_is_tried_after_a_reroute, TAGS(clock), 
     a->t.reroute(a->t.self, name, 1);
     a->t.reroute(a->t.self, "nobody.test:7", 1);
     cr_assert(insist(a, name, "4", b), "it was looked up again");
+    kvt_hold_pauses(a);
     for (unsigned i = 0; i < 5; i++) { /* the name service still has the old address */
         a->t.reroute(a->t.self, name, 1);
         cr_assert_eq(kvt_post(a, name, "x"), KV_EUNAVAILABLE, "not at once");
+        kvi_tcp_peer_end_backoff(a->tcp, name);
         cr_assert(insist(a, name, "5", b));
     }
     cr_assert_eq(a->unreachable, 0);

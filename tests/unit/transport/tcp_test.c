@@ -214,7 +214,7 @@ Test(transport_tcp, a_name_that_cannot_be_resolved, TAGS(clock), .fini = kvt_end
 
     kvt_free_ports(&port, 1);
     (void)snprintf(address, sizeof address, "127.0.0.1:%u", (unsigned)port);
-    a->tcp->limits.backoff_min_ms = a->tcp->limits.backoff_max_ms = 3600000;
+    kvt_hold_pauses(a);
     cr_assert_eq(kvt_end_start(a, address), KV_OK);
     cr_assert_eq(kvt_post(a, "no-such-host.invalid:7000", "x"), KV_OK);
     cr_assert(kvt_until_unreachable(a, 1));
@@ -281,7 +281,7 @@ Test(transport_tcp, peer_that_connects_is_answered_at_once, TAGS(clock), .fini =
 
     kvt_free_ports(&port, 1);
     (void)snprintf(address, sizeof address, "127.0.0.1:%u", (unsigned)port);
-    a->tcp->limits.backoff_min_ms = a->tcp->limits.backoff_max_ms = 3600000;
+    kvt_hold_pauses(a);
     cr_assert_eq(kvt_end_start(a, address), KV_OK);
     kvt_end_stop(b);
     (void)kvt_post(a, b->address, "x");
