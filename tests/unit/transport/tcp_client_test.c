@@ -8,6 +8,7 @@
 
 #include <criterion/criterion.h>
 
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -195,6 +196,20 @@ static void move(direction *d, kvt_rng *rng)
         d->to->t.resume(d->to->t.self, d->sender);
 }
 
+/* Keeps the connection to a peer that does not read. Both the transport and Linux would close it
+ * after some seconds, which a slow run exceeds. */
+static void wait_for_reader(struct kvt_end *e, const char *address)
+{
+    struct kvi_tcp_peer *peer = kvi_tcp_peer_find(e->tcp, address, kvi_tcp_peer_hash(address));
+    int ms = KVT_PATIENCE_MS;
+
+    cr_assert_not_null(peer);
+    e->tcp->limits.slow_ms = (uint32_t)ms;
+#ifdef TCP_USER_TIMEOUT
+    cr_assert_eq(setsockopt(peer->line->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, sizeof ms), 0);
+#endif
+}
+
 Test(transport_tcp_client, loses_nothing_while_both_directions_are_full, TAGS(clock),
      .fini = kvt_ends_close)
 {
@@ -204,7 +219,8 @@ Test(transport_tcp_client, loses_nothing_while_both_directions_are_full, TAGS(cl
 
         kvt_rng_init(&rng, way + 1);
         begin(way, NULL);
-        node->tcp->limits.slow_ms = client->tcp->limits.slow_ms = KVT_PATIENCE_MS;
+        wait_for_reader(node, name);
+        wait_for_reader(client, node->address);
         d[0] = (direction){client, node, node->address, name, node->taken, node->sum};
         d[1] = (direction){node, client, name, node->address, client->taken, client->sum};
         for (unsigned i = 0; i < 600; i++) {
