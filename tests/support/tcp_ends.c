@@ -18,6 +18,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#define HOUR_MS 3600000 /* longer than any test */
+
 static struct kvt_end *ends[KVT_ENDS_MAX];
 
 static int take(struct kv_inbox *inbox, const kv_peer *from, const void *message, size_t len)
@@ -61,6 +63,7 @@ static void note_line(void *user, int level, const char *line)
 struct kvt_end *kvt_end_new(const kv_tcp_options *options)
 {
     struct kvt_end *e = calloc(1, sizeof *e);
+    struct kvi_tcp_limits *limits;
     unsigned i = 0;
 
     while (i < KVT_ENDS_MAX && ends[i])
@@ -72,6 +75,9 @@ struct kvt_end *kvt_end_new(const kv_tcp_options *options)
     e->t = (kv_transport)KV_TRANSPORT_INIT;
     cr_assert_eq(kv_tcp_new(options, &e->tcp), KV_OK, "%s", kv_error_detail());
     cr_assert_eq(kv_tcp_transport(e->tcp, &e->t), KV_OK);
+    limits = &e->tcp->limits;
+    limits->connect_ms = limits->handshake_ms = limits->frame_ms = HOUR_MS;
+    limits->slow_ms = limits->idle_ms = HOUR_MS;
     return e;
 }
 
@@ -133,7 +139,7 @@ void kvt_hold_pauses(struct kvt_end *e)
 {
     struct kvi_tcp_limits *limits = &e->tcp->limits;
 
-    limits->steady_ms = limits->backoff_min_ms = limits->backoff_max_ms = 3600000;
+    limits->steady_ms = limits->backoff_min_ms = limits->backoff_max_ms = HOUR_MS;
 }
 
 /* --- steps -------------------------------------------------------------------------------- */

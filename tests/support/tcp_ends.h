@@ -4,6 +4,9 @@
  *
  * Nothing in here sleeps for a fixed time: kvt_until() steps all transports until a condition
  * holds, and gives up after KVT_PATIENCE_MS.
+ *
+ * These transports close no connection for being slow or idle, because a slow run of a test looks
+ * the same. A test of such a limit sets it.
  */
 #ifndef KVT_TCP_ENDS_H
 #define KVT_TCP_ENDS_H

@@ -160,7 +160,6 @@ Test(transport_tcp_client, does_not_report_a_node_that_a_port_forward_reaches, T
     client = open_client(&o);
     o.advertise = silent;
     node = kvt_end_open(&o);
-    client->tcp->limits.handshake_ms = KVT_PATIENCE_MS;
     cr_assert_eq(kvt_post(client, silent, "too early"), KV_OK);
     converse();
     (void)close(listener);
@@ -196,17 +195,18 @@ static void move(direction *d, kvt_rng *rng)
         d->to->t.resume(d->to->t.self, d->sender);
 }
 
-/* Keeps the connection to a peer that does not read. Both the transport and Linux would close it
- * after some seconds, which a slow run exceeds. */
+/* Keeps the connection to a peer that does not read. Linux would close it after some seconds, which
+ * a slow run exceeds. */
 static void wait_for_reader(struct kvt_end *e, const char *address)
 {
     struct kvi_tcp_peer *peer = kvi_tcp_peer_find(e->tcp, address, kvi_tcp_peer_hash(address));
-    int ms = KVT_PATIENCE_MS;
 
     cr_assert_not_null(peer);
-    e->tcp->limits.slow_ms = (uint32_t)ms;
 #ifdef TCP_USER_TIMEOUT
-    cr_assert_eq(setsockopt(peer->line->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, sizeof ms), 0);
+    int no_limit = 0;
+
+    cr_assert_eq(
+        setsockopt(peer->line->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &no_limit, sizeof no_limit), 0);
 #endif
 }
 

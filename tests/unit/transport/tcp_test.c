@@ -385,7 +385,7 @@ Test(transport_tcp, back_pressure_does_not_time_out_a_connection, TAGS(clock),
     cr_assert_eq(b->refused, 1);
     cr_assert_eq(kvt_stats_of(b).failed_slow, 0);
     b->refuse = NULL;
-    b->tcp->limits.frame_ms = 30000;
+    b->tcp->limits.frame_ms = KVT_PATIENCE_MS;
     b->t.resume(b->t.self, a->address);
     cr_assert(kvt_until_taken(b, 5));
     free(big);
