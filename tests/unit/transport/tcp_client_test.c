@@ -130,8 +130,9 @@ Test(transport_tcp_client, only_the_client_closes_an_idle_connection, TAGS(clock
     for (unsigned way = 0; way < WAYS; way++) {
         begin(way, NULL);
         node->tcp->limits.idle_ms = 1;
-        client->tcp->limits.idle_ms = 100;
         converse();
+        client->tcp->limits.idle_ms = 100;
+        cr_assert_eq(kvt_post(client, node->address, "last"), KV_OK);
         cr_assert(kvt_until(node_has_no_peer, NULL));
         cr_assert_eq(client->unreachable, 0, "%s", client->lines);
         cr_assert_null(strstr(client->lines, "error="), "%s", client->lines);

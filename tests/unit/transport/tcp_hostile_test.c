@@ -269,14 +269,10 @@ Test(transport_tcp_hostile, a_peer_that_never_reads, TAGS(clock), .fini = kvt_en
     cr_assert_eq(s.refused_busy, 1);
     cr_assert_gt(s.waiting_bytes, 900000);
     cr_assert_leq(s.waiting_bytes, 1 << 20);
+    cr_assert_eq(e->t.send(e->t.self, address, &(kv_slice){"h", 1}, 1, KV_SEND_URGENT), KV_OK,
+                 "there is room for heartbeats");
     cr_assert_eq(kvt_post(e, other->address, "x"), KV_OK, "others have room");
     cr_assert(kvt_until_taken(other, 1));
-    {
-        kv_slice heartbeat = {"h", 1};
-
-        cr_assert_eq(e->t.send(e->t.self, address, &heartbeat, 1, KV_SEND_URGENT), KV_OK,
-                     "there is room for heartbeats");
-    }
     /* The kernel's buffers grow for a while. */
     for (unsigned i = 0; i < 10000 && e->unreachable == 0; i++) {
         (void)kvt_post(e, address, message);

@@ -243,7 +243,8 @@ Test(transport_tcp_secure, a_certificate_that_has_expired_meanwhile, TAGS(clock)
 {
     struct kvt_authority *authority = kvt_authority_new("cluster");
     struct kvt_leaf old = {.name = "a", .from_s = -3600, .until_s = 3};
-    struct kvt_end *a = open_certified(authority, &old), *b = open_certified(authority, NULL);
+    /* The first start of TLS in a process is slow, so it must not use up these 3 seconds. */
+    struct kvt_end *b = open_certified(authority, NULL), *a = open_certified(authority, &old);
     time_t until = time(NULL) + 4;
 
     cr_assert_not_null(strstr(a->lines, "tcp-certificate-expires of=node subject=\"CN=a\" until="),
