@@ -48,9 +48,7 @@ static struct kvt_end *open_certified(const struct kvt_authority *authority,
 /* Checks that messages of a do not reach b, and that both count the reason. */
 static void must_fail(struct kvt_end *a, struct kvt_end *b, const char *why)
 {
-    a->tcp->limits.backoff_min_ms = a->tcp->limits.backoff_max_ms = 60000; /* so that the last log
-                                                                              line is about this
-                                                                              attempt */
+    kvt_hold_pauses(a); /* so that the last log line is about this attempt */
     cr_assert_eq(kvt_post(a, b->address, "secret"), KV_OK, "not known yet");
     cr_assert(kvt_until_counted(a, KVI_TCP_FAILED_HANDSHAKE, 1), "%s", a->lines);
     cr_assert(kvt_until_unreachable(a, 1));
