@@ -163,7 +163,7 @@ static uint16_t *units_of(key_file *file, const unsigned char *bytes, size_t len
     *count = 0;
     for (size_t at = strlen(file->mark); at < len; at += width)
         units[(*count)++] =
-            width == 1 ? bytes[at] : (uint16_t)(bytes[at + high] << 8 | bytes[at + 1 - high]);
+            (uint16_t)(width == 1 ? bytes[at] : bytes[at + high] << 8 | bytes[at + 1 - high]);
     return units;
 }
 
