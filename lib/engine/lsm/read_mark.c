@@ -8,8 +8,9 @@
 kvi_lsm_read_mark kvi_lsm_read_mark_now(kvi_lsm *l)
 {
     kvi_epoch_section section = kvi_epoch_enter(l->epoch);
-    kvi_lsm_read_mark mark = {.edits = atomic_load(&l->view)->version->edits};
+    kvi_lsm_read_mark mark;
 
+    mark.edits = atomic_load(&l->view)->version->edits;
     mark.seq = atomic_load(&l->published); /* after the view, so no table has a later entry */
     kvi_lsm_leave(l, section);
     return mark;
