@@ -34,8 +34,10 @@ static void write_file(const char *name, const kvi_buf *bytes)
 {
     FILE *f = fopen(name, "wb");
 
-    cr_assert(f && fwrite(bytes->data, 1, bytes->len, f) == bytes->len && fclose(f) == 0,
-              "%s cannot be written", name);
+    cr_assert(f, "%s does not open", name);
+    if (bytes->len > 0) /* an empty buffer has no memory */
+        cr_assert_eq(fwrite(bytes->data, bytes->len, 1, f), 1, "%s cannot be written", name);
+    cr_assert_eq(fclose(f), 0, "%s cannot be written", name);
 }
 
 static void copy_file(void *to, const char *dir, const char *name)
