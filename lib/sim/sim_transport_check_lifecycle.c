@@ -10,7 +10,7 @@
 #include "system/os/thread.h"
 
 #define REFUSED_MAX 8u   /* messages that may still be delivered after a KV_EBUSY */
-#define THREADS_MS  300u /* how long the threads run */
+#define THREADS_MS  300u /* the least time that the threads run */
 #define RESTART_MS  20u  /* time between restarts of the endpoint that restarts */
 
 /** The fields of the struct are as kv_transport requires. */
@@ -233,13 +233,21 @@ static void run_end(void *user)
     }
 }
 
-/* Calls wake on the two endpoints that do not restart. */
+/* Returns whether the two endpoints that do not restart have each heard from the other. */
+static bool both_heard(kvi_tcheck *c)
+{
+    return kvi_tcheck_inbox_count(&c->end[0].inbox, 1) > 0 &&
+           kvi_tcheck_inbox_count(&c->end[1].inbox, 0) > 0;
+}
+
+/* Calls wake on those two for THREADS_MS, and then until both have heard or the patience ends. */
 static void wake_both(kvi_tcheck *c)
 {
+    uint64_t deadline = kvi_tcheck_now() + kvi_tcheck_patience_ns(c);
     kvi_os_notifier pause;
 
     kvi_os_notifier_open(&pause);
-    for (unsigned i = 0; i < THREADS_MS; i++) {
+    for (unsigned i = 0; i < THREADS_MS || (!both_heard(c) && kvi_tcheck_now() < deadline); i++) {
         kv_transport *t = &c->end[i % 2].transport;
 
         if (t->wake)
@@ -275,8 +283,7 @@ int kvi_tcheck_threads(kvi_tcheck *c)
         return kvi_tcheck_fail(c, "cannot start a thread");
     if (runners[2].err)
         return kvi_tcheck_fail(c, "start after stop returned %d", runners[2].err);
-    if (kvi_tcheck_inbox_count(&c->end[0].inbox, 1) == 0 ||
-        kvi_tcheck_inbox_count(&c->end[1].inbox, 0) == 0)
+    if (!both_heard(c))
         return kvi_tcheck_fail(c, "no message arrived while each endpoint ran on its own thread");
     if (!kvi_tcheck_none_damaged(c) || !none_late(c) || !kvi_tcheck_no_send_blocked(c))
         return 0;

@@ -308,6 +308,10 @@ static int faulty_send(void *self, const char *address, const kv_slice *parts, s
     switch (e->net->fault) {
     case KVT_LOSES_AND_DOUBLES:
         return send_twice(e, address, parts, count);
+    case KVT_CONNECTS_SLOWLY:
+        if (e->sent++ < 1000)
+            return KV_OK;
+        break;
     case KVT_CUTS:
     case KVT_FLIPS:
         return send_changed(e, address, parts, count);

@@ -24,6 +24,7 @@ enum kvt_fault {
     /* Delivers one message a step, and next returns the time of the next one. For the clause
      * "pollfd and backlog". */
     KVT_DELIVERS_BY_TIME,
+    KVT_CONNECTS_SLOWLY, /* loses the first 1,000 messages of each end; for the clause "threads" */
     /* These break it. */
     KVT_SMALL_MESSAGES,     /* max_message is too small */
     KVT_STARTS_TWICE,       /* start succeeds at an address in use */

@@ -145,6 +145,18 @@ Test(sim_transport_check, passes_messages_that_next_announces)
     kvt_faulty_close(&v.net);
 }
 
+Test(sim_transport_check, passes_threads_that_connect_slowly, TAGS(clock))
+{
+    verdict v = {0};
+    kv_transport_check_config config = configure(&v);
+
+    kvt_faulty_open(&v.net, KVT_CONNECTS_SLOWLY);
+    config.only = "threads";
+    config.patience_ms = 60000;
+    cr_assert_eq(kv_transport_check(&config), KV_OK, "%s", kv_error_detail());
+    kvt_faulty_close(&v.net);
+}
+
 /* --- faulty transports ------------------------------------------------------------------------ */
 
 Test(sim_transport_check, finds_out_fields_and_starts)
