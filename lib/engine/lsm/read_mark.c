@@ -8,7 +8,7 @@
 kvi_lsm_read_mark kvi_lsm_read_mark_now(kvi_lsm *l)
 {
     kvi_epoch_section section = kvi_epoch_enter(l->epoch);
-    kvi_lsm_read_mark mark;
+    kvi_lsm_read_mark mark; /* gcc 10 warns falsely of atomic_load() in an initializer */
 
     mark.edits = atomic_load(&l->view)->version->edits;
     mark.seq = atomic_load(&l->published); /* after the view, so no table has a later entry */
