@@ -6,7 +6,8 @@
  * holds, and gives up after KVT_PATIENCE_MS.
  *
  * These transports close no connection for being slow or idle, because a slow run of a test looks
- * the same. A test of such a limit sets it.
+ * the same. A test of such a limit sets it. The kernel's limit for a peer that does not read
+ * (TCP_USER_TIMEOUT) stays.
  */
 #ifndef KVT_TCP_ENDS_H
 #define KVT_TCP_ENDS_H
