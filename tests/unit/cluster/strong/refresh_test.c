@@ -13,6 +13,7 @@
 #define REPLICAS 3u
 #define SEEDS    4u
 #define HIGH     100000u /* the counter of the promise that is left; no retry skips that far */
+#define HELD     (UINT64_MAX / 2) /* when a parcel arrives that the test holds back */
 
 /* A cluster of four nodes, three of which have a replica of "k". */
 typedef struct scene {
@@ -47,8 +48,9 @@ static void begin(scene *s, uint64_t seed, const char *value, bool behind)
     cl_isolate(s->cl, s->replica[REPLICAS - 1], false);
 }
 
-/* Lets a put fail that has reached only this voter, and has asked it for a high promise. */
-static void leave_promise(scene *s, unsigned voter)
+/* Lets a put fail that has reached only this voter, and has asked it for a high promise. late: it
+ * asks for a still higher one, and the request stays on the network. */
+static void fail_put(scene *s, unsigned voter, bool late)
 {
     kvt_cluster *cl = s->cl;
     unsigned asked = 0;
@@ -64,7 +66,9 @@ static void leave_promise(scene *s, unsigned voter)
             kvi_wire_message *m = &cl->parcels[i].sent.m;
 
             if (m->kind == KVI_WIRE_REGISTER && m->u.reg.what == KVI_WIRE_REGISTER_PREPARE) {
-                m->u.reg.counter = HIGH;
+                m->u.reg.counter = late ? 10 * HIGH : HIGH;
+                if (late)
+                    cl->parcels[i].at_ns = HELD;
                 asked += cl->parcels[i].to == s->replica[voter];
             }
         }
@@ -75,20 +79,47 @@ static void leave_promise(scene *s, unsigned voter)
     kvt_cluster_run_ns(cl, KVI_STRONG_PROMISE_NS);
 }
 
+static void leave_promise(scene *s, unsigned voter)
+{
+    fail_put(s, voter, false);
+}
+
+/* Delivers the held requests, and returns true, if a voter has just refused a first attempt. */
+static bool release_at_refusal(kvt_cluster *cl)
+{
+    bool refused = false;
+
+    for (size_t i = 0; i < cl->parcel_count; i++) {
+        const kvi_wire_message *m = &cl->parcels[i].sent.m;
+
+        refused = refused || (m->kind == KVI_WIRE_REGISTER_ANSWER && !m->u.reg_answer.granted &&
+                              m->u.reg_answer.counter < HIGH);
+    }
+    for (size_t i = 0; refused && i < cl->parcel_count; i++)
+        if (cl->parcels[i].at_ns == HELD)
+            cl->parcels[i].at_ns = cl->now_ns;
+    return refused;
+}
+
 static void note_end(kvi_refresh *refresh)
 {
     refresh->done = NULL;
 }
 
-static void refresh_at(scene *s, unsigned voter, bool patient)
+/* Returns true if another voter has refused the first attempt. */
+static bool refresh_at(scene *s, unsigned voter, bool patient)
 {
+    bool refused = false;
     kvi_refresh refresh = {
         .space = s->space, .key = kvi_slice_of("k", 1), .patient = patient, .done = note_end};
 
     cr_assert_eq(kvi_strong_refresh(&s->cl->nodes[s->replica[voter]].c->proposer, &refresh), KV_OK);
-    while (refresh.done)
+    while (refresh.done) {
+        refused |= release_at_refusal(s->cl);
         cr_assert(kvt_cluster_step(s->cl));
+    }
     cr_assert_eq(refresh.err, KV_OK, "at voter %u: %s", voter, kv_strerror(refresh.err));
+    return refused;
 }
 
 /* Returns how many replicas have accepted a version above the promise that was left. */
@@ -143,6 +174,27 @@ Test(strong_refresh, a_long_version_passes_a_promise_that_is_left)
     memset(value, 'x', sizeof value - 1);
     refresh_past_a_promise(value, true);
     refresh_past_a_promise(value, false);
+}
+
+/* In the first attempt the voters choose the ballot, so the proposer's own node never refuses it.
+ * That node gets its promise before the second one. */
+Test(strong_refresh, a_second_attempt_passes_a_promise_at_its_own_node)
+{
+    static char value[2 * KVI_STRONG_LONG_BYTES];
+    unsigned second_attempts = 0;
+
+    memset(value, 'x', sizeof value - 1);
+    for (unsigned run = 0; run < 8 * SEEDS; run++) {
+        scene s;
+
+        begin(&s, run + 1, value, true);
+        leave_promise(&s, REPLICAS - 1);
+        fail_put(&s, 0, true);
+        second_attempts += refresh_at(&s, 0, true);
+        cr_assert_eq(count_refreshed(&s), REPLICAS, "run %u: the replicas differ", run);
+        kvt_cluster_free(s.cl);
+    }
+    cr_assert_gt(second_attempts, 0);
 }
 
 /* Such a voter has no say in the ballot. It would compare itself with the others without end. */
