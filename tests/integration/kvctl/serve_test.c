@@ -165,12 +165,13 @@ TEST(journal_gets_priorities_instead_of_times, TAGS(clock))
 }
 
 /* Starts a node whose log is a pipe that the shell holds open and does not read. Then makes it log
- * more than the pipe and the queue hold. Each put logs several lines. */
-#define FLOODED_LOG                                                                    \
-    K "mkfifo log; exec 3<>log; " SERVE "--create --replicas 1 --durability os "       \
-      "--log-requests 2>log 3>&- & node=$!; trap 'kill -9 $node 2>/dev/null' EXIT;"    \
-      "seq 6000 | sed 's/.*/{\"key\":\"&\",\"value\":\"v\"}/' >keys.jsonl;"            \
-      "timeout 30 kvctl import -s $A1 --key-file cluster.key --timeout 20s keys.jsonl" \
+ * more than the pipe and the queue hold. Each put logs several lines. A node that has stopped makes
+ * a put time out. */
+#define FLOODED_LOG                                                                 \
+    K "mkfifo log; exec 3<>log; " SERVE "--create --replicas 1 --durability os "    \
+      "--log-requests 2>log 3>&- & node=$!; trap 'kill -9 $node 2>/dev/null' EXIT;" \
+      "seq 6000 | sed 's/.*/{\"key\":\"&\",\"value\":\"v\"}/' >keys.jsonl;"         \
+      "kvctl import -s $A1 --key-file cluster.key --timeout 20s keys.jsonl"         \
       " >/dev/null || { echo the node has stopped; exit; }; "
 
 TEST(node_serves_and_ends_while_its_log_is_not_read, TAGS(clock))
