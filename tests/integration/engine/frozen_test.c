@@ -15,5 +15,7 @@ Test(s8, frozen_views_beside_a_writer, TAGS(clock), .timeout = 300)
 
 Test(s8, many_frozen_views_beside_a_writer, TAGS(slow, clock), .timeout = 300)
 {
-    kvt_read_beside_writer(kvt_env_u64("SEED", 1), NULL, 240);
+    uint64_t kills = kvt_env_u64("KILLS", 30); /* the writer is killed after every 8 views */
+
+    kvt_read_beside_writer(kvt_env_u64("SEED", 1), NULL, 8 * (unsigned)kills);
 }
