@@ -261,10 +261,11 @@ Test(full_memory, deletes_free_memory_for_puts)
 }
 
 /* Keys of 439 bytes; of 8,800 in a placed store; of 5,024 under a snapshot; of 16,224; of 65,535 in
- * a placed store whose flushes fail; of 23,872 in one whose coordinator refuses the put. */
+ * a placed store; of 23,872 in one whose coordinator refuses the put. In the last one, flushes
+ * fail. */
 Test(full_memory, deletes_of_long_keys_free_memory)
 {
-    static const uint64_t seeds[] = {28, 20, 116, 76, 152, 288};
+    static const uint64_t seeds[] = {28, 20, 116, 76, 152, 288, 6188};
 
     for (size_t i = 0; i < sizeof seeds / sizeof seeds[0]; i++)
         run(seeds[i]);
