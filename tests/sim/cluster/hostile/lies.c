@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "api/store.h"
+#include "cluster/node/node.h"
 #include "cluster/wire/envelope.h"
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
@@ -123,6 +125,25 @@ static void cut(c8_liar *l)
         kvi_wire_finish(&l->out);
 }
 
+/* Returns true if the changes have made a watermark from an unknown node with a newer ring. A
+ * member that has joined while the receiver was away sends the same bytes, so the receiver must
+ * believe them (identity/watermarks.h, 4). */
+static bool is_watermark_of_new_member(const c8_liar *l, unsigned to)
+{
+    const kvi_ring *ring = kvi_node_ring(l->cluster->machines[to].db->store->node);
+    kvi_wire_header header;
+    kvi_wire_reader reader;
+    kvi_wire_message m;
+
+    if (kvi_wire_open(kvi_buf_slice(&l->out), &header, &reader) ||
+        header.epoch <= kvi_ring_epoch(ring) || kvi_ring_member_of(ring, header.from_node))
+        return false;
+    while (kvi_wire_next(&reader, &m) == KV_OK)
+        if (m.kind == KVI_WIRE_WATERMARKS)
+            return true;
+    return false;
+}
+
 void c8_liar_tell(c8_liar *l)
 {
     enum c8_lie lie = (enum c8_lie)kvt_rng_below(&l->rng, C8_LIES);
@@ -140,6 +161,8 @@ void c8_liar_tell(c8_liar *l)
     case C8_CHANGED:
         change(l, c1_chance(&l->rng, 50) ? KIND_AT : 0);
         kvi_wire_finish(&l->out);
+        if (is_watermark_of_new_member(l, to))
+            return;
         break;
     case C8_OTHER_UUID:
     case C8_OLD_EPOCH:
