@@ -129,6 +129,35 @@ SPREAD_TEST(a_document_in_a_queue_is_not_repeated)
     cr_assert_not(kvi_list_empty(&peer->dirty));
 }
 
+#define FAR_TRIP_NS (300 * KVI_MS_NS)
+
+static uint64_t far_away(void *user, uint64_t node)
+{
+    (void)user, (void)node;
+    return FAR_TRIP_NS;
+}
+
+/* The envelopes that a far member has sent before the document arrived still name its old epoch. */
+SPREAD_TEST(a_document_to_a_far_member_is_repeated_only_after_a_round_trip)
+{
+    kvi_node *node = n->m[0].node;
+    uint64_t away = n->m[AWAY].identity.node_id, epoch = nodes_epoch(n, AWAY);
+    const kvi_peer *peer = kvi_peers_find(&node->peers, away);
+    kvi_peer_membership *known = kvi_membership_of(&node->membership, peer);
+
+    miss_documents(1);
+    kvi_spread_send(&node->membership, away, epoch);
+    kvi_node_flush(node);
+    node->cluster.round_trip_ns = far_away;
+    known->ring_at = 0;
+    known->sent_ns -= FAR_TRIP_NS - 1;
+    kvi_spread_compare_epoch(&node->membership, away, epoch);
+    cr_assert(kvi_list_empty(&peer->dirty), "the document is sent twice");
+    known->sent_ns--;
+    kvi_spread_compare_epoch(&node->membership, away, epoch);
+    cr_assert_not(kvi_list_empty(&peer->dirty));
+}
+
 /* Lets a node ask, as long as it takes if all have the document. Returns the answer. */
 static bool adopted_by_all(unsigned i)
 {
