@@ -4,6 +4,7 @@
 #include "system/base/list.h"
 
 #include <criterion/criterion.h>
+#include <stdlib.h>
 
 struct item {
     int value;
@@ -64,4 +65,29 @@ Test(base_list, removing_twice_does_nothing)
     kvi_list_remove(&one.link);
     kvi_list_remove(&one.link);
     cr_assert(kvi_list_empty(&l));
+}
+
+/* Unit tests are not optimized, so only this function sees gcc's alias analysis. */
+#if defined(__GNUC__) && !defined(__clang__)
+#define OPTIMIZED __attribute__((noipa, optimize("O2", "strict-aliasing")))
+#else
+#define OPTIMIZED
+#endif
+
+/* Returns true if the compiler reads the word again after the write of a link. */
+OPTIMIZED static bool sees_write_of_link(kvi_list *l, uintptr_t *word)
+{
+    *word = 0;
+    l->next = l;
+    return *word != 0;
+}
+
+/* The header says why the loops that drain a list depend on this. */
+Test(base_list, a_link_may_alias_any_object)
+{
+    kvi_list *l = malloc(sizeof *l);
+
+    cr_assert_not_null(l);
+    cr_assert(sees_write_of_link(l, (void *)l), "the write of a link goes unnoticed");
+    free(l);
 }
