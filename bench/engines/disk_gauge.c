@@ -10,14 +10,25 @@
 
 #define GAUGE_MS 10
 
+static uint64_t thread_cpu_ns(void)
+{
+    struct timespec t;
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
+    return (uint64_t)t.tv_sec * KVI_SECOND_NS + (uint64_t)t.tv_nsec;
+}
+
 static void *weigh_on(void *of)
 {
     const struct timespec pause = {0, GAUGE_MS * (long)KVI_MS_NS};
     engine_disk_gauge *g = of;
+    uint64_t excluded = 0;
     while (!atomic_load(&g->stopping)) {
         uint64_t bytes = engine_store_disk(g->store);
         if (bytes > g->most)
             g->most = bytes;
+        uint64_t spent = thread_cpu_ns();
+        engine_usage_exclude(spent - excluded);
+        excluded = spent;
         nanosleep(&pause, NULL);
     }
     return NULL;

@@ -1,6 +1,7 @@
 /*
  * Measures the peak disk usage of a store while a row writes to it. A separate thread adds up the
- * sizes of its files every 10 ms, in the same way for all engines.
+ * sizes of its files every 10 ms, in the same way for all engines. Its processor time does not
+ * count as the engine's, or a store of many files would never seem to have settled.
  */
 #ifndef BENCH_ENGINE_DISK_GAUGE_H
 #define BENCH_ENGINE_DISK_GAUGE_H

@@ -46,13 +46,21 @@ static uint64_t read_proc(const char *path, const char *name, uint64_t unit)
     return value * unit;
 }
 
+static atomic_uint_fast64_t excluded_cpu_ns;
+
+void engine_usage_exclude(uint64_t cpu_ns)
+{
+    atomic_fetch_add(&excluded_cpu_ns, cpu_ns);
+}
+
 engine_usage engine_usage_now(void)
 {
     struct rusage u;
     getrusage(RUSAGE_SELF, &u);
     return (engine_usage){
         .cpu_ns = ((uint64_t)u.ru_utime.tv_sec + (uint64_t)u.ru_stime.tv_sec) * KVI_SECOND_NS +
-                  ((uint64_t)u.ru_utime.tv_usec + (uint64_t)u.ru_stime.tv_usec) * 1000u,
+                  ((uint64_t)u.ru_utime.tv_usec + (uint64_t)u.ru_stime.tv_usec) * 1000u -
+                  atomic_load(&excluded_cpu_ns),
         .written = read_proc("/proc/self/io", "write_bytes:", 1),
         .read = read_proc("/proc/self/io", "rchar:", 1)};
 }
@@ -209,7 +217,7 @@ bool engine_store_settle(engine_store *s, uint64_t *ns)
         if (interrupts_pending())
             return false;
         new = engine_usage_now();
-    } while (new.cpu_ns - old.cpu_ns > QUIET_CPU_NS || new.written != old.written);
+    } while (new.cpu_ns > old.cpu_ns + QUIET_CPU_NS || new.written != old.written);
     *ns = checked - begin;
     each_file(s->path, clean);
     return true;

@@ -47,6 +47,8 @@ typedef struct engine_usage {
 } engine_usage;
 
 engine_usage engine_usage_now(void);
+/** Subtracts the processor time that a measuring thread has spent from all later figures. */
+void engine_usage_exclude(uint64_t cpu_ns);
 /** Returns the peak resident memory in bytes since the last reset; 0: unknown. */
 uint64_t engine_peak(void);
 void engine_peak_reset(void);
