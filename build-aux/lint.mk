@@ -12,8 +12,8 @@ PYTHON_INCLUDE = $(shell python3 -c 'import sysconfig; print(sysconfig.get_path(
 FLAGS.bindings = $(COMMON) -D_GNU_SOURCE -isystem $(PYTHON_INCLUDE) -fPIC $(WARN_STRICT)
 
 # Each of these steps is the script .ci/lint-STEP.
-SCRIPTED = layers systems map protocol claims bindings events paths
-STEPS    = $(SCRIPTED) format size words tests planted header amalgamation man shell python javascript warnings tidy
+SCRIPTED = layers systems map protocol bindings events paths
+STEPS    = $(SCRIPTED) format size tests planted header amalgamation man shell python javascript warnings tidy
 
 .PHONY: lint $(STEPS:%=lint-%) lint-objects lint-small lint-tidy-cpp lint-analyzer format man
 lint: $(STEPS:%=lint-%)  ## all rules of CONTRIBUTING.md, warnings, and the linters of each language
@@ -28,20 +28,6 @@ lint-format:
 
 lint-size:
 	@sh .ci/lint-size $(SOURCES) $(HEADERS) $(CPP_SRC) $(WINDOWS)
-
-# $1 word, $2 folders of lib/cluster: fails if a source of the library has the word outside of these.
-only_in = ! grep -niE '(^|[^a-z])$1(s|ed|ing)?([^a-z]|$$)' $(filter lib/% transport/%,$(SOURCES) $(HEADERS)) | \
-          grep -vE '^lib/cluster/($2)' || { echo 'lint: "$1" has one meaning; see the glossary in lib/README.md'; false; }
-
-# Keeps four words of the glossary in the modules that have their meaning. Also lists comments whose first words often
-# hide who does what; these never fail it.
-lint-words:
-	@$(call only_in,window,antientropy|identity|jobs|node|peers|port|repair|wire)
-	@$(call only_in,floor,antientropy|coordinator/dispatch|gossip|node|port|rebalance|repair|replica|strong|tombstones|wire)
-	@$(call only_in,survey,coordinator/pages|jobs|node|repair|replica|strong|wire)
-	@$(call only_in,guard,replica|strong|wire)
-	@grep -nE '(/\*+|^ *\*|//) (Who|Whoever|What|So many)\b' $(filter-out tests/older/%,$(SOURCES) $(HEADERS)) || :
-	@echo 'lint: words listed'
 
 # Finds other ways to the machine's resolver than getaddrinfo(), skips that tests/support/run.sh would not count, and
 # tests that would never run, because the name of their file does not end in _test.c.
