@@ -184,7 +184,7 @@ windows:  ## build for Windows, and run examples under Wine; WINE_STEPS= names s
 
 BUGS ?= tests/planted
 
-.PHONY: planted self-test check-all check-status
+.PHONY: planted self-test check-all check-status soak
 planted: $(call objects,test,$(RUNNER_SRC)) $(WORKERS)  ## every planted bug must be caught; BUGS= names folders or files
 	@BUILD='$(BUILD)' sh .ci/planted $(call files_below,$(BUGS),*.bug)
 
@@ -198,8 +198,11 @@ self-test:  ## test the scripts and sanitizers that judge the tests; needs deps-
 	@$(MAKE) PROFILE=tsan $(BUILD)/tsan/tests/planted/race
 	@BUILD='$(BUILD)' bash .ci/self-test
 
-check-all:  ## everything at full length, in parts; goes on where it stopped; MINUTES= limits it, PARTS= names some
+check-all:  ## the checks before a release; goes on where it stopped; MINUTES= limits it, PARTS= names some
 	@BUILD='$(BUILD)' MINUTES='$(MINUTES)' bash .ci/check all $(PARTS)
 
-check-status:  ## which parts of check-all are missing or outdated
+check-status:  ## which parts of check-all have passed, and at which commit
 	@BUILD='$(BUILD)' bash .ci/check status
+
+soak:  ## fresh seeds of all simulations and fuzzers, and the long variants, for MINUTES=; PARTS= names some
+	@BUILD='$(BUILD)' MINUTES='$(MINUTES)' bash .ci/check soak $(PARTS)
