@@ -173,6 +173,15 @@ coverage:  ## the lines that `make test` executes, also in build/coverage/html; 
 models:  ## search the models of protocols for schedules that break them; FULL=1: deeper
 	@for model in tests/models/*.py; do python3 $$model $(if $(FULL),--full) || exit 1; done
 
+NEWEST = $(FETCHED)/newest
+
+.PHONY: test-newest
+test-newest:  ## the quick tests and the examples with the newest libuv and OpenSSL; needs deps-newest
+	@grep -H '^Version' $(NEWEST)/lib/pkgconfig/libuv.pc $(NEWEST)/lib/pkgconfig/openssl.pc
+	@$(MAKE) test examples demo BUILD='$(BUILD)/newest' CPPFLAGS='-isystem $(NEWEST)/include' \
+	  LDFLAGS='-L$(NEWEST)/lib -Wl,-rpath,$(NEWEST)/lib'
+	@BUILD='$(BUILD)/newest' bash .ci/examples
+
 WINE_STEPS ?= examples
 
 .PHONY: windows
