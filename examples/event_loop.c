@@ -335,13 +335,28 @@ static void open_server(struct host *h, uint16_t *port)
     event_loop_watch(h, &h->listener, EPOLLIN);
 }
 
+/* Some versions of libuv use an io_uring, whose kernel threads are listed with the process. */
+static bool is_kernel_thread(const char *task)
+{
+    char path[300], name[32];
+    bool found;
+    FILE *f;
+
+    (void)snprintf(path, sizeof path, "/proc/self/task/%s/comm", task);
+    f = fopen(path, "re");
+    found = f && fgets(name, sizeof name, f) && strncmp(name, "iou-", 4) == 0;
+    if (f)
+        (void)fclose(f);
+    return found;
+}
+
 static int count_threads(void)
 {
     DIR *tasks = opendir("/proc/self/task");
     int count = 0;
 
     for (struct dirent *e; tasks && (e = readdir(tasks)) != NULL;)
-        count += e->d_name[0] != '.';
+        count += e->d_name[0] != '.' && !is_kernel_thread(e->d_name);
     if (tasks)
         (void)closedir(tasks);
     return count;

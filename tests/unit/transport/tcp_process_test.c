@@ -52,6 +52,12 @@ static int count_threads(const char *name, int blocked, int open)
     return found > 0 ? wrong : -1;
 }
 
+/* From libuv 1.45 on, each loop has an io_uring, whose descriptor libuv hides. A child keeps it. */
+static int count_descriptors(void)
+{
+    return kvt_open_fds(NULL) - kvt_open_fds("anon_inode:[io_uring]");
+}
+
 Test(transport_tcp_process, a_child_of_fork_does_no_harm, TAGS(clock), .fini = kvt_ends_close)
 {
     struct kvt_end *a = kvt_end_open(NULL), *b;
@@ -59,14 +65,14 @@ Test(transport_tcp_process, a_child_of_fork_does_no_harm, TAGS(clock), .fini = k
     pid_t child;
 
     kvt_end_stop(a);
-    fds = kvt_open_fds(NULL); /* libuv keeps some descriptors permanently */
+    fds = count_descriptors(); /* libuv keeps some descriptors permanently */
     cr_assert_eq(kvt_end_start(a, a->address), KV_OK);
     b = kvt_end_open(NULL);
     cr_assert_eq(kvt_post(a, b->address, "1"), KV_OK);
     cr_assert(kvt_until_taken(b, 1));
     child = fork();
     if (child == 0) {
-        if (kvt_open_fds(NULL) != fds)
+        if (count_descriptors() != fds)
             _exit(1);
         a->t.stop(a->t.self);
         kv_tcp_free(a->tcp);
