@@ -1,5 +1,5 @@
 /*
- * Frozen views beside writers of the releases, which know nothing of such readers.
+ * Frozen views beside writers of the releases. Those before 0.3.0 know nothing of such readers.
  */
 #include <criterion/criterion.h>
 
@@ -17,7 +17,12 @@ Test(upgrade, frozen_views_of_the_second_release, TAGS(clock), .timeout = 300)
     kvt_read_beside_writer(kvt_env_u64("SEED", 1), "e9a7010", 48);
 }
 
-Test(upgrade, frozen_views_of_the_last_release, TAGS(clock), .timeout = 300)
+Test(upgrade, frozen_views_of_the_third_release, TAGS(clock), .timeout = 300)
 {
     kvt_read_beside_writer(kvt_env_u64("SEED", 1), "6ae4130a", 24);
+}
+
+Test(upgrade, frozen_views_of_the_last_release, TAGS(clock), .timeout = 300)
+{
+    kvt_read_beside_writer(kvt_env_u64("SEED", 1), "a96fbfc0", 24);
 }

@@ -1,14 +1,13 @@
 /*
- * Changes of a policy beside members, clients and programs of the releases, which know no such
- * change. The test makes them as a client of today.
+ * Changes of a policy beside members, clients and programs of the releases. Those before 0.3.0
+ * know no such change. The test makes them as a client of today.
  */
 #include <criterion/criterion.h>
 
 #include "integration/processes/keys.h"
 #include "support/check.h"
 #include "support/tags.h"
-
-#define TEST(name) Test(upgrade, name, TAGS(clock), .fini = metal_fini, .timeout = 300)
+#include "upgrade/releases.h"
 
 #define MEMBERS      3u
 #define OUTSIDER     3u   /* a node that joins later, or a client */
@@ -151,17 +150,32 @@ static void change_beside(const char *release, int refusal)
 
 TEST(a_policy_changes_only_without_the_first_release)
 {
-    change_beside("9eb56f1", KV_EUNAVAILABLE);
+    change_beside(FIRST, KV_EUNAVAILABLE);
 }
 
 TEST(a_policy_changes_only_without_the_second_release)
 {
-    change_beside("e9a7010", KV_ENOTSUP);
+    change_beside(SECOND, KV_ENOTSUP);
 }
 
-TEST(a_policy_changes_only_without_the_last_release)
+TEST(a_policy_changes_only_without_the_third_release)
 {
-    change_beside("6ae4130a", KV_ENOTSUP);
+    change_beside(THIRD, KV_ENOTSUP);
+}
+
+TEST(a_policy_changes_beside_the_last_release)
+{
+    metal_request like = metal_in_time();
+    metal *m = new_cluster(2);
+    kv *admin;
+
+    m->nodes[1].release = LAST;
+    admin = start(m);
+    metal_write_keys(m, 1, &like);
+    change_to(m, admin, 3);
+    metal_all_have(m, 1);
+    OK(kv_close(admin));
+    metal_free(m);
 }
 
 /* --- a client that was not upgraded ----------------------------------------------------------- */
@@ -185,7 +199,7 @@ static void client_outlives_change(uint8_t from, uint8_t to)
     metal_node *client = &m->nodes[OUTSIDER];
     static metal_answer a;
 
-    client->release = "6ae4130a";
+    client->release = THIRD;
     client->setup.client = true;
     client->setup.durability = KV_DEFAULT;
     *client->setup.dir = '\0';
@@ -210,12 +224,12 @@ static void client_outlives_change(uint8_t from, uint8_t to)
     metal_free(m);
 }
 
-TEST(a_client_of_the_last_release_meets_more_replicas)
+TEST(a_client_of_the_third_release_meets_more_replicas)
 {
     client_outlives_change(1, 3);
 }
 
-TEST(a_client_of_the_last_release_meets_fewer_replicas)
+TEST(a_client_of_the_third_release_meets_fewer_replicas)
 {
     client_outlives_change(3, 1);
 }

@@ -4,8 +4,11 @@
 #ifndef KVT_UPGRADE_RELEASES_H
 #define KVT_UPGRADE_RELEASES_H
 
+#define TEST(name) Test(upgrade, name, TAGS(clock), .fini = metal_fini, .timeout = 300)
+
 #define FIRST  "9eb56f1"
 #define SECOND "e9a7010"
-#define LAST   "6ae4130a"
+#define THIRD  "6ae4130a"
+#define LAST   "a96fbfc0"
 
 #endif

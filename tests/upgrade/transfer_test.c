@@ -60,24 +60,32 @@ static void move_between(const char *first, const char *other)
     metal_free(m);
 }
 
-Test(upgrade, data_moves_from_a_release_and_back, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(data_moves_from_a_release_and_back)
 {
     move_between(SECOND, NULL);
 }
 
-Test(upgrade, data_moves_to_a_release_and_back, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(data_moves_to_a_release_and_back)
 {
     move_between(NULL, SECOND);
 }
 
-Test(upgrade, data_moves_from_the_last_release_and_back, TAGS(clock), .fini = metal_fini,
-     .timeout = 300)
+TEST(data_moves_from_the_third_release_and_back)
+{
+    move_between(THIRD, NULL);
+}
+
+TEST(data_moves_from_the_last_release_and_back)
 {
     move_between(LAST, NULL);
 }
 
-Test(upgrade, data_moves_to_the_last_release_and_back, TAGS(clock), .fini = metal_fini,
-     .timeout = 300)
+TEST(data_moves_to_the_third_release_and_back)
+{
+    move_between(NULL, THIRD);
+}
+
+TEST(data_moves_to_the_last_release_and_back)
 {
     move_between(NULL, LAST);
 }
@@ -190,13 +198,12 @@ static void strip_beside(const char *release, uint8_t conflict)
     metal_free(m);
 }
 
-Test(upgrade, stripped_values_reach_a_release, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(stripped_values_reach_a_release)
 {
     strip_beside(SECOND, KV_SIBLINGS);
 }
 
-Test(upgrade, stripped_values_reach_a_release_with_last_write_wins, TAGS(clock), .fini = metal_fini,
-     .timeout = 300)
+TEST(stripped_values_reach_a_release_with_last_write_wins)
 {
     strip_beside(SECOND, KV_LAST_WRITE_WINS);
 }

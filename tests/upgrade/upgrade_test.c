@@ -5,7 +5,7 @@
  * newer one. The answers to the clients are checked as processes/history.h describes. KV_CLIENT
  * processes of both versions run at the same time.
  *
- * `make upgrade` builds the released versions (RELEASED in the Makefile) from the repository's
+ * `make upgrade` builds the released versions (RELEASED in tests/tests.mk) from the repository's
  * history. SEED= another run.
  */
 #include <criterion/criterion.h>
@@ -42,7 +42,7 @@ static void upgrade(unsigned number, const char *release, const c7_step *steps, 
     c7_run(&plan);
 }
 
-Test(upgrade, node_by_node, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(node_by_node)
 {
     static const c7_step steps[] = {{2, NULL, false},  {1, SECOND, false}, {0, NULL, false},
                                     {2, FIRST, false}, {1, NULL, true},    {2, NULL, false}};
@@ -50,7 +50,7 @@ Test(upgrade, node_by_node, TAGS(clock), .fini = metal_fini, .timeout = 300)
     upgrade(1, FIRST, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, node_by_node_with_last_write_wins, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(node_by_node_with_last_write_wins)
 {
     static const c7_step steps[] = {
         {0, NULL, false}, {1, NULL, true}, {0, FIRST, false}, {2, NULL, false}, {0, NULL, false}};
@@ -58,7 +58,7 @@ Test(upgrade, node_by_node_with_last_write_wins, TAGS(clock), .fini = metal_fini
     upgrade(2, FIRST, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, node_by_node_from_a_later_release, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(node_by_node_from_a_later_release)
 {
     static const c7_step steps[] = {
         {1, NULL, true}, {0, NULL, false}, {1, SECOND, false}, {2, NULL, false}, {1, NULL, false}};
@@ -67,8 +67,7 @@ Test(upgrade, node_by_node_from_a_later_release, TAGS(clock), .fini = metal_fini
 }
 
 /* Nodes of three versions are witnesses of each other's writes. */
-Test(upgrade, node_by_node_through_a_later_release_with_last_write_wins, TAGS(clock),
-     .fini = metal_fini, .timeout = 300)
+TEST(node_by_node_through_a_later_release_with_last_write_wins)
 {
     static const c7_step steps[] = {
         {0, NULL, false}, {1, SECOND, true}, {0, FIRST, false}, {2, NULL, false}, {0, NULL, false}};
@@ -76,7 +75,7 @@ Test(upgrade, node_by_node_through_a_later_release_with_last_write_wins, TAGS(cl
     upgrade(4, FIRST, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, node_by_node_with_a_strong_keyspace, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(node_by_node_with_a_strong_keyspace)
 {
     static const c7_step steps[] = {
         {1, NULL, true}, {0, NULL, false}, {1, SECOND, false}, {2, NULL, true}, {1, NULL, false}};
@@ -84,8 +83,7 @@ Test(upgrade, node_by_node_with_a_strong_keyspace, TAGS(clock), .fini = metal_fi
     upgrade(5, SECOND, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, node_by_node_with_a_strong_keyspace_and_last_write_wins, TAGS(clock),
-     .fini = metal_fini, .timeout = 300)
+TEST(node_by_node_with_a_strong_keyspace_and_last_write_wins)
 {
     static const c7_step steps[] = {
         {2, NULL, false}, {0, SECOND, true}, {0, NULL, false}, {2, NULL, true}, {1, NULL, false}};
@@ -93,22 +91,36 @@ Test(upgrade, node_by_node_with_a_strong_keyspace_and_last_write_wins, TAGS(cloc
     upgrade(6, SECOND, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, from_the_last_release_with_a_strong_keyspace, TAGS(clock), .fini = metal_fini,
-     .timeout = 300)
+TEST(from_the_third_release_with_a_strong_keyspace)
+{
+    static const c7_step steps[] = {
+        {1, NULL, true}, {0, NULL, false}, {1, THIRD, false}, {2, NULL, true}, {1, NULL, false}};
+
+    upgrade(7, THIRD, steps, sizeof steps / sizeof *steps);
+}
+
+TEST(from_the_last_release_with_a_strong_keyspace)
 {
     static const c7_step steps[] = {
         {1, NULL, true}, {0, NULL, false}, {1, LAST, false}, {2, NULL, true}, {1, NULL, false}};
 
-    upgrade(7, LAST, steps, sizeof steps / sizeof *steps);
+    upgrade(9, LAST, steps, sizeof steps / sizeof *steps);
 }
 
-Test(upgrade, from_the_last_release_with_last_write_wins, TAGS(clock), .fini = metal_fini,
-     .timeout = 300)
+TEST(from_the_third_release_with_last_write_wins)
+{
+    static const c7_step steps[] = {
+        {2, NULL, false}, {0, NULL, true}, {2, THIRD, true}, {1, NULL, false}, {2, NULL, false}};
+
+    upgrade(8, THIRD, steps, sizeof steps / sizeof *steps);
+}
+
+TEST(from_the_last_release_with_last_write_wins)
 {
     static const c7_step steps[] = {
         {2, NULL, false}, {0, NULL, true}, {2, LAST, true}, {1, NULL, false}, {2, NULL, false}};
 
-    upgrade(8, LAST, steps, sizeof steps / sizeof *steps);
+    upgrade(10, LAST, steps, sizeof steps / sizeof *steps);
 }
 
 static void be_client(metal *m, unsigned i, const char *release)
@@ -160,18 +172,23 @@ static void upgrade_under_clients(const char *older, const char *newer)
     metal_free(m);
 }
 
-Test(upgrade, clients_of_any_version, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(clients_of_any_version)
 {
     upgrade_under_clients(FIRST, SECOND);
 }
 
-Test(upgrade, clients_of_the_last_release, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(clients_of_the_third_release)
+{
+    upgrade_under_clients(THIRD, THIRD);
+}
+
+TEST(clients_of_the_last_release)
 {
     upgrade_under_clients(LAST, LAST);
 }
 
 /* After its upgrade each node has a new identity, and gets its data from the others. */
-Test(upgrade, nodes_in_memory, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(nodes_in_memory)
 {
     metal_request like = metal_in_time();
     metal *m;
@@ -244,14 +261,12 @@ static void call_release(const char *release, int refusal)
     metal_free(m);
 }
 
-Test(upgrade, a_call_on_the_first_release_times_out, TAGS(clock), .fini = metal_fini,
-     .timeout = 300)
+TEST(a_call_on_the_first_release_times_out)
 {
     call_release(FIRST, KV_EUNAVAILABLE);
 }
 
-Test(upgrade, a_call_on_the_second_release_is_refused, TAGS(clock), .fini = metal_fini,
-     .timeout = 300)
+TEST(a_call_on_the_second_release_is_refused)
 {
     call_release(SECOND, KV_ENOTSUP);
 }
@@ -313,7 +328,7 @@ static void add_together(metal *m, kv *const spaces[2], counter *c)
 }
 
 /* Clients of today add while all voters run a release, and after each of them is upgraded. */
-Test(upgrade, voters_of_a_release_decide_additions, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(voters_of_a_release_decide_additions)
 {
     metal_request strong = metal_in_time();
     metal *m = metal_new(5); /* the last two only have the clients' addresses */
@@ -346,13 +361,17 @@ Test(upgrade, voters_of_a_release_decide_additions, TAGS(clock), .fini = metal_f
     metal_free(m);
 }
 
-Test(upgrade, a_watch_follows_nodes_of_a_release, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(a_watch_follows_nodes_of_a_release)
 {
     upgrade_while_watching(SECOND);
 }
 
-Test(upgrade, a_watch_follows_nodes_of_the_last_release, TAGS(clock), .fini = metal_fini,
-     .timeout = 300)
+TEST(a_watch_follows_nodes_of_the_third_release)
+{
+    upgrade_while_watching(THIRD);
+}
+
+TEST(a_watch_follows_nodes_of_the_last_release)
 {
     upgrade_while_watching(LAST);
 }
@@ -369,9 +388,9 @@ static const char *long_key_of(unsigned i)
 
 /* The first two releases skip the directories of pieces, and read indexes and filters whole. All
  * but the first would repair a table that they take for damaged, so they must log no damage. */
-Test(upgrade, releases_read_the_tables_of_today, TAGS(clock), .fini = metal_fini, .timeout = 300)
+TEST(releases_read_the_tables_of_today)
 {
-    static const char *const releases[] = {FIRST, SECOND, LAST};
+    static const char *const releases[] = {FIRST, SECOND, THIRD, LAST};
     metal_request like = metal_in_time();
     static metal_answer a;
     metal *m = metal_new(1);

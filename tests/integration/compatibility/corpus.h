@@ -5,8 +5,9 @@
  * from the generator's own record of its writes.
  *
  * tests/corpus/FORMAT has what the first library of that format wrote. tests/corpus/FORMAT-COMMIT
- * has what the library of that commit wrote. The releases are 9eb56f1, e9a7010 and 6ae4130a. The
- * stores of the commits between them show the stages of the format, and cost no build:
+ * has what the library of that commit wrote. The releases are 9eb56f1, e9a7010, 6ae4130a and
+ * a96fbfc0. The stores of the commits between them show the stages of the format, and cost no
+ * build:
  *
  *   1          0.1.0 as of commit 9eb56f1
  *   1-3e5dc2c  0.1.0 as of commit 3e5dc2c: a manifest has a second note (journal/journal_format.h)
@@ -21,6 +22,7 @@
  *   1-c0ca89e  0.3.0 as of commit c0ca89e: only a node that records a loss (membership/losses.c)
  *   1-4bc6dd9  0.3.0 as of commit 4bc6dd9: only a cluster with changed policies (ring format 6)
  *   1-2fb6dfa  0.3.0 as of commit 2fb6dfa: only a node whose record of a loss names the keyspaces
+ *   1-a96fbfc  release 0.3.0
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
