@@ -78,20 +78,21 @@ static X509 *unsigned_certificate(EVP_PKEY *key, X509 *issuer, const char *name,
 {
     X509 *x = X509_new();
     BIGNUM *serial = BN_new();
-    X509_NAME *subject;
+    X509_NAME *subject = X509_NAME_new();
 
-    MUST(x && serial && X509_set_version(x, X509_VERSION_3));
+    MUST(x && serial && subject && X509_set_version(x, X509_VERSION_3));
     MUST(BN_rand(serial, 127, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY));
     MUST(BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(x)));
     BN_free(serial);
     MUST(X509_gmtime_adj(X509_getm_notBefore(x), from_s));
     MUST(X509_gmtime_adj(X509_getm_notAfter(x), until_s));
     MUST(X509_set_pubkey(x, key));
-    subject = X509_get_subject_name(x);
     if (name[0] != '\0')
         MUST(X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_UTF8, (const unsigned char *)name,
                                         -1, -1, 0));
     MUST(X509_set_issuer_name(x, issuer ? X509_get_subject_name(issuer) : subject));
+    MUST(X509_set_subject_name(x, subject));
+    X509_NAME_free(subject);
     return x;
 }
 
