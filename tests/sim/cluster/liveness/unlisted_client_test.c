@@ -136,7 +136,10 @@ Test(unlisted_client, is_answered_only_by_nodes_that_it_has_asked, .init = begin
 
     open_nodes();
     use_keyspace("plain", &policy);
-    policy.conflict = KV_STRONG;
+    policy.conflict = KV_LAST_WRITE_WINS;
+    use_keyspace("last-write-wins", &policy);
+    policy = (kv_policy)KV_POLICY_INIT;
+    policy.mode = KV_STRONG;
     use_keyspace("strong", &policy);
     cr_assert_eq(sim->net.unconnected, 0);
     cr_assert_eq(members_at(0), NODES);
