@@ -2,7 +2,7 @@
  * Stores whose live data have a constant size for days while all of them are replaced: sessions and
  * samples that expire, a queue, and old ranges that are deleted.
  *
- * 1. All live entries are found, and no others.
+ * 1. All live entries are found with their values, and no others.
  * 2. On average, the files are not larger at the end than at the beginning. At no time do they take
  *    twice that space, although a compaction has its input and its output on the disk at once.
  * 3. Finding the first live key reads only a few blocks, however many dead entries precede it.
@@ -18,6 +18,7 @@
 
 #include "sim/engine/machine.h"
 #include "support/rng.h"
+#include "system/base/hash.h"
 
 #define MINUTE_NS    KVI_MINUTE_NS
 #define MINUTE_MS    UINT64_C(60000)
@@ -33,6 +34,12 @@
 #define BLOCKS_PUTS  (SEARCH_EVERY * PER_MINUTE / 2)
 #define BLOCKS_DELS  (SEARCH_EVERY * PER_MINUTE / 8)
 
+/** What the store must have for a key. */
+typedef struct expected {
+    uint64_t value_hash;
+    uint64_t dead_from; /* the first minute without a value; 0: deleted, or not put yet */
+} expected;
+
 typedef struct steady {
     kvt_machine m;
     kvt_plan plan;
@@ -42,6 +49,7 @@ typedef struct steady {
     uint64_t peak;         /* largest disk usage in bytes */
     uint64_t blocks;       /* most blocks read to find the first key */
     uint64_t blocks_again; /* the same for a search that follows another at once */
+    expected keys[MINUTES][PER_MINUTE];
 } steady;
 
 /** Writes the data of one minute. */
@@ -61,6 +69,8 @@ static void put(steady *s, uint32_t minute, uint32_t i, uint64_t ttl_ms)
     for (size_t k = 0; k < sizeof value; k++)
         value[k] = (char)kvt_rng_below(&s->rng, 256);
     op.ttl_ms = ttl_ms;
+    s->keys[minute][i].value_hash = kvi_hash64(value, sizeof value, 0);
+    s->keys[minute][i].dead_from = ttl_ms ? minute + ttl_ms / MINUTE_MS : UINT64_MAX;
     cr_assert_eq(kv_put(s->m.db, key, 13, value, sizeof value, &op, NULL), KV_OK, "%s",
                  kv_error_detail());
 }
@@ -89,6 +99,7 @@ static void queue(steady *s, uint32_t minute)
             continue;
         key_text(minute - LIVE, i, key);
         cr_assert_eq(kv_delete(s->m.db, key, 13, NULL, NULL), KV_OK);
+        s->keys[minute - LIVE][i].dead_from = 0;
     }
 }
 
@@ -104,6 +115,7 @@ static void ranges(steady *s, uint32_t minute)
     key_text(minute - LIVE, 0, end);
     old.to = (kv_slice){end, 13};
     cr_assert_eq(kv_delete_range(s->m.db, &old, NULL, NULL), KV_OK, "%s", kv_error_detail());
+    memset(s->keys, 0, (minute - LIVE) * sizeof s->keys[0]);
 }
 
 static uint64_t blocks_read(const steady *s)
@@ -114,34 +126,41 @@ static uint64_t blocks_read(const steady *s)
     return now.cache_hits + now.cache_misses;
 }
 
-/** Finds the first key, which must belong to the oldest live minute. Raises *most to the number
- *  of blocks read. */
-static void find_first(steady *s, uint32_t minute, uint64_t *most)
+/** Compares the first entries of a scan, at most `limit`, with those alive in the minute `now`. */
+static void check_entries(steady *s, uint32_t now, uint32_t limit)
 {
-    uint64_t before = blocks_read(s);
-    char least[20];
-    kv_entry first = KV_ENTRY_INIT;
+    kv_entry e = KV_ENTRY_INIT;
     kv_iter *it;
 
     cr_assert_eq(kv_iter_open(s->m.db, NULL, &it), KV_OK);
-    cr_assert_eq(kv_iter_next(it, &first), KV_OK);
-    key_text(minute < LIVE + 10 ? 0 : minute - LIVE - 10, 0, least);
-    cr_assert_geq(memcmp(first.key.data, least, 13), 0, "%s: minute %u begins with %.13s", s->name,
-                  minute, (const char *)first.key.data);
+    for (uint32_t n = 0; n < MINUTES * PER_MINUTE && limit > 0; n++) {
+        const expected *k = &s->keys[n / PER_MINUTE][n % PER_MINUTE];
+        char key[20];
+
+        if (now >= k->dead_from)
+            continue;
+        key_text(n / PER_MINUTE, n % PER_MINUTE, key);
+        cr_assert_eq(kv_iter_next(it, &e), KV_OK, "%s: minute %u lacks %s", s->name, now, key);
+        cr_assert(e.key.len == 13 && memcmp(e.key.data, key, 13) == 0,
+                  "%s: minute %u has %.*s in place of %s", s->name, now, (int)e.key.len,
+                  (const char *)e.key.data, key);
+        cr_assert_eq(kvi_hash64(e.value.data, e.value.len, 0), k->value_hash,
+                     "%s: %s has another value", s->name, key);
+        limit--;
+    }
+    if (limit > 0)
+        cr_assert_eq(kv_iter_next(it, &e), KV_ENOTFOUND, "%s: minute %u has a dead key", s->name,
+                     now);
     kv_iter_close(it);
-    *most = kvi_max_u64(*most, blocks_read(s) - before);
 }
 
-static uint32_t count_keys(steady *s)
+/** Finds the first live key. Raises *most to the number of blocks read. */
+static void find_first(steady *s, uint32_t now, uint64_t *most)
 {
-    uint32_t n = 0;
-    kv_iter *it;
+    uint64_t before = blocks_read(s);
 
-    cr_assert_eq(kv_iter_open(s->m.db, NULL, &it), KV_OK);
-    while (kv_iter_next(it, NULL) == KV_OK)
-        n++;
-    kv_iter_close(it);
-    return n;
+    check_entries(s, now, 1);
+    *most = kvi_max_u64(*most, blocks_read(s) - before);
 }
 
 static void leave_alone(steady *s)
@@ -170,12 +189,13 @@ static uint64_t blocks_dying(minute_fn *happens)
     return happens == sessions ? BLOCKS_PUTS : 0;
 }
 
-static void run(const char *name, minute_fn *happens, uint32_t least)
+static void run(const char *name, minute_fn *happens)
 {
     static steady s;
     uint64_t seed = kvt_env_u64("SEED", 1);
 
-    s = (steady){.name = name};
+    memset(&s, 0, sizeof s);
+    s.name = name;
     kvt_plan_tiny(&s.plan);
     s.plan.options.compression = KV_COMPRESS_NONE;
     kvt_rng_init(&s.rng, seed);
@@ -194,10 +214,12 @@ static void run(const char *name, minute_fn *happens, uint32_t least)
         if (minute >= MINUTES - PERIOD)
             s.late += used / PERIOD;
         if (minute > EARLY && minute % SEARCH_EVERY == 0) {
-            find_first(&s, minute, &s.blocks);
-            find_first(&s, minute, &s.blocks_again);
+            find_first(&s, minute + 1, &s.blocks);
+            find_first(&s, minute + 1, &s.blocks_again);
         }
         if (minute % 500 == 499) {
+            /* A scan could make later searches cheaper, so it runs only before a restart. */
+            check_entries(&s, minute + 1, UINT32_MAX);
             cr_assert_eq(kvt_machine_close(&s.m), KV_OK);
             kvi_sim_env_restart(&s.m.env);
             cr_assert_eq(kvt_machine_open(&s.m), KV_OK);
@@ -209,13 +231,13 @@ static void run(const char *name, minute_fn *happens, uint32_t least)
             name, (unsigned long long)s.early >> 10, (unsigned long long)s.late >> 10,
             (unsigned long long)s.peak >> 10, (unsigned long long)s.blocks,
             (unsigned long long)s.blocks_again);
-    cr_assert_geq(count_keys(&s), least);
-    cr_assert_leq(count_keys(&s), (LIVE + 10) * PER_MINUTE);
+    check_entries(&s, MINUTES, UINT32_MAX);
     cr_assert_leq(s.late, s.early + s.early / 10);
     cr_assert_lt(s.peak, 2 * s.early);
     cr_assert_leq(s.blocks, BLOCKS_MAX + blocks_dying(happens));
     cr_assert_leq(s.blocks_again, BLOCKS_MAX);
     leave_alone(&s);
+    check_entries(&s, MINUTES + LIVE, UINT32_MAX);
     cr_assert_eq(kvt_machine_close(&s.m), KV_OK);
     kvt_machine_deinit(&s.m);
 }
@@ -255,7 +277,8 @@ static void only_read(read_fn *read)
     uint64_t full;
     char key[20];
 
-    s = (steady){.name = "only read"};
+    memset(&s, 0, sizeof s);
+    s.name = "only read";
     kvt_plan_tiny(&s.plan);
     s.plan.options.compression = KV_COMPRESS_NONE;
     kvt_rng_init(&s.rng, 1);
@@ -286,20 +309,20 @@ Test(steady, a_read_of_an_expired_key_frees_the_space_of_all)
 
 Test(steady, sessions)
 {
-    run("sessions", sessions, (LIVE - 1) * PER_MINUTE);
+    run("sessions", sessions);
 }
 
 Test(steady, mixed)
 {
-    run("mixed", mixed, (LIVE - 1) * PER_MINUTE / 8);
+    run("mixed", mixed);
 }
 
 Test(steady, queue)
 {
-    run("queue", queue, LIVE * PER_MINUTE);
+    run("queue", queue);
 }
 
 Test(steady, ranges)
 {
-    run("ranges", ranges, LIVE * PER_MINUTE);
+    run("ranges", ranges);
 }
