@@ -204,9 +204,10 @@ struct kvi_lsm {
     kvi_lsm_throttle throttle;
     uint64_t deleted_runs_seq; /* iterators below this sequence report no deleted runs */
 
-    kvi_os_mutex snapshot_lock; /* protects `snapshots` and `iters` */
+    kvi_os_mutex snapshot_lock; /* protects the next three fields */
     kvi_list snapshots;         /* ascending by seq; includes the snapshots of iterators */
     kvi_list iters;             /* all open iterators, linked by kvi_lsm_iter.link */
+    uint64_t release_requests;  /* made to the iterators so far (iter_release.c, 5) */
 
     struct kvi_lsm_compaction *compaction; /* in progress; belongs to the compaction task */
     /* The last compaction failed for lack of file descriptors and is retried. The compaction

@@ -57,6 +57,7 @@ struct kvi_lsm_iter {
     kvi_cursor *c;
     _Atomic bool busy;  /* a call is in progress */
     _Atomic bool asked; /* it was asked to release the view */
+    uint64_t asked_by;  /* the request that has set `asked`; requires `snapshot_lock` */
     kvi_list link;      /* kvi_lsm.iters */
     /* Keeps entries visible at seq in later views. Not on the list if the caller has a snapshot
      * there. */
@@ -140,6 +141,11 @@ void kvi_lsm_iter_drop_cursor(kvi_lsm_iter *it);
 /** Slow paths of kvi_lsm_iter_claim() and kvi_lsm_iter_ready(). */
 void kvi_lsm_iter_keep_view(kvi_lsm_iter *it);
 int kvi_lsm_iter_resume(kvi_lsm_iter *it) KVI_NODISCARD;
+/** Asks all iterators to release their views. Returns the number of this request; 0: there is no
+ *  iterator. */
+uint64_t kvi_lsm_iters_ask(kvi_lsm *l);
+/** Takes the views of idle iterators. The caller has passed a barrier since it made the request. */
+void kvi_lsm_iters_take_views(kvi_lsm *l, uint64_t request);
 
 /** Begins a call. Between calls, other threads may take the view and the cursor. */
 static inline void kvi_lsm_iter_enter(kvi_lsm_iter *it)

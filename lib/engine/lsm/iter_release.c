@@ -12,6 +12,10 @@
  *    read. Both sides need a memory barrier in between. Moves are frequent and new views are rare,
  *    so this file has the costly side (os/thread.h). If the kernel refuses the barrier, nothing is
  *    taken from idle iterators.
+ * 5. A flush and a compaction may be here at once. A thread's barrier covers only an `asked` that
+ *    was set before it. If the iterator has cleared the flag since, and the other thread has set it
+ *    again, `busy` may be stale. So requests are numbered, and a thread leaves an iterator to the
+ *    later request that has set its flag.
  */
 #include "engine/lsm/iter_impl.h"
 #include "system/base/check.h"
@@ -107,27 +111,32 @@ int kvi_lsm_iter_resume(kvi_lsm_iter *it)
 
 /* --- on the thread that replaced the view ------------------------------------------------- */
 
-static bool ask_all(kvi_lsm *l)
+uint64_t kvi_lsm_iters_ask(kvi_lsm *l)
 {
-    bool any;
+    uint64_t request;
 
     kvi_os_mutex_lock(&l->snapshot_lock);
-    any = !kvi_list_empty(&l->iters);
-    KVI_LIST_EACH(n, &l->iters)
-        atomic_store(&KVI_CONTAINER_OF(n, kvi_lsm_iter, link)->asked, true);
+    request = kvi_list_empty(&l->iters) ? 0 : ++l->release_requests;
+    KVI_LIST_EACH(n, &l->iters) {
+        kvi_lsm_iter *it = KVI_CONTAINER_OF(n, kvi_lsm_iter, link);
+
+        if (!atomic_exchange(&it->asked, true))
+            it->asked_by = request;
+    }
     kvi_os_mutex_unlock(&l->snapshot_lock);
-    return any;
+    return request;
 }
 
-/* Returns whether the iterator was asked, is idle, and has a view that is not current. Requires
- * `snapshot_lock`. */
-static bool can_take(kvi_lsm *l, kvi_lsm_iter *it)
+/* Returns whether the iterator was asked by this request or an earlier one, is idle, and has a view
+ * that is not current. Requires `snapshot_lock`. */
+static bool can_take(kvi_lsm *l, kvi_lsm_iter *it, uint64_t request)
 {
-    return atomic_load(&it->asked) && !atomic_load_explicit(&it->busy, memory_order_acquire) &&
-           it->c && it->view != atomic_load(&l->view);
+    return atomic_load(&it->asked) && it->asked_by <= request &&
+           !atomic_load_explicit(&it->busy, memory_order_acquire) && it->c &&
+           it->view != atomic_load(&l->view);
 }
 
-static uint32_t take_some(kvi_lsm *l, taken *out)
+static uint32_t take_some(kvi_lsm *l, uint64_t request, taken *out)
 {
     uint32_t count = 0;
 
@@ -141,7 +150,7 @@ static uint32_t take_some(kvi_lsm *l, taken *out)
             kvi_list_push_back(n, &l->iters);
             break;
         }
-        if (!can_take(l, it) || !position_on_key(it, true))
+        if (!can_take(l, it, request) || !position_on_key(it, true))
             continue;
         out[count++] = (taken){it->c, it->view, it->shade};
         it->c = NULL;
@@ -152,19 +161,25 @@ static uint32_t take_some(kvi_lsm *l, taken *out)
     return count;
 }
 
-void kvi_lsm_iters_release_views(kvi_lsm *l)
+void kvi_lsm_iters_take_views(kvi_lsm *l, uint64_t request)
 {
     taken list[TAKEN_MAX];
     uint32_t count;
 
-    if (!ask_all(l) || !kvi_os_thread_barrier())
-        return;
     do {
-        count = take_some(l, list);
+        count = take_some(l, request, list);
         for (uint32_t i = 0; i < count; i++) {
             list[i].c->ops->close(list[i].c);
             kvi_lsm_view_unref(list[i].view);
             kvi_lsm_range_filter_deinit(&list[i].shade);
         }
     } while (count == TAKEN_MAX);
+}
+
+void kvi_lsm_iters_release_views(kvi_lsm *l)
+{
+    uint64_t request = kvi_lsm_iters_ask(l);
+
+    if (request != 0 && kvi_os_thread_barrier())
+        kvi_lsm_iters_take_views(l, request);
 }

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/lsm/iter_impl.h"
 #include "engine/manifest/file_names.h"
 #include "support/lsm_fixture.h"
 #include "support/tags.h"
@@ -68,6 +69,29 @@ Test(lsm_iter_open, keeps_its_view_while_others_write, .init = setup, .fini = te
     cr_assert_eq(kvi_lsm_iter_renew(it, NULL, KVI_LSM_SEQ_LATEST), KV_OK);
     cr_assert_eq(kvt_lsm_count_up(it), 0);
     kvi_lsm_iter_close(it);
+}
+
+/* The steps of a flush and a compaction, in the order of iter_release.c, 5. */
+Test(lsm_iter_open, loses_its_view_only_after_the_barrier_of_its_request, .init = setup,
+     .fini = teardown)
+{
+    kvi_lsm_iter *idle, *used;
+    uint64_t flush, compaction;
+
+    load_small();
+    idle = open_iter(&everything, KVI_LSM_SEQ_LATEST);
+    used = open_iter(&everything, KVI_LSM_SEQ_LATEST);
+    flush = kvi_lsm_iters_ask(f.l);
+    cr_assert_eq(kvt_lsm_count_up(used), 12);
+    kvt_lsm_clear(&f);
+    compaction = kvi_lsm_iters_ask(f.l);
+    kvi_lsm_iters_take_views(f.l, flush);
+    cr_assert_null(idle->view);
+    cr_assert_not_null(used->view, "a move may have begun that the flush cannot see");
+    kvi_lsm_iters_take_views(f.l, compaction);
+    cr_assert_null(used->view);
+    kvi_lsm_iter_close(idle);
+    kvi_lsm_iter_close(used);
 }
 
 /* --- failures ----------------------------------------------------------------------------- */
