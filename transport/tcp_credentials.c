@@ -2,6 +2,11 @@
  * Checks the node's keys and certificates every limits.credentials_ms, and logs what TLS finds:
  * renewed files, refused files, and certificates that end; see tcp.h.
  *
+ * 1. When a renewal is logged, no connection is left whose peer the new files do not accept.
+ * 2. A store suspects a node that ends a connection to it. So in a rotation it is always the side
+ *    that has opened a connection that replaces it: when it begins to use another key or authority,
+ *    which is before the peer drops the old one, and when it drops the peer's former authority.
+ *
  * A check of unchanged files costs one stat() for each. A transport whose credentials can neither
  * change nor end has no checks.
  */
@@ -91,10 +96,13 @@ void kvi_tcp_credentials_check(kv_tcp *t)
         return;
     }
     err = kvi_tls_renew(t->tls, t->own_address.host[0] ? t->own_address.host : NULL);
-    if (!err)
+    if (!err) {
+        kvi_tcp_peers_renew(t); /* first, because the end of a client's reader fails its writer */
+        kvi_tcp_inbound_end_revoked(t);
         report_renewal(t);
-    else if (err != KV_ENOTFOUND)
+    } else if (err != KV_ENOTFOUND) {
         kvi_tcp_log(t, KV_LOG_WARN, "tcp-renewal-refused", "error", kv_error_detail(), NULL);
+    }
     log_ends(t);
     plan_check(t);
 }

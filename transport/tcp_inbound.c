@@ -125,8 +125,11 @@ static int is_greeted(struct kvi_tcp_inbound *c, const struct kvi_tcp_address *a
     t->unproved_count--;
     if (!c->line->is_shared)
         kvi_tcp_count(t, KVI_TCP_CONNECTIONS, 1);
-    if (!t->listens)
+    if (!t->listens) {
+        if (c->line->writer)
+            memcpy(c->line->writer->advertised, c->address, sizeof c->address);
         return KV_OK;
+    }
     kvi_tcp_count(t, KVI_TCP_ACCEPTED, 1);
     kvi_tcp_peer_end_backoff(t, c->address);
     kvi_tcp_log(t, KV_LOG_DEBUG, "tcp-accepted", "peer", c->address, "from", c->from, NULL);
@@ -420,14 +423,6 @@ int kvi_tcp_inbound_share(struct kvi_tcp_peer *writer)
     return KV_OK;
 }
 
-struct kvi_tcp_peer *kvi_tcp_inbound_writer_to(const kv_tcp *t, const char *address)
-{
-    for (const struct kvi_tcp_inbound *c = t->intakes; c; c = c->next)
-        if (c->proved && c->line->writer && strcmp(c->address, address) == 0)
-            return c->line->writer;
-    return NULL;
-}
-
 /* --- flow control ------------------------------------------------------------------------- */
 
 void kvi_tcp_inbound_resume(kv_tcp *t, const char *from)
@@ -487,6 +482,15 @@ void kvi_tcp_inbound_evict(kv_tcp *t)
         c = c->next;
     if (c)
         end(c, KVI_TCP_REFUSED_CONNECTIONS, "too many other peers are connecting");
+}
+
+void kvi_tcp_inbound_end_revoked(kv_tcp *t)
+{
+    for (struct kvi_tcp_inbound *c = t->intakes, *next; c; c = next) {
+        next = c->next;
+        if (kvi_tls_is_revoked(c->line->tls))
+            end(c, KVI_TCP_FAILED_HANDSHAKE, KVI_TLS_REVOKED);
+    }
 }
 
 void kvi_tcp_inbound_check(kv_tcp *t)

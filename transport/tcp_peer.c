@@ -89,7 +89,7 @@ void kvi_tcp_peer_fail(struct kvi_tcp_peer *p, enum kvi_tcp_counter what, const 
         report(p, what, why);
     back_off(p, was_ready && t->now >= p->ready_at + KVI_TCP_MS(t->limits.steady_ms));
     kvi_tcp_peer_close_line(p);
-    if (!t->listens && kvi_tcp_inbound_writer_to(t, p->text)) /* a port forward leads there */
+    if (!t->listens && kvi_tcp_peer_advertising(t, p->text)) /* a port forward leads there */
         p->promised = false;
     if (p->promised && !p->is_silent) {
         p->is_silent = true;
@@ -272,7 +272,7 @@ int kvi_tcp_peer_send(kv_tcp *t, const char *address, const kv_slice *parts, siz
     int err = measure(parts, count, &len);
 
     if (!t->listens && !(p && p->state == KVI_TCP_READY)) {
-        struct kvi_tcp_peer *other = kvi_tcp_inbound_writer_to(t, address);
+        struct kvi_tcp_peer *other = kvi_tcp_peer_advertising(t, address);
 
         p = other ? other : p;
     }

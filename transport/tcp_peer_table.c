@@ -38,6 +38,15 @@ struct kvi_tcp_peer *kvi_tcp_peer_find(kv_tcp *t, const char *address, uint32_t 
     return p;
 }
 
+struct kvi_tcp_peer *kvi_tcp_peer_advertising(const kv_tcp *t, const char *address)
+{
+    for (unsigned i = 0; i < KVI_TCP_BUCKETS; i++)
+        for (struct kvi_tcp_peer *p = t->buckets[i]; p; p = p->next)
+            if (p->advertised[0] != '\0' && strcmp(p->advertised, address) == 0)
+                return p;
+    return NULL;
+}
+
 void kvi_tcp_peer_close_line(struct kvi_tcp_peer *p)
 {
     if (p->state == KVI_TCP_READY)
@@ -47,6 +56,7 @@ void kvi_tcp_peer_close_line(struct kvi_tcp_peer *p)
     else if (p->line)
         kvi_tcp_connection_close(p->line);
     p->line = NULL;
+    p->advertised[0] = '\0';
     p->blocked = false;
     p->state = KVI_TCP_IDLE;
 }
@@ -137,6 +147,43 @@ int kvi_tcp_peer_create(kv_tcp *t, const char *text, uint32_t hash, struct kvi_t
     if (!err && *out)
         (*out)->address = address;
     return err;
+}
+
+/* --- renewed credentials ------------------------------------------------------------------ */
+
+/* A new connection must begin with a hello and a whole frame. */
+static void drop_begun_chunk(struct kvi_tcp_peer *p)
+{
+    const struct kvi_tcp_chunk *head = p->queue.head;
+
+    if (!head || (head->from == 0 && !head->first))
+        return;
+    kvi_tcp_count(p->tcp, KVI_TCP_LOST, head->messages);
+    kvi_tcp_uncount(p->tcp, KVI_TCP_WAITING_BYTES, head->end - head->from);
+    kvi_tcp_queue_sent(&p->queue, &p->tcp->pool, head->end - head->from);
+}
+
+/* Connects to the same numeric address again, and keeps the queue. The store is told only if that
+ * fails. Meanwhile a port forward still gets the messages for its node (tcp_client.c, 3). */
+static void reconnect(struct kvi_tcp_peer *p)
+{
+    char advertised[sizeof p->advertised];
+
+    memcpy(advertised, p->advertised, sizeof advertised);
+    kvi_tcp_peer_close_line(p);
+    memcpy(p->advertised, advertised, sizeof advertised);
+    drop_begun_chunk(p);
+    p->number_next--;
+    kvi_tcp_connect_next(p, "");
+}
+
+void kvi_tcp_peers_renew(kv_tcp *t)
+{
+    for (unsigned i = 0; i < KVI_TCP_BUCKETS; i++)
+        for (struct kvi_tcp_peer *p = t->buckets[i]; p; p = p->next)
+            if (p->line && !p->is_client &&
+                (kvi_tls_is_superseded(p->line->tls) || kvi_tls_is_revoked(p->line->tls)))
+                reconnect(p);
 }
 
 /* --- deadlines and closing ---------------------------------------------------------------- */

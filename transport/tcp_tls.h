@@ -41,6 +41,8 @@
 #define KVI_TLS_KEY_MIN      16  /* length of a cluster key in bytes */
 #define KVI_TLS_KEY_MAX      256
 
+#define KVI_TLS_REVOKED "the peer's key or certificate is no longer accepted"
+
 struct kvi_tls;
 struct kvi_tls_session;
 
@@ -58,10 +60,10 @@ int kvi_tls_new_with_key_file(const kv_allocator *memory, const char *path, stru
 void kvi_tls_free(struct kvi_tls *tls);
 
 /** Checks the context's files. A change is taken up by the second call that finds it, and holds for
- *  new sessions. host: that of this node's address, which a new certificate must cover; NULL: none.
- *  KV_OK: renewed. KV_ENOTFOUND: there is nothing to report. Other errors, as for kvi_tls_new():
- *  the changed files are refused, and the context is unchanged. No other thread may use the context
- *  or its sessions meanwhile. */
+ *  all handshakes that end later. host: that of this node's address, which a new certificate must
+ *  cover; NULL: none. KV_OK: renewed. KV_ENOTFOUND: there is nothing to report. Other errors, as
+ *  for kvi_tls_new(): the changed files are refused, and the context is unchanged. No other thread
+ *  may use the context or its sessions meanwhile. */
 int kvi_tls_renew(struct kvi_tls *tls, const char *host);
 
 struct kvi_tls_summary {
@@ -135,6 +137,13 @@ kv_slice kvi_tls_identity(const struct kvi_tls_session *s);
 /** Returns the KV_ROLE_… of the peer, after the handshake. With cluster keys, the side that has
  *  accepted the connection counts as a node. */
 int kvi_tls_role(const struct kvi_tls_session *s);
+
+/** Returns true if a renewal has dropped the key or the authority by which the peer has proved its
+ *  role. The caller must end the connection. False during the handshake, which checks this. */
+bool kvi_tls_is_revoked(const struct kvi_tls_session *s);
+/** Returns true if this side would now connect with another key, or with a certificate of another
+ *  authority. The peer may soon drop the one that the session has used. */
+bool kvi_tls_is_superseded(const struct kvi_tls_session *s);
 
 /** Returns true if the peer may use this host as its address, after the handshake. host: a name, or
  *  a numeric address without brackets. Always true with a cluster key, and if the certificate names

@@ -71,7 +71,8 @@ struct kvi_tls {
     struct kvi_tls_key keys[KVI_TLS_KEYS_MAX];
     struct kvi_tls_term terms[KVI_TLS_CHAIN_MAX]; /* this side's certificate is the first */
     unsigned key_count, term_count, authority_count;
-    int role; /* of this side's certificate, or of its first key */
+    int role;         /* of this side's certificate, or of its first key */
+    uint64_t issuers; /* a hash of the authorities in this side's chain */
 };
 
 /* A byte queue: data[start, end). Holds at most KVI_TLS_PENDING_MAX bytes. Memory is allocated for
@@ -98,6 +99,7 @@ struct kvi_tls_session {
     char identity[KVI_TLS_IDENTITY_MAX + 1];
     int role;                           /* of the peer */
     unsigned char psk[KVI_TLS_PSK_LEN]; /* by_key: the key of this session */
+    uint64_t issuers;                   /* of the context, when the session began */
 };
 
 /* --- tcp_tls.c --- */
@@ -159,9 +161,9 @@ bool kvi_tls_path_is_absolute(const char *path);
 /** Puts certificates and key into the context, and checks that peers will accept them. Errors as
  *  for kvi_tls_new(). */
 int kvi_tls_pem_use(struct kvi_tls *t, const kv_tls *tls);
-/** Returns true if an authority of the context has signed the certificate, whether or not it has
- *  expired. chain: intermediate certificates, or NULL. */
-bool kvi_tls_pem_is_trusted(const struct kvi_tls *t, X509 *certificate, STACK_OF(X509) * chain);
+/** Returns the role that the context's authorities give a certificate, whether or not it has
+ *  expired; -1: they do not accept it. chain: intermediate certificates, or NULL. */
+int kvi_tls_pem_role(const struct kvi_tls *t, X509 *certificate, STACK_OF(X509) * chain);
 
 /* --- tcp_tls_stream.c --- */
 

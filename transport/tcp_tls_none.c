@@ -140,6 +140,18 @@ int kvi_tls_role(const struct kvi_tls_session *s)
     return KV_ROLE_READER;
 }
 
+bool kvi_tls_is_revoked(const struct kvi_tls_session *s)
+{
+    (void)s;
+    return false;
+}
+
+bool kvi_tls_is_superseded(const struct kvi_tls_session *s)
+{
+    (void)s;
+    return false;
+}
+
 bool kvi_tls_covers_host(const struct kvi_tls_session *s, const char *host)
 {
     (void)s;

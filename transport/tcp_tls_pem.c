@@ -11,6 +11,8 @@
 
 #ifdef KVI_TLS_BUILT
 
+#include <string.h>
+
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
@@ -126,6 +128,22 @@ static int use_key(struct kvi_tls *t, const struct kvi_tls_text *text)
 
 /* --- Verification as by a peer ---------------------------------------------------------------- */
 
+/* Sets t->issuers. A certificate that is trusted by itself is its own authority. */
+static bool note_issuers(struct kvi_tls *t, STACK_OF(X509) * chain)
+{
+    t->issuers = 0;
+    for (int i = sk_X509_num(chain) > 1 ? 1 : 0; i < sk_X509_num(chain); i++) {
+        unsigned char digest[EVP_MAX_MD_SIZE];
+        uint64_t hash;
+
+        if (!X509_digest(sk_X509_value(chain, i), EVP_sha256(), digest, NULL))
+            return false;
+        memcpy(&hash, digest, sizeof hash);
+        t->issuers ^= hash;
+    }
+    return true;
+}
+
 static int look(struct kvi_tls *t, int purpose)
 {
     X509_STORE_CTX *ctx = X509_STORE_CTX_new_ex(t->lib, NULL);
@@ -146,6 +164,8 @@ static int look(struct kvi_tls *t, int purpose)
         if (X509_verify_cert(ctx) != 1) {
             kvi_tls_refusal(ctx, "this node's", why);
             err = kv_fail(KV_EINVAL, why);
+        } else if (!note_issuers(t, X509_STORE_CTX_get0_chain(ctx))) {
+            err = kvi_tls_fail_openssl(KV_ENOMEM, "cannot check the node's certificate");
         } else {
             kvi_tls_expiry_note(t, X509_STORE_CTX_get0_chain(ctx));
             t->role = kvi_tls_role_of_chain(X509_STORE_CTX_get0_chain(ctx));
@@ -157,20 +177,20 @@ static int look(struct kvi_tls *t, int purpose)
     return err;
 }
 
-bool kvi_tls_pem_is_trusted(const struct kvi_tls *t, X509 *certificate, STACK_OF(X509) * chain)
+int kvi_tls_pem_role(const struct kvi_tls *t, X509 *certificate, STACK_OF(X509) * chain)
 {
     X509_STORE_CTX *ctx = X509_STORE_CTX_new_ex(t->lib, NULL);
-    bool trusted =
-        ctx && X509_STORE_CTX_init(ctx, SSL_CTX_get_cert_store(t->ssl), certificate, chain);
+    int role = -1;
 
-    if (trusted) {
+    if (ctx && X509_STORE_CTX_init(ctx, SSL_CTX_get_cert_store(t->ssl), certificate, chain)) {
         X509_STORE_CTX_set_flags(ctx, X509_V_FLAG_NO_CHECK_TIME);
-        trusted = X509_verify_cert(ctx) == 1;
+        if (X509_verify_cert(ctx) == 1)
+            role = kvi_tls_role_of_chain(X509_STORE_CTX_get0_chain(ctx));
     }
     X509_STORE_CTX_free(ctx);
     ERR_clear_error();
     OPENSSL_thread_stop_ex(t->lib);
-    return trusted;
+    return role;
 }
 
 int kvi_tls_pem_use(struct kvi_tls *t, const kv_tls *tls)

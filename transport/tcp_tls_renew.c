@@ -128,7 +128,7 @@ static int check_succession(const struct kvi_tls *t, const struct kvi_tls *next,
                                   "until another is in the first line; see kv_security(7)");
     own = SSL_CTX_get0_certificate(t->ssl);
     SSL_CTX_get0_chain_certs(t->ssl, &chain);
-    if (!kvi_tls_pem_is_trusted(next, own, chain))
+    if (kvi_tls_pem_role(next, own, chain) < 0)
         return kv_fail(KV_EINVAL,
                        "kv_tls.ca_file lacks the authority of the certificate that is in "
                        "use: keep it until that is replaced; see kv_security(7)");

@@ -71,6 +71,7 @@ int kvi_tls_session_new(struct kvi_tls *tls, bool client, struct kvi_tls_session
     memset(s, 0, sizeof *s);
     s->tls = tls;
     memcpy(s->psk, tls->keys[0].psk, sizeof s->psk);
+    s->issuers = tls->issuers;
     s->role = client ? KV_ROLE_NODE : tls->keys[0].role; /* tcp_tls_key.c, 3 */
     s->ssl = SSL_new(tls->ssl);
     if (s->ssl)
@@ -152,6 +153,18 @@ void kvi_tls_sent(struct kvi_tls_session *s, size_t len)
 
 /* --- The handshake ---------------------------------------------------------------------------- */
 
+/* OpenSSL has checked the peer against the context as it was when the session began. Returns true
+ * if the present one accepts the peer too, and in the same role. */
+static bool is_still_accepted(const struct kvi_tls_session *s)
+{
+    if (SSL_get_SSL_CTX(s->ssl) == s->tls->ssl)
+        return true;
+    if (s->tls->by_key)
+        return kvi_tls_key_is_accepted(s->tls, s->psk);
+    return kvi_tls_pem_role(s->tls, SSL_get0_peer_certificate(s->ssl),
+                            SSL_get_peer_cert_chain(s->ssl)) == s->role;
+}
+
 /* Checks again, after OpenSSL's own checks, that the peer has authenticated as required. */
 static int prove(struct kvi_tls_session *s)
 {
@@ -173,6 +186,8 @@ static int prove(struct kvi_tls_session *s)
         if (s->role < 0)
             return fail_by(s, KV_EACCES, "the peer's certificate " KVI_TLS_UNKNOWN_ROLE);
     }
+    if (!is_still_accepted(s))
+        return fail_by(s, KV_EACCES, KVI_TLS_REVOKED);
     s->proved = true;
     return KV_OK;
 }
@@ -308,6 +323,18 @@ kv_slice kvi_tls_identity(const struct kvi_tls_session *s)
 int kvi_tls_role(const struct kvi_tls_session *s)
 {
     return s->role;
+}
+
+bool kvi_tls_is_revoked(const struct kvi_tls_session *s)
+{
+    return s->proved && !is_still_accepted(s);
+}
+
+bool kvi_tls_is_superseded(const struct kvi_tls_session *s)
+{
+    if (s->tls->by_key)
+        return CRYPTO_memcmp(s->psk, s->tls->keys[0].psk, sizeof s->psk) != 0;
+    return s->issuers != s->tls->issuers;
 }
 
 bool kvi_tls_covers_host(const struct kvi_tls_session *s, const char *host)

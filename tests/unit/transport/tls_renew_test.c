@@ -234,6 +234,50 @@ Test(tls_renew, parts_in_memory_are_kept_for_a_renewal, TAGS(clock), .init = beg
     check_name("CN=first");
 }
 
+/* --- Handshakes in progress ------------------------------------------------------------------- */
+
+static void check_refused(struct tls_pair *p, struct kvi_tls *peer)
+{
+    tls_shake(p, 7);
+    cr_assert_eq(kvi_tls_handshake(p->server), KV_EACCES);
+    cr_assert_str_eq(kv_error_detail(), KVI_TLS_REVOKED);
+    tls_pair_free(p);
+    kvi_tls_free(peer);
+}
+
+Test(tls_renew, a_handshake_fails_if_its_key_is_dropped_meanwhile, TAGS(clock), .init = begin,
+     .fini = end)
+{
+    struct kvi_tls *peer = tls_of_key(OLD);
+    struct tls_pair p;
+
+    open_with_keys(OLD);
+    p = tls_pair_new(peer, node);
+    kvt_pem_replace("keys", NEW "\n", OLD);
+    must_renew();
+    kvt_pem_replace("keys", NEW, "");
+    must_renew();
+    check_refused(&p, peer);
+}
+
+Test(tls_renew, a_handshake_fails_if_its_authority_is_dropped_meanwhile, TAGS(clock), .init = begin,
+     .fini = end)
+{
+    struct kvi_tls *peer;
+    struct tls_pair p;
+
+    first = kvt_certificate(old_ca, NULL);
+    peer = tls_of_pem(&first);
+    open_with_certificate();
+    p = tls_pair_new(peer, node);
+    kvt_pem_replace("ca", kvt_authority_pem(old_ca), kvt_authority_pem(new_ca));
+    install(new_ca, (struct kvt_leaf){0});
+    must_renew();
+    kvt_pem_replace("ca", kvt_authority_pem(new_ca), "");
+    must_renew();
+    check_refused(&p, peer);
+}
+
 /* --- Ends ------------------------------------------------------------------------------------- */
 
 /* Opens a self-signed certificate with a life of that many days, and returns its end. */
