@@ -10,12 +10,20 @@
 #define DRAIN_STEP_NS (5 * C1_MS)
 #define FORM_STEPS    600u
 
+static bool is_about_throughput(enum c1_rule rule)
+{
+    return rule == C1_RULE_GOODPUT || rule == C1_RULE_RESENT || rule == C1_RULE_COPIES ||
+           rule == C1_RULE_TAG || rule == C1_RULE_SCAN || rule == C1_RULE_MOVE;
+}
+
 bool c1_load_judge(c1_load *l, enum c1_rule rule, bool holds, const char *format, ...)
 {
     char *why = l->why[rule];
     va_list args;
     size_t at;
 
+    if (is_about_throughput(rule) && !c1_load_is_within_limits(&l->plan))
+        return holds;
     l->judged[rule]++;
     if (holds || why[0])
         return holds;

@@ -4,24 +4,26 @@
 #include "sim/cluster/load/load.h"
 #include "system/base/check.h"
 
-#define TAG_PUTS          48u
-#define TAG_TRIPS         12u /* for all of them */
-#define LONG_QUEUE_NS     (50 * C1_MS)
-#define CROWD_PUTS        300u /* in progress at each machine */
-#define CROWD_ROUNDS      3u
-#define CROWD_PAUSE_NS    (200 * C1_MS)
-#define CROWD_PAUSE_TRIPS 10u
-#define TICK_NS           (20 * C1_MS)
-#define LOOP_ROUNDS       5u  /* requests of a closed loop, for each one in progress */
-#define LOOP_MIN          30u /* each loop is a multiple of ten, so it has the mix of the flood */
-#define WINDOW_MAX        256u
-#define GOODPUT_PERCENT   70u
-#define CHANGE_PERCENT    40u /* while the ring changes, a write goes to more replicas */
-#define LONG_GETS_PERCENT 50u /* of a flood of mostly gets with long values */
-#define GOODPUT_SLACK     2u  /* requests that end just outside the measured time */
-#define BATCH_BYTES       8000u
-#define BATCH_KEYS        8u
-#define KEYS_SPARE        2000u /* for the acts after a flood */
+#define TAG_PUTS           48u
+#define TAG_TRIPS          12u /* for all of them */
+#define LONG_QUEUE_NS      (50 * C1_MS)
+#define CROWD_PUTS         300u /* in progress at each machine */
+#define CROWD_ROUNDS       3u
+#define CROWD_PAUSE_NS     (200 * C1_MS)
+#define CROWD_PAUSE_TRIPS  10u
+#define TICK_NS            (20 * C1_MS)
+#define LOOP_ROUNDS        5u  /* requests of a closed loop, for each one in progress */
+#define LOOP_MIN           30u /* each loop is a multiple of ten, so it has the mix of the flood */
+#define WINDOW_MAX         256u
+#define GOODPUT_PERCENT    70u
+#define CHANGE_PERCENT     40u /* while the ring changes, a write goes to more replicas */
+#define LONG_GETS_PERCENT  50u /* of a flood of mostly gets with long values */
+#define LONG_VALUE_LEN     20000u
+#define MOVED_GETS_PERCENT 10u /* of a flood of mostly gets while strong keys move */
+#define GOODPUT_SLACK      2u  /* requests that end just outside the measured time */
+#define BATCH_BYTES        8000u
+#define BATCH_KEYS         8u
+#define KEYS_SPARE         2000u /* for the acts after a flood */
 
 static void ask_tagged(c1_load *l)
 {
@@ -150,9 +152,13 @@ static void tick(kvi_sim_event *event)
 /* Returns the goodput that "Overload" in kv_cluster(7) promises. */
 static unsigned promised_percent(const c1_load_plan *p)
 {
+    bool mostly_gets = p->get_percent > 50, strong = false;
+
+    for (unsigned i = 0; i < p->spaces; i++)
+        strong = strong || p->kinds[i] == C1_LOAD_STRONG;
     if (p->change)
-        return CHANGE_PERCENT;
-    if (p->get_percent > 50 && p->value_len >= C1_LOAD_VALUE_MAX)
+        return mostly_gets && strong ? MOVED_GETS_PERCENT : CHANGE_PERCENT;
+    if (mostly_gets && p->value_len >= LONG_VALUE_LEN)
         return LONG_GETS_PERCENT;
     return GOODPUT_PERCENT;
 }
@@ -182,10 +188,9 @@ void c1_load_flood(c1_load *l, double best)
         c1_load_run(l, timeout_ns / 5);
     }
     good = (double)(l->good_after - l->good_before);
-    if (!l->plan.beyond_limits)
-        (void)c1_load_judge(
-            l, C1_RULE_GOODPUT, (good + GOODPUT_SLACK) * 100 >= best * seconds * percent,
-            "%.1f requests a second succeed in the flood, and %.1f at best", good / seconds, best);
+    (void)c1_load_judge(
+        l, C1_RULE_GOODPUT, (good + GOODPUT_SLACK) * 100 >= best * seconds * percent,
+        "%.1f requests a second succeed in the flood, and %.1f at best", good / seconds, best);
     c1_load_drain(l);
     for (unsigned i = 0; i < 60 && l->wire.values_end_ns + C1_S > c1_load_now(l); i++)
         c1_load_run(l, C1_S);

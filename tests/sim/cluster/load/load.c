@@ -87,7 +87,7 @@ static void play(c1_load *l)
         return;
     if (p->flood)
         c1_load_flood(l, best);
-    if (p->change && !c1_load_await_change(l, p->change, C1_RULE_MOVE))
+    if (p->change && !c1_load_await_change(l, p->change, C1_RULE_CALLS))
         return;
     if (p->dead && !c1_load_let_data_die(l))
         return;
@@ -125,7 +125,18 @@ static bool report(const c1_load *l)
     return good;
 }
 
-static bool run_seed(uint64_t seed, uint64_t judged[C1_RULES])
+/* Returns false if the plan rules out a case of the rule by chance. The acts that each seed has by
+ * its number cover the other rules. */
+static bool calls_for(const c1_load_plan *p, unsigned rule)
+{
+    if (rule == C1_RULE_GOODPUT)
+        return p->flood && c1_load_is_within_limits(p);
+    if (rule == C1_RULE_MOVE)
+        return p->change && c1_load_is_within_limits(p);
+    return rule != C1_RULE_ZONE || (p->zones > 0 && p->links.far_ns > 0);
+}
+
+static bool run_seed(uint64_t seed, uint64_t judged[C1_RULES], bool due[C1_RULES])
 {
     c1_load *l = calloc(1, sizeof *l);
     bool good;
@@ -138,8 +149,10 @@ static bool run_seed(uint64_t seed, uint64_t judged[C1_RULES])
         c1_load_close(l, i);
     good = report(l);
     kv_sim_free(l->sim);
-    for (unsigned rule = 0; rule < C1_RULES; rule++)
+    for (unsigned rule = 0; rule < C1_RULES; rule++) {
         judged[rule] += l->judged[rule] > 0;
+        due[rule] = due[rule] || calls_for(&l->plan, rule);
+    }
     free(l);
     return good;
 }
@@ -151,12 +164,13 @@ void c1_load_swarm(uint64_t half)
     uint64_t first = kvt_env_u64("SEED", 1), end = first + kvt_seeds(WORTH, SEEDS);
     uint64_t failed = 0, failed_max = kvt_env_u64("FAILURES", 5), seeds = 0;
     uint64_t judged[C1_RULES] = {0};
+    bool due[C1_RULES] = {false};
 
     if (getenv("LOADED"))
         end = first + kvt_env_u64("LOADED", 0);
     for (uint64_t seed = first; seed < end && failed < failed_max; seed++)
         if (seed % 2 == half) {
-            failed += !run_seed(seed, judged);
+            failed += !run_seed(seed, judged, due);
             seeds++;
         }
     fprintf(stderr,
@@ -166,6 +180,6 @@ void c1_load_swarm(uint64_t half)
     fprintf(stderr, "\n");
     cr_assert_eq(failed, 0, "%llu loaded seeds failed", (unsigned long long)failed);
     for (unsigned rule = 0; rule < C1_RULES && seeds >= C1_LOAD_ACTS; rule++)
-        cr_assert(judged[rule] > 0 || (rule == C1_RULE_ZONE && seeds < 4 * C1_LOAD_ACTS),
-                  "no seed has judged the rule \"%s\"", RULES[rule]);
+        cr_assert(judged[rule] > 0 || !due[rule], "no seed has judged the rule \"%s\"",
+                  RULES[rule]);
 }

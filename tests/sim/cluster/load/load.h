@@ -12,10 +12,12 @@
  * 2. Each key is put once. Keys and values carry the key's number after a mark, so the judge finds
  *    them in messages of any kind.
  * 3. A violation does not end the run. The first one of each rule is reported.
- * 4. Most floods are within the limits that "Overload" in kv_cluster(7) states. The others have
- *    narrower links or a shorter time-out. Their requests may be late, and all other rules hold.
- * 5. When the ring changes, each strong put in flight sends its value again, to the old and the new
- *    owners. So in a flood it may be uncertain if one copy takes a link for a fifth of a second.
+ * 4. Most plans are within the limits that "Overload" in kv_cluster(7) states. The others have less
+ *    bandwidth or a shorter timeout. The rules of throughput are not judged for them, and the
+ *    requests of their floods may be late. All other rules hold for every plan, and every change of
+ *    the ring must end.
+ * 5. As the manual says, a put in a flood may be uncertain if its value takes a link for a fifth of
+ *    a second.
  */
 #ifndef KVT_SIM_C1_LOAD_H
 #define KVT_SIM_C1_LOAD_H
@@ -88,7 +90,6 @@ typedef struct c1_load_plan {
     unsigned flood;       /* the offered load, as a multiple of the best; 0: no flood */
     unsigned flood_burst; /* requests at its start */
     unsigned get_percent; /* of a flood */
-    bool beyond_limits;   /* of a flood (4) */
     enum c1_load_change change;
     bool lossy;             /* the network loses a tenth of the messages during the change */
     uint64_t transfer_rate; /* kv_options.transfer_rate */
@@ -188,7 +189,7 @@ typedef struct c1_load {
 } c1_load;
 
 /** Runs the even seeds (half 0) or the odd ones, of a share of SEEDS from SEED on. The test fails
- *  if any seed fails, or if a rule was never judged. */
+ *  if any seed fails, or if a rule was never judged although a plan called for it. */
 void c1_load_swarm(uint64_t half);
 
 /* --- plan.c --------------------------------------------------------------------------- */
@@ -196,6 +197,8 @@ void c1_load_swarm(uint64_t half);
 #define C1_LOAD_ACTS 7u /* consecutive seeds, or even or odd ones, among which is each act */
 
 void c1_load_plan_draw(c1_load_plan *p, uint64_t seed);
+/** Returns true if the manual promises throughput for the plan (4). */
+bool c1_load_is_within_limits(const c1_load_plan *p);
 void c1_load_plan_print(const c1_load_plan *p);
 
 static inline unsigned c1_load_draw(c1_load *l, unsigned n)
@@ -223,7 +226,7 @@ static inline uint64_t c1_load_sending_ns(const c1_load *l, uint64_t bytes)
 /** Returns true if requests may be late now, and be repeated for that reason (4). */
 static inline bool c1_load_may_be_late(const c1_load *l)
 {
-    return l->faulty || (l->flooded && l->plan.beyond_limits);
+    return l->faulty || (l->flooded && !c1_load_is_within_limits(&l->plan));
 }
 
 static inline double c1_load_seconds(uint64_t ns)
@@ -233,7 +236,8 @@ static inline double c1_load_seconds(uint64_t ns)
 
 /* --- cluster.c ------------------------------------------------------------------------ */
 
-/** Counts a case of the rule, and records a violation unless it holds. Returns `holds`. */
+/** Counts a case of the rule, and records a violation unless it holds. Returns `holds`. Ignores a
+ *  rule of throughput if the plan is beyond the limits (4). */
 bool c1_load_judge(c1_load *l, enum c1_rule rule, bool holds, const char *format, ...)
     KVI_PRINTF(4, 5);
 /** Judges a call that must succeed. */
@@ -315,6 +319,7 @@ void c1_load_scan(c1_load *l);
 
 /* changes.c: these return false if the run cannot continue. */
 bool c1_load_begin_change(c1_load *l, enum c1_load_change change);
+/** rule: the one that is violated if the change does not end. */
 bool c1_load_await_change(c1_load *l, enum c1_load_change change, enum c1_rule rule);
 bool c1_load_fill_and_grow(c1_load *l);
 

@@ -5,12 +5,14 @@
 
 #include "sim/cluster/load/load.h"
 
-#define MIB             ((size_t)1 << 20)
-#define LINK_VALUES     60u     /* that the links of a machine send in a second of a flood */
-#define RATE_MIN        16000u  /* leaves most of a link to requests */
-#define RATE_PROMISED   125000u /* 1 Mbit/s */
-#define RATE_MAX        300000u /* of a flood */
-#define FIRST_BYTES_MAX 400000u
+#define MIB              ((size_t)1 << 20)
+#define LINK_VALUES      60u     /* that the links of a machine send in a second of a flood */
+#define RATE_MIN         16000u  /* leaves most of a link to requests */
+#define RATE_PROMISED    125000u /* 1 Mbit/s */
+#define TRIP_PROMISED_NS (300 * C1_MS)
+#define FLOOD_PROMISED   10u
+#define RATE_MAX         300000u /* of a flood */
+#define FIRST_BYTES_MAX  400000u
 
 /* The act that a seed has by its number. */
 enum act { FLOOD, CHANGE, DEATH, FLOOD_OF_LARGE, FILL, DEATH_WHILE_AWAY, BULK };
@@ -55,24 +57,24 @@ static void draw_workload(c1_load_plan *p, kvt_rng *r)
 static void draw_flood(c1_load_plan *p, kvt_rng *r, bool large)
 {
     static const unsigned FACTORS[] = {2, 10, 10, 10}, GETS[] = {0, 0, 50, 90};
+    bool beyond_limits;
 
     p->flood = ONE_OF(r, FACTORS);
     p->flood_burst = c1_chance(r, 50) ? (unsigned)c1_between(r, 100, 2000) : 0;
     p->get_percent = ONE_OF(r, GETS);
-    p->beyond_limits = !large && c1_chance(r, p->value_len < 1000 ? 60 : 20);
+    beyond_limits = !large && c1_chance(r, p->value_len < 1000 ? 60 : 20);
     if (large) {
         p->value_len = c1_chance(r, 50) ? 20000 : C1_LOAD_VALUE_MAX;
         p->real_sizes = true;
         p->links.per_peer = false;
         p->memory = 64 * MIB;
         p->flood_burst /= 20;
-    } else if (p->beyond_limits && p->links.far_ns <= 15 * C1_MS && c1_chance(r, 50)) {
+    } else if (beyond_limits && p->links.far_ns <= 15 * C1_MS && c1_chance(r, 50)) {
         p->timeout_ms = 2000;
     }
     p->links.rate = (uint64_t)LINK_VALUES * (p->value_len + C1_LOAD_OVERHEAD);
     p->links.rate = kvi_min_u64(p->links.rate / (p->links.per_peer ? p->nodes : 1), RATE_MAX);
-    p->links.rate = kvi_max_u64(p->links.rate, p->beyond_limits ? RATE_MIN : RATE_PROMISED);
-    p->beyond_limits = p->links.rate < RATE_PROMISED || p->timeout_ms < KV_TIMEOUT_DEFAULT_MS;
+    p->links.rate = kvi_max_u64(p->links.rate, beyond_limits ? RATE_MIN : RATE_PROMISED);
 }
 
 static void draw_change(c1_load_plan *p, kvt_rng *r)
@@ -145,6 +147,13 @@ void c1_load_plan_draw(c1_load_plan *p, uint64_t seed)
     p->links.queue_bytes = ONE_OF(&r, QUEUES);
     if (c1_chance(&r, 30))
         p->transfer_rate = c1_between(&r, 64, 1024) << 10;
+}
+
+bool c1_load_is_within_limits(const c1_load_plan *p)
+{
+    return (p->links.rate == 0 || p->links.rate >= RATE_PROMISED) &&
+           2 * p->links.far_ns <= TRIP_PROMISED_NS && p->timeout_ms == KV_TIMEOUT_DEFAULT_MS &&
+           p->flood <= FLOOD_PROMISED;
 }
 
 void c1_load_plan_print(const c1_load_plan *p)

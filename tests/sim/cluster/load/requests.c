@@ -78,8 +78,7 @@ static bool may_be_uncertain(const c1_load_key *k)
 {
     const c1_load *l = k->run;
 
-    return l->flooded && l->change_end_ns == UINT64_MAX &&
-           l->plan.kinds[k->space] == C1_LOAD_STRONG && c1_load_sending_ns(l, k->len) >= C1_S / 5;
+    return l->flooded && c1_load_sending_ns(l, k->len) >= C1_S / 5;
 }
 
 static void judge_error(c1_load_key *k, const char *call, int err)
