@@ -43,11 +43,13 @@ static bool is_put_in_change(const c1_load *l, const c1_load_key *k)
 }
 
 /* Returns true if the message may be the page that a comparison has just asked for. That sends a
- * value even if it is still on its way; see lib/OVERLOAD.md. */
-static bool may_be_page(const c1_load *l, const kvi_sim_flight *f)
+ * value even if it is still on its way; see lib/OVERLOAD.md. A fragment does not show its kind. */
+static bool may_be_page(const c1_load *l, const kvi_sim_flight *f, unsigned kind)
 {
     uint64_t fetched_ns = l->wire.fetched_ns[f->to][f->from], now_ns = c1_load_now(l);
 
+    if (kind == KVI_WIRE_SCAN_ANSWER)
+        return true;
     return fetched_ns != 0 && now_ns >= fetched_ns && now_ns < fetched_ns + PAGE_NS;
 }
 
@@ -71,7 +73,7 @@ static void saw_value(c1_load *l, const kvi_sim_flight *f, c1_load_key *k, const
     repeated = note_flight(l, f, mark, C1_LOAD_MARK_LEN + C1_LOAD_DIGITS, message_hash) > 0;
     (void)c1_load_judge(
         l, C1_RULE_RESENT,
-        !repeated && (left_ns == 0 || may_be_page(l, f) || ++l->wire.crossed <= CROSSED_FREE),
+        !repeated && (left_ns == 0 || may_be_page(l, f, kind) || ++l->wire.crossed <= CROSSED_FREE),
         "machine %u sends the value of key %u to machine %u again (kind %u), %.3f s after "
         "its put began and %.3f s before an earlier copy arrives",
         f->from, number, f->to, kind, c1_load_seconds(now_ns - k->put_ns),
