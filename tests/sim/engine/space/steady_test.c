@@ -8,7 +8,8 @@
  * 3. Finding the first live key reads only a few blocks, however many dead entries precede it.
  *    It may also read the entries of a queue that were deleted since the last search, and the
  *    sessions that have expired since then. Their table may stay until all of it has expired
- *    (sstable/expiry.h, 3).
+ *    (sstable/expiry.h, 3). The first search of a queue after the store was opened may read all
+ *    deleted entries that are not compacted yet (lsm/deleted_runs.h, 4).
  * 4. An idle store does nothing, once its values have expired and its garbage is freed.
  *
  * SEED: the seed.
@@ -193,6 +194,7 @@ static void run(const char *name, minute_fn *happens)
 {
     static steady s;
     uint64_t seed = kvt_env_u64("SEED", 1);
+    bool searched = false; /* since the store was opened */
 
     memset(&s, 0, sizeof s);
     s.name = name;
@@ -214,6 +216,9 @@ static void run(const char *name, minute_fn *happens)
         if (minute >= MINUTES - PERIOD)
             s.late += used / PERIOD;
         if (minute > EARLY && minute % SEARCH_EVERY == 0) {
+            if (happens == queue && !searched)
+                check_entries(&s, minute + 1, 1);
+            searched = true;
             find_first(&s, minute + 1, &s.blocks);
             find_first(&s, minute + 1, &s.blocks_again);
         }
@@ -222,6 +227,7 @@ static void run(const char *name, minute_fn *happens)
             check_entries(&s, minute + 1, UINT32_MAX);
             cr_assert_eq(kvt_machine_close(&s.m), KV_OK);
             kvi_sim_env_restart(&s.m.env);
+            searched = false;
             cr_assert_eq(kvt_machine_open(&s.m), KV_OK);
         }
     }
