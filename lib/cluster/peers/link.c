@@ -103,7 +103,8 @@ static bool awaits_receipt(const kvi_link *l)
 /* Begins to wait for a receipt whose bytes have arrived at arrival_ns. */
 static void await(kvi_link *l, uint64_t arrival_ns, uint64_t now_ns)
 {
-    uint64_t took_ns = kvi_recent_least(&l->least_ns, now_ns, 0) ? l->took_ns : 0;
+    /* An urgent receipt renews least_ns, but neither longest_ns nor took_ns. */
+    uint64_t took_ns = kvi_recent_greatest(&l->longest_ns, now_ns, 0) ? l->took_ns : 0;
 
     l->stalled_ns = now_ns + KVI_LINK_STALLED_NS;
     l->awaited_ns = kvi_min_u64(arrival_ns + 2 * (took_ns + MARGIN_NS), l->stalled_ns);
