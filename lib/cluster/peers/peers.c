@@ -235,6 +235,16 @@ void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m)
         send_first(p, peer, m, err);
 }
 
+/** Returns the round trip that a client assumes after a quiet time (14). */
+KVI_COLD static uint64_t assumed_trip_ns(const kvi_peers *p, const kvi_peer *peer)
+{
+    uint64_t ns = peer->shortest_ns;
+
+    for (uint32_t i = 0; peer->shortest_ns == 0 && i < kvi_map_count(&p->map); i++)
+        ns = kvi_max_u64(ns, ((const kvi_peer *)kvi_map_at(&p->map, i)->value)->shortest_ns);
+    return ns ? kvi_min_u64(ns, KVI_PEERS_UNKNOWN_TRIP_NS) : KVI_PEERS_UNKNOWN_TRIP_NS;
+}
+
 uint64_t kvi_peers_idle_round_trip_ns(const kvi_peers *p, const kvi_peer *peer)
 {
     uint64_t ns = gossip_round_trip_ns(p, peer);
@@ -243,7 +253,7 @@ uint64_t kvi_peers_idle_round_trip_ns(const kvi_peers *p, const kvi_peer *peer)
         ns = kvi_recent_least(&peer->link.distance_ns, p->now_ns, 0);
     return ns ? ns
               : kvi_recent_greatest(&p->farthest_ns, p->now_ns,
-                                    p->is_client ? KVI_PEERS_UNKNOWN_TRIP_NS : 0);
+                                    p->is_client ? assumed_trip_ns(p, peer) : 0);
 }
 
 static void send_receipt(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
@@ -283,9 +293,9 @@ void kvi_peers_probe(kvi_peers *p, kvi_peer *peer, uint64_t now_ns)
 bool kvi_peers_is_queued(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_t now_ns)
 {
     /* The round trip of another peer may be far shorter than that of this one. */
-    uint64_t known_ns =
-        p->is_client ? kvi_recent_least(&peer->link.distance_ns, now_ns, KVI_PEERS_UNKNOWN_TRIP_NS)
-                     : kvi_peers_idle_round_trip_ns(p, peer);
+    uint64_t quiet_ns = peer->shortest_ns ? assumed_trip_ns(p, peer) : KVI_PEERS_UNKNOWN_TRIP_NS;
+    uint64_t known_ns = p->is_client ? kvi_recent_least(&peer->link.distance_ns, now_ns, quiet_ns)
+                                     : kvi_peers_idle_round_trip_ns(p, peer);
     enum kvi_link_verdict verdict;
 
     if (!(peer->features & KVI_FEATURE_RECEIPTS))
@@ -311,6 +321,9 @@ static void take_receipt(kvi_peers *p, kvi_peer *peer, const kvi_wire_receipt *r
     uint64_t before_ns = kvi_link_distance_ns(l, known_ns, now_ns);
 
     kvi_link_confirm(l, receipt, known_ns, now_ns);
+    if (peer->shortest_ns == 0 ||
+        kvi_recent_least(&l->distance_ns, now_ns, UINT64_MAX) < peer->shortest_ns)
+        peer->shortest_ns = kvi_link_distance_ns(l, 0, now_ns);
     peer->idle_ns = kvi_peers_idle_round_trip_ns(p, peer);
     /* Only an urgent receipt shows that the distance is longer than gossip knows. */
     kvi_recent_note_greatest(

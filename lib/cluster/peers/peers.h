@@ -39,6 +39,10 @@
  *    would seem to be stalled. After many refusals in a row it counts, so that the envelope ends.
  * 13. Long objects in a shared buffer (base/shared.h) are not copied. The envelopes to all peers
  *    refer to them, and each counts with its whole length in 6.
+ * 14. A client does not gossip, so after a quiet time it has no recent round trip, and a node that
+ *    has failed gives it none. It then assumes the shortest one that it has ever measured to that
+ *    node, because congestion cannot raise that. A node that it has never measured counts as being
+ *    as far away as the farthest other one.
  *
  * All functions run on the node's owner thread.
  */
@@ -113,6 +117,7 @@ typedef struct kvi_peer {
     size_t too_long; /* this session refuses envelopes of this length or more; 0: none so far */
     kvi_link link;   /* what is in the queues to and from this session */
     uint64_t idle_ns, measure_ns; /* kvi_peers_idle_round_trip_ns(); when an envelope renews it */
+    uint64_t shortest_ns;         /* of all measured round trips (14); 0: none */
     uint64_t told_ns;             /* when it was last told that requests wait */
     kvi_wire_receipt owed;        /* to be returned by the next flush, if `answer` is set */
     uint64_t resume_ns;           /* no fragment is sent before this time (12) */
