@@ -191,8 +191,8 @@ bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint
                                                          client */
         kvi_jobs_peer *p = kvi_map_find(&o->job.jobs->peers, o->witnesses[i].node);
 
-        if (p)
-            p->introduced = 0;
+        if (p && p->introduced)
+            p->introduce_ns = 0;
     }
     return true;
 }

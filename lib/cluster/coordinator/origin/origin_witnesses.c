@@ -2,7 +2,11 @@
  * Chooses the witnesses of a client's write (replica/witness.h), and gives the write the number by
  * which they know it; see origin.h.
  */
+#include "cluster/clients/client_session.h"
 #include "cluster/coordinator/origin/origin.h"
+
+/* An unused introduction expires before the witness can end the session and forget the client. */
+#define INTRODUCED_NS (KVI_CLIENT_SESSION_TIMEOUT_NS / 2)
 
 typedef kvi_origin_job origin;
 
@@ -35,10 +39,15 @@ static bool is_introduced(const origin *o, uint64_t node, uint64_t session_id)
     kvi_jobs_peer *p = kvi_jobs_peer_of(&c->jobs, node);
     kvi_wire_message m = {.kind = KVI_WIRE_CLAIM};
 
-    if (!c->jobs.cluster->outside || !p || p->introduced == session_id)
+    if (!c->jobs.cluster->outside || !p)
         return p != NULL;
-    if (c->jobs.cluster->now_ns < p->introduce_ns)
+    if (p->introduced == session_id && c->jobs.cluster->now_ns < p->introduce_ns) {
+        p->introduce_ns = c->jobs.cluster->now_ns + INTRODUCED_NS;
+        return true;
+    }
+    if (p->introduced == 0 && c->jobs.cluster->now_ns < p->introduce_ns)
         return false;
+    p->introduced = 0;
     p->introduce_ns = kvi_resend_answer_ns(c->jobs.cluster, node) + KVI_ORIGIN_HEDGE_MAX_NS;
     m.u.claim.witness_session_id = session_id;
     m.u.claim.write = (kvi_wire_write_id){c->jobs.cluster->self, c->jobs.cluster->session_id,
@@ -56,21 +65,16 @@ void kvi_origin_introduced(kvi_coordinator *c, uint64_t from, uint64_t from_sess
     if (!p || p->introduced == from_session_id)
         return;
     /* A node knows nothing about a claim in the envelope that has opened the session. */
-    if (answer->said == KVI_WIRE_VERDICT_NEVER)
-        p->introduced = from_session_id;
-    p->introduce_ns = 0;
+    p->introduced = answer->said == KVI_WIRE_VERDICT_NEVER ? from_session_id : 0;
+    p->introduce_ns = p->introduced ? c->jobs.cluster->now_ns + INTRODUCED_NS : 0;
     kvi_jobs_wake_all(&c->jobs);
 }
 
-/* Returns true if the node supports witnesses. A client that is not a member knows no features of a
- * node before their first contact. The answer to its introduction proves this one. */
+/* Returns true if the node supports witnesses. Each version that serves clients which are not
+ * members does. So such a client need not have heard from a coordinator, which may have failed. */
 static bool supports_witnesses(const origin *o, uint64_t node)
 {
-    const kvi_cluster *cluster = o->job.cluster;
-
-    return kvi_cluster_has(cluster, node, KVI_FEATURE_WITNESSES) ||
-           (cluster->outside &&
-            is_introduced(o, node, cluster->session_id_of(cluster->user, node)));
+    return o->job.cluster->outside || kvi_cluster_has(o->job.cluster, node, KVI_FEATURE_WITNESSES);
 }
 
 static bool loses_writes(const origin *o, uint64_t node)
@@ -102,39 +106,19 @@ static bool choose_witnesses(origin *o, const kvi_preflist *preflist, uint64_t n
     return unknown;
 }
 
-/* Returns true if the write is one of last-write-wins that other replicas must confirm. Without a
- * witness, concurrent writes may reach them first. Then it is unknown which write was the later
- * one, and this one ends as uncertain (write_replicate.h, 3). The keyspaces of a batch have one
- * policy. */
-static bool needs_witness(const origin *o, const kvi_preflist *preflist)
-{
-    kvi_wire_op op = {.space = o->request->space};
-    const kvi_ring_space *space;
-    kvi_wire_items_iter it;
-
-    if (o->request->call == KVI_REQUEST_BATCH) {
-        kvi_wire_items_begin(&it, o->request->items);
-        if (!kvi_wire_ops_next(&it, &op))
-            return false;
-    }
-    space = kvi_ring_space_of(o->job.cluster->ring, op.space);
-    return preflist->w > 1 && space && space->policy.conflict == KV_LAST_WRITE_WINS;
-}
-
 bool kvi_origin_choose_witnesses(origin *o, const kvi_preflist *preflist, uint64_t node)
 {
     uint64_t now_ns = o->job.cluster->now_ns;
-    bool unknown = o->job.cluster->outside;
+    bool unknown;
 
     KVI_ASSERT(o->witness_count == 0);
-    if (!may_have_witnesses(o, preflist, node))
+    if (!may_have_witnesses(o, preflist, node) || !supports_witnesses(o, node))
         return true;
-    if (supports_witnesses(o, node)) {
-        (void)choose_witnesses(o, preflist, node, false);
-        unknown = o->witness_count == 0 && choose_witnesses(o, preflist, node, true);
-    }
-    if (o->witness_count > 0 || !unknown || !needs_witness(o, preflist))
+    (void)choose_witnesses(o, preflist, node, false);
+    unknown = o->witness_count == 0 && choose_witnesses(o, preflist, node, true);
+    if (o->witness_count > 0 || !unknown)
         return true;
+    /* Without a witness, a failure of the coordinator would leave the write uncertain. */
     if (o->witness_wait_ns == 0)
         o->witness_wait_ns =
             now_ns + kvi_min_u64(KVI_ORIGIN_HEDGE_MAX_NS, (o->deadline_ns - now_ns) / 4);

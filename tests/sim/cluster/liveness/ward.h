@@ -23,9 +23,10 @@ typedef struct ward {
     kvt_rng rng;
     kv_sim *sim;
     unsigned nodes;
-    bool zones; /* node i is in zone i modulo 3, and the client in that of node 0 */
+    bool zones;       /* node i is in zone i modulo 3, and the client in that of node 0 */
+    bool has_visitor; /* one more machine follows, for other clients that the test opens */
     kv_policy policy;
-    kv *db[WARD_NODES_MAX + 1];
+    kv *db[WARD_NODES_MAX + 2];
     const kv_op *op;          /* of all requests; may be NULL */
     unsigned running, failed; /* requests */
     char error[200];          /* of the last one that has failed */
@@ -68,8 +69,8 @@ static inline void ward_open(ward *w, unsigned i)
     o.start = i || w->db[i] ? KV_JOIN : KV_CREATE;
     o.seeds = SEED_NODES;
     o.seed_count = o.start == KV_JOIN ? 2 : 0;
-    o.flags = i == w->nodes ? KV_CLIENT : 0;
-    o.policy = i == w->nodes ? NULL : &w->policy;
+    o.flags = i >= w->nodes ? KV_CLIENT : 0;
+    o.policy = i >= w->nodes ? NULL : &w->policy;
     o.zone = w->zones ? ZONES[i % w->nodes % 3] : NULL;
     OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
 }
@@ -83,7 +84,7 @@ static inline void ward_begin(ward *w)
                    w->zones ? " in zones" : "", p->mode == KV_STRONG ? "strong" : "available", p->n,
                    p->r, p->w);
     o.seed = w->seed;
-    o.machines = w->nodes + 1;
+    o.machines = w->nodes + 1 + w->has_visitor;
     o.partitions_log2 = 7;
     OK(kv_sim_new(&o, &w->sim));
     for (unsigned i = 0; i < w->nodes; i++)
