@@ -207,6 +207,10 @@ static void end(kvi_strong *s)
 static void give_up(kvi_strong *s)
 {
     const kvi_cluster *cluster = s->job.cluster;
+    /* The node then neither votes nor adopts a new ring document, and voters refuse an old one. */
+    const char *disk = kvi_cluster_is_stalled(cluster)
+                           ? "; the disk of this node does not answer: use another node"
+                           : "";
 
     if (s->first && kvi_strong_leads(s) && kvi_strong_bundle_pass_lead(s))
         return;
@@ -216,9 +220,10 @@ static void give_up(kvi_strong *s)
         kvi_strong_fail(s, kvi_error_set(KV_EUNCERTAIN, "the request was canceled after the write "
                                                         "was proposed to the replicas"));
     else if (s->first)
-        kvi_strong_fail(s,
-                        kvi_error_set(KV_EUNCERTAIN, "the write was proposed, but no majority of "
-                                                     "the replicas has confirmed it in time"));
+        kvi_strong_fail(s, kvi_error_set(KV_EUNCERTAIN,
+                                         "the write was proposed, but no majority of "
+                                         "the replicas has confirmed it in time%s",
+                                         disk));
     else if (s->job.canceled)
         kvi_strong_fail(s, kvi_error_set(KV_ECANCELED, "the request was canceled"));
     else if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING)
@@ -226,10 +231,11 @@ static void give_up(kvi_strong *s)
     else if (kvi_strong_check_overload(s))
         kvi_strong_fail(s, KV_EBUSY);
     else
-        kvi_strong_fail(s, kvi_error_set(KV_EUNAVAILABLE, "%s answered in time",
+        kvi_strong_fail(s, kvi_error_set(KV_EUNAVAILABLE, "%s answered in time%s",
                                          s->whole ? "some of the key's replicas were restored from "
                                                     "backups, and not all have"
-                                                  : "no majority of the key's replicas has"));
+                                                  : "no majority of the key's replicas has",
+                                         disk));
 }
 
 /* Gives the request back, so that another kind of job begins it again. */

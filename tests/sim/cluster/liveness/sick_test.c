@@ -195,3 +195,27 @@ Test(c6, one_sick_node_stays_one)
     for (uint64_t seed = first; seed < first + seeds; seed++)
         run_seed(seed);
 }
+
+/* The node cannot store the new ring document, and the other replicas refuse its old one. */
+Test(c6, strong_requests_name_the_disk_that_keeps_their_node_on_an_old_ring)
+{
+    kv *other = NULL;
+    ward w;
+
+    ward_init(&w, kvt_env_u64("SEED", 1));
+    w.policy.mode = KV_STRONG;
+    ward_begin(&w);
+    OK(kv_put(w.db[1], "0", 1, "", 0, NULL, NULL)); /* so the next put is proposed at once */
+    kv_sim_disk_pause(w.sim, 1, 1);
+    OK(kv_space(w.db[0], "other", NULL, &other));
+    OK(kv_close(other));
+    kv_sim_run(w.sim, SECOND / 2);
+    for (unsigned i = 0; i < 3; i++) {
+        ward_submit(&w, 1, i < 2 ? KV_REQUEST_PUT : KV_REQUEST_GET, i, 20);
+        ward_await(&w);
+        WARD_ASSERT(&w, w.failed == i + 1 && strstr(w.error, "disk"), "request %u: %s", i, w.error);
+    }
+    kv_sim_disk_pause(w.sim, 1, 0);
+    OK(kv_put(w.db[1], "0", 1, "", 0, NULL, NULL));
+    ward_end(&w);
+}
