@@ -51,6 +51,7 @@ typedef struct kvi_strong_key {
     kvi_buf version;           /* the decided version, without its value unless `complete` */
     uint64_t round;            /* kvi_job_order() in the round that has decided it */
     uint64_t round_ns;         /* when that round began */
+    uint64_t decided_ns;       /* when it ended */
     uint32_t accepted;         /* of the writer: the voters that have accepted it … */
     uint8_t durability;        /* … and what they have reached */
     bool complete;             /* `version` is all that an addition needs */
@@ -80,6 +81,7 @@ typedef struct kvi_strong {
     uint64_t crowd_ns;  /* the time of a round in a crowd (14); 0: it is in none */
     uint64_t rank;      /* of its guards (17); 0: it has asked for none yet */
     uint32_t guard_ms;  /* for how long the current attempt asks for a guard; 0: it does not */
+    bool recalled;      /* the current attempt uses the promise of the last write (2) */
     bool hurried;       /* the current attempt has followed a refusal without a pause (17) */
     bool queued;        /* a link of this node has had a long queue since it began (16) */
 

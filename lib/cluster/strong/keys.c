@@ -223,6 +223,7 @@ void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_obj
     k->promised = kvi_register_next(accepted);
     k->round = kvi_job_order(&s->job);
     k->round_ns = s->round_ns;
+    k->decided_ns = kvi_strong_now(s);
     k->accepted = s->accepted;
     k->durability = s->durability;
     k->epoch = err ? 0 : s->voters.epoch;

@@ -13,6 +13,14 @@
 static const kvi_backoff BACKOFF = {.first_ns = KVI_STRONG_PAUSE_NS,
                                     .max_ns = KVI_STRONG_PAUSE_MAX_NS};
 
+/* Returns true if the refused proposal has used a promise that was older than a round. Another node
+ * may have finished a write since then, so the refusal is no sign of a rival. */
+static bool had_old_promise(const kvi_strong *s)
+{
+    return s->recalled && s->turn &&
+           s->round_ns - s->turn->decided_ns > kvi_strong_now(s) - s->round_ns;
+}
+
 /* Tries again because another proposer was faster, or the voters had different ballots. From the
  * second time on, after a random pause. There is also a pause if a version was refused: the voters
  * have then promised to accept that of another node, which needs the time of a round for it. */
@@ -25,7 +33,7 @@ static void back_off(kvi_strong *s)
     bool hurries = kvi_strong_crowd_hurries(s);
 
     KVI_STRONG_STORY(s, "no majority agrees: try again");
-    if (s->state == KVI_STRONG_ACCEPTING)
+    if (s->state == KVI_STRONG_ACCEPTING && !had_old_promise(s))
         longest = kvi_max_u64(longest, 2 * kvi_strong_votes_ns(s));
     else if (pauses == 0)
         longest = 0;

@@ -88,6 +88,7 @@ static bool use_last_write(kvi_strong *s, uint64_t least)
         else
             writes = false;
     }
+    s->recalled = writes;
     return writes || answers;
 }
 

@@ -12,7 +12,8 @@
  * 2. The requests of this node that propose a version of a key are queued (keys.c), also
  *    gets that end an expired value. So the newest version of this node in a history is that of the
  *    request whose turn it is, or older than its first proposal. By accepting a version, the voters
- *    promise the next ballot to the same node, which then needs no PREPARING.
+ *    promise the next ballot to the same node, which then needs no PREPARING. If another node has
+ *    written in between, the proposal is refused, and PREPARING follows at once.
  * 3. Whether a condition holds is decided on a version that a majority has accepted. So an answer
  *    that depends on a version is given only after that version was decided, even if the request
  *    writes nothing.

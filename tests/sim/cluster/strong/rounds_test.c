@@ -95,6 +95,30 @@ Test(strong_rounds, a_paused_replica_delays_requests_by_milliseconds, .init = be
     }
 }
 
+/* The remembered promise is refused, and the two rounds of a first write follow without a pause. */
+Test(strong_rounds, nodes_that_write_in_turn_do_not_pause, .init = begin, .fini = end)
+{
+    kv_sim_network near = KV_SIM_NETWORK_INIT;
+
+    near.delay_min_ns = near.delay_max_ns = MS / 5;
+    cr_assert_eq(kv_sim_set_network(sim, &near), KV_OK);
+    (void)time_of(KV_REQUEST_PUT, "first"); /* waits until the cluster has formed */
+    for (unsigned pause_ms = 0; pause_ms <= 20; pause_ms += 20) {
+        uint64_t spent_ns[2] = {0, 0}; /* for new keys, and for one key */
+
+        for (unsigned i = 0; i < 200; i++) {
+            unsigned key = i < 100 ? 1 + i + 100 * pause_ms : 0;
+            uint64_t begun = kv_sim_now(sim);
+
+            cr_assert_eq(kv_add(db[i % MACHINES], &key, sizeof key, 1, NULL, NULL), KV_OK);
+            spent_ns[key == 0] += kv_sim_now(sim) - begun;
+            kv_sim_run(sim, pause_ms * MS);
+        }
+        cr_assert_leq(spent_ns[1], spent_ns[0] / 4 * 7, "%u %% of the time of a first write",
+                      (unsigned)(100 * spent_ns[1] / spent_ns[0]));
+    }
+}
+
 Test(strong_rounds, the_losers_of_a_race_need_no_round_of_their_own, .init = begin, .fini = end)
 {
     enum { CLIENTS = 40 };
