@@ -106,7 +106,7 @@ bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint
 
 enum kvi_write_kind {
     KVI_WRITE_ORDINARY,
-    KVI_WRITE_DIRECT, /* its only witness is its arbiter (origin_direct.c) */
+    KVI_WRITE_DIRECT, /* its first witness is its arbiter (origin_direct.c) */
     KVI_WRITE_FINISH  /* this node has taken it as a witness, and its coordinator has failed */
 };
 

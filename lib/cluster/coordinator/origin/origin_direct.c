@@ -11,9 +11,9 @@
  *    that the arbiter could have decided at that moment. No other node gets it before.
  * 2. Otherwise the arbiter promises never to take it. The write then gives way: it is refused, and
  *    its origin forwards it. So do the direct writes that are queued after it, in their order.
- * 3. If the arbiter does not answer, the version is written without it, as after any silence of
- *    witnesses (write_offer.h). It may then become the sibling of a concurrent write, as if two
- *    nodes had taken over from a failed coordinator. Later writes avoid the arbiter.
+ * 3. If the arbiter does not answer, another primary becomes a second witness, or the version is
+ *    written without one (write_offer.h). It may then become the sibling of a concurrent write, as
+ *    if two nodes had taken over from a failed coordinator. Later writes avoid the arbiter.
  *
  * This file decides whether a write is direct:
  *

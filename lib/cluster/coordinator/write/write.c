@@ -482,13 +482,17 @@ static void refuse_all_direct(kvi_writer *w, bool members)
     }
 }
 
-/* The witnesses are silent, so the write needs the word of its origin instead. */
+/* The witnesses are silent, so the write needs the word of its origin instead. If it can, it first
+ * asks another primary, which may have a value that this node has missed. */
 static void ask_origins(kvi_writer *w)
 {
     if (kvi_group_is_kept(w))
         return;
-    STORY(w, "no witness has taken it: ask the origin to leave it here");
-    kvi_group_ask_origins(w);
+    if (!kvi_write_request_is_own(&w->request) || !kvi_group_has_no_context(w) ||
+        !kvi_write_offer_add_witness(&w->offer, w->request.ask.witnesses)) {
+        STORY(w, "no witness has taken it: ask the origin to leave it here");
+        kvi_group_ask_origins(w);
+    }
     if (w->request.kind == KVI_WRITE_DIRECT) {
         kvi_write_offer_avoid_arbiter(&w->offer);
         refuse_all_direct(w, false);

@@ -5,7 +5,6 @@
 
 #define RESEND_NS      (100 * KVI_MS_NS)
 #define SENDING_MAX_NS (1000 * KVI_MS_NS)
-#define FORCE_NS       (100 * KVI_MS_NS)
 #define KEEP_NS        (200 * KVI_MS_NS)
 #define ROUNDS         2u
 
@@ -68,6 +67,59 @@ int kvi_write_offer_merge_theirs(const kvi_write_offer *o, kvi_update *u)
             if (u->items[i].space == from.space && kvi_slice_eq(u->items[i].key, from.key))
                 err = kvi_object_merge_encoded(&u->items[i].object, from.object, &merged);
         }
+    return err;
+}
+
+/* Returns true if this node and any witness are a majority of the primaries, and if none of these
+ * can have forgotten a version during the round (7). */
+static bool has_majority(const kvi_write_offer *o)
+{
+    const kvi_preflist *list = &o->request->preflist;
+    const kvi_cluster *c = o->job->cluster;
+    bool primaries = kvi_preflist_index(list, c->self) < list->n;
+
+    for (unsigned i = 0; i < o->witness_count; i++)
+        primaries = primaries && kvi_preflist_index(list, node_of(o, i)) < list->n;
+    return primaries && list->n <= 3 && list->epoch == kvi_ring_epoch(c->ring) &&
+           !kvi_ring_target(c->ring) && o->restarts == c->restarts;
+}
+
+static bool may_replace(const kvi_write_offer *o, const kvi_object *theirs,
+                        const kvi_object *stored, const kvi_object *version)
+{
+    enum kvi_vv_order order = kvi_vv_compare(&theirs->seen, &stored->seen);
+
+    for (uint32_t i = 0; i < version->count; i++)
+        if (kvi_vv_covers(&theirs->seen, &version->siblings[i].dot))
+            return false;
+    return (order == KVI_VV_EQUAL || order == KVI_VV_AFTER) &&
+           (o->request->ask.flags & KV_OVERWRITE ||
+            !kvi_object_has_distinct_values(theirs, o->job->cluster->wall_ms));
+}
+
+int kvi_write_offer_replace_theirs(const kvi_write_offer *o, const kvi_update *u, uint32_t index,
+                                   kvi_object *version)
+{
+    const kvi_update_item *item = &u->items[index];
+    kvi_wire_items_iter it;
+    kvi_wire_object from;
+    kvi_object theirs;
+    int err = KV_OK;
+
+    if (is_lww(o) || o->request->context.len > 0 || o->request->items[index].op != KVI_WIRE_PUT ||
+        o->theirs.generation != kvi_write_request_generation(o->request) || !has_majority(o))
+        return KV_OK;
+    kvi_object_init(&theirs, o->job->jobs->mem);
+    kvi_wire_items_begin(&it, kvi_write_objects_items(&o->theirs));
+    for (uint32_t i = 0; i < o->reported && kvi_wire_objects_next(&it, &from); i++) {
+        if (item->space != from.space || !kvi_slice_eq(item->key, from.key))
+            continue;
+        err = kvi_object_decode(&theirs, from.object);
+        if (!err && may_replace(o, &theirs, &item->object, version))
+            err = kvi_vv_merge(&version->seen, &theirs.seen);
+        break;
+    }
+    kvi_object_deinit(&theirs);
     return err;
 }
 
@@ -147,6 +199,8 @@ void kvi_write_offer_begin(kvi_write_offer *o)
     o->barred_by_all = UINT64_MAX;
     o->origins_asked = o->outdated = false;
     o->begun_ns = now_of(o);
+    o->restarts = o->job->cluster->restarts;
+    o->reported = 0;
     kvi_retry_reset(&o->resend);
     o->sending_ns = sending_ns(o);
     o->unanswered_ns = o->begun_ns + KEEP_NS + 2 * o->sending_ns;
@@ -162,26 +216,6 @@ static uint64_t round_trip_ns(const kvi_write_offer *o)
         if (o->witnesses[i].verdict == 0 && kvi_node_reachable(cluster, node_of(o, i)))
             longest = kvi_max_u64(longest, cluster->round_trip_ns(cluster->user, node_of(o, i)));
     return longest;
-}
-
-/* Returns when the witnesses that hold another version are asked to store this one as a sibling;
- * KVI_NEVER: they are not. */
-static uint64_t force_ns(const kvi_write_offer *o)
-{
-    for (unsigned i = 0; i < o->witness_count; i++)
-        if (o->witnesses[i].verdict == KVI_WIRE_VERDICT_NOT_COVERED && !o->forced && !is_lww(o))
-            return o->begun_ns + kvi_max_u64(FORCE_NS, round_trip_ns(o));
-    return KVI_NEVER;
-}
-
-static void force(kvi_write_offer *o)
-{
-    o->forced = true;
-    for (unsigned i = 0; i < o->witness_count; i++)
-        if (o->witnesses[i].verdict == KVI_WIRE_VERDICT_NOT_COVERED)
-            o->witnesses[i].verdict = 0;
-    o->resend.due_ns = now_of(o);
-    o->resend.sent_ns = 0;
 }
 
 /* Returns until when a witness may still answer, because it is distant, or because the version is
@@ -222,12 +256,11 @@ enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o)
         o->rounds = 0; /* no node has the version, so its dot may be issued again */
         return KVI_OFFER_OVERRULED;
     }
-    if (refused > 0 && now_of(o) >= force_ns(o))
-        force(o);
     if (!o->origins_asked && now_of(o) >= o->unanswered_ns)
         o->unanswered_ns = awaited_ns(o);
     if (now_of(o) < o->unanswered_ns && (silent > 0 || o->origins_asked) &&
-        (!is_direct(o) || kvi_node_reachable(o->job->cluster, node_of(o, 0))))
+        (!is_direct(o) || o->witness_count > 1 ||
+         kvi_node_reachable(o->job->cluster, node_of(o, 0))))
         return KVI_OFFER_OPEN;
     o->origins_asked = true;
     o->unanswered_ns = now_of(o) + round_trip_ns(o) + RESEND_NS;
@@ -252,7 +285,7 @@ static void send_offer(const kvi_write_offer *o, unsigned witness, bool blind)
     offer->apply.items = kvi_write_objects_items(&o->version);
     offer->apply.shared = o->version.shared;
     offer->witness_session_id = request->ask.witnesses[witness].session_id;
-    offer->direct = is_direct(o);
+    offer->direct = is_direct(o) && witness == 0;
     offer->strict = offer->direct || (!o->forced && (is_lww(o) || blind));
     offer->offered = (kvi_wire_items){o->writes_count, kvi_buf_slice(&o->writes)};
     effects->ops->send(effects, node_of(o, witness), &m);
@@ -307,7 +340,6 @@ void kvi_write_offer_send(kvi_write_offer *o, bool blind)
     kvi_job_wake(o->job, kvi_min_u64(o->resend.due_ns, o->unanswered_ns));
     if (o->outdated)
         kvi_job_wake(o->job, now_of(o) + KVI_WRITE_GENERATION_POLL_NS);
-    kvi_job_wake(o->job, force_ns(o));
 }
 
 /* Keeps the objects that a witness holds instead, for the next version. */
@@ -323,6 +355,8 @@ static void keep_theirs(kvi_write_offer *o, const kvi_wire_offer_answer *answer)
     if (objects.len == 0 || kvi_buf_append(&o->theirs.bytes, objects.data, objects.len))
         return; /* without them the next version is refused as well */
     o->theirs.count += answer->objects.count;
+    if (!o->origins_asked) /* later, a witness may have finished the write for its client */
+        o->reported = o->theirs.count;
     o->theirs.generation = kvi_min_u64(o->theirs.generation, answer->generation);
 }
 
@@ -338,7 +372,7 @@ bool kvi_write_offer_receive(kvi_write_offer *o, uint64_t from, const kvi_wire_o
     if (is_direct(o))
         kvi_jobs_peer_answered(o->job->jobs, from, o->begun_ns);
     if (answer->said == KVI_WIRE_VERDICT_NOT_COVERED && o->forced)
-        return false; /* a late answer to an offer before force() */
+        return false; /* older versions say so for OUTDATED, so the offer is repeated */
     KVI_WRITE_STORY(
         o->request, "%s %s%s", kvi_job_name(o->job, from), kvi_story_verdict(answer->said),
         answer->said == KVI_WIRE_VERDICT_TAKEN && answer->durability < o->request->durability
@@ -349,6 +383,7 @@ bool kvi_write_offer_receive(kvi_write_offer *o, uint64_t from, const kvi_wire_o
     } else if (answer->said == KVI_WIRE_VERDICT_TAKEN) {
         o->witnesses[i].verdict = answer->said;
         o->witnesses[i].held = answer->durability >= o->request->durability;
+        o->reported = o->may_commit ? o->reported : 0;
         o->may_commit = true;
     } else if (o->witnesses[i].verdict == 0) {
         o->witnesses[i].verdict = answer->said;
@@ -362,6 +397,26 @@ bool kvi_write_offer_receive(kvi_write_offer *o, uint64_t from, const kvi_wire_o
 }
 
 /* --- after a round ---------------------------------------------------------------------------- */
+
+bool kvi_write_offer_add_witness(kvi_write_offer *o, kvi_wire_witness *out)
+{
+    const kvi_preflist *list = &o->request->preflist;
+    const kvi_cluster *c = o->job->cluster;
+
+    for (unsigned i = 0; o->witness_count == 1 && !is_lww(o) && i < list->n; i++) {
+        uint64_t node = list->nodes[i];
+
+        if (node == c->self || node == node_of(o, 0) || !kvi_node_reachable(c, node) ||
+            !kvi_cluster_has(c, node, KVI_FEATURE_WITNESSES))
+            continue;
+        out[o->witness_count++] = (kvi_wire_witness){node, c->session_id_of(c->user, node)};
+        o->origins_asked = false;
+        o->unanswered_ns = now_of(o) + round_trip_ns(o) + RESEND_NS;
+        kvi_retry_reset(&o->resend);
+        return true;
+    }
+    return false;
+}
 
 void kvi_write_offer_avoid_arbiter(const kvi_write_offer *o)
 {

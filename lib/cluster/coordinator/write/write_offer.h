@@ -13,8 +13,8 @@
  * 2. A witness refuses the version if it holds another one that this version does not cover, and
  *    that the client has not seen either. If all witnesses have refused it, none will ever take it,
  *    and the write is decided again, based on the versions that they hold. If that happens again,
- *    or if one has refused and the other stays silent for a while, witnesses are asked to store it
- *    as a sibling instead. A last-write-wins version is always stamped again.
+ *    witnesses are asked to store it as a sibling instead. A last-write-wins version is always
+ *    stamped again.
  * 3. A witness *bars* a write if it has promised never to take it. If all witnesses do, the origin
  *    has given the write to another node, so it is refused here.
  * 4. If the witnesses do not answer, the origin is asked to leave the write to this node. Other
@@ -22,7 +22,13 @@
  *    cover this one, which a witness may have taken.
  * 5. The version holds its keys until it is stored here (kvi_gc_hold_begin()). So if a
  *    tombstone collection begins meanwhile, the version remains valid in the new generation.
- * 6. The only witness of a direct write is its arbiter (origin_direct.c). Its refusal is final.
+ * 6. The first witness of a direct write is its arbiter (origin_direct.c). Its refusal is final.
+ * 7. If one witness has refused a put and the other is silent, the put cannot be decided again: the
+ *    silent one may have shown it to a reader. So it keeps its dot, and when it is stored (4), its
+ *    version vector is extended to cover the reported object. Concurrent puts must not cover each
+ *    other in this way, because no value would remain. So the object must lack the put, and include
+ *    all that this node has stored. A majority has then had exactly that state. Such states are
+ *    totally ordered, and so are the puts that cover them. Otherwise the put becomes a sibling.
  */
 #ifndef KVI_COORDINATOR_WRITE_OFFER_H
 #define KVI_COORDINATOR_WRITE_OFFER_H
@@ -65,6 +71,8 @@ typedef struct kvi_write_offer {
     uint64_t barred_by_any, barred_by_all;           /* a bit for each of the writes (3) */
     bool outdated;      /* a witness waits for the version in a later generation */
     bool origins_asked; /* the result was UNANSWERED */
+    uint32_t reported;  /* number of the first of `theirs` that the version may replace (7) */
+    uint64_t restarts;  /* kvi_cluster.restarts when the round began */
     uint64_t begun_ns;
     kvi_retry resend;
     uint64_t sending_ns;    /* how long the version takes to the witnesses, as last estimated */
@@ -126,6 +134,14 @@ static inline void kvi_write_offer_waive(kvi_write_offer *o)
 {
     o->may_commit = true;
 }
+
+/** After UNANSWERED: names a second witness in out, which is the list of the request, and awaits
+ *  it for a while. Returns false if there is none. Only for a write of this node's own client,
+ *  because another origin would not ask that witness before it hands the write over. */
+bool kvi_write_offer_add_witness(kvi_write_offer *o, kvi_wire_witness *out);
+/** In the update that stores the version of item `index`: extends it, if that is safe (7). */
+int kvi_write_offer_replace_theirs(const kvi_write_offer *o, const kvi_update *u, uint32_t index,
+                                   kvi_object *version) KVI_NODISCARD;
 
 /** Keeps later writes from an arbiter that has not answered. */
 void kvi_write_offer_avoid_arbiter(const kvi_write_offer *o);

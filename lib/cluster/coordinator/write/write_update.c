@@ -50,8 +50,9 @@ static int make_for_offer(kvi_update *u)
     return err;
 }
 
-static int merge_offered(kvi_writer *w, kvi_update_item *item, kvi_slice encoded)
+static int merge_offered(kvi_writer *w, kvi_update *u, uint32_t index, kvi_slice encoded)
 {
+    kvi_update_item *item = &u->items[index];
     unsigned merged = 0;
     kvi_object offered;
     int err = kvi_update_decode(item);
@@ -59,6 +60,10 @@ static int merge_offered(kvi_writer *w, kvi_update_item *item, kvi_slice encoded
     kvi_object_init(&offered, w->job.jobs->mem);
     if (!err)
         err = kvi_object_decode(&offered, encoded);
+    if (!err && w->offer.reported > 0) {
+        err = kvi_write_offer_replace_theirs(&w->offer, u, index, &offered);
+        encoded = kvi_slice_of(NULL, 0); /* the update encodes it again */
+    }
     if (!err)
         err = kvi_update_merge(item, &offered, encoded, &merged);
     if (offered.lww && (merged & KVI_MERGE_AHEAD))
@@ -71,7 +76,7 @@ static int merge_offered(kvi_writer *w, kvi_update_item *item, kvi_slice encoded
  * has all that this object has, and a new dot. So their merge is the version. */
 static bool is_unchanged(const kvi_writer *w, const kvi_update *u)
 {
-    return u->items[0].read.unchanged &&
+    return u->items[0].read.unchanged && w->offer.reported == 0 &&
            kvi_shortcut(w->job.cluster->shortcuts, KVI_SHORTCUT_STORE_UNCHANGED);
 }
 
@@ -88,7 +93,7 @@ static int store_offered(kvi_update *u)
     kvi_wire_items_begin(&it, kvi_write_objects_items(&w->offer.version));
     for (uint32_t i = 0; !err && i < u->count && kvi_wire_objects_next(&it, &from); i++)
         err = i == 0 && is_unchanged(w, u) ? kvi_update_replace(&u->items[i], from.object)
-                                           : merge_offered(w, &u->items[i], from.object);
+                                           : merge_offered(w, u, i, from.object);
     if (err || kvi_writer_stores_as_offered(u))
         return err;
     for (uint32_t i = 0; i < u->count; i++)
