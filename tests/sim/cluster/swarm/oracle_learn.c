@@ -129,15 +129,19 @@ static uint64_t state_of(unsigned key, const kvi_vv *seen, const kvi_dot *withou
 static void check_unseen(c1_oracle *o, unsigned key, const kvi_object *object)
 {
     const kvi_sibling *s = object->siblings;
-    uint64_t state;
+    uint64_t state, *slot;
     const c1_op *op;
 
     if (object->lww || c1_class_of(key) == C1_CONTEXTS)
         return;
-    if (kvi_object_values(object, 0) >= 2) {
-        state = state_of(key, &object->seen, NULL);
-        o->crowded[state / 2 % C1_CROWDED_MAX] = state;
-    }
+    /* A put can replace a value without a new dot (write_offer.h, 7). A state that was also found
+     * with one sibling therefore proves nothing, and is noted without its lowest bit. */
+    state = state_of(key, &object->seen, NULL);
+    slot = &o->crowded[state / 2 % C1_CROWDED_MAX];
+    if (kvi_object_values(object, 0) >= 2 && *slot != state - 1)
+        *slot = state;
+    else if (object->count == 1 && (*slot == state || *slot % 2 == 0))
+        *slot = state - 1;
     if (object->count != 1 || (s->flags & KVI_SIBLING_TOMBSTONE) ||
         kvi_vv_get(&object->seen, &s->dot.actor) != s->dot.counter)
         return;
