@@ -310,11 +310,14 @@ static bool frees_space(const kvi_update *u)
 static bool borrows_reserve(const kvi_update *u)
 {
     const kvi_cluster *c = u->owner->cluster;
+    const kvi_ring_space *space;
 
     if ((u->for_client && !u->handed_over) || !c->lends_reserve || !c->lends_reserve(c->user))
         return false;
-    return u->handed_over || (c->ring && kvi_ring_target(c->ring) &&
-                              kvi_cluster_gains(c, u->items[0].space, u->token));
+    space = c->ring ? kvi_ring_space_of(c->ring, u->items[0].space) : NULL;
+    return u->handed_over ||
+           (space && kvi_ring_must_compare(c->ring, kvi_ring_partition(c->ring, u->token),
+                                           space->placement, c->self));
 }
 
 /* Fills u->puts with the changes of objects and hints. */

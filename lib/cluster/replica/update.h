@@ -24,8 +24,8 @@
  * 6. Every failure releases the lock and ends in `done`. An update that fails before `written` has
  *    written nothing, except after KV_EIO.
  * 7. A full node may use half of its disk's reserve for data that moves: for the partitions that a
- *    plan gives it, and for objects that a former owner must pass on before it may delete its own.
- *    Otherwise a full cluster could not grow.
+ *    plan makes it fetch, and for objects that a former owner must pass on before it may delete its
+ *    own. Otherwise a full cluster could neither grow nor lower n.
  *
  * The update and all that it points to belong to the caller, which must not touch them until `done`
  * is called. `done` is called once, never from inside kvi_update_begin().

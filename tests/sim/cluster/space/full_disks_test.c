@@ -17,6 +17,7 @@
 #include "sim/cluster/space/world.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
+#include "support/tags.h"
 
 #define SEEDS      KVT_SCALED(6u)
 #define WORTH      2u
@@ -450,4 +451,59 @@ Test(c9_full, a_join_spares_full_nodes)
 Test(c9_full, a_join_begins_again_if_old_nodes_fill_up)
 {
     join_zones(true);
+}
+
+/* --- plans ------------------------------------------------------------------------------------ */
+
+static void limit_disk(world *w, unsigned machine, uint64_t left)
+{
+    kvi_sim_fs *fs = w->c.sim->machines[machine].env.fs;
+
+    kvi_sim_fs_set_faults(fs, &(kvi_sim_fs_faults){.capacity = kvi_sim_fs_used(fs) + left});
+    kvi_lsm_disk_space_measure(w->c.db[machine]->store->lsm);
+}
+
+/* Commits a plan for n replicas, and gives it a minute. Returns its preview. */
+static kv_plan change_replicas(world *w, uint8_t n, kv_ring_status *status)
+{
+    const kv_ring_change change = {
+        .size = sizeof change, .what = KV_RING_POLICY, .space = "", .policy = &w->c.policy};
+    kv_plan plan = {.size = sizeof plan, .changes = &change, .change_count = 1};
+
+    w->c.policy.n = n;
+    cr_assert_eq(kv_ring_plan(w->c.db[w->c.nodes], &plan, NULL), KV_OK);
+    cr_assert_eq(kv_ring_commit(w->c.db[w->c.nodes], &plan, NULL), KV_OK);
+    kv_sim_run(w->c.sim, 60 * C9_S);
+    cr_assert_eq(kv_ring_progress(w->c.db[0], NULL, status), KV_OK);
+    plan.changes = NULL;
+    return plan;
+}
+
+/* The first disk fills up before the others, so replicas that stay lack the last writes. */
+Test(c9_full, a_full_cluster_lowers_n)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(40, 3);
+    static world w;
+
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        kv_ring_status status = KV_RING_STATUS_INIT;
+        kv_policy policy = KV_POLICY_INIT;
+        kv_result result = KV_RESULT_INIT;
+
+        policy.mode = seed % 3 == 0 ? KV_STRONG : KV_AP;
+        policy.conflict = seed % 3 == 1 ? KV_LAST_WRITE_WINS : policy.conflict;
+        c9_begin(&w.c, seed, 3 + (unsigned)(seed / 3 % 3), &policy);
+        for (unsigned i = 0; i < w.c.nodes; i++) {
+            limit_disk(&w, i, c9_stats(&w.c, i).disk_reserve / 8 * 7);
+            for (unsigned key = 0; i == 0 && key < OLD_KEYS; key++) {
+                put_edition(&w, key, 1, &result);
+                kv_result_free(&result);
+            }
+        }
+        (void)change_replicas(&w, (uint8_t)(1 + c9_draw(&w.c, 2)), &status);
+        C9_REQUIRE(&w.c, status.stage == KV_RING_SETTLED && status.plan != 0, "%s", status.why);
+        for (unsigned key = 0; key < OLD_KEYS; key++)
+            C9_REQUIRE(&w.c, get_edition(&w, 0, key) == 1, "key %u is lost", key);
+        c9_end(&w.c);
+    }
 }
