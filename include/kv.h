@@ -1505,7 +1505,7 @@ typedef struct kv_plan {
  *  members, as if all keyspaces were equally large. KV_ENOENT: a change names a node that is not a
  *  member, or an unknown keyspace. KV_EINVAL: no node would be left to store the data; or n, r or w
  *  changes while a lost member has a weight; or a new r or w exceeds the number of members with
- *  data. KV_EBUSY: another plan is in progress. */
+ *  data; or a lost member would get keys. KV_EBUSY: another plan is in progress. */
 KV_API int kv_ring_plan(kv *db, kv_plan *plan, const kv_op *op);
 
 /** The replicas that are left of a keyspace. Keys are spread evenly over the partitions. */
@@ -1594,8 +1594,8 @@ KV_API int kv_ring_progress(kv *db, const kv_op *op, kv_ring_status *status);
  * replaced the member while it was unreachable, the call removes the member without a plan. Until
  * then, the member blocks the removal of tombstones: see kv_cluster(7).
  *
- * The call aborts a plan at KV_RING_MOVING that gives the member its first weight, or the only
- * replica of keys that still have one. It does not if new owners may have the only copy of a write.
+ * The call aborts a plan at KV_RING_MOVING that gives the member its first weight, or would move
+ * keys to it. It does not if new owners may have the only copy of a write.
  *
  * If no majority of the voters can be reached, nothing is decided and the call returns
  * KV_EUNAVAILABLE, but this store records the declaration. Declare every lost node, then open the
@@ -1612,7 +1612,8 @@ KV_API int kv_ring_lose(kv *db, uint64_t node, const kv_op *op);
  *
  * The time depends on the amount of data. KV_EUNAVAILABLE: the call timed out. A plan that has
  * started continues until the node is out or kv_ring_abort() is called; call kv_leave() again to
- * wait for it. KV_EINVAL: it is the last node with a weight. A client (KV_CLIENT) leaves at once.
+ * wait for it. KV_EINVAL: it is the last node with a weight, or a lost member would get its keys. A
+ * client (KV_CLIENT) leaves at once.
  */
 KV_API int kv_leave(kv *db, const kv_op *op);
 

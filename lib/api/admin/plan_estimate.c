@@ -8,6 +8,7 @@
 #include "api/admin/plan_estimate.h"
 
 #include "api/policy.h"
+#include "cluster/ring/loss.h"
 #include "system/base/struct_size.h"
 
 /* Bytes that one node receives in a second on a local network, without kv_options.transfer_rate. A
@@ -101,6 +102,8 @@ int kvi_api_plan_estimate(const kvi_api_store *s, kvi_slice document, uint64_t s
     if (err)
         return err;
     err = kvi_api_plan_apply(s, ring, plan, &target);
+    if (!err)
+        err = kvi_ring_check_receivers(ring, target);
     if (!err && target)
         err = kvi_ring_compare(ring, target, &moves, &count);
     if (!err)

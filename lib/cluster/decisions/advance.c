@@ -15,11 +15,13 @@
  * 5. In a large ring, requests and reports go through delegates (delegates.c). The last few members
  *    that a stage waits for are asked directly.
  * 6. While no plan is in progress, a member with a full disk reports KV_ENOSPC. If a join would
- *    give replicas to such a member, the join spares the old members (ring/spare.h).
+ *    give replicas to such a member, or to a lost one, the join spares the old members
+ *    (ring/spare.h). If a lost member would still get keys, the plan removes the lost members.
  */
 
 #include "cluster/decisions/impl.h"
 #include "cluster/peers/features.h"
+#include "cluster/ring/loss.h"
 #include "cluster/ring/spare.h"
 #include "system/base/error.h"
 
@@ -174,12 +176,12 @@ static void log_blocker(kvi_decisions *d, const kvi_blocker *blocker)
                   kvi_log_text("for", why));
 }
 
-static bool is_reported_full(const void *user, const kvi_ring_member *member)
+static bool is_full_or_lost(const void *user, const kvi_ring_member *member)
 {
     kvi_report report;
 
     kvi_progress_report_of(user, member->node_id, &report);
-    return !member->lost && !member->missed && report.progress.err == KV_ENOSPC;
+    return member->lost || (!member->missed && report.progress.err == KV_ENOSPC);
 }
 
 /** Makes the document that begins a plan for the waiting members (4, 6). */
@@ -190,11 +192,13 @@ static int begin_own_plan(const kvi_decisions *d, const kvi_ring_step *step, uin
     int err =
         kvi_ring_plan(d->cluster->ring, kvi_rng_next(&d->cluster->rng) | 1, step, steps, &usual);
 
-    if (usual && kvi_ring_target(usual) && kvi_ring_find_gainer(usual, is_reported_full, d) != 0)
+    if (usual && kvi_ring_target(usual) && kvi_ring_find_gainer(usual, is_full_or_lost, d) != 0)
         err = kvi_ring_spare(usual, &sparing);
     if (err || sparing)
         kvi_ring_free(usual);
     *out = err || sparing ? sparing : usual;
+    if (*out && kvi_ring_check_receivers(*out, kvi_ring_target(*out)))
+        err = kvi_ring_remove_lost(out);
     return err;
 }
 

@@ -143,7 +143,7 @@ static int decide_ended(const kvi_decisions *d, kvi_ring **out)
         return KV_OK;
     kvi_local_log(d->local, KV_LOG_INFO, "member-in-memory-is-lost",
                   kvi_log_id("node", member->node_id), kvi_log_text("address", member->address));
-    return kvi_ring_mark_lost(d->cluster->ring, member->node_id, out);
+    return kvi_plan_lose(d, member->node_id, out);
 }
 
 /** Updates when each of these members was last alive. blind: this node cannot judge that now, so

@@ -101,6 +101,8 @@ void kvi_changes_close(kvi_decisions *d);
 /** Makes the document for a plan that was requested from this voter. *out: NULL if there is
  *  nothing to change. */
 int kvi_plan_decide(kvi_decisions *d, const kvi_wire_plan *plan, kvi_ring **out) KVI_NODISCARD;
+/** Makes the document in which a member is lost. KV_EUNAVAILABLE: some reports are missing. */
+int kvi_plan_lose(const kvi_decisions *d, uint64_t node, kvi_ring **out) KVI_NODISCARD;
 /** Finds a waiting member that can replace one that is away, and makes the step for that. Returns
  *  the number of steps: 0 or 1. */
 uint32_t kvi_missed_find_replacement(const kvi_decisions *d, kvi_ring_step *out);

@@ -81,11 +81,14 @@ static int decide_begin(kvi_decisions *d, const kvi_wire_plan *plan, const steps
     err = check_all_have_document(d, s);
     if (!err)
         err = kvi_ring_plan(ring, plan->plan, s->step, s->count, out);
-    if (!err && *out && kvi_ring_target(*out) && !d->mover) {
+    if (err || !*out || !kvi_ring_target(*out))
+        return err;
+    err = d->mover
+              ? kvi_ring_check_receivers(*out, kvi_ring_target(*out))
+              : kvi_error_set(KV_ENOTSUP,
+                              "the store was opened without a network, so it cannot move data");
+    if (err)
         kvi_ring_free(*out);
-        return kvi_error_set(KV_ENOTSUP,
-                             "the store was opened without a network, so it cannot move data");
-    }
     return err;
 }
 
@@ -121,11 +124,10 @@ static bool is_turning_back(const kvi_decisions *d)
     return false;
 }
 
-static int decide_lose(kvi_decisions *d, uint64_t node, kvi_ring **out)
+int kvi_plan_lose(const kvi_decisions *d, uint64_t node, kvi_ring **out)
 {
     if (!kvi_ring_loss_aborts(d->cluster->ring, node) || !is_turning_back(d))
         return kvi_ring_lose(d->cluster->ring, node, out);
-    kvi_progress_poll(d);
     return kvi_error_set(KV_EUNAVAILABLE, "a change of the ring is being undone; try again");
 }
 
@@ -168,7 +170,10 @@ int kvi_plan_decide(kvi_decisions *d, const kvi_wire_plan *plan, kvi_ring **out)
     case KVI_WIRE_PLAN_LOSE:
     default:
         KVI_ASSERT(s.count == 1);
-        return decide_lose(d, s.step[0].node_id, out);
+        err = kvi_plan_lose(d, s.step[0].node_id, out);
+        if (err == KV_EUNAVAILABLE)
+            kvi_progress_poll(d);
+        return err;
     }
 }
 

@@ -1,8 +1,9 @@
 /*
- * The effect of a member's loss on a plan that has not turned.
+ * Plans and lost members. A plan gives keys to a lost member if it makes that member their owner in
+ * place of one that is not lost, or leaves them only lost owners. No such plan begins.
  *
- * 1. The plan is aborted if the member is a newcomer, or if it is the last new owner of keys that
- *    still have an old one. Any other plan goes on without the member.
+ * 1. A loss aborts a plan that has not turned if the member is a newcomer, or if the plan now gives
+ *    keys to a lost member. Any other plan goes on without the member.
  * 2. The plan also goes on if a new owner may have the only copy of a write, because a majority of
  *    the key's old owners is lost.
  * 3. One document has both the loss and the abort, so the plan cannot turn in between. It is an
@@ -15,6 +16,16 @@
 #define KVI_RING_LOSS_H
 
 #include "cluster/ring/ring.h"
+
+/** Returns a lost member that has weight; 0: there is none, or ring is NULL. */
+uint64_t kvi_ring_find_lost_owner(const kvi_ring *ring);
+
+/** Refuses a plan that gives keys to a lost member: KV_EINVAL. target may be NULL. */
+int kvi_ring_check_receivers(const kvi_ring *ring, const kvi_ring *target) KVI_NODISCARD;
+
+/** Replaces *ring, which has a plan and is not in force yet, by a document of the same epoch. Its
+ *  plan has not turned, and also removes the lost members with weight. KV_ENOMEM: *ring is NULL. */
+int kvi_ring_remove_lost(kvi_ring **ring) KVI_NODISCARD;
 
 /** Returns true if the loss of this node aborts a plan. */
 bool kvi_ring_loss_aborts(const kvi_ring *ring, uint64_t node_id);

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "cluster/ring/loss.h"
 #include "cluster/ring/policy.h"
 #include "cluster/ring/ring_impl.h"
 #include "system/base/error.h"
@@ -13,6 +14,7 @@
 static int check_members(const kvi_ring *ring, const kvi_ring_policy *policy)
 {
     const uint8_t quorums[] = {policy->r, policy->w};
+    uint64_t lost = kvi_ring_find_lost_owner(ring);
 
     for (unsigned i = 0; i < 2; i++)
         if (quorums[i] <= policy->n && quorums[i] > ring->weighted)
@@ -20,12 +22,10 @@ static int check_members(const kvi_ring *ring, const kvi_ring_policy *policy)
                                  "%s is %u, but the number of members with data is %" PRIu32
                                  ": add nodes first, or use KV_QUORUM",
                                  i == 0 ? "r" : "w", quorums[i], ring->weighted);
-    for (uint32_t i = 0; i < ring->member_count; i++)
-        if (ring->members[i].lost && ring->members[i].weight > 0)
-            return kvi_error_set(KV_EINVAL,
-                                 "node %016" PRIx64
-                                 " is lost: remove or replace it before n, r or w changes",
-                                 ring->members[i].node_id);
+    if (lost != 0)
+        return kvi_error_set(
+            KV_EINVAL, "node %016" PRIx64 " is lost: remove or replace it before n, r or w changes",
+            lost);
     return KV_OK;
 }
 

@@ -124,9 +124,9 @@ TEST(loss_of_keys_is_shown_before_and_after, TAGS(clock))
     PRINTS("2\n", "grep -c '2 of 3  *2  *0.0%%\\|0 of 1  *0  *33.[34]%%' plan");
     EXITS(0, "DATA LOSS: up to 33.",
           K "k lose --yes --json $A3 | grep '\"partitions_lost\":34[12]'");
-    EXITS(0, "gives keys to a lost node", K "k remove --dry-run $A2");
+    EXITS(3, "which is lost: remove or replace it", K "k remove --dry-run $A2");
     PRINTS("1\n", K "id=$(k status | awk '$3 == \"lost\" { print $1 }');"
-                    " k weight -n $A2 50 2>&1 | grep -c \"first run kvctl remove $id$\"");
+                    " k weight -n $A2 50 2>&1 | grep -c \"would give keys to node $id\"");
     kvt_node_start(3, LATER);
     PRINTS("1\n", HEALTHY "grep -c '^Problem: DATA LOSS on .* 33.[34]%% .* one.x1b ' status");
 }

@@ -262,21 +262,20 @@ Test(redundancy, previews_count_the_keys_that_are_really_lost)
     }
 }
 
-Test(redundancy, plan_that_gives_keys_to_a_lost_member_loses_them, .init = begin,
+Test(redundancy, plan_that_gives_keys_to_a_lost_member_is_refused, .init = begin,
      .fini = end_cluster)
 {
-    figures loss = lose_disks(node_count - 1), f, during;
+    kv_plan plan = {.size = sizeof plan, .changes = changes, .change_count = 1};
+    figures loss = lose_disks(node_count - 1), f;
 
     cr_assert(declare_lost(node_count - 1));
     add_change(KV_RING_REMOVE, 1);
-    f = commit();
-    during = preview(0);
-    settle();
+    FAILS(kv_ring_plan(machines[0], &plan, NULL), KV_EINVAL, "which is lost");
+    FAILS(kv_leave(machines[1], NULL), KV_EINVAL, "which is lost");
+    add_change(KV_RING_REMOVE, node_count - 1);
+    f = carry_out();
     judge(&f);
-    SAME(during.of[1].partitions_lost, f.of[1].partitions_lost);
-    cr_assert_gt(f.of[1].partitions_lost, loss.of[1].partitions_lost);
-    loss = preview(0);
-    SAME(loss.of[1].last_loss_partitions, f.of[1].partitions_lost);
+    SAME(f.of[1].partitions_lost, loss.of[1].partitions_lost);
 }
 
 Test(redundancy, a_loss_stays_with_its_keyspace_when_n_changes, .init = begin, .fini = end_cluster)

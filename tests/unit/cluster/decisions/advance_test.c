@@ -2,6 +2,7 @@
  * lib/cluster/decisions/advance.c: the stages of a plan, the members that hold it up, and how it
  * continues after a member was lost.
  */
+#include "cluster/ring/spare.h"
 #include "unit/cluster/membership/plans.h"
 
 /* --- joining ---------------------------------------------------------------------------------- */
@@ -126,12 +127,18 @@ static void reach(unsigned stage)
     }
 }
 
+static bool has_id(const void *id, const kvi_ring_member *member)
+{
+    return member->node_id == *(const uint64_t *)id;
+}
+
 /* A member goes down for good, once in each stage. The plan continues when that member is declared
- * lost. */
+ * lost, unless it has yet to move keys to it. */
 Test(decisions_advance, lost_member_is_not_waited_for)
 {
     for (unsigned stage = 1; stage <= 2; stage++) {
         unsigned dead, other;
+        bool aborts;
         kvi_wire_step more;
         planning p;
 
@@ -145,10 +152,12 @@ Test(decisions_advance, lost_member_is_not_waited_for)
         OK(wait_for(&p));
         run(8000);
         cr_assert_eq(phase(n->m[other].node->cluster.ring), stage);
+        aborts = stage == 1 && kvi_ring_find_gainer(n->m[other].node->cluster.ring, has_id,
+                                                    &n->m[dead].identity.node_id) != 0;
         OK(lose(other, dead));
         run(5000);
         cr_assert_eq(phase(n->m[other].node->cluster.ring), 0);
-        cr_assert_eq(weight_of(other, other), 200);
+        cr_assert_eq(weight_of(other, other), aborts ? 100 : 200);
         cr_assert_eq(kvi_node_member_state(n->m[other].node, n->m[dead].identity.node_id),
                      KV_MEMBER_LOST);
         open_node(dead); /* it was not lost, but cannot return any more */
