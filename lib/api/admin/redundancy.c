@@ -62,6 +62,23 @@ static int assume_abort(kvi_checkup *c, const kv_plan *plan)
     return KV_OK;
 }
 
+/** Replaces c->ring, which has a plan, by the document that the survivors would make (4). */
+static int assume_new_cluster(kvi_checkup *c, const kv_plan *plan)
+{
+    uint64_t lost[KVI_RING_STEPS_MAX];
+    kvi_ring *next = NULL;
+    uint32_t count = 0;
+    int err;
+
+    for (size_t i = 0; i < plan->change_count; i++)
+        if (plan->changes[i].what == KV_RING_LOSE)
+            lost[count++] = plan->changes[i].node;
+    err = kvi_ring_force_new(c->ring, lost, count, &next);
+    kvi_ring_free(c->ring);
+    c->ring = next;
+    return err;
+}
+
 static uint8_t n_of(const kvi_ring *document, uint32_t space)
 {
     return kvi_ring_space_of(document, space)->policy.n;
@@ -185,8 +202,8 @@ int kvi_api_redundancy(kvi_api_store *s, const kv_plan *plan, const kv_op *op,
         err = assume_losses(&c, plan);
     if (!err)
         err = kvi_api_plan_apply(s, c.ring, plan, &planned);
-    if (!err && keeps_majority(&c))
-        err = assume_abort(&c, plan);
+    if (!err && kvi_ring_target(c.ring))
+        err = keeps_majority(&c) ? assume_abort(&c, plan) : assume_new_cluster(&c, plan);
     if (!err)
         fill_spaces(&c, planned, spaces, count);
     kvi_ring_free(planned);

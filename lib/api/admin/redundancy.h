@@ -6,7 +6,8 @@
  *    member that keeps its weight can be a new primary, and stores nothing.
  * 3. A plan in progress may not have copied anything before it turns. Until then, the document with
  *    fewer replicas counts. But a silent new owner takes no running replica away.
- * 4. A loss may abort the plan (ring/loss.h), unless no majority of the voters is left.
+ * 4. A loss may abort the plan (ring/loss.h). If no majority of the voters is left, the plan
+ *    removes the lost members instead.
  *
  * Runs in the caller's thread, and blocks it.
  */

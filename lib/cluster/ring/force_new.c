@@ -4,6 +4,7 @@
  */
 #include <string.h>
 
+#include "cluster/ring/loss.h"
 #include "cluster/ring/ring_impl.h"
 #include "system/base/bytes.h"
 #include "system/base/error.h"
@@ -49,8 +50,8 @@ static int take_out(const kvi_ring *ring, const uint64_t *lost, uint32_t count, 
     return kvi_ring_plan(ring, plan, steps, count, out);
 }
 
-/* Marks the members as lost. The plan in progress continues without them, even where ring/loss.h
- * would abort it, because survivors of every release must make the same document. */
+/* Marks the members as lost. The plan in progress continues, even if ring/loss.h would abort it,
+ * because its new owners may have the only copy of a write. */
 static int mark(const kvi_ring *ring, const uint64_t *lost, uint32_t count, kvi_ring **out)
 {
     kvi_ring *made = NULL;
@@ -70,6 +71,22 @@ static int mark(const kvi_ring *ring, const uint64_t *lost, uint32_t count, kvi_
         return kvi_ring_copy(ring, ring->head.epoch + 1, out);
     *out = made;
     return KV_OK;
+}
+
+/* Does what take_out() does, in place of a plan whose new owners are all lost. The old owners have
+ * acknowledged every write, also after the plan has turned. */
+static int replace_plan(const kvi_ring *ring, const uint64_t *lost, uint32_t count, uint64_t plan,
+                        kvi_ring **out)
+{
+    kvi_ring unturned = *ring, *aborted = NULL;
+    int err;
+
+    unturned.turned = false;
+    err = kvi_ring_abort(&unturned, &aborted);
+    if (!err)
+        err = take_out(aborted, lost, count, plan, out);
+    kvi_ring_free(aborted);
+    return err;
 }
 
 static void rename_to(kvi_ring *ring, const uint8_t *uuid, uint64_t epoch)
@@ -93,6 +110,13 @@ int kvi_ring_force_new(const kvi_ring *ring, const uint64_t *lost, uint32_t coun
     derive_uuid(ring, nodes, count, uuid);
     err = ring->target ? mark(ring, nodes, count, &made)
                        : take_out(ring, nodes, count, kvi_get_u64(uuid) | 1, &made);
+    if (err == KV_EINVAL && ring->target && kvi_ring_eligible_voters(ring) > 0)
+        err = replace_plan(ring, nodes, count, kvi_get_u64(uuid) | 1, &made);
+    if (!err && kvi_ring_find_lost_owner(made->target) != 0 && kvi_ring_eligible_voters(made) > 0) {
+        /* Releases up to 0.3.0 keep these members. Two documents must not share UUID and epoch. */
+        uuid[0] ^= 1;
+        err = kvi_ring_remove_lost(&made);
+    }
     if (err)
         return err;
     rename_to(made, uuid, ring->head.epoch + 1);

@@ -7,7 +7,7 @@
  * 2. Every new primary compares with every old one, also if it was a primary before. It may have
  *    missed a write, and the new r need not overlap the old w.
  * 3. One plan changes no members, and takes its keyspaces from one n to one other. So they have one
- *    placement, KVI_RING_CHANGING.
+ *    placement, KVI_RING_CHANGING. Only kvi_ring_force_new() lets it remove lost members, too.
  * 4. One document is enough for ttl_ms, and for any change while one member has all data.
  * 5. A keyspace that was changed stays marked. Programs go on passing their old policy and their
  *    old quorums, and the mark lets them.

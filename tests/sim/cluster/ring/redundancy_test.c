@@ -327,7 +327,7 @@ static bool is_only_voter(unsigned machine)
     return count == 1 && voters[0] == ids[machine];
 }
 
-/* Without a majority the plan goes on. The preview must then show what that costs. */
+/* Without a majority the plan goes on, and also removes the lost member. */
 Test(redundancy, loss_of_a_new_owner_costs_only_the_keys_that_it_had)
 {
     uint64_t first = kvt_env_u64("SEED", 1);
@@ -343,7 +343,10 @@ Test(redundancy, loss_of_a_new_owner_costs_only_the_keys_that_it_had)
         SAME(declare_lost(node_count - 1), has_majority);
         judge(&loss);
         after = preview(0);
-        judge(&after);
+        if (has_majority)
+            judge(&after);
+        else
+            SAME(after.of[1].partitions_lost, 0); /* each partition has a running owner again */
         judge_memory(&loss, node_count - 1);
         end_cluster();
     }

@@ -495,3 +495,33 @@ Test(ring_plan, goes_on_without_its_majority_as_another_ring, .init = setup, .fi
     kvi_buf_deinit(&a);
     kvi_buf_deinit(&b);
 }
+
+/* The first member, the second one, or none is leaving. All but the first are lost, and the last
+ * of them was declared so while there was a majority. */
+Test(ring_plan, survivor_of_any_plan_owns_everything, .init = setup, .fini = teardown)
+{
+    const uint64_t lost[] = {id_of(1), id_of(2)};
+
+    for (unsigned run = 0; run < 5; run++) {
+        const kvi_ring_step step = {.what = KVI_RING_STEP_REMOVE, .node_id = id_of(run / 2)};
+        kvi_ring *made;
+
+        if (run < 4) {
+            OK(kvi_ring_plan(ring, 1, &step, 1, &made));
+            replace(&ring, made);
+        }
+        if (run < 4 && run % 2) {
+            OK(kvi_ring_turn(ring, &made));
+            replace(&ring, made);
+        }
+        OK(kvi_ring_mark_lost(ring, id_of(3), &made));
+        replace(&ring, made);
+        OK(kvi_ring_force_new(ring, lost, 2, &made));
+        replace(&ring, made);
+        cr_assert(!kvi_ring_is_turned(ring) && kvi_ring_is_voter(ring, id_of(0)));
+        cr_assert_eq(kvi_ring_weighted(kvi_ring_target(ring)), 1);
+        cr_assert_eq(kvi_ring_owner(kvi_ring_target(ring), 0), id_of(0));
+        teardown();
+        setup();
+    }
+}
