@@ -330,6 +330,7 @@ void kvi_advance_adopted(kvi_decisions *d)
     d->plan = plan;
     d->adopted_at = d->cluster->now_ns;
     d->client_members_at = d->cluster->now_ns;
+    d->voters_at = d->cluster->now_ns + KVI_VOTERS_WAIT_NS;
     d->log_blocked_at = d->cluster->now_ns + KVI_ADVANCE_LOG_BLOCKED_NS;
     if (!is_in_progress(ring) || d->cluster->outside)
         return;

@@ -192,6 +192,7 @@ void kvi_changes_decide_next(kvi_decisions *d)
         if (!err && ring)
             err = kvi_skip_if_restored(d, c->kind == KVI_CHANGE_SPACE, &ring);
         if (!err && ring) {
+            (void)kvi_ring_swap_voters(ring, kvi_voters_is_down, d);
             kvi_authors_log(d, c, ring);
             err = kvi_propose(d, ring, c->expires_at, proposed);
             kvi_ring_free(ring);

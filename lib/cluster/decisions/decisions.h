@@ -139,6 +139,7 @@ struct kvi_decisions {
     uint64_t client_members_at; /* next check of the members without data */
     uint64_t addresses_at;      /* next check for members with new addresses */
     uint64_t missed_at;         /* next check of the missed members */
+    uint64_t voters_at;         /* next check of how the voters are spread over the zones */
     uint64_t introduce_at;      /* next introduction to a node with a newer document (missed.c) */
     bool address_announced;     /* this node has announced its new address to the others */
 };
@@ -166,6 +167,8 @@ int kvi_voters_check_majority(const kvi_decisions *d) KVI_NODISCARD;
 /** Returns the voter to send a request to; may be this node. tries: how often the request was sent
  *  before. All nodes start with the same voter, so that voters seldom compete. */
 uint64_t kvi_voters_pick(const kvi_decisions *d, unsigned tries);
+/** Proposes a document whose voters are spread evenly over the zones. */
+extern const kvi_timer kvi_voters_timer;
 
 /* --- deciding on changes, as a voter ---------------------------------------------------------- */
 

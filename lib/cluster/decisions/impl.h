@@ -24,6 +24,8 @@
 /* Pause after a failure of kvi_adopt_update_peers(). */
 #define KVI_ADDRESSES_PERIOD_NS KVI_SECOND_NS /* between checks for new addresses */
 #define KVI_MISSED_PERIOD_NS    KVI_SECOND_NS /* between checks for returned members */
+/* From a start or a new document to the first check of the voters: gossip finds failures sooner. */
+#define KVI_VOTERS_WAIT_NS      (30 * KVI_SECOND_NS)
 
 /* Plans (advance.c). */
 #define KVI_ADVANCE_PERIOD_NS      (500 * KVI_MS_NS)    /* between requests for the progress */
@@ -93,6 +95,8 @@ void kvi_own_disk_check(kvi_decisions *d);
 uint64_t kvi_voters_pick_driver(const kvi_decisions *d);
 /** Returns true if this node is the driver. */
 bool kvi_voters_is_driver(const kvi_decisions *d);
+/** A kvi_ring_member_test for a kvi_decisions. A node that is only now joining is not down. */
+bool kvi_voters_is_down(const void *user, const kvi_ring_member *member);
 /** Returns the delegate of a member of this node's document; 0: no node is between the two. */
 uint64_t kvi_delegates_pick(const kvi_decisions *d, const kvi_ring_member *member);
 

@@ -88,6 +88,7 @@ static void add_timers(kvi_membership *m)
     kvi_timers_add(t, &PROBATION, m->decisions);
     kvi_timers_add(t, &kvi_addresses_timer, m->decisions);
     kvi_timers_add(t, &kvi_missed_timer, m->decisions);
+    kvi_timers_add(t, &kvi_voters_timer, m->decisions);
     kvi_timers_add(t, &kvi_bootstrap_unused_timer, m);
     kvi_timers_add(t, &kvi_last_sessions_timer, m->identity);
     kvi_timers_add(t, &kvi_propose_timer, m->decisions);

@@ -5,11 +5,16 @@
  * A voter remains one as long as it has weight and is neither lost nor missed, so that a change
  * replaces as few voters as possible. The voters are spread evenly over the zones, as far as the
  * members allow, so that the failure of one zone should leave a majority.
+ *
+ * kvi_ring_elect() only adds and drops voters. Its result must be the same in all releases, because
+ * nodes make some documents without a vote (force_new.c). So swapping voters is a separate step.
  */
 #include <string.h>
 
 #include "cluster/ring/ring_impl.h"
 #include "system/base/check.h"
+
+#define RANK_DOWN KVI_RING_VOTERS_MAX /* worse than that of any running member */
 
 static bool is_able(const kvi_ring_member *member)
 {
@@ -89,25 +94,39 @@ static void drop_one(kvi_ring *ring)
     drop(&ring->head, worst);
 }
 
-/** Adds the first eligible member in the zone that has fewest voters. There is one that does not
- *  vote yet. */
-static void add_one(kvi_ring *ring, bool any)
+/* Returns the rank of a member without a vote as the next voter. The lowest is the best. */
+static uint32_t rank_of(const kvi_ring *ring, uint32_t member, kvi_ring_member_test *is_down,
+                        const void *user)
 {
-    kvi_ring_head *head = &ring->head;
-    uint32_t best = 0, fewest = UINT32_MAX, at = 0;
+    return is_down && is_down(user, &ring->members[member]) ? RANK_DOWN : beside(ring, member);
+}
+
+/** Returns the first of the best members that may vote and do not yet. There is one. */
+static uint32_t find_best(const kvi_ring *ring, bool any, kvi_ring_member_test *is_down,
+                          const void *user)
+{
+    uint32_t best = 0, fewest = UINT32_MAX;
 
     for (uint32_t i = 0; i < ring->member_count; i++) {
-        uint32_t count;
+        uint32_t rank;
 
         if (!may_vote(ring, &ring->members[i], any) ||
             kvi_ring_is_voter(ring, ring->members[i].node_id))
             continue;
-        count = beside(ring, i);
-        if (count < fewest) {
-            fewest = count;
+        rank = rank_of(ring, i, is_down, user);
+        if (rank < fewest) {
+            fewest = rank;
             best = i;
         }
     }
+    return best;
+}
+
+static void add_voter(kvi_ring *ring, uint32_t best)
+{
+    kvi_ring_head *head = &ring->head;
+    uint32_t at = 0;
+
     while (at < head->voter_count && head->voters[at] < ring->members[best].node_id)
         at++;
     memmove(head->voters + at + 1, head->voters + at,
@@ -141,5 +160,35 @@ void kvi_ring_elect(kvi_ring *ring)
     while (head->voter_count > wanted)
         drop_one(ring);
     while (head->voter_count < wanted)
-        add_one(ring, any);
+        add_voter(ring, find_best(ring, any, NULL, NULL));
+}
+
+bool kvi_ring_swap_voters(kvi_ring *ring, kvi_ring_member_test *is_down, const void *user)
+{
+    kvi_ring *voting = ring->turned ? ring->target : ring;
+    bool any, found, swapped = false;
+
+    (void)count_able(voting, &any);
+    for (uint32_t i = 0; i < voting->head.voter_count;) {
+        uint32_t voter = kvi_ring_find(voting, voting->head.voters[i], &found), best, rank;
+        bool swaps;
+
+        drop(&voting->head, i);
+        best = find_best(voting, any, is_down, user);
+        rank = rank_of(voting, voter, is_down, user);
+        swaps = rank_of(voting, best, is_down, user) < rank && (rank == RANK_DOWN || !ring->target);
+        add_voter(voting, swaps ? best : voter);
+        swapped = swapped || swaps;
+        i = swaps ? 0 : i + 1; /* this ends, because each swap improves the set of voters */
+    }
+    if (ring->turned)
+        kvi_ring_elect(ring);
+    return swapped;
+}
+
+bool kvi_ring_has_uneven_voters(const kvi_ring *ring)
+{
+    kvi_ring trial = *ring; /* only its head changes */
+
+    return !ring->target && kvi_ring_swap_voters(&trial, NULL, NULL);
 }

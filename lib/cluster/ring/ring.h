@@ -141,6 +141,15 @@ int kvi_ring_serve(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
 /** Only corrects the voters, for a document that was made before their rule existed. */
 int kvi_ring_correct_voters(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
 
+typedef bool kvi_ring_member_test(const void *user, const kvi_ring_member *member);
+
+/** Improves the voters of a document that is not proposed yet. A running member replaces a voter
+ *  that is down, or one whose zone has at least two more voters than its own. The latter waits for
+ *  the end of a plan, which the old members must be able to abandon. Returns true if any does. */
+bool kvi_ring_swap_voters(kvi_ring *ring, kvi_ring_member_test *is_down, const void *user);
+/** Returns true if that would swap a voter while all members run. */
+bool kvi_ring_has_uneven_voters(const kvi_ring *ring);
+
 /** Adds a named keyspace with the next id. KV_EEXIST: there is one with this name and another
  *  policy. KV_ETOOBIG: there are too many keyspaces. KV_EINVAL: the name is empty or too long, or
  *  the policy is invalid. */

@@ -15,8 +15,6 @@
 
 #include "cluster/ring/ring.h"
 
-typedef bool kvi_ring_member_test(const void *user, const kvi_ring_member *member);
-
 /** Returns a member with weight that passes the test, and to which the plan in progress gives a
  *  replica; 0: there is none. */
 uint64_t kvi_ring_find_gainer(const kvi_ring *ring, kvi_ring_member_test *test, const void *user);
