@@ -16,6 +16,7 @@ static kv *machines[MACHINES]; /* NULL: closed */
 static uint8_t machines_mode;  /* kv_policy.mode of the default keyspace */
 static uint8_t machines_n;     /* kv_policy.n of it */
 static uint64_t machines_rate; /* kv_options.transfer_rate */
+static const char *machines_zone;
 
 static inline void open_machine_as(unsigned i, uint32_t flags)
 {
@@ -31,6 +32,7 @@ static inline void open_machine_as(unsigned i, uint32_t flags)
     o.seeds = seeds;
     o.seed_count = i == 0 ? 0 : 2;
     o.flags = flags;
+    o.zone = machines_zone;
     o.transfer_rate = machines_rate;
     OK(kv_sim_open(sim, i, &o, &machines[i]));
 }
