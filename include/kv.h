@@ -1499,6 +1499,9 @@ typedef struct kv_plan {
     uint64_t id, epoch;         /* identifies the plan; epoch of the ring that it is based on */
     uint64_t partitions, bytes; /* that change owners; bytes are estimated */
     uint64_t seconds;           /* estimated duration if the nodes are not busy */
+    /* A warning: the member whose disk lacks most space for its new data, and an estimate of the
+       bytes that it lacks. Both are 0 if the data fits on all members that answer. */
+    uint64_t full_node, missing_bytes;
 } kv_plan;
 
 /** Shows the effect of a plan without changing anything. Sizes are estimated from the data of all
@@ -2328,7 +2331,7 @@ KV_API int kv_cluster_health(kv *db, const kv_op *op, kv_health *health, kv_memb
 #define KV_RING_CHANGE_INIT {sizeof(kv_ring_change), 0, 0, 0, NULL, 0, 0, {0}, NULL, NULL}
 #define KV_RING_MOVE_INIT {sizeof(kv_ring_move), 0, 0, 0, 0, 0}
 #define KV_REDUNDANCY_INIT {sizeof(kv_redundancy), 0, {0}, 0, 0, 0, 0, 0, 0, 0, 0, {0}}
-#define KV_PLAN_INIT      {sizeof(kv_plan), 0, NULL, 0, NULL, 0, 0, 0, 0, 0, 0}
+#define KV_PLAN_INIT      {sizeof(kv_plan), 0, NULL, 0, NULL, 0, 0, 0, 0, 0, 0, 0, 0}
 #define KV_RING_STATUS_INIT {sizeof(kv_ring_status), 0, 0, 0, 0, 0, 0, 0, 0, {0}, 0, 0, {0}, 0, 0}
 #define KV_PEER_INIT      {sizeof(kv_peer), 0, NULL, {NULL, 0}, 0}
 #define KV_TRANSPORT_INIT                     \

@@ -13,7 +13,6 @@
 #include <string.h>
 
 #define MOVES_SHOWN 20 /* in text; JSON has all */
-#define ID_WIDTH    17 /* a space and the id of a node */
 
 static kv_ring_change *add_change(kvctl_draft *d, uint8_t what, const kv_member *member)
 {
@@ -145,30 +144,12 @@ static void print_json(const kvctl_draft *d)
                                         "to", kvctl_json_id(p->moves[i].to), "partitions",
                                         (json_int_t)p->moves[i].partitions, "bytes",
                                         (json_int_t)p->moves[i].bytes));
-    kvctl_print_json(json_pack("{so so sI sI sI so so}", "id", kvctl_json_id(p->id), "changes",
-                               changes, "partitions", (json_int_t)p->partitions, "bytes",
-                               (json_int_t)p->bytes, "seconds", (json_int_t)p->seconds, "moves",
-                               moves, "keyspaces", kvctl_json_redundancy(&d->spaces)));
-}
-
-static void warn_of_lost_receiver(const kvctl_draft *d)
-{
-    char ids[KV_RING_CHANGES_MAX * ID_WIDTH + 1] = "";
-    bool receives = false;
-    size_t len = 0;
-
-    for (const kv_member *m = d->members.at; m < d->members.at + d->members.count; m++) {
-        if (m->state != KV_MEMBER_LOST)
-            continue;
-        for (size_t i = 0; i < d->plan.move_count; i++)
-            receives = receives || d->plan.moves[i].to == m->node;
-        if (len + ID_WIDTH < sizeof ids)
-            len += (size_t)snprintf(ids + len, sizeof ids - len, " " KVCTL_ID, m->node);
-    }
-    if (receives)
-        kvctl_note("warning: the plan gives keys to a lost node, which destroys intact replicas; "
-                   "to keep them, first run kvctl remove%s",
-                   ids);
+    kvctl_print_json(json_pack("{so so sI sI sI so sI so so}", "id", kvctl_json_id(p->id),
+                               "changes", changes, "partitions", (json_int_t)p->partitions, "bytes",
+                               (json_int_t)p->bytes, "seconds", (json_int_t)p->seconds, "full_node",
+                               kvctl_json_id(p->full_node), "missing_bytes",
+                               (json_int_t)p->missing_bytes, "moves", moves, "keyspaces",
+                               kvctl_json_redundancy(&d->spaces)));
 }
 
 static void warn_of_dead_members(const kvctl_draft *d)
@@ -239,7 +220,11 @@ static int carry_out(kvctl *ctl, kvctl_draft *d)
     kvctl_warn_of_redundancy(&d->spaces);
     if (d->changes[0].what == KV_RING_POLICY)
         kvctl_warn_of_policies(&d->policies, &d->plan);
-    warn_of_lost_receiver(d);
+    if (d->plan.full_node)
+        kvctl_note("warning: node " KVCTL_ID
+                   " lacks about %s of disk space for this plan, so it would refuse puts, and the "
+                   "plan may not end; free space, or add a node first",
+                   d->plan.full_node, kvctl_bytes(d->plan.missing_bytes).text);
     warn_of_dead_members(d);
     code = kvctl_confirm(ctl, &go);
     if (!go)

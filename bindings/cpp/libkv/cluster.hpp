@@ -73,6 +73,7 @@ struct ring_plan {
     std::vector<ring_change> changes{};
     std::vector<kv_ring_move> moves{};
     uint64_t id = 0, epoch = 0, partitions = 0, bytes = 0, seconds = 0;
+    uint64_t full_node = 0, missing_bytes = 0;
 };
 
 /** A member on which this store makes calls. A failed call with a report throws report_error. */
@@ -182,8 +183,9 @@ public:
                 return code;
             });
 
-        return {std::move(changes), std::move(moves), p.id,     p.epoch,
-                p.partitions,       p.bytes,          p.seconds};
+        return {std::move(changes), std::move(moves), p.id,      p.epoch,
+                p.partitions,       p.bytes,          p.seconds, p.full_node,
+                p.missing_bytes};
     }
 
     /** Returns the replicas that each keyspace would have after changes, without making them. */

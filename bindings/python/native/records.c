@@ -86,7 +86,7 @@ RECORD(change, U(node), U(newcomer), FIELD(STRING, zone), U(weight), U(what),
 RECORD(move, U(from), U(to), U(partitions), U(bytes));
 #undef STRUCT
 #define STRUCT kv_plan
-RECORD(plan, U(id), U(epoch), U(partitions), U(bytes), U(seconds));
+RECORD(plan, U(id), U(epoch), U(partitions), U(bytes), U(seconds), U(full_node), U(missing_bytes));
 #undef STRUCT
 #define STRUCT kv_redundancy
 RECORD(redundancy, FIELD(TEXT, name), U(partitions), U(partitions_lost), U(partitions_silent),

@@ -7,6 +7,7 @@
  */
 #include "api/admin/plan_estimate.h"
 
+#include "api/admin/checkup.h"
 #include "api/policy.h"
 #include "cluster/ring/loss.h"
 #include "system/base/struct_size.h"
@@ -68,6 +69,38 @@ static uint64_t most_to_one(const kvi_ring_move *moves, uint32_t count)
     return most;
 }
 
+/* Finds the member that lacks most disk space. What a member gives away does not help, because it
+ * is deleted only after the plan. */
+static void find_full_node(kv_plan *plan, const kvi_checkup *c, const kvi_ring_move *moves,
+                           uint32_t count, uint64_t stored)
+{
+    uint64_t on_disk = 0, answered = 0, weight = 0, reserve_max = 0;
+
+    for (size_t i = 0; i < c->count; i++) {
+        weight += c->members[i].weight;
+        answered += c->members[i].answered ? c->members[i].weight : 0;
+        on_disk += c->members[i].disk_bytes;
+        reserve_max =
+            kvi_max_u64(reserve_max, c->statuses[i].numbers[KVI_WIRE_STATUS_DISK_RESERVE]);
+    }
+    stored = kvi_min_u64(stored, share(weight, answered, on_disk)); /* tables are compressed */
+    for (size_t i = 0; i < c->count; i++) {
+        const kv_member *m = &c->members[i];
+        uint64_t partitions = 0, bytes;
+
+        for (uint32_t k = 0; m->answered && k < count; k++)
+            partitions += moves[k].to == m->node ? moves[k].partitions : 0;
+        bytes = share(partitions, kvi_ring_replicas(c->ring), stored);
+        /* The reserve of a small store grows with its data. */
+        bytes +=
+            kvi_min_u64(c->statuses[i].numbers[KVI_WIRE_STATUS_DISK_RESERVE] + bytes, reserve_max);
+        if (partitions > 0 && bytes > m->disk_left && bytes - m->disk_left > plan->missing_bytes) {
+            plan->full_node = m->node;
+            plan->missing_bytes = bytes - m->disk_left;
+        }
+    }
+}
+
 static void fill(kv_plan *plan, const kvi_ring *ring, const kvi_ring_move *moves, uint32_t count,
                  uint64_t stored, uint64_t rate)
 {
@@ -91,7 +124,7 @@ static void fill(kv_plan *plan, const kvi_ring *ring, const kvi_ring_move *moves
     plan->move_count = count;
 }
 
-int kvi_api_plan_estimate(const kvi_api_store *s, kvi_slice document, uint64_t stored,
+int kvi_api_plan_estimate(kvi_api_store *s, const kv_op *op, kvi_slice document, uint64_t stored,
                           uint64_t rate, kv_plan *plan)
 {
     kvi_ring *ring, *target = NULL;
@@ -106,6 +139,15 @@ int kvi_api_plan_estimate(const kvi_api_store *s, kvi_slice document, uint64_t s
         err = kvi_ring_check_receivers(ring, target);
     if (!err && target)
         err = kvi_ring_compare(ring, target, &moves, &count);
+    plan->full_node = plan->missing_bytes = 0;
+    if (!err && count > 0) {
+        kvi_checkup c;
+
+        err = kvi_checkup_init(&c, s, op);
+        if (!err)
+            find_full_node(plan, &c, moves, count, stored);
+        kvi_checkup_deinit(&c);
+    }
     if (!err)
         fill(plan, ring, moves, count, stored,
              rate > 0 ? kvi_min_u64(rate, RATE_BYTES) : RATE_BYTES);

@@ -1,6 +1,6 @@
 /*
  * Estimates what a plan to change the ring would move, from a ring document and the data sizes that
- * the members report. Pure. Runs in the caller's thread.
+ * the members report. Runs in the caller's thread, and blocks it to ask for their disk space.
  */
 #ifndef KVI_API_PLAN_ESTIMATE_H
 #define KVI_API_PLAN_ESTIMATE_H
@@ -19,9 +19,9 @@ int kvi_api_plan_apply(const kvi_api_store *s, const kvi_ring *ring, const kv_pl
                        kvi_ring **out) KVI_NODISCARD;
 
 /** Fills in plan, which has been checked, except its id. stored: bytes on all members together.
- *  rate: kv_options.transfer_rate, which is assumed for all members. On failure plan is unchanged.
+ *  rate: kv_options.transfer_rate, which is assumed for all members. A failure sets no moves.
  *  KV_ENOENT, KV_EINVAL, KV_EBUSY, KV_ENOMEM as for the changes of ring/ring.h. */
-int kvi_api_plan_estimate(const kvi_api_store *s, kvi_slice document, uint64_t stored,
+int kvi_api_plan_estimate(kvi_api_store *s, const kv_op *op, kvi_slice document, uint64_t stored,
                           uint64_t rate, kv_plan *plan) KVI_NODISCARD;
 
 #endif

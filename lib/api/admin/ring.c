@@ -266,7 +266,7 @@ int kv_ring_plan(kv *db, kv_plan *given, const kv_op *op)
     if (!err)
         err = ask(db, &x, KVI_PLAN_REQUEST_PROGRESS, op);
     if (!err)
-        err = kvi_api_plan_estimate(db->store, kvi_buf_slice(&x.document), x.state.stored,
+        err = kvi_api_plan_estimate(db->store, op, kvi_buf_slice(&x.document), x.state.stored,
                                     x.state.rate, &made);
     if (!err) {
         made.id = name_of(&x, made.epoch);

@@ -84,6 +84,7 @@ void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
     numbers[KVI_WIRE_STATUS_REFUSES_WRITES] = is_full || hangs || kvi_lsm_is_broken(storage->lsm);
     numbers[KVI_WIRE_STATUS_DISK_HANGS] = hangs;
     numbers[KVI_WIRE_STATUS_DISK_BYTES] = stats->disk_bytes;
+    numbers[KVI_WIRE_STATUS_DISK_RESERVE] = stats->disk_reserve;
     numbers[KVI_WIRE_STATUS_DAMAGED_PLACES] = stats->damaged_places;
     numbers[KVI_WIRE_STATUS_CLOCK_AHEAD_MS] = stats->clock_ahead_ms;
     numbers[KVI_WIRE_STATUS_CLOCK_BEHIND_MS] = stats->clock_behind_ms;

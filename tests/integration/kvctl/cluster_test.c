@@ -94,6 +94,19 @@ TEST(dead_node_is_replaced_by_one_at_another_address, TAGS(clock))
     directory_has_keys(4);
 }
 
+TEST(plan_that_does_not_fit_on_a_disk_is_shown_with_a_warning, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    kvt_node_start(1, "--create --replicas 1");
+    kvt_node_start(2, LATER " --memory 4M --disk 4M --weight 1");
+    PRINTS("", K AWAIT "await 'k status | grep -c \"$A2  *alive .* 1 \\|^Healthy\" | grep 2'");
+    PRINTS("1\n", K "k policy -n --json --replicas 2 2>notes | grep -c '\"full_node\":null'");
+    EXITS(0, "",
+          K "head -c 6000000 /dev/urandom | base64 | tr -d '\\n' | fold -w 8000 |"
+            " awk '{ print NR \",\" $0 }' | k import --no-header -");
+    PRINTS("", K AWAIT "await 'k policy -n --replicas 2 2>&1 | grep \"lacks about .* of disk\"'");
+}
+
 TEST(only_primaries_are_used_on_request, TAGS(clock))
 {
     kvt_nodes_keygen();

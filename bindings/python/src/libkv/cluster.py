@@ -221,6 +221,8 @@ class Plan:
     partitions: int
     bytes: int
     seconds: int
+    full_node: int = 0  # the member whose disk lacks most space for the plan; 0: none
+    missing_bytes: int = 0
 
 
 @dataclass(frozen=True, kw_only=True)

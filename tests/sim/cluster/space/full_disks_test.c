@@ -507,3 +507,33 @@ Test(c9_full, a_full_cluster_lowers_n)
         c9_end(&w.c);
     }
 }
+
+/* From one replica to three, each of three nodes gets two thirds of the data. */
+Test(c9_full, a_preview_warns_if_the_data_does_not_fit, TAGS(slow))
+{
+    enum { KEYS = 6000, VALUE = 3000, GAINED = KEYS * VALUE / 3 * 2 };
+    static const char zeros[VALUE];
+    static world w;
+
+    for (unsigned run = 0; run < 3; run++) {
+        bool has_space = run == 1, compresses = run == 2;
+        kv_ring_status status = KV_RING_STATUS_INIT;
+        kv_plan plan;
+
+        c9_begin(&w.c, kvt_env_u64("SEED", 1), 3, &(kv_policy){.size = sizeof(kv_policy), .n = 1});
+        for (unsigned key = 0; key < KEYS; key++)
+            cr_assert_eq(kv_put(w.c.db[0], &key, sizeof key,
+                                compresses ? zeros : c9_value(&w.c, VALUE).data, VALUE, NULL, NULL),
+                         KV_OK);
+        kv_sim_run(w.c.sim, 30 * C9_S);
+        limit_disk(&w, 1,
+                   c9_stats(&w.c, 1).disk_reserve + (has_space ? GAINED / 2 * 3 : GAINED / 2));
+        plan = change_replicas(&w, 3, &status);
+        cr_assert_eq(status.stage == KV_RING_SETTLED, has_space || compresses, "%u: %s", run,
+                     status.why);
+        cr_assert_eq(plan.full_node, status.waits_for, "%u", run);
+        cr_assert(plan.full_node ? plan.missing_bytes > GAINED / 3 && plan.missing_bytes < GAINED
+                                 : plan.missing_bytes == 0);
+        c9_end(&w.c);
+    }
+}
