@@ -11,7 +11,9 @@
  *    owner of such a partition, it fetches the data from other nodes.
  * 3. In a keyspace with one replica, this directory may have the only copy that is left. So unless
  *    the original runs (copied_original.c), the node keeps the partitions whose data the original
- *    has not passed on, although they may have deleted keys.
+ *    has not passed on, although they may have deleted keys. If the original was removed, the
+ *    cluster has gone on without that data. The node may then neither bring it back nor destroy
+ *    it, so it does not join.
  * 4. A partition is also deleted if no member that has its generation answers within
  *    KVI_COPIED_DATA_ASK_NS (9eb56f1 does not answer).
  * 5. All this happens before the node adopts the ring document, so a crash never leaves a member
@@ -289,6 +291,14 @@ static void delete_next(deletion *s)
     s->me->local->effects->ops->write(s->me->local->effects, &s->write);
 }
 
+static bool is_removed(const kvi_identity *me)
+{
+    const kvi_ring_member *former =
+        kvi_ring_member_of(kvi_copied_audit_ring(me->copy.audit), me->directory.former);
+
+    return !former || (former->lost && former->weight == 0);
+}
+
 /** Returns true if the original has given the data of a partition to another owner. The ring does
  *  not show that for a member that was replaced or removed. If such a member has left by a plan,
  *  its own last document does. */
@@ -300,7 +310,7 @@ static bool was_passed_on(const kvi_identity *me, uint32_t partition)
     if (kvi_ring_is_turned(me->copy.ring) &&
         !kvi_ring_member_of(kvi_ring_target(me->copy.ring), me->directory.former))
         return true;
-    return former && !former->lost && !former->missed &&
+    return former && !former->missed && !is_removed(me) &&
            kvi_ring_owner(ring, partition) != former->node_id;
 }
 
@@ -331,19 +341,35 @@ static uint32_t mark_stale(deletion *s, bool original_runs)
     return count;
 }
 
-/** Returns true if the data to keep depends on whether the original runs. */
-static bool depends_on_original(const kvi_identity *me, const kvi_ring *ring)
+/** Returns true if the directory may have the only copy of a stale partition (3). */
+static bool may_be_only_copy(const kvi_identity *me, const kvi_ring *ring)
 {
     uint32_t count, partitions = UINT32_C(1)
                                  << kvi_ring_bits(kvi_copied_audit_ring(me->copy.audit));
     const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
     bool single = false, stale = false;
 
-    for (uint32_t i = 0; i < count; i++)
-        single = single || spaces[i].policy.n == 1;
-    for (uint32_t p = 0; single && !stale && p < partitions; p++)
-        stale = kvi_copied_audit_is_stale(me->copy.audit, p);
-    return stale;
+    for (uint32_t p = 0; !stale && p < partitions; p++)
+        stale = kvi_copied_audit_is_stale(me->copy.audit, p) && !was_passed_on(me, p) &&
+                !has_same_other_owner(me, p);
+    for (uint32_t i = 0; stale && !single && i < count; i++)
+        single = spaces[i].policy.n == 1 &&
+                 me->local->port->has_data(me->local->user, spaces[i].id, spaces[i].id + 1);
+    return single;
+}
+
+static void stay_out(kvi_identity *me)
+{
+    me->local->gone = true;
+    me->local->join.at = UINT64_MAX;
+    kvi_local_set_why(
+        me->local,
+        "the directory is of a removed node, and may have both deleted keys and the only copy of "
+        "others: "
+        "move it away, start the node empty, and declare the silent member at this address lost");
+    kvi_local_log(me->local, KV_LOG_ERROR, "copy-stays-out", kvi_log_id("node", me->cluster->self),
+                  kvi_log_text("step", me->local->why));
+    me->local->port->cancel(me->local->user);
 }
 
 void kvi_copied_data_delete(kvi_identity *me, const kvi_ring *ring)
@@ -357,8 +383,13 @@ void kvi_copied_data_delete(kvi_identity *me, const kvi_ring *ring)
     KVI_ASSERT(!me->cluster->ring && !me->copy.deleted);
     if (me->copy.deleting || ask(me, ring))
         return;
-    if (depends_on_original(me, ring))
+    if (may_be_only_copy(me, ring)) {
+        if (is_removed(me)) {
+            stay_out(me);
+            return;
+        }
         original = kvi_copied_original_find(me, ring);
+    }
     if (original == KVI_ORIGINAL_UNKNOWN)
         return;
     s = kvi_mem_zalloc(mem, 1, sizeof *s);

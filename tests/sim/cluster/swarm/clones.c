@@ -13,6 +13,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "api/store.h"
+#include "cluster/node/impl.h"
 #include "cluster/tombstones/gc.h"
 #include "sim/cluster/copied_dirs.h"
 #include "sim/cluster/equal_replicas.h"
@@ -244,6 +246,7 @@ static void clone_instead(c1_copies *x)
 static void clone_removed(c1_copies *x)
 {
     kv_sim *sim = x->cluster->sim;
+    unsigned clone = x->plan->machines;
 
     change_keys(x, KV_ALL);
     kv_sim_run(sim, KVI_GC_GRACE_MS * C1_MS - 10 * C1_S);
@@ -262,10 +265,16 @@ static void clone_removed(c1_copies *x)
     x->plan->changes = true;
     change_keys(x, 1);
     settle(x);
-    /* With one replica, the copy of a removed node keeps deleted keys: kv_recovery(7). */
-    change_policy(x, 2 + x->plan->seed / 2 % 2);
+    change_policy(x, 1 + x->plan->seed / 2 % 3);
     kv_sim_run(sim, COLLECT_NS);
-    start_clone(x, C1_COPIES_FIRST, x->plan->machines);
+    start_clone(x, C1_COPIES_FIRST, clone);
+    kv_sim_run(sim, 90 * C1_S);
+    /* With one replica it may stay out, and is replaced by an empty node: kv_recovery(7). */
+    if (c1_cluster_n(x->cluster, KVI_RING_SPACE_DEFAULT) == 1 && x->cluster->machines[clone].db &&
+        x->cluster->machines[clone].db->store->node->local.gone) {
+        c1_cluster_kill(x->cluster, clone, true);
+        x->cluster->machines[clone].dead = true;
+    }
 }
 
 /* Returns true if an envelope asks a member to begin a generation. */
