@@ -3,9 +3,10 @@
  * The restored nodes change the ring in another way. Then the nodes and the client that know the
  * lost changes return. Each seed chooses the nodes and the changes.
  *
- * Each keyspace has a key whose value is the name of the keyspace. In the end all stores must list
- * the same keyspaces, none may have the value of another, and those from the backups and from after
- * the restore must have their own.
+ * Each keyspace has a key whose value is the name of the keyspace. The nodes that return must
+ * report the fork and keep their keyspaces, and are then stopped. In the end all other stores must
+ * list the same keyspaces, none may have the value of another, and those from the backups and from
+ * after the restore must have their own.
  */
 #include "api/store.h"
 #include "cluster/node/impl.h"
@@ -25,7 +26,7 @@ typedef struct history {
     unsigned nodes, names;
     bool must_exist[NAMES];
     bool restored[NEWCOMER];
-    uint64_t ids[NEWCOMER];
+    uint64_t ids[NEWCOMER], lost_epoch;
 } history;
 
 static unsigned draw(history *h, unsigned below)
@@ -119,6 +120,7 @@ static void make_lost_changes(history *h)
     if (draw(h, 4) == 0)
         OK(kv_space_drop(any_node(h), "b"));
     kv_sim_run(sim, 3 * SECOND);
+    h->lost_epoch = kvi_ring_epoch(kvi_node_ring(machines[0]->store->node));
     for (unsigned i = 0; i < MACHINES; i++)
         stop(i);
 }
@@ -165,7 +167,7 @@ static void make_new_changes(history *h)
         if (h->restored[i])
             continue;
         start(i, 0);
-        if (other == 1) { /* it learns that it was declared lost, and joins as a new node */
+        if (other == 1) { /* it obeys no notice of removal, also after a restart */
             kv_sim_run(sim, 5 * SECOND);
             stop(i);
             start(i, 0);
@@ -232,10 +234,26 @@ static unsigned check_store(const history *h, unsigned machine)
     return listed;
 }
 
+static void end_fork(const history *h)
+{
+    for (unsigned i = 0; i < h->nodes; i++) {
+        kv_health health = KV_HEALTH_INIT;
+
+        if (h->restored[i])
+            continue;
+        cr_assert_eq(kvi_ring_epoch(kvi_node_ring(machines[i]->store->node)), h->lost_epoch,
+                     "seed %llu: m%u has followed a fork", h->seed, i);
+        OK(kv_cluster_health(machines[i], NULL, &health, NULL, NULL));
+        cr_assert(health.problems & KV_HEALTH_FORK, "seed %llu: %s", h->seed, health.why);
+        stop(i);
+    }
+    kv_sim_run(sim, 15 * SECOND);
+}
+
 static void run(uint64_t seed, bool with_client)
 {
     history h = {.seed = seed};
-    unsigned listed;
+    unsigned listed, first = 0;
 
     kvt_rng_init(&h.rng, seed);
     begin(&h);
@@ -245,10 +263,13 @@ static void run(uint64_t seed, bool with_client)
     if (with_client)
         reopen_client(&h);
     kv_sim_run(sim, 15 * SECOND);
-    listed = check_store(&h, 0);
-    for (unsigned i = 1; i < MACHINES; i++)
+    end_fork(&h);
+    while (!machines[first])
+        first++;
+    listed = check_store(&h, first);
+    for (unsigned i = first + 1; i < MACHINES; i++)
         cr_assert(!machines[i] || check_store(&h, i) == listed,
-                  "seed %llu: wrong keyspaces: m%u lists others than m0", h.seed, i);
+                  "seed %llu: wrong keyspaces: m%u lists others than m%u", h.seed, i, first);
     end_cluster();
 }
 
