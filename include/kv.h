@@ -395,7 +395,8 @@ enum {
        kv_events(7). */
     KV_LOG_REQUESTS = 1u << 10,
     KV_MAP_FILES = 1u << 11, /* faster, but some errors become SIGBUS: see below */
-    KV_FROZEN = 1u << 12     /* like KV_READ_ONLY, but also beside a writer: see below */
+    KV_FROZEN = 1u << 12,    /* like KV_READ_ONLY, but also beside a writer: see below */
+    KV_REJOIN = 1u << 13     /* a copy joins as a new node, even that of an only member */
 };
 
 /*
@@ -1044,23 +1045,11 @@ KV_API int kv_compact(kv *db, const kv_range *range, kv_compact_fn *progress, vo
  * KV_ENOTSUP (an in-memory store, or a damaged one opened with KV_READ_ONLY and KV_SALVAGE),
  * KV_EDEADLK (called from a callback of the store).
  *
- * Placed: the copy has the data of this node only. It cannot continue as the same node, which has
- * acknowledged writes and cast votes since the copy was made. Without listen, it can be opened to
- * look at the data. With listen, in a cluster of several nodes, it joins as a new node and keeps
- * its data. The exception is partitions from which tombstones were removed since then: the copy
- * deletes their data and fetches it from other replicas. If the original node is dead, the copy
- * replaces it, and keeps all its data in keyspaces with one replica, also keys deleted since.
- * If the original was the only node of its cluster, a copy that is opened at another
- * address becomes a separate cluster with the same data. If that original is gone, open the copy
- * once with KV_RESTORED: the clients of the original then continue with the copy. All of this also
- * applies to directories that were copied by other means.
- *
- * If most nodes of a cluster have to be restored from copies, there is no cluster to join. Open
- * each copy once with KV_RESTORED: it then continues as the node that it was copied from. Writes
- * that only the copied nodes have acknowledged since are lost. At another address, such a copy
- * first checks that its original is not running. It takes an original that is out of reach for
- * gone. So to test backups, or to use them beside their cluster, open each copy once with
- * KV_NEW_CLUSTER instead: the copies then form a cluster that the old one refuses.
+ * Placed: the copy has the data of this node only, which KV_READ_ONLY reads. With listen, it joins
+ * as a new node, and replaces its original if that is dead. If most nodes are lost, open each copy
+ * once with KV_RESTORED: it continues as its original. To test backups beside their cluster, open
+ * each once with KV_NEW_CLUSTER. The copy of an only member goes on alone, unless it has KV_REJOIN
+ * or its seeds know a newer ring. kv_recovery(7) says which data survives each of these.
  */
 KV_API int kv_checkpoint(kv *db, const char *dir);
 
@@ -2258,8 +2247,9 @@ enum {
     KV_HEALTH_CERTIFICATE = 1u << 8, /* a member's certificate has ended */
     /* The handshake of this store with a member fails: a key or certificate is not accepted. */
     KV_HEALTH_HANDSHAKE = 1u << 9,
-    KV_HEALTH_HINTS = 1u << 10,   /* hints for a member that runs are not delivered */
-    KV_HEALTH_REQUESTS = 1u << 11 /* some requests fail: tolerated_failures is negative */
+    KV_HEALTH_HINTS = 1u << 10,    /* hints for a member that runs are not delivered */
+    KV_HEALTH_REQUESTS = 1u << 11, /* some requests fail: tolerated_failures is negative */
+    KV_HEALTH_FORK = 1u << 12 /* a member refuses a node with a forked history: kv_recovery(7) */
 };
 
 /** The result of kv_cluster_health(). */

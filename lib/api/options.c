@@ -14,7 +14,7 @@
 #define FLAGS                                                                                    \
     (KV_MUST_EXIST | KV_MUST_CREATE | KV_CALLBACKS_IN_STEP | KV_TRUSTED_NETWORK | KV_READ_ONLY | \
      KV_RESTORED | KV_CLIENT | KV_SALVAGE | KV_USE_UMASK | KV_NEW_CLUSTER | KV_LOG_REQUESTS |    \
-     KV_MAP_FILES | KV_FROZEN)
+     KV_MAP_FILES | KV_FROZEN | KV_REJOIN)
 #define READING (KV_READ_ONLY | KV_FROZEN)
 
 static int check_read_only(const char *path, const kv_options *o)
@@ -348,6 +348,7 @@ static void resolve_cluster(const kv_options *o, kvi_api_settings *out)
     out->layout = KV_PLACED;
     out->trusted = (o->flags & KV_TRUSTED_NETWORK) != 0;
     out->restored = (o->flags & (KV_RESTORED | KV_NEW_CLUSTER)) != 0;
+    out->rejoins = (o->flags & KV_REJOIN) != 0;
     out->new_cluster = (o->flags & KV_NEW_CLUSTER) != 0;
     out->transport = o->transport;
     out->tls = o->tls;

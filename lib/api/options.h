@@ -50,7 +50,7 @@ typedef struct kvi_api_settings {
     uint32_t timeout_ms; /* placed: default of calls */
     /* For the node. Without a network all are NULL or 0, except create. */
     bool has_network; /* it listens, or is a client */
-    bool create, trusted, restored, new_cluster, logs_requests;
+    bool create, trusted, restored, new_cluster, rejoins, logs_requests;
     const kv_transport *transport; /* NULL with a network: TCP, with the next three */
     const kv_tls *tls;
     kv_slice cluster_key;

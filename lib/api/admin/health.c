@@ -9,6 +9,7 @@
 
 #include "api/admin/checkup.h"
 #include "api/check.h"
+#include "cluster/identity/identity.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
@@ -46,6 +47,7 @@ static uint32_t problems_of(const kvi_checkup *c, size_t i)
            (other_of(c, i, KV_HEALTH_LINKS) ? KV_HEALTH_LINKS : 0u) |
            (other_of(c, i, KV_HEALTH_HINTS) ? KV_HEALTH_HINTS : 0u) |
            (n[KVI_WIRE_STATUS_DAMAGED_PLACES] ? KV_HEALTH_DAMAGE : 0u) |
+           (n[KVI_WIRE_STATUS_FORKED] ? KV_HEALTH_FORK : 0u) |
            (clock_differs ? KV_HEALTH_CLOCK : 0u) |
            (n[KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED] ? KV_HEALTH_CERTIFICATE : 0u) |
            (n[KVI_WIRE_STATUS_MEMBERS_ALIVE] < c->health.answered ? KV_HEALTH_LINKS : 0u);
@@ -116,6 +118,18 @@ static void judge_cluster(kvi_checkup *c)
     }
 }
 
+static void judge_forks(kvi_checkup *c)
+{
+    char predicate[sizeof KVI_FORK_STEP + 32];
+    uint64_t other = 0;
+
+    for (size_t i = 0; i < c->count && other == 0; i++)
+        other = c->statuses[i].numbers[KVI_WIRE_STATUS_FORKED];
+    (void)snprintf(predicate, sizeof predicate, "refuses node %016" PRIx64 ": " KVI_FORK_STEP,
+                   other);
+    judge_members(c, KV_HEALTH_FORK, predicate);
+}
+
 static void judge_requests(kvi_checkup *c, bool has_network)
 {
     kv_health *h = &c->health;
@@ -135,6 +149,7 @@ static void judge_requests(kvi_checkup *c, bool has_network)
 static void judge(kvi_checkup *c, bool has_network)
 {
     judge_cluster(c);
+    judge_forks(c);
     judge_members(c, KV_HEALTH_UNREACHABLE, "is down or unreachable");
     if (c->handshake[0] && (c->health.problems & KV_HEALTH_UNREACHABLE))
         add_problem(&c->health, KV_HEALTH_HANDSHAKE, c->handshake);

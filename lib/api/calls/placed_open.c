@@ -70,7 +70,7 @@ static int write_identity(kvi_api_store *s, bool removed, kvi_lsm_op *ops, size_
 
 /** A copy of the only member of a cluster goes on as another cluster. Durable by the write of the
  *  identity. */
-static int split(kvi_api_store *s)
+static int split(kvi_api_store *s, kvi_directory *directory)
 {
     uint8_t key[KVI_RECORD_KEY_LEN], copy[KVI_RECORD_COPY_KEY_LEN];
     kvi_lsm_op ops[2];
@@ -79,7 +79,7 @@ static int split(kvi_api_store *s)
     int err;
 
     kvi_buf_init(&ring, s->env.mem);
-    err = kvi_directory_new_cluster(s->lsm, &s->env, &ring);
+    err = kvi_directory_new_cluster(s->lsm, &s->env, directory, &ring);
     kvi_record_key(KVI_RECORD_RING, key);
     kvi_record_copy_key(KVI_RECORD_RING, copy);
     ops[0] = (kvi_lsm_op){KVI_KIND_PUT, {key, sizeof key}, kvi_buf_slice(&ring), 0};
@@ -170,7 +170,8 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
     const kvi_slice values[RECORDS] = {
         {id, sizeof id}, {origin, sizeof origin}, {place, sizeof place}, {NULL, 0}, {&version, 1}};
     kvi_lsm_op ops[2 * RECORDS + UPGRADED];
-    const kvi_directory_options ask = {set->transport ? set->advertise : NULL, set->restored};
+    const kvi_directory_options ask = {set->transport ? set->advertise : NULL, set->restored,
+                                       set->rejoins};
     bool removed; /* the cluster has removed this node, so it joins with a new identity */
     size_t count = 0;
     uint64_t was;
@@ -184,7 +185,7 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
     if (!err)
         err = continue_lineage(s, set, &c->identity);
     if (!err && c->directory.needs_new_uuid)
-        err = split(s);
+        err = split(s, &c->directory);
     if (!err && set->restored && set->transport)
         err = note_backup(s, set, c);
     if (err)
@@ -311,6 +312,8 @@ int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t r
     err = identify(s, set, &c);
     if (!err)
         err = kvi_node_open(&c, &s->node);
+    if (c.directory.old_document.mem)
+        kvi_buf_deinit(&c.directory.old_document);
     if (err)
         return err;
     err = check_policy(s, set, &c.policy);

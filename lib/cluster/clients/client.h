@@ -43,7 +43,7 @@ typedef struct kvi_client {
     bool no_member_answered;
     uint64_t search_at;
     /* client_restore.c */
-    bool stored;               /* the document is from the disk, and was not compared yet */
+    bool stored;               /* the document is from the disk or a fork, and was not compared */
     uint64_t restarts_checked; /* kvi_cluster.restarts when it was last compared */
     uint64_t check_at;         /* when a member may be asked for its document again */
     kvi_buf lost_spaces;       /* kvi_cluster.lost_spaces */
@@ -98,5 +98,8 @@ void kvi_client_restore_ask(kvi_client *c, uint64_t member);
 bool kvi_client_restore_rolls_back(kvi_client *c, const kvi_ring *ring, kvi_slice document);
 /** Notes the keyspaces that are lost by the document that the client adopts next. KV_ENOMEM. */
 int kvi_client_restore_bind_spaces(kvi_client *c, const kvi_ring *ring) KVI_NODISCARD;
+/** Returns true if this client changes over to the history of a node that has forked from its own.
+ *  forked: the peer of that node; NULL: it is none. */
+bool kvi_client_restore_follows(kvi_client *c, kvi_peer *forked);
 
 #endif

@@ -15,6 +15,7 @@
  * 3. The client accepts a session with a lower incarnation from the member itself, if another
  *    member has confirmed it or there is no other. Otherwise the session may be that of an outdated
  *    directory (gossip.h, 7).
+ * 4. The client stays on its side of a fork (membership/history.c) while a member of that is alive.
  */
 #include <string.h>
 
@@ -88,6 +89,22 @@ static bool is_confirmed(const kvi_client *c)
             return true;
     }
     return false;
+}
+
+bool kvi_client_restore_follows(kvi_client *c, kvi_peer *forked)
+{
+    if (forked) {
+        forked->agreed = 0;
+        forked->epoch = 0;
+    }
+    KVI_MAP_EACH(i, &c->local->peers->map) {
+        const kvi_peer *peer = kvi_map_at(&c->local->peers->map, i)->value;
+
+        if (peer->agreed != 0 && kvi_gossip_state(c->local->gossip, peer->node) == KVI_GOSSIP_ALIVE)
+            return false;
+    }
+    c->stored = true;
+    return true;
 }
 
 /** Returns true if a document differs from this client's, or if there is no memory to compare. */

@@ -37,7 +37,7 @@ static void answer_join(kvi_decisions *d, const kvi_change *c, int err, kvi_slic
     /* A refusal goes to the address in the request, where a node may falsely claim to be a member.
      * The message names no receiver (0), so no member is suspected if it cannot be delivered. */
     if (peer)
-        kvi_peers_send(d->local->peers, peer, &msg); /* the document may need fragments */
+        kvi_watermarks_send_document(d->watermarks, c->node_id, &msg);
     else
         kvi_peers_send_urgent(d->local->peers, c->address, 0, &msg);
 }
@@ -63,6 +63,8 @@ static void answer_change(kvi_decisions *d, const kvi_change *c, int err, kvi_sl
 
     if (c->from == 0)
         d->outlet.answered(d->outlet.user, &answer);
+    else if (!err)
+        kvi_watermarks_send_document(d->watermarks, c->from, &msg);
     else
         kvi_local_send(d->local, c->from, &msg);
 }
@@ -174,7 +176,8 @@ static void split_waits(kvi_decisions *d, kvi_change *c)
 /** Returns true if the first change can be decided now. */
 static bool has_next(kvi_decisions *d)
 {
-    if (kvi_propose_is_busy(d) || d->local->next || kvi_list_empty(&d->changes))
+    if (kvi_propose_is_busy(d) || d->local->next || kvi_list_empty(&d->changes) ||
+        d->cluster->directory == KVI_DIRECTORY_CHECKING)
         return false;
     end_settled_joins(d);
     return !kvi_list_empty(&d->changes);
@@ -187,7 +190,10 @@ void kvi_changes_decide_next(kvi_decisions *d)
     while (has_next(d)) {
         kvi_change *c = first_change(d);
         kvi_ring *ring = NULL;
-        int err = kvi_change_apply(d, c, &ring);
+        int err = d->local->is_duplicate ? kvi_error_set(KV_EUNAVAILABLE, "%s", d->local->why)
+                  : d->cluster->directory == KVI_DIRECTORY_BEHIND
+                      ? kvi_error_set(KV_EUNAVAILABLE, KVI_BEHIND_WHY)
+                      : kvi_change_apply(d, c, &ring);
 
         if (!err && ring)
             err = kvi_skip_if_restored(d, c->kind == KVI_CHANGE_SPACE, &ring);

@@ -2,12 +2,12 @@
  * Keeps a cluster that was restored from backups from using an epoch or a keyspace id again.
  *
  * Restored voters have forgotten the documents that they decided on after the backups. A member
- * that was stopped, or a client, may still have one of these lost documents. Nodes tell documents
- * apart only by their epochs, and keyspaces only by their ids.
+ * that was stopped, or a client, may still have one of these lost documents. Older versions tell
+ * documents apart only by their epochs, and handles of keyspaces have only their ids.
  *
  * 1. The first document that is decided after a restore skips to an epoch and a keyspace id that no
- *    lost document has reached. So a node with a lost document adopts the new one. The lost
- *    keyspaces then count as dropped, and members that were admitted since the backups as removed.
+ *    lost document has reached. So a client or older node with a lost document adopts the new one,
+ *    and its lost keyspaces count as dropped. Other nodes find a fork (membership/history.c).
  * 2. Both numbers follow from the minute of the restore, which is in the era of the restored nodes
  *    (identity/lineage.h, 3). So the document shows whether it has skipped, and no record is
  *    needed. A later restore of the same backups skips further.

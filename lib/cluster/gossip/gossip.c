@@ -42,7 +42,7 @@ int kvi_gossip_new(kvi_gossip **out, const kvi_mem *mem, const kvi_gossip_config
     kvi_gossip_table_init(&g->table, mem, kvi_rng_next(&g->rng));
     g->node_id = config->node_id;
     g->session_id = config->session_id;
-    g->insists = config->insists;
+    g->insists_below = config->insists ? UINT64_MAX : 0;
     g->incarnation = g->wanted = config->incarnation;
     g->period_ns = config->period_ns ? config->period_ns : KVI_GOSSIP_PERIOD_NS;
     g->message_max = config->message_max ? config->message_max : KVI_GOSSIP_MESSAGE_DEFAULT;
@@ -67,9 +67,9 @@ static void free_seeds(const kvi_mem *mem, char **seeds, uint32_t count)
         kvi_mem_free(mem, seeds[i]);
 }
 
-void kvi_gossip_insist(kvi_gossip *g)
+void kvi_gossip_insist(kvi_gossip *g, uint64_t below)
 {
-    g->insists = true;
+    g->insists_below = kvi_max_u64(g->insists_below, below);
 }
 
 void kvi_gossip_free(kvi_gossip *g)

@@ -151,8 +151,8 @@ int kvi_gossip_new(kvi_gossip **out, const kvi_mem *mem, const kvi_gossip_config
 /** NULL is allowed. */
 void kvi_gossip_free(kvi_gossip *g);
 
-/** Makes this session insist (7), whatever its configuration says. */
-void kvi_gossip_insist(kvi_gossip *g);
+/** Makes this session insist (7) against the sessions whose ids are below this one. */
+void kvi_gossip_insist(kvi_gossip *g, uint64_t below);
 
 /** Sets the addresses of the seeds, which replace the previous ones. One seed is pinged in each
  *  period while no other node is known to be alive, and otherwise every KVI_GOSSIP_SEED_PERIODS

@@ -123,7 +123,7 @@ struct kvi_gossip {
     kvi_gossip_table table;
     kvi_rng rng;
     uint64_t node_id, session_id;
-    bool insists; /* see kvi_gossip_config */
+    uint64_t insists_below; /* see kvi_gossip_insist() */
     uint32_t incarnation;
     uint32_t wanted; /* the greatest incarnation that may be on the disk; never decreases */
     bool failed;     /* `wanted` could not be made durable */

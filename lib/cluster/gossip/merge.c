@@ -102,7 +102,8 @@ static void hear_of_self(kvi_gossip *g, const kvi_gossip_record *r, const kvi_go
         return; /* no node restarts that often meanwhile: a false record, which would use up all
                    incarnations */
     if (other) {
-        stop = !g->insists && r->session_id < g->session_id; /* the other session began first */
+        /* The session that began first goes on. */
+        stop = r->session_id >= g->insists_below && r->session_id < g->session_id;
         port->claimed(port->user, r->session_id, r->address, stop);
         if (stop)
             return;

@@ -49,7 +49,7 @@ static int read_directory(kvi_lsm *lsm, const kvi_mem *mem, kvi_directory *out)
     if (!err)
         err = kvi_directory_read_numbers(lsm, mem, KVI_RECORD_BIRTH_MARK, &birth_mark, 1);
     if (!err)
-        *out = (kvi_directory){numbers[0], numbers[1], birth_mark, false, false};
+        *out = (kvi_directory){.copy = numbers[0], .former = numbers[1], .birth_mark = birth_mark};
     return err;
 }
 
@@ -134,10 +134,12 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
         o->former = 0; /* in no cluster, or not a newcomer any more */
     if (ask->restored && o->former && !self)
         id->node_id = o->former;
-    if (ask->restored || (members == 1 && ask->address && !was_contradicted(o, here))) {
+    if (ask->restored ||
+        (members == 1 && ask->address && !ask->rejoins && !was_contradicted(o, here))) {
         bool split = !ask->restored && needs_new_uuid(ring, o, ask, was, here);
 
-        *o = (kvi_directory){here->copy, 0, o->birth_mark, false, split};
+        *o = (kvi_directory){
+            .copy = here->copy, .birth_mark = o->birth_mark, .needs_new_uuid = split};
         return KV_OK;
     }
     if (!ask->address || !(is_copy(ring, o, ask, id->node_id, here) || here->gone))
@@ -146,8 +148,10 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
     if (err)
         return err;
     former = !ring ? 0 : o->former && !self ? o->former : was;
-    *o = (kvi_directory){here->copy, former, o->birth_mark, former == was && is_salvaged(o, here),
-                         false};
+    *o = (kvi_directory){.copy = here->copy,
+                         .former = former,
+                         .birth_mark = o->birth_mark,
+                         .salvaged = former == was && is_salvaged(o, here)};
     kvi_os_log(env, KV_LOG_WARN, "directory-is-a-copy", kvi_log_id("of", was),
                kvi_log_id("node", id->node_id));
     return KV_OK;
@@ -184,7 +188,7 @@ int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory
     return KV_OK;
 }
 
-int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_buf *out)
+int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_directory *o, kvi_buf *out)
 {
     uint8_t uuid[16];
     kvi_ring *ring, *renamed = NULL;
@@ -195,7 +199,11 @@ int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_buf *out)
     if (err)
         return err;
     KVI_ASSERT(ring != NULL);
-    err = kvi_ring_rename(ring, uuid, &renamed);
+    memcpy(o->old_uuid, kvi_ring_uuid(ring), sizeof o->old_uuid);
+    kvi_buf_init(&o->old_document, env->mem);
+    err = kvi_ring_encode(ring, &o->old_document);
+    if (!err)
+        err = kvi_ring_rename(ring, uuid, &renamed);
     if (!err)
         err = kvi_ring_encode(renamed, out);
     kvi_ring_free(ring);

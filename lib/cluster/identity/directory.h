@@ -17,7 +17,8 @@
  * 4. The only member of a ring keeps its identity, because it knows no cluster to join. That ends
  *    when another node contradicts it (2b, 2d): the cluster has grown since the copy was made.
  *    The original may also be in use, and admit members. So if a copy is opened at another
- *    address, its cluster gets another UUID, and the two clusters never mix.
+ *    address, its cluster gets another UUID, and the two clusters never mix. A copy that its
+ *    seeds contradict at once gets the old UUID back (membership/startup.c).
  * 5. A store that is opened without a network, such as a backup that is inspected, keeps its
  *    identity.
  *
@@ -29,8 +30,8 @@
 #include "cluster/identity/record.h"
 #include "cluster/ring/ring.h"
 
-/** The directory that the identity belongs to. The last two fields are not stored: they are about
- *  the current session. */
+/** The directory that the identity belongs to. The fields from `salvaged` on are not stored: they
+ *  are about the current session. */
 typedef struct kvi_directory {
     uint64_t copy; /* its kvi_lsm_copy(); the open directory is a copy if it has another one */
     /* The member that this node was before it got a new identity, until the new node has weight
@@ -38,12 +39,15 @@ typedef struct kvi_directory {
     uint64_t former;
     uint64_t birth_mark; /* its kvi_lsm_birth_mark(), which has a record of its own; 0: unknown */
     bool salvaged; /* the directory is that of `former`, not a copy, so `former` cannot return */
-    bool needs_new_uuid; /* a copy of the only member: its cluster needs another UUID */
+    bool needs_new_uuid;  /* a copy of the only member: its cluster needs another UUID */
+    uint8_t old_uuid[16]; /* of that cluster */
+    kvi_buf old_document; /* that has this UUID; the caller frees it when the node is open */
 } kvi_directory;
 
 typedef struct kvi_directory_options {
     const char *address; /* where other nodes reach this one; NULL: there is no network */
     bool restored;       /* KV_RESTORED: keeps its old identity, even if it is a copy */
+    bool rejoins;        /* KV_REJOIN: 4 does not apply */
 } kvi_directory_options;
 
 /** Decides whether the new session keeps the node id in *id, which is from kvi_identity_next(), and
@@ -54,7 +58,8 @@ int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory
 /** Encodes the ring document under a new UUID, for a copy whose `needs_new_uuid` is set. The caller
  *  writes it before the record of the directory. After a crash between the two, the next session
  *  repeats both. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
-int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_buf *out) KVI_NODISCARD;
+int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_directory *o, kvi_buf *out)
+    KVI_NODISCARD;
 
 /** Reads a record of `count` numbers. Leaves them unchanged if there is no record. */
 int kvi_directory_read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, uint64_t *numbers,

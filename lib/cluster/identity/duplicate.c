@@ -33,12 +33,13 @@ static void stop_as_duplicate(kvi_identity *me)
     me->local->is_duplicate = me->local->gone = true;
     kvi_local_set_why(me->local,
                       "the directory is an older copy of that of node %016" PRIx64
-                      ": open the store again to join as a new node",
+                      ": open the store again, without KV_RESTORED, to join as a new node",
                       me->cluster->self);
     me->local->port->cancel(me->local->user);
     /* A copy that is still joining has only the ring document that names its former node. */
-    me->directory = (kvi_directory){~me->copy_number, me->cluster->ring ? 0 : me->directory.former,
-                                    me->directory.birth_mark, false, false};
+    me->directory = (kvi_directory){.copy = ~me->copy_number,
+                                    .former = me->cluster->ring ? 0 : me->directory.former,
+                                    .birth_mark = me->directory.birth_mark};
     kvi_directory_encode(&me->directory, w->bytes.data);
     w->bytes.len = KVI_RECORD_DIRECTORY_LEN;
     w->done = written;
@@ -61,4 +62,13 @@ void kvi_duplicate_found(kvi_identity *me, uint64_t session_id, kvi_slice addres
                   kvi_log_text("address", where));
     if (stop)
         stop_as_duplicate(me);
+}
+
+void kvi_duplicate_outdated(kvi_identity *me, uint64_t session_id, const char *address,
+                            bool was_old)
+{
+    me->cluster->directory = KVI_DIRECTORY_OUTDATED;
+    me->directory_write.second = kvi_slice_of(me->opened.data, was_old ? me->opened.len : 0);
+    me->directory_write.second_letter = KVI_RECORD_RING;
+    kvi_duplicate_found(me, session_id, kvi_slice_of(address, strlen(address)), true);
 }

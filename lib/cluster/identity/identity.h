@@ -38,10 +38,13 @@ typedef struct kvi_original {
     uint64_t dead_since;  /* the first of the reports that it is dead; 0: the last was another */
 } kvi_original;
 
-/* The operator's steps if a cluster has no majority, and if it does not admit a copy. kvctl
+/* The operator's steps if a cluster has no majority, has forked, or does not admit a copy. kvctl
  * replaces phrases of these texts by its commands (examples/kvctl/terms.c). */
 #define KVI_MAJORITY_STEP                                                             \
     "start the stopped members; if most are gone for good, see Losing a majority in " \
+    "kv_recovery(7)"
+#define KVI_FORK_STEP                                                                             \
+    "the cluster's history has forked, so keep the directories of both sides, and see A fork in " \
     "kv_recovery(7)"
 #define KVI_COPY_STEP                                                                              \
     "the directory is a copy of a node's directory, and joins when most members run: start them, " \
@@ -66,6 +69,7 @@ struct kvi_identity {
     kvi_node_identity stored; /* with the highest incarnation that is durable */
     kvi_directory directory;
     uint64_t opened_epoch; /* of the document that the store had when it was opened; 0: none */
+    kvi_buf opened;        /* that document of a member, while it stays in its cluster; or empty */
     kvi_copy copy;
     kvi_probation probation;
 
@@ -121,5 +125,10 @@ extern const kvi_timer kvi_last_sessions_timer;
 /** Handles the report of gossip that another session uses the identity of this node, at this
  *  address. stop: this session is the one that must stop (gossip.h, 7). */
 void kvi_duplicate_found(kvi_identity *me, uint64_t session_id, kvi_slice address, bool stop);
+/** Stops this node, because the one at this address ("": any) has shown that the directory is old.
+ *  was_old: it was so when it was opened. The copy then keeps the ring document of that time, by
+ *  which its data is judged (copied_audit.h), although a new member may have sent a later one. */
+void kvi_duplicate_outdated(kvi_identity *me, uint64_t session_id, const char *address,
+                            bool was_old);
 
 #endif

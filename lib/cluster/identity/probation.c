@@ -48,7 +48,7 @@ int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm)
     /* Also after a restart without the flag: the members may remember a later session. If this
      * node stopped for that, it would join as a new node next. */
     if (!err && me->probation.on)
-        kvi_gossip_insist(me->local->gossip);
+        kvi_gossip_insist(me->local->gossip, UINT64_MAX);
     return err;
 }
 

@@ -50,28 +50,29 @@ static void raise_incarnation(kvi_identity *me, kvi_record_write *w)
 
     id.incarnation = w->incarnation = kvi_gossip_next_incarnation(me->local->gossip);
     kvi_identity_encode(&id, w->identity);
-    kvi_record_key(KVI_RECORD_IDENTITY, w->identity_key);
-    kvi_record_copy_key(KVI_RECORD_IDENTITY, w->identity_copy_key);
-    w->puts[2] = (kvi_store_put){kvi_slice_of(w->identity_key, sizeof w->identity_key),
-                                 kvi_slice_of(w->identity, sizeof w->identity), false};
-    w->puts[3] = w->puts[2];
-    w->puts[3].key = kvi_slice_of(w->identity_copy_key, sizeof w->identity_copy_key);
+    w->second = kvi_slice_of(w->identity, sizeof w->identity);
+    w->second_letter = KVI_RECORD_IDENTITY;
+}
+
+static void put_twice(kvi_store_put puts[2], char letter, kvi_slice bytes, uint8_t *key,
+                      uint8_t *copy_key)
+{
+    kvi_record_key(letter, key);
+    kvi_record_copy_key(letter, copy_key);
+    puts[0] = (kvi_store_put){kvi_slice_of(key, KVI_RECORD_KEY_LEN), bytes, false};
+    puts[1] = (kvi_store_put){kvi_slice_of(copy_key, KVI_RECORD_COPY_KEY_LEN), bytes, false};
 }
 
 void kvi_record_begin(kvi_identity *me, char letter, kvi_record_write *w)
 {
     KVI_ASSERT(w->bytes.len > 0);
     w->owner = me;
-    kvi_record_key(letter, w->key);
-    kvi_record_copy_key(letter, w->copy_key);
-    w->puts[0] =
-        (kvi_store_put){kvi_slice_of(w->key, sizeof w->key), kvi_buf_slice(&w->bytes), false};
-    w->puts[1] = w->puts[0];
-    w->puts[1].key = kvi_slice_of(w->copy_key, sizeof w->copy_key);
     if (w->raises)
         raise_incarnation(me, w);
+    put_twice(w->puts, letter, kvi_buf_slice(&w->bytes), w->key, w->copy_key);
+    put_twice(w->puts + 2, w->second_letter, w->second, w->second_key, w->second_copy_key);
     w->write.puts = w->puts;
-    w->write.count = w->raises ? 4 : 2;
+    w->write.count = w->second.len > 0 ? 4 : 2;
     w->write.needed = true;
     w->write.done = written;
     me->local->effects->ops->write(me->local->effects, &w->write);

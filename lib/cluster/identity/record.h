@@ -7,6 +7,7 @@
  *   'I'  the identity: u8 version, u64 node id, u32 incarnation
  *   'R'  the newest ring document (ring/ring.h) that this node has adopted
  *   'C'  the same, of a client that is no member (clients/client_session.h)
+ *   'D'  the trail of that document (peers/trail.h): u8 version, then its entries
  *   'H'  the upper bound of the hybrid logical clock: u8 version, u64 timestamp
  *   'V'  the vote on the next ring document: u64 epoch, state of an acceptor (paxos/)
  *   'O'  the directory of the identity (directory.h): u8 version, u64 copy, u64 former node id
@@ -51,6 +52,7 @@
 
 #define KVI_RECORD_IDENTITY      KVI_KEYSPACE_NODE
 #define KVI_RECORD_RING          'R'
+#define KVI_RECORD_TRAIL         'D'
 #define KVI_RECORD_HLC           'H'
 #define KVI_RECORD_VOTE          'V'
 #define KVI_RECORD_DIRECTORY     'O'
@@ -95,13 +97,16 @@ typedef struct kvi_record_write {
     void (*done)(struct kvi_record_write *w, int err);
     void *user;
     bool raises; /* also raises the incarnation, in the same batch (record.c) */
+    /* Unless it `raises`: a second record for the batch, borrowed until `done`. Empty: none. */
+    kvi_slice second;
+    char second_letter;
     /* private */
     kvi_identity *owner;
     uint32_t incarnation;
     uint8_t identity[KVI_RECORD_IDENTITY_LEN];
-    uint8_t identity_key[KVI_RECORD_KEY_LEN], identity_copy_key[KVI_RECORD_COPY_KEY_LEN];
+    uint8_t second_key[KVI_RECORD_KEY_LEN], second_copy_key[KVI_RECORD_COPY_KEY_LEN];
     uint8_t key[KVI_RECORD_KEY_LEN], copy_key[KVI_RECORD_COPY_KEY_LEN];
-    kvi_store_put puts[4]; /* the record and its copy, then those of the identity */
+    kvi_store_put puts[4]; /* the record and its copy, then those of the second */
     kvi_store_write write;
     kvi_store_sync sync;
 } kvi_record_write;

@@ -127,10 +127,23 @@ void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer, enum kvi_wire_kin
 
     if (kvi_list_empty(&peer->dirty))
         marks->carried = false;
-    if ((known->seq == 0 || (known->session_id == peer->session_id && kind != KVI_WIRE_RING)) &&
+    if ((known->seq == 0 || known->session_id == peer->session_id) &&
         (!is_behind(w, peer) || (marks->judged && confirms_nothing(kind) && is_recent(w, marks))))
         return;
     send_before(w, peer, marks);
+}
+
+void kvi_watermarks_send_document(const kvi_watermarks *w, uint64_t node, const kvi_wire_message *m)
+{
+    kvi_peer *peer = kvi_peers_find(w->local->peers, node);
+    kvi_wire_message marks;
+
+    if (!peer || w->local->closing || w->local->is_duplicate || w->cluster->outside)
+        return;
+    marks = message_for(w, peer, !kvi_watermarks_of(w, peer)->judged);
+    kvi_peers_send_document(w->local->peers, peer,
+                            marks.u.watermarks.yours.seq > 0 || is_behind(w, peer) ? &marks : NULL,
+                            m);
 }
 
 /* Sends the watermark to at most `limit` neighbours that have not confirmed it, in turn. */
@@ -216,7 +229,7 @@ static bool is_awaited(const kvi_watermarks *w, const kvi_peer *peer)
 static bool awaits_any(kvi_watermarks *w, bool ask)
 {
     const kvi_map *peers = &w->local->peers->map;
-    bool any = false;
+    bool any = w->local->port->ask_seeds(w->local->user, ask);
 
     for (uint32_t i = 0; i < peers->count && (ask || !any); i++) {
         kvi_peer *peer = kvi_map_at(peers, i)->value;
@@ -236,8 +249,8 @@ static void end_wait(kvi_watermarks *w)
 {
     w->cluster->directory = KVI_DIRECTORY_TRUSTED;
     w->send_ns = UINT64_MAX;
-    kvi_gossip_ping_all(w->local->gossip, w->cluster->now_ns, w->local->gossip_port);
     w->local->port->directory_trusted(w->local->user);
+    kvi_gossip_ping_all(w->local->gossip, w->cluster->now_ns, w->local->gossip_port);
 }
 
 static void continue_wait(kvi_watermarks *w)
@@ -264,15 +277,21 @@ void kvi_watermarks_sign_of_life(kvi_watermarks *w, uint64_t node)
 /* --- receiving -------------------------------------------------------------------------------- */
 
 /* Stops this node if it lacks writes up to a watermark that a member remembers. */
-static void judge(kvi_watermarks *w, uint64_t member, const kvi_wire_watermark *proof)
+static void judge(kvi_watermarks *w, const kvi_wire_header *h, const kvi_wire_watermark *proof)
 {
-    if (w->restored || !kvi_lineage_lacks(&w->lineage, proof))
+    bool same_era = proof->era == w->lineage.era;
+
+    if (w->restored)
         return;
+    if (!kvi_lineage_lacks(&w->lineage, proof)) {
+        if (proof->seq > 0 && same_era)
+            w->vouched_epoch = kvi_max_u64(w->vouched_epoch, h->epoch);
+        return;
+    }
     kvi_local_log(w->local, KV_LOG_ERROR, "directory-lacks-writes",
                   kvi_log_id("opening", proof->session_id), kvi_log_number("synced", proof->seq),
-                  kvi_log_id("told-by", member));
-    w->cluster->directory = KVI_DIRECTORY_OUTDATED;
-    kvi_duplicate_found(w->identity, proof->session_id, kvi_slice_of(NULL, 0), true);
+                  kvi_log_id("told-by", h->from_node));
+    kvi_duplicate_outdated(w->identity, proof->session_id, "", same_era);
 }
 
 static void remember(kvi_watermarks *w, kvi_peer *peer, const kvi_wire_watermark *theirs)
@@ -295,7 +314,7 @@ void kvi_watermarks_receive(kvi_watermarks *w, const kvi_wire_header *h, const c
     if (m->to != w->cluster->self || w->cluster->outside || w->local->gone)
         return;
     if (!elsewhere && !(peer && kvi_watermarks_of(w, peer)->judged))
-        judge(w, h->from_node, &m->yours);
+        judge(w, h, &m->yours);
     if (!peer || !peer->member || !w->cluster->ring || w->local->gone)
         return;
     if (!elsewhere) {
@@ -372,12 +391,14 @@ int kvi_watermarks_open(kvi_watermarks *w, kvi_lsm *lsm, bool restored)
         err = kvi_lineage_read(lsm, w->local->mem, &w->lineage);
     if (!err)
         err = kvi_watermarks_load(w, lsm);
-    if (err || !w->local->has_network || !w->cluster->ring || w->local->ephemeral || restored ||
+    /* Members that were away during a restore remember the sessions that it has given up. */
+    kvi_gossip_insist(w->local->gossip, w->lineage.era);
+    if (err || !w->local->has_network || !w->cluster->ring || w->local->ephemeral ||
         w->cluster->outside || w->local->gone || !awaits_any(w, false))
-        return err;
-    w->cluster->directory = KVI_DIRECTORY_CHECKING;
-    w->send_ns = 0;
-    return KV_OK;
+        w->cluster->directory = KVI_DIRECTORY_TRUSTED;
+    else
+        w->send_ns = 0;
+    return err;
 }
 
 void kvi_watermarks_close(kvi_watermarks *w)

@@ -14,16 +14,15 @@
  *    KVI_WATERMARKS_QUEUED_NS. A node that closes sends it to all.
  * 2. A member stores the watermarks within KVI_WATERMARKS_SAVE_NS, when it closes, and before it
  *    removes tombstones. That sync does not raise its own watermark, so an idle cluster is silent.
- * 3. A member that restarts first asks its neighbours for its watermark. Meanwhile it sends nothing
- *    else, ignores all other messages, and holds the requests of its clients
- *    (coordinator/dispatch/held.c). It waits until each has answered or refused the connection, for
- *    at most KVI_WATERMARKS_WAIT_NS.
+ * 3. A member that starts first asks its neighbours for its watermark, and its seeds for their
+ *    epochs (membership/startup.c). Meanwhile it sends nothing else, ignores all other messages,
+ *    and holds decisions and requests (coordinator/dispatch/held.c). It waits until each has
+ *    answered or refused the connection, for at most KVI_WATERMARKS_WAIT_NS.
  * 4. A member that remembers an earlier session of a node sends that watermark ahead of its other
  *    messages to the node. So a node that could not reach the member at its start finds out before
  *    it answers that member, or uses its answers. The member also answers a JOIN with it, because a
  *    backup may be from before its node was admitted. The node judges it even if it does not know
- *    the member yet. A member that remembers any watermark sends it ahead of KVI_WIRE_RING. If the
- *    node adopted the document first, its data would seem to be of that time (copied_audit.h).
+ *    the member yet. A member that remembers any watermark sends it ahead of a ring document.
  * 5. A node that lacks writes up to a watermark (identity/lineage.h) stops, and its next session
  *    joins as a new node (identity/duplicate.c). A session with KV_RESTORED continues.
  * 6. A member replaces a watermark only by one of the session that gossip knows, and a node sends
@@ -68,6 +67,7 @@ typedef struct kvi_watermarks {
     kvi_peer_part part;
     kvi_lineage lineage;
     bool restored;          /* KV_RESTORED */
+    uint64_t vouched_epoch; /* highest of the members that know a watermark, and miss no write */
     bool entering, entered; /* this session is being added to the stored lineage; it is there */
     kvi_record_write entry; /* the write of the lineage */
     uint64_t wait_until_ns; /* the end of 3 */
@@ -99,6 +99,9 @@ void kvi_watermarks_note_closed(kvi_watermarks *w);
 /** Puts the watermarks into the outbox of a peer if 1 or 4 requires it, because a message of this
  *  kind follows. */
 void kvi_watermarks_precede(kvi_watermarks *w, kvi_peer *peer, enum kvi_wire_kind kind);
+/** Sends a member or client a message with a whole ring document, behind the watermarks (4). */
+void kvi_watermarks_send_document(const kvi_watermarks *w, uint64_t node,
+                                  const kvi_wire_message *m);
 /** Handles the message of a member. elsewhere: NULL, or the address that it comes from, which is
  *  not the known one of the member; then the message is only answered. */
 void kvi_watermarks_receive(kvi_watermarks *w, const kvi_wire_header *h, const char *elsewhere,

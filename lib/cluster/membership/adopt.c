@@ -101,6 +101,7 @@ static void forget_cluster(kvi_membership *m, const kvi_ring *ring)
 {
     KVI_MAP_EACH_BACK(i, &m->local->peers->map)
         kvi_peers_forget(m->local->peers, kvi_map_at(&m->local->peers->map, i)->value);
+    kvi_buf_clear(&m->identity->opened);
     kvi_decisions_forget_cluster(m->decisions);
     kvi_client_forget_cluster(m->client);
     kvi_local_log(m->local, KV_LOG_WARN, "joins-another-cluster",
@@ -144,6 +145,9 @@ static void come_into_force(kvi_membership *m, kvi_ring *ring)
         log_removals(m, old, ring);
     m->ring = ring;
     m->cluster->ring = ring;
+    kvi_history_adopted(m);
+    if (m->identity->directory.needs_new_uuid) /* the copy has gone on as another cluster */
+        kvi_buf_clear(&m->identity->opened);
     if (old && kvi_ring_target(old))
         m->cluster->plan_ns = m->cluster->now_ns;
     m->cluster->why = m->serve.why;
@@ -258,6 +262,7 @@ void kvi_adopt_encoded(kvi_membership *m, kvi_slice document)
 int kvi_adopt_decided(kvi_membership *m, kvi_slice document)
 {
     kvi_ring *ring;
+    bool writes;
     int err;
 
     if (m->local->next)
@@ -270,7 +275,10 @@ int kvi_adopt_decided(kvi_membership *m, kvi_slice document)
         kvi_ring_free(ring);
         return kvi_error_set(KV_EUNAVAILABLE, "%s", m->local->why);
     }
-    if (!kvi_document_write(m, ring)) {
+    m->history.deciding = true;
+    writes = kvi_document_write(m, ring);
+    m->history.deciding = false;
+    if (!writes) {
         kvi_ring_free(ring);
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a ring document");
     }

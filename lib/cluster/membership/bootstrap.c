@@ -233,7 +233,7 @@ void kvi_bootstrap_tick(kvi_membership *m)
     ask_seeds(m);
     for (uint32_t i = 0; i < m->local->join.seed_count; i++)
         if (kvi_seeds_is_other(m, i))
-            kvi_question_send(m, i);
+            (void)kvi_question_send(m, m->local->join.seeds[i], i);
     if (m->bootstrap.rounds < KVI_BOOTSTRAP_WARN_ROUNDS)
         m->bootstrap.rounds++;
     /* The pause varies, or an older seed might always answer another founder (question.c, 3). */

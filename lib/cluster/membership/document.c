@@ -30,8 +30,10 @@ bool kvi_document_write(kvi_membership *m, kvi_ring *ring)
     if (m->local->next)
         return false;
     kvi_buf_clear(&m->ring_write.bytes);
-    if (kvi_ring_encode(ring, &m->ring_write.bytes))
+    if (kvi_ring_encode(ring, &m->ring_write.bytes) || kvi_history_prepare(m, ring))
         return false;
+    m->ring_write.second = kvi_buf_slice(&m->history.next);
+    m->ring_write.second_letter = KVI_RECORD_TRAIL;
     m->local->next = ring;
     if (is_provisional(m)) {
         kvi_record_pretend(m->identity, &m->ring_write);

@@ -27,6 +27,9 @@
 /* A node that may create a cluster sends this instead of a proof, which it has not received yet. */
 #define KVI_JOIN_BOOTSTRAP             UINT64_C(1)
 
+/* How long health reports a fork after its last envelope. Gossip probes the dead more often. */
+#define KVI_FORK_REPORT_NS (50 * KVI_SECOND_NS)
+
 /** What this folder keeps of each peer; a part of it. */
 typedef struct kvi_peer_membership {
     /* When to send these again, at the earliest: the ring document; a request for a newer one. */
@@ -64,7 +67,16 @@ int kvi_document_read(kvi_membership *m, kvi_lsm *lsm, char letter, kvi_ring **o
  *  `ring` still belongs to the caller. */
 bool kvi_document_write(kvi_membership *m, kvi_ring *ring);
 
-/** Completes that write: the document comes into force, unless err says that it is not durable. */
+/** Reads the trail of the stored document. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
+int kvi_history_open(kvi_membership *m, kvi_lsm *lsm, const kvi_ring *ring) KVI_NODISCARD;
+/** Sets m->history.next to the trail of `ring`, whose bytes m->ring_write has. KV_ENOMEM. */
+int kvi_history_prepare(kvi_membership *m, const kvi_ring *ring) KVI_NODISCARD;
+/** Makes m->history.next the trail of this node. */
+void kvi_history_adopted(kvi_membership *m);
+/** Ends the wait of a node that is behind. */
+extern const kvi_timer kvi_startup_timer;
+
+/** Completes the write: the document comes into force, unless err says that it is not durable. */
 void kvi_adopt_written(kvi_record_write *w, int err);
 /** Implements kvi_decisions_outlet.decided. */
 int kvi_adopt_decided(kvi_membership *m, kvi_slice document) KVI_NODISCARD;
@@ -110,8 +122,9 @@ bool kvi_seeds_await_denial(kvi_membership *m);
 /** A store has said that there is a cluster: this node does not create one, but joins. */
 void kvi_seeds_cluster_exists(kvi_membership *m);
 
-/** Asks a seed whether it is in a cluster. */
-void kvi_question_send(kvi_membership *m, uint32_t seed);
+/** Asks a store for its cluster. seed: its index, or KVI_SEEDS_MAX. Returns false if the transport
+ *  cannot reach it. */
+bool kvi_question_send(kvi_membership *m, const char *address, uint32_t seed);
 
 /** Logs the operator's step, if this node has asked for admission for too long. */
 void kvi_waiting_log(kvi_membership *m);

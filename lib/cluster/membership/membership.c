@@ -77,6 +77,7 @@ static void add_timers(kvi_membership *m)
 
     kvi_timers_init(t, m->cluster);
     kvi_timers_add(t, &kvi_adopt_timer, m);
+    kvi_timers_add(t, &kvi_startup_timer, m);
     kvi_timers_add(t, &ENTRY, m);
     kvi_timers_add(t, &kvi_spaces_timer, m);
     kvi_timers_add(t, &kvi_requests_timer, m);
@@ -133,6 +134,8 @@ static int read_ring(kvi_membership *m, kvi_lsm *lsm, kvi_ring **out)
     }
     if (kvi_ring_member_of(ring, m->identity->directory.former)) {
         err = kvi_identity_join_as_copy(m->identity, ring);
+        if (!err)
+            err = kvi_history_open(m, lsm, ring);
         return err ? err : KV_ENOTFOUND;
     }
     kvi_ring_free(ring);
@@ -148,6 +151,8 @@ static int correct_voters(const kvi_decisions *d, kvi_ring **out)
 /** Opens a store that belongs to a cluster. Takes over the reference to ring, also on failure. */
 static int open_member(kvi_membership *m, const kvi_membership_config *config, kvi_ring *ring)
 {
+    const kvi_directory *d = &m->identity->directory;
+    const kvi_buf *opened = d->needs_new_uuid ? &d->old_document : &m->ring_write.bytes;
     bool survives = false;
     int err = kvi_leave_open(m, config->lsm);
 
@@ -161,8 +166,12 @@ static int open_member(kvi_membership *m, const kvi_membership_config *config, k
     m->ring = ring;
     m->cluster->ring = ring;
     m->cluster->why = m->serve.why;
+    err = kvi_history_open(m, config->lsm, ring);
     kvi_client_ring_adopted(m->client);
-    err = kvi_vote_open(m->decisions, config->lsm);
+    if (!err && !m->cluster->outside)
+        err = kvi_buf_set(&m->identity->opened, opened->data, opened->len);
+    if (!err)
+        err = kvi_vote_open(m->decisions, config->lsm);
     if (!err)
         err = kvi_probation_open(m->identity, config->lsm);
     if (!err)
@@ -209,6 +218,8 @@ void kvi_membership_init(kvi_membership *m, kvi_client *client, kvi_decisions *d
     add_timers(m);
     kvi_spread_open(m);
     kvi_buf_init(&m->ring_write.bytes, m->mem);
+    kvi_buf_init(&m->history.record, m->mem);
+    kvi_buf_init(&m->history.next, m->mem);
     kvi_pager_init(&m->rejoin.pager, m->mem);
     kvi_buf_init(&m->removed_write.bytes, m->mem);
     kvi_buf_init(&m->lost.write.bytes, m->mem);
@@ -271,6 +282,9 @@ void kvi_membership_close(kvi_membership *m)
     kvi_plans_close(m);
     kvi_spread_forget(m);
     kvi_buf_deinit(&m->ring_write.bytes);
+    m->local->peers->trail.len = 0;
+    kvi_buf_deinit(&m->history.record);
+    kvi_buf_deinit(&m->history.next);
     kvi_pager_deinit(&m->rejoin.pager);
     kvi_buf_deinit(&m->removed_write.bytes);
     kvi_buf_deinit(&m->lost.write.bytes);

@@ -35,6 +35,8 @@
  * 11. A backup at another address does not replace a node that is running (identity/probation.h).
  * 12. The first document after a restore skips the epochs and keyspace ids that were lost
  *     (decisions/skip.h).
+ * 13. A node that starts acts only on the newest document that it has heard of (startup.c). It
+ *     follows only documents that descend from its own (history.c).
  *
  * Used by lib/cluster/node; the node's owner thread.
  */
@@ -139,6 +141,19 @@ struct kvi_membership {
     kvi_delta deltas_made[KVI_SPREAD_DELTAS], deltas_received[KVI_SPREAD_DELTAS];
     bool members_changed; /* the counters of members and living members are out of date */
 
+    struct {
+        kvi_buf record, next; /* the trails of `ring` and of local->next, as they are stored */
+        kvi_slice received;   /* the last entries in the envelope that is being handled */
+        bool deciding;        /* this voter is adopting the document that it has decided on */
+        uint64_t log_at, answer_at; /* the next line about a fork; the next answer to a stranger */
+    } history;                      /* history.c */
+    struct {
+        uint64_t seeds;            /* whose answers it awaits; a bit for each */
+        uint64_t epoch, informant; /* the highest epoch above its own, and the node that has it */
+        char address[KVI_PEERS_ADDRESS_MAX + 1]; /* of that node */
+        uint64_t ping_at;
+    } startup; /* startup.c */
+
     /* Joining and leaving. */
     kvi_bootstrap bootstrap;
     kvi_seeds seeds;
@@ -221,9 +236,9 @@ bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, con
 
 /** Returns true if an envelope has the question of a founder, or the answer to this node's, and
  *  then handles it (question.c). Also tells a new client what this node waits for (waiting.c).
- *  address: of the sender; "": unknown. */
+ *  address: of the sender; "": unknown. trusted: the sender is a node of this history. */
 bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *address,
-                       kvi_wire_reader messages);
+                       kvi_wire_reader messages, bool trusted);
 
 /** Handles a report of kv_connect_failed(). */
 void kvi_membership_connect_failed(kvi_membership *m, const char *address, int err,
@@ -238,6 +253,18 @@ void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
 
 /* --- functions named after their files -------------------------------------------------------- */
 
+/** Handles an envelope of a node that is not shown to have the same history. Returns true if it
+ *  must be dropped. address: of the sender; "": unknown. */
+bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char *address,
+                         enum kvi_trail_verdict verdict);
+/** Returns true while a starting member awaits the answer of a seed. send: asks again. */
+bool kvi_startup_ask(kvi_membership *m, bool send);
+/** Takes note of the epoch of a member or seed, if this node is starting. */
+void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address);
+/** Stops waiting for the seed at this address. */
+void kvi_startup_skip_seed(kvi_membership *m, const char *address);
+/** Acts on the answers: the node serves, waits for a newer document, or stops. */
+void kvi_startup_asked(kvi_membership *m);
 /** Returns true if this node is a member of a cluster that was never used. */
 bool kvi_bootstrap_is_unused(const kvi_membership *m);
 /** Returns true while this node, which was removed as a member without data, asks to be admitted

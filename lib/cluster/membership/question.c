@@ -1,12 +1,13 @@
 /*
  * The question whether a store is in a cluster. A founder, which is a node that is about to create
- * a cluster, puts it to each of its seeds (bootstrap.c).
+ * a cluster, puts it to each of its seeds (bootstrap.c). So does a member that starts (startup.c).
  *
  * The question is an IDENTIFY without a UUID, and its token names the seed. The header of the
  * answer has the UUID of the seed's cluster. An answer without a UUID is a denial.
  *
  * 1. Every store answers, whatever its state: also a client, a removed node, a copy that joins, and
- *    a backup on probation. The question changes nothing there.
+ *    a backup on probation. The question changes nothing there. These name epoch 1, because they
+ *    would not hand out their ring document.
  * 2. A node that a cluster has answered, but not admitted yet, does not deny. Its answer has no
  *    epoch, and the founder does not pass it on. Otherwise nodes that restart in turn could tell
  *    each other of a cluster long after its end.
@@ -33,12 +34,14 @@ static uint64_t first_token(const kvi_membership *m)
     return (kvi_mix64(m->cluster->session_id) >> 1) + 1;
 }
 
-void kvi_question_send(kvi_membership *m, uint32_t seed)
+bool kvi_question_send(kvi_membership *m, const char *address, uint32_t seed)
 {
     const kvi_wire_message msg = {.kind = KVI_WIRE_IDENTIFY,
                                   .u.identify = {first_token(m) + seed, false}};
+    uint64_t unreachable = m->local->peers->dropped_unreachable;
 
-    kvi_peers_send_joining(m->local->peers, m->local->join.seeds[seed], &msg);
+    kvi_peers_send_joining(m->local->peers, address, &msg);
+    return m->local->peers->dropped_unreachable == unreachable;
 }
 
 static void reply_to_asker(kvi_membership *m, const kvi_wire_header *asker, const char *address,
@@ -48,10 +51,12 @@ static void reply_to_asker(kvi_membership *m, const kvi_wire_header *asker, cons
     kvi_wire_header h = {.from_node = m->cluster->self,
                          .from_session_id = m->cluster->session_id,
                          .to_session_id = asker->from_session_id};
+    bool serves = m->ring && !m->cluster->outside && !m->local->gone && !m->identity->probation.on;
 
     if (ring) {
         memcpy(h.uuid, kvi_ring_uuid(ring), sizeof h.uuid);
-        h.epoch = msg->kind == KVI_WIRE_IDENTIFY ? kvi_ring_epoch(ring) : 0; /* waiting.c, 3 */
+        if (msg->kind == KVI_WIRE_IDENTIFY) /* waiting.c, 3 */
+            h.epoch = serves ? kvi_ring_epoch(ring) : 1;
     } else if (m->local->next || m->bootstrap.found) {
         memset(h.uuid, 0xff, sizeof h.uuid); /* 2 */
     }
@@ -72,6 +77,7 @@ static void tell_step(kvi_membership *m, const kvi_wire_header *client, const ch
 
 static void answered(kvi_membership *m, const kvi_wire_header *h, uint32_t seed)
 {
+    m->startup.seeds &= ~(UINT64_C(1) << seed);
     m->bootstrap.found = m->bootstrap.found || h->epoch > 0;
     if (m->bootstrap.at == 0)
         return;
@@ -86,7 +92,7 @@ static void answered(kvi_membership *m, const kvi_wire_header *h, uint32_t seed)
 }
 
 bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *address,
-                       kvi_wire_reader messages)
+                       kvi_wire_reader messages, bool trusted)
 {
     kvi_wire_message msg;
     uint64_t seed;
@@ -109,9 +115,13 @@ bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *
         return true;
     }
     seed = msg.u.identify.token - first_token(m);
-    if (seed >= m->local->join.seed_count)
+    if (seed >= m->local->join.seed_count && seed != KVI_SEEDS_MAX)
         return false;
-    answered(m, h, (uint32_t)seed);
+    if (m->ring && trusted)
+        kvi_startup_heard(
+            m, h, address[0] || seed == KVI_SEEDS_MAX ? address : m->local->join.seeds[seed]);
+    if (seed < KVI_SEEDS_MAX)
+        answered(m, h, (uint32_t)seed);
     kvi_timers_invalidate(m->cluster);
     return true;
 }

@@ -85,8 +85,10 @@ int kvi_seeds_open(kvi_membership *m, const char *const *seeds, size_t count)
 
         if (err)
             return err;
-        if (kvi_seeds_is_other(m, i))
-            others[other_count++] = m->local->join.seeds[i];
+        if (!kvi_seeds_is_other(m, i))
+            continue;
+        others[other_count++] = m->local->join.seeds[i];
+        m->startup.seeds |= UINT64_C(1) << i;
     }
     /* Gossip pings them while it knows no living member, because all addresses may have changed. */
     return kvi_gossip_set_seeds(m->local->gossip, others, other_count);

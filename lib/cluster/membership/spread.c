@@ -9,7 +9,8 @@
  *    (kvi_spread_compare_epoch()). For that each node keeps the deltas of its last
  *    KVI_SPREAD_DELTAS documents.
  * 3. A node gets the whole document if its version knows no deltas, if it is further behind, or if
- *    it asks for it because the result of a delta had the wrong checksum.
+ *    it asks for it because the result of a delta had the wrong checksum. A delta leads only to
+ *    the next epoch, because it comes without the trail (history.c).
  * 4. Deltas wait here while their base is being written or has not arrived. If too many wait, the
  *    one that came first is dropped.
  */
@@ -92,7 +93,7 @@ static void send_ring(kvi_membership *m, uint64_t node)
     kvi_buf_init(&document, m->mem);
     if (!kvi_ring_encode(m->ring, &document)) {
         msg.u.ring.document = kvi_buf_slice(&document);
-        kvi_local_send(m->local, node, &msg);
+        kvi_watermarks_send_document(m->decisions->watermarks, node, &msg);
     }
     kvi_buf_deinit(&document);
 }
@@ -179,8 +180,8 @@ void kvi_spread_adopted(kvi_membership *m, const kvi_ring *old)
     }
     d = drop_oldest(m, m->deltas_made);
     d->base = kvi_ring_epoch(old);
-    if (kvi_ring_delta(old, m->ring, &d->bytes)) { /* the earlier ones lead to an old document */
-        kvi_spread_forget(m);
+    if (kvi_ring_epoch(m->ring) != d->base + 1 || kvi_ring_delta(old, m->ring, &d->bytes)) {
+        kvi_spread_forget(m); /* the earlier ones lead to an old document */
         d = NULL;
     }
     if (kvi_propose_is_decided(m->decisions))

@@ -31,6 +31,8 @@ const char *kvi_waiting_step(const kvi_membership *m)
         return kvi_probation_step(m->identity);
     if (m->ring || m->local->next || m->client->pending)
         return NULL;
+    if (m->cluster->now_ns < m->local->forked_until_ns)
+        return KVI_FORK_STEP;
     if (copy->audit || copy->deleting || copy->deleted)
         return NULL;
     if (copy->ring)

@@ -213,6 +213,13 @@ void kvi_node_on_ring_delta(kvi_node *n, const kvi_sender *from, const kvi_wire_
     kvi_adopt_delta(&n->membership);
 }
 
+/* receive.c takes the first message of an envelope. No node sends a second one. */
+void kvi_node_on_history(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
+{
+    (void)m;
+    kvi_sender_refuse(n, from, &n->local.counters.malformed);
+}
+
 static void log_refused_change(kvi_node *n, uint64_t from)
 {
     kvi_local_log(&n->local, KV_LOG_WARN, "ring-change-refused", kvi_log_id("from", from),

@@ -66,7 +66,7 @@ static int open_gossip(kvi_node *n, const kvi_node_config *c)
     size_t payload_max = n->has_transport ? n->transport.max_message : KVI_GOSSIP_MESSAGE_DEFAULT;
     int err;
 
-    payload_max -= kvi_min_size(payload_max, KVI_WIRE_FRAGMENT_OVERHEAD);
+    payload_max -= kvi_min_size(payload_max, KVI_WIRE_FRAGMENT_OVERHEAD + KVI_TRAIL_MESSAGE_MAX);
     config.message_max = kvi_min_size(payload_max, KVI_GOSSIP_MESSAGE_DEFAULT);
     n->gossip_port = (kvi_gossip_port){n, kvi_node_gossip_send, kvi_node_gossip_changed,
                                        kvi_node_gossip_persist, kvi_node_gossip_duplicate};
@@ -453,6 +453,7 @@ int kvi_node_open(const kvi_node_config *config, kvi_node **out)
     err = node_new(config, &n);
     if (err)
         return err;
+    n->cluster.directory = KVI_DIRECTORY_CHECKING; /* until kvi_watermarks_open() knows better */
     err = reserve_records(n);
     if (!err)
         err = open_gossip(n, config);
@@ -480,6 +481,7 @@ int kvi_node_open(const kvi_node_config *config, kvi_node **out)
         kvi_node_close(n);
         return kvi_error_set(err, "%s", detail);
     }
+    kvi_changes_decide_next(&n->decisions);
     kvi_node_timers_init(n);
     kvi_node_publish_stats(n);
     kvi_node_log(n, KV_LOG_INFO, "node-opened", kvi_log_id("node", n->cluster.self),

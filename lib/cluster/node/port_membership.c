@@ -37,9 +37,15 @@ static bool is_idle(void *user)
 
 static void directory_trusted(void *user)
 {
-    const kvi_node *n = user;
+    kvi_node *n = user;
 
+    kvi_startup_asked(&n->membership);
     kvi_coordinator_ring_changed(n->coordinator);
+}
+
+static bool ask_seeds(void *user, bool send)
+{
+    return kvi_startup_ask(&((kvi_node *)user)->membership, send);
 }
 
 static bool has_data(void *user, uint32_t first, uint32_t end)
@@ -117,6 +123,7 @@ const kvi_membership_port kvi_node_membership_port = {
     .cancel = cancel,
     .forgotten = forgotten,
     .directory_trusted = directory_trusted,
+    .ask_seeds = ask_seeds,
     .is_idle = is_idle,
     .has_data = has_data,
     .stored_bytes = stored_bytes,

@@ -8,16 +8,18 @@
  * 1. It is complete and has libkv's format. If this node is on probation, it is from another copy
  *    (identity/probation.h).
  * 2. It is not from this node itself. If its credential is not that of a node, it is not in the
- *    name of a member (roles.h).
+ *    name of a member (roles.h). It is not from a node of another history (membership/history.c).
  * 3. It is of this cluster and from a member, at the address that the transport names. While this
  *    node or the sender is in no cluster yet, only the messages of joining are accepted. From a
- *    node that this node's ring document does not name, only a newer document is accepted.
+ *    node that this node's ring document does not name, only a newer document and a watermark
+ *    are accepted.
  * 4. It is meant for this session. A node that no member has answered yet takes a newer document
  *    that is meant for any session.
  *
  * The question of a founder and its answer need only be complete (membership/question.c).
  * So does the envelope of a new client that is told why this node waits (membership/waiting.c).
  * A node that has just restarted takes only WATERMARKS at first (identity/watermarks.h, 3).
+ * One that is behind takes no request, and no node takes one of a client of another history.
  */
 #include "cluster/node/handlers.h"
 #include "cluster/node/impl.h"
@@ -127,10 +129,58 @@ static void watermarks_only(kvi_node *n, const kvi_sender *from, kvi_wire_reader
 
     if (!kvi_sender_is_member(from) && from->standing != KVI_WIRE_FROM_ELSEWHERE)
         return;
+    if (kvi_sender_is_member(from)) {
+        kvi_startup_heard(&n->membership, &from->header, from->address);
+        kvi_startup_skip_seed(&n->membership, from->address); /* 9eb56f1 answers no question */
+    }
     kvi_watermarks_sign_of_life(&n->watermarks, from->node);
     while (kvi_wire_next(&reader, &m) == KV_OK)
         if (m.kind == KVI_WIRE_WATERMARKS && kvi_sender_may_send(n, from, &m))
             kvi_node_handle(n, from, &m);
+}
+
+/** Takes the HISTORY with which an envelope may begin, and judges it (peers/trail.h). */
+static int read_history(kvi_node *n, kvi_sender *from, kvi_wire_reader *reader)
+{
+    kvi_wire_message m;
+
+    n->peers.shown = from->header.epoch;
+    from->history = KVI_TRAIL_SAME;
+    if (KVI_LIKELY(kvi_wire_next_kind(*reader) != KVI_WIRE_HISTORY))
+        return KV_OK;
+    if (kvi_wire_next(reader, &m) || m.kind != KVI_WIRE_HISTORY)
+        return KV_ECORRUPT;
+    n->membership.history.received = m.u.history.recent;
+    n->peers.shown = kvi_trail_last(m.u.history.recent).epoch;
+    if (n->peers.trail.len > 0)
+        from->history = kvi_trail_judge(n->peers.trail, &m.u.history);
+    return KV_OK;
+}
+
+/** Notes the document that the sender has shown. Returns false if the envelope is refused. */
+static bool check_history(kvi_node *n, kvi_sender *from, const kvi_wire_reader *reader)
+{
+    const kvi_wire_header *h = &from->header;
+    kvi_peer *peer = kvi_peers_find(&n->peers, from->node);
+
+    if (peer)
+        peer->shown = n->peers.shown;
+    if (KVI_LIKELY(from->history == KVI_TRAIL_SAME)) {
+        /* A fragment has no HISTORY, only the envelope that it is a part of. */
+        if (peer && !kvi_peers_agree(&n->peers, peer) && h->epoch == n->peers.header.epoch &&
+            h->from_session_id == peer->session_id &&
+            (h->to_session_id == 0 || h->to_session_id == n->cluster.session_id) &&
+            kvi_wire_next_kind(*reader) != KVI_WIRE_FRAGMENT)
+            peer->agreed = kvi_trail_last(n->peers.trail).checksum;
+        return true;
+    }
+    if (from->role != KV_ROLE_NODE || kvi_wire_next_kind(*reader) == KVI_WIRE_SESSION ||
+        !kvi_history_refuses(&n->membership, h, from->address, from->history))
+        return true;
+    kvi_sender_refuse(n, from,
+                      from->history == KVI_TRAIL_FORKED ? &n->local.counters.foreign
+                                                        : &n->local.counters.misdirected);
+    return false;
 }
 
 /** Makes the checks 1 and 2. Returns false if nothing is left to do with the envelope. */
@@ -138,8 +188,11 @@ static bool check_header(kvi_node *n, kvi_sender *from, const kvi_wire_reader *r
 {
     kvi_wire_header *h = &from->header;
 
-    if (KVI_UNLIKELY(h->epoch == 0 || !n->cluster.ring) &&
-        kvi_question_take(&n->membership, h, from->address, *reader))
+    if (KVI_UNLIKELY(h->epoch == 0 || !n->cluster.ring ||
+                     kvi_wire_next_kind(*reader) == KVI_WIRE_IDENTIFY) &&
+        kvi_question_take(&n->membership, h, from->address, *reader,
+                          from->role == KV_ROLE_NODE && (from->history == KVI_TRAIL_SAME ||
+                                                         n->identity.directory.needs_new_uuid)))
         return false;
     if (n->local.is_duplicate)
         return false;
@@ -155,7 +208,7 @@ static bool check_header(kvi_node *n, kvi_sender *from, const kvi_wire_reader *r
     else if (h->from_node == 0 || h->from_session_id == 0 || h->from_node == n->cluster.self)
         kvi_sender_refuse(n, from, &n->local.counters.malformed);
     else
-        return true;
+        return check_history(n, from, reader);
     return false;
 }
 
@@ -205,10 +258,23 @@ static bool check_sender(kvi_node *n, kvi_sender *from, const kvi_wire_reader *r
     return true;
 }
 
+/** Returns true for the messages that read or change data, or vote on the ring. */
+static bool needs_ring(const kvi_wire_message *m)
+{
+    return m->kind == KVI_WIRE_PROPOSE ||
+           (kvi_wire_id_of(m) != 0 && m->kind != KVI_WIRE_FRAGMENT &&
+            m->kind != KVI_WIRE_FRAGMENT_ACK && m->kind != KVI_WIRE_INQUIRY &&
+            m->kind != KVI_WIRE_REPORT);
+}
+
 static void receive_message(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     if (from->role != KV_ROLE_NODE && !kvi_roles_allow(from->role, m))
         kvi_sender_refuse(n, from, &n->local.counters.denied);
+    else if (KVI_UNLIKELY(n->cluster.directory == KVI_DIRECTORY_BEHIND ||
+                          (from->history != KVI_TRAIL_SAME && !n->cluster.outside)) &&
+             needs_ring(m))
+        kvi_sender_refuse(n, from, &n->local.counters.misdirected);
     else if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_JOIN_ANSWER &&
              !n->cluster.outside && kvi_leave_is_proved(&n->membership, &m->u.join_answer))
         kvi_leave_removed(&n->membership, from->header.epoch);
@@ -236,7 +302,7 @@ static void receive_envelope(kvi_node *n, const char *address, uint8_t role, kvi
     from.standing = KVI_WIRE_FROM_STRANGER;
     from.role = role;
     from.reassembled = reassembled;
-    if (kvi_wire_open(bytes, &from.header, &reader)) {
+    if (kvi_wire_open(bytes, &from.header, &reader) || read_history(n, &from, &reader)) {
         kvi_sender_refuse(n, &from, &n->local.counters.malformed);
         return;
     }
@@ -271,6 +337,7 @@ static void receive_whole(kvi_node *n, const kvi_sender *from)
     kvi_shared *shared = bytes.len >= KVI_SHARED_MIN ? kvi_shared_take(&n->whole) : NULL;
 
     receive_envelope(n, from->address, from->role, bytes, true, shared);
+    n->membership.history.received.len = 0;
     kvi_shared_unref(shared);
 }
 
@@ -295,4 +362,6 @@ void kvi_node_receive(kvi_node *n, const kvi_mail *mail)
     n->local.counters.received++;
     n->local.counters.received_bytes += mail->bytes.len;
     receive_envelope(n, mail->address, mail->role, mail->bytes, false, NULL);
+    n->membership.history.received.len = 0;
+    n->peers.shown = 0;
 }

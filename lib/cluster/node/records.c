@@ -75,6 +75,9 @@ int kvi_node_encode_record(void *user, char letter, kvi_buf *out)
         return ring(n, false, out);
     case KVI_RECORD_CLIENT:
         return ring(n, true, out);
+    case KVI_RECORD_TRAIL:
+        return copy(n->local.next ? &n->membership.history.next : &n->membership.history.record,
+                    out);
     case KVI_RECORD_HLC:
         return clock_bound(n, out);
     case KVI_RECORD_VOTE:

@@ -12,6 +12,7 @@
 #define KVI_NODE_SENDERS_H
 
 #include "cluster/node/node.h"
+#include "cluster/peers/trail.h"
 #include "cluster/wire/envelope.h"
 
 typedef struct kvi_sender {
@@ -21,6 +22,7 @@ typedef struct kvi_sender {
     enum kvi_wire_sender standing;
     uint8_t role;     /* KV_ROLE_… of the credential, as the transport names it (roles.h) */
     bool reassembled; /* the envelope has come in fragments */
+    enum kvi_trail_verdict history; /* if the sender is of this cluster */
 } kvi_sender;
 
 /** Returns the standing that follows from the header and the address. That is never CLIENT or

@@ -126,6 +126,7 @@ static bool receive(kvi_node *n)
     kvi_mailbox_take(&n->mailbox, &mails);
     while ((address = kvi_mailbox_take_unreachable(&n->mailbox)) != NULL) {
         kvi_peers_mark_unreachable(&n->peers, address);
+        kvi_startup_skip_seed(&n->membership, address);
         kvi_mem_free(n->mailbox.mem, address);
     }
     while ((address = kvi_mailbox_take_resumable(&n->mailbox)) != NULL) {

@@ -85,6 +85,8 @@ typedef struct kvi_local {
     /* Why there is no ring, or why this node is no member any more. */
     char why[KVI_ERROR_DETAIL_MAX + 1];
     bool why_is_silence; /* it says only that no seed has answered (membership/seeds.c) */
+    /* The last node of another history that has sent something, and until when health says so. */
+    uint64_t forked_node, forked_until_ns;
     kvi_join_request join;
     kvi_membership_counters counters;
     kvi_unwritten unwritten_rings, unwritten_votes;

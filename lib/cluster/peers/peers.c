@@ -15,11 +15,24 @@ KVI_NOINLINE static int add_session(const kvi_peers *p, kvi_buf *out)
     return kvi_wire_add(out, &session);
 }
 
-/** Begins an envelope. An envelope from a client starts with a SESSION. */
-static inline int begin(const kvi_peers *p, const kvi_wire_header *header, kvi_buf *out)
+KVI_NOINLINE static int add_history(const kvi_peers *p, uint64_t shown, bool whole, kvi_buf *out)
+{
+    const kvi_wire_message m = {.kind = KVI_WIRE_HISTORY,
+                                .u.history = kvi_trail_message(p->trail, shown, whole)};
+
+    return kvi_wire_add(out, &m);
+}
+
+/** Begins an envelope, with a HISTORY if the receiver needs one, and with the SESSION of a client.
+ *  peer: the receiver; NULL: it is no peer. */
+static inline int begin(const kvi_peers *p, const kvi_wire_header *header, const kvi_peer *peer,
+                        kvi_buf *out)
 {
     int err = kvi_wire_begin(out, header);
 
+    if (!err && p->trail.len > 0 &&
+        !(peer && header->to_session_id != 0 && kvi_peers_agree(p, peer)))
+        err = add_history(p, peer && peer->shown ? peer->shown : p->shown, false, out);
     return !err && p->is_client ? add_session(p, out) : err;
 }
 
@@ -73,7 +86,7 @@ KVI_NOINLINE static bool add_receipt(kvi_peers *p, kvi_peer *peer)
         return true;
     send_outbox(p, peer);
     header.to_session_id = peer->session_id;
-    return !begin(p, &header, &peer->outbox) && !kvi_wire_add(&peer->outbox, &m);
+    return !begin(p, &header, peer, &peer->outbox) && !kvi_wire_add(&peer->outbox, &m);
 }
 
 KVI_NOINLINE static void send_in_fragments(kvi_peers *p, kvi_peer *peer, kvi_wire_tail tail)
@@ -133,6 +146,7 @@ void kvi_peer_set_session(kvi_peers *p, kvi_peer *peer, uint64_t session_id)
             kvi_wire_reassembler_reset(peer->reassembler);
     }
     peer->session_id = session_id;
+    peer->agreed = 0;
     peer->link = (kvi_link){0};
     peer->owed.answer = false;
     peer->too_long = 0;
@@ -149,7 +163,7 @@ static int outbox_begin(kvi_peers *p, kvi_peer *peer)
     int err;
 
     header.to_session_id = peer->session_id;
-    err = begin(p, &header, &peer->outbox);
+    err = begin(p, &header, peer, &peer->outbox);
     if (!err)
         kvi_list_push_back(&p->dirty, &peer->dirty);
     return err;
@@ -243,6 +257,25 @@ KVI_COLD static uint64_t assumed_trip_ns(const kvi_peers *p, const kvi_peer *pee
     for (uint32_t i = 0; peer->shortest_ns == 0 && i < kvi_map_count(&p->map); i++)
         ns = kvi_max_u64(ns, ((const kvi_peer *)kvi_map_at(&p->map, i)->value)->shortest_ns);
     return ns ? kvi_min_u64(ns, KVI_PEERS_UNKNOWN_TRIP_NS) : KVI_PEERS_UNKNOWN_TRIP_NS;
+}
+
+void kvi_peers_send_document(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *before,
+                             const kvi_wire_message *m)
+{
+    kvi_wire_header header = p->header;
+
+    if (is_left_out(p, peer, m))
+        return;
+    if (!kvi_list_empty(&peer->dirty))
+        outbox_leave(p, peer);
+    header.to_session_id = peer->session_id;
+    /* A node that joins may have shown the epoch of another cluster. */
+    if (kvi_wire_begin(&peer->outbox, &header) ||
+        add_history(p, m->kind == KVI_WIRE_JOIN_ANSWER ? 0 : peer->shown, true, &peer->outbox) ||
+        (before && kvi_wire_add(&peer->outbox, before)) || kvi_wire_add(&peer->outbox, m))
+        p->dropped++;
+    else
+        kvi_list_push_back(&p->dirty, &peer->dirty);
 }
 
 uint64_t kvi_peers_idle_round_trip_ns(const kvi_peers *p, const kvi_peer *peer)
@@ -365,7 +398,7 @@ KVI_NOINLINE static void return_receipt(kvi_peers *p, kvi_peer *peer)
 void kvi_peers_send_as(kvi_peers *p, const kvi_wire_header *header, const char *address,
                        uint64_t node, const kvi_wire_message *m)
 {
-    int err = begin(p, header, &p->urgent);
+    int err = begin(p, header, kvi_peers_find(p, node), &p->urgent);
 
     if (!err && m)
         err = kvi_wire_add(&p->urgent, m);

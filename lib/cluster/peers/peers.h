@@ -50,6 +50,7 @@
 #define KVI_PEERS_PEERS_H
 
 #include "cluster/peers/link.h"
+#include "cluster/peers/trail.h"
 #include "cluster/wire/fragment.h"
 #include "cluster/wire/message.h"
 #include "system/base/list.h"
@@ -140,6 +141,8 @@ typedef struct kvi_peer {
     bool lacks_sessions;  /* this peer supports no client sessions */
     bool unreachable;     /* the transport could not reach it */
     uint64_t epoch;       /* the highest ring epoch that it has named */
+    uint64_t shown;       /* the epoch of its last envelope, or of the document of a copy */
+    uint64_t agreed;      /* the checksum of this node's document, if its session has shown that */
     unsigned char *parts; /* of higher layers, after this struct in the same block */
 } kvi_peer;
 
@@ -153,6 +156,8 @@ typedef struct kvi_peers {
     const kvi_mem *reassembly_mem; /* borrowed: for incoming long envelopes */
     const kv_transport *transport; /* started; NULL: there is none */
     kvi_wire_header header; /* of every envelope, except to_session_id; updated by the node */
+    kvi_slice trail;        /* of this node; borrowed. Empty without a ring document */
+    uint64_t shown;         /* as in kvi_peer, of the envelope that is being answered; or 0 */
     kvi_map map;            /* node id -> kvi_peer */
     size_t peer_bytes;      /* of one peer with all its parts */
     kvi_list dirty;
@@ -213,6 +218,12 @@ static inline kvi_peer *kvi_peers_find(const kvi_peers *p, uint64_t node)
     return kvi_map_find(&p->map, node);
 }
 
+/** Returns true if the peer's session needs no HISTORY (trail.h, 1). */
+static inline bool kvi_peers_agree(const kvi_peers *p, const kvi_peer *peer)
+{
+    return p->trail.len == 0 || peer->agreed == kvi_trail_last(p->trail).checksum;
+}
+
 /** Finds or creates a peer. KV_EBUSY: there are too many strangers; KV_ENOMEM. */
 int kvi_peers_add(kvi_peers *p, uint64_t node, const char *address, bool member, kvi_peer **out)
     KVI_NODISCARD;
@@ -240,6 +251,10 @@ void kvi_peer_recheck_address(kvi_peer *peer);
 void kvi_peer_set_session(kvi_peers *p, kvi_peer *peer, uint64_t session_id);
 
 void kvi_peers_send(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *m);
+/** Sends a message with a whole ring document in a new envelope, behind the part of the trail that
+ *  the peer lacks (trail.h, 3), and behind `before` unless that is NULL. */
+void kvi_peers_send_document(kvi_peers *p, kvi_peer *peer, const kvi_wire_message *before,
+                             const kvi_wire_message *m);
 /** Sends a message at once in an envelope of its own, for any session. m NULL: sends an empty
  *  envelope, which only names this node's session. */
 void kvi_peers_send_urgent(kvi_peers *p, const char *address, uint64_t node,

@@ -39,8 +39,12 @@ enum kvi_time_trust {
 enum kvi_directory_state {
     KVI_DIRECTORY_TRUSTED,  /* no member has said otherwise */
     KVI_DIRECTORY_CHECKING, /* the node has restarted, and asks the members */
+    KVI_DIRECTORY_BEHIND,   /* it waits for their newer ring document (membership/startup.c) */
     KVI_DIRECTORY_OUTDATED  /* it has not, so the node has stopped */
 };
+
+#define KVI_BEHIND_WHY \
+    "the node has started from an old directory, and awaits the newer ring document"
 
 /** The id of a keyspace that a restore has lost, and that a client may still use for that keyspace
  *  (clients/client_restore.c). */

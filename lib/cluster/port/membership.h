@@ -23,6 +23,8 @@ typedef struct kvi_membership_port {
     void (*forgotten)(void *user);
     /** The check of the directory after a restart is over, so requests may continue. */
     void (*directory_trusted)(void *user);
+    /** Implemented by kvi_startup_ask(). */
+    bool (*ask_seeds)(void *user, bool send);
     /** Returns true if no write is in progress. */
     bool (*is_idle)(void *user);
     /** Returns true if the keyspaces from `first` up to, but not including, `end` have any entry,

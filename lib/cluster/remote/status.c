@@ -95,5 +95,6 @@ void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
         ends != 0 && c->wall_ms > 0 && (uint64_t)c->wall_ms / 1000 >= ends;
     numbers[KVI_WIRE_STATUS_EPOCH] = c->ring ? kvi_ring_epoch(c->ring) : 0;
     memcpy(&numbers[KVI_WIRE_STATUS_LOSSES], local->losses, sizeof local->losses);
+    numbers[KVI_WIRE_STATUS_FORKED] = c->now_ns < local->forked_until_ns ? local->forked_node : 0;
     fill_members(local->gossip, hints, numbers);
 }

@@ -38,6 +38,8 @@ kvi_wire_label kvi_wire_peek(kvi_slice beginning)
 
     if (beginning.len <= KVI_WIRE_HEADER_LEN)
         return label;
+    if (kvi_wire_next_kind((kvi_wire_reader){c.p, c.end, 1}) == KVI_WIRE_HISTORY)
+        (void)kvi_field_get_bytes(&c, KVI_WIRE_ENVELOPE_MAX);
     (void)kvi_field_get_varint32(&c); /* the message's length */
     kind = kvi_field_get_u8(&c);
     if (kvi_wire_row_of(kind)->id_use != KVI_WIRE_ID_LONG_ANSWER)

@@ -79,4 +79,12 @@ int kvi_wire_open(kvi_slice envelope, kvi_wire_header *header, kvi_wire_reader *
  *  Of out->u, only the member of the kind is set. */
 int kvi_wire_next(kvi_wire_reader *reader, kvi_wire_message *out) KVI_NODISCARD;
 
+/** Returns the kind of the next message, without decoding it; 0: there is none. */
+static inline unsigned kvi_wire_next_kind(kvi_wire_reader reader)
+{
+    while (reader.p < reader.end && *reader.p++ & 0x80) /* the message's length */
+        continue;
+    return reader.p < reader.end ? *reader.p : 0;
+}
+
 #endif

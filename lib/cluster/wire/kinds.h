@@ -280,7 +280,11 @@
       kvi_node_on_watch, ID(watch.id), MEMBER | CLIENT | AS_READER)                                \
     /* The replica: the keys that have changed. If there are none, again at the next change. */    \
     X(67, WATCH_ANSWER, kvi_wire_watch_answer, watch_answer, kvi_wire_code_watch_answer,           \
-      kvi_node_to_coordinator, ID(watch_answer.id), MEMBER)
+      kvi_node_to_coordinator, ID(watch_answer.id), MEMBER)                                        \
+    /* A node or client, before the other messages of an envelope, unless the receiver has the     \
+     * same ring document: the checksums of its last documents. */                                 \
+    X(68, HISTORY, kvi_wire_history, history, kvi_wire_code_history,                               \
+      kvi_node_on_history, NO_ID, MEMBER | CLIENT | AS_READER)
 /* clang-format on */
 
 /* Features that not every version of libkv has: the bits of a FEATURES message. A message that

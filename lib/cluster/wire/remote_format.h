@@ -72,6 +72,8 @@ enum {
     KVI_WIRE_STATUS_EPOCH = KVI_WIRE_STATUS_UNREACHED + KVI_WIRE_UNREACHED_MAX, /* of its ring */
     KVI_WIRE_STATUS_LOSSES,
     KVI_WIRE_STATUS_DISK_RESERVE = KVI_WIRE_STATUS_LOSSES + KVI_WIRE_LOSSES_NUMBERS,
+    /* A node with a forked history that it has heard from lately; 0: none. */
+    KVI_WIRE_STATUS_FORKED,
     KVI_WIRE_STATUS_NUMBERS
 };
 

@@ -191,4 +191,24 @@ KVI_WIRE_CODEC kvi_wire_code_vote(kvi_wire_io io, kvi_wire_vote *m)
     return kvi_wire_ballot_error(m->counter);
 }
 
+#define KVI_WIRE_TRAIL_ENTRY_LEN 16u
+#define KVI_WIRE_TRAIL_MAX       ((size_t)1024 * KVI_WIRE_TRAIL_ENTRY_LEN) /* bytes */
+
+/** Parts of the sender's trail (peers/trail.h). */
+typedef struct kvi_wire_history {
+    uint64_t since;   /* the epoch at which the trail begins */
+    kvi_slice older;  /* consecutive entries */
+    kvi_slice recent; /* the last entries, at least one */
+} kvi_wire_history;
+
+KVI_WIRE_CODEC kvi_wire_code_history(kvi_wire_io io, kvi_wire_history *m)
+{
+    kvi_wire_varint64(io, &m->since);
+    kvi_wire_bytes(io, &m->older, KVI_WIRE_TRAIL_MAX);
+    kvi_wire_bytes(io, &m->recent, KVI_WIRE_TRAIL_MAX);
+    if (m->recent.len == 0 || (m->older.len | m->recent.len) % KVI_WIRE_TRAIL_ENTRY_LEN != 0)
+        return "its entries are malformed";
+    return NULL;
+}
+
 #endif

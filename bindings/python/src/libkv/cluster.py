@@ -43,6 +43,7 @@ class Problem(enum.IntFlag):
     HANDSHAKE = 1 << 9
     HINTS = 1 << 10
     REQUESTS = 1 << 11
+    FORK = 1 << 12
 
 
 _NO_PROBLEM = Problem(0)

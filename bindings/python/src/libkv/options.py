@@ -31,6 +31,7 @@ _FLAGS = {
     "log_requests": 10,
     "map_files": 11,
     "frozen": 12,
+    "rejoin": 13,
 }
 
 
@@ -114,6 +115,7 @@ class Options:
     checkpoint_dir: PathName | None = None
     log_requests: bool = False
     merge: Merge | None = None  # makes one value of a key and its siblings, for every read
+    rejoin: bool = False
 
 
 def policy_fields(policy: Policy | None) -> Fields | None:

@@ -174,7 +174,7 @@ KVI_FLATTEN void kvi_coordinator_begin(kvi_coordinator *c, kvi_request *request)
 {
     request->place.lane = NULL;
     request->needs_proxy = false;
-    start(c, request, c->jobs.cluster->directory == KVI_DIRECTORY_CHECKING && !c->jobs.closing);
+    start(c, request, c->jobs.cluster->directory != KVI_DIRECTORY_TRUSTED && !c->jobs.closing);
 }
 
 static void cancel(kvi_job *job)

@@ -2,15 +2,15 @@
  * Holds the requests of clients while a node that has restarted asks the other members whether its
  * directory is up to date (identity/watermarks.h).
  *
- * A request waits for at most half of its time-out. So a node that no member answers still serves
- * the requests that need no other replica.
+ * After the restart of one of several members, a request waits for at most half of its timeout. So
+ * a node that no member answers still serves the requests that need no other replica. A backup, an
+ * only member, and a node that is behind (membership/startup.c) serve nothing before the end.
  */
 #include "cluster/coordinator/impl.h"
 
 typedef struct held {
     kvi_job job;
     kvi_request *request;
-    uint64_t until_ns;
 } held;
 
 static void due(kvi_job *job)
@@ -18,16 +18,22 @@ static void due(kvi_job *job)
     held *h = KVI_CONTAINER_OF(job, held, job);
     kvi_jobs *jobs = job->jobs;
     kvi_request *request = h->request;
-    uint64_t spent = jobs->cluster->now_ns - request->begun_ns;
+    const kvi_cluster *c = jobs->cluster;
+    uint64_t spent = c->now_ns - request->begun_ns,
+             limit = kvi_min_u64(request->timeout_ns, KVI_NEVER / 2);
+    bool behind = c->directory == KVI_DIRECTORY_BEHIND;
     int err = KV_OK;
 
+    if (!behind && !c->restored && kvi_ring_weighted(c->ring) > 1)
+        limit /= 2;
     if (job->canceled)
         err = kvi_error_set(KV_ECANCELED, "the request was canceled");
     else if (spent >= request->timeout_ns)
-        err = kvi_error_set(KV_EUNAVAILABLE, "the time-out was over before the node had started");
-    if (!err && jobs->cluster->directory == KVI_DIRECTORY_CHECKING &&
-        jobs->cluster->now_ns < h->until_ns) {
-        kvi_job_wake(job, h->until_ns);
+        err = kvi_error_set(KV_EUNAVAILABLE, "%s",
+                            behind ? KVI_BEHIND_WHY
+                                   : "the time-out was over before the node had started");
+    if (!err && c->directory != KVI_DIRECTORY_TRUSTED && spent < limit) {
+        kvi_job_wake(job, request->begun_ns + limit);
         return;
     }
     kvi_job_end(job);
@@ -56,7 +62,6 @@ int kvi_held_begin(kvi_coordinator *c, kvi_request *request)
         return err;
     }
     h->request = request;
-    h->until_ns = c->jobs.cluster->now_ns + kvi_min_u64(request->timeout_ns, KVI_NEVER / 2) / 2;
     request->state = &h->job;
     return KV_OK;
 }

@@ -120,7 +120,7 @@ static void find_marks(c1_load *l, const kvi_sim_flight *f, const uint8_t *messa
 /* Returns true for the kinds that a node puts before other messages, like a header. */
 static bool is_preamble(uint8_t kind)
 {
-    return kind == KVI_WIRE_WATERMARKS || kind == KVI_WIRE_SESSION;
+    return kind == KVI_WIRE_WATERMARKS || kind == KVI_WIRE_SESSION || kind == KVI_WIRE_HISTORY;
 }
 
 /* Goes through the messages of an envelope. Each begins with its length, and then its kind. */

@@ -76,7 +76,7 @@ static void go_to_copy(home *h, const char *path)
 
 static kvi_directory next(home *h, const char *address, bool restored)
 {
-    const kvi_directory_options ask = {address, restored};
+    const kvi_directory_options ask = {address, restored, false};
     uint8_t bytes[KVI_RECORD_DIRECTORY_LEN], identity[KVI_RECORD_IDENTITY_LEN];
     uint8_t place[KVI_RECORD_BIRTH_MARK_LEN];
     kvi_directory o;
@@ -203,6 +203,7 @@ Test(identity_directory, single_node_restored_at_its_address_keeps_its_identity)
 /* The original may still be in use at its own address. */
 Test(identity_directory, copy_of_a_single_node_is_another_cluster)
 {
+    kvi_directory renamed;
     home h = begin(1);
     uint64_t node = h.id.node_id;
     uint8_t uuid[16];
@@ -218,7 +219,8 @@ Test(identity_directory, copy_of_a_single_node_is_another_cluster)
     cr_assert_not(next(&h, NULL, false).needs_new_uuid, "to look into it decides nothing");
     cr_assert(next(&h, "elsewhere", false).needs_new_uuid && h.id.node_id == node);
     kvi_buf_init(&bytes, &h.n->mem);
-    OK(kvi_directory_new_cluster(h.m->lsm, &h.m->env.os, &bytes));
+    OK(kvi_directory_new_cluster(h.m->lsm, &h.m->env.os, &renamed, &bytes));
+    kvi_buf_deinit(&renamed.old_document);
     OK(kvi_ring_decode(&h.n->mem, kvi_buf_slice(&bytes), &ring));
     cr_assert_neq(memcmp(kvi_ring_uuid(ring), uuid, sizeof uuid), 0);
     cr_assert_not_null(kvi_ring_member_of(ring, node));
@@ -344,10 +346,10 @@ Test(identity_directory, removed_node_returns_as_a_new_one)
 Test(identity_directory, a_malformed_record_is_corrupt)
 {
     static const uint8_t bytes[KVI_RECORD_DIRECTORY_LEN] = {KVI_RECORD_VERSION + 1};
-    const kvi_directory_options ask = {"m0", false};
+    const kvi_directory_options ask = {"m0", false, false};
     home h = begin(1);
     kvi_node_identity id = h.id;
-    kvi_directory o = {1, 2, 3, false, false};
+    kvi_directory o = {.copy = 1, .former = 2, .birth_mark = 3};
 
     for (size_t len = sizeof bytes - 1; len <= sizeof bytes; len++) {
         nodes_put_record(h.m, KVI_RECORD_DIRECTORY, bytes, len);

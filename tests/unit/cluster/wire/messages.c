@@ -560,6 +560,11 @@ kvi_wire_message kvt_message(kvt_messages *d, enum kvi_wire_kind kind)
     case KVI_WIRE_FRAGMENT:
         m.u.fragment = any_fragment(d);
         break;
+    case KVI_WIRE_HISTORY:
+        m.u.history.since = any(d);
+        m.u.history.older = kvi_slice_of(d->bytes, below(d, 3) * KVI_WIRE_TRAIL_ENTRY_LEN);
+        m.u.history.recent = kvi_slice_of(d->bytes, (1 + below(d, 4)) * KVI_WIRE_TRAIL_ENTRY_LEN);
+        break;
     case KVI_WIRE_FRAGMENT_ACK:
         m.u.fragment_ack = (kvi_wire_fragment_ack){any(d), any32(d)};
         break;

@@ -1,0 +1,109 @@
+/*
+ * A member that starts asks first whether its ring document is the newest (membership.h, 13),
+ * because its directory may be an old copy. An old document may make it the only voter or replica.
+ *
+ * 1. While the node waits for its watermarks (identity/watermarks.h, 3), it also asks its seeds for
+ *    their epochs (question.c). A backup on probation asks its members in that way, too.
+ * 2. If any of them has a higher epoch, the node is *behind* until it has adopted such a document,
+ *    without a time limit. Meanwhile it serves no request, and neither proposes nor votes.
+ * 3. If such a member knows a watermark that the directory has, the node was only away. Then the
+ *    document before is enough, because the last one may still need this node's vote. A drill,
+ *    whose original runs (identity/probation.h), does not wait.
+ * 4. The only member of a ring has decided each document itself. If it is behind, it stops as a
+ *    copy, also with KV_RESTORED, because no other node's backup belongs to it.
+ *
+ * The node's owner thread.
+ */
+#include "cluster/membership/impl.h"
+
+void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address)
+{
+    const kvi_directory *d = &m->identity->directory;
+    /* A new UUID has taken an epoch. */
+    uint64_t own = kvi_ring_epoch(m->ring) - d->needs_new_uuid;
+
+    if (m->cluster->directory != KVI_DIRECTORY_CHECKING || h->from_node == m->cluster->self ||
+        h->epoch <= kvi_max_u64(own, m->startup.epoch) ||
+        memcmp(h->uuid, d->needs_new_uuid ? d->old_uuid : kvi_ring_uuid(m->ring), sizeof h->uuid) !=
+            0)
+        return;
+    m->startup.epoch = h->epoch;
+    m->startup.informant = h->from_node;
+    memcpy(m->startup.address, address, strlen(address) + 1);
+}
+
+void kvi_startup_skip_seed(kvi_membership *m, const char *address)
+{
+    for (uint32_t i = 0; m->startup.seeds != 0 && i < m->local->join.seed_count; i++)
+        if (strcmp(m->local->join.seeds[i], address) == 0)
+            m->startup.seeds &= ~(UINT64_C(1) << i);
+}
+
+bool kvi_startup_ask(kvi_membership *m, bool send)
+{
+    const kvi_map *peers = &m->local->peers->map;
+
+    for (uint32_t i = 0; send && i < m->local->join.seed_count; i++)
+        if (m->startup.seeds >> i & 1 && !kvi_question_send(m, m->local->join.seeds[i], i))
+            m->startup.seeds &= ~(UINT64_C(1) << i);
+    for (uint32_t i = 0; send && m->identity->probation.on && i < peers->count; i++) {
+        const kvi_peer *peer = kvi_map_at(peers, i)->value;
+
+        if (!peer->distant && !peer->unreachable)
+            (void)kvi_question_send(m, peer->address, KVI_SEEDS_MAX);
+    }
+    return m->startup.seeds != 0;
+}
+
+static bool is_behind(const kvi_membership *m)
+{
+    bool intact = m->decisions->watermarks->vouched_epoch >= m->startup.epoch;
+
+    return m->startup.epoch > kvi_ring_epoch(m->ring) + intact &&
+           !m->identity->probation.original_runs && !m->local->gone;
+}
+
+void kvi_startup_asked(kvi_membership *m)
+{
+    uint32_t members;
+
+    (void)kvi_ring_members(m->ring, &members);
+    m->startup.seeds = 0;
+    if (members == 1 && m->startup.epoch != 0) {
+        kvi_duplicate_outdated(m->identity, 0, m->startup.address, true);
+    } else if (is_behind(m)) {
+        m->cluster->directory = KVI_DIRECTORY_BEHIND;
+        kvi_local_log(m->local, KV_LOG_INFO, "awaits-newer-ring",
+                      kvi_log_number("epoch", m->startup.epoch),
+                      kvi_log_text("address", m->startup.address));
+    }
+    kvi_timers_invalidate(m->cluster);
+    kvi_changes_decide_next(m->decisions);
+}
+
+static uint64_t due_ns(const void *module)
+{
+    const kvi_membership *m = module;
+
+    if (m->cluster->directory != KVI_DIRECTORY_BEHIND)
+        return UINT64_MAX;
+    return is_behind(m) ? m->startup.ping_at : 0;
+}
+
+static void tick(void *module)
+{
+    kvi_membership *m = module;
+
+    m->startup.ping_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
+    if (!is_behind(m)) {
+        m->startup.epoch = 0;
+        m->cluster->directory = KVI_DIRECTORY_TRUSTED;
+        m->local->port->directory_trusted(m->local->user);
+    } else if (m->startup.address[0] != '\0' && !m->identity->probation.on) {
+        /* The informant may be no member of the old ring. Its answer brings the document. */
+        kvi_gossip_ping_address(m->local->gossip, m->cluster->now_ns, m->startup.address,
+                                m->local->gossip_port);
+    }
+}
+
+const kvi_timer kvi_startup_timer = {.due_ns = due_ns, .run = tick};

@@ -1,0 +1,74 @@
+/*
+ * The trail of a node: the epochs and checksums of its last ring documents, each of which descends
+ * from the one before. Two nodes have one history if the last entry of one trail is in the other.
+ * Otherwise their histories have forked (membership/history.c).
+ *
+ * A trail is a list of entries, u64 epoch and u64 checksum, in ascending order of epochs. An epoch
+ * between two entries was skipped (decisions/skip.h).
+ *
+ * 1. An envelope begins with a HISTORY, unless it is meant for a session that has shown the
+ *    sender's own document. So requests carry none while the ring does not change.
+ * 2. A HISTORY has the sender's last entry. If the receiver may be behind, it also has the few
+ *    entries before that, and those around the epoch that the receiver has shown last.
+ * 3. Before a whole document, it has all entries that the receiver lacks.
+ *
+ * Pure: any thread.
+ */
+#ifndef KVI_PEERS_TRAIL_H
+#define KVI_PEERS_TRAIL_H
+
+#include "cluster/wire/message.h"
+#include "system/base/bytes.h"
+
+#define KVI_TRAIL_RECENT      4u /* the last entries, of 2 */
+/* The most bytes that a HISTORY of 2 adds to an envelope. */
+#define KVI_TRAIL_MESSAGE_MAX ((KVI_TRAIL_RECENT + 3) * KVI_WIRE_TRAIL_ENTRY_LEN)
+
+typedef struct kvi_trail_entry {
+    uint64_t epoch, checksum;
+} kvi_trail_entry;
+
+enum kvi_trail_verdict {
+    KVI_TRAIL_SAME,   /* one history, as far as the trails reach back */
+    KVI_TRAIL_FORKED, /* two histories */
+    KVI_TRAIL_UNKNOWN /* the entries at hand do not tell */
+};
+
+static inline size_t kvi_trail_count(kvi_slice trail)
+{
+    return trail.len / KVI_WIRE_TRAIL_ENTRY_LEN;
+}
+
+static inline kvi_trail_entry kvi_trail_at(kvi_slice trail, size_t i)
+{
+    const uint8_t *p = kvi_slice_bytes(trail) + i * KVI_WIRE_TRAIL_ENTRY_LEN;
+
+    return (kvi_trail_entry){kvi_get_u64(p), kvi_get_u64(p + 8)};
+}
+
+static inline kvi_trail_entry kvi_trail_last(kvi_slice trail)
+{
+    return kvi_trail_at(trail, kvi_trail_count(trail) - 1);
+}
+
+/** Returns the entries from `first` up to, but not including, `end`. */
+static inline kvi_slice kvi_trail_part(kvi_slice trail, size_t first, size_t end)
+{
+    return kvi_slice_of(kvi_slice_bytes(trail) + first * KVI_WIRE_TRAIL_ENTRY_LEN,
+                        (end - first) * KVI_WIRE_TRAIL_ENTRY_LEN);
+}
+
+/** Returns the number of entries whose epoch is at most this one. */
+size_t kvi_trail_count_until(kvi_slice trail, uint64_t epoch);
+
+/** Looks a document up. KVI_TRAIL_UNKNOWN: its epoch is outside the trail. */
+enum kvi_trail_verdict kvi_trail_find(kvi_slice trail, kvi_trail_entry document);
+
+/** Returns the HISTORY, which borrows from the trail, for a node that has shown this epoch; 0:
+ *  none. whole: a document follows. The trail is not empty, here and below. */
+kvi_wire_history kvi_trail_message(kvi_slice trail, uint64_t shown, bool whole);
+
+/** Compares a trail with the HISTORY of another node of the same cluster. */
+enum kvi_trail_verdict kvi_trail_judge(kvi_slice trail, const kvi_wire_history *other);
+
+#endif
