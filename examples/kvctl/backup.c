@@ -145,6 +145,11 @@ static void explain_purpose(kvctl_purpose purpose, size_t members)
     } else if (members == 1 && purpose == KVCTL_FOR_UNKNOWN) {
         kvctl_note("without --for, kvctl serve makes this copy go on as its cluster of one node at "
                    "the old address, and as a second cluster at any other");
+    } else if (members == 1 && purpose == KVCTL_FOR_NODE) {
+        kvctl_note("the backup is of a cluster of one node. If that has grown since, give kvctl "
+                   "serve the other nodes as seeds: the copy then joins them");
+        kvctl_note(
+            "without seeds, the copy replaces its original, and writes since the backup are lost");
     } else if (members > 0) {
         kvctl_note("%s", PURPOSES[purpose].effect);
         kvctl_note("%s", PURPOSES[purpose].next);
@@ -196,10 +201,9 @@ static int run_restore(kvctl *ctl)
         return code;
     if (members > 0 && purpose != KVCTL_FOR_DRILL)
         warn_of_single_replicas(ctl->store);
-    kvctl_close(ctl);                              /* it was only read */
-    if (members == 1 && purpose == KVCTL_FOR_NODE) /* there is no other member to join */
-        purpose = KVCTL_FOR_CLUSTER;
-    if (members > 0 && (code = kvctl_record_purpose(dir, options, purpose)) != KVCTL_OK) {
+    kvctl_close(ctl); /* it was only read */
+    if ((purpose == KVCTL_FOR_NODE ? members == 1 : members > 0) &&
+        (code = kvctl_record_purpose(dir, options, purpose)) != KVCTL_OK) {
         kvctl_check(tool_remove(dir, existed), "remove the copy %s", dir);
         return code;
     }

@@ -89,6 +89,7 @@ static void print_health(printer *p)
         {KV_HEALTH_CERTIFICATE, "certificate"},
         {KV_HEALTH_HANDSHAKE, "handshake"},
         {KV_HEALTH_HINTS, "hints"},
+        {KV_HEALTH_FORK, "fork"},
         {KV_HEALTH_REQUESTS, "requests"},
     };
     const dashboard_poll *s = p->poll;

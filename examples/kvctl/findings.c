@@ -18,6 +18,9 @@ static const struct kind {
     uint32_t bit;
     const char *problem, *next;
 } KINDS[] = {
+    {KV_HEALTH_FORK, "the cluster's history has forked, and these nodes refuse the other side",
+     "keep the directories of both sides, and follow A fork in kv_recovery(7); the log event "
+     "history-forked names the other side"},
     {KV_HEALTH_REPLICAS, "lost, and still in the ring",
      "start an empty node at the same address, which takes the place; or run kvctl remove" IDS},
     {KV_HEALTH_DISK, "the disk is full, hangs or has failed",
@@ -46,6 +49,8 @@ static bool only_new_members_are_silent(const kvctl_members *members)
 
 static const char *step_for_unreachable(const kv_health *h, const kvctl_members *members)
 {
+    if (h->problems & KV_HEALTH_FORK)
+        return "these nodes may run on the other side of the fork, so resolve that first";
     if (h->problems & KV_HEALTH_HANDSHAKE)
         return "a handshake fails, so compare the keys or certificates of kvctl and the nodes";
     if (h->answered == 0 && !(h->problems & KV_HEALTH_UNKNOWN))

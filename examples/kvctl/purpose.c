@@ -10,8 +10,9 @@
 
 #define DIR_FLAGS (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
 
-static const char *const FILES[] = {
-    [KVCTL_FOR_CLUSTER] = "RESTORED-FOR-CLUSTER", [KVCTL_FOR_DRILL] = "RESTORED-FOR-DRILL"};
+static const char *const FILES[] = {[KVCTL_FOR_NODE] = "RESTORED-FOR-NODE",
+                                    [KVCTL_FOR_CLUSTER] = "RESTORED-FOR-CLUSTER",
+                                    [KVCTL_FOR_DRILL] = "RESTORED-FOR-DRILL"};
 
 /** Opens the store once with KV_NEW_CLUSTER, on a network that has no other node. */
 static int separate(const char *dir, kv_options options)
@@ -77,7 +78,7 @@ kvctl_purpose kvctl_recorded_purpose(const char *dir)
 
     if (fd < 0) /* kv_open() creates the directory, or reports the error */
         return found;
-    for (kvctl_purpose p = KVCTL_FOR_CLUSTER; p <= KVCTL_FOR_DRILL; p++)
+    for (kvctl_purpose p = KVCTL_FOR_NODE; p <= KVCTL_FOR_DRILL; p++)
         if (faccessat(fd, FILES[p], F_OK, 0) == 0)
             found = p;
     close(fd);

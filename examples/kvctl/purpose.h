@@ -3,7 +3,8 @@
  * kvctl.h hold.
  *
  * 1. The record is an empty file in the restored directory. It means that the next start needs
- *    KV_RESTORED. One node needs no record, because libkv knows a copy, and lets it join.
+ *    KV_RESTORED. One node of several needs no record, because libkv knows a copy, and lets it
+ *    join. An only member needs KV_REJOIN if it has seeds, because its cluster may have grown.
  * 2. The copy for a drill gets its new identity at once. So it cannot join the original cluster,
  *    even if another program opens it.
  */

@@ -113,13 +113,21 @@ static int read_start(const kvctl *ctl, server *s)
     if (s->purpose == KVCTL_FOR_DRILL && separate)
         return kvctl_usage(ctl, "leave out --new-cluster: the directory was restored for a drill, "
                                 "and is in a second cluster already");
-    restored |= s->purpose != KVCTL_FOR_UNKNOWN;
+    restored |= s->purpose == KVCTL_FOR_CLUSTER || s->purpose == KVCTL_FOR_DRILL;
     o->start = kvctl_value(ctl, "create") ? KV_CREATE : KV_JOIN;
     o->flags |= (restored ? (uint32_t)KV_RESTORED : 0) | (separate ? (uint32_t)KV_NEW_CLUSTER : 0);
     /* A mistyped directory must not become an empty node that counts as restored. */
     if (restored || separate || lost)
         o->flags |= KV_MUST_EXIST;
     return KVCTL_OK;
+}
+
+static bool has_other_seed(const kv_options *o)
+{
+    for (size_t i = 0; i < o->seed_count; i++)
+        if (strcmp(o->seeds[i], o->advertise ? o->advertise : o->listen) != 0)
+            return true;
+    return false;
 }
 
 static int read_options(kvctl *ctl, server *s)
@@ -153,6 +161,8 @@ static int read_options(kvctl *ctl, server *s)
         code = kvctl_node_log_init(&s->log, ctl);
     if (code == KVCTL_OK)
         code = kvctl_use_seeds(ctl, o);
+    if (code == KVCTL_OK && s->purpose == KVCTL_FOR_NODE)
+        o->flags |= has_other_seed(o) ? KV_REJOIN : KV_RESTORED;
     return code == KVCTL_OK ? kvctl_use_credentials(ctl, o) : code;
 }
 

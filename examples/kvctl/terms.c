@@ -58,6 +58,7 @@ static const struct term {
     {"open each copy with KV_NEW_CLUSTER", "restore each backup with kvctl restore --for drill"},
     {"for a drill, with KV_NEW_CLUSTER", "for a drill, with --for drill (or --new-cluster)"},
     {"see Losing a majority in kv_recovery(7)", "see kvctl restore --help"},
+    {"without KV_RESTORED", "without --restored"},
     {"KV_ALL", "all"},
     {"KV_QUORUM", "most"},
     {"KV_RESTORED", "kvctl serve --restored"},

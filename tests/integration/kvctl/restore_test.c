@@ -204,6 +204,45 @@ TEST(only_node_is_restored_for_any_purpose, TAGS(slow, clock))
     }
 }
 
+TEST(backup_from_before_the_growth_waits_for_its_seeds, TAGS(slow, clock))
+{
+    kvt_nodes_serve(1);
+    EXITS(0, "", K "k put key old && kvctl backup -d n1 saved");
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+    EXITS(0, "has grown", "kvctl restore --for node -d n2 saved");
+    kvt_node_start(2, "--seeds $A1");
+    PRINTS("", AWAIT "await 'grep waits-to-join n2.log'");
+    kvt_node_start(1, "--create");
+    PRINTS("", LIVE "await 'k status | grep \"$A2  *alive\"'");
+    PRINTS("old", LIVE "k get key");
+}
+
+/* The steps of "A fork" in kv_recovery(7). */
+TEST(fork_is_reported_and_both_sides_keep_their_data, TAGS(slow, clock))
+{
+    begin();
+    EXITS(0, "", LIVE "k keyspaces create ann && k put -k ann --write-quorum all key Ann");
+    cr_assert_eq(kvt_node_stop(3, SIGTERM), 0);
+    lose_disks(2);
+    restore(2, "--for cluster", "");
+    PRINTS("", LIVE "await 'k keyspaces create bob'; await 'k put -k bob key Bob'");
+    start(3);
+    PRINTS("", AWAIT "await 'grep history-forked n3.log'; await 'grep history-forked n1.log'");
+    PRINTS("", LIVE "await 'k status --timeout 1s | grep \"Next: .*A fork in\"'");
+
+    cr_assert_eq(kvt_node_stop(3, SIGTERM), 0);
+    EXITS(0, "", "mv n3 forked && kvctl restore --for drill -d n4 forked");
+    kvt_node_start(4, "--lost $A1 --lost $A2");
+    PRINTS("", AWAIT "await 'grep \"serve-begins\\|^kvctl:\" n4.log'; ! grep ^kvctl: n4.log");
+    PRINTS("", DRILL "await 'k dump side.dump'");
+    EXITS(0, "is lost",
+          LIVE "await 'k status --timeout 1s | grep \"$A3  *dead\"'; k lose --yes $A3");
+    start(3);
+    EXITS(0, "", LIVE "k status --wait 90s && k load side.dump");
+    serves(LIVE, "new");
+    PRINTS("AnnBob", LIVE "k get -k ann key && k get -k bob key");
+}
+
 TEST(keyspaces_with_one_replica_are_named, TAGS(clock))
 {
     kvt_nodes_keygen();
