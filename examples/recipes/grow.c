@@ -36,19 +36,21 @@ static void ask_for_three_replicas(kv *db)
 
 int main(void)
 {
-    const char *seed = recipe_address();
+    const char *seed = recipe_address(), *others[] = {recipe_address(), recipe_address()};
     kv_options o = recipe_node(seed, NULL);
     kv *first, *second, *third;
 
     recipe_begin();
     run_alone();
 
+    o.seeds = others; /* by these, an old backup of this node learns of the growth */
+    o.seed_count = 2;
     MUST(kv_open("first", &o, &first)); /* the same directory, now with an address */
     recipe_await_members(first, 1);
     ask_for_three_replicas(first);
-    o = recipe_node(recipe_address(), &seed);
+    o = recipe_node(others[0], &seed);
     MUST(kv_open("second", &o, &second));
-    o = recipe_node(recipe_address(), &seed);
+    o = recipe_node(others[1], &seed);
     MUST(kv_open("third", &o, &third));
     recipe_await_members(first, 3); /* meanwhile the first one serves */
     recipe_await_members(third, 3);
