@@ -24,13 +24,41 @@ static kvi_node *node_of(kvi_effects *e)
     return KVI_CONTAINER_OF(e, kvi_node, effects);
 }
 
+static bool is_reused(const kvi_cluster *c, uint32_t space)
+{
+    return kvi_ring_space_of(c->ring, space) && !kvi_cluster_space_of(c, space);
+}
+
+/** Returns true if a client's message names a keyspace whose id a restore has given to another one
+ *  (clients/client_restore.c, 2). Its request has begun before the client learnt of that. */
+KVI_COLD static bool names_lost_space(const kvi_cluster *c, const kvi_wire_message *m)
+{
+    kvi_wire_items_iter it;
+    kvi_wire_op op;
+
+    if (m->kind != KVI_WIRE_FORWARD && m->kind != KVI_WIRE_FORWARD_WITNESSED &&
+        m->kind != KVI_WIRE_FINISH)
+        return (m->kind == KVI_WIRE_READ && is_reused(c, m->u.read.space)) ||
+               (m->kind == KVI_WIRE_APPLY && is_reused(c, m->u.apply.space)) ||
+               (m->kind == KVI_WIRE_SCAN && is_reused(c, m->u.scan.space)) ||
+               (m->kind == KVI_WIRE_SURVEY && is_reused(c, m->u.survey.space)) ||
+               (m->kind == KVI_WIRE_REGISTER && is_reused(c, m->u.reg.space)) ||
+               (m->kind == KVI_WIRE_PROXY_GET && is_reused(c, m->u.proxy_get.space));
+    if (m->u.forward.op == KVI_WIRE_BATCH)
+        for (kvi_wire_items_begin(&it, m->u.forward.items); kvi_wire_ops_next(&it, &op);)
+            if (is_reused(c, op.space))
+                return true;
+    return is_reused(c, m->u.forward.space);
+}
+
 void kvi_node_send(kvi_node *n, uint64_t node, const kvi_wire_message *m)
 {
     kvi_peer *peer = kvi_peers_find(&n->peers, node);
 
     KVI_ASSERT(node != n->cluster.self);
     if (!peer || n->closing || n->local.is_duplicate ||
-        n->cluster.directory == KVI_DIRECTORY_CHECKING) {
+        n->cluster.directory == KVI_DIRECTORY_CHECKING ||
+        (KVI_UNLIKELY(n->cluster.lost_spaces.len > 0) && names_lost_space(&n->cluster, m))) {
         n->peers.dropped++;
         return;
     }

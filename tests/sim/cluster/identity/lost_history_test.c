@@ -315,3 +315,40 @@ Test(lost_history, a_running_client_refuses_an_id_that_is_used_again)
     OK(kv_close(lost));
     end_cluster();
 }
+
+/* Snapshots do not know that they are old, so they skip no ids. The client hears of that only
+ * during its request. */
+Test(lost_history, a_request_in_flight_reaches_no_other_keyspace)
+{
+    for (unsigned round = 0; round < 4; round++) {
+        history h = {.seed = kvt_env_u64("SEED", 1) + round};
+        kv_policy policy = KV_POLICY_INIT;
+        kv *lost, *other;
+
+        kvt_rng_init(&h.rng, h.seed);
+        policy.mode = round % 2 ? KV_STRONG : KV_AP;
+        begin(&h);
+        for (unsigned i = 0; i < h.nodes; i++)
+            kvt_copy_dir(sim, i, KVT_STORE_DIR, "files");
+        OK(kv_space(machines[CLIENT], "b", &policy, &lost));
+        OK(kv_put(lost, "name", 4, "b", 1, NULL, NULL));
+        kv_sim_pause(sim, CLIENT, 1);
+        for (unsigned i = 0; i < h.nodes; i++)
+            stop(i);
+        for (unsigned i = 0; i < h.nodes; i++) {
+            kvt_copy_dir(sim, i, "files", KVT_STORE_DIR);
+            start(i, 0);
+        }
+        kv_sim_run(sim, 8 * SECOND);
+        OK(kv_space(machines[0], "c", &policy, &other));
+        OK(kv_put(other, "name", 4, "c", 1, NULL, NULL));
+        kv_sim_pause(sim, CLIENT, 0);
+        cr_assert_neq(round / 2 ? kv_get(lost, "name", 4, NULL, NULL)
+                                : kv_put(lost, "name", 4, "b", 1, NULL, NULL),
+                      KV_OK, "seed %llu: wrong keyspace", h.seed);
+        check_space(&h, 0, "c");
+        OK(kv_close(lost));
+        OK(kv_close(other));
+        end_cluster();
+    }
+}
