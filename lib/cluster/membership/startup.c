@@ -11,6 +11,8 @@
  *    whose original runs (identity/probation.h), does not wait.
  * 4. The only member of a ring has decided each document itself. If it is behind, it stops as a
  *    copy, also with KV_RESTORED, because no other node's backup belongs to it.
+ * 5. A seed may be the only way to the other side of a fork (history.c). So the node goes on asking
+ *    its seeds while it reports one.
  *
  * The node's owner thread.
  */
@@ -86,7 +88,8 @@ static uint64_t due_ns(const void *module)
     const kvi_membership *m = module;
 
     if (m->cluster->directory != KVI_DIRECTORY_BEHIND)
-        return UINT64_MAX;
+        return m->ring && m->startup.ping_at < m->local->forked_until_ns ? m->startup.ping_at
+                                                                         : UINT64_MAX;
     return is_behind(m) ? m->startup.ping_at : 0;
 }
 
@@ -95,7 +98,12 @@ static void tick(void *module)
     kvi_membership *m = module;
 
     m->startup.ping_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
-    if (!is_behind(m)) {
+    if (m->cluster->directory != KVI_DIRECTORY_BEHIND) {
+        m->startup.ping_at = m->cluster->now_ns + KVI_FORK_REPORT_NS / 5;
+        for (uint32_t i = 0; i < m->local->join.seed_count && !m->local->gone; i++)
+            if (kvi_seeds_is_other(m, i))
+                (void)kvi_question_send(m, m->local->join.seeds[i], i);
+    } else if (!is_behind(m)) {
         m->startup.epoch = 0;
         m->cluster->directory = KVI_DIRECTORY_TRUSTED;
         m->local->port->directory_trusted(m->local->user);

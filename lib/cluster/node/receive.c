@@ -183,6 +183,18 @@ static bool check_history(kvi_node *n, kvi_sender *from, const kvi_wire_reader *
     return false;
 }
 
+/** Returns true if the envelope has a question or its answer (membership/question.c), and is dealt
+ *  with. The answer of a member of another history still has to be reported. */
+static bool take_question(kvi_node *n, const kvi_sender *from, const kvi_wire_reader *reader)
+{
+    /* The trail of a copy with a new UUID says nothing about its former cluster. */
+    bool same = from->history == KVI_TRAIL_SAME || n->identity.directory.needs_new_uuid;
+
+    return kvi_question_take(&n->membership, &from->header, from->address, *reader,
+                             same && from->role == KV_ROLE_NODE) &&
+           (same || from->header.epoch <= 1);
+}
+
 /** Makes the checks 1 and 2. Returns false if nothing is left to do with the envelope. */
 static bool check_header(kvi_node *n, kvi_sender *from, const kvi_wire_reader *reader)
 {
@@ -190,9 +202,7 @@ static bool check_header(kvi_node *n, kvi_sender *from, const kvi_wire_reader *r
 
     if (KVI_UNLIKELY(h->epoch == 0 || !n->cluster.ring ||
                      kvi_wire_next_kind(*reader) == KVI_WIRE_IDENTIFY) &&
-        kvi_question_take(&n->membership, h, from->address, *reader,
-                          from->role == KV_ROLE_NODE && (from->history == KVI_TRAIL_SAME ||
-                                                         n->identity.directory.needs_new_uuid)))
+        take_question(n, from, reader))
         return false;
     if (n->local.is_duplicate)
         return false;
