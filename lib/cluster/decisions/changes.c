@@ -190,7 +190,7 @@ void kvi_changes_decide_next(kvi_decisions *d)
     while (has_next(d)) {
         kvi_change *c = first_change(d);
         kvi_ring *ring = NULL;
-        int err = d->local->is_duplicate ? kvi_error_set(KV_EUNAVAILABLE, "%s", d->local->why)
+        int err = d->local->gone ? kvi_error_set(KV_EUNAVAILABLE, "%s", d->local->why)
                   : d->cluster->directory == KVI_DIRECTORY_BEHIND
                       ? kvi_error_set(KV_EUNAVAILABLE, KVI_BEHIND_WHY)
                       : kvi_change_apply(d, c, &ring);
