@@ -90,6 +90,22 @@ static bool is_alone(const kvi_ring *ring)
     return count == 1 || !kvi_ring_has_strong(ring);
 }
 
+/* Returns true if a member may have a newer ring document, with strong keyspaces that were created
+ * after the backup. This node has forgotten its votes in those, too. */
+static bool may_lack_keyspaces(const kvi_restored *r)
+{
+    const kvi_map *peers = &r->local->peers->map;
+
+    for (uint32_t i = 0; r->local->has_network && i < peers->count; i++) {
+        const kvi_peer *peer = kvi_map_at(peers, i)->value;
+
+        if (peer->member && !peer->distant &&
+            (peer->epoch == 0 || peer->epoch > kvi_ring_epoch(r->cluster->ring)))
+            return true;
+    }
+    return false;
+}
+
 static uint64_t due_ns(const void *module)
 {
     const kvi_restored *r = module;
@@ -104,6 +120,12 @@ static void tick(void *module)
 {
     kvi_restored *r = module;
 
+    if (r->cluster->directory != KVI_DIRECTORY_TRUSTED ||
+        (is_alone(r->cluster->ring) && may_lack_keyspaces(r))) {
+        r->tried = true;
+        r->due_ns = kvi_max_u64(r->due_ns, r->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS);
+        return;
+    }
     if (!is_alone(r->cluster->ring))
         kvi_donor_floors_start(r->floors);
     if (r->has_copied && !is_alone(r->cluster->ring) && awaits_floors(r)) {
