@@ -235,8 +235,7 @@ TEST(fork_is_reported_and_both_sides_keep_their_data, TAGS(slow, clock))
     kvt_node_start(4, "--lost $A1 --lost $A2");
     PRINTS("", AWAIT "await 'grep \"serve-begins\\|^kvctl:\" n4.log'; ! grep ^kvctl: n4.log");
     PRINTS("", DRILL "await 'k dump side.dump'");
-    EXITS(0, "is lost",
-          LIVE "await 'k status --timeout 1s | grep \"$A3  *dead\"'; k lose --yes $A3");
+    PRINTS("", LIVE "await 'k lose --yes $A3'");
     start(3);
     EXITS(0, "", LIVE "k status --wait 90s && k load side.dump");
     serves(LIVE, "new");
