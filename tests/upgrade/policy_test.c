@@ -173,7 +173,8 @@ TEST(a_policy_changes_beside_the_last_release)
     admin = start(m);
     metal_write_keys(m, 1, &like);
     change_to(m, admin, 3);
-    metal_all_have(m, 1);
+    for (unsigned i = 0; i < MEMBERS; i++)
+        metal_read_keys(m, i, 1, 1, KV_PRIMARIES_ONLY);
     OK(kv_close(admin));
     metal_free(m);
 }
