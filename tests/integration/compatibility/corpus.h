@@ -23,6 +23,7 @@
  *   1-4bc6dd9  0.3.0 as of commit 4bc6dd9: only a cluster with changed policies (ring format 6)
  *   1-2fb6dfa  0.3.0 as of commit 2fb6dfa: only a node whose record of a loss names the keyspaces
  *   1-a96fbfc  release 0.3.0
+ *   1-1f7207b  0.4.0 as of commit 1f7207b: a node keeps the trail of its ring (peers/trail.h)
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
