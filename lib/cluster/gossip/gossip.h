@@ -31,8 +31,9 @@
  *    KVI_GOSSIP_PERIOD_FETCHES further requests for them.
  * 7. Each session of a node has a greater incarnation than the one before. So if a node receives a
  *    record of another session of itself whose incarnation is not lower, the data directory of one
- *    session is a copy of the other's. The session that began later must stop, unless it `insists`.
- *    Gossip reports this (`claimed`), and a session that must stop no longer refutes the other one.
+ *    session is a copy of the other's. The session that began later must stop. If it `insists`, it
+ *    stops only if the other one keeps refuting it. Gossip reports this (`claimed`), and a session
+ *    that must stop no longer refutes the other one.
  * 8. Functions that take the port call its functions. A function of the port must not call any
  *    function that takes the port, but may call the queries (kvi_gossip_state,
  *    kvi_gossip_session_id, …).
@@ -84,7 +85,7 @@ typedef struct kvi_gossip_config {
     uint64_t session_id;  /* the session id, not 0; a later session has a greater one (7) */
     uint32_t incarnation; /* of this session: greater than any that was persisted before, so not
                              0 */
-    bool insists;         /* does not stop for another session of this node (7) */
+    bool insists;         /* does not stop for an ended session of this node (7) */
     const char *address;  /* where other nodes reach this one; at most KVI_GOSSIP_ADDRESS_MAX
                              bytes */
     uint64_t period_ns;   /* 0: KVI_GOSSIP_PERIOD_NS */

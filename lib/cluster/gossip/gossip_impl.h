@@ -124,6 +124,8 @@ struct kvi_gossip {
     kvi_rng rng;
     uint64_t node_id, session_id;
     uint64_t insists_below; /* see kvi_gossip_insist() */
+    uint64_t rival;         /* the other session of this node that it has refuted last */
+    uint32_t rival_returns; /* how often that one has come back with a greater incarnation */
     uint32_t incarnation;
     uint32_t wanted; /* the greatest incarnation that may be on the disk; never decreases */
     bool failed;     /* `wanted` could not be made durable */

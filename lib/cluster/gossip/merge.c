@@ -89,6 +89,20 @@ static void enter(kvi_gossip *g, kvi_gossip_slot *s, enum kvi_gossip_state state
     kvi_gossip_table_queue(&g->table, s, urgency);
 }
 
+/* Returns true if another session of this node runs, because it answers each refutation. One answer
+ * is no proof: members may remember different incarnations of a session that has just ended. */
+static bool rival_runs(kvi_gossip *g, const kvi_gossip_record *r)
+{
+    enum { RETURNS_MIN = 3 };
+
+    if (r->session_id != g->rival)
+        g->rival_returns = 0;
+    else if (r->state == KVI_GOSSIP_ALIVE && r->incarnation >= g->wanted)
+        g->rival_returns++;
+    g->rival = r->session_id;
+    return g->rival_returns >= RETURNS_MIN;
+}
+
 /* Handles another node's record of this node. If it is wrong, it is refuted by a greater
  * incarnation. */
 static void hear_of_self(kvi_gossip *g, const kvi_gossip_record *r, const kvi_gossip_port *port)
@@ -103,7 +117,8 @@ static void hear_of_self(kvi_gossip *g, const kvi_gossip_record *r, const kvi_go
                    incarnations */
     if (other) {
         /* The session that began first goes on. */
-        stop = r->session_id >= g->insists_below && r->session_id < g->session_id;
+        stop = r->session_id < g->session_id &&
+               (r->session_id >= g->insists_below || rival_runs(g, r));
         port->claimed(port->user, r->session_id, r->address, stop);
         if (stop)
             return;
