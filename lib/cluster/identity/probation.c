@@ -252,8 +252,11 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
         return !p->on;
     }
     if (on_probation || (copy && (is_of_known_session(me, h) || strcmp(copy, address) == 0))) {
-        if (copy && tag != KVI_INQUIRY_NO_SEED)
+        if (copy && tag < me->local->join.seed_count && !is_copy_seed(me, tag)) {
             p->copy_seeds |= UINT64_C(1) << tag;
+            if (expects_copies(me))
+                p->answered_at = me->cluster->now_ns;
+        }
         return false;
     }
     p->answered_at = me->cluster->now_ns;

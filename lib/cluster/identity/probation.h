@@ -17,9 +17,10 @@
  *    first waits for all seeds with new addresses: they may be copies of these members that start
  *    later.
  * 6. If no member answers, and the copies are a majority of the voters, it ends after
- *    KVI_PROBATION_SILENT_NS. If a seed with a new address has not answered, it ends after
- *    KVI_PROBATION_LONGEST_NS. A copy that has failed gets as much time to return, because 4 may
- *    then end the probation, which leaves no way to the originals.
+ *    KVI_PROBATION_SILENT_NS. If a seed with a new address has not answered, it ends
+ *    KVI_PROBATION_LONGEST_NS after the last copy was found, because the next one may have a newer
+ *    ring document. A copy that has failed gets as much time to return, because 4 may then end the
+ *    probation, which leaves no way to the originals.
  * 7. Copies that know each other's sessions go on working together when one of them has ended its
  *    probation. That of the other one ends when a member knows it at its new address. The member
  *    may send its ring document only afterwards. So the node refuses clients and joining nodes (2)
@@ -54,7 +55,7 @@ typedef struct kvi_probation {
     uint64_t copy_seeds;  /* the seeds that have led to a copy; a bit for each */
     uint64_t other_seeds; /* those that have led to a node that is no copy (9) */
     uint64_t ask_at;      /* when the next round is due */
-    uint64_t answered_at; /* the last answer of a node that is no copy, or the start */
+    uint64_t answered_at; /* when the wait of 6 began */
     uint64_t together_at; /* the last round in which all known copies were alive */
     uint64_t gone_since;  /* the first of the reports of no living original; 0: none */
     uint64_t known_since; /* the first report of this node at its new address; 0: none */
