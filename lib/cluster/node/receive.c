@@ -215,10 +215,10 @@ static bool check_header(kvi_node *n, kvi_sender *from, const kvi_wire_reader *r
         kvi_sender_refuse(n, from, &n->local.counters.foreign);
     else if (h->from_session_id == n->cluster.session_id && h->from_node == n->cluster.self)
         (void)identify_only(n, from, *reader); /* a seed may be this node's own address */
-    else if (h->from_node == 0 || h->from_session_id == 0 || h->from_node == n->cluster.self)
-        kvi_sender_refuse(n, from, &n->local.counters.malformed);
-    else
+    else if (h->from_node != 0 && h->from_session_id != 0 && h->from_node != n->cluster.self)
         return check_history(n, from, reader);
+    else if (from->history != KVI_TRAIL_FORKED || check_history(n, from, reader))
+        kvi_sender_refuse(n, from, &n->local.counters.malformed); /* unless it is a forked copy */
     return false;
 }
 
