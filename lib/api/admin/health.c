@@ -48,6 +48,7 @@ static uint32_t problems_of(const kvi_checkup *c, size_t i)
            (other_of(c, i, KV_HEALTH_HINTS) ? KV_HEALTH_HINTS : 0u) |
            (n[KVI_WIRE_STATUS_DAMAGED_PLACES] ? KV_HEALTH_DAMAGE : 0u) |
            (n[KVI_WIRE_STATUS_FORKED] ? KV_HEALTH_FORK : 0u) |
+           (n[KVI_WIRE_STATUS_BEHIND] ? KV_HEALTH_REQUESTS : 0u) |
            (clock_differs ? KV_HEALTH_CLOCK : 0u) |
            (n[KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED] ? KV_HEALTH_CERTIFICATE : 0u) |
            (n[KVI_WIRE_STATUS_MEMBERS_ALIVE] < c->health.answered ? KV_HEALTH_LINKS : 0u);
@@ -156,6 +157,7 @@ static void judge(kvi_checkup *c, bool has_network)
     judge_members(c, KV_HEALTH_REPLICAS, "is lost, and still has to be removed or replaced");
     judge_members(c, KV_HEALTH_DISK, "refuses writes, because its disk is full or has failed");
     judge_members(c, DISK_HANGS, "has a disk that hangs");
+    judge_members(c, KV_HEALTH_REQUESTS, "has started, and awaits the newer ring document");
     judge_members(c, KV_HEALTH_DAMAGE, "has damaged data that is not repaired yet");
     judge_members(c, KV_HEALTH_LINKS, "does not reach all members that run");
     judge_members(c, KV_HEALTH_HINTS, "cannot deliver its hints to members that run");

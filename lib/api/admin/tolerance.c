@@ -211,7 +211,8 @@ int kvi_api_tolerated_failures(const kvi_ring *ring, const kvi_member_statuses *
     int surplus = surplus_in_ring(ring, all, NULL, (int)all->count);
 
     for (size_t i = 0; i < all->count; i++)
-        if (is_left_behind(ring, &all->at[i]) && has_strong_keyspace(ring))
+        if (all->at[i].numbers[KVI_WIRE_STATUS_BEHIND] ||
+            (is_left_behind(ring, &all->at[i]) && has_strong_keyspace(ring)))
             return -1;
     for (size_t i = 0; i < all->count && surplus >= 0; i++)
         if (kvi_api_first_unreached(all, i) < all->count)

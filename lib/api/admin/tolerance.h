@@ -13,7 +13,7 @@
  * 4. While the ring changes, puts need that in both documents. A primary of the other document
  *    is no fallback replica, and takes one if it is away. A node that leaves is none either.
  * 5. A member that cannot store the current ring document keeps an older one. The replicas of
- *    strong keyspaces refuse its requests.
+ *    strong keyspaces refuse its requests. If it has started with the older one, all of them fail.
  *
  * Pure. Any thread.
  */

@@ -74,6 +74,7 @@ enum {
     KVI_WIRE_STATUS_DISK_RESERVE = KVI_WIRE_STATUS_LOSSES + KVI_WIRE_LOSSES_NUMBERS,
     /* A node with a forked history that it has heard from lately; 0: none. */
     KVI_WIRE_STATUS_FORKED,
+    KVI_WIRE_STATUS_BEHIND, /* it serves nothing before it has a newer ring document */
     KVI_WIRE_STATUS_NUMBERS
 };
 
