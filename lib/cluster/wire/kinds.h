@@ -59,7 +59,7 @@
     X(6, CHANGE_ANSWER, kvi_wire_change_answer, change_answer, kvi_wire_code_change_answer,        \
       kvi_node_on_change_answer, ID(change_answer.id), MEMBER)                                     \
     /* A member to another one, each period: a ping, with news about the members.                  \
-     * Answer: GOSSIP. */                                                                          \
+     * Answer: GOSSIP. A node that is restored or behind also takes it from NEWER. */              \
     X(7, GOSSIP, kvi_wire_gossip, gossip, kvi_wire_code_gossip,                                    \
       kvi_node_on_gossip, NO_ID, MEMBER | ELSEWHERE | RETURNING)                                   \
     /* The origin of a write without witnesses to its coordinator. Answer: FORWARD_ANSWER. */      \
