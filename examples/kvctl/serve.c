@@ -34,6 +34,7 @@ static const struct ending {
     {"removed-from-cluster ", KV_LOG_INFO, KVCTL_OK, "serve-ends reason=removed"},
     {"directory-lacks-writes ", KV_LOG_ERROR, KVCTL_FAILED, "serve-ends reason=needs-restart"},
     {"directory-is-a-copy ", KV_LOG_ERROR, KVCTL_FAILED, "serve-ends reason=needs-restart"},
+    {"copy-stays-out ", KV_LOG_ERROR, KVCTL_USAGE, "serve-ends reason=wrong-directory"},
 };
 
 typedef struct server {
