@@ -143,6 +143,28 @@ Test(missed, member_replaced_while_offline_returns_its_data, .init = begin_three
     cr_assert_gt(removed(), 0, "deleted keys stay for ever");
 }
 
+/* By its old ring document, the node is a replica that has acknowledged every such put. */
+Test(missed, a_replaced_member_reads_nothing_by_its_old_ring, .init = begin_three,
+     .fini = end_cluster)
+{
+    kv_op op = KV_OP_INIT;
+    char key[16];
+
+    put_all(0, 'k', NULL);
+    OK(kv_sim_crash(sim, AWAY, KV_SIM_PROCESS_END));
+    open_at(HEIR, "m1");
+    kv_sim_run(sim, 120 * SECOND);
+    op.w = KV_ALL;
+    put_all(0, 'n', &op);
+    op.w = 0;
+    op.r = 1;
+    open_at(AWAY, "spare");
+    for (unsigned i = 0; i < 10 * KEYS; i++) {
+        OK(kv_get(machines[AWAY], key, name(key, 'n', i % KEYS), &op, NULL));
+        kv_sim_run(sim, i * SECOND / 10000);
+    }
+}
+
 /* The only replica of a strong key is on the disk of the machine that is away. */
 Test(missed, a_strong_key_is_never_absent_while_its_only_replica_is_away, .init = begin_three,
      .fini = end_cluster)

@@ -196,6 +196,101 @@ PROBATION_TEST(a_majority_serves_clients_although_a_backup_fails_for_good)
     cr_assert_eq(count_edition(CLIENT, KEYS, 1), KEYS);
 }
 
+static kv_health health_of(unsigned machine)
+{
+    kv_health health = KV_HEALTH_INIT;
+
+    OK(kv_cluster_health(machines[machine], NULL, &health, NULL, NULL));
+    return health;
+}
+
+static void change_ring(unsigned machine, unsigned times)
+{
+    while (times-- > 0) {
+        kv *space;
+
+        OK(kv_space(machines[machine], "other", NULL, &space));
+        OK(kv_close(space));
+        OK(kv_space_drop(machines[machine], "other"));
+    }
+    kv_sim_run(sim, SECOND);
+}
+
+PROBATION_TEST(older_backups_wait_while_further_ones_keep_starting)
+{
+    change_ring(0, 1);
+    OK(kv_checkpoint(machines[2], "newer"));
+    OK(kv_sim_restore(sim, 2, "newer", NODES + 2));
+    for (unsigned i = 0; i < NODES; i++)
+        shut(i);
+    for (unsigned i = 0; i < NODES; i++) {
+        start(NODES + i, KV_RESTORED, NODES, NODES);
+        kv_sim_run(sim, 50 * SECOND);
+    }
+    cr_assert_eq(health_of(NODES).problems, 0, "%s", health_of(NODES).why);
+    cr_assert_eq(count_edition(NODES, KEYS, 2), KEYS);
+}
+
+/* Both would count for quorums, each with other data. */
+Test(probation, of_two_nodes_from_one_backup_only_one_serves)
+{
+    for (unsigned delay = 0; delay < 8; delay++) {
+        unsigned idle;
+
+        begin();
+        OK(kv_sim_restore(sim, 0, "backup", CLIENT));
+        for (unsigned i = 0; i < NODES; i++)
+            shut(i);
+        for (unsigned i = NODES; i < MACHINES; i++) {
+            start(i, KV_RESTORED, NODES, NODES + 1);
+            kv_sim_run(sim, delay * SECOND / 50);
+        }
+        kv_sim_run(sim, 15 * SECOND);
+        idle = count_edition(NODES, 1, 1) == 0 ? NODES : CLIENT;
+        for (unsigned i = NODES; i < MACHINES; i++)
+            cr_assert_eq(count_edition(i, KEYS, 1), i == idle ? 0 : KEYS, "machine %u", i);
+        cr_assert_eq(health_of(NODES + 1).problems, 0, "%s", health_of(NODES + 1).why);
+        end_cluster();
+    }
+}
+
+/* Neither side has an address of the other in its ring document. */
+PROBATION_TEST(a_fork_is_reported_if_only_a_seed_leads_there)
+{
+    change_ring(0, 1);
+    for (unsigned i = 0; i < NODES; i++)
+        shut(i);
+    for (unsigned i = 0; i < NODES; i++)
+        start(NODES + i, KV_RESTORED, NODES, NODES);
+    kv_sim_run(sim, 60 * SECOND);
+    start(0, 0, NODES, 1);
+    kv_sim_run(sim, 300 * SECOND);
+    cr_assert(health_of(0).problems & KV_HEALTH_FORK, "%s", health_of(0).why);
+}
+
+PROBATION_TEST(a_backup_older_than_the_trail_follows_the_cluster)
+{
+    change_ring(0, KVI_WIRE_TRAIL_MAX / KVI_WIRE_TRAIL_ENTRY_LEN / 2 + 10);
+    cr_assert_eq(machines[0]->store->node->peers.trail.len, KVI_WIRE_TRAIL_MAX);
+    expect_two_restored(0, NODES);
+}
+
+PROBATION_TEST(health_names_a_node_that_awaits_the_newer_document)
+{
+    kv_health health;
+
+    shut(2);
+    change_ring(0, 2);
+    start(2, 0, 0, NODES);
+    kv_sim_disk_pause(sim, 2, 1);
+    kv_sim_run(sim, SECOND);
+    health = health_of(2);
+    kv_sim_disk_pause(sim, 2, 0);
+    cr_assert(health.tolerated_failures < 0 && strstr(health.why, "awaits"), "%s", health.why);
+    kv_sim_run(sim, 10 * SECOND);
+    cr_assert_eq(health_of(2).problems, 0);
+}
+
 /* --- drills ----------------------------------------------------------------------------------- */
 
 /* The node does not take the place of its original, because its seeds show that others follow. */
