@@ -60,6 +60,18 @@ static bool was_removed(const c1_cluster *c, const c1_machine *m)
     return m->gone || (ring && !kvi_ring_member_of(ring, m->node));
 }
 
+bool c1_cluster_is_unwarned(const c1_cluster *c, unsigned machine)
+{
+    const kv *db = c->machines[machine].db;
+    const kvi_node *n = db ? db->store->node : NULL;
+    const kvi_ring *newest = c1_cluster_ring(c);
+
+    return c->machines[machine].unwarned ||
+           (n && newest && kvi_ring_is_missed(newest, n->cluster.self) &&
+            n->membership.startup.informant == 0 &&
+            kvi_ring_epoch(n->cluster.ring) == n->identity.opened_epoch);
+}
+
 bool c1_cluster_open(c1_cluster *c, unsigned machine)
 {
     c1_machine *m = &c->machines[machine];

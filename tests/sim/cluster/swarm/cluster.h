@@ -104,6 +104,8 @@ bool c1_cluster_quiet(c1_cluster *c, uint64_t *hints);
 
 /** Returns the newest ring document; NULL: no machine that is up has one. */
 const kvi_ring *c1_cluster_ring(const c1_cluster *c);
+/** Returns true if a node was reset or replaced, and no member could tell it at its start. */
+bool c1_cluster_is_unwarned(const c1_cluster *c, unsigned machine);
 /** Returns the n of a keyspace by the newest ring document. */
 unsigned c1_cluster_n(const c1_cluster *c, uint32_t space);
 /** Writes the machines of a key: its primaries, then the possible fallback replicas, without those

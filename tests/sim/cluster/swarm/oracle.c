@@ -372,7 +372,7 @@ void c1_oracle_end(c1_oracle *o, c1_op *op, int err, const kv_result *result)
     for (uint32_t i = 0; i < result->count; i++)
         o->digest = kvi_hash64(result->values[i].data, result->values[i].len, o->digest);
     if (op->call == KV_REQUEST_GET) {
-        if (op->r == 1 && o->cluster->machines[op->machine].unwarned)
+        if (op->r == 1 && c1_cluster_is_unwarned(o->cluster, op->machine))
             return; /* kv_consistency(7), "What is never guaranteed" */
         if (err == KV_OK || err == KV_ESIBLINGS || err == KV_ENOTFOUND)
             check_get(o, op, result);
