@@ -190,7 +190,7 @@ static bool come_back(c1_backups *b)
 }
 
 /* Returns true if the ring could make no decision without the node of the backup, now or after the
- * plan in progress. An operator would then need kv_recovery(7), "Losing a majority". */
+ * plan in progress. */
 static bool is_only_voter(const c1_backups *b)
 {
     const kvi_ring *ring = node_of(b, b->machine)->cluster.ring;
@@ -205,6 +205,32 @@ static bool is_only_voter(const c1_backups *b)
     return false;
 }
 
+/* The copy runs until it has noticed its age, and then the operator finds the right disk. For the
+ * only voter, no majority would be left to admit its copy; disaster_test.c restores such a one. */
+static bool reset_by_mistake(c1_backups *b)
+{
+    c1_cluster *c = cluster_of(b);
+    kvi_sim_fs *right;
+    int err;
+
+    c1_cluster_kill(c, b->machine, c1_chance(&b->rng, 40));
+    err = kvi_sim_fs_crash_copy(c->sim->machines[b->machine].env.fs, KVI_SIM_KEEP, 0, &right);
+    KVI_ASSERT(err == KV_OK);
+    put_back(b);
+    b->image = right;
+    kv_sim_heal(c->sim);
+    if (!open_again(b))
+        return false;
+    traffic(b, c1_between(&b->rng, 2000, 4000) * C1_MS);
+    b->clients->resting = 0;
+    if (!node_of(b, b->machine)->local.is_duplicate)
+        return true; /* the backup lacks no synced write */
+    c->judged[C1_COUNT_RESETS_NOTICED]++;
+    c1_cluster_kill(c, b->machine, true);
+    put_back(b);
+    return c1_cluster_open(c, b->machine);
+}
+
 static bool reset_disk(c1_backups *b)
 {
     c1_cluster *c = cluster_of(b);
@@ -217,11 +243,8 @@ static bool reset_disk(c1_backups *b)
         isolate(b, other_than(b, b->machine));
         traffic(b, c1_between(&b->rng, 1000, 4000) * C1_MS);
     }
-    if (is_only_voter(b)) {
-        kv_sim_heal(c->sim);
-        b->clients->resting = 0;
-        return true;
-    }
+    if (is_only_voter(b) || c1_chance(&b->rng, 15))
+        return reset_by_mistake(b);
     c1_cluster_kill(c, b->machine, c1_chance(&b->rng, 40));
     put_back(b);
     while (inspections-- > 0)

@@ -12,7 +12,7 @@
  * 4. One node forgets at a time, and only after all others have heard from it since the backup.
  *    So there is always a member that can tell.
  * 5. A node that stops because of its directory is opened again, and joins as a new node. The swarm
- *    then declares the former one lost (changes.h).
+ *    then declares the former one lost (changes.h). Some get their own disk back instead.
  * 6. In every mode of the swarm, no other node may stop because of its directory.
  * 7. A node that stops has adopted no ring document since its reset. The document of a copy decides
  *    which of its data may be kept (identity/copied_audit.h).
