@@ -28,14 +28,16 @@ static void count(kvi_lsm_output *o, uint64_t size)
         ;
 }
 
-/** Returns the size of data blocks. A node decompresses a block for most gets and puts, so its
- *  blocks have half the size. They take up to a tenth more disk space, so they are used only while
- *  the disk could hold the store a second time. */
+/** Returns the size of data blocks. A get that misses the cache decompresses a whole block. So
+ *  compressed blocks have half the size in a node, which also reads for each put, and in a store
+ *  that prefers speed to size. They take more disk space, so they are used only while the disk
+ *  could hold the store a second time. */
 static uint32_t block_bytes(const kvi_lsm *l, int compression)
 {
     const kvi_lsm_disk_space *d = &l->disk_space;
     uint64_t used = atomic_load(&d->used);
-    bool half = compression != KV_COMPRESS_NONE && l->store.layout == KV_PLACED && !l->ephemeral &&
+    bool for_speed = l->store.layout == KV_PLACED || l->compression == KV_COMPRESS_FAST;
+    bool half = compression != KV_COMPRESS_NONE && for_speed && !l->ephemeral &&
                 used / HALF_BLOCKS_BUDGETS < l->budget->limit &&
                 atomic_load(&d->left) >= atomic_load(&d->reserve) + used;
 

@@ -232,3 +232,11 @@ Test(lsm_output, small_placed_store_compresses_blocks_of_half_the_size)
     cr_assert_eq(blocks_in(KV_PLACED, KV_COMPRESS_NONE, 0),
                  blocks_in(KV_ORDERED, KV_COMPRESS_NONE, 0));
 }
+
+Test(lsm_output, small_store_with_fast_compression_has_blocks_of_half_the_size)
+{
+    uint64_t usual = blocks_in(KV_ORDERED, 1, 0);
+
+    cr_assert_gt(blocks_in(KV_ORDERED, KV_COMPRESS_FAST, 15), usual * 3 / 2);
+    cr_assert_eq(blocks_in(KV_ORDERED, KV_COMPRESS_FAST, 16), usual);
+}
