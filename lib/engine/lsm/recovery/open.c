@@ -12,6 +12,7 @@
 #include "engine/lsm/deleted_runs.h"
 #include "engine/lsm/engine.h"
 #include "engine/lsm/keyspace.h"
+#include "engine/lsm/recovery/cache_limit.h"
 #include "engine/lsm/recovery/foreign.h"
 #include "engine/lsm/recovery/freeze.h"
 #include "engine/lsm/recovery/recover.h"
@@ -38,12 +39,6 @@
 /* With this value, an overwritten byte costs 4/3 bytes in the last level, and files have about 7/4
  * of the live data at most. */
 #define GARBAGE_PERCENT 75u
-/* Free memory in the heap of a node: 1 / HEAP_PART of the budget, and at most HEAP_MOST. */
-#define HEAP_PART       10u
-#define HEAP_MOST       ((size_t)32 << 20)
-/* The headroom of an ordered store's budget, in the same way. */
-#define HEADROOM_PART   16u
-#define HEADROOM_MOST   ((size_t)1 << 20)
 
 /** Returns the segment size. To prepare a segment costs syncs, whatever its size, so small ones are
  *  full before the next is ready. After a crash, the segment in which the last flush ended is read
@@ -196,24 +191,6 @@ static int init_arena(kvi_lsm *l)
     if (KVI_ADDRESS_SANITIZER || !kvi_mem_is_system(l->mem))
         return KV_OK;
     return kvi_sst_block_allocator_new(l->mem, l->budget->limit, l->env.jitter, &l->arena);
-}
-
-/** Keeps the cache of a node from memory that its process needs, beside that of zstd's contexts.
- *  Other nodes write to it at any time, and then it needs a second memtable. The blocks that the
- *  cache would evict for that are scattered, so their pages would stay. And the C library keeps
- *  much of what the node's many requests have freed. An ordered store needs only headroom. */
-static void limit_cache(kvi_lsm *l)
-{
-    if (l->ephemeral || l->read_only)
-        return;
-    kvi_sst_codec_charge(l->codec, l->budget);
-    if (l->store.layout != KV_PLACED) {
-        l->budget->headroom = kvi_min_size(l->budget->limit / HEADROOM_PART, HEADROOM_MOST);
-        kvi_sst_cache_leave(l->cache, 0, l->budget->headroom);
-        return;
-    }
-    kvi_sst_cache_leave(l->cache, 2 * l->shape.memtable_bytes,
-                        kvi_min_size(l->budget->limit / HEAP_PART, HEAP_MOST));
 }
 
 /** Creates what tables need: cache, codec, epochs. */
@@ -484,7 +461,7 @@ static int open_engine(const kvi_lsm_options *o, kvi_lsm_race *race, kvi_lsm **o
         r = kvi_lsm_freeze_spoiled(l, race);
     if (r != KV_OK)
         goto fail;
-    limit_cache(l);
+    kvi_lsm_cache_limit_set(l);
     r = start(l, o);
     if (r < 0)
         goto fail;
