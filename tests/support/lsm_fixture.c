@@ -73,7 +73,8 @@ static void init_engine(kvt_lsm *f)
     kvi_list_init(&l->snapshots);
     kvi_list_init(&l->iters);
     atomic_store(&l->next_file, 1);
-    l->clean_task.task_group = &l->task_group;   /* readers may request the task */
+    l->clean_task.task_group = &l->task_group; /* readers may request these tasks */
+    l->flush_task.task_group = &l->task_group;
     atomic_store(&l->task_group.stopping, true); /* no task may run */
     f->l = l;
     kvt_lsm_clear(f);

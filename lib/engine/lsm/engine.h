@@ -146,6 +146,8 @@ struct kvi_lsm {
     /* What one run has cost the readers of this session, in bytes, and the cost at which the policy
      * has work (COMPACTION.md). */
     _Atomic uint64_t read_cost, read_cost_due;
+    /* What the active memtable has cost scans, and `published` when that last changed. */
+    _Atomic uint64_t memtable_cost, memtable_cost_seq;
     _Atomic uint32_t upper_runs;  /* of the current version: all but the oldest */
     _Atomic(kvi_lsm_view *) view; /* the current view; replaced under `write_lock` */
     _Atomic bool ranged; /* a range tombstone existed in this session: readers check for them */
@@ -523,11 +525,17 @@ void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v,
 #define KVI_LSM_READ_COST_GET        128u
 /* A node reads each key before it writes it. A merge spares it little, as new runs keep coming. */
 #define KVI_LSM_READ_COST_PLACED_GET (KVI_LSM_READ_COST_GET / 8)
+/* A scan of tables steps into a memtable, or passes what an entry of a memtable has replaced. */
+#define KVI_LSM_READ_COST_MEMTABLE   256u
 
 /** Notes the runs of the version that becomes current. */
 void kvi_lsm_read_cost_count_runs(kvi_lsm *l, const kvi_version *v);
 /** Adds what all further runs have cost a reader. Requests a compaction if one becomes due. */
 void kvi_lsm_read_cost_charge(kvi_lsm *l, uint64_t bytes);
+/** Adds to the cost of the active memtable, and requests the flush task if that pays for it. */
+void kvi_lsm_read_cost_charge_memtable(kvi_lsm *l, uint64_t bytes);
+/** Rotates the active memtable if scans have paid for its flush. Called by the flush task. */
+void kvi_lsm_read_cost_rotate(kvi_lsm *l);
 
 /** Picks the next step of a pass of kvi_lsm_reclaim(), or leaves *out without a pick. */
 void kvi_lsm_replaced_pick(kvi_lsm *l, const kvi_version *v,

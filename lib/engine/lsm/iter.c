@@ -221,6 +221,8 @@ KVI_NOINLINE static int find_up(kvi_lsm_iter *it, bool passing, kvi_lsm_content 
     stretch_begin(it);
     while (!err && it->c->valid && !above_range(it, it->c->key)) {
         if (passing && on_saved_key(it)) {
+            if (it->c->cached && it->stretch.deleted == 0) /* a flush drops replaced values */
+                it->lost_memtable += KVI_LSM_READ_COST_MEMTABLE;
             err = pass(it, 0, &passed);
         } else if (too_new(it)) {
             passing = false;
@@ -261,9 +263,11 @@ static inline bool is_plain(const kvi_lsm_iter *it)
            it->shade.count == 0 && !above_range(it, c->key) && !on_saved_key(it);
 }
 
-/* Moves from the current entry to the next. */
+/* Moves from the current entry to the next. A plain step within a memtable adds nothing to its
+ * cost, so queues and scans of the newest keys cause no flush. */
 KVI_FLATTEN static inline int step_up(kvi_lsm_iter *it, kvi_lsm_content *found)
 {
+    bool from_memtable = it->c->cached, plain;
     int err = save_key(it, kvi_lsm_iter_key(it));
 
     kvi_lsm_iter_count_step(it);
@@ -271,7 +275,10 @@ KVI_FLATTEN static inline int step_up(kvi_lsm_iter *it, kvi_lsm_content *found)
         err = it->c->ops->next(it->c);
     if (err)
         return err;
-    if (KVI_UNLIKELY(!is_plain(it)))
+    plain = is_plain(it);
+    if (from_memtable ? !plain : it->c->cached)
+        it->lost_memtable += KVI_LSM_READ_COST_MEMTABLE;
+    if (KVI_UNLIKELY(!plain))
         return find_up(it, true, found);
     *found = (kvi_lsm_content){it->c->value, 0};
     return KV_OK;
@@ -285,11 +292,11 @@ static int move_up(kvi_lsm_iter *it, kvi_lsm_content *found)
     switch (it->place) {
     case ITER_UNPOSITIONED:
     case ITER_BEGIN:
-        it->lost += (uint64_t)it->spare * KVI_LSM_READ_COST_SEEK;
+        kvi_lsm_iter_count_seek(it);
         err = to_first(it);
         break;
     case ITER_GAP:
-        it->lost += (uint64_t)it->spare * KVI_LSM_READ_COST_SEEK;
+        kvi_lsm_iter_count_seek(it);
         err = it->c->ops->seek(it->c, key, KVI_TAG_SEEK(it->seq));
         break;
     case ITER_ON_SAVED:

@@ -67,6 +67,7 @@ struct kvi_lsm_iter {
     bool within_bounds_only; /* `c` omits parts of the view that have nothing within the bounds */
     uint32_t spare;          /* number of sources of `c` that a merge of all runs would save */
     uint64_t lost;           /* what these have cost since that was last charged: read_cost.c */
+    int64_t lost_memtable;   /* what a flush would have saved since then; may be negative */
     uint64_t seq;
     kvi_lsm_range_filter shade; /* range tombstones that it sees */
     /* `c` omits entries that readers at or above this sequence do not see; 0: none. */
@@ -90,6 +91,16 @@ struct kvi_lsm_iter {
 static inline kvi_slice kvi_lsm_iter_key(const kvi_lsm_iter *it)
 {
     return it->span.block ? it->span.block->c.key : it->c->key;
+}
+
+/** Adds one seek to the read cost. After a flush it would search one more table, so a memtable that
+ *  scans rarely meet is not worth one. */
+static inline void kvi_lsm_iter_count_seek(kvi_lsm_iter *it)
+{
+    it->lost += (uint64_t)it->spare * KVI_LSM_READ_COST_SEEK;
+    if (it->lost_memtable < 0)
+        it->lost_memtable = 0;
+    it->lost_memtable -= 2 * (int64_t)KVI_LSM_READ_COST_MEMTABLE;
 }
 
 /** Adds one step to the read cost. */

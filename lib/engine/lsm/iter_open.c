@@ -138,7 +138,12 @@ static void swap_bufs(kvi_buf *a, kvi_buf *b)
 static void pay(kvi_lsm_iter *it)
 {
     kvi_lsm_read_cost_charge(it->l, it->lost);
+    /* A full memtable has its flush already. If that fails, readers must not keep retrying it. */
+    if (it->lost_memtable > 0 && it->how != KVI_SST_ONE_PASS && it->view &&
+        it->view->imm_count == 0)
+        kvi_lsm_read_cost_charge_memtable(it->l, (uint64_t)it->lost_memtable);
     it->lost = 0;
+    it->lost_memtable = 0;
 }
 
 /* Renews the iterator in the most common case: the view and the bounds are unchanged, and there was
@@ -179,7 +184,7 @@ static int renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
     kvi_lsm_iter_source o = {.how = it->how};
     int err = KV_OK;
 
-    if (it->lost >= LOST_PAID)
+    if (it->lost >= LOST_PAID || it->lost_memtable >= (int64_t)LOST_PAID)
         pay(it);
     if (!b && renew_in_place(it, seq))
         return KV_OK;
@@ -267,7 +272,7 @@ void kvi_lsm_iter_close(kvi_lsm_iter *it)
     kvi_lsm_iter_claim(it);
     leave_lists(it);
     kvi_lsm_iter_end_loan(it);
-    if (it->lost > 0)
+    if (it->lost > 0 || it->lost_memtable > 0)
         pay(it);
     if (it->c)
         it->c->ops->close(it->c);

@@ -305,6 +305,7 @@ void kvi_lsm_flush_run(void *lsm)
 
     if (kvi_lsm_rate_limit_postpone(l, KVI_LSM_RATE_LIMIT_FLUSH_DEBT_NS, &l->flush_task))
         return;
+    kvi_lsm_read_cost_rotate(l);
     r = flush_some(l, &again);
     while (r == KV_EMFILE && kvi_lsm_tables_free_descriptors(&l->tables))
         r = flush_some(l, &again);

@@ -235,7 +235,10 @@ bool kvt_twin_overwrite(kvt_twin *m, uint64_t n)
         good = write_one(m, draw_put(m, space, key, (uint32_t)kvt_twin_draw(m, 16))) &&
                (kvt_twin_draw(m, 16) > 0 || kvt_twin_snapshot(m, 0));
     m->work += n;
-    return good && kvt_twin_walk_over(m, space, key, 2);
+    /* Many scans over these versions make the store flush its memtable. */
+    for (unsigned scans = kvt_twin_one_in(m, 2) ? 64 : 1; good && scans > 0; scans--)
+        good = kvt_twin_walk_over(m, space, key, 2);
+    return good;
 }
 
 bool kvt_twin_delete(kvt_twin *m, uint64_t n)

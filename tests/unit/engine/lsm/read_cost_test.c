@@ -1,5 +1,5 @@
 /*
- * The cost of runs for readers: which reads add to it, and when it pays for a merge.
+ * The cost of runs for readers: which reads add to it, and when it pays for a merge or a flush.
  */
 #include "unit/engine/lsm/fixture.h"
 
@@ -152,4 +152,62 @@ Test(lsm_read_cost, single_passes_do_not_pay_for_it, .init = setup, .fini = tear
     cr_assert_eq(engine_stats(&t).memory_cache, cached);
     seek(100);
     cr_assert_eq(compactions(), 1);
+}
+
+/* --- the memtable ------------------------------------------------------------------------- */
+
+typedef int open_fn(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, kvi_lsm_iter **out);
+
+/* Fills this share of the memtable with puts of `count` keys, every second one from `first` on. */
+static void fill_memtable(unsigned percent, unsigned first, unsigned count)
+{
+    size_t bytes = t.l->shape.memtable_bytes * percent / 100;
+
+    for (unsigned i = 0; kvi_memtable_claimed(t.l->active) < bytes; i++)
+        engine_put(&t, first + i % count * 2, 1);
+}
+
+/* Scans the store 20 times, each time after some puts. Returns the flushes that this has caused. */
+static uint64_t flushes_by_scans(open_fn *open_iter, unsigned puts)
+{
+    static const kvi_lsm_bounds whole = {{0}, {0}};
+    uint64_t before = engine_stats(&t).flushes;
+    kvi_lsm_iter *it;
+
+    for (unsigned i = 0; i < 20; i++) {
+        engine_put_all(&t, 0, puts, 1);
+        OK(open_iter(t.l, &whole, KVI_LSM_SEQ_LATEST, &it));
+        while (kvi_lsm_iter_next(it, NULL) == KV_OK)
+            ;
+        kvi_lsm_iter_close(it);
+        engine_idle(&t);
+    }
+    return engine_stats(&t).flushes - before;
+}
+
+Test(lsm_read_cost, scans_flush_overwrites_when_writes_subside, .init = setup, .fini = teardown)
+{
+    add_table(0);
+    fill_memtable(20, 0, 150);
+    cr_assert_eq(flushes_by_scans(kvi_lsm_iter_open, 0), 0, "the table would be too small");
+    fill_memtable(30, 0, 150);
+    cr_assert_eq(flushes_by_scans(kvi_lsm_iter_open, 4), 0, "the writer will fill the memtable");
+    cr_assert_eq(flushes_by_scans(kvi_lsm_iter_open_one_pass, 0), 0);
+    cr_assert_eq(flushes_by_scans(kvi_lsm_iter_open, 0), 1);
+    engine_check(&t, 0, 5, 1);
+    engine_check(&t, 5, 6, 0);
+}
+
+Test(lsm_read_cost, scans_flush_the_versions_of_a_hot_key, .init = setup, .fini = teardown)
+{
+    fill_memtable(50, 0, 1);
+    cr_assert_eq(flushes_by_scans(kvi_lsm_iter_open, 0), 1);
+}
+
+Test(lsm_read_cost, scans_do_not_flush_appended_keys, .init = setup, .fini = teardown)
+{
+    add_table(0);
+    fill_memtable(50, 300, 10000);
+    for (unsigned i = 0; i < 20; i++) /* each scan enters the memtable only once */
+        cr_assert_eq(flushes_by_scans(kvi_lsm_iter_open, 0), 0);
 }
