@@ -32,6 +32,7 @@ static int file_read(kvi_os_file *f, uint64_t offset, void *buf, size_t len, siz
             return err;
         kvi_sim_inode_read(node, offset, buf, n);
     }
+    h->fs->counts.read_bytes += n;
     *got = n;
     return KV_OK;
 }

@@ -144,6 +144,7 @@ typedef struct kvi_sim_fs_counts {
     uint64_t failed; /* because of injected faults */
     uint64_t rotted, misdirected, lost_renames;
     uint64_t evicted;       /* pages that evict_ppm or a file's evict() has changed */
+    uint64_t read_bytes;    /* by calls, not through mappings */
     uint64_t written_bytes; /* by calls, not through mappings */
     uint64_t mapped_reads, mapped_stores;
     uint64_t bus_errors; /* SIGBUS, which stops the process like kvi_sim_fs_power_off() */
