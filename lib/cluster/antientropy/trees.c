@@ -16,7 +16,10 @@ void kvi_trees_init(kvi_trees *t, const kvi_mem *mem, kvi_effects *effects, kvi_
     t->cluster = cluster;
     t->budget = budget;
     t->run_max = KVI_TREES_RUN_MAX;
-    t->verify_ns = cluster->now_ns + KVI_TREES_VERIFY_NS;
+    t->balance_ns = cluster->now_ns + KVI_SCAN_VERIFY_FIRST_NS;
+    t->pass_ns = t->balance_ns + KVI_SCAN_VERIFY_PERIOD_NS;
+    t->verify_at =
+        (kvi_trees_position){(uint16_t)cluster->session_id, (uint32_t)(cluster->session_id >> 32)};
     kvi_pager_init(&t->run.pager, mem);
 }
 
@@ -43,6 +46,12 @@ static void note_due(kvi_trees *t)
     if (!t->maybe_due)
         kvi_timers_invalidate(t->cluster);
     t->maybe_due = true;
+}
+
+void kvi_trees_verify_soon(kvi_trees *t, kvi_trees_slot *slot)
+{
+    slot->awaited = true;
+    note_due(t);
 }
 
 KVI_NOINLINE static void change_summary(kvi_trees *t, kvi_trees_space *space, uint64_t token,
@@ -84,7 +93,7 @@ void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slic
         slot->tree.bytes += growth;
         if (space->summarized)
             change_summary(t, space, token, old, new);
-        else if (kvi_tree_is_too_coarse(&slot->tree))
+        else if (kvi_tree_is_too_coarse(&slot->tree) && !slot->low_memory)
             note_due(t);
     }
     if (building && space->summarized)

@@ -12,8 +12,10 @@
  *    when they end, in any order (replica/sum.h). So writes continue meanwhile, and no crash leaves
  *    a wrong tree. A snapshot may or may not show ingested objects (replica/intake.h), so a run
  *    that meets an ingestion is discarded.
- * 3. Known trees are built again from time to time, beside those in use, and compared. A wrong tree
- *    is replaced, counted and logged.
+ * 3. Known trees are verified: built again beside those in use, and compared. A wrong tree is
+ *    replaced, counted and logged. Each pass of verification (port/scan_budget.h) builds each tree
+ *    once, and a build for any other reason counts. The first pass of a session begins at a random
+ *    tree, so frequent restarts leave none out for ever.
  * 4. The trees use at most a sixteenth of the memory budget, and the sums of the summaries another.
  *    If that is too little, trees get fewer buckets, with more keys in each.
  * 5. The default keyspace has slots, and so has each one with more than KVI_TREES_SUMMARY_KEYS
@@ -32,7 +34,7 @@
 #include "cluster/antientropy/tree.h"
 #include "cluster/port/cluster.h"
 #include "cluster/port/effects.h"
-#include "cluster/port/pager.h"
+#include "cluster/port/scan_budget.h"
 #include "cluster/port/timer.h"
 #include "cluster/replica/intake.h"
 #include "cluster/replica/update.h"
@@ -43,21 +45,22 @@
 #define KVI_TREES_SUMMARY_KEYS   1024u /* about one page of digests */
 #define KVI_TREES_CELL_BITS      10u   /* a summary divides the tokens into 2^10 cells */
 
-/* The limits of a run: its trees, all their buckets together, and the keys and bytes of a page.
- * Then the pause after each page, and the time between two runs that only verify trees. */
+/* The limits of a run: its trees, all their buckets together, and the keys of a page. A run that
+ * verifies is slow and holds a snapshot, so it ends with the first tree after KVI_TREES_RUN_BYTES. */
 #define KVI_TREES_RUN_MAX     64u
 #define KVI_TREES_RUN_BUCKETS 65536u
 #define KVI_TREES_PAGE_KEYS   1024u
-#define KVI_TREES_PAGE_BYTES  (size_t)(256u << 10)
-#define KVI_TREES_PAUSE_NS    UINT64_C(500000)
+#define KVI_TREES_RUN_BYTES   (UINT64_C(16) << 20)
 #define KVI_TREES_RETRY_NS    (10 * KVI_SECOND_NS) /* pause after a run that failed */
 #define KVI_TREES_INTAKE_NS   (100 * KVI_MS_NS)    /* pause after a run that met an ingestion */
-#define KVI_TREES_VERIFY_NS   KVI_MINUTE_NS
+#define KVI_TREES_BALANCE_NS  KVI_MINUTE_NS
 
 typedef struct kvi_trees_slot {
     uint32_t partition;
     bool known;
-    bool doubted;         /* the last run has built a different tree */
+    bool verified : 1;    /* this pass has built the tree, or has failed to read it (3) */
+    bool awaited : 1;     /* see kvi_trees_verify_soon() */
+    bool doubted : 1;     /* the last run has built a different tree */
     bool low_memory;      /* there was not enough memory for the depth that it should have */
     uint8_t wanted_depth; /* the depth that the last run has found necessary; 0: none */
     uint64_t since;       /* includes all writes up to this sequence number */
@@ -102,9 +105,11 @@ typedef struct kvi_trees_placement {
 /** A scan that builds the trees of some adjacent slots, or a summary. */
 typedef struct kvi_trees_run {
     bool active, scanning;
+    bool verifies;      /* nothing waits for its trees */
     bool stale;         /* the slots have changed, so its trees will be discarded */
     bool met_ingestion; /* the same, because the snapshot has changed */
     uint64_t token_first, token_last;
+    uint64_t bytes;                  /* read so far */
     uint32_t space_at, first, count; /* index in trees.spaces; range of its slots */
     uint32_t done;                   /* number of complete trees */
     kvi_tree trees[KVI_TREES_RUN_MAX];
@@ -113,6 +118,11 @@ typedef struct kvi_trees_run {
     kvi_store_snapshot snapshot;
     kvi_pager pager;
 } kvi_trees_run;
+
+/** A position in an iteration over all trees; zeros: the start. */
+typedef struct kvi_trees_position {
+    uint32_t space, slot;
+} kvi_trees_position;
 
 typedef struct kvi_trees_stats {
     uint64_t built; /* including those built to verify others */
@@ -141,10 +151,12 @@ typedef struct kvi_trees {
     uint32_t run_max; /* slots of the next run: 1 after a failure, then doubled each time */
     kvi_trees_run run;
     uint64_t resume_ns;
-    bool maybe_due;                     /* some tree may have to be built */
-    uint32_t due_space, due_slot;       /* where to look for it */
-    uint64_t verify_ns;                 /* when to verify the next trees */
-    uint32_t verify_space, verify_slot; /* which trees */
+    bool maybe_due;                       /* some tree may have to be built */
+    bool maybe_unverified;                /* the pass of verification may not be complete */
+    bool failed;                          /* the last run could not read its range */
+    kvi_trees_position due_at, verify_at; /* where to look for the next tree of either kind */
+    uint64_t balance_ns;                  /* when kvi_trees_balance() is due */
+    uint64_t pass_ns;                     /* when the next pass of verification may begin */
 } kvi_trees;
 
 /** Allocates nothing. budget may be NULL. */
@@ -165,9 +177,9 @@ static inline uint64_t kvi_trees_size_of(kvi_slice physical, kvi_slice object)
 {
     return object.len > 0 ? physical.len - sizeof(uint64_t) - 1 + object.len : 0;
 }
-/** Builds the trees from this slot of t->spaces[space_at] on again, without waiting for their
- *  turn. */
-void kvi_trees_verify_soon(kvi_trees *t, uint32_t space_at, uint32_t slot);
+/** Builds a tree again without waiting for its turn, because the caller needs what a saved tree
+ *  lacks. */
+void kvi_trees_verify_soon(kvi_trees *t, kvi_trees_slot *slot);
 /** Gives the tree of a token's partition enough buckets for this number of keys, if it is empty.
  *  That saves the scan that would build it again when the keys have come. */
 void kvi_trees_expect(kvi_trees *t, uint32_t space, uint64_t token, uint64_t keys);
@@ -226,11 +238,6 @@ static inline bool kvi_trees_match_ring(const kvi_trees *t)
 
 /* --- trees_save.c: saving trees --------------------------------------------------------------- */
 
-/** A position in an iteration over all trees; zeros: the start. */
-typedef struct kvi_trees_position {
-    uint32_t space, slot;
-} kvi_trees_position;
-
 /** Encodes the next known tree for the next session. Called when the node closes, after its last
  *  write of an object; incarnation: of this session. KV_ENOTFOUND: there are no more. KV_ENOMEM. */
 int kvi_trees_save(const kvi_trees *t, kvi_trees_position *at, uint32_t incarnation, kvi_buf *key,
@@ -273,7 +280,7 @@ bool kvi_trees_give_slots(kvi_trees *t, kvi_trees_space *space);
 void kvi_trees_take_slots(kvi_trees *t, kvi_trees_space *space);
 
 /** trees_balance.c: takes the slots of keyspaces that have become small, and tries again what has
- *  failed for lack of memory. Called every KVI_TREES_VERIFY_NS, while there is no run. */
+ *  failed for lack of memory. Called every KVI_TREES_BALANCE_NS, while there is no run. */
 void kvi_trees_balance(kvi_trees *t);
 
 /* trees_summary.c */

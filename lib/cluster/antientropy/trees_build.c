@@ -1,7 +1,7 @@
 /*
  * Builds the Merkle trees; see trees.h for the contract.
  *
- *   a run: snapshot -> page -> pause -> page … -> its trees are known
+ *   a run: snapshot -> page -> page … -> its trees are known
  *
  * A run builds the trees of adjacent slots, so that many small partitions cost only one page.
  * Unknown trees come first, then trees that have outgrown their buckets, then all others in turn,
@@ -43,9 +43,12 @@ kvi_tree *kvi_trees_building(kvi_trees *t, const kvi_trees_space *space, const k
 
 /* --- choosing slots -------------------------------------------------------------------------- */
 
-static bool is_due(const kvi_trees_slot *slot)
+/* Returns true if a tree has to be verified, or else if it has to be built. */
+static bool is_due(const kvi_trees_slot *slot, bool verifies)
 {
-    return !slot->known || slot->doubted ||
+    if (verifies)
+        return slot->known && !slot->verified;
+    return !slot->known || slot->doubted || slot->awaited ||
            (kvi_tree_is_too_coarse(&slot->tree) && !slot->low_memory);
 }
 
@@ -67,11 +70,12 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
     run->first = i;
     run->count = run->done = 0;
     run->summarizes = space->summarized;
+    run->verifies = verifies;
     for (; i < space->count && run->count < t->run_max; i++) {
         const kvi_trees_slot *slot = &space->slots[i];
 
         buckets += (size_t)1 << depth_wanted(slot);
-        if (run->count > 0 && (buckets > KVI_TREES_RUN_BUCKETS || (!verifies && !is_due(slot))))
+        if (run->count > 0 && (buckets > KVI_TREES_RUN_BUCKETS || !is_due(slot, verifies)))
             break;
         run->count++;
     }
@@ -79,63 +83,68 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
 
 /* Returns true if the summary of a keyspace has to be built. Gives the keyspace slots instead if it
  * has outgrown the summary. */
-static bool is_summary_due(kvi_trees *t, kvi_trees_space *space)
+static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, bool verifies)
 {
+    if (verifies)
+        return is_due(&space->whole, true);
     if (!space->summarized || (kvi_trees_wants_slots(space) && kvi_trees_give_slots(t, space)))
         return false;
     return !space->whole.known || space->whole.doubted || space->rescan;
 }
 
-/* Chooses the next slots whose trees have to be built. Starts where the last run has ended, so that
- * a tree that fails repeatedly does not block the others. */
-static bool choose_due(kvi_trees *t)
+/* Chooses the next slots whose trees are due. Starts where the last run of its kind has ended, so
+ * that a tree that fails repeatedly does not block the others. */
+static bool choose_next(kvi_trees *t, bool verifies)
 {
-    uint32_t at = t->due_slot;
+    kvi_trees_position from = verifies ? t->verify_at : t->due_at;
 
-    for (uint32_t turn = 0; turn <= t->count; turn++, at = 0) {
-        uint32_t s = t->count > 0 ? (t->due_space + turn) % t->count : 0;
+    for (uint32_t turn = 0; t->count > 0 && turn <= t->count; turn++, from.slot = 0) {
+        uint32_t s = (from.space + turn) % t->count;
+        kvi_trees_space *space = &t->spaces[s];
 
-        if (t->count > 0 && is_summary_due(t, &t->spaces[s]) && at == 0) {
-            choose(t, s, 0, false);
+        if (is_summary_due(t, space, verifies) && from.slot == 0) {
+            choose(t, s, 0, verifies);
             return true;
         }
-        for (; t->count > 0 && at < t->spaces[s].count; at++)
-            if (is_due(&t->spaces[s].slots[at])) {
-                choose(t, s, at, false);
+        for (uint32_t at = from.slot % (space->count + 1); at < space->count; at++)
+            if (is_due(&space->slots[at], verifies)) {
+                choose(t, s, at, verifies);
                 return true;
             }
     }
     return false;
 }
 
-/* Chooses the next slots to verify. */
-static bool choose_verify(kvi_trees *t)
+/* Chooses a run. A tree that cannot be read stays due, so verification has a turn after it. */
+static bool choose_run(kvi_trees *t)
 {
-    for (uint32_t tries = 0; tries <= t->count; tries++) {
-        if (t->verify_space >= t->count)
-            t->verify_space = t->verify_slot = 0;
-        if (t->verify_space < t->count && t->spaces[t->verify_space].summarized) {
-            choose(t, t->verify_space++, 0, true);
-            t->verify_slot = 0;
-            return true;
-        }
-        if (t->verify_space < t->count && t->verify_slot < t->spaces[t->verify_space].count) {
-            choose(t, t->verify_space, t->verify_slot, true);
-            t->verify_slot += t->run.count;
-            return true;
-        }
-        t->verify_space++;
-        t->verify_slot = 0;
-    }
-    return false;
+    bool may_verify = t->maybe_unverified &&
+                      t->cluster->now_ns >= kvi_scan_budget_due_ns(t->cluster, KVI_SCAN_VERIFY);
+
+    if (t->failed && !t->run.verifies && t->maybe_unverified && choose_next(t, true))
+        return true;
+    t->failed = false;
+    t->maybe_due = t->maybe_due && choose_next(t, false);
+    if (t->maybe_due || !may_verify)
+        return t->maybe_due;
+    t->maybe_unverified = choose_next(t, true);
+    return t->maybe_unverified;
 }
 
-void kvi_trees_verify_soon(kvi_trees *t, uint32_t space_at, uint32_t slot)
+static void begin_pass(kvi_trees *t)
 {
-    t->verify_space = space_at;
-    t->verify_slot = slot;
-    t->verify_ns = t->cluster->now_ns;
-    kvi_timers_invalidate(t->cluster);
+    t->pass_ns = t->cluster->now_ns + KVI_SCAN_VERIFY_PERIOD_NS;
+    for (kvi_trees_space *space = t->spaces; space < t->spaces + t->count; space++) {
+        space->whole.verified = false;
+        for (uint32_t i = 0; i < space->count; i++)
+            space->slots[i].verified = false;
+    }
+}
+
+/* Returns the kind of the run's next page. A run that verifies speeds up if it delays another. */
+static enum kvi_scan_kind kind_of_run(const kvi_trees *t)
+{
+    return t->run.verifies && (!t->maybe_due || t->failed) ? KVI_SCAN_VERIFY : KVI_SCAN_REBUILD;
 }
 
 /* --- the end of a run ------------------------------------------------------------------------ */
@@ -158,9 +167,27 @@ static void end_run(kvi_trees *t, uint32_t resume, uint64_t pause_ns)
     t->effects->ops->release(t->effects, &run->snapshot);
     run->active = false;
     kvi_pager_free_page(&run->pager);
-    t->due_space = run->space_at;
-    t->due_slot = run->first + resume;
+    *(run->verifies ? &t->verify_at : &t->due_at) =
+        (kvi_trees_position){run->space_at, run->first + resume};
     t->resume_ns = t->cluster->now_ns + pause_ns;
+}
+
+static void note_verified(kvi_trees_slot *slot)
+{
+    slot->verified = true;
+    slot->awaited = false;
+}
+
+/* Ends a run that cannot read its range. Its known trees wait for the next pass. */
+static void fail_run(kvi_trees *t)
+{
+    kvi_trees_run *run = &t->run;
+
+    note_verified(&space_of(t)->whole);
+    for (uint32_t i = run->done; i < run->count; i++)
+        note_verified(slot_at(t, i));
+    t->failed = true;
+    end_run(t, run->summarizes ? 1 : run->count, KVI_TREES_RETRY_NS);
 }
 
 void kvi_trees_stop(kvi_trees *t)
@@ -226,6 +253,7 @@ static void complete(kvi_trees *t)
     run->done++;
     t->stats.built++;
     slot->wanted_depth = 0;
+    note_verified(slot);
     if (is_doubtful(t, slot, built) || is_worse(slot, built)) {
         free_tree(t, built);
         return;
@@ -249,6 +277,7 @@ static void complete_summary(kvi_trees *t)
     kvi_trees_run *run = &t->run;
 
     t->stats.built++;
+    note_verified(&space->whole);
     if (t->locked && kvi_map_count(t->locked) > 0)
         space->whole.doubted = false;
     else if (is_doubtful(t, &space->whole, &run->trees[0]))
@@ -328,14 +357,12 @@ static void summary_page_done(kvi_trees *t, int err)
     bool large = (int64_t)t->run.trees[0].keys > (int64_t)KVI_TREES_SUMMARY_KEYS;
 
     if ((err ? !space->whole.known : large) && kvi_trees_give_slots(t, space)) {
-        end_run(t, 0, KVI_TREES_PAUSE_NS);
+        end_run(t, 0, 0);
     } else if (err) {
-        end_run(t, 1, KVI_TREES_RETRY_NS);
-    } else if (t->run.pager.scan.more) {
-        t->resume_ns = t->cluster->now_ns + KVI_TREES_PAUSE_NS;
-    } else {
+        fail_run(t);
+    } else if (!t->run.pager.scan.more) {
         complete_summary(t);
-        end_run(t, 1, KVI_TREES_PAUSE_NS);
+        end_run(t, 1, 0);
     }
 }
 
@@ -344,9 +371,12 @@ static void page_done(kvi_store_scan *scan)
     kvi_trees *t = KVI_CONTAINER_OF(scan, kvi_trees, run.pager.scan);
     kvi_trees_run *run = &t->run;
     uint64_t token = 0;
+    uint32_t done = run->done;
     int err = scan->err;
 
     run->scanning = false;
+    run->bytes += run->pager.entries.len;
+    kvi_scan_budget_pay_page(t->cluster, kind_of_run(t), &run->pager);
     if (err == KV_ECANCELED) {
         kvi_trees_stop(t);
         return;
@@ -367,20 +397,18 @@ static void page_done(kvi_store_scan *scan)
         return;
     }
     t->run_max = err ? 1 : (uint32_t)kvi_min_size((size_t)2 * t->run_max, KVI_TREES_RUN_MAX);
-    if (err || run->stale) {
-        end_run(t, run->stale ? 0 : run->count, err ? KVI_TREES_RETRY_NS : 0);
-        return;
+    if (run->stale) {
+        end_run(t, 0, err ? KVI_TREES_RETRY_NS : 0);
+    } else if (err) {
+        fail_run(t);
+    } else if (!scan->more || run->done == run->count) {
+        while (run->done < run->count)
+            complete(t);
+        end_run(t, run->count, 0);
+    } else if (too_coarse(t, token) ||
+               (run->verifies && run->done > done && run->bytes >= KVI_TREES_RUN_BYTES)) {
+        end_run(t, run->done, 0);
     }
-    if (scan->more && run->done < run->count) {
-        if (too_coarse(t, token))
-            end_run(t, run->done, 0);
-        else
-            t->resume_ns = t->cluster->now_ns + KVI_TREES_PAUSE_NS;
-        return;
-    }
-    while (run->done < run->count)
-        complete(t);
-    end_run(t, run->count, KVI_TREES_PAUSE_NS);
 }
 
 static void next_page(kvi_trees *t)
@@ -388,9 +416,8 @@ static void next_page(kvi_trees *t)
     kvi_trees_run *run = &t->run;
 
     run->pager.scan.at = &run->snapshot;
-    run->pager.scan.one_pass = true;
     run->scanning = true;
-    kvi_pager_read(&run->pager, t->effects, KVI_TREES_PAGE_KEYS, KVI_TREES_PAGE_BYTES, page_done);
+    kvi_scan_budget_read(t->cluster, &run->pager, t->effects, KVI_TREES_PAGE_KEYS, page_done);
 }
 
 /* --- the beginning --------------------------------------------------------------------------- */
@@ -444,6 +471,7 @@ static void begin_run(kvi_trees *t)
         run->count = 0;
     t->effects->ops->hold(t->effects, &run->snapshot);
     run->active = true;
+    run->bytes = 0;
     run->stale = run->met_ingestion = false;
     if (err)
         end_run(t, run->count, KVI_TREES_RETRY_NS);
@@ -455,12 +483,17 @@ static uint64_t due_ns(const void *module)
 {
     const kvi_trees *t = module;
     const kvi_ring *ring = t->cluster->ring;
+    uint64_t due = t->balance_ns;
 
     if (t->closing || t->run.scanning || !ring || kvi_ring_stage(ring) != KVI_RING_SERVING)
         return UINT64_MAX;
-    if (t->run.active || t->maybe_due || !kvi_trees_match_ring(t))
+    if (!kvi_trees_match_ring(t))
         return t->resume_ns;
-    return kvi_max_u64(t->resume_ns, t->verify_ns);
+    if (t->run.active)
+        due = kvi_scan_budget_due_ns(t->cluster, kind_of_run(t));
+    else if (t->maybe_due || t->maybe_unverified)
+        due = kvi_scan_budget_due_ns(t->cluster, t->maybe_due ? KVI_SCAN_REBUILD : KVI_SCAN_VERIFY);
+    return kvi_max_u64(t->resume_ns, due);
 }
 
 static void tick(void *module)
@@ -473,15 +506,14 @@ static void tick(void *module)
         t->resume_ns = now + KVI_TREES_RETRY_NS;
     } else if (t->run.active) {
         next_page(t);
-    } else if (t->maybe_due && now < t->verify_ns && choose_due(t)) {
-        begin_run(t);
-    } else if (now >= t->verify_ns) {
-        t->verify_ns = now + KVI_TREES_VERIFY_NS;
+    } else if (now >= t->balance_ns) {
+        t->balance_ns = now + KVI_TREES_BALANCE_NS;
         kvi_trees_balance(t);
-        if (choose_verify(t))
-            begin_run(t);
-    } else {
-        t->maybe_due = false;
+        if (now >= t->pass_ns && !choose_next(t, true))
+            begin_pass(t);
+        t->maybe_unverified = true; /* a split also makes such trees */
+    } else if (choose_run(t)) {
+        begin_run(t);
     }
 }
 

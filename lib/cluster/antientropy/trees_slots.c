@@ -369,7 +369,7 @@ void kvi_trees_follow_ring(kvi_trees *t)
     t->seed = kvi_digests_seed(ring);
     t->run.stale = true;
     t->maybe_due = true;
-    t->due_space = t->due_slot = 0;
+    t->due_at = (kvi_trees_position){0, 0};
     count_unknown(t);
 }
 

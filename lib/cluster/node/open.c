@@ -394,6 +394,7 @@ static void node_free(kvi_node *n)
     if (n->replication)
         kvi_replication_free(n->replication);
     kvi_table_repair_deinit(&n->table_repair);
+    kvi_scrub_deinit(&n->scrub);
     kvi_gossip_free(n->gossip);
     kvi_ring_free(n->membership.ring);
     kvi_storage_deinit(&n->storage);

@@ -56,6 +56,7 @@ static inline void kvi_background_pay(kvi_cluster *c, uint64_t expected, uint64_
 {
     uint64_t paid_ns = c->now_ns - kvi_min_u64(c->now_ns, KVI_BACKGROUND_CREDIT_NS);
 
+    c->scans.repairs_until_ns = c->now_ns + KVI_BACKGROUND_MEMORY_NS; /* scan_budget.h, 4 */
     if (c->transfer.rate == 0)
         return;
     /* A peer may claim any size for an object. */

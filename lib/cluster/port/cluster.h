@@ -113,6 +113,10 @@ typedef struct kvi_cluster {
         uint64_t rate;    /* kv_options.transfer_rate */
         uint64_t paid_ns; /* when all bytes so far are paid for */
     } transfer;           /* of background work: port/background.h */
+    struct {
+        uint64_t paid_ns, verify_paid_ns; /* when all steps so far are paid for */
+        uint64_t repairs_until_ns;        /* until then a rebuild or a repair is in progress */
+    } scans;                              /* port/scan_budget.h */
     void *user;
     /** Returns true if a member is expected to respond, judged by gossip and by the transport.
      *  Always true for this node. */

@@ -99,6 +99,7 @@ typedef struct kvi_store_scan {
     size_t bytes_max;             /* keys and values; the page has at least one entry in any case */
     bool around;                  /* skips keys that cannot be read, and reports holes */
     bool one_pass;                /* as in kvi_lsm_iter_open_one_pass() */
+    bool background;              /* no request waits for it (scan_budget.h, 3) */
     /* NULL, or takes each entry in place of `entries` and without the limits. It may run on another
      * thread, so it uses only what belongs to the request. It may set *skip_to to a later key at
      * which the scan goes on. KVI_AGAIN ends the scan, and an error fails it. Not with `around`. */

@@ -23,6 +23,7 @@ typedef struct kvi_pager {
     kvi_buf from, to; /* from <= key < to */
     kvi_buf entries;  /* the last page */
     kvi_store_scan scan;
+    uint64_t began_ns; /* of that page, in a background scan (scan_budget.h) */
 } kvi_pager;
 
 /** Takes the `scan` of the pager, from which KVI_CONTAINER_OF() finds its owner. */

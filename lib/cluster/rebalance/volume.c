@@ -92,6 +92,17 @@ static bool is_minor(const kvi_trees *t, const kvi_trees_space *space)
     return count_keys(space) < all / MINOR_PART;
 }
 
+/* Has enough trees from slot `first` on built to show the size of a key. */
+static void build_sample(kvi_trees *t, const kvi_trees_space *space, uint32_t first)
+{
+    uint64_t end = kvi_min_u64(space->count, first + KVI_TREES_RUN_MAX), keys = 0;
+
+    for (uint32_t i = first; i < end && keys < KVI_TREES_PAGE_KEYS; i++) {
+        keys += space->slots[i].tree.keys;
+        kvi_trees_verify_soon(t, &space->slots[i]);
+    }
+}
+
 /* Returns the mean size of a key with its object; 0: unknown (2). */
 static uint64_t size_of_key(kvi_volume *v, kvi_trees *t, uint32_t index)
 {
@@ -111,7 +122,7 @@ static uint64_t size_of_key(kvi_volume *v, kvi_trees *t, uint32_t index)
     }
     if (keys == 0 && unsized < space->count) {
         v->partial = v->partial || !is_minor(t, space);
-        kvi_trees_verify_soon(t, index, unsized);
+        build_sample(t, space, unsized);
     }
     return keys > 0 ? bytes / keys : 0;
 }

@@ -25,4 +25,14 @@ void kvi_storage_job_expect(kvi_storage *s, kvi_storage_job *job, void (*run)(kv
                             void (*back)(kvi_storage_job *));
 void kvi_storage_job_submit(kvi_storage_job *job);
 
+/** Like kvi_storage_job_begin(), for a job that no request waits for. */
+static inline void kvi_storage_job_begin_background(kvi_storage *s, kvi_storage_job *job,
+                                                    void (*run)(kvi_storage_job *),
+                                                    void (*back)(kvi_storage_job *))
+{
+    kvi_storage_job_expect(s, job, run, back);
+    job->job.urgent = false;
+    kvi_storage_job_submit(job);
+}
+
 #endif

@@ -136,5 +136,8 @@ void kvi_storage_scan(kvi_storage *s, kvi_store_scan *c)
         return;
     }
     j->scan = c;
-    kvi_storage_job_begin(s, &j->base, scan_run, scan_back);
+    if (c->background)
+        kvi_storage_job_begin_background(s, &j->base, scan_run, scan_back);
+    else
+        kvi_storage_job_begin(s, &j->base, scan_run, scan_back);
 }

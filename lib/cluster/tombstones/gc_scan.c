@@ -446,6 +446,7 @@ static void page_done(kvi_store_scan *scan)
     int err = scan->err;
 
     g->scanning = false;
+    kvi_scan_budget_pay_page(g->cluster, KVI_SCAN_GARBAGE, &g->pager);
     if (!err)
         err = check_page(g, &more);
     if (err || !more)
@@ -456,16 +457,15 @@ static void page_done(kvi_store_scan *scan)
         g->gathered(g);
         return;
     }
-    if (!err && scan->count > 0 && !is_full(g))
-        g->resume_ns = g->cluster->now_ns + KVI_GC_SCAN_PAGE_PAUSE_NS;
-    else
-        go_on(g);
+    go_on(g);
 }
 
 static void next_page(kvi_gc_scan *g)
 {
+    if (g->cluster->now_ns < kvi_gc_scan_deadline(g))
+        return;
     g->scanning = true;
-    kvi_pager_read(&g->pager, g->effects, KVI_GC_SCAN_PAGE_KEYS, KVI_GC_SCAN_PAGE_BYTES, page_done);
+    kvi_scan_budget_read(g->cluster, &g->pager, g->effects, KVI_GC_SCAN_PAGE_KEYS, page_done);
 }
 
 bool kvi_gc_scan_gather(kvi_gc_scan *g)
@@ -490,11 +490,13 @@ void kvi_gc_scan_postpone(kvi_gc_scan *g)
 
 void kvi_gc_scan_tick(kvi_gc_scan *g)
 {
-    if (g->gathering && !g->scanning && g->cluster->now_ns >= g->resume_ns)
+    if (g->cluster->now_ns >= kvi_gc_scan_deadline(g))
         go_on(g);
 }
 
 uint64_t kvi_gc_scan_deadline(const kvi_gc_scan *g)
 {
-    return g->gathering && !g->scanning ? g->resume_ns : UINT64_MAX;
+    if (!g->gathering || g->scanning)
+        return UINT64_MAX;
+    return kvi_max_u64(g->resume_ns, kvi_scan_budget_due_ns(g->cluster, KVI_SCAN_GARBAGE));
 }

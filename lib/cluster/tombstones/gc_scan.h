@@ -27,7 +27,7 @@
 #ifndef KVI_TOMBSTONES_GC_SCAN_H
 #define KVI_TOMBSTONES_GC_SCAN_H
 
-#include "cluster/port/pager.h"
+#include "cluster/port/scan_budget.h"
 #include "cluster/replica/update.h"
 #include "cluster/tombstones/expiry.h"
 #include "system/base/map.h"
@@ -44,8 +44,6 @@
 #define KVI_GC_SCAN_PAUSE_MAX_NS  KVI_HOUR_NS
 #define KVI_GC_SCAN_FIRST_NS      KVI_MINUTE_NS /* after a start */
 #define KVI_GC_SCAN_PAGE_KEYS     1024u
-#define KVI_GC_SCAN_PAGE_BYTES    (size_t)(256u << 10)
-#define KVI_GC_SCAN_PAGE_PAUSE_NS (5 * KVI_MS_NS)
 
 /* The keys of a batch take at most this part of the memory budget. A node holds them six times. */
 #define KVI_GC_BATCH_DIVISOR 128u

@@ -313,12 +313,13 @@ static void sweep_page_done(kvi_store_scan *scan)
     int err = scan->err;
 
     s->reading = false;
+    kvi_scan_budget_pay_page(s->replica->cluster, KVI_SCAN_GARBAGE, &s->pager);
     if (err == KV_ECANCELED)
         s->replica->closing = true;
     if (!err && c->ring && !s->replica->closing)
         err = sweep_page(s);
     s->more = err || scan->more; /* a page that has failed is read again */
-    s->resume_ns = c->now_ns + (err ? KVI_SWEEP_POLL_NS : KVI_GC_SCAN_PAGE_PAUSE_NS);
+    s->resume_ns = c->now_ns + (err ? KVI_SWEEP_POLL_NS : 0);
     kvi_pager_free_page(&s->pager);
 }
 
@@ -460,7 +461,7 @@ static uint64_t sweep_due_ns(const void *module)
     if (!c->ring || c->outside || s->replica->closing || s->reading || s->updates > 0)
         return UINT64_MAX;
     if (s->walking)
-        return s->resume_ns;
+        return kvi_max_u64(s->resume_ns, kvi_scan_budget_due_ns(c, KVI_SCAN_GARBAGE));
     (void)kvi_ring_members(c->ring, &members);
     return members > 1 || kvi_map_count(&s->ranges) > 0 ? s->poll_ns : UINT64_MAX;
 }
@@ -481,9 +482,10 @@ static void sweep_tick(void *module)
         end_scan(s);
     if (!s->walking && !choose_scan(s))
         return;
+    if (r->cluster->now_ns < kvi_scan_budget_due_ns(r->cluster, KVI_SCAN_GARBAGE))
+        return;
     s->reading = true;
-    kvi_pager_read(&s->pager, r->effects, KVI_SWEEP_PAGE_KEYS, KVI_GC_SCAN_PAGE_BYTES,
-                   sweep_page_done);
+    kvi_scan_budget_read(r->cluster, &s->pager, r->effects, KVI_SWEEP_PAGE_KEYS, sweep_page_done);
 }
 
 const kvi_timer kvi_sweep_timer = {.due_ns = sweep_due_ns, .run = sweep_tick};

@@ -1,15 +1,17 @@
 /*
- * Scrubbing: reads tables only to find damage, while replicas still have the lost data. Reads a
- * little at a time and bypasses the cache, so that it disturbs no other work.
+ * Reads tables to find damage; see the header for the contract.
  */
+#include "engine/lsm/inspect/scrub.h"
+
 #include "engine/lsm/engine.h"
 #include "engine/sstable/table_salvage.h"
 #include "system/base/check.h"
+#include "system/base/error.h"
 
 #define SMALL_BYTES (UINT64_C(64) << 10)
 
-/** Returns the table with the lowest number at or above `from`, referenced, or NULL. */
-static kvi_version_file *table_from(kvi_lsm *l, uint64_t from)
+/** Returns the table with the lowest number in the rest of the pass, referenced, or NULL. */
+static kvi_version_file *next_table(kvi_lsm *l, const kvi_lsm_scrubber *s)
 {
     kvi_version *v = kvi_lsm_version_current(l);
     kvi_version_file *least = NULL;
@@ -18,7 +20,8 @@ static kvi_version_file *table_from(kvi_lsm *l, uint64_t from)
         for (uint32_t i = 0; i < v->level[level].count; i++) {
             kvi_version_file *f = v->level[level].files[i];
 
-            if (f->number >= from && (!least || f->number < least->number))
+            if (f->number >= s->table && f->number <= s->last_table &&
+                (!least || f->number < least->number))
                 least = f;
         }
     if (least)
@@ -44,65 +47,102 @@ static int check_parts(kvi_lsm *l, const kvi_version_file *f)
     return err;
 }
 
-/** Opens all small tables. Tables with missing ranges are small, and are recognized when they are
- *  opened. So after a restart they are known before everything is read. */
-static void check_small(kvi_lsm *l)
+/** Starts a pass, and opens all small tables. Tables with missing ranges are small, and are
+ *  recognized when they are opened. So after a restart they are known before everything is read. */
+static void begin_pass(kvi_lsm *l, kvi_lsm_scrubber *s)
 {
     kvi_version *v = kvi_lsm_version_current(l);
 
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++)
-            if (v->level[level].files[i]->size <= SMALL_BYTES)
-                /* An error is noticed when the scrub gets there. */
-                (void)check_parts(l, v->level[level].files[i]);
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            const kvi_version_file *f = v->level[level].files[i];
+
+            s->last_table = kvi_max_u64(s->last_table, f->number);
+            if (f->size <= SMALL_BYTES)
+                (void)check_parts(l, f); /* an error is noticed when the pass gets there */
+        }
     kvi_version_unref(v);
 }
 
-/** Checks blocks from at->block on, up to this many bytes. Sets at->block to the next block, or to
- *  0 at the end of the table. */
-static int check_blocks(kvi_lsm *l, const kvi_version_file *f, kvi_lsm_scrub_at *at, uint64_t bytes)
+static void move_to(kvi_lsm_scrubber *s, uint64_t table)
+{
+    if (s->reader) {
+        const kvi_mem *mem = s->reader->t.ctx->mem;
+
+        kvi_sst_table_salvage_close(s->reader);
+        kvi_mem_free(mem, s->reader);
+    }
+    *s = (kvi_lsm_scrubber){.table = table, .last_table = s->last_table};
+}
+
+void kvi_lsm_scrubber_stop(kvi_lsm_scrubber *s)
+{
+    move_to(s, 0);
+}
+
+static int open_reader(kvi_lsm *l, const kvi_version_file *f, kvi_os_file *file,
+                       kvi_lsm_scrubber *s)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
+    kvi_sst_table_salvage *reader = kvi_mem_alloc(l->sst.mem, sizeof *reader);
+    int err;
+
+    if (!reader)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory to scrub a table");
+    err = kvi_sst_table_salvage_open(reader, &l->sst, file, f->number, &recorded);
+    if (err)
+        kvi_mem_free(l->sst.mem, reader);
+    else
+        s->reader = reader;
+    return err;
+}
+
+/** Checks blocks from s->block on, until *read has reached `bytes` or the table ends. */
+static int check_blocks(kvi_lsm *l, const kvi_version_file *f, kvi_lsm_scrubber *s, uint64_t bytes,
+                        uint64_t *read)
+{
     kvi_os_file *file;
-    kvi_sst_table_salvage s;
-    uint32_t i = at->block, count;
     int err = kvi_lsm_tables_open_file(&l->tables, f, &file);
 
     if (err)
         return err;
-    err = kvi_sst_table_salvage_open(&s, &l->sst, file, f->number, &recorded);
-    if (!err) {
-        count = kvi_sst_table_salvage_blocks(&s);
-        for (uint64_t got = 0; !err && i < count && got < bytes; i++) {
-            err = kvi_sst_table_salvage_read(&s, i);
-            got += kvi_sst_index_handle(&s.t.index, i).len;
-        }
-        at->block = i < count ? i : 0;
-        kvi_sst_table_salvage_close(&s);
+    if (s->reader)
+        s->reader->t.file = file;
+    else if ((err = open_reader(l, f, file, s)) == KV_OK) /* check_parts() has read these, too */
+        *read = 2 * (f->size - kvi_min_u64(f->size, s->reader->t.data_end));
+    for (; !err && s->block < kvi_sst_table_salvage_blocks(s->reader) && *read < bytes;
+         s->block++) {
+        err = kvi_sst_table_salvage_read(s->reader, s->block);
+        *read += kvi_sst_index_handle(&s->reader->t.index, s->block).len;
     }
     (void)file->ops->close(file); /* it was only read */
     return err;
 }
 
-bool kvi_lsm_scrub(kvi_lsm *l, kvi_lsm_scrub_at *at, uint64_t bytes)
+bool kvi_lsm_scrubber_step(kvi_lsm *l, kvi_lsm_scrubber *s, uint64_t bytes, uint64_t *read)
 {
-    kvi_version_file *f = table_from(l, at->table);
+    kvi_version_file *f;
     int err = KV_OK;
 
-    if (at->table == 0)
-        check_small(l);
-    if (!f)
+    *read = 0;
+    if (s->table == 0)
+        begin_pass(l, s);
+    f = next_table(l, s);
+    if (!f) {
+        kvi_lsm_scrubber_stop(s);
         return false;
-    if (f->number != at->table) /* the previous table is finished, or was removed */
-        *at = (kvi_lsm_scrub_at){f->number, 0};
-    if (at->block == 0)
+    }
+    if (f->number != s->table) /* the previous table is finished, or was removed */
+        move_to(s, f->number);
+    if (!s->reader)
         err = check_parts(l, f);
     if (!err)
-        err = check_blocks(l, f, at, bytes);
+        err = check_blocks(l, f, s, bytes, read);
     if (err == KV_ECORRUPT)
         kvi_lsm_damage_report(l, f->number);
-    if (err || at->block == 0) /* tables with other errors are checked again in the next round */
-        *at = (kvi_lsm_scrub_at){f->number + 1, 0};
+    /* A table with another error is checked again in the next pass. */
+    if (err || s->block == kvi_sst_table_salvage_blocks(s->reader))
+        move_to(s, f->number + 1);
     kvi_version_file_unref(f);
     return true;
 }

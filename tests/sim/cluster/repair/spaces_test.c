@@ -379,10 +379,10 @@ Test(c4_spaces, large_keyspaces_without_memory_are_compared)
     cr_assert(has_slots(&w, 1) && !has_slots(&w, LAST - 1) && !has_slots(&w, LAST));
     (void)miss_writes(&w, false);
     await(&w, false, "anti-entropy");
-    kv_sim_run(w.sim, 2 * KVI_TREES_VERIFY_NS);
+    kv_sim_run(w.sim, 2 * KVI_TREES_BALANCE_NS);
     cr_assert(has_slots(&w, 0) && has_slots(&w, LAST), "the largest keyspace displaces another");
     expire(&w);
-    kv_sim_run(w.sim, 2 * KVI_TREES_VERIFY_NS);
+    kv_sim_run(w.sim, 2 * KVI_TREES_BALANCE_NS);
     for (unsigned i = 1; i <= LAST; i++)
         cr_assert_not(has_slots(&w, i), "an empty keyspace keeps its slots");
     end(&w);

@@ -94,6 +94,12 @@ TREES_TEST(unbuilt_tree_is_unknown)
     assert_exact();
 }
 
+/* Makes a pass of verification begin within a minute, instead of within a day. */
+static void verify_soon(void)
+{
+    t.r->trees.pass_ns = 0;
+}
+
 /* Runs storage operations, writes and ticks in random order. When all have ended, the trees must
  * match the store. */
 static void write_and_look(void)
@@ -109,6 +115,7 @@ static void write_and_look(void)
                 break;
             case 2:
                 t.fx.cluster.now_ns += kvt_rng_below(&t.fx.rng, MINUTE / 8);
+                verify_soon();
                 kvi_replication_tick(t.r);
                 break;
             default:
@@ -149,6 +156,7 @@ TREES_TEST(wrong_tree_is_replaced)
     assert_exact();
     slot = &trees()->spaces[0].slots[3];
     slot->tree.root.low++;
+    verify_soon();
     kvt_pass(&t, 4 * MINUTE);
     cr_assert_eq(trees()->stats.wrong, 1);
     cr_assert_eq(t.fx.logged, 1);
@@ -307,6 +315,7 @@ TREES_TEST(a_summary_that_is_wrong_is_replaced)
     write_some(1);
     kvt_pass(&t, KVT_SECOND);
     trees()->spaces[0].whole.tree.root.low++;
+    verify_soon();
     kvt_pass(&t, 2 * MINUTE);
     cr_assert_eq(trees()->stats.wrong, 1);
 }

@@ -3,6 +3,7 @@
  * the other tables, and the damage ends when the node has written the data again from other
  * replicas.
  */
+#include "engine/lsm/inspect/scrub.h"
 #include "sim/scale.h"
 #include "support/rot.h"
 #include "unit/engine/lsm/fixture.h"
@@ -355,7 +356,8 @@ DAMAGE_TEST(quarantined_files_are_deleted_when_disk_space_is_low)
 /* A scrub finds the missing ranges before a reader asks for one of the keys. */
 DAMAGE_TEST(scrub_finds_missing_ranges_before_a_reader)
 {
-    kvi_lsm_scrub_at at = {0, 0};
+    kvi_lsm_scrubber scrubber = {0};
+    uint64_t read;
 
     fill_levels();
     damage(deepest(), 0, 30);
@@ -364,7 +366,8 @@ DAMAGE_TEST(scrub_finds_missing_ranges_before_a_reader)
     engine_idle(&e);
     reopen();
     cr_assert_eq(kvi_lsm_lost_count(e.l), 0);
-    cr_assert(kvi_lsm_scrub(e.l, &at, 1));
+    cr_assert(kvi_lsm_scrubber_step(e.l, &scrubber, 1, &read));
+    kvi_lsm_scrubber_stop(&scrubber);
     engine_idle(&e);
     cr_assert_eq(kvi_lsm_lost_count(e.l), 1);
 }

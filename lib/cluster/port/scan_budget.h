@@ -1,0 +1,64 @@
+/*
+ * The I/O budget of a node's background scans, which build and verify Merkle trees, scrub tables,
+ * and look for tombstones and expired values. A scan reads in steps of KVI_SCAN_STEP_BYTES. It pays
+ * for each step with time, and no step begins until the earlier ones are paid for.
+ *
+ * 1. A step costs at least the time of its bytes at the rate of its kind.
+ * 2. It also costs a multiple of the time that it took, so the budget adapts to a slow or busy
+ *    disk. Scans may take all the time of an idle node, half of it beside requests, and an eighth
+ *    while requests wait (background.h, 3) or the disk is behind. Verification gets at most a
+ *    quarter.
+ * 3. Steps are ordinary jobs of the executor. They wait behind the jobs of requests and flushes,
+ *    and take turns with compactions. That wait counts as time that they took.
+ * 4. Verification waits for the other scans, but they do not wait for it. It slows to an eighth
+ *    while requests wait, trees are rebuilt or replicas are repaired.
+ * 5. No scan starves, because all that wait for the same time begin together.
+ *
+ * The budget changes only when a step ends, so the `due_ns` of a timer may ask it. Thread: the
+ * node's owner.
+ */
+#ifndef KVI_PORT_SCAN_BUDGET_H
+#define KVI_PORT_SCAN_BUDGET_H
+
+#include "cluster/port/cluster.h"
+#include "cluster/port/pager.h"
+
+#define KVI_SCAN_STEP_BYTES (size_t)(256u << 10)
+
+/* The rate limits, in bytes per second. */
+#define KVI_SCAN_REBUILD_RATE (UINT64_C(512) << 20)
+#define KVI_SCAN_GARBAGE_RATE (UINT64_C(64) << 20)
+#define KVI_SCAN_VERIFY_RATE  (UINT64_C(2) << 20)
+
+/* The time from a node's start to its first pass of verification, and the least time between the
+ * starts of two passes. */
+#define KVI_SCAN_VERIFY_FIRST_NS  (20 * KVI_SECOND_NS)
+#define KVI_SCAN_VERIFY_PERIOD_NS KVI_DAY_NS
+
+enum kvi_scan_kind {
+    KVI_SCAN_REBUILD, /* builds a Merkle tree that is needed */
+    KVI_SCAN_GARBAGE, /* looks for tombstones and expired values */
+    KVI_SCAN_VERIFY   /* checks tables or Merkle trees that are believed to be right */
+};
+
+/** Returns when the next step of this kind may begin. */
+static inline uint64_t kvi_scan_budget_due_ns(const kvi_cluster *c, enum kvi_scan_kind kind)
+{
+    return kvi_max_u64(c->scans.paid_ns, kind == KVI_SCAN_VERIFY ? c->scans.verify_paid_ns : 0);
+}
+
+/** Pays for a step that has ended now. */
+void kvi_scan_budget_pay(kvi_cluster *c, enum kvi_scan_kind kind, uint64_t began_ns,
+                         uint64_t bytes);
+
+/** Reads a page of at most `limit` entries as a step. `done` has to pay for it. */
+void kvi_scan_budget_read(const kvi_cluster *c, kvi_pager *p, kvi_effects *e, uint32_t limit,
+                          kvi_pager_done_fn *done);
+
+static inline void kvi_scan_budget_pay_page(kvi_cluster *c, enum kvi_scan_kind kind,
+                                            const kvi_pager *p)
+{
+    kvi_scan_budget_pay(c, kind, p->began_ns, p->entries.len);
+}
+
+#endif

@@ -1,0 +1,30 @@
+/*
+ * Scrubbing: reads tables only to find damage, while replicas still have the lost data. It reads a
+ * little at a time and bypasses the cache, so that it disturbs no other work.
+ *
+ * 1. A pass covers the tables that exist at its start, so it ends however fast others are written.
+ * 2. The index of a large table is longer than a step, so the scrubber keeps it between steps. It
+ *    keeps no file open, and no table from being deleted.
+ *
+ * One thread at a time.
+ */
+#ifndef KVI_LSM_SCRUB_H
+#define KVI_LSM_SCRUB_H
+
+#include "engine/lsm/lsm.h"
+
+/** The position of a pass. Zeroed: at its start. */
+typedef struct kvi_lsm_scrubber {
+    uint64_t table, last_table; /* file numbers */
+    uint32_t block;
+    struct kvi_sst_table_salvage *reader; /* of `table`, or NULL; owned */
+} kvi_lsm_scrubber;
+
+/** Reads about `bytes` more of one table, and sets *read to the bytes that it has read. Returns
+ *  false if the pass has ended; the next call starts another. Blocks on the disk. */
+bool kvi_lsm_scrubber_step(kvi_lsm *l, kvi_lsm_scrubber *s, uint64_t bytes, uint64_t *read);
+
+/** Ends the pass, and frees its memory. Must be called before the engine closes. */
+void kvi_lsm_scrubber_stop(kvi_lsm_scrubber *s);
+
+#endif
