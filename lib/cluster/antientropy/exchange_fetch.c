@@ -251,6 +251,7 @@ static void take_page(piece *p, const kvi_wire_scan_answer *m)
 {
     kvi_exchanges *all = p->exchange->all;
     kvi_replica *r = all->replica;
+    const kvi_tree expected = {.keys = p->density.keys, .bytes = p->density.bytes};
 
     p->exchange->held_bytes += p->items.len;
     all->stream.held_bytes += p->items.len;
@@ -259,7 +260,7 @@ static void take_page(piece *p, const kvi_wire_scan_answer *m)
                                 .generation = m->generation,
                                 .items = {m->items.count, kvi_buf_slice(&p->items)},
                                 .done = page_stored};
-    kvi_trees_expect(p->exchange->trees, p->space, p->token_from, p->density.keys);
+    kvi_trees_expect(p->exchange->trees, p->space, p->token_from, kvi_tree_weight(&expected));
     kvi_intake_add(&r->intake, &p->page);
 }
 

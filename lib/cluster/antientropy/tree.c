@@ -98,11 +98,11 @@ int kvi_tree_part(const kvi_tree *whole, const kvi_mem *mem, unsigned splits, ui
     return KV_OK;
 }
 
-unsigned kvi_tree_depth_for(uint64_t keys)
+unsigned kvi_tree_depth_for(uint64_t weight)
 {
     unsigned depth = 0;
 
-    while (depth < KVI_TREE_DEPTH_MAX && keys >> depth > KVI_TREE_BUCKET_KEYS)
+    while (depth < KVI_TREE_DEPTH_MAX && weight >> depth > KVI_TREE_BUCKET_KEYS)
         depth++;
     return depth;
 }

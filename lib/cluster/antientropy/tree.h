@@ -15,10 +15,11 @@
 #ifndef KVI_ANTIENTROPY_TREE_H
 #define KVI_ANTIENTROPY_TREE_H
 
+#include "cluster/port/scan_budget.h"
 #include "cluster/replica/sum.h"
 #include "system/base/mem.h"
 
-#define KVI_TREE_BUCKET_KEYS       64u /* most keys in a bucket, on average */
+#define KVI_TREE_BUCKET_KEYS       64u /* greatest weight of a bucket, on average */
 #define KVI_TREE_TOO_COARSE_FACTOR 4u  /* times this number, and the tree should be deeper */
 #define KVI_TREE_DEPTH_MAX         20u
 
@@ -64,13 +65,27 @@ static inline unsigned kvi_tree_part_depth(const kvi_tree *whole, unsigned split
     return whole->depth > splits ? whole->depth - splits : 0;
 }
 
-/** Returns the depth for this number of keys. */
-unsigned kvi_tree_depth_for(uint64_t keys);
+/** Returns the weight of the tree's objects (kvi_scan_weight()). No object weighs more than a
+ *  bucket, because no depth would divide it. */
+static inline uint64_t kvi_tree_weight(const kvi_tree *t)
+{
+    /* While a tree is built, it also counts removals of objects that the scan has not reached. */
+    uint64_t keys = t->keys <= INT64_MAX ? t->keys : 0;
+    uint64_t bytes = t->bytes <= INT64_MAX && !t->lacks_bytes ? t->bytes : 0;
+
+    return kvi_min_u64(kvi_scan_weight(keys, bytes), keys * KVI_TREE_BUCKET_KEYS);
+}
+
+/** Returns the depth for objects of this weight. */
+unsigned kvi_tree_depth_for(uint64_t weight);
 
 static inline bool kvi_tree_is_too_coarse(const kvi_tree *t)
 {
-    return t->depth < KVI_TREE_DEPTH_MAX &&
-           t->keys >> t->depth > (uint64_t)KVI_TREE_BUCKET_KEYS * KVI_TREE_TOO_COARSE_FACTOR;
+    const uint64_t most = (uint64_t)KVI_TREE_BUCKET_KEYS * KVI_TREE_TOO_COARSE_FACTOR;
+
+    /* Each write asks, so a cheaper upper bound of the weight comes first. */
+    return kvi_scan_weight(t->keys, t->bytes) >> t->depth > most &&
+           kvi_tree_weight(t) >> t->depth > most && t->depth < KVI_TREE_DEPTH_MAX;
 }
 
 #endif

@@ -133,17 +133,17 @@ KVI_FLATTEN void kvi_trees_updated(void *user, const kvi_update *u)
     }
 }
 
-void kvi_trees_expect(kvi_trees *t, uint32_t space_id, uint64_t token, uint64_t keys)
+void kvi_trees_expect(kvi_trees *t, uint32_t space_id, uint64_t token, uint64_t weight)
 {
     kvi_trees_space *space = kvi_trees_find_space(t, space_id);
     kvi_trees_slot *slot = space && !space->summarized ? slot_for(t, space, token) : NULL;
-    unsigned depth = kvi_tree_depth_for(keys);
+    unsigned depth = kvi_tree_depth_for(weight);
     kvi_tree deeper;
 
     if (!slot || !slot->known || slot->tree.keys > 0 || !kvi_sum_none(slot->tree.root) ||
         depth <= slot->tree.depth)
         return;
-    depth = kvi_trees_reserve(t, depth);
+    depth = kvi_trees_reserve(t, kvi_trees_fair_depth(t, space, depth));
     if (depth <= slot->tree.depth || kvi_tree_init(&deeper, t->mem, t->bits, depth) != KV_OK) {
         kvi_trees_release(t, kvi_tree_bytes(depth));
         return;

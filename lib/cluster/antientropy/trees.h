@@ -17,9 +17,11 @@
  *    once, and a build for any other reason counts. The first pass of a session begins at a random
  *    tree, so frequent restarts leave none out for ever.
  * 4. The trees use at most a sixteenth of the memory budget, and the sums of the summaries another.
- *    If that is too little, trees get fewer buckets, with more keys in each.
- * 5. The default keyspace has slots, and so has each one with more than KVI_TREES_SUMMARY_KEYS
- *    keys, as far as there is memory; larger keyspaces displace smaller ones.
+ *    If that is too little, trees get fewer buckets, with more keys in each. The trees of a
+ *    keyspace have the same limit, so those that are built first leave memory for the others.
+ * 5. The default keyspace has slots, and so has each one that weighs more than
+ *    KVI_TREES_SUMMARY_KEYS (kvi_tree_weight()), as far as there is memory; larger keyspaces
+ *    displace smaller ones.
  * 6. Lack of memory leaves no sum unknown. A sum that a summary cannot give is KVI_TREES_COARSE,
  *    and its range is compared key by key. So a keyspace without slots costs a scan whenever two
  *    replicas differ in it, and a scan in each exchange if its summary has no memory either.
@@ -180,9 +182,9 @@ static inline uint64_t kvi_trees_size_of(kvi_slice physical, kvi_slice object)
 /** Builds a tree again without waiting for its turn, because the caller needs what a saved tree
  *  lacks. */
 void kvi_trees_verify_soon(kvi_trees *t, kvi_trees_slot *slot);
-/** Gives the tree of a token's partition enough buckets for this number of keys, if it is empty.
+/** Gives the tree of a token's partition enough buckets for this weight, if it is empty.
  *  That saves the scan that would build it again when the keys have come. */
-void kvi_trees_expect(kvi_trees *t, uint32_t space, uint64_t token, uint64_t keys);
+void kvi_trees_expect(kvi_trees *t, uint32_t space, uint64_t token, uint64_t weight);
 /** A write has ended with an unknown outcome: the tree becomes unknown. */
 void kvi_trees_invalidate(kvi_trees *t, uint32_t space, uint64_t token);
 /** Does the same for each partition with a token from first to last. */
@@ -265,13 +267,16 @@ kvi_tree *kvi_trees_building(kvi_trees *t, const kvi_trees_space *space,
  *  for. Returns the depth. */
 unsigned kvi_trees_reserve(kvi_trees *t, unsigned depth);
 void kvi_trees_release(kvi_trees *t, size_t bytes);
+/** Returns the greatest depth, up to this one, that all trees of a keyspace could have (4). */
+unsigned kvi_trees_fair_depth(const kvi_trees *t, const kvi_trees_space *space, unsigned depth);
 
 /** Returns true if a keyspace with a summary should have slots, and there may be memory for
  *  them. */
 static inline bool kvi_trees_wants_slots(const kvi_trees_space *space)
 {
-    return !space->whole.low_memory && (space->space == KVI_RING_SPACE_DEFAULT ||
-                                        space->whole.tree.keys > KVI_TREES_SUMMARY_KEYS);
+    return !space->whole.low_memory &&
+           (space->space == KVI_RING_SPACE_DEFAULT ||
+            kvi_tree_weight(&space->whole.tree) > KVI_TREES_SUMMARY_KEYS);
 }
 /** Replace the summary of a keyspace by slots with unknown trees, or its slots by an unknown
  *  summary. The slots match the ring, and no run may go on with this keyspace. false: there is no

@@ -5,35 +5,35 @@
 
 #define DISPLACE_FACTOR 2u /* a keyspace takes the slots of one that is this many times smaller */
 
-/* Returns the number of keys of a keyspace with slots. UINT64_MAX: it has to keep its slots. */
-static uint64_t keys_in_slots(const kvi_trees_space *space)
+/* Returns the weight of a keyspace with slots. UINT64_MAX: it has to keep its slots. */
+static uint64_t weight_in_slots(const kvi_trees_space *space)
 {
-    uint64_t keys = 0;
+    uint64_t weight = 0;
 
     if (space->summarized || space->count == 0 || space->space == KVI_RING_SPACE_DEFAULT)
         return UINT64_MAX;
     for (uint32_t i = 0; i < space->count; i++) {
-        if (!space->slots[i].known)
+        if (!space->slots[i].known || space->slots[i].tree.lacks_bytes)
             return UINT64_MAX;
-        keys += space->slots[i].tree.keys;
+        weight += kvi_tree_weight(&space->slots[i].tree);
     }
-    return keys;
+    return weight;
 }
 
 /* Takes the slots from keyspaces that have become small. Returns the smallest one of the others
- * that could give them up, with *keys; NULL: there is none. */
-static kvi_trees_space *shrink(kvi_trees *t, uint64_t *keys)
+ * that could give them up, with *weight; NULL: there is none. */
+static kvi_trees_space *shrink(kvi_trees *t, uint64_t *weight)
 {
     kvi_trees_space *smallest = NULL;
 
-    *keys = UINT64_MAX;
+    *weight = UINT64_MAX;
     for (kvi_trees_space *space = t->spaces; space < t->spaces + t->count; space++) {
-        uint64_t has = keys_in_slots(space);
+        uint64_t has = weight_in_slots(space);
 
         if (has < KVI_TREES_SUMMARY_KEYS / 2) {
             kvi_trees_take_slots(t, space);
-        } else if (has < *keys) {
-            *keys = has;
+        } else if (has < *weight) {
+            *weight = has;
             smallest = space;
         }
     }
@@ -42,8 +42,8 @@ static kvi_trees_space *shrink(kvi_trees *t, uint64_t *keys)
 
 void kvi_trees_balance(kvi_trees *t)
 {
-    uint64_t keys;
-    kvi_trees_space *smallest = shrink(t, &keys), *largest = NULL;
+    uint64_t weight;
+    kvi_trees_space *smallest = shrink(t, &weight), *largest = NULL;
     size_t shares = 0;
 
     for (kvi_trees_space *space = t->spaces; space < t->spaces + t->count; space++) {
@@ -52,13 +52,13 @@ void kvi_trees_balance(kvi_trees *t)
         space->whole.low_memory = false;
         if (space->summary.lacks_shares && kvi_trees_summary_has_space(t, shares += KVI_RING_N_MAX))
             space->rescan = true;
-        if (kvi_trees_wants_slots(space) &&
-            (!largest || space->whole.tree.keys > largest->whole.tree.keys))
+        if (kvi_trees_wants_slots(space) && (!largest || kvi_tree_weight(&space->whole.tree) >
+                                                             kvi_tree_weight(&largest->whole.tree)))
             largest = space;
     }
     t->maybe_due = true;
     if (!largest || kvi_trees_give_slots(t, largest) || !smallest ||
-        keys >= largest->whole.tree.keys / DISPLACE_FACTOR)
+        weight >= kvi_tree_weight(&largest->whole.tree) / DISPLACE_FACTOR)
         return;
     kvi_trees_take_slots(t, smallest);
     largest->whole.low_memory = false;

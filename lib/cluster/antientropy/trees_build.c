@@ -5,7 +5,7 @@
  *
  * A run builds the trees of adjacent slots, so that many small partitions cost only one page.
  * Unknown trees come first, then trees that have outgrown their buckets, then all others in turn,
- * slowly, to verify them. The first page of a partition shows how many keys it has. If its tree was
+ * slowly, to verify them. The first pages of a partition show its weight. If its tree was
  * started with far too few buckets, the run ends there. The next run starts that tree with more. In
  * the same way the run for a summary ends when it shows that the keyspace should have slots.
  */
@@ -56,7 +56,11 @@ static unsigned depth_wanted(const kvi_trees_slot *slot)
 {
     if (slot->wanted_depth > 0)
         return slot->wanted_depth;
-    return slot->known ? kvi_tree_depth_for(slot->tree.keys) : DEPTH_FIRST;
+    if (!slot->known)
+        return DEPTH_FIRST;
+    /* The depth of a saved tree is all that shows the size of its values. */
+    return (unsigned)kvi_max_size(kvi_tree_depth_for(kvi_tree_weight(&slot->tree)),
+                                  slot->tree.lacks_bytes ? slot->tree.depth : 0);
 }
 
 /* Chooses the slots of a run: those from slot i of a keyspace on, up to the limits. */
@@ -239,7 +243,8 @@ static bool is_doubtful(kvi_trees *t, kvi_trees_slot *slot, const kvi_tree *buil
 static bool is_worse(const kvi_trees_slot *slot, const kvi_tree *built)
 {
     return slot->known && kvi_sum_eq(slot->tree.root, built->root) &&
-           built->depth < slot->tree.depth && built->depth < kvi_tree_depth_for(built->keys);
+           built->depth < slot->tree.depth &&
+           built->depth < kvi_tree_depth_for(kvi_tree_weight(built));
 }
 
 /* Completes the next tree of the run, and puts it to use. */
@@ -248,7 +253,7 @@ static void complete(kvi_trees *t)
     kvi_trees_run *run = &t->run;
     kvi_trees_slot *slot = slot_at(t, run->done);
     kvi_tree *built = &run->trees[run->done];
-    unsigned depth = kvi_tree_depth_for(built->keys);
+    unsigned depth = kvi_tree_depth_for(kvi_tree_weight(built));
 
     run->done++;
     t->stats.built++;
@@ -339,8 +344,8 @@ static bool too_coarse(kvi_trees *t, uint64_t token)
     unsigned bits = tree->bits, depth;
     uint64_t part = (bits > 0 ? token << bits : token) >> 48; /* scanned share, times 2^16 */
 
-    depth = kvi_tree_depth_for((tree->keys << 16) / (part + 1));
-    if (depth <= tree->depth + 1u || tree->keys < KVI_TREES_PAGE_KEYS / 2)
+    depth = kvi_tree_depth_for((kvi_tree_weight(tree) << 16) / (part + 1));
+    if (depth <= tree->depth + 1u || kvi_tree_weight(tree) < KVI_TREES_PAGE_KEYS / 2)
         return false;
     if (slot_at(t, t->run.done)->low_memory)
         return false;
@@ -349,12 +354,11 @@ static bool too_coarse(kvi_trees *t, uint64_t token)
 }
 
 /* Continues after a page of a summary. A keyspace that cannot be read gets slots, so that only the
- * damaged partitions stay unknown. `keys` may be below 0 during the run, because it includes
- * removals of objects that the scan has not reached. */
+ * damaged partitions stay unknown. */
 static void summary_page_done(kvi_trees *t, int err)
 {
     kvi_trees_space *space = space_of(t);
-    bool large = (int64_t)t->run.trees[0].keys > (int64_t)KVI_TREES_SUMMARY_KEYS;
+    bool large = kvi_tree_weight(&t->run.trees[0]) > KVI_TREES_SUMMARY_KEYS;
 
     if ((err ? !space->whole.known : large) && kvi_trees_give_slots(t, space)) {
         end_run(t, 0, 0);
@@ -430,7 +434,8 @@ static int begin_trees(kvi_trees *t)
     run->trees[0] = (kvi_tree){0}; /* for a summary */
     for (uint32_t i = 0; i < run->count; i++) {
         kvi_trees_slot *slot = slot_at(t, i);
-        unsigned wanted = depth_wanted(slot), depth = kvi_trees_reserve(t, wanted);
+        unsigned wanted = depth_wanted(slot);
+        unsigned depth = kvi_trees_reserve(t, kvi_trees_fair_depth(t, space_of(t), wanted));
         int err = kvi_tree_init(&run->trees[i], t->mem, bits, depth);
 
         if (err) {

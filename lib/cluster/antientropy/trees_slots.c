@@ -32,6 +32,16 @@ unsigned kvi_trees_reserve(kvi_trees *t, unsigned depth)
     return depth;
 }
 
+unsigned kvi_trees_fair_depth(const kvi_trees *t, const kvi_trees_space *space, unsigned depth)
+{
+    size_t share =
+        t->budget ? t->budget->limit / KVI_TREES_BUDGET_DIVISOR / space->count : SIZE_MAX;
+
+    while (depth > 0 && sizeof *space->slots + kvi_tree_bytes(depth) > share)
+        depth--;
+    return depth;
+}
+
 static void free_slot(kvi_trees *t, kvi_trees_slot *slot)
 {
     kvi_trees_release(t, kvi_tree_bytes(slot->tree.depth));

@@ -41,6 +41,13 @@ enum kvi_scan_kind {
     KVI_SCAN_VERIFY   /* checks tables or Merkle trees that are believed to be right */
 };
 
+/** Returns the *weight* of some objects, which is what a scan of them costs: their number, or their
+ *  KiB if that is more. Thresholds of scans count weight, so that they hold for any size of value. */
+static inline uint64_t kvi_scan_weight(uint64_t keys, uint64_t bytes)
+{
+    return kvi_max_u64(keys, bytes >> 10);
+}
+
 /** Returns when the next step of this kind may begin. */
 static inline uint64_t kvi_scan_budget_due_ns(const kvi_cluster *c, enum kvi_scan_kind kind)
 {
