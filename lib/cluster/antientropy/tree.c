@@ -12,7 +12,7 @@ int kvi_tree_init(kvi_tree *t, const kvi_mem *mem, unsigned bits, unsigned depth
 
     KVI_ASSERT(depth <= KVI_TREE_DEPTH_MAX && bits + depth < 64);
     if (depth > 0) {
-        buckets = kvi_mem_zalloc(mem, (size_t)1 << depth, sizeof *buckets);
+        buckets = kvi_mem_zalloc(mem, 1, kvi_tree_bytes(depth));
         if (!buckets)
             return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a Merkle tree of depth %u",
                                  depth);
@@ -28,6 +28,17 @@ void kvi_tree_deinit(kvi_tree *t, const kvi_mem *mem)
     t->depth = 0;
 }
 
+/* The depth is above 0. */
+static size_t bucket_of(const kvi_tree *t, uint64_t token)
+{
+    return (size_t)(token << t->bits >> (64 - t->depth));
+}
+
+static uint32_t *counts_of(const kvi_tree *t)
+{
+    return (uint32_t *)(t->buckets + ((size_t)1 << t->depth));
+}
+
 void kvi_tree_change(kvi_tree *t, uint64_t token, kvi_sum old, kvi_sum new)
 {
     kvi_sum change = kvi_sum_sub(new, old);
@@ -36,10 +47,33 @@ void kvi_tree_change(kvi_tree *t, uint64_t token, kvi_sum old, kvi_sum new)
     t->keys -= !kvi_sum_none(old);
     t->root = kvi_sum_add(t->root, change);
     if (t->depth > 0) {
-        kvi_sum *bucket = &t->buckets[token << t->bits >> (64 - t->depth)];
+        kvi_sum *bucket = &t->buckets[bucket_of(t, token)];
 
         *bucket = kvi_sum_add(*bucket, change);
     }
+}
+
+void kvi_tree_add_transient(kvi_tree *t, uint64_t token, int change)
+{
+    t->transient += (uint32_t)change;
+    if (t->depth > 0)
+        counts_of(t)[bucket_of(t, token)] += (uint32_t)change;
+}
+
+uint32_t kvi_tree_transient_at(const kvi_tree *t, uint64_t token)
+{
+    return t->depth > 0 ? counts_of(t)[bucket_of(t, token)] : t->transient;
+}
+
+void kvi_tree_take_counts(kvi_tree *t, const kvi_tree *coarse)
+{
+    KVI_ASSERT(coarse->depth < t->depth);
+    for (uint64_t i = 0; i >> t->depth == 0; i++)
+        counts_of(t)[i] = kvi_tree_transient_at(coarse, i << (64 - t->bits - t->depth));
+    t->transient = coarse->transient;
+    t->keys = coarse->keys;
+    t->bytes = coarse->bytes;
+    t->lacks_bytes = false;
 }
 
 kvi_sum kvi_tree_range(const kvi_tree *t, unsigned level, uint64_t index)
@@ -61,6 +95,7 @@ kvi_sum kvi_tree_range(const kvi_tree *t, unsigned level, uint64_t index)
 void kvi_tree_coarsen(kvi_tree *t, const kvi_mem *mem, unsigned depth)
 {
     kvi_sum *less;
+    uint32_t *counts;
 
     if (t->depth <= depth)
         return;
@@ -68,9 +103,12 @@ void kvi_tree_coarsen(kvi_tree *t, const kvi_mem *mem, unsigned depth)
         kvi_tree_deinit(t, mem);
         return;
     }
-    for (; t->depth > depth; t->depth--)
-        for (size_t i = 0; i < (size_t)1 << (t->depth - 1); i++)
+    for (counts = counts_of(t); t->depth > depth; t->depth--)
+        for (size_t i = 0; i < (size_t)1 << (t->depth - 1); i++) {
             t->buckets[i] = kvi_sum_add(t->buckets[2 * i], t->buckets[2 * i + 1]);
+            counts[i] = counts[2 * i] + counts[2 * i + 1];
+        }
+    memmove(counts_of(t), counts, sizeof *counts << depth);
     less = kvi_mem_resize(mem, t->buckets, kvi_tree_bytes(depth));
     if (less)
         t->buckets = less;

@@ -25,11 +25,14 @@
 
 typedef struct kvi_tree {
     uint8_t bits, depth;
-    bool lacks_bytes; /* `bytes` is unknown, because a saved tree does not have it */
+    bool lacks_bytes; /* `bytes` and the transient objects are unknown: a saved tree has neither */
+    uint32_t transient; /* number of transient objects (tombstones/transient.h) */
     uint64_t keys;
-    uint64_t bytes;   /* of the keys and objects; the owner of the tree keeps it up to date */
-    kvi_sum root;     /* sum of all objects */
-    kvi_sum *buckets; /* 2^depth; NULL if depth is 0: then the root is the only one */
+    uint64_t bytes; /* of the keys and objects; the owner of the tree keeps it up to date */
+    kvi_sum root;   /* sum of all objects */
+    /* 2^depth sums, followed by as many counts of transient objects. NULL if depth is 0: then the
+     * root is the only bucket. */
+    kvi_sum *buckets;
 } kvi_tree;
 
 /** Makes an empty tree. KV_ENOMEM. */
@@ -39,12 +42,19 @@ void kvi_tree_deinit(kvi_tree *t, const kvi_mem *mem);
 /** Returns the size of the buckets of this depth. */
 static inline size_t kvi_tree_bytes(unsigned depth)
 {
-    return depth > 0 ? sizeof(kvi_sum) << depth : 0;
+    return depth > 0 ? (sizeof(kvi_sum) + sizeof(uint32_t)) << depth : 0;
 }
 
 /** Replaces the sum `old` of one object by `new`; either may be none. The token belongs to the
  *  tree's partition. */
 void kvi_tree_change(kvi_tree *t, uint64_t token, kvi_sum old, kvi_sum new);
+
+/** Adds to the number of transient objects in the bucket of a token. */
+void kvi_tree_add_transient(kvi_tree *t, uint64_t token, int change);
+/** Returns that number, or an upper bound of it. */
+uint32_t kvi_tree_transient_at(const kvi_tree *t, uint64_t token);
+/** Gives a saved tree what it lacks, from a tree of the same objects with fewer buckets. */
+void kvi_tree_take_counts(kvi_tree *t, const kvi_tree *coarse);
 
 /** Returns the sum of a range within the tree's partition. level: at least bits, at most bits +
  *  depth. */

@@ -77,6 +77,7 @@ void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slic
     uint64_t growth = kvi_trees_size_of(physical, bytes) - kvi_trees_size_of(physical, found);
     uint64_t key_seed;
     kvi_sum old, new;
+    int transient;
 
     if (!slot)
         return;
@@ -88,9 +89,14 @@ void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slic
     key_seed = kvi_sum_key_seed(t->seed, physical);
     old = kvi_sum_with(key_seed, found);
     new = kvi_sum_with(key_seed, bytes);
+    transient = kvi_transient_is(bytes);
+    if (building || slot->tree.transient > 0)
+        transient -= kvi_transient_is(found);
     if (slot->known && seq > slot->since) {
         kvi_tree_change(&slot->tree, token, old, new);
         slot->tree.bytes += growth;
+        if (transient != 0)
+            kvi_tree_add_transient(&slot->tree, token, transient);
         if (space->summarized)
             change_summary(t, space, token, old, new);
         else if (kvi_tree_is_too_coarse(&slot->tree) && !slot->low_memory)
@@ -101,6 +107,7 @@ void kvi_trees_changed(kvi_trees *t, uint32_t space_id, uint64_t token, kvi_slic
     if (building) {
         kvi_tree_change(building, token, old, new);
         building->bytes += growth;
+        kvi_tree_add_transient(building, token, transient);
     }
 }
 

@@ -27,8 +27,9 @@
  *    replicas differ in it, and a scan in each exchange if its summary has no memory either.
  *
  * trees.c owns the trees, trees_slots.c adapts them to the ring, trees_balance.c decides which
- * keyspaces have slots, trees_build.c builds them, trees_save.c saves them when the node closes.
- * Used by replication alone; the node's owner thread.
+ * keyspaces have slots, trees_choose.c which trees are built next. trees_build.c builds them,
+ * trees_save.c saves them when the node closes, and trees_transient.c shows the scans for garbage
+ * where to read. Used by replication alone; the node's owner thread.
  */
 #ifndef KVI_ANTIENTROPY_TREES_H
 #define KVI_ANTIENTROPY_TREES_H
@@ -40,6 +41,7 @@
 #include "cluster/port/timer.h"
 #include "cluster/replica/intake.h"
 #include "cluster/replica/update.h"
+#include "cluster/tombstones/transient.h"
 #include "system/base/budget.h"
 #include "system/base/map.h"
 
@@ -48,7 +50,7 @@
 #define KVI_TREES_CELL_BITS      10u   /* a summary divides the tokens into 2^10 cells */
 
 /* The limits of a run: its trees, all their buckets together, and the keys of a page. A run that
- * verifies is slow and holds a snapshot, so it ends with the first tree after KVI_TREES_RUN_BYTES. */
+ * verifies is slow and holds a snapshot, so it ends with a tree after KVI_TREES_RUN_BYTES. */
 #define KVI_TREES_RUN_MAX     64u
 #define KVI_TREES_RUN_BUCKETS 65536u
 #define KVI_TREES_PAGE_KEYS   1024u
@@ -212,6 +214,9 @@ bool kvi_trees_is_summarized(const kvi_trees *t, uint32_t space);
  *  false: it may store some. A write that has not ended does not count. */
 bool kvi_trees_is_empty(const kvi_trees *t, uint32_t space, uint64_t first, uint64_t last);
 
+/** Returns the trees as an index for scans for garbage. It borrows t. */
+kvi_transient_index kvi_trees_transient_index(kvi_trees *t);
+
 /** Returns true if the regular exchanges with the node `with` include the partition. They do if
  *  reads ask both nodes for it. */
 bool kvi_trees_compares(const kvi_trees *t, uint64_t with, uint32_t space, uint32_t partition);
@@ -287,6 +292,15 @@ void kvi_trees_take_slots(kvi_trees *t, kvi_trees_space *space);
 /** trees_balance.c: takes the slots of keyspaces that have become small, and tries again what has
  *  failed for lack of memory. Called every KVI_TREES_BALANCE_NS, while there is no run. */
 void kvi_trees_balance(kvi_trees *t);
+
+/* trees_choose.c, while there is no run */
+
+/** Sets the slots of the next run. Returns false if none is due. */
+bool kvi_trees_choose_run(kvi_trees *t);
+/** Begins a pass of verification if its time has come and the last one is complete. */
+void kvi_trees_poll_pass(kvi_trees *t);
+/** Returns the depth with which to start building the tree of a slot. */
+unsigned kvi_trees_depth_wanted(const kvi_trees_slot *slot);
 
 /* trees_summary.c */
 

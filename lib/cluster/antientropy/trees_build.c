@@ -4,17 +4,14 @@
  *   a run: snapshot -> page -> page … -> its trees are known
  *
  * A run builds the trees of adjacent slots, so that many small partitions cost only one page.
- * Unknown trees come first, then trees that have outgrown their buckets, then all others in turn,
- * slowly, to verify them. The first pages of a partition show its weight. If its tree was
- * started with far too few buckets, the run ends there. The next run starts that tree with more. In
- * the same way the run for a summary ends when it shows that the keyspace should have slots.
+ * The first pages of a partition show its weight. If its tree was started with far too few buckets,
+ * the run ends there. The next run starts that tree with more. In the same way the run for a
+ * summary ends when it shows that the keyspace should have slots.
  */
 #include "cluster/antientropy/trees.h"
 #include "cluster/replica/key.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
-
-#define DEPTH_FIRST 3u /* of a tree about which nothing is known */
 
 static kvi_trees_space *space_of(const kvi_trees *t)
 {
@@ -39,110 +36,6 @@ kvi_tree *kvi_trees_building(kvi_trees *t, const kvi_trees_space *space, const k
     if (i < run->first + run->done || i >= run->first + run->count)
         return NULL;
     return &run->trees[i - run->first];
-}
-
-/* --- choosing slots -------------------------------------------------------------------------- */
-
-/* Returns true if a tree has to be verified, or else if it has to be built. */
-static bool is_due(const kvi_trees_slot *slot, bool verifies)
-{
-    if (verifies)
-        return slot->known && !slot->verified;
-    return !slot->known || slot->doubted || slot->awaited ||
-           (kvi_tree_is_too_coarse(&slot->tree) && !slot->low_memory);
-}
-
-static unsigned depth_wanted(const kvi_trees_slot *slot)
-{
-    if (slot->wanted_depth > 0)
-        return slot->wanted_depth;
-    if (!slot->known)
-        return DEPTH_FIRST;
-    /* The depth of a saved tree is all that shows the size of its values. */
-    return (unsigned)kvi_max_size(kvi_tree_depth_for(kvi_tree_weight(&slot->tree)),
-                                  slot->tree.lacks_bytes ? slot->tree.depth : 0);
-}
-
-/* Chooses the slots of a run: those from slot i of a keyspace on, up to the limits. */
-static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
-{
-    kvi_trees_space *space = &t->spaces[space_at];
-    kvi_trees_run *run = &t->run;
-    size_t buckets = 0;
-
-    run->space_at = space_at;
-    run->first = i;
-    run->count = run->done = 0;
-    run->summarizes = space->summarized;
-    run->verifies = verifies;
-    for (; i < space->count && run->count < t->run_max; i++) {
-        const kvi_trees_slot *slot = &space->slots[i];
-
-        buckets += (size_t)1 << depth_wanted(slot);
-        if (run->count > 0 && (buckets > KVI_TREES_RUN_BUCKETS || !is_due(slot, verifies)))
-            break;
-        run->count++;
-    }
-}
-
-/* Returns true if the summary of a keyspace has to be built. Gives the keyspace slots instead if it
- * has outgrown the summary. */
-static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, bool verifies)
-{
-    if (verifies)
-        return is_due(&space->whole, true);
-    if (!space->summarized || (kvi_trees_wants_slots(space) && kvi_trees_give_slots(t, space)))
-        return false;
-    return !space->whole.known || space->whole.doubted || space->rescan;
-}
-
-/* Chooses the next slots whose trees are due. Starts where the last run of its kind has ended, so
- * that a tree that fails repeatedly does not block the others. */
-static bool choose_next(kvi_trees *t, bool verifies)
-{
-    kvi_trees_position from = verifies ? t->verify_at : t->due_at;
-
-    for (uint32_t turn = 0; t->count > 0 && turn <= t->count; turn++, from.slot = 0) {
-        uint32_t s = (from.space + turn) % t->count;
-        kvi_trees_space *space = &t->spaces[s];
-
-        if (is_summary_due(t, space, verifies) && from.slot == 0) {
-            choose(t, s, 0, verifies);
-            return true;
-        }
-        for (uint32_t at = from.slot % (space->count + 1); at < space->count; at++)
-            if (is_due(&space->slots[at], verifies)) {
-                choose(t, s, at, verifies);
-                return true;
-            }
-    }
-    return false;
-}
-
-/* Chooses a run. A tree that cannot be read stays due, so verification has a turn after it. */
-static bool choose_run(kvi_trees *t)
-{
-    bool may_verify = t->maybe_unverified &&
-                      t->cluster->now_ns >= kvi_scan_budget_due_ns(t->cluster, KVI_SCAN_VERIFY);
-
-    if (t->failed && !t->run.verifies && t->maybe_unverified && choose_next(t, true))
-        return true;
-    t->failed = false;
-    t->maybe_due = t->maybe_due && choose_next(t, false);
-    if (t->maybe_due || !may_verify)
-        return t->maybe_due;
-    t->maybe_unverified = choose_next(t, true);
-    return t->maybe_unverified;
-}
-
-static void begin_pass(kvi_trees *t)
-{
-    t->pass_ns = t->cluster->now_ns + KVI_SCAN_VERIFY_PERIOD_NS;
-    for (kvi_trees_space *space = t->spaces; space < t->spaces + t->count; space++) {
-        space->whole.verified = false;
-        for (uint32_t i = 0; i < space->count; i++)
-            space->slots[i].verified = false;
-    }
 }
 
 /* Returns the kind of the run's next page. A run that verifies speeds up if it delays another. */
@@ -259,6 +152,8 @@ static void complete(kvi_trees *t)
     t->stats.built++;
     slot->wanted_depth = 0;
     note_verified(slot);
+    if (is_worse(slot, built) && slot->tree.lacks_bytes)
+        kvi_tree_take_counts(&slot->tree, built);
     if (is_doubtful(t, slot, built) || is_worse(slot, built)) {
         free_tree(t, built);
         return;
@@ -302,6 +197,18 @@ static void complete_summary(kvi_trees *t)
 
 /* --- pages ----------------------------------------------------------------------------------- */
 
+/* Returns the sum of the object. */
+static kvi_sum add_object(const kvi_trees *t, kvi_tree *tree, uint64_t token, kvi_slice physical,
+                          kvi_slice object)
+{
+    kvi_sum sum = kvi_sum_of(t->seed, physical, object);
+
+    kvi_tree_change(tree, token, (kvi_sum){0, 0}, sum);
+    kvi_tree_add_transient(tree, token, kvi_transient_is(object));
+    tree->bytes += kvi_trees_size_of(physical, object);
+    return sum;
+}
+
 static int add_page(kvi_trees *t, uint64_t *last_token)
 {
     kvi_trees_run *run = &t->run;
@@ -316,10 +223,8 @@ static int add_page(kvi_trees *t, uint64_t *last_token)
         if (err)
             return err;
         if (run->summarizes) {
-            kvi_sum none = {0, 0}, sum = kvi_sum_of(t->seed, physical, object);
+            kvi_sum none = {0, 0}, sum = add_object(t, run->trees, *last_token, physical, object);
 
-            kvi_tree_change(&run->trees[0], *last_token, none, sum);
-            run->trees[0].bytes += kvi_trees_size_of(physical, object);
             kvi_trees_summary_change(t, &run->summary, space_of(t)->placement, *last_token, none,
                                      sum);
             continue;
@@ -327,11 +232,8 @@ static int add_page(kvi_trees *t, uint64_t *last_token)
         partition = kvi_trees_partition(t, *last_token);
         while (run->done < run->count && slot_at(t, run->done)->partition < partition)
             complete(t);
-        if (run->done < run->count && slot_at(t, run->done)->partition == partition) {
-            kvi_tree_change(&run->trees[run->done], *last_token, (kvi_sum){0, 0},
-                            kvi_sum_of(t->seed, physical, object));
-            run->trees[run->done].bytes += kvi_trees_size_of(physical, object);
-        }
+        if (run->done < run->count && slot_at(t, run->done)->partition == partition)
+            (void)add_object(t, &run->trees[run->done], *last_token, physical, object);
     }
     return kvi_pager_resume(&run->pager, &page);
 }
@@ -434,7 +336,7 @@ static int begin_trees(kvi_trees *t)
     run->trees[0] = (kvi_tree){0}; /* for a summary */
     for (uint32_t i = 0; i < run->count; i++) {
         kvi_trees_slot *slot = slot_at(t, i);
-        unsigned wanted = depth_wanted(slot);
+        unsigned wanted = kvi_trees_depth_wanted(slot);
         unsigned depth = kvi_trees_reserve(t, kvi_trees_fair_depth(t, space_of(t), wanted));
         int err = kvi_tree_init(&run->trees[i], t->mem, bits, depth);
 
@@ -514,10 +416,8 @@ static void tick(void *module)
     } else if (now >= t->balance_ns) {
         t->balance_ns = now + KVI_TREES_BALANCE_NS;
         kvi_trees_balance(t);
-        if (now >= t->pass_ns && !choose_next(t, true))
-            begin_pass(t);
-        t->maybe_unverified = true; /* a split also makes such trees */
-    } else if (choose_run(t)) {
+        kvi_trees_poll_pass(t);
+    } else if (kvi_trees_choose_run(t)) {
         begin_run(t);
     }
 }

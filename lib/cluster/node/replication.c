@@ -17,13 +17,6 @@ static void set_hints(kvi_replication *r, const kvi_replication_config *config)
     h->on_counted = kvi_handoff_tick;
 }
 
-static bool is_empty(kvi_gc_scan *g, uint32_t space, uint64_t first, uint64_t last)
-{
-    const kvi_replication *r = KVI_CONTAINER_OF(g, kvi_replication, gc.garbage);
-
-    return kvi_trees_is_empty(&r->trees, space, first, last);
-}
-
 static void add_timers(kvi_replication *r)
 {
     kvi_timers *t = &r->timers;
@@ -68,7 +61,7 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
                        config->budget);
     config->cluster->transfer.rate = config->transfer_rate;
     kvi_gc_init(&r->gc, &r->replica, !config->collects);
-    r->gc.garbage.is_empty = is_empty;
+    r->gc.garbage.index = kvi_trees_transient_index(&r->trees);
     kvi_handoff_init(&r->handoff, &r->replica);
     kvi_relay_init(&r->relay, &r->replica, &r->exchange);
     kvi_incoming_init(&r->incoming, &r->replica, &r->exchange, &r->relay);

@@ -42,7 +42,7 @@ enum kvi_scan_kind {
 };
 
 /** Returns the *weight* of some objects, which is what a scan of them costs: their number, or their
- *  KiB if that is more. Thresholds of scans count weight, so that they hold for any size of value. */
+ *  KiB if that is more. Thresholds of scans count weight, so they hold for any size of value. */
 static inline uint64_t kvi_scan_weight(uint64_t keys, uint64_t bytes)
 {
     return kvi_max_u64(keys, bytes >> 10);

@@ -12,8 +12,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-static const kvi_backoff RESCAN = {.first_ns = KVI_GC_SCAN_PAUSE_NS,
-                                   .max_ns = KVI_GC_SCAN_PAUSE_MAX_NS};
+/* The pauses after a wasteful scan grow by their usual length for each such weight, up to a day. */
+#define PAUSE_WEIGHT 4096u
 
 _Static_assert(KVI_GC_GRACE_MS >= KVI_HLC_DRIFT_MAX_MS,
                "what has expired here has expired everywhere");
@@ -222,60 +222,85 @@ void kvi_gc_scan_follow(kvi_gc_scan *g)
 
 /* --- choosing a range ------------------------------------------------------------------------- */
 
-static int begin_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
+static void end_walk(kvi_gc_scan *g, bool through);
+
+/* Returns true if the scan of a range has begun, and false if it has nothing to read. */
+static bool begin_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
 {
     kvi_gc_scan_range *range = range_of(g, space, partition);
-    unsigned bits = kvi_ring_bits(g->cluster->ring);
-    uint64_t first = bits > 0 ? (uint64_t)partition << (64 - bits) : 0;
-    uint64_t last = first | (bits > 0 ? UINT64_MAX >> bits : UINT64_MAX);
-    int err =
-        kvi_key_range(&g->pager.from, &g->pager.to, space, first, kvi_slice_of(NULL, 0), last);
+    int err;
 
-    if (err)
-        return err;
+    g->cursor = kvi_transient_cursor_of(g->cluster->ring, space, partition);
     g->space = space;
     g->partition = partition;
-    g->seen = g->due = g->found = g->taken = 0;
+    g->seen = g->due = g->found = g->taken = g->seen_bytes = g->taken_bytes = 0;
     g->ripe_ms = INT64_MAX;
     g->walking = true;
     if (range) { /* changes from now on may be in a part that the scan has already passed */
         range->fresh = range->gone = 0;
-        range->noted = false;
+        range->noted = range->unread = false;
         range->ripe_ms = INT64_MAX;
     }
-    return KV_OK;
+    err = kvi_transient_next(&g->index, &g->cursor, &g->pager);
+    if (err)
+        end_walk(g, err == KV_ENOTFOUND);
+    return !err;
 }
 
-static bool is_due(const kvi_gc_scan *g, const kvi_gc_scan_range *range)
+bool kvi_gc_scan_is_pending(const kvi_gc_scan *g, uint32_t space, uint32_t partition, bool ripe)
 {
-    return range->ripe_ms <= g->cluster->wall_ms &&
-           kvi_retry_is_due(&range->rescan, g->cluster->now_ns) &&
-           (g->item_count == 0 || range->space == g->item_space);
+    uint64_t token = kvi_ring_first_token(g->cluster->ring, partition);
+
+    return g->index.is_pending(g->index.user, space, token,
+                               ripe || kvi_cluster_refuses_puts(g->cluster));
 }
 
+/* Forgets a range that has no garbage. */
+static void remove_range(kvi_gc_scan *g, kvi_gc_scan_range *range)
+{
+    set_count(g, range, 0);
+    kvi_map_remove(&g->ranges, id_of(range->space, range->partition));
+    kvi_mem_free(g->mem, range);
+}
+
+/* Returns true if a scan of the range was due and has begun. Otherwise the range may be gone. */
+static bool try_range(kvi_gc_scan *g, kvi_gc_scan_range *range)
+{
+    bool ripe = range->ripe_ms <= g->cluster->wall_ms;
+
+    if (!kvi_gc_scan_has_paused(&range->rescan, g->cluster))
+        return false;
+    if (range->ripe_ms == INT64_MAX && !range->unread) { /* it was kept for its pause */
+        remove_range(g, range);
+        return false;
+    }
+    return (ripe || range->unread) && (g->item_count == 0 || range->space == g->item_space) &&
+           !kvi_gc_scan_is_pending(g, range->space, range->partition, ripe) &&
+           begin_walk(g, range->space, range->partition);
+}
+
+/* Goes backwards, because the last range takes the place of one that is removed. */
 static bool choose_range(kvi_gc_scan *g)
 {
-    uint32_t count = kvi_map_count(&g->ranges);
+    for (uint32_t left = kvi_map_count(&g->ranges); left > 0; left--) {
+        uint32_t count = kvi_map_count(&g->ranges);
 
-    for (uint32_t i = 0; i < count; i++) {
-        const kvi_gc_scan_range *range = kvi_map_at(&g->ranges, (g->next + i) % count)->value;
-
-        if (!is_due(g, range))
-            continue;
-        g->next = (g->next + i + 1) % count;
-        return begin_walk(g, range->space, range->partition) == KV_OK;
+        g->last = (g->last > 0 && g->last <= count ? g->last : count) - 1;
+        if (try_range(g, kvi_map_at(&g->ranges, g->last)->value))
+            return true;
     }
     return false;
 }
 
-/* Returns true if there is no need to scan these partitions. */
-static bool is_empty(kvi_gc_scan *g, uint32_t space, uint32_t first, uint32_t last)
+/* Begins the first scan of a partition, or leaves it for later if the partition is pending. */
+static bool begin_first_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
 {
-    unsigned bits = kvi_ring_bits(g->cluster->ring);
+    kvi_gc_scan_range *range =
+        kvi_gc_scan_is_pending(g, space, partition, false) ? add_range(g, space, partition) : NULL;
 
-    return g->is_empty && bits > 0 &&
-           g->is_empty(g, space, (uint64_t)first << (64 - bits),
-                       (uint64_t)last << (64 - bits) | UINT64_MAX >> bits);
+    if (range)
+        range->unread = true;
+    return !range && begin_walk(g, space, partition);
 }
 
 /* Chooses the next partition for the first scan, of those that this node leads. */
@@ -290,19 +315,20 @@ static bool choose_first(kvi_gc_scan *g)
     for (; (next = kvi_ring_space_from(ring, g->first_space));
          g->first_space++, g->first_partition = 0) {
         uint32_t space = next->id;
+        uint64_t first = 0, last = UINT64_MAX;
 
         if (space != g->first_space)
             g->first_partition = 0;
         g->first_space = space;
-        if (is_empty(g, space, 0, partitions - 1))
+        if (g->first_partition == 0 && !g->index.find(g->index.user, space, &first, &last))
             continue;
         if (g->item_count > 0 && space != g->item_space)
             return false;
         while (g->first_partition < partitions) {
             uint32_t partition = g->first_partition++;
 
-            if (leads(g, partition) && !is_empty(g, space, partition, partition))
-                return begin_walk(g, space, partition) == KV_OK;
+            if (leads(g, partition) && begin_first_walk(g, space, partition))
+                return true;
         }
     }
     g->first_done = true;
@@ -355,10 +381,12 @@ static int check_object(kvi_gc_scan *g, kvi_object *o, kvi_slice physical, kvi_s
     if (err)
         return err;
     g->seen++;
+    g->seen_bytes += object.len;
     if (o->count > 1 && g->found_siblings)
         g->found_siblings(g, o);
     ripe = ripe_ms(g, space, o);
     g->due += ripe != INT64_MAX;
+    g->taken_bytes += ripe <= g->cluster->wall_ms ? object.len : 0;
     g->found += end_ms(o) <= g->cluster->wall_ms;
     if (ripe <= g->cluster->wall_ms && kvi_cluster_is_strong(g->cluster, space) &&
         kvi_gc_has_value(o)) {
@@ -391,23 +419,43 @@ static int check_page(kvi_gc_scan *g, bool *more)
     return err ? err : kvi_pager_resume(&g->pager, &page);
 }
 
+bool kvi_gc_scan_pause(kvi_retry *rescan, uint64_t now_ns, uint64_t weight, bool paid_off)
+{
+    bool wasteful = weight > KVI_GC_SCAN_PAGE_KEYS && !paid_off;
+    uint64_t scale = kvi_min_u64(1 + weight / PAUSE_WEIGHT, KVI_DAY_NS / KVI_GC_SCAN_PAUSE_MAX_NS);
+    const kvi_backoff pauses = {.first_ns = KVI_GC_SCAN_PAUSE_NS,
+                                .max_ns = KVI_GC_SCAN_PAUSE_MAX_NS};
+
+    if (!wasteful)
+        kvi_retry_reset(rescan);
+    kvi_retry_tried(rescan, pauses, now_ns);
+    if (wasteful)
+        rescan->due_ns = now_ns + scale * rescan->pause_ns;
+    return wasteful;
+}
+
+bool kvi_gc_scan_has_paused(const kvi_retry *rescan, const kvi_cluster *c)
+{
+    return kvi_retry_is_due(rescan, c->now_ns) ||
+           (c->now_ns >= rescan->sent_ns + rescan->pause_ns && kvi_cluster_refuses_puts(c));
+}
+
 /* Ends the scan of a range. through: the scan was completed, not given up. */
 static void end_walk(kvi_gc_scan *g, bool through)
 {
     kvi_gc_scan_range *range = range_of(g, g->space, g->partition);
-    bool worth = !through || g->seen <= KVI_GC_SCAN_PAGE_KEYS ||
-                 g->taken * KVI_GC_SCAN_WORTH_FACTOR >= g->seen;
-    uint64_t known;
+    uint64_t weight = kvi_scan_weight(g->seen, g->seen_bytes), known;
+    bool paid_off = kvi_scan_weight(g->taken, g->taken_bytes) * KVI_GC_SCAN_WORTH_FACTOR >= weight;
+    bool wasteful;
 
     g->walking = false;
     if (!range && g->due > 0)
         range = add_range(g, g->space, g->partition);
     if (!range)
         return;
-    if (through && g->due == 0 && !range->noted) {
-        set_count(g, range, 0);
-        kvi_map_remove(&g->ranges, id_of(g->space, g->partition));
-        kvi_mem_free(g->mem, range);
+    wasteful = kvi_gc_scan_pause(&range->rescan, g->cluster->now_ns, weight, paid_off || !through);
+    if (through && g->due == 0 && !range->noted && !wasteful) {
+        remove_range(g, range);
         return;
     }
     known = g->found + range->fresh;
@@ -417,9 +465,6 @@ static void end_walk(kvi_gc_scan *g, bool through)
         range->ripe_ms = g->cluster->wall_ms;
     else
         range->ripe_ms = g->ripe_ms < range->ripe_ms ? g->ripe_ms : range->ripe_ms;
-    if (worth)
-        kvi_retry_reset(&range->rescan);
-    kvi_retry_tried(&range->rescan, RESCAN, g->cluster->now_ns);
 }
 
 static void next_page(kvi_gc_scan *g);
@@ -449,8 +494,10 @@ static void page_done(kvi_store_scan *scan)
     kvi_scan_budget_pay_page(g->cluster, KVI_SCAN_GARBAGE, &g->pager);
     if (!err)
         err = check_page(g, &more);
-    if (err || !more)
-        end_walk(g, !err);
+    if (!err && !more)
+        err = kvi_transient_next(&g->index, &g->cursor, &g->pager);
+    if (err)
+        end_walk(g, err == KV_ENOTFOUND);
     if (err == KV_ECANCELED) { /* the store is closing */
         g->gathering = false;
         g->item_count = 0;

@@ -9,12 +9,11 @@
  *    that has it judges by its own clock, so a single wrong clock cannot cause a removal. Pruning
  *    depends on no clock: it waits for a pause between writes, because all nodes must have the same
  *    object.
- * 2. Ranges with garbage are recorded when it is written, and found by one slow scan after each
- *    start, which skips ranges that are known to be empty. So a partition without garbage costs
- *    nothing.
+ * 2. Ranges with garbage are recorded when it is written, and found by a first scan after each
+ *    start. Scans read only where transient objects are (transient.h), so other data costs nothing.
  * 3. A range is scanned when an object in it should be ripe. The cost stays in proportion to the
- *    result: if a scan of more than a page has read over KVI_GC_SCAN_WORTH_FACTOR times as many
- *    objects as it has taken, the pause before the next one doubles.
+ *    result: if a scan has read much and taken little, the pause before the next one grows
+ *    (kvi_gc_scan_pause()).
  * 4. Garbage that does not fit into a batch is left for the next one, and the scan continues from
  *    there.
  * 5. In a ring with bounded preference lists a batch has keys of one partition only. So a member
@@ -30,11 +29,11 @@
 #include "cluster/port/scan_budget.h"
 #include "cluster/replica/update.h"
 #include "cluster/tombstones/expiry.h"
+#include "cluster/tombstones/transient.h"
 #include "system/base/map.h"
 #include "system/base/retry.h"
 
 #define KVI_GC_GRACE_MS           (10 * KVI_MINUTE_MS)
-#define KVI_GC_PRUNE_ACTORS       8u /* replaced actors from which a vector is pruned */
 #define KVI_GC_PRUNE_PAUSE_MS     (10 * KVI_SECOND_MS) /* after an object's last write */
 #define KVI_GC_BATCH_KEYS         256u                 /* keys of a batch */
 #define KVI_GC_BATCH_BYTES        (size_t)(256u << 10) /* of these keys; the last may exceed it */
@@ -54,6 +53,7 @@ typedef struct kvi_gc_scan_range {
     uint64_t count;       /* objects without a value: those of the last scan, and changes since */
     uint64_t fresh, gone; /* added and removed since the last scan began */
     bool noted;           /* something that is garbage, or will be, was written since then */
+    bool unread;          /* the first scan has left it out, because it was pending */
     int64_t ripe_ms;      /* nothing is ripe before this time */
     kvi_retry rescan;
 } kvi_gc_scan_range;
@@ -64,7 +64,7 @@ typedef struct kvi_gc_scan {
     kvi_cluster *cluster;
     kvi_map ranges; /* space << 32 | partition -> kvi_gc_scan_range */
     uint64_t count; /* of all ranges */
-    uint32_t next;  /* index of the range to check first */
+    uint32_t last;  /* index of the range that was checked last */
     uint64_t epoch; /* of the ring that `led` is for */
     uint64_t led;   /* digest of the partitions that this node leads */
 
@@ -77,8 +77,10 @@ typedef struct kvi_gc_scan {
     bool gathering, walking, scanning;
     uint32_t space, partition;
     uint64_t seen, due, found, taken; /* objects: read; ripe some day; without a value; taken */
-    int64_t ripe_ms;                  /* when the next of those not taken is ripe */
+    uint64_t seen_bytes, taken_bytes;
+    int64_t ripe_ms; /* when the next of those not taken is ripe */
     uint64_t resume_ns;
+    kvi_transient_cursor cursor;
     kvi_pager pager;
 
     /* The batch: garbage of one keyspace, from one or several ranges. */
@@ -90,16 +92,27 @@ typedef struct kvi_gc_scan {
     kvi_expiry expiry;
     /** Takes an object with siblings, which may expire one by one (sweep.h, 3). May be NULL. */
     void (*found_siblings)(struct kvi_gc_scan *g, const kvi_object *o);
-    /** Returns true if this node is known to store no object with these tokens. May be NULL. */
-    bool (*is_empty)(struct kvi_gc_scan *g, uint32_t space, uint64_t first, uint64_t last);
+    kvi_transient_index index;
 } kvi_gc_scan;
 
-/** budget: the memory budget of the store; 0: none. The caller sets `gathered` and initializes
- *  `expiry` afterwards. */
+/** budget: the memory budget of the store; 0: none. The caller sets `gathered` and `index`, and
+ *  initializes `expiry` afterwards. */
 void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
                       kvi_cluster *cluster, size_t budget);
 /** No scan may be in progress. */
 void kvi_gc_scan_deinit(kvi_gc_scan *g);
+
+/** Returns true if the scan of a partition has to wait (transient.h, 2). The wait is short if it
+ *  is known to have a ripe object, or if the disk is full. */
+bool kvi_gc_scan_is_pending(const kvi_gc_scan *g, uint32_t space, uint32_t partition, bool ripe);
+
+/** Starts the pause after a scan of a range that has read objects of this weight
+ *  (kvi_scan_weight()). The scan is *wasteful* if that is more than a page of keys, and it has not
+ *  paid off by 1 / KVI_GC_SCAN_WORTH_FACTOR. Then the pause doubles, and is longer for more weight.
+ *  Returns true if the scan was wasteful. */
+bool kvi_gc_scan_pause(kvi_retry *rescan, uint64_t now_ns, uint64_t weight, bool paid_off);
+/** Returns true if that pause is over. On a full disk, weight does not lengthen it. */
+bool kvi_gc_scan_has_paused(const kvi_retry *rescan, const kvi_cluster *c);
 
 /** Returns true if o, which is not empty, may be removed. */
 bool kvi_gc_is_removable(const kvi_object *o, int64_t wall_ms);

@@ -7,9 +7,6 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-static const kvi_backoff SWEEP_AGAIN = {.first_ns = KVI_GC_SCAN_PAUSE_NS,
-                                        .max_ns = KVI_GC_SCAN_PAUSE_MAX_NS};
-
 static void sweep_updated(void *user, const kvi_update *u);
 
 void kvi_sweep_init(kvi_sweep *s, kvi_replica *r, kvi_gc_scan *garbage, const uint64_t *blocked_by)
@@ -263,7 +260,7 @@ static void sweep_object(kvi_sweep *s, kvi_object *o, uint64_t token, kvi_slice 
     bool sibling = has_siblings(s, s->space, o);
     int64_t ripe = first_ripe_ms(o);
 
-    if (s->whole && !kvi_gc_has_value(o))
+    if (s->counts && !kvi_gc_has_value(o))
         add_tombstone(s, s->space, partition);
     if (ripe > c->wall_ms || (!s->held && !sibling)) {
         kvi_sweep_note(s, s->space, partition, o);
@@ -323,24 +320,60 @@ static void sweep_page_done(kvi_store_scan *scan)
     kvi_pager_free_page(&s->pager);
 }
 
-/* range: NULL for the whole keyspace. Returns false if there is no memory. */
-static bool begin_scan(kvi_sweep *s, uint32_t space, kvi_sweep_range *range)
+/* Sets the cursor of the first sweep to the partitions from s->partition up to the next pending
+ * one, which it leaves for later. */
+static void next_partitions(kvi_sweep *s)
 {
     const kvi_ring *ring = s->replica->cluster->ring;
-    uint64_t first = range ? kvi_ring_first_token(ring, range->partition) : 0;
-    uint64_t last = first | UINT64_MAX >> (range ? kvi_ring_bits(ring) : 0);
 
-    if (kvi_key_range(&s->pager.from, &s->pager.to, space, first, kvi_slice_of(NULL, 0), last))
-        return false;
-    s->walking = s->more = s->pager.scan.around = true;
+    s->cursor.first = kvi_ring_first_token(ring, s->partition);
+    s->cursor.ended = true;
+    while (s->partition >> kvi_ring_bits(ring) == 0) {
+        uint32_t partition = s->partition++;
+        kvi_sweep_range *range = kvi_gc_scan_is_pending(s->garbage, s->space, partition, false)
+                                     ? need_range(s, s->space, partition)
+                                     : NULL;
+
+        if (range) {
+            range->unread = true;
+            return;
+        }
+        s->cursor.last = kvi_transient_cursor_of(ring, s->space, partition).last;
+        s->cursor.ended = false;
+    }
+}
+
+/* Moves the pager to the next span of the scan. KV_ENOTFOUND: there is none. KV_ENOMEM. */
+static int next_span(kvi_sweep *s)
+{
+    int err;
+
+    while ((err = kvi_transient_next(&s->garbage->index, &s->cursor, &s->pager)) == KV_ENOTFOUND &&
+           s->whole && s->partition >> kvi_ring_bits(s->replica->cluster->ring) == 0)
+        next_partitions(s);
+    s->more = !err;
+    return err;
+}
+
+/* range: NULL for the whole keyspace. */
+static void begin_scan(kvi_sweep *s, uint32_t space, kvi_sweep_range *range)
+{
+    s->cursor = (kvi_transient_cursor){.space = space, .ended = true};
+    kvi_buf_clear(&s->pager.from);
+    s->walking = s->pager.scan.around = true;
+    s->more = false;
+    s->counts = !range || range->unread;
+    s->partition = range ? range->partition : 0;
     s->whole = !range;
     s->space = space;
     s->seen = s->seen_bytes = 0;
-    if (range) { /* the scan and the updates note again what is left */
-        s->partition = range->partition;
-        range->ripe_ms = range->sibling_ms = INT64_MAX;
-    }
-    return true;
+    if (!range)
+        return;
+    s->cursor = kvi_transient_cursor_of(s->replica->cluster->ring, space, s->partition);
+    if (range->unread)
+        set_tombstones(s, range, 0, range->acts);
+    range->unread = false;
+    range->ripe_ms = range->sibling_ms = INT64_MAX; /* the scan and the updates note what is left */
 }
 
 static void end_scan(kvi_sweep *s)
@@ -352,14 +385,13 @@ static void end_scan(kvi_sweep *s)
         s->first_space = s->space + 1;
     if (s->whole || !range)
         return;
-    if (s->seen <= KVI_GC_SCAN_PAGE_KEYS ||
-        range->freed_bytes >= s->seen_bytes / KVI_GC_SCAN_WORTH_FACTOR)
-        kvi_retry_reset(&range->rescan);
+    (void)kvi_gc_scan_pause(&range->rescan, s->replica->cluster->now_ns,
+                            kvi_scan_weight(s->seen, s->seen_bytes),
+                            range->freed_bytes >= s->seen_bytes / KVI_GC_SCAN_WORTH_FACTOR);
     range->freed_bytes = 0;
-    kvi_retry_tried(&range->rescan, SWEEP_AGAIN, s->replica->cluster->now_ns);
 }
 
-static bool choose_scan(kvi_sweep *s)
+static void choose_scan(kvi_sweep *s)
 {
     const kvi_cluster *c = s->replica->cluster;
     uint32_t count = kvi_map_count(&s->ranges);
@@ -368,20 +400,23 @@ static bool choose_scan(kvi_sweep *s)
         const kvi_ring_space *space = kvi_ring_space_from(c->ring, s->first_space);
 
         s->follows = true;
-        if (space)
-            return begin_scan(s, space->id, NULL);
+        if (space) {
+            begin_scan(s, space->id, NULL);
+            return;
+        }
         s->first_done = true;
     }
     for (uint32_t i = 0; i < count; i++) {
         kvi_sweep_range *range = kvi_map_at(&s->ranges, (s->next + i) % count)->value;
+        bool ripe = (s->held ? range->ripe_ms : range->sibling_ms) <= c->wall_ms;
 
-        if ((s->held ? range->ripe_ms : range->sibling_ms) > c->wall_ms ||
-            !kvi_retry_is_due(&range->rescan, c->now_ns))
+        if (!(ripe || (s->held && range->unread)) || !kvi_gc_scan_has_paused(&range->rescan, c) ||
+            kvi_gc_scan_is_pending(s->garbage, range->space, range->partition, ripe))
             continue;
         s->next = (s->next + i + 1) % count;
-        return begin_scan(s, range->space, range);
+        begin_scan(s, range->space, range);
+        return;
     }
-    return false;
 }
 
 /* --- time ------------------------------------------------------------------------------------- */
@@ -445,7 +480,8 @@ static void check_held(kvi_sweep *s)
         kvi_sweep_range *range = kvi_map_at(&s->ranges, i)->value;
 
         if (!kvi_ring_space_of(c->ring, range->space) ||
-            (range->tombstones == 0 && range->ripe_ms == INT64_MAX && !s->walking))
+            (range->tombstones == 0 && range->ripe_ms == INT64_MAX && !range->unread &&
+             !s->walking))
             remove_range(s, range);
         else if (s->held)
             set_tombstones(s, range, range->tombstones, acts_for(s, range));
@@ -470,6 +506,7 @@ static void sweep_tick(void *module)
 {
     kvi_sweep *s = module;
     kvi_replica *r = s->replica;
+    int err;
 
     follow_owners(s);
     if (r->cluster->now_ns >= s->poll_ns)
@@ -478,14 +515,21 @@ static void sweep_tick(void *module)
         s->resume_ns = r->cluster->now_ns + KVI_EXPIRY_POLL_NS;
         return;
     }
-    if (s->walking && !s->more)
+    if (!s->walking) {
+        choose_scan(s);
+        return;
+    }
+    err = s->more ? KV_OK : next_span(s);
+    if (err == KV_ENOTFOUND) {
         end_scan(s);
-    if (!s->walking && !choose_scan(s))
-        return;
-    if (r->cluster->now_ns < kvi_scan_budget_due_ns(r->cluster, KVI_SCAN_GARBAGE))
-        return;
-    s->reading = true;
-    kvi_scan_budget_read(r->cluster, &s->pager, r->effects, KVI_SWEEP_PAGE_KEYS, sweep_page_done);
+        choose_scan(s);
+    } else if (err) {
+        s->resume_ns = r->cluster->now_ns + KVI_SWEEP_POLL_NS;
+    } else {
+        s->reading = true;
+        kvi_scan_budget_read(r->cluster, &s->pager, r->effects, KVI_SWEEP_PAGE_KEYS,
+                             sweep_page_done);
+    }
 }
 
 const kvi_timer kvi_sweep_timer = {.due_ns = sweep_due_ns, .run = sweep_tick};

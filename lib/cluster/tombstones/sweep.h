@@ -13,10 +13,10 @@
  *    this node keeps hints. The sweep starts after that has lasted for KVI_SWEEP_HELD_NS, so it
  *    costs a healthy cluster nothing. The exception is an expired value with siblings, which no
  *    collection would remove. It is stripped at any time.
- * 4. The first sweep reads all objects of this node. From then on the node follows its updates, and
- *    reads only partitions in which a value is ripe. It starts again when partitions have moved. If
- *    a scan of more than a page has read over KVI_GC_SCAN_WORTH_FACTOR times as many bytes as were
- *    freed in its partition, the pause before the next one doubles.
+ * 4. The first sweep reads the transient objects of this node (transient.h). From then on the node
+ *    follows its updates, and reads them only in partitions in which a value is ripe. It starts
+ *    again when partitions have moved. If a scan has read many more bytes than were freed in its
+ *    partition, the pause before the next one grows (kvi_gc_scan_pause()).
  * 5. The first reachable primary of a partition *acts* for it: it counts the tombstones, and ends
  *    the values of strong keyspaces. So each partition counts once, also if its owner is away.
  *
@@ -35,6 +35,7 @@
 typedef struct kvi_sweep_range {
     uint32_t space, partition;
     bool acts;            /* this node acts for it (5) */
+    bool unread;          /* the first sweep has left it out, because it was pending */
     uint64_t tombstones;  /* objects without a value; an estimate */
     uint64_t freed_bytes; /* by updates since the last scan has ended */
     int64_t ripe_ms;      /* no value is ripe before this time */
@@ -61,11 +62,14 @@ typedef struct kvi_sweep {
     uint32_t first_space;
 
     /* The current scan: of a keyspace in the first sweep, otherwise of one range. */
-    bool walking, whole, reading, more;
+    bool walking, whole, reading;
+    bool more;   /* the pager has not reached the end of its span */
+    bool counts; /* the scan counts the tombstones, because it is their first one */
     uint32_t space, partition;
     uint64_t seen, seen_bytes;
     uint32_t updates; /* in progress */
     uint64_t resume_ns;
+    kvi_transient_cursor cursor;
     kvi_pager pager;
 } kvi_sweep;
 

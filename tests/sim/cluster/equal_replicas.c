@@ -64,6 +64,17 @@ static void look_at_key(look *l, unsigned machine, uint32_t space, kvi_slice key
     kvi_buf_deinit(&other);
 }
 
+/* The scans for garbage read only where the trees have counted transient objects. */
+static void look_at_index(look *l, unsigned machine, uint32_t space, uint64_t token, kvi_slice key)
+{
+    const kvi_transient_index *index =
+        &kvi_node_replication(l->cluster->machines[machine].db->store->node)->gc.garbage.index;
+    uint64_t last = token;
+
+    if (!index->find(index->user, space, &token, &last))
+        note(l, "no scan for garbage would find", machine, machine, key);
+}
+
 static void look_at_machine(look *l, unsigned machine)
 {
     kvi_lsm *lsm = l->cluster->machines[machine].db->store->lsm;
@@ -78,8 +89,11 @@ static void look_at_machine(look *l, unsigned machine)
         uint64_t token;
         uint32_t space;
 
-        if (kvi_key_parse_data(e.key, &space, &token, &key) == KV_OK)
-            look_at_key(l, machine, space, key, e.value);
+        if (kvi_key_parse_data(e.key, &space, &token, &key) != KV_OK)
+            continue;
+        look_at_key(l, machine, space, key, e.value);
+        if (l->why && kvi_transient_is(e.value))
+            look_at_index(l, machine, space, token, key);
     }
     kvi_lsm_iter_close(it);
 }

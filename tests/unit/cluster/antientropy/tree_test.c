@@ -94,6 +94,39 @@ TREE_TEST(trees_of_any_depth_have_the_same_sum_for_a_range)
     kvi_tree_deinit(&none, &mem);
 }
 
+TREE_TEST(transient_objects_stay_counted_at_another_depth)
+{
+    uint64_t tokens[12];
+    kvi_tree built, flat, saved;
+    kvt_rng r;
+
+    kvt_rng_init(&r, 3);
+    OK(kvi_tree_init(&built, &mem, BITS, 8));
+    OK(kvi_tree_init(&flat, &mem, BITS, 5));
+    OK(kvi_tree_init(&saved, &mem, BITS, 7));
+    for (unsigned i = 0; i < 12; i++) {
+        tokens[i] = any_token(&r);
+        kvi_tree_add_transient(&built, tokens[i], 1);
+        kvi_tree_add_transient(&flat, tokens[i], 1);
+    }
+    kvi_tree_coarsen(&built, &mem, 5);
+    kvi_tree_take_counts(&saved, &built);
+    for (unsigned i = 0; i < 500; i++) {
+        uint64_t token = any_token(&r);
+
+        cr_assert_eq(kvi_tree_transient_at(&built, token), kvi_tree_transient_at(&flat, token));
+        cr_assert_eq(kvi_tree_transient_at(&saved, token), kvi_tree_transient_at(&flat, token));
+    }
+    for (unsigned i = 0; i < 12; i++) {
+        cr_assert_gt(kvi_tree_transient_at(&saved, tokens[i]), 0);
+        kvi_tree_add_transient(&saved, tokens[i], -1);
+    }
+    cr_assert_eq(saved.transient, 0);
+    kvi_tree_deinit(&built, &mem);
+    kvi_tree_deinit(&flat, &mem);
+    kvi_tree_deinit(&saved, &mem);
+}
+
 TREE_TEST(a_tree_has_buckets_for_its_keys)
 {
     kvi_tree t = {.bits = BITS};

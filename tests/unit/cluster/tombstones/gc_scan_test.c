@@ -40,3 +40,43 @@ Test(tombstones_gc_scan, tombstone_with_a_future_stamp_stays_until_then)
     cr_assert_not(ripe(true, NOW + YEAR_MS, NOW + YEAR_MS));
     cr_assert(ripe(true, NOW + YEAR_MS, NOW + YEAR_MS + KVI_GC_GRACE_MS));
 }
+
+/* Returns the scans of a range in a week, if something in it is always ripe. */
+static unsigned scans_in_a_week(uint64_t keys, uint64_t bytes, bool paid_off)
+{
+    kvi_retry rescan = {0};
+    unsigned scans = 0;
+
+    for (; rescan.due_ns < 7 * KVI_DAY_NS; scans++)
+        (void)kvi_gc_scan_pause(&rescan, rescan.due_ns, kvi_scan_weight(keys, bytes), paid_off);
+    return scans;
+}
+
+Test(tombstones_gc_scan, wasteful_scans_get_rarer_with_their_bytes)
+{
+    const unsigned most = 7 * KVI_DAY_NS / KVI_GC_SCAN_PAUSE_NS;
+
+    cr_assert_eq(scans_in_a_week(100, 100 << 20, true), most);
+    cr_assert_eq(scans_in_a_week(100, 10000, false), most);
+    cr_assert_leq(scans_in_a_week(100, 2 << 20, false), 7 * 24 + 7);
+    cr_assert_leq(scans_in_a_week(100, 100 << 20, false), 7 + 7);
+    cr_assert_geq(scans_in_a_week(100, UINT64_C(100) << 30, false), 7);
+}
+
+static bool is_full(void *user)
+{
+    return user != NULL;
+}
+
+Test(tombstones_gc_scan, full_disk_shortens_the_pause)
+{
+    static kvi_cluster c = {.now_ns = KVI_GC_SCAN_PAUSE_NS, .refuses_puts = is_full};
+    kvi_retry rescan = {0};
+
+    cr_assert(kvi_gc_scan_pause(&rescan, 0, 1000000, false));
+    cr_assert_not(kvi_gc_scan_has_paused(&rescan, &c));
+    c.user = &c;
+    cr_assert(kvi_gc_scan_has_paused(&rescan, &c));
+    c.now_ns--;
+    cr_assert_not(kvi_gc_scan_has_paused(&rescan, &c));
+}

@@ -1,0 +1,112 @@
+/*
+ * Chooses the trees of the next run; see trees.h for the contract. Trees that are unknown, awaited
+ * or have outgrown their buckets come first. Then all others are verified in turn.
+ */
+#include "cluster/antientropy/trees.h"
+
+#define DEPTH_FIRST 3u /* of a tree about which nothing is known */
+
+/* Returns true if a tree has to be verified, or else if it has to be built. */
+static bool is_due(const kvi_trees_slot *slot, bool verifies)
+{
+    if (verifies)
+        return slot->known && !slot->verified;
+    return !slot->known || slot->doubted || slot->awaited ||
+           (kvi_tree_is_too_coarse(&slot->tree) && !slot->low_memory);
+}
+
+unsigned kvi_trees_depth_wanted(const kvi_trees_slot *slot)
+{
+    if (slot->wanted_depth > 0)
+        return slot->wanted_depth;
+    if (!slot->known)
+        return DEPTH_FIRST;
+    /* The depth of a saved tree is all that shows the size of its values. */
+    return (unsigned)kvi_max_size(kvi_tree_depth_for(kvi_tree_weight(&slot->tree)),
+                                  slot->tree.lacks_bytes ? slot->tree.depth : 0);
+}
+
+/* Chooses the slots of a run: those from slot i of a keyspace on, up to the limits. */
+static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
+{
+    kvi_trees_space *space = &t->spaces[space_at];
+    kvi_trees_run *run = &t->run;
+    size_t buckets = 0;
+
+    run->space_at = space_at;
+    run->first = i;
+    run->count = run->done = 0;
+    run->summarizes = space->summarized;
+    run->verifies = verifies;
+    for (; i < space->count && run->count < t->run_max; i++) {
+        const kvi_trees_slot *slot = &space->slots[i];
+
+        buckets += (size_t)1 << kvi_trees_depth_wanted(slot);
+        if (run->count > 0 && (buckets > KVI_TREES_RUN_BUCKETS || !is_due(slot, verifies)))
+            break;
+        run->count++;
+    }
+}
+
+/* Returns true if the summary of a keyspace has to be built. Gives the keyspace slots instead if it
+ * has outgrown the summary. */
+static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, bool verifies)
+{
+    if (verifies)
+        return is_due(&space->whole, true);
+    if (!space->summarized || (kvi_trees_wants_slots(space) && kvi_trees_give_slots(t, space)))
+        return false;
+    return !space->whole.known || space->whole.doubted || space->rescan;
+}
+
+/* Chooses the next slots whose trees are due. Starts where the last run of its kind has ended, so
+ * that a tree that fails repeatedly does not block the others. */
+static bool choose_next(kvi_trees *t, bool verifies)
+{
+    kvi_trees_position from = verifies ? t->verify_at : t->due_at;
+
+    for (uint32_t turn = 0; t->count > 0 && turn <= t->count; turn++, from.slot = 0) {
+        uint32_t s = (from.space + turn) % t->count;
+        kvi_trees_space *space = &t->spaces[s];
+
+        if (is_summary_due(t, space, verifies) && from.slot == 0) {
+            choose(t, s, 0, verifies);
+            return true;
+        }
+        for (uint32_t at = from.slot % (space->count + 1); at < space->count; at++)
+            if (is_due(&space->slots[at], verifies)) {
+                choose(t, s, at, verifies);
+                return true;
+            }
+    }
+    return false;
+}
+
+/* A tree that cannot be read stays due, so verification has a turn after it. */
+bool kvi_trees_choose_run(kvi_trees *t)
+{
+    bool may_verify = t->maybe_unverified &&
+                      t->cluster->now_ns >= kvi_scan_budget_due_ns(t->cluster, KVI_SCAN_VERIFY);
+
+    if (t->failed && !t->run.verifies && t->maybe_unverified && choose_next(t, true))
+        return true;
+    t->failed = false;
+    t->maybe_due = t->maybe_due && choose_next(t, false);
+    if (t->maybe_due || !may_verify)
+        return t->maybe_due;
+    t->maybe_unverified = choose_next(t, true);
+    return t->maybe_unverified;
+}
+
+void kvi_trees_poll_pass(kvi_trees *t)
+{
+    t->maybe_unverified = true; /* a split also makes such trees */
+    if (t->cluster->now_ns < t->pass_ns || choose_next(t, true))
+        return;
+    t->pass_ns = t->cluster->now_ns + KVI_SCAN_VERIFY_PERIOD_NS;
+    for (kvi_trees_space *space = t->spaces; space < t->spaces + t->count; space++) {
+        space->whole.verified = false;
+        for (uint32_t i = 0; i < space->count; i++)
+            space->slots[i].verified = false;
+    }
+}

@@ -1,0 +1,50 @@
+/*
+ * A *transient* object is one that may become garbage (gc_scan.h) without another write: it has no
+ * value, a tombstone, a value that expires, or a long version vector. The Merkle trees count these
+ * objects in each bucket, so scans for garbage skip all other buckets. The trees are in a higher
+ * layer, and are asked through a kvi_transient_index.
+ *
+ * 1. The index may name too many tokens, but never too few, except for writes that have not ended.
+ * 2. The counts are not saved. After a start a partition is *pending* until its tree was built or
+ *    verified. Scans wait for that instead of reading the partition once more.
+ * 3. A partition without a tree is scanned whole.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_TOMBSTONES_TRANSIENT_H
+#define KVI_TOMBSTONES_TRANSIENT_H
+
+#include "cluster/port/pager.h"
+#include "cluster/ring/ring.h"
+
+#define KVI_GC_PRUNE_ACTORS 8u /* replaced actors from which a vector is pruned */
+
+/** Returns true if an encoded object is transient, and false if it is empty. Takes any bytes. */
+bool kvi_transient_is(kvi_slice object);
+
+typedef struct kvi_transient_index {
+    void *user;
+    /** Narrows the tokens from *first to *last to their first span that may have transient
+     *  objects. Returns false if there is none. */
+    bool (*find)(void *user, uint32_t space, uint64_t *first, uint64_t *last);
+    /** Returns true if the partition of a token is pending (2). needed: its tree is then verified
+     *  before its turn. */
+    bool (*is_pending)(void *user, uint32_t space, uint64_t token, bool needed);
+} kvi_transient_index;
+
+/** The tokens of a keyspace that a scan has not reached. */
+typedef struct kvi_transient_cursor {
+    uint32_t space;
+    bool ended;
+    uint64_t first, last;
+} kvi_transient_cursor;
+
+/** Returns a cursor over one partition. */
+kvi_transient_cursor kvi_transient_cursor_of(const kvi_ring *ring, uint32_t space,
+                                             uint32_t partition);
+
+/** Sets the bounds of a pager to the next span. KV_ENOTFOUND: there is none. KV_ENOMEM. */
+int kvi_transient_next(const kvi_transient_index *index, kvi_transient_cursor *c, kvi_pager *pager)
+    KVI_NODISCARD;
+
+#endif
