@@ -274,6 +274,22 @@ static void reopen_with(kvi_budget *budget, size_t limit)
     kvt_replica_open(&t);
 }
 
+TREES_TEST(first_trees_leave_memory_for_the_others)
+{
+    static kvi_budget budget;
+    const kvi_trees_space *space;
+
+    reopen_with(&budget, 4 << 20);
+    kvt_pass(&t, KVT_SECOND);
+    space = trees()->spaces;
+    for (uint32_t i = 0; i < space->count; i++) {
+        uint64_t token = kvi_ring_first_token(t.fx.cluster.ring, space->slots[i].partition);
+
+        kvi_trees_expect(&t.r->trees, space->space, token, 1000000);
+        cr_assert_gt(space->slots[i].tree.depth, 4);
+    }
+}
+
 TREES_TEST(summary_is_exact_despite_concurrent_writes)
 {
     static kvi_budget budget;
