@@ -390,16 +390,6 @@ int kvi_lsm_lost_next(kvi_lsm *l, uint64_t after, kvi_buf *from, kvi_buf *to, ui
  *  that still cannot be read exist nowhere, and count as deleted from now on, or soon. */
 void kvi_lsm_lost_repaired(kvi_lsm *l, uint64_t table);
 
-/** Position of a scrub over all tables. Zeroed: at the beginning. */
-typedef struct kvi_lsm_scrub_at {
-    uint64_t table;
-    uint32_t block;
-} kvi_lsm_scrub_at;
-
-/** Reads about bytes more of one table to find damage. Returns false if no table is left. Runs on
- *  the caller's thread and blocks on the disk. */
-bool kvi_lsm_scrub(kvi_lsm *l, kvi_lsm_scrub_at *at, uint64_t bytes);
-
 /* --- removing ----------------------------------------------------------------------------- */
 
 /** Deletes the files of the store in the directory path, as kv_remove() describes, but not the
