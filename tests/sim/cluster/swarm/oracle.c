@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "api/store.h"
+#include "cluster/node/impl.h"
 #include "cluster/replica/key.h"
 #include "cluster/vclock/context.h"
 #include "system/base/check.h"
@@ -82,6 +84,25 @@ static bool holds(c1_oracle *o, unsigned machine, const c1_receipt *r)
     return has;
 }
 
+/* Returns true if a node may have deleted the write as a former owner. All owners have it then
+ * (rebalance/orphans.h). */
+static bool has_passed_on(c1_oracle *o, unsigned machine, const c1_receipt *r)
+{
+    const kvi_node *node = o->cluster->machines[machine].db->store->node;
+    unsigned owners[C1_MACHINES_MAX], n;
+
+    if (!node->replication || node->replication->replica.stats.orphans_deleted == 0)
+        return false;
+    (void)c1_cluster_preflist(o->cluster, c1_key_slice(r->key), owners, &n);
+    for (unsigned i = 0; i < n; i++) {
+        const c1_machine *m = &o->cluster->machines[owners[i]];
+
+        if (m->db ? !m->ailing && !holds(o, owners[i], r) : m->down_at < r->since_ns)
+            return false;
+    }
+    return true;
+}
+
 /* While the ring changes, only the count is checked: a holder may be an owner before or after. */
 static void check_count(c1_oracle *o, const c1_receipt *r, const char *what)
 {
@@ -94,7 +115,8 @@ static void check_count(c1_oracle *o, const c1_receipt *r, const char *what)
             held++;
         else
             lost += !m->db || m->ailing || m->rotten || (m->downs && m->down_at >= r->since_ns) ||
-                    o->handed_ns[r->key][i] >= r->since_ns || o->cluster->plan->large;
+                    o->handed_ns[r->key][i] >= r->since_ns || o->cluster->plan->large ||
+                    has_passed_on(o, i, r);
     }
     if (r->acks != r->primaries + r->fallbacks || r->acks > held + lost)
         c1_oracle_report(
