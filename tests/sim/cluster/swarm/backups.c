@@ -95,7 +95,8 @@ static void put_back(c1_backups *b)
     kvi_sim_machine *m = &c->sim->machines[b->machine];
     int err;
 
-    b->reset = b->node;
+    /* The machine may have left since, and joined again as another node. */
+    b->reset = c->machines[b->machine].node = b->node;
     b->node = 0;
     c->judged[C1_COUNT_RESETS]++;
     if (!b->image) {
@@ -210,6 +211,7 @@ static bool is_only_voter(const c1_backups *b)
 static bool reset_by_mistake(c1_backups *b)
 {
     c1_cluster *c = cluster_of(b);
+    uint64_t node = c->machines[b->machine].node;
     kvi_sim_fs *right;
     int err;
 
@@ -223,10 +225,11 @@ static bool reset_by_mistake(c1_backups *b)
         return false;
     traffic(b, c1_between(&b->rng, 2000, 4000) * C1_MS);
     b->clients->resting = 0;
-    if (!node_of(b, b->machine)->local.is_duplicate)
+    if (!node_of(b, b->machine)->local.gone)
         return true; /* the backup lacks no synced write */
     c->judged[C1_COUNT_RESETS_NOTICED]++;
     c1_cluster_kill(c, b->machine, true);
+    b->node = node;
     put_back(b);
     return c1_cluster_open(c, b->machine);
 }
