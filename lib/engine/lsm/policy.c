@@ -10,7 +10,7 @@
 /* The bytes that may be written for 100 merged ones. Two equal runs would need 200. */
 #define MERGE_PERCENT      150u
 #define READ_REWRITES      32u /* the same for one merged byte, if readers have paid for it */
-#define DELETE_ENTRIES     8u  /* entries that may be written to drop a delete */
+#define DELETE_REWRITES    8u  /* the same for one deleted byte */
 /* Larger entries count as this many bytes there. Sampling finds their garbage (garbage.h). */
 #define DELETE_ENTRY_BYTES 512u
 #define TIGHT_PERCENT      12u /* replaces shape.overwrite_percent on a full disk */
@@ -41,6 +41,7 @@ typedef struct tally {
     uint64_t merged, merged_level0;
     uint64_t replaced, stale; /* bytes */
     uint64_t deletes;         /* that no snapshot needs */
+    uint64_t deleted;         /* their bytes, by the average entry of their own tables */
     uint64_t oldest_delete;
     double runs;      /* that readers are spared; a part of a run counts by its bytes */
     double read_cost; /* of these runs so far */
@@ -55,8 +56,10 @@ static void count_gains(const search *s, uint32_t level, const kvi_version_file 
 
     if (stale_ms != 0 && stale_ms <= s->p->readers->now_ms)
         t->stale += f->size;
-    if (f->seq_max <= s->oldest_seq)
+    if (f->seq_max <= s->oldest_seq) {
         t->deletes += f->deletes;
+        t->deleted += f->deletes * kvi_min_u64(f->size / f->entries + 1, DELETE_ENTRY_BYTES);
+    }
     if (f->deletes > 0)
         t->oldest_delete = kvi_min_u64(t->oldest_delete, f->delete_seq_min);
     if (!upper)
@@ -113,10 +116,9 @@ static uint64_t merge_gain(const search *s, const kvi_lsm_pick *pick, const tall
 static uint64_t space_gain(const search *s, const kvi_lsm_pick *pick, const tally *t, bool deepest)
 {
     uint64_t replaced = kvi_min_u64(t->replaced, t->bytes - t->largest_run), gain = 0;
-    uint64_t entry_bytes = kvi_min_u64(t->bytes / t->entries + 1, DELETE_ENTRY_BYTES);
 
     if (pick->level > 0 || s->p->quiet || s->full)
-        gain = kvi_max_u64(t->stale, deepest ? t->deletes * DELETE_ENTRIES * entry_bytes : 0);
+        gain = kvi_max_u64(t->stale, deepest ? t->deleted * DELETE_REWRITES : 0);
     if (deepest && replaced >= s->p->shape->memtable_bytes / REPLACED_PART)
         gain = kvi_max_u64(gain, replaced + replaced / s->replaced_percent * 100);
     return gain;

@@ -89,6 +89,7 @@ Test(lsm_ballast, it_takes_the_space_of_tables_that_the_close_deletes)
         engine_delete(&t, i);
     OK(engine_flush(&t));
     while (!atomic_load(&t.l->obsolete_files)) {
+        kvi_sim_clock_advance(&t.env.clock, KVI_SECOND_NS); /* sampling finds the deleted values */
         cr_assert_eq(kvi_sim_exec_run_all(&t.env.exec, 1), 1);
         (void)kvi_epoch_poll(t.l->epoch);
     }

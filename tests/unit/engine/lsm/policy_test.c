@@ -138,7 +138,7 @@ Test(lsm_policy, upper_runs_count_as_garbage_unless_their_keys_are_new, .init = 
 
 Test(lsm_policy, deletes_go_to_the_last_level_if_they_are_many, .init = begin, .fini = teardown)
 {
-    uint64_t deleting = add_with(5, 0, 100, 100, 3);
+    uint64_t deleting = add_with(5, 0, 100, 1000, 3);
 
     add(LAST, 0, 20, 1000);
     add(LAST, 21, 40, 1000);
@@ -149,6 +149,13 @@ Test(lsm_policy, deletes_go_to_the_last_level_if_they_are_many, .init = begin, .
     table(deleting)->deletes = 4;
     ASSERT_PICK(pick(), 5, LAST, "0000012");
     snapshots[0] = 1;
+    cr_assert(rests());
+}
+
+Test(lsm_policy, deletes_do_not_pay_by_the_size_of_other_entries, .init = begin, .fini = teardown)
+{
+    add_with(5, 0, 100, 100, 10);
+    add(LAST, 0, 20, 1000);
     cr_assert(rests());
 }
 
