@@ -223,6 +223,7 @@ struct kvi_lsm {
     uint32_t level0_max_inputs;
     /* Fewest range tombstones since all were checked (range_reclaim.c). The compaction task's. */
     uint32_t ranges_checked;
+    uint64_t ranges_check_edits;    /* kvi_version.edits at which the next such check is due */
     bool expiry_known;              /* The expiry of all tables is known. The compaction task's. */
     _Atomic int64_t expiry_next_ms; /* when the next table becomes stale or dead; 0: unknown */
     _Atomic int64_t expiry_removed_ms; /* kvi_lsm_expiry_removed_ms() */
@@ -449,9 +450,9 @@ void kvi_lsm_preconditions_free(kvi_lsm *l);
 
 /* The defaults of kvi_lsm_sizes. */
 #define KVI_LSM_RANGES_MEMTABLE 64u /* limit of one memtable, unless one write has more */
-/* Number of flushed ones at which compactions handle them first. */
-#define KVI_LSM_RANGES_URGENT   256u
-#define KVI_LSM_RANGES_STALL    1024u /* number of flushed ones at which writes of more stall */
+/* Number of flushed ones at which tables are rewritten for them, whatever that costs. */
+#define KVI_LSM_RANGES_URGENT   4096u
+#define KVI_LSM_RANGES_STALL    8192u /* number of flushed ones at which writes of more stall */
 
 /** Returns whether the active memtable takes this many more. Requires `write_lock`. */
 bool kvi_lsm_ranges_have_space(kvi_lsm *l, uint32_t more);
@@ -509,12 +510,6 @@ struct kvi_lsm_retention;
 /** Removes tables in which every entry is hidden, without reading them, and tombstones that no
  *  longer hide anything. Run by the compaction task between compactions. */
 int kvi_lsm_ranges_reclaim(kvi_lsm *l) KVI_NODISCARD;
-/** Picks a table to rewrite without its hidden entries, if *pick has no other work or there are
- *  many tombstones. retention: the retention of the next compaction, which knows the snapshots.
- *  Writers do not stall for a rewrite that exceeds the limits. */
-void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v,
-                         const struct kvi_lsm_retention *retention,
-                         const struct kvi_lsm_pick_limits *limits, struct kvi_lsm_pick *pick);
 
 /* --- the cost of runs for readers (read_cost.c) ----------------------------------------------- */
 

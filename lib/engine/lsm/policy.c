@@ -281,6 +281,48 @@ static void offer_join(search *s, uint32_t level)
         offer(s, pick, pick.run[level].count);
 }
 
+/** Returns the gain of the entries that range tombstones hide, for each byte of the table. */
+static double hidden_worth(const kvi_version_file *f)
+{
+    uint32_t count = 0;
+
+    for (uint64_t points = f->hidden.points; points != 0; points &= points - 1)
+        count++;
+    return (double)(count * DELETE_REWRITES) / KVI_VERSION_FILE_POINTS;
+}
+
+/** Judges the rewrite of each table that deleted ranges overlap. Their tombstones apply to every
+ *  level, so a merge would gain no more. too_many: the tombstones themselves are the gain. */
+static void judge_ranges(search *s, bool too_many)
+{
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < s->v->level[level].count; i++) {
+            const kvi_lsm_run table = {s->v->level[level].files + i, 1};
+            const kvi_version_file *f = table.files[0];
+            kvi_lsm_pick pick;
+
+            if (f->hidden.tombstones == 0)
+                continue;
+            kvi_lsm_pick_rewrite(level, table, &pick);
+            if (too_many)
+                offer(s, pick, (double)f->hidden.tombstones / (double)f->size);
+            else if (s->p->low_space)
+                offer(s, pick, hidden_worth(f) * LOW_SPACE_WEIGHT);
+            else if (hidden_worth(f) >= 1)
+                offer(s, pick, hidden_worth(f));
+        }
+}
+
+bool kvi_lsm_policy_pick_for_ranges(const kvi_lsm_policy *p, const kvi_version *v,
+                                    kvi_lsm_pick *out)
+{
+    search s = {.p = p, .v = v, .best = out, .worth = -1};
+
+    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
+    judge_ranges(&s, true);
+    return out->level != KVI_LSM_PICK_NONE;
+}
+
 uint64_t kvi_lsm_policy_pick(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out)
 {
     uint64_t free_percent = p->free_bytes / (kvi_version_bytes(v) / 100 + 1);
@@ -307,5 +349,7 @@ uint64_t kvi_lsm_policy_pick(const kvi_lsm_policy *p, const kvi_version *v, kvi_
     }
     if (v->level[0].count > 0)
         judge_level0(&s);
+    if (!s.full || out->level == KVI_LSM_PICK_NONE) /* a wide range must not throttle writers */
+        judge_ranges(&s, false);
     return s.read_due;
 }

@@ -30,4 +30,9 @@ typedef struct kvi_lsm_policy {
  *  one becomes due, or UINT64_MAX. */
 uint64_t kvi_lsm_policy_pick(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out);
 
+/** For a store with too many range tombstones: picks the table that keeps the most of them for its
+ *  size. Returns false, and *out without a pick, if no rewrite can release one. */
+bool kvi_lsm_policy_pick_for_ranges(const kvi_lsm_policy *p, const kvi_version *v,
+                                    kvi_lsm_pick *out);
+
 #endif

@@ -30,6 +30,15 @@
 /* Limit of a table's entries, for the same reason. */
 #define KVI_VERSION_FILE_ENTRIES_MAX (UINT64_C(1) << 42)
 
+#define KVI_VERSION_FILE_POINTS 64u
+
+/** What range tombstones hide in a table from all readers (lsm/background/range_estimate.h). */
+typedef struct kvi_version_hidden {
+    uint64_t seq;        /* the tombstones up to here are included */
+    uint64_t tombstones; /* those that overlap the table */
+    uint64_t points;     /* a bit for each of KVI_VERSION_FILE_POINTS equal parts of the table */
+} kvi_version_hidden;
+
 typedef struct kvi_version_file kvi_version_file;
 struct kvi_lsm_table; /* lsm/tables.h */
 
@@ -42,10 +51,10 @@ struct kvi_version_file {
     _Atomic uint32_t refs;
     uint64_t number, size, entries, deletes, seq_min, seq_max;
     kvi_slice smallest, largest; /* keys, in the same allocation */
-    /* No entry that a range tombstone up to here hides is in the table. Fixed before the table is
-     * in a version. Not recorded in the manifest: 0 after a restart, so the table may be rewritten
-     * once more. */
+    /* No entry that a range tombstone up to here hides is in the table. Not recorded in the
+     * manifest: 0 after a restart. Once the table is in a version, the compaction task's. */
     uint64_t cleared_seq;
+    kvi_version_hidden hidden; /* by later tombstones; the compaction task's */
     /* No delete in the table is older than the first, and no other entry is newer than the second.
      * Fixed before the table is in a version. Not recorded in the manifest: seq_min and seq_max
      * after a restart. */

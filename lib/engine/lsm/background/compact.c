@@ -372,6 +372,17 @@ static int move_down(struct kvi_lsm_compaction *c)
     return r < 0 ? r : kvi_lsm_install(c->lsm, &c->edit, false);
 }
 
+/** Notes that the table that was only read has no garbage, and so needs no range tombstone. */
+static void keep_input(struct kvi_lsm_compaction *c)
+{
+    kvi_version_file *f = c->pick.run[c->pick.level].files[0];
+
+    f->checked = atomic_load(&c->lsm->next_file);
+    f->cleared_seq = kvi_lsm_retention_cleared_seq(&c->retention, f->seq_min);
+    f->hidden = (kvi_version_hidden){0};
+    c->lsm->ranges_check_edits = 0;
+}
+
 /** Continues the compaction. *done: it is installed. */
 static int compaction_some(struct kvi_lsm_compaction *c, bool *done)
 {
@@ -396,7 +407,7 @@ static int compaction_some(struct kvi_lsm_compaction *c, bool *done)
             return r;
     }
     if (r == KV_OK && c->pick.if_garbage)
-        c->pick.run[c->pick.level].files[0]->checked = atomic_load(&c->lsm->next_file);
+        keep_input(c);
     else if (r == KV_OK)
         r = install_outputs(c);
     *done = r == KV_OK;

@@ -1,14 +1,20 @@
 /*
  * Chooses the next compaction. The policy (policy.h) and the callers of kv_compact() take turns.
- * Deleted ranges and the garbage that only sampling finds get the time that is left. This file
- * tells all of them the state of the engine: disk space, file descriptors and writers. Runs in the
+ * The garbage that only sampling finds gets the time that is left. This file tells all of them the
+ * state of the engine: disk space, file descriptors, range tombstones and writers. Runs in the
  * compaction task.
  */
+#include "engine/lsm/background/range_estimate.h"
 #include "engine/lsm/engine.h"
 #include "engine/lsm/policy.h"
 #include "engine/lsm/requested.h"
 #include "engine/lsm/table_size.h"
 #include "engine/lsm/write/admission.h"
+
+/* Range tombstones that take this part of the budget count like shape.ranges_urgent of them, and
+ * like shape.ranges_stall. */
+#define RANGES_URGENT_PART 32u
+#define RANGES_STALL_PART  8u
 
 /** Returns whether hardly anything was written since the last memtable became full or was
  *  flushed. */
@@ -67,16 +73,39 @@ static kvi_lsm_policy policy_of(kvi_lsm *l, const kvi_version *v,
     };
 }
 
+static bool ranges_reach(const kvi_lsm *l, const kvi_version *v, uint32_t count, uint32_t part)
+{
+    return v->ranges && (v->ranges->total >= count || v->ranges->bytes >= l->budget->limit / part);
+}
+
+/** Does a step of the estimate of deleted ranges, and picks a rewrite if they are too many. Returns
+ *  whether other compactions have to wait for this work. */
+static bool ranges_go_first(kvi_lsm *l, const kvi_version *v, const kvi_lsm_policy *p,
+                            kvi_lsm_pick *out)
+{
+    bool estimating = !kvi_lsm_ranges_estimate(l, v, p->readers);
+    bool picked = !estimating && ranges_reach(l, v, l->shape.ranges_urgent, RANGES_URGENT_PART) &&
+                  kvi_lsm_policy_pick_for_ranges(p, v, out);
+    /* Writers do not wait for tombstones that a snapshot or a full disk keeps. */
+    bool overdue =
+        (estimating || picked) && ranges_reach(l, v, l->shape.ranges_stall, RANGES_STALL_PART);
+
+    if (estimating)
+        kvi_lsm_task_request(&l->compact_task);
+    if (atomic_exchange(&l->ranges_overdue, overdue) && !overdue)
+        kvi_lsm_unstall(l);
+    return picked || overdue || (estimating && v->level[0].count < p->level0_full);
+}
+
 /** Picks work for which no caller waits. */
 static void pick_own(kvi_lsm *l, const kvi_version *v, kvi_lsm_policy p, kvi_lsm_pick *out)
 {
     bool held = atomic_load(&l->request_holds) > 0 && !p.low_space &&
                 !atomic_load(&l->ranges_overdue); /* requested.h, 5 */
 
-    if (held && v->level[0].count < p.level0_full)
+    if ((held && v->level[0].count < p.level0_full) || ranges_go_first(l, v, &p, out))
         return;
     atomic_store(&l->read_cost_due, kvi_lsm_policy_pick(&p, v, out));
-    kvi_lsm_ranges_pick(l, v, p.readers, &p.limits, out);
     l->caught_up = l->caught_up || out->level == KVI_LSM_PICK_NONE;
     if (out->level == KVI_LSM_PICK_NONE)
         kvi_lsm_replaced_pick(l, v, &p.limits, out);

@@ -3,9 +3,8 @@
  * needed. Runs in the compaction task, between compactions.
  *
  * - A table with no entry that any reader can see is removed without being read.
- * - A table that may have some hidden entries is rewritten within its level without them. Then it
- *   has no entry that a tombstone up to kvi_version_file.cleared_seq hides, so it is not rewritten
- *   again for one of these.
+ * - Other tables lose their hidden entries in their next compaction (policy.h). Then they have no
+ *   entry that a tombstone up to kvi_version_file.cleared_seq hides.
  * - A tombstone is removed when no table has entries that it may hide: each table that overlaps its
  *   range is newer, or was cleared up to it. It is also removed when a newer tombstone covers its
  *   range and no snapshot is between the two. Data that is not in tables yet is newer than the
@@ -18,9 +17,10 @@
  * doubled.
  */
 #include "engine/lsm/engine.h"
-#include "engine/lsm/pick.h"
 #include "engine/lsm/retention.h"
 #include "system/base/check.h"
+
+#define FEW_MEMTABLES 4u /* the tombstones of this many memtables are checked each time */
 
 /* --- hidden entries ----------------------------------------------------------------------- */
 
@@ -64,27 +64,6 @@ static bool is_hidden(const hiding *h, const kvi_version_file *f)
     return false;
 }
 
-/* Returns whether the table may have entries that a tombstone hides from all readers. A rewrite
- * removes them. */
-static bool has_hidden(const hiding *h, const kvi_version_file *f)
-{
-    uint64_t clear = kvi_max_u64(f->seq_min, f->cleared_seq);
-    uint64_t reader = kvi_lsm_retention_first_reader(h->readers, f->seq_min);
-
-    if (kvi_range_tombstones_upto(h->set, reader) <= kvi_range_tombstones_upto(h->set, clear))
-        return false;
-    for (const kvi_range_tombstones *run = h->set; run && kvi_range_tombstones_last(run) > clear;
-         run = run->older) {
-        uint32_t first = kvi_range_tombstones_fragment(run, f->smallest, 0);
-        uint32_t last = kvi_range_tombstones_fragment(run, f->largest, first);
-
-        for (uint32_t place = first; place <= last; place++)
-            if (hidden_by(h, run, place, f, clear) != KVI_RANGE_TOMBSTONE_NONE)
-                return true;
-    }
-    return false;
-}
-
 /* Finds the files of a level that may overlap the keys from <= key < to. */
 static void files_between(const kvi_version *v, uint32_t level, kvi_slice from, kvi_slice to,
                           uint32_t *first, uint32_t *end)
@@ -100,12 +79,8 @@ static void files_between(const kvi_version *v, uint32_t level, kvi_slice from, 
         ++*end;
 }
 
-typedef bool file_test(const hiding *h, const kvi_version_file *f);
-
-/* Finds the next file, from (*level, *at) on, that overlaps the range of the set and passes test.
- * Returns false if there is none. */
-static bool find_file(const kvi_version *v, const hiding *h, file_test *test, uint32_t *level,
-                      uint32_t *at)
+/* Finds the next file, from (*level, *at) on, that is hidden. Returns false if there is none. */
+static bool find_hidden(const kvi_version *v, const hiding *h, uint32_t *level, uint32_t *at)
 {
     kvi_slice from = h->set->edges[0], to = from;
 
@@ -122,7 +97,7 @@ static bool find_file(const kvi_version *v, const hiding *h, file_test *test, ui
         if (*at < first)
             *at = first;
         for (; *at < end; ++*at)
-            if (test(h, v->level[*level].files[*at]))
+            if (is_hidden(h, v->level[*level].files[*at]))
                 return true;
     }
     return false;
@@ -144,7 +119,7 @@ static int drop_tables(reclaim_scan *t)
     uint32_t level = 0, at = 0;
     int err = KV_OK;
 
-    for (; !err && find_file(v, &t->flushed, is_hidden, &level, &at); at++)
+    for (; !err && find_hidden(v, &t->flushed, &level, &at); at++)
         err = kvi_version_edit_remove(&t->edit, level, v->level[level].files[at]->number);
     return err;
 }
@@ -197,10 +172,14 @@ static uint32_t count_due(reclaim_scan *t)
 {
     const kvi_range_tombstones *s = t->version->ranges;
     uint32_t count = kvi_range_tombstones_count(s), *checked = &t->l->ranges_checked;
+    bool many = count > FEW_MEMTABLES * t->l->shape.ranges_memtable;
 
+    /* The task also runs for each timer and each end of a snapshot. */
+    if (many && t->version->edits < t->l->ranges_check_edits && t->edit.remove_count == 0)
+        return 0;
     if (count < *checked)
         *checked = count;
-    if (count > t->l->shape.ranges_urgent && count / 2 < *checked)
+    if (many && count / 2 < *checked)
         return kvi_range_tombstones_upto(s, kvi_lsm_retention_first_reader(&t->readers, 0));
     *checked = count;
     return count;
@@ -229,7 +208,7 @@ static void flush_for_ranges(reclaim_scan *t)
     const kvi_lsm_view *view = atomic_load(&l->view);
     const hiding active = {l, kvi_memtable_ranges(view->mem), &t->readers};
     uint32_t level = 0, at = 0;
-    bool worth = active.set && find_file(t->version, &active, is_hidden, &level, &at);
+    bool worth = active.set && find_hidden(t->version, &active, &level, &at);
 
     if (worth && !kvi_lsm_is_broken(l)) {
         kvi_os_mutex_lock(&l->write_lock);
@@ -260,35 +239,11 @@ int kvi_lsm_ranges_reclaim(kvi_lsm *l)
             err = drop_ranges(&t);
         if (!err && (t.edit.remove_count > 0 || t.edit.ranges.removed.len > 0))
             err = kvi_lsm_install(l, &t.edit, false);
+        if (!err)
+            l->ranges_check_edits = t.version->edits + 1;
     }
     kvi_lsm_retention_deinit(&t.readers);
     kvi_version_edit_deinit(&t.edit);
     kvi_version_unref(t.version);
     return err;
-}
-
-/* --- picking a table ---------------------------------------------------------------------- */
-
-void kvi_lsm_ranges_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *retention,
-                         const kvi_lsm_pick_limits *limits, kvi_lsm_pick *pick)
-{
-    uint32_t count = kvi_range_tombstones_count(v->ranges), level = 0, at = 0;
-    bool wanted =
-        count > 0 && (pick->level == KVI_LSM_PICK_NONE || count >= l->shape.ranges_urgent);
-    const hiding flushed = {l, v->ranges, retention};
-    bool found = false, past;
-
-    for (; wanted && !found && find_file(v, &flushed, has_hidden, &level, &at); at++) {
-        kvi_lsm_pick rewrite;
-
-        kvi_lsm_pick_rewrite(level, (kvi_lsm_run){v->level[level].files + at, 1}, &rewrite);
-        found = kvi_lsm_pick_divide(v, limits, &rewrite);
-        if (found)
-            *pick = rewrite;
-    }
-    past = found && count >= l->shape.ranges_stall;
-    if (atomic_exchange(&l->ranges_overdue, past) && !past)
-        /* The remaining tombstones may be needed until snapshots end. Writers do not wait for
-         * that. */
-        kvi_lsm_unstall(l);
 }

@@ -311,6 +311,8 @@ static void lower_range_limits(kvt_twin *m)
         return;
     s->ranges_urgent = 1 + (uint32_t)(kvi_mix64(m->seed) % 8);
     s->ranges_memtable = 2 * s->ranges_urgent;
+    if (kvi_mix64(m->seed) / 8 % 2) /* tombstones outlast many compactions and restarts */
+        s->ranges_urgent *= 64;
     s->ranges_stall = 3 * s->ranges_urgent;
 }
 

@@ -1,13 +1,15 @@
 /*
  * Reclaiming the disk space of deleted ranges and removing their tombstones. Tables that are
- * covered as a whole are dropped unread; others are rewritten. Nothing is reclaimed while a reader
- * can still see the deleted entries.
+ * covered as a whole are dropped unread; others are rewritten if that is worth its bytes, or if the
+ * tombstones are too many. Nothing is reclaimed while a reader can still see the deleted entries.
  */
 #include "engine/lsm/requested.h"
 #include "engine/manifest/dir_listing.h"
 #include "unit/engine/lsm/fixture.h"
 
-#define ALL 600u
+#define ALL    600u
+#define URGENT 256u
+#define STALL  1024u
 
 static engine t;
 
@@ -16,6 +18,8 @@ static void setup(void)
 {
     engine_begin(&t);
     t.options.shape.level0_compact = 2;
+    t.options.shape.ranges_urgent = URGENT;
+    t.options.shape.ranges_stall = STALL;
     engine_open(&t);
     for (unsigned turn = 0; turn < 2; turn++) { /* two tables that overlap, so none is moved */
         for (unsigned i = turn; i < ALL; i += 2)
@@ -67,18 +71,63 @@ ENGINE_TEST(whole_tables_go_unread_and_without_a_flush)
 
 ENGINE_TEST(range_in_part_of_a_table_is_reclaimed_too)
 {
-    engine_delete_range(&t, 5, 10);
+    engine_delete_range(&t, 5, 25);
     engine_delete_range(&t, 100, 400);
     OK(engine_flush(&t));
     cr_assert_eq(engine_stats(&t).deleted_ranges, 2);
     engine_idle(&t);
-    cr_assert_eq(entries(), ALL - 305);
+    cr_assert_eq(entries(), ALL - 320);
     cr_assert_eq(engine_stats(&t).deleted_ranges, 0);
     engine_check(&t, 0, 5, 1);
-    engine_check_none(&t, 5, 10);
-    engine_check(&t, 10, 100, 1);
+    engine_check_none(&t, 5, 25);
+    engine_check(&t, 25, 100, 1);
     engine_check_none(&t, 100, 400);
     engine_check(&t, 400, ALL, 1);
+}
+
+static void delete_and_settle(unsigned from, unsigned to)
+{
+    engine_delete_range(&t, from, to);
+    OK(engine_flush(&t));
+    engine_idle(&t);
+}
+
+ENGINE_TEST(small_ranges_add_up_but_repeated_ones_do_not)
+{
+    for (unsigned i = 0; i < 20; i++)
+        delete_and_settle(5, 8);
+    cr_assert_eq(entries(), ALL);
+    engine_reopen(&t);
+    for (unsigned from = 8; entries() == ALL; from++) {
+        cr_assert_lt(from, 25, "a third of the table is deleted");
+        delete_and_settle(from, from + 1);
+    }
+    cr_assert_eq(engine_stats(&t).deleted_ranges, 0);
+}
+
+ENGINE_TEST(restart_rewrites_no_table_for_a_range_that_another_one_keeps)
+{
+    engine_put(&t, 0, 2);
+    for (unsigned key = 20; key < 23; key++) {
+        engine_delete_range(&t, key, key + 1);
+        engine_put(&t, key, 2);
+    }
+    OK(engine_flush(&t));
+    engine_reopen(&t);
+    engine_idle(&t);
+    cr_assert_eq(engine_stats(&t).deleted_ranges, 3);
+    cr_assert_eq(engine_stats(&t).compactions, 0);
+}
+
+ENGINE_TEST(too_many_cost_only_the_table_with_most_of_them)
+{
+    t.l->shape.ranges_urgent = 5;
+    delete_and_settle(5, 6);
+    delete_and_settle(ALL / 2, ALL / 2 + 1);
+    for (unsigned key = 200; key < 203; key++)
+        delete_and_settle(key, key + 1);
+    cr_assert_eq(entries(), ALL - 3);
+    cr_assert_eq(engine_stats(&t).deleted_ranges, 2);
 }
 
 ENGINE_TEST(nothing_goes_while_a_snapshot_sees_it)
@@ -101,6 +150,7 @@ ENGINE_TEST(nothing_goes_while_a_snapshot_sees_it)
 
 ENGINE_TEST(newer_entries_in_the_range_stay)
 {
+    t.l->shape.ranges_urgent = 1;
     engine_put_all(&t, 50, 60, 2);
     engine_delete_range(&t, 40, 60);
     engine_put_all(&t, 55, 65, 3);
@@ -148,7 +198,7 @@ ENGINE_TEST(too_many_make_writers_of_more_wait_but_not_for_a_snapshot)
     engine_delete_range(&t, 2201, 2202); /* waits until some are cleared */
     kvi_lsm_stats(t.l, &s);
     cr_assert_gt(s.stalls_ranges, 0);
-    cr_assert_lt(engine_stats(&t).deleted_ranges, KVI_LSM_RANGES_STALL);
+    cr_assert_lt(engine_stats(&t).deleted_ranges, STALL);
     engine_idle(&t);
     for (unsigned i = 0; i < 1100; i += 13) {
         engine_check_none(&t, 2 * i, 2 * i + 1);
@@ -176,14 +226,14 @@ ENGINE_TEST(a_requested_compaction_holds_only_work_that_no_writer_waits_for)
     kvi_lsm_request_hold(t.l);
     engine_idle(&t);
     cr_assert(!atomic_load(&t.l->ranges_overdue), "writers wait for work that is held");
-    engine_delete_range(&t, 1, 2);
+    engine_delete_range(&t, 1, 30);
     OK(engine_flush(&t));
     before = engine_stats(&t).compactions;
     engine_idle(&t);
     cr_assert_eq(engine_stats(&t).compactions, before, "the hold stops nothing");
     kvi_lsm_request_release(t.l);
     engine_idle(&t);
-    cr_assert_eq(engine_stats(&t).deleted_ranges, 0, "the held work is forgotten");
+    cr_assert_gt(engine_stats(&t).compactions, before, "the held work is forgotten");
 }
 
 static uint64_t allocated; /* bytes in all, freed or not */
@@ -286,7 +336,7 @@ Test(lsm_range_reclaim, cost_does_not_grow_under_a_snapshot, .fini = teardown)
             kvi_lsm_snapshot_drop(t.l, &snap);
         engine_idle(&t);
     }
-    cr_assert_eq(engine_stats(&t).deleted_ranges, 0);
+    cr_assert_lt(engine_stats(&t).deleted_ranges, ALL / 2, "ranges that hide nothing stay");
 }
 
 /* The only table with the ranges cannot be rewritten. Writers of further ranges do not wait for
@@ -315,7 +365,7 @@ ENGINE_TEST(too_many_on_a_full_disk_stall_no_writer)
     cr_assert(atomic_load(&t.l->disk_space.low));
     kvi_lsm_snapshot_drop(t.l, &snap);
     engine_idle(&t);
-    cr_assert_geq(engine_stats(&t).deleted_ranges, KVI_LSM_RANGES_STALL);
+    cr_assert_geq(engine_stats(&t).deleted_ranges, STALL);
     engine_delete_range(&t, 2900, 2950);
     engine_check_none(&t, 2900, 2950);
     kvi_sim_fs_set_faults(t.env.fs, NULL);
