@@ -39,13 +39,20 @@ typedef struct tally {
     uint64_t bytes, entries, largest_run, newest_value;
     /* The smaller of each run and all runs above it: between levels, and within level 0. */
     uint64_t merged, merged_level0;
-    uint64_t replaced, stale; /* bytes */
-    uint64_t deletes;         /* that no snapshot needs */
-    uint64_t deleted;         /* their bytes, by the average entry of their own tables */
+    uint64_t written, merged_written; /* like bytes and merged, without ingested entries on top */
+    uint64_t replaced, stale;         /* bytes */
+    uint64_t deletes;                 /* that no snapshot needs */
+    uint64_t deleted;                 /* their bytes, by the average entry of their own tables */
     uint64_t oldest_delete;
     double runs;      /* that readers are spared; a part of a run counts by its bytes */
     double read_cost; /* of these runs so far */
 } tally;
+
+/** Returns the bytes of the entries that may replace older ones. */
+static uint64_t replacing_bytes(const kvi_version_file *f)
+{
+    return f->new_keys < f->entries ? f->size - f->size / f->entries * f->new_keys : 0;
+}
 
 /** upper: the candidate has an older run. */
 static void count_gains(const search *s, uint32_t level, const kvi_version_file *f, bool upper,
@@ -64,7 +71,7 @@ static void count_gains(const search *s, uint32_t level, const kvi_version_file 
         t->oldest_delete = kvi_min_u64(t->oldest_delete, f->delete_seq_min);
     if (!upper)
         return;
-    t->replaced += f->size - f->size / f->entries * f->new_keys;
+    t->replaced += replacing_bytes(f);
     t->runs += share;
     if (s->p->read_cost > f->read_cost_before)
         t->read_cost += share * (double)(s->p->read_cost - f->read_cost_before);
@@ -83,14 +90,17 @@ static tally tally_of(const search *s, const kvi_lsm_pick *pick, bool divided)
             const kvi_lsm_run run = {pick->run[level].files + at, length};
             uint64_t bytes = kvi_lsm_run_bytes(&run);
 
-            if (level == 0)
+            if (level == 0) {
                 t.merged_level0 += kvi_min_u64(t.bytes, bytes);
-            else if (!divided || t.merged == 0)
+            } else if (!divided || t.merged == 0) {
                 t.merged += kvi_min_u64(t.bytes, bytes);
+                t.merged_written += kvi_min_u64(t.written, bytes);
+            }
             t.bytes += bytes;
             t.largest_run = kvi_max_u64(t.largest_run, bytes);
             for (uint32_t i = 0; i < length; i++) {
                 t.entries += run.files[i]->entries;
+                t.written += level == 0 ? run.files[i]->size : replacing_bytes(run.files[i]);
                 t.newest_value = kvi_max_u64(t.newest_value, run.files[i]->value_seq_max);
                 if (!divided || level == pick->level)
                     count_gains(s, level, run.files[i], t.bytes < all, &t);
@@ -101,10 +111,13 @@ static tally tally_of(const search *s, const kvi_lsm_pick *pick, bool divided)
     return t;
 }
 
-/** Returns the gain of fewer runs. Level 0 waits until it is full, and then pays for itself. */
+/** Returns the gain of fewer runs. Level 0 waits until it is full, and then pays for itself.
+ *  Ingested runs wait until writes need their levels. */
 static uint64_t merge_gain(const search *s, const kvi_lsm_pick *pick, const tally *t)
 {
-    uint64_t merged = pick->to == 0 ? t->merged_level0 : t->merged;
+    bool levels_taken = s->full && s->v->level[1].count > 0;
+    uint64_t between_levels = levels_taken ? t->merged : t->merged_written;
+    uint64_t merged = pick->to == 0 ? t->merged_level0 : between_levels;
 
     if (pick->level == 0 && (!s->full || (pick->to == 0 && merged == 0)))
         return 0;

@@ -61,6 +61,8 @@ kvi_version_file *kvi_version_file_new(const kvi_mem *mem, const kvi_version_fil
     f->deletes = info->deletes;
     f->delete_seq_min = info->seq_min;
     f->value_seq_max = info->seq_max;
+    /* Only ingested entries share a sequence number (lsm/background/ingest.h). */
+    f->new_keys = info->entries > info->seq_max - info->seq_min + 1 ? info->entries : 0;
     f->seq_min = info->seq_min;
     f->seq_max = info->seq_max;
     f->smallest = kvi_slice_of(keys, info->smallest.len);

@@ -61,7 +61,7 @@ struct kvi_version_file {
     uint64_t delete_seq_min, value_seq_max;
     /* For lsm/policy.h: the entries that are known to replace no older ones, and the read cost of
      * the session when the table was made. Fixed before the table is in a version. Not recorded in
-     * the manifest: 0 after a restart. */
+     * the manifest: 0 after a restart, except for the new keys of ingested tables. */
     uint64_t new_keys, read_cost_before;
     /* The next file number when a requested compaction last found no garbage in the table, or 0.
      * The compaction task's. */

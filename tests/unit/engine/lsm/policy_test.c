@@ -72,6 +72,16 @@ Test(lsm_policy, three_similar_runs_are_merged, .init = begin, .fini = teardown)
     ASSERT_PICK(pick(), 3, 5, "0001110");
 }
 
+Test(lsm_policy, ingested_runs_wait_until_level_0_finds_no_free_level, .init = begin,
+     .fini = teardown)
+{
+    for (uint32_t level = 1; level <= LAST; level++)
+        table(add_run(level, 1000))->new_keys = 10;
+    cr_assert(rests() && read_due < UINT64_MAX);
+    fill_level0(MEMTABLE);
+    cr_assert_eq(pick().to, LAST);
+}
+
 Test(lsm_policy, full_level_0_takes_only_similar_runs_along, .init = begin, .fini = teardown)
 {
     add_run(LAST, 1000);

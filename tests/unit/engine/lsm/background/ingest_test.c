@@ -11,7 +11,7 @@
 #define ENTRIES   4u    /* of an ingestion: too few for a table to give up on compression */
 
 static engine e;
-static unsigned next_key;
+static unsigned next_key, key_stride = 1;
 static kvt_rng rng;
 
 static void ended(kvi_lsm_waiter *self, int result)
@@ -33,9 +33,10 @@ static uint64_t ingest(unsigned random)
     for (unsigned i = 0; i < ENTRIES; i++) {
         for (unsigned k = 0; k < VALUE_LEN; k++)
             values[i][k] = i < random ? (uint8_t)kvt_rng_next(&rng) : 0;
-        entries[i] = (kvi_lsm_ingest_entry){.key = engine_key(keys[i], next_key++),
+        entries[i] = (kvi_lsm_ingest_entry){.key = engine_key(keys[i], key_stride * i + next_key),
                                             .value = kvi_slice_of(values[i], VALUE_LEN)};
     }
+    next_key += ENTRIES;
     OK(kvi_lsm_ingest(e.l, entries, ENTRIES, &waiter));
     engine_idle(&e);
     cr_assert(entries[0].taken && entries[ENTRIES - 1].taken);
@@ -57,6 +58,26 @@ Test(lsm_ingest, a_series_of_tables_stops_trying_to_compress_random_data)
     cr_assert_gt(ingest(1), 2 * VALUE_LEN, "each table tries to compress all of its blocks");
     cr_assert_lt(ingest(0), VALUE_LEN, "the first block of a table is not tried");
     cr_assert_lt(ingest(1), 2 * VALUE_LEN, "a success does not end the series of failures");
+    engine_end(&e);
+}
+
+Test(lsm_ingest, overlapping_tables_are_not_merged_even_after_a_restart)
+{
+    kvt_rng_init(&rng, 1);
+    engine_begin(&e);
+    e.options.shape = kvt_small_sizes;
+    e.options.shape.table_bytes = ENTRIES * VALUE_LEN;
+    engine_open(&e);
+    engine_put(&e, next_key++, 0);
+    OK(engine_flush(&e));
+    key_stride = 100;
+    for (unsigned run = 0; run < 4; run++)
+        (void)ingest(ENTRIES);
+    cr_assert_eq(engine_stats(&e).compactions, 0);
+    engine_reopen(&e);
+    engine_idle(&e);
+    cr_assert_eq(engine_stats(&e).compactions, 0);
+    cr_assert_eq(engine_stats(&e).table_files[KV_LEVELS - 4], 1);
     engine_end(&e);
 }
 
