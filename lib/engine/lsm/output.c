@@ -65,6 +65,7 @@ static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int wanted
     o->lsm = l;
     o->number = options.file_no;
     o->work = level == 0 ? KVI_LSM_BUILDING_FLUSH : KVI_LSM_BUILDING_COMPACTION;
+    o->compression = compression;
     o->counted = 0;
     o->delete_seq_min = UINT64_MAX;
     o->value_seq_max = 0;
@@ -92,6 +93,40 @@ int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
     return open_output(o, l, level, fast ? KV_COMPRESS_FAST : l->compression);
 }
 
+static int write_nothing(kvi_os_file *f, uint64_t offset, const void *data, size_t len)
+{
+    (void)f;
+    (void)offset;
+    (void)data;
+    (void)len;
+    return KV_OK;
+}
+
+int kvi_lsm_output_open_dry(kvi_lsm_output *o, kvi_lsm *l)
+{
+    static const struct kvi_os_file_ops ops = {.write = write_nothing};
+    const kvi_sst_builder_options options = {0, block_bytes(l, l->compression), l->compression};
+    int r;
+
+    KVI_ASSERT(!o->lsm);
+    *o = (kvi_lsm_output){.null_file = {.ops = &ops}};
+    r = kvi_sst_builder_new(&l->sst, &options, &o->null_file, &o->builder);
+    if (r == KV_OK)
+        o->lsm = l;
+    return r;
+}
+
+int kvi_lsm_output_finish_dry(kvi_lsm_output *o, uint64_t *size)
+{
+    kvi_sst_built built;
+    int r = kvi_sst_builder_finish(o->builder, &built);
+
+    if (r == KV_OK)
+        *size = built.file_size;
+    kvi_lsm_output_abandon(o);
+    return r;
+}
+
 int kvi_lsm_output_add(kvi_lsm_output *o, kvi_slice key, uint64_t tag, kvi_slice value)
 {
     int r = kvi_sst_builder_add(o->builder, key, tag, value);
@@ -101,7 +136,7 @@ int kvi_lsm_output_add(kvi_lsm_output *o, kvi_slice key, uint64_t tag, kvi_slice
         o->delete_seq_min = kvi_min_u64(o->delete_seq_min, kvi_tag_seq(tag));
     else
         o->value_seq_max = kvi_max_u64(o->value_seq_max, kvi_tag_seq(tag));
-    if (size >= o->counted + COUNT_STEP)
+    if (size >= o->counted + COUNT_STEP && o->number != 0)
         count(o, size);
     return r;
 }
@@ -115,7 +150,8 @@ void kvi_lsm_output_abandon(kvi_lsm_output *o)
     kvi_sst_builder_free(o->builder);
     if (o->file)
         (void)o->file->ops->close(o->file);
-    kvi_new_file_abandon(o->lsm->dir, o->number);
+    if (o->number != 0)
+        kvi_new_file_abandon(o->lsm->dir, o->number);
     kvi_lsm_disk_space_sub(o->lsm, o->counted);
     *o = (kvi_lsm_output){0};
 }
@@ -164,6 +200,7 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
     f->delete_seq_min = o->delete_seq_min;
     f->value_seq_max = o->value_seq_max;
     f->new_keys = o->work == KVI_LSM_BUILDING_INGESTION ? f->entries : 0;
+    f->has_compression = o->compression == l->compression;
     f->read_cost_before = atomic_load(&l->read_cost);
     atomic_store(&f->stale_ms, built.expiry.stale_ms);
     atomic_store(&f->dead_ms, built.expiry.dead_ms);

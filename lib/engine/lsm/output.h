@@ -21,6 +21,8 @@ typedef struct kvi_lsm_output {
     kvi_lsm *lsm; /* NULL: no table is open */
     uint64_t number;
     kvi_os_file *file;
+    kvi_os_file null_file; /* of a dry run, whose number is 0 */
+    int compression;
     kvi_sst_builder *builder;
     enum kvi_lsm_building work;
     uint64_t counted;                       /* bytes already counted in disk_space.h */
@@ -33,6 +35,11 @@ int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODIS
 /** Does the same for a compaction's table that lies above older data, and so will be rewritten.
  *  While there is ample disk space, it gets KV_COMPRESS_FAST in place of a zstd level. */
 int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
+
+/** Begins a dry run: a table for the last level whose bytes are only counted. */
+int kvi_lsm_output_open_dry(kvi_lsm_output *o, kvi_lsm *l) KVI_NODISCARD;
+/** Ends a dry run, also on failure, and sets *size to that of its table. */
+int kvi_lsm_output_finish_dry(kvi_lsm_output *o, uint64_t *size) KVI_NODISCARD;
 
 /** Adds an entry, like kvi_sst_builder_add(). */
 int kvi_lsm_output_add(kvi_lsm_output *o, kvi_slice key, uint64_t tag, kvi_slice value)

@@ -105,7 +105,8 @@ static bool needs_step(const kvi_lsm_request *r, const kvi_version *v, uint32_t 
     kvi_version_file **f = &v->level[level].files[at];
     kvi_lsm_pick step;
 
-    if (level == KVI_LSM_LAST_LEVEL && kvi_max_u64((*f)->number, (*f)->checked) >= r->first_file)
+    if (level == KVI_LSM_LAST_LEVEL && kvi_max_u64((*f)->number, (*f)->checked) >= r->first_file &&
+        ((*f)->has_compression || !r->waiter))
         return false;
     kvi_lsm_pick_merge(v, level, level == 0 ? kvi_lsm_run_of(v, 0) : (kvi_lsm_run){f, 1}, level + 1,
                        &step);

@@ -14,6 +14,9 @@
  * 5. The caller flushes first, which wakes the compaction task. Until the first step has ended, the
  *    task begins only work that writers need. Otherwise it would often free the garbage itself, and
  *    the caller would report that nothing was freed.
+ * 6. A request with a caller also applies the compression of this session. No table records its
+ *    setting, so a dry run builds the table again (output.h). It is rewritten if its size would
+ *    change, or if it has too many keys to be built within the budget.
  *
  * Any thread. The store is not closed while a caller waits.
  */

@@ -66,6 +66,7 @@ struct kvi_version_file {
     /* The next file number when a requested compaction last found no garbage in the table, or 0.
      * The compaction task's. */
     uint64_t checked;
+    bool has_compression; /* it is known to have that of this session; the compaction task's */
     _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables.h */
     uint8_t level;           /* its latest level; protected by the lock of lsm/tables.h */
     _Atomic bool doomed;     /* removed by an edit in force: its file is to be deleted */

@@ -37,6 +37,7 @@
 #define INDEX_BUDGET_DIVISOR 32u /* the index of an output has at most this part of the budget */
 #define INDEX_KEYS           16u /* unless it has space for fewer keys than this */
 #define BUDGET_PER_ENTRY     64u /* of an output, whose builder keeps 8 bytes for the filter */
+#define SAME_SIZE_PART       64u /* a dry run that differs by more has found another compression */
 
 struct kvi_lsm_compaction {
     kvi_lsm *lsm;
@@ -208,6 +209,9 @@ static int compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out)
     r = note_inputs(c);
     if (r == KV_OK && !c->pick.trivial)
         r = open_input(c);
+    if (r == KV_OK && c->request && c->pick.if_garbage &&
+        !c->pick.run[c->pick.level].files[0]->has_compression)
+        r = kvi_lsm_output_open_dry(&c->output, l); /* requested.h, 6 */
     if (r < 0)
         goto fail;
     *out = c;
@@ -307,9 +311,10 @@ static int write_entry(struct kvi_lsm_compaction *c, kvi_slice key, uint64_t tag
     return r;
 }
 
-/** Begins again, because a table that was only read so far has garbage. */
+/** Begins again, because a table that was only read so far must be rewritten. */
 static int begin_to_write(struct kvi_lsm_compaction *c)
 {
+    kvi_lsm_output_abandon(&c->output);
     c->pick.if_garbage = false;
     c->read_entries = 0;
     c->retention.any = false;
@@ -336,10 +341,14 @@ static int compaction_step(struct kvi_lsm_compaction *c)
         bytes += each + c->input->key.len + value.len;
         c->read_entries++;
         r = kvi_lsm_retention_check(&c->retention, c->input->key, &tag, &value, &keep);
-        if (r == KV_OK && c->pick.if_garbage && (!keep || tag != c->input->tag))
+        if (r == KV_OK && c->pick.if_garbage &&
+            (!keep || tag != c->input->tag ||
+             (c->output.lsm && index_is_full(c, c->input->key.len))))
             return begin_to_write(c);
         if (r == KV_OK && keep && !c->pick.if_garbage)
             r = write_entry(c, c->input->key, tag, value);
+        else if (r == KV_OK && keep && c->output.lsm)
+            r = kvi_lsm_output_add(&c->output, c->input->key, tag, value);
         if (r == KV_OK)
             r = c->input->ops->next(c->input);
     }
@@ -376,15 +385,25 @@ static int move_down(struct kvi_lsm_compaction *c)
     return r < 0 ? r : kvi_lsm_install(c->lsm, &c->edit, false);
 }
 
-/** Notes that the table that was only read has no garbage, and so needs no range tombstone. */
-static void keep_input(struct kvi_lsm_compaction *c)
+/** Ends the check of a table without garbage. Unless it has another compression, it stays, and
+ *  needs no range tombstone. */
+static int end_check(struct kvi_lsm_compaction *c, bool *done)
 {
     kvi_version_file *f = c->pick.run[c->pick.level].files[0];
+    uint64_t size = f->size, margin = f->size / SAME_SIZE_PART;
+    int r = c->output.lsm ? kvi_lsm_output_finish_dry(&c->output, &size) : KV_OK;
 
+    if (r < 0)
+        return r;
+    if (size < f->size - margin || size > f->size + margin)
+        return begin_to_write(c);
+    f->has_compression = f->has_compression || c->request;
     f->checked = atomic_load(&c->lsm->next_file);
     f->cleared_seq = kvi_lsm_retention_cleared_seq(&c->retention, f->seq_min);
     f->hidden = (kvi_version_hidden){0};
     c->lsm->ranges_check_edits = 0;
+    *done = true;
+    return KV_OK;
 }
 
 /** Continues the compaction. *done: it is installed. */
@@ -405,14 +424,14 @@ static int compaction_some(struct kvi_lsm_compaction *c, bool *done)
             return r;
     }
     r = check_entries(c);
+    if (r == KV_OK && c->pick.if_garbage)
+        return end_check(c, done);
     if (r == KV_OK && c->output.lsm) {
         r = close_output(c);
         if (sliced)
             return r;
     }
-    if (r == KV_OK && c->pick.if_garbage)
-        keep_input(c);
-    else if (r == KV_OK)
+    if (r == KV_OK)
         r = install_outputs(c);
     *done = r == KV_OK;
     return r;

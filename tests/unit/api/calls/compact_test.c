@@ -255,3 +255,38 @@ Test(api_compact, a_placed_store_compacts_whole_keyspaces, .fini = end)
     range.prefix = (kv_slice){"05", 2};
     FAILS(kv_compact(t.db, &range, NULL, NULL, NULL), KV_ENOTSUP, "whole keyspace");
 }
+
+/* Restarts with this compression, and returns the report of kv_compact(). */
+static kv_compact_report compact_with(int compression)
+{
+    kv_compact_report report = KV_COMPACT_REPORT_INIT;
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.compression = compression;
+    OK(kv_close(t.db));
+    kvi_sim_env_restart(&t.env);
+    OK(kvi_api_open("store", &o, &t.env.os, &kvt_small_sizes, &t.db));
+    OK(kv_compact(t.db, NULL, NULL, NULL, &report));
+    return report;
+}
+
+COMPACT_TEST(applies_a_changed_compression_once)
+{
+    static const int settings[] = {KV_COMPRESS_NONE, KV_COMPRESS_FAST, 3, KV_COMPRESS_FAST};
+    static const uint64_t sizes[] = {FILES, FILES / 2, FILES / 4, FILES / 2};
+    uint8_t value[LARGE] = {0};
+
+    for (unsigned file = 0; file < FILES; file++) {
+        kv_slice key = key_of(file, 0);
+
+        for (size_t i = 0; i < LARGE / 2; i++) /* only Huffman codes shrink this half */
+            value[i] = (uint8_t)kvt_rng_below(&rng, 16);
+        OK(kv_put(t.db, key.data, key.len, value, LARGE, NULL, NULL));
+    }
+    OK(kv_compact(t.db, NULL, NULL, NULL, NULL));
+    for (size_t i = 0; i < sizeof settings / sizeof *settings; i++) {
+        cr_assert_gt(compact_with(settings[i]).bytes_written, 0);
+        cr_assert(stored() >= sizes[i] && stored() < sizes[i] + FILES / 8, "setting %zu", i);
+        cr_assert_eq(compact_with(settings[i]).bytes_written, 0);
+    }
+}
