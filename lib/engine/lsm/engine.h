@@ -224,6 +224,7 @@ struct kvi_lsm {
     /* Fewest range tombstones since all were checked (range_reclaim.c). The compaction task's. */
     uint32_t ranges_checked;
     uint64_t ranges_check_edits;    /* kvi_version.edits at which the next such check is due */
+    uint64_t rested_flushes;        /* stats.flushes when kvi_lsm_log_rest() last acted */
     bool expiry_known;              /* The expiry of all tables is known. The compaction task's. */
     _Atomic int64_t expiry_next_ms; /* when the next table becomes stale or dead; 0: unknown */
     _Atomic int64_t expiry_removed_ms; /* kvi_lsm_expiry_removed_ms() */
@@ -400,6 +401,9 @@ uint64_t kvi_lsm_segments_min_log(kvi_lsm *l, uint64_t seq);
 /** Switches a large log to a small segment if nothing was written after last_seq, so that a flush
  *  up to last_seq frees all other segments. Called before that flush is installed. */
 void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq);
+/** Frees the segments that a store does not need after idle_ns without a write. Returns the delay
+ *  until the next call, or KVI_OS_STEP_NONE. For the compaction task. */
+uint64_t kvi_lsm_log_rest(kvi_lsm *l, uint64_t idle_ns);
 /** Returns whether the log is empty and small, and needs no other segment before half of it is
  *  used. Then makes the prepared segment spare. Requires `write_lock`. */
 bool kvi_lsm_log_is_idle(kvi_lsm *l);

@@ -15,7 +15,8 @@
  *    proportion to what it frees, and a snapshot causes no rewrites of the data that it pins.
  * 5. Samplings that find nothing become rarer. So do collections that free nothing. One that a full
  *    disk or damaged tables block is repeated after a minute at most.
- * 6. The timer of the tasks (task.h) is set only while a sampling is due or values will expire.
+ * 6. The timer of the tasks (task.h) is set only while a sampling is due, values will expire, or
+ *    the log has segments to free (log_shrink.c).
  *
  * The compaction task, except where a function says otherwise.
  */

@@ -8,9 +8,14 @@
  * 2. The next segment is prepared when half of the small one is used, and is larger again
  *    (log_segment.c).
  * 3. If preparing it fails, the log stays as it is.
+ * 4. A flush cannot shrink the log while another thread prepares a segment, and writes may stop
+ *    without a flush. So the log is checked once more after REST_NS without a write. Writers with
+ *    shorter pauses keep their spare segments, whose syncs are faster than those of new files.
  */
 #include "engine/lsm/engine.h"
 #include "system/base/check.h"
+
+#define REST_NS (10 * KVI_SECOND_NS)
 
 static void make_spare(kvi_lsm *l, kvi_lsm_segment *s)
 {
@@ -44,16 +49,23 @@ static bool is_last(const kvi_lsm *l, uint64_t last_seq)
     return l->next_seq - 1 == last_seq && l->ready_min_bytes == 0;
 }
 
+/** Returns whether a small segment would free space after a flush up to last_seq. Requires
+ *  `write_lock`. */
+static bool can_shrink(const kvi_lsm *l, uint64_t last_seq)
+{
+    return l->log && is_last(l, last_seq) && !is_small(l) &&
+           list_bytes(&l->segments) + list_bytes(&l->spare) +
+                   (l->ready ? l->ready->file_bytes : 0) >
+               l->shape.idle_log_bytes;
+}
+
 static bool begin(kvi_lsm *l, uint64_t last_seq)
 {
     bool wanted;
 
     kvi_os_mutex_lock(&l->write_lock);
     wanted =
-        l->log && !l->preparing && is_last(l, last_seq) && !is_small(l) &&
-        list_bytes(&l->segments) + list_bytes(&l->spare) + (l->ready ? l->ready->file_bytes : 0) >
-            l->shape.idle_log_bytes &&
-        !kvi_lsm_task_group_is_stopping(&l->task_group);
+        !l->preparing && can_shrink(l, last_seq) && !kvi_lsm_task_group_is_stopping(&l->task_group);
     l->preparing |= wanted;
     kvi_os_mutex_unlock(&l->write_lock);
     return wanted;
@@ -87,6 +99,40 @@ void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq)
         return;
     kvi_lsm_task_request(&l->segment_task); /* writers may have requested one in vain meanwhile */
     kvi_lsm_unstall(l);
+}
+
+/** Shrinks the log without a flush. An empty edit records the new minimum log number. */
+static void shrink_flushed(kvi_lsm *l, uint64_t flushed_seq)
+{
+    kvi_version_edit edit;
+
+    kvi_lsm_log_shrink(l, flushed_seq);
+    kvi_version_edit_init(&edit, l->mem);
+    (void)!kvi_lsm_install(l, &edit, false); /* otherwise the next edit does so */
+    kvi_version_edit_deinit(&edit);
+}
+
+uint64_t kvi_lsm_log_rest(kvi_lsm *l, uint64_t idle_ns)
+{
+    uint64_t flushes = atomic_load(&l->stats.flushes), flushed_seq = atomic_load(&l->flushed_seq);
+    bool shrinks, spare, preparing;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    shrinks = flushes > l->rested_flushes && can_shrink(l, flushed_seq);
+    spare = l->spare_count > 0;
+    preparing = l->preparing;
+    kvi_os_mutex_unlock(&l->write_lock);
+    if (!shrinks && !spare)
+        return KVI_OS_STEP_NONE;
+    if (idle_ns < REST_NS)
+        return REST_NS - idle_ns;
+    if (preparing)
+        return REST_NS;
+    l->rested_flushes = flushes;
+    if (shrinks)
+        shrink_flushed(l, flushed_seq);
+    (void)kvi_lsm_segments_trim(l, 0);
+    return KVI_OS_STEP_NONE;
 }
 
 bool kvi_lsm_log_is_idle(kvi_lsm *l)

@@ -134,6 +134,26 @@ Test(lsm_log_shrink, writes_beside_it_are_kept, .init = setup, .fini = teardown)
     cr_assert(rounds > 5 && rounds < 200, "%u moments", rounds);
 }
 
+Test(lsm_log_shrink, rest_makes_up_for_a_flush_beside_the_segment_task, .init = setup,
+     .fini = teardown)
+{
+    put_large(80, 'a');
+    t.l->preparing = true;
+    flush();
+    t.l->preparing = false;
+    cr_assert_gt(engine_count(&t, KVI_FILE_NAME_IS_LOG), 1);
+    for (unsigned second = 0; second < 12; second++) {
+        kvi_sim_clock_advance(&t.env.clock, KVI_SECOND_NS);
+        engine_idle(&t);
+    }
+    check_rests();
+    engine_put(&t, 500, 7);
+    OK(engine_sync(&t));
+    engine_crash(&t, KVI_SIM_DROP, 1);
+    engine_open(&t);
+    engine_check(&t, 500, 501, 7);
+}
+
 Test(lsm_log_shrink, a_disk_that_refuses_it_changes_nothing, .init = setup, .fini = teardown)
 {
     put_large(50, 'a');
