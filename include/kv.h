@@ -812,8 +812,8 @@ KV_API int kv_get_many(kv *db, const kv_slice *keys, size_t count, const kv_op *
  *
  * Disk space is freed in the background. Tables that lie entirely in the range are deleted soon;
  * compactions remove the rest. Data that a snapshot sees stays on disk until the snapshot is
- * released. To delete a few keys, delete them one by one: each deleted range causes tables to be
- * rewritten. kv_stats() counts it as one delete.
+ * released. Thousands of small, scattered ranges cause tables to be rewritten, so in a large store
+ * delete small groups of keys one by one. kv_stats() counts a range as one delete.
  *
  * While an older snapshot or iterator is open, each deleted range keeps its two keys and about 120
  * bytes in memory. The store accepts further ranges even if they then exceed kv_options.memory.
@@ -1005,9 +1005,9 @@ typedef int kv_compact_fn(void *user, const kv_compact_report *report);
 /**
  * Frees the disk space of deleted, replaced and expired values now, and waits for that. It flushes
  * the store, merges the tables that have keys of range in db's keyspace, and joins small ones.
- * Tables that are compact already are only read. range NULL: the whole store, with all keyspaces.
- * Values stay if a snapshot or an iterator sees them, or if a damaged table is in their way. Other
- * calls go on meanwhile; what they write may stay as it is.
+ * It applies a changed kv_options.compression. Tables that are compact already are only read. range
+ * NULL: the whole store, with all keyspaces. Values stay if a snapshot or an iterator sees them, or
+ * if a damaged table is in their way. Other calls go on meanwhile; what they write may stay.
  *
  * progress, which may be NULL, is called on the caller's thread after every few tables, without any
  * lock held. It may use the store, but kv_close() of the store returns KV_EBUSY. If it cancels the
