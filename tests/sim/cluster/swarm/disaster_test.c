@@ -135,7 +135,7 @@ static void judge_forks(run *r)
     r->totals->forks += forked;
 }
 
-static void judge_keys(run *r)
+static void judge_keys(run *r, uint8_t replicas)
 {
     for (unsigned space = 0; space < r->d.spaces; space++) {
         kv *db = disaster_space(r->d.machines[r->witness].db, space);
@@ -143,7 +143,7 @@ static void judge_keys(run *r)
         DISASTER_ASSERT(&r->d, db, "lost: keyspace %u: %s", space, kv_error_detail());
         for (unsigned key = 0; key < KEYS; key++) {
             bool old = key < DISASTER_KEYS;
-            int err = get(r, db, space, key, 1);
+            int err = get(r, db, space, key, replicas);
 
             if (old ? r->d.exists[space][key] : r->acknowledged[space][key])
                 DISASTER_ASSERT(&r->d, err == KV_OK, "lost: key %u of keyspace %u: %s: %s", key,
@@ -198,8 +198,9 @@ static void supervise(run *r, unsigned rounds)
     }
 }
 
-/* Gives up the members that do not run. Without a majority, the others continue by themselves. */
-static void give_up_the_dead(run *r)
+/* Gives up the members that do not run. Without a majority, the others continue by themselves.
+ * Returns true in that case, in which no lost member stays a replica. */
+static bool give_up_the_dead(run *r)
 {
     kv_member members[4 * DISASTER_NODES];
     size_t count = 4 * DISASTER_NODES;
@@ -221,6 +222,7 @@ static void give_up_the_dead(run *r)
         disaster_start(&r->d, i);
     }
     kv_sim_run(r->d.sim, 60 * SECOND);
+    return !decided;
 }
 
 /* --- the disaster ----------------------------------------------------------------------------- */
@@ -256,6 +258,8 @@ static void lose_disks(run *r, enum reach reach)
     do
         r->witness = disaster_any(d);
     while (!has_share(r, r->witness));
+    if (kvi_ring_target(ring_of(r, r->witness)) && disaster_draw(d, 2))
+        share = 4; /* a plan is most at risk if it loses its majority and its new owners */
     spaces = kvi_ring_spaces(ring_of(r, r->witness), &r->id_count);
     for (uint32_t k = 0; k < r->id_count; k++) {
         r->ids[k] = spaces[k].id;
@@ -280,9 +284,9 @@ static void start_backups(run *r)
 {
     disaster *d = &r->d;
     bool seeds = disaster_draw(d, 4) > 0, together = disaster_draw(d, 2);
-    unsigned restored = disaster_draw(d, 3), starts = disaster_draw(d, 8) ? 9 : 0;
+    unsigned restored = disaster_draw(d, 3), starts = disaster_draw(d, 5) ? 9 : 0;
 
-    r->informed = r->informed && seeds;
+    r->informed = starts == 0 || (r->informed && seeds);
     for (unsigned i = 0; i < d->joined; i++) {
         disaster_machine *m = &d->machines[i];
 
@@ -345,10 +349,8 @@ static void run_seed(uint64_t seed, totals *t)
         if (ring_of(&r, i))
             judge_keyspaces(&r, d->machines[i].db);
     judge_keyspaces(&r, d->client);
-    if (r.informed && r.victims < d->n) {
-        give_up_the_dead(&r);
-        judge_keys(&r);
-    }
+    if (r.informed && r.victims < d->n)
+        judge_keys(&r, give_up_the_dead(&r) ? KV_QUORUM : 1);
     judge_intact(&r);
     t->seeds++;
     t->informed += r.informed;
