@@ -13,8 +13,7 @@
  *    node or the sender is in no cluster yet, only the messages of joining are accepted. From a
  *    node that this node's ring document does not name, only a newer document and a watermark
  *    are accepted.
- * 4. It is meant for this session. A node that no member has answered yet takes a newer document
- *    that is meant for any session.
+ * 4. It is meant for this session. The newer document of an unknown node may be for any session.
  *
  * The question of a founder and its answer need only be complete (membership/question.c).
  * So does the envelope of a new client that is told why this node waits (membership/waiting.c).
@@ -82,16 +81,14 @@ static void elsewhere(kvi_node *n, const kvi_sender *from)
 }
 
 /** Members keep addressing the lost session of a node whose disk was reset. If all members that
- *  this node knows have left, it needs the newer ring document before it can ask the present ones
- *  for its watermark (identity/watermarks.h). So it takes a document that is meant for any
- *  session. */
+ *  this node knows have left or were reset too, only the present ones can tell it its watermark
+ *  (identity/watermarks.h). So it takes their document even if that is meant for another session. */
 static bool is_for_this_session(const kvi_node *n, const kvi_sender *from)
 {
     uint64_t to = from->header.to_session_id;
 
     return to == 0 || to == n->cluster.session_id ||
-           (from->standing == KVI_WIRE_FROM_NEWER && !n->watermarks.entered && !n->ephemeral &&
-            !n->cluster.outside);
+           (from->standing == KVI_WIRE_FROM_NEWER && !n->ephemeral && !n->cluster.outside);
 }
 
 /** Refuses an envelope for another session, usually an earlier one of this store. Answers with an
