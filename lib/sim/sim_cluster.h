@@ -7,6 +7,10 @@
  *    the job was submitted.
  * 2. A machine's monotonic clock is the simulation's time, with a rate and an origin of its own.
  * 3. A paused machine runs none of its events. They run when it resumes.
+ * 4. A disk may have a bandwidth and a latency. No time passes inside a job, so they delay its
+ *    start: a job waits until the disk has transferred all earlier bytes, and then for the latency.
+ *    If it neither reads nor syncs, the job behind it need not wait for the latency again. There is
+ *    no page cache. Jobs that a blocking call runs itself do not wait.
  */
 #ifndef KVI_SIM_CLUSTER_H
 #define KVI_SIM_CLUSTER_H
@@ -21,6 +25,11 @@
 #define KVI_SIM_JOB_MAX_NS 400000u
 #define KVI_SIM_STEP_NS    1000u /* minimum delay until the next step, even if it is due at once */
 
+typedef struct kvi_sim_disk_speed {
+    uint64_t rate; /* bytes per second, for reads and writes together; 0: no limit */
+    uint64_t latency_ns;
+} kvi_sim_disk_speed;
+
 typedef struct kvi_sim_machine {
     kv_sim *sim;
     unsigned index;
@@ -31,6 +40,9 @@ typedef struct kvi_sim_machine {
     int64_t wall_offset_ms;
     kvi_sim_endpoint *endpoint;
     kvi_sim_event step, job, timer;
+    kvi_sim_disk_speed disk_speed;
+    uint64_t disk_free_ns; /* the simulation's time at which all bytes so far are transferred */
+    bool latency_paid;     /* by a job that did not use the disk (4) */
     kv *db;
     bool paused, stepping, lived;
     bool disk_paused;       /* jobs wait */
@@ -70,6 +82,9 @@ void kvi_sim_machine_schedule_events(kvi_sim_machine *m);
 void kvi_sim_machine_pause(kvi_sim_machine *m, bool paused);
 /** Stops or resumes the jobs of its executor. */
 void kvi_sim_machine_pause_disk(kvi_sim_machine *m, bool paused);
+/** Sets the speed of its disk (4), which restarts keep. With a bandwidth, background work runs in
+ *  slices, so that a flush or a compaction takes time. */
+void kvi_sim_machine_set_disk_speed(kvi_sim_machine *m, kvi_sim_disk_speed speed);
 /** Makes its monotonic clock run faster by ppm parts per million from now on, or slower if
  *  negative. */
 void kvi_sim_machine_set_drift(kvi_sim_machine *m, int64_t ppm);

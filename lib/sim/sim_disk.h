@@ -78,6 +78,7 @@ struct kvi_sim_fs {
     kvi_sim_rng rng;
     kvi_sim_fs_faults faults;
     kvi_sim_fs_counts counts;
+    kvi_sim_fs_traffic traffic;
     kvi_sim_mutation_fn *hook;
     void *hook_user;
     bool in_hook;

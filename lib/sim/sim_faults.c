@@ -35,6 +35,8 @@ int kvi_sim_fs_call(kvi_sim_fs *fs, enum kvi_sim_fs_call kind, const char *name)
 
     KVI_ASSERT(kind > KVI_SIM_CALL_ANY && kind < KVI_SIM_CALLS);
     KVI_ASSERT(!fs->in_hook);
+    fs->traffic.waited |=
+        kind == KVI_SIM_CALL_READ || kind == KVI_SIM_CALL_SYNC || kind == KVI_SIM_CALL_SYNC_DIR;
     fs->off |= chosen && f->stops;
     if (fs->off)
         err = KV_EIO;
@@ -198,4 +200,12 @@ const kvi_sim_fs_counts *kvi_sim_fs_get_counts(const kvi_sim_fs *fs)
 void kvi_sim_fs_reset_counts(kvi_sim_fs *fs)
 {
     memset(&fs->counts, 0, sizeof fs->counts);
+}
+
+kvi_sim_fs_traffic kvi_sim_fs_take_traffic(kvi_sim_fs *fs)
+{
+    kvi_sim_fs_traffic traffic = fs->traffic;
+
+    fs->traffic = (kvi_sim_fs_traffic){0};
+    return traffic;
 }

@@ -26,6 +26,7 @@ static int file_read(kvi_os_file *f, uint64_t offset, void *buf, size_t len, siz
         n = (size_t)kvi_min_u64(len, node->cur_size - offset);
     if (offset < node->bad_at + node->bad_len && node->bad_at < offset + n)
         return kvi_error_set(KV_EIO, "%s: a bad sector (simulated)", h->name);
+    h->fs->traffic.bytes += n;
     if (n > 0) {
         err = kvi_sim_inject_read_fault(h->fs, &node, &offset, n);
         if (err)
@@ -68,6 +69,7 @@ static int write_part(kvi_sim_file_handle *h, uint64_t offset, const void *data,
         return err;
     *done = part;
     h->fs->counts.written_bytes += part;
+    h->fs->traffic.bytes += part;
     if (injected)
         return injected;
     if (part < len)

@@ -164,6 +164,15 @@ void kvi_sim_fs_restart(kvi_sim_fs *fs, uint64_t seed);
 const kvi_sim_fs_counts *kvi_sim_fs_get_counts(const kvi_sim_fs *fs);
 void kvi_sim_fs_reset_counts(kvi_sim_fs *fs);
 
+/** The I/O for which a device needs time. The disk itself has no clock (sim_cluster.h, 4). */
+typedef struct kvi_sim_fs_traffic {
+    uint64_t bytes; /* read and written, also through mappings */
+    bool waited;    /* a caller has waited for the device: it has read or synced */
+} kvi_sim_fs_traffic;
+
+/** Returns the traffic since the last call. */
+kvi_sim_fs_traffic kvi_sim_fs_take_traffic(kvi_sim_fs *fs);
+
 /* --- direct access for tests: not counted, no faults; current and durable state alike ------ */
 
 /** Reads the whole current contents of a file. KV_OK, KV_ENOENT (path or name), KV_ENOMEM. */

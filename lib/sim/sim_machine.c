@@ -44,6 +44,32 @@ void kvi_sim_machine_set_drift(kvi_sim_machine *m, int64_t ppm)
     m->drift_ppm = ppm;
 }
 
+/* --- the speed of the disk ---------------------------------------------------------------- */
+
+#define DISK_SLICE_NS (20 * KVI_MS_NS) /* for the bytes of one slice of background work */
+
+/** Queues the bytes that were read or written since the last call. */
+static void charge_disk(kvi_sim_machine *m)
+{
+    kvi_sim_fs_traffic traffic = kvi_sim_fs_take_traffic(m->env.fs);
+
+    m->disk_free_ns = kvi_max_u64(m->disk_free_ns, m->sim->world.now_ns);
+    if (m->disk_speed.rate > 0)
+        m->disk_free_ns +=
+            traffic.bytes * (KVI_SECOND_NS / KVI_US_NS) / m->disk_speed.rate * KVI_US_NS;
+    if (traffic.waited || m->env.exec.waiting_count == 0)
+        m->latency_paid = false;
+}
+
+void kvi_sim_machine_set_disk_speed(kvi_sim_machine *m, kvi_sim_disk_speed speed)
+{
+    uint64_t slice = speed.rate / (KVI_SECOND_NS / DISK_SLICE_NS);
+
+    charge_disk(m);
+    m->disk_speed = speed;
+    kvi_sim_env_set_slice(&m->env, (uint32_t)kvi_min_u64(slice, UINT32_MAX));
+}
+
 /* --- events ------------------------------------------------------------------------------- */
 
 static void rearm_jobs(kvi_sim_machine *m)
@@ -55,10 +81,14 @@ static void rearm_jobs(kvi_sim_machine *m)
         kvi_sim_cancel(w, &m->timer);
     else if (!m->job_due)
         kvi_sim_schedule(w, &m->timer, w->now_ns + kvi_max_u64(timer_ns, KVI_SIM_STEP_NS));
-    if (m->env.exec.waiting_count > 0 && !kvi_heap_queued(&m->job.node) && !m->job_due)
-        kvi_sim_schedule(w, &m->job,
-                         w->now_ns + KVI_SIM_JOB_MIN_NS +
-                             kvi_sim_rng_below(&w->rng, KVI_SIM_JOB_MAX_NS - KVI_SIM_JOB_MIN_NS));
+    charge_disk(m);
+    if (m->env.exec.waiting_count == 0 || kvi_heap_queued(&m->job.node) || m->job_due)
+        return;
+    kvi_sim_schedule(w, &m->job,
+                     m->disk_free_ns + (m->latency_paid ? 0 : m->disk_speed.latency_ns) +
+                         KVI_SIM_JOB_MIN_NS +
+                         kvi_sim_rng_below(&w->rng, KVI_SIM_JOB_MAX_NS - KVI_SIM_JOB_MIN_NS));
+    m->latency_paid = true;
 }
 
 void kvi_sim_machine_abort(const kvi_sim_machine *m, const char *reason)

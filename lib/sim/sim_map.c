@@ -69,6 +69,8 @@ const uint8_t *kvi_sim_map_bytes(kvi_os_file *f, uint64_t offset, size_t len)
             return NULL;
         memset(h->map_bytes, UNASKED, (size_t)h->map_len);
     }
+    h->fs->traffic.bytes += len;
+    h->fs->traffic.waited = true;
     if (kvi_sim_inject_read_fault(h->fs, &node, &from, len) != KV_OK)
         return NULL;
     kvi_sim_inode_read(node, from, h->map_bytes + offset, len);
@@ -121,6 +123,7 @@ int kvi_sim_map_store(kvi_os_file *f, uint64_t offset, const void *data, size_t 
         return kvi_error_set(KV_EIO, "%s: the process has ended (simulated)", h->name);
     kvi_sim_mutation(fs);
     fs->counts.mapped_stores++;
+    fs->traffic.bytes += len;
     err = kvi_sim_fs_call(fs, KVI_SIM_CALL_WRITE, h->name);
     if (err == KV_OK || err == KV_ENOSPC)
         return store_pieces(h, offset, data, len, KVI_SIM_ALWAYS_PPM);
