@@ -131,6 +131,8 @@ enum kvi_write_progress {
 };
 
 enum kvi_write_progress kvi_writer_progress(kvi_job *job);
+/** Returns a witness of the write, which may have been added here; NULL: it has fewer. */
+const kvi_wire_witness *kvi_writer_witness(kvi_job *job, unsigned index);
 
 /** Handles a FORWARD, FORWARD_WITNESSED or FINISH from a peer. */
 void kvi_forwarded_receive(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,

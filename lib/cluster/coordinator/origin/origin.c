@@ -438,12 +438,17 @@ static void run_local(origin *o)
     const kvi_cluster *c = o->job.cluster;
     bool stuck = kvi_cluster_is_stalled(c) && o->witness_count > 0;
     enum kvi_write_progress progress = stuck ? kvi_writer_progress(o->writer) : KVI_WRITE_OTHERWISE;
+    const kvi_wire_witness *added;
 
     if (progress == KVI_WRITE_OTHERWISE || (progress == KVI_WRITE_UNDECIDED && o->taken_back)) {
         kvi_job_wake(&o->job, c->now_ns + KVI_ORIGIN_HEDGE_MAX_NS);
         return;
     }
     KVI_ORIGIN_STORY(o, "the disk of this node does not answer: take the write back");
+    added = kvi_writer_witness(o->writer, o->witness_count);
+    if (added) /* it may be the only one that has taken the write */
+        o->witnesses[o->witness_count++] =
+            (kvi_origin_witness){.node = added->node, .session_id = added->session_id};
     kvi_writer_detach(o->writer);
     kvi_job_wake(o->writer, c->now_ns);
     o->writer = NULL;

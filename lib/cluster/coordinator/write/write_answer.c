@@ -73,6 +73,13 @@ enum kvi_write_progress kvi_writer_progress(kvi_job *job)
     return KVI_WRITE_OTHERWISE;
 }
 
+const kvi_wire_witness *kvi_writer_witness(kvi_job *job, unsigned index)
+{
+    const kvi_writer *leader = leader_of(KVI_CONTAINER_OF(job, kvi_writer, job));
+
+    return index < leader->offer.witness_count ? &leader->request.ask.witnesses[index] : NULL;
+}
+
 void kvi_writer_answer_uncertain(kvi_writer *w, const char *why)
 {
     kvi_write_acks tally = kvi_replicator_count(&leader_of(w)->replicator);
