@@ -64,10 +64,11 @@ typedef struct kvi_api_deferred_write {
  *  kv_close() only, except for the fields under calls.lock. */
 typedef struct kvi_api_step_runner {
     kvi_api_deferred_write attempt;
-    uint64_t ticket;    /* the request that the attempt belongs to; 0: none */
-    uint64_t resume_ns; /* the engine throttles writers: start no request before this time */
-    kvi_list unsynced;  /* kvi_api_submitted.link: written, waiting for the next sync */
-    kvi_list syncing;   /* kvi_api_submitted.link: covered by the sync in progress */
+    uint64_t ticket;     /* the request that the attempt belongs to; 0: none */
+    kvi_lsm_delay delay; /* of the last write; no other write starts before its end */
+    uint64_t resume_ns;  /* when to ask the engine about that delay again; 0: it is over */
+    kvi_list unsynced;   /* kvi_api_submitted.link: written, waiting for the next sync */
+    kvi_list syncing;    /* kvi_api_submitted.link: covered by the sync in progress */
     uint64_t sync_seq;
     kvi_os_job sync_job;
     kvi_api_deferred_wait sync;

@@ -70,20 +70,22 @@ static int settle_write(kvi_api_store *s, waiter *me, const kvi_lsm_write *w, in
     return r;
 }
 
-/** Applies write throttling: delays the writer by ns. Without workers, it runs background jobs in
- *  that time. */
-static void hold_back(kvi_api_store *s, uint64_t ns)
+/** Waits for a throttling delay. Without workers, it runs background jobs in that time. */
+static void hold_back(kvi_api_store *s, kvi_lsm_delay *delay)
 {
     kvi_os_clock *clock = s->env.clock;
-    uint64_t now = kvi_os_mono_ns(clock), until = now + ns;
+    uint64_t ns;
 
-    while (now < until) {
-        if (!s->env.exec->ops->help(s->env.exec)) {
+    while ((ns = kvi_lsm_delay_next_ns(s->lsm, delay)) > 0) {
+        uint64_t now = kvi_os_mono_ns(clock), until = now + ns;
+
+        for (; now < until; now = kvi_os_mono_ns(clock)) {
+            if (s->env.exec->ops->help(s->env.exec))
+                continue;
             if (!clock->sleep_ns)
                 return;
             clock->sleep_ns(clock, until - now);
         }
-        now = kvi_os_mono_ns(clock);
     }
 }
 
@@ -99,12 +101,11 @@ int kvi_api_write(kvi_api_store *s, kvi_lsm_write *w)
 
         waiter_init(&me);
         w->waiter = &me.base;
-        w->patient = true;
         kvi_lsm_write_spin(s->lsm, w);
         r = settle_write(s, &me, w, kvi_lsm_write_ops(s->lsm, w));
         w->waiter = NULL;
-        if (r == KV_OK && KVI_UNLIKELY(w->throttle_ns > 0))
-            hold_back(s, w->throttle_ns);
+        if (r == KV_OK && KVI_UNLIKELY(w->delay.until > 0))
+            hold_back(s, &w->delay);
         if (r == KVI_LEAD) { /* this thread must lead the write queue; not counted as a retry */
             tries--;
             continue;
@@ -216,7 +217,6 @@ int kvi_api_try_write(kvi_api_store *s, kvi_api_deferred_write *a)
     do {
         kvi_api_deferred_wait_begin(&a->space);
         w->waiter = &a->space.waiter;
-        w->patient = true;
         r = kvi_lsm_write_ops(s->lsm, w);
         if (r != KVI_PENDING) {
             later_drop(&a->space);

@@ -22,7 +22,7 @@ int kvi_api_write(kvi_api_store *s, kvi_lsm_write *w) KVI_NODISCARD;
 
 /** Writes a->write without sleeping, for kv_step(). Returns KVI_PENDING if there is no space for
  *  the write yet: nothing was written, and a->space tells when to try again. Otherwise behaves like
- *  kvi_api_write(), except that the caller handles a->write.throttle_ns. It does wait for writers
+ *  kvi_api_write(), except that the caller handles a->write.delay. It does wait for writers
  *  that other threads are about to complete. */
 int kvi_api_try_write(kvi_api_store *s, kvi_api_deferred_write *a) KVI_NODISCARD;
 

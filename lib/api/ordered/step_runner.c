@@ -19,13 +19,29 @@
 
 /* --- writing and reading ------------------------------------------------------------------ */
 
-/** Takes the next request. Returns NULL if there is none, or if it must wait for space. */
+static void continue_delay(kvi_api_store *s)
+{
+    kvi_api_step_runner *t = &s->runner.steps;
+    uint64_t ns = kvi_lsm_delay_next_ns(s->lsm, &t->delay);
+
+    t->resume_ns = ns > 0 ? kvi_os_mono_ns(s->env.clock) + ns : 0;
+}
+
+/** Returns whether the first waiting request is a write that is delayed. Requires `calls.lock`. */
+static bool is_throttled(kvi_api_store *s)
+{
+    return s->runner.steps.resume_ns > 0 &&
+           KVI_LIST_FIRST(&s->runner.waiting, kvi_api_submitted, link)->ask.call != KV_REQUEST_GET;
+}
+
+/** Takes the next request. Returns NULL if there is none, or if it must wait. */
 static kvi_api_submitted *take_next(kvi_api_store *s)
 {
     kvi_api_submitted *call = NULL;
 
     kvi_os_mutex_lock(&s->calls.lock);
-    if (!kvi_list_empty(&s->runner.waiting) && !s->runner.steps.attempt.space.pending) {
+    if (!kvi_list_empty(&s->runner.waiting) && !s->runner.steps.attempt.space.pending &&
+        !is_throttled(s)) {
         call = KVI_LIST_FIRST(&s->runner.waiting, kvi_api_submitted, link);
         kvi_list_remove(&call->link);
         call->state = KVI_API_SUBMITTED_RUNNING;
@@ -80,8 +96,10 @@ static bool run_one(kvi_api_store *s, kvi_api_submitted *call)
         return false;
     }
     t->ticket = 0;
-    if (!err && t->attempt.write.throttle_ns > 0)
-        t->resume_ns = kvi_os_mono_ns(s->env.clock) + t->attempt.write.throttle_ns;
+    if (!err && t->attempt.write.delay.until > 0) {
+        t->delay = t->attempt.write.delay;
+        continue_delay(s);
+    }
     if (!err && call->ordered.sync_seq > 0) {
         kvi_list_push_back(&t->unsynced, &call->link);
         return true;
@@ -92,18 +110,14 @@ static bool run_one(kvi_api_store *s, kvi_api_submitted *call)
     return true;
 }
 
-static bool is_throttled(const kvi_api_store *s, uint64_t now)
-{
-    return s->runner.steps.resume_ns > now;
-}
-
 void kvi_api_step_runner_run(kvi_api_store *s, uint64_t end_ns)
 {
-    uint64_t now;
+    uint64_t now, resume_ns = s->runner.steps.resume_ns;
 
+    if (resume_ns > 0 && resume_ns <= kvi_os_mono_ns(s->env.clock))
+        continue_delay(s);
     do {
-        kvi_api_submitted *call =
-            is_throttled(s, kvi_os_mono_ns(s->env.clock)) ? NULL : take_next(s);
+        kvi_api_submitted *call = take_next(s);
 
         if (!call || !run_one(s, call))
             break;
@@ -187,10 +201,11 @@ int64_t kvi_api_step_runner_deadline(kvi_api_store *s)
 {
     kvi_api_step_runner *t = &s->runner.steps;
     uint64_t now;
-    bool first, synced;
+    bool first, throttled, synced;
 
     kvi_os_mutex_lock(&s->calls.lock);
     first = !kvi_list_empty(&s->runner.waiting) && !t->attempt.space.pending;
+    throttled = first && is_throttled(s);
     synced = !kvi_list_empty(&t->syncing) && !t->sync.pending;
     kvi_os_mutex_unlock(&s->calls.lock);
     if (synced)
@@ -198,7 +213,7 @@ int64_t kvi_api_step_runner_deadline(kvi_api_store *s)
     if (!first)
         return -1;
     now = kvi_os_mono_ns(s->env.clock);
-    return is_throttled(s, now) ? (int64_t)(t->resume_ns - now) : 0;
+    return throttled && t->resume_ns > now ? (int64_t)(t->resume_ns - now) : 0;
 }
 
 void kvi_api_step_runner_close(kvi_api_store *s)

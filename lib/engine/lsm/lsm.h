@@ -156,6 +156,23 @@ typedef struct kvi_lsm_precondition {
     };
 } kvi_lsm_precondition;
 
+/** The delay of a writer while background work is falling behind (lsm/throttle.h). */
+typedef struct kvi_lsm_delay {
+    uint64_t until; /* the throttled bytes that must be paid for; 0: there is no delay */
+    bool begun;
+} kvi_lsm_delay;
+
+/** Returns how long the writer must wait before it calls this again; 0: the delay is over. */
+uint64_t kvi_lsm_delay_next_ns(kvi_lsm *l, kvi_lsm_delay *d);
+
+/** Begins the delay before a write of `bytes`, for a store's only writer, which then ignores those
+ *  after its writes. It pays the debt of earlier writes, but at most twice its own bytes. So small
+ *  writes pay for a large one little by little. d: the previous delay, or zeroed. */
+void kvi_lsm_delay_before(kvi_lsm *l, kvi_lsm_delay *d, uint64_t bytes);
+
+/** Returns the bytes per second to which writers are throttled now; 0: there is no limit. */
+uint64_t kvi_lsm_throttle_rate(kvi_lsm *l);
+
 /** Operations that take effect atomically. The caller owns everything in it and does not change it
  *  until the write is decided. */
 typedef struct kvi_lsm_write {
@@ -169,15 +186,11 @@ typedef struct kvi_lsm_write {
     /* May exceed kvi_lsm_write_max(), because it merges what several nodes accepted. Each client's
      * write was within the limit. */
     bool merged;
-    /* The writer can sleep for throttle_ns after the write; otherwise it is only ever stalled. */
-    bool patient;
     /* On disk before it is readable. The caller still calls kvi_lsm_sync(), which then has nothing
      * left to do. */
     bool synced;
-    uint64_t last_seq; /* out: sequence of the last op; the first has last_seq - count + 1 */
-    /* Out, with KV_OK: how long a patient writer must sleep before it goes on, because background
-     * work is falling behind (lsm/throttle.h). */
-    uint64_t throttle_ns;
+    uint64_t last_seq;   /* out: sequence of the last op; the first has last_seq - count + 1 */
+    kvi_lsm_delay delay; /* out, with KV_OK: the writer waits for it before it goes on */
     kvi_lsm_waiter *waiter;
     /* private, until the write is decided */
     kvi_list order;

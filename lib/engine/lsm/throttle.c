@@ -49,21 +49,45 @@ static uint64_t settling_rate(const kvi_lsm *l, uint64_t rate)
     return rate / SLOWEST + 1;
 }
 
+/** Returns the free space of the active memtable, in fractions of a table. */
+static uint64_t memtable_headroom(const kvi_lsm *l)
+{
+    uint64_t memtable = l->shape.memtable_bytes;
+
+    return (memtable - kvi_min_u64(kvi_memtable_claimed(l->active), memtable)) * TABLE / memtable;
+}
+
 /** Returns the rate at which writers can go on until the tables in level 0 are compacted; 0: no
  *  limit. These tables stay until all of them are done, so new data has to fit beside them. */
 static uint64_t lasting_rate(const kvi_lsm *l, uint64_t rate)
 {
     uint64_t tables = atomic_load(&l->level0_count), stall = l->shape.level0_stall;
     uint64_t unmerged = l->throttle.unmerged ? l->throttle.unmerged : tables * TABLE;
-    uint64_t memtable = l->shape.memtable_bytes;
-    uint64_t claimed = kvi_min_u64(kvi_memtable_claimed(l->active), memtable);
-    uint64_t headroom = (memtable - claimed) * TABLE / memtable;
+    uint64_t headroom = memtable_headroom(l);
 
     if (tables + l->imm_count < stall)
         headroom += (stall - tables - l->imm_count) * TABLE;
     if (tables < l->shape.level0_compact || headroom >= unmerged)
         return 0;
     return kvi_min_u64(rate, RATE_MAX) * headroom / unmerged + 1;
+}
+
+/** Returns the rate at which writers may fill the last memtable; 0: unknown. It falls with the free
+ *  space, which then lasts for a flush that takes several times as long as the earlier ones. */
+static uint64_t filling_rate(kvi_lsm *l)
+{
+    uint64_t begin_ns = atomic_load(&l->throttle.flush_begin_ns), rate = l->throttle.flush_rate;
+    uint64_t ns = begin_ns > 0 ? kvi_os_mono_ns(l->env.clock) - begin_ns : 0;
+    /* A table is somewhat larger than the data in it. */
+    uint64_t part = kvi_min_u64(memtable_headroom(l), TABLE - TABLE / 8);
+
+    if (ns >= KVI_LSM_THROTTLE_MIN_NS) {
+        uint64_t at_best = (uint64_t)l->shape.memtable_bytes * NS_PER_S / ns + 1;
+
+        rate = rate > 0 ? kvi_min_u64(rate, at_best) : at_best;
+    }
+    return rate > 0 ? kvi_min_u64(rate, RATE_MAX) * kvi_max_u64(part, TABLE / SLOWEST) / TABLE + 1
+                    : 0;
 }
 
 static void slow_down(kvi_lsm_throttle *b, uint64_t rate, enum kvi_lsm_throttle_reason why)
@@ -74,19 +98,43 @@ static void slow_down(kvi_lsm_throttle *b, uint64_t rate, enum kvi_lsm_throttle_
     b->why = why;
 }
 
+/** Returns the time of these bytes at the current rate, which is not 0. */
+static uint64_t time_ns(const kvi_lsm_throttle *b, uint64_t bytes)
+{
+    return kvi_min_u64(bytes, BYTES_MAX) * NS_PER_S / b->rate;
+}
+
+/** Lowers the debt by the time since the last call. Time without a debt earns no credit. */
+static void pay(kvi_lsm *l)
+{
+    kvi_lsm_throttle *b = &l->throttle;
+    uint64_t now = kvi_os_mono_ns(l->env.clock), ns = now - kvi_min_u64(b->paid_ns, now), bytes;
+
+    if (b->rate == 0 || ns >= time_ns(b, b->charged - b->paid)) {
+        b->paid = b->charged;
+        b->paid_ns = now;
+        return;
+    }
+    bytes = ns * b->rate / NS_PER_S;
+    b->paid += bytes;
+    b->paid_ns += time_ns(b, bytes); /* keeps the fraction of a byte */
+}
+
 void kvi_lsm_throttle_update(kvi_lsm *l)
 {
     kvi_lsm_throttle *b = &l->throttle;
     uint64_t lowering = lowering_rate(l);
 
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    if (b->paid < b->charged)
+        pay(l);
     b->rate = 0;
     if (lowering > 0) {
         slow_down(b, settling_rate(l, lowering), KVI_LSM_THROTTLE_LEVEL0);
         slow_down(b, lasting_rate(l, lowering), KVI_LSM_THROTTLE_LEVEL0);
     }
-    if (l->imm_count == KVI_LSM_IMM_MAX) /* a table is somewhat larger than the data in it */
-        slow_down(b, b->flush_rate - b->flush_rate / 8, KVI_LSM_THROTTLE_MEMTABLE);
+    if (l->imm_count == KVI_LSM_IMM_MAX)
+        slow_down(b, filling_rate(l), KVI_LSM_THROTTLE_MEMTABLE);
 }
 
 void kvi_lsm_throttle_start(kvi_lsm *l)
@@ -130,21 +178,57 @@ void kvi_lsm_throttle_flushed(kvi_lsm *l, uint64_t ns, uint64_t bytes)
     kvi_os_mutex_unlock(&l->write_lock);
 }
 
-uint64_t kvi_lsm_throttle_delay(kvi_lsm *l, uint64_t bytes)
+uint64_t kvi_lsm_throttle_charge(kvi_lsm *l, uint64_t bytes)
 {
     kvi_lsm_throttle *b = &l->throttle;
-    uint64_t now, debt;
 
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    if (l->imm_count == KVI_LSM_IMM_MAX)
+        kvi_lsm_throttle_update(l);
     if (b->rate == 0)
         return 0;
-    now = kvi_os_mono_ns(l->env.clock);
-    debt = kvi_max_u64(b->paid_ns, now) - now + kvi_min_u64(bytes, BYTES_MAX) * NS_PER_S / b->rate;
-    debt = kvi_min_u64(debt, KVI_LSM_THROTTLE_MAX_NS);
-    b->paid_ns = now + debt;
-    if (debt < KVI_LSM_THROTTLE_MIN_NS)
-        return 0;
-    kvi_lsm_count(&l->stats.holds, 1);
-    kvi_lsm_count(&l->stats.throttled_ns[b->why], debt);
-    return debt;
+    pay(l);
+    b->charged += kvi_min_u64(bytes, BYTES_MAX);
+    return time_ns(b, b->charged - b->paid) < KVI_LSM_THROTTLE_MIN_NS ? 0 : b->charged;
+}
+
+uint64_t kvi_lsm_throttle_rate(kvi_lsm *l)
+{
+    uint64_t rate;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    rate = l->throttle.rate;
+    kvi_os_mutex_unlock(&l->write_lock);
+    return rate;
+}
+
+void kvi_lsm_delay_before(kvi_lsm *l, kvi_lsm_delay *d, uint64_t bytes)
+{
+    const kvi_lsm_throttle *b = &l->throttle;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    pay(l);
+    d->until = kvi_min_u64(b->charged, kvi_max_u64(d->until, b->paid) + 2 * bytes);
+    d->begun = false;
+    kvi_os_mutex_unlock(&l->write_lock);
+}
+
+uint64_t kvi_lsm_delay_next_ns(kvi_lsm *l, kvi_lsm_delay *d)
+{
+    kvi_lsm_throttle *b = &l->throttle;
+    uint64_t ns = 0;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    pay(l);
+    if (d->begun && atomic_load(&l->flush_task.requests) == 0 &&
+        atomic_load(&l->compact_task.requests) == 0)
+        b->paid = b->charged;
+    if (d->until > b->paid && time_ns(b, d->until - b->paid) >= KVI_LSM_THROTTLE_MIN_NS) {
+        ns = kvi_min_u64(time_ns(b, d->until - b->paid), KVI_LSM_THROTTLE_MAX_NS);
+        kvi_lsm_count(&l->stats.holds, !d->begun);
+        kvi_lsm_count(&l->stats.throttled_ns[b->why], ns);
+        d->begun = true;
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+    return ns;
 }

@@ -9,15 +9,18 @@
  *      at twice that rate, and tightens as level 0 fills, so that inflow and compaction balance.
  *    - If writers would stall before the tables now in level 0 are compacted, the remaining space
  *      has to last until then.
- *    - While the last free memtable fills, writers may add somewhat less than flushes write.
- * 2. Bytes written ahead of the limit are a debt that all writers share and that time pays off.
- *    When the debt is worth a sleep, the next writer is told to sleep after its write
- *    (kvi_lsm_write.throttle_ns), for at most KVI_LSM_THROTTLE_MAX_NS. Debt beyond that is
- *    forgiven: then only a stall helps. The engine itself never sleeps for this, least of all under
- *    a lock.
+ *    - While the last free memtable fills, writers may add somewhat less than flushes write, and
+ *      less still as its space runs out. A flush that takes long lowers that rate before it ends.
+ * 2. Bytes written ahead of the limit are a debt, which time pays off at the current rate, in the
+ *    order of the writes. A writer waits until its own bytes are paid for, so its delay is in
+ *    proportion to their number. It asks again after KVI_LSM_THROTTLE_MAX_NS, because the rate
+ *    changes. The debt ends with the limit, and when background work has stopped after a failure.
+ *    The engine itself never sleeps for this, least of all under a lock.
  * 3. No rate exceeds kv_options.write_rate, which also serves as the flush rate until a flush was
  *    measured. Without that option, a clock that stands still during background work measures
  *    nothing, and no writer is delayed.
+ * 4. All writes count: those of blocking calls (api/wait.c), of a stepped store
+ *    (api/ordered/step_runner.c) and of a node (cluster/storage/write.c).
  *
  * `write_lock` protects all of it.
  */
@@ -43,11 +46,13 @@ enum kvi_lsm_throttle_reason {
 typedef struct kvi_lsm_throttle {
     uint64_t rate; /* bytes per second that writers may add; 0: no limit */
     enum kvi_lsm_throttle_reason why;
-    uint64_t paid_ns;               /* monotonic time at which the debt is paid off */
+    uint64_t charged, paid;         /* bytes since the open; their difference is the debt */
+    uint64_t paid_ns;               /* monotonic time up to which `paid` is computed */
     uint64_t lowered, compacted_us; /* bytes that left level 0 recently, and the time that took */
     uint64_t merged;     /* fractions of level 0 tables that the running compaction has merged */
     uint64_t unmerged;   /* fractions that it still has to merge; 0: none */
     uint64_t flush_rate; /* bytes per second of recent flushes; 0: unknown */
+    _Atomic uint64_t flush_begin_ns; /* of the running flush, which sets it without a lock; or 0 */
 } kvi_lsm_throttle;
 
 /** Starts throttling when the store is open and kv_options.write_rate is known. Takes `write_lock`,
@@ -66,8 +71,8 @@ void kvi_lsm_throttle_compacted(kvi_lsm *l, uint64_t ns, uint64_t bytes, uint64_
 /** Records that a flush wrote bytes in ns. */
 void kvi_lsm_throttle_flushed(kvi_lsm *l, uint64_t ns, uint64_t bytes);
 
-/** Returns how long the writer of bytes must sleep after its write, in nanoseconds. Requires
- *  `write_lock`. */
-uint64_t kvi_lsm_throttle_delay(kvi_lsm *l, uint64_t bytes);
+/** Adds the bytes of a write to the debt. Returns kvi_lsm_delay.until for its writer. Requires
+ *  `write_lock`. lsm.h has the functions for writers. */
+uint64_t kvi_lsm_throttle_charge(kvi_lsm *l, uint64_t bytes);
 
 #endif

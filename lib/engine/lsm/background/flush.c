@@ -149,6 +149,7 @@ static kvi_memtable *oldest_full(kvi_lsm *l, uint64_t *last_seq, kvi_version **v
 static void flushing_free(kvi_lsm *l, struct kvi_lsm_flushing *f)
 {
     atomic_fetch_sub(&l->unfinished, 1);
+    atomic_store(&l->throttle.flush_begin_ns, 0);
     build_deinit(&f->build);
     atomic_store(&l->disk_space.building[KVI_LSM_BUILDING_FLUSH], 0);
     if (f->table)
@@ -184,6 +185,7 @@ static int flushing_begin(kvi_lsm *l, struct kvi_lsm_flushing **out)
     f->version = version;
     f->last_seq = last_seq;
     f->begin_ns = kvi_os_mono_ns(l->env.clock);
+    atomic_store(&l->throttle.flush_begin_ns, f->begin_ns);
     kvi_version_edit_init(&f->edit, l->mem);
     f->edit.flushed_seq = last_seq;
     r = build_begin(&f->build, l, m, version);

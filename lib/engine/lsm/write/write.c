@@ -79,7 +79,7 @@ static int reserve(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
     if (r != KV_OK)
         return r;
 
-    w->throttle_ns = w->patient ? kvi_lsm_throttle_delay(l, size->payload) : 0;
+    w->delay = (kvi_lsm_delay){.until = kvi_lsm_throttle_charge(l, size->payload)};
     w->memtable = l->active;
     l->next_seq += w->count;
     w->last_seq = l->next_seq - 1;

@@ -159,6 +159,29 @@ Test(api_steps, throttled_requests_go_on_in_a_later_step)
     end();
 }
 
+Test(api_steps, get_does_not_wait_for_the_delay_of_an_earlier_put)
+{
+    kv_request get = KV_REQUEST_INIT;
+    kvi_lsm *l;
+
+    begin(true, NULL);
+    l = t.db->store->lsm;
+    kvi_lsm_segment_run(l);
+    atomic_store(&l->level0_count, l->shape.level0_stall - 1);
+    kvi_lsm_throttle_compacted(l, 500 * KVI_MS_NS, 1000, 0, 0);
+    get.call = KV_REQUEST_GET;
+    get.key = (kv_slice){"absent", 6};
+    OK(submit_put(0, 1000, 0, NULL));
+    OK(kv_submit(t.db, &get, note_end, NULL, NULL));
+    OK(submit_put(1, 1000, 0, NULL));
+    OK(kv_step(t.db, BUDGET));
+    cr_assert_eq(ended, 2);
+    (void)step_all();
+    cr_assert_eq(ended, 3);
+    atomic_store(&l->level0_count, 0);
+    end();
+}
+
 /* The puts arrive faster than flushes may write, so they are throttled and then wait for space. */
 Test(api_steps, no_store_sleeps_in_a_step_because_of_its_write_rate)
 {

@@ -9,6 +9,28 @@ static engine t;
 #define RATE   UINT64_C(8000000) /* bytes per second that compaction removes from level 0 */
 #define SECOND KVI_SECOND_NS
 
+static kvi_lsm_delay charge(uint64_t bytes)
+{
+    kvi_lsm_delay delay = {0};
+
+    kvi_os_mutex_lock(&t.l->write_lock);
+    delay.until = kvi_lsm_throttle_charge(t.l, bytes);
+    kvi_os_mutex_unlock(&t.l->write_lock);
+    return delay;
+}
+
+/** Waits as a writer does. Returns the milliseconds, rounded. */
+static uint64_t wait_ms(kvi_lsm_delay *delay)
+{
+    uint64_t sum = 0;
+
+    for (uint64_t ns; (ns = kvi_lsm_delay_next_ns(t.l, delay)) > 0; sum += ns) {
+        cr_assert_leq(ns, KVI_LSM_THROTTLE_MAX_NS);
+        kvi_sim_clock_advance(&t.env.clock, ns);
+    }
+    return (sum + KVI_MS_NS / 2) / KVI_MS_NS;
+}
+
 /** Writes for a tenth of a second of virtual time, with the delays that the engine asks for.
  *  Returns the bytes per second, or 0 if there was no delay. */
 static uint64_t speed(void)
@@ -16,11 +38,10 @@ static uint64_t speed(void)
     uint64_t begin = t.env.clock.now_ns, bytes = 0, held = 0, last = begin;
 
     for (unsigned n = 0; t.env.clock.now_ns < begin + SECOND / 10; n++) {
-        uint64_t hold, payload = 100 + n % 50;
+        uint64_t payload = 100 + n % 50;
+        kvi_lsm_delay delay = charge(payload);
+        uint64_t hold = kvi_lsm_delay_next_ns(t.l, &delay);
 
-        kvi_os_mutex_lock(&t.l->write_lock);
-        hold = kvi_lsm_throttle_delay(t.l, payload);
-        kvi_os_mutex_unlock(&t.l->write_lock);
         cr_assert(hold == 0 || hold >= KVI_LSM_THROTTLE_MIN_NS);
         cr_assert_leq(hold, KVI_LSM_THROTTLE_MIN_NS + KVI_MS_NS, "one by one they owe little");
         bytes += payload;
@@ -131,21 +152,61 @@ Test(lsm_throttle, the_last_memtable_fills_slowly)
     engine_end(&t);
 }
 
-/* The delay of one write has an upper limit, however large the write is. */
-Test(lsm_throttle, no_write_is_delayed_for_long)
+/** Throttles writers to RATE, with a compaction that has not run yet. */
+static void begin_throttled(void)
 {
-    uint64_t hold;
-
     begin();
-    set_level0(50);
-    kvi_os_mutex_lock(&t.l->write_lock);
-    hold = kvi_lsm_throttle_delay(t.l, UINT64_MAX);
-    kvi_os_mutex_unlock(&t.l->write_lock);
-    cr_assert_eq(hold, KVI_LSM_THROTTLE_MAX_NS);
-    kvi_sim_clock_advance(&t.env.clock, hold);
-    kvi_os_mutex_lock(&t.l->write_lock);
-    cr_assert_eq(kvi_lsm_throttle_delay(t.l, 1), 0, "the rest is let off");
-    kvi_os_mutex_unlock(&t.l->write_lock);
+    set_level0(20);
+    t.l->throttle.rate = RATE;
+    kvi_lsm_task_request(&t.l->compact_task);
+}
+
+Test(lsm_throttle, a_delay_is_in_proportion_to_the_bytes)
+{
+    kvi_lsm_delay first, second;
+
+    begin_throttled();
+    first = charge(3 * RATE);
+    second = charge(RATE / 2);
+    cr_assert_eq(wait_ms(&first), 3000, "a later write does not prolong it");
+    cr_assert_eq(wait_ms(&second), 500);
+    cr_assert_eq(engine_stats(&t).slowed, 2);
+    engine_pretend_level0(&t, 0);
+    engine_end(&t);
+}
+
+Test(lsm_throttle, a_delay_ends_with_its_cause)
+{
+    kvi_lsm_delay delay;
+
+    begin_throttled();
+    delay = charge(UINT64_MAX);
+    cr_assert_eq(kvi_lsm_delay_next_ns(t.l, &delay), KVI_LSM_THROTTLE_MAX_NS);
+    set_level0(0);
+    cr_assert_eq(wait_ms(&delay), 0);
+    engine_idle(&t);
+    set_level0(50); /* as after a failure: no compaction runs that a writer could wait for */
+    delay = charge(UINT64_MAX);
+    cr_assert_eq(wait_ms(&delay), KVI_LSM_THROTTLE_MAX_NS / KVI_MS_NS);
+    engine_pretend_level0(&t, 0);
+    engine_end(&t);
+}
+
+Test(lsm_throttle, small_writes_of_a_node_pay_for_a_large_one_little_by_little)
+{
+    kvi_lsm_delay delay = {0};
+    uint64_t begin_ns, ms;
+
+    begin_throttled();
+    begin_ns = t.env.clock.now_ns;
+    (void)charge(RATE / 10);
+    for (unsigned i = 0; i < 3000; i++) {
+        kvi_lsm_delay_before(t.l, &delay, RATE / 10000);
+        cr_assert_leq(wait_ms(&delay), 1);
+        (void)charge(RATE / 10000);
+    }
+    ms = (t.env.clock.now_ns - begin_ns) / KVI_MS_NS;
+    cr_assert(ms >= 398 && ms <= 400, "%u ms", (unsigned)ms);
     engine_pretend_level0(&t, 0);
     engine_end(&t);
 }
@@ -163,7 +224,6 @@ static struct {
     uint64_t begin_ns, next_ns, longest_ns;
     unsigned written;
     bool busy, pending;
-    bool hasty; /* cannot be delayed */
 } writer;
 
 /** Starts the next write, or retries the one that waited. */
@@ -181,7 +241,6 @@ static void go_on_writing(void)
     writer.waiter = engine_waiter_new();
     writer.write.ops = &op;
     writer.write.count = 1;
-    writer.write.patient = !writer.hasty;
     writer.write.waiter = &writer.waiter.waiter;
     r = kvi_lsm_write_ops(t.l, &writer.write);
     writer.pending = r == KVI_PENDING;
@@ -192,7 +251,8 @@ static void go_on_writing(void)
     OK(r);
     writer.busy = false;
     writer.longest_ns = kvi_max_u64(writer.longest_ns, t.env.clock.now_ns - writer.begin_ns);
-    writer.next_ns = t.env.clock.now_ns + WRITE_NS + writer.write.throttle_ns;
+    writer.next_ns =
+        t.env.clock.now_ns + WRITE_NS + kvi_lsm_delay_next_ns(t.l, &writer.write.delay);
     writer.written++;
 }
 
@@ -280,23 +340,5 @@ Test(lsm_throttle, a_full_level_0_is_known_from_the_beginning)
 {
     fill_level_0();
     write_on(100000, 60);
-    engine_end(&t);
-}
-
-/* A node writes for all its clients, and must not sleep. */
-Test(lsm_throttle, writer_that_must_not_sleep_is_not_throttled)
-{
-    kv_statistics s;
-
-    fill_level_0();
-    open_slow(100000);
-    for (writer.hasty = true; writer.written < 100;)
-        go_on_writing();
-    kvi_lsm_stats(t.l, &s);
-    cr_assert_eq(s.slowed, 0);
-    for (writer.hasty = false; writer.written < 200;)
-        go_on_writing();
-    kvi_lsm_stats(t.l, &s);
-    cr_assert_gt(s.slowed, 0);
     engine_end(&t);
 }
