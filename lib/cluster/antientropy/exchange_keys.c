@@ -495,9 +495,21 @@ void kvi_exchange_keys_advance(kvi_exchange *s)
 
 /* A range counts with the bytes of its objects, which the peer reads for the digests, and which may
  * follow them. Its pieces may have to wait, too. */
+/* A range may cost a block of each run, however few keys it has. So a round compares one at a time
+ * while either disk is behind (node/backpressure.c). */
+static uint32_t key_ranges_max(const kvi_exchange *s)
+{
+    const kvi_cluster *c = s->replica->cluster;
+    bool behind =
+        c->now_ns < c->backpressure.any_until_ns &&
+        (c->backpressure.state != 0 || kvi_cluster_has(c, s->peer, KVI_FEATURE_THROTTLED));
+
+    return behind && s->purpose == KVI_EXCHANGE_REGULAR ? 1 : KEY_RANGES_MAX;
+}
+
 bool kvi_exchange_keys_admit(kvi_exchange *s)
 {
-    return s->key_range_count < KEY_RANGES_MAX && s->waiting_count < 2 * s->all->steps_max &&
+    return s->key_range_count < key_ranges_max(s) && s->waiting_count < 2 * s->all->steps_max &&
            s->key_range_count * (s->key_range_bytes + RANGE_OVERHEAD) < kvi_exchange_allowed(s) &&
            kvi_exchange_admit(s->all, RANGE_OVERHEAD);
 }

@@ -177,13 +177,13 @@ static uint64_t next_of_round(kvi_exchanges *all)
 }
 
 /* Returns true if the rest of the round waits for another period. While requests wait behind long
- * queues, most differences are writes that are still in them. */
+ * queues or for slow disks, most differences are writes that are still on their way. */
 static bool postpone(kvi_exchanges *all)
 {
     const kvi_cluster *c = cluster_of(all);
+    bool queued = kvi_background_yields(c) && c->now_ns < c->load.queued_until_ns;
 
-    if (!kvi_background_yields(c) || c->now_ns >= c->load.queued_until_ns ||
-        all->postponed >= POSTPONED_MAX)
+    if ((!queued && c->now_ns >= c->backpressure.any_until_ns) || all->postponed >= POSTPONED_MAX)
         return false;
     all->postponed++;
     all->round_ns = later(all, all->period_ns);

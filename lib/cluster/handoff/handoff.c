@@ -230,6 +230,9 @@ static void pump(kvi_handoff *h, kvi_hint_owner *o)
     if (owner_due_ns(h, o) > c->now_ns)
         return;
     o->resume_ns = kvi_background_turn_ns(c);
+    if (c->now_ns < c->backpressure.any_until_ns &&
+        kvi_cluster_has(c, o->node, KVI_FEATURE_SHEDDING))
+        o->resume_ns = c->now_ns + KVI_SECOND_NS; /* it would refuse what is read for it */
     if (o->resume_ns > c->now_ns)
         return;
     if (!o->walking && !o->judged && o->scan_settled == 0) {

@@ -63,6 +63,11 @@ struct kvi_node {
     kvi_peers peers;
     kvi_peer_part needs; /* kvi_peer_need */
     kvi_storage storage;
+    struct {
+        uint64_t waited_ns; /* by writes of the storage, as far as it is counted */
+        uint64_t fades_ns;  /* when these waits are forgotten */
+        uint64_t throttled_until_ns, announce_ns;
+    } backpressure; /* backpressure.c */
     kvi_gossip *gossip;
     kvi_gossip_port gossip_port;
     kvi_replication *replication;
@@ -201,5 +206,10 @@ void kvi_node_publish_stats(kvi_node *n);
 
 /** Logs an event with at least one field (base/log_line.h). */
 #define kvi_node_log(n, level, event, ...) kvi_os_log((n)->env, level, event, __VA_ARGS__)
+
+/* backpressure.c */
+
+/** Updates cluster.backpressure from the storage, and tells the peers. */
+void kvi_node_update_backpressure(kvi_node *n);
 
 #endif

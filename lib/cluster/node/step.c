@@ -215,6 +215,7 @@ static uint64_t next_timer(kvi_node *n)
     uint64_t t = kvi_min_u64(kvi_watermarks_deadline(&n->watermarks),
                              kvi_coordinator_deadline(n->coordinator));
 
+    t = kvi_min_u64(t, kvi_storage_deadline(&n->storage));
     if (n->cluster.directory == KVI_DIRECTORY_CHECKING)
         return kvi_min_u64(t, kvi_remote_held_deadline(&n->remote));
     t = kvi_min_u64(t, kvi_node_timers_next(n));
@@ -346,6 +347,7 @@ bool kvi_node_iterate(kvi_node *n)
     any |= receive(n);
     any |= kvi_storage_complete(&n->storage);
     n->cluster.disk_wait_ns = kvi_storage_wait_ns(&n->storage, n->cluster.now_ns);
+    kvi_node_update_backpressure(n);
     late = tick(n);
     late |= kvi_storage_complete(&n->storage);
     any |= late;

@@ -6,12 +6,15 @@
 #include "cluster/peers/neighbours.h"
 #include "system/base/error.h"
 
+#define ACTIVE_NS (30 * KVI_SECOND_NS)
+
 static const kvi_backoff BACKOFF = {.first_ns = KVI_FEATURES_PAUSE_NS,
                                     .max_ns = KVI_FEATURES_PAUSE_MAX_NS};
 
 static uint64_t own(const kvi_local *local)
 {
-    return KVI_FEATURES | (local->ephemeral ? KVI_FEATURE_IN_MEMORY : 0);
+    return KVI_FEATURES | (local->ephemeral ? KVI_FEATURE_IN_MEMORY : 0) |
+           local->cluster->backpressure.state;
 }
 
 /** Returns the features that every member has, by the ring document. */
@@ -34,10 +37,22 @@ void kvi_features_announce(kvi_local *local, kvi_peer *peer)
 {
     uint64_t now = local->cluster->now_ns;
 
+    peer->active_until_ns = now + ACTIVE_NS;
     if (peer->features_known || !kvi_retry_is_due(&peer->features_retry, now))
         return;
     kvi_retry_tried(&peer->features_retry, BACKOFF, now);
     announce(local, peer->node, false);
+}
+
+void kvi_features_announce_again(kvi_local *local)
+{
+    for (uint32_t i = 0; i < local->peers->map.count; i++) {
+        const kvi_peer *peer = kvi_map_at(&local->peers->map, i)->value;
+
+        if (peer->features_known &&
+            (peer->client || local->cluster->now_ns < peer->active_until_ns))
+            announce(local, peer->node, true);
+    }
 }
 
 void kvi_features_poll(kvi_local *local)
@@ -63,16 +78,22 @@ void kvi_features_poll(kvi_local *local)
 void kvi_features_receive(kvi_local *local, uint64_t from, const kvi_wire_features *features)
 {
     kvi_peer *peer = kvi_peers_find(local->peers, from);
+    bool repeated;
 
     if (!peer)
         return;
+    repeated = peer->features_known && (features->features & KVI_FEATURES_OF_BACKPRESSURE);
     /* A client does not gossip, so nothing else measures its round trips. */
     if (local->cluster->outside && !peer->features_known &&
         (features->features & KVI_FEATURE_RECEIPTS))
         kvi_peers_probe(local->peers, peer, local->cluster->now_ns);
     peer->features = features->features;
     peer->features_known = true;
-    local->port->features_known(local->user, peer);
+    if (peer->member && (peer->features & KVI_FEATURES_OF_BACKPRESSURE))
+        peer->backpressure_until_ns = local->cluster->backpressure.any_until_ns =
+            local->cluster->now_ns + KVI_BACKPRESSURE_NS;
+    if (!repeated)
+        local->port->features_known(local->user, peer);
     if (!features->answer)
         announce(local, from, true);
 }
@@ -86,6 +107,9 @@ bool kvi_features_has(const kvi_local *local, uint64_t member, uint64_t features
     peer = kvi_peers_find(local->peers, member);
     if (peer && peer->member && !peer->features_known)
         features &= ~proved(local);
+    if (peer && (features & KVI_FEATURES_OF_BACKPRESSURE) &&
+        local->cluster->now_ns >= peer->backpressure_until_ns)
+        return false;
     return peer && (peer->features & features) == features;
 }
 

@@ -14,6 +14,8 @@
  *    prove none.
  * 3. A voter also asks distant members. Its decisions depend on the features of all members, and a
  *    member that has ended can no longer say that it was in memory.
+ * 4. A node repeats KVI_FEATURES_OF_BACKPRESSURE while it has them, and they expire at its peers.
+ *    So no answer is needed. Older versions ignore these bits.
  */
 #ifndef KVI_PEERS_FEATURES_H
 #define KVI_PEERS_FEATURES_H
@@ -37,6 +39,8 @@ void kvi_features_poll(kvi_local *local);
 /** Takes note that a member has sent something. Sends it the features of this node, unless its own
  *  are known or the pause is not over. */
 void kvi_features_announce(kvi_local *local, kvi_peer *peer);
+/** Sends the features again, to all clients, and to the members that have sent something lately. */
+void kvi_features_announce_again(kvi_local *local);
 /** Takes the features of a member, and sends it those of this node if it does not know them. */
 void kvi_features_receive(kvi_local *local, uint64_t from, const kvi_wire_features *features);
 

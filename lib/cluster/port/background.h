@@ -46,6 +46,8 @@ static inline size_t kvi_background_bytes(const kvi_cluster *c, uint64_t node, s
 {
     if (c->transfer.rate > 0)
         most = (size_t)kvi_min_u64(most, c->transfer.rate / 2);
+    if (c->backpressure.rate > 0) /* the writes of clients queue behind these bytes */
+        most = (size_t)kvi_min_u64(most, c->backpressure.rate / 4 + 1);
     if (!c->link_bytes)
         return most;
     return kvi_min_size(c->link_bytes(c->user, node) / (kvi_background_yields(c) ? 4 : 1), most);

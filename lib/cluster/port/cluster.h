@@ -27,6 +27,8 @@
 #define KVI_DISK_STALLED_NS (500 * KVI_MS_NS)
 /* After this time the disk *hangs*. It is less than the default time-out of a call. */
 #define KVI_DISK_HANGS_NS   (3 * KVI_SECOND_NS)
+/* A node is throttled or shedding for this time after the last sign (node/backpressure.c). */
+#define KVI_BACKPRESSURE_NS (3 * KVI_SECOND_NS)
 
 /** How far this node can trust its time (node/cluster_time.h). */
 enum kvi_time_trust {
@@ -117,6 +119,12 @@ typedef struct kvi_cluster {
         uint64_t paid_ns, verify_paid_ns; /* when all steps so far are paid for */
         uint64_t repairs_until_ns;        /* until then a rebuild or a repair is in progress */
     } scans;                              /* port/scan_budget.h */
+    struct {
+        uint64_t rate;  /* bytes per second to which this node's writes are throttled; 0: none */
+        uint64_t state; /* this node's bits of KVI_FEATURES_OF_BACKPRESSURE */
+        uint64_t shedding_until_ns; /* of this node */
+        uint64_t any_until_ns;      /* until then some node may have such a bit */
+    } backpressure;                 /* node/backpressure.c */
     void *user;
     /** Returns true if a member is expected to respond, judged by gossip and by the transport.
      *  Always true for this node. */

@@ -9,7 +9,9 @@
  * 3. Each APPLY is answered exactly once, whatever its outcome.
  * 4. Other nodes do not wait for a replica whose disk lags, so their objects pile up there. While
  *    those take a quarter of the memory budget, further ones are refused with KV_EBUSY. The sender
- *    repeats them, or keeps a hint. The share shrinks while the budget is used up.
+ *    repeats them, or keeps a hint. The share shrinks while the budget is used up. While writes
+ *    are throttled, it is at most what the disk takes in QUEUE_MS, so that none waits much longer.
+ *    Hints and repairs are refused first.
  * 5. While the disk hangs, objects that need a sync are refused with KV_EUNAVAILABLE.
  */
 #include "cluster/replica/apply.h"
@@ -25,6 +27,9 @@
 #define OBJECT_COPIES   2u /* that a job holds: as received, and as stored */
 #define APPLIES_DIVISOR 4u /* (4) */
 #define APPLIES_ALWAYS  2u /* of any size, so that one can arrive while another is written */
+
+#define QUEUE_MS            2000u /* of throttled writes (4) */
+#define BACKGROUND_QUEUE_MS 500u
 
 static void answer(kvi_replica *r, uint64_t to, uint64_t id, int err, uint8_t durability,
                    kvi_slice newer)
@@ -136,11 +141,22 @@ static void apply_done(kvi_update *u, int err)
 
 /* --- receiving ------------------------------------------------------------------------------- */
 
-static int check_apply_memory(kvi_replica *r)
+static int check_apply_memory(kvi_replica *r, const kvi_wire_apply *m)
 {
-    if (r->applies < APPLIES_ALWAYS || r->budget == 0 ||
-        r->apply_bytes <= kvi_answer_share(r, r->budget / APPLIES_DIVISOR))
+    kvi_cluster *c = r->cluster;
+    bool background = m->flags != 0;
+    uint64_t share;
+
+    if (r->applies < APPLIES_ALWAYS || r->budget == 0)
         return KV_OK;
+    share = kvi_answer_share(r, r->budget / APPLIES_DIVISOR);
+    if (KVI_UNLIKELY(c->backpressure.rate > 0))
+        share = kvi_min_u64(share, OBJECT_COPIES * c->backpressure.rate *
+                                       (background ? BACKGROUND_QUEUE_MS : QUEUE_MS) / 1000);
+    if (r->apply_bytes <= share)
+        return KV_OK;
+    if (!background)
+        c->backpressure.shedding_until_ns = c->now_ns + KVI_BACKPRESSURE_NS;
     r->stats.jobs_refused++;
     return kvi_error_set(KV_EBUSY, "the objects of other nodes use up their share of the memory");
 }
@@ -154,7 +170,7 @@ static int check_message(kvi_replica *r, const kvi_wire_apply *m)
         return kvi_error_set(KV_EUNAVAILABLE, "the disk of this node hangs");
     err = kvi_answer_check_ready(r);
     if (!err)
-        err = check_apply_memory(r);
+        err = check_apply_memory(r, m);
     if (err)
         return err;
     if (m->items.count > KVI_UPDATE_KEYS_MAX)

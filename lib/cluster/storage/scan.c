@@ -7,6 +7,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
+#define PAGES_AT_ONCE 4u
+
 typedef struct scan_job {
     kvi_storage_job base;
     kvi_store_scan *scan;
@@ -122,6 +124,34 @@ static void scan_back(kvi_storage_job *job)
     kvi_mem_free(s->env->mem, j);
 }
 
+/** Passes waiting pages to the executor (storage.h, 6): one at a time while writes wait. */
+static void submit_pages(kvi_storage *s)
+{
+    while (!kvi_list_empty(&s->page_queue) && s->pages < (s->writing ? 1 : PAGES_AT_ONCE)) {
+        kvi_storage_job *job = KVI_LIST_FIRST(&s->page_queue, kvi_storage_job, link);
+
+        kvi_list_remove(&job->link);
+        s->pages++;
+        kvi_storage_job_submit(job);
+    }
+}
+
+static void page_back(kvi_storage_job *job)
+{
+    kvi_storage *s = job->storage;
+
+    scan_back(job);
+    s->pages--;
+    submit_pages(s);
+}
+
+static void queue_page(kvi_storage *s, scan_job *j)
+{
+    kvi_storage_job_expect(s, &j->base, scan_run, page_back);
+    kvi_list_push_back(&s->page_queue, &j->base.link);
+    submit_pages(s);
+}
+
 void kvi_storage_scan(kvi_storage *s, kvi_store_scan *c)
 {
     scan_job *j = s->closing ? NULL : kvi_mem_alloc(s->env->mem, sizeof *j);
@@ -138,6 +168,8 @@ void kvi_storage_scan(kvi_storage *s, kvi_store_scan *c)
     j->scan = c;
     if (c->background)
         kvi_storage_job_begin_background(s, &j->base, scan_run, scan_back);
-    else
+    else if (c->visit)
         kvi_storage_job_begin(s, &j->base, scan_run, scan_back);
+    else
+        queue_page(s, j);
 }

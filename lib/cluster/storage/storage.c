@@ -342,6 +342,7 @@ void kvi_storage_init(kvi_storage *s, const kvi_os_env *env, kvi_lsm *lsm, bool 
     kvi_list_init(&s->write_queue);
     kvi_list_init(&s->sync_queue);
     kvi_list_init(&s->sync_now);
+    kvi_list_init(&s->page_queue);
     kvi_list_init(&s->back);
     kvi_os_mutex_init(&s->lock, KVI_RANK_NODE, env->jitter);
 }

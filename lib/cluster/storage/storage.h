@@ -12,6 +12,11 @@
  *    the owner thread.
  * 4. No request is refused, because the modules limit their requests themselves. If there is no
  *    memory for a job, the request fails with KV_ENOMEM.
+ * 5. While the engine throttles writers, each group is *held* for its delay before it is written.
+ *    Nothing sleeps for that. Only the time beyond a second counts as a wait for the disk.
+ * 6. A repair asks for hundreds of pages at once. Only a few of them are at the executor at a time,
+ *    because flushes and compactions would wait for all. That does not apply to scans with
+ *    `visit` or `background`.
  */
 #ifndef KVI_STORAGE_STORAGE_H
 #define KVI_STORAGE_STORAGE_H
@@ -43,8 +48,11 @@ typedef struct kvi_storage {
     bool stalled;                          /* the write at the engine was stalled before */
     uint64_t stalls, stall_ns, stalled_at; /* stalls, their total time, start of the last one */
     kvi_lsm_waiter write_waiter;
-    kvi_list sync_queue; /* for the next sync */
-    kvi_list sync_now;   /* served by the sync that runs */
+    kvi_lsm_delay delay;
+    uint64_t held_until_ns; /* when the group that is held goes on (5); 0: none is */
+    uint64_t held_ns;       /* total */
+    kvi_list sync_queue;    /* for the next sync */
+    kvi_list sync_now;      /* served by the sync that runs */
     kvi_os_job sync_job;
     kvi_lsm_waiter sync_waiter;
     uint64_t sync_seq;
@@ -58,9 +66,11 @@ typedef struct kvi_storage {
     uint64_t spared_reads;    /* repeated reads whose key was unchanged */
     kvi_store_ingest *ingest; /* in progress, or NULL */
     kvi_lsm_waiter ingest_waiter;
-    bool ingest_ended; /* its `done` is due */
-    uint32_t jobs;     /* submitted, and not returned yet */
-    bool closing;      /* reads and scans that are requested from now on are canceled */
+    bool ingest_ended;   /* its `done` is due */
+    kvi_list page_queue; /* jobs of scans that are not at the executor yet (6) */
+    uint32_t pages;      /* those that are */
+    uint32_t jobs;       /* submitted, and not returned yet */
+    bool closing;        /* reads and scans that are requested from now on are canceled */
     /* Results of other threads, protected by `lock`. */
     kvi_os_mutex lock;
     kvi_list back;
@@ -96,6 +106,11 @@ bool kvi_storage_complete(kvi_storage *s);
 void kvi_storage_start_sync(kvi_storage *s);
 /** Returns true if one of the two functions above has something to do. */
 bool kvi_storage_ready(kvi_storage *s);
+/** Returns when kvi_storage_complete() is due for a group that is held; UINT64_MAX: none is. */
+static inline uint64_t kvi_storage_deadline(const kvi_storage *s)
+{
+    return s->held_until_ns > 0 ? s->held_until_ns : UINT64_MAX;
+}
 /** Returns true if every request has completed. */
 bool kvi_storage_idle(const kvi_storage *s);
 
@@ -116,7 +131,7 @@ static inline uint64_t kvi_storage_wait_ns(const kvi_storage *s, uint64_t now_ns
 
 /* write.c, for storage.c */
 
-/** Passes waiting writes to the engine until it stalls one. */
+/** Passes waiting writes to the engine until one is stalled or held. */
 void kvi_storage_write_next(kvi_storage *s);
 /** Handles the engine's decision about a stalled write. */
 void kvi_storage_write_decided(kvi_storage *s, int result);

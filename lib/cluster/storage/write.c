@@ -6,6 +6,10 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
+/* While writes are throttled, groups are small enough for this many per second. */
+#define THROTTLED_GROUPS 50u
+#define USUAL_HOLD_NS    KVI_SECOND_NS /* storage.h, 5 */
+
 KVI_NOINLINE static int grow_ops(kvi_storage *s, uint32_t count)
 {
     kvi_lsm_op *grown = kvi_mem_resize(s->env->mem, s->ops, count * sizeof *grown);
@@ -35,25 +39,27 @@ static size_t ops_set(kvi_lsm_op *op, const kvi_store_write *w)
 }
 
 /** Makes one write of the engine from the first waiting request and as many of the following ones
- *  as the limits of a group allow. KV_ENOMEM: there is no memory for the first one. */
-static int group_fill(kvi_storage *s)
+ *  as the limits of a group allow. Adds their size to *bytes. KV_ENOMEM: there is no memory for the
+ *  first one. */
+static int group_fill(kvi_storage *s, size_t max_bytes, size_t *bytes)
 {
     uint32_t count = 0, grouped = 0;
     bool needed = true;
-    size_t bytes = 0;
     int err = KV_OK;
 
     KVI_LIST_EACH(l, &s->write_queue) {
         const kvi_store_write *w = KVI_CONTAINER_OF(l, kvi_store_write, link);
+        size_t more;
 
         KVI_ASSERT(w->count > 0);
         if (grouped > 0 && (s->apart > 0 || count + w->count > KVI_STORAGE_GROUP_OPS))
             break;
         if (count + w->count > s->ops_cap && (err = grow_ops(s, count + w->count)) != KV_OK)
             break;
-        bytes += ops_set(s->ops + count, w);
-        if (bytes > KVI_STORAGE_GROUP_BYTES && grouped > 0)
+        more = ops_set(s->ops + count, w);
+        if (*bytes + more > max_bytes && grouped > 0)
             break;
+        *bytes += more;
         count += w->count;
         needed &= w->needed;
         grouped++;
@@ -119,20 +125,50 @@ static void write_try(kvi_storage *s)
     write_end(s, r == KVI_AGAIN ? KV_EBUSY : r);
 }
 
+static void write_begin(kvi_storage *s)
+{
+    if (kvi_lsm_is_broken(s->lsm)) /* checked first, so nothing of it can be logged */
+        write_end(s, kvi_error_set(KV_EUNAVAILABLE,
+                                   "this node's store accepts no more writes after an error"));
+    else
+        write_try(s);
+}
+
+/** Writes the group if its delay is over, and holds it otherwise. */
+KVI_NOINLINE static void write_when_due(kvi_storage *s)
+{
+    uint64_t now_ns = kvi_os_mono_ns(s->env->clock), ns;
+
+    if (now_ns < s->held_until_ns && !s->closing)
+        return;
+    ns = s->closing ? 0 : kvi_lsm_delay_next_ns(s->lsm, &s->delay);
+    s->held_until_ns = ns > 0 ? now_ns + ns : 0;
+    s->held_ns += ns;
+    if (ns == 0)
+        write_begin(s);
+}
+
 void kvi_storage_write_next(kvi_storage *s)
 {
+    if (KVI_UNLIKELY(s->held_until_ns > 0))
+        write_when_due(s);
     while (!s->writing && !kvi_list_empty(&s->write_queue)) {
-        int err = group_fill(s);
+        uint64_t rate = s->write.delay.until > 0 ? kvi_lsm_throttle_rate(s->lsm) : 0;
+        uint64_t max_bytes = rate > 0 ? rate / THROTTLED_GROUPS : UINT64_MAX;
+        size_t bytes = 0;
+        int err = group_fill(s, (size_t)kvi_min_u64(max_bytes, KVI_STORAGE_GROUP_BYTES), &bytes);
 
         s->writing = true;
         s->write_tries = 0;
-        if (!err && kvi_lsm_is_broken(s->lsm)) /* checked first, so nothing of it can be logged */
-            err = kvi_error_set(KV_EUNAVAILABLE,
-                                "this node's store accepts no more writes after an error");
-        if (err)
+        if (err) {
             write_end(s, err);
-        else
-            write_try(s);
+        } else if (KVI_UNLIKELY(rate > 0)) {
+            s->stalled_at = kvi_os_mono_ns(s->env->clock) + USUAL_HOLD_NS;
+            kvi_lsm_delay_before(s->lsm, &s->delay, bytes);
+            write_when_due(s);
+        } else {
+            write_begin(s);
+        }
     }
 }
 

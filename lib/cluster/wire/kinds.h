@@ -335,6 +335,13 @@
 #define KVI_FEATURE_CALLS      (UINT64_C(1) << 20)
 /* Reads ring format 6, and understands KVI_WIRE_STEP_POLICY. */
 #define KVI_FEATURE_POLICY     (UINT64_C(1) << 21)
+/* Its disk has delayed many writes lately (node/backpressure.c). */
+#define KVI_FEATURE_THROTTLED  (UINT64_C(1) << 22)
+/* It has also refused some for that reason. */
+#define KVI_FEATURE_SHEDDING   (UINT64_C(1) << 23)
+
+/* Those that describe a passing state. They expire unless they are announced again. */
+#define KVI_FEATURES_OF_BACKPRESSURE (KVI_FEATURE_THROTTLED | KVI_FEATURE_SHEDDING)
 
 /* Those of the first version with rings of more than 64 members. No later feature is added. */
 #define KVI_FEATURES_OF_LARGE_RINGS                                                           \

@@ -94,6 +94,8 @@ kvi_story_subject kvi_origin_subject(const void *origin_job);
  *  an error the write is to end with it. */
 int kvi_origin_choose(const kvi_origin_job *o, kvi_preflist *preflist, uint64_t *node)
     KVI_NODISCARD;
+/** Returns true if this node's disk lags, so that another primary should coordinate the write. */
+bool kvi_origin_should_forward(const kvi_origin_job *o, const kvi_preflist *preflist);
 
 /* origin_direct.c */
 

@@ -76,10 +76,38 @@ static int check_living(const origin *o, const kvi_preflist *preflist)
     return kvi_preflist_check_reachable(cluster, &holders, o->request->flags);
 }
 
-static bool comes_last(const origin *o, uint64_t node)
+static unsigned backpressure_of(const kvi_cluster *c, uint64_t node)
 {
+    return (unsigned)kvi_cluster_has(c, node, KVI_FEATURE_THROTTLED) +
+           (unsigned)kvi_cluster_has(c, node, KVI_FEATURE_SHEDDING);
+}
+
+/* Returns true if w primaries can take the write sooner than this one (node/backpressure.c). */
+static bool is_slower_than_quorum(const kvi_cluster *c, const kvi_preflist *preflist, uint64_t node)
+{
+    unsigned own, faster = 0;
+
+    if (KVI_LIKELY(c->now_ns >= c->backpressure.any_until_ns))
+        return false;
+    own = backpressure_of(c, node);
+    for (unsigned i = 0; own > 0 && i < preflist->n; i++)
+        faster += kvi_node_reachable(c, preflist->nodes[i]) &&
+                  backpressure_of(c, preflist->nodes[i]) < own;
+    return faster >= preflist->w;
+}
+
+bool kvi_origin_should_forward(const origin *o, const kvi_preflist *preflist)
+{
+    return kvi_coordinator_lags(kvi_coordinator_of(&o->job)) ||
+           is_slower_than_quorum(o->job.cluster, preflist, o->job.cluster->self);
+}
+
+static bool comes_last(const origin *o, const kvi_preflist *preflist, uint64_t node)
+{
+    if (node == o->job.cluster->self)
+        return kvi_origin_should_forward(o, preflist);
     return kvi_jobs_peer_is_avoided(o->job.jobs, node) ||
-           (node == o->job.cluster->self && kvi_coordinator_lags(kvi_coordinator_of(&o->job)));
+           is_slower_than_quorum(o->job.cluster, preflist, node);
 }
 
 /* Returns the first node that may coordinate the write; 0: none is left. A node whose session id is
@@ -94,7 +122,7 @@ static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool 
          i = kvi_preflist_next_reachable(cluster, preflist, i + 1)) {
         uint64_t node = preflist->nodes[i];
 
-        if (was_tried(o, node) || (!all && comes_last(o, node)))
+        if (was_tried(o, node) || (!all && comes_last(o, preflist, node)))
             continue;
         if (node == cluster->self || cluster->session_id_of(cluster->user, node) != 0)
             return node;
@@ -103,7 +131,7 @@ static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool 
 }
 
 /* Returns the node to coordinate the write. Primaries that have lost a write of this node follow
- * the others, and so does this node while its disk lags. They still precede the fallback replicas,
+ * the others, and so do those whose disks lag. They still precede the fallback replicas,
  * which lack the last value: a put there would become its sibling. */
 static uint64_t choose(const origin *o, const kvi_preflist *preflist)
 {

@@ -104,7 +104,7 @@ bool kvi_origin_go_direct(origin *o, const kvi_preflist *preflist, uint64_t firs
         kvi_preflist_index(preflist, first) >= preflist->n ||
         !kvi_cluster_has(cluster, first, KVI_FEATURE_ARBITER) ||
         !kvi_jobs_peer_of(&c->jobs, first) || kvi_jobs_peer_loses_writes(&c->jobs, first) ||
-        kvi_coordinator_lags(c))
+        kvi_origin_should_forward(o, preflist))
         return false;
     o->way = KVI_ORIGIN_DIRECT;
     o->witnesses[o->witness_count++] = (kvi_origin_witness){

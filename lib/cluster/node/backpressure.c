@@ -1,0 +1,65 @@
+/*
+ * Backpressure between nodes. The engine sets the rate (lsm/throttle.h), and the storage delays the
+ * writes (storage/storage.h, 5). The answers then come later, so origins admit fewer requests
+ * (jobs/lane.h). This file keeps one slow disk from setting the rate of the whole cluster.
+ *
+ * 1. A node is *throttled* if its writes have lately waited for more than a quarter of the time. It
+ *    is also *shedding* if it refuses objects that it could not write soon (replica/apply.c, 4).
+ *    Their senders keep hints.
+ * 2. It announces both to its peers (peers/features.h, 4). A write waits for its first primary,
+ *    whatever w is. So origins pass over a primary if w others are better off (origin_choice.c).
+ * 3. The other replicas then take writes until they are throttled, too. A slower one is shedding by
+ *    then, so it stays behind them.
+ * 4. Both states last for seconds, because concurrent puts may become siblings while their origins
+ *    disagree about the first primary.
+ *
+ * Thread: the node's owner.
+ */
+#include "cluster/node/impl.h"
+#include "cluster/peers/features.h"
+#include "cluster/port/background.h"
+
+#define WAIT_WEIGHT 4u            /* a wait is remembered for this multiple of its time (1) */
+#define LASTING_NS  KVI_SECOND_NS /* shorter memories are those of a burst */
+#define ANNOUNCE_NS (KVI_BACKPRESSURE_NS / 3)
+
+static void count_wait(kvi_node *n, uint64_t ns)
+{
+    uint64_t now_ns = n->cluster.now_ns;
+    uint64_t fades_ns = kvi_max_u64(n->backpressure.fades_ns, now_ns) + WAIT_WEIGHT * ns;
+
+    n->backpressure.waited_ns += ns;
+    n->backpressure.fades_ns = kvi_min_u64(fades_ns, now_ns + LASTING_NS);
+    if (fades_ns > now_ns + LASTING_NS)
+        n->backpressure.throttled_until_ns = now_ns + KVI_BACKPRESSURE_NS;
+}
+
+static uint64_t state_now(const kvi_node *n)
+{
+    const kvi_cluster *c = &n->cluster;
+
+    if (c->now_ns >= n->backpressure.throttled_until_ns)
+        return 0;
+    return KVI_FEATURE_THROTTLED |
+           (c->now_ns < c->backpressure.shedding_until_ns ? KVI_FEATURE_SHEDDING : 0);
+}
+
+void kvi_node_update_backpressure(kvi_node *n)
+{
+    kvi_cluster *c = &n->cluster;
+    uint64_t ns = n->storage.held_ns + n->storage.stall_ns - n->backpressure.waited_ns, state;
+
+    if (KVI_LIKELY(ns == 0 && c->backpressure.rate == 0 && c->backpressure.state == 0))
+        return;
+    c->backpressure.rate = kvi_lsm_throttle_rate(n->storage.lsm);
+    count_wait(n, ns);
+    state = state_now(n);
+    if (state != 0 && c->now_ns < c->load.used_until_ns)
+        kvi_background_note_crowd(c);
+    if (state == c->backpressure.state && (state == 0 || c->now_ns < n->backpressure.announce_ns))
+        return;
+    c->backpressure.state = state;
+    c->backpressure.any_until_ns = c->now_ns + KVI_BACKPRESSURE_NS;
+    n->backpressure.announce_ns = c->now_ns + ANNOUNCE_NS;
+    kvi_features_announce_again(&n->local);
+}
