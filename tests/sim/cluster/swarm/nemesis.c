@@ -206,12 +206,17 @@ void c1_nemesis_set_network(c1_nemesis *n, bool planned)
 {
     static const kvi_sim_link_shape LAN = {0};
     const c1_plan *p = n->cluster->plan;
+    const kvi_sim_disk_speed slow = {p->disk_rate, p->disk_latency_ns};
     kvi_sim_links *links = &n->cluster->sim->net.links;
     int err = kvi_sim_links_shape(links, planned ? &p->links : &LAN);
 
     KVI_ASSERT(err == KV_OK);
     for (unsigned i = 0; p->sites > 0 && i < links->count; i++)
         kvi_sim_links_place(links, i, i % p->sites);
+    for (unsigned i = 0; i < p->machines; i++)
+        if (p->slow_disks >> i & 1)
+            kvi_sim_machine_set_disk_speed(&n->cluster->sim->machines[i],
+                                           planned ? slow : (kvi_sim_disk_speed){0});
     set_network(n, planned ? &p->network : NULL);
 }
 

@@ -26,8 +26,8 @@ typedef struct c1_nemesis {
 
 void c1_nemesis_init(c1_nemesis *n, c1_cluster *c, uint64_t seed);
 
-/** Gives the network the faults and the links of the plan; planned false: makes it a reliable
- *  LAN. */
+/** Gives the network the faults and the links of the plan, and the disks their speed. planned
+ *  false: makes it a reliable LAN with fast disks. */
 void c1_nemesis_set_network(c1_nemesis *n, bool planned);
 
 /** Fills or frees disks when that is due. Called often. */

@@ -148,7 +148,7 @@ static bool has_limit(kvt_rng *r, const char *name)
     return asked ? strstr(asked, name) != NULL : drawn;
 }
 
-/* Draws distance, narrow links and full disks. */
+/* Draws distance, narrow links, and full and slow disks. */
 static void plan_limits(c1_plan *p)
 {
     kvt_rng r;
@@ -163,6 +163,11 @@ static void plan_limits(c1_plan *p)
         p->links.per_peer = c1_chance(&r, 50);
     }
     p->fills = has_limit(&r, "full");
+    if (has_limit(&r, "slow")) {
+        p->slow_disks = c1_chance(&r, 50) ? UINT32_MAX : (uint32_t)kvt_rng_next(&r);
+        p->disk_rate = (p->large ? 200000u : 20000u) << c1_between(&r, 0, 4);
+        p->disk_latency_ns = c1_between(&r, 0, 10) * C1_MS;
+    }
 }
 
 static bool policies_asked(const char *how)

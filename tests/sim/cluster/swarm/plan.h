@@ -75,7 +75,9 @@ typedef struct c1_plan {
     unsigned ops;
     kv_sim_network network;
     kvi_sim_link_shape links; /* from the first fault until the network is reliable again */
-    unsigned sites;           /* over which the machines are spread */
+    uint32_t slow_disks;      /* in the same time; a bit for each machine */
+    uint64_t disk_rate, disk_latency_ns;
+    unsigned sites; /* over which the machines are spread */
     /* The nemesis: the mean pause between faults, and their types. */
     unsigned pause_ms;
     bool cuts, crashes, pauses, clocks, weather, disks, rot;
