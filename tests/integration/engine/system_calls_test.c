@@ -3,6 +3,7 @@
  * faults/disk_errors_test.c). Every system call on a store's files is interrupted by a signal
  * before it does anything, or transfers only half of the bytes. Callers of the store must not
  * notice. A lack of disk space may also be reported late, by the sync of a synced write.
+ * Finally, no write to a log may make the kernel read a page from the disk.
  *
  * This file defines the system calls itself: a program's own functions take precedence over those
  * of the C library.
@@ -23,7 +24,9 @@
 #include "support/tags.h"
 #include "support/tmpdir.h"
 
-#define KEYS 200
+#define KEYS       200
+#define FILES_MAX  1024
+#define READ_AHEAD ((off_t)128 << 10) /* the most that Linux surely reads for one hint */
 
 static enum { QUIET, INTERRUPTED, SHORT } mode;
 static unsigned long calls, disturbed;
@@ -35,6 +38,13 @@ static struct {
     bool lasts;  /* the next plain write fails too */
     bool struck; /* that plain write is due */
 } full;
+
+/* A page cache that has only the prefetched bytes at the start of each file. */
+static struct {
+    bool watched;
+    off_t prefetched[FILES_MAX];
+    unsigned hits, misses; /* of writes that replace old bytes */
+} cache;
 
 /** Interrupts every other call, so a second attempt succeeds. */
 static bool interrupted(void)
@@ -66,11 +76,31 @@ ssize_t pread(int fd, void *data, size_t len, off_t at)
     return interrupted() ? -1 : real(fd, data, shortened(len), at);
 }
 
+int posix_fadvise(int fd, off_t at, off_t len, int advice)
+{
+    if (advice == POSIX_FADV_WILLNEED && fd < FILES_MAX && at <= cache.prefetched[fd])
+        cache.prefetched[fd] = at + (len < READ_AHEAD ? len : READ_AHEAD);
+    return 0;
+}
+
+static void count_overwrite(int fd, off_t at)
+{
+    char old;
+
+    if (!cache.watched || fd >= FILES_MAX || pread(fd, &old, 1, at) != 1 || old != 'v')
+        return;
+    if (at < cache.prefetched[fd])
+        cache.hits++;
+    else
+        cache.misses++;
+}
+
 ssize_t pwrite(int fd, const void *data, size_t len, off_t at)
 {
     static ssize_t (*real)(int, const void *, size_t, off_t);
 
     real = real ? real : REAL(ssize_t, "pwrite64", int, const void *, size_t, off_t);
+    count_overwrite(fd, at + (off_t)len / 2); /* within the value of a log record */
     if (full.struck) {
         full.struck = false;
         errno = ENOSPC;
@@ -248,4 +278,29 @@ Test(s4_calls, a_write_that_is_refused_for_lack_of_space_is_not_stored, TAGS(clo
         cr_assert_eq(err, !lasts ? KV_OK : late ? KV_EIO : KV_ENOSPC, "way %d: %d", way, err);
         cr_assert(err != KV_OK || there, "way %d: an acknowledged write is lost", way);
     }
+}
+
+/* --- logs that have left the page cache --------------------------------------------------- */
+
+Test(s4_calls, a_reused_log_is_prefetched_before_it_is_overwritten, TAGS(clock))
+{
+    kv_options o = KV_OPTIONS_INIT;
+    char dir[256], value[10000];
+    kv *db;
+
+    mode = QUIET;
+    o.mode = KV_STEPPED;
+    o.memory = 4 << 20;
+    o.durability = KV_OS;
+    memset(value, 'v', sizeof value);
+    kvt_tmpdir(dir, sizeof dir);
+    OK(kv_open(dir, &o, &db));
+    cache.watched = true;
+    for (uint32_t key = 0; key < 1000; key++)
+        OK(kv_put(db, &key, sizeof key, value, sizeof value, NULL, NULL));
+    cache.watched = false;
+    OK(kv_close(db));
+    kvt_rmtree(dir);
+    cr_assert_eq(cache.misses, 0, "%u writes would wait for a read", cache.misses);
+    cr_assert_gt(cache.hits, 100, "no log was reused");
 }
