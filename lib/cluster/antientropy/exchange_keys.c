@@ -493,8 +493,6 @@ void kvi_exchange_keys_advance(kvi_exchange *s)
     }
 }
 
-/* A range counts with the bytes of its objects, which the peer reads for the digests, and which may
- * follow them. Its pieces may have to wait, too. */
 /* A range may cost a block of each run, however few keys it has. So a round compares one at a time
  * while either disk is behind (node/backpressure.c). */
 static uint32_t key_ranges_max(const kvi_exchange *s)
@@ -507,6 +505,8 @@ static uint32_t key_ranges_max(const kvi_exchange *s)
     return behind && s->purpose == KVI_EXCHANGE_REGULAR ? 1 : KEY_RANGES_MAX;
 }
 
+/* A range counts with the bytes of its objects, which the peer reads for the digests, and which may
+ * follow them. Its pieces may have to wait, too. */
 bool kvi_exchange_keys_admit(kvi_exchange *s)
 {
     return s->key_range_count < key_ranges_max(s) && s->waiting_count < 2 * s->all->steps_max &&
