@@ -19,6 +19,9 @@
  * 6. Then one node is killed while requests are in flight.
  * 7. Finally libkv is measured alone, from the point of view of its host (host.h),
  *    and with watches (watches.h).
+ * 8. A system settles before each figure. With --fill, a figure of puts overwrites every record,
+ *    and lasts until the system has settled again. That covers a whole compaction cycle, because
+ *    libkv merges all its runs before the replaced values are as large as the data.
  */
 #include "cluster/cluster.h"
 
@@ -40,6 +43,7 @@
 
 #define WARM_NS           (200 * KVI_MS_NS)
 #define TRACE_NS          (100 * KVI_MS_NS)
+#define PASS_MAX_NS       (600 * KVI_MINUTE_NS) /* for one put of each record */
 #define FILL_FLIGHT       64
 #define IDLE_S            1
 #define OUTAGE_NS         (8 * KVI_SECOND_NS)
@@ -49,7 +53,7 @@
 #define OUTAGE_DELAY_S    1 /* from the start of the load to the kill */
 #define UPDATED_KEYS      4 /* of CLUSTER_UPDATES, for each request in flight */
 #define SHARED_KEYS       3 /* one for each cluster_shared except CLUSTER_DISTINCT */
-#define SYSTEMS_MAX       6
+#define SYSTEMS_MAX       7
 #define UPKEEP_MAX        (2 * SYSTEMS_MAX)
 #define PATH_SPACE        4096
 
@@ -59,7 +63,7 @@ static const unsigned flights[] = {1, 16, 64};
 #define SIZES   (sizeof sizes / sizeof *sizes)
 #define FLIGHTS (sizeof flights / sizeof *flights)
 
-enum who { BARE, LIBKV, TLS, STRONG, REDIS, ETCD };
+enum who { BARE, LIBKV, TUNED, TLS, STRONG, REDIS, ETCD };
 
 /** One of the systems, with one way of generating load. */
 typedef struct system_variant {
@@ -72,7 +76,10 @@ typedef struct system_variant {
 static const system_variant contestants[] = {
     {BARE, CLUSTER_PLAIN, "bare exchange", 1},
     {LIBKV, CLUSTER_PLAIN, "libkv", 1},
+    {LIBKV, CLUSTER_R1, "libkv, r = 1", 1},
     {LIBKV, CLUSTER_WIDE, "libkv, all nodes", 64},
+    {TUNED, CLUSTER_PLAIN, "libkv, tuned", 1},
+    {TUNED, CLUSTER_R1, "libkv, tuned, r = 1", 1},
     {TLS, CLUSTER_PLAIN, "libkv, TLS", 1},
     {STRONG, CLUSTER_PLAIN, "strong", 1},
     {STRONG, CLUSTER_UPDATES, "strong, updates", 1},
@@ -114,11 +121,13 @@ static cluster_system *make_system(const comparison *c, enum who who)
     const cluster_kv_options kv_setup = {.program = c->node,
                                          .memory = c->options->memory,
                                          .strong = who == STRONG,
+                                         .tuned = who == TUNED,
                                          .tls = who == TLS};
     switch (who) {
     case BARE:
         return cluster_baseline_new();
     case LIBKV:
+    case TUNED:
     case TLS:
     case STRONG:
         return cluster_kv_new(&kv_setup);
@@ -132,7 +141,7 @@ static cluster_system *make_system(const comparison *c, enum who who)
 
 static bool make_systems(comparison *c)
 {
-    static const char *const words[SYSTEMS_MAX] = {"bare",   "libkv", "tls",
+    static const char *const words[SYSTEMS_MAX] = {"bare",   "libkv", "tuned", "tls",
                                                    "strong", "redis", "etcd"};
     static const char *const programs[SYSTEMS_MAX] = {[REDIS] = "redis-server", [ETCD] = "etcd"};
     for (enum who who = BARE; who <= ETCD; who++) {
@@ -163,9 +172,11 @@ static bool takes_part(const comparison *c, enum who who, bool disk)
 /** Returns whether a figure has a row for this contestant. */
 static bool has_row(const comparison *c, const cluster_cell *cell, const system_variant *who)
 {
-    static const char *const loads[] = {
-        [CLUSTER_PLAIN] = "plain", [CLUSTER_WIDE] = "wide", [CLUSTER_UPDATES] = "updates"};
-    if (!options_names(c->options->loads, loads[who->way]))
+    static const char *const loads[] = {[CLUSTER_PLAIN] = "plain",
+                                        [CLUSTER_R1] = "plain",
+                                        [CLUSTER_WIDE] = "wide",
+                                        [CLUSTER_UPDATES] = "updates"};
+    if (!options_names(c->options->loads, loads[who->way]) || (who->way == CLUSTER_R1 && cell->put))
         return false;
     if (who->way == CLUSTER_UPDATES && (!cell->put || cell->shared != CLUSTER_DISTINCT))
         return false;
@@ -186,6 +197,11 @@ static bool run_load(cluster_system *s, enum cluster_load_mode way, const load *
     uint64_t cpu = cluster_system_cpu_ns(s);
     bool ok =
         !interrupts_pending() && s->begin(s, way, l) && s->end(s, out) && !interrupts_pending();
+    if (ok && l->requests > 0) {
+        uint64_t settle_ns = 0;
+        ok = cluster_system_settle(s, &settle_ns);
+        out->ns += settle_ns;
+    }
     out->cpu_ns += cluster_system_cpu_ns(s) - cpu;
     out->syscalls += syscalls_end(&counter);
     /* A counter may be too slow for a single addition. */
@@ -224,6 +240,10 @@ static load make_load(const comparison *c, const cluster_cell *cell, const syste
         l.base = SIZES * count + SHARED_KEYS + size * UPDATED_KEYS * LOAD_IN_FLIGHT_MAX;
         l.count = l.keys = UPDATED_KEYS * cell->in_flight;
         l.first = 0;
+    } else if (cell->put && c->options->fill) {
+        l.requests = count;
+        l.warm_ns = 0;
+        l.run_ns = PASS_MAX_NS;
     }
     return l;
 }
@@ -257,14 +277,14 @@ static bool run_counted(comparison *c, const system_variant *who, size_t size, c
     return true;
 }
 
-/** Writes the next records, for as long as a figure takes. */
+/** Writes the next records, as many as a figure of puts does. */
 static bool write_some(comparison *c, const cluster_cell *cell, const system_variant *who,
                        size_t size)
 {
     const cluster_cell puts = {true,        cell->disk,       CLUSTER_DISTINCT,
                                FILL_FLIGHT, cell->value_size, NULL};
     const system_variant plain = {who->who, CLUSTER_PLAIN, who->name, 1};
-    const load l = make_load(c, &puts, who, size);
+    const load l = make_load(c, &puts, &plain, size);
     return run_counted(c, &plain, size, &l, &c->spare);
 }
 
@@ -279,7 +299,9 @@ static bool measure(comparison *c, const cluster_cell *cell, size_t size, const 
         if (!write_some(c, cell, who, size))
             return false;
     load l = make_load(c, cell, who, size);
-    if (!run_counted(c, who, size, &l, out))
+    uint64_t ignored;
+    if (!cluster_system_settle(c->systems[who->who], &ignored) ||
+        !run_counted(c, who, size, &l, out))
         return false;
     *row = cluster_row_of(who->name, out);
     row->judged = who->who >= LIBKV && who->who <= STRONG;
@@ -290,6 +312,7 @@ static bool measure(comparison *c, const cluster_cell *cell, size_t size, const 
         return true;
     l = make_load(c, cell, who, size);
     l.traced = true;
+    l.requests = 0;
     l.warm_ns = 0;
     l.run_ns = TRACE_NS;
     if (!run_counted(c, who, size, &l, &c->spare))
@@ -424,6 +447,8 @@ static bool wound_one(comparison *c, cluster_system *s, cluster_cost *u)
     load l = make_load(c, &cell, &any, 0);
     l.tolerates_failures = true;
     l.timeout_ms = OUTAGE_TIMEOUT_MS;
+    l.requests = 0;
+    l.warm_ns = WARM_NS;
     l.run_ns = OUTAGE_NS;
     if (interrupts_pending() || !s->begin(s, CLUSTER_PLAIN, &l))
         return false;
@@ -444,7 +469,7 @@ static bool measure_outages(comparison *c, bool disk)
 {
     for (enum who who = LIBKV; who <= ETCD; who++) {
         cluster_system *s = c->systems[who];
-        bool again = (disk && who == REDIS) || who == TLS;
+        bool again = (disk && who == REDIS) || who == TLS || who == TUNED;
         if (!takes_part(c, who, disk) || again)
             continue;
         c->up[who] = true;
@@ -463,13 +488,16 @@ static bool measure_outages(comparison *c, bool disk)
 
 static bool compare_all(comparison *c)
 {
+    /* If possible, the gets read the records of the unsynced puts, which saves a second fill. */
+    bool gets_synced =
+        c->systems[STRONG] != NULL || c->systems[ETCD] != NULL || !is_wanted(c, "os");
     for (unsigned disk = 0; disk < 2; disk++) {
         bool ok = bring_up(c, disk != 0);
         if (ok)
             measure_idle(c, disk != 0);
         ok = ok && (!is_wanted(c, disk != 0 ? "disk" : "os") || measure_cells(c, true, disk != 0));
-        if (disk != 0 && is_wanted(c, "get"))
-            ok = ok && measure_cells(c, false, true);
+        if ((disk != 0) == gets_synced && is_wanted(c, "get"))
+            ok = ok && measure_cells(c, false, gets_synced);
         if (disk != 0)
             ok = ok && measure_shared(c);
         bring_down(c);

@@ -3,7 +3,8 @@
  * plain text, with the default settings: N = 3, R = W = 2. One node generates the load itself. To
  * measure the loss of a node, another one is killed: the node that created the cluster.
  *
- * It is also measured with TLS, and with a strong keyspace (KV_STRONG).
+ * It is also measured with TLS, with a strong keyspace (KV_STRONG), and with the options that save
+ * the most CPU time.
  */
 #include "cluster/system.h"
 
@@ -28,13 +29,14 @@ static bool kv_cluster_start(cluster_system *s, const char *dir, bool disk)
 {
     kv_cluster *c = s->state;
     const cluster_kv_options *o = &c->options;
-    const char *kind = o->strong ? "strong" : o->tls ? "tls" : "kv";
+    const char *kind = o->strong ? "strong" : o->tls ? "tls" : o->tuned ? "tuned" : "kv";
     for (unsigned i = 0; i < CLUSTER_NODES; i++) {
         node_setup *setup = &c->nodes[i].setup;
         *setup = (node_setup){.memory = o->memory,
                               .durability = disk ? KV_DISK : KV_OS,
                               .mode = o->strong ? KV_STRONG : KV_AP,
                               .tls = o->tls,
+                              .tuned = o->tuned,
                               .stepped = o->stepped && i == 0};
         snprintf(setup->dir, sizeof setup->dir, "%s/%s-%u", dir, kind, i);
         if (!node_address(setup->listen))
@@ -78,6 +80,7 @@ static bool kv_cluster_begin(cluster_system *s, enum cluster_load_mode way, cons
         c->command.load.in_flight = l->in_flight / nodes + (i < l->in_flight % nodes);
         c->command.load.stride = nodes;
         c->command.load.offset = i;
+        c->command.load.r = way == CLUSTER_R1 ? 1 : 0;
         if (!node_tell(&c->nodes[i], &c->command))
             return false;
         c->busy++;
@@ -129,6 +132,10 @@ cluster_system *cluster_kv_new(const cluster_kv_options *o)
     if (o->tls) {
         s->name = "libkv, TLS";
         s->note = "the same with a cluster key";
+    }
+    if (o->tuned) {
+        s->name = "libkv, tuned";
+        s->note = "the same with KV_COMPRESS_NONE";
     }
     if (o->strong) {
         s->name = "libkv, strong";

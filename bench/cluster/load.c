@@ -21,6 +21,12 @@ void meter_start(meter *m, const load *l, load_outcome *out)
     m->now_ns = m->ended_ns = now;
 }
 
+/** Returns the index of the next request among those of all shares of the load. */
+static uint64_t next_index(const meter *m)
+{
+    return m->next * m->load->stride + m->load->offset;
+}
+
 bool meter_tick(meter *m, uint64_t now_ns)
 {
     m->now_ns = now_ns;
@@ -33,8 +39,10 @@ bool meter_next(meter *m, uint64_t *number)
     bool spoiled = m->out->failed > 0 && !l->tolerates_failures;
     if (spoiled || m->now_ns >= m->until_ns)
         return false;
-    uint64_t i = (l->first + m->next * l->stride + l->offset) % l->keys;
+    uint64_t i = (l->first + next_index(m)) % l->keys;
     m->next++;
+    if (l->requests > 0 && next_index(m) >= l->requests)
+        m->until_ns = m->now_ns;
     *number = l->base + shuffle_at(&m->order, i);
     return true;
 }

@@ -35,6 +35,7 @@ typedef struct load {
     bool traced;         /* a client process counts its own system calls */
     unsigned timeout_ms; /* timeout of each request; 0: the system's default */
     uint8_t w;           /* kv_op.w of the puts of libkv */
+    uint8_t r;           /* kv_op.r of its gets */
     unsigned in_flight;
     unsigned stride, offset; /* for the share of this load if several loads divide the records */
     size_t value_size;
@@ -44,6 +45,7 @@ typedef struct load {
     uint64_t keys;  /* only this many are used, the first ones of a shuffled order */
     uint64_t first; /* index in that order at which the load begins */
     uint64_t warm_ns, run_ns;
+    uint64_t requests; /* the load ends early after this many, of all its shares; 0: no limit */
     /* Requests per second, sent regardless of whether earlier ones have ended
      * (fixed_rate.h). 0: not limited. */
     uint64_t rate;

@@ -103,6 +103,7 @@ static void begin_next(slot *s, uint64_t now)
     s->begun_ns = now;
     s->counter = 0;
     if (!l->put || l->counts) {
+        op.r = l->r;
         submit(s, KV_REQUEST_GET, value, &op);
         return;
     }
@@ -400,6 +401,8 @@ static int open_node(const node_setup *setup, kv **out)
         o.cluster_key = (kv_slice){key, sizeof key - 1};
     else
         o.flags = KV_TRUSTED_NETWORK; /* loopback in plain text, as for the other systems */
+    if (setup->tuned)
+        o.compression = KV_COMPRESS_NONE;
     if (setup->stepped) {
         o.mode = KV_STEPPED;
         o.workers = 1;

@@ -26,6 +26,7 @@
 enum cluster_load_mode {
     CLUSTER_PLAIN,   /* libkv: at one node; others: one connection for each request in flight */
     CLUSTER_UPDATES, /* the same, but puts of a few keys again and again */
+    CLUSTER_R1,      /* libkv: gets at one node, with r = 1 */
     CLUSTER_WIDE     /* libkv: at all nodes; Redis: 16 requests are sent together */
 };
 
@@ -51,6 +52,7 @@ typedef struct cluster_kv_options {
     size_t memory;       /* memory limit of each store */
     bool strong;         /* the keyspace is strong */
     bool tls;            /* the nodes have a cluster key */
+    bool tuned;          /* as in node_setup */
     bool stepped;        /* the node with the load is stepped by its host, and has one worker */
 } cluster_kv_options;
 
@@ -66,6 +68,9 @@ const struct node_process *cluster_kv_node(const cluster_system *s, unsigned ind
 
 /** Returns the processor time that the system's processes have used so far. */
 uint64_t cluster_system_cpu_ns(const cluster_system *s);
+
+/** Waits until the system's processes are idle. Sets *ns to the time for which they were busy. */
+bool cluster_system_settle(const cluster_system *s, uint64_t *ns);
 
 /** Runs a load at one node, and notes its processor time. Returns false if a request failed. */
 bool cluster_system_run(cluster_system *s, const load *l, load_outcome *out);

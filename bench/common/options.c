@@ -68,7 +68,8 @@ static const char cluster_usage[] =
     "  compares three libkv processes on loopback TCP with Redis and etcd, if installed, and\n"
     "  with a bare exchange of messages\n"
     "  --systems=LIST      of bare,libkv,tls (libkv with a cluster key),strong (libkv with a\n"
-    "                      strong keyspace),redis,etcd (all)\n"
+    "                      strong keyspace),tuned (libkv with KV_COMPRESS_NONE),\n"
+    "                      redis,etcd (all)\n"
     "  --figures=LIST      of os,disk (puts with this durability),get,shared (clients that write\n"
     "                      the same key),add (kv_add() to one key, beside a counter by get and\n"
     "                      put),loss (of a node),large (gets beside puts of 10 MB),\n"
@@ -80,7 +81,8 @@ static const char cluster_usage[] =
     "  --repeat=N          rounds of each figure, of which the median is shown (1)\n"
     "  --seconds=N         for each figure (1)\n"
     "  --num=N             records of each size (100K); --memory=BYTES (64M)\n"
-    "  --fill              writes all records first; otherwise only the measured puts write them\n"
+    "  --fill              writes all records first; a figure of puts then overwrites each record\n"
+    "                      once, and lasts until the compactions have ended\n"
     "usage: kv_bench --join [--option=value …]\n"
     "  adds a fourth node to three libkv processes with data and a steady load\n"
     "  --num=N             records (1M); --value-size=BYTES (1K); --memory=BYTES (256M)\n"
@@ -242,9 +244,9 @@ static bool parse_words(const char *list, const char *const *words, const char *
 
 static bool parse_systems(options *o, const char *list)
 {
-    static const char *const words[] = {"bare", "libkv",   "tls",     "strong", "redis",
-                                        "etcd", "rocksdb", "leveldb", "lmdb",   "mapped",
-                                        "fast", "plain",   NULL};
+    static const char *const words[] = {"bare",   "libkv", "tls",     "tuned",   "strong",
+                                        "redis",  "etcd",  "rocksdb", "leveldb", "lmdb",
+                                        "mapped", "fast",  "plain",   NULL};
     return parse_words(list, words, &o->systems);
 }
 
