@@ -23,7 +23,7 @@ bench_objects = $(1:%=$(RELEASE)/bench/%.o)
 
 # These begin separate programs. All other files are kv_bench.
 BENCH_ALONE = cost/kv_cost cost/instructions cost/copies ring/kv_ring repair/kv_sync repair/kv_merkle \
-              cluster/kv_scale cluster/node
+              cluster/kv_scale cluster/node disk/kv_disk
 BENCH_PARTS = $(filter-out $(call bench_objects,$(BENCH_ALONE)),$(call objects,release,$(filter bench/%,$(SOURCES))))
 NODE_PARTS  = $(call bench_objects,cluster/node cluster/load cluster/fixed_rate cluster/large_puts cluster/watcher \
                 common/temp_store common/latency common/record common/socket_io)
@@ -42,6 +42,13 @@ $(RELEASE)/bench/kv_copies: $(call bench_objects,cost/kv_cost cost/copies)
 $(RELEASE)/bench/kv_copies: private LDLIBS += -Wl,--wrap=memcpy,--wrap=memmove,--wrap=realloc
 $(addprefix $(RELEASE)/bench/kv_,node scale ring merkle sync cost copies): $(RELEASE)/libkv.a
 	$(call link,release,$(LDLIBS))
+
+FUSE_LIBS = $(call has_header,fuse3/fuse_opt.h,-lfuse3)
+$(RELEASE)/bench/fuse: FORCE
+	$(call record,'$(FUSE_LIBS)')
+$(call bench_objects,disk/kv_disk): $(RELEASE)/bench/fuse
+$(RELEASE)/bench/kv_disk: $(call bench_objects,disk/kv_disk common/latency common/temp_store)
+	$(call link,release,$(FUSE_LIBS) -lpthread)
 
 # The same objects with the library of another commit, which gets the same compiler options and kv.h. An old library
 # lacks some calls. The linker names them, and the rows that need them fail.
@@ -71,6 +78,13 @@ bench-release:  ## times of this tree, or of COMMIT=, divided by those of the la
 	@$(MAKE) $(COMPARED)
 	@echo '$(or $(COMMIT),this tree) against $(AGAINST)'
 	@python3 bench/python/pairs.py $(PAIRS) $(COMPARED) $(ARGS)
+
+DISK_GB    ?= 12
+MB_PER_S   ?= 200
+LATENCY_US ?= 500
+.PHONY: bench-disk
+bench-disk: $(RELEASE)/bench/kv_bench $(RELEASE)/bench/kv_disk  ## 4 GB on a throttled disk (20 minutes); needs root; MB_PER_S= LATENCY_US= DISK_GB= ARGS=
+	@sh bench/disk/slow_disk.sh $(RELEASE)/bench/kv_disk '$(DISK_GB)' '$(MB_PER_S)' '$(LATENCY_US)' $< --disk $(ARGS)
 
 bench-cost: $(RELEASE)/bench/kv_cost $(RELEASE)/bench/kv_copies  ## instructions and copies of a request to a cluster; fails if they have risen by 5 %
 	@CC='$(CC)' sh bench/cost/cost.sh $^

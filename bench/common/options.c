@@ -49,6 +49,12 @@ static const char usage[] =
     "  --reads=N           reads after each step (200K)\n"
     "  --memory=BYTES      memory budget (a hundredth of the final data, at least 4M)\n"
     "  --systems, --values as above (libkv,rocksdb,leveldb,lmdb)\n"
+    "usage: kv_bench --disk [--option=value …]\n"
+    "  loads, overwrites and reads ten times as much data as the page cache may hold: throughput,\n"
+    "  latency, and read, write and space amplification; needs root, and --db on an idle device\n"
+    "  --num=N             records (4M); --value-size=BYTES (984); --memory=BYTES (64M)\n"
+    "  --seconds=N         for each row that reads (10); overwrites may take 30 times as long\n"
+    "  --systems           as above (libkv,rocksdb,lmdb)\n"
     "usage: kv_bench --alone [--option=value …]\n"
     "  measures only libkv\n"
     "  --benchmarks=LIST   in order, each NAME or NAME:THREADS; the default is\n"
@@ -336,6 +342,9 @@ static bool parse_option(options *o, int option)
     case 'g':
         o->mode = BENCH_GROWTH;
         return parse_count(optarg, 100, UINT64_C(1) << 40, &o->growth);
+    case 'D':
+        o->mode = BENCH_DISK;
+        return true;
     case 'C':
         o->mode = BENCH_CLUSTER;
         return true;
@@ -378,14 +387,15 @@ static bool check_mode(const options *o, const struct option *table, const char 
         [BENCH_ENGINES] = "EGRNYnyrWmdsTV", [BENCH_ALONE] = "AbnyrvtmcdsT",
         [BENCH_CLUSTER] = "CYFLINSfnvmdsT", [BENCH_JOIN] = "JSnvmdsW",
         [BENCH_MOVING] = "MnvmdsT",         [BENCH_POLICY] = "Pnvmds",
-        [BENCH_GROWTH] = "gYSrmdsTV"};
+        [BENCH_GROWTH] = "gYSrmdsTV",       [BENCH_DISK] = "DYSnvmds"};
     static const char *const strangers[] = {[BENCH_ENGINES] = "only with --alone or --cluster",
                                             [BENCH_ALONE] = "not an option of --alone",
                                             [BENCH_CLUSTER] = "not an option of --cluster",
                                             [BENCH_JOIN] = "not an option of --join",
                                             [BENCH_MOVING] = "not an option of --moving",
                                             [BENCH_POLICY] = "not an option of --policy",
-                                            [BENCH_GROWTH] = "not an option of --growth"};
+                                            [BENCH_GROWTH] = "not an option of --growth",
+                                            [BENCH_DISK] = "not an option of --disk"};
     for (const char *letter = given; *letter != '\0'; letter++) {
         if (strchr(known[o->mode], *letter) != NULL)
             continue;
@@ -402,7 +412,7 @@ static void fill_in(options *o)
     static const uint64_t nums[] = {
         [BENCH_ENGINES] = 200000, [BENCH_ALONE] = 1000000, [BENCH_CLUSTER] = 100000,
         [BENCH_JOIN] = 1000000,   [BENCH_MOVING] = 0, /* two sizes */
-        [BENCH_POLICY] = 200000,  [BENCH_GROWTH] = 200000};
+        [BENCH_POLICY] = 200000,  [BENCH_GROWTH] = 200000, [BENCH_DISK] = 4000000};
     if (o->num == 0)
         o->num = nums[o->mode];
     if (o->sync_num == 0)
@@ -410,15 +420,21 @@ static void fill_in(options *o)
     if (o->value_size == SIZE_MAX && o->mode != BENCH_CLUSTER)
         o->value_size = o->mode == BENCH_JOIN                                ? 1024
                         : o->mode == BENCH_MOVING || o->mode == BENCH_POLICY ? 500
-                                                                             : 100;
+                        : o->mode == BENCH_DISK ? 984 /* 1,000 with the key */
+                                                : 100;
     if (o->write_rate == 0)
         o->write_rate = o->mode == BENCH_JOIN ? 1000 : 200000;
     if (o->memory == 0 && o->mode != BENCH_ENGINES && o->mode != BENCH_GROWTH)
         o->memory = (size_t)(o->mode == BENCH_JOIN ? 256 : 64) << 20;
     if (o->systems == NULL && o->mode == BENCH_GROWTH)
         o->systems = "libkv,rocksdb,leveldb,lmdb";
+    if (o->systems == NULL && o->mode == BENCH_DISK)
+        o->systems = "libkv,rocksdb,lmdb";
     if (o->seconds == 0)
-        o->seconds = o->mode == BENCH_GROWTH ? 900 : o->mode == BENCH_JOIN ? 20 : 1;
+        o->seconds = o->mode == BENCH_GROWTH ? 900
+                     : o->mode == BENCH_JOIN ? 20
+                     : o->mode == BENCH_DISK ? 10
+                                             : 1;
     if (o->reads == 0)
         o->reads = o->num;
 }
@@ -439,6 +455,7 @@ bool options_parse(options *o, int argc, char **argv)
         {"tsv", no_argument, NULL, 'T'},
         {"values", required_argument, NULL, 'V'},
         {"growth", required_argument, NULL, 'g'},
+        {"disk", no_argument, NULL, 'D'},
         {"cluster", no_argument, NULL, 'C'},
         {"join", no_argument, NULL, 'J'},
         {"moving", no_argument, NULL, 'M'},

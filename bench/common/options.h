@@ -34,7 +34,8 @@ enum bench_mode {
     BENCH_JOIN,   /* a node joins a cluster under load */
     BENCH_MOVING, /* the cost of scans, joins and leaves */
     BENCH_POLICY, /* the cost of more replicas */
-    BENCH_GROWTH  /* engines while their data grows */
+    BENCH_GROWTH, /* engines while their data grows */
+    BENCH_DISK    /* engines with more data than page cache */
 };
 
 /** One entry of --benchmarks. */
@@ -58,7 +59,7 @@ typedef struct options {
     bool tsv;           /* print values instead of the table */
     const char *values; /* engines: file for the values, in addition to the table; NULL: none */
     uint64_t growth;    /* final number of records */
-    /* Clusters: for each figure; growth: time after which no new step begins. */
+    /* Clusters and --disk: for each figure; growth: time after which no new step begins. */
     uint64_t seconds;
     const char *systems; /* list of systems; NULL: all that are available */
     const char *figures; /* clusters: list of figures; NULL: all */

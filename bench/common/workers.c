@@ -57,7 +57,8 @@ static void *run_thread(void *argument)
         }
         if (interrupts_pending())
             atomic_store(&s->team->failed, true);
-        if (atomic_load_explicit(&s->team->failed, memory_order_relaxed))
+        if (atomic_load_explicit(&s->team->failed, memory_order_relaxed) ||
+            (work->limit_ns > 0 && now - s->begin_ns >= work->limit_ns))
             break;
     }
     s->end_ns = then;

@@ -20,6 +20,7 @@ typedef struct team_work {
     void *context;     /* for op */
     shuffle order;     /* maps operations to records */
     uint64_t count;    /* total number of operations of all threads */
+    uint64_t limit_ns; /* no operation begins after this duration; 0: no limit */
     uint64_t seed;     /* for the values */
     size_t value_size; /* bytes */
     uint8_t durability;

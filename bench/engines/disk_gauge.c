@@ -8,7 +8,8 @@
 
 #include "system/base/base.h"
 
-#define GAUGE_MS 10
+#define PAUSE_MIN_NS (10 * KVI_MS_NS)
+#define PAUSE_FACTOR 100u /* times the CPU time of a measurement */
 
 static uint64_t thread_cpu_ns(void)
 {
@@ -19,7 +20,6 @@ static uint64_t thread_cpu_ns(void)
 
 static void *weigh_on(void *of)
 {
-    const struct timespec pause = {0, GAUGE_MS * (long)KVI_MS_NS};
     engine_disk_gauge *g = of;
     uint64_t excluded = 0;
     while (!atomic_load(&g->stopping)) {
@@ -28,8 +28,9 @@ static void *weigh_on(void *of)
             g->most = bytes;
         uint64_t spent = thread_cpu_ns();
         engine_usage_exclude(spent - excluded);
+        clock_sleep_until(clock_ns() +
+                          kvi_max_u64(PAUSE_MIN_NS, (spent - excluded) * PAUSE_FACTOR));
         excluded = spent;
-        nanosleep(&pause, NULL);
     }
     return NULL;
 }

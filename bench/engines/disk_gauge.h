@@ -1,6 +1,6 @@
 /*
  * Measures the peak disk usage of a store while a row writes to it. A separate thread adds up the
- * sizes of its files every 10 ms, in the same way for all engines. Its processor time does not
+ * sizes of its files every 10 ms, or less often if they are many. Its processor time does not
  * count as the engine's, or a store of many files would never seem to have settled.
  */
 #ifndef BENCH_ENGINE_DISK_GAUGE_H

@@ -10,5 +10,7 @@
 bool engine_run(const options *o);
 /** Measures the same engines while their data grows. */
 bool engine_growth_run(const options *o);
+/** Measures them with ten times as much data as page cache. */
+bool engine_disk_run(const options *o);
 
 #endif

@@ -28,7 +28,7 @@ typedef struct engine_settings {
     bool compressed;
     bool sync;
     bool transactions;   /* the store is opened for engine_ops.transfer */
-    bool small_cache;    /* the page cache is too small for read-ahead to be useful */
+    bool small_cache;    /* the page cache holds only a small part of the data */
     uint64_t data_bytes; /* upper bound for the keys and values that the store will contain */
 } engine_settings;
 

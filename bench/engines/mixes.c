@@ -23,6 +23,7 @@ bool engine_job_run(engine_job *job, team_op *op, uint64_t count, bool in_sequen
     team_work work = {.context = job,
                       .order = shuffle_make(s->records, s->seed + job->row.kind),
                       .count = count,
+                      .limit_ns = job->limit_ns,
                       .seed = s->seed,
                       .value_size = s->value_size,
                       .in_sequence = in_sequence};

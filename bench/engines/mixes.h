@@ -14,8 +14,9 @@
 typedef struct engine_job {
     engine_store *store;
     engine_row row;
-    zipf hot;        /* for mixed workloads: distribution of the requested ranks */
-    shuffle scatter; /* maps ranks to records */
+    zipf hot;          /* for mixed workloads: distribution of the requested ranks */
+    shuffle scatter;   /* maps ranks to records */
+    uint64_t limit_ns; /* of each engine_job_run(); 0: none */
     uint64_t write_rate;
     pthread_t writer; /* background writer */
     atomic_bool stop, failed;

@@ -42,6 +42,14 @@ static bool fill_elsewhere(engine_store *s, const engine_amount *e)
     return ok;
 }
 
+/** Limits the memory of this process before its first row. */
+static bool confine(engine_store *s, const engine_amount *e, engine_row first)
+{
+    if (engine_is_fill(first.kind))
+        return engine_store_confine(s, e->confined);
+    return fill_elsewhere(s, e) && engine_store_confine(s, e->confined) && engine_store_open(s);
+}
+
 /** Runs rows until the parent closes the channel. After a failure no more rows are run; the parent
  *  is informed and closes the channel. */
 static bool serve(int channel, engine_store *s, const engine_amount *e)
@@ -52,7 +60,7 @@ static bool serve(int channel, engine_store *s, const engine_amount *e)
     while (transfer_receive(channel, &row, sizeof row)) {
         /* Only now, when it is this engine's turn, because others were being measured. */
         if (e->confined > 0 && !s->confined)
-            ok = ok && fill_elsewhere(s, e) && engine_store_confine(s, e->confined);
+            ok = ok && confine(s, e, row);
         ok = ok && (row.kind == ENGINE_RECOVER ? engine_crash_run(s, e, &out)
                                                : engine_row_run(s, e, row, &out));
         out.ok = ok;

@@ -173,8 +173,7 @@ static void print_line(const engine_line *l)
         printf("  %" PRIu64 " conflicts", out->conflicts);
 }
 
-/** Prints why writes had to wait, if any had. */
-static void print_stalls(const engine_stalls *s)
+void engine_report_stalls(const engine_stalls *s)
 {
     if (s->count > 0)
         printf("  %*s%" PRIu64 " stalls, %.1f ms in total: %" PRIu64 " for the memtable, %" PRIu64
@@ -246,7 +245,7 @@ static void print_row(const struct engine_ratio *r, const engine_line *lines, si
             print_cpu_ratio(&lines[i], lines, count, r->best);
         }
         printf("\n");
-        print_stalls(&lines[i].out->stalls);
+        engine_report_stalls(&lines[i].out->stalls);
     }
     for (size_t i = 0; i < count; i++)
         print_ratios(&lines[i], lines, count, rounds);

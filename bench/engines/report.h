@@ -35,6 +35,8 @@ typedef struct engine_report {
 
 /** Prints the names of the engines, each with a note. */
 void engine_report_engines(const engine_schedule *t);
+/** Prints why writes had to wait, if any had. */
+void engine_report_stalls(const engine_stalls *s);
 
 /** Starts the report: opens the output for the values and prints the names of the engines. Returns
  *  false, with a message, if the values cannot be written. */

@@ -24,6 +24,7 @@
 
 #define FILTER_BITS     10
 #define BACKGROUND_JOBS 2
+#define WRITEBACK_BYTES (1u << 20)
 #define MEMTABLE_FILTER 0.02 /* share of a write buffer */
 
 typedef struct store {
@@ -48,6 +49,20 @@ typedef struct session {
 #define LEVEL_NAME "rocksdb"
 #include "engines/leveldb_api.h"
 
+/** Sets the options for data beyond the page cache. With the defaults, a cache miss would read a
+ *  whole index, and each few small flushes would rewrite a level 1 of 256 MiB. */
+static void tune_for_disk(rocksdb_options_t *o, rocksdb_block_based_table_options_t *table,
+                          size_t memory)
+{
+    rocksdb_block_based_options_set_index_type(
+        table, rocksdb_block_based_table_index_type_two_level_index_search);
+    rocksdb_block_based_options_set_partition_filters(table, 1);
+    rocksdb_options_set_max_bytes_for_level_base(o, memory);
+    rocksdb_options_set_target_file_size_base(o, memory / 4);
+    rocksdb_options_set_level_compaction_dynamic_level_bytes(o, 1);
+    rocksdb_options_set_bytes_per_sync(o, WRITEBACK_BYTES);
+}
+
 static rocksdb_options_t *make_options(const engine_settings *s, bool create)
 {
     rocksdb_options_t *o = rocksdb_options_create();
@@ -58,6 +73,8 @@ static rocksdb_options_t *make_options(const engine_settings *s, bool create)
     rocksdb_block_based_options_set_pin_l0_filter_and_index_blocks_in_cache(table, 1);
     rocksdb_block_based_options_set_filter_policy(
         table, rocksdb_filterpolicy_create_bloom_full(FILTER_BITS));
+    if (s->small_cache)
+        tune_for_disk(o, table, s->memory);
     rocksdb_options_set_block_based_table_factory(o, table);
     rocksdb_options_set_create_if_missing(o, create);
     rocksdb_options_set_error_if_exists(o, create);

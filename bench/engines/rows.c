@@ -14,7 +14,7 @@
 #include "engines/transfers.h"
 
 #define BATCH         100u
-#define SCAN_SAMPLE   32u /* one in SCAN_SAMPLE steps is timed */
+#define SCAN_SAMPLE   32u /* one in SCAN_SAMPLE steps is timed, unless they wait for the disk */
 #define WARM_THREADS  2u
 #define QUEUE_BACKLOG 5000u
 #define GROWN_ROUNDS  5u
@@ -108,14 +108,16 @@ static bool fill(engine_job *job, const engine_amount *e, engine_outcome *out)
     return true;
 }
 
-static bool overwrite(engine_job *job, engine_outcome *out)
+static bool overwrite(engine_job *job, const engine_amount *e, engine_outcome *out)
 {
     engine_store *s = job->store;
+    job->limit_ns = e->overwrite_ns;
     s->latest++;
     if (!engine_job_run(job, engine_put, s->records, false, job->row.threads, &out->team))
         return false;
-    s->least = s->latest;
-    out->user_bytes = s->records * (RECORD_KEY_LEN + s->value_size);
+    if (out->team.ops == s->records)
+        s->least = s->latest;
+    out->user_bytes = out->team.ops * (RECORD_KEY_LEN + s->value_size);
     return true;
 }
 
@@ -128,7 +130,7 @@ static bool wrong(const engine_store *s, const char *what, uint64_t at)
     return false;
 }
 
-static bool scan_steps(engine_store *s, team_outcome *out)
+static bool scan_steps(engine_store *s, uint64_t until_ns, team_outcome *out)
 {
     static unsigned char scratch[BENCH_VALUE_MAX];
     if (s->ops->seek(s->sessions[0], NULL) != KV_OK)
@@ -136,8 +138,10 @@ static bool scan_steps(engine_store *s, team_outcome *out)
     for (;; out->ops++) {
         kv_slice key, value;
         uint64_t number;
-        bool sampled = out->ops % SCAN_SAMPLE == 0;
+        bool sampled = s->confined || out->ops % SCAN_SAMPLE == 0;
         uint64_t begin = sampled ? clock_ns() : 0;
+        if (begin > until_ns)
+            return true;
         int err = s->ops->next(s->sessions[0], &key, &value);
         if (sampled)
             latency_add(&out->latency, clock_ns() - begin);
@@ -151,14 +155,14 @@ static bool scan_steps(engine_store *s, team_outcome *out)
     }
 }
 
-static bool scan(engine_store *s, team_outcome *out)
+static bool scan(engine_store *s, uint64_t limit_ns, team_outcome *out)
 {
     latency_init(&out->latency);
     out->ops = 0;
     if (!engine_store_sessions(s, 1))
         return false;
     uint64_t begin = clock_ns();
-    bool ok = scan_steps(s, out);
+    bool ok = scan_steps(s, limit_ns > 0 ? begin + limit_ns : UINT64_MAX, out);
     out->ns = clock_ns() - begin;
     engine_store_end_sessions(s);
     return ok;
@@ -172,7 +176,7 @@ static bool delete_all(engine_job *job, engine_outcome *out)
     if (!engine_job_run(job, engine_delete, s->records, false, job->row.threads, &out->team))
         return false;
     s->records = 0;
-    return scan(s, &ignored);
+    return scan(s, 0, &ignored);
 }
 
 /* ---- reopening -------------------------------------------------------------------------- */
@@ -261,8 +265,7 @@ static bool look_back(engine_job *job, const engine_amount *e, engine_grown *out
 
 /* ---- one row ---------------------------------------------------------------------------- */
 
-/** Returns whether the row begins a new store. */
-static bool is_fill(enum engine_kind kind)
+bool engine_is_fill(enum engine_kind kind)
 {
     return kind <= ENGINE_LONG_QUEUE;
 }
@@ -280,6 +283,7 @@ static bool mix(engine_job *job, const engine_amount *e, engine_outcome *out)
     s->mixes++;
     job->hot = zipf_make(s->records);
     job->scatter = shuffle_make(s->records, s->seed + 1);
+    job->limit_ns = e->reads_ns;
     job->write_rate = e->write_rate;
     uint64_t count = job->row.kind == ENGINE_YCSB_E || job->row.kind == ENGINE_SEEK
                          ? (e->reads + 3) / 4 /* each operation reads several records */
@@ -304,18 +308,18 @@ static bool run_kind(engine_job *job, const engine_amount *e, engine_outcome *ou
     enum engine_kind kind = job->row.kind;
     if (kind == ENGINE_QUEUE || kind == ENGINE_LONG_QUEUE)
         return engine_queue_run(job, kind == ENGINE_QUEUE ? QUEUE_BACKLOG : e->records, &out->team);
-    if (is_fill(kind))
+    if (engine_is_fill(kind))
         return fill(job, e, out);
     if (kind == ENGINE_GROW)
         return grow(job, e, out);
     if (engine_is_transfer(kind))
         return engine_transfers_run(job, e, out);
     if (kind == ENGINE_OVERWRITE)
-        return overwrite(job, out);
+        return overwrite(job, e, out);
     if (kind == ENGINE_DELETE)
         return delete_all(job, out);
     if (kind == ENGINE_SCAN)
-        return scan(job->store, &out->team);
+        return scan(job->store, e->reads_ns, &out->team);
     return kind == ENGINE_REOPEN ? reopen(job, &out->team) : mix(job, e, out);
 }
 
@@ -333,7 +337,7 @@ static bool prepare(engine_job *job, const engine_amount *e)
 {
     engine_store *s = job->store;
     static engine_outcome ignored;
-    if (is_fill(job->row.kind) || job->row.kind == ENGINE_GROW)
+    if (engine_is_fill(job->row.kind) || job->row.kind == ENGINE_GROW)
         return true;
     if (engine_is_transfer(job->row.kind))
         return engine_transfers_prepare(job, e);
@@ -371,7 +375,7 @@ static void count_stalls(const engine_store *s, engine_stalls *sum, bool add)
     sum->log += sign * now.log;
 }
 
-/** Runs a row that writes, and waits until the store has settled. *after: the resource use at that
+/** Runs a row, and waits until the store has settled. *after: the resource use at that
  *  time. */
 static bool run_and_settle(engine_job *job, const engine_amount *e, engine_outcome *out,
                            engine_usage *after)
@@ -399,10 +403,11 @@ bool engine_row_run(engine_store *s, const engine_amount *e, engine_row row, eng
     if (!prepare(&job, e))
         return false;
     engine_peak_reset();
-    if (!is_fill(row.kind) && row.kind != ENGINE_REOPEN && s->db != NULL)
+    if (!engine_is_fill(row.kind) && row.kind != ENGINE_REOPEN && s->db != NULL)
         count_stalls(s, &out->stalls, false);
     engine_usage before = engine_usage_now(), after;
-    if (!only_reads(row.kind)) {
+    /* Reads can cause compactions, which would take the disk from the next row. */
+    if (!only_reads(row.kind) || s->confined) {
         if (!run_and_settle(&job, e, out, &after))
             return false;
     } else {

@@ -53,8 +53,11 @@ typedef struct engine_amount {
     uint64_t write_rate;   /* of the background writer, per second */
     /* The data fits into the budget, and is read once before reads are measured. */
     bool warms;
-    /* Memory limit of the process in bytes after the store was filled; 0: none. */
+    /* Memory limit of the process in bytes; 0: none. It does not apply to filling the store,
+     * unless a row measures that. */
     size_t confined;
+    /* Time limits of a scan or a row of random requests, and of overwriting; 0: none. */
+    uint64_t reads_ns, overwrite_ns;
 } engine_amount;
 
 /** Measured after each growth step. */
@@ -86,6 +89,8 @@ typedef struct engine_outcome {
 } engine_outcome;
 
 const char *engine_row_name(enum engine_kind kind);
+/** Returns whether the row begins a new store. */
+bool engine_is_fill(enum engine_kind kind);
 bool engine_is_transfer(enum engine_kind kind);
 /** Returns the number of operations per second. */
 double engine_rate(const engine_outcome *out);

@@ -18,10 +18,10 @@
 #include "system/base/base.h"
 
 /* A store has settled when, for QUIET_NS, its process has written nothing to disk and has used at
- * most QUIET_CPU_NS of processor time. */
+ * most QUIET_CPU_NS of CPU time, and then no thread waits for a processor or the disk. */
 #define QUIET_NS      (150 * KVI_MS_NS)
 #define QUIET_CPU_NS  (6 * KVI_MS_NS)
-#define SETTLE_MAX_NS (5 * KVI_MINUTE_NS)
+#define SETTLE_MAX_NS (30 * KVI_MINUTE_NS)
 #define BLOCK_BYTES   512u /* unit of st_blocks */
 
 #define PACE_WAITS   16u /* while as many bytes are put as the budget has */
@@ -188,7 +188,7 @@ bool engine_store_confine(engine_store *s, size_t bytes)
     each_file(s->path, clean);
     each_file(s->path, forget);
     s->confined = memory_limit_set(bytes);
-    return s->confined && engine_store_open(s);
+    return s->confined;
 }
 
 static bool flush(engine_store *s)
@@ -196,6 +196,24 @@ static bool flush(engine_store *s)
     if (s->ops->flush != NULL)
         return s->ops->flush(s->db) == KV_OK;
     return !s->ops->reopens || (engine_store_close(s) && engine_store_open(s));
+}
+
+/** Returns 1 if a thread in /proc/self/task runs, or waits for a processor or the disk. */
+static uint64_t has_work(int dir, const char *name)
+{
+    char path[PLACE_PATH_MAX], stat[64] = "";
+    snprintf(path, sizeof path, "%s/stat", name);
+    int fd = openat(dir, path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return 0;
+    const char *name_end = read(fd, stat, sizeof stat - 1) > 0 ? strrchr(stat, ')') : NULL;
+    close(fd);
+    return name_end != NULL && (name_end[2] == 'R' || name_end[2] == 'D');
+}
+
+static bool others_have_work(void)
+{
+    return each_file("/proc/self/task", has_work) > 1;
 }
 
 bool engine_store_settle(engine_store *s, uint64_t *ns)
@@ -217,23 +235,11 @@ bool engine_store_settle(engine_store *s, uint64_t *ns)
         if (interrupts_pending())
             return false;
         new = engine_usage_now();
-    } while (new.cpu_ns > old.cpu_ns + QUIET_CPU_NS || new.written != old.written);
+    } while (new.cpu_ns > old.cpu_ns + QUIET_CPU_NS || new.written != old.written ||
+             others_have_work());
     *ns = checked - begin;
     each_file(s->path, clean);
     return true;
-}
-
-/** Returns 1 if a thread in /proc/self/task runs, or waits for a processor or the disk. */
-static uint64_t has_work(int dir, const char *name)
-{
-    char path[PLACE_PATH_MAX], stat[64] = "";
-    snprintf(path, sizeof path, "%s/stat", name);
-    int fd = openat(dir, path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return 0;
-    const char *name_end = read(fd, stat, sizeof stat - 1) > 0 ? strrchr(stat, ')') : NULL;
-    close(fd);
-    return name_end != NULL && (name_end[2] == 'R' || name_end[2] == 'D');
 }
 
 void engine_store_pace(engine_store *s)
@@ -245,7 +251,7 @@ void engine_store_pace(engine_store *s)
     s->unpaced_bytes = 0;
     for (unsigned idle = 0; idle < PACE_POLLS && !interrupts_pending();) {
         nanosleep(&pause, NULL);
-        idle = each_file("/proc/self/task", has_work) > 1 ? 0 : idle + 1;
+        idle = others_have_work() ? 0 : idle + 1;
     }
 }
 

@@ -58,8 +58,7 @@ bool engine_store_begin(engine_store *s, bool sync);
 bool engine_store_close(engine_store *s);
 bool engine_store_open(engine_store *s);
 bool engine_store_drop(engine_store *s);
-/** Limits the total memory of this process (memory_limit.h), then opens the store, which was
- *  closed. */
+/** Limits the total memory of this process (memory_limit.h). The store must not be open. */
 bool engine_store_confine(engine_store *s, size_t bytes);
 
 bool engine_store_sessions(engine_store *s, unsigned count);
