@@ -83,7 +83,7 @@ DISK_GB    ?= 12
 MB_PER_S   ?= 200
 LATENCY_US ?= 500
 .PHONY: bench-disk
-bench-disk: $(RELEASE)/bench/kv_bench $(RELEASE)/bench/kv_disk  ## 4 GB on a throttled disk (20 minutes); needs root; MB_PER_S= LATENCY_US= DISK_GB= ARGS=
+bench-disk: $(RELEASE)/bench/kv_bench $(RELEASE)/bench/kv_disk  ## 4 GB on a throttled disk (up to 30 minutes); needs root; MB_PER_S= LATENCY_US= DISK_GB= ARGS=
 	@sh bench/disk/slow_disk.sh $(RELEASE)/bench/kv_disk '$(DISK_GB)' '$(MB_PER_S)' '$(LATENCY_US)' $< --disk $(ARGS)
 
 bench-cost: $(RELEASE)/bench/kv_cost $(RELEASE)/bench/kv_copies  ## instructions and copies of a request to a cluster; fails if they have risen by 5 %
