@@ -82,7 +82,7 @@ static void elsewhere(kvi_node *n, const kvi_sender *from)
 
 /** Members keep addressing the lost session of a node whose disk was reset. If all members that
  *  this node knows have left or were reset too, only the present ones can tell it its watermark
- *  (identity/watermarks.h). So it takes their document even if that is meant for another session. */
+ *  (identity/watermarks.h). So it takes their document, also one for another session. */
 static bool is_for_this_session(const kvi_node *n, const kvi_sender *from)
 {
     uint64_t to = from->header.to_session_id;
