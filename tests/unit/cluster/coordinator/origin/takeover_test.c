@@ -229,10 +229,11 @@ Test(coordinator_takeover, of_a_write_that_was_kept_is_refused)
 Test(coordinator_takeover, of_a_write_that_its_witnesses_have_forgotten_is_refused)
 {
     begin(78);
+    cl->delay_max_ns = MS / 100; /* so that no offer arrives after they have forgotten */
     q.r.timeout_ns = 2000 * MS;
     cl->cut[nodes[0]][nodes[3]] = true; /* the answer is lost */
     kvt_cluster_begin(cl, nodes[3], &q);
-    while (cl->delivered[KVI_WIRE_OFFER_ANSWER] == 0)
+    while (cl_holders(cl, 1, q.r.key, "value") < 3)
         cr_assert(kvt_cluster_step(cl));
     for (unsigned i = 1; i < 3; i++) {
         kvi_witness *w = &cl->nodes[nodes[i]].r->replica.witness;
@@ -340,6 +341,7 @@ Test(coordinator_takeover, of_an_abandoned_write_is_left_to_reads)
     cl_request get;
 
     begin(81);
+    cl->delay_max_ns = MS / 100; /* so that no late message outlasts the cut */
     q.r.timeout_ns = 150 * MS;
     for (unsigned i = 1; i < 3; i++) /* taken, but the answers are lost */
         cl->cut[nodes[i]][nodes[0]] = cl->cut[nodes[i]][nodes[3]] = true;

@@ -218,6 +218,7 @@ Test(coordinator_renew, witnessed_write_is_stored_in_the_next_generation)
         cl_request q;
         kvt_cluster *cl = begin_forwarded(100 + steps, nodes, &q);
 
+        cl->delay_max_ns = MS / 100; /* so that even a late message arrives within the limit */
         kvt_cluster_begin(cl, nodes[3], &q);
         for (unsigned i = 0; i < steps && q.dones == 0; i++)
             kvt_cluster_step(cl);
