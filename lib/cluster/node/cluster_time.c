@@ -315,10 +315,17 @@ void kvi_cluster_time_request(kvi_node *n, kvi_peer *peer)
         ask(n, peer);
 }
 
+/* Follows a jump of this node's clock. A request shows the jump, so peers without a vote get one
+ * too. Otherwise they would count the old time, which may give another wrong clock a majority. */
 static void ask_all(kvi_node *n)
 {
-    KVI_MAP_EACH(i, &n->peers.map)
-        kvi_cluster_time_request(n, kvi_map_at(&n->peers.map, i)->value);
+    KVI_MAP_EACH(i, &n->peers.map) {
+        kvi_peer *peer = kvi_map_at(&n->peers.map, i)->value;
+
+        kvi_cluster_time_request(n, peer);
+        if (!counts(n, peer) && peer->features & KVI_FEATURE_CLOCK && has_vote(n, n->cluster.self))
+            say(n, peer->node, n->cluster.now_ns, false);
+    }
 }
 
 /* --- answers -------------------------------------------------------------------------------- */
@@ -386,10 +393,10 @@ void kvi_cluster_time_receive(kvi_node *n, uint64_t from, const kvi_wire_clock *
 
     if (!peer || kvi_max_u64(m->wall_ms, m->time_ms) > (uint64_t)KVI_HLC_MS_MAX)
         return;
-    if (m->answer)
-        take(n, peer, m);
-    else
+    if (!m->answer)
         answer(n, peer, m);
+    else if (counts(n, peer))
+        take(n, peer, m);
 }
 
 /* --- the cluster time ----------------------------------------------------------------------- */
