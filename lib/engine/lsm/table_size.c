@@ -8,6 +8,7 @@
 #define GROWTH_MAX  16u /* times shape.table_bytes */
 #define DISK_TABLES 32u /* tables grow while the disk has space for this many */
 #define LEVEL0_PART 4u  /* of shape.description_bytes */
+#define SPLITS_MAX  2u  /* (7) */
 #define RETRY_PART  8u  /* after a join in vain, the number of tables must grow by this part */
 
 uint32_t kvi_lsm_table_count(const kvi_version *v)
@@ -65,10 +66,20 @@ uint64_t kvi_lsm_step_bytes(const kvi_version *v, const kvi_lsm_sizes *shape, ui
     return shape->merge_tables * kvi_lsm_table_size_of(v, shape, spare, KVI_LSM_LAST_LEVEL).bytes;
 }
 
+uint8_t kvi_lsm_splits_after(const kvi_lsm_pick *pick)
+{
+    const kvi_lsm_run *run = &pick->run[pick->level];
+    uint64_t most = 0;
+
+    for (uint32_t i = 0; pick->to == pick->level && i < run->count; i++)
+        most = kvi_max_u64(most, run->files[i]->splits);
+    return (uint8_t)kvi_min_u64(most + (pick->cover > 0), SPLITS_MAX);
+}
+
 /* Returns whether f may be a part of the join that begins with first. */
 static bool may_join(const kvi_version_file *first, const kvi_version_file *f)
 {
-    return !atomic_load_explicit(&f->incomplete, memory_order_relaxed) &&
+    return !atomic_load_explicit(&f->incomplete, memory_order_relaxed) && f->splits < SPLITS_MAX &&
            kvi_keyspace_is_copy(f->largest) == kvi_keyspace_is_copy(first->smallest);
 }
 

@@ -14,6 +14,8 @@
  *    large store, every level aims so high that descriptions take half of shape.description_bytes.
  * 6. All tables of level 0 are read at once, and each needs buffers for several keys. So level 0 is
  *    full when its descriptions take a quarter of shape.description_bytes.
+ * 7. If key lengths differ widely, a split can raise the aim (5), and a join lower it again.
+ *    So data that was split twice is not joined before it is merged, or the two would never end.
  */
 #ifndef KVI_LSM_TABLE_SIZE_H
 #define KVI_LSM_TABLE_SIZE_H
@@ -42,6 +44,9 @@ bool kvi_lsm_tables_are_many(const kvi_version *v, const kvi_lsm_sizes *shape);
 bool kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape,
                        const kvi_lsm_pick_limits *limits, uint32_t level, kvi_lsm_run among,
                        kvi_lsm_pick *out);
+
+/** Returns kvi_version_file.splits for the outputs of a pick (7). */
+uint8_t kvi_lsm_splits_after(const kvi_lsm_pick *pick);
 
 /** Returns the number of tables up to which joins pause, after one in v has left several. The
  *  size of their indexes has kept them apart, which no version records. */

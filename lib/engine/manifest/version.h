@@ -66,6 +66,7 @@ struct kvi_version_file {
     /* The next file number when a requested compaction last found no garbage in the table, or 0.
      * The compaction task's. */
     uint64_t checked;
+    uint8_t splits; /* of its data since the last merge, in this session (lsm/table_size.h, 7) */
     bool has_compression; /* it is known to have that of this session; the compaction task's */
     _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables.h */
     uint8_t level;           /* its latest level; protected by the lock of lsm/tables.h */

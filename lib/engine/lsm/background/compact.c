@@ -230,6 +230,7 @@ static int close_output(struct kvi_lsm_compaction *c)
         return r;
     atomic_store(&f->doomed, true); /* until it is installed */
     f->cleared_seq = kvi_lsm_retention_cleared_seq(&c->retention, f->seq_min);
+    f->splits = kvi_lsm_splits_after(&c->pick);
     f->new_keys =
         (uint64_t)((double)c->new_keys / (double)c->expected_entries * (double)f->entries);
     kvi_lsm_count(&c->lsm->stats.compaction_write_bytes, f->size);
