@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "system/base/base.h"
 
@@ -95,11 +96,13 @@ Test(strong_rounds, a_paused_replica_delays_requests_by_milliseconds, .init = be
     }
 }
 
-/* The remembered promise is refused, and the two rounds of a first write follow without a pause. */
-Test(strong_rounds, nodes_that_write_in_turn_do_not_pause, .init = begin, .fini = end)
+/* The remembered promise is refused, and the two rounds of a first write follow without a pause.
+ * With the disk's time, that is 160 to 180 % of a first write. A pause adds about 50 points. */
+Test(strong_rounds, nodes_that_write_in_turn_do_not_pause, .fini = end)
 {
     kv_sim_network near = KV_SIM_NETWORK_INIT;
 
+    begin_with_seed(kvt_env_u64("SEED", 1));
     near.delay_min_ns = near.delay_max_ns = MS / 5;
     cr_assert_eq(kv_sim_set_network(sim, &near), KV_OK);
     (void)time_of(KV_REQUEST_PUT, "first"); /* waits until the cluster has formed */
@@ -114,7 +117,7 @@ Test(strong_rounds, nodes_that_write_in_turn_do_not_pause, .init = begin, .fini 
             spent_ns[key == 0] += kv_sim_now(sim) - begun;
             kv_sim_run(sim, pause_ms * MS);
         }
-        cr_assert_leq(spent_ns[1], spent_ns[0] / 4 * 7, "%u %% of the time of a first write",
+        cr_assert_leq(spent_ns[1], 2 * spent_ns[0], "%u %% of the time of a first write",
                       (unsigned)(100 * spent_ns[1] / spent_ns[0]));
     }
 }
