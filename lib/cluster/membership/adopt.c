@@ -169,9 +169,10 @@ static void come_into_force(kvi_membership *m, kvi_ring *ring)
     kvi_ring_free(old);
     kvi_requests_end_fulfilled(m);
     kvi_rejoin_adopted(m);
-    kvi_decisions_adopted(m->decisions);
     m->bootstrap.ask_again_at = m->cluster->now_ns + KVI_BOOTSTRAP_UNUSED_PERIOD_NS;
     m->local->port->adopted(m->local->user);
+    /* Last, because its report takes the sizes from trees that must match the new document. */
+    kvi_decisions_adopted(m->decisions);
 }
 
 void kvi_adopt_written(kvi_record_write *w, int err)

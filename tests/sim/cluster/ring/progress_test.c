@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "api/store.h"
+#include "cluster/decisions/impl.h"
 #include "cluster/node/impl.h"
 #include "cluster/wire/envelope.h"
 #include "sim/cluster/ring/plan_world.h"
@@ -420,6 +421,21 @@ static void judge_partitions(unsigned machine, uint64_t partitions)
             "wrong count: %u partitions have moved", (unsigned)state.partitions_done);
 }
 
+/* The bytes that have arrived can hide a missing share in the total, so this checks each report. */
+static void judge_donors(unsigned machine)
+{
+    const kvi_decisions *d = &w->db[machine][0]->store->node->decisions;
+    const kvi_ring *ring = pw_ring(w, machine);
+
+    for (unsigned i = 0; i < w->old && kvi_ring_target(ring); i++) {
+        kvi_report report;
+
+        kvi_progress_report_of(d, w->node[i], &report);
+        PW_MUST(w, report.progress.epoch != kvi_ring_epoch(ring) || report.progress.bytes > 0,
+                "wrong estimate: machine %u reports no bytes to machine %u", i, machine);
+    }
+}
+
 /* Each stage has its own document, which the members adopt one after the other. */
 Test(progress, the_total_stays_while_others_have_an_older_document)
 {
@@ -436,8 +452,10 @@ Test(progress, the_total_stays_while_others_have_an_older_document)
         PW_MUST(w, ms < 60000, "the plan does not end");
         PW_MUST(w, is_close((double)state.bytes / truth, 1, SIZE_ERROR),
                 "wrong estimate: the total is %.0f bytes, not %.0f", (double)state.bytes, truth);
-        for (unsigned i = 0; i <= w->old; i++)
+        for (unsigned i = 0; i <= w->old; i++) {
             judge_partitions(i, partitions);
+            judge_donors(i);
+        }
         turned = turned || kvi_ring_is_turned(pw_ring(w, 0));
         kv_sim_run(w->sim, KVI_MS_NS);
     }
