@@ -443,8 +443,10 @@ Test(progress, the_total_stays_while_others_have_an_older_document)
     bool turned = false;
 
     begin_slow_join(4, 200);
-    truth = to_move(pw_ring(w, 0));
     partitions = partitions_to_move(pw_ring(w, 0));
+    /* A summary counts as evenly spread (rebalance/volume.h, 3), which so few keys are not. */
+    truth = 3.0 * keys * (sizeof keys + VALUE_LEN) * (double)partitions /
+            (double)kvi_ring_replicas(pw_ring(w, 0));
     for (unsigned ms = 0; kvi_ring_target(pw_ring(w, 0)); ms++) {
         kvi_plan_state state;
 
