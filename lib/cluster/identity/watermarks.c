@@ -276,6 +276,13 @@ void kvi_watermarks_sign_of_life(kvi_watermarks *w, uint64_t node)
 
 /* --- receiving -------------------------------------------------------------------------------- */
 
+/* Returns true if the watermark is of an earlier session, and this node has all its writes. */
+static bool vouches(const kvi_watermarks *w, const kvi_wire_watermark *proof)
+{
+    return !w->restored && proof->seq > 0 && proof->session_id != w->cluster->session_id &&
+           proof->era == w->lineage.era && !kvi_lineage_lacks(&w->lineage, proof);
+}
+
 /* Stops this node if it lacks writes up to a watermark that a member remembers. */
 static void judge(kvi_watermarks *w, const kvi_wire_header *h, const kvi_wire_watermark *proof)
 {
@@ -283,11 +290,8 @@ static void judge(kvi_watermarks *w, const kvi_wire_header *h, const kvi_wire_wa
 
     if (w->restored)
         return;
-    if (!kvi_lineage_lacks(&w->lineage, proof)) {
-        if (proof->seq > 0 && same_era)
-            w->vouched_epoch = kvi_max_u64(w->vouched_epoch, h->epoch);
+    if (!kvi_lineage_lacks(&w->lineage, proof))
         return;
-    }
     kvi_local_log(w->local, KV_LOG_ERROR, "directory-lacks-writes",
                   kvi_log_id("opening", proof->session_id), kvi_log_number("synced", proof->seq),
                   kvi_log_id("told-by", h->from_node));
@@ -313,6 +317,9 @@ void kvi_watermarks_receive(kvi_watermarks *w, const kvi_wire_header *h, const c
 
     if (m->to != w->cluster->self || w->cluster->outside || w->local->gone)
         return;
+    /* Each message counts, because the member may adopt further documents while this node waits. */
+    if (!elsewhere && vouches(w, &m->yours))
+        w->vouched_epoch = kvi_max_u64(w->vouched_epoch, h->epoch);
     if (!elsewhere && !(peer && kvi_watermarks_of(w, peer)->judged))
         judge(w, h, &m->yours);
     if (!peer || !peer->member || !w->cluster->ring || w->local->gone)
