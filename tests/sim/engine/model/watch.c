@@ -436,6 +436,9 @@ static bool hold_up(kvt_twin *m, watcher *w)
 
 static bool check_dropped(kvt_twin *m, watcher *w)
 {
+    /* A watch that cannot read notices nothing until it tries again. */
+    if (w->ticket != 0 && w->failing)
+        kvi_sim_clock_advance(&m->m.env.clock, KVI_SECOND_NS);
     if (w->ticket != 0 && (!step_for(m, w) || !w->answered))
         return kvt_twin_fail(m, "the request of a watch outlives its keyspace");
     /* The watch may have ended before, with an answer that the twin has not taken yet. */
