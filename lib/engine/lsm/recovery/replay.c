@@ -192,7 +192,7 @@ static int take_range(kvi_range_tombstone_edit *ranges, uint64_t tag, kvi_slice 
     return result < 0 ? result : kvi_range_tombstone_edit_add(ranges, t);
 }
 
-/** Adds deleted ranges to ranges, and all other ops to the memtable. */
+/** Adds deleted ranges to ranges, and all other ops to the memtable. Skips ops that are flushed. */
 static int insert_ops(kvi_lsm_replay *r, kvi_slice payload, uint32_t count,
                       kvi_range_tombstone_edit *ranges)
 {
@@ -207,6 +207,8 @@ static int insert_ops(kvi_lsm_replay *r, kvi_slice payload, uint32_t count,
         result = kvi_lsm_op_reader_next(&ops, &tag, &key, &value);
         if (result != KV_OK)
             break;
+        if (kvi_tag_seq(tag) <= r->last_seq)
+            continue;
         if (kvi_tag_kind(tag) == KVI_KIND_DELETE_RANGE) {
             result = take_range(ranges, tag, key, value);
             continue;
@@ -251,7 +253,9 @@ static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bo
     *end = first > r->last_seq + 1;
     if (*end || last <= r->last_seq)
         return KV_OK;
-    if (first <= r->last_seq)
+    /* Without a manifest, the replay begins after the newest entry in a table. That may be inside a
+     * batch, whose last ops were range tombstones or have been compacted away. */
+    if (first <= r->last_seq && !r->lsm->salvage.mixed)
         return kvi_error_set(
             KV_ECORRUPT,
             "a log record with sequence numbers %llu to %llu follows sequence number %llu",

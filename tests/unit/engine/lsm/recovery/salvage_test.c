@@ -321,6 +321,35 @@ static loss *const losses[] = {lose_current,
                                cut_manifest,
                                lose_current_and_manifest};
 
+/* A range tombstone is in no table, so the tables end in the middle of the batch. */
+Test(lsm_salvage, replays_the_part_of_a_batch_that_no_table_has, .init = setup, .fini = teardown)
+{
+    char key[16], from[16], to[16], value[ENGINE_VALUE_LEN];
+    const kvi_lsm_op ops[] = {put_of(engine_key(key, 10), engine_value(value, 10, 0)),
+                              {KVI_KIND_DELETE_RANGE, engine_key(from, 0), engine_key(to, 5), 0}};
+    kvi_file_name name;
+    kvi_buf log;
+
+    engine_open(&t);
+    engine_put_all(&t, 0, 10, 0);
+    OK(engine_flush(&t));
+    OK(engine_write(&t, &(kvi_lsm_write){.ops = ops, .count = 2}));
+    OK(engine_sync(&t));
+    kvi_file_name_log(name, kvi_lsm_segment_newest(t.l)->journal.file_no);
+    kvi_buf_init(&log, engine_mem());
+    OK(kvi_sim_fs_file_bytes(t.env.fs, ENGINE_PATH, name, &log));
+    OK(engine_flush(&t));
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    OK(kvi_sim_fs_put_file(t.env.fs, ENGINE_PATH, name, log.data, log.len));
+    kvi_buf_deinit(&log);
+    lose_manifest();
+    salvage();
+    engine_check_none(&t, 0, 5);
+    engine_check(&t, 5, 11, 0);
+    check_ordinary();
+}
+
 Test(lsm_salvage, nothing_is_lost_with_the_manifest, .init = setup, .fini = teardown)
 {
     for (size_t i = 0; i < sizeof losses / sizeof losses[0]; i++) {
