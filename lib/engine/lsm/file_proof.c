@@ -109,13 +109,20 @@ static int prove_head(const kvi_lsm_prover *p, kvi_os_file *file, const kvi_dir_
 
 int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f, bool *own)
 {
+    kvi_file_name name;
+
+    kvi_dir_entry_name(f, name);
+    return kvi_lsm_file_prove_renamed(p, f, name, own);
+}
+
+int kvi_lsm_file_prove_renamed(const kvi_lsm_prover *p, const kvi_dir_entry *f, const char *name,
+                               bool *own)
+{
     kvi_os_file *file;
     kvi_os_entry entry;
-    kvi_file_name name;
     int err;
 
     *own = false;
-    kvi_dir_entry_name(f, name);
     err = p->dir->ops->stat(p->dir, name, &entry);
     if (err || entry.type != KVI_OS_REGULAR)
         return err;

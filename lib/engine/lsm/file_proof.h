@@ -7,6 +7,9 @@
 
 #include "engine/manifest/dir_listing.h"
 
+/** A salvage appends this to the name of a damaged file. */
+#define KVI_LSM_KEPT_SUFFIX ".damaged"
+
 typedef struct kvi_lsm_prover {
     const kvi_mem *mem;
     kvi_os_dir *dir;
@@ -16,6 +19,9 @@ typedef struct kvi_lsm_prover {
 /** Sets *own to whether f is a regular file with a sign of the kind that its name says. On failure
  *  *own is false. */
 int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f, bool *own) KVI_NODISCARD;
+/** The same for a file that was f, and now has this name. */
+int kvi_lsm_file_prove_renamed(const kvi_lsm_prover *p, const kvi_dir_entry *f, const char *name,
+                               bool *own) KVI_NODISCARD;
 
 /** Sets *own to whether the log has a valid watermark or first record, although its header is lost.
  *  It may read much of the file. */

@@ -1,12 +1,15 @@
 /*
  * Deletes the files of a store (kvi_lsm_remove()).
  *
- * 1. CURRENT is deleted first, and durably. So no crash leaves a store that opens with a part of
- *    its data.
+ * 1. Of the files in use, CURRENT is deleted first, and durably. So no crash leaves a store that
+ *    opens with a part of its data.
  * 2. The lock file is deleted last. So it shows that the remaining files are those of a store, and
  *    not copies of some.
  * 3. Only the store's own files are deleted (own_files.h). Ambiguous ones stay.
  */
+#include <stdio.h>
+#include <string.h>
+
 #include "engine/lsm/lsm.h"
 #include "engine/lsm/recovery/foreign.h"
 #include "engine/lsm/recovery/own_files.h"
@@ -75,6 +78,61 @@ static int unlink_if_empty(kvi_os_dir *dir, const char *name)
     return unlink_if_there(dir, name);
 }
 
+typedef struct kept_journals {
+    kvi_dir_listing listing; /* with their former names */
+    int err;
+} kept_journals;
+
+static void note_kept_journal(void *user, const char *name)
+{
+    kept_journals *kept = user;
+    const char *suffix = strrchr(name, '.');
+    kvi_dir_entry f = {0, KVI_FILE_NAME_OTHER};
+    kvi_file_name former;
+
+    if (kept->err || !suffix || strcmp(suffix, KVI_LSM_KEPT_SUFFIX) != 0)
+        return;
+    (void)snprintf(former, sizeof former, "%.*s", (int)(suffix - name), name);
+    f.kind = kvi_file_name_parse(former, &f.number);
+    if (f.kind == KVI_FILE_NAME_IS_LOG || f.kind == KVI_FILE_NAME_IS_MANIFEST)
+        kept->err = kvi_buf_append(&kept->listing.bytes, &f, sizeof f);
+}
+
+static int unlink_kept_journal(const kvi_lsm_prover *p, const kvi_dir_entry *f)
+{
+    char name[sizeof(kvi_file_name) + sizeof KVI_LSM_KEPT_SUFFIX];
+    bool own;
+    int err;
+
+    kvi_dir_entry_name(f, name);
+    memcpy(name + strlen(name), KVI_LSM_KEPT_SUFFIX, sizeof KVI_LSM_KEPT_SUFFIX);
+    err = kvi_lsm_file_prove_renamed(p, f, name, &own);
+    if (err == KV_ENOMEM || err == KV_EMFILE) /* any other error makes the file ambiguous */
+        return err;
+    return own ? unlink_if_there(p->dir, name) : KV_OK;
+}
+
+/* Deletes the damaged logs and manifests that a salvage has kept, which no listing of the store
+ * includes. Their proof may need the identity in CURRENT, so they go before it. */
+static int unlink_kept_journals(kvi_os_dir *dir, const kvi_mem *mem)
+{
+    kept_journals kept = {.err = KV_OK};
+    uint64_t manifest_no;
+    uint8_t id[16];
+    int err = kvi_current_read(dir, id, &manifest_no);
+    const kvi_lsm_prover prover = {mem, dir, err ? NULL : id};
+
+    if (err && err != KV_ENOENT && err != KV_ECORRUPT)
+        return err;
+    kvi_dir_listing_init(&kept.listing, mem);
+    err = dir->ops->list(dir, note_kept_journal, &kept);
+    kvi_dir_listing_sort(&kept.listing);
+    for (size_t i = 0; !err && i < kept.listing.count; i++)
+        err = unlink_kept_journal(&prover, &kept.listing.files[i]);
+    kvi_dir_listing_free(&kept.listing);
+    return err ? err : kept.err;
+}
+
 static int unlink_all(kvi_os_dir *dir, const kvi_dir_listing *l)
 {
     int err = unlink_if_there(dir, KVI_FILE_NAME_CURRENT);
@@ -115,7 +173,9 @@ static int remove_in(kvi_os_dir *dir, const kvi_mem *mem, const char *path)
         err = list_store(dir, mem, path, &listing);
     if (err)
         return err;
-    err = unlink_all(dir, &listing);
+    err = unlink_kept_journals(dir, mem);
+    if (!err)
+        err = unlink_all(dir, &listing);
     kvi_dir_listing_free(&listing);
     return err;
 }

@@ -6,11 +6,11 @@
 #include <stdio.h>
 
 #include "engine/lsm/engine.h"
+#include "engine/lsm/file_proof.h"
 #include "engine/lsm/keyspace.h"
 #include "engine/manifest/file_names.h"
 
-#define KEPT_SUFFIX ".damaged"
-#define SHOWN_MAX   80u /* limit of a key's text, with its NUL */
+#define SHOWN_MAX 80u /* limit of a key's text, with its NUL */
 
 void kvi_lsm_salvage_init(kvi_lsm *l, bool wanted, uint8_t layout)
 {
@@ -123,11 +123,11 @@ int kvi_lsm_salvage_mark_as_copy(kvi_lsm *l)
 
 bool kvi_lsm_salvage_keep_file(kvi_lsm *l, const char *name)
 {
-    char kept[sizeof(kvi_file_name) + sizeof KEPT_SUFFIX];
+    char kept[sizeof(kvi_file_name) + sizeof KVI_LSM_KEPT_SUFFIX];
 
     if (!is_damaged(&l->salvage, name))
         return false;
-    (void)snprintf(kept, sizeof kept, "%s" KEPT_SUFFIX, name);
+    (void)snprintf(kept, sizeof kept, "%s" KVI_LSM_KEPT_SUFFIX, name);
     if (l->dir->ops->rename_new(l->dir, name, kept) < 0)
         kvi_os_log(&l->env, KV_LOG_WARN, "damaged-file-not-renamed", kvi_log_text("file", name),
                    kvi_log_text("error", kvi_error_detail()));

@@ -269,14 +269,19 @@ static void destroy_each_log(sharing *s)
             destroy_log(s, all.at[i]);
 }
 
-static void salvage_without(sharing *s, const char *lost)
+/** Salvages a copy in which a file is missing, or so damaged that the salvage keeps it. */
+static void salvage_without(sharing *s, const char *lost, bool missing)
 {
+    size_t at = strstr(lost, ".log") ? KVI_JOURNAL_AT_MAGIC : KVI_JOURNAL_HEADER_LEN;
     kvt_plan plan = s->w.plan;
     kvt_machine m;
 
     plan.options.flags |= KV_SALVAGE;
     start_copy(s, &m, &plan);
-    OK(kvi_sim_fs_remove_file(m.env.fs, KVT_STORE_PATH, lost));
+    if (missing)
+        OK(kvi_sim_fs_remove_file(m.env.fs, KVT_STORE_PATH, lost));
+    else
+        OK(kvi_sim_fs_patch(m.env.fs, KVT_STORE_PATH, lost, at, "????", 4));
     open_copy(s, &m, "a salvage");
     if (strcmp(lost, KVI_FILE_NAME_CURRENT) == 0)
         check_contents(s, m.db, "a salvage");
@@ -350,9 +355,12 @@ static void use_closed(sharing *s)
     for (size_t i = 0; i < all.count; i++) {
         enum kvi_file_name_kind kind = kvi_file_name_parse(all.at[i], &number);
 
-        if ((kind == KVI_FILE_NAME_IS_CURRENT || kind == KVI_FILE_NAME_IS_MANIFEST) &&
-            !is_foreign(s, all.at[i]))
-            salvage_without(s, all.at[i]);
+        if (is_foreign(s, all.at[i]))
+            continue;
+        if (kind == KVI_FILE_NAME_IS_CURRENT || kind == KVI_FILE_NAME_IS_MANIFEST)
+            salvage_without(s, all.at[i], true);
+        if (kind == KVI_FILE_NAME_IS_LOG || kind == KVI_FILE_NAME_IS_MANIFEST)
+            salvage_without(s, all.at[i], false);
     }
 }
 
