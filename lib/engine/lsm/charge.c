@@ -3,6 +3,8 @@
  */
 #include "engine/lsm/charge.h"
 
+#define VERSION_PART 4u /* of the budget; see invariant 3 */
+
 static void change_charge(kvi_budget *b, enum kvi_budget_consumer consumer, size_t before,
                           size_t after)
 {
@@ -29,7 +31,14 @@ static size_t descriptions_of(const kvi_version *v)
     return bytes;
 }
 
-void kvi_lsm_charge_version(kvi_budget *b, const kvi_version *before, const kvi_version *after)
+void kvi_lsm_charge_version(kvi_lsm_tables *t, const kvi_version *before, const kvi_version *after)
 {
-    change_charge(b, KVI_BUDGET_TABLE, descriptions_of(before), descriptions_of(after));
+    kvi_budget *b = t->sst->budget;
+    size_t from = descriptions_of(before), to = descriptions_of(after);
+
+    change_charge(b, KVI_BUDGET_TABLE, from, to);
+    kvi_os_mutex_lock(&t->lock);
+    t->memory_max += kvi_min_size(from, b->limit / VERSION_PART);
+    t->memory_max -= kvi_min_size(to, b->limit / VERSION_PART);
+    kvi_os_mutex_unlock(&t->lock);
 }

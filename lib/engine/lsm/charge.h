@@ -5,18 +5,20 @@
  *
  * 1. No flush frees this memory, so it is lent (base/budget.h, 4) and never blocks a write.
  * 2. Only the current version counts. An older one shares most of its descriptions with it.
+ * 3. The version's memory comes out of the share of the open tables (tables.h, 3), up to a quarter
+ *    of the budget. Otherwise long keys would leave no memory for flushes and compactions.
  *
- * Any thread. The caller holds no lock of the cache.
+ * Any thread. The caller holds no lock of the cache or of the open tables.
  */
 #ifndef KVI_LSM_CHARGE_H
 #define KVI_LSM_CHARGE_H
 
-#include "engine/manifest/version.h"
+#include "engine/lsm/tables.h"
 #include "system/base/budget.h"
 
 /** Changes the charge for a buffer from `before` to `after` bytes. */
 void kvi_lsm_charge_buffer(kvi_budget *b, size_t before, size_t after);
 /** Changes the charge from one version to another. NULL: no version. */
-void kvi_lsm_charge_version(kvi_budget *b, const kvi_version *before, const kvi_version *after);
+void kvi_lsm_charge_version(kvi_lsm_tables *t, const kvi_version *before, const kvi_version *after);
 
 #endif

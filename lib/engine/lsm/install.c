@@ -205,7 +205,7 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
     settle_files(edit, base);
     for (uint32_t i = 0; i < edit->add_count; i++)
         kvi_lsm_tables_set_level(&l->tables, edit->adds[i].file, edit->adds[i].level);
-    kvi_lsm_charge_version(l->budget, base, version);
+    kvi_lsm_charge_version(&l->tables, base, version);
     if (flushed) /* kv_flush() may return as soon as flushed_seq is stored */
         kvi_lsm_count(&l->stats.flushes, 1);
     kvi_os_mutex_lock(&l->write_lock);

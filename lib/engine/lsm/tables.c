@@ -191,14 +191,21 @@ static void evict(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicte
     }
 }
 
-/* Removes whole tables of the levels deeper than `upper` until all tables are within whole_max.
+/* Returns whole_max, or less if descriptions have lowered memory_max (charge.h). Tables must be
+ * opened in pieces before the clock has to close any. */
+static size_t whole_limit(const kvi_lsm_tables *t)
+{
+    return kvi_min_size(t->whole_max, t->memory_max / 8 * WHOLE_EIGHTHS * BUDGET_SHARE);
+}
+
+/* Removes whole tables of the levels deeper than `upper` until all tables are within that limit.
  * Leaves referenced tables, because closing them would free nothing. */
 static void evict_deeper(kvi_lsm_tables *t, uint32_t upper, kvi_list *evicted)
 {
     for (uint32_t i = KVI_LSM_LEVELS - 1; i > upper; i--) {
         kvi_list *whole = &t->level[i].whole;
 
-        for (kvi_list *n = whole->next; n != whole && t->memory > t->whole_max;) {
+        for (kvi_list *n = whole->next; n != whole && t->memory > whole_limit(t);) {
             kvi_lsm_table *table = KVI_CONTAINER_OF(n, kvi_lsm_table, whole_link);
 
             n = n->next;
@@ -299,12 +306,13 @@ int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_version_file *f,
  * possible. */
 static size_t space_for_whole(kvi_lsm_tables *t, const kvi_version_file *f)
 {
-    size_t taken;
+    size_t taken, limit;
     uint32_t upper;
     bool stays;
 
     kvi_os_mutex_lock(&t->lock);
     taken = t->memory;
+    limit = whole_limit(t);
     upper = t->open_count;
     for (uint32_t i = f->level + 1u; i < KVI_LSM_LEVELS; i++) {
         taken -= t->level[i].whole_memory;
@@ -312,7 +320,7 @@ static size_t space_for_whole(kvi_lsm_tables *t, const kvi_version_file *f)
     }
     stays = t->open_count < t->open_max || upper < t->open_max / STAYING_SHARE;
     kvi_os_mutex_unlock(&t->lock);
-    return stays && taken < t->whole_max ? t->whole_max - taken : 0;
+    return stays && taken < limit ? limit - taken : 0;
 }
 
 static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)

@@ -293,7 +293,7 @@ static void engine_free(kvi_lsm *l)
     free_segments(l, &l->segments, false);
     free_segments(l, &l->spare, true);
     if (view) {
-        kvi_lsm_charge_version(l->budget, view->version, NULL);
+        kvi_lsm_charge_version(&l->tables, view->version, NULL);
         kvi_lsm_view_unref(view);
     }
     while (l->epoch && kvi_epoch_poll(l->epoch))

@@ -137,7 +137,7 @@ static int adopt(kvi_lsm *l, kvi_lsm_replay *replay)
     if (!view)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory to open the store");
     kvi_lsm_view_fill(view, replay->memtable, replay->full, replay->full_count, replay->version);
-    kvi_lsm_charge_version(l->budget, NULL, replay->version);
+    kvi_lsm_charge_version(&l->tables, NULL, replay->version);
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < replay->version->level[level].count; i++)
             kvi_lsm_tables_set_level(&l->tables, replay->version->level[level].files[i], level);
