@@ -159,7 +159,8 @@ Test(lsm_tables, indexes_and_filters_stay_within_their_share, .init = setup, .fi
         cr_assert_eq(use(i, i), KV_OK);
         cr_assert(f.l->tables.memory <= f.l->tables.memory_max);
     }
-    cr_assert(f.l->tables.open_count == 5 || f.l->tables.open_count == 4);
+    cr_assert(f.l->tables.open_count >= 4 && f.l->tables.open_count < FILES);
+    cr_assert_geq(f.l->tables.memory, f.l->tables.memory_max / 5 * 4, "too many were closed");
     f.l->tables.memory_max = 1;
     cr_assert_eq(use(3, 0), KV_OK, "one that is larger than the share by itself");
     cr_assert_eq(f.l->tables.open_count, 1);
