@@ -157,6 +157,8 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
         if (m->u.apply_ack.err == KV_ENOSPC)
             kvi_writer_met_full_disk(w, from);
         kvi_replicator_receive(&w->replicator, from, &m->u.apply_ack, w->on_outcome != NULL);
+    } else if (m->kind == KVI_WIRE_CLAIM_ANSWER) {
+        kvi_write_offer_note_alive(&w->offer, from);
     } else if (m->kind == KVI_WIRE_KEEP_ANSWER) {
         take_keep_answer(w, m->u.keep_answer.kept);
     } else {

@@ -201,6 +201,7 @@ void kvi_write_offer_begin(kvi_write_offer *o)
     o->begun_ns = now_of(o);
     o->restarts = o->job->cluster->restarts;
     o->reported = 0;
+    o->probe_ns = o->begun_ns + RESEND_NS;
     kvi_retry_reset(&o->resend);
     o->sending_ns = sending_ns(o);
     o->unanswered_ns = o->begun_ns + KEEP_NS + 2 * o->sending_ns;
@@ -237,6 +238,21 @@ static uint64_t awaited_ns(const kvi_write_offer *o)
                                              kvi_write_objects_len(&o->version)));
 }
 
+/* Returns until when a silent witness is awaited because it is alive (8). None is if the reported
+ * object can be replaced without it (7), or if this node can name a second witness. */
+static uint64_t alive_until_ns(const kvi_write_offer *o)
+{
+    uint64_t alive_ns = 0;
+
+    if ((o->reported > 0 && has_majority(o)) ||
+        (o->witness_count == 1 && kvi_write_request_is_own(o->request)))
+        return 0;
+    for (unsigned i = 0; i < o->witness_count; i++)
+        if (o->witnesses[i].verdict == 0)
+            alive_ns = kvi_max_u64(alive_ns, o->witnesses[i].alive_ns);
+    return alive_ns > 0 ? alive_ns + KEEP_NS : 0;
+}
+
 enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o)
 {
     unsigned refused = 0, silent = 0;
@@ -257,7 +273,7 @@ enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o)
         return KVI_OFFER_OVERRULED;
     }
     if (!o->origins_asked && now_of(o) >= o->unanswered_ns)
-        o->unanswered_ns = awaited_ns(o);
+        o->unanswered_ns = kvi_max_u64(awaited_ns(o), alive_until_ns(o));
     if (now_of(o) < o->unanswered_ns && (silent > 0 || o->origins_asked) &&
         (!is_direct(o) || o->witness_count > 1 ||
          kvi_node_reachable(o->job->cluster, node_of(o, 0))))
@@ -323,8 +339,39 @@ static bool is_due(kvi_write_offer *o)
     return true;
 }
 
+/* A probe is a claim for no session of the witness. Every release answers it with UNKNOWN, without
+ * a promise and without its disk. */
+static void send_probes(kvi_write_offer *o)
+{
+    const kvi_cluster *c = o->job->cluster;
+    kvi_effects *effects = o->job->jobs->effects;
+
+    if (c->now_ns >= o->probe_ns) {
+        kvi_wire_message m = {.kind = KVI_WIRE_CLAIM};
+
+        m.u.claim = (kvi_wire_claim){o->job->id, {c->self, c->session_id, c->incarnation, 1, 1}, 0};
+        for (unsigned i = 0; i < o->witness_count; i++)
+            if (o->witnesses[i].verdict == 0)
+                effects->ops->send(effects, node_of(o, i), &m);
+        o->probe_ns = c->now_ns + RESEND_NS;
+    }
+    kvi_job_wake(o->job, o->probe_ns);
+}
+
+void kvi_write_offer_note_alive(kvi_write_offer *o, uint64_t from)
+{
+    for (unsigned i = 0; i < o->witness_count; i++)
+        if (node_of(o, i) == from)
+            o->witnesses[i].alive_ns = now_of(o);
+}
+
 void kvi_write_offer_send(kvi_write_offer *o, bool blind)
 {
+    const kvi_cluster *c = o->job->cluster;
+
+    if (KVI_UNLIKELY(c->now_ns < c->backpressure.any_until_ns || c->backpressure.rate > 0) &&
+        blind && !is_lww(o) && !o->origins_asked)
+        send_probes(o);
     if (is_due(o) || has_caught_up(o)) {
         o->version.generation = kvi_write_request_generation(o->request);
         o->outdated = false;
@@ -411,6 +458,7 @@ bool kvi_write_offer_add_witness(kvi_write_offer *o, kvi_wire_witness *out)
             continue;
         out[o->witness_count++] = (kvi_wire_witness){node, c->session_id_of(c->user, node)};
         o->origins_asked = false;
+        o->probe_ns = now_of(o);
         o->unanswered_ns = now_of(o) + round_trip_ns(o) + RESEND_NS;
         kvi_retry_reset(&o->resend);
         return true;

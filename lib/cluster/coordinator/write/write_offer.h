@@ -29,6 +29,10 @@
  *    other in this way, because no value would remain. So the object must lack the put, and include
  *    all that this node has stored. A majority has then had exactly that state. Such states are
  *    totally ordered, and so are the puts that cover them. Otherwise the put becomes a sibling.
+ * 8. Under backpressure a witness may delay or drop offers for seconds, and this node may lack the
+ *    last value for the same reason. A put without a context would become its sibling if it were
+ *    stored alone (4). So silent witnesses are *probed*, and awaited for as long as they respond.
+ *    A witness that has failed is given up as soon as without backpressure.
  */
 #ifndef KVI_COORDINATOR_WRITE_OFFER_H
 #define KVI_COORDINATOR_WRITE_OFFER_H
@@ -46,8 +50,9 @@ enum kvi_offer_result {
 
 /** The answer of one witness. */
 typedef struct kvi_offer_witness {
-    uint8_t verdict; /* enum kvi_wire_verdict; 0: no answer yet */
-    bool held;       /* it has taken the version, with the requested durability */
+    uint8_t verdict;   /* enum kvi_wire_verdict; 0: no answer yet */
+    bool held;         /* it has taken the version, with the requested durability */
+    uint64_t alive_ns; /* when it last answered a probe (8); 0: never */
 } kvi_offer_witness;
 
 typedef struct kvi_write_offer {
@@ -77,6 +82,7 @@ typedef struct kvi_write_offer {
     kvi_retry resend;
     uint64_t sending_ns;    /* how long the version takes to the witnesses, as last estimated */
     uint64_t unanswered_ns; /* when the result is UNANSWERED next */
+    uint64_t probe_ns;      /* when the next probes are due (8) */
 } kvi_write_offer;
 
 /** *o was zeroed. Allocates nothing. */
@@ -126,6 +132,8 @@ void kvi_write_offer_send(kvi_write_offer *o, bool blind);
 /** Takes an answer, also after the round. Returns true if it counts, as that of *witness. */
 bool kvi_write_offer_receive(kvi_write_offer *o, uint64_t from, const kvi_wire_offer_answer *answer,
                              unsigned *witness);
+/** Takes the answer to a probe (8). */
+void kvi_write_offer_note_alive(kvi_write_offer *o, uint64_t from);
 
 /* --- after a round ---------------------------------------------------------------------------- */
 
