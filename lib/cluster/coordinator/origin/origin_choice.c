@@ -110,12 +110,28 @@ static bool comes_last(const origin *o, const kvi_preflist *preflist, uint64_t n
            is_slower_than_quorum(o->job.cluster, preflist, node);
 }
 
+/* Returns true if backpressure explains why the primaries have not done the write. A fallback
+ * replica would have to wait for them, too, and would make the write a sibling. */
+static bool primaries_are_slow(const origin *o, const kvi_preflist *preflist)
+{
+    const kvi_cluster *c = o->job.cluster;
+    unsigned reachable = 0;
+
+    if (c->now_ns >= c->backpressure.any_until_ns ||
+        (o->refusal != KV_EUNAVAILABLE && o->refusal != KV_EBUSY))
+        return false;
+    for (unsigned i = 0; i < preflist->n; i++)
+        reachable += kvi_node_reachable(c, preflist->nodes[i]);
+    return preflist->w > 1 && reachable >= preflist->w;
+}
+
 /* Returns the first node that may coordinate the write; 0: none is left. A node whose session id is
  * unknown counts as unreachable, because the message must name the session. */
 static uint64_t choose_from(const origin *o, const kvi_preflist *preflist, bool all)
 {
     const kvi_cluster *cluster = o->job.cluster;
-    bool primaries_only = !all || (o->request->flags & KV_PRIMARIES_ONLY);
+    bool primaries_only =
+        !all || (o->request->flags & KV_PRIMARIES_ONLY) || primaries_are_slow(o, preflist);
     unsigned count = primaries_only ? preflist->n : preflist->count;
 
     for (unsigned i = kvi_preflist_next_reachable(cluster, preflist, 0); i < count;
