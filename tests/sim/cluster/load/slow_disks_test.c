@@ -2,6 +2,7 @@
  * Backpressure: imports that offer more than the disks can take. The writers must be slowed down
  * evenly, so no put fails or takes long, and the disks stay busy. A seed draws the size of the
  * values, the number of puts in flight, their origin and durability, and the latency of the disks.
+ * Writers that overwrite their own keys through random origins must not create siblings.
  *
  * SEED: the first seed. SEEDS: 32 times their number. LOG=1 prints what each import has measured.
  */
@@ -19,6 +20,7 @@
 #define MEMORY        ((size_t)4 << 20)
 #define DISK_RATE     (UINT64_C(4) << 20)
 #define FAST_RATE     (5 * DISK_RATE)
+#define OVERWRITES    6u /* puts of one key */
 #define SEEDS_PART    32u
 /* Limit of the bytes of disk time for each byte of a value: log, flush, compactions, latency. */
 #define AMPLIFICATION 12u
@@ -26,6 +28,7 @@
 typedef struct writer {
     struct import *import;
     uint64_t begun_ns;
+    unsigned puts;
 } writer;
 
 typedef struct import {
@@ -35,6 +38,7 @@ typedef struct import {
     size_t value_len;
     uint8_t durability;
     uint64_t latency_ns;
+    bool overwrites, no_client;
     kv_sim *sim;
     kv *db[NODES + 1];
     writer writer[WRITERS];
@@ -53,11 +57,13 @@ static void answered(void *user, uint64_t ticket, int err, const kv_result *resu
     import *t = w->import;
 
     (void)ticket;
-    (void)result;
     t->running--;
     if (err && getenv("LOG"))
         fprintf(stderr, "%s: %s\n", kv_strerror(err), kv_error_detail());
-    t->failed += err != KV_OK;
+    t->failed += t->overwrites ? err == KV_ESIBLINGS : err != KV_OK;
+    /* The next put need not replace a value that fewer than w primaries hold: take a new key. */
+    if (err == KV_EUNCERTAIN || (!err && result->fallbacks > 0))
+        w->puts += OVERWRITES;
     t->bytes += err ? 0 : t->value_len;
     t->longest_ns = kvi_max_u64(t->longest_ns, kv_sim_now(t->sim) - w->begun_ns);
     if (kv_sim_now(t->sim) < t->end_ns)
@@ -73,6 +79,13 @@ static void put(writer *w)
     q.call = KV_REQUEST_PUT;
     q.key = (kv_slice){&key, sizeof key};
     q.value = (kv_slice){t->value, t->value_len};
+    if (t->overwrites) {
+        key = (uint64_t)(w->puts++ / OVERWRITES) * WRITERS + (uint64_t)(w - t->writer);
+        t->origin = (unsigned)kvt_rng_below(&t->rng, t->machines);
+        t->value[0]++; /* equal values would not count as siblings */
+        if (kvt_rng_below(&t->rng, 3) == 0)
+            q.value.len = sizeof t->value[0];
+    }
     w->begun_ns = kv_sim_now(t->sim);
     OK(kv_submit(t->db[t->origin], &q, answered, w, NULL));
     t->running++;
@@ -101,36 +114,41 @@ static void set_rate(import *t, unsigned machine, uint64_t rate)
                                    (kvi_sim_disk_speed){rate, t->latency_ns});
 }
 
-/* machines: 1 for a standalone store. Otherwise the last one is a client. */
-static void begin(import *t, uint64_t seed, unsigned machines)
+static void open_machines(import *t)
 {
     static const char *const SEED_NODES[] = {"m0"};
     static const kvi_lsm_sizes REAL = {0};
     kv_sim_options so = KV_SIM_OPTIONS_INIT;
 
-    draw(t, seed, machines);
-    so.seed = seed;
-    so.machines = machines;
+    so.seed = t->seed;
+    so.machines = t->machines;
     so.partitions_log2 = 6;
     OK(kv_sim_new(&so, &t->sim));
-    for (unsigned i = 0; i < machines; i++) {
+    for (unsigned i = 0; i < t->machines; i++) {
         kv_options o = KV_OPTIONS_INIT;
 
-        o.memory = MEMORY;
+        o.memory = t->overwrites ? 2 * MEMORY : MEMORY;
         o.durability = t->durability;
         o.compression = KV_COMPRESS_NONE;
-        if (machines > 1) {
+        if (t->machines > 1) {
             o.listen = "m";
             o.start = i ? KV_JOIN : KV_CREATE;
             o.seeds = SEED_NODES;
             o.seed_count = 1;
-            o.flags = i == CLIENT ? KV_CLIENT : 0;
+            o.flags = i == CLIENT && !t->no_client ? KV_CLIENT : 0;
         }
         OK(kvi_sim_open_sized(t->sim, i, &o, &REAL, &t->db[i]));
     }
     kv_sim_run(t->sim, 5 * KVI_SECOND_NS);
     OK(kv_put(t->db[t->origin], "first", 5, "", 0, NULL, NULL));
     kv_sim_run(t->sim, KVI_SECOND_NS);
+}
+
+/* machines: 1 for a standalone store. Otherwise the last one is a client. */
+static void begin(import *t, uint64_t seed, unsigned machines)
+{
+    draw(t, seed, machines);
+    open_machines(t);
 }
 
 static kv_statistics stats_of(const import *t, unsigned machine)
@@ -227,6 +245,26 @@ static void check_one_slow(import *t, uint64_t seed)
                   "one replica slows the quorum: %s", t->text);
 }
 
+/* The replicas are so slow that they refuse objects, so a coordinator may lack the last value.
+ * Some puts time out at this rate, so only those that meet siblings count as failed. */
+static void check_overwrites(import *t, uint64_t seed)
+{
+    const unsigned seconds = 60;
+    const uint64_t rate = 1000000;
+
+    draw(t, seed, NODES + 1);
+    t->overwrites = true;
+    t->value_len = VALUE_MAX;
+    t->writers = 8;
+    t->no_client = seed % 2 == 0; /* so each key has a fallback replica */
+    open_machines(t);
+    for (unsigned i = 0; i < t->machines; i++)
+        set_rate(t, i, rate);
+    run(t, seconds);
+    cr_assert_geq(t->bytes, seconds * rate / AMPLIFICATION, "%s", t->text);
+    end(t);
+}
+
 Test(slow_disks, store_slows_its_writers_evenly)
 {
     each_seed(check_store);
@@ -240,4 +278,9 @@ Test(slow_disks, cluster_slows_its_writers_evenly)
 Test(slow_disks, one_slow_replica_does_not_slow_the_quorum)
 {
     each_seed(check_one_slow);
+}
+
+Test(slow_disks, sequential_puts_replace_each_other)
+{
+    each_seed(check_overwrites);
 }
