@@ -108,9 +108,11 @@ static void inspect_node(kvi_post *post, kvi_node *n)
     const metal_request *q = i->request;
     kvi_sweep *sweep = &n->replication->gc.sweep;
 
-    if (q->call == METAL_SWEEP && !sweep->held) {
-        sweep->held_ns = n->cluster.now_ns - KVI_SWEEP_HELD_NS;
+    if (q->call == METAL_SWEEP) {
+        if (!sweep->held)
+            sweep->held_ns = n->cluster.now_ns - KVI_SWEEP_HELD_NS;
         sweep->poll_ns = n->cluster.now_ns;
+        n->replication->trees.balance_ns = n->cluster.now_ns; /* verification has begun by then */
         kvi_timers_invalidate(&n->cluster);
     }
     i->answer->err =
