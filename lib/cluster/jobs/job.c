@@ -250,8 +250,8 @@ void kvi_jobs_tick(kvi_jobs *jobs)
 
 uint64_t kvi_jobs_deadline(const kvi_jobs *jobs)
 {
-    const kvi_heap_node *first = kvi_heap_peek(&jobs->timers);
-    uint64_t next = first ? first->key : KVI_NEVER;
+    uint64_t next =
+        kvi_heap_count(&jobs->timers) > 0 ? kvi_heap_peek(&jobs->timers)->key : KVI_NEVER;
 
     if (!kvi_list_empty(&jobs->finished))
         return 0;

@@ -49,8 +49,6 @@ void kvi_node_update_backpressure(kvi_node *n)
     kvi_cluster *c = &n->cluster;
     uint64_t ns = n->storage.held_ns + n->storage.stall_ns - n->backpressure.waited_ns, state;
 
-    if (KVI_LIKELY(ns == 0 && c->backpressure.rate == 0 && c->backpressure.state == 0))
-        return;
     c->backpressure.rate = kvi_lsm_throttle_rate(n->storage.lsm);
     count_wait(n, ns);
     state = state_now(n);

@@ -338,6 +338,13 @@ static bool has_output(kvi_node *n)
            kvi_storage_ready(&n->storage);
 }
 
+/** Returns true if writes have waited since the last iteration, or were throttled then. */
+static bool has_backpressure(const kvi_node *n)
+{
+    return n->storage.held_ns + n->storage.stall_ns != n->backpressure.waited_ns ||
+           (n->cluster.backpressure.rate | n->cluster.backpressure.state) != 0;
+}
+
 bool kvi_node_iterate(kvi_node *n)
 {
     bool any, late; /* late: there is work after tick() has asked or checked the timers */
@@ -347,7 +354,8 @@ bool kvi_node_iterate(kvi_node *n)
     any |= receive(n);
     any |= kvi_storage_complete(&n->storage);
     n->cluster.disk_wait_ns = kvi_storage_wait_ns(&n->storage, n->cluster.now_ns);
-    kvi_node_update_backpressure(n);
+    if (KVI_UNLIKELY(has_backpressure(n)))
+        kvi_node_update_backpressure(n);
     late = tick(n);
     late |= kvi_storage_complete(&n->storage);
     any |= late;
