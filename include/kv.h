@@ -24,7 +24,7 @@
  *
  * - Errors. A call that can fail returns KV_OK (0) or a negative KV_E… code. kv_error_detail()
  *   returns the exact reason, the "detail". A failed call leaves its outputs unchanged, except that
- *   it replaces a kv_result.
+ *   it replaces a kv_result, and may fill a report.
  * - Structs begin with their size and are set up by an initializer (KV_OPTIONS_INIT, KV_OP_INIT …),
  *   also as outputs and array elements. Zero is the default of every other field.
  * - Ownership. The library reads the caller's memory only until the call returns. The caller owns
@@ -89,7 +89,7 @@ enum {
     KV_EUNCERTAIN = -22,
     /* Too few replicas are alive, or responded in time; nothing was written. */
     KV_EUNAVAILABLE = -23,
-    KV_ECANCELED = -24, /* canceled, or the store has stopped; no key was written */
+    KV_ECANCELED = -24, /* canceled, or the store is being closed; no key was written */
     KV_EDEADLK = -25,   /* a callback made a blocking call, which would wait for the callback */
     KV_EREADONLY = -26, /* the store was opened for reading only; nothing was written */
     KV_ERANGE = -27,    /* the value is not a number, or the sum overflows */
@@ -782,7 +782,8 @@ typedef void kv_done_fn(void *user, uint64_t ticket, int err, const kv_result *r
  * Requests of one thread start in order and may complete in any order. ticket may be NULL.
  *
  * A request borrows its batch, iterator or transaction until done begins. Other calls with that
- * object return KV_EBUSY, but it may be freed: the request goes on.
+ * object return KV_EBUSY, but it may be freed: the request goes on. A transaction may have many
+ * pending reads and writes.
  *
  * After an error, done is not called. KV_EBUSY is backpressure: retry when some requests have
  * completed.
@@ -877,7 +878,7 @@ typedef struct kv_member {
 } kv_member;
 
 /** Waits until the store has joined, created or, as a client, reached its cluster. Requests do so
- *  by themselves. KV_EUNAVAILABLE: the call timed out. */
+ *  by themselves. KV_EUNAVAILABLE: the call timed out, or the store is out of its cluster. */
 KV_API int kv_wait_cluster(kv *db, const kv_op *op);
 
 /** Lists the members by id. Fills up to *count elements of members, which may be NULL, and sets
