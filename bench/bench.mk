@@ -112,10 +112,10 @@ $(BUILD)/python/installed: $$(call files_below,include lib transport bindings/py
 	  --target $(@D) ./bindings/python
 	@touch $@
 
-bench-python: $(BUILD)/python/installed  ## processor time of the Python binding beside plyvel's; ARGS= goes to the benchmark
+bench-python: $(BUILD)/python/installed  ## CPU time of the Python binding beside plyvel's; ARGS= goes to the benchmark
 	@PYTHONPATH='$(<D)' $(BENCH_PYTHON) bench/python/calls.py $(ARGS)
 
-bench-import: $(RELEASE)/kvctl  ## processor time of kvctl import and export beside the sqlite3 shell's; N= rows (100000), PAIRS=
+bench-import: $(RELEASE)/kvctl  ## CPU time of kvctl import and export beside the sqlite3 shell's; N= rows (100000), PAIRS=
 	@LD_LIBRARY_PATH='$(abspath $(RELEASE))' python3 -B bench/python/files.py $< $(or $(N),100000) $(PAIRS)
 
 # Measures, then draws the plots $2 in the build directory by bench/engines/$1.gnuplot.

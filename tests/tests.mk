@@ -216,7 +216,7 @@ self-test:  ## test the scripts and sanitizers that judge the tests; needs deps-
 	@$(MAKE) PROFILE=tsan $(BUILD)/tsan/tests/planted/race
 	@BUILD='$(BUILD)' bash .ci/self-test
 
-check-all:  ## the checks before a release; goes on where it stopped; MINUTES= limits it, PARTS= names some
+check-all:  ## the checks before a release; resumes; MINUTES= limits it, PARTS= names some
 	@BUILD='$(BUILD)' MINUTES='$(MINUTES)' bash .ci/check all $(PARTS)
 
 check-status:  ## which parts of check-all have passed, and at which commit

@@ -87,7 +87,7 @@ static bool measure_large(host_figure *f)
         return false;
     gets[0].rate = gets[1].rate = GETS_RATE;
     gets[0].warm_ns = gets[1].warm_ns = 0;
-    return compare(f, "get, 2,000 a second", gets, names);
+    return compare(f, "get, 2,000 per second", gets, names);
 }
 
 static bool measure_frames(host_figure *f)
@@ -98,7 +98,7 @@ static bool measure_frames(host_figure *f)
         frames[i] = small_load(f->options, i == 0, LOAD_IN_FLIGHT_MAX);
         frames[i].frame_ns = NS_PER_S / FRAME_RATE;
     }
-    return compare(f, "time of a frame, 60 a second", frames, names);
+    return compare(f, "time of a frame at 60 Hz", frames, names);
 }
 
 /** Runs one turn of a load, and adds it to *sum. The next turn goes on with the next record. */

@@ -143,8 +143,8 @@ static bool measure(joining *j)
     j->command.call = NODE_FIRST;
     if (!ok || !ask(j, 0) || !fill(j))
         return false;
-    printf("libkv %s: three nodes with %.0f MiB each, %" PRIu64 " requests a second, half of them "
-           "puts\n%-10s %10s %8s %10s %10s %10s %10s\n",
+    printf("libkv %s: three nodes with %.0f MiB each, %" PRIu64 " requests per second, half of "
+           "them puts\n%-10s %10s %8s %10s %10s %10s %10s\n",
            kv_version(), (double)o->num * (double)(o->value_size + RECORD_KEY_LEN) / MIB,
            o->write_rate, "", "requests", "failed", "p50 us", "p99 us", "p99.9 us", "max us");
     for (uint64_t s = 0; s < o->seconds; s++)

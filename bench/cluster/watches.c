@@ -211,10 +211,9 @@ static bool measure_many(const options *o, const char *dir, const char *program)
     printf("%s a watch takes %.0f bytes at its node, and %.0f at another replica\n", lead,
            (idle[1].resident[WATCHER] - idle[0].resident[WATCHER]) / MANY_WATCHES,
            (idle[1].resident[THIRD] - idle[0].resident[THIRD]) / MANY_WATCHES);
-    printf(
-        "%s the idle nodes together use %.1f ms of processor time a second, and %.1f without the "
-        "watches\n",
-        lead, idle[1].cpu_ms, idle[0].cpu_ms);
+    printf("%s the idle nodes together use %.1f ms of CPU time per second, and %.1f without the "
+           "watches\n",
+           lead, idle[1].cpu_ms, idle[0].cpu_ms);
     return true;
 }
 

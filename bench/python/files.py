@@ -79,7 +79,7 @@ def main() -> None:
         sys.exit("files: no sqlite3: make deps-bench installs it")
     kvctl = str(Path(sys.argv[1]).resolve())
     count, pairs = map(int, sys.argv[2:])
-    print(f"{f'processor ms for {count:,} rows':34}{'kvctl':>10}{'sqlite3':>10}{'ratio':>7}")
+    print(f"{f'CPU ms for {count:,} rows':34}{'kvctl':>10}{'sqlite3':>10}{'ratio':>7}")
     for name, file, columns, in_order in CASES:
         runs: tuple[list[list[float]], list[list[float]]] = [], []
         with TemporaryDirectory() as folder:

@@ -58,7 +58,7 @@ def main() -> None:
         for side in pair % 2, 1 - pair % 2:
             runs[side].append(run([programs[side], *options]))
     columns = f"{'new':>10}{'old':>10}{'ratio':>7}"
-    print(f"{'':48}{'elapsed time':>27}{'processor time':>42}")
+    print(f"{'':48}{'elapsed time':>27}{'CPU time':>42}")
     print(f"{'s for each GB' if moving else 'µs for each operation':48}{columns}{columns:>42}")
     for name in runs[0][0]:
         both = [(new[name], old[name]) for new, old in zip(*runs) if name in new and name in old]

@@ -169,7 +169,7 @@ static void print_members(printer *p)
     PRINT_MEMBERS(p, "member_answer_seconds", n->up, n->answer_ns, "ns",
                   "How long the dashboard waited for its statistics");
     PRINT_MEMBERS(p, "member_certificate_end_timestamp_seconds", m->certificate_ends > 0,
-                  m->certificate_ends, "", "When its certificate ends");
+                  m->certificate_ends, "", "When its certificate expires");
     begin(p, "gauge", "member_info", "State, zone and version of the member");
     for (size_t i = 0; i < all->count; i++) {
         begin_sample(p, "", i);

@@ -51,7 +51,7 @@ static int check_rest(kv *db, bool dry_run)
         return kvctl_fail(KVCTL_DAMAGED, "damage that loses no data: %s", kv_error_detail());
     if (err == KV_ECORRUPT && (err = kv_compact(db, NULL, NULL, NULL, NULL)) == KV_OK)
         err = kv_verify(db, &report);
-    return kvctl_check(err, "mend all damage");
+    return kvctl_check(err, "repair all damage");
 }
 
 static int run(kvctl *ctl)
