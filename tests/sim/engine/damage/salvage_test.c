@@ -71,11 +71,13 @@ static void step(engine *s, model *m)
     }
 }
 
+static uint64_t first_new_file; /* the first file number after the key change */
+static bool has_old_table;      /* a salvage needs KV_ENCRYPT_EXISTING if no manifest names it */
+
 static void set_keys(engine *s)
 {
     s->options.keys = kvt_secrecy_keys();
-    /* A lost manifest names no plain table. */
-    s->options.keys.accepts_plain = kvt_secrecy_all_keys().accepts_plain;
+    s->options.keys.accepts_plain |= has_old_table;
     kvt_secrecy_apply(&s->env, s->options.keys, NULL);
 }
 
@@ -86,6 +88,7 @@ static void change_key(engine *s)
     set_keys(s);
     engine_open(s);
     kvt_secrecy_settle();
+    first_new_file = kvi_crypt_newest_from(s->l->store.crypt);
 }
 
 /* Makes a disk with a store that was closed, or that was synced when the power failed. */
@@ -326,6 +329,9 @@ static void run_seed(uint64_t seed)
     OK(s.env.os.fs->ops->open_dir(s.env.os.fs, ENGINE_PATH, false, &made, &dir));
     OK(kvi_dir_listing_read(&files, engine_mem(), dir));
     OK(dir->ops->close(dir));
+    for (size_t i = 0; kvt_secrecy_is_on() && i < files.count; i++)
+        has_old_table |=
+            files.files[i].kind == KVI_FILE_NAME_IS_TABLE && files.files[i].number < first_new_file;
     for (size_t i = 0; i < files.count; i++)
         for (unsigned how = 0; how < HARMS; how++) {
             kvi_sim_fs *disk;
@@ -345,6 +351,7 @@ static void run_seed(uint64_t seed)
     kvi_dir_listing_free(&files);
     engine_end(&s);
     kvt_secrecy_end();
+    has_old_table = false;
 }
 
 Test(salvage, damaged_file_loses_only_its_own_data)
