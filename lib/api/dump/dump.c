@@ -150,7 +150,7 @@ static int dump_all(dump *d)
 int kv_dump(kv *db, kv_write_fn *write, void *user, kv_dump_report *given)
 {
     kv_dump_report own, *report = KVI_CURRENT_STRUCT(given, &own);
-    dump d = {.db = db, .siblings = KV_RESULT_INIT};
+    dump d = {.siblings = KV_RESULT_INIT};
     int err = kvi_api_check_dump_args(db, write != NULL, "write", report), cancel;
     kvi_api_store *s;
 
@@ -158,6 +158,7 @@ int kv_dump(kv *db, kv_write_fn *write, void *user, kv_dump_report *given)
     if (err)
         return err;
     s = db->store;
+    d.db = &s->root; /* the callback may close a keyspace handle */
     kvi_dump_stream_init(&d.out, s->env.mem, &s->budget, user);
     d.out.write = write;
     kvi_api_borrow(s, KVI_API_LIVE_CALLS);

@@ -403,7 +403,7 @@ int kvi_api_check_dump_args(const kv *db, bool given, const char *function,
 int kv_load(kv *db, kv_read_fn *read, void *user, kv_dump_report *given)
 {
     kv_dump_report own, *report = KVI_CURRENT_STRUCT(given, &own);
-    load l = {.db = db};
+    load l = {0};
     int err = kvi_api_check_dump_args(db, read != NULL, "read", report), cancel;
     kvi_api_store *s;
 
@@ -413,6 +413,7 @@ int kv_load(kv *db, kv_read_fn *read, void *user, kv_dump_report *given)
     if (err)
         return err;
     s = db->store;
+    l.db = &s->root; /* the callback may close a keyspace handle */
     kvi_dump_stream_init(&l.in, s->env.mem, &s->budget, user);
     l.in.read = read;
     kvi_buf_init(&l.entries, db->store->env.mem);

@@ -99,6 +99,38 @@ Test(api_dump, callbacks_cannot_close_the_store, .init = begin, .fini = end)
     OK(kv_load(to, close_in_read, to, NULL));
 }
 
+static int close_handle_in_write(void *handle, const void *data, size_t len)
+{
+    OK(kv_close(*(kv **)handle));
+    *(kv **)handle = NULL;
+    return take(NULL, data, len);
+}
+
+static int close_handle_in_read(void *handle, void *out, size_t capacity, size_t *len)
+{
+    OK(kv_close(*(kv **)handle));
+    *(kv **)handle = NULL;
+    return give(NULL, out, capacity, len);
+}
+
+Test(api_dump, callbacks_may_close_the_keyspace_handle_of_the_call)
+{
+    for (uint8_t layout = KV_ORDERED; layout <= KV_PLACED; layout++) {
+        kv *handle;
+
+        open_two(layout, layout);
+        kvt_put(from, "key", "value");
+        OK(kv_space(from, "named", NULL, &handle));
+        OK(kv_dump(handle, close_handle_in_write, &handle, NULL));
+        read_at = 0;
+        limit = bytes.len;
+        OK(kv_space(to, "named", NULL, &handle));
+        OK(kv_load(handle, close_handle_in_read, &handle, NULL));
+        cr_assert(kvt_has(to, "key", "value"));
+        end();
+    }
+}
+
 static void put_ttl(kv *db, const char *key, const char *value, uint64_t ttl_ms)
 {
     kv_op op = KV_OP_INIT;
