@@ -197,7 +197,7 @@ void kvi_strong_replace_waiting(const kvi_strong *s)
         if (w->space != s->space || !kvi_slice_eq(w->key, s->key))
             continue;
         w->replaced = true;
-        w->accepted = s->accepted;
+        w->accepted = s->accepted ? s->accepted : s->agreed; /* a read may have found it decided */
         w->durability = s->durability;
         kvi_job_wake(&w->job, kvi_strong_now(s));
     }
