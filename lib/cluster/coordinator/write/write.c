@@ -335,7 +335,7 @@ static void run_replicating(kvi_writer *w)
     }
     if (result == KVI_REPLICATOR_REFUSED)
         answer_group(w, w->met_full_disk ? "too many replicas have no space left for the write"
-                                         : "the replicas have refused the write");
+                                         : "the replicas have refused the write, or keep no log");
     if (kvi_group_is_awaited(w) || w->updating)
         return;
     if (kvi_replicator_is_settled(r)) {
