@@ -63,7 +63,7 @@ static int handle_init(kv *handle, kvi_api_store *s, const char *name, const kv_
     a.ask.done = ask_done;
     a.may_make = !s->read_only;
     kvi_api_owner_call_run(s, &a.owner_call, ask_begin);
-    if (a.ask.err && !a.may_make)
+    if (a.ask.err == KV_ENOENT && !a.may_make)
         return kvi_api_no_space_error(kvi_slice_of(name, strlen(name)));
     if (a.ask.err)
         return kvi_error_set(a.ask.err, "%s", a.ask.detail);

@@ -38,6 +38,19 @@ PLACED_TEST(a_space_is_an_entry_of_the_ring)
     OK(kv_close(space));
 }
 
+PLACED_TEST(read_only_node_tells_another_policy_from_a_missing_keyspace)
+{
+    kv *space;
+
+    OK(kv_space(t.db, "named", &policy, &space));
+    OK(kv_close(space));
+    options.flags |= KV_READ_ONLY;
+    OK(reopen());
+    policy.ttl_ms = 1000;
+    FAILS(kv_space(t.db, "named", &policy, &space), KV_ECONFLICT, "another policy");
+    FAILS(kv_space(t.db, "other", &policy, &space), KV_ENOENT, "other");
+}
+
 Test(api_placed_open, weak_policy_logs_a_warning, .init = begin_machine, .fini = end)
 {
     kv *space;
