@@ -142,6 +142,22 @@ static int read_ring(kvi_membership *m, kvi_lsm *lsm, kvi_ring **out)
     return kvi_error_set(KV_ECORRUPT, "the ring record does not list this node as a member");
 }
 
+/** Ends a session without a network in the store of a client, so that it gets no requests. They
+ *  would make it an empty cluster of its own. KV_ENOTFOUND: the store is not that of a client. */
+static int stop_client_without_network(kvi_membership *m, kvi_lsm *lsm)
+{
+    kvi_ring *ring;
+    int err = kvi_document_read(m, lsm, KVI_RECORD_CLIENT, &ring);
+
+    if (err)
+        return err;
+    kvi_ring_free(ring);
+    m->local->gone = true;
+    kvi_local_set_why(m->local, "the store is that of a client, and has no data: open it with "
+                                "KV_CLIENT");
+    return KV_OK;
+}
+
 /** Corrects the voters in a document from before their rule (ring.h, 4). */
 static int correct_voters(const kvi_decisions *d, kvi_ring **out)
 {
@@ -258,6 +274,8 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config)
     }
     if (!err)
         return open_member(m, config, ring);
+    if (err == KV_ENOTFOUND && !m->local->has_network)
+        err = stop_client_without_network(m, config->lsm);
     if (err != KV_ENOTFOUND)
         return err;
     if (!config->create || m->identity->copy.ring) {

@@ -168,6 +168,56 @@ Test(api_placed_open, requests_name_the_flag_that_a_transport_without_identities
     kv_sim_free(sim);
 }
 
+/* --- the directory of a client ---------------------------------------------------------------- */
+
+static int discard(void *user, const void *data, size_t len)
+{
+    (void)user, (void)data, (void)len;
+    return KV_OK;
+}
+
+/* It has no data, so only its cluster may answer a request. */
+Test(api_placed_open, client_without_a_network_refuses_requests_and_stays_a_client)
+{
+    static const char *const seeds[] = {"m0"};
+    static const uint32_t flags[] = {0, KV_READ_ONLY, KV_FROZEN, KV_SALVAGE};
+    kv_sim_options so = KV_SIM_OPTIONS_INIT;
+    kv_options o = KV_OPTIONS_INIT, as_client = KV_OPTIONS_INIT;
+    kv_policy one = KV_POLICY_INIT;
+    kv_verify_report report = KV_VERIFY_REPORT_INIT;
+    kv *node, *db, *space;
+
+    so.machines = 2;
+    OK(kv_sim_new(&so, &sim));
+    one.n = 1;
+    o.policy = &one;
+    o.listen = "anything";
+    o.start = KV_CREATE;
+    OK(kv_sim_open(sim, 0, &o, &node));
+    as_client.flags = KV_CLIENT;
+    as_client.seeds = seeds;
+    as_client.seed_count = 1;
+    OK(kv_sim_open(sim, 1, &as_client, &db));
+    kvt_put(db, "key", "value");
+    OK(kv_close(db));
+    for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
+        o = (kv_options)KV_OPTIONS_INIT;
+        o.flags = flags[i];
+        OK(kv_sim_open(sim, 1, &o, &db));
+        FAILS(kv_get(db, "key", 3, NULL, NULL), KV_EUNAVAILABLE, "KV_CLIENT");
+        FAILS(kv_dump(db, discard, NULL, NULL), KV_EUNAVAILABLE, "KV_CLIENT");
+        cr_assert_neq(kv_space(db, "named", NULL, &space), KV_OK);
+        cr_assert_neq(kv_put(db, "key", 3, "other", 5, NULL, NULL), KV_OK);
+        OK(kv_verify(db, &report));
+        OK(kv_close(db));
+        OK(kv_sim_open(sim, 1, &as_client, &db));
+        cr_assert(kvt_has(db, "key", "value"));
+        OK(kv_close(db));
+    }
+    OK(kv_close(node));
+    kv_sim_free(sim);
+}
+
 /* --- layouts ---------------------------------------------------------------------------------- */
 
 PLACED_TEST(a_layout_is_kept)
