@@ -138,7 +138,7 @@ typedef struct kv_value {
  *  (kv_options.durability) or for one request (kv_op.durability). */
 enum {
     KV_DEFAULT = 0, /* for a store: KV_DISK, or KV_MEMORY in memory; for a request: the store's */
-    KV_MEMORY = 1,  /* none until kv_flush() or kv_close(): there is no log. Not for a request */
+    KV_MEMORY = 1,  /* none until kv_flush() or kv_close(): there is no log. For a whole store */
     KV_OS = 2,      /* a crash of the process, but not of the machine */
     KV_DISK = 3     /* power loss: the write-ahead log is synced first, with group commit */
 };
@@ -161,7 +161,7 @@ enum {
 
 /** kv_op.flags. See kv_put(3). */
 enum {
-    /* Cluster: a put without a context also replaces siblings. */
+    /* Cluster: the put also replaces siblings. Not with a context. */
     KV_OVERWRITE = 1u << 0,
     KV_PRIMARIES_ONLY = 1u << 1, /* cluster: use no fallback replicas */
     /* After KV_ECONFLICT, the result has the key's current value and context. Not with KV_AP. */
@@ -594,7 +594,7 @@ KV_API int kv_txn_new(kv *db, kv_txn **out);
  * KV_ECONFLICT: data that it read has changed, and nothing was written; retry from the first read.
  * Otherwise fails like kv_put(). op may set durability.
  *
- * Unless an argument was invalid, the transaction is then empty and reusable. Its iterators can
+ * Unless the arguments were refused, the transaction is then empty and reusable. Its iterators can
  * only be closed, or renewed with a range.
  */
 KV_API int kv_txn_commit(kv_txn *txn, const kv_op *op, kv_result *result);
