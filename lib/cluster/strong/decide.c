@@ -299,6 +299,7 @@ KVI_NOINLINE static int refuse(kvi_strong *s, const kvi_object *o, kvi_slice enc
 static inline void answer(kvi_strong *s, const kvi_strong *by, kvi_slice encoded)
 {
     kvi_request *r = s->request;
+    uint8_t voters = (uint8_t)kvi_count_bits(by->accepted ? by->accepted : by->agreed);
     int err = s->outcome;
 
     if (err == KV_OK || err == KV_ENOTFOUND) {
@@ -307,13 +308,13 @@ static inline void answer(kvi_strong *s, const kvi_strong *by, kvi_slice encoded
         if (!failed && r->call == KVI_REQUEST_GET && err == KV_OK)
             failed = kvi_buf_append(&r->object, encoded.data, encoded.len);
         err = failed ? error_of(s, failed) : err;
+        r->acks = r->primaries = voters;
+        r->reached = by->durability;
     } else {
         err = refuse(s, &by->object, encoded);
     }
     r->judged = true;
-    r->acks = r->primaries = (uint8_t)kvi_count_bits(by->accepted ? by->accepted : by->agreed);
-    r->reached = by->durability;
-    KVI_STRONG_STORY(s, "%u of %u voters: answer %s", r->acks, by->voters.count,
+    KVI_STRONG_STORY(s, "%u of %u voters: answer %s", voters, by->voters.count,
                      kvi_error_name(err));
     s->request = NULL;
     kvi_request_finish(s->job.jobs, r, err);

@@ -72,6 +72,8 @@ static void answered(void *user, uint64_t ticket, int err, const kv_result *resu
     c1_calm_end(&c->judge, w->number, err, result);
     if (call == KV_REQUEST_PUT && err == KV_OK && (!result || result->acks == 0))
         c1_calm_fail(&c->judge, "truth 1: no replica has acknowledged put %u", w->number);
+    if (err == KV_ECONFLICT && result && (result->acks > 0 || result->durability > 0))
+        c1_calm_fail(&c->judge, "truth 1: the refused write %u was acknowledged", w->number);
     c->running--;
     if (use_of(w) == C1_CALM_LOCK)
         w->goes_on = call == KV_REQUEST_PUT && err == KV_OK;
