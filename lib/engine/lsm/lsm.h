@@ -266,7 +266,7 @@ uint64_t kvi_lsm_last_seq(const kvi_lsm *l);
 
 /** Flushes everything that was published before the call. Returns KV_OK if all of it is in tables
  *  already. With KVI_PENDING, the waiter is woken with KV_OK when it is, with an error, or with
- *  KVI_AGAIN: call again. */
+ *  KVI_AGAIN: call again. A read-only engine keeps its writes in memory, and returns KV_OK. */
 int kvi_lsm_flush(kvi_lsm *l, kvi_lsm_waiter *waiter) KVI_NODISCARD;
 
 /** Tells the engine that puts have replaced entries by `freed` fewer bytes. If that is at least 1 /

@@ -369,7 +369,7 @@ int kvi_lsm_flush(kvi_lsm *l, kvi_lsm_waiter *waiter)
 
     kvi_os_mutex_lock(&l->write_lock);
     r = kvi_lsm_check_broken(l);
-    if (r < 0)
+    if (r < 0 || l->read_only)
         goto out;
     waiter->seq = atomic_load(&l->published);
     if (atomic_load(&l->flushed_seq) >= waiter->seq)

@@ -168,6 +168,38 @@ Test(api_placed_open, requests_name_the_flag_that_a_transport_without_identities
     kv_sim_free(sim);
 }
 
+/* Its background work writes records, and syncs them. */
+Test(api_placed_open, read_only_member_may_idle)
+{
+    static const char *const seeds[] = {"m0"};
+    kv_sim_options so = KV_SIM_OPTIONS_INIT;
+    kv_options o = KV_OPTIONS_INIT;
+    kv *db[3];
+
+    so.machines = 3;
+    so.partitions_log2 = 4;
+    OK(kv_sim_new(&so, &sim));
+    o.listen = "anything";
+    o.seeds = seeds;
+    o.seed_count = 1;
+    for (unsigned i = 0; i < 3; i++) {
+        o.start = i == 0 ? KV_CREATE : KV_JOIN;
+        OK(kv_sim_open(sim, i, &o, &db[i]));
+    }
+    for (char key[] = "a"; key[0] <= 'h'; key[0]++)
+        kvt_put(db[0], key, "value");
+    kv_sim_run(sim, 6 * KVI_SECOND_NS);
+    OK(kv_close(db[2]));
+    o = (kv_options)KV_OPTIONS_INIT;
+    o.flags = KV_READ_ONLY;
+    OK(kv_sim_open(sim, 2, &o, &db[2]));
+    kv_sim_run(sim, 100 * KVI_SECOND_NS);
+    cr_assert(kvt_has(db[2], "a", "value"));
+    for (unsigned i = 0; i < 3; i++)
+        OK(kv_close(db[i]));
+    kv_sim_free(sim);
+}
+
 /* --- the directory of a client ---------------------------------------------------------------- */
 
 static int discard(void *user, const void *data, size_t len)
