@@ -186,7 +186,7 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
         err = continue_lineage(s, set, &c->identity);
     if (!err && c->directory.needs_new_uuid)
         err = split(s, &c->directory);
-    if (!err && set->restored && set->transport)
+    if (!err && set->restored && ask.address)
         err = note_backup(s, set, c);
     if (err)
         return err;

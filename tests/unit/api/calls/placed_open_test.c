@@ -208,16 +208,16 @@ static int discard(void *user, const void *data, size_t len)
     return KV_OK;
 }
 
-/* It has no data, so only its cluster may answer a request. */
-Test(api_placed_open, client_without_a_network_refuses_requests_and_stays_a_client)
+static kv *server;
+static kv_options as_client;
+
+/* Machine 0 is a cluster with one key, and machine 1 is empty. */
+static void begin_node(void)
 {
     static const char *const seeds[] = {"m0"};
-    static const uint32_t flags[] = {0, KV_READ_ONLY, KV_FROZEN, KV_SALVAGE};
     kv_sim_options so = KV_SIM_OPTIONS_INIT;
-    kv_options o = KV_OPTIONS_INIT, as_client = KV_OPTIONS_INIT;
+    kv_options o = KV_OPTIONS_INIT;
     kv_policy one = KV_POLICY_INIT;
-    kv_verify_report report = KV_VERIFY_REPORT_INIT;
-    kv *node, *db, *space;
 
     so.machines = 2;
     OK(kv_sim_new(&so, &sim));
@@ -225,15 +225,34 @@ Test(api_placed_open, client_without_a_network_refuses_requests_and_stays_a_clie
     o.policy = &one;
     o.listen = "anything";
     o.start = KV_CREATE;
-    OK(kv_sim_open(sim, 0, &o, &node));
+    OK(kv_sim_open(sim, 0, &o, &server));
+    kvt_put(server, "key", "value");
+    as_client = (kv_options)KV_OPTIONS_INIT;
     as_client.flags = KV_CLIENT;
     as_client.seeds = seeds;
     as_client.seed_count = 1;
+}
+
+static void end_node(void)
+{
+    OK(kv_close(server));
+    kv_sim_free(sim);
+}
+
+#define CLIENT_TEST(name) Test(api_placed_open, name, .init = begin_node, .fini = end_node)
+
+/* It has no data, so only its cluster may answer a request. */
+CLIENT_TEST(client_without_a_network_refuses_requests_and_stays_a_client)
+{
+    static const uint32_t flags[] = {0, KV_READ_ONLY, KV_FROZEN, KV_SALVAGE};
+    kv_options o = KV_OPTIONS_INIT;
+    kv_verify_report report = KV_VERIFY_REPORT_INIT;
+    kv *db, *space;
+
     OK(kv_sim_open(sim, 1, &as_client, &db));
-    kvt_put(db, "key", "value");
+    cr_assert(kvt_has(db, "key", "value"));
     OK(kv_close(db));
     for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
-        o = (kv_options)KV_OPTIONS_INIT;
         o.flags = flags[i];
         OK(kv_sim_open(sim, 1, &o, &db));
         FAILS(kv_get(db, "key", 3, NULL, NULL), KV_EUNAVAILABLE, "KV_CLIENT");
@@ -246,8 +265,20 @@ Test(api_placed_open, client_without_a_network_refuses_requests_and_stays_a_clie
         cr_assert(kvt_has(db, "key", "value"));
         OK(kv_close(db));
     }
-    OK(kv_close(node));
-    kv_sim_free(sim);
+}
+
+CLIENT_TEST(client_takes_the_flags_of_a_restore)
+{
+    static const uint32_t flags[] = {KV_RESTORED, KV_NEW_CLUSTER, KV_RESTORED | KV_REJOIN};
+    kv *db;
+
+    for (size_t i = 0; i < 2 * sizeof flags / sizeof *flags; i++) {
+        as_client.flags = KV_CLIENT | flags[i / 2];
+        as_client.listen = i % 2 ? "anything" : NULL;
+        OK(kv_sim_open(sim, 1, &as_client, &db));
+        cr_assert(kvt_has(db, "key", "value"), "case %zu", i);
+        OK(kv_close(db));
+    }
 }
 
 /* --- layouts ---------------------------------------------------------------------------------- */
