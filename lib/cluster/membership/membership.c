@@ -242,9 +242,28 @@ void kvi_membership_init(kvi_membership *m, kvi_client *client, kvi_decisions *d
     kvi_buf_init(&m->losses.write.bytes, m->mem);
 }
 
+/** Returns what to do if the store is that of a member, and was opened as a client that cannot take
+ *  its place; otherwise NULL. A client may have joined as a member, but is never the only one.
+ *  ring: the stored document, or NULL. */
+static const char *advice_for_client(const kvi_membership *m, const kvi_ring *ring)
+{
+    uint32_t members = 0;
+
+    if (ring ? m->client->pending : !m->identity->copy.ring)
+        return NULL;
+    if (ring)
+        (void)kvi_ring_members(ring, &members);
+    if (members == 1 && m->local->has_network && m->local->join.weight == 0)
+        return "open it without KV_CLIENT";
+    if (kvi_local_may_join(m->local))
+        return NULL;
+    return m->local->only_connects ? "set kv_options.listen" : "use the credential of a node";
+}
+
 int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config)
 {
-    kvi_ring *ring;
+    const char *advice;
+    kvi_ring *ring = NULL;
     int err;
 
     m->opened_ns = m->cluster->now_ns;
@@ -262,15 +281,14 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config)
     if (err)
         return err;
     err = read_ring(m, config->lsm, &ring);
-    if (!kvi_local_may_join(m->local) &&
-        (err ? m->identity->copy.ring != NULL : !m->client->pending)) {
+    advice = advice_for_client(m, err ? NULL : ring);
+    if (advice) {
         if (!err)
             kvi_ring_free(ring);
         return kvi_error_set(KV_EINVAL,
                              "the store is that of a member, not of a client: %s, or give the "
                              "client its own directory",
-                             m->local->only_connects ? "set kv_options.listen"
-                                                     : "use the credential of a node");
+                             advice);
     }
     if (!err)
         return open_member(m, config, ring);

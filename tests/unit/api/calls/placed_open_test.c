@@ -281,6 +281,21 @@ CLIENT_TEST(client_takes_the_flags_of_a_restore)
     }
 }
 
+/* The client would acknowledge writes that the cluster of its seeds never gets. */
+CLIENT_TEST(cluster_of_one_node_does_not_open_as_a_client)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    kv *db;
+
+    o.layout = KV_PLACED;
+    OK(kv_sim_open(sim, 1, &o, &db));
+    kvt_put(db, "key", "other");
+    OK(kv_close(db));
+    FAILS(kv_sim_open(sim, 1, &as_client, &db), KV_EINVAL, "not of a client");
+    as_client.listen = "anything";
+    FAILS(kv_sim_open(sim, 1, &as_client, &db), KV_EINVAL, "not of a client");
+}
+
 /* --- layouts ---------------------------------------------------------------------------------- */
 
 PLACED_TEST(a_layout_is_kept)
