@@ -41,11 +41,14 @@ typedef struct kvi_decisions_outlet {
     void (*answered)(void *user, const kvi_wire_change_answer *answer);
 } kvi_decisions_outlet;
 
-/** How this voter has fared against other proposers in one epoch (propose.c). */
+/** How the attempts of this voter have fared in one epoch (propose.c). */
 typedef struct kvi_contest {
     uint64_t epoch;
     unsigned defeats;      /* attempts that some voters have granted, and others refused */
     bool granted, refused; /* of the last attempt */
+    bool late;             /* a vote has arrived after its attempt was given up */
+    uint64_t highest;      /* counter of a ballot in a refusal */
+    uint64_t disks_ns;     /* the time that a round allows for the disks of the voters */
     uint64_t resume_ns;    /* no attempt begins earlier */
 } kvi_contest;
 
@@ -110,7 +113,7 @@ struct kvi_decisions {
     } refused_join; /* the last one */
     kvi_proposal proposal;
     kvi_list votes; /* requests that wait until the previous document is durable (vote.c) */
-    uint32_t vote_count;
+    uint32_t vote_count, votes_unsynced; /* all requests; those that wait for the disk */
     kvi_buf voted; /* the record of this node's last vote; empty: there is none */
 
     /* Collecting reports, and advancing plans. */

@@ -20,6 +20,8 @@
 #define KVI_PROPOSE_DEFEATS_FEW  3u
 #define KVI_PROPOSE_YIELD_ROUNDS 4u
 #define KVI_PROPOSE_YIELD_MAX_NS (10 * KVI_SECOND_NS)
+/* The most time that a round allows for the disks of the voters. Slower ones count as hanging. */
+#define KVI_PROPOSE_DISKS_MAX_NS (2 * KVI_OWN_DISK_HUNG_NS)
 
 /* Pause after a failure of kvi_adopt_update_peers(). */
 #define KVI_ADDRESSES_PERIOD_NS KVI_SECOND_NS /* between checks for new addresses */
@@ -130,6 +132,9 @@ uint32_t kvi_missed_find_replacement(const kvi_decisions *d, kvi_ring_step *out)
 int kvi_propose(kvi_decisions *d, const kvi_ring *next, uint64_t deadline,
                 void (*done)(kvi_decisions *d, int err)) KVI_NODISCARD;
 bool kvi_propose_is_busy(const kvi_decisions *d);
+/** Takes note that a vote of this node has become durable after took_ns. for_rival: another voter
+ *  has asked for it. */
+void kvi_propose_voted(kvi_decisions *d, uint64_t epoch, bool for_rival, uint64_t took_ns);
 void kvi_propose_open(kvi_decisions *d);
 void kvi_propose_close(kvi_decisions *d);
 

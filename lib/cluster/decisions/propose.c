@@ -14,6 +14,11 @@
  * Several distant voters can interrupt each other without end. A voter that was interrupted often
  * in one epoch therefore pauses for several rounds. The pause outlasts its proposal, because a
  * change expires sooner, and its requester then asks again.
+ *
+ * Each attempt is a synced write on every voter. On slow disks, attempts that come faster than the
+ * votes only lengthen the queues, and no round ever ends. So a voter sends nothing while its own
+ * votes wait for its disk, and then leaves time to the proposer that it has voted for. Its timeout
+ * grows with the time of its own votes, and with each attempt whose votes have arrived too late.
  */
 #include <string.h>
 
@@ -59,6 +64,34 @@ static void try_later(kvi_decisions *d)
         answered_ns(d) + kvi_backoff_jittered_ns(BACKOFF, d->proposal.tries, &d->cluster->rng);
 }
 
+static kvi_contest *contest_of(kvi_decisions *d, uint64_t epoch)
+{
+    if (d->proposal.contest.epoch != epoch)
+        d->proposal.contest = (kvi_contest){.epoch = epoch};
+    return &d->proposal.contest;
+}
+
+static void allow_for_disks(kvi_contest *c, uint64_t ns)
+{
+    c->disks_ns = kvi_max_u64(c->disks_ns, kvi_min_u64(ns, KVI_PROPOSE_DISKS_MAX_NS));
+}
+
+void kvi_propose_voted(kvi_decisions *d, uint64_t epoch, bool for_rival, uint64_t took_ns)
+{
+    uint64_t ns = kvi_min_u64(2 * took_ns, KVI_PROPOSE_DISKS_MAX_NS);
+    kvi_contest *c;
+
+    if (!d->cluster->ring || epoch != kvi_ring_epoch(d->cluster->ring) + 1 ||
+        ns < KVI_PROPOSE_PAUSE_NS)
+        return;
+    c = contest_of(d, epoch);
+    allow_for_disks(c, ns);
+    if (for_rival)
+        c->resume_ns = kvi_max_u64(c->resume_ns, d->cluster->now_ns + ns);
+    else
+        d->proposal.retry_at = kvi_max_u64(d->proposal.retry_at, d->cluster->now_ns + ns / 2);
+}
+
 /** Judges the last attempt. Returns true if the next one has to leave time to other proposers. An
  *  attempt that no voter has granted does not count: it has interrupted no one. */
 static bool yields(kvi_decisions *d)
@@ -66,16 +99,19 @@ static bool yields(kvi_decisions *d)
     kvi_contest *c = &d->proposal.contest;
     uint64_t now_ns = d->cluster->now_ns;
 
+    if (c->late)
+        allow_for_disks(c, 2 * c->disks_ns + KVI_PROPOSE_PAUSE_NS);
     if (c->granted && c->refused && ++c->defeats > KVI_PROPOSE_DEFEATS_FEW) {
-        uint64_t round_ns = answered_ns(d) - now_ns + KVI_PROPOSE_PAUSE_NS;
+        uint64_t round_ns = answered_ns(d) - now_ns + c->disks_ns + KVI_PROPOSE_PAUSE_NS;
         uint64_t rivals =
             kvi_min_u64(c->defeats - KVI_PROPOSE_DEFEATS_FEW, d->proposal.voter_count);
         uint64_t most_ns = rivals * KVI_PROPOSE_YIELD_ROUNDS * round_ns;
+        uint64_t pause_ns =
+            kvi_rng_below(&d->cluster->rng, kvi_min_u64(most_ns, KVI_PROPOSE_YIELD_MAX_NS));
 
-        c->resume_ns = now_ns + kvi_rng_below(&d->cluster->rng,
-                                              kvi_min_u64(most_ns, KVI_PROPOSE_YIELD_MAX_NS));
+        c->resume_ns = kvi_max_u64(c->resume_ns, now_ns + pause_ns);
     }
-    c->granted = c->refused = false;
+    c->granted = c->refused = c->late = false;
     return now_ns < c->resume_ns;
 }
 
@@ -140,6 +176,9 @@ static void ask_voters(kvi_decisions *d, uint32_t voters, unsigned first)
     bool own = false;
 
     try_later(d); /* if no majority answers until then */
+    p->retry_at += p->contest.disks_ns;
+    if (d->cluster->now_ns < p->deadline) /* a round that has begun in time may end */
+        p->deadline = kvi_max_u64(p->deadline, d->cluster->now_ns + p->contest.disks_ns);
     for (unsigned k = 0; k < p->voter_count; k++) {
         unsigned i = (first + k) % p->voter_count;
 
@@ -189,10 +228,20 @@ static void advance(kvi_decisions *d, enum kvi_paxos_next next)
     }
 }
 
+/** Returns true if votes of this node wait for its disk. The proposal then continues later. */
+static bool awaits_own_disk(kvi_decisions *d)
+{
+    if (d->votes_unsynced > 0)
+        d->proposal.retry_at = d->cluster->now_ns + KVI_PROPOSE_PAUSE_NS;
+    return d->votes_unsynced > 0;
+}
+
 static void begin_attempt(kvi_decisions *d)
 {
     kvi_proposal *p = &d->proposal;
 
+    if (awaits_own_disk(d))
+        return;
     if (yields(d))
         p->retry_at = p->contest.resume_ns;
     else
@@ -204,11 +253,16 @@ static void receive(kvi_decisions *d, uint64_t voter, uint64_t epoch,
                     const kvi_paxos_answer *answer)
 {
     kvi_proposal *p = &d->proposal;
+    bool current = p->epoch == epoch && answer->ballot.counter == p->paxos.ballot.counter;
 
+    if (epoch == p->contest.epoch && answer->granted && !current)
+        p->contest.late = true;
     if (p->epoch != epoch || p->decided || d->local->closing)
         return;
-    if (answer->ballot.counter == p->paxos.ballot.counter)
+    if (current)
         *(answer->granted ? &p->contest.granted : &p->contest.refused) = true;
+    if (current && !answer->granted)
+        p->contest.highest = kvi_max_u64(p->contest.highest, answer->seen.counter);
     advance(d, kvi_paxos_receive(&p->paxos, voter, answer));
 }
 
@@ -253,6 +307,8 @@ static void tick(void *module)
         end(d, p->sent ? KV_EUNCERTAIN : KV_EUNAVAILABLE);
         return;
     }
+    if (awaits_own_disk(d))
+        return;
     p->tries++;
     if (missing && !kvi_paxos_is_refused(&p->paxos))
         ask_voters(d, missing, p->tries);
@@ -304,9 +360,8 @@ int kvi_propose(kvi_decisions *d, const kvi_ring *next, uint64_t deadline,
         return err;
     }
     kvi_paxos_deinit(&p->paxos);
+    counter = kvi_max_u64(counter, contest_of(d, p->epoch)->highest);
     kvi_paxos_init(&p->paxos, d->mem, d->cluster->self, counter, p->voters, p->voter_count);
-    if (p->contest.epoch != p->epoch)
-        p->contest = (kvi_contest){.epoch = p->epoch};
     begin_attempt(d);
     return KV_OK;
 }

@@ -29,6 +29,7 @@ typedef struct vote {
     kvi_buf document; /* the value of request */
     kvi_paxos_answer answer;
     kvi_record_write write;
+    uint64_t cast_ns; /* when the write began */
 } vote;
 
 static void vote_free(vote *v)
@@ -118,11 +119,13 @@ static void written(kvi_record_write *w, int err)
     vote *v = w->user;
     kvi_paxos_state state;
 
+    v->d->votes_unsynced--;
     if (err) {
         kvi_local *local = v->d->local;
 
         kvi_local_note_unwritten(local, &local->unwritten_votes, "vote", kvi_error_name(err));
     } else {
+        kvi_propose_voted(v->d, v->epoch, v->from != 0, v->d->cluster->now_ns - v->cast_ns);
         state_of(&w->bytes, &state);
         if (v->answer.kind == KVI_PAXOS_PREPARE)
             v->answer.value = state.value;
@@ -158,6 +161,8 @@ static void cast_vote(vote *v)
         v->write.done = written;
         v->write.user = v;
         v->write.raises = true;
+        v->cast_ns = d->cluster->now_ns;
+        d->votes_unsynced++;
         kvi_record_begin(d->identity, KVI_RECORD_VOTE, &v->write);
     }
 }
