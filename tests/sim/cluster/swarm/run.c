@@ -33,6 +33,7 @@
 #define LATER_STEPS  1300u
 #define LOSSY_STEPS  10u
 #define SETTLE_STEPS 480u /* for changes to end, and old owners to delete data */
+#define DISK_PASSES  12u  /* over a value: its log, flush and compactions, and its moves */
 #define REPAIR_NS    (2 * C1_S)
 #define REQUESTS_NS  (15 * C1_S) /* more than twice the longest timeout */
 #define RETURN_NS    (50 * C1_MS)
@@ -187,6 +188,19 @@ static bool all_repaired(run *r)
     return all;
 }
 
+/* Returns the steps that a slow disk needs for the values of the maximum length. It may take ten
+ * seconds to read or write one of them once. */
+static unsigned disk_steps(const run *r)
+{
+    uint64_t bytes = 0;
+
+    if (r->plan.slow_disks == 0)
+        return 0;
+    for (unsigned i = 0; i < r->days.guests.count; i++)
+        bytes += r->days.guests.puts[i].len;
+    return (unsigned)(bytes * DISK_PASSES / r->plan.disk_rate * (C1_S / CALM_STEP_NS));
+}
+
 /* Checks that the ring settles in a limited time, in whatever state the faults have left it. */
 static bool settle(run *r)
 {
@@ -196,6 +210,7 @@ static bool settle(run *r)
 
     if (!r->plan.changes)
         return true;
+    steps += disk_steps(r);
     c1_changes_end(&r->changes);
     for (unsigned i = 0; i < steps; i++) {
         if (!c1_backups_watch(&r->backups) || !change(r, &change_at))
