@@ -240,7 +240,8 @@ void kvi_adopt_encoded(kvi_membership *m, kvi_slice document)
         m->local->counters.malformed++;
         return;
     }
-    kvi_waiting_document_received(m, ring);
+    if (kvi_ring_member_of(ring, m->cluster->self)) /* a forming cluster asks for no proof */
+        (void)kvi_waiting_note_foreign(m, kvi_ring_uuid(ring));
     if (is_forged(m, ring)) {
         m->local->counters.malformed++;
         kvi_ring_free(ring);

@@ -128,8 +128,9 @@ bool kvi_question_send(kvi_membership *m, const char *address, uint32_t seed);
 
 /** Logs the operator's step, if this node has asked for admission for too long. */
 void kvi_waiting_log(kvi_membership *m);
-/** Changes the step of a copy, if the document shows that another cluster has admitted it. */
-void kvi_waiting_document_received(kvi_membership *m, const kvi_ring *ring);
+/** Returns true if this node is a waiting copy, and uuid is not of its cluster. Then changes the
+ *  step. */
+bool kvi_waiting_note_foreign(kvi_membership *m, const uint8_t *uuid);
 /** Returns the operator's step, or NULL if this node waits for no operator. */
 const char *kvi_waiting_step(const kvi_membership *m);
 

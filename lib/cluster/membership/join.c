@@ -2,6 +2,11 @@
  * Joins a cluster (membership.h, 4 and 5): asks the seeds for admission, and handles their answers.
  * As a member, passes the requests of other nodes on to a voter. A store that is in a cluster and
  * cannot do that says so, and the other node goes on asking.
+ *
+ * A request names no cluster, but a copy of a node's directory can only join its own. In another
+ * one it would be a silent member, for which all plans wait. So a copy answers only the challenges
+ * of its own cluster (decisions/join_proof.h), and uses each proof once: the proof stays valid if
+ * the seeds go on without a majority, although they are another cluster then.
  */
 #include <string.h>
 
@@ -17,6 +22,8 @@ void kvi_join_ask_next_seed(kvi_membership *m)
 {
     KVI_ASSERT(!m->ring && m->local->join.seed_count > 0);
     kvi_waiting_log(m);
+    if (m->identity->copy.ring)
+        m->local->join.proof = 0;
     do {
         kvi_local_send_join(m->local, m->local->join.seeds[m->local->join.seed_next]);
         m->local->join.seed_next = (m->local->join.seed_next + 1) % m->local->join.seed_count;
@@ -28,6 +35,22 @@ void kvi_join_ask_next_seed(kvi_membership *m)
         return;
     kvi_peers_forget_strangers(m->local->peers); /* makes room for the nodes that answer now */
     m->local->join.pause_ns = kvi_backoff_next_ns(KVI_JOIN_BACKOFF, m->local->join.pause_ns);
+}
+
+static uint32_t last_seed(const kvi_join_request *join)
+{
+    return (join->seed_next + join->seed_count - 1) % join->seed_count;
+}
+
+/* Answers one challenge for each request of a copy. uuid: of the cluster that has sent it. */
+static void prove_copy(kvi_membership *m, const uint8_t *uuid, uint64_t proof)
+{
+    kvi_join_request *join = &m->local->join;
+
+    if (kvi_waiting_note_foreign(m, uuid) || join->proof != 0 || join->seed_count == 0)
+        return;
+    join->proof = proof;
+    kvi_local_send_join(m->local, join->seeds[last_seed(join)]);
 }
 
 /* Only the first challenge is answered at once. Seeds in different clusters send different ones, so
@@ -42,11 +65,12 @@ static void take_challenge(kvi_membership *m, uint64_t proof)
     if (join->proof == 0 || join->proof == KVI_JOIN_BOOTSTRAP)
         join->at = m->bootstrap.ask_again_at = m->cluster->now_ns;
     else if (!m->ring && join->seed_count > 0)
-        join->seed_next = (join->seed_next + join->seed_count - 1) % join->seed_count;
+        join->seed_next = last_seed(join);
     join->proof = proof;
 }
 
-void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_join_answer *answer)
+void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const uint8_t *uuid,
+                             const kvi_wire_join_answer *answer)
 {
     bool member = m->ring && !kvi_bootstrap_is_unused(m);
 
@@ -75,7 +99,10 @@ void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_jo
     m->bootstrap.found = true;
     kvi_seeds_cluster_exists(m);
     if (answer->proof != 0) {
-        take_challenge(m, kvi_join_respond(answer));
+        if (m->identity->copy.ring && !m->ring)
+            prove_copy(m, uuid, kvi_join_respond(answer));
+        else
+            take_challenge(m, kvi_join_respond(answer));
         return;
     }
     if (answer->err == 0) {

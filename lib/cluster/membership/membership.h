@@ -158,7 +158,7 @@ struct kvi_membership {
     kvi_bootstrap bootstrap;
     kvi_seeds seeds;
     uint64_t opened_ns;
-    bool admitted_elsewhere;                     /* this copy, by a cluster that is not its own */
+    bool seeds_are_foreign;                      /* this copy has met another cluster */
     bool wait_logged;                            /* the log says why this node is not admitted */
     uint64_t forwarding_epoch, forwarding_since; /* of the first JOIN forwarded in that epoch */
     kvi_record_write removed_write;
@@ -207,8 +207,9 @@ void kvi_membership_close(kvi_membership *m);
 /** Handles a JOIN: queues it if this node is a voter, or else forwards it to one. */
 void kvi_join_receive(kvi_membership *m, uint64_t from, const kvi_wire_join *join,
                       const kvi_wire_message *msg);
-/** Handles a JOIN_ANSWER message. */
-void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const kvi_wire_join_answer *answer);
+/** Handles a JOIN_ANSWER message. uuid: of the sender's cluster. */
+void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const uint8_t *uuid,
+                             const kvi_wire_join_answer *answer);
 /** Sends this node's document to a member or a client that has the one of this epoch; 0: none. */
 void kvi_spread_send(kvi_membership *m, uint64_t node, uint64_t epoch);
 /** Handles an encoded document of another node: decodes it, and adopts it if this node may. */

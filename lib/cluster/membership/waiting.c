@@ -7,8 +7,8 @@
  *    asking its seeds. The answer has no ring document, so it leads to no other node.
  * 3. The answer has no epoch either. By that, a client that another seed has served meanwhile drops
  *    it without a warning of a stranger.
- * 4. A request to join names no cluster, so any cluster admits a copy. The copy accepts only its
- *    own. Survivors that went on without a majority are another cluster (force_new.c).
+ * 4. A copy joins only its own cluster (join.c). Survivors that went on without a majority are
+ *    another cluster (force_new.c).
  *
  * The node's owner thread.
  */
@@ -21,7 +21,7 @@
 static const char OTHER_CLUSTER_STEP[] =
     "the directory is a copy, and cannot join its seeds: they have gone on without a majority, or "
     "are another cluster; stop this node, move its directory away, and start it empty (or correct "
-    "the seeds); then declare the silent member at this address lost in their cluster";
+    "the seeds)";
 
 const char *kvi_waiting_step(const kvi_membership *m)
 {
@@ -36,7 +36,7 @@ const char *kvi_waiting_step(const kvi_membership *m)
     if (copy->audit || copy->deleting || copy->deleted)
         return NULL;
     if (copy->ring)
-        return m->admitted_elsewhere ? OTHER_CLUSTER_STEP : KVI_COPY_STEP;
+        return m->seeds_are_foreign ? OTHER_CLUSTER_STEP : KVI_COPY_STEP;
     if (m->bootstrap.found && m->cluster->now_ns - m->opened_ns >= PATIENCE_NS)
         return "the node is empty, and no majority of its cluster has admitted "
                "it: " KVI_MAJORITY_STEP;
@@ -53,14 +53,16 @@ void kvi_waiting_log(kvi_membership *m)
     kvi_local_log(m->local, KV_LOG_WARN, "waits-to-join", kvi_log_text("step", step));
 }
 
-void kvi_waiting_document_received(kvi_membership *m, const kvi_ring *ring)
+bool kvi_waiting_note_foreign(kvi_membership *m, const uint8_t *uuid)
 {
     const kvi_ring *own = m->identity->copy.ring;
 
-    if (!own || m->ring || m->admitted_elsewhere || !kvi_ring_member_of(ring, m->cluster->self) ||
-        memcmp(kvi_ring_uuid(ring), kvi_ring_uuid(own), KVI_WIRE_UUID_LEN) == 0)
-        return;
-    m->admitted_elsewhere = true;
-    m->wait_logged = false;
-    kvi_local_set_why(m->local, "%s", OTHER_CLUSTER_STEP);
+    if (!own || m->ring || memcmp(uuid, kvi_ring_uuid(own), KVI_WIRE_UUID_LEN) == 0)
+        return false;
+    if (!m->seeds_are_foreign) {
+        m->seeds_are_foreign = true;
+        m->wait_logged = false;
+        kvi_local_set_why(m->local, "%s", OTHER_CLUSTER_STEP);
+    }
+    return true;
 }

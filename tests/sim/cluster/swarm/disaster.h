@@ -17,6 +17,7 @@
  *   lock      In an informed run, no second holder gets a lock that an intact node knows of.
  *   lost      In an informed run, the keys that an intact node had can be read in the end, and so
  *             can the puts that the victims have acknowledged since.
+ *   member    In an informed run, the survivors admit no node that then refuses to join them.
  *   deleted   In an informed run without KV_RESTORED, no key returns whose deletion an intact node
  *             knew of.
  *

@@ -136,6 +136,18 @@ static void judge_forks(run *r)
     r->totals->forks += forked;
 }
 
+static void judge_members(const run *r)
+{
+    for (unsigned i = 0; i < r->d.joined; i++) {
+        const kvi_node *n = r->d.machines[i].db ? disaster_node(r->d.machines[i].db) : NULL;
+
+        DISASTER_ASSERT(&r->d,
+                        !n || kvi_node_ring(n) ||
+                            !kvi_ring_member_of(ring_of(r, r->witness), kvi_node_id(n)),
+                        "member: m%u was admitted, but does not join", i);
+    }
+}
+
 static void judge_keys(run *r, uint8_t replicas)
 {
     for (unsigned space = 0; space < r->d.spaces; space++) {
@@ -223,6 +235,7 @@ static bool give_up_the_dead(run *r)
         disaster_start(&r->d, i);
     }
     kv_sim_run(r->d.sim, 60 * SECOND);
+    judge_members(r);
     return !decided;
 }
 
@@ -353,6 +366,8 @@ static void run_seed(uint64_t seed, totals *t)
     judge_keyspaces(&r, d->client);
     if (r.informed && r.victims < d->n)
         judge_keys(&r, give_up_the_dead(&r) ? KV_QUORUM : 1);
+    else if (r.informed)
+        (void)give_up_the_dead(&r);
     judge_intact(&r);
     t->seeds++;
     t->informed += r.informed;
