@@ -50,13 +50,15 @@ static int encode(kvi_membership *m, kvi_trail_entry document, kvi_slice own, bo
                   kvi_slice other)
 {
     kvi_buf *out = &m->history.next;
+    enum kvi_trail_verdict link = KVI_TRAIL_UNKNOWN;
     size_t others = 0;
 
     if (kvi_trail_find(other, document) == KVI_TRAIL_SAME)
         others = kvi_trail_count_until(other, document.epoch);
     if (own.len > 0 && others > 0)
-        is_child =
-            kvi_trail_find(kvi_trail_part(other, 0, others), kvi_trail_last(own)) == KVI_TRAIL_SAME;
+        link = kvi_trail_find(kvi_trail_part(other, 0, others), kvi_trail_last(own));
+    if (link != KVI_TRAIL_UNKNOWN) /* a sender that is far ahead shows only its recent entries */
+        is_child = link == KVI_TRAIL_SAME;
     kvi_buf_clear(out);
     if (kvi_buf_reserve(out, HEAD_LEN + own.len + other.len + KVI_WIRE_TRAIL_ENTRY_LEN))
         return KV_ENOMEM;

@@ -14,6 +14,7 @@
  *   keyspace  No get returns a value that was put into another keyspace.
  *   fork      Nodes that know each other have one document in the end, or both report a fork. An
  *             informed run has no fork.
+ *   trail     Each node knows the whole history of its document, by which it detects forks.
  *   lock      In an informed run, no second holder gets a lock that an intact node knows of.
  *   lost      In an informed run, the keys that an intact node had can be read in the end, and so
  *             can the puts that the victims have acknowledged since.

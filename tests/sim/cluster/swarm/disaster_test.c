@@ -118,6 +118,15 @@ static bool reports_fork(const run *r, unsigned machine)
     return health.problems & KV_HEALTH_FORK && strstr(health.why, "fork");
 }
 
+static void judge_trails(const run *r)
+{
+    for (unsigned i = 0; i < r->d.joined; i++)
+        if (ring_of(r, i))
+            DISASTER_ASSERT(
+                &r->d, kvi_trail_at(disaster_node(r->d.machines[i].db)->peers.trail, 0).epoch == 1,
+                "trail: m%u has forgotten the first ring documents", i);
+}
+
 static void judge_forks(run *r)
 {
     bool forked = false;
@@ -359,6 +368,7 @@ static void run_seed(uint64_t seed, totals *t)
             disaster_start(d, i);
     supervise(&r, 4);
     kv_sim_run(d->sim, 80 * SECOND);
+    judge_trails(&r);
     judge_forks(&r);
     for (unsigned i = 0; i < d->joined; i++)
         if (ring_of(&r, i))
