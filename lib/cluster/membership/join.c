@@ -5,8 +5,8 @@
  *
  * A request names no cluster, but a copy of a node's directory can only join its own. In another
  * one it would be a silent member, for which all plans wait. So a copy answers only the challenges
- * of its own cluster (decisions/join_proof.h), and uses each proof once: the proof stays valid if
- * the seeds go on without a majority, although they are another cluster then.
+ * of its own cluster (decisions/join_proof.h), and shows each proof only to the session that has
+ * asked for it: a proof stays valid if the voter restarts, and goes on as another cluster.
  */
 #include <string.h>
 
@@ -42,15 +42,20 @@ static uint32_t last_seed(const kvi_join_request *join)
     return (join->seed_next + join->seed_count - 1) % join->seed_count;
 }
 
-/* Answers one challenge for each request of a copy. uuid: of the cluster that has sent it. */
-static void prove_copy(kvi_membership *m, const uint8_t *uuid, uint64_t proof)
+/* Answers one challenge for each request of a copy. If the transport does not name the voter's
+ * address, the seed forwards the answer. */
+static void prove_copy(kvi_membership *m, const kvi_wire_header *voter, const char *address,
+                       uint64_t proof)
 {
     kvi_join_request *join = &m->local->join;
 
-    if (kvi_waiting_note_foreign(m, uuid) || join->proof != 0 || join->seed_count == 0)
+    if (kvi_waiting_note_foreign(m, voter->uuid) || join->proof != 0)
         return;
     join->proof = proof;
-    kvi_local_send_join(m->local, join->seeds[last_seed(join)]);
+    if (address[0] != '\0')
+        kvi_local_send_join_to(m->local, address, voter->from_session_id);
+    else if (join->seed_count > 0)
+        kvi_local_send_join(m->local, join->seeds[last_seed(join)]);
 }
 
 /* Only the first challenge is answered at once. Seeds in different clusters send different ones, so
@@ -69,9 +74,10 @@ static void take_challenge(kvi_membership *m, uint64_t proof)
     join->proof = proof;
 }
 
-void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const uint8_t *uuid,
+void kvi_join_receive_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                              const kvi_wire_join_answer *answer)
 {
+    uint64_t from = h->from_node;
     bool member = m->ring && !kvi_bootstrap_is_unused(m);
 
     if (m->cluster->outside && answer->err == KV_ENOENT)
@@ -100,7 +106,7 @@ void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const uint8_t *uu
     kvi_seeds_cluster_exists(m);
     if (answer->proof != 0) {
         if (m->identity->copy.ring && !m->ring)
-            prove_copy(m, uuid, kvi_join_respond(answer));
+            prove_copy(m, h, address, kvi_join_respond(answer));
         else
             take_challenge(m, kvi_join_respond(answer));
         return;

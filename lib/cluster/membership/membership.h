@@ -207,8 +207,8 @@ void kvi_membership_close(kvi_membership *m);
 /** Handles a JOIN: queues it if this node is a voter, or else forwards it to one. */
 void kvi_join_receive(kvi_membership *m, uint64_t from, const kvi_wire_join *join,
                       const kvi_wire_message *msg);
-/** Handles a JOIN_ANSWER message. uuid: of the sender's cluster. */
-void kvi_join_receive_answer(kvi_membership *m, uint64_t from, const uint8_t *uuid,
+/** Handles a JOIN_ANSWER message. */
+void kvi_join_receive_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                              const kvi_wire_join_answer *answer);
 /** Sends this node's document to a member or a client that has the one of this epoch; 0: none. */
 void kvi_spread_send(kvi_membership *m, uint64_t node, uint64_t epoch);

@@ -40,7 +40,7 @@ bool kvi_question_send(kvi_membership *m, const char *address, uint32_t seed)
                                   .u.identify = {first_token(m) + seed, false}};
     uint64_t unreachable = m->local->peers->dropped_unreachable;
 
-    kvi_peers_send_joining(m->local->peers, address, &msg);
+    kvi_peers_send_joining(m->local->peers, address, 0, &msg);
     return m->local->peers->dropped_unreachable == unreachable;
 }
 

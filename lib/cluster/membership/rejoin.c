@@ -77,7 +77,7 @@ static void ask(kvi_membership *m)
     msg.u.join = (kvi_wire_join){m->cluster->self, 0, kvi_slice_of(self->zone, strlen(self->zone)),
                                  kvi_slice_of(m->local->advertise, strlen(m->local->advertise)),
                                  m->local->join.proof};
-    kvi_peers_send_joining(m->local->peers, members[r->asked].address, &msg);
+    kvi_peers_send_joining(m->local->peers, members[r->asked].address, 0, &msg);
 }
 
 bool kvi_rejoin_is_asking(const kvi_membership *m)

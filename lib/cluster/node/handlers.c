@@ -192,7 +192,7 @@ void kvi_node_on_join(kvi_node *n, const kvi_sender *from, const kvi_wire_messag
 
 void kvi_node_on_join_answer(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
-    kvi_join_receive_answer(&n->membership, from->node, from->header.uuid, &m->u.join_answer);
+    kvi_join_receive_answer(&n->membership, &from->header, from->address, &m->u.join_answer);
 }
 
 void kvi_node_on_ring_ask(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)

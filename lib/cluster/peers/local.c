@@ -84,19 +84,19 @@ int kvi_local_set_join(kvi_local *local, const char *zone, uint16_t weight)
     return KV_OK;
 }
 
-void kvi_local_send_join(kvi_local *local, const char *seed)
+void kvi_local_send_join_to(kvi_local *local, const char *address, uint64_t session_id)
 {
     kvi_wire_message msg = {.kind = KVI_WIRE_JOIN};
 
     if (!kvi_local_may_join(local)) { /* it sends only its SESSION */
-        kvi_peers_send_joining(local->peers, seed, NULL);
+        kvi_peers_send_joining(local->peers, address, session_id, NULL);
         return;
     }
     msg.u.join = (kvi_wire_join){local->cluster->self, local->join.weight,
                                  kvi_slice_of(local->join.zone, strlen(local->join.zone)),
                                  kvi_slice_of(local->advertise, strlen(local->advertise)),
                                  local->join.proof};
-    kvi_peers_send_joining(local->peers, seed, &msg);
+    kvi_peers_send_joining(local->peers, address, session_id, &msg);
 }
 
 void kvi_local_deinit(kvi_local *local)

@@ -107,8 +107,14 @@ int kvi_local_set_join(kvi_local *local, const char *zone, uint16_t weight) KVI_
 /** Adds a copy of an address, without the spaces around it, to the seeds. There are less than
  *  KVI_SEEDS_MAX of them. KV_ENOMEM. */
 int kvi_local_add_seed(kvi_local *local, const char *address) KVI_NODISCARD;
-/** Asks the node at this address to let this one join. */
-void kvi_local_send_join(kvi_local *local, const char *seed);
+/** Asks the node at this address to let this one join. Other sessions than this one ignore the
+ *  request; 0: any takes it. */
+void kvi_local_send_join_to(kvi_local *local, const char *address, uint64_t session_id);
+
+static inline void kvi_local_send_join(kvi_local *local, const char *seed)
+{
+    kvi_local_send_join_to(local, seed, 0);
+}
 
 /** Counts a failed write of a record, and logs it unless it has just logged one. */
 void kvi_local_note_unwritten(kvi_local *local, kvi_unwritten *u, const char *record,

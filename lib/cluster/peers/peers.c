@@ -419,10 +419,12 @@ static void send_now(kvi_peers *p, const char *address, uint64_t node, uint64_t 
     kvi_peers_send_as(p, &header, address, node, m);
 }
 
-void kvi_peers_send_joining(kvi_peers *p, const char *address, const kvi_wire_message *m)
+void kvi_peers_send_joining(kvi_peers *p, const char *address, uint64_t session_id,
+                            const kvi_wire_message *m)
 {
     const kvi_wire_header header = {.from_node = p->header.from_node,
-                                    .from_session_id = p->header.from_session_id};
+                                    .from_session_id = p->header.from_session_id,
+                                    .to_session_id = session_id};
 
     kvi_peers_send_as(p, &header, address, 0, m);
 }

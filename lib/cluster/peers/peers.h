@@ -264,8 +264,10 @@ void kvi_peers_send_urgent(kvi_peers *p, const char *address, uint64_t node,
 /** Sends like kvi_peers_send_urgent(), but other sessions of the node ignore the message. */
 void kvi_peers_send_to_session(kvi_peers *p, const char *address, uint64_t session_id,
                                const kvi_wire_message *m);
-/** Works like kvi_peers_send_urgent(), but names no cluster, because this node asks to join one. */
-void kvi_peers_send_joining(kvi_peers *p, const char *address, const kvi_wire_message *m);
+/** Works like kvi_peers_send_urgent(), but names no cluster, because this node asks to join one.
+ *  session_id: the only one that takes the message; 0: any. */
+void kvi_peers_send_joining(kvi_peers *p, const char *address, uint64_t session_id,
+                            const kvi_wire_message *m);
 /** Works like kvi_peers_send_urgent(), but with this header. */
 void kvi_peers_send_as(kvi_peers *p, const kvi_wire_header *header, const char *address,
                        uint64_t node, const kvi_wire_message *m);
