@@ -9,9 +9,9 @@
  * 3. If a node that was removed or declared lost still sends messages as a member, they have no
  *    effect. The node is notified, at most one such node per KVI_MEMBERSHIP_REPEAT_NS. The notice
  *    names the node's session, so a different node that has its address by now ignores it.
- * 4. All members that the removed node knows may have left the cluster. So the notice contains a
- *    proof that its sender has a ring document of this cluster. With that proof, a node accepts the
- *    notice from a node that it does not know.
+ * 4. All members that the removed node knows may have left the cluster, or have moved. So the
+ *    notice contains a proof that its sender has a ring document of this cluster. With that proof,
+ *    a node accepts the notice from an unknown node or address.
  */
 #include <inttypes.h>
 #include <string.h>

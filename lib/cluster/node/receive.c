@@ -274,6 +274,16 @@ static bool needs_ring(const kvi_wire_message *m)
             m->kind != KVI_WIRE_REPORT);
 }
 
+/** Returns true for a notice of removal from a sender that only its proof makes credible: a node
+ *  that has joined since this node's ring document, or has moved (membership/leave.c, 4). */
+static bool proves_removal(const kvi_node *n, const kvi_sender *from,
+                           const kvi_wire_join_answer *answer)
+{
+    return (from->standing == KVI_WIRE_FROM_NEWER || from->standing == KVI_WIRE_FROM_ELSEWHERE) &&
+           !n->cluster.outside && from->header.epoch > kvi_ring_epoch(n->cluster.ring) &&
+           kvi_leave_is_proved(&n->membership, answer);
+}
+
 static void receive_message(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     if (from->role != KV_ROLE_NODE && !kvi_roles_allow(from->role, m))
@@ -282,8 +292,7 @@ static void receive_message(kvi_node *n, const kvi_sender *from, const kvi_wire_
                           (from->history != KVI_TRAIL_SAME && !n->cluster.outside)) &&
              needs_ring(m))
         kvi_sender_refuse(n, from, &n->local.counters.misdirected);
-    else if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_JOIN_ANSWER &&
-             !n->cluster.outside && kvi_leave_is_proved(&n->membership, &m->u.join_answer))
+    else if (m->kind == KVI_WIRE_JOIN_ANSWER && proves_removal(n, from, &m->u.join_answer))
         kvi_leave_removed(&n->membership, from->header.epoch);
     else if (kvi_sender_may_send(n, from, m))
         kvi_node_handle(n, from, m);

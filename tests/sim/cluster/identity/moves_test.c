@@ -121,3 +121,35 @@ MOVES_TEST(nodes_move_one_by_one_and_swap_addresses)
     kv_sim_run(sim, 10 * SECOND);
     expect_members(nodes, there);
 }
+
+/* It knows the others only at their former addresses, and they do not ping a removed node. */
+MOVES_TEST(a_node_learns_of_its_removal_after_all_others_have_moved)
+{
+    static const char *const there[] = {"n0", "n1", "n2"};
+    kv_ring_change change = KV_RING_CHANGE_INIT;
+    kv_plan plan = KV_PLAN_INIT;
+
+    put_edition(0, KEYS, 1);
+    change.what = KV_RING_REMOVE;
+    change.node = node_of(2);
+    plan.changes = &change;
+    plan.change_count = 1;
+    shut(2);
+    kv_sim_run(sim, 20 * SECOND);
+    OK(kv_ring_lose(machines[0], change.node, NULL));
+    OK(kv_ring_plan(machines[0], &plan, NULL));
+    OK(kv_ring_commit(machines[0], &plan, NULL));
+    kv_sim_run(sim, 10 * SECOND);
+    for (unsigned i = 0; i < MACHINES; i++) {
+        if (machines[i])
+            shut(i);
+        open_at(i, there[i], there, 2);
+        kv_sim_run(sim, 10 * SECOND);
+    }
+    cr_assert(machines[2]->store->node->local.gone, "it has not learned of its removal");
+    shut(2);
+    open_at(2, there[2], there, 2);
+    kv_sim_run(sim, 20 * SECOND);
+    cr_assert_neq(node_of(2), change.node);
+    cr_assert_eq(count_edition(2, KEYS, 1), KEYS);
+}
