@@ -368,6 +368,7 @@ bool kvi_probation_tick(kvi_identity *me)
     if (!misses)
         p->together_at = now;
     if (follows_document(me) && !(p->other_seeds && p->original_runs)) {
+        p->known_epoch = kvi_max_u64(p->known_epoch, kvi_ring_epoch(me->cluster->ring));
         end(me, "the ring has its address");
         return true;
     }

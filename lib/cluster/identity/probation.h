@@ -59,7 +59,7 @@ typedef struct kvi_probation {
     uint64_t together_at; /* the last round in which all known copies were alive */
     uint64_t gone_since;  /* the first of the reports of no living original; 0: none */
     uint64_t known_since; /* the first report of this node at its new address; 0: none */
-    uint64_t known_epoch; /* highest ring epoch of a member that knows the new address (7) */
+    uint64_t known_epoch; /* highest ring epoch at which the new address is known (4, 7) */
 } kvi_probation;
 
 /** Begins the probation if this node needs one. It has read its ring document, and has sent

@@ -13,6 +13,9 @@
  *    copy, also with KV_RESTORED, because no other node's backup belongs to it.
  * 5. A seed may be the only way to the other side of a fork (history.c). So the node goes on asking
  *    its seeds while it reports one.
+ * 6. A backup on probation may have heard the higher epoch from the originals. Once a member or the
+ *    ring document has its new address, it belongs to that side, and awaits the document from
+ *    there. It must not contact the informant, whose cluster would accept it and its writes.
  *
  * The node's owner thread.
  */
@@ -91,7 +94,8 @@ static void tick(void *module)
         m->startup.epoch = 0;
         m->cluster->directory = KVI_DIRECTORY_TRUSTED;
         m->local->port->directory_trusted(m->local->user);
-    } else if (m->startup.address[0] != '\0' && !m->identity->probation.on) {
+    } else if (m->startup.address[0] != '\0' && !m->identity->probation.on &&
+               m->identity->probation.known_epoch == 0) {
         /* The informant may be no member of the old ring. Its answer brings the document. */
         kvi_gossip_ping_address(m->local->gossip, m->cluster->now_ns, m->startup.address,
                                 m->local->gossip_port);
