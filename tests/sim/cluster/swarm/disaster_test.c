@@ -118,10 +118,13 @@ static bool reports_fork(const run *r, unsigned machine)
     return health.problems & KV_HEALTH_FORK && strstr(health.why, "fork");
 }
 
+/* A copy that has become another cluster begins a trail of its own. */
 static void judge_trails(const run *r)
 {
+    const uint8_t *uuid = kvi_ring_uuid(ring_of(r, r->witness));
+
     for (unsigned i = 0; i < r->d.joined; i++)
-        if (ring_of(r, i))
+        if (ring_of(r, i) && memcmp(kvi_ring_uuid(ring_of(r, i)), uuid, KVI_WIRE_UUID_LEN) == 0)
             DISASTER_ASSERT(
                 &r->d, kvi_trail_at(disaster_node(r->d.machines[i].db)->peers.trail, 0).epoch == 1,
                 "trail: m%u has forgotten the first ring documents", i);
