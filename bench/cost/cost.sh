@@ -1,7 +1,7 @@
 #!/bin/sh
 # Counts the instructions of a request to a cluster of three, outside the kernel and in all nodes together.
 # Counts how often a large value is copied.
-# Fails if a figure is 5 % above that in the table of bench/RESULTS.md.
+# Fails if a figure is 5 % above its baseline, the last column of its table in bench/RESULTS.md.
 #
 #   bench/cost/cost.sh KV_COST KV_COPIES   the programs of kv_cost.c; `make bench-cost` builds and passes them
 #   KEEP=DIR                          keeps a profile of each load, for callgrind_annotate
