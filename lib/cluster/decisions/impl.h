@@ -132,11 +132,16 @@ uint32_t kvi_missed_find_replacement(const kvi_decisions *d, kvi_ring_step *out)
 int kvi_propose(kvi_decisions *d, const kvi_ring *next, uint64_t deadline,
                 void (*done)(kvi_decisions *d, int err)) KVI_NODISCARD;
 bool kvi_propose_is_busy(const kvi_decisions *d);
-/** Takes note that a vote of this node has become durable after took_ns. for_rival: another voter
- *  has asked for it. */
-void kvi_propose_voted(kvi_decisions *d, uint64_t epoch, bool for_rival, uint64_t took_ns);
 void kvi_propose_open(kvi_decisions *d);
 void kvi_propose_close(kvi_decisions *d);
+
+/** Returns the contest of this epoch, which replaces that of any other. */
+kvi_contest *kvi_contest_of(kvi_decisions *d, uint64_t epoch);
+/** Lets each round allow at least this time for the disks, up to KVI_PROPOSE_DISKS_MAX_NS. */
+void kvi_contest_allow_for_disks(kvi_contest *c, uint64_t ns);
+/** Takes note that a vote of this node has become durable after took_ns. for_rival: another voter
+ *  has asked for it. */
+void kvi_contest_voted(kvi_decisions *d, uint64_t epoch, bool for_rival, uint64_t took_ns);
 
 /* --- voting on a document --------------------------------------------------------------------- */
 
