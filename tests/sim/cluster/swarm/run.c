@@ -197,7 +197,8 @@ static unsigned disk_steps(const run *r)
     if (r->plan.slow_disks == 0)
         return 0;
     for (unsigned i = 0; i < r->days.guests.count; i++)
-        bytes += r->days.guests.puts[i].len;
+        if (r->days.guests.puts[i].len > c1_plan_longest(&r->plan) / 2)
+            bytes += r->days.guests.puts[i].len;
     return (unsigned)(bytes * DISK_PASSES / r->plan.disk_rate * (C1_S / CALM_STEP_NS));
 }
 
