@@ -94,6 +94,8 @@ int main(int argc, char **argv)
         return 2;
     }
     err = tell(tool_read_key(key_file, &key, &options.store_key));
+    if (err == KV_OK && !saves)
+        err = tell(tool_sync_key(key_file));
     if (err == KV_OK)
         err = saves ? save(argv[2], options) : load(argv[2], options, placed);
     tool_wipe_key(&key);

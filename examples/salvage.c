@@ -49,6 +49,10 @@ int main(int argc, char **argv)
     err = tool_read_key(key_file, &key, &options.store_key);
     if (err == KV_OK)
         err = tool_read_key(old_key_file, &old_key, &options.old_store_key);
+    if (err == KV_OK && !only_report)
+        err = tool_sync_key(key_file);
+    if (err == KV_OK && !only_report)
+        err = tool_sync_key(old_key_file);
     if (err == KV_OK)
         err = tool_open(argv[argc - 1], options, &db);
     tool_wipe_key(&key);

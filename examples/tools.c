@@ -18,6 +18,7 @@
 #define CLUSTER_REPLICAS 3 /* the default of a new cluster */
 #define DOUBLINGS_MAX    8 /* of the memory budget */
 #define DETAIL_MAX       1024
+#define LINKS_MAX        40 /* symbolic links in one path, as on Linux */
 
 bool tool_answers(int argc, char **argv, const char *name, const char *usage)
 {
@@ -71,6 +72,99 @@ const char *tool_take_value(int *argc, char **argv, const char *name)
     return NULL;
 }
 
+static int system_error(const char *action)
+{
+    char detail[DETAIL_MAX];
+
+    snprintf(detail, sizeof detail, "cannot %s: %s", action, strerror(errno));
+    return kv_fail(KV_EIO, detail);
+}
+
+static bool path_in(char path[PATH_MAX], const char *dir, const char *name)
+{
+    return snprintf(path, PATH_MAX, "%s/%s", dir, name) < PATH_MAX;
+}
+
+/* --- Syncing ------------------------------------------------------------------------------- */
+
+int tool_sync(int fd)
+{
+#ifdef F_FULLFSYNC
+    if (fcntl(fd, F_FULLFSYNC) != -1)
+        return 0;
+    if (errno != ENOTSUP && errno != EINVAL && errno != ENOTTY) /* the file system has the call */
+        return -1;
+#endif
+    return fsync(fd);
+}
+
+/** Returns whether errno means that a sync is not offered, and not that it has failed. Not every
+ *  file system has one, and a directory may be searchable without being readable. */
+static bool cannot_sync(void)
+{
+    static const int REFUSALS[] = {EINVAL, EROFS, ENOTSUP, EOPNOTSUPP, ENOSYS,
+                                   ENODEV, EBADF, EACCES,  EPERM};
+
+    for (size_t i = 0; i < sizeof REFUSALS / sizeof *REFUSALS; i++)
+        if (errno == REFUSALS[i])
+            return true;
+    return false;
+}
+
+/** Syncs a regular file or a directory, if it can be synced. Returns 0, or -1 and sets errno. */
+static int sync_path(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    int result = (fd >= 0 && tool_sync(fd) == 0) || cannot_sync() ? 0 : -1, error = errno;
+
+    if (fd >= 0)
+        close(fd);
+    errno = error;
+    return result;
+}
+
+/** Syncs each directory on the way to path, which it overwrites, and on the way to
+ *  the target of each symbolic link in it. Any of them may be new. */
+static int sync_directories(char *path, int *links_left)
+{
+    for (char *slash; (slash = strrchr(path, '/')) != NULL;) {
+        char target[PATH_MAX], joined[PATH_MAX];
+        ssize_t len = readlink(path, target, sizeof target - 1);
+
+        *slash = '\0';
+        /* A link in /proc may name a file whose directory is deleted, or not visible here. */
+        if (sync_path(*path ? path : "/") != 0 && errno != ENOENT)
+            return -1;
+        if (len <= 0 || (*links_left)-- <= 0)
+            continue;
+        target[len] = '\0';
+        if (*target != '/' && !path_in(joined, path, target))
+            continue;
+        if (sync_directories(*target == '/' ? target : joined, links_left) != 0)
+            return -1;
+    }
+    return 0;
+}
+
+int tool_sync_file(int fd, const char *path)
+{
+    char current[PATH_MAX], whole[PATH_MAX];
+    int links_left = LINKS_MAX;
+    struct stat status;
+
+    if ((fd >= 0 ? fstat(fd, &status) : stat(path, &status)) != 0)
+        return -1;
+    if (!S_ISREG(status.st_mode))
+        return 0;
+    if (fd >= 0 ? tool_sync(fd) != 0 && !cannot_sync() : sync_path(path) != 0)
+        return -1;
+    if (*path == '/' || !getcwd(current, sizeof current) || !path_in(whole, current, path))
+        snprintf(whole, sizeof whole, "%s%s", *path == '/' ? "" : "./", path);
+    return sync_directories(whole, &links_left);
+}
+
+/* --- Keys ---------------------------------------------------------------------------------- */
+
 void tool_wipe_key(tool_key *key)
 {
     volatile unsigned char *bytes = key->bytes;
@@ -118,6 +212,16 @@ int tool_read_key(const char *path, tool_key *key, kv_slice *out)
                  TOOL_KEY_MIN, TOOL_KEY_MAX);
     return kv_fail(!error ? KV_EINVAL : error == EACCES ? KV_EACCES : KV_EIO, detail);
 }
+
+int tool_sync_key(const char *path)
+{
+    /* A file that is gone since it was read was a temporary copy of the key. */
+    if (path && tool_sync_file(-1, path) != 0 && errno != ENOENT)
+        return system_error("sync the key file");
+    return KV_OK;
+}
+
+/* --- Opening a store ----------------------------------------------------------------------- */
 
 int tool_open(const char *dir, kv_options options, kv **out)
 {
@@ -171,14 +275,6 @@ static void catch_signals(void)
     for (size_t i = 0; i < sizeof SIGNALS / sizeof *SIGNALS; i++)
         if (sigaction(SIGNALS[i], NULL, &old) == 0 && old.sa_handler != SIG_IGN)
             sigaction(SIGNALS[i], &action, NULL);
-}
-
-static int system_error(const char *action)
-{
-    char detail[DETAIL_MAX];
-
-    snprintf(detail, sizeof detail, "cannot %s: %s", action, strerror(errno));
-    return kv_fail(KV_EIO, detail);
 }
 
 static int read_input(void *user, void *out, size_t capacity, size_t *len)
@@ -235,17 +331,17 @@ static int find_policy(tool_input *in, bool placed, kv_policy *policy)
 
 /* --- Creating a store ---------------------------------------------------------------------- */
 
-static bool path_in(char path[PATH_MAX], const char *dir, const char *name)
-{
-    return snprintf(path, PATH_MAX, "%s/%s", dir, name) < PATH_MAX;
-}
-
 static bool lacks(const char *dir, const char *name)
 {
     char path[PATH_MAX];
     struct stat status;
 
     return path_in(path, dir, name) && lstat(path, &status) != 0 && errno == ENOENT;
+}
+
+bool tool_lacks_store(const char *dir)
+{
+    return lacks(dir, "CURRENT");
 }
 
 static bool is_missing_or_empty(const char *dir)
@@ -326,7 +422,7 @@ static bool has_created_nothing(int err)
 int tool_create(const char *dir, kv_options options, kv **out)
 {
     bool existed = access(dir, F_OK) == 0, was_empty = is_missing_or_empty(dir);
-    bool had_no_store = lacks(dir, "CURRENT");
+    bool had_no_store = tool_lacks_store(dir);
     int err;
 
     options.flags |= KV_MUST_CREATE;
@@ -335,7 +431,7 @@ int tool_create(const char *dir, kv_options options, kv **out)
         return err; /* if there is a store, it is not ours */
     /* Other files may be the remains of a store, which a salvage can use. libkv writes CURRENT
        only if it has found none. */
-    if (was_empty || (had_no_store && !lacks(dir, "CURRENT")))
+    if (was_empty || (had_no_store && !tool_lacks_store(dir)))
         return undo(err, NULL, dir, existed);
     return err;
 }
@@ -382,33 +478,17 @@ static void leave_to_owner(const char *partial)
         rmdir(partial);
 }
 
-int tool_sync(int fd)
-{
-#ifdef F_FULLFSYNC
-    if (fcntl(fd, F_FULLFSYNC) != -1)
-        return 0;
-    if (errno != ENOTSUP && errno != EINVAL && errno != ENOTTY) /* the file system has the call */
-        return -1;
-#endif
-    return fsync(fd);
-}
-
 /** Gives the full store its name, durably. */
 static int publish(const char *partial, const char *dir)
 {
     char parent[PATH_MAX];
-    int fd, err = KV_OK;
 
     if (rename(partial, dir) != 0)
         return undo(system_error("rename the new store"), NULL, partial, false);
     snprintf(parent, sizeof parent, "%s/..", dir);
-    fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    /* A parent may be writable and not readable, and not every file system syncs directories. */
-    if (fd < 0 ? errno != EACCES : tool_sync(fd) != 0 && errno != EINVAL)
-        err = undo(system_error("sync the name of the new store"), NULL, dir, false);
-    if (fd >= 0)
-        close(fd);
-    return err;
+    if (sync_path(parent) != 0)
+        return undo(system_error("sync the name of the new store"), NULL, dir, false);
+    return KV_OK;
 }
 
 int tool_load(const char *dir, kv_options options, tool_input *in, kv_policy *policy,

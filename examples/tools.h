@@ -43,6 +43,11 @@ typedef struct tool_key {
 int tool_read_key(const char *path, tool_key *key, kv_slice *out);
 void tool_wipe_key(tool_key *key);
 
+/** Makes a key file durable, as tool_sync_file() does. Call it before a store comes to depend on
+ *  the key: a power loss could otherwise empty a new file, and with it all data would be lost. Does
+ *  nothing if path is NULL. */
+int tool_sync_key(const char *path);
+
 /** Like kv_open() of a directory. If options.memory is 0, the budget is TOOL_MEMORY, or as much
  *  more as a read-only store needs for its log. */
 int tool_open(const char *dir, kv_options options, kv **out);
@@ -51,7 +56,10 @@ int tool_open(const char *dir, kv_options options, kv **out);
  *  to whether it is. frozen may be NULL. */
 int tool_open_to_read(const char *dir, kv_options options, kv **out, bool *frozen);
 
-/** The same with KV_MUST_CREATE. After a failure it removes the store that it has begun. */
+/** Returns whether dir is known to have no store. */
+bool tool_lacks_store(const char *dir);
+
+/** Like tool_open() with KV_MUST_CREATE. A failure removes the store that it has begun. */
 int tool_create(const char *dir, kv_options options, kv **out);
 
 /** Removes a closed store that this process has created, and dir itself unless keeps_dir. */
@@ -85,5 +93,10 @@ int tool_load(const char *dir, kv_options options, tool_input *in, kv_policy *po
 
 /** Like fsync(), also in its result. On macOS that call leaves the data in the disk's cache. */
 int tool_sync(int fd);
+
+/** Syncs a file and all directories that lead to it, also through symbolic links. fd is the open
+ *  file, or -1. It skips what cannot be synced, such as a pipe or a read-only file system. Returns
+ *  0, or -1 and sets errno. */
+int tool_sync_file(int fd, const char *path);
 
 #endif

@@ -25,6 +25,17 @@ int kvctl_use_store_keys(kvctl *ctl, kv_options *options)
     return kvctl_check(err, "use --old-store-key-file");
 }
 
+int kvctl_sync_store_keys(const kvctl *ctl)
+{
+    int err = tool_sync_key(kvctl_value(ctl, "store-key-file"));
+
+    if (err != KV_OK)
+        return kvctl_check(err, "use --store-key-file");
+    /* Until the change is durable, the store needs the old key, whose file may be a new copy. */
+    err = tool_sync_key(kvctl_value(ctl, "old-store-key-file"));
+    return kvctl_check(err, "use --old-store-key-file");
+}
+
 void kvctl_wipe_store_keys(kvctl *ctl)
 {
     tool_wipe_key(&ctl->store_key);
@@ -54,6 +65,9 @@ static int change_key(kvctl *ctl)
         return kvctl_usage(ctl, "encrypt needs --store-key-file; kvctl keygen makes one");
     if (key->len == old->len && memcmp(key->bytes, old->bytes, key->len) == 0)
         return kvctl_usage(ctl, "the old key and the new one are the same");
+    code = kvctl_sync_store_keys(ctl);
+    if (code != KVCTL_OK)
+        return code;
     options.flags = KV_MUST_EXIST | (old->len > 0 ? 0 : KV_ENCRYPT_EXISTING);
     err = tool_open(dir, options, &ctl->store);
     code = kvctl_check(err, "encrypt %s", dir);

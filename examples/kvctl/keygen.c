@@ -3,6 +3,7 @@
  *
  * 1. It never replaces a file, because that may be the only copy of a key in use.
  * 2. A key is one line of hexadecimal digits and a role, so it survives editors and clipboards.
+ * 3. It syncs the key, also if the standard output is a file, because a store may soon need it.
  */
 #include "../tools.h"
 #include "kvctl.h"
@@ -21,7 +22,7 @@ static int write_new_file(const char *path, const char *line)
 
     if (fd < 0)
         return kvctl_fail(KVCTL_FAILED, "cannot create %s: %s", path, strerror(errno));
-    if (dprintf(fd, "%s\n", line) < 0 || tool_sync(fd) != 0)
+    if (dprintf(fd, "%s\n", line) < 0 || tool_sync_file(fd, path) != 0)
         error = errno;
     if (close(fd) != 0 && !error)
         error = errno;
@@ -57,6 +58,8 @@ static int run(kvctl *ctl)
         kvctl_print_json(json_pack("{ss}", "key", line));
     else
         puts(line);
+    if (fflush(stdout) != 0 || tool_sync_file(STDOUT_FILENO, "/dev/stdout") != 0)
+        return kvctl_fail_system("write", "the output");
     return KVCTL_OK;
 }
 

@@ -251,6 +251,10 @@ void kvctl_log(void *user, int level, const char *message);
 int kvctl_use_store_keys(kvctl *ctl, kv_options *options);
 void kvctl_wipe_store_keys(kvctl *ctl);
 
+/** Syncs the files of both keys. A command calls it before it creates a store, changes its key, or
+ *  serves it. Other commands do not, so that they can still read a disk that fails. */
+int kvctl_sync_store_keys(const kvctl *ctl);
+
 /** Refuses a command that would copy an encrypted store to a plain file, unless it has --plain. */
 int kvctl_allow_plain_output(const kvctl *ctl);
 

@@ -67,6 +67,8 @@ static int run(kvctl *ctl)
         options.flags |= KV_ENCRYPT_EXISTING;
     options.log = print_event;
     options.user = &s;
+    if (code == KVCTL_OK && !dry_run)
+        code = kvctl_sync_store_keys(ctl);
     if (code == KVCTL_OK)
         code = kvctl_check(tool_open(dir, options, &ctl->store), "salvage %s", dir);
     if (code == KVCTL_OK && !(dry_run && s.losses > 0))

@@ -164,6 +164,8 @@ static int read_options(kvctl *ctl, server *s)
         code = kvctl_use_seeds(ctl, o);
     if (code == KVCTL_OK)
         code = kvctl_use_store_keys(ctl, o);
+    if (code == KVCTL_OK)
+        code = kvctl_sync_store_keys(ctl);
     if (code == KVCTL_OK && s->purpose == KVCTL_FOR_NODE)
         o->flags |= has_other_seed(o) ? KV_REJOIN : KV_RESTORED;
     return code == KVCTL_OK ? kvctl_use_credentials(ctl, o) : code;

@@ -114,8 +114,11 @@ static int open_cluster(kvctl *ctl, kv_options *options)
 static int open_directory(kvctl *ctl, const char *dir, kvctl_access access, kv_options *options)
 {
     bool creates = access == KVCTL_CREATE || access == KVCTL_CREATE_ORDERED;
-    int err = creates ? tool_create(dir, *options, &ctl->store) : KV_EEXIST;
+    int err, code = creates && tool_lacks_store(dir) ? kvctl_sync_store_keys(ctl) : KVCTL_OK;
 
+    if (code != KVCTL_OK)
+        return code;
+    err = creates ? tool_create(dir, *options, &ctl->store) : KV_EEXIST;
     options->flags = KV_MUST_EXIST;
     if (!creates && access != KVCTL_WRITE)
         err = tool_open_to_read(dir, *options, &ctl->store, &ctl->frozen);

@@ -102,6 +102,82 @@ TEST(key_is_the_exact_bytes_of_a_file_or_pipe)
     OK(kv_close(db));
 }
 
+/* Runs a program, and fails its syncs of one path. LeakSanitizer does not work under a tracer. */
+#define FAIL_SYNC \
+    "ASAN_OPTIONS=detect_leaks=0 strace -f -o trace -P \"$(pwd -P)/%s\" -e inject=fsync:error=%s "
+#define LINKED " --store-key-file links/key "
+
+static void need_strace(void)
+{
+    if (kvt_shell("strace -o trace -e inject=fsync:error=EIO true") != 0)
+        SKIP("strace is missing, or may not trace");
+}
+
+TEST(key_file_is_synced_before_a_store_depends_on_it)
+{
+    static const char *const NEEDED[] = {"new/keys/key", "new/keys", "new", "hop", "links"};
+    static const char *const LINES[] = {
+        "kvctl put -d stores/a a b" LINKED,
+        "kvctl load -d stores/b dump" LINKED,
+        "kv-dump load stores/c <dump" LINKED,
+        "kvctl restore -d stores/d stores/a" LINKED,
+        "kvctl encrypt -d stores/plain" LINKED,
+        "kvctl encrypt -d stores/other --old-store-key-file other" LINKED,
+        "kvctl encrypt -d stores/other --old-store-key-file links/key" OTHER,
+        "kvctl salvage -d stores/other --old-store-key-file other" LINKED,
+        "kv-salvage stores/other --old-store-key-file links/key" OTHER,
+        "kv-salvage stores/other --old-store-key-file other" LINKED};
+    static const char *const STATE = "find stores -type f | sort | xargs cksum";
+
+    make_keys();
+    need_strace();
+    PRINTS("", "mkdir -p new/keys hop links stores && cp key new/keys && "
+               "ln -s \"$PWD/new/keys\" hop/keys && ln -s ../hop/keys/key links/key && "
+               "kvctl put -d stores/plain a b && kvctl dump -d stores/plain >dump && "
+               "kvctl put -d stores/other a b" OTHER);
+    for (size_t i = 0; i < sizeof LINES / sizeof *LINES; i++) {
+        PRINTS("", "%s >sums", STATE);
+        for (size_t n = 0; n < sizeof NEEDED / sizeof *NEEDED; n++)
+            EXITS(strstr(LINES[i], "kvctl") ? 3 : 1, "cannot sync the key file", FAIL_SYNC "%s",
+                  NEEDED[n], "EIO", LINES[i]);
+        PRINTS("", "%s | diff sums - && %s >report", STATE, LINES[i]);
+    }
+    EXITS(3, "cannot sync the key file",
+          FAIL_SYNC "timeout 20 kvctl serve -d node -l 127.0.0.1:0 --key-file other" KEY, "key",
+          "EIO");
+    PRINTS("b", "test ! -e node && " FAIL_SYNC "kvctl get -d stores/a a" KEY, "key", "EIO");
+}
+
+TEST(key_file_that_cannot_be_synced_is_used)
+{
+    static const char *const REFUSALS[] = {"EINVAL", "EROFS", "EOPNOTSUPP", "ENOSYS", "EPERM"};
+
+    make_keys();
+    need_strace();
+    PRINTS("", "mkdir keys && cp key keys && mkfifo pipe");
+    for (size_t i = 0; i < 2 * sizeof REFUSALS / sizeof *REFUSALS; i++)
+        PRINTS("",
+               FAIL_SYNC "kvctl put -d db%zu a b --store-key-file keys/key && "
+                         "grep -q INJECTED trace",
+               i % 2 ? "keys" : "keys/key", REFUSALS[i / 2], i);
+    PRINTS("", "cat key >pipe & kvctl put -d piped a b --store-key-file pipe");
+    PRINTS("", "(rm -r keys && kvctl put -d deleted a b --store-key-file /dev/stdin) <keys/key");
+}
+
+TEST(keygen_syncs_the_key_and_its_directory)
+{
+    need_strace();
+    PRINTS("", "mkdir keys");
+    for (int i = 0; i < 2; i++) {
+        const char *path = i ? "keys" : "keys/key";
+
+        EXITS(3, "cannot write", FAIL_SYNC "kvctl keygen keys/key", path, "EIO");
+        PRINTS("", "ls keys");
+        EXITS(3, "cannot write", FAIL_SYNC "kvctl keygen >keys/key", path, "EIO");
+        PRINTS("", "rm keys/key");
+    }
+}
+
 TEST(encrypt_converts_a_store_and_changes_its_key)
 {
     make_keys();
