@@ -3,7 +3,8 @@
  * faults/disk_errors_test.c). Every system call on a store's files is interrupted by a signal
  * before it does anything, or transfers only half of the bytes. Callers of the store must not
  * notice. A lack of disk space may also be reported late, by the sync of a synced write.
- * Finally, no write to a log may make the kernel read a page from the disk.
+ * Only some file systems may be trusted to sync a write in the same call. Finally, no write to a
+ * log may make the kernel read a page from the disk.
  *
  * This file defines the system calls itself: a program's own functions take precedence over those
  * of the C library.
@@ -14,7 +15,10 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <sys/uio.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <kv.h>
@@ -45,6 +49,15 @@ static struct {
     off_t prefetched[FILES_MAX];
     unsigned hits, misses; /* of writes that replace old bytes */
 } cache;
+
+/* What the file system pretends to be. */
+typedef struct disguise {
+    const char *name;
+    uint32_t type;
+    bool has_device, is_trusted;
+} disguise;
+static const disguise *disguised;
+static unsigned flagged_writes, syncs, inquiries;
 
 /** Interrupts every other call, so a second attempt succeeds. */
 static bool interrupted(void)
@@ -115,6 +128,7 @@ ssize_t pwritev2(int fd, const struct iovec *pieces, int count, off_t at, int fl
     struct iovec first = {pieces[0].iov_base, shortened(pieces[0].iov_len)};
 
     cr_assert_eq(count, 1);
+    flagged_writes++;
     real = real ? real : REAL(ssize_t, "pwritev64v2", int, const struct iovec *, int, off_t, int);
     if (full.armed) {
         if (full.late)
@@ -133,13 +147,35 @@ int fallocate(int fd, int how, off_t from, off_t len)
                          : REAL(int, "fallocate64", int, int, off_t, off_t)(fd, how, from, len);
 }
 
+int fstatfs(int fd, struct statfs *st)
+{
+    int rc = REAL(int, "fstatfs64", int, struct statfs *)(fd, st);
+
+    inquiries++;
+    if (disguised)
+        st->f_type = (__typeof__(st->f_type))disguised->type;
+    return rc;
+}
+
+int fstat(int fd, struct stat *st)
+{
+    int rc = fstatat(fd, "", st, AT_EMPTY_PATH);
+
+    inquiries++;
+    if (disguised)
+        st->st_dev = makedev(disguised->has_device ? 8 : 0, 1);
+    return rc;
+}
+
 int fdatasync(int fd)
 {
+    syncs++;
     return interrupted() ? -1 : REAL(int, "fdatasync", int)(fd);
 }
 
 int fsync(int fd)
 {
+    syncs++;
     return interrupted() ? -1 : REAL(int, "fsync", int)(fd);
 }
 
@@ -220,32 +256,9 @@ Test(s4_calls, short_reads_and_writes, TAGS(clock))
     live();
 }
 
-/* --- a synced write without disk space ---------------------------------------------------- */
+/* --- file systems that may ignore RWF_DSYNC ----------------------------------------------- */
 
-/** Returns the result of the put that finds no space. *there: the next session has its key. */
-static int put_without_space(bool late, bool lasts, bool *there)
-{
-    kv_options o = KV_OPTIONS_INIT;
-    char dir[256];
-    int err = KV_OK;
-    uint32_t key = 0;
-    kv *db;
-
-    o.mode = KV_STEPPED;
-    kvt_tmpdir(dir, sizeof dir);
-    OK(kv_open(dir, &o, &db));
-    full.late = late;
-    full.lasts = lasts;
-    full.armed = true;
-    while (full.armed && err == KV_OK && ++key < 1000)
-        err = kv_put(db, &key, sizeof key, "v", 1, NULL, NULL);
-    (void)kv_close(db);
-    OK(kv_open(dir, &o, &db));
-    *there = kv_get(db, &key, sizeof key, NULL, NULL) == KV_OK;
-    OK(kv_close(db));
-    kvt_rmtree(dir);
-    return err;
-}
+static const disguise ext4 = {"ext4", 0xef53, true, true};
 
 /** Returns whether the C library and the kernel support RWF_DSYNC. */
 static bool has_synced_writes(void)
@@ -260,6 +273,81 @@ static bool has_synced_writes(void)
     (void)fclose(f);
 #endif
     return has;
+}
+
+static void expect_synced_puts(const char *dir, const disguise *as)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    bool by_flag = as->is_trusted && has_synced_writes();
+    kv *db;
+
+    o.mode = KV_STEPPED;
+    disguised = as;
+    OK(kv_open(dir, &o, &db));
+    OK(kv_put(db, "first", 5, "v", 1, NULL, NULL));
+    for (uint32_t key = 0; key < 10; key++) {
+        flagged_writes = syncs = inquiries = 0;
+        OK(kv_put(db, &key, sizeof key, "v", 1, NULL, NULL));
+        cr_assert(flagged_writes == (by_flag ? 1 : 0) && syncs == (by_flag ? 0 : 1) && !inquiries,
+                  "%s: %u writes with the flag, %u syncs, %u other calls", as->name, flagged_writes,
+                  syncs, inquiries);
+    }
+    OK(kv_close(db));
+    disguised = NULL;
+}
+
+Test(s4_calls, a_put_is_synced_by_a_flag_only_where_that_works, TAGS(clock))
+{
+    const disguise all[] = {
+        ext4,
+        {"XFS", 0x58465342, true, true},
+        {"FUSE", 0x65735546, false, false},
+        {"FUSE on a device", 0x65735546, true, false},
+        {"overlayfs", 0x794c7630, false, false},
+        {"9p, whose server has ext4", 0xef53, false, false},
+        {"9p, whose server has tmpfs", 0x01021994, false, false},
+        {"an unknown file system", 0x12345678, true, false},
+    };
+    struct statfs real;
+    char dir[256];
+
+    mode = QUIET;
+    kvt_tmpdir(dir, sizeof dir);
+    cr_assert_eq(statfs(dir, &real), 0);
+    /* A real tmpfs is recognized in any disguise without a device. */
+    for (size_t i = 0; i < sizeof all / sizeof all[0]; i++)
+        if (all[i].has_device || real.f_type != 0x01021994)
+            expect_synced_puts(dir, &all[i]);
+    kvt_rmtree(dir);
+}
+
+/* --- a synced write without disk space ---------------------------------------------------- */
+
+/** Returns the result of the put that finds no space. *there: the next session has its key. */
+static int put_without_space(bool late, bool lasts, bool *there)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    char dir[256];
+    int err = KV_OK;
+    uint32_t key = 0;
+    kv *db;
+
+    o.mode = KV_STEPPED;
+    kvt_tmpdir(dir, sizeof dir);
+    disguised = &ext4;
+    OK(kv_open(dir, &o, &db));
+    full.late = late;
+    full.lasts = lasts;
+    full.armed = true;
+    while (full.armed && err == KV_OK && ++key < 1000)
+        err = kv_put(db, &key, sizeof key, "v", 1, NULL, NULL);
+    (void)kv_close(db);
+    disguised = NULL;
+    OK(kv_open(dir, &o, &db));
+    *there = kv_get(db, &key, sizeof key, NULL, NULL) == KV_OK;
+    OK(kv_close(db));
+    kvt_rmtree(dir);
+    return err;
 }
 
 Test(s4_calls, a_write_that_is_refused_for_lack_of_space_is_not_stored, TAGS(clock))

@@ -15,6 +15,7 @@
 #include <unistd.h>
 #ifdef __linux__
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
 #include <sys/vfs.h>
 #else
 #include <sys/param.h>
@@ -24,7 +25,8 @@
 
 #include "system/base/hash.h"
 
-#define NO_REPLACE 1u /* RENAME_NOREPLACE, which not every C library defines */
+#define NO_REPLACE 1u   /* RENAME_NOREPLACE, which not every C library defines */
+#define GET_SEALS  1034 /* F_GET_SEALS, which not every C library defines */
 
 bool kvi_os_call_is_missing(int errnum)
 {
@@ -89,6 +91,21 @@ int kvi_os_call_sync_data(int fd)
 int kvi_os_call_sync_file_system(int fd)
 {
     return syncfs(fd);
+}
+
+/* The type alone proves nothing, because 9p reports that of its server's file system. But 9p has no
+ * block device, and only files in memory have seals. */
+bool kvi_os_call_is_known_file_system(int fd)
+{
+    static const uint32_t ext4 = 0xef53, xfs = 0x58465342;
+    struct statfs fs;
+    struct stat st;
+
+    if (fstat(fd, &st) < 0)
+        return false;
+    if (major(st.st_dev) == 0)
+        return fcntl(fd, GET_SEALS) >= 0;
+    return fstatfs(fd, &fs) == 0 && ((uint32_t)fs.f_type == ext4 || (uint32_t)fs.f_type == xfs);
 }
 
 /* POSIX and musl declare the request as an int, although the numbers of Linux need all 32 bits. */
@@ -170,6 +187,12 @@ int kvi_os_call_sync_file_system(int fd)
 {
     sync();
     return kvi_os_call_sync(fd);
+}
+
+bool kvi_os_call_is_known_file_system(int fd)
+{
+    (void)fd;
+    return false;
 }
 
 int kvi_os_call_allocate(int fd, off_t len)

@@ -19,6 +19,11 @@ int kvi_os_call_sync_data(int fd);
 /** The same for the file system that contains fd. */
 int kvi_os_call_sync_file_system(int fd);
 
+/** Returns whether fd is a file of ext4, XFS or tmpfs. Only these are known to sync a write with
+ *  RWF_DSYNC, and to overwrite a mapped page without new disk space. FUSE with direct I/O and
+ *  uncached 9p accept the flag but sync nothing, and overlayfs may be on top of either. */
+bool kvi_os_call_is_known_file_system(int fd);
+
 /** Extends an empty file to len bytes with disk space. May be missing. */
 int kvi_os_call_allocate(int fd, off_t len);
 /** Renames, but fails with EEXIST if `to` exists. May be missing. */

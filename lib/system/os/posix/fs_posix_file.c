@@ -47,8 +47,9 @@ typedef struct posix_file {
     const kvi_mem *mem;
     int fd;
     bool writable;
+    bool is_known; /* it is writable, and kvi_os_call_is_known_file_system() holds */
     kvi_os_posix_map map;
-    _Atomic bool plain;           /* the file system does not support RWF_DSYNC */
+    _Atomic bool plain;           /* the system has refused RWF_DSYNC */
     _Atomic uint64_t writable_to; /* the file size limit has been checked up to this offset */
     char path[];                  /* for error details */
 } posix_file;
@@ -255,7 +256,7 @@ static int posix_append(kvi_os_file *base, uint64_t offset, const void *data, si
             return err;
     }
 #ifdef HAS_RW_FLAGS
-    at_once = synced && !atomic_load_explicit(&f->plain, memory_order_relaxed);
+    at_once = synced && f->is_known && !atomic_load_explicit(&f->plain, memory_order_relaxed);
 #endif
     while (*done < len) {
         ssize_t n = write_some(f, offset + *done, (const char *)data + *done, len - *done, at_once);
@@ -349,6 +350,8 @@ static bool posix_populate(kvi_os_file *base, uint64_t offset, size_t len)
     posix_file *f = (posix_file *)(void *)base;
 
     KVI_ASSERT(f->writable);
+    if (!f->is_known)
+        return false;
     kvi_os_posix_map_open(&f->map, f->fd, true);
     return kvi_os_posix_map_populate(&f->map, offset, len);
 }
@@ -405,6 +408,7 @@ void kvi_os_posix_file_set(kvi_os_file *base, int fd)
 
     KVI_ASSERT(f->fd < 0 && fd >= 0);
     f->fd = fd;
+    f->is_known = f->writable && kvi_os_call_is_known_file_system(fd);
 }
 
 void kvi_os_posix_file_free(kvi_os_file *base)

@@ -45,7 +45,8 @@ typedef struct kvi_os_posix_map {
     bool tried; /* a failure is final */
 } kvi_os_posix_map;
 
-/** Tries to map the file fd, unless that was tried before. */
+/** Tries to map the file fd, unless that was tried before. writable: only for a file of
+ *  kvi_os_call_is_known_file_system(). */
 void kvi_os_posix_map_open(kvi_os_posix_map *m, int fd, bool writable);
 void kvi_os_posix_map_close(kvi_os_posix_map *m);
 

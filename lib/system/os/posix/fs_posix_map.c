@@ -21,9 +21,7 @@
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#ifdef __linux__
-#include <sys/vfs.h>
-#elif defined(__APPLE__)
+#ifdef __APPLE__
 #include <mach/vm_inherit.h>
 #endif
 
@@ -36,15 +34,6 @@
 #define MADV_POPULATE_WRITE 23
 #endif
 
-static bool overwrites_in_place(int fd)
-{
-    static const uint32_t ext4 = 0xef53, xfs = 0x58465342, tmpfs = 0x01021994;
-    struct statfs st;
-
-    return fstatfs(fd, &st) == 0 && ((uint32_t)st.f_type == ext4 || (uint32_t)st.f_type == xfs ||
-                                     (uint32_t)st.f_type == tmpfs);
-}
-
 bool kvi_os_posix_map_populate(const kvi_os_posix_map *m, uint64_t offset, size_t len)
 {
     uint8_t *at = kvi_os_posix_map_at(m, offset, len);
@@ -54,12 +43,6 @@ bool kvi_os_posix_map_populate(const kvi_os_posix_map *m, uint64_t offset, size_
 }
 
 #else /* APFS and ZFS copy on write, and no call reports that a page lacks disk space */
-
-static bool overwrites_in_place(int fd)
-{
-    (void)fd;
-    return false;
-}
 
 bool kvi_os_posix_map_populate(const kvi_os_posix_map *m, uint64_t offset, size_t len)
 {
@@ -111,8 +94,7 @@ void kvi_os_posix_map_open(kvi_os_posix_map *m, int fd, bool writable)
     if (m->tried)
         return;
     m->tried = true;
-    if (are_addresses_scarce() || (writable && !overwrites_in_place(fd)) || fstat(fd, &st) < 0 ||
-        st.st_size == 0)
+    if (are_addresses_scarce() || fstat(fd, &st) < 0 || st.st_size == 0)
         return;
     bytes = map_unforked(fd, (size_t)st.st_size, writable);
     if (bytes == MAP_FAILED)
