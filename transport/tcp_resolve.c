@@ -68,7 +68,7 @@ static void *look_up_main(void *arg)
     struct kvi_tcp_lookup *l = arg;
     struct kvi_tcp_resolver *r = l->resolver;
 
-    kvi_tcp_thread_name("kv-resolve");
+    kvi_tcp_thread_begin("kv-resolve");
     l->count = kvi_tcp_resolve(&l->address, l->numbers, &l->why);
     kvi_transport_mutex_lock(&r->lock);
     if (r->tcp) {

@@ -43,8 +43,9 @@ void kvi_tcp_system_loop_wait(uv_loop_t *loop, uint64_t timeout_ns);
 
 /** Runs fn(arg) on a detached thread. Returns false if the system refuses to start it. */
 bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg);
-/** Names the calling thread, for top(1) and debuggers. */
-void kvi_tcp_thread_name(const char *name);
+/** The first call of such a thread. Ends a real-time policy that it has inherited, and names it for
+ *  top(1) and debuggers. */
+void kvi_tcp_thread_begin(const char *name);
 /** Keeps the library in memory until the process ends, even if the host unloads it. */
 void kvi_tcp_keep_library(void);
 

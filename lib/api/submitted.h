@@ -120,7 +120,7 @@ void kvi_api_call_back(kvi_api_submitted *call, int err, const kv_result *result
  *
  * In each iteration the runner takes all waiting requests, runs them one after the other,
  * and then syncs once for all durable writes among them. It has a thread
- * of its own, which the first kv_submit() starts. If the host steps the store, step_runner.c
+ * of its own, which kv_open() starts. If the host steps the store, step_runner.c
  * does this work instead. */
 
 void kvi_api_runner_init(kvi_api_store *s);

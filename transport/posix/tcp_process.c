@@ -8,12 +8,14 @@
 
 #include <dlfcn.h>
 #include <poll.h>
+#include <sched.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/select.h>
 #include <time.h>
 #ifdef __linux__
 #include <sys/prctl.h>
+#include <sys/syscall.h>
 #endif
 
 /* libuv's descriptors cannot be moved, and libuv aborts when it closes a standard one. */
@@ -77,8 +79,26 @@ bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg)
     return err == 0;
 }
 
-void kvi_tcp_thread_name(const char *name)
+/* lib/system/os/posix/thread.c has the reasons. */
+static void leave_real_time(void)
 {
+    struct sched_param param = {0};
+    int own = SCHED_OTHER;
+
+#ifdef __linux__
+    own = (int)syscall(SYS_sched_getscheduler, 0);
+#else
+    (void)pthread_getschedparam(pthread_self(), &own, &param);
+    param.sched_priority =
+        (sched_get_priority_min(SCHED_OTHER) + sched_get_priority_max(SCHED_OTHER)) / 2;
+#endif
+    if (own == SCHED_FIFO || own == SCHED_RR)
+        (void)pthread_setschedparam(pthread_self(), SCHED_OTHER, &param);
+}
+
+void kvi_tcp_thread_begin(const char *name)
+{
+    leave_real_time();
 #if defined(__linux__) && !defined(KVI_SUBSTITUTES)
     (void)prctl(PR_SET_NAME, name, 0, 0, 0);
 #elif defined(__APPLE__)

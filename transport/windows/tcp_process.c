@@ -46,7 +46,7 @@ bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg)
 }
 
 /* The first versions of Windows 10 lack the function, so it is looked up. */
-void kvi_tcp_thread_name(const char *name)
+void kvi_tcp_thread_begin(const char *name)
 {
     FARPROC found = GetProcAddress(GetModuleHandleW(L"kernel32"), "SetThreadDescription");
     WCHAR wide[16];

@@ -348,6 +348,10 @@ int kv_open(const char *path, const kv_options *options, kv **out)
     }
     s->machine_env = machine_env;
     machine_env->store = s;
+    /* The thread inherits its priority from this caller, like the workers. An unprivileged one
+     * could not regain it later. If it cannot start now, kv_submit() tries again. */
+    if (kvi_api_runner_start(s) != KV_OK)
+        kvi_error_clear();
     *out = &s->root;
     return KV_OK;
 }

@@ -8,6 +8,9 @@
  * thread, the child gets the signal mask of the thread that started this one; otherwise only
  * SIGKILL could end the child.
  *
+ * The thread inherits the nice value and the affinity of the thread that starts it, but not a
+ * real-time policy. It has its name and its policy when the start returns.
+ *
  * The struct is in the caller's memory and must not move from start to join. Each started thread is
  * joined once, by another thread.
  */
@@ -22,7 +25,6 @@
 
 /** Private. */
 typedef struct kvi_os_thread {
-    kvi_os_mutex starting; /* held until `native` is set */
     char name[KVI_OS_THREAD_NAME_MAX + 1];
     kvi_native_thread native;
     void (*fn)(void *user);

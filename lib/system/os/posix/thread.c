@@ -1,8 +1,8 @@
 /*
  * A thread based on POSIX threads; see the header for the contract.
  *
- * The new thread may run before pthread_create() has stored its id. So it first waits for the lock
- * `starting`, which the starting thread holds until then, and fn can rely on the id.
+ * The new thread may run before pthread_create() has stored its id. So it stores the id itself, and
+ * the starting thread waits for that.
  */
 #include "system/base/posix/extensions.h"
 
@@ -14,12 +14,15 @@
 #if KVI_LINUX
 #include <linux/membarrier.h>
 #include <sys/prctl.h>
+#endif
+#ifdef __linux__
 #include <sys/syscall.h>
 #endif
 
 #include "system/base/check.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
+#include "system/os/event.h"
 #include "system/os/posix/errno_text.h"
 #include "system/os/posix/fork_handlers.h"
 #include "system/os/posix/signal_mask.h"
@@ -38,17 +41,46 @@ static void set_own_name(const char *name)
 #endif
 }
 
+/* A flush with a real-time policy would stop the application's other threads. Leaving that policy
+ * needs no privilege. Some seccomp filters end the process for the call, so only a real-time thread
+ * makes it. */
+static void leave_real_time(void)
+{
+    struct sched_param usual = {0};
+    int policy = SCHED_OTHER;
+
+#ifdef __linux__ /* glibc caches the result of pthread_getschedparam() */
+    policy = (int)syscall(SYS_sched_getscheduler, 0);
+#else
+    (void)pthread_getschedparam(pthread_self(), &policy, &usual);
+    usual.sched_priority =
+        (sched_get_priority_min(SCHED_OTHER) + sched_get_priority_max(SCHED_OTHER)) / 2;
+#endif
+    if (policy == SCHED_FIFO || policy == SCHED_RR)
+        (void)pthread_setschedparam(pthread_self(), SCHED_OTHER, &usual);
+}
+
+/* On the stack of the starting thread. */
+typedef struct start {
+    kvi_os_thread *thread;
+    kvi_os_event ready;
+} start;
+
 static void *run_thread(void *arg)
 {
-    kvi_os_thread *t = arg;
+    start *s = arg;
+    kvi_os_thread *t = s->thread;
     /* Permanently: a callback could pass this thread's id to the host application. */
     int former = kvi_os_cancel_defer();
 
     (void)former;
-    kvi_os_fork_set_child_mask(&t->native.starter_mask);
+    t->native.id = pthread_self();
     set_own_name(t->name);
-    kvi_os_mutex_lock(&t->starting);
-    kvi_os_mutex_unlock(&t->starting);
+    leave_real_time();
+    /* Before any use of thread-local storage, which may need the lock of the dynamic loader. The
+     * starting thread holds that lock in a library's constructor. */
+    kvi_os_event_set(&s->ready, KV_OK);
+    kvi_os_fork_set_child_mask(&t->native.starter_mask);
     t->fn(t->user);
     return NULL;
 }
@@ -56,16 +88,20 @@ static void *run_thread(void *arg)
 /* Creates the thread while the mask is changed, because a new thread inherits it. */
 static int create_masked(kvi_os_thread *t)
 {
+    start s = {.thread = t};
     sigset_t blocked;
+    pthread_t id;
     int err;
 
     kvi_os_fork_add_handlers();
     kvi_os_signal_mask_fill(&blocked);
+    kvi_os_event_init(&s.ready);
     (void)pthread_sigmask(SIG_SETMASK, &blocked, &t->native.starter_mask);
-    kvi_os_mutex_lock(&t->starting);
-    err = pthread_create(&t->native.id, NULL, run_thread, t);
-    kvi_os_mutex_unlock(&t->starting);
+    err = pthread_create(&id, NULL, run_thread, &s);
     (void)pthread_sigmask(SIG_SETMASK, &t->native.starter_mask, NULL);
+    if (!err)
+        (void)kvi_os_event_wait(&s.ready, NULL);
+    kvi_os_event_deinit(&s.ready);
     return err;
 }
 
@@ -76,13 +112,11 @@ int kvi_os_thread_start(kvi_os_thread *t, const char *name, void (*fn)(void *use
 
     KVI_ASSERT(fn && strlen(name) <= KVI_OS_THREAD_NAME_MAX);
     memcpy(t->name, name, strlen(name) + 1);
-    kvi_os_mutex_init(&t->starting, KVI_RANK_LEAF, NULL);
     t->fn = fn;
     t->user = user;
     err = create_masked(t);
     if (!err)
         return KV_OK;
-    kvi_os_mutex_deinit(&t->starting);
     return kvi_error_set(KV_ENOMEM, "cannot start a thread: %s", kvi_os_errno_format(err, &cause));
 }
 
@@ -94,7 +128,6 @@ void kvi_os_thread_join(kvi_os_thread *t)
     err = pthread_join(t->native.id, NULL);
     kvi_os_cancel_restore(cancel);
     KVI_ASSERT(err == 0);
-    kvi_os_mutex_deinit(&t->starting);
 }
 
 bool kvi_os_thread_is_self(const kvi_os_thread *t)
