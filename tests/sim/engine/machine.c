@@ -77,13 +77,28 @@ void kvt_machine_begin_secrecy(uint64_t seed, const kvt_history *h)
         kvt_secrecy_mark(h->keys[i]);
 }
 
+/** A blocking call of a stepped store may wait for a timer, as a throttled write does. Nothing else
+ *  would advance the clock meanwhile. */
+static void pass_time(void *user, uint64_t wait_ns)
+{
+    kvt_machine *m = user;
+    int64_t due_ns = m->db ? kv_next_deadline(m->db) : -1;
+
+    if (due_ns >= 0)
+        wait_ns = kvi_min_u64(wait_ns, (uint64_t)due_ns);
+    if (wait_ns < UINT64_MAX)
+        kvi_sim_clock_advance(&m->env.clock, wait_ns);
+}
+
 int kvt_machine_open(kvt_machine *m)
 {
+    const kvi_api_open_env seams = {
+        .env = &m->env.os, .shape = &m->plan->shape, .idle = pass_time, .idle_user = m};
     kv_options o = m->plan->options;
 
     KVI_ASSERT(!m->db);
     kvt_secrecy_apply(&m->env, kvt_secrecy_keys(), &o);
-    return kvi_api_open(KVT_STORE_PATH, &o, &m->env.os, &m->plan->shape, &m->db);
+    return kvi_api_open_over(KVT_STORE_PATH, &o, &seams, &m->db);
 }
 
 int kvt_machine_close(kvt_machine *m)

@@ -4,6 +4,7 @@
  *
  * 1. The machine must not move in memory. The store has the same shape and options in all sessions.
  * 2. Only the seed and the calls decide what happens.
+ * 3. The clock advances while a call waits for it.
  * One thread.
  */
 #ifndef KVT_SIM_MACHINE_H
