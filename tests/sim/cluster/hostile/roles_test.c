@@ -33,6 +33,7 @@
 typedef struct world {
     kv_sim *sim;
     kv *db[NODES + 1];
+    uint32_t strong; /* the id of the strong keyspace, which an admin's message may have dropped */
     kvi_mem mem;
     kvt_messages draw;
     kvi_buf envelope, outer;
@@ -82,6 +83,7 @@ static void begin(uint64_t seed)
     OK(kv_space(w.db[0], "strong", &policy, &strong));
     OK(kv_put(strong, "k", 1, "v", 1, NULL, NULL));
     OK(kv_close(strong));
+    w.strong = kvi_ring_space_named(node_at(0)->cluster.ring, "strong")->id;
     OK(kv_put(w.db[0], "k", 1, "v", 1, NULL, NULL));
     kv_sim_run(w.sim, CALM_NS);
 }
@@ -244,7 +246,6 @@ static void try_message(int role, enum guise guise, const kvi_wire_message *m)
 static kvi_wire_message draw_message(enum kvi_wire_kind kind)
 {
     const kvi_ring *ring = node_at(0)->cluster.ring;
-    uint32_t strong = kvi_ring_space_named(ring, "strong")->id;
     kvi_wire_message m = kvt_message(&w.draw, kind);
     const kvi_slice key = {"k", 1};
 
@@ -254,12 +255,12 @@ static kvi_wire_message draw_message(enum kvi_wire_kind kind)
         m.u.watch.stream = 0;
         m.u.watch.ends = false;
     } else if (kind == KVI_WIRE_REGISTER) {
-        m.u.reg.space = strong;
+        m.u.reg.space = w.strong;
         m.u.reg.key = key;
         m.u.reg.token = kvi_ring_token(ring, key);
         m.u.reg.epoch = kvi_ring_epoch(ring);
     } else if (kind == KVI_WIRE_PROXY_GET) {
-        m.u.proxy_get.space = strong;
+        m.u.proxy_get.space = w.strong;
         m.u.proxy_get.key = key;
     }
     return m;
@@ -304,7 +305,7 @@ Test(c8_roles, a_reader_cannot_add_to_the_fragments_of_an_admin)
     h = header_for(CLIENT, 0);
     drop.u.change.id = 1;
     drop.u.change.what = KVI_WIRE_CHANGE_DROP_SPACE;
-    drop.u.change.space = kvi_ring_space_named(node_at(0)->cluster.ring, "strong")->id;
+    drop.u.change.space = w.strong;
     enclose(&w.envelope, &h, true, &drop);
     inject_half(KV_ROLE_READER, 0, 1, 1);
     inject_half(KV_ROLE_ADMIN, 0, 1, 0);
