@@ -17,6 +17,7 @@
 #define WORTH     2u
 #define KEYS      40u /* half of them are written while members are away */
 #define LEN       2000u
+#define OVERHEAD  200u /* the most bytes of a key and its object, without values */
 #define SHORT_MS  5000u
 #define MONTH_MS  (30 * KVI_DAY_MS)
 #define YEAR_MS   (365 * KVI_DAY_MS)
@@ -108,6 +109,39 @@ static unsigned check_store(const world *w, unsigned machine)
     return tombstones;
 }
 
+/* Requires that no hint of a node counts an expired value, and that the statistics are the totals of
+ * the hints. A hint may count a deleted value: it has the size from its last renewal (key.h), and
+ * the delete may have chosen other fallback replicas than the put. */
+static void check_hints(const world *w, unsigned machine)
+{
+    kvi_lsm *lsm = w->c.db[machine]->store->lsm;
+    kv_statistics s = c9_stats(&w->c, machine);
+    uint64_t hints = 0, total = 0;
+    kvi_lsm_bounds all = {0};
+    kvi_lsm_iter *it;
+    kvi_lsm_entry e;
+
+    cr_assert_eq(kvi_lsm_iter_open(lsm, &all, KVI_LSM_SEQ_LATEST, &it), KV_OK);
+    while (kvi_lsm_iter_next(it, &e) == KV_OK) {
+        uint64_t owner, token, bytes;
+        uint32_t space, key;
+        int64_t made_ms;
+        kvi_slice name;
+
+        if (kvi_key_parse_hint(e.key, &owner, &space, &token, &name) != KV_OK)
+            continue;
+        cr_assert_eq(kvi_key_parse_hint_value(e.value, &made_ms, &bytes), KV_OK);
+        memcpy(&key, name.data, sizeof key);
+        C9_REQUIRE(&w->c, bytes <= OVERHEAD + (w->fates[key] == SHORT ? 0 : LEN),
+                   "a hint of node %u counts an expired value of key %u", machine, key);
+        hints++;
+        total += bytes;
+    }
+    kvi_lsm_iter_close(it);
+    C9_REQUIRE(&w->c, s.hints == hints && s.hint_bytes == total,
+               "the statistics of node %u differ from its hints", machine);
+}
+
 /* Keys that no running primary has are not counted, and a leader may count one twice. */
 static void check_while_away(const world *w)
 {
@@ -115,15 +149,12 @@ static void check_while_away(const world *w)
 
     for (unsigned i = 0; i < w->up; i++) {
         kv_statistics s = c9_stats(&w->c, i);
-        uint64_t most = s.hints * 200 + s.hints * LEN * 3 / 4;
 
         (void)check_store(w, i);
+        check_hints(w, i);
         counted += s.tombstones;
         C9_REQUIRE(&w->c, s.tombstones == 0 || s.tombstones_held_by != 0,
                    "node %u names no member for which tombstones wait", i);
-        C9_REQUIRE(&w->c, s.hints < KEYS / 2 || s.hint_bytes <= most,
-                   "%llu hints of node %u count %llu bytes", (unsigned long long)s.hints, i,
-                   (unsigned long long)s.hint_bytes);
     }
     C9_REQUIRE(&w->c, (counted >= w->dead || w->c.nodes - w->up >= 3) && counted <= 2 * w->dead,
                "%llu of %u tombstones are counted", (unsigned long long)counted, w->dead);
