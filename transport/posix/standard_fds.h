@@ -25,6 +25,7 @@ static inline bool kvi_transport_fill_standard(void)
             int got = open("/dev/null", KVI_TRANSPORT_PLACEHOLDER);
 
             got = got < 0 ? open("/", KVI_TRANSPORT_PLACEHOLDER) : got;
+            got = got < 0 ? open("/dev/null", O_RDONLY | O_CLOEXEC) : got;
             if (got < 0)
                 return false;
             if (got > STDERR_FILENO) /* another thread has taken the number */

@@ -72,20 +72,17 @@ static int close_failed(int fd)
 }
 
 #if defined(__APPLE__) || defined(KVI_SUBSTITUTES) /* a socket gets its flags afterwards */
-#define NEW_FLAGS             0
-#define ACCEPT(fd, from, len) accept(fd, from, len)
+#define NEW_FLAGS 0
 #else
-#define NEW_FLAGS             (SOCK_NONBLOCK | SOCK_CLOEXEC)
-#define ACCEPT(fd, from, len) accept4(fd, from, len, NEW_FLAGS)
+#define NEW_FLAGS (SOCK_NONBLOCK | SOCK_CLOEXEC)
 #endif
 
-static int register_socket(int fd)
+static int register_socket(int fd, bool has_flags)
 {
     if (fd < 0)
         return -errno;
     kv_close_on_fork(fd, 1);
-    if (NEW_FLAGS == 0 &&
-        (fcntl(fd, F_SETFD, FD_CLOEXEC) < 0 || fcntl(fd, F_SETFL, O_NONBLOCK) < 0))
+    if (!has_flags && (fcntl(fd, F_SETFD, FD_CLOEXEC) < 0 || fcntl(fd, F_SETFL, O_NONBLOCK) < 0))
         return close_failed(fd);
 #ifdef __APPLE__ /* besides MSG_NOSIGNAL, which older versions lack */
     (void)fcntl(fd, F_SETNOSIGPIPE, 1);
@@ -95,15 +92,23 @@ static int register_socket(int fd)
 
 static int new_socket(int family, int type)
 {
-    return register_socket(KVI_TRANSPORT_NEW_FD(socket(family, type | NEW_FLAGS, 0)));
+    return register_socket(KVI_TRANSPORT_NEW_FD(socket(family, type | NEW_FLAGS, 0)),
+                           NEW_FLAGS != 0);
 }
 
+/* accept4() is optional. If it has failed for another reason than a refusal, so does accept(). */
 int kvi_tcp_accept_socket(int fd, union kvi_tcp_sockaddr *from)
 {
     socklen_t len = sizeof *from;
 
     memset(from, 0, sizeof *from);
-    return register_socket(KVI_TRANSPORT_NEW_FD(ACCEPT(fd, &from->any, &len)));
+#if !defined(__APPLE__) && !defined(KVI_SUBSTITUTES)
+    int accepted = KVI_TRANSPORT_NEW_FD(accept4(fd, &from->any, &len, NEW_FLAGS));
+
+    if (accepted >= 0 || errno == EAGAIN)
+        return register_socket(accepted, true);
+#endif
+    return register_socket(KVI_TRANSPORT_NEW_FD(accept(fd, &from->any, &len)), false);
 }
 
 int kvi_tcp_listen_socket(const union kvi_tcp_sockaddr *number)

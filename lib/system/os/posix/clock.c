@@ -26,6 +26,8 @@ static struct timespec now(clockid_t which)
     struct timespec t;
     int err = clock_gettime(which, &t);
 
+    if (KVI_UNLIKELY(err != 0) && which == BOOT_CLOCK) /* it is optional (refusal.h) */
+        err = clock_gettime(MONO_CLOCK, &t);
     KVI_ASSERT(err == 0);
     return t;
 }

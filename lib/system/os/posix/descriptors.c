@@ -35,6 +35,8 @@ static bool add_placeholder(void)
 
     if (fd < 0) /* a changed root may have no devices */
         fd = open("/", PLACEHOLDER_FLAGS);
+    if (fd < 0) /* O_PATH is optional (refusal.h) */
+        fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
     if (fd > STDERR_FILENO) /* another thread has taken the number */
         (void)close(fd);
     kvi_os_cancel_restore(cancel);

@@ -71,7 +71,7 @@ static int open_quietly(const posix_dir *d, const char *name, int flags)
     if (flags == O_RDONLY) {
         int fd = open_fd(d->fd, name, flags | FILE_FLAGS | O_NOATIME, 0);
 
-        if (fd >= 0 || errno != EPERM)
+        if (fd >= 0 || !kvi_os_is_refusal(errno))
             return fd;
     }
 #endif
@@ -178,7 +178,7 @@ static int posix_rename_new(kvi_os_dir *base, const char *from, const char *to)
     KVI_OS_RETRY(rc, kvi_os_call_rename_new(d->fd, from, to));
     if (rc == 0)
         return KV_OK;
-    if (errno != EINVAL && errno != EPERM && !kvi_os_call_is_missing(errno))
+    if (!kvi_os_is_refusal(errno))
         return kvi_os_posix_error(errno, "rename %s/%s to %s", d->path, from, to);
     return kvi_os_dir_check_and_rename(base, from, to);
 }
@@ -214,7 +214,7 @@ static int posix_unlink(kvi_os_dir *base, const char *name)
  * many links to the file, or a file of another user (Linux's protected_hardlinks). */
 static bool cannot_link(int errnum)
 {
-    return errnum == EXDEV || errnum == EPERM || errnum == EMLINK || kvi_os_call_is_missing(errnum);
+    return errnum == EXDEV || errnum == EMLINK || kvi_os_is_refusal(errnum);
 }
 
 /* Returns whether others have the same rights to the file as to a new file of `to`. The lock file
@@ -309,7 +309,8 @@ static int lock_with(posix_dir *d, const char *name, int flags, enum kvi_os_lock
     int fd, err;
 
     KVI_ASSERT(d->lock_fd < 0);
-    fd = open_name(d, name, flags);
+    err = kvi_os_posix_begin_lock(d->fd, flags == O_RDONLY, d->path, locked_by);
+    fd = err ? err : open_name(d, name, flags);
     if (fd < 0)
         return fd;
     err = take(fd, d->fd, d->path, name, locked_by);
@@ -364,9 +365,9 @@ static int posix_birth(kvi_os_dir *base, const char *name, uint64_t *number)
 
     KVI_ASSERT(is_plain_name(name));
     KVI_OS_RETRY(rc, kvi_os_call_birth(d->fd, name, number));
-    if (rc < 0 && errno == ENOENT)
+    if (rc < 0 && !kvi_os_is_refusal(errno))
         return kvi_os_posix_error(errno, "stat %s/%s", d->path, name);
-    if (rc < 0) /* older kernels and some sandboxes do not support the call */
+    if (rc < 0)
         *number = 0;
     return KV_OK;
 }
@@ -385,7 +386,7 @@ static int sync_parent(int fd, const char *path)
 {
     int parent = open_fd(fd, "..", DIR_FLAGS, 0), err;
 
-    if (parent < 0 && (errno == EACCES || (!KVI_LINUX && errno == EPERM))) /* macOS's sandbox */
+    if (parent < 0 && kvi_os_is_refusal(errno))
         return sync_file_system(fd, path);
     if (parent < 0)
         return kvi_os_posix_error(errno, "open the parent of directory %s", path);

@@ -24,30 +24,37 @@
 #endif
 
 #include "system/base/hash.h"
+#include "system/os/posix/refusal.h"
 
 #define NO_REPLACE 1u   /* RENAME_NOREPLACE, which not every C library defines */
 #define GET_SEALS  1034 /* F_GET_SEALS, which not every C library defines */
 
-bool kvi_os_call_is_missing(int errnum)
-{
-#if ENOTSUP != EOPNOTSUPP
-    if (errnum == EOPNOTSUPP)
-        return true;
-#endif
-    return errnum == ENOTSUP || errnum == ENOSYS;
-}
-
 /* On macOS, fsync() leaves the data in the disk's cache. It serves only file systems that lack
- * F_FULLFSYNC. After any other failure, its success would hide lost data. */
+ * F_FULLFSYNC. After any other failure, its success would hide lost data. A network file system
+ * reports a rejected write as EACCES or EPERM. */
 int kvi_os_call_sync(int fd)
 {
 #ifdef F_FULLFSYNC
     if (fcntl(fd, F_FULLFSYNC) != -1)
         return 0;
-    if (!kvi_os_call_is_missing(errno) && errno != EINVAL && errno != ENOTTY)
+    if (!kvi_os_is_refusal(errno) || errno == EACCES || errno == EPERM)
         return -1;
 #endif
     return fsync(fd);
+}
+
+/* sync() may return before the writes have ended, and FUSE does not pass syncfs() on to its server.
+ * The last call is the best wait there is. */
+int kvi_os_call_sync_file_system(int fd)
+{
+#if KVI_LINUX
+    if (syncfs(fd) == 0)
+        return kvi_os_call_sync(fd);
+    if (!kvi_os_is_refusal(errno))
+        return -1;
+#endif
+    sync();
+    return kvi_os_call_sync(fd);
 }
 
 int kvi_os_call_rename_new(int dir_fd, const char *from, const char *to)
@@ -83,14 +90,16 @@ void kvi_os_call_evict(int fd)
 
 #if KVI_LINUX
 
+/* NFS and FUSE may report a lost write with any errno. But only a refused call fails in the
+ * same way without a file. */
 int kvi_os_call_sync_data(int fd)
 {
-    return fdatasync(fd);
-}
+    int errnum = fdatasync(fd) < 0 ? errno : 0;
 
-int kvi_os_call_sync_file_system(int fd)
-{
-    return syncfs(fd);
+    if (kvi_os_is_refusal(errnum) && fdatasync(-1) < 0 && errno == errnum)
+        return fsync(fd);
+    errno = errnum;
+    return errnum ? -1 : 0;
 }
 
 /* The type alone proves nothing, because 9p reports that of its server's file system. But 9p has no
@@ -182,13 +191,6 @@ int kvi_os_call_sync_data(int fd)
     return kvi_os_call_sync(fd);
 }
 
-/* sync() may return before the writes have ended. The second call is the best wait there is. */
-int kvi_os_call_sync_file_system(int fd)
-{
-    sync();
-    return kvi_os_call_sync(fd);
-}
-
 bool kvi_os_call_is_known_file_system(int fd)
 {
     (void)fd;
@@ -204,7 +206,7 @@ int kvi_os_call_allocate(int fd, off_t len)
     int errnum = posix_fallocate(fd, 0, len);
 #endif
 
-    errno = errnum == EINVAL ? ENOTSUP : errnum; /* ZFS refuses the call with EINVAL */
+    errno = errnum;
     return errnum ? -1 : 0;
 }
 

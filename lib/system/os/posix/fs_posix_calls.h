@@ -9,9 +9,6 @@
 
 #include "system/base/base.h"
 
-/** Returns whether an errno says that the system or the file system does not have a call. */
-bool kvi_os_call_is_missing(int errnum);
-
 /** Writes a file or a directory to the disk, and past the disk's cache. */
 int kvi_os_call_sync(int fd);
 /** The same for the data and the size of a file. */
@@ -24,9 +21,9 @@ int kvi_os_call_sync_file_system(int fd);
  *  uncached 9p accept the flag but sync nothing, and overlayfs may be on top of either. */
 bool kvi_os_call_is_known_file_system(int fd);
 
-/** Extends an empty file to len bytes with disk space. May be missing. */
+/** Extends an empty file to len bytes with disk space. May be refused (refusal.h). */
 int kvi_os_call_allocate(int fd, off_t len);
-/** Renames, but fails with EEXIST if `to` exists. May be missing. */
+/** Renames, but fails with EEXIST if `to` exists. May be refused. */
 int kvi_os_call_rename_new(int dir_fd, const char *from, const char *to);
 
 /** These do the work of the operations of os/fs.h with the same names. */

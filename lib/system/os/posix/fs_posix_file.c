@@ -263,7 +263,7 @@ static int posix_append(kvi_os_file *base, uint64_t offset, const void *data, si
 
         if (n > 0) {
             *done += (size_t)n;
-        } else if (n < 0 && at_once && (errno == EOPNOTSUPP || errno == ENOSYS)) {
+        } else if (n < 0 && at_once && kvi_os_is_refusal(errno)) {
             atomic_store(&f->plain, true);
             at_once = false;
         } else if (n < 0 && at_once && code_of(errno) == KV_ENOSPC) {
@@ -292,7 +292,7 @@ static int posix_reserve(kvi_os_file *base, uint64_t len)
     KVI_OS_RETRY(rc, kvi_os_call_allocate(f->fd, (off_t)len));
     if (rc == 0)
         return KV_OK;
-    if (!kvi_os_call_is_missing(errno))
+    if (!kvi_os_is_refusal(errno))
         return kvi_os_posix_error(errno, "allocate %llu bytes for %s", (unsigned long long)len,
                                   f->path);
     for (uint64_t at = 0; !err && at < len; at += ZEROS)

@@ -7,9 +7,12 @@
  * 2. A holder locks the lock file and then the directory, because users delete lock files.
  * 3. flock() does not name a holder. The table of descriptors tells whether it is this process. A
  *    thread that is taking the lock at this moment counts as another process.
+ * 4. Linux uses only the lock of the directory, and only if F_OFD_SETLK is refused
+ *    (fs_posix_lock.c, 5).
  */
 #include "system/base/posix/extensions.h"
 
+#include <fcntl.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -17,8 +20,6 @@
 #include "system/base/error.h"
 #include "system/os/posix/fork_handlers.h"
 #include "system/os/posix/fs_posix_impl.h"
-
-#if !KVI_LINUX
 
 /* Returns 0 or an errno. EWOULDBLOCK: another holder is in the way. */
 static int try_lock(int fd, int how)
@@ -61,6 +62,36 @@ static int report(bool writer, int dir_fd, const char *dir_path, enum kvi_os_loc
         return kvi_error_set(KV_EINUSE, "cannot open %s: another process has it open", dir_path);
     return kvi_error_set(KV_EINUSE, "cannot open %s: process %ld has it open", dir_path,
                          (long)getpid());
+}
+
+#if KVI_LINUX
+
+/* The first call releases nothing, because dir_fd holds no lock. If flock() is refused too, the
+ * system may lack only locks on directories, so the caller tries F_OFD_SETLK on the lock file. */
+int kvi_os_posix_begin_lock(int dir_fd, bool to_read, const char *dir_path,
+                            enum kvi_os_locked *locked_by)
+{
+    struct flock unlock = {.l_type = F_UNLCK}, query = {.l_type = F_WRLCK};
+    int errnum;
+
+    if ((fcntl(dir_fd, F_OFD_SETLK, &unlock) == 0 && fcntl(dir_fd, F_OFD_GETLK, &query) == 0) ||
+        !kvi_os_is_refusal(errno))
+        return KV_OK;
+    errnum = try_lock(dir_fd, to_read ? LOCK_SH : LOCK_EX);
+    if (errnum == EWOULDBLOCK)
+        return report(to_read || has_writer(dir_fd), dir_fd, dir_path, locked_by);
+    if (!errnum)
+        kvi_os_fork_locked(dir_fd);
+    return KV_OK;
+}
+
+#else
+
+int kvi_os_posix_begin_lock(int dir_fd, bool to_read, const char *dir_path,
+                            enum kvi_os_locked *locked_by)
+{
+    (void)dir_fd, (void)to_read, (void)dir_path, (void)locked_by;
+    return KV_OK;
 }
 
 static int take(int how, int fd, int dir_fd, const char *dir_path, const char *name,

@@ -7,10 +7,9 @@
 #ifndef KVI_OS_FS_POSIX_IMPL_H
 #define KVI_OS_FS_POSIX_IMPL_H
 
-#include <errno.h>
-
 #include "system/os/cancel.h"
 #include "system/os/fs.h"
+#include "system/os/posix/refusal.h"
 
 /* Evaluates rc = expr, and repeats it while a signal interrupts it. Defers cancellation of the
  * thread. */
@@ -65,6 +64,10 @@ int kvi_os_posix_give_file(int fd, int dir_fd, const char *name, int lock_fd) KV
 
 /** Gives a directory that root has just created to the owner of its parent, if possible. */
 void kvi_os_posix_give_dir(int fd);
+
+/** The first step of both locks, before the lock file is opened. Returns KV_OK or KV_EINUSE. */
+int kvi_os_posix_begin_lock(int dir_fd, bool to_read, const char *dir_path,
+                            enum kvi_os_locked *locked_by) KVI_NODISCARD;
 
 /** Takes the exclusive lock for kvi_os_dir_ops.lock, on the open lock file fd and its directory
  *  dir_fd. If this fails, the caller closes fd. */

@@ -15,12 +15,17 @@
  *    directory. Only read locks are possible on a directory: a holder takes one, then checks for
  *    the locks of others. Directory locks are taken after the file's lock and released before it,
  *    so that stores with the same lock file never conflict there.
+ * 5. If F_OFD_SETLK is refused, F_SETLK locks the same ranges of the lock file, which excludes the
+ *    holders of both kinds in other processes. Such a lock belongs to the process, and ends when
+ *    any descriptor of the file is closed. So a holder also has flock() on the directory, from
+ *    before it opens the lock file until it has closed it.
  */
 #include "system/base/posix/extensions.h"
 
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -137,12 +142,17 @@ static int report_holder(int fd, const char *dir_path, enum kvi_os_locked *locke
     return report_writer(held.l_type == F_WRLCK ? held.l_len : 0, dir_path, locked_by);
 }
 
-static int lock_range(int fd, struct flock range, const char *dir_path, const char *name,
-                      enum kvi_os_locked *locked_by)
+static bool has_flock(int dir_fd)
+{
+    return kvi_os_fork_next_locked(dir_fd - 1) == dir_fd;
+}
+
+static int lock_range(int fd, int dir_fd, struct flock range, const char *dir_path,
+                      const char *name, enum kvi_os_locked *locked_by)
 {
     int rc;
 
-    KVI_OS_RETRY(rc, fcntl(fd, F_OFD_SETLK, &range));
+    KVI_OS_RETRY(rc, fcntl(fd, has_flock(dir_fd) ? F_SETLK : F_OFD_SETLK, &range));
     if (rc == 0)
         return KV_OK;
     if (errno == EAGAIN || errno == EACCES)
@@ -189,7 +199,7 @@ int kvi_os_posix_lock(int fd, int dir_fd, const char *dir_path, const char *name
                       enum kvi_os_locked *locked_by)
 {
     struct flock range = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_len = holder_id()};
-    int err = lock_range(fd, range, dir_path, name, locked_by);
+    int err = lock_range(fd, dir_fd, range, dir_path, name, locked_by);
 
     if (!err)
         err = lock_dir(dir_fd, false, dir_path, locked_by);
@@ -203,11 +213,11 @@ int kvi_os_posix_share(int fd, int dir_fd, const char *dir_path, const char *nam
 {
     struct flock first = {.l_type = F_RDLCK, .l_whence = SEEK_SET, .l_len = 1};
     struct flock mark = first;
-    int err = lock_range(fd, first, dir_path, name, locked_by);
+    int err = lock_range(fd, dir_fd, first, dir_path, name, locked_by);
 
     mark.l_start = share_mark();
     if (!err)
-        err = lock_range(fd, mark, dir_path, name, locked_by);
+        err = lock_range(fd, dir_fd, mark, dir_path, name, locked_by);
     return err ? err : lock_dir(dir_fd, true, dir_path, locked_by);
 }
 
@@ -216,6 +226,8 @@ void kvi_os_posix_unlock(int fd, int dir_fd)
     unlock_all(dir_fd);
     unlock_all(fd);
     (void)kvi_os_fork_close(fd);
+    if (has_flock(dir_fd))
+        (void)flock(dir_fd, LOCK_UN);
 }
 
 #endif

@@ -31,6 +31,8 @@ static int give(int fd, int dir_fd, const char *name, const struct stat *owner)
         return errno;
     if (faccessat(dir_fd, name, R_OK | W_OK, AT_EACCESS) == 0 || errno != EACCES)
         return 0;
+    if (faccessat(AT_FDCWD, "/", F_OK, AT_EACCESS) < 0) /* the call itself is refused */
+        return 0;
     KVI_OS_RETRY(rc, fchown(fd, 0, (gid_t)-1));
     return EACCES;
 }

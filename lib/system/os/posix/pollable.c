@@ -1,7 +1,7 @@
 /*
  * A descriptor to poll; see the header for the contract.
  *
- * On Linux it is an eventfd, which serves both ends. Elsewhere it is a pipe.
+ * On Linux it is an eventfd, which serves both ends. Elsewhere, or if it is refused, it is a pipe.
  */
 #include "system/base/posix/extensions.h"
 
@@ -20,24 +20,11 @@
 #include "system/os/cancel.h"
 #include "system/os/posix/errno_text.h"
 #include "system/os/posix/fork_handlers.h"
+#include "system/os/posix/refusal.h"
 #include "system/os/posix/standard_descriptors.h"
 
 /* What each call reads or writes. An eventfd requires 8 bytes, and adds up the numbers. */
 typedef uint64_t unit;
-
-#if KVI_LINUX
-
-static int open_pair(int *fd, int *tx_fd)
-{
-    int both = KVI_OS_NEW_FD(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
-
-    if (both < 0)
-        return errno;
-    *fd = *tx_fd = both;
-    return 0;
-}
-
-#else
 
 static bool prepare(int fd)
 {
@@ -51,6 +38,15 @@ static int open_pair(int *fd, int *tx_fd)
 {
     int ends[2];
 
+#if KVI_LINUX
+    ends[0] = KVI_OS_NEW_FD(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
+    if (ends[0] >= 0) {
+        *fd = *tx_fd = ends[0];
+        return 0;
+    }
+    if (!kvi_os_is_refusal(errno))
+        return errno;
+#endif
     kvi_os_descriptors_fill_standard();
     if (pipe(ends) != 0)
         return errno;
@@ -67,8 +63,6 @@ static int open_pair(int *fd, int *tx_fd)
     *tx_fd = ends[1];
     return 0;
 }
-
-#endif
 
 int kvi_os_pollable_open(int *fd, int *tx_fd)
 {

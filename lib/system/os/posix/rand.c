@@ -6,6 +6,7 @@
 #include "system/os/rand.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <unistd.h>
 #ifdef __APPLE__
 #include <sys/random.h>
@@ -14,9 +15,23 @@
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 #include "system/os/posix/errno_text.h"
+#include "system/os/posix/refusal.h"
+#include "system/os/posix/standard_descriptors.h"
 
 /* The most bytes that getentropy() returns in one call. */
 #define RAND_CHUNK 256
+
+/* Returns 0 or an errno. The device never shortens a read of at most RAND_CHUNK bytes. */
+static int read_device(void *out, size_t len)
+{
+    int fd = KVI_OS_NEW_FD(open("/dev/urandom", O_RDONLY | O_CLOEXEC));
+    ssize_t got = fd < 0 ? -1 : read(fd, out, len);
+    int errnum = got < 0 ? errno : (size_t)got < len ? EIO : 0;
+
+    if (fd >= 0)
+        (void)close(fd);
+    return errnum;
+}
 
 static int real_fill(kvi_os_rand *r, void *buf, size_t len)
 {
@@ -27,12 +42,14 @@ static int real_fill(kvi_os_rand *r, void *buf, size_t len)
     while (len > 0) {
         size_t n = kvi_min_size(len, RAND_CHUNK);
         int cancel = kvi_os_cancel_defer(); /* in some C libraries this is a cancellation point */
-        int rc = getentropy(out, n);
+        int errnum = getentropy(out, n) != 0 ? errno : 0;
 
+        if (kvi_os_is_refusal(errnum))
+            errnum = read_device(out, n);
         kvi_os_cancel_restore(cancel);
-        if (rc != 0)
+        if (errnum)
             return kvi_error_set(KV_EIO, "cannot get random bytes from the operating system: %s",
-                                 kvi_os_errno_format(errno, &cause));
+                                 kvi_os_errno_format(errnum, &cause));
         out += n;
         len -= n;
     }
