@@ -104,8 +104,10 @@ static int ask(const kv *db, asking *x, enum kvi_plan_request_kind what, const k
 /* --- arguments -------------------------------------------------------------------------------- */
 
 /* Replaces *given by a converted copy in own if it comes from an older program. */
+/* Begins each public call of this file, and is its cancellation point. */
 static int check(const kv *db, const kv_op **given, kv_op *own)
 {
+    kvi_os_cancel_point();
     *given = KVI_CURRENT_STRUCT(*given, own);
     return kvi_api_check_cluster_call(db, *given, "changes of the ring");
 }
@@ -288,7 +290,6 @@ int kv_ring_redundancy(kv *db, const kv_ring_change *changes, size_t change_coun
     kv_op own_op;
     int err = check(db, &op, &own_op);
 
-    kvi_os_cancel_point();
     if (!err && change_count > KV_RING_CHANGES_MAX)
         err = kvi_error_set(KV_EINVAL, "change_count is %zu; it must be at most %u", change_count,
                             KV_RING_CHANGES_MAX);

@@ -93,10 +93,11 @@ int kv_delete_range(kv *db, const kv_range *range, const kv_op *op, kv_result *r
     kv_result own_result, *r = kvi_api_result_current(result, &own_result);
     kv_range own_range;
     kv_op own_op;
-    int err =
-        delete_today(db, KVI_CURRENT_STRUCT(range, &own_range), KVI_CURRENT_STRUCT(op, &own_op), r);
+    int err;
 
     kvi_os_cancel_point();
+    err =
+        delete_today(db, KVI_CURRENT_STRUCT(range, &own_range), KVI_CURRENT_STRUCT(op, &own_op), r);
     kvi_struct_copy_out(result, r);
     return err;
 }

@@ -14,6 +14,7 @@
 #include "api/txn_state.h"
 #include "system/base/error.h"
 #include "system/base/recycler.h"
+#include "system/os/cancel.h"
 #include "system/os/descriptors.h"
 
 /** The directory name of a store in memory. Never visible. */
@@ -328,6 +329,7 @@ int kv_open(const char *path, const kv_options *options, kv **out)
     kvi_os_env env;
     int err = kvi_api_check_not_null(out, "out");
 
+    kvi_os_cancel_point();
     if (!err)
         err = kvi_api_options_resolve(path, options, &set);
     if (!err)

@@ -339,6 +339,7 @@ int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out)
     kv_policy own;
     int err;
 
+    kvi_os_cancel_point();
     policy = KVI_CURRENT_STRUCT(policy, &own);
     err = check_name(db, name);
     if (!err)
