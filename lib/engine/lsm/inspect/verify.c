@@ -2,8 +2,8 @@
  * Verification: reads everything on disk to find corruption.
  *
  * 1. The version being checked is held until the end, so none of its tables is deleted meanwhile.
- * 2. The manifest is read under its lock, so no thread appends to it. Tables are read without a
- *    lock.
+ * 2. Files are read without a lock, so that a slow read delays no flush. A manifest that is written
+ *    meanwhile may look damaged, and is then read again.
  * 3. Logs are not read: the current one changes meanwhile, and everything in the others is in
  *    tables. Opening a store checks them.
  */
@@ -14,6 +14,9 @@
 #include "engine/manifest/file_names.h"
 #include "engine/sstable/table_verify.h"
 #include "system/base/check.h"
+
+/* Reads of a manifest that changes each time. The last one holds its lock, and so decides. */
+#define MANIFEST_READS_MAX 16u
 
 typedef struct kvi_lsm_verification {
     kvi_lsm *l;
@@ -47,28 +50,54 @@ static bool same_tables(const kvi_version *a, const kvi_version *b)
     return kvi_range_tombstones_eq(a->ranges, b->ranges);
 }
 
-/* Checks CURRENT and the manifest as the next session will find them. Requires `manifest_lock`. */
-static int check_manifest(verify *v)
+/* Changes with every write to the manifest. */
+typedef struct position {
+    uint64_t file_no, end;
+    int broken;
+} position;
+
+/* Requires `manifest_lock`. */
+static position position_of(const kvi_lsm *l)
+{
+    return (position){l->manifest.journal.file_no, l->manifest.end, l->manifest.broken};
+}
+
+/* Checks CURRENT and the manifest as the next session will find them. Returns KVI_AGAIN if a write
+ * may have made them look damaged. Requires `manifest_lock`; unlocks: releases it while reading. */
+static int check_manifest(verify *v, bool unlocks)
 {
     kvi_lsm *l = v->l;
+    position before = position_of(l), after;
     kvi_manifest_state state;
-    int err = kvi_manifest_load(l->mem, l->dir, l->store.crypt, free_loaded, l, &state);
+    bool changed, matches;
+    int err;
 
+    if (unlocks)
+        kvi_os_mutex_unlock(&l->manifest_lock);
+    err = kvi_manifest_load(l->mem, l->dir, l->store.crypt, free_loaded, l, &state);
+    if (unlocks)
+        kvi_os_mutex_lock(&l->manifest_lock);
+    after = position_of(l);
+    changed =
+        after.file_no != before.file_no || after.end != before.end || after.broken != before.broken;
     if (err == KV_ENOENT)
         err = kvi_error_set(KV_ECORRUPT, "%s is missing", KVI_FILE_NAME_CURRENT);
     if (err == KV_EKEY || err == KV_ENOTSUP)
         err = kvi_error_set(KV_ECORRUPT, "%s does not match the key of the open store",
                             KVI_FILE_NAME_CURRENT);
     if (err)
-        return err;
-    /* A broken manifest may or may not have the last edit: see manifest/manifest.h. */
-    if (memcmp(state.store.id, l->store.id, sizeof state.store.id) != 0 ||
-        (!l->manifest.broken && !l->ephemeral && !same_tables(state.version, v->version)))
+        return err == KV_ECORRUPT && changed ? KVI_AGAIN : err;
+    /* After a write, the manifest may have any state from that of the version on. A broken manifest
+     * may or may not have the last edit: see manifest/manifest.h. */
+    matches =
+        after.broken || l->ephemeral ||
+        (changed ? state.flushed_seq >= v->flushed_seq : same_tables(state.version, v->version));
+    if (!matches || memcmp(state.store.id, l->store.id, sizeof state.store.id) != 0)
         err = kvi_error_set(KV_ECORRUPT,
                             "%s and its manifest do not match the tables of the open store",
                             KVI_FILE_NAME_CURRENT);
     kvi_version_unref(state.version);
-    return err;
+    return err && changed ? KVI_AGAIN : err;
 }
 
 /* Returns whether a step that ended with err should be repeated: it lacked a file descriptor, and
@@ -81,6 +110,7 @@ static bool again(verify *v, int err)
 /* Takes the version, and compares it with the manifest on disk. */
 static int begin(verify *v)
 {
+    unsigned reads = 0;
     int err;
 
     do {
@@ -88,9 +118,10 @@ static int begin(verify *v)
         kvi_os_mutex_lock(&v->l->manifest_lock);
         v->version = kvi_lsm_version_current(v->l);
         v->flushed_seq = atomic_load(&v->l->flushed_seq);
-        err = kvi_sst_verify_result_add(&v->found, check_manifest(v));
+        err = check_manifest(v, ++reads < MANIFEST_READS_MAX);
         kvi_os_mutex_unlock(&v->l->manifest_lock);
-    } while (again(v, err));
+    } while (err == KVI_AGAIN || again(v, err));
+    err = kvi_sst_verify_result_add(&v->found, err);
     if (v->found.problems > 0)
         kvi_os_log(&v->l->env, KV_LOG_ERROR, "manifest-damaged",
                    kvi_log_text("error", v->found.first));

@@ -218,6 +218,54 @@ VERIFY_TEST(runs_beside_writers)
     expect_good();
 }
 
+static const struct kvi_os_dir_ops *real_dir_ops;
+static struct kvi_os_dir_ops flushing_ops;
+static unsigned flushes_left;
+static bool is_flushing;
+
+/* Flushes between the read of CURRENT and that of the manifest, as other threads do during a slow
+ * read. That would deadlock if the verification held the manifest's lock. */
+static int open_after_flush(kvi_os_dir *d, const char *name, enum kvi_os_open how,
+                            kvi_os_file **out)
+{
+    uint64_t number;
+
+    if (how == KVI_OS_READ && kvi_file_name_parse(name, &number) == KVI_FILE_NAME_IS_MANIFEST &&
+        flushes_left > 0 && !is_flushing) {
+        is_flushing = true;
+        fill(100, flushes_left--);
+        OK(engine_flush(&e));
+        engine_idle(&e);
+        is_flushing = false;
+    }
+    return real_dir_ops->open(d, name, how, out);
+}
+
+VERIFY_TEST(flushes_go_on_while_the_manifest_is_read)
+{
+    uint64_t manifest;
+    kvi_file_name name;
+
+    fill_levels();
+    real_dir_ops = e.l->dir->ops;
+    flushing_ops = *real_dir_ops;
+    flushing_ops.open = open_after_flush;
+    e.l->dir->ops = &flushing_ops;
+    manifest = engine_manifest(&e);
+    for (unsigned i = 0; engine_manifest(&e) == manifest; i++) { /* appends, and then a roll */
+        cr_assert_lt(i, 1000);
+        flushes_left = 1;
+        OK(verify());
+        cr_assert_eq(flushes_left, 0);
+    }
+    e.l->shape.manifest_bytes = UINT32_MAX; /* a roll would repair the damage */
+    kvi_file_name_manifest(name, engine_manifest(&e));
+    flip(name, KVI_JOURNAL_HEADER_LEN + KVI_JOURNAL_RECORD_HEADER + 2);
+    flushes_left = 3;
+    expect_bad(1, 0, "MANIFEST");
+    e.l->dir->ops = real_dir_ops;
+}
+
 VERIFY_TEST(read_error_is_a_problem)
 {
     kvi_sim_fs_faults faults = {.fail_call = KVI_SIM_CALL_READ, .fail_with = KV_EIO};
