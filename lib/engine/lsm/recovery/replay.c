@@ -11,6 +11,11 @@
 #define FIRST_BYTES ((size_t)256 << 10) /* size of the first memtable */
 #define OWN_BYTES   ((size_t)64 << 10)  /* read-only: for the few writes that are allowed (lsm.h) */
 
+/* A budget of this many times kvi_lsm_replay.need is enough. It holds two memtables of that size
+ * with their indexes, and the buffers that write one of them to a table. */
+#define NEED_FACTOR 4u
+#define MIB_SHIFT   20
+
 static bool compaction_is_behind(const kvi_lsm_replay *r)
 {
     return r->version->level[0].count >= r->lsm->shape.level0_compact;
@@ -134,19 +139,12 @@ static int make_space_reading(kvi_lsm_replay *r, size_t need)
 {
     const kvi_lsm *l = r->lsm;
     size_t capacity = kvi_max_size(l->shape.memtable_bytes, need);
-    int result = KV_ENOMEM;
 
     if (r->last_seq == r->flushed) /* the first record is too large for the first memtable */
-        result = replace_empty(r, capacity);
-    else if (r->full_count + 1 < KVI_LSM_FULL_MAX) /* the last place is for the current one */
-        result = set_aside(r, capacity);
-    if (result != KV_ENOMEM)
-        return result;
-    return kvi_error_set(
-        KV_ENOMEM,
-        "the writes in the log exceed the memory budget of %zu bytes, and a store that is open "
-        "read-only cannot flush them; open it for writing, or raise kv_options.memory",
-        l->budget->limit);
+        return replace_empty(r, capacity);
+    if (r->full_count + 1 < KVI_LSM_FULL_MAX) /* the last place is for the current one */
+        return set_aside(r, capacity);
+    return kvi_error_set(KV_ENOMEM, "the log needs too many memtables; raise kv_options.memory");
 }
 
 /** Creates a memtable with space for need bytes. */
@@ -261,7 +259,10 @@ static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bo
             "a log record with sequence numbers %llu to %llu follows sequence number %llu",
             (unsigned long long)first, (unsigned long long)last, (unsigned long long)r->last_seq);
     result = measure_ops(record->payload, record->count, &need);
-    if (result == KV_OK && !kvi_memtable_claim(r->memtable, need)) {
+    if (result != KV_OK)
+        return result;
+    r->need = r->lsm->read_only ? r->need + need : kvi_max_u64(r->need, need);
+    if (!r->exceeds_budget && !kvi_memtable_claim(r->memtable, need)) {
         kvi_memtable_batch_end(&r->batch, r->memtable);
         result = make_space(r, need);
         if (result == KV_OK) {
@@ -269,8 +270,12 @@ static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bo
 
             KVI_ASSERT(claimed); /* the new memtable was created with enough space */
         }
+        /* With a larger budget, only the allocator can have failed. */
+        r->exceeds_budget = result == KV_ENOMEM && r->need * NEED_FACTOR > r->lsm->budget->limit;
     }
-    if (result == KV_OK)
+    if (r->exceeds_budget)
+        result = KV_OK;
+    else if (result == KV_OK)
         result = insert_record(r, record);
     if (result == KV_OK)
         r->last_seq = last;
@@ -446,6 +451,18 @@ static int add_own_memtable(kvi_lsm_replay *r)
     return result == KV_ENOMEM ? KV_OK : result;
 }
 
+static int budget_error(const kvi_lsm_replay *r)
+{
+    return kvi_error_set(KV_ENOMEM,
+                         "the writes in the log exceed the memory budget of %zu bytes%s raise "
+                         "kv_options.memory to %llu MiB",
+                         r->lsm->budget->limit,
+                         r->lsm->read_only ? ", and a store that is open read-only cannot flush "
+                                             "them; open it for writing, or"
+                                           : ";",
+                         (unsigned long long)(r->need * NEED_FACTOR >> MIB_SHIFT) + 1);
+}
+
 int kvi_lsm_replay_run(kvi_lsm_replay *r)
 {
     unsigned logs = 0;
@@ -464,6 +481,8 @@ int kvi_lsm_replay_run(kvi_lsm_replay *r)
     }
     kvi_memtable_batch_end(&r->batch, r->memtable);
     drop_idle(r);
+    if (result == KV_OK && r->exceeds_budget)
+        return budget_error(r);
     if (result == KV_OK)
         result = r->lsm->read_only ? add_own_memtable(r) : flush_soon(r);
     return result;

@@ -18,6 +18,8 @@
  * 5. The log is continued in the newest segment with data that is needed. If there is none, it
  *    continues in the newest segment that has a record or was finished, because the name of that
  *    one is on disk.
+ * 6. If a record does not fit into the budget, the rest of the log is only measured, so that the
+ *    error can name a budget that is enough for all of it.
  */
 #ifndef KVI_LSM_REPLAY_H
 #define KVI_LSM_REPLAY_H
@@ -51,6 +53,9 @@ typedef struct kvi_lsm_replay {
     uint64_t last_with_records; /* the same among those with a record before any gap */
     /* A session may have written to that newest log, or to a later one, since it was finished. */
     bool last_log_continued;
+    /* Bytes that must be in memory at once: of the largest record, or of all if read-only. */
+    uint64_t need;
+    bool exceeds_budget; /* (6) */
 } kvi_lsm_replay;
 
 /** Prepares the replay of the logs among files that the manifest's state needs. files outlives r.

@@ -5,6 +5,8 @@
  * Each seed draws a budget and a kind of write. The writer's background jobs run only when it has
  * to wait, so its log is as long as it can be. After each sync, a reader opens a copy of the disk
  * as the end of the process would leave it.
+ *
+ * If a budget is too small for a log, the error of a reader or a writer names one that is enough.
  */
 #include <stdlib.h>
 
@@ -196,4 +198,60 @@ Test(api_read_only_budget, a_reader_may_keep_more_memtables_than_a_writer)
     cr_assert_eq(kv_iter_next(it, &e), KV_ENOTFOUND);
     kv_iter_close(it);
     kvt_store_end(&t);
+}
+
+/** Leaves a log with batches of these sizes in KiB, which end with 0, and with a put after each. */
+static void write_batches(const unsigned *kib)
+{
+    options = (kv_options)KV_OPTIONS_INIT;
+    options.memory = (size_t)256 << 20;
+    options.durability = KV_OS;
+    bytes = calloc(1, 1024);
+    cr_assert_not_null(bytes);
+    kvi_rng_init(&rng, 1);
+    kvt_store_start(&t, &options);
+    for (; *kib > 0; kib++) {
+        (void)commit_batch(*kib, 1024);
+        (void)put(1);
+    }
+    kvt_put(t.db, FIRST, "value");
+    OK(kv_close(t.db));
+    free(bytes);
+}
+
+static void check_named_budget(const unsigned *kib, uint32_t flags)
+{
+    static const char advice[] = "raise kv_options.memory to ";
+    uint64_t before, after;
+
+    write_batches(kib);
+    options.flags = flags;
+    options.memory = (size_t)4 << 20;
+    OK(kvi_sim_fs_hash(t.env.fs, &before));
+    kvi_sim_env_restart(&t.env);
+    FAILS(kvi_api_open("store", &options, &t.env.os, NULL, &t.db), KV_ENOMEM, advice);
+    options.memory = (size_t)strtoul(strstr(kv_error_detail(), advice) + strlen(advice), NULL, 10)
+                     << 20;
+    OK(kvi_sim_fs_hash(t.env.fs, &after));
+    cr_assert_eq(before, after, "the failed attempt has changed the store");
+    cr_assert_lt(options.memory, (size_t)128 << 20);
+    kvi_sim_env_restart(&t.env);
+    OK(kvi_api_open("store", &options, &t.env.os, NULL, &t.db));
+    cr_assert(kvt_has(t.db, FIRST, "value"));
+    if (!flags) {
+        kvt_put(t.db, "later", "value");
+        OK(kv_flush(t.db));
+    }
+    kvt_store_end(&t);
+}
+
+Test(api_read_only_budget, the_budget_that_an_error_names_is_enough)
+{
+    static const unsigned logs[][7] = {
+        {5000}, {4200, 4200, 4200, 4200, 4200}, {400, 400, 400, 400, 4200, 17000}};
+
+    for (size_t i = 0; i < sizeof logs / sizeof logs[0]; i++) {
+        check_named_budget(logs[i], 0);
+        check_named_budget(logs[i], KV_READ_ONLY);
+    }
 }
