@@ -16,7 +16,7 @@
  *    expires. A write or the timer moves it to watches.ready. If its watch cannot read, it waits on
  *    watches.retrying instead.
  * 4. A request is *served* from when the runner takes it until it is parked again or delivered. The
- *    number of these is limited, because each may hold a value.
+ *    number of these is limited, and so are the bytes of the values that they hold.
  */
 #ifndef KVI_API_ORDERED_WATCH_H
 #define KVI_API_ORDERED_WATCH_H

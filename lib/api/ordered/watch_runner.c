@@ -16,6 +16,18 @@ static kvi_api_ordered_watch *side_of(const kvi_api_submitted *call)
     return call->watch->side;
 }
 
+static size_t value_bytes(const kvi_api_submitted *call)
+{
+    return call->ordered.result.count > 0 ? call->ordered.result.values[0].len : 0;
+}
+
+/** Requires calls.lock. */
+static bool may_serve_more(const kvi_api_store *s)
+{
+    return s->watches.served < WATCHES_SERVED_MAX &&
+           s->watches.served_bytes < s->budget.limit / KVI_API_WATCHES_SERVED_DIVISOR;
+}
+
 bool kvi_api_watch_runner_begin(kvi_api_submitted *call)
 {
     kvi_api_watches *ws = &call->space.store->watches;
@@ -42,8 +54,9 @@ void kvi_api_watch_runner_deliver(kvi_api_submitted *call)
     bool wake;
 
     kvi_os_mutex_lock(&s->calls.lock);
-    wake = ow->served && s->watches.served == WATCHES_SERVED_MAX;
+    wake = ow->served && !may_serve_more(s);
     s->watches.served -= ow->served;
+    s->watches.served_bytes -= value_bytes(call);
     ow->served = false;
     atomic_fetch_sub(&s->watches.requests, 1);
     kvi_os_mutex_unlock(&s->calls.lock);
@@ -92,9 +105,9 @@ static void fire_timers(kvi_api_store *s)
         make_ready(ws, call_of(ws->retrying.next));
 }
 
-static bool can_serve(const kvi_api_watches *ws)
+static bool can_serve(const kvi_api_store *s)
 {
-    return !kvi_list_empty(&ws->ready) && ws->served < WATCHES_SERVED_MAX;
+    return !kvi_list_empty(&s->watches.ready) && may_serve_more(s);
 }
 
 int64_t kvi_api_watch_runner_deadline(kvi_api_store *s)
@@ -102,7 +115,7 @@ int64_t kvi_api_watch_runner_deadline(kvi_api_store *s)
     uint64_t ns;
 
     kvi_os_mutex_lock(&s->calls.lock);
-    ns = can_serve(&s->watches) ? 0 : kvi_min_u64(until_expiry(s), until_retry(s));
+    ns = can_serve(s) ? 0 : kvi_min_u64(until_expiry(s), until_retry(s));
     kvi_os_mutex_unlock(&s->calls.lock);
     return ns == UINT64_MAX ? -1 : (int64_t)ns;
 }
@@ -116,7 +129,7 @@ static kvi_api_submitted *take_ready(kvi_api_store *s)
 
     kvi_os_mutex_lock(&s->calls.lock);
     fire_timers(s);
-    if (can_serve(ws)) {
+    if (can_serve(s)) {
         call = call_of(ws->ready.next);
         kvi_list_remove(&call->link);
         kvi_heap_remove(&ws->expiries, &side_of(call)->expiry);
@@ -176,6 +189,9 @@ static void serve(kvi_api_store *s, kvi_api_submitted *call)
             return;
         err = kvi_error_set(KV_ECANCELED, "canceled by kv_cancel()");
     }
+    kvi_os_mutex_lock(&s->calls.lock);
+    s->watches.served_bytes += value_bytes(call);
+    kvi_os_mutex_unlock(&s->calls.lock);
     kvi_api_submitted_end_ordered(call, err);
 }
 

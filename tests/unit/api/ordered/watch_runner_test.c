@@ -309,6 +309,37 @@ static void close_and_submit(void *user, uint64_t ticket, int err, const kv_resu
     h.watch = NULL;
 }
 
+static void count_event(void *user, uint64_t ticket, int err, const kv_result *r)
+{
+    (void)ticket;
+    cr_assert(err == KV_OK && r->event == KV_EVENT_VALUE);
+    ++*(unsigned *)user;
+}
+
+Test(api_watch_runner, the_values_of_many_events_keep_the_budget)
+{
+    static const char value[200000];
+    kv_options o = KV_OPTIONS_INIT;
+    kv_watch *watches[100];
+    unsigned events = 0;
+
+    o.mode = KV_STEPPED;
+    o.memory = (size_t)4 << 20;
+    kvt_store_start(&t, &o);
+    OK(kv_put(t.db, "k", 1, value, sizeof value, NULL, NULL));
+    for (size_t i = 0; i < 100; i++) {
+        watches[i] = kvt_watch(t.db, "k", 0);
+        OK(kvt_submit_watch(t.db, watches[i], count_event, &events, NULL));
+    }
+    t.env.alloc.peak = 0;
+    settle();
+    cr_assert_eq(events, 100);
+    cr_assert_leq(t.env.alloc.peak, o.memory);
+    for (size_t i = 0; i < 100; i++)
+        kv_watch_close(watches[i]);
+    kvt_store_end(&t);
+}
+
 Test(api_watch_runner, a_closed_watch_cancels_a_request_without_memory, .init = begin, .fini = end)
 {
     int err = KV_OK;
