@@ -43,6 +43,14 @@ typedef struct kvi_api_placed_iter_ops {
 /** Returns the iterator behind one of a cluster node. Defined in iter.c. */
 const kvi_api_placed_iter *kvi_api_placed_iter_of(const kv_iter *iter);
 
+/** Replaces the requests that have ended, for a call that has more than it may run at once. */
+typedef struct kvi_api_refill {
+    /* Completes q, on the caller's thread. Returns true if q is now the next request. */
+    bool (*ended)(struct kvi_api_refill *self, kvi_request *q);
+    bool more;    /* there is a next request */
+    bool discard; /* the requests are gets, of which only the codes are needed */
+} kvi_api_refill;
+
 typedef struct kvi_api_layout {
     /* Opens the layer above the engine, and makes s->root the handle of the default keyspace. */
     int (*open)(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits);
@@ -86,7 +94,7 @@ typedef struct kvi_api_layout {
     void (*request_init)(kvi_request *q, const kv *db, const kvi_api_key_op *ask,
                          const kv_result *result);
     void (*request_deinit)(kvi_request *q);
-    void (*request_run_all)(kvi_api_store *s, kvi_request *q, size_t count);
+    void (*request_run_all)(kvi_api_store *s, kvi_request *q, size_t count, kvi_api_refill *refill);
     int (*request_code)(const kvi_request *q);
     int (*fill_result)(const kv *db, const kvi_api_key_op *ask, kvi_request *q, kv_result *result);
     void (*fill_acks)(const kvi_request *q, kv_result *result);

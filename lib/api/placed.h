@@ -96,13 +96,19 @@ int kvi_api_request_code(const kvi_request *q) KVI_NODISCARD;
 /** Fills in how many replicas a write has reached, whether it succeeded or not. result may be
  *  NULL. */
 void kvi_api_placed_fill_acks(const kvi_request *q, kv_result *result);
+/** Frees the values of a get that has ended, and keeps only their number, from which its code
+ *  follows. Returns false if it has to keep them, as for the merge callback. */
+bool kvi_api_placed_discard(const kvi_api_store *s, kvi_request *q);
 
 /* --- running requests (placed_op.c) ----------------------------------------------------------- */
 
 /** Passes the request to the coordinator and waits until it has ended. */
 void kvi_api_request_run(kvi_api_store *s, kvi_request *q);
-/** Runs count requests concurrently, and waits for all of them. count is not 0. */
-void kvi_api_request_run_all(kvi_api_store *s, kvi_request *q, size_t count);
+struct kvi_api_refill;
+/** Runs count requests concurrently, and waits for all of them. count is not 0. If refill is not
+ *  NULL, also runs the requests that it makes (layout.h), whose timeouts count from this call. */
+void kvi_api_request_run_all(kvi_api_store *s, kvi_request *q, size_t count,
+                             struct kvi_api_refill *refill);
 
 /** Runs a call on one key whose arguments have been checked. result may be NULL,
  *  and is filled in every case. */

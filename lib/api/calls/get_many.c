@@ -1,11 +1,15 @@
 /*
  * kv_get_many(): several gets in one call.
  *
- * 1. The keys are copied before anything is read, because ordered stores need physical keys, and
- *    because a key may point into a result that is filled before that key is read.
- * 2. All memory allocated here is freed at the end of the call.
- * 3. Ordered: the old values of all results are released before the first read, so that old and new
- *    values are never in memory together. No result is filled until all keys have been read.
+ * 1. Only a window of the keys is in progress at a time, so that the memory of the call does not
+ *    grow with their number. A value for which the caller has no result is released at once.
+ * 2. If there are results, all keys are copied before anything is read, because a key may point
+ *    into a result that is filled before that key is read.
+ * 3. Ordered: all windows read one view at one sequence, and judge expiry by one time. The old
+ *    values of all results are released before the first read, so that old and new values are never
+ *    in memory together.
+ * 4. Placed: whenever the request of a key has ended, the next key takes its place. So a slow key
+ *    delays no other.
  */
 #include <stdio.h>
 
@@ -14,9 +18,13 @@
 #include "api/layout.h"
 #include "api/result.h"
 #include "api/txn/txn_op.h"
+#include "engine/lsm/view.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
+
+/* A window takes this part of the budget. That is more requests than a node admits at once. */
+#define WINDOW_DIVISOR 32u
 
 typedef struct many {
     kv *db;
@@ -24,10 +32,11 @@ typedef struct many {
     size_t count;
     const kv_op *op;
     kv_result *results; /* NULL: the caller wants the codes only */
-    int *codes;         /* the caller's, or allocated here */
-    kvi_slice *keys;    /* copies; physical keys if the store is ordered */
-    bool failed;
-    char detail[KVI_ERROR_DETAIL_MAX]; /* of the first key that failed */
+    int *codes;         /* NULL: the caller wants the results only */
+    kvi_slice *keys;    /* NULL, or the copies of all keys (2) */
+    int failed;         /* the code of the first key that failed, or KV_OK */
+    size_t failed_at;
+    char detail[KVI_ERROR_DETAIL_MAX]; /* of that key */
 } many;
 
 static bool is_answer(int err)
@@ -41,36 +50,69 @@ static void end_one(many *m, size_t i, int err)
 {
     kvi_api_store *s = m->db->store;
 
-    m->codes[i] = err;
+    if (m->codes)
+        m->codes[i] = err;
     if (!s->placed)
         kvi_api_count_get(kvi_api_own_shard(&s->counters), err);
     kvi_api_latency_end(s, KVI_API_TIME_GET, KVI_API_UNTIMED, err);
-    if (KVI_LIKELY(is_answer(err)) || m->failed)
+    if (KVI_LIKELY(is_answer(err)) || (m->failed && m->failed_at < i))
         return;
-    m->failed = true;
+    m->failed = err;
+    m->failed_at = i;
     (void)snprintf(m->detail, sizeof m->detail, "%s", kvi_error_detail());
+}
+
+static int no_memory(const many *m)
+{
+    return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %zu values", m->count);
+}
+
+/* Returns physical copies of count keys in one block, or NULL. */
+static kvi_slice *copy_keys(const kv *db, const kv_slice *asked, size_t count)
+{
+    uint64_t bytes = count * (sizeof(kvi_slice) + db->prefix_len);
+    kvi_slice *keys = NULL;
+    uint8_t *at;
+
+    for (size_t i = 0; i < count; i++)
+        bytes += asked[i].len;
+    if (bytes <= PTRDIFF_MAX) /* it may not: the same long key can occur many times */
+        keys = kvi_mem_alloc(db->store->env.mem, (size_t)bytes);
+    if (!keys)
+        return NULL;
+    at = (uint8_t *)(keys + count);
+    for (size_t i = 0; i < count; i++) {
+        keys[i] = kvi_slice_of(at, db->prefix_len + asked[i].len);
+        memcpy(at, db->prefix, db->prefix_len);
+        memcpy(at + db->prefix_len, asked[i].data, asked[i].len);
+        at += keys[i].len;
+    }
+    return keys;
 }
 
 /* --- ordered ------------------------------------------------------------------------------ */
 
 #define NOTHING_EXPIRES INT64_MIN
 
-/* Drops expired values. Reads the clock once for all keys, and only if one of them can expire. */
-static void expire(const many *m, kvi_lsm_read *reads)
-{
-    int64_t now_ms = NOTHING_EXPIRES;
+/* The state of the store that all windows read (3). */
+typedef struct moment {
+    kvi_lsm_view *view; /* referenced; NULL unless there are several windows */
+    uint64_t seq;
+    int64_t now_ms; /* read only if a value can expire, and so after the view was taken */
+} moment;
 
-    for (size_t i = 0; i < m->count; i++) {
-        if (reads[i].err || KVI_LIKELY(reads[i].value.expires_ms == 0))
-            continue;
-        if (now_ms == NOTHING_EXPIRES)
-            now_ms = kvi_os_wall_ms(m->db->store->env.clock);
-        if (reads[i].value.expires_ms > now_ms)
-            continue;
-        kvi_lsm_value_release(&reads[i].value);
-        kvi_lsm_expiry_check(m->db->store->lsm, now_ms);
-        reads[i].err = KV_ENOTFOUND;
-    }
+/* Drops the value if it has expired. */
+static void expire(const kvi_api_store *s, moment *at, kvi_lsm_read *read)
+{
+    if (read->err || KVI_LIKELY(read->value.expires_ms == 0))
+        return;
+    if (at->now_ms == NOTHING_EXPIRES)
+        at->now_ms = kvi_os_wall_ms(s->env.clock);
+    if (read->value.expires_ms > at->now_ms)
+        return;
+    kvi_lsm_value_release(&read->value);
+    kvi_lsm_expiry_check(s->lsm, at->now_ms);
+    read->err = KV_ENOTFOUND;
 }
 
 static void fill_ordered(const many *m, size_t i, const kvi_lsm_read *read)
@@ -88,128 +130,149 @@ static void fill_ordered(const many *m, size_t i, const kvi_lsm_read *read)
         kvi_api_result_set_context(result, m->db, read->key, version);
 }
 
-static int get_ordered(many *m)
+/* Reads count keys, beginning with key number `first`. keys: their physical copies. */
+static int read_window(many *m, moment *at, size_t first, const kvi_slice *keys, size_t count)
 {
     kvi_api_store *s = m->db->store;
-    uint64_t seq = m->op && m->op->snapshot ? m->op->snapshot->view.seq : KVI_LSM_SEQ_LATEST;
     kv_txn *txn = m->op ? m->op->txn : NULL;
-    int err = txn ? kvi_api_txn_begin_reads(txn, m->keys, m->count, &seq) : KV_OK;
+    int err = txn ? kvi_api_txn_begin_reads(txn, keys, count, &at->seq) : KV_OK;
     kvi_lsm_read *reads;
     kvi_buf unwanted;
 
     if (err)
         return err;
-    reads = kvi_mem_zalloc(s->env.mem, m->count, sizeof *reads);
+    reads = kvi_mem_zalloc(s->env.mem, count, sizeof *reads);
     if (!reads)
-        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %zu values", m->count);
+        return no_memory(m);
     kvi_buf_init(&unwanted, s->env.mem);
-    for (size_t i = 0; i < m->count; i++) {
-        reads[i].key = m->keys[i];
-        reads[i].copy = m->results ? &m->results[i].held->copy : &unwanted;
-        if (m->results)
-            kvi_api_result_clear(&m->results[i]);
+    for (size_t i = 0; i < count; i++) {
+        reads[i].key = keys[i];
+        reads[i].copy = m->results ? &m->results[first + i].held->copy : &unwanted;
+        reads[i].discard = !m->results;
     }
-    kvi_lsm_get_many(s->lsm, seq, NOTHING_EXPIRES, reads, m->count);
-    expire(m, reads);
-    for (size_t i = 0; i < m->count; i++) {
+    kvi_lsm_get_many(s->lsm, count < m->count ? &at->view : NULL, &at->seq, reads, count);
+    for (size_t i = 0; i < count; i++) {
+        expire(s, at, &reads[i]);
         if (txn)
             kvi_api_txn_end_read(txn, &reads[i]);
         if (m->results)
-            fill_ordered(m, i, &reads[i]);
+            fill_ordered(m, first + i, &reads[i]);
         else if (!reads[i].err)
             kvi_lsm_value_release(&reads[i].value);
-        end_one(m, i, reads[i].err);
+        end_one(m, first + i, reads[i].err);
     }
     kvi_buf_deinit(&unwanted);
     kvi_mem_free(s->env.mem, reads);
     return KV_OK;
 }
 
+static int get_ordered(many *m)
+{
+    const kvi_api_store *s = m->db->store;
+    moment at = {NULL, m->op && m->op->snapshot ? m->op->snapshot->view.seq : KVI_LSM_SEQ_LATEST,
+                 NOTHING_EXPIRES};
+    int err = KV_OK;
+
+    for (size_t i = 0; m->results && i < m->count; i++)
+        kvi_api_result_clear(&m->results[i]);
+    for (size_t first = 0, end = 0; !err && first < m->count; first = end) {
+        kvi_slice *keys;
+
+        for (size_t bytes = 0; end < m->count && bytes <= s->budget.limit / WINDOW_DIVISOR; end++)
+            bytes += sizeof(kvi_lsm_read) + sizeof *keys + (m->keys ? 0 : m->asked[end].len);
+        keys = m->keys ? m->keys + first : copy_keys(m->db, m->asked + first, end - first);
+        err = keys ? read_window(m, &at, first, keys, end - first) : no_memory(m);
+        if (!m->keys)
+            kvi_mem_free(s->env.mem, keys);
+    }
+    if (at.view)
+        kvi_lsm_view_unref(at.view);
+    return err;
+}
+
 /* --- placed ------------------------------------------------------------------------------- */
+
+typedef struct window {
+    kvi_api_refill refill;
+    many *m;
+    kvi_request *requests;
+    size_t *key_of;   /* for each request */
+    size_t begun;     /* number of keys */
+    kv_result shared; /* for all keys, if the caller wants no results */
+} window;
 
 static kvi_api_key_op ask_of(const many *m, size_t i)
 {
-    return (kvi_api_key_op){KV_REQUEST_GET, m->keys[i], {NULL, 0}, m->op};
+    return (kvi_api_key_op){KV_REQUEST_GET, m->keys ? m->keys[i] : m->asked[i], {NULL, 0}, m->op};
 }
 
-/* Fills result i. If the caller wants no results, all keys use the shared one. */
-static void fill_placed(many *m, size_t i, kvi_request *q, kv_result *shared)
+static kv_result *result_of(window *w, size_t i)
 {
-    kv_result *result = m->results ? &m->results[i] : shared;
-    kvi_api_key_op ask = ask_of(m, i);
+    return w->m->results ? &w->m->results[i] : &w->shared;
+}
 
-    end_one(m, i, m->db->store->layout->fill_result(m->db, &ask, q, result));
-    m->db->store->layout->request_deinit(q);
+/* Makes q the request for the next key. Returns false if there is none. */
+static bool take_key(window *w, kvi_request *q)
+{
+    kvi_api_key_op ask;
+
+    if (!w->refill.more)
+        return false;
+    ask = ask_of(w->m, w->begun);
+    w->m->db->store->layout->request_init(q, w->m->db, &ask, result_of(w, w->begun));
+    w->key_of[q - w->requests] = w->begun++;
+    w->refill.more = w->begun < w->m->count;
+    return true;
+}
+
+static bool request_ended(kvi_api_refill *refill, kvi_request *q)
+{
+    window *w = KVI_CONTAINER_OF(refill, window, refill);
+    const kvi_api_layout *layout = w->m->db->store->layout;
+    size_t i = w->key_of[q - w->requests];
+    kvi_api_key_op ask = ask_of(w->m, i);
+
+    end_one(w->m, i, layout->fill_result(w->m->db, &ask, q, result_of(w, i)));
+    layout->request_deinit(q);
+    return take_key(w, q);
 }
 
 static int get_placed(many *m)
 {
     kvi_api_store *s = m->db->store;
-    kv_result shared = KV_RESULT_INIT;
-    kvi_request *requests = kvi_mem_alloc(s->env.mem, m->count * sizeof *requests);
-    int err = kvi_api_result_prepare(&shared, s);
+    window w = {.refill = {request_ended, true, !m->results}, .m = m, .shared = KV_RESULT_INIT};
+    size_t each = sizeof *w.requests + sizeof *w.key_of;
+    size_t count = kvi_min_size(m->count, s->budget.limit / WINDOW_DIVISOR / each + 1);
+    int err = kvi_api_result_prepare(&w.shared, s);
 
-    if (!requests && !err)
-        err = kvi_error_set(KV_ENOMEM, "cannot allocate memory for %zu values", m->count);
+    w.requests = kvi_mem_alloc(s->env.mem, count * each);
+    if (!w.requests && !err)
+        err = no_memory(m);
     if (!err) {
-        for (size_t i = 0; i < m->count; i++) {
-            kvi_api_key_op ask = ask_of(m, i);
-
-            s->layout->request_init(&requests[i], m->db, &ask,
-                                    m->results ? &m->results[i] : &shared);
-        }
-        s->layout->request_run_all(s, requests, m->count);
-        for (size_t i = 0; i < m->count; i++)
-            fill_placed(m, i, &requests[i], &shared);
+        w.key_of = (size_t *)(void *)(w.requests + count);
+        for (size_t i = 0; i < count; i++)
+            (void)take_key(&w, &w.requests[i]);
+        s->layout->request_run_all(s, w.requests, count, &w.refill);
     }
-    kv_result_free(&shared);
-    kvi_mem_free(s->env.mem, requests);
+    kv_result_free(&w.shared);
+    kvi_mem_free(s->env.mem, w.requests);
     return err;
 }
 
 /* --- the call ----------------------------------------------------------------------------- */
 
-static int prepare_results(const many *m)
+/* Returns an error only if the call has failed as a whole. */
+static int run(many *m)
 {
     int err = KV_OK;
 
+    if (m->results && !(m->keys = copy_keys(m->db, m->asked, m->count)))
+        return no_memory(m);
     for (size_t i = 0; m->results && !err && i < m->count; i++)
         err = kvi_api_result_prepare(&m->results[i], m->db->store);
-    return err;
-}
-
-/* Allocates one block for the keys and, if the caller passed none, the codes; then reads. */
-static int run(many *m)
-{
-    const kv *db = m->db;
-    uint64_t bytes = m->count * (sizeof *m->keys + sizeof *m->codes + db->prefix_len);
-    uint8_t *block = NULL, *at;
-    int err;
-
-    for (size_t i = 0; i < m->count; i++)
-        bytes += m->asked[i].len;
-    if (bytes <= PTRDIFF_MAX) /* it may not: the same long key can occur many times */
-        block = kvi_mem_alloc(db->store->env.mem, (size_t)bytes);
-    if (!block)
-        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %zu values", m->count);
-    m->keys = (kvi_slice *)(void *)block;
-    at = (uint8_t *)(m->keys + m->count);
-    if (!m->codes)
-        m->codes = (int *)(void *)at;
-    at += m->count * sizeof *m->codes;
-    for (size_t i = 0; i < m->count; i++) {
-        m->keys[i] = kvi_slice_of(at, db->prefix_len + m->asked[i].len);
-        memcpy(at, db->prefix, db->prefix_len);
-        memcpy(at + db->prefix_len, m->asked[i].data, m->asked[i].len);
-        at += m->keys[i].len;
-    }
-    err = prepare_results(m);
     if (!err)
-        err = db->store->placed ? get_placed(m) : get_ordered(m);
-    for (size_t i = 0; !err && m->failed && i < m->count; i++)
-        if (!is_answer(m->codes[i]))
-            err = kvi_error_set(m->codes[i], "%s", m->detail);
-    kvi_mem_free(db->store->env.mem, block);
+        err = m->db->store->placed ? get_placed(m) : get_ordered(m);
+    kvi_mem_free(m->db->store->env.mem, m->keys);
     return err;
 }
 
@@ -237,7 +300,7 @@ static int check(const many *m)
     return err ? err : kvi_api_check_op(m->db, m->op, KVI_API_OP_OF_GET);
 }
 
-/* Fails the whole call before any read: clears all results and sets all codes to err. */
+/* Fails the whole call: clears all results and sets all codes to err. */
 static int refuse(const many *m, kv_result *results, int *codes, int err)
 {
     for (size_t i = 0; i < m->count; i++) {
@@ -264,7 +327,9 @@ static int get_today(kv *db, const kv_slice *keys, size_t count, const kv_op *op
     err = check(&m);
     if (!err && count > 0)
         err = run(&m);
-    return err && !m.failed ? refuse(&m, results, codes, err) : err;
+    if (err)
+        return refuse(&m, results, codes, err);
+    return m.failed ? kvi_error_set(m.failed, "%s", m.detail) : KV_OK;
 }
 
 /* Reads for a program that was compiled with an older kv.h: uses a temporary array of results,

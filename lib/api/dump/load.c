@@ -237,7 +237,7 @@ static int put_some(load *l, size_t from, size_t end)
         layout->request_init(&q[count++], l->space, &ask, NULL);
     }
     if (count > 0)
-        layout->request_run_all(l->db->store, q, count);
+        layout->request_run_all(l->db->store, q, count, NULL);
     for (size_t i = 0; i < count; i++) {
         if (!err)
             err = layout->request_code(&q[i]);

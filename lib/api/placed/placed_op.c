@@ -3,6 +3,7 @@
  */
 #include <stdio.h>
 
+#include "api/layout.h"
 #include "api/object.h"
 #include "api/placed.h"
 #include "api/result.h"
@@ -10,52 +11,114 @@
 
 /* --- blocking requests ------------------------------------------------------------------------ */
 
+/* On the caller's stack. The caller posts owner_call to begin the requests of `due`, and gets those
+ * that have ended in `handed`. It does so again until none is left. */
 typedef struct waited {
     kvi_api_owner_call owner_call;
-    kvi_request *requests;
-    size_t count;
-    size_t left; /* not ended yet; used by the owner thread only */
+    const kvi_api_store *store;
+    const kvi_api_refill *refill;
+    kvi_list due, handed;
+    /* Used by the owner thread only: */
+    kvi_list ended;
+    size_t running;
+    bool posted; /* the caller waits */
+    bool eager;  /* it takes requests that have ended while others still run */
 } waited;
+
+/* w may be invalid afterwards. */
+static void hand_over(waited *w)
+{
+    if (!w->posted || (w->running > 0 && (!w->eager || kvi_list_empty(&w->ended))))
+        return;
+    w->posted = false;
+    kvi_list_move(&w->handed, &w->ended);
+    kvi_api_owner_call_end(&w->owner_call);
+}
 
 static void waited_done(kvi_request *q)
 {
     waited *w = q->user;
 
-    KVI_ASSERT(w->left > 0);
-    if (--w->left == 0)
-        kvi_api_owner_call_end(&w->owner_call);
+    KVI_ASSERT(w->running > 0);
+    w->running--;
+    /* Here, because values would pile up while the caller has no processor. */
+    if (w->refill && w->refill->discard && !kvi_api_placed_discard(w->store, q))
+        w->eager = true;
+    kvi_list_push_back(&w->ended, &q->link);
+    hand_over(w);
 }
 
-/* Starts all requests. w is on the caller's stack and becomes invalid when the last request
- * ends. That may happen inside kvi_node_begin(), so the loop does not use w. */
 static void waited_begin(kvi_post *post, kvi_node *n)
 {
     kvi_api_owner_call *owner_call = KVI_CONTAINER_OF(post, kvi_api_owner_call, post);
-    const waited *w = KVI_CONTAINER_OF(owner_call, waited, owner_call);
-    kvi_request *q = w->requests;
+    waited *w = KVI_CONTAINER_OF(owner_call, waited, owner_call);
 
-    for (size_t count = w->count; count > 0; count--)
-        kvi_node_begin(n, q++);
+    w->eager = w->refill && (w->refill->more || !kvi_list_empty(&w->ended));
+    while (!kvi_list_empty(&w->due)) {
+        kvi_request *q = KVI_LIST_FIRST(&w->due, kvi_request, link);
+
+        kvi_list_remove(&q->link);
+        q->done = waited_done;
+        q->user = w;
+        w->running++;
+        kvi_node_begin(n, q);
+    }
+    w->posted = true; /* only now, because a request may end inside kvi_node_begin() */
+    hand_over(w);
 }
 
-void kvi_api_request_run_all(kvi_api_store *s, kvi_request *q, size_t count)
+/* Subtracts the time that q has waited for its place from its timeout. If that is half of the
+ * timeout, fails q as admission would (jobs/admission.h), and returns false. */
+static bool is_in_time(kvi_request *q, uint64_t waited_ns)
 {
+    if (waited_ns < q->timeout_ns / 2) {
+        q->timeout_ns -= waited_ns;
+        return true;
+    }
+    q->err = KV_EBUSY;
+    (void)snprintf(q->detail, sizeof q->detail,
+                   "cannot send the request in time: it has waited for %llu ms behind others of "
+                   "the same call; ask for fewer keys, or raise the timeout",
+                   (unsigned long long)(waited_ns / KVI_MS_NS));
+    return false;
+}
+
+void kvi_api_request_run_all(kvi_api_store *s, kvi_request *q, size_t count, kvi_api_refill *refill)
+{
+    uint64_t begun_ns = refill ? kvi_os_mono_ns(s->env.clock) : 0;
     waited w;
 
     KVI_ASSERT(count > 0);
-    w.requests = q;
-    w.count = w.left = count;
-    for (size_t i = 0; i < count; i++) {
-        q[i].done = waited_done;
-        q[i].user = &w;
-    }
-    w.owner_call.post = (kvi_post){.run = waited_begin, .for_client = true};
-    kvi_api_owner_call_post(s, &w.owner_call);
+    w.store = s;
+    w.refill = refill;
+    w.running = 0;
+    w.posted = false;
+    kvi_list_init(&w.due);
+    kvi_list_init(&w.handed);
+    kvi_list_init(&w.ended);
+    for (size_t i = 0; i < count; i++)
+        kvi_list_push_back(&w.due, &q[i].link);
+    do {
+        w.owner_call.post = (kvi_post){.run = waited_begin, .for_client = true};
+        kvi_api_owner_call_post(s, &w.owner_call);
+        while (!kvi_list_empty(&w.handed)) {
+            bool again;
+
+            q = KVI_LIST_FIRST(&w.handed, kvi_request, link);
+            kvi_list_remove(&q->link);
+            do
+                again = refill && refill->ended(refill, q);
+            while (again && !is_in_time(q, kvi_os_mono_ns(s->env.clock) - begun_ns));
+            if (again)
+                kvi_list_push_back(&w.due, &q->link);
+            count -= !again;
+        }
+    } while (count > 0);
 }
 
 void kvi_api_request_run(kvi_api_store *s, kvi_request *q)
 {
-    kvi_api_request_run_all(s, q, 1);
+    kvi_api_request_run_all(s, q, 1, NULL);
 }
 
 static int run_into(kv *db, const kvi_api_key_op *ask, kv_result *result)

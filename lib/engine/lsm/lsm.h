@@ -311,14 +311,21 @@ bool kvi_lsm_prefetch(kvi_lsm *l, kvi_slice key, uint64_t seq);
 typedef struct kvi_lsm_read {
     kvi_slice key;
     kvi_buf *copy; /* as in kvi_lsm_get_value(); reads whose value is not needed may share one */
+    bool discard;  /* the value is released as soon as it is read; its seq and expiry remain */
     int err;       /* out: the result that kvi_lsm_get_value() would return */
     kvi_lsm_value value; /* out: the value that it would set */
 } kvi_lsm_read;
 
-/** Reads count keys at one sequence; KVI_LSM_SEQ_LATEST: at one moment during the call. Reads of
- *  several blocks from the disk overlap. Sets this thread's error detail to that of the first key
- *  that failed. */
-void kvi_lsm_get_many(kvi_lsm *l, uint64_t seq, int64_t now_ms, kvi_lsm_read *reads, size_t count);
+struct kvi_lsm_view;
+
+/** Reads count keys at *seq, including expired values. KVI_LSM_SEQ_LATEST: at one moment during
+ *  the call, to which it sets *seq. Reads of several blocks from the disk overlap. Sets this
+ *  thread's error detail to that of the first key that failed.
+ *
+ *  kept may be NULL. Otherwise it lets further calls read the same state: if *kept is NULL, it gets
+ *  a reference to the view (view.h), which the caller releases after the last call. */
+void kvi_lsm_get_many(kvi_lsm *l, struct kvi_lsm_view **kept, uint64_t *seq, kvi_lsm_read *reads,
+                      size_t count);
 
 #define KVI_LSM_OPEN_KEYS_MAX 128u
 

@@ -33,7 +33,6 @@ typedef struct reading {
     kvi_epoch_section section;
     kvi_lsm_view *view;
     uint64_t seq;
-    int64_t now_ms;
     bool has_reference;         /* to the view */
     unsigned reads;             /* in this epoch, including those without a result */
     unsigned idle;              /* for kvi_lsm_tables_may_retry() */
@@ -70,7 +69,7 @@ static bool may_retry(reading *g)
 static bool advance(reading *g, lookup *k, bool may_open)
 {
     kvi_lsm_read *r = k->read;
-    const kvi_lsm_get get = {r->key, g->seq, g->now_ms, !may_open};
+    const kvi_lsm_get get = {r->key, g->seq, INT64_MIN, !may_open};
 
     if (KVI_UNLIKELY(g->reads == EPOCH_READS)) {
         leave_epoch(g);
@@ -81,6 +80,8 @@ static bool advance(reading *g, lookup *k, bool may_open)
         r->err =
             kvi_lsm_get_from(g->l, g->view, g->section, &get, &k->progress, r->copy, &r->value);
     while (KVI_UNLIKELY(r->err == KV_EMFILE) && may_retry(g));
+    if (r->discard && r->err == KV_OK)
+        kvi_lsm_value_release(&r->value);
     if (KVI_LIKELY(r->err == KV_OK || r->err == KV_ENOTFOUND || r->err == KVI_AGAIN)) {
         if (!g->failed)
             g->idle = 0;
@@ -183,15 +184,21 @@ static void read_overlapped(reading *g, kvi_lsm_read *reads, size_t count)
     }
 }
 
-void kvi_lsm_get_many(kvi_lsm *l, uint64_t seq, int64_t now_ms, kvi_lsm_read *reads, size_t count)
+void kvi_lsm_get_many(kvi_lsm *l, kvi_lsm_view **kept, uint64_t *seq, kvi_lsm_read *reads,
+                      size_t count)
 {
-    reading g = {.l = l, .seq = seq, .now_ms = now_ms};
+    reading g = {.l = l};
     size_t done;
 
     enter_epoch(&g);
-    g.view = atomic_load(&l->view);
-    if (seq == KVI_LSM_SEQ_LATEST)
-        g.seq = atomic_load(&l->published); /* after the view: see view.h */
+    g.view = kept && *kept ? *kept : atomic_load(&l->view);
+    if (kept && !*kept) {
+        kvi_lsm_view_ref(g.view);
+        *kept = g.view;
+    }
+    if (*seq == KVI_LSM_SEQ_LATEST)
+        *seq = atomic_load(&l->published); /* after the view: see view.h */
+    g.seq = *seq;
     done = read_one_by_one(&g, reads, count);
     if (done < count)
         read_overlapped(&g, reads + done, count - done);

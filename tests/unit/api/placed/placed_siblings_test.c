@@ -87,6 +87,19 @@ MERGE_TEST(a_merge_makes_one_of_siblings_for_the_get)
     cr_assert(merges == 2 && value_is(0, "merged"));
 }
 
+MERGE_TEST(many_gets_without_results_have_the_codes_of_single_ones)
+{
+    static const kv_slice keys[] = {{"key", 3}, {"absent", 6}};
+    int codes[2];
+
+    OK(kv_get_many(t.db, keys, 2, NULL, NULL, codes));
+    cr_assert(merges == 1 && codes[0] == KV_OK && codes[1] == KV_ENOTFOUND);
+    options.merge = NULL;
+    OK(reopen());
+    OK(kv_get_many(t.db, keys, 2, NULL, NULL, codes));
+    cr_assert(merges == 1 && codes[0] == KV_ESIBLINGS && codes[1] == KV_ENOTFOUND);
+}
+
 MERGE_TEST(merge_gets_the_buffer_size_that_it_requests)
 {
     merge_wants = 10000;

@@ -44,7 +44,7 @@ static uint64_t read_all(kvi_os_clock *clock)
         kvi_buf_init(&copies[i], engine_mem());
         reads[i] = (kvi_lsm_read){.key = engine_key(keys[i], i), .copy = &copies[i], .err = 1};
     }
-    kvi_lsm_get_many(t.l, KVI_LSM_SEQ_LATEST, 0, reads, COUNT);
+    kvi_lsm_get_many(t.l, NULL, &(uint64_t){KVI_LSM_SEQ_LATEST}, reads, COUNT);
     for (unsigned i = 0; i < COUNT; i++) {
         cr_assert_eq(reads[i].err, i % 3 == 0 ? KV_ENOTFOUND : KV_OK, "key %u: %d", i,
                      reads[i].err);
@@ -119,7 +119,7 @@ Test(lsm_read_many, evicted_blocks_are_freed_during_the_call)
         many[i] = (kvi_lsm_read){.key = engine_key(names[i], i), .copy = &copy};
     real = t.l->env.clock;
     t.l->env.clock = &clock.base;
-    kvi_lsm_get_many(t.l, KVI_LSM_SEQ_LATEST, 0, many, MANY);
+    kvi_lsm_get_many(t.l, NULL, &(uint64_t){KVI_LSM_SEQ_LATEST}, many, MANY);
     t.l->env.clock = real;
     for (unsigned i = 0; i < MANY; i++)
         OK(many[i].err);
