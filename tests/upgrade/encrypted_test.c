@@ -1,5 +1,6 @@
 /*
  * The releases from before encryption at rest refuse an encrypted store, and leave it unchanged.
+ * The later ones read it.
  */
 #include <dlfcn.h>
 #include <limits.h>
@@ -11,10 +12,12 @@
 #include "support/tags.h"
 #include "upgrade/releases.h"
 
+#define KEY  "no secret: the key of this test"
 #define SUMS "find db -type f ! -name LOCK | sort | xargs cksum"
 
 static int (*released_open)(const char *path, const kv_options *options, kv **out);
 static int (*released_close)(kv *db);
+static __typeof__(kv_get) *released_get;
 
 static void load_release(const char *commit)
 {
@@ -27,7 +30,8 @@ static void load_release(const char *commit)
     cr_assert(library, "%s", dlerror());
     released_open = dlsym(library, "kv_open");
     released_close = dlsym(library, "kv_close");
-    cr_assert(released_open && released_close);
+    released_get = dlsym(library, "kv_get");
+    cr_assert(released_open && released_close && released_get);
 }
 
 static int try_open(const char *dir, uint32_t flags)
@@ -58,6 +62,16 @@ static void check_refused(const char *store, uint32_t flags)
     }
 }
 
+/** Each store has the key "a" in a table, and "b" in a later table or in its log. */
+static void make_stores(void)
+{
+    EXITS(0, "",
+          "fill() { kvctl put -d $1 a 1 && kvctl compact -d $1 && kvctl put -d $1 b 2; }; "
+          "fill plain && fill converted && printf '" KEY "' >key && "
+          "export KVCTL_STORE_KEY_FILE=key && "
+          "fill encrypted && kvctl encrypt -d converted --no-compact");
+}
+
 /** known: the flags that the release has. */
 static void check_release(const char *commit, uint32_t known)
 {
@@ -65,10 +79,7 @@ static void check_release(const char *commit, uint32_t known)
 
     load_release(commit);
     kvt_shell_begin();
-    EXITS(0, "",
-          "fill() { kvctl put -d $1 a 1 && kvctl compact -d $1 && kvctl put -d $1 b 2; }; "
-          "fill plain && fill converted && kvctl keygen key && export KVCTL_STORE_KEY_FILE=key && "
-          "fill encrypted && kvctl encrypt -d converted --no-compact");
+    make_stores();
     for (size_t i = 0; i < sizeof FLAGS / sizeof *FLAGS; i++) {
         if (FLAGS[i] & ~known)
             continue;
@@ -86,7 +97,29 @@ Test(upgrade, earlier_releases_refuse_an_encrypted_store, TAGS(clock))
     check_release(THIRD, KV_READ_ONLY | KV_SALVAGE);
 }
 
-Test(upgrade, last_release_refuses_an_encrypted_store, TAGS(clock))
+Test(upgrade, fourth_release_refuses_an_encrypted_store, TAGS(clock))
 {
-    check_release(LAST, KV_READ_ONLY | KV_SALVAGE | KV_FROZEN);
+    check_release(FOURTH, KV_READ_ONLY | KV_SALVAGE | KV_FROZEN);
+}
+
+Test(upgrade, last_release_reads_an_encrypted_store, TAGS(clock), .init = kvt_shell_begin,
+     .fini = kvt_shell_end)
+{
+    static const char *const STORES[] = {"encrypted", "converted"};
+    const kv_options o = {.size = offsetof(kv_options, old_store_key),
+                          .flags = KV_MUST_EXIST,
+                          .store_key = {KEY, sizeof KEY - 1}};
+
+    load_release(LAST);
+    make_stores();
+    for (size_t i = 0; i < sizeof STORES / sizeof *STORES; i++) {
+        kv *db;
+
+        cr_assert_eq(try_open(STORES[i], 0), KV_EKEY);
+        cr_assert_eq(released_open(kvt_shell_path(STORES[i]), &o, &db), KV_OK);
+        cr_assert_eq(released_get(db, "a", 1, NULL, NULL), KV_OK);
+        cr_assert_eq(released_get(db, "b", 1, NULL, NULL), KV_OK);
+        cr_assert_eq(released_close(db), KV_OK);
+        PRINTS("a\t1\nb\t2\n", "kvctl scan -d %s --store-key-file key", STORES[i]);
+    }
 }

@@ -163,13 +163,13 @@ TEST(a_policy_changes_only_without_the_third_release)
     change_beside(THIRD, KV_ENOTSUP);
 }
 
-TEST(a_policy_changes_beside_the_last_release)
+static void change_with(const char *release)
 {
     metal_request like = metal_in_time();
     metal *m = new_cluster(2);
     kv *admin;
 
-    m->nodes[1].release = LAST;
+    m->nodes[1].release = release;
     admin = start(m);
     metal_write_keys(m, 1, &like);
     change_to(m, admin, 3);
@@ -177,6 +177,16 @@ TEST(a_policy_changes_beside_the_last_release)
         metal_read_keys(m, i, 1, 1, KV_PRIMARIES_ONLY);
     OK(kv_close(admin));
     metal_free(m);
+}
+
+TEST(a_policy_changes_beside_the_fourth_release)
+{
+    change_with(FOURTH);
+}
+
+TEST(a_policy_changes_beside_the_last_release)
+{
+    change_with(LAST);
 }
 
 /* --- a client that was not upgraded ----------------------------------------------------------- */

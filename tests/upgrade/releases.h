@@ -9,6 +9,7 @@
 #define FIRST  "9eb56f1"
 #define SECOND "e9a7010"
 #define THIRD  "6ae4130a"
-#define LAST   "a96fbfc0"
+#define FOURTH "a96fbfc0" /* the last without encryption */
+#define LAST   "a0b52172"
 
 #endif

@@ -75,6 +75,11 @@ TEST(data_moves_from_the_third_release_and_back)
     move_between(THIRD, NULL);
 }
 
+TEST(data_moves_from_the_fourth_release_and_back)
+{
+    move_between(FOURTH, NULL);
+}
+
 TEST(data_moves_from_the_last_release_and_back)
 {
     move_between(LAST, NULL);
@@ -83,6 +88,11 @@ TEST(data_moves_from_the_last_release_and_back)
 TEST(data_moves_to_the_third_release_and_back)
 {
     move_between(NULL, THIRD);
+}
+
+TEST(data_moves_to_the_fourth_release_and_back)
+{
+    move_between(NULL, FOURTH);
 }
 
 TEST(data_moves_to_the_last_release_and_back)

@@ -99,12 +99,20 @@ TEST(from_the_third_release_with_a_strong_keyspace)
     upgrade(7, THIRD, steps, sizeof steps / sizeof *steps);
 }
 
+TEST(from_the_fourth_release_with_a_strong_keyspace)
+{
+    static const c7_step steps[] = {
+        {1, NULL, true}, {0, NULL, false}, {1, FOURTH, false}, {2, NULL, true}, {1, NULL, false}};
+
+    upgrade(9, FOURTH, steps, sizeof steps / sizeof *steps);
+}
+
 TEST(from_the_last_release_with_a_strong_keyspace)
 {
     static const c7_step steps[] = {
         {1, NULL, true}, {0, NULL, false}, {1, LAST, false}, {2, NULL, true}, {1, NULL, false}};
 
-    upgrade(9, LAST, steps, sizeof steps / sizeof *steps);
+    upgrade(11, LAST, steps, sizeof steps / sizeof *steps);
 }
 
 TEST(from_the_third_release_with_last_write_wins)
@@ -115,12 +123,20 @@ TEST(from_the_third_release_with_last_write_wins)
     upgrade(8, THIRD, steps, sizeof steps / sizeof *steps);
 }
 
+TEST(from_the_fourth_release_with_last_write_wins)
+{
+    static const c7_step steps[] = {
+        {2, NULL, false}, {0, NULL, true}, {2, FOURTH, true}, {1, NULL, false}, {2, NULL, false}};
+
+    upgrade(10, FOURTH, steps, sizeof steps / sizeof *steps);
+}
+
 TEST(from_the_last_release_with_last_write_wins)
 {
     static const c7_step steps[] = {
         {2, NULL, false}, {0, NULL, true}, {2, LAST, true}, {1, NULL, false}, {2, NULL, false}};
 
-    upgrade(10, LAST, steps, sizeof steps / sizeof *steps);
+    upgrade(12, LAST, steps, sizeof steps / sizeof *steps);
 }
 
 static void be_client(metal *m, unsigned i, const char *release)
@@ -180,6 +196,11 @@ TEST(clients_of_any_version)
 TEST(clients_of_the_third_release)
 {
     upgrade_under_clients(THIRD, THIRD);
+}
+
+TEST(clients_of_the_fourth_release)
+{
+    upgrade_under_clients(FOURTH, FOURTH);
 }
 
 TEST(clients_of_the_last_release)
@@ -371,6 +392,11 @@ TEST(a_watch_follows_nodes_of_the_third_release)
     upgrade_while_watching(THIRD);
 }
 
+TEST(a_watch_follows_nodes_of_the_fourth_release)
+{
+    upgrade_while_watching(FOURTH);
+}
+
 TEST(a_watch_follows_nodes_of_the_last_release)
 {
     upgrade_while_watching(LAST);
@@ -390,7 +416,7 @@ static const char *long_key_of(unsigned i)
  * but the first would repair a table that they take for damaged, so they must log no damage. */
 TEST(releases_read_the_tables_of_today)
 {
-    static const char *const releases[] = {FIRST, SECOND, THIRD, LAST};
+    static const char *const releases[] = {FIRST, SECOND, THIRD, FOURTH, LAST};
     metal_request like = metal_in_time();
     static metal_answer a;
     metal *m = metal_new(1);

@@ -5,8 +5,8 @@
  * from the generator's own record of its writes.
  *
  * tests/corpus/FORMAT has what the first library of that format wrote. tests/corpus/FORMAT-COMMIT
- * has what the library of that commit wrote. The releases are 9eb56f1, e9a7010, 6ae4130a and
- * a96fbfc0. The stores of the commits between them show the stages of the format, and cost no
+ * has what the library of that commit wrote. The releases are 9eb56f1, e9a7010, 6ae4130a, a96fbfc0
+ * and a0b52172. The stores of the commits between them show the stages of the format, and cost no
  * build:
  *
  *   1          0.1.0 as of commit 9eb56f1
@@ -25,6 +25,8 @@
  *   1-a96fbfc  release 0.3.0
  *   1-1f7207b  0.4.0 as of commit 1f7207b: a node keeps the trail of its ring (peers/trail.h)
  *   2-98458da  0.4.0 as of commit 98458da: encrypted stores (crypt/crypt_format.h)
+ *   1-a0b5217  release 0.4.0
+ *   2-a0b5217  release 0.4.0: encrypted stores
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
