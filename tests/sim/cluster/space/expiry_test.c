@@ -109,9 +109,9 @@ static unsigned check_store(const world *w, unsigned machine)
     return tombstones;
 }
 
-/* Requires that no hint of a node counts an expired value, and that the statistics are the totals of
- * the hints. A hint may count a deleted value: it has the size from its last renewal (key.h), and
- * the delete may have chosen other fallback replicas than the put. */
+/* Requires that no hint of a node counts an expired value, and that the statistics are the totals
+ * of the hints. A hint may count a deleted value: it has the size from its last renewal (key.h),
+ * and the delete may have chosen other fallback replicas than the put. */
 static void check_hints(const world *w, unsigned machine)
 {
     kvi_lsm *lsm = w->c.db[machine]->store->lsm;
