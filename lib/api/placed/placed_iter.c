@@ -11,6 +11,7 @@
  * 4. The first page after a seek is small, because many programs read only a few entries, and the
  *    network may be slow. Further ones grow while they take a small part of the time-out, up to a
  *    share of the memory budget. They shrink after a page that was slow or has timed out.
+ * 5. The page counts in the budget like a result. While these take much of it, pages stay small.
  */
 #include "api/check.h"
 #include "api/latency.h"
@@ -29,6 +30,7 @@
 #define PAGE_BYTES_ALWAYS ((size_t)256 << 10) /* that a page may grow to with any budget */
 #define PAGE_BYTES_MAX    ((size_t)1 << 20)
 #define PAGE_BUDGET_PART  64u /* a page grows to this fraction of the budget */
+#define PAGES_BUDGET_PART 4u  /* (5) */
 
 enum position { AT_BEGIN, AFTER_KEY, AFTER_PAGE, BEFORE_KEY, AT_END };
 
@@ -43,6 +45,7 @@ struct kvi_api_placed_iter {
     kvi_wire_items_iter left;
     bool in_page;
     size_t page_bytes; /* of the next page (4) */
+    size_t charged;    /* (5) */
     /* The entry that was returned last. */
     kvi_object object;
     kvi_slice encoded;  /* its object, in `page` or `single` */
@@ -145,7 +148,21 @@ static size_t next_page_bytes(const kvi_api_store *s, const kvi_request *q, uint
     bytes = kvi_max_u64(bytes, q->scan.bytes);
     if (took_ns > q->timeout_ns / 2)
         bytes = kvi_max_u64(q->scan.bytes / (q->err ? PAGE_GROWTH : 2), PAGE_BYTES_MIN);
+    if (kvi_budget_held(&s->budget, KVI_BUDGET_RESULT) > s->budget.limit / PAGES_BUDGET_PART)
+        most = PAGE_BYTES;
     return (size_t)kvi_min_u64(bytes, kvi_min_u64(most, PAGE_BYTES_MAX));
+}
+
+static void set_charge(kvi_api_placed_iter *w, size_t bytes)
+{
+    kvi_budget *budget = &w->space.store->budget;
+
+    kvi_budget_end_lend(budget, w->charged);
+    kvi_budget_release(budget, KVI_BUDGET_RESULT, w->charged);
+    w->charged = bytes;
+    if (bytes > 0)
+        kvi_budget_charge_reclaiming(budget, KVI_BUDGET_RESULT, bytes);
+    kvi_budget_lend(budget, bytes);
 }
 
 /** Initializes the request that the iterator needs to go on. */
@@ -178,6 +195,7 @@ static int fetch_end(kvi_api_placed_iter *w, kvi_request *q)
         w->in_page = !single;
         *kept = *q;
         *q = old;
+        set_charge(w, w->page.entries.cap + w->single.object.cap);
     }
     kvi_api_request_deinit(q);
     return err;
@@ -391,6 +409,7 @@ static void walk_prepare(kvi_api_submitted *call, kvi_api_placed_iter *w)
 
 static void walk_deinit(kvi_api_placed_iter *w)
 {
+    set_charge(w, 0);
     kvi_object_deinit(&w->object);
     kvi_api_request_deinit(&w->single);
     kvi_api_request_deinit(&w->page);

@@ -109,6 +109,25 @@ Test(api_get_many_budget, long_keys_are_not_copied_at_once)
     check_memory(KV_PLACED, 8000, 50, 1000, 8);
 }
 
+/* Each iterator is in its third page, which would have 256 KiB if it were the only one. */
+Test(api_get_many_budget, pages_of_many_iterators_stay_small)
+{
+    kv_iter *iters[60];
+
+    begin_store(KV_PLACED);
+    make_keys(600, 4);
+    for (uint32_t i = 0; i < 600; i++)
+        OK(kv_put(t.db, keys[i].data, keys[i].len, value, 1000, NULL, NULL));
+    for (size_t i = 0; i < 60; i++) {
+        OK(kv_iter_open(t.db, NULL, &iters[i]));
+        for (unsigned entries = 0; entries < 200; entries++)
+            WITHIN_BUDGET(kv_iter_next(iters[i], NULL));
+    }
+    for (size_t i = 0; i < 60; i++)
+        kv_iter_close(iters[i]);
+    end_store();
+}
+
 /* --- one state of a standalone store ---------------------------------------------------------- */
 
 #define SEVERAL 5000u /* keys: several windows */
