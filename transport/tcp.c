@@ -207,9 +207,7 @@ static int64_t tcp_next(void *self)
 
 static void tcp_wake(void *self)
 {
-    kv_tcp *t = self;
-
-    (void)uv_async_send(&t->bell);
+    kvi_tcp_loop_wake(self);
 }
 
 static void tcp_resume(void *self, const char *from)

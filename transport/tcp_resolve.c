@@ -74,7 +74,7 @@ static void *look_up_main(void *arg)
     if (r->tcp) {
         l->next = r->done;
         r->done = l;
-        (void)uv_async_send(&r->tcp->bell);
+        kvi_tcp_loop_wake(r->tcp);
     } else {
         free(l);
     }
@@ -105,7 +105,7 @@ static void start(struct kvi_tcp_resolver *r, struct kvi_tcp_lookup *l)
     l->next = r->done;
     r->done = l;
     r->refs--; /* not the last one: the network has its own */
-    (void)uv_async_send(&r->tcp->bell);
+    kvi_tcp_loop_wake(r->tcp);
     kvi_transport_mutex_unlock(&r->lock);
 }
 

@@ -37,6 +37,22 @@ void kvi_tcp_system_loop_own(uv_loop_t *loop, int yes)
         kv_close_on_fork(fds[i], yes);
 }
 
+/* Before libuv 1.45, a woken loop spins until the sender has left uv_async_send(). A real-time loop
+ * never lets a preempted sender do so. The loop also wakes if only its descriptor is written, which
+ * is an eventfd or a pipe in all those versions. */
+void kvi_tcp_system_loop_wake(uv_async_t *bell)
+{
+    static const uint64_t one = 1;
+    const uv_loop_t *loop = bell->loop;
+    int fd = loop->async_wfd >= 0 ? loop->async_wfd : loop->async_io_watcher.fd;
+
+    if (uv_version() >= 0x012d00)
+        (void)uv_async_send(bell);
+    else
+        while (write(fd, &one, sizeof one) < 0 && errno == EINTR)
+            ;
+}
+
 void kvi_tcp_system_loop_wait(uv_loop_t *loop, uint64_t timeout_ns)
 {
     const struct timespec end = {.tv_nsec = (long)timeout_ns};

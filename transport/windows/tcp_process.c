@@ -21,6 +21,11 @@ void kvi_tcp_system_loop_own(uv_loop_t *loop, int yes)
     (void)yes;
 }
 
+void kvi_tcp_system_loop_wake(uv_async_t *bell)
+{
+    (void)uv_async_send(bell);
+}
+
 static void end_wait(uv_timer_t *alarm)
 {
     uv_stop(alarm->loop);
