@@ -18,6 +18,7 @@ static const struct kvi_tcp_limits default_limits = {
     .connect_ms = 5000,
     .handshake_ms = 5000,
     .handshake_bytes = 64 << 10,
+    .handshake_step_us = 250,
     .frame_ms = 30000,
     .slow_ms = 10000,
     .idle_ms = 60000,

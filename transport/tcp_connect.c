@@ -64,6 +64,7 @@ static const char *connect_to(struct kvi_tcp_peer *p, const union kvi_tcp_sockad
     fd = kvi_tcp_connect_socket(number, &pending);
     if (fd < 0)
         return uv_strerror(fd);
+    pending = pending || t->tls; /* an event begins the handshake (tcp.h, 6) */
     if (kvi_tcp_connection_open(t, fd, true, kvi_tcp_peer_event, p, &p->line))
         return "out of memory";
     p->state = KVI_TCP_CONNECTING;

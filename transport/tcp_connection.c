@@ -27,13 +27,59 @@ static void on_closed(uv_handle_t *handle)
     kvi_tcp_release(line->tcp, line);
 }
 
+static void enqueue(struct kvi_tcp_connection *line, int status, int events)
+{
+    kv_tcp *t = line->tcp;
+
+    (void)uv_poll_stop(&line->poll);
+    line->is_queued = true;
+    line->queued_status = status;
+    line->queued_events = events;
+    line->next = NULL;
+    line->prev = t->last_handshake;
+    *(line->prev ? &line->prev->next : &t->handshakes) = line;
+    t->last_handshake = line;
+}
+
+static void dequeue(struct kvi_tcp_connection *line)
+{
+    kv_tcp *t = line->tcp;
+
+    *(line->prev ? &line->prev->next : &t->handshakes) = line->next;
+    *(line->next ? &line->next->prev : &t->last_handshake) = line->prev;
+    if (t->accept_after == line)
+        t->accept_after = line->prev;
+    line->is_queued = false;
+}
+
 static void on_event(uv_poll_t *poll, int status, int events)
 {
     struct kvi_tcp_connection *line = poll->data;
+    int err = status < 0 ? KV_EIO : KV_OK;
 
-    if (status < 0)
+    if (err)
         line->events = 0; /* libuv has stopped watching the descriptor */
-    line->on_event(line->owner, status < 0 ? KV_EIO : KV_OK, events);
+    if (line->proved)
+        line->on_event(line->owner, err, events);
+    else
+        enqueue(line, err, events);
+}
+
+void kvi_tcp_connections_serve_handshakes(kv_tcp *t)
+{
+    uint64_t end = uv_hrtime() + UINT64_C(1000) * t->limits.handshake_step_us;
+
+    if (!t->accept_after)
+        t->accept_after = t->last_handshake;
+    do {
+        struct kvi_tcp_connection *line = t->handshakes;
+
+        dequeue(line);
+        if (line->events && uv_poll_start(&line->poll, line->events, on_event) != 0)
+            line->queued_status = KV_EIO;
+        line->on_event(line->owner, line->queued_status, line->queued_events);
+    } while (t->handshakes && uv_hrtime() < end);
+    kvi_tcp_loop_touch(t); /* also makes the next step due, for the rest of the queue */
 }
 
 int kvi_tcp_connection_open(kv_tcp *t, int fd, bool client, kvi_tcp_connection_fn *fn, void *owner,
@@ -70,6 +116,8 @@ int kvi_tcp_connection_open(kv_tcp *t, int fd, bool client, kvi_tcp_connection_f
 void kvi_tcp_connection_close(struct kvi_tcp_connection *line)
 {
     line->owner = NULL;
+    if (line->is_queued)
+        dequeue(line);
     uv_close((uv_handle_t *)&line->poll, on_closed);
     kvi_tcp_close_socket(line->fd);
     line->fd = -1;

@@ -333,10 +333,16 @@ static int read_all(struct kvi_tcp_inbound *c)
     return err;
 }
 
-static int on_readable(struct kvi_tcp_inbound *c)
+static int on_readable(struct kvi_tcp_inbound *c, int events)
 {
     int err = kvi_tcp_connection_fetch(c->line);
 
+    /* Under overload, peers give up while they wait to be accepted. Their handshakes would delay
+     * the next peers until these give up, too. */
+    if (!err && !c->line->proved && (events & c->line->events & UV_DISCONNECT)) {
+        c->line->why = "the peer closed the connection before the handshake";
+        return KV_EACCES;
+    }
     if (!err && !c->line->proved) {
         err = kvi_tcp_connection_handshake(c->line);
         if (err == KV_EBUSY)
@@ -369,7 +375,7 @@ static void on_event(void *owner, int status, int events)
     else if (events & UV_WRITABLE)
         err = kvi_tcp_connection_watch_read(c->line);
     if (!err && !c->line->is_held && (status || (events & UV_READABLE)))
-        err = on_readable(c);
+        err = on_readable(c, events);
     if (!err && status) {
         c->line->why = "the connection failed";
         err = KV_EIO;
@@ -405,7 +411,7 @@ void kvi_tcp_inbound_open(kv_tcp *t, int fd, const union kvi_tcp_sockaddr *from)
         return;
     }
     link_last(t, c);
-    if (kvi_tcp_connection_watch(c->line, UV_READABLE))
+    if (kvi_tcp_connection_watch(c->line, t->tls ? UV_READABLE | UV_DISCONNECT : UV_READABLE))
         end(c, KVI_TCP_FAILED_RESET, c->line->why);
 }
 

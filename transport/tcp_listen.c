@@ -10,7 +10,9 @@
 
 #include <string.h>
 
-#define ACCEPT_MAX 64 /* connections accepted per step */
+/* Connections accepted per step. A handshake takes about four passes of the queue (tcp.h, 6), in
+ * which fewer than limits.unproved must be accepted. */
+#define ACCEPT_MAX 8
 
 /* --- accepting ---------------------------------------------------------------------------- */
 
@@ -64,6 +66,8 @@ static void on_connection(uv_poll_t *poll, int status, int events)
         pause_accepting(t, UV_EIO);
         return;
     }
+    if (t->accept_after)
+        return;
     for (unsigned i = 0; i < ACCEPT_MAX; i++) {
         union kvi_tcp_sockaddr from;
         int fd = kvi_tcp_accept_socket(l->fd, &from);
