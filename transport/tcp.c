@@ -234,6 +234,7 @@ static void tcp_stop(void *self)
 
     if (!t->started || is_forked(t))
         return;
+    kvi_tcp_credentials_stop(t);
     kvi_tcp_listen_stop(t);
     kvi_tcp_peers_close(t); /* first, because the readers own the shared connections */
     kvi_tcp_inbound_close(t);

@@ -6,6 +6,8 @@
  * 2. A store suspects a node that ends a connection to it. So in a rotation it is always the side
  *    that has opened a connection that replaces it: when it begins to use another key or authority,
  *    which is before the peer drops the old one, and when it drops the peer's former authority.
+ * 3. A file system may hang, so a thread of its own checks and reads the files. It wakes the loop
+ *    only if it has read a change. If that thread cannot be started, the store's thread checks.
  *
  * A check of unchanged files costs one stat() for each. A transport whose credentials can neither
  * change nor end has no checks.
@@ -55,6 +57,59 @@ static void plan_check(kv_tcp *t)
     kvi_tcp_due(t, t->credentials_at);
 }
 
+static void check_files(kv_tcp *t)
+{
+    bool found = kvi_tls_check_files(t->tls);
+
+    t->checker.state = found ? KVI_TCP_CHECK_FOUND : KVI_TCP_CHECK_IDLE;
+    if (found)
+        kvi_tcp_loop_wake(t);
+}
+
+static void *checker_main(void *arg)
+{
+    kv_tcp *t = arg;
+
+    kvi_tcp_thread_begin("kv-credentials");
+    uv_sem_post(&t->checker.named);
+    for (uv_sem_wait(&t->checker.asked); !t->checker.stop; uv_sem_wait(&t->checker.asked))
+        check_files(t);
+    return NULL;
+}
+
+static void start_checker(kv_tcp *t)
+{
+    struct kvi_tcp_checker *c = &t->checker;
+
+    c->stop = false;
+    if (uv_sem_init(&c->named, 0) != 0)
+        return;
+    if (uv_sem_init(&c->asked, 0) == 0) {
+        c->started = kvi_tcp_thread_start(checker_main, t, &c->thread);
+        if (c->started) {
+            uv_sem_wait(&c->named);
+            return;
+        }
+        uv_sem_destroy(&c->asked);
+    }
+    uv_sem_destroy(&c->named);
+}
+
+void kvi_tcp_credentials_stop(kv_tcp *t)
+{
+    struct kvi_tcp_checker *c = &t->checker;
+
+    if (c->started) {
+        c->stop = true;
+        uv_sem_post(&c->asked);
+        (void)uv_thread_join(&c->thread);
+        uv_sem_destroy(&c->asked);
+        uv_sem_destroy(&c->named);
+    }
+    c->started = false;
+    c->state = KVI_TCP_CHECK_IDLE;
+}
+
 int kvi_tcp_credentials_check_listen(const kv_tcp *t)
 {
     struct kvi_tls_summary now;
@@ -83,19 +138,38 @@ void kvi_tcp_credentials_start(kv_tcp *t, const char *advertised)
     log_ends(t);
     now = kvi_tls_summary_of(t->tls);
     (void)kv_report_credential(t->inbox, now.role, now.ends_s);
+    if (now.has_files)
+        start_checker(t);
     if (now.has_files || now.keys == 0)
         plan_check(t);
 }
 
 void kvi_tcp_credentials_check(kv_tcp *t)
 {
-    int err;
-
     if (t->now < t->credentials_at) {
         kvi_tcp_due(t, t->credentials_at);
         return;
     }
+    if (t->checker.state == KVI_TCP_CHECK_IDLE) {
+        t->checker.state = KVI_TCP_CHECK_RUNNING;
+        if (t->checker.started)
+            uv_sem_post(&t->checker.asked);
+        else
+            check_files(t);
+    }
+    log_ends(t);
+    plan_check(t);
+}
+
+void kvi_tcp_credentials_take(kv_tcp *t)
+{
+    int err;
+
+    if (t->checker.state != KVI_TCP_CHECK_FOUND)
+        return;
+    t->now = uv_hrtime();
     err = kvi_tls_renew(t->tls, t->own_address.host[0] ? t->own_address.host : NULL);
+    t->checker.state = KVI_TCP_CHECK_IDLE;
     if (!err) {
         kvi_tcp_peers_renew(t); /* first, because the end of a client's reader fails its writer */
         kvi_tcp_inbound_end_revoked(t);
@@ -104,7 +178,6 @@ void kvi_tcp_credentials_check(kv_tcp *t)
         kvi_tcp_log(t, KV_LOG_WARN, "tcp-renewal-refused", "error", kv_error_detail(), NULL);
     }
     log_ends(t);
-    plan_check(t);
 }
 
 #endif

@@ -98,7 +98,7 @@ static void start(struct kvi_tcp_resolver *r, struct kvi_tcp_lookup *l)
     kvi_transport_mutex_lock(&r->lock);
     r->refs++;
     kvi_transport_mutex_unlock(&r->lock);
-    if (kvi_tcp_thread_start(look_up_main, l))
+    if (kvi_tcp_thread_start(look_up_main, l, NULL))
         return;
     l->why = "cannot start a thread to resolve the host name";
     kvi_transport_mutex_lock(&r->lock);

@@ -44,8 +44,9 @@ void kvi_tcp_system_loop_wake(uv_async_t *bell);
 /** Waits until the loop has an event, for 0 < timeout_ns < 1 ms. May return earlier. */
 void kvi_tcp_system_loop_wait(uv_loop_t *loop, uint64_t timeout_ns);
 
-/** Runs fn(arg) on a detached thread. Returns false if the system refuses to start it. */
-bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg);
+/** Runs fn(arg) on a new thread, and sets *joinable for uv_thread_join(). If that is NULL, the
+ *  thread is detached. Returns false if the system refuses to start it. */
+bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg, uv_thread_t *joinable);
 /** The first call of such a thread. Ends a real-time policy that it has inherited, and names it for
  *  top(1) and debuggers. */
 void kvi_tcp_thread_begin(const char *name);

@@ -65,18 +65,20 @@ static int rule(struct kvi_tls *t)
            SSL_CTX_set1_groups_list(c, groups) && SSL_CTX_set1_sigalgs_list(c, signatures);
 }
 
-int kvi_tls_load(struct kvi_tls *t, const kv_tls *tls, kv_slice key, const char *key_file)
+int kvi_tls_load(struct kvi_tls *t, const struct kvi_tls_text texts[KVI_TLS_PARTS], kv_slice key)
 {
     t->ssl = SSL_CTX_new_ex(t->lib, NULL, TLS_method());
     if (!t->ssl || !rule(t))
         return kvi_tls_fail_openssl(KV_ENOTSUP, "cannot set up TLS");
-    return tls ? kvi_tls_pem_use(t, tls) : kvi_tls_key_use(t, key, key_file);
+    return t->by_key ? kvi_tls_key_use(t, key, &texts[KVI_TLS_CLUSTER_KEY])
+                     : kvi_tls_pem_use(t, texts);
 }
 
 /* --- Creation --------------------------------------------------------------------------------- */
 
 static int set_up(struct kvi_tls *t, const kv_tls *tls, kv_slice key, const char *key_file)
 {
+    struct kvi_tls_text texts[KVI_TLS_PARTS];
     int err;
 
     t->lib = OSSL_LIB_CTX_new();
@@ -84,7 +86,13 @@ static int set_up(struct kvi_tls *t, const kv_tls *tls, kv_slice key, const char
     if (!t->lib || !t->stream)
         return kvi_tls_fail_openssl(KV_ENOTSUP, "cannot set up TLS");
     err = kvi_tls_source_new(t, tls, key_file);
-    return err ? err : kvi_tls_load(t, tls, key, key_file);
+    if (err)
+        return err;
+    err = kvi_tls_texts_open(texts, tls, key_file, &t->memory);
+    if (!err)
+        err = kvi_tls_load(t, texts, key);
+    kvi_tls_texts_close(texts, &t->memory);
+    return err;
 }
 
 static int check(const kv_tls *tls, kv_slice key)

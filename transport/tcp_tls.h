@@ -59,11 +59,15 @@ int kvi_tls_new_with_key_file(const kv_allocator *memory, const char *path, stru
 /** Its sessions must be freed first. NULL is allowed. */
 void kvi_tls_free(struct kvi_tls *tls);
 
-/** Checks the context's files. A change is taken up by the second call that finds it, and holds for
- *  all handshakes that end later. host: that of this node's address, which a new certificate must
- *  cover; NULL: none. KV_OK: renewed. KV_ENOTFOUND: there is nothing to report. Other errors, as
- *  for kvi_tls_new(): the changed files are refused, and the context is unchanged. No other thread
- *  may use the context or its sessions meanwhile. */
+/** Checks the context's files, and may wait for the disk. The second call that finds a change reads
+ *  them, and returns true. Other threads may use the context meanwhile, but not check or renew
+ *  it. */
+bool kvi_tls_check_files(struct kvi_tls *tls);
+/** Takes up the files after a check has returned true, for all handshakes that end later. host:
+ *  that of this node's address, which a new certificate must cover; NULL: none. KV_OK: renewed.
+ *  KV_ENOTFOUND: there is nothing to report. Other errors, as for kvi_tls_new(): the changed files
+ *  are refused, and the context is unchanged. No other thread may use the context or its sessions
+ *  meanwhile. */
 int kvi_tls_renew(struct kvi_tls *tls, const char *host);
 
 struct kvi_tls_summary {

@@ -102,16 +102,28 @@ struct kvi_tls_session {
     uint64_t issuers;                   /* of the context, when the session began */
 };
 
+enum { KVI_TLS_CA, KVI_TLS_CERTIFICATE, KVI_TLS_KEY, KVI_TLS_CLUSTER_KEY, KVI_TLS_PARTS };
+
+/* One of these parts of the credentials. */
+struct kvi_tls_text {
+    const char *name; /* for error details: "kv_tls.ca" */
+    const char *file; /* NULL: the text is in memory */
+    kv_slice slice;
+    char *owned; /* the content of the file */
+    size_t owned_len;
+    char where[KVI_TLS_DETAIL_MAX / 2];
+};
+
 /* --- tcp_tls.c --- */
 
-/** Creates t->ssl, with the certificates of tls or, if that is NULL, with cluster keys. The caller
- *  frees t->ssl, also after a failure. Errors as for kvi_tls_new(). */
-int kvi_tls_load(struct kvi_tls *t, const kv_tls *tls, kv_slice key, const char *key_file);
+/** Creates t->ssl from open texts, or from key if that is not empty. The caller frees t->ssl, also
+ *  after a failure. Errors as for kvi_tls_new(). */
+int kvi_tls_load(struct kvi_tls *t, const struct kvi_tls_text texts[KVI_TLS_PARTS], kv_slice key);
 
 /* --- tcp_tls_key.c --- */
 
-/** Puts the keys of the file into the context, or key if file is NULL. */
-int kvi_tls_key_use(struct kvi_tls *t, kv_slice key, const char *file);
+/** Puts key into the context or, if that is empty, the keys of the file. */
+int kvi_tls_key_use(struct kvi_tls *t, kv_slice key, const struct kvi_tls_text *file);
 bool kvi_tls_key_is_accepted(const struct kvi_tls *t, const unsigned char psk[KVI_TLS_PSK_LEN]);
 
 /* --- tcp_tls_renew.c --- */
@@ -128,19 +140,12 @@ void kvi_tls_expiry_note(struct kvi_tls *t, STACK_OF(X509) * chain);
 
 /* --- tcp_tls_text.c --- */
 
-struct kvi_tls_text {
-    const char *name; /* for error details: "kv_tls.ca" */
-    const char *file; /* NULL: the text is in memory */
-    kv_slice slice;
-    char *owned; /* the content of the file */
-    size_t owned_len;
-    char where[KVI_TLS_DETAIL_MAX / 2];
-};
-
-/** Reads the file, if there is one, and sets slice and where. Errors as for kvi_tls_new(). The text
- *  must be closed also after a failure. */
-int kvi_tls_text_open(struct kvi_tls_text *t, const kv_allocator *memory);
-void kvi_tls_text_close(struct kvi_tls_text *t, const kv_allocator *memory);
+/** Sets the texts of tls and of key_file, which may be NULL, and reads those that are in files.
+ *  Errors as for kvi_tls_new(). The texts must be closed also after a failure. */
+int kvi_tls_texts_open(struct kvi_tls_text texts[KVI_TLS_PARTS], const kv_tls *tls,
+                       const char *key_file, const kv_allocator *memory);
+/** Accepts texts that are zeroed or closed. */
+void kvi_tls_texts_close(struct kvi_tls_text texts[KVI_TLS_PARTS], const kv_allocator *memory);
 
 /* --- tcp_tls_file.c, in the folder of each system --- */
 
@@ -150,7 +155,7 @@ struct kvi_tls_stamp {
 };
 
 struct kvi_tls_stamp kvi_tls_file_stamp(const char *path);
-/** Does the work of kvi_tls_text_open() for a file. */
+/** Reads the file of a text, and sets its slice. */
 int kvi_tls_file_read(struct kvi_tls_text *t, const kv_allocator *memory);
 /** Writes the current directory and a slash, or an empty text if the directory has no name. */
 void kvi_tls_current_directory(char out[KVI_TCP_PATH_MAX + 1]);
@@ -160,7 +165,7 @@ bool kvi_tls_path_is_absolute(const char *path);
 
 /** Puts certificates and key into the context, and checks that peers will accept them. Errors as
  *  for kvi_tls_new(). */
-int kvi_tls_pem_use(struct kvi_tls *t, const kv_tls *tls);
+int kvi_tls_pem_use(struct kvi_tls *t, const struct kvi_tls_text texts[KVI_TLS_PARTS]);
 /** Returns the role that the context's authorities give a certificate, whether or not it has
  *  expired; -1: they do not accept it. chain: intermediate certificates, or NULL. */
 int kvi_tls_pem_role(const struct kvi_tls *t, X509 *certificate, STACK_OF(X509) * chain);

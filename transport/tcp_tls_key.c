@@ -103,18 +103,14 @@ static int add_key(struct kvi_tls *t, kv_slice key, int role)
     return ok ? KV_OK : kvi_tls_fail_openssl(KV_ENOTSUP, "cannot derive a key from cluster_key");
 }
 
-static int add_keys_of_file(struct kvi_tls *t, const char *path)
+static int add_keys_of_file(struct kvi_tls *t, const struct kvi_tls_text *text)
 {
-    struct kvi_tls_text text = {"cluster_key", path, {NULL, 0}, NULL, 0, {0}};
     struct kvi_tls_key_file file;
-    int err = kvi_tls_text_open(&text, &t->memory);
+    int err = kvi_tls_key_file_decode(text->slice, text->where, &file);
 
-    if (!err)
-        err = kvi_tls_key_file_decode(text.slice, text.where, &file);
     for (unsigned i = 0; !err && i < file.count; i++)
         err = add_key(t, (kv_slice){file.keys[i].bytes, file.keys[i].len}, file.keys[i].role);
     OPENSSL_cleanse(&file, sizeof file);
-    kvi_tls_text_close(&text, &t->memory);
     return err;
 }
 
@@ -200,9 +196,9 @@ static int refuse_certificate(X509_STORE_CTX *ctx, void *unused)
 
 /* --- The context ------------------------------------------------------------------------------ */
 
-int kvi_tls_key_use(struct kvi_tls *t, kv_slice key, const char *file)
+int kvi_tls_key_use(struct kvi_tls *t, kv_slice key, const struct kvi_tls_text *file)
 {
-    int err = file ? add_keys_of_file(t, file) : add_key(t, key, KV_ROLE_NODE);
+    int err = key.len == 0 ? add_keys_of_file(t, file) : add_key(t, key, KV_ROLE_NODE);
 
     if (err)
         return err;

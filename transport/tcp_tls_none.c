@@ -29,6 +29,12 @@ int kvi_tls_new_with_key_file(const kv_allocator *memory, const char *path, stru
     return kvi_tls_new(memory, NULL, (kv_slice){NULL, 0}, out);
 }
 
+bool kvi_tls_check_files(struct kvi_tls *tls)
+{
+    (void)tls;
+    return false;
+}
+
 int kvi_tls_renew(struct kvi_tls *tls, const char *host)
 {
     (void)tls;

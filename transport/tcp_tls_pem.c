@@ -1,5 +1,5 @@
 /*
- * Loads a node's certificates and key from files or memory into the context, and checks them as
+ * Loads a node's certificates and key from their texts into the context, and checks them as
  * peers will. So a certificate that peers would refuse is reported before the node starts to
  * listen.
  *
@@ -193,31 +193,18 @@ int kvi_tls_pem_role(const struct kvi_tls *t, X509 *certificate, STACK_OF(X509) 
     return role;
 }
 
-int kvi_tls_pem_use(struct kvi_tls *t, const kv_tls *tls)
+int kvi_tls_pem_use(struct kvi_tls *t, const struct kvi_tls_text texts[KVI_TLS_PARTS])
 {
-    struct kvi_tls_text ca = {"kv_tls.ca", tls->ca_file, tls->ca, NULL, 0, {0}};
-    struct kvi_tls_text certificate = {
-        "kv_tls.certificate", tls->certificate_file, tls->certificate, NULL, 0, {0}};
-    struct kvi_tls_text key = {"kv_tls.key", tls->key_file, tls->key, NULL, 0, {0}};
-    int err = kvi_tls_text_open(&ca, &t->memory);
+    int err = each_certificate(t, &texts[KVI_TLS_CA], trust);
 
     if (!err)
-        err = kvi_tls_text_open(&certificate, &t->memory);
+        err = each_certificate(t, &texts[KVI_TLS_CERTIFICATE], present);
     if (!err)
-        err = kvi_tls_text_open(&key, &t->memory);
-    if (!err)
-        err = each_certificate(t, &ca, trust);
-    if (!err)
-        err = each_certificate(t, &certificate, present);
-    if (!err)
-        err = use_key(t, &key);
+        err = use_key(t, &texts[KVI_TLS_KEY]);
     if (!err)
         err = look(t, X509_PURPOSE_SSL_SERVER);
     if (!err)
         err = look(t, X509_PURPOSE_SSL_CLIENT);
-    kvi_tls_text_close(&ca, &t->memory);
-    kvi_tls_text_close(&certificate, &t->memory);
-    kvi_tls_text_close(&key, &t->memory);
     return err;
 }
 

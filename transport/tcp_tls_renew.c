@@ -11,7 +11,8 @@
  * 4. Refused files are reported once, and read again every RETRY_CHECKS checks: a certificate may
  *    become valid, or a descriptor free, while no file changes.
  *
- * Runs on the one thread that uses the context and its sessions at that time.
+ * kvi_tls_check_files() makes all calls of the file system, and uses only the source. The rest runs
+ * on the one thread that uses the context and its sessions at that time.
  */
 #include "tcp_tls_impl.h"
 
@@ -24,8 +25,10 @@
 #include <openssl/err.h>
 
 #define RETRY_CHECKS 10u
+#define PARTS        KVI_TLS_PARTS
 
-enum { CA, CERTIFICATE, KEY, CLUSTER_KEY, PARTS };
+/* Holds the files of a check, whose thread may not be allowed to use the host's allocator. */
+static const kv_allocator libc = KV_ALLOCATOR_INIT;
 
 /* One allocation: the paths and texts follow the struct. */
 struct kvi_tls_source {
@@ -36,6 +39,9 @@ struct kvi_tls_source {
     struct kvi_tls_stamp seen[PARTS]; /* at the last check */
     uint64_t attempts;                /* checks that have found `seen` again */
     bool reported;                    /* a refusal of `seen` */
+    struct kvi_tls_text read[PARTS];  /* by the last check, for the renewal */
+    int read_error;                   /* of that, with the detail `why` */
+    char why[KVI_TLS_DETAIL_MAX];
 };
 
 static void stamp_files(const struct kvi_tls_source *source, struct kvi_tls_stamp out[PARTS])
@@ -58,12 +64,12 @@ int kvi_tls_source_new(struct kvi_tls *t, const kv_tls *tls, const char *key_fil
     size_t size = sizeof *source;
     char directory[KVI_TCP_PATH_MAX + 1], *at;
 
-    if (!paths[CA] && !paths[CERTIFICATE] && !paths[KEY] && !key_file)
+    if (!given->ca_file && !given->certificate_file && !given->key_file && !key_file)
         return KV_OK;
     kvi_tls_current_directory(directory); /* the host may change it later */
     for (unsigned i = 0; i < PARTS; i++) {
         if (paths[i] || !texts[i].data || texts[i].len > KVI_TLS_TEXT_MAX)
-            texts[i].len = 0; /* unused, or kvi_tls_text_open() refuses it */
+            texts[i].len = 0; /* unused, or kvi_tls_texts_open() refuses it */
         size += paths[i] ? strlen(directory) + strlen(paths[i]) + 1 : texts[i].len;
     }
     source = kvi_tls_alloc(&t->memory, size);
@@ -88,26 +94,53 @@ int kvi_tls_source_new(struct kvi_tls *t, const kv_tls *tls, const char *key_fil
 
 void kvi_tls_source_free(struct kvi_tls *t)
 {
-    if (t->source)
-        OPENSSL_cleanse(t->source, t->source->size);
+    if (!t->source)
+        return;
+    kvi_tls_texts_close(t->source->read, &libc);
+    OPENSSL_cleanse(t->source, t->source->size);
     kvi_tls_release(&t->memory, t->source);
 }
 
-/* --- Renewal ---------------------------------------------------------------------------------- */
+/* --- Checks ----------------------------------------------------------------------------------- */
 
-static int load(struct kvi_tls *next, const struct kvi_tls_source *source)
+static void read_files(struct kvi_tls_source *source)
 {
+    const char *key_file = source->paths[KVI_TLS_CLUSTER_KEY];
     kv_tls tls = KV_TLS_INIT;
 
-    tls.ca_file = source->paths[CA];
-    tls.certificate_file = source->paths[CERTIFICATE];
-    tls.key_file = source->paths[KEY];
-    tls.ca = source->texts[CA];
-    tls.certificate = source->texts[CERTIFICATE];
-    tls.key = source->texts[KEY];
-    return kvi_tls_load(next, next->by_key ? NULL : &tls, (kv_slice){NULL, 0},
-                        source->paths[CLUSTER_KEY]);
+    tls.ca_file = source->paths[KVI_TLS_CA];
+    tls.certificate_file = source->paths[KVI_TLS_CERTIFICATE];
+    tls.key_file = source->paths[KVI_TLS_KEY];
+    tls.ca = source->texts[KVI_TLS_CA];
+    tls.certificate = source->texts[KVI_TLS_CERTIFICATE];
+    tls.key = source->texts[KVI_TLS_KEY];
+    source->read_error = kvi_tls_texts_open(source->read, key_file ? NULL : &tls, key_file, &libc);
+    (void)snprintf(source->why, sizeof source->why, "%s", kv_error_detail());
 }
+
+bool kvi_tls_check_files(struct kvi_tls *t)
+{
+    struct kvi_tls_source *source = t->source;
+    struct kvi_tls_stamp now[PARTS];
+
+    if (!source)
+        return false;
+    kvi_tls_texts_close(source->read, &libc);
+    stamp_files(source, now);
+    if (memcmp(now, source->seen, sizeof now) != 0) {
+        memcpy(source->seen, now, sizeof now);
+        source->attempts = 0;
+        source->reported = false;
+        return false;
+    }
+    if (memcmp(now, source->used, sizeof now) == 0 || source->attempts++ % RETRY_CHECKS != 0)
+        return false;
+    read_files(source);
+    stamp_files(source, now);
+    return memcmp(now, source->seen, sizeof now) == 0;
+}
+
+/* --- Renewal ---------------------------------------------------------------------------------- */
 
 /* Implements invariant 3. */
 static int check_succession(const struct kvi_tls *t, const struct kvi_tls *next, const char *host)
@@ -139,7 +172,6 @@ static int check_succession(const struct kvi_tls *t, const struct kvi_tls *next,
     return KV_OK;
 }
 
-/* KV_ENOTFOUND: a file has changed meanwhile. */
 static int replace(struct kvi_tls *t, const char *host)
 {
     struct kvi_tls next = {.memory = t->memory,
@@ -147,17 +179,13 @@ static int replace(struct kvi_tls *t, const char *host)
                            .stream = t->stream,
                            .by_key = t->by_key,
                            .source = t->source};
-    struct kvi_tls_stamp after[PARTS];
     SSL_CTX *unused;
     int err;
 
     ERR_clear_error();
-    err = load(&next, t->source);
+    err = kvi_tls_load(&next, t->source->read, (kv_slice){NULL, 0});
     if (!err)
         err = check_succession(t, &next, host);
-    stamp_files(t->source, after);
-    if (memcmp(after, t->source->seen, sizeof after) != 0)
-        err = KV_ENOTFOUND;
     unused = err ? next.ssl : t->ssl;
     if (!err)
         *t = next;
@@ -171,26 +199,14 @@ static int replace(struct kvi_tls *t, const char *host)
 int kvi_tls_renew(struct kvi_tls *t, const char *host)
 {
     struct kvi_tls_source *source = t->source;
-    struct kvi_tls_stamp now[PARTS];
-    int err;
+    int err = source->read_error ? kv_fail(source->read_error, source->why) : replace(t, host);
 
-    if (!source)
-        return KV_ENOTFOUND;
-    stamp_files(source, now);
-    if (memcmp(now, source->seen, sizeof now) != 0) {
-        memcpy(source->seen, now, sizeof now);
-        source->attempts = 0;
-        source->reported = false;
-        return KV_ENOTFOUND;
-    }
-    if (memcmp(now, source->used, sizeof now) == 0 || source->attempts++ % RETRY_CHECKS != 0)
-        return KV_ENOTFOUND;
-    err = replace(t, host);
+    kvi_tls_texts_close(source->read, &libc);
     if (!err)
-        memcpy(source->used, now, sizeof now);
+        memcpy(source->used, source->seen, sizeof source->used);
     else if (source->reported)
         return KV_ENOTFOUND;
-    source->reported = err != KV_ENOTFOUND;
+    source->reported = true;
     return err;
 }
 

@@ -12,7 +12,7 @@
 
 #include <openssl/crypto.h>
 
-int kvi_tls_text_open(struct kvi_tls_text *t, const kv_allocator *memory)
+static int text_open(struct kvi_tls_text *t, const kv_allocator *memory)
 {
     /* Errors are logged, so they must not quote a key that was given in place of its path. */
     if (t->file && strstr(t->file, "-----BEGIN "))
@@ -29,11 +29,34 @@ int kvi_tls_text_open(struct kvi_tls_text *t, const kv_allocator *memory)
     return KV_OK;
 }
 
-void kvi_tls_text_close(struct kvi_tls_text *t, const kv_allocator *memory)
+int kvi_tls_texts_open(struct kvi_tls_text texts[KVI_TLS_PARTS], const kv_tls *tls,
+                       const char *key_file, const kv_allocator *memory)
 {
-    if (t->owned)
-        OPENSSL_cleanse(t->owned, t->owned_len);
-    kvi_tls_release(memory, t->owned);
+    int err = KV_OK;
+
+    memset(texts, 0, KVI_TLS_PARTS * sizeof *texts);
+    if (key_file)
+        texts[KVI_TLS_CLUSTER_KEY] = (struct kvi_tls_text){.name = "cluster_key", .file = key_file};
+    if (tls) {
+        texts[KVI_TLS_CA] = (struct kvi_tls_text){"kv_tls.ca", tls->ca_file, .slice = tls->ca};
+        texts[KVI_TLS_CERTIFICATE] = (struct kvi_tls_text){
+            "kv_tls.certificate", tls->certificate_file, .slice = tls->certificate};
+        texts[KVI_TLS_KEY] = (struct kvi_tls_text){"kv_tls.key", tls->key_file, .slice = tls->key};
+    }
+    for (unsigned i = 0; !err && i < KVI_TLS_PARTS; i++)
+        if (texts[i].name)
+            err = text_open(&texts[i], memory);
+    return err;
+}
+
+void kvi_tls_texts_close(struct kvi_tls_text texts[KVI_TLS_PARTS], const kv_allocator *memory)
+{
+    for (struct kvi_tls_text *t = texts; t < texts + KVI_TLS_PARTS; t++) {
+        if (t->owned)
+            OPENSSL_cleanse(t->owned, t->owned_len);
+        kvi_tls_release(memory, t->owned);
+        t->owned = NULL;
+    }
 }
 
 #endif

@@ -74,7 +74,7 @@ void kvi_tcp_system_loop_wait(uv_loop_t *loop, uint64_t timeout_ns)
 
 /* Starts the thread with all signals blocked except those of a crash, like the library's own
  * threads. */
-bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg)
+bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg, uv_thread_t *joinable)
 {
     static const int crashes[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGSYS, SIGABRT};
     sigset_t blocked, host;
@@ -89,7 +89,7 @@ bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg)
         (void)sigdelset(&blocked, crashes[i]);
     (void)pthread_attr_setdetachstate(&detached, PTHREAD_CREATE_DETACHED);
     (void)pthread_sigmask(SIG_SETMASK, &blocked, &host);
-    err = pthread_create(&thread, &detached, fn, arg);
+    err = pthread_create(joinable ? joinable : &thread, joinable ? NULL : &detached, fn, arg);
     (void)pthread_sigmask(SIG_SETMASK, &host, NULL);
     (void)pthread_attr_destroy(&detached);
     return err == 0;

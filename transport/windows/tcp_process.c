@@ -44,10 +44,17 @@ void kvi_tcp_system_loop_wait(uv_loop_t *loop, uint64_t timeout_ns)
 }
 
 /* With 64 bits there is one calling convention, in which a caller may ignore a pointer result. */
-bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg)
+bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg, uv_thread_t *joinable)
 {
+    HANDLE thread =
+        (HANDLE)_beginthreadex(NULL, 0, (unsigned (*)(void *))(void (*)(void))fn, arg, 0, NULL);
+
     _Static_assert(sizeof(void *) == 8, "libkv needs a Windows with 64 bits");
-    return _beginthread((void (*)(void *))(void (*)(void))fn, 0, arg) != UINTPTR_MAX;
+    if (joinable)
+        *joinable = thread;
+    else if (thread)
+        (void)CloseHandle(thread);
+    return thread != NULL;
 }
 
 /* The first versions of Windows 10 lack the function, so it is looked up. */

@@ -13,6 +13,7 @@
 
 #include "support/rotation.h"
 #include "support/tags.h"
+#include "system/os/lock.h"
 
 typedef struct side {
     kvt_credentials files;
@@ -71,14 +72,23 @@ static void in_each_way(void (*check)(void))
     }
 }
 
+static void finish_check(kv_tcp *t)
+{
+    while (t->checker.state == KVI_TCP_CHECK_RUNNING)
+        kvi_os_yield();
+    kvi_tcp_credentials_take(t);
+}
+
 /* Changes the files, and runs the two checks that reload them. No socket is read meanwhile. */
 static void take_step(side *s, unsigned step)
 {
     kvt_rotation_step(&rotation, &s->files, step);
     s->end->lines[0] = '\0';
+    finish_check(s->end->tcp);
     for (unsigned i = 0; i < 2; i++) {
         s->end->tcp->credentials_at = 0;
         kvi_tcp_credentials_check(s->end->tcp);
+        finish_check(s->end->tcp);
     }
     cr_assert_not_null(strstr(s->end->lines, "tcp-credentials-renewed"), "%s", s->end->lines);
 }

@@ -42,4 +42,10 @@ struct tls_pair tls_pair_ready(struct kvi_tls *client, struct kvi_tls *server);
 /** Writes all the words, and checks that the other side reads them. */
 void tls_say(struct kvi_tls_session *from, struct kvi_tls_session *to, const char *words);
 
+/** Makes one check of the files, as the transport does on two threads. */
+static inline int tls_check_and_renew(struct kvi_tls *tls, const char *host)
+{
+    return kvi_tls_check_files(tls) ? kvi_tls_renew(tls, host) : KV_ENOTFOUND;
+}
+
 #endif

@@ -77,7 +77,7 @@ static void open_with_certificate(void)
 
 static int check_once(void)
 {
-    return kvi_tls_renew(node, "127.0.0.1");
+    return tls_check_and_renew(node, "127.0.0.1");
 }
 
 static void must_renew(void)
@@ -214,7 +214,7 @@ Test(tls_renew, refused_files_are_tried_again, TAGS(clock), .init = begin, .fini
     open_with_certificate();
     install(old_ca, (struct kvt_leaf){.name = "second", .hosts = "DNS:another.example"});
     must_refuse("does not cover");
-    while (kvi_tls_renew(node, "another.example") != KV_OK)
+    while (tls_check_and_renew(node, "another.example") != KV_OK)
         cr_assert_lt(checks++, 10);
     check_name("CN=second");
 }

@@ -141,11 +141,12 @@ ROLE_TEST(a_renewal_keeps_the_role, TAGS(clock))
     struct kvi_tls *node = of_keys(NODE_KEY "\n");
 
     kvt_pem_replace(path, CLIENT_KEY " reader\n", NODE_KEY "\n");
-    cr_assert_eq(kvi_tls_renew(node, NULL), KV_ENOTFOUND);
-    FAILS(kvi_tls_renew(node, NULL), KV_EINVAL, "has the role \"reader\" instead of \"node\"");
+    cr_assert_eq(tls_check_and_renew(node, NULL), KV_ENOTFOUND);
+    FAILS(tls_check_and_renew(node, NULL), KV_EINVAL,
+          "has the role \"reader\" instead of \"node\"");
     kvt_pem_replace(path, NODE_KEY "\n", CLIENT_KEY " reader\n");
-    cr_assert_eq(kvi_tls_renew(node, NULL), KV_ENOTFOUND);
-    OK(kvi_tls_renew(node, NULL));
+    cr_assert_eq(tls_check_and_renew(node, NULL), KV_ENOTFOUND);
+    OK(tls_check_and_renew(node, NULL));
     cr_assert_eq(role_at(node, of_keys(CLIENT_KEY " reader")), KV_ROLE_READER);
 }
 
