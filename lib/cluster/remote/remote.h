@@ -80,7 +80,11 @@ typedef struct kvi_remote {
     uint64_t last_id;
     struct kvi_remote_tasks *tasks; /* NULL until the first task arrives */
     kvi_disk_probe probe;
-    uint64_t waiting_from, waiting_id; /* the last inquiry that waits for the probe; from 0: none */
+    /* Inquiries that wait for the probe. The callers of further ones repeat them. */
+    struct kvi_remote_inquiry {
+        uint64_t from, id;
+    } waiting[KVI_REMOTE_RECORDS];
+    unsigned waiting_count;
     /* Takes the reports that this node sends to itself (6). */
     void (*deliver)(struct kvi_remote *r, uint64_t from, const kvi_wire_report *report);
 } kvi_remote;

@@ -121,26 +121,35 @@ static int answer_inquiry(kvi_remote *r, uint64_t from, const kvi_wire_call *cal
 static void probe_ended(kvi_disk_probe *probe)
 {
     kvi_remote *r = KVI_CONTAINER_OF(probe, kvi_remote, probe);
-    const kvi_wire_call call = {.id = r->waiting_id, .what = KVI_WIRE_CALL_STATUS};
-    uint64_t from = r->waiting_from;
-    int err;
 
-    r->waiting_from = 0;
-    err = from != 0 && !r->local->closing ? answer_inquiry(r, from, &call) : KV_OK;
-    if (err)
-        send_error(r, from, call.id, err);
+    /* An answer to this node itself may start the next probe, which then ends the loop. */
+    while (r->waiting_count > 0 && !probe->running) {
+        const struct kvi_remote_inquiry asked = r->waiting[--r->waiting_count];
+        const kvi_wire_call call = {.id = asked.id, .what = KVI_WIRE_CALL_STATUS};
+        int err = r->local->closing ? KV_OK : answer_inquiry(r, asked.from, &call);
+
+        if (err)
+            send_error(r, asked.from, asked.id, err);
+    }
 }
 
-/** Returns true if the inquiry waits for a probe of the disk. Its caller repeats it meanwhile, so
- *  it waits only if there is time for that. */
+/** Returns true if the inquiry waits for a probe of the disk. Its caller repeats it meanwhile, with
+ *  pauses that grow like the age of the probe. It waits only if there is time for that. */
 static bool awaits_probe(kvi_remote *r, uint64_t from, const kvi_wire_call *call)
 {
+    uint64_t pause_ns;
+
     if (call->what != KVI_WIRE_CALL_STATUS ||
-        !kvi_disk_probe_run(&r->probe, r->local, r->storage, probe_ended) ||
-        call->timeout_ms * KVI_MS_NS < 2 * KVI_REMOTE_PAUSE_MAX_NS)
+        !kvi_disk_probe_run(&r->probe, r->local, r->storage, probe_ended))
         return false;
-    r->waiting_from = from;
-    r->waiting_id = call->id;
+    pause_ns = KVI_REMOTE_PAUSE_NS + r->local->cluster->now_ns - r->probe.began_ns;
+    if (call->timeout_ms * KVI_MS_NS < 2 * kvi_min_u64(pause_ns, KVI_REMOTE_PAUSE_MAX_NS))
+        return false;
+    for (unsigned i = 0; i < r->waiting_count; i++)
+        if (r->waiting[i].from == from && r->waiting[i].id == call->id)
+            return true;
+    if (r->waiting_count < KVI_REMOTE_RECORDS)
+        r->waiting[r->waiting_count++] = (struct kvi_remote_inquiry){from, call->id};
     return true;
 }
 

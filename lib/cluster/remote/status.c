@@ -14,12 +14,14 @@ static bool disk_hangs(const kvi_storage *storage, const kvi_disk_probe *p, uint
 
 /* --- the probe -------------------------------------------------------------------------------- */
 
-/* Only the time counts. The engine itself handles a sync that fails. */
-static void probe_sync(kvi_storage_job *job)
+/* Only the time of the sync counts. The engine itself handles one that fails. */
+static void probe_disk(kvi_storage_job *job)
 {
-    int ignored = kvi_lsm_dir_sync(job->storage->lsm, UINT64_MAX);
+    kvi_disk_probe *p = KVI_CONTAINER_OF(job, kvi_disk_probe, job);
+    int ignored = p->syncs ? kvi_lsm_dir_sync(job->storage->lsm, UINT64_MAX) : KV_OK;
 
     (void)ignored;
+    p->is_full = kvi_lsm_disk_space_is_low_now(job->storage->lsm, &p->disk_left);
 }
 
 static void probe_back(kvi_storage_job *job)
@@ -35,12 +37,17 @@ bool kvi_disk_probe_run(kvi_disk_probe *p, const kvi_local *local, kvi_storage *
 {
     uint64_t now_ns = local->cluster->now_ns;
 
-    if (!p->running && !local->ephemeral && !local->closing &&
-        now_ns >= kvi_max_u64(p->began_ns, storage->sync_began_at) + KVI_STATUS_PROBE_NS) {
+    if (local->ephemeral) {
+        p->is_full = kvi_lsm_disk_space_is_low_now(storage->lsm, &p->disk_left);
+    } else if (!p->running && !local->closing) {
+        p->syncs =
+            now_ns >= kvi_max_u64(p->sync_began_ns, storage->sync_began_at) + KVI_STATUS_PROBE_NS;
+        if (p->syncs)
+            p->sync_began_ns = now_ns;
         p->running = true;
         p->began_ns = now_ns;
         p->ended = ended;
-        kvi_storage_job_begin(storage, &p->job, probe_sync, probe_back);
+        kvi_storage_job_begin(storage, &p->job, probe_disk, probe_back);
     }
     return p->running && !disk_hangs(storage, p, now_ns);
 }
@@ -78,9 +85,11 @@ void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
 {
     const kvi_cluster *c = local->cluster;
     uint64_t ends = c->certificate_ends ? c->certificate_ends(c->user) : 0;
-    bool is_full = kvi_lsm_disk_space_is_low_now(storage->lsm, &numbers[KVI_WIRE_STATUS_DISK_LEFT]);
+    bool probed = !probe->running && !local->closing;
+    bool is_full = probed ? probe->is_full : kvi_lsm_disk_space_is_low(storage->lsm);
     bool hangs = disk_hangs(storage, probe, c->now_ns);
 
+    numbers[KVI_WIRE_STATUS_DISK_LEFT] = probed ? probe->disk_left : stats->disk_left;
     numbers[KVI_WIRE_STATUS_REFUSES_WRITES] = is_full || hangs || kvi_lsm_is_broken(storage->lsm);
     numbers[KVI_WIRE_STATUS_DISK_HANGS] = hangs;
     numbers[KVI_WIRE_STATUS_DISK_BYTES] = stats->disk_bytes;

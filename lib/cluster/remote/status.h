@@ -2,8 +2,9 @@
  * The status of this node, from which kv_cluster_health() judges the cluster.
  *
  * 1. The disk *hangs* if it has kept a request waiting for KVI_DISK_HANGS_NS. An idle node would
- *    not notice that. So a status is preceded by a *probe*, which syncs the store's directory and
- *    changes nothing. No probe begins within KVI_STATUS_PROBE_NS of the last one, or of a sync.
+ *    not notice that. So a status is preceded by a *probe*, a job that syncs the store's directory
+ *    and measures the free space. It skips the sync within KVI_STATUS_PROBE_NS of another one. A
+ *    status that cannot wait for its probe has the engine's last measurement.
  * 2. A member is *unreached* if gossip suspects it, has declared it dead, or has found that the
  *    link to it is broken.
  * 3. The hints for a member are *stuck* if it has been alive for KVI_STATUS_STUCK_NS, and none was
@@ -24,12 +25,14 @@
 /** It is zeroed at first. */
 typedef struct kvi_disk_probe {
     kvi_storage_job job;
-    bool running;
-    uint64_t began_ns;
+    bool running, syncs;
+    uint64_t began_ns, sync_began_ns;
+    bool is_full; /* with disk_left: the job's result */
+    uint64_t disk_left;
     void (*ended)(struct kvi_disk_probe *probe);
 } kvi_disk_probe;
 
-/** Starts a probe if one is due (1). Returns true if one is in progress, and the disk does not
+/** Starts a probe unless one runs (1). Returns true if one is in progress, and the disk does not
  *  count as hanging yet. `ended` is called at the end of each probe, never from this call. */
 bool kvi_disk_probe_run(kvi_disk_probe *probe, const kvi_local *local, kvi_storage *storage,
                         void (*ended)(kvi_disk_probe *probe));
