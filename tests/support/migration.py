@@ -29,6 +29,7 @@ from tutorial import free_address
 PAGE = Path("man/kv_migration.md")
 LIMIT_S = 120
 EXPIRES_MS = 4102444800000  # the start of 2100
+SHARD_SLOTS = [(0, 4095), (4096, 12287), (12288, 16383)]  # each has some keys of DATA
 DATA = {
     b"\x00": b"",
     b"\x00\x01": random.Random(1).randbytes(100_000),
@@ -181,6 +182,44 @@ def from_redis(pipeline: str) -> None:
     check_named("Redis", "dump.rdb", "appendonlydir/*.incr.aof")
 
 
+def start_shard(stack: ExitStack, first_slot: int, last_slot: int) -> tuple[str, str]:
+    """Returns the ports of the server and of its cluster bus."""
+    port, bus = (free_address(stack).split(":")[1] for _ in range(2))
+    stack.enter_context(server(
+        f"redis-server --bind 127.0.0.1 --port {port} --cluster-enabled yes --cluster-port {bus} "
+        f"--cluster-config-file nodes{port} --cluster-require-full-coverage no",
+        f"redis-cli -p {port} ping"))
+    sh(f"redis-cli -p {port} cluster addslotsrange {first_slot} {last_slot}")
+    return port, bus
+
+
+def from_redis_cluster(pipeline: str) -> None:
+    def check_refused(reason: str) -> None:
+        assert reason in sh(f"! ({pipeline}) 2>&1") and not Path("data").exists()
+
+    with ExitStack() as stack:
+        shards = [start_shard(stack, *slots) for slots in SHARD_SLOTS]
+        first, bus = shards[0]
+        os.environ["REDIS_URL"] = f"redis://127.0.0.1:{first}"
+        sh(f"until redis-cli -p {first} set b x | grep OK; do sleep 0.1; done")  # b is in its slots
+        check_refused("slots are not covered")
+        for port, _ in shards[1:]:
+            sh(f"redis-cli -p {port} cluster meet 127.0.0.1 {first} {bus}")
+        for port, _ in shards:
+            sh(f"until redis-cli -p {port} cluster info | tr -d '\\r\\n' | "
+               "grep 'state:ok.*slots_ok:16384'; do sleep 0.1; done")
+        db: redis.RedisCluster[bytes] = redis.RedisCluster("127.0.0.1", int(first))
+        sh(f"redis-cli -p {first} del b")
+        for key, value in DATA.items():
+            db.set(key, value)
+        db.pexpireat(b"007", EXPIRES_MS)
+        assert all(int(sh(f"redis-cli -p {port} dbsize")) > 0 for port, _ in shards)
+        sh(pipeline)
+        check_data(expiring=b"007")
+        sh(f"redis-cli -p {shards[-1][0]} shutdown nosave")
+        check_refused("ConnectionError")
+
+
 def from_libkv(pipeline: str) -> None:
     sh("kvctl keygen key; kvctl put -d old motd hello; kvctl add -d old -k gold ada 100")
     with ExitStack() as stack:
@@ -198,7 +237,7 @@ CHECKS = {
     "LMDB": [from_lmdb],
     "SQLite": [from_sqlite],
     "etcd": [from_etcd],
-    "Redis": [from_redis],
+    "Redis": [from_redis, from_redis_cluster],
     "a standalone store into a cluster": [from_libkv],
 }
 
