@@ -185,8 +185,10 @@ models:  ## search the models of protocols for schedules that break them; FULL=1
 NEWEST = $(FETCHED)/newest
 
 .PHONY: test-newest
-test-newest:  ## the quick tests and the examples with the newest libuv and OpenSSL; needs deps-newest
+test-newest:  ## the quick tests, the examples and the C++ sources with the newest libuv and OpenSSL; needs deps-newest
 	@grep -H '^Version' $(NEWEST)/lib/pkgconfig/libuv.pc $(NEWEST)/lib/pkgconfig/openssl.pc
+	@$(CXX) -std=c++17 -fsyntax-only -Iinclude -Ibindings/cpp -isystem $(NEWEST)/include \
+	  $$(grep -rl '<openssl/' bindings/cpp)
 	@$(MAKE) test examples demo BUILD='$(BUILD)/newest' CPPFLAGS='-isystem $(NEWEST)/include' \
 	  LDFLAGS='-L$(NEWEST)/lib -Wl,-rpath,$(NEWEST)/lib'
 	@BUILD='$(BUILD)/newest' bash .ci/examples

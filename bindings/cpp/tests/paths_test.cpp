@@ -45,6 +45,8 @@ static libkv::tls_options new_certificate()
     const std::unique_ptr<EVP_PKEY, void (*)(EVP_PKEY *)> key(
         EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519"), EVP_PKEY_free);
     const std::unique_ptr<X509, void (*)(X509 *)> certificate(X509_new(), X509_free);
+    const std::unique_ptr<X509_NAME, void (*)(X509_NAME *)> subject(X509_NAME_new(),
+                                                                    X509_NAME_free);
     const std::unique_ptr<BIO, int (*)(BIO *)> pem(BIO_new(BIO_s_mem()), BIO_free);
     const auto written = [&] {
         std::string text(BIO_ctrl_pending(pem.get()), '\0');
@@ -56,8 +58,9 @@ static libkv::tls_options new_certificate()
     const unsigned char name[] = "test";
     libkv::tls_options tls;
 
-    X509_NAME_add_entry_by_txt(X509_get_subject_name(x), "CN", MBSTRING_ASC, name, -1, -1, 0);
-    X509_set_issuer_name(x, X509_get_subject_name(x));
+    X509_NAME_add_entry_by_txt(subject.get(), "CN", MBSTRING_ASC, name, -1, -1, 0);
+    X509_set_subject_name(x, subject.get());
+    X509_set_issuer_name(x, subject.get());
     X509_gmtime_adj(X509_getm_notBefore(x), -3600);
     X509_gmtime_adj(X509_getm_notAfter(x), 3600);
     X509_set_pubkey(x, key.get());
