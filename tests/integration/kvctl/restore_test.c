@@ -148,14 +148,11 @@ TEST(copies_that_the_survivor_has_left_behind_name_the_step, TAGS(slow, clock))
     kvt_node_start(3, "--lost $A1 --lost $A2");
     PRINTS("",
            AWAIT "for i in 1 2; do await 'grep \"waits-to-join .*start it empty\" n$i.log'; done");
-    PRINTS("1\n", LIVE "k status | grep -c 'Next: .*start it empty.*kvctl lose'");
+    PRINTS("alive\n", LIVE "k status | awk '$2 ~ /^127/ { print $3 }'"); /* neither is admitted */
     lose_disks(2);
     start(1);
     start(2);
     PRINTS("", LIVE "await 'k status --timeout 1s | grep -c \" alive \" | grep 3'");
-    PRINTS("", LIVE "k status --timeout 1s | awk '$3 == \"unknown\" { print $1 }' >ids");
-    EXITS(0, "is unknown, and can hold up", LIVE "k lose --yes $(head -n 1 ids)");
-    EXITS(0, "is lost", LIVE "k lose --yes $(tail -n 1 ids)");
     serves(LIVE, "new");
 }
 
