@@ -344,16 +344,19 @@ bool tool_lacks_store(const char *dir)
     return lacks(dir, "CURRENT");
 }
 
+/** Subdirectories do not count: a store has none, but a new volume has lost+found. */
 static bool is_missing_or_empty(const char *dir)
 {
     DIR *list = opendir(dir);
     const struct dirent *entry;
+    struct stat status;
     bool is_empty = true;
 
     if (!list)
         return errno == ENOENT;
     for (errno = 0; is_empty && (entry = readdir(list)) != NULL;)
-        is_empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0;
+        is_empty = fstatat(dirfd(list), entry->d_name, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
+                   S_ISDIR(status.st_mode);
     is_empty = is_empty && errno == 0;
     closedir(list);
     return is_empty;

@@ -15,6 +15,7 @@
  *    They are copied, not linked, because the next session writes to them.
  */
 #include <stdio.h>
+#include <string.h>
 
 #include "engine/lsm/engine.h"
 #include "engine/lsm/file_proof.h"
@@ -27,8 +28,9 @@ typedef struct kvi_lsm_copying {
     const char *path;
     kvi_os_dir *to;
     bool locked;
-    kvi_manifest_state state; /* its version is referenced */
-    bool no_links;            /* a link was refused, so others would be too */
+    char found[KVI_OS_NAME_MAX + 1]; /* an entry of `to` that is in the way */
+    kvi_manifest_state state;        /* its version is referenced */
+    bool no_links;                   /* a link was refused, so others would be too */
     kvi_buf chunk;
     kvi_buf logs;          /* names of the copied logs, kvi_file_name each */
     uint32_t level, index; /* of the next table */
@@ -43,34 +45,38 @@ static bool again(const checkpoint *c, int err)
 
 /* --- the directory ------------------------------------------------------------------------ */
 
+/* The entries that a system puts into the root of a new volume. */
+static const char VOLUME_NAMES[][sizeof "System Volume Information"] = {
+    "lost+found",      ".snap",    ".sujournal",
+    ".snapshot",       ".zfs",     ".fseventsd",
+    ".Spotlight-V100", ".Trashes", "System Volume Information",
+    "$RECYCLE.BIN",
+};
+
 static void note_name(void *user, const char *name)
 {
-    uint64_t unused;
-    bool *empty = user;
+    checkpoint *c = user;
 
-    *empty = *empty && kvi_file_name_parse(name, &unused) == KVI_FILE_NAME_IS_LOCK;
+    for (size_t i = 0; i < sizeof VOLUME_NAMES / sizeof VOLUME_NAMES[0]; i++)
+        if (strcmp(name, VOLUME_NAMES[i]) == 0)
+            return;
+    if (!c->locked || strcmp(name, KVI_FILE_NAME_LOCK) != 0)
+        (void)snprintf(c->found, sizeof c->found, "%s", name);
 }
 
-static void note_any(void *user, const char *name)
+/* Returns KV_EEXIST if the directory has more than a new volume has, and our own lock file. */
+static int check_empty(checkpoint *c)
 {
-    bool *empty = user;
-
-    (void)name;
-    *empty = false;
-}
-
-/* Returns KV_EEXIST if the directory has any file except our own lock file. */
-static int check_empty(const checkpoint *c)
-{
-    bool empty = true;
     int err;
 
     do
-        err = c->to->ops->list(c->to, c->locked ? note_name : note_any, &empty);
+        err = c->to->ops->list(c->to, note_name, c);
     while (again(c, err));
-    if (!err && !empty)
+    if (!err && c->found[0])
         err = kvi_error_set(
-            KV_EEXIST, "cannot create a checkpoint in %s: the directory is not empty", c->path);
+            KV_EEXIST,
+            "cannot create a checkpoint in %s: the directory is not empty: it contains %s", c->path,
+            c->found);
     return err;
 }
 
