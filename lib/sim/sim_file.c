@@ -177,8 +177,8 @@ int kvi_sim_file_new(kvi_sim_fs *fs, kvi_sim_inode *node, const char *name, bool
     static const struct kvi_os_map_ops mapping = {kvi_sim_map_open, kvi_sim_map_bytes,
                                                   kvi_sim_map_populate, kvi_sim_map_store};
     static const struct kvi_os_file_ops ops = {
-        file_read, file_write,  file_sync,    file_size, file_prefetch, file_close,
-        NULL,      file_append, file_reserve, NULL,      file_evict,    &mapping,
+        file_read,   file_write,   file_sync, file_size,  file_prefetch, file_close, NULL,
+        file_append, file_reserve, NULL,      file_evict, &mapping,      NULL,
     };
     kvi_sim_file_handle *h = kvi_mem_zalloc(fs->mem, 1, sizeof *h);
 

@@ -71,7 +71,7 @@ void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
         err = fill(file, bytes);
         (void)file->ops->close(file); /* it contains only zeros */
         if (!err)
-            err = kvi_new_file_name(l->dir, KVI_LSM_BALLAST_NO, name);
+            err = kvi_new_file_name(l->dir, KVI_LSM_BALLAST_NO, name, NULL);
         if (err)
             kvi_new_file_abandon(l->dir, KVI_LSM_BALLAST_NO);
     }

@@ -109,7 +109,7 @@ static int open_file(kvi_lsm *l, uint64_t no, uint64_t bytes, kvi_file_name name
 }
 
 /** Renames a file that is on disk to log number no, unless it has that name. */
-static int give_name(kvi_lsm *l, uint64_t no, kvi_file_name now)
+static int give_name(kvi_lsm *l, uint64_t no, kvi_os_file *file, kvi_file_name now)
 {
     kvi_file_name name;
     int r;
@@ -117,7 +117,7 @@ static int give_name(kvi_lsm *l, uint64_t no, kvi_file_name now)
     kvi_file_name_log(name, no);
     if (strcmp(name, now) == 0)
         return KV_OK;
-    r = kvi_new_file_name(l->dir, no, name);
+    r = kvi_new_file_name(l->dir, no, name, file);
     if (r == KV_OK)
         memcpy(now, name, sizeof name);
     return r;
@@ -143,7 +143,7 @@ int kvi_lsm_segment_prepare(kvi_lsm *l, uint64_t bytes, kvi_lsm_segment **out)
     file = NULL;
     r = kvi_journal_sync(&s->journal);
     if (r == KV_OK)
-        r = give_name(l, no, name);
+        r = give_name(l, no, s->journal.file, name);
     if (r == KV_OK)
         r = kvi_lsm_dir_sync(l, no);
     if (r < 0)

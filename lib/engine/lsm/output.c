@@ -197,7 +197,7 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
         goto fail;
     }
     kvi_file_name_table(name, o->number);
-    r = kvi_new_file_name(l->dir, o->number, name);
+    r = kvi_new_file_name(l->dir, o->number, name, NULL);
     if (r < 0) {
         kvi_mem_free(l->mem, f); /* nothing refers to it yet */
         goto fail;

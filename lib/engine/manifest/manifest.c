@@ -94,7 +94,7 @@ static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_
     if (!err)
         err = sync_watermark(&j, KVI_JOURNAL_HEADER_LEN + record->len);
     if (!err)
-        err = kvi_new_file_name(dir, manifest_no, name);
+        err = kvi_new_file_name(dir, manifest_no, name, file);
     if (err) {
         (void)kvi_journal_close(&j);
         return err;

@@ -38,12 +38,16 @@ int kvi_new_file_rename(kvi_os_dir *dir, const char *from, const char *to)
     return err;
 }
 
-int kvi_new_file_name(kvi_os_dir *dir, uint64_t number, const char *name)
+int kvi_new_file_name(kvi_os_dir *dir, uint64_t number, const char *name, kvi_os_file *file)
 {
     kvi_file_name now;
+    int err;
 
     kvi_file_name_new(now, number);
-    return kvi_new_file_rename(dir, now, name);
+    err = kvi_new_file_rename(dir, now, name);
+    if (!err && file && file->ops->renamed)
+        file->ops->renamed(file, name);
+    return err;
 }
 
 void kvi_new_file_abandon(kvi_os_dir *dir, uint64_t number)

@@ -28,8 +28,10 @@ int kvi_new_file_create(kvi_os_dir *dir, uint64_t number, kvi_os_file **out) KVI
  *  name is taken. After a failure the caller has only `from` to delete. */
 int kvi_new_file_rename(kvi_os_dir *dir, const char *from, const char *to) KVI_NODISCARD;
 
-/** Gives the file, which was synced, its real name, as kvi_new_file_rename() does. */
-int kvi_new_file_name(kvi_os_dir *dir, uint64_t number, const char *name) KVI_NODISCARD;
+/** Gives the file, which was synced, its real name, as kvi_new_file_rename() does. file: its
+ *  handle, whose error details then have that name, or NULL if it is closed. */
+int kvi_new_file_name(kvi_os_dir *dir, uint64_t number, const char *name, kvi_os_file *file)
+    KVI_NODISCARD;
 
 /** Deletes the file, which still has its temporary name. If that fails, the next open deletes it.
  *  Keeps this thread's error detail. */

@@ -117,6 +117,9 @@ struct kvi_os_file_ops {
      * drop the pages that it takes to be on disk. Makes nothing durable (POSIX_FADV_DONTNEED). */
     void (*evict)(kvi_os_file *f);
     const struct kvi_os_map_ops *mapping; /* optional (NULL: not supported) */
+    /* Optional (NULL: not needed). Sets the name in error details after the file was renamed. No
+     * other thread may use the file meanwhile. */
+    void (*renamed)(kvi_os_file *f, const char *name);
 };
 
 struct kvi_os_dir_ops {

@@ -179,8 +179,8 @@ static int ref_new(mem_dir *d, const char *name, mem_inode **out)
 static int mem_open(kvi_os_dir *base, const char *name, enum kvi_os_open how, kvi_os_file **out)
 {
     static const struct kvi_os_file_ops ops = {
-        mem_read, mem_write,  mem_sync, mem_size, NULL, mem_close,
-        NULL,     mem_append, NULL,     NULL,     NULL, NULL,
+        mem_read,   mem_write, mem_sync, mem_size, NULL, mem_close, NULL,
+        mem_append, NULL,      NULL,     NULL,     NULL, NULL,
     };
     mem_dir *d = (mem_dir *)(void *)base;
     mem_file *f = kvi_mem_zalloc(d->mem, 1, sizeof *f);

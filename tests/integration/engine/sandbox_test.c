@@ -466,6 +466,29 @@ Test(sandbox, a_sync_that_has_run_was_not_refused, TAGS(clock))
     expect_error(use_store, "fdatasync of a file", EINVAL, KV_EIO);
 }
 
+/* A log stays open while it gets its name. Ends with KV_EIO if the detail has that name. */
+static void fail_after_opening(void)
+{
+    const char *named;
+    char path[100];
+    kv *db;
+
+    DO(kv_open("store", &(kv_options){.size = sizeof(kv_options), .mode = KV_STEPPED}, &db));
+    put_values(db, 0, 1);
+    EXPECT(kvt_seccomp_deny("pwritev2", EIO) && kvt_seccomp_deny("fdatasync", EIO), true);
+    EXPECT(kv_put(db, "key", 3, "value", 5, NULL, NULL), KV_EIO);
+    named = strstr(kv_error_detail(), "store/");
+    EXPECT(named && sscanf(named, "%99[^: ]", path) == 1 && access(path, F_OK) == 0, true);
+    DO(KV_EIO);
+}
+
+Test(sandbox, an_error_names_a_file_that_exists, TAGS(clock))
+{
+    outcome o = run((trial){.workload = fail_after_opening});
+
+    cr_assert_eq(o.err, KV_EIO, "%s", o.why);
+}
+
 /* --- locks -------------------------------------------------------------------------------- */
 
 /** Opens the store in a new process, which keeps it open until it is killed. Returns its id. */

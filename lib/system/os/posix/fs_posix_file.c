@@ -51,7 +51,7 @@ typedef struct posix_file {
     kvi_os_posix_map map;
     _Atomic bool plain;           /* the system has refused RWF_DSYNC */
     _Atomic uint64_t writable_to; /* the file size limit has been checked up to this offset */
-    char path[];                  /* for error details */
+    char path[];                  /* for error details; has space for any name */
 } posix_file;
 
 /* macOS refuses a longer transfer. Linux shortens it by itself. */
@@ -365,6 +365,13 @@ static int posix_store(kvi_os_file *base, uint64_t offset, const void *data, siz
     return KV_OK;
 }
 
+static void posix_renamed(kvi_os_file *base, const char *name)
+{
+    posix_file *f = (posix_file *)(void *)base;
+
+    (void)snprintf(strrchr(f->path, '/') + 1, KVI_OS_NAME_MAX + 1, "%s", name);
+}
+
 /* Does not retry after EINTR: the descriptor is closed already, and another thread may have reused
  * its number. */
 static int close_file(kvi_os_file *base)
@@ -385,11 +392,11 @@ kvi_os_file *kvi_os_posix_file_new(const kvi_mem *mem, const char *dir_path, con
     static const struct kvi_os_map_ops mapping = {posix_map, posix_mapped_bytes, posix_populate,
                                                   posix_store};
     static const struct kvi_os_file_ops ops = {
-        posix_read,     posix_write,       posix_sync,       posix_size,
-        posix_prefetch, close_file,        posix_write_back, posix_append,
-        posix_reserve,  posix_read_cached, posix_evict,      &mapping,
+        posix_read,  posix_write,      posix_sync,    posix_size,    posix_prefetch,
+        close_file,  posix_write_back, posix_append,  posix_reserve, posix_read_cached,
+        posix_evict, &mapping,         posix_renamed,
     };
-    size_t cap = strlen(dir_path) + strlen(name) + 2;
+    size_t cap = strlen(dir_path) + KVI_OS_NAME_MAX + 2;
     posix_file *f = kvi_mem_zalloc(mem, 1, sizeof *f + cap);
 
     if (!f)

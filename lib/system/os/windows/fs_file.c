@@ -25,7 +25,7 @@ typedef struct win_file {
     HANDLE handle;
     bool writable;
     _Atomic(HANDLE) spare_event; /* saves creating one; NULL: none, or in use */
-    char path[];                 /* for error details */
+    char path[];                 /* for error details; has space for any name */
 } win_file;
 
 static win_file *file_of(kvi_os_file *base)
@@ -153,6 +153,11 @@ static int win_reserve(kvi_os_file *base, uint64_t len)
                             f->path);
 }
 
+static void win_renamed(kvi_os_file *base, const char *name)
+{
+    (void)snprintf(strrchr(file_of(base)->path, '/') + 1, KVI_OS_NAME_MAX + 1, "%s", name);
+}
+
 static int win_close(kvi_os_file *base)
 {
     win_file *f = file_of(base);
@@ -174,12 +179,13 @@ int kvi_os_win_open(kvi_os_dir *base, const char *name, enum kvi_os_open how, kv
         .close = win_close,
         .append = win_append,
         .reserve = win_reserve,
+        .renamed = win_renamed,
     };
     const kvi_os_win_how arguments = {
         how == KVI_OS_READ ? GENERIC_READ : GENERIC_READ | GENERIC_WRITE, KVI_OS_WIN_SHARE_ALL,
         how == KVI_OS_CREATE ? CREATE_NEW : OPEN_EXISTING, FILE_FLAG_OVERLAPPED};
     const kvi_os_win_dir *d = kvi_os_win_dir_of(base);
-    size_t cap = strlen(d->path) + strlen(name) + 2;
+    size_t cap = strlen(d->path) + KVI_OS_NAME_MAX + 2;
     win_file *f = kvi_mem_zalloc(d->mem, 1, sizeof *f + cap);
     int err;
 
