@@ -68,6 +68,7 @@ static int machine_env_new(const kvi_api_settings *set, struct kvi_api_machine_e
                     kvi_min_size(set->memory / RECYCLED_DIVISOR, RECYCLED_MAX));
     kvi_os_fs_posix_init(&machine_env->files, &machine_env->mem);
     machine_env->files.use_umask = set->use_umask;
+    machine_env->files.follows_links = set->read_only;
     machine_env->host_works = set->workers == 0;
     err = machine_env->host_works
               ? kvi_os_step_executor_new(&machine_env->mem, kvi_os_clock_real(), job_submitted,

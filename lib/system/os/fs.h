@@ -24,9 +24,9 @@
  *    a directory it is unknown which of its changes are on disk. A later sync may succeed without
  *    writing the others, also in another thread or process, unless they are made again. Reads may
  *    return the lost data for any time, and then the old data.
- * 6. Links inside a directory are not followed: opening a name that is not a regular file fails
- *    with KV_EIO. By default, directories are created with mode 0700, files with 0600. Descriptors
- *    close on exec.
+ * 6. Links inside a directory are not followed, except as kvi_os_fs_posix.follows_links allows.
+ *    Opening a name that is not a regular file fails with KV_EIO. By default, directories are
+ *    created with mode 0700, files with 0600. Descriptors close on exec.
  */
 #ifndef KVI_OS_FS_H
 #define KVI_OS_FS_H
@@ -50,7 +50,7 @@ enum kvi_os_open {
 /** The process that holds the lock: another one, or this one through another handle. */
 enum kvi_os_locked { KVI_OS_LOCKED_BY_OTHER, KVI_OS_LOCKED_BY_US };
 
-/** What a name in a directory refers to. Links are not followed. */
+/** What a name in a directory refers to. A link that is not followed is special. */
 typedef struct kvi_os_entry {
     enum { KVI_OS_ABSENT, KVI_OS_REGULAR, KVI_OS_SPECIAL /* directory, link, pipe … */ } type;
     uint64_t size; /* of a regular file */
@@ -132,8 +132,8 @@ struct kvi_os_dir_ops {
      * which is a different directory opened through the same file system object. The file is not
      * written to after that. The name is on disk after a sync of `to`. KV_EEXIST: the name exists.
      * KV_ENOTSUP: the two directories cannot share a file, so copy it instead.
-     * KV_ECONFLICT: the same for this file alone, because `to` is locked, and its new files give
-     * other rights to its owner, to a group or to others. */
+     * KV_ECONFLICT: the same for this file alone, because it is a symbolic link, or because `to`
+     * is locked, and its new files give other rights to its owner, to a group or to others. */
     int (*link)(kvi_os_dir *d, const char *name, kvi_os_dir *to);
     /* Calls fn for each name except "." and "..", in no particular order. The names include files
      * of other programs and may have any length. A name that is created, renamed or unlinked
@@ -195,7 +195,8 @@ struct kvi_os_file {
 typedef struct kvi_os_fs_posix {
     kvi_os_fs base;
     const kvi_mem *mem;
-    bool use_umask; /* new directories and files get the modes 0777 and 0666, less the umask */
+    bool use_umask;     /* new directories and files get the modes 0777 and 0666, less the umask */
+    bool follows_links; /* KVI_OS_READ, share and stat follow symbolic links to regular files */
 } kvi_os_fs_posix;
 void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem);
 

@@ -2,9 +2,9 @@
  * The file system interface on POSIX: directories and names. See os/fs.h for the contract,
  * fs_posix_lock.c for the directory lock and fs_posix_file.c for the bytes of an open file.
  *
- * 1. Names are resolved relative to the directory's descriptor, and links are not followed. So no
- *    file outside of the directory is accessed, even if the directory is moved. The path of the
- *    directory itself may contain links.
+ * 1. Names are resolved relative to the directory's descriptor, and links are followed only for
+ *    reading (follows_links). So no file outside of the directory is changed, even if the directory
+ *    is moved. The path of the directory itself may contain links.
  * 2. A child of fork() closes every descriptor that is opened here (os/fork.h).
  */
 #include "system/base/posix/extensions.h"
@@ -38,7 +38,8 @@ typedef struct posix_dir {
     kvi_os_dir base;
     const kvi_mem *mem;
     int fd;
-    int lock_fd;      /* -1: not locked */
+    int lock_fd; /* -1: not locked */
+    bool follows_links;
     mode_t file_mode; /* of new files */
     char path[];      /* as passed to open_dir(); for error details */
 } posix_dir;
@@ -108,6 +109,37 @@ static int give_file(const posix_dir *d, const char *name, int fd)
                               d->path, name);
 }
 
+/* A link of another user may lead only to a file of that user. Otherwise the owner of a store could
+ * make root copy any file into a backup. */
+static bool may_follow(const struct stat *link, const struct stat *file)
+{
+    return S_ISLNK(link->st_mode) && S_ISREG(file->st_mode) &&
+           (link->st_uid == 0 || link->st_uid == geteuid() || link->st_uid == file->st_uid);
+}
+
+/* Opens the target of a symbolic link for reading. Returns as open_name() does. The first check
+ * keeps devices closed, and the second holds if the link has changed meanwhile. */
+static int open_target(const posix_dir *d, const char *name)
+{
+    struct stat link, file;
+
+    if (fstatat(d->fd, name, &link, AT_SYMLINK_NOFOLLOW) < 0 || fstatat(d->fd, name, &file, 0) < 0)
+        return kvi_os_posix_error(errno, "follow the link %s/%s", d->path, name);
+    if (may_follow(&link, &file)) {
+        int fd = open_fd(d->fd, name, O_RDONLY | O_NOCTTY | (FILE_FLAGS & ~O_NOFOLLOW), 0);
+
+        if (fd < 0)
+            return kvi_os_posix_error(errno, "open %s/%s", d->path, name);
+        if (fstat(fd, &file) == 0 && may_follow(&link, &file))
+            return fd;
+        (void)kvi_os_fork_close(fd);
+    }
+    return kvi_error_set(
+        KV_EIO,
+        "cannot follow the link %s/%s: its target is not a regular file of the link's owner",
+        d->path, name);
+}
+
 /* Opens the regular file name in d. Returns its descriptor or a KV_E code, which is negative. */
 static int open_name(posix_dir *d, const char *name, int flags)
 {
@@ -122,7 +154,12 @@ static int open_name(posix_dir *d, const char *name, int flags)
     if (fd < 0 && errno == EEXIST && !(flags & O_EXCL))
         fd = open_leased(d, name, flags);
     if (fd < 0 && (errno == ELOOP || errno == EMLINK)) /* the second on FreeBSD */
-        return kvi_error_set(KV_EIO, "cannot open %s/%s: it is a symbolic link", d->path, name);
+        return d->follows_links && flags == O_RDONLY
+                   ? open_target(d, name)
+                   : kvi_error_set(
+                         KV_EIO,
+                         "cannot open %s/%s: it is a symbolic link, which needs KV_READ_ONLY",
+                         d->path, name);
     if (fd < 0)
         return kvi_os_posix_error(errno, "open %s/%s", d->path, name);
     if (fstat(fd, &st) < 0)
@@ -190,8 +227,8 @@ static int posix_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
     int rc;
 
     KVI_ASSERT(is_plain_name(name));
-    KVI_OS_RETRY(rc, fstatat(d->fd, name, &st, AT_SYMLINK_NOFOLLOW));
-    if (rc < 0 && errno != ENOENT)
+    KVI_OS_RETRY(rc, fstatat(d->fd, name, &st, d->follows_links ? 0 : AT_SYMLINK_NOFOLLOW));
+    if (rc < 0 && errno != ENOENT && errno != ELOOP)
         return kvi_os_posix_error(errno, "stat %s/%s", d->path, name);
     if (rc == 0 && S_ISREG(st.st_mode))
         *out = (kvi_os_entry){KVI_OS_REGULAR, (uint64_t)st.st_size};
@@ -223,9 +260,12 @@ static bool has_rights_of_new(const posix_dir *d, const char *name, const posix_
 {
     struct stat file, lock;
 
-    if (to->lock_fd < 0 || fstat(to->lock_fd, &lock) < 0 ||
-        fstatat(d->fd, name, &file, AT_SYMLINK_NOFOLLOW) < 0)
-        return true; /* the link reports the error */
+    if (fstatat(d->fd, name, &file, AT_SYMLINK_NOFOLLOW) < 0)
+        return true;           /* the link reports the error */
+    if (S_ISLNK(file.st_mode)) /* the new name would be a symbolic link, too */
+        return false;
+    if (to->lock_fd < 0 || fstat(to->lock_fd, &lock) < 0)
+        return true;
     if (geteuid() == 0 && lock.st_uid != 0 && file.st_uid != lock.st_uid)
         return false;
     return ((file.st_mode ^ lock.st_mode) & (S_IRWXG | S_IRWXO)) == 0 &&
@@ -491,6 +531,7 @@ static int posix_open_dir(kvi_os_fs *base, const char *path, bool create, bool *
     d->mem = fs->mem;
     d->fd = fd;
     d->lock_fd = -1;
+    d->follows_links = fs->follows_links;
     d->file_mode = mode & FILE_BITS;
     memcpy(d->path, path, cap);
     if (made)
@@ -504,9 +545,7 @@ void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem)
 {
     static const struct kvi_os_fs_ops ops = {posix_open_dir};
 
-    fs->base.ops = &ops;
-    fs->mem = mem;
-    fs->use_umask = false;
+    *fs = (kvi_os_fs_posix){.base = {&ops}, .mem = mem};
 }
 
 void kvi_os_posix_remove_empty_dir(const char *path)

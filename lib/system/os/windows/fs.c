@@ -258,6 +258,7 @@ static int win_open_dir(kvi_os_fs *base, const char *path, bool create, bool *cr
         return kvi_error_set(KV_ENOMEM, "cannot open directory %s: out of memory", path);
     d->base.ops = &dir_ops;
     d->mem = fs->mem;
+    d->follows_links = fs->follows_links;
     d->clock = kvi_os_clock_real();
     d->handle = INVALID_HANDLE_VALUE;
     memcpy(d->path, path, cap);

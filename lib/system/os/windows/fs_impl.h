@@ -24,6 +24,7 @@ typedef struct kvi_os_win_dir {
     HANDLE handle;
     HANDLE lock; /* the lock file; NULL: not locked */
     bool is_lock_shared;
+    bool follows_links;
     char lock_name[KVI_OS_NAME_MAX + 1];
     WCHAR *full_path; /* owned; begins with \\?\ */
     char path[];      /* as passed to open_dir(); for error details */

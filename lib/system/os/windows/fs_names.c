@@ -9,8 +9,8 @@
  *    rename waits as in 3. It never takes two steps, because a crash could come between them.
  * 3. Virus scanners, indexers and backup programs hold files for moments. A call that they make
  *    fail is tried again, after pauses that double.
- * 4. Symbolic links and junctions are not followed. Other reparse points, such as those of
- *    deduplicated files, are regular files.
+ * 4. Symbolic links and junctions are followed only for reading (follows_links). Other reparse
+ *    points, such as those of deduplicated files, are regular files.
  */
 #include "system/os/windows/fs_impl.h"
 
@@ -112,6 +112,8 @@ int kvi_os_win_open_regular(const kvi_os_win_dir *d, const char *name, kvi_os_wi
     DWORD error;
 
     unfollowed.flags |= to_describe.flags;
+    if (d->follows_links && how.access == GENERIC_READ)
+        unfollowed.flags &= ~(DWORD)FILE_FLAG_OPEN_REPARSE_POINT;
     error = open_name(d, name, unfollowed, &h, &info);
     if (!error && !is_regular(h, &info)) {
         (void)CloseHandle(h);
@@ -131,10 +133,14 @@ int kvi_os_win_open_regular(const kvi_os_win_dir *d, const char *name, kvi_os_wi
 int kvi_os_win_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
 {
     const kvi_os_win_dir *d = kvi_os_win_dir_of(base);
+    kvi_os_win_how how = to_describe;
     BY_HANDLE_FILE_INFORMATION info;
     HANDLE h = NULL;
-    DWORD error = open_name(d, name, to_describe, &h, &info);
+    DWORD error;
 
+    if (d->follows_links)
+        how.flags &= ~(DWORD)FILE_FLAG_OPEN_REPARSE_POINT;
+    error = open_name(d, name, how, &h, &info);
     if (error == ERROR_FILE_NOT_FOUND || error == ERROR_DELETE_PENDING) {
         *out = (kvi_os_entry){KVI_OS_ABSENT, 0};
         return KV_OK;
@@ -312,9 +318,12 @@ static bool has_rights_of_new(const WCHAR *path, const kvi_os_win_dir *to)
 static int link_paths(const kvi_os_win_dir *d, const char *name, const kvi_os_win_dir *to,
                       const WCHAR *old_path, const WCHAR *new_path)
 {
+    DWORD attributes = GetFileAttributesW(old_path), error;
     unsigned pauses = 0;
-    DWORD error;
 
+    if (d->follows_links && attributes != INVALID_FILE_ATTRIBUTES &&
+        attributes & FILE_ATTRIBUTE_REPARSE_POINT)
+        return kvi_error_set(KV_ECONFLICT, "%s/%s may be a symbolic link", d->path, name);
     if (!has_rights_of_new(old_path, to))
         return kvi_error_set(KV_ECONFLICT, "%s/%s gives other rights than the files of %s", d->path,
                              name, to->path);
