@@ -54,10 +54,17 @@ static int write_bytes(void *user, const void *data, size_t len)
     return KV_OK;
 }
 
-/** Unlike rename(), link() replaces no file that has appeared meanwhile. FAT does not have it. */
+/** Unlike rename(), link() replaces no file that has appeared meanwhile. FAT does not have it,
+ *  and sandboxes deny it. */
 static bool give_name(const char *partial, const char *path)
 {
-    return link(partial, path) == 0 || (errno != EEXIST && rename(partial, path) == 0);
+    struct stat other;
+
+    if (link(partial, path) == 0)
+        return true;
+    if (lstat(path, &other) == 0)
+        errno = EEXIST;
+    return errno == ENOENT && rename(partial, path) == 0;
 }
 
 static int dump_to_file(kv *db, const char *path, kv_dump_report *report)
