@@ -57,19 +57,17 @@ void kvi_tcp_system_loop_wait(uv_loop_t *loop, uint64_t timeout_ns)
 {
     const struct timespec end = {.tv_nsec = (long)timeout_ns};
     int fd = uv_backend_fd(loop);
-#if defined(__APPLE__) || defined(KVI_SUBSTITUTES) /* there is no ppoll() */
     bool fits = fd < FD_SETSIZE; /* otherwise an event waits for the end of the time */
     fd_set readable;
 
+#if !defined(__APPLE__) && !defined(KVI_SUBSTITUTES) /* ppoll() may be missing, or refused */
+    if (ppoll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, &end, NULL) >= 0 || errno == EINTR)
+        return;
+#endif
     FD_ZERO(&readable);
     if (fits)
         FD_SET(fd, &readable);
     (void)pselect(fits ? fd + 1 : 0, &readable, NULL, NULL, &end, NULL);
-#else
-    struct pollfd p = {.fd = fd, .events = POLLIN};
-
-    (void)ppoll(&p, 1, &end, NULL);
-#endif
 }
 
 /* Starts the thread with all signals blocked except those of a crash, like the library's own

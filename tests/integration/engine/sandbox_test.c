@@ -275,7 +275,10 @@ static void use_node(void)
     (void)key;
     o.flags = KV_TRUSTED_NETWORK;
 #else
-    o.cluster_key = (kv_slice){key, sizeof key - 1};
+    int fd = open("cluster.key", O_WRONLY | O_CREAT, 0600);
+
+    DO(write(fd, key, sizeof key - 1) < 0 || close(fd));
+    o.cluster_key_file = "cluster.key";
 #endif
     kv_options of_client = o;
 
@@ -415,7 +418,7 @@ Test(sandbox, each_optional_call_may_be_refused_with_each_error, TAGS(slow, cloc
 {
     /* Whether these are called depends on the machine, the user or old files. */
     static const char rare[] =
-        " ioctl F_GET_SEALS pwritev2 preadv2 sync_file_range fchown faccessat "
+        " ppoll ioctl F_GET_SEALS pwritev2 preadv2 sync_file_range fchown faccessat "
         "faccessat2 io_uring_setup uname ftruncate sysinfo sched_setscheduler ";
 
     for (size_t i = 0; i < optional.count; i++) {

@@ -47,7 +47,7 @@ static const rule RULES[] = {
     CALL(sendmsg), CALL(set_robust_list), CALL(setsockopt), CALL(shutdown), CALL(socket),
     CALL(statx), CALL(sync), CALL(sync_file_range), CALL(syncfs), CALL(sysinfo), CALL(uname),
     CALL(unlinkat), CALL(write),
-    CALL(clock_getres), CALL(restart_syscall),
+    CALL(clock_getres), CALL(pselect6), CALL(restart_syscall),
     /* Older headers lack these. */
     {"rseq", 334, 0, 0, 0}, {"io_uring_setup", 425, 0, 0, 0}, {"io_uring_enter", 426, 0, 0, 0},
     {"clone3", 435, 0, 0, 0}, {"faccessat2", 439, 0, 0, 0},
