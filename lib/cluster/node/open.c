@@ -169,7 +169,7 @@ static uint64_t certificate_ends(void *user)
 
 static bool disk_is_low(void *user)
 {
-    return kvi_lsm_disk_space_watch_low(((kvi_node *)user)->storage.lsm);
+    return kvi_storage_disk_is_low(&((kvi_node *)user)->storage);
 }
 
 static bool refuses_puts(void *user)
@@ -181,7 +181,7 @@ static bool refuses_puts(void *user)
 
 static bool lends_reserve(void *user)
 {
-    return kvi_lsm_disk_space_has_half_reserve(((kvi_node *)user)->storage.lsm);
+    return kvi_storage_lends_reserve(&((kvi_node *)user)->storage);
 }
 
 static void save_watermarks(void *user)

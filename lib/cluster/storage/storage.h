@@ -19,7 +19,8 @@
  *    for six seconds afterwards, pages run one at a time, with pauses. That includes the pages of
  *    hinted handoff. None of this applies to scans with `visit` or `background`.
  * 7. An append to the log blocks on a busy disk. With `offloads`, the owner is the host's event
- *    loop, so a job passes each group to the engine.
+ *    loop, so a job passes each group to the engine. The owner does not ask the file system for
+ *    its free space then either. While that is low, each such job measures it.
  */
 #ifndef KVI_STORAGE_STORAGE_H
 #define KVI_STORAGE_STORAGE_H
@@ -56,6 +57,7 @@ typedef struct kvi_storage {
     kvi_lsm_delay delay;
     uint64_t held_until_ns; /* when the group that is held goes on (5); 0: none is */
     uint64_t held_ns;       /* total */
+    uint64_t measure_at_ns; /* when the owner may next request a measurement of disk space (7) */
     kvi_list sync_queue;    /* for the next sync */
     kvi_list sync_now;      /* served by the sync that runs */
     kvi_os_job sync_job;
@@ -146,6 +148,10 @@ static inline uint64_t kvi_storage_wait_ns(const kvi_storage *s, uint64_t now_ns
         since = kvi_min_u64(since, s->read_at);
     return now_ns - since;
 }
+
+/** Implement kvi_cluster.disk_is_low and kvi_cluster.lends_reserve (7). */
+bool kvi_storage_disk_is_low(kvi_storage *s);
+bool kvi_storage_lends_reserve(kvi_storage *s);
 
 /* scan.c, for storage.c */
 

@@ -3,12 +3,14 @@
  * engine's lock once, makes one log record and is published once.
  */
 #include "cluster/storage/storage.h"
+#include "engine/lsm/engine.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 
 /* While writes are throttled, groups are small enough for this many per second. */
 #define THROTTLED_GROUPS 50u
-#define USUAL_HOLD_NS    KVI_SECOND_NS /* storage.h, 5 */
+#define USUAL_HOLD_NS    KVI_SECOND_NS    /* storage.h, 5 */
+#define MEASURE_NS       (10 * KVI_MS_NS) /* between two requests for a measurement */
 
 KVI_NOINLINE static int grow_ops(kvi_storage *s, uint32_t count)
 {
@@ -126,8 +128,11 @@ static void write_run(void *user)
     kvi_storage *s = user;
     int r = write_group(s);
 
-    if (r != KVI_PENDING)
-        write_wake(&s->write_waiter, r);
+    if (r == KVI_PENDING)
+        return;
+    if (KVI_UNLIKELY(kvi_lsm_disk_space_is_low(s->lsm)))
+        (void)kvi_lsm_disk_space_has_half_reserve(s->lsm);
+    write_wake(&s->write_waiter, r);
 }
 
 static void write_try(kvi_storage *s)
@@ -210,4 +215,26 @@ void kvi_storage_write_decided(kvi_storage *s, int result)
     } else {
         write_end(s, result < 0 ? kvi_lsm_restore_failure_detail(s->lsm, result) : result);
     }
+}
+
+bool kvi_storage_disk_is_low(kvi_storage *s)
+{
+    uint64_t now_ns;
+
+    if (!s->offloads)
+        return kvi_lsm_disk_space_watch_low(s->lsm);
+    if (!kvi_lsm_disk_space_is_low(s->lsm))
+        return false;
+    now_ns = kvi_os_mono_ns(s->env->clock);
+    if (now_ns >= s->measure_at_ns) {
+        s->measure_at_ns = now_ns + MEASURE_NS;
+        kvi_lsm_task_request(&s->lsm->clean_task);
+    }
+    return true;
+}
+
+bool kvi_storage_lends_reserve(kvi_storage *s)
+{
+    return s->offloads ? kvi_storage_disk_is_low(s) && s->lsm->disk_space.half_reserve
+                       : kvi_lsm_disk_space_has_half_reserve(s->lsm);
 }

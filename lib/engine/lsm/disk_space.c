@@ -207,6 +207,7 @@ void kvi_lsm_disk_space_measure(kvi_lsm *l)
     atomic_store(&r->left, left);
     atomic_store(&r->reserve, reserve);
     was = atomic_exchange(&r->low, low);
+    (void)kvi_lsm_disk_space_has_half_reserve(l);
     atomic_fetch_add(&r->measurements, 1);
     /* Compaction may find deletes to process. It is not requested after every measurement: a
      * compaction that fails deletes its tables, which leads here again. */
@@ -250,15 +251,18 @@ bool kvi_lsm_disk_space_is_low_now(kvi_lsm *l, uint64_t *left)
 
 bool kvi_lsm_disk_space_has_half_reserve(kvi_lsm *l)
 {
-    kvi_version *v;
-    uint64_t needed;
+    bool has =
+        kvi_lsm_disk_space_is_low(l) && bytes_left(l) > atomic_load(&l->disk_space.reserve) / 2;
 
-    if (!kvi_lsm_disk_space_is_low(l) || bytes_left(l) <= atomic_load(&l->disk_space.reserve) / 2)
-        return false;
-    v = kvi_lsm_version_current(l);
-    needed = compaction_bytes(l, v, meanwhile_bytes(l, v));
-    kvi_version_unref(v);
-    return kvi_lsm_disk_space_available(l) > needed;
+    if (has) {
+        kvi_version *v = kvi_lsm_version_current(l);
+        uint64_t needed = compaction_bytes(l, v, meanwhile_bytes(l, v));
+
+        kvi_version_unref(v);
+        has = kvi_lsm_disk_space_available(l) > needed;
+    }
+    atomic_store(&l->disk_space.half_reserve, has);
+    return has;
 }
 
 bool kvi_lsm_disk_space_is_low_in_memory(kvi_lsm *l)

@@ -51,6 +51,7 @@ enum kvi_lsm_building {
 typedef struct kvi_lsm_disk_space {
     uint64_t limit;            /* kv_options.disk in bytes; UINT64_MAX: none. Fixed after open */
     _Atomic bool low;          /* disk space is low: see 1 */
+    _Atomic bool half_reserve; /* the last result of kvi_lsm_disk_space_has_half_reserve() */
     _Atomic uint64_t used;     /* bytes of tables and logs on the disk */
     _Atomic uint64_t manifest; /* bytes of the manifest */
     /* Part of `used`: tables that are not installed yet. */
