@@ -12,7 +12,9 @@
 #include "api/layout.h"
 #include "api/ordered/ordered_watch.h"
 #include "api/submitted.h"
+#include "engine/lsm/engine.h"
 #include "system/base/error.h"
+#include "system/base/thread_id.h"
 #include "system/os/fork.h"
 
 #define JOBS_AT_ONCE 16u   /* jobs in a row before the node or the requests continue */
@@ -127,6 +129,12 @@ static int check_steps(const kv *db)
                          "threads: open it with KV_CALLBACKS_IN_STEP to call them in kv_step()");
 }
 
+static void set_stepping_thread(kvi_api_store *s, uintptr_t id)
+{
+    if (s->offloads)
+        atomic_store_explicit(&s->lsm->sst.stepping_thread, id, memory_order_relaxed);
+}
+
 int kv_step(kv *db, uint64_t budget_ns)
 {
     kvi_api_store *s;
@@ -141,6 +149,7 @@ int kv_step(kv *db, uint64_t budget_ns)
         end = kvi_os_mono_ns(s->env.clock) + kvi_min_u64(budget_ns, INT64_MAX);
     if (s->stepped) /* otherwise the node's own thread has entered */
         kvi_mem_enter(s->env.mem);
+    set_stepping_thread(s, kvi_thread_id());
     for (unsigned rounds = 0; rounds < ROUNDS_MAX; rounds++) {
         round_once(s, end);
         run_callbacks(s, end);
@@ -150,6 +159,7 @@ int kv_step(kv *db, uint64_t budget_ns)
         if (idle)
             break;
     }
+    set_stepping_thread(s, 0);
     if (s->stepped)
         kvi_mem_leave(s->env.mem);
     /* Work that has arrived since the last deadline has set the flag, or will set it. */

@@ -20,6 +20,7 @@ static inline int read_key(kvi_lsm *lsm, kvi_store_read *r, bool memory_only)
 
 typedef struct read_job {
     kvi_storage_job base;
+    kvi_os_job hint;
     kvi_store_read *read;
 } read_job;
 
@@ -29,6 +30,16 @@ static void read_run(kvi_storage_job *job)
 
     j->read->err = read_key(job->storage->lsm, j->read, false);
     KVI_ASSERT(j->read->err != KVI_AGAIN);
+}
+
+/* The owner could give no hint (storage.h, 7). The read then queues behind the hints of the others,
+ * so that the disk works on more reads than there are workers. */
+static void read_hint(void *user)
+{
+    read_job *j = user;
+
+    (void)kvi_lsm_prefetch(j->base.storage->lsm, j->read->key, KVI_LSM_SEQ_LATEST);
+    kvi_storage_job_submit(&j->base);
 }
 
 static void read_back(kvi_storage_job *job)
@@ -54,7 +65,10 @@ KVI_NOINLINE static void read_from_disk(kvi_storage *s, kvi_store_read *r)
     j->read = r;
     if (s->disk_reads++ == 0)
         s->read_at = kvi_os_mono_ns(s->env->clock);
-    kvi_storage_job_begin(s, &j->base, read_run, read_back);
+    kvi_storage_job_expect(s, &j->base, read_run, read_back);
+    j->hint = (kvi_os_job){.fn = read_hint, .user = j, .urgent = true};
+    s->env->exec->ops->submit(s->env->exec,
+                              s->offloads && s->disk_reads > 1 ? &j->hint : &j->base.job);
 }
 
 /** Returns true if the last result of a repeatable read holds. Otherwise takes a new mark. */

@@ -20,7 +20,8 @@
  *    hinted handoff. None of this applies to scans with `visit` or `background`.
  * 7. An append to the log blocks on a busy disk. With `offloads`, the owner is the host's event
  *    loop, so a job passes each group to the engine. The owner does not ask the file system for
- *    its free space then either. While that is low, each such job measures it.
+ *    its free space then either. While that is low, each such job measures it. Nor does it
+ *    give read hints.
  */
 #ifndef KVI_STORAGE_STORAGE_H
 #define KVI_STORAGE_STORAGE_H

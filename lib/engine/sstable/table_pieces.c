@@ -276,7 +276,8 @@ static int read_index(const kvi_sst_table *t, uint32_t piece, enum kvi_sst_read 
     int err;
 
     if (how == KVI_SST_READ_AT_ONCE && p.raw_len > KVI_SST_AT_ONCE_MAX) {
-        kvi_os_prefetch(t->file, e.offset, e.offset + e.len);
+        if (kvi_sst_table_may_hint(t))
+            kvi_os_prefetch(t->file, e.offset, e.offset + e.len);
         return KVI_AGAIN;
     }
     err = kvi_sst_block_alloc(t->ctx, KVI_BUDGET_CACHE, head_len(&p) + p.raw_len, out);

@@ -105,8 +105,11 @@ int kvi_sst_table_rebuild_index(kvi_sst_table *t, const kvi_sst_built *recorded)
  *  (table_pieces.h), which the table owns. */
 int kvi_sst_table_substitute(const kvi_sst_table *t, const kvi_sst_table **out) KVI_NODISCARD;
 
+/** Returns whether this thread may ask the disk for bytes that it does not wait for. */
+bool kvi_sst_table_may_hint(const kvi_sst_table *t);
+
 /** Reads bytes from the system's page cache. That costs less than to hand the read to another
- *  thread. Returns false if it has asked the disk for them instead. */
+ *  thread. Returns false if they are not there, and then asks the disk for them if it may. */
 bool kvi_sst_table_read_at_once(const kvi_sst_table *t, uint64_t offset, uint8_t *to, size_t len);
 
 /** Returns KV_ECORRUPT or KV_EIO if the block is a gap. */

@@ -6,6 +6,7 @@
 #include "engine/sstable/block_stream.h"
 #include "system/base/check.h"
 #include "system/base/pages.h"
+#include "system/base/thread_id.h"
 #include "system/os/prefetch.h"
 
 /* A backward scan prefetches this many times the bytes that it has passed, so a short one wastes
@@ -181,6 +182,11 @@ int kvi_sst_readahead_block(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice *
     return err;
 }
 
+bool kvi_sst_table_may_hint(const kvi_sst_table *t)
+{
+    return atomic_load_explicit(&t->ctx->stepping_thread, memory_order_relaxed) != kvi_thread_id();
+}
+
 bool kvi_sst_table_read_at_once(const kvi_sst_table *t, uint64_t offset, uint8_t *to, size_t len)
 {
     const struct kvi_os_file_ops *ops = t->file->ops;
@@ -188,7 +194,7 @@ bool kvi_sst_table_read_at_once(const kvi_sst_table *t, uint64_t offset, uint8_t
     if (ops->read_cached && len <= KVI_SST_AT_ONCE_MAX &&
         ops->read_cached(t->file, offset, to, len))
         return true;
-    if (ops->prefetch)
+    if (ops->prefetch && kvi_sst_table_may_hint(t))
         ops->prefetch(t->file, offset, len);
     return false;
 }
