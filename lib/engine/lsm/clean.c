@@ -108,6 +108,14 @@ bool kvi_lsm_clean_some(kvi_lsm *l)
     return true;
 }
 
+void kvi_lsm_clean_request(void *lsm)
+{
+    kvi_lsm *l = lsm;
+
+    if (!l->read_only)
+        kvi_lsm_task_request(&l->clean_task);
+}
+
 void kvi_lsm_clean_run(void *lsm)
 {
     kvi_lsm *l = lsm;

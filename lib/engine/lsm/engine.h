@@ -413,19 +413,6 @@ void kvi_lsm_segment_run(void *lsm);
 
 /* --- reading (read.c) --------------------------------------------------------------------- */
 
-/** Ends a reader's epoch. If this reader has held up a poll, it frees the evicted blocks itself:
- *  that costs less than waking a thread. For replaced tables it requests the cleaner, because no
- *  later reader or writer may do so. */
-static inline void kvi_lsm_leave(kvi_lsm *l, kvi_epoch_section section)
-{
-    kvi_epoch_leave(l->epoch, section);
-    if (!kvi_epoch_needs_poll(l->epoch))
-        return;
-    kvi_epoch_poll_deferred(l->epoch);
-    if (kvi_epoch_has_retired(l->epoch) && !l->read_only)
-        kvi_lsm_task_request(&l->clean_task);
-}
-
 /** Does the work of kvi_lsm_get_value() for a view, within an epoch. g->seq was loaded after the
  *  view. p may be NULL. */
 int kvi_lsm_get_from(kvi_lsm *l, const kvi_lsm_view *view, kvi_epoch_section section,
@@ -565,6 +552,8 @@ void kvi_lsm_compact_before_close(kvi_lsm *l, bool begun);
 /** Abandons the compaction in progress and deletes its files. Nothing else runs. */
 void kvi_lsm_compact_abandon(kvi_lsm *l);
 void kvi_lsm_clean_run(void *lsm);
+/** Requests the clean task for retired objects that are due (base/epoch.h, 5). */
+void kvi_lsm_clean_request(void *lsm);
 /** Deletes obsolete tables. Run by the clean task, and by work that needs the disk space now. */
 void kvi_lsm_clean(kvi_lsm *l);
 /** Deletes one obsolete table. Returns false if there is none. */

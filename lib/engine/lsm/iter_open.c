@@ -25,7 +25,7 @@ static kvi_lsm_view *pin_view(kvi_lsm *l, uint64_t *seq, kvi_lsm_snapshot *own)
     section = kvi_epoch_enter(l->epoch);
     view = atomic_load(&l->view);
     kvi_lsm_view_ref(view);
-    kvi_lsm_leave(l, section);
+    kvi_epoch_leave(l->epoch, section);
     return view;
 }
 

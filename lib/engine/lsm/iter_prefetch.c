@@ -30,7 +30,7 @@ static bool prefetch_runs(kvi_lsm *l, kvi_lsm_bounds b, bool backward)
         if (count > 0)
             complete &= prefetch_file(l, v->level[level].files[at - (at == count)], b, backward);
     }
-    kvi_lsm_leave(l, section);
+    kvi_epoch_leave(l->epoch, section);
     return complete;
 }
 

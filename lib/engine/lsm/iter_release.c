@@ -102,7 +102,7 @@ int kvi_lsm_iter_resume(kvi_lsm_iter *it)
     section = kvi_epoch_enter(l->epoch);
     view = atomic_load(&l->view);
     kvi_lsm_view_ref(view);
-    kvi_lsm_leave(l, section);
+    kvi_epoch_leave(l->epoch, section);
     err = kvi_lsm_iter_switch_view(it, view);
     if (err)
         kvi_lsm_view_unref(view);

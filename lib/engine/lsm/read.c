@@ -331,7 +331,7 @@ static int get_value(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_va
 
     at.seq = reader_seq(l, g);
     r = kvi_lsm_get_from(l, view, section, &at, NULL, copy, out);
-    kvi_lsm_leave(l, section);
+    kvi_epoch_leave(l->epoch, section);
     return r;
 }
 
@@ -364,7 +364,7 @@ static int get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out)
         if (h.owned)
             kvi_sst_block_unref(h.block);
     }
-    kvi_lsm_leave(l, section);
+    kvi_epoch_leave(l->epoch, section);
     return r;
 }
 
@@ -391,7 +391,7 @@ bool kvi_lsm_prefetch(kvi_lsm *l, kvi_slice key, uint64_t seq)
     r = find(l, view, section.slot, &g, NULL, &h);
     if (r == KV_OK && h.owned)
         kvi_sst_block_unref(h.block);
-    kvi_lsm_leave(l, section);
+    kvi_epoch_leave(l->epoch, section);
     return r != KVI_AGAIN;
 }
 

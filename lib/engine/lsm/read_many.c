@@ -45,7 +45,7 @@ static void leave_epoch(reading *g)
     if (!g->has_reference)
         kvi_lsm_view_ref(g->view);
     g->has_reference = true;
-    kvi_lsm_leave(g->l, g->section);
+    kvi_epoch_leave(g->l->epoch, g->section);
 }
 
 static void enter_epoch(reading *g)
@@ -202,7 +202,7 @@ void kvi_lsm_get_many(kvi_lsm *l, kvi_lsm_view **kept, uint64_t *seq, kvi_lsm_re
     done = read_one_by_one(&g, reads, count);
     if (done < count)
         read_overlapped(&g, reads + done, count - done);
-    kvi_lsm_leave(l, g.section);
+    kvi_epoch_leave(l->epoch, g.section);
     if (g.has_reference)
         kvi_lsm_view_unref(g.view);
     if (g.failed)
@@ -220,7 +220,7 @@ void kvi_lsm_open_tables(kvi_lsm *l, kvi_lsm_read *reads, size_t count)
     enter_epoch(&g);
     g.view = atomic_load(&l->view);
     open_tables(&g, lookups, count);
-    kvi_lsm_leave(l, g.section);
+    kvi_epoch_leave(l->epoch, g.section);
     if (g.has_reference)
         kvi_lsm_view_unref(g.view);
 }

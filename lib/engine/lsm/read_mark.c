@@ -12,7 +12,7 @@ kvi_lsm_read_mark kvi_lsm_read_mark_now(kvi_lsm *l)
 
     mark.edits = atomic_load(&l->view)->version->edits;
     mark.seq = atomic_load(&l->published); /* after the view, so no table has a later entry */
-    kvi_lsm_leave(l, section);
+    kvi_epoch_leave(l->epoch, section);
     return mark;
 }
 
@@ -36,6 +36,6 @@ bool kvi_lsm_is_unchanged(kvi_lsm *l, kvi_slice key, kvi_lsm_read_mark since)
     const kvi_lsm_view *view = atomic_load(&l->view);
     bool unchanged = view->version->edits == since.edits && !has_newer(view, key, since.seq);
 
-    kvi_lsm_leave(l, section);
+    kvi_epoch_leave(l->epoch, section);
     return unchanged;
 }

@@ -128,7 +128,7 @@ static int judge_by_newer(kvi_lsm *l, const kvi_version_file *own, sample *e)
                 err = judge_by_table(l, v->level[level].files[at], e);
         }
     }
-    kvi_lsm_leave(l, section);
+    kvi_epoch_leave(l->epoch, section);
     return err;
 }
 

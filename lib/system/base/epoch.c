@@ -22,8 +22,8 @@
  * Two steps after an object was stamped, all counters of both parities have been seen at zero.
  *
  * A thread never waits for `polling`. If another thread holds it, the objects are left to that
- * thread or to a later call. The flag stays set while objects are released, so a release function
- * that retires further objects does not recurse.
+ * thread, which may have passed them already, and so notifies the owner. The flag stays set while
+ * objects are released, so a release function that retires further objects does not recurse.
  */
 #include "system/base/epoch.h"
 
@@ -54,12 +54,15 @@ struct kvi_epoch {
     _Alignas(KVI_CACHE_LINE) _Atomic(kvi_retired *) incoming;
     _Atomic size_t unreleased; /* objects whose release function has not returned */
     _Atomic size_t undeferred; /* those of them that were not deferred */
+    _Atomic bool missed;       /* a poll has found `polling` set while there were such objects */
     atomic_flag polling;
     /* Protected by `polling`: */
     uint64_t phase;
     kvi_retired *waiting;       /* stamped objects, oldest first */
     kvi_retired **waiting_tail; /* the link at the end of the list */
     const kvi_mem *mem;
+    void (*notify)(void *user); /* may be NULL */
+    void *user;
 };
 
 kvi_epoch *kvi_epoch_new(const kvi_mem *mem)
@@ -82,6 +85,12 @@ kvi_epoch *kvi_epoch_new(const kvi_mem *mem)
     return e;
 }
 
+void kvi_epoch_set_notify(kvi_epoch *e, void (*notify)(void *user), void *user)
+{
+    e->notify = notify;
+    e->user = user;
+}
+
 static uint32_t slot_of_this_thread(void)
 {
     return (uint32_t)(kvi_mix64(kvi_thread_id()) % KVI_EPOCH_SLOTS);
@@ -100,11 +109,8 @@ void kvi_epoch_leave(kvi_epoch *e, kvi_epoch_section section)
     uint32_t before = atomic_fetch_sub(&e->slots[section.slot].inside[section.parity], 1);
 
     KVI_ASSERT(before > 0);
-}
-
-bool kvi_epoch_needs_poll(kvi_epoch *e)
-{
-    return KVI_UNLIKELY(atomic_load(&e->held_up)) && atomic_exchange(&e->held_up, false);
+    if (KVI_UNLIKELY(atomic_load(&e->held_up)) && atomic_exchange(&e->held_up, false))
+        kvi_epoch_poll_deferred(e);
 }
 
 static bool drained(kvi_epoch *e, uint32_t parity)
@@ -131,6 +137,11 @@ static void stamp_incoming(kvi_epoch *e)
     }
 }
 
+static bool is_due(const kvi_epoch *e, const kvi_retired *thing)
+{
+    return thing && e->phase - thing->stamp >= EPOCH_GRACE_STEPS;
+}
+
 /* Removes and returns the objects that are due: all of them, or only the deferred ones. Stamps
  * increase along the list, so the due objects are at its front. */
 static kvi_retired *take_due(kvi_epoch *e, bool all)
@@ -138,7 +149,7 @@ static kvi_retired *take_due(kvi_epoch *e, bool all)
     kvi_retired **at = &e->waiting;
     kvi_retired *due = NULL, **due_tail = &due;
 
-    while (*at && e->phase - (*at)->stamp >= EPOCH_GRACE_STEPS) {
+    while (is_due(e, *at)) {
         kvi_retired *thing = *at;
 
         if (!all && !thing->deferred) {
@@ -195,14 +206,32 @@ static bool poll_round(kvi_epoch *e, bool all)
     return due != NULL;
 }
 
+/* Takes `polling`. If another thread holds it, that thread will see `missed`: it checks the flag
+ * after it has cleared `polling`, and this function tries again after setting the flag. */
+static bool begin_poll(kvi_epoch *e)
+{
+    if (!atomic_flag_test_and_set(&e->polling))
+        return true;
+    if (atomic_load(&e->undeferred) == 0)
+        return false;
+    atomic_store(&e->missed, true);
+    return !atomic_flag_test_and_set(&e->polling);
+}
+
 static void poll(kvi_epoch *e, bool all)
 {
-    if (atomic_load(&e->unreleased) == 0 || atomic_flag_test_and_set(&e->polling))
+    bool left;
+
+    if (atomic_load(&e->unreleased) == 0 || !begin_poll(e))
         return;
     for (int round = 0; round < EPOCH_POLL_ROUNDS; round++)
         if (!poll_round(e, all))
             break;
+    left = is_due(e, e->waiting);
     atomic_flag_clear(&e->polling);
+    left |= atomic_load(&e->missed) && atomic_exchange(&e->missed, false);
+    if (left && e->notify && atomic_load(&e->undeferred) != 0)
+        e->notify(e->user);
 }
 
 bool kvi_epoch_poll(kvi_epoch *e)
@@ -214,11 +243,6 @@ bool kvi_epoch_poll(kvi_epoch *e)
 void kvi_epoch_poll_deferred(kvi_epoch *e)
 {
     poll(e, false);
-}
-
-bool kvi_epoch_has_retired(kvi_epoch *e)
-{
-    return atomic_load(&e->undeferred) != 0;
 }
 
 static void push(kvi_epoch *e, kvi_retired *thing, void (*release)(kvi_retired *self))

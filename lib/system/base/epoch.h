@@ -16,6 +16,8 @@
  * 3. Between enter and the matching leave, no object that was retired after enter is released.
  * 4. No call waits: retire and poll release the objects that are due, and the others stay until a
  *    later call.
+ * 5. No object is forgotten. The reader that has delayed a poll releases the deferred objects when
+ *    it leaves. If others are left that a poll would release, the epoch's owner is notified.
  *
  * All functions except kvi_epoch_free() are thread-safe. Pointers that readers follow are loaded
  * and stored with memory_order_seq_cst.
@@ -48,7 +50,12 @@ kvi_epoch *kvi_epoch_new(const kvi_mem *mem) KVI_NODISCARD;
 /** Releases all retired objects. No reader may be inside. NULL is allowed. */
 void kvi_epoch_free(kvi_epoch *e);
 
+/** Sets the function that asks the owner for a kvi_epoch_poll() (5). It runs on any thread that
+ *  leaves or polls, with the locks of that thread. Called before the epoch is shared. */
+void kvi_epoch_set_notify(kvi_epoch *e, void (*notify)(void *user), void *user);
+
 kvi_epoch_section kvi_epoch_enter(kvi_epoch *e);
+/** The caller may hold any lock except those of allocators. */
 void kvi_epoch_leave(kvi_epoch *e, kvi_epoch_section section);
 
 /** Retires an object that is already unlinked, then releases the objects that are due. These may
@@ -67,14 +74,5 @@ void kvi_epoch_poll_deferred(kvi_epoch *e);
 /** Releases the objects that are due. The caller holds no lock that any release function takes.
  *  Returns whether objects are still waiting, or being released by another thread. */
 bool kvi_epoch_poll(kvi_epoch *e);
-
-/** Returns whether objects wait that only kvi_epoch_poll() releases: those that were not deferred.
- *  Called after kvi_epoch_poll_deferred(), which can make a concurrent poll return at once. */
-bool kvi_epoch_has_retired(kvi_epoch *e);
-
-/** Returns whether an earlier poll found readers inside, so that the caller must poll again. Called
- *  after leave. Returns true to one caller for each such poll. Cheap: it reads a cache line that
- *  enter has read already. */
-bool kvi_epoch_needs_poll(kvi_epoch *e);
 
 #endif

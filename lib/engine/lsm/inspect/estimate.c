@@ -135,7 +135,7 @@ int kvi_lsm_estimate(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t *keys, uint64
         sets[2 + i] = kvi_memtable_ranges(v->imm[i]);
     for (unsigned i = 0; i < SETS; i++)
         kvi_range_tombstones_ref(sets[i]);
-    kvi_lsm_leave(l, section);
+    kvi_epoch_leave(l->epoch, section);
     while (!err && kvi_slice_cmp(p.to, b->to) < 0) {
         p = (part){.from = p.to, .to = b->to};
         cut(&p, sets);

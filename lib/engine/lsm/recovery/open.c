@@ -201,8 +201,8 @@ static int init_parts(kvi_lsm *l)
     l->epoch = kvi_epoch_new(l->mem);
     if (!l->epoch)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory to open the store");
+    kvi_epoch_set_notify(l->epoch, kvi_lsm_clean_request, l);
     r = kvi_sst_codec_new(l->mem, l->env.jitter, &l->codec);
-
     if (r == KV_OK)
         r = init_arena(l);
     if (r == KV_OK)

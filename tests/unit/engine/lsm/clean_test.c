@@ -87,7 +87,7 @@ Test(lsm_clean, the_last_reader_has_them_deleted, .init = setup, .fini = teardow
     flush_value("2");
     clean();
     cr_assert(engine_has_table(&e, first), "it may be read");
-    kvi_lsm_leave(e.l, reader);
+    kvi_epoch_leave(e.l->epoch, reader);
     engine_idle(&e);
     cr_assert(!engine_has_table(&e, first));
 }
@@ -104,7 +104,7 @@ Test(lsm_clean, evicted_blocks_wake_no_task, .init = setup, .fini = teardown)
     reader = kvi_epoch_enter(e.l->epoch);
     cr_assert_gt(kvi_sst_cache_reclaim(e.l->cache, SIZE_MAX / 2), 0);
     cr_assert_gt(atomic_load(&e.budget.leaving), 0, "the reader may hold the block");
-    kvi_lsm_leave(e.l, reader);
+    kvi_epoch_leave(e.l->epoch, reader);
     cr_assert_eq(atomic_load(&e.l->clean_task.requests), 0);
     cr_assert_eq(atomic_load(&e.budget.leaving), 0);
 }

@@ -71,18 +71,28 @@ Test(base_epoch, reader_delays_the_release, .init = setup, .fini = teardown)
     }
 }
 
-/* Without this hint, no later caller might poll. */
-Test(base_epoch, reader_that_delayed_a_release_is_asked_to_poll, .init = setup, .fini = teardown)
+static void count_call(void *calls)
 {
+    ++*(int *)calls;
+}
+
+/* Without the notification, no later caller might poll. */
+Test(base_epoch, reader_that_delayed_a_release_notifies_the_owner, .init = setup, .fini = teardown)
+{
+    int calls = 0;
+
+    kvi_epoch_set_notify(epoch, count_call, &calls);
     for (int turn = 0; turn < 8; turn++) {
         kvi_epoch_section section = kvi_epoch_enter(epoch);
         thing t = {.released = 0};
 
-        cr_assert_not(kvi_epoch_needs_poll(epoch));
         kvi_epoch_retire(epoch, &t.retired, note_release);
+        kvi_epoch_leave(epoch, kvi_epoch_enter(epoch));
+        cr_assert_eq(calls, turn, "a poll would release nothing");
         kvi_epoch_leave(epoch, section);
-        cr_assert(kvi_epoch_needs_poll(epoch));
-        cr_assert_not(kvi_epoch_needs_poll(epoch), "one reader is enough");
+        cr_assert_eq(calls, turn + 1);
+        kvi_epoch_leave(epoch, kvi_epoch_enter(epoch));
+        cr_assert_eq(calls, turn + 1, "one reader is enough");
         cr_assert_not(kvi_epoch_poll(epoch));
         cr_assert_eq(t.released, 1);
     }
@@ -152,6 +162,19 @@ Test(base_epoch, a_release_may_retire, .init = setup, .fini = teardown)
         ;
     for (int i = 0; i < CHAIN; i++)
         cr_assert_eq(chain[i].released, 1, "link %d", i);
+}
+
+/* The retirement finds a poll in progress, like that of another thread. */
+Test(base_epoch, poll_that_leaves_objects_notifies_the_owner, .init = setup, .fini = teardown)
+{
+    int calls = 0;
+
+    kvi_epoch_set_notify(epoch, count_call, &calls);
+    kvi_epoch_retire(epoch, &chain[CHAIN - 10].retired, release_and_retire_next);
+    for (int polls = 0; polls < calls; polls++)
+        (void)kvi_epoch_poll(epoch);
+    cr_assert_gt(calls, 0);
+    cr_assert_not(kvi_epoch_poll(epoch));
 }
 
 Test(base_epoch, free_releases_all_retired_objects)
