@@ -9,9 +9,6 @@
 #include "system/base/error.h"
 #include "system/os/event.h"
 
-/* A write that blocks a commit ends within microseconds, or after a sync. */
-#define BLOCKED_YIELDS   16u
-#define BLOCKED_POLLS    4096u
 #define BLOCKED_PAUSE_NS (50 * KVI_US_NS)
 
 /** On the stack of the waiting thread. */
@@ -234,6 +231,18 @@ int kvi_api_try_write(kvi_api_store *s, kvi_api_deferred_write *a)
     return r;
 }
 
+void kvi_api_await_write(kvi_api_store *s, uint64_t seq)
+{
+    waiter me;
+    int r;
+
+    waiter_init(&me);
+    r = kvi_lsm_await_write(s->lsm, seq, &me.base);
+    if (r == KVI_PENDING) /* without a sync, the write ends within microseconds */
+        kvi_os_event_spin(&me.event, s->env.exec);
+    (void)settle(s, &me, r);
+}
+
 int kvi_api_precondition(kvi_api_store *s, kvi_slice key, kvi_lsm_precondition *out)
 {
     for (unsigned tries = 0; tries < KVI_API_TRIES_MAX; tries++) {
@@ -241,24 +250,9 @@ int kvi_api_precondition(kvi_api_store *s, kvi_slice key, kvi_lsm_precondition *
 
         if (r != KVI_AGAIN)
             return r;
-        kvi_os_yield();
+        kvi_api_await_write(s, out->seen);
     }
     return kvi_api_conflict_error();
-}
-
-bool kvi_api_await_unblocked(kvi_api_store *s, kvi_lsm_read_set *reads)
-{
-    kvi_os_clock *clock = s->env.clock;
-
-    for (unsigned polls = 0; polls < BLOCKED_POLLS; polls++) {
-        if (!kvi_lsm_read_set_is_blocked(reads))
-            return true;
-        if (polls < BLOCKED_YIELDS || !clock->sleep_ns)
-            kvi_os_yield();
-        else
-            clock->sleep_ns(clock, BLOCKED_PAUSE_NS);
-    }
-    return false;
 }
 
 int kvi_api_sync_earlier(kvi_api_store *s, uint64_t seq)

@@ -10,10 +10,9 @@
 #define KVI_API_WAIT_H
 
 #include "api/store.h"
-#include "engine/lsm/read_set.h"
 #include "engine/lsm/requested.h"
 
-/** Upper bound for the retries of one call. Fair scheduling never comes near it. */
+/** Limit of the attempts of a conditional write, each of which another write has overtaken. */
 #define KVI_API_TRIES_MAX 1000000u
 
 /** Writes w (and sets its waiter), then waits until the write is readable. Returns KV_OK,
@@ -47,9 +46,8 @@ int kvi_api_deferred_wait_join(kvi_api_deferred_wait *w);
 /** Takes a precondition on the physical key. Waits for writes to that key that are in flight. */
 int kvi_api_precondition(kvi_api_store *s, kvi_slice key, kvi_lsm_precondition *out) KVI_NODISCARD;
 
-/** Waits while a write in flight blocks the commit of a transaction. Returns false if that takes
- *  very long. */
-bool kvi_api_await_unblocked(kvi_api_store *s, kvi_lsm_read_set *reads);
+/** Waits until the write with the sequence seq, if another thread has one in flight, has ended. */
+void kvi_api_await_write(kvi_api_store *s, uint64_t seq);
 
 /** Waits until all writes up to seq are on disk. seq is readable, and the store has a log. Every
  *  failure is KV_EIO, because other codes would imply that nothing was written. */

@@ -226,7 +226,6 @@ KVI_NOINLINE static int write_demanding(kv *db, kvi_lsm_write *w, kvi_api_deferr
             err = kvi_api_write_or_try(db->store, w, later);
         if (err != KVI_STALE)
             return err;
-        kvi_os_yield();
     }
     return kvi_api_conflict_error();
 }

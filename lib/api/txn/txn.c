@@ -105,8 +105,7 @@ static int write_unless_changed(kv_txn *t, kvi_lsm_write *w, kvi_api_deferred_wr
             err = kvi_api_write_or_try(t->object.store, w, later);
         if (err != KVI_STALE)
             return err;
-        if (!kvi_api_await_unblocked(t->object.store, &t->reads))
-            break;
+        kvi_api_await_write(t->object.store, kvi_lsm_read_set_blocker(&t->reads));
     }
     return kvi_error_set(KV_ECONFLICT, "other threads are writing to keys that the transaction has "
                                        "read: do the transaction again");

@@ -184,7 +184,8 @@ struct kvi_lsm {
     uint32_t imm_count;
     /* The write queue: reserved, not yet published; linked by kvi_lsm_write.order. */
     kvi_list order;
-    kvi_list observers; /* linked by kvi_lsm_observer.link */
+    kvi_list write_waiters; /* of kvi_lsm_await_write(), linked by kvi_lsm_waiter.link */
+    kvi_list observers;     /* linked by kvi_lsm_observer.link */
     /* A thread leads (group_commit.c), and later writes wait for it. Atomic for threads that spin
      * without the lock. */
     _Atomic bool logging;
@@ -278,6 +279,8 @@ static inline uint64_t kvi_lsm_slice(const kvi_lsm *l, uint64_t whole)
 
 /** Moves all waiters of from to the empty list to. */
 void kvi_lsm_waiters_take(kvi_list *from, kvi_list *to);
+/** Moves the waiters of from that wait for a sequence up to seq to the end of to. */
+void kvi_lsm_waiters_take_upto(kvi_list *from, uint64_t seq, kvi_list *to);
 /** Unlinks and wakes all waiters with result. The caller holds no lock. */
 void kvi_lsm_waiters_wake(kvi_list *waiters, int result);
 /** Keeps this thread's error detail for kvi_lsm_restore_failure_detail(). Requires `write_lock`. */

@@ -67,13 +67,7 @@ static void wake_flushed(kvi_lsm *l)
 
     kvi_list_init(&woken);
     kvi_os_mutex_lock(&l->write_lock);
-    for (kvi_list *n = l->flush_waiters.next, *after; n != &l->flush_waiters; n = after) {
-        after = n->next;
-        if (KVI_CONTAINER_OF(n, kvi_lsm_waiter, link)->seq > flushed)
-            continue;
-        kvi_list_remove(n);
-        kvi_list_push_back(&woken, n);
-    }
+    kvi_lsm_waiters_take_upto(&l->flush_waiters, flushed, &woken);
     kvi_os_mutex_unlock(&l->write_lock);
     kvi_lsm_waiters_wake(&woken, KV_OK);
 }

@@ -245,8 +245,13 @@ void kvi_lsm_write_spin(kvi_lsm *l, const kvi_lsm_write *w);
 void kvi_lsm_write_prepare_segment(kvi_lsm *l, const kvi_lsm_write *w);
 
 /** Begins a conditional write: take the precondition, read the key, then write with the
- *  precondition. Returns KVI_AGAIN if a write to the key is in flight: yield and call again. */
+ *  precondition. Returns KVI_AGAIN if a write to the key is in flight: wait for that, whose
+ *  sequence is in out->seen, and call again. */
 int kvi_lsm_precondition_take(kvi_lsm *l, kvi_slice key, kvi_lsm_precondition *out) KVI_NODISCARD;
+
+/** Returns KV_OK if no write with the sequence seq is in flight. Otherwise returns KVI_PENDING, and
+ *  the waiter gets KV_OK when that write is readable, or any has failed. That needs no job. */
+int kvi_lsm_await_write(kvi_lsm *l, uint64_t seq, kvi_lsm_waiter *waiter) KVI_NODISCARD;
 
 /** Makes every write up to seq durable. seq must be published. Returns KV_OK when it is done. One
  *  caller at a time is the leader and blocks in a sync that covers everything published by then.

@@ -67,19 +67,6 @@ bool kvi_lsm_read_set_holds(kvi_lsm_read_set *r)
     return true;
 }
 
-bool kvi_lsm_read_set_is_blocked(kvi_lsm_read_set *r)
-{
-    kvi_lsm *l = r->lsm;
-    bool reserved;
-
-    if (atomic_load(&l->published) >= r->awaited)
-        return false;
-    kvi_os_mutex_lock(&l->write_lock);
-    reserved = l->next_seq > r->awaited; /* a write that fails gives its sequences back */
-    kvi_os_mutex_unlock(&l->write_lock);
-    return reserved;
-}
-
 /* --- reading ------------------------------------------------------------------------------ */
 
 void kvi_lsm_read_set_init(kvi_lsm_read_set *r, kvi_lsm *l, kvi_key_pool *pool)

@@ -65,9 +65,12 @@ int kvi_lsm_read_set_get(kvi_lsm_read_set *r, kvi_slice key, kvi_buf *copy, kvi_
  *  does. Returns KV_OK, KV_ECONFLICT, or the error of a read. */
 int kvi_lsm_read_set_check(kvi_lsm_read_set *r, kvi_lsm_write *w) KVI_NODISCARD;
 
-/** After KVI_STALE: returns whether the write that was the reason is still in flight. Until it has
- *  ended, another attempt would be refused again. */
-bool kvi_lsm_read_set_is_blocked(kvi_lsm_read_set *r);
+/** After KVI_STALE: returns the sequence of the unpublished write that was the reason, or 0. Until
+ *  that write has ended (kvi_lsm_await_write()), another attempt would be refused again. */
+static inline uint64_t kvi_lsm_read_set_blocker(const kvi_lsm_read_set *r)
+{
+    return r->awaited;
+}
 
 /** Does only step 2, for one moment, if nothing is to be written. Returns as above. *seq: that of
  *  the snapshot; 0: there is none. */

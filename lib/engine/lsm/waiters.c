@@ -22,6 +22,17 @@ void kvi_lsm_waiters_take(kvi_list *from, kvi_list *to)
     }
 }
 
+void kvi_lsm_waiters_take_upto(kvi_list *from, uint64_t seq, kvi_list *to)
+{
+    for (kvi_list *n = from->next, *after; n != from; n = after) {
+        after = n->next;
+        if (KVI_CONTAINER_OF(n, kvi_lsm_waiter, link)->seq > seq)
+            continue;
+        kvi_list_remove(n);
+        kvi_list_push_back(to, n);
+    }
+}
+
 void kvi_lsm_waiters_wake(kvi_list *waiters, int result)
 {
     while (!kvi_list_empty(waiters)) {
@@ -47,6 +58,22 @@ static void wake_list(kvi_lsm *l, kvi_list *list, int result)
     kvi_lsm_waiters_take(list, &woken);
     kvi_os_mutex_unlock(&l->write_lock);
     kvi_lsm_waiters_wake(&woken, result);
+}
+
+int kvi_lsm_await_write(kvi_lsm *l, uint64_t seq, kvi_lsm_waiter *waiter)
+{
+    bool in_flight;
+
+    if (seq <= atomic_load(&l->published))
+        return KV_OK;
+    waiter->seq = seq;
+    kvi_os_mutex_lock(&l->write_lock);
+    /* A write that fails gives its sequences back. */
+    in_flight = seq > atomic_load(&l->published) && seq < l->next_seq;
+    if (in_flight)
+        kvi_list_push_back(&l->write_waiters, &waiter->link);
+    kvi_os_mutex_unlock(&l->write_lock);
+    return in_flight ? KVI_PENDING : KV_OK;
 }
 
 bool kvi_lsm_withdraw(kvi_lsm *l, kvi_lsm_waiter *waiter)

@@ -149,6 +149,7 @@ static void init_state(kvi_lsm *l)
     kvi_os_mutex_init(&l->snapshot_lock, KVI_RANK_SNAPSHOT, jitter);
     kvi_list_init(&l->sync_waiters);
     kvi_list_init(&l->order);
+    kvi_list_init(&l->write_waiters);
     kvi_list_init(&l->observers);
     kvi_list_init(&l->stalled);
     kvi_list_init(&l->flush_waiters);

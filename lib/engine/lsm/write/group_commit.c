@@ -277,7 +277,7 @@ static int notify_failed(kvi_list *failed, uint64_t doubted_seq, const kvi_lsm_w
  *  detail. Ends this thread's lead. Returns the result of own, as notify_failed(). */
 static int fail(kvi_lsm *l, kvi_lsm_write *lost, uint64_t doubted_seq, kvi_lsm_write *own, int err)
 {
-    kvi_list failed;
+    kvi_list failed, woken;
 
     if (!is_refusal(err) || kvi_lsm_is_broken(l)) {
         err = KV_EIO; /* the record may be in the log, and other codes say that it is not */
@@ -293,7 +293,9 @@ static int fail(kvi_lsm *l, kvi_lsm_write *lost, uint64_t doubted_seq, kvi_lsm_w
     take_back(l, lost, &failed);
     lost->segment->full |= any_retried(&failed, err);
     atomic_store_explicit(&l->logging, false, memory_order_relaxed);
+    kvi_lsm_waiters_take(&l->write_waiters, &woken);
     kvi_os_mutex_unlock(&l->write_lock);
+    kvi_lsm_waiters_wake(&woken, KV_OK);
     return notify_failed(&failed, doubted_seq, own, err);
 }
 

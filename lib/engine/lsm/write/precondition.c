@@ -54,7 +54,6 @@ int kvi_lsm_precondition_take(kvi_lsm *l, kvi_slice key, kvi_lsm_precondition *o
 {
     struct kvi_lsm_preconditions *g = atomic_load(&l->preconditions);
     uint32_t slot = slot_of(l, key);
-    uint64_t seen;
 
     if (!g) {
         int r = preconditions_make(l);
@@ -63,14 +62,13 @@ int kvi_lsm_precondition_take(kvi_lsm *l, kvi_slice key, kvi_lsm_precondition *o
             return r;
         g = atomic_load(&l->preconditions);
     }
-    seen = atomic_load(&g->last[slot]);
-    if (seen > atomic_load(&l->published)) {
+    out->slot = slot;
+    out->seen = atomic_load(&g->last[slot]);
+    if (out->seen > atomic_load(&l->published)) {
         int r = kvi_lsm_check_broken(l); /* a write that broke the log is never published */
 
         return r < 0 ? r : KVI_AGAIN;
     }
-    out->slot = slot;
-    out->seen = seen;
     return KV_OK;
 }
 

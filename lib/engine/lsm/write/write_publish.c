@@ -45,7 +45,7 @@ static void publish_one(kvi_lsm *l, kvi_lsm_write *w)
 }
 
 /** Publishes all complete writes up to the first incomplete one. Moves their waiters to woken,
- *  except that of own. Requires `write_lock`. */
+ *  except that of own, and also those of kvi_lsm_await_write(). Requires `write_lock`. */
 static void publish_ready(kvi_lsm *l, const kvi_lsm_write *own, kvi_list *woken)
 {
     while (!kvi_list_empty(&l->order)) {
@@ -59,6 +59,8 @@ static void publish_ready(kvi_lsm *l, const kvi_lsm_write *own, kvi_list *woken)
             kvi_list_push_back(woken, &w->waiter->link);
         }
     }
+    if (KVI_UNLIKELY(!kvi_list_empty(&l->write_waiters)))
+        kvi_lsm_waiters_take_upto(&l->write_waiters, atomic_load(&l->published), woken);
     if (l->imm_count > 0 && l->imm_last_seq[l->imm_count - 1] <= atomic_load(&l->published))
         kvi_lsm_task_request(&l->flush_task);
 }

@@ -58,7 +58,7 @@ SET_TEST(range_that_is_deleted_after_the_comparison_refuses_the_write)
     OK(kvi_lsm_read_set_check(&reads, &own));
     delete_range("a", "l");
     cr_assert_eq(engine_write(&e, &own), KVI_STALE, "the deleted range was ignored");
-    cr_assert(!kvi_lsm_read_set_is_blocked(&reads));
+    cr_assert_eq(kvi_lsm_read_set_blocker(&reads), 0);
     FAILS(kvi_lsm_read_set_check(&reads, &own), KV_ECONFLICT, "was written");
 }
 
@@ -80,6 +80,8 @@ SET_TEST(value_that_expires_after_the_comparison_refuses_the_write)
     FAILS(kvi_lsm_read_set_check(&reads, &own), KV_ECONFLICT, "has expired");
 }
 
+static engine_waiter blocked;
+
 static void commit_in_vain(void)
 {
     engine_waiter w = engine_waiter_new();
@@ -87,7 +89,9 @@ static void commit_in_vain(void)
     OK(kvi_lsm_read_set_check(&reads, &own));
     own.waiter = &w.waiter;
     cr_assert_eq(kvi_lsm_write_ops(e.l, &own), KVI_STALE, "an unpublished write was ignored");
-    cr_assert(kvi_lsm_read_set_is_blocked(&reads));
+    blocked = engine_waiter_new();
+    cr_assert_eq(kvi_lsm_await_write(e.l, kvi_lsm_read_set_blocker(&reads), &blocked.waiter),
+                 KVI_PENDING);
     own.waiter = NULL;
 }
 
@@ -99,7 +103,8 @@ static int put_around_a_commit(void)
 
     e.while_writing = commit_in_vain;
     err = engine_write(&e, &other);
-    cr_assert(!e.while_writing && !kvi_lsm_read_set_is_blocked(&reads));
+    cr_assert(!e.while_writing && blocked.woken == 1 && blocked.result == KV_OK);
+    OK(kvi_lsm_await_write(e.l, kvi_lsm_read_set_blocker(&reads), &blocked.waiter));
     return err;
 }
 
