@@ -285,6 +285,9 @@ void kvi_lsm_waiters_take_upto(kvi_list *from, uint64_t seq, kvi_list *to);
 void kvi_lsm_waiters_wake(kvi_list *waiters, int result);
 /** Keeps this thread's error detail for kvi_lsm_restore_failure_detail(). Requires `write_lock`. */
 void kvi_lsm_save_failure_detail(kvi_lsm *l);
+/** Adds a waiter to the stalled writers, and requests helper, the task that can free what it needs,
+ *  if that is not NULL. Returns KVI_PENDING. Requires `write_lock`. */
+int kvi_lsm_stall(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper) KVI_NODISCARD;
 /** Lets stalled writers try again (KVI_AGAIN). kvi_lsm_fail_stalled() makes them fail with err and
  *  this thread's detail, unless a store in memory is full. The caller holds no lock. */
 void kvi_lsm_unstall(kvi_lsm *l);
@@ -535,6 +538,12 @@ void kvi_lsm_replaced_pick(kvi_lsm *l, const kvi_version *v,
 int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy) KVI_NODISCARD;
 
 /* --- background (flush.c, compact.c, compact_choice.c, clean.c) --------------------------- */
+
+/** Returns whether a flush or a compaction is requested or running. */
+static inline bool kvi_lsm_background_is_busy(kvi_lsm *l)
+{
+    return atomic_load(&l->flush_task.requests) > 0 || atomic_load(&l->compact_task.requests) > 0;
+}
 
 void kvi_lsm_flush_run(void *lsm);
 /** Flushes the oldest immutable memtable if it is ready, or completes the flush in progress. For

@@ -62,25 +62,25 @@ static void task_main(void *user)
     kvi_lsm_task *t = user;
     kvi_lsm_task_group *c = t->task_group;
     uint32_t seen = atomic_load(&t->requests);
+    bool runs = !kvi_lsm_task_group_is_stopping(c), idle = true;
 
     KVI_ASSERT(seen > 0);
     t->job.due_ns = 0;
-    if (!kvi_lsm_task_group_is_stopping(c)) {
+    if (runs) {
         atomic_fetch_add(&c->running, 1);
         t->run(t->user);
         atomic_fetch_sub(&c->running, 1);
-        c->after(c->user);
     }
-    if (kvi_lsm_task_group_is_stopping(c)) {
+    if (kvi_lsm_task_group_is_stopping(c))
         atomic_store(&t->requests, 0);
+    else
+        idle = atomic_compare_exchange_strong(&t->requests, &seen, 0);
+    if (runs)
+        c->after(c->user);
+    if (idle)
         group_leave(c);
-        return;
-    }
-    if (atomic_compare_exchange_strong(&t->requests, &seen, 0)) {
-        group_leave(c);
-        return;
-    }
-    c->exec->ops->submit(c->exec, &t->job);
+    else
+        c->exec->ops->submit(c->exec, &t->job);
 }
 
 void kvi_lsm_task_init(kvi_lsm_task *t, kvi_lsm_task_group *task_group, bool urgent,

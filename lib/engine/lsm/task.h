@@ -8,6 +8,8 @@
  *    the last one. Once that wait has begun, queued tasks end without running.
  * 3. A task group has one timer, which requests a task after a delay. It counts like a queued task,
  *    and kvi_lsm_task_group_stop() cancels it.
+ * 4. A task's requests are reset before the group's `after` is called. So while a task has
+ *    requests, a call of `after` is still to come, unless the group stops.
  */
 #ifndef KVI_LSM_TASK_H
 #define KVI_LSM_TASK_H

@@ -220,8 +220,7 @@ uint64_t kvi_lsm_delay_next_ns(kvi_lsm *l, kvi_lsm_delay *d)
 
     kvi_os_mutex_lock(&l->write_lock);
     pay(l);
-    if (d->begun && atomic_load(&l->flush_task.requests) == 0 &&
-        atomic_load(&l->compact_task.requests) == 0)
+    if (d->begun && !kvi_lsm_background_is_busy(l))
         b->paid = b->charged;
     if (d->until > b->paid && time_ns(b, d->until - b->paid) >= KVI_LSM_THROTTLE_MIN_NS) {
         ns = kvi_min_u64(time_ns(b, d->until - b->paid), KVI_LSM_THROTTLE_MAX_NS);

@@ -76,6 +76,27 @@ int kvi_lsm_await_write(kvi_lsm *l, uint64_t seq, kvi_lsm_waiter *waiter)
     return in_flight ? KVI_PENDING : KV_OK;
 }
 
+/** Returns whether helper can do nothing before another thread has made progress, which then wakes
+ *  the stalled writers or requests helper. Requires `write_lock`. */
+static bool is_blocked(kvi_lsm *l, const kvi_lsm_task *helper)
+{
+    if (helper == &l->segment_task)
+        return l->preparing;
+    if (helper == &l->flush_task)
+        return l->imm_count > 0 && l->imm_last_seq[l->imm_count - 1] > atomic_load(&l->published);
+    return helper == &l->clean_task && kvi_lsm_background_is_busy(l); /* task.h, 4 */
+}
+
+/* The end of any task wakes the stalled writers. So a writer that requested a task without work
+ * would spin. */
+int kvi_lsm_stall(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
+{
+    kvi_list_push_back(&l->stalled, &waiter->link);
+    if (helper && !is_blocked(l, helper))
+        kvi_lsm_task_request(helper);
+    return KVI_PENDING;
+}
+
 bool kvi_lsm_withdraw(kvi_lsm *l, kvi_lsm_waiter *waiter)
 {
     bool found = false;

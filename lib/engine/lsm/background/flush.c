@@ -337,9 +337,7 @@ static int wait_for_space(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *help
      * (kvi_lsm_fail_stalled()). Waiting again would repeat that flush without end. */
     if (l->ephemeral && kvi_lsm_disk_space_in_backoff(l))
         return kvi_lsm_disk_space_refuse(l);
-    kvi_list_push_back(&l->stalled, &waiter->link);
-    kvi_lsm_task_request(helper);
-    return KVI_PENDING;
+    return kvi_lsm_stall(l, waiter, helper);
 }
 
 /** Rotates the active memtable, or waits as a writer would. Requires `write_lock`. */

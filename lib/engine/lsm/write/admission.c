@@ -10,9 +10,8 @@
 #define READERS_MS    1000u /* longest wait for readers to release flushed memtables */
 #define LARGE_DIVISOR 16u /* a large write needs more than this part of the budget in a memtable */
 
-/** Puts the writer on the list of stalled writers and requests helper, the task that can free what
- *  it needs. Returns KVI_PENDING, or KV_ENOSPC if background work has just run out of disk space.
- *  Requires `write_lock`. */
+/** Stalls the writer like kvi_lsm_stall(), or returns KV_ENOSPC if background work has just run out
+ *  of disk space. Requires `write_lock`. */
 static int stall(kvi_lsm *l, kvi_lsm_write *w, enum kvi_lsm_stall why, kvi_lsm_task *helper)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
@@ -22,9 +21,7 @@ static int stall(kvi_lsm *l, kvi_lsm_write *w, enum kvi_lsm_stall why, kvi_lsm_t
         kvi_lsm_count(&l->stats.stalls[why], 1);
     w->stalled |= (uint8_t)(1u << why);
     w->waits_for_segment = why == KVI_LSM_STALL_LOG;
-    kvi_list_push_back(&l->stalled, &w->waiter->link);
-    kvi_lsm_task_request(helper);
-    return KVI_PENDING;
+    return kvi_lsm_stall(l, w->waiter, helper);
 }
 
 /** Returns whether active readers may still hold flushed memtables, and w has waited for them for
@@ -48,8 +45,7 @@ static int wait_for_memory(kvi_lsm *l, kvi_lsm_write *w)
 
     if (l->imm_count > 0)
         return stall(l, w, KVI_LSM_STALL_MEMTABLE, &l->flush_task);
-    if (w->starved && !held && atomic_load(&l->flush_task.requests) == 0 &&
-        atomic_load(&l->compact_task.requests) == 0)
+    if (w->starved && !held && !kvi_lsm_background_is_busy(l))
         return KV_ENOMEM; /* the budget has set the detail */
     w->starved = !held;
     return stall(l, w, KVI_LSM_STALL_MEMTABLE, &l->clean_task);
@@ -59,7 +55,7 @@ static int wait_for_memory(kvi_lsm *l, kvi_lsm_write *w)
  *  or being deleted. Requires `write_lock`. */
 static bool background_rests(kvi_lsm *l)
 {
-    if (atomic_load(&l->flush_task.requests) > 0 || atomic_load(&l->compact_task.requests) > 0)
+    if (kvi_lsm_background_is_busy(l))
         return false;
     (void)kvi_epoch_poll(l->epoch); /* hands replaced tables to the cleaner */
     return !atomic_load(&l->obsolete_files);
@@ -84,13 +80,14 @@ static int wait_for_space(kvi_lsm *l, kvi_lsm_write *w)
     }
     if (!w->crowded)
         w->measurements = measurements; /* if woken before another measurement, it waits again */
+    if (!w->crowded && !kvi_lsm_disk_space_in_backoff(l))
+        kvi_lsm_task_request(&l->clean_task); /* measures, also during a long compaction */
     w->crowded = true;
     if (l->disk_space.freeing && l->imm_count < KVI_LSM_IMM_MAX)
         /* Without memory for that, the deletes stay in the active memtable. */
         (void)!kvi_lsm_rotate(l, 0);
-    if (l->imm_count > 0)
-        kvi_lsm_task_request(&l->flush_task);
-    return stall(l, w, KVI_LSM_STALL_DISK_SPACE, &l->clean_task);
+    return stall(l, w, KVI_LSM_STALL_DISK_SPACE,
+                 l->imm_count > 0 ? &l->flush_task : &l->clean_task);
 }
 
 static bool has_snapshots(kvi_lsm *l)

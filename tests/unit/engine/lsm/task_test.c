@@ -21,7 +21,7 @@ typedef struct crowd {
     kvi_lsm_task_group task_group;
     kvi_lsm_task task;
     unsigned again; /* runs that request another run */
-    _Atomic unsigned inside, runs, afters, asked, seen;
+    _Atomic unsigned inside, runs, afters, requests_after, asked, seen;
     unsigned all;      /* expected number of requests; 0: the event is never set */
     bool reported;     /* written only by the runs, which never overlap */
     kvi_os_event done; /* set after a run has seen all requests */
@@ -33,9 +33,11 @@ static void after(void *user)
 {
     crowd *c = user;
 
-    if (atomic_load(&c->task_group.running) != 0 ||
+    /* With several requesting threads, the next run may have begun. */
+    if ((c->all == 0 && atomic_load(&c->task_group.running) != 0) ||
         atomic_load(&c->afters) >= atomic_load(&c->runs))
         abort();
+    atomic_store(&c->requests_after, atomic_load(&c->task.requests));
     atomic_fetch_add(&c->afters, 1);
 }
 
@@ -92,6 +94,7 @@ Test(lsm_task, asked_often_it_runs_once)
         cr_assert_eq(kvi_sim_exec_run_all(&exec, 100), 1);
         cr_assert_eq(c.runs, round);
         cr_assert_eq(c.afters, round, "after each run");
+        cr_assert_eq(c.requests_after, 0, "a woken writer would wait for another call");
     }
     kvi_lsm_task_group_stop(&c.task_group);
     cr_assert_eq(c.runs, 3);

@@ -257,6 +257,53 @@ Test(lsm_write, waits_for_the_log, .init = setup, .fini = teardown)
     check_stall_ends(offsetof(kv_statistics, stalls_log), 1000);
 }
 
+/* A task without work would wake the writer, which would request it again. */
+Test(lsm_write, sleeps_while_another_thread_prepares_the_log, .init = setup, .fini = teardown)
+{
+    static const char value[1000];
+    const kvi_lsm_op op = put_of(text("key"), kvi_slice_of(value, sizeof value));
+    engine_waiter t = engine_waiter_new();
+    kvi_lsm_write w;
+    int r;
+
+    e.l->preparing = true;
+    do {
+        engine_idle(&e);
+        w = (kvi_lsm_write){.ops = &op, .count = 1, .waiter = &t.waiter};
+        r = kvi_lsm_write_ops(e.l, &w);
+    } while (r == KV_OK);
+    cr_assert(r == KVI_PENDING && w.waits_for_segment);
+    engine_idle(&e);
+    cr_assert_eq(t.woken, 0);
+    e.l->preparing = false;
+    kvi_lsm_segment_run(e.l);
+    cr_assert(t.woken == 1 && t.result == KVI_AGAIN);
+}
+
+static engine_waiter flusher;
+
+static void fill_memtables_and_flush(void)
+{
+    kvi_os_mutex_lock(&e.l->write_lock);
+    for (unsigned i = 0; i < KVI_LSM_IMM_MAX; i++)
+        OK(kvi_lsm_rotate(e.l, 0));
+    cr_assert(kvi_memtable_claim(e.l->active, 64));
+    kvi_os_mutex_unlock(&e.l->write_lock);
+    engine_idle(&e);
+    flusher = engine_waiter_new();
+    cr_assert_eq(kvi_lsm_flush(e.l, &flusher.waiter), KVI_PENDING);
+    engine_idle(&e);
+    cr_assert_eq(flusher.woken, 0);
+}
+
+Test(lsm_write, sleeps_while_the_oldest_memtable_awaits_a_write, .init = setup, .fini = teardown)
+{
+    OK(engine_put_pair(&e, text("a"), text("v")));
+    e.while_writing = fill_memtables_and_flush;
+    OK(engine_put_pair(&e, text("b"), text("v")));
+    cr_assert_eq(engine_await(&e, &flusher, KVI_PENDING), KVI_AGAIN);
+}
+
 Test(lsm_write, waits_for_the_memtables)
 {
     kvi_lsm_sizes shape = kvt_small_sizes;
