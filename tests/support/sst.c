@@ -210,11 +210,12 @@ int kvt_sst_get(kvt_sst *s, kvi_sst_table *t, kvi_slice key, uint64_t max_tag, b
                 kvi_sst_found *out, kvi_sst_get_info *info)
 {
     kvi_epoch_section section = kvi_epoch_enter(s->ctx.epoch);
-    kvi_sst_get_info unused;
+    kvi_sst_get_info own = {.before_io = NULL};
     int err = kvi_sst_table_get(t, key, kvi_hash64(key.data, key.len, s->ctx.filter_seed), max_tag,
-                                memory_only ? KVI_SST_WAIT_NEVER : KVI_SST_WAIT_ALWAYS, out,
-                                info ? info : &unused);
+                                memory_only ? KVI_SST_WAIT_NEVER : KVI_SST_WAIT_ALWAYS, out, &own);
 
+    if (info)
+        *info = own;
     if (!err && out->found && !out->owned)
         kvi_sst_block_ref(out->block);
     kvi_epoch_leave(s->ctx.epoch, section);

@@ -32,15 +32,11 @@ void kvi_lsm_file_obsolete(kvi_version_file *f, void *lsm)
 
 /** Removes the table's blocks from the cache. An open table knows where they are; other threads may
  *  be closing it. */
-static void uncache(kvi_lsm *l, const kvi_version_file *f)
+static void uncache(kvi_lsm *l, kvi_version_file *f)
 {
-    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
-    kvi_lsm_table *t = atomic_load(&f->table);
+    kvi_lsm_table *t;
 
-    if (t)
-        kvi_lsm_table_ref(t);
-    kvi_epoch_leave(l->epoch, section);
-    if (t) {
+    if (kvi_lsm_tables_get(&l->tables, f, true, &t) == KV_OK) {
         kvi_sst_table_drop_cached(t->table);
         kvi_lsm_table_unref(t);
     } else {

@@ -417,16 +417,10 @@ bool kvi_lsm_log_is_idle(kvi_lsm *l);
  *  holds no lock. */
 void kvi_lsm_segment_run(void *lsm);
 
-/* --- reading (read.c) --------------------------------------------------------------------- */
+/* --- iterators (iter_release.c) ------------------------------------------------------------- */
 
-/** Does the work of kvi_lsm_get_value() for a view, within an epoch. g->seq was loaded after the
- *  view. p may be NULL. */
-int kvi_lsm_get_from(kvi_lsm *l, const kvi_lsm_view *view, kvi_epoch_section section,
-                     const kvi_lsm_get *g, kvi_lsm_progress *p, kvi_buf *copy, kvi_lsm_value *out)
-    KVI_NODISCARD;
-
-/** Makes idle iterators release views that are not current, with their memtables and tables
- *  (iter_release.c). The caller holds no lock. */
+/** Makes idle iterators release views that are not current, with their memtables and tables.
+ *  The caller holds no lock. */
 void kvi_lsm_iters_release_views(kvi_lsm *l);
 
 /* --- snapshots (snapshot.c) --------------------------------------------------------------- */

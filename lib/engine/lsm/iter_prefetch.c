@@ -4,23 +4,29 @@
  */
 #include "engine/lsm/iter_impl.h"
 
-/** Returns like kvi_sst_table_prefetch(). Called within an epoch. */
+/** Returns like kvi_sst_table_prefetch(). */
 static bool prefetch_file(kvi_lsm *l, kvi_version_file *f, kvi_lsm_bounds b, bool backward)
 {
     kvi_lsm_table *t;
+    bool complete;
 
     if (kvi_slice_cmp(f->largest, b.from) < 0 || kvi_slice_cmp(f->smallest, b.to) >= 0)
         return true;
-    return kvi_lsm_tables_get(&l->tables, f, true, &t) == KV_OK &&
-           kvi_sst_table_prefetch(t->table, b.from, b.to, backward);
+    if (kvi_lsm_tables_get(&l->tables, f, true, &t) != KV_OK)
+        return false;
+    complete = kvi_sst_table_prefetch(t->table, b.from, b.to, backward);
+    kvi_lsm_table_unref(t);
+    return complete;
 }
 
 static bool prefetch_runs(kvi_lsm *l, kvi_lsm_bounds b, bool backward)
 {
     kvi_epoch_section section = kvi_epoch_enter(l->epoch);
-    const kvi_version *v = atomic_load(&l->view)->version;
+    kvi_version *v = atomic_load(&l->view)->version;
     bool complete = true;
 
+    kvi_version_ref(v);
+    kvi_epoch_leave(l->epoch, section);
     for (uint32_t i = 0; i < v->level[0].count; i++)
         complete &= prefetch_file(l, v->level[0].files[i], b, backward);
     for (uint32_t level = 1; level < KVI_LSM_LEVELS; level++) {
@@ -30,7 +36,7 @@ static bool prefetch_runs(kvi_lsm *l, kvi_lsm_bounds b, bool backward)
         if (count > 0)
             complete &= prefetch_file(l, v->level[level].files[at - (at == count)], b, backward);
     }
-    kvi_epoch_leave(l->epoch, section);
+    kvi_version_unref(v);
     return complete;
 }
 

@@ -3,14 +3,15 @@
  * is the answer, because for each key, data that is searched earlier is newer (view.h,
  * manifest/version.h).
  *
- * 1. The whole get runs within one epoch, so everything that the view refers to stays valid. A
- *    pinned value, which outlives the call, is referenced within it.
+ * 1. A get runs within an epoch, except while it uses a file (read.h). A pinned value, which
+ *    outlives the call, is referenced within it.
  * 2. It takes no lock. If memory has the answer and the value is small, it allocates nothing except
  *    to grow the caller's buffer.
  * 3. A pinned value is never in a memtable, because it would keep the whole memtable in memory.
  *    Nor is it in a mapping, which ends when its table is closed.
  */
-#include "engine/lsm/engine.h"
+#include "engine/lsm/read.h"
+
 #include "engine/lsm/entry.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
@@ -20,6 +21,7 @@
 /* A lookup and its counters. */
 typedef struct lookup {
     kvi_lsm *l;
+    kvi_lsm_reader *reader;
     kvi_slice key;
     uint64_t hash; /* computed with the tables' seed */
     uint64_t max_tag;
@@ -27,6 +29,8 @@ typedef struct lookup {
     kvi_lsm_progress *progress; /* NULL: it cannot be resumed */
     uint32_t tables;            /* with progress: those that it has come to */
     uint64_t filters_asked, filters_no, filters_wrong, peeked;
+    kvi_lsm_table *table; /* the one that is being searched */
+    kvi_sst_get_info info;
 } lookup;
 
 /* The newest entry that is visible to the reader. */
@@ -34,11 +38,59 @@ typedef struct hit {
     bool found; /* not set if the active memtable has the key */
     uint64_t tag;
     kvi_slice value;
-    /* Contains the value, and stays valid during the epoch; NULL: it is in a memtable or in a
-     * mapped table. */
+    /* Contains the value, and stays valid until the reader pauses; NULL: it is in a memtable or in
+     * a mapped table. */
     kvi_sst_block *block;
     bool owned; /* `block` carries a reference that the reader must release */
 } hit;
+
+/* --- leaving the epoch -------------------------------------------------------------------- */
+
+void kvi_lsm_reader_pause(kvi_lsm *l, kvi_lsm_reader *r, kvi_lsm_table *table)
+{
+    kvi_lsm_table *before = r->version ? r->table : NULL;
+
+    if (!r->version) {
+        r->version = r->view->version;
+        kvi_version_ref(r->version);
+        if (r->keeps_view)
+            kvi_lsm_view_ref(r->view);
+        else
+            r->view = NULL;
+    }
+    if (table)
+        kvi_lsm_table_ref(table);
+    r->table = table;
+    kvi_epoch_leave(l->epoch, r->section);
+    if (before)
+        kvi_lsm_table_unref(before);
+}
+
+static void before_io(kvi_sst_get_info *info)
+{
+    lookup *k = KVI_CONTAINER_OF(info, lookup, info);
+    kvi_lsm_reader *r = k->reader;
+
+    if (r->view && !r->keeps_view)
+        r->deleted = atomic_load(&k->l->ranged)
+                         ? kvi_lsm_ranges_hide(r->view, k->key, 0, kvi_tag_seq(k->max_tag))
+                         : 0;
+    kvi_lsm_reader_pause(k->l, r, k->table);
+    info->outside = true;
+}
+
+/* Opens the table of f for the reader, which is outside the epoch afterwards. */
+KVI_NOINLINE static int open_table(lookup *k, kvi_version_file *f)
+{
+    int r;
+
+    if (k->memory_only)
+        return KVI_AGAIN;
+    before_io(&k->info);
+    r = kvi_lsm_tables_get(&k->l->tables, f, false, &k->table);
+    k->reader->table = k->table;
+    return r;
+}
 
 /* --- searching ---------------------------------------------------------------------------- */
 
@@ -46,22 +98,27 @@ typedef struct hit {
 static KVI_ALWAYS_INLINE int search_table(lookup *k, kvi_version_file *f, enum kvi_sst_wait *wait,
                                           hit *out)
 {
-    kvi_sst_get_info info = {0};
-    kvi_lsm_table *table;
+    kvi_sst_get_info *info = &k->info;
     kvi_sst_found found;
-    int r = kvi_lsm_tables_get(&k->l->tables, f, k->memory_only, &table);
+    int r;
 
+    k->table = kvi_lsm_tables_peek(f);
+    r = KVI_LIKELY(k->table) ? KV_OK : open_table(k, f);
+    if (r == KV_OK) {
+        r = kvi_sst_table_get(k->table->table, k->key, k->hash, k->max_tag, *wait, &found, info);
+        if (r == KVI_AGAIN)
+            *wait = info->missing;
+    }
+    if (KVI_UNLIKELY(info->outside)) {
+        kvi_lsm_reader_resume(k->l, k->reader);
+        info->outside = false;
+    }
     if (r != KV_OK)
         return r;
-    r = kvi_sst_table_get(table->table, k->key, k->hash, k->max_tag, *wait, &found, &info);
-    if (r == KVI_AGAIN)
-        *wait = info.missing;
-    if (r != KV_OK)
-        return r;
-    k->filters_asked += info.filter_asked;
-    k->filters_no += info.filter_no;
-    k->filters_wrong += info.filter_asked && !info.filter_no && !found.found;
-    k->peeked += info.peeked;
+    k->filters_asked += info->filter_asked;
+    k->filters_no += info->filter_no;
+    k->filters_wrong += info->filter_asked && !info->filter_no && !found.found;
+    k->peeked += info->peeked;
     if (found.found)
         *out = (hit){true, found.tag, found.value, found.block, found.owned};
     return KV_OK;
@@ -117,6 +174,33 @@ static int search_version(lookup *k, const kvi_version *v, hit *out)
     return r;
 }
 
+/* Returns a reference to the block that contains a value. A value in a memtable or a mapping
+ * is copied to a block of its own, and *data is set to the copy. */
+static int pin_block(const kvi_lsm *l, const hit *h, kvi_slice *data, kvi_sst_block **out)
+{
+    int err;
+
+    if (h->block) {
+        if (!h->owned)
+            kvi_sst_block_ref(h->block);
+        *out = h->block;
+        return KV_OK;
+    }
+    err = kvi_sst_block_from_payload(&l->sst, KVI_BUDGET_RESULT, *data, out);
+    if (!err)
+        *data = kvi_sst_block_raw(*out);
+    return err;
+}
+
+/* Makes the value of h stay valid while the reader searches other tables. */
+static int own_value(const kvi_lsm *l, hit *h)
+{
+    int err = pin_block(l, h, &h->value, &h->block);
+
+    h->owned = !err;
+    return err;
+}
+
 /* Searches all tables, for a version with levels that are not in order, or with damaged tables
  * (salvage.h): any table may have the newest remaining entry. */
 static int search_unordered(lookup *k, const kvi_version *v, hit *out)
@@ -133,6 +217,8 @@ static int search_unordered(lookup *k, const kvi_version *v, hit *out)
             r = search_file(k, v->level[level].files[i], &found);
             if (r == KV_ECORRUPT) /* another table may have an older value */
                 r = KV_OK;
+            if (r == KV_OK && found.found)
+                r = own_value(k->l, &found);
             older = found;
             if (r == KV_OK && found.found && (!out->found || found.tag > out->tag)) {
                 older = *out;
@@ -174,16 +260,19 @@ static void count(const lookup *k, uint32_t slot)
         kvi_lsm_count(&reads->peeked, k->peeked);
 }
 
-static int search_tables(kvi_lsm *l, const kvi_version *v, uint32_t slot, const kvi_lsm_get *g,
+static int search_tables(kvi_lsm *l, kvi_lsm_reader *reader, const kvi_lsm_get *g,
                          kvi_lsm_progress *p, hit *out)
 {
+    const kvi_version *v = reader->view->version;
     lookup k = {
         .l = l,
+        .reader = reader,
         .key = g->key,
         .hash = kvi_hash64(g->key.data, g->key.len, l->sst.filter_seed),
         .max_tag = KVI_TAG_SEEK(g->seq),
         .memory_only = g->memory_only,
         .progress = p,
+        .info = {.before_io = before_io},
     };
     int r;
 
@@ -193,44 +282,48 @@ static int search_tables(kvi_lsm *l, const kvi_version *v, uint32_t slot, const 
     else
         r = search_version(&k, v, out);
     if (k.filters_asked > 0)
-        count(&k, slot);
+        count(&k, reader->section.slot);
     return r;
 }
 
 /* Searches all that is older than the active memtable. hash: kvi_memtable_hash() of the key. */
-KVI_NOINLINE static int search_older(kvi_lsm *l, const kvi_lsm_view *v, uint32_t slot,
-                                     const kvi_lsm_get *g, kvi_lsm_progress *p, uint64_t hash,
-                                     hit *out)
+KVI_NOINLINE static int search_older(kvi_lsm *l, kvi_lsm_reader *reader, const kvi_lsm_get *g,
+                                     kvi_lsm_progress *p, uint64_t hash, hit *out)
 {
+    const kvi_lsm_view *v = reader->view;
+
     for (uint32_t i = 0; i < v->imm_count; i++) {
         out->found =
             kvi_memtable_get(v->imm[i], g->key, hash, KVI_TAG_SEEK(g->seq), &out->tag, &out->value);
         if (out->found)
             return KV_OK;
     }
-    return search_tables(l, v->version, slot, g, p, out);
+    return search_tables(l, reader, g, p, out);
 }
 
 /* Finds the entry that a reader sees. An absent key gets a delete with sequence 0, and a key
  * in a deleted range one with the sequence of that range. After a failure *out has no reference. */
-static KVI_ALWAYS_INLINE int find(kvi_lsm *l, const kvi_lsm_view *view, uint32_t slot,
-                                  const kvi_lsm_get *g, kvi_lsm_progress *p, hit *out)
+static KVI_ALWAYS_INLINE int find(kvi_lsm *l, kvi_lsm_reader *reader, const kvi_lsm_get *g,
+                                  kvi_lsm_progress *p, hit *out)
 {
     uint64_t hash = kvi_memtable_hash(g->key), seq = g->seq;
 
     KVI_ASSERT(g->key.len > 0 && seq <= KVI_SEQ_MAX);
     out->block = NULL;
     out->owned = false;
-    if (!kvi_memtable_get(view->mem, g->key, hash, KVI_TAG_SEEK(seq), &out->tag, &out->value)) {
-        int r = search_older(l, view, slot, g, p, hash, out);
+    if (!kvi_memtable_get(reader->view->mem, g->key, hash, KVI_TAG_SEEK(seq), &out->tag,
+                          &out->value)) {
+        int r = search_older(l, reader, g, p, hash, out);
 
         if (r != KV_OK || !out->found)
             return r;
     }
     if (KVI_UNLIKELY(atomic_load_explicit(&l->ranged, memory_order_relaxed))) {
-        uint64_t deleted = kvi_lsm_ranges_hide(view, g->key, kvi_tag_seq(out->tag), seq);
+        uint64_t deleted =
+            reader->view ? kvi_lsm_ranges_hide(reader->view, g->key, 0, seq) : reader->deleted;
 
-        out->tag = deleted > 0 ? kvi_tag(deleted, KVI_KIND_DELETE) : out->tag;
+        if (deleted > kvi_tag_seq(out->tag))
+            out->tag = kvi_tag(deleted, KVI_KIND_DELETE);
     }
     return KV_OK;
 }
@@ -243,24 +336,6 @@ static void unpin_block(void *pin)
 
     kvi_budget_end_lend(block->ctx->budget, block->charged);
     kvi_sst_block_unref(block);
-}
-
-/* Returns a reference to the block that contains a large value. A value in a memtable or a mapping
- * is copied to a block of its own, and *data is set to the copy. */
-static int pin_block(const kvi_lsm *l, const hit *h, kvi_slice *data, kvi_sst_block **out)
-{
-    int err;
-
-    if (h->block) {
-        if (!h->owned)
-            kvi_sst_block_ref(h->block);
-        *out = h->block;
-        return KV_OK;
-    }
-    err = kvi_sst_block_from_payload(&l->sst, KVI_BUDGET_RESULT, *data, out);
-    if (!err)
-        *data = kvi_sst_block_raw(*out);
-    return err;
 }
 
 /* Copies a small value, or pins a large one. Takes over the reference of h, if it has one, except
@@ -307,11 +382,11 @@ static int answer(const kvi_lsm *l, const hit *h, int64_t now_ms, kvi_buf *copy,
     return r;
 }
 
-int kvi_lsm_get_from(kvi_lsm *l, const kvi_lsm_view *view, kvi_epoch_section section,
-                     const kvi_lsm_get *g, kvi_lsm_progress *p, kvi_buf *copy, kvi_lsm_value *out)
+int kvi_lsm_get_from(kvi_lsm *l, kvi_lsm_reader *reader, const kvi_lsm_get *g, kvi_lsm_progress *p,
+                     kvi_buf *copy, kvi_lsm_value *out)
 {
     hit h;
-    int r = find(l, view, section.slot, g, p, &h);
+    int r = find(l, reader, g, p, &h);
 
     return r == KV_OK ? answer(l, &h, g->now_ms, copy, out) : r;
 }
@@ -324,14 +399,14 @@ static uint64_t reader_seq(kvi_lsm *l, const kvi_lsm_get *g)
 
 static int get_value(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value *out)
 {
-    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
-    const kvi_lsm_view *view = atomic_load(&l->view);
+    kvi_lsm_reader reader;
     kvi_lsm_get at = *g;
     int r;
 
+    kvi_lsm_reader_begin(l, &reader, false);
     at.seq = reader_seq(l, g);
-    r = kvi_lsm_get_from(l, view, section, &at, NULL, copy, out);
-    kvi_epoch_leave(l->epoch, section);
+    r = kvi_lsm_get_from(l, &reader, &at, NULL, copy, out);
+    kvi_lsm_reader_end(l, &reader);
     return r;
 }
 
@@ -348,15 +423,15 @@ int kvi_lsm_get_value(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_v
 
 static int get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out)
 {
-    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
-    const kvi_lsm_view *view = atomic_load(&l->view);
+    kvi_lsm_reader reader;
     kvi_lsm_content content;
     kvi_lsm_get at = *g;
     hit h;
     int r;
 
+    kvi_lsm_reader_begin(l, &reader, false);
     at.seq = reader_seq(l, g);
-    r = find(l, view, section.slot, &at, NULL, &h);
+    r = find(l, &reader, &at, NULL, &h);
     if (r == KV_OK) {
         r = kvi_lsm_entry_open(h.tag, h.value, g->now_ms, &content);
         if (r == KV_OK)
@@ -364,7 +439,7 @@ static int get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out)
         if (h.owned)
             kvi_sst_block_unref(h.block);
     }
-    kvi_epoch_leave(l->epoch, section);
+    kvi_lsm_reader_end(l, &reader);
     return r;
 }
 
@@ -382,16 +457,16 @@ int kvi_lsm_get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out)
 bool kvi_lsm_prefetch(kvi_lsm *l, kvi_slice key, uint64_t seq)
 {
     kvi_lsm_get g = {.key = key, .seq = seq, .memory_only = true};
-    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
-    const kvi_lsm_view *view = atomic_load(&l->view);
+    kvi_lsm_reader reader;
     hit h;
     int r;
 
+    kvi_lsm_reader_begin(l, &reader, false);
     g.seq = reader_seq(l, &g);
-    r = find(l, view, section.slot, &g, NULL, &h);
+    r = find(l, &reader, &g, NULL, &h);
     if (r == KV_OK && h.owned)
         kvi_sst_block_unref(h.block);
-    kvi_epoch_leave(l->epoch, section);
+    kvi_lsm_reader_end(l, &reader);
     return r != KVI_AGAIN;
 }
 

@@ -14,7 +14,7 @@
  */
 #include <stdio.h>
 
-#include "engine/lsm/engine.h"
+#include "engine/lsm/read.h"
 
 /* Three times a read from the page cache, less than one from a disk. */
 #define SLOW_NS (30 * KVI_US_NS)
@@ -30,10 +30,8 @@ typedef struct lookup {
 
 typedef struct reading {
     kvi_lsm *l;
-    kvi_epoch_section section;
-    kvi_lsm_view *view;
+    kvi_lsm_reader reader;
     uint64_t seq;
-    bool has_reference;         /* to the view */
     unsigned reads;             /* in this epoch, including those without a result */
     unsigned idle;              /* for kvi_lsm_tables_may_retry() */
     const kvi_lsm_read *failed; /* the first one in the caller's order, or NULL */
@@ -42,15 +40,12 @@ typedef struct reading {
 
 static void leave_epoch(reading *g)
 {
-    if (!g->has_reference)
-        kvi_lsm_view_ref(g->view);
-    g->has_reference = true;
-    kvi_epoch_leave(g->l->epoch, g->section);
+    kvi_lsm_reader_pause(g->l, &g->reader, NULL);
 }
 
 static void enter_epoch(reading *g)
 {
-    g->section = kvi_epoch_enter(g->l->epoch);
+    kvi_lsm_reader_resume(g->l, &g->reader);
     g->reads = 0;
 }
 
@@ -77,8 +72,7 @@ static bool advance(reading *g, lookup *k, bool may_open)
     }
     g->reads++;
     do
-        r->err =
-            kvi_lsm_get_from(g->l, g->view, g->section, &get, &k->progress, r->copy, &r->value);
+        r->err = kvi_lsm_get_from(g->l, &g->reader, &get, &k->progress, r->copy, &r->value);
     while (KVI_UNLIKELY(r->err == KV_EMFILE) && may_retry(g));
     if (r->discard && r->err == KV_OK)
         kvi_lsm_value_release(&r->value);
@@ -143,7 +137,7 @@ static void note_if_closed(reading *g, closed_tables *c, kvi_version_file *f, kv
 /* Opens the tables that these lookups may need, those of upper levels first (tables.h, 5). */
 static void open_tables(reading *g, const lookup *lookups, size_t count)
 {
-    const kvi_version *v = g->view->version;
+    const kvi_version *v = g->reader.view->version;
     closed_tables c = {.count = 0};
 
     if (g->l->salvage.mixed) /* its levels cannot be searched */
@@ -190,11 +184,12 @@ void kvi_lsm_get_many(kvi_lsm *l, kvi_lsm_view **kept, uint64_t *seq, kvi_lsm_re
     reading g = {.l = l};
     size_t done;
 
-    enter_epoch(&g);
-    g.view = kept && *kept ? *kept : atomic_load(&l->view);
-    if (kept && !*kept) {
-        kvi_lsm_view_ref(g.view);
-        *kept = g.view;
+    kvi_lsm_reader_begin(l, &g.reader, true);
+    if (kept && *kept) {
+        g.reader.view = *kept;
+    } else if (kept) {
+        kvi_lsm_view_ref(g.reader.view);
+        *kept = g.reader.view;
     }
     if (*seq == KVI_LSM_SEQ_LATEST)
         *seq = atomic_load(&l->published); /* after the view: see view.h */
@@ -202,9 +197,7 @@ void kvi_lsm_get_many(kvi_lsm *l, kvi_lsm_view **kept, uint64_t *seq, kvi_lsm_re
     done = read_one_by_one(&g, reads, count);
     if (done < count)
         read_overlapped(&g, reads + done, count - done);
-    kvi_epoch_leave(l->epoch, g.section);
-    if (g.has_reference)
-        kvi_lsm_view_unref(g.view);
+    kvi_lsm_reader_end(l, &g.reader);
     if (g.failed)
         kvi_error_note("%s", g.detail);
 }
@@ -217,10 +210,7 @@ void kvi_lsm_open_tables(kvi_lsm *l, kvi_lsm_read *reads, size_t count)
     KVI_ASSERT(count <= KVI_LSM_OPEN_KEYS_MAX);
     for (size_t i = 0; i < count; i++)
         lookups[i].read = &reads[i];
-    enter_epoch(&g);
-    g.view = atomic_load(&l->view);
+    kvi_lsm_reader_begin(l, &g.reader, true);
     open_tables(&g, lookups, count);
-    kvi_epoch_leave(l->epoch, g.section);
-    if (g.has_reference)
-        kvi_lsm_view_unref(g.view);
+    kvi_lsm_reader_end(l, &g.reader);
 }

@@ -80,11 +80,11 @@ static bool memtable_hides(const kvi_memtable *m, const sample *e)
            kvi_tag_seq(tag) > e->seq;
 }
 
-/** Sets e->garbage if f has a newer entry that the reader sees. Within an epoch. */
+/** Sets e->garbage if f has a newer entry that the reader sees. */
 static int judge_by_table(kvi_lsm *l, kvi_version_file *f, sample *e)
 {
     kvi_slice key = kvi_buf_slice(&e->key);
-    kvi_sst_get_info info;
+    kvi_sst_get_info info = {.outside = true};
     kvi_sst_found found;
     kvi_lsm_table *t;
     int err;
@@ -93,9 +93,11 @@ static int judge_by_table(kvi_lsm *l, kvi_version_file *f, sample *e)
         kvi_slice_cmp(key, f->largest) > 0 || atomic_load(&f->incomplete))
         return KV_OK;
     err = kvi_lsm_tables_get(&l->tables, f, false, &t);
-    if (!err)
-        err = kvi_sst_table_get(t->table, key, kvi_hash64(key.data, key.len, l->sst.filter_seed),
-                                KVI_TAG_SEEK(e->reader_seq), KVI_SST_WAIT_ALWAYS, &found, &info);
+    if (err)
+        return err;
+    err = kvi_sst_table_get(t->table, key, kvi_hash64(key.data, key.len, l->sst.filter_seed),
+                            KVI_TAG_SEEK(e->reader_seq), KVI_SST_WAIT_ALWAYS, &found, &info);
+    kvi_lsm_table_unref(t);
     if (err || !found.found)
         return err;
     e->garbage = kvi_tag_seq(found.tag) > e->seq;
@@ -109,7 +111,7 @@ static int judge_by_newer(kvi_lsm *l, const kvi_version_file *own, sample *e)
 {
     kvi_epoch_section section = kvi_epoch_enter(l->epoch);
     const kvi_lsm_view *view = atomic_load(&l->view);
-    const kvi_version *v = view->version;
+    kvi_version *v = view->version;
     kvi_slice key = kvi_buf_slice(&e->key);
     bool above = true;
     int err = KV_OK;
@@ -118,6 +120,8 @@ static int judge_by_newer(kvi_lsm *l, const kvi_version_file *own, sample *e)
         memtable_hides(view->mem, e) || kvi_lsm_ranges_hide(view, key, e->seq, e->reader_seq) > 0;
     for (uint32_t i = 0; i < view->imm_count && !e->garbage; i++)
         e->garbage = memtable_hides(view->imm[i], e);
+    kvi_version_ref(v);
+    kvi_epoch_leave(l->epoch, section);
     for (uint32_t level = 0; above && level < KVI_LSM_LEVELS; level++) {
         uint32_t at = level == 0 ? 0 : kvi_version_find(v, level, key);
         uint32_t end = level == 0 || at == v->level[level].count ? v->level[level].count : at + 1;
@@ -128,7 +132,7 @@ static int judge_by_newer(kvi_lsm *l, const kvi_version_file *own, sample *e)
                 err = judge_by_table(l, v->level[level].files[at], e);
         }
     }
-    kvi_epoch_leave(l->epoch, section);
+    kvi_version_unref(v);
     return err;
 }
 

@@ -395,6 +395,7 @@ static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **
     kvi_list_init(&evicted);
     kvi_os_mutex_lock(&t->lock);
     table = atomic_load(&f->table);
+    kvi_lsm_table_ref(table ? table : mine); /* the caller's */
     if (!table) {
         table = mine;
         clock_add(t, table);
@@ -416,13 +417,14 @@ static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **
 int kvi_lsm_tables_get(kvi_lsm_tables *t, kvi_version_file *f, bool memory_only,
                        kvi_lsm_table **out)
 {
-    kvi_lsm_table *table = atomic_load(&f->table);
+    kvi_epoch_section section = kvi_epoch_enter(t->epoch);
+    kvi_lsm_table *table = kvi_lsm_tables_peek(f);
 
+    if (table)
+        kvi_lsm_table_ref(table);
+    kvi_epoch_leave(t->epoch, section);
     if (KVI_UNLIKELY(!table))
         return memory_only ? KVI_AGAIN : open_and_add(t, f, out);
-    /* A reader writes here once per pass of the clock hand, not with every get. */
-    if (KVI_UNLIKELY(!atomic_load_explicit(&table->used, memory_order_relaxed)))
-        atomic_store_explicit(&table->used, true, memory_order_relaxed);
     *out = table;
     return KV_OK;
 }
@@ -463,12 +465,9 @@ void kvi_lsm_tables_open_ahead(kvi_lsm_tables *t, kvi_version_file *const *files
         (void)file->ops->close(file);
     }
     for (size_t i = 0; i < count && may_open_more(t); i++) {
-        kvi_epoch_section section = kvi_epoch_enter(t->epoch);
-        int err = kvi_lsm_tables_get(t, files[i], false, &unused);
-
-        kvi_epoch_leave(t->epoch, section);
-        if (err)
+        if (kvi_lsm_tables_get(t, files[i], false, &unused) != KV_OK)
             return;
+        kvi_lsm_table_unref(unused);
     }
 }
 
@@ -533,14 +532,9 @@ int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **o
     int err;
     unsigned idle = 0;
 
-    do {
-        kvi_epoch_section section = kvi_epoch_enter(t->epoch);
-
+    do
         err = kvi_lsm_tables_get(t, f, false, out);
-        if (!err)
-            kvi_lsm_table_ref(*out);
-        kvi_epoch_leave(t->epoch, section);
-    } while (err == KV_EMFILE && kvi_lsm_tables_may_retry(t, &idle));
+    while (err == KV_EMFILE && kvi_lsm_tables_may_retry(t, &idle));
     return err;
 }
 

@@ -86,8 +86,19 @@ void kvi_lsm_tables_deinit(kvi_lsm_tables *t);
 /** Notes that the file, which may be open, was added or moved to this level. */
 void kvi_lsm_tables_set_level(kvi_lsm_tables *t, kvi_version_file *f, uint32_t level);
 
-/** Returns the file's open table, and opens it if necessary. The caller uses it only within its
- *  current epoch. memory_only: returns KVI_AGAIN instead of opening it. */
+/** Returns the file's open table, or NULL. The caller uses it only within its current epoch. */
+static inline kvi_lsm_table *kvi_lsm_tables_peek(kvi_version_file *f)
+{
+    kvi_lsm_table *table = atomic_load(&f->table);
+
+    /* A reader writes here once per pass of the clock hand, not with every get. */
+    if (table && KVI_UNLIKELY(!atomic_load_explicit(&table->used, memory_order_relaxed)))
+        atomic_store_explicit(&table->used, true, memory_order_relaxed);
+    return table;
+}
+
+/** Returns the file's table with a reference, and opens it if necessary. The caller is not within
+ *  an epoch. memory_only: returns KVI_AGAIN instead of opening it. */
 int kvi_lsm_tables_get(kvi_lsm_tables *t, kvi_version_file *f, bool memory_only,
                        kvi_lsm_table **out) KVI_NODISCARD;
 
@@ -120,7 +131,7 @@ static inline kvi_sst_built kvi_lsm_file_recorded(const kvi_version_file *f)
     };
 }
 
-/** Like kvi_lsm_tables_get(), but outside an epoch. The caller gets a reference. */
+/** Like kvi_lsm_tables_get(), but tries again after a lack of file descriptors. */
 int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out) KVI_NODISCARD;
 
 void kvi_lsm_table_ref(kvi_lsm_table *t);

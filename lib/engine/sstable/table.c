@@ -240,20 +240,23 @@ static bool waits_for(const wanted *w, enum kvi_sst_wait part)
     return w->wait == KVI_SST_WAIT_ALWAYS || w->wait >= part;
 }
 
-/* Like kvi_sst_table_block(), for a get from a mapped table. A plain block that the cache does not
- * want is not copied: then *out stays NULL, and *raw is its verified payload in the mapping. */
+/* Called before a get uses the file, or reports damage to the application's log. */
+static void begin_io(kvi_sst_get_info *info)
+{
+    if (!info->outside && info->before_io)
+        info->before_io(info);
+}
+
+/* Reads a block of a mapped table. A plain block that the cache does not want is not copied: then
+ * *out stays NULL, and *raw is its verified payload in the mapping. */
 static int block_in_place(const kvi_sst_table *t, const kvi_sst_place *p, kvi_sst_block **out,
                           kvi_slice *raw)
 {
     const kvi_sst_env *ctx = t->ctx;
     kvi_sst_stored stored;
-    kvi_slice mapped;
+    kvi_slice mapped = mapped_block(t, p->at);
     int err;
 
-    *out = kvi_sst_cache_get(ctx->cache, t->file_no, p->at.offset, p->slot);
-    if (*out)
-        return KV_OK;
-    mapped = mapped_block(t, p->at);
     if (mapped.len == 0 || (!ctx->always_in_place &&
                             kvi_sst_cache_wants(ctx->cache, t->file_no, p->at.offset, mapped.len)))
         return read_and_offer(t, p, mapped, false, NULL, out);
@@ -267,12 +270,23 @@ static int block_in_place(const kvi_sst_table *t, const kvi_sst_place *p, kvi_ss
     return KV_OK;
 }
 
-/* Like kvi_sst_table_block(), for a get that does not wait for the block. */
-KVI_NOINLINE static int block_or_prefetch(const kvi_sst_table *t, const kvi_sst_place *p,
-                                          const wanted *w, kvi_sst_block **out)
+/* Like kvi_sst_table_block(), for a get. raw: as in block_in_place(). */
+static int get_block(const kvi_sst_table *t, const kvi_sst_place *p, const wanted *w,
+                     kvi_sst_get_info *info, kvi_sst_block **out, kvi_slice *raw)
 {
-    int err = kvi_sst_table_block(t, p, true, NULL, out);
+    bool waits = waits_for(w, KVI_SST_WAIT_DATA);
+    int err = kvi_sst_table_check_gap(t, p->block);
 
+    *out = err ? NULL : kvi_sst_cache_get(t->ctx->cache, t->file_no, p->at.offset, p->slot);
+    if (*out)
+        return KV_OK;
+    info->missing = KVI_SST_WAIT_DATA;
+    begin_io(info);
+    if (err)
+        return err;
+    if (waits && t->mapping)
+        return block_in_place(t, p, out, raw);
+    err = read_and_offer(t, p, kvi_slice_of(NULL, 0), !waits, NULL, out);
     /* The hint of that call covers only the beginning of a large block. */
     if (err == KVI_AGAIN && w->wait != KVI_SST_WAIT_NEVER)
         kvi_os_prefetch(t->file, p->at.offset + KVI_OS_PREFETCH_STEP,
@@ -285,7 +299,7 @@ KVI_NOINLINE static int block_or_prefetch(const kvi_sst_table *t, const kvi_sst_
 static inline int search_block(const kvi_sst_table *t, const kvi_sst_place *p, const wanted *w,
                                kvi_sst_found *out, kvi_sst_get_info *info)
 {
-    kvi_sst_found r = {.block = p->slot ? kvi_sst_cache_peek(p->slot) : NULL};
+    kvi_sst_found r = {.block = p->slot && !info->outside ? kvi_sst_cache_peek(p->slot) : NULL};
     kvi_slice raw = {NULL, 0};
     bool peeked = r.block != NULL;
     int err;
@@ -293,13 +307,7 @@ static inline int search_block(const kvi_sst_table *t, const kvi_sst_place *p, c
     if (KVI_LIKELY(peeked)) {
         kvi_sst_block_prefetch(r.block);
     } else {
-        info->missing = KVI_SST_WAIT_DATA;
-        if (!waits_for(w, KVI_SST_WAIT_DATA))
-            err = block_or_prefetch(t, p, w, &r.block);
-        else if (t->mapping)
-            err = block_in_place(t, p, &r.block, &raw);
-        else
-            err = kvi_sst_table_block(t, p, false, NULL, &r.block);
+        err = get_block(t, p, w, info, &r.block, &raw);
         if (err)
             return err;
         r.owned = r.block != NULL;
@@ -314,7 +322,10 @@ static inline int search_block(const kvi_sst_table *t, const kvi_sst_place *p, c
     } else if (r.owned) {
         kvi_sst_block_unref(r.block);
     }
-    return err ? kvi_sst_table_bad_data(t, p->at.offset) : KV_OK;
+    if (KVI_LIKELY(!err))
+        return KV_OK;
+    begin_io(info);
+    return kvi_sst_table_bad_data(t, p->at.offset);
 }
 
 static int get_from_whole(const kvi_sst_table *t, const wanted *w, kvi_sst_found *out,
@@ -356,7 +367,11 @@ static int ask_piece(const kvi_sst_table *t, const wanted *w, bool mostly_found,
     if (t->pieces->filter_count == 0)
         return KV_OK;
     info->missing = KVI_SST_WAIT_FILTER;
-    err = kvi_sst_pieces_ask_filter(t, w->hash, how, &may_have);
+    err = kvi_sst_pieces_ask_filter(t, w->hash, KVI_SST_READ_NOTHING, &may_have);
+    if (err && how != KVI_SST_READ_NOTHING) {
+        begin_io(info);
+        err = kvi_sst_pieces_ask_filter(t, w->hash, how, &may_have);
+    }
     info->filter_asked = err == KV_OK;
     info->filter_no = !may_have;
     if (how == KVI_SST_READ_NOTHING || kvi_sst_is_damage(kvi_sst_table_report_damage(t, err)))
@@ -374,8 +389,13 @@ static int get_from_pieces(const kvi_sst_table *t, const wanted *w, kvi_sst_foun
         kvi_sst_finder f;
 
         info->missing = KVI_SST_WAIT_INDEX;
-        kvi_sst_finder_init(&f, t, reading(!waits_for(w, KVI_SST_WAIT_INDEX)));
+        kvi_sst_finder_init(&f, t, KVI_SST_READ_NOTHING);
         err = kvi_sst_finder_seek(&f, w->key, w->max_tag);
+        if (err) {
+            begin_io(info);
+            f.how = reading(!waits_for(w, KVI_SST_WAIT_INDEX));
+            err = kvi_sst_finder_seek(&f, w->key, w->max_tag);
+        }
         if (!err && f.valid && (err = search_block(f.t, &f.place, w, out, info)) != KV_OK)
             err = kvi_sst_finder_report(&f, err);
         kvi_sst_finder_release(&f);
@@ -393,7 +413,7 @@ int kvi_sst_table_get(kvi_sst_table *t, kvi_slice key, uint64_t hash, uint64_t m
     kvi_sst_found result = {.found = false};
     int err;
 
-    *info = (kvi_sst_get_info){.filter_asked = false};
+    info->filter_asked = info->filter_no = info->peeked = false;
     err = t->pieces ? get_from_pieces(t, &w, &result, info) : get_from_whole(t, &w, &result, info);
     if (!err)
         *out = result;

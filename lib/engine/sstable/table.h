@@ -106,6 +106,10 @@ typedef struct kvi_sst_get_info {
     enum kvi_sst_wait missing; /* after KVI_AGAIN: the stage that gets further */
     bool filter_asked, filter_no;
     bool peeked; /* the block was in the cache; the cache has not counted the hit yet */
+    /* In. Called before the first use of the file, unless it is NULL: may leave the epoch, and then
+     * keeps the table open and sets `outside`. */
+    void (*before_io)(struct kvi_sst_get_info *self);
+    bool outside; /* in: the caller is not within the epoch, so it borrows no block */
 } kvi_sst_get_info;
 
 typedef struct kvi_sst_found {
@@ -117,9 +121,9 @@ typedef struct kvi_sst_found {
 } kvi_sst_found;
 
 /** Finds the newest entry of key with tag <= max_tag. hash is the hash of key with the store's
- *  filter seed. Sets *info even if it fails. Reads at most one data block. The caller is within the
- *  epoch of the table's context. If the block is borrowed, the caller must finish using it or take
- *  a reference before it leaves the epoch. */
+ *  filter seed. Sets *info even if it fails. Reads at most one data block. If the block is
+ *  borrowed, the caller must finish using it or take a reference before it leaves the epoch of the
+ *  table's context. */
 int kvi_sst_table_get(kvi_sst_table *t, kvi_slice key, uint64_t hash, uint64_t max_tag,
                       enum kvi_sst_wait wait, kvi_sst_found *out, kvi_sst_get_info *info)
     KVI_NODISCARD;

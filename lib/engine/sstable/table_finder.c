@@ -139,7 +139,7 @@ static int substitute(kvi_sst_finder *f, int err)
     kvi_sst_finder_release(f);
     if (!kvi_sst_is_damage(err))
         return err;
-    if (f->how == KVI_SST_READ_AT_ONCE)
+    if (f->how == KVI_SST_READ_AT_ONCE || f->how == KVI_SST_READ_NOTHING)
         return KVI_AGAIN;
     return kvi_sst_table_substitute(f->t, &f->t);
 }

@@ -2,7 +2,7 @@
  * A position in the index of an open table, whole or in pieces. It gives the place of one data
  * block. Private to this folder. One thread.
  *
- * 1. A move returns KV_OK, KVI_AGAIN (only with KVI_SST_READ_AT_ONCE), or an error that was
+ * 1. A move returns KV_OK, KVI_AGAIN (only if `how` says so), or an error that was
  *    reported. After KV_OK, `valid` says whether there is such a block. A step past either end
  *    leaves the place unchanged.
  * 2. If a piece is damaged, the move continues in the table's substitute (table_pieces.h), and

@@ -10,8 +10,8 @@
  * several counters when they enter and decrement it when they leave. A retired object waits until
  * each counter has been seen at zero after the object was unlinked.
  *
- * 1. A read section covers one call. A reader may read from disk inside it, but never waits for the
- *    progress of another thread.
+ * 1. A read section is short, because writers may wait for the memory that it holds. A reader uses
+ *    no file inside it, and never waits for the progress of another thread.
  * 2. An object is unlinked before it is retired.
  * 3. Between enter and the matching leave, no object that was retired after enter is released.
  * 4. No call waits: retire and poll release the objects that are due, and the others stay until a

@@ -39,7 +39,6 @@ void kvi_lsm_overwrites_sample(kvi_lsm_overwrites *g, uint64_t hash)
 /** Removes from the sample the keys that the older table may contain. */
 static void look_up(kvi_lsm_overwrites *g, kvi_lsm *l, kvi_version_file *older)
 {
-    kvi_epoch_section section = kvi_epoch_enter(l->epoch);
     kvi_lsm_table *t;
 
     /* Opening a table may take longer than a slice. */
@@ -50,8 +49,8 @@ static void look_up(kvi_lsm_overwrites *g, kvi_lsm *l, kvi_version_file *older)
             if (!kvi_sst_table_filter_has(t->table, g->hashes[i], kvi_lsm_sliced(l)))
                 g->hashes[kept++] = g->hashes[i];
         g->count = kept;
+        kvi_lsm_table_unref(t);
     }
-    kvi_epoch_leave(l->epoch, section);
 }
 
 uint64_t kvi_lsm_overwrites_new_keys(kvi_lsm_overwrites *g, kvi_lsm *l, const kvi_version *beneath,

@@ -47,21 +47,21 @@ static void teardown(void)
 /* Gets an entry of a table. Returns the error of the open or of the get. */
 static int use(uint32_t i, uint64_t n)
 {
-    kvi_epoch_section section = kvi_epoch_enter(f.l->epoch);
     const kvt_entry *e = &model.entries[n % model.count];
     kvi_sst_found found;
     kvi_lsm_table *table;
     int err = kvi_lsm_tables_get(&f.l->tables, files[i], false, &table);
 
-    if (!err)
-        err = kvt_sst_get(&f.s, table->table, e->key, KVI_TAG_NEWEST, false, &found, NULL);
+    if (err)
+        return err;
+    err = kvt_sst_get(&f.s, table->table, e->key, KVI_TAG_NEWEST, false, &found, NULL);
     if (!err) {
         if (!found.found || !kvt_entry_same(e, e->key, found.tag, found.value))
             err = KV_ENOTFOUND;
         else
             kvi_sst_block_unref(found.block);
     }
-    kvi_epoch_leave(f.l->epoch, section);
+    kvi_lsm_table_unref(table);
     return err;
 }
 
@@ -72,7 +72,6 @@ static bool is_open(uint32_t i)
 
 Test(lsm_tables, a_table_is_opened_once, .init = setup, .fini = teardown)
 {
-    kvi_epoch_section section = kvi_epoch_enter(f.l->epoch);
     kvi_lsm_table *table = NULL, *again = NULL;
 
     make(1);
@@ -84,7 +83,8 @@ Test(lsm_tables, a_table_is_opened_once, .init = setup, .fini = teardown)
     cr_assert(table == again);
     cr_assert_eq(f.l->tables.open_count, 1);
     cr_assert_eq(f.l->tables.memory, kvi_sst_table_memory(table->table));
-    kvi_epoch_leave(f.l->epoch, section);
+    kvi_lsm_table_unref(table);
+    kvi_lsm_table_unref(again);
 
     kvi_lsm_tables_forget(&f.l->tables, files[0]);
     cr_assert_not(is_open(0));
@@ -230,8 +230,9 @@ Test(lsm_tables, one_that_is_evicted_stays_good_within_the_epoch, .init = setup,
 
     make(FILES);
     limit_memory(2);
+    cr_assert_eq(use(0, 0), KV_OK);
     section = kvi_epoch_enter(f.l->epoch);
-    cr_assert_eq(kvi_lsm_tables_get(&f.l->tables, files[0], false, &table), KV_OK);
+    table = atomic_load(&files[0]->table);
     for (uint32_t i = 1; i < FILES; i++)
         cr_assert_eq(use(i, i), KV_OK);
     cr_assert_not(is_open(0));

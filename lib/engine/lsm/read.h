@@ -1,0 +1,58 @@
+/*
+ * A reader: the state of one call that gets keys from one view (read.c, read_many.c). One thread.
+ *
+ * 1. A reader whose keys are in memory stays within one epoch, and takes no reference.
+ * 2. A reader leaves the epoch while it uses a file, because nothing that is retired can be freed
+ *    while it is inside. It takes references to what it may still read: the version, the table, and
+ *    the view only if it has further keys to look up in the memtables.
+ */
+#ifndef KVI_LSM_READ_H
+#define KVI_LSM_READ_H
+
+#include "engine/lsm/engine.h"
+
+typedef struct kvi_lsm_reader {
+    kvi_epoch_section section;
+    kvi_lsm_view *view; /* NULL: it has left an epoch without keeps_view */
+    bool keeps_view;
+    /* NULL until it has left an epoch. Only then are the other fields valid. */
+    kvi_version *version;
+    kvi_lsm_table *table; /* the last one whose file it has used, or NULL */
+    uint64_t deleted; /* without a view: the newest range tombstone that covers its key; 0: none */
+} kvi_lsm_reader;
+
+/** Enters an epoch and loads the current view. */
+static inline void kvi_lsm_reader_begin(kvi_lsm *l, kvi_lsm_reader *r, bool keeps_view)
+{
+    r->section = kvi_epoch_enter(l->epoch);
+    r->view = atomic_load(&l->view);
+    r->keeps_view = keeps_view;
+    r->version = NULL;
+}
+
+/** Takes the reader's references, and leaves the epoch. table, which may be NULL, replaces the
+ *  reader's table. */
+void kvi_lsm_reader_pause(kvi_lsm *l, kvi_lsm_reader *r, kvi_lsm_table *table);
+
+static inline void kvi_lsm_reader_resume(kvi_lsm *l, kvi_lsm_reader *r)
+{
+    r->section = kvi_epoch_enter(l->epoch);
+}
+
+static inline void kvi_lsm_reader_end(kvi_lsm *l, kvi_lsm_reader *r)
+{
+    kvi_epoch_leave(l->epoch, r->section);
+    if (KVI_LIKELY(!r->version))
+        return;
+    if (r->table)
+        kvi_lsm_table_unref(r->table);
+    if (r->view)
+        kvi_lsm_view_unref(r->view);
+    kvi_version_unref(r->version);
+}
+
+/** Does the work of kvi_lsm_get_value(). g->seq was loaded after the view. p may be NULL. */
+int kvi_lsm_get_from(kvi_lsm *l, kvi_lsm_reader *reader, const kvi_lsm_get *g, kvi_lsm_progress *p,
+                     kvi_buf *copy, kvi_lsm_value *out) KVI_NODISCARD;
+
+#endif
