@@ -9,8 +9,6 @@
 #include "system/base/error.h"
 #include "system/os/event.h"
 
-#define BLOCKED_PAUSE_NS (50 * KVI_US_NS)
-
 /** On the stack of the waiting thread. */
 typedef struct waiter {
     kvi_lsm_waiter base;
@@ -62,12 +60,8 @@ static int settle_write(kvi_api_store *s, waiter *me, const kvi_lsm_write *w, in
     begin = kvi_os_mono_ns(s->env.clock);
     kvi_lsm_write_prepare_segment(s->lsm, w);
     r = settle(s, me, r);
-    if (r != KVI_AGAIN)
-        return r;
-    /* Readers that release memory wake no writer, so the writer polls for it. */
-    if (w->memory_wait_ms != 0 && s->env.clock->sleep_ns)
-        s->env.clock->sleep_ns(s->env.clock, BLOCKED_PAUSE_NS);
-    kvi_api_count(&s->counters, KVI_API_STALL_NS, kvi_os_mono_ns(s->env.clock) - begin);
+    if (r == KVI_AGAIN)
+        kvi_api_count(&s->counters, KVI_API_STALL_NS, kvi_os_mono_ns(s->env.clock) - begin);
     return r;
 }
 

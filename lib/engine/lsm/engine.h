@@ -194,6 +194,9 @@ struct kvi_lsm {
     /* Stalled writers, linked by kvi_lsm_waiter.link: woken with KVI_AGAIN when there may be
      * space. */
     kvi_list stalled;
+    /* Retired to learn when the readers of that moment have left (kvi_lsm_await_readers()). */
+    kvi_retired grace;
+    _Atomic int grace_state;
     /* Linked by kvi_lsm_waiter.link: woken when flushed_seq reaches their seq. */
     kvi_list flush_waiters;
     kvi_list requests;                  /* of compactions whose callers wait (requested.h) */
@@ -288,6 +291,9 @@ void kvi_lsm_save_failure_detail(kvi_lsm *l);
 /** Adds a waiter to the stalled writers, and requests helper, the task that can free what it needs,
  *  if that is not NULL. Returns KVI_PENDING. Requires `write_lock`. */
 int kvi_lsm_stall(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper) KVI_NODISCARD;
+/** For a writer that lacks memory. Returns true if readers may still hold retired memory: stalled
+ *  writers are woken when these readers have left their epoch. Requires `write_lock`. */
+bool kvi_lsm_await_readers(kvi_lsm *l);
 /** Lets stalled writers try again (KVI_AGAIN). kvi_lsm_fail_stalled() makes them fail with err and
  *  this thread's detail, unless a store in memory is full. The caller holds no lock. */
 void kvi_lsm_unstall(kvi_lsm *l);

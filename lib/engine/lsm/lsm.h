@@ -214,9 +214,8 @@ typedef struct kvi_lsm_write {
     bool rested;  /* background work was idle during that wait */
     /* kvi_lsm_disk_space.measurements when that wait began, or was last reconsidered. */
     uint32_t measurements;
-    bool waits_for_segment;  /* it waits for the next log segment */
-    uint8_t stalled;         /* reasons of its stalls: a bit for each kvi_lsm_stall */
-    uint32_t memory_wait_ms; /* when it began to wait for memory; 0: it did not */
+    bool waits_for_segment; /* it waits for the next log segment */
+    uint8_t stalled;        /* reasons of its stalls: a bit for each kvi_lsm_stall */
 } kvi_lsm_write;
 
 /** Returns the limit for all keys and values of one write, in bytes. */

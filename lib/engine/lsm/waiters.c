@@ -11,6 +11,8 @@
 
 #define SLICES_A_TRY 64u
 
+enum { GRACE_NONE, GRACE_RUNNING, GRACE_OVER }; /* kvi_lsm.grace_state */
+
 void kvi_lsm_waiters_take(kvi_list *from, kvi_list *to)
 {
     kvi_list_init(to);
@@ -95,6 +97,29 @@ int kvi_lsm_stall(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
     if (helper && !is_blocked(l, helper))
         kvi_lsm_task_request(helper);
     return KVI_PENDING;
+}
+
+static void end_grace(kvi_retired *grace)
+{
+    kvi_lsm *l = KVI_CONTAINER_OF(grace, kvi_lsm, grace);
+
+    atomic_store(&l->grace_state, GRACE_OVER);
+    kvi_lsm_task_request(&l->clean_task); /* this thread may hold `write_lock` */
+}
+
+/* Waits for one grace period, not until nothing is retired, because readers may keep evicting. */
+bool kvi_lsm_await_readers(kvi_lsm *l)
+{
+    bool retired = kvi_epoch_poll(l->epoch);
+    int state = atomic_load(&l->grace_state);
+
+    if (state == GRACE_OVER)
+        atomic_store(&l->grace_state, GRACE_NONE);
+    if (state != GRACE_NONE || !retired)
+        return state == GRACE_RUNNING;
+    atomic_store(&l->grace_state, GRACE_RUNNING);
+    kvi_epoch_retire(l->epoch, &l->grace, end_grace);
+    return true;
 }
 
 bool kvi_lsm_withdraw(kvi_lsm *l, kvi_lsm_waiter *waiter)

@@ -354,9 +354,10 @@ static int rotate(kvi_lsm *l, kvi_lsm_waiter *waiter)
         return r;
     if (l->imm_count > 0)
         return wait_for_space(l, waiter, &l->flush_task);
-    /* Active readers may hold flushed memtables. They finish soon, or have just done so. A running
-     * compaction holds buffers, which are large if its values are. */
-    if (kvi_epoch_poll(l->epoch) || atomic_load(&l->disk_space.compacting) > 0)
+    if (kvi_lsm_await_readers(l))
+        return wait_for_space(l, waiter, NULL);
+    /* A running compaction holds buffers, which are large if its values are. */
+    if (atomic_load(&l->disk_space.compacting) > 0)
         return wait_for_space(l, waiter, &l->clean_task);
     return kvi_lsm_rotate_pressed(l, 0);
 }

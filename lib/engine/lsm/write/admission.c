@@ -7,7 +7,6 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define READERS_MS    1000u /* longest wait for readers to release flushed memtables */
 #define LARGE_DIVISOR 16u /* a large write needs more than this part of the budget in a memtable */
 
 /** Stalls the writer like kvi_lsm_stall(), or returns KV_ENOSPC if background work has just run out
@@ -24,30 +23,20 @@ static int stall(kvi_lsm *l, kvi_lsm_write *w, enum kvi_lsm_stall why, kvi_lsm_t
     return kvi_lsm_stall(l, w->waiter, helper);
 }
 
-/** Returns whether active readers may still hold flushed memtables, and w has waited for them for
- *  less than READERS_MS. Each reader finishes soon, but there may always be others. */
-static bool readers_hold(kvi_lsm *l, kvi_lsm_write *w)
-{
-    uint32_t now_ms = (uint32_t)(kvi_os_mono_ns(l->env.clock) / KVI_MS_NS) | 1;
-
-    if (w->memory_wait_ms == 0)
-        w->memory_wait_ms = now_ms;
-    return kvi_epoch_poll(l->epoch) && now_ms - w->memory_wait_ms < READERS_MS;
-}
-
 /** Handles a memory budget that has no space for another memtable. Stalls the write, because
  *  flushes, other background work and readers all release memory. Returns KV_ENOMEM if none of them
- *  is left and it has waited in vain. The cleaner is requested after the writer is on the list of
- *  stalled writers, so that some task always wakes it. Requires `write_lock`. */
+ *  is left and it has waited in vain. Requires `write_lock`. */
 static int wait_for_memory(kvi_lsm *l, kvi_lsm_write *w)
 {
-    bool held = readers_hold(l, w);
-
-    if (l->imm_count > 0)
+    if (l->imm_count > 0) {
+        w->starved = false;
         return stall(l, w, KVI_LSM_STALL_MEMTABLE, &l->flush_task);
-    if (w->starved && !held && !kvi_lsm_background_is_busy(l))
+    }
+    if (kvi_lsm_await_readers(l))
+        return stall(l, w, KVI_LSM_STALL_MEMTABLE, NULL);
+    if (w->starved && !kvi_lsm_background_is_busy(l))
         return KV_ENOMEM; /* the budget has set the detail */
-    w->starved = !held;
+    w->starved = true;
     return stall(l, w, KVI_LSM_STALL_MEMTABLE, &l->clean_task);
 }
 

@@ -155,12 +155,15 @@ Test(lsm_flush, waits_for_memory_that_a_reader_holds, .init = setup, .fini = tea
     section = kvi_epoch_enter(t.l->epoch);
     OK(engine_flush(&t));
     engine_put(&t, 2, 0);
+    engine_idle(&t);
     free_bytes = t.budget.limit - atomic_load(&t.budget.used);
     OK(kvi_budget_reserve(&t.budget, KVI_BUDGET_WORK, (size_t)free_bytes - 1024));
     cr_assert_eq(kvi_lsm_flush(t.l, &w.waiter), KVI_PENDING);
     engine_idle(&t);
-    cr_assert(w.woken == 1 && w.result == KVI_AGAIN, "%d", w.result);
+    cr_assert_eq(w.woken, 0, "the flush polls");
     kvi_epoch_leave(t.l->epoch, section);
+    engine_idle(&t);
+    cr_assert(w.woken == 1 && w.result == KVI_AGAIN, "%d", w.result);
     OK(engine_flush(&t));
     kvi_budget_release(&t.budget, KVI_BUDGET_WORK, (size_t)free_bytes - 1024);
     engine_check(&t, 1, 3, 0);

@@ -373,27 +373,26 @@ Test(lsm_write, stalled_writer_gets_memory_that_a_reader_releases)
     kvi_slice value = kvi_slice_of(filled(20000), 20000);
     kvi_lsm_op op = put_of(text("key"), value);
     kvi_epoch_section section;
-    unsigned again = 0;
+    engine_waiter t = {.woken = 1};
+    kvi_lsm_write w;
+    int r = KV_OK;
 
     engine_start(&e, (size_t)1 << 20, kvt_small_sizes);
     section = kvi_epoch_enter(e.l->epoch);
-    while (again < 20) {
-        kvi_lsm_write w = {.ops = &op, .count = 1};
-        int r = KVI_AGAIN;
-
-        for (again = 0; r == KVI_AGAIN; again++) {
-            engine_waiter t = engine_waiter_new();
-
-            if (again == 20)
-                kvi_epoch_leave(e.l->epoch, section);
-            cr_assert_lt(again, 30);
-            w.waiter = &t.waiter;
-            r = kvi_lsm_write_ops(e.l, &w);
-            if (r == KVI_PENDING)
-                r = engine_await(&e, &t, KVI_PENDING);
-        }
-        OK(r);
+    for (unsigned tries = 0; r == KV_OK || t.woken; tries++) {
+        cr_assert_lt(tries, 1000, "the writer polls, or exceeds the budget");
+        if (r == KV_OK)
+            w = (kvi_lsm_write){.ops = &op, .count = 1, .waiter = &t.waiter};
+        t = engine_waiter_new();
+        r = kvi_lsm_write_ops(e.l, &w);
+        cr_assert(r == KV_OK || r == KVI_PENDING, "%s", kvi_error_detail());
+        kvi_sim_clock_advance(&e.env.clock, KVI_SECOND_NS);
+        engine_idle(&e);
     }
+    cr_assert_leq(atomic_load(&e.budget.used), e.budget.limit);
+    kvi_epoch_leave(e.l->epoch, section);
+    cr_assert_eq(engine_await(&e, &t, KVI_PENDING), KVI_AGAIN);
+    OK(engine_write(&e, &w));
     free((void *)(uintptr_t)value.data);
     engine_end(&e);
 }
