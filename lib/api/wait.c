@@ -87,10 +87,11 @@ static void hold_back(kvi_api_store *s, kvi_lsm_delay *delay)
 int kvi_api_write(kvi_api_store *s, kvi_lsm_write *w)
 {
     int err = kvi_api_check_writable(s);
+    bool stalled = false;
 
     if (err)
         return err;
-    for (unsigned tries = 0; tries < KVI_API_TRIES_MAX; tries++) {
+    for (;;) {
         waiter me;
         int r;
 
@@ -101,16 +102,14 @@ int kvi_api_write(kvi_api_store *s, kvi_lsm_write *w)
         w->waiter = NULL;
         if (r == KV_OK && KVI_UNLIKELY(w->delay.until > 0))
             hold_back(s, &w->delay);
-        if (r == KVI_LEAD) { /* this thread must lead the write queue; not counted as a retry */
-            tries--;
+        if (r == KVI_LEAD) /* this thread must lead the write queue */
             continue;
-        }
         if (KVI_LIKELY(r != KVI_AGAIN))
             return r;
-        if (tries == 0) /* later retries belong to the same stall */
+        if (!stalled) /* later retries belong to the same stall */
             kvi_api_count(&s->counters, KVI_API_STALLS, 1);
+        stalled = true;
     }
-    return kvi_api_conflict_error();
 }
 
 /* --- waits of a stepped store ------------------------------------------------------------- */
@@ -270,18 +269,14 @@ int kvi_api_sync(kvi_api_store *s, uint64_t seq)
 
 int kvi_api_flush(kvi_api_store *s)
 {
-    for (unsigned tries = 0; tries < KVI_API_TRIES_MAX; tries++) {
-        waiter me;
-        int r;
+    waiter me;
+    int r;
 
+    do {
         waiter_init(&me);
         r = settle(s, &me, kvi_lsm_flush(s->lsm, &me.base));
-        if (r != KVI_AGAIN)
-            return r;
-    }
-    return kvi_error_set(KV_EBUSY,
-                         "writers refilled the memtable %u times before it could be flushed",
-                         KVI_API_TRIES_MAX);
+    } while (r == KVI_AGAIN);
+    return r;
 }
 
 int kvi_api_compact_step(kvi_api_store *s, kvi_lsm_request *r)

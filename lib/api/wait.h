@@ -1,7 +1,7 @@
 /*
  * The only place in the library where a thread of the host application waits for the engine: for
  * space, for earlier writers, for a sync, a flush or a compaction. The engine returns KVI_PENDING
- * and later wakes the waiter.
+ * and later wakes the waiter. The thread sleeps until then, however long that takes.
  *
  * Any thread that holds no lock and does not belong to the executor. A job may call the
  * functions that wait only for other writers.

@@ -157,9 +157,6 @@ static void job_returned(kvi_task *t)
         release(t);
     if (t->result.err >= 0 && t->storage->closing)
         kvi_task_result_set(&t->result, kvi_error_set(KV_ECANCELED, "the store is being closed"));
-    if (t->result.err == KVI_AGAIN && ++t->flushes >= KVI_STORAGE_RETRIES_MAX)
-        kvi_task_result_set(&t->result, kvi_error_set(KV_EBUSY, "cannot flush: writers have "
-                                                                "refilled the memtable too often"));
     t->flushed = t->flushed || t->result.err == KV_OK;
     if (t->result.err < 0 || t->request.done)
         end_engine_steps(t);

@@ -42,8 +42,7 @@ typedef struct kvi_task {
     kvi_lsm_copying *copying;
     kvi_lsm_waiter waiter;
     kvi_storage_job job, woken;
-    unsigned jobs; /* of these two, those that have not returned */
-    unsigned flushes;
+    unsigned jobs;  /* of these two, those that have not returned */
     int woken_with; /* the result that the waiter got */
     bool flushed, holds, canceled;
 } kvi_task;

@@ -145,7 +145,6 @@ void kvi_storage_start_sync(kvi_storage *s)
     }
     s->syncing = true;
     s->sync_began_at = kvi_os_mono_ns(s->env->clock);
-    s->sync_tries = 0;
     sync_submit(s);
 }
 
@@ -165,7 +164,7 @@ void kvi_storage_sync_unnoted(kvi_storage *s, kvi_store_sync *y)
 static void sync_decided(kvi_storage *s, int result)
 {
     KVI_ASSERT(s->syncing);
-    if ((result == KVI_LEAD || result == KVI_AGAIN) && ++s->sync_tries < KVI_STORAGE_RETRIES_MAX) {
+    if (result == KVI_LEAD || result == KVI_AGAIN) {
         sync_submit(s);
         return;
     }

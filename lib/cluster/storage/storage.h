@@ -29,7 +29,6 @@
 #include "cluster/port/effects.h"
 #include "engine/lsm/lsm.h"
 
-#define KVI_STORAGE_RETRIES_MAX 1000000u /* of one write or sync; far more than are needed */
 #define KVI_STORAGE_GROUP_OPS   512u /* operations of a group, unless a single request has more */
 #define KVI_STORAGE_GROUP_BYTES (size_t)(128u << 10)
 
@@ -49,7 +48,6 @@ typedef struct kvi_storage {
     kvi_lsm_write write;
     kvi_lsm_op *ops;
     uint32_t ops_cap;
-    unsigned write_tries;
     bool writing;
     bool stalled;                          /* the write at the engine was stalled before */
     uint64_t stalls, stall_ns, stalled_at; /* stalls, their total time, start of the last one */
@@ -66,7 +64,6 @@ typedef struct kvi_storage {
     uint64_t sync_seq;
     uint64_t synced_seq;           /* the highest one of the sync requests that have succeeded */
     const kvi_store_sync *unnoted; /* a request that does not count for synced_seq */
-    unsigned sync_tries;
     bool syncing;
     uint64_t sync_began_at;
     uint32_t disk_reads;      /* reads that wait for the disk */

@@ -119,8 +119,8 @@ static KVI_ALWAYS_INLINE int write_group(kvi_storage *s)
         s->write.waiter = &s->write_waiter;
         r = kvi_lsm_write_ops(s->lsm, &s->write);
         KVI_ASSERT(r != KVI_STALE); /* the write has no precondition */
-    } while (r == KVI_AGAIN && ++s->write_tries < KVI_STORAGE_RETRIES_MAX);
-    return r == KVI_AGAIN ? KV_EBUSY : r;
+    } while (r == KVI_AGAIN);       /* at most once: after a lack of disk space */
+    return r;
 }
 
 static void write_run(void *user)
@@ -184,7 +184,6 @@ void kvi_storage_write_next(kvi_storage *s)
         int err = group_fill(s, (size_t)kvi_min_u64(max_bytes, KVI_STORAGE_GROUP_BYTES), &bytes);
 
         s->writing = true;
-        s->write_tries = 0;
         if (err) {
             write_end(s, err);
         } else if (KVI_UNLIKELY(rate > 0)) {
