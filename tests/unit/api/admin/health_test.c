@@ -209,6 +209,22 @@ HEALTH_TEST(the_first_report_after_each_change_of_a_disk_is_right)
         }
 }
 
+HEALTH_TEST(a_check_with_a_short_timeout_has_a_new_measurement_too)
+{
+    kv_op op = KV_OP_INIT;
+
+    op.timeout_ms = 1000;
+    expect_health(CLIENT, 0, "");
+    for (uint64_t gib = 1; gib <= 3; gib++) {
+        kvi_sim_fs_faults faults = {.capacity = kvi_sim_fs_used(disk_of(1)) + (gib << 30)};
+        size_t count = NODES;
+
+        kvi_sim_fs_set_faults(disk_of(1), &faults);
+        OK(kv_cluster_health(machines[CLIENT], &op, &health, members, &count));
+        cr_assert_eq((member_of(1)->disk_left + (1 << 29)) >> 30, gib);
+    }
+}
+
 /* As with a quota: the file system claims to have space. */
 HEALTH_TEST(a_disk_that_refuses_a_flush_despite_free_space_is_named)
 {
