@@ -1,0 +1,85 @@
+/*
+ * Cursors that keep their table open; see tables.h for the contract.
+ */
+#include "engine/lsm/tables.h"
+#include "system/base/error.h"
+
+/* The operations of one table cursor: its own, except a close that also releases the table. So its
+ * moves cost nothing extra. */
+typedef struct pinning_ops {
+    struct kvi_cursor_ops ops; /* first: the cursor points to it */
+    void (*close)(kvi_cursor *c);
+    kvi_lsm_table *table; /* referenced */
+    const kvi_mem *mem;
+    struct pinning_ops *self; /* not const, so that it can be freed and changed */
+} pinning_ops;
+
+static pinning_ops *pinning_of(const kvi_cursor *c)
+{
+    return ((const pinning_ops *)(const void *)c->ops)->self;
+}
+
+static void pinning_close(kvi_cursor *c)
+{
+    pinning_ops *ops = pinning_of(c);
+
+    ops->close(c);
+    kvi_lsm_table_unref(ops->table);
+    kvi_mem_free(ops->mem, ops);
+}
+
+/* Returns the file's table, with a reference for the caller. */
+int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
+{
+    int err;
+    unsigned idle = 0;
+
+    do
+        err = kvi_lsm_tables_get(t, f, false, out);
+    while (err == KV_EMFILE && kvi_lsm_tables_may_retry(t, &idle));
+    return err;
+}
+
+int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_version_file *f, enum kvi_sst_scan how,
+                          kvi_cursor **out)
+{
+    const kvi_mem *mem = t->sst->mem;
+    pinning_ops *ops = kvi_mem_alloc(mem, sizeof *ops);
+    kvi_lsm_table *table = NULL;
+    kvi_cursor *c;
+    int err;
+
+    if (!ops)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a cursor");
+    err = kvi_lsm_tables_pin(t, f, &table);
+    if (err)
+        goto fail;
+    err = kvi_sst_table_cursor(table->table, how, &c);
+    if (err)
+        goto fail;
+    *ops = (pinning_ops){*c->ops, c->ops->close, table, mem, ops};
+    ops->ops.close = pinning_close;
+    c->ops = &ops->ops;
+    *out = c;
+    return KV_OK;
+
+fail:
+    if (table)
+        kvi_lsm_table_unref(table);
+    kvi_mem_free(mem, ops);
+    return err;
+}
+
+int kvi_lsm_tables_cursor_switch(kvi_lsm_tables *t, kvi_cursor *c, kvi_version_file *f)
+{
+    pinning_ops *ops = pinning_of(c);
+    kvi_lsm_table *table;
+    int err = kvi_lsm_tables_pin(t, f, &table);
+
+    if (err)
+        return err;
+    kvi_sst_table_cursor_set_table(c, table->table);
+    kvi_lsm_table_unref(ops->table);
+    ops->table = table;
+    return KV_OK;
+}
