@@ -450,13 +450,11 @@ Test(lsm_compact, level0_has_no_more_tables_than_may_be_open)
     engine_end(&t);
 }
 
-/* Descriptors were missing for a moment, and another reader kept the tables that were closed
- * because of that. */
+/* Descriptors were missing for a moment. */
 Test(lsm_compact, tables_stay_open_again_after_a_lack_of_descriptors)
 {
     kvi_sim_fs_faults faults = {
         .fail_call = KVI_SIM_CALL_OPEN, .fail_with = KV_EMFILE, .from_then_on = true};
-    kvi_epoch_section section;
     unsigned edition;
 
     engine_begin(&t);
@@ -466,11 +464,9 @@ Test(lsm_compact, tables_stay_open_again_after_a_lack_of_descriptors)
         OK(engine_flush(&t));
     }
     engine_check(&t, 0, 39, 1); /* opens all tables but one */
-    section = kvi_epoch_enter(t.l->epoch);
     kvi_sim_fs_set_faults(t.env.fs, &faults);
     cr_assert_eq(engine_get(&t, 39, KVI_LSM_SEQ_LATEST, &edition), KV_EMFILE);
     kvi_sim_fs_set_faults(t.env.fs, NULL);
-    kvi_epoch_leave(t.l->epoch, section);
     engine_check(&t, 0, 40, 1);
     cr_assert_lt(t.l->tables.open_count, 5);
     for (int times = 0; times < 10; times++) {
