@@ -12,6 +12,7 @@
 #include "api/options.h"
 #include "api/submitted.h"
 #include "api/txn_state.h"
+#include "engine/lsm/table_descriptors.h"
 #include "system/base/error.h"
 #include "system/base/recycler.h"
 #include "system/os/cancel.h"
@@ -20,8 +21,9 @@
 /** The directory name of a store in memory. Never visible. */
 #define MEMORY_PATH "memory"
 
-#define TABLES_OPEN_MIN 4u
-#define TABLES_OPEN_MAX 256u
+/* The open tables of all stores take this part of the process's descriptor limit. The rest is left
+ * for the host and for the other files of the stores. */
+#define TABLES_DIVISOR 4u
 
 /* Free blocks that are kept for further requests: a part of the budget. A put in flight has 5
  * KiB. */
@@ -298,15 +300,6 @@ int kvi_api_open(const char *path, const kv_options *o, const kvi_os_env *env,
     return kvi_api_open_over(path, o, &seams, out);
 }
 
-/** Returns the maximum number of open tables: a quarter of the process's descriptor limit. The rest
- *  is left for the host and for the store's other files. */
-static uint32_t tables_open(void)
-{
-    uint64_t share = kvi_os_descriptors_max() / 4;
-
-    return (uint32_t)kvi_max_u64(TABLES_OPEN_MIN, kvi_min_u64(TABLES_OPEN_MAX, share));
-}
-
 static kvi_os_env machine_env_of(struct kvi_api_machine_env *machine_env,
                                  const kvi_api_settings *set)
 {
@@ -323,6 +316,8 @@ static kvi_os_env machine_env_of(struct kvi_api_machine_env *machine_env,
 
 int kv_open(const char *path, const kv_options *options, kv **out)
 {
+    uint64_t tables =
+        kvi_max_u64(kvi_os_descriptors_max() / TABLES_DIVISOR, KVI_LSM_TABLES_OPEN_MIN);
     struct kvi_api_machine_env *machine_env;
     kvi_api_open_env seams = {0};
     kvi_api_settings set;
@@ -340,7 +335,7 @@ int kv_open(const char *path, const kv_options *options, kv **out)
     env = machine_env_of(machine_env, &set);
     seams.env = &env;
     seams.host_works = machine_env->host_works;
-    set.tables_open = tables_open();
+    set.tables_open = (uint32_t)kvi_min_u64(tables, KVI_LSM_TABLES_OPEN);
     err = machine_env_network(machine_env, &set);
     seams.tcp = machine_env->tcp;
     if (!err)
@@ -351,6 +346,8 @@ int kv_open(const char *path, const kv_options *options, kv **out)
     }
     s->machine_env = machine_env;
     machine_env->store = s;
+    if (path && !set.frozen) /* otherwise closing a table frees no descriptor */
+        kvi_lsm_join_pool(s->lsm, kvi_os_process_pool(), (uint32_t)tables);
     /* The thread inherits its priority from this caller, like the workers. An unprivileged one
      * could not regain it later. If it cannot start now, kv_submit() tries again. */
     if (kvi_api_runner_start(s) != KV_OK)
@@ -409,6 +406,7 @@ static int store_close(kvi_api_store *s)
         err = begin_closing(s);
     if (err)
         return err;
+    kvi_lsm_leave_pool(s->lsm);
     s->layout->close(s);
     if (machine_env)
         machine_env->store = NULL;

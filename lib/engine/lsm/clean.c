@@ -9,6 +9,7 @@
  * 2. A file that cannot be deleted becomes an orphan, which the next open deletes.
  */
 #include "engine/lsm/engine.h"
+#include "engine/lsm/table_descriptors.h"
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
 
@@ -108,6 +109,7 @@ void kvi_lsm_clean_request(void *lsm)
 {
     kvi_lsm *l = lsm;
 
+    kvi_lsm_tables_wake(&l->tables); /* a thread that lacks a descriptor may be the only worker */
     if (!l->read_only)
         kvi_lsm_task_request(&l->clean_task);
 }

@@ -1,7 +1,7 @@
 /*
  * Cursors that keep their table open; see tables.h for the contract.
  */
-#include "engine/lsm/tables.h"
+#include "engine/lsm/table_descriptors.h"
 #include "system/base/error.h"
 
 /* The operations of one table cursor: its own, except a close that also releases the table. So its
@@ -19,12 +19,18 @@ static pinning_ops *pinning_of(const kvi_cursor *c)
     return ((const pinning_ops *)(const void *)c->ops)->self;
 }
 
+static void release_table(kvi_lsm_table *table)
+{
+    atomic_fetch_sub(&table->cursors, 1);
+    kvi_lsm_table_unref(table);
+}
+
 static void pinning_close(kvi_cursor *c)
 {
     pinning_ops *ops = pinning_of(c);
 
     ops->close(c);
-    kvi_lsm_table_unref(ops->table);
+    release_table(ops->table);
     kvi_mem_free(ops->mem, ops);
 }
 
@@ -40,6 +46,20 @@ int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **o
     return err;
 }
 
+/* Returns the file's table for a cursor. If it has just been evicted, either the evicting thread
+ * sees the cursor, or this thread sees the eviction. So no thread waits for the cursor to end. */
+static int hold_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
+{
+    int err = kvi_lsm_tables_pin(t, f, out);
+
+    if (err)
+        return err;
+    atomic_fetch_add(&(*out)->cursors, 1);
+    if (KVI_UNLIKELY(atomic_load(&f->table) != *out))
+        kvi_lsm_table_set_awaited(*out, false);
+    return KV_OK;
+}
+
 int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_version_file *f, enum kvi_sst_scan how,
                           kvi_cursor **out)
 {
@@ -51,7 +71,7 @@ int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_version_file *f, enum kvi_sst_s
 
     if (!ops)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a cursor");
-    err = kvi_lsm_tables_pin(t, f, &table);
+    err = hold_table(t, f, &table);
     if (err)
         goto fail;
     err = kvi_sst_table_cursor(table->table, how, &c);
@@ -65,7 +85,7 @@ int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_version_file *f, enum kvi_sst_s
 
 fail:
     if (table)
-        kvi_lsm_table_unref(table);
+        release_table(table);
     kvi_mem_free(mem, ops);
     return err;
 }
@@ -74,12 +94,12 @@ int kvi_lsm_tables_cursor_switch(kvi_lsm_tables *t, kvi_cursor *c, kvi_version_f
 {
     pinning_ops *ops = pinning_of(c);
     kvi_lsm_table *table;
-    int err = kvi_lsm_tables_pin(t, f, &table);
+    int err = hold_table(t, f, &table);
 
     if (err)
         return err;
     kvi_sst_table_cursor_set_table(c, table->table);
-    kvi_lsm_table_unref(ops->table);
+    release_table(ops->table);
     ops->table = table;
     return KV_OK;
 }

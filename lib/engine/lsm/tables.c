@@ -7,6 +7,7 @@
  */
 #include "engine/lsm/tables.h"
 
+#include "engine/lsm/table_descriptors.h"
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -25,14 +26,6 @@
 /* After a lack of descriptors: time until twice as many tables may be open again. */
 #define RECOVER_NS (10 * KVI_SECOND_NS)
 
-/* How often a thread that lacks a descriptor yields while tables are being closed. */
-#define LACKS_MAX 1000u
-
-/* How often a reader tries again although it has found nothing to close, and its pause while a
- * thread without a processor keeps tables open. A yield does not help one on another processor. */
-#define IDLE_RETRIES  50u
-#define IDLE_PAUSE_NS (10 * KVI_MS_NS)
-
 void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,
                          kvi_os_dir *dir, kvi_epoch *epoch)
 {
@@ -46,7 +39,10 @@ void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst
     t->open_max = KVI_LSM_TABLES_OPEN;
     t->open_max_before = 0;
     t->changed_ns = 0;
-    t->lacks = 0;
+    atomic_init(&t->pool, NULL);
+    kvi_os_mutex_init(&t->wait_lock, KVI_RANK_LEAF, env->jitter);
+    kvi_os_cond_init(&t->woken);
+    t->visitors = t->awaited = t->wakeups = 0;
     t->memory = 0;
     t->memory_max = sst->budget->limit / BUDGET_SHARE;
     t->whole_max = sst->budget->limit / 8 * WHOLE_EIGHTHS;
@@ -59,6 +55,8 @@ void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst
 void kvi_lsm_tables_deinit(kvi_lsm_tables *t)
 {
     KVI_ASSERT(kvi_list_empty(&t->clock) && t->open_count == 0 && t->memory == 0);
+    kvi_os_cond_deinit(&t->woken);
+    kvi_os_mutex_deinit(&t->wait_lock);
     kvi_os_mutex_deinit(&t->lock);
 }
 
@@ -77,7 +75,8 @@ void kvi_lsm_table_unref(kvi_lsm_table *t)
     if (before > 1)
         return;
     kvi_sst_table_close(t->table);
-    kvi_mem_free(t->mem, t);
+    kvi_lsm_table_set_awaited(t, false);
+    kvi_mem_free(t->owner->sst->mem, t);
 }
 
 static void release(kvi_retired *retired)
@@ -130,32 +129,38 @@ static void clock_add(kvi_lsm_tables *t, kvi_lsm_table *table)
     kvi_list_push_back(&t->clock, &table->link);
     level_add(t, table);
     t->open_count++;
+    if (t->pool)
+        t->pool->open++;
     t->memory += kvi_sst_table_memory(table->table);
     atomic_store(&table->file->table, table);
+    kvi_lsm_table_set_awaited(table, false);
 }
 
 static void clock_remove(kvi_lsm_tables *t, kvi_lsm_table *table)
 {
     KVI_ASSERT(kvi_os_mutex_held(&t->lock) && t->open_count > 0);
     atomic_store(&table->file->table, NULL);
+    kvi_lsm_table_set_awaited(table, true);
     kvi_list_remove(&table->link);
     level_remove(t, table);
     t->open_count--;
+    if (t->pool)
+        t->pool->open--;
     t->memory -= kvi_sst_table_memory(table->table);
 }
 
-/* Returns whether the clock hand passes over the table: it was used since the last pass, or is
- * referenced, so that closing it would free nothing. */
+/* Returns whether the clock hand passes over the table: it was used since the last pass, or a
+ * cursor keeps it open, so that closing it would free nothing. */
 static bool spared(kvi_lsm_table *table)
 {
     bool used = atomic_exchange_explicit(&table->used, false, memory_order_relaxed);
 
-    return used || atomic_load_explicit(&table->refs, memory_order_relaxed) > 1;
+    return used || atomic_load_explicit(&table->cursors, memory_order_relaxed) > 0;
 }
 
 static bool is_within_limits(const kvi_lsm_tables *t)
 {
-    return t->open_count <= t->open_max && t->memory <= t->memory_max;
+    return t->open_count <= kvi_lsm_tables_open_limit(t) && t->memory <= t->memory_max;
 }
 
 /* Sets the clock hand to a place that depends only on a file's number. If readers use the tables in
@@ -170,6 +175,20 @@ static void move_hand(kvi_lsm_tables *t, uint64_t number)
     kvi_list_push_back(first, &t->clock);
 }
 
+/* Moves the clock hand past one table, and removes it unless it is keep or is spared. */
+static void check_next(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicted)
+{
+    kvi_lsm_table *table = KVI_LIST_FIRST(&t->clock, kvi_lsm_table, link);
+
+    if (table == keep || spared(table)) {
+        kvi_list_remove(&table->link);
+        kvi_list_push_back(&t->clock, &table->link);
+        return;
+    }
+    clock_remove(t, table);
+    kvi_list_push_back(evicted, &table->link);
+}
+
 /* Removes tables from the clock until it is within its limits, or each was checked twice. Never
  * removes keep. */
 static void evict(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicted)
@@ -178,17 +197,8 @@ static void evict(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicte
 
     if (keep && !is_within_limits(t))
         move_hand(t, keep->file->number);
-    for (; checks > 0 && !is_within_limits(t); checks--) {
-        kvi_lsm_table *table = KVI_LIST_FIRST(&t->clock, kvi_lsm_table, link);
-
-        if (table == keep || spared(table)) {
-            kvi_list_remove(&table->link);
-            kvi_list_push_back(&t->clock, &table->link);
-            continue;
-        }
-        clock_remove(t, table);
-        kvi_list_push_back(evicted, &table->link);
-    }
+    for (; checks > 0 && !is_within_limits(t); checks--)
+        check_next(t, keep, evicted);
 }
 
 /* Returns whole_max, or less if descriptions have lowered memory_max (charge.h). Tables must be
@@ -217,16 +227,19 @@ static void evict_deeper(kvi_lsm_tables *t, uint32_t upper, kvi_list *evicted)
     }
 }
 
-/* Retires evicted tables: readers that loaded one may use it until their epoch ends. Called without
- * the lock. */
-static void retire_all(kvi_lsm_tables *t, kvi_list *evicted)
+/* Retires evicted tables: readers that loaded one may use it until their epoch ends. Returns
+ * whether there was any. Called without the lock. */
+static bool retire_all(kvi_lsm_tables *t, kvi_list *evicted)
 {
+    bool any = !kvi_list_empty(evicted);
+
     while (!kvi_list_empty(evicted)) {
         kvi_lsm_table *gone = KVI_LIST_FIRST(evicted, kvi_lsm_table, link);
 
         kvi_list_remove(&gone->link);
         kvi_epoch_retire(t->epoch, &gone->retired, release);
     }
+    return any;
 }
 
 void kvi_lsm_tables_close_unused(kvi_lsm_tables *t)
@@ -245,7 +258,7 @@ void kvi_lsm_tables_close_unused(kvi_lsm_tables *t)
         kvi_list_push_back(&evicted, &table->link);
     }
     kvi_os_mutex_unlock(&t->lock);
-    retire_all(t, &evicted);
+    (void)retire_all(t, &evicted);
     (void)kvi_epoch_poll(t->epoch);
 }
 
@@ -265,27 +278,10 @@ static void recover(kvi_lsm_tables *t)
     t->changed_ns = now;
 }
 
-/* Returns whether evicted tables may still hold their descriptors, until readers release them. */
-static bool are_closing(kvi_lsm_tables *t)
-{
-    bool closing = kvi_epoch_poll(t->epoch);
-
-    kvi_os_mutex_lock(&t->lock);
-    closing = closing && t->lacks < LACKS_MAX;
-    t->lacks += closing;
-    kvi_os_mutex_unlock(&t->lock);
-    return closing;
-}
-
-bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t)
+bool kvi_lsm_tables_close_half(kvi_lsm_tables *t)
 {
     kvi_list evicted;
-    bool any;
 
-    if (are_closing(t)) {
-        kvi_os_yield();
-        return true;
-    }
     kvi_list_init(&evicted);
     kvi_os_mutex_lock(&t->lock);
     t->open_max_before = (uint32_t)kvi_max_u64(t->open_max_before, t->open_max);
@@ -293,18 +289,20 @@ bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t)
     t->open_max = (uint32_t)kvi_min_u64(t->open_max, t->open_count / 2 + 1);
     evict(t, NULL, &evicted);
     kvi_os_mutex_unlock(&t->lock);
-    any = !kvi_list_empty(&evicted);
-    retire_all(t, &evicted);
-    return any;
+    return retire_all(t, &evicted);
 }
 
-bool kvi_lsm_tables_may_retry(kvi_lsm_tables *t, unsigned *idle)
+bool kvi_lsm_tables_close_one(kvi_lsm_tables *t, bool insists)
 {
-    if (kvi_lsm_tables_free_descriptors(t))
-        return true;
-    if (kvi_epoch_poll(t->epoch) && t->env->clock->sleep_ns)
-        t->env->clock->sleep_ns(t->env->clock, IDLE_PAUSE_NS);
-    return (*idle)++ < IDLE_RETRIES;
+    kvi_list evicted;
+
+    kvi_list_init(&evicted);
+    kvi_os_mutex_lock(&t->lock);
+    for (uint32_t checks = insists ? 2 * t->open_count : t->open_count > 0;
+         checks > 0 && kvi_list_empty(&evicted); checks--)
+        check_next(t, NULL, &evicted);
+    kvi_os_mutex_unlock(&t->lock);
+    return retire_all(t, &evicted);
 }
 
 /* --- opening ------------------------------------------------------------------------------ */
@@ -321,13 +319,13 @@ int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_version_file *f,
     return err ? err : kvi_crypt_file_reader(t->sst->crypt, t->sst->mem, f->number, out);
 }
 
-/* Returns the memory that the table of f may take for its whole index and filter. If open_max
- * tables are open, one of a large level will soon be closed, and should read as little as
+/* Returns the memory that the table of f may take for its whole index and filter. If no more
+ * tables may be open, one of a large level will soon be closed, and should read as little as
  * possible. */
 static size_t space_for_whole(kvi_lsm_tables *t, const kvi_version_file *f)
 {
     size_t taken, limit;
-    uint32_t upper;
+    uint32_t upper, most;
     bool stays;
 
     kvi_os_mutex_lock(&t->lock);
@@ -338,7 +336,8 @@ static size_t space_for_whole(kvi_lsm_tables *t, const kvi_version_file *f)
         taken -= t->level[i].whole_memory;
         upper -= t->level[i].count;
     }
-    stays = t->open_count < t->open_max || upper < t->open_max / STAYING_SHARE;
+    most = kvi_lsm_tables_open_limit(t);
+    stays = t->open_count < most || upper < most / STAYING_SHARE;
     kvi_os_mutex_unlock(&t->lock);
     return stays && taken < limit ? limit - taken : 0;
 }
@@ -353,9 +352,12 @@ static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **ou
 
     if (!table)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a table");
+    table->owner = t;
+    kvi_lsm_tables_make_space(t);
     err = kvi_lsm_tables_open_file(t, f, &file);
     if (err)
         goto fail;
+    kvi_lsm_table_set_awaited(table, true);
     err = kvi_sst_table_open_within(t->sst, file, f->number, space_for_whole(t, f), &table->table);
     if (!err && t->sst->map_files) /* not a damaged table, which may have bad sectors */
         kvi_sst_table_map(table->table);
@@ -366,7 +368,6 @@ static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **ou
     atomic_init(&table->refs, 1);
     atomic_init(&table->used, false); /* tables that are used once are evicted first */
     table->file = f;
-    table->mem = mem;
     kvi_list_init(&table->link);
     *out = table;
     return KV_OK;
@@ -374,6 +375,7 @@ static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **ou
 fail:
     if (file)
         (void)file->ops->close(file); /* it was only read */
+    kvi_lsm_table_set_awaited(table, false);
     kvi_mem_free(mem, table);
     if (!kvi_sst_is_damage(err))
         return err;
@@ -399,7 +401,6 @@ static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **
     if (!table) {
         table = mine;
         clock_add(t, table);
-        t->lacks = 0;
         recover(t);
         if (kvi_sst_table_can_shrink(table->table))
             evict_deeper(t, f->level, &evicted);
@@ -409,7 +410,7 @@ static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **
 
     if (table != mine)
         kvi_lsm_table_unref(mine);
-    retire_all(t, &evicted);
+    (void)retire_all(t, &evicted);
     *out = table;
     return KV_OK;
 }
@@ -434,7 +435,7 @@ static bool may_open_more(kvi_lsm_tables *t)
     bool may;
 
     kvi_os_mutex_lock(&t->lock);
-    may = t->open_count < t->open_max;
+    may = t->open_count < kvi_lsm_tables_open_limit(t);
     kvi_os_mutex_unlock(&t->lock);
     return may;
 }
@@ -484,7 +485,7 @@ void kvi_lsm_tables_reopen(kvi_lsm_tables *t, kvi_version_file *f)
         kvi_list_push_back(&evicted, &table->link);
     }
     kvi_os_mutex_unlock(&t->lock);
-    retire_all(t, &evicted);
+    (void)retire_all(t, &evicted);
 }
 
 void kvi_lsm_tables_forget(kvi_lsm_tables *t, kvi_version_file *f)

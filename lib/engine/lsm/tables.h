@@ -13,6 +13,7 @@
  * 5. Upper levels get that allowance first, because lookups ask each of their tables more often.
  *    Whole tables of deeper levels are closed for them, the deepest first, and are opened again at
  *    their next use.
+ * 6. The stores of a process also share a limit of open tables (table_descriptors.h).
  */
 #ifndef KVI_LSM_TABLES_H
 #define KVI_LSM_TABLES_H
@@ -20,6 +21,7 @@
 #include "engine/manifest/version.h"
 #include "engine/sstable/table.h"
 #include "system/base/epoch.h"
+#include "system/os/descriptors.h"
 #include "system/os/env.h"
 
 #define KVI_LSM_TABLES_OPEN 256u
@@ -27,12 +29,14 @@
 typedef struct kvi_lsm_table {
     kvi_retired retired;
     _Atomic uint32_t refs;
-    _Atomic bool used; /* used since the clock hand last passed */
+    _Atomic uint32_t cursors; /* references of cursors, which may last for any time */
+    bool awaited;             /* under wait_lock: see table_descriptors.h, 4 */
+    _Atomic bool used;        /* used since the clock hand last passed */
     kvi_sst_table *table;
     kvi_version_file *file; /* no reference: a file closes its table before it is freed */
     kvi_list link;          /* in the clock (the eviction list) */
     kvi_list whole_link;    /* in `whole` of its level, if it could be opened in pieces */
-    const kvi_mem *mem;
+    struct kvi_lsm_tables *owner;
 } kvi_lsm_table;
 
 /** The open tables of one level. */
@@ -49,13 +53,21 @@ typedef struct kvi_lsm_tables {
     kvi_epoch *epoch;  /* borrowed */
     kvi_os_mutex lock; /* rank TABLES; protects the clock; never held during I/O */
     kvi_list clock;
-    uint32_t open_count, open_max;
+    _Atomic uint32_t open_count; /* other stores read it without the lock */
+    uint32_t open_max;
     uint32_t open_max_before;  /* open_max before file descriptors ran out; 0: they never did */
     uint64_t changed_ns;       /* when open_max last changed after that */
-    uint32_t lacks;            /* failures for lack of descriptors since a table was last opened */
     size_t memory, memory_max; /* of the indexes and filters of open tables, and its limit */
     size_t whole_max;
     kvi_lsm_open_level level[KVI_LSM_LEVELS];
+
+    /* Of table_descriptors.h: */
+    _Atomic(kvi_os_descriptor_pool *) pool; /* written under `lock`; NULL: it shares no limit */
+    kvi_list pool_link;                     /* under the pool's lock */
+    uint32_t visitors; /* under the pool's lock: threads of other stores that close a table here */
+    kvi_os_mutex wait_lock; /* rank LEAF; protects the rest */
+    kvi_os_cond woken;
+    uint32_t awaited, wakeups;
 } kvi_lsm_tables;
 
 /** How far a lookup has got in the tables of a version, so that it can be resumed after KVI_AGAIN.
@@ -67,14 +79,19 @@ typedef struct kvi_lsm_progress {
 
 void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,
                          kvi_os_dir *dir, kvi_epoch *epoch);
-/** Handles a lack of file descriptors. If tables are being closed, waits briefly for them.
- *  Otherwise closes unused tables, and keeps fewer open for a while. Returns whether to try again.
- *  The caller holds no lock and is not within an epoch. */
+/** Handles a lack of file descriptors. If tables are being opened or closed, sleeps until one is.
+ *  Otherwise closes unused tables of this store or another. Returns whether to try again. The
+ *  caller holds no lock, is not within an epoch, and references tables only by cursors. */
 bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t);
 /** The same for a reader. It also tries again if nothing is left to close, because tables may have
- *  been closed just after its attempt. It sleeps while other threads delay that.
- *  *idle counts these retries, and begins at 0. */
+ *  been closed just after its attempt. *idle counts these retries, and begins at 0. */
 bool kvi_lsm_tables_may_retry(kvi_lsm_tables *t, unsigned *idle);
+
+/** Closes about half of the tables, and keeps fewer open for a while. Returns whether it closed
+ *  any. The caller holds no lock and is not within an epoch. */
+bool kvi_lsm_tables_close_half(kvi_lsm_tables *t);
+/** The same for one table. Unless it insists, it checks only the table at the clock hand. */
+bool kvi_lsm_tables_close_one(kvi_lsm_tables *t, bool insists);
 
 /** Closes the tables without a reference, to free their memory. The caller holds no lock and is not
  *  within an epoch. */

@@ -10,15 +10,15 @@
  * after the parent has crashed. Close-on-exec does not help, because a worker process may never
  * call exec.
  *
- * 1. The table of descriptors is the library's only global state, besides the thread-local pointer
- *    of kvi_os_fork_set_child_mask(). fork() affects the whole process, and pthread_atfork() passes
- *    no argument to its handlers. Each copy of the library in a process has its own table and
- *    closes only descriptors that it has opened itself.
+ * 1. The table of descriptors and the pool of descriptors.h are the library's only global state,
+ *    besides the thread-local pointer of kvi_os_fork_set_child_mask(). fork() affects the whole
+ *    process, and pthread_atfork() passes no argument to its handlers. Each copy of the library in
+ *    a process has its own table and closes only descriptors that it has opened itself.
  * 2. A descriptor that the host application polls (kv_pollfd) is replaced by one that is never
  *    readable. If the child closed it, the child's copy of the event loop would fail. If the child
  *    kept it, the parent's epoll set would keep reporting it after the store is closed.
- * 3. The child's handler only reads the table and makes system calls, so it is safe in a process
- *    that had other threads. The parent's sockets, locks and epoll sets are not affected.
+ * 3. The child's handler takes no lock and allocates nothing, so it is safe in a process that had
+ *    other threads. The parent's sockets, locks and epoll sets are not affected.
  * 4. No fork happens between opening a descriptor and entering it in the table, or between removing
  *    it and closing it: fork() waits for these steps, and they wait for fork(). Each waits for at
  *    most FORK_WAIT_NS (fork.c), so that a lock held by the host application cannot make either

@@ -3,6 +3,7 @@
  * low limit.
  */
 #include <criterion/criterion.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <sched.h>
 #include <stdio.h>
@@ -16,6 +17,7 @@
 #include "support/tags.h"
 #include "support/tmpdir.h"
 #include "system/base/pages.h"
+#include "system/os/descriptors.h"
 #include "unit/system/os/in_child.h"
 
 #define MUST(call)                                                                    \
@@ -124,6 +126,130 @@ static int live_with_few_files(void *unused)
 Test(limits, lives_with_32_descriptors, TAGS(clock), .init = setup, .fini = teardown)
 {
     cr_assert_eq(kvt_in_child(live_with_few_files, NULL), 0);
+}
+
+/* --- descriptors of several stores -------------------------------------------------------- */
+
+#define STORES     6u
+#define LIMIT      96u /* a quarter of it is less than the tables of three stores */
+#define STORE_KEYS 16000u
+#define READ_STEP  50u
+#define OWN_FILES  6u /* of a store beside its tables, at most */
+#define CLIENTS    4u
+
+static kv *stores[STORES];
+
+static unsigned free_descriptors(void)
+{
+    unsigned count = 0;
+
+    for (int fd = 0; fd < (int)LIMIT; fd++)
+        count += fcntl(fd, F_GETFD) < 0;
+    return count;
+}
+
+/** Half of the stores have no thread that could close their tables. */
+static int open_store(unsigned i)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    char path[sizeof dir + 16];
+
+    (void)snprintf(path, sizeof path, "%s/%u", dir, i);
+    o.memory = 4 << 20;
+    o.durability = KV_OS;
+    o.compression = KV_COMPRESS_NONE;
+    o.mode = i % 2 ? KV_STEPPED : KV_THREADED;
+    o.flags = i == 2 ? KV_READ_ONLY : 0;
+    return kv_open(path, &o, &stores[i]);
+}
+
+static int make_stores(void)
+{
+    char path[sizeof dir + 16];
+
+    MUST(open_store(0));
+    for (uint32_t n = 0; n < STORE_KEYS; n++)
+        MUST(put(stores[0], n, VALUE));
+    MUST(kv_compact(stores[0], NULL, NULL, NULL, NULL));
+    for (unsigned i = 1; i < STORES; i++) {
+        (void)snprintf(path, sizeof path, "%s/%u", dir, i);
+        MUST(kv_checkpoint(stores[0], path));
+    }
+    return kv_close(stores[0]);
+}
+
+/** Opens, reads and closes one store repeatedly, while other threads close its tables. */
+static void *use_own_store(void *arg)
+{
+    unsigned i = (unsigned)((kv **)arg - stores);
+
+    for (unsigned round = 0; round < 5; round++)
+        if (read_some(stores[i], STORE_KEYS, READ_STEP) || kv_close(stores[i]) || open_store(i))
+            return arg;
+    return NULL;
+}
+
+/** Reads one of the first two stores, which another thread also reads. */
+static void *read_shared_store(void *arg)
+{
+    return read_some(stores[((kv **)arg - stores) % 2], STORE_KEYS, 7) ? arg : NULL;
+}
+
+static int run_threads(void *(*fn)(void *))
+{
+    pthread_t threads[CLIENTS];
+    void *failed = NULL;
+    int code = 0;
+
+    for (unsigned i = 0; i < CLIENTS; i++)
+        MUST(pthread_create(&threads[i], NULL, fn, &stores[i]));
+    for (unsigned i = 0; i < CLIENTS; i++)
+        code |= pthread_join(threads[i], &failed) || failed;
+    return code;
+}
+
+/** The pool of a child has no store of its parent. */
+static int check_empty_pool(void *unused)
+{
+    (void)unused;
+    return kvi_os_process_pool()->open > 0 || kvi_os_process_pool()->member_count > 0;
+}
+
+static int share_descriptors(void *unused)
+{
+    const struct rlimit few = {LIMIT, LIMIT};
+
+    (void)unused;
+    for (int fd = 3; fd < 1024; fd++)
+        (void)close(fd); /* opened by the test runner */
+    if (setrlimit(RLIMIT_NOFILE, &few) < 0 || make_stores())
+        return 2;
+    for (unsigned i = 0; i < STORES; i++) {
+        MUST(open_store(i));
+        if (read_some(stores[i], STORE_KEYS, READ_STEP))
+            return 3;
+        if (LIMIT - 3 - free_descriptors() > LIMIT / 4 + (i + 1) * OWN_FILES)
+            return 4;
+    }
+    if (run_threads(use_own_store) || kvt_in_child(check_empty_pool, NULL))
+        return 5;
+    if (read_some(stores[4], STORE_KEYS, READ_STEP) || kv_close(stores[2]) || open_store(2))
+        return 6;
+    while (dup(0) >= 0) /* now only idle stores have descriptors to give */
+        ;
+    if (read_some(stores[2], STORE_KEYS, READ_STEP) || run_threads(read_shared_store))
+        return 7;
+    for (unsigned i = 0; i < STORES; i++)
+        MUST(kv_close(stores[i]));
+    return check_empty_pool(NULL);
+}
+
+Test(limits, stores_share_a_quarter_of_the_descriptors, TAGS(clock), .init = setup,
+     .fini = teardown)
+{
+    int code = kvt_in_child(share_descriptors, NULL);
+
+    cr_assert_eq(code, 0, "step %d has failed", code);
 }
 
 #ifndef KVT_SANITIZED /* sanitizers keep freed memory */

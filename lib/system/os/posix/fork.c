@@ -1,6 +1,6 @@
 /*
  * Detects forks, and keeps the table of descriptors that a child closes; see the header for the
- * contract.
+ * contract. Also keeps the pool of os/descriptors.h, which a child empties.
  */
 #include "system/base/posix/extensions.h"
 
@@ -20,6 +20,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
+#include "system/os/descriptors.h"
 
 /* Default of fs.nr_open on Linux; descriptors above it are not closed. */
 #define FDS_MAX      (1u << 20)
@@ -36,6 +37,8 @@ static atomic_uint words;                        /* words of the table that have
 /* Threads that open or close a descriptor; threads in fork() */
 static atomic_uint opening, forking;
 static _Thread_local const sigset_t *child_mask; /* NULL: children inherit this thread's mask */
+
+static kvi_os_descriptor_pool pool;
 
 static bool is_in(const atomic_ulong *set, int fd)
 {
@@ -126,14 +129,17 @@ static void close_listed(void)
 static void begin_child(void)
 {
     close_listed();
+    kvi_os_descriptor_pool_init(&pool); /* a thread of the parent may have held its lock */
     if (child_mask)
         (void)pthread_sigmask(SIG_SETMASK, child_mask, NULL);
 }
 
 static void add_handlers(void)
 {
-    int err = pthread_atfork(before_fork, after_fork, begin_child);
+    int err;
 
+    kvi_os_descriptor_pool_init(&pool);
+    err = pthread_atfork(before_fork, after_fork, begin_child);
     (void)err; /* out of memory: children keep the descriptors; nothing else is affected */
 }
 
@@ -142,6 +148,12 @@ void kvi_os_fork_add_handlers(void)
     static pthread_once_t once = PTHREAD_ONCE_INIT;
 
     (void)pthread_once(&once, add_handlers);
+}
+
+kvi_os_descriptor_pool *kvi_os_process_pool(void)
+{
+    kvi_os_fork_add_handlers();
+    return &pool;
 }
 
 void kvi_os_fork_set_child_mask(const sigset_t *mask)

@@ -54,3 +54,8 @@ uint32_t kvi_os_descriptors_max(void)
 {
     return UINT32_MAX;
 }
+
+kvi_os_descriptor_pool *kvi_os_process_pool(void)
+{
+    return NULL;
+}
