@@ -57,38 +57,9 @@ int clock_gettime(clockid_t which, struct timespec *t)
 
 static kvt_calls for_store, for_tcp, optional;
 
-/** Adds the words in backquotes, up to the end of the table's cell. */
-static void read_cell(const char *at, kvt_calls *to)
-{
-    for (at += strcspn(at, "`|"); *at == '`'; at += strcspn(at, "`|")) {
-        size_t len = strcspn(++at, "`");
-
-        cr_assert(at[len] == '`' && to->count < COUNT(to->names) && len < sizeof to->names[0]);
-        memcpy(to->names[to->count++], at, len);
-        at += len + 1;
-    }
-}
-
 static void read_manual(void)
 {
-    FILE *page = fopen("man/kv_security.md", "r");
-    bool is_required = false, is_optional = false;
-    char line[1024];
-
-    cr_assert_not_null(page, "run the test in the root of the sources");
-    while (!optional.count || is_optional) {
-        cr_assert_not_null(fgets(line, sizeof line, page));
-        if (line[0] == '#') {
-            is_required = strcmp(line, "### Required calls\n") == 0;
-            is_optional = strcmp(line, "### Optional calls\n") == 0;
-        } else if (line[0] == '|' && is_required) {
-            read_cell(strchr(line + 1, '|') + 1, strstr(line, "TCP") ? &for_tcp : &for_store);
-        } else if (line[0] == '|' && is_optional) {
-            read_cell(line + 1, &optional);
-        }
-    }
-    cr_assert_eq(fclose(page), 0);
-    cr_assert(for_store.count > 0 && for_tcp.count > 0);
+    cr_assert(kvt_seccomp_read_manual(&for_store, &for_tcp, &optional));
 }
 
 static void add_all(kvt_calls *to, const kvt_calls *from)

@@ -1,6 +1,7 @@
 /* See seccomp.h. */
 #include "integration/engine/seccomp.h"
 
+#include <stdio.h>
 #include <string.h>
 
 bool kvt_calls_have(const kvt_calls *calls, const char *name)
@@ -9,6 +10,42 @@ bool kvt_calls_have(const kvt_calls *calls, const char *name)
         if (strcmp(calls->names[i], name) == 0)
             return true;
     return false;
+}
+
+/* Adds the words in backquotes, up to the end of the table's cell. */
+static bool read_cell(const char *at, kvt_calls *to)
+{
+    for (at += strcspn(at, "`|"); *at == '`'; at += strcspn(at, "`|")) {
+        size_t len = strcspn(++at, "`");
+
+        if (at[len] != '`' || to->count == sizeof to->names / sizeof to->names[0] ||
+            len >= sizeof to->names[0])
+            return false;
+        memcpy(to->names[to->count++], at, len);
+        at += len + 1;
+    }
+    return true;
+}
+
+bool kvt_seccomp_read_manual(kvt_calls *for_store, kvt_calls *for_tcp, kvt_calls *optional)
+{
+    FILE *page = fopen("man/kv_security.md", "r");
+    bool is_required = false, is_optional = false, ok = true;
+    char line[1024];
+
+    if (!page)
+        return false;
+    while (ok && fgets(line, sizeof line, page)) {
+        if (line[0] == '#') {
+            is_required = strcmp(line, "### Required calls\n") == 0;
+            is_optional = strcmp(line, "### Optional calls\n") == 0;
+        } else if (line[0] == '|' && is_required) {
+            ok = read_cell(strchr(line + 1, '|') + 1, strstr(line, "TCP") ? for_tcp : for_store);
+        } else if (line[0] == '|' && is_optional) {
+            ok = read_cell(line + 1, optional);
+        }
+    }
+    return fclose(page) == 0 && ok && for_store->count && for_tcp->count && optional->count;
 }
 
 #if KVT_HAS_SECCOMP

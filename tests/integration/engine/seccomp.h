@@ -33,6 +33,10 @@ typedef struct kvt_calls {
 
 bool kvt_calls_have(const kvt_calls *calls, const char *name);
 
+/** Fills three sets of zeros from the tables of man/kv_security.md. Returns false if it cannot. The
+ *  working directory must be the top of the source tree. */
+bool kvt_seccomp_read_manual(kvt_calls *for_store, kvt_calls *for_tcp, kvt_calls *optional);
+
 /** Makes one call or flag fail with errnum, in this thread and in those that it starts. Returns
  *  false if the name is unknown, or if the kernel rejects the filter. */
 bool kvt_seccomp_deny(const char *name, int errnum);
