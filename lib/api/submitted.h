@@ -138,19 +138,34 @@ void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns);
 /** Returns when that has work, like kvi_api_step_runner_deadline(). */
 int64_t kvi_api_step_requests_deadline(kvi_api_store *s);
 
+/** The slow path of kvi_api_follow_begun(). */
+void kvi_api_step_finish_begun(kvi_api_store *s, enum kvi_api_access access);
+
+/** Keeps a blocking call from overtaking the requests that a step has begun: waits for them, or
+ *  runs them. Leaves their syncs to the executor, and their callbacks to kv_step(). For any store,
+ *  but not in a callback. */
+static inline void kvi_api_follow_begun(kvi_api_store *s, enum kvi_api_access access)
+{
+    if (KVI_UNLIKELY(s->stepped) && s->runner.begun[access] > s->runner.steps.ran)
+        kvi_api_step_finish_begun(s, access);
+}
+
 /** Returns the earlier of two such deadlines. */
 static inline int64_t kvi_api_earlier(int64_t a, int64_t b)
 {
     return (uint64_t)a < (uint64_t)b ? a : b;
 }
 
-/* step_runner.c: the runner of a stepped store. It never waits for a job. */
+/* step_runner.c: the runner of a stepped store. In a step, it never waits for a job. */
 
 void kvi_api_step_runner_init(kvi_api_store *s);
 /** Runs requests in order, until none can run or end_ns, a monotonic time, has passed. Runs at
  *  least one if possible. Has the executor sync the written requests that must be durable.
  *  memory_only: stops at a request that may need the disk, and returns true then. */
 bool kvi_api_step_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
+/** For a blocking call: runs the requests up to a ticket. If a write is stalled or throttled, waits
+ *  for it if `waits` is set, and otherwise returns. */
+void kvi_api_step_runner_run_up_to(kvi_api_store *s, uint64_t ticket, bool waits);
 /** Returns whether a worker must stop, because results pile up faster than their callbacks run. */
 static inline bool kvi_api_step_runner_is_ahead(const kvi_api_store *s)
 {

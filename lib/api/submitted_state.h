@@ -70,23 +70,34 @@ typedef struct kvi_api_step_runner {
     kvi_list unsynced;     /* kvi_api_submitted.link: written, waiting for the next sync */
     kvi_list syncing;      /* kvi_api_submitted.link: covered by the sync in progress */
     uint64_t result_bytes; /* read since there was last no callback to run */
+    _Atomic uint64_t ran;  /* all requests up to this ticket have run, except for their syncs */
     uint64_t sync_seq;
     kvi_os_job sync_job;
     kvi_api_deferred_wait sync;
 } kvi_api_step_runner;
+
+/** The kinds of blocking calls, by the submitted requests that they must not overtake. */
+enum kvi_api_access {
+    KVI_API_READS,  /* follows writes, unless these are stalled or throttled */
+    KVI_API_WRITES, /* follows all requests; so does a call that syncs or flushes */
+    KVI_API_ACCESSES
+};
 
 /** Runs the requests of an ordered store (runner.c). */
 typedef struct kvi_api_runner {
     kvi_list waiting; /* under calls.lock */
     bool started;     /* under calls.lock: the thread is running */
     kvi_os_thread thread;
-    kvi_os_notifier work; /* the thread sleeps on it */
-    _Atomic bool stop;
+    kvi_os_notifier work;      /* the thread sleeps on it */
+    _Atomic bool stop;         /* tells the thread, or the job, to end */
     kvi_api_step_runner steps; /* if the host steps the store: used instead of the thread */
     /* step_worker.c: */
     kvi_os_job job;
     kvi_api_deferred_wait job_end;
     bool at_worker; /* the host's thread has submitted the job, and has not seen its end */
+    /* For each kind of blocking call, the ticket of the last request that it must follow: */
+    uint64_t newest[KVI_API_ACCESSES]; /* of all that were submitted; under calls.lock */
+    uint64_t begun[KVI_API_ACCESSES];  /* of those that a step has begun; the host's thread */
 } kvi_api_runner;
 
 #endif

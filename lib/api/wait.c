@@ -65,8 +65,7 @@ static int settle_write(kvi_api_store *s, waiter *me, const kvi_lsm_write *w, in
     return r;
 }
 
-/** Waits for a throttling delay. Without workers, it runs background jobs in that time. */
-static void hold_back(kvi_api_store *s, kvi_lsm_delay *delay)
+void kvi_api_hold_back(kvi_api_store *s, kvi_lsm_delay *delay)
 {
     kvi_os_clock *clock = s->env.clock;
     uint64_t ns;
@@ -101,7 +100,7 @@ int kvi_api_write(kvi_api_store *s, kvi_lsm_write *w)
         r = settle_write(s, &me, w, kvi_lsm_write_ops(s->lsm, w));
         w->waiter = NULL;
         if (r == KV_OK && KVI_UNLIKELY(w->delay.until > 0))
-            hold_back(s, &w->delay);
+            kvi_api_hold_back(s, &w->delay);
         if (r == KVI_LEAD) /* this thread must lead the write queue */
             continue;
         if (KVI_LIKELY(r != KVI_AGAIN))

@@ -20,6 +20,9 @@
  *  write stalls. */
 int kvi_api_write(kvi_api_store *s, kvi_lsm_write *w) KVI_NODISCARD;
 
+/** Waits for a throttling delay. Without workers, it runs background jobs in that time. */
+void kvi_api_hold_back(kvi_api_store *s, kvi_lsm_delay *delay);
+
 /** Writes a->write without sleeping, for kv_step(). Returns KVI_PENDING if there is no space for
  *  the write yet: nothing was written, and a->space tells when to try again. Otherwise behaves like
  *  kvi_api_write(), except that the caller handles a->write.delay. It does wait for writers

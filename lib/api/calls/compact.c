@@ -4,6 +4,7 @@
  */
 #include "api/check.h"
 #include "api/range.h"
+#include "api/submitted.h"
 #include "api/wait.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
@@ -92,6 +93,7 @@ int kv_compact(kv *db, const kv_range *range, kv_compact_fn *progress, void *use
     if (err)
         return err;
     c.store = db->store;
+    kvi_api_follow_begun(c.store, KVI_API_WRITES);
     kvi_api_borrow(c.store, KVI_API_LIVE_CALLS);
     cancel = kvi_os_cancel_defer(); /* for the callback */
     err =

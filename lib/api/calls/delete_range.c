@@ -6,6 +6,7 @@
 #include "api/check.h"
 #include "api/latency.h"
 #include "api/result.h"
+#include "api/submitted.h"
 #include "api/txn/txn_op.h"
 #include "api/wait.h"
 #include "system/base/error.h"
@@ -49,6 +50,7 @@ static int run(kv *db, const kv_range *range, uint8_t durability)
     int err = kvi_api_bounds_init(&b, db, range);
 
     if (!err) {
+        kvi_api_follow_begun(s, KVI_API_WRITES);
         err = write_range(db, &b.physical, durability);
         kvi_api_bounds_deinit(&b, db);
     }

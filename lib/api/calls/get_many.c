@@ -17,6 +17,7 @@
 #include "api/latency.h"
 #include "api/layout.h"
 #include "api/result.h"
+#include "api/submitted.h"
 #include "api/txn/txn_op.h"
 #include "engine/lsm/view.h"
 #include "system/base/check.h"
@@ -325,8 +326,10 @@ static int get_today(kv *db, const kv_slice *keys, size_t count, const kv_op *op
     if (err) /* the results are unusable, so they are not cleared */
         return refuse(&m, NULL, codes, err);
     err = check(&m);
-    if (!err && count > 0)
+    if (!err && count > 0) {
+        kvi_api_follow_begun(db->store, KVI_API_READS);
         err = run(&m);
+    }
     if (err)
         return refuse(&m, results, codes, err);
     return m.failed ? kvi_error_set(m.failed, "%s", m.detail) : KV_OK;

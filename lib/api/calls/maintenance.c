@@ -3,6 +3,7 @@
  */
 #include "api/check.h"
 #include "api/latency.h"
+#include "api/submitted.h"
 #include "api/wait.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
@@ -20,6 +21,7 @@ int kv_sync(kv *db)
     if (!kvi_api_logged(db->store))
         return kvi_error_set(
             KV_ENOTSUP, "the store was opened without a log (KV_MEMORY): call kv_flush() instead");
+    kvi_api_follow_begun(db->store, KVI_API_WRITES);
     err = kvi_api_sync_earlier(db->store, kvi_lsm_last_seq(db->store->lsm));
     /* A failed write may be lost although all readable data is on disk. */
     return err ? err : kvi_lsm_check_broken(db->store->lsm);
@@ -32,7 +34,10 @@ int kv_flush(kv *db)
     kvi_os_cancel_point();
     if (!err)
         err = kvi_api_check_writable(db->store);
-    return err ? err : kvi_api_flush(db->store);
+    if (err)
+        return err;
+    kvi_api_follow_begun(db->store, KVI_API_WRITES);
+    return kvi_api_flush(db->store);
 }
 
 int kv_checkpoint(kv *db, const char *dir)
@@ -46,6 +51,7 @@ int kv_checkpoint(kv *db, const char *dir)
         return err;
     if (!*dir)
         return kvi_error_set(KV_EINVAL, "dir is empty");
+    kvi_api_follow_begun(db->store, KVI_API_WRITES);
     err = kvi_lsm_checkpoint_check(db->store->lsm);
     if (!err && !db->store->read_only)
         err = kvi_api_flush(db->store);

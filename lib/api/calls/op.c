@@ -7,6 +7,7 @@
 #include "api/latency.h"
 #include "api/layout.h"
 #include "api/result.h"
+#include "api/submitted.h"
 #include "api/txn/txn_op.h"
 #include "api/txn_state.h"
 #include "api/wait.h"
@@ -42,6 +43,13 @@ static bool is_buffered(const kvi_api_key_op *ask)
            ask->op->size == sizeof *ask->op && ask->op->txn && ask->op->condition == KV_ALWAYS;
 }
 
+/** In a transaction, only the commit writes to the store. */
+static enum kvi_api_access access_of(const kvi_api_key_op *ask)
+{
+    return ask->call == KV_REQUEST_GET || (ask->op && ask->op->txn) ? KVI_API_READS
+                                                                    : KVI_API_WRITES;
+}
+
 static int run(kv *db, const kvi_api_key_op *ask, kv_result *result)
 {
     enum kvi_api_latency_kind what = kvi_api_latency_kind_of(ask->call);
@@ -55,6 +63,8 @@ static int run(kv *db, const kvi_api_key_op *ask, kv_result *result)
     err = kvi_api_check_may_block(db);
     if (!err || (err == KV_EDEADLK && is_buffered(ask)))
         err = kvi_api_check_key_op(db, ask);
+    if (!err && KVI_UNLIKELY(db->store->stepped) && !is_buffered(ask))
+        kvi_api_follow_begun(db->store, access_of(ask));
     if (!err && ask->op && KVI_UNLIKELY(ask->op->txn != NULL)) {
         err = kvi_api_object_check_idle(&ask->op->txn->object);
         if (!err)

@@ -2,7 +2,7 @@
  * The operations of a standalone store; see layout.h for the contract.
  */
 #include "api/calls/space.h"
-#include "api/object.h"
+#include "api/ordered/execute.h"
 #include "api/ordered/ordered_watch.h"
 #include "api/result.h"
 #include "api/space_use.h"
@@ -48,6 +48,9 @@ static void ordered_call_deinit(kvi_api_submitted *call)
 static bool ordered_enqueue(kvi_api_store *s, kvi_api_submitted *call)
 {
     kvi_list_push_back(&s->runner.waiting, &call->link);
+    s->runner.newest[KVI_API_WRITES] = call->ticket;
+    if (kvi_api_is_write(call))
+        s->runner.newest[KVI_API_READS] = call->ticket;
     return true;
 }
 

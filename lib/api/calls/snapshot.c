@@ -3,6 +3,7 @@
  * iterator that reads it.
  */
 #include "api/check.h"
+#include "api/submitted.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
@@ -19,6 +20,7 @@ int kv_snapshot(kv *db, kv_snap **out)
         err = kvi_error_set(KV_ENOTSUP, "a cluster node has no snapshots");
     if (err)
         return err;
+    kvi_api_follow_begun(db->store, KVI_API_READS);
     snap = kvi_mem_zalloc(db->store->env.mem, 1, sizeof *snap);
     if (!snap)
         return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a snapshot", sizeof *snap);

@@ -6,6 +6,7 @@
 #include "api/check.h"
 #include "api/layout.h"
 #include "api/result.h"
+#include "api/submitted.h"
 #include "system/os/cancel.h"
 
 static int check_options(const kv_watch_options *o)
@@ -105,8 +106,10 @@ static int next_today(kv_watch *w, uint32_t wait_ms, kv_result *result, bool too
                                        "has no field for the event of a watch");
     if (!err)
         err = kvi_api_result_prepare(result, w->space.store);
-    if (!err)
+    if (!err) {
+        kvi_api_follow_begun(w->space.store, KVI_API_READS);
         err = read_event(w, wait_ms * KVI_MS_NS, result);
+    }
     if (err)
         kvi_api_result_clear(result);
     return err;

@@ -19,6 +19,7 @@
 #include "api/layout.h"
 #include "api/policy.h"
 #include "api/result.h"
+#include "api/submitted.h"
 #include "api/wait.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
@@ -413,6 +414,7 @@ int kv_load(kv *db, kv_read_fn *read, void *user, kv_dump_report *given)
     if (err)
         return err;
     s = db->store;
+    kvi_api_follow_begun(s, KVI_API_WRITES);
     l.db = &s->root; /* the callback may close a keyspace handle */
     kvi_dump_stream_init(&l.in, s->env.mem, &s->budget, user);
     l.in.read = read;

@@ -2,7 +2,7 @@
  * Runs the submitted requests of a stepped, ordered store; see submitted.h for the
  * contract.
  *
- * 1. Nothing here sleeps. If the engine has no space for a write, the request stays first in the
+ * 1. A step never sleeps. If the engine has no space for a write, the request stays first in the
  *    queue and is tried again when the engine signals that there is space. Throttled writers
  *    continue in a later step.
  * 2. Requests start strictly in the order in which they were submitted.
@@ -149,15 +149,20 @@ static void run_with_disk(kvi_api_store *s, uint64_t end_ns)
     kvi_api_submitted *call = take_next(s);
     uint64_t now = call ? kvi_os_mono_ns(s->env.clock) : 0;
 
-    while (call && run_one(s, call)) {
-        uint64_t begin = now;
+    while (call) {
+        uint64_t begin = now, ticket = call->ticket; /* a call that has ended may be freed */
 
+        if (!run_one(s, call))
+            return;
+        atomic_store_explicit(&s->runner.steps.ran, ticket, memory_order_release);
         now = kvi_os_mono_ns(s->env.clock);
         if (now - begin > KVI_API_SLOW_NS) {
             read_ahead_in_queue(s);
             now = kvi_os_mono_ns(s->env.clock);
         }
-        call = now < end_ns && !kvi_api_step_runner_is_ahead(s) ? take_next(s) : NULL;
+        if (now >= end_ns || kvi_api_step_runner_is_ahead(s) || s->runner.stop)
+            return;
+        call = take_next(s);
     }
 }
 
@@ -185,6 +190,35 @@ bool kvi_api_step_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns
         run_with_disk(s, end_ns);
     kvi_api_step_runner_end_synced(s);
     return needs_disk;
+}
+
+static bool has_waiting_up_to(kvi_api_store *s, uint64_t ticket)
+{
+    bool has;
+
+    kvi_os_mutex_lock(&s->calls.lock);
+    has = !kvi_list_empty(&s->runner.waiting) &&
+          KVI_LIST_FIRST(&s->runner.waiting, kvi_api_submitted, link)->ticket <= ticket;
+    kvi_os_mutex_unlock(&s->calls.lock);
+    return has;
+}
+
+void kvi_api_step_runner_run_up_to(kvi_api_store *s, uint64_t ticket, bool waits)
+{
+    kvi_api_step_runner *t = &s->runner.steps;
+
+    while (has_waiting_up_to(s, ticket)) {
+        if (kvi_api_step_runner_deadline(s) != 0) {
+            if (!waits)
+                return;
+            (void)kvi_api_deferred_wait_join(&t->attempt.space); /* write_one() has the result */
+            if (t->resume_ns > 0)
+                kvi_api_hold_back(s, &t->delay);
+            t->resume_ns = 0;
+        }
+        (void)kvi_api_step_runner_run(s, false, 0);
+    }
+    t->ran = kvi_max_u64(t->ran, ticket); /* the last ones may have been canceled */
 }
 
 /* --- syncing ------------------------------------------------------------------------------ */

@@ -7,8 +7,11 @@
  * 2. Either the host's thread or that job owns the runner (step_runner.c), so requests keep their
  *    order. The job goes on until nothing is ready, however seldom the host steps.
  * 3. The job never waits for another job, because there may be only one worker.
+ * 4. A step that leaves requests to the job, or behind a stalled or throttled write, has begun all
+ *    that were submitted by then. The host cannot tell them from those that have run, so its next
+ *    blocking call takes the runner back and runs them first.
  *
- * On the thread that calls kv_step() or kv_close(), except for the job.
+ * On the host's thread, except for the job.
  */
 #include "api/ordered/ordered_watch.h"
 #include "api/wait.h"
@@ -38,7 +41,7 @@ static void worker_run(void *user)
     kvi_api_runner *r = &s->runner;
 
     run_all_kinds(s, kvi_os_mono_ns(s->env.clock) + WORKER_SLICE_NS);
-    if (runner_deadline(s) != 0 || kvi_api_step_runner_is_ahead(s)) {
+    if (runner_deadline(s) != 0 || kvi_api_step_runner_is_ahead(s) || r->stop) {
         kvi_api_deferred_wait_end(&r->job_end, KV_OK);
         return;
     }
@@ -68,11 +71,32 @@ static bool is_at_worker(kvi_api_runner *r)
 
 void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns)
 {
+    kvi_api_runner *r = &s->runner;
+
     if (!s->offloads)
         run_all_kinds(s, end_ns);
-    else if (!is_at_worker(&s->runner) &&
+    else if (!is_at_worker(r) &&
              (kvi_api_step_runner_run(s, true, end_ns) || watches_deadline(s) == 0))
         hand_over(s);
+    if (r->at_worker || r->steps.ticket != 0 || r->steps.resume_ns > 0) { /* (4) */
+        kvi_os_mutex_lock(&s->calls.lock);
+        memcpy(r->begun, r->newest, sizeof r->begun);
+        kvi_os_mutex_unlock(&s->calls.lock);
+    }
+}
+
+void kvi_api_step_finish_begun(kvi_api_store *s, enum kvi_api_access access)
+{
+    kvi_api_runner *r = &s->runner;
+
+    if (r->at_worker) {
+        r->stop = true;
+        (void)kvi_api_deferred_wait_join(&r->job_end);
+        r->stop = r->at_worker = false;
+    }
+    kvi_api_step_runner_run_up_to(s, r->begun[access], access == KVI_API_WRITES);
+    if (kvi_api_has_callbacks(s) || runner_deadline(s) == 0)
+        kvi_api_wake_host(s);
 }
 
 int64_t kvi_api_step_requests_deadline(kvi_api_store *s)

@@ -177,6 +177,7 @@ static int commit_today(kv_txn *txn, const kv_op *op, kv_result *result)
         err = kvi_api_object_check_idle(&txn->object);
     if (err)
         return err;
+    kvi_api_follow_begun(txn->object.store, KVI_API_WRITES);
     durability = kvi_api_durability(txn->object.store, op);
     err = commit(txn, durability);
     if (!err && result)

@@ -1,6 +1,7 @@
 /*
  * The asynchronous requests of a twin. An ordered store runs them in the order of their submission,
- * so the array takes them in that order when all have ended.
+ * so the array takes them in that order when all have ended. A blocking write after a step has its
+ * place in that order, too.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -70,6 +71,32 @@ static bool submit_one(kvt_twin *m, submitted *s, uint64_t write, bool small)
     return r == KV_EBUSY || kvt_twin_expect(m, "kv_submit", r, KV_OK);
 }
 
+/** Steps once, and then makes a blocking write to the key of an earlier request. The write becomes
+ *  number `write` of the array, and s describes it like a request that has ended. */
+static bool write_after_step(kvt_twin *m, submitted *s, const submitted *earlier, uint64_t write)
+{
+    uint32_t len = (uint32_t)kvt_twin_draw(m, KVT_SMALL_LEN);
+    kv *db = m->spaces[earlier->space];
+    kv_request *q = &s->request;
+    kv_op op = KV_OP_INIT;
+
+    if (!EXPECT(m, KV_OK, kv_step, m->m.db, 0))
+        return false;
+    *s = (submitted){.space = earlier->space, .key = earlier->key, .ticket = UINT64_MAX, .ends = 1};
+    q->key = m->h.keys[s->key];
+    q->call = kvt_twin_one_in(m, 3) ? KV_REQUEST_DELETE : KV_REQUEST_PUT;
+    if (q->call == KV_REQUEST_PUT) {
+        op.ttl_ms = KV_TTL_NONE;
+        q->value = kvi_slice_of(
+            kvt_twin_value(m, write, kvt_history_slot(&m->h, s->space, s->key), len), len);
+        s->err = CALL(m, kv_put)(db, q->key.data, q->key.len, q->value.data, len, &op, NULL);
+    } else {
+        s->err = CALL(m, kv_delete)(db, q->key.data, q->key.len, NULL, NULL);
+    }
+    s->full = kvt_twin_is_full(m, s->err);
+    return true;
+}
+
 static bool cancel_one(kvt_twin *m, submitted *s)
 {
     int r;
@@ -137,7 +164,10 @@ bool kvt_twin_submit(kvt_twin *m, uint64_t n)
     all = calloc(n + 1, sizeof *all);
     KVI_ASSERT(all);
     for (uint64_t i = 0; good && i < n; i++) {
-        good = submit_one(m, &all[i], m->h.writes + 1 + i, n > 16);
+        if (i > 0 && kvt_twin_one_in(m, n))
+            good = write_after_step(m, &all[i], &all[kvt_twin_draw(m, i)], m->h.writes + 1 + i);
+        else
+            good = submit_one(m, &all[i], m->h.writes + 1 + i, n > 16);
         if (good && i == 0 && all[i].ticket == 0)
             good = kvt_twin_fail(m, "an idle store refuses a request: %s", kv_error_detail());
         if (good && kvt_twin_one_in(m, 16))

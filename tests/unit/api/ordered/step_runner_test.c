@@ -241,6 +241,45 @@ Test(api_steps, a_write_without_space_waits_for_the_workers)
     end();
 }
 
+Test(api_steps, only_a_blocking_write_waits_for_a_write_without_space)
+{
+    unsigned last;
+
+    begin(true, &kvt_small_sizes);
+    last = fill(NULL) - 1;
+    cr_assert_eq(kv_get(t.db, &last, sizeof last, NULL, NULL), KV_ENOTFOUND);
+    t.env.clock.base.sleep_ns = pass_time;
+    OK(kv_delete(t.db, &last, sizeof last, NULL, NULL));
+    cr_assert(ended == last && readable(kv_pollfd(t.db)));
+    (void)step_all();
+    cr_assert(ended == last + 1 && failed == 0);
+    cr_assert_eq(kv_get(t.db, &last, sizeof last, NULL, NULL), KV_ENOTFOUND);
+    end();
+}
+
+Test(api_steps, blocking_write_waits_for_throttled_writes)
+{
+    const unsigned last = 39;
+    kvi_lsm *l;
+
+    begin(true, NULL);
+    l = t.db->store->lsm;
+    kvi_lsm_segment_run(l);
+    atomic_store(&l->level0_count, l->shape.level0_stall - 1);
+    kvi_lsm_throttle_compacted(l, 500 * KVI_MS_NS, 1000 * 1000, 0, 0);
+    for (unsigned i = 0; i <= last; i++)
+        OK(submit_put(i, 1000, 0, NULL));
+    OK(kv_step(t.db, BUDGET));
+    cr_assert(ended < last && kv_next_deadline(t.db) > 0);
+    t.env.clock.base.sleep_ns = pass_time;
+    OK(kv_delete(t.db, &last, sizeof last, NULL, NULL));
+    (void)step_all();
+    cr_assert(ended == last + 1 && failed == 0);
+    cr_assert_eq(kv_get(t.db, &last, sizeof last, NULL, NULL), KV_ENOTFOUND);
+    atomic_store(&l->level0_count, 0);
+    end();
+}
+
 Test(api_steps, a_write_without_space_can_be_canceled)
 {
     uint64_t last;

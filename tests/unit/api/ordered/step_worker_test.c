@@ -340,3 +340,100 @@ Test(api_step_worker, results_do_not_pile_up_while_the_host_is_away)
         step_and_work(NULL);
     finish();
 }
+
+/* --- blocking calls --------------------------------------------------------------------------- */
+
+/** Returns the length of the value of item 1 of player 5; -1: it has none. */
+static int stored_len(const kv_op *op)
+{
+    const kv_slice k = key_of(5, 1);
+    kv_result r = KV_RESULT_INIT;
+    int len = kv_get(t.db, k.data, k.len, op, &r) == KV_OK ? (int)r.values[0].len : -1;
+
+    kv_result_free(&r);
+    return len;
+}
+
+static void hand_put_to_worker(void)
+{
+    cool_down();
+    OK(ask(KV_REQUEST_DELETE, 5, 1, NULL)); /* the log is ready */
+    submit_for(KV_REQUEST_PUT, 5, 1);
+    OK(kv_step(t.db, 0));
+    cr_assert_eq(ended, 0);
+}
+
+static void await_put(void)
+{
+    cr_assert(ended == 0 && kv_next_deadline(t.db) == 0);
+    allowed = disk_uses();
+    step_and_work(NULL);
+    cr_assert_eq(ended, 1);
+}
+
+Test(api_step_worker, blocking_reads_see_the_write_that_a_step_has_begun)
+{
+    fill(KV_ORDERED, KV_AP, 2);
+    for (unsigned call = 0; call < 3; call++) {
+        kv_op op = KV_OP_INIT;
+        int code = KV_OK;
+
+        hand_put_to_worker();
+        if (call == 0) {
+            cr_assert_eq(stored_len(NULL), ITEM_LEN);
+        } else if (call == 1) {
+            OK(kv_get_many(t.db, (kv_slice[]){key_of(5, 1)}, 1, NULL, NULL, &code));
+            OK(code);
+        } else {
+            OK(kv_snapshot(t.db, &op.snapshot));
+            cr_assert_eq(stored_len(&op), ITEM_LEN);
+            kv_snapshot_free(op.snapshot);
+        }
+        await_put();
+    }
+    finish();
+}
+
+Test(api_step_worker, blocking_writes_replace_the_write_that_a_step_has_begun)
+{
+    fill(KV_ORDERED, KV_AP, 2);
+    for (unsigned call = 0; call < 4; call++) {
+        kv_op op = KV_OP_INIT;
+        kv_batch *b;
+        kv_slice k;
+
+        hand_put_to_worker();
+        k = key_of(5, 1);
+        if (call == 0) {
+            OK(kv_delete(t.db, k.data, k.len, NULL, NULL));
+        } else if (call == 1) {
+            OK(kv_delete_range(t.db, &(kv_range){.size = sizeof(kv_range), .prefix = k}, NULL,
+                               NULL));
+        } else if (call == 2) {
+            OK(kv_batch_new(t.db, &b));
+            OK(kv_batch_delete(b, k.data, k.len));
+            OK(kv_batch_commit(b, NULL, NULL));
+            kv_batch_free(b);
+        } else {
+            OK(kv_txn_new(t.db, &op.txn));
+            OK(kv_delete(t.db, k.data, k.len, &op, NULL));
+            OK(kv_txn_commit(op.txn, NULL, NULL));
+            kv_txn_free(op.txn);
+        }
+        await_put();
+        cr_assert_eq(stored_len(NULL), -1, "call %u", call);
+    }
+    finish();
+}
+
+Test(api_step_worker, blocking_read_does_not_wait_for_submitted_reads)
+{
+    fill(KV_ORDERED, KV_AP, 2);
+    cool_down();
+    OK(ask(KV_REQUEST_PUT, 5, 1, NULL));
+    submit_for(KV_REQUEST_GET, 1, 1);
+    OK(kv_step(t.db, 0));
+    cr_assert_eq(stored_len(NULL), ITEM_LEN);
+    cr_assert_eq(disk_uses(), allowed);
+    finish();
+}
