@@ -27,6 +27,7 @@ typedef struct kvi_api_watches {
     size_t served;            /* of these requests */
     size_t served_bytes;      /* of the values that served requests hold */
     kvi_list ready, retrying; /* kvi_api_submitted.link */
+    kvi_list cold;            /* the same: ready, but left to a worker */
     kvi_heap expiries;        /* by the wall clock; has a place for each watch */
     /* Of watch_snapshot.h, under calls.lock: */
     kvi_list paused, overdue; /* since the last run of `revoke`, and since before it */

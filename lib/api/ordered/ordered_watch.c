@@ -12,7 +12,7 @@ static int read_until_idle(kvi_api_ordered_watch *ow, kv_result *result)
     bool began_earlier = kvi_watch_rounds_step(&ow->rounds) != KVI_WATCH_IDLE;
 
     for (;;) {
-        int err = kvi_api_watch_read(ow, result);
+        int err = kvi_api_watch_read(ow, false, result);
 
         if (err == KV_ENOTFOUND && began_earlier)
             began_earlier = false;
@@ -152,6 +152,7 @@ void kvi_api_ordered_watches_init(kvi_api_store *s)
 
     kvi_list_init(&ws->ready);
     kvi_list_init(&ws->retrying);
+    kvi_list_init(&ws->cold);
     kvi_heap_init(&ws->expiries, s->env.mem);
     kvi_api_feeds_init(s);
     kvi_api_watch_snapshots_init(s);

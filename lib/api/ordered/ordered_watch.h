@@ -17,6 +17,9 @@
  *    watches.retrying instead.
  * 4. A request is *served* from when the runner takes it until it is parked again or delivered. The
  *    number of these is limited, and so are the bytes of the values that they hold.
+ * 5. In a stepped store with workers, the host's thread serves watches.ready from memory, even
+ *    while a worker runs other requests. It moves a request that may need the disk to watches.cold,
+ *    which only the worker serves.
  */
 #ifndef KVI_API_ORDERED_WATCH_H
 #define KVI_API_ORDERED_WATCH_H
@@ -59,8 +62,10 @@ void kvi_api_ordered_watches_close(kvi_api_store *s);
 
 /** Does a limited amount of work. KV_OK: result, which was cleared, has an event. KVI_AGAIN: call
  *  again. KV_ENOTFOUND: no round is running. Any other code is an error for the host. A result
- *  without memory is that of a submitted request. */
-int kvi_api_watch_read(kvi_api_ordered_watch *ow, kv_result *result) KVI_NODISCARD;
+ *  without memory is that of a submitted request. memory_only: returns KVI_PENDING instead of
+ *  waiting for the disk. */
+int kvi_api_watch_read(kvi_api_ordered_watch *ow, bool memory_only, kv_result *result)
+    KVI_NODISCARD;
 
 /** Frees the keys and the snapshot of a watch. */
 void kvi_api_watch_stop_reading(kvi_api_ordered_watch *ow);
@@ -93,11 +98,12 @@ static inline bool kvi_api_watch_runner_is_used(const kvi_api_store *s)
 }
 
 /** Serves a limited number of the requests that are ready; only the first one after end_ns, a
- *  monotonic time, or KVI_API_NO_DEADLINE. Returns whether there was any. */
-bool kvi_api_watch_runner_run(kvi_api_store *s, uint64_t end_ns);
+ *  monotonic time, or KVI_API_NO_DEADLINE. Returns whether there was any. memory_only: the
+ *  caller is the host's thread of (5). */
+bool kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
 
 /** Returns the nanoseconds until kvi_api_watch_runner_run() has work; 0: it has some now; -1: not
  *  before the runner is woken. */
-int64_t kvi_api_watch_runner_deadline(kvi_api_store *s);
+int64_t kvi_api_watch_runner_deadline(kvi_api_store *s, bool memory_only);
 
 #endif

@@ -76,7 +76,7 @@ static void deliver_here(kvi_api_store *s)
 
 static uint64_t sleep_ns(kvi_api_store *s)
 {
-    int64_t ns = kvi_api_watch_runner_is_used(s) ? kvi_api_watch_runner_deadline(s) : -1;
+    int64_t ns = kvi_api_watch_runner_is_used(s) ? kvi_api_watch_runner_deadline(s, false) : -1;
 
     return ns < 0 ? KVI_OS_NOTIFIER_FOREVER : (uint64_t)ns;
 }
@@ -87,7 +87,7 @@ static bool work(kvi_api_store *s)
     bool ran = iterate(s);
 
     if (kvi_api_watch_runner_is_used(s))
-        ran |= kvi_api_watch_runner_run(s, KVI_API_NO_DEADLINE);
+        ran |= kvi_api_watch_runner_run(s, false, KVI_API_NO_DEADLINE);
     return ran;
 }
 

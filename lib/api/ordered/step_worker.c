@@ -2,8 +2,9 @@
  * Decides which thread runs the requests and watches of a stepped, ordered store. Without workers
  * the host's thread does. With workers, it must not wait for the disk:
  *
- * 1. Like a node (cluster/storage/storage.h), kv_step() tries a get in memory, and leaves the rest
- *    to an urgent job. That includes writes, because an append to the log blocks on a busy disk.
+ * 1. Like a node (cluster/storage/storage.h), kv_step() tries a get in memory, and also the event
+ *    of a watch. It leaves the rest to an urgent job. That includes writes, because an append to
+ *    the log blocks on a busy disk.
  * 2. Either the host's thread or that job owns the runner (step_runner.c), so requests keep their
  *    order. The job goes on until nothing is ready, however seldom the host steps.
  * 3. The job never waits for another job, because there may be only one worker.
@@ -18,21 +19,26 @@
 
 #define WORKER_SLICE_NS (10 * KVI_MS_NS) /* then syncs and flushes get the worker */
 
+static void run_watches(kvi_api_store *s, bool memory_only, uint64_t end_ns)
+{
+    if (kvi_api_watch_runner_is_used(s))
+        (void)kvi_api_watch_runner_run(s, memory_only, end_ns);
+}
+
 static void run_all_kinds(kvi_api_store *s, uint64_t end_ns)
 {
     (void)kvi_api_step_runner_run(s, false, end_ns);
-    if (kvi_api_watch_runner_is_used(s))
-        (void)kvi_api_watch_runner_run(s, end_ns);
+    run_watches(s, false, end_ns);
 }
 
-static int64_t watches_deadline(kvi_api_store *s)
+static int64_t watches_deadline(kvi_api_store *s, bool memory_only)
 {
-    return kvi_api_watch_runner_is_used(s) ? kvi_api_watch_runner_deadline(s) : -1;
+    return kvi_api_watch_runner_is_used(s) ? kvi_api_watch_runner_deadline(s, memory_only) : -1;
 }
 
 static int64_t runner_deadline(kvi_api_store *s)
 {
-    return kvi_api_earlier(kvi_api_step_runner_deadline(s), watches_deadline(s));
+    return kvi_api_earlier(kvi_api_step_runner_deadline(s), watches_deadline(s, false));
 }
 
 static void worker_run(void *user)
@@ -73,11 +79,14 @@ void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns)
 {
     kvi_api_runner *r = &s->runner;
 
-    if (!s->offloads)
+    if (s->offloads) {
+        run_watches(s, true, end_ns);
+        if (!is_at_worker(r) &&
+            (kvi_api_step_runner_run(s, true, end_ns) || watches_deadline(s, false) == 0))
+            hand_over(s);
+    } else {
         run_all_kinds(s, end_ns);
-    else if (!is_at_worker(r) &&
-             (kvi_api_step_runner_run(s, true, end_ns) || watches_deadline(s) == 0))
-        hand_over(s);
+    }
     if (r->at_worker || r->steps.ticket != 0 || r->steps.resume_ns > 0) { /* (4) */
         kvi_os_mutex_lock(&s->calls.lock);
         memcpy(r->begun, r->newest, sizeof r->begun);
@@ -95,11 +104,13 @@ void kvi_api_step_finish_begun(kvi_api_store *s, enum kvi_api_access access)
         r->stop = r->at_worker = false;
     }
     kvi_api_step_runner_run_up_to(s, r->begun[access], access == KVI_API_WRITES);
-    if (kvi_api_has_callbacks(s) || runner_deadline(s) == 0)
+    if (kvi_api_has_callbacks(s) || kvi_api_step_requests_deadline(s) == 0)
         kvi_api_wake_host(s);
 }
 
 int64_t kvi_api_step_requests_deadline(kvi_api_store *s)
 {
-    return is_at_worker(&s->runner) ? -1 : runner_deadline(s);
+    int64_t due = is_at_worker(&s->runner) ? -1 : runner_deadline(s);
+
+    return s->offloads ? kvi_api_earlier(due, watches_deadline(s, true)) : due;
 }

@@ -189,9 +189,10 @@ static int prepare_result(const kvi_api_store *s, kv_result *result)
 
 /** Checks a key that the snapshot lacks. KVI_STALE: it may have had a value all the time, of which
  *  the engine has removed an expired version. */
-static int check_absence(kvi_api_ordered_watch *ow, kvi_slice key, kv_result *result)
+static int check_absence(kvi_api_ordered_watch *ow, kvi_slice key, bool memory_only,
+                         kv_result *result)
 {
-    const kvi_lsm_get latest = {key, KVI_LSM_SEQ_LATEST, ow->round_ms, false};
+    const kvi_lsm_get latest = {key, KVI_LSM_SEQ_LATEST, ow->round_ms, memory_only};
     kvi_lsm_value v;
     int err;
 
@@ -206,9 +207,9 @@ static int check_absence(kvi_api_ordered_watch *ow, kvi_slice key, kv_result *re
 }
 
 /** Fills result with the key and with what a get of it finds in the snapshot. */
-static int get_into(kvi_api_ordered_watch *ow, kvi_slice key, kv_result *result)
+static int get_into(kvi_api_ordered_watch *ow, kvi_slice key, bool memory_only, kv_result *result)
 {
-    const kvi_lsm_get get = {key, ow->snapshot->view.seq, ow->round_ms, false};
+    const kvi_lsm_get get = {key, ow->snapshot->view.seq, ow->round_ms, memory_only};
     kvi_slice user_key = user_key_of(ow, key);
     kvi_api_version version = {0, 0};
     kvi_lsm_value v;
@@ -222,7 +223,7 @@ static int get_into(kvi_api_ordered_watch *ow, kvi_slice key, kv_result *result)
         version = kvi_api_version_of(v.seq, v.data, v.expires_ms);
         kvi_api_result_set_value(result, store_of(ow), &v);
     } else if (err == KV_ENOTFOUND) {
-        err = check_absence(ow, key, result);
+        err = check_absence(ow, key, memory_only, result);
     }
     if (err)
         return err;
@@ -232,13 +233,16 @@ static int get_into(kvi_api_ordered_watch *ow, kvi_slice key, kv_result *result)
 }
 
 /** Reads the next key of the round. *skipped: the error is that of this key alone. */
-static int read_next_key(kvi_api_ordered_watch *ow, kv_result *result, bool *skipped)
+static int read_next_key(kvi_api_ordered_watch *ow, bool memory_only, kv_result *result,
+                         bool *skipped)
 {
     kvi_slice key;
     int err;
 
     (void)kvi_watch_rounds_peek(&ow->rounds, &key, 1);
-    err = get_into(ow, key, result);
+    err = get_into(ow, key, memory_only, result);
+    if (err == KVI_AGAIN) /* the key is not in memory */
+        return KVI_PENDING;
     if (err == KVI_STALE) {
         kvi_watch_rounds_put_back(&ow->rounds);
         return KVI_AGAIN;
@@ -258,7 +262,7 @@ static int read_next_key(kvi_api_ordered_watch *ow, kv_result *result, bool *ski
 
 /* --- one call ----------------------------------------------------------------------------- */
 
-static int take_step(kvi_api_ordered_watch *ow, kv_result *result, bool *skipped)
+static int take_step(kvi_api_ordered_watch *ow, bool memory_only, kv_result *result, bool *skipped)
 {
     int err = kvi_watch_rounds_step(&ow->rounds) == KVI_WATCH_IDLE ? begin_round(ow) : KV_OK;
 
@@ -270,9 +274,9 @@ static int take_step(kvi_api_ordered_watch *ow, kv_result *result, bool *skipped
         result->event = KV_EVENT_MISSED;
         return KV_OK;
     case KVI_WATCH_READ:
-        return read_next_key(ow, result, skipped);
+        return read_next_key(ow, memory_only, result, skipped);
     case KVI_WATCH_LIST:
-        return list_page(ow);
+        return memory_only ? KVI_PENDING : list_page(ow); /* any iterator may read the disk */
     case KVI_WATCH_IDLE:
     case KVI_WATCH_END:
         break;
@@ -297,7 +301,7 @@ static int end_watch(kvi_api_ordered_watch *ow, int err)
     return err;
 }
 
-int kvi_api_watch_read(kvi_api_ordered_watch *ow, kv_result *result)
+int kvi_api_watch_read(kvi_api_ordered_watch *ow, bool memory_only, kv_result *result)
 {
     bool skipped = false;
     int err;
@@ -308,7 +312,7 @@ int kvi_api_watch_read(kvi_api_ordered_watch *ow, kv_result *result)
     if (kvi_api_feed_is_dropped(&ow->follower))
         return end_watch(ow, kvi_error_set(KV_ENOENT, "the keyspace of the watch was dropped"));
     resume_snapshot(ow);
-    err = take_step(ow, result, &skipped);
+    err = take_step(ow, memory_only, result, &skipped);
     if (err)
         kvi_api_result_clear(result);
     if (err == KV_ETOOBIG)

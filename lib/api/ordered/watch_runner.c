@@ -105,32 +105,38 @@ static void fire_timers(kvi_api_store *s)
         make_ready(ws, call_of(ws->retrying.next));
 }
 
-static bool can_serve(const kvi_api_store *s)
+/** Returns the list from which a thread serves requests. */
+static kvi_list *queue_of(kvi_api_store *s, bool memory_only)
 {
-    return !kvi_list_empty(&s->watches.ready) && may_serve_more(s);
+    return s->offloads && !memory_only ? &s->watches.cold : &s->watches.ready;
 }
 
-int64_t kvi_api_watch_runner_deadline(kvi_api_store *s)
+static bool can_serve(const kvi_api_store *s, const kvi_list *queue)
+{
+    return !kvi_list_empty(queue) && may_serve_more(s);
+}
+
+int64_t kvi_api_watch_runner_deadline(kvi_api_store *s, bool memory_only)
 {
     uint64_t ns;
 
     kvi_os_mutex_lock(&s->calls.lock);
-    ns = can_serve(s) ? 0 : kvi_min_u64(until_expiry(s), until_retry(s));
+    ns = can_serve(s, queue_of(s, memory_only)) ? 0 : kvi_min_u64(until_expiry(s), until_retry(s));
     kvi_os_mutex_unlock(&s->calls.lock);
     return ns == UINT64_MAX ? -1 : (int64_t)ns;
 }
 
 /* --- serving ------------------------------------------------------------------------------ */
 
-static kvi_api_submitted *take_ready(kvi_api_store *s)
+static kvi_api_submitted *take_ready(kvi_api_store *s, kvi_list *queue)
 {
     kvi_api_watches *ws = &s->watches;
     kvi_api_submitted *call = NULL;
 
     kvi_os_mutex_lock(&s->calls.lock);
     fire_timers(s);
-    if (can_serve(s)) {
-        call = call_of(ws->ready.next);
+    if (can_serve(s, queue)) {
+        call = call_of(queue->next);
         kvi_list_remove(&call->link);
         kvi_heap_remove(&ws->expiries, &side_of(call)->expiry);
         side_of(call)->served = true;
@@ -159,8 +165,9 @@ static void park(kvi_api_watches *ws, kvi_api_submitted *call)
     }
 }
 
-/** Gives back a request that has no event. Returns false if it was canceled meanwhile. */
-static bool give_back(kvi_api_store *s, kvi_api_submitted *call, bool has_work)
+/** Gives back a request that has no event: to a queue, or parks it if that is NULL. Returns false
+ *  if it was canceled meanwhile. */
+static bool give_back(kvi_api_store *s, kvi_api_submitted *call, kvi_list *queue)
 {
     kvi_api_ordered_watch *ow = side_of(call);
     bool canceled;
@@ -171,8 +178,8 @@ static bool give_back(kvi_api_store *s, kvi_api_submitted *call, bool has_work)
     if (!canceled) {
         ow->served = false;
         s->watches.served--;
-        if (has_work)
-            kvi_list_push_back(&s->watches.ready, &call->link);
+        if (queue)
+            kvi_list_push_back(queue, &call->link);
         else
             park(&s->watches, call);
     }
@@ -180,12 +187,14 @@ static bool give_back(kvi_api_store *s, kvi_api_submitted *call, bool has_work)
     return !canceled;
 }
 
-static void serve(kvi_api_store *s, kvi_api_submitted *call)
+static void serve(kvi_api_store *s, kvi_api_submitted *call, bool memory_only)
 {
-    int err = kvi_api_watch_read(side_of(call), &call->ordered.result);
+    int err = kvi_api_watch_read(side_of(call), memory_only, &call->ordered.result);
 
-    if (err == KVI_AGAIN || err == KV_ENOTFOUND) {
-        if (give_back(s, call, err == KVI_AGAIN))
+    if (err == KVI_AGAIN || err == KVI_PENDING || err == KV_ENOTFOUND) {
+        kvi_list *queue = err == KVI_PENDING ? &s->watches.cold : queue_of(s, memory_only);
+
+        if (give_back(s, call, err == KV_ENOTFOUND ? NULL : queue))
             return;
         err = kvi_error_set(KV_ECANCELED, "canceled by kv_cancel()");
     }
@@ -195,13 +204,14 @@ static void serve(kvi_api_store *s, kvi_api_submitted *call)
     kvi_api_submitted_end_ordered(call, err);
 }
 
-bool kvi_api_watch_runner_run(kvi_api_store *s, uint64_t end_ns)
+bool kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns)
 {
+    kvi_list *queue = queue_of(s, memory_only);
     kvi_api_submitted *call;
     unsigned steps = 0;
 
-    while (steps < WATCHES_SERVED_MAX && (call = take_ready(s)) != NULL) {
-        serve(s, call);
+    while (steps < WATCHES_SERVED_MAX && (call = take_ready(s, queue)) != NULL) {
+        serve(s, call, memory_only);
         steps++;
         if (end_ns != KVI_API_NO_DEADLINE && kvi_os_mono_ns(s->env.clock) >= end_ns)
             break;

@@ -312,6 +312,37 @@ Test(api_step_worker, cached_get_needs_no_worker_and_overtakes_no_write)
     finish();
 }
 
+/** Counts the events with a value, and submits the request again until the watch is current. */
+static void follow_watch(void *request, uint64_t ticket, int err, const kv_result *r)
+{
+    (void)ticket;
+    OK(err);
+    ended += r->event == KV_EVENT_VALUE;
+    if (r->event != KV_EVENT_CURRENT)
+        OK(kv_submit(t.db, request, follow_watch, request, NULL));
+}
+
+Test(api_step_worker, one_step_delivers_the_events_that_are_in_memory)
+{
+    kv_request q = {.size = sizeof q, .call = KV_REQUEST_WATCH};
+    kv_watch_options o = {.size = sizeof o, .flags = KV_WATCH_PREFIX};
+
+    fill(KV_ORDERED, KV_AP, 2);
+    cool_down();
+    o.key = key_of(5, ITEMS);
+    OK(kv_watch_open(t.db, &o, &q.watch));
+    OK(kvt_await(&a, &q));
+    cr_assert_eq(a.result.event, KV_EVENT_CURRENT);
+    for (unsigned item = 0; item < ITEMS; item++)
+        OK(ask(KV_REQUEST_PUT, 5, item, NULL));
+    submit_for(KV_REQUEST_PUT, 6, 1); /* it stays with the worker */
+    OK(kv_submit(t.db, &q, follow_watch, &q, NULL));
+    OK(kv_step(t.db, KVI_SECOND_NS));
+    cr_assert(ended == ITEMS && disk_uses() == allowed, "%u", ended);
+    kv_watch_close(q.watch);
+    finish();
+}
+
 Test(api_step_worker, close_completes_the_writes_that_a_step_has_started)
 {
     fill(KV_ORDERED, KV_AP, 2);
