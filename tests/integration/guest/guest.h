@@ -93,6 +93,7 @@ typedef struct guest_shared {
     _Atomic uint64_t wakeups;  /* waits of any thread that have ended */
     _Atomic int pause_state;
     guest_pause pause;
+    _Atomic bool has_polled; /* timers have woken a node's loop too often during the pause */
     _Atomic unsigned counted[GUEST_VICTIMS][GUEST_SYSCALLS]; /* by GUEST_COUNTING */
 } guest_shared;
 

@@ -258,10 +258,12 @@ static void count_turn(thread *t)
         t->progress = guest.shared->progress;
         t->turns = 0;
     }
-    if (paused && ++t->turns == GUEST_TURNS_MAX + 1)
-        guest_violation("a thread spins with %s while another one is paused %s %s",
-                        name_of(t->syscall), guest.shared->pause.after ? "after" : "before",
-                        calls[paused->syscall].name ? calls[paused->syscall].name : "a call");
+    if (!paused || ++t->turns != GUEST_TURNS_MAX + 1)
+        return;
+    if (calls[t->syscall].flags & POLL && guest.role != GUEST_STANDALONE)
+        guest.shared->has_polled = true;
+    else
+        guest_violation("a thread spins with %s", name_of(t->syscall));
 }
 
 /* --- System calls --------------------------------------------------------------------------- */

@@ -21,6 +21,8 @@
 #define PLACES_MAX      (1u << 17)
 #define PAUSES          40u /* in the quick form, for a standalone store; in a cluster a quarter */
 #define DRAWS           400u
+#define POLL_ATTEMPTS   3u
+#define SCAN_MS         2000
 #define REST_MS         30000
 #define REST_COUNTED_MS 10000   /* the end of the rest, in which wakeups are counted */
 #define REALTIME_MAX_US 2000000 /* without a sleep; then the kernel ends the guest */
@@ -246,6 +248,27 @@ static place draw_place(const guest_row *row)
     return p;
 }
 
+/* A background scan of a node also sets many short timers, for about a second in a minute. So its
+ * loop counts as spinning only if it does so in each of several attempts. Returns whether a thread
+ * was paused. */
+static bool pause_at(guest_actor *a, const place *p)
+{
+    set_where("%s, with %s thread paused %s call %u of system call %u", p->row->name,
+              p->pause.victim == GUEST_SECOND_THREAD ? "another" : "a library",
+              p->pause.after ? "after" : "before", p->pause.skipped + 1, p->pause.syscall);
+    for (unsigned attempt = 0; attempt < POLL_ATTEMPTS; attempt++) {
+        bool was_paused;
+
+        guest.shared->pause = p->pause;
+        was_paused = run_with_tracer(a, p->row, GUEST_ARMED);
+        if (!atomic_exchange(&guest.shared->has_polled, false))
+            return was_paused;
+        guest_await_fd(-1, SCAN_MS);
+    }
+    guest_violation("the loop of a node polls");
+    return true;
+}
+
 /* The quick form draws its places by the seed. FULL=1 takes all of them, which needs hours. */
 static void pause_threads(guest_actor *a)
 {
@@ -260,11 +283,7 @@ static void pause_threads(guest_actor *a)
     for (size_t turn = kvt_rng_below(&guest.rng, ROWS_MAX); place_count > 0 && paused < limit;) {
         place p = draw_place(rows[turn++ % row_count]);
 
-        guest.shared->pause = p.pause;
-        set_where("%s, with %s thread paused %s call %u of system call %u", p.row->name,
-                  p.pause.victim == GUEST_SECOND_THREAD ? "another" : "a library",
-                  p.pause.after ? "after" : "before", p.pause.skipped + 1, p.pause.syscall);
-        paused += run_with_tracer(a, p.row, GUEST_ARMED);
+        paused += pause_at(a, &p);
     }
     set_where("closing");
     if (paused == 0 && !guest_only_row)
