@@ -239,7 +239,7 @@ KV_API int kv_open(const char *path, const struct kv_options *options, kv **out)
 KV_API int kv_close(kv *db);
 
 /** Reads the value of key. KV_ENOTFOUND: there is none, or it has expired; result->context is still
- *  set. result may be NULL. In a standalone store, it waits for no writing thread. */
+ *  set. result may be NULL. In a threaded standalone store, it waits for no writer. */
 KV_API int kv_get(kv *db, const void *key, size_t key_len, const kv_op *op, kv_result *result);
 
 /**
