@@ -40,7 +40,7 @@ void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst
     t->open_max_before = 0;
     t->changed_ns = 0;
     atomic_init(&t->pool, NULL);
-    kvi_os_mutex_init(&t->wait_lock, KVI_RANK_LEAF, env->jitter);
+    kvi_os_mutex_init(&t->wait_lock, KVI_RANK_LEAF, NULL);
     kvi_os_cond_init(&t->woken);
     t->visitors = t->awaited = t->wakeups = 0;
     t->memory = 0;
