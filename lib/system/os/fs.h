@@ -53,7 +53,7 @@ enum kvi_os_locked { KVI_OS_LOCKED_BY_OTHER, KVI_OS_LOCKED_BY_US };
 /** What a name in a directory refers to. A link that is not followed is special. */
 typedef struct kvi_os_entry {
     enum { KVI_OS_ABSENT, KVI_OS_REGULAR, KVI_OS_SPECIAL /* directory, link, pipe … */ } type;
-    uint64_t size; /* of a regular file */
+    uint64_t size; /* of a regular file, also of one that a special link leads to; otherwise 0 */
 } kvi_os_entry;
 
 typedef void kvi_os_list_fn(void *user, const char *name);

@@ -80,6 +80,17 @@ TEST(a_linked_store_is_not_written_and_shares_the_lock_of_its_original)
     OK(kv_close(db));
 }
 
+/* The manifest does not name the log of a store that has crashed. */
+TEST(a_writer_does_not_pass_over_a_linked_log)
+{
+    kv *writer;
+
+    link_store();
+    PRINTS("", "mkdir logs && mv real/*.log logs && cd real && ln -s ../logs/* .");
+    FAILS(kv_open(kvt_shell_path("real"), NULL, &writer), KV_EIO, "needs KV_READ_ONLY");
+    PRINTS(BOTH_KEYS, "kvctl scan -d real");
+}
+
 TEST(a_link_of_another_user_leads_only_to_files_of_that_user)
 {
     if (geteuid() != 0)

@@ -104,7 +104,8 @@ static bool is_oldest_log(const kvi_lsm_known *known, uint64_t number)
 }
 
 /** Adds a file without proof to the store's files, or notes that it is ambiguous, or neither. A log
- *  consists of whole pages, and keeps its size if it is overwritten. */
+ *  consists of whole pages, and keeps its size if it is overwritten. A link to such a file fails
+ *  when it is opened: a writer that passed over it would lose writes that readers still see. */
 static int examine_log(sifter *s, uint64_t number)
 {
     const kvi_lsm_prover *p = &s->known->prover;
@@ -117,10 +118,10 @@ static int examine_log(sifter *s, uint64_t number)
         return KV_OK;
     kvi_file_name_log(name, number);
     err = p->dir->ops->stat(p->dir, name, &entry);
-    if (err || entry.type != KVI_OS_REGULAR)
+    if (err || (entry.type != KVI_OS_REGULAR && entry.size <= KVI_JOURNAL_HEADER_LEN))
         return err;
     if (entry.size > STUB_MAX && entry.size % KVI_JOURNAL_HEADER_LEN != 0 &&
-        !is_oldest_log(s->known, number))
+        (entry.type != KVI_OS_REGULAR || !is_oldest_log(s->known, number)))
         return KV_OK;
     if (entry.size > KVI_JOURNAL_HEADER_LEN)
         err = kvi_lsm_file_prove_headless(p, number, &own);

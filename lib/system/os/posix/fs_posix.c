@@ -232,6 +232,8 @@ static int posix_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
         return kvi_os_posix_error(errno, "stat %s/%s", d->path, name);
     if (rc == 0 && S_ISREG(st.st_mode))
         *out = (kvi_os_entry){KVI_OS_REGULAR, (uint64_t)st.st_size};
+    else if (rc == 0 && fstatat(d->fd, name, &st, 0) == 0 && S_ISREG(st.st_mode))
+        *out = (kvi_os_entry){KVI_OS_SPECIAL, (uint64_t)st.st_size};
     else
         *out = (kvi_os_entry){rc < 0 ? KVI_OS_ABSENT : KVI_OS_SPECIAL, 0};
     return KV_OK;

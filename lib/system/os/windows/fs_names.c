@@ -130,15 +130,14 @@ int kvi_os_win_open_regular(const kvi_os_win_dir *d, const char *name, kvi_os_wi
 }
 
 /* Opens the file, because the size in a directory entry may be outdated. */
-int kvi_os_win_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
+static int describe(const kvi_os_win_dir *d, const char *name, bool follows, kvi_os_entry *out)
 {
-    const kvi_os_win_dir *d = kvi_os_win_dir_of(base);
     kvi_os_win_how how = to_describe;
     BY_HANDLE_FILE_INFORMATION info;
     HANDLE h = NULL;
     DWORD error;
 
-    if (d->follows_links)
+    if (follows)
         how.flags &= ~(DWORD)FILE_FLAG_OPEN_REPARSE_POINT;
     error = open_name(d, name, how, &h, &info);
     if (error == ERROR_FILE_NOT_FOUND || error == ERROR_DELETE_PENDING) {
@@ -154,6 +153,17 @@ int kvi_os_win_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
         *out = (kvi_os_entry){KVI_OS_SPECIAL, 0};
     (void)CloseHandle(h);
     return KV_OK;
+}
+
+int kvi_os_win_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
+{
+    const kvi_os_win_dir *d = kvi_os_win_dir_of(base);
+    int err = describe(d, name, d->follows_links, out);
+    kvi_os_entry target;
+
+    if (!err && out->type == KVI_OS_SPECIAL && describe(d, name, true, &target) == KV_OK)
+        out->size = target.size;
+    return err;
 }
 
 static uint64_t file_id(const BY_HANDLE_FILE_INFORMATION *info)
