@@ -341,7 +341,7 @@ static int on_readable(struct kvi_tcp_inbound *c, int events)
      * the next peers until these give up, too. */
     if (!err && !c->line->proved && (events & c->line->events & UV_DISCONNECT)) {
         c->line->why = "the peer closed the connection before the handshake";
-        return KV_EACCES;
+        return KV_EIO; /* counts as a reset, because no credential was wrong */
     }
     if (!err && !c->line->proved) {
         err = kvi_tcp_connection_handshake(c->line);

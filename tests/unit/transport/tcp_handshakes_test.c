@@ -98,7 +98,7 @@ static void callers_give_up(void)
 {
     begin_handshakes(20);
     kvt_end_stop(caller);
-    cr_assert(kvt_until_counted(callee, KVI_TCP_FAILED_HANDSHAKE, 20), "%s", callee->lines);
+    cr_assert(kvt_until_counted(callee, KVI_TCP_FAILED_RESET, 20), "%s", callee->lines);
     cr_assert_eq(kvt_stats_of(callee).writes, 0);
 }
 
