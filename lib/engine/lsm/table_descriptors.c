@@ -5,9 +5,6 @@
 
 #include "engine/lsm/engine.h"
 
-/* How often a reader tries again although it has found nothing to close or to wait for. */
-#define IDLE_RETRIES 50u
-
 /* --- waiting ------------------------------------------------------------------------------ */
 
 /* Requires wait_lock. */
@@ -37,8 +34,7 @@ void kvi_lsm_table_set_awaited(kvi_lsm_table *table, bool awaited)
     kvi_os_mutex_unlock(&t->wait_lock);
 }
 
-/* Sleeps until an awaited table may have been closed or added. Returns false if there is none. */
-static bool await_table(kvi_lsm_tables *t)
+bool kvi_lsm_tables_await(kvi_lsm_tables *t)
 {
     uint32_t seen;
     bool any;
@@ -100,56 +96,4 @@ uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t)
 
     return (uint32_t)kvi_min_u64(t->open_max,
                                  kvi_max_u64(max, others + KVI_LSM_TABLES_OPEN_MIN) - others);
-}
-
-/* Closes a table of the next other member that has more than `above`. Returns whether it did.
- * lacks: the caller needs that descriptor, and so waits for it. */
-static bool close_elsewhere(kvi_lsm_tables *t, uint32_t above, bool lacks)
-{
-    kvi_os_descriptor_pool *pool = t->pool;
-    bool closed = false, insists = true;
-
-    if (!pool)
-        return false;
-    kvi_os_mutex_lock(&pool->lock);
-    for (uint32_t asked = 0; !closed && insists && asked < pool->member_count; asked++) {
-        kvi_lsm_tables *other = KVI_LIST_FIRST(&pool->members, kvi_lsm_tables, pool_link);
-
-        kvi_list_remove(&other->pool_link);
-        kvi_list_push_back(&pool->members, &other->pool_link);
-        if (other == t || other->open_count <= above)
-            continue;
-        insists = lacks || t->open_count < kvi_max_u64(other->open_count, KVI_LSM_TABLES_OPEN_MIN);
-        other->visitors++;
-        kvi_os_mutex_unlock(&pool->lock);
-        closed = kvi_lsm_tables_close_one(other, insists);
-        if (closed && lacks)
-            (void)await_table(other);
-        kvi_os_mutex_lock(&pool->lock);
-        other->visitors--;
-        kvi_os_cond_broadcast(&pool->visited);
-    }
-    kvi_os_mutex_unlock(&pool->lock);
-    return closed;
-}
-
-void kvi_lsm_tables_make_space(kvi_lsm_tables *t)
-{
-    const kvi_os_descriptor_pool *pool = t->pool;
-
-    if (pool && pool->open >= pool->max && t->open_count < KVI_LSM_TABLES_OPEN)
-        (void)close_elsewhere(t, 0, false);
-}
-
-/* --- a lack of descriptors ---------------------------------------------------------------- */
-
-bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t)
-{
-    return await_table(t) || close_elsewhere(t, t->open_count, true) ||
-           kvi_lsm_tables_close_half(t) || close_elsewhere(t, 0, true);
-}
-
-bool kvi_lsm_tables_may_retry(kvi_lsm_tables *t, unsigned *idle)
-{
-    return kvi_lsm_tables_free_descriptors(t) || (*idle)++ < IDLE_RETRIES;
 }

@@ -32,8 +32,8 @@ void kvi_lsm_leave_pool(kvi_lsm *l);
 /** Returns how many tables may be open now. Requires t->lock. */
 uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t);
 
-/** Called before a table is opened (2). The caller holds no lock and is not within an epoch. */
-void kvi_lsm_tables_make_space(kvi_lsm_tables *t);
+/** Sleeps until an awaited table may have been closed or added. Returns false if there is none. */
+bool kvi_lsm_tables_await(kvi_lsm_tables *t);
 
 /** Records a change of (4). A table with a cursor does not become awaited. */
 void kvi_lsm_table_set_awaited(kvi_lsm_table *table, bool awaited);

@@ -26,6 +26,9 @@
 /* After a lack of descriptors: time until twice as many tables may be open again. */
 #define RECOVER_NS (10 * KVI_SECOND_NS)
 
+/* How often a reader tries again although it has found nothing to close or to wait for. */
+#define IDLE_RETRIES 50u
+
 void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,
                          kvi_os_dir *dir, kvi_epoch *epoch)
 {
@@ -278,7 +281,8 @@ static void recover(kvi_lsm_tables *t)
     t->changed_ns = now;
 }
 
-bool kvi_lsm_tables_close_half(kvi_lsm_tables *t)
+/* Closes about half of the tables, and keeps fewer open for a while. Returns whether it did. */
+static bool close_half(kvi_lsm_tables *t)
 {
     kvi_list evicted;
 
@@ -303,6 +307,58 @@ bool kvi_lsm_tables_close_one(kvi_lsm_tables *t, bool insists)
         check_next(t, NULL, &evicted);
     kvi_os_mutex_unlock(&t->lock);
     return retire_all(t, &evicted);
+}
+
+/* Closes a table of the next other member that has more than `above`. Returns whether it did.
+ * lacks: the caller needs that descriptor, and so waits for it. */
+static bool close_elsewhere(kvi_lsm_tables *t, uint32_t above, bool lacks)
+{
+    kvi_os_descriptor_pool *pool = t->pool;
+    bool closed = false, insists = true;
+
+    if (!pool)
+        return false;
+    kvi_os_mutex_lock(&pool->lock);
+    for (uint32_t asked = 0; !closed && insists && asked < pool->member_count; asked++) {
+        kvi_lsm_tables *other = KVI_LIST_FIRST(&pool->members, kvi_lsm_tables, pool_link);
+
+        kvi_list_remove(&other->pool_link);
+        kvi_list_push_back(&pool->members, &other->pool_link);
+        if (other == t || other->open_count <= above)
+            continue;
+        insists = lacks || t->open_count < kvi_max_u64(other->open_count, KVI_LSM_TABLES_OPEN_MIN);
+        other->visitors++;
+        kvi_os_mutex_unlock(&pool->lock);
+        closed = kvi_lsm_tables_close_one(other, insists);
+        if (closed && lacks)
+            (void)kvi_lsm_tables_await(other);
+        kvi_os_mutex_lock(&pool->lock);
+        other->visitors--;
+        kvi_os_cond_broadcast(&pool->visited);
+    }
+    kvi_os_mutex_unlock(&pool->lock);
+    return closed;
+}
+
+/* Called before a table is opened (table_descriptors.h, 2). The caller holds no lock and is not
+ * within an epoch. */
+static void make_space(kvi_lsm_tables *t)
+{
+    const kvi_os_descriptor_pool *pool = t->pool;
+
+    if (pool && pool->open >= pool->max && t->open_count < KVI_LSM_TABLES_OPEN)
+        (void)close_elsewhere(t, 0, false);
+}
+
+bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t)
+{
+    return kvi_lsm_tables_await(t) || close_elsewhere(t, t->open_count, true) || close_half(t) ||
+           close_elsewhere(t, 0, true);
+}
+
+bool kvi_lsm_tables_may_retry(kvi_lsm_tables *t, unsigned *idle)
+{
+    return kvi_lsm_tables_free_descriptors(t) || (*idle)++ < IDLE_RETRIES;
 }
 
 /* --- opening ------------------------------------------------------------------------------ */
@@ -353,7 +409,7 @@ static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **ou
     if (!table)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a table");
     table->owner = t;
-    kvi_lsm_tables_make_space(t);
+    make_space(t);
     err = kvi_lsm_tables_open_file(t, f, &file);
     if (err)
         goto fail;

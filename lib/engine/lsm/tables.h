@@ -87,10 +87,8 @@ bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t);
  *  been closed just after its attempt. *idle counts these retries, and begins at 0. */
 bool kvi_lsm_tables_may_retry(kvi_lsm_tables *t, unsigned *idle);
 
-/** Closes about half of the tables, and keeps fewer open for a while. Returns whether it closed
- *  any. The caller holds no lock and is not within an epoch. */
-bool kvi_lsm_tables_close_half(kvi_lsm_tables *t);
-/** The same for one table. Unless it insists, it checks only the table at the clock hand. */
+/** Closes one table, and returns whether it did. Unless it insists, it checks only the table at the
+ *  clock hand. The caller holds no lock and is not within an epoch. */
 bool kvi_lsm_tables_close_one(kvi_lsm_tables *t, bool insists);
 
 /** Closes the tables without a reference, to free their memory. The caller holds no lock and is not
