@@ -86,6 +86,8 @@ typedef struct kvi_api_layout {
     void (*step)(kvi_api_store *s, uint64_t slice_ns, uint64_t end_ns);
     /* Processes the results of the executor's jobs that kv_step() has just run. */
     void (*after_jobs)(kvi_api_store *s);
+    /* Standalone: the slow path of kvi_api_follow_begun(). */
+    void (*finish_begun)(kvi_api_store *s, enum kvi_api_access access);
     /* Returns the nanoseconds until `step` has work; 0: now; -1: not before a wake-up. */
     int64_t (*deadline)(kvi_api_store *s);
 
@@ -114,5 +116,14 @@ bool kvi_api_has_cluster(void);
 const kvi_api_layout *kvi_api_ordered_layout(void);
 /** Returns NULL in a build without the cluster. */
 const kvi_api_layout *kvi_api_placed_layout(void);
+
+/** Keeps a blocking call from overtaking the requests that a step has begun: waits for them, or
+ *  runs them. Leaves their syncs to the executor, and their callbacks to kv_step(). For any store,
+ *  but not in a callback. */
+static inline void kvi_api_follow_begun(kvi_api_store *s, enum kvi_api_access access)
+{
+    if (KVI_UNLIKELY(s->stepped) && s->runner.begun[access] > s->runner.steps.ran)
+        s->layout->finish_begun(s, access);
+}
 
 #endif

@@ -141,15 +141,6 @@ int64_t kvi_api_step_requests_deadline(kvi_api_store *s);
 /** The slow path of kvi_api_follow_begun(). */
 void kvi_api_step_finish_begun(kvi_api_store *s, enum kvi_api_access access);
 
-/** Keeps a blocking call from overtaking the requests that a step has begun: waits for them, or
- *  runs them. Leaves their syncs to the executor, and their callbacks to kv_step(). For any store,
- *  but not in a callback. */
-static inline void kvi_api_follow_begun(kvi_api_store *s, enum kvi_api_access access)
-{
-    if (KVI_UNLIKELY(s->stepped) && s->runner.begun[access] > s->runner.steps.ran)
-        kvi_api_step_finish_begun(s, access);
-}
-
 /** Returns the earlier of two such deadlines. */
 static inline int64_t kvi_api_earlier(int64_t a, int64_t b)
 {

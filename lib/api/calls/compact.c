@@ -3,8 +3,8 @@
  * in between.
  */
 #include "api/check.h"
+#include "api/layout.h"
 #include "api/range.h"
-#include "api/submitted.h"
 #include "api/wait.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"

@@ -5,8 +5,8 @@
 
 #include "api/check.h"
 #include "api/latency.h"
+#include "api/layout.h"
 #include "api/result.h"
-#include "api/submitted.h"
 #include "api/txn/txn_op.h"
 #include "api/wait.h"
 #include "system/base/error.h"

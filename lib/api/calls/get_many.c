@@ -17,7 +17,6 @@
 #include "api/latency.h"
 #include "api/layout.h"
 #include "api/result.h"
-#include "api/submitted.h"
 #include "api/txn/txn_op.h"
 #include "engine/lsm/view.h"
 #include "system/base/check.h"

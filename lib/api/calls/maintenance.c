@@ -3,7 +3,7 @@
  */
 #include "api/check.h"
 #include "api/latency.h"
-#include "api/submitted.h"
+#include "api/layout.h"
 #include "api/wait.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"

@@ -7,7 +7,6 @@
 #include "api/latency.h"
 #include "api/layout.h"
 #include "api/result.h"
-#include "api/submitted.h"
 #include "api/txn/txn_op.h"
 #include "api/txn_state.h"
 #include "api/wait.h"

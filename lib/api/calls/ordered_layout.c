@@ -126,6 +126,7 @@ const kvi_api_layout *kvi_api_ordered_layout(void)
         .outcome = ordered_outcome,
         .step = ordered_step,
         .after_jobs = ordered_after_jobs,
+        .finish_begun = kvi_api_step_finish_begun,
         .deadline = kvi_api_step_requests_deadline,
     };
 

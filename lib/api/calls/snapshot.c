@@ -3,7 +3,7 @@
  * iterator that reads it.
  */
 #include "api/check.h"
-#include "api/submitted.h"
+#include "api/layout.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"

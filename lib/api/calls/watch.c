@@ -6,7 +6,6 @@
 #include "api/check.h"
 #include "api/layout.h"
 #include "api/result.h"
-#include "api/submitted.h"
 #include "system/os/cancel.h"
 
 static int check_options(const kv_watch_options *o)

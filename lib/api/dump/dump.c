@@ -8,7 +8,6 @@
 #include "api/check.h"
 #include "api/dump/dump_stream.h"
 #include "api/layout.h"
-#include "api/submitted.h"
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"

@@ -19,7 +19,6 @@
 #include "api/layout.h"
 #include "api/policy.h"
 #include "api/result.h"
-#include "api/submitted.h"
 #include "api/wait.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"

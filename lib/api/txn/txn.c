@@ -4,6 +4,7 @@
  */
 #include "api/check.h"
 #include "api/latency.h"
+#include "api/layout.h"
 #include "api/result.h"
 #include "api/space_use.h"
 #include "api/txn/txn_op.h"
