@@ -47,8 +47,9 @@ const kvi_api_placed_iter *kvi_api_placed_iter_of(const kv_iter *iter);
 typedef struct kvi_api_refill {
     /* Completes q, on the caller's thread. Returns true if q is now the next request. */
     bool (*ended)(struct kvi_api_refill *self, kvi_request *q);
-    bool more;    /* there is a next request */
-    bool discard; /* the requests are gets, of which only the codes are needed */
+    bool more;           /* there is a next request */
+    bool discard;        /* the requests are gets, of which only the codes are needed */
+    size_t discard_from; /* with discard: the values of an object with fewer bytes are kept */
 } kvi_api_refill;
 
 typedef struct kvi_api_layout {

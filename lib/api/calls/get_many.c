@@ -240,7 +240,7 @@ static bool request_ended(kvi_api_refill *refill, kvi_request *q)
 static int get_placed(many *m)
 {
     kvi_api_store *s = m->db->store;
-    window w = {.refill = {request_ended, true, !m->results}, .m = m, .shared = KV_RESULT_INIT};
+    window w = {.refill = {request_ended, true, !m->results, 0}, .m = m, .shared = KV_RESULT_INIT};
     size_t each = sizeof *w.requests + sizeof *w.key_of;
     size_t count = kvi_min_size(m->count, s->budget.limit / WINDOW_DIVISOR / each + 1);
     int err = kvi_api_result_prepare(&w.shared, s);

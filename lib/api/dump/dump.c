@@ -171,6 +171,7 @@ int kv_dump(kv *db, kv_write_fn *write, void *user, kv_dump_report *given)
         report->spaces = d.spaces;
         report->entries = d.entries;
         report->bytes = d.out.bytes;
+        report->kept = report->differing = 0;
         kvi_struct_copy_out(given, report);
     }
     kv_result_free(&d.siblings);

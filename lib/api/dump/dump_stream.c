@@ -32,9 +32,7 @@ static int reserve(kvi_dump_stream *s, size_t extra)
     return err;
 }
 
-/** Returns the error for a failed callback of the host. A detail that the callback set with
- *  kv_fail() is kept. */
-static int host_failed(const kvi_dump_stream *s, const char *what, int err)
+int kvi_dump_callback_error(const kvi_dump_stream *s, const char *what, int err)
 {
     if (err < 0 && kvi_error_detail()[0] != '\0')
         return err;
@@ -58,7 +56,7 @@ static int put_out(kvi_dump_stream *s, const void *data, size_t len)
     kvi_error_clear();
     err = s->write(s->user, data, len);
     if (err)
-        return host_failed(s, "write", err);
+        return kvi_dump_callback_error(s, "write", err);
     s->bytes += len;
     return KV_OK;
 }
@@ -149,7 +147,7 @@ static int take_in(kvi_dump_stream *s, size_t len)
         kvi_error_clear();
         err = s->read(s->user, s->chunk.data + s->chunk.len, len, &got);
         if (err)
-            return host_failed(s, "read", err);
+            return kvi_dump_callback_error(s, "read", err);
         if (got > len)
             return kvi_error_set(
                 KV_EINVAL,

@@ -41,6 +41,10 @@ typedef struct kvi_dump_entry {
 void kvi_dump_stream_init(kvi_dump_stream *s, const kvi_mem *mem, kvi_budget *budget, void *user);
 void kvi_dump_stream_deinit(kvi_dump_stream *s);
 
+/** Returns the error for the application's callback `what`, which has returned err. The detail was
+ *  cleared before that call, and one that the callback has set with kv_fail() is kept. */
+int kvi_dump_callback_error(const kvi_dump_stream *s, const char *what, int err) KVI_NODISCARD;
+
 /* --- writing ------------------------------------------------------------------------------ */
 
 int kvi_dump_begin(kvi_dump_stream *s) KVI_NODISCARD;

@@ -1,6 +1,6 @@
 /*
- * kv_load(): writes the entries of a dump (dump_stream.h) to the store. kv_dump_policy() tells the
- * application beforehand with which policy to create that store.
+ * kv_load() and kv_load_missing(): write the entries of a dump (dump_stream.h) to the store.
+ * kv_dump_policy() tells the application beforehand with which policy to create that store.
  *
  * 1. A chunk is verified as a whole before any of its entries is written.
  * 2. Ordered: each chunk of entries is one write of the engine, and all of them share one sync at
@@ -9,13 +9,15 @@
  * 3. A keyspace that exists keeps its policy, which never ends a load early. Each entry has its own
  *    expiry, so only siblings depend on the policy. A strong keyspace cannot hold them: such keys
  *    are skipped, and the load fails at its end.
+ * 4. kv_load_missing() passes the entries to load_missing.h, except siblings that it has to write.
  */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "api/calls/space.h"
 #include "api/check.h"
-#include "api/dump/dump_stream.h"
+#include "api/dump/load_entry.h"
+#include "api/dump/load_missing.h"
 #include "api/layout.h"
 #include "api/policy.h"
 #include "api/result.h"
@@ -25,7 +27,6 @@
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
-#define PUTS_MAX      256u /* in flight at the same time */
 #define KEY_SHOWN_MAX 100u /* bytes of a key in an error detail */
 
 typedef struct load {
@@ -37,8 +38,11 @@ typedef struct load {
     kvi_buf keys;    /* ordered: physical keys, end to end */
     kvi_buf ops;     /* kvi_lsm_op[], or kvi_request[] */
     uint64_t last_seq;
-    uint64_t spaces, loaded;
-    bool is_strong; /* the mode of space */
+    uint64_t spaces, loaded;         /* loaded: keys that were written, were kept or had expired */
+    char name[KVI_API_NAME_MAX + 1]; /* of space */
+    kv_policy policy;                /* of space */
+    bool keeps;                      /* the call is kv_load_missing() */
+    kvi_load_missing missing;
     struct {
         uint64_t count, loaded_before;
         char first[KEY_SHOWN_MAX + 1];
@@ -75,13 +79,6 @@ static int take_entries(load *l, kvi_slice payload)
             return err;
     }
     return err == KV_ENOTFOUND ? KV_OK : err;
-}
-
-static void count_put(const load *l, const kvi_dump_entry *e)
-{
-    kvi_api_key_op ask = {KV_REQUEST_PUT, e->key, e->value, NULL};
-
-    kvi_api_count_write(l->db->store, &ask);
 }
 
 /* --- spaces ------------------------------------------------------------------------------- */
@@ -121,34 +118,27 @@ static int open_space(load *l, const kv_policy *dumped, const char *name)
     return err == KV_ECONFLICT ? kv_space(l->db, name, NULL, &l->space) : err;
 }
 
-static int enter_space(load *l, const kv_policy *dumped, const char *name)
-{
-    kv_policy kept = l->own;
-    int err;
-
-    leave_space(l);
-    err = open_space(l, dumped, name);
-    if (err)
-        return err;
-    if (!l->db->store->placed) /* kv_space_policy() would read the records of all keyspaces */
-        kept.ttl_ms = l->space->ttl_ms;
-    else if (*name)
-        err = kv_space_policy(l->space, &kept);
-    if (err)
-        return err;
-    kvi_api_policy_log_kept(&l->db->store->env, name, dumped, &kept);
-    l->is_strong = kept.mode == KV_STRONG;
-    l->spaces++;
-    return KV_OK;
-}
-
 static int load_space(load *l, kvi_slice payload)
 {
-    char name[KVI_API_NAME_MAX + 1];
-    kv_policy policy;
-    int err = kvi_dump_decode_space(&l->in, payload, &policy, name, sizeof name);
+    kv_policy dumped;
+    int err = kvi_dump_decode_space(&l->in, payload, &dumped, l->name, sizeof l->name);
 
-    return err ? err : enter_space(l, &policy, name);
+    leave_space(l);
+    if (!err)
+        err = open_space(l, &dumped, l->name);
+    if (err)
+        return err;
+    l->policy = l->own;
+    if (!l->db->store->placed) /* kv_space_policy() would read the records of all keyspaces */
+        l->policy.ttl_ms = l->space->ttl_ms;
+    else if (*l->name)
+        err = kv_space_policy(l->space, &l->policy);
+    if (err)
+        return err;
+    kvi_api_policy_log_kept(&l->db->store->env, l->name, &dumped, &l->policy);
+    l->missing.space = l->space;
+    l->spaces++;
+    return KV_OK;
 }
 
 /* --- entries of an ordered store ---------------------------------------------------------- */
@@ -170,10 +160,7 @@ static int make_ops(load *l)
     for (size_t i = 0; !err && i < count_of(l); i++) {
         const kvi_dump_entry *e = entry_at(l, i);
         size_t len = space->prefix_len + e->key.len;
-        kvi_lsm_op op = {e->expires_ms ? KVI_KIND_PUT_EXPIRING : KVI_KIND_PUT,
-                         {l->keys.data + at, len},
-                         e->value,
-                         e->expires_ms};
+        kvi_lsm_op op = kvi_load_lsm_op(e, kvi_slice_of(l->keys.data + at, len));
 
         at += len;
         err = kvi_buf_append(&l->ops, &op, sizeof op);
@@ -195,26 +182,11 @@ static int load_ordered(load *l)
     l->last_seq = w.last_seq;
     l->loaded += w.count;
     for (size_t i = 0; i < w.count; i++)
-        count_put(l, entry_at(l, i));
+        kvi_load_count_put(l->db->store, entry_at(l, i));
     return KV_OK;
 }
 
 /* --- entries of a placed store ------------------------------------------------------------ */
-
-/* Makes the options of a put. Returns false if the entry has expired. */
-static bool put_op(const load *l, const kvi_dump_entry *e, kv_op *op)
-{
-    int64_t now_ms = kvi_node_stats_cluster_ms(&l->db->store->figures, l->db->store->env.clock);
-
-    *op = (kv_op)KV_OP_INIT;
-    op->ttl_ms = KV_TTL_NONE;
-    if (e->expires_ms == 0)
-        return true;
-    if (e->expires_ms <= now_ms)
-        return false;
-    op->ttl_ms = kvi_min_u64((uint64_t)(e->expires_ms - now_ms), KV_TTL_MAX);
-    return true;
-}
 
 /* Puts the entries from `from` up to, not including, `end` concurrently. Returns the first
  * error. */
@@ -230,7 +202,7 @@ static int put_some(load *l, size_t from, size_t end)
         kvi_api_key_op ask = {KV_REQUEST_PUT, e->key, e->value, NULL};
         kv_op op;
 
-        if (!put_op(l, e, &op))
+        if (!kvi_load_put_op(l->db->store, e, &op))
             continue;
         op.flags = KV_OVERWRITE;
         ask.op = &op;
@@ -251,16 +223,29 @@ static int load_placed(load *l)
     int err = KV_OK;
 
     kvi_buf_clear(&l->ops);
-    err = kvi_buf_reserve(&l->ops, PUTS_MAX * sizeof(kvi_request));
-    for (size_t at = 0; !err && at < count_of(l); at += PUTS_MAX) {
-        size_t end = kvi_min_size(at + PUTS_MAX, count_of(l));
+    err = kvi_buf_reserve(&l->ops, KVI_LOAD_WINDOW * sizeof(kvi_request));
+    for (size_t at = 0; !err && at < count_of(l); at += KVI_LOAD_WINDOW) {
+        size_t end = kvi_min_size(at + KVI_LOAD_WINDOW, count_of(l));
 
         err = put_some(l, at, end);
         for (size_t i = at; !err && i < end; i++, l->loaded++)
-            count_put(l, entry_at(l, i));
+            kvi_load_count_put(l->db->store, entry_at(l, i));
     }
     return err;
 }
+
+/* --- kv_load_missing() -------------------------------------------------------------------- */
+
+static int load_missing(load *l)
+{
+    int err = count_of(l) > 0 ? kvi_load_missing_entries(&l->missing, entry_at(l, 0), count_of(l))
+                              : KV_OK;
+
+    l->loaded += count_of(l);
+    return err;
+}
+
+/* --- siblings ----------------------------------------------------------------------------- */
 
 static int shown_len(kvi_slice key)
 {
@@ -280,30 +265,23 @@ static void skip_key(load *l, kvi_slice key)
  * loaded like any expired entry. */
 static void drop_expired_siblings(load *l)
 {
-    const kvi_api_store *s = l->db->store;
     kvi_dump_entry *e = (kvi_dump_entry *)(void *)l->entries.data;
-    int64_t now_ms = s->placed ? kvi_node_stats_cluster_ms(&s->figures, s->env.clock)
-                               : kvi_os_wall_ms(s->env.clock);
+    int64_t now_ms = kvi_load_now_ms(l->db->store);
     size_t live = 0;
 
     for (size_t i = 0; i < count_of(l); i++)
-        if (e[i].expires_ms == 0 || e[i].expires_ms > now_ms)
+        if (!kvi_load_has_expired(&e[i], now_ms))
             e[live++] = e[i];
     l->entries.len = kvi_max_size(live, 1) * sizeof *e;
 }
 
 /* Writes all siblings of a key. Each put carries the context of the old value, so it replaces
- * that value and not the other siblings. */
-static int load_siblings(load *l)
+ * that value and not the other siblings. before: that value, if kv_load_missing() has read it. */
+static int put_siblings(load *l, kv_result *before)
 {
-    kv_result before = KV_RESULT_INIT;
-    kvi_slice key;
+    kvi_slice key = entry_at(l, 0)->key;
     int err;
 
-    if (count_of(l) == 0)
-        return kvi_dump_corrupt_error(&l->in, "a key has siblings but no value");
-    drop_expired_siblings(l);
-    key = entry_at(l, 0)->key;
     if (!l->db->store->placed && count_of(l) > 1)
         return kvi_error_set(KV_ESIBLINGS,
                              "the key \"%.*s\" has %zu values, but a standalone store keeps only "
@@ -311,24 +289,44 @@ static int load_siblings(load *l)
                              shown_len(key), (const char *)key.data, count_of(l));
     if (!l->db->store->placed)
         return load_ordered(l);
-    if (l->is_strong && count_of(l) > 1) {
+    if (l->policy.mode == KV_STRONG && count_of(l) > 1) {
         skip_key(l, key);
         return KV_OK;
     }
-    err = kv_get(l->space, key.data, key.len, NULL, &before);
+    err = l->keeps ? KV_OK : kv_get(l->space, key.data, key.len, NULL, before);
     if (err == KV_ENOTFOUND || err == KV_ESIBLINGS)
         err = KV_OK;
     for (size_t i = 0; !err && i < count_of(l); i++) {
         const kvi_dump_entry *e = entry_at(l, i);
         kv_op op;
 
-        if (!put_op(l, e, &op))
+        if (!kvi_load_put_op(l->db->store, e, &op))
             continue;
-        op.context = before.context;
+        op.context = before->context;
         err = kv_put(l->space, key.data, key.len, e->value.data, e->value.len, &op, NULL);
     }
-    kv_result_free(&before);
     l->loaded += !err;
+    l->missing.written += !err;
+    return err;
+}
+
+static int load_siblings(load *l)
+{
+    kv_result before = KV_RESULT_INIT;
+    bool kept = false;
+    int err = KV_OK;
+
+    if (count_of(l) == 0)
+        return kvi_dump_corrupt_error(&l->in, "a key has siblings but no value");
+    drop_expired_siblings(l);
+    if (l->keeps && count_of(l) == 1)
+        return load_missing(l);
+    if (l->keeps)
+        err = kvi_load_missing_find(&l->missing, entry_at(l, 0), count_of(l), &before, &kept);
+    l->loaded += kept;
+    if (!err && !kept)
+        err = put_siblings(l, &before);
+    kv_result_free(&before);
     return err;
 }
 
@@ -338,6 +336,7 @@ static int load_end(load *l, kvi_slice payload)
 {
     kvi_api_store *s = l->db->store;
     const uint8_t *p = kvi_slice_bytes(payload);
+    uint64_t last_seq = l->keeps ? l->missing.last_seq : l->last_seq;
 
     if (payload.len != KVI_DUMP_END_LEN || kvi_get_u64(p) != l->spaces ||
         kvi_get_u64(p + 8) != l->loaded + l->skipped.count)
@@ -350,9 +349,9 @@ static int load_end(load *l, kvi_slice payload)
             ", first \"%s\", and loaded all other keys; resolve the siblings at the source, and "
             "dump it again",
             l->skipped.count, l->skipped.first);
-    if (s->placed || l->last_seq == 0 || s->memory_files.mem)
+    if (s->placed || last_seq == 0 || s->memory_files.mem)
         return KV_OK;
-    return kvi_api_logged(s) ? kvi_api_sync(s, l->last_seq) : kvi_api_flush(s);
+    return kvi_api_logged(s) ? kvi_api_sync(s, last_seq) : kvi_api_flush(s);
 }
 
 static int load_chunk(load *l, uint32_t kind, kvi_slice payload)
@@ -370,6 +369,8 @@ static int load_chunk(load *l, uint32_t kind, kvi_slice payload)
         return err;
     if (kind == KVI_DUMP_SIBLINGS)
         return load_siblings(l);
+    if (l->keeps)
+        return load_missing(l);
     return l->db->store->placed ? load_placed(l) : load_ordered(l);
 }
 
@@ -400,10 +401,12 @@ int kvi_api_check_dump_args(const kv *db, bool given, const char *function,
     return err || given ? err : kvi_error_set(KV_EINVAL, "%s is NULL", function);
 }
 
-int kv_load(kv *db, kv_read_fn *read, void *user, kv_dump_report *given)
+/* keeps: the call is kv_load_missing(). */
+static int load_dump(kv *db, kv_read_fn *read, bool keeps, kv_differs_fn *differs, void *user,
+                     kv_dump_report *given)
 {
     kv_dump_report own, *report = KVI_CURRENT_STRUCT(given, &own);
-    load l = {0};
+    load l = {.keeps = keeps};
     int err = kvi_api_check_dump_args(db, read != NULL, "read", report), cancel;
     kvi_api_store *s;
 
@@ -417,11 +420,13 @@ int kv_load(kv *db, kv_read_fn *read, void *user, kv_dump_report *given)
     l.db = &s->root; /* the callback may close a keyspace handle */
     kvi_dump_stream_init(&l.in, s->env.mem, &s->budget, user);
     l.in.read = read;
+    l.missing =
+        (kvi_load_missing){.in = &l.in, .differs = differs, .name = l.name, .policy = &l.policy};
     kvi_buf_init(&l.entries, db->store->env.mem);
     kvi_buf_init(&l.keys, db->store->env.mem);
     kvi_buf_init(&l.ops, db->store->env.mem);
     kvi_api_borrow(s, KVI_API_LIVE_CALLS);
-    cancel = kvi_os_cancel_defer(); /* for the callback `read` and the calls between */
+    cancel = kvi_os_cancel_defer(); /* for the callbacks and the calls between */
     err = load_all(&l);
     leave_space(&l);
     kvi_os_cancel_restore(cancel);
@@ -429,7 +434,11 @@ int kv_load(kv *db, kv_read_fn *read, void *user, kv_dump_report *given)
     if (report) {
         report->spaces = l.spaces;
         report->entries = l.skipped.count > 0 ? l.skipped.loaded_before : l.loaded;
+        if (keeps)
+            report->entries = l.missing.written;
         report->bytes = l.in.bytes;
+        report->kept = l.missing.kept;
+        report->differing = l.missing.differing;
         kvi_struct_copy_out(given, report);
     }
     kvi_buf_deinit(&l.ops);
@@ -437,6 +446,17 @@ int kv_load(kv *db, kv_read_fn *read, void *user, kv_dump_report *given)
     kvi_buf_deinit(&l.entries);
     kvi_dump_stream_deinit(&l.in);
     return err;
+}
+
+int kv_load(kv *db, kv_read_fn *read, void *user, kv_dump_report *report)
+{
+    return load_dump(db, read, false, NULL, user, report);
+}
+
+int kv_load_missing(kv *db, kv_read_fn *read, kv_differs_fn *differs, void *user,
+                    kv_dump_report *report)
+{
+    return load_dump(db, read, true, differs, user, report);
 }
 
 static int read_slice(void *user, void *out, size_t capacity, size_t *len)

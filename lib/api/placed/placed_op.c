@@ -42,7 +42,8 @@ static void waited_done(kvi_request *q)
     KVI_ASSERT(w->running > 0);
     w->running--;
     /* Here, because values would pile up while the caller has no processor. */
-    if (w->refill && w->refill->discard && !kvi_api_placed_discard(w->store, q))
+    if (w->refill && w->refill->discard && q->object.len >= w->refill->discard_from &&
+        !kvi_api_placed_discard(w->store, q))
         w->eager = true;
     kvi_list_push_back(&w->ended, &q->link);
     hand_over(w);

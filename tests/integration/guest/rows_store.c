@@ -138,7 +138,7 @@ static void dump(guest_actor *a)
     MUST(kv_dump(guest.db, write_to, NULL, NULL));
 }
 
-static void load(guest_actor *a)
+static void load_keys(guest_actor *a, bool only_missing)
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
@@ -160,9 +160,22 @@ static void load(guest_actor *a)
     (void)fclose(file);
     MUST(kv_dump_policy(bytes, KV_DUMP_HEAD, &policy));
     file = fmemopen(bytes, len, "r");
-    MUST(kv_load(guest.db, read_from, file, NULL));
+    if (only_missing)
+        MUST(kv_load_missing(guest.db, read_from, NULL, file, NULL));
+    else
+        MUST(kv_load(guest.db, read_from, file, NULL));
     (void)fclose(file);
     free(bytes);
+}
+
+static void load(guest_actor *a)
+{
+    load_keys(a, false);
+}
+
+static void load_missing(guest_actor *a)
+{
+    load_keys(a, true);
 }
 
 /* Opens another store in the guest's role. A standalone one is a copy, so that it has tables. */
@@ -220,5 +233,6 @@ const guest_row guest_store_rows[] = {
     {"checkpoint", checkpoint, 0},
     {"dump", dump, GUEST_USES(VALUE)},
     {"load", load, GUEST_USES(KEYS) | GUEST_USES(VALUE)},
+    {"load_missing", load_missing, GUEST_USES(KEYS) | GUEST_USES(VALUE)},
     {NULL, NULL, 0},
 };

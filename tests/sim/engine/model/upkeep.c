@@ -321,12 +321,28 @@ static bool load_on_real_files(kvt_twin *m, kv_options *o, stream *s)
     return good;
 }
 
+/** Loads the dump or a part of it, and then the missing keys. None differs. */
+static bool load_in_two_steps(kvt_twin *m, kv *copy, stream *s)
+{
+    kv_dump_report first = KV_DUMP_REPORT_INIT, rest = KV_DUMP_REPORT_INIT;
+    size_t len = s->bytes.len;
+    bool whole = kvt_twin_one_in(m, 2), good;
+
+    s->bytes.len = whole ? len : (size_t)kvt_twin_draw(m, len);
+    good = EXPECT(m, whole ? KV_OK : KV_ECORRUPT, kv_load, copy, read_stream, s, &first);
+    s->bytes.len = len;
+    s->read = 0;
+    return good && EXPECT(m, KV_OK, kv_load_missing, copy, read_stream, NULL, s, &rest) &&
+           ((rest.kept <= first.entries && rest.differing == 0 && !(whole && rest.entries > 0)) ||
+            kvt_twin_fail(m, "a load finds keys or values that the dump has not written"));
+}
+
 static bool load_on_simulated_files(kvt_twin *m, const kv_options *o, stream *s)
 {
     const kvi_os_env *os = &m->m.env.os;
     kv *copy = NULL;
     bool good = kvt_twin_expect(m, "kv_open", kvi_api_open(COPY_PATH, o, os, NULL, &copy), KV_OK) &&
-                EXPECT(m, KV_OK, kv_load, copy, read_stream, s, NULL) &&
+                load_in_two_steps(m, copy, s) &&
                 kvt_twin_check_copy(m, "a loaded dump", copy, kvt_machine_now_ms(&m->m));
 
     return EXPECT(m, KV_OK, kv_close, copy) && good &&

@@ -105,6 +105,7 @@ static int submit_delete(void)
     X(kv_verify(db, NEW(kv_verify_report, KV_VERIFY_REPORT_INIT)))             \
     X(kv_dump(db, hash_dump, NULL, NULL))                                      \
     X(kv_load(db, read_nothing, NULL, NULL))                                   \
+    X(kv_load_missing(db, read_nothing, NULL, NULL, NULL))                     \
     X(submit_delete())                                                         \
     X(kv_stats(db, NEW(kv_statistics, KV_STATISTICS_INIT)))                    \
     X(kv_wait_cluster(db, NULL))                                               \

@@ -114,6 +114,7 @@ static int call_the_rest(void)
     MUST(kv_verify(db, &(kv_verify_report)KV_VERIFY_REPORT_INIT));
     MUST(kv_dump(db, NULL, NULL, NULL));
     MUST(kv_load(db, NULL, NULL, NULL));
+    MUST(kv_load_missing(db, NULL, NULL, NULL, NULL));
     MUST(kv_submit(db, &get, not_called, NULL, NULL));
     MUST(kv_cancel(db, 1));
     MUST(kv_watch_open(db, NULL, NULL));

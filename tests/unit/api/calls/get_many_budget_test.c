@@ -87,6 +87,8 @@ static void check_memory(uint8_t layout, uint32_t count, uint32_t step, size_t k
     dump_read = 0;
     WITHIN_BUDGET(kv_dump(t.db, write_dump, NULL, NULL));
     WITHIN_BUDGET(kv_load(t.db, read_dump, NULL, NULL));
+    dump_read = 0;
+    WITHIN_BUDGET(kv_load_missing(t.db, read_dump, NULL, NULL, NULL));
     kvi_buf_deinit(&dump);
     end_store();
 }

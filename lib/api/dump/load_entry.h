@@ -1,0 +1,57 @@
+/*
+ * Converts an entry of a dump (dump_stream.h) to a write. The entry has an expiry time, which a
+ * standalone store takes as it is. A put in a cluster takes a time to live, by the cluster's clock.
+ *
+ * Any thread.
+ */
+#ifndef KVI_API_LOAD_ENTRY_H
+#define KVI_API_LOAD_ENTRY_H
+
+#include "api/dump/dump_stream.h"
+#include "api/key_op.h"
+
+/** The most puts or gets of a load that are in flight at the same time. */
+#define KVI_LOAD_WINDOW 256u
+
+/** Returns the time by which the values of the store expire. */
+static inline int64_t kvi_load_now_ms(const kvi_api_store *s)
+{
+    return s->placed ? kvi_node_stats_cluster_ms(&s->figures, s->env.clock)
+                     : kvi_os_wall_ms(s->env.clock);
+}
+
+static inline bool kvi_load_has_expired(const kvi_dump_entry *e, int64_t now_ms)
+{
+    return e->expires_ms != 0 && e->expires_ms <= now_ms;
+}
+
+/** Returns the put for the engine. key: the physical key. */
+static inline kvi_lsm_op kvi_load_lsm_op(const kvi_dump_entry *e, kvi_slice key)
+{
+    return (kvi_lsm_op){e->expires_ms ? KVI_KIND_PUT_EXPIRING : KVI_KIND_PUT, key, e->value,
+                        e->expires_ms};
+}
+
+/** Makes the options of a put in a cluster. Returns false if the entry has expired. */
+static inline bool kvi_load_put_op(const kvi_api_store *s, const kvi_dump_entry *e, kv_op *op)
+{
+    int64_t now_ms = kvi_load_now_ms(s);
+
+    *op = (kv_op)KV_OP_INIT;
+    op->ttl_ms = KV_TTL_NONE;
+    if (kvi_load_has_expired(e, now_ms))
+        return false;
+    if (e->expires_ms != 0)
+        op->ttl_ms = kvi_min_u64((uint64_t)(e->expires_ms - now_ms), KV_TTL_MAX);
+    return true;
+}
+
+/** Counts the put of an entry in the statistics. */
+static inline void kvi_load_count_put(kvi_api_store *s, const kvi_dump_entry *e)
+{
+    kvi_api_key_op ask = {KV_REQUEST_PUT, e->key, e->value, NULL};
+
+    kvi_api_count_write(s, &ask);
+}
+
+#endif

@@ -1,0 +1,47 @@
+/*
+ * The part of kv_load_missing() that differs from kv_load(): it writes the entries whose keys have
+ * no value, and compares the others with the store. It takes KVI_LOAD_WINDOW keys at a time.
+ *
+ * 1. A standalone store writes the missing keys at once, under a read set (lsm/read_set.h) of only
+ *    these keys. So writes to keys that exist cause no retry.
+ * 2. A cluster reads the keys, and then puts the missing ones. In a strong keyspace the puts have
+ *    KV_IF_ABSENT. In others they have the context of the get, so a value that the get has not seen
+ *    stays as a sibling.
+ * 3. With KV_LAST_WRITE_WINS the put would replace such a value, so the get asks all primary
+ *    replicas. No request can protect a value that is written between the get and the put.
+ * 4. A key differs if its set of values does. Expiry times are not compared, because a load into a
+ *    cluster shifts them by the duration of its put.
+ * 5. The store's values may be far larger than the dump's. The gets of a window keep only as many
+ *    bytes as fit into a part of the budget, and larger values are read again one by one.
+ * 6. The callback runs in the order of the dump, while no request or snapshot is open.
+ *
+ * The thread of the call, which may block.
+ */
+#ifndef KVI_API_LOAD_MISSING_H
+#define KVI_API_LOAD_MISSING_H
+
+#include "api/dump/dump_stream.h"
+
+/** The caller sets the first five fields, and zeroes the rest. */
+typedef struct kvi_load_missing {
+    const kvi_dump_stream *in; /* has the argument of `differs` */
+    kv_differs_fn *differs;    /* may be NULL */
+    kv *space;                 /* the current keyspace */
+    const char *name;          /* of that keyspace */
+    const kv_policy *policy;   /* of that keyspace */
+    uint64_t written, kept, differing;
+    /* Standalone: all keys that were written or kept are durable after a sync up to here. A key may
+     * be kept because an earlier load has written it, and has failed before its sync. */
+    uint64_t last_seq;
+} kvi_load_missing;
+
+/** Loads entries that have different keys. Skips those that have expired, and counts the others. */
+int kvi_load_missing_entries(kvi_load_missing *m, const kvi_dump_entry *entries, size_t count)
+    KVI_NODISCARD;
+
+/** Reads the key of count siblings into `found`. If it has a value, counts and reports it, and sets
+ *  *kept. Otherwise the caller writes the siblings with the context of `found`. */
+int kvi_load_missing_find(kvi_load_missing *m, const kvi_dump_entry *siblings, size_t count,
+                          kv_result *found, bool *kept) KVI_NODISCARD;
+
+#endif
