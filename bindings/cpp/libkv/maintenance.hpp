@@ -18,6 +18,10 @@ namespace libkv
  *  exception, which is passed on. */
 using progress = std::function<bool(const kv_compact_report &)>;
 
+/** Is told of a key that load_missing() has kept, and that has another value in the dump. space is
+ *  empty for the default keyspace. An exception ends the load, and is passed on. */
+using differs = std::function<void(std::string_view space, std::string_view key)>;
+
 /** Removes the files of a store that is not open. */
 inline void remove_store(const text_arg &path)
 {
@@ -104,19 +108,33 @@ inline bool has_failed(const std::istream &in)
     return in.bad() || (in.fail() && !in.eof());
 }
 
-inline kv_dump_report load(const std::shared_ptr<kv> &handle, std::istream &in)
+struct load_source {
+    std::istream &in;
+    const differs *tell;
+};
+
+/** tell is null for kv_load(), and may be empty for kv_load_missing(). */
+inline kv_dump_report load(const std::shared_ptr<kv> &handle, std::istream &in, const differs *tell)
 {
     const std::shared_ptr<kv> db(handle, require(handle.get(), "handle"));
     kv_read_fn *read = [](void *user, void *out, size_t capacity, size_t *len) noexcept {
-        return host_code<std::istream>::run(user, KV_EIO, [&](std::istream &from) {
-            from.read(static_cast<char *>(out), static_cast<std::streamsize>(capacity));
-            *len = static_cast<size_t>(from.gcount());
-            return !has_failed(from);
+        return host_code<load_source>::run(user, KV_EIO, [&](load_source &from) {
+            from.in.read(static_cast<char *>(out), static_cast<std::streamsize>(capacity));
+            *len = static_cast<size_t>(from.in.gcount());
+            return !has_failed(from.in);
         });
     };
-    host_code<std::istream> host{in};
+    kv_differs_fn *told = [](void *user, const char *space, const void *key, size_t len) noexcept {
+        return host_code<load_source>::run(user, KV_ECANCELED, [&](load_source &from) {
+            (*from.tell)(space, std::string_view(static_cast<const char *>(key), len));
+            return true;
+        });
+    };
+    load_source source{in, tell};
+    host_code<load_source> host{source};
     kv_dump_report report = KV_DUMP_REPORT_INIT;
-    const int code = kv_load(db.get(), read, &host, &report);
+    const int code = tell ? kv_load_missing(db.get(), read, *tell ? told : nullptr, &host, &report)
+                          : kv_load(db.get(), read, &host, &report);
 
     host.rethrow();
     if (has_failed(in))

@@ -154,7 +154,12 @@ public:
      *  KV_EIO if the stream has failed. An exception of the stream is passed on. dump() flushes its
      *  stream, and load() reads nothing after the dump. */
     kv_dump_report dump(std::ostream &out) const { return detail::dump(held(), out); }
-    kv_dump_report load(std::istream &in) { return detail::load(held(), in); }
+    kv_dump_report load(std::istream &in) { return detail::load(held(), in, nullptr); }
+    /** Like load(), but keeps the keys that exist. */
+    kv_dump_report load_missing(std::istream &in, const differs &tell = {})
+    {
+        return detail::load(held(), in, &tell);
+    }
 
     [[nodiscard]] kv_statistics stats() const
     {

@@ -312,6 +312,28 @@ TEST(a_dump_is_loaded_from_a_stream)
     assert(CODE_OF(libkv::dump_policy("no dump")) == KV_ECORRUPT);
 }
 
+TEST(missing_keys_are_loaded_and_differences_are_reported)
+{
+    libkv::store from = store_of("abc"), to = store_of("");
+    std::ostringstream dump;
+    std::string told;
+
+    from.space("s").put("k", "old");
+    from.dump(dump);
+    to.put("a", "new");
+    to.space("s").put("k", "new");
+    std::istringstream first(dump.str()), second(dump.str()), third(dump.str());
+    const kv_dump_report report = to.load_missing(first, [&](auto space, auto key) {
+        told.append(space).append("/").append(key).append(" ");
+    });
+
+    assert(report.entries == 2 && report.kept == 2 && report.differing == 2 && told == "/a s/k ");
+    assert(keys_of(to.scan()) == "abc" && to.get("a").value() == "new");
+    assert(to.load_missing(second).kept == 4);
+    assert(
+        passes_host_error([&] { to.load_missing(third, [](auto, auto) { throw host_error(); }); }));
+}
+
 TEST(failures_of_streams_are_reported)
 {
     struct throwing : std::streambuf {

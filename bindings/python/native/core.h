@@ -233,7 +233,7 @@ method py_iterate, py_move, py_seek, py_renew;
 PyObject *handle_next(PyObject *self);
 
 /* transfer.c */
-method py_compact, py_dump, py_load, py_dump_policy;
+method py_compact, py_dump, py_load, py_load_missing, py_dump_policy;
 
 /* cluster.c */
 method py_wait_cluster, py_members, py_health, py_explain, py_repair, py_plan, py_commit_plan,

@@ -42,6 +42,7 @@ static PyMethodDef handle_methods[] = {
     METHOD(compact, VARARGS),
     METHOD(dump, VARARGS),
     METHOD(load, VARARGS),
+    METHOD(load_missing, VARARGS),
     METHOD(wait_cluster, O),
     METHOD(members, O),
     METHOD(health, VARARGS),

@@ -63,7 +63,7 @@ RECORD(compact, U(bytes_read), U(bytes_written), U(bytes_left));
 RECORD(verify, U(tables), U(damaged_tables), U(blocks), U(bytes), U(entries), U(problems));
 #undef STRUCT
 #define STRUCT kv_dump_report
-RECORD(dump, U(spaces), U(entries), U(bytes));
+RECORD(dump, U(spaces), U(entries), U(bytes), U(kept), U(differing));
 #undef STRUCT
 #define STRUCT kv_member
 RECORD(member, U(node), U(partitions), U(weight), U(state), FIELD(TEXT, zone),

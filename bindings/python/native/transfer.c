@@ -9,12 +9,13 @@ typedef struct transfer {
     call call;
     PyObject *function; /* the callback, or None */
     PyObject *make;     /* of reports */
-    PyObject *merge;    /* of a dump, or None */
+    PyObject *merge;    /* of a dump or of load_missing(), or None */
+    PyObject *differs;  /* of load_missing(), or None */
 } transfer;
 
 _Thread_local bool thread_merges;
 
-/* The dump for which this thread is in the library; NULL while it runs Python code. */
+/* The merging call for which this thread is in the library; NULL while it runs Python code. */
 static _Thread_local transfer *dumping;
 
 /** Takes the global interpreter lock. Returns false if the call is to be canceled. */
@@ -80,8 +81,8 @@ static int on_write(void *user, const void *data, size_t len)
     return callback_end(t, answer);
 }
 
-/** Merges siblings for a dump. For a get it declines, and the Python classes merge: the function
- *  may then raise and use the store, and no thread of the library runs it. */
+/** Merges siblings for a dump or for load_missing(). For a get it declines, and the Python classes
+ *  merge: the function may then raise and use the store, and no thread of the library runs it. */
 int merge_for_dump(void *Py_UNUSED(user), kv_slice key, const kv_value *siblings, uint32_t count,
                    void *out, size_t capacity, size_t *len)
 {
@@ -106,7 +107,7 @@ int merge_for_dump(void *Py_UNUSED(user), kv_slice key, const kv_value *siblings
             memcpy(out, slice_of(merged).data, *len);
     }
     if (callback_end(t, merged) != KV_OK)
-        err = KV_ECANCELED; /* and so is the next write */
+        err = KV_ECANCELED; /* and so is the next callback */
     thread_merges = false;
     return err;
 }
@@ -153,6 +154,32 @@ PyObject *py_load(PyObject *self, PyObject *args)
     if (!PyArg_ParseTuple(args, "OO", &t.make, &t.function) || !call_start(&t.call, self))
         return NULL;
     err = kv_load(t.call.object, on_read, &t, &report);
+    return record_finish(&t.call, err, &dump_record, &report, t.make);
+}
+
+static int on_differs(void *user, const char *space, const void *key, size_t key_len)
+{
+    transfer *t = user;
+    PyObject *answer = NULL;
+
+    if (callback_begin(t) && t->differs != Py_None)
+        answer = PyObject_CallFunction(t->differs, "Ny#", PyUnicode_DecodeFSDefault(space), key,
+                                       (Py_ssize_t)key_len);
+    return callback_end(t, answer);
+}
+
+PyObject *py_load_missing(PyObject *self, PyObject *args)
+{
+    kv_dump_report report = KV_DUMP_REPORT_INIT;
+    transfer t;
+    int err;
+
+    if (!PyArg_ParseTuple(args, "OOOO", &t.make, &t.function, &t.differs, &t.merge) ||
+        !call_start(&t.call, self))
+        return NULL;
+    dumping = &t;
+    err = kv_load_missing(t.call.object, on_read, on_differs, &t, &report);
+    dumping = NULL;
     return record_finish(&t.call, err, &dump_record, &report, t.make);
 }
 

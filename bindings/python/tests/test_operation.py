@@ -111,6 +111,20 @@ class OperationTest(Case):
             short = types.SimpleNamespace(write=Slow().write)
             self.assertRaisesRegex(OSError, "1000 of", copy.dump, short)
 
+    def test_missing_keys_are_loaded_and_differences_are_reported(self):
+        store, file, told = self.open(), io.BytesIO(), []
+        store[b"a"] = store[b"b"] = store[b"c"] = store.space("other")[b"\xff"] = b"old"
+        store.dump(file)
+        store[b"a"] = store.space("other")[b"\xff"] = b"new"
+        del store[b"b"]
+        dump = file.getvalue()
+        report = store.load_missing(io.BytesIO(dump), lambda *names: told.append(names))
+        self.assertEqual(report, libkv.DumpReport(2, 1, len(dump), kept=3, differing=2))
+        self.assertEqual(told, [("", b"a"), ("other", b"\xff")])
+        self.assertEqual([store[b"a"], store[b"b"]], [b"new", b"old"])
+        self.assertEqual(store.load_missing(io.BytesIO(dump)).kept, 4)
+        self.assertRaises(KeyError, store.load_missing, io.BytesIO(dump), lambda _, key: {}[key])
+
     def test_siblings_are_merged_for_every_read(self):
         def merge(key, values):
             return merging(key, values)
@@ -124,6 +138,7 @@ class OperationTest(Case):
         self.assertEqual([store[b"k"], *store.values(), *store.get_many([b"k"])], [wanted] * 3)
         self.assertEqual(next(store.watch(b"k")).value, wanted)
         store.dump(file)
+        self.assertEqual(store.load_missing(io.BytesIO(file.getvalue())).differing, 0)
         with Store(None) as copy:
             copy.load(io.BytesIO(file.getvalue()))
             self.assertEqual(copy[b"k"], wanted)

@@ -62,6 +62,14 @@ class Handle(Iterator[tuple[bytes, bytes | None]]):
         /,
     ) -> _T: ...
     def load(self, make: Callable[..., _T], read: Callable[[int], Buffer], /) -> _T: ...
+    def load_missing(
+        self,
+        make: Callable[..., _T],
+        read: Callable[[int], Buffer],
+        differs: Callable[[str, bytes], object] | None,
+        merge: Callable[[bytes, Result], bytes | None],
+        /,
+    ) -> _T: ...
 
     # Of a node or a client
     def wait_cluster(self, timeout: float | None, /) -> None: ...

@@ -99,3 +99,5 @@ class DumpReport:
     spaces: int  # including the default one
     entries: int
     bytes: int
+    kept: int = 0  # load_missing(): keys that the store already had
+    differing: int = 0  # of these, keys with another value in the dump

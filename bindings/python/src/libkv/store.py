@@ -270,14 +270,24 @@ class Store(Keyspace):
                     raise OSError(errno.EIO, f"the file has taken {count} of {len(data)} bytes")
                 data = data[count:]
 
-        def merge(key: bytes, siblings: Result) -> bytes | None:
-            return merged(self._merge, key, siblings).value
+        return self._handle.dump(DumpReport, write, self._merged_value)
 
-        return self._handle.dump(DumpReport, write, merge)
+    def _merged_value(self, key: bytes, siblings: Result) -> bytes | None:
+        return merged(self._merge, key, siblings).value
 
     def load(self, file: "SupportsRead[bytes]") -> DumpReport:
         """Puts all keys of a dump into the store, as kv_load(). Other keys remain."""
         return self._handle.load(DumpReport, file.read)
+
+    def load_missing(
+        self, file: "SupportsRead[bytes]", differs: Callable[[str, bytes], object] | None = None
+    ) -> DumpReport:
+        """Like load(), but keeps the keys that exist, as kv_load_missing().
+
+        Calls differs(space, key) for each of them that has another value in the dump. The default
+        keyspace has the name "". An exception in differs ends the load.
+        """
+        return self._handle.load_missing(DumpReport, file.read, differs, self._merged_value)
 
 
 def dump_policy(head: Buffer) -> Policy:
