@@ -65,19 +65,20 @@ int tool_create(const char *dir, kv_options options, kv **out);
 /** Removes a closed store that this process has created, and dir itself unless keeps_dir. */
 int tool_remove(const char *dir, bool keeps_dir);
 
-/** A dump that is being read. The caller sets the first four fields, and zeroes the rest. */
+/** A dump that is being read. The caller sets the first five fields, and zeroes the rest. */
 typedef struct tool_input {
     FILE *file;
     void (*progress)(uint64_t done, uint64_t total); /* in bytes; may be NULL */
     uint64_t total;                                  /* only for progress */
     bool is_alone;                                   /* refuse input that goes on after the dump */
+    kv_differs_fn *differs; /* if set, existing keys are kept; its `user` is this struct */
     uint64_t done;
     /* The head is read ahead, because a new store needs the dump's policy. */
     char head[KV_DUMP_HEAD];
     size_t head_len, head_at;
 } tool_input;
 
-/** kv_load() from a tool_input. KV_ECORRUPT if in->is_alone does not hold. */
+/** kv_load() or kv_load_missing() from a tool_input. KV_ECORRUPT if in->is_alone does not hold. */
 int tool_load_into(kv *db, tool_input *in, kv_dump_report *report);
 
 /**

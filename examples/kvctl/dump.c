@@ -22,13 +22,22 @@ static const char *path_of(const kvctl *ctl)
 
 static void print_report(const kvctl *ctl, FILE *out, const char *verb, const kv_dump_report *r)
 {
+    bool keeps = kvctl_value(ctl, "if-absent") != NULL;
+
     kvctl_progress_end();
-    if (ctl->json)
-        fprintf(out, "{\"keys\":%" PRIu64 ",\"keyspaces\":%" PRIu64 ",\"bytes\":%" PRIu64 "}\n",
+    if (ctl->json) {
+        fprintf(out, "{\"keys\":%" PRIu64 ",\"keyspaces\":%" PRIu64 ",\"bytes\":%" PRIu64,
                 r->entries, r->spaces, r->bytes);
-    else
-        fprintf(out, "%s: keys %" PRIu64 ", keyspaces %" PRIu64 ", %s\n", verb, r->entries,
-                r->spaces, kvctl_bytes(r->bytes).text);
+        if (keeps)
+            fprintf(out, ",\"kept\":%" PRIu64 ",\"differing\":%" PRIu64, r->kept, r->differing);
+        fputs("}\n", out);
+        return;
+    }
+    fprintf(out, "%s: keys %" PRIu64 ", keyspaces %" PRIu64 ", %s", verb, r->entries, r->spaces,
+            kvctl_bytes(r->bytes).text);
+    if (keeps)
+        fprintf(out, "; kept %" PRIu64 ", differing %" PRIu64, r->kept, r->differing);
+    fputc('\n', out);
 }
 
 /* --- dump ---------------------------------------------------------------------------------- */
@@ -134,7 +143,31 @@ static void show_load(uint64_t done, uint64_t total)
     kvctl_progress("load", done, total, "bytes");
 }
 
-static int load_directory(kvctl *ctl, const char *dir, tool_input *in, kv_dump_report *report)
+static int print_differing(void *user, const char *space, const void *key, size_t key_len)
+{
+    (void)user;
+    kvctl_progress_end();
+    fputs("differs\t", stdout);
+    kvctl_print_escaped(stdout, space, strlen(space));
+    putchar('\t');
+    kvctl_print_escaped(stdout, key, key_len);
+    putchar('\n');
+    return KV_OK;
+}
+
+static int print_differing_json(void *user, const char *space, const void *key, size_t key_len)
+{
+    json_t *line = json_object();
+
+    (void)user;
+    kvctl_progress_end();
+    kvctl_json_set_bytes(line, "keyspace", space, strlen(space));
+    kvctl_json_set_bytes(line, "key", key, key_len);
+    kvctl_print_json(line);
+    return KV_OK;
+}
+
+static int load_new_store(kvctl *ctl, const char *dir, tool_input *in, kv_dump_report *report)
 {
     kv_policy policy = KV_POLICY_INIT;
     kv_options options;
@@ -152,7 +185,7 @@ static int load_directory(kvctl *ctl, const char *dir, tool_input *in, kv_dump_r
     return code;
 }
 
-static int load_cluster(kvctl *ctl, tool_input *in, kv_dump_report *report)
+static int load_existing(kvctl *ctl, tool_input *in, kv_dump_report *report)
 {
     kv *db;
     int code = kvctl_open(ctl, KVCTL_WRITE, &db);
@@ -160,10 +193,10 @@ static int load_cluster(kvctl *ctl, tool_input *in, kv_dump_report *report)
     if (code == KVCTL_OK)
         code = kvctl_check(tool_load_into(db, in, report), "load");
     if (code != KVCTL_OK && report->entries > 0)
-        kvctl_note("the cluster keeps at least the first %" PRIu64
-                   " keys; the load can be repeated",
+        kvctl_note("the %s keeps at least %s%" PRIu64 " keys; the load can be repeated",
+                   kvctl_value(ctl, "dir") ? "store" : "cluster", in->differs ? "" : "the first ",
                    report->entries);
-    return code;
+    return code == KVCTL_OK && kvctl_value(ctl, "dir") ? kvctl_close(ctl) : code;
 }
 
 static int run_load(kvctl *ctl)
@@ -181,7 +214,12 @@ static int run_load(kvctl *ctl)
         return kvctl_usage(ctl, "name the dump, or redirect the input");
     if (fstat(fileno(in.file), &status) == 0 && S_ISREG(status.st_mode))
         in.total = (uint64_t)status.st_size;
-    code = dir ? load_directory(ctl, dir, &in, &report) : load_cluster(ctl, &in, &report);
+    if (kvctl_value(ctl, "if-absent"))
+        in.differs = ctl->json ? print_differing_json : print_differing;
+    if (dir && (!in.differs || tool_lacks_store(dir)))
+        code = load_new_store(ctl, dir, &in, &report);
+    else
+        code = load_existing(ctl, &in, &report);
     if (path)
         fclose(in.file);
     if (code == KVCTL_OK)
@@ -191,6 +229,7 @@ static int run_load(kvctl *ctl)
 
 static const kvctl_option LOAD_OPTIONS[] = {
     {"placed", 0, NULL, "make the new store a node of a new cluster"},
+    {"if-absent", 0, NULL, "keep existing keys, and list those that differ"},
     {0},
 };
 
@@ -204,8 +243,13 @@ const kvctl_command kvctl_load_command = {
     .help = "Reads a dump from FILE, or from the standard input. --dir must not have a store yet,\n"
             "and has none after a failure. In a cluster, the keys of the dump replace those of\n"
             "the same name, and all others stay. A keyspace that exists keeps its policy. For\n"
-            "counters, create the keyspace with --strong before the load.\n",
+            "counters, create the keyspace with --strong before the load.\n"
+            "\n"
+            "With --if-absent, existing keys keep their values, and --dir may have a store. Each\n"
+            "key with another value in the dump is printed with its keyspace. Keys that were\n"
+            "deleted since the dump return.\n",
     .examples = "kvctl load -d copy data.dump\n"
+                "kvctl load -d data --if-absent data.dump\n"
                 "kvctl dump -d data | kvctl load -s 10.0.0.1:7000 --key-file cluster.key\n",
     .run = run_load,
 };

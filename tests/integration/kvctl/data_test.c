@@ -108,6 +108,33 @@ TEST(output_that_a_signal_cuts_off_leaves_no_file, TAGS(clock))
     PRINTS("db\ndump\n", "kvctl dump -d db dump >&2 && ls");
 }
 
+TEST(load_if_absent_keeps_keys_and_lists_those_that_differ, TAGS(clock))
+{
+    static const char *const TARGETS[] = {"-d db", "$CLUSTER"};
+
+    kvt_shell_cluster();
+    EXITS(0, "",
+          "for k in a b 'c\\t\\xff'; do kvctl put -d old -e \"$k\" old || exit; done;"
+          "kvctl put -d old -k space d old && kvctl dump -d old dump");
+    for (size_t i = 0; i < 2; i++) {
+        EXITS(0, "",
+              "T=\"%s\"; kvctl put $T b old && kvctl put $T -e 'c\\t\\xff' new &&"
+              "kvctl put $T -k space d new",
+              TARGETS[i]);
+        PRINTS("differs\t\tc\\t\\xff\ndiffers\tspace\td\n"
+               "loaded: keys 1, keyspaces 2, 271 B; kept 3, differing 2\n",
+               "kvctl load %s --if-absent dump", TARGETS[i]);
+        PRINTS(
+            "{\"keyspace\":\"\",\"key_base64\":\"Ywn/\"}\n{\"keyspace\":\"space\",\"key\":\"d\"}\n"
+            "{\"keys\":0,\"keyspaces\":2,\"bytes\":271,\"kept\":4,\"differing\":2}\n",
+            "kvctl load %s --if-absent --json <dump", TARGETS[i]);
+        PRINTS("oldnew", "T=\"%s\"; kvctl get $T a && kvctl get $T -k space d", TARGETS[i]);
+    }
+    EXITS(5, "truncated", "head -c 200 dump | kvctl load -d db --if-absent");
+    PRINTS("new", "kvctl get -d db -k space d");
+    PRINTS("old", "kvctl load -d new --if-absent dump >&2 && kvctl get -d new a");
+}
+
 TEST(siblings_are_shown_dumped_and_replaced, TAGS(clock))
 {
     kv *node = kvt_shell_cluster();

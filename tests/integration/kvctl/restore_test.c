@@ -234,8 +234,10 @@ TEST(fork_is_reported_and_both_sides_keep_their_data, TAGS(slow, clock))
     PRINTS("", DRILL "await 'k dump side.dump'");
     PRINTS("", LIVE "await 'k lose --yes $A3'");
     start(3);
-    EXITS(0, "", LIVE "k status --wait 90s && k load side.dump");
-    serves(LIVE, "new");
+    EXITS(0, "", LIVE "k status --wait 90s");
+    PRINTS("differs\t\tkey\ndiffers\tstrong\tkey\n",
+           LIVE "k load --if-absent side.dump >out && grep ^differs out");
+    serves(LIVE, "old");
     PRINTS("AnnBob", LIVE "k get -k ann key && k get -k bob key");
 }
 
