@@ -27,6 +27,26 @@ void kvi_lsm_set_identity(kvi_lsm *l, const kvi_manifest_store *store)
     l->sst.filter_seed = l->store.filter_seed;
 }
 
+const uint8_t *kvi_lsm_store_id(const kvi_lsm *l)
+{
+    return l->store.id;
+}
+
+uint8_t kvi_lsm_layout(const kvi_lsm *l)
+{
+    return l->store.layout;
+}
+
+uint64_t kvi_lsm_context_seed(const kvi_lsm *l)
+{
+    return l->store.context_seed;
+}
+
+uint64_t kvi_lsm_copy(const kvi_lsm *l)
+{
+    return l->store.copy;
+}
+
 KVI_COLD int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains)
 {
     const kvi_lsm_known nothing = {.prover = {l->mem, l->dir, NULL}};
