@@ -13,9 +13,8 @@
 #include "system/base/hash.h"
 #include "system/base/key_text.h"
 
-#define CHANGES_MAX (KVI_KEYRING_ENTRIES - 1)
-#define MARK_LEN    8u
-#define TEXTS_MAX   512u
+#define MARK_LEN  8u
+#define TEXTS_MAX 512u
 
 static const char *const STORE_KEYS[2] = {"EVEN-KEY-16bytes", "ODD-KEY-of-another-length"};
 
@@ -187,8 +186,7 @@ bool kvt_secrecy_is_on(void)
 
 void kvt_secrecy_change(uint64_t one_in)
 {
-    if (!run.on || run.unsettled || run.generation == CHANGES_MAX ||
-        kvi_sim_rng_below(&run.rng, one_in) > 0)
+    if (!run.on || run.unsettled || kvi_sim_rng_below(&run.rng, one_in) > 0)
         return;
     run.generation++;
     run.unsettled = true;

@@ -30,7 +30,7 @@ bool kvt_secrecy_is_on(void);
 void kvt_secrecy_mark(kvi_slice bytes);
 
 /** With a chance of one in one_in, lets the next sessions ask for another key. Does nothing while a
- *  change is not settled, or if the store might have too many secrets. */
+ *  change is not settled. */
 void kvt_secrecy_change(uint64_t one_in);
 
 /** Notes that the store has got its key, so later sessions have no other. */

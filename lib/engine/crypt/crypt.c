@@ -89,9 +89,7 @@ bool kvi_crypt_covers(const kvi_crypt *c, uint64_t file_no)
     return c && c->count > 0 && file_no >= c->plain_below;
 }
 
-/** Returns the index of a file's secret. If that secret was dropped, the file gets another one, and
- *  so reads as damaged. */
-static uint32_t secret_of(const kvi_crypt *c, uint64_t file_no)
+uint32_t kvi_crypt_secret_of(const kvi_crypt *c, uint64_t file_no)
 {
     uint32_t i = c->count - 1;
 
@@ -103,7 +101,7 @@ static uint32_t secret_of(const kvi_crypt *c, uint64_t file_no)
 
 uint64_t kvi_crypt_seed_mask(const kvi_crypt *c, uint64_t file_no)
 {
-    return kvi_crypt_covers(c, file_no) ? c->secrets[secret_of(c, file_no)].seed_mask : 0;
+    return kvi_crypt_covers(c, file_no) ? c->secrets[kvi_crypt_secret_of(c, file_no)].seed_mask : 0;
 }
 
 static kvi_slice encode_position(const kvi_crypt *c, const kvi_crypt_position *at,
@@ -131,7 +129,7 @@ int kvi_crypt_decrypt(const kvi_crypt *c, const kvi_crypt_position *at, uint8_t 
 {
     uint8_t position[KVI_CRYPT_POSITION_LEN];
 
-    return kvi_cipher_decrypt(c->cipher, c->secrets[secret_of(c, at->file_no)].key,
+    return kvi_cipher_decrypt(c->cipher, c->secrets[kvi_crypt_secret_of(c, at->file_no)].key,
                               encode_position(c, at, position), bytes, len);
 }
 
@@ -263,7 +261,7 @@ bool kvi_crypt_needs_change(const kvi_crypt *c)
 void kvi_crypt_keep(kvi_crypt *c, uint64_t file_no)
 {
     if (kvi_crypt_covers(c, file_no))
-        c->secrets[secret_of(c, file_no)].kept = true;
+        c->secrets[kvi_crypt_secret_of(c, file_no)].kept = true;
     else
         c->plain_kept = true;
 }
@@ -280,10 +278,11 @@ static int encode_list(const kvi_crypt *c, keyring_work *w)
         if (!s->kept)
             continue;
         if (count == KVI_KEYRING_ENTRIES)
-            return kvi_error_set(KV_EBUSY,
-                                 "cannot change the store's key: its tables were written under %u "
-                                 "keys; open it with the old key alone, and call kv_compact()",
-                                 count);
+            return kvi_error_set(
+                KV_EBUSY,
+                "cannot change the store's key: it has tables of %u keys, and cannot "
+                "read some of each earlier one; check the disk",
+                count);
         entry = list_entry(w, count++);
         kvi_put_u64(entry, s->first_file);
         kvi_put_u64(entry + KVI_KEYRING_ENTRY_AT_MASK, s->seed_mask);

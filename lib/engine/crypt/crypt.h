@@ -86,6 +86,10 @@ static inline bool kvi_crypt_is_old(const kvi_crypt *c, uint64_t file_no)
     return file_no < kvi_crypt_newest_from(c);
 }
 
+/** Returns the index of an encrypted file's secret. If that secret was dropped, the file gets
+ *  another one, and so reads as damaged. */
+uint32_t kvi_crypt_secret_of(const kvi_crypt *c, uint64_t file_no);
+
 /** Returns the seed mask of a table, which is 0 for a plain one. */
 uint64_t kvi_crypt_seed_mask(const kvi_crypt *c, uint64_t file_no);
 

@@ -113,8 +113,8 @@ static uint64_t delay_until(const kvi_lsm *l, int64_t wall_ms)
     return kvi_min_u64((uint64_t)wall_ms - (uint64_t)now_ms, SLEEP_MAX_NS / KVI_MS_NS) * KVI_MS_NS;
 }
 
-/** Sets the timer to delay_ns, the next expiry or the shrinking of the log, whichever is first.
- *  asleep: the next write sets it again. */
+/** Sets the timer to delay_ns, the next expiry, the next conversion of a table or the shrinking of
+ *  the log, whichever is first. asleep: the next write sets it again. */
 static void rest(kvi_lsm *l, uint64_t delay_ns, bool asleep)
 {
     kvi_lsm_garbage *g = &l->garbage;
@@ -122,6 +122,7 @@ static void rest(kvi_lsm *l, uint64_t delay_ns, bool asleep)
                                      delay_until(l, atomic_load(&l->expiry_next_ms)));
 
     delay_ns = kvi_min_u64(delay_ns, kvi_max_u64(expiry_ns, IDLE_NS));
+    delay_ns = kvi_min_u64(delay_ns, kvi_lsm_conversion_delay(l));
     delay_ns = kvi_min_u64(delay_ns, kvi_lsm_log_rest(l, now_ns(l) - g->written_ns));
     kvi_os_mutex_lock(&l->write_lock);
     /* A write or the end of a snapshot may have come since the store was checked. */
@@ -423,5 +424,6 @@ void kvi_lsm_garbage_failed(kvi_lsm *l)
         kvi_retry_tried(&g->collections, BLOCKED_PAUSES, now);
         stop(l);
     }
+    l->conversion.due_ns = kvi_max_u64(l->conversion.due_ns, g->collections.due_ns);
     rest(l, g->collections.due_ns - now, false);
 }

@@ -16,8 +16,8 @@
  *    proportion to what it frees, and a snapshot causes no rewrites of the data that it pins.
  * 5. Samplings that find nothing become rarer. So do collections that free nothing. One that a full
  *    disk or damaged tables block is repeated after a minute at most.
- * 6. The timer of the tasks (task.h) is set only while a sampling is due, values will expire, or
- *    the log has segments to free (log_shrink.c).
+ * 6. The timer of the tasks (task.h) is set only while a sampling is due, values will expire, the
+ *    log has segments to free (log_shrink.c), or tables await their conversion (conversion.h).
  *
  * The compaction task, except where a function says otherwise.
  */
@@ -82,7 +82,8 @@ void kvi_lsm_garbage_watch_snapshots(kvi_lsm *l);
 void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const struct kvi_lsm_retention *readers,
                           const struct kvi_lsm_pick_limits *limits, struct kvi_lsm_pick *out);
 
-/** Called after any compaction has failed. Ends the collection, and sets the timer for a retry. */
+/** Called after any compaction has failed. Ends the collection, pauses the conversion, and sets the
+ *  timer for a retry. */
 void kvi_lsm_garbage_failed(kvi_lsm *l);
 
 /** Sets the timer, because something has changed. Any thread. Requires `write_lock`. */

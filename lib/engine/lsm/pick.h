@@ -37,6 +37,7 @@ typedef struct kvi_lsm_pick {
     bool trivial;    /* trivial move: the tables go down unchanged, and only run[level] has any */
     bool join;       /* the input is to become one table (table_size.h) */
     bool if_garbage; /* the input is one table, which stays if a rewrite would not change it */
+    bool converts;   /* the input is one table, which is rewritten for the newest secret */
     /* Of a split: limit of the next level's bytes under each output, plus one table; 0: none. */
     uint64_t cover;
     kvi_lsm_table_size size; /* of the outputs; kvi_lsm_compact_choose() sets it */

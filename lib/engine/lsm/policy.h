@@ -18,10 +18,11 @@ typedef struct kvi_lsm_policy {
     kvi_lsm_pick_limits limits;
     uint64_t free_bytes;      /* disk space beyond the reserve */
     uint64_t available_bytes; /* if low_space: all disk space that new tables can get */
-    uint64_t read_cost;   /* of one run for the readers of this session, in bytes; 0: ignore it */
-    uint32_t level0_full; /* number of tables, at least 1 */
-    bool compresses;      /* so tables of level 0 do not go down unchanged */
-    bool quiet;           /* there are hardly any writes, so level 0 may not fill soon */
+    uint64_t read_cost;     /* of one run for the readers of this session, in bytes; 0: ignore it */
+    uint64_t convert_below; /* one table with a lower number is due for a rewrite; 0: none is */
+    uint32_t level0_full;   /* number of tables, at least 1 */
+    bool compresses;        /* so tables of level 0 do not go down unchanged */
+    bool quiet;             /* there are hardly any writes, so level 0 may not fill soon */
     bool low_space;
     bool puts_free; /* puts stand for deletes, or wait for the space of replaced values */
 } kvi_lsm_policy;

@@ -6,6 +6,9 @@
 #include "engine/lsm/engine.h"
 #include "engine/lsm/table_size.h"
 
+#define POLL_NS   (5 * KVI_MS_NS) /* between checks for deletions (8) */
+#define POLLS_MAX 1000u
+
 void kvi_lsm_request_hold(kvi_lsm *l)
 {
     atomic_fetch_add(&l->request_holds, 1);
@@ -66,8 +69,10 @@ void kvi_lsm_requested_admit(kvi_lsm *l)
     KVI_LIST_EACH(n, &l->requests) {
         kvi_lsm_request *r = KVI_CONTAINER_OF(n, kvi_lsm_request, link);
 
-        if (r->first_file == 0)
-            r->first_file = kvi_lsm_request_first_file(l);
+        if (r->first_file > 0)
+            continue;
+        r->first_file = kvi_lsm_request_first_file(l);
+        r->undeleted = atomic_load(&l->conversion.undeleted);
     }
     kvi_os_mutex_unlock(&l->write_lock);
 }
@@ -82,7 +87,7 @@ void kvi_lsm_requested_fail(kvi_lsm *l, int err)
 
 static bool is_covered(const kvi_lsm_request *r, const kvi_version_file *f)
 {
-    return f->seq_min <= r->seq && kvi_slice_cmp(f->largest, r->keys.from) >= 0 &&
+    return r->table == 0 && f->seq_min <= r->seq && kvi_slice_cmp(f->largest, r->keys.from) >= 0 &&
            (r->keys.to.len == 0 || kvi_slice_cmp(f->smallest, r->keys.to) < 0);
 }
 
@@ -144,8 +149,8 @@ static void pick_join(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_vers
 /** Returns whether a table must be rewritten even if a damaged table blocks its way down (7). */
 static bool needs_secret(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version_file *f)
 {
-    return kvi_crypt_is_old(l->store.crypt, f->number) && is_covered(r, f) &&
-           !atomic_load(&f->incomplete);
+    return kvi_crypt_is_old(l->store.crypt, f->number) &&
+           (f->number == r->table || is_covered(r, f)) && !atomic_load(&f->incomplete);
 }
 
 /** Picks such a table to be rewritten within its level, unless there is no space for any. */
@@ -198,11 +203,33 @@ void kvi_lsm_request_pick(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_
     }
 }
 
-static int no_space(const kvi_lsm_request *r)
+/** Returns whether replaced old tables are not deleted yet. The task then runs again soon (8). */
+static bool awaits_deletions(kvi_lsm *l, kvi_lsm_request *r, const kvi_version *v)
 {
-    return kvi_error_set(KV_ENOSPC,
-                         "cannot compact %llu more bytes: the disk has no space for the new tables",
-                         (unsigned long long)r->left);
+    const kvi_lsm_conversion *c = &l->conversion;
+
+    if (atomic_load(&c->left) == atomic_load(&c->undeleted) + kvi_lsm_old_bytes(l, v) ||
+        r->polls++ == POLLS_MAX)
+        return false;
+    if (l->env.exec->delays)
+        kvi_lsm_task_postpone(&l->compact_task, kvi_os_mono_ns(l->env.clock) + POLL_NS);
+    else if (l->env.clock->sleep_ns)
+        l->env.clock->sleep_ns(l->env.clock, POLL_NS);
+    kvi_lsm_task_request(&l->compact_task);
+    return true;
+}
+
+/** Returns the result of a request that has no further step. */
+static int result_of(kvi_lsm *l, const kvi_lsm_request *r)
+{
+    if (r->left > 0)
+        return kvi_error_set(
+            KV_ENOSPC, "cannot compact %llu more bytes: the disk has no space for the new tables",
+            (unsigned long long)r->left);
+    if (atomic_load(&l->conversion.undeleted) > r->undeleted)
+        return kvi_error_set(KV_EIO, "cannot delete a table that is plain or has an earlier key: "
+                                     "check the disk, and open the store again");
+    return KV_OK;
 }
 
 kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v,
@@ -220,8 +247,10 @@ kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v,
         if (out->level != KVI_LSM_PICK_NONE)
             break;
         r->left = bytes_left(l, r, v);
+        if (r->left == 0 && awaits_deletions(l, r, v))
+            return NULL;
         r->done = r->left == 0;
-        wake_caller(l, r, r->done ? KV_OK : no_space(r));
+        wake_caller(l, r, result_of(l, r));
     }
     return r;
 }

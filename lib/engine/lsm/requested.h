@@ -19,6 +19,8 @@
  *    change, or if it has too many keys to be built within the budget.
  * 7. It also rewrites each table of an encrypted store that lacks the newest secret: within its
  *    level if it is blocked (4). One with missing ranges is rewritten by its quarantine.
+ * 8. It ends when the deletions of these tables are durable, and fails if one of them fails. It
+ *    waits only a few seconds, because a checkpoint or an iterator may keep a table for any time.
  *
  * Any thread. The store is not closed while a caller waits.
  */
@@ -27,10 +29,11 @@
 
 #include "engine/lsm/pick.h"
 
-/** The caller sets `keys` and `seq`, and zeroes the rest. */
+/** The caller sets `keys` and `seq`, or only `table`, and zeroes the rest. */
 typedef struct kvi_lsm_request {
     kvi_lsm_bounds keys; /* borrowed */
     uint64_t seq;        /* all writes up to here are in tables */
+    uint64_t table;      /* the number of an old table, which is rewritten within its level */
     bool done;           /* out: the last step found nothing left to do */
     /* Out: the bytes that the steps have read and written, and those of tables that need one. */
     uint64_t read, written, left;
@@ -38,6 +41,8 @@ typedef struct kvi_lsm_request {
     kvi_list link;
     kvi_lsm_waiter *waiter;
     uint64_t first_file; /* of the tables that were written since it was admitted; 0: it is new */
+    uint64_t undeleted;  /* kvi_lsm_conversion.undeleted when it was admitted */
+    uint32_t polls;      /* for deletions (8) */
 } kvi_lsm_request;
 
 /** The caller holds other work from before its flush until its first step has ended (5). */
@@ -45,7 +50,7 @@ void kvi_lsm_request_hold(kvi_lsm *l);
 void kvi_lsm_request_release(kvi_lsm *l);
 
 /** Starts the next step. Returns KVI_PENDING, or KV_EIO if the engine is broken. The waiter gets
- *  KV_OK, KV_ENOSPC if no step fits on the disk, or the error of a compaction. */
+ *  KV_OK, KV_ENOSPC if no step fits on the disk, KV_EIO (8), or the error of a compaction. */
 int kvi_lsm_request_step(kvi_lsm *l, kvi_lsm_request *r, kvi_lsm_waiter *waiter) KVI_NODISCARD;
 
 /* --- for the compaction task, which holds no lock --------------------------------------------- */

@@ -396,6 +396,10 @@ static int finish(checkpoint *c, int err)
         undo(c);
         err = kvi_error_set(err, "%s", detail);
     }
+    if (!err && kvi_lsm_old_bytes(c->l, c->state.version) > 0)
+        kvi_os_log(&c->l->env, KV_LOG_WARN, "checkpoint-not-wholly-encrypted",
+                   kvi_log_text("path", c->path),
+                   kvi_log_number("old-bytes", kvi_lsm_old_bytes(c->l, c->state.version)));
     kvi_version_unref(c->state.version);
     kvi_budget_release(c->l->budget, KVI_BUDGET_WORK, c->chunk.cap);
     kvi_buf_deinit(&c->chunk);

@@ -51,18 +51,6 @@ uint64_t kvi_lsm_size(kvi_lsm *l)
     return size;
 }
 
-/** A plain store that was opened read-only with a key has no secret, so all its tables count. */
-static uint64_t old_secret_bytes(const kvi_crypt *crypt, const kvi_version *v)
-{
-    uint64_t from = kvi_crypt_newest_from(crypt), bytes = 0;
-
-    for (uint32_t level = 0; crypt && level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++)
-            if (from == 0 || v->level[level].files[i]->number < from)
-                bytes += v->level[level].files[i]->size;
-    return bytes;
-}
-
 static void fill_disk(kvi_lsm *l, kv_statistics *out)
 {
     kvi_version *v = kvi_lsm_version_current(l);
@@ -71,7 +59,7 @@ static void fill_disk(kvi_lsm *l, kv_statistics *out)
         out->table_files[level] = v->level[level].count;
         out->table_bytes[level] = v->level[level].bytes;
     }
-    out->old_secret_bytes = old_secret_bytes(l->store.crypt, v);
+    out->old_secret_bytes = now_of(&l->conversion.left);
     kvi_version_unref(v);
     out->disk_bytes = now_of(&l->disk_space.used) + now_of(&l->disk_space.manifest);
     out->disk_left = now_of(&l->disk_space.left);

@@ -3,8 +3,11 @@
  */
 #include "engine/lsm/recovery/key_change.h"
 
+#include "engine/lsm/requested.h"
+
 KVI_COLD int kvi_lsm_key_change_begin(kvi_lsm *l, const kvi_version *v)
 {
+    l->conversion.overdue = kvi_crypt_keyring(l->store.crypt) && kvi_lsm_old_bytes(l, v) > 0;
     if (l->read_only || !kvi_crypt_needs_change(l->store.crypt))
         return KV_OK;
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
@@ -16,6 +19,20 @@ KVI_COLD int kvi_lsm_key_change_begin(kvi_lsm *l, const kvi_version *v)
 bool kvi_lsm_key_change_is_begun(const kvi_lsm *l)
 {
     return kvi_crypt_newest_from(l->store.crypt) == l->first_file;
+}
+
+KVI_COLD int kvi_lsm_key_change_unlink(kvi_lsm *l, const kvi_dir_entry *f, const char *name)
+{
+    kvi_os_entry table = {.size = 1}; /* if its size is unknown, it must still count */
+    int r = l->dir->ops->unlink(l->dir, name);
+
+    if (f->kind != KVI_FILE_NAME_IS_TABLE || !kvi_crypt_is_old(l->store.crypt, f->number))
+        return r;
+    if (r < 0)
+        (void)l->dir->ops->stat(l->dir, name, &table);
+    atomic_fetch_add(&l->conversion.left, table.size);
+    kvi_lsm_conversion_deleted(l, table.size, r);
+    return r;
 }
 
 /** A file with a temporary name may be a journal, too. */
@@ -50,4 +67,60 @@ KVI_COLD int kvi_lsm_key_change_finish(const kvi_lsm *l, const kvi_dir_listing *
         kvi_os_log(&l->env, KV_LOG_INFO, "store-key-changed",
                    kvi_log_number("first-file", l->first_file));
     return r;
+}
+
+/* --- a full keyring (4) --------------------------------------------------------------------- */
+
+/** Returns a table of the old secret that has the fewest bytes. Returns 0 if a secret has no table,
+ *  or if each has one that cannot be rewritten. */
+static uint64_t table_of_smallest_secret(kvi_lsm *l)
+{
+    uint64_t bytes[KVI_KEYRING_ENTRIES] = {0}, table[KVI_KEYRING_ENTRIES] = {0};
+    kvi_version *v = kvi_lsm_version_current(l);
+    uint32_t least = 0;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            const kvi_version_file *f = v->level[level].files[i];
+            uint32_t s;
+
+            if (!kvi_crypt_covers(l->store.crypt, f->number))
+                continue;
+            s = kvi_crypt_secret_of(l->store.crypt, f->number);
+            bytes[s] = bytes[s] == UINT64_MAX || atomic_load(&f->incomplete) ? UINT64_MAX
+                                                                             : bytes[s] + f->size;
+            table[s] = bytes[s] == UINT64_MAX ? 0 : f->number;
+        }
+    kvi_version_unref(v);
+    for (uint32_t s = 1; s < KVI_KEYRING_ENTRIES - 1; s++)
+        least = bytes[s] < bytes[least] ? s : least;
+    return table[least];
+}
+
+typedef struct rewrite {
+    kvi_lsm_waiter waiter;
+    kvi_os_event done;
+} rewrite;
+
+static void wake(kvi_lsm_waiter *waiter, int result)
+{
+    kvi_os_event_set(&KVI_CONTAINER_OF(waiter, rewrite, waiter)->done, result);
+}
+
+KVI_COLD int kvi_lsm_key_change_free_secret(kvi_lsm *l)
+{
+    int err = KV_OK;
+
+    kvi_lsm_request_hold(l); /* until the close, so that the application waits for no other work */
+    for (uint64_t table; !err && (table = table_of_smallest_secret(l)) != 0;) {
+        kvi_lsm_request r = {.table = table};
+        rewrite w = {.waiter.wake = wake};
+
+        kvi_os_event_init(&w.done);
+        err = kvi_lsm_request_step(l, &r, &w.waiter);
+        if (err == KVI_PENDING && (err = kvi_os_event_wait(&w.done, l->env.exec)) < 0)
+            err = kvi_lsm_restore_failure_detail(l, err);
+        kvi_os_event_deinit(&w.done);
+    }
+    return err;
 }

@@ -1,6 +1,6 @@
 /*
- * Changes the key of a store, or converts a plain one, as a part of recovery. No existing table is
- * rewritten.
+ * Changes the key of a store, or converts a plain one, as a part of recovery. Existing tables are
+ * converted later (conversion.h).
  *
  * The order on disk is: write the replayed log to tables with a new secret -> write a manifest with
  * that secret -> switch CURRENT, which has the keyring -> delete the old manifest and all old logs
@@ -12,6 +12,8 @@
  *    old records.
  * 3. A session cannot see whether an earlier one has completed the last two steps. So each one that
  *    asks for a change repeats them, and fails if they fail.
+ * 4. If the tables need all entries of the keyring, a session with the old key comes first. It
+ *    rewrites the tables of the secret with the fewest bytes, which frees that entry.
  *
  * One thread, while the store is being opened.
  */
@@ -26,6 +28,13 @@ int kvi_lsm_key_change_begin(kvi_lsm *l, const kvi_version *v) KVI_NODISCARD;
 
 /** Returns whether this session has added a secret. */
 bool kvi_lsm_key_change_is_begun(const kvi_lsm *l);
+
+/** Unlinks an orphan; durably, if it is an old table. Returns the result of the unlink. */
+int kvi_lsm_key_change_unlink(kvi_lsm *l, const kvi_dir_entry *f, const char *name) KVI_NODISCARD;
+
+/** Frees an entry of the full keyring, unless damage prevents that (4). l is open with the old key,
+ *  and can only be closed afterwards. Returns the errors of a compaction. */
+int kvi_lsm_key_change_free_secret(kvi_lsm *l) KVI_NODISCARD;
 
 /** Makes sure that the old journals among files are gone, after the orphans were deleted (3). */
 int kvi_lsm_key_change_finish(const kvi_lsm *l, const kvi_dir_listing *files) KVI_NODISCARD;

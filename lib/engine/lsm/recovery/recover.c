@@ -223,7 +223,7 @@ static void delete_orphans(kvi_lsm *l, const kvi_dir_listing *files)
             continue;
         if (!is_orphan(&files->files[i], &referred) || kvi_lsm_salvage_keep_file(l, name))
             continue;
-        gone = l->dir->ops->unlink(l->dir, name);
+        gone = kvi_lsm_key_change_unlink(l, &files->files[i], name);
         if (gone < 0 && gone != KV_ENOENT) /* recovery has deleted some already */
             kvi_os_log(&l->env, KV_LOG_WARN, "orphan-not-deleted", kvi_log_text("file", name),
                        kvi_log_text("error", kvi_error_detail()));
@@ -352,6 +352,8 @@ static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
         r = kvi_lsm_key_change_begin(l, state->version);
     if (r == KV_OK)
         r = recover_from(l, state, files);
+    if (r == KV_OK)
+        kvi_lsm_conversion_start(l, atomic_load(&l->view)->version);
     if (r == KV_OK && !l->read_only)
         delete_orphans(l, files);
     if (r == KV_OK)

@@ -14,7 +14,7 @@
 #define KEY_A     "the first store key"
 #define KEY_B     "the second store key"
 #define MARK      "confidential"
-#define FILES_MAX 64u
+#define FILES_MAX 256u
 
 typedef struct vault {
     kvt_plan plan;
@@ -23,12 +23,26 @@ typedef struct vault {
     kvi_file_name names[FILES_MAX];
     size_t files; /* in names */
     kvi_buf bytes;
+    unsigned warnings; /* in the event log */
 } vault;
 
 static inline void vault_check_line(void *user, int level, const char *line)
 {
-    (void)level;
+    ((vault *)user)->warnings += level == KV_LOG_WARN;
     cr_assert(!((vault *)user)->plan.options.store_key.data || !strstr(line, MARK), "%s", line);
+}
+
+/** Starts with this disk, which it takes over. It has the store of `of`, unless that is NULL. */
+static inline void vault_begin_on(vault *v, const vault *of, kvi_sim_fs *disk)
+{
+    *v = (vault){.plan.options = KV_OPTIONS_INIT, .count = of ? of->count : 0};
+    v->plan.options.compression = KV_COMPRESS_NONE;
+    v->plan.shape.memtable_bytes = v->plan.shape.segment_bytes = 32 << 10;
+    v->plan.shape.level0_compact = 40;
+    kvt_machine_init_on(&v->m, &v->plan, of ? 2 : 1, disk, 0);
+    v->m.env.os.log = vault_check_line;
+    v->m.env.os.log_user = v;
+    kvi_buf_init(&v->bytes, kvt_machine_mem());
 }
 
 /** Starts with a copy of the closed store `of`, or with an empty disk if that is NULL. */
@@ -38,16 +52,9 @@ static inline void vault_begin(vault *v, const vault *of)
 
     if (kvi_cipher_check())
         SKIP("this build has no encryption");
-    *v = (vault){.plan.options = KV_OPTIONS_INIT, .count = of ? of->count : 0};
-    v->plan.options.compression = KV_COMPRESS_NONE;
-    v->plan.shape.memtable_bytes = v->plan.shape.segment_bytes = 32 << 10;
-    v->plan.shape.level0_compact = 40;
     OK(of ? kvi_sim_fs_crash_copy(of->m.env.fs, KVI_SIM_KEEP, 1, &disk)
           : kvi_sim_fs_new(kvt_machine_mem(), 1, &disk));
-    kvt_machine_init_on(&v->m, &v->plan, of ? 2 : 1, disk, 0);
-    v->m.env.os.log = vault_check_line;
-    v->m.env.os.log_user = v;
-    kvi_buf_init(&v->bytes, kvt_machine_mem());
+    vault_begin_on(v, of, disk);
 }
 
 static inline void vault_close(vault *v)

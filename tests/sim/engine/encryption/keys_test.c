@@ -138,7 +138,7 @@ Test(store_keys, lost_keys_do_not_keep_a_change_from_completing)
     }
 }
 
-Test(store_keys, too_many_changes_need_a_compaction)
+Test(store_keys, more_changes_than_the_keyring_has_entries_succeed)
 {
     const char *keys[] = {KEY_A, KEY_B};
     vault v;
@@ -149,8 +149,7 @@ Test(store_keys, too_many_changes_need_a_compaction)
         vault_put(&v, 1);
         OK(kv_flush(v.m.db));
     }
-    FAILS(vault_open(&v, KEY_A, KEY_B, 0), KV_EBUSY, "kv_compact()");
-    OK(vault_open(&v, KEY_B, NULL, 0));
+    OK(vault_open(&v, KEY_A, KEY_B, 0));
     OK(kv_compact(v.m.db, NULL, NULL, NULL, NULL));
     for (unsigned i = 0; i < 2 * KVI_KEYRING_ENTRIES; i++) /* secrets without tables are dropped */
         OK(vault_open(&v, keys[i % 2], keys[1 - i % 2], 0));

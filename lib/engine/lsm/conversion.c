@@ -1,0 +1,63 @@
+/*
+ * The rate and the progress of a conversion; see the header for the contract.
+ */
+#include "engine/lsm/conversion.h"
+
+#include "engine/lsm/engine.h"
+
+#define BYTE_NS          (KVI_SECOND_NS >> 22) /* 4 MiB per second */
+#define FIRST_PAUSE_NS   KVI_SECOND_NS /* so a session that only changes the key rewrites nothing */
+#define BLOCKED_PAUSE_NS (60 * KVI_SECOND_NS) /* while disk space or damage allows no rewrite */
+
+uint64_t kvi_lsm_old_bytes(const kvi_lsm *l, const kvi_version *v)
+{
+    uint64_t from = kvi_crypt_newest_from(l->store.crypt), bytes = 0;
+
+    for (uint32_t level = 0; l->store.crypt && level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            if (from == 0 || v->level[level].files[i]->number < from)
+                bytes += v->level[level].files[i]->size;
+    return bytes;
+}
+
+void kvi_lsm_conversion_start(kvi_lsm *l, const kvi_version *v)
+{
+    kvi_lsm_conversion *c = &l->conversion;
+
+    atomic_store(&c->left, kvi_lsm_old_bytes(l, v));
+    if (atomic_load(&c->left) == 0)
+        c->due_ns = UINT64_MAX;
+    else
+        c->due_ns = c->overdue ? 0 : kvi_os_mono_ns(l->env.clock) + FIRST_PAUSE_NS;
+}
+
+uint64_t kvi_lsm_conversion_delay(const kvi_lsm *l)
+{
+    uint64_t due_ns = l->conversion.due_ns;
+
+    if (due_ns == UINT64_MAX)
+        return KVI_OS_STEP_NONE;
+    return due_ns - kvi_min_u64(due_ns, kvi_os_mono_ns(l->env.clock));
+}
+
+void kvi_lsm_conversion_picked(kvi_lsm *l, const kvi_version *v, const kvi_lsm_pick *pick)
+{
+    uint64_t now = kvi_os_mono_ns(l->env.clock);
+
+    if (pick->converts) {
+        l->conversion.due_ns = now + kvi_lsm_pick_bytes(pick) * BYTE_NS;
+    } else if (kvi_lsm_old_bytes(l, v) == 0) {
+        l->conversion.due_ns = UINT64_MAX;
+    } else if (pick->level == KVI_LSM_PICK_NONE) {
+        l->conversion.due_ns = now + BLOCKED_PAUSE_NS;
+        kvi_lsm_task_request(&l->clean_task); /* it measures the disk space again */
+    }
+}
+
+void kvi_lsm_conversion_deleted(kvi_lsm *l, uint64_t bytes, int err)
+{
+    if ((err == KV_OK || err == KV_ENOENT) && kvi_lsm_dir_sync(l, UINT64_MAX) == KV_OK)
+        atomic_fetch_sub(&l->conversion.left, bytes);
+    else
+        atomic_fetch_add(&l->conversion.undeleted, bytes);
+}
