@@ -50,6 +50,7 @@ typedef struct process {
 
 typedef struct kvt_readers {
     reader at[READERS];
+    unsigned old_table_warnings;
     process waiting; /* the readers while the writer runs, and the reverse */
 } kvt_readers;
 
@@ -97,7 +98,9 @@ static void note_event(void *user, int level, const char *line)
     kvt_twin *m = user;
 
     m->spoiled += strstr(line, "freeze-spoiled") != NULL;
-    if (level <= KV_LOG_WARN)
+    if (strstr(line, "checkpoint-not-wholly-encrypted"))
+        m->readers->old_table_warnings++;
+    else if (level <= KV_LOG_WARN)
         (void)kvt_twin_fail(m, "a frozen view or its checkpoint warns: %s", line);
 }
 
@@ -190,9 +193,14 @@ static void tick(void *user, kvi_sim_fs *fs, uint64_t n)
 /* A restored backup is also written to, and opened again. */
 static bool check_checkpoint(kvt_twin *m, reader *r, uint64_t state)
 {
-    bool good = EXPECT(m, KV_OK, kv_checkpoint, r->db, "copy");
+    kv_statistics s = KV_STATISTICS_INIT;
     uint64_t seq = m->h.last_seq[state];
+    bool good;
 
+    m->readers->old_table_warnings = 0;
+    good = EXPECT(m, KV_OK, kv_checkpoint, r->db, "copy") && EXPECT(m, KV_OK, kv_stats, r->db, &s);
+    if (good && m->readers->old_table_warnings != (s.old_secret_bytes > 0))
+        return kvt_twin_fail(m, "a checkpoint must warn if it has old tables, and only then");
     for (unsigned life = 0; good && life < 2; life++) {
         kv *copy = NULL;
 
