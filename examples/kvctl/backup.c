@@ -16,10 +16,21 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+/** member NULL: the store in the directory. */
+static void warn_of_old_tables(const kv_member *member, const kv_statistics *stats)
+{
+    if (stats->old_secret_bytes > 0)
+        kvctl_note("warning: the copy%s%s is not wholly encrypted with this key: %s of its tables "
+                   "are plain or have an earlier key; kvctl compact converts a store",
+                   member ? " of " : "", member ? member->address : "",
+                   kvctl_bytes(stats->old_secret_bytes).text);
+}
+
 /** Opens a backup as ctl->store, and verifies it. Sets *options, also after a failure. */
 static int open_backup(kvctl *ctl, kv_options *options, kv_verify_report *report)
 {
     const char *backup = ctl->arguments[0];
+    kv_statistics stats = KV_STATISTICS_INIT;
     int code = kvctl_target_options(ctl, options);
 
     options->flags = KV_READ_ONLY;
@@ -27,6 +38,9 @@ static int open_backup(kvctl *ctl, kv_options *options, kv_verify_report *report
         code = kvctl_check(tool_open(backup, *options, &ctl->store), "open the backup %s", backup);
     if (code == KVCTL_OK)
         code = kvctl_check(kv_verify(ctl->store, report), "rely on the backup %s", backup);
+    if (code == KVCTL_OK)
+        code = kvctl_check(kv_stats(ctl->store, &stats), "look for old tables");
+    warn_of_old_tables(NULL, &stats);
     return code;
 }
 
@@ -42,11 +56,22 @@ static int check_backup(kvctl *ctl)
     return code;
 }
 
+/** The numbers of copied members that report no encryption, and of those that do. */
+static size_t plain_members, encrypted_members;
+
 static int back_up_member(const kvctl *ctl, const kv_member *member, const kv_op *op)
 {
     const char *name = ctl->arguments[0];
-    int err = kv_node_checkpoint(ctl->store, member->node, name, op);
+    kv_statistics stats = KV_STATISTICS_INIT;
+    /* The conversion goes on meanwhile, so afterwards the node may have fewer than its copy. */
+    int err = kv_node_stats(ctl->store, member->node, op, &stats);
 
+    if (err == KV_OK)
+        err = kv_node_checkpoint(ctl->store, member->node, name, op);
+    if (err == KV_OK) {
+        warn_of_old_tables(member, &stats);
+        ++*(stats.encrypted ? &encrypted_members : &plain_members);
+    }
     /* The call accepts only names of printable ASCII. */
     if (err == KV_OK)
         kvctl_print_outcome(ctl, member, json_pack("{ss}", "backup", name), "backed up as %s",
@@ -66,8 +91,14 @@ static int verify_member(const kvctl *ctl, const kv_member *member, const kv_op 
 /** Makes all copies first, so that they are close in time. */
 static int back_up_cluster(kvctl *ctl)
 {
-    int code = kvctl_each_member(ctl, "backup", back_up_member);
+    int code;
 
+    plain_members = encrypted_members = 0;
+    code = kvctl_each_member(ctl, "backup", back_up_member);
+    if (plain_members > 0 && encrypted_members > 0)
+        kvctl_note("warning: the backup is not wholly encrypted: %zu of %zu nodes are plain, or "
+                   "run a release that does not say; see kvctl status",
+                   plain_members, plain_members + encrypted_members);
     if (code != KVCTL_OK || kvctl_value(ctl, "no-verify"))
         return code;
     code = kvctl_each_member(ctl, "verify", verify_member);

@@ -248,3 +248,19 @@ TEST(encrypted_node_gets_a_new_key_and_its_backup_keeps_the_old_one, TAGS(clock)
           "kvctl restore --for drill -d n2 backups/monday --store-key-file old");
     PRINTS("", "! grep -rl CONFIDENTIAL .");
 }
+
+TEST(node_converts_by_itself_and_a_partly_plain_backup_says_so, TAGS(clock))
+{
+    if (kvi_cipher_check())
+        SKIP("this build has no encryption");
+    kvt_nodes_keygen();
+    PRINTS("", "kvctl keygen key && mkdir backups1 backups2");
+    kvt_node_start(1, FIRST " --replicas 2");
+    kvt_node_start(2, LATER " --checkpoint-dir backups2");
+    PRINTS("", K AWAIT "await 'k status' && await 'k put a CONFIDENTIAL' && k compact >report");
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+    PRINTS("", "kvctl encrypt -d n1 --no-compact --store-key-file key >report");
+    kvt_node_start(1, LATER " --store-key-file key --checkpoint-dir backups1");
+    PRINTS("", K AWAIT "await 'k status' && await '! grep -rl CONFIDENTIAL n1'");
+    EXITS(0, "1 of 2 nodes are plain", K "k backup monday");
+}
