@@ -53,6 +53,7 @@ int main(int argc, char **argv)
         err = tool_sync_key(key_file);
     if (err == KV_OK && !only_report)
         err = tool_sync_key(old_key_file);
+    tool_keep_modes(argv[argc - 1], &options);
     if (err == KV_OK)
         err = tool_open(argv[argc - 1], options, &db);
     tool_wipe_key(&key);

@@ -52,6 +52,13 @@ int tool_sync_key(const char *path);
  *  more as a read-only store needs for its log. */
 int tool_open(const char *dir, kv_options options, kv **out);
 
+/** If other users can access the files of the store in dir, adds KV_USE_UMASK to *options, and sets
+ *  the umask of the process so that new files get the same mode. */
+void tool_keep_modes(const char *dir, kv_options *options);
+
+/** Returns the size of the largest table in dir, or 0 if none is found. */
+uint64_t tool_largest_table(const char *dir);
+
 /** Like tool_open() with KV_READ_ONLY, or with KV_FROZEN if the directory is in use. Sets *frozen
  *  to whether it is. frozen may be NULL. */
 int tool_open_to_read(const char *dir, kv_options options, kv **out, bool *frozen);

@@ -9,6 +9,10 @@
 
 #include <string.h>
 
+#define BUDGET_TABLES 8u /* a store writes tables of at least this part of its memory budget */
+#define BUDGET_LEAST  ((size_t)4 << 20)
+#define TABLE_LEAST   ((size_t)2 << 20) /* the size of a full table with that budget */
+
 int kvctl_use_store_keys(kvctl *ctl, kv_options *options)
 {
     const char *file = kvctl_value(ctl, "store-key-file");
@@ -52,12 +56,21 @@ int kvctl_allow_plain_output(const kvctl *ctl)
                        ctl->command->name);
 }
 
-static int change_key(kvctl *ctl)
+/** Returns a budget with which tables stay as large as the store's own program has made them.
+ *  Larger ones would need more free disk space, also in the program's later sessions. */
+static size_t budget_for(const char *dir)
 {
-    const char *dir = kvctl_value(ctl, "dir");
+    uint64_t largest = tool_largest_table(dir);
+
+    if (largest <= TABLE_LEAST + TABLE_LEAST / 8)
+        return BUDGET_LEAST;
+    return largest > TOOL_MEMORY / BUDGET_TABLES ? TOOL_MEMORY : (size_t)largest * BUDGET_TABLES;
+}
+
+static int prepare(kvctl *ctl, kv_options *options)
+{
     const tool_key *key = &ctl->store_key, *old = &ctl->old_store_key;
-    kv_options options;
-    int err, code = kvctl_target_options(ctl, &options);
+    int code = kvctl_target_options(ctl, options);
 
     if (code != KVCTL_OK)
         return code;
@@ -65,27 +78,53 @@ static int change_key(kvctl *ctl)
         return kvctl_usage(ctl, "encrypt needs --store-key-file; kvctl keygen makes one");
     if (key->len == old->len && memcmp(key->bytes, old->bytes, key->len) == 0)
         return kvctl_usage(ctl, "the old key and the new one are the same");
-    code = kvctl_sync_store_keys(ctl);
-    if (code != KVCTL_OK)
-        return code;
-    options.flags = KV_MUST_EXIST | (old->len > 0 ? 0 : KV_ENCRYPT_EXISTING);
-    err = tool_open(dir, options, &ctl->store);
-    code = kvctl_check(err, "encrypt %s", dir);
-    if (err == KV_EKEY)
-        kvctl_note("--old-store-key-file names the present key; leave it out for a plain store");
-    return code;
+    options->flags = KV_MUST_EXIST | (old->len > 0 ? 0 : KV_ENCRYPT_EXISTING);
+    tool_keep_modes(kvctl_value(ctl, "dir"), options);
+    return kvctl_sync_store_keys(ctl);
 }
 
-/** Sets *stats to the statistics afterwards. */
-static int rewrite_old_tables(kv *db, kv_statistics *stats)
+/** Opens ctl->store, which changes its key, and rewrites its old tables. Sets *stats to the
+ *  statistics afterwards. Returns a code of libkv. */
+static int convert(kvctl *ctl, kv_options options, kv_statistics *stats)
 {
-    int err = kv_compact(db, NULL, kvctl_show_compaction, NULL, NULL);
-    int code = kvctl_check(err == KV_OK ? kv_stats(db, stats) : err, "rewrite the old tables");
+    int err = tool_open(kvctl_value(ctl, "dir"), options, &ctl->store);
 
+    if (err == KV_OK)
+        err = kv_stats(ctl->store, stats);
+    if (err != KV_OK || stats->old_secret_bytes == 0 || kvctl_value(ctl, "no-compact"))
+        return err;
+    err = kv_compact(ctl->store, NULL, kvctl_show_compaction, NULL, NULL);
+    if (err != KV_OK && err != KV_ENOSPC)
+        return err;
+    /* Merges need more disk space than the conversion does, which may be complete without them. */
+    return kv_stats(ctl->store, stats) == KV_OK && stats->old_secret_bytes == 0 ? KV_OK : err;
+}
+
+static int encrypt_store(kvctl *ctl, kv_options options, kv_statistics *stats)
+{
+    const char *dir = kvctl_value(ctl, "dir");
+    bool guessed = options.memory == 0;
+    int err, code;
+
+    if (guessed)
+        options.memory = budget_for(dir);
+    err = convert(ctl, options, stats);
+    if (err == KV_ENOMEM && guessed) { /* the log or a value is larger than the tables suggest */
+        (void)kvctl_close(ctl);        /* the next open finds what has failed here */
+        options.memory = TOOL_MEMORY;
+        err = convert(ctl, options, stats);
+    }
+    code = ctl->store ? kvctl_check(err, "rewrite the old tables")
+                      : kvctl_check(err, "encrypt %s", dir);
+    if (err == KV_EKEY)
+        kvctl_note("--old-store-key-file names the present key; leave it out for a plain store");
     /* A compaction goes around damage, and succeeds. */
-    if (code == KVCTL_OK && (stats->old_secret_bytes > 0 || stats->damaged_tables > 0))
+    if (code == KVCTL_OK && !kvctl_value(ctl, "no-compact") && stats->damaged_tables > 0)
         code = kvctl_fail(KVCTL_DAMAGED, "an old table is damaged; see kvctl verify --help");
-    if (code != KVCTL_OK)
+    if (code == KVCTL_OK && !kvctl_value(ctl, "no-compact") && stats->old_secret_bytes > 0)
+        code = kvctl_fail(KVCTL_DAMAGED,
+                          "an old table cannot be read or deleted; see kvctl verify --help");
+    if (code != KVCTL_OK && ctl->store)
         kvctl_note("the store has the new key, but old files are left");
     return code;
 }
@@ -93,12 +132,11 @@ static int rewrite_old_tables(kv *db, kv_statistics *stats)
 static int run(kvctl *ctl)
 {
     kv_statistics stats = KV_STATISTICS_INIT;
-    int code = change_key(ctl);
+    kv_options options;
+    int code = prepare(ctl, &options);
 
     if (code == KVCTL_OK)
-        code = kvctl_check(kv_stats(ctl->store, &stats), "look for old tables");
-    if (code == KVCTL_OK && stats.old_secret_bytes > 0 && !kvctl_value(ctl, "no-compact"))
-        code = rewrite_old_tables(ctl->store, &stats);
+        code = encrypt_store(ctl, options, &stats);
     if (stats.damaged_files > 0)
         kvctl_note("the files named *.damaged are not converted: delete them, or move them away");
     if (code == KVCTL_OK)
@@ -112,7 +150,7 @@ static int run(kvctl *ctl)
 
 static const kvctl_option OPTIONS[] = {
     KVCTL_OLD_STORE_KEY_OPTION,
-    {"no-compact", 0, NULL, "leave the old tables to a later kvctl compact"},
+    {"no-compact", 0, NULL, "leave the old tables to the store's background work"},
     {0},
 };
 

@@ -70,6 +70,8 @@ static int run(kvctl *ctl)
     if (code == KVCTL_OK && !dry_run)
         code = kvctl_sync_store_keys(ctl);
     if (code == KVCTL_OK)
+        tool_keep_modes(dir, &options);
+    if (code == KVCTL_OK)
         code = kvctl_check(tool_open(dir, options, &ctl->store), "salvage %s", dir);
     if (code == KVCTL_OK && !(dry_run && s.losses > 0))
         code = check_rest(ctl->store, dry_run);

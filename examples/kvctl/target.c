@@ -122,10 +122,14 @@ static int open_directory(kvctl *ctl, const char *dir, kvctl_access access, kv_o
         return code;
     err = creates ? tool_create(dir, *options, &ctl->store) : KV_EEXIST;
     options->flags = KV_MUST_EXIST;
-    if (!creates && access != KVCTL_WRITE)
+    if (!creates && access != KVCTL_WRITE) {
         err = tool_open_to_read(dir, *options, &ctl->store, &ctl->frozen);
-    else if (err == KV_EEXIST)
+    } else if (err == KV_EEXIST) {
+        /* A shell and another program create files that must not get the umask of the store. */
+        if (strcmp(ctl->command->name, "shell") != 0 && !ctl->command->takes_program)
+            tool_keep_modes(dir, options);
         err = tool_open(dir, *options, &ctl->store);
+    }
     return kvctl_check(err, "open %s", dir);
 }
 
