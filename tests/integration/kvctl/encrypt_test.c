@@ -6,6 +6,9 @@
 #include "support/skip.h"
 #include "support/tags.h"
 
+#include <limits.h>
+#include <stdlib.h>
+
 #define TEST(name) \
     Test(kvctl_encrypt, name, TAGS(clock), .init = kvt_shell_begin, .fini = kvt_shell_end)
 
@@ -195,6 +198,72 @@ TEST(encrypt_converts_a_store_and_changes_its_key)
                "kvctl encrypt -d db -j --old-store-key-file key" OTHER);
     EXITS(8, "its key is not --store-key-file", "kvctl get -d db b" KEY);
     PRINTS("CONFIDENTIAL\t1\nb\tCONFIDENTIAL\n", "kvctl scan -d db" OTHER);
+}
+
+Test(kvctl_encrypt, procedures_survive_a_power_loss_at_each_mutation, TAGS(slow, clock),
+     .init = kvt_shell_begin, .fini = kvt_shell_end)
+{
+    char script[PATH_MAX];
+
+    make_keys();
+    need_strace();
+    if (kvt_shell("python3 -c 'int | None'") != 0)
+        SKIP("Python 3.10 is missing");
+    cr_assert(realpath("tests/support/power_loss.py", script));
+    PRINTS("", "python3 -B '%s'", script);
+}
+
+TEST(encrypt_fails_if_a_plain_table_cannot_be_deleted)
+{
+    make_keys();
+    need_strace();
+    PRINTS("", "kvctl put -d db a CONFIDENTIAL && kvctl compact -d db >report");
+    for (int i = 0; i < 2; i++) /* the second run finds it as an orphan */
+        EXITS(i ? 5 : 3, "old files are left",
+              "ASAN_OPTIONS=detect_leaks=0 strace -f -o ../trace -e inject=unlinkat:error=EIO "
+              "-P $(cd db && ls *.sst | head -n 1) kvctl encrypt -d db" KEY);
+    PRINTS("", "kvctl encrypt -d db >report" KEY "&& " HIDDEN);
+}
+
+TEST(copy_with_old_tables_says_so)
+{
+    make_keys();
+    PRINTS("", "(kvctl put -d db a 1 && kvctl compact -d db && kvctl encrypt -d db --no-compact" KEY
+               ") >report");
+    EXITS(0, "not wholly encrypted", "kvctl backup -d db monday" KEY);
+    EXITS(0, "not wholly encrypted", "kvctl restore -d restored monday" KEY);
+    /* Each session that writes converts a table, however short it is. */
+    PRINTS("", "kvctl put -d db b 2" KEY "&& kvctl backup -d db tuesday 2>&1 >report" KEY);
+}
+
+TEST(commands_keep_the_modes_of_a_shared_store)
+{
+    static const char *const LINES[] = {
+        "kvctl encrypt -d db", "kvctl put -d db b 2", "kvctl compact -d db",
+        "rm db/CURRENT && kvctl salvage -d db", "rm db/CURRENT && kv-salvage db"};
+
+    make_keys();
+    PRINTS("", "kvctl put -d db a 1 && kvctl compact -d db >report && chmod 640 db/*");
+    for (size_t i = 0; i < sizeof LINES / sizeof *LINES; i++)
+        PRINTS("", "umask %s; %s >report" KEY "; test -s db/CURRENT && find db -type f ! -perm 640",
+               i % 2 ? "0" : "077", LINES[i]);
+}
+
+TEST(encrypt_keeps_the_size_of_tables)
+{
+    make_keys();
+    PRINTS("",
+           "(echo key,value && head -c 9000000 /dev/urandom | base64 -w 1000 | nl -nrz -s,) | "
+           "kvctl import -d db --memory 4M - >report && kvctl compact -d db --memory 4M >report && "
+           "kvctl encrypt -d db >report" KEY "&& find db -name '*.sst' -size +3000k");
+}
+
+TEST(encrypt_takes_a_value_that_is_far_larger_than_its_table)
+{
+    make_keys();
+    PRINTS("", "head -c 30000000 /dev/zero >value && kvctl put -d db a <value && "
+               "kvctl compact -d db >report && head -c 7000000 value | kvctl put -d db b");
+    PRINTS("", "kvctl encrypt -d db >report" KEY "&& kvctl get -d db a" KEY "| cmp - value");
 }
 
 TEST(encrypt_reports_a_plain_table_that_damage_leaves_behind)
