@@ -128,6 +128,7 @@ static int load_space(load *l, kvi_slice payload)
         err = open_space(l, &dumped, l->name);
     if (err)
         return err;
+    KVI_ASSERT(l->space);
     l->policy = l->own;
     if (!l->db->store->placed) /* kv_space_policy() would read the records of all keyspaces */
         l->policy.ttl_ms = l->space->ttl_ms;
