@@ -3,6 +3,7 @@
  * gets a request, and which one makes the changes that no node has requested.
  */
 #include "cluster/decisions/impl.h"
+#include "cluster/port/silence.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 
@@ -29,8 +30,8 @@ int kvi_voters_check_majority(const kvi_decisions *d)
         if (kvi_local_knows_dead(d->local, voters[i]))
             d->cluster->want_member(d->cluster->user, voters[i]);
     return kvi_error_set(KV_EUNAVAILABLE,
-                         "no majority of the cluster's voters is alive: %u of %u are dead", dead,
-                         count);
+                         "no majority of the cluster's voters is alive: %u of %u are dead%s", dead,
+                         count, kvi_silence_cause(d->cluster));
 }
 
 uint64_t kvi_voters_pick(const kvi_decisions *d, unsigned tries)

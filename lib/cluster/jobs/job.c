@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "cluster/jobs/peer.h"
+#include "cluster/port/silence.h"
 #include "system/base/error.h"
 
 void kvi_jobs_init(kvi_jobs *jobs)
@@ -163,18 +164,9 @@ static void leave_lane(kvi_jobs *jobs, kvi_request *request, int err)
     kvi_jobs_wake_waiters(jobs);
 }
 
-/* A member that refuses the handshake looks like one that is down. */
-static void add_refusal(const kvi_cluster *c, kvi_request *request)
-{
-    size_t len = strlen(request->detail);
-
-    if (c->refusal && !strstr(request->detail, c->refusal))
-        (void)snprintf(request->detail + len, sizeof request->detail - len, "%s", c->refusal);
-}
-
 KVI_NOINLINE static void note_failure(kvi_jobs *jobs, kvi_request *request, int err)
 {
-    const char *detail = kvi_error_detail();
+    const char *detail = kvi_error_detail(), *cause = kvi_silence_cause(jobs->cluster);
     size_t len = kvi_min_size(strlen(detail), sizeof request->detail - 1);
 
     memcpy(request->detail, detail, len);
@@ -182,7 +174,8 @@ KVI_NOINLINE static void note_failure(kvi_jobs *jobs, kvi_request *request, int 
     if (err != KV_EUNAVAILABLE && err != KV_EUNCERTAIN)
         return;
     jobs->stats.timeouts += is_late(jobs, request);
-    add_refusal(jobs->cluster, request);
+    if (!strstr(request->detail, cause))
+        (void)snprintf(request->detail + len, sizeof request->detail - len, "%s", cause);
 }
 
 void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)

@@ -252,11 +252,9 @@ int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflis
             first = kvi_ring_member_of(cluster->ring, preflist->nodes[i]);
         dead += i < replicas;
     }
-    return kvi_error_set(
-        KV_EUNAVAILABLE,
-        "%s is %u, but too few replicas are alive: %u of %u are dead, such as %s%s", name, wanted,
-        dead, replicas, first ? first->address : "a former member",
-        cluster->wrong_cluster_advice ? cluster->wrong_cluster_advice : "");
+    return kvi_error_set(KV_EUNAVAILABLE,
+                         "%s is %u, but too few replicas are alive: %u of %u are dead, such as %s",
+                         name, wanted, dead, replicas, first ? first->address : "a former member");
 }
 
 int kvi_preflist_not_serving_error(const kvi_cluster *cluster)

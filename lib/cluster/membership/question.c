@@ -1,6 +1,7 @@
 /*
  * The question whether a store is in a cluster. A founder, which is a node that is about to create
- * a cluster, puts it to each of its seeds (bootstrap.c). So does a member that starts (startup.c).
+ * a cluster, puts it to each of its seeds (bootstrap.c). So does a member that starts (startup.c),
+ * and a client that no member answers (clients/client_session.h, 12).
  *
  * The question is an IDENTIFY without a UUID, and its token names the seed. The header of the
  * answer has the UUID of the seed's cluster. An answer without a UUID is a denial.
@@ -112,6 +113,10 @@ bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *
             return false;
         msg.u.identify.answer = true;
         reply_to_asker(m, h, address, &msg);
+        return true;
+    }
+    if (m->cluster->outside && h->epoch > 0 && msg.u.identify.token == m->cluster->session_id) {
+        kvi_client_seed_identified(m->client, h->uuid);
         return true;
     }
     seed = msg.u.identify.token - first_token(m);

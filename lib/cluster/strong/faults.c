@@ -26,13 +26,13 @@ int kvi_strong_check_alive(const kvi_strong *s)
         if (dead++ == 0 && member)
             first = member->address;
     }
-    return kvi_error_set(
-        KV_EUNAVAILABLE,
-        "a strong keyspace needs %s of the key's replicas%s: %u of %u are dead, "
-        "such as %s%s",
-        s->needs_all ? "all" : "a majority",
-        s->needs_all ? " until those that were restored from backups are compared" : "", dead,
-        s->voters.count, first, cluster->wrong_cluster_advice ? cluster->wrong_cluster_advice : "");
+    return kvi_error_set(KV_EUNAVAILABLE,
+                         "a strong keyspace needs %s of the key's replicas%s: %u of %u are dead, "
+                         "such as %s",
+                         s->needs_all ? "all" : "a majority",
+                         s->needs_all ? " until those that were restored from backups are compared"
+                                      : "",
+                         dead, s->voters.count, first);
 }
 
 void kvi_strong_need_all(kvi_strong *s)

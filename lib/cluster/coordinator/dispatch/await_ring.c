@@ -5,6 +5,7 @@
 
 #include "cluster/coordinator/dispatch/await_ring.h"
 #include "cluster/coordinator/impl.h"
+#include "cluster/port/silence.h"
 
 static void due(kvi_job *job)
 {
@@ -19,9 +20,7 @@ static void due(kvi_job *job)
     a->err = known ? KV_OK : job->canceled ? KV_ECANCELED : KV_EUNAVAILABLE;
     (void)snprintf(a->detail, sizeof a->detail, "the store knows no cluster: %s%s",
                    cluster->ring ? "no member has answered" : cluster->why,
-                   cluster->refusal                ? cluster->refusal
-                   : cluster->wrong_cluster_advice ? cluster->wrong_cluster_advice
-                                                   : "");
+                   kvi_silence_cause(cluster));
     kvi_job_end(job);
     a->done(a);
 }

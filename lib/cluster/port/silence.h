@@ -1,0 +1,18 @@
+/*
+ * Members that refuse the handshake, or have become another cluster, look like members that are
+ * down. So the detail of a request that fails for lack of answers gets the cause, if one is known.
+ *
+ * The node's owner thread.
+ */
+#ifndef KVI_PORT_SILENCE_H
+#define KVI_PORT_SILENCE_H
+
+#include "cluster/port/cluster.h"
+
+/** Returns the end of such a detail, which begins with "; ", or is empty. */
+static inline const char *kvi_silence_cause(const kvi_cluster *c)
+{
+    return c->wrong_cluster_advice ? c->wrong_cluster_advice : c->refusal ? c->refusal : "";
+}
+
+#endif
