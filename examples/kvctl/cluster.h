@@ -35,6 +35,16 @@ int kvctl_find_member(const kvctl_members *members, const char *name, kvctl_choi
 /** Returns a word for a KV_MEMBER_… state. */
 const char *kvctl_state_name(uint8_t state);
 
+/** Returns whether member->encrypted says anything: the member has answered kv_cluster_health(),
+ *  and its release reports the field. */
+bool kvctl_knows_encryption(const kv_member *member);
+
+/** Returns whether stat is a 0 for `encrypted`, which needs kvctl_knows_encryption() to be read. */
+bool kvctl_may_be_unreported(const kv_stat *stat);
+
+/** Returns true or false for member->encrypted, or null if that is unknown. */
+json_t *kvctl_json_encrypted(const kv_member *member);
+
 /** Prints the id and the address of a member to the standard output. */
 void kvctl_print_member(const kvctl_members *members, uint64_t node);
 

@@ -26,6 +26,7 @@ import {drawPlots} from "./dashboard_plots.js";
  * @property {number} weight
  * @property {number} partitions
  * @property {boolean} voter
+ * @property {?boolean} encrypted null: unknown
  * @property {?number} certificate_ends seconds since 1970; 0 or null: unknown
  * @property {?Report} report null: it has not answered
  *
@@ -160,6 +161,7 @@ function memberRow(member, partitions, certificates) {
     return html("tr", "", memberCell(member), stateCell(member),
         html("td", "", member.zone || NONE),
         ...numbers.map((text) => html("td", "number", text)),
+        html("td", "", member.encrypted === null ? NONE : member.encrypted ? "yes" : "no"),
         html("td", "", report ? report.version : NONE),
         ...(certificates ? [certificateCell(member)] : []));
 }

@@ -37,6 +37,7 @@ static json_t *json_member(const kv_member *m, const dashboard_node *n)
     json_object_set_new(object, "address", dashboard_json_text(m->address));
     json_object_set_new(object, "zone", dashboard_json_text(m->zone));
     json_object_set_new(object, "voter", json_boolean(m->voter));
+    json_object_set_new(object, "encrypted", kvctl_json_encrypted(m));
     json_object_set_new(object, "certificate_ends", json_count(m->certificate_ends));
     json_object_set_new(
         object, "report",

@@ -178,6 +178,7 @@ static void print_report(const kv_member *m, bool certificates)
     }
     printf("  %10s  %10s  %-7s  ", kvctl_bytes(m->disk_bytes).text, kvctl_bytes(m->disk_left).text,
            m->refuses_writes ? "refused" : "taken");
+    printf("%-9s  ", !kvctl_knows_encryption(m) ? "unknown" : m->encrypted ? "yes" : "no");
     if (certificates)
         print_certificate_end(m->certificate_ends);
     kvctl_print_text(stdout, m->version);
@@ -198,7 +199,7 @@ static void print_members(const view *v)
         certificates = certificates || m->certificate_ends > 0;
     }
     printf("%-16s  %-*s  %-7s  %-*s  WEIGHT   SHARE  VOTER        USED        FREE  WRITES   "
-           "%sVERSION\n",
+           "ENCRYPTED  %sVERSION\n",
            "NODE", (int)address_width, "ADDRESS", "STATE", (int)zone_width, "ZONE",
            certificates ? "CERTIFICATE ENDS      " : "");
     for (size_t i = 0; i < v->members.count; i++) {
@@ -270,6 +271,7 @@ static json_t *member_as_json(const kv_member *m)
                         m->disk_left > INT64_MAX ? json_null()
                                                  : json_integer((json_int_t)m->disk_left));
     json_object_set_new(object, "refuses_writes", json_boolean(m->refuses_writes));
+    json_object_set_new(object, "encrypted", kvctl_json_encrypted(m));
     json_object_set_new(object, "certificate_ends",
                         m->certificate_ends > 0 && m->certificate_ends <= INT64_MAX
                             ? json_integer((json_int_t)m->certificate_ends)

@@ -73,6 +73,7 @@ class ClusterTest(Case):
         for member in health.members:
             self.assertEqual((member.state, member.version), (MemberState.ALIVE, libkv.version()))
             self.assertAlmostEqual(member.certificate_ends, time.time() + 2 * 86400, delta=3600)
+            self.assertIs(member.encrypted, False)
         other = one.cluster.node(node_at(one, self.addresses[1]))
         self.assertEqual((other.stats().puts, one.stats().puts), (1, 0))
         self.assertEqual((one.cluster.repair().nodes, other.repair().nodes_compared), (1, 1))

@@ -46,6 +46,7 @@ class StoreTest(unittest.TestCase):
         with Store(path, both) as store:
             store.compact()
             self.assertEqual(store.stats()["old_secret_bytes"], 0)
+            self.assertEqual(store.stats()["encrypted"], 1)
         self.assertFalse([file for file in path.iterdir() if b"confidential" in file.read_bytes()])
         for wrong in None, old:
             self.assertRaises(libkv.StoreKeyError, Store, path, Options(store_key=wrong))

@@ -62,6 +62,7 @@ static void take_answer(kv_member *m, kvi_member_status *s, const kvi_remote_cal
     m->state = KV_MEMBER_ALIVE;
     m->answered = 1;
     m->refuses_writes = s->numbers[KVI_WIRE_STATUS_REFUSES_WRITES] != 0;
+    m->encrypted = s->numbers[KVI_WIRE_STATUS_ENCRYPTED] != 0;
     m->disk_bytes = s->numbers[KVI_WIRE_STATUS_DISK_BYTES];
     m->disk_left = s->numbers[KVI_WIRE_STATUS_DISK_LEFT];
     m->certificate_ends = s->numbers[KVI_WIRE_STATUS_CERTIFICATE_ENDS];

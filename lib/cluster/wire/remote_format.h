@@ -75,6 +75,7 @@ enum {
     /* A node with a forked history that it has heard from lately; 0: none. */
     KVI_WIRE_STATUS_FORKED,
     KVI_WIRE_STATUS_BEHIND, /* it serves nothing before it has a newer ring document */
+    KVI_WIRE_STATUS_ENCRYPTED,
     KVI_WIRE_STATUS_NUMBERS
 };
 

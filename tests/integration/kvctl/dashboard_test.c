@@ -208,6 +208,8 @@ TEST(work_for_clients_is_counted_and_timed, TAGS(clock))
     await_metric("kv_forward_latency_seconds_count{.*} 1");
     await_metric("kv_reads_served_total{.*} [2-9]");
     await_metric("kv_proposals_served_total{.*} [1-9]");
+    await_metric("kv_encrypted{.*} 0");
+    PRINTS("1\n", GET "get state | grep -c '\"encrypted\": *false'");
     dashboard_ends_on(SIGINT);
 }
 

@@ -91,8 +91,9 @@ TEST(node_serves_from_a_file_and_the_command_line_wins, TAGS(clock))
            "\"key-file\": \"cluster.key\", \"replicas\": 1, \"weight\": 70, \"zone\": \"file\","
            "\"seeds\": [], \"log-requests\": false, \"json\": true}\\r\\n' $A1 >node.json");
     kvt_node_start_bare(1, "--config node.json --zone \"$(printf 'a\\033b')\"");
-    PRINTS("alive a\\x1bb 70 100.0% yes taken\n",
-           K "k status --wait 60s | awk 'NR == 2 { print $3, $4, $5, $6, $7, $12 }'");
+    PRINTS("alive a\\x1bb 70 100.0% yes taken no\n",
+           K "k status --wait 60s | awk 'NR == 2 { print $3, $4, $5, $6, $7, $12, $13 }'");
+    PRINTS("1\n", K "k stats | grep -c ' encrypted 0$'");
     cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
     PRINTS("\"level\":\"info\",\"message\":\"serve-ends reason=signal\"}\n",
            "! grep -v '^{\"time\":\".*}$' n1.log && tail -n 1 n1.log | cut -d, -f2-");
@@ -243,7 +244,9 @@ TEST(encrypted_node_gets_a_new_key_and_its_backup_keeps_the_old_one, TAGS(clock)
     EXITS(0, "", "kvctl encrypt -d n1 --no-compact --old-store-key-file old --store-key-file new");
     kvt_node_start(1, "--config config");
     PRINTS("CONFIDENTIAL", K AWAIT "await 'k compact --node $A1' && k get a");
-    PRINTS("1\n", K "k stats | grep -c 'old_secret_bytes  *0'");
+    PRINTS("2\n", K "k stats | grep -c 'old_secret_bytes  *0\\| encrypted 1$'");
+    PRINTS("yes\n1\n", K "k status | awk 'NR == 2 { print $13 }' && "
+                         "k status --json | grep -c '\"encrypted\":true'");
     EXITS(0, "second cluster",
           "kvctl restore --for drill -d n2 backups/monday --store-key-file old");
     PRINTS("", "! grep -rl CONFIDENTIAL .");

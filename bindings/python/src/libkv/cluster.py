@@ -69,6 +69,7 @@ class Member:
     refuses_writes: bool
     certificate_ends: int  # as time.time(); 0: it has none
     problems: Problem = _NO_PROBLEM  # those that health() finds at this member
+    encrypted: bool = False  # False also if its version is before 0.5.0, which does not say
 
 
 def _member(*, state: int, voter: int, answered: int, refuses_writes: int, **rest: Any) -> Member:
@@ -78,6 +79,7 @@ def _member(*, state: int, voter: int, answered: int, refuses_writes: int, **res
         answered=bool(answered),
         refuses_writes=bool(refuses_writes),
         problems=Problem(rest.pop("problems")),
+        encrypted=bool(rest.pop("encrypted")),
         **rest,
     )
 

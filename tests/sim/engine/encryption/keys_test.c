@@ -11,6 +11,7 @@ static uint64_t old_bytes(vault *v)
     kv_statistics s = KV_STATISTICS_INIT;
 
     OK(kv_stats(v->m.db, &s));
+    cr_assert_eq(s.encrypted, vault_shows(v, "kvvr\2", 5), "CURRENT has another format");
     return s.old_secret_bytes;
 }
 

@@ -5,6 +5,8 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
+#include "engine/crypt/cipher.h"
+#include "support/skip.h"
 #include "unit/api/node_calls_fixture.h"
 
 #define HEALTH_TEST(name) Test(api_health, name, .init = begin, .fini = end_cluster)
@@ -89,6 +91,24 @@ HEALTH_TEST(members_of_a_healthy_cluster_report)
     }
     OK(kv_members(machines[0], members, &count));
     cr_assert(members[0].voter && !members[0].answered && !members[0].version[0]);
+}
+
+HEALTH_TEST(each_member_reports_whether_it_is_encrypted)
+{
+    kv_options o = KV_OPTIONS_INIT;
+
+    if (kvi_cipher_check())
+        SKIP("this build has no encryption");
+    close_node(1);
+    o.listen = "m1";
+    o.flags = KV_ENCRYPT_EXISTING;
+    o.store_key = (kv_slice){"the key of node 1", 17};
+    OK(kv_sim_open(sim, 1, &o, &machines[1]));
+    kv_sim_run(sim, 10 * SECOND);
+    expect_health(CLIENT, 0, "");
+    for (unsigned i = 0; i < NODES; i++)
+        cr_assert(member_of(i)->encrypted == (i == 1) &&
+                  kvt_stats(machines[i]).encrypted == (i == 1));
 }
 
 HEALTH_TEST(a_client_without_an_address_gets_the_reports)
