@@ -104,13 +104,16 @@ static int counted_prev(kvi_cursor *c)
 static void count_newest_iterator(void)
 {
     static struct kvi_cursor_ops counting;
-    kvi_cursor *c = KVI_CONTAINER_OF(p.m.db->store->lsm->iters.prev, kvi_lsm_iter, link)->c;
+    kvi_lsm_iter *it = KVI_CONTAINER_OF(p.m.db->store->lsm->iters.prev, kvi_lsm_iter, link);
 
-    real_ops = c->ops;
+    kvi_lsm_iter_enter(it);
+    must(kvi_lsm_iter_ready(it)); /* in a transaction, only the first move would open the cursor */
+    kvi_lsm_iter_leave(it);
+    real_ops = it->c->ops;
     counting = *real_ops;
     counting.next = counted_next;
     counting.prev = counted_prev;
-    c->ops = &counting;
+    it->c->ops = &counting;
 }
 
 /* --- queues ------------------------------------------------------------------------------- */
