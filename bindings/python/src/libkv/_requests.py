@@ -1,0 +1,87 @@
+"""The queue of a store's requests in an event loop. Only the thread of that loop uses it."""
+
+import asyncio
+import os
+from collections import deque
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Any, TypeVar
+
+from . import store as _blocking
+from .errors import BusyError
+
+T = TypeVar("T")
+
+
+async def patiently(
+    attempt: Callable[[], Awaitable[T]], may_repeat: Callable[[], bool] = lambda: True
+) -> T:
+    """Repeats a call as long as it raises BusyError, after which nothing was written."""
+    failures = 0
+    while True:
+        try:
+            return await attempt()
+        except BusyError:
+            if not may_repeat():
+                raise
+            failures += 1
+        await asyncio.sleep(_blocking.pause_after(failures, 0.5))
+
+
+class Requests:
+    """The requests of a store. native/submit.c moves them, and sets their futures."""
+
+    def __init__(self, blocking: _blocking.Store) -> None:
+        self._store = store = blocking._handle
+        self._close = blocking.close
+        self._pid = os.getpid()
+        self._waiting: deque[tuple[Any, ...]] = deque()
+        self._running: dict[int, tuple[Any, bytearray]] = {}
+        self._fd = store.wake_fd()
+        self.loop = asyncio.get_running_loop()
+        self.loop.add_reader(self._fd, self._collect)
+
+    def _collect(self) -> None:
+        if self._store.collect(self._waiting, self._running):
+            self.loop.remove_reader(self._fd)
+
+    def submit(self, waiting: deque[tuple[Any, ...]]) -> None:
+        """Submits requests, as far as the library takes them."""
+        if asyncio.get_running_loop() is not self.loop and not self._store.closed():
+            raise RuntimeError("the store belongs to another event loop")
+        self._store.submit(waiting, self._running)
+
+    async def attempt(self, request: tuple[Any, ...]) -> Any:
+        """Returns the answer to (handle, arguments…)."""
+        loop = asyncio.get_running_loop()
+        future = loop.create_future()
+        try:
+            waiting = self._waiting if loop is self.loop else deque()
+            waiting.append((future, *request))
+            self.submit(waiting)
+            outcome = await future
+        except BaseException:
+            future.cancel()
+            if running := self._running.get(id(future)):
+                self._store.cancel(running[1])
+            raise
+        if isinstance(outcome, BaseException):
+            raise outcome
+        return outcome
+
+    def run(self, *request: object) -> Awaitable[Any]:
+        """Like attempt(), but repeats the request after a BusyError."""
+        return patiently(partial(self.attempt, request))
+
+    async def close(self) -> None:
+        """Ends all requests, and closes the store. Canceling the caller does not stop that."""
+        if os.getpid() == self._pid:  # a child of fork() has no threads, and shares the selector
+            loop = asyncio.get_running_loop()
+            executor = ThreadPoolExecutor(1)  # the default one may be full of calls that this ends
+            try:
+                await asyncio.shield(loop.run_in_executor(executor, self._close))
+            finally:
+                executor.shutdown(wait=False)
+                if loop is self.loop:
+                    self._collect()
