@@ -180,6 +180,37 @@ STORE_TEST(a_snapshot_outlives_its_owner_while_one_reads_it)
     kv_iter_close(it);
 }
 
+static uint64_t disk_uses(void)
+{
+    const kvi_sim_fs_counts *c = kvi_sim_fs_get_counts(t.env.fs);
+
+    return c->calls[KVI_SIM_CALL_ANY] + c->mapped_reads;
+}
+
+STORE_TEST(on_a_snapshot_or_in_a_transaction_only_a_move_uses_the_disk)
+{
+    put_all(t.db, "ac");
+    OK(kv_flush(t.db));
+    put_all(t.db, "bd");
+    OK(kv_flush(t.db));
+    for (int in_txn = 0; in_txn < 2; in_txn++) {
+        kv_range range = KV_RANGE_INIT;
+        uint64_t before;
+        kv_iter *it;
+
+        kvt_store_reopen(&t, NULL);
+        OK(in_txn ? kv_txn_new(t.db, &range.txn) : kv_snapshot(t.db, &range.snapshot));
+        before = disk_uses();
+        OK(kv_iter_open(t.db, &range, &it));
+        cr_assert_eq(disk_uses(), before);
+        cr_assert(walks(it, "abcd"));
+        cr_assert_gt(disk_uses(), before);
+        kv_iter_close(it);
+        kv_txn_free(range.txn);
+        kv_snapshot_free(range.snapshot);
+    }
+}
+
 STORE_TEST(entry_has_its_expiry_and_expired_entries_are_skipped)
 {
     kv_op op = KV_OP_INIT;
