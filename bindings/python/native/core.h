@@ -59,6 +59,11 @@ typedef struct session {
     int wake_fd; /* -1: the store is not used with asyncio */
     unsigned submitted;
 
+    /* Numbers of submitted writes, for order.c. The last fence has followed writes_fenced. */
+    uint64_t writes, writes_ended, writes_fenced;
+    _Atomic uint64_t writes_visible;
+    atomic_bool fencing; /* the callback of that fence has not run */
+
     char name[]; /* for log records */
 } session;
 
@@ -186,7 +191,7 @@ PyObject *record_finish(call *c, int err, const record *type, const void *value,
 PyObject *record_list(PyObject *self, const record *type, PyObject *make, list_fn *list,
                       void *user);
 
-/* ---- requests.c, log.c, submit.c, transfer.c ----------------------------------------------- */
+/* ---- requests.c, log.c, order.c, submit.c, transfer.c -------------------------------------- */
 
 /** A get, put, delete or addition, with references to its bytes. */
 typedef struct request {
@@ -207,6 +212,9 @@ PyObject *py_wait_for_log(PyObject *module, PyObject *unused);
 PyObject *py_pause_log(PyObject *module, PyObject *unused);
 PyObject *py_end_log(PyObject *module, PyObject *unused);
 PyObject *py_resume_log(PyObject *module, PyObject *unused);
+
+int order_snapshot(handle *space, PyObject **out);
+int order_open(handle *h, PyObject *const *args, Py_ssize_t count);
 
 void submit_wake(session *s);
 void submit_discard(session *s);
@@ -240,7 +248,7 @@ method py_wait_cluster, py_members, py_health, py_explain, py_repair, py_plan, p
     py_abort_plan, py_ring_progress, py_lose, py_redundancy, py_leave, py_node_compact,
     py_node_checkpoint;
 
-/* submit.c */
-method py_wake_fd, py_submit, py_collect, py_cancel;
+/* order.c, submit.c */
+method py_pages, py_wake_fd, py_submit, py_collect, py_cancel;
 
 #endif

@@ -57,6 +57,7 @@ static PyMethodDef handle_methods[] = {
     METHOD(leave, O),
     METHOD(node_compact, VARARGS),
     METHOD(node_checkpoint, VARARGS),
+    METHOD(pages, VARARGS),
     METHOD(wake_fd, NOARGS),
     METHOD(submit, VARARGS),
     METHOD(collect, VARARGS),

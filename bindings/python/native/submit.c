@@ -4,9 +4,10 @@
  *     waiting   a deque of (future, handle, arguments…), in the order of the calls
  *     running   a dict from the id of a future to (future, ticket)
  *
- * The kind of the handle determines the request. A keyspace takes (call, key, value, settings…). A
- * batch or a transaction is committed with (settings…). An iterator gives its next page, and a
- * watch its next event.
+ * The kind of the handle determines the request. A keyspace takes (call, key, value, settings…), or
+ * gives a snapshot if there are no arguments. A batch or a transaction is committed with
+ * (settings…). An iterator takes (keyspace, bounds) and gives its next page, and a watch gives its
+ * next event. order.c opens the snapshots and the iterators.
  *
  * A request moves from one to the other, and gets its answer, while no bytecode runs. So an
  * exception can neither lose a request nor submit it twice. The result of a future is the answer or
@@ -30,6 +31,7 @@ typedef struct ending {
     session *session;
     void *future; /* only its address is used */
     int kind, err;
+    bool writes;      /* to the store, and not only to a transaction */
     kv_result result; /* points into copy */
     const char *detail;
     void *copy; /* NULL: there was no memory for it */
@@ -220,6 +222,7 @@ static int submit(handle *h, const request *r, PyObject *future, PyObject *runni
     const handle *view = h->txn ? h->txn : r->settings.view;
     session *s = h->session;
     bool watches = q->call == KV_REQUEST_WATCH;
+    bool writes = !view && !watches && q->call != KV_REQUEST_GET && h->kind != KIND_ITER;
     PyObject *id = PyLong_FromVoidPtr(future), *ticket = PyByteArray_FromStringAndSize(NULL, 8);
     PyObject *entry = id && ticket ? PyTuple_Pack(2, future, ticket) : NULL;
     ending *e = entry ? calloc(1, sizeof *e) : NULL;
@@ -230,10 +233,8 @@ static int submit(handle *h, const request *r, PyObject *future, PyObject *runni
     if (entry && !e) {
         (void)PyErr_NoMemory();
     } else if (e && PyDict_SetItem(running, id, entry) == 0) {
-        *e = (ending){.session = s, .future = future, .kind = q->call};
-        if (h->kind == KIND_TXN ? h->taken : view && view->taken) {
-            state = 0; /* another thread is opening an iterator in the transaction */
-        } else if (handle_is_usable(h, h->kind) && (!view || handle_is_usable(view, KIND_TXN))) {
+        *e = (ending){.session = s, .future = future, .kind = q->call, .writes = writes};
+        if (handle_is_usable(h, h->kind) && (!view || handle_is_usable(view, KIND_TXN))) {
             err = kv_submit(h->kind == KIND_SPACE ? h->object : s->db, q, on_done, e, &number);
             state = err == KV_OK ? 1 : err == KV_EBUSY && !watches ? 0 : -1;
             if (state < 0)
@@ -248,6 +249,7 @@ static int submit(handle *h, const request *r, PyObject *future, PyObject *runni
     if (state == 1 && h->kind == KIND_TXN) /* no later write may go unnoticed */
         h->closed = true;
     s->submitted += state == 1 && !watches;
+    s->writes += state == 1 && writes;
     Py_XDECREF(entry);
     Py_XDECREF(ticket);
     Py_XDECREF(id);
@@ -284,10 +286,10 @@ static bool parse(const handle *h, PyObject *const *args, Py_ssize_t count, requ
 static int start(PyObject *element, PyObject *running)
 {
     Py_ssize_t count = PyTuple_Size(element);
-    PyObject *args[ARGUMENTS_MAX];
+    PyObject *args[ARGUMENTS_MAX], *snapshot = NULL;
     handle *h;
     request r;
-    int state = -1;
+    int state;
 
     for (Py_ssize_t i = 0; i < count && i < ARGUMENTS_MAX; i++)
         args[i] = PyTuple_GetItem(element, i);
@@ -299,8 +301,13 @@ static int start(PyObject *element, PyObject *running)
     if (h->kind != KIND_WATCH && h->session->submitted >= SUBMITTED_MAX &&
         h->session->state == SESSION_OPEN)
         return 0;
-    if (parse(h, args + 2, count - 2, &r))
-        state = submit(h, &r, args[0], running);
+    if (h->kind == KIND_SPACE && count == 2) {
+        state = order_snapshot(h, &snapshot);
+        return state == 1 && !resolve(args[0], snapshot) ? -1 : state;
+    }
+    if (h->kind == KIND_ITER && !h->object && (state = order_open(h, args + 2, count - 2)) != 1)
+        return state;
+    state = parse(h, args + 2, count - 2, &r) ? submit(h, &r, args[0], running) : -1;
     request_clear(&r);
     return state;
 }
@@ -375,6 +382,7 @@ PyObject *py_collect(PyObject *self, PyObject *args)
     (void)eventfd_read(s->wake_fd, &ignored);
     for (ending *e; good && (e = take_ended(s));) {
         s->submitted -= e->kind != KV_REQUEST_WATCH;
+        s->writes_ended += e->writes;
         good = deliver(e, running);
         ending_free(e);
     }

@@ -110,7 +110,7 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
         task = asyncio.create_task(self.store.transact(work))
         await asyncio.wait([task])
         canceled.set()
-        self.assertEqual(await self.store.get_many([b"k"]), [None])  # runs after work
+        self.assertIsNone(await asyncio.to_thread(self.store.blocking.get, b"k"))  # after work
 
     async def test_counters_batches_and_iterations(self) -> None:
         sums = await asyncio.gather(*(self.store.add(b"n", 2) for _ in range(200)))
@@ -125,6 +125,11 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
         self.assertEqual(await space.get_many([b"0001", b"n"]), [b"v", None])
         with self.assertRaises(TypeError):
             await self.store.add(b"n", "text")
+
+    async def test_an_ordinary_function_sees_earlier_writes(self) -> None:
+        puts = [self.store.put(b"k", b"%d" % i) for i in range(1000)]
+        *_, value = await asyncio.gather(*puts, self.store.transact(lambda t: t.get(b"k")))
+        self.assertEqual(value, b"999")
 
     async def test_siblings_do_not_end_an_iteration(self) -> None:
         async with await libkv.aio.open(None, libkv.Options(placed=True)) as store:

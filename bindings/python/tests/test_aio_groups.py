@@ -1,9 +1,10 @@
 """Batches, iterations and transactions for asyncio. They are submitted requests."""
 
 import asyncio
+import threading
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from unittest import mock
 
 import libkv
 import libkv.aio
@@ -36,12 +37,45 @@ class AioGroupsTest(Case, unittest.IsolatedAsyncioTestCase):
         self.addAsyncCleanup(self.store.close)
         self.addAsyncCleanup(self.node.close)
 
-    async def test_only_opening_an_iterator_needs_the_executor(self) -> None:
-        with mock.patch("asyncio.to_thread", wraps=asyncio.to_thread) as to_thread:
-            await write(self.store, [(b"%d" % i, b"v") for i in range(2500)])
-            await self.store.transact(partial(increment, b"n"))
-            self.assertEqual(len(await listed(self.store)), 2501)
-        self.assertEqual(to_thread.call_count, 1)
+    async def test_a_full_default_executor_delays_nothing(self) -> None:
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        done = threading.Event()
+        filler = asyncio.create_task(asyncio.to_thread(done.wait))
+        await asyncio.sleep(0)
+        await self.store.transact(partial(increment, b"{t}n"))
+        await self.node.put(b"{t}n", b"1")
+        for store in self.store, self.node:
+            await write(store, [(b"{t}%d" % i, b"v") for i in range(2500)])
+            self.assertEqual(len(await listed(store)), 2501)
+            self.assertEqual(await store.get_many([b"{t}n", b"none"]), [b"1", None])
+        done.set()
+        await filler
+
+    async def test_reads_of_one_state_see_no_part_of_another_thread_s_batch(self) -> None:
+        def write_all() -> None:
+            for n in range(200):
+                with self.store.blocking.batch() as batch:
+                    for key in keys:
+                        batch[key] = b"%d" % n
+
+        keys = [b"%d" % i for i in range(300)]  # more than may be submitted at once
+        writer = asyncio.create_task(asyncio.to_thread(write_all))
+        while not writer.done():
+            self.assertEqual(len(set(await self.store.get_many(keys))), 1)
+            self.assertLessEqual(len({value for _, value in await listed(self.store)}), 1)
+        await writer
+
+    async def test_a_close_ends_the_reads_that_wait_for_writes(self) -> None:
+        tasks: list[asyncio.Task[object]] = []
+        for _ in range(50):
+            tasks += map(asyncio.create_task, (
+                self.store.put(b"k", b"v"), self.store.get_many([b"k"]), listed(self.store)
+            ))
+        await asyncio.sleep(0)
+        await self.store.close()
+        for outcome in await asyncio.gather(*tasks, return_exceptions=True):
+            if isinstance(outcome, Exception):
+                self.assertRegex(str(outcome), "clos")
 
     async def test_tasks_share_a_transaction(self) -> None:
         async def count(key: bytes, transaction: libkv.aio.Transaction) -> None:

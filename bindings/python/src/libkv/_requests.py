@@ -38,6 +38,7 @@ class Requests:
         self._pid = os.getpid()
         self._waiting: deque[tuple[Any, ...]] = deque()
         self._running: dict[int, tuple[Any, bytearray]] = {}
+        self._readers = ThreadPoolExecutor(thread_name_prefix="libkv")  # starts them on demand
         self._fd = store.wake_fd()
         self.loop = asyncio.get_running_loop()
         self.loop.add_reader(self._fd, self._collect)
@@ -45,6 +46,7 @@ class Requests:
     def _collect(self) -> None:
         if self._store.collect(self._waiting, self._running):
             self.loop.remove_reader(self._fd)
+            self._readers.shutdown(wait=False)
 
     def submit(self, waiting: deque[tuple[Any, ...]]) -> None:
         """Submits requests, as far as the library takes them."""
@@ -73,6 +75,12 @@ class Requests:
     def run(self, *request: object) -> Awaitable[Any]:
         """Like attempt(), but repeats the request after a BusyError."""
         return patiently(partial(self.attempt, request))
+
+    async def read_in_thread(self, function: Callable[[], T]) -> T:
+        """Makes a blocking read. The program cannot delay it by filling the default executor."""
+        if self._store.closed():
+            return function()  # raises at once
+        return await self.loop.run_in_executor(self._readers, function)
 
     async def close(self) -> None:
         """Ends all requests, and closes the store. Canceling the caller does not stop that."""
