@@ -310,13 +310,21 @@ class InterruptTest(Case):
             async with store.watch(key) as watch:
                 await anext(watch)
 
+        async def scan(key):
+            async def work(transaction):
+                return [pair async for pair in transaction.items(prefix=key)]
+
+            await store.get_many([key])
+            await store.transact(work)
+
         def scenario(key):
-            tasks[:] = (loop.create_task(work(key)) for work in (add, wait, add))
+            tasks[:] = (loop.create_task(work(key)) for work in (add, wait, scan, add))
             loop.run_until_complete(asyncio.wait(tasks))
 
         loop = asyncio.new_event_loop()
         self.addCleanup(loop.close)
         loop.set_debug(False)
+        loop.set_exception_handler(lambda *_: None)  # it would log each call that is left halfway
         store = loop.run_until_complete(libkv.aio.open(None, UNLOGGED))
         for number in itertools.count():
             key, tasks, added = b"%d" % number, [], []

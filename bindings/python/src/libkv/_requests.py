@@ -5,13 +5,15 @@ import os
 from collections import deque
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import Any, TypeVar
 
 from . import store as _blocking
+from ._admission import Admission
 from .errors import BusyError
 
 T = TypeVar("T")
+
+BUSY_PAUSE_MAX_S = 0.5
 
 
 async def patiently(
@@ -26,7 +28,7 @@ async def patiently(
             if not may_repeat():
                 raise
             failures += 1
-        await asyncio.sleep(_blocking.pause_after(failures, 0.5))
+        await asyncio.sleep(_blocking.pause_after(failures, BUSY_PAUSE_MAX_S))
 
 
 class Requests:
@@ -39,6 +41,7 @@ class Requests:
         self._waiting: deque[tuple[Any, ...]] = deque()
         self._running: dict[int, tuple[Any, bytearray]] = {}
         self._readers = ThreadPoolExecutor(thread_name_prefix="libkv")  # starts them on demand
+        self.admissions = Admission(), Admission()  # of transactions, and of nested ones
         self._fd = store.wake_fd()
         self.loop = asyncio.get_running_loop()
         self.loop.add_reader(self._fd, self._collect)
@@ -71,10 +74,6 @@ class Requests:
         if isinstance(outcome, BaseException):
             raise outcome
         return outcome
-
-    def run(self, *request: object) -> Awaitable[Any]:
-        """Like attempt(), but repeats the request after a BusyError."""
-        return patiently(partial(self.attempt, request))
 
     async def read_in_thread(self, function: Callable[[], T]) -> T:
         """Makes a blocking read. The program cannot delay it by filling the default executor."""
