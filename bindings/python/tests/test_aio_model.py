@@ -1,103 +1,289 @@
-"""Random transactions must give the same answers, conflicts and data in both APIs.
+"""Random programs must give the same answers, conflicts and data in both APIs.
 
-A program is a generator. It yields calls, and gets their answers. SEED selects a single one.
+Many tasks run a program through libkv.aio, and some of them are canceled. The history lists their
+calls in the order in which they began. The blocking API then makes these calls in that order, in a
+second store. The program must also end, and must not use the default executor.
+
+A canceled write may or may not take effect. So each write of a task that may be canceled has a
+witness: a key that no other call writes. The data at the end tell whether the write counts.
+
+SEED is the first seed, and SEEDS their number. A seed determines the program, but not how its tasks
+interleave. For a long run on fresh seeds: SEED=$RANDOM$RANDOM SEEDS=5000.
 """
 
 import asyncio
+import contextlib
+import faulthandler
+import itertools
 import os
 import random
 import unittest
-from collections.abc import Generator
+from collections.abc import Awaitable, Iterator
+from dataclasses import dataclass, field
 from typing import Any
+from unittest import mock
 
 import libkv
 import libkv.aio
-from fixtures import Case
-
-Program = Generator[tuple[Any, ...], Any, None]
+from fixtures import LIMIT_S, Case
+from libkv import Condition, Durability
 
 KEYS = [b"%d/%d" % (group, n) for group in range(2) for n in range(6)]
-PROGRAMS = 150
+LARGE = 20_000  # bytes of a value; four fill a page
+CALLS = ["get", "put", "put", "delete", "add", "next", "next", "next"]
+UNKNOWN = "unknown"  # the answer to a canceled call
 
 
-def program(seed: int, store: libkv.Store, answers: list[object]) -> Program:
-    """Mixes reads, writes and the steps of open scans with the writes of another client."""
-    draw = random.Random(seed)
-    scans = 0
-    for n in range(draw.randrange(1, 25)):
-        key, value = draw.choice(KEYS), b"%d" % n
-        call = draw.choice(["get", "put", "delete", "add", "other", "items"] + ["next"] * 5)
-        if call == "other":
-            store.put(key, value)
-        elif call == "items" or (call == "next" and scans == 0):
+@dataclass
+class Call:
+    """An entry of the history."""
+
+    name: str
+    space: int = 0
+    arguments: tuple[Any, ...] = ()
+    options: dict[str, Any] = field(default_factory=dict)
+    attempt: int | None = None  # the attempt of a transaction that it is part of
+    witness: bytes | None = None  # a key of the first keyspace
+    answer: object = UNKNOWN
+
+    def __str__(self) -> str:
+        arguments = [repr(argument)[:60] for argument in self.arguments]
+        return f"{self.name} {arguments} {self.options} space {self.space} attempt {self.attempt}"
+
+
+def comparable(answer: object) -> object:
+    """Leaves out contexts and messages, which differ between stores."""
+    if isinstance(answer, Exception):
+        return type(answer)
+    return answer.values if isinstance(answer, libkv.Result) else answer
+
+
+class Program:
+    """Draws calls, makes them through libkv.aio, and records them."""
+
+    def __init__(self, seed: int, spaces: list[libkv.aio.Keyspace]) -> None:
+        self.seed = seed
+        self.spaces = spaces
+        self.large = seed % 3 == 0
+        self.history: list[Call] = []
+        self.scans: dict[int, Any] = {}
+        self.numbers = itertools.count()
+        self.ballast: list[libkv.Transaction] = []
+
+    def take_memory(self, spare: int) -> None:
+        """Leaves the transactions memory for `spare` large values. Each refusal frees another."""
+        with contextlib.suppress(libkv.BusyError):
+            while True:
+                self.ballast.append(self.spaces[0].blocking.transaction())
+                self.ballast[-1].put(b"ballast", bytes(LARGE))
+        del self.ballast[:spare]
+
+    def value(self, draw: random.Random) -> bytes:
+        return b"%d" % draw.randrange(1000) + b"." * (LARGE if self.large else 0)
+
+    def witness(self) -> bytes:
+        return b"1/witness%d" % next(self.numbers)  # scans see it, but no range delete covers it
+
+    def draw_call(self, draw: random.Random, name: str, scans: list[Call]) -> Call:
+        """Draws the arguments of a call. scans: the first steps of those that may continue."""
+        call, key = Call(name, draw.randrange(2)), draw.choice(KEYS)
+        if name == "next" and scans and draw.random() < 0.7:
+            first = scans.pop(draw.randrange(len(scans)))
+            return Call(name, first.space, first.arguments, first.options)
+        if name in ("next", "list"):
             bounds = draw.choice([{}, {"prefix": key[:2]}, {"start": key}, {"stop": key}])
-            yield "items", {**bounds, "reverse": draw.random() < 0.5}
-            scans += 1
-        elif call == "next":
-            answers.append((yield call, draw.randrange(scans)))
-        elif call in ("get", "add"):
-            answers.append((yield call, key))
+            call.arguments = (next(self.numbers),)
+            call.options = {**bounds, "reverse": draw.random() < 0.5}
+        elif name == "get_many":
+            call.arguments = (draw.choices(KEYS, k=draw.randrange(8)),)
+        elif name == "batch":
+            keys = draw.sample(KEYS, draw.randrange(4))
+            call.arguments = ([(k, draw.choice([None, self.value(draw)])) for k in keys],)
+            call.options = draw.choice([{}, {}, {}, {"prefix": b"0/"}])
         else:
-            yield (call, key, value) if call == "put" else (call, key)
+            call.arguments = (key, self.value(draw)) if name == "put" else (key,)
+            if name != "get" and draw.random() < 0.2:
+                call.options = {"condition": draw.choice(list(Condition))}
+        return call
 
+    def begin(self, call: Call, keys: Any) -> Awaitable[object]:
+        async def listed() -> object:
+            return [pair async for pair in keys.items(**call.options)]
 
-def run_blocking(calls: Program, transaction: Any) -> None:
-    scans = []
-    answer = None
-    while True:
+        async def write_batch() -> object:
+            async with keys.batch() as batch:
+                fill(batch, call, self.spaces[0])
+            return None
+
+        if call.name == "next":
+            scan = self.scans.setdefault(call.arguments[0], keys.items(**call.options))
+            return anext(scan, None)
+        if call.name in ("list", "batch"):
+            return listed() if call.name == "list" else write_batch()
+        return getattr(keys, call.name)(*call.arguments, **call.options)
+
+    async def make(self, call: Call, keys: Any) -> None:
+        self.history.append(call)
         try:
-            call, *arguments = calls.send(answer)
-        except StopIteration:
-            return
-        if call == "items":
-            scans.append(transaction.items(**arguments[0]))
-        elif call == "next":
-            answer = next(scans[arguments[0]], None)
-        else:
-            answer = getattr(transaction, call)(*arguments)
+            call.answer = comparable(await self.begin(call, keys))
+        except (libkv.Error, ValueError) as error:  # a function may also ignore a BusyError
+            call.answer = comparable(error)
 
+    async def transact(self, draw: random.Random) -> None:
+        seed, witness = draw.random(), self.witness()
+        attempts = draw.choice([1, 2, 1000, 1000])
+        commits: list[Call] = []
 
-async def run_in_loop(calls: Program, transaction: libkv.aio.Transaction) -> None:
-    scans = []
-    answer = None
-    while True:
+        async def function(transaction: libkv.aio.Transaction) -> None:
+            again, attempt, scans = random.Random(seed), next(self.numbers), []
+            parts = [transaction, transaction.of(self.spaces[1])]
+            first = len(self.history)
+            for _ in range(again.randrange(1, 8)):
+                names = again.choices(CALLS, k=again.choice([1, 1, 3]))
+                calls = [self.draw_call(again, name, scans) for name in names]
+                for call in calls:
+                    call.attempt = attempt
+                await asyncio.gather(*(self.make(call, parts[call.space]) for call in calls))
+                scans += [call for call in calls if call.name == "next"]
+            await self.make(Call("put", 0, (witness, b""), attempt=attempt), transaction)
+            if not any(c.answer is libkv.BusyError and c.attempt == attempt
+                       for c in self.history[first:]):
+                for earlier in commits:
+                    earlier.answer, earlier.witness = libkv.ConflictError, None
+                commits.append(Call("commit", attempt=attempt, witness=witness))
+                self.history.append(commits[-1])
+            else:  # the transaction must not commit without the write that was refused
+                self.history.append(Call("abort", attempt=attempt))
+                del self.ballast[:1]
+
+        durability = draw.choice([Durability.DEFAULT, Durability.OS])
         try:
-            call, *arguments = calls.send(answer)
-        except StopIteration:
-            return
-        if call == "items":
-            scans.append(transaction.items(**arguments[0]))
-        elif call == "next":
-            answer = await anext(scans[arguments[0]], None)
-        else:
-            answer = await getattr(transaction, call)(*arguments)
+            await self.spaces[0].transact(function, attempts=attempts, durability=durability)
+            commits[-1].answer = ()
+        except libkv.ConflictError:
+            commits[-1].answer = libkv.ConflictError
+            assert len(commits) == attempts, f"gave up after {len(commits)} of {attempts} attempts"
+
+    async def task(self, draw: random.Random, may_be_canceled: bool) -> None:
+        scans: list[Call] = []
+        for _ in range(draw.randrange(1, 6)):
+            if draw.random() < 0.5:
+                await self.transact(draw)
+                continue
+            names = draw.choices([*CALLS, "list", "get_many", "batch"], k=draw.choice([1, 2, 6]))
+            calls = [self.draw_call(draw, name, scans) for name in names]
+            for call in calls:
+                if may_be_canceled and call.name in ("put", "delete", "add", "batch"):
+                    call.witness = self.witness()
+                    if call.name != "batch":
+                        call.name, call.space, call.options = "add", 0, {}
+                        call.arguments = (call.witness,)
+            await asyncio.gather(*(self.make(call, self.spaces[call.space]) for call in calls))
+            scans += [call for call in calls if call.name == "next"]
+
+    async def run(self) -> None:
+        draw = random.Random(self.seed)
+        if self.large:
+            self.take_memory(draw.randrange(10))
+        victims = [draw.random() < 0.3 for _ in range(draw.choice([1, 2, 5, 20, 60]))]
+        tasks = [asyncio.create_task(self.task(random.Random(draw.random()), v)) for v in victims]
+        for task in itertools.compress(tasks, victims):
+            for _ in range(draw.randrange(12)):
+                await (asyncio.sleep(0) if draw.random() < 0.7 else self.spaces[0].get(b"other"))
+            task.cancel()
+        _, stuck = await asyncio.wait(tasks, timeout=LIMIT_S / 2)
+        assert not stuck, f"{len(stuck)} tasks make no progress"
+        for task, victim in zip(tasks, victims):
+            if not (victim and task.cancelled()):
+                task.result()
+        self.ballast.clear()
+        for scan in self.scans.values():
+            await scan.aclose()
 
 
-async def outcome(store: libkv.aio.Store, seed: int, in_loop: bool) -> list[object]:
-    """Returns the answers to a program, whether it has conflicted, and the data after it."""
-    answers: list[object] = []
-    calls = program(seed, store.blocking, answers)
+def fill(batch: libkv.Batch, call: Call, first: Any) -> None:
+    if call.options:
+        batch.delete_range(**call.options)
+    for key, value in call.arguments[0]:
+        batch.delete(key) if value is None else batch.put(key, value)
+    if call.witness:
+        batch.of(first).put(call.witness, b"")
 
-    async def work(transaction: libkv.aio.Transaction) -> None:
-        await run_in_loop(calls, transaction)
 
-    store.blocking.clear()
-    store.blocking.update({key: b"100" for key in random.Random(seed).sample(KEYS, 8)})
-    try:
-        if in_loop:
-            await store.transact(work, attempts=1)
-        else:
-            store.blocking.transact(lambda t: run_blocking(calls, t), attempts=1)
-    except libkv.ConflictError:
-        answers.append("conflict")
-    return [*answers, dict(store.blocking.items())]
+class Replay:
+    """Makes the calls of a history through the blocking API."""
+
+    def __init__(self, spaces: list[libkv.Keyspace]) -> None:
+        self.spaces = spaces
+        self.attempts: dict[int, libkv.Transaction] = {}
+        self.scans: dict[int, Iterator[object]] = {}
+
+    def make(self, call: Call) -> object:
+        keys: Any = self.spaces[call.space]
+        if call.attempt is not None:
+            if call.attempt not in self.attempts:
+                self.attempts[call.attempt] = keys.transaction()
+            if call.name in ("commit", "abort"):
+                return getattr(self.attempts.pop(call.attempt), call.name)()
+            keys = self.attempts[call.attempt].of(keys)
+        if call.name == "next":
+            return next(self.scans.setdefault(call.arguments[0], keys.items(**call.options)), None)
+        if call.name == "list":
+            return list(keys.items(**call.options))
+        if call.name == "batch":
+            with keys.batch() as batch:
+                fill(batch, call, self.spaces[0])
+            return None
+        return getattr(keys, call.name)(*call.arguments, **call.options)
+
+    def check(self, history: list[Call], data: dict[bytes, bytes]) -> None:
+        """data: the first keyspace after the program."""
+        broken: set[int | None] = set()  # attempts of which a call was refused or canceled
+        for number, call in enumerate(history):
+            if call.attempt is not None and call.name not in ("commit", "abort"):
+                if call.answer in (libkv.BusyError, UNKNOWN):
+                    broken.add(call.attempt)
+                if call.attempt in broken:
+                    continue
+            if call.answer is UNKNOWN and call.name != "abort" and call.witness not in data:
+                continue
+            try:
+                answer = comparable(self.make(call))
+            except libkv.Error as error:
+                answer = comparable(error)
+            if answer != call.answer and call.answer is not UNKNOWN:
+                raise AssertionError(
+                    f"call {number}, {call}: asyncio has {call.answer!r:.300}, "
+                    f"the blocking API {answer!r:.300}"
+                )
 
 
 class AioModelTest(Case, unittest.IsolatedAsyncioTestCase):
-    async def test_random_transactions_end_as_blocking_ones_do(self) -> None:
+    async def compare(self, seed: int, spaces: list[Any], twins: list[libkv.Keyspace]) -> None:
+        draw = random.Random(seed)
+        for space, twin in zip(spaces, twins):
+            pairs = {key: b"100" for key in draw.sample(KEYS, 8)}
+            for keys in space.blocking, twin:
+                keys.clear()
+                keys.update(pairs)
+        if draw.random() < 0.2:
+            spaces[0].blocking.flush()
+        program = Program(seed, spaces)
+        with mock.patch("asyncio.to_thread", side_effect=AssertionError("default executor")):
+            await program.run()
+            data = [{key: value async for key, value in space.items()} for space in spaces]
+        Replay(twins).check(program.history, data[0])
+        self.assertTrue(data == [dict(twin.items()) for twin in twins], "the data differ")
+
+    async def test_random_programs_end_as_blocking_ones_do(self) -> None:
         asyncio.get_running_loop().set_debug(False)
-        first = int(os.environ.get("SEED") or random.randrange(1 << 32))
-        async with await libkv.aio.open(None) as store:
-            for seed in range(first, first + (1 if os.environ.get("SEED") else PROGRAMS)):
-                expected = await outcome(store, seed, False)
-                self.assertEqual(await outcome(store, seed, True), expected, f"SEED={seed}")
+        first, count = int(os.environ.get("SEED") or 1), int(os.environ.get("SEEDS") or 24)
+        twin = self.open("twin", libkv.Options(memory=256 << 20, durability=Durability.MEMORY))
+        async with await libkv.aio.open(self.top / "store", libkv.Options(memory=4 << 20)) as store:
+            spaces, twins = [store, await store.space("other")], [twin, twin.space("other")]
+            for seed in range(first, first + count):
+                faulthandler.dump_traceback_later(LIMIT_S, exit=True)  # for each program
+                try:
+                    await self.compare(seed, spaces, twins)
+                except Exception as error:
+                    raise AssertionError(f"SEED={seed} SEEDS=1") from error
