@@ -12,10 +12,10 @@
  *    5 the reports of members (tombstones/reports.h), 6 to 15 are reserved for replication, and
  *    named keyspaces follow from 16. An id is never reused.
  * 4. Keyspace KVI_KEYSPACE_COPIES has a second copy of each record of keyspace 0 that is needed to
- *    open the store or a keyspace, and of each generation (replica/generations.h). The two are at
- *    opposite ends of the key order, so one damaged block never has both, unless the store has only
- *    one block. Below level 0 the copies have tables of their own, because a table that also had
- *    them would overlap almost all keys.
+ *    open the store or a keyspace, and of each generation (replica/generations.h). No block, and no
+ *    page of an encrypted table, has both, so one damaged place leaves the other. Below level 0 the
+ *    copies have tables of their own, because a table that also had them would overlap almost all
+ *    keys.
  */
 #ifndef KVI_LSM_KEYSPACE_H
 #define KVI_LSM_KEYSPACE_H
@@ -89,6 +89,14 @@ static inline bool kvi_keyspace_is_copy(kvi_slice key)
 
     return key.len >= KVI_KEYSPACE_PREFIX_MAX && p[0] == KVI_KEYSPACE_LONG + 3 && p[1] == 0xff &&
            p[2] == 0xff && p[3] == 0xff && p[4] == 0xff;
+}
+
+/** Returns whether a key is in a keyspace whose records have copies (4). */
+static inline bool kvi_keyspace_has_copies(kvi_slice key, bool placed)
+{
+    const uint8_t *p = kvi_slice_bytes(key);
+
+    return key.len > 0 && (*p == KVI_KEYSPACE_OWN || (placed && *p == KVI_KEYSPACE_GENERATIONS));
 }
 
 /** Returns the physical key of KVI_KEYSPACE_NODE, or that of its copy. */

@@ -168,3 +168,19 @@ bool kvi_sst_shorten_key(kvi_buf *key, kvi_slice next)
     }
     return false;
 }
+
+int kvi_sst_block_pad(kvi_slice raw, size_t pad, kvi_buf *out)
+{
+    size_t head = head_len(kvi_get_u32(raw.data));
+    int err = kvi_buf_set(out, raw.data, head);
+
+    if (!err)
+        err = kvi_buf_reserve(out, pad + raw.len - head);
+    if (err)
+        return err;
+    for (uint8_t *slot = out->data + head_len(0); slot < out->data + head; slot += KVI_SST_SLOT_LEN)
+        kvi_put_u64(slot, kvi_get_u64(slot) + pad);
+    memset(out->data + head, 0, pad);
+    out->len += pad;
+    return kvi_buf_append(out, kvi_slice_bytes(raw) + head, raw.len - head);
+}

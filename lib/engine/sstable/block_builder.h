@@ -39,6 +39,9 @@ size_t kvi_sst_block_builder_len(const kvi_sst_block_builder *b);
  *  space for a trailer. */
 kvi_slice kvi_sst_block_builder_finish(kvi_sst_block_builder *b);
 
+/** Sets out to such a payload, with pad zeros between the slots and the first entry. */
+int kvi_sst_block_pad(kvi_slice raw, size_t pad, kvi_buf *out) KVI_NODISCARD;
+
 void kvi_sst_block_builder_reset(kvi_sst_block_builder *b);
 
 /** Replaces key, the last one of a block, by a shorter one that sorts after it and before next, the

@@ -55,6 +55,10 @@ int kvi_sst_builder_add(kvi_sst_builder *b, kvi_slice key, uint64_t tag, kvi_sli
  *  too, as soon as it is complete, if the budget has space. */
 void kvi_sst_builder_cache_next(kvi_sst_builder *b);
 
+/** Puts the next entry into a group, which is not 0. A run of entries of one group ends its block,
+ *  and its page of an encrypted table. So damage there spares what follows, also the filter. */
+void kvi_sst_builder_group_next(kvi_sst_builder *b, uint8_t group);
+
 /** Returns whether any block was added to the cache. If the table is discarded, these blocks should
  *  be dropped. */
 bool kvi_sst_builder_has_cached(const kvi_sst_builder *b);

@@ -103,7 +103,7 @@ static unsigned lose_a_block(vault *v, const char *key, unsigned newer_tables)
     OK(kv_compact(v->m.db, NULL, NULL, NULL, NULL));
     vault_close(v);
     name = vault_load(v, ".sst");
-    v->bytes.data[0] ^= 1;
+    v->bytes.data[KVI_CRYPT_PAGE_LEN / (key ? 1 : 2)] ^= 1; /* after the store's own records */
     vault_store(v, name, &v->bytes);
     OK(vault_open(v, key, NULL, 0));
     OK(kv_compact(v->m.db, NULL, NULL, NULL, NULL));
