@@ -5,9 +5,9 @@
 
 #include <string.h>
 
+#include "system/base/bytes.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
-#include "system/base/hash.h"
 
 #define PAGE_LEN     ((size_t)KVI_CRYPT_PAGE_LEN)
 #define PART_LEN     ((size_t)KVI_CRYPT_PART_LEN)
@@ -74,20 +74,16 @@ static void paged_evict(kvi_os_file *file)
 
 /* --- reading -------------------------------------------------------------------------------- */
 
-/** Decrypts the page that was read from offset `at`. Zeros would not do for a damaged page: a
- *  checksum is no MAC, so a value could be chosen whose block passes with them. */
+/** Decrypts the page that was read from offset `at`. */
 static int decrypt_page(const paged_file *f, uint64_t at, uint8_t *page, size_t part_len)
 {
     const kvi_crypt_position position = {f->file_no, at, KVI_CRYPT_PAGE_KIND, 0, 0};
     int err = kvi_crypt_decrypt(f->crypt, &position, page, part_len);
-    uint64_t noise;
 
     if (err != KV_ECORRUPT)
         return err;
-    noise = kvi_mix64(kvi_crypt_seed_mask(f->crypt, f->file_no) + f->file_no) + at;
-    for (size_t i = 0; i < part_len; i += sizeof noise) /* the last may reach into the tag */
-        kvi_put_u64(page + i, kvi_mix64(noise + i));
-    return KV_OK;
+    return kvi_error_set(err, "table %06llu.sst: the page at offset %llu is not authentic",
+                         (unsigned long long)f->file_no, (unsigned long long)at);
 }
 
 /** cached: as read_cached of os/fs.h, which returns KVI_AGAIN here if it fails. */

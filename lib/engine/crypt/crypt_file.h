@@ -4,8 +4,8 @@
  *
  * 1. A writer appends, and ends with one sync, which writes the last page. No page is written
  *    twice.
- * 2. A page that is not authentic reads as bytes that only the store can predict. The checksums of
- *    the blocks that touch it then fail, and the other blocks of the same read remain usable.
+ * 2. A read that touches a page that is not authentic fails with KV_ECORRUPT. A caller that has
+ *    read several blocks at once can read the others alone.
  * 3. A read allocates nothing. The file has no mapping.
  *
  * Any thread may read. One thread at a time writes.

@@ -109,19 +109,27 @@ Test(crypt_file, reads_return_the_plaintext)
     kvi_crypt_free(secrets);
 }
 
-/** Returns a bit for each whole part that reads as the plaintext of any part. */
+/** Returns a bit for each part that can be read. A read of any other must be an error. */
 static unsigned readable_parts(uint64_t number)
 {
     kvi_os_file *f = &stored.base;
     unsigned readable = 0;
     size_t got;
 
+    is_cached = true;
     OK(kvi_crypt_file_reader(secrets, &mem, number, &f));
-    OK(f->ops->read(f, 0, found, MOST, &got));
+    for (size_t i = 0; i < 5; i++) {
+        bool cached = f->ops->read_cached(f, i * PART, found, PART - 1);
+
+        if (cached)
+            check_read(f, 5 * PART, i * PART, PART);
+        else
+            FAILS(f->ops->read(f, i * PART, found, 1, &got), KV_ECORRUPT, "not authentic");
+        is_cached = true;
+        readable |= (unsigned)cached << i;
+    }
+    cr_assert_eq(f->ops->read(f, 0, found, MOST, &got), readable == 0x1f ? KV_OK : KV_ECORRUPT);
     OK(f->ops->close(f));
-    for (size_t i = 0; i < got / PART; i++)
-        for (size_t k = 0; k < MOST / PART; k++)
-            readable |= (unsigned)(memcmp(found + i * PART, plain + k * PART, 16) == 0) << i;
     return readable;
 }
 
