@@ -92,6 +92,15 @@ static void unknown_authority(X509 *x, const char *whose, const char *subject, c
              whose, subject, issuer);
 }
 
+static bool trusts_name(X509_STORE_CTX *ctx, const X509_NAME *name)
+{
+    X509_OBJECT *found = X509_STORE_CTX_get_obj_by_subject(ctx, X509_LU_X509, name);
+    bool trusts = found != NULL;
+
+    X509_OBJECT_free(found);
+    return trusts;
+}
+
 void kvi_tls_refusal(X509_STORE_CTX *ctx, const char *whose, char out[KVI_TLS_DETAIL_MAX])
 {
     int error = X509_STORE_CTX_get_error(ctx);
@@ -118,13 +127,13 @@ void kvi_tls_refusal(X509_STORE_CTX *ctx, const char *whose, char out[KVI_TLS_DE
     case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
     case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
     case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
-        unknown_authority(x, whose, subject, out);
-        break;
-    case X509_V_ERR_CERT_SIGNATURE_FAILURE:
-        snprintf(out, KVI_TLS_DETAIL_MAX,
-                 "%s%s certificate is signed by an untrusted authority that has the name of a "
-                 "trusted one (subject \"%s\")",
-                 whose, of, subject);
+        if (!trusts_name(ctx, X509_get_issuer_name(x)))
+            unknown_authority(x, whose, subject, out);
+        else
+            snprintf(out, KVI_TLS_DETAIL_MAX,
+                     "%s certificate is signed by an untrusted authority that has the name of a "
+                     "trusted one (subject \"%s\")",
+                     whose, subject);
         break;
     case X509_V_ERR_INVALID_PURPOSE:
         snprintf(out, KVI_TLS_DETAIL_MAX,

@@ -36,7 +36,8 @@ static void begin(void)
     kvt_tmpdir(dir, sizeof dir);
     cr_assert_eq(chdir(dir), 0);
     old_ca = kvt_authority_new("old");
-    new_ca = kvt_authority_new("new");
+    /* As if the same command had made it. The certificates have no key identifiers. */
+    new_ca = kvt_authority_new("old");
 }
 
 static void end(void)

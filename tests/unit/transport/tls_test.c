@@ -239,7 +239,7 @@ Test(tls, of_a_stranger, TAGS(clock))
                     "signed by an authority that the peer does not trust");
     bad_certificate(ours, &deep, "an untrusted authority", "an authority that the peer does not");
     bad_certificate(ours, &posing, "an untrusted authority that has the name of a trusted one",
-                    "the peer refuses this node's certificate");
+                    "signed by an authority that the peer does not trust");
     kvt_pem_free(&strange);
     kvt_pem_free(&posing);
     kvt_pem_free(&deep);
