@@ -93,6 +93,8 @@ int main(int argc, char **argv)
         fputs("a dump is not encrypted: add --plain to write it anyway\n", stderr);
         return 2;
     }
+    if (!key_file)
+        tool_warn_of_unused_key("kv-dump encrypts and decrypts only with --store-key-file");
     err = tell(tool_read_key(key_file, &key, &options.store_key));
     if (err == KV_OK && !saves)
         err = tell(tool_sync_key(key_file));

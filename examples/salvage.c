@@ -46,6 +46,8 @@ int main(int argc, char **argv)
     options.flags = KV_SALVAGE | (only_report ? KV_READ_ONLY : KV_MUST_EXIST);
     options.flags |= converts ? (uint32_t)KV_ENCRYPT_EXISTING : 0;
     options.log = report;
+    if (!key_file)
+        tool_warn_of_unused_key("kv-salvage decrypts only with --store-key-file");
     err = tool_read_key(key_file, &key, &options.store_key);
     if (err == KV_OK)
         err = tool_read_key(old_key_file, &old_key, &options.old_store_key);

@@ -43,6 +43,10 @@ typedef struct tool_key {
 int tool_read_key(const char *path, tool_key *key, kv_slice *out);
 void tool_wipe_key(tool_key *key);
 
+/** Warns once if KVCTL_STORE_KEY_FILE is set. For a command that goes on without a key; why ends
+ *  the sentence. */
+void tool_warn_of_unused_key(const char *why);
+
 /** Makes a key file durable, as tool_sync_file() does. Call it before a store comes to depend on
  *  the key: a power loss could otherwise empty a new file, and with it all data would be lost. Does
  *  nothing if path is NULL. */

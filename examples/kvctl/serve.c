@@ -285,6 +285,8 @@ static int run(kvctl *ctl)
     if (code != KVCTL_OK)
         return code;
     check_checkpoint_dir(s.options.checkpoint_dir);
+    if (!s.options.store_key.data) /* no refusal, because an existing plain node must start (2) */
+        tool_warn_of_unused_key("without --store-key-file, this node does not encrypt its files");
     code = serve(ctl, &s);
     /* The store logs through s, so the frame would close it too late. */
     closed = kvctl_close(ctl);

@@ -203,6 +203,8 @@ int kvctl_target_options(kvctl *ctl, kv_options *options)
     if (has_seeds && !has_dir && kvctl_value(ctl, "store-key-file"))
         return kvctl_usage(ctl,
                            "--store-key-file needs --dir: in a cluster, each node has its own");
+    if (has_seeds && !has_dir)
+        tool_warn_of_unused_key("in a cluster, each node has its own key; see kvctl status");
     if (has_dir != has_seeds)
         return kvctl_use_store_keys(ctl, options);
     if (has_dir)

@@ -300,9 +300,17 @@ TEST(import_keeps_no_plain_copy_of_its_input)
     PRINTS("", "(echo key,value && kvctl scan -d db" KEY "| tr '\\t' ,) | cmp - input");
 }
 
+TEST(tools_that_do_not_read_the_variable_say_so)
+{
+    PRINTS("", "kvctl put -d db a b && kvctl dump -d db >dump");
+    EXITS(0, "is ignored", "KVCTL_STORE_KEY_FILE=key kv-dump load second <dump");
+    EXITS(0, "is ignored", "KVCTL_STORE_KEY_FILE=key kv-salvage second");
+}
+
 TEST(client_takes_no_store_key)
 {
     kvt_shell_cluster();
     EXITS(2, "needs --dir", "kvctl put $CLUSTER a b" KEY);
-    PRINTS("", "KVCTL_STORE_KEY_FILE=key kvctl dump $CLUSTER >dump");
+    EXITS(0, "KVCTL_STORE_KEY_FILE is ignored",
+          "KVCTL_STORE_KEY_FILE=key kvctl dump $CLUSTER >dump");
 }

@@ -230,6 +230,15 @@ TEST(node_and_client_work_with_certificates, TAGS(clock))
 }
 #endif
 
+TEST(plain_node_starts_and_warns_of_the_key_in_its_environment, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    cr_assert_eq(setenv("KVCTL_STORE_KEY_FILE", "cluster.key", 1), 0);
+    kvt_node_start(1, "--create --replicas 1");
+    cr_assert_eq(unsetenv("KVCTL_STORE_KEY_FILE"), 0);
+    PRINTS("1\n", K "k status --wait 60s >status && grep -c 'KVCTL_STORE_KEY_FILE is ign' n1.log");
+}
+
 TEST(encrypted_node_gets_a_new_key_and_its_backup_keeps_the_old_one, TAGS(clock))
 {
     if (kvi_cipher_check())
