@@ -158,6 +158,47 @@ static int try_key(kvi_slice key, const uint8_t *keyring, keyring_work *w)
     return err;
 }
 
+/** Returns whether the store's key is this one with other line ends, and without a byte order mark.
+ *  crlf: they are CRLF, not LF. ended: the last line has one. */
+static bool matches_as(kvi_slice key, bool crlf, bool ended, const uint8_t *keyring,
+                       keyring_work *w)
+{
+    const uint8_t *p = key.data;
+    size_t end = key.len, len = 0;
+
+    while (end > 0 && (p[end - 1] == '\n' || p[end - 1] == '\r'))
+        end--;
+    for (size_t i = end > 3 && memcmp(p, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+         i < end + ended && len + 2 <= sizeof w->list; i++) {
+        uint8_t byte = i < end ? p[i] : '\n';
+
+        if (byte == '\n' && crlf)
+            w->list[len++] = '\r';
+        if (byte != '\r')
+            w->list[len++] = byte;
+    }
+    return end > 0 && try_key(kvi_slice_of(w->list, len), keyring, w) == KV_OK;
+}
+
+/** Returns KV_EKEY. An editor may have changed the key's file invisibly, so the detail says how. */
+static int wrong_key(const kvi_crypt *c, const uint8_t *keyring, keyring_work *w)
+{
+    for (unsigned i = 0; i < 8; i++) {
+        bool crlf = i & 1, ended = i & 2, old = i & 4;
+
+        if (matches_as(old ? c->keys.old_key : c->keys.key, crlf, ended, keyring, w))
+            return kvi_error_set(KV_EKEY,
+                                 "cannot decrypt the store: %s differs from its key only in line "
+                                 "ends or a byte order mark; save it with %s line ends, %s one at "
+                                 "its end, and without that mark",
+                                 old ? "old_store_key" : "kv_options.store_key",
+                                 crlf ? "CRLF" : "LF", ended ? "with" : "without");
+    }
+    return kvi_error_set(KV_EKEY, "cannot decrypt the store: its key is %s",
+                         c->keys.old_key.len > 0 ? "neither kv_options.store_key nor old_store_key"
+                                                 : "not kv_options.store_key");
+}
+
 /** Takes the secrets of a decrypted list. Returns KV_ECORRUPT, without a detail, if it is not
  *  valid. */
 static int decode_list(kvi_crypt *c, keyring_work *w)
@@ -197,10 +238,7 @@ static int read_keyring(kvi_crypt *c, const uint8_t store_id[16], const uint8_t 
     if (err == KV_EKEY)
         err = try_key(c->keys.old_key, keyring, w);
     if (err == KV_EKEY)
-        return kvi_error_set(err, "cannot decrypt the store: its key is %s",
-                             c->keys.old_key.len > 0
-                                 ? "neither kv_options.store_key nor old_store_key"
-                                 : "not kv_options.store_key");
+        return wrong_key(c, keyring, w);
     memcpy(w->list, keyring + KVI_KEYRING_AT_LIST, sizeof w->list);
     if (!err)
         err = kvi_cipher_decrypt(c->cipher, w->derived, kvi_slice_of(store_id, 16), w->list,

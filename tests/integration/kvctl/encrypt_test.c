@@ -105,6 +105,35 @@ TEST(key_is_the_exact_bytes_of_a_file_or_pipe)
     OK(kv_close(db));
 }
 
+TEST(key_file_that_an_editor_has_changed_is_named_as_such)
+{
+    static const struct {
+        const char *text, *advice;
+    } FORMS[] = {{"the first line\\nthe second line\\n", "LF line ends, with one"},
+                 {"the first line\\nthe second line", "LF line ends, without one"},
+                 {"the first line\\r\\nthe second line\\r\\n", "CRLF line ends, with one"},
+                 {"the first line\\r\\nthe second line", "CRLF line ends, without one"},
+                 {"\\357\\273\\277the first line\\r\\nthe second line\\r\\n\\r\\n", NULL}};
+
+    make_keys();
+    for (size_t i = 0; i < sizeof FORMS / sizeof *FORMS; i++) {
+        char advice[64];
+
+        PRINTS("b",
+               "rm -rf db && printf '%s' >key && kvctl put -d db a b" KEY
+               "&& kvctl get -d db a" KEY,
+               FORMS[i].text);
+        (void)snprintf(advice, sizeof advice, "with %s", FORMS[i].advice ? FORMS[i].advice : "");
+        for (size_t k = 0; FORMS[i].advice && k < sizeof FORMS / sizeof *FORMS; k++)
+            if (k != i)
+                EXITS(8, advice, "printf '%s' >saved && kvctl get -d db a --store-key-file saved",
+                      FORMS[k].text);
+    }
+    EXITS(8, "--old-store-key-file differs from its key only in line ends",
+          "kvctl put -d second a b" OTHER "&& tr -d '\\n' <other >saved && "
+          "kvctl encrypt -d second --old-store-key-file saved" KEY);
+}
+
 /* Runs a program, and fails its syncs of one path. LeakSanitizer does not work under a tracer. */
 #define FAIL_SYNC \
     "ASAN_OPTIONS=detect_leaks=0 strace -f -o trace -P \"$(pwd -P)/%s\" -e inject=fsync:error=%s "
