@@ -89,6 +89,17 @@ TEST(unusable_key_file_creates_no_store)
     PRINTS("", "test ! -e db");
 }
 
+TEST(key_of_zeros_works_with_a_warning)
+{
+    make_keys();
+    PRINTS("",
+           "head -c 32 /dev/zero >bytes && printf '%%064d\\n' 0 >digits && printf %%032d 1 >key");
+    EXITS(0, "store-key-is-zero", "kvctl put -d db a b --store-key-file bytes");
+    EXITS(0, "store-key-is-zero", "kvctl get -d db a --store-key-file bytes");
+    EXITS(0, "store-key-is-zero", "kvctl put -d second a b --store-key-file digits");
+    PRINTS("", "kvctl encrypt -d db --old-store-key-file bytes" KEY "2>&1 >report");
+}
+
 TEST(key_is_the_exact_bytes_of_a_file_or_pipe)
 {
     kv_options o = KV_OPTIONS_INIT;
