@@ -26,6 +26,8 @@ int kvi_cipher_check(void) KVI_NODISCARD;
 int kvi_cipher_new(const kvi_os_env *env, kvi_cipher **out) KVI_NODISCARD;
 void kvi_cipher_free(kvi_cipher *c);
 
+uint64_t kvi_cipher_encryptions(kvi_cipher *c);
+
 /** Encrypts len bytes in place, and writes the KVI_CRYPT_TRAILER_LEN bytes after them. Returns
  *  KV_EIO if OpenSSL fails. */
 int kvi_cipher_encrypt(kvi_cipher *c, const uint8_t key[KVI_CRYPT_KEY_LEN], kvi_slice associated,

@@ -3,12 +3,17 @@
  */
 #include "engine/crypt/crypt.h"
 
+#include <stdatomic.h>
 #include <string.h>
 
 #include "engine/crypt/cipher.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 #include "system/base/hash.h"
+
+/* Of the secrets of the present key, only this many count as new when the store is opened. The
+ * tables of the others are then converted, so that renewals do not fill the keyring. */
+#define RENEWED_MAX (KVI_KEYRING_ENTRIES / 2)
 
 typedef struct file_secret {
     uint64_t first_file, seed_mask;
@@ -24,7 +29,10 @@ struct kvi_crypt {
     bool plain_kept;
     uint8_t store_id[16];
     uint8_t keyring[KVI_KEYRING_LEN];
-    uint64_t plain_below;
+    uint8_t derived[KVI_CRYPT_KEY_LEN + KVI_KEYRING_CHECK_LEN]; /* wrapping key and key check */
+    _Atomic(kvi_crypt *) renewed; /* the copy that has replaced these secrets; NULL: none */
+    kvi_crypt *copies;            /* the list of all copies, which are owned */
+    uint64_t plain_below, key_from;
     uint32_t count;                               /* of secrets; 0: the store is plain */
     file_secret secrets[KVI_KEYRING_ENTRIES + 1]; /* a change adds one to a full list */
 };
@@ -57,8 +65,13 @@ void kvi_crypt_free(kvi_crypt *c)
     if (!c)
         return;
     kvi_cipher_free(c->cipher);
-    kvi_cipher_wipe(c->secrets, sizeof c->secrets);
-    kvi_mem_free(c->env->mem, c);
+    for (kvi_crypt *next; c; c = next) {
+        const kvi_mem *mem = c->env->mem;
+
+        next = c->copies;
+        kvi_cipher_wipe(c, sizeof *c);
+        kvi_mem_free(mem, c);
+    }
 }
 
 kvi_crypt_keys kvi_crypt_keys_of(const kvi_crypt *c)
@@ -74,14 +87,32 @@ void kvi_crypt_forget_keys(kvi_crypt *c)
 
 /* --- files ---------------------------------------------------------------------------------- */
 
+static const kvi_crypt *in_force(const kvi_crypt *c)
+{
+    const kvi_crypt *renewed = atomic_load_explicit(&c->renewed, memory_order_acquire);
+
+    return renewed ? renewed : c;
+}
+
 const uint8_t *kvi_crypt_keyring(const kvi_crypt *c)
 {
-    return c && c->count > 0 ? c->keyring : NULL;
+    return c && c->count > 0 ? in_force(c)->keyring : NULL;
 }
 
 uint64_t kvi_crypt_newest_from(const kvi_crypt *c)
 {
+    return c && c->count > 0 ? c->key_from : 0;
+}
+
+uint64_t kvi_crypt_secret_from(const kvi_crypt *c)
+{
+    c = c ? in_force(c) : NULL;
     return c && c->count > 0 ? c->secrets[c->count - 1].first_file : 0;
+}
+
+uint64_t kvi_crypt_encryptions(const kvi_crypt *c)
+{
+    return kvi_cipher_encryptions(c->cipher);
 }
 
 bool kvi_crypt_covers(const kvi_crypt *c, uint64_t file_no)
@@ -89,7 +120,7 @@ bool kvi_crypt_covers(const kvi_crypt *c, uint64_t file_no)
     return c && c->count > 0 && file_no >= c->plain_below;
 }
 
-uint32_t kvi_crypt_secret_of(const kvi_crypt *c, uint64_t file_no)
+static uint32_t index_in(const kvi_crypt *c, uint64_t file_no)
 {
     uint32_t i = c->count - 1;
 
@@ -99,9 +130,20 @@ uint32_t kvi_crypt_secret_of(const kvi_crypt *c, uint64_t file_no)
     return i;
 }
 
+uint32_t kvi_crypt_secret_of(const kvi_crypt *c, uint64_t file_no)
+{
+    return index_in(in_force(c), file_no);
+}
+
+static const file_secret *secret_in_force(const kvi_crypt *c, uint64_t file_no)
+{
+    c = in_force(c);
+    return &c->secrets[index_in(c, file_no)];
+}
+
 uint64_t kvi_crypt_seed_mask(const kvi_crypt *c, uint64_t file_no)
 {
-    return kvi_crypt_covers(c, file_no) ? c->secrets[kvi_crypt_secret_of(c, file_no)].seed_mask : 0;
+    return kvi_crypt_covers(c, file_no) ? secret_in_force(c, file_no)->seed_mask : 0;
 }
 
 static kvi_slice encode_position(const kvi_crypt *c, const kvi_crypt_position *at,
@@ -121,7 +163,7 @@ int kvi_crypt_encrypt(const kvi_crypt *c, const kvi_crypt_position *at, uint8_t 
     uint8_t position[KVI_CRYPT_POSITION_LEN];
 
     KVI_ASSERT(c->count > 0 && at->file_no >= kvi_crypt_newest_from(c));
-    return kvi_cipher_encrypt(c->cipher, c->secrets[c->count - 1].key,
+    return kvi_cipher_encrypt(c->cipher, secret_in_force(c, at->file_no)->key,
                               encode_position(c, at, position), bytes, len);
 }
 
@@ -129,7 +171,7 @@ int kvi_crypt_decrypt(const kvi_crypt *c, const kvi_crypt_position *at, uint8_t 
 {
     uint8_t position[KVI_CRYPT_POSITION_LEN];
 
-    return kvi_cipher_decrypt(c->cipher, c->secrets[kvi_crypt_secret_of(c, at->file_no)].key,
+    return kvi_cipher_decrypt(c->cipher, secret_in_force(c, at->file_no)->key,
                               encode_position(c, at, position), bytes, len);
 }
 
@@ -226,6 +268,10 @@ static int decode_list(kvi_crypt *c, keyring_work *w)
                                       .seed_mask = kvi_get_u64(entry + KVI_KEYRING_ENTRY_AT_MASK)};
         memcpy(c->secrets[i].key, entry + KVI_KEYRING_ENTRY_AT_SECRET, KVI_CRYPT_KEY_LEN);
     }
+    for (uint32_t i = 0; i < count; i++)
+        if (i == 0 || i + RENEWED_MAX == count ||
+            c->secrets[i].seed_mask != c->secrets[i - 1].seed_mask)
+            c->key_from = c->secrets[i].first_file;
     return KV_OK;
 }
 
@@ -250,6 +296,7 @@ static int read_keyring(kvi_crypt *c, const uint8_t store_id[16], const uint8_t 
     c->has_new_key = has_new_key;
     memcpy(c->store_id, store_id, sizeof c->store_id);
     memcpy(c->keyring, keyring, sizeof c->keyring);
+    memcpy(c->derived, w->derived, sizeof c->derived);
     return KV_OK;
 }
 
@@ -299,7 +346,7 @@ bool kvi_crypt_needs_change(const kvi_crypt *c)
 void kvi_crypt_keep(kvi_crypt *c, uint64_t file_no)
 {
     if (kvi_crypt_covers(c, file_no))
-        c->secrets[kvi_crypt_secret_of(c, file_no)].kept = true;
+        c->secrets[index_in(c, file_no)].kept = true;
     else
         c->plain_kept = true;
 }
@@ -329,44 +376,47 @@ static int encode_list(const kvi_crypt *c, keyring_work *w)
     return KV_OK;
 }
 
-static int write_keyring(kvi_crypt *c, keyring_work *w)
+/** Adds a random secret, and encrypts the list with the wrapping key. */
+static int add_secret(kvi_crypt *c, uint64_t first_file, uint64_t seed_mask, keyring_work *w)
 {
-    int err = encode_list(c, w);
+    file_secret *added = &c->secrets[c->count++];
+    int err;
 
+    *added = (file_secret){.first_file = first_file, .seed_mask = seed_mask, .kept = true};
+    err = c->env->rand->fill(c->env->rand, added->key, sizeof added->key);
     if (!err)
-        err = c->env->rand->fill(c->env->rand, c->keyring, KVI_KEYRING_SALT_LEN);
+        err = encode_list(c, w);
     if (!err)
-        err = derive(c->keys.key, c->keyring, w);
-    if (!err)
-        err = kvi_cipher_encrypt(c->cipher, w->derived, kvi_slice_of(c->store_id, 16), w->list,
+        err = kvi_cipher_encrypt(c->cipher, c->derived, kvi_slice_of(c->store_id, 16), w->list,
                                  KVI_KEYRING_LIST_LEN);
-    if (err)
-        return err;
-    memcpy(c->keyring + KVI_KEYRING_AT_CHECK, w->derived + KVI_CRYPT_KEY_LEN,
+    memcpy(c->keyring + KVI_KEYRING_AT_CHECK, c->derived + KVI_CRYPT_KEY_LEN,
            KVI_KEYRING_CHECK_LEN);
-    memcpy(c->keyring + KVI_KEYRING_AT_LIST, w->list, sizeof w->list);
+    if (!err)
+        memcpy(c->keyring + KVI_KEYRING_AT_LIST, w->list, sizeof w->list);
     kvi_put_u64(c->keyring + KVI_KEYRING_AT_CHECKSUM,
                 kvi_hash64(c->keyring, KVI_KEYRING_AT_CHECKSUM, 0));
-    return KV_OK;
+    return err;
 }
 
 int kvi_crypt_change(kvi_crypt *c, const uint8_t store_id[16], uint64_t first_file)
 {
-    file_secret *added = &c->secrets[c->count];
-    keyring_work w;
-    int err;
+    uint64_t seed_mask = 0;
+    keyring_work w = {.derived = {0}};
+    int err = kvi_os_rand_numbers(c->env->rand, &seed_mask, 1);
 
-    KVI_ASSERT(c->count <= KVI_KEYRING_ENTRIES && first_file > kvi_crypt_newest_from(c));
-    if (c->count++ == 0)
+    KVI_ASSERT(c->count <= KVI_KEYRING_ENTRIES && first_file > kvi_crypt_secret_from(c));
+    if (c->count == 0)
         c->plain_below = first_file;
+    c->key_from = first_file;
     c->has_new_key = true;
     memcpy(c->store_id, store_id, sizeof c->store_id);
-    *added = (file_secret){.first_file = first_file, .kept = true};
-    err = c->env->rand->fill(c->env->rand, added->key, sizeof added->key);
     if (!err)
-        err = kvi_os_rand_numbers(c->env->rand, &added->seed_mask, 1);
+        err = c->env->rand->fill(c->env->rand, c->keyring, KVI_KEYRING_SALT_LEN);
     if (!err)
-        err = write_keyring(c, &w);
+        err = derive(c->keys.key, c->keyring, &w);
+    memcpy(c->derived, w.derived, sizeof c->derived);
+    if (!err)
+        err = add_secret(c, first_file, seed_mask, &w);
     kvi_cipher_wipe(&w, sizeof w);
     return err;
 }
@@ -375,4 +425,44 @@ int kvi_crypt_create(kvi_crypt *c, const uint8_t store_id[16])
 {
     c->count = 0; /* the directory may have had another store before it was locked */
     return kvi_crypt_change(c, store_id, 1);
+}
+
+/* --- renewing the secret -------------------------------------------------------------------- */
+
+int kvi_crypt_copy(kvi_crypt *c, kvi_crypt **out)
+{
+    kvi_crypt *copy = kvi_mem_alloc(c->env->mem, sizeof *copy);
+
+    if (!copy)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for the store's secrets");
+    memcpy(copy, in_force(c), sizeof *copy);
+    copy->plain_kept = false;
+    for (uint32_t i = 0; i < copy->count; i++) /* a file of the last may be about to be created */
+        copy->secrets[i].kept = i + 1 == copy->count;
+    copy->copies = c->copies;
+    *out = c->copies = copy;
+    return KV_OK;
+}
+
+int kvi_crypt_renew(kvi_crypt *copy, uint64_t first_file)
+{
+    uint32_t count = 0;
+    keyring_work w;
+    int err;
+
+    for (uint32_t i = 0; i < copy->count; i++)
+        if (copy->secrets[i].kept)
+            copy->secrets[count++] = copy->secrets[i];
+    copy->count = count;
+    if (count + 1 >= KVI_KEYRING_ENTRIES) /* the last entry is for a key change */
+        return kvi_error_set(KV_EBUSY, "cannot add a secret: the keyring is full; reopen the "
+                                       "store, and call kv_compact()");
+    err = add_secret(copy, first_file, copy->secrets[count - 1].seed_mask, &w);
+    kvi_cipher_wipe(&w, sizeof w);
+    return err;
+}
+
+void kvi_crypt_use(kvi_crypt *c, kvi_crypt *copy)
+{
+    atomic_store_explicit(&c->renewed, copy, memory_order_release);
 }

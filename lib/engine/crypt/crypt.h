@@ -6,11 +6,14 @@
  *    file cannot be substituted for an encrypted one.
  * 2. A key change adds a secret for all later files. So the old key, together with any earlier copy
  *    of the store, decrypts none of them.
- * 3. A keyring is encrypted once, and then copied. So a reused log gets the bytes that it had, and
- *    a torn write of its header cannot damage them.
- * 4. The application's keys are borrowed until kvi_crypt_forget_keys(), and are never copied.
+ * 3. A keyring is encrypted once, and then copied. A log is reused only under the same keyring, so
+ *    it gets the bytes that it had, and a torn write of its header cannot damage them.
+ * 4. The application's keys are borrowed until kvi_crypt_forget_keys(), and are never kept.
+ * 5. A *renewal* adds a secret under the same key while the store is open (lsm/renewal.h). It makes
+ *    no file old. It changes a copy of the secrets, which then replaces them at once.
  *
- * One thread until then. Afterwards the secrets are fixed, and any thread may use them.
+ * One thread until the keys are forgotten. Afterwards any thread may use the secrets, and one at a
+ * time may renew them.
  */
 #ifndef KVI_CRYPT_CRYPT_H
 #define KVI_CRYPT_CRYPT_H
@@ -68,13 +71,29 @@ int kvi_crypt_create(kvi_crypt *c, const uint8_t store_id[16]) KVI_NODISCARD;
 /** c may be NULL. */
 void kvi_crypt_forget_keys(kvi_crypt *c);
 
+/* --- renewing the secret (5) ---------------------------------------------------------------- */
+
+/** Makes a copy, which c owns. The caller passes all existing files to kvi_crypt_keep() of it. */
+int kvi_crypt_copy(kvi_crypt *c, kvi_crypt **out) KVI_NODISCARD;
+/** Drops the secrets that were not kept, adds one for the files from first_file on, and makes a
+ *  keyring. Returns KV_EBUSY if too many were kept, or KV_EIO. */
+int kvi_crypt_renew(kvi_crypt *copy, uint64_t first_file) KVI_NODISCARD;
+/** Makes c use the copy, whose keyring is durable. */
+void kvi_crypt_use(kvi_crypt *c, kvi_crypt *copy);
+
+/** Returns the number of encryptions in this session. */
+uint64_t kvi_crypt_encryptions(const kvi_crypt *c);
+
 /* --- files ---------------------------------------------------------------------------------- */
 
 /** Returns the keyring, or NULL if the store is plain. c may be NULL. */
 const uint8_t *kvi_crypt_keyring(const kvi_crypt *c);
 
-/** Returns the first file number of the newest secret, or 0 if there is none. c may be NULL. */
+/** Returns the first file number since the last key change, or 0 if there is no secret. It is fixed
+ *  while the store is open. c may be NULL. */
 uint64_t kvi_crypt_newest_from(const kvi_crypt *c);
+/** Returns the first file number of the last secret, which may be that of a renewal, or 0. */
+uint64_t kvi_crypt_secret_from(const kvi_crypt *c);
 
 /** Returns whether the file is encrypted. c may be NULL. */
 bool kvi_crypt_covers(const kvi_crypt *c, uint64_t file_no);

@@ -19,8 +19,11 @@
  * At least one entry is used. The used ones come first, their numbers ascend from at least 1, and
  * the others are zeros. `plain below` is at most the first of these numbers. A table with a number
  * below `plain below` is from before a conversion, and is not encrypted. Any other file uses the
- * last entry whose number is not above its own. The manifest and the logs that it needs always use
- * the last used entry. Nothing in a file says how it is read.
+ * last entry whose number is not above its own. Nothing in a file says how it is read.
+ *
+ * An entry with the seed mask of its predecessor was added under the same key, to limit the
+ * encryptions with one secret. Any other entry is that of a key change. The manifest always uses
+ * the last used entry. The logs that it needs are not older than the last key change.
  *
  * A wrong checksum is damage. With a right checksum, a wrong key check is a wrong key. With a right
  * key check, a wrong tag is damage.

@@ -72,8 +72,10 @@ static void wake_flushed(kvi_lsm *l)
     kvi_lsm_waiters_wake(&woken, KV_OK);
 }
 
-/** Replaces the manifest by a new one with the current state. Requires `manifest_lock`. */
-static int roll(kvi_lsm *l, kvi_version *version, uint64_t min_log, uint64_t *no)
+/** Replaces the manifest by a new one with the current state, and sets *no to its number. renewed:
+ *  NULL, or the secrets of a renewal, which has set *no. Requires `manifest_lock`. */
+static int roll(kvi_lsm *l, kvi_version *version, uint64_t min_log, kvi_crypt *renewed,
+                uint64_t *no)
 {
     kvi_manifest_state state = {.store = l->store,
                                 .flushed_seq = atomic_load(&l->flushed_seq),
@@ -83,8 +85,11 @@ static int roll(kvi_lsm *l, kvi_version *version, uint64_t min_log, uint64_t *no
     kvi_file_name name;
     int r;
 
-    *no = kvi_lsm_new_file_no(l, kvi_file_name_manifest);
-    state.next_file = atomic_load(&l->next_file);
+    if (renewed)
+        state.store.crypt = renewed;
+    else
+        *no = kvi_lsm_new_file_no(l, kvi_file_name_manifest);
+    state.next_file = kvi_max_u64(atomic_load(&l->next_file), *no + 1);
     r = kvi_manifest_roll(&l->manifest, &state, *no);
     if (r < 0) {
         if (l->manifest.dir_sync_failed)
@@ -105,9 +110,29 @@ static void roll_if_long(kvi_lsm *l, kvi_version *version, uint64_t min_log)
 
     if (kvi_manifest_needs_roll(&l->manifest, version, l->shape.manifest_bytes,
                                 atomic_load(&l->disk_space.low)) &&
-        roll(l, version, min_log, &no) < 0)
+        roll(l, version, min_log, NULL, &no) < 0)
         kvi_os_log(&l->env, KV_LOG_WARN, "manifest-not-renewed", kvi_log_number("manifest", no),
                    kvi_log_text("error", kvi_error_detail()));
+}
+
+/** Requires `manifest_lock`. */
+static void renew_if_due(kvi_lsm *l, kvi_version *version, uint64_t min_log)
+{
+    kvi_crypt *renewed = NULL;
+    uint64_t no = 0, next;
+    int r = kvi_lsm_renewal_prepare(l, &renewed, &no);
+
+    if (r == KV_OK)
+        r = roll(l, version, min_log, renewed, &no);
+    if (r == KV_OK) {
+        kvi_crypt_use(l->store.crypt, renewed);
+        next = atomic_exchange(&l->next_file, no + 1);
+        KVI_ASSERT(next <= no);
+        kvi_os_log(&l->env, KV_LOG_INFO, "secret-renewed", kvi_log_number("first-file", no));
+    } else if (r != KV_ENOTFOUND) {
+        kvi_os_log(&l->env, KV_LOG_WARN, "secret-not-renewed",
+                   kvi_log_text("error", kvi_error_detail()));
+    }
 }
 
 /** Requires `manifest_lock`. */
@@ -117,7 +142,7 @@ static int roll_if_in_doubt(kvi_lsm *l, kvi_version *version)
 
     if (l->manifest.broken != KV_ENOSPC)
         return KV_OK;
-    return roll(l, version, kvi_lsm_segments_min_log(l, atomic_load(&l->flushed_seq)), &no);
+    return roll(l, version, kvi_lsm_segments_min_log(l, atomic_load(&l->flushed_seq)), NULL, &no);
 }
 
 /** Publishes the state of the manifest, and releases `manifest_lock`. result: that of the work
@@ -174,6 +199,7 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
 {
     kvi_version *base, *version = NULL;
     kvi_lsm_view *next = kvi_lsm_view_new(l->mem);
+    uint64_t skipped;
     int r;
 
     if (!next)
@@ -183,7 +209,8 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
     r = roll_if_in_doubt(l, base);
     edit->min_log =
         kvi_lsm_segments_min_log(l, kvi_max_u64(edit->flushed_seq, atomic_load(&l->flushed_seq)));
-    edit->next_file = atomic_load(&l->next_file);
+    skipped = kvi_lsm_renewal_skip(l);
+    edit->next_file = atomic_load(&l->next_file) + skipped;
     if (r == KV_OK)
         r = kvi_version_apply(base, edit, &version);
     if (r == KV_OK)
@@ -196,6 +223,7 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
         return r;
     }
 
+    kvi_lsm_renewal_skipped(l, skipped);
     settle_files(edit, base);
     for (uint32_t i = 0; i < edit->add_count; i++)
         kvi_lsm_tables_set_level(&l->tables, edit->adds[i].file, edit->adds[i].level);
@@ -208,6 +236,7 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
     replace_view(l, next, version, flushed);
     kvi_lsm_segments_retire(l, edit->min_log);
     kvi_os_mutex_unlock(&l->write_lock);
+    renew_if_due(l, version, edit->min_log);
     roll_if_long(l, version, edit->min_log);
     unlock_manifest(l, KV_OK);
     kvi_version_unref(base);

@@ -29,6 +29,7 @@ void kvt_plan_tiny(kvt_plan *p)
                   .level0_compact = 2,
                   .level0_stall = 6,
                   .manifest_bytes = 4 << 10,
+                  .secret_encryptions = 400,
                   .whole_bytes = 4 << 10},
     };
     p->options.memory = 4 << 20;

@@ -313,13 +313,18 @@ static bool needs_no_log(const checkpoint *c)
 static int write_manifest(checkpoint *c, bool *begun)
 {
     kvi_manifest m;
-    uint64_t number = atomic_load(&c->l->next_file); /* above those of its tables */
+    uint64_t number;
     int err;
 
+    kvi_os_mutex_lock(&c->l->manifest_lock);
+    atomic_fetch_add(&c->l->renewal.holds, 1);
+    number = atomic_load(&c->l->next_file); /* above those of its tables */
+    kvi_os_mutex_unlock(&c->l->manifest_lock);
     c->state.min_log = c->l->read_only ? c->l->min_log : number;
     c->state.next_file = number + 1;
     kvi_manifest_init(&m, c->l->mem, c->to);
     err = kvi_manifest_roll(&m, &c->state, number);
+    atomic_fetch_sub(&c->l->renewal.holds, 1);
     *begun = err && m.broken;
     if (!err && needs_no_log(c))
         kvi_manifest_finish(&m, &(kvi_manifest_closed){0});

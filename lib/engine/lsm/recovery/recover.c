@@ -153,6 +153,7 @@ static int adopt(kvi_lsm *l, kvi_lsm_replay *replay)
         memcpy(l->imm_last_seq, replay->full_last_seq, sizeof l->imm_last_seq);
     }
     l->next_seq = replay->last_seq + 1;
+    l->renewal.counted = replay->settled - replay->last_seq;
     atomic_store(&l->published, replay->last_seq);
     atomic_store(&l->synced_seq, replay->last_seq);
     atomic_store(&l->flushed_seq, replay->flushed);
@@ -339,10 +340,12 @@ static int report_missing_log(kvi_lsm *l, const kvi_manifest_state *state,
 
 static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
+    /* A salvage may have found a keyring, but no file of its last secret. */
+    uint64_t used = kvi_max_u64(files->highest, kvi_crypt_secret_from(l->store.crypt));
     int r;
 
     atomic_store(&l->next_file,
-                 kvi_max_u64(state->next_file, kvi_max_u64(files->highest, files->ambiguous) + 1));
+                 kvi_max_u64(state->next_file, kvi_max_u64(used, files->ambiguous) + 1));
     l->first_file = atomic_load(&l->next_file);
     l->min_log = state->min_log;
     r = check_last_log(l, state, files);
