@@ -91,7 +91,7 @@ static void tick(void *module)
     const kvi_ring_member *self;
 
     d->addresses_at = UINT64_MAX;
-    if (!d->cluster->ring || d->local->gone || !d->local->has_network || !any_moved(d))
+    if (!d->cluster->ring || kvi_local_is_out(d->local) || !d->local->has_network || !any_moved(d))
         return;
     /* Before any other message, which members would refuse from a new address. If all nodes pinged
      * each other, they would have no messages left to answer probes. */

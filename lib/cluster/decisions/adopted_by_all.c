@@ -31,7 +31,7 @@ static void find_out(kvi_decisions *d, bool asked)
     uint64_t driver = kvi_voters_pick_driver(d), delegate;
     kvi_blocker blocker;
 
-    if (!self || d->local->gone || is_known(d) || kvi_ring_target(d->cluster->ring) ||
+    if (!self || kvi_local_is_out(d->local) || is_known(d) || kvi_ring_target(d->cluster->ring) ||
         d->cluster->now_ns < d->ask_adopted_at)
         return;
     d->ask_adopted_at = d->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;

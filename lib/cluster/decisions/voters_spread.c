@@ -33,7 +33,7 @@ static void tick(void *module)
     kvi_decisions *d = module;
 
     d->voters_at = UINT64_MAX;
-    if (!d->cluster->ring || d->local->gone || !kvi_local_is_voter(d->local) ||
+    if (!d->cluster->ring || kvi_local_is_out(d->local) || !kvi_local_is_voter(d->local) ||
         !kvi_ring_has_uneven_voters(d->cluster->ring))
         return;
     d->voters_at = d->cluster->now_ns + KVI_ADVANCE_TURN_NS;

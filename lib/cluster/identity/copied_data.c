@@ -116,7 +116,8 @@ static void answer(kvi_identity *me, uint64_t to)
 void kvi_copied_data_receive(kvi_identity *me, uint64_t from, const kvi_wire_generations *g)
 {
     if (!g->answer) {
-        if (me->cluster->ring && !me->local->gone && kvi_ring_member_of(me->cluster->ring, from) &&
+        if (me->cluster->ring && !kvi_local_is_out(me->local) &&
+            kvi_ring_member_of(me->cluster->ring, from) &&
             !kvi_ring_is_lost(me->cluster->ring, from))
             answer(me, from);
         return;
@@ -356,7 +357,9 @@ static int find_only_copy(const kvi_identity *me, const kvi_ring *ring)
 
 static void stay_out(kvi_identity *me)
 {
-    me->local->gone = true;
+    if (kvi_local_is_out(me->local))
+        return;
+    kvi_status_set(&me->cluster->status, KVI_STATUS_OUT);
     me->local->join.at = UINT64_MAX;
     kvi_local_set_why(
         me->local,

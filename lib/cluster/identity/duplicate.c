@@ -30,7 +30,7 @@ static void stop_as_duplicate(kvi_identity *me)
 {
     kvi_record_write *w = &me->directory_write;
 
-    me->local->is_duplicate = me->local->gone = true;
+    kvi_status_set(&me->cluster->status, KVI_STATUS_DUPLICATE);
     kvi_local_set_why(me->local,
                       "the directory is an older copy of that of node %016" PRIx64
                       ": open the store again, without KV_RESTORED, to join as a new node",
@@ -51,7 +51,7 @@ void kvi_duplicate_found(kvi_identity *me, uint64_t session_id, kvi_slice addres
 {
     char where[KVI_GOSSIP_ADDRESS_MAX + 1] = "";
 
-    if (me->local->is_duplicate || me->local->closing ||
+    if (me->cluster->status == KVI_STATUS_DUPLICATE || me->local->closing ||
         (!stop && me->cluster->now_ns < me->duplicate_log_at))
         return;
     me->duplicate_log_at = me->cluster->now_ns + LOG_PERIOD_NS;
@@ -67,7 +67,6 @@ void kvi_duplicate_found(kvi_identity *me, uint64_t session_id, kvi_slice addres
 void kvi_duplicate_outdated(kvi_identity *me, uint64_t session_id, const char *address,
                             bool was_old)
 {
-    me->cluster->directory = KVI_DIRECTORY_OUTDATED;
     me->directory_write.second = kvi_slice_of(me->opened.data, was_old ? me->opened.len : 0);
     me->directory_write.second_letter = KVI_RECORD_RING;
     kvi_duplicate_found(me, session_id, kvi_slice_of(address, strlen(address)), true);

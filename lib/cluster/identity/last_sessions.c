@@ -92,7 +92,7 @@ static void tick(void *module)
 
     me->last_sessions_at =
         me->last_sessions_writing ? me->cluster->now_ns + KVI_LAST_SESSIONS_PERIOD_NS : UINT64_MAX;
-    if (me->last_sessions_writing || !me->cluster->ring || me->local->gone)
+    if (me->last_sessions_writing || !me->cluster->ring || kvi_local_is_out(me->local))
         return;
     if (kvi_last_sessions_encode(me, &w->bytes)) {
         retry(me);

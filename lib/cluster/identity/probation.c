@@ -39,7 +39,7 @@ int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm)
 {
     int err;
 
-    if (!me->local->has_network || me->local->gone || !is_elsewhere(me))
+    if (!me->local->has_network || kvi_local_is_out(me->local) || !is_elsewhere(me))
         return KV_OK;
     me->probation.answered_at = me->probation.together_at = me->cluster->now_ns;
     err = kvi_backup_is_from(lsm, me->mem,
@@ -392,5 +392,5 @@ bool kvi_probation_tick(kvi_identity *me)
 
 uint64_t kvi_probation_deadline(const kvi_identity *me)
 {
-    return me->probation.on && !me->local->gone ? me->probation.ask_at : UINT64_MAX;
+    return me->probation.on && !kvi_local_is_out(me->local) ? me->probation.ask_at : UINT64_MAX;
 }

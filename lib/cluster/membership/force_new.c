@@ -123,7 +123,7 @@ int kvi_force_new_open(kvi_membership *m, kvi_lsm *lsm, bool restored, const kvi
     kvi_ring *next;
     int err = read_lost(m, lsm, ring);
 
-    if (err || !restored || m->lost.count == 0 || m->local->gone)
+    if (err || !restored || m->lost.count == 0 || kvi_local_is_out(m->local))
         return err;
     if (!majority_is_lost(m, ring)) {
         kvi_local_log(m->local, KV_LOG_WARN, "majority-not-lost",

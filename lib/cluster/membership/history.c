@@ -149,7 +149,7 @@ bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char
         report_fork(m, h, address);
     else if (!m->ring && address[0] == '\0')
         return false; /* the copy cannot answer, but its first document will tell */
-    if (m->cluster->now_ns >= *answer_at && !m->local->gone) {
+    if (m->cluster->now_ns >= *answer_at && !kvi_local_is_out(m->local)) {
         *answer_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
         if (m->ring)
             kvi_peers_send_urgent(m->local->peers, address, 0, NULL);

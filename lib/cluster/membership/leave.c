@@ -24,7 +24,7 @@
 
 static void set_removed(kvi_membership *m, uint64_t epoch)
 {
-    m->local->gone = true;
+    kvi_status_set(&m->cluster->status, KVI_STATUS_OUT);
     kvi_local_log(m->local, KV_LOG_INFO, "removed-from-cluster",
                   kvi_log_id("node", m->cluster->self), kvi_log_number("epoch", epoch));
     kvi_local_set_why(m->local,
@@ -47,7 +47,7 @@ void kvi_leave_removed(kvi_membership *m, uint64_t epoch)
 {
     kvi_record_write *w = &m->removed_write;
 
-    if (m->local->gone || m->local->closing || kvi_rejoin_begin(m))
+    if (kvi_local_is_out(m->local) || m->local->closing || kvi_rejoin_begin(m))
         return;
     KVI_ASSERT(m->ring && epoch > kvi_ring_epoch(m->ring) &&
                w->bytes.cap >= KVI_RECORD_REMOVED_LEN);
@@ -118,7 +118,7 @@ void kvi_leave_notify_sender(kvi_membership *m, const kvi_wire_header *h, const 
 {
     const kvi_ring_member *member;
 
-    if (!m->ring || m->local->gone || m->cluster->outside || address[0] == '\0' ||
+    if (!m->ring || kvi_local_is_out(m->local) || m->cluster->outside || address[0] == '\0' ||
         m->cluster->now_ns < m->notify_sender_at || h->epoch >= kvi_ring_epoch(m->ring) ||
         memcmp(h->uuid, kvi_ring_uuid(m->ring), KVI_WIRE_UUID_LEN) != 0)
         return;

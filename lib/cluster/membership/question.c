@@ -52,7 +52,8 @@ static void reply_to_asker(kvi_membership *m, const kvi_wire_header *asker, cons
     kvi_wire_header h = {.from_node = m->cluster->self,
                          .from_session_id = m->cluster->session_id,
                          .to_session_id = asker->from_session_id};
-    bool serves = m->ring && !m->cluster->outside && !m->local->gone && !m->identity->probation.on;
+    bool serves = m->ring && !m->cluster->outside && !kvi_local_is_out(m->local) &&
+                  !m->identity->probation.on;
 
     if (ring) {
         memcpy(h.uuid, kvi_ring_uuid(ring), sizeof h.uuid);

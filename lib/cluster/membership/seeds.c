@@ -132,7 +132,8 @@ static void seed_failed(kvi_membership *m, uint32_t seed, enum fault fault, cons
     if (fault < s->faults[s->named] || (s->awaited && seed != s->named && fault != REFUSES))
         return;
     /* The reason of a copied directory suggests KV_RESTORED, which is no remedy for a wrong key. */
-    if (m->local->why_is_silence || (m->identity->copy.ring && fault == REFUSES && !m->local->gone))
+    if (m->local->why_is_silence ||
+        (m->identity->copy.ring && fault == REFUSES && !kvi_local_is_out(m->local)))
         name_seed(m, seed, why);
 }
 

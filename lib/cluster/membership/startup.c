@@ -49,7 +49,7 @@ static bool is_behind(const kvi_membership *m)
     bool intact = m->decisions->watermarks->vouched_epoch >= m->startup.epoch;
 
     return m->startup.epoch > kvi_ring_epoch(m->ring) + intact &&
-           !m->identity->probation.original_runs && !m->local->gone;
+           !m->identity->probation.original_runs;
 }
 
 void kvi_startup_asked(kvi_membership *m)
@@ -61,10 +61,12 @@ void kvi_startup_asked(kvi_membership *m)
     if (members == 1 && m->startup.epoch != 0) {
         kvi_duplicate_outdated(m->identity, 0, m->startup.address, true);
     } else if (is_behind(m)) {
-        m->cluster->directory = KVI_DIRECTORY_BEHIND;
+        kvi_status_set(&m->cluster->status, KVI_STATUS_BEHIND);
         kvi_local_log(m->local, KV_LOG_INFO, "awaits-newer-ring",
                       kvi_log_number("epoch", m->startup.epoch),
                       kvi_log_text("address", m->startup.address));
+    } else {
+        kvi_status_set(&m->cluster->status, KVI_STATUS_SERVING);
     }
     kvi_timers_invalidate(m->cluster);
     kvi_changes_decide_next(m->decisions);
@@ -74,7 +76,7 @@ static uint64_t due_ns(const void *module)
 {
     const kvi_membership *m = module;
 
-    if (m->cluster->directory != KVI_DIRECTORY_BEHIND)
+    if (m->cluster->status != KVI_STATUS_BEHIND)
         return m->ring && m->startup.ping_at < m->local->forked_until_ns ? m->startup.ping_at
                                                                          : UINT64_MAX;
     return is_behind(m) ? m->startup.ping_at : 0;
@@ -85,15 +87,14 @@ static void tick(void *module)
     kvi_membership *m = module;
 
     m->startup.ping_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
-    if (m->cluster->directory != KVI_DIRECTORY_BEHIND) {
+    if (m->cluster->status != KVI_STATUS_BEHIND) {
         m->startup.ping_at = m->cluster->now_ns + KVI_FORK_REPORT_NS / 5;
-        for (uint32_t i = 0; i < m->local->join.seed_count && !m->local->gone; i++)
+        for (uint32_t i = 0; i < m->local->join.seed_count && !kvi_local_is_out(m->local); i++)
             if (kvi_seeds_is_other(m, i))
                 (void)kvi_question_send(m, m->local->join.seeds[i], i);
     } else if (!is_behind(m)) {
         m->startup.epoch = 0;
-        m->cluster->directory = KVI_DIRECTORY_TRUSTED;
-        m->local->port->directory_trusted(m->local->user);
+        m->local->port->directory_checked(m->local->user);
     } else if (m->startup.address[0] != '\0' && !m->identity->probation.on &&
                m->identity->probation.known_epoch == 0) {
         /* The informant may be no member of the old ring. Its answer brings the document. */

@@ -9,7 +9,7 @@ void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *
     /* A new UUID has taken an epoch. */
     uint64_t own = kvi_ring_epoch(m->ring) - d->needs_new_uuid;
 
-    if (m->cluster->directory != KVI_DIRECTORY_CHECKING || h->from_node == m->cluster->self ||
+    if (m->cluster->status != KVI_STATUS_CHECKING || h->from_node == m->cluster->self ||
         h->epoch <= kvi_max_u64(own, m->startup.epoch) ||
         memcmp(h->uuid, d->needs_new_uuid ? d->old_uuid : kvi_ring_uuid(m->ring), sizeof h->uuid) !=
             0)

@@ -86,7 +86,7 @@ bool kvi_sender_may_send(const kvi_node *n, const kvi_sender *from, const kvi_wi
     /* Members address the lost session of a backup until it has refuted that. All of them may have
      * joined after the backup, so it needs their gossip before it can get their document. */
     if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_GOSSIP)
-        return n->watermarks.restored || n->cluster.directory == KVI_DIRECTORY_BEHIND;
+        return n->watermarks.restored || n->cluster.status == KVI_STATUS_BEHIND;
     return kvi_wire_may_send(m->kind, from->standing) && meets_condition(n, from, m);
 }
 

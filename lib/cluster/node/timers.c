@@ -9,7 +9,7 @@
 static uint64_t gossip_due_ns(const void *module)
 {
     const kvi_node *n = module;
-    bool takes_part = n->cluster.ring && !n->local.gone && !n->cluster.outside;
+    bool takes_part = n->cluster.ring && !kvi_local_is_out(&n->local) && !n->cluster.outside;
 
     return takes_part ? kvi_gossip_deadline(n->gossip) : UINT64_MAX;
 }
@@ -65,6 +65,6 @@ uint64_t kvi_node_timers_next(kvi_node *n)
 
 void kvi_node_timers_check(const kvi_node *n)
 {
-    if (!n->storage.background_done && n->cluster.directory != KVI_DIRECTORY_CHECKING)
+    if (!n->storage.background_done && kvi_status_allows(n->cluster.status, KVI_RUNS_TIMERS))
         kvi_timers_check(&n->timers);
 }

@@ -110,7 +110,7 @@ static void answered(kvi_local *local, uint64_t from, uint64_t token)
 void kvi_address_check_receive(kvi_local *local, const kvi_wire_header *h, const char *address,
                                const kvi_wire_identify *msg)
 {
-    if (local->is_duplicate || local->closing)
+    if (local->cluster->status == KVI_STATUS_DUPLICATE || local->closing)
         return;
     if (h->from_node == local->cluster->self || msg->answer) {
         if (msg->token != 0 && local->peers->transport && local->peers->transport->reroute)

@@ -80,8 +80,6 @@ typedef struct kvi_local {
 
     /* The ring document that is being written (membership/document.c); NULL: none. */
     kvi_ring *next;
-    bool gone;         /* this node is no member any more */
-    bool is_duplicate; /* the directory has turned out to be a copy (identity/duplicate.c) */
     /* Why there is no ring, or why this node is no member any more. */
     char why[KVI_ERROR_DETAIL_MAX + 1];
     bool why_is_silence; /* it says only that no seed has answered (membership/seeds.c) */
@@ -92,6 +90,16 @@ typedef struct kvi_local {
     kvi_unwritten unwritten_rings, unwritten_votes;
     uint64_t losses[KVI_WIRE_LOSSES_NUMBERS]; /* membership/losses.c */
 } kvi_local;
+
+static inline bool kvi_local_allows(const kvi_local *local, unsigned what)
+{
+    return kvi_status_allows(local->cluster->status, what);
+}
+
+static inline bool kvi_local_is_out(const kvi_local *local)
+{
+    return kvi_status_is_out(local->cluster->status);
+}
 
 /** Returns false for a client that cannot be a member, not even one without data. */
 static inline bool kvi_local_may_join(const kvi_local *local)

@@ -26,8 +26,8 @@ typedef struct kvi_membership_port {
     /** The other members have removed this node, a client that joins again. As witnesses, they may
      *  have forgotten its writes. */
     void (*forgotten)(void *user);
-    /** The check of the directory after a restart is over, so requests may continue. */
-    void (*directory_trusted)(void *user);
+    /** The check of the directory after a restart is over, or the wait for a newer document. */
+    void (*directory_checked)(void *user);
     /** Implemented by kvi_startup_ask(). */
     bool (*ask_seeds)(void *user, bool send);
     /** Returns true if no write is in progress. */

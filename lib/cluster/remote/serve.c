@@ -290,7 +290,7 @@ void kvi_remote_serve(kvi_remote *r, uint64_t from, const kvi_wire_message *m)
     const kvi_wire_call *call = &m->u.call;
     int err;
 
-    if (r->local->cluster->outside || r->local->gone)
+    if (r->local->cluster->outside || kvi_local_is_out(r->local))
         err = kvi_error_set(KV_EUNAVAILABLE, "it is not a member of the cluster any more");
     else if (m->kind == KVI_WIRE_INQUIRY)
         err = awaits_probe(r, from, call) ? KV_OK : answer_inquiry(r, from, call);

@@ -105,7 +105,7 @@ void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
     numbers[KVI_WIRE_STATUS_EPOCH] = c->ring ? kvi_ring_epoch(c->ring) : 0;
     memcpy(&numbers[KVI_WIRE_STATUS_LOSSES], local->losses, sizeof local->losses);
     numbers[KVI_WIRE_STATUS_FORKED] = c->now_ns < local->forked_until_ns ? local->forked_node : 0;
-    numbers[KVI_WIRE_STATUS_BEHIND] = c->directory == KVI_DIRECTORY_BEHIND;
+    numbers[KVI_WIRE_STATUS_BEHIND] = c->status == KVI_STATUS_BEHIND;
     numbers[KVI_WIRE_STATUS_ENCRYPTED] = stats->encrypted;
     fill_members(local->gossip, hints, numbers);
 }

@@ -120,7 +120,7 @@ static void tick(void *module)
 {
     kvi_restored *r = module;
 
-    if (r->cluster->directory != KVI_DIRECTORY_TRUSTED ||
+    if (!kvi_status_allows(r->cluster->status, KVI_STARTS_REQUESTS) ||
         (is_alone(r->cluster->ring) && may_lack_keyspaces(r))) {
         r->tried = true;
         r->due_ns = kvi_max_u64(r->due_ns, r->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS);

@@ -318,7 +318,8 @@ void kvi_table_repair_poll(kvi_table_repair *r)
 
 static uint64_t next_table_due(const kvi_table_repair *r)
 {
-    if (r->table || !r->cluster->ring || r->local->closing || r->local->is_duplicate ||
+    if (r->table || !r->cluster->ring || r->local->closing ||
+        r->cluster->status == KVI_STATUS_DUPLICATE ||
         kvi_ring_stage(r->cluster->ring) != KVI_RING_SERVING || r->lost_count == 0)
         return UINT64_MAX;
     return r->pass.due_ns;

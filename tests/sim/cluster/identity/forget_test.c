@@ -42,7 +42,7 @@ static void cut_off(unsigned machine)
 
 static bool has_stopped(unsigned machine)
 {
-    return machines[machine]->store->node->local.is_duplicate;
+    return machines[machine]->store->node->cluster.status == KVI_STATUS_DUPLICATE;
 }
 
 /* Gets a key at machine 1. Returns the result, and sets *took_ns. */

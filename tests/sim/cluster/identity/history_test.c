@@ -166,7 +166,7 @@ static void read_until_it_stops(world *w)
 {
     uint64_t end_ns = kv_sim_now(w->sim) + 60 * SECOND;
 
-    for (unsigned key = 0; !node_of(w, VICTIM)->local.gone; key = (key + 1) % KEYS) {
+    for (unsigned key = 0; !kvi_local_is_out(&node_of(w, VICTIM)->local); key = (key + 1) % KEYS) {
         int err = kv_get(w->db[VICTIM], &key, sizeof key, NULL, NULL);
 
         cr_assert(err == KV_OK || err == KV_ENOTFOUND || err == KV_EUNAVAILABLE,

@@ -146,7 +146,8 @@ MOVES_TEST(a_node_learns_of_its_removal_after_all_others_have_moved)
         open_at(i, there[i], there, 2);
         kv_sim_run(sim, 10 * SECOND);
     }
-    cr_assert(machines[2]->store->node->local.gone, "it has not learned of its removal");
+    cr_assert(kvi_local_is_out(&machines[2]->store->node->local),
+              "it has not learned of its removal");
     shut(2);
     open_at(2, there[2], there, 2);
     kv_sim_run(sim, 20 * SECOND);

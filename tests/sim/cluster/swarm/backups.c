@@ -227,7 +227,7 @@ static bool reset_by_mistake(c1_backups *b)
         return false;
     traffic(b, c1_between(&b->rng, 2000, 4000) * C1_MS);
     b->clients->resting = 0;
-    if (!node_of(b, b->machine)->local.gone)
+    if (!kvi_local_is_out(&node_of(b, b->machine)->local))
         return true; /* the backup lacks no synced write */
     c->judged[C1_COUNT_RESETS_NOTICED]++;
     c1_cluster_kill(c, b->machine, true);
@@ -296,7 +296,7 @@ static bool may_forget(c1_backups *b)
     for (unsigned i = 0; i < c->plan->machines; i++) {
         const kvi_node *n = node_of(b, i);
 
-        if (!n || !n->cluster.ring || n->local.gone || n->cluster.restored)
+        if (!n || !n->cluster.ring || kvi_local_is_out(&n->local) || n->cluster.restored)
             return false;
     }
     if (!c1_cluster_quiet(c, &hints))
@@ -312,7 +312,7 @@ bool c1_backups_watch(c1_backups *b)
     for (unsigned i = 0; i < c->plan->machines; i++) {
         const kvi_node *n = node_of(b, i);
 
-        if (!n || !n->local.is_duplicate)
+        if (!n || n->cluster.status != KVI_STATUS_DUPLICATE)
             continue;
         if (c->machines[i].node != b->reset) {
             (void)snprintf(c->why, sizeof c->why, "machine %u has stopped, but has lost nothing",

@@ -90,7 +90,7 @@ static bool pick(c1_changes *x, unsigned *out)
         const kvi_node *n = node_of(x, (at + i) % count);
 
         *out = (at + i) % count;
-        if (n && n->cluster.ring && !n->local.gone)
+        if (n && n->cluster.ring && !kvi_local_is_out(&n->local))
             return true;
     }
     return false;
@@ -289,7 +289,7 @@ static bool come_back(c1_changes *x, unsigned i)
     const kvi_node *n = node_of(x, i);
     uint64_t now = kv_sim_now(x->cluster->sim);
 
-    if (n && n->local.gone) {
+    if (n && kvi_local_is_out(&n->local)) {
         c1_cluster_kill(x->cluster, i, c1_chance(&x->rng, 70));
         m->dead = true;
         x->leaves++;
@@ -498,7 +498,7 @@ static const char *fault_of(const c1_changes *x, unsigned i, const kvi_ring *rin
     if (!n || x->cluster->machines[i].dead)
         return "is down";
     if (!m)
-        return n->local.gone ? "was removed" : "is no member";
+        return kvi_local_is_out(&n->local) ? "was removed" : "is no member";
     if (m->weight == 0)
         return "has no weight";
     if (!n->cluster.ring || kvi_ring_epoch(n->cluster.ring) != kvi_ring_epoch(ring))
@@ -516,7 +516,7 @@ static const char *awaited(const c1_changes *x)
         const kvi_node *n = node_of(x, i);
         kvi_plan_state state;
 
-        if (!n || !n->cluster.ring || n->local.gone)
+        if (!n || !n->cluster.ring || kvi_local_is_out(&n->local))
             continue;
         kvi_node_plan_state(n, &state);
         if (state.blockers < best.blockers)

@@ -271,7 +271,7 @@ static void clone_removed(c1_copies *x)
     kv_sim_run(sim, 90 * C1_S);
     /* With one replica it may stay out, and is replaced by an empty node: kv_recovery(7). */
     if (c1_cluster_n(x->cluster, KVI_RING_SPACE_DEFAULT) == 1 && x->cluster->machines[clone].db &&
-        x->cluster->machines[clone].db->store->node->local.gone) {
+        kvi_local_is_out(&x->cluster->machines[clone].db->store->node->local)) {
         c1_cluster_kill(x->cluster, clone, true);
         x->cluster->machines[clone].dead = true;
     }

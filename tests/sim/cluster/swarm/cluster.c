@@ -192,7 +192,7 @@ void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)
     c1_cluster_count_session(c, machine, c->judged);
     c1_cluster_pause(c, machine, false);
     kv_sim_disk_pause(c->sim, machine, 0);
-    m->gone = db->store->node->local.gone;
+    m->gone = kvi_local_is_out(&db->store->node->local);
     m->db = NULL; /* callbacks must not use the store */
     if (m->strong && kv_close(m->strong))
         KVI_ASSERT(false);

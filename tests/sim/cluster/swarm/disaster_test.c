@@ -33,7 +33,8 @@ static const kvi_ring *ring_of(const run *r, unsigned machine)
 {
     const kv *db = r->d.machines[machine].db;
 
-    return db && !disaster_node(db)->local.gone ? kvi_node_ring(disaster_node(db)) : NULL;
+    return db && !kvi_local_is_out(&disaster_node(db)->local) ? kvi_node_ring(disaster_node(db))
+                                                              : NULL;
 }
 
 /* --- the judge -------------------------------------------------------------------------------- */
@@ -212,7 +213,8 @@ static void supervise(run *r, unsigned rounds)
         for (unsigned i = 0; i < r->d.joined; i++) {
             disaster_machine *m = &r->d.machines[i];
 
-            if (!m->db || (!disaster_node(m->db)->local.gone && disaster_draw(&r->d, 16) > 0))
+            if (!m->db ||
+                (!kvi_local_is_out(&disaster_node(m->db)->local) && disaster_draw(&r->d, 16) > 0))
                 continue;
             disaster_stop(&r->d, i);
             m->has_seeds = true;

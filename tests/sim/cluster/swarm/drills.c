@@ -139,7 +139,7 @@ static void check_cluster(c1_copies *x)
     for (unsigned i = 0; i < x->plan->machines; i++) {
         const kv *db = x->cluster->machines[i].db;
 
-        if (db && db->store->node->local.gone)
+        if (db && kvi_local_is_out(&db->store->node->local))
             c1_oracle_report(x->oracle, "drill: machine %u of the cluster has stopped", i);
     }
 }

@@ -44,7 +44,7 @@ static void queue_split(kvi_post *post, kvi_node *n)
     c1_splits *s = KVI_CONTAINER_OF(post, c1_splits, post);
 
     s->posted = false;
-    if (n->closing || !kvi_local_is_voter(&n->local) || n->local.gone)
+    if (n->closing || !kvi_local_is_voter(&n->local) || kvi_local_is_out(&n->local))
         return;
     raise_generation(n, (unsigned)kvt_rng_below(&s->rng, C1_KEYS));
     wanted_bits = (unsigned)kvi_min_size(kvi_ring_bits(n->cluster.ring) + 1, C1_SPLIT_BITS_MAX);

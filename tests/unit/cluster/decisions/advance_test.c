@@ -162,7 +162,7 @@ Test(decisions_advance, lost_member_is_not_waited_for)
                      KV_MEMBER_LOST);
         open_node(dead); /* it was not lost, but cannot return any more */
         run(5000);
-        cr_assert(n->m[dead].node->local.gone);
+        cr_assert(kvi_local_is_out(&n->m[dead].node->local));
         cr_assert_not(kvi_node_can_reach(n->m[other].node, n->m[dead].identity.node_id));
         end();
     }

@@ -89,7 +89,7 @@ Test(decisions_client_members, partitioned_client_is_admitted_again)
     cut(3, false);
     run(10000);
     cr_assert(has(0, 3), "a client that was cut off did not come back");
-    cr_assert_not(n->m[3].node->local.gone);
+    cr_assert_not(kvi_local_is_out(&n->m[3].node->local));
     cr_assert_eq(nodes_epoch(n, 3), nodes_epoch(n, 0));
     cr_assert(asks_for_space(3, "space"));
     end();
@@ -167,7 +167,7 @@ Test(decisions_client_members, one_that_has_data_does_not_return)
     cut(3, false);
     run(10000);
     cr_assert_not(has(0, 3), "a node with data of before has returned");
-    cr_assert(n->m[3].node->local.gone);
+    cr_assert(kvi_local_is_out(&n->m[3].node->local));
     end();
 }
 
@@ -186,7 +186,7 @@ Test(decisions_client_members, one_that_leaves_is_out)
     run(1000);
     cut(3, false);
     OK(wait_for(&p));
-    cr_assert(n->m[3].node->local.gone);
+    cr_assert(kvi_local_is_out(&n->m[3].node->local));
     run(5000);
     cr_assert_not(has(0, 3), "it has left, and is let in again");
     end();

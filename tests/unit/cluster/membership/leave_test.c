@@ -35,7 +35,7 @@ Test(membership_leave, leaving_member_is_removed_when_its_data_has_moved)
         cr_assert(strstr(q.detail, "was removed from the cluster"), "%s", q.detail);
         crash(i);
         open_node(i);
-        cr_assert(n->m[i].node->local.gone, "it stays so");
+        cr_assert(kvi_local_is_out(&n->m[i].node->local), "it stays so");
         run(1000);
         end();
     }
@@ -48,7 +48,7 @@ Test(membership_leave, the_last_one_stays)
     OK(leave(0));
     OK(leave(1));
     cr_assert_eq(leave(2), KV_EINVAL);
-    cr_assert_not(n->m[2].node->local.gone);
+    cr_assert_not(kvi_local_is_out(&n->m[2].node->local));
     end();
 }
 
@@ -67,10 +67,10 @@ Test(membership_leave, member_removed_while_offline_is_notified_later)
     OK(wait_for(&p));
     run(3000);
     cr_assert_not(has(0, 3));
-    cr_assert_not(n->m[3].node->local.gone);
+    cr_assert_not(kvi_local_is_out(&n->m[3].node->local));
     memset(n->net.cuts, 0, sizeof *n->net.cuts * 16);
     run(20000);
-    cr_assert(n->m[3].node->local.gone);
+    cr_assert(kvi_local_is_out(&n->m[3].node->local));
     end();
 }
 
@@ -91,9 +91,9 @@ Test(membership_leave, a_farewell_is_for_one_session)
     memset(n->net.cuts, 0, sizeof *n->net.cuts * 9);
     kvi_leave_notify(&n->m[0].node->membership, n->m[2].identity.node_id, "m2", session_id + 1);
     run(1);
-    cr_assert_not(n->m[2].node->local.gone);
+    cr_assert_not(kvi_local_is_out(&n->m[2].node->local));
     kvi_leave_notify(&n->m[0].node->membership, n->m[2].identity.node_id, "m2", session_id);
     run(1);
-    cr_assert(n->m[2].node->local.gone, "it is one, if it is meant");
+    cr_assert(kvi_local_is_out(&n->m[2].node->local), "it is one, if it is meant");
     end();
 }

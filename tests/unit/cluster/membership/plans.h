@@ -74,7 +74,7 @@ static inline bool counts(unsigned i)
 {
     const kvi_node *node = n->m[i].node;
 
-    if (!node || !node->cluster.ring || node->local.gone)
+    if (!node || !node->cluster.ring || kvi_local_is_out(&node->local))
         return false;
     for (unsigned k = 0; k < n->count; k++) {
         const kvi_ring *ring = n->m[k].node ? kvi_node_ring(n->m[k].node) : NULL;

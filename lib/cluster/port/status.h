@@ -1,0 +1,66 @@
+/*
+ * The status of a node or client: whether it runs requests, and which messages it exchanges.
+ * lib/cluster/IDENTITY.md says what leads to each status.
+ *
+ * Modules ask what the status allows, with kvi_status_allows(). Only the module that ends a status
+ * compares it with a name. A probation (identity/probation.h) is independent of the status: it
+ * decides which nodes are peers, not what this node does with them.
+ */
+#ifndef KVI_PORT_STATUS_H
+#define KVI_PORT_STATUS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum kvi_status {
+    KVI_STATUS_SERVING,
+    KVI_STATUS_OPENING,  /* kvi_node_open() has not returned */
+    KVI_STATUS_JOINING,  /* has no ring document: asks its seeds, or creates a cluster */
+    KVI_STATUS_CHECKING, /* asks whether its directory is an old copy (identity/watermarks.h) */
+    KVI_STATUS_BEHIND,   /* waits for a newer ring document (membership/startup.c) */
+    KVI_STATUS_OUT,      /* was removed, has left, or cannot join without an operator */
+    KVI_STATUS_DUPLICATE /* its directory is a copy, so it must not speak for that node id */
+};
+
+/** What a status allows. Every status answers the question which cluster it is in. */
+enum {
+    /* Requests of the application. Without either bit they fail, with kvi_local.why. */
+    KVI_STARTS_REQUESTS = 1u << 0, /* each then waits until the ring serves */
+    KVI_HOLDS_REQUESTS = 1u << 1,  /* in coordinator/dispatch/held.c */
+    KVI_TAKES_WATERMARKS = 1u << 2,
+    KVI_TAKES_MEMBERSHIP = 1u << 3, /* gossip, ring documents, and joins */
+    KVI_TAKES_DATA = 1u << 4,       /* reads, writes, and votes on keys and on the ring */
+    KVI_SENDS = 1u << 5,            /* other messages than watermarks and questions */
+    KVI_RUNS_TIMERS = 1u << 6,      /* also decides on queued changes of the ring, or fails them */
+
+    KVI_TAKES_ALL = KVI_TAKES_WATERMARKS | KVI_TAKES_MEMBERSHIP | KVI_TAKES_DATA
+};
+
+/** Returns true if a status allows any of these. */
+static inline bool kvi_status_allows(enum kvi_status status, unsigned what)
+{
+    static const uint8_t allowed[] = {
+        [KVI_STATUS_SERVING] = KVI_STARTS_REQUESTS | KVI_TAKES_ALL | KVI_SENDS | KVI_RUNS_TIMERS,
+        [KVI_STATUS_OPENING] = KVI_HOLDS_REQUESTS,
+        [KVI_STATUS_JOINING] = KVI_STARTS_REQUESTS | KVI_TAKES_ALL | KVI_SENDS | KVI_RUNS_TIMERS,
+        [KVI_STATUS_CHECKING] = KVI_HOLDS_REQUESTS | KVI_TAKES_WATERMARKS,
+        [KVI_STATUS_BEHIND] = KVI_HOLDS_REQUESTS | KVI_TAKES_WATERMARKS | KVI_TAKES_MEMBERSHIP |
+                              KVI_SENDS | KVI_RUNS_TIMERS,
+        /* The members refuse the messages of a removed node, so its answers count for nothing. */
+        [KVI_STATUS_OUT] = KVI_TAKES_ALL | KVI_SENDS | KVI_RUNS_TIMERS,
+        [KVI_STATUS_DUPLICATE] = KVI_RUNS_TIMERS,
+    };
+
+    return (allowed[status] & what) != 0;
+}
+
+/** Returns true if requests fail until the store is opened again. */
+static inline bool kvi_status_is_out(enum kvi_status status)
+{
+    return !kvi_status_allows(status, KVI_STARTS_REQUESTS | KVI_HOLDS_REQUESTS);
+}
+
+/** Changes a status, and asserts that the transition is legal. */
+void kvi_status_set(enum kvi_status *status, enum kvi_status to);
+
+#endif
