@@ -95,7 +95,7 @@ static void give_up(kvi_strong *s)
 
     if (s->first && kvi_strong_leads(s) && kvi_strong_bundle_pass_lead(s))
         return;
-    if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING)
+    if (!kvi_cluster_serves(cluster))
         KVI_STRONG_STORY(s, "stop waiting for the cluster: %s", cluster->why);
     if (s->first && s->job.canceled)
         kvi_strong_finish(s,
@@ -108,7 +108,7 @@ static void give_up(kvi_strong *s)
                                            disk));
     else if (s->job.canceled)
         kvi_strong_finish(s, kvi_error_set(KV_ECANCELED, "the request was canceled"));
-    else if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING)
+    else if (!kvi_cluster_serves(cluster))
         kvi_strong_finish(s, kvi_preflist_not_serving_error(cluster));
     else if (kvi_strong_check_overload(s))
         kvi_strong_finish(s, KV_EBUSY);
@@ -138,11 +138,9 @@ static void hand_over(kvi_strong *s)
  * turn. */
 static uint64_t resumes_at(const kvi_strong *s)
 {
-    const kvi_ring *ring = s->job.cluster->ring;
-
     if (s->state == KVI_STRONG_LINGERING)
         return s->resume_ns;
-    if (!ring || kvi_ring_stage(ring) != KVI_RING_SERVING || (s->turn && s->turn->writer != s))
+    if (!kvi_cluster_serves(s->job.cluster) || (s->turn && s->turn->writer != s))
         return KVI_NEVER;
     return s->resume_ns;
 }
@@ -164,7 +162,7 @@ static void run_waiting(kvi_strong *s)
     const kvi_cluster *cluster = s->job.cluster;
     int err = KV_OK;
 
-    if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
+    if (!kvi_cluster_serves(cluster)) {
         KVI_STRONG_STORY(s, "wait until the cluster serves");
         cluster->want_serving(cluster->user);
         return;

@@ -162,7 +162,7 @@ static void run_waiting(kvi_iteration *it)
     const kvi_cluster *c = it->job.cluster;
     int err = KV_OK;
 
-    if (!c->ring || kvi_ring_stage(c->ring) != KVI_RING_SERVING) {
+    if (!kvi_cluster_serves(c)) {
         c->want_serving(c->user);
         return;
     }

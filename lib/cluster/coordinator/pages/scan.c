@@ -399,7 +399,7 @@ static void step(kvi_scanner *s)
     if (s->request && (s->job.canceled || jobs->cluster->now_ns >= s->deadline_ns))
         give_up(s);
     if (s->request && !s->begun) {
-        if (jobs->cluster->ring && kvi_ring_stage(jobs->cluster->ring) == KVI_RING_SERVING)
+        if (kvi_cluster_serves(jobs->cluster))
             begin_walk(s);
         else
             jobs->cluster->want_serving(jobs->cluster->user);

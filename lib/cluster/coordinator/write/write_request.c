@@ -241,7 +241,7 @@ int kvi_write_request_place(kvi_write_request *r)
 {
     const kvi_cluster *cluster = r->job->cluster;
 
-    if (!cluster->ring || kvi_ring_stage(cluster->ring) != KVI_RING_SERVING) {
+    if (!kvi_cluster_serves(cluster)) {
         cluster->want_serving(cluster->user);
         return KVI_PENDING;
     }
