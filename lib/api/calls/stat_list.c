@@ -171,9 +171,10 @@ static const row ROWS[] = {
     HISTOGRAM(forward_latency, "Latency of the writes coordinated for others"),
     GAUGE(old_secret_bytes, "bytes", "Size of the tables from before the last change of the key"),
     GAUGE(encrypted, "", "1 if the store encrypts the files that it writes"),
+    GAUGE(waits_for, "", "Why the store does not run requests yet: KV_WAITS_FOR_...; 0: it does"),
 };
 
-_Static_assert(AT(encrypted) + sizeof(uint64_t) == sizeof(kv_statistics),
+_Static_assert(AT(waits_for) + sizeof(uint64_t) == sizeof(kv_statistics),
                "a new field of kv_statistics needs a row, and its name here");
 
 /** Fills *stat, except its value and latency, and sets *offset to the position of the figure in

@@ -127,7 +127,7 @@ static void ping_for(kvi_gossip *g, const kvi_gossip_message *m, const reply_to 
 }
 
 /* Asks for further records at once. One comparison per period would take a minute to give a node
- * that has just started the records of 1,000 members. */
+ * that has just started the records of 1,000 members, and a period for that of a dead one. */
 static void fetch(kvi_gossip *g, kvi_gossip_slot *sender, const kvi_gossip_port *port)
 {
     kvi_gossip_outgoing sync = {.kind = KVI_GOSSIP_SYNC, .fetch = true};
@@ -185,11 +185,10 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
         kvi_gossip_ping_now(g, to->slot, port);
 }
 
-/* Returns true if this node has neighbours, and no record of this member. */
+/* Returns true if this node has no record of this member. */
 static bool lacks(const kvi_gossip *g, uint64_t node)
 {
-    const kvi_gossip_slot *s =
-        g->neighbour_count > 0 ? kvi_gossip_table_find(&g->table, node) : NULL;
+    const kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, node);
 
     return s && s->state == KVI_GOSSIP_UNKNOWN;
 }

@@ -259,6 +259,8 @@ int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflis
 
 int kvi_preflist_not_serving_error(const kvi_cluster *cluster)
 {
+    if (cluster->ring && kvi_ring_stage(cluster->ring) == KVI_RING_SERVING)
+        return kvi_cluster_starting_error(cluster);
     return kvi_error_set(KV_EUNAVAILABLE, "%s: %s",
                          cluster->ring ? "the cluster does not serve yet"
                                        : "this node is not a member of a cluster",

@@ -153,6 +153,13 @@ struct kvi_membership {
         char address[KVI_PEERS_ADDRESS_MAX + 1]; /* of that node */
         uint64_t ping_at;
     } startup; /* startup.c */
+    struct {
+        uint64_t began_ns;     /* 0: its timer has not run yet */
+        uint64_t quiet_ns;     /* when members without a record are given up; 0: not decided yet */
+        bool pings;            /* the members without a record are to be pinged */
+        bool any_alive;        /* this session has found a living member */
+        bool check_was_silent; /* no member has answered the check of the directory */
+    } meeting;                 /* meeting.c */
 
     /* Joining and leaving. */
     kvi_bootstrap bootstrap;
@@ -267,7 +274,9 @@ bool kvi_startup_ask(kvi_membership *m, bool send);
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address);
 /** Stops waiting for the seed at this address. */
 void kvi_startup_skip_seed(kvi_membership *m, const char *address);
-/** Acts on the answers: the node serves, waits for a newer document, or stops. */
+/** Holds the requests until this node knows which members run. */
+void kvi_meeting_begin(kvi_membership *m);
+/** Acts on the answers: the node meets the members, waits for a newer document, or stops. */
 void kvi_startup_asked(kvi_membership *m);
 /** Returns true if this node is a member of a cluster that was never used. */
 bool kvi_bootstrap_is_unused(const kvi_membership *m);

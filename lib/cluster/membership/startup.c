@@ -66,7 +66,8 @@ void kvi_startup_asked(kvi_membership *m)
                       kvi_log_number("epoch", m->startup.epoch),
                       kvi_log_text("address", m->startup.address));
     } else {
-        kvi_status_set(&m->cluster->status, KVI_STATUS_SERVING);
+        m->meeting.check_was_silent = !m->decisions->watermarks->any_heard;
+        kvi_meeting_begin(m);
     }
     kvi_timers_invalidate(m->cluster);
     kvi_changes_decide_next(m->decisions);

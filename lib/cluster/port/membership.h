@@ -28,6 +28,8 @@ typedef struct kvi_membership_port {
     void (*forgotten)(void *user);
     /** The check of the directory after a restart is over, or the wait for a newer document. */
     void (*directory_checked)(void *user);
+    /** This node knows which members run, so requests may choose their replicas. */
+    void (*serves)(void *user);
     /** Implemented by kvi_startup_ask(). */
     bool (*ask_seeds)(void *user, bool send);
     /** Returns true if no write is in progress. */

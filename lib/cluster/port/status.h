@@ -18,6 +18,7 @@ enum kvi_status {
     KVI_STATUS_JOINING,  /* has no ring document: asks its seeds, or creates a cluster */
     KVI_STATUS_CHECKING, /* asks whether its directory is an old copy (identity/watermarks.h) */
     KVI_STATUS_BEHIND,   /* waits for a newer ring document (membership/startup.c) */
+    KVI_STATUS_MEETING,  /* finds out which members run (membership/meeting.c) */
     KVI_STATUS_OUT,      /* was removed, has left, or cannot join without an operator */
     KVI_STATUS_DUPLICATE /* its directory is a copy, so it must not speak for that node id */
 };
@@ -25,7 +26,7 @@ enum kvi_status {
 /** What a status allows. Every status answers the question which cluster it is in. */
 enum {
     /* Requests of the application. Without either bit they fail, with kvi_local.why. */
-    KVI_STARTS_REQUESTS = 1u << 0, /* each then waits until the ring serves */
+    KVI_STARTS_REQUESTS = 1u << 0, /* each then waits for kvi_cluster_serves() */
     KVI_HOLDS_REQUESTS = 1u << 1,  /* in coordinator/dispatch/held.c */
     KVI_TAKES_WATERMARKS = 1u << 2,
     KVI_TAKES_MEMBERSHIP = 1u << 3, /* gossip, ring documents, and joins */
@@ -46,6 +47,7 @@ static inline bool kvi_status_allows(enum kvi_status status, unsigned what)
         [KVI_STATUS_CHECKING] = KVI_HOLDS_REQUESTS | KVI_TAKES_WATERMARKS,
         [KVI_STATUS_BEHIND] = KVI_HOLDS_REQUESTS | KVI_TAKES_WATERMARKS | KVI_TAKES_MEMBERSHIP |
                               KVI_SENDS | KVI_RUNS_TIMERS,
+        [KVI_STATUS_MEETING] = KVI_STARTS_REQUESTS | KVI_TAKES_ALL | KVI_SENDS | KVI_RUNS_TIMERS,
         /* The members refuse the messages of a removed node, so its answers count for nothing. */
         [KVI_STATUS_OUT] = KVI_TAKES_ALL | KVI_SENDS | KVI_RUNS_TIMERS,
         [KVI_STATUS_DUPLICATE] = KVI_RUNS_TIMERS,
@@ -59,6 +61,12 @@ static inline bool kvi_status_is_out(enum kvi_status status)
 {
     return !kvi_status_allows(status, KVI_STARTS_REQUESTS | KVI_HOLDS_REQUESTS);
 }
+
+/** Returns the value of kv_statistics.waits_for. */
+unsigned kvi_status_waits_for(enum kvi_status status);
+/** Returns what a member does before it serves, as a phrase that follows "the node". NULL: this
+ *  value of kv_statistics.waits_for is none of a member that starts. */
+const char *kvi_status_describe_wait(uint64_t waits_for);
 
 /** Changes a status, and asserts that the transition is legal. */
 void kvi_status_set(enum kvi_status *status, enum kvi_status to);

@@ -27,7 +27,7 @@
 #include "cluster/port/cluster.h"
 
 /** The most timers in one set. */
-#define KVI_TIMERS_MAX 17u
+#define KVI_TIMERS_MAX 18u
 
 typedef struct kvi_timer {
     /** Returns when `run` is due; any time in the past means now. A function whose result changes
