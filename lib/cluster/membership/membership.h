@@ -152,7 +152,8 @@ struct kvi_membership {
         uint64_t epoch, informant; /* the highest epoch above its own, and the node that has it */
         char address[KVI_PEERS_ADDRESS_MAX + 1]; /* of that node */
         uint64_t ping_at;
-    } startup; /* startup.c */
+        uint64_t seeds_until_ns; /* when the seeds are given up; 0: the members still have time */
+    } startup;                   /* startup.c */
     struct {
         uint64_t began_ns;     /* 0: its timer has not run yet */
         uint64_t quiet_ns;     /* when members without a record are given up; 0: not decided yet */
@@ -268,8 +269,9 @@ void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
  *  must be dropped. address: of the sender; "": unknown. */
 bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char *address,
                          enum kvi_trail_verdict verdict);
-/** Returns true while a starting member awaits the answer of a seed. send: asks again. */
-bool kvi_startup_ask(kvi_membership *m, bool send);
+/** Returns true while a starting member awaits the answer of a seed. send: asks again. late: the
+ *  members have had their time, so only other seeds count. */
+bool kvi_startup_ask(kvi_membership *m, bool send, bool late);
 /** Takes note of the epoch of a member or seed, if this node is starting. */
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address);
 /** Stops waiting for the seed at this address. */

@@ -21,6 +21,12 @@
  */
 #include "cluster/membership/impl.h"
 
+/* How much longer than for the members a node waits for a seed whose connection has not failed. It
+ * may never answer, like the first release or a stopped process. An ordinary start ends within the
+ * default timeout of its first request. A backup is known to be old, so it has more patience. */
+#define SEEDS_NS          (3 * KVI_SECOND_NS)
+#define RESTORED_SEEDS_NS (29 * KVI_SECOND_NS)
+
 void kvi_startup_skip_seed(kvi_membership *m, const char *address)
 {
     for (uint32_t i = 0; m->startup.seeds != 0 && i < m->local->join.seed_count; i++)
@@ -28,10 +34,28 @@ void kvi_startup_skip_seed(kvi_membership *m, const char *address)
             m->startup.seeds &= ~(UINT64_C(1) << i);
 }
 
-bool kvi_startup_ask(kvi_membership *m, bool send)
+/** A member that is down must not delay the start further by being a seed. A transport that reports
+ *  no failures could not end the wait. */
+static void keep_only_pending_seeds(kvi_membership *m)
+{
+    const kvi_peers *peers = m->local->peers;
+
+    m->startup.seeds_until_ns = m->cluster->now_ns;
+    if (peers->transport->flags & KV_TRANSPORT_REPORTS)
+        m->startup.seeds_until_ns +=
+            m->decisions->watermarks->restored ? RESTORED_SEEDS_NS : SEEDS_NS;
+    KVI_MAP_EACH(i, &peers->map)
+        kvi_startup_skip_seed(m, ((const kvi_peer *)kvi_map_at(&peers->map, i)->value)->address);
+}
+
+bool kvi_startup_ask(kvi_membership *m, bool send, bool late)
 {
     const kvi_map *peers = &m->local->peers->map;
 
+    if (late && m->startup.seeds_until_ns == 0)
+        keep_only_pending_seeds(m);
+    if (late && (m->cluster->now_ns >= m->startup.seeds_until_ns || m->startup.epoch != 0))
+        return false;
     for (uint32_t i = 0; send && i < m->local->join.seed_count; i++)
         if (m->startup.seeds >> i & 1 && !kvi_question_send(m, m->local->join.seeds[i], i))
             m->startup.seeds &= ~(UINT64_C(1) << i);

@@ -31,7 +31,7 @@ typedef struct kvi_membership_port {
     /** This node knows which members run, so requests may choose their replicas. */
     void (*serves)(void *user);
     /** Implemented by kvi_startup_ask(). */
-    bool (*ask_seeds)(void *user, bool send);
+    bool (*ask_seeds)(void *user, bool send, bool late);
     /** Returns true if no write is in progress. */
     bool (*is_idle)(void *user);
     /** Searches the store while the document `ring` is being received. KV_OK: it has such data, or
