@@ -269,7 +269,7 @@ static int check_policy(const kvi_api_store *s, const kvi_api_settings *set,
     const kvi_ring_space *space;
 
     if (!ring) { /* the node will create a cluster, or join one and accept its policy */
-        if (set->create)
+        if (set->create || !set->transport)
             kvi_api_policy_warn(&s->env, "", wanted, 1);
         return KV_OK;
     }

@@ -73,16 +73,21 @@ typedef struct directory {
     bool gone;                 /* its node was removed from the cluster */
 } directory;
 
+static bool marks_differ(const kvi_directory *o, const directory *here)
+{
+    return o->birth_mark > KVI_DIRECTORY_NO_MARK && here->birth_mark != 0 &&
+           o->birth_mark != here->birth_mark;
+}
+
 /* Returns true if the directory is a copy, so other nodes may know more about this member than the
  * directory does. If only the mark differs, the address must differ, too. */
 static bool is_copy(const kvi_ring *ring, const kvi_directory *o, const kvi_directory_options *ask,
                     uint64_t node_id, const directory *here)
 {
     const kvi_ring_member *self = ring ? kvi_ring_member_of(ring, node_id) : NULL;
-    bool elsewhere =
-        o->birth_mark != 0 && here->birth_mark != 0 && o->birth_mark != here->birth_mark;
 
-    return o->copy != here->copy || (elsewhere && self && strcmp(self->address, ask->address) != 0);
+    return o->copy != here->copy ||
+           (marks_differ(o, here) && self && strcmp(self->address, ask->address) != 0);
 }
 
 /* Returns true if another node has said that the directory is a copy. The node has then recorded a
@@ -114,8 +119,7 @@ static bool needs_new_uuid(const kvi_ring *ring, const kvi_directory *o,
                            const directory *here)
 {
     const kvi_ring_member *self = kvi_ring_member_of(ring, node_id);
-    bool copied = o->copy != here->copy || (o->birth_mark != 0 && here->birth_mark != 0 &&
-                                            o->birth_mark != here->birth_mark);
+    bool copied = o->copy != here->copy || marks_differ(o, here);
 
     return copied && !is_salvaged(o, here) && self && strcmp(self->address, ask->address) != 0;
 }
@@ -183,6 +187,8 @@ int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory
         return err;
     if (here.birth_mark != 0)
         o.birth_mark = here.birth_mark;
+    else if (ask->address && o.birth_mark == 0)
+        o.birth_mark = KVI_DIRECTORY_NO_MARK;
     *id = next;
     *out = o;
     return KV_OK;

@@ -30,6 +30,10 @@
 #include "cluster/identity/record.h"
 #include "cluster/ring/ring.h"
 
+/* The recorded birth mark is 0 only until the store is first opened with a network. It then becomes
+ * this number if the file system has no marks. */
+#define KVI_DIRECTORY_NO_MARK 1u
+
 /** The directory that the identity belongs to. The fields from `salvaged` on are not stored: they
  *  are about the current session. */
 typedef struct kvi_directory {
@@ -37,7 +41,7 @@ typedef struct kvi_directory {
     /* The member that this node was before it got a new identity, until the new node has weight
      * (decisions/missed.c). 0: it has no earlier identity. */
     uint64_t former;
-    uint64_t birth_mark; /* its kvi_lsm_birth_mark(), which has a record of its own; 0: unknown */
+    uint64_t birth_mark; /* its kvi_lsm_birth_mark(), which has a record of its own */
     bool salvaged; /* the directory is that of `former`, not a copy, so `former` cannot return */
     bool needs_new_uuid;  /* a copy of the only member: its cluster needs another UUID */
     uint8_t old_uuid[16]; /* of that cluster */

@@ -196,7 +196,7 @@ typedef struct kvi_membership_config {
     const char *zone;
     uint16_t weight;
     bool restored;          /* KV_RESTORED: may continue without a lost majority (force_new.c) */
-    bool create;            /* if the store belongs to no cluster, creates one instead of joining */
+    bool create;            /* KV_CREATE; a store that has never had a network needs none */
     kvi_ring_policy policy; /* of the default keyspace of a new cluster */
     uint8_t ring_bits;      /* log2 of the number of partitions of a new cluster; 0: 10 */
 } kvi_membership_config;

@@ -304,11 +304,11 @@ Test(api_options, a_node_has_its_defaults, .init = begin_node)
     cr_assert_eq(set.weight, 7);
 }
 
-Test(api_options, a_placed_store_alone_creates_its_cluster, .init = begin)
+Test(api_options, a_placed_store_alone_needs_no_network, .init = begin)
 {
     options.layout = KV_PLACED;
     OK(kvi_api_options_resolve("x", &options, &set));
-    cr_assert(set.create && !set.listen);
+    cr_assert(!set.transport && !set.listen);
     cr_assert_eq(set.layout, KV_PLACED);
 }
 
