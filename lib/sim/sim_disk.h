@@ -86,7 +86,8 @@ struct kvi_sim_fs {
     void (*on_write)(const char *name, const void *data, size_t len);
     bool off; /* the power is off: calls fail and change nothing */
     size_t open_dirs, open_files;
-    uint64_t births; /* seed of the next inode's birth number */
+    uint64_t births;     /* seed of the next inode's birth number */
+    bool no_birth_times; /* every file has the birth number 0 */
 };
 
 /* --- sim_names.c: sets of names and their changes ------------------------------------------ */

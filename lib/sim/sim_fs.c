@@ -366,7 +366,7 @@ static int dir_birth(kvi_os_dir *base, const char *name, uint64_t *number)
         return kvi_error_set(KV_EIO, "the simulated machine is off");
     if (!node)
         return missing(name);
-    *number = node->born;
+    *number = d->fs->no_birth_times ? 0 : node->born;
     return KV_OK;
 }
 

@@ -1,13 +1,14 @@
 /*
  * A cluster of one node is copied, and both copies are used. From then on each one has its own data
  * and accepts members of its own (identity/directory.h, 4). A store that waits to join becomes a
- * cluster of its own only if it is used without a network (membership/document.c).
+ * cluster of its own only if it is asked to (membership/membership.c).
  */
 #define MACHINES 4
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "sim/sim_cluster.h"
+#include "sim/sim_disk.h"
 #include "unit/api/machines.h"
 
 #define STORE "store"
@@ -122,16 +123,47 @@ Test(alone, opening_a_store_that_waits_to_join_creates_no_cluster, .init = begin
     OK(kv_get(machines[1], "both", 4, NULL, NULL));
 }
 
-Test(alone, a_store_that_has_not_joined_keeps_what_it_is_given, .init = begin_alone,
-     .fini = end_cluster)
+static void joins_after_requests_without_a_network(bool has_birth_marks)
 {
     const kv_options o = KV_OPTIONS_INIT;
 
+    sim->machines[1].env.fs->no_birth_times = !has_birth_marks;
+    open_at(1, "m2");
+    OK(kv_sim_crash(sim, 1, KV_SIM_POWER_LOSS));
+    for (unsigned i = 0; i < 2; i++) {
+        OK(kv_sim_open(sim, 1, &o, &machines[1]));
+        cr_assert_eq(kv_get(machines[1], "both", 4, NULL, NULL), KV_EUNAVAILABLE);
+        cr_assert_eq(kv_put(machines[1], "own", 3, "value", 5, NULL, NULL), KV_EUNAVAILABLE);
+        cr_assert_not_null(strstr(kv_error_detail(), "has not joined"), "%s", kv_error_detail());
+        OK(kv_close(machines[1]));
+    }
+    open_at(1, "m0");
+    kv_sim_run(sim, 20 * SECOND);
+    OK(kv_get(machines[1], "both", 4, NULL, NULL));
+}
+
+Test(alone, a_store_that_has_not_joined_refuses_requests, .init = begin_alone, .fini = end_cluster)
+{
+    joins_after_requests_without_a_network(true);
+}
+
+Test(alone, it_needs_no_birth_mark_for_that, .init = begin_alone, .fini = end_cluster)
+{
+    joins_after_requests_without_a_network(false);
+}
+
+Test(alone, a_store_that_has_not_joined_creates_a_cluster_if_asked, .init = begin_alone,
+     .fini = end_cluster)
+{
+    kv_options o = KV_OPTIONS_INIT;
+
     open_at(1, "m2");
     OK(kv_sim_crash(sim, 1, KV_SIM_PROCESS_END));
+    o.start = KV_CREATE;
     OK(kv_sim_open(sim, 1, &o, &machines[1]));
     OK(kv_put(machines[1], "own", 3, "value", 5, NULL, NULL));
     OK(kv_sim_crash(sim, 1, KV_SIM_POWER_LOSS));
+    o.start = KV_JOIN;
     OK(kv_sim_open(sim, 1, &o, &machines[1]));
     OK(kv_get(machines[1], "own", 3, NULL, NULL));
 }
