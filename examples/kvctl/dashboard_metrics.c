@@ -91,6 +91,7 @@ static void print_health(printer *p)
         {KV_HEALTH_HINTS, "hints"},
         {KV_HEALTH_FORK, "fork"},
         {KV_HEALTH_REQUESTS, "requests"},
+        {KV_HEALTH_STARTING, "starting"},
     };
     const dashboard_poll *s = p->poll;
 

@@ -49,6 +49,7 @@ static uint32_t problems_of(const kvi_checkup *c, size_t i)
            (n[KVI_WIRE_STATUS_DAMAGED_PLACES] ? KV_HEALTH_DAMAGE : 0u) |
            (n[KVI_WIRE_STATUS_FORKED] ? KV_HEALTH_FORK : 0u) |
            (n[KVI_WIRE_STATUS_BEHIND] ? KV_HEALTH_REQUESTS : 0u) |
+           (n[KVI_WIRE_STATUS_MEETS] ? KV_HEALTH_STARTING : 0u) |
            (clock_differs ? KV_HEALTH_CLOCK : 0u) |
            (n[KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED] ? KV_HEALTH_CERTIFICATE : 0u) |
            (n[KVI_WIRE_STATUS_MEMBERS_ALIVE] < c->health.answered ? KV_HEALTH_LINKS : 0u);
@@ -66,7 +67,9 @@ static void add_problem(kv_health *h, uint32_t problem, const char *sentence)
 static void judge_members(kvi_checkup *c, uint32_t problem, const char *predicate)
 {
     char sentence[KVI_ERROR_DETAIL_MAX + sizeof c->members->address], others[48] = "";
-    uint32_t bit = problem == DISK_HANGS ? KV_HEALTH_DISK : problem;
+    uint32_t bit = problem == DISK_HANGS           ? KV_HEALTH_DISK
+                   : problem == KV_HEALTH_REQUESTS ? problem | KV_HEALTH_STARTING
+                                                   : problem;
     const kv_member *first = NULL, *other;
     size_t count = 0;
 
@@ -158,6 +161,7 @@ static void judge(kvi_checkup *c, bool has_network)
     judge_members(c, KV_HEALTH_DISK, "refuses writes, because its disk is full or has failed");
     judge_members(c, DISK_HANGS, "has a disk that hangs");
     judge_members(c, KV_HEALTH_REQUESTS, "has started, and awaits the newer ring document");
+    judge_members(c, KV_HEALTH_STARTING, kvi_status_describe_wait(KV_WAITS_FOR_PEERS));
     judge_members(c, KV_HEALTH_DAMAGE, "has damaged data that is not repaired yet");
     judge_members(c, KV_HEALTH_LINKS, "does not reach all members that run");
     judge_members(c, KV_HEALTH_HINTS, "cannot deliver its hints to members that run");

@@ -106,6 +106,7 @@ void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
     memcpy(&numbers[KVI_WIRE_STATUS_LOSSES], local->losses, sizeof local->losses);
     numbers[KVI_WIRE_STATUS_FORKED] = c->now_ns < local->forked_until_ns ? local->forked_node : 0;
     numbers[KVI_WIRE_STATUS_BEHIND] = c->status == KVI_STATUS_BEHIND;
+    numbers[KVI_WIRE_STATUS_MEETS] = c->status == KVI_STATUS_MEETING;
     numbers[KVI_WIRE_STATUS_ENCRYPTED] = stats->encrypted;
     fill_members(local->gossip, hints, numbers);
 }

@@ -76,6 +76,7 @@ enum {
     KVI_WIRE_STATUS_FORKED,
     KVI_WIRE_STATUS_BEHIND, /* it serves nothing before it has a newer ring document */
     KVI_WIRE_STATUS_ENCRYPTED,
+    KVI_WIRE_STATUS_MEETS, /* it holds its requests until it knows which members run */
     KVI_WIRE_STATUS_NUMBERS
 };
 

@@ -44,6 +44,7 @@ class Problem(enum.IntFlag):
     HINTS = 1 << 10
     REQUESTS = 1 << 11
     FORK = 1 << 12
+    STARTING = 1 << 13
 
 
 _NO_PROBLEM = Problem(0)
