@@ -291,11 +291,12 @@ Test(node_receive, a_fragment_in_a_fragment_is_malformed)
     nodes_end(n);
 }
 
+/* The request of a founder, which a forming cluster does not challenge. */
 static kvi_wire_message join_of(uint64_t node, const char *address)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_JOIN};
 
-    m.u.join = (kvi_wire_join){node, 100, {NULL, 0}, {address, strlen(address)}, 0};
+    m.u.join = (kvi_wire_join){node, 100, {NULL, 0}, {address, strlen(address)}, 1};
     return m;
 }
 
