@@ -41,6 +41,20 @@ void kvi_sim_links_place(kvi_sim_links *l, uint32_t machine, uint32_t site)
     l->sites[machine] = site;
 }
 
+void kvi_sim_links_set_times(kvi_sim_links *l, uint32_t from, uint32_t to, kvi_sim_link_times times)
+{
+    KVI_ASSERT(l->links && from < l->count && to < l->count);
+    l->links[(size_t)from * l->count + to].times = times;
+}
+
+kvi_sim_link *kvi_sim_links_with_setup(const kvi_sim_links *l, uint32_t from, uint32_t to)
+{
+    kvi_sim_link *link =
+        l->links && from < l->count ? &l->links[(size_t)from * l->count + to] : NULL;
+
+    return link && link->times.setup_ns > 0 ? link : NULL;
+}
+
 static bool has_queue(const kvi_sim_links *l, uint32_t from, uint32_t to)
 {
     return l->shape.rate > 0 && !(l->shape.per_site && l->sites[from] == l->sites[to]);
@@ -78,15 +92,17 @@ kvi_sim_passage kvi_sim_links_pass(kvi_sim_links *l, uint32_t from, uint32_t to,
 {
     kvi_sim_passage p = {now_ns, now_ns + delay_ns};
     kvi_sim_link *link;
+    uint64_t latency_ns = l->links ? l->links[(size_t)from * l->count + to].times.latency_ns : 0;
 
-    if (l->shape.rate == 0 && l->shape.far_ns == 0)
+    if (l->shape.rate == 0 && l->shape.far_ns == 0 && latency_ns == 0)
         return p;
     if (has_queue(l, from, to)) {
         link = queue_link(l, from, to);
         link->empty_ns = kvi_max_u64(link->empty_ns, now_ns) + sending_ns(l, len);
         p.left_ns = urgent ? now_ns + sending_ns(l, len) : link->empty_ns;
     }
-    p.arrival_ns = p.left_ns + delay_ns + (l->sites[from] == l->sites[to] ? 0 : l->shape.far_ns);
+    p.arrival_ns =
+        p.left_ns + delay_ns + latency_ns + (l->sites[from] == l->sites[to] ? 0 : l->shape.far_ns);
     if (!urgent) {
         link = &l->links[(size_t)from * l->count + to];
         p.arrival_ns = link->arrival_ns = kvi_max_u64(p.arrival_ns, link->arrival_ns);
@@ -99,6 +115,7 @@ void kvi_sim_links_clear(kvi_sim_links *l, uint32_t from)
     for (uint32_t to = 0; l->links && to < l->count; to++) {
         kvi_sim_link *link = &l->links[(size_t)from * l->count + to];
 
-        *link = (kvi_sim_link){.empty_ns = l->shape.per_site ? link->empty_ns : 0};
+        *link = (kvi_sim_link){.times = link->times,
+                               .empty_ns = l->shape.per_site ? link->empty_ns : 0};
     }
 }

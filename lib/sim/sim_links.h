@@ -10,6 +10,7 @@
  *    connection. Only a fault of the network reorders them.
  * 5. With per_site, the machines of a site share one queue to each other site. Messages within a
  *    site have no queue.
+ * 6. Each direction may have a latency of its own, and a time to set up a connection (sim_net.h, 9).
  */
 #ifndef KVI_SIM_LINKS_H
 #define KVI_SIM_LINKS_H
@@ -24,10 +25,19 @@ typedef struct kvi_sim_link_shape {
     bool per_site;        /* see 5; the sites are numbers below that of the machines */
 } kvi_sim_link_shape;
 
+/** What distinguishes one direction between two machines from the others (6). */
+typedef struct kvi_sim_link_times {
+    uint64_t latency_ns; /* one way, in addition to far_ns */
+    uint64_t setup_ns;   /* of the name lookup and the handshakes; 0: it needs no connection */
+} kvi_sim_link_times;
+
 /** One direction between two machines. */
 typedef struct kvi_sim_link {
+    kvi_sim_link_times times;
     uint64_t empty_ns;   /* when its queue is empty */
     uint64_t arrival_ns; /* of its last message that was not urgent */
+    uint64_t ready_ns;   /* when the set-up of its connection ends; 0: there is no connection */
+    uint64_t life;       /* of the receiver, when it accepted the connection; 0: it has not yet */
 } kvi_sim_link;
 
 typedef struct kvi_sim_links {
@@ -50,6 +60,11 @@ void kvi_sim_links_deinit(kvi_sim_links *l);
 int kvi_sim_links_shape(kvi_sim_links *l, const kvi_sim_link_shape *shape) KVI_NODISCARD;
 /** Moves a machine to a site. The links have a shape. */
 void kvi_sim_links_place(kvi_sim_links *l, uint32_t machine, uint32_t site);
+/** Sets the times of one direction. The links have a shape. */
+void kvi_sim_links_set_times(kvi_sim_links *l, uint32_t from, uint32_t to,
+                             kvi_sim_link_times times);
+/** Returns the link if it needs a connection, or else NULL. from may be no machine. */
+kvi_sim_link *kvi_sim_links_with_setup(const kvi_sim_links *l, uint32_t from, uint32_t to);
 
 /** Returns true if the queue has no space for a message of len bytes that is not urgent. */
 bool kvi_sim_links_is_full(const kvi_sim_links *l, uint32_t from, uint32_t to, size_t len,
@@ -57,7 +72,8 @@ bool kvi_sim_links_is_full(const kvi_sim_links *l, uint32_t from, uint32_t to, s
 /** Queues a message, and returns its times. delay_ns: its delay on a link without a shape. */
 kvi_sim_passage kvi_sim_links_pass(kvi_sim_links *l, uint32_t from, uint32_t to, size_t len,
                                    bool urgent, uint64_t now_ns, uint64_t delay_ns);
-/** Empties the queues of a machine whose store has stopped, except those of its site. */
+/** Empties the queues of a machine whose store has stopped, except those of its site, and ends the
+ *  connections that it has opened. */
 void kvi_sim_links_clear(kvi_sim_links *l, uint32_t from);
 
 #endif

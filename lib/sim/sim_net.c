@@ -14,6 +14,9 @@
 #define NAME_MARK '#'
 #define NAME_SIZE (KVI_SIM_NET_ADDRESS_MAX + sizeof "#18446744073709551615")
 
+/** The end of a connection (9) travels like a message, to the machine that has opened it. */
+enum content { MESSAGE, RESET, REFUSAL };
+
 /** A message in flight, or waiting at its receiver. */
 typedef struct parcel {
     kvi_sim_event event;
@@ -28,6 +31,8 @@ typedef struct parcel {
     char address[KVI_SIM_NET_ADDRESS_MAX + 1]; /* of the sender */
     uint64_t serial;                           /* of the client's connection; 0: it uses none */
     bool from_client;                          /* with a serial: the sender is the client */
+    bool urgent;
+    enum content content;
     uint8_t bytes[];
 } parcel;
 
@@ -160,6 +165,103 @@ static void dispatch(kvi_sim_endpoint *e, parcel *p, bool urgent)
         net->watch(net->watch_user, &flight);
 }
 
+/* --- connections that take time to set up (9) --------------------------------------------- */
+
+/** Ends a connection at the machine that has opened it, and has its transport report that. */
+static void notice_arrives(kvi_sim_event *event)
+{
+    parcel *p = KVI_CONTAINER_OF(event, parcel, event);
+    kvi_sim_endpoint *e = &p->net->endpoints[p->to];
+    kvi_sim_link *link = kvi_sim_links_with_setup(&p->net->links, p->to, p->from);
+    bool runs = e->inbox && e->life == p->life;
+
+    if (runs)
+        link->ready_ns = link->life = 0;
+    if (!runs || !p->net->like_tcp) {
+        parcel_free(p);
+        return;
+    }
+    kvi_list_remove(&p->link);
+    kvi_list_push_back(&e->arrived, &p->link);
+    e->notify(e->user);
+}
+
+static void send_notice(const kvi_sim_endpoint *from, unsigned to, enum content content,
+                        uint64_t after_ns)
+{
+    kvi_sim_net *net = from->net;
+    parcel *p = parcel_new(net, from->index, from->address, to, 0);
+
+    KVI_ASSERT(p);
+    p->content = content;
+    p->event.fn = notice_arrives;
+    kvi_sim_schedule(net->world, &p->event, net->world->now_ns + after_ns);
+}
+
+/** Sends a message whose connection has been set up, or has failed. */
+static void setup_ends(kvi_sim_event *event)
+{
+    parcel *p = KVI_CONTAINER_OF(event, parcel, event);
+    kvi_sim_net *net = p->net;
+    const kvi_sim_endpoint *to = &net->endpoints[p->to];
+    kvi_sim_link *link = kvi_sim_links_with_setup(&net->links, p->from, p->to);
+    bool cut = is_cut(net, p->from, p->to, 1);
+
+    if (link->life == 0 && link->ready_ns != UINT64_MAX && to->inbox && !cut)
+        link->life = to->life;
+    if (link->life == 0) {
+        if (link->ready_ns != UINT64_MAX)
+            send_notice(to, p->from, REFUSAL, cut ? KVI_SIM_NET_CONNECT_NS : 0);
+        link->ready_ns = UINT64_MAX; /* until the notice arrives */
+        lose(p);
+        return;
+    }
+    if (p->from_client && *connection_of(p) == 0)
+        *connection_of(p) = ++net->opened;
+    p->serial = p->from_client ? *connection_of(p) : 0;
+    p->life = link->life;
+    p->event.fn = arrive;
+    dispatch(&net->endpoints[p->from], p, p->urgent);
+}
+
+/** Sends a message over the connection of its link, if it needs one. Takes ownership of p. */
+static void connect_and_dispatch(kvi_sim_endpoint *e, parcel *p)
+{
+    kvi_sim_link *link = kvi_sim_links_with_setup(&e->net->links, p->from, p->to);
+    uint64_t now_ns = e->net->world->now_ns;
+
+    if (!link || e->net->endpoints[p->to].only_connects) {
+        dispatch(e, p, p->urgent);
+        return;
+    }
+    if (link->ready_ns == 0)
+        link->ready_ns = now_ns + link->times.setup_ns;
+    p->left_ns = UINT64_MAX;
+    p->event.fn = setup_ends;
+    if (link->life != 0 || link->ready_ns == UINT64_MAX)
+        setup_ends(&p->event);
+    else
+        kvi_sim_schedule(e->net->world, &p->event, link->ready_ns);
+}
+
+/** Resets the connections that other machines have to an endpoint that stops. */
+static void reset_connections(const kvi_sim_endpoint *e)
+{
+    for (unsigned i = 0; i < e->net->count; i++) {
+        const kvi_sim_link *link = kvi_sim_links_with_setup(&e->net->links, i, e->index);
+
+        if (link && link->life == e->life)
+            send_notice(e, i, RESET, link->times.latency_ns + e->net->knobs.delay_max_ns);
+    }
+}
+
+static void report_notice(const kvi_sim_endpoint *e, const parcel *p)
+{
+    if (p->content == REFUSAL)
+        (void)kv_connect_failed(e->inbox, p->address, KV_EUNAVAILABLE, "cannot connect");
+    (void)kv_unreachable(e->inbox, p->address);
+}
+
 /* --- the transport ------------------------------------------------------------------------ */
 
 static int net_start(void *self, kv_inbox *inbox, const kv_host *host, const char *listen)
@@ -264,7 +366,7 @@ static int net_send(void *self, const char *address, const kv_slice *parts, size
     parcel *p;
     int err = find_receiver(e, address, &to, &serial);
 
-    if (e->reports)
+    if (e->reports && !e->net->like_tcp)
         report_failure(e, address, err ? NULL : to);
     if (err)
         return err;
@@ -279,12 +381,13 @@ static int net_send(void *self, const char *address, const kv_slice *parts, size
         return KV_EBUSY;
     p->serial = serial;
     p->from_client = e->only_connects;
+    p->urgent = urgent;
     for (size_t i = 0; i < count; i++) {
         if (parts[i].len > 0)
             memcpy(p->bytes + at, parts[i].data, parts[i].len);
         at += parts[i].len;
     }
-    dispatch(e, p, urgent);
+    connect_and_dispatch(e, p);
     return KV_OK;
 }
 
@@ -318,7 +421,9 @@ static void deliver_all(kvi_sim_endpoint *e)
         from.address = sender_name(p, name);
         from.role = p->role;
         from.identity = kvi_slice_of(p->address, strlen(p->address));
-        if (kv_deliver(e->inbox, &from, p->bytes, p->len) == KV_EBUSY)
+        if (p->content != MESSAGE)
+            report_notice(e, p);
+        if (p->content == MESSAGE && kv_deliver(e->inbox, &from, p->bytes, p->len) == KV_EBUSY)
             e->blocked = true; /* keep it first in the queue */
         else
             parcel_free(p);
@@ -390,6 +495,7 @@ static void net_stop(void *self)
     for (unsigned i = 0; i < e->net->count; i++)
         *connection(e->net, e->index, i) = *connection(e->net, i, e->index) = 0;
     drop_queued(e);
+    reset_connections(e);
     while (!kvi_list_empty(&e->arrived))
         parcel_free(KVI_LIST_FIRST(&e->arrived, parcel, link));
 }
@@ -397,7 +503,8 @@ static void net_stop(void *self)
 void kvi_sim_net_transport(kvi_sim_endpoint *e, kv_transport *out)
 {
     *out = (kv_transport)KV_TRANSPORT_INIT;
-    out->flags = KV_TRANSPORT_ANSWERS | (e->reports ? (uint32_t)KV_TRANSPORT_REPORTS : 0);
+    out->flags = KV_TRANSPORT_ANSWERS |
+                 (e->reports || e->net->like_tcp ? (uint32_t)KV_TRANSPORT_REPORTS : 0);
     out->max_message = KVI_SIM_NET_MESSAGE_MAX;
     out->self = e;
     out->start = net_start;

@@ -20,6 +20,11 @@
  *    messages is lost or meets a partition in either direction. Answers in flight are lost then.
  * 8. An endpoint with `reports` has KV_TRANSPORT_REPORTS. It reports each send on a path that is
  *    cut, or to an address at which no store listens.
+ * 9. A link with a set-up time (sim_links.h) carries messages over a connection, which the first
+ *    message opens. Messages wait until it is set up. They are lost if no store listens then, or if
+ *    the path is cut. If the receiver stops, the connection ends when the reset has arrived. With
+ *    `like_tcp`, the sender reports resets and refusals, and reports a cut path after
+ *    KVI_SIM_NET_CONNECT_NS. These reports replace those of 8.
  *
  * One thread.
  */
@@ -34,6 +39,7 @@
 
 #define KVI_SIM_NET_MESSAGE_MAX (64u << 10)
 #define KVI_SIM_NET_ADDRESS_MAX KVI_SIM_ADDRESS_MAX
+#define KVI_SIM_NET_CONNECT_NS  (5 * KVI_SECOND_NS) /* the timeout of a connection's set-up */
 
 typedef struct kvi_sim_net kvi_sim_net;
 
@@ -82,6 +88,7 @@ struct kvi_sim_net {
     bool *cuts;            /* [from * count + to]: this direction is cut */
     uint64_t *connections; /* [client * count + to]: the serial number (7); 0: none */
     uint8_t injected_role; /* KV_ROLE_… of the messages of kvi_sim_net_inject() */
+    bool like_tcp;         /* see 9; set before the stores start */
     kvi_sim_routes paths;
     kvi_sim_links links;
     kvi_list flying;

@@ -17,7 +17,7 @@
 typedef struct store {
     kv_inbox inbox;
     kv_transport t;
-    unsigned got, notified;
+    unsigned got, notified, unreachable;
     char last[64], from[64], identity[64];
     unsigned order[512];
     unsigned refuse; /* number of further messages to refuse with KV_EBUSY */
@@ -50,6 +50,12 @@ static int deliver(kv_inbox *inbox, const kv_peer *from, const void *message, si
     return KV_OK;
 }
 
+static void note_unreachable(kv_inbox *inbox, const char *address)
+{
+    (void)address;
+    KVI_CONTAINER_OF(inbox, store, inbox)->unreachable++;
+}
+
 static void notify(void *user)
 {
     store *s = user;
@@ -74,6 +80,7 @@ static void begin(scene *s, uint64_t seed)
     s->net.knobs = (kvi_sim_net_knobs){.delay_min_ns = MS, .delay_max_ns = 2 * MS};
     for (unsigned i = 0; i < MACHINES; i++) {
         s->store[i].inbox.deliver = deliver;
+        s->store[i].inbox.note_unreachable = note_unreachable;
         s->net.endpoints[i].notify = notify;
         s->net.endpoints[i].user = &s->store[i];
         kvi_sim_net_transport(&s->net.endpoints[i], &s->store[i].t);
@@ -113,6 +120,37 @@ static void run(scene *s, uint64_t ns)
     kvi_sim_world_run(&s->w, s->w.now_ns + ns, NULL, NULL);
     for (unsigned i = 0; i < MACHINES; i++)
         step(s, i, 0);
+}
+
+Test(sim_net, a_connection_is_set_up_once_and_its_end_is_reported)
+{
+    scene s;
+
+    begin(&s, 1);
+    s.net.like_tcp = true;
+    OK(kvi_sim_links_shape(&s.net.links, &(kvi_sim_link_shape){0}));
+    kvi_sim_links_set_times(&s.net.links, 0, 1, (kvi_sim_link_times){10 * MS, 100 * MS});
+    for (unsigned life = 0; life < 2; life++) {
+        OK(say(&s, 0, "m1", "first"));
+        run(&s, 110 * MS);
+        cr_assert_eq(s.store[1].got, 2 * life);
+        run(&s, 2 * MS);
+        OK(say(&s, 0, "m1", "second"));
+        run(&s, 12 * MS);
+        cr_assert_eq(s.store[1].got, 2 * life + 2);
+        stop(&s, 1);
+        start(&s, 1);
+        OK(say(&s, 0, "m1", "lost with the connection"));
+        run(&s, 12 * MS);
+        cr_assert_eq(s.store[0].unreachable, life + 1);
+    }
+    stop(&s, 1);
+    OK(say(&s, 0, "m1", "refused"));
+    kvi_sim_world_run(&s.w, s.w.now_ns + 100 * MS, NULL, NULL);
+    step(&s, 0, 0);
+    cr_assert_eq(s.store[0].unreachable, 3);
+    cr_assert_eq(s.store[1].got, 4);
+    end(&s);
 }
 
 Test(sim_net, a_message_arrives_later_whole_and_vouched_for)
