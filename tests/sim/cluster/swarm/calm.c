@@ -6,6 +6,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "cluster/replica/register.h"
 #include "cluster/tombstones/gc_scan.h"
@@ -83,7 +84,7 @@ static kv_policy policy_of(c1_calm *c, unsigned space)
     return policy;
 }
 
-static bool succeeds(c1_calm *c, int err, const char *call)
+bool c1_calm_succeeds(c1_calm *c, int err, const char *call)
 {
     if (err)
         c1_calm_fail(&c->judge, "without a fault, %s is %s: %s", call, kv_strerror(err),
@@ -105,7 +106,7 @@ static bool open_stores(c1_calm *c, uint8_t durability)
         o.start = i == 0 ? KV_CREATE : KV_JOIN;
         o.flags = i < c->nodes ? 0 : KV_CLIENT;
         o.durability = i < c->nodes ? durability : KV_DEFAULT;
-        if (!succeeds(c, kv_sim_open(c->sim, i, &o, &c->db[i][0]), "kv_open()"))
+        if (!c1_calm_succeeds(c, kv_sim_open(c->sim, i, &o, &c->db[i][0]), "kv_open()"))
             return false;
         if (i + 1 == c->nodes)
             kv_sim_run(c->sim, 10 * SECOND);
@@ -122,7 +123,8 @@ static bool open_spaces(c1_calm *c)
 
         (void)snprintf(name, sizeof name, "s%u", space);
         for (unsigned i = 0; i < c->machines; i++)
-            if (!succeeds(c, kv_space(c->db[i][0], name, &policy, &c->db[i][space]), "kv_space()"))
+            if (!c1_calm_succeeds(c, kv_space(c->db[i][0], name, &policy, &c->db[i][space]),
+                                  "kv_space()"))
                 return false;
     }
     return true;
@@ -153,11 +155,11 @@ static void stretch_links(c1_calm *c)
     c->judge.far = true;
 }
 
-static void print_event(void *user, int level, const char *line)
+void c1_calm_print_event(void *user, int level, const char *line)
 {
     const c1_calm *c = user;
 
-    if (level <= KV_LOG_INFO)
+    if (level <= KV_LOG_INFO || strstr(line, "request id="))
         fprintf(stderr, "%.3f %s\n", (double)kv_sim_now(c->sim) / 1e9, line);
 }
 
@@ -177,19 +179,25 @@ static void begin(c1_calm *c, uint64_t seed)
     o.machines = c->machines;
     o.partitions_log2 = 7;
     o.network = &network;
-    o.log = getenv("LOG") ? print_event : NULL;
+    o.log = getenv("LOG") ? c1_calm_print_event : NULL;
     o.user = c;
     cr_assert_eq(kv_sim_new(&o, &c->sim), KV_OK);
     if (seed % C1_CALM_FAR_EVERY == 0)
         stretch_links(c);
 }
 
-static void end(c1_calm *c)
+void c1_calm_close(c1_calm *c, unsigned machine)
+{
+    for (unsigned space = c->spaces; space-- > 0;) {
+        (void)c1_calm_succeeds(c, kv_close(c->db[machine][space]), "kv_close()");
+        c->db[machine][space] = NULL;
+    }
+}
+
+void c1_calm_deinit(c1_calm *c)
 {
     for (unsigned i = c->machines; i-- > 0;)
-        for (unsigned space = c->spaces; space-- > 0;)
-            if (c->db[i][space])
-                (void)succeeds(c, kv_close(c->db[i][space]), "kv_close()");
+        c1_calm_close(c, i);
     kv_sim_free(c->sim);
     for (unsigned i = 0; i < c->workers; i++)
         free(c->worker[i].context);
@@ -342,7 +350,7 @@ static void count(c1_calm *c, uint64_t seed)
         kv *db = c->db[opened * c->machines / machines][0];
 
         spaces[opened] = &handles[opened];
-        if (!succeeds(c, kv_space(db, "counters", &policy, &handles[opened]), "kv_space()"))
+        if (!c1_calm_succeeds(c, kv_space(db, "counters", &policy, &handles[opened]), "kv_space()"))
             break;
     }
     for (unsigned i = 0; opened == machines && i < COUNT_BURSTS; i++) {
@@ -352,7 +360,7 @@ static void count(c1_calm *c, uint64_t seed)
     }
     judge_counter(c);
     while (opened > 0)
-        (void)succeeds(c, kv_close(handles[--opened]), "kv_close()");
+        (void)c1_calm_succeeds(c, kv_close(handles[--opened]), "kv_close()");
 }
 
 /* Returns true if the seed has no violation. */
@@ -370,7 +378,7 @@ static bool run_seed(uint64_t seed, uint64_t *requests)
     if (!c->judge.why[0])
         count(c, seed);
     *requests += c->judge.count + c->counters.count;
-    end(c);
+    c1_calm_deinit(c);
     good = !c->judge.why[0];
     if (!good)
         fprintf(stderr,

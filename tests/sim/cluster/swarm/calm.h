@@ -49,6 +49,7 @@ typedef struct c1_calm_worker {
     unsigned machine, space, key;
     uint32_t number;  /* of its last request */
     bool goes_on;     /* its next request is a write with the context of that one */
+    bool only_reads;  /* restarts_load.c: another worker held the key when this one drew it */
     uint8_t *context; /* owned */
     size_t context_len;
 } c1_calm_worker;
@@ -86,6 +87,15 @@ typedef struct c1_calm {
 /** Runs a share of SEEDS, from SEED on. The test fails if any seed fails. */
 void c1_calm_swarm(void);
 
+/** Returns true if err is KV_OK. Otherwise it records a violation by this call. */
+bool c1_calm_succeeds(c1_calm *c, int err, const char *call);
+/** Prints the log of all machines. For kv_sim_options.log, with the c1_calm as its user. */
+void c1_calm_print_event(void *user, int level, const char *line);
+/** Closes the keyspaces and the store of a machine, as far as they are open. */
+void c1_calm_close(c1_calm *c, unsigned machine);
+/** Closes all stores, and frees what the run holds. judge.why stays. */
+void c1_calm_deinit(c1_calm *c);
+
 /* --- calm_workers.c ------------------------------------------------------------------------ */
 
 static inline unsigned c1_calm_draw(c1_calm *c, unsigned n)
@@ -95,6 +105,9 @@ static inline unsigned c1_calm_draw(c1_calm *c, unsigned n)
 
 /** Sends the next request of a worker that has none. */
 void c1_calm_ask(c1_calm_worker *w);
+/** The two parts of that, for a caller that chooses the worker's keyspace and key itself. */
+uint8_t c1_calm_draw_call(c1_calm_worker *w);
+void c1_calm_send(c1_calm_worker *w, uint8_t call);
 /** Commits a batch, if the keyspace has batches. */
 void c1_calm_batch(c1_calm *c, unsigned machine, unsigned space);
 /** Reads all keys of a keyspace with an iterator. */

@@ -37,6 +37,8 @@ void c1_calm_fail(c1_calm_judge *j, const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(j->why, sizeof j->why, format, args);
     va_end(args);
+    if (getenv("LOG"))
+        fprintf(stderr, "violation: %s\n", j->why);
 }
 
 /* --- records ---------------------------------------------------------------------------------- */
@@ -94,6 +96,11 @@ static uint32_t number_in(const kv_value *value)
     return number;
 }
 
+static bool may_use_fallbacks(const c1_calm_judge *j, const c1_calm_op *op)
+{
+    return op->machine != j->absent && op->begin <= j->back_at;
+}
+
 void c1_calm_end(c1_calm_judge *j, uint32_t number, int err, const kv_result *result)
 {
     static const char *const CALLS[] = {"", "get", "put", "delete"};
@@ -102,9 +109,17 @@ void c1_calm_end(c1_calm_judge *j, uint32_t number, int err, const kv_result *re
 
     op->end = ++j->now;
     op->err = err;
+    if (j->restarts && err == KV_ESIBLINGS)
+        c1_calm_fail(j, "false sibling: request %u (%s) of key %u at machine %u", number,
+                     CALLS[op->call], op->key, op->machine);
+    if (j->restarts && result && result->fallbacks > 0 && !may_use_fallbacks(j, op))
+        c1_calm_fail(j,
+                     "fallback: request %u (%s) of key %u at machine %u counts a fallback replica",
+                     number, CALLS[op->call], op->key, op->machine);
     if (!is_earned(op, err, result) && !(j->far && is_refusal(op, err)))
-        c1_calm_fail(j, "without a fault, request %u (%s, %s) is %s: %s", number, CALLS[op->call],
-                     KINDS[op->kind], kv_strerror(err), kv_error_detail());
+        c1_calm_fail(j, "without a fault, request %u (%s, %s) at machine %u is %s: %s", number,
+                     CALLS[op->call], KINDS[op->kind], op->machine, kv_strerror(err),
+                     kv_error_detail());
     if (op->kind == C1_CALM_STRONG) {
         int recorded = kv_history_end(j->history, op->recorded, err, result, 0);
 

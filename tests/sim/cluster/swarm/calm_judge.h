@@ -10,6 +10,9 @@
  * 3. In the other keyspaces a majority reads and writes, and no fallback replica is needed. So a
  *    read returns only values that were written, none that was replaced before the read began, and
  *    every acknowledged one unless some write can have replaced it.
+ * 4. In a run with restarts (restarts.h), no two writes of a key in those keyspaces are concurrent.
+ *    So no request has earned KV_ESIBLINGS. A receipt counts a fallback replica only if the write
+ *    began at another machine before an absent node was known to be back.
  *
  * Times are the numbers of the calls of this file.
  */
@@ -24,6 +27,7 @@ enum c1_calm_kind { C1_CALM_SIBLINGS, C1_CALM_LWW, C1_CALM_STRONG, C1_CALM_KINDS
 typedef struct c1_calm_op {
     uint32_t key; /* identifies the keyspace, too */
     enum c1_calm_kind kind;
+    unsigned machine; /* of a worker's request */
     uint8_t call;
     bool conditional, overwrites;
     bool partial;  /* a read that shows only the first sibling */
@@ -41,6 +45,9 @@ typedef struct c1_calm_judge {
     uint32_t count, cap;
     uint64_t now;
     bool far;
+    bool restarts;    /* rule 4 applies */
+    unsigned absent;  /* the machine of the node that was closed last */
+    uint64_t back_at; /* when all knew that it was back; UINT64_MAX: they do not yet */
     kv_history *history;
     char why[1024]; /* the first violation; empty: none */
 } c1_calm_judge;

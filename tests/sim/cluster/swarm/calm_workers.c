@@ -41,10 +41,13 @@ static void prepare(const c1_calm *c, request *r, uint8_t call, unsigned key)
     r->q.value = (kv_slice){r->value, (size_t)len + c->value_len};
 }
 
-static uint32_t record(c1_calm *c, const request *r, unsigned space, unsigned key, uint32_t read)
+static uint32_t record(c1_calm *c, const request *r, unsigned machine, unsigned space, unsigned key,
+                       uint32_t read)
 {
-    const c1_calm_op op = {
-        .key = space * C1_CALM_KEYS_MAX + key, .kind = c->kinds[space], .read = read};
+    const c1_calm_op op = {.key = space * C1_CALM_KEYS_MAX + key,
+                           .kind = c->kinds[space],
+                           .machine = machine,
+                           .read = read};
 
     return c1_calm_begin(&c->judge, op, &r->q);
 }
@@ -94,7 +97,7 @@ static void answered(void *user, uint64_t ticket, int err, const kv_result *resu
     }
 }
 
-static uint8_t draw_call(c1_calm_worker *w)
+uint8_t c1_calm_draw_call(c1_calm_worker *w)
 {
     c1_calm *c = w->run;
 
@@ -107,17 +110,21 @@ static uint8_t draw_call(c1_calm_worker *w)
 
 void c1_calm_ask(c1_calm_worker *w)
 {
+    if (!w->goes_on) {
+        w->space = c1_calm_draw(w->run, w->run->spaces);
+        w->key = c1_calm_draw(w->run, w->run->keys);
+    }
+    c1_calm_send(w, c1_calm_draw_call(w));
+}
+
+void c1_calm_send(c1_calm_worker *w, uint8_t call)
+{
     c1_calm *c = w->run;
-    bool strong;
+    bool strong = c->kinds[w->space] == C1_CALM_STRONG;
     request r;
     int err;
 
-    if (!w->goes_on) {
-        w->space = c1_calm_draw(c, c->spaces);
-        w->key = c1_calm_draw(c, c->keys);
-    }
-    strong = c->kinds[w->space] == C1_CALM_STRONG;
-    prepare(c, &r, draw_call(w), w->key);
+    prepare(c, &r, call, w->key);
     if (w->goes_on)
         r.op.context = (kv_slice){w->context, w->context_len};
     else if (r.q.call != KV_REQUEST_GET && use_of(w) == C1_CALM_LOCK)
@@ -126,7 +133,7 @@ void c1_calm_ask(c1_calm_worker *w)
         r.op.condition = (uint8_t)c1_calm_draw(c, 3);
     else if (r.q.call == KV_REQUEST_PUT && chance(c, 50))
         r.op.flags = KV_OVERWRITE;
-    w->number = record(c, &r, w->space, w->key, w->goes_on ? w->number : 0);
+    w->number = record(c, &r, w->machine, w->space, w->key, w->goes_on ? w->number : 0);
     err = kv_submit(c->db[w->machine][w->space], &r.q, answered, w, NULL);
     if (err)
         c1_calm_end(&c->judge, w->number, err, NULL);
@@ -153,7 +160,7 @@ void c1_calm_batch(c1_calm *c, unsigned machine, unsigned space)
     for (; !err && count < most && first + count < c->keys; count++) {
         prepare(c, &r, draw_write(c), first + count);
         r.op.flags = KV_OVERWRITE;
-        (void)record(c, &r, space, first + count, 0);
+        (void)record(c, &r, machine, space, first + count, 0);
         if (r.q.call == KV_REQUEST_PUT)
             err = kv_batch_put(batch, r.key, r.q.key.len, r.value, r.q.value.len, NULL);
         else
@@ -195,7 +202,7 @@ void c1_calm_scan(c1_calm *c, unsigned machine, unsigned space)
 
     for (unsigned key = 0; key < c->keys; key++) {
         prepare(c, &r, KV_REQUEST_GET, key);
-        (void)record(c, &r, space, key, 0);
+        (void)record(c, &r, machine, space, key, 0);
     }
     if (c->tagged && chance(c, 50))
         range.prefix = (kv_slice){TAG, strlen(TAG)};

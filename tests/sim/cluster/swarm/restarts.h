@@ -1,0 +1,97 @@
+/*
+ * The seeds of the swarm with planned restarts. A planned restart is no fault, so these are calm
+ * seeds (calm.h), with the same workers and the same judge (calm_judge.h).
+ *
+ * A seed draws 1 to 7 nodes, up to three clients, and keyspaces of all kinds. Each link has its own
+ * latency, and a connection needs a name lookup and handshakes. The transport reports resets and
+ * refusals as TCP does, or nothing. The seeds of the stores are some members, and perhaps a retired
+ * machine, which refuses connections or is silent.
+ *
+ * One store at a time ends its requests and closes. It opens again at once, or after a pause that
+ * may be long enough to declare it dead. A client may return with an empty directory, and a new
+ * node may join. The next restart begins when all stores list all members as alive, and know their
+ * current sessions: a store without a connection to a node may miss a short absence, and to it the
+ * node is then still away. No request spans two absences, because the next one also waits for the
+ * older requests.
+ *
+ * 1. A store takes requests from the instant at which kv_open() returns. The judge excuses nothing
+ *    for them: no error, no fallback replica, no sibling, no stale read.
+ * 2. The other stores make requests all the time, with the same rules. Their writes alone may count
+ *    fallback replicas, from the close or the join of a node until all stores list it as alive.
+ * 3. If a keyspace has no quorum without the node, the other stores make no requests in that time.
+ * 4. The first answer comes within the time to set up the connections and a few round trips. A
+ *    retired seed adds nothing to that, except at a new store that listens, which asks its seeds
+ *    in turn, and at an only member. No other member can vouch for that one, so it waits until the
+ *    transport reports the seed's failure, or for a second if the transport reports nothing.
+ * 5. In one seed of C1_RESTARTS_DOWN_EVERY, another member is down all the time, which is a fault.
+ *    Then all writes may count fallback replicas. If that member is silent, a start may take a
+ *    second longer.
+ * 6. A node joins only if each keyspace has several replicas. Rebalancing the only replica of a key
+ *    can make writes uncertain, or siblings, whether or not a store has just started.
+ *
+ * restarts.c has the run, restarts_cluster.c the plan and the stores, restarts_load.c the requests.
+ */
+#ifndef KVT_SIM_C1_RESTARTS_H
+#define KVT_SIM_C1_RESTARTS_H
+
+#include "sim/cluster/swarm/calm.h"
+
+#define C1_RESTARTS_DOWN_EVERY   6u
+#define C1_RESTARTS_CLIENTS_MAX  3u
+#define C1_RESTARTS_MACHINES_MAX (C1_CALM_NODES_MAX + C1_RESTARTS_CLIENTS_MAX)
+#define C1_RESTARTS_WORKERS      12u /* of each machine */
+#define C1_RESTARTS_SPACES_MAX   3u
+#define C1_RESTARTS_NONE         C1_RESTARTS_MACHINES_MAX /* instead of a machine */
+
+enum c1_retired { C1_RETIRED_NONE, C1_RETIRED_REFUSES, C1_RETIRED_SILENT };
+
+typedef struct c1_restarts {
+    c1_calm calm;     /* its nodes include the one that joins late */
+    unsigned members; /* the first machines; fewer than calm.nodes until the last one has joined */
+    unsigned down;    /* the member of rule 5, or C1_RESTARTS_NONE */
+    bool down_silent; /* no store learns that a connection to it has failed */
+    enum c1_retired retired;
+    unsigned seed_count; /* the first members are seeds */
+    bool listens[C1_RESTARTS_MACHINES_MAX];
+    uint8_t durability;
+    kv_policy policies[C1_RESTARTS_SPACES_MAX];
+    uint64_t round_trip_ns, setup_ns; /* the longest of any link */
+    uint32_t asking;                  /* a bit for each machine whose workers make requests */
+    unsigned starts;
+} c1_restarts;
+
+/** Runs a share of SEEDS, from SEED on. The test fails if any seed fails. */
+void c1_restarts_swarm(void);
+
+/* --- restarts_cluster.c ----------------------------------------------------------------------- */
+
+/** Draws the plan, and creates the simulation. c1_calm_deinit() ends it. */
+void c1_restarts_init(c1_restarts *r, uint64_t seed);
+/** Open the store of a machine, and its other keyspaces. They return false after a violation. */
+bool c1_restarts_open(c1_restarts *r, unsigned machine);
+bool c1_restarts_open_spaces(c1_restarts *r, unsigned machine);
+/** Makes a machine silent, as if it were switched off. */
+void c1_restarts_silence(c1_restarts *r, unsigned machine);
+/** Returns true if all open stores list the running members as alive, and know their sessions. */
+bool c1_restarts_all_alive(const c1_restarts *r);
+/** Returns true if each keyspace has a quorum without one more node. */
+bool c1_restarts_can_spare_node(const c1_restarts *r);
+
+/* --- restarts_load.c -------------------------------------------------------------------------- */
+
+/** Lets `count` idle workers of a machine make a request each, as far as they find a key. */
+void c1_restarts_ask(c1_restarts *r, unsigned machine, unsigned count);
+/** Lets a worker of one of the asking machines make a request, and runs for about gap_ns. */
+void c1_restarts_step(c1_restarts *r, uint64_t gap_ns);
+/** Stops the workers of these machines, and waits for their requests. The others continue. */
+void c1_restarts_drain(c1_restarts *r, uint32_t machines);
+/** Returns true if a request before the one with this number is in progress. */
+bool c1_restarts_has_older_requests(const c1_restarts *r, uint32_t number);
+
+/** Returns the time between two requests that keeps several of them in progress. */
+static inline uint64_t c1_restarts_gap_ns(const c1_restarts *r)
+{
+    return r->round_trip_ns / 4;
+}
+
+#endif
