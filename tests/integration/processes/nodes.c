@@ -161,7 +161,7 @@ void metal_turn(metal *m, unsigned wait_ms)
             fds[count++] = (struct pollfd){m->nodes[i].fd, POLLIN, 0};
         }
     all = count + (m->proxy ? proxy_wants(m->proxy, fds + count) : 0);
-    if (poll(fds, all, (int)wait_ms) < 0)
+    if (poll(fds, all, (int)(m->proxy ? proxy_wait_ms(m->proxy, wait_ms) : wait_ms)) < 0)
         cr_assert(errno == EINTR);
     for (unsigned i = 0; i < count; i++) {
         bool ended = false;

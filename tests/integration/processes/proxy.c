@@ -20,8 +20,11 @@ enum link { LINK_WELL, LINK_STALLED, LINK_CUT };
 /** One direction of a connection. */
 typedef struct way {
     size_t at, len; /* the bytes that wait to be written */
-    bool ended;     /* the sender has closed its side */
-    bool notified;  /* the receiver has been told */
+    size_t ripe;    /* the end of those whose delay is over */
+    size_t next;    /* the end of those whose delay is over at due_ms */
+    uint64_t due_ms;
+    bool ended;    /* the sender has closed its side */
+    bool notified; /* the receiver has been told */
     uint8_t bytes[BUFFER_SIZE];
 } way;
 
@@ -39,6 +42,7 @@ struct metal_proxy {
     int listening[METAL_NODES_MAX];
     char addresses[METAL_NODES_MAX][METAL_ADDRESS_MAX];
     enum link links[METAL_NODES_MAX][METAL_NODES_MAX];
+    unsigned delays_ms[METAL_NODES_MAX][METAL_NODES_MAX];
     duct *ducts;
     unsigned count;
     uint64_t bytes, resets;
@@ -168,21 +172,40 @@ static bool fill(way *w, int fd)
     return true;
 }
 
+/** Releases the bytes whose delay is over, and begins the delay of the later ones. */
+static void ripen(way *w, unsigned delay_ms)
+{
+    uint64_t now_ms = metal_now_ms();
+
+    if (now_ms >= w->due_ms)
+        w->ripe = w->next;
+    if (w->ripe == w->next && w->next < w->len) {
+        w->next = w->len;
+        w->due_ms = now_ms + delay_ms;
+    }
+    if (delay_ms == 0)
+        w->ripe = w->next;
+}
+
 static bool pour(metal_proxy *p, way *w, int fd)
 {
     ssize_t n;
 
     if (fd < 0)
         return true;
-    if (w->at < w->len) {
-        n = send(fd, w->bytes + w->at, w->len - w->at, MSG_DONTWAIT | MSG_NOSIGNAL);
+    if (w->at < w->ripe) {
+        n = send(fd, w->bytes + w->at, w->ripe - w->at, MSG_DONTWAIT | MSG_NOSIGNAL);
         if (n < 0)
             return errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR;
         w->at += (size_t)n;
         p->bytes += (uint64_t)n;
     }
-    if (w->at == w->len)
-        w->at = w->len = 0;
+    if (w->at == w->ripe && w->at > 0) {
+        memmove(w->bytes, w->bytes + w->at, w->len - w->at);
+        w->len -= w->at;
+        w->next -= w->at;
+        w->at = w->ripe = 0;
+    }
     if (w->ended && !w->notified && w->at == w->len) {
         (void)shutdown(fd, SHUT_WR);
         w->notified = true;
@@ -210,7 +233,11 @@ static bool carry(metal_proxy *p, duct *d)
         return true;
     if (d->out < 0 && !reach(p, d))
         return false;
-    return fill(&d->back, d->out) && pour(p, &d->there, d->out) && pour(p, &d->back, d->in);
+    if (!fill(&d->back, d->out))
+        return false;
+    ripen(&d->there, p->delays_ms[d->from][d->to]);
+    ripen(&d->back, p->delays_ms[d->to][d->from]);
+    return pour(p, &d->there, d->out) && pour(p, &d->back, d->in);
 }
 
 /* --- forwarding ------------------------------------------------------------------------------- */
@@ -218,7 +245,7 @@ static bool carry(metal_proxy *p, duct *d)
 static short wanted(const way *in, const way *out)
 {
     return (short)((!in->ended && in->len < BUFFER_SIZE ? POLLIN : 0) |
-                   (out->at < out->len ? POLLOUT : 0));
+                   (out->at < out->ripe ? POLLOUT : 0));
 }
 
 unsigned proxy_wants(metal_proxy *p, struct pollfd fds[PROXY_FDS_MAX])
@@ -239,6 +266,15 @@ unsigned proxy_wants(metal_proxy *p, struct pollfd fds[PROXY_FDS_MAX])
             fds[n++] = (struct pollfd){d->out, out, 0};
     }
     return n;
+}
+
+unsigned proxy_wait_ms(const metal_proxy *p, unsigned wait_ms)
+{
+    for (const duct *d = p->ducts; d && wait_ms > 1; d = d->next)
+        if (link_of(p, d) == LINK_WELL &&
+            (d->there.ripe < d->there.next || d->back.ripe < d->back.next))
+            wait_ms = 1;
+    return wait_ms;
 }
 
 void proxy_turn(metal_proxy *p, const struct pollfd *fds, unsigned count)
@@ -283,6 +319,11 @@ void proxy_heal_all(metal_proxy *p)
     for (unsigned i = 0; i < p->nodes; i++)
         for (unsigned k = 0; k < p->nodes; k++)
             proxy_heal(p, i, k);
+}
+
+void proxy_delay(metal_proxy *p, unsigned from, unsigned to, unsigned ms)
+{
+    p->delays_ms[from][to] = ms;
 }
 
 uint64_t proxy_bytes(const metal_proxy *p)

@@ -8,6 +8,7 @@
  *     proxy_cut     resets all connections of the link, also new ones, and drops the bytes in
  *                   flight
  *     proxy_reset   does the same once
+ *     proxy_delay   gives a link a latency, which is no fault
  *
  * metal_turn() runs it, on its own thread.
  */
@@ -31,10 +32,14 @@ void proxy_cut(metal_proxy *p, unsigned from, unsigned to);
 void proxy_reset(metal_proxy *p, unsigned from, unsigned to);
 void proxy_heal(metal_proxy *p, unsigned from, unsigned to);
 void proxy_heal_all(metal_proxy *p);
+/** Holds the bytes that one node sends to another for between ms and twice that time. */
+void proxy_delay(metal_proxy *p, unsigned from, unsigned to, unsigned ms);
 
 /** Fills in the descriptors to poll and returns their number. After poll(), pass the same array to
  *  proxy_turn(). */
 unsigned proxy_wants(metal_proxy *p, struct pollfd fds[PROXY_FDS_MAX]);
+/** Returns the timeout for that poll(): at most wait_ms, and less if delayed bytes are due. */
+unsigned proxy_wait_ms(const metal_proxy *p, unsigned wait_ms);
 void proxy_turn(metal_proxy *p, const struct pollfd *fds, unsigned count);
 
 /** Return the number of forwarded bytes, and of connections that the proxy has reset. */
