@@ -88,10 +88,7 @@ static void end(kvi_strong *s)
 static void give_up(kvi_strong *s)
 {
     const kvi_cluster *cluster = s->job.cluster;
-    /* The node then neither votes nor adopts a new ring document, and voters refuse an old one. */
-    const char *disk = kvi_cluster_is_stalled(cluster)
-                           ? "; the disk of this node does not answer: use another node"
-                           : "";
+    const char *disk = kvi_cluster_disk_advice(cluster);
 
     if (s->first && kvi_strong_leads(s) && kvi_strong_bundle_pass_lead(s))
         return;

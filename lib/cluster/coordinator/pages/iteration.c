@@ -255,7 +255,8 @@ static void give_up(kvi_iteration *it)
     else if (!it->begun)
         finish(it, kvi_preflist_not_serving_error(it->job.cluster));
     else
-        finish(it, kvi_error_set(KV_EUNAVAILABLE, KVI_ITERATION_TOO_LATE));
+        finish(it, kvi_error_set(KV_EUNAVAILABLE, KVI_ITERATION_TOO_LATE,
+                                 kvi_cluster_disk_advice(it->job.cluster)));
 }
 
 static void end(kvi_iteration *it)

@@ -389,7 +389,8 @@ static void give_up(kvi_scanner *s)
     else if (!s->begun)
         finish(s, kvi_preflist_not_serving_error(s->job.cluster));
     else
-        finish(s, kvi_error_set(KV_EUNAVAILABLE, "too few replicas have answered in time"));
+        finish(s, kvi_error_set(KV_EUNAVAILABLE, "too few replicas have answered in time%s",
+                                kvi_cluster_disk_advice(s->job.cluster)));
 }
 
 static void step(kvi_scanner *s)

@@ -196,26 +196,64 @@ Test(c6, one_sick_node_stays_one)
         run_seed(seed);
 }
 
-/* The node cannot store the new ring document, and the other replicas refuse its old one. */
-Test(c6, strong_requests_name_the_disk_that_keeps_their_node_on_an_old_ring)
+static void expect_disk_is_named(ward *w, const char *call, int err)
 {
-    kv *other = NULL;
-    ward w;
+    WARD_ASSERT(w, err == KV_OK || err == KV_ENOTFOUND || strstr(kv_error_detail(), "disk"),
+                "%s is %s: %s", call, kv_strerror(err), kv_error_detail());
+}
 
-    ward_init(&w, kvt_env_u64("SEED", 1));
-    w.policy.mode = KV_STRONG;
-    ward_begin(&w);
-    OK(kv_put(w.db[1], "0", 1, "", 0, NULL, NULL)); /* so the next put is proposed at once */
-    kv_sim_disk_pause(w.sim, 1, 1);
-    OK(kv_space(w.db[0], "other", NULL, &other));
-    OK(kv_close(other));
-    kv_sim_run(w.sim, SECOND / 2);
-    for (unsigned i = 0; i < 3; i++) {
-        ward_submit(&w, 1, i < 2 ? KV_REQUEST_PUT : KV_REQUEST_GET, i, 20);
-        ward_await(&w);
-        WARD_ASSERT(&w, w.failed == i + 1 && strstr(w.error, "disk"), "request %u: %s", i, w.error);
+static void use_old_ring(ward *w, kv *db)
+{
+    kv_iter *iter = NULL;
+    kv *space = NULL;
+    int err;
+
+    expect_disk_is_named(w, "a put", kv_put(db, "0", 1, "", 0, NULL, NULL));
+    expect_disk_is_named(w, "the next put", kv_put(db, "1", 1, "", 0, NULL, NULL));
+    expect_disk_is_named(w, "a get", kv_get(db, "first", 5, NULL, NULL));
+    expect_disk_is_named(w, "a delete", kv_delete(db, "0", 1, NULL, NULL));
+    err = kv_iter_open(db, NULL, &iter);
+    expect_disk_is_named(w, "a scan", err ? err : kv_iter_next(iter, NULL));
+    kv_iter_close(iter);
+    expect_disk_is_named(w, "opening the keyspace", kv_space(db, "other", NULL, &space));
+    expect_disk_is_named(w, "creating a keyspace", kv_space(db, "third", NULL, &space));
+    expect_disk_is_named(w, "dropping a keyspace", kv_space_drop(db, "doomed"));
+    cr_assert_null(space);
+}
+
+static void create_space(ward *w, const char *name)
+{
+    kv *space = NULL;
+
+    OK(kv_space(w->db[0], name, NULL, &space));
+    OK(kv_close(space));
+    kv_sim_run(w->sim, SECOND / 2);
+}
+
+/* The node cannot store the new ring document, and the other nodes may refuse its old one. */
+Test(c6, calls_name_the_disk_that_keeps_their_node_on_an_old_ring)
+{
+    for (unsigned i = 0; i < 4; i++) {
+        bool hangs = i % 2;
+        ward w;
+
+        ward_init(&w, kvt_env_u64("SEED", 1));
+        w.policy.mode = i / 2 ? KV_STRONG : KV_AP;
+        ward_begin(&w);
+        ward_note(&w, hangs ? "disk hangs" : "disk fails", 1, 0);
+        create_space(&w, "doomed");
+        OK(kv_put(w.db[1], "0", 1, "", 0, NULL, NULL)); /* so the next put is proposed at once */
+        kv_sim_disk_pause(w.sim, 1, hangs);
+        kv_sim_disk_errors(w.sim, 1, hangs ? 0 : 1000000);
+        create_space(&w, "other");
+        use_old_ring(&w, w.db[1]);
+        kv_sim_disk_pause(w.sim, 1, 0);
+        kv_sim_disk_errors(w.sim, 1, 0);
+        if (!hangs) {
+            OK(kv_sim_crash(w.sim, 1, KV_SIM_PROCESS_END));
+            ward_open(&w, 1);
+        }
+        OK(kv_put(w.db[1], "2", 1, "", 0, NULL, NULL));
+        ward_end(&w);
     }
-    kv_sim_disk_pause(w.sim, 1, 0);
-    OK(kv_put(w.db[1], "0", 1, "", 0, NULL, NULL));
-    ward_end(&w);
 }
