@@ -28,6 +28,8 @@
  * 6. No range waits for the answer about another one: an exchange has many requests in flight, and
  *    repeats only those that were lost. They are background work (port/background.h).
  * 7. Memory is bounded: pending ranges by KVI_EXCHANGE_RANGES_MAX, pages and objects by bytes_max.
+ * 8. Hints go first. A round skips, or aborts, the exchanges of a node that is receiving a backlog
+ *    of hints (peers/features.h, 5). After about an hour of that, one round skips none.
  *
  * rounds.c starts exchanges, and runs them from its timer. exchange.c compares ranges, and alone
  * decides what comes next. The files below it do one kind of step each: exchange_keys.c compares
@@ -172,6 +174,8 @@ typedef struct kvi_exchanges {
     uint64_t round_ns;        /* when the next round begins or continues */
     uint64_t rounds;          /* that are over */
     uint64_t round_last_node; /* the last node of the current round so far */
+    uint64_t complete_rounds; /* `rounds` after the last one that has skipped no node (8) */
+    bool skips;               /* the current round has skipped one */
     unsigned postponed;       /* periods for which the current round has waited */
     kvi_list repairs;         /* kvi_repair, in order of arrival */
 } kvi_exchanges;

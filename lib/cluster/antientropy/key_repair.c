@@ -132,7 +132,7 @@ static int send_apply(kvi_exchange_request *q)
                               kvi_buf_slice(&m->update.items[0].bytes)};
 
     return kvi_apply_send(m->sync->replica, m->sync->peer, q->id, m->token, m->update.generation,
-                          &object);
+                          &object, KVI_WIRE_APPLY_HANDOFF);
 }
 
 static void apply_answered(kvi_exchange_request *q, const kvi_wire_message *answer)

@@ -7,7 +7,8 @@
 #include "cluster/port/background.h"
 #include "system/base/check.h"
 
-#define POSTPONED_MAX  5u /* periods, for one round */
+#define POSTPONED_MAX  5u   /* periods, for one round */
+#define SKIPPING_MAX   360u /* rounds in a row that skip a node for its hints */
 /* The memory of all exchanges, and the pages in flight: one for each STEP_BYTES of it. */
 #define BUDGET_DIVISOR 8u
 #define BYTES_MAX      (UINT64_C(32) << 20)
@@ -162,18 +163,35 @@ kvi_exchange *kvi_exchanges_begin(kvi_exchanges *all, uint64_t peer,
     return s;
 }
 
+/* Returns true if a regular exchange would send what hints are delivering (exchange.h, 8). */
+static bool yields_to_hints(kvi_exchanges *all, uint64_t peer)
+{
+    const kvi_cluster *c = cluster_of(all);
+    bool yields = all->rounds - all->complete_rounds < SKIPPING_MAX &&
+                  (kvi_cluster_has(c, c->self, KVI_FEATURE_CATCHING_UP) ||
+                   kvi_cluster_has(c, peer, KVI_FEATURE_CATCHING_UP));
+
+    all->skips = all->skips || yields;
+    return yields;
+}
+
 /* Returns the next node of this round with which this node starts an exchange; 0: the round is
  * over. */
 static uint64_t next_of_round(kvi_exchanges *all)
 {
-    uint64_t after = kvi_max_u64(cluster_of(all)->self, all->round_last_node);
+    uint64_t node = kvi_max_u64(cluster_of(all)->self, all->round_last_node);
 
-    all->round_last_node = kvi_partners_next(all->trees, after, all->rounds);
-    if (all->round_last_node == 0) {
+    do
+        node = kvi_partners_next(all->trees, node, all->rounds);
+    while (node != 0 && yields_to_hints(all, node));
+    if (node == 0) {
         all->rounds++;
+        all->complete_rounds = all->skips ? all->complete_rounds : all->rounds;
+        all->skips = false;
         all->postponed = 0;
     }
-    return all->round_last_node;
+    all->round_last_node = node;
+    return node;
 }
 
 /* Returns true if the rest of the round waits for another period. While requests wait behind long
@@ -251,6 +269,8 @@ static void tick(void *module)
         next = l->next;
         if (kvi_exchange_is_live(s) && !c->reachable(c->user, s->peer))
             kvi_exchange_abort(s, kvi_exchange_there(KV_EUNAVAILABLE));
+        if (s->purpose == KVI_EXCHANGE_REGULAR && !s->aborted.err && yields_to_hints(all, s->peer))
+            kvi_exchange_abort(s, kvi_exchange_here(KV_EBUSY));
         if (kvi_exchange_advance(s))
             end_exchange(s);
     }

@@ -144,7 +144,11 @@ static int send_object(replay *p)
 {
     kvi_replica *r = p->all->replica;
     kvi_wire_object object = {p->space, kvi_buf_slice(&p->key), kvi_buf_slice(&p->sent)};
-    int err = kvi_apply_send(r, p->owner->node, p->id, p->token, p->generation, &object);
+    const kvi_hint_owner *o = p->owner;
+    /* The owner postpones anti-entropy for a backlog, so hints that keep failing are none. */
+    bool more = o->count > o->active && o->retry.tries <= 1;
+    int err = kvi_apply_send(r, o->node, p->id, p->token, p->generation, &object,
+                             more ? KVI_WIRE_APPLY_BACKLOG : KVI_WIRE_APPLY_HANDOFF);
 
     if (err)
         return err;

@@ -163,6 +163,13 @@ static void leave(c10_run *r, const c10_fault *f)
 
 static void come_back(c10_run *r, const c10_fault *f)
 {
+    for (unsigned i = 0; f->kind == C10_HINTS && i < r->plan.nodes; i++) {
+        kv_statistics s = KV_STATISTICS_INIT;
+
+        if (i != f->machine && kv_stats(r->db[i][C10_AVAILABLE], &s) == KV_OK)
+            r->hinted += s.hint_bytes;
+    }
+    r->returned_ns = c10_now(r);
     set_absent(r, f->machine, false);
     restart(r, f->machine);
 }

@@ -135,6 +135,20 @@ void c10_judge_during(c10_run *r)
         judge_failures(r, C10_RULE_HANG, &t, HANG_FAILURES);
 }
 
+/* The node's part of the workload is less than all stores have sent for it before the faults. */
+void c10_judge_hinted(c10_run *r)
+{
+    uint64_t workload = r->before.sent * (c10_now(r) - r->returned_ns) / C10_MEASURE_NS;
+    kv_statistics s = KV_STATISTICS_INIT;
+
+    (void)c10_succeeds(r, kv_stats(r->db[r->plan.faults[0].machine][C10_AVAILABLE], &s),
+                       "kv_stats()");
+    (void)c10_judge(r, C10_RULE_ONCE, s.bytes_received <= r->hinted + r->hinted / 4 + workload,
+                    "%llu bytes are received for hints of %llu bytes",
+                    (unsigned long long)s.bytes_received, (unsigned long long)r->hinted);
+    r->hinted = 0;
+}
+
 /* --- after the faults ------------------------------------------------------------------------- */
 
 static bool is_as_before(uint64_t before, uint64_t after, uint64_t constant)

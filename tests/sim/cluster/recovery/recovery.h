@@ -24,7 +24,8 @@
 
 #define C10_MS         KVI_MS_NS
 #define C10_S          KVI_SECOND_NS
-#define C10_MACHINES   9u /* the nodes, then the clients */
+#define C10_MEASURE_NS (10 * C10_S) /* the period of the comparisons of replicas */
+#define C10_MACHINES   9u           /* the nodes, then the clients */
 #define C10_FAULTS_MAX 3u
 #define C10_WATCHERS   2u
 #define C10_FEED_MAX   200u /* watched keys */
@@ -38,6 +39,7 @@ enum c10_rule {
     C10_RULE_SICK,     /* beside one sick node, requests succeed and gets are fast */
     C10_RULE_HANG,     /* puts succeed at a node whose own disk hangs */
     C10_RULE_CATCH_UP, /* small requests succeed while a node catches up over a narrow link */
+    C10_RULE_ONCE,     /* that node receives the data of its hints about once */
     C10_RULE_BACKLOG,  /* hints, repairs and moves end */
     /* After the minute: */
     C10_RULE_ERRORS,  /* no request, scan or watch fails */
@@ -160,6 +162,8 @@ typedef struct c10_run {
     kv_sim_network network;
     kvt_rng rng;   /* of the faults */
     uint64_t lost; /* the id of a node whose disk was erased; 0: none */
+    /* The size of the hints for a node that has returned, until they are delivered; and when. */
+    uint64_t hinted, returned_ns;
 
     /* The workload. */
     kvt_rng script;
@@ -275,6 +279,8 @@ void c10_judge_errors(c10_run *r, enum c10_rule rule, const c10_measurement *m);
 void c10_measurement_print(const c10_measurement *m, const char *name);
 /** Judges the requests beside a sick node, or while a node catches up. */
 void c10_judge_during(c10_run *r);
+/** Judges the bytes that a node has received, once its hints are delivered. */
+void c10_judge_hinted(c10_run *r);
 /** Compares the measurements before and after the faults. */
 void c10_judge_costs(c10_run *r);
 void c10_judge_health(c10_run *r, enum c10_rule rule);

@@ -22,7 +22,7 @@ static const char *const RULES[C10_RULES] = {
     [C10_RULE_CALLS] = "calls",       [C10_RULE_SICK] = "sick",       [C10_RULE_HANG] = "hang",
     [C10_RULE_CATCH_UP] = "catch-up", [C10_RULE_BACKLOG] = "backlog", [C10_RULE_ERRORS] = "errors",
     [C10_RULE_TIME] = "time",         [C10_RULE_EVENTS] = "events",   [C10_RULE_SENT] = "sent",
-    [C10_RULE_WRITTEN] = "written",   [C10_RULE_HEALTH] = "health",
+    [C10_RULE_WRITTEN] = "written",   [C10_RULE_HEALTH] = "health",   [C10_RULE_ONCE] = "once",
 };
 
 /* --- one seed --------------------------------------------------------------------------------- */
@@ -54,6 +54,8 @@ static const char *find_backlog(c10_run *r, uint64_t *repaired, uint64_t repairs
         hints += s.hints;
         *repaired += s.sync_received + s.sync_sent;
     }
+    if (hints == 0 && r->hinted > 0)
+        c10_judge_hinted(r);
     if (*repaired != earlier && c10_now(r) < repairs_end_ns)
         return "repairs";
     return is_moving(r) ? "moves" : hints > 0 ? "hints" : NULL;
@@ -183,8 +185,10 @@ static void run_seeds(uint64_t half)
         fprintf(stderr, " %s %llu", RULES[rule], (unsigned long long)judged[rule]);
     fprintf(stderr, "\n");
     cr_assert_eq(failed, 0, "%llu seeds failed", (unsigned long long)failed);
+    /* Only a third of the nodes that catch up have hints. */
     for (unsigned rule = 0; rule < C10_RULES && seeds >= C10_ACTS / 2; rule++)
-        cr_assert(judged[rule] > 0, "no seed has judged the rule \"%s\"", RULES[rule]);
+        cr_assert(judged[rule] > 0 || rule == C10_RULE_ONCE, "no seed has judged the rule \"%s\"",
+                  RULES[rule]);
 }
 
 Test(c10, even)

@@ -13,7 +13,6 @@
 
 #define KEYS          (C10_MACHINES + 1) /* of each kind of request */
 #define PREFIX        "{work}/"
-#define MEASURE_NS    (10 * C10_S) /* the period of the comparisons of replicas */
 #define FINISH_NS     (2 * KV_TIMEOUT_DEFAULT_MS * C10_MS)
 #define STEP_NS       (20 * C10_MS)
 #define BEAT_NS       (250 * C10_MS) /* mean time between two requests */
@@ -286,7 +285,7 @@ void c10_measure(c10_run *r, c10_measurement *m)
     rewind_script(r);
     read_counters(r, m);
     r->current = m;
-    c10_work(r, MEASURE_NS);
+    c10_work(r, C10_MEASURE_NS);
     read_counters(r, m);
     c10_finish(r);
     c10_watches_finish(r);

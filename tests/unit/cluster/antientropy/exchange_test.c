@@ -531,6 +531,26 @@ SYNC_TEST(rounds_wait_for_long_queues_but_go_on)
     free(items);
 }
 
+static bool is_catching_up(void *user, uint64_t node, uint64_t features)
+{
+    (void)user;
+    return node == 2 && features == KVI_FEATURE_CATCHING_UP;
+}
+
+SYNC_TEST(rounds_wait_for_endless_hints_but_go_on)
+{
+    item *items = make_items(1);
+
+    store(1, &items[0], 1);
+    side[0].fx.cluster.has = is_catching_up;
+    start();
+    pass(50 * KVI_MINUTE_NS);
+    cr_assert_not(same_sum());
+    pass(15 * KVI_MINUTE_NS);
+    cr_assert(same_sum());
+    free(items);
+}
+
 SYNC_TEST(a_congested_node_shortens_the_page_that_it_is_asked_for)
 {
     kvi_cluster *c = &side[0].fx.cluster;

@@ -120,7 +120,7 @@ static void owner_takes(world *w, uint64_t owner, const kvi_wire_apply *m)
     kvi_wire_items_iter it;
     kvi_wire_object item;
 
-    cr_assert(m->flags == KVI_WIRE_APPLY_HANDOFF && m->items.count == 1);
+    cr_assert((m->flags & KVI_WIRE_APPLY_HANDOFF) && m->items.count == 1);
     kvi_wire_items_begin(&it, m->items);
     while (kvi_wire_objects_next(&it, &item))
         learn(w, &w->owned[owner - FIRST_OWNER][key_of(w, item.key)], item.object);

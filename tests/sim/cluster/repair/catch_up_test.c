@@ -1,0 +1,134 @@
+/*
+ * C4, a node that returns after it has missed more than a period of anti-entropy can deliver. A
+ * seed draws the nodes, the size of the values, and the moment of the return. Every node has all
+ * keys.
+ *
+ * 1. The node receives what it has missed about once.
+ * 2. If the holder of its hints stops, is cut off or loses its disk meanwhile, the node gets the
+ *    rest by anti-entropy.
+ *
+ * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
+ */
+#include "sim/cluster/space/world.h"
+#include "sim/scale.h"
+#include "support/check.h"
+
+#define SEEDS     KVT_SCALED(10u)
+#define WORTH     2u
+#define RATE      (64u << 10) /* kv_options.transfer_rate */
+#define MISSED_S  40u         /* that the missed data takes at this rate */
+#define MISSED    (MISSED_S * RATE)
+#define STUCK_S   30u /* after which hints count as stuck, as kv_cluster(7) states it */
+#define PERIOD_S  10u
+#define VALUE_MAX 64000u
+
+enum holder_fate { STAYS, STAYS_TOO, CRASHES, IS_CUT_OFF, LOSES_DISK, FATES };
+
+static void start(c9_world *w, unsigned node)
+{
+    static const char *const SEED_NODES[] = {"m0"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.listen = "m";
+    o.start = node == 0 ? KV_CREATE : KV_JOIN;
+    o.policy = &w->policy;
+    o.seeds = SEED_NODES;
+    o.seed_count = node > 0;
+    o.transfer_rate = RATE;
+    OK(kv_sim_open(w->sim, node, &o, &w->db[node]));
+}
+
+static void begin(c9_world *w, uint64_t seed)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+
+    *w = (c9_world){.seed = seed, .policy = KV_POLICY_INIT};
+    kvt_rng_init(&w->rng, seed);
+    w->nodes = 3 + c9_draw(w, 2);
+    w->policy.n = (uint8_t)w->nodes;
+    o.seed = seed;
+    o.machines = w->nodes;
+    o.partitions_log2 = 4;
+    OK(kv_sim_new(&o, &w->sim));
+    for (unsigned i = 0; i < w->nodes; i++)
+        start(w, i);
+    kv_sim_run(w->sim, 5 * C9_S);
+    OK(kv_put(w->db[0], "first", 5, "", 0, NULL, NULL));
+}
+
+/* The last node is away while the first `holders` nodes write. Returns the number of keys. */
+static unsigned miss(c9_world *w, unsigned holders)
+{
+    static uint64_t value[VALUE_MAX / 8];
+    unsigned len = VALUE_MAX >> c9_draw(w, 4), keys = MISSED / len;
+
+    c9_close(w, w->nodes - 1);
+    kv_sim_run(w->sim, 10 * C9_S);
+    for (unsigned key = 0; key < keys; key++) {
+        for (unsigned i = 0; i < len / 8; i++)
+            value[i] = kvt_rng_next(&w->rng);
+        OK(kv_put(w->db[key % holders], &key, sizeof key, value, len, NULL, NULL));
+    }
+    kv_sim_run(w->sim, (10000 + c9_draw(w, 1000 * PERIOD_S)) * KVI_MS_NS);
+    start(w, w->nodes - 1);
+    return keys;
+}
+
+static void cut(c9_world *w, unsigned a, unsigned b)
+{
+    kv_sim_cut(w->sim, a, b, 1);
+    kv_sim_cut(w->sim, b, a, 1);
+}
+
+/* The node is cut off first, so that no other replica answers for it. */
+static void expect_keys(c9_world *w, unsigned node, unsigned keys)
+{
+    kv_op op = KV_OP_INIT;
+
+    op.r = 1;
+    for (unsigned i = 0; i < node; i++)
+        cut(w, i, node);
+    for (unsigned key = 0; key < keys; key++)
+        C9_REQUIRE(w, kv_get(w->db[node], &key, sizeof key, &op, NULL) == KV_OK,
+                   "the node lacks key %u of %u", key, keys);
+}
+
+static void run_seed(uint64_t seed)
+{
+    static c9_world world;
+    enum holder_fate fate = (enum holder_fate)(seed % FATES);
+    c9_world *w = &world;
+    unsigned node, keys;
+    double times;
+
+    begin(w, seed);
+    node = w->nodes - 1;
+    keys = miss(w, fate == STAYS_TOO ? 2 : 1);
+    kv_sim_run(w->sim, (2 + c9_draw(w, MISSED_S / 2)) * C9_S);
+    if (fate == CRASHES) {
+        OK(kv_sim_crash(w->sim, 0, KV_SIM_POWER_LOSS));
+        w->db[0] = NULL;
+    } else if (fate == IS_CUT_OFF) {
+        cut(w, 0, node);
+    } else if (fate == LOSES_DISK) {
+        kv_sim_disk_errors(w->sim, 0, 1000000);
+    }
+    kv_sim_run(w->sim, (STUCK_S + 2 * PERIOD_S + MISSED_S) * C9_S);
+    times = (double)c9_stats(w, node).bytes_received / MISSED;
+    C9_REQUIRE(w, fate > STAYS_TOO || times < 1.2,
+               "the node has received %.2f times what it had missed", times);
+    expect_keys(w, node, keys);
+    if (fate == LOSES_DISK) {
+        OK(kv_sim_crash(w->sim, 0, KV_SIM_PROCESS_END));
+        w->db[0] = NULL;
+    }
+    c9_end(w);
+}
+
+Test(c4, returning_node_receives_what_it_missed_once)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
+
+    for (uint64_t seed = first; seed < first + seeds; seed++)
+        run_seed(seed);
+}
