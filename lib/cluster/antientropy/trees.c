@@ -18,8 +18,6 @@ void kvi_trees_init(kvi_trees *t, const kvi_mem *mem, kvi_effects *effects, kvi_
     t->run_max = KVI_TREES_RUN_MAX;
     t->balance_ns = cluster->now_ns + KVI_SCAN_VERIFY_FIRST_NS;
     t->pass_ns = t->balance_ns + KVI_SCAN_VERIFY_PERIOD_NS;
-    t->verify_at =
-        (kvi_trees_position){(uint16_t)cluster->session_id, (uint32_t)(cluster->session_id >> 32)};
     kvi_pager_init(&t->run.pager, mem);
 }
 

@@ -49,12 +49,14 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
 }
 
 /* Returns true if the summary of a keyspace has to be built. Gives the keyspace slots instead if it
- * has outgrown the summary. */
-static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, bool verifies)
+ * has outgrown the summary, or if the last session has stopped among its slots: `slot` is above 1. */
+static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, uint32_t slot, bool verifies)
 {
+    bool wants_slots = kvi_trees_wants_slots(space) || (slot > 1 && !space->whole.known);
+
     if (verifies)
         return is_due(&space->whole, true);
-    if (!space->summarized || (kvi_trees_wants_slots(space) && kvi_trees_give_slots(t, space)))
+    if (!space->summarized || (wants_slots && kvi_trees_give_slots(t, space)))
         return false;
     return !space->whole.known || space->whole.doubted || space->rescan;
 }
@@ -63,13 +65,13 @@ static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, bool verifies)
  * that a tree that fails repeatedly does not block the others. */
 static bool choose_next(kvi_trees *t, bool verifies)
 {
-    kvi_trees_position from = verifies ? t->verify_at : t->due_at;
+    kvi_trees_position *next = verifies ? &t->verify_at : &t->due_at, from = *next;
 
     for (uint32_t turn = 0; t->count > 0 && turn <= t->count; turn++, from.slot = 0) {
         uint32_t s = (from.space + turn) % t->count;
         kvi_trees_space *space = &t->spaces[s];
 
-        if (is_summary_due(t, space, verifies) && from.slot == 0) {
+        if (is_summary_due(t, space, from.slot, verifies) && from.slot == 0) {
             choose(t, s, 0, verifies);
             return true;
         }
@@ -79,6 +81,7 @@ static bool choose_next(kvi_trees *t, bool verifies)
                 return true;
             }
     }
+    *next = (kvi_trees_position){0, 0};
     return false;
 }
 

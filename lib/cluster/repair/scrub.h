@@ -3,12 +3,21 @@
  * found while other replicas still have the lost data (table_repair.h), also in data that no client
  * reads. The scan budget sets its rate and its period (port/scan_budget.h).
  *
+ * 1. A session may be shorter than a pass. So a record (identity/record.h) has the position of the
+ *    scrubber, and those of the scans that build and verify Merkle trees. The next session
+ *    continues there. Any position is safe, so a record that cannot be read or written is ignored.
+ * 2. The record is written at a close, and in between after pauses that double from a minute up
+ *    to an hour. They are long, because each write also makes the engine sample its tables.
+ * 3. It is written only if it has changed. A scan that is complete has the position zero, so a node
+ *    whose scans take less than a minute writes nothing.
+ *
  * All functions run on the node's owner thread. The reads are jobs of the executor.
  */
 #ifndef KVI_REPAIR_SCRUB_H
 #define KVI_REPAIR_SCRUB_H
 
-#include "cluster/peers/local.h"
+#include "cluster/antientropy/trees.h"
+#include "cluster/identity/identity.h"
 #include "cluster/port/timer.h"
 #include "cluster/storage/job.h"
 #include "cluster/storage/storage.h"
@@ -16,21 +25,30 @@
 
 typedef struct kvi_scrub {
     kvi_storage_job job;
-    kvi_local *local;
-    kvi_cluster *cluster; /* that of local */
+    kvi_identity *identity;
+    kvi_cluster *cluster; /* that of identity */
     kvi_storage *storage;
-    kvi_lsm_scrubber scrubber;
-    uint64_t bytes; /* out, of the job */
-    bool more;      /* out, of the job: some tables are left */
-    bool busy;
+    kvi_trees *trees;          /* NULL until kvi_scrub_open() */
+    kvi_lsm_scrubber scrubber; /* belongs to the job while `busy` */
+    kvi_lsm_scrubber reached;  /* its numbers after the last job */
+    uint64_t bytes;            /* result of the job: the bytes that it has read */
+    bool more;                 /* result of the job: some tables are left */
+    bool busy, saving;
     uint64_t pass_ns; /* the start of the current pass, or else of the next one */
     uint64_t step_ns; /* the start of the job */
+    kvi_retry save;   /* when the record is written next */
+    uint8_t saved[KVI_RECORD_SCANS_LEN];
+    kvi_record_write write;
 } kvi_scrub;
 
-void kvi_scrub_init(kvi_scrub *s, kvi_local *local, kvi_storage *storage);
-/** No job may be in progress. */
+void kvi_scrub_init(kvi_scrub *s, kvi_identity *identity, kvi_storage *storage);
+/** No job or write may be in progress. */
 void kvi_scrub_deinit(kvi_scrub *s);
-/** Starts the next read of a kvi_scrub. */
+/** Reads the positions of the last session, before any scan. Borrows trees. Waits for the disk. */
+void kvi_scrub_open(kvi_scrub *s, kvi_trees *trees, kvi_lsm *lsm);
+/** Begins to write the positions, unless they are unchanged or being written. */
+void kvi_scrub_save(kvi_scrub *s);
+/** Starts the next read or write of a kvi_scrub. */
 extern const kvi_timer kvi_scrub_timer;
 
 #endif

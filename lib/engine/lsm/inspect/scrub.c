@@ -47,7 +47,7 @@ static int check_parts(kvi_lsm *l, const kvi_version_file *f)
     return err;
 }
 
-/** Starts a pass, and opens all small tables. Tables with missing ranges are small, and are
+/** Starts or continues a pass, and opens all small tables. Tables with missing ranges are small, and are
  *  recognized when they are opened. So after a restart they are known before everything is read. */
 static void begin_pass(kvi_lsm *l, kvi_lsm_scrubber *s)
 {
@@ -57,11 +57,13 @@ static void begin_pass(kvi_lsm *l, kvi_lsm_scrubber *s)
         for (uint32_t i = 0; i < v->level[level].count; i++) {
             const kvi_version_file *f = v->level[level].files[i];
 
-            s->last_table = kvi_max_u64(s->last_table, f->number);
+            if (s->table == 0)
+                s->last_table = kvi_max_u64(s->last_table, f->number);
             if (f->size <= SMALL_BYTES)
                 (void)check_parts(l, f); /* an error is noticed when the pass gets there */
         }
     kvi_version_unref(v);
+    s->begun = true;
 }
 
 static void move_to(kvi_lsm_scrubber *s, uint64_t table)
@@ -72,12 +74,13 @@ static void move_to(kvi_lsm_scrubber *s, uint64_t table)
         kvi_sst_table_salvage_close(s->reader);
         kvi_mem_free(mem, s->reader);
     }
-    *s = (kvi_lsm_scrubber){.table = table, .last_table = s->last_table};
+    *s = (kvi_lsm_scrubber){.table = table, .last_table = s->last_table, .begun = true};
 }
 
 void kvi_lsm_scrubber_stop(kvi_lsm_scrubber *s)
 {
     move_to(s, 0);
+    *s = (kvi_lsm_scrubber){0};
 }
 
 static int open_reader(kvi_lsm *l, const kvi_version_file *f, kvi_os_file *file,
@@ -125,7 +128,7 @@ bool kvi_lsm_scrubber_step(kvi_lsm *l, kvi_lsm_scrubber *s, uint64_t bytes, uint
     int err = KV_OK;
 
     *read = 0;
-    if (s->table == 0)
+    if (!s->begun)
         begin_pass(l, s);
     f = next_table(l, s);
     if (!f) {
@@ -141,7 +144,7 @@ bool kvi_lsm_scrubber_step(kvi_lsm *l, kvi_lsm_scrubber *s, uint64_t bytes, uint
     if (err == KV_ECORRUPT)
         kvi_lsm_damage_report(l, f->number);
     /* A table with another error is checked again in the next pass. */
-    if (err || s->block == kvi_sst_table_salvage_blocks(s->reader))
+    if (err || s->block >= kvi_sst_table_salvage_blocks(s->reader))
         move_to(s, f->number + 1);
     kvi_version_file_unref(f);
     return true;

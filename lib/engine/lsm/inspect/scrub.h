@@ -13,10 +13,12 @@
 
 #include "engine/lsm/lsm.h"
 
-/** The position of a pass. Zeroed: at its start. */
+/** The position of a pass. Zeroed: at its start. Its three numbers may also be those of a scrubber
+ *  of an earlier session; any values are safe. */
 typedef struct kvi_lsm_scrubber {
     uint64_t table, last_table; /* file numbers */
     uint32_t block;
+    bool begun;                           /* this session has taken a step of the pass */
     struct kvi_sst_table_salvage *reader; /* of `table`, or NULL; owned */
 } kvi_lsm_scrubber;
 
