@@ -95,7 +95,7 @@ struct kvi_api_store {
     bool has_network;       /* placed: it listens, or is a client */
     bool stepped;           /* the host runs it, with kv_step() */
     bool callbacks_in_step; /* kv_step() runs the callbacks */
-    bool offloads;          /* stepped, on disk, with workers: kv_step() leaves the disk to them */
+    bool offloads;          /* kv_step(), or the runner's thread, leaves the disk to workers */
     /** kv_step(), and calls that wait for the node, also run jobs of the executor. */
     bool helps;
     /** The executor was made by kv_open() and has no threads: calls of the host run its jobs. */

@@ -116,12 +116,8 @@ void kvi_api_run_callbacks(kvi_api_store *s, uint64_t end_ns);
 /** Records the latency of a call on one key, and runs its callback. */
 void kvi_api_call_back(kvi_api_submitted *call, int err, const kv_result *result);
 
-/* runner.c: runs the submitted requests of an ordered store.
- *
- * In each iteration the runner takes all waiting requests, runs them one after the other,
- * and then syncs once for all durable writes among them. It has a thread
- * of its own, which kv_open() starts. If the host steps the store, step_runner.c
- * does this work instead. */
+/* runner.c: the runner of an ordered store. kv_step() steps it if the store is stepped. Otherwise
+ * a thread does, which kv_open() starts. */
 
 void kvi_api_runner_init(kvi_api_store *s);
 /** The runner is closed, or was never started. */
@@ -131,7 +127,7 @@ int kvi_api_runner_start(kvi_api_store *s) KVI_NODISCARD;
 /** For kv_close(): stops the thread and ends all waiting requests with KV_ECANCELED. */
 void kvi_api_runner_close(kvi_api_store *s);
 
-/* step_worker.c: the requests and watches of a stepped, ordered store. */
+/* step_worker.c: the requests and watches of an ordered store. */
 
 /** Runs them until end_ns, a monotonic time, or has a worker run them. */
 void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns);
@@ -147,12 +143,11 @@ static inline int64_t kvi_api_earlier(int64_t a, int64_t b)
     return (uint64_t)a < (uint64_t)b ? a : b;
 }
 
-/* step_runner.c: the runner of a stepped store. In a step, it never waits for a job. */
+/* step_runner.c: runs requests in order. In a step, it never waits for a job. */
 
-void kvi_api_step_runner_init(kvi_api_store *s);
 /** Runs requests in order, until none can run or end_ns, a monotonic time, has passed. Runs at
  *  least one if possible. Has the executor sync the written requests that must be durable.
- *  memory_only: stops at a request that may need the disk, and returns true then. */
+ *  memory_only: stops at a request that needs a worker, and returns true then. */
 bool kvi_api_step_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
 /** For a blocking call: runs the requests up to a ticket. If a write is stalled or throttled, waits
  *  for it if `waits` is set, and otherwise returns. */
@@ -166,9 +161,9 @@ static inline bool kvi_api_step_runner_is_ahead(const kvi_api_store *s)
 /** Ends the requests whose sync is complete, and starts the next sync if others need one. */
 void kvi_api_step_runner_end_synced(kvi_api_store *s);
 /** Returns the nanoseconds until kvi_api_step_runner_run() or kvi_api_step_runner_end_synced() has
- *  work; 0: it has some now; -1: not before the engine wakes the host. */
+ *  work; 0: it has some now; -1: not before kvi_api_runner_wake(). */
 int64_t kvi_api_step_runner_deadline(kvi_api_store *s);
-/** For kv_close(): waits for the worker and for the last sync, and ends their requests. */
+/** For kv_close(): waits for the worker and for the last sync, and ends all requests. */
 void kvi_api_step_runner_close(kvi_api_store *s);
 
 #endif

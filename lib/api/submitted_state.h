@@ -43,24 +43,24 @@ typedef struct kvi_api_submitted_state {
     kvi_os_notifier wake;
 } kvi_api_submitted_state;
 
-/** A wait that a later call of kv_step() completes, because kv_step() never sleeps (wait.h). */
+/** A wait that a later step of the runner completes, because a step never sleeps (wait.h). */
 typedef struct kvi_api_deferred_wait {
     struct kvi_api_store *store;
     kvi_lsm_waiter waiter;
-    /* Under calls.lock: */
-    bool pending;        /* the engine has the waiter */
+    atomic_bool pending; /* the engine or a job has it; they clear this under calls.lock */
+    /* Under calls.lock, while the wait is pending: */
     int result;          /* of the last completed wait */
     kvi_os_event *ended; /* set at the end of the wait; NULL: no thread sleeps on it */
 } kvi_api_deferred_wait;
 
-/** A write that later calls of kv_step() try again, until there is space for it. */
+/** A write that later steps try again, until there is space for it. */
 typedef struct kvi_api_deferred_write {
     kvi_lsm_write write; /* keeps its progress between tries */
     kvi_api_deferred_wait space;
     uint64_t stalled_ns; /* monotonic time of the first failed try; 0: none failed */
 } kvi_api_deferred_write;
 
-/** The requests of an ordered store that the host steps (step_runner.c). Used by one thread at a
+/** The progress of the requests of an ordered store (step_runner.c). Used by one thread at a
  *  time (step_worker.c), except for the fields under calls.lock. */
 typedef struct kvi_api_step_runner {
     kvi_api_deferred_write attempt;
@@ -85,16 +85,16 @@ enum kvi_api_access {
 
 /** Runs the requests of an ordered store (runner.c). */
 typedef struct kvi_api_runner {
-    kvi_list waiting; /* under calls.lock */
-    bool started;     /* under calls.lock: the thread is running */
+    kvi_list waiting;    /* under calls.lock */
+    atomic_bool started; /* the thread is running; set under calls.lock */
     kvi_os_thread thread;
-    kvi_os_notifier work;      /* the thread sleeps on it */
-    _Atomic bool stop;         /* tells the thread, or the job, to end */
-    kvi_api_step_runner steps; /* if the host steps the store: used instead of the thread */
+    kvi_os_notifier work; /* the thread sleeps on it */
+    _Atomic bool stop;    /* tells the thread, or the job, to end */
+    kvi_api_step_runner steps;
     /* step_worker.c: */
     kvi_os_job job;
     kvi_api_deferred_wait job_end;
-    bool at_worker; /* the host's thread has submitted the job, and has not seen its end */
+    bool at_worker; /* the stepping thread has submitted the job, and has not seen its end */
     /* For each kind of blocking call, the ticket of the last request that it must follow: */
     uint64_t newest[KVI_API_ACCESSES]; /* of all that were submitted; under calls.lock */
     uint64_t begun[KVI_API_ACCESSES];  /* of those that a step has begun; the host's thread */

@@ -23,7 +23,7 @@ int kvi_api_write(kvi_api_store *s, kvi_lsm_write *w) KVI_NODISCARD;
 /** Waits for a throttling delay. Without workers, it runs background jobs in that time. */
 void kvi_api_hold_back(kvi_api_store *s, kvi_lsm_delay *delay);
 
-/** Writes a->write without sleeping, for kv_step(). Returns KVI_PENDING if there is no space for
+/** Writes a->write without sleeping, for the runner. Returns KVI_PENDING if there is no space for
  *  the write yet: nothing was written, and a->space tells when to try again. Otherwise behaves like
  *  kvi_api_write(), except that the caller handles a->write.delay. It does wait for writers
  *  that other threads are about to complete. */
@@ -39,7 +39,7 @@ KVI_NODISCARD static inline int kvi_api_write_or_try(kvi_api_store *s, kvi_lsm_w
 void kvi_api_deferred_wait_init(kvi_api_deferred_wait *w, kvi_api_store *s);
 /** Marks the waiter as handed to the engine, or to a job. */
 void kvi_api_deferred_wait_begin(kvi_api_deferred_wait *w);
-/** Ends the wait and wakes the host's loop. Does not touch w afterwards. Any thread. */
+/** Ends the wait and wakes the runner. Does not touch w afterwards. Any thread. */
 void kvi_api_deferred_wait_end(kvi_api_deferred_wait *w, int result);
 /** Returns whether the wait is still pending. If not, stores its result. */
 bool kvi_api_deferred_wait_pending(kvi_api_deferred_wait *w, int *result);

@@ -463,14 +463,14 @@ static int batch_prepare(kvi_api_submitted *call)
 static int batch_run(kvi_api_submitted *call, kvi_api_deferred_write *later)
 {
     kv_batch *b = (void *)kvi_api_object_of(call);
-    kvi_lsm_write own = {0}, *w = later ? &later->write : &own;
+    kvi_lsm_write *w = &later->write;
     int err;
 
     if (count_of(b) == 0)
         return KV_OK;
     err = make_ops(b, w);
     if (!err)
-        err = kvi_api_write_or_try(b->object.store, w, later);
+        err = kvi_api_try_write(b->object.store, later);
     if (!err && kvi_api_durability(b->object.store, &call->op) == KV_DISK)
         call->ordered.sync_seq = w->last_seq;
     return err;

@@ -1,6 +1,5 @@
 /*
- * Runs one submitted request of an ordered store, for runner.c and step_runner.c. On the thread
- * that has taken the request from the queue.
+ * Runs one submitted request of an ordered store, on the thread that has taken it.
  *
  * Requests run strictly one after the other, but their disk reads overlap: after each request that
  * was slow, the runner prefetches what the following ones will read.
@@ -17,6 +16,9 @@
  *  Waits for the disk only to open tables. */
 void kvi_api_read_ahead(kvi_list *from, const kvi_list *end);
 
+/** Makes the disk begin the next read that a call needs. Returns true if there is none. */
+bool kvi_api_prefetch(kvi_api_submitted *call);
+
 /** Returns whether the call is a get outside a transaction. */
 static inline bool kvi_api_is_plain_get(const kvi_api_submitted *call)
 {
@@ -29,8 +31,8 @@ static inline bool kvi_api_is_write(const kvi_api_submitted *call)
     return call->ask.call != KV_REQUEST_GET && call->ask.call < KV_REQUEST_NEXT && !call->op.txn;
 }
 
-/** Runs the call except for its sync, which ordered.sync_seq asks for. later and the result are
- *  those of kvi_api_ordered_write(). */
+/** Runs the call except for its sync, which ordered.sync_seq asks for. later, which only a
+ *  write needs, and the result are those of kvi_api_ordered_write(). */
 KVI_NODISCARD static inline int kvi_api_execute(kvi_api_submitted *call,
                                                 kvi_api_deferred_write *later)
 {
@@ -56,7 +58,17 @@ static inline void kvi_api_execute_end(kvi_api_submitted *call, int err)
     kvi_api_submitted_end_ordered(call, err);
 }
 
-/** Does the same for all calls of a list, whose sync has returned err. */
+/** Runs and ends a plain get if memory has its answer. Otherwise returns false. */
+static inline bool kvi_api_execute_in_memory(kvi_api_submitted *call)
+{
+    int err = kvi_api_ordered_get(&call->space, &call->ask, true, &call->ordered.result);
+
+    if (err != KVI_AGAIN)
+        kvi_api_execute_end(call, err);
+    return err != KVI_AGAIN;
+}
+
+/** Calls kvi_api_execute_end() for all calls of a list, whose sync has returned err. */
 static inline void kvi_api_execute_end_all(kvi_list *calls, int err)
 {
     while (!kvi_list_empty(calls)) {

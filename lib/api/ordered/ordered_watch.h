@@ -17,9 +17,9 @@
  *    watches.retrying instead.
  * 4. A request is *served* from when the runner takes it until it is parked again or delivered. The
  *    number of these is limited, and so are the bytes of the values that they hold.
- * 5. In a stepped store with workers, the host's thread serves watches.ready from memory, even
- *    while a worker runs other requests. It moves a request that may need the disk to watches.cold,
- *    which only the worker serves.
+ * 5. In a store with workers, the stepping thread (step_worker.c) serves watches.ready from memory,
+ *    even while a worker runs other requests. It moves a request that may need the disk to
+ *    watches.cold, which only the worker serves.
  */
 #ifndef KVI_API_ORDERED_WATCH_H
 #define KVI_API_ORDERED_WATCH_H
@@ -98,9 +98,8 @@ static inline bool kvi_api_watch_runner_is_used(const kvi_api_store *s)
 }
 
 /** Serves a limited number of the requests that are ready; only the first one after end_ns, a
- *  monotonic time, or KVI_API_NO_DEADLINE. Returns whether there was any. memory_only: the
- *  caller is the host's thread of (5). */
-bool kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
+ *  monotonic time, or KVI_API_NO_DEADLINE. memory_only: the caller is the stepping thread of (5). */
+void kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
 
 /** Returns the nanoseconds until kvi_api_watch_runner_run() has work; 0: it has some now; -1: not
  *  before the runner is woken. */

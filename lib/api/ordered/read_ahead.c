@@ -39,8 +39,7 @@ static void open_for_calls(kvi_api_store *s, kvi_list *from, const kvi_list *end
     kvi_buf_deinit(&keys);
 }
 
-/** Returns false if another try may get further. */
-static bool prefetch_call(kvi_api_submitted *call)
+bool kvi_api_prefetch(kvi_api_submitted *call)
 {
     const kv_op *op = &call->op;
     kvi_api_key key;
@@ -68,6 +67,6 @@ void kvi_api_read_ahead(kvi_list *from, const kvi_list *end)
         unsigned *tries = &call->ordered.prefetches;
 
         if (*tries < PREFETCHES_MAX)
-            *tries = prefetch_call(call) ? PREFETCHES_MAX : *tries + 1;
+            *tries = kvi_api_prefetch(call) ? PREFETCHES_MAX : *tries + 1;
     }
 }

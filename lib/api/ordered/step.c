@@ -131,7 +131,7 @@ static int check_steps(const kv *db)
 
 static void set_stepping_thread(kvi_api_store *s, uintptr_t id)
 {
-    if (s->offloads)
+    if (s->offloads && s->stepped)
         atomic_store_explicit(&s->lsm->sst.stepping_thread, id, memory_order_relaxed);
 }
 

@@ -1,18 +1,19 @@
 /*
- * Decides which thread runs the requests and watches of a stepped, ordered store. Without workers
- * the host's thread does. With workers, it must not wait for the disk:
+ * Decides which thread runs the requests and watches of an ordered store. The *stepping thread* is
+ * the host's in a stepped store, and otherwise the store's own (runner.c). Without workers, or
+ * without a disk, it runs everything. Otherwise it must not wait for the disk:
  *
- * 1. Like a node (cluster/storage/storage.h), kv_step() tries a get in memory, and also the event
- *    of a watch. It leaves the rest to an urgent job. That includes writes, because an append to
- *    the log blocks on a busy disk.
- * 2. Either the host's thread or that job owns the runner (step_runner.c), so requests keep their
+ * 1. Like a node (cluster/storage/storage.h), it tries a get in memory, and also the event of a
+ *    watch. It leaves the rest to an urgent job. The host's thread does so with all writes, because
+ *    an append to the log blocks on a busy disk; the store's thread only if they need a cold read.
+ * 2. Either the stepping thread or that job owns the runner (step_runner.c), so requests keep their
  *    order. The job goes on until nothing is ready, however seldom the host steps.
  * 3. The job never waits for another job, because there may be only one worker.
  * 4. A step that leaves requests to the job, or behind a stalled or throttled write, has begun all
  *    that were submitted by then. The host cannot tell them from those that have run, so its next
  *    blocking call takes the runner back and runs them first.
  *
- * On the host's thread, except for the job.
+ * On the stepping thread, except for the job.
  */
 #include "api/ordered/ordered_watch.h"
 #include "api/wait.h"
@@ -22,7 +23,7 @@
 static void run_watches(kvi_api_store *s, bool memory_only, uint64_t end_ns)
 {
     if (kvi_api_watch_runner_is_used(s))
-        (void)kvi_api_watch_runner_run(s, memory_only, end_ns);
+        kvi_api_watch_runner_run(s, memory_only, end_ns);
 }
 
 static void run_all_kinds(kvi_api_store *s, uint64_t end_ns)
@@ -51,7 +52,7 @@ static void worker_run(void *user)
         kvi_api_deferred_wait_end(&r->job_end, KV_OK);
         return;
     }
-    kvi_api_wake_host(s);
+    kvi_api_runner_wake(s);
     s->env.exec->ops->submit(s->env.exec, &r->job);
 }
 

@@ -204,7 +204,7 @@ static void serve(kvi_api_store *s, kvi_api_submitted *call, bool memory_only)
     kvi_api_submitted_end_ordered(call, err);
 }
 
-bool kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns)
+void kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns)
 {
     kvi_list *queue = queue_of(s, memory_only);
     kvi_api_submitted *call;
@@ -216,5 +216,4 @@ bool kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_n
         if (end_ns != KVI_API_NO_DEADLINE && kvi_os_mono_ns(s->env.clock) >= end_ns)
             break;
     }
-    return steps > 0;
 }
