@@ -73,6 +73,8 @@ typedef struct kvi_api_layout {
      * follow, without the lock. */
     bool (*enqueue)(kvi_api_store *s, kvi_api_submitted *call);
     void (*wake)(kvi_api_store *s);
+    /* Continues the requests that wait because results were full. The delivering thread. */
+    void (*resume)(kvi_api_store *s);
     /* Begins to cancel a waiting call. Requires calls.lock. Returns whether `cancel` must follow,
      * without the lock. */
     bool (*cancel_begin)(kvi_api_submitted *call);

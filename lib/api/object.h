@@ -54,9 +54,8 @@ typedef struct kvi_api_object_call {
     size_t batch_bytes; /* count for the limit of the requests in flight */
     /* Pages (page.h): */
     uint64_t limit;
-    size_t page_bytes; /* charged to the budget */
-    bool skipped;      /* the iterator has passed an entry that the page lacks */
-    bool canceled;     /* placed */
+    bool skipped;  /* the iterator has passed an entry that the page lacks */
+    bool canceled; /* placed */
     struct kvi_api_placed_iter *placed;
 } kvi_api_object_call;
 

@@ -54,20 +54,8 @@ int kvi_api_page_fill(kvi_api_submitted *call, kvi_api_move_fn *move, void *iter
     if (r->count == 0)
         return err;
     show_page(r);
-    c->page_bytes = r->held->copy.cap + r->held->values.cap + r->held->entries.cap;
-    kvi_budget_charge_reclaiming(&s->budget, KVI_BUDGET_RESULT, c->page_bytes);
-    kvi_budget_lend(&s->budget, c->page_bytes);
+    call->result_bytes = r->held->copy.cap + r->held->values.cap + r->held->entries.cap;
     return KV_OK;
-}
-
-void kvi_api_page_free(kvi_api_submitted *call)
-{
-    kvi_api_object_call *c = kvi_api_object_call_of(call);
-    kvi_budget *budget = &call->space.store->budget;
-
-    kv_result_free(&c->result);
-    kvi_budget_end_lend(budget, c->page_bytes);
-    kvi_budget_release(budget, KVI_BUDGET_RESULT, c->page_bytes);
 }
 
 int kv_result_entry(const kv_result *result, uint32_t index, kv_entry *entry)

@@ -16,7 +16,4 @@ typedef int kvi_api_move_fn(void *iter, kv_entry *entry);
  *  first move, or KV_ENOMEM. */
 int kvi_api_page_fill(kvi_api_submitted *call, kvi_api_move_fn *move, void *iter) KVI_NODISCARD;
 
-/** Frees the page of a call, if it has one. */
-void kvi_api_page_free(kvi_api_submitted *call);
-
 #endif

@@ -127,6 +127,8 @@ void kvi_api_placed_begin(kvi_post *post, kvi_node *n);
 /** Ends a call that is not at the coordinator with err and this thread's detail. The owner
  *  thread. */
 void kvi_api_placed_end(kvi_api_submitted *call, int err);
+/** See layout.h. */
+void kvi_api_placed_resume(kvi_api_store *s);
 /** Cancels a submitted call. The caller holds no lock. */
 void kvi_api_placed_cancel(kvi_api_submitted *call);
 

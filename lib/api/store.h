@@ -21,6 +21,7 @@
 #include "api/keyspace_format.h"
 #include "api/submitted_state.h"
 #include "api/watch_state.h"
+#include "cluster/node/node.h"
 #include "cluster/node/stats.h"
 #include "engine/lsm/lsm.h"
 #include "system/base/histogram.h"
@@ -28,7 +29,6 @@
 #include "system/os/fork.h"
 
 typedef struct kvi_api_store kvi_api_store;
-typedef struct kvi_node kvi_node;
 
 struct kv {
     kvi_api_store *store;
@@ -114,6 +114,10 @@ struct kvi_api_store {
     uint32_t timeout_ms;                        /* default of calls: kvi_api_timeout_ns() */
     void (*idle)(void *user, uint64_t wait_ns); /* kvi_api_open_env.idle */
     void *idle_user;
+    /* For the limit of results (submitted.h): */
+    kvi_list paused_pages; /* kvi_api_submitted.link; the owner thread */
+    kvi_post resume;
+    atomic_bool resume_posted;
 
     /* Submitted requests. */
     kvi_api_submitted_state calls;

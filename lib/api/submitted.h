@@ -13,6 +13,9 @@
  * 4. Callbacks run on the thread that the store's options select: the node's or the runner's, or
  *    the one that calls kv_step(). kv_close() runs the callbacks of the requests that it ends. Two
  *    callbacks never run at the same time.
+ * 5. The values in undelivered results count against one limit, calls.result_space, from the end of
+ *    their call until its callback has returned. While it is reached, no request begins that may
+ *    return a value: no get, page, event of a watch, or write with KV_RETURN_CURRENT.
  */
 #ifndef KVI_API_SUBMITTED_H
 #define KVI_API_SUBMITTED_H
@@ -39,8 +42,9 @@ typedef struct kvi_api_submitted {
     uint64_t ticket;
     kv_done_fn *done;
     void *user;
-    size_t cost;    /* bytes charged to the budget */
-    uint64_t begin; /* start time (latency.h) */
+    size_t cost;                        /* bytes charged to the budget */
+    size_t result_bytes, result_charge; /* (5), and those of them that this call has charged */
+    uint64_t begin;                     /* start time (latency.h) */
     /* Changed under calls.lock, except by the owner thread of a node. */
     _Atomic(enum kvi_api_submitted_status) state;
     bool cancel_posted; /* under calls.lock: `cancel` has been posted and has not arrived */
@@ -51,6 +55,7 @@ typedef struct kvi_api_submitted {
             kv_result result;
             uint64_t sync_seq;   /* sequence number to sync before the callback; 0: none */
             unsigned prefetches; /* read_ahead.c */
+            kv_snap own;         /* op.snapshot of a postponed request that had none */
             int err;
             char detail[KVI_ERROR_DETAIL_MAX];
         } ordered;
@@ -78,13 +83,20 @@ int kvi_api_submitted_new(const kv *db, const kv_request *request, kvi_api_submi
  *  flight; KV_ECANCELED: the store is being closed; KV_ENOMEM. */
 int kvi_api_submitted_start(kvi_api_store *s, kvi_api_submitted *call, size_t bytes,
                             uint64_t *ticket) KVI_NODISCARD;
-/** Passes a finished call on for delivery. The caller must not use it afterwards. Any thread. */
-void kvi_api_submitted_end(kvi_api_submitted *call);
+/** Passes a finished call on for delivery. bytes: of the values in its result, except for a page;
+ *  charged: the budget has them already. The caller must not use the call afterwards. Any thread. */
+void kvi_api_submitted_end(kvi_api_submitted *call, size_t bytes, bool charged);
 /** Ends a call of an ordered store with err. If err is not KV_OK, this thread's error detail is
  *  saved with it. */
 void kvi_api_submitted_end_ordered(kvi_api_submitted *call, int err);
 /** Frees a call that was delivered or never started, and its result. */
 void kvi_api_submitted_free(kvi_api_submitted *call);
+
+/** Returns whether undelivered results have reached their limit (5). */
+static inline bool kvi_api_results_are_full(const kvi_api_store *s)
+{
+    return s->calls.result_space <= 0;
+}
 
 /** Returns whether a request has ended whose callback has not run yet. */
 static inline bool kvi_api_has_callbacks(const kvi_api_store *s)
@@ -150,14 +162,9 @@ static inline int64_t kvi_api_earlier(int64_t a, int64_t b)
  *  memory_only: stops at a request that needs a worker, and returns true then. */
 bool kvi_api_step_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
 /** For a blocking call: runs the requests up to a ticket. If a write is stalled or throttled, waits
- *  for it if `waits` is set, and otherwise returns. */
+ *  for it if `waits` is set, and otherwise returns. No callback can run meanwhile. So reads beyond
+ *  the limit of results (5) stay in the queue, each with a snapshot of its turn. */
 void kvi_api_step_runner_run_up_to(kvi_api_store *s, uint64_t ticket, bool waits);
-/** Returns whether a worker must stop, because results pile up faster than their callbacks run. */
-static inline bool kvi_api_step_runner_is_ahead(const kvi_api_store *s)
-{
-    return s->offloads &&
-           s->runner.steps.result_bytes > s->budget.limit / KVI_API_SUBMITTED_BUDGET_DIVISOR;
-}
 /** Ends the requests whose sync is complete, and starts the next sync if others need one. */
 void kvi_api_step_runner_end_synced(kvi_api_store *s);
 /** Returns the nanoseconds until kvi_api_step_runner_run() or kvi_api_step_runner_end_synced() has

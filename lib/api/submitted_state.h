@@ -17,7 +17,8 @@
 #include "system/os/thread.h"
 
 #define KVI_API_SUBMITTED_MAX            65536u /* limit of requests in flight; then KV_EBUSY */
-/* Submitted requests take at most 1/8 of the memory budget. Further ones get KV_EBUSY. */
+/* Submitted requests take at most 1/8 of the memory budget. Further ones get KV_EBUSY. Their
+ * results take another 1/8. */
 #define KVI_API_SUBMITTED_BUDGET_DIVISOR 8u
 
 /** Used by any thread, under `lock` unless stated otherwise. */
@@ -28,6 +29,8 @@ typedef struct kvi_api_submitted_state {
      * around. The delivering thread raises the second pair without the lock. */
     size_t admitted, admitted_bytes;
     _Atomic size_t delivered, delivered_bytes;
+    /* The bytes that undelivered results may still take (submitted.h, 5). Needs no lock. */
+    _Atomic ptrdiff_t result_space;
     /* kvi_api_submitted.link: callback not yet run. If the owner thread of a node is the delivering
      * thread, no other thread uses this list, and it needs no lock. */
     kvi_list ended;
@@ -64,13 +67,13 @@ typedef struct kvi_api_deferred_write {
  *  time (step_worker.c), except for the fields under calls.lock. */
 typedef struct kvi_api_step_runner {
     kvi_api_deferred_write attempt;
-    uint64_t ticket;       /* the request that the attempt belongs to; 0: none */
-    kvi_lsm_delay delay;   /* of the last write; no other write starts before its end */
-    uint64_t resume_ns;    /* when to ask the engine about that delay again; 0: it is over */
-    kvi_list unsynced;     /* kvi_api_submitted.link: written, waiting for the next sync */
-    kvi_list syncing;      /* kvi_api_submitted.link: covered by the sync in progress */
-    uint64_t result_bytes; /* read since there was last no callback to run */
-    _Atomic uint64_t ran;  /* all requests up to this ticket have run, except for their syncs */
+    uint64_t ticket;      /* the request that the attempt belongs to; 0: none */
+    kvi_lsm_delay delay;  /* of the last write; no other write starts before its end */
+    uint64_t resume_ns;   /* when to ask the engine about that delay again; 0: it is over */
+    kvi_list unsynced;    /* kvi_api_submitted.link: written, waiting for the next sync */
+    kvi_list syncing;     /* kvi_api_submitted.link: covered by the sync in progress */
+    kvi_list *postponed;  /* during kvi_api_step_runner_run_up_to(); otherwise NULL */
+    _Atomic uint64_t ran; /* all requests up to this ticket have run, except for their syncs */
     uint64_t sync_seq;
     kvi_os_job sync_job;
     kvi_api_deferred_wait sync;

@@ -13,7 +13,6 @@
 #define KVI_API_WATCH_DIVISOR           16u /* the default of kv_watch_options.memory */
 #define KVI_API_WATCHES_DIVISOR         4u  /* all watches with their known keys */
 #define KVI_API_WATCHES_CHANGED_DIVISOR 16u /* all changed keys */
-#define KVI_API_WATCHES_SERVED_DIVISOR  8u  /* values of events that wait for their callbacks */
 
 typedef struct kvi_api_watches {
     kvi_watch_memory memory;
@@ -24,8 +23,6 @@ typedef struct kvi_api_watches {
     /* Of ordered_watch.h, under calls.lock: */
     size_t count;             /* of watches that are not freed */
     _Atomic size_t requests;  /* in flight; may be read without the lock */
-    size_t served;            /* of these requests */
-    size_t served_bytes;      /* of the values that served requests hold */
     kvi_list ready, retrying; /* kvi_api_submitted.link */
     kvi_list cold;            /* the same: ready, but left to a worker */
     kvi_heap expiries;        /* by the wall clock; has a place for each watch */

@@ -42,6 +42,8 @@ static int ordered_call_init(kvi_api_submitted *call)
 static void ordered_call_deinit(kvi_api_submitted *call)
 {
     kv_result_free(&call->ordered.result);
+    if (KVI_UNLIKELY(call->op.snapshot == &call->ordered.own))
+        kvi_lsm_snapshot_drop(call->space.store->lsm, &call->ordered.own.view);
     kvi_api_space_use_unref(call->space.use);
 }
 
@@ -58,8 +60,7 @@ static bool ordered_cancel_begin(kvi_api_submitted *call)
 {
     if (call->ask.call == KV_REQUEST_WATCH && !kvi_api_watch_runner_cancel(call))
         return false;
-    kvi_list_remove(&call->link);
-    call->state = KVI_API_SUBMITTED_RUNNING;
+    (void)kvi_api_runner_take_one(&call->link);
     return true;
 }
 
@@ -120,6 +121,7 @@ const kvi_api_layout *kvi_api_ordered_layout(void)
         .call_deinit = ordered_call_deinit,
         .enqueue = ordered_enqueue,
         .wake = kvi_api_runner_wake,
+        .resume = kvi_api_runner_wake,
         .cancel_begin = ordered_cancel_begin,
         .cancel = ordered_cancel,
         .deliver = ordered_deliver,

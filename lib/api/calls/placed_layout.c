@@ -80,6 +80,7 @@ const kvi_api_layout *kvi_api_placed_layout(void)
         .call_deinit = placed_call_deinit,
         .enqueue = placed_enqueue,
         .wake = placed_wake,
+        .resume = kvi_api_placed_resume,
         .cancel_begin = placed_cancel_begin,
         .cancel = kvi_api_placed_cancel,
         .deliver = placed_deliver,

@@ -309,6 +309,7 @@ int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t r
     if (err)
         return err;
     c.ring_bits = ring_bits;
+    kvi_list_init(&s->paused_pages);
     s->root = (kv){.store = s, .space = KVI_RING_SPACE_DEFAULT};
     err = identify(s, set, &c);
     if (!err)
@@ -330,5 +331,11 @@ void kvi_api_placed_close(kvi_api_store *s)
     kvi_node_stop(s->node);
     kvi_node_close(s->node);
     s->node = NULL;
+    while (!kvi_list_empty(&s->paused_pages)) {
+        kvi_api_submitted *call = KVI_LIST_FIRST(&s->paused_pages, kvi_api_submitted, link);
+
+        kvi_list_remove(&call->link);
+        kvi_api_placed_end(call, kvi_error_set(KV_ECANCELED, "canceled by kv_close()"));
+    }
     kvi_api_run_callbacks(s, KVI_API_NO_DEADLINE);
 }

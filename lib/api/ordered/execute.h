@@ -25,14 +25,33 @@ static inline bool kvi_api_is_plain_get(const kvi_api_submitted *call)
     return call->ask.call == KV_REQUEST_GET && !call->op.txn;
 }
 
-/** Returns whether the call may write to the engine. */
+/** Returns whether the call may write to the engine. A write with a snapshot was refused already,
+ *  and has yet to read the value for KV_RETURN_CURRENT. */
 static inline bool kvi_api_is_write(const kvi_api_submitted *call)
 {
-    return call->ask.call != KV_REQUEST_GET && call->ask.call < KV_REQUEST_NEXT && !call->op.txn;
+    return call->ask.call != KV_REQUEST_GET && call->ask.call < KV_REQUEST_NEXT && !call->op.txn &&
+           !call->op.snapshot;
+}
+
+/** Returns whether a call on a key reads it. */
+static inline bool kvi_api_reads_key(const kvi_api_submitted *call)
+{
+    return call->ask.call == KV_REQUEST_GET || call->ask.call == KV_REQUEST_ADD ||
+           call->op.condition != KV_ALWAYS || call->op.context.len > 0;
+}
+
+/** Removes a call from its queue, by its link. It can no longer be canceled. Requires calls.lock. */
+static inline kvi_api_submitted *kvi_api_runner_take_one(kvi_list *link)
+{
+    kvi_api_submitted *call = KVI_CONTAINER_OF(link, kvi_api_submitted, link);
+
+    kvi_list_remove(link);
+    atomic_store_explicit(&call->state, KVI_API_SUBMITTED_RUNNING, memory_order_relaxed);
+    return call;
 }
 
 /** Runs the call except for its sync, which ordered.sync_seq asks for. later, which only a
- *  write needs, and the result are those of kvi_api_ordered_write(). */
+ *  write has, and the result are those of kvi_api_ordered_write(). */
 KVI_NODISCARD static inline int kvi_api_execute(kvi_api_submitted *call,
                                                 kvi_api_deferred_write *later)
 {
@@ -40,10 +59,10 @@ KVI_NODISCARD static inline int kvi_api_execute(kvi_api_submitted *call,
 
     if (o)
         return o->ops->run(call, later);
-    if (call->ask.call == KV_REQUEST_GET)
-        return kvi_api_ordered_get(&call->space, &call->ask, false, &call->ordered.result);
-    return kvi_api_ordered_write(&call->space, &call->ask, later, &call->ordered.result,
-                                 &call->ordered.sync_seq);
+    if (later)
+        return kvi_api_ordered_write(&call->space, &call->ask, later, &call->ordered.result,
+                                     &call->ordered.sync_seq);
+    return kvi_api_ordered_get(&call->space, &call->ask, false, &call->ordered.result);
 }
 
 /** Counts and ends a call that has run, and is on no list. Objects count their own calls. */

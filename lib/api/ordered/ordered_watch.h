@@ -15,8 +15,8 @@
  * 3. A request without an event is *parked* at its feed, and in watches.expiries if a known key
  *    expires. A write or the timer moves it to watches.ready. If its watch cannot read, it waits on
  *    watches.retrying instead.
- * 4. A request is *served* from when the runner takes it until it is parked again or delivered. The
- *    number of these is limited, and so are the bytes of the values that they hold.
+ * 4. A request is *served* from when the runner takes it until it is parked again or delivered.
+ *    None is taken while results are full (submitted.h).
  * 5. In a store with workers, the stepping thread (step_worker.c) serves watches.ready from memory,
  *    even while a worker runs other requests. It moves a request that may need the disk to
  *    watches.cold, which only the worker serves.

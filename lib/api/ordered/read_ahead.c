@@ -8,12 +8,6 @@
  * kvi_os_file_ops.read_cached it never learns that they have arrived, so the tries are limited. */
 #define PREFETCHES_MAX 16u
 
-static bool reads_key(const kvi_api_submitted *call)
-{
-    return call->ask.call == KV_REQUEST_GET || call->ask.call == KV_REQUEST_ADD ||
-           call->op.condition != KV_ALWAYS || call->op.context.len > 0;
-}
-
 /** Opens the tables for the keys of the calls that were not prefetched yet. */
 static void open_for_calls(kvi_api_store *s, kvi_list *from, const kvi_list *end)
 {
@@ -25,7 +19,7 @@ static void open_for_calls(kvi_api_store *s, kvi_list *from, const kvi_list *end
     for (unsigned n = 0; from != end && n < KVI_API_READ_AHEAD; from = from->next, n++) {
         const kvi_api_submitted *call = KVI_CONTAINER_OF(from, kvi_api_submitted, link);
 
-        if (call->ordered.prefetches > 0 || !reads_key(call))
+        if (call->ordered.prefetches > 0 || !kvi_api_reads_key(call))
             continue;
         if (kvi_buf_append(&keys, call->space.prefix, call->space.prefix_len) != KV_OK ||
             kvi_buf_append(&keys, call->ask.key.data, call->ask.key.len) != KV_OK)
@@ -50,7 +44,7 @@ bool kvi_api_prefetch(kvi_api_submitted *call)
 
         return !ops->prefetch || ops->prefetch(call);
     }
-    if (!reads_key(call) || kvi_api_key_init(&key, &call->space, call->ask.key) != KV_OK)
+    if (!kvi_api_reads_key(call) || kvi_api_key_init(&key, &call->space, call->ask.key) != KV_OK)
         return true;
     complete = kvi_lsm_prefetch(call->space.store->lsm, kvi_api_key_slice(&key),
                                 op->snapshot ? op->snapshot->view.seq : KVI_LSM_SEQ_LATEST);

@@ -9,9 +9,9 @@
  * 2. Either the stepping thread or that job owns the runner (step_runner.c), so requests keep their
  *    order. The job goes on until nothing is ready, however seldom the host steps.
  * 3. The job never waits for another job, because there may be only one worker.
- * 4. A step that leaves requests to the job, or behind a stalled or throttled write, has begun all
- *    that were submitted by then. The host cannot tell them from those that have run, so its next
- *    blocking call takes the runner back and runs them first.
+ * 4. A step that leaves requests to the job, behind a stalled or throttled write, or until results
+ *    are delivered, has begun all that were submitted by then. The host cannot tell them from those
+ *    that have run, so its next blocking call takes the runner back and runs them first.
  *
  * On the stepping thread, except for the job.
  */
@@ -48,7 +48,7 @@ static void worker_run(void *user)
     kvi_api_runner *r = &s->runner;
 
     run_all_kinds(s, kvi_os_mono_ns(s->env.clock) + WORKER_SLICE_NS);
-    if (runner_deadline(s) != 0 || kvi_api_step_runner_is_ahead(s) || r->stop) {
+    if (runner_deadline(s) != 0 || r->stop) {
         kvi_api_deferred_wait_end(&r->job_end, KV_OK);
         return;
     }
@@ -88,7 +88,8 @@ void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns)
     } else {
         run_all_kinds(s, end_ns);
     }
-    if (r->at_worker || r->steps.ticket != 0 || r->steps.resume_ns > 0) { /* (4) */
+    if (r->at_worker || r->steps.ticket != 0 || r->steps.resume_ns > 0 ||
+        kvi_api_results_are_full(s)) { /* (4) */
         kvi_os_mutex_lock(&s->calls.lock);
         memcpy(r->begun, r->newest, sizeof r->begun);
         kvi_os_mutex_unlock(&s->calls.lock);

@@ -4,7 +4,7 @@
  */
 #include "api/ordered/ordered_watch.h"
 
-#define WATCHES_SERVED_MAX 64u /* at a time, and steps of one run */
+#define WATCH_STEPS_MAX 64u /* of one run */
 
 static kvi_api_submitted *call_of(kvi_list *link)
 {
@@ -14,18 +14,6 @@ static kvi_api_submitted *call_of(kvi_list *link)
 static kvi_api_ordered_watch *side_of(const kvi_api_submitted *call)
 {
     return call->watch->side;
-}
-
-static size_t value_bytes(const kvi_api_submitted *call)
-{
-    return call->ordered.result.count > 0 ? call->ordered.result.values[0].len : 0;
-}
-
-/** Requires calls.lock. */
-static bool may_serve_more(const kvi_api_store *s)
-{
-    return s->watches.served < WATCHES_SERVED_MAX &&
-           s->watches.served_bytes < s->budget.limit / KVI_API_WATCHES_SERVED_DIVISOR;
 }
 
 bool kvi_api_watch_runner_begin(kvi_api_submitted *call)
@@ -50,18 +38,11 @@ bool kvi_api_watch_runner_cancel(kvi_api_submitted *call)
 void kvi_api_watch_runner_deliver(kvi_api_submitted *call)
 {
     kvi_api_store *s = call->space.store;
-    kvi_api_ordered_watch *ow = side_of(call);
-    bool wake;
 
     kvi_os_mutex_lock(&s->calls.lock);
-    wake = ow->served && !may_serve_more(s);
-    s->watches.served -= ow->served;
-    s->watches.served_bytes -= value_bytes(call);
-    ow->served = false;
+    side_of(call)->served = false;
     atomic_fetch_sub(&s->watches.requests, 1);
     kvi_os_mutex_unlock(&s->calls.lock);
-    if (wake)
-        kvi_api_runner_wake(s);
     if (call->ordered.err)
         kvi_error_note("%s", call->ordered.detail);
     kvi_api_watch_call_back(call, call->ordered.err, &call->ordered.result);
@@ -113,7 +94,7 @@ static kvi_list *queue_of(kvi_api_store *s, bool memory_only)
 
 static bool can_serve(const kvi_api_store *s, const kvi_list *queue)
 {
-    return !kvi_list_empty(queue) && may_serve_more(s);
+    return !kvi_list_empty(queue) && !kvi_api_results_are_full(s);
 }
 
 int64_t kvi_api_watch_runner_deadline(kvi_api_store *s, bool memory_only)
@@ -140,7 +121,6 @@ static kvi_api_submitted *take_ready(kvi_api_store *s, kvi_list *queue)
         kvi_list_remove(&call->link);
         kvi_heap_remove(&ws->expiries, &side_of(call)->expiry);
         side_of(call)->served = true;
-        ws->served++;
     }
     kvi_os_mutex_unlock(&s->calls.lock);
     return call;
@@ -177,7 +157,6 @@ static bool give_back(kvi_api_store *s, kvi_api_submitted *call, kvi_list *queue
     canceled = ow->canceled;
     if (!canceled) {
         ow->served = false;
-        s->watches.served--;
         if (queue)
             kvi_list_push_back(queue, &call->link);
         else
@@ -198,9 +177,6 @@ static void serve(kvi_api_store *s, kvi_api_submitted *call, bool memory_only)
             return;
         err = kvi_error_set(KV_ECANCELED, "canceled by kv_cancel()");
     }
-    kvi_os_mutex_lock(&s->calls.lock);
-    s->watches.served_bytes += value_bytes(call);
-    kvi_os_mutex_unlock(&s->calls.lock);
     kvi_api_submitted_end_ordered(call, err);
 }
 
@@ -210,7 +186,7 @@ void kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_n
     kvi_api_submitted *call;
     unsigned steps = 0;
 
-    while (steps < WATCHES_SERVED_MAX && (call = take_ready(s, queue)) != NULL) {
+    while (steps < WATCH_STEPS_MAX && (call = take_ready(s, queue)) != NULL) {
         serve(s, call, memory_only);
         steps++;
         if (end_ns != KVI_API_NO_DEADLINE && kvi_os_mono_ns(s->env.clock) >= end_ns)

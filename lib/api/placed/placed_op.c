@@ -154,13 +154,16 @@ int kvi_api_placed_run(kv *db, const kvi_api_key_op *ask, kv_result *result)
 
 static void submitted_done(kvi_request *q)
 {
-    kvi_api_submitted_end(KVI_CONTAINER_OF(q, kvi_api_submitted, placed.request));
+    kvi_api_submitted_end(KVI_CONTAINER_OF(q, kvi_api_submitted, placed.request), q->object.cap,
+                          false);
 }
 
 void kvi_api_placed_begin(kvi_post *post, kvi_node *n)
 {
-    kvi_request *q = &KVI_CONTAINER_OF(post, kvi_api_submitted, placed.begin)->placed.request;
+    kvi_api_submitted *call = KVI_CONTAINER_OF(post, kvi_api_submitted, placed.begin);
+    kvi_request *q = &call->placed.request;
 
+    q->result_space = &call->space.store->calls.result_space;
     q->done = submitted_done;
     kvi_node_begin(n, q);
 }
@@ -172,7 +175,32 @@ void kvi_api_placed_end(kvi_api_submitted *call, int err)
     q->err = err;
     if (err)
         (void)snprintf(q->detail, sizeof q->detail, "%s", kvi_error_detail());
-    kvi_api_submitted_end(call);
+    kvi_api_submitted_end(call, 0, false);
+}
+
+/** Runs a page that has waited for space for its result. */
+static void continue_page(kvi_api_submitted *call, kvi_node *n)
+{
+    kvi_list_remove(&call->link);
+    call->placed.begin.run(&call->placed.begin, n);
+}
+
+static void resume_arrived(kvi_post *post, kvi_node *n)
+{
+    kvi_api_store *s = KVI_CONTAINER_OF(post, kvi_api_store, resume);
+
+    s->resume_posted = false;
+    while (!kvi_list_empty(&s->paused_pages) && !kvi_api_results_are_full(s))
+        continue_page(KVI_LIST_FIRST(&s->paused_pages, kvi_api_submitted, link), n);
+    kvi_coordinator_resume(kvi_node_coordinator(n));
+}
+
+void kvi_api_placed_resume(kvi_api_store *s)
+{
+    if (!s->node || atomic_exchange(&s->resume_posted, true))
+        return;
+    s->resume = (kvi_post){.run = resume_arrived, .for_client = true};
+    kvi_node_post(s->node, &s->resume);
 }
 
 /* Runs on the owner thread, which alone ends calls. So a call that has not ended yet stays valid
@@ -194,6 +222,8 @@ static void cancel_arrived(kvi_post *post, kvi_node *n)
         kvi_api_submitted_free(call);
     else if (!ended && call->ask.call == KV_REQUEST_WATCH)
         kvi_api_placed_watch_cancel(call->watch);
+    else if (!ended && !kvi_list_empty(&call->link))
+        continue_page(call, n);
     else if (!ended)
         kvi_coordinator_cancel(kvi_node_coordinator(n), &call->placed.request);
 }

@@ -135,7 +135,7 @@ static void request_ended(kvi_watch_wait *wait, int err)
     q->err = err;
     if (err)
         (void)snprintf(q->detail, sizeof q->detail, "%s", kvi_error_detail());
-    kvi_api_submitted_end(call);
+    kvi_api_submitted_end(call, wait->bytes.cap, false);
 }
 
 static void request_arrived(kvi_post *post, kvi_node *n)
@@ -146,6 +146,7 @@ static void request_arrived(kvi_post *post, kvi_node *n)
     (void)n;
     side->call = call;
     wait_init(&side->wait, call->space.store->env.mem, KVI_NEVER, request_ended);
+    side->wait.result_space = &call->space.store->calls.result_space;
     kvi_cluster_watch_wait(&side->watch, &side->wait);
 }
 

@@ -19,7 +19,7 @@ void kvi_jobs_init(kvi_jobs *jobs)
     kvi_map_init(&jobs->by_id, jobs->mem);
     kvi_map_init(&jobs->peers, jobs->mem);
     kvi_lane_init(&jobs->lane);
-    for (unsigned i = 0; i < KVI_LANE_KINDS; i++)
+    for (unsigned i = 0; i < KVI_JOBS_QUEUES; i++)
         kvi_list_init(&jobs->queues[i]);
     jobs->answer_bytes = KVI_LANE_REQUEST_BYTES;
     /* Answers to requests of an earlier session may still arrive. Ids start at a random number, so
@@ -58,7 +58,7 @@ KVI_FLATTEN int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *o
     job->ops = ops;
     job->id = jobs->last_id + 1;
     job->counted = counted;
-    job->canceled = job->background = job->hurried = false;
+    job->canceled = job->background = job->hurried = job->paused = false;
     job->backlog_bytes = 0;
     kvi_heap_node_init(&job->timer);
     err = kvi_heap_reserve(&jobs->timers, jobs->count + 1 - kvi_heap_count(&jobs->timers));

@@ -32,6 +32,8 @@
 #define KVI_JOBS_COPIES         4u
 #define KVI_JOBS_BUDGET_DIVISOR 6u
 
+#define KVI_JOBS_QUEUES ((size_t)2 * KVI_LANE_KINDS)
+
 typedef struct kvi_job kvi_job;
 typedef struct kvi_jobs kvi_jobs;
 
@@ -54,6 +56,7 @@ struct kvi_job {
     bool canceled;   /* the job is to end when it is next due */
     bool background; /* set by its owner: kvi_job_renew_id() adds KVI_BACKGROUND_ID */
     bool hurried;    /* the job is to wait for no other node any more (backlog.c) */
+    bool paused;     /* see kvi_job_pauses() */
     kvi_list backlog_link;
     size_t backlog_bytes; /* 0: it has not entered the backlog */
 };
@@ -98,8 +101,9 @@ struct kvi_jobs {
     kvi_list untimed;  /* finished requests that wait for cluster->time_ns first */
     kvi_map peers;     /* kvi_jobs_peer by node id (peer.h) */
     kvi_lane lane;
-    kvi_list queues[KVI_LANE_KINDS]; /* kvi_waiter, the oldest first */
-    uint32_t waiting;                /* in all queues */
+    /* kvi_waiter, the oldest first: for each kind, and again for those with result_space. */
+    kvi_list queues[KVI_JOBS_QUEUES];
+    uint32_t waiting; /* in all queues */
     uint64_t last_turn;
     size_t answer_bytes;    /* the usual size of the object that a get returns */
     uint64_t stuck_poll_ns; /* private to admission.c */
@@ -149,10 +153,16 @@ static inline size_t kvi_jobs_share(const kvi_jobs *jobs)
 {
     return jobs->budget->limit / KVI_JOBS_BUDGET_DIVISOR;
 }
+/** Returns true if the caller of a job has no space for results. The job then reads nothing, and
+ *  kvi_coordinator_resume() makes it due again. result_space may be NULL. */
+static inline bool kvi_job_pauses(kvi_job *job, const _Atomic ptrdiff_t *result_space)
+{
+    return job->paused = result_space && *result_space <= 0;
+}
 /** Makes the first waiting request of each kind due. */
 static inline void kvi_jobs_wake_waiters(kvi_jobs *jobs)
 {
-    for (kvi_list *q = jobs->queues; q < jobs->queues + KVI_LANE_KINDS && jobs->waiting > 0; q++)
+    for (kvi_list *q = jobs->queues; q < jobs->queues + KVI_JOBS_QUEUES && jobs->waiting > 0; q++)
         if (!kvi_list_empty(q))
             kvi_job_wake(&KVI_LIST_FIRST(q, kvi_waiter, link)->job, jobs->cluster->now_ns);
 }

@@ -46,8 +46,9 @@
 
 /** A wait for the next event. It belongs to the watch until `done` has begun. */
 typedef struct kvi_watch_wait {
-    uint64_t wait_ns; /* KVI_NEVER: no limit */
-    bool opens;       /* it waits for no event, but until later changes are sure to be noticed */
+    uint64_t wait_ns;                      /* KVI_NEVER: no limit */
+    const _Atomic ptrdiff_t *result_space; /* as in kvi_request */
+    bool opens; /* it waits for no event, but until later changes are sure to be noticed */
     /** Called once, from the job or from a cancellation. err is that of kv_watch_next(),
      *  and this thread has its detail. It must not call the watch. */
     void (*done)(struct kvi_watch_wait *wait, int err);

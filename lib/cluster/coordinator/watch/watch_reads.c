@@ -248,6 +248,10 @@ int kvi_watch_reads_begin(kvi_cluster_watch *w)
 
     if (!kvi_list_empty(&w->turn))
         return KV_OK;
+    if (kvi_job_pauses(&w->job, w->wait ? w->wait->result_space : NULL)) {
+        pass_turns(w);
+        return KV_OK;
+    }
     if (!has_turn(w, KVI_WATCH_TURN_BYTES)) {
         kvi_list_push_back(&w->follower.topic->hub->lanes[w->lane].waiting, &w->turn);
         return KV_OK;
