@@ -28,6 +28,8 @@ typedef struct kvi_api_object_ops {
     int (*run)(kvi_api_submitted *call, kvi_api_deferred_write *later);
     /* Ordered: works like kvi_lsm_iter_prefetch() for a call that will run soon. May be NULL. */
     bool (*prefetch)(kvi_api_submitted *call);
+    /* Ordered: adds what a commit writes to the filter. NULL for an iterator. */
+    void (*list_writes)(const kvi_api_object *o, kvi_api_write_filter *f);
     /* Runs before the callback of a call that has ended with err. */
     void (*end)(kvi_api_submitted *call, int err);
     /* Runs when the host has freed the object and no request has it (4). May be NULL. */

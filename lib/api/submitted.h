@@ -33,7 +33,8 @@ enum kvi_api_submitted_status {
 typedef struct kvi_api_submitted {
     kvi_list link;
     kv space; /* a copy: the handle may be closed first */
-    /** key, value and context point into the memory after this struct; ask.op is &op. */
+    /** key, value and context point into the memory after this struct, where the prefix of the
+     *  keyspace precedes the key. ask.op is &op. */
     kvi_api_key_op ask;
     union {
         kv_op op;
@@ -55,6 +56,8 @@ typedef struct kvi_api_submitted {
             kv_result result;
             uint64_t sync_seq;   /* sequence number to sync before the callback; 0: none */
             unsigned prefetches; /* read_ahead.c */
+            kvi_list candidate;  /* in runner.candidates (overtake.c) */
+            uint64_t follows;    /* the ticket of the last write that it must not overtake */
             kv_snap own;         /* op.snapshot of a postponed request that had none */
             int err;
             char detail[KVI_ERROR_DETAIL_MAX];
@@ -115,8 +118,6 @@ static inline bool kvi_api_run_one_job(kvi_api_store *s)
 void kvi_api_wake_host(kvi_api_store *s);
 /** Tells the runner thread, or the host's loop, that there is work. */
 void kvi_api_runner_wake(kvi_api_store *s);
-/** Moves up to `most` waiting requests to the end of a list. They can no longer be canceled. */
-void kvi_api_runner_take(kvi_api_store *s, unsigned most, kvi_list *to);
 
 /* callback.c */
 

@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 
 #include "api/tickets.h"
+#include "api/write_filter.h"
 #include "engine/lsm/lsm.h"
 #include "system/base/error.h"
 #include "system/base/list.h"
@@ -101,6 +102,9 @@ typedef struct kvi_api_runner {
     /* For each kind of blocking call, the ticket of the last request that it must follow: */
     uint64_t newest[KVI_API_ACCESSES]; /* of all that were submitted; under calls.lock */
     uint64_t begun[KVI_API_ACCESSES];  /* of those that a step has begun; the host's thread */
+    /* overtake.c, under calls.lock: */
+    kvi_list candidates[2]; /* those that follow no write that has yet to run, and the others */
+    kvi_api_write_filter writes;
 } kvi_api_runner;
 
 #endif

@@ -476,6 +476,26 @@ static int batch_run(kvi_api_submitted *call, kvi_api_deferred_write *later)
     return err;
 }
 
+static void batch_list_writes(const kvi_api_object *o, kvi_api_write_filter *f)
+{
+    const kv_batch *b = (const void *)o;
+    const entry *e = (const entry *)(const void *)b->entries.data;
+
+    if (count_of(b) > KVI_API_WRITE_FILTER_KEYS_MAX) {
+        kvi_api_write_filter_add_range(f, kvi_slice_of("", 0), kvi_slice_of("", 0));
+        return;
+    }
+    for (size_t i = 0; i < count_of(b); i++) {
+        const uint8_t *key = b->bytes.data + e[i].key_at;
+
+        if (e[i].kind == KVI_KIND_DELETE_RANGE)
+            kvi_api_write_filter_add_range(f, kvi_slice_of(key, e[i].key_len),
+                                           kvi_slice_of(key + e[i].key_len, e[i].value_len));
+        else
+            kvi_api_write_filter_add(f, kvi_slice_of(key, e[i].key_len));
+    }
+}
+
 static void batch_end(kvi_api_submitted *call, int err)
 {
     kv_batch *b = (void *)kvi_api_object_of(call);
@@ -505,6 +525,7 @@ int kv_batch_new(kv *db, kv_batch **out)
         .name = "batch",
         .prepare = batch_prepare,
         .run = batch_run,
+        .list_writes = batch_list_writes,
         .end = batch_end,
         .deinit = batch_deinit,
     };

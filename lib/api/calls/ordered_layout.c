@@ -28,6 +28,7 @@ static int ordered_call_init(kvi_api_submitted *call)
     int err;
 
     *result = (kv_result)KV_RESULT_INIT;
+    kvi_list_init(&call->ordered.candidate);
     if (call->ask.call == KV_REQUEST_WATCH) /* it may wait for long, so it gets no memory yet */
         return KV_OK;
     err = kvi_api_result_prepare(result, s);
@@ -53,6 +54,7 @@ static bool ordered_enqueue(kvi_api_store *s, kvi_api_submitted *call)
     s->runner.newest[KVI_API_WRITES] = call->ticket;
     if (kvi_api_is_write(call))
         s->runner.newest[KVI_API_READS] = call->ticket;
+    kvi_api_overtake_note(s, call);
     return true;
 }
 

@@ -1,23 +1,43 @@
 /*
  * Runs one submitted request of an ordered store, on the thread that has taken it.
  *
- * Requests run strictly one after the other, but their disk reads overlap: after each request that
- * was slow, the runner prefetches what the following ones will read.
+ * Requests run one after the other, with two exceptions. After each request that was slow, the
+ * runner prefetches what the following ones will read, so their disk reads overlap. And while the
+ * first request waits, later gets that memory can answer overtake it. Each returns what it would
+ * have returned in its turn.
  */
 #ifndef KVI_API_EXECUTE_H
 #define KVI_API_EXECUTE_H
 
 #include "api/object.h"
 
-#define KVI_API_SLOW_NS    (50 * KVI_US_NS) /* a longer request has probably waited for the disk */
-#define KVI_API_READ_AHEAD KVI_LSM_OPEN_KEYS_MAX
+#define KVI_API_WORKER_SLICE_NS (10 * KVI_MS_NS) /* then syncs and flushes get the worker */
+/* A longer request has probably waited for the disk. */
+#define KVI_API_SLOW_NS         (50 * KVI_US_NS)
 
-/** Prefetches for up to KVI_API_READ_AHEAD calls of a list, which nobody can cancel meanwhile.
- *  Waits for the disk only to open tables. */
-void kvi_api_read_ahead(kvi_list *from, const kvi_list *end);
+/* overtake.c */
+
+/** Takes note of a call that has just joined the queue. Requires calls.lock. */
+void kvi_api_overtake_note(kvi_api_store *s, kvi_api_submitted *call);
+/** Ends the gets that may overtake, until end_ns, a monotonic time. Tries at least one. */
+void kvi_api_overtake(kvi_api_store *s, uint64_t end_ns);
+/** Returns whether that has work. */
+bool kvi_api_may_overtake(kvi_api_store *s);
+
+/* read_ahead.c */
+
+/** Prefetches for the first calls of the queue. Waits for the disk only to open tables. For the
+ *  owner of the runner. */
+void kvi_api_read_ahead(kvi_api_store *s);
 
 /** Makes the disk begin the next read that a call needs. Returns true if there is none. */
 bool kvi_api_prefetch(kvi_api_submitted *call);
+
+/** Returns the physical key of a call on a key. */
+static inline kvi_slice kvi_api_key_of(const kvi_api_submitted *call)
+{
+    return kvi_slice_of(call + 1, call->space.prefix_len + call->ask.key.len);
+}
 
 /** Returns whether the call is a get outside a transaction. */
 static inline bool kvi_api_is_plain_get(const kvi_api_submitted *call)
@@ -46,6 +66,7 @@ static inline kvi_api_submitted *kvi_api_runner_take_one(kvi_list *link)
     kvi_api_submitted *call = KVI_CONTAINER_OF(link, kvi_api_submitted, link);
 
     kvi_list_remove(link);
+    kvi_list_remove(&call->ordered.candidate);
     atomic_store_explicit(&call->state, KVI_API_SUBMITTED_RUNNING, memory_order_relaxed);
     return call;
 }

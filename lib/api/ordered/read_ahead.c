@@ -1,66 +1,64 @@
 /*
  * Overlaps the disk reads of submitted requests; see execute.h for the contract.
  */
-#include "api/key.h"
 #include "api/ordered/execute.h"
 
 /* A get may need a filter, an index and a data block in turn, in several tables. Without
  * kvi_os_file_ops.read_cached it never learns that they have arrived, so the tries are limited. */
 #define PREFETCHES_MAX 16u
-
-/** Opens the tables for the keys of the calls that were not prefetched yet. */
-static void open_for_calls(kvi_api_store *s, kvi_list *from, const kvi_list *end)
-{
-    kvi_lsm_read reads[KVI_API_READ_AHEAD];
-    size_t count = 0;
-    kvi_buf keys;
-
-    kvi_buf_init(&keys, s->env.mem);
-    for (unsigned n = 0; from != end && n < KVI_API_READ_AHEAD; from = from->next, n++) {
-        const kvi_api_submitted *call = KVI_CONTAINER_OF(from, kvi_api_submitted, link);
-
-        if (call->ordered.prefetches > 0 || !kvi_api_reads_key(call))
-            continue;
-        if (kvi_buf_append(&keys, call->space.prefix, call->space.prefix_len) != KV_OK ||
-            kvi_buf_append(&keys, call->ask.key.data, call->ask.key.len) != KV_OK)
-            break;
-        reads[count++].key.len = call->space.prefix_len + call->ask.key.len;
-    }
-    for (size_t i = 0, at = 0; i < count; at += reads[i++].key.len)
-        reads[i].key.data = keys.data + at;
-    if (count > 0)
-        kvi_lsm_open_tables(s->lsm, reads, count);
-    kvi_buf_deinit(&keys);
-}
+#define READ_AHEAD     KVI_LSM_OPEN_KEYS_MAX /* calls */
 
 bool kvi_api_prefetch(kvi_api_submitted *call)
 {
-    const kv_op *op = &call->op;
-    kvi_api_key key;
-    bool complete;
+    const kv_snap *snap = call->op.snapshot;
 
     if (kvi_api_has_object(call)) {
         const kvi_api_object_ops *ops = kvi_api_object_of(call)->ops;
 
         return !ops->prefetch || ops->prefetch(call);
     }
-    if (!kvi_api_reads_key(call) || kvi_api_key_init(&key, &call->space, call->ask.key) != KV_OK)
-        return true;
-    complete = kvi_lsm_prefetch(call->space.store->lsm, kvi_api_key_slice(&key),
-                                op->snapshot ? op->snapshot->view.seq : KVI_LSM_SEQ_LATEST);
-    kvi_api_key_deinit(&key, &call->space);
-    return complete;
+    return !kvi_api_reads_key(call) ||
+           kvi_lsm_prefetch(call->space.store->lsm, kvi_api_key_of(call),
+                            snap ? snap->view.seq : KVI_LSM_SEQ_LATEST);
 }
 
-void kvi_api_read_ahead(kvi_list *from, const kvi_list *end)
+/** Marks the calls to prefetch for as running, so that no thread cancels them. Returns their
+ *  number. With workers, it leaves out the gets that the stepping thread may yet answer. */
+static size_t hold_calls(kvi_api_store *s, kvi_api_submitted **calls)
 {
-    if (from != end)
-        open_for_calls(KVI_CONTAINER_OF(from, kvi_api_submitted, link)->space.store, from, end);
-    for (unsigned n = 0; from != end && n < KVI_API_READ_AHEAD; from = from->next, n++) {
-        kvi_api_submitted *call = KVI_CONTAINER_OF(from, kvi_api_submitted, link);
-        unsigned *tries = &call->ordered.prefetches;
+    size_t count = 0, seen = 0;
 
-        if (*tries < PREFETCHES_MAX)
-            *tries = kvi_api_prefetch(call) ? PREFETCHES_MAX : *tries + 1;
+    kvi_os_mutex_lock(&s->calls.lock);
+    KVI_LIST_EACH(l, &s->runner.waiting) {
+        kvi_api_submitted *call = KVI_CONTAINER_OF(l, kvi_api_submitted, link);
+
+        if (seen++ == READ_AHEAD)
+            break;
+        if (call->state == KVI_API_SUBMITTED_WAITING && call->ordered.prefetches < PREFETCHES_MAX &&
+            (!s->offloads || kvi_list_empty(&call->ordered.candidate))) {
+            call->state = KVI_API_SUBMITTED_RUNNING;
+            calls[count++] = call;
+        }
+    }
+    kvi_os_mutex_unlock(&s->calls.lock);
+    return count;
+}
+
+void kvi_api_read_ahead(kvi_api_store *s)
+{
+    kvi_api_submitted *calls[READ_AHEAD];
+    kvi_lsm_read reads[READ_AHEAD];
+    size_t count = hold_calls(s, calls), keys = 0;
+
+    for (size_t i = 0; i < count; i++)
+        if (calls[i]->ordered.prefetches == 0 && kvi_api_reads_key(calls[i]))
+            reads[keys++].key = kvi_api_key_of(calls[i]);
+    if (keys > 0)
+        kvi_lsm_open_tables(s->lsm, reads, keys);
+    for (size_t i = 0; i < count; i++) {
+        unsigned *tries = &calls[i]->ordered.prefetches;
+
+        *tries = kvi_api_prefetch(calls[i]) ? PREFETCHES_MAX : *tries + 1;
+        calls[i]->state = KVI_API_SUBMITTED_WAITING;
     }
 }

@@ -15,10 +15,9 @@
  *
  * On the stepping thread, except for the job.
  */
+#include "api/ordered/execute.h"
 #include "api/ordered/ordered_watch.h"
 #include "api/wait.h"
-
-#define WORKER_SLICE_NS (10 * KVI_MS_NS) /* then syncs and flushes get the worker */
 
 static void run_watches(kvi_api_store *s, bool memory_only, uint64_t end_ns)
 {
@@ -47,7 +46,7 @@ static void worker_run(void *user)
     kvi_api_store *s = user;
     kvi_api_runner *r = &s->runner;
 
-    run_all_kinds(s, kvi_os_mono_ns(s->env.clock) + WORKER_SLICE_NS);
+    run_all_kinds(s, kvi_os_mono_ns(s->env.clock) + KVI_API_WORKER_SLICE_NS);
     if (runner_deadline(s) != 0 || r->stop) {
         kvi_api_deferred_wait_end(&r->job_end, KV_OK);
         return;
@@ -93,6 +92,7 @@ void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns)
         kvi_os_mutex_lock(&s->calls.lock);
         memcpy(r->begun, r->newest, sizeof r->begun);
         kvi_os_mutex_unlock(&s->calls.lock);
+        kvi_api_overtake(s, end_ns);
     }
 }
 
@@ -114,5 +114,7 @@ int64_t kvi_api_step_requests_deadline(kvi_api_store *s)
 {
     int64_t due = is_at_worker(&s->runner) ? -1 : runner_deadline(s);
 
+    if (due == 0 || kvi_api_may_overtake(s))
+        return 0;
     return s->offloads ? kvi_api_earlier(due, watches_deadline(s, true)) : due;
 }

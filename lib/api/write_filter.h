@@ -1,0 +1,34 @@
+/*
+ * Tells which submitted write a get must follow. It works like a Bloom filter whose slots hold
+ * tickets instead of bits, so nothing has to be removed when a write has run.
+ *
+ * 1. An answer is never below the ticket of the last write that may change the key. A collision
+ *    only raises it.
+ * 2. A slot has the low bits of a ticket, and stands for the newest ticket with these bits.
+ * 3. A deleted range counts as a write of all keys that begin with the common prefix of its bounds.
+ *
+ * Keys are physical. A zeroed filter is empty. The owner synchronizes access.
+ */
+#ifndef KVI_API_WRITE_FILTER_H
+#define KVI_API_WRITE_FILTER_H
+
+#include "system/base/slice.h"
+
+#define KVI_API_WRITE_FILTER_SLOTS    8192u
+/** A write of more keys would fill the filter. It is noted as a range without bounds. */
+#define KVI_API_WRITE_FILTER_KEYS_MAX (KVI_API_WRITE_FILTER_SLOTS / 2)
+
+typedef struct kvi_api_write_filter {
+    uint64_t ticket;       /* of the newest write; the owner raises it, and then adds its keys */
+    uint64_t range_ticket; /* of the newest write with a range */
+    uint64_t prefix_lens;  /* a bit for the length of each prefix (3) */
+    uint16_t slots[KVI_API_WRITE_FILTER_SLOTS];
+} kvi_api_write_filter;
+
+void kvi_api_write_filter_add(kvi_api_write_filter *f, kvi_slice key);
+void kvi_api_write_filter_add_range(kvi_api_write_filter *f, kvi_slice from, kvi_slice to);
+
+/** Returns the ticket that a get of the key must follow. All writes up to `ran` have run. */
+uint64_t kvi_api_write_filter_find(kvi_api_write_filter *f, kvi_slice key, uint64_t ran);
+
+#endif
