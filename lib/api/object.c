@@ -118,3 +118,23 @@ void kvi_api_objects_return(kvi_api_submitted *call)
     if (call->op.txn)
         end_loan((void *)call->op.txn, 1);
 }
+
+void kvi_api_snap_ref(kv_snap *snap)
+{
+    uint32_t before = atomic_fetch_add(&snap->refs, 1);
+
+    KVI_ASSERT(before > 0);
+}
+
+void kvi_api_snap_unref(kv_snap *snap)
+{
+    kvi_api_store *s = snap->store;
+    uint32_t before = atomic_fetch_sub(&snap->refs, 1);
+
+    KVI_ASSERT(before > 0);
+    if (before > 1)
+        return;
+    kvi_lsm_snapshot_drop(s->lsm, &snap->view);
+    kvi_mem_free(s->env.mem, snap);
+    atomic_fetch_sub(&s->snapshots, 1);
+}
