@@ -120,12 +120,18 @@ const kvi_api_layout *kvi_api_ordered_layout(void);
 /** Returns NULL in a build without the cluster. */
 const kvi_api_layout *kvi_api_placed_layout(void);
 
+/** Returns whether a step has begun requests that such a call must follow, and that have not run. */
+static inline bool kvi_api_has_begun(const kvi_api_store *s, enum kvi_api_access access)
+{
+    return KVI_UNLIKELY(s->stepped) && s->runner.begun[access] > s->runner.steps.ran;
+}
+
 /** Keeps a blocking call from overtaking the requests that a step has begun: waits for them, or
  *  runs them. Leaves their syncs to the executor, and their callbacks to kv_step(). For any store,
  *  but not in a callback. */
 static inline void kvi_api_follow_begun(kvi_api_store *s, enum kvi_api_access access)
 {
-    if (KVI_UNLIKELY(s->stepped) && s->runner.begun[access] > s->runner.steps.ran)
+    if (kvi_api_has_begun(s, access))
         s->layout->finish_begun(s, access);
 }
 

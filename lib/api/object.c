@@ -119,6 +119,21 @@ void kvi_api_objects_return(kvi_api_submitted *call)
         end_loan((void *)call->op.txn, 1);
 }
 
+kv_snap *kvi_api_snap_new(kvi_api_store *s)
+{
+    kv_snap *snap = kvi_mem_zalloc(s->env.mem, 1, sizeof *snap);
+
+    if (!snap) {
+        kvi_error_note("cannot allocate %zu bytes for a snapshot", sizeof *snap);
+        return NULL;
+    }
+    snap->store = s;
+    snap->view.seq = KVI_LSM_SEQ_LATEST;
+    atomic_init(&snap->refs, 1);
+    atomic_fetch_add(&s->snapshots, 1);
+    return snap;
+}
+
 void kvi_api_snap_ref(kv_snap *snap)
 {
     uint32_t before = atomic_fetch_add(&snap->refs, 1);

@@ -129,10 +129,14 @@ struct kvi_api_store {
 
 struct kv_snap {
     kvi_api_store *store;
-    kvi_lsm_snapshot view;
+    kvi_lsm_snapshot view; /* its seq is KVI_LSM_SEQ_LATEST while it is on runner.snapshots */
+    uint64_t ticket;       /* its place among the requests, while it is on that list */
     _Atomic uint32_t refs;
 };
 
+/** Allocates a snapshot with one reference, whose view has yet to be taken. NULL: KV_ENOMEM, whose
+ *  detail is set. */
+kv_snap *kvi_api_snap_new(kvi_api_store *s);
 /** Takes and drops a reference to a snapshot. The last drop frees it. */
 void kvi_api_snap_ref(kv_snap *snap);
 void kvi_api_snap_unref(kv_snap *snap);

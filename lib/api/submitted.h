@@ -166,6 +166,10 @@ bool kvi_api_step_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns
  *  for it if `waits` is set, and otherwise returns. No callback can run meanwhile. So reads beyond
  *  the limit of results (5) stay in the queue, each with a snapshot of its turn. */
 void kvi_api_step_runner_run_up_to(kvi_api_store *s, uint64_t ticket, bool waits);
+/** Returns a reference to a snapshot that is taken after all requests that were submitted so far,
+ *  and before any later write. Blocking calls follow it, as if a step had begun it. Never waits. The
+ *  host's thread of a stepped store. KV_ENOMEM. */
+int kvi_api_step_runner_snapshot(kvi_api_store *s, kv_snap **out) KVI_NODISCARD;
 /** Ends the requests whose sync is complete, and starts the next sync if others need one. */
 void kvi_api_step_runner_end_synced(kvi_api_store *s);
 /** Returns the nanoseconds until kvi_api_step_runner_run() or kvi_api_step_runner_end_synced() has

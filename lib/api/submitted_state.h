@@ -102,6 +102,7 @@ typedef struct kvi_api_runner {
     /* For each kind of blocking call, the ticket of the last request that it must follow: */
     uint64_t newest[KVI_API_ACCESSES]; /* of all that were submitted; under calls.lock */
     uint64_t begun[KVI_API_ACCESSES];  /* of those that a step has begun; the host's thread */
+    kvi_list snapshots; /* kv_snap.view.link: to be taken in their turn; under calls.lock */
     /* overtake.c, under calls.lock: */
     kvi_list candidates[2]; /* those that follow no write that has yet to run, and the others */
     kvi_api_write_filter writes;

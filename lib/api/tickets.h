@@ -15,7 +15,7 @@
 #include "system/base/check.h"
 #include "system/base/mem.h"
 
-/** All fields are private, except that count may be read. */
+/** All fields are private, except that count may be read, and `last` raised to skip a number. */
 typedef struct kvi_api_tickets {
     const kvi_mem *mem; /* borrowed */
     uint64_t **slots;   /* each points to a ticket, in the memory of its holder; NULL: free */

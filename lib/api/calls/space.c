@@ -415,5 +415,8 @@ int kv_space_drop(kv *db, const char *name)
     kvi_os_cancel_point();
     if (!err)
         err = kvi_api_check_writable(db->store);
-    return err ? err : db->store->layout->space_drop(db->store, name);
+    if (err)
+        return err;
+    kvi_api_follow_begun(db->store, KVI_API_WRITES);
+    return db->store->layout->space_drop(db->store, name);
 }

@@ -45,7 +45,7 @@ static kvi_slice key_in(const kvi_buf *b)
 
 /* --- opening and seeking ------------------------------------------------------------------ */
 
-int kvi_api_txn_iter_new(kv_txn *t, const kvi_lsm_bounds *b, kvi_api_txn_iter **out, uint64_t *seq)
+int kvi_api_txn_iter_new(kv_txn *t, const kvi_lsm_bounds *b, kvi_api_txn_iter **out)
 {
     const kvi_mem *mem = t->object.store->env.mem;
     kvi_api_txn_iter *it;
@@ -72,7 +72,6 @@ int kvi_api_txn_iter_new(kv_txn *t, const kvi_lsm_bounds *b, kvi_api_txn_iter **
         kvi_api_txn_iter_free(it);
         return err;
     }
-    *seq = kvi_lsm_read_set_seq(&t->reads);
     *out = it;
     return KV_OK;
 }
