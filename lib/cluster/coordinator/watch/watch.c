@@ -182,8 +182,14 @@ static int take_page(kvi_cluster_watch *w, kvi_watch_read *read)
     kvi_wire_entry e;
     bool goes_on;
 
-    if (kvi_wire_entries_next(&read->left, &e))
-        return take_entry(w, &e);
+    if (q->entry_count > 0 && kvi_wire_entries_next(&read->left, &e)) {
+        bool last = --q->entry_count == 0;
+
+        err = take_entry(w, &e); /* any other result than KV_OK may have freed the read */
+        if (err == KV_OK && last)
+            kvi_buf_deinit(&q->entries); /* the host may not ask again for long */
+        return err;
+    }
     /* If nothing could be listed, the gets of all known keys would fail, too. */
     w->listed = w->listed || q->scan.read_any;
     goes_on = !q->err && (q->more || w->listed || !q->scan.skipped);
