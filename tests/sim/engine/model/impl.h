@@ -17,6 +17,9 @@
 
 #define KVT_SMALL_LEN 100u /* limit of most values */
 
+/** model.c: Returns false if the run or the session leaves out range deletes. */
+bool kvt_twin_deletes_ranges(const kvt_twin *m);
+
 /* --- check.c --------------------------------------------------------------------------- */
 
 /** Sets why. Returns false. */

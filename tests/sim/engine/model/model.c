@@ -42,7 +42,7 @@ static const operation operations[] = {
     {NULL, kvt_twin_batch, 400, 0, 1, 10, 0},
     {NULL, kvt_twin_delete_ranges, 30, RANGES, 1, 0, 0},
     {NULL, kvt_twin_batch_ranges, 20, RANGES, 1, 2, 0},
-    {NULL, kvt_twin_submit, 60, 0, 1, 10, 0},
+    {NULL, kvt_twin_submit, 60, 0, 1, 16, 0},
     {NULL, kvt_twin_get, 1500, 0, 0, 0, 0},
     {NULL, kvt_twin_lend, 200, 0, 0, 0, 0},
     {NULL, kvt_twin_walk, 2500, ALWAYS, 0, 0, 0},
@@ -162,6 +162,11 @@ static bool run(kvt_twin *m, const operation *o, uint64_t n)
     if (m->ops % TRIM_EVERY == 0)
         trim(m);
     return o->run(m, n);
+}
+
+bool kvt_twin_deletes_ranges(const kvt_twin *m)
+{
+    return !((m->left_out | m->habits.left_out) >> 63);
 }
 
 static const operation *draw_operation(kvt_twin *m)

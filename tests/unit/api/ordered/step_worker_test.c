@@ -312,6 +312,43 @@ Test(api_step_worker, cached_get_needs_no_worker_and_overtakes_no_write)
     finish();
 }
 
+/** Returns whether a get ends in one step, while the worker does nothing. */
+static bool get_overtakes(unsigned player, unsigned item)
+{
+    unsigned before = ended;
+
+    submit_for(KV_REQUEST_GET, player, item);
+    OK(kv_step(t.db, 0));
+    return ended > before;
+}
+
+Test(api_step_worker, cached_get_overtakes_all_but_the_writes_of_its_key)
+{
+    kv_request batch = {.size = sizeof batch, .call = KV_REQUEST_BATCH};
+    kv_range range = KV_RANGE_INIT;
+    kv_slice k;
+
+    fill(KV_ORDERED, KV_AP, 2);
+    cool_down();
+    for (unsigned player = 5; player < 9; player++)
+        OK(ask(KV_REQUEST_PUT, player, 1, NULL));
+    submit_for(KV_REQUEST_GET, 1, 1);
+    submit_for(KV_REQUEST_NEXT, 0, 0);
+    submit_for(KV_REQUEST_PUT, 5, 1);
+    OK(kv_batch_new(t.db, &batch.batch));
+    range.prefix = key_of(6, ITEMS);
+    OK(kv_batch_delete_range(batch.batch, &range));
+    k = key_of(7, 1);
+    OK(kv_batch_put(batch.batch, k.data, k.len, "", 0, NULL));
+    OK(kv_submit(t.db, &batch, count_success, NULL, NULL));
+    kv_batch_free(batch.batch);
+    cr_assert(!get_overtakes(5, 1) && !get_overtakes(7, 1));
+    cr_assert(get_overtakes(8, 1) && disk_uses() == allowed);
+    while (ended < 7)
+        step_and_work(NULL);
+    finish();
+}
+
 /** Counts the events with a value, and submits the request again until the watch is current. */
 static void follow_watch(void *request, uint64_t ticket, int err, const kv_result *r)
 {
