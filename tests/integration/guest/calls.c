@@ -94,7 +94,7 @@ int guest_leave(guest_actor *a, const char *call, int err, int expected, int oth
 
 static bool steps(const guest_actor *a)
 {
-    return a->number == 0 && guest.mode != GUEST_THREADED && guest.db;
+    return a->number == 0 && (guest.mode != GUEST_THREADED || guest.late) && guest.db;
 }
 
 static void step(void)
@@ -153,6 +153,18 @@ static void on_done(void *user, uint64_t ticket, int err, const kv_result *resul
     (void)sem_post(&a->answered);
 }
 
+/* Begins the requests by a step without a budget, and then makes blocking calls for about as long as
+ * they need. The first one is a write, which in a standalone store has to follow them. */
+static void be_late(guest_actor *a)
+{
+    unsigned pending = a->pending;
+
+    MUST(kv_step(guest.db, 0));
+    MUST(kv_delete(guest.db, "late", 4, NULL, NULL));
+    for (unsigned i = 0; i < pending; i++)
+        MAY(KV_ENOTFOUND, kv_get(guest.db, "late", 4, NULL, NULL));
+}
+
 static void await_at_most(guest_actor *a, unsigned pending)
 {
     while (a->pending > pending) {
@@ -170,6 +182,8 @@ static void await_at_most(guest_actor *a, unsigned pending)
 
 void guest_await(guest_actor *a)
 {
+    if (guest.late && a->pending > 1)
+        be_late(a);
     await_at_most(a, 0);
 }
 

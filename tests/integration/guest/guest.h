@@ -113,6 +113,8 @@ typedef struct guest_actor {
 typedef struct guest_run {
     enum guest_role role;
     enum guest_mode mode;
+    bool
+        late; /* callbacks run only in kv_step(), also if threaded, and the loop is late for them */
     guest_shared *shared;
     int event_fd; /* readable when a thread has been paused, or the second thread has finished */
     int peers_fd;
@@ -136,7 +138,8 @@ extern guest_run guest;
 enum {
     GUEST_ANY_THREAD = 1u << GUEST_INPUTS, /* only submits, as any thread may in a stepped store */
     GUEST_LAST = 2u << GUEST_INPUTS,       /* changes the ring, so no other row may follow */
-    GUEST_LOOP_ONLY = 4u << GUEST_INPUTS   /* the second thread does not run it */
+    GUEST_RESULTS = 4u << GUEST_INPUTS,    /* its submitted requests return values */
+    GUEST_LOOP_ONLY = 8u << GUEST_INPUTS   /* the second thread does not run it */
 };
 
 typedef struct guest_row {

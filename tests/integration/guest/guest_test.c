@@ -71,6 +71,7 @@ static void check(enum guest_role role, const char *variation)
     }
 
 IN_EACH_ROLE("scale", keeps_its_limits_at_any_scale)
+IN_EACH_ROLE("late", limits_undelivered_results)
 IN_EACH_ROLE("pause", sleeps_while_a_thread_is_paused)
 IN_EACH_ROLE("priority", works_at_any_priority)
 IN_EACH_ROLE("sandbox", needs_no_optional_system_call)

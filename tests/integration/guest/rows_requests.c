@@ -41,6 +41,22 @@ static void submit_writes(guest_actor *a)
     guest_await(a);
 }
 
+static void submit_refused_puts(guest_actor *a)
+{
+    kv_request put = REQUEST(KV_REQUEST_PUT, KV_ECONFLICT);
+    kv_op op = KV_OP_INIT;
+
+    op.condition = KV_IF_ABSENT;
+    op.flags = KV_RETURN_CURRENT;
+    put.op = &op;
+    put.key = (kv_slice){"taken", 5};
+    MUST(kv_put(guest.strong, put.key.data, put.key.len, guest_value().data, guest_value().len,
+                NULL, NULL));
+    for (unsigned i = 0; i < GUEST_INPUT(REQUESTS); i++)
+        (void)guest_submit(a, guest.strong, &put, NULL);
+    guest_await(a);
+}
+
 static void submit_additions(guest_actor *a)
 {
     kv_request add = REQUEST(KV_REQUEST_ADD, KV_OK);
@@ -155,14 +171,17 @@ static void step(guest_actor *a)
 #define MANY_REQUESTS (GUEST_USES(VALUE) | GUEST_USES(REQUESTS) | GUEST_ANY_THREAD)
 
 const guest_row guest_request_rows[] = {
-    {"submit_gets", submit_gets, MANY_REQUESTS},
+    {"submit_gets", submit_gets, MANY_REQUESTS | GUEST_RESULTS},
+    {"submit_refused_puts", submit_refused_puts,
+     GUEST_USES(VALUE) | GUEST_USES(REQUESTS) | GUEST_RESULTS | GUEST_LOOP_ONLY},
     {"submit_writes", submit_writes, MANY_REQUESTS},
     {"submit_additions", submit_additions, GUEST_USES(REQUESTS) | GUEST_ANY_THREAD},
     {"cancel", cancel, GUEST_ANY_THREAD},
     {"submit_batch", submit_batch, GUEST_USES(KEYS) | GUEST_USES(VALUE)},
-    {"submit_transaction", submit_transaction, GUEST_USES(KEYS) | GUEST_USES(VALUE)},
-    {"submit_pages", submit_pages, GUEST_USES(VALUE) | GUEST_USES(ITERATORS)},
-    {"submit_watches", submit_watches, GUEST_USES(VALUE) | GUEST_USES(WATCHES)},
+    {"submit_transaction", submit_transaction,
+     GUEST_USES(KEYS) | GUEST_USES(VALUE) | GUEST_RESULTS},
+    {"submit_pages", submit_pages, GUEST_USES(VALUE) | GUEST_USES(ITERATORS) | GUEST_RESULTS},
+    {"submit_watches", submit_watches, GUEST_USES(VALUE) | GUEST_USES(WATCHES) | GUEST_RESULTS},
     {"step", step, 0},
     {"write_budgets", guest_write_budgets, GUEST_LOOP_ONLY},
     {NULL, NULL, 0},

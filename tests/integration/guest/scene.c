@@ -196,6 +196,8 @@ void guest_open(guest_actor *a)
     kv_policy strong = KV_POLICY_STRONG_INIT;
 
     o.allocator = &guest_allocator;
+    if (guest.late && guest.mode == GUEST_THREADED)
+        o.flags |= KV_CALLBACKS_IN_STEP;
     strong.n = 2;
     (void)snprintf(a->path, sizeof a->path, "%s/store", guest.dir);
     if (MUST(kv_open(a->path, &o, &guest.db)))

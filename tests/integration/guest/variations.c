@@ -6,6 +6,7 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <limits.h>
 #include <pthread.h>
 #include <sched.h>
 #include <stdarg.h>
@@ -157,6 +158,24 @@ static void scale(guest_actor *a)
         guest.inputs[input] /= GUEST_SCALE;
     }
     end_with_ring_changes(a);
+}
+
+/* Many requests have large results at once, and the program is late for their callbacks. */
+static void late(guest_actor *a)
+{
+    guest.late = true;
+    if (guest.mode ==
+        GUEST_THREADED) /* the manual has no limit for steps that only run callbacks */
+        guest.limits[GUEST_STEP_MS] = UINT_MAX;
+    GUEST_INPUT(VALUE) *= GUEST_SCALE;
+    GUEST_INPUT(REQUESTS) *= GUEST_SCALE / 2;
+    GUEST_INPUT(KEYS) *= GUEST_SCALE / 2;
+    GUEST_INPUT(WATCHES) *= 2 * GUEST_SCALE;
+    GUEST_INPUT(ITERATORS) *= GUEST_SCALE;
+    begin(a, GUEST_LAST);
+    run_rows(a, GUEST_RESULTS, 0, " with late callbacks");
+    set_where("closing");
+    guest_close(a);
 }
 
 /* --- Pause ---------------------------------------------------------------------------------- */
@@ -445,5 +464,6 @@ static void rest(guest_actor *a)
 
 const guest_variation guest_variations[] = {
     {"scale", scale, true},      {"pause", pause_threads, true}, {"priority", priority, false},
-    {"sandbox", sandbox, false}, {"rest", rest, true},           {NULL, NULL, false},
+    {"sandbox", sandbox, false}, {"rest", rest, true},           {"late", late, false},
+    {NULL, NULL, false},
 };
