@@ -23,7 +23,7 @@ bench_objects = $(1:%=$(RELEASE)/bench/%.o)
 
 # These begin separate programs. All other files are kv_bench.
 BENCH_ALONE = cost/kv_cost cost/instructions cost/copies ring/kv_ring repair/kv_sync repair/kv_merkle \
-              cluster/kv_scale cluster/node disk/kv_disk frames/kv_frames frames/blocking
+              cluster/kv_scale cluster/node disk/kv_disk frames/kv_frames frames/blocking frames/cached_gets
 BENCH_PARTS = $(filter-out $(call bench_objects,$(BENCH_ALONE)),$(call objects,release,$(filter bench/%,$(SOURCES))))
 NODE_PARTS  = $(call bench_objects,cluster/node cluster/load cluster/fixed_rate cluster/large_puts cluster/watcher \
                 common/temp_store common/latency common/record common/socket_io)
@@ -43,9 +43,10 @@ $(RELEASE)/bench/kv_copies: private LDLIBS += -Wl,--wrap=memcpy,--wrap=memmove,-
 $(addprefix $(RELEASE)/bench/kv_,node scale ring merkle sync cost copies): $(RELEASE)/libkv.a
 	$(call link,release,$(LDLIBS))
 
-FRAMES_WRAPS = -Wl,--wrap=kv_step,--wrap=ppoll,--wrap=game_done
-$(RELEASE)/bench/kv_frames: $(call bench_objects,frames/kv_frames frames/blocking engines/libkv engines/leveldb \
-  engines/lmdb common/interrupts common/latency common/memory_limit common/record common/temp_store) \
+FRAMES_WRAPS = -Wl,--wrap=kv_step,--wrap=ppoll,--wrap=game_done,--wrap=kv_open
+$(RELEASE)/bench/kv_frames: $(call bench_objects,frames/kv_frames frames/blocking frames/cached_gets \
+  engines/libkv engines/leveldb engines/lmdb common/interrupts common/latency common/memory_limit \
+  common/record common/temp_store) \
   $(patsubst %,$(RELEASE)/examples/recipes/%.o,game game_store recipe) $(RELEASE)/libkv.a
 	$(call link,release,$(FRAMES_WRAPS) $(PEER_LIBS) $(LDLIBS))
 
@@ -94,11 +95,11 @@ bench-disk: $(RELEASE)/bench/kv_bench $(RELEASE)/bench/kv_disk  ## 4 GB on a thr
 
 .PHONY: bench-frames
 bench-frames: LATENCY_US = 8000
-bench-frames: $(RELEASE)/bench/kv_frames $(RELEASE)/bench/kv_disk  ## frame times of a game on a throttled disk (8 minutes); draws build/frames.svg; needs root; N= seconds (60), ARGS= stores
+bench-frames: $(RELEASE)/bench/kv_frames $(RELEASE)/bench/kv_disk  ## frame times of a game, and latencies of cached gets, on a throttled disk (12 minutes); draws build/frames.svg; needs root; N= seconds (60), ARGS= stores
 	@command -v gnuplot >/dev/null || { echo '$@: no gnuplot: make deps-bench installs it'; exit 1; }
 	@sh bench/disk/slow_disk.sh $(RELEASE)/bench/kv_disk 2 '$(MB_PER_S)' '$(LATENCY_US)' \
 	  $< '$(BUILD)/frames.tsv' '$(or $(N),60)' $(ARGS)
-	@gnuplot -c bench/frames/frames.gnuplot '$(BUILD)/frames.tsv' '$(BUILD)/frames.svg'
+	@[ ! -s '$(BUILD)/frames.tsv' ] || gnuplot -c bench/frames/frames.gnuplot '$(BUILD)/frames.tsv' '$(BUILD)/frames.svg'
 
 bench-cost: $(RELEASE)/bench/kv_cost $(RELEASE)/bench/kv_copies  ## instructions and copies of a request to a cluster; fails if they have risen by 5 %
 	@CC='$(CC)' sh bench/cost/cost.sh $^

@@ -10,6 +10,7 @@
  * 2. The time of a frame is the elapsed time of the game's thread, without its sleep. It includes
  *    all calls of kv_step() up to the next frame. A late frame delays the following ones.
  * 3. Each world is audited after the game.
+ * 4. The NAME `gets` measures cached gets (cached_gets.h), for half of the time in each case.
  *
  * Each phase has a process of its own. The linker passes kv_step(), ppoll() and game_done() through
  * the functions __wrap_…, so the recipe runs unchanged.
@@ -32,6 +33,7 @@
 #include "common/record.h"
 #include "common/temp_store.h"
 #include "frames/blocking.h"
+#include "frames/cached_gets.h"
 
 #define MEMORY      (32u << 20) /* with the page cache */
 #define BUDGET      (MEMORY / 4)
@@ -55,7 +57,8 @@ static const contender contenders[] = {
     {"leveldb", "LevelDB", &engine_leveldb, 0},
     {"lmdb", "LMDB", &engine_lmdb, 0},
 };
-#define CONTENDERS (sizeof contenders / sizeof *contenders)
+#define CONTENDERS  (sizeof contenders / sizeof *contenders)
+#define CACHED_GETS (1u << CONTENDERS) /* among the bits of the chosen ones */
 
 /** The state that the phases of a contender share. */
 static struct trial {
@@ -64,7 +67,9 @@ static struct trial {
     game game;
     game_start_fn *start;
     uint64_t began_ns[GAME_PLAYERS];
-    latency steps, actions;
+    enum cached_gets_load load;
+    uint8_t mode;
+    latency steps, actions, gets;
     uint64_t frame_ns[SECONDS_MAX * GAME_HZ];
 } * t;
 
@@ -158,17 +163,23 @@ static void play_frames(game *g)
     }
 }
 
+static kv_options submitting_options(void)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    o.memory = BUDGET;
+    o.durability = t->who->submits;
+    o.compression = KV_COMPRESS_NONE;
+    o.mode = t->mode;
+    return o;
+}
+
 static void play(void)
 {
     game *g = &t->game;
     empty_page_cache();
     EXPECT(memory_limit_set(MEMORY));
     if (t->who->submits) {
-        kv_options o = KV_OPTIONS_INIT;
-        o.memory = BUDGET;
-        o.durability = t->who->submits;
-        o.compression = KV_COMPRESS_NONE;
-        game_store_open(g, WORLD, o);
+        game_store_open(g, WORLD, submitting_options());
         play_frames(g);
         game_store_close(g);
     } else {
@@ -179,6 +190,13 @@ static void play(void)
         play_frames(g);
         blocking_close(&b);
     }
+}
+
+static void get_cached(void)
+{
+    empty_page_cache();
+    EXPECT(memory_limit_set(MEMORY));
+    cached_gets_measure(&t->game, WORLD, submitting_options(), t->load, t->frames, &t->gets);
 }
 
 /** Times kv_get_many() right after opening, and then with other keys and an empty page cache. */
@@ -262,11 +280,44 @@ static unsigned choose(char **names)
         size_t i = 0;
         while (i < CONTENDERS && strcmp(*names, contenders[i].name) != 0)
             i++;
-        if (i == CONTENDERS)
+        if (i == CONTENDERS && strcmp(*names, "gets") != 0)
             return 0;
         chosen |= 1u << i;
     }
     return chosen;
+}
+
+static void begin_trial(const contender *who, uint64_t frames)
+{
+    memset(t, 0, sizeof *t);
+    t->who = who;
+    t->frames = frames;
+    t->game.accounts = ACCOUNTS;
+    t->game.save_frames = SAVE_FRAMES;
+}
+
+static void run_cached_gets(uint64_t frames)
+{
+    static const char *const loads[CACHED_GETS_LOADS] = {
+        "30 cold logins a second", "60 synced saves a second", "the synced game"};
+    const contender *synced = &contenders[1];
+    puts("\n| a cached get in ms, beside | stepped p50 | p99 | p99.9 | threaded p50 | p99 | p99.9 |"
+         "\n|---|--:|--:|--:|--:|--:|--:|");
+    begin_trial(synced, frames);
+    run_phase(create);
+    for (enum cached_gets_load load = 0; load < CACHED_GETS_LOADS; load++) {
+        printf("| %s |", loads[load]);
+        for (unsigned threaded = 0; threaded < 2; threaded++) {
+            begin_trial(synced, frames);
+            t->load = load;
+            t->mode = threaded ? KV_THREADED : KV_STEPPED;
+            run_phase(get_cached);
+            printf(" %.2f | %.2f | %.2f |", ms_at(&t->gets, 0.5), ms_at(&t->gets, 0.99),
+                   ms_at(&t->gets, 0.999));
+        }
+        puts("");
+    }
+    EXPECT(place_remove_store(WORLD));
 }
 
 static void run_all(unsigned chosen, uint64_t frames, FILE *values)
@@ -281,11 +332,7 @@ static void run_all(unsigned chosen, uint64_t frames, FILE *values)
             printf("%s was missing at build time: make deps-bench\n", contenders[i].title);
             continue;
         }
-        memset(t, 0, sizeof *t);
-        t->who = &contenders[i];
-        t->frames = frames;
-        t->game.accounts = ACCOUNTS;
-        t->game.save_frames = SAVE_FRAMES;
+        begin_trial(&contenders[i], frames);
         run_phase(create);
         run_phase(play);
         if (i == 0) {
@@ -307,7 +354,7 @@ int main(int argc, char **argv)
     unsigned long seconds = argc >= 3 ? strtoul(argv[2], &end, 10) : 0;
     if (seconds == 0 || seconds > SECONDS_MAX || *end != '\0' || choose(argv + 3) == 0) {
         fprintf(stderr,
-                "usage: kv_frames FRAMES.tsv SECONDS [libkv|synced|blocking|leveldb|lmdb]...\n"
+                "usage: kv_frames FRAMES.tsv SECONDS [libkv|synced|blocking|leveldb|lmdb|gets]...\n"
                 "SECONDS is 1 to %u.\n",
                 SECONDS_MAX);
         return 2;
@@ -321,7 +368,10 @@ int main(int argc, char **argv)
     EXPECT(t != MAP_FAILED);
     interrupts_catch();
     recipe_begin();
-    run_all(choose(argv + 3), seconds * GAME_HZ, values);
+    if (choose(argv + 3) & ~CACHED_GETS)
+        run_all(choose(argv + 3), seconds * GAME_HZ, values);
+    if (choose(argv + 3) & CACHED_GETS)
+        run_cached_gets(seconds * GAME_HZ / 2);
     EXPECT(fclose(values) == 0);
     return 0;
 }
