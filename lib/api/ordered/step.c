@@ -86,6 +86,10 @@ uint64_t kvi_api_step_or_sleep(kvi_api_store *s, const kvi_api_follower *f, uint
     uint64_t slept_ns = 0;
     int64_t due_ns;
 
+    if (kvi_api_results_are_full(s)) { /* the caller may wait for a write after those reads */
+        round_once(s, quantum_end(s, KVI_API_NO_DEADLINE));
+        kvi_api_follow_begun(s, KVI_API_READS);
+    }
     kvi_os_notifier_clear(&s->calls.wake);
     due_ns = kvi_api_earlier(job_deadline(s), kvi_api_step_requests_deadline(s));
     if (f && kvi_api_feed_has_news(f)) /* a worker has written before the notifier was cleared */
