@@ -11,13 +11,12 @@
  */
 #include "api/ordered/execute.h"
 
-void kvi_api_overtake_note(kvi_api_store *s, kvi_api_submitted *call)
+KVI_NOINLINE static void note_beside_writes(kvi_api_runner *r, kvi_api_submitted *call)
 {
-    kvi_api_runner *r = &s->runner;
     uint64_t ran = r->steps.ran;
 
     if (kvi_api_is_plain_get(call)) {
-        if (r->writes.ticket > ran && !call->op.snapshot)
+        if (!call->op.snapshot)
             call->ordered.follows =
                 kvi_api_write_filter_find(&r->writes, kvi_api_key_of(call), ran);
         kvi_list_push_back(&r->candidates[call->ordered.follows > ran], &call->ordered.candidate);
@@ -28,6 +27,14 @@ void kvi_api_overtake_note(kvi_api_store *s, kvi_api_submitted *call)
         else
             kvi_api_write_filter_add(&r->writes, kvi_api_key_of(call));
     }
+}
+
+void kvi_api_overtake_note(kvi_api_store *s, kvi_api_submitted *call)
+{
+    if (kvi_api_is_plain_get(call) && s->runner.writes.ticket <= s->runner.steps.ran)
+        kvi_list_push_back(&s->runner.candidates[0], &call->ordered.candidate);
+    else
+        note_beside_writes(&s->runner, call);
 }
 
 /** Returns a candidate that may be tried now, or NULL. Requires calls.lock. */
