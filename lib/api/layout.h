@@ -120,7 +120,7 @@ const kvi_api_layout *kvi_api_ordered_layout(void);
 /** Returns NULL in a build without the cluster. */
 const kvi_api_layout *kvi_api_placed_layout(void);
 
-/** Returns whether a step has begun requests that such a call must follow, and that have not run. */
+/** Returns whether a step has begun requests that such a call must follow, and not run them. */
 static inline bool kvi_api_has_begun(const kvi_api_store *s, enum kvi_api_access access)
 {
     return KVI_UNLIKELY(s->stepped) && s->runner.begun[access] > s->runner.steps.ran;

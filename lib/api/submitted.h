@@ -87,7 +87,7 @@ int kvi_api_submitted_new(const kv *db, const kv_request *request, kvi_api_submi
 int kvi_api_submitted_start(kvi_api_store *s, kvi_api_submitted *call, size_t bytes,
                             uint64_t *ticket) KVI_NODISCARD;
 /** Passes a finished call on for delivery. bytes: of the values in its result, except for a page;
- *  charged: the budget has them already. The caller must not use the call afterwards. Any thread. */
+ *  charged: the budget has them already. The call may be freed afterwards. Any thread. */
 void kvi_api_submitted_end(kvi_api_submitted *call, size_t bytes, bool charged);
 /** Ends a call of an ordered store with err. If err is not KV_OK, this thread's error detail is
  *  saved with it. */
@@ -167,8 +167,8 @@ bool kvi_api_step_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns
  *  the limit of results (5) stay in the queue, each with a snapshot of its turn. */
 void kvi_api_step_runner_run_up_to(kvi_api_store *s, uint64_t ticket, bool waits);
 /** Returns a reference to a snapshot that is taken after all requests that were submitted so far,
- *  and before any later write. Blocking calls follow it, as if a step had begun it. Never waits. The
- *  host's thread of a stepped store. KV_ENOMEM. */
+ *  and before any later write. Blocking calls follow it, as if a step had begun it. Never waits.
+ *  The host's thread of a stepped store. KV_ENOMEM. */
 int kvi_api_step_runner_snapshot(kvi_api_store *s, kv_snap **out) KVI_NODISCARD;
 /** Ends the requests whose sync is complete, and starts the next sync if others need one. */
 void kvi_api_step_runner_end_synced(kvi_api_store *s);

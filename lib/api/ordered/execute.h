@@ -60,7 +60,7 @@ static inline bool kvi_api_reads_key(const kvi_api_submitted *call)
            call->op.condition != KV_ALWAYS || call->op.context.len > 0;
 }
 
-/** Removes a call from its queue, by its link. It can no longer be canceled. Requires calls.lock. */
+/** Removes a call from its queue, so that it can no longer be canceled. Requires calls.lock. */
 static inline kvi_api_submitted *kvi_api_runner_take_one(kvi_list *link)
 {
     kvi_api_submitted *call = KVI_CONTAINER_OF(link, kvi_api_submitted, link);

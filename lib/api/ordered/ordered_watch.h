@@ -98,7 +98,7 @@ static inline bool kvi_api_watch_runner_is_used(const kvi_api_store *s)
 }
 
 /** Serves a limited number of the requests that are ready; only the first one after end_ns, a
- *  monotonic time, or KVI_API_NO_DEADLINE. memory_only: the caller is the stepping thread of (5). */
+ *  monotonic time, or KVI_API_NO_DEADLINE. memory_only: on the stepping thread of (5). */
 void kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
 
 /** Returns the nanoseconds until kvi_api_watch_runner_run() has work; 0: it has some now; -1: not

@@ -153,7 +153,7 @@ static void on_done(void *user, uint64_t ticket, int err, const kv_result *resul
     (void)sem_post(&a->answered);
 }
 
-/* Begins the requests by a step without a budget, and then makes blocking calls for about as long as
+/* Begins the requests by a step without a budget, and then makes blocking calls about as long as
  * they need. The first one is a write, which in a standalone store has to follow them. */
 static void be_late(guest_actor *a)
 {

@@ -113,8 +113,8 @@ typedef struct guest_actor {
 typedef struct guest_run {
     enum guest_role role;
     enum guest_mode mode;
-    bool
-        late; /* callbacks run only in kv_step(), also if threaded, and the loop is late for them */
+    /* Callbacks run only in kv_step(), also if threaded, and the loop is late for them. */
+    bool late;
     guest_shared *shared;
     int event_fd; /* readable when a thread has been paused, or the second thread has finished */
     int peers_fd;

@@ -164,8 +164,8 @@ static void scale(guest_actor *a)
 static void late(guest_actor *a)
 {
     guest.late = true;
-    if (guest.mode ==
-        GUEST_THREADED) /* the manual has no limit for steps that only run callbacks */
+    /* The manual has no limit for steps that only run callbacks. */
+    if (guest.mode == GUEST_THREADED)
         guest.limits[GUEST_STEP_MS] = UINT_MAX;
     GUEST_INPUT(VALUE) *= GUEST_SCALE;
     GUEST_INPUT(REQUESTS) *= GUEST_SCALE / 2;
