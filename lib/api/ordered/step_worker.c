@@ -5,7 +5,8 @@
  *
  * 1. Like a node (cluster/storage/storage.h), it tries a get in memory, and also the event of a
  *    watch. It leaves the rest to an urgent job. The host's thread does so with all writes, because
- *    an append to the log blocks on a busy disk; the store's thread only if they need a cold read.
+ *    an append to the log blocks on a busy disk; the store's thread only with those that need a
+ *    cold read or meet a sync.
  * 2. Either the stepping thread or that job owns the runner (step_runner.c), so requests keep their
  *    order. The job goes on until nothing is ready, however seldom the host steps.
  * 3. The job never waits for another job, because there may be only one worker.
