@@ -134,6 +134,7 @@ typedef struct kvt_twin {
     uint64_t events, currents;              /* statistics of the watches */
     bool counts; /* a setting: writes to counters follow the random operations */
     uint64_t sums, out_of_range, returned; /* statistics of these: KV_OK, KV_ERANGE, KV_ECONFLICT */
+    bool submits; /* a setting: all sessions are stepped, and requests follow each operation */
     bool freezes; /* a setting: frozen views are opened during the random operations */
     struct kvt_readers *readers; /* NULL: none */
     uint64_t views, spoiled;     /* statistics of these: judged views, repeated attempts */

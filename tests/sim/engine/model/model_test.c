@@ -186,6 +186,27 @@ Test(s6, watches)
     cr_assert_gt(currents, 0);
 }
 
+/* Each seed is a store of another kind, which is mostly used by submitted requests. */
+Test(s6, requests)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS);
+
+    (void)sources();
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        double begin = kvt_seconds();
+        static kvt_twin m;
+        bool good;
+
+        kvt_twin_init(&m, (enum kvt_twin_kind)(seed % KINDS), seed);
+        m.submits = true;
+        m.counts = m.watches = seed / KINDS % 2 == 1;
+        good = kvt_twin_run(&m, WORK / 2);
+        (void)report(&m, begin);
+        kvt_twin_deinit(&m);
+        cr_assert(good, "%s", m.why);
+    }
+}
+
 /* Each seed is a store of another kind. In half of the seeds, transactions and watches meet the
  * counters. */
 Test(s6, additions)
