@@ -160,6 +160,7 @@ Test(alone, a_store_that_has_not_joined_creates_a_cluster_if_asked, .init = begi
     open_at(1, "m2");
     OK(kv_sim_crash(sim, 1, KV_SIM_PROCESS_END));
     o.start = KV_CREATE;
+    o.layout = KV_PLACED;
     OK(kv_sim_open(sim, 1, &o, &machines[1]));
     OK(kv_put(machines[1], "own", 3, "value", 5, NULL, NULL));
     OK(kv_sim_crash(sim, 1, KV_SIM_POWER_LOSS));
