@@ -170,7 +170,7 @@ static const row ROWS[] = {
     COUNTER(proposals_served, "", "Versions of strong keyspaces that others proposed"),
     HISTOGRAM(forward_latency, "Latency of the writes coordinated for others"),
     GAUGE(old_secret_bytes, "bytes", "Size of the tables from before the last change of the key"),
-    GAUGE(encrypted, "", "1 if the store encrypts the files that it writes"),
+    GAUGE(encrypted, "", "Whether the store encrypts the files that it writes: 1 or 0"),
     GAUGE(waits_for, "", "Why the store does not run requests yet: KV_WAITS_FOR_...; 0: it does"),
 };
 
