@@ -149,8 +149,8 @@ typedef struct kvi_strong {
 static inline kvi_story_subject kvi_strong_subject(const void *strong)
 {
     const kvi_strong *s = strong;
-    /* Without a ring, the requests of all keyspaces wait here. */
-    const char *role = s->job.cluster->ring ? "proposer" : "origin";
+    /* Until the node serves, a request may wait here whose keyspace is not strong. */
+    const char *role = kvi_cluster_serves(s->job.cluster) ? "proposer" : "origin";
 
     return kvi_job_subject(&s->job, role, s->space, s->key);
 }
