@@ -122,8 +122,13 @@ Test(renewal, keyring_that_cold_tables_fill_is_reported_and_emptied)
     begin(&v);
     v.plan.shape.level0_compact = v.plan.shape.level0_stall = 200;
     OK(vault_open(&v, KEY_A, NULL, 0));
-    for (; warnings == 0; renew(&v)) {
-        vault_put(&v, 5);
+    vault_put(&v, 5);
+    for (unsigned round = 0; warnings == 0; round++, renew(&v)) {
+        static const char VALUE[32 << 10]; /* so large that no merge of small tables takes it */
+        const char key[] = {'z', (char)round};
+
+        OK(kv_flush(v.m.db));
+        OK(kv_put(v.m.db, key, sizeof key, VALUE, sizeof VALUE, NULL, NULL));
         OK(kv_flush(v.m.db));
     }
     OK(vault_open(&v, KEY_A, NULL, 0));
