@@ -316,6 +316,7 @@ static void miss_a_write(row_world *w)
 ROW(back_one, 3, false)
 {
     miss_a_write(w);
+    row_part(w, 1u << 2); /* else the write can arrive while the node meets the others */
     row_get(w, 2, &ONE, "old");
     row_heal(w, "new");
 }
