@@ -328,7 +328,7 @@ int kvi_crypt_unlock(kvi_crypt *c, const uint8_t store_id[16], const uint8_t *ke
     if (kvi_get_u64(keyring + KVI_KEYRING_AT_CHECKSUM) !=
         kvi_hash64(keyring, KVI_KEYRING_AT_CHECKSUM, 0))
         return kvi_error_set(KV_ECORRUPT, "the checksum of the store's keyring does not match");
-    if (c->count > 0 && memcmp(keyring, c->keyring, sizeof c->keyring) == 0 &&
+    if (c->count > 0 && memcmp(keyring, in_force(c)->keyring, sizeof c->keyring) == 0 &&
         memcmp(store_id, c->store_id, sizeof c->store_id) == 0)
         return KV_OK;
     err = read_keyring(c, store_id, keyring, &w);
