@@ -9,7 +9,6 @@
 
 #define WRITES_MAX 6u /* to one key in a row */
 #define TTL_MAX_MS 3000u
-#define STEPS_MAX  1000000u
 
 /** One write, and what the array expects of it. */
 typedef struct tally {
@@ -24,7 +23,8 @@ typedef struct tally {
     kvt_version before; /* if found */
     int64_t number, expires_ms;
     int expected;
-    bool ended, good;
+    unsigned ends; /* calls of its callback */
+    bool good;
 } tally;
 
 static int64_t draw_number(kvt_twin *m)
@@ -160,7 +160,7 @@ static void on_done(void *user, uint64_t ticket, int err, const kv_result *resul
 
     (void)ticket;
     t->good = take(t, err, result);
-    t->ended = true;
+    t->ends++;
 }
 
 static bool submit(kvt_twin *m, tally *t)
@@ -170,14 +170,7 @@ static bool submit(kvt_twin *m, tally *t)
 
     if (good && at_once != KV_OK)
         return true;
-    for (unsigned steps = 0; good && !t->ended; steps++) {
-        int64_t wait_ns = kv_next_deadline(m->m.db);
-
-        if (wait_ns > 0)
-            kvi_sim_clock_advance(&m->m.env.clock, (uint64_t)wait_ns);
-        good = steps < STEPS_MAX ? EXPECT(m, KV_OK, kv_step, m->m.db, 0)
-                                 : kvt_twin_fail(m, "a submitted write does not end");
-    }
+    good = good && kvt_twin_await(m, &t->ends);
     if (!good)
         (void)kvt_twin_close(m, false); /* ends the request, which refers to t */
     return good && t->good;
@@ -200,8 +193,7 @@ static bool write_counter(kvt_twin *m, unsigned space, size_t key)
     draw_request(m, &t);
     foresee(&t);
     /* The time at which a submitted request runs is not known. */
-    submits = m->plan.options.mode == KV_STEPPED && t.expires_ms == 0 && t.before.expires_ms == 0 &&
-              kvt_twin_one_in(m, 2);
+    submits = t.expires_ms == 0 && t.before.expires_ms == 0 && kvt_twin_one_in(m, 2);
     m->work += 1 + t.request.key.len / 512;
     return (submits ? submit(m, &t) : call(m, &t)) && kvt_twin_check_get(m, space, key);
 }

@@ -271,7 +271,9 @@ static void draw_options(kvt_twin *m, size_t memory)
     o->compression = kvt_twin_one_in(m, 2) ? KV_COMPRESS_NONE : 1;
     if (o->compression == 1 && kvt_twin_one_in(m, 3))
         o->compression = KV_COMPRESS_FAST;
-    o->mode = kvt_twin_one_in(m, 2) || m->submits ? KV_STEPPED : KV_THREADED;
+    o->mode = kvt_twin_one_in(m, 2) ? KV_STEPPED : KV_THREADED;
+    if (o->mode == KV_THREADED && kvt_twin_one_in(m, 2))
+        o->flags |= KV_CALLBACKS_IN_STEP;
     o->workers = (uint8_t)kvt_twin_draw(m, 2); /* a job then runs the requests of a stepped store */
     o->durability = kvt_twin_one_in(m, 8) ? KV_DISK : KV_OS;
     if (m->kind == KVT_TWIN_IN_MEMORY || kvt_twin_draw(m, 8) < (m->kind == KVT_TWIN_NO_LOG ? 6 : 1))

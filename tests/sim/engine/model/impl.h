@@ -221,7 +221,18 @@ bool kvt_twin_refusals(kvt_twin *m, uint64_t n);
 bool kvt_twin_checkpoint(kvt_twin *m, uint64_t n);
 bool kvt_twin_dump(kvt_twin *m, uint64_t n);
 
-/** submit.c: Draws whether the next call on db is submitted, with m->awaited, instead of blocking.
+/* --- loop.c ---------------------------------------------------------------------------- */
+
+/** Keeps a threaded store from starting its thread. Ends before kv_close(), which would join it. */
+void kvt_twin_play_thread(kvt_twin *m, bool plays);
+/** Returns whether the host has to call kv_step() in this session. */
+bool kvt_twin_has_host_loop(const kvt_twin *m);
+/** Work like kv_next_deadline() and kv_step(), in every mode. */
+int64_t kvt_twin_deadline(kvt_twin *m);
+bool kvt_twin_step(kvt_twin *m, uint64_t budget_ns);
+/** Steps, and lets time pass, until a callback has raised *ends. */
+bool kvt_twin_await(kvt_twin *m, const unsigned *ends);
+/** Draws whether the next call on db is submitted, with m->awaited, instead of blocking.
  *  writes: it would await the throttling delay of an earlier request, so that time passes now. */
 bool kvt_twin_draw_submitted(kvt_twin *m, kv *db, bool writes);
 

@@ -225,7 +225,7 @@ static bool suits(const kvt_twin *m, const operation *o)
 {
     if (o->run == kvt_twin_ingest)
         return m->plan.shape.memtable_bytes > 0 && m->plan.shape.memtable_bytes <= INGEST_MEMTABLE;
-    return o->run != kvt_twin_submit || m->plan.options.mode == KV_STEPPED;
+    return true;
 }
 
 /** Restarts until the session can run the operation with size n. */

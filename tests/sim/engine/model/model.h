@@ -125,16 +125,17 @@ typedef struct kvt_twin {
     /* Of all sessions: the smallest block size, and the largest memtable, segment or write. */
     uint64_t least_block_bytes, most_log_bytes;
     kv_result result;
-    kvt_awaited awaited;   /* of kvt_twin_draw_submitted() */
-    bool transacts;        /* a setting: transactions are among the random operations */
-    struct kvt_txns *txns; /* NULL before the first one */
+    uint64_t thread_due_ns; /* when the thread of a threaded store wakes by itself (loop.c) */
+    kvt_awaited awaited;    /* of kvt_twin_draw_submitted() */
+    bool transacts;         /* a setting: transactions are among the random operations */
+    struct kvt_txns *txns;  /* NULL before the first one */
     uint64_t commits, conflicts, disturbed; /* statistics of the transactions */
     bool watches;                           /* a setting: watches follow the random operations */
     struct kvt_watchers *watchers;          /* NULL before the first one */
     uint64_t events, currents;              /* statistics of the watches */
     bool counts; /* a setting: writes to counters follow the random operations */
     uint64_t sums, out_of_range, returned; /* statistics of these: KV_OK, KV_ERANGE, KV_ECONFLICT */
-    bool submits; /* a setting: all sessions are stepped, and requests follow each operation */
+    bool submits; /* a setting: submitted requests follow each random operation */
     bool freezes; /* a setting: frozen views are opened during the random operations */
     struct kvt_readers *readers; /* NULL: none */
     uint64_t views, spoiled;     /* statistics of these: judged views, repeated attempts */

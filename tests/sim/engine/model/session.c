@@ -43,8 +43,10 @@ bool kvt_twin_open(kvt_twin *m)
     m->spaces[0] = m->m.db;
     if (m->plan.options.flags & KV_READ_ONLY && kvt_secrecy_keys().accepts_plain)
         m->m.env.fs->on_write = NULL; /* it is still plain, and so is its checkpoint */
-    if (r == KV_OK)
+    if (r == KV_OK) {
+        kvt_twin_play_thread(m, true);
         note_sizes(m);
+    }
     for (unsigned s = 1; r == KV_OK && s < KVT_SPACES; s++)
         r = kvt_twin_open_space(m, m->m.db, s, &m->spaces[s]);
     return kvt_twin_expect(m, "kv_open", r, KV_OK);
@@ -118,6 +120,7 @@ bool kvt_twin_close(kvt_twin *m, bool kill)
 
     let_go(m);
     count_session(m);
+    kvt_twin_play_thread(m, false);
     if (kill) {
         kvt_machine_kill(&m->m);
         return good;

@@ -1,8 +1,8 @@
 /*
  * The asynchronous requests of a twin. Their results must be those of the order of their
  * submission, whichever overtake others or wait for callbacks. So the array takes them in that
- * order when all have ended. A blocking write or a new iterator after a step has its place in that
- * order, too.
+ * order when all have ended. A blocking write or a new iterator has its place in that order, too:
+ * after a step of a stepped store, and otherwise after the callbacks of the requests that matter.
  *
  * A request judges expiry at some time between its submission and its callback. Only transactions
  * put expiring values here, because the time of their puts is known.
@@ -10,10 +10,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "api/store.h"
+#include "api/submitted.h"
 #include "sim/engine/model/impl.h"
 
-#define STEPS_MAX       1000000u
 #define CHANGES_MAX     4u
 #define GROUPED_KEY_MAX 200u /* bytes; any session takes a batch of such keys */
 
@@ -158,16 +157,32 @@ static bool fill(kvt_twin *m, const submitted *all, submitted *s, kv_batch *b, k
     return true;
 }
 
-/** Opens an iterator before the key, after a step has begun all earlier requests. */
-static bool open_after_step(kvt_twin *m, const submitted *s, kv_txn *txn, kv_iter **it)
+static bool await(kvt_twin *m, const submitted *s)
+{
+    return s->ticket == 0 || kvt_twin_await(m, &s->ends);
+}
+
+/** Makes the blocking call of s follow the earlier requests, or only their writes if it reads. */
+static bool follow(kvt_twin *m, const submitted *all, const submitted *s)
+{
+    if (m->plan.options.mode == KV_STEPPED)
+        return kvt_twin_step(m, 0);
+    for (const submitted *e = all; e < s; e++)
+        if ((e->change_count > 0 || s->call != KV_REQUEST_NEXT) && !await(m, e))
+            return false;
+    return true;
+}
+
+/** Opens an iterator before the key, in the place of s. */
+static bool open_in_turn(kvt_twin *m, const submitted *all, const submitted *s, kv_txn *txn,
+                         kv_iter **it)
 {
     const kv_range range = {.size = sizeof range, .txn = txn};
     kvi_slice k = m->h.keys[s->at.key];
     bool renews = !txn && kvt_twin_one_in(m, 3);
     kv *db = m->spaces[s->at.space];
 
-    return (!renews || EXPECT(m, KV_OK, kv_iter_open, db, NULL, it)) &&
-           EXPECT(m, KV_OK, kv_step, m->m.db, 0) &&
+    return (!renews || EXPECT(m, KV_OK, kv_iter_open, db, NULL, it)) && follow(m, all, s) &&
            (renews ? EXPECT(m, KV_OK, kv_iter_renew, *it, kvt_twin_one_in(m, 2) ? &range : NULL)
                    : EXPECT(m, KV_OK, kv_iter_open, db, &range, it)) &&
            EXPECT(m, KV_OK, kv_iter_seek, *it, k.data, k.len);
@@ -186,7 +201,7 @@ static bool prepare(kvt_twin *m, const submitted *all, submitted *s, kv_request 
     if (s->call == KV_REQUEST_NEXT) {
         q->op = NULL;
         q->limit = 1;
-        return open_after_step(m, s, op->txn, &q->iter);
+        return open_in_turn(m, all, s, op->txn, &q->iter);
     }
     if (s->call == KV_REQUEST_BATCH || s->call == KV_REQUEST_COMMIT)
         return (op->txn || EXPECT(m, KV_OK, kv_batch_new, m->m.db, &q->batch)) &&
@@ -243,9 +258,8 @@ static bool submit_one(kvt_twin *m, const submitted *all, submitted *s, bool sma
     return good;
 }
 
-/** Steps once, and then makes a blocking write or opens an iterator. s describes that like a
- *  request that has ended. */
-static bool call_after_step(kvt_twin *m, submitted *s)
+/** Makes a blocking write or opens an iterator. s describes that like a request that has ended. */
+static bool call_in_turn(kvt_twin *m, const submitted *all, submitted *s)
 {
     kv_op op = KV_OP_INIT;
 
@@ -253,8 +267,8 @@ static bool call_after_step(kvt_twin *m, submitted *s)
     s->ends = 1;
     s->call = kvt_twin_one_in(m, 3) ? KV_REQUEST_NEXT : KV_REQUEST_PUT;
     if (s->call == KV_REQUEST_NEXT)
-        return open_after_step(m, s, NULL, &s->iter);
-    if (!EXPECT(m, KV_OK, kv_step, m->m.db, 0))
+        return open_in_turn(m, all, s, NULL, &s->iter);
+    if (!follow(m, all, s))
         return false;
     s->changes[s->change_count++] = s->at;
     s->err = make_change(m, s, &s->at, NULL, &op);
@@ -271,22 +285,6 @@ static bool cancel_one(kvt_twin *m, submitted *s)
     r = CALL(m, kv_cancel)(m->m.db, s->ticket);
     s->canceled = r == KV_OK;
     return (s->canceled && s->ends == 0) || kvt_twin_expect(m, "kv_cancel", r, KV_ENOTFOUND);
-}
-
-/** Runs the host's loop until the request has ended. */
-static bool await(kvt_twin *m, submitted *s)
-{
-    for (unsigned steps = 0; s->ticket != 0 && s->ends == 0; steps++) {
-        int64_t wait_ns = CALL(m, kv_next_deadline)(m->m.db);
-
-        if (steps == STEPS_MAX)
-            return kvt_twin_fail(m, "a submitted request does not end");
-        if (wait_ns > 0)
-            kvi_sim_clock_advance(&m->m.env.clock, (uint64_t)wait_ns);
-        if (!EXPECT(m, KV_OK, kv_step, m->m.db, kvt_twin_draw(m, 2) * KVT_NS_PER_MS))
-            return false;
-    }
-    return true;
 }
 
 static void move_iterator(kvt_twin *m, submitted *s)
@@ -379,12 +377,12 @@ static bool submit_all(kvt_twin *m, submitted *all, uint64_t n)
         *s = (submitted){
             .twin = m, .write = m->h.writes + 1 + i, .begin_ms = kvt_machine_now_ms(&m->m)};
         s->at = draw_change(m, all, s);
-        good = i > 0 && kvt_twin_draw(m, n) < 2 ? call_after_step(m, s)
+        good = i > 0 && kvt_twin_draw(m, n) < 2 ? call_in_turn(m, all, s)
                                                 : submit_one(m, all, s, n > 16);
         if (good && kvt_twin_one_in(m, 16))
             good = cancel_one(m, &all[kvt_twin_draw(m, i + 1)]);
         if (good && kvt_twin_one_in(m, 2 * n))
-            good = EXPECT(m, KV_OK, kv_step, m->m.db, 0);
+            good = kvt_twin_step(m, 0);
         if (kvt_twin_one_in(m, n))
             kvi_sim_clock_advance(&m->m.env.clock, kvt_twin_draw(m, 8) * KVT_NS_PER_MS);
     }
@@ -395,15 +393,13 @@ static bool submit_all(kvt_twin *m, submitted *all, uint64_t n)
 
 bool kvt_twin_submit(kvt_twin *m, uint64_t n)
 {
-    bool stepped = m->plan.options.mode == KV_STEPPED, good;
     _Atomic ptrdiff_t *space = &m->m.db->store->calls.result_space;
     ptrdiff_t withheld = 0;
     submitted *all;
+    bool good;
 
-    if ((CALL(m, kv_pollfd)(m->m.db) >= 0) != stepped)
-        return kvt_twin_fail(m, "only a stepped store must have a descriptor to poll");
-    if (!stepped) /* it would start a thread */
-        return EXPECT(m, KV_ENOTSUP, kv_step, m->m.db, 0);
+    if ((CALL(m, kv_pollfd)(m->m.db) >= 0) != kvt_twin_has_host_loop(m))
+        return kvt_twin_fail(m, "only a store that the host steps must have a descriptor to poll");
     all = calloc(n + 1, sizeof *all);
     KVI_ASSERT(all);
     if (*space > 0 && kvt_twin_one_in(m, 2)) /* so that small results reach their limit, too */
@@ -411,6 +407,8 @@ bool kvt_twin_submit(kvt_twin *m, uint64_t n)
     *space -= withheld;
     good = submit_all(m, all, n);
     *space += withheld;
+    if (withheld > 0 && *space <= withheld) /* as the callback would that ends the limit */
+        kvi_api_runner_wake(m->m.db->store);
     for (uint64_t i = 0; i < n; i++) {
         if (good && all[i].iter)
             move_iterator(m, &all[i]);
@@ -425,32 +423,4 @@ bool kvt_twin_submit(kvt_twin *m, uint64_t n)
     free(all);
     m->work += n;
     return good;
-}
-
-static void step_once(void *twin)
-{
-    kvt_twin *m = twin;
-    int64_t wait_ns = kv_next_deadline(m->m.db);
-    int err;
-
-    if (wait_ns > 0 && m->m.env.exec.waiting_count == 0) /* a watch has deadlines, too */
-        kvi_sim_clock_advance(&m->m.env.clock, (uint64_t)wait_ns);
-    err = kv_step(m->m.db, 0);
-    KVI_ASSERT(err == KV_OK);
-}
-
-bool kvt_twin_draw_submitted(kvt_twin *m, kv *db, bool writes)
-{
-    kv_batch *empty = NULL;
-    int err = KV_OK;
-
-    if (m->plan.options.mode != KV_STEPPED || !kvt_twin_one_in(m, 3))
-        return false;
-    kvt_awaited_clear(&m->awaited);
-    m->awaited = (kvt_awaited){.db = db, .step = step_once, .user = m, .limit = 1};
-    if (writes && (err = kv_batch_new(db, &empty)) == KV_OK)
-        err = kvt_await_batch(&m->awaited, empty, NULL);
-    KVI_ASSERT(err == KV_OK);
-    kv_batch_free(empty);
-    return true;
 }

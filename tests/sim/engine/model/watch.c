@@ -245,9 +245,9 @@ static bool is_at_worker(const kvt_twin *m)
 /** Steps the store until the request has ended, or nothing is ready. */
 static bool step_for(kvt_twin *m, const watcher *w)
 {
-    for (unsigned steps = 0; (!w->answered && kv_next_deadline(m->m.db) == 0) || is_at_worker(m);
+    for (unsigned steps = 0; (!w->answered && kvt_twin_deadline(m) == 0) || is_at_worker(m);
          steps++)
-        if (steps == EVENTS_MAX || !EXPECT(m, KV_OK, kv_step, m->m.db, 0))
+        if (steps == EVENTS_MAX || !kvt_twin_step(m, 0))
             return kvt_twin_fail(m, "a store with a watch does not come to rest");
     return true;
 }
@@ -403,7 +403,7 @@ static bool ask_by_request(kvt_twin *m, watcher *w, int *err)
 /** Takes up to `most` events. */
 static bool ask(kvt_twin *m, watcher *w, unsigned most, bool risky)
 {
-    bool submits = m->plan.options.mode == KV_STEPPED && kvt_twin_one_in(m, 2), good = true;
+    bool submits = kvt_twin_one_in(m, 2), good = true;
     int err = KV_OK;
 
     for (unsigned i = 0; good && w->watch && err != KV_ENOTFOUND && i < most; i++) {
