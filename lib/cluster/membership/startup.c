@@ -35,15 +35,17 @@ void kvi_startup_skip_seed(kvi_membership *m, const char *address)
 }
 
 /** A member that is down must not delay the start further by being a seed. A transport that reports
- *  no failures could not end the wait. */
+ *  no failures cannot end the wait early, so there only a backup waits, and not as long. */
 static void keep_only_pending_seeds(kvi_membership *m)
 {
     const kvi_peers *peers = m->local->peers;
+    bool restored = m->decisions->watermarks->restored;
 
     m->startup.seeds_until_ns = m->cluster->now_ns;
     if (peers->transport->flags & KV_TRANSPORT_REPORTS)
-        m->startup.seeds_until_ns +=
-            m->decisions->watermarks->restored ? RESTORED_SEEDS_NS : SEEDS_NS;
+        m->startup.seeds_until_ns += restored ? RESTORED_SEEDS_NS : SEEDS_NS;
+    else if (restored)
+        m->startup.seeds_until_ns += SEEDS_NS;
     KVI_MAP_EACH(i, &peers->map)
         kvi_startup_skip_seed(m, ((const kvi_peer *)kvi_map_at(&peers->map, i)->value)->address);
 }

@@ -16,8 +16,8 @@ static void begin_machines(void)
     OK(kv_sim_new(&o, &sim));
 }
 
-/* Opens a node whose seeds are the first three machines. The first one creates the cluster. */
-static void start(unsigned machine, uint8_t replicas, uint32_t flags)
+/* Opens a node whose seeds are the first three machines. */
+static void start_as(unsigned machine, uint8_t how, uint8_t replicas, uint32_t flags)
 {
     static const char *const seeds[] = {"m0", "m1", "m2"};
     kv_options o = KV_OPTIONS_INIT;
@@ -26,11 +26,16 @@ static void start(unsigned machine, uint8_t replicas, uint32_t flags)
     policy.n = replicas;
     o.flags = flags;
     o.listen = "anything";
-    o.start = machine == 0 ? KV_CREATE : KV_JOIN;
+    o.start = how;
     o.policy = &policy;
     o.seeds = seeds;
     o.seed_count = 3;
     OK(kv_sim_open(sim, machine, &o, &machines[machine]));
+}
+
+static void start(unsigned machine, uint8_t replicas, uint32_t flags)
+{
+    start_as(machine, machine == 0 ? KV_CREATE : KV_JOIN, replicas, flags);
 }
 
 static uint64_t waits_for(unsigned machine)
@@ -103,8 +108,8 @@ Test(start, health_names_a_member_that_meets_the_others, .init = begin_machines,
     kv_sim_pause(sim, 1, 0);
 }
 
-Test(start, an_only_member_waits_for_seeds_that_are_slow, .init = begin_machines,
-     .fini = end_cluster)
+/* The simulator reports unreachable nodes only to a node with KV_CREATE. */
+static void restore_beside_slow_seeds(uint8_t how, uint64_t slow_ns)
 {
     kv_op brief = KV_OP_INIT;
 
@@ -120,8 +125,8 @@ Test(start, an_only_member_waits_for_seeds_that_are_slow, .init = begin_machines
     OK(kv_sim_restore(sim, 0, "backup", 0));
     for (unsigned i = 1; i < 3; i++)
         kv_sim_pause(sim, i, 1);
-    start(0, 1, KV_RESTORED);
-    kv_sim_run(sim, 10 * SECOND);
+    start_as(0, how, 1, KV_RESTORED);
+    kv_sim_run(sim, slow_ns);
     brief.timeout_ms = 250;
     cr_assert_eq(kv_get(machines[0], "key", 3, &brief, NULL), KV_EUNAVAILABLE);
     cr_assert_not_null(strstr(kv_error_detail(), "seeds"), "%s", kv_error_detail());
@@ -130,6 +135,18 @@ Test(start, an_only_member_waits_for_seeds_that_are_slow, .init = begin_machines
         kv_sim_pause(sim, i, 0);
     kv_sim_run(sim, 2 * SECOND);
     cr_assert_eq(waits_for(0), KV_WAITS_FOR_OPERATOR);
+}
+
+Test(start, an_only_member_waits_for_seeds_that_are_slow, .init = begin_machines,
+     .fini = end_cluster)
+{
+    restore_beside_slow_seeds(KV_CREATE, 10 * SECOND);
+}
+
+Test(start, a_backup_waits_for_them_on_a_transport_without_reports, .init = begin_machines,
+     .fini = end_cluster)
+{
+    restore_beside_slow_seeds(KV_JOIN, 3 * SECOND);
 }
 
 Test(start, a_seed_that_never_answers_is_given_up, .init = begin_machines, .fini = end_cluster)
