@@ -198,6 +198,18 @@ static void scan_across_flush(kv *db)
     kv_iter_close(it);
 }
 
+/* It gives read hints even if the page cache has the tables. */
+static void scan_backward(kv *db)
+{
+    kv_entry entry = KV_ENTRY_INIT;
+    kv_iter *it;
+
+    DO(kv_iter_open(db, NULL, &it));
+    for (uint32_t seen = 0; seen < KEYS; seen++)
+        DO(kv_iter_prev(it, &entry));
+    kv_iter_close(it);
+}
+
 static void use_store(void)
 {
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
@@ -225,6 +237,7 @@ static void use_store(void)
     o.flags = KV_READ_ONLY;
     DO(kv_open("copy", &o, &db));
     DO(kv_verify(db, &report));
+    scan_backward(db);
     DO(check_values(db, KEYS));
     DO(kv_checkpoint(db, "third"));
     DO(kv_close(db));
