@@ -92,7 +92,7 @@ void cached_gets_measure(game *g, const char *path, kv_options o, enum cached_ge
             game_play_frame(g);
         else if (load == BESIDE_SAVES)
             use_account(g, KV_REQUEST_PUT, frame);
-        else if (frame % 2 == 0)
+        else if (load == BESIDE_LOGINS && frame % 2 == 0)
             use_account(g, KV_REQUEST_GET, frame);
         for (unsigned i = 0; i < GETS_PER_FRAME; i++) {
             get_cached(next_ns);

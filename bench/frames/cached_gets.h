@@ -10,7 +10,13 @@
 #include "../examples/recipes/game.h"
 #include "common/latency.h"
 
-enum cached_gets_load { BESIDE_LOGINS, BESIDE_SAVES, BESIDE_GAME, CACHED_GETS_LOADS };
+enum cached_gets_load {
+    BESIDE_NOTHING,
+    BESIDE_LOGINS,
+    BESIDE_SAVES,
+    BESIDE_GAME,
+    CACHED_GETS_LOADS
+};
 
 /** Runs a load on the world at path for a number of frames, and adds the latencies to out. If the
  *  mode of o is KV_THREADED, the store has its default workers, and callbacks run in the loop. */

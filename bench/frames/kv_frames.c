@@ -299,7 +299,7 @@ static void begin_trial(const contender *who, uint64_t frames)
 static void run_cached_gets(uint64_t frames)
 {
     static const char *const loads[CACHED_GETS_LOADS] = {
-        "30 cold logins a second", "60 synced saves a second", "the synced game"};
+        "nothing", "30 cold logins a second", "60 synced saves a second", "the synced game"};
     const contender *synced = &contenders[1];
     puts("\n| a cached get in ms, beside | stepped p50 | p99 | p99.9 | threaded p50 | p99 | p99.9 |"
          "\n|---|--:|--:|--:|--:|--:|--:|");
