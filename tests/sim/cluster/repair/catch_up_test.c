@@ -18,7 +18,7 @@
 #define RATE      (64u << 10) /* kv_options.transfer_rate */
 #define MISSED_S  40u         /* that the missed data takes at this rate */
 #define MISSED    (MISSED_S * RATE)
-#define STUCK_S   30u /* after which hints count as stuck, as kv_cluster(7) states it */
+#define STUCK_S   10u /* after which hints count as stuck, as kv_cluster(7) states it */
 #define PERIOD_S  10u
 #define VALUE_MAX 64000u
 
