@@ -10,7 +10,7 @@
  *    connection. Only a fault of the network reorders them.
  * 5. With per_site, the machines of a site share one queue to each other site. Messages within a
  *    site have no queue.
- * 6. Each direction may have a latency of its own, and a time to set up a connection (sim_net.h, 9).
+ * 6. Each direction may have its own latency, and a time to set up a connection (sim_net.h, 9).
  */
 #ifndef KVI_SIM_LINKS_H
 #define KVI_SIM_LINKS_H

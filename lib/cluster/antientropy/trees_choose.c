@@ -49,7 +49,7 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
 }
 
 /* Returns true if the summary of a keyspace has to be built. Gives the keyspace slots instead if it
- * has outgrown the summary, or if the last session has stopped among its slots: `slot` is above 1. */
+ * has outgrown the summary, or if the last session has stopped among its slots (`slot` > 1). */
 static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, uint32_t slot, bool verifies)
 {
     bool wants_slots = kvi_trees_wants_slots(space) || (slot > 1 && !space->whole.known);

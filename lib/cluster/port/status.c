@@ -1,9 +1,9 @@
 /*
- * The transitions between the statuses of a node, and their descriptions; see the header for the contract.
+ * The transitions and descriptions of a node's statuses; see the header for the contract.
  */
 #include "cluster/port/status.h"
 
-#include "kv.h"
+#include "system/base/base.h"
 #include "system/base/check.h"
 
 #define TO(name) (1u << KVI_STATUS_##name)

@@ -1,12 +1,12 @@
 /*
  * A rolling restart of real processes under load is no fault: no request fails, and no get returns
- * a stale value or siblings. The links have unequal latencies, and requests use the default quorums.
+ * a stale value or siblings. The links have unequal latencies, and the quorums are the defaults.
  * The simulated counterpart is sim/cluster/swarm/restarts.h.
  *
  * Each key has one request at a time: a put without a context, then a get, each at a random node.
  * A node ends its requests before it closes. While it is away, each key is written again. Half of
- * the keys then wait for it, and send it their next request: some as soon as its kv_open() has returned,
- * and the others one by one while it meets its peers.
+ * the keys then wait for it, and send it their next request: some as soon as its kv_open() has
+ * returned, and the others one by one while it meets its peers.
  *
  * ROUNDS: how often each node restarts. SEED: chooses the latencies and the nodes of the requests.
  */

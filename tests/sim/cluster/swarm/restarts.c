@@ -50,7 +50,7 @@ static void note(const c1_restarts *r, unsigned machine, const char *what)
                 machine, what, c1_calm_next(&r->calm.judge));
 }
 
-/* Continues the load in a wait that began at begin_ns. The longer the wait, the lighter the load. */
+/* Continues the load in a wait that began at begin_ns. A longer wait has a lighter load. */
 static void step_since(c1_restarts *r, uint64_t begin_ns)
 {
     c1_restarts_step(r, kvi_max_u64(c1_restarts_gap_ns(r), (now_ns(r) - begin_ns) / STEPS));
