@@ -1,6 +1,7 @@
 /*
  * Gets overtake on one thread while a worker runs the other requests. Each must still return the
- * value of the last put that was submitted before it. Pages keep the runner with the worker.
+ * value of the last put that was submitted before it. Pages and durable puts keep the runner with
+ * the worker. The values of one key are large, so results reach their limit and memtables fill.
  */
 #include <sched.h>
 #include <stdatomic.h>
@@ -13,6 +14,8 @@
 #define REQUESTS  6000u
 #define KEYS      8u
 #define IN_FLIGHT 32u
+#define MEMORY    (4u << 20)
+#define LARGE_LEN (MEMORY / 32)
 
 static _Atomic unsigned ended, wrong;
 
@@ -20,8 +23,10 @@ static _Atomic unsigned ended, wrong;
 static void check(void *expected, uint64_t ticket, int err, const kv_result *r)
 {
     (void)ticket;
-    wrong +=
-        err != KV_OK || (expected && memcmp(r->values[0].data, expected, sizeof(unsigned)) != 0);
+    if (err != KV_OK)
+        wrong += !expected || err != KV_ECANCELED;
+    else if (expected)
+        wrong += memcmp(r->values[0].data, expected, sizeof(unsigned)) != 0;
     ended++;
 }
 
@@ -32,11 +37,32 @@ static void await(kv *db, unsigned count)
             sched_yield();
 }
 
+/** Submits request number i, again whenever an earlier one has ended. Cancels some gets. */
+static void submit(kv *db, const kv_request *q, unsigned i, unsigned *expected)
+{
+    uint64_t ticket;
+    int err;
+
+    while ((err = kv_submit(db, q, check, expected, &ticket)) == KV_EBUSY) {
+        unsigned next = ended + 1;
+
+        await(db, next < i ? next : i);
+    }
+    OK(err);
+    if (expected && i % 16 == 0)
+        (void)kv_cancel(db, ticket);
+}
+
 static void run(uint8_t mode, uint32_t flags)
 {
-    const kv_options o = {
-        .size = sizeof o, .flags = flags, .mode = mode, .workers = 2, .durability = KV_OS};
-    static unsigned expected[REQUESTS];
+    const kv_options o = {.size = sizeof o,
+                          .flags = flags,
+                          .memory = MEMORY,
+                          .mode = mode,
+                          .workers = 2,
+                          .durability = KV_OS};
+    const kv_op durable = {.size = sizeof durable, .durability = KV_DISK};
+    static unsigned expected[REQUESTS], value[LARGE_LEN / sizeof(unsigned)];
     unsigned values[KEYS] = {0};
     char dir[256];
     kvt_rng rng;
@@ -56,12 +82,13 @@ static void run(uint8_t mode, uint32_t flags)
             q = (kv_request){.size = sizeof q, .call = KV_REQUEST_NEXT};
             OK(kv_iter_open(db, NULL, &q.iter));
         } else if (dice < 3) {
-            values[key] = i;
+            values[key] = value[0] = i;
             q.call = KV_REQUEST_PUT;
-            q.value = (kv_slice){&i, sizeof i};
+            q.value = (kv_slice){value, key == 0 ? sizeof value : sizeof i};
+            q.op = kvt_rng_below(&rng, 16) == 0 ? &durable : NULL;
         }
         expected[i] = values[key];
-        OK(kv_submit(db, &q, check, q.call == KV_REQUEST_GET ? &expected[i] : NULL, NULL));
+        submit(db, &q, i, q.call == KV_REQUEST_GET ? &expected[i] : NULL);
         kv_iter_close(q.iter);
         await(db, i > IN_FLIGHT ? i - IN_FLIGHT : 0);
     }
