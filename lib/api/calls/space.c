@@ -16,17 +16,14 @@
 
 #define SPACES_MAX 65535u /* limit of named keyspaces */
 
-/** The decoded record of a keyspace. */
-typedef struct record {
-    uint32_t id;
-    uint64_t ttl_ms;
-} record;
+typedef kvi_api_space_record record;
 
 /** The two keys of a record or, without a name, of the id counter: in keyspace 0, and of its
  *  copy. */
 typedef struct own_key {
     uint8_t data[2][KVI_KEYSPACE_PREFIX_MAX + 1 + KVI_API_NAME_MAX];
     kvi_slice own, copy;
+    uint64_t seq; /* at which they are read */
 } own_key;
 
 static kvi_slice make_key(uint8_t *p, uint32_t space, char what, kvi_slice name)
@@ -43,14 +40,15 @@ static void own_key_make(own_key *k, char what, kvi_slice name)
 {
     k->own = make_key(k->data[0], KVI_KEYSPACE_OWN, what, name);
     k->copy = make_key(k->data[1], KVI_KEYSPACE_COPIES, what, name);
+    k->seq = KVI_LSM_SEQ_LATEST;
 }
 
 /** Reads a record of len bytes into out. KV_ENOTFOUND, or the reason why it is invalid. *lost: the
  *  disk has damaged it. *seq: sequence number of its write; 0: there is none. */
-static int read_one(kvi_api_store *s, kvi_slice key, uint8_t *out, size_t len, bool *lost,
-                    uint64_t *seq)
+static int read_one(kvi_api_store *s, const own_key *key, bool of_copy, uint8_t *out, size_t len,
+                    bool *lost, uint64_t *seq)
 {
-    kvi_lsm_get g = {key, KVI_LSM_SEQ_LATEST, 0, false};
+    kvi_lsm_get g = {of_copy ? key->copy : key->own, key->seq, 0, false};
     kvi_lsm_value v = {.seq = 0};
     kvi_buf copy;
     int err;
@@ -89,7 +87,7 @@ static bool has_copies(kvi_api_store *s)
     bool lost;
 
     own_key_make(&first, KVI_KEYSPACE_RECORD_KEY, kvi_slice_of(NULL, 0));
-    return read_one(s, first.copy, value, sizeof value, &lost, &seq) == KV_OK;
+    return read_one(s, &first, true, value, sizeof value, &lost, &seq) == KV_OK;
 }
 
 /** Reads a record, or its copy if the record is damaged or a salvage has restored an older
@@ -99,8 +97,8 @@ static int own_read(kvi_api_store *s, const own_key *key, uint8_t *out, size_t l
     uint8_t other[KVI_KEYSPACE_RECORD_LEN];
     uint64_t own_seq, copy_seq;
     bool lost, copy_lost;
-    int copy = read_one(s, key->copy, other, len, &copy_lost, &copy_seq);
-    int err = read_one(s, key->own, out, len, &lost, &own_seq);
+    int copy = read_one(s, key, true, other, len, &copy_lost, &copy_seq);
+    int err = read_one(s, key, false, out, len, &lost, &own_seq);
 
     /* One write stores both, and the copy has the next sequence number. */
     if (!lost && (copy || copy_seq <= own_seq + 1))
@@ -110,7 +108,7 @@ static int own_read(kvi_api_store *s, const own_key *key, uint8_t *out, size_t l
     if (!copy || (copy == KV_ENOTFOUND && has_copies(s)))
         return copy;
     /* Read it again to set the error detail. */
-    return read_one(s, key->own, out, len, &lost, &own_seq);
+    return read_one(s, key, false, out, len, &lost, &own_seq);
 }
 
 static int record_read(kvi_api_store *s, const own_key *key, record *out)
@@ -128,6 +126,18 @@ static int record_read(kvi_api_store *s, const own_key *key, record *out)
     out->id = kvi_get_u32(p + KVI_KEYSPACE_ID_AT);
     out->ttl_ms = ttl_ms;
     return KV_OK;
+}
+
+int kvi_api_space_record_read(kvi_api_store *s, kvi_slice name, uint64_t seq, record *out)
+{
+    own_key key;
+
+    if (name.len > KVI_API_NAME_MAX)
+        return kvi_error_set(
+            KV_ECORRUPT, "the record of a keyspace is corrupt: its name has %zu bytes", name.len);
+    own_key_make(&key, KVI_KEYSPACE_RECORD_KEY, name);
+    key.seq = seq;
+    return record_read(s, &key, out);
 }
 
 /** Finds the highest keyspace id in use: that of the last named keyspace with a key, or the default

@@ -15,6 +15,17 @@
 
 #include "api/layout.h"
 
+/** The decoded record of a keyspace. */
+typedef struct kvi_api_space_record {
+    uint32_t id;
+    uint64_t ttl_ms;
+} kvi_api_space_record;
+
+/** Reads the record of a keyspace at a sequence number, or its copy if damage or a salvage has
+ *  taken the record. KV_ENOTFOUND: there is no such keyspace. */
+int kvi_api_space_record_read(kvi_api_store *s, kvi_slice name, uint64_t seq,
+                              kvi_api_space_record *out) KVI_NODISCARD;
+
 /** Makes s->root the handle of the default keyspace. In a new store, records its policy. The engine
  *  is open. policy may be NULL. */
 int kvi_api_space_open_default(kvi_api_store *s, const kv_policy *policy) KVI_NODISCARD;
@@ -30,7 +41,7 @@ int kvi_api_ordered_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_vis
 int kvi_api_space_default_policy(kvi_api_store *s, kv_policy *out) KVI_NODISCARD;
 
 /** Counts the named keyspaces of an ordered store. */
-int kvi_api_space_count(const kvi_api_store *s, uint32_t *named) KVI_NODISCARD;
+int kvi_api_space_count(kvi_api_store *s, uint32_t *named) KVI_NODISCARD;
 
 /** Returns a handle for reading a listed keyspace. It is not closed, and does not prevent a
  *  drop. */

@@ -3,89 +3,112 @@
  */
 #include "api/calls/space.h"
 #include "api/check.h"
-#include "system/base/bytes.h"
+#include "engine/sstable/table.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
 /* --- ordered: from their records ------------------------------------------------------------ */
 
-static const uint8_t first_record[] = {KVI_KEYSPACE_OWN, KVI_KEYSPACE_RECORD_KEY};
-static const uint8_t after_records[] = {KVI_KEYSPACE_OWN, KVI_KEYSPACE_RECORD_KEY + 1};
-static const kvi_lsm_bounds records = {{first_record, sizeof first_record},
-                                       {after_records, sizeof after_records}};
-
-int kvi_api_space_count(const kvi_api_store *s, uint32_t *named)
-{
-    uint32_t count = 0;
+/** A cursor over the names in the records, or in their copies. */
+typedef struct names {
     kvi_lsm_iter *it;
-    kvi_lsm_entry e;
-    int err = kvi_lsm_iter_open(s->lsm, &records, KVI_LSM_SEQ_LATEST, &it);
+    size_t skip; /* bytes of a key before the name */
+    kvi_slice name;
+    int err; /* KV_OK: it is at a name; KV_ENOTFOUND: at the end */
+} names;
 
-    if (err)
-        return err;
-    while ((err = kvi_lsm_iter_next(it, &e)) == KV_OK)
-        count += e.key.len > sizeof first_record;
-    kvi_lsm_iter_close(it);
-    if (err != KV_ENOTFOUND)
-        return err;
-    *named = count;
-    return KV_OK;
+static void names_next(names *n)
+{
+    kvi_lsm_entry e;
+
+    n->err = kvi_lsm_iter_next(n->it, &e);
+    if (!n->err)
+        n->name = kvi_slice_of(kvi_slice_bytes(e.key) + n->skip, e.key.len - n->skip);
 }
 
-static int visit_one(kvi_api_space_visit_fn *visit, void *user, uint32_t id, kvi_slice name,
-                     const kv_policy *policy)
+static void names_open(names *n, kvi_api_store *s, uint32_t space, uint64_t seq)
 {
-    kvi_api_space_info info = {.id = id, .policy = *policy};
+    uint8_t from[KVI_KEYSPACE_PREFIX_MAX + 2] = {0}, to[KVI_KEYSPACE_PREFIX_MAX + 1];
+    size_t len = kvi_keyspace_put_prefix(from, space);
+    /* The zero after the letter leaves out the default keyspace, whose name is empty. */
+    const kvi_lsm_bounds named = {{from, len + 2}, {to, len + 1}};
 
-    if (name.len >= sizeof info.name)
-        return kvi_error_set(
-            KV_ECORRUPT, "the record of a keyspace is corrupt: its name has %zu bytes", name.len);
+    memcpy(to, from, len);
+    from[len] = KVI_KEYSPACE_RECORD_KEY;
+    to[len] = KVI_KEYSPACE_RECORD_KEY + 1;
+    n->skip = len + 1;
+    n->err = kvi_lsm_iter_open(s->lsm, &named, seq, &n->it);
+    if (n->err)
+        n->it = NULL;
+    else
+        names_next(n);
+}
+
+/** Returns the error of a cursor. Damage to the copies is none, because the records are there. */
+static int names_error(const names *own, const names *copies)
+{
+    if (own->err && own->err != KV_ENOTFOUND)
+        return own->err;
+    return copies->err == KV_ENOTFOUND || kvi_sst_is_damage(copies->err) ? KV_OK : copies->err;
+}
+
+static int visit_one(kvi_api_space_visit_fn *visit, void *user, kvi_slice name,
+                     const kvi_api_space_record *r)
+{
+    kvi_api_space_info info = {.id = r->id, .policy = KV_POLICY_INIT};
+
+    info.policy.ttl_ms = r->ttl_ms;
     if (name.len > 0)
         memcpy(info.name, name.data, name.len);
     return visit(user, &info);
 }
 
-static kv_policy ordered_policy(uint64_t ttl_ms)
-{
-    kv_policy policy = KV_POLICY_INIT;
-
-    policy.ttl_ms = ttl_ms;
-    return policy;
-}
-
-static int visit_record(const kvi_lsm_entry *e, kvi_api_space_visit_fn *visit, void *user)
-{
-    kvi_slice name = kvi_slice_of(kvi_slice_bytes(e->key) + sizeof first_record,
-                                  e->key.len - sizeof first_record);
-    const uint8_t *p = kvi_slice_bytes(e->value);
-    kv_policy policy;
-
-    if (name.len == 0)
-        return KV_OK; /* the default one came first */
-    if (e->value.len != KVI_KEYSPACE_RECORD_LEN)
-        return kvi_error_set(KV_ECORRUPT, "the record of a keyspace is corrupt: it has %zu bytes",
-                             e->value.len);
-    policy = ordered_policy(kvi_get_u64(p + KVI_KEYSPACE_TTL_AT));
-    return visit_one(visit, user, kvi_get_u32(p + KVI_KEYSPACE_ID_AT), name, &policy);
-}
-
+/* A salvage may have lost a record or its copy, so the list has the names of both. Each is then
+ * read as kv_space() reads it. */
 int kvi_api_ordered_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit,
                                void *user)
 {
-    kv_policy policy = ordered_policy(s->root.ttl_ms);
-    kvi_lsm_iter *it;
-    kvi_lsm_entry e;
-    int step = KV_OK;
-    int err = visit_one(visit, user, KVI_KEYSPACE_DEFAULT, kvi_slice_of(NULL, 0), &policy);
+    kvi_api_space_record r = {KVI_KEYSPACE_DEFAULT, s->root.ttl_ms};
+    names own, copies;
+    int err = visit_one(visit, user, kvi_slice_of(NULL, 0), &r);
 
-    if (!err)
-        err = kvi_lsm_iter_open(s->lsm, &records, seq, &it);
     if (err)
         return err;
-    while (!err && (step = kvi_lsm_iter_next(it, &e)) == KV_OK)
-        err = visit_record(&e, visit, user);
-    kvi_lsm_iter_close(it);
-    return err || step == KV_ENOTFOUND ? err : step;
+    names_open(&copies, s, KVI_KEYSPACE_COPIES, seq);
+    names_open(&own, s, KVI_KEYSPACE_OWN, seq); /* last, so that the error detail is its own */
+    while ((err = names_error(&own, &copies)) == KV_OK && !(own.err && copies.err)) {
+        int order = own.err ? 1 : copies.err ? -1 : kvi_slice_cmp(own.name, copies.name);
+        kvi_slice name = order <= 0 ? own.name : copies.name;
+
+        err = kvi_api_space_record_read(s, name, seq, &r);
+        if (!err)
+            err = visit_one(visit, user, name, &r);
+        else if (err == KV_ENOTFOUND) /* a salvage has restored the copy of a dropped one */
+            err = KV_OK;
+        if (err)
+            break;
+        if (order >= 0)
+            names_next(&copies);
+        if (order <= 0)
+            names_next(&own);
+    }
+    if (own.it)
+        kvi_lsm_iter_close(own.it);
+    if (copies.it)
+        kvi_lsm_iter_close(copies.it);
+    return err;
+}
+
+static int count_named(void *count, const kvi_api_space_info *info)
+{
+    *(uint32_t *)count += *info->name != '\0';
+    return KV_OK;
+}
+
+int kvi_api_space_count(kvi_api_store *s, uint32_t *named)
+{
+    *named = 0;
+    return kvi_api_ordered_space_list(s, KVI_LSM_SEQ_LATEST, count_named, named);
 }
 
 /* --- both ----------------------------------------------------------------------------------- */

@@ -4,10 +4,12 @@
  *
  * The stores are plain or encrypted, and standalone or a node. Each flush has new records, and a
  * different amount of data between them and their copies. The check takes the list of records from
- * the store, so it covers every kind. SEED: other amounts, and other bits.
+ * the store, so it covers every kind. A standalone store must also list and open all its keyspaces
+ * after a salvage. SEED: other amounts, and other bits.
  */
 #include <kv_sim.h>
 
+#include "api/calls/open.h"
 #include "api/store.h"
 #include "engine/crypt/cipher.h"
 #include "engine/lsm/keyspace.h"
@@ -32,7 +34,7 @@ static kv_options options;
 static kvt_rng rng;
 static record records[RECORDS_MAX];
 static kvi_file_name tables[FILES_MAX];
-static size_t record_count, table_count;
+static size_t record_count, table_count, space_count;
 static bool has_generation;
 
 static void note_table(void *user, const char *name)
@@ -78,6 +80,29 @@ static bool has_value(kvi_lsm *l, const kvi_buf *key, const kvi_buf *value, kvi_
            kvi_slice_eq(kvi_buf_slice(found), kvi_buf_slice(value));
 }
 
+static void check_keyspaces(kvi_sim_env *env, uint32_t flags)
+{
+    kv_space_info spaces[FLUSHES + 1];
+    kv_options o = options;
+    size_t count = FLUSHES + 1;
+    kv *db, *space;
+
+    for (size_t i = 0; i < count; i++)
+        spaces[i] = (kv_space_info)KV_SPACE_INFO_INIT;
+    o.flags = flags;
+    o.mode = KV_STEPPED;
+    OK(kvi_api_open(KVT_STORE_PATH, &o, &env->os, NULL, &db));
+    OK(kv_spaces(db, spaces, &count));
+    cr_assert_eq(count, space_count, "s5: %zu of %zu keyspaces are listed", count, space_count);
+    for (size_t i = 0; i < count; i++) {
+        cr_assert(i == 0 || strcmp(spaces[i - 1].name, spaces[i].name) < 0);
+        OK(kv_space(db, spaces[i].name, NULL, &space));
+        OK(kv_close(space));
+    }
+    OK(kv_close(db));
+    kvi_sim_env_restart(env);
+}
+
 /** Opens the engine on a copy of the disk, in which one byte of a table is replaced. */
 static void try_byte(const char *table, size_t at, uint8_t byte)
 {
@@ -105,6 +130,11 @@ static void try_byte(const char *table, size_t at, uint8_t byte)
                   r->copy.data[KVI_KEYSPACE_PREFIX_MAX], kv_error_detail());
     OK(kvi_lsm_close(l));
     kvi_buf_deinit(&found);
+    if (!options.listen) {
+        kvi_sim_env_restart(&env);
+        check_keyspaces(&env, KV_SALVAGE);
+        check_keyspaces(&env, KV_READ_ONLY);
+    }
     kvi_sim_env_deinit(&env);
 }
 
@@ -138,6 +168,7 @@ static void add_records(kv *db, unsigned round, size_t bytes)
 
     (void)snprintf(name, sizeof name, "space%u", round);
     OK(kv_space(db, name, NULL, &space));
+    space_count = round + 1;
     OK(kv_put(db, name, strlen(name), "", 0, NULL, NULL));
     OK(kv_delete(db, name, strlen(name), NULL, NULL));
     if (options.listen && round % 6 == 0)
