@@ -13,9 +13,11 @@ uint64_t kvi_lsm_old_bytes(const kvi_lsm *l, const kvi_version *v)
 {
     uint64_t from = kvi_crypt_newest_from(l->store.crypt), bytes = 0;
 
+    if (from == 0 || (l->read_only && kvi_crypt_needs_change(l->store.crypt)))
+        from = UINT64_MAX;
     for (uint32_t level = 0; l->store.crypt && level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++)
-            if (from == 0 || v->level[level].files[i]->number < from)
+            if (v->level[level].files[i]->number < from)
                 bytes += v->level[level].files[i]->size;
     return bytes;
 }

@@ -23,8 +23,8 @@ typedef struct kvi_lsm_conversion {
     bool overdue;
 } kvi_lsm_conversion;
 
-/** Returns the size of the old tables of v. In a plain store that was opened with a key, all are
- *  old. Any thread. */
+/** Returns the size of the old tables of v. All are old in a store that was opened read-only with a
+ *  key that it does not have yet. Any thread. */
 uint64_t kvi_lsm_old_bytes(const kvi_lsm *l, const kvi_version *v);
 
 /** Counts the old tables of v. For opening, after the key change. */

@@ -42,11 +42,33 @@ static bool may_be_journal(const kvi_dir_entry *f)
            f->kind == KVI_FILE_NAME_IS_NEW;
 }
 
-KVI_COLD int kvi_lsm_key_change_finish(const kvi_lsm *l, const kvi_dir_listing *files)
+/** A read-only store deletes no orphan, so all old files count, whether or not they are in use. */
+static void count_old_files(kvi_lsm *l, const kvi_dir_listing *files)
+{
+    bool all = kvi_crypt_needs_change(l->store.crypt);
+    uint64_t bytes = 0;
+
+    for (const kvi_dir_entry *f = files->files; f < files->files + files->count; f++) {
+        kvi_os_entry file = {.size = 1}; /* if its size is unknown, it must still count */
+        kvi_file_name name;
+
+        if ((f->kind != KVI_FILE_NAME_IS_TABLE && !may_be_journal(f)) ||
+            !(all || kvi_crypt_is_old(l->store.crypt, f->number)))
+            continue;
+        kvi_dir_entry_name(f, name);
+        if (l->dir->ops->stat(l->dir, name, &file) != KV_ENOENT)
+            bytes += file.size;
+    }
+    atomic_store(&l->conversion.left, kvi_max_u64(bytes, atomic_load(&l->conversion.left)));
+}
+
+KVI_COLD int kvi_lsm_key_change_finish(kvi_lsm *l, const kvi_dir_listing *files)
 {
     const kvi_crypt_keys keys = kvi_crypt_keys_of(l->store.crypt);
     int r;
 
+    if (l->read_only)
+        count_old_files(l, files);
     if (l->read_only || (keys.old_key.len == 0 && !keys.accepts_plain))
         return KV_OK;
     for (size_t i = 0; i < files->count; i++) {

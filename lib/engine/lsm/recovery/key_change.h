@@ -36,7 +36,8 @@ int kvi_lsm_key_change_unlink(kvi_lsm *l, const kvi_dir_entry *f, const char *na
  *  and can only be closed afterwards. Returns the errors of a compaction. */
 int kvi_lsm_key_change_free_secret(kvi_lsm *l) KVI_NODISCARD;
 
-/** Makes sure that the old journals among files are gone, after the orphans were deleted (3). */
-int kvi_lsm_key_change_finish(const kvi_lsm *l, const kvi_dir_listing *files) KVI_NODISCARD;
+/** Makes sure that the old journals among files are gone, after the orphans were deleted (3).
+ *  A read-only store adds them to the count of old bytes instead, and the old orphans too. */
+int kvi_lsm_key_change_finish(kvi_lsm *l, const kvi_dir_listing *files) KVI_NODISCARD;
 
 #endif

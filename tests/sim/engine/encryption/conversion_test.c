@@ -313,6 +313,16 @@ static void check_loss(procedure *p)
     if (p->complete)
         OK(kvi_sim_fs_each_file(p->disk, KVT_STORE_PATH, check_name, p));
     cr_assert(!p->complete || !vault_shows(&after, MARK, strlen(MARK)));
+    /* A reader deletes nothing, so its count must include what a writer would delete. */
+    OK(vault_open(&after, p->key, p->old_key, KV_READ_ONLY | KV_ENCRYPT_EXISTING));
+    if (stats_of(&after).old_secret_bytes == 0) {
+        procedure read = {.first_new = kvi_crypt_newest_from(after.m.db->store->lsm->store.crypt)};
+
+        OK(kvi_sim_fs_each_file(p->disk, KVT_STORE_PATH, check_name, &read));
+        vault_close(&after);
+        OK(vault_open(&after, p->key, NULL, KV_READ_ONLY));
+    }
+    vault_close(&after);
     if (p->changed)
         OK(vault_open(&after, p->key, NULL, KV_MUST_EXIST));
     else
