@@ -34,6 +34,13 @@ static int tell(int err)
     return err;
 }
 
+static void tell_warning(void *user, int level, const char *message)
+{
+    (void)user;
+    if (level <= KV_LOG_WARN)
+        fprintf(stderr, "%s\n", message);
+}
+
 static void tell_amounts(const char *dir, const kv_dump_report *report)
 {
     fprintf(stderr, "%s: keys %llu, spaces %llu, bytes %llu\n", dir,
@@ -95,6 +102,7 @@ int main(int argc, char **argv)
     }
     if (!key_file)
         tool_warn_of_unused_key("kv-dump encrypts and decrypts only with --store-key-file");
+    options.log = tell_warning;
     err = tell(tool_read_key(key_file, &key, &options.store_key));
     if (err == KV_OK && !saves)
         err = tell(tool_sync_key(key_file));

@@ -97,6 +97,7 @@ TEST(key_of_zeros_works_with_a_warning)
     EXITS(0, "store-key-is-zero", "kvctl put -d db a b --store-key-file bytes");
     EXITS(0, "store-key-is-zero", "kvctl get -d db a --store-key-file bytes");
     EXITS(0, "store-key-is-zero", "kvctl put -d second a b --store-key-file digits");
+    EXITS(0, "store-key-is-zero", "kv-dump save db --plain --store-key-file bytes >dump");
     PRINTS("", "kvctl encrypt -d db --old-store-key-file bytes" KEY "2>&1 >report");
 }
 
