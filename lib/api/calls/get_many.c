@@ -92,23 +92,17 @@ static kvi_slice *copy_keys(const kv *db, const kv_slice *asked, size_t count)
 
 /* --- ordered ------------------------------------------------------------------------------ */
 
-#define NOTHING_EXPIRES INT64_MIN
-
 /* The state of the store that all windows read (3). */
 typedef struct moment {
     kvi_lsm_view *view; /* referenced; NULL unless there are several windows */
     uint64_t seq;
-    int64_t now_ms; /* read only if a value can expire, and so after the view was taken */
+    int64_t now_ms; /* read first, so that the view has every renewal up to that time */
 } moment;
 
 /* Drops the value if it has expired. */
-static void expire(const kvi_api_store *s, moment *at, kvi_lsm_read *read)
+static void expire(const kvi_api_store *s, const moment *at, kvi_lsm_read *read)
 {
-    if (read->err || KVI_LIKELY(read->value.expires_ms == 0))
-        return;
-    if (at->now_ms == NOTHING_EXPIRES)
-        at->now_ms = kvi_os_wall_ms(s->env.clock);
-    if (read->value.expires_ms > at->now_ms)
+    if (read->err || KVI_LIKELY(read->value.expires_ms == 0) || read->value.expires_ms > at->now_ms)
         return;
     kvi_lsm_value_release(&read->value);
     kvi_lsm_expiry_check(s->lsm, at->now_ms);
@@ -170,7 +164,7 @@ static int get_ordered(many *m)
 {
     const kvi_api_store *s = m->db->store;
     moment at = {NULL, m->op && m->op->snapshot ? m->op->snapshot->view.seq : KVI_LSM_SEQ_LATEST,
-                 NOTHING_EXPIRES};
+                 kvi_os_wall_ms(s->env.clock)};
     int err = KV_OK;
 
     for (size_t i = 0; m->results && i < m->count; i++)

@@ -22,22 +22,26 @@
 
 #define NOTHING_EXPIRES INT64_MIN
 
-/** Reads the value that g asks for, if it has not expired by now. Expiry is checked here
- *  instead of in the engine, so that the clock is read only for values that can expire. */
+/** Reads the value that g asks for, if it has not expired. Unless g has a time, expiry is checked
+ *  here instead of in the engine, so that the clock is read only for values that can expire. */
 static int find(const kv *db, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value *out)
 {
     kvi_api_store *s = db->store;
     int err = kvi_lsm_get_value(s->lsm, g, copy, out);
     int64_t now_ms;
 
-    if (err || KVI_LIKELY(out->expires_ms == 0))
+    if (err || KVI_LIKELY(out->expires_ms == 0) || g->now_ms != NOTHING_EXPIRES)
         return err;
     now_ms = kvi_os_wall_ms(s->env.clock);
     if (out->expires_ms > now_ms)
         return KV_OK;
     kvi_lsm_value_release(out);
     kvi_lsm_expiry_check(s->lsm, now_ms);
-    return KV_ENOTFOUND;
+    if (g->seq != KVI_LSM_SEQ_LATEST)
+        return KV_ENOTFOUND;
+    /* Another thread may have renewed the value between the read and that time. */
+    return kvi_lsm_get_value(s->lsm, &(kvi_lsm_get){g->key, g->seq, now_ms, g->memory_only}, copy,
+                             out);
 }
 
 static const kvi_api_version NO_VERSION = {0, 0};
@@ -92,8 +96,9 @@ static int read_key(kv *db, const kvi_lsm_get *g, kv_result *result)
 
 int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_result *result)
 {
-    const kv_op *op = ask->op;
-    uint64_t seq = op && op->snapshot ? op->snapshot->view.seq : KVI_LSM_SEQ_LATEST;
+    const kv_snap *snap = ask->op ? ask->op->snapshot : NULL;
+    uint64_t seq = snap ? snap->view.seq : KVI_LSM_SEQ_LATEST;
+    int64_t now_ms = snap && snap->view.now_ms ? snap->view.now_ms : NOTHING_EXPIRES;
     kvi_api_key key;
     int err = kvi_api_result_prepare(result, db->store);
 
@@ -101,8 +106,7 @@ int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_
         err = kvi_api_key_init(&key, db, ask->key);
     if (err)
         return err;
-    err = read_key(db, &(kvi_lsm_get){kvi_api_key_slice(&key), seq, NOTHING_EXPIRES, memory_only},
-                   result);
+    err = read_key(db, &(kvi_lsm_get){kvi_api_key_slice(&key), seq, now_ms, memory_only}, result);
     kvi_api_key_deinit(&key, db);
     return err;
 }

@@ -18,6 +18,10 @@
  *  the next few tables expire. Run by the compaction task between compactions. */
 int kvi_lsm_expiry_remove_dead(kvi_lsm *l) KVI_NODISCARD;
 
+/** Returns the time by which a value must have expired to be removed: the present, or the earliest
+ *  kvi_lsm_snapshot.now_ms. Any thread. */
+int64_t kvi_lsm_expiry_removable_ms(kvi_lsm *l);
+
 /** Notes that a value is about to be removed because it has expired at expires_ms. Any thread. */
 static inline void kvi_lsm_expiry_note_removed(_Atomic int64_t *removed_ms, int64_t expires_ms)
 {
@@ -28,8 +32,8 @@ static inline void kvi_lsm_expiry_note_removed(_Atomic int64_t *removed_ms, int6
 }
 
 /** Returns a time by which all values had expired that this session has removed, or 0. Snapshots
- *  do not keep expired values, so a reader that judges expiry by an earlier time may miss some. Any
- *  thread. */
+ *  without a time do not keep expired values, so a reader that judges expiry by an earlier time may
+ *  miss some. Any thread. */
 int64_t kvi_lsm_expiry_removed_ms(kvi_lsm *l);
 /** Sets that time back to the present if the wall clock has gone back, so that it shows the next
  *  removal. A reader calls it before it chooses its time. Any thread. */

@@ -17,7 +17,7 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
 
     kvi_buf_init(&s->snapshots, l->mem);
     kvi_buf_init(&s->key, l->mem);
-    s->now_ms = kvi_os_wall_ms(l->env.clock);
+    s->now_ms = kvi_lsm_expiry_removable_ms(l);
     s->removed_ms = &l->expiry_removed_ms;
     s->beneath = beneath;
     s->user = user;

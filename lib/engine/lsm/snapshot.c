@@ -11,6 +11,7 @@ void kvi_lsm_snapshot_add(kvi_lsm *l, kvi_lsm_snapshot *out)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->snapshot_lock));
     out->seq = atomic_load(&l->published);
+    out->now_ms = 0;
     KVI_ASSERT(kvi_list_empty(&l->snapshots) ||
                KVI_CONTAINER_OF(l->snapshots.prev, kvi_lsm_snapshot, link)->seq <= out->seq);
     kvi_list_push_back(&l->snapshots, &out->link);
@@ -20,6 +21,14 @@ void kvi_lsm_snapshot_take(kvi_lsm *l, kvi_lsm_snapshot *out)
 {
     kvi_os_mutex_lock(&l->snapshot_lock);
     kvi_lsm_snapshot_add(l, out);
+    kvi_os_mutex_unlock(&l->snapshot_lock);
+}
+
+void kvi_lsm_snapshot_take_with_time(kvi_lsm *l, kvi_lsm_snapshot *out)
+{
+    kvi_os_mutex_lock(&l->snapshot_lock);
+    kvi_lsm_snapshot_add(l, out);
+    out->now_ms = kvi_os_wall_ms(l->env.clock);
     kvi_os_mutex_unlock(&l->snapshot_lock);
 }
 
