@@ -15,7 +15,8 @@
  *    callbacks never run at the same time.
  * 5. The values in undelivered results count against one limit, calls.result_space, from the end of
  *    their call until its callback has returned. While it is reached, no request begins that may
- *    return a value: no get, page, event of a watch, or write with KV_RETURN_CURRENT.
+ *    return a value: no get, page, event of a watch, or write with KV_RETURN_CURRENT. An ordered
+ *    store still serves one watch at a time.
  */
 #ifndef KVI_API_SUBMITTED_H
 #define KVI_API_SUBMITTED_H

@@ -23,6 +23,7 @@ typedef struct kvi_api_watches {
     /* Of ordered_watch.h, under calls.lock: */
     size_t count;             /* of watches that are not freed */
     _Atomic size_t requests;  /* in flight; may be read without the lock */
+    size_t served;            /* requests that are being read, or whose event is undelivered */
     kvi_list ready, retrying; /* kvi_api_submitted.link */
     kvi_list cold;            /* the same: ready, but left to a worker */
     kvi_heap expiries;        /* by the wall clock; has a place for each watch */

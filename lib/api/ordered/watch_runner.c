@@ -38,11 +38,16 @@ bool kvi_api_watch_runner_cancel(kvi_api_submitted *call)
 void kvi_api_watch_runner_deliver(kvi_api_submitted *call)
 {
     kvi_api_store *s = call->space.store;
+    bool others_wait;
 
     kvi_os_mutex_lock(&s->calls.lock);
+    s->watches.served -= side_of(call)->served;
     side_of(call)->served = false;
+    others_wait = !kvi_list_empty(&s->watches.ready) || !kvi_list_empty(&s->watches.cold);
     atomic_fetch_sub(&s->watches.requests, 1);
     kvi_os_mutex_unlock(&s->calls.lock);
+    if (others_wait && kvi_api_results_are_full(s))
+        kvi_api_runner_wake(s);
     if (call->ordered.err)
         kvi_error_note("%s", call->ordered.detail);
     kvi_api_watch_call_back(call, call->ordered.err, &call->ordered.result);
@@ -92,9 +97,11 @@ static kvi_list *queue_of(kvi_api_store *s, bool memory_only)
     return s->offloads && !memory_only ? &s->watches.cold : &s->watches.ready;
 }
 
+/** One event at a time may exceed the limit of results. Otherwise a stream of gets, which take each
+ *  freed byte at once, would starve the watches. */
 static bool can_serve(const kvi_api_store *s, const kvi_list *queue)
 {
-    return !kvi_list_empty(queue) && !kvi_api_results_are_full(s);
+    return !kvi_list_empty(queue) && (s->watches.served == 0 || !kvi_api_results_are_full(s));
 }
 
 int64_t kvi_api_watch_runner_deadline(kvi_api_store *s, bool memory_only)
@@ -121,6 +128,7 @@ static kvi_api_submitted *take_ready(kvi_api_store *s, kvi_list *queue)
         kvi_list_remove(&call->link);
         kvi_heap_remove(&ws->expiries, &side_of(call)->expiry);
         side_of(call)->served = true;
+        ws->served++;
     }
     kvi_os_mutex_unlock(&s->calls.lock);
     return call;
@@ -157,6 +165,7 @@ static bool give_back(kvi_api_store *s, kvi_api_submitted *call, kvi_list *queue
     canceled = ow->canceled;
     if (!canceled) {
         ow->served = false;
+        s->watches.served--;
         if (queue)
             kvi_list_push_back(queue, &call->link);
         else

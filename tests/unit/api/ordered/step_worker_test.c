@@ -409,6 +409,50 @@ Test(api_step_worker, results_do_not_pile_up_while_the_host_is_away)
     finish();
 }
 
+static void get_again(void *stop, uint64_t ticket, int err, const kv_result *r)
+{
+    const kv_request q = request_of(KV_REQUEST_GET, 0, 1, NULL);
+
+    (void)ticket, (void)r;
+    OK(err);
+    if (!*(bool *)stop)
+        OK(kv_submit(t.db, &q, get_again, stop, NULL));
+}
+
+static void note_event(void *stop, uint64_t ticket, int err, const kv_result *r)
+{
+    (void)ticket;
+    cr_assert(err == KV_OK && r->event == KV_EVENT_VALUE);
+    *(bool *)stop = true;
+}
+
+Test(api_step_worker, gets_that_keep_the_results_full_do_not_starve_a_watch)
+{
+    const kv_slice large = key_of(0, 1);
+    kv_watch_options o = KV_WATCH_OPTIONS_INIT;
+    kv_request q = {.size = sizeof q, .call = KV_REQUEST_WATCH};
+    bool stop = false;
+
+    fill(KV_ORDERED, KV_AP, 2);
+    cool_down();
+    OK(kv_put(t.db, large.data, large.len, bytes, LARGE_LEN, NULL, NULL));
+    for (unsigned i = 0; i < 50; i++)
+        get_again(&stop, 0, KV_OK, NULL);
+    o.flags = KV_WATCH_PREFIX;
+    o.key = (kv_slice){"{001}", 5};
+    OK(kv_watch_open(t.db, &o, &q.watch));
+    OK(kv_submit(t.db, &q, note_event, &stop, NULL));
+    for (unsigned steps = 0; !stop; steps++) {
+        cr_assert_lt(steps, 20, "the watch starves");
+        OK(kv_step(t.db, 0));
+        (void)kvi_sim_exec_run_all(&t.env.exec, 1000);
+    }
+    kv_watch_close(q.watch);
+    while (kv_next_deadline(t.db) == 0 || kvi_sim_exec_run_all(&t.env.exec, 1000) > 0)
+        OK(kv_step(t.db, 0));
+    finish();
+}
+
 /* --- blocking calls --------------------------------------------------------------------------- */
 
 /** Returns the length of the value of item 1 of player 5; -1: it has none. */
