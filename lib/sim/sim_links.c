@@ -94,7 +94,7 @@ kvi_sim_passage kvi_sim_links_pass(kvi_sim_links *l, uint32_t from, uint32_t to,
     kvi_sim_link *link;
     uint64_t latency_ns = l->links ? l->links[(size_t)from * l->count + to].times.latency_ns : 0;
 
-    if (l->shape.rate == 0 && l->shape.far_ns == 0 && latency_ns == 0)
+    if (!l->links || (l->shape.rate == 0 && l->shape.far_ns == 0 && latency_ns == 0))
         return p;
     if (has_queue(l, from, to)) {
         link = queue_link(l, from, to);

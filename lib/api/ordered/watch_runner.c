@@ -153,9 +153,9 @@ static void park(kvi_api_watches *ws, kvi_api_submitted *call)
     }
 }
 
-/** Gives back a request that has no event: to a queue, or parks it if that is NULL. Returns false
- *  if it was canceled meanwhile. */
-static bool give_back(kvi_api_store *s, kvi_api_submitted *call, kvi_list *queue)
+/** Gives back a request that has no event: to the queue, or parks it if the watch has no work.
+ *  Returns false if it was canceled meanwhile. */
+static bool give_back(kvi_api_store *s, kvi_api_submitted *call, kvi_list *queue, bool has_work)
 {
     kvi_api_ordered_watch *ow = side_of(call);
     bool canceled;
@@ -166,7 +166,7 @@ static bool give_back(kvi_api_store *s, kvi_api_submitted *call, kvi_list *queue
     if (!canceled) {
         ow->served = false;
         s->watches.served--;
-        if (queue)
+        if (has_work)
             kvi_list_push_back(queue, &call->link);
         else
             park(&s->watches, call);
@@ -182,7 +182,7 @@ static void serve(kvi_api_store *s, kvi_api_submitted *call, bool memory_only)
     if (err == KVI_AGAIN || err == KVI_PENDING || err == KV_ENOTFOUND) {
         kvi_list *queue = err == KVI_PENDING ? &s->watches.cold : queue_of(s, memory_only);
 
-        if (give_back(s, call, err == KV_ENOTFOUND ? NULL : queue))
+        if (give_back(s, call, queue, err != KV_ENOTFOUND))
             return;
         err = kvi_error_set(KV_ECANCELED, "canceled by kv_cancel()");
     }
