@@ -30,23 +30,23 @@ bool kvi_tcp_client_is_name(const char *text)
     return strchr(text, NAME_MARK) != NULL;
 }
 
-void kvi_tcp_client_link(struct kvi_tcp_peer *writer, struct kvi_tcp_connection *line)
+void kvi_tcp_client_link(struct kvi_tcp_peer *writer, struct kvi_tcp_connection *conn)
 {
-    writer->line = line;
-    line->writer = writer;
-    line->is_shared = true;
+    writer->conn = conn;
+    conn->writer = writer;
+    conn->is_shared = true;
 }
 
-void kvi_tcp_client_shut_down(struct kvi_tcp_connection *line)
+void kvi_tcp_client_shut_down(struct kvi_tcp_connection *conn)
 {
-    kvi_tcp_socket_shut_down(line->fd);
+    kvi_tcp_socket_shut_down(conn->fd);
 }
 
-void kvi_tcp_client_unlink(struct kvi_tcp_connection *line)
+void kvi_tcp_client_unlink(struct kvi_tcp_connection *conn)
 {
-    line->writer = NULL;
-    line->is_sending = false;
-    kvi_tcp_client_shut_down(line);
+    conn->writer = NULL;
+    conn->is_sending = false;
+    kvi_tcp_client_shut_down(conn);
 }
 
 #endif

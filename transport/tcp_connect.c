@@ -17,9 +17,9 @@
 
 /* --- connecting --------------------------------------------------------------------------- */
 
-static void line_is_ready(struct kvi_tcp_peer *p)
+static void conn_is_ready(struct kvi_tcp_peer *p)
 {
-    if (p->line->tls && !kvi_tls_covers_host(p->line->tls, p->address.host))
+    if (p->conn->tls && !kvi_tls_covers_host(p->conn->tls, p->address.host))
         kvi_tcp_peer_fail(p, KVI_TCP_FAILED_HANDSHAKE,
                           "the peer's certificate does not cover the host name in its address");
     else
@@ -28,20 +28,20 @@ static void line_is_ready(struct kvi_tcp_peer *p)
 
 static void prove(struct kvi_tcp_peer *p)
 {
-    int err = kvi_tcp_connection_handshake(p->line);
+    int err = kvi_tcp_connection_handshake(p->conn);
 
     if (!err)
-        line_is_ready(p);
+        conn_is_ready(p);
     else if (err != KV_EBUSY)
         kvi_tcp_peer_fail(p, err == KV_EACCES ? KVI_TCP_FAILED_HANDSHAKE : KVI_TCP_FAILED_CONNECT,
-                          p->line->why);
+                          p->conn->why);
 }
 
 /* A connection to a port of this host at which nothing listens can connect to itself, if the kernel
  * chooses that port as its local one. */
 static void is_connected(struct kvi_tcp_peer *p)
 {
-    if (kvi_tcp_socket_is_of_itself(p->line->fd)) {
+    if (kvi_tcp_socket_is_of_itself(p->conn->fd)) {
         kvi_tcp_connect_next(p, uv_strerror(UV_ECONNREFUSED));
         return;
     }
@@ -65,14 +65,14 @@ static const char *connect_to(struct kvi_tcp_peer *p, const union kvi_tcp_sockad
     if (fd < 0)
         return uv_strerror(fd);
     pending = pending || t->tls; /* an event begins the handshake (tcp.h, 6) */
-    if (kvi_tcp_connection_open(t, fd, true, kvi_tcp_peer_event, p, &p->line))
+    if (kvi_tcp_connection_open(t, fd, true, kvi_tcp_peer_event, p, &p->conn))
         return "out of memory";
     p->state = KVI_TCP_CONNECTING;
     p->deadline = t->now + KVI_TCP_MS(t->limits.connect_ms) /
                                (p->number_count < SHARES_MAX ? p->number_count : SHARES_MAX);
     kvi_tcp_due(t, p->deadline);
-    if (kvi_tcp_connection_watch(p->line, pending ? UV_WRITABLE : UV_READABLE))
-        return p->line->why;
+    if (kvi_tcp_connection_watch(p->conn, pending ? UV_WRITABLE : UV_READABLE))
+        return p->conn->why;
     if (!pending)
         is_connected(p);
     return NULL;
@@ -81,9 +81,9 @@ static const char *connect_to(struct kvi_tcp_peer *p, const union kvi_tcp_sockad
 void kvi_tcp_connect_next(struct kvi_tcp_peer *p, const char *why)
 {
     while (p->number_next < p->number_count) {
-        if (p->line)
-            kvi_tcp_connection_close(p->line);
-        p->line = NULL;
+        if (p->conn)
+            kvi_tcp_connection_close(p->conn);
+        p->conn = NULL;
         why = connect_to(p, &p->numbers[p->number_next++]);
         if (!why)
             return;
@@ -96,7 +96,7 @@ void kvi_tcp_connect_event(struct kvi_tcp_peer *p, int status, int events)
     int err = 0;
 
     if (p->state == KVI_TCP_CONNECTING) {
-        err = kvi_tcp_socket_error(p->line->fd);
+        err = kvi_tcp_socket_error(p->conn->fd);
         if (err || status)
             kvi_tcp_connect_next(p, err ? uv_strerror(err) : "the connection failed");
         else
@@ -104,11 +104,11 @@ void kvi_tcp_connect_event(struct kvi_tcp_peer *p, int status, int events)
         return;
     }
     if (status || (events & UV_READABLE))
-        err = kvi_tcp_connection_fetch(p->line);
+        err = kvi_tcp_connection_fetch(p->conn);
     if (!err)
         prove(p);
     else
-        kvi_tcp_peer_fail(p, KVI_TCP_FAILED_HANDSHAKE, p->line->why);
+        kvi_tcp_peer_fail(p, KVI_TCP_FAILED_HANDSHAKE, p->conn->why);
     if (status && p->state != KVI_TCP_IDLE)
         kvi_tcp_peer_fail(p, KVI_TCP_FAILED_CONNECT, "the connection failed");
 }

@@ -24,7 +24,7 @@ struct kvi_tcp_inbound {
     kv_tcp *tcp;
     struct kvi_tcp_inbound *next, *prev; /* in the order in which they were accepted */
     struct kvi_tcp_inbound *next_resumed;
-    struct kvi_tcp_connection *line;
+    struct kvi_tcp_connection *conn;
     struct kvi_tcp_chunk *kept; /* received bytes that are still to be processed, from `from` to
                                    `end`; NULL: none */
     bool proved, is_resumed;
@@ -59,7 +59,7 @@ static void unlink_it(kv_tcp *t, struct kvi_tcp_inbound *c)
     t->intake_count--;
     if (!c->proved)
         t->unproved_count--;
-    else if (!c->line->is_shared)
+    else if (!c->conn->is_shared)
         kvi_tcp_uncount(t, KVI_TCP_CONNECTIONS, 1);
     while (c->is_resumed && *at != c)
         at = &(*at)->next_resumed;
@@ -78,15 +78,15 @@ static void finish(struct kvi_tcp_inbound *c)
 {
     unlink_it(c->tcp, c);
     keep_nothing(c);
-    kvi_tcp_connection_close(c->line);
+    kvi_tcp_connection_close(c->conn);
     kvi_tcp_release(c->tcp, c);
 }
 
 static void end(struct kvi_tcp_inbound *c, enum kvi_tcp_counter what, const char *why)
 {
-    if (c->line->writer)
-        kvi_tcp_peer_fail(c->line->writer, what, why);
-    else if (!c->line->is_shared)
+    if (c->conn->writer)
+        kvi_tcp_peer_fail(c->conn->writer, what, why);
+    else if (!c->conn->is_shared)
         kvi_tcp_note(c->tcp, what, KV_LOG_WARN,
                      c->proved ? "tcp-connection-ended" : "tcp-connection-refused",
                      c->proved ? "peer" : "from", c->proved ? c->address : c->from, "error", why,
@@ -99,7 +99,7 @@ static void end(struct kvi_tcp_inbound *c, enum kvi_tcp_counter what, const char
 static int refuse_hello(struct kvi_tcp_inbound *c, const char *why)
 {
     c->fault = KVI_TCP_FAILED_HANDSHAKE;
-    c->line->why = why;
+    c->conn->why = why;
     return KV_EACCES;
 }
 
@@ -110,24 +110,24 @@ static int is_greeted(struct kvi_tcp_inbound *c, const struct kvi_tcp_address *a
     kv_tcp *t = c->tcp;
 
     if (c->address[0] != '\0') {
-        if (c->line->tls && !kvi_tls_covers_host(c->line->tls, address->host))
+        if (c->conn->tls && !kvi_tls_covers_host(c->conn->tls, address->host))
             return refuse_hello(
                 c, "the peer's certificate does not cover the host name in its address");
     } else if (!t->listens) {
         return refuse_hello(c, "the peer has no address: it is not a libkv node");
     } else {
         kvi_tcp_client_name(t, c->from, c->address);
-        if (kvi_tcp_peer_accept(t, c->address, c->line))
+        if (kvi_tcp_peer_accept(t, c->address, c->conn))
             return refuse_hello(c, "there is no space for another client");
     }
     c->proved = true;
     c->deadline = 0;
     t->unproved_count--;
-    if (!c->line->is_shared)
+    if (!c->conn->is_shared)
         kvi_tcp_count(t, KVI_TCP_CONNECTIONS, 1);
     if (!t->listens) {
-        if (c->line->writer)
-            memcpy(c->line->writer->advertised, c->address, sizeof c->address);
+        if (c->conn->writer)
+            memcpy(c->conn->writer->advertised, c->address, sizeof c->address);
         return KV_OK;
     }
     kvi_tcp_count(t, KVI_TCP_ACCEPTED, 1);
@@ -140,7 +140,7 @@ static int take_hello(struct kvi_tcp_inbound *c, const uint8_t *bytes, size_t le
 {
     struct kvi_tcp_address address;
 
-    switch (kvi_tcp_hello_scan(bytes, len, used, c->address, &address, &c->line->why)) {
+    switch (kvi_tcp_hello_scan(bytes, len, used, c->address, &address, &c->conn->why)) {
     case KVI_TCP_WHOLE:
         return is_greeted(c, &address);
     case KVI_TCP_WRONG:
@@ -157,9 +157,9 @@ static kv_peer sender_of(const struct kvi_tcp_inbound *c)
     kv_peer from = KV_PEER_INIT;
 
     from.address = c->address;
-    if (c->line->tls) {
-        from.identity = kvi_tls_identity(c->line->tls);
-        from.role = (uint64_t)kvi_tls_role(c->line->tls);
+    if (c->conn->tls) {
+        from.identity = kvi_tls_identity(c->conn->tls);
+        from.role = (uint64_t)kvi_tls_role(c->conn->tls);
     }
     return from;
 }
@@ -178,7 +178,7 @@ static int take_messages(struct kvi_tcp_inbound *c, const uint8_t *bytes, size_t
 
         if (found == KVI_TCP_WRONG) {
             c->fault = KVI_TCP_FAILED_FRAME;
-            c->line->why = message_len ? "the peer sent a message that exceeds the limit"
+            c->conn->why = message_len ? "the peer sent a message that exceeds the limit"
                                        : "the peer sent an empty message";
             err = KV_EACCES;
         }
@@ -187,7 +187,7 @@ static int take_messages(struct kvi_tcp_inbound *c, const uint8_t *bytes, size_t
         /* After any other error the store is done with the message. */
         if (kv_deliver(t->inbox, &from, bytes + *used + KVI_TCP_FRAME_HEAD, message_len) ==
             KV_EBUSY) {
-            c->line->is_held = true;
+            c->conn->is_held = true;
             kvi_tcp_count(t, KVI_TCP_HELD_BACK, 1);
             break;
         }
@@ -204,7 +204,7 @@ static void time_message(struct kvi_tcp_inbound *c, bool any_whole, bool any_lef
 {
     if (!c->proved)
         return;
-    if (!any_left || c->line->is_held)
+    if (!any_left || c->conn->is_held)
         c->deadline = 0;
     else if (any_whole || c->deadline == 0)
         c->deadline = c->tcp->now + KVI_TCP_MS(c->tcp->limits.frame_ms);
@@ -287,10 +287,10 @@ static int take(struct kvi_tcp_inbound *c, void *out, size_t capacity, size_t *g
         capacity = limit;
     if (capacity == 0) {
         c->fault = KVI_TCP_FAILED_HANDSHAKE;
-        c->line->why = "the peer sent too much data before it identified itself";
+        c->conn->why = "the peer sent too much data before it identified itself";
         return KV_EACCES;
     }
-    err = kvi_tcp_connection_receive(c->line, out, capacity, got);
+    err = kvi_tcp_connection_receive(c->conn, out, capacity, got);
     if (!err && !c->proved)
         c->received += *got;
     return err;
@@ -327,24 +327,24 @@ static int read_all(struct kvi_tcp_inbound *c)
 
     do
         err = read_some(c, &got);
-    while (!err && got > 0 && c->line->tls && !c->line->is_held);
-    if (!err && c->line->is_held)
-        err = kvi_tcp_connection_watch(c->line, 0);
+    while (!err && got > 0 && c->conn->tls && !c->conn->is_held);
+    if (!err && c->conn->is_held)
+        err = kvi_tcp_connection_watch(c->conn, 0);
     return err;
 }
 
 static int on_readable(struct kvi_tcp_inbound *c, int events)
 {
-    int err = kvi_tcp_connection_fetch(c->line);
+    int err = kvi_tcp_connection_fetch(c->conn);
 
     /* Under overload, peers give up while they wait to be accepted. Their handshakes would delay
      * the next peers until these give up, too. */
-    if (!err && !c->line->proved && (events & c->line->events & UV_DISCONNECT)) {
-        c->line->why = "the peer closed the connection before the handshake";
+    if (!err && !c->conn->proved && (events & c->conn->events & UV_DISCONNECT)) {
+        c->conn->why = "the peer closed the connection before the handshake";
         return KV_EIO; /* counts as a reset, because no credential was wrong */
     }
-    if (!err && !c->line->proved) {
-        err = kvi_tcp_connection_handshake(c->line);
+    if (!err && !c->conn->proved) {
+        err = kvi_tcp_connection_handshake(c->conn);
         if (err == KV_EBUSY)
             return KV_OK;
     }
@@ -353,13 +353,13 @@ static int on_readable(struct kvi_tcp_inbound *c, int events)
 
 static void finish_by(struct kvi_tcp_inbound *c, int err)
 {
-    if (err == KV_ENOTFOUND && c->proved && !c->kept && !c->line->is_shared) {
+    if (err == KV_ENOTFOUND && c->proved && !c->kept && !c->conn->is_shared) {
         kvi_tcp_log(c->tcp, KV_LOG_DEBUG, "tcp-connection-closed", "peer", c->address, NULL);
         finish(c);
     } else if (err == KV_EACCES) {
-        end(c, c->fault, c->line->why);
+        end(c, c->fault, c->conn->why);
     } else {
-        end(c, KVI_TCP_FAILED_RESET, err == KV_ENOMEM ? "out of memory" : c->line->why);
+        end(c, KVI_TCP_FAILED_RESET, err == KV_ENOMEM ? "out of memory" : c->conn->why);
     }
 }
 
@@ -370,14 +370,14 @@ static void on_event(void *owner, int status, int events)
 
     c->tcp->now = uv_hrtime();
     c->fault = c->proved ? KVI_TCP_FAILED_FRAME : KVI_TCP_FAILED_HANDSHAKE;
-    if ((events & UV_WRITABLE) && c->line->is_sending)
-        kvi_tcp_peer_event(c->line->writer, KV_OK, UV_WRITABLE);
+    if ((events & UV_WRITABLE) && c->conn->is_sending)
+        kvi_tcp_peer_event(c->conn->writer, KV_OK, UV_WRITABLE);
     else if (events & UV_WRITABLE)
-        err = kvi_tcp_connection_watch_read(c->line);
-    if (!err && !c->line->is_held && (status || (events & UV_READABLE)))
+        err = kvi_tcp_connection_watch_read(c->conn);
+    if (!err && !c->conn->is_held && (status || (events & UV_READABLE)))
         err = on_readable(c, events);
     if (!err && status) {
-        c->line->why = "the connection failed";
+        c->conn->why = "the connection failed";
         err = KV_EIO;
     }
     if (err)
@@ -406,13 +406,13 @@ void kvi_tcp_inbound_open(kv_tcp *t, int fd, const union kvi_tcp_sockaddr *from)
         kvi_tcp_close_socket(fd);
         return;
     }
-    if (kvi_tcp_connection_open(t, fd, false, on_event, c, &c->line)) {
+    if (kvi_tcp_connection_open(t, fd, false, on_event, c, &c->conn)) {
         kvi_tcp_release(t, c);
         return;
     }
     link_last(t, c);
-    if (kvi_tcp_connection_watch(c->line, t->tls ? UV_READABLE | UV_DISCONNECT : UV_READABLE))
-        end(c, KVI_TCP_FAILED_RESET, c->line->why);
+    if (kvi_tcp_connection_watch(c->conn, t->tls ? UV_READABLE | UV_DISCONNECT : UV_READABLE))
+        end(c, KVI_TCP_FAILED_RESET, c->conn->why);
 }
 
 int kvi_tcp_inbound_share(struct kvi_tcp_peer *writer)
@@ -421,10 +421,10 @@ int kvi_tcp_inbound_share(struct kvi_tcp_peer *writer)
 
     if (!c)
         return KV_ENOMEM;
-    c->line = writer->line;
-    c->line->on_event = on_event;
-    c->line->owner = c;
-    kvi_tcp_client_link(writer, c->line);
+    c->conn = writer->conn;
+    c->conn->on_event = on_event;
+    c->conn->owner = c;
+    kvi_tcp_client_link(writer, c->conn);
     link_last(c->tcp, c);
     return KV_OK;
 }
@@ -434,7 +434,7 @@ int kvi_tcp_inbound_share(struct kvi_tcp_peer *writer)
 void kvi_tcp_inbound_resume(kv_tcp *t, const char *from)
 {
     for (struct kvi_tcp_inbound *c = t->intakes; c; c = c->next) {
-        if (!c->line->is_held || c->is_resumed || strcmp(c->address, from) != 0)
+        if (!c->conn->is_held || c->is_resumed || strcmp(c->address, from) != 0)
             continue;
         c->is_resumed = true;
         c->next_resumed = t->resumed;
@@ -447,14 +447,14 @@ static void again(struct kvi_tcp_inbound *c)
 {
     int err = KV_OK;
 
-    c->line->is_held = false;
+    c->conn->is_held = false;
     c->fault = KVI_TCP_FAILED_FRAME;
     if (c->kept)
         err = digest_kept(c);
-    if (!err && !c->line->is_held && c->line->tls)
+    if (!err && !c->conn->is_held && c->conn->tls)
         err = read_all(c);
-    if (!err && !c->line->is_held)
-        err = kvi_tcp_connection_watch_read(c->line);
+    if (!err && !c->conn->is_held)
+        err = kvi_tcp_connection_watch_read(c->conn);
     if (err)
         finish_by(c, err);
 }
@@ -494,7 +494,7 @@ void kvi_tcp_inbound_end_revoked(kv_tcp *t)
 {
     for (struct kvi_tcp_inbound *c = t->intakes, *next; c; c = next) {
         next = c->next;
-        if (kvi_tls_is_revoked(c->line->tls))
+        if (kvi_tls_is_revoked(c->conn->tls))
             end(c, KVI_TCP_FAILED_HANDSHAKE, KVI_TLS_REVOKED);
     }
 }

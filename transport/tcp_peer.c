@@ -88,7 +88,7 @@ void kvi_tcp_peer_fail(struct kvi_tcp_peer *p, enum kvi_tcp_counter what, const 
     if (!p->is_client)
         report(p, what, why);
     back_off(p, was_ready && t->now >= p->ready_at + KVI_TCP_MS(t->limits.steady_ms));
-    kvi_tcp_peer_close_line(p);
+    kvi_tcp_peer_close_conn(p);
     if (!t->listens && kvi_tcp_peer_advertising(t, p->text)) /* a port forward leads there */
         p->promised = false;
     if (p->promised && !p->is_silent) {
@@ -114,7 +114,7 @@ bool kvi_tcp_peers_report_unreachable(kv_tcp *t)
 
 /* --- sending ------------------------------------------------------------------------------ */
 
-static void line_failed(struct kvi_tcp_peer *p, int err, const char *why)
+static void conn_failed(struct kvi_tcp_peer *p, int err, const char *why)
 {
     kvi_tcp_peer_fail(p, err == KV_EACCES ? KVI_TCP_FAILED_HANDSHAKE : KVI_TCP_FAILED_RESET,
                       err == KV_ENOMEM ? "out of memory" : why);
@@ -124,14 +124,14 @@ static void line_failed(struct kvi_tcp_peer *p, int err, const char *why)
  * this node opened. */
 static void check_for_end(struct kvi_tcp_peer *p)
 {
-    struct kvi_tcp_connection *line = p->line;
+    struct kvi_tcp_connection *conn = p->conn;
     size_t got = 0;
-    int err = kvi_tcp_connection_fetch(line);
+    int err = kvi_tcp_connection_fetch(conn);
 
     if (!err)
-        err = kvi_tcp_connection_receive(line, p->tcp->scratch, KVI_TCP_SCRATCH, &got);
+        err = kvi_tcp_connection_receive(conn, p->tcp->scratch, KVI_TCP_SCRATCH, &got);
     if (err)
-        line_failed(p, err, line->why);
+        conn_failed(p, err, conn->why);
     else if (got > 0)
         kvi_tcp_peer_fail(
             p, KVI_TCP_FAILED_FRAME,
@@ -144,21 +144,21 @@ static void write_failed(struct kvi_tcp_peer *p, int err)
 {
     char why[WHY_MAX];
 
-    (void)snprintf(why, sizeof why, "%s", p->line->why);
-    if (p->line->tls && err == KV_EIO)
+    (void)snprintf(why, sizeof why, "%s", p->conn->why);
+    if (p->conn->tls && err == KV_EIO)
         check_for_end(p);
     if (p->state == KVI_TCP_READY)
-        line_failed(p, err, why);
+        conn_failed(p, err, why);
 }
 
 static void write_queue(struct kvi_tcp_peer *p)
 {
     kv_tcp *t = p->tcp;
     bool moved = false;
-    int err = kvi_tcp_connection_send(p->line, &p->queue, &moved);
+    int err = kvi_tcp_connection_send(p->conn, &p->queue, &moved);
 
-    if (err == KV_EIO && p->line->is_shared) { /* its reader finds the reason, and reports it */
-        kvi_tcp_client_shut_down(p->line);
+    if (err == KV_EIO && p->conn->is_shared) { /* its reader finds the reason, and reports it */
+        kvi_tcp_client_shut_down(p->conn);
         err = KV_EBUSY;
     }
     if (err && err != KV_EBUSY) {
@@ -226,7 +226,7 @@ static void disconnect_from_self(struct kvi_tcp_peer *p)
     if (p->state != KVI_TCP_READY || !p->is_own || p->queue.bytes > 0 ||
         uv_hrtime() < p->ready_at + OWN_NS)
         return;
-    kvi_tcp_peer_close_line(p);
+    kvi_tcp_peer_close_conn(p);
     p->retry_at = 0;
 }
 
@@ -332,7 +332,7 @@ static void leave(struct kvi_tcp_peer *p)
 {
     kvi_tcp_count(p->tcp, KVI_TCP_LOST, kvi_tcp_peer_drop_queue(p));
     kvi_tcp_log(p->tcp, KV_LOG_DEBUG, "tcp-rerouted", "peer", p->text, NULL);
-    kvi_tcp_peer_close_line(p);
+    kvi_tcp_peer_close_conn(p);
     if (p->number_next < p->number_count)
         kvi_tcp_connect_next(p, "");
     else
@@ -390,7 +390,7 @@ void kvi_tcp_peer_ready(struct kvi_tcp_peer *p)
     write_queue(p);
 }
 
-int kvi_tcp_peer_accept(kv_tcp *t, const char *name, struct kvi_tcp_connection *line)
+int kvi_tcp_peer_accept(kv_tcp *t, const char *name, struct kvi_tcp_connection *conn)
 {
     struct kvi_tcp_peer *p = NULL;
     int err = kvi_tcp_peer_add(t, name, kvi_tcp_peer_hash(name), &p);
@@ -400,7 +400,7 @@ int kvi_tcp_peer_accept(kv_tcp *t, const char *name, struct kvi_tcp_connection *
     p->is_client = true;
     p->used_at = t->now;
     kvi_tcp_due(t, kvi_tcp_peer_idle_at(p));
-    kvi_tcp_client_link(p, line);
+    kvi_tcp_client_link(p, conn);
     kvi_tcp_peer_ready(p);
     return KV_OK;
 }

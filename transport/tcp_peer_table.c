@@ -47,15 +47,15 @@ struct kvi_tcp_peer *kvi_tcp_peer_advertising(const kv_tcp *t, const char *addre
     return NULL;
 }
 
-void kvi_tcp_peer_close_line(struct kvi_tcp_peer *p)
+void kvi_tcp_peer_close_conn(struct kvi_tcp_peer *p)
 {
     if (p->state == KVI_TCP_READY)
         kvi_tcp_uncount(p->tcp, KVI_TCP_CONNECTIONS, 1);
-    if (p->line && p->line->is_shared)
-        kvi_tcp_client_unlink(p->line);
-    else if (p->line)
-        kvi_tcp_connection_close(p->line);
-    p->line = NULL;
+    if (p->conn && p->conn->is_shared)
+        kvi_tcp_client_unlink(p->conn);
+    else if (p->conn)
+        kvi_tcp_connection_close(p->conn);
+    p->conn = NULL;
     p->advertised[0] = '\0';
     p->blocked = false;
     p->state = KVI_TCP_IDLE;
@@ -77,7 +77,7 @@ static void forget(struct kvi_tcp_peer *p)
         at = &(*at)->next;
     *at = p->next;
     t->peer_count--;
-    kvi_tcp_peer_close_line(p);
+    kvi_tcp_peer_close_conn(p);
     (void)kvi_tcp_peer_drop_queue(p);
     kvi_tcp_release(t, p);
 }
@@ -170,7 +170,7 @@ static void reconnect(struct kvi_tcp_peer *p)
     char advertised[sizeof p->advertised];
 
     memcpy(advertised, p->advertised, sizeof advertised);
-    kvi_tcp_peer_close_line(p);
+    kvi_tcp_peer_close_conn(p);
     memcpy(p->advertised, advertised, sizeof advertised);
     drop_begun_chunk(p);
     p->number_next--;
@@ -181,8 +181,8 @@ void kvi_tcp_peers_renew(kv_tcp *t)
 {
     for (unsigned i = 0; i < KVI_TCP_BUCKETS; i++)
         for (struct kvi_tcp_peer *p = t->buckets[i]; p; p = p->next)
-            if (p->line && !p->is_client &&
-                (kvi_tls_is_superseded(p->line->tls) || kvi_tls_is_revoked(p->line->tls)))
+            if (p->conn && !p->is_client &&
+                (kvi_tls_is_superseded(p->conn->tls) || kvi_tls_is_revoked(p->conn->tls)))
                 reconnect(p);
 }
 
@@ -239,7 +239,7 @@ void kvi_tcp_peers_close(kv_tcp *t)
 {
     for (unsigned i = 0; i < KVI_TCP_BUCKETS; i++)
         for (struct kvi_tcp_peer *p = t->buckets[i]; p; p = p->next) {
-            kvi_tcp_peer_close_line(p);
+            kvi_tcp_peer_close_conn(p);
             kvi_tcp_count(t, KVI_TCP_LOST, kvi_tcp_peer_drop_queue(p));
             p->looking_up = false;
         }

@@ -207,7 +207,7 @@ static void wait_for_reader(struct kvt_end *e, const char *address)
     int no_limit = 0;
 
     cr_assert_eq(
-        setsockopt(peer->line->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &no_limit, sizeof no_limit), 0);
+        setsockopt(peer->conn->fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &no_limit, sizeof no_limit), 0);
 #endif
 }
 
