@@ -57,9 +57,9 @@ struct link {
 struct unix_end {
     kv_inbox *inbox; /* NULL: not started */
     const kv_host *host;
-    /** bell: an eventfd for unix_wake(). all: an epoll descriptor over all others, which a host
+    /** wake_fd: an eventfd for unix_wake(). all: an epoll descriptor over all others, which a host
      *  can poll. */
-    int listener, bell, all;
+    int listener, wake_fd, all;
     uint64_t deaf_until_ns; /* the listener is not watched until then; 0: it is watched */
     char address[ADDRESS_MAX + 1];
     char user[32]; /* the identity of every peer (see 2.) */
@@ -316,7 +316,7 @@ static int unix_step(void *self, uint64_t timeout_ns)
     unix_end *e = self;
     struct epoll_event ready[EVENTS];
     int ms = timeout_ns > 1000 * NS_PER_S ? -1 : (int)((timeout_ns + NS_PER_MS - 1) / NS_PER_MS);
-    uint64_t rings;
+    uint64_t wakeups;
     int count;
 
     listen_again(e);
@@ -324,8 +324,8 @@ static int unix_step(void *self, uint64_t timeout_ns)
     for (int i = 0; i < count; i++) {
         struct link *l = ready[i].data.ptr;
 
-        if (ready[i].data.ptr == &e->bell) {
-            (void)!read(e->bell, &rings, sizeof rings);
+        if (ready[i].data.ptr == &e->wake_fd) {
+            (void)!read(e->wake_fd, &wakeups, sizeof wakeups);
         } else if (ready[i].data.ptr == &e->listener) {
             accept_all(e);
         } else if (l->made) { /* the connection has ended: other events are not watched here */
@@ -354,7 +354,7 @@ static void unix_wake(void *self)
     const unix_end *e = self;
     const uint64_t one = 1;
 
-    (void)!write(e->bell, &one, sizeof one);
+    (void)!write(e->wake_fd, &one, sizeof one);
 }
 
 /* Reads from the connection again. The next step finds the refused message first. */
@@ -386,7 +386,7 @@ static void unix_stop(void *self)
         if (l->used)
             link_close(l);
     release(e->all);
-    release(e->bell);
+    release(e->wake_fd);
     release(e->listener);
     e->inbox = NULL;
 }
@@ -397,7 +397,7 @@ static int bind_at(unix_end *e, const struct sockaddr_un *at, socklen_t size)
         return errno == EADDRINUSE ? kv_fail(KV_EINUSE, "another socket has this address")
                                    : kv_fail(KV_EIO, "cannot bind a Unix socket");
     if (listen(e->listener, SOMAXCONN) != 0 || !watch(e, e->listener, EPOLLIN, &e->listener) ||
-        !watch(e, e->bell, EPOLLIN, &e->bell))
+        !watch(e, e->wake_fd, EPOLLIN, &e->wake_fd))
         return kv_fail(KV_EIO, "cannot watch a socket or an eventfd");
     return KV_OK;
 }
@@ -419,7 +419,7 @@ static int unix_start(void *self, kv_inbox *inbox, const kv_host *host, const ch
     memcpy(e->address, listen_at, strlen(listen_at) + 1);
     (void)snprintf(e->user, sizeof e->user, "user %lu", (unsigned long)geteuid());
     e->listener = claim(socket(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
-    e->bell = claim(eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC));
+    e->wake_fd = claim(eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC));
     e->all = claim(epoll_create1(EPOLL_CLOEXEC));
     err = bind_at(e, &at, size);
     if (err)

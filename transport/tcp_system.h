@@ -38,9 +38,9 @@ bool kvi_tcp_can_bind(const union kvi_tcp_sockaddr *number);
 int kvi_tcp_system_loop_init(uv_loop_t *loop);
 /** Makes children that the host forks close the loop's descriptors, or ends that. */
 void kvi_tcp_system_loop_own(uv_loop_t *loop, int yes);
-/** Ends the current or the next wait of the bell's loop, which never spins for the caller. The
- *  bell's callback may not run. Any thread. */
-void kvi_tcp_system_loop_wake(uv_async_t *bell);
+/** Ends the current or the next wait of the handle's loop, which never spins for the caller. The
+ *  handle's callback may not run. Any thread. */
+void kvi_tcp_system_loop_wake(uv_async_t *wakeup);
 /** Waits until the loop has an event, for 0 < timeout_ns < 1 ms. May return earlier. */
 void kvi_tcp_system_loop_wait(uv_loop_t *loop, uint64_t timeout_ns);
 

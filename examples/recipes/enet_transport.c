@@ -130,7 +130,7 @@ static void handle(enet_end *e, const ENetEvent *event)
 
 static void end_wake(void *self)
 {
-    (void)eventfd_write(((const enet_end *)self)->bell, 1);
+    (void)eventfd_write(((const enet_end *)self)->wake_fd, 1);
 }
 
 static int64_t end_next(void *self)
@@ -151,10 +151,10 @@ static int end_step(void *self, uint64_t timeout_ns)
     enet_end *e = self;
     struct epoll_event ready;
     ENetEvent event;
-    eventfd_t rings;
+    eventfd_t wakeups;
 
     (void)epoll_wait(e->all, &ready, 1, ms);
-    (void)eventfd_read(e->bell, &rings);
+    (void)eventfd_read(e->wake_fd, &wakeups);
     for (unsigned i = 0; i < TURN; i++) {
         if (enet_host_service(e->host, &event, 0) <= 0)
             return KV_OK;
@@ -187,7 +187,7 @@ static void end_stop(void *self)
     enet_host_destroy(e->host);
     e->host = NULL;
     release(e->all);
-    release(e->bell);
+    release(e->wake_fd);
 }
 
 /* Makes the epoll descriptor watch fd. No child of the host keeps fd, which would keep the address
@@ -218,8 +218,8 @@ static int end_start(void *self, kv_inbox *inbox, const kv_host *host, const cha
     e->host->maximumPacketSize = MESSAGE_MAX;
     e->inbox = inbox;
     e->all = epoll_create1(0);
-    e->bell = eventfd(0, EFD_NONBLOCK);
-    if (watch(e, e->all) && watch(e, e->bell) && watch(e, e->host->socket))
+    e->wake_fd = eventfd(0, EFD_NONBLOCK);
+    if (watch(e, e->all) && watch(e, e->wake_fd) && watch(e, e->host->socket))
         return KV_OK;
     end_stop(e);
     return kv_fail(KV_EIO, "cannot watch the socket of ENet");

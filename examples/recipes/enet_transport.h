@@ -16,7 +16,7 @@
 typedef struct enet_end {
     ENetHost *host; /* NULL: not started */
     kv_inbox *inbox;
-    int bell, all; /* an eventfd for wake; an epoll descriptor over it and the socket */
+    int wake_fd, all; /* an eventfd for wake; an epoll descriptor over it and the socket */
     size_t queued[ENET_END_PEERS]; /* bytes that each peer has not acknowledged */
 } enet_end;
 

@@ -40,14 +40,14 @@ void kvi_tcp_system_loop_own(uv_loop_t *loop, int yes)
 /* Before libuv 1.45, a woken loop spins until the sender has left uv_async_send(). A real-time loop
  * never lets a preempted sender do so. The loop also wakes if only its descriptor is written, which
  * is an eventfd or a pipe in all those versions. */
-void kvi_tcp_system_loop_wake(uv_async_t *bell)
+void kvi_tcp_system_loop_wake(uv_async_t *wakeup)
 {
     static const uint64_t one = 1;
-    const uv_loop_t *loop = bell->loop;
+    const uv_loop_t *loop = wakeup->loop;
     int fd = loop->async_wfd >= 0 ? loop->async_wfd : loop->async_io_watcher.fd;
 
     if (uv_version() >= 0x012d00)
-        (void)uv_async_send(bell);
+        (void)uv_async_send(wakeup);
     else
         while (write(fd, &one, sizeof one) < 0 && errno == EINTR)
             ;

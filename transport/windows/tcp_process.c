@@ -21,9 +21,9 @@ void kvi_tcp_system_loop_own(uv_loop_t *loop, int yes)
     (void)yes;
 }
 
-void kvi_tcp_system_loop_wake(uv_async_t *bell)
+void kvi_tcp_system_loop_wake(uv_async_t *wakeup)
 {
-    (void)uv_async_send(bell);
+    (void)uv_async_send(wakeup);
 }
 
 static void end_wait(uv_timer_t *alarm)
