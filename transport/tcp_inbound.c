@@ -40,13 +40,13 @@ struct kvi_tcp_inbound {
 
 static void link_last(kv_tcp *t, struct kvi_tcp_inbound *c)
 {
-    c->prev = t->last_intake;
+    c->prev = t->last_inbound;
     if (c->prev)
         c->prev->next = c;
     else
-        t->intakes = c;
-    t->last_intake = c;
-    t->intake_count++;
+        t->inbound = c;
+    t->last_inbound = c;
+    t->inbound_count++;
     t->unproved_count++;
 }
 
@@ -54,9 +54,9 @@ static void unlink_it(kv_tcp *t, struct kvi_tcp_inbound *c)
 {
     struct kvi_tcp_inbound **at = &t->resumed;
 
-    *(c->prev ? &c->prev->next : &t->intakes) = c->next;
-    *(c->next ? &c->next->prev : &t->last_intake) = c->prev;
-    t->intake_count--;
+    *(c->prev ? &c->prev->next : &t->inbound) = c->next;
+    *(c->next ? &c->next->prev : &t->last_inbound) = c->prev;
+    t->inbound_count--;
     if (!c->proved)
         t->unproved_count--;
     else if (!c->conn->is_shared)
@@ -433,7 +433,7 @@ int kvi_tcp_inbound_share(struct kvi_tcp_peer *writer)
 
 void kvi_tcp_inbound_resume(kv_tcp *t, const char *from)
 {
-    for (struct kvi_tcp_inbound *c = t->intakes; c; c = c->next) {
+    for (struct kvi_tcp_inbound *c = t->inbound; c; c = c->next) {
         if (!c->conn->is_held || c->is_resumed || strcmp(c->address, from) != 0)
             continue;
         c->is_resumed = true;
@@ -482,7 +482,7 @@ bool kvi_tcp_inbound_deliver_kept(kv_tcp *t)
 
 void kvi_tcp_inbound_evict(kv_tcp *t)
 {
-    struct kvi_tcp_inbound *c = t->intakes;
+    struct kvi_tcp_inbound *c = t->inbound;
 
     while (c && c->proved)
         c = c->next;
@@ -492,7 +492,7 @@ void kvi_tcp_inbound_evict(kv_tcp *t)
 
 void kvi_tcp_inbound_end_revoked(kv_tcp *t)
 {
-    for (struct kvi_tcp_inbound *c = t->intakes, *next; c; c = next) {
+    for (struct kvi_tcp_inbound *c = t->inbound, *next; c; c = next) {
         next = c->next;
         if (kvi_tls_is_revoked(c->conn->tls))
             end(c, KVI_TCP_FAILED_HANDSHAKE, KVI_TLS_REVOKED);
@@ -501,7 +501,7 @@ void kvi_tcp_inbound_end_revoked(kv_tcp *t)
 
 void kvi_tcp_inbound_check(kv_tcp *t)
 {
-    for (struct kvi_tcp_inbound *c = t->intakes, *next; c; c = next) {
+    for (struct kvi_tcp_inbound *c = t->inbound, *next; c; c = next) {
         next = c->next;
         if (c->deadline == 0)
             continue;
@@ -516,8 +516,8 @@ void kvi_tcp_inbound_check(kv_tcp *t)
 
 void kvi_tcp_inbound_close(kv_tcp *t)
 {
-    while (t->intakes)
-        finish(t->intakes);
+    while (t->inbound)
+        finish(t->inbound);
     t->resumed = NULL;
 }
 

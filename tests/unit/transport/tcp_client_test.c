@@ -92,7 +92,7 @@ Test(transport_tcp_client, ends_without_a_warning_and_leaves_nothing, TAGS(clock
         cr_assert_str_eq(node->who, name);
         cr_assert_null(strstr(node->lines, "error="), "%s", node->lines);
         cr_assert_eq(kvt_stats_of(node).connections, 0);
-        cr_assert_eq(node->tcp->intake_count, 0);
+        cr_assert_eq(node->tcp->inbound_count, 0);
 
         memcpy(old, name, sizeof old);
         cr_assert_eq(kvt_end_start(client, NULL), KV_OK);
@@ -121,7 +121,7 @@ Test(transport_tcp_client, connects_again_to_a_node_that_has_restarted, TAGS(clo
 static bool node_has_no_peer(void *unused)
 {
     (void)unused;
-    return node->tcp->peer_count == 0 && client->tcp->intake_count == 0;
+    return node->tcp->peer_count == 0 && client->tcp->inbound_count == 0;
 }
 
 Test(transport_tcp_client, only_the_client_closes_an_idle_connection, TAGS(clock),

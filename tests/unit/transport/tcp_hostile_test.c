@@ -108,7 +108,7 @@ Test(transport_tcp_hostile, garbage_of_all_kinds, TAGS(clock), .fini = kvt_ends_
         (void)close(fd);
     }
     cr_assert_eq(kvt_stats_of(e).connections, 0);
-    cr_assert_eq(e->tcp->intake_count, 0);
+    cr_assert_eq(e->tcp->inbound_count, 0);
     others_are_unharmed(e);
 }
 
@@ -378,14 +378,14 @@ Test(transport_tcp_hostile, the_nodes_that_were_sent_to_may_connect_at_once, TAG
         (void)close(fds[i]);
 }
 
-static void few_intakes(struct kvi_tcp_limits *l)
+static void few_inbound(struct kvi_tcp_limits *l)
 {
-    l->intakes = 3;
+    l->inbound = 3;
 }
 
 Test(transport_tcp_hostile, many_connections, TAGS(clock), .fini = kvt_ends_close)
 {
-    struct kvt_end *e = open_with(few_intakes);
+    struct kvt_end *e = open_with(few_inbound);
     int fds[5];
 
     for (unsigned i = 0; i < 3; i++) {

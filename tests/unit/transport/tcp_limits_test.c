@@ -22,7 +22,7 @@ Test(transport_tcp_limits, are_those_of_the_manual)
     cr_expect_eq(tcp->limits.handshake_ms, 5000);
     cr_expect_eq(tcp->limits.unproved, 64);
     cr_expect_eq(tcp->limits.idle_ms, 60000);
-    cr_expect_eq(tcp->limits.intakes, 8192);
+    cr_expect_eq(tcp->limits.inbound, 8192);
     cr_expect_eq(tcp->limits.peers, 8192);
     kv_tcp_free(tcp);
 }
