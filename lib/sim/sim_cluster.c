@@ -290,12 +290,12 @@ int kvi_sim_open_sized(kv_sim *sim, unsigned machine, const kv_options *options,
 {
     kvi_sim_machine *m = machine_of(sim, machine);
     kv_options own, o = KV_OPTIONS_INIT;
-    kvi_api_open_env seams = {.env = &m->env.os,
-                              .shape = shape ? shape : &SMALL,
-                              .ring_bits = sim->ring_bits,
-                              .external_exec = true,
-                              .idle = kvi_sim_machine_wait,
-                              .idle_user = m};
+    kvi_api_open_env open_env = {.env = &m->env.os,
+                                 .shape = shape ? shape : &SMALL,
+                                 .ring_bits = sim->ring_bits,
+                                 .external_exec = true,
+                                 .idle = kvi_sim_machine_wait,
+                                 .idle_user = m};
     kv_transport transport;
     int err;
 
@@ -325,7 +325,7 @@ int kvi_sim_open_sized(kv_sim *sim, unsigned machine, const kv_options *options,
         o.transport = &transport;
     }
     m->stepping = true;
-    err = kvi_api_open_over(PATH, &o, &seams, out);
+    err = kvi_api_open_over(PATH, &o, &open_env, out);
     m->stepping = false;
     if (err)
         return err;

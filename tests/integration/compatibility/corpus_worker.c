@@ -161,7 +161,7 @@ static void make_node(const char *dir, kv_slice store_key)
 {
     FILE *entries = corpus_new_file(dir, "entries");
     char key[16], value[64];
-    kvi_api_open_env seams = {.ring_bits = 4};
+    kvi_api_open_env open_env = {.ring_bits = 4};
     kvt_machine m;
     kvt_plan plan;
 
@@ -170,9 +170,9 @@ static void make_node(const char *dir, kv_slice store_key)
     plan.options.mode = KV_STEPPED;
     plan.options.store_key = store_key;
     kvt_machine_init(&m, &plan, SEED);
-    seams.env = &m.env.os;
-    seams.shape = &plan.shape;
-    corpus_check(kvi_api_open_over(KVT_STORE_PATH, &plan.options, &seams, &m.db), "open");
+    open_env.env = &m.env.os;
+    open_env.shape = &plan.shape;
+    corpus_check(kvi_api_open_over(KVT_STORE_PATH, &plan.options, &open_env, &m.db), "open");
     for (int i = 0; i < 40; i++) {
         (void)snprintf(key, sizeof key, "key-%02d", i % 30);
         (void)snprintf(value, sizeof value, "value %d of a placed store", i);

@@ -18,15 +18,15 @@ typedef struct shifted_clock {
 } shifted_clock;
 
 /** The environment of a store whose clock is wrong. */
-typedef struct seams {
+typedef struct shifted_env {
     kvi_mem mem;
     kvi_os_fs_posix files;
     kvi_os_executor *exec;
     shifted_clock clock;
     kvi_os_env env;
-} seams;
+} shifted_env;
 
-static seams shifted;
+static shifted_env shifted;
 
 static uint64_t shifted_mono(kvi_os_clock *c)
 {

@@ -93,13 +93,13 @@ static void pass_time(void *user, uint64_t wait_ns)
 
 int kvt_machine_open(kvt_machine *m)
 {
-    const kvi_api_open_env seams = {
+    const kvi_api_open_env open_env = {
         .env = &m->env.os, .shape = &m->plan->shape, .idle = pass_time, .idle_user = m};
     kv_options o = m->plan->options;
 
     KVI_ASSERT(!m->db);
     kvt_secrecy_apply(&m->env, kvt_secrecy_keys(), &o);
-    return kvi_api_open_over(KVT_STORE_PATH, &o, &seams, &m->db);
+    return kvi_api_open_over(KVT_STORE_PATH, &o, &open_env, &m->db);
 }
 
 int kvt_machine_close(kvt_machine *m)

@@ -25,7 +25,7 @@ static inline void on_log(void *user, int level, const char *message)
 
 static inline int reopen(void)
 {
-    kvi_api_open_env seams = {.env = &t.env.os};
+    kvi_api_open_env open_env = {.env = &t.env.os};
 
     if (t.db) {
         kv_result_free(&r);
@@ -34,7 +34,7 @@ static inline int reopen(void)
         kvi_sim_env_restart(&t.env);
         t.env.os.log = on_log;
     }
-    return kvi_api_open_over("store", &options, &seams, &t.db);
+    return kvi_api_open_over("store", &options, &open_env, &t.db);
 }
 
 static inline void begin_machine(void)

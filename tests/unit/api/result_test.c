@@ -141,14 +141,14 @@ Test(api_result, idle_ones_of_a_node_are_copies_and_stop_no_write)
 {
     static uint8_t value[400 << 10];
     kv_options o = KV_OPTIONS_INIT;
-    kvi_api_open_env seams = {.env = &t.env.os};
+    kvi_api_open_env open_env = {.env = &t.env.os};
     kv_result idle[16];
 
     o.layout = KV_PLACED;
     o.mode = KV_STEPPED;
     o.memory = 4 << 20;
     kvt_machine_start(&t);
-    OK(kvi_api_open_over("store", &o, &seams, &t.db));
+    OK(kvi_api_open_over("store", &o, &open_env, &t.db));
     for (uint8_t i = 0; i < 16; i++) {
         memset(value, i, sizeof value);
         idle[i] = (kv_result)KV_RESULT_INIT;

@@ -66,7 +66,7 @@ Test(sim_rand, chances_have_two_ends)
         cr_assert(kvi_sim_rng_chance(&r, KVI_SIM_ALWAYS_PPM));
 }
 
-Test(sim_rand, the_seam_fills_and_fails)
+Test(sim_rand, the_interface_fills_and_fails)
 {
     kvi_sim_rand r;
     uint8_t one[13] = {0}, two[13] = {0};

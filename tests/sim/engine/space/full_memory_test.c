@@ -92,7 +92,7 @@ static void pass_time(void *user, uint64_t wait_ns)
 static void begin(memory_run *r, uint64_t seed)
 {
     kv_options o = KV_OPTIONS_INIT;
-    kvi_api_open_env seams = {.host_works = true, .idle = pass_time, .idle_user = r};
+    kvi_api_open_env open_env = {.host_works = true, .idle = pass_time, .idle_user = r};
 
     memset(r, 0, sizeof *r);
     r->seed = seed;
@@ -103,7 +103,7 @@ static void begin(memory_run *r, uint64_t seed)
     r->os = r->env.os;
     cr_assert_eq(kvi_os_step_executor_new(&r->mem, r->os.clock, NULL, NULL, &r->exec), KV_OK);
     r->os.exec = r->exec;
-    seams.env = &r->os;
+    open_env.env = &r->os;
     r->memory = (size_t)4 << 20 << draw(r, 3);
     r->value_max = draw(r, 2) ? VALUE_MAX : 500 + draw(r, 3000);
     r->step_one_in = draw(r, 2) ? 1 + draw(r, 100) : 0;
@@ -122,7 +122,7 @@ static void begin(memory_run *r, uint64_t seed)
     }
     if (seed % 2 == 1)
         allow_preemption(r);
-    cr_assert_eq(kvi_api_open_over(NULL, &o, &seams, &r->db), KV_OK, "%s", kv_error_detail());
+    cr_assert_eq(kvi_api_open_over(NULL, &o, &open_env, &r->db), KV_OK, "%s", kv_error_detail());
     r->len = calloc(r->memory / 100, sizeof *r->len);
     cr_assert_not_null(r->len);
 }

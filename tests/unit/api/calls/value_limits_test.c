@@ -16,7 +16,7 @@ static void start(kvt_store *t, enum kind kind, size_t memory)
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
-    kvi_api_open_env seams = {.env = &t->env.os};
+    kvi_api_open_env open_env = {.env = &t->env.os};
 
     policy.mode = kind == STRONG ? KV_STRONG : KV_AP;
     o.policy = &policy;
@@ -24,7 +24,7 @@ static void start(kvt_store *t, enum kind kind, size_t memory)
     o.mode = KV_STEPPED;
     o.memory = memory;
     kvt_machine_start(t);
-    OK(kvi_api_open_over("store", &o, &seams, &t->db));
+    OK(kvi_api_open_over("store", &o, &open_env, &t->db));
 }
 
 static void not_called(void *user, uint64_t ticket, int err, const kv_result *result)

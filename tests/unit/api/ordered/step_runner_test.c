@@ -48,7 +48,7 @@ static void note_end(void *user, uint64_t ticket, int err, const kv_result *r)
 /** Opens a stepped store. workers: the test runs the jobs of t.env.exec. */
 static void begin_as(kv_options o, bool workers, const kvi_lsm_sizes *shape)
 {
-    kvi_api_open_env seams = {.shape = shape, .external_exec = workers, .host_works = !workers};
+    kvi_api_open_env open_env = {.shape = shape, .external_exec = workers, .host_works = !workers};
     static kvi_os_env env;
 
     ended = failed = 0;
@@ -59,11 +59,11 @@ static void begin_as(kv_options o, bool workers, const kvi_lsm_sizes *shape)
         OK(kvi_os_step_executor_new(&t.env.mem, env.clock, NULL, NULL, &host_exec));
         env.exec = host_exec;
     }
-    seams.env = &env;
+    open_env.env = &env;
     o.mode = KV_STEPPED;
     o.memory = 16 << 20;
     o.durability = KV_OS;
-    OK(kvi_api_open_over("store", &o, &seams, &t.db));
+    OK(kvi_api_open_over("store", &o, &open_env, &t.db));
     t.env.clock.step_ns = TICK;
     t.env.clock.base.sleep_ns = never_sleep;
 }

@@ -84,12 +84,12 @@ static void fill(uint8_t layout, uint8_t mode, unsigned players)
 /** Opens the store again, with closed tables and empty caches. */
 static void cool_down(void)
 {
-    const kvi_api_open_env seams = {.env = &t.env.os, .external_exec = true};
+    const kvi_api_open_env open_env = {.env = &t.env.os, .external_exec = true};
 
     OK(kv_close(t.db));
     kvi_sim_env_restart(&t.env);
     kvt_page_cache_attach(&t.env, tells_cached);
-    OK(kvi_api_open_over("store", &options, &seams, &t.db));
+    OK(kvi_api_open_over("store", &options, &open_env, &t.db));
     (void)kvt_page_cache_drop();
     allowed = disk_uses();
     a.db = t.db;

@@ -447,7 +447,7 @@ TXN_TEST(other_stores_refuse_it_and_a_placed_one_has_none)
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_range range = KV_RANGE_INIT;
-    kvi_api_open_env seams = {.env = NULL};
+    kvi_api_open_env open_env = {.env = NULL};
     kvt_store other;
     kv_iter *it;
     kv_txn *txn;
@@ -461,8 +461,8 @@ TXN_TEST(other_stores_refuse_it_and_a_placed_one_has_none)
     o.layout = KV_PLACED;
     o.mode = KV_STEPPED;
     kvt_machine_start(&other);
-    seams.env = &other.env.os;
-    OK(kvi_api_open_over("store", &o, &seams, &other.db));
+    open_env.env = &other.env.os;
+    OK(kvi_api_open_over("store", &o, &open_env, &other.db));
     FAILS(kv_txn_new(other.db, &txn), KV_ENOTSUP, "KV_STRONG");
     FAILS(kv_put(other.db, "k", 1, "v", 1, &a, NULL), KV_ENOTSUP, "no transactions");
     FAILS(kv_iter_open(other.db, &range, &it), KV_ENOTSUP, "no transactions");
