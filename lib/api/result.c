@@ -86,7 +86,7 @@ void kvi_api_result_set_context(kv_result *result, const kv *db, kvi_slice key,
     result->context = kvi_slice_of(result->held->context, sizeof result->held->context);
 }
 
-static void free_today(kv_result *result)
+static void free_current(kv_result *result)
 {
     struct kv_result_private *held;
     kvi_mem mem;
@@ -111,6 +111,6 @@ void kv_result_free(kv_result *result)
     if (!result)
         return;
     r = kvi_api_result_current(result, &own);
-    free_today(r);
+    free_current(r);
     kvi_struct_copy_out(result, r);
 }

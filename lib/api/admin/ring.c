@@ -184,14 +184,14 @@ static int check_moves(const kv_plan *plan)
 }
 
 /* Converted copies of an older program's plan and its changes. */
-typedef struct today {
+typedef struct plan_copy {
     kv_plan plan;
     kv_ring_change changes[KV_RING_CHANGES_MAX];
-} today;
+} plan_copy;
 
 /* Converts the plan and its changes, like KVI_CURRENT_STRUCT(). Invalid structs stay unconverted,
  * and check_plan() refuses them. */
-static const kv_plan *plan_today(const kv_plan *given, today *own)
+static const kv_plan *current_plan(const kv_plan *given, plan_copy *own)
 {
     const kv_plan *plan = KVI_CURRENT_STRUCT(given, &own->plan);
     const kv_ring_change *changes = plan && plan->size == sizeof *plan ? plan->changes : NULL;
@@ -252,10 +252,10 @@ int kv_ring_plan(kv *db, kv_plan *given, const kv_op *op)
     int err = check(db, &op, &own_op);
     const kv_plan *plan;
     kv_plan made;
-    today own;
+    plan_copy own;
     asking x;
 
-    plan = plan_today(given, &own);
+    plan = current_plan(given, &own);
     if (!err)
         err = check_plan(plan);
     if (!err)
@@ -285,8 +285,8 @@ int kv_ring_redundancy(kv *db, const kv_ring_change *changes, size_t change_coun
     const kv_plan given = {.size = sizeof given,
                            .changes = change_count > 0 ? changes : NULL,
                            .change_count = change_count};
-    today own;
-    const kv_plan *plan = plan_today(&given, &own);
+    plan_copy own;
+    const kv_plan *plan = current_plan(&given, &own);
     kv_op own_op;
     int err = check(db, &op, &own_op);
 
@@ -308,10 +308,10 @@ int kv_ring_commit(kv *db, const kv_plan *plan, const kv_op *op)
 {
     kv_op own_op;
     int err = check_may(db, &op, &own_op);
-    today own;
+    plan_copy own;
     asking x;
 
-    plan = plan_today(plan, &own);
+    plan = current_plan(plan, &own);
     if (!err)
         err = check_plan(plan);
     if (err)

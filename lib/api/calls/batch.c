@@ -407,7 +407,7 @@ static int commit(kv_batch *b, const kv_op *op, kv_result *result)
     return err;
 }
 
-static int commit_today(kv_batch *batch, const kv_op *op, kv_result *result)
+static int commit_current(kv_batch *batch, const kv_op *op, kv_result *result)
 {
     int err = kvi_api_result_check(result);
 
@@ -438,7 +438,7 @@ int kv_batch_commit(kv_batch *batch, const kv_op *op, kv_result *result)
     int err;
 
     kvi_os_cancel_point();
-    err = commit_today(batch, KVI_CURRENT_STRUCT(op, &own_op), r);
+    err = commit_current(batch, KVI_CURRENT_STRUCT(op, &own_op), r);
     kvi_struct_copy_out(result, r);
     return err;
 }

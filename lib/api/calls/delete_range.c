@@ -64,7 +64,7 @@ static int run(kv *db, const kv_range *range, uint8_t durability)
     return KV_OK;
 }
 
-static int delete_today(kv *db, const kv_range *range, const kv_op *op, kv_result *result)
+static int delete_current(kv *db, const kv_range *range, const kv_op *op, kv_result *result)
 {
     uint8_t durability = KV_DEFAULT;
     int err = kvi_api_result_check(result);
@@ -98,8 +98,8 @@ int kv_delete_range(kv *db, const kv_range *range, const kv_op *op, kv_result *r
     int err;
 
     kvi_os_cancel_point();
-    err =
-        delete_today(db, KVI_CURRENT_STRUCT(range, &own_range), KVI_CURRENT_STRUCT(op, &own_op), r);
+    err = delete_current(db, KVI_CURRENT_STRUCT(range, &own_range), KVI_CURRENT_STRUCT(op, &own_op),
+                         r);
     kvi_struct_copy_out(result, r);
     return err;
 }

@@ -307,8 +307,8 @@ static int refuse(const many *m, kv_result *results, int *codes, int err)
 }
 
 /* results may be NULL. Its elements have the size of this version's kv_result. */
-static int get_today(kv *db, const kv_slice *keys, size_t count, const kv_op *op,
-                     kv_result *results, int *codes)
+static int get_current(kv *db, const kv_slice *keys, size_t count, const kv_op *op,
+                       kv_result *results, int *codes)
 {
     many m = {
         .db = db, .asked = keys, .count = count, .op = op, .results = results, .codes = codes};
@@ -347,7 +347,7 @@ static int get_older(kv *db, const kv_slice *keys, size_t count, const kv_op *op
         return err;
     for (size_t i = 0; i < count; i++)
         (void)kvi_struct_copy_in(kvi_struct_array_at(results, i), &own[i], sizeof *own);
-    err = get_today(db, keys, count, op, own, codes);
+    err = get_current(db, keys, count, op, own, codes);
     for (size_t i = 0; i < count; i++)
         kvi_struct_copy_out(kvi_struct_array_at(results, i), &own[i]);
     kvi_mem_free(db->store->env.mem, own);
@@ -369,5 +369,5 @@ int kv_get_many(kv *db, const kv_slice *keys, size_t count, const kv_op *op, kv_
     if (results && count > 0 && kvi_api_result_current(results, &own_result) == &own_result &&
         kvi_api_check_array("kv_result", results, count, sizeof *results) == KV_OK)
         return get_older(db, keys, count, op, results, codes);
-    return get_today(db, keys, count, op, results, codes);
+    return get_current(db, keys, count, op, results, codes);
 }

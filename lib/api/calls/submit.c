@@ -67,7 +67,7 @@ static int check_request(const kv *db, const kv_request *request)
 
 /* Converts the request and its op, like KVI_CURRENT_STRUCT(). Invalid structs stay unconverted, and
  * check_request() refuses them. */
-static const kv_request *request_today(const kv_request *given, kv_request *own, kv_op *own_op)
+static const kv_request *current_request(const kv_request *given, kv_request *own, kv_op *own_op)
 {
     const kv_request *request = KVI_CURRENT_STRUCT(given, own);
     const kv_op *op = request && request->size == sizeof *request ? request->op : NULL;
@@ -122,7 +122,7 @@ int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, u
     int err = kvi_api_check_handle(db);
 
     kvi_os_cancel_point();
-    request = request_today(request, &own, &own_op);
+    request = current_request(request, &own, &own_op);
     if (!err)
         err = check_request(db, request);
     if (!err)

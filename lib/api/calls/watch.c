@@ -88,7 +88,7 @@ static int read_event(kv_watch *w, uint64_t wait_ns, kv_result *result)
 }
 
 /** too_old: the host's result has no field for the event. */
-static int next_today(kv_watch *w, uint32_t wait_ms, kv_result *result, bool too_old)
+static int next_current(kv_watch *w, uint32_t wait_ms, kv_result *result, bool too_old)
 {
     int err = kvi_api_result_check(result);
 
@@ -121,7 +121,7 @@ int kv_watch_next(kv_watch *watch, uint32_t wait_ms, kv_result *result)
 
     kvi_os_cancel_point();
     r = kvi_api_result_current(result, &own);
-    err = next_today(watch, wait_ms, r, result && result->size <= offsetof(kv_result, event));
+    err = next_current(watch, wait_ms, r, result && result->size <= offsetof(kv_result, event));
     kvi_struct_copy_out(result, r);
     return err;
 }
