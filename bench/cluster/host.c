@@ -144,7 +144,7 @@ static bool run_overload_round(host_figure *f, load *l, load_outcome sums[OVERLO
 }
 
 /** Puts get dearer as a store fills, and compactions come and go. So the loads take turns, and the
- *  first round does not count. Its flood outlasts a time-out, so that a late request shows. */
+ *  first round does not count. Its flood outlasts a timeout, so that a late request shows. */
 static bool measure_overload(host_figure *f)
 {
     static const char *const names[OVERLOAD_LOADS] = {"64 in flight", "256 in flight",

@@ -23,7 +23,7 @@
 #define CLOCK_BOOTTIME CLOCK_MONOTONIC
 #endif
 
-#define CHECK_MS 100 /* the longest wait, because a time-out pauses while the machine sleeps */
+#define CHECK_MS 100 /* the longest wait, because a timeout pauses while the machine sleeps */
 #define MS_NS    (1000L * 1000)
 
 enum { CANNOT_RUN = 126, NOT_FOUND = 127 }; /* the exit codes of sh */

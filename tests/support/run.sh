@@ -17,7 +17,7 @@
 #
 # The output of a process is printed when it has ended, so that outputs are not mixed. It ends with Criterion's summary
 # ("Synthesis: Tested: 5 | Passing: 4 | ..."), and has a line for each skipped test (support/skip.h). A process that
-# exits with an error but reports no failure (crash, leak, data race, time-out) counts as one failed test.
+# exits with an error but reports no failure (crash, leak, data race, timeout) counts as one failed test.
 #
 # The last line is "N passed, N failed". If tests were skipped, the line before it is "N skipped". The exit status is 1
 # if any test failed, or if there was none.

@@ -12,7 +12,7 @@
 #define MEMBERS      3u
 #define OUTSIDER     3u   /* a node that joins later, or a client */
 #define ADMIN        4u   /* only has the address of the test's client */
-#define NO_ANSWER_MS 200u /* time-out of a read that the members ignore */
+#define NO_ANSWER_MS 200u /* timeout of a read that the members ignore */
 #define OLD_KEYS     12u  /* that the client of a release uses after the change */
 
 /* Sets up members that pass a policy of n replicas at each start. */

@@ -205,7 +205,7 @@ void kvi_propose_receive_vote(kvi_decisions *d, uint64_t from, const kvi_wire_vo
 bool kvi_propose_is_decided(const kvi_decisions *d);
 /** Takes note that the adoption of a document, from any source, has ended with err. */
 void kvi_propose_adopted(kvi_decisions *d, int err, kvi_slice document);
-/** Repeats the proposal, or ends it at its time-out. */
+/** Repeats the proposal, or ends it at its timeout. */
 extern const kvi_timer kvi_propose_timer;
 
 /** Reads the record of this node's last vote. KV_ECORRUPT, KV_EIO. */

@@ -193,7 +193,7 @@ void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
 }
 
 /* Returns when the requests that wait for the time get their answers: at the end of the wait, or at
- * the first time-out of one of them. */
+ * the first timeout of one of them. */
 static uint64_t untimed_deadline(const kvi_jobs *jobs)
 {
     uint64_t next = jobs->closing ? 0 : jobs->cluster->time_ns;

@@ -4,7 +4,7 @@
 #include "cluster/jobs/lane.h"
 
 #define GROWTH_MAX  4u
-/* The target is this part of the time-out (3). It is longer with few requests in flight, up to
+/* The target is this part of the timeout (3). It is longer with few requests in flight, up to
  * FEW_PART with FEW of them. So they keep several links busy, and origins get similar shares. */
 #define TARGET_PART 20
 #define FEW_PART    8

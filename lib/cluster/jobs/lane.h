@@ -8,9 +8,9 @@
  * 2. After a round the window is the weight that takes the target time (Little's law). It changes
  *    at most fourfold, and grows only while requests wait. A round shows a sudden fall of the
  *    capacity late, so no request begins while one has taken twice the target time.
- * 3. The target is a small part of the time-out, plus twice the base: the round trip of idle links,
+ * 3. The target is a small part of the timeout, plus twice the base: the round trip of idle links,
  *    or the time of a few requests if that is longer. So the slowest part of the cluster is never
- *    idle, and what is sent ends long before its time-out.
+ *    idle, and what is sent ends long before its timeout.
  * 4. A long queue in a link shows that the capacity is reached. Then a round lasts at least the
  *    target time, and the window grows only by a quarter. Without such a queue a failure may make
  *    requests slow. So only such a queue makes the window fall below its start.

@@ -3,7 +3,7 @@
  * (base/recent.h). So a request notices when a replica is slower than usual, and asks another one.
  *
  * The answer of a late node mostly arrives after its request has ended, and is dropped unseen. So
- * that node counts as taking twice as long as it was awaited, like a retransmission time-out.
+ * that node counts as taking twice as long as it was awaited, like a retransmission timeout.
  *
  * Pure. Each peer has its own, and so has this node's replica. Zeroed, it has no sample.
  */

@@ -14,7 +14,7 @@
 #define FLIGHTS_MIN      2u
 /* An envelope of background work has no more fragments than this, unless the transport needs it. */
 #define PIECES_MAX       512u
-/* The time-out of a fragment beyond the round trip. */
+/* The timeout of a fragment beyond the round trip. */
 #define MARGIN_NS        (100 * KVI_MS_NS)
 
 static void fragmenter_free(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s)
@@ -193,7 +193,7 @@ static bool has_space(const kvi_peers *p, const kvi_peer *peer, const kvi_peer_f
                                 : kvi_max_u64(kvi_link_window(&peer->link, now_ns), least));
 }
 
-/* Returns the time-out of a fragment. trip_ns: a round trip of the link; 0: none is known. */
+/* Returns the timeout of a fragment. trip_ns: a round trip of the link; 0: none is known. */
 static uint64_t timeout_ns(const kvi_peers *p, const kvi_peer *peer, uint64_t trip_ns)
 {
     uint64_t known_ns = p->round_trip_ns ? p->round_trip_ns(p->user, peer->node) : 0;
@@ -202,7 +202,7 @@ static uint64_t timeout_ns(const kvi_peers *p, const kvi_peer *peer, uint64_t tr
            (trip_ns ? MARGIN_NS : KVI_PEERS_UNMEASURED_NS);
 }
 
-/* Takes note that a fragment is sent again. If the link has shown no round trip for two time-outs,
+/* Takes note that a fragment is sent again. If the link has shown no round trip for two timeouts,
  * that may have become longer. Only a longer time-out can show it (Karn and Partridge, "Improving
  * round-trip time estimates in reliable transport protocols", 1987). */
 static void note_resent(kvi_link *l, const kvi_wire_fragmenter *s, uint64_t now_ns)

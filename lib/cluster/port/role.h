@@ -1,7 +1,7 @@
 /*
  * This node's own role (KV_ROLE_…). The nodes drop a message that its sender's role does not allow
  * (node/roles.h). So a module checks the role before it begins such a request, and the caller gets
- * the reason at once instead of a time-out.
+ * the reason at once instead of a timeout.
  *
  * Thread: the node's owner.
  */

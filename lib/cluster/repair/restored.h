@@ -18,7 +18,7 @@
  *    has a record of it, so a restart changes nothing.
  * 4. A request may still count a vote from before the crash of a node without a log, and get the
  *    other votes only after the comparison. So such a node first waits KVI_RESTORED_UNLOGGED_NS,
- *    until the requests with the default time-out have ended. Longer ones start again when their
+ *    until the requests with the default timeout have ended. Longer ones start again when their
  *    proposer learns of the restart (strong/strong.h).
  *
  * Functions of the node's owner thread.

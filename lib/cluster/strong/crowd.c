@@ -2,7 +2,7 @@
  * Many distant proposers of one key: rules 14 and 17 of strong.h.
  *
  * A proposer needs one round trip between its promises and its proposal. Over distance, no pause
- * within the time-out makes it likely that none of a crowd sends a higher ballot meanwhile. So the
+ * within the timeout makes it likely that none of a crowd sends a higher ballot meanwhile. So the
  * ballots have levels. All proposers that have lost in one level bid in the next one, each with a
  * rank that does not rise while it waits. Few bids then exceed all earlier ones, and the highest is
  * left alone until the next level begins.
@@ -73,7 +73,7 @@ void kvi_strong_crowd_expect(kvi_strong *s)
     s->reads_first = s->reads >= KVI_STRONG_READS;
 }
 
-/* Whatever the estimate of a round is, the first third of the time-out is never too late. */
+/* Whatever the estimate of a round is, the first third of the timeout is never too late. */
 bool kvi_strong_crowd_is_late(const kvi_strong *s)
 {
     uint64_t needed_ns =

@@ -236,7 +236,7 @@ int kvi_strong_check_time(const kvi_strong *s) KVI_NODISCARD;
 int kvi_strong_check_queue(const kvi_strong *s) KVI_NODISCARD;
 /** Makes s wait, and returns true, while the link to one of its voters is jammed (20). */
 bool kvi_strong_awaits_jammed(kvi_strong *s);
-/** At the time-out. Returns KV_EBUSY if s has sent no write, and load explains the delay (16). */
+/** At the timeout. Returns KV_EBUSY if s has sent no write, and load explains the delay (16). */
 int kvi_strong_check_overload(const kvi_strong *s) KVI_NODISCARD;
 
 /* --- round.c ---------------------------------------------------------------------------------- */

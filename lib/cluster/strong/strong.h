@@ -38,9 +38,9 @@
  *    does the same, unless its key moves.
  * 6. KV_EUNAVAILABLE: the write was never proposed, or a later version was decided without it.
  *    KV_EBUSY: it was never proposed, because a crowd (14) or a queue (16) has taken its time.
- *    KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of the time-out
+ *    KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of the timeout
  *    is reserved for learning the outcome: no write is first proposed then. A put does not wait for
- *    its time-out if too many voters have a full disk.
+ *    its timeout if too many voters have a full disk.
  * 7. If the ring changes, a request goes on with the new voters (kvi_strong_find_voters()).
  * 8. The answers of voters that continue from a backup (repair/restored.h) do not count. If the
  *    others are no quorum, the request starts again and needs the answers of all voters.
@@ -72,7 +72,7 @@
  *    refuses, and the missing voters are dead, the request fails at once and names the disk.
  * 16. While a link has a long queue, a version is first proposed only if the time that is left
  *    covers several rounds like that of its promises. Otherwise the request ends with KV_EBUSY. So
- *    does one that a queue or a crowd has delayed until its time-out, if it has sent no write.
+ *    does one that a queue or a crowd has delayed until its timeout, if it has sent no write.
  * 17. A write that was proposed to far voters and interrupted asks for a guard with its next
  *    promises (replica/guards.h). The write with the earliest deadline gets it, and no promise to
  *    another proposer comes before its version. If its ballot is refused, it tries a higher one at
@@ -94,7 +94,7 @@
  *    that voter, so no comparison would ever bring it up to date. So the refresh of any comparison
  *    tries again above the promise if a voter refuses its version, also one that does not count
  *    (8). It gives way (21) only to a promise that this node has made after the one to the refresh.
- * 23. A refresh is background work, so a long version travels slowly on a narrow link. Its time-out
+ * 23. A refresh is background work, so a long version travels slowly on a narrow link. Its timeout
  *    does not pass meanwhile, unless a request of this node waits for the key. If it loses a
  *    round, it pauses for up to several times as long, also with a short version. Otherwise two
  *    refreshes would keep outbidding each other, each while the version of the other one travels.
@@ -116,7 +116,7 @@
 #define KVI_STRONG_PAUSE_MAX_NS  (256 * KVI_MS_NS)
 #define KVI_STRONG_RESEND_MAX_NS (64 * KVI_REQUEST_RESEND_NS) /* longest pause before a resend */
 #define KVI_STRONG_SKIP_MAX      4096u /* ballots that an attempt skips, one per ms of its age */
-#define KVI_STRONG_RESERVE_NS    (2 * KVI_SECOND_NS) /* 6: or a quarter of the time-out */
+#define KVI_STRONG_RESERVE_NS    (2 * KVI_SECOND_NS) /* 6: or a quarter of the timeout */
 #define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS)    /* 14: the least round trip */
 /* For how long a write uses the promise that came with the last one. */
 #define KVI_STRONG_PROMISE_NS    (5 * KVI_SECOND_NS)
@@ -125,7 +125,7 @@
 #define KVI_STRONG_LATE_NS       (10 * KVI_MS_NS) /* least time for the last voters of a round */
 /* Longest wait of a refresh for all replicas. */
 #define KVI_STRONG_LINGER_NS     (500 * KVI_MS_NS)
-#define KVI_STRONG_REFRESH_NS    (5 * KVI_SECOND_NS) /* time-out of a refresh */
+#define KVI_STRONG_REFRESH_NS    (5 * KVI_SECOND_NS) /* timeout of a refresh */
 #define KVI_STRONG_LONG_BYTES    (8u << 10) /* of a version that a refresh avoids sending twice */
 #define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20) /* of idle keys that are remembered */
 

@@ -15,7 +15,7 @@
 
 #include "system/base/rng.h"
 
-/** The max_ns of pauses that only a time-out or a limit of tries ends. It keeps the sum of a pause
+/** The max_ns of pauses that only a timeout or a limit of tries ends. It keeps the sum of a pause
  *  and a time from overflowing. */
 #define KVI_BACKOFF_UNLIMITED_NS (UINT64_MAX / 4)
 

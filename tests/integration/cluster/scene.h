@@ -33,8 +33,8 @@
 #define TICKETS     400 /* of each actor */
 #define BURST       64  /* requests in progress when a node is closed */
 #define CONTEXT_MAX 1024
-#define PATIENT_MS  30000 /* time-out of requests without faults: long enough for any machine */
-#define HASTY_MS    400   /* time-out while a node is closed */
+#define PATIENT_MS  30000 /* timeout of requests without faults: long enough for any machine */
+#define HASTY_MS    400   /* timeout while a node is closed */
 #define LIMIT_MS    60000
 
 struct scene;

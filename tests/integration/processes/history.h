@@ -26,7 +26,7 @@
  *   truth 5  Values that an acknowledged write replaced are absent in the end, and from later gets
  *            from primaries only that overlap with it.
  *   truth 6  All nodes have the same values in the end.
- *   live     A request at a node that was always up and running ends within twice its time-out,
+ *   live     A request at a node that was always up and running ends within twice its timeout,
  *            plus a margin for a slow machine.
  * For a key of C7_LAST (last write wins): read, truths 2 and 6, live, nothing, and
  *   truth 3  The final value is not that of a write that was acknowledged before another

@@ -14,7 +14,7 @@
 const char *metal_key_of(unsigned i);
 const char *metal_text_of(unsigned i, unsigned version);
 
-/** Returns a request with the default time-out METAL_TIMEOUT_MS. */
+/** Returns a request with the default timeout METAL_TIMEOUT_MS. */
 metal_request metal_in_time(void);
 
 /** Writes this version of all keys, at the running nodes in turn. No write may fail or be late, and
@@ -25,7 +25,7 @@ void metal_write_keys(metal *m, unsigned version, const metal_request *like);
 void metal_read_keys(metal *m, unsigned node, unsigned version, uint8_t r, uint32_t flags);
 
 /** Requires that every node has this version of every key in its own copy, at the latest when the
- *  time-out of the last write has passed. */
+ *  timeout of the last write has passed. */
 void metal_all_have(metal *m, unsigned version);
 
 /** Starts three nodes that see each other. */

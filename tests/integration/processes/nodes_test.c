@@ -104,7 +104,7 @@ Test(metal, stopped_node_blocks_no_request, TAGS(clock), .fini = metal_fini, .ti
 }
 
 /** Two of three nodes are gone. Nothing is acknowledged, and no request waits longer than its
- *  time-out. */
+ *  timeout. */
 Test(metal, request_without_a_quorum_fails_in_time, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time(), hasty = {.timeout_ms = KVT_SLOW * 700u};

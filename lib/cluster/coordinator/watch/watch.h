@@ -26,7 +26,7 @@
  *    a batch are never in flight together, because the older result could come second.
  * 8. Neither a key nor a part of the range that cannot be read stops the others. The watch goes on
  *    after it, and only the retry waits for the pause (4). But a read that fails only by its
- *    time-out delays the next page or batch until then.
+ *    timeout delays the next page or batch until then.
  *
  * Step functions of the node's owner thread.
  */

@@ -12,7 +12,7 @@
 #define GET_BYTES     256u  /* that a get costs beside its key and its value */
 #define GUESSED_BYTES 1024u /* of a key with its value, until the watch has read one */
 #define POOL_DIVISOR  8u    /* a batch has at most this part of the memory for all changed keys */
-#define QUICK_DIVISOR 8u    /* a read is quick if it takes less than this part of its time-out */
+#define QUICK_DIVISOR 8u    /* a read is quick if it takes less than this part of its timeout */
 #define SLOW_DIVISOR  4u
 
 /* --- turns (5) -------------------------------------------------------------------------------- */

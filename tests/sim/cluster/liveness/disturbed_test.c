@@ -4,7 +4,7 @@
  * of their puts returns KV_OK within half a second.
  *
  * A large message may also block each connection of a node that has just been slow. That looks like
- * a queue. The puts then have a time-out of a second, and each returns KV_OK.
+ * a queue. The puts then have a timeout of a second, and each returns KV_OK.
  *
  * SEED: the first seed. SEEDS / 200 seeds run (sim/scale.h). KIND=link: only this fault.
  */
@@ -28,7 +28,7 @@
 #define PAUSE    (8 * MS) /* average time between two puts */
 #define REST     (20 * SECOND)
 #define SMALL    1400u /* largest message, in bytes, that still passes the link */
-#define SHORT_MS 1000u /* the time-out while connections are blocked */
+#define SHORT_MS 1000u /* the timeout while connections are blocked */
 #define PUTS_MAX 2048u
 
 enum kind { CRASH, CLOSE, HANG, DISK, CUT_OFF, ONE_WAY, LINK, NARROW, BLOCKED, KINDS };

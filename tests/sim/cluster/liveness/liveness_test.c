@@ -1,7 +1,7 @@
 /*
  * C6, liveness: some machines have failed for ever (down, cut off, unable to receive, unable to
  * send, or stopped). The others, a majority, are healthy. Every request at a running machine ends
- * within twice its time-out. If the failed machines can neither send nor receive, every put at a
+ * within twice its timeout. If the failed machines can neither send nor receive, every put at a
  * healthy machine succeeds once the failure is known, because enough nodes can be reached.
  *
  * SEED: the first seed. SEEDS / 4 seeds run (sim/scale.h).
@@ -18,7 +18,7 @@
 #define OPS       200u
 #define FAULTY_NS (40 * C1_S)
 #define KNOWN_NS  (20 * C1_S) /* by then all nodes know the failed ones */
-#define DRAIN_NS  (11 * C1_S) /* more than twice the longest time-out */
+#define DRAIN_NS  (11 * C1_S) /* more than twice the longest timeout */
 
 enum breakage { DOWN, CUT_OFF, DEAF, MUTE, STILL, BREAKAGES };
 

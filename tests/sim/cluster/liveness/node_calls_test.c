@@ -2,7 +2,7 @@
  * Calls on other nodes under random faults: lost, duplicated and late messages, broken links,
  * hanging disks, failed allocations and crashes.
  *
- * 1. A call ends within its time-out, with KV_OK or an error that the faults explain.
+ * 1. A call ends within its timeout, with KV_OK or an error that the faults explain.
  * 2. A call starts at most one task.
  * 3. After KV_OK, a checkpoint is complete, also after a power loss.
  * 4. When the faults have ended, the cluster is healthy and has all its keys.

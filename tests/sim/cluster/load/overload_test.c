@@ -176,7 +176,7 @@ Test(overload, refused_and_canceled_puts_have_written_nothing, .init = begin, .f
     cr_assert_eq(found, stored);
 }
 
-/* Of the puts that wait in a row with one time-out, only the first one has a timer. */
+/* Of the puts that wait in a row with one timeout, only the first one has a timer. */
 Test(overload, short_time_outs_end_in_time_behind_long_ones, .init = begin, .fini = end)
 {
     uint64_t first;

@@ -18,7 +18,7 @@
 #define BEAT_NS       (250 * C10_MS) /* mean time between two requests */
 #define CONTENTION_NS (2500 * C10_MS)
 #define CALM_TRIPS    40u /* in which the watches catch up with the first puts */
-#define CROWD_TRIPS   30u /* that concurrent writers get beyond the default time-out */
+#define CROWD_TRIPS   30u /* that concurrent writers get beyond the default timeout */
 #define TURN_TRIPS    6u  /* round trips for one write of the contended key */
 
 /* A request in progress. */

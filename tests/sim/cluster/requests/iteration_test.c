@@ -282,7 +282,7 @@ Test(iteration, dump_needs_no_round_trip_for_a_key_with_siblings)
 /* --- narrow links ----------------------------------------------------------------------------- */
 
 /* Pages that the node answers by itself are fast, so the iterator lets them grow. The next ones
- * come over a link that carries less in a time-out. Each hash tag is one long run of keys. */
+ * come over a link that carries less in a timeout. Each hash tag is one long run of keys. */
 Test(iteration, a_page_fits_the_link_after_fast_local_pages)
 {
     const kvi_sim_link_shape narrow = {.rate = 16000, .queue_bytes = 1u << 20, .per_peer = true};

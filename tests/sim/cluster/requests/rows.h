@@ -29,7 +29,7 @@
 typedef struct row_world {
     c1_plan plan;
     c1_cluster cluster;
-    uint32_t timeout_ms;                /* time-out of requests */
+    uint32_t timeout_ms;                /* timeout of requests */
     unsigned machines[C1_MACHINES_MAX]; /* [place]: machine */
     const struct row_setting *shown;    /* reads the value after row_heal(); NULL: ONE */
 } row_world;

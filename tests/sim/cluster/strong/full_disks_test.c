@@ -56,7 +56,7 @@ static void end(void)
     kv_sim_free(sim);
 }
 
-/* Puts a value that cannot be compressed. The answer must come long before the time-out. */
+/* Puts a value that cannot be compressed. The answer must come long before the timeout. */
 static int put(uint32_t key)
 {
     static uint64_t value[2048];

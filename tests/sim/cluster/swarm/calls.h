@@ -2,7 +2,7 @@
  * Calls on other nodes in the swarm (kv_node_stats() and the others), amid its requests and faults.
  * Many time out at once, so that their tasks run while requests go on and machines fail.
  *
- * 1. A call ends within its time-out, with KV_OK or an error that the plan explains.
+ * 1. A call ends within its timeout, with KV_OK or an error that the plan explains.
  * 2. After KV_OK, a checkpoint survives a power loss at that moment: it opens, and is intact.
  * 3. The oracle checks that the tasks change no result of a request.
  */

@@ -25,7 +25,7 @@
 #include "support/rng.h"
 
 #define C1_CALM_CROWD_EVERY 16u
-#define C1_CALM_LONG_EVERY  64u /* a crowd whose first burst lasts for a time-out */
+#define C1_CALM_LONG_EVERY  64u /* a crowd whose first burst lasts for a timeout */
 #define C1_CALM_FAR_EVERY   5u
 #define C1_CALM_NODES_MAX   7u
 #define C1_CALM_WORKERS_MAX 200u

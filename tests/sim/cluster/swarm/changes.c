@@ -171,7 +171,7 @@ unsigned c1_changes_keepers(const c1_changes *x, const kvi_ring *ring)
 }
 
 /* Returns the number of members that must keep data (2). A request for a policy may take effect
- * after its time-out. Two members stay in any case, so that the oracle sees their messages. */
+ * after its timeout. Two members stay in any case, so that the oracle sees their messages. */
 static unsigned count_needed(const c1_changes *x, const kvi_ring *ring)
 {
     uint32_t count;

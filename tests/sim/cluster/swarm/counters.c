@@ -78,7 +78,7 @@ static void ask(c1_adder *a)
     q.key = (kv_slice){KEY, strlen(KEY)};
     q.delta = delta_of(adder);
     q.op = &op;
-    /* Of equal time-outs, those of later requests end later, so these can share a proposal. */
+    /* Of equal timeouts, those of later requests end later, so these can share a proposal. */
     if (!c->calm)
         op.timeout_ms = draw(c, 4) ? 2500 : 20 + draw(c, 2000);
     a->count++;

@@ -40,7 +40,7 @@ typedef struct c1_adder {
 
 typedef struct c1_counters {
     kvt_rng rng;
-    bool calm; /* a setting: requests have the default time-out, and none is canceled */
+    bool calm; /* a setting: requests have the default timeout, and none is canceled */
     c1_adder adders[C1_ADDERS];
     c1_addition additions[C1_ADDERS * C1_ADDITIONS_MAX];
     unsigned count, running;

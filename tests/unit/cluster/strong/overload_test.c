@@ -288,7 +288,7 @@ OVERLOAD_TEST(a_refresh_asks_once_for_a_long_version)
 
 /* --- refusals --------------------------------------------------------------------------------- */
 
-/* The time-out of a request is three seconds. */
+/* The timeout of a request is three seconds. */
 
 OVERLOAD_TEST(a_write_is_not_proposed_if_its_outcome_may_come_too_late)
 {
