@@ -8,7 +8,7 @@
  *
  * A client that does not listen sends a hello of version 2, which has no address (length 0). The
  * other side then sends its own hello of version 1, and frames, on the same connection. The
- * releases 9eb56f1 and e9a7010 close the connection instead.
+ * releases 0.1.0a and 0.1.0b close the connection instead.
  */
 #ifndef KVI_TCP_FORMAT_H
 #define KVI_TCP_FORMAT_H

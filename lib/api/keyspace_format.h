@@ -6,7 +6,7 @@
  *    little-endian: u8 version, u32 id, u64 default time to live in ms (0: none).
  * 2. The id counter: key 'c'; value: u8 version, u32 next id. If it is missing, the next id is 2.
  * 3. Each record has a copy under the same key in keyspace KVI_KEYSPACE_COPIES. Stores created by
- *    9eb56f1 have no copies of their older records.
+ *    0.1.0a have no copies of their older records.
  */
 #ifndef KVI_API_KEYSPACE_FORMAT_H
 #define KVI_API_KEYSPACE_FORMAT_H

@@ -6,10 +6,10 @@
 
 #define TEST(name) Test(upgrade, name, TAGS(clock), .fini = metal_fini, .timeout = 300)
 
-#define FIRST  "9eb56f1"
-#define SECOND "e9a7010"
-#define THIRD  "6ae4130a"
-#define FOURTH "a96fbfc0" /* the last without encryption */
-#define LAST   "a0b52172"
+#define FIRST  "9eb56f1"  /* 0.1.0a */
+#define SECOND "e9a7010"  /* 0.1.0b */
+#define THIRD  "6ae4130a" /* 0.2.0 */
+#define FOURTH "a96fbfc0" /* 0.3.0, the last without encryption */
+#define LAST   "a0b52172" /* 0.4.0 */
 
 #endif

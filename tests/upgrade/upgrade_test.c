@@ -23,7 +23,7 @@
 #include "upgrade/upgrade_watch.h"
 
 /* Runs with an even number have last-write-wins. Runs from this number on have a strong keyspace,
- * which the first release lacks. */
+ * which 0.1.0a lacks. */
 #define FIRST_STRONG 5u
 
 /** During an upgrade only a few requests may fail: those that the closing or dying node

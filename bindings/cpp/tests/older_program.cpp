@@ -1,6 +1,6 @@
 /*
  * A program that was written for an earlier kv.hpp. It has every line of the test of release
- * e9a7010, and must work without a change. It creates stores in the working directory.
+ * 0.1.0b, and must work without a change. It creates stores in the working directory.
  * It is compiled with and without KV_HPP_0_1.
  */
 #undef NDEBUG
@@ -264,7 +264,7 @@ void members_are_those_of_the_release()
     assert((with_file<libkv::batch>{db.new_batch(), {}}.close() == 7));
 }
 #else
-/* An overload for the pointers above would break each of these, which 6ae4130a compiles. */
+/* An overload for the pointers above would break each of these, which 0.2.0 compiles. */
 void members_are_those_of_the_release()
 {
     using libkv::store;

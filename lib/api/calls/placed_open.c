@@ -15,14 +15,14 @@
 #include "system/base/error.h"
 
 #define RECORDS  5u /* records that opening a store may write, each with a copy */
-#define UPGRADED 4u /* other records, of which a store of 9eb56f1 has no copies */
+#define UPGRADED 4u /* other records, of which a store of 0.1.0a has no copies */
 
 typedef struct upgrade {
     uint8_t keys[UPGRADED][KVI_RECORD_COPY_KEY_LEN];
     kvi_buf values[UPGRADED];
 } upgrade;
 
-/** Adds the copies that a store of 9eb56f1 lacks to the first write of an identity with a copy
+/** Adds the copies that a store of 0.1.0a lacks to the first write of an identity with a copy
  *  (identity.h). removed: the same write deletes the record that this node has left a cluster. */
 static int add_copies(kvi_api_store *s, bool removed, upgrade *u, kvi_lsm_op *ops, size_t *count)
 {

@@ -7,7 +7,7 @@
  * 2. A voter writes the addresses of living members to the ring document, because a node that
  *    restarts looks for the others there first. It collects changes for KVI_ADDRESSES_PERIOD_NS.
  *    The voters take turns (advance.c, 1).
- * 3. Nodes of 9eb56f1 accept messages of a member only from the address in their ring document.
+ * 3. Nodes of 0.1.0a accept messages of a member only from the address in their ring document.
  *    So they ignore a member that has moved until a newer voter has written its address.
  */
 #include <string.h>

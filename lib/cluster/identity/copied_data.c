@@ -15,7 +15,7 @@
  *    cluster has gone on without that data. The node may then neither bring it back nor destroy
  *    it, so it does not join.
  * 4. A partition is also deleted if no member that has its generation answers within
- *    KVI_COPIED_DATA_ASK_NS (9eb56f1 does not answer).
+ *    KVI_COPIED_DATA_ASK_NS (0.1.0a does not answer).
  * 5. All this happens before the node adopts the ring document, so a crash never leaves a member
  *    with data that it must not have.
  */

@@ -13,7 +13,7 @@
  *    epoch, and the founder does not pass it on. Otherwise nodes that restart in turn could tell
  *    each other of a cluster long after its end.
  * 3. Older versions answer as to any IDENTIFY (peers/address_check.h), to one stranger at a time.
- *    Their copies deny, and their backups on probation are silent. 9eb56f1 does not answer.
+ *    Their copies deny, and their backups on probation are silent. 0.1.0a does not answer.
  *
  * The node's owner thread.
  */

@@ -22,7 +22,7 @@
 #include "cluster/membership/impl.h"
 
 /* How much longer than for the members a node waits for a seed whose connection has not failed. It
- * may never answer, like the first release or a stopped process. An ordinary start ends within the
+ * may never answer, like a node of 0.1.0a or a stopped process. An ordinary start ends within the
  * default timeout of its first request. A backup is known to be old, so it has more patience. */
 #define SEEDS_NS          (3 * KVI_SECOND_NS)
 #define RESTORED_SEEDS_NS (29 * KVI_SECOND_NS)

@@ -5,16 +5,15 @@
  * from the generator's own record of its writes.
  *
  * tests/corpus/FORMAT has what the first library of that format wrote. tests/corpus/FORMAT-COMMIT
- * has what the library of that commit wrote. The releases are 9eb56f1, e9a7010, 6ae4130a, a96fbfc0
- * and a0b52172. The stores of the commits between them show the stages of the format, and cost no
- * build:
+ * has what the library of that commit wrote. CHANGELOG.md has the commit of each release. The
+ * stores of the commits between releases show the stages of the format, and cost no build:
  *
- *   1          0.1.0 as of commit 9eb56f1
- *   1-3e5dc2c  0.1.0 as of commit 3e5dc2c: a manifest has a second note (journal/journal_format.h)
- *   1-2abfcd8  0.1.0 as of commit 2abfcd8: a node keeps more records (identity/record.h)
- *   1-e87614a  0.1.0 as of commit e87614a
- *   1-d99fd80  0.1.0 as of commit d99fd80: the cluster has a strong keyspace
- *   1-e9a7010  0.1.0 as of commit e9a7010: all kinds, and a cluster whose ring was split
+ *   1          release 0.1.0a
+ *   1-3e5dc2c  0.1.0b as of commit 3e5dc2c: a manifest has a second note (journal/journal_format.h)
+ *   1-2abfcd8  0.1.0b as of commit 2abfcd8: a node keeps more records (identity/record.h)
+ *   1-e87614a  0.1.0b as of commit e87614a
+ *   1-d99fd80  0.1.0b as of commit d99fd80: the cluster has a strong keyspace
+ *   1-e9a7010  release 0.1.0b: all kinds, and a cluster whose ring was split
  *   1-e6dac48  0.2.0 as of commit e6dac48: a node records its sessions and the watermarks of
  *              others (identity/record.h); registers have longer histories
  *   1-83a02c7  0.2.0 as of commit 83a02c7: tables have pieces (sstable/table_format.h)

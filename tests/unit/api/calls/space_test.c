@@ -389,7 +389,7 @@ Test(api_space, a_damaged_block_with_their_records_costs_none, .init = machine, 
     cr_assert(kvt_has(t.db, "new", NULL)); /* the policy is readable too */
 }
 
-/** A store as 9eb56f1 left it, without copies of the records. */
+/** A store as 0.1.0a left it, without copies of the records. */
 STORE_TEST(without_a_copy_the_default_one_opens_all_the_same)
 {
     static const char copies[] = "\xf3\xff\xff\xff\xff";

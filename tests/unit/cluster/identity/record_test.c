@@ -201,7 +201,7 @@ static void put_copy(machine *m, char letter, kvi_slice value)
 }
 
 /* If all records have copies, an unreadable record without one does not exist. In a store of libkv
- * 9eb56f1, which has no copies, it may exist. */
+ * 0.1.0a, which has no copies, it may exist. */
 Test(identity_record, record_without_a_copy_is_absent_if_all_others_have_one)
 {
     nodes *n = begin();

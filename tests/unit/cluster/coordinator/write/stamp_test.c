@@ -137,7 +137,7 @@ Test(coordinator_stamp, stamps_follow_a_clock_that_is_set_right)
     kvt_cluster_free(cl);
 }
 
-/* Nodes of 9eb56f1 refuse to write over such a stamp, and refuse objects that were written over
+/* Nodes of 0.1.0a refuse to write over such a stamp, and refuse objects that were written over
  * it. */
 Test(coordinator_stamp, node_that_refuses_by_its_clock_blocks_no_write)
 {
