@@ -21,7 +21,7 @@
 
 #include "system/base/buf.h"
 
-#define KVI_DEDUP_NUMBERS  16384u /* sequence numbers of one origin */
+#define KVI_DEDUP_NUMBERS  16384u /* size of one origin's scoreboard */
 #define KVI_DEDUP_ANSWERS  1024u  /* stored answers, of all origins together */
 #define KVI_DEDUP_BYTES    (UINT32_C(4) << 20)
 #define KVI_DEDUP_ORIGINS  8192u
@@ -32,10 +32,11 @@ enum kvi_dedup_verdict { KVI_DEDUP_NEW = 1, KVI_DEDUP_SEEN, KVI_DEDUP_BELOW };
 typedef struct kvi_dedup kvi_dedup;
 
 int kvi_dedup_new(const kvi_mem *mem, kvi_dedup **out) KVI_NODISCARD;
-/** NULL is allowed. */
+/** Frees r, which may be NULL. */
 void kvi_dedup_free(kvi_dedup *r);
 
-/** Checks the sequence number of a FORWARD. BELOW also if there is no memory for a scoreboard. */
+/** Checks the sequence number of a FORWARD. Also returns BELOW if there is no memory for a
+ *  scoreboard. */
 enum kvi_dedup_verdict kvi_dedup_check(kvi_dedup *r, uint64_t origin, uint64_t session_id,
                                        uint64_t seq, uint64_t now_ns);
 

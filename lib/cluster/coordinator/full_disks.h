@@ -31,20 +31,20 @@ typedef struct kvi_full_disks {
     kvi_jobs *jobs;
     kvi_map nodes; /* node -> what is known of its disk */
     uint32_t suspects;
-    uint64_t answers; /* counts those that were taken */
-    kvi_list checks;  /* that wait for answers */
-    bool trying;      /* the trial is in progress */
+    uint64_t answers; /* number of DISK answers accepted so far */
+    kvi_list checks;  /* the checks that wait for answers */
+    bool trying;      /* this node's trial write is in progress */
     uint8_t key[KVI_RECORD_KEY_LEN];
     kvi_store_put puts[2];
     kvi_store_write trial;
 } kvi_full_disks;
 
-/** The check of one put. It is zeroed at first. */
+/** The check whether enough disks have space for one put. The owner zeroes it before use. */
 typedef struct kvi_disk_check {
-    kvi_job *job;      /* is woken by answers; NULL: the check is not in progress */
+    kvi_job *job;      /* the job that answers wake; NULL: the check is not in progress */
     kvi_list link;     /* in kvi_full_disks.checks */
-    uint64_t since;    /* kvi_full_disks.answers when it began */
-    uint64_t until_ns; /* 0: it has not begun */
+    uint64_t since;    /* value of kvi_full_disks.answers when the check began */
+    uint64_t until_ns; /* when the check ends; 0: it has not begun */
     bool rejected;     /* set by the owner: the witnesses have failed to store the put */
 } kvi_disk_check;
 
@@ -56,20 +56,21 @@ typedef struct kvi_disk_put {
     uint64_t deadline_ns;
 } kvi_disk_put;
 
-/** Allocates nothing. */
+/** Initializes d without allocating. */
 void kvi_full_disks_init(kvi_full_disks *d, kvi_jobs *jobs);
-/** No check and no effect is in progress. */
+/** Frees the memory of d. No check and no effect may be in progress. */
 void kvi_full_disks_deinit(kvi_full_disks *d);
 
 /** Takes note that a node, which may be this one, has failed to store a write. */
 void kvi_full_disks_suspect(kvi_full_disks *d, uint64_t node);
 bool kvi_full_disks_is_suspect(const kvi_full_disks *d, uint64_t node);
 
-/** Handles a DISK. */
+/** Handles a DISK message. */
 void kvi_full_disks_receive(kvi_full_disks *d, uint64_t from, const kvi_wire_disk *m);
 
 /** Begins or continues a check. KV_OK: the put may go on. KVI_PENDING: the job is woken later.
- *  KV_ENOSPC (4). KV_EUNAVAILABLE: the put was rejected, but another coordinator may succeed. */
+ *  KV_ENOSPC: w cannot be reached without the full nodes (4). KV_EUNAVAILABLE: the put was
+ *  rejected, but another coordinator may succeed. */
 int kvi_disk_check_step(kvi_full_disks *d, kvi_disk_check *check, const kvi_disk_put *put)
     KVI_NODISCARD;
 

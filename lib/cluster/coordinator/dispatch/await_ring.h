@@ -11,19 +11,21 @@
 #include "cluster/jobs/job.h"
 #include "system/base/error.h"
 
-/** Belongs to the coordinator from kvi_await_ring_begin() until done has begun. */
+/** A wait for the ring. It belongs to the coordinator from kvi_await_ring_begin() until done has
+ *  begun. */
 typedef struct kvi_await_ring {
-    uint64_t timeout_ns;                    /* set by the caller, like done */
-    void (*done)(struct kvi_await_ring *a); /* called once, never inside the begin */
-    int err;                                /* KV_OK, KV_EUNAVAILABLE, KV_ECANCELED */
+    uint64_t timeout_ns; /* set by the caller */
+    /** The caller sets this callback. It is called once, never inside kvi_await_ring_begin(). */
+    void (*done)(struct kvi_await_ring *a);
+    int err; /* KV_OK, KV_EUNAVAILABLE, KV_ECANCELED */
     char detail[KVI_ERROR_DETAIL_MAX + 1];
     kvi_job job;
     uint64_t deadline_ns;
 } kvi_await_ring;
 
-/** KV_ECANCELED, KV_ENOMEM: done is not called. */
+/** Starts the wait. If it fails with KV_ECANCELED or KV_ENOMEM, done is not called. */
 int kvi_await_ring_begin(kvi_coordinator *c, kvi_await_ring *a) KVI_NODISCARD;
-/** Takes note that kvi_cluster.awaits_states has ended. */
+/** Wakes all jobs, because kvi_cluster.awaits_states has been cleared. */
 void kvi_await_ring_wake(kvi_coordinator *c);
 
 #endif

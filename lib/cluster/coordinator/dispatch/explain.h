@@ -29,7 +29,7 @@ typedef struct kvi_explained {
     uint32_t values; /* number of current values; 0: deleted or expired */
     uint64_t digest; /* see kvi_object_digest() */
     uint64_t bytes;
-    int64_t written_ms; /* of the newest sibling */
+    int64_t written_ms; /* when the newest sibling was written */
 } kvi_explained;
 
 /** A request with its result. It belongs to the caller, and stays unchanged from
@@ -39,11 +39,11 @@ typedef struct kvi_explain {
     uint32_t flags; /* KV_PRIMARIES_ONLY */
     kvi_slice key;
     size_t capacity; /* number of nodes to ask, in the order of the ring; the others are skipped */
-    uint64_t timeout_ns; /* since begin; not 0 */
+    uint64_t timeout_ns; /* counted from kvi_explain_begin(); not 0 */
 
     int err;        /* KV_OK; KV_ECANCELED: the other results are not set */
     unsigned count; /* number of nodes of the key */
-    kvi_explained replicas[KVI_EXPLAIN_MAX]; /* the first `capacity` of these */
+    kvi_explained replicas[KVI_EXPLAIN_MAX]; /* only the first `capacity` are filled in */
 
     /** Called once, by kvi_coordinator_tick(). The error detail is that of this thread. */
     void (*done)(struct kvi_explain *e);

@@ -41,7 +41,7 @@ typedef struct kvi_route {
 
 typedef struct kvi_origin_witness {
     uint64_t node, session_id;
-    uint64_t lost_ns; /* see kvi_route */
+    uint64_t lost_ns; /* since when the witness is unreachable; 0: it is reachable */
     uint8_t verdict;  /* enum kvi_wire_verdict; 0: no answer yet */
 } kvi_origin_witness;
 
@@ -52,9 +52,11 @@ typedef struct kvi_origin_job {
     uint64_t deadline_ns;
     uint64_t tried[KVI_RING_LIST_MAX]; /* nodes that have refused the write */
     unsigned tried_count;
-    int refusal;     /* the last refusal; its detail is in the request */
+    int refusal;     /* error of the last refusal; its detail is in the request */
     kvi_job *writer; /* LOCAL: the write at this node's coordinator */
-    bool taken_back; /* from that coordinator. If no other node takes the write, it stays there */
+    /** The write was taken back from this node's coordinator. If it returns there because no other
+     *  node takes it, it is not taken back again. */
+    bool taken_back;
 
     /* origin_direct.c: */
     enum kvi_origin_way way;
@@ -69,18 +71,19 @@ typedef struct kvi_origin_job {
     /* Set if there are witnesses: */
     kvi_origin_witness witnesses[KVI_WIRE_WITNESSES];
     unsigned witness_count;
-    /* Until when a client waits for its first witness; 0: it has not waited. */
+    /* A client waits for its first witness until this time; 0: it has not waited. */
     uint64_t witness_wait_ns;
     kvi_wire_write_id write; /* identifies the write for the witnesses */
     kvi_list numbered;       /* in kvi_coordinator.numbered, by write.number */
-    bool kept;               /* left to the coordinator permanently: no other node gets it */
-    uint64_t overdue_ns;     /* since when the answer is overdue, if that is after sent_ns */
-    uint64_t claim_ns;       /* when the witnesses are asked, or asked again */
-    kvi_route finisher;      /* a witness that has taken the write and now replicates it */
-    kvi_job *finishes;       /* the same, if that witness is this node */
-    unsigned finishers;      /* number of witnesses that were asked to finish the write */
-    /* When to ask one, or another one. The pause doubles, because a write that needs longer than
-     * the pause would never be finished. */
+    bool kept; /* the write is left to its coordinator permanently: no other node gets it */
+    uint64_t overdue_ns; /* since when the answer is overdue, if that is after sent_ns */
+    uint64_t claim_ns;   /* when the witnesses are asked, or asked again */
+    kvi_route finisher;  /* a witness that has taken the write and now replicates it */
+    /** The job that finishes the write, if this node is the witness that does so. */
+    kvi_job *finishes;
+    unsigned finishers; /* number of witnesses that were asked to finish the write */
+    /* When to ask the next witness to finish the write. The pause doubles, because a write that
+     * needs longer than the pause would never be finished. */
     kvi_retry finish;
 } kvi_origin_job;
 
@@ -104,7 +107,7 @@ bool kvi_origin_should_forward(const kvi_origin_job *o, const kvi_preflist *pref
 bool kvi_origin_go_direct(kvi_origin_job *o, const kvi_preflist *preflist, uint64_t first);
 /** Takes note that a direct write was refused. */
 void kvi_origin_end_direct(kvi_origin_job *o);
-/** Called when the write ends. */
+/** Removes the write from kvi_coordinator.contended. Called when the write ends. */
 void kvi_origin_end_contention(kvi_origin_job *o);
 
 /* origin_forward.c */
@@ -154,7 +157,8 @@ bool kvi_origin_must_claim(kvi_origin_job *o);
 enum kvi_claim_result kvi_origin_claim(kvi_origin_job *o, kvi_write_outcome_fn *finished_here)
     KVI_NODISCARD;
 void kvi_origin_claimed(kvi_origin_job *o, uint64_t from, const kvi_wire_claim_answer *answer);
-/** Asks a witness again later, because one cannot finish the write now, although it exists. */
+/** Postpones the next request to finish the write, because a witness has the write but cannot
+ *  finish it now. */
 void kvi_origin_finish_later(kvi_origin_job *o);
 
 #endif

@@ -23,7 +23,7 @@
 
 #define KVI_SCANNER_PARTITIONS 64u /* partitions per page */
 #define KVI_SCANNER_SENDS      4u
-#define KVI_SCANNER_CURSOR_LEN 8u /* the token in request.resume, which the key follows */
+#define KVI_SCANNER_CURSOR_LEN 8u /* length of the token that precedes the key in request.resume */
 
 enum kvi_page_state { KVI_PAGE_UNASKED, KVI_PAGE_ASKED, KVI_PAGE_ANSWERED, KVI_PAGE_FAILED };
 
@@ -34,11 +34,11 @@ typedef struct kvi_replica_page {
     bool slow;
     uint64_t slow_ns;
     kvi_retry resend;
-    kvi_buf items; /* kvi_wire_entry */
+    kvi_buf items; /* kvi_wire_entry items */
     uint32_t count;
     bool more;
-    uint64_t generation;       /* at which it was read */
-    uint64_t known_generation; /* the latest one known here when the page was requested */
+    uint64_t generation;       /* tombstone generation at which the page was read */
+    uint64_t known_generation; /* the latest generation known here when the page was requested */
     bool holes;                /* some keys could not be read */
 } kvi_replica_page;
 
@@ -51,7 +51,7 @@ typedef struct kvi_scanner {
     uint64_t token;
     kvi_buf after;
     uint64_t token_to;           /* the last token of the partition */
-    unsigned partitions, rounds; /* completed in this page */
+    unsigned partitions, rounds; /* how many this page has completed */
     kvi_preflist preflist;
     kvi_replica_page pages[KVI_RING_N_MAX];
     int failure;
@@ -59,8 +59,8 @@ typedef struct kvi_scanner {
 
 /** How far a merge has got. */
 enum kvi_scanner_end {
-    KVI_SCANNER_FRONTIER, /* to the last entry known to be complete; the same partition has more */
-    KVI_SCANNER_THROUGH,  /* to the end of the round */
+    KVI_SCANNER_FRONTIER, /* the entries are complete only up to some key; the partition has more */
+    KVI_SCANNER_THROUGH,  /* all entries of the round are merged */
     KVI_SCANNER_FULL      /* the page is full */
 };
 
@@ -69,7 +69,8 @@ int kvi_scanner_merge(kvi_scanner *s, enum kvi_scanner_end *end) KVI_NODISCARD;
 
 /** Returns the highest generation of the pages received. */
 uint64_t kvi_scanner_latest(const kvi_scanner *s);
-/** Returns true if p must not be merged with the latest page, and they differ. */
+/** Returns true if p differs from the latest page, and may be from before a tombstone collection,
+ *  so that the two must not be merged. */
 bool kvi_scanner_outdated(const kvi_scanner *s, const kvi_replica_page *p);
 
 /** Returns true if the page has reached the requested number of entries, or of bytes with at least

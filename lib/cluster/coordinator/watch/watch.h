@@ -40,15 +40,15 @@
 #define KVI_WATCH_PACE_NS     (2 * KVI_MS_NS)
 #define KVI_WATCH_TURNS       32u
 #define KVI_WATCH_TURN_BYTES  ((size_t)16 << 10)
-#define KVI_WATCH_BATCH_BYTES ((size_t)256 << 10) /* at most; less with a small budget */
+#define KVI_WATCH_BATCH_BYTES ((size_t)256 << 10) /* largest batch; a small budget lowers it */
 #define KVI_WATCH_PAGE_KEYS   1024u
 #define KVI_WATCH_PAGE_BYTES  ((size_t)64 << 10) /* a page has at least one entry, however large */
 
 /** A wait for the next event. It belongs to the watch until `done` has begun. */
 typedef struct kvi_watch_wait {
     uint64_t wait_ns;                      /* KVI_NEVER: no limit */
-    const _Atomic ptrdiff_t *result_space; /* as in kvi_request */
-    bool opens; /* it waits for no event, but until later changes are sure to be noticed */
+    const _Atomic ptrdiff_t *result_space; /* the caller's space for results, as in kvi_request */
+    bool opens; /* Waits for no event, but until later changes are sure to be noticed. */
     /** Called once, from the job or from a cancellation. err is that of kv_watch_next(),
      *  and this thread has its detail. It must not call the watch. */
     void (*done)(struct kvi_watch_wait *wait, int err);
@@ -64,9 +64,9 @@ typedef struct kvi_cluster_watch {
     /* Set by the caller; the other fields are 0: */
     kvi_watch_range range;    /* its key is borrowed until the end */
     bool forgets;             /* KV_WATCH_CHANGES */
-    bool alone;               /* as in kvi_request */
-    uint64_t timeout_ns;      /* of each read */
-    kvi_watch_memory *memory; /* these two: as in kvi_watch_rounds_init() */
+    bool alone;               /* only this node's replica answers, as in kvi_request */
+    uint64_t timeout_ns;      /* timeout of each read */
+    kvi_watch_memory *memory; /* `memory` and `limit` go to kvi_watch_rounds_init() */
     size_t limit;
     /** Starts a read, like kvi_coordinator_begin(). It may call `done` at once. */
     void (*begin)(void *user, kvi_request *request);
@@ -76,38 +76,38 @@ typedef struct kvi_cluster_watch {
     kvi_follower follower;
     kvi_watch_rounds rounds;
     kvi_watch_wait *wait;
-    uint64_t deadline_ns; /* of the wait */
+    uint64_t deadline_ns; /* when `wait` times out */
     int ended;            /* the error that has ended the watch */
-    bool settled;         /* see 2 */
-    bool wanted;          /* see 1 */
-    bool probed;          /* see 6 */
-    bool yields;          /* the changed keys are next (7) */
+    bool settled;         /* the first round may begin: the topic has no gap, or has settled (2) */
+    bool wanted;          /* the application has asked for an event, so the watch may read (1) */
+    bool probed;          /* the get that replaces a listing is done, or is not needed (6) */
+    bool yields;          /* the changed keys are read before the next page or batch (7) */
     bool listed;          /* this round could list a part of the range */
     uint64_t round_ns;    /* when the last round began */
-    uint64_t again_ns;    /* of the next poll or retry; 0: none is planned */
-    uint64_t paced_ns;    /* the time that the hub has given it for that; 0: none */
-    uint64_t retry_ns;    /* the last pause after a failure */
-    uint64_t listing_ns;  /* that the reads of the last listing have taken */
+    uint64_t again_ns;    /* time of the next poll or retry; 0: none is planned */
+    uint64_t paced_ns; /* the start time that the hub has assigned to the poll or retry; 0: none */
+    uint64_t retry_ns; /* the last pause after a failure */
+    uint64_t listing_ns; /* total duration of the reads of the last listing */
 
     /* watch_reads.c */
-    kvi_list reads, ended_reads; /* in flight; in the order of their ends */
-    kvi_list turn;               /* among those that wait in its lane */
+    kvi_list reads, ended_reads; /* the reads in flight, and those that have ended, in order */
+    kvi_list turn;  /* link in the list of watches that wait for a turn in their lane */
     uint8_t lane;   /* enum kvi_watch_lane; changes only while it has no read and no turn */
-    uint32_t turns; /* that it has */
+    uint32_t turns; /* number of turns that the watch holds */
     size_t flying;  /* the sum of kvi_watch_read.weight in `reads` */
     kvi_buf after;  /* the position of the listing; empty: its beginning */
-    size_t page_bytes, batch_bytes;  /* of the next page and the next batch */
+    size_t page_bytes, batch_bytes;  /* size limits of the next page and the next batch */
     bool batch_is_full;              /* more keys have waited than the last batch could take */
     size_t received, received_count; /* the bytes and the keys of the last results */
 } kvi_cluster_watch;
 
 /** Starts a watch, which must not move. KV_ENOENT, KV_ENOMEM: nothing has begun. */
 int kvi_cluster_watch_begin(kvi_coordinator *c, kvi_cluster_watch *w) KVI_NODISCARD;
-/** The watch has no other wait. */
+/** Starts to wait for the next event. The watch must have no other wait. */
 void kvi_cluster_watch_wait(kvi_cluster_watch *w, kvi_watch_wait *wait);
 /** Ends the wait with KV_ECANCELED, if there is one. No event is lost. */
 void kvi_cluster_watch_cancel(kvi_cluster_watch *w);
-/** Does the same, and ends the watch. The caller may free w afterwards. */
+/** Cancels the wait, if there is one, and ends the watch. The caller may free w afterwards. */
 void kvi_cluster_watch_end(kvi_cluster_watch *w);
 
 #endif

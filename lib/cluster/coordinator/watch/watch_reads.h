@@ -14,7 +14,7 @@ typedef struct kvi_watch_read {
     kvi_request request;
     size_t weight; /* the part of a turn that it takes (watch.h, 5) */
     bool ended;
-    bool probes;              /* see watch.h, 6 */
+    bool probes; /* the get replaces a listing, and only tests that reads work (watch.h, 6) */
     kvi_wire_items_iter left; /* the entries of a page that the job has not taken */
     uint8_t bytes[];          /* the key of a get; the prefix and the position of a page */
 } kvi_watch_read;

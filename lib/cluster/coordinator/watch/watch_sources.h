@@ -31,7 +31,7 @@
 #include "engine/watch/rounds.h"
 
 #define KVI_SOURCE_ASK_NS    KVI_SECOND_NS
-#define KVI_SOURCE_SILENT_NS (3 * KVI_SECOND_NS) /* and a round trip */
+#define KVI_SOURCE_SILENT_NS (3 * KVI_SECOND_NS) /* a round trip is added to this */
 /* Least time from one question to the next that only acknowledges. Notices gather meanwhile. */
 #define KVI_SOURCE_PAUSE_NS  (5 * KVI_MS_NS)
 /* A new topic waits for this long and a few round trips until its gaps count as lasting. */
@@ -50,13 +50,13 @@ enum kvi_watch_lane {
 typedef struct kvi_watch_hub {
     kvi_jobs *jobs;
     kvi_list topics;
-    kvi_watch_index index; /* of the topics */
-    kvi_map sources;       /* by node id */
-    int64_t clock_ms;      /* the wall clock less the monotonic one, at its last jump */
+    kvi_watch_index index; /* finds the topics of a key */
+    kvi_map sources;       /* node id -> source */
+    int64_t clock_ms;      /* wall clock minus monotonic clock, as of the wall clock's last jump */
     /* Of watch.c and watch_reads.c: */
     struct {
         kvi_list waiting;
-        uint32_t taken; /* turns */
+        uint32_t taken; /* number of turns in use */
     } lanes[KVI_WATCH_LANES];
     uint64_t paced_ns; /* the next free time for a poll or a retry */
 } kvi_watch_hub;
@@ -66,10 +66,10 @@ typedef struct kvi_topic {
     kvi_watch_hub *hub;
     kvi_list link; /* in hub->topics */
     kvi_list followers, subscriptions;
-    uint64_t document; /* stands for the ring document of its sources; 0: they are not all known */
+    uint64_t document; /* identifies the ring document that gave the sources; 0: some are unknown */
     uint32_t gaps;
     uint64_t settled_ns;
-    uint8_t bytes[]; /* of range.key */
+    uint8_t bytes[]; /* storage of range.key */
 } kvi_topic;
 
 /** A watch, as its topic sees it. The topic marks keys in the rounds, and wakes the job. */
@@ -87,11 +87,11 @@ typedef struct kvi_subscription {
     uint64_t node;
     /* Private to watch_sources.c: */
     struct kvi_source *source;
-    kvi_list queued; /* among the edits of its source, unless the stream has it */
+    kvi_list queued; /* link in its source's list of edits, until the stream has the edit */
     uint64_t id;
     uint8_t state;
-    bool sent;  /* it is in the batch that awaits its answer … */
-    bool drops; /* … as a drop */
+    bool sent;  /* its edit is in the batch that awaits an answer */
+    bool drops; /* the edit that was sent drops the subscription */
 } kvi_subscription;
 
 /* --- watch_topics.c --------------------------------------------------------------------------- */
@@ -99,7 +99,7 @@ typedef struct kvi_subscription {
 /** Makes f follow the topic of a range, whose key is copied. f has its job and its rounds.
  *  KV_ENOMEM. */
 int kvi_topic_join(kvi_coordinator *c, kvi_follower *f, const kvi_watch_range *range) KVI_NODISCARD;
-/** May free the topic and the hub. */
+/** Removes f from its topic. This may free the topic and the hub. */
 void kvi_topic_leave(kvi_follower *f);
 
 /** Chooses the sources again if the ring document is new. Without memory for them the topic has a
@@ -115,7 +115,7 @@ static inline bool kvi_topic_has_gap(const kvi_topic *t)
 
 /** Adds a subscription at a node to the topic. KV_ENOMEM. */
 int kvi_source_subscribe(kvi_topic *t, uint64_t node) KVI_NODISCARD;
-/** Takes a subscription from its topic. The last one of a source ends that. */
+/** Removes a subscription from its topic. A source ends with its last subscription. */
 void kvi_source_unsubscribe(kvi_subscription *sub);
 /** Implements kvi_streams.answer_self. user is the hub. */
 void kvi_source_answer_self(void *user, const kvi_wire_watch_answer *answer);

@@ -15,28 +15,28 @@ typedef struct kvi_decision {
     kvi_job *job;
     const kvi_write_request *request;
 
-    /* Of the last update: */
-    bool decided;     /* it has made a version, which may be stored or offered at any moment */
-    bool wants_bound; /* it has failed, because its stamp is above the durable bound of the clock */
+    /* The results of the last update: */
+    bool decided;     /* a version was made, and may be stored or offered at any moment */
+    bool wants_bound; /* the update has failed: its stamp is above the clock's durable bound */
     bool superseded;  /* the objects that are sent have a newer stamp than the write */
-    kvi_dot dot;      /* of the version; for a batch, that of one of its keys */
-    kvi_buf context;  /* sealed, for the answer */
+    kvi_dot dot;      /* the version's dot; for a batch, that of one of its keys */
+    kvi_buf context;  /* the version's sealed context, for the answer */
 
-    kvi_buf written_context;  /* the same for the last version that was written */
+    kvi_buf written_context;  /* the sealed context of the last version that was written */
     kvi_buf siblings;         /* after KV_ESIBLINGS: the object */
-    kvi_buf siblings_context; /* after KV_ESIBLINGS: its sealed context */
+    kvi_buf siblings_context; /* after KV_ESIBLINGS: the object's sealed context */
     uint64_t newer_stamp;     /* the highest stamp for which a replica has refused the write */
-    uint64_t bound;           /* the bound that the write waits for */
+    uint64_t bound;           /* the clock bound that must be durable before the write goes on */
 } kvi_decision;
 
-/** *d was zeroed. */
+/** Initializes *d, which must be zeroed. */
 void kvi_decision_init(kvi_decision *d, const kvi_write_request *request);
 void kvi_decision_deinit(kvi_decision *d);
 /** Takes over the decision of a coordinator that has failed, which this node has noted as a
  *  witness. KV_EUNAVAILABLE: it no longer knows the write. KV_ENOMEM. */
 int kvi_decision_recall(kvi_decision *d) KVI_NODISCARD;
 
-/** Called before each update. */
+/** Clears the results of the last update. Called before each update. */
 static inline void kvi_decision_reset(kvi_decision *d)
 {
     d->decided = d->wants_bound = d->superseded = false;
@@ -64,8 +64,8 @@ void kvi_decision_learn_stamp(kvi_decision *d, kvi_slice object);
 
 /** Chooses the bound to wait for, after an update has failed with wants_bound. */
 void kvi_decision_choose_bound(kvi_decision *d);
-/** Has the bound persisted. KV_OK: it is durable. KVI_PENDING: the job is woken when that is known.
- *  KV_EIO, without a detail. */
+/** Has the clock's bound persisted. Returns KV_OK if it is durable, KVI_PENDING if the job is woken
+ *  when the outcome is known, or KV_EIO without a detail. */
 int kvi_decision_await_bound(kvi_decision *d) KVI_NODISCARD;
 
 /** Forgets that a member of a group has wanted a bound. It asks again when it is decided next. */

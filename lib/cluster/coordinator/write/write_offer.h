@@ -41,11 +41,11 @@
 #include "system/base/retry.h"
 
 enum kvi_offer_result {
-    KVI_OFFER_OPEN,       /* answers are to come */
-    KVI_OFFER_TAKEN,      /* store the version (1) */
-    KVI_OFFER_UNANSWERED, /* ask the origins, now or again (4); the offer stays open */
-    KVI_OFFER_REFUSED,    /* by all witnesses (2, 3) */
-    KVI_OFFER_OVERRULED   /* by the arbiter (6) */
+    KVI_OFFER_OPEN,       /* answers are still awaited */
+    KVI_OFFER_TAKEN,      /* the version may be stored here (1) */
+    KVI_OFFER_UNANSWERED, /* ask the origins to leave the write here (4); the offer stays open */
+    KVI_OFFER_REFUSED,    /* all witnesses have refused the version (2, 3) */
+    KVI_OFFER_OVERRULED   /* the arbiter has refused the version, which is final (6) */
 };
 
 /** The answer of one witness. */
@@ -63,8 +63,8 @@ typedef struct kvi_write_offer {
     uint8_t witness_count; /* 0: the write needs no offer */
     bool may_commit;       /* the version may be stored here (1) */
     bool forced;     /* witnesses are asked to store the version even if it does not cover theirs */
-    uint32_t held;   /* number of the request's keys that it holds (5) */
-    uint32_t rounds; /* versions that were offered, and that a witness may have seen */
+    uint32_t held;   /* number of keys that the version holds against tombstone collection (5) */
+    uint32_t rounds; /* number of versions that were offered, and that a witness may have seen */
 
     kvi_write_objects version;
     kvi_buf writes; /* kvi_wire_offered items: the writes in the version */
@@ -72,22 +72,24 @@ typedef struct kvi_write_offer {
 
     /* The current round: */
     kvi_offer_witness witnesses[KVI_WIRE_WITNESSES]; /* in the order of request->ask */
-    kvi_write_objects theirs;                        /* what witnesses hold instead (2) */
-    uint64_t barred_by_any, barred_by_all;           /* a bit for each of the writes (3) */
+    kvi_write_objects theirs; /* the objects for which witnesses have refused the version (2) */
+    /** A bit for each write in the version that some witness, or every witness, has promised never
+     *  to take (3). */
+    uint64_t barred_by_any, barred_by_all;
     bool outdated;      /* a witness waits for the version in a later generation */
     bool origins_asked; /* the result was UNANSWERED */
-    uint32_t reported;  /* number of the first of `theirs` that the version may replace (7) */
+    uint32_t reported;  /* how many objects at the start of `theirs` the version may replace (7) */
     uint64_t restarts;  /* kvi_cluster.restarts when the round began */
     uint64_t begun_ns;
     kvi_retry resend;
     uint64_t sending_ns;    /* how long the version takes to the witnesses, as last estimated */
-    uint64_t unanswered_ns; /* when the result is UNANSWERED next */
-    uint64_t probe_ns;      /* when the next probes are due (8) */
+    uint64_t unanswered_ns; /* when the check next returns UNANSWERED */
+    uint64_t probe_ns;      /* when the silent witnesses are probed next (8) */
 } kvi_write_offer;
 
-/** *o was zeroed. Allocates nothing. */
+/** Initializes *o, which must be zeroed. Allocates nothing. */
 void kvi_write_offer_init(kvi_write_offer *o, kvi_decision *decision);
-/** The offer was released. */
+/** Frees the memory of an offer whose keys were released. */
 void kvi_write_offer_deinit(kvi_write_offer *o);
 
 /** Returns true if the next version must be offered before it is stored. */
@@ -132,7 +134,7 @@ void kvi_write_offer_send(kvi_write_offer *o, bool blind);
 /** Takes an answer, also after the round. Returns true if it counts, as that of *witness. */
 bool kvi_write_offer_receive(kvi_write_offer *o, uint64_t from, const kvi_wire_offer_answer *answer,
                              unsigned *witness);
-/** Takes the answer to a probe (8). */
+/** Records that a witness has answered a probe, so it is still awaited (8). */
 void kvi_write_offer_note_alive(kvi_write_offer *o, uint64_t from);
 
 /* --- after a round ---------------------------------------------------------------------------- */
@@ -147,7 +149,8 @@ static inline void kvi_write_offer_waive(kvi_write_offer *o)
  *  it for a while. Returns false if there is none. Only for a write of this node's own client,
  *  because another origin would not ask that witness before it hands the write over. */
 bool kvi_write_offer_add_witness(kvi_write_offer *o, kvi_wire_witness *out);
-/** In the update that stores the version of item `index`: extends it, if that is safe (7). */
+/** Extends the version vector of item `index` to cover the object that a witness has reported, if
+ *  that is safe (7). Called in the update that stores the version. */
 int kvi_write_offer_replace_theirs(const kvi_write_offer *o, const kvi_update *u, uint32_t index,
                                    kvi_object *version) KVI_NODISCARD;
 

@@ -20,13 +20,13 @@
 
 #define KVI_CONTEXT_READS_MAX 64u /* concurrent reads for a batch with deletes */
 
-/** Zeroed at first. */
+/** The reads of one write. The owner zeroes it before use. */
 typedef struct kvi_context_read {
     kvi_job *job;
     uint32_t pending; /* reads in progress, which point to this struct */
     uint32_t next;    /* index of the next item */
     int err;
-    uint8_t answered, primaries; /* of the last read */
+    uint8_t answered, primaries; /* the counts of the last read's result */
 } kvi_context_read;
 
 /** Returns true if an item must be read first. */

@@ -13,12 +13,12 @@
 typedef struct kvi_write_item {
     uint8_t op; /* KVI_WIRE_PUT, KVI_WIRE_DELETE */
     bool lww;
-    bool overridden; /* by a later write to the same key in the batch */
+    bool overridden; /* a later write in the batch has the same key */
     uint32_t space;
     uint64_t ttl_ms;
     int64_t expires_ms;
     kvi_slice key, value;
-    kvi_key_place place; /* in the queue of the key (write_queue.c) */
+    kvi_key_place place; /* the item's place in the queue of its key (write_queue.c) */
 
     /* A delete without a context (write_read_context.h): */
     bool needs_read;
@@ -36,9 +36,9 @@ typedef struct kvi_write_request {
     kvi_buf bytes; /* copies of keys, values and context */
     kvi_slice context;
     kvi_write_item *items;
-    uint32_t count; /* of items, without overridden ones */
+    uint32_t count; /* number of items, without overridden ones */
 
-    /* From kvi_write_request_place() on: */
+    /* Set by kvi_write_request_place(): */
     uint8_t durability;
     kvi_preflist preflist;
 } kvi_write_request;
@@ -67,8 +67,8 @@ static inline bool kvi_write_request_follow_ring(kvi_write_request *r)
 
 /** Initializes an update of the keys of the write. KV_ENOMEM. */
 int kvi_write_request_init_update(const kvi_write_request *r, kvi_update *u) KVI_NODISCARD;
-/** Removes the keys that u has not found, from both. They were deletes of a batch that had nothing
- *  to delete. u->count stays, so that the update frees all its items. */
+/** Removes the keys that u has not found from both r and u. They were deletes of a batch that had
+ *  nothing to delete. u->count stays, so that the update frees all its items. */
 void kvi_write_request_drop_missing(kvi_write_request *r, kvi_update *u);
 
 /** Returns true if the client of a write that has witnesses is at this node. Then no other node
@@ -131,9 +131,9 @@ static inline kvi_story_subject kvi_write_subject(const void *request)
 
 typedef struct kvi_write_objects {
     kvi_buf bytes;      /* kvi_wire_object items, unless `shared` has them */
-    kvi_shared *shared; /* with a reference; or NULL */
+    kvi_shared *shared; /* a counted reference, or NULL */
     uint32_t count;
-    uint64_t generation; /* at which they were read */
+    uint64_t generation; /* tombstone generation at which the objects were read */
 } kvi_write_objects;
 
 static inline kvi_wire_items kvi_write_objects_items(const kvi_write_objects *objects)
@@ -147,8 +147,8 @@ static inline size_t kvi_write_objects_len(const kvi_write_objects *objects)
     return kvi_write_objects_items(objects).bytes.len;
 }
 
-/** Called when all objects are added. Messages then refer to long ones instead of copying them,
- *  unless memory is lacking. */
+/** Lets messages refer to long objects instead of copying them, unless memory is lacking. Called
+ *  after the last object is added. */
 static inline void kvi_write_objects_share(kvi_write_objects *objects)
 {
     if (KVI_UNLIKELY(objects->bytes.len >= KVI_SHARED_MIN))
