@@ -7,13 +7,13 @@
 #include "cluster/jobs/job.h"
 #include "cluster/vclock/object.h"
 
-/** Seals the context that a client gets: `seen`, or, for kvi_seal_object, everything that a reader
- *  of o has seen. There is a ring. KV_ENOMEM: out is empty. */
+/** Seals the context that a client gets: `seen`, or, for kvi_seal_object(), everything that a
+ *  reader of o has seen. Requires a ring. After KV_ENOMEM, out is empty. */
 int kvi_seal(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_vv *seen, kvi_buf *out)
     KVI_NODISCARD;
 int kvi_seal_object(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_object *o,
                     kvi_buf *out) KVI_NODISCARD;
-/** Does the same for a caller that has the physical key (replica/key.h). */
+/** Works like kvi_seal(), for a caller that has the physical key (replica/key.h). */
 int kvi_seal_at(const kvi_jobs *jobs, kvi_slice physical, const kvi_vv *seen, kvi_buf *out)
     KVI_NODISCARD;
 /** Sets seen from a client's context for this key. KV_EINVAL: it is not a context of this key.

@@ -27,7 +27,7 @@
 
 #define KVI_NEVER UINT64_MAX
 
-/* See kvi_jobs_cost() and kvi_jobs_share(). */
+/* The parameters of the memory estimates in kvi_jobs_cost() and kvi_jobs_share(). */
 #define KVI_JOBS_REQUEST_BYTES  (7u << 10)
 #define KVI_JOBS_COPIES         4u
 #define KVI_JOBS_BUDGET_DIVISOR 6u
@@ -38,8 +38,8 @@ typedef struct kvi_job kvi_job;
 typedef struct kvi_jobs kvi_jobs;
 
 typedef struct kvi_job_ops {
-    /** Runs because its time has come. It sets the next time with kvi_job_wake, or is not due
-     *  again. */
+    /** Runs the job when its time has come. The job is due again only if it calls
+     *  kvi_job_wake(). */
     void (*due)(kvi_job *job);
     /** Handles a message with the job's id. NULL: none is expected. */
     void (*receive)(kvi_job *job, uint64_t from, const kvi_wire_message *m);
@@ -56,9 +56,9 @@ struct kvi_job {
     bool canceled;   /* the job is to end when it is next due */
     bool background; /* set by its owner: kvi_job_renew_id() adds KVI_BACKGROUND_ID */
     bool hurried;    /* the job is to wait for no other node any more (backlog.c) */
-    bool paused;     /* see kvi_job_pauses() */
+    bool paused;     /* the job waits for space for its results (kvi_job_pauses()) */
     kvi_list backlog_link;
-    size_t backlog_bytes; /* 0: it has not entered the backlog */
+    size_t backlog_bytes; /* memory held in the backlog; 0: the job has not entered it */
 };
 
 /** The jobs that go on after their answer and are not hurried, the oldest first. */
@@ -70,7 +70,7 @@ typedef struct kvi_backlog {
 /** A request that waits for space in the lane (admission.h). */
 typedef struct kvi_waiter {
     kvi_job job;
-    kvi_list *queue; /* of its kind */
+    kvi_list *queue; /* the queue for its kind of request */
     kvi_list link;
     uint64_t turn; /* orders the waiters of all queues */
     kvi_request *request;
@@ -82,16 +82,16 @@ struct kvi_jobs {
     const kvi_mem *mem;
     kvi_effects *effects;
     kvi_cluster *cluster;
-    kvi_replica *replica; /* this node's own */
+    kvi_replica *replica; /* this node's replica */
     kvi_gc *gc;           /* holds the keys of versions that are not stored yet */
-    kvi_budget *budget;   /* for the backlog */
+    kvi_budget *budget;   /* limits the memory of the backlog */
     /** Begins a request again that a job has given back. */
     void (*restart)(kvi_jobs *jobs, kvi_request *request);
 
-    /* For the story: during restart, the id under which the request was logged; otherwise 0. */
+    /* During `restart`, the id under which the request was logged (port/story.h); otherwise 0. */
     uint64_t former_id;
     kvi_list all;
-    size_t count;    /* of `all` */
+    size_t count;    /* number of jobs in `all` */
     kvi_heap timers; /* the jobs that have a time; there is space for all jobs */
     kvi_map by_id;   /* the jobs that receive messages */
     uint64_t last_id;
@@ -101,9 +101,10 @@ struct kvi_jobs {
     kvi_list untimed;  /* finished requests that wait for cluster->time_ns first */
     kvi_map peers;     /* kvi_jobs_peer by node id (peer.h) */
     kvi_lane lane;
-    /* kvi_waiter, the oldest first: for each kind, and again for those with result_space. */
+    /* The queues of kvi_waiter, the oldest first. Each kind of request has two: one for requests
+     * with result_space, and one for the others. */
     kvi_list queues[KVI_JOBS_QUEUES];
-    uint32_t waiting; /* in all queues */
+    uint32_t waiting; /* number of waiters in all queues */
     uint64_t last_turn;
     size_t answer_bytes;    /* the usual size of the object that a get returns */
     uint64_t stuck_poll_ns; /* private to admission.c */
@@ -112,9 +113,9 @@ struct kvi_jobs {
     kvi_request_stats stats;
 };
 
-/** The fields that the owner does not set are 0. */
+/** Initializes the table. The fields that the owner does not set must be 0. */
 void kvi_jobs_init(kvi_jobs *jobs);
-/** The table is idle. */
+/** Frees the memory of the table, which must be idle. */
 void kvi_jobs_deinit(kvi_jobs *jobs);
 /** Returns true if there is no job, and done was called for all requests. */
 bool kvi_jobs_idle(const kvi_jobs *jobs);
@@ -129,7 +130,7 @@ int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool cou
 int kvi_jobs_full_error(void) KVI_NODISCARD;
 /** Removes the job, so that nothing finds it any more. The caller frees its memory. */
 void kvi_job_end(kvi_job *job);
-/** For kvi_job_wake(). */
+/** Sets the time at which the job is due. Use kvi_job_wake() instead. */
 void kvi_job_set_timer(kvi_job *job, uint64_t at_ns);
 /** Makes the job due at at_ns, or earlier if that was requested before. */
 static inline void kvi_job_wake(kvi_job *job, uint64_t at_ns)
@@ -195,7 +196,8 @@ void kvi_jobs_wake_all(kvi_jobs *jobs);
 
 /** Takes note that the job goes on after its answer, and holds this much memory. Called once. */
 void kvi_backlog_enter(kvi_job *job, size_t bytes);
-/** Does nothing for a job that has not entered, or is hurried. kvi_job_end() calls it. */
+/** Removes a job from the backlog, unless it has not entered or is hurried. kvi_job_end() calls
+ *  it. */
 void kvi_backlog_leave(kvi_job *job);
 
 /** Sets the request's err and detail (this thread's, unless err is KV_OK), and schedules the call

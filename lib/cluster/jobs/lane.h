@@ -14,8 +14,8 @@
  * 4. A long queue in a link shows that the capacity is reached. Then a round lasts at least the
  *    target time, and the window grows only by a quarter. Without such a queue a failure may make
  *    requests slow. So only such a queue makes the window fall below its start.
- * 5. Thousands of requests push each other out of the processor's caches. So more than a few
- *    hundred are in flight only while that makes them little slower, or the base is long.
+ * 5. Thousands of requests push each other out of the CPU caches. So more than a few hundred are in
+ *    flight only while that makes them little slower, or the base is long.
  * 6. The window and the base start again after a few seconds without use (base/recent.h).
  *
  * Pure. Times are monotonic.
@@ -29,7 +29,7 @@
 #define KVI_LANE_REQUEST_BYTES 256u
 #define KVI_LANE_START_BYTES   (16u << 10)
 
-/** Requests of one kind take similar times. */
+/** The kinds of requests. Those of one kind take similar times. */
 enum kvi_lane_kind {
     KVI_LANE_GETS,
     KVI_LANE_WRITES,
@@ -47,8 +47,8 @@ typedef struct kvi_lane_place {
     kvi_lane *lane; /* NULL: the request is not in the lane */
     kvi_list link;
     uint64_t entered_ns;
-    uint64_t ahead; /* the weight in flight when it had entered */
-    bool stuck;     /* see kvi_lane_set_aside() */
+    uint64_t ahead; /* the weight in flight just after the request entered */
+    bool stuck;     /* its weight is set aside (kvi_lane_set_aside()) */
 } kvi_lane_place;
 
 /** What the owner knows when a request ends. */
@@ -59,25 +59,27 @@ typedef struct kvi_lane_load {
 } kvi_lane_load;
 
 struct kvi_lane {
-    kvi_list flying;        /* kvi_lane_place, the oldest first */
-    uint64_t count, weight; /* of `flying` */
+    kvi_list flying;        /* kvi_lane_place of each request in flight, the oldest first */
+    uint64_t count, weight; /* number and total weight of the requests in flight */
     uint64_t weights[KVI_LANE_KINDS];
     uint64_t aside; /* the weight that is set aside */
     uint64_t window, target_ns;
-    uint64_t base_ns;      /* the time of a few requests (3); 0 after a queue */
+    uint64_t base_ns;      /* how long a few requests take (3); 0 after a link has had a queue */
     kvi_recent queued;     /* a request has ended while a link had a long queue */
     kvi_recent many_ns;    /* the least time of a round with a few hundred requests (5) */
     kvi_recent used;       /* the greatest weight in flight */
-    kvi_recent longest_ns; /* of a request that has succeeded */
+    kvi_recent longest_ns; /* the longest time of a request that has succeeded */
     struct kvi_lane_round {
         uint64_t begun_ns;
-        double took_ns, squares, ahead, each, timeout_ns; /* sums; the last four are weighted (1) */
-        bool full;                                        /* requests have waited */
+        /** Sums over the round's requests. All except took_ns are weighted by the request's time
+         *  (1). */
+        double took_ns, squares, ahead, each, timeout_ns;
+        bool full; /* requests have waited for the lane in this round */
     } round;
 };
 
 void kvi_lane_init(kvi_lane *l);
-/** An empty lane always has space. */
+/** Returns true if another request may enter. An empty lane always has space. */
 bool kvi_lane_has_space(kvi_lane *l, uint64_t now_ns);
 void kvi_lane_enter(kvi_lane *l, kvi_lane_place *place, uint64_t now_ns);
 /** Takes note that a request has ended. done: the replicas have answered it. */

@@ -12,14 +12,15 @@
 
 #include "system/base/recent.h"
 
-#define KVI_LATENCY_START_NS (10 * KVI_MS_NS) /* without a sample */
+#define KVI_LATENCY_START_NS (10 * KVI_MS_NS) /* the latency of a node that has no sample */
 #define KVI_LATENCY_MAX_NS   KVI_SECOND_NS
 
 typedef kvi_recent kvi_latency;
 
 static inline void kvi_latency_took(kvi_latency *l, uint64_t began_ns, uint64_t now_ns)
 {
-    kvi_recent_note_greatest(l, now_ns - began_ns + 1, now_ns); /* 0 would be no sample */
+    /* The 1 is added because 0 means that there is no sample. */
+    kvi_recent_note_greatest(l, now_ns - began_ns + 1, now_ns);
 }
 
 static inline void kvi_latency_is_late(kvi_latency *l, uint64_t began_ns, uint64_t now_ns)
@@ -27,7 +28,7 @@ static inline void kvi_latency_is_late(kvi_latency *l, uint64_t began_ns, uint64
     kvi_recent_note_greatest(l, 2 * (now_ns - began_ns), now_ns);
 }
 
-/** l may be NULL. */
+/** Returns the usual latency, or KVI_LATENCY_START_NS if l is NULL or has no sample. */
 static inline uint64_t kvi_latency_usual_ns(const kvi_latency *l, uint64_t now_ns)
 {
     return l ? kvi_min_u64(kvi_recent_greatest(l, now_ns, KVI_LATENCY_START_NS), KVI_LATENCY_MAX_NS)

@@ -20,8 +20,8 @@
 
 #define KVI_NEAREST_NONE 32u
 
-/** Returns the index of the first reachable node by rules 1 to 3; KVI_NEAREST_NONE: there is none.
- *  among: a bit for each of `nodes` that may be chosen. There is a ring. */
+/** Returns the index of the reachable node to ask first, by zone and delay (1 to 3), or
+ *  KVI_NEAREST_NONE. among: a bit for each of `nodes` that may be chosen. Requires a ring. */
 unsigned kvi_nearest(const kvi_jobs *jobs, const uint64_t *nodes, uint32_t among);
 
 /** Returns the time after which a node's answer is late (4). usual_ns: its latency. */

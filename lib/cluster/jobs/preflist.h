@@ -23,16 +23,16 @@ typedef struct kvi_preflist {
     uint8_t other_n, other_w;            /* n and w by the other document; 0: there is none */
     uint8_t holders;                     /* number of nodes that are primaries by either document;
                                             they come first */
-    uint8_t lists[KVI_RING_HOLDERS_MAX]; /* KVI_PREFLIST_… of each of these */
+    uint8_t lists[KVI_RING_HOLDERS_MAX]; /* the KVI_PREFLIST_… bits of each holder */
     uint64_t nodes[KVI_RING_LIST_MAX + KVI_RING_N_MAX];
 } kvi_preflist;
 
 /** Sets the quorums. r, w: those of a request; 0: the default of the keyspace. KV_EINVAL: more than
  *  the keyspace's n, unless its policy was changed. KV_ENOENT: the ring document known here lacks
- *  the keyspace. There is a ring. */
+ *  the keyspace. Requires a ring. */
 int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uint8_t w,
                       kvi_preflist *out) KVI_NODISCARD;
-/** Fills in the nodes for a token. n was set before. */
+/** Fills in the nodes for a token. preflist->n must be set. */
 void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist);
 /** Returns true if the ring known now has other primaries for the reads of this list's token, or
  *  needs more of them. r: that of the request. */
