@@ -13,14 +13,14 @@
 typedef struct kvi_ballot_bound {
     kvi_identity *identity;
     kvi_record_write write; /* its bytes are the newest record; empty: there is none */
-    uint32_t written;       /* the bound in these bytes, durable or not */
+    uint32_t written;       /* the bound in the newest record, durable or not */
     bool busy;
     uint64_t retry_ns; /* after a failure, no write begins before this time */
     kvi_unwritten unwritten;
 } kvi_ballot_bound;
 
 void kvi_ballot_bound_init(kvi_ballot_bound *b, kvi_identity *identity);
-/** No write may be in progress. */
+/** Frees the memory of b. No write may be in progress. */
 void kvi_ballot_bound_deinit(kvi_ballot_bound *b);
 
 /** Makes the stored bound the floor of this session. May wait for the disk. KV_ECORRUPT, KV_EIO,

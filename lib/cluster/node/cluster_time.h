@@ -41,29 +41,30 @@
 #include "cluster/port/timer.h"
 #include "cluster/vclock/clock_select.h"
 
-#define KVI_CLUSTER_TIME_CHECK_NS          KVI_SECOND_NS       /* between checks for nodes to ask */
-#define KVI_CLUSTER_TIME_IDLE_CHECK_NS     (5 * KVI_SECOND_NS) /* the same while nothing changes */
+#define KVI_CLUSTER_TIME_CHECK_NS          KVI_SECOND_NS /* pause between checks for nodes to ask */
+/** that pause while nothing changes. */
+#define KVI_CLUSTER_TIME_IDLE_CHECK_NS     (5 * KVI_SECOND_NS)
 /* Pause between two requests to one node. */
 #define KVI_CLUSTER_TIME_REQUEST_NS        (20 * KVI_SECOND_NS)
 #define KVI_CLUSTER_TIME_WAIT_NS           KVI_SECOND_NS
 #define KVI_CLUSTER_TIME_LOG_NS            (3 * KVI_SECOND_NS)
 /* Answers with a longer round trip are ignored. */
 #define KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS (5 * KVI_SECOND_NS)
-/* The own clock counts as set if it has changed by more than this. */
+/* This node's clock counts as having been set if it has jumped by more than this. */
 #define KVI_CLUSTER_TIME_JUMP_MS           INT64_C(500)
 /* The error of a measurement grows by 1 ms in this many ms. */
 #define KVI_CLUSTER_TIME_DRIFT             2000
 
 /** What this node knows of a member's clock; a part of its peer. */
 typedef struct kvi_peer_clock {
-    bool known;          /* it has answered with its time */
-    kvi_clock_vote vote; /* its clock */
-    bool sure;           /* it knows the cluster time */
-    int64_t sure_ms;     /* the cluster time, as a vote */
+    bool known;          /* the member has answered with its time */
+    kvi_clock_vote vote; /* the member's own clock */
+    bool sure;           /* the member knows the cluster time */
+    int64_t sure_ms;     /* the member's cluster time, as a vote */
     uint64_t at_ns;      /* when it answered */
     kvi_retry ask;
     bool waited;         /* its first message has started a wait for the time */
-    uint64_t awaited_ns; /* since when it is alive and has not answered; 0: it is not */
+    uint64_t awaited_ns; /* since when the member is alive without answering; 0: not awaited */
 } kvi_peer_clock;
 
 typedef struct kvi_cluster_time {
@@ -73,7 +74,7 @@ typedef struct kvi_cluster_time {
     int64_t suspended_ms; /* kvi_os_boot_ns() minus kvi_os_mono_ns(): how long the machine was
                          suspended */
     bool answered;        /* a member has told its time */
-    bool checked;         /* invariant 3 */
+    bool checked;         /* the time was confirmed by other clocks since the start (3) */
     uint64_t steady_ns;   /* since when the time is steady (invariant 7) */
     int64_t judged_ms;    /* the cluster time by the last verdict, as a vote */
     uint64_t due_ns;
@@ -95,7 +96,7 @@ enum kvi_time_trust kvi_cluster_time_judge_trust(void *user);
 /** Implements kvi_cluster.sure_lifetime_ms. */
 int64_t kvi_cluster_time_sure_lifetime_ms(void *user);
 
-/** Handles a sign of life of a member. Its first one starts the wait of invariant 3. */
+/** Handles a sign of life of a member. The first one starts the wait for that member's time (3). */
 void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer);
 /** Asks a member for its time, now that its features are known. */
 void kvi_cluster_time_request(kvi_node *n, kvi_peer *peer);

@@ -46,8 +46,8 @@ typedef struct kvi_mailbox {
     void (*wake)(void *user);
     void *user;
     kvi_os_mutex lock;
-    /* Which of the three lists are not empty. It is written under the lock, before the owner is
-     * woken. The owner reads it without the lock. */
+    /* A bit for each of `mails`, `refused` and `lost` that is not empty. It is written under the
+     * lock, before the owner is woken. The owner reads it without the lock. */
     atomic_uint contents;
     kvi_list mails;
     size_t bytes;
@@ -55,19 +55,19 @@ typedef struct kvi_mailbox {
     char *refused[KVI_MAILBOX_REFUSED_MAX];
     uint32_t lost_count;
     char *lost[KVI_MAILBOX_UNREACHABLE_MAX];
-    /* Sender of the last message that these counters include; "": unknown. */
+    /* The sender of the last message that was counted as refused or lost; "": unknown. */
     char last_refused_sender[KVI_MAILBOX_ADDRESS_MAX + 1];
-    _Atomic uint64_t unbelieved; /* the peer was not authenticated */
-    _Atomic uint64_t busy;       /* refused with KV_EBUSY, and delivered again later */
-    _Atomic uint64_t forgotten;  /* lost, because the peer could not be remembered */
-    /* Of the last kv_report_credential(). */
+    _Atomic uint64_t unbelieved; /* messages refused because the peer was not authenticated */
+    _Atomic uint64_t busy;       /* messages refused with KV_EBUSY, and delivered again later */
+    _Atomic uint64_t forgotten;  /* messages lost because the peer could not be remembered */
+    /* The role and the certificate's expiry that kv_report_credential() last reported. */
     atomic_uint own_role;
     _Atomic uint64_t certificate_ends;
 } kvi_mailbox;
 
 void kvi_mailbox_init(kvi_mailbox *m, const kvi_mem *mem, size_t message_max, size_t bytes_max,
                       bool trusted, void (*wake)(void *), void *user);
-/** No thread may deliver messages any more. */
+/** Frees the memory of m. No thread may deliver messages any more. */
 void kvi_mailbox_deinit(kvi_mailbox *m);
 
 /** Moves all messages to out, in order of arrival. */

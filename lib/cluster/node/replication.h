@@ -41,21 +41,22 @@ typedef struct kvi_replication_config {
     const kvi_mem *mem;
     kvi_effects *effects;
     kvi_cluster *cluster;
-    kvi_budget *budget;                        /* for trees and the window; NULL: unlimited */
+    kvi_budget *budget; /* pays for Merkle trees and the window; NULL: unlimited */
     uint64_t hints_count_max, hints_bytes_max; /* 0: the defaults of replica/hints.h */
     int64_t hints_age_max_ms;
-    uint64_t
-        sync_period_ns; /* between comparisons with all other replicas. 0: KVI_EXCHANGE_PERIOD_NS;
-                                UINT64_MAX: never, and there are no trees */
+    /** The period of comparisons with all other replicas. 0 means KVI_EXCHANGE_PERIOD_NS.
+     *  UINT64_MAX means never, and then there are no Merkle trees. */
+    uint64_t sync_period_ns;
     uint64_t transfer_rate; /* kv_options.transfer_rate */
-    bool collects; /* leads tombstone collections. A node always takes part in those of others */
+    /** The node leads tombstone collections. It always takes part in those of other nodes. */
+    bool collects;
 } kvi_replication_config;
 
 /** Starts to count the stored hints; handoff begins when they are counted. */
 int kvi_replication_new(const kvi_replication_config *config, kvi_replication **out) KVI_NODISCARD;
-/** The node closes: ends all repairs with KV_ECANCELED, and starts no more work. */
+/** Ends all repairs with KV_ECANCELED, and starts no more work, because the node closes. */
 void kvi_replication_cancel(kvi_replication *r);
-/** No effect may be pending: all must have completed, or been canceled. */
+/** Frees r. All its effects must have completed, or been canceled. */
 void kvi_replication_free(kvi_replication *r);
 
 /** Does what is due by time, after a member has come back, or after the ring has changed. */

@@ -18,11 +18,11 @@
 typedef struct kvi_sender {
     uint64_t node; /* header.from_node */
     kvi_wire_header header;
-    const char *address; /* as the transport names it; "": unknown */
+    const char *address; /* the address that the transport names; "": unknown */
     enum kvi_wire_sender standing;
     uint8_t role;     /* KV_ROLE_… of the credential, as the transport names it (roles.h) */
     bool reassembled; /* the envelope has come in fragments */
-    enum kvi_trail_verdict history; /* if the sender is of this cluster */
+    enum kvi_trail_verdict history; /* valid only if the sender is of this cluster */
 } kvi_sender;
 
 /** Returns the standing that follows from the header and the address. That is never CLIENT or
