@@ -26,7 +26,8 @@ static inline uint64_t kvi_peers_background_window(const kvi_peers *p, const kvi
  *  already. */
 int kvi_peers_send_envelope(kvi_peers *p, const char *address, uint64_t node, kvi_slice bytes,
                             int urgency);
-/** The same for an envelope of len bytes in several parts, which is not urgent. */
+/** Works like kvi_peers_send_envelope(), for a non-urgent envelope of len bytes in several
+ *  parts. */
 int kvi_peers_send_parts(kvi_peers *p, const kvi_peer *peer, const kvi_slice *parts, size_t count,
                          size_t len);
 

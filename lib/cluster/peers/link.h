@@ -30,39 +30,43 @@
 #include "cluster/wire/node_format.h"
 #include "system/base/recent.h"
 
-#define KVI_LINK_QUEUE_NS      (50 * KVI_MS_NS)        /* that the window aims at */
-#define KVI_LINK_LONG_QUEUE_NS (2 * KVI_LINK_QUEUE_NS) /* and the period of receipts */
-#define KVI_LINK_STALLED_NS    (3 * KVI_SECOND_NS)     /* the longest wait for a receipt */
-#define KVI_LINK_MIN_BYTES     UINT64_C(4096)          /* that any link is assumed to carry */
-#define KVI_LINK_MANY_BYTES    (UINT64_C(128) << 10)   /* after which a receipt follows at once */
+#define KVI_LINK_QUEUE_NS      (50 * KVI_MS_NS) /* the queueing delay that the window aims at */
+/** A queue of this delay counts as long. It is also the period of receipts. */
+#define KVI_LINK_LONG_QUEUE_NS (2 * KVI_LINK_QUEUE_NS)
+#define KVI_LINK_STALLED_NS    (3 * KVI_SECOND_NS) /* the longest wait for a receipt */
+#define KVI_LINK_MIN_BYTES     UINT64_C(4096)      /* every link is assumed to carry this much */
+/** after this much, a receipt follows at once. */
+#define KVI_LINK_MANY_BYTES    (UINT64_C(128) << 10)
 
-/** Zeroed: nothing was sent or received yet. */
+/** The estimates for one link. A zeroed link has sent and received nothing. */
 typedef struct kvi_link {
-    kvi_recent least_ns, longest_ns; /* round trips */
+    kvi_recent least_ns, longest_ns; /* the shortest and the longest recent round trip */
     kvi_recent distance_ns;
-    kvi_recent carried;           /* the most bytes in the time of (2) */
-    uint64_t counted, counted_ns; /* the bytes that have arrived since that time */
+    kvi_recent carried; /* most bytes carried in the least round trip plus a short queue (2) */
+    uint64_t counted, counted_ns; /* `counted` bytes have arrived since counted_ns */
     uint64_t took_ns, sampled_ns; /* the last round trip, and when it has ended */
 
-    uint64_t sent;                          /* bytes of envelopes, without fragments */
-    uint64_t flying;                        /* of the owner: bytes of unacknowledged fragments */
-    uint64_t unasked;                       /* bytes in both directions since the last receipt */
-    uint64_t asked_ns, asked_bytes;         /* the last receipt that was sent */
-    uint64_t confirmed_ns, confirmed_bytes; /* the last one of those that have returned */
-    uint64_t returned_ns;                   /* when it has returned */
-    uint64_t busy_ns;                       /* when all bytes have arrived (5) */
-    uint64_t awaited_ns, stalled_ns;        /* until when the next receipt is awaited; at most */
-    uint64_t urgent_ns, probed_ns;          /* when the last urgent receipt, or probe, was sent */
-    bool alive;                             /* the urgent receipt of that probe has returned */
+    uint64_t sent;                  /* bytes of envelopes, without fragments */
+    uint64_t flying;                /* bytes of unacknowledged fragments; the owner sets it */
+    uint64_t unasked;               /* bytes in both directions since the last receipt */
+    uint64_t asked_ns, asked_bytes; /* time and byte count of the last receipt that was sent */
+    /** time and byte count of the last receipt that returned. */
+    uint64_t confirmed_ns, confirmed_bytes;
+    uint64_t returned_ns; /* when the last receipt returned */
+    uint64_t busy_ns;     /* when all bytes so far are expected to have arrived (5) */
+    /** The next receipt is awaited until awaited_ns; at most until stalled_ns. */
+    uint64_t awaited_ns, stalled_ns;
+    uint64_t urgent_ns, probed_ns; /* when the last urgent receipt, or probe, was sent */
+    bool alive;                    /* the urgent receipt of the last probe has returned */
 } kvi_link;
 
 enum kvi_link_traffic { KVI_LINK_ENVELOPE, KVI_LINK_FRAGMENT, KVI_LINK_RECEIVED };
 
 enum kvi_link_verdict {
     KVI_LINK_GONE,   /* the message has arrived or is lost, or the link is silent */
-    KVI_LINK_QUEUED, /* it may be in a queue */
-    KVI_LINK_ASK,    /* the same, and a receipt is to be sent now */
-    KVI_LINK_PROBE   /* the same, and a probe is to be sent now */
+    KVI_LINK_QUEUED, /* the message may be in a queue */
+    KVI_LINK_ASK,    /* the message may be in a queue; send a receipt now */
+    KVI_LINK_PROBE   /* the message may be in a queue; send a probe now */
 };
 
 static inline uint64_t kvi_link_distance_ns(const kvi_link *l, uint64_t known_ns, uint64_t now_ns)
@@ -76,7 +80,7 @@ static inline uint64_t kvi_link_round_trip_ns(const kvi_link *l, uint64_t now_ns
     return now_ns - l->returned_ns < KVI_SECOND_NS ? l->returned_ns - l->confirmed_ns : 0;
 }
 
-/** Returns how long that receipt has waited in queues. */
+/** Returns how long the last receipt has waited in queues. */
 static inline uint64_t kvi_link_queue_ns(const kvi_link *l, uint64_t known_ns, uint64_t now_ns)
 {
     uint64_t took_ns = kvi_link_round_trip_ns(l, now_ns);
@@ -84,7 +88,8 @@ static inline uint64_t kvi_link_queue_ns(const kvi_link *l, uint64_t known_ns, u
     return took_ns - kvi_min_u64(took_ns, kvi_link_distance_ns(l, known_ns, now_ns));
 }
 
-/** Returns true if a receipt is to follow the bytes so far. eager: even if they are few. */
+/** Returns true if a receipt should follow the bytes sent so far. With `eager`, one is also due
+ *  after only a few bytes. */
 static inline bool kvi_link_needs_receipt(const kvi_link *l, uint64_t now_ns, bool eager)
 {
     uint64_t age_ns = now_ns - l->asked_ns;

@@ -44,9 +44,9 @@ typedef struct kvi_membership_counters {
     uint64_t members, members_alive;      /* current numbers */
 } kvi_membership_counters;
 
-/** Failed writes of a record that is tried again and again. */
+/** Counts the failed writes of a record that is retried repeatedly. */
 typedef struct kvi_unwritten {
-    uint64_t total, logged; /* the failures so far, and at the last line of the log */
+    uint64_t total, logged; /* number of failures: so far, and when the last was logged */
     uint64_t quiet_until_ns;
 } kvi_unwritten;
 
@@ -64,7 +64,7 @@ typedef struct kvi_join_request {
 typedef struct kvi_local {
     /* Borrowed from the node, which sets them. */
     const kvi_membership_port *port;
-    void *user; /* of the port */
+    void *user; /* the argument of the port's functions */
     const kvi_mem *mem;
     kvi_os_rand *rand; /* for numbers that no other node may guess */
     kvi_effects *effects;
@@ -82,8 +82,9 @@ typedef struct kvi_local {
     kvi_ring *next;
     /* Why there is no ring, or why this node is no member any more. */
     char why[KVI_ERROR_DETAIL_MAX + 1];
-    bool why_is_silence; /* it says only that no seed has answered (membership/seeds.c) */
-    /* The last node of another history that has sent something, and until when health says so. */
+    bool why_is_silence; /* `why` says only that no seed has answered (membership/seeds.c) */
+    /* The last node with a forked ring history that has sent something, and until when the health
+     * report mentions it. */
     uint64_t forked_node, forked_until_ns;
     kvi_join_request join;
     kvi_membership_counters counters;
@@ -112,8 +113,8 @@ void kvi_local_deinit(kvi_local *local);
 
 /** Prepares local->join, without seeds. Copies zone, which may be NULL. KV_ENOMEM. */
 int kvi_local_set_join(kvi_local *local, const char *zone, uint16_t weight) KVI_NODISCARD;
-/** Adds a copy of an address, without the spaces around it, to the seeds. There are less than
- *  KVI_SEEDS_MAX of them. KV_ENOMEM. */
+/** Adds a copy of an address, without the spaces around it, to the seeds. There must be fewer than
+ *  KVI_SEEDS_MAX seeds. KV_ENOMEM. */
 int kvi_local_add_seed(kvi_local *local, const char *address) KVI_NODISCARD;
 /** Asks the node at this address to let this one join. Other sessions than this one ignore the
  *  request; 0: any takes it. */

@@ -20,7 +20,8 @@
 
 #include "cluster/peers/local.h"
 
-/* Versions without neighbours have no larger rings, so they never meet a distant member. */
+/* In a ring of up to this size, all members are neighbours. Versions without neighbours have no
+ * larger rings, so they never meet a distant member. */
 #define KVI_NEIGHBOURS_ALL_MAX 64u
 
 /** Returns true if the ring has more than KVI_NEIGHBOURS_ALL_MAX members. */

@@ -20,8 +20,9 @@
 #include "cluster/wire/message.h"
 #include "system/base/bytes.h"
 
-#define KVI_TRAIL_RECENT      4u /* the last entries, of 2 */
-/* The most bytes that a HISTORY of 2 adds to an envelope. */
+/** number of last entries sent to a receiver that may be behind (2). */
+#define KVI_TRAIL_RECENT      4u
+/* The most bytes that a HISTORY adds to an envelope without a whole ring document (2). */
 #define KVI_TRAIL_MESSAGE_MAX ((KVI_TRAIL_RECENT + 3) * KVI_WIRE_TRAIL_ENTRY_LEN)
 
 typedef struct kvi_trail_entry {
@@ -65,10 +66,11 @@ size_t kvi_trail_count_until(kvi_slice trail, uint64_t epoch);
 enum kvi_trail_verdict kvi_trail_find(kvi_slice trail, kvi_trail_entry document);
 
 /** Returns the HISTORY, which borrows from the trail, for a node that has shown this epoch; 0:
- *  none. whole: a document follows. The trail is not empty, here and below. */
+ *  none. whole: a document follows. The trail must not be empty. */
 kvi_wire_history kvi_trail_message(kvi_slice trail, uint64_t shown, bool whole);
 
-/** Compares a trail with the HISTORY of another node of the same cluster. */
+/** Compares a trail, which must not be empty, with the HISTORY of another node of the same
+ *  cluster. */
 enum kvi_trail_verdict kvi_trail_judge(kvi_slice trail, const kvi_wire_history *other);
 
 #endif
