@@ -22,7 +22,7 @@
 
 /** How long a request, or the news that requests wait, has an effect. */
 #define KVI_BACKGROUND_MEMORY_NS (500 * KVI_MS_NS)
-/** The rate makes up for this much time without steps, because timers are not exact. */
+/** The rate limit gives credit for at most this much idle time, because timers are not exact. */
 #define KVI_BACKGROUND_CREDIT_NS (50 * KVI_MS_NS)
 
 static inline bool kvi_background_yields(const kvi_cluster *c)
@@ -30,7 +30,8 @@ static inline bool kvi_background_yields(const kvi_cluster *c)
     return c->now_ns < c->load.crowded_until_ns;
 }
 
-/** Returns the next time at which a step may begin, apart from the rate (3). */
+/** Returns the next time at which a step may begin, ignoring the rate limit. While background work
+ *  yields, that is only in the first eighth of each second (3). */
 static inline uint64_t kvi_background_turn_ns(const kvi_cluster *c)
 {
     uint64_t phase_ns = c->now_ns % KVI_SECOND_NS;
@@ -53,12 +54,14 @@ static inline size_t kvi_background_bytes(const kvi_cluster *c, uint64_t node, s
     return kvi_min_size(c->link_bytes(c->user, node) / (kvi_background_yields(c) ? 4 : 1), most);
 }
 
-/** Pays for the bytes of a step (2). expected: what was paid for that step before. */
+/** Charges the bytes of a step to the rate limit (2). expected: the bytes that were charged for
+ *  that step in advance. */
 static inline void kvi_background_pay(kvi_cluster *c, uint64_t expected, uint64_t bytes)
 {
     uint64_t paid_ns = c->now_ns - kvi_min_u64(c->now_ns, KVI_BACKGROUND_CREDIT_NS);
 
-    c->scans.repairs_until_ns = c->now_ns + KVI_BACKGROUND_MEMORY_NS; /* scan_budget.h, 4 */
+    /* Verification slows down while replicas are repaired (scan_budget.h, 4). */
+    c->scans.repairs_until_ns = c->now_ns + KVI_BACKGROUND_MEMORY_NS;
     if (c->transfer.rate == 0)
         return;
     /* A peer may claim any size for an object. */
@@ -84,7 +87,8 @@ static inline void kvi_background_note_crowd(kvi_cluster *c)
 /** Takes note that requests wait for a node from which this one gets data (4). */
 static inline void kvi_background_note_busy_donor(kvi_cluster *c)
 {
-    c->load.crowded_until_ns = c->now_ns + 4 * KVI_SECOND_NS; /* until its next steps have ended */
+    /* The long time lets this node yield until the donor's next steps have ended. */
+    c->load.crowded_until_ns = c->now_ns + 4 * KVI_SECOND_NS;
 }
 
 /** Returns true if requests wait for this node, and one of its links has a long queue. */

@@ -19,16 +19,17 @@ enum kvi_data_kind {
 
 /** The functions of the node that membership calls. */
 typedef struct kvi_membership_port {
-    /** Another ring document is in force. */
+    /** Tells the node that another ring document is in force. */
     void (*adopted)(void *user);
     /** Ends all requests, because this node has left the cluster, or its directory is a copy. */
     void (*cancel)(void *user);
-    /** The other members have removed this node, a client that joins again. As witnesses, they may
-     *  have forgotten its writes. */
+    /** Tells this node, a client that joins again, that the other members had removed it. As
+     *  witnesses, they may have forgotten its writes. */
     void (*forgotten)(void *user);
-    /** The check of the directory after a restart is over, or the wait for a newer document. */
+    /** Tells the node that the check of its directory after a restart, or the wait for a newer ring
+     *  document, is over. */
     void (*directory_checked)(void *user);
-    /** This node knows which members run, so requests may choose their replicas. */
+    /** Tells the node that it is known which members run, so requests may choose their replicas. */
     void (*serves)(void *user);
     /** Implemented by kvi_startup_ask(). */
     bool (*ask_seeds)(void *user, bool send, bool late);
@@ -45,15 +46,16 @@ typedef struct kvi_membership_port {
     int (*disk_state)(void *user, uint64_t *sync);
     /** Returns the tombstone generation of a partition. */
     uint64_t (*generation)(void *user, const kvi_ring *ring, uint32_t range);
-    /** Returns the epoch in which this session has last raised it; 0: it has not. */
+    /** Returns the epoch in which this session last raised the tombstone generation of a partition,
+     *  or 0 if it never has. */
     uint64_t (*generation_epoch)(void *user, const kvi_ring *ring, uint32_t range);
     /** Counts the hints again, because data of this store was deleted. */
     void (*recount)(void *user);
-    /** A member has announced its features. */
+    /** Tells the node that a member has announced its features. */
     void (*features_known)(void *user, struct kvi_peer *peer);
 } kvi_membership_port;
 
-/** The functions that move data when the ring changes. user: that of the port. */
+/** The functions that move data when the ring changes. They get the same `user` as the port. */
 typedef struct kvi_mover {
     /** All members have adopted the plan in progress, so this node may fetch its incoming
      *  partitions. Called repeatedly. */

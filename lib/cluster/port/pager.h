@@ -23,13 +23,14 @@ typedef struct kvi_pager {
     kvi_buf from, to; /* from <= key < to */
     kvi_buf entries;  /* the last page */
     kvi_store_scan scan;
-    uint64_t began_ns; /* of that page, in a background scan (scan_budget.h) */
+    uint64_t began_ns; /* when a background scan began to read the last page (scan_budget.h) */
 } kvi_pager;
 
-/** Takes the `scan` of the pager, from which KVI_CONTAINER_OF() finds its owner. */
+/** Called with the pager's `scan` when a page is read. KVI_CONTAINER_OF() finds the owner from
+ *  it. */
 typedef void kvi_pager_done_fn(kvi_store_scan *scan);
 
-/** Allocates nothing. */
+/** Initializes p without allocating. */
 void kvi_pager_init(kvi_pager *p, const kvi_mem *mem);
 void kvi_pager_deinit(kvi_pager *p);
 
@@ -43,7 +44,8 @@ void kvi_pager_read(kvi_pager *p, kvi_effects *e, uint32_t limit, size_t bytes_m
 
 /** Looks for the first key of the range. */
 void kvi_pager_find(kvi_pager *p, kvi_effects *e, kvi_pager_done_fn *done);
-/** Does the same between bounds that are borrowed until `done`, instead of the pager's own. */
+/** Looks for the first key between `from` and `to`, which are borrowed until `done`. The pager's
+ *  own bounds are not used. */
 void kvi_pager_find_between(kvi_pager *p, kvi_effects *e, kvi_slice from, kvi_slice to,
                             kvi_pager_done_fn *done);
 /** Returns whether a key was found. *key borrows from the page. */

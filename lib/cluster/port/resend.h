@@ -29,8 +29,8 @@ static inline uint64_t kvi_resend_answer_ns(const kvi_cluster *c, uint64_t node)
     return c->now_ns + c->round_trip_ns(c->user, node);
 }
 
-/** For a request whose answer is overdue. Returns when to ask again if its last copy, or the
- *  answer, may be in a queue (2); 0: neither is. */
+/** Returns when to check an overdue request again, if its last copy or the answer may still be in a
+ *  queue (2). Returns 0 if neither is queued. */
 static inline uint64_t kvi_retry_queued_ns(const kvi_retry *r, const kvi_cluster *c, uint64_t node)
 {
     if (node == c->self || !c->queued || r->sent_ns == 0 || !c->queued(c->user, node, r->sent_ns))
@@ -79,8 +79,8 @@ static inline bool kvi_retry_is_overdue(kvi_retry *r, const kvi_cluster *c, uint
     return kvi_retry_is_due(r, c->now_ns) && !kvi_retry_awaits_transit(r, c, node, id);
 }
 
-/** For a retry that is due, and whose last try was counted by kvi_retry_tried(). Returns true if
- *  the answer of this member is not overdue yet (1, 2). The retry is then due later. */
+/** Returns true, and postpones the retry, if the answer of this member is not overdue yet (1, 2).
+ *  The retry must be due, and kvi_retry_tried() must have counted its last try. */
 static inline bool kvi_retry_awaits_answer(kvi_retry *r, const kvi_cluster *c, uint64_t node,
                                            uint64_t id)
 {

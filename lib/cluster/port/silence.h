@@ -9,7 +9,8 @@
 
 #include "cluster/port/cluster.h"
 
-/** Returns the end of such a detail, which begins with "; ", or is empty. */
+/** Returns the known reason why members do not answer, to be appended to an error detail. The text
+ *  begins with "; ", or is empty. */
 static inline const char *kvi_silence_cause(const kvi_cluster *c)
 {
     return c->wrong_cluster_advice ? c->wrong_cluster_advice : c->refusal ? c->refusal : "";

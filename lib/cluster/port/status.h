@@ -25,19 +25,19 @@ enum kvi_status {
 
 /** What a status allows. Every status answers the question which cluster it is in. */
 enum {
-    /* Requests of the application. Without either bit they fail, with kvi_local.why. */
-    KVI_STARTS_REQUESTS = 1u << 0, /* each then waits for kvi_cluster_serves() */
-    KVI_HOLDS_REQUESTS = 1u << 1,  /* in coordinator/dispatch/held.c */
+    /* Without either of the next two bits, the application's requests fail with kvi_local.why. */
+    KVI_STARTS_REQUESTS = 1u << 0, /* they start, then wait for kvi_cluster_serves() */
+    KVI_HOLDS_REQUESTS = 1u << 1,  /* they wait in coordinator/dispatch/held.c */
     KVI_TAKES_WATERMARKS = 1u << 2,
     KVI_TAKES_MEMBERSHIP = 1u << 3, /* gossip, ring documents, and joins */
     KVI_TAKES_DATA = 1u << 4,       /* reads, writes, and votes on keys and on the ring */
-    KVI_SENDS = 1u << 5,            /* other messages than watermarks and questions */
+    KVI_SENDS = 1u << 5,            /* sends more than watermarks and questions */
     KVI_RUNS_TIMERS = 1u << 6,      /* also decides on queued changes of the ring, or fails them */
 
     KVI_TAKES_ALL = KVI_TAKES_WATERMARKS | KVI_TAKES_MEMBERSHIP | KVI_TAKES_DATA
 };
 
-/** Returns true if a status allows any of these. */
+/** Returns true if a status allows any of the bits in `what`. */
 static inline bool kvi_status_allows(enum kvi_status status, unsigned what)
 {
     static const uint8_t allowed[] = {
@@ -64,8 +64,8 @@ static inline bool kvi_status_is_out(enum kvi_status status)
 
 /** Returns the value of kv_statistics.waits_for. */
 unsigned kvi_status_waits_for(enum kvi_status status);
-/** Returns what a member does before it serves, as a phrase that follows "the node". NULL: this
- *  value of kv_statistics.waits_for is none of a member that starts. */
+/** Returns what a member does before it serves, as a phrase that follows "the node". Returns NULL
+ *  if this value of kv_statistics.waits_for is not that of a starting member. */
 const char *kvi_status_describe_wait(uint64_t waits_for);
 
 /** Changes a status, and asserts that the transition is legal. */

@@ -28,10 +28,10 @@
 typedef struct kvi_story_subject {
     kvi_effects *effects;
     const kvi_cluster *cluster;
-    const char *role; /* of this node in the request */
+    const char *role; /* this node's role in the request */
     uint64_t id;
     uint32_t space;
-    kvi_slice key; /* of a batch: its first one */
+    kvi_slice key; /* for a batch, its first key */
 } kvi_story_subject;
 
 /** Finds the subject in the state of a job. It is a function, so that callers build no struct. */

@@ -46,7 +46,7 @@ typedef struct kvi_timers {
     kvi_cluster *cluster;
     uint64_t next_ns;
     unsigned count;
-    bool short_lived; /* next_ns is (5) */
+    bool short_lived; /* next_ns is valid only until kvi_timers_expire() (5) */
     struct {
         const kvi_timer *timer;
         void *module;
@@ -59,7 +59,7 @@ extern const kvi_timer kvi_timers_nested;
 /** Makes an empty set. It needs no deinit. cluster is borrowed. */
 void kvi_timers_init(kvi_timers *t, kvi_cluster *cluster);
 
-/** timer and module are borrowed for as long as the set is used. */
+/** Adds a timer to the set. timer and module are borrowed for as long as the set is used. */
 void kvi_timers_add(kvi_timers *t, const kvi_timer *timer, void *module);
 
 /** Asks each timer, and returns the earliest time. */
