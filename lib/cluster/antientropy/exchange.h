@@ -51,7 +51,7 @@
 #define KVI_EXCHANGE_PERIOD_NS (10 * KVI_SECOND_NS)
 #define KVI_EXCHANGE_RECENT_MS (int64_t) KV_TIMEOUT_DEFAULT_MS
 #define KVI_EXCHANGE_SENDS     6u                /* how often a request is sent to a silent peer */
-#define KVI_EXCHANGE_RESEND_NS (200 * KVI_MS_NS) /* pause after it was sent first, then doubled */
+#define KVI_EXCHANGE_RESEND_NS (200 * KVI_MS_NS) /* first pause before a resend; it doubles */
 
 #define KVI_EXCHANGE_SOURCE_PEERS 16u /* exchanges that one source has at a time */
 #define KVI_EXCHANGE_SPLIT_BITS   4u  /* each range is split into 2^4 parts */
@@ -64,7 +64,7 @@
 
 /** The purpose of an exchange. */
 enum kvi_exchange_purpose {
-    KVI_EXCHANGE_REGULAR,  /* regular: all that is shared, without recently written keys */
+    KVI_EXCHANGE_REGULAR,  /* all that is shared, except recently written keys */
     KVI_EXCHANGE_REPAIR,   /* for a requested repair: all that is shared */
     KVI_EXCHANGE_INCOMING, /* fetches incoming partitions, and changes nothing on the peer */
     KVI_EXCHANGE_ORPHANS   /* sends orphaned data, and changes nothing on this node */
@@ -79,7 +79,7 @@ typedef struct kvi_exchange_counts {
     uint64_t failed;    /* keys that could not be repaired, ranges that could not be read */
     uint64_t young;     /* keys skipped because they were written recently */
     uint64_t unknown;   /* partitions for which one of the nodes has no tree yet */
-    uint64_t bytes;     /* of the objects received */
+    uint64_t bytes;     /* size of the objects received */
 } kvi_exchange_counts;
 
 /** A repair that the host application has requested: compares this node's objects with those of all
@@ -92,7 +92,8 @@ typedef struct kvi_repair {
     /* out */
     int err; /* KV_OK: all were equal, or were repaired. KV_EUNAVAILABLE, KV_ECANCELED */
     char detail[KVI_ERROR_DETAIL_MAX + 1];
-    uint32_t nodes, nodes_done; /* nodes that share anything with this one; those compared with */
+    /** number of nodes that share data with this one, and of those compared. */
+    uint32_t nodes, nodes_done;
     kvi_exchange_counts counts;
     uint64_t root; /* hash of all trees; 0: some are not built */
     /* private */
@@ -111,9 +112,10 @@ typedef struct kvi_exchange_density {
 typedef struct kvi_exchange_range {
     uint32_t space;
     uint8_t level;
-    bool itself; /* its own sum is requested next, not those of its parts */
-    bool keys;   /* to be compared key by key */
-    /* It stands for the included partitions from `index` to `last`, each of them by itself. */
+    bool itself; /* the range's own sum is requested next, not those of its parts */
+    bool keys;   /* the range is compared key by key */
+    /* The range stands for the included partitions from `index` to `last`, each compared by
+     * itself. */
     bool listed;
     uint64_t index;
     uint32_t last;
@@ -122,7 +124,7 @@ typedef struct kvi_exchange_range {
 
 /** Why something has failed. */
 typedef struct kvi_exchange_problem {
-    int err;      /* KV_OK: nothing has */
+    int err;      /* KV_OK: nothing has failed */
     bool by_peer; /* the peer has answered with err, or is silent (KV_EUNAVAILABLE) */
 } kvi_exchange_problem;
 
@@ -132,14 +134,16 @@ typedef struct kvi_exchange kvi_exchange;
  *  and only `ended` is called then. */
 typedef struct kvi_exchange_source {
     enum kvi_exchange_purpose purpose; /* KVI_EXCHANGE_INCOMING or KVI_EXCHANGE_ORPHANS */
-    /** The peer has answered, so it knows this ring. Pushes the ranges to compare, the last one
-     *  first (kvi_exchange_push()). Each is one partition, or a whole keyspace with `keys`. */
+    /** Pushes the ranges to compare, the last one first (kvi_exchange_push()). Each is one
+     *  partition, or a whole keyspace with `keys`. Called once the peer has answered, which shows
+     *  that it knows this ring. */
     int (*push)(kvi_exchange *s);
     /** Returns true if the exchange is about this partition. */
     bool (*includes)(const kvi_exchange *s, uint32_t space, uint32_t partition);
     /** Takes note that some keys with tokens from first to last may still differ. */
     void (*incomplete)(const kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last);
-    /** Unless it was aborted, s has compared all included ranges that are not incomplete. */
+    /** Called when s ends. Unless it was aborted, s has compared all included ranges that are not
+     *  incomplete. */
     void (*ended)(const kvi_exchange *s);
 } kvi_exchange_source;
 
@@ -147,10 +151,10 @@ typedef struct kvi_exchange_source {
 typedef struct kvi_exchange_stream {
     kvi_list asked; /* pieces whose request is in flight */
     uint32_t asked_count;
-    uint64_t asked_bytes; /* as expected */
-    uint64_t held_bytes;  /* of the pages that are being stored */
+    uint64_t asked_bytes; /* expected size of the pages that are requested */
+    uint64_t held_bytes;  /* size of the pages that are being stored */
     uint64_t push_ns;     /* when the intake is told to store its pages; UINT64_MAX: it was */
-    /* Recent pages of this keyspace had these bytes in this width of tokens. */
+    /* The recent pages of keyspace `space` had seen_bytes bytes in a range of seen_width tokens. */
     uint32_t space;
     uint64_t seen_bytes, seen_width;
 } kvi_exchange_stream;
@@ -159,12 +163,12 @@ typedef struct kvi_exchange_stream {
 typedef struct kvi_exchanges {
     kvi_replica *replica;
     kvi_trees *trees;
-    uint64_t bytes_max; /* of the pages that are requested or being stored; objects have half */
-    uint32_t steps_max; /* of pages in flight */
+    uint64_t bytes_max; /* limit for the pages being requested or stored; single objects get half */
+    uint32_t steps_max; /* most pages in flight */
     uint64_t resume_ns; /* when a step that was refused may begin; UINT64_MAX: none was */
     kvi_exchange_stream stream;
-    kvi_list running;   /* kvi_exchange */
-    kvi_exchange *own;  /* the one of a round or a repair; NULL: none */
+    kvi_list running;   /* the running exchanges (kvi_exchange) */
+    kvi_exchange *own;  /* the exchange of a round or a repair; NULL: none */
     kvi_repair *repair; /* the repair that `own` is for; NULL: none, or it has ended */
     bool woken;         /* a step has ended since the last tick */
     uint64_t key_repair_bytes;
@@ -172,10 +176,10 @@ typedef struct kvi_exchanges {
 
     uint64_t period_ns;
     uint64_t round_ns;        /* when the next round begins or continues */
-    uint64_t rounds;          /* that are over */
+    uint64_t rounds;          /* number of completed rounds */
     uint64_t round_last_node; /* the last node of the current round so far */
-    uint64_t complete_rounds; /* `rounds` after the last one that has skipped no node (8) */
-    bool skips;               /* the current round has skipped one */
+    uint64_t complete_rounds; /* `rounds` after the last round that skipped no node (8) */
+    bool skips;               /* the current round has skipped a node */
     unsigned postponed;       /* periods for which the current round has waited */
     kvi_list repairs;         /* kvi_repair, in order of arrival */
 } kvi_exchanges;
@@ -188,14 +192,14 @@ struct kvi_exchange {
     uint64_t peer;
     enum kvi_exchange_purpose purpose;
     const kvi_exchange_source *source; /* NULL: it has none, or was canceled */
-    void *user;                        /* of the source */
+    void *user;                        /* the argument of the source's functions */
     bool without_trees; /* set by the source: compares key by key where a tree is unknown */
-    bool copying;       /* a further exchange follows with each replica, so it copies registers */
-    uint64_t epoch;     /* of the ring when it began */
-    unsigned bits;      /* of that ring */
+    bool copying;   /* a further exchange follows with each replica, so this one copies registers */
+    uint64_t epoch; /* epoch of the ring when the exchange began */
+    unsigned bits;  /* log2 of that ring's number of partitions */
 
-    kvi_exchange_problem aborted; /* it ends as soon as nothing is in progress */
-    kvi_exchange_problem first;   /* of the first incomplete range */
+    kvi_exchange_problem aborted; /* if set, the exchange ends as soon as nothing is in progress */
+    kvi_exchange_problem first;   /* why the first incomplete range is incomplete */
     kvi_exchange_counts counts;
     bool again;    /* it has fetched ranges of which the peer may lack keys, so it compares again */
     bool repeated; /* it compares for the second time */
@@ -203,12 +207,12 @@ struct kvi_exchange {
     /* exchange.c */
     kvi_exchange_range *ranges; /* pending ranges, a stack */
     uint32_t range_count, range_cap;
-    uint32_t sum_requests, sums_asked; /* in flight */
+    uint32_t sum_requests, sums_asked; /* requests and sums in flight */
 
     /* exchange_request.c */
     kvi_map requests;       /* id -> kvi_exchange_request */
     uint64_t resend_ns;     /* no request is overdue before then */
-    uint64_t answers;       /* so far */
+    uint64_t answers;       /* number of answers so far */
     uint64_t long_sent_ns;  /* when the request with the last long answer was sent */
     uint64_t long_until_ns; /* until when further long answers are expected */
     bool silent;            /* a request was sent three times since the last answer */
@@ -216,13 +220,13 @@ struct kvi_exchange {
     /* exchange_keys.c */
     kvi_list key_ranges;
     uint32_t key_range_count, own_reads;
-    uint64_t key_range_bytes; /* of the objects behind one of the recent pages of digests */
+    uint64_t key_range_bytes; /* size of the objects that a recent page of digests stood for */
 
     /* exchange_fetch.c */
     kvi_list waiting; /* pieces that are not requested yet, in the order of their keys */
     uint32_t waiting_count, piece_count;
     uint64_t asked_bytes;
-    uint64_t held_bytes;   /* of its pages that are being stored */
+    uint64_t held_bytes;   /* size of its pages that are being stored */
     uint32_t stored_space; /* the greatest position up to which a page was stored */
     uint64_t stored_token;
 
@@ -231,10 +235,11 @@ struct kvi_exchange {
     uint64_t repair_bytes;
 };
 
-/** period_ns: see kvi_replication_config. budget may be NULL. */
+/** Initializes `all`. period_ns is kvi_replication_config.sync_period_ns. budget may be NULL. */
 void kvi_exchanges_init(kvi_exchanges *all, kvi_replica *r, kvi_trees *trees, uint64_t period_ns,
                         const kvi_budget *budget);
-/** No effect may be pending. Only answers of other nodes may be outstanding. */
+/** Frees the memory of `all`. No effect may be pending, but answers of other nodes may be
+ *  outstanding. */
 void kvi_exchanges_deinit(kvi_exchanges *all);
 /** Returns true while an exchange that this node has begun with the peer is running. */
 bool kvi_exchanges_has(const kvi_exchanges *all, uint64_t peer);
@@ -277,7 +282,8 @@ bool kvi_exchange_is_live(kvi_exchange *s);
 /** Takes note that keys with tokens from first to last may still differ. The caller counts them. */
 void kvi_exchange_note_incomplete(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last,
                                   kvi_exchange_problem why);
-/** Does the same for one key or range that has failed, and counts it. */
+/** Works like kvi_exchange_note_incomplete() for one key or range that has failed, and counts
+ *  it. */
 void kvi_exchange_fail(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last,
                        kvi_exchange_problem why);
 /** Returns true if the exchange, which is live, is about this partition. */
@@ -307,7 +313,8 @@ typedef struct kvi_exchange_request_ops {
     enum kvi_wire_kind answer;
     /** Sends the request, or a copy of it. After an error it fails with that. */
     int (*send)(kvi_exchange_request *q);
-    /** One of these two ends the request. `failed` is also called if the exchange is aborted. */
+    /** Either `answered` or `failed` ends the request. `failed` is also called if the exchange is
+     *  aborted. */
     void (*answered)(kvi_exchange_request *q, const kvi_wire_message *m);
     void (*failed)(kvi_exchange_request *q, kvi_exchange_problem why);
 } kvi_exchange_request_ops;
@@ -321,7 +328,8 @@ struct kvi_exchange_request {
     /* private */
     bool doubted; /* its last copy has become overdue while background work yielded */
     kvi_retry resend;
-    uint64_t sent_ns, answers; /* when it was first sent; those of the exchange at its last copy */
+    /** When the request was first sent; the exchange's `answers` at its last copy. */
+    uint64_t sent_ns, answers;
 };
 
 /** Sends a request. After an error, KV_ENOMEM or that of `send`, nothing else is called. */

@@ -20,7 +20,8 @@
 #include "system/base/mem.h"
 
 #define KVI_TREE_BUCKET_KEYS       64u /* greatest weight of a bucket, on average */
-#define KVI_TREE_TOO_COARSE_FACTOR 4u  /* times this number, and the tree should be deeper */
+/** A tree should be deeper if its buckets weigh this many times more. */
+#define KVI_TREE_TOO_COARSE_FACTOR 4u
 #define KVI_TREE_DEPTH_MAX         20u
 
 typedef struct kvi_tree {
@@ -28,7 +29,7 @@ typedef struct kvi_tree {
     bool lacks_bytes; /* `bytes` and the transient objects are unknown: a saved tree has neither */
     uint32_t transient; /* number of transient objects (tombstones/transient.h) */
     uint64_t keys;
-    uint64_t bytes; /* of the keys and objects; the owner of the tree keeps it up to date */
+    uint64_t bytes; /* size of the keys and objects; the tree's owner keeps it up to date */
     kvi_sum root;   /* sum of all objects */
     /* 2^depth sums, followed by as many counts of transient objects. NULL if depth is 0: then the
      * root is the only bucket. */
@@ -51,7 +52,7 @@ void kvi_tree_change(kvi_tree *t, uint64_t token, kvi_sum old, kvi_sum new);
 
 /** Adds to the number of transient objects in the bucket of a token. */
 void kvi_tree_add_transient(kvi_tree *t, uint64_t token, int change);
-/** Returns that number, or an upper bound of it. */
+/** Returns the number of transient objects in the bucket of a token, or an upper bound of it. */
 uint32_t kvi_tree_transient_at(const kvi_tree *t, uint64_t token);
 /** Gives a saved tree what it lacks, from a tree of the same objects with fewer buckets. */
 void kvi_tree_take_counts(kvi_tree *t, const kvi_tree *coarse);
@@ -69,7 +70,7 @@ void kvi_tree_coarsen(kvi_tree *t, const kvi_mem *mem, unsigned depth);
 int kvi_tree_part(const kvi_tree *whole, const kvi_mem *mem, unsigned splits, uint32_t index,
                   kvi_tree *out) KVI_NODISCARD;
 
-/** Returns the depth of such a part. */
+/** Returns the depth of a tree that kvi_tree_part() makes. */
 static inline unsigned kvi_tree_part_depth(const kvi_tree *whole, unsigned splits)
 {
     return whole->depth > splits ? whole->depth - splits : 0;
@@ -93,7 +94,7 @@ static inline bool kvi_tree_is_too_coarse(const kvi_tree *t)
 {
     const uint64_t most = (uint64_t)KVI_TREE_BUCKET_KEYS * KVI_TREE_TOO_COARSE_FACTOR;
 
-    /* Each write asks, so a cheaper upper bound of the weight comes first. */
+    /* Each write calls this, so a cheaper upper bound of the weight is tested first. */
     return kvi_scan_weight(t->keys, t->bytes) >> t->depth > most &&
            kvi_tree_weight(t) >> t->depth > most && t->depth < KVI_TREE_DEPTH_MAX;
 }
