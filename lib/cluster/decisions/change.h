@@ -31,14 +31,15 @@ typedef struct kvi_change {
     uint64_t from; /* the requesting node; 0: this one */
     uint64_t id;
     uint64_t expires_at; /* renewed when the requester repeats the request */
-    /* Of the node that joins; otherwise of the requester, which may be gone when its turn comes. */
+    /* The address of the node that joins, or else of the requester, which may be gone when the
+     * change's turn comes. */
     char address[KVI_RING_ADDRESS_MAX + 1];
-    uint64_t logged_epoch; /* of the last document for which the author was logged */
+    uint64_t logged_epoch; /* epoch of the last document for which the author was logged */
     /* KVI_CHANGE_JOIN */
     uint64_t node_id;
     uint16_t weight;
     char zone[KVI_RING_ZONE_MAX + 1];
-    enum kvi_join_level level; /* that the node has proved */
+    enum kvi_join_level level; /* the level that the joining node has proved */
     /* KVI_CHANGE_SPACE */
     char name[KVI_RING_NAME_MAX + 1];
     kvi_ring_policy policy;
@@ -46,7 +47,7 @@ typedef struct kvi_change {
     uint32_t space;
     /* KVI_CHANGE_PLAN */
     kvi_wire_plan plan;
-    kvi_buf steps; /* of plan */
+    kvi_buf steps; /* the memory of the plan's steps */
     /* KVI_CHANGE_OWN; otherwise NULL */
     kvi_change_decide *decide;
 } kvi_change;
@@ -57,7 +58,8 @@ int kvi_change_apply(kvi_decisions *d, const kvi_change *c, kvi_ring **out) KVI_
 
 /** Sets c->address to that of the requester. */
 void kvi_authors_note(const kvi_decisions *d, kvi_change *c);
-/** Logs the author of a change whose document `next` is about to be proposed (3). */
+/** Logs the author of a change before its document `next` is proposed, because another voter may
+ *  complete the proposal (3). */
 void kvi_authors_log(const kvi_decisions *d, kvi_change *c, const kvi_ring *next);
 
 #endif

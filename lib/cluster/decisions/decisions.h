@@ -21,17 +21,18 @@
 #include "cluster/paxos/proposer.h"
 #include "cluster/port/timer.h"
 
-#define KVI_CHANGES_MAX 256u /* that wait for the decision of a voter */
+#define KVI_CHANGES_MAX 256u /* most changes that wait for a voter's decision */
 
-#define KVI_CHANGE_RESEND_NS (200 * KVI_MS_NS)   /* between two requests for the same change */
-#define KVI_CHANGE_TRIES     3u                  /* to one voter, then the next is asked */
-#define KVI_CHANGE_AGE_NS    (2 * KVI_SECOND_NS) /* without a request, then a change expires */
+#define KVI_CHANGE_RESEND_NS (200 * KVI_MS_NS) /* pause before a change is requested again */
+#define KVI_CHANGE_TRIES     3u                /* requests to one voter before the next is asked */
+#define KVI_CHANGE_AGE_NS    (2 * KVI_SECOND_NS) /* a change expires if not requested again */
 
 #define KVI_BLOCKER_TEXT_MAX 400u
 
 typedef struct kvi_decisions kvi_decisions;
 
-/** Where the two results of a voter go that are no messages. Neither function calls back. */
+/** The callbacks for the two results of a voter that are not messages. Neither calls back into this
+ *  folder. */
 typedef struct kvi_decisions_outlet {
     void *user;
     /** Starts to adopt a document that was decided; kvi_propose_adopted() reports the end.
@@ -45,22 +46,23 @@ typedef struct kvi_decisions_outlet {
 typedef struct kvi_contest {
     uint64_t epoch;
     unsigned defeats;      /* attempts that some voters have granted, and others refused */
-    bool granted, refused; /* of the last attempt */
+    bool granted, refused; /* some voter has granted, or refused, the last attempt */
     bool late;             /* a vote has arrived after its attempt was given up */
-    uint64_t highest;      /* counter of a ballot in a refusal */
+    uint64_t highest;      /* the highest ballot counter seen in a refusal */
     uint64_t disks_ns;     /* the time that a round allows for the disks of the voters */
     uint64_t resume_ns;    /* no attempt begins earlier */
 } kvi_contest;
 
 /** The ring document that this voter proposes as the next one (propose.c). */
 typedef struct kvi_proposal {
-    uint64_t epoch; /* of the register; 0: no proposal is in progress */
+    uint64_t epoch; /* the register's epoch; 0: no proposal is in progress */
     kvi_buf wanted; /* the document, encoded */
     uint64_t voters[KVI_RING_VOTERS_MAX];
     uint32_t voter_count;
     kvi_paxos_proposer paxos;
-    bool sent;    /* some voters may have accepted it */
-    bool decided; /* the register has decided on this document or another; it is being written */
+    bool sent; /* some voters may have accepted `wanted` */
+    /** The register has decided on a document, maybe another, which is being written. */
+    bool decided;
     bool foreign; /* this node has switched to another cluster since (membership/bootstrap.c) */
     unsigned tries;
     uint64_t retry_at, deadline;
@@ -77,7 +79,7 @@ enum kvi_blocker_reason {
 typedef struct kvi_blocker {
     uint64_t node;
     enum kvi_blocker_reason why;
-    kvi_wire_progress progress; /* its last report */
+    kvi_wire_progress progress; /* the member's last report */
 } kvi_blocker;
 
 /** How far the plan in progress has got, by what this node has heard from the members. */
@@ -86,22 +88,22 @@ typedef struct kvi_plan_state {
     uint64_t bytes_done, bytes;
     uint64_t partitions_done, partitions;
     uint32_t ring_partitions, splits;
-    uint64_t stored;                /* estimated bytes in the stores of all members */
-    uint64_t rate;                  /* kv_options.transfer_rate of this node; set by the node */
-    uint32_t blockers;              /* number of members that the next stage waits for */
-    uint64_t waits_for;             /* if blockers is not 0: the cause (obstacle.c) */
-    char why[KVI_BLOCKER_TEXT_MAX]; /* if blockers is not 0: why it is waited for, as a text */
+    uint64_t stored;    /* estimated bytes in the stores of all members */
+    uint64_t rate;      /* kv_options.transfer_rate of this node; set by the node */
+    uint32_t blockers;  /* number of members that the next stage waits for */
+    uint64_t waits_for; /* if blockers is not 0: the member that is the cause (obstacle.c) */
+    char why[KVI_BLOCKER_TEXT_MAX]; /* if blockers is not 0: the reason, for a person */
 } kvi_plan_state;
 
 struct kvi_decisions {
     kvi_local *local;
-    kvi_cluster *cluster; /* that of local, like mem */
+    kvi_cluster *cluster; /* cluster and mem are copies of those in `local` */
     const kvi_mem *mem;
     kvi_identity *identity;
     const kvi_watermarks *watermarks;
     const kvi_mover *mover; /* NULL: there is no network to move data by */
     kvi_decisions_outlet outlet;
-    kvi_peer_part reports; /* kvi_peer_reports (impl.h) */
+    kvi_peer_part reports; /* the kvi_peer_reports of each peer (impl.h) */
     uint64_t adopted_at;   /* when the ring document came into force */
 
     /* Deciding on changes, as a voter. */
@@ -110,33 +112,35 @@ struct kvi_decisions {
     struct {
         uint64_t node;
         char address[KVI_RING_ADDRESS_MAX + 1], error[KVI_ERROR_DETAIL_MAX];
-    } refused_join; /* the last one */
+    } refused_join; /* the last join that was refused */
     kvi_proposal proposal;
     kvi_list votes; /* requests that wait until the previous document is durable (vote.c) */
-    uint32_t vote_count, votes_unsynced; /* all requests; those that wait for the disk */
+    /** number of vote requests: all, and those waiting for the disk. */
+    uint32_t vote_count, votes_unsynced;
     kvi_buf voted; /* the record of this node's last vote; empty: there is none */
 
     /* Collecting reports, and advancing plans. */
     uint64_t advance_at;       /* next check of the members' progress; UINT64_MAX: none is needed */
     uint64_t poll_until;       /* until then this node asks all members for their progress */
-    uint64_t collect_until;    /* until then it asks those without its document */
+    uint64_t collect_until;    /* until then this node polls the members that lack its document */
     uint64_t check_reports_at; /* when to check the reports that have arrived; UINT64_MAX: never */
     uint64_t moving_epoch;     /* epoch for which this node has told the members to move data */
     uint64_t plan, plan_epoch; /* the plan in progress, or 0, and its first document known here */
     uint64_t log_blocked_at;   /* when the log may name again the member that a plan waits for */
     uint64_t ask_adopted_at;   /* when to ask again whether all have adopted the document */
-    int adopt_err;             /* of this node's last attempt to adopt a document */
+    int adopt_err;             /* result of this node's last attempt to adopt a document */
     struct {
-        int err;                     /* with which it has failed (own_disk.c); KV_OK: it works */
+        int err; /* the error with which the disk has failed (own_disk.c); KV_OK: it works */
         uint64_t sync, sync_seen_at; /* the sync in progress, and when it was first noticed */
     } disk;
 
     /* Abandoning plans. */
     uint64_t hostage_ns, silent_ns; /* KVI_ABANDON_HOSTAGE_NS and _SILENT_NS; tests shorten them */
-    uint64_t watched_at;            /* the last check of the members */
-    uint64_t watch_since;           /* since then this voter has checked them without a gap */
-    uint64_t abandoned_for; /* the member that is the cause, if this voter has proposed it */
-    uint64_t turned_plan;   /* id of the plan in progress, if it has turned at some time; or 0 */
+    uint64_t watched_at;            /* when the members were last checked */
+    uint64_t watch_since; /* since when this voter has checked the members without a gap */
+    /** The member whose failure made this voter propose to abandon the plan. */
+    uint64_t abandoned_for;
+    uint64_t turned_plan; /* id of the plan in progress, if it has turned at some time; or 0 */
 
     /* Regular checks of the members. UINT64_MAX: there are no such members. */
     uint64_t client_members_at; /* next check of the members without data */
@@ -227,11 +231,11 @@ uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *
  *  that member, which is the blocker or one that the blocker waits for. */
 uint64_t kvi_obstacle_explain(const kvi_decisions *d, const kvi_blocker *blocker, char *out,
                               size_t size);
-/** Reports the progress of the plan in progress. This node has a ring. */
+/** Reports how far the plan in progress has got. Requires a ring. */
 void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out);
 /** Asks all members for their progress at once, and then repeatedly for KVI_CHANGE_AGE_NS. */
 void kvi_progress_poll_now(kvi_decisions *d);
-/** Returns true if all reachable members have reported their progress since then. */
+/** Returns true if all reachable members have reported their progress since since_ns. */
 bool kvi_progress_all_reported(const kvi_decisions *d, uint64_t since_ns);
 
 /** Handle PROGRESS_VIA and PROGRESS messages. Return true if they have taken a member's report. */
@@ -245,7 +249,7 @@ void kvi_advance_receive_unreached(kvi_decisions *d, uint64_t from,
                                    const kvi_wire_unreached *unreached);
 void kvi_advance_receive_condition(kvi_decisions *d, uint64_t from,
                                    const kvi_wire_condition *condition);
-/** Another ring document is in force, or the first one. */
+/** Takes note that a new ring document is in force, which may be the first. */
 void kvi_advance_adopted(kvi_decisions *d);
 /** Asks the members for their progress, and checks whether the plan can advance. */
 extern const kvi_timer kvi_advance_timer;
