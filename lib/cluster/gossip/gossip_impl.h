@@ -21,7 +21,7 @@
 
 /** Upper bound of the local health multiplier. */
 #define KVI_GOSSIP_HEALTH_MAX           4u
-/* How far another node's record may be ahead of this node. */
+/* A record of this node whose incarnation is further ahead than this is ignored as false. */
 #define KVI_GOSSIP_INCARNATION_LEAP_MAX 65536u
 
 /** The timeout of a ping, as a part of the period: before a round trip was measured, its lower and
@@ -97,7 +97,7 @@
 /** A neighbour, in the order of probing. */
 typedef struct kvi_gossip_near {
     uint64_t node;
-    uint64_t pinged_ns; /* of a ward: when it was pinged in the last period; 0: it was not */
+    uint64_t pinged_ns; /* when a ward was pinged in the last period; 0: it was not */
     bool ward;
 } kvi_gossip_near;
 
@@ -123,9 +123,9 @@ struct kvi_gossip {
     kvi_gossip_table table;
     kvi_rng rng;
     uint64_t node_id, session_id;
-    uint64_t insists_below; /* see kvi_gossip_insist() */
-    uint64_t rival;         /* the other session of this node that it has refuted last */
-    uint32_t rival_returns; /* how often that one has come back with a greater incarnation */
+    uint64_t insists_below; /* this session insists against lower session ids (gossip.h, 7) */
+    uint64_t rival;         /* the other session of this node that this one last refuted */
+    uint32_t rival_returns; /* how often the rival has come back with a greater incarnation */
     uint32_t incarnation;
     uint32_t wanted; /* the greatest incarnation that may be on the disk; never decreases */
     bool failed;     /* `wanted` could not be made durable */
@@ -146,15 +146,15 @@ struct kvi_gossip {
     uint32_t neighbour_count; /* 0: no node is distant */
     uint32_t neighbour_cursor;
     uint32_t neighbours_away;   /* neighbours that were not alive when this period began */
-    uint64_t neighbours_rtt_us; /* the mean of their round trips, as in kvi_gossip_round_trip_us */
-    uint32_t sent_distant, pushes, fetches; /* in this period */
+    uint64_t neighbours_rtt_us; /* the neighbours' mean round trip (kvi_gossip_round_trip_us()) */
+    uint32_t sent_distant, pushes, fetches; /* counts for this period */
     uint32_t differed; /* the last period in which a record changed or a digest differed */
     kvi_gossip_probe probe;
     kvi_gossip_relay relays[KVI_GOSSIP_RELAYS_MAX];
     uint32_t relays_end; /* the relays from this index on are free */
     char *seeds[KVI_GOSSIP_SEEDS_MAX];
     uint32_t seed_count;
-    uint8_t *out; /* message_max bytes */
+    uint8_t *out; /* a buffer of message_max bytes */
     size_t message_max;
 };
 
@@ -193,10 +193,10 @@ void kvi_gossip_ping_wards(kvi_gossip *g, const kvi_gossip_port *port);
 
 /** The result of merging a record. */
 enum kvi_gossip_merge_result {
-    KVI_GOSSIP_MERGE_OLD,      /* older than the known one */
-    KVI_GOSSIP_MERGE_KNOWN,    /* already known */
-    KVI_GOSSIP_MERGE_ACCEPTED, /* accepted */
-    KVI_GOSSIP_MERGE_IGNORED,  /* about this node itself, or it cannot be stored */
+    KVI_GOSSIP_MERGE_OLD,   /* older than the known one */
+    KVI_GOSSIP_MERGE_KNOWN, /* equal to the known one */
+    KVI_GOSSIP_MERGE_ACCEPTED,
+    KVI_GOSSIP_MERGE_IGNORED, /* about this node itself, or it cannot be stored */
 };
 
 /** Merges a record. second_hand: it comes from a comparison of digests and may be old, so DEAD is
@@ -224,10 +224,11 @@ typedef struct kvi_gossip_outgoing {
     enum kvi_gossip_kind kind;
     uint32_t seq;
     uint64_t subject;
-    bool answer;                      /* dropped first when the period's limit is near */
-    bool fetch;                       /* counts for KVI_GOSSIP_PERIOD_FETCHES only */
-    const kvi_gossip_message *differ; /* adds the records of the parts whose sums differ between
-                                         this message and this node */
+    bool answer; /* dropped first when the period's limit is near */
+    bool fetch;  /* counts for KVI_GOSSIP_PERIOD_FETCHES only */
+    /** If set, the records of those digest parts are added whose sums differ between this received
+     *  message and this node. */
+    const kvi_gossip_message *differ;
 } kvi_gossip_outgoing;
 
 /** Sends a message to a node at an address (borrowed). s is the receiver's slot, or NULL. */

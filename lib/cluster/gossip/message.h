@@ -37,8 +37,8 @@ typedef struct kvi_gossip_message {
 /** Decodes body, which must outlive m. KV_OK, or KV_ECORRUPT with a detail. */
 int kvi_gossip_decode(kvi_slice body, kvi_gossip_message *m) KVI_NODISCARD;
 
-/** Return the next record or heartbeat. *at starts as m->records or m->beats, and is advanced. At
- *  most as many calls as the message has elements. */
+/** Return the next record or heartbeat. *at starts as m->records or m->beats, and is advanced. The
+ *  caller makes no more calls than the message has elements. */
 void kvi_gossip_next_record(const kvi_gossip_message *m, const uint8_t **at,
                             kvi_gossip_record *out);
 void kvi_gossip_next_beat(const kvi_gossip_message *m, const uint8_t **at, uint64_t *node,
