@@ -31,11 +31,11 @@ typedef struct kvi_deliveries {
     kvi_replica *replica;
     kvi_delivery_done_fn *done;
     kvi_map replays; /* request id -> the delivery that waits for its answer */
-    kvi_heap timers; /* when these are sent again */
+    kvi_heap timers; /* orders the deliveries by when they are sent again */
 } kvi_deliveries;
 
 void kvi_deliveries_init(kvi_deliveries *all, kvi_replica *r, kvi_delivery_done_fn *done);
-/** Forgets the deliveries that wait for an answer, without an outcome. No effect is pending. */
+/** Forgets the deliveries that wait for an answer, without an outcome. No effect may be pending. */
 void kvi_deliveries_deinit(kvi_deliveries *all);
 
 /** Takes an APPLY_ACK, which may be that of another module. */
@@ -43,7 +43,7 @@ void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_app
 /** Repeats or gives up the deliveries whose answer is overdue. */
 void kvi_deliveries_tick(kvi_deliveries *all);
 
-/** Returns true if hints can be delivered to o now. There is a ring. */
+/** Returns true if hints can be delivered to o now. Requires a ring. */
 bool kvi_delivery_is_possible(const kvi_cluster *c, const kvi_hint_owner *o);
 
 /** Delivers the hint with this physical key, whose object has `bytes` bytes. KV_ENOMEM. */

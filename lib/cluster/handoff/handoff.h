@@ -21,7 +21,8 @@
 
 #define KVI_HANDOFF_IN_FLIGHT_MAX 64u /* deliveries in flight, per owner */
 
-/* An owner that has refused a hint is left alone for a while, each time for longer. */
+/* Delivery to an owner that has refused a hint pauses, each time for longer, within these
+ * bounds. */
 #define KVI_HANDOFF_PAUSE_NS     (100 * KVI_MS_NS)
 #define KVI_HANDOFF_PAUSE_MAX_NS (30 * KVI_SECOND_NS)
 
@@ -31,7 +32,7 @@ typedef struct kvi_handoff {
 } kvi_handoff;
 
 void kvi_handoff_init(kvi_handoff *h, kvi_replica *r);
-/** Forgets the deliveries that wait for an answer; no effect is pending. */
+/** Forgets the deliveries that wait for an answer. No effect may be pending. */
 void kvi_handoff_deinit(kvi_handoff *h);
 
 /** Resends what is due, and continues or starts the scans of the owners' hints. */
