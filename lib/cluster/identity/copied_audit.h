@@ -27,8 +27,8 @@
 
 #define KVI_COPIED_AUDIT_WINDOW 8u /* nodes of preference lists that are asked at a time */
 
-/* In the range of an item of the answer: its number is the epoch (5) of the next item. Older
- * versions know no such range, and skip the item. */
+/* If this bit is set in the range of an answer's item, the item's number is the epoch in which the
+ * next item's generation was raised (5). Older versions know no such range, and skip the item. */
 #define KVI_COPIED_AUDIT_EPOCH (UINT32_C(1) << 31)
 
 typedef struct kvi_copied_audit_port {
@@ -46,14 +46,14 @@ typedef struct kvi_copied_audit kvi_copied_audit;
  *  that came with the directory; borrowed, and so is mem. KV_ENOMEM. */
 int kvi_copied_audit_new(const kvi_mem *mem, const kvi_ring *ring, const kvi_ring *copied,
                          const kvi_copied_audit_port *port, kvi_copied_audit **out) KVI_NODISCARD;
-/** NULL is allowed. */
+/** Frees s, which may be NULL. */
 void kvi_copied_audit_free(kvi_copied_audit *s);
 
 /** Returns the document whose partitions the audit is about. It lives as long as the audit. */
 const kvi_ring *kvi_copied_audit_ring(const kvi_copied_audit *s);
 
-/** Asks for the missing answers, other members than the last time. Returns false if no answer is
- *  missing, or if a senior member is needed and there is none. */
+/** Asks for the missing answers, choosing other members than last time. Returns false if no answer
+ *  is missing, or if a senior member is needed and there is none. */
 bool kvi_copied_audit_ask(kvi_copied_audit *s);
 
 /** Takes the list of a GENERATIONS answer, and asks further members. Ignores a node that was not

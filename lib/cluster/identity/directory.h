@@ -37,21 +37,22 @@
 /** The directory that the identity belongs to. The fields from `salvaged` on are not stored: they
  *  are about the current session. */
 typedef struct kvi_directory {
-    uint64_t copy; /* its kvi_lsm_copy(); the open directory is a copy if it has another one */
+    uint64_t copy; /* the recorded kvi_lsm_copy(); a directory with another one is a copy */
     /* The member that this node was before it got a new identity, until the new node has weight
      * (decisions/missed.c). 0: it has no earlier identity. */
     uint64_t former;
-    uint64_t birth_mark; /* its kvi_lsm_birth_mark(), which has a record of its own */
+    uint64_t birth_mark; /* the directory's kvi_lsm_birth_mark(), which has its own record */
     bool salvaged; /* the directory is that of `former`, not a copy, so `former` cannot return */
     bool needs_new_uuid;  /* a copy of the only member: its cluster needs another UUID */
-    uint8_t old_uuid[16]; /* of that cluster */
-    kvi_buf old_document; /* that has this UUID; the caller frees it when the node is open */
+    uint8_t old_uuid[16]; /* with needs_new_uuid: the cluster's previous UUID */
+    /** The ring document with old_uuid; the caller frees it once the node is open. */
+    kvi_buf old_document;
 } kvi_directory;
 
 typedef struct kvi_directory_options {
     const char *address; /* where other nodes reach this one; NULL: there is no network */
     bool restored;       /* KV_RESTORED: keeps its old identity, even if it is a copy */
-    bool rejoins;        /* KV_REJOIN: 4 does not apply */
+    bool rejoins;        /* KV_REJOIN: even a copy of the only member gets a new identity (4) */
 } kvi_directory_options;
 
 /** Decides whether the new session keeps the node id in *id, which is from kvi_identity_next(), and

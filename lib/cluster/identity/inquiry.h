@@ -19,8 +19,8 @@
 #include "cluster/peers/local.h"
 #include "cluster/wire/envelope.h"
 
-#define KVI_INQUIRY_NO_SEED   KVI_SEEDS_MAX     /* the tags below it are the indexes of seeds */
-#define KVI_INQUIRY_PERIOD_NS (250 * KVI_MS_NS) /* between two inquiries at one address */
+#define KVI_INQUIRY_NO_SEED   KVI_SEEDS_MAX     /* lower tags are the indexes of seeds */
+#define KVI_INQUIRY_PERIOD_NS (250 * KVI_MS_NS) /* pause between inquiries to one address */
 /* An original counts as gone if for this time it has not answered, and no member has heard it. */
 #define KVI_INQUIRY_STEADY_NS (3 * KVI_SECOND_NS)
 
@@ -32,8 +32,8 @@ void kvi_inquiry_send(kvi_peers *p, const uint8_t *uuid, const char *own, const 
 /** Returns true if an envelope is meant for the sender of an inquiry. Then sets *tag. */
 bool kvi_inquiry_is_answer(const kvi_peers *p, const kvi_wire_header *h, unsigned *tag);
 
-/** Finds the list of members (kvi_wire_contact) in such an envelope. Returns false if it has none.
- *  A list that is too long for one message of the transport counts as empty. */
+/** Finds the list of members (kvi_wire_contact) in the answer to an inquiry. Returns false if it
+ *  has none. A list that is too long for one message of the transport counts as empty. */
 bool kvi_inquiry_list(kvi_wire_reader messages, kvi_wire_items *out);
 
 #endif

@@ -33,7 +33,7 @@
 typedef struct kvi_lineage {
     uint64_t node_id, era;
     uint64_t dropped; /* the end of the last session that was dropped from the list; 0: none was */
-    bool unlogged;    /* the note of 4 */
+    bool unlogged;    /* a session without a log may have voted, and has not closed (4) */
     uint32_t count;
     struct kvi_lineage_session {
         uint64_t id;
@@ -45,7 +45,7 @@ typedef struct kvi_lineage {
  *  KV_EIO, KV_ENOMEM. */
 int kvi_lineage_read(kvi_lsm *lsm, const kvi_mem *mem, kvi_lineage *out) KVI_NODISCARD;
 
-/** Returns the length of the record. */
+/** Encodes the record, and returns its length. */
 size_t kvi_lineage_encode(const kvi_lineage *l, uint8_t out[KVI_RECORD_LINEAGE_MAX]);
 
 /** Ends the last session at this sequence number, because the session of `id` begins. restored: it

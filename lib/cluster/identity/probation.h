@@ -52,18 +52,19 @@ typedef struct kvi_probation {
     bool original_runs;   /* the original of a copy has answered */
     bool logged;          /* the log says that this node waits */
     uint32_t turn;        /* counts the rounds of inquiries */
-    uint64_t copy_seeds;  /* the seeds that have led to a copy; a bit for each */
-    uint64_t other_seeds; /* those that have led to a node that is no copy (9) */
+    uint64_t copy_seeds;  /* a bit for each seed that has led to a copy */
+    uint64_t other_seeds; /* a bit for each seed that has led to a node that is no copy (9) */
     uint64_t ask_at;      /* when the next round is due */
-    uint64_t answered_at; /* when the wait of 6 began */
+    uint64_t answered_at; /* when the wait for silent members began (6) */
     uint64_t together_at; /* the last round in which all known copies were alive */
-    uint64_t gone_since;  /* the first of the reports of no living original; 0: none */
-    uint64_t known_since; /* the first report of this node at its new address; 0: none */
+    /** since when all reports show no living original; 0: the last showed one. */
+    uint64_t gone_since;
+    uint64_t known_since; /* when a member first reported this node at its new address; 0: never */
     uint64_t known_epoch; /* highest ring epoch at which the new address is known (4, 7) */
 } kvi_probation;
 
-/** Begins the probation if this node needs one. It has read its ring document, and has sent
- *  nothing. KV_EIO, KV_ECORRUPT, KV_ENOMEM. */
+/** Begins the probation if this node needs one. The node must have read its ring document, and sent
+ *  nothing yet. KV_EIO, KV_ECORRUPT, KV_ENOMEM. */
 int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm) KVI_NODISCARD;
 
 /** Sets the UUID of this node's envelopes. */
