@@ -52,38 +52,38 @@
 
 #define KVI_RECORD_LOST_MAX (9u + 8 * KVI_RING_STEPS_MAX) /* bytes */
 #define KVI_SPREAD_DELTAS   4u
-#define KVI_DEPARTED_NS     (30 * KVI_SECOND_NS) /* for a node to learn that it has left */
+#define KVI_DEPARTED_NS     (30 * KVI_SECOND_NS) /* time for a node to learn that it has left */
 
 typedef struct kvi_membership kvi_membership;
 
 /** A cluster that this node will create (bootstrap.c). */
 typedef struct kvi_bootstrap {
-    /* When to create it, unless a seed knows a cluster by then. 0: this node will not create one,
-     * or has created it. */
+    /* When to create the cluster, unless a seed knows one by then. 0: this node will not create
+     * one, or has created it. */
     uint64_t at;
     /* When this member of an unused cluster looks for other clusters again; UINT64_MAX: never. */
     uint64_t ask_again_at;
-    kvi_ring_policy policy; /* of the default keyspace */
+    kvi_ring_policy policy; /* the default keyspace's policy */
     uint8_t ring_bits;
-    uint8_t rounds; /* in which the seeds were asked, up to KVI_BOOTSTRAP_WARN_ROUNDS */
+    uint8_t rounds; /* how often the seeds were asked, up to KVI_BOOTSTRAP_WARN_ROUNDS */
     bool warned;    /* the log says why the cluster is not created */
     bool found;     /* a store that is in a cluster has answered this node */
 } kvi_bootstrap;
 
 /** What the transport has reported about the seeds and the members (seeds.c). */
 typedef struct kvi_seeds {
-    uint8_t faults[KVI_SEEDS_MAX];       /* of each seed */
+    uint8_t faults[KVI_SEEDS_MAX];       /* why each seed does not answer */
     uint64_t reported_ns[KVI_SEEDS_MAX]; /* when each fault was reported last */
     uint32_t named;                      /* the seed that local->why names */
-    bool awaited; /* this node would create a cluster if that seed denied having one */
+    bool awaited; /* this node would create a cluster if the named seed denied having one */
     /* The last member that has refused the handshake, and the advice that says so. */
     char refuser[KVI_PEERS_ADDRESS_MAX + 1], refusal[KVI_ERROR_DETAIL_MAX];
 } kvi_seeds;
 
 /** A ring document as the difference to an earlier one (spread.c). */
 typedef struct kvi_delta {
-    uint64_t base; /* the epoch of the earlier one; 0: there is no delta */
-    uint64_t from; /* the node that has sent it */
+    uint64_t base; /* the epoch of the earlier document; 0: there is no delta */
+    uint64_t from; /* the node that has sent the delta */
     kvi_buf bytes;
 } kvi_delta;
 
@@ -94,7 +94,7 @@ enum kvi_rejoin_state {
     KVI_REJOIN_NEVER           /* has data, so it cannot join again */
 };
 
-/** This node was a member without data, and was removed while the others did not reach it
+/** The state of a member without data that was removed while the others could not reach it
  *  (rejoin.c). */
 typedef struct kvi_rejoin {
     enum kvi_rejoin_state state;
@@ -108,7 +108,7 @@ typedef struct kvi_rejoin {
 typedef struct kvi_lost {
     uint64_t epoch, nodes[KVI_RING_STEPS_MAX];
     uint32_t count;
-    uint32_t written; /* number of nodes that are durable */
+    uint32_t written; /* how many of `nodes` are recorded durably */
     kvi_record_write write;
     bool writing;
     void (*done)(kvi_membership *m, int err);
@@ -124,38 +124,40 @@ typedef struct kvi_serve_request {
 
 struct kvi_membership {
     kvi_local *local;
-    kvi_cluster *cluster; /* that of local, like mem */
+    kvi_cluster *cluster; /* cluster and mem are copies of those in `local` */
     const kvi_mem *mem;
     kvi_identity *identity;
     kvi_client *client;
     kvi_decisions *decisions;
-    kvi_peer_part part; /* kvi_peer_membership (impl.h) */
+    kvi_peer_part part; /* the kvi_peer_membership of each peer (impl.h) */
 
     /* Adopting and spreading documents. */
     kvi_ring *ring;              /* cluster->ring, owned */
-    kvi_record_write ring_write; /* of local->next */
-    kvi_timers timers; /* also those of the identity and the decisions; the node runs them */
+    kvi_record_write ring_write; /* writes local->next */
+    kvi_timers timers; /* includes the timers of identity and decisions; the node runs them */
     /* When to pass the members to gossip and peers again, after a failure; UINT64_MAX: never. */
     uint64_t adopt_retry_at;
-    /* Those that have led to this node's last documents, and those that wait; the oldest first. */
+    /* The deltas that have led to this node's last documents, and the received ones that wait to be
+     * applied, each with the oldest first. */
     kvi_delta deltas_made[KVI_SPREAD_DELTAS], deltas_received[KVI_SPREAD_DELTAS];
     bool members_changed; /* the counters of members and living members are out of date */
 
     struct {
         kvi_buf record, next; /* the trails of `ring` and of local->next, as they are stored */
-        kvi_slice received;   /* the last entries in the envelope that is being handled */
+        kvi_slice received;   /* the trail entries in the envelope that is being handled */
         bool deciding;        /* this voter is adopting the document that it has decided on */
-        uint64_t log_at, answer_at; /* the next line about a fork; the next answer to a stranger */
+        uint64_t log_at, answer_at; /* when a fork may be logged, and a stranger answered, again */
     } history;                      /* history.c */
     struct {
-        uint64_t seeds;            /* whose answers it awaits; a bit for each */
-        uint64_t epoch, informant; /* the highest epoch above its own, and the node that has it */
-        char address[KVI_PEERS_ADDRESS_MAX + 1]; /* of that node */
+        uint64_t seeds; /* a bit for each seed whose answer is awaited */
+        /** The highest epoch heard of above this node's, and who has it. */
+        uint64_t epoch, informant;
+        char address[KVI_PEERS_ADDRESS_MAX + 1]; /* the informant's address */
         uint64_t ping_at;
         uint64_t seeds_until_ns; /* when the seeds are given up; 0: the members still have time */
     } startup;                   /* startup.c */
     struct {
-        uint64_t began_ns;     /* 0: its timer has not run yet */
+        uint64_t began_ns;     /* when the meeting began; 0: its timer has not run yet */
         uint64_t quiet_ns;     /* when members without a record are given up; 0: not decided yet */
         bool pings;            /* the members without a record are to be pinged */
         bool any_alive;        /* this session has found a living member */
@@ -166,12 +168,14 @@ struct kvi_membership {
     kvi_bootstrap bootstrap;
     kvi_seeds seeds;
     uint64_t opened_ns;
-    bool seeds_are_foreign;                      /* this copy has met another cluster */
-    bool wait_logged;                            /* the log says why this node is not admitted */
-    uint64_t forwarding_epoch, forwarding_since; /* of the first JOIN forwarded in that epoch */
+    bool seeds_are_foreign; /* this copy has met another cluster */
+    bool wait_logged;       /* the log says why this node is not admitted */
+    /** The epoch of the last forwarded JOIN, and when the first JOIN was forwarded in it. */
+    uint64_t forwarding_epoch, forwarding_since;
     kvi_record_write removed_write;
     uint64_t notify_sender_at; /* when the next former member may be told that it was removed */
-    /* The last members that have left in order, and until when their messages are expected. */
+    /* The last members that have left in an orderly way, and until when their messages are
+     * expected. */
     uint64_t departed[KVI_RING_STEPS_MAX], departed_until;
     uint32_t departed_next;
     kvi_rejoin rejoin;
@@ -197,7 +201,7 @@ typedef struct kvi_membership_config {
     uint16_t weight;
     bool restored;          /* KV_RESTORED: may continue without a lost majority (force_new.c) */
     bool create;            /* KV_CREATE; a store that has never had a network needs none */
-    kvi_ring_policy policy; /* of the default keyspace of a new cluster */
+    kvi_ring_policy policy; /* the policy of a new cluster's default keyspace */
     uint8_t ring_bits;      /* log2 of the number of partitions of a new cluster; 0: 10 */
 } kvi_membership_config;
 
@@ -255,7 +259,8 @@ void kvi_membership_connect_failed(kvi_membership *m, const char *address, int e
 /** Takes note that a message was refused because its sender was not authenticated. This changes
  *  only the details of failed requests, until a message is accepted. */
 void kvi_membership_refused_unauthenticated(kvi_membership *m);
-/** Takes note that a message has arrived from this address, so it refuses no handshake. */
+/** Takes note that a message has arrived from this address, so the node there does not refuse the
+ *  handshake. */
 void kvi_membership_heard(kvi_membership *m, const char *address);
 
 /** Asks the voters to let the cluster serve, because a request needs it. */
@@ -278,7 +283,8 @@ void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *
 void kvi_startup_skip_seed(kvi_membership *m, const char *address);
 /** Holds the requests until this node knows which members run. */
 void kvi_meeting_begin(kvi_membership *m);
-/** Acts on the answers: the node meets the members, waits for a newer document, or stops. */
+/** Acts on the answers to a starting node's questions: the node meets the members, waits for a
+ *  newer ring document, or stops. */
 void kvi_startup_asked(kvi_membership *m);
 /** Returns true if this node is a member of a cluster that was never used. */
 bool kvi_bootstrap_is_unused(const kvi_membership *m);

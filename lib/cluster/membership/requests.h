@@ -13,12 +13,11 @@
 #include "system/base/error.h"
 #include "system/base/list.h"
 
-/** Finds a named keyspace, or creates it. Ends when it is in the ring document of this node, or
- *  with an error: KV_ECONFLICT (it has another policy), KV_ETOOBIG (there are too many),
- *  KV_EUNAVAILABLE (no majority of the voters answered in time).
- *
- *  Or drops it. That ends when it is no longer in the ring document of this node, or with an error:
- *  KV_ENOENT (it was not in there), KV_ENOTSUP (a member is too old), KV_EUNAVAILABLE. */
+/** A request to find, create or drop a named keyspace. Finding or creating ends when the keyspace
+ *  is in this node's ring document, or with KV_ECONFLICT (it has another policy), KV_ETOOBIG (there
+ *  are too many) or KV_EUNAVAILABLE (no majority of the voters answered in time). Dropping ends
+ *  when it is no longer in that document, or with KV_ENOENT (it was not there), KV_ENOTSUP (a
+ *  member is too old) or KV_EUNAVAILABLE. */
 typedef struct kvi_space_request {
     kvi_list link;
     bool drop;
@@ -28,7 +27,7 @@ typedef struct kvi_space_request {
     int err;                       /* out */
     uint32_t id;                   /* out */
     kvi_ring_policy found;         /* out: the policy that the keyspace has */
-    char detail[KVI_ERROR_DETAIL_MAX + 1]; /* out: of err */
+    char detail[KVI_ERROR_DETAIL_MAX + 1]; /* out: the error detail */
     void (*done)(struct kvi_space_request *s);
     /* private */
     uint64_t deadline, resend_at, change_id;
@@ -64,7 +63,7 @@ typedef struct kvi_plan_request {
     kvi_wire_plan plan;
     uint64_t timeout_ns;                   /* from the start of the request; not 0 */
     int err;                               /* out */
-    char detail[KVI_ERROR_DETAIL_MAX + 1]; /* out: of err */
+    char detail[KVI_ERROR_DETAIL_MAX + 1]; /* out: the error detail */
     void (*done)(struct kvi_plan_request *ask);
     /* private */
     uint64_t begun_at, deadline, resend_at;
