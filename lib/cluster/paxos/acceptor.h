@@ -43,17 +43,18 @@ enum kvi_paxos_kind {
     KVI_PAXOS_ACCEPT = 3   /* asks to accept this value with this ballot */
 };
 
-/** The slices in these structs are borrowed. */
+/** A request to a voter. The slices in requests, answers and states are borrowed. */
 typedef struct kvi_paxos_request {
     enum kvi_paxos_kind kind;
-    kvi_paxos_ballot ballot; /* of a READ: only identifies the answer. Counter 0 in a PREPARE: the
-                                voter chooses the next one above its promise */
-    kvi_slice value;         /* of an ACCEPT; otherwise empty */
+    /** In a READ, the ballot only identifies the answer. In a PREPARE, a counter of 0 lets the
+     *  voter choose the next ballot above its promise. */
+    kvi_paxos_ballot ballot;
+    kvi_slice value; /* the value of an ACCEPT; otherwise empty */
 } kvi_paxos_request;
 
 typedef struct kvi_paxos_answer {
-    enum kvi_paxos_kind kind; /* that of the request */
-    kvi_paxos_ballot ballot;  /* that of the request, or the one that the voter has chosen */
+    enum kvi_paxos_kind kind; /* the request's kind */
+    kvi_paxos_ballot ballot;  /* the request's ballot, or the one that the voter has chosen */
     bool granted;
     kvi_paxos_ballot seen; /* granted READ or PREPARE: the accepted ballot; refused request: the
                               promised one; otherwise zeros */

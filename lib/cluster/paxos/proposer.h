@@ -37,7 +37,7 @@
 #include "cluster/paxos/acceptor.h"
 
 #define KVI_PAXOS_VOTERS_MAX 16u
-#define KVI_PAXOS_SENT_MAX   16u /* accepts of one change; after that it is UNCERTAIN */
+#define KVI_PAXOS_SENT_MAX   16u /* a change is UNCERTAIN after this many accepts */
 #define KVI_PAXOS_GROUPS     2u
 
 /** A group of voters. */
@@ -52,7 +52,7 @@ static inline bool kvi_paxos_group_is_quorum(const kvi_paxos_group *group, uint3
     uint32_t left = voters & group->members;
 
     for (unsigned needed = group->quorum; needed > 1; needed--)
-        left &= left - 1; /* takes one away */
+        left &= left - 1; /* clears the lowest bit */
     return left != 0 || group->quorum == 0;
 }
 
@@ -76,29 +76,29 @@ enum kvi_paxos_next {
 };
 
 typedef struct kvi_paxos_proposer {
-    kvi_paxos_ballot ballot; /* of the current attempt */
-    kvi_buf value;           /* of `top`; to be replaced between CHANGE and kvi_paxos_propose() */
-    kvi_paxos_ballot top;    /* the highest accepted ballot heard of; none: there is no value */
-    uint32_t agreed;         /* the voters that have accepted `top`, a bit for each */
-    bool settled;            /* at CHANGE: value is decided, even if nothing is proposed */
+    kvi_paxos_ballot ballot; /* the ballot of the current attempt */
+    kvi_buf value; /* the value of `top`; the caller replaces it before kvi_paxos_propose() */
+    kvi_paxos_ballot top; /* the highest accepted ballot heard of; none: there is no value */
+    uint32_t agreed;      /* the voters that have accepted `top`, a bit for each */
+    bool settled;         /* at CHANGE: value is decided, even if nothing is proposed */
     /* private */
     const uint64_t *voters;
     unsigned voter_count;
     enum kvi_paxos_kind asked; /* the request in flight; 0: answers are ignored */
     bool reading;
-    bool open; /* the voters choose the ballot; it is the highest one so far */
+    bool open; /* the voters choose the ballot; `ballot` is their highest so far */
     kvi_paxos_group groups[KVI_PAXOS_GROUPS];
     uint64_t highest; /* highest counter in a refusal */
     /* Sets of voters, with a bit for each: */
     uint32_t granted, refused;         /* answered the current request */
     kvi_paxos_ballot base;             /* ballot of the value that the change was applied to */
-    uint64_t sent[KVI_PAXOS_SENT_MAX]; /* ballots of the proposals: their counters */
+    uint64_t sent[KVI_PAXOS_SENT_MAX]; /* the ballot counters of the proposals */
     unsigned sent_count;
 } kvi_paxos_proposer;
 
-/** voters: up to KVI_PAXOS_VOTERS_MAX node ids, borrowed until kvi_paxos_deinit(). after: the
- *  counter of this node's last ballot on this register, if answers to it may still arrive;
- *  otherwise 0. */
+/** Initializes p. voters: up to KVI_PAXOS_VOTERS_MAX node ids, borrowed until kvi_paxos_deinit().
+ *  after: the counter of this node's last ballot on this register, if answers to it may still
+ *  arrive; otherwise 0. */
 void kvi_paxos_init(kvi_paxos_proposer *p, const kvi_mem *mem, uint64_t node, uint64_t after,
                     const uint64_t *voters, unsigned voter_count);
 void kvi_paxos_deinit(kvi_paxos_proposer *p);
