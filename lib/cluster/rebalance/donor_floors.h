@@ -28,10 +28,11 @@
 #include "cluster/replica/replica.h"
 #include "system/base/retry.h"
 
-#define KVI_DONOR_FLOORS_PAUSE_NS     (100 * KVI_MS_NS) /* before a donor is asked again; doubled */
+/** first pause before a resend; it doubles. */
+#define KVI_DONOR_FLOORS_PAUSE_NS     (100 * KVI_MS_NS)
 #define KVI_DONOR_FLOORS_PAUSE_MAX_NS KVI_SECOND_NS
 #define KVI_DONOR_FLOORS_SILENT       5u /* requests after which a donor is named as silent */
-#define KVI_DONOR_FLOORS_POLL_NS      (10 * KVI_MS_NS) /* while the floor is being written */
+#define KVI_DONOR_FLOORS_POLL_NS      (10 * KVI_MS_NS) /* polls the write of the floor */
 
 enum kvi_donor_floors_state {
     KVI_DONOR_FLOORS_ASKING,
@@ -41,22 +42,22 @@ enum kvi_donor_floors_state {
 
 typedef struct kvi_donor_floors {
     kvi_replica *replica;
-    bool restores;  /* it is for a restored node (5) */
-    uint64_t epoch; /* of the ring that the fields below are for; 0: none */
+    bool restores;  /* the floors are inherited by a restored node, not by a newcomer (5) */
+    uint64_t epoch; /* epoch of the ring that the fields below are for; 0: none */
     enum kvi_donor_floors_state state;
-    uint64_t id;     /* of the requests */
+    uint64_t id;     /* the id of the requests */
     kvi_map heard;   /* the members that have answered */
-    kvi_map trusted; /* those of them whose votes count */
+    kvi_map trusted; /* the members that have answered, and whose votes count */
     uint64_t silent; /* a member whose answer is needed */
-    uint32_t floor;  /* WRITING: the one that has to be durable */
+    uint32_t floor;  /* in WRITING: the floor that has to become durable */
     kvi_retry retry;
 } kvi_donor_floors;
 
 void kvi_donor_floors_init(kvi_donor_floors *f, kvi_replica *r, bool restores);
 void kvi_donor_floors_deinit(kvi_donor_floors *f);
 
-/** Starts for the ring document known here. For a plan, every member has adopted it. Repeated calls
- *  do no harm. */
+/** Starts to ask the donors, for the ring document known here. If it has a plan, every member must
+ *  have adopted it. Repeated calls do no harm. */
 void kvi_donor_floors_start(kvi_donor_floors *f);
 /** Handles a REGISTER_ANSWER. */
 void kvi_donor_floors_answered(kvi_donor_floors *f, uint64_t from,

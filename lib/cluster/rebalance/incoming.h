@@ -32,15 +32,16 @@
 #include "cluster/rebalance/relay.h"
 #include "system/base/retry.h"
 
-#define KVI_INCOMING_PAUSE_NS     (20 * KVI_MS_NS) /* after a failure, doubled each time */
+#define KVI_INCOMING_PAUSE_NS     (20 * KVI_MS_NS) /* first pause after a failure; it doubles */
 #define KVI_INCOMING_PAUSE_MAX_NS (2 * KVI_SECOND_NS)
-#define KVI_INCOMING_COPY_TRIES   8u /* without progress; then other donors copy the share of one */
+/** After this many tries without progress, other donors copy a donor's share. */
+#define KVI_INCOMING_COPY_TRIES   8u
 #define KVI_INCOMING_SET_BITS     1024u
 
 /** The progress of a plan: partitions that this node fetches, and those that it has to send if it
  *  leaves. */
 typedef struct kvi_rebalance_progress {
-    uint64_t epoch; /* of the ring that this is about */
+    uint64_t epoch; /* epoch of the ring that this is about */
     bool complete;  /* this node does not hold up the next stage of the ring */
     uint64_t bytes_done, bytes_all;
     uint64_t partitions_done, partitions_all; /* summed over all keyspaces */
@@ -48,10 +49,12 @@ typedef struct kvi_rebalance_progress {
     uint64_t unreached; /* the member that has answered with err, or is silent; 0: this node */
 } kvi_rebalance_progress;
 
-/** Some partitions of some keyspaces. It may have more than were added. Zeros: it is empty. */
+/** A set of partitions of some keyspaces. It may contain more than were added. A zeroed set is
+ *  empty. */
 typedef struct kvi_incoming_set {
     uint32_t space_first, space_last;
-    uint64_t partitions[KVI_INCOMING_SET_BITS / 64]; /* by their lowest bits */
+    /** A bitmap, indexed by a partition's lowest bits. */
+    uint64_t partitions[KVI_INCOMING_SET_BITS / 64];
 } kvi_incoming_set;
 
 enum kvi_donor_pass { KVI_DONOR_COPY, KVI_DONOR_COMPARE, KVI_DONOR_DONE };
@@ -60,14 +63,14 @@ typedef struct kvi_donor {
     struct kvi_incoming *incoming;
     uint64_t node;
     enum kvi_donor_pass pass;
-    kvi_exchange *exchange;       /* in progress; NULL: none */
+    kvi_exchange *exchange;       /* the exchange in progress, or NULL */
     kvi_incoming_set wanted;      /* what is left of the pass */
     kvi_incoming_set left;        /* what the exchange has left incomplete so far */
     bool again;                   /* the exchange does not count, because the pass began again */
-    bool absent;                  /* the first pass does without it */
+    bool absent;                  /* the first pass does without this donor */
     bool without_trees;           /* a node has had no tree for a while: compares key by key */
-    kvi_exchange_problem problem; /* of the last try */
-    uint64_t problem_ns;          /* since when the tries have had that problem */
+    kvi_exchange_problem problem; /* why the last try has failed */
+    uint64_t problem_ns;          /* since when the tries have failed with `problem` */
     kvi_retry retry;
 } kvi_donor;
 
@@ -76,29 +79,29 @@ typedef struct kvi_incoming {
     kvi_exchanges *sync;
     kvi_relay *relay;
     uint64_t start_epoch; /* epoch for which this node may start; 0: none */
-    uint64_t epoch;       /* of the ring that the fields below are for; 0: none */
+    uint64_t epoch;       /* epoch of the ring that the fields below are for; 0: none */
     bool listed;          /* the donors are known; false: there was no memory */
-    uint64_t resume_ns;   /* when to try that again */
+    uint64_t resume_ns;   /* when to try again to list the donors */
     kvi_donor *donors;
     uint32_t donor_count, running;
-    uint32_t in_pass[KVI_DONOR_DONE + 1]; /* number of donors */
-    uint32_t gained[KVI_RING_PLACEMENTS]; /* partitions, by placement */
+    uint32_t in_pass[KVI_DONOR_DONE + 1]; /* number of donors in each pass */
+    uint32_t gained[KVI_RING_PLACEMENTS]; /* number of gained partitions, by placement */
     uint64_t passed, bytes; /* partitions and bytes of the exchanges that have ended */
 } kvi_incoming;
 
 void kvi_incoming_init(kvi_incoming *m, kvi_replica *r, kvi_exchanges *sync, kvi_relay *relay);
-/** Its exchanges must have been freed. */
+/** Frees the memory of m. Its exchanges must have been freed. */
 void kvi_incoming_deinit(kvi_incoming *m);
 
 /** Starts the exchanges of a kvi_incoming. */
 extern const kvi_timer kvi_incoming_timer;
 
-/** Every member has adopted the ring document known here, which has a plan: this node may start to
- *  fetch its incoming partitions. Called again after each restart; repeated calls do no harm. */
+/** Lets this node start to fetch its incoming partitions, because every member has adopted the ring
+ *  document with the plan. Called again after each restart; repeated calls do no harm. */
 void kvi_incoming_start(kvi_incoming *m);
 /** Reports the progress. bytes_all stays 0. */
 void kvi_incoming_progress(const kvi_incoming *m, kvi_rebalance_progress *out);
-/** Another owner has compared with one that does not answer this node (relay.h). */
+/** Takes note that another owner has compared with one that does not answer this node (relay.h). */
 void kvi_incoming_relayed(kvi_incoming *m);
 
 #endif

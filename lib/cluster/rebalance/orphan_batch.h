@@ -14,7 +14,7 @@
 #include "cluster/antientropy/trees.h"
 #include "cluster/replica/replica.h"
 
-#define KVI_ORPHAN_BATCH_DELETES 16u /* partitions of one write */
+#define KVI_ORPHAN_BATCH_DELETES 16u /* most partitions that one write deletes */
 
 typedef struct kvi_orphan {
     uint32_t space, partition;
@@ -24,7 +24,7 @@ typedef struct kvi_orphan {
 typedef struct kvi_orphan_batch {
     kvi_replica *replica;
     kvi_trees *trees;
-    unsigned bits;       /* of the ring in which the partitions are counted */
+    unsigned bits;       /* log2 of the number of partitions that the entries refer to */
     kvi_orphan *entries; /* in ascending order */
     uint32_t count, cap;
     /* The entries from `first` up to `next` are being deleted; those before are done. */
@@ -34,7 +34,7 @@ typedef struct kvi_orphan_batch {
     kvi_store_write write;
 } kvi_orphan_batch;
 
-/** Allocates nothing. */
+/** Initializes b without allocating. */
 void kvi_orphan_batch_init(kvi_orphan_batch *b, kvi_replica *r, kvi_trees *trees);
 /** Empties the batch, and frees its memory. No write may be in progress. */
 void kvi_orphan_batch_clear(kvi_orphan_batch *b);
@@ -53,7 +53,7 @@ void kvi_orphan_batch_tokens(const kvi_orphan_batch *b, uint32_t first, uint32_t
 bool kvi_orphan_batch_add(kvi_orphan_batch *b, uint32_t space, uint32_t partition);
 bool kvi_orphan_batch_has(const kvi_orphan_batch *b, uint32_t space, uint32_t partition);
 
-/** The comparisons begin: no partition has to stay so far. */
+/** Clears `stays` of all partitions, because their comparisons begin. */
 void kvi_orphan_batch_watch(kvi_orphan_batch *b);
 /** Keeps the partitions with tokens from first to last. */
 void kvi_orphan_batch_keep(kvi_orphan_batch *b, uint32_t space, uint64_t first, uint64_t last);

@@ -38,8 +38,8 @@
  * pause doubles with each scan, from twice KVI_ORPHANS_RETRY_NS up to the period. */
 #define KVI_ORPHANS_PERIOD_NS     KVI_MINUTE_NS
 #define KVI_ORPHANS_PAUSE_FACTOR  50u
-#define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* between two reads of a scan */
-#define KVI_ORPHANS_RETRY_NS      KVI_SECOND_NS    /* after a failure, or if it has to wait */
+#define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* pause between a scan's reads */
+#define KVI_ORPHANS_RETRY_NS      KVI_SECOND_NS    /* pause after a failure or while blocked */
 
 enum kvi_orphans_state {
     KVI_ORPHANS_PAUSED,
@@ -52,21 +52,21 @@ typedef struct kvi_orphans {
     kvi_replica *replica;
     kvi_exchanges *sync;
     enum kvi_orphans_state state;
-    uint64_t epoch; /* of the ring that the scan is for */
+    uint64_t epoch; /* epoch of the ring that the scan is for */
     uint64_t given; /* last epoch in which a scan has left nothing that other nodes lack; 0: none */
     uint64_t heard; /* epoch that all members have adopted; 0: unknown */
     uint64_t read_began_ns;   /* when the last read began */
     uint64_t spent_ns;        /* total duration of the reads of this scan */
-    uint64_t spent_before_ns; /* the same of the scan before it */
+    uint64_t spent_before_ns; /* total duration of the reads of the previous scan */
     uint64_t resume_ns;
     bool left;         /* some data has to stay until the next scan */
-    uint64_t retry_ns; /* the last pause after such a scan in this epoch; 0: none */
+    uint64_t retry_ns; /* the last pause after a scan that left data, in this epoch; 0: none */
 
     uint32_t space_at, partition; /* position of the scan */
 
     kvi_orphan_batch batch;
     uint64_t owner;   /* the exchanges for the batch have begun with the nodes up to this one */
-    uint32_t running; /* exchanges in progress */
+    uint32_t running; /* number of exchanges in progress */
     uint64_t unheard; /* the lowest member that has not shown its ring document; 0: none */
 
     bool busy; /* scan or write is in progress */
@@ -74,7 +74,7 @@ typedef struct kvi_orphans {
 } kvi_orphans;
 
 void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchanges *sync);
-/** No effect may be pending. */
+/** Frees the memory of s. No effect may be pending. */
 void kvi_orphans_deinit(kvi_orphans *s);
 
 /** Starts and continues the scans of a kvi_orphans. */

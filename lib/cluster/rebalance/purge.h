@@ -35,7 +35,7 @@ typedef struct kvi_purge {
 } kvi_purge;
 
 void kvi_purge_init(kvi_purge *p, kvi_replica *r);
-/** No effect may be pending. */
+/** Frees the memory of p. No effect may be pending. */
 void kvi_purge_deinit(kvi_purge *p);
 
 /** Starts and continues the deletions of a kvi_purge. */

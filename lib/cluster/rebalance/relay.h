@@ -35,12 +35,12 @@ typedef struct kvi_relay_pair {
 typedef struct kvi_relay {
     kvi_replica *replica;
     kvi_exchanges *sync;
-    uint64_t epoch; /* of the ring that the fields below are for */
+    uint64_t epoch; /* epoch of the ring that the fields below are for */
     kvi_relay_pair pairs[KVI_RELAY_PAIRS];
     uint32_t pair_count;
 
     /* The pending request. */
-    uint64_t id; /* 0: none */
+    uint64_t id; /* the request's id; 0: none is pending */
     kvi_relay_pair asked;
     uint64_t resend_ns, until_ns;
     uint32_t tries; /* requests so far; chooses whom to ask */
@@ -50,7 +50,7 @@ typedef struct kvi_relay {
 } kvi_relay;
 
 void kvi_relay_init(kvi_relay *relay, kvi_replica *r, kvi_exchanges *sync);
-/** All repairs must have ended. */
+/** Frees the memory of the relay. All its repairs must have ended. */
 void kvi_relay_deinit(kvi_relay *relay);
 
 /** Returns true if `by` has compared with `owner` for the ring of this epoch. */

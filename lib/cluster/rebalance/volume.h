@@ -19,22 +19,23 @@
 
 #include "cluster/antientropy/trees.h"
 
-#define KVI_VOLUME_AGE_NS (200 * KVI_MS_NS) /* for which a result is used again */
+#define KVI_VOLUME_AGE_NS (200 * KVI_MS_NS) /* how long a result is reused */
 
-/** Zeroed at first. */
+/** The last result. The owner zeroes it before use. */
 typedef struct kvi_volume {
     uint64_t owned;    /* bytes in the partitions that this node owns by the old document */
-    uint64_t outgoing; /* its share of the bytes that the plan moves (1) */
-    uint64_t gained;   /* bytes that it has of the partitions that it gains (4) */
+    uint64_t outgoing; /* this node's share of the bytes that the plan moves (1) */
+    uint64_t gained;   /* bytes that this node already has of the partitions that it gains (4) */
     bool partial;      /* the size of some keyspace is unknown, and is left out */
 
-    uint64_t epoch, until_ns; /* of the ring that the above is for, and the end of its use */
+    /** The ring epoch that the result is for, and when the result expires. */
+    uint64_t epoch, until_ns;
     /* The part of `outgoing` in keyspaces with a summary, and a hash of the plan and of these
      * keyspaces. It is not computed again, because a summary also counts arriving objects. */
     uint64_t summarized, summarized_for;
 } kvi_volume;
 
-/** Brings *v up to date. There is a ring. */
+/** Brings *v up to date. Requires a ring. */
 void kvi_volume_update(kvi_volume *v, kvi_trees *t);
 
 #endif
