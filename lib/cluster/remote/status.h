@@ -22,12 +22,13 @@
 #define KVI_STATUS_PROBE_NS (2 * KVI_SECOND_NS)
 #define KVI_STATUS_STUCK_NS (30 * KVI_SECOND_NS)
 
-/** It is zeroed at first. */
+/** A job that syncs the store's directory and measures the free space. The owner zeroes it before
+ *  use. */
 typedef struct kvi_disk_probe {
     kvi_storage_job job;
     bool running, syncs;
     uint64_t began_ns, sync_began_ns;
-    bool is_full; /* with disk_left: the job's result */
+    bool is_full; /* is_full and disk_left are the job's results */
     uint64_t disk_left;
     void (*ended)(struct kvi_disk_probe *probe);
 } kvi_disk_probe;

@@ -17,24 +17,24 @@
 #include "engine/lsm/requested.h"
 
 #define KVI_TASK_NUMBERS_MAX 8u
-#define KVI_TASK_DIR_MAX     1024u /* bytes of kv_options.checkpoint_dir */
+#define KVI_TASK_DIR_MAX     1024u /* longest kv_options.checkpoint_dir */
 
 typedef struct kvi_task_result {
     int err;
-    uint32_t count; /* of numbers (wire/remote_format.h) */
+    uint32_t count; /* how many `numbers` are set (wire/remote_format.h) */
     uint64_t numbers[KVI_TASK_NUMBERS_MAX];
-    char detail[KVI_ERROR_DETAIL_MAX + 1]; /* of err */
+    char detail[KVI_ERROR_DETAIL_MAX + 1]; /* the error detail */
 } kvi_task_result;
 
-/** The owner sets the first fields, and zeroes the others. */
+/** A task. The owner sets the first fields, and zeroes the others. */
 typedef struct kvi_task {
     uint8_t what;                                             /* KVI_WIRE_CALL_… */
-    uint64_t timeout_ns;                                      /* of a repair */
-    char path[KVI_TASK_DIR_MAX + KVI_WIRE_CALL_NAME_MAX + 2]; /* of a checkpoint */
+    uint64_t timeout_ns;                                      /* only for a repair */
+    char path[KVI_TASK_DIR_MAX + KVI_WIRE_CALL_NAME_MAX + 2]; /* only for a checkpoint */
     kvi_storage *storage;
     kvi_exchanges *exchanges;
     void (*done)(struct kvi_task *task);
-    kvi_task_result result; /* out; during a task: that of the last step */
+    kvi_task_result result; /* out; while the task runs, the result of its last step */
     /* private */
     kvi_repair repair;
     kvi_lsm_request request;
@@ -42,12 +42,12 @@ typedef struct kvi_task {
     kvi_lsm_copying *copying;
     kvi_lsm_waiter waiter;
     kvi_storage_job job, woken;
-    unsigned jobs;  /* of these two, those that have not returned */
+    unsigned jobs;  /* how many of `job` and `woken` have not returned */
     int woken_with; /* the result that the waiter got */
     bool flushed, holds, canceled;
 } kvi_task;
 
-/** Returns the name of a task; NULL: `what` is none. */
+/** Returns the name of a task, or NULL if `what` is no task. */
 const char *kvi_task_name(uint8_t what);
 
 /** Starts a task. After KV_OK `done` is called once, but not from inside this function. */
