@@ -20,20 +20,20 @@
 
 #define KVI_RECLAIM_POLL_NS KVI_MINUTE_NS
 #define KVI_RECLAIM_PART    5u
-#define KVI_RECLAIM_RATE    (UINT64_C(16) << 20) /* bytes a second */
+#define KVI_RECLAIM_RATE    (UINT64_C(16) << 20) /* bytes per second */
 
 typedef struct kvi_reclaim {
     kvi_cluster *cluster;
     kvi_lsm *lsm;
-    uint64_t freed;  /* bytes since the last pass */
+    uint64_t freed;  /* bytes freed since the last pass */
     uint64_t polled; /* `freed` at the last check */
-    uint64_t due_ns; /* UINT64_MAX: not before more is freed */
+    uint64_t due_ns; /* time of the next check; UINT64_MAX: not before more is freed */
 } kvi_reclaim;
 
-/** Follows these updates. All arguments are borrowed. */
+/** Initializes r, and makes it listen to the updates. All arguments are borrowed. */
 void kvi_reclaim_init(kvi_reclaim *r, kvi_cluster *cluster, kvi_lsm *lsm, kvi_updates *updates);
 
-/** Its module is the kvi_reclaim. */
+/** Offers the freed bytes to the engine when that is due. Its module is the kvi_reclaim. */
 extern const kvi_timer kvi_reclaim_timer;
 
 #endif

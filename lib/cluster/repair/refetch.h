@@ -23,13 +23,14 @@
 #include "cluster/repair/table_repair_registers.h"
 
 #define KVI_REFETCH_SLICES          32u
-#define KVI_REFETCH_OBJECTS         8u /* of one slice that are repaired at once */
+#define KVI_REFETCH_OBJECTS         8u /* objects of one slice that are repaired at once */
 #define KVI_REFETCH_BUDGET_DIVISOR  16u
 #define KVI_REFETCH_PAGE_ENTRIES    1024u
 #define KVI_REFETCH_PAGE_BYTES_MAX  ((size_t)256 << 10)
 #define KVI_REFETCH_PAGE_TIMEOUT_NS (10 * KVI_SECOND_NS)
-/* A page of an earlier generation: the pause before it is requested again, how often that is done,
- * and for how many partitions the replicas are told the generation each time. */
+/* If a page is of an earlier generation, it is requested again after OUTDATED_NS, at most
+ * OUTDATED_TRIES times. Each time, the replicas are told the generations of OUTDATED_AHEAD
+ * partitions. */
 #define KVI_REFETCH_OUTDATED_NS     (300 * KVI_MS_NS)
 #define KVI_REFETCH_OUTDATED_TRIES  10u
 #define KVI_REFETCH_OUTDATED_AHEAD  32u
@@ -44,17 +45,18 @@ typedef struct kvi_refetch {
     size_t budget; /* bytes of the store's memory budget */
     uint32_t space;
     uint64_t fence;   /* strong keyspaces: the generation that was begun for the lost range */
-    uint64_t objects; /* is increased by each object that is written again */
+    uint64_t objects; /* counts the objects that are written again */
     /** Called once, never from inside kvi_refetch_begin(). */
     void (*done)(struct kvi_refetch *f, int err);
 
     /* private */
     struct kvi_refetch_slice *slices; /* NULL: nothing is in progress */
     uint32_t count;
-    uint32_t pages, pages_max; /* slices that have or await a page; the limit by 2 */
-    size_t largest;            /* bytes of a page */
-    size_t usual;              /* bytes of the recent pages, on average */
-    uint64_t resume_ns;        /* no page is requested before */
+    /** Slices that have or await a page, and the limit that memory sets (2). */
+    uint32_t pages, pages_max;
+    size_t largest;     /* size of the largest page so far */
+    size_t usual;       /* mean size of the recent pages */
+    uint64_t resume_ns; /* no page is requested before this time */
     int err;
 } kvi_refetch;
 

@@ -33,17 +33,17 @@
 #include "cluster/port/timer.h"
 #include "cluster/rebalance/donor_floors.h"
 
-#define KVI_RESTORED_TIMEOUT_NS  KVI_MINUTE_NS                               /* of one comparison */
-#define KVI_RESTORED_UNLOGGED_NS (KV_TIMEOUT_DEFAULT_MS * UINT64_C(1100000)) /* and a tenth */
+#define KVI_RESTORED_TIMEOUT_NS  KVI_MINUTE_NS /* timeout of one comparison */
+#define KVI_RESTORED_UNLOGGED_NS (KV_TIMEOUT_DEFAULT_MS * UINT64_C(1100000)) /* 1.1 timeouts */
 #define KVI_RESTORED_RETRY_NS    (2 * KVI_SECOND_NS)
 
 typedef struct kvi_restored {
     kvi_local *local;
-    kvi_cluster *cluster; /* that of local */
+    kvi_cluster *cluster; /* a copy of local->cluster */
     kvi_exchanges *exchange;
     kvi_donor_floors *floors;
     bool busy, tried;
-    bool has_copied;    /* the next repair is the comparison */
+    bool has_copied;    /* the registers are copied, so the next repair is the comparison */
     uint64_t copies;    /* registers that the replica had copied when the repair began */
     uint64_t different; /* keys that the repairs before the comparison have changed */
     uint64_t due_ns;

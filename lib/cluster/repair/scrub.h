@@ -26,23 +26,23 @@
 typedef struct kvi_scrub {
     kvi_storage_job job;
     kvi_identity *identity;
-    kvi_cluster *cluster; /* that of identity */
+    kvi_cluster *cluster; /* a copy of identity->cluster */
     kvi_storage *storage;
     kvi_trees *trees;          /* NULL until kvi_scrub_open() */
     kvi_lsm_scrubber scrubber; /* belongs to the job while `busy` */
-    kvi_lsm_scrubber reached;  /* its numbers after the last job */
+    kvi_lsm_scrubber reached;  /* a copy of `scrubber` as the last job left it */
     uint64_t bytes;            /* result of the job: the bytes that it has read */
     bool more;                 /* result of the job: some tables are left */
     bool busy, saving;
     uint64_t pass_ns; /* the start of the current pass, or else of the next one */
-    uint64_t step_ns; /* the start of the job */
+    uint64_t step_ns; /* when the job started */
     kvi_retry save;   /* when the record is written next */
     uint8_t saved[KVI_RECORD_SCANS_LEN];
     kvi_record_write write;
 } kvi_scrub;
 
 void kvi_scrub_init(kvi_scrub *s, kvi_identity *identity, kvi_storage *storage);
-/** No job or write may be in progress. */
+/** Frees the memory of s. No job or write may be in progress. */
 void kvi_scrub_deinit(kvi_scrub *s);
 /** Reads the positions of the last session, before any scan. Borrows trees. Waits for the disk. */
 void kvi_scrub_open(kvi_scrub *s, kvi_trees *trees, kvi_lsm *lsm);

@@ -33,15 +33,17 @@
 #define KVI_LOST_REGISTER_SKIP_MAX  4096u
 #define KVI_LOST_REGISTER_REFRESHES 3u /* tries for a register in one pass */
 
-/** Belongs to the caller, as does the entry, until `done` has begun. */
+/** The repair of one register. It belongs to the caller, as does the entry, until `done` has
+ *  begun. */
 typedef struct kvi_lost_register {
     kvi_replica *replica;
     uint32_t space;
-    kvi_wire_entry entry;       /* of a page of the other replicas */
-    bool unanimous;             /* all of them have this entry, in pages of the same generation */
-    uint64_t generation, epoch; /* of that page, and of the ring when it was requested */
+    kvi_wire_entry entry; /* the register, from a page of the other replicas */
+    bool unanimous;       /* all other replicas have this entry, in pages of the same generation */
+    /** The page's generation, and the ring's epoch when it was requested. */
+    uint64_t generation, epoch;
     uint64_t fence;
-    /** err: the register could not be repaired now. */
+    /** Called when the repair ends. An error means that the register could not be repaired now. */
     void (*done)(struct kvi_lost_register *l, int err);
     bool written; /* out: it was lost, and is stored again */
     /* private */
