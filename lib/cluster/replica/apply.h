@@ -12,18 +12,18 @@
 #include "system/base/shared.h"
 
 typedef struct kvi_apply_object {
-    kvi_slice encoded;  /* in the job's items */
-    kvi_object decoded; /* its values borrow from there */
+    kvi_slice encoded;  /* points into the job's items */
+    kvi_object decoded; /* its values borrow from `encoded` */
     kvi_object_room room;
 } kvi_apply_object;
 
 typedef struct kvi_apply_job {
     kvi_replica *replica;
     uint64_t from, id, generation;
-    size_t cost; /* part of kvi_replica.apply_bytes */
+    size_t cost; /* the job's share of kvi_replica.apply_bytes */
     uint8_t flags;
     kvi_buf bytes;      /* copy of the items, unless they are in `shared` */
-    kvi_shared *shared; /* with a reference; or NULL */
+    kvi_shared *shared; /* a counted reference, or NULL */
     uint32_t count;
     uint32_t newer;       /* the newest item whose stored stamp is newer; NONE: there is none */
     uint64_t newer_stamp; /* the stamp of `newer` */
@@ -31,7 +31,8 @@ typedef struct kvi_apply_job {
     kvi_apply_object incoming[]; /* one for each item */
 } kvi_apply_job;
 
-/** For decide: merges the object of an item into it (kvi_update_merge()). */
+/** Merges the incoming object of item i into that item (kvi_update_merge()). Called from the
+ *  update's `decide`. */
 static inline int kvi_apply_job_merge(kvi_apply_job *job, uint32_t i, unsigned *merged)
 {
     const kvi_apply_object *from = &job->incoming[i];
@@ -45,8 +46,8 @@ int kvi_apply_job_new(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kv
     KVI_NODISCARD;
 void kvi_apply_job_free(kvi_apply_job *job);
 
-/** For an update that has failed: returns true if the objects are from before a tombstone
- *  collection. Then it sends the generation to their sender, which has missed that collection. */
+/** Returns true if a failed update's objects are from before a tombstone collection. It then sends
+ *  the generation to their sender, which has missed that collection. */
 bool kvi_apply_job_report_outdated(const kvi_apply_job *job);
 
 /** Logs a step of the job (port/story.h), unless it delivers a hint or serves anti-entropy. */

@@ -87,7 +87,8 @@ static inline void kvi_ballot_floor_inherit(kvi_cluster *c)
     kvi_ballot_floor_extend(c);
 }
 
-/** Returns true if later sessions will have at least this floor, or will not be trusted. */
+/** Returns true if later sessions will have at least this floor, or if their votes will not be
+ *  trusted anyway. */
 static inline bool kvi_ballot_floor_is_durable(const kvi_cluster *c, uint32_t floor)
 {
     return !c->logged || !c->raise_ballot_bound || c->ballots.bound >= floor;

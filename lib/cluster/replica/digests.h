@@ -36,12 +36,12 @@ typedef struct kvi_digests {
 /** Returns the seed of all sums and digests in a cluster. */
 uint64_t kvi_digests_seed(const kvi_ring *ring);
 
-/** budget: the limit of the store's memory budget; 0: none. */
+/** Initializes d. budget: the limit of the store's memory budget; 0: none. */
 void kvi_digests_init(kvi_digests *d, const kvi_mem *mem, size_t budget);
 void kvi_digests_deinit(kvi_digests *d);
 
-/** Reads the digests of tokens from token_from to token_to, without the keys of token_from up to
- *  key_after, which may be empty; at most `limit`. If the result is KV_OK, `done` is called later.
+/** Reads at most `limit` digests of the tokens from token_from to token_to. Skips the keys of
+ *  token_from up to key_after, which may be empty. After KV_OK, `done` is called later.
  *  KV_ENOMEM. */
 int kvi_digests_read(kvi_digests *d, kvi_effects *e, uint64_t seed, uint32_t space,
                      uint64_t token_from, kvi_slice key_after, uint64_t token_to, uint32_t limit)

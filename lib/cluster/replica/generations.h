@@ -46,7 +46,8 @@ typedef struct kvi_generation {
     uint64_t kept;      /* the highest number that is durable or being written */
     uint32_t writes;    /* writes in progress that include this partition */
     uint64_t raised_ns; /* when the floor was last raised */
-    uint64_t epoch;     /* of this node's ring document at that time; 0: in an earlier session */
+    /** epoch of this node's ring when the floor was last raised; 0: in an earlier session. */
+    uint64_t epoch;
 } kvi_generation;
 
 typedef struct kvi_generations {
@@ -74,7 +75,7 @@ typedef struct kvi_generations_write {
 
 void kvi_generations_init(kvi_generations *g, const kvi_mem *mem, kvi_effects *effects,
                           kvi_cluster *cluster);
-/** No write may be in progress. */
+/** Frees the memory of g. No write may be in progress. */
 void kvi_generations_deinit(kvi_generations *g);
 
 /** Returns the numbers that apply to a range; zeros if there are none. ring: the one of the range,
@@ -138,8 +139,8 @@ int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint
 /** Tells a node the floor of a token's partition, because one of its objects was refused. Does
  *  nothing for KVI_GENERATION_SEND_AFTER_NS after the floor was raised. */
 void kvi_generations_send(kvi_generations *g, uint64_t node, uint64_t token);
-/** Does the same for the owners of the partitions between two tokens, because objects that were
- *  read from them were too old. */
+/** Works like kvi_generations_send() for the owners of the partitions between two tokens, because
+ *  objects that were read from them were too old. */
 void kvi_generations_send_between(kvi_generations *g, uint64_t first, uint64_t last);
 /** Handles a GENERATION message. */
 void kvi_generations_receive(kvi_generations *g, const kvi_wire_generation *m);

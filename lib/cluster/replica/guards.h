@@ -36,14 +36,14 @@ typedef struct kvi_guard {
     uint64_t hash, owner, rank, until_ns;
 } kvi_guard;
 
-/** Zeroed: there is no guard. */
+/** The guards of all registers. A zeroed struct has none. */
 typedef struct kvi_guards {
-    uint64_t until_ns; /* when all have ended */
+    uint64_t until_ns; /* when the last guard ends */
     kvi_guard slots[KVI_GUARDS_MAX];
 } kvi_guards;
 
-/** For a proposer that asks for a promise. Returns false if another one has the guard of the
- *  register, and keeps it. Otherwise grants the wish. */
+/** Admits a proposer's request for a promise. Returns false if another proposer has the guard of
+ *  the register, and keeps it. Otherwise grants the wish. */
 bool kvi_guards_admit(kvi_guards *g, uint64_t hash, uint64_t proposer, kvi_guard_wish wish,
                       uint64_t now_ns) KVI_NODISCARD;
 

@@ -23,7 +23,7 @@
 #include "system/base/retry.h"
 
 #define KVI_HINTS_COUNT_MAX  (1u << 20)          /* hints of this node, for all owners */
-#define KVI_HINTS_BYTES_MAX  (UINT64_C(1) << 30) /* total size of the objects that they refer to */
+#define KVI_HINTS_BYTES_MAX  (UINT64_C(1) << 30) /* size of the objects that hints refer to */
 #define KVI_HINTS_AGE_MAX_MS (7 * KVI_DAY_MS)    /* older hints are dropped */
 
 /** A node that hints are kept for. */
@@ -39,11 +39,11 @@ typedef struct kvi_hint_owner {
     bool scanning;         /* a page is being read */
     bool walking;          /* between the first and the last page of a scan */
     bool judged;           /* the outcome of the last scan was evaluated */
-    bool was_reachable;    /* at the last tick */
+    bool was_reachable;    /* the owner was reachable at the last tick */
     uint32_t active;       /* deliveries and deletions in flight */
-    uint64_t active_bytes; /* size of their objects */
-    uint64_t bytes_max;    /* their limit, as of the last page */
-    uint64_t resume_ns;    /* of the next page (port/background.h) */
+    uint64_t active_bytes; /* size of the objects of the deliveries in flight */
+    uint64_t bytes_max;    /* limit of active_bytes, as of the last page */
+    uint64_t resume_ns;    /* when the next page may be read (port/background.h) */
     uint32_t scan_settled; /* hints that the current scan has delivered or deleted */
     uint64_t delivered;    /* hints delivered since the last log line about them */
     int64_t scan_began_ms, scan_oldest_ms;
@@ -64,9 +64,9 @@ typedef struct kvi_hints {
 
     /* The scan that counts the hints after a start. */
     bool counted, counting;
-    bool recount;      /* see kvi_hints_recount() */
-    uint64_t retry_ns; /* when to repeat it after a failure */
-    kvi_list parked;   /* kvi_update.parked */
+    bool recount;      /* the hints are to be counted again (kvi_hints_recount()) */
+    uint64_t retry_ns; /* when to repeat a scan that has failed */
+    kvi_list parked;   /* the updates that wait for the count, by kvi_update.parked */
     kvi_pager pager;
     void (*on_counted)(struct kvi_handoff *h);
 } kvi_hints;
@@ -103,7 +103,7 @@ void kvi_hints_subtract(kvi_hints *h, uint64_t owner, int64_t count, int64_t byt
 int kvi_hints_add_stored(kvi_hints *h, uint64_t owner, int64_t made_ms, uint64_t bytes)
     KVI_NODISCARD;
 
-/** Returns NULL if no hint was ever kept for the node. */
+/** Returns the record of a node, or NULL if no hint was ever kept for it. */
 kvi_hint_owner *kvi_hints_owner(const kvi_hints *h, uint64_t node);
 /** Returns the number of hints kept for a member; 0: for all members. */
 uint64_t kvi_hints_kept_for(const kvi_hints *h, uint64_t node);
@@ -118,15 +118,14 @@ struct kvi_updates {
     const kvi_generations *generations; /* NULL: generations are not checked */
     kvi_update_listener listeners[KVI_UPDATE_LISTENERS_MAX];
     unsigned listener_count;
-    /* token -> one of the kvi_updates that have or await locks of its keys; this struct: the token
-     * is reserved */
+    /* Maps a token to one of the kvi_updates that have or await locks of its keys. If the value is
+     * this struct itself, the token is reserved. */
     kvi_map holders;
     kvi_list waiting; /* the updates of reserved tokens, in the order of their arrival */
-    kvi_map queues;   /* for the locks (base/key_queue.h) */
+    kvi_map queues;   /* the queue for the lock of each key (base/key_queue.h) */
     uint64_t last_seq;
     uint64_t in_flight;
-    /* The last document of a plan for which this node has the generations (placement.h); 0:
-     * none. */
+    /* The last epoch of a plan for which this node has the generations (placement.h); 0: none. */
     uint64_t handed_epoch;
 };
 

@@ -27,36 +27,39 @@
 
 #include "cluster/replica/update.h"
 
-#define KVI_INTAKE_BATCH_BYTES   ((size_t)1 << 20) /* if the store cannot ingest */
+#define KVI_INTAKE_BATCH_BYTES   ((size_t)1 << 20) /* size of a batch if the store cannot ingest */
 #define KVI_INTAKE_BATCH_OBJECTS 16384u /* a batch is full with this many, whatever their size */
-#define KVI_INTAKE_UPDATES       256u   /* in progress at once */
+#define KVI_INTAKE_UPDATES       256u   /* most updates in progress at once */
 
 struct kvi_replica;
 
-/** Belongs to the caller, as do the items, and stays unchanged until `done` has begun. */
+/** A page of fetched objects. It belongs to the caller, as do the items, and stays unchanged until
+ *  `done` has begun. */
 typedef struct kvi_intake_page {
     uint32_t space;
-    uint64_t generation; /* of the objects at their sender */
-    /* kvi_wire_entry each, or none. The caller has checked that they ascend, and their tokens. */
+    uint64_t generation; /* the tombstone generation of the objects at their sender */
+    /* The kvi_wire_entry items, which may be none. The caller has checked their order and their
+     * tokens. */
     kvi_wire_items items;
     /* Out: KV_OK, or the reason why more pages would be useless: the store refuses writes
      * (KV_ENOSPC, KV_EIO, KV_EUNAVAILABLE), or the node closes (KV_ECANCELED). */
     int err;
     uint64_t received, bytes; /* out: the objects that have changed this replica, and their size */
     uint64_t failed;          /* out: objects that were not merged */
-    /** All other objects are merged and durable. Never called from inside a call of the intake. */
+    /** Called when all objects except the `failed` ones are merged and durable. Never called from
+     *  inside a call of the intake. */
     void (*done)(struct kvi_intake_page *page);
     /* private */
     kvi_list link;
     uint64_t token_first, token_last;
-    size_t key_bytes; /* of all its keys */
+    size_t key_bytes; /* total size of the page's keys */
 } kvi_intake_page;
 
 /** A position among the objects of the batch. */
 typedef struct kvi_intake_cursor {
-    kvi_intake_page *page; /* NULL: before the first one */
+    kvi_intake_page *page; /* NULL: the cursor is before the first page */
     kvi_wire_items_iter items;
-    uint32_t offered; /* number of objects before it that were offered to the engine */
+    uint32_t offered; /* number of objects before the cursor that were offered to the engine */
 } kvi_intake_cursor;
 
 typedef struct kvi_intake {
@@ -67,17 +70,17 @@ typedef struct kvi_intake {
      *  then spans the range, because it would leave no gap for theirs. */
     bool (*expects)(void *user, uint32_t space, uint64_t token_from, uint64_t token_to);
     void *user;
-    uint64_t ingested; /* objects, since the replica was created */
+    uint64_t ingested; /* number of objects ingested since the replica was created */
 
     kvi_list waiting; /* pages, in the order of their first keys */
     uint64_t waiting_bytes, waiting_objects;
-    bool pushed; /* the waiting pages need no others */
+    bool pushed; /* the waiting pages start without waiting for a full batch */
 
     kvi_list batch; /* the pages in progress, in the same order */
     bool busy;
-    int err;                /* of the batch, as in kvi_intake_page */
+    int err;                /* the batch's error, as in kvi_intake_page */
     kvi_intake_cursor next; /* the next object to merge */
-    uint32_t updates;       /* in progress */
+    uint32_t updates;       /* number of updates in progress */
     kvi_store_sync sync;
 
     /* intake_ingest.c */
@@ -85,12 +88,12 @@ typedef struct kvi_intake {
     bool ingested_all;                     /* no object of the batch is left to merge */
     bool ingesting;                        /* the tokens are reserved */
     kvi_store_ingest ingest;               /* the offered objects */
-    kvi_buf keys;                          /* their physical keys */
+    kvi_buf keys;                          /* the physical keys of the offered objects */
     kvi_store_put mark;
     kvi_store_write write;
 } kvi_intake;
 
-/** Allocates nothing. An intake without pages holds no memory. */
+/** Initializes the intake without allocating. An intake without pages holds no memory. */
 static inline void kvi_intake_init(kvi_intake *in, struct kvi_replica *r, const kvi_mem *mem,
                                    kvi_effects *e)
 {

@@ -20,7 +20,7 @@
 #include "system/base/hash.h"
 
 #define KVI_KEY_HINT_VALUE_LEN 16u
-#define KVI_KEY_HINT_BYTES_MAX (UINT64_C(1) << 40) /* of an object; a hint with more is corrupt */
+#define KVI_KEY_HINT_BYTES_MAX (UINT64_C(1) << 40) /* a hint for a larger object is corrupt */
 
 /** Returns true for a keyspace of users' data. Data keys are made for no other. */
 static inline bool kvi_key_holds_data(uint32_t space)
@@ -41,7 +41,8 @@ static inline uint64_t kvi_key_hash(uint32_t space, uint64_t token, kvi_slice ke
 /** Makes a data key in place. KVI_KEY_HEAD_MAX bytes before the user's key belong to the caller. */
 kvi_slice kvi_key_data_before(uint8_t *key, size_t key_len, uint32_t space, uint64_t token);
 
-/** Append to out, which belongs to the caller. KV_ENOMEM: out is unchanged. */
+/** Append a data key or a hint's key to out, which belongs to the caller. After KV_ENOMEM, out is
+ *  unchanged. */
 int kvi_key_data(kvi_buf *out, uint32_t space, uint64_t token, kvi_slice key) KVI_NODISCARD;
 int kvi_key_hint(kvi_buf *out, uint64_t owner, uint32_t space, uint64_t token, kvi_slice key)
     KVI_NODISCARD;
@@ -53,7 +54,8 @@ int kvi_key_hints_of(kvi_buf *out, uint64_t owner) KVI_NODISCARD;
 int kvi_key_tree(kvi_buf *out, uint32_t space, uint32_t partition) KVI_NODISCARD;
 /** Replaces out with the key of a partition's generation. KV_ENOMEM. */
 int kvi_key_generation(kvi_buf *out, uint32_t partition) KVI_NODISCARD;
-/** The same after the KVI_KEYSPACE_PREFIX_MAX bytes of the prefix of KVI_KEYSPACE_COPIES. */
+/** Replaces out with the key of the copy of a partition's generation: the prefix of
+ *  KVI_KEYSPACE_COPIES, then the generation's key. KV_ENOMEM. */
 int kvi_key_generation_copy(kvi_buf *out, uint32_t partition) KVI_NODISCARD;
 
 /** Turns a prefix into the end of its range: the least bytes greater than all keys that begin with

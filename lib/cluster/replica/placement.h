@@ -41,8 +41,8 @@ static inline bool kvi_placement_allows(const kvi_updates *all, uint64_t token)
                                               : kvi_preference_admits(c->ring, partition, c->self);
 }
 
-/** Returns KV_EBUSY if it may not. The sender tries again, because either node may be about to
- *  adopt another ring document. */
+/** Returns KV_EBUSY if this node may not store objects with this token. The sender tries again,
+ *  because either node may be about to adopt another ring document. */
 static inline int kvi_placement_check(const kvi_updates *all, uint64_t token)
 {
     if (kvi_placement_allows(all, token))

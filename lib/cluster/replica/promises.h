@@ -31,9 +31,10 @@ typedef struct kvi_promises {
     const kvi_mem *mem;
     kvi_cluster *cluster;
     kvi_map ballots;   /* hash of a register -> kvi_paxos_ballot */
-    uint32_t floor;    /* the least one that is above all of them */
+    uint32_t floor;    /* the least floor that is above all promises in `ballots` */
     uint64_t clear_ns; /* when the table may be emptied again */
-    /* The proposals of this epoch need only reach this floor (4); 0: of none. */
+    /* Proposals of epoch plan_epoch need only reach plan_floor, not the inherited floor (4). An
+     * epoch of 0 exempts none. */
     uint64_t plan_epoch;
     uint32_t plan_floor;
 } kvi_promises;
@@ -52,8 +53,8 @@ bool kvi_promises_keep(kvi_promises *p, uint64_t hash, kvi_paxos_ballot ballot, 
 /** Drops the promise for a register, unless it is above the ballot that was stored (2). */
 void kvi_promises_drop(kvi_promises *p, uint64_t hash, kvi_paxos_ballot stored);
 
-/** Inherits the promises of the donors (kvi_ballot_floor_inherit()). plan_epoch: that of the ring,
- *  if all its decisions need a majority of them (4); otherwise 0. */
+/** Inherits the promises of the donors (kvi_ballot_floor_inherit()). plan_epoch: the ring's epoch
+ *  if all its decisions need a majority of the donors (4); otherwise 0. */
 void kvi_promises_inherit(kvi_promises *p, uint64_t plan_epoch);
 
 #endif

@@ -41,7 +41,7 @@
 #include "system/base/hash.h"
 
 #define KVI_REGISTER_WHOLE       5u    /* fixed, because nodes of all versions rely on it (3, 7) */
-#define KVI_REGISTER_HISTORY_MAX 4000u /* entries, however young they are */
+#define KVI_REGISTER_HISTORY_MAX 4000u /* most entries of a history, however young */
 #define KVI_REGISTER_KEEP_MS     20000
 
 _Static_assert(KVI_REGISTER_HISTORY_MAX + 3 <= KVI_VV_ACTORS_MAX,
@@ -101,8 +101,8 @@ int kvi_register_write(kvi_object *o, const kvi_sibling *s) KVI_NODISCARD;
 
 /** What the history tells about a write. */
 enum kvi_register_found {
-    KVI_REGISTER_ABSENT,   /* it has not led to this version */
-    KVI_REGISTER_INCLUDED, /* it has */
+    KVI_REGISTER_ABSENT,   /* the write has not led to this version */
+    KVI_REGISTER_INCLUDED, /* the write has led to this version */
     KVI_REGISTER_FORGOTTEN /* too many others have written since, or the register was removed */
 };
 

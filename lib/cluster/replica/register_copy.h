@@ -54,9 +54,10 @@
 /** Returns true if this node is a newcomer for the keys with this token. */
 bool kvi_register_is_incoming(const kvi_cluster *c, uint32_t space, uint64_t token);
 
-/** Takes from the register of another replica what the rules above allow, which may be nothing.
- *  Called by the `decide` of an update that has the generation of `theirs`; sets item->changed.
- *  `theirs` is left with any content. KV_ECORRUPT: one of the two is no register. KV_ENOMEM. */
+/** Takes from the register of another replica what the rules at the top of this file allow, which
+ *  may be nothing. Called by the `decide` of an update that has the generation of `theirs`; sets
+ *  item->changed. `theirs` is left with any content. KV_ECORRUPT: one of the two is no register.
+ *  KV_ENOMEM. */
 int kvi_register_copy(kvi_replica *r, uint64_t token, kvi_update_item *item, kvi_object *theirs)
     KVI_NODISCARD;
 

@@ -37,18 +37,20 @@ typedef struct kvi_removals {
 void kvi_removals_init(kvi_removals *r, const kvi_generations *generations);
 void kvi_removals_deinit(kvi_removals *r);
 
-/** Called before a collection begins a generation in a partition. */
+/** Records the generation of a partition as the bound for what earlier sessions have agreed to
+ *  remove (3). Called before a collection begins a generation there. */
 void kvi_removals_prepare(kvi_removals *r, uint32_t range);
 
-/** Notes that the register with this hash may be removed. counter: of its version. KV_ENOMEM: it
- *  must not be removed. */
+/** Notes that the register with this hash may be removed. counter: that of its version. After
+ *  KV_ENOMEM it must not be removed. */
 int kvi_removals_note(kvi_removals *r, uint64_t token, uint64_t hash, uint64_t counter)
     KVI_NODISCARD;
 
-/** Returns a counter that no removed version of the register exceeds. There is a ring. */
+/** Returns a counter that no removed version of the register exceeds. Requires a ring. */
 uint64_t kvi_removals_bound(const kvi_removals *r, uint64_t token, uint64_t hash);
 
-/** Returns the counter that a vote tells; UINT64_MAX: it tells none. */
+/** Extracts the bound of removed counters from a vote's epoch field. Returns UINT64_MAX if the vote
+ *  has none. */
 static inline uint64_t kvi_removals_reported(uint64_t epoch)
 {
     return epoch & KVI_REMOVALS_REPORTED ? epoch & ~KVI_REMOVALS_REPORTED : UINT64_MAX;

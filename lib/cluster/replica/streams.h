@@ -41,9 +41,9 @@ typedef struct kvi_streams {
     kvi_watch_pool pool;   /* the owner may set its limit while there is no stream */
     kvi_watch_index index; /* the ranges of all streams */
     kvi_map by_origin;
-    kvi_list leased; /* the streams of other nodes; the one that was asked last is last */
-    kvi_list due;    /* the streams that an update makes answer (4) */
-    uint64_t made;   /* streams of this session */
+    kvi_list leased; /* the streams of other nodes, the least recently asked first */
+    kvi_list due;    /* the streams that must answer because of an update (4) */
+    uint64_t made;   /* number of streams created in this session */
     /** Takes an answer to this node itself, possibly inside an update. It must not call the
      *  replica. Set while this node has watches. */
     void (*answer_self)(void *user, const kvi_wire_watch_answer *answer);
@@ -53,12 +53,13 @@ typedef struct kvi_streams {
 /** Ends the streams whose origins are silent (6). */
 extern const kvi_timer kvi_streams_timer;
 
-/** Does not allocate. The arguments are borrowed. */
+/** Initializes the streams without allocating. The arguments are borrowed. */
 void kvi_streams_init(kvi_streams *all, const kvi_mem *mem, kvi_effects *effects,
                       kvi_cluster *cluster, kvi_updates *updates);
 void kvi_streams_deinit(kvi_streams *all);
 
-/** Handles a WATCH from a session of an origin, which may be this node. Not inside an update. */
+/** Handles a WATCH from a session of an origin, which may be this node. Must not be called inside
+ *  an update. */
 void kvi_streams_receive(kvi_streams *all, uint64_t origin, uint64_t session_id,
                          const kvi_wire_watch *m);
 

@@ -29,8 +29,8 @@
 #include "cluster/replica/replica.h"
 #include "cluster/vclock/object.h"
 
-#define KVI_SURVEY_LIMIT_MAX     16384u /* keys of an answer */
-#define KVI_SURVEY_FINDING_BYTES 24u    /* of a finding, without its key and its object */
+#define KVI_SURVEY_LIMIT_MAX     16384u /* most keys in an answer */
+#define KVI_SURVEY_FINDING_BYTES 24u    /* size of a finding without its key and object */
 
 typedef struct kvi_survey {
     /** Called once after kvi_survey_begin(), never from inside it. Set by the caller. */
@@ -43,15 +43,15 @@ typedef struct kvi_survey {
     kvi_replica *replica;
     kvi_wire_survey ask; /* its slices point into `asked` */
     kvi_buf asked;
-    kvi_wire_items_iter cells; /* those after the current one */
+    kvi_wire_items_iter cells; /* the cells after the current one */
     uint64_t partition_next;
     uint64_t first, last; /* the tokens of the current cell */
     bool full;            /* the current cell wants objects */
     bool ended;
     uint32_t keys;      /* findings that are not marks */
     uint64_t weight;    /* bytes of the findings, as if they had their objects */
-    uint64_t work, run; /* in units of reading: in all, and since the last finding */
-    uint64_t gap;       /* see 3 */
+    uint64_t work, run; /* units of reading: in total, and since the last finding */
+    uint64_t gap;       /* sum of the deleted registers passed since the last finding (3) */
     uint64_t passed_token;
     kvi_buf passed; /* the last deleted key in `gap` */
     kvi_object object;
@@ -63,14 +63,14 @@ typedef struct kvi_survey {
 /** Prepares a survey, and copies the request. KV_EINVAL, KV_ENOMEM. The caller calls
  *  kvi_survey_deinit() also after a failure. */
 int kvi_survey_init(kvi_survey *s, kvi_replica *r, const kvi_wire_survey *ask) KVI_NODISCARD;
-/** Not between kvi_survey_begin() and `done`. */
+/** Frees the memory of s. Must not be called between kvi_survey_begin() and `done`. */
 void kvi_survey_deinit(kvi_survey *s);
 
 /** Starts to survey this node's store. */
 void kvi_survey_begin(kvi_survey *s);
 
-/** Surveys the page of a node that lacks KVI_FEATURE_SURVEYS instead, at once. The page is the
- *  answer to a SCAN of the survey's whole range. Rule 4 does not hold for it. */
+/** Surveys, at once, the page of a node that lacks KVI_FEATURE_SURVEYS. The page is the answer to a
+ *  SCAN of the survey's whole range, so its registers may not be durable (4). */
 void kvi_survey_page(kvi_survey *s, const kvi_wire_scan_answer *page);
 
 /** Handles a SURVEY request of another node. */

@@ -11,7 +11,7 @@
 
 #define KVI_VOTE_LOG_BITS (UINT32_C(1) << 18)
 
-/** A zeroed one is empty. */
+/** A Bloom filter of registers, with one hash. A zeroed one is empty. */
 typedef struct kvi_vote_log {
     uint64_t words[KVI_VOTE_LOG_BITS / 64];
 } kvi_vote_log;

@@ -54,7 +54,7 @@ typedef struct kvi_witness {
     const kvi_mem *mem; /* borrowed */
     kvi_witness_origin_kind_fn *standing;
     void *user;
-    kvi_map origins; /* by node id */
+    kvi_map origins; /* node id -> the remembered writes of that origin */
     size_t bytes;    /* approximate size of the remembered writes */
     uint32_t sweep_at;
 } kvi_witness;
