@@ -14,7 +14,7 @@
 #define KVI_RING_VOTERS_MAX            7u /* odd: one more would need a larger majority */
 #define KVI_RING_SPACES_MAX            1024u
 #define KVI_RING_N_MAX                 8u /* replicas of a keyspace */
-/* Nodes that a walk finds: primaries, then fallback replicas. */
+/* The most nodes that a walk finds: primaries, then fallback replicas. */
 #define KVI_RING_LIST_MAX              16u
 #define KVI_RING_ZONE_MAX              63u  /* bytes of a zone's name */
 #define KVI_RING_ADDRESS_MAX           255u /* bytes of an address */
@@ -25,7 +25,7 @@
  * Without such a plan that one has no primaries: state that follows the ring late may still have
  * it. */
 #define KVI_RING_CHANGING   (KVI_RING_N_MAX + 1u)
-#define KVI_RING_PLACEMENTS (KVI_RING_CHANGING + 1u) /* elements of an array by placement */
+#define KVI_RING_PLACEMENTS (KVI_RING_CHANGING + 1u) /* size of an array indexed by placement */
 
 #define KVI_RING_SPACE_DEFAULT 1u
 #define KVI_RING_SPACE_NAMED   16u /* the first id of a named keyspace */
@@ -38,7 +38,7 @@ typedef struct kvi_ring kvi_ring;
 /** A node of the ring. The zone "" is a zone like any other. The strings of a document live as long
  *  as the document. */
 typedef struct kvi_ring_member {
-    uint64_t node_id; /* not 0 */
+    uint64_t node_id; /* never 0 */
     uint16_t weight;  /* its share of partitions is weight / sum of weights; 0: owns none */
     const char *zone, *address;
     uint16_t wanted; /* the weight that a plan will give it; 0: it waits for none */
@@ -61,7 +61,7 @@ typedef struct kvi_ring_space {
     uint32_t id;
     const char *name; /* "": the default keyspace */
     kvi_ring_policy policy;
-    bool changed;      /* it was created with another policy, or has had one since */
+    bool changed;      /* the policy has been changed since the keyspace was created */
     uint8_t placement; /* set by the document, and the same in its target */
 } kvi_ring_space;
 
@@ -91,12 +91,12 @@ struct kvi_ring {
     uint32_t member_count, space_count;
     uint32_t weighted;                      /* members with weight */
     uint32_t zone_count;                    /* zones of members with weight */
-    uint8_t primaries[KVI_RING_PLACEMENTS]; /* their number, by placement */
+    uint8_t primaries[KVI_RING_PLACEMENTS]; /* number of primaries, by placement */
     kvi_ring_member *members;
     kvi_ring_space *spaces;
-    uint16_t *zone_of; /* for each member: the first in its zone; undefined without weight */
+    uint16_t *zone_of; /* For each member with weight, the index of the first member in its zone. */
     uint16_t *owners;  /* for each place: an index into members */
-    /* By the low bits of a node id: the index into members to try before a search. */
+    /* Maps the low bits of a node id to the index into `members` to try before a search. */
     uint8_t guesses[KVI_RING_GUESSES];
 
     /* The index: for each place the first `near` owners met clockwise, and the first `zoned`
@@ -105,7 +105,7 @@ struct kvi_ring {
     unsigned near, zoned;
     uint16_t *near_list, *zoned_list;
 
-    kvi_ring *target; /* of the plan in progress, or NULL */
+    kvi_ring *target; /* the future document of the plan in progress, or NULL */
     bool turned;      /* reads use the target, which is not NULL */
 };
 

@@ -30,7 +30,7 @@ int kvi_ring_remove_lost(kvi_ring **ring) KVI_NODISCARD;
 /** Returns true if the loss of this node aborts a plan. */
 bool kvi_ring_loss_aborts(const kvi_ring *ring, uint64_t node_id);
 
-/** Like kvi_ring_mark_lost(), but aborts the plan if these rules say so. */
+/** Like kvi_ring_mark_lost(), but also aborts the plan if kvi_ring_loss_aborts() says so. */
 int kvi_ring_lose(const kvi_ring *ring, uint64_t node_id, kvi_ring **out) KVI_NODISCARD;
 
 #endif

@@ -37,7 +37,8 @@ static inline bool kvi_ring_policy_is_changed(const kvi_ring *ring, uint32_t spa
     return kvi_ring_space_of(ring->target ? ring->target : ring, space)->changed;
 }
 
-/** Returns true if that holds for any keyspace. */
+/** Returns true if the policy of any keyspace was changed, or is changed by the plan in
+ *  progress. */
 bool kvi_ring_has_changed_policy(const kvi_ring *ring);
 
 /** Returns true if a program may open a keyspace of the ring with this policy (5). */
@@ -47,8 +48,9 @@ bool kvi_ring_accepts_policy(const kvi_ring *ring, const kvi_ring_space *space,
 /* --- for this folder -------------------------------------------------------------------------- */
 
 /** Does what kvi_ring_apply() does, for steps of which one is a KVI_RING_STEP_POLICY. KV_ENOENT: no
- *  such keyspace. KV_EINVAL: they break 3, change mode or conflict, or the members could not serve
- *  the new policy. KV_EBUSY: a plan is in progress. */
+ *  such keyspace. KV_EINVAL: the steps change members, mode or conflict, or need more than one
+ *  placement (3), or the members could not serve the new policy. KV_EBUSY: a plan is in
+ *  progress. */
 int kvi_ring_apply_policies(const kvi_ring *ring, const kvi_ring_step *steps, uint32_t count,
                             kvi_ring **out) KVI_NODISCARD;
 
@@ -56,7 +58,7 @@ int kvi_ring_apply_policies(const kvi_ring *ring, const kvi_ring_step *steps, ui
  *  same number of them. */
 const char *kvi_ring_spaces_fault(const kvi_ring *ring, const kvi_ring *target);
 
-/** Returns true if the way to the policies of target needs all stages of a plan (4). */
+/** Returns true if changing to the policies of target needs all stages of a plan (4). */
 bool kvi_ring_policies_need_plan(const kvi_ring *ring, const kvi_ring *target);
 
 /** Sets the placements of a new document and of its target, if it has one (3). */

@@ -32,7 +32,7 @@
 #include "system/base/base.h"
 
 #define KVI_RING_MAGIC  UINT32_C(0x6772766b) /* "kvrg" */
-#define KVI_RING_FORMAT 6u                   /* the newest */
+#define KVI_RING_FORMAT 6u                   /* the newest format */
 
 /* Offsets in the head. */
 enum {
@@ -54,7 +54,7 @@ enum {
 
 #define KVI_RING_PLAN_LEN         8u
 #define KVI_RING_VOTER_LEN        8u
-#define KVI_RING_MEMBER_LEN       12u /* without its strings and the fields of format 2 */
+#define KVI_RING_MEMBER_LEN       12u /* without strings and the fields of format 2 */
 #define KVI_RING_MEMBER_STATE_LEN 3u  /* the fields that format 2 adds to a member */
 #define KVI_RING_SPACE_LEN        18u
 #define KVI_RING_CHECKSUM_LEN     8u

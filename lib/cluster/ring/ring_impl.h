@@ -86,7 +86,7 @@ void kvi_ring_elect(kvi_ring *ring);
 /** Returns the index of node_id among the members, or the one at which it would be inserted; *found
  *  says which. */
 uint32_t kvi_ring_find(const kvi_ring *ring, uint64_t node_id, bool *found);
-/** Does the same for a node that has to be a member: KV_ENOENT. */
+/** Works like kvi_ring_find(), but returns KV_ENOENT if the node is no member. */
 int kvi_ring_require_member(const kvi_ring *ring, uint64_t node_id, uint32_t *at) KVI_NODISCARD;
 
 /** Return what is wrong with a member or a policy; NULL: nothing. */
