@@ -29,17 +29,17 @@
 #include "cluster/port/effects.h"
 #include "engine/lsm/lsm.h"
 
-#define KVI_STORAGE_GROUP_OPS   512u /* operations of a group, unless a single request has more */
+#define KVI_STORAGE_GROUP_OPS   512u /* most operations in a group, unless one request has more */
 #define KVI_STORAGE_GROUP_BYTES (size_t)(128u << 10)
 
 typedef struct kvi_storage {
-    const kvi_os_env *env; /* borrowed, like lsm */
+    const kvi_os_env *env; /* env and lsm are borrowed */
     kvi_lsm *lsm;
     bool logged;
-    bool offloads;            /* (7); the owner may set it before the first write */
+    bool offloads; /* jobs, not the owner, append to the log (7); set it before the first write */
     void (*wake)(void *user); /* called when a job has returned; any thread */
     void *user;
-    kvi_list reads, writes, syncs, scans; /* completed, so `done` is due */
+    kvi_list reads, writes, syncs, scans; /* the completed requests, whose `done` is due */
     /* Waiting writes in order. While `writing`, the first `grouped` ones are at the engine. The
      * first `apart` ones go there one by one, because their group has failed. */
     kvi_list write_queue;
@@ -49,49 +49,51 @@ typedef struct kvi_storage {
     kvi_lsm_op *ops;
     uint32_t ops_cap;
     bool writing;
-    bool stalled;                          /* the write at the engine was stalled before */
-    uint64_t stalls, stall_ns, stalled_at; /* stalls, their total time, start of the last one */
+    bool stalled; /* the write at the engine was stalled before */
+    /** number and total time of stalls; start of the last one. */
+    uint64_t stalls, stall_ns, stalled_at;
     kvi_lsm_waiter write_waiter;
     kvi_os_job write_job;
     kvi_lsm_delay delay;
-    uint64_t held_until_ns; /* when the group that is held goes on (5); 0: none is */
-    uint64_t held_ns;       /* total */
+    uint64_t held_until_ns; /* when the throttled group may be written (5); 0: none is held */
+    uint64_t held_ns;       /* total throttling delay */
     uint64_t measure_at_ns; /* when the owner may next request a measurement of disk space (7) */
-    kvi_list sync_queue;    /* for the next sync */
-    kvi_list sync_now;      /* served by the sync that runs */
+    kvi_list sync_queue;    /* the requests for the next sync */
+    kvi_list sync_now;      /* the requests that the running sync serves */
     kvi_os_job sync_job;
     kvi_lsm_waiter sync_waiter;
     uint64_t sync_seq;
-    uint64_t synced_seq;           /* the highest one of the sync requests that have succeeded */
+    uint64_t synced_seq; /* highest sequence number of a sync request that has succeeded */
     const kvi_store_sync *unnoted; /* a request that does not count for synced_seq */
     bool syncing;
     uint64_t sync_began_at;
     uint32_t disk_reads;      /* reads that wait for the disk */
     uint64_t read_at;         /* when one of them has last returned, or the first one began */
     uint64_t spared_reads;    /* repeated reads whose key was unchanged */
-    kvi_store_ingest *ingest; /* in progress, or NULL */
+    kvi_store_ingest *ingest; /* the ingestion in progress, or NULL */
     kvi_lsm_waiter ingest_waiter;
-    bool ingest_ended;           /* its `done` is due */
+    bool ingest_ended;           /* the ingestion's `done` is due */
     kvi_list page_queue;         /* jobs of scans that are not at the executor yet (6) */
-    uint32_t pages;              /* those that are */
-    uint64_t page_began_ns;      /* of the last of those */
-    uint64_t pages_resume_ns;    /* the end of their pause; 0: there is none */
+    uint32_t pages;              /* number of scan jobs at the executor */
+    uint64_t page_began_ns;      /* when the last scan job went to the executor */
+    uint64_t pages_resume_ns;    /* when the pause between pages ends; 0: there is none */
     uint64_t throttled_until_ns; /* until then pages yield to throttled writers */
-    uint32_t jobs;               /* submitted, and not returned yet */
+    uint32_t jobs;               /* number of jobs that were submitted, and have not returned */
     bool closing;                /* reads and scans that are requested from now on are canceled */
     /* Results of other threads, protected by `lock`. */
     kvi_os_mutex lock;
     kvi_list back;
     bool write_back, sync_back, ingest_back;
     int write_result, sync_result;
-    atomic_bool any_back; /* one of these results waits; the owner reads it without the lock */
+    /** A result of another thread waits; the owner reads this without the lock. */
+    atomic_bool any_back;
     /* Set when a job, or a request without `for_client`, has completed. The owner clears it. */
     bool background_done;
 } kvi_storage;
 
 void kvi_storage_init(kvi_storage *s, const kvi_os_env *env, kvi_lsm *lsm, bool logged,
                       void (*wake)(void *), void *user);
-/** Requires kvi_storage_idle(). */
+/** Frees the memory of s, for which kvi_storage_idle() must be true. */
 void kvi_storage_deinit(kvi_storage *s);
 
 void kvi_storage_read(kvi_storage *s, kvi_store_read *r);
@@ -119,7 +121,7 @@ bool kvi_storage_complete(kvi_storage *s);
 /** Starts the sync that is due, unless one is running. Called at the end of an iteration, so that
  *  the sync covers all of its writes. */
 void kvi_storage_start_sync(kvi_storage *s);
-/** Returns true if one of the two functions above has something to do. */
+/** Returns true if kvi_storage_complete() or kvi_storage_start_sync() has something to do. */
 bool kvi_storage_ready(kvi_storage *s);
 /** Returns when kvi_storage_complete() is due for a held group or a page; UINT64_MAX: never. */
 static inline uint64_t kvi_storage_deadline(const kvi_storage *s)
