@@ -21,20 +21,20 @@
 
 #include "cluster/strong/impl.h"
 
-#define KVI_STRONG_BUNDLE_MAX    512u /* members */
-#define KVI_STRONG_PROPOSALS_MAX 32u  /* the latest proposals, whose answers are kept (3) */
+#define KVI_STRONG_BUNDLE_MAX    512u /* most members of a bundle */
+#define KVI_STRONG_PROPOSALS_MAX 32u  /* answers are kept for this many last proposals (3) */
 
 /** What one proposal means for one member. */
 typedef struct kvi_strong_verdict {
-    uint64_t counter; /* of the proposal, after it was sent */
-    int64_t sum;      /* of an addition */
+    uint64_t counter; /* the proposal's ballot counter, once it was sent */
+    int64_t sum;      /* the result of an addition */
     const char *why;  /* the error detail of a refusal */
     int outcome;
     bool last; /* the version is that of this write */
 } kvi_strong_verdict;
 
 typedef struct kvi_strong_seat {
-    kvi_strong *member; /* NULL: it has ended */
+    kvi_strong *member; /* NULL: the member has ended */
     kvi_strong_verdict verdict;
 } kvi_strong_seat;
 
@@ -42,7 +42,8 @@ typedef struct kvi_strong_bundle {
     kvi_strong *leader;
     kvi_buf seats; /* kvi_strong_seat[], in the order in which the writes are applied */
     kvi_buf sent;  /* for each pending proposal, a kvi_strong_verdict for each seat */
-    kvi_buf value; /* of the new version; a member's request may end before the proposal */
+    /** The new version's value; copied because a member may end before the proposal. */
+    kvi_buf value;
 } kvi_strong_bundle;
 
 static inline bool kvi_strong_leads(const kvi_strong *s)
@@ -55,15 +56,16 @@ static inline size_t kvi_strong_bundle_count(const kvi_strong_bundle *b)
     return b->seats.len / sizeof(kvi_strong_seat);
 }
 
-/** The seat moves when a member joins. */
+/** Returns seat i. The pointer is valid until another member joins. */
 static inline kvi_strong_seat *kvi_strong_bundle_seat(const kvi_strong_bundle *b, size_t i)
 {
     return (kvi_strong_seat *)(void *)b->seats.data + i;
 }
 
-/** Makes s the only member of its bundle. No proposal is pending. KV_ENOMEM. */
+/** Makes s the only member of its bundle. No proposal may be pending. KV_ENOMEM. */
 int kvi_strong_bundle_begin(kvi_strong *s) KVI_NODISCARD;
-/** Lets the writes join that wait after the leader s (1, 5). Without memory, fewer do. */
+/** Adds the writes that are queued after the leader s to its bundle, in order (1, 5). Without
+ *  memory, it adds fewer. */
 void kvi_strong_bundle_gather(kvi_strong *s);
 /** Makes space for the verdicts of the next proposal. KV_ENOMEM. */
 int kvi_strong_bundle_reserve(kvi_strong_bundle *b) KVI_NODISCARD;
@@ -74,10 +76,10 @@ bool kvi_strong_bundle_recall(kvi_strong *s, const kvi_object *o) KVI_NODISCARD;
 /** Takes a member other than the leader out of the bundle and the queue. The caller ends its
  *  request. */
 void kvi_strong_bundle_dismiss(kvi_strong *member);
-/** For a leader whose request has to end. Returns true if another member has exchanged requests
- *  with it (4). */
+/** Passes the lead on when the leader's request has to end. Returns true if another member has
+ *  exchanged requests with the leader (4). */
 bool kvi_strong_bundle_pass_lead(kvi_strong *s);
-/** For a member whose job ends. If it leads, the members that are left wait for their turn. */
+/** Removes a member whose job ends. If it leads, the remaining members wait for their turn. */
 void kvi_strong_bundle_leave(kvi_strong *s);
 
 #endif

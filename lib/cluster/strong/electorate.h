@@ -19,15 +19,15 @@
 #include "cluster/port/cluster.h"
 
 typedef struct kvi_electorate {
-    uint64_t epoch; /* of the ring document; 0: none */
+    uint64_t epoch; /* epoch of the ring document; 0: none */
     uint64_t nodes[KVI_RING_HOLDERS_MAX];
     unsigned count;
     kvi_paxos_group groups[KVI_PAXOS_GROUPS]; /* bits by the order of `nodes` */
     unsigned living[KVI_PAXOS_GROUPS];        /* members of each group that are not lost */
 } kvi_electorate;
 
-/** Finds the voters of a token. KV_ENOENT: the ring document known here lacks the keyspace. There
- *  is a ring. */
+/** Finds the voters of a token. KV_ENOENT: the ring document known here lacks the keyspace.
+ *  Requires a ring. */
 int kvi_electorate_find(const kvi_cluster *cluster, uint32_t space, uint64_t token,
                         kvi_electorate *out) KVI_NODISCARD;
 
@@ -37,8 +37,8 @@ void kvi_electorate_need_all(kvi_electorate *e);
 /** Returns true if the voters and their groups are the same. */
 bool kvi_electorate_equal(const kvi_electorate *a, const kvi_electorate *b);
 
-/** Returns true if they have a group in common, so that a quorum of one overlaps each quorum of the
- *  other. */
+/** Returns true if a and b have a group in common, so that a quorum of one overlaps each quorum of
+ *  the other. */
 bool kvi_electorate_overlap(const kvi_electorate *a, const kvi_electorate *b);
 
 /** Returns true if these voters are a quorum. */

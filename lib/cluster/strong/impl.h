@@ -36,7 +36,7 @@ enum kvi_strong_state {
 /** A voter in the current round. */
 typedef struct kvi_strong_voter {
     uint64_t asked_ns;
-    kvi_latency *latency; /* for this kind of round; NULL: not looked up yet */
+    kvi_latency *latency; /* the voter's latency for this kind of round; NULL: not looked up yet */
     kvi_retry resend;
 } kvi_strong_voter;
 
@@ -46,66 +46,69 @@ typedef struct kvi_strong_key {
     uint64_t hash;
     uint32_t space;
     kvi_buf key;
-    struct kvi_strong *writer; /* whose turn it is; NULL: the key is idle */
-    kvi_list waiting;          /* kvi_strong, in order */
-    uint64_t epoch;            /* of the ring in which `promised` was given; 0: nothing is known */
-    kvi_paxos_ballot promised; /* for the next write */
+    struct kvi_strong *writer; /* the request whose turn it is; NULL: the key is idle */
+    kvi_list waiting;          /* the queued requests (kvi_strong), in order */
+    uint64_t epoch; /* epoch of the ring in which `promised` was given; 0: nothing is known */
+    kvi_paxos_ballot promised; /* the ballot that is promised for the next write */
     kvi_buf version;           /* the decided version, without its value unless `complete` */
-    uint64_t round;            /* kvi_job_order() in the round that has decided it */
-    uint64_t round_ns;         /* when that round began */
-    uint64_t decided_ns;       /* when it ended */
-    uint32_t accepted;         /* of the writer: the voters that have accepted it … */
-    uint8_t durability;        /* … and what they have reached */
+    uint64_t round;            /* kvi_job_order() in the round that decided `version` */
+    uint64_t round_ns;         /* when the deciding round began */
+    uint64_t decided_ns;       /* when the deciding round ended */
+    uint32_t accepted;         /* the voters that have accepted the writer's version */
+    uint8_t durability;        /* the durability that the accepting voters have reached */
     bool complete;             /* `version` is all that an addition needs */
-    uint64_t crowd_ns;         /* that of the last request that has met a crowd (14) … */
-    uint64_t crowd_until_ns;   /* … and until when the next one expects it */
+    uint64_t crowd_ns;       /* round time of the last request that met a crowd of proposers (14) */
+    uint64_t crowd_until_ns; /* until when the next request expects a crowd */
 } kvi_strong_key;
 
 typedef struct kvi_strong {
     kvi_job job;
     kvi_strong_proposer *proposer;
     enum kvi_strong_state state;
-    kvi_request *request; /* NULL: answered, or a refresh */
-    kvi_refresh *refresh; /* NULL: ended, or a request */
+    kvi_request *request; /* NULL if the request was answered, or the job is a refresh */
+    kvi_refresh *refresh; /* NULL if the refresh has ended, or the job is a request */
     uint64_t deadline_ns, resume_ns;
     uint64_t since_ns;   /* when the oldest of the requests began that this one will answer */
-    uint64_t reserve_ns; /* when the time begins that is reserved for learning the outcome (6) */
+    uint64_t reserve_ns; /* from then on, the time is reserved for learning the outcome (6) */
     uint32_t space;
     uint64_t token;
-    kvi_slice key;      /* in `bytes` */
-    uint64_t writer;    /* in its ballots and in the dot of its write (11) */
-    int64_t expired_ms; /* the time that it tells the voters (5); 0: none */
+    kvi_slice key;      /* points into `bytes` */
+    uint64_t writer;    /* this node's id in the job's ballots and in the dot of its write (11) */
+    int64_t expired_ms; /* voters may omit a value that has expired by this time (5); 0: none */
     uint64_t restarts;  /* kvi_cluster.restarts when the attempt began */
     uint64_t begun;     /* the first id of the job */
-    unsigned tries;     /* interruptions so far */
+    unsigned tries;     /* number of interruptions so far */
     bool reads_first;   /* the attempt begins with one round of reads (4) */
     uint64_t quorum_ns; /* how long the last quorum took that answered without a resend */
-    uint64_t crowd_ns;  /* the time of a round in a crowd (14); 0: it is in none */
-    uint64_t rank;      /* of its guards (17); 0: it has asked for none yet */
-    uint32_t guard_ms;  /* for how long the current attempt asks for a guard; 0: it does not */
-    bool recalled;      /* the current attempt uses the promise of the last write (2) */
-    bool hurried;       /* the current attempt has followed a refusal without a pause (17) */
-    bool queued;        /* a link of this node has had a long queue since it began (16) */
+    uint64_t crowd_ns; /* the time of a round among many distant proposers (14); 0: no such crowd */
+    uint64_t rank;     /* the rank of the request's guards (17); 0: it has asked for none yet */
+    uint32_t guard_ms; /* for how long the current attempt asks for a guard; 0: it does not */
+    bool recalled;     /* the current attempt uses the promise of the last write (2) */
+    bool hurried;      /* the current attempt has followed a refusal without a pause (17) */
+    bool queued;       /* a link of this node has had a long queue since the request began (16) */
 
-    kvi_strong_key *turn; /* NULL: none yet, or it need not propose anything */
-    kvi_list waits;       /* in kvi_strong_key.waiting */
+    /** The key whose queue it has entered; NULL: none yet, or it proposes nothing. */
+    kvi_strong_key *turn;
+    kvi_list waits; /* in kvi_strong_key.waiting */
 
-    uint64_t round_ns;   /* when the round began */
-    uint64_t late_ns;    /* when it stops to wait for the last voters; KVI_NEVER: no majority yet */
+    uint64_t round_ns; /* when the round began */
+    /** When the round stops waiting for the last voters; KVI_NEVER: no majority yet. */
+    uint64_t late_ns;
     uint32_t asked;      /* the voters of the current round, a bit for each */
-    uint32_t answered;   /* those of them that have answered */
+    uint32_t answered;   /* the voters that have answered in the current round */
     uint64_t ask_all_ns; /* when the other voters are asked, too */
-    uint64_t removed;    /* the highest that the votes of this round tell (replica/removals.h) */
+    /** The highest bound of removed counters in this round's votes (replica/removals.h). */
+    uint64_t removed;
     uint32_t unreadable; /* voters that have lost the register; a bit for each */
     uint32_t no_space;   /* voters of the current round whose disk is full */
     uint32_t erring;     /* voters of the current round that have a fault instead of a vote */
-    bool insists;        /* it has asked full disks to use their reserve (13, 15) */
+    bool insists;        /* the request has asked full disks to use their reserve (13, 15) */
     bool left_behind;    /* a voter has refused the version of the current attempt (22) */
     uint32_t outbid;     /* voters that have refused the promise of the current attempt (22) */
-    uint32_t restored;   /* voters whose answers do not count (8) */
-    bool needs_all;      /* all voters are needed, because of these */
+    uint32_t restored;   /* voters that continue from a backup, so their answers do not count (8) */
+    bool needs_all;      /* all voters are needed, because some continue from a backup */
     uint32_t accepted;   /* voters that have accepted the current proposal */
-    uint8_t durability;  /* the least that one of these has reached */
+    uint8_t durability;  /* the least durability that an accepting voter has reached */
 
     /* READING: the highest accepted ballot, the voters that have it, and its version. */
     unsigned reads;
@@ -114,11 +117,11 @@ typedef struct kvi_strong {
     uint32_t agreed, heard;
     kvi_buf version;
 
-    /* The own write. `first` is the counter of the first ballot that it was proposed with, or 0 if
-     * none is pending. */
+    /* The job's own write. `first` is the counter of the first ballot that it was proposed with, or
+     * 0 if no write is pending. */
     uint64_t first;
-    uint64_t last;        /* that of the last proposal since then */
-    uint64_t first_epoch; /* of the ring in which it was first proposed */
+    uint64_t last;        /* the ballot counter of the write's last proposal */
+    uint64_t first_epoch; /* epoch of the ring in which the write was first proposed */
     /* The result after the current proposal is decided: */
     int outcome;
     const char *why; /* error detail */
@@ -130,15 +133,15 @@ typedef struct kvi_strong {
 
     kvi_electorate voters;
     struct kvi_strong_bundle *bundle; /* set with `bundled`; the leader owns it */
-    size_t seat;                      /* its index there */
-    kvi_electorate proposed;          /* to whom the own write was proposed; set with `first` */
+    size_t seat;                      /* the job's index in the bundle */
+    kvi_electorate proposed; /* the voters to which the own write was proposed; set with `first` */
     kvi_paxos_proposer paxos;
     kvi_strong_voter voter[KVI_RING_HOLDERS_MAX]; /* one for each of `voters`, from a round on */
     /* The version that the request decides on. In ACCEPTING it is paxos.value, decoded. Its value
      * borrows from the request, `version` or paxos.value. */
     kvi_object object;
-    kvi_object_room room; /* of `object` */
-    kvi_arena arena;      /* for the blocks of a proposal */
+    kvi_object_room room; /* memory for `object` */
+    kvi_arena arena;      /* memory for a proposal */
     KVI_ARENA_REGION(region, 1536);
     uint8_t bytes[]; /* KVI_KEY_HEAD_MAX to make a physical key in place, then the key */
 } kvi_strong;
@@ -172,7 +175,7 @@ bool kvi_strong_tally(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
 /** Applies the request to the newest version of a quorum. Then answers, proposes, or goes on from
  *  reads to promises. settled: a quorum has accepted that version with the same ballot. */
 void kvi_strong_change(kvi_strong *s, kvi_slice encoded, bool settled);
-/** For a refresh that regains a lost register. Counts the own promise once that is safe. */
+/** Counts this node's own promise once that is safe, in a refresh that regains a lost register. */
 void kvi_strong_regain(kvi_strong *s);
 
 /* --- refresh.c -------------------------------------------------------------------------------- */
@@ -188,8 +191,9 @@ void kvi_strong_await_pieces(kvi_strong *s);
  *  second time on, after a random pause. There is also a pause if a version was refused: the voters
  *  have then promised to accept that of another node, which needs the time of a round for it. */
 void kvi_strong_back_off(kvi_strong *s);
-/** Returns at least `counter`, for the next ballot to exceed. Another node may have used ballots
- *  meanwhile. The older request skips more, so that the younger one cannot interrupt it. */
+/** Returns the counter that the next ballot has to exceed, at least `counter`. Another node may
+ *  have used ballots meanwhile. The older request skips more, so that the younger one cannot
+ *  interrupt it. */
 uint64_t kvi_strong_skip_ballots(kvi_strong *s, uint64_t counter);
 /** Begins a round of reads and returns true, unless it is time to ask for promises (1, 4). */
 bool kvi_strong_try_read(kvi_strong *s);
@@ -207,18 +211,19 @@ void kvi_strong_end_lost_round(kvi_strong *s);
 int kvi_strong_check_alive(const kvi_strong *s) KVI_NODISCARD;
 /** Notes that voter i has no vote. It is asked again soon, and the others at once. */
 void kvi_strong_take_error(kvi_strong *s, unsigned i, int err);
-/** Starts again with all voters if only some have no quorum without those that were restored. */
+/** Starts again, needing all voters, if there is no quorum without those that were restored from a
+ *  backup. */
 void kvi_strong_need_all(kvi_strong *s);
 
 /* --- crowd.c ---------------------------------------------------------------------------------- */
 
-/** For a request that was interrupted again. Returns its pause if it is now in a crowd (14); 0: its
- *  voters are near. */
+/** Returns the pause of a request that was interrupted again, if it is now in a crowd (14). Returns
+ *  0 if its voters are near. */
 uint64_t kvi_strong_crowd_join(kvi_strong *s);
-/** Before a round of promises. Decides whether it asks for a guard (17). */
+/** Decides whether the next round of promises asks for a guard (17). */
 void kvi_strong_crowd_guard(kvi_strong *s);
-/** For a request that was interrupted. Returns true if it is to ask for promises again at once,
- *  because it may have the guard. */
+/** Returns true if an interrupted request is to ask for promises again at once, because it may have
+ *  the guard. */
 bool kvi_strong_crowd_hurries(kvi_strong *s);
 /** Puts a request into the crowd that an earlier one of this node has met lately. */
 void kvi_strong_crowd_expect(kvi_strong *s);
@@ -231,12 +236,13 @@ uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter);
 
 /** Returns KV_EBUSY or KV_EUNAVAILABLE if s is a write that is too late to be proposed (6). */
 int kvi_strong_check_time(const kvi_strong *s) KVI_NODISCARD;
-/** After a round of promises. Returns KV_EBUSY if s has proposed nothing yet, and the queues leave
- *  too little time to learn the outcome of a proposal (16). */
+/** Returns KV_EBUSY if s has proposed nothing yet, and the queues leave too little time to learn
+ *  the outcome of a proposal (16). Called after a round of promises. */
 int kvi_strong_check_queue(const kvi_strong *s) KVI_NODISCARD;
 /** Makes s wait, and returns true, while the link to one of its voters is jammed (20). */
 bool kvi_strong_awaits_jammed(kvi_strong *s);
-/** At the timeout. Returns KV_EBUSY if s has sent no write, and load explains the delay (16). */
+/** Returns KV_EBUSY if s has sent no write, and load explains the delay (16). Called at the
+ *  timeout. */
 int kvi_strong_check_overload(const kvi_strong *s) KVI_NODISCARD;
 
 /* --- round.c ---------------------------------------------------------------------------------- */
@@ -287,8 +293,8 @@ static inline bool kvi_strong_wants_current(const kvi_strong *s)
     return s->request->flags & KV_RETURN_CURRENT;
 }
 
-/** Returns the time to live of such a request; 0: none. The keyspace may have been dropped since
- *  the request began. */
+/** Returns the time to live of a put or an addition; 0: none. The keyspace may have been dropped
+ *  since the request began. */
 static inline uint64_t kvi_strong_ttl_ms(const kvi_strong *s)
 {
     const kvi_ring_space *space = kvi_ring_space_of(s->job.cluster->ring, s->space);
@@ -321,7 +327,7 @@ bool kvi_strong_heard_all(const kvi_strong *s);
 int kvi_strong_check(const kvi_request *request) KVI_NODISCARD;
 
 enum kvi_strong_next {
-    KVI_STRONG_ANSWER, /* with s->outcome */
+    KVI_STRONG_ANSWER, /* answer with s->outcome */
     KVI_STRONG_WRITE,  /* propose `o`, which has a new version */
     KVI_STRONG_CONFIRM /* answer with s->outcome once `o` is decided as it is */
 };

@@ -107,17 +107,20 @@
 #include "cluster/jobs/job.h"
 #include "cluster/replica/register.h"
 
-/* In kvi_request.flags of a get, beside those of kv_op (5). */
+/* Flags of a get in kvi_request.flags, beside those of kv_op. This one lets the voters omit a value
+ * that has expired (5). */
 #define KVI_STRONG_MAY_HAVE_EXPIRED (UINT32_C(1) << 31)
 #define KVI_STRONG_PATIENT          (UINT32_C(1) << 30) /* avoids interrupting a writer (1) */
 
 #define KVI_STRONG_READS         3u        /* rounds of READING before PREPARING */
-#define KVI_STRONG_PAUSE_NS      KVI_MS_NS /* after the first interruption; doubled */
+#define KVI_STRONG_PAUSE_NS      KVI_MS_NS /* first pause after an interruption; it doubles */
 #define KVI_STRONG_PAUSE_MAX_NS  (256 * KVI_MS_NS)
 #define KVI_STRONG_RESEND_MAX_NS (64 * KVI_REQUEST_RESEND_NS) /* longest pause before a resend */
 #define KVI_STRONG_SKIP_MAX      4096u /* ballots that an attempt skips, one per ms of its age */
-#define KVI_STRONG_RESERVE_NS    (2 * KVI_SECOND_NS) /* 6: or a quarter of the timeout */
-#define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS)    /* 14: the least round trip */
+/** This much of a timeout, or a quarter of it if that is less, is reserved for learning the outcome
+ *  (6). */
+#define KVI_STRONG_RESERVE_NS    (2 * KVI_SECOND_NS)
+#define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS) /* voters with this round trip are far (14) */
 /* For how long a write uses the promise that came with the last one. */
 #define KVI_STRONG_PROMISE_NS    (5 * KVI_SECOND_NS)
 /* Pause before a voter that could not vote is asked again. */
@@ -126,8 +129,8 @@
 /* Longest wait of a refresh for all replicas. */
 #define KVI_STRONG_LINGER_NS     (500 * KVI_MS_NS)
 #define KVI_STRONG_REFRESH_NS    (5 * KVI_SECOND_NS) /* timeout of a refresh */
-#define KVI_STRONG_LONG_BYTES    (8u << 10) /* of a version that a refresh avoids sending twice */
-#define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20) /* of idle keys that are remembered */
+#define KVI_STRONG_LONG_BYTES    (8u << 10)          /* a refresh avoids sending this much twice */
+#define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20)   /* memory for remembering idle keys */
 
 _Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
                    KVI_REGISTER_KEEP_MS / 2,
@@ -138,11 +141,11 @@ typedef struct kvi_strong_proposer {
     kvi_jobs *jobs;
     kvi_map keys;      /* kvi_strong_key by the hash of the key */
     kvi_list idle;     /* the keys without a request, the least recently used first */
-    size_t idle_bytes; /* memory of these */
+    size_t idle_bytes; /* memory of the idle keys */
 } kvi_strong_proposer;
 
 void kvi_strong_proposer_init(kvi_strong_proposer *proposer, kvi_jobs *jobs);
-/** No request may be in progress. */
+/** Frees the memory of the proposer. No request may be in progress. */
 void kvi_strong_proposer_deinit(kvi_strong_proposer *proposer);
 
 /** Starts a request. On failure nothing has begun. */
