@@ -16,23 +16,24 @@
 
 #include "cluster/replica/replica.h"
 
-/* Refreshes in progress: their number, and the total size of their objects. A single object may
- * exceed it. */
+/* The limits of the refreshes in progress: their number, and the total size of their objects. A
+ * single object may exceed the size. */
 #define KVI_EXPIRY_REFRESHES_MAX 64u
 #define KVI_EXPIRY_BYTES_MAX     ((size_t)1 << 20)
-#define KVI_EXPIRY_POLL_NS       (20 * KVI_MS_NS) /* between two checks of a scan that waits */
+#define KVI_EXPIRY_POLL_NS       (20 * KVI_MS_NS) /* pause between checks of a waiting scan */
 
 typedef struct kvi_expiry {
     kvi_replica *replica;
-    kvi_list waiting; /* is empty unless refreshes are in progress */
+    kvi_list waiting; /* the keys that wait for a refresh; empty unless some are in progress */
     uint32_t refreshes;
     size_t bytes;
 } kvi_expiry;
 
-/** There is nothing to release when no refresh is in progress. */
+/** Initializes x. There is nothing to release when no refresh is in progress. */
 void kvi_expiry_init(kvi_expiry *x, kvi_replica *r);
 
-/** Ends the value of a key, if it has expired. The key is copied. bytes: of the stored object. */
+/** Ends the value of a key, if it has expired. The key is copied. bytes: the size of the stored
+ *  object. */
 void kvi_expiry_add(kvi_expiry *x, uint32_t space, kvi_slice key, size_t bytes);
 
 /** Returns true if a scan has to wait before it reads its next page. */

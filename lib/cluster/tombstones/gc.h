@@ -94,17 +94,18 @@
 /* Members that are asked about a batch if the lists are bounded. If more may hold it, the leader
  * waits for their reports. */
 #define KVI_GC_ASKED_MAX           64u
-#define KVI_GC_PAUSE_NS            (30 * KVI_SECOND_NS) /* after a search that found nothing */
-#define KVI_GC_RETRY_NS            (5 * KVI_SECOND_NS)  /* after a failure */
+/** pause after a search that found nothing. */
+#define KVI_GC_PAUSE_NS            (30 * KVI_SECOND_NS)
+#define KVI_GC_RETRY_NS            (5 * KVI_SECOND_NS) /* pause after a failure */
 /* If nothing of a batch could be removed, the pause is this many times as long as the batch took.
  * */
 #define KVI_GC_FUTILE_PAUSE_FACTOR 8u
 /* The pause after a batch that has interrupted a strong write, in round trips. */
 #define KVI_GC_YIELD_TRIPS         12u
 #define KVI_GC_SENDS               6u                /* how often a request is sent */
-#define KVI_GC_RESEND_NS           (200 * KVI_MS_NS) /* after the first time, then doubled */
+#define KVI_GC_RESEND_NS           (200 * KVI_MS_NS) /* first pause before a resend; it doubles */
 #define KVI_GC_TRIES               4u                /* generations that are tried for one batch */
-#define KVI_GC_LOG_BLOCKED_NS      KVI_HOUR_NS       /* between two log lines on a member */
+#define KVI_GC_LOG_BLOCKED_NS      KVI_HOUR_NS       /* a blocking member is logged this often */
 
 enum kvi_gc_state {
     KVI_GC_PAUSED,
@@ -132,13 +133,13 @@ typedef struct kvi_gc {
     uint64_t complain_ns; /* when to log the member that blocks collection again */
     uint64_t blocked_by;  /* the member that the last batch, or the next one, waits for; 0: none */
     uint64_t removed;     /* keys removed by the collections that this node has led */
-    uint64_t pruned;      /* version vectors pruned by them */
+    uint64_t pruned;      /* version vectors pruned by the collections that this node has led */
 
-    uint64_t id, epoch, generation, least; /* least: the next generation has to be higher */
+    uint64_t id, epoch, generation, least; /* the next generation has to be higher than `least` */
     unsigned tries;
     kvi_retry resend;
     kvi_gc_member *members;
-    uint32_t member_count, waiting; /* number of members without an answer */
+    uint32_t member_count, waiting; /* `waiting` members have not answered */
     bool agreed[KVI_GC_BATCH_KEYS];
     kvi_buf items; /* the keys that all have agreed to, as kvi_wire_digest */
     uint32_t item_count, prune_count;
@@ -155,7 +156,7 @@ typedef struct kvi_gc {
 typedef struct kvi_gc_stats {
     uint64_t waiting;    /* deleted and expired keys that are still stored; an estimate */
     uint64_t removed;    /* keys removed since kvi_gc_init() */
-    uint64_t pruned;     /* keys with a value whose version vector was shortened, since then */
+    uint64_t pruned;     /* keys with a value whose version vector was pruned since kvi_gc_init() */
     uint64_t blocked_by; /* the member that the collection waits for; 0: none */
 } kvi_gc_stats;
 
@@ -170,9 +171,10 @@ static inline kvi_gc_stats kvi_gc_statistics(const kvi_gc *c)
                           .blocked_by = waiting > 0 ? member : 0};
 }
 
-/** off: this node leads no collection, but takes part in those of others. */
+/** Initializes c. With `off`, this node leads no collection, but takes part in those of others. */
 void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off);
-/** Nothing may be in progress. Only answers of other nodes may be outstanding. */
+/** Frees the memory of c. Nothing may be in progress, except that answers of other nodes may be
+ *  outstanding. */
 void kvi_gc_deinit(kvi_gc *c);
 
 /** Takes the next step of the collection that a kvi_gc leads. */

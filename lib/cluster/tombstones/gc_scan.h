@@ -34,14 +34,16 @@
 #include "system/base/retry.h"
 
 #define KVI_GC_GRACE_MS           (10 * KVI_MINUTE_MS)
-#define KVI_GC_PRUNE_PAUSE_MS     (10 * KVI_SECOND_MS) /* after an object's last write */
-#define KVI_GC_BATCH_KEYS         256u                 /* keys of a batch */
-#define KVI_GC_BATCH_BYTES        (size_t)(256u << 10) /* of these keys; the last may exceed it */
-#define KVI_GC_BATCH_OBJECT_BYTES (size_t)(4u << 20)   /* of their objects, all read at once */
+#define KVI_GC_PRUNE_PAUSE_MS     (10 * KVI_SECOND_MS) /* wait after an object's last write */
+#define KVI_GC_BATCH_KEYS         256u                 /* most keys in a batch */
+/** size of a batch's keys; the last may exceed it. */
+#define KVI_GC_BATCH_BYTES        (size_t)(256u << 10)
+/** A batch's objects are all read at once, and may have this size. */
+#define KVI_GC_BATCH_OBJECT_BYTES (size_t)(4u << 20)
 #define KVI_GC_SCAN_WORTH_FACTOR  64u
 #define KVI_GC_SCAN_PAUSE_NS      (30 * KVI_SECOND_NS) /* pause between two scans of a range */
 #define KVI_GC_SCAN_PAUSE_MAX_NS  KVI_HOUR_NS
-#define KVI_GC_SCAN_FIRST_NS      KVI_MINUTE_NS /* after a start */
+#define KVI_GC_SCAN_FIRST_NS      KVI_MINUTE_NS /* wait after the node starts */
 #define KVI_GC_SCAN_PAGE_KEYS     1024u
 
 /* The keys of a batch take at most this part of the memory budget. A node holds them six times. */
@@ -51,9 +53,9 @@
 typedef struct kvi_gc_scan_range {
     uint32_t space, partition;
     uint64_t count;       /* objects without a value: those of the last scan, and changes since */
-    uint64_t fresh, gone; /* added and removed since the last scan began */
-    bool noted;           /* something that is garbage, or will be, was written since then */
-    bool unread;          /* the first scan has left it out, because it was pending */
+    uint64_t fresh, gone; /* objects without a value added and removed since the last scan began */
+    bool noted;           /* present or future garbage was written since the last scan began */
+    bool unread;          /* the first scan has skipped the range, because its tree was pending */
     int64_t ripe_ms;      /* nothing is ripe before this time */
     kvi_retry rescan;
 } kvi_gc_scan_range;
@@ -63,9 +65,9 @@ typedef struct kvi_gc_scan {
     kvi_effects *effects;
     kvi_cluster *cluster;
     kvi_map ranges; /* space << 32 | partition -> kvi_gc_scan_range */
-    uint64_t count; /* of all ranges */
+    uint64_t count; /* objects without a value, in all ranges */
     uint32_t last;  /* index of the range that was checked last */
-    uint64_t epoch; /* of the ring that `led` is for */
+    uint64_t epoch; /* epoch of the ring that `led` is for */
     uint64_t led;   /* digest of the partitions that this node leads */
 
     /* The first scan after a start, and its position: id of the keyspace, and partition. */
@@ -76,9 +78,11 @@ typedef struct kvi_gc_scan {
     /* The current scan, of one range. */
     bool gathering, walking, scanning;
     uint32_t space, partition;
-    uint64_t seen, due, found, taken; /* objects: read; ripe some day; without a value; taken */
+    /** Counts of the objects that were read, will be ripe some day, have no value, and were taken
+     *  into the batch. */
+    uint64_t seen, due, found, taken;
     uint64_t seen_bytes, taken_bytes;
-    int64_t ripe_ms; /* when the next of those not taken is ripe */
+    int64_t ripe_ms; /* when the next object that was not taken is ripe */
     uint64_t resume_ns;
     kvi_transient_cursor cursor;
     kvi_pager pager;
@@ -95,11 +99,11 @@ typedef struct kvi_gc_scan {
     kvi_transient_index index;
 } kvi_gc_scan;
 
-/** budget: the memory budget of the store; 0: none. The caller sets `gathered` and `index`, and
- *  initializes `expiry` afterwards. */
+/** Initializes g. budget: the memory budget of the store; 0: none. The caller sets `gathered` and
+ *  `index`, and initializes `expiry` afterwards. */
 void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
                       kvi_cluster *cluster, size_t budget);
-/** No scan may be in progress. */
+/** Frees the memory of g. No scan may be in progress. */
 void kvi_gc_scan_deinit(kvi_gc_scan *g);
 
 /** Returns true if the scan of a partition has to wait (transient.h, 2). The wait is short if it
@@ -111,7 +115,8 @@ bool kvi_gc_scan_is_pending(const kvi_gc_scan *g, uint32_t space, uint32_t parti
  *  paid off by 1 / KVI_GC_SCAN_WORTH_FACTOR. Then the pause doubles, and is longer for more weight.
  *  Returns true if the scan was wasteful. */
 bool kvi_gc_scan_pause(kvi_retry *rescan, uint64_t now_ns, uint64_t weight, bool paid_off);
-/** Returns true if that pause is over. On a full disk, weight does not lengthen it. */
+/** Returns true if the pause of kvi_gc_scan_pause() is over. On a full disk, weight does not
+ *  lengthen it. */
 bool kvi_gc_scan_has_paused(const kvi_retry *rescan, const kvi_cluster *c);
 
 /** Returns true if o, which is not empty, may be removed. */
@@ -146,7 +151,7 @@ bool kvi_gc_scan_gather(kvi_gc_scan *g);
 /** Leaves the range of a batch alone for a while, because the batch was not collected. */
 void kvi_gc_scan_postpone(kvi_gc_scan *g);
 
-/** Called while a batch is being gathered. */
+/** Continues to gather the batch that is in progress. */
 void kvi_gc_scan_tick(kvi_gc_scan *g);
 uint64_t kvi_gc_scan_deadline(const kvi_gc_scan *g);
 

@@ -25,19 +25,19 @@
 /* Pause before other donors are asked. It doubles each time, up to the maximum. */
 #define KVI_HANDOVER_PAUSE_NS     (20 * KVI_MS_NS)
 #define KVI_HANDOVER_PAUSE_MAX_NS KVI_SECOND_NS
-#define KVI_HANDOVER_POLL_NS      (2 * KVI_MS_NS) /* after an answer, while its writes sync */
+#define KVI_HANDOVER_POLL_NS      (2 * KVI_MS_NS) /* polls the sync of an answer's writes */
 
 /** A partition whose generation is not durable here yet. */
 typedef struct kvi_handover_item {
     uint32_t partition;
-    bool asked; /* in the current round */
+    bool asked; /* a donor was asked in the current round */
     bool answered;
-    uint64_t generation; /* if answered */
+    uint64_t generation; /* set once `answered` is */
 } kvi_handover_item;
 
 typedef struct kvi_handover {
     kvi_replica *replica;
-    uint64_t epoch;           /* of the document that the items are for; 0: none */
+    uint64_t epoch;           /* epoch of the document that the items are for; 0: none */
     kvi_handover_item *items; /* sorted by partition */
     uint32_t count;
     kvi_retry ask;  /* each try asks other donors */

@@ -32,7 +32,7 @@
 #include "cluster/port/cluster.h"
 #include "cluster/wire/message.h"
 
-#define KVI_HOLDERS_FORMER_MAX 2048u /* of one member; with more it counts as unknown */
+#define KVI_HOLDERS_FORMER_MAX 2048u /* a member with more former partitions counts as unknown */
 
 typedef struct kvi_holders_member {
     uint64_t node;
@@ -48,11 +48,11 @@ typedef struct kvi_holders {
     uint64_t epoch;
     uint8_t uuid[KVI_WIRE_UUID_LEN];
     unsigned bits;
-    bool planned; /* it has a target */
+    bool planned; /* the document has a target */
 
     kvi_holders_member *members; /* in the order of the document */
     uint32_t count;
-    uint64_t generation; /* the highest one of all reports */
+    uint64_t generation; /* the highest generation in any report */
     uint64_t changes;    /* rises whenever the knowledge changes */
 } kvi_holders;
 
@@ -77,7 +77,7 @@ static inline bool kvi_holders_is_unknown(const kvi_holders *h, uint32_t member)
 /** Returns true if a node is known to hold only keys of the partitions that list it. */
 bool kvi_holders_has_reported(const kvi_holders *h, uint64_t node);
 
-/** Takes the report of this node. No plan is in progress. generation: its highest one. */
+/** Takes the report of this node. No plan may be in progress. generation: this node's highest. */
 void kvi_holders_report(kvi_holders *h, uint64_t generation);
 
 /** Describes the knowledge in *out, whose slices point into `bytes`. Members with former partitions

@@ -26,10 +26,10 @@
 #include "cluster/tombstones/holders.h"
 #include "engine/lsm/keyspace.h"
 
-#define KVI_REPORTS_RESCAN_NS    (2 * KVI_SECOND_NS) /* after a scan has found an object */
-#define KVI_REPORTS_PAUSE_NS     (500 * KVI_MS_NS)   /* between exchanges, after a change */
+#define KVI_REPORTS_RESCAN_NS    (2 * KVI_SECOND_NS) /* pause after a scan has found an object */
+#define KVI_REPORTS_PAUSE_NS     (500 * KVI_MS_NS)   /* pause between exchanges after a change */
 #define KVI_REPORTS_PAUSE_MAX_NS (32 * KVI_SECOND_NS)
-#define KVI_REPORTS_SAVE_NS      (5 * KVI_SECOND_NS) /* between two writes of the record */
+#define KVI_REPORTS_SAVE_NS      (5 * KVI_SECOND_NS) /* pause between writes of the record */
 #define KVI_REPORTS_SENT_MAX     4096u               /* former partitions in a message */
 #define KVI_REPORTS_SAVED_MAX    65536u              /* former partitions in the record */
 
@@ -48,7 +48,7 @@ typedef struct kvi_reports {
     bool loaded;         /* the record was read */
 
     enum kvi_reports_state state;
-    uint64_t epoch;   /* of the document that the scan is for */
+    uint64_t epoch;   /* epoch of the document that the scan is for */
     uint64_t scan_ns; /* when PAUSED ends */
     kvi_pager pager;
 
@@ -66,7 +66,7 @@ typedef struct kvi_reports {
 } kvi_reports;
 
 void kvi_reports_init(kvi_reports *s, kvi_replica *r, const kvi_map *held);
-/** No effect may be pending. */
+/** Frees the memory of s. No effect may be pending. */
 void kvi_reports_deinit(kvi_reports *s);
 
 /** Makes, exchanges and saves the reports of a kvi_reports, and follows the ring. */

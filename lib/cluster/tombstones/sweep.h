@@ -27,33 +27,33 @@
 
 #include "cluster/tombstones/gc_scan.h"
 
-#define KVI_SWEEP_POLL_NS   (30 * KVI_SECOND_NS) /* between two checks whether there is work */
+#define KVI_SWEEP_POLL_NS   (30 * KVI_SECOND_NS) /* pause between checks for work */
 #define KVI_SWEEP_HELD_NS   KVI_MINUTE_NS
-#define KVI_SWEEP_PAGE_KEYS 256u /* all of them may be updated at once */
+#define KVI_SWEEP_PAGE_KEYS 256u /* a page's keys may all be updated at once */
 
 /** A partition of a keyspace that has tombstones, or values that expire. */
 typedef struct kvi_sweep_range {
     uint32_t space, partition;
-    bool acts;            /* this node acts for it (5) */
-    bool unread;          /* the first sweep has left it out, because it was pending */
+    bool acts;   /* this node is its first reachable primary, and so counts its tombstones (5) */
+    bool unread; /* the first sweep has skipped the range, because its tree was pending */
     uint64_t tombstones;  /* objects without a value; an estimate */
-    uint64_t freed_bytes; /* by updates since the last scan has ended */
+    uint64_t freed_bytes; /* bytes that updates have freed since the last scan ended */
     int64_t ripe_ms;      /* no value is ripe before this time */
-    int64_t sibling_ms;   /* the same for values with siblings */
+    int64_t sibling_ms;   /* no value with siblings is ripe before this time */
     kvi_retry rescan;
 } kvi_sweep_range;
 
 typedef struct kvi_sweep {
     kvi_replica *replica;
-    kvi_gc_scan *garbage;       /* of the collections that this node leads */
-    const uint64_t *blocked_by; /* the member that blocks them; 0: none */
+    kvi_gc_scan *garbage;       /* the scan of the collections that this node leads */
+    const uint64_t *blocked_by; /* the member that blocks this node's collections; 0: none */
     kvi_map ranges;             /* space << 32 | partition -> kvi_sweep_range */
     uint32_t next;              /* index of the range to check first */
-    uint64_t epoch, owners;     /* of the ring that the ranges are for, and a digest of it */
-    unsigned bits;              /* of that ring */
+    uint64_t epoch, owners;     /* the epoch and a digest of the ring that the ranges are for */
+    unsigned bits;              /* log2 of that ring's number of partitions */
     uint64_t poll_ns;
     uint64_t held_ns; /* since when collections are held up; 0: they are not */
-    bool held;        /* for KVI_SWEEP_HELD_NS or longer */
+    bool held;        /* collections have been held up for KVI_SWEEP_HELD_NS or longer */
     uint64_t away;    /* a member that is away; 0: none */
     uint64_t waiting; /* tombstones of the ranges for which this node acts */
 
@@ -64,10 +64,10 @@ typedef struct kvi_sweep {
     /* The current scan: of a keyspace in the first sweep, otherwise of one range. */
     bool walking, whole, reading;
     bool more;   /* the pager has not reached the end of its span */
-    bool counts; /* the scan counts the tombstones, because it is their first one */
+    bool counts; /* the scan counts the tombstones, because it is the first of its range */
     uint32_t space, partition;
     uint64_t seen, seen_bytes;
-    uint32_t updates; /* in progress */
+    uint32_t updates; /* number of updates in progress */
     uint64_t resume_ns;
     kvi_transient_cursor cursor;
     kvi_pager pager;
@@ -75,10 +75,10 @@ typedef struct kvi_sweep {
 
 /** Follows the updates of r from now on. garbage and blocked_by are borrowed. */
 void kvi_sweep_init(kvi_sweep *s, kvi_replica *r, kvi_gc_scan *garbage, const uint64_t *blocked_by);
-/** No effect may be pending. */
+/** Frees the memory of s. No effect may be pending. */
 void kvi_sweep_deinit(kvi_sweep *s);
 
-/** Its module is the kvi_sweep. */
+/** Starts and continues the sweep. Its module is the kvi_sweep. */
 extern const kvi_timer kvi_sweep_timer;
 
 /** Takes note of the values that expire in a stored object. */

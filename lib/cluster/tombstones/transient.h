@@ -17,7 +17,7 @@
 #include "cluster/port/pager.h"
 #include "cluster/ring/ring.h"
 
-#define KVI_GC_PRUNE_ACTORS 8u /* replaced actors from which a vector is pruned */
+#define KVI_GC_PRUNE_ACTORS 8u /* a vector with this many replaced actors is pruned */
 
 /** Returns true if an encoded object is transient, and false if it is empty. Takes any bytes. */
 bool kvi_transient_is(kvi_slice object);
@@ -27,8 +27,8 @@ typedef struct kvi_transient_index {
     /** Narrows the tokens from *first to *last to their first span that may have transient
      *  objects. Returns false if there is none. */
     bool (*find)(void *user, uint32_t space, uint64_t *first, uint64_t *last);
-    /** Returns true if the partition of a token is pending (2). needed: its tree is then verified
-     *  before its turn. */
+    /** Returns true if the transient objects of a token's partition are not counted yet (2). With
+     *  `needed`, its tree is then verified ahead of its turn. */
     bool (*is_pending)(void *user, uint32_t space, uint64_t token, bool needed);
 } kvi_transient_index;
 
