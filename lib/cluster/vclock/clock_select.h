@@ -26,7 +26,7 @@
 
 typedef struct kvi_clock_vote {
     int64_t ms;
-    int64_t error_ms; /* of the measurement, in either direction */
+    int64_t error_ms; /* the measurement's error, in either direction */
 } kvi_clock_vote;
 
 enum kvi_clock_select_state {

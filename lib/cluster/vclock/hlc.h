@@ -46,7 +46,7 @@ static inline int64_t kvi_hlc_ms(uint64_t stamp)
     return (int64_t)(stamp >> KVI_HLC_LOGICAL_BITS);
 }
 
-/** bound is the last persisted one, or 0 for a new store. */
+/** Initializes the clock. bound is the last persisted one, or 0 for a new store. */
 void kvi_hlc_init(kvi_hlc *h, uint64_t bound);
 
 /** Sets the clock back if it is too far ahead of wall_ms, and returns whether it did. If the

@@ -116,7 +116,7 @@ uint8_t *kvi_object_write(const kvi_object *o, uint8_t *p);
 /** Returns the length of the encoding. */
 size_t kvi_object_bytes(const kvi_object *o);
 
-/** Returns an upper bound of that, which is quicker to compute. */
+/** Returns an upper bound of kvi_object_bytes() that is quicker to compute. */
 static inline size_t kvi_object_bytes_max(const kvi_object *o)
 {
     size_t bytes = 2 + 2 * KVI_VARINT32_MAX + (size_t)o->seen.count * (8 + 2 * KVI_VARINT64_MAX);
@@ -204,8 +204,8 @@ uint32_t kvi_object_count_uncovered(const kvi_object *o, const kvi_vv *context);
 /** Returns the number of actors in o->seen that have no sibling left. */
 uint32_t kvi_object_count_prunable_actors(const kvi_object *o);
 
-/** Removes these actors from o->seen. Safe only if no node has a version that they wrote, and none
- *  can ever receive one: it would become a sibling again. */
+/** Removes the actors that have no sibling left from o->seen. Safe only if no node has a version
+ *  that they wrote, and none can ever receive one: it would become a sibling again. */
 void kvi_object_prune_actors(kvi_object *o);
 
 /** Replaces the values that have expired by until_ms and were written for at most lifetime_ms.
@@ -224,7 +224,8 @@ static inline kvi_vv kvi_object_borrow_context(const kvi_object *o)
     return o->lww && o->count > 0 ? (kvi_vv){.entries = &o->siblings[0].dot, .count = 1} : o->seen;
 }
 
-/** Copies that to context, which must be initialized. KV_ENOMEM. */
+/** Copies the result of kvi_object_borrow_context() to context, which must be initialized.
+ *  KV_ENOMEM. */
 int kvi_object_context(const kvi_object *o, kvi_vv *context) KVI_NODISCARD;
 
 /* --- reading ---------------------------------------------------------------------------------- */
