@@ -12,8 +12,9 @@
  *  a range with several partitions includes only those that both nodes serve reads for. */
 typedef struct kvi_wire_tree {
     uint64_t id, epoch;
-    kvi_wire_items spans; /* kvi_wire_span, at most KVI_WIRE_SPANS_MAX; together 1 to
-                             KVI_WIRE_SUMS_MAX ranges */
+    /** At most KVI_WIRE_SPANS_MAX kvi_wire_span items, which together have 1 to KVI_WIRE_SUMS_MAX
+     *  ranges. */
+    kvi_wire_items spans;
 } kvi_wire_tree;
 
 KVI_WIRE_CODEC kvi_wire_code_tree(kvi_wire_io io, kvi_wire_tree *m)

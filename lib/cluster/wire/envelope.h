@@ -82,7 +82,7 @@ int kvi_wire_next(kvi_wire_reader *reader, kvi_wire_message *out) KVI_NODISCARD;
 /** Returns the kind of the next message, without decoding it; 0: there is none. */
 static inline unsigned kvi_wire_next_kind(kvi_wire_reader reader)
 {
-    while (reader.p < reader.end && *reader.p++ & 0x80) /* the message's length */
+    while (reader.p < reader.end && *reader.p++ & 0x80) /* skips the message's length */
         continue;
     return reader.p < reader.end ? *reader.p : 0;
 }

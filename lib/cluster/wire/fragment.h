@@ -45,7 +45,7 @@
 #define KVI_WIRE_FRAGMENT_PARTS (1u + KVI_WIRE_TAIL_PARTS_MAX)
 
 #define KVI_WIRE_WINDOW              64u
-#define KVI_WIRE_RESENDS_MAX         16u /* of one fragment; then the fragmenter fails */
+#define KVI_WIRE_RESENDS_MAX         16u /* a fragmenter fails if one fragment needs more */
 #define KVI_WIRE_RESEND_SHIFT        4u  /* the timeout doubles up to 4 times */
 #define KVI_WIRE_REASSEMBLIES_MAX    16u /* envelopes of one peer that are reassembled at a time */
 #define KVI_WIRE_REASSEMBLED_IDS_MAX 64u /* delivered ids that are remembered */
@@ -70,7 +70,7 @@ typedef struct kvi_wire_fragment_in_flight {
 typedef struct kvi_wire_fragmenter {
     kvi_buf head;       /* owned: the envelope without its tail */
     kvi_wire_tail tail; /* with a reference */
-    size_t len;         /* of both */
+    size_t len;         /* total length of head and tail */
     uint64_t id;
     uint64_t first_ns;  /* timeout of a fragment that was sent once */
     uint64_t resend_ns; /* timeout after the first repetition; doubles with each further one */
@@ -78,7 +78,7 @@ typedef struct kvi_wire_fragmenter {
     uint32_t count;
     uint32_t unsent;  /* the first index that was never sent; all before it were */
     uint32_t flights; /* fragments in flight */
-    uint32_t fresh;   /* of these, those that were sent once */
+    uint32_t fresh;   /* fragments in flight that were sent only once */
     bool failed;
     uint64_t retry_ns; /* not 0: memory was lacking, try again at this time */
     kvi_wire_fragment_in_flight flight[KVI_WIRE_WINDOW];
@@ -119,16 +119,16 @@ uint64_t kvi_wire_fragmenter_due(const kvi_wire_fragmenter *s);
 
 /** The memory that several reassemblers share. They borrow it, so it must outlive them. */
 typedef struct kvi_wire_reassembly_pool {
-    size_t bytes; /* limit of held */
-    size_t held;  /* by the incomplete envelopes of all these reassemblers */
+    size_t bytes; /* the limit of `held` */
+    size_t held;  /* bytes of the incomplete envelopes of all these reassemblers */
     bool refused; /* an envelope did not fit; the owner resets this */
 } kvi_wire_reassembly_pool;
 
 typedef struct kvi_wire_reassembler_limits {
-    size_t bytes;       /* of all incomplete envelopes together */
+    size_t bytes;       /* limit for all incomplete envelopes together */
     uint32_t envelopes; /* 1 to KVI_WIRE_REASSEMBLIES_MAX */
     uint64_t age_ns;    /* an envelope that has received no new fragment for this time is dropped */
-    kvi_wire_reassembly_pool *pool; /* or NULL */
+    kvi_wire_reassembly_pool *pool; /* the shared memory, or NULL */
 } kvi_wire_reassembler_limits;
 
 /** An incomplete envelope. */
@@ -136,14 +136,15 @@ typedef struct kvi_wire_reassembly {
     bool used;
     uint64_t id;
     uint32_t count, total_len, have;
-    uint64_t touched_ns;  /* when the last new fragment arrived */
-    kvi_wire_label label; /* of its first message, once the start of the envelope has arrived */
-    uint8_t *bytes;       /* owned: the envelope's total_len bytes, then one bit per fragment */
+    uint64_t touched_ns; /* when the last new fragment arrived */
+    /** Identifies its first message, once the start of the envelope has arrived. */
+    kvi_wire_label label;
+    uint8_t *bytes; /* owned: the envelope's total_len bytes, then one bit per fragment */
     size_t bytes_len;
 } kvi_wire_reassembly;
 
 typedef struct kvi_wire_reassembler {
-    const kvi_mem *mem; /* borrowed, outlives it */
+    const kvi_mem *mem; /* borrowed; outlives the reassembler */
     kvi_wire_reassembler_limits limits;
     size_t held; /* bytes of all slots */
     uint32_t slots_used;

@@ -10,7 +10,7 @@
 
 /** A part of an envelope that is longer than a message of the transport may be. */
 typedef struct kvi_wire_fragment {
-    uint64_t id; /* of the envelope, chosen by its sender */
+    uint64_t id; /* the envelope's id, chosen by its sender */
     uint32_t index, count, total_len;
     kvi_slice bytes;
 } kvi_wire_fragment;
@@ -50,8 +50,8 @@ KVI_WIRE_CODEC kvi_wire_code_fragment(kvi_wire_io io, kvi_wire_fragment *m)
     return m->bytes.len == len ? NULL : "its length does not match its index";
 }
 
-/** kvi_wire_fragment_ack.index: the envelope is longer than this node accepts. Older versions
- *  ignore it. */
+/** As kvi_wire_fragment_ack.index, this says that the envelope is longer than the receiver accepts.
+ *  Older versions ignore it. */
 #define KVI_WIRE_FRAGMENT_TOO_LONG UINT32_MAX
 
 typedef struct kvi_wire_fragment_ack {

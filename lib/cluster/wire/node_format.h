@@ -97,7 +97,7 @@ typedef struct kvi_wire_receipt {
     uint64_t sent_ns, bytes;
     uint32_t envelope_bytes;
     bool answer;
-    bool urgent;  /* it overtakes the queues, and so does its answer */
+    bool urgent;  /* the receipt overtakes the queues, and so does its answer */
     bool waiting; /* requests wait at the sender, which is their origin (port/background.h) */
 } kvi_wire_receipt;
 
@@ -117,7 +117,7 @@ typedef struct kvi_wire_session {
     kvi_slice address; /* the client's own address */
     bool ask;          /* requests a SESSION_ANSWER */
     uint64_t known;    /* `known` of the last SESSION_ANSWER; 0: there was none */
-    uint64_t next;     /* lower bound for the number of its next write with witnesses */
+    uint64_t next;     /* lower bound for the number of the client's next write with witnesses */
 } kvi_wire_session;
 
 KVI_WIRE_CODEC kvi_wire_code_session(kvi_wire_io io, kvi_wire_session *m)

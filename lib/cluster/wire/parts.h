@@ -41,8 +41,8 @@ static inline kvi_wire_tail kvi_wire_shared_tail(const kvi_wire_message *m)
  *  Does nothing unless they are most of it, so that a short message holds no long envelope. */
 void kvi_wire_lend_tail(kvi_wire_message *m, kvi_shared *envelope);
 
-/** Like kvi_wire_add() for one of the three kinds, but leaves out the bytes of the tail. No further
- *  message may be added. It does not read the tail of a FRAGMENT. */
+/** Like kvi_wire_add() for an APPLY, an OFFER or a FRAGMENT, but leaves out the bytes of the tail.
+ *  No further message may be added. It does not read the tail of a FRAGMENT. */
 int kvi_wire_add_head(kvi_buf *b, const kvi_wire_message *message) KVI_NODISCARD;
 
 /** Like kvi_wire_finish(), for b followed by the tail in up to KVI_WIRE_TAIL_PARTS_MAX parts. */

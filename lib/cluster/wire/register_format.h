@@ -15,12 +15,13 @@ enum { KVI_WIRE_REGISTER_READ = 1, KVI_WIRE_REGISTER_PREPARE = 2, KVI_WIRE_REGIS
 enum {
     KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* READ: the answer needs no version */
     KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* PREPARE: for a put, so a full disk refuses it */
-    /* ACCEPT: a move waits for it, so a full disk takes it. Only with KVI_FEATURE_NEEDED. */
+    /* ACCEPT: a moving key waits for the version, so a full disk takes it. Only with
+     * KVI_FEATURE_NEEDED. */
     KVI_WIRE_REGISTER_NEEDED = 1u << 2,
     /* READ, PREPARE: expired_ms follows. Only with KVI_FEATURE_SURVEYS. */
     KVI_WIRE_REGISTER_EXPIRED = 1u << 3,
-    /* ACCEPT: an answer waits for it, so a full disk takes it while it lends its reserve. Only with
-     * KVI_FEATURE_NEEDED. */
+    /* ACCEPT: a client's answer waits for the version, so a full disk takes it while it lends its
+     * reserve. Only with KVI_FEATURE_NEEDED. */
     KVI_WIRE_REGISTER_AWAITED = 1u << 4,
     /* READ: the answer shows the version without its value. Only with KVI_FEATURE_SURVEYS. */
     KVI_WIRE_REGISTER_BARE = 1u << 5,
@@ -30,18 +31,19 @@ enum {
 
 /** Asks a replica for its vote on a register. */
 typedef struct kvi_wire_register {
-    uint64_t id, epoch; /* epoch: of the sender's ring document */
+    uint64_t id, epoch; /* epoch is that of the sender's ring document */
     uint32_t space;
     uint64_t token;
     uint8_t what, flags;
-    uint32_t floor;         /* the highest that the sender knows (replica/ballot_floor.h) */
-    uint64_t counter, node; /* the ballot; 0 for a READ. PREPARE with counter 0: the replica
-                               chooses it */
+    uint32_t floor; /* the highest ballot floor that the sender knows (replica/ballot_floor.h) */
+    /** The ballot, which is 0 for a READ. In a PREPARE, a counter of 0 lets the replica choose
+     *  it. */
+    uint64_t counter, node;
     kvi_slice key;
     kvi_slice version;   /* ACCEPT: the proposed version, an object; otherwise empty */
     uint64_t expired_ms; /* a version that has expired by then is shown without its value; or 0 */
-    uint64_t rank;       /* of the guard that the proposer asks for */
-    uint32_t hold_ms;    /* how long it needs the guard; 0: it asks for none */
+    uint64_t rank;       /* the rank of the guard that the proposer asks for */
+    uint32_t hold_ms;    /* how long the proposer needs the guard; 0: it asks for none */
 } kvi_wire_register;
 
 /** Returns the flags that this kind of request may have. */
@@ -94,16 +96,17 @@ KVI_WIRE_CODEC kvi_wire_code_register(kvi_wire_io io, kvi_wire_register *m)
 
 typedef struct kvi_wire_register_answer {
     uint64_t id;
-    int32_t err;      /* not 0: there is no vote, and the fields after floor are 0 */
-    uint64_t epoch;   /* of the ring document known there, or see replica/removals.h */
-    uint32_t floor;   /* the highest that the sender knows (replica/ballot_floor.h) */
-    uint64_t counter; /* of the ballot that it has voted on */
+    int32_t err; /* not 0: there is no vote, and the fields after floor are 0 */
+    /** The sender's ring epoch, or a bound of removed counters (replica/removals.h). */
+    uint64_t epoch;
+    uint32_t floor;   /* the highest ballot floor that the sender knows (replica/ballot_floor.h) */
+    uint64_t counter; /* the counter of the ballot that the replica has voted on */
     bool granted;
     bool restored;      /* the replica may have forgotten earlier votes (repair/restored.h) */
-    uint8_t durability; /* of what the vote has changed */
+    uint8_t durability; /* the durability of what the vote has changed */
     uint64_t seen_counter, seen_node; /* the ballot that was accepted last; if not granted, the one
                                          that was promised */
-    kvi_slice version;                /* the version accepted with that ballot */
+    kvi_slice version;                /* the version that was accepted with the seen ballot */
 } kvi_wire_register_answer;
 
 KVI_WIRE_CODEC kvi_wire_code_register_answer(kvi_wire_io io, kvi_wire_register_answer *m)

@@ -28,14 +28,15 @@ enum {
 
 #define KVI_WIRE_UNREACHED_MAX 64u
 
-/** The numbers of the last loss of all replicas, in the keyspaces with one n. All 0: none. */
+/** The numbers that describe the last loss of all replicas, in the keyspaces with one n. All are 0
+ *  if there was none. */
 enum {
-    KVI_WIRE_LOSS_MS,         /* since 1970 */
-    KVI_WIRE_LOSS_SHARE,      /* of the ring, which is KVI_WIRE_LOSS_WHOLE */
-    KVI_WIRE_LOSS_NEXT_SPACE, /* the keyspaces from this id on were created after it */
+    KVI_WIRE_LOSS_MS,         /* the time of the loss, since 1970 */
+    KVI_WIRE_LOSS_SHARE,      /* the lost share of the ring, out of KVI_WIRE_LOSS_WHOLE */
+    KVI_WIRE_LOSS_NEXT_SPACE, /* the keyspaces from this id on were created after the loss */
     KVI_WIRE_LOSS_NUMBERS,
-    /* These for each n from 1 to 8. Then one number for each n: all bits except the
-     * kvi_wire_loss_bit() of each keyspace that had this n. */
+    /* A status has the numbers above for each n from 1 to 8. One more number for each n follows:
+     * all bits except the kvi_wire_loss_bit() of each keyspace that had this n. */
     KVI_WIRE_LOSSES_SPARED = 8 * KVI_WIRE_LOSS_NUMBERS,
     KVI_WIRE_LOSSES_NUMBERS = KVI_WIRE_LOSSES_SPARED + 8
 };
@@ -65,18 +66,18 @@ enum {
     KVI_WIRE_STATUS_HINTS,
     KVI_WIRE_STATUS_CERTIFICATE_ENDS,
     KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED, /* by the cluster's time */
-    KVI_WIRE_STATUS_DISK_HANGS,            /* it also refuses writes then */
-    KVI_WIRE_STATUS_STUCK_HINTS_FOR,       /* a member that is alive, but takes none; 0: none */
-    /* The first KVI_WIRE_UNREACHED_MAX members that it does not reach, then zeros. */
+    KVI_WIRE_STATUS_DISK_HANGS,            /* the node then also refuses writes */
+    KVI_WIRE_STATUS_STUCK_HINTS_FOR,       /* a member that is alive, but takes no hints; 0: none */
+    /* The first KVI_WIRE_UNREACHED_MAX members that the node does not reach, then zeros. */
     KVI_WIRE_STATUS_UNREACHED,
-    KVI_WIRE_STATUS_EPOCH = KVI_WIRE_STATUS_UNREACHED + KVI_WIRE_UNREACHED_MAX, /* of its ring */
+    KVI_WIRE_STATUS_EPOCH = KVI_WIRE_STATUS_UNREACHED + KVI_WIRE_UNREACHED_MAX, /* ring epoch */
     KVI_WIRE_STATUS_LOSSES,
     KVI_WIRE_STATUS_DISK_RESERVE = KVI_WIRE_STATUS_LOSSES + KVI_WIRE_LOSSES_NUMBERS,
-    /* A node with a forked history that it has heard from lately; 0: none. */
+    /* A node with a forked history that the sender has heard from lately; 0: none. */
     KVI_WIRE_STATUS_FORKED,
-    KVI_WIRE_STATUS_BEHIND, /* it serves nothing before it has a newer ring document */
+    KVI_WIRE_STATUS_BEHIND, /* the node serves nothing before it has a newer ring document */
     KVI_WIRE_STATUS_ENCRYPTED,
-    KVI_WIRE_STATUS_MEETS, /* it holds its requests until it knows which members run */
+    KVI_WIRE_STATUS_MEETS, /* the node holds its requests until it knows which members run */
     KVI_WIRE_STATUS_NUMBERS
 };
 
@@ -84,7 +85,7 @@ typedef struct kvi_wire_call {
     uint64_t id;
     uint8_t what;
     uint32_t timeout_ms; /* how much longer the sender waits */
-    kvi_slice name;      /* of a checkpoint */
+    kvi_slice name;      /* the name of a checkpoint */
 } kvi_wire_call;
 
 KVI_WIRE_CODEC kvi_wire_code_call(kvi_wire_io io, kvi_wire_call *m)
@@ -100,7 +101,7 @@ typedef struct kvi_wire_report {
     uint64_t id;
     bool running; /* the task has not ended, and the next fields are empty */
     int32_t err;
-    kvi_slice text;    /* the detail of err. Without err, of a status: the version of libkv */
+    kvi_slice text;    /* the error detail; in a status without an error, the version of libkv */
     kvi_slice numbers; /* varints */
 } kvi_wire_report;
 

@@ -29,7 +29,7 @@ KVI_WIRE_CODEC kvi_wire_code_join(kvi_wire_io io, kvi_wire_join *m)
 }
 
 typedef struct kvi_wire_join_answer {
-    int32_t err;      /* KV_OK or a KV_E… code, as each err of a message */
+    int32_t err;      /* KV_OK or a KV_E… code, as in every message */
     kvi_slice detail; /* for people; the encoder truncates it to KVI_WIRE_DETAIL_MAX */
     kvi_slice document;
     uint64_t proof; /* not 0: the JOIN must be repeated with this proof; there is no document yet */
@@ -67,8 +67,8 @@ KVI_WIRE_CODEC kvi_wire_code_ring(kvi_wire_io io, kvi_wire_ring *m)
 
 /** A ring document as the difference to an earlier one (membership/spread.c). */
 typedef struct kvi_wire_ring_delta {
-    uint64_t base; /* the epoch of the earlier one */
-    uint64_t last; /* the receiver passes it on to the members above itself, up to this node id */
+    uint64_t base; /* the epoch of the earlier document */
+    uint64_t last; /* the receiver passes the delta on to the members above itself, up to this id */
     kvi_slice bytes;
 } kvi_wire_ring_delta;
 
@@ -83,7 +83,7 @@ KVI_WIRE_CODEC kvi_wire_code_ring_delta(kvi_wire_io io, kvi_wire_ring_delta *m)
 enum kvi_wire_change_type {
     KVI_WIRE_CHANGE_SERVE = 1,
     KVI_WIRE_CHANGE_ADD_SPACE = 2,
-    KVI_WIRE_CHANGE_DROP_SPACE = 3 /* KVI_FEATURE_DROP */
+    KVI_WIRE_CHANGE_DROP_SPACE = 3 /* needs KVI_FEATURE_DROP */
 };
 
 /** Asks a voter to change the ring. Only ADD_SPACE has a name and a policy; otherwise they are
@@ -93,7 +93,8 @@ typedef struct kvi_wire_change {
     uint8_t what;   /* enum kvi_wire_change_type */
     kvi_slice name; /* at most KVI_WIRE_NAME_MAX */
     kvi_wire_policy policy;
-    /* DROP_SPACE: the id of the keyspace. By its name, a late message could drop a newer one. */
+    /* DROP_SPACE: the id of the keyspace. With a name instead, a late message could drop a newer
+     * keyspace. */
     uint32_t space;
 } kvi_wire_change;
 
@@ -168,9 +169,10 @@ typedef struct kvi_wire_vote {
     bool accept;
     uint64_t counter;
     bool granted;
-    uint64_t seen_counter, seen_node; /* the last ballot that it accepted; if not granted, the one
-                                         that it promised */
-    kvi_slice document;               /* the document accepted at that ballot; otherwise empty */
+    /** The last ballot that the voter has accepted or, if it refuses, the one that it has
+     *  promised. */
+    uint64_t seen_counter, seen_node;
+    kvi_slice document; /* the document accepted at that ballot; otherwise empty */
 } kvi_wire_vote;
 
 KVI_WIRE_CODEC kvi_wire_code_vote(kvi_wire_io io, kvi_wire_vote *m)

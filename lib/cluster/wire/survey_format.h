@@ -12,9 +12,11 @@
 
 /** kvi_wire_survey.flags. Unknown bits are refused. */
 enum {
-    KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* sum up the deleted keys, as a voter must */
-    KVI_WIRE_SURVEY_DELETED = 1u << 1,   /* with REGISTERS: name each deleted key instead */
-    KVI_WIRE_SURVEY_LEADS = 1u << 2,     /* the page begins here: find one key, however large */
+    KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* sums up the deleted keys, as a voter must */
+    KVI_WIRE_SURVEY_DELETED = 1u << 1,   /* with REGISTERS: names each deleted key instead */
+    /** The iterator's page begins with this survey, so it must find a key even if that exceeds the
+     *  limits. */
+    KVI_WIRE_SURVEY_LEADS = 1u << 2,
     KVI_WIRE_SURVEY_FLAGS = (1u << 3) - 1
 };
 
@@ -23,13 +25,13 @@ enum {
 typedef struct kvi_wire_survey {
     uint64_t id;
     uint32_t part;  /* distinguishes the requests with this id; not 0 */
-    uint64_t epoch; /* of the sender's ring document */
+    uint64_t epoch; /* epoch of the sender's ring document */
     uint32_t space;
     uint8_t flags;
-    uint8_t bits; /* that document has 2^bits partitions */
+    uint8_t bits; /* the sender's ring has 2^bits partitions */
     uint64_t token_from, token_to;
     kvi_slice key_after;   /* empty: start at the first key of token_from */
-    kvi_slice prefix;      /* of the keys that are wanted */
+    kvi_slice prefix;      /* only keys with this prefix are wanted */
     uint64_t now_ms;       /* values have expired if their time is at most this */
     uint32_t limit, bytes; /* limits of the answer: keys, and their size with their objects */
     kvi_wire_items cells;  /* kvi_wire_cell */
@@ -64,10 +66,10 @@ KVI_WIRE_CODEC kvi_wire_code_survey(kvi_wire_io io, kvi_wire_survey *m)
 
 typedef struct kvi_wire_survey_answer {
     uint64_t id;
-    uint32_t part; /* that of the request; 0: an error for all requests with this id */
+    uint32_t part; /* the request's part; 0: an error for all requests with this id */
     int32_t err;
-    /* Of registers: the replica may have forgotten votes (repair/restored.h). Otherwise: it refuses
-     * puts, so it may lack writes. */
+    /* In a survey of registers, the replica may have forgotten votes (repair/restored.h). In any
+     * other, it refuses puts, so it may lack writes. */
     bool incomplete;
     /* A limit has ended the survey. It is complete up to its last finding, and for all tokens below
      * token_next. */

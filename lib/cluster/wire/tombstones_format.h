@@ -85,8 +85,8 @@ KVI_WIRE_CODEC kvi_wire_code_generation(kvi_wire_io io, kvi_wire_generation *m)
                : NULL;
 }
 
-#define KVI_WIRE_GENERATION_LEN 12u /* of an item of GENERATIONS or HANDOVER */
-#define KVI_WIRE_FORMER_LEN     4u  /* of a former partition in HOLDERS */
+#define KVI_WIRE_GENERATION_LEN 12u /* length of an item of GENERATIONS or HANDOVER */
+#define KVI_WIRE_FORMER_LEN     4u  /* length of a former partition in HOLDERS */
 
 /** Asks a member for its generations of all partitions, or answers that. */
 typedef struct kvi_wire_generations {
@@ -110,9 +110,9 @@ KVI_WIRE_CODEC kvi_wire_code_generations(kvi_wire_io io, kvi_wire_generations *m
 /** What the sender knows of the members that may hold keys of partitions that do not list them
  *  (tombstones/holders.h). The receiver answers with its own knowledge. */
 typedef struct kvi_wire_holders {
-    uint64_t epoch; /* of the document whose members and partitions are meant */
+    uint64_t epoch; /* epoch of the document whose members and partitions are meant */
     bool answer;
-    uint64_t generation; /* the highest one of all reports */
+    uint64_t generation; /* the highest generation in any report */
     /* A bit for each member in the document, the lowest bit first. */
     kvi_slice known;
     /* By ascending member: index of the member u16, partition u16. */
@@ -136,7 +136,7 @@ KVI_WIRE_CODEC kvi_wire_code_holders(kvi_wire_io io, kvi_wire_holders *m)
 /** Asks for the generations of partitions whose preference lists the sender enters, or answers that
  *  (tombstones/handover.h). */
 typedef struct kvi_wire_handover {
-    uint64_t epoch; /* of the document with the plan */
+    uint64_t epoch; /* epoch of the document with the plan */
     bool answer;
     /* By ascending partition: partition u32, generation u64 (0 in a request). */
     kvi_slice list;

@@ -10,11 +10,11 @@
 
 typedef struct kvi_wire_watch {
     uint64_t id;          /* rises within a session, whenever the origin wants a new stream */
-    uint64_t stream;      /* that the replica has named for this id; 0: none yet */
-    uint64_t number;      /* the origin has the changes up to this one */
+    uint64_t stream;      /* the stream that the replica has named for this id; 0: none yet */
+    uint64_t number;      /* the origin has the changes up to this number */
     uint64_t batch;       /* the number of the origin's last list of edits, from 1 */
     bool ends;            /* the origin needs the stream no more, and wants no answer */
-    kvi_wire_items edits; /* kvi_wire_edit: that list, until an answer has confirmed it */
+    kvi_wire_items edits; /* the last list of kvi_wire_edit, until an answer has confirmed it */
 } kvi_wire_watch;
 
 KVI_WIRE_CODEC kvi_wire_code_watch(kvi_wire_io io, kvi_wire_watch *m)
@@ -33,9 +33,9 @@ KVI_WIRE_CODEC kvi_wire_code_watch(kvi_wire_io io, kvi_wire_watch *m)
 typedef struct kvi_wire_watch_answer {
     uint64_t id;
     uint64_t stream; /* 0: the replica does not have the stream, or no memory for a new one */
-    uint64_t batch;  /* the last list of edits that the stream has received … */
-    uint32_t taken;  /* … and how many of its first edits it has made */
-    uint64_t number; /* of the last change in `changes`; 0: there is none */
+    uint64_t batch;  /* the number of the last list of edits that the stream has received */
+    uint32_t taken;  /* how many edits from the start of that list were made */
+    uint64_t number; /* the number of the last change in `changes`; 0: there is none */
     kvi_wire_items changes; /* kvi_wire_notice: the oldest ones that are not acknowledged */
 } kvi_wire_watch_answer;
 

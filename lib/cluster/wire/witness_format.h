@@ -43,16 +43,15 @@ KVI_WIRE_CODEC kvi_wire_code_finish(kvi_wire_io io, kvi_wire_forward *m)
 /** A witness's answer about a write, or about all writes of an offer. */
 enum kvi_wire_verdict {
     KVI_WIRE_VERDICT_TAKEN = 1, /* the witness holds the version */
-    KVI_WIRE_VERDICT_NEVER = 2, /* it does not hold the version, and never will take it */
-    KVI_WIRE_VERDICT_NOT_COVERED =
-        3, /* offers only: it does not take this version, because it holds others that the offer
-              does not cover */
-    KVI_WIRE_VERDICT_UNKNOWN =
-        4, /* it does not know whether it took the version, and does not take it
-                                  now */
-    KVI_WIRE_VERDICT_OUTDATED =
-        5 /* offers only: a later generation has begun; offered again in that one, the version may
-             be taken */
+    KVI_WIRE_VERDICT_NEVER = 2, /* the witness does not hold the version, and never will take it */
+    /** Offers only: the witness does not take this version, because it holds others that the
+     *  offer does not cover. */
+    KVI_WIRE_VERDICT_NOT_COVERED = 3,
+    /** The witness does not know whether it took the version, and does not take it now. */
+    KVI_WIRE_VERDICT_UNKNOWN = 4,
+    /** Offers only: a later generation has begun. The version may be taken if it is offered
+     *  again in that one. */
+    KVI_WIRE_VERDICT_OUTDATED = 5
 };
 
 /** Objects that only their coordinator has. The witness merges them with its own if it accepts the
@@ -62,7 +61,8 @@ typedef struct kvi_wire_offer {
     uint64_t witness_session_id; /* the session of the witness; any other one ignores the offer */
     bool strict;                 /* accept only if the objects cover all versions stored there */
     bool direct; /* strict, and the witness is the arbiter (coordinator/origin/origin_direct.c) */
-    /* kvi_wire_offered. Older versions name none for a write of the coordinator's own clients. */
+    /* The kvi_wire_offered items. Older versions name none for a write of the coordinator's own
+     * clients. */
     kvi_wire_items offered;
 } kvi_wire_offer;
 
@@ -97,8 +97,8 @@ typedef struct kvi_wire_offer_answer {
     uint64_t id;
     uint8_t said; /* enum kvi_wire_verdict */
     uint8_t durability;
-    uint64_t refused;       /* bit mask of the writes that it will never take */
-    uint64_t generation;    /* of `objects` */
+    uint64_t refused;       /* a bit for each write that the witness will never take */
+    uint64_t generation;    /* the tombstone generation of `objects` */
     kvi_wire_items objects; /* kvi_wire_object; NOT_COVERED only: the witness's own objects */
 } kvi_wire_offer_answer;
 
@@ -122,7 +122,7 @@ KVI_WIRE_CODEC kvi_wire_code_offer_answer(kvi_wire_io io, kvi_wire_offer_answer 
 
 /** The origin asks whether a witness took a write. If it did not, it must never take it. */
 typedef struct kvi_wire_claim {
-    uint64_t id; /* request id */
+    uint64_t id;
     kvi_wire_write_id write;
     uint64_t witness_session_id;
 } kvi_wire_claim;
@@ -157,7 +157,7 @@ KVI_WIRE_CODEC kvi_wire_code_claim_answer(kvi_wire_io io, kvi_wire_claim_answer 
 
 /** The coordinator asks the origin to leave a write to it, and not to claim the write. */
 typedef struct kvi_wire_keep {
-    uint64_t id, seq; /* seq: that of the FORWARD_WITNESSED */
+    uint64_t id, seq; /* seq is that of the FORWARD_WITNESSED */
 } kvi_wire_keep;
 
 KVI_WIRE_CODEC kvi_wire_code_keep(kvi_wire_io io, kvi_wire_keep *m)
