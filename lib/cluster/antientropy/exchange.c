@@ -21,7 +21,7 @@ typedef struct sum_request {
     uint32_t count, sums;
     struct {
         kvi_exchange_range range;
-        uint8_t level; /* of its parts */
+        uint8_t level; /* the level of the parts into which the range is split */
     } asked[];
 } sum_request;
 

@@ -92,7 +92,7 @@ typedef struct kvi_repair {
     /* out */
     int err; /* KV_OK: all were equal, or were repaired. KV_EUNAVAILABLE, KV_ECANCELED */
     char detail[KVI_ERROR_DETAIL_MAX + 1];
-    /** number of nodes that share data with this one, and of those compared. */
+    /** Number of nodes that share data with this one, and how many of them were compared. */
     uint32_t nodes, nodes_done;
     kvi_exchange_counts counts;
     uint64_t root; /* hash of all trees; 0: some are not built */

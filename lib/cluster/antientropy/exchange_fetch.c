@@ -19,7 +19,7 @@
 #include "system/base/error.h"
 
 #define WIDTH_BITS 20u  /* a partition has a width of 2^20 */
-#define WIDTH_MIN  256u /* of a piece that is cut */
+#define WIDTH_MIN  256u /* the least width to which a piece is cut */
 #define SEEN_PAGES 8u   /* the estimate follows about this many pages */
 
 /* The bytes that a piece is cut to: a part of those that the link allows, within limits. */

@@ -129,7 +129,7 @@ static bool is_overdue(kvi_exchange_request *q, uint64_t ahead_ns)
         q->resend.due_ns = c->now_ns + KVI_EXCHANGE_RESEND_NS;
     if (kvi_retry_is_due(&q->resend, c->now_ns) && !q->doubted && kvi_background_yields(c)) {
         q->doubted = true;
-        q->resend.sent_ns = c->now_ns - 1; /* 2 */
+        q->resend.sent_ns = c->now_ns - 1; /* only receipts sent from now on count (2) */
     }
     return kvi_retry_is_overdue(&q->resend, c, q->exchange->peer, q->id);
 }

@@ -23,18 +23,18 @@
 #include "system/base/error.h"
 
 #define REPAIR_OVERHEAD 1024u /* bytes of memory for a repair, beside its object */
-#define REFRESHES_MAX   64u   /* that one exchange has in progress; each is a round of Paxos */
+#define REFRESHES_MAX   64u   /* most refreshes in one exchange; each is a round of Paxos */
 
 typedef struct key_repair {
     kvi_exchange *sync;
     uint32_t space;
     uint64_t token, bytes;
     kvi_buf key, theirs;
-    kvi_object incoming; /* theirs, decoded */
-    uint64_t generation; /* of theirs */
+    kvi_object incoming; /* `theirs`, decoded */
+    uint64_t generation; /* the tombstone generation of `theirs` */
     bool young, gained;
     kvi_update update;
-    kvi_refresh refresh; /* strong keyspaces */
+    kvi_refresh refresh; /* only for strong keyspaces */
     kvi_list turn;       /* in kvi_exchanges.refreshing, if it starts with a refresh */
     kvi_exchange_request request;
 } key_repair;
@@ -112,7 +112,8 @@ static void end_write(key_repair *m, kvi_exchange_problem why)
     end(m, why);
 }
 
-/* The keys that an aborted exchange has left are not counted. */
+/* Ends a repair whose request has failed. If the exchange was aborted, the key is not counted as
+ * failed. */
 static void request_failed(kvi_exchange_request *q, kvi_exchange_problem why)
 {
     key_repair *m = KVI_CONTAINER_OF(q, key_repair, request);
@@ -227,7 +228,8 @@ static void merge_done(kvi_update *u, int err)
     key_repair *m = u->user;
     kvi_exchange *s = m->sync;
     kvi_slice now = kvi_buf_slice(&u->items[0].bytes);
-    bool lacks = now.len > 0 && !kvi_slice_eq(now, kvi_buf_slice(&m->theirs)); /* the peer */
+    /* The peer lacks the merged object if that differs from its own. */
+    bool lacks = now.len > 0 && !kvi_slice_eq(now, kvi_buf_slice(&m->theirs));
 
     if (m->generation < kvi_generations_floor(&s->replica->generations, m->token))
         kvi_generations_send(&s->replica->generations, s->peer, m->token);
@@ -319,14 +321,14 @@ static void refreshed(kvi_refresh *refresh)
     }
     s->counts.received += refresh->wrote && !m->gained;
     s->counts.bytes += !err && refresh->wrote && !m->gained ? m->bytes : 0;
-    /* The peer stands for the replicas that the proposer needs. */
+    /* A failure of the replicas that the proposer needs is attributed to the peer. */
     end(m, (kvi_exchange_problem){
                err, err == KV_EUNAVAILABLE ||
                         (err == KV_ENOSPC && refresh->full != s->replica->cluster->self)});
 }
 
-/* Only the first refresh of a key may end in a copy. That is as old as this node's generation now,
- * because no collection ends without this node. */
+/* Starts a refresh of a register. Only the first refresh of a key may end in a copy. The copy gets
+ * this node's current generation, because no collection ends without this node. */
 static int refresh(key_repair *m)
 {
     kvi_replica *r = m->sync->replica;

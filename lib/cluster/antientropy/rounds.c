@@ -7,9 +7,10 @@
 #include "cluster/port/background.h"
 #include "system/base/check.h"
 
-#define POSTPONED_MAX  5u   /* periods, for one round */
-#define SKIPPING_MAX   360u /* rounds in a row that skip a node for its hints */
-/* The memory of all exchanges, and the pages in flight: one for each STEP_BYTES of it. */
+#define POSTPONED_MAX  5u   /* most periods for which one round is postponed */
+#define SKIPPING_MAX   360u /* most rounds in a row that skip a node for its hints */
+/* The exchanges share 1 / BUDGET_DIVISOR of the budget, at most BYTES_MAX. One page may be in
+ * flight for each STEP_BYTES of that memory. */
 #define BUDGET_DIVISOR 8u
 #define BYTES_MAX      (UINT64_C(32) << 20)
 #define STEP_BYTES     4096u
@@ -283,7 +284,8 @@ const kvi_timer kvi_exchanges_timer = {.due_ns = due_ns, .run = tick, .follows =
 
 void kvi_exchange_receive(kvi_exchanges *all, uint64_t from, const kvi_wire_message *m)
 {
-    if (all->replica->closing) /* the intake would not be told to store another page */
+    /* The intake of a closing replica would never be told to store another page. */
+    if (all->replica->closing)
         return;
     KVI_LIST_EACH(l, &all->running) {
         kvi_exchange *s = KVI_CONTAINER_OF(l, kvi_exchange, link);

@@ -4,9 +4,9 @@
  */
 #include "cluster/antientropy/trees.h"
 
-#define DEPTH_FIRST 3u /* of a tree about which nothing is known */
+#define DEPTH_FIRST 3u /* the depth of a tree about which nothing is known */
 
-/* Returns true if a tree has to be verified, or else if it has to be built. */
+/* Returns true if a tree is due: to be verified if `verifies` is set, otherwise to be built. */
 static bool is_due(const kvi_trees_slot *slot, bool verifies)
 {
     if (verifies)
@@ -85,7 +85,7 @@ static bool choose_next(kvi_trees *t, bool verifies)
     return false;
 }
 
-/* A tree that cannot be read stays due, so verification has a turn after it. */
+/* A tree that cannot be read stays due. So verification gets a turn after each failed build. */
 bool kvi_trees_choose_run(kvi_trees *t)
 {
     bool may_verify = t->maybe_unverified &&
@@ -103,7 +103,7 @@ bool kvi_trees_choose_run(kvi_trees *t)
 
 void kvi_trees_poll_pass(kvi_trees *t)
 {
-    t->maybe_unverified = true; /* a split also makes such trees */
+    t->maybe_unverified = true; /* a split also makes unverified trees */
     if (t->cluster->now_ns < t->pass_ns || choose_next(t, true))
         return;
     t->pass_ns = t->cluster->now_ns + KVI_SCAN_VERIFY_PERIOD_NS;

@@ -374,7 +374,8 @@ void kvi_trees_follow_ring(kvi_trees *t)
     kvi_mem_free(t->mem, t->spaces);
     t->spaces = spaces;
     t->count = count;
-    if (t->epoch != 0) /* otherwise it is the position of the last session */
+    /* The first ring keeps the position at which the last session has stopped. */
+    if (t->epoch != 0)
         t->due_at = (kvi_trees_position){0, 0};
     t->epoch = kvi_ring_epoch(ring);
     t->bits = kvi_ring_bits(ring);
