@@ -52,7 +52,7 @@ typedef struct kvi_disk_check {
 typedef struct kvi_disk_put {
     kvi_job *job;
     const kvi_preflist *preflist;
-    uint32_t flags; /* of the request */
+    uint32_t flags; /* the request's flags */
     uint64_t deadline_ns;
 } kvi_disk_put;
 

@@ -7,7 +7,7 @@
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 
-#define FILL_PERCENT 80u /* of a page that the next span aims at, so that it is seldom cut */
+#define FILL_PERCENT 80u /* the next span aims to fill this much of a page, so it is seldom cut */
 
 /* --- the result ------------------------------------------------------------------------------- */
 
@@ -96,7 +96,8 @@ static int set_start(kvi_iteration *it)
     int err = position_of(it, &start);
 
     it->one_token = kvi_ring_hash_tag(prefix).len != prefix.len;
-    if (!err && it->one_token) { /* the prefix without its last byte is before all its keys */
+    /* The prefix without its last byte sorts before all keys with the prefix. */
+    if (!err && it->one_token) {
         kvi_position first = {kvi_ring_token(it->job.cluster->ring, prefix),
                               kvi_slice_of(prefix.data, prefix.len - 1)};
 
@@ -187,7 +188,7 @@ static void end_round(kvi_iteration *it)
     bool moved = it->through || kvi_position_cmp(it->at, it->start) > 0;
 
     if (err == KVI_AGAIN && !moved && !it->names_deleted) {
-        it->names_deleted = true; /* (6) */
+        it->names_deleted = true; /* the voters' gaps differ at the start of the page (6) */
         repeat_round(it);
     } else if (err && err != KVI_AGAIN) {
         finish(it, err);
@@ -210,7 +211,7 @@ static void run_asking(kvi_iteration *it)
     int err;
 
     if (it->preflist.epoch != kvi_ring_epoch(it->job.cluster->ring)) {
-        repeat_round(it); /* (8) */
+        repeat_round(it); /* former owners may have deleted their keys (8) */
         return;
     }
     err = kvi_iteration_gather(it);

@@ -12,7 +12,7 @@ typedef struct cell_answers {
     kvi_ask *asks[KVI_RING_HOLDERS_MAX];
     unsigned count;
     uint64_t last;  /* token of the cell */
-    bool unsure;    /* see 7 */
+    bool unsure;    /* an answer may show votes that are not durable (7) */
     bool fallbacks; /* some are those of fallback replicas */
     bool cut;       /* they are complete only up to `end` */
     kvi_position end;
@@ -24,7 +24,7 @@ typedef struct key_verdict {
     bool agreed;            /* all have this finding */
     bool named;             /* one of them is not a mark */
     bool gaps_differ;       /* they may differ in deleted keys before it */
-    uint64_t bytes;         /* of the largest object */
+    uint64_t bytes;         /* size of the largest object */
 } key_verdict;
 
 static kvi_dispute *disputes_of(const kvi_iteration *it, uint32_t *count)
@@ -97,7 +97,7 @@ static void compare(const cell_answers *c, const kvi_ask *least, key_verdict *v)
                     (a->has_head && kvi_position_cmp(head_position(a), head_position(least)) == 0);
 
         if (!here && a->fallback)
-            continue; /* (3) */
+            continue; /* a key that a fallback replica lacks proves nothing (3) */
         any_gap = any_gap || (has_head(c, a) && f->gap != 0);
         same_gaps = same_gaps && here && f->gap == least->head.gap;
         v->agreed =

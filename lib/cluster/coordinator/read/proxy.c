@@ -22,7 +22,7 @@ typedef struct asker {
     uint32_t asked, failed; /* a bit for each voter */
     uint64_t proxy;         /* the voter that was asked last; 0: none is awaited */
     kvi_retry resend;
-    int err; /* of the last voter that has failed; request->detail has its text */
+    int err; /* error of the last voter that has failed; request->detail has its text */
 } asker;
 
 static void finish(asker *a, int err)

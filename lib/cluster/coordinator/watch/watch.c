@@ -11,7 +11,7 @@
 #include "system/base/key_text.h"
 #include "system/base/retry.h"
 
-#define POLL_FACTOR   10u /* see 4 */
+#define POLL_FACTOR   10u /* a poll waits this many times as long as the last listing took (4) */
 #define RETRY_NS      (100 * KVI_MS_NS)
 #define EXPIRY_MAX_MS 60000 /* longest sleep until an expiry, because clocks drift */
 #define TOO_LARGE     "a value is too large for the memory budget of this store (kv_options.memory)"
@@ -24,13 +24,14 @@ typedef struct found {
     kvi_object object;
     kvi_object_room room;
     bool strong;
-    int64_t now_ms;     /* by which its values have expired or not */
+    int64_t now_ms;     /* the time by which the values have expired or not */
     uint64_t version;   /* a digest of the dots of its values, so a repair causes no event */
-    int64_t expires_ms; /* when it is to be read again; 0: never */
+    int64_t expires_ms; /* when the key is to be read again; 0: never */
 } found;
 
-/* Only a decided tombstone ends the value of a strong key. If the read has returned it although it
- * seems to have expired, it is read again after a pause that grows. */
+/* Decodes the result of a read into *f. Only a decided tombstone ends the value of a strong key. If
+ * the read has returned such a value although it seems to have expired, it is read again after a
+ * pause that grows. */
 static int judge(const kvi_cluster_watch *w, kvi_slice key, kvi_slice encoded, found *f)
 {
     const kvi_cluster *c = w->job.cluster;
@@ -91,7 +92,8 @@ static int copy_event(const kvi_cluster_watch *w, found *f)
     return err ? err : kvi_seal(w->job.jobs, w->range.space, f->key, &seen, &wait->sealed);
 }
 
-/* All that may fail comes before the rounds count the event as reported. */
+/* Turns a result into an event, if it is one. All that may fail comes before the rounds count the
+ * event as reported. */
 static int note(kvi_cluster_watch *w, found *f)
 {
     int err = copy_event(w, f);
@@ -161,7 +163,8 @@ static int take_get(kvi_cluster_watch *w, kvi_watch_read *read)
     return err;
 }
 
-/* The rounds ask for a read of an entry that differs. The page has its result already. */
+/* Takes an entry of a page. If it differs from what is known, the rounds ask for a read, whose
+ * result the page has already. */
 static int take_entry(kvi_cluster_watch *w, const kvi_wire_entry *e)
 {
     found f;
@@ -292,7 +295,8 @@ static int begin_round(kvi_cluster_watch *w)
     return KVI_AGAIN;
 }
 
-/* Without a wait it goes as far as it can without an event. */
+/* Takes the next step of a round. Without a wait, the watch goes as far as it can without an
+ * event. */
 static int take_step(kvi_cluster_watch *w)
 {
     enum kvi_watch_step step = kvi_watch_rounds_step(&w->rounds);
@@ -311,8 +315,9 @@ static int take_step(kvi_cluster_watch *w)
     if (!w->probed || step == KVI_WATCH_READ || step == KVI_WATCH_LIST) {
         int err;
 
+        /* Keys that have changed meanwhile are read before the next page or batch (7). */
         if (w->yields)
-            kvi_watch_rounds_take_changes(&w->rounds); /* (7) */
+            kvi_watch_rounds_take_changes(&w->rounds);
         w->yields = false;
         err = kvi_watch_reads_begin(w);
         return err && w->wait ? fail_round(w, err) : KVI_PENDING;
@@ -355,7 +360,9 @@ static void init_rounds(kvi_cluster_watch *w)
                           w->forgets ? flags | KV_WATCH_CHANGES : flags, w->limit);
 }
 
-/* (2) With KV_WATCH_CHANGES, kv_watch_open() has not returned yet. So nothing was missed. */
+/* Returns true once the first round may begin, because the topic has no gap or has settled (2).
+ * Earlier changes are forgotten: with KV_WATCH_CHANGES, kv_watch_open() has not returned yet, so
+ * nothing was missed. */
 static bool settles(kvi_cluster_watch *w)
 {
     const kvi_topic *t = w->follower.topic;

@@ -7,10 +7,11 @@
 #include "cluster/strong/strong.h"
 #include "system/base/error.h"
 
-#define FIRST_BYTES   (KVI_WATCH_PAGE_BYTES / 4) /* because the links may be narrow */
+/* The first read is small, because the links may have low bandwidth. */
+#define FIRST_BYTES   (KVI_WATCH_PAGE_BYTES / 4)
 #define LEAST_BYTES   (KVI_WATCH_PAGE_BYTES / 32)
-#define GET_BYTES     256u  /* that a get costs beside its key and its value */
-#define GUESSED_BYTES 1024u /* of a key with its value, until the watch has read one */
+#define GET_BYTES     256u  /* the cost of a get beside its key and its value */
+#define GUESSED_BYTES 1024u /* assumed size of a key with its value, until the watch has read one */
 #define POOL_DIVISOR  8u    /* a batch has at most this part of the memory for all changed keys */
 #define QUICK_DIVISOR 8u    /* a read is quick if it takes less than this part of its timeout */
 #define SLOW_DIVISOR  4u
@@ -59,8 +60,9 @@ static size_t batch_bytes_max(const kvi_cluster_watch *w)
     return kvi_min_size(KVI_WATCH_BATCH_BYTES, w->memory->changed.limit / POOL_DIVISOR);
 }
 
-/* A page that has read nothing in a long time may be too large for a narrow link. Otherwise the
- * time of one that has skipped keys says nothing about its size. */
+/* Adapts the size of the next page. A page that has read nothing in a long time may be too large
+ * for a slow link. Otherwise the time of a page that has skipped keys says nothing about its
+ * size. */
 static void measure_page(kvi_cluster_watch *w, const kvi_request *q, uint64_t took_ns)
 {
     bool quick = took_ns < w->timeout_ns / QUICK_DIVISOR;
@@ -78,8 +80,9 @@ static void measure_page(kvi_cluster_watch *w, const kvi_request *q, uint64_t to
         w->page_bytes = kvi_min_size(2 * q->scan.bytes, KVI_WATCH_PAGE_BYTES);
 }
 
-/* A full batch of quick gets doubles the next one, and a batch of slow gets halves it. Other
- * failures than KV_EBUSY do not count, because they concern only some keys (8). */
+/* Adapts the size of the next batch. A full batch of quick gets doubles it, and a batch of slow
+ * gets halves it. Failures other than KV_EBUSY do not count, because they concern only some keys
+ * (8). */
 static void measure_get(kvi_cluster_watch *w, const kvi_watch_read *read, uint64_t took_ns)
 {
     const kvi_request *q = &read->request;
@@ -197,8 +200,8 @@ static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slic
     return KV_OK;
 }
 
-/* Starts a batch of as many gets as are likely to have its bytes. expected: of each key with its
- * value. */
+/* Starts a batch of as many gets as are likely to fit its size limit. expected: the likely size of
+ * a key with its value. */
 static int begin_gets(kvi_cluster_watch *w, size_t expected)
 {
     const kvi_mem *mem = w->job.jobs->mem;
@@ -218,13 +221,14 @@ static int begin_gets(kvi_cluster_watch *w, size_t expected)
     return err;
 }
 
-/* The watch has a turn. */
+/* Starts the next probe, page or batch of gets. The watch must have a turn. */
 static int begin_reads(kvi_cluster_watch *w)
 {
     size_t expected = w->received_count > 0 ? w->received / w->received_count : GUESSED_BYTES;
     kvi_slice key = w->range.key;
 
-    w->received = kvi_min_size(expected, batch_bytes_max(w)); /* it counts as one more result */
+    /* The mean so far counts as one result in the next mean. */
+    w->received = kvi_min_size(expected, batch_bytes_max(w));
     w->received_count = 1;
     w->yields = !kvi_watch_rounds_has_changes(&w->rounds);
     if (!w->probed)

@@ -19,13 +19,13 @@ typedef struct kvi_source {
 
     uint64_t stream;               /* 0: none is known */
     bool lost;                     /* the stream has ended, and the job needs a new id */
-    uint64_t number, acknowledged; /* of the last notice, and as sent in the last question */
+    uint64_t number, acknowledged; /* the last notice received, and the last acknowledged */
     uint64_t asked_ns, heard_ns;
     uint64_t pause_ns; /* from the last question to the next one */
 
     kvi_list adding, dropping, sent; /* the subscriptions that are to be edited, or are being */
     uint64_t batch;
-    kvi_buf edits; /* of `sent` */
+    kvi_buf edits; /* the encoded edits of the subscriptions in `sent` */
     uint32_t edit_count;
     uint64_t adds_ns; /* the stream has had no memory: nothing is added before this time */
 } kvi_source;
@@ -83,7 +83,8 @@ static void mark(kvi_topic *t, kvi_slice key)
     wake_followers(t);
 }
 
-/* (2, 3) */
+/* Gives a subscription the state of its source, but makes it a gap while its edit is pending (2). A
+ * new gap makes the watches poll, and any other change makes them doubt their keys (3). */
 static void restate(kvi_subscription *sub)
 {
     enum state state = sub->source->state;
@@ -241,7 +242,7 @@ static uint64_t round_trip_ns(const kvi_source *s)
     return s->node == c->self ? 0 : c->round_trip_ns(c->user, s->node);
 }
 
-/* (5) */
+/* Returns when the source is to be asked next: soon if edits or acknowledgements are due (5). */
 static uint64_t question_ns(const kvi_source *s)
 {
     bool owes = s->number > s->acknowledged && s->edit_count == 0;

@@ -53,7 +53,7 @@ typedef struct kvi_watch_hub {
     kvi_watch_index index; /* finds the topics of a key */
     kvi_map sources;       /* node id -> source */
     int64_t clock_ms;      /* wall clock minus monotonic clock, as of the wall clock's last jump */
-    /* Of watch.c and watch_reads.c: */
+    /* The remaining fields belong to watch.c and watch_reads.c. */
     struct {
         kvi_list waiting;
         uint32_t taken; /* number of turns in use */

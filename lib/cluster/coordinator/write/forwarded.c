@@ -24,7 +24,7 @@ typedef struct served {
 } served;
 
 #define WAIT_DIVISOR     3u
-#define OVERFULL_POLL_NS (5 * KVI_MS_NS) /* of the first waiting write */
+#define OVERFULL_POLL_NS (5 * KVI_MS_NS) /* the first waiting write retries this often */
 
 /* A write that waits for memory. The bytes of its slices follow the struct. */
 typedef struct waiter {

@@ -9,7 +9,7 @@
  */
 #include "cluster/coordinator/write/write.h"
 
-#define BYTES_MAX ((size_t)1 << 20) /* of the version; above it no more writes join */
+#define BYTES_MAX ((size_t)1 << 20) /* no more writes join a version above this size */
 
 static bool has_same_witnesses(const kvi_writer *a, const kvi_writer *b)
 {

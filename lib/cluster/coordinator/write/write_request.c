@@ -250,7 +250,7 @@ int kvi_write_request_place(kvi_write_request *r)
     for (uint32_t i = 0; i < r->count; i++) {
         int err = place_item(r, &r->items[i]);
 
-        if (err) /* after KV_ENOENT, the forwarding node knows the keyspace */
+        if (err) /* after KV_ENOENT it waits, because the forwarding node knows the keyspace */
             return err == KV_ENOENT ? KVI_PENDING : err;
     }
     r->durability = r->ask.durability ? r->ask.durability : kvi_cluster_durability(cluster, 0);

@@ -207,7 +207,8 @@ kvi_write_acks kvi_replicator_count(const kvi_replicator *r)
         return reads;
     other = count_list(r, 1);
     more = (other.wanted - other.acks) - (reads.wanted - reads.acks);
-    if (more == 0 && other.wanted != reads.wanted) /* of KV_ALL in a ring that grows or shrinks */
+    /* With KV_ALL, the two lists need different counts while the ring grows or shrinks. */
+    if (more == 0 && other.wanted != reads.wanted)
         return other.wanted > reads.wanted ? other : reads;
     return more > 0 || (more == 0 && other.fallbacks > reads.fallbacks) ? other : reads;
 }
