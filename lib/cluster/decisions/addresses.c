@@ -93,8 +93,9 @@ static void tick(void *module)
     d->addresses_at = UINT64_MAX;
     if (!d->cluster->ring || kvi_local_is_out(d->local) || !d->local->has_network || !any_moved(d))
         return;
-    /* Before any other message, which members would refuse from a new address. If all nodes pinged
-     * each other, they would have no messages left to answer probes. */
+    /* A node that has moved pings the members before it sends anything else, which they would
+     * refuse from a new address. The others do not ping, because they would have no messages left
+     * to answer probes. */
     self = kvi_ring_member_of(d->cluster->ring, d->cluster->self);
     if (!d->address_announced && self && has_moved(d, self))
         kvi_gossip_ping_all(d->local->gossip, d->cluster->now_ns, d->local->gossip_port);

@@ -115,7 +115,7 @@ struct kvi_decisions {
     } refused_join; /* the last join that was refused */
     kvi_proposal proposal;
     kvi_list votes; /* requests that wait until the previous document is durable (vote.c) */
-    /** number of vote requests: all, and those waiting for the disk. */
+    /** Number of vote requests: all, and those waiting for the disk. */
     uint32_t vote_count, votes_unsynced;
     kvi_buf voted; /* the record of this node's last vote; empty: there is none */
 

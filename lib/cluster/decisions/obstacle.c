@@ -47,7 +47,7 @@ static uint64_t add_node(text *t, uint64_t node)
 /* --- the members that may be the cause -------------------------------------------------------- */
 
 typedef struct suspects {
-    uint64_t silent;   /* 1 */
+    uint64_t silent;   /* is silent, and neither lost nor missed (1) */
     uint64_t bad_disk; /* its disk has failed, or hangs */
     uint64_t failing;  /* reports an error */
     uint64_t restored; /* continues from a backup */

@@ -320,7 +320,8 @@ int kvi_propose(kvi_decisions *d, const kvi_ring *next, uint64_t deadline,
     if (err)
         return err;
     memcpy(p->voters, voters, p->voter_count * sizeof *voters);
-    p->epoch = kvi_ring_epoch(d->cluster->ring) + 1; /* that of next may be higher (skip.h) */
+    /* The epoch of `next` may be higher (skip.h). */
+    p->epoch = kvi_ring_epoch(d->cluster->ring) + 1;
     p->deadline = deadline;
     p->done = done;
     p->tries = 0;
