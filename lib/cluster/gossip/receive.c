@@ -35,7 +35,7 @@ static void answer_ping(kvi_gossip *g, const kvi_gossip_message *m, const reply_
     reply(g, to, &pong, port);
 }
 
-/* Jacobson's estimator. */
+/* Updates the round-trip time and its deviation by Jacobson's estimator. */
 static void measure(kvi_gossip_slot *s, uint64_t rtt_ns)
 {
     uint32_t us = (uint32_t)kvi_min_u64(kvi_max_u64(rtt_ns / 1000, 1), UINT32_MAX / 8);
@@ -114,7 +114,7 @@ static void ping_for(kvi_gossip *g, const kvi_gossip_message *m, const reply_to 
         reply(g, to, &nack, port);
         return;
     }
-    if (relay == &g->relays[g->relays_end]) /* the first free one is never after it */
+    if (relay == &g->relays[g->relays_end]) /* the first free relay is never after relays_end */
         g->relays_end++;
     relay->for_node = to->node;
     relay->for_seq = m->seq;
@@ -210,7 +210,8 @@ static bool learn_all(kvi_gossip *g, const kvi_gossip_message *m, const kvi_goss
         if (kvi_gossip_merge(g, &record, second_hand, port) != KVI_GOSSIP_MERGE_ACCEPTED || !lacked)
             continue;
         fresh = true;
-        if (m->kind == KVI_GOSSIP_SYNC_ANSWER) /* no news to others: it is sent once, and last */
+        /* The record is no news to others, so it is sent only once, and last. */
+        if (m->kind == KVI_GOSSIP_SYNC_ANSWER)
             kvi_gossip_table_queue(&g->table, kvi_gossip_table_find(&g->table, record.node),
                                    KVI_GOSSIP_RECORD_SENDS_MAX - 1);
     }
@@ -285,7 +286,7 @@ int kvi_gossip_receive(kvi_gossip *g, uint64_t now_ns, uint64_t from, kvi_slice 
     fresh = lacks(g, from);
     (void)learn_sender(g, &m, port);
     fresh |= learn_all(g, &m, port);
-    /* Look it up only now: learning moves slots. */
+    /* The slot is looked up only now, because merging records moves slots. */
     to.slot = kvi_gossip_table_find(&g->table, from);
     to.node = from;
     to.address = is_known_sender(to.slot, &m.sender) ? to.slot->address : to.named;

@@ -97,8 +97,8 @@ static void conclude_probe(kvi_gossip *g, const kvi_gossip_port *port)
         be_worse(g, s->state == KVI_GOSSIP_ALIVE);
     else if (p->nacks < p->asked)
         be_worse(g, 1);
-    /* Others have heard from it since the probe began. This saves it once, but not the next
-     * time. */
+    /* A node from which others have heard since the probe began is not suspected, unless it was
+     * already spared for this reason last time. */
     if (s->reported_beat > p->reported_beat && !s->spared) {
         s->spared = true;
         return;
