@@ -26,7 +26,7 @@ typedef struct replay {
     int64_t made_ms; /* if drop: latest time of a hint to delete */
     kvi_buf key, physical;
     kvi_buf sent;        /* the object that was read */
-    uint64_t generation; /* of that object (replica/generations.h) */
+    uint64_t generation; /* the tombstone generation of `sent` (replica/generations.h) */
     kvi_store_read read;
     uint64_t id; /* key in handoff->replays; 0: no answer is expected */
     kvi_retry resend;
@@ -112,7 +112,8 @@ static void settle_done(kvi_update *u, int err)
     end(p, p->drop ? KVI_DELIVERY_DISCARDED : KVI_DELIVERY_DELIVERED);
 }
 
-/* The removal need not be durable: a hint that a crash brings back is delivered again. */
+/* Starts the update that deletes the hint. It need not be durable, because a hint that a crash
+ * brings back is delivered again. */
 static void settle(replay *p)
 {
     kvi_replica *r = p->all->replica;
@@ -145,7 +146,8 @@ static int send_object(replay *p)
     kvi_replica *r = p->all->replica;
     kvi_wire_object object = {p->space, kvi_buf_slice(&p->key), kvi_buf_slice(&p->sent)};
     const kvi_hint_owner *o = p->owner;
-    /* The owner postpones anti-entropy for a backlog, so hints that keep failing are none. */
+    /* The owner postpones anti-entropy during a backlog, so hints that keep failing do not count as
+     * one. */
     bool more = o->count > o->active && o->retry.tries <= 1;
     int err = kvi_apply_send(r, o->node, p->id, p->token, p->generation, &object,
                              more ? KVI_WIRE_APPLY_BACKLOG : KVI_WIRE_APPLY_HANDOFF);
@@ -205,7 +207,7 @@ void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_app
         settle(p);
 }
 
-/* The answer is overdue. */
+/* Sends a delivery again whose answer is overdue, or ends it. */
 static void resend(replay *p)
 {
     kvi_deliveries *all = p->all;
@@ -226,7 +228,7 @@ static void resend(replay *p)
 
 /* --- the beginning ---------------------------------------------------------------------------- */
 
-/* Returns NULL, and the reason in *err, on failure. */
+/* Creates a delivery. On failure, returns NULL and sets *err. */
 static replay *new_replay(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice physical,
                           uint64_t weight, int *err)
 {
@@ -259,7 +261,8 @@ static replay *new_replay(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice phys
     return NULL;
 }
 
-/* An unreadable key was logged when the hints were counted. It must not block the other hints. */
+/* Ignores a corrupt key, which must not block the other hints. It was logged when the hints were
+ * counted. */
 static int or_skip(int err)
 {
     return err == KV_ECORRUPT ? KV_OK : err;
