@@ -31,7 +31,8 @@ int kvi_backup_encode(kvi_lsm *lsm, const kvi_mem *mem, const kvi_backup_options
                       uint8_t record[KVI_RECORD_BACKUP_LEN], kvi_buf *ring)
 {
     uint64_t numbers[NUMBERS] = {0, 0};
-    uint64_t mark = ask->directory->birth_mark; /* earlier releases have hashed no mark as 0 */
+    /* Earlier releases have hashed a missing birth mark as 0. */
+    uint64_t mark = ask->directory->birth_mark;
     uint64_t here = hash_of(ask->address, kvi_mix64(ask->directory->copy) ^
                                               (mark == KVI_DIRECTORY_NO_MARK ? 0 : mark));
     const kvi_ring_member *self;

@@ -58,7 +58,7 @@ static bool ask(kvi_identity *me, const kvi_ring *ring)
     }
     if (!me->copy.audit &&
         kvi_copied_audit_new(me->mem, ring, me->copy.ring, &port, &me->copy.audit))
-        return true; /* the next answer to JOIN leads here again */
+        return true; /* the next answer to JOIN calls this again */
     if (me->copy.audit_until == 0)
         me->copy.audit_until = now + KVI_COPIED_DATA_ASK_NS;
     return now < me->copy.audit_until && kvi_copied_audit_ask(me->copy.audit);
@@ -81,7 +81,7 @@ static int list_ranges(const kvi_identity *me, uint32_t partition, kvi_buf *list
             me->local->port->generation_epoch(me->local->user, me->cluster->ring, range);
         uint8_t item[2 * KVI_WIRE_GENERATION_LEN];
 
-        if (epoch == 0) /* an earlier session has raised it */
+        if (epoch == 0) /* an earlier session has raised the generation */
             epoch = me->opened_epoch ? me->opened_epoch : kvi_ring_epoch(me->cluster->ring);
         kvi_put_u32(item, range | KVI_COPIED_AUDIT_EPOCH);
         kvi_put_u64(item + 4, epoch);
@@ -124,7 +124,7 @@ void kvi_copied_data_receive(kvi_identity *me, uint64_t from, const kvi_wire_gen
     }
     if (me->copy.audit && !me->copy.deleting &&
         kvi_copied_audit_take(me->copy.audit, from, g->list))
-        me->local->join.at = me->cluster->now_ns; /* to get the ring document again */
+        me->local->join.at = me->cluster->now_ns; /* Another JOIN gets the ring document again. */
 }
 
 /* --- deleting --------------------------------------------------------------------------------- */
@@ -143,7 +143,7 @@ typedef struct deletion {
     unsigned bits;
     deletion_space *spaces;
     uint32_t space_count, at;
-    kvi_buf *bounds; /* of the ranges to delete, two for each */
+    kvi_buf *bounds; /* the bounds of the ranges to delete, two for each */
     kvi_store_put *puts;
     uint32_t ranges;
     kvi_store_write write;
@@ -173,7 +173,7 @@ static void end(deletion *s, int err)
         kvi_local_log(me->local, KV_LOG_ERROR, "copy-not-cleared",
                       kvi_log_text("error", kvi_error_name(err)));
     else
-        me->local->join.at = me->cluster->now_ns; /* to get the ring document again */
+        me->local->join.at = me->cluster->now_ns; /* another JOIN gets the ring document again */
     if (me->copy.deleted) {
         kvi_copied_audit_free(me->copy.audit);
         me->copy.audit = NULL;
@@ -240,7 +240,8 @@ static bool next_run(const deletion *s, uint8_t kind, uint32_t *at, uint32_t *fi
 
 static uint64_t first_token(const deletion *s, uint32_t partition)
 {
-    return s->bits == 0 ? 0 : (uint64_t)partition << (64 - s->bits); /* after the last one: 0 */
+    /* The partition after the last one gives 0. */
+    return s->bits == 0 ? 0 : (uint64_t)partition << (64 - s->bits);
 }
 
 static int data_ranges(deletion *s, deletion_space space)
@@ -397,7 +398,7 @@ void kvi_copied_data_delete(kvi_identity *me, const kvi_ring *ring)
         return;
     s = kvi_mem_zalloc(mem, 1, sizeof *s);
     if (!s)
-        return; /* the next answer to JOIN leads here again */
+        return; /* the next answer to JOIN calls this again */
     me->copy.deleting = true;
     s->me = me;
     s->bits = kvi_ring_bits(kvi_copied_audit_ring(me->copy.audit));

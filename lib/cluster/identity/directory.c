@@ -135,7 +135,7 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
     if (ring)
         (void)kvi_ring_members(ring, &members);
     if (!ring || (self && self->weight > 0))
-        o->former = 0; /* in no cluster, or not a newcomer any more */
+        o->former = 0; /* the node is in no cluster, or is no newcomer any more */
     if (ask->restored && o->former && !self)
         id->node_id = o->former;
     if (ask->restored ||

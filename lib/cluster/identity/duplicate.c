@@ -13,7 +13,7 @@
 #include "cluster/identity/identity.h"
 #include "system/base/error.h"
 
-#define LOG_PERIOD_NS KVI_MINUTE_NS /* between two log lines about the other node */
+#define LOG_PERIOD_NS KVI_MINUTE_NS /* least time between two log lines about the other node */
 
 static void written(kvi_record_write *w, int err)
 {

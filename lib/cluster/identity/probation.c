@@ -9,7 +9,7 @@
 #include "cluster/identity/identity.h"
 #include "cluster/identity/inquiry.h"
 
-#define LEAST_ROUNDS 4u /* of inquiries before a new address is recorded: two for each seed */
+#define LEAST_ROUNDS 4u /* rounds of inquiries before a new address is recorded: two per seed */
 
 _Static_assert(KVI_SEEDS_MAX <= 64, "copy_seeds has a bit for each seed");
 
@@ -45,8 +45,8 @@ int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm)
     err = kvi_backup_is_from(lsm, me->mem,
                              kvi_ring_member_of(me->cluster->ring, me->cluster->self)->address,
                              &me->probation.on);
-    /* Also after a restart without the flag: the members may remember a later session. If this
-     * node stopped for that, it would join as a new node next. */
+    /* The session insists even after a restart without KV_RESTORED, because the members may
+     * remember a later session. If this node stopped for that, it would join as a new node next. */
     if (!err && me->probation.on)
         kvi_gossip_insist(me->local->gossip, UINT64_MAX);
     return err;
@@ -203,8 +203,9 @@ static bool lists_this_copy(const kvi_identity *me, kvi_wire_items list)
     return false;
 }
 
-/** Ends the probation by such a list (7). This node first takes its addresses, because those in its
- *  own ring document may lead to the originals. epoch: that of the sender's document. */
+/** Ends the probation by a list that has this node at its new address (7). This node first takes
+ *  the list's addresses, because those in its own ring document may lead to the originals. epoch:
+ *  that of the sender's document. */
 static void resume(kvi_identity *me, kvi_wire_items list, uint64_t epoch)
 {
     kvi_probation *p = &me->probation;
@@ -247,7 +248,7 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
         return false;
     if (!on_probation && lists_this_copy(me, list)) {
         if (tag < me->local->join.seed_count && strcmp(me->local->join.seeds[tag], address) == 0)
-            p->other_seeds &= ~(UINT64_C(1) << tag); /* (9) */
+            p->other_seeds &= ~(UINT64_C(1) << tag); /* the seed leads to a copy after all (9) */
         resume(me, list, h->epoch);
         return !p->on;
     }

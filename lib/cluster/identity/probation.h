@@ -57,7 +57,7 @@ typedef struct kvi_probation {
     uint64_t ask_at;      /* when the next round is due */
     uint64_t answered_at; /* when the wait for silent members began (6) */
     uint64_t together_at; /* the last round in which all known copies were alive */
-    /** since when all reports show no living original; 0: the last showed one. */
+    /** Since when all reports show no living original; 0: the last showed one. */
     uint64_t gone_since;
     uint64_t known_since; /* when a member first reported this node at its new address; 0: never */
     uint64_t known_epoch; /* highest ring epoch at which the new address is known (4, 7) */
