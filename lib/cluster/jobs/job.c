@@ -146,7 +146,8 @@ static bool is_late(const kvi_jobs *jobs, const kvi_request *request)
     return spent >= request->timeout_ns - kvi_request_margin(request->timeout_ns);
 }
 
-/* Whether a value has expired is not known until other nodes have confirmed the time. */
+/* Returns true if the answer has to wait, because it is not known whether a value has expired until
+ * other nodes have confirmed the time. */
 static bool waits_for_time(const kvi_jobs *jobs, const kvi_request *request)
 {
     return request->timed && !jobs->closing && jobs->cluster->now_ns < jobs->cluster->time_ns;
@@ -180,7 +181,7 @@ KVI_NOINLINE static void note_failure(kvi_jobs *jobs, kvi_request *request, int 
 
 void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
 {
-    if (KVI_UNLIKELY(err == KV_ECANCELED) && jobs->gone) /* the host has canceled nothing */
+    if (KVI_UNLIKELY(err == KV_ECANCELED) && jobs->gone) /* the application has canceled nothing */
         err = kvi_error_set(KV_EUNAVAILABLE, "%s", jobs->gone);
     if (request->place.lane)
         leave_lane(jobs, request, err);

@@ -9,7 +9,7 @@
 #define TARGET_PART 20
 #define FEW_PART    8
 #define FEW         4
-#define MANY        256 /* requests (5) */
+#define MANY        256 /* more requests are in flight only while that slows them little (5) */
 
 static uint64_t oldest_ns(const kvi_lane *l)
 {

@@ -74,7 +74,8 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
 
 void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist)
 {
-    bool bounded = kvi_preference_is_bounded(cluster->ring); /* the same list for every n */
+    /* A bounded list is the same for every n. */
+    bool bounded = kvi_preference_is_bounded(cluster->ring);
 
     preflist->token = token;
     preflist->count = (uint8_t)kvi_ring_walk(
