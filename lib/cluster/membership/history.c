@@ -18,7 +18,7 @@
 #include "cluster/membership/impl.h"
 #include "cluster/ring/ring_format.h"
 
-#define HEAD_LEN 1u /* of the record: the version; then the trail */
+#define HEAD_LEN 1u /* the record's version, which the trail follows */
 
 /* --- the trail -------------------------------------------------------------------------------- */
 

@@ -57,10 +57,12 @@ static void reply_to_asker(kvi_membership *m, const kvi_wire_header *asker, cons
 
     if (ring) {
         memcpy(h.uuid, kvi_ring_uuid(ring), sizeof h.uuid);
-        if (msg->kind == KVI_WIRE_IDENTIFY) /* waiting.c, 3 */
+        /* The JOIN_ANSWER to a client has no epoch (waiting.c, 3). */
+        if (msg->kind == KVI_WIRE_IDENTIFY)
             h.epoch = serves ? kvi_ring_epoch(ring) : 1;
     } else if (m->local->next || m->bootstrap.found) {
-        memset(h.uuid, 0xff, sizeof h.uuid); /* 2 */
+        /* A node that a cluster has answered must not deny that there is one (2). */
+        memset(h.uuid, 0xff, sizeof h.uuid);
     }
     kvi_peers_send_as(m->local->peers, &h, address, 0, msg);
 }
@@ -100,13 +102,13 @@ bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *
     uint64_t seed;
     int err = kvi_wire_next(&messages, &msg);
 
-    if (!err && msg.kind == KVI_WIRE_SESSION) { /* from a client */
+    if (!err && msg.kind == KVI_WIRE_SESSION) { /* a client's envelope begins with a SESSION */
         err = kvi_wire_next(&messages, &msg);
         if (!has_uuid(h) && address[0] != '\0' && !m->local->closing)
             tell_step(m, h, address);
     }
     if (!err && m->ring && msg.kind == KVI_WIRE_JOIN_ANSWER && msg.u.join_answer.err == KV_EBUSY)
-        return true; /* waiting.c, 3 */
+        return true; /* a member drops another node's advice to wait (waiting.c, 3) */
     if (err || msg.kind != KVI_WIRE_IDENTIFY || m->local->closing)
         return false;
     if (!msg.u.identify.answer) {

@@ -24,9 +24,10 @@
 
 #define UNANSWERED "no seed has answered yet"
 #define QUOTED_MAX 128u /* bytes of an address in a detail, with the NUL */
-#define CAUSE_MAX  256u /* the same for a cause */
+#define CAUSE_MAX  256u /* bytes of a cause in a detail, with the NUL */
 
-/* In the order of their gravity. DENIES is none: the seed has said that it is in no cluster. */
+/* The faults of a seed, from the least to the most grave. DENIES is no fault: the seed has said
+ * that it is in no cluster. */
 enum fault { DENIES, SILENT, DOWN, INVALID, REFUSES };
 
 /** Copies as much of text as fits. Escapes control characters, so that a detail stays one line and
@@ -90,7 +91,8 @@ int kvi_seeds_open(kvi_membership *m, const char *const *seeds, size_t count)
         others[other_count++] = m->local->join.seeds[i];
         m->startup.seeds |= UINT64_C(1) << i;
     }
-    /* Gossip pings them while it knows no living member, because all addresses may have changed. */
+    /* Gossip pings the seeds while it knows no living member, because all addresses may have
+     * changed. */
     return kvi_gossip_set_seeds(m->local->gossip, others, other_count);
 }
 

@@ -34,7 +34,8 @@ void kvi_startup_skip_seed(kvi_membership *m, const char *address)
             m->startup.seeds &= ~(UINT64_C(1) << i);
 }
 
-/** A member that is down must not delay the start further by being a seed. A transport that reports
+/** Sets how long the seeds are still awaited, and stops waiting for those that are members: a
+ *  member that is down must not delay the start further by being a seed. A transport that reports
  *  no failures cannot end the wait early, so there only a backup waits, and not as long. */
 static void keep_only_pending_seeds(kvi_membership *m)
 {

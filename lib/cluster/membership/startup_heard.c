@@ -6,7 +6,7 @@
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address)
 {
     const kvi_directory *d = &m->identity->directory;
-    /* A new UUID has taken an epoch. */
+    /* The change to a new UUID has used up one epoch. */
     uint64_t own = kvi_ring_epoch(m->ring) - d->needs_new_uuid;
 
     if (m->cluster->status != KVI_STATUS_CHECKING || h->from_node == m->cluster->self ||
