@@ -42,7 +42,7 @@
 #include "cluster/vclock/clock_select.h"
 
 #define KVI_CLUSTER_TIME_CHECK_NS          KVI_SECOND_NS /* pause between checks for nodes to ask */
-/** that pause while nothing changes. */
+/** Pause between checks for nodes to ask, while nothing changes. */
 #define KVI_CLUSTER_TIME_IDLE_CHECK_NS     (5 * KVI_SECOND_NS)
 /* Pause between two requests to one node. */
 #define KVI_CLUSTER_TIME_REQUEST_NS        (20 * KVI_SECOND_NS)

@@ -18,7 +18,7 @@ typedef struct kvi_data_search {
     kvi_buf document;
     kvi_ring *ring; /* decoded from it */
     enum kvi_data_kind kind;
-    uint64_t seq; /* of the last write before the job */
+    uint64_t seq; /* sequence number of the last write before the job */
     bool found, ended;
 } kvi_data_search;
 

@@ -28,8 +28,8 @@ static bool address_fits(const kvi_node *n, const kvi_ring_member *member, const
            strcmp(from->address, kvi_local_address_of(&n->local, member)) == 0;
 }
 
-/** A member of an unused cluster may change to another one, and so may a client that searches its
- *  cluster. */
+/** Returns true for a member of an unused cluster, and for a client that searches its cluster. Both
+ *  may change to another one. */
 static bool may_change_cluster(const kvi_node *n)
 {
     return kvi_bootstrap_is_unused(&n->membership) || kvi_client_searches_cluster(&n->client);
@@ -41,7 +41,7 @@ enum kvi_wire_sender kvi_sender_standing(const kvi_node *n, const kvi_sender *fr
     const kvi_ring *ring = n->cluster.ring;
     const kvi_ring_member *member;
 
-    if (from->role != KV_ROLE_NODE) /* at most a client */
+    if (from->role != KV_ROLE_NODE) /* the sender is at most a client */
         return ring && uuid_is_zero(h->uuid) ? KVI_WIRE_FROM_APPLICANT : KVI_WIRE_FROM_STRANGER;
     if (!ring && uuid_is_zero(h->uuid)) /* nodes that may create a cluster ask each other */
         return n->membership.bootstrap.at != 0 ? KVI_WIRE_FROM_APPLICANT : KVI_WIRE_FROM_STRANGER;
