@@ -35,7 +35,7 @@
 #define KVI_LINK_LONG_QUEUE_NS (2 * KVI_LINK_QUEUE_NS)
 #define KVI_LINK_STALLED_NS    (3 * KVI_SECOND_NS) /* the longest wait for a receipt */
 #define KVI_LINK_MIN_BYTES     UINT64_C(4096)      /* every link is assumed to carry this much */
-/** after this much, a receipt follows at once. */
+/** After this many bytes, a receipt follows at once. */
 #define KVI_LINK_MANY_BYTES    (UINT64_C(128) << 10)
 
 /** The estimates for one link. A zeroed link has sent and received nothing. */
@@ -50,7 +50,7 @@ typedef struct kvi_link {
     uint64_t flying;                /* bytes of unacknowledged fragments; the owner sets it */
     uint64_t unasked;               /* bytes in both directions since the last receipt */
     uint64_t asked_ns, asked_bytes; /* time and byte count of the last receipt that was sent */
-    /** time and byte count of the last receipt that returned. */
+    /** Time and byte count of the last receipt that returned. */
     uint64_t confirmed_ns, confirmed_bytes;
     uint64_t returned_ns; /* when the last receipt returned */
     uint64_t busy_ns;     /* when all bytes so far are expected to have arrived (5) */

@@ -39,7 +39,7 @@ typedef struct kvi_membership_counters {
     uint64_t malformed, foreign, strangers, misdirected, denied;
     uint64_t reads_served, proposals_served;
     uint64_t joins_refused;
-    uint64_t suspicions, deaths, returns; /* of other members */
+    uint64_t suspicions, deaths, returns; /* state changes of other members */
     uint64_t accusations;                 /* suspicions of this node by others */
     uint64_t members, members_alive;      /* current numbers */
 } kvi_membership_counters;

@@ -10,7 +10,7 @@ typedef struct candidate {
     uint64_t node;
     struct candidate *watcher; /* the neighbour whose ward it is */
     uint32_t wards;
-    bool neighbour; /* of the node whose neighbours are chosen */
+    bool neighbour; /* is a neighbour of the node whose neighbours are chosen */
 } candidate;
 
 typedef struct choice {

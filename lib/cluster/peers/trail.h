@@ -20,7 +20,7 @@
 #include "cluster/wire/message.h"
 #include "system/base/bytes.h"
 
-/** number of last entries sent to a receiver that may be behind (2). */
+/** A receiver that may be behind is sent this many of the last entries (2). */
 #define KVI_TRAIL_RECENT      4u
 /* The most bytes that a HISTORY adds to an envelope without a whole ring document (2). */
 #define KVI_TRAIL_MESSAGE_MAX ((KVI_TRAIL_RECENT + 3) * KVI_WIRE_TRAIL_ENTRY_LEN)
