@@ -6,19 +6,20 @@
 #include "cluster/remote/remote.h"
 #include "system/base/bytes.h"
 
-/* A repair ends this part of the caller's time early, so that its report arrives in time. */
+/* A repair ends 1 / REPAIR_MARGIN_PART of the caller's time early, so that its report arrives in
+ * time. */
 #define REPAIR_MARGIN_PART 8u
 
 /** A task that this node has been asked for. */
 typedef struct record {
-    uint64_t from, id; /* from 0: unused */
+    uint64_t from, id; /* the record is unused if `from` is 0 */
     kvi_task_result result;
 } record;
 
 typedef struct kvi_remote_tasks {
     kvi_remote *remote;
     kvi_task task;
-    record *running; /* that of `task`; NULL: none runs */
+    record *running; /* the record of `task`; NULL: no task runs */
     record records[KVI_REMOTE_RECORDS];
     unsigned oldest;
 } kvi_remote_tasks;
@@ -69,7 +70,7 @@ static int unknown_call_error(const kvi_wire_call *call)
 
 /* --- inquiries -------------------------------------------------------------------------------- */
 
-/** It is too large for the stacks of some hosts. */
+/** The statistics and their encoding. This is too large for the stacks of some applications. */
 typedef struct figures {
     kv_statistics stats;
     uint8_t encoded[KVI_REMOTE_STATS_NUMBERS * KVI_VARINT64_MAX];
@@ -89,7 +90,7 @@ static kvi_slice encode_status(const kvi_remote *r, figures *f)
 
 static kvi_slice encode_stats(figures *f)
 {
-    f->stats.tcp.size = 0; /* it is no figure, and depends on the byte order */
+    f->stats.tcp.size = 0; /* this field is no statistic, and depends on the byte order */
     return encode((const char *)&f->stats + KVI_REMOTE_STATS_AT, KVI_REMOTE_STATS_NUMBERS,
                   f->encoded);
 }

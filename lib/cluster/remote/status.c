@@ -14,7 +14,8 @@ static bool disk_hangs(const kvi_storage *storage, const kvi_disk_probe *p, uint
 
 /* --- the probe -------------------------------------------------------------------------------- */
 
-/* Only the time of the sync counts. The engine itself handles one that fails. */
+/* Syncs the directory if that is due, and measures the free space. Only the duration of the sync
+ * counts. The engine itself handles a sync that fails. */
 static void probe_disk(kvi_storage_job *job)
 {
     kvi_disk_probe *p = KVI_CONTAINER_OF(job, kvi_disk_probe, job);
