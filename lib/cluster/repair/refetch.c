@@ -11,8 +11,9 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define COPIES       3u /* of a page, usually: those of two replicas, and their merge */
-#define FLIGHT_PAGES 8u /* that fit into the window of a link */
+/* usual copies of a page in memory: those of two replicas, and their merge. */
+#define COPIES       3u
+#define FLIGHT_PAGES 8u /* this many pages fit into the window of a link */
 #define USUAL_PAGES  8u /* kvi_refetch.usual follows about this many pages */
 
 enum slice_state { SLICE_WAITING, SLICE_PAGING, SLICE_ENDED };
@@ -24,7 +25,7 @@ typedef struct kvi_refetch_slice {
     kvi_buf after;        /* as kvi_request.resume: the token, then the key */
     uint64_t resume_ns;
     unsigned outdated; /* how often the next page was of an earlier generation */
-    uint64_t epoch;    /* of the ring when the page was requested */
+    uint64_t epoch;    /* the ring's epoch when the page was requested */
     size_t expected;   /* bytes of the page, as they were paid for */
     kvi_request request;
     kvi_buf unanimous;
@@ -38,7 +39,7 @@ typedef struct piece {
     slice *slice;
     kvi_object theirs; /* borrows from the page */
     kvi_update update;
-    kvi_lost_register lost; /* instead of these, in a strong keyspace */
+    kvi_lost_register lost; /* a strong keyspace uses this instead of `theirs` and `update` */
 } piece;
 
 static const kvi_cluster *cluster_of(const kvi_refetch *f)

@@ -68,8 +68,8 @@ static void compared(kvi_repair *repair)
     forget(r);
 }
 
-/* Ends the copying. It only saves rounds, so the comparison follows whatever it has left, unless
- * its time has run out while it made progress. */
+/* Ends the copying of registers. Copying only saves Paxos rounds, so the comparison follows
+ * whatever is left. Only if the time has run out while copying made progress is it repeated. */
 static void copied(kvi_repair *repair)
 {
     kvi_restored *r = KVI_CONTAINER_OF(repair, kvi_restored, repair);
