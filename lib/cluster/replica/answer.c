@@ -28,7 +28,7 @@ typedef struct scan_job {
     uint64_t from, id, generation;
     uint32_t space;
     kvi_pager pager;
-    kvi_buf entries; /* of the answer */
+    kvi_buf entries; /* the encoded entries of the answer */
     uint32_t count;
     bool more;
 } scan_job;

@@ -46,7 +46,7 @@ typedef struct kvi_generation {
     uint64_t kept;      /* the highest number that is durable or being written */
     uint32_t writes;    /* writes in progress that include this partition */
     uint64_t raised_ns; /* when the floor was last raised */
-    /** epoch of this node's ring when the floor was last raised; 0: in an earlier session. */
+    /** Epoch of this node's ring when the floor was last raised; 0: in an earlier session. */
     uint64_t epoch;
 } kvi_generation;
 

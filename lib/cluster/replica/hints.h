@@ -37,7 +37,7 @@ typedef struct kvi_hint_owner {
     struct kvi_handoff *handoff;
     kvi_pager pager;
     bool scanning;         /* a page is being read */
-    bool walking;          /* between the first and the last page of a scan */
+    bool walking;          /* a scan has read its first page, but not its last */
     bool judged;           /* the outcome of the last scan was evaluated */
     bool was_reachable;    /* the owner was reachable at the last tick */
     uint32_t active;       /* deliveries and deletions in flight */

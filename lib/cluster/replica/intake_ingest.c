@@ -169,7 +169,7 @@ static bool is_acceptable(kvi_replica *r, const kvi_intake_page *page, const kvi
         !kvi_placement_allows(r->updates, entry->token))
         return false;
     err = kvi_apply_decode(r, scratch, entry->object);
-    r->stats.drift_refused = refused; /* its update counts it */
+    r->stats.drift_refused = refused; /* the update that then takes the entry counts the refusal */
     return !err && kvi_object_bytes(scratch) == entry->object.len &&
            (!kvi_cluster_is_strong(r->cluster, page->space) ||
             kvi_register_may_ingest(r, page->space, entry, scratch));

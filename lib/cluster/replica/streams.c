@@ -8,13 +8,13 @@
 #include "engine/watch/keys.h"
 #include "system/base/check.h"
 
-#define TABLE_BYTES 64u /* that a range or a stream takes in the maps and in the index */
+#define TABLE_BYTES 64u /* bytes that a range or a stream takes in the maps and in the index */
 
 typedef struct stream {
     kvi_streams *all;
     uint64_t origin, session_id, id; /* id: that of the origin's requests */
     uint64_t name;
-    uint64_t seed; /* of hashes, because origins and writers choose what is hashed */
+    uint64_t seed; /* seeds the hashes, because origins and writers choose what is hashed */
     kvi_list lease, due;
     uint64_t asked_ns;
     kvi_map ranges;
@@ -22,7 +22,7 @@ typedef struct stream {
     uint32_t taken; /* edits of that batch */
     kvi_list queue; /* the notices, by their numbers */
     size_t key_bytes;
-    uint64_t number, sent; /* of the last notice that was made, and that was sent */
+    uint64_t number, sent; /* numbers of the last notice made, and of the last one sent */
     bool waits;            /* the last answer had no notices */
 } stream;
 
@@ -38,7 +38,7 @@ typedef struct range {
     uint64_t id;
     notice whole;        /* in the queue only while the range has changed */
     kvi_watch_keys keys; /* its other notices */
-    uint8_t bytes[];     /* of watched.key */
+    uint8_t bytes[];     /* storage of watched.key */
 } range;
 
 static void *allocate(kvi_streams *all, size_t bytes)
@@ -268,7 +268,7 @@ static bool add_range(stream *s, const kvi_wire_edit *e)
     return false;
 }
 
-/* (5) */
+/* Applies a batch of edits in order, until one does not fit into the memory of all streams (5). */
 static void edit(stream *s, const kvi_wire_watch *m)
 {
     kvi_wire_items_iter it;

@@ -17,7 +17,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define TOMBSTONE_BYTES 64u /* of a tombstone with a new actor, at most */
+#define TOMBSTONE_BYTES 64u /* the largest size of a tombstone with a new actor */
 
 static void start(kvi_update *u);
 

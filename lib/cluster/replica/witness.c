@@ -13,7 +13,7 @@
 
 typedef struct taken {
     kvi_dot dot; /* counter 0: unknown whether it was taken */
-    size_t len;  /* of the context, which follows this struct */
+    size_t len;  /* length of the context, which follows this struct */
 } taken;
 
 typedef struct origin {
