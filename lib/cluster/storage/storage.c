@@ -32,8 +32,9 @@ static void read_run(kvi_storage_job *job)
     KVI_ASSERT(j->read->err != KVI_AGAIN);
 }
 
-/* The owner could give no hint (storage.h, 7). The read then queues behind the hints of the others,
- * so that the disk works on more reads than there are workers. */
+/* Prefetches for a read, because the owner thread gives no read hints (storage.h, 7). The read then
+ * queues behind the hints of the others, so that the disk works on more reads than there are
+ * workers. */
 static void read_hint(void *user)
 {
     read_job *j = user;

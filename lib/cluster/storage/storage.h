@@ -50,7 +50,7 @@ typedef struct kvi_storage {
     uint32_t ops_cap;
     bool writing;
     bool stalled; /* the write at the engine was stalled before */
-    /** number and total time of stalls; start of the last one. */
+    /** Number and total time of stalls, and the start of the last one. */
     uint64_t stalls, stall_ns, stalled_at;
     kvi_lsm_waiter write_waiter;
     kvi_os_job write_job;
