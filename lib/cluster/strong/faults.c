@@ -38,8 +38,8 @@ int kvi_strong_check_alive(const kvi_strong *s)
 void kvi_strong_need_all(kvi_strong *s)
 {
     bool in_round = kvi_strong_in_round(s);
-    /* Looking at a voter also pings it if this node has not met it yet. The round does that for
-     * those that it asks. */
+    /* Testing a voter's reachability also pings it if this node has not met it yet. The round does
+     * that for the voters that it asks. */
     uint32_t others = 0, skipped = in_round && s->restored == 0 ? s->asked : s->restored;
 
     for (uint32_t i = 0, left = kvi_electorate_all(&s->voters) & ~skipped; left; i++, left >>= 1)

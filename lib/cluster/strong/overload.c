@@ -11,7 +11,7 @@
 /* The proposal may meet a new ring. It then takes three rounds: its own, promises, and a second
  * proposal. The fourth is a margin. */
 #define OUTCOME_ROUNDS 4u
-#define GIVE_WAY_PART  4u /* of its time, for which a write may wait for others */
+#define GIVE_WAY_PART  4u /* a write may wait for others for this part of its timeout */
 
 static bool is_get(const kvi_strong *s)
 {

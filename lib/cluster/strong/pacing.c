@@ -4,7 +4,7 @@
  */
 #include "cluster/strong/impl.h"
 
-#define BUSY_PART    3u /* of its time, for which a get waits for the version of a busy voter */
+#define BUSY_PART    3u /* a get waits this part of its time for the version of a busy voter */
 #define RIVAL_ROUNDS 4u /* as long as the lost one, for which a refresh may pause */
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_STRONG_PAUSE_NS,

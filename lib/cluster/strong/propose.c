@@ -321,7 +321,8 @@ void kvi_strong_regain(kvi_strong *s)
     if (s->paxos.granted == others) {
         s->answered |= UINT32_C(1) << own;
         (void)kvi_strong_tally(s, own, &promise);
-    } else if (s->restored) { /* that voter may have the only copy of the decided version */
+    } else if (s->restored) {
+        /* A voter that refused may have the only copy of the decided version. */
         s->needs_all = true;
         kvi_strong_retry_at(s, 0);
     }

@@ -6,7 +6,7 @@
 #include "cluster/vclock/hlc.h"
 #include "system/base/error.h"
 
-#define CLOCK_POLL_NS (5 * KVI_MS_NS) /* between two checks whether the time is known */
+#define CLOCK_POLL_NS (5 * KVI_MS_NS) /* pause between checks whether the time is known */
 
 /* --- attempts --------------------------------------------------------------------------------- */
 
@@ -168,7 +168,8 @@ static void run_waiting(kvi_strong *s)
         kvi_strong_finish(s, kvi_cluster_no_space_error(cluster, s->space));
         return;
     }
-    if (s->request && !kvi_cluster_is_strong(cluster, s->space)) { /* it came before the ring */
+    /* The request began before this node had a ring document. */
+    if (s->request && !kvi_cluster_is_strong(cluster, s->space)) {
         hand_over(s);
         return;
     }
@@ -178,9 +179,10 @@ static void run_waiting(kvi_strong *s)
         return;
     }
     s->token = kvi_ring_token(cluster->ring, s->key);
-    if (s->request) /* not before: the options may be right for another keyspace */
+    /* Checked only now, because the options may be right for another kind of keyspace. */
+    if (s->request)
         err = kvi_strong_check(s->request);
-    if (!err && s->reads >= KVI_STRONG_READS && !s->turn) /* it proposes a version */
+    if (!err && s->reads >= KVI_STRONG_READS && !s->turn) /* the request may propose a version */
         err = kvi_strong_enter(s);
     if (err && err != KVI_PENDING)
         kvi_strong_finish(s, err);
@@ -305,7 +307,7 @@ static int begin(kvi_strong_proposer *proposer, uint32_t space, kvi_slice key, u
     s->key = kvi_slice_of(s->bytes + KVI_KEY_HEAD_MAX, key.len);
     if (key.len > 0)
         memcpy(s->bytes + KVI_KEY_HEAD_MAX, key.data, key.len);
-    kvi_buf_init(&s->version, jobs->mem); /* one block costs less without the arena */
+    kvi_buf_init(&s->version, jobs->mem); /* a single block costs less without the arena */
     kvi_object_init_in(&s->object, &s->arena.mem, &s->room);
     kvi_paxos_init(&s->paxos, &s->arena.mem, jobs->cluster->session_id, 0, s->voters.nodes, 1);
     err = kvi_job_begin(jobs, &s->job, &strong_ops, counted);
