@@ -6,7 +6,7 @@
 #include "system/base/hash.h"
 
 #define PROBES     3u
-#define PREFIX_MAX 63u /* bytes; prefix_lens has a bit for each length */
+#define PREFIX_MAX 63u /* longest prefix, in bytes; prefix_lens has a bit for each length */
 
 void kvi_api_write_filter_add(kvi_api_write_filter *f, kvi_slice key)
 {

@@ -7,7 +7,7 @@
 
 #include "api/check.h"
 
-#define ASKED_AT_ONCE 64u /* members; so a large cluster needs few connections at a time */
+#define ASKED_AT_ONCE 64u /* members asked at a time, so a large cluster needs few connections */
 
 /** Copies the members. Leaves c->members NULL if there is no memory or no ring document. */
 static void copy_ring(kvi_post *post, kvi_node *n)

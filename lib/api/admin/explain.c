@@ -20,7 +20,7 @@ typedef struct explanation {
     const kvi_node *node; /* used by the owner thread only */
     kv_replica *replicas;
     int err;
-    char detail[KVI_ERROR_DETAIL_MAX + 1]; /* of err, copied from the owner thread */
+    char detail[KVI_ERROR_DETAIL_MAX + 1]; /* describes err; copied from the owner thread */
 } explanation;
 
 static void fill(kv_replica *out, const kvi_node *n, const kvi_explained *found)

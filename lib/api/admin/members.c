@@ -8,7 +8,7 @@
 
 typedef struct listing {
     kvi_api_owner_call owner_call;
-    kv_member *members; /* or NULL */
+    kv_member *members; /* may be NULL */
     size_t capacity, count;
 } listing;
 

@@ -34,11 +34,11 @@ typedef struct asking {
     kvi_plan_request ask;
     kvi_node *node; /* used by the owner thread only */
     kvi_buf steps;  /* encoded steps of ask.plan */
-    /* KVI_PLAN_REQUEST_PROGRESS: the state of the node when the request ended. */
+    /* For KVI_PLAN_REQUEST_PROGRESS, the state of the node when the request ended. */
     kvi_plan_state state;
     bool settled, awaited, turned;
     kvi_buf document;
-    int err; /* of encoding the document */
+    int err; /* the result of encoding the document */
 } asking;
 
 static void read_state(asking *x)
@@ -103,8 +103,8 @@ static int ask(const kv *db, asking *x, enum kvi_plan_request_kind what, const k
 
 /* --- arguments -------------------------------------------------------------------------------- */
 
-/* Replaces *given by a converted copy in own if it comes from an older program. */
-/* Begins each public call of this file, and is its cancellation point. */
+/* Begins each public call of this file, and is its cancellation point. Replaces *given by a
+ * converted copy in own if it comes from an older program. */
 static int check(const kv *db, const kv_op **given, kv_op *own)
 {
     kvi_os_cancel_point();

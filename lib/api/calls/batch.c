@@ -32,8 +32,9 @@
 typedef struct entry {
     enum kvi_kind kind;
     uint32_t space;
-    size_t key_at, key_len, value_len; /* offset in bytes; the value follows the key */
-    uint64_t ttl_ms;                   /* 0: no expiry. Placed: as in kv_op.ttl_ms */
+    /* key_at is an offset in `bytes`; the value follows the key. */
+    size_t key_at, key_len, value_len;
+    uint64_t ttl_ms; /* 0: no expiry; in a cluster node, as in kv_op.ttl_ms */
 } entry;
 
 struct kv_batch {

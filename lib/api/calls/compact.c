@@ -95,7 +95,7 @@ int kv_compact(kv *db, const kv_range *range, kv_compact_fn *progress, void *use
     c.store = db->store;
     kvi_api_follow_begun(c.store, KVI_API_WRITES);
     kvi_api_borrow(c.store, KVI_API_LIVE_CALLS);
-    cancel = kvi_os_cancel_defer(); /* for the callback */
+    cancel = kvi_os_cancel_defer(); /* the progress callback must not be canceled */
     err =
         range ? compact_range(&c, db, range) : compact(&c, (kvi_lsm_bounds){{NULL, 0}, {NULL, 0}});
     kvi_os_cancel_restore(cancel);

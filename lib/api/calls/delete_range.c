@@ -28,7 +28,7 @@ int kvi_api_check_delete_range(const kvi_api_store *s, const kv_range *range)
     return KV_OK;
 }
 
-/** Writes nothing if the range is empty. */
+/** Writes the range tombstone, unless the range is empty. */
 static int write_range(kv *db, const kvi_lsm_bounds *b, uint8_t durability)
 {
     const kvi_lsm_op entry = {KVI_KIND_DELETE_RANGE, b->from, b->to, 0};
@@ -84,7 +84,7 @@ static int delete_current(kv *db, const kv_range *range, const kv_op *op, kv_res
         if (!err)
             err = run(db, range, durability);
     }
-    kvi_api_result_clear(result); /* only now, because the range may point into it */
+    kvi_api_result_clear(result); /* cleared only now, because the range may point into it */
     if (!err && result)
         result->durability = durability;
     return err;

@@ -36,7 +36,7 @@ typedef struct many {
     kvi_slice *keys;    /* NULL, or the copies of all keys (2) */
     int failed;         /* the code of the first key that failed, or KV_OK */
     size_t failed_at;
-    char detail[KVI_ERROR_DETAIL_MAX]; /* of that key */
+    char detail[KVI_ERROR_DETAIL_MAX]; /* the error detail of the first key that failed */
 } many;
 
 static bool is_answer(int err)
@@ -76,7 +76,7 @@ static kvi_slice *copy_keys(const kv *db, const kv_slice *asked, size_t count)
 
     for (size_t i = 0; i < count; i++)
         bytes += asked[i].len;
-    if (bytes <= PTRDIFF_MAX) /* it may not: the same long key can occur many times */
+    if (bytes <= PTRDIFF_MAX) /* the sum can be larger: a long key may occur many times */
         keys = kvi_mem_alloc(db->store->env.mem, (size_t)bytes);
     if (!keys)
         return NULL;
@@ -190,8 +190,8 @@ typedef struct window {
     kvi_api_refill refill;
     many *m;
     kvi_request *requests;
-    size_t *key_of;   /* for each request */
-    size_t begun;     /* number of keys */
+    size_t *key_of;   /* the index of each request's key */
+    size_t begun;     /* number of keys whose request has begun */
     kv_result shared; /* for all keys, if the caller wants no results */
 } window;
 
@@ -255,7 +255,7 @@ static int get_placed(many *m)
 
 /* --- the call ----------------------------------------------------------------------------- */
 
-/* Returns an error only if the call has failed as a whole. */
+/* Reads all keys. Returns an error only if the call has failed as a whole. */
 static int run(many *m)
 {
     int err = KV_OK;
@@ -306,7 +306,8 @@ static int refuse(const many *m, kv_result *results, int *codes, int err)
     return err;
 }
 
-/* results may be NULL. Its elements have the size of this version's kv_result. */
+/* Does the work of kv_get_many(). results is NULL, or its elements have the size of this version's
+ * kv_result. */
 static int get_current(kv *db, const kv_slice *keys, size_t count, const kv_op *op,
                        kv_result *results, int *codes)
 {

@@ -29,13 +29,14 @@ static int ordered_call_init(kvi_api_submitted *call)
 
     *result = (kv_result)KV_RESULT_INIT;
     kvi_list_init(&call->ordered.candidate);
-    if (call->ask.call == KV_REQUEST_WATCH) /* it may wait for long, so it gets no memory yet */
+    if (call->ask.call == KV_REQUEST_WATCH) /* a watch may wait long, so it gets no memory yet */
         return KV_OK;
     err = kvi_api_result_prepare(result, s);
     if (err)
         return err;
     result->held->submitted = true;
-    result->held->mem = *s->env.mem; /* with its recycler: kv_close() ends this result */
+    /* The result may use the store's recycler, because kv_close() ends this result. */
+    result->held->mem = *s->env.mem;
     kvi_api_space_use_ref(call->space.use);
     return KV_OK;
 }
@@ -90,7 +91,8 @@ static void ordered_deliver(kvi_api_submitted *call)
             kvi_api_result_clear(&call->ordered.result);
         kvi_error_note("%s", call->ordered.detail);
     }
-    kvi_api_space_use_unref(call->space.use); /* it may be dropped once the callback has run */
+    /* The keyspace may be dropped once the callback has run. */
+    kvi_api_space_use_unref(call->space.use);
     call->space.use = NULL;
     if (call->op.txn)
         kvi_api_objects_return(call);

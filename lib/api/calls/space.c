@@ -208,7 +208,8 @@ static int record_write(kvi_api_store *s, const own_key *record_key, const own_k
     return err;
 }
 
-/** Checks that another keyspace may be created with this id. Low ids prove that without a count. */
+/** Checks that another keyspace may be created with this id. If the id is low, the keyspaces need
+ *  not be counted. */
 static int check_limit(kvi_api_store *s, uint32_t id)
 {
     uint32_t named;

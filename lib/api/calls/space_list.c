@@ -141,7 +141,7 @@ kv kvi_api_space_reader(kvi_api_store *s, const kvi_api_space_info *info)
 
 /* A failed call must not change its output, so the entries wait here until the list is complete. */
 typedef struct showing {
-    size_t capacity; /* of the caller's array */
+    size_t capacity; /* entries that fit into the caller's array */
     size_t named;    /* keyspaces so far */
     kvi_buf staged;  /* for each entry a kv_policy, then the name with its NUL */
 } showing;

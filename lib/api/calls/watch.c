@@ -87,7 +87,8 @@ static int read_event(kv_watch *w, uint64_t wait_ns, kv_result *result)
     return err;
 }
 
-/** too_old: the host's result has no field for the event. */
+/** Does the work of kv_watch_next(). too_old: the application's result has no field for the
+ *  event. */
 static int next_current(kv_watch *w, uint32_t wait_ms, kv_result *result, bool too_old)
 {
     int err = kvi_api_result_check(result);

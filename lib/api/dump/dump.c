@@ -112,8 +112,9 @@ static int begin_space(dump *d, const kvi_api_space_info *info)
 static int dump_space(void *user, const kvi_api_space_info *info)
 {
     dump *d = user;
-    kv space = kvi_api_space_reader(d->db->store, info); /* kv_space() could create it again */
-    /* Only now: a node that has no list of keyspaces writes nothing. */
+    /* kv_space() is avoided, because it could create a dropped keyspace again. */
+    kv space = kvi_api_space_reader(d->db->store, info);
+    /* The dump begins only here, so a node that has no list of keyspaces writes nothing. */
     int err = d->spaces == 0 ? kvi_dump_begin(&d->out) : KV_OK;
 
     if (!err)
@@ -163,7 +164,8 @@ int kv_dump(kv *db, kv_write_fn *write, void *user, kv_dump_report *given)
     kvi_dump_stream_init(&d.out, s->env.mem, &s->budget, user);
     d.out.write = write;
     kvi_api_borrow(s, KVI_API_LIVE_CALLS);
-    cancel = kvi_os_cancel_defer(); /* for the callback `write` and the pages between its calls */
+    /* Neither the callback `write` nor the reads of pages between its calls may be canceled. */
+    cancel = kvi_os_cancel_defer();
     err = dump_all(&d);
     kvi_os_cancel_restore(cancel);
     kvi_api_end_borrow(s, KVI_API_LIVE_CALLS);

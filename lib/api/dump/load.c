@@ -32,21 +32,21 @@
 typedef struct load {
     kv *db;
     kvi_dump_stream in;
-    kv_policy own;   /* of the default space of this store */
+    kv_policy own;   /* the policy of this store's default keyspace */
     kv *space;       /* NULL before the first space; root, or a handle to close */
     kvi_buf entries; /* kvi_dump_entry[]: the entries of the current chunk */
     kvi_buf keys;    /* ordered: physical keys, end to end */
     kvi_buf ops;     /* kvi_lsm_op[], or kvi_request[] */
     uint64_t last_seq;
-    uint64_t spaces, loaded;         /* loaded: keys that were written, were kept or had expired */
-    char name[KVI_API_NAME_MAX + 1]; /* of space */
-    kv_policy policy;                /* of space */
+    uint64_t spaces, loaded; /* `loaded` counts the keys that were written, kept or expired */
+    char name[KVI_API_NAME_MAX + 1]; /* the name of `space` */
+    kv_policy policy;                /* the policy of `space` */
     bool keeps;                      /* the call is kv_load_missing() */
     kvi_load_missing missing;
     struct {
         uint64_t count, loaded_before;
         char first[KEY_SHOWN_MAX + 1];
-    } skipped; /* keys (3) */
+    } skipped; /* keys with siblings that a strong keyspace cannot hold (3) */
 } load;
 
 static size_t count_of(const load *l)
@@ -157,7 +157,7 @@ static int make_ops(load *l)
         if (!err)
             err = kvi_buf_append(&l->keys, entry_at(l, i)->key.data, entry_at(l, i)->key.len);
     }
-    /* Only now: appending to `keys` may move them. */
+    /* The operations are made in a second pass, because appending to `keys` may move the keys. */
     for (size_t i = 0; !err && i < count_of(l); i++) {
         const kvi_dump_entry *e = entry_at(l, i);
         size_t len = space->prefix_len + e->key.len;
@@ -402,7 +402,7 @@ int kvi_api_check_dump_args(const kv *db, bool given, const char *function,
     return err || given ? err : kvi_error_set(KV_EINVAL, "%s is NULL", function);
 }
 
-/* keeps: the call is kv_load_missing(). */
+/* Does the work of kv_load() or, with `keeps`, of kv_load_missing(). */
 static int load_dump(kv *db, kv_read_fn *read, bool keeps, kv_differs_fn *differs, void *user,
                      kv_dump_report *given)
 {
@@ -427,7 +427,8 @@ static int load_dump(kv *db, kv_read_fn *read, bool keeps, kv_differs_fn *differ
     kvi_buf_init(&l.keys, db->store->env.mem);
     kvi_buf_init(&l.ops, db->store->env.mem);
     kvi_api_borrow(s, KVI_API_LIVE_CALLS);
-    cancel = kvi_os_cancel_defer(); /* for the callbacks and the calls between */
+    /* Neither the callbacks nor the calls between them may be canceled. */
+    cancel = kvi_os_cancel_defer();
     err = load_all(&l);
     leave_space(&l);
     kvi_os_cancel_restore(cancel);

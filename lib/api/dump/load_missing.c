@@ -15,11 +15,11 @@
 #define VALUES_DIVISOR 8u /* the part of the budget for the values that a window has read (5) */
 
 enum key_state {
-    KEY_EXPIRED,  /* in the dump */
-    KEY_MISSING,  /* is to be read or written; when the window ends, it was written */
-    KEY_PRESENT,  /* has a value that is still to be compared */
-    KEY_SAME,     /* is kept */
-    KEY_DIFFERENT /* is kept */
+    KEY_EXPIRED,  /* the dump's value has expired */
+    KEY_MISSING,  /* the key is to be read or written; when the window ends, it was written */
+    KEY_PRESENT,  /* the store has a value, which is still to be compared */
+    KEY_SAME,     /* the store has the dump's value, and keeps it */
+    KEY_DIFFERENT /* the store has another value, and keeps it */
 };
 
 typedef struct window {
@@ -74,7 +74,8 @@ static kv_op get_op(const kvi_load_missing *m)
 {
     kv_op op = KV_OP_INIT;
 
-    if (m->policy->mode == KV_AP && m->policy->conflict == KV_LAST_WRITE_WINS) { /* (3) */
+    /* The put would replace a value that the get has missed (3). */
+    if (m->policy->mode == KV_AP && m->policy->conflict == KV_LAST_WRITE_WINS) {
         op.r = KV_ALL;
         op.flags = KV_PRIMARIES_ONLY;
     }
@@ -196,11 +197,11 @@ typedef struct requests {
     window *w;
     kvi_request *q;
     size_t count;
-    uint16_t entry_of[KVI_LOAD_WINDOW]; /* for each request */
-    kvi_buf *contexts;                  /* for each entry: that of its get */
+    uint16_t entry_of[KVI_LOAD_WINDOW]; /* the index of each request's entry */
+    kvi_buf *contexts;                  /* the context of each entry's get */
     kv_result found;
     int err;                           /* the first failure */
-    char detail[KVI_ERROR_DETAIL_MAX]; /* of that failure */
+    char detail[KVI_ERROR_DETAIL_MAX]; /* the detail of the first failure */
 } requests;
 
 static void add_request(requests *r, size_t i, uint8_t call, const kv_op *op)
@@ -295,7 +296,8 @@ static int put_missing(requests *r)
     return run_requests(r, false);
 }
 
-/* A key that has been deleted since it was found stays deleted, and differs. */
+/* Compares the keys that the store has with the dump. A key that has been deleted since it was
+ * found stays deleted, and counts as different. */
 static int compare_present(window *w, kv_result *found)
 {
     int err = KV_OK;

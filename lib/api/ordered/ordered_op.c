@@ -116,9 +116,9 @@ int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_
 /** An addition in progress. */
 typedef struct addition {
     int64_t delta;
-    uint64_t ttl_ms;   /* if it creates the key; 0: none */
+    uint64_t ttl_ms;   /* the time to live if the addition creates the key; 0: none */
     kvi_lsm_op *entry; /* gets the sum as its value */
-    uint64_t sync_seq; /* up to which a blocking call syncs after the write; 0: it does not */
+    uint64_t sync_seq; /* a blocking call syncs up to here after the write; 0: no sync */
     kvi_number sum;
 } addition;
 

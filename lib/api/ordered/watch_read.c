@@ -87,8 +87,8 @@ static int end_round(kvi_api_ordered_watch *ow, kv_result *result)
     return KV_ENOTFOUND;
 }
 
-/** Follows a read that may have found a key without a value. Notes whether the engine has removed a
- *  value that was alive when the round began. */
+/** Notes whether the engine has removed a value that was alive when the round began. Called after a
+ *  read that may have found a key without a value. */
 static void note_removals(kvi_api_ordered_watch *ow)
 {
     ow->may_lack |= kvi_lsm_expiry_removed_ms(store_of(ow)->lsm) > ow->round_ms;

@@ -11,8 +11,9 @@
 
 /* --- blocking requests ------------------------------------------------------------------------ */
 
-/* On the caller's stack. The caller posts owner_call to begin the requests of `due`, and gets those
- * that have ended in `handed`. It does so again until none is left. */
+/* The requests of a blocking call, on the caller's stack. The caller posts owner_call to begin the
+ * requests of `due`, and gets those that have ended in `handed`. It repeats that until none is
+ * left. */
 typedef struct waited {
     kvi_api_owner_call owner_call;
     const kvi_api_store *store;
@@ -22,10 +23,11 @@ typedef struct waited {
     kvi_list ended;
     size_t running;
     bool posted; /* the caller waits */
-    bool eager;  /* it takes requests that have ended while others still run */
+    bool eager;  /* the caller takes requests that have ended while others still run */
 } waited;
 
-/* w may be invalid afterwards. */
+/* Hands the requests that have ended to the waiting caller, if that is due. w may be invalid
+ * afterwards. */
 static void hand_over(waited *w)
 {
     if (!w->posted || (w->running > 0 && (!w->eager || kvi_list_empty(&w->ended))))
@@ -41,7 +43,8 @@ static void waited_done(kvi_request *q)
 
     KVI_ASSERT(w->running > 0);
     w->running--;
-    /* Here, because values would pile up while the caller has no processor. */
+    /* The value is discarded on this thread, because values would pile up while the caller gets no
+     * CPU time. */
     if (w->refill && w->refill->discard && q->object.len >= w->refill->discard_from &&
         !kvi_api_placed_discard(w->store, q))
         w->eager = true;
@@ -64,7 +67,7 @@ static void waited_begin(kvi_post *post, kvi_node *n)
         w->running++;
         kvi_node_begin(n, q);
     }
-    w->posted = true; /* only now, because a request may end inside kvi_node_begin() */
+    w->posted = true; /* set only now, because a request may end inside kvi_node_begin() */
     hand_over(w);
 }
 

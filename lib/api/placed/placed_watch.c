@@ -16,7 +16,7 @@ typedef struct placed_watch {
     kvi_cluster_watch watch;
     kv_watch *of;
     kvi_post close;
-    /* Of the request, from its beginning until its delivery: */
+    /* The state of the submitted request, from its beginning until its delivery: */
     kvi_watch_wait wait;
     kvi_api_submitted *call;
 } placed_watch;
@@ -60,7 +60,7 @@ static void show_event(const kv_watch *w, kvi_watch_wait *wait, kvi_api_answer *
 
 /* --- blocking calls --------------------------------------------------------------------------- */
 
-/** On the caller's stack. */
+/** The state of a blocking call, on the caller's stack. */
 typedef struct blocking {
     kvi_api_owner_call owner_call;
     placed_watch *side;
@@ -208,14 +208,16 @@ static void begin_read(void *node, kvi_request *request)
     kvi_node_begin(node, request);
 }
 
-/* An error that ends the watch meanwhile is left to the first kv_watch_next(). */
+/* Ends the wait of kv_watch_open(). An error that ends the watch meanwhile is left to the first
+ * kv_watch_next(). */
 static void opened(kvi_watch_wait *wait, int err)
 {
     (void)err;
     end_blocking(KVI_CONTAINER_OF(wait, blocking, wait), KV_OK);
 }
 
-/* A watch with KV_WATCH_CHANGES has no first listing. So the caller waits for its subscriptions. */
+/* Starts the watch on the owner thread. One with KV_WATCH_CHANGES has no first listing, so the
+ * caller waits for its subscriptions. */
 static void open_arrived(kvi_post *post, kvi_node *n)
 {
     blocking *b = blocking_of(post);

@@ -10,24 +10,24 @@
 #include "api/txn_state.h"
 #include "system/base/error.h"
 
-#define REMEMBER_AFTER 16u /* stretches of one move that are worth a span in `passed` */
+#define REMEMBER_AFTER 16u /* a move over this many stretches is remembered in `passed` */
 
 enum place { PLACE_FRESH, PLACE_BEFORE, PLACE_ON };
 enum heading { HEADING_NONE, HEADING_UP, HEADING_DOWN };
 
 struct kvi_api_txn_iter {
     kv_txn *txn;
-    uint64_t generation; /* of the transaction when the iterator was made */
+    uint64_t generation; /* the transaction's generation when the iterator was made */
     const kvi_mem *mem;
     kvi_buf from, to; /* the bounds */
     enum place place;
-    kvi_buf at;    /* the key that it stands before or on, and a 0 byte */
+    kvi_buf at;    /* the key that the iterator stands before or on, then a 0 byte */
     kvi_buf spare; /* the next `at` */
-    kvi_buf value; /* of the entry, if the transaction has written it */
+    kvi_buf value; /* the entry's value, if the transaction has written it */
     /* The last move of the engine's iterator. No value of the snapshot lies between the position
      * and `ahead`, unless the transaction has written its key. */
     enum heading heading;
-    bool ended; /* that move found no entry */
+    bool ended; /* the last move of the engine's iterator found no entry */
     kvi_lsm_entry ahead;
     bool met_passed; /* the current move has skipped a span of `passed` */
 };
@@ -202,7 +202,8 @@ static int read_stretch(kvi_api_txn_iter *it, kvi_lsm_iter *walk, enum heading h
 
 /* --- moving ------------------------------------------------------------------------------- */
 
-/** Copies the entry, because the transaction may replace it while it is lent. */
+/** Returns an entry that the transaction has written. It is copied, because the transaction may
+ *  replace it while it is lent. */
 static int read_own(kvi_api_txn_iter *it, const kvi_key_node *own, kvi_lsm_entry *out)
 {
     int err = set_spare(it, own->key);
@@ -238,7 +239,7 @@ static gap gap_above(const kv_txn *t, kvi_slice at, kvi_slice end)
     return n && is_below(n->key, g.from) ? (gap){n->key, n->value, false} : g;
 }
 
-/** Does the same for the keys below `at`, down to `end`. */
+/** Works like gap_above(), for the keys below `at`, down to `end`. */
 static gap gap_below(const kv_txn *t, kvi_slice at, kvi_slice end)
 {
     const kvi_key_node *n = kvi_key_map_below(&t->passed, at);
