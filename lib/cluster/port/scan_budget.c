@@ -10,9 +10,11 @@
 #define VERIFY_FACTOR 4u
 #define YIELD_FACTOR  8u
 
-#define STEP_BYTES_MIN 4096u             /* a step that finds nothing reads a block, too */
-#define CREDIT_NS      (5 * KVI_MS_NS)   /* of unused time, because timers are not exact */
-#define DISK_BEHIND_NS (100 * KVI_MS_NS) /* for which it has kept a request waiting */
+#define STEP_BYTES_MIN 4096u /* a step that finds nothing reads a block, too */
+/* unused time is credited up to this, because timers are not exact. */
+#define CREDIT_NS      (5 * KVI_MS_NS)
+/* Scans yield to a disk that has kept a request waiting this long. */
+#define DISK_BEHIND_NS (100 * KVI_MS_NS)
 #define PAUSE_MAX_NS   (10 * KVI_SECOND_NS)
 /* A step this long has met a hanging disk or a suspend. Its time is no measure of its cost. */
 #define HUNG_NS        (4 * KVI_SECOND_NS)
