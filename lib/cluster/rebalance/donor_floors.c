@@ -6,7 +6,7 @@
 #include "cluster/replica/ballot_floor.h"
 #include "system/base/bytes.h"
 
-#define KEYS_MAX (UINT32_C(1) << 18) /* that are tried to find one of a member */
+#define KEYS_MAX (UINT32_C(1) << 18) /* most keys that are tried to find one that a member stores */
 
 static const kvi_backoff RESEND = {.first_ns = KVI_DONOR_FLOORS_PAUSE_NS,
                                    .max_ns = KVI_DONOR_FLOORS_PAUSE_MAX_NS};

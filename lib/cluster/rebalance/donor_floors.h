@@ -28,7 +28,7 @@
 #include "cluster/replica/replica.h"
 #include "system/base/retry.h"
 
-/** first pause before a resend; it doubles. */
+/** The first pause before a resend; later ones double. */
 #define KVI_DONOR_FLOORS_PAUSE_NS     (100 * KVI_MS_NS)
 #define KVI_DONOR_FLOORS_PAUSE_MAX_NS KVI_SECOND_NS
 #define KVI_DONOR_FLOORS_SILENT       5u /* requests after which a donor is named as silent */

@@ -490,7 +490,8 @@ void kvi_orphans_updated(void *user, const kvi_update *u)
 {
     kvi_orphans *s = user;
 
-    if (s->batch.count == 0 || is_leaving(cluster_of(s))) /* which deletes nothing */
+    /* A leaving node deletes nothing, so it need not protect keys that were just written. */
+    if (s->batch.count == 0 || is_leaving(cluster_of(s)))
         return;
     for (uint32_t i = 0; i < u->count; i++)
         if (u->items[i].changed || u->items[i].drop)
