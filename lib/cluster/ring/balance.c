@@ -29,7 +29,7 @@ typedef struct evening {
     uint32_t mask;      /* Q - 1 */
     unsigned spread, n; /* spacing of partitions; zones that a walk should reach */
     uint32_t walk_max;  /* how far a walk is followed */
-    int64_t cost;       /* of all counted walks, up to a constant */
+    int64_t cost;       /* total cost of the counted walks, up to a constant */
     int64_t *load;      /* for each member: walks in which it is a primary */
     int64_t *scale;     /* for each member: cost factor of its load */
 } evening;
@@ -59,8 +59,8 @@ static uint32_t count_walk(evening *e, uint32_t from, int sign)
     return i;
 }
 
-/* Does the same for all walks that pass `at`. If a walk from further back ends before `at`, so do
- * all walks from even further back. */
+/* Calls count_walk() for all walks that pass `at`. If a walk from further back ends before `at`, so
+ * do all walks from even further back. */
 static void count_walks_by(evening *e, uint32_t at, int sign)
 {
     for (uint32_t i = 0; i < e->walk_max; i++)

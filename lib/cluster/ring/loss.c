@@ -10,7 +10,7 @@
 
 typedef struct risks {
     uint64_t receiver; /* a lost member that gets keys (1); 0: none */
-    bool of_abort;     /* 2 */
+    bool of_abort;     /* an abort may lose a write that only a new owner has (2) */
 } risks;
 
 static void add_risks(const kvi_ring *ring, const kvi_ring *target, uint64_t lost,
@@ -129,7 +129,7 @@ int kvi_ring_lose(const kvi_ring *ring, uint64_t node_id, kvi_ring **out)
     err = kvi_ring_abandon(ring, as_before, NULL, &aborted);
     if (err)
         return err;
-    aborted->head.epoch = ring->head.epoch; /* 3 */
+    aborted->head.epoch = ring->head.epoch; /* the abort and the loss share one document (3) */
     err = kvi_ring_mark_lost(aborted, node_id, out);
     kvi_ring_free(aborted);
     return err;

@@ -35,7 +35,7 @@ const char *kvi_ring_target_fault(const kvi_ring *ring, const kvi_ring *target)
 typedef struct nodes {
     const uint64_t *ids;
     uint32_t count;
-    const kvi_ring *target; /* of the plan that begins; NULL: none */
+    const kvi_ring *target; /* target of the plan that begins; NULL: none */
 } nodes;
 
 static void mark_lost(kvi_ring_member *member, const void *user)
