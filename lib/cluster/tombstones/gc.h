@@ -94,7 +94,7 @@
 /* Members that are asked about a batch if the lists are bounded. If more may hold it, the leader
  * waits for their reports. */
 #define KVI_GC_ASKED_MAX           64u
-/** pause after a search that found nothing. */
+/** Pause after a search that found nothing. */
 #define KVI_GC_PAUSE_NS            (30 * KVI_SECOND_NS)
 #define KVI_GC_RETRY_NS            (5 * KVI_SECOND_NS) /* pause after a failure */
 /* If nothing of a batch could be removed, the pause is this many times as long as the batch took.

@@ -22,7 +22,7 @@
 /** One key of a COLLECT. */
 typedef struct checked_key {
     struct key_check *key_check;
-    uint64_t digest; /* of the leader's object */
+    uint64_t digest; /* digest of the leader's object */
     bool prune;      /* the key has a value: only the version vector is pruned */
     uint8_t has;     /* KVI_WIRE_HAS_… */
     kvi_update update;
@@ -38,14 +38,14 @@ typedef struct key_check {
     kvi_buf items;        /* copy of the request's keys */
     uint32_t count, left; /* keys; those not checked yet */
     checked_key *keys;
-    uint32_t *ranges; /* of the keys' partitions, in their order */
+    uint32_t *ranges; /* the ranges of the keys' partitions, in the order of the keys */
     uint32_t range_count;
     kvi_generations_write write;
 } key_check;
 
 /** The last answer to a leader. */
 typedef struct given {
-    uint64_t id; /* of the request; 0: the answer was not kept */
+    uint64_t id; /* the request's id; 0: the answer was not kept */
     kvi_buf has;
 } given;
 

@@ -36,7 +36,7 @@
 #define KVI_GC_GRACE_MS           (10 * KVI_MINUTE_MS)
 #define KVI_GC_PRUNE_PAUSE_MS     (10 * KVI_SECOND_MS) /* wait after an object's last write */
 #define KVI_GC_BATCH_KEYS         256u                 /* most keys in a batch */
-/** size of a batch's keys; the last may exceed it. */
+/** Most bytes of keys in a batch; the last key may exceed the limit. */
 #define KVI_GC_BATCH_BYTES        (size_t)(256u << 10)
 /** A batch's objects are all read at once, and may have this size. */
 #define KVI_GC_BATCH_OBJECT_BYTES (size_t)(4u << 20)
