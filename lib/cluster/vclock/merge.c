@@ -15,7 +15,7 @@
 typedef struct step {
     int side;                /* <0: only in `into`, 0: in both, >0: only in `from` */
     const kvi_sibling *s;    /* the sibling; that of `into` if both have it */
-    const kvi_sibling *twin; /* that of `from` if both have it, otherwise equal to s */
+    const kvi_sibling *twin; /* the sibling of `from` if both have it, otherwise equal to s */
 } step;
 
 static inline bool next_step(const kvi_object *into, const kvi_object *from, uint32_t *i,
