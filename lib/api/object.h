@@ -44,7 +44,7 @@ struct kvi_api_object {
     _Atomic uint32_t refs;
     _Atomic uint32_t users;
     _Atomic uint32_t borrowers; /* a number of requests, or KVI_API_OBJECT_EXCLUSIVE */
-    bool freed;                 /* by the host; only its calls use this */
+    bool freed;                 /* the host has freed it; only the host's calls use this field */
 };
 
 #define KVI_API_OBJECT_EXCLUSIVE UINT32_MAX
@@ -53,11 +53,11 @@ struct kvi_api_object {
 typedef struct kvi_api_object_call {
     kvi_api_object *object;
     kv_result result;
-    size_t batch_bytes; /* count for the limit of the requests in flight */
-    /* Pages (page.h): */
+    size_t batch_bytes; /* these bytes count against the limit of the requests in flight */
+    /* The remaining fields are for pages (page.h). */
     uint64_t limit;
     bool skipped;  /* the iterator has passed an entry that the page lacks */
-    bool canceled; /* placed */
+    bool canceled; /* used in a placed store only */
     struct kvi_api_placed_iter *placed;
 } kvi_api_object_call;
 
@@ -98,7 +98,7 @@ KVI_NODISCARD static inline int kvi_api_object_check_idle(const kvi_api_object *
 /** Lends a call its own object, which is idle, and shares op.txn with it. KV_EBUSY: that
  *  transaction is being committed. KV_EINVAL: it was freed. */
 int kvi_api_objects_borrow(kvi_api_submitted *call) KVI_NODISCARD;
-/** Gives them back. They may be freed by this. */
+/** Gives back the objects that a call has borrowed, which may free them. */
 void kvi_api_objects_return(kvi_api_submitted *call);
 
 #endif

@@ -30,7 +30,7 @@ typedef struct kvi_api_owner_call {
  *  holds no lock and is not inside a callback. */
 void kvi_api_owner_call_run(kvi_api_store *s, kvi_api_owner_call *t,
                             void (*run)(kvi_post *post, kvi_node *n));
-/** The same, for a caller that has set t->post itself. */
+/** Like kvi_api_owner_call_run(), for a caller that has set t->post itself. */
 void kvi_api_owner_call_post(kvi_api_store *s, kvi_api_owner_call *t);
 /** Ends the wait. Called once, on the owner thread. t may be invalid when this returns. */
 void kvi_api_owner_call_end(kvi_api_owner_call *t);
@@ -41,7 +41,7 @@ void kvi_api_owner_call_end(kvi_api_owner_call *t);
  *  NULL, will receive the answer. Allocates nothing. */
 void kvi_api_request_init(kvi_request *q, const kv *db, const kvi_api_key_op *ask,
                           const kv_result *result);
-/** The same, if *q was zeroed as a part of another struct. */
+/** Like kvi_api_request_init(), if *q was zeroed as a part of another struct. */
 void kvi_api_request_init_zeroed(kvi_request *q, const kv *db, const kvi_api_key_op *ask,
                                  const kv_result *result);
 /** Returns the time by which the values in an answer have expired or not. */
@@ -122,12 +122,13 @@ static inline void kvi_api_placed_set_begin(kvi_api_submitted *call,
     call->placed.begin.for_client = true;
 }
 
-/** Such a function: passes placed.request to the coordinator. The call ends with that request. */
+/** Starts a submitted call: passes placed.request to the coordinator. The call ends with that
+ *  request. */
 void kvi_api_placed_begin(kvi_post *post, kvi_node *n);
 /** Ends a call that is not at the coordinator with err and this thread's detail. The owner
  *  thread. */
 void kvi_api_placed_end(kvi_api_submitted *call, int err);
-/** See layout.h. */
+/** Continues the requests that wait because results were full. The delivering thread. */
 void kvi_api_placed_resume(kvi_api_store *s);
 /** Cancels a submitted call. The caller holds no lock. */
 void kvi_api_placed_cancel(kvi_api_submitted *call);
@@ -159,7 +160,7 @@ int kvi_api_placed_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visi
 int kvi_api_placed_batch(const kv *db, kvi_wire_items ops, const kv_op *op, kv_result *result)
     KVI_NODISCARD;
 
-/** placed_batch.c: Makes a submitted call do the same. ops may be empty. */
+/** placed_batch.c: Makes a submitted call work like kvi_api_placed_batch(). ops may be empty. */
 void kvi_api_placed_batch_prepare(kvi_api_submitted *call, kvi_wire_items ops);
 
 /** placed_watch.c: Ends the request of a watch, which has not ended yet. The owner thread. */

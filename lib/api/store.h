@@ -35,7 +35,7 @@ struct kv {
     /* Ordered, named: the handle of which this is a copy, or itself (space_use.h). Otherwise
      * NULL. */
     struct kvi_api_space_use *use;
-    uint64_t ttl_ms; /* ordered: of puts without one; 0: no expiry */
+    uint64_t ttl_ms; /* ordered: time to live of puts without one; 0: no expiry */
     uint32_t space;
     uint8_t prefix_len; /* ordered: length of the prefix of physical keys. Placed: 0 */
     uint8_t prefix[KVI_KEYSPACE_PREFIX_MAX];
@@ -78,7 +78,7 @@ struct kvi_api_store {
     kvi_api_latency_shard times[KVI_API_TIME_SHARDS];
     kvi_node_stats figures; /* placed: published by the node */
     _Atomic uint32_t live[KVI_API_LIVE_KINDS];
-    _Atomic uint32_t snapshots; /* with those that only iterators keep */
+    _Atomic uint32_t snapshots; /* all snapshots, including those that only iterators keep */
     kvi_os_env env;
     kvi_budget budget;
     kvi_lsm *lsm;

@@ -44,9 +44,11 @@ typedef struct kvi_api_submitted {
     uint64_t ticket;
     kv_done_fn *done;
     void *user;
-    size_t cost;                        /* bytes charged to the budget */
-    size_t result_bytes, result_charge; /* (5), and those of them that this call has charged */
-    uint64_t begin;                     /* start time (latency.h) */
+    size_t cost; /* bytes charged to the budget */
+    /** Bytes that count against the limit of results (5), and the part that this call has
+     *  charged. */
+    size_t result_bytes, result_charge;
+    uint64_t begin; /* start time (latency.h) */
     /* Changed under calls.lock, except by the owner thread of a node. */
     _Atomic(enum kvi_api_submitted_status) state;
     bool cancel_posted; /* under calls.lock: `cancel` has been posted and has not arrived */
@@ -148,13 +150,13 @@ void kvi_api_runner_close(kvi_api_store *s);
 
 /** Runs them until end_ns, a monotonic time, or has a worker run them. */
 void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns);
-/** Returns when that has work, like kvi_api_step_runner_deadline(). */
+/** Returns when kvi_api_step_requests() has work, like kvi_api_step_runner_deadline(). */
 int64_t kvi_api_step_requests_deadline(kvi_api_store *s);
 
 /** The slow path of kvi_api_follow_begun(). */
 void kvi_api_step_finish_begun(kvi_api_store *s, enum kvi_api_access access);
 
-/** Returns the earlier of two such deadlines. */
+/** Returns the earlier of two deadlines in nanoseconds, where -1 means none. */
 static inline int64_t kvi_api_earlier(int64_t a, int64_t b)
 {
     return (uint64_t)a < (uint64_t)b ? a : b;

@@ -35,7 +35,7 @@ typedef struct kvi_api_submitted_state {
     /* kvi_api_submitted.link: callback not yet run. If the owner thread of a node is the delivering
      * thread, no other thread uses this list, and it needs no lock. */
     kvi_list ended;
-    kvi_list taken;        /* the same, but earlier ones; only the delivering thread uses it */
+    kvi_list taken;        /* calls moved from `ended`; only the delivering thread uses this list */
     atomic_bool any_ended; /* a call waits on one of these lists; read without the lock */
     atomic_bool refusing;  /* the last request was refused; may be read without the lock */
     bool closing;          /* kv_close() has begun: refuse new requests */
@@ -53,7 +53,7 @@ typedef struct kvi_api_deferred_wait {
     kvi_lsm_waiter waiter;
     atomic_bool pending; /* the engine or a job has it; they clear this under calls.lock */
     /* Under calls.lock, while the wait is pending: */
-    int result;          /* of the last completed wait */
+    int result;          /* result of the last completed wait */
     kvi_os_event *ended; /* set at the end of the wait; NULL: no thread sleeps on it */
 } kvi_api_deferred_wait;
 
@@ -69,7 +69,7 @@ typedef struct kvi_api_deferred_write {
 typedef struct kvi_api_step_runner {
     kvi_api_deferred_write attempt;
     uint64_t ticket;      /* the request that the attempt belongs to; 0: none */
-    kvi_lsm_delay delay;  /* of the last write; no other write starts before its end */
+    kvi_lsm_delay delay;  /* the last write's delay; no other write starts before its end */
     uint64_t resume_ns;   /* when to ask the engine about that delay again; 0: it is over */
     kvi_list unsynced;    /* kvi_api_submitted.link: written, waiting for the next sync */
     kvi_list syncing;     /* kvi_api_submitted.link: covered by the sync in progress */
@@ -100,8 +100,8 @@ typedef struct kvi_api_runner {
     kvi_api_deferred_wait job_end;
     bool at_worker; /* the stepping thread has submitted the job, and has not seen its end */
     /* For each kind of blocking call, the ticket of the last request that it must follow: */
-    uint64_t newest[KVI_API_ACCESSES]; /* of all that were submitted; under calls.lock */
-    uint64_t begun[KVI_API_ACCESSES];  /* of those that a step has begun; the host's thread */
+    uint64_t newest[KVI_API_ACCESSES]; /* among all submitted requests; under calls.lock */
+    uint64_t begun[KVI_API_ACCESSES];  /* among those that a step has begun; the host's thread */
     kvi_list snapshots; /* kv_snap.view.link: to be taken in their turn; under calls.lock */
     /* overtake.c, under calls.lock: */
     kvi_list candidates[2]; /* those that follow no write that has yet to run, and the others */

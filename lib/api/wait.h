@@ -29,7 +29,8 @@ void kvi_api_hold_back(kvi_api_store *s, kvi_lsm_delay *delay);
  *  that other threads are about to complete. */
 int kvi_api_try_write(kvi_api_store *s, kvi_api_deferred_write *a) KVI_NODISCARD;
 
-/** Writes w by the first of these two if later is NULL. Otherwise w is &later->write. */
+/** Calls kvi_api_write() if later is NULL. Otherwise calls kvi_api_try_write(), and w is
+ *  &later->write. */
 KVI_NODISCARD static inline int kvi_api_write_or_try(kvi_api_store *s, kvi_lsm_write *w,
                                                      kvi_api_deferred_write *later)
 {
@@ -56,7 +57,7 @@ void kvi_api_await_write(kvi_api_store *s, uint64_t seq);
  *  failure is KV_EIO, because other codes would imply that nothing was written. */
 int kvi_api_sync(kvi_api_store *s, uint64_t seq) KVI_NODISCARD;
 
-/** Does the same for a call that has written nothing itself, and so may return KV_ENOSPC. */
+/** Like kvi_api_sync(), for a call that has written nothing itself, and so may return KV_ENOSPC. */
 int kvi_api_sync_earlier(kvi_api_store *s, uint64_t seq) KVI_NODISCARD;
 
 /** Waits until all data that was readable before the call is in tables. */

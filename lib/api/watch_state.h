@@ -17,18 +17,18 @@
 typedef struct kvi_api_watches {
     kvi_watch_memory memory;
 
-    /* Ordered stores only. Of watch_feed.h, under the engine's lock: */
+    /* Ordered stores only. These fields belong to watch_feed.h, and are under the engine's lock. */
     kvi_watch_index feeds;     /* kvi_api_feed.range */
     kvi_lsm_observer observer; /* registered while there are feeds */
-    /* Of ordered_watch.h, under calls.lock: */
-    size_t count;             /* of watches that are not freed */
+    /* These fields belong to ordered_watch.h, and are under calls.lock. */
+    size_t count;             /* number of watches that are not freed */
     _Atomic size_t requests;  /* in flight; may be read without the lock */
     size_t served;            /* requests that are being read, or whose event is undelivered */
     kvi_list ready, retrying; /* kvi_api_submitted.link */
-    kvi_list cold;            /* the same: ready, but left to a worker */
+    kvi_list cold;            /* requests that are ready, but left to a worker */
     kvi_heap expiries;        /* by the wall clock; has a place for each watch */
-    /* Of watch_snapshot.h, under calls.lock: */
-    kvi_list paused, overdue; /* since the last run of `revoke`, and since before it */
+    /* These fields belong to watch_snapshot.h, and are under calls.lock. */
+    kvi_list paused, overdue; /* snapshots paused since the last run of `revoke`, and before it */
     bool revoking;            /* `revoke` will run */
     kvi_lsm_task_group tasks;
     kvi_lsm_task revoke;

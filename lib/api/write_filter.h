@@ -19,8 +19,8 @@
 #define KVI_API_WRITE_FILTER_KEYS_MAX (KVI_API_WRITE_FILTER_SLOTS / 2)
 
 typedef struct kvi_api_write_filter {
-    uint64_t ticket;       /* of the newest write; the owner raises it, and then adds its keys */
-    uint64_t range_ticket; /* of the newest write with a range */
+    uint64_t ticket;       /* the newest write's; the owner raises it, and then adds its keys */
+    uint64_t range_ticket; /* ticket of the newest write with a range */
     uint64_t prefix_lens;  /* a bit for the length of each prefix (3) */
     uint16_t slots[KVI_API_WRITE_FILTER_SLOTS];
 } kvi_api_write_filter;

@@ -27,8 +27,8 @@ typedef struct kvi_load_missing {
     const kvi_dump_stream *in; /* has the argument of `differs` */
     kv_differs_fn *differs;    /* may be NULL */
     kv *space;                 /* the current keyspace */
-    const char *name;          /* of that keyspace */
-    const kv_policy *policy;   /* of that keyspace */
+    const char *name;          /* name of the current keyspace */
+    const kv_policy *policy;   /* policy of the current keyspace */
     uint64_t written, kept, differing;
     /* Standalone: all keys that were written or kept are durable after a sync up to here. A key may
      * be kept because an earlier load has written it, and has failed before its sync. */

@@ -11,7 +11,8 @@
 
 #include "api/object.h"
 
-#define KVI_API_WORKER_SLICE_NS (10 * KVI_MS_NS) /* then syncs and flushes get the worker */
+/** After this, the worker turns to syncs and flushes. */
+#define KVI_API_WORKER_SLICE_NS (10 * KVI_MS_NS)
 /* A longer request has probably waited for the disk. */
 #define KVI_API_SLOW_NS         (50 * KVI_US_NS)
 
@@ -21,7 +22,7 @@
 void kvi_api_overtake_note(kvi_api_store *s, kvi_api_submitted *call);
 /** Ends the gets that may overtake, until end_ns, a monotonic time. Tries at least one. */
 void kvi_api_overtake(kvi_api_store *s, uint64_t end_ns);
-/** Returns whether that has work. */
+/** Returns whether kvi_api_overtake() has work. */
 bool kvi_api_may_overtake(kvi_api_store *s);
 
 /* read_ahead.c */

@@ -28,14 +28,14 @@
 #include "api/ordered/watch_snapshot.h"
 #include "api/watch.h"
 
-/* Between rounds that fail, after the second one. */
+/* Pause between rounds that fail, after the second one. */
 #define KVI_API_WATCH_RETRY_NS     KVI_SECOND_NS
 /* Longest sleep until an expiry, because the wall clock may jump. */
 #define KVI_API_WATCH_SLEEP_MAX_MS 10000
 
 typedef struct kvi_api_ordered_watch {
     kv_watch *watch;
-    /* The reader's. Keys are physical. */
+    /* Only the reader uses these fields. Keys are physical. */
     kvi_api_follower follower;
     kvi_watch_rounds rounds;
     kvi_api_watch_snapshot *snapshot; /* NULL: the round has nothing left to read */
@@ -45,9 +45,9 @@ typedef struct kvi_api_ordered_watch {
     int ended;                        /* the error that has ended the watch, or KV_OK */
     bool may_lack;                    /* the round may have missed a value that was removed */
     bool paused;                      /* `snapshot` is paused */
-    /* Of its request, under calls.lock. */
+    /* The remaining fields describe the watch's request, and are under calls.lock. */
     bool served;
-    bool canceled;        /* while it was served */
+    bool canceled;        /* the request was canceled while it was served */
     kvi_heap_node expiry; /* in watches.expiries */
 } kvi_api_ordered_watch;
 
@@ -83,7 +83,7 @@ uint64_t kvi_api_step_or_sleep(kvi_api_store *s, const kvi_api_follower *f, uint
 
 /* watch_runner.c */
 
-/** Of kvi_api_watch_ops. */
+/** These two implement kvi_api_watch_ops. */
 bool kvi_api_watch_runner_begin(kvi_api_submitted *call);
 void kvi_api_watch_runner_deliver(kvi_api_submitted *call);
 
