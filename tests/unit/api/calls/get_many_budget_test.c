@@ -6,6 +6,7 @@
 
 #include <stdlib.h>
 
+#include "api/store.h"
 #include "unit/api/machines.h"
 
 #define BUDGET ((size_t)4 << 20)
@@ -134,19 +135,20 @@ Test(api_get_many_budget, pages_of_many_iterators_stay_small)
 
 #define SEVERAL 5000u /* keys: several windows */
 
-static int64_t (*real_wall_ms)(kvi_os_clock *);
+static kv_allocator *allocator, real_allocator;
 
-/** Runs after the first window. Changes half of the keys, and has the others expire and removed. */
-static int64_t change_all(kvi_os_clock *clock)
+/** At the first allocation after the first window, changes half of the keys, and has the others
+ *  expire and removed. */
+static void *change_all(void *user, size_t bytes)
 {
-    int64_t now_ms = real_wall_ms(clock);
-
-    clock->wall_ms = real_wall_ms;
+    if (codes[0] == KVI_PENDING)
+        return real_allocator.alloc(user, bytes);
+    *allocator = real_allocator;
     for (uint32_t i = 0; i < SEVERAL; i += 2)
         OK(kv_put(t.db, keys[i].data, keys[i].len, "new", 3, NULL, NULL));
     kvt_pass_ms(&t, 5000);
     OK(kv_compact(t.db, NULL, NULL, NULL, NULL));
-    return now_ms;
+    return real_allocator.alloc(user, bytes);
 }
 
 /* Each key also lies in a result that is filled before that key is read. */
@@ -167,9 +169,11 @@ Test(api_get_many_budget, all_windows_read_one_state)
     OK(kv_get_many(t.db, keys, SEVERAL, NULL, results, NULL));
     for (uint32_t i = 0; i < SEVERAL; i++)
         in_results[i] = kvi_slice_of(results[SEVERAL - 1 - i].values->data, 4);
-    real_wall_ms = t.env.os.clock->wall_ms;
-    t.env.os.clock->wall_ms = change_all;
-    OK(kv_get_many(t.db, in_results, SEVERAL, NULL, results, NULL));
+    allocator = (kv_allocator *)&t.db->store->env.mem->host;
+    real_allocator = *allocator;
+    allocator->alloc = change_all;
+    codes[0] = KVI_PENDING;
+    OK(kv_get_many(t.db, in_results, SEVERAL, NULL, results, codes));
     for (uint32_t i = 0; i < SEVERAL; i++) {
         cr_assert(results[i].count == 1 && results[i].values->len == 4, "key %u", (unsigned)i);
         cr_assert_eq(memcmp(results[i].values->data, keys[SEVERAL - 1 - i].data, 4), 0);
