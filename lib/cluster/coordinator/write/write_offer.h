@@ -29,6 +29,8 @@
  *    other in this way, because no value would remain. So the object must lack the put, and include
  *    all that this node has stored. A majority has then had exactly that state. Such states are
  *    totally ordered, and so are the puts that cover them. Otherwise the put becomes a sibling.
+ *    A restart may lose a state, so the reporting witness must have run since the round began. A
+ *    restart of any other node does not matter, because it is not part of that majority.
  * 8. Under backpressure a witness may delay or drop offers for seconds, and this node may lack the
  *    last value for the same reason. A put without a context would become its sibling if it were
  *    stored alone (4). So silent witnesses are *probed*, and awaited for as long as they respond.
@@ -79,7 +81,9 @@ typedef struct kvi_write_offer {
     bool outdated;      /* a witness waits for the version in a later generation */
     bool origins_asked; /* the result was UNANSWERED */
     uint32_t reported;  /* how many objects at the start of `theirs` the version may replace (7) */
-    uint64_t restarts;  /* kvi_cluster.restarts when the round began */
+    /** The session, when the round began, of the primary that may become the second witness. */
+    uint64_t spare_session_id;
+    bool spare_restarted; /* that witness was added with another session (7) */
     uint64_t begun_ns;
     kvi_retry resend;
     uint64_t sending_ns;    /* how long the version takes to the witnesses, as last estimated */
