@@ -86,6 +86,7 @@ typedef struct kvi_local {
     /* The last node with a forked ring history that has sent something, and until when the health
      * report mentions it. */
     uint64_t forked_node, forked_until_ns;
+    uint64_t restarts_announced; /* kvi_cluster.restarts when clients were last told of them */
     kvi_join_request join;
     kvi_membership_counters counters;
     kvi_unwritten unwritten_rings, unwritten_votes;
