@@ -22,6 +22,8 @@
 #define STEPS    40u /* of the load before a close, and after it */
 #define ALL      UINT32_MAX
 
+#define BURST_STEPS 12u
+
 #define LONG_PAUSE_NS (40 * SECOND)
 #define FORM_NS       (20 * SECOND)
 #define SETTLE_NS     (60 * SECOND) /* for a plan, or until a member is declared dead */
@@ -68,11 +70,11 @@ static void let_all_ask(c1_restarts *r)
         r->asking |= (uint32_t)(r->calm.db[i][0] != NULL) << i;
 }
 
-static void await_all_alive(c1_restarts *r, uint64_t limit_ns)
+static void await_all_alive(c1_restarts *r, unsigned machines, uint64_t limit_ns)
 {
     uint64_t begin_ns = now_ns(r);
 
-    while (is_good(r) && !c1_restarts_all_alive(r)) {
+    while (is_good(r) && !c1_restarts_all_alive(r, machines)) {
         if (now_ns(r) - begin_ns > limit_ns)
             c1_calm_fail(&r->calm.judge,
                          "notice: not all stores list the running members as alive");
@@ -203,19 +205,44 @@ static void begin_absence(c1_restarts *r, unsigned machine)
     r->calm.judge.back_at = UINT64_MAX;
 }
 
+/* Runs until the other stores can know that this one is back. */
+static void await_notice(c1_restarts *r, unsigned machine, bool is_new)
+{
+    const c1_calm *c = &r->calm;
+    bool is_untold = r->members == 1 && !c->sim->net.like_tcp; /* rule 7 */
+
+    if (r->down != C1_RESTARTS_NONE || is_new || machine >= c->nodes || is_untold) {
+        await_all_alive(r, c->machines, r->down == C1_RESTARTS_NONE ? NOTICE_NS : SETTLE_NS);
+        return;
+    }
+    await_all_alive(r, c->nodes, NOTICE_NS);
+    for (uint64_t end_ns = now_ns(r) + r->setup_ns + r->round_trip_ns; now_ns(r) < end_ns;)
+        c1_restarts_step(r, c1_restarts_gap_ns(r));
+}
+
 /* Starts a store, and runs until the next one may close. */
 static void come_back(c1_restarts *r, unsigned machine, bool is_new)
 {
     c1_calm_judge *j = &r->calm.judge;
 
     start(r, machine, is_new);
-    load_after_start(r, machine);
-    await_all_alive(r, r->down == C1_RESTARTS_NONE ? NOTICE_NS : SETTLE_NS);
+    if (!r->hasty)
+        load_after_start(r, machine);
+    await_notice(r, machine, is_new);
     note(r, machine, "is known to be back");
     if (j->absent == machine && j->back_at == UINT64_MAX)
         j->back_at = j->now;
     for (uint32_t next = c1_calm_next(j); c1_restarts_has_older_requests(r, next);)
         c1_restarts_step(r, c1_restarts_gap_ns(r));
+}
+
+/* Keeps the asking machines busy for two round trips, so that writes of a key follow closely. */
+static void burst(c1_restarts *r)
+{
+    for (unsigned i = 0; i < BURST_STEPS && is_good(r); i++) {
+        ask_everywhere(r);
+        c1_restarts_step(r, 2 * r->round_trip_ns / BURST_STEPS);
+    }
 }
 
 static void restart(c1_restarts *r, unsigned machine)
@@ -224,12 +251,16 @@ static void restart(c1_restarts *r, unsigned machine)
     bool is_node = machine < c->nodes, is_new = !is_node && c1_calm_draw(c, 2);
 
     c1_restarts_drain(r, is_node && !c1_restarts_can_spare_node(r) ? ALL : 1u << machine);
+    if (is_node && r->hasty && c1_calm_draw(c, 2))
+        burst(r);
     note(r, machine, "closes");
     if (is_node && r->down == C1_RESTARTS_NONE)
         begin_absence(r, machine);
     c1_calm_close(c, machine);
     if (is_new)
         cr_assert_eq(kv_sim_wipe(c->sim, machine), KV_OK);
+    if (is_node && r->hasty)
+        burst(r);
     stay_away(r);
     come_back(r, machine, is_new);
 }
@@ -271,7 +302,7 @@ static void form(c1_restarts *r)
         if (i + 1 == r->members)
             kv_sim_run(c->sim, FORM_NS);
     }
-    await_all_alive(r, SETTLE_NS);
+    await_all_alive(r, c->machines, SETTLE_NS);
     for (unsigned i = 0; i < c->machines && is_good(r); i++)
         if (c->db[i][0])
             (void)c1_restarts_open_spaces(r, i);
@@ -304,7 +335,8 @@ static void play(c1_restarts *r)
         unsigned machine;
 
         let_all_ask(r);
-        run_steps(r, i == 0 ? 2 * STEPS : c1_calm_draw(c, STEPS), c1_restarts_gap_ns(r));
+        if (i == 0 || !r->hasty)
+            run_steps(r, i == 0 ? 2 * STEPS : c1_calm_draw(c, STEPS), c1_restarts_gap_ns(r));
         do
             machine = c1_calm_draw(c, c->machines);
         while (!c->db[machine][0]);

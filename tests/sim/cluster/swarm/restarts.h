@@ -9,15 +9,16 @@
  *
  * One store at a time ends its requests and closes. It opens again at once, or after a pause that
  * may be long enough to declare it dead. A client may return with an empty directory, and a new
- * node may join. The next restart begins when all stores list all members as alive, and know their
- * current sessions: a store without a connection to a node may miss a short absence, and to it the
- * node is then still away. No request spans two absences, because the next one also waits for the
- * older requests.
+ * node may join. The next restart begins when all nodes list all members as alive and know their
+ * current sessions, and a message from them has had time to reach the clients. An operator cannot
+ * see what the clients know, so the run does not look either. No request spans two absences,
+ * because the next one also waits for the older requests. In a hasty seed it waits for nothing
+ * else, and each close of a node falls into a burst of requests.
  *
  * 1. A store takes requests from the instant at which kv_open() returns. The judge excuses nothing
  *    for them: no error, no fallback replica, no sibling, no stale read.
  * 2. The other stores make requests all the time, with the same rules. Their writes alone may count
- *    fallback replicas, from the close or the join of a node until all stores list it as alive.
+ *    fallback replicas, from the close or the join of a node until the next restart may begin.
  * 3. If a keyspace has no quorum without the node, the other stores make no requests in that time.
  * 4. The first answer comes within the time to set up the connections and a few round trips. A
  *    retired seed adds nothing to that, except at a new store that listens, which asks its seeds
@@ -28,6 +29,8 @@
  *    second longer.
  * 6. A node joins only if each keyspace has several replicas. Rebalancing the only replica of a key
  *    can make writes uncertain, or siblings, whether or not a store has just started.
+ * 7. Nothing tells the clients of an only member that it has restarted, if the transport reports
+ *    no resets (kv_put(3)). They make no requests until they have found out.
  *
  * restarts.c has the run, restarts_cluster.c the plan and the stores, restarts_load.c the requests.
  */
@@ -37,6 +40,7 @@
 #include "sim/cluster/swarm/calm.h"
 
 #define C1_RESTARTS_DOWN_EVERY   6u
+#define C1_RESTARTS_FAR_EVERY    5u /* seeds for one with round trips of 100 to 140 ms */
 #define C1_RESTARTS_CLIENTS_MAX  3u
 #define C1_RESTARTS_MACHINES_MAX (C1_CALM_NODES_MAX + C1_RESTARTS_CLIENTS_MAX)
 #define C1_RESTARTS_WORKERS      12u /* of each machine */
@@ -50,6 +54,7 @@ typedef struct c1_restarts {
     unsigned members; /* the first machines; fewer than calm.nodes until the last one has joined */
     unsigned down;    /* the member of rule 5, or C1_RESTARTS_NONE */
     bool down_silent; /* no store learns that a connection to it has failed */
+    bool hasty;
     enum c1_retired retired;
     unsigned seed_count; /* the first members are seeds */
     bool listens[C1_RESTARTS_MACHINES_MAX];
@@ -72,8 +77,9 @@ bool c1_restarts_open(c1_restarts *r, unsigned machine);
 bool c1_restarts_open_spaces(c1_restarts *r, unsigned machine);
 /** Makes a machine silent, as if it were switched off. */
 void c1_restarts_silence(c1_restarts *r, unsigned machine);
-/** Returns true if all open stores list the running members as alive, and know their sessions. */
-bool c1_restarts_all_alive(const c1_restarts *r);
+/** Returns true if the open stores of the first `machines` list the running members as alive, and
+ *  know their sessions. */
+bool c1_restarts_all_alive(const c1_restarts *r, unsigned machines);
 /** Returns true if each keyspace has a quorum without one more node. */
 bool c1_restarts_can_spare_node(const c1_restarts *r);
 

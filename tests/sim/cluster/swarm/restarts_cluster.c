@@ -16,6 +16,8 @@
  * the second for which a starting node waits for a silent member. */
 #define LATENCY_MAX_NS (25 * MS)
 #define LOOKUP_MAX_NS  (250 * MS)
+#define FAR_MIN_NS     (50 * MS) /* the latencies of a far seed, whose lookups take no time */
+#define FAR_MAX_NS     (70 * MS)
 
 /* --- the plan --------------------------------------------------------------------------------- */
 
@@ -80,14 +82,18 @@ static void draw_links(c1_restarts *r, uint64_t jitter_ns)
 {
     c1_calm *c = &r->calm;
     kvi_sim_links *links = &c->sim->net.links;
+    bool far = c->judge.far;
     uint64_t latency_max_ns = LATENCY_MAX_NS >> 2 * c1_calm_draw(c, 3);
-    uint64_t lookup_max_ns = c1_calm_draw(c, 3) ? LOOKUP_MAX_NS >> 2 * c1_calm_draw(c, 3) : 0;
+    uint64_t lookup_max_ns =
+        c1_calm_draw(c, 3) && !far ? LOOKUP_MAX_NS >> 2 * c1_calm_draw(c, 3) : 0;
     unsigned handshakes = 1 + c1_calm_draw(c, 2); /* of TCP, and of TLS */
 
     cr_assert_eq(kvi_sim_links_shape(links, &(kvi_sim_link_shape){0}), KV_OK);
     for (unsigned a = 0; a <= c->machines; a++)
         for (unsigned b = 0; b <= a; b++) {
-            kvi_sim_link_times times = {.latency_ns = 1 + draw_unequal_ns(c, latency_max_ns)};
+            kvi_sim_link_times times = {
+                .latency_ns = far ? FAR_MIN_NS + kvt_rng_below(&c->rng, FAR_MAX_NS - FAR_MIN_NS)
+                                  : 1 + draw_unequal_ns(c, latency_max_ns)};
             uint64_t round_trip_ns = 2 * (times.latency_ns + jitter_ns);
 
             for (unsigned back = 0; back < 2; back++) {
@@ -114,6 +120,7 @@ void c1_restarts_init(c1_restarts *r, uint64_t seed)
     kvt_rng_init(&c->rng, seed);
     c1_calm_judge_init(&c->judge);
     c->judge.restarts = true;
+    c->judge.far = seed % C1_RESTARTS_FAR_EVERY == 0;
     draw_machines(r, seed);
     draw_requests(r);
     network.delay_max_ns = c1_calm_draw(c, 2) ? MS : MS / 5;
@@ -129,6 +136,7 @@ void c1_restarts_init(c1_restarts *r, uint64_t seed)
     c->sim->net.like_tcp = c1_calm_draw(c, 4) > 0;
     r->down_silent = !c->sim->net.like_tcp || c1_calm_draw(c, 2);
     draw_links(r, network.delay_max_ns);
+    r->hasty = c1_calm_draw(c, 2);
     if (r->retired == C1_RETIRED_SILENT)
         c1_restarts_silence(r, c->machines);
 }
@@ -202,14 +210,14 @@ static bool knows_sessions(const c1_restarts *r, const kv *db)
     return true;
 }
 
-bool c1_restarts_all_alive(const c1_restarts *r)
+bool c1_restarts_all_alive(const c1_restarts *r, unsigned machines)
 {
     const c1_calm *c = &r->calm;
     unsigned running = 0;
 
     for (unsigned i = 0; i < r->members; i++)
         running += c->db[i][0] != NULL;
-    for (unsigned i = 0; i < c->machines; i++)
+    for (unsigned i = 0; i < machines; i++)
         if (c->db[i][0] && (count_alive(c->db[i][0]) != running || !knows_sessions(r, c->db[i][0])))
             return false;
     return true;
