@@ -89,7 +89,7 @@ static uint64_t way_ns(const origin *o)
         if (o->witnesses[i].node != c->self)
             longest_ns = kvi_max_u64(longest_ns, c->round_trip_ns(c->user, o->witnesses[i].node));
     longest_ns += longest_ns / 2 + 2 * c->round_trip_ns(c->user, o->to.node) + sending_ns(o);
-    return kvi_max_u64(o->sent_ns + (longest_ns << kvi_min_u64(o->tried_count, 2)),
+    return kvi_max_u64(o->sent_ns + (longest_ns << o->failures),
                        kvi_jobs_peer_answer_ns(o->job.jobs, o->to.node, o->sent_ns));
 }
 
