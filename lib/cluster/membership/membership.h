@@ -162,6 +162,7 @@ struct kvi_membership {
         bool pings;            /* the members without a record are to be pinged */
         bool any_alive;        /* this session has found a living member */
         bool check_was_silent; /* no member has answered the check of the directory */
+        bool check_timed_out;  /* some members have answered it, but not all in time */
     } meeting;                 /* meeting.c */
 
     /* Joining and leaving. */
