@@ -13,6 +13,9 @@
  * 4. In a run with restarts (restarts.h), no two writes of a key in those keyspaces are concurrent.
  *    So no request has earned KV_ESIBLINGS. A receipt counts a fallback replica only if the write
  *    began at another machine before an absent node was known to be back.
+ * 5. One such write of a run may be uncertain if it is last-write-wins (kv_put(3)). Its timestamp
+ *    may be older than a value that its coordinator had not yet received. The node that has closed
+ *    may have stored it, so a new timestamp could apply it twice.
  *
  * Times are the numbers of the calls of this file.
  */
@@ -45,9 +48,10 @@ typedef struct c1_calm_judge {
     uint32_t count, cap;
     uint64_t now;
     bool far;
-    bool restarts;    /* rule 4 applies */
-    unsigned absent;  /* the machine of the node that was closed last */
-    uint64_t back_at; /* when all knew that it was back; UINT64_MAX: they do not yet */
+    bool restarts;      /* rule 4 applies */
+    unsigned absent;    /* the machine of the node that was closed last */
+    unsigned uncertain; /* writes under rule 5 */
+    uint64_t back_at;   /* when all knew that it was back; UINT64_MAX: they do not yet */
     kv_history *history;
     char why[1024]; /* the first violation; empty: none */
 } c1_calm_judge;
