@@ -94,8 +94,9 @@ void kvi_startup_asked(kvi_membership *m)
                       kvi_log_text("address", m->startup.address));
     } else {
         m->meeting.check_was_silent = !m->decisions->watermarks->any_heard;
-        m->meeting.check_timed_out = m->cluster->now_ns >= m->decisions->watermarks->wait_until_ns &&
-                                     !m->meeting.check_was_silent;
+        m->meeting.check_timed_out =
+            m->cluster->now_ns >= m->decisions->watermarks->wait_until_ns &&
+            !m->meeting.check_was_silent;
         kvi_meeting_begin(m);
     }
     kvi_timers_invalidate(m->cluster);

@@ -53,8 +53,8 @@ typedef struct kvi_origin_job {
     uint64_t tried[KVI_RING_LIST_MAX]; /* nodes that have refused the write */
     unsigned tried_count;
     unsigned failures; /* of coordinators, up to 2; trying all nodes again does not reset it */
-    int refusal;     /* error of the last refusal; its detail is in the request */
-    kvi_job *writer; /* LOCAL: the write at this node's coordinator */
+    int refusal;       /* error of the last refusal; its detail is in the request */
+    kvi_job *writer;   /* LOCAL: the write at this node's coordinator */
     /** The write was taken back from this node's coordinator. If it returns there because no other
      *  node takes it, it is not taken back again. */
     bool taken_back;
