@@ -7,8 +7,12 @@
  *    hint if this node is not a replica of it. A hint that is discarded leaves the object alone,
  *    for rebalance/orphans.h. That happens if the hint is too old, if its owner has left the ring,
  *    or if the owner may no longer store the key (ring/preference.h).
- * 2. Delivery is limited per owner: KVI_HANDOFF_IN_FLIGHT_MAX hints in flight, and no more bytes
- *    than the link needs. It yields to requests (port/background.h).
+ * 2. Delivery to an owner has no more bytes in flight than the link needs, and yields to requests
+ *    (port/background.h).
+ * 3. A *window* limits the number of hints in flight to an owner. It exceeds its minimum only for a
+ *    distant owner, as far as the link and the memory budget allow. It grows by an eighth in each
+ *    round trip, and a failed delivery halves it, because the owner may have less memory or a slow
+ *    disk.
  *
  * Step functions of the node's owner thread.
  */
@@ -19,7 +23,9 @@
 #include "cluster/port/timer.h"
 #include "cluster/replica/replica.h"
 
-#define KVI_HANDOFF_IN_FLIGHT_MAX 64u /* deliveries in flight, per owner */
+/* The bounds of the window (3). */
+#define KVI_HANDOFF_WINDOW_MIN 64u
+#define KVI_HANDOFF_WINDOW_MAX 1024u
 
 /* Delivery to an owner that has refused a hint pauses, each time for longer, within these
  * bounds. */

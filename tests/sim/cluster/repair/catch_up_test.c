@@ -6,6 +6,8 @@
  * 1. The node receives what it has missed about once.
  * 2. If the holder of its hints stops, is cut off or loses its disk meanwhile, the node gets the
  *    rest by anti-entropy.
+ * 3. Over a long distance, and without a rate limit, many small values take few round trips. They
+ *    still arrive about once if the node has less memory than the holder of its hints.
  *
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
@@ -22,9 +24,23 @@
 #define PERIOD_S  10u
 #define VALUE_MAX 64000u
 
+#define FAR_KEYS      12000u
+#define FAR_VALUE_MAX 400u
+#define FAR_TRIPS     100u /* round trips in which the hints of these keys are delivered */
+#define HEADER_BYTES  120u /* that the network carries for a hint, beside its value */
+#define LARGE_MEMORY  ((size_t)32 << 20)
+
 enum holder_fate { STAYS, STAYS_TOO, CRASHES, IS_CUT_OFF, LOSES_DISK, FATES };
 
-static void start(c9_world *w, unsigned node)
+/* The options of a node that differ between the tests. 0 selects the default. */
+typedef struct limits {
+    uint64_t rate;
+    size_t memory;
+} limits;
+
+static const limits LIMITED_RATE = {.rate = RATE};
+
+static void start(c9_world *w, unsigned node, limits l)
 {
     static const char *const SEED_NODES[] = {"m0"};
     kv_options o = KV_OPTIONS_INIT;
@@ -34,11 +50,12 @@ static void start(c9_world *w, unsigned node)
     o.policy = &w->policy;
     o.seeds = SEED_NODES;
     o.seed_count = node > 0;
-    o.transfer_rate = RATE;
+    o.transfer_rate = l.rate;
+    o.memory = l.memory;
     OK(kv_sim_open(w->sim, node, &o, &w->db[node]));
 }
 
-static void begin(c9_world *w, uint64_t seed)
+static void begin(c9_world *w, uint64_t seed, limits l)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
 
@@ -51,16 +68,15 @@ static void begin(c9_world *w, uint64_t seed)
     o.partitions_log2 = 4;
     OK(kv_sim_new(&o, &w->sim));
     for (unsigned i = 0; i < w->nodes; i++)
-        start(w, i);
+        start(w, i, l);
     kv_sim_run(w->sim, 5 * C9_S);
     OK(kv_put(w->db[0], "first", 5, "", 0, NULL, NULL));
 }
 
-/* The last node is away while the first `holders` nodes write. Returns the number of keys. */
-static unsigned miss(c9_world *w, unsigned holders)
+/* The last node is away while the first `holders` nodes write values of len bytes. */
+static void miss(c9_world *w, unsigned holders, unsigned keys, unsigned len)
 {
     static uint64_t value[VALUE_MAX / 8];
-    unsigned len = VALUE_MAX >> c9_draw(w, 4), keys = MISSED / len;
 
     c9_close(w, w->nodes - 1);
     kv_sim_run(w->sim, 10 * C9_S);
@@ -70,8 +86,6 @@ static unsigned miss(c9_world *w, unsigned holders)
         OK(kv_put(w->db[key % holders], &key, sizeof key, value, len, NULL, NULL));
     }
     kv_sim_run(w->sim, (10000 + c9_draw(w, 1000 * PERIOD_S)) * KVI_MS_NS);
-    start(w, w->nodes - 1);
-    return keys;
 }
 
 static void cut(c9_world *w, unsigned a, unsigned b)
@@ -98,12 +112,15 @@ static void run_seed(uint64_t seed)
     static c9_world world;
     enum holder_fate fate = (enum holder_fate)(seed % FATES);
     c9_world *w = &world;
-    unsigned node, keys;
+    unsigned node, len, keys;
     double times;
 
-    begin(w, seed);
+    begin(w, seed, LIMITED_RATE);
     node = w->nodes - 1;
-    keys = miss(w, fate == STAYS_TOO ? 2 : 1);
+    len = VALUE_MAX >> c9_draw(w, 4);
+    keys = MISSED / len;
+    miss(w, fate == STAYS_TOO ? 2 : 1, keys, len);
+    start(w, node, LIMITED_RATE);
     kv_sim_run(w->sim, (2 + c9_draw(w, MISSED_S / 2)) * C9_S);
     if (fate == CRASHES) {
         OK(kv_sim_crash(w->sim, 0, KV_SIM_POWER_LOSS));
@@ -131,4 +148,40 @@ Test(c4, returning_node_receives_what_it_missed_once)
 
     for (uint64_t seed = first; seed < first + seeds; seed++)
         run_seed(seed);
+}
+
+static void run_far_seed(uint64_t seed)
+{
+    static c9_world world;
+    c9_world *w = &world;
+    kv_sim_network far = KV_SIM_NETWORK_INIT;
+    unsigned node, len, trips = 0;
+    double times;
+
+    begin(w, seed, (limits){.memory = seed % 2 ? LARGE_MEMORY : 0});
+    node = w->nodes - 1;
+    len = FAR_VALUE_MAX >> c9_draw(w, 4);
+    miss(w, 1, FAR_KEYS, len);
+    far.delay_min_ns = (50 + c9_draw(w, 150)) * KVI_MS_NS;
+    far.delay_max_ns = far.delay_min_ns + far.delay_min_ns * c9_draw(w, 10) / 100;
+    OK(kv_sim_set_network(w->sim, &far));
+    start(w, node, (limits){0});
+    while (c9_stats(w, 0).hints > 0) {
+        kv_sim_run(w->sim, far.delay_min_ns + far.delay_max_ns);
+        trips += c9_stats(w, 0).hints < FAR_KEYS;
+        C9_REQUIRE(w, trips <= FAR_TRIPS && kv_sim_now(w->sim) < KVI_HOUR_NS,
+                   "%u hints are left after %u round trips", (unsigned)c9_stats(w, 0).hints, trips);
+    }
+    times = (double)c9_stats(w, node).bytes_received / (FAR_KEYS * (len + HEADER_BYTES));
+    C9_REQUIRE(w, times < 1.2, "the node has received %.2f times what it had missed", times);
+    expect_keys(w, node, FAR_KEYS);
+    c9_end(w);
+}
+
+Test(c4, distant_node_catches_up_in_few_round_trips)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
+
+    for (uint64_t seed = first; seed < first + seeds; seed++)
+        run_far_seed(seed);
 }
