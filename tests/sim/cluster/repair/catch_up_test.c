@@ -8,6 +8,7 @@
  *    rest by anti-entropy.
  * 3. Over a long distance, and without a rate limit, many small values take few round trips. They
  *    still arrive about once if the node has less memory than the holder of its hints.
+ * 4. Delays that vary by a factor of two do not reduce the delivery to a few values per round trip.
  *
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
@@ -24,11 +25,8 @@
 #define PERIOD_S  10u
 #define VALUE_MAX 64000u
 
-#define FAR_KEYS      12000u
-#define FAR_VALUE_MAX 400u
-#define FAR_TRIPS     100u /* round trips in which the hints of these keys are delivered */
-#define HEADER_BYTES  120u /* that the network carries for a hint, beside its value */
-#define LARGE_MEMORY  ((size_t)32 << 20)
+#define HEADER_BYTES 120u /* that the network carries for a hint, beside its value */
+#define LARGE_MEMORY ((size_t)32 << 20)
 
 enum holder_fate { STAYS, STAYS_TOO, CRASHES, IS_CUT_OFF, LOSES_DISK, FATES };
 
@@ -150,31 +148,48 @@ Test(c4, returning_node_receives_what_it_missed_once)
         run_seed(seed);
 }
 
+/* What a distant node has missed, and in how many round trips its hints must be delivered. */
+typedef struct far_case {
+    unsigned keys, len, jitter_percent, trips;
+} far_case;
+
+static far_case draw_far_case(c9_world *w)
+{
+    far_case small = {.keys = 12000, .trips = 100};
+
+    if (w->seed % 3 == 0)
+        return (far_case){.keys = 3000, .len = 1000, .jitter_percent = 100, .trips = 300};
+    small.len = 400u >> c9_draw(w, 4);
+    small.jitter_percent = c9_draw(w, 10);
+    return small;
+}
+
 static void run_far_seed(uint64_t seed)
 {
     static c9_world world;
     c9_world *w = &world;
     kv_sim_network far = KV_SIM_NETWORK_INIT;
-    unsigned node, len, trips = 0;
+    unsigned node, trips = 0;
+    far_case f;
     double times;
 
     begin(w, seed, (limits){.memory = seed % 2 ? LARGE_MEMORY : 0});
     node = w->nodes - 1;
-    len = FAR_VALUE_MAX >> c9_draw(w, 4);
-    miss(w, 1, FAR_KEYS, len);
+    f = draw_far_case(w);
+    miss(w, 1, f.keys, f.len);
     far.delay_min_ns = (50 + c9_draw(w, 150)) * KVI_MS_NS;
-    far.delay_max_ns = far.delay_min_ns + far.delay_min_ns * c9_draw(w, 10) / 100;
+    far.delay_max_ns = far.delay_min_ns + far.delay_min_ns * f.jitter_percent / 100;
     OK(kv_sim_set_network(w->sim, &far));
     start(w, node, (limits){0});
     while (c9_stats(w, 0).hints > 0) {
         kv_sim_run(w->sim, far.delay_min_ns + far.delay_max_ns);
-        trips += c9_stats(w, 0).hints < FAR_KEYS;
-        C9_REQUIRE(w, trips <= FAR_TRIPS && kv_sim_now(w->sim) < KVI_HOUR_NS,
+        trips += c9_stats(w, 0).hints < f.keys;
+        C9_REQUIRE(w, trips <= f.trips && kv_sim_now(w->sim) < KVI_HOUR_NS,
                    "%u hints are left after %u round trips", (unsigned)c9_stats(w, 0).hints, trips);
     }
-    times = (double)c9_stats(w, node).bytes_received / (FAR_KEYS * (len + HEADER_BYTES));
+    times = (double)c9_stats(w, node).bytes_received / (f.keys * (f.len + HEADER_BYTES));
     C9_REQUIRE(w, times < 1.2, "the node has received %.2f times what it had missed", times);
-    expect_keys(w, node, FAR_KEYS);
+    expect_keys(w, node, f.keys);
     c9_end(w);
 }
 
