@@ -200,8 +200,10 @@ void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_app
     stop_waiting(p);
     /* A store without a log answers with the best durability that it has. The owner's error code
      * says nothing about this node. */
-    if (m->err || (m->durability != KV_DISK && m->durability != KV_MEMORY) ||
-        kvi_cluster_leaves(all->replica->cluster, from))
+    if (m->err == KV_EBUSY)
+        end(p, KVI_DELIVERY_BUSY);
+    else if (m->err || (m->durability != KV_DISK && m->durability != KV_MEMORY) ||
+             kvi_cluster_leaves(all->replica->cluster, from))
         give_up(p, KV_EUNAVAILABLE);
     else
         settle(p);

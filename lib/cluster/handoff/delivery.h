@@ -20,7 +20,8 @@ enum kvi_delivery_outcome {
     KVI_DELIVERY_DELIVERED, /* the owner has the object, and the hint is deleted */
     KVI_DELIVERY_DISCARDED, /* the hint is deleted without a delivery */
     KVI_DELIVERY_POSTPONED, /* no hint was deleted: it has changed, or its owner is away again */
-    KVI_DELIVERY_FAILED     /* the owner has refused or not answered, or a step here has failed */
+    KVI_DELIVERY_BUSY,      /* the owner has refused the object with KV_EBUSY */
+    KVI_DELIVERY_FAILED /* it has refused otherwise or not answered, or a step here has failed */
 };
 
 /** Takes the outcome of a delivery, which is freed already. If the delivery fails at once, the call

@@ -9,10 +9,10 @@
  *    or if the owner may no longer store the key (ring/preference.h).
  * 2. Delivery to an owner has no more bytes in flight than the link needs, and yields to requests
  *    (port/background.h).
- * 3. A *window* limits the number of hints in flight to an owner. It exceeds its minimum only for a
- *    distant owner, as far as the link and the memory budget allow. It grows by an eighth in each
- *    round trip, and a failed delivery halves it, because the owner may have less memory or a slow
- *    disk.
+ * 3. A *window* limits the number of hints in flight to an owner. It grows by an eighth in each
+ *    round trip, but beyond its initial size only for a distant owner, as far as the link and the
+ *    memory budget allow. Each failed delivery reduces it by one. It falls below its initial size
+ *    only if the owner is busy, as with a slow disk.
  *
  * Step functions of the node's owner thread.
  */
@@ -23,8 +23,9 @@
 #include "cluster/port/timer.h"
 #include "cluster/replica/replica.h"
 
-/* The bounds of the window (3). */
-#define KVI_HANDOFF_WINDOW_MIN 64u
+/* The initial window, and its bounds (3). */
+#define KVI_HANDOFF_WINDOW     64u
+#define KVI_HANDOFF_WINDOW_MIN 8u
 #define KVI_HANDOFF_WINDOW_MAX 1024u
 
 /* Delivery to an owner that has refused a hint pauses, each time for longer, within these

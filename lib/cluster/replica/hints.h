@@ -42,7 +42,7 @@ typedef struct kvi_hint_owner {
     bool was_reachable;    /* the owner was reachable at the last tick */
     uint32_t active;       /* deliveries and deletions in flight */
     uint64_t active_bytes; /* size of the objects of the deliveries in flight */
-    uint32_t active_max;   /* the window: limit of active */
+    uint32_t active_max;   /* the window, which limits active; 0: not set yet */
     uint64_t bytes_max;    /* limit of active_bytes, as of the last page */
     uint64_t resume_ns;    /* when the next page may be read (port/background.h) */
     uint32_t scan_settled; /* hints that the current scan has delivered or deleted */

@@ -9,11 +9,13 @@
  * 3. Over a long distance, and without a rate limit, many small values take few round trips. They
  *    still arrive about once if the node has less memory than the holder of its hints.
  * 4. Delays that vary by a factor of two do not reduce the delivery to a few values per round trip.
+ * 5. A node with a slow disk refuses some hints. They add at most a few times what it has missed.
  *
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
 #include "sim/cluster/space/world.h"
 #include "sim/scale.h"
+#include "sim/sim_cluster.h"
 #include "support/check.h"
 
 #define SEEDS     KVT_SCALED(10u)
@@ -151,14 +153,20 @@ Test(c4, returning_node_receives_what_it_missed_once)
 /* What a distant node has missed, and in how many round trips its hints must be delivered. */
 typedef struct far_case {
     unsigned keys, len, jitter_percent, trips;
+    double times;            /* limit of the received bytes, relative to the missed ones */
+    kvi_sim_disk_speed disk; /* of the node; zeros: no limit */
 } far_case;
 
 static far_case draw_far_case(c9_world *w)
 {
-    far_case small = {.keys = 12000, .trips = 100};
+    far_case small = {.keys = 12000, .trips = 100, .times = 1.2};
 
     if (w->seed % 3 == 0)
-        return (far_case){.keys = 3000, .len = 1000, .jitter_percent = 100, .trips = 300};
+        return (far_case){
+            .keys = 3000, .len = 1000, .jitter_percent = 100, .trips = 300, .times = 1.2};
+    if (w->seed % 5 == 0)
+        return (far_case){
+            .keys = 4000, .len = 1000, .trips = 5000, .times = 4, .disk = {300000, 20 * KVI_MS_NS}};
     small.len = 400u >> c9_draw(w, 4);
     small.jitter_percent = c9_draw(w, 10);
     return small;
@@ -180,6 +188,7 @@ static void run_far_seed(uint64_t seed)
     far.delay_min_ns = (50 + c9_draw(w, 150)) * KVI_MS_NS;
     far.delay_max_ns = far.delay_min_ns + far.delay_min_ns * f.jitter_percent / 100;
     OK(kv_sim_set_network(w->sim, &far));
+    kvi_sim_machine_set_disk_speed(&w->sim->machines[node], f.disk);
     start(w, node, (limits){0});
     while (c9_stats(w, 0).hints > 0) {
         kv_sim_run(w->sim, far.delay_min_ns + far.delay_max_ns);
@@ -188,7 +197,7 @@ static void run_far_seed(uint64_t seed)
                    "%u hints are left after %u round trips", (unsigned)c9_stats(w, 0).hints, trips);
     }
     times = (double)c9_stats(w, node).bytes_received / (f.keys * (f.len + HEADER_BYTES));
-    C9_REQUIRE(w, times < 1.2, "the node has received %.2f times what it had missed", times);
+    C9_REQUIRE(w, times < f.times, "the node has received %.2f times what it had missed", times);
     expect_keys(w, node, f.keys);
     c9_end(w);
 }

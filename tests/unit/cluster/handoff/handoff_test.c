@@ -203,9 +203,9 @@ static size_t answer_all(unsigned rounds)
 
     for (unsigned i = 0; i < rounds; i++) {
         size_t n = t.fx.sent_count;
-        uint64_t ids[4 * KVI_HANDOFF_WINDOW_MIN];
+        uint64_t ids[4 * KVI_HANDOFF_WINDOW];
 
-        cr_assert_lt(n, 4 * KVI_HANDOFF_WINDOW_MIN);
+        cr_assert_lt(n, 4 * KVI_HANDOFF_WINDOW);
         most = n > most ? n : most;
         for (size_t j = 0; j < n; j++)
             ids[j] = t.fx.sent[j].m.u.apply.id;
@@ -234,7 +234,7 @@ HANDOFF_TEST(many_hints_are_delivered_at_the_rate_limit)
     cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 2), HINTS);
     kvt_effects_forget_sent(&t.fx);
     kvt_turn(&t, 2, true);
-    cr_assert_leq(answer_all(100), KVI_HANDOFF_WINDOW_MIN + KVI_HANDOFF_WINDOW_MIN / 2);
+    cr_assert_leq(answer_all(100), KVI_HANDOFF_WINDOW + KVI_HANDOFF_WINDOW / 2);
     cr_assert_eq(kvi_hints_kept_for(&t.r->replica.hints, 0), 0);
     cr_assert_eq(kvt_effects_count(&t.fx, kvt_text("\x02")), 0);
     kvi_buf_deinit(&a);
