@@ -36,13 +36,15 @@ static const kvi_lsm *engine(const kvt_twin *m)
 static bool wait_for_rest(kvt_twin *m)
 {
     kvi_sim_env *env = &m->m.env;
+    const kvi_lsm_conversion *conversion = &m->m.db->store->lsm->conversion;
     uint64_t waited_ns = 0;
 
-    for (unsigned wakes = 0; wakes < WAKES; wakes++) {
-        uint64_t timer_ns;
+    for (unsigned wakes = 0, limit = WAKES; wakes < limit; wakes++) {
+        uint64_t timer_ns, old_bytes = conversion->left;
 
         if (kvi_sim_exec_run_all(&env->exec, JOBS_MAX) == JOBS_MAX)
             break;
+        limit += conversion->left < old_bytes; /* a conversion wakes once for each table */
         timer_ns = kvi_sim_exec_timer_ns(&env->exec);
         if (timer_ns >= FAR_NS && waited_ns >= WAIT_NS)
             return true;
