@@ -315,12 +315,19 @@ static bool has_all_replicas(const c1_cluster *c)
 
 void c1_cluster_corrupt(c1_cluster *c, unsigned machine, kvt_rng *rng)
 {
+    kvi_sim_fs *fs = c->sim->machines[machine].env.fs;
     c1_machine *m = &c->machines[machine];
+    kvt_rng same_draws = *rng;
 
     KVI_ASSERT(m->db && !m->rotten);
     if (!has_all_replicas(c))
         return; /* this machine may have the last copy of some data */
-    m->rotten = kvt_rot_any(c->sim->machines[machine].env.fs, "store", rng) && !is_whole(m->db);
+    if (!kvt_rot_any(fs, "store", rng))
+        return;
+    m->rotten = !is_whole(m->db);
+    /* The table is not in use yet, so nothing would keep a second disk from being corrupted. */
+    if (!m->rotten)
+        (void)kvt_rot_any(fs, "store", &same_draws); /* flips the bit back */
     c->rots += m->rotten;
 }
 
