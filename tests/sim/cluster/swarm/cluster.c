@@ -291,12 +291,16 @@ unsigned c1_cluster_up(const c1_cluster *c)
     return up;
 }
 
-static bool is_whole(kv *db)
+/* The reads of this check cost no time, because they alone would saturate a slow disk. */
+static bool is_whole(c1_cluster *c, unsigned machine)
 {
+    kv *db = c->machines[machine].db;
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
     kv_statistics s = KV_STATISTICS_INIT;
+    int err = kv_verify(db, &report);
 
-    return kv_verify(db, &report) == KV_OK && kv_stats(db, &s) == KV_OK && s.damaged_places == 0;
+    (void)kvi_sim_fs_take_traffic(c->sim->machines[machine].env.fs);
+    return err == KV_OK && kv_stats(db, &s) == KV_OK && s.damaged_places == 0;
 }
 
 /* Returns true if no dead or leaving member still has to be replaced. */
@@ -324,7 +328,7 @@ void c1_cluster_corrupt(c1_cluster *c, unsigned machine, kvt_rng *rng)
         return; /* this machine may have the last copy of some data */
     if (!kvt_rot_any(fs, "store", rng))
         return;
-    m->rotten = !is_whole(m->db);
+    m->rotten = !is_whole(c, machine);
     /* The table is not in use yet, so nothing would keep a second disk from being corrupted. */
     if (!m->rotten)
         (void)kvt_rot_any(fs, "store", &same_draws); /* flips the bit back */
@@ -335,7 +339,7 @@ bool c1_cluster_is_repaired(c1_cluster *c, unsigned machine)
 {
     c1_machine *m = &c->machines[machine];
 
-    if (m->rotten && m->db && is_whole(m->db))
+    if (m->rotten && m->db && is_whole(c, machine))
         m->rotten = false;
     return !m->rotten;
 }
