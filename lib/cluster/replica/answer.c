@@ -24,6 +24,7 @@ typedef struct read_job {
 } read_job;
 
 typedef struct scan_job {
+    kvi_list link; /* in kvi_replica.scans */
     kvi_replica *replica;
     uint64_t from, id, generation;
     uint32_t space;
@@ -196,6 +197,7 @@ void kvi_answer_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
 static void free_scan(scan_job *job)
 {
     job->replica->jobs--;
+    kvi_list_remove(&job->link);
     kvi_pager_deinit(&job->pager);
     kvi_buf_deinit(&job->entries);
     kvi_mem_free(job->replica->mem, job);
@@ -293,6 +295,7 @@ static int begin_scan(kvi_replica *r, uint64_t from, const kvi_wire_scan *m)
     if (!job)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a SCAN request");
     r->jobs++;
+    kvi_list_push_back(&r->scans, &job->link);
     job->replica = r;
     job->from = from;
     job->id = m->id;
@@ -315,9 +318,20 @@ static int begin_scan(kvi_replica *r, uint64_t from, const kvi_wire_scan *m)
     return KV_OK;
 }
 
+static bool is_scanning(const kvi_replica *r, uint64_t from, uint64_t id)
+{
+    KVI_LIST_EACH(link, &r->scans) {
+        const scan_job *job = KVI_CONTAINER_OF(link, scan_job, link);
+
+        if (job->from == from && job->id == id)
+            return true;
+    }
+    return false;
+}
+
 void kvi_answer_scan(kvi_replica *r, uint64_t from, const kvi_wire_scan *m)
 {
-    int err = begin_scan(r, from, m);
+    int err = is_scanning(r, from, m->id) ? KV_OK : begin_scan(r, from, m);
 
     if (err)
         refuse_scan(r, from, m->id, err);

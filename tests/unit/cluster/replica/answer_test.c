@@ -167,6 +167,29 @@ ANSWER_TEST(a_scan_that_fails_leaves_nothing_out_in_silence)
     kvi_buf_deinit(&a);
 }
 
+/* On a slow disk, a read for each copy would delay the answers, and so cause further copies. */
+ANSWER_TEST(a_scan_that_is_repeated_while_it_is_read_is_read_once)
+{
+    kvi_wire_message m = {
+        .kind = KVI_WIRE_SCAN,
+        .u.scan = {.id = 7, .space = 1, .token_to = UINT64_MAX, .limit = 10, .bytes = 1000}};
+
+    for (unsigned i = 0; i < 5; i++)
+        kvt_receive(t.r, 3, &m);
+    kvt_effects_run(&t.fx);
+    cr_assert_eq(t.fx.sent_count, 1);
+
+    kvt_receive(t.r, 3, &m); /* the answer may have been lost */
+    kvt_receive(t.r, 2, &m); /* another node may use the same id */
+    m.u.scan.id++;
+    kvt_receive(t.r, 3, &m);
+    kvt_effects_run(&t.fx);
+    cr_assert_eq(t.fx.sent_count, 4);
+    for (size_t i = 0; i < t.fx.sent_count; i++)
+        cr_assert(t.fx.sent[i].m.kind == KVI_WIRE_SCAN_ANSWER &&
+                  t.fx.sent[i].m.u.scan_answer.err == KV_OK);
+}
+
 ANSWER_TEST(without_a_ring_nothing_is_answered)
 {
     const kvi_ring *ring = t.fx.cluster.ring;
