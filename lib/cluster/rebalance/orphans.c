@@ -86,7 +86,7 @@ static void rest(kvi_orphans *s, uint64_t ns)
 static void end_walk(kvi_orphans *s)
 {
     /* One slow scan may only have waited for other reads, such as those of an exchange. */
-    uint64_t cost_ns = kvi_min_u64(s->spent_ns, s->spent_before_ns);
+    uint64_t cost_ns = s->arrived ? 0 : kvi_min_u64(s->spent_ns, s->spent_before_ns);
 
     s->spent_before_ns = s->spent_ns;
     if (!s->left) {
@@ -112,7 +112,7 @@ static void begin_walk(kvi_orphans *s)
     s->spent_ns = 0;
     s->space_at = s->partition = 0;
     kvi_orphan_batch_clear(&s->batch);
-    s->left = false;
+    s->left = s->arrived = false;
 }
 
 /* Returns true if the data in this partition belongs to other nodes. */
@@ -486,10 +486,29 @@ static void run_sending(kvi_orphans *s)
 
 /* --- deleting --------------------------------------------------------------------------------- */
 
+/* Limits the pause to the period if the update has stored orphaned data. An object with a hint does
+ * not count, because it is deleted with the hint. */
+static void note_arrival(kvi_orphans *s, const kvi_update *u)
+{
+    kvi_cluster *c = s->replica->cluster;
+    uint64_t latest_ns = c->now_ns + KVI_ORPHANS_PERIOD_NS;
+    bool paused = s->state == KVI_ORPHANS_PAUSED;
+
+    if ((paused && s->resume_ns <= latest_ns) || (u->hint_for && u->hint_for != c->self))
+        return;
+    for (uint32_t i = 0; i < u->count && !s->arrived; i++)
+        s->arrived = u->items[i].changed && !kvi_cluster_holds(c, u->items[i].space, u->token);
+    if (paused && s->arrived) {
+        s->resume_ns = latest_ns;
+        kvi_timers_invalidate(c);
+    }
+}
+
 void kvi_orphans_updated(void *user, const kvi_update *u)
 {
     kvi_orphans *s = user;
 
+    note_arrival(s, u);
     /* A leaving node deletes nothing, so it need not protect keys that were just written. */
     if (s->batch.count == 0 || is_leaving(cluster_of(s)))
         return;

@@ -35,7 +35,8 @@
 
 /* The pause between two scans: the period or KVI_ORPHANS_PAUSE_FACTOR times the duration of the
  * reads of the quicker one of the last two scans, whichever is longer. If data had to stay, the
- * pause doubles with each scan, from twice KVI_ORPHANS_RETRY_NS up to the period. */
+ * pause doubles with each scan, from twice KVI_ORPHANS_RETRY_NS up to the period. If orphaned data
+ * has arrived since the last scan began, the pause ends at most one period later. */
 #define KVI_ORPHANS_PERIOD_NS     KVI_MINUTE_NS
 #define KVI_ORPHANS_PAUSE_FACTOR  50u
 #define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* pause between a scan's reads */
@@ -60,6 +61,7 @@ typedef struct kvi_orphans {
     uint64_t spent_before_ns; /* total duration of the reads of the previous scan */
     uint64_t resume_ns;
     bool left;         /* some data has to stay until the next scan */
+    bool arrived;      /* orphaned data was written since the last scan began */
     uint64_t retry_ns; /* the last pause after a scan that left data, in this epoch; 0: none */
 
     uint32_t space_at, partition; /* position of the scan */

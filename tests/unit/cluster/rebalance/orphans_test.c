@@ -32,6 +32,47 @@ Test(rebalance_orphans, waiting_for_a_member_costs_no_scans)
     kvt_change_end(&c);
 }
 
+/* A node's scans for orphaned data are so slow that it would pause for many periods. It gets a key
+ * of other nodes, either in that pause or just before the scan ends. */
+static void expect_late_data_moves(bool during_scan)
+{
+    unsigned donor = 0;
+    kvi_orphans *s;
+    kvt_change c;
+
+    kvt_change_begin(&c, 5, 4, 2);
+    while (kvt_change_owns(&c, KVT_AFTER, "key1", donor))
+        donor++;
+    s = &c.cl->nodes[donor].r->orphans;
+    kvt_change_adopt_all(&c, KVT_AFTER);
+    kvt_cluster_run_ns(c.cl, KVI_ORPHANS_PERIOD_NS / 2);
+    cr_assert_eq(s->state, KVI_ORPHANS_PAUSED);
+    s->state = KVI_ORPHANS_SCANNING; /* at the end of the last keyspace */
+    s->spent_ns = s->spent_before_ns = KVI_ORPHANS_PERIOD_NS;
+    if (during_scan)
+        plant(&c, "key1", 1u << donor);
+    s->resume_ns = 0;
+    kvi_timers_invalidate(s->replica->cluster);
+    kvt_cluster_run_ns(c.cl, SECOND);
+    cr_assert_eq(s->state, KVI_ORPHANS_PAUSED);
+    if (!during_scan)
+        plant(&c, "key1", 1u << donor);
+    cr_assert(has_key(&c, donor, "key1"));
+    kvt_cluster_run_ns(c.cl, 2 * KVI_ORPHANS_PERIOD_NS);
+    cr_assert(!has_key(&c, donor, "key1"));
+    kvt_change_end(&c);
+}
+
+Test(rebalance_orphans, late_data_does_not_wait_for_the_long_pause_of_a_slow_disk)
+{
+    expect_late_data_moves(false);
+}
+
+Test(rebalance_orphans, data_that_a_slow_scan_has_missed_does_not_wait_for_its_long_pause)
+{
+    expect_late_data_moves(true);
+}
+
 /* An owner fails to store the only copy of a key. err decides whether the exchange goes on. */
 static void expect_refused_data_stays(int err)
 {
