@@ -208,18 +208,24 @@ static int record_write(kvi_api_store *s, const own_key *record_key, const own_k
     return err;
 }
 
+static int count_named(void *count, const kvi_api_space_info *info)
+{
+    *(uint32_t *)count += *info->name != '\0';
+    return KV_OK;
+}
+
 /** Checks that another keyspace may be created with this id. If the id is low, the keyspaces need
  *  not be counted. */
 static int check_limit(kvi_api_store *s, uint32_t id)
 {
-    uint32_t named;
+    uint32_t named = 0;
     int err;
 
     if (id - KVI_KEYSPACE_NAMED < SPACES_MAX)
         return KV_OK;
     if (id == KVI_KEYSPACE_COPIES)
         return kvi_error_set(KV_ETOOBIG, "the store has used up the ids of keyspaces");
-    err = kvi_api_space_count(s, &named);
+    err = s->layout->space_list(s, KVI_LSM_SEQ_LATEST, count_named, &named);
     if (!err && named >= SPACES_MAX)
         err = kvi_error_set(KV_ETOOBIG, "the store has %u keyspaces already, which is the limit",
                             SPACES_MAX);

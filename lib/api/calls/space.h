@@ -40,9 +40,6 @@ int kvi_api_ordered_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_vis
 /** Reads the policy of the default keyspace. Fails like kvi_api_layout.space_list. */
 int kvi_api_space_default_policy(kvi_api_store *s, kv_policy *out) KVI_NODISCARD;
 
-/** Counts the named keyspaces of an ordered store. */
-int kvi_api_space_count(kvi_api_store *s, uint32_t *named) KVI_NODISCARD;
-
 /** Returns a handle for reading a listed keyspace. It is not closed, and does not prevent a
  *  drop. */
 kv kvi_api_space_reader(kvi_api_store *s, const kvi_api_space_info *info);

@@ -99,18 +99,6 @@ int kvi_api_ordered_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_vis
     return err;
 }
 
-static int count_named(void *count, const kvi_api_space_info *info)
-{
-    *(uint32_t *)count += *info->name != '\0';
-    return KV_OK;
-}
-
-int kvi_api_space_count(kvi_api_store *s, uint32_t *named)
-{
-    *named = 0;
-    return kvi_api_ordered_space_list(s, KVI_LSM_SEQ_LATEST, count_named, named);
-}
-
 /* --- both ----------------------------------------------------------------------------------- */
 
 #define LIST_STOPPED 1 /* differs from every error */
