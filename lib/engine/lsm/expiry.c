@@ -4,6 +4,7 @@
 #include "engine/lsm/expiry.h"
 
 #include "engine/lsm/engine.h"
+#include "engine/lsm/retention.h"
 #include "engine/sstable/expiry.h"
 #include "system/base/check.h"
 
@@ -114,25 +115,10 @@ static int64_t next_after(const kvi_version *v, int64_t now_ms)
     return next;
 }
 
-int64_t kvi_lsm_expiry_removable_ms(kvi_lsm *l)
-{
-    int64_t ms = kvi_os_wall_ms(l->env.clock); /* a snapshot that comes later has a later time */
-
-    kvi_os_mutex_lock(&l->snapshot_lock);
-    KVI_LIST_EACH(n, &l->snapshots) {
-        int64_t kept_ms = KVI_CONTAINER_OF(n, kvi_lsm_snapshot, link)->now_ms;
-
-        if (kept_ms != 0 && kept_ms < ms)
-            ms = kept_ms;
-    }
-    kvi_os_mutex_unlock(&l->snapshot_lock);
-    return ms;
-}
-
 int kvi_lsm_expiry_remove_dead(kvi_lsm *l)
 {
     kvi_version *v = kvi_lsm_version_current(l);
-    int64_t now_ms = kvi_lsm_expiry_removable_ms(l);
+    int64_t now_ms = kvi_lsm_retention_now_ms(l);
     kvi_version_edit edit;
     int err;
 

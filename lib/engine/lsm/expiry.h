@@ -18,10 +18,6 @@
  *  the next few tables expire. Run by the compaction task between compactions. */
 int kvi_lsm_expiry_remove_dead(kvi_lsm *l) KVI_NODISCARD;
 
-/** Returns the time by which a value must have expired to be removed: the present, or the earliest
- *  kvi_lsm_snapshot.now_ms. Any thread. */
-int64_t kvi_lsm_expiry_removable_ms(kvi_lsm *l);
-
 /** Notes that a value is about to be removed because it has expired at expires_ms. Any thread. */
 static inline void kvi_lsm_expiry_note_removed(_Atomic int64_t *removed_ms, int64_t expires_ms)
 {

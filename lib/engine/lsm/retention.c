@@ -9,6 +9,21 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
+int64_t kvi_lsm_retention_now_ms(kvi_lsm *l)
+{
+    int64_t ms = kvi_os_wall_ms(l->env.clock); /* a snapshot that comes later has a later time */
+
+    kvi_os_mutex_lock(&l->snapshot_lock);
+    KVI_LIST_EACH(n, &l->snapshots) {
+        int64_t kept_ms = KVI_CONTAINER_OF(n, kvi_lsm_snapshot, link)->now_ms;
+
+        if (kept_ms != 0 && kept_ms < ms)
+            ms = kept_ms;
+    }
+    kvi_os_mutex_unlock(&l->snapshot_lock);
+    return ms;
+}
+
 int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_fn *beneath,
                            void *user)
 {
@@ -17,7 +32,7 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
 
     kvi_buf_init(&s->snapshots, l->mem);
     kvi_buf_init(&s->key, l->mem);
-    s->now_ms = kvi_lsm_expiry_removable_ms(l);
+    s->now_ms = kvi_lsm_retention_now_ms(l);
     s->removed_ms = &l->expiry_removed_ms;
     s->beneath = beneath;
     s->user = user;

@@ -56,4 +56,8 @@ uint64_t kvi_lsm_retention_cleared_seq(const kvi_lsm_retention *s, uint64_t seq_
 int kvi_lsm_retention_check(kvi_lsm_retention *s, kvi_slice key, uint64_t *tag, kvi_slice *value,
                             bool *keep) KVI_NODISCARD;
 
+/** Returns the time by which a value must have expired to be removed: the present, or the earliest
+ *  kvi_lsm_snapshot.now_ms. Any thread. */
+int64_t kvi_lsm_retention_now_ms(kvi_lsm *l);
+
 #endif
