@@ -52,16 +52,14 @@ static uint64_t table_bytes_written(const kvi_lsm *l)
     return bytes;
 }
 
-void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
+/* Requires `manifest_lock`. */
+static void create(kvi_lsm *l, uint64_t bytes)
 {
-    uint64_t bytes = wanted_bytes(l, left);
     kvi_os_file *file;
     kvi_file_name name;
     int err;
 
-    if (l->ephemeral || bytes == 0 || left <= atomic_load(&l->disk_space.given) ||
-        table_bytes_written(l) > 0 || atomic_load(&l->disk_space.compacting) > 0 ||
-        atomic_exchange(&l->disk_space.holding, true))
+    if (atomic_exchange(&l->disk_space.holding, true))
         return;
     kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     err = kvi_os_dir_lookup(l->dir, name) == KV_OK
@@ -83,7 +81,21 @@ void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
     atomic_store(&l->disk_space.held, bytes);
 }
 
-bool kvi_lsm_ballast_release(kvi_lsm *l)
+void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
+{
+    uint64_t bytes = wanted_bytes(l, left);
+
+    if (l->ephemeral || bytes == 0 || left <= atomic_load(&l->disk_space.given) ||
+        table_bytes_written(l) > 0 || atomic_load(&l->disk_space.compacting) > 0 ||
+        atomic_load(&l->disk_space.holding))
+        return;
+    kvi_os_mutex_lock(&l->manifest_lock);
+    create(l, bytes);
+    kvi_os_mutex_unlock(&l->manifest_lock);
+}
+
+/* Requires `manifest_lock`. */
+static bool release(kvi_lsm *l)
 {
     uint64_t bytes = atomic_exchange(&l->disk_space.held, 0), left = 0;
     kvi_file_name name;
@@ -95,8 +107,29 @@ bool kvi_lsm_ballast_release(kvi_lsm *l)
     kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next session takes it over */
     kvi_lsm_disk_space_sub(l, bytes);
+    atomic_store(&l->disk_space.retries, UINT32_MAX);
     atomic_store(&l->disk_space.holding, false);
     return true;
+}
+
+bool kvi_lsm_ballast_release(kvi_lsm *l)
+{
+    bool released;
+
+    if (!atomic_load(&l->disk_space.holding))
+        return false;
+    kvi_os_mutex_lock(&l->manifest_lock);
+    released = release(l);
+    kvi_os_mutex_unlock(&l->manifest_lock);
+    return released;
+}
+
+bool kvi_lsm_ballast_release_for(kvi_lsm *l, enum kvi_lsm_ballast_user user)
+{
+    uint32_t bit = UINT32_C(1) << user;
+
+    (void)kvi_lsm_ballast_release(l);
+    return (atomic_fetch_and(&l->disk_space.retries, ~bit) & bit) != 0;
 }
 
 bool kvi_lsm_ballast_adopt(kvi_lsm *l, const kvi_dir_entry *listed)

@@ -10,6 +10,8 @@
  *    work that keeps failing does not go on forever.
  * 3. The file is named like an unfinished log segment of libkv 0.1.0, so that version deletes or
  *    adopts it when it opens the store. If another program has taken the name, there is no ballast.
+ * 4. It is created and released under `manifest_lock`. So work that finds no space because the
+ *    ballast is just taking it, or is not deleted yet, waits and then gets that space.
  *
  * Any thread that holds no lock may call these functions.
  */
@@ -25,13 +27,23 @@ typedef struct kvi_lsm kvi_lsm;
 struct kvi_dir_entry;
 struct kvi_dir_listing;
 
+enum kvi_lsm_ballast_user {
+    KVI_LSM_BALLAST_LOG,
+    KVI_LSM_BALLAST_FLUSH,
+    KVI_LSM_BALLAST_COMPACTION
+};
+
 /** Creates the ballast, unless it exists or background work is writing tables. left: free bytes on
  *  the disk. */
 void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left);
 
-/** Releases the ballast. Returns whether there was any: then a failed operation is worth another
- *  attempt. */
+/** Releases the ballast. Returns whether there was any. */
 bool kvi_lsm_ballast_release(kvi_lsm *l);
+
+/** Releases the ballast for work that has found no space. Returns whether the work is worth another
+ *  attempt. That holds once for each kind of work and each release, because several kinds may fail
+ *  at the same time. */
+bool kvi_lsm_ballast_release_for(kvi_lsm *l, enum kvi_lsm_ballast_user user);
 
 /** Returns whether the file is the ballast of an earlier session, and takes it over. For
  *  opening. */

@@ -314,7 +314,7 @@ void kvi_lsm_flush_run(void *lsm)
     /* A table needs the space more than the next log segment. */
     if (r == KV_ENOSPC && kvi_lsm_segments_trim(l, 0))
         r = flush_some(l, &again);
-    if (r == KV_ENOSPC && kvi_lsm_ballast_release(l))
+    while (r == KV_ENOSPC && kvi_lsm_ballast_release_for(l, KVI_LSM_BALLAST_FLUSH))
         r = flush_some(l, &again);
     if (again)
         kvi_lsm_task_request(&l->flush_task);
