@@ -124,14 +124,6 @@ bool kvi_lsm_ballast_release(kvi_lsm *l)
     return released;
 }
 
-bool kvi_lsm_ballast_release_for(kvi_lsm *l, enum kvi_lsm_ballast_user user)
-{
-    uint32_t bit = UINT32_C(1) << user;
-
-    (void)kvi_lsm_ballast_release(l);
-    return (atomic_fetch_and(&l->disk_space.retries, ~bit) & bit) != 0;
-}
-
 bool kvi_lsm_ballast_adopt(kvi_lsm *l, const kvi_dir_entry *listed)
 {
     kvi_os_file *file;

@@ -27,23 +27,12 @@ typedef struct kvi_lsm kvi_lsm;
 struct kvi_dir_entry;
 struct kvi_dir_listing;
 
-enum kvi_lsm_ballast_user {
-    KVI_LSM_BALLAST_LOG,
-    KVI_LSM_BALLAST_FLUSH,
-    KVI_LSM_BALLAST_COMPACTION
-};
-
 /** Creates the ballast, unless it exists or background work is writing tables. left: free bytes on
  *  the disk. */
 void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left);
 
 /** Releases the ballast. Returns whether there was any. */
 bool kvi_lsm_ballast_release(kvi_lsm *l);
-
-/** Releases the ballast for work that has found no space. Returns whether the work is worth another
- *  attempt. That holds once for each kind of work and each release, because several kinds may fail
- *  at the same time. */
-bool kvi_lsm_ballast_release_for(kvi_lsm *l, enum kvi_lsm_ballast_user user);
 
 /** Returns whether the file is the ballast of an earlier session, and takes it over. For
  *  opening. */

@@ -9,7 +9,6 @@
  * 4. If the executor asks for slices (os/executor.h), a flush takes many runs of its task.
  */
 #include "engine/lsm/background/overwrites.h"
-#include "engine/lsm/ballast.h"
 #include "engine/lsm/engine.h"
 #include "engine/lsm/output.h"
 #include "engine/lsm/retention.h"
@@ -311,10 +310,7 @@ void kvi_lsm_flush_run(void *lsm)
     r = flush_some(l, &again);
     while (r == KV_EMFILE && kvi_lsm_tables_free_descriptors(&l->tables))
         r = flush_some(l, &again);
-    /* A table needs the space more than the next log segment. */
-    if (r == KV_ENOSPC && kvi_lsm_segments_trim(l, 0))
-        r = flush_some(l, &again);
-    while (r == KV_ENOSPC && kvi_lsm_ballast_release_for(l, KVI_LSM_BALLAST_FLUSH))
+    while (r == KV_ENOSPC && kvi_lsm_disk_space_make_way(l, KVI_LSM_FOR_FLUSH))
         r = flush_some(l, &again);
     if (again)
         kvi_lsm_task_request(&l->flush_task);
