@@ -213,11 +213,10 @@ int kvi_lsm_check_broken(kvi_lsm *l)
 
 int kvi_lsm_restore_failure_detail(kvi_lsm *l, int err)
 {
-    char failure[KVI_ERROR_DETAIL_MAX];
-
     KVI_ASSERT(err < 0);
     kvi_os_mutex_lock(&l->write_lock);
-    (void)snprintf(failure, sizeof failure, "%s", l->failure);
+    err = err == KV_ENOSPC ? kvi_lsm_disk_space_explain(l, l->failure)
+                           : kvi_error_set(err, "%s", l->failure);
     kvi_os_mutex_unlock(&l->write_lock);
-    return kvi_error_set(err, "%s", failure);
+    return err;
 }

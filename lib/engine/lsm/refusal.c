@@ -1,0 +1,63 @@
+/*
+ * Refusals for lack of space; see the header for the contract.
+ */
+#include "engine/lsm/refusal.h"
+
+#include <stdio.h>
+
+#include "engine/lsm/engine.h"
+
+static const char *ways_to_grow(const kvi_lsm *l)
+{
+    if (l->ephemeral)
+        return "raise kv_options.memory";
+    return atomic_load(&l->disk_space.limited) ? "raise kv_options.disk" : "free disk space";
+}
+
+/** Returns the advice to delete keys, or "" if that would not leave `more` bytes beyond the
+ *  reserve. */
+static const char *ways_to_shrink(kvi_lsm *l, uint64_t left, uint64_t more)
+{
+    const kvi_lsm_view *v = atomic_load(&l->view);
+    uint64_t stored = kvi_version_bytes(v->version) + kvi_lsm_view_unflushed_bytes(v);
+
+    if (left + stored < kvi_lsm_disk_space_least_reserve(l) + more)
+        return "";
+    return kvi_lsm_has_snapshots(l) ? "delete keys and close older snapshots and iterators, or "
+                                    : "delete keys, or ";
+}
+
+static int refuse(kvi_lsm *l, const char *what, uint64_t left)
+{
+    return kvi_error_set(
+        KV_ENOSPC, "%s: %llu bytes are left, and %llu are needed for flushes and compactions; %s%s",
+        what, (unsigned long long)left, (unsigned long long)atomic_load(&l->disk_space.reserve),
+        ways_to_shrink(l, left, 0), ways_to_grow(l));
+}
+
+int kvi_lsm_disk_space_refuse(kvi_lsm *l)
+{
+    const kvi_lsm_disk_space *r = &l->disk_space;
+    char what[KVI_ERROR_DETAIL_MAX] = "the disk is full";
+
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    if (r->failures > 0)
+        return kvi_lsm_disk_space_explain(l, r->why);
+    if (l->ephemeral)
+        (void)snprintf(what, sizeof what, "the memory budget of %zu bytes is full",
+                       l->budget->limit);
+    else if (atomic_load(&l->disk_space.limited))
+        (void)snprintf(what, sizeof what, "the limit kv_options.disk of %llu bytes is reached",
+                       (unsigned long long)r->limit);
+    return refuse(l, what, atomic_load(&r->left));
+}
+
+int kvi_lsm_disk_space_explain(kvi_lsm *l, const char *failure)
+{
+    uint64_t left = atomic_load(&l->disk_space.left);
+
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    if (left >= atomic_load(&l->disk_space.reserve)) /* a limit that the disk does not report */
+        return kvi_error_set(KV_ENOSPC, "%s", failure);
+    return refuse(l, failure, left);
+}
