@@ -61,3 +61,17 @@ int kvi_lsm_disk_space_explain(kvi_lsm *l, const char *failure)
         return kvi_error_set(KV_ENOSPC, "%s", failure);
     return refuse(l, failure, left);
 }
+
+int kvi_lsm_disk_space_refuse_large(kvi_lsm *l, uint64_t bytes, uint64_t more)
+{
+    unsigned long long left = kvi_lsm_disk_space_left(l);
+    unsigned long long needed = atomic_load(&l->disk_space.reserve) + more;
+    const char *shrink = ways_to_shrink(l, left, more);
+
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    return kvi_error_set(KV_ENOSPC,
+                         "cannot write %llu bytes at once: %llu bytes are left, and %llu are "
+                         "needed for the log, a table and compactions; write less at once, %s%s",
+                         (unsigned long long)bytes, left, needed, *shrink ? shrink : "or ",
+                         ways_to_grow(l));
+}

@@ -11,7 +11,6 @@
 #define MAP_AFTER       64u
 #define SEGMENT_LEAST   ((size_t)2 << 20)
 #define SEGMENT_MOST    ((size_t)8 << 20)
-#define SEGMENT_PART    16u               /* a segment takes at most this part of kv_options.disk */
 #define LOG_REST        ((size_t)2 << 20) /* more than is written while a segment is prepared */
 /* In memory: three memtables hold all writes in flight. */
 #define MEMTABLE_LEAST  ((size_t)192 << 10)
@@ -26,6 +25,16 @@
  * of the live data at most. */
 #define GARBAGE_PERCENT 75u
 
+#define ROOM_UNITS     64u
+#define RESERVE_UNITS  8u
+#define MANIFEST_PART  4u /* of a unit */
+#define MEMTABLE_FLOOR (UINT64_C(16) << 10)
+#define TABLE_FLOOR    (UINT64_C(32) << 10)
+#define MANIFEST_FLOOR (KVI_MANIFEST_AHEAD / 2) /* its file does not grow before that */
+#define CHANGE_PART    8u /* the room is known only roughly, so a smaller change is ignored */
+
+/* --- by the budget ------------------------------------------------------------------------ */
+
 /** Returns the segment size. To prepare a segment costs syncs, whatever its size, so small ones are
  *  full before the next is ready. After a crash, the segment in which the last flush ended is read
  *  again, which is slow if segments are large. */
@@ -35,15 +44,6 @@ static size_t derive_segment(size_t memtable)
     size_t most = kvi_max_size(memtable / SEGMENTS_MAX, SEGMENT_MOST);
 
     return kvi_min_size(kvi_max_size(memtable / 2, least), most);
-}
-
-/** Returns the size of a segment within the limit of the store's files. An empty store keeps up to
- *  four segments and reserves a fifth, which no delete frees. */
-static size_t within_disk(size_t segment, uint64_t disk)
-{
-    uint64_t pages = disk / SEGMENT_PART / KVI_JOURNAL_HEADER_LEN;
-
-    return (size_t)kvi_min_u64(segment, pages * KVI_JOURNAL_HEADER_LEN);
 }
 
 /** Sets the sizes of a store in memory. There, the input and the output of a compaction share the
@@ -78,16 +78,16 @@ static void limit_memtables(kvi_lsm_sizes *s, size_t memory, uint64_t log_limit)
         s->memtable_bytes = (size_t)kvi_min_u64(usual, log_limit / (KVI_LSM_IMM_MAX + 1));
 }
 
-static void derive_shape(kvi_lsm_sizes *s, size_t memory, uint64_t disk)
+static void derive_shape(kvi_lsm_sizes *s, size_t memory)
 {
     if (!s->memtable_bytes)
         s->memtable_bytes = kvi_min_size(memory / 8, MEMTABLE_MAX);
     if (!s->write_bytes)
         s->write_bytes = s->memtable_bytes;
     if (!s->segment_bytes)
-        s->segment_bytes = within_disk(derive_segment(s->memtable_bytes), disk);
+        s->segment_bytes = derive_segment(s->memtable_bytes);
     if (!s->idle_log_bytes)
-        s->idle_log_bytes = within_disk(LOG_REST, disk);
+        s->idle_log_bytes = LOG_REST;
     if (!s->map_step_bytes)
         s->map_step_bytes = MAP_STEP;
     if (!s->map_after)
@@ -143,7 +143,47 @@ void kvi_lsm_sizes_init(kvi_lsm *l, const kvi_lsm_options *o)
         derive_shape_in_memory(&l->shape, o->budget->limit);
     if (o->log && o->log_limit)
         limit_memtables(&l->shape, o->budget->limit, o->log_limit);
-    derive_shape(&l->shape, o->budget->limit, l->disk_space.limit);
+    derive_shape(&l->shape, o->budget->limit);
     if (o->tables_open)
         limit_level0(&l->shape, o->tables_open);
+    l->room.ample = l->shape;
+    l->room.followed = !l->ephemeral && !l->read_only && !o->shape.memtable_bytes &&
+                       !o->shape.segment_bytes && !o->shape.table_bytes;
+}
+
+/* --- by the room -------------------------------------------------------------------------- */
+
+static void fit_to_unit(kvi_lsm_sizes *s, const kvi_lsm_sizes *ample, uint64_t unit)
+{
+    uint64_t memtable = kvi_max_u64(unit, MEMTABLE_FLOOR);
+    uint64_t segment = KVI_JOURNAL_HEADER_LEN + kvi_align_up(memtable / 2, KVI_JOURNAL_HEADER_LEN);
+
+    s->memtable_bytes = (size_t)kvi_min_u64(ample->memtable_bytes, memtable);
+    s->segment_bytes = (size_t)kvi_min_u64(ample->segment_bytes, segment);
+    s->idle_log_bytes = (size_t)kvi_min_u64(ample->idle_log_bytes, segment);
+    s->table_bytes = kvi_min_u64(ample->table_bytes, kvi_max_u64(unit, TABLE_FLOOR));
+    s->reserve_bytes = kvi_min_u64(ample->reserve_bytes, RESERVE_UNITS * unit);
+    s->manifest_bytes =
+        kvi_min_u64(ample->manifest_bytes, kvi_max_u64(unit / MANIFEST_PART, MANIFEST_FLOOR));
+}
+
+void kvi_lsm_sizes_fit(kvi_lsm *l, uint64_t room)
+{
+    kvi_lsm_room *r = &l->room;
+    uint64_t unit = kvi_max_u64(room / ROOM_UNITS, 1), table_before;
+
+    KVI_ASSERT(r->followed);
+    kvi_os_mutex_lock(&l->write_lock);
+    table_before = l->shape.table_bytes;
+    if (unit < r->unit - r->unit / CHANGE_PART || unit > r->unit + r->unit / CHANGE_PART) {
+        r->unit = unit;
+        fit_to_unit(&l->shape, &r->ample, unit);
+        kvi_memtable_limit(l->active, l->shape.memtable_bytes);
+        atomic_store(&r->tight, l->shape.reserve_bytes < r->ample.reserve_bytes ||
+                                    l->shape.table_bytes < r->ample.table_bytes ||
+                                    l->shape.idle_log_bytes < r->ample.idle_log_bytes);
+        if (l->shape.table_bytes < table_before)
+            atomic_store(&r->split_below, atomic_load(&l->next_file));
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
 }
