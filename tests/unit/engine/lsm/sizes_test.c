@@ -64,6 +64,38 @@ Test(lsm_sizes, tables_of_a_larger_room_are_split, .fini = teardown)
     engine_check(&t, 0, 25000, 0);
 }
 
+#define SETTINGS 100u
+#define VERSIONS 90u
+
+static void change_settings(void)
+{
+    begin_in(0);
+    for (unsigned i = 0; i < 2 * VERSIONS; i++)
+        engine_put_all(&t, 0, SETTINGS, 1 + i % VERSIONS);
+    cr_assert_gt(kvi_sim_fs_used(t.env.fs), MIB);
+}
+
+Test(lsm_sizes, a_closed_store_has_a_small_log, .fini = teardown)
+{
+    change_settings();
+    OK(engine_close(&t));
+    cr_assert_lt(kvi_sim_fs_used(t.env.fs), 100 << 10, "the log stays large");
+    engine_open(&t);
+    engine_check(&t, 0, SETTINGS, VERSIONS);
+}
+
+Test(lsm_sizes, an_idle_store_has_a_small_log_and_an_empty_memtable, .fini = teardown)
+{
+    change_settings();
+    for (unsigned second = 0; second < 25; second++) {
+        kvi_sim_clock_advance(&t.env.clock, KVI_SECOND_NS);
+        engine_idle(&t);
+    }
+    cr_assert_lt(kvi_sim_fs_used(t.env.fs), 100 << 10, "the log stays large");
+    cr_assert_eq(kvi_lsm_view_unflushed_bytes(atomic_load(&t.l->view)), 0);
+    engine_check(&t, 0, SETTINGS, VERSIONS);
+}
+
 static unsigned fill(void)
 {
     unsigned keys = 0;
