@@ -187,3 +187,21 @@ void kvi_lsm_sizes_fit(kvi_lsm *l, uint64_t room)
     }
     kvi_os_mutex_unlock(&l->write_lock);
 }
+
+static bool is_large(const kvi_lsm *l, const kvi_version_file *table)
+{
+    return table->size > 2 * l->shape.table_bytes && table->entries > 1;
+}
+
+void kvi_lsm_sizes_note_flush(kvi_lsm *l, const kvi_version_file *table)
+{
+    kvi_os_mutex_lock(&l->write_lock);
+    if (atomic_load(&l->room.tight) && is_large(l, table))
+        atomic_store(&l->room.split_below, atomic_load(&l->next_file));
+    kvi_os_mutex_unlock(&l->write_lock);
+}
+
+bool kvi_lsm_sizes_is_oversized(const kvi_lsm *l, const kvi_version_file *table)
+{
+    return table->number < atomic_load(&l->room.split_below) && is_large(l, table);
+}

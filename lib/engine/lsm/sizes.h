@@ -10,8 +10,10 @@
  * 3. No size exceeds the one that the budget gives. So from a room of 16 budgets and 256 MiB on,
  *    the room changes nothing. With less, the room is *tight*.
  * 4. Files that were made for a larger room stay until disk space is low. Then the log is replaced
- *    (log_shrink.h), and each large table is split once.
- * 5. Recovery uses the sizes of the budget, so that it need not write a table on a full disk.
+ *    (log_shrink.h), and each large table is split once, because the reserve is a multiple of the
+ *    largest. That includes the table of a memtable that was filled before the room shrank.
+ * 5. Recovery uses the sizes of the budget, so that it need not write a table on a full disk. So
+ *    its memtable may become such a large table, too.
  *
  * The sizes of a store in memory or read-only, and those of a test that sets its own, are fixed.
  */
@@ -21,6 +23,8 @@
 #include <stdatomic.h>
 
 #include "engine/lsm/lsm.h"
+
+struct kvi_version_file;
 
 typedef struct kvi_lsm_room {
     /* Fixed after open: */
@@ -37,5 +41,11 @@ void kvi_lsm_sizes_init(kvi_lsm *l, const kvi_lsm_options *o);
 
 /** Fits the sizes to a room of this many bytes. Takes `write_lock`. */
 void kvi_lsm_sizes_fit(kvi_lsm *l, uint64_t room);
+
+/** Notes that a flush has written this table (4). Takes `write_lock`. */
+void kvi_lsm_sizes_note_flush(kvi_lsm *l, const struct kvi_version_file *table);
+
+/** Returns whether the table was made for a larger room, and can be split (4). */
+bool kvi_lsm_sizes_is_oversized(const kvi_lsm *l, const struct kvi_version_file *table);
 
 #endif

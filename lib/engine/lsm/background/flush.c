@@ -208,6 +208,7 @@ static int flushing_install(kvi_lsm *l, struct kvi_lsm_flushing *f)
         kvi_version_file *table = f->table;
 
         size = table->size;
+        kvi_lsm_sizes_note_flush(l, table);
         r = kvi_lsm_dir_sync(l, table->number);
         if (r < 0)
             return r;

@@ -64,6 +64,23 @@ Test(lsm_sizes, tables_of_a_larger_room_are_split, .fini = teardown)
     engine_check(&t, 0, 25000, 0);
 }
 
+/* The room stays the same after the flush, so only the flush can tell that its table is large. */
+Test(lsm_sizes, the_table_of_a_replayed_memtable_counts_as_oversized, .fini = teardown)
+{
+    const kvi_version *v;
+
+    begin_in(0);
+    engine_put_all(&t, 0, 1500, 0);
+    OK(engine_sync(&t));
+    engine_crash(&t, KVI_SIM_DROP, 1);
+    set_room(kvi_sim_fs_used(t.env.fs) + MIB);
+    engine_open(&t);
+    OK(engine_flush(&t));
+    v = engine_version(&t);
+    cr_assert_eq(v->level[0].count, 1);
+    cr_assert(kvi_lsm_sizes_is_oversized(t.l, v->level[0].files[0]));
+}
+
 #define SETTINGS 100u
 #define VERSIONS 90u
 
