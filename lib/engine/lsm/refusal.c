@@ -62,6 +62,17 @@ int kvi_lsm_disk_space_explain(kvi_lsm *l, const char *failure)
     return refuse(l, failure, left);
 }
 
+int kvi_lsm_disk_space_refuse_pinned(kvi_lsm *l)
+{
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    return kvi_error_set(
+        KV_ENOSPC,
+        "cannot delete: %llu bytes are left, %llu are needed for flushes and "
+        "compactions, and a snapshot or iterator keeps the deleted keys; close it, or %s",
+        (unsigned long long)kvi_lsm_disk_space_left(l),
+        (unsigned long long)atomic_load(&l->disk_space.reserve), ways_to_grow(l));
+}
+
 int kvi_lsm_disk_space_refuse_large(kvi_lsm *l, uint64_t bytes, uint64_t more)
 {
     unsigned long long left = kvi_lsm_disk_space_left(l);

@@ -17,6 +17,9 @@ int kvi_lsm_disk_space_refuse(kvi_lsm *l) KVI_NODISCARD;
  *  detail. */
 int kvi_lsm_disk_space_explain(kvi_lsm *l, const char *failure) KVI_NODISCARD;
 
+/** For a delete that would take the space of compactions while a snapshot keeps its key. */
+int kvi_lsm_disk_space_refuse_pinned(kvi_lsm *l) KVI_NODISCARD;
+
 /** For a write of this many bytes that needs `more` bytes beyond the reserve. */
 int kvi_lsm_disk_space_refuse_large(kvi_lsm *l, uint64_t bytes, uint64_t more) KVI_NODISCARD;
 
