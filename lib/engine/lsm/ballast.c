@@ -7,8 +7,9 @@
 #include "engine/lsm/pick.h"
 #include "engine/manifest/dir_listing.h"
 
-#define BYTES_LEAST (UINT64_C(256) << 10)
-#define BYTES_MOST  (UINT64_C(64) << 20) /* some file systems have to write them */
+#define BYTES_LEAST    (UINT64_C(256) << 10)
+#define BYTES_MOST     (UINT64_C(64) << 20) /* some file systems have to write them */
+#define STANDING_LEAST (UINT64_C(128) << 10)
 
 static uint64_t largest_table_bytes(kvi_lsm *l)
 {
@@ -122,6 +123,38 @@ bool kvi_lsm_ballast_release(kvi_lsm *l)
     released = release(l);
     kvi_os_mutex_unlock(&l->manifest_lock);
     return released;
+}
+
+/* Returns the size of the standing ballast (5), or 0. */
+static uint64_t standing_bytes(kvi_lsm *l, uint64_t reserve)
+{
+    kvi_version *v = kvi_lsm_version_current(l);
+    uint64_t bytes = kvi_min_u64(kvi_version_bytes(v), reserve);
+
+    kvi_version_unref(v);
+    bytes = kvi_min_u64(bytes, 2 * (uint64_t)l->room.ample.segment_bytes);
+    return bytes < STANDING_LEAST ? 0 : bytes / KVI_LSM_BALLAST_CHUNK * KVI_LSM_BALLAST_CHUNK;
+}
+
+void kvi_lsm_ballast_adjust(kvi_lsm *l, uint64_t left, uint64_t reserve)
+{
+    kvi_lsm_disk_space *r = &l->disk_space;
+    uint64_t flushes = atomic_load(&l->stats.flushes), held = atomic_load(&r->held), bytes = 0;
+    bool ample = left / 2 >= reserve;
+
+    /* Near a quota, nothing would fail and release it. */
+    if (atomic_load(&l->room.tight) && l->log && (ample || !atomic_load(&r->limited)))
+        bytes = standing_bytes(l, reserve);
+    if (held > bytes + bytes / 2)
+        (void)kvi_lsm_ballast_release(l);
+    /* Once for each flush, so that work that keeps failing does not go on forever. */
+    if (bytes == 0 || !ample || atomic_exchange(&r->adjusted, flushes) == flushes)
+        return;
+    kvi_os_mutex_lock(&l->manifest_lock);
+    if (atomic_load(&r->held) < bytes / 3 * 2)
+        (void)release(l);
+    create(l, bytes);
+    kvi_os_mutex_unlock(&l->manifest_lock);
 }
 
 bool kvi_lsm_ballast_adopt(kvi_lsm *l, const kvi_dir_entry *listed)

@@ -12,6 +12,9 @@
  *    adopts it when it opens the store. If another program has taken the name, there is no ballast.
  * 4. It is created and released under `manifest_lock`. So work that finds no space because the
  *    ballast is just taking it, or is not deleted yet, waits and then gets that space.
+ * 5. The small log of a tight room (sizes.h) holds few deletes. So there, a store with some tables
+ *    keeps a *standing* ballast before the disk is full: no more than its tables, its reserve, or
+ *    two log segments of an ample room. It is sized after a flush, if twice the reserve is left.
  *
  * Any thread that holds no lock may call these functions.
  */
@@ -30,6 +33,9 @@ struct kvi_dir_listing;
 /** Creates the ballast, unless it exists or background work is writing tables. left: free bytes on
  *  the disk. */
 void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left);
+
+/** Creates, resizes or releases the ballast of a store that is not low on space (2 and 5). */
+void kvi_lsm_ballast_adjust(kvi_lsm *l, uint64_t left, uint64_t reserve);
 
 /** Releases the ballast. Returns whether there was any. */
 bool kvi_lsm_ballast_release(kvi_lsm *l);
