@@ -4,6 +4,7 @@
 #include "engine/lsm/refusal.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "engine/lsm/engine.h"
 
@@ -21,24 +22,25 @@ static const char *ways_to_shrink(kvi_lsm *l, uint64_t left, uint64_t more)
     const kvi_lsm_view *v = atomic_load(&l->view);
     uint64_t stored = kvi_version_bytes(v->version) + kvi_lsm_view_unflushed_bytes(v);
 
-    if (left + stored < kvi_lsm_disk_space_least_reserve(l) + more)
+    if (stored == 0 || left + stored < kvi_lsm_disk_space_least_reserve(l) + more)
         return "";
     return kvi_lsm_has_snapshots(l) ? "delete keys and close older snapshots and iterators, or "
                                     : "delete keys, or ";
 }
 
-static int refuse(kvi_lsm *l, const char *what, uint64_t left)
+static int refuse(kvi_lsm *l, const char *what, uint64_t left, const char *shrink)
 {
     return kvi_error_set(
         KV_ENOSPC, "%s: %llu bytes are left, and %llu are needed for flushes and compactions; %s%s",
         what, (unsigned long long)left, (unsigned long long)atomic_load(&l->disk_space.reserve),
-        ways_to_shrink(l, left, 0), ways_to_grow(l));
+        shrink, ways_to_grow(l));
 }
 
 int kvi_lsm_disk_space_refuse(kvi_lsm *l)
 {
     const kvi_lsm_disk_space *r = &l->disk_space;
-    char what[KVI_ERROR_DETAIL_MAX] = "the disk is full";
+    char what[KVI_ERROR_DETAIL_MAX] = KVI_LSM_DISK_FULL;
+    uint64_t left = atomic_load(&r->left);
 
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
     if (r->failures > 0)
@@ -49,7 +51,7 @@ int kvi_lsm_disk_space_refuse(kvi_lsm *l)
     else if (atomic_load(&l->disk_space.limited))
         (void)snprintf(what, sizeof what, "the limit kv_options.disk of %llu bytes is reached",
                        (unsigned long long)r->limit);
-    return refuse(l, what, atomic_load(&r->left));
+    return refuse(l, what, left, ways_to_shrink(l, left, 0));
 }
 
 int kvi_lsm_disk_space_explain(kvi_lsm *l, const char *failure)
@@ -59,7 +61,10 @@ int kvi_lsm_disk_space_explain(kvi_lsm *l, const char *failure)
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
     if (left >= atomic_load(&l->disk_space.reserve)) /* a limit that the disk does not report */
         return kvi_error_set(KV_ENOSPC, "%s", failure);
-    return refuse(l, failure, left);
+    if (strncmp(failure, KVI_LSM_DISK_FULL, strlen(KVI_LSM_DISK_FULL)) == 0)
+        failure = KVI_LSM_DISK_FULL; /* without the bytes of that one step */
+    /* On a disk, deletes need the work that has failed. */
+    return refuse(l, failure, left, l->ephemeral ? ways_to_shrink(l, left, 0) : "");
 }
 
 int kvi_lsm_disk_space_refuse_pinned(kvi_lsm *l)

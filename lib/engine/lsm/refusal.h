@@ -1,7 +1,7 @@
 /*
  * The errors of writes that are refused for lack of space (disk_space.h). Each names the bytes that
  * are needed and left, and what would help. It advises deleting keys only if the store without its
- * keys would have the space.
+ * keys would have the space, and if flushes and compactions still work.
  *
  * All functions return KV_ENOSPC, and require `write_lock`.
  */
@@ -9,6 +9,8 @@
 #define KVI_LSM_REFUSAL_H
 
 #include "engine/lsm/lsm.h"
+
+#define KVI_LSM_DISK_FULL "the disk is full" /* how a detail begins */
 
 /** For a write that finds less than the reserve, or whose background work has found no space. */
 int kvi_lsm_disk_space_refuse(kvi_lsm *l) KVI_NODISCARD;
