@@ -8,8 +8,8 @@
 #include "engine/manifest/dir_listing.h"
 
 #define BYTES_LEAST    (UINT64_C(256) << 10)
-#define BYTES_MOST     (UINT64_C(64) << 20) /* some file systems have to write them */
-#define STANDING_LEAST (UINT64_C(128) << 10)
+#define BYTES_MOST     (UINT64_C(64) << 20)  /* some file systems have to write them */
+#define STANDING_LEAST (UINT64_C(128) << 10) /* of tables */
 
 static uint64_t largest_table_bytes(kvi_lsm *l)
 {
@@ -33,6 +33,8 @@ static uint64_t wanted_bytes(kvi_lsm *l, uint64_t left)
     uint64_t most = kvi_max_u64(BYTES_LEAST, kvi_min_u64(2 * memory + tables, BYTES_MOST));
 
     most = kvi_max_u64(most, KVI_LSM_PICK_SPLIT_TABLES * largest_table_bytes(l));
+    if (atomic_load(&l->room.tight)) /* long keys need more (disk_space.h, 13) */
+        most = kvi_max_u64(most, kvi_min_u64(atomic_load(&l->disk_space.reserve), BYTES_MOST));
     return kvi_min_u64(left - left / 8, most) / KVI_LSM_BALLAST_CHUNK * KVI_LSM_BALLAST_CHUNK;
 }
 
@@ -129,11 +131,12 @@ bool kvi_lsm_ballast_release(kvi_lsm *l)
 static uint64_t standing_bytes(kvi_lsm *l, uint64_t reserve)
 {
     kvi_version *v = kvi_lsm_version_current(l);
-    uint64_t bytes = kvi_min_u64(kvi_version_bytes(v), reserve);
+    uint64_t tables = kvi_version_bytes(v);
+    uint64_t bytes =
+        kvi_min_u64(kvi_min_u64(tables, reserve), 2 * (uint64_t)l->room.ample.segment_bytes);
 
     kvi_version_unref(v);
-    bytes = kvi_min_u64(bytes, 2 * (uint64_t)l->room.ample.segment_bytes);
-    return bytes < STANDING_LEAST ? 0 : bytes / KVI_LSM_BALLAST_CHUNK * KVI_LSM_BALLAST_CHUNK;
+    return tables < STANDING_LEAST ? 0 : bytes / KVI_LSM_BALLAST_CHUNK * KVI_LSM_BALLAST_CHUNK;
 }
 
 void kvi_lsm_ballast_adjust(kvi_lsm *l, uint64_t left, uint64_t reserve)
