@@ -84,19 +84,6 @@ static void create(kvi_lsm *l, uint64_t bytes)
     atomic_store(&l->disk_space.held, bytes);
 }
 
-void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
-{
-    uint64_t bytes = wanted_bytes(l, left);
-
-    if (l->ephemeral || bytes == 0 || left <= atomic_load(&l->disk_space.given) ||
-        table_bytes_written(l) > 0 || atomic_load(&l->disk_space.compacting) > 0 ||
-        atomic_load(&l->disk_space.holding))
-        return;
-    kvi_os_mutex_lock(&l->manifest_lock);
-    create(l, bytes);
-    kvi_os_mutex_unlock(&l->manifest_lock);
-}
-
 /* Requires `manifest_lock`. */
 static bool release(kvi_lsm *l)
 {
@@ -113,6 +100,27 @@ static bool release(kvi_lsm *l)
     atomic_store(&l->disk_space.retries, UINT32_MAX);
     atomic_store(&l->disk_space.holding, false);
     return true;
+}
+
+/* Creates a ballast of this size, unless the present one has most of it. */
+static void grow(kvi_lsm *l, uint64_t bytes)
+{
+    kvi_os_mutex_lock(&l->manifest_lock);
+    if (atomic_load(&l->disk_space.held) < bytes - bytes / 4)
+        (void)release(l);
+    create(l, bytes);
+    kvi_os_mutex_unlock(&l->manifest_lock);
+}
+
+void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
+{
+    uint64_t bytes = wanted_bytes(l, left + atomic_load(&l->disk_space.held));
+
+    if (l->ephemeral || bytes == 0 || left <= atomic_load(&l->disk_space.given) ||
+        table_bytes_written(l) > 0 || atomic_load(&l->disk_space.compacting) > 0 ||
+        (atomic_load(&l->disk_space.holding) && !atomic_load(&l->room.tight)))
+        return;
+    grow(l, bytes);
 }
 
 bool kvi_lsm_ballast_release(kvi_lsm *l)
@@ -146,18 +154,13 @@ void kvi_lsm_ballast_adjust(kvi_lsm *l, uint64_t left, uint64_t reserve)
     bool ample = left / 2 >= reserve;
 
     /* Near a quota, nothing would fail and release it. */
-    if (atomic_load(&l->room.tight) && l->log && (ample || !atomic_load(&r->limited)))
+    if (atomic_load(&l->room.tight) && (ample || !atomic_load(&r->limited)))
         bytes = standing_bytes(l, reserve);
     if (held > bytes + bytes / 2)
         (void)kvi_lsm_ballast_release(l);
     /* Once for each flush, so that work that keeps failing does not go on forever. */
-    if (bytes == 0 || !ample || atomic_exchange(&r->adjusted, flushes) == flushes)
-        return;
-    kvi_os_mutex_lock(&l->manifest_lock);
-    if (atomic_load(&r->held) < bytes / 3 * 2)
-        (void)release(l);
-    create(l, bytes);
-    kvi_os_mutex_unlock(&l->manifest_lock);
+    if (bytes > 0 && ample && atomic_exchange(&r->adjusted, flushes) != flushes)
+        grow(l, bytes);
 }
 
 bool kvi_lsm_ballast_adopt(kvi_lsm *l, const kvi_dir_entry *listed)

@@ -30,8 +30,8 @@ typedef struct kvi_lsm kvi_lsm;
 struct kvi_dir_entry;
 struct kvi_dir_listing;
 
-/** Creates the ballast, unless it exists or background work is writing tables. left: free bytes on
- *  the disk. */
+/** Creates the ballast, or enlarges a standing one, unless background work is writing tables. left:
+ *  free bytes on the disk. */
 void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left);
 
 /** Creates, resizes or releases the ballast of a store that is not low on space (2 and 5). */
