@@ -8,6 +8,8 @@
  * 3. A write that is refused for its size leaves the store as usable as before.
  * 4. The log of a store at rest, or closed, is in proportion to its contents.
  * 5. The store always has all acknowledged writes, and nothing else.
+ * 6. Rule 2 also holds with long keys, and if the other program takes all free space. Under a
+ *    snapshot or an iterator, a delete may be refused for that reason, but only until its end.
  *
  * SEED: the first seed. SEEDS / 25 seeds run (sim/scale.h). The live data is that of a room of
  * 6 MiB at most, unless FULL=1.
@@ -26,6 +28,7 @@
 #define SEEDS      KVT_SCALED(24u)
 #define KEYS       60000u
 #define KEY_LEN    16u
+#define KEY_MAX    8000u
 #define QUICK_ROOM (UINT64_C(6) << 20)
 #define VALUE_MAX  (UINT32_C(8) << 20)
 #define PHASES     12u
@@ -38,7 +41,7 @@ typedef struct fit_run {
     uint64_t disk;       /* its size; 0: unlimited */
     uint64_t least_room; /* that the other program or the quota leaves */
     uint64_t capacity;   /* that the other program leaves now */
-    uint32_t value_max, jobs;
+    uint32_t key_len, value_max, jobs;
     bool in_order;
     uint32_t keys;        /* that the overwrites draw from */
     uint32_t size[KEYS];  /* of the entry; 0: there is none */
@@ -68,9 +71,11 @@ static kv_statistics stats_of(fit_run *r)
 
 static const char *name_of(const fit_run *r, uint32_t key)
 {
-    static char name[KEY_LEN + 1];
+    static char name[KEY_MAX + 1];
 
     (void)snprintf(name, sizeof name, "records/%08x", r->in_order ? key : key * 2654435761u);
+    for (uint32_t i = KEY_LEN; i < r->key_len; i++)
+        name[i] = (char)kvi_mix64((uint64_t)key << 32 | i);
     return name;
 }
 
@@ -92,7 +97,7 @@ static uint32_t size_for(uint64_t value_len)
 static int put(fit_run *r, uint32_t key, uint32_t len)
 {
     uint32_t stamp = (uint32_t)kvt_rng_next(&r->rng);
-    int err = kv_put(r->m.db, name_of(r, key), KEY_LEN, value_of(stamp, len), len, NULL, NULL);
+    int err = kv_put(r->m.db, name_of(r, key), r->key_len, value_of(stamp, len), len, NULL, NULL);
 
     if (err)
         return err;
@@ -104,7 +109,8 @@ static int put(fit_run *r, uint32_t key, uint32_t len)
 
 static void erase(fit_run *r, uint32_t key)
 {
-    CHECK(r, kv_delete(r->m.db, name_of(r, key), KEY_LEN, NULL, NULL) == KV_OK, "a delete fails");
+    CHECK(r, kv_delete(r->m.db, name_of(r, key), r->key_len, NULL, NULL) == KV_OK,
+          "a delete fails");
     r->live -= r->size[key];
     r->size[key] = 0;
 }
@@ -126,7 +132,7 @@ static void read_all(fit_run *r)
 
         if (r->size[key] == 0)
             continue;
-        CHECK(r, kv_get(r->m.db, name_of(r, key), KEY_LEN, NULL, &got) == KV_OK, "a get fails");
+        CHECK(r, kv_get(r->m.db, name_of(r, key), r->key_len, NULL, &got) == KV_OK, "a get fails");
         CHECK(r,
               got.values[0].len == len &&
                   (len == 0 || !memcmp(got.values[0].data, value_of(r->stamp[key], len), len)),
@@ -263,8 +269,7 @@ static void erase_all(fit_run *r)
         }
 }
 
-/** Checks 2. */
-static void fill_and_empty(fit_run *r)
+static void fill(fit_run *r)
 {
     int err = KV_OK;
 
@@ -277,9 +282,53 @@ static void fill_and_empty(fit_run *r)
     }
     CHECK(r, err == KV_OK || (err == KV_ENOSPC && strstr(kv_error_detail(), "delete keys")),
           "a full store gives another error");
+}
+
+/** Checks 2. */
+static void fill_and_empty(fit_run *r)
+{
+    fill(r);
     read_all(r);
     erase_all(r);
     CHECK(r, put(r, 0, draw_len(r)) == KV_OK, "an emptied store refuses a put");
+}
+
+/** Deletes keys under a snapshot or an iterator, until that is refused. */
+static void erase_pinned(fit_run *r)
+{
+    kv_snap *snapshot = NULL;
+    kv_iter *it = NULL;
+    int err = below(r, 2) ? kv_snapshot(r->m.db, &snapshot) : kv_iter_open(r->m.db, NULL, &it);
+
+    CHECK(r, err == KV_OK, "no snapshot");
+    for (uint32_t key = 0; key < KEYS && !err; key++) {
+        if (r->size[key] == 0)
+            continue;
+        err = kv_delete(r->m.db, name_of(r, key), r->key_len, NULL, NULL);
+        CHECK(r, !err || (err == KV_ENOSPC && strstr(kv_error_detail(), "snapshot or iterator")),
+              "a delete under a snapshot gives another error");
+        if (!err) {
+            r->live -= r->size[key];
+            r->size[key] = 0;
+        }
+        (void)kvi_sim_exec_run_all(&r->m.env.exec, r->jobs);
+    }
+    kv_iter_close(it);
+    kv_snapshot_free(snapshot);
+}
+
+/** The other program takes all free space, while the store is open or closed. */
+static void lose_free_space(fit_run *r)
+{
+    bool closed = below(r, 2);
+
+    if (closed) {
+        CHECK(r, kvt_machine_close(&r->m) == KV_OK, "the close fails");
+        kvi_sim_env_restart(&r->m.env);
+    }
+    set_capacity(r, kvi_sim_fs_used(r->m.env.fs));
+    if (closed)
+        CHECK(r, kvt_machine_open(&r->m) == KV_OK, "the store does not open");
 }
 
 /** Checks 3. */
@@ -315,7 +364,7 @@ static void draw_run(fit_run *r, uint64_t seed)
     kv_options *o = &r->plan.options;
     uint64_t filled;
 
-    *r = (fit_run){.plan.options = KV_OPTIONS_INIT, .seed = seed};
+    *r = (fit_run){.plan.options = KV_OPTIONS_INIT, .seed = seed, .key_len = KEY_LEN};
     kvt_rng_init(&r->rng, seed);
     r->disk = kvt_room_draw(&r->rng, KVT_ROOM_LEAST, KVT_ROOM_MOST);
     filled = kvt_env_u64("FULL", 0) ? r->disk : kvi_min_u64(r->disk, QUICK_ROOM);
@@ -358,4 +407,46 @@ Test(fit, a_store_fits_its_disk)
 
     for (uint64_t i = 0, seeds = kvt_seeds(WORTH, SEEDS); i < seeds; i++)
         run(seed + i);
+}
+
+/** Checks 6. */
+static void run_emptying(uint64_t seed)
+{
+    /* The disk has ample space until the other program takes it. The tables exceed 128 KiB. */
+    bool ample = seed % 12 == 4;
+    static fit_run r;
+
+    draw_run(&r, seed);
+    r.least_room = r.disk = kvt_room_draw(&r.rng, (ample ? 4 : 2) * KVT_ROOM_LEAST, QUICK_ROOM / 2);
+    r.plan.options.disk = 0;
+    r.value_max = (uint32_t)kvt_room_draw(&r.rng, r.disk / 32768, 512);
+    if (seed % 2)
+        r.key_len = (uint32_t)kvt_room_draw(&r.rng, 500, kvi_min_u64(r.disk / 256, KEY_MAX));
+    r.keys = KEYS;
+    kvt_machine_init(&r.m, &r.plan, seed);
+    set_capacity(&r, r.disk);
+    CHECK(&r, kvt_machine_open(&r.m) == KV_OK, "no store is created");
+    if (ample) {
+        for (uint32_t key = 0; key < r.disk / 4 / (r.key_len + r.value_max); key++)
+            CHECK(&r, put(&r, key, r.value_max) == KV_OK, "a put is refused");
+    } else {
+        fill(&r);
+    }
+    if (seed % 3 == 0)
+        erase_pinned(&r);
+    else if (seed % 3 == 1)
+        lose_free_space(&r);
+    erase_all(&r);
+    CHECK(&r, put(&r, 0, draw_len(&r)) == KV_OK, "an emptied store refuses a put");
+    read_all(&r);
+    CHECK(&r, kvt_machine_close(&r.m) == KV_OK, "the close fails");
+    kvt_machine_deinit(&r.m);
+}
+
+Test(fit, a_full_store_can_be_emptied)
+{
+    uint64_t seed = kvt_env_u64("SEED", 1);
+
+    for (uint64_t i = 0, seeds = kvt_seeds(WORTH, SEEDS); i < seeds; i++)
+        run_emptying(seed + i);
 }
