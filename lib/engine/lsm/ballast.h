@@ -6,8 +6,8 @@
  * 1. Created when the disk has less free space than the reserve of disk_space.h. It takes most of
  *    what is left, but no more than a few tables need.
  * 2. Released when a flush, a compaction, the log or a recovery finds no space, and when the disk
- *    is no longer full. Created again only if more is free than right after the release, so that
- *    work that keeps failing does not go on forever.
+ *    is no longer full, except for (5). Created again only if more is free than right after the
+ *    release, so that work that keeps failing does not go on forever.
  * 3. The file is named like an unfinished log segment of libkv 0.1.0, so that version deletes or
  *    adopts it when it opens the store. If another program has taken the name, there is no ballast.
  * 4. It is created and released under `manifest_lock`. So work that finds no space because the
