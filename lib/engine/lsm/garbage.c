@@ -8,7 +8,7 @@
 #include "engine/lsm/requested.h"
 #include "engine/lsm/retention.h"
 
-#define IDLE_NS      KVI_SECOND_NS        /* without a write for this long, the store is at rest */
+#define IDLE_NS      KVI_LSM_IDLE_NS
 #define PAUSE_MAX_NS (60 * KVI_SECOND_NS) /* between samplings; also that of a busy store */
 /* The wall clock may jump, and the monotonic one stops while the machine is suspended. */
 #define SLEEP_MAX_NS (600 * KVI_SECOND_NS)
@@ -68,13 +68,6 @@ void kvi_lsm_garbage_deinit(kvi_lsm *l)
 }
 
 /* --- the timer ---------------------------------------------------------------------------- */
-
-void kvi_lsm_garbage_wake(kvi_lsm *l)
-{
-    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
-    l->garbage.asleep = false;
-    kvi_lsm_task_request_after(&l->compact_task, IDLE_NS);
-}
 
 static void make_due(kvi_lsm *l)
 {

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "engine/lsm/engine.h"
+#include "system/base/check.h"
 
 static const char *ways_to_grow(const kvi_lsm *l)
 {
@@ -90,4 +91,14 @@ int kvi_lsm_disk_space_refuse_large(kvi_lsm *l, uint64_t bytes, uint64_t more)
                          "needed for the log, a table and compactions; write less at once, %s%s",
                          (unsigned long long)bytes, left, needed, *shrink ? shrink : "or ",
                          ways_to_grow(l));
+}
+
+int kvi_lsm_restore_failure_detail(kvi_lsm *l, int err)
+{
+    KVI_ASSERT(err < 0);
+    kvi_os_mutex_lock(&l->write_lock);
+    err = err == KV_ENOSPC ? kvi_lsm_disk_space_explain(l, l->failure)
+                           : kvi_error_set(err, "%s", l->failure);
+    kvi_os_mutex_unlock(&l->write_lock);
+    return err;
 }

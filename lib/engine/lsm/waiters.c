@@ -139,6 +139,13 @@ bool kvi_lsm_withdraw(kvi_lsm *l, kvi_lsm_waiter *waiter)
     return found;
 }
 
+void kvi_lsm_garbage_wake(kvi_lsm *l)
+{
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    l->garbage.asleep = false;
+    kvi_lsm_task_request_after(&l->compact_task, KVI_LSM_IDLE_NS);
+}
+
 void kvi_lsm_unstall(kvi_lsm *l)
 {
     wake_list(l, &l->stalled, KVI_AGAIN);
@@ -230,14 +237,4 @@ int kvi_lsm_check_broken(kvi_lsm *l)
      * space. */
     return kvi_error_set(KV_EIO, "%s; the store accepts no writes until it is reopened",
                          l->broken_why);
-}
-
-int kvi_lsm_restore_failure_detail(kvi_lsm *l, int err)
-{
-    KVI_ASSERT(err < 0);
-    kvi_os_mutex_lock(&l->write_lock);
-    err = err == KV_ENOSPC ? kvi_lsm_disk_space_explain(l, l->failure)
-                           : kvi_error_set(err, "%s", l->failure);
-    kvi_os_mutex_unlock(&l->write_lock);
-    return err;
 }
