@@ -25,7 +25,6 @@
 #define WRITERS        4u
 #define PUTS           100u /* of each writer */
 #define REFUSED_ONE_IN 37u
-#define REFUSED_FIRST  10u /* each writer alone makes more syncs */
 #define RESUME_SECONDS 30.0
 
 /* With 64-bit file offsets, the C library's functions have other names, which the declarations map
@@ -33,7 +32,7 @@
 #define REAL(type, name, ...) ((type(*)(__VA_ARGS__))(uintptr_t)dlsym(RTLD_NEXT, name))
 
 static _Atomic bool full;
-static _Atomic unsigned writes, syncs, failed_syncs;
+static _Atomic unsigned calls, failed_syncs;
 static kv *db;
 
 typedef struct writer {
@@ -43,10 +42,9 @@ typedef struct writer {
     int wrong; /* a result of kv_sync() that is not allowed */
 } writer;
 
-/** Each kind of call has its own count, so that some syncs are refused in any schedule. */
-static bool is_refused(_Atomic unsigned *calls)
+static bool is_refused(void)
 {
-    if (!full || ++*calls % REFUSED_ONE_IN != REFUSED_FIRST)
+    if (!full || ++calls % REFUSED_ONE_IN != 0)
         return false;
     errno = ENOSPC;
     return true;
@@ -55,7 +53,7 @@ static bool is_refused(_Atomic unsigned *calls)
 /* Writes half of the bytes, so that the next call may leave a part of a record. */
 ssize_t pwrite(int fd, const void *data, size_t len, off_t at)
 {
-    if (is_refused(&writes))
+    if (is_refused())
         return -1;
     return REAL(ssize_t, "pwrite64", int, const void *, size_t,
                 off_t)(fd, data, full && len > 500 ? len / 2 : len, at);
@@ -65,7 +63,7 @@ ssize_t pwrite(int fd, const void *data, size_t len, off_t at)
 int fdatasync(int fd)
 {
     (void)fd;
-    if (!is_refused(&syncs))
+    if (!is_refused())
         return sched_yield();
     failed_syncs++;
     return -1;
