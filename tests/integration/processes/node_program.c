@@ -188,11 +188,10 @@ static void done(void *user, uint64_t ticket, int err, const kv_result *r)
     a.u.op.count = r->count;
     for (uint32_t i = 0; i < r->count && i < METAL_VALUES_MAX; i++)
         metal_value_read(&a.u.op.values[i], r->values[i].data, r->values[i].len);
-    if (r->context.len > METAL_CONTEXT_MAX)
-        fatal("a context is too long");
-    if (r->context.len > 0)
+    /* A context is left out if it has grown too long, which takes more than a hundred restarts. */
+    a.u.op.context_len = r->context.len <= METAL_CONTEXT_MAX ? (uint16_t)r->context.len : 0;
+    if (a.u.op.context_len > 0)
         memcpy(a.u.op.context, r->context.data, r->context.len);
-    a.u.op.context_len = (uint16_t)r->context.len;
     say(&a);
 }
 

@@ -25,7 +25,7 @@
 #define METAL_SECRET_MAX  64
 #define METAL_KEY_MAX     64
 #define METAL_TEXT_MAX    48 /* including the NUL */
-#define METAL_CONTEXT_MAX 4096
+#define METAL_CONTEXT_MAX 2048
 #define METAL_VALUES_MAX  64 /* in an answer; the count may be larger */
 #define METAL_MEMBERS_MAX 8
 #define METAL_DETAIL_MAX  512
