@@ -150,7 +150,7 @@ struct kvi_membership {
     } history;                      /* history.c */
     struct {
         uint64_t seeds; /* a bit for each seed whose answer is awaited */
-        /** The highest epoch heard of above this node's, and who has it. */
+        /** The highest reported epoch above this node's, and the node that has reported it. */
         uint64_t epoch, informant;
         char address[KVI_PEERS_ADDRESS_MAX + 1]; /* the informant's address */
         uint64_t ping_at;
