@@ -25,6 +25,7 @@
 #define WRITERS        4u
 #define PUTS           100u /* of each writer */
 #define REFUSED_ONE_IN 37u
+#define REFUSED_FIRST  10u /* each writer alone makes more syncs */
 #define RESUME_SECONDS 30.0
 
 /* With 64-bit file offsets, the C library's functions have other names, which the declarations map
@@ -32,7 +33,7 @@
 #define REAL(type, name, ...) ((type(*)(__VA_ARGS__))(uintptr_t)dlsym(RTLD_NEXT, name))
 
 static _Atomic bool full;
-static _Atomic unsigned calls, failed_syncs;
+static _Atomic unsigned writes, syncs, failed_syncs;
 static kv *db;
 
 typedef struct writer {
@@ -42,9 +43,10 @@ typedef struct writer {
     int wrong; /* a result of kv_sync() that is not allowed */
 } writer;
 
-static bool is_refused(void)
+/** Each kind of call has its own count, so that some syncs are refused in any schedule. */
+static bool is_refused(_Atomic unsigned *calls)
 {
-    if (!full || ++calls % REFUSED_ONE_IN != 0)
+    if (!full || ++*calls % REFUSED_ONE_IN != REFUSED_FIRST)
         return false;
     errno = ENOSPC;
     return true;
@@ -53,7 +55,7 @@ static bool is_refused(void)
 /* Writes half of the bytes, so that the next call may leave a part of a record. */
 ssize_t pwrite(int fd, const void *data, size_t len, off_t at)
 {
-    if (is_refused())
+    if (is_refused(&writes))
         return -1;
     return REAL(ssize_t, "pwrite64", int, const void *, size_t,
                 off_t)(fd, data, full && len > 500 ? len / 2 : len, at);
@@ -63,7 +65,7 @@ ssize_t pwrite(int fd, const void *data, size_t len, off_t at)
 int fdatasync(int fd)
 {
     (void)fd;
-    if (!is_refused())
+    if (!is_refused(&syncs))
         return sched_yield();
     failed_syncs++;
     return -1;
