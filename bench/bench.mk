@@ -23,7 +23,8 @@ bench_objects = $(1:%=$(RELEASE)/bench/%.o)
 
 # These begin separate programs. All other files are kv_bench.
 BENCH_ALONE = cost/kv_cost cost/instructions cost/copies ring/kv_ring repair/kv_sync repair/kv_merkle \
-              cluster/kv_scale cluster/node disk/kv_disk frames/kv_frames frames/blocking frames/cached_gets
+              cluster/kv_scale cluster/node disk/kv_disk frames/kv_frames frames/blocking frames/cached_gets \
+              small/kv_small small/sqlite
 BENCH_PARTS = $(filter-out $(call bench_objects,$(BENCH_ALONE)),$(call objects,release,$(filter bench/%,$(SOURCES))))
 NODE_PARTS  = $(call bench_objects,cluster/node cluster/load cluster/fixed_rate cluster/large_puts cluster/watcher \
                 common/temp_store common/latency common/record common/socket_io)
@@ -49,6 +50,13 @@ $(RELEASE)/bench/kv_frames: $(call bench_objects,frames/kv_frames frames/blockin
   common/record common/temp_store) \
   $(patsubst %,$(RELEASE)/examples/recipes/%.o,game game_store recipe) $(RELEASE)/libkv.a
 	$(call link,release,$(FRAMES_WRAPS) $(PEER_LIBS) $(LDLIBS))
+
+SQLITE_LIBS = $(call has_header,sqlite3.h,-lsqlite3)
+$(RELEASE)/bench/sqlite: FORCE
+	$(call record,'$(SQLITE_LIBS)')
+$(call bench_objects,small/sqlite): $(RELEASE)/bench/sqlite
+$(RELEASE)/bench/kv_small: $(call bench_objects,small/kv_small small/sqlite engines/libkv engines/lmdb) $(RELEASE)/libkv.a
+	$(call link,release,$(PEER_LIBS) $(SQLITE_LIBS) $(LDLIBS))
 
 FUSE_LIBS = $(call has_header,fuse3/fuse_opt.h,-lfuse3)
 $(RELEASE)/bench/fuse: FORCE
@@ -100,6 +108,10 @@ bench-frames: $(RELEASE)/bench/kv_frames $(RELEASE)/bench/kv_disk  ## frame time
 	@sh bench/disk/slow_disk.sh $(RELEASE)/bench/kv_disk 2 '$(MB_PER_S)' '$(LATENCY_US)' \
 	  $< '$(BUILD)/frames.tsv' '$(or $(N),60)' $(ARGS)
 	@[ ! -s '$(BUILD)/frames.tsv' ] || gnuplot -c bench/frames/frames.gnuplot '$(BUILD)/frames.tsv' '$(BUILD)/frames.svg'
+
+.PHONY: bench-small
+bench-small: $(RELEASE)/bench/kv_small  ## space and device writes on small partitions, beside SQLite and LMDB; needs root; N= MiB of the largest (16)
+	@sh bench/small/small.sh $< '$(or $(N),16)'
 
 bench-cost: $(RELEASE)/bench/kv_cost $(RELEASE)/bench/kv_copies  ## instructions and copies of a request to a cluster; fails if they have risen by 5 %
 	@CC='$(CC)' sh bench/cost/cost.sh $^

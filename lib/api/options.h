@@ -14,6 +14,8 @@
 
 #define KVI_API_MEMORY_DEFAULT      ((size_t)64 << 20)
 #define KVI_API_MEMORY_MIN          ((size_t)4 << 20)
+#define KVI_API_MEMORY_MIN_ALONE    ((size_t)1 << 20) /* of a standalone store on a disk */
+#define KVI_API_DISK_MIN            (UINT64_C(256) << 10)
 #define KVI_API_WRITE_RATE_MIN      (UINT64_C(64) << 10)
 #define KVI_API_TRANSFER_RATE_MIN   (UINT64_C(64) << 10)
 #define KVI_API_LOG_LIMIT_MIN       (UINT64_C(1) << 20)
@@ -78,5 +80,8 @@ typedef struct kvi_api_settings {
  *  KV_EINVAL: the detail names the field; KV_ENOTSUP: it names what this version lacks. */
 int kvi_api_options_resolve(const char *path, const kv_options *o, kvi_api_settings *out)
     KVI_NODISCARD;
+
+/** Checks kv_options.memory. alone: it is that of a standalone store on a disk. KV_EINVAL. */
+int kvi_api_check_memory(size_t memory, bool alone) KVI_NODISCARD;
 
 #endif

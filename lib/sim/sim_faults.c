@@ -76,6 +76,11 @@ void kvi_sim_mutation(kvi_sim_fs *fs)
     fs->in_hook = false;
 }
 
+static uint64_t taken_bytes(const kvi_sim_fs *fs, const kvi_sim_inode *n)
+{
+    return fs->faults.whole_pages ? kvi_align_up(n->cur_size, KVI_SIM_PAGE) : n->cur_size;
+}
+
 uint64_t kvi_sim_fs_used(const kvi_sim_fs *fs)
 {
     uint64_t bytes = 0;
@@ -84,7 +89,7 @@ uint64_t kvi_sim_fs_used(const kvi_sim_fs *fs)
         const kvi_sim_inode *n = KVI_CONTAINER_OF(at, kvi_sim_inode, link);
 
         if (n->named || n->opens > 0)
-            bytes += n->cur_size;
+            bytes += taken_bytes(fs, n);
     }
     return bytes;
 }
@@ -113,7 +118,9 @@ size_t kvi_sim_space_left(const kvi_sim_fs *fs, const kvi_sim_inode *n, uint64_t
     used = kvi_sim_fs_used(fs) + (fs->faults.copies_on_write ? copied_bytes(fs) : 0);
     left = fs->faults.capacity > used ? fs->faults.capacity - used : 0;
     end = fs->faults.copies_on_write ? (offset / KVI_SIM_PAGE + left / KVI_SIM_PAGE) * KVI_SIM_PAGE
-                                     : n->cur_size + left;
+                                     : taken_bytes(fs, n) + left;
+    if (fs->faults.whole_pages)
+        end -= end % KVI_SIM_PAGE;
     return offset >= end ? 0 : (size_t)kvi_min_u64(len, end - offset);
 }
 

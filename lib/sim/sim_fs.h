@@ -126,6 +126,7 @@ typedef struct kvi_sim_fs_faults {
     uint32_t error_ppm[KVI_SIM_CALLS];
     int error;         /* error code of random failures; KV_OK: KV_EIO */
     uint64_t capacity; /* size of the disk in bytes, compared to kvi_sim_fs_used(); 0: no limit */
+    bool whole_pages;  /* each file takes a multiple of the page size, as on a real file system */
     bool evict;        /* after a failed sync, reads return the data on disk */
     /* As on btrfs, or in shared blocks: each page of a write needs a free page of the capacity,
      * also in place. The page that it replaces is free after the next sync. */

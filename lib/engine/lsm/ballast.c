@@ -7,8 +7,9 @@
 #include "engine/lsm/pick.h"
 #include "engine/manifest/dir_listing.h"
 
-#define BYTES_LEAST (UINT64_C(256) << 10)
-#define BYTES_MOST  (UINT64_C(64) << 20) /* some file systems have to write them */
+#define BYTES_LEAST    (UINT64_C(256) << 10)
+#define BYTES_MOST     (UINT64_C(64) << 20)  /* some file systems have to write them */
+#define STANDING_LEAST (UINT64_C(128) << 10) /* of tables */
 
 static uint64_t largest_table_bytes(kvi_lsm *l)
 {
@@ -32,6 +33,8 @@ static uint64_t wanted_bytes(kvi_lsm *l, uint64_t left)
     uint64_t most = kvi_max_u64(BYTES_LEAST, kvi_min_u64(2 * memory + tables, BYTES_MOST));
 
     most = kvi_max_u64(most, KVI_LSM_PICK_SPLIT_TABLES * largest_table_bytes(l));
+    if (atomic_load(&l->room.tight)) /* long keys need more (disk_space.h, 13) */
+        most = kvi_max_u64(most, kvi_min_u64(atomic_load(&l->disk_space.reserve), BYTES_MOST));
     return kvi_min_u64(left - left / 8, most) / KVI_LSM_BALLAST_CHUNK * KVI_LSM_BALLAST_CHUNK;
 }
 
@@ -52,16 +55,14 @@ static uint64_t table_bytes_written(const kvi_lsm *l)
     return bytes;
 }
 
-void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
+/* Requires `manifest_lock`. */
+static void create(kvi_lsm *l, uint64_t bytes)
 {
-    uint64_t bytes = wanted_bytes(l, left);
     kvi_os_file *file;
     kvi_file_name name;
     int err;
 
-    if (l->ephemeral || bytes == 0 || left <= atomic_load(&l->disk_space.given) ||
-        table_bytes_written(l) > 0 || atomic_load(&l->disk_space.compacting) > 0 ||
-        atomic_exchange(&l->disk_space.holding, true))
+    if (atomic_exchange(&l->disk_space.holding, true))
         return;
     kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     err = kvi_os_dir_lookup(l->dir, name) == KV_OK
@@ -83,7 +84,8 @@ void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
     atomic_store(&l->disk_space.held, bytes);
 }
 
-bool kvi_lsm_ballast_release(kvi_lsm *l)
+/* Requires `manifest_lock`. */
+static bool release(kvi_lsm *l)
 {
     uint64_t bytes = atomic_exchange(&l->disk_space.held, 0), left = 0;
     kvi_file_name name;
@@ -95,8 +97,70 @@ bool kvi_lsm_ballast_release(kvi_lsm *l)
     kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next session takes it over */
     kvi_lsm_disk_space_sub(l, bytes);
+    atomic_store(&l->disk_space.retries, UINT32_MAX);
     atomic_store(&l->disk_space.holding, false);
     return true;
+}
+
+/* Creates a ballast of this size, unless the present one has most of it. */
+static void grow(kvi_lsm *l, uint64_t bytes)
+{
+    kvi_os_mutex_lock(&l->manifest_lock);
+    if (atomic_load(&l->disk_space.held) < bytes - bytes / 4)
+        (void)release(l);
+    create(l, bytes);
+    kvi_os_mutex_unlock(&l->manifest_lock);
+}
+
+void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
+{
+    uint64_t bytes = wanted_bytes(l, left + atomic_load(&l->disk_space.held));
+
+    if (l->ephemeral || bytes == 0 || left <= atomic_load(&l->disk_space.given) ||
+        table_bytes_written(l) > 0 || atomic_load(&l->disk_space.compacting) > 0 ||
+        (atomic_load(&l->disk_space.holding) && !atomic_load(&l->room.tight)))
+        return;
+    grow(l, bytes);
+}
+
+bool kvi_lsm_ballast_release(kvi_lsm *l)
+{
+    bool released;
+
+    if (!atomic_load(&l->disk_space.holding))
+        return false;
+    kvi_os_mutex_lock(&l->manifest_lock);
+    released = release(l);
+    kvi_os_mutex_unlock(&l->manifest_lock);
+    return released;
+}
+
+/* Returns the size of the standing ballast (5), or 0. */
+static uint64_t standing_bytes(kvi_lsm *l, uint64_t reserve)
+{
+    kvi_version *v = kvi_lsm_version_current(l);
+    uint64_t tables = kvi_version_bytes(v);
+    uint64_t bytes =
+        kvi_min_u64(kvi_min_u64(tables, reserve), 2 * (uint64_t)l->room.ample.segment_bytes);
+
+    kvi_version_unref(v);
+    return tables < STANDING_LEAST ? 0 : bytes / KVI_LSM_BALLAST_CHUNK * KVI_LSM_BALLAST_CHUNK;
+}
+
+void kvi_lsm_ballast_adjust(kvi_lsm *l, uint64_t left, uint64_t reserve)
+{
+    kvi_lsm_disk_space *r = &l->disk_space;
+    uint64_t flushes = atomic_load(&l->stats.flushes), held = atomic_load(&r->held), bytes = 0;
+    bool ample = left / 2 >= reserve;
+
+    /* Near a quota, nothing would fail and release it. */
+    if (atomic_load(&l->room.tight) && (ample || !atomic_load(&r->limited)))
+        bytes = standing_bytes(l, reserve);
+    if (held > bytes + bytes / 2)
+        (void)kvi_lsm_ballast_release(l);
+    /* Once for each flush, so that work that keeps failing does not go on forever. */
+    if (bytes > 0 && ample && atomic_exchange(&r->adjusted, flushes) != flushes)
+        grow(l, bytes);
 }
 
 bool kvi_lsm_ballast_adopt(kvi_lsm *l, const kvi_dir_entry *listed)

@@ -6,10 +6,15 @@
  * 1. Created when the disk has less free space than the reserve of disk_space.h. It takes most of
  *    what is left, but no more than a few tables need.
  * 2. Released when a flush, a compaction, the log or a recovery finds no space, and when the disk
- *    is no longer full. Created again only if more is free than right after the release, so that
- *    work that keeps failing does not go on forever.
+ *    is no longer full, except for (5). Created again only if more is free than right after the
+ *    release, so that work that keeps failing does not go on forever.
  * 3. The file is named like an unfinished log segment of libkv 0.1.0, so that version deletes or
  *    adopts it when it opens the store. If another program has taken the name, there is no ballast.
+ * 4. It is created and released under `manifest_lock`. So work that finds no space because the
+ *    ballast is just taking it, or is not deleted yet, waits and then gets that space.
+ * 5. The small log of a tight room (sizes.h) holds few deletes. So there, a store with some tables
+ *    keeps a *standing* ballast before the disk is full: no more than its tables, its reserve, or
+ *    two log segments of an ample room. It is sized after a flush, if twice the reserve is left.
  *
  * Any thread that holds no lock may call these functions.
  */
@@ -25,12 +30,14 @@ typedef struct kvi_lsm kvi_lsm;
 struct kvi_dir_entry;
 struct kvi_dir_listing;
 
-/** Creates the ballast, unless it exists or background work is writing tables. left: free bytes on
- *  the disk. */
+/** Creates the ballast, or enlarges a standing one, unless background work is writing tables. left:
+ *  free bytes on the disk. */
 void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left);
 
-/** Releases the ballast. Returns whether there was any: then a failed operation is worth another
- *  attempt. */
+/** Creates, resizes or releases the ballast of a store that is not low on space (2 and 5). */
+void kvi_lsm_ballast_adjust(kvi_lsm *l, uint64_t left, uint64_t reserve);
+
+/** Releases the ballast. Returns whether there was any. */
 bool kvi_lsm_ballast_release(kvi_lsm *l);
 
 /** Returns whether the file is the ballast of an earlier session, and takes it over. For

@@ -8,7 +8,7 @@
 #include "engine/lsm/requested.h"
 #include "engine/lsm/retention.h"
 
-#define IDLE_NS      KVI_SECOND_NS        /* without a write for this long, the store is at rest */
+#define IDLE_NS      KVI_LSM_IDLE_NS
 #define PAUSE_MAX_NS (60 * KVI_SECOND_NS) /* between samplings; also that of a busy store */
 /* The wall clock may jump, and the monotonic one stops while the machine is suspended. */
 #define SLEEP_MAX_NS (600 * KVI_SECOND_NS)
@@ -69,13 +69,6 @@ void kvi_lsm_garbage_deinit(kvi_lsm *l)
 
 /* --- the timer ---------------------------------------------------------------------------- */
 
-void kvi_lsm_garbage_wake(kvi_lsm *l)
-{
-    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
-    l->garbage.asleep = false;
-    kvi_lsm_task_request_after(&l->compact_task, IDLE_NS);
-}
-
 static void make_due(kvi_lsm *l)
 {
     if (!l->garbage.due)
@@ -99,6 +92,9 @@ void kvi_lsm_garbage_snapshot_ended(kvi_lsm *l, uint64_t seq)
     kvi_os_mutex_lock(&l->write_lock);
     kvi_lsm_garbage_wake(l);
     kvi_os_mutex_unlock(&l->write_lock);
+    /* Deletes wait only for work that is requested (disk_space.h, 10). */
+    if (atomic_load(&l->room.tight) && kvi_lsm_disk_space_is_low(l))
+        kvi_lsm_task_request(&l->compact_task);
 }
 
 /** Returns the time until a wall clock time; 0 and KVI_SST_EXPIRY_NEVER stand for none. */

@@ -27,6 +27,8 @@
 #include "engine/lsm/sampling.h"
 #include "system/base/retry.h"
 
+#define KVI_LSM_IDLE_NS KVI_SECOND_NS /* without a write for this long, the store is at rest */
+
 struct kvi_lsm_pick;
 struct kvi_lsm_pick_limits;
 

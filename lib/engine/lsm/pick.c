@@ -162,6 +162,9 @@ static void split(const kvi_lsm_pick_limits *limits, kvi_lsm_pick *pick)
 
     if (kvi_lsm_pick_fits(pick, limits) || under->count == 0)
         return;
+    if (limits->part_bytes > 0)
+        cover = kvi_max_u64(cover, kvi_lsm_run_bytes(under) /
+                                       kvi_max_u64(limits->max_bytes / 2 / limits->part_bytes, 2));
     if (kvi_lsm_run_bytes(under) <= cover + under->files[under->count - 1]->size &&
         !reaches_past_damage(pick->run[pick->level].files[0], under))
         return;

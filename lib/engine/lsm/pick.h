@@ -8,6 +8,8 @@
  * 3. No compaction reads a table with missing ranges (damage.h). Such a table is only moved. A
  *    table above it is split at its edges, so that it blocks only its own keys.
  * 4. Each part of a divided pick moves entries down, or splits a table. So repeated picks end.
+ * 5. Each part of a split table takes disk space of its own. On a small disk, the parts take half
+ *    of the space at most, and are split again when their turn comes.
  */
 #ifndef KVI_LSM_PICK_H
 #define KVI_LSM_PICK_H
@@ -50,6 +52,7 @@ typedef struct kvi_lsm_pick_limits {
     uint64_t usual_bytes; /* a larger pick is divided, as far as that is possible */
     uint64_t max_bytes;   /* the disk space for its new tables */
     uint64_t spare_bytes; /* the disk space by which tables may grow (table_size.h) */
+    uint64_t part_bytes;  /* the disk space of a table beside its entries; 0: it is negligible */
     uint32_t inputs;      /* it can open this many tables of level 0, and as many levels */
     bool may_join;
 } kvi_lsm_pick_limits;

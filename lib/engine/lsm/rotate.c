@@ -14,6 +14,20 @@ kvi_journal_position kvi_lsm_log_end(const kvi_lsm *l)
     return (kvi_journal_position){s->journal.file_no, s->used, l->next_seq - 1, s->journal.seed};
 }
 
+/** Creates the next memtable. The last one that a tight room allows keeps memory for deletes beyond
+ *  its limit (disk_space.h, 14), if the budget has that. */
+static int next_memtable(kvi_lsm *l, size_t need, kvi_memtable **out)
+{
+    size_t limit = kvi_max_size(l->shape.memtable_bytes, need);
+    size_t ample = l->room.ample.memtable_bytes;
+
+    if (l->imm_count + 1 < KVI_LSM_IMM_MAX || !atomic_load(&l->room.tight) || limit >= ample ||
+        kvi_lsm_memtable_new(l, ample, out) < 0)
+        return kvi_lsm_memtable_new(l, limit, out);
+    kvi_memtable_limit(*out, limit);
+    return KV_OK;
+}
+
 int kvi_lsm_rotate(kvi_lsm *l, size_t need)
 {
     kvi_memtable *fresh = NULL, *imm[KVI_LSM_IMM_MAX];
@@ -24,7 +38,7 @@ int kvi_lsm_rotate(kvi_lsm *l, size_t need)
     next = kvi_lsm_view_new(l->mem);
     if (!next)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a memtable");
-    r = kvi_lsm_memtable_new(l, kvi_max_size(l->shape.memtable_bytes, need), &fresh);
+    r = next_memtable(l, need, &fresh);
     if (r < 0) {
         kvi_lsm_view_unref(next);
         return r;

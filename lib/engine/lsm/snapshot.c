@@ -54,3 +54,13 @@ void kvi_lsm_snapshot_drop(kvi_lsm *l, kvi_lsm_snapshot *s)
     if (!l->read_only && atomic_load(&l->ranged))
         kvi_lsm_task_request(&l->compact_task);
 }
+
+bool kvi_lsm_has_snapshots(kvi_lsm *l)
+{
+    bool any;
+
+    kvi_os_mutex_lock(&l->snapshot_lock);
+    any = !kvi_list_empty(&l->snapshots);
+    kvi_os_mutex_unlock(&l->snapshot_lock);
+    return any;
+}

@@ -74,3 +74,12 @@ kvi_version *kvi_lsm_version_current(kvi_lsm *l)
     kvi_os_mutex_unlock(&l->write_lock);
     return v;
 }
+
+uint64_t kvi_lsm_view_unflushed_bytes(const kvi_lsm_view *v)
+{
+    uint64_t bytes = kvi_memtable_claimed(v->mem);
+
+    for (uint32_t i = 0; i < v->imm_count; i++)
+        bytes += kvi_memtable_claimed(v->imm[i]);
+    return bytes;
+}

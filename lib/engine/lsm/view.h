@@ -48,4 +48,7 @@ void kvi_lsm_view_unref(kvi_lsm_view *v);
 /** Retires a view that is no longer current: releases its reference after the grace period. */
 void kvi_lsm_view_retire(kvi_epoch *e, kvi_lsm_view *v);
 
+/** Returns the bytes of the entries in its memtables. */
+uint64_t kvi_lsm_view_unflushed_bytes(const kvi_lsm_view *v);
+
 #endif

@@ -93,6 +93,7 @@ static bool is_blocked(kvi_lsm *l, const kvi_lsm_task *helper)
  * would spin. */
 int kvi_lsm_stall(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
 {
+    waiter->goes_on = false;
     kvi_list_push_back(&l->stalled, &waiter->link);
     if (helper && !is_blocked(l, helper))
         kvi_lsm_task_request(helper);
@@ -138,6 +139,13 @@ bool kvi_lsm_withdraw(kvi_lsm *l, kvi_lsm_waiter *waiter)
     return found;
 }
 
+void kvi_lsm_garbage_wake(kvi_lsm *l)
+{
+    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
+    l->garbage.asleep = false;
+    kvi_lsm_task_request_after(&l->compact_task, KVI_LSM_IDLE_NS);
+}
+
 void kvi_lsm_unstall(kvi_lsm *l)
 {
     wake_list(l, &l->stalled, KVI_AGAIN);
@@ -156,15 +164,35 @@ void kvi_lsm_unstall_idle(void *lsm)
     kvi_lsm_unstall(l);
 }
 
+/** Fails the stalled writers for lack of disk space, except the deletes that may go on
+ *  (disk_space.h, 14). */
+static void fail_stalled_on_full_disk(kvi_lsm *l)
+{
+    kvi_list woken;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    kvi_lsm_save_failure_detail(l);
+    kvi_lsm_waiters_take(&l->stalled, &woken);
+    kvi_os_mutex_unlock(&l->write_lock);
+    while (!kvi_list_empty(&woken)) {
+        kvi_lsm_waiter *w = KVI_LIST_FIRST(&woken, kvi_lsm_waiter, link);
+
+        kvi_list_remove(&w->link);
+        w->wake(w, w->goes_on ? KVI_AGAIN : KV_ENOSPC);
+    }
+}
+
 void kvi_lsm_fail_stalled(kvi_lsm *l, int err)
 {
     KVI_ASSERT(err < 0);
     /* In a full store in memory, deletes may go on without the work that has failed. Admission
      * refuses the other writers (disk_space.h, 3 and 6). */
-    if (l->ephemeral && err == KV_ENOSPC && atomic_load(&l->broken) == KV_OK)
+    if (err != KV_ENOSPC || atomic_load(&l->broken) != KV_OK)
+        wake_list(l, &l->stalled, err);
+    else if (l->ephemeral)
         kvi_lsm_unstall(l);
     else
-        wake_list(l, &l->stalled, err);
+        fail_stalled_on_full_disk(l);
 }
 
 void kvi_lsm_fail_flushes(kvi_lsm *l, int err)
@@ -209,15 +237,4 @@ int kvi_lsm_check_broken(kvi_lsm *l)
      * space. */
     return kvi_error_set(KV_EIO, "%s; the store accepts no writes until it is reopened",
                          l->broken_why);
-}
-
-int kvi_lsm_restore_failure_detail(kvi_lsm *l, int err)
-{
-    char failure[KVI_ERROR_DETAIL_MAX];
-
-    KVI_ASSERT(err < 0);
-    kvi_os_mutex_lock(&l->write_lock);
-    (void)snprintf(failure, sizeof failure, "%s", l->failure);
-    kvi_os_mutex_unlock(&l->write_lock);
-    return kvi_error_set(err, "%s", failure);
 }

@@ -39,7 +39,7 @@ int kvi_memtable_new(const kvi_mem *mem, kvi_budget *budget, size_t capacity, kv
     m->index_mask = buckets - 1;
     m->mem = mem;
     m->budget = budget;
-    m->capacity = capacity;
+    m->capacity = m->limit = capacity;
     m->charged = bytes;
     for (unsigned level = 0; level < KVI_MEMTABLE_HEIGHT_MAX; level++) {
         atomic_init(&m->head[level], 0);
@@ -132,12 +132,17 @@ bool kvi_memtable_claim(kvi_memtable *m, size_t bytes)
     uint64_t after;
 
     do {
-        if (bytes > m->capacity - claimed_of(usage))
+        if ((uint64_t)bytes + claimed_of(usage) > m->limit)
             return false;
         after = usage + ((uint64_t)bytes << USAGE_CLAIMED_SHIFT);
     } while (!atomic_compare_exchange_weak_explicit(&m->usage, &usage, after, memory_order_relaxed,
                                                     memory_order_relaxed));
     return true;
+}
+
+void kvi_memtable_limit(kvi_memtable *m, size_t bytes)
+{
+    m->limit = kvi_min_size(bytes, m->capacity);
 }
 
 size_t kvi_memtable_claimed(const kvi_memtable *m)

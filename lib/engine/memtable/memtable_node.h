@@ -60,6 +60,7 @@ struct kvi_memtable {
     kvi_budget *budget;
     kvi_shortcuts *shortcuts; /* NULL except in tests */
     size_t capacity;
+    size_t limit; /* of claims: the capacity, or less */
     size_t charged;
     _Atomic bool left;          /* `charged` counts as lent */
     kvi_memtable_bucket *index; /* owned; the same allocation contains `block` */

@@ -14,7 +14,7 @@
 #include "engine/sstable/codec.h"
 #include "engine/sstable/table_format.h"
 
-#define KVI_SST_STREAM_MIN     ((size_t)128 << 10)
+#define KVI_SST_STREAM_MIN     ((size_t)32 << 10)
 #define KVI_SST_STREAM_DIVISOR 32u /* of the budget */
 
 /** Returns whether a second copy of this many bytes would take too much of the budget. */

@@ -283,7 +283,7 @@ static void write_to_a_full_disk(void)
     policy.n = 1;
     policy.mode = KV_STRONG;
     EXPECT(kv_space(client, "strong", &policy, &strong) == KV_OK && put(strong, 0) == KV_OK);
-    space = 1 << 16;
+    space = 1 << 12;
     while (!failure[0] && put(client, 0) == KV_OK)
         EXPECT(check_health().refuses_writes);
     EXPECT(put(strong, 1) != KV_OK);

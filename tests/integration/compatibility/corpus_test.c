@@ -1,8 +1,9 @@
 /*
  * Stores that released versions have left, closed and killed, tests/corpus/<format>/<kind>. Today's
  * library opens them, also read-only, verifies them, finds exactly the listed entries, and can
- * write to them. It refuses a newer format and leaves such a directory unchanged. A build without
- * the cluster does the same with a placed store, and one without encryption with an encrypted one.
+ * write to them. They also open on a disk that barely holds them. It refuses a newer format and
+ * leaves such a directory unchanged. A build without the cluster does the same with a placed store,
+ * and one without encryption with an encrypted one.
  *
  * The files never change. `make corpus` adds missing kinds (corpus_worker.c).
  */
@@ -11,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 
 #include <kv.h>
 
@@ -18,6 +20,7 @@
 #include "engine/journal/journal_check.h"
 #include "engine/manifest/manifest_format.h"
 #include "integration/compatibility/corpus.h"
+#include "sim/engine/room.h"
 #include "support/has_cluster.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
@@ -25,6 +28,8 @@
 #include "system/base/hash.h"
 
 #define OK(call) cr_assert_eq((call), KV_OK, "%s: %s: %s", place, #call, kv_error_detail())
+
+#define PAGE 4096u
 
 typedef char path[CORPUS_PATH_MAX];
 
@@ -169,6 +174,42 @@ static void check_store(const char *dir, const char *list)
     }
 }
 
+static void copy_to_machine(void *machine, const char *dir, const char *name)
+{
+    kvt_machine *m = machine;
+    kvi_buf bytes;
+    path from;
+
+    corpus_join(from, dir, name);
+    corpus_read_file(from, &bytes);
+    OK(kvi_sim_fs_put_file(m->env.fs, KVT_STORE_PATH, name, bytes.data, bytes.len));
+    kvi_buf_deinit(&bytes);
+}
+
+/** Opens a copy of the store on a disk that has only this much space left. Returns the result of a
+ *  put. */
+static int check_on_full_disk(const char *dir, const char *list, uint64_t left)
+{
+    kvt_plan plan = {.options = KV_OPTIONS_INIT};
+    kvt_machine m;
+    int err;
+
+    plan.options.store_key = store_key;
+    plan.options.flags = KV_MUST_EXIST;
+    plan.options.mode = KV_STEPPED;
+    kvt_machine_init(&m, &plan, 1);
+    kvi_sim_clock_jump(&m.env.clock, (int64_t)time(NULL) * 1000 - kvt_machine_now_ms(&m));
+    (void)corpus_each(dir, copy_to_machine, &m);
+    kvt_room_set(m.env.fs, 0);
+    kvt_room_set(m.env.fs, kvi_sim_fs_used(m.env.fs) + left);
+    OK(kvi_api_open(KVT_STORE_PATH, &plan.options, &m.env.os, NULL, &m.db));
+    (void)check_entries(m.db, list);
+    err = kv_put(m.db, "new", 3, "value", 5, NULL, NULL);
+    OK(kvt_machine_close(&m));
+    kvt_machine_deinit(&m);
+    return err;
+}
+
 /** Requires that the node in dir reports the loss that it has reported before it was closed. */
 static void check_loss(const char *dir)
 {
@@ -262,6 +303,10 @@ static void try_kind(void *user, const char *format, const char *kind)
         (store_key.data && kvi_cipher_check())) {
         check_refused(copy);
     } else {
+        int err = check_on_full_disk(store, list, PAGE);
+
+        cr_assert(err == KV_OK || err == KV_ENOSPC, "%s: %s", place, kv_strerror(err));
+        OK(check_on_full_disk(store, list, KVT_ROOM_LEAST));
         check_store(copy, list);
         if (after_loss)
             check_loss(copy);

@@ -13,6 +13,8 @@
  * 3. The busy stores flush, compact and reuse segments, and are killed right before the cut.
  * 4. The cut shuts the file system down without writing its journal or the page cache. The program
  *    refuses any directory but the root of a loop device with the file DISPOSABLE.
+ * 5. With SMALL=1 in the environment there is only one busy store, with default options. Each write
+ *    replaces an earlier one, so that the live data is about half of the file system's space.
  */
 #include <fcntl.h>
 #include <signal.h>
@@ -30,6 +32,7 @@
 
 #include "engine/journal/journal_format.h"
 #include "system/base/bytes.h"
+#include "system/base/hash.h"
 
 #define PAGE         4096u
 #define QUIET        (PAGE / KVI_JOURNAL_ALIGN)
@@ -38,6 +41,8 @@
 #define BUSY_WRITES  8000u /* in each session, at most */
 #define BUSY_SYNCS   16u   /* one write in this many is synced */
 #define BUSY_BESIDE  32u   /* the busy stores run beside this many sessions of quiet ones */
+#define SMALL_KEYS   600u
+#define KILL_MAX_US  300000u /* after which the small store is killed */
 #define LOOP_MAJOR   7u
 #define DISPOSABLE   "DISPOSABLE"
 
@@ -50,6 +55,7 @@ typedef struct account {
 } account;
 
 static account *ledger;
+static uint64_t keys = UINT64_MAX; /* write n has the key n % keys */
 
 static size_t value_of(unsigned store, uint64_t write, uint8_t out[PAGE])
 {
@@ -59,6 +65,12 @@ static size_t value_of(unsigned store, uint64_t write, uint8_t out[PAGE])
         len = (size_t)(write * 2654435761u % PAGE);
     for (size_t i = 0; i < len; i++)
         out[i] = (uint8_t)(store + write * 31 + i * i);
+    if (keys == UINT64_MAX)
+        return len;
+    len = kvi_max_size(len, sizeof write);
+    for (size_t i = 0; i < len; i++) /* they must not compress */
+        out[i] = (uint8_t)kvi_mix64(write * PAGE + i);
+    kvi_put_be64(out, write);
     return len;
 }
 
@@ -70,29 +82,42 @@ static void need(int err, unsigned store, const char *call)
     _exit(1);
 }
 
+/** Returns the number of the write that has left this entry. */
+static uint64_t write_of(const kv_entry *e)
+{
+    if (keys < UINT64_MAX)
+        return e->value.len >= sizeof keys ? kvi_get_be64(e->value.data) : UINT64_MAX;
+    return e->key.len == sizeof keys ? kvi_get_be64(e->key.data) : UINT64_MAX;
+}
+
 /** Returns the number of writes that the store has. Ends the process if one of them is wrong. */
 static uint64_t count_writes(kv *db, unsigned store)
 {
+    uint64_t n = 0, oldest = UINT64_MAX, end = 0;
     kv_entry e = KV_ENTRY_INIT;
     uint8_t value[PAGE];
-    uint64_t n = 0;
+    bool right = true;
     kv_iter *it;
-    int err;
+    int err = KV_OK;
 
     need(kv_iter_open(db, NULL, &it), store, "kv_iter_open");
-    for (; (err = kv_iter_next(it, &e)) == KV_OK; n++) {
-        size_t len = value_of(store, n, value);
+    for (; right && (err = kv_iter_next(it, &e)) == KV_OK; n += right) {
+        uint64_t write = write_of(&e);
+        size_t len = value_of(store, write, value);
 
-        if (e.key.len != sizeof n || kvi_get_be64(e.key.data) != n || e.value.len != len ||
-            (len > 0 && memcmp(e.value.data, value, len) != 0)) {
-            fprintf(stderr, "power: store %u: write %llu is missing or wrong\n", store,
-                    (unsigned long long)n);
-            _exit(1);
-        }
+        right = e.key.len == sizeof n && kvi_get_be64(e.key.data) == n && write % keys == n &&
+                e.value.len == len && (len == 0 || memcmp(e.value.data, value, len) == 0);
+        oldest = kvi_min_u64(oldest, write);
+        end = kvi_max_u64(end, write + 1);
+    }
+    if (!right || n != kvi_min_u64(end, keys) || (n > 0 && oldest != end - n)) {
+        fprintf(stderr, "power: store %u: a write is missing or wrong, at key %llu or before\n",
+                store, (unsigned long long)n);
+        _exit(1);
     }
     need(err == KV_ENOTFOUND ? KV_OK : err, store, "kv_iter_next");
     kv_iter_close(it);
-    return n;
+    return end;
 }
 
 static void write_one(kv *db, unsigned store)
@@ -103,7 +128,7 @@ static void write_one(kv *db, unsigned store)
     kv_op op = KV_OP_INIT;
 
     op.durability = store < QUIET || n % BUSY_SYNCS == 0 ? KV_DISK : KV_OS;
-    kvi_put_be64(key, n);
+    kvi_put_be64(key, n % keys);
     a->begun = n + 1;
     need(kv_put(db, key, sizeof key, value, value_of(store, n, value), &op, NULL), store, "kv_put");
     if (op.durability == KV_DISK)
@@ -122,7 +147,7 @@ static void live(unsigned store, bool closes)
     (void)snprintf(path, sizeof path, "%u", store);
     if (store % 2 == 1 && a->begun == 0)
         (void)mkdir(path, 0700); /* as a host may do, without a sync */
-    o.memory = 4 << 20;
+    o.memory = keys < UINT64_MAX ? 0 : 4 << 20;
     need(kv_open(path, &o, &db), store, "kv_open");
     found = count_writes(db, store);
     if (found < a->synced || found > a->begun) {
@@ -202,6 +227,17 @@ static unsigned run_sessions(bool closes)
     return failed;
 }
 
+/** Runs a session of the small store, which is killed at any moment. Returns 1 if it has failed. */
+static unsigned run_small_session(bool closes)
+{
+    uint64_t before = ledger[QUIET].begun;
+    pid_t pid = start(QUIET, closes);
+
+    if (!closes)
+        (void)usleep((useconds_t)(kvi_mix64(before + (uint64_t)pid) % KILL_MAX_US));
+    return !finish(pid, !closes);
+}
+
 int main(int argc, char **argv)
 {
     const char *step = argc == 4 ? argv[3] : "";
@@ -223,13 +259,15 @@ int main(int argc, char **argv)
         fprintf(stderr, "power: %s is no disposable file system on a loop device\n", argv[2]);
         return 2;
     }
-    failed = run_sessions(closes);
+    if (getenv("SMALL"))
+        keys = SMALL_KEYS;
+    failed = keys < UINT64_MAX ? run_small_session(closes) : run_sessions(closes);
     if (cuts && ioctl(root, SHUTDOWN, &how) < 0) {
         perror("power: cannot shut the file system down");
         return 2;
     }
     (void)close(root);
     printf("power: %s: %u sessions, %u failed; the first busy store has %llu synced writes\n", step,
-           QUIET + BUSY, failed, (unsigned long long)ledger[QUIET].synced);
+           keys < UINT64_MAX ? 1 : QUIET + BUSY, failed, (unsigned long long)ledger[QUIET].synced);
     return failed > 0;
 }

@@ -176,7 +176,7 @@ TEST(messages_name_options_and_not_the_fields_of_the_library, TAGS(clock))
         {"kvctl put -d db --memory 1K a b", "--memory is 1024"},
         {"kvctl keyspaces -d db create s --strong", "--strong is only for clusters"},
         {"echo junk >c; kvctl put -d db --context c a b", "--context has 5 bytes"},
-        {"kvctl serve -d n -l $A --key-file cluster.key --disk 1M", "--disk is 1048576"},
+        {"kvctl serve -d n -l $A --key-file cluster.key --disk 1K", "--disk is 1024"},
         {"kvctl serve -d n -l $A --key-file cluster.key --read-quorum 4", "than --replicas"},
         {"kvctl get $SEEDS --key-file none a", "the key file \"none\""},
         {"kvctl put $CLUSTER --if-absent a b", "except in a strong keyspace"},

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "api/store.h"
+#include "engine/lsm/ballast.h"
 #include "engine/lsm/engine.h"
 #include "engine/manifest/file_names.h"
 #include "sim/sim_disk.h"
@@ -204,8 +205,10 @@ static void take_stock(void *user, const char *name)
         known = is_table(inv->version, number);
         inv->tables += known;
         break;
-    case KVI_FILE_NAME_OTHER:
     case KVI_FILE_NAME_IS_TMP:
+        known = number == KVI_LSM_BALLAST_NO && atomic_load(&inv->lsm->disk_space.held) > 0;
+        break;
+    case KVI_FILE_NAME_OTHER:
     case KVI_FILE_NAME_IS_NEW:
         break;
     }

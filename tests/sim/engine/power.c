@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "sim/engine/room.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
@@ -270,6 +271,8 @@ static bool judge_copy(kvt_power *p, const kvt_cut *cut, uint64_t *state)
 
     p->distinct++;
     kvt_machine_init_on(&m, p->plan, p->seed + p->opened, cut->disk, cut->now_ns);
+    if (p->disk > 0)
+        (void)kvt_room_set_after_crash(m.env.fs, p->room, p->disk);
     if (with_nested) {
         kvt_power_init(&n.inner, p->plan, p->history, p->seed ^ p->copies);
         n.inner.shallow = true;

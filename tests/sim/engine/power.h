@@ -38,6 +38,8 @@ typedef struct kvt_power {
     const kvt_history *history; /* with a single space */
     uint64_t seed;
     uint64_t nested_every; /* one distinct copy in this many has its recovery interrupted too */
+    uint64_t disk;         /* size of the disk; 0: unlimited */
+    uint64_t room;         /* what another program leaves of it */
     bool shallow;          /* most copies are opened only once */
     kvt_cut *cuts;         /* not yet checked */
     size_t cut_count, cut_cap;

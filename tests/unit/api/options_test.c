@@ -142,10 +142,15 @@ Test(api_options, a_wrong_size_or_flag_is_named, .init = begin)
 
 Test(api_options, a_wrong_number_is_named, .init = begin)
 {
+    options.memory = ((size_t)1 << 20) - 1;
+    refused("x", "kv_options.memory is 1048575");
     options.memory = ((size_t)4 << 20) - 1;
+    refused(NULL, "kv_options.memory is 4194303");
+    options.memory = ((size_t)4 << 20) - 1;
+    options.layout = KV_PLACED;
     refused("x", "kv_options.memory is 4194303");
-    options.disk = ((uint64_t)64 << 20) - 1;
-    refused("x", "kv_options.disk is 67108863, less than the memory budget of 67108864");
+    options.disk = (256 << 10) - 1;
+    refused("x", "kv_options.disk is 262143, less than the minimum of 262144");
     options.disk = 1 << 30;
     refused(NULL, "kv_options.disk is set, but a store in memory");
     options.log_limit = 1000;

@@ -9,7 +9,6 @@
  * 4. If the executor asks for slices (os/executor.h), a flush takes many runs of its task.
  */
 #include "engine/lsm/background/overwrites.h"
-#include "engine/lsm/ballast.h"
 #include "engine/lsm/engine.h"
 #include "engine/lsm/output.h"
 #include "engine/lsm/retention.h"
@@ -209,6 +208,7 @@ static int flushing_install(kvi_lsm *l, struct kvi_lsm_flushing *f)
         kvi_version_file *table = f->table;
 
         size = table->size;
+        kvi_lsm_sizes_note_flush(l, table);
         r = kvi_lsm_dir_sync(l, table->number);
         if (r < 0)
             return r;
@@ -311,10 +311,7 @@ void kvi_lsm_flush_run(void *lsm)
     r = flush_some(l, &again);
     while (r == KV_EMFILE && kvi_lsm_tables_free_descriptors(&l->tables))
         r = flush_some(l, &again);
-    /* A table needs the space more than the next log segment. */
-    if (r == KV_ENOSPC && kvi_lsm_segments_trim(l, 0))
-        r = flush_some(l, &again);
-    if (r == KV_ENOSPC && kvi_lsm_ballast_release(l))
+    while (r == KV_ENOSPC && kvi_lsm_disk_space_make_way(l, KVI_LSM_FOR_FLUSH))
         r = flush_some(l, &again);
     if (again)
         kvi_lsm_task_request(&l->flush_task);

@@ -11,11 +11,7 @@ static void delete_leftovers(kvi_lsm *l)
     kvi_lsm_compact_abandon(l);
     kvi_lsm_flush_abandon(l);
     kvi_lsm_clean(l);
-    if (l->ready) {
-        kvi_list_push_back(&l->spare, &l->ready->link);
-        l->spare_count++;
-        l->ready = NULL;
-    }
+    kvi_lsm_segment_spare_ready(l);
     (void)kvi_lsm_segments_trim(l, 0);
 }
 

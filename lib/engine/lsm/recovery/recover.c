@@ -152,6 +152,7 @@ static int adopt(kvi_lsm *l, kvi_lsm_replay *replay)
         l->imm_count = replay->full_count;
         memcpy(l->imm_last_seq, replay->full_last_seq, sizeof l->imm_last_seq);
     }
+    l->disk_space.freeing = kvi_memtable_claimed(l->active) > 0; /* it may have deletes */
     l->next_seq = replay->last_seq + 1;
     l->renewal.counted = replay->settled - replay->last_seq;
     atomic_store(&l->published, replay->last_seq);

@@ -3,13 +3,15 @@
  *
  *   reason, in the order of the checks       ends by                      in kv_stats()
  *   disk space is low (disk_space.h)         compactions that free some   stalls_disk
+ *   it is nearly gone, under a snapshot      the same                     stalls_disk
+ *   the write is too large for that space    the same                     stalls_disk
  *   no log segment is ready                  the segment task             stalls_log
  *   a file is in doubt (doubt.h)             the flush task               stalls_disk
  *   too many range tombstones                compactions                  stalls_ranges
  *   both full memtables wait for a flush     a flush                      stalls_memtable
  *   one does, and the write is large         a flush                      stalls_memtable
  *   level 0 has too many tables              compactions                  stalls_level0
- *   in memory: no space for a compaction     compactions                  stalls_disk
+ *   a small store lacks space to compact     compactions                  stalls_disk
  *   no memory for another memtable           flushes, readers             stalls_memtable
  *
  * A write that does not have to wait may still be throttled (throttle.h).

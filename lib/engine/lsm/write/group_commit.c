@@ -10,7 +10,7 @@
  *    reserved while another thread was leading.
  * 3. If there is no disk space for a record, its write fails with KV_ENOSPC, and recovery finds
  *    nothing of it. A write that frees disk space is retried once in the next segment, which
- *    already has its space.
+ *    gets its space before it is used.
  * 4. If it is unknown whether a record is in the log, its write fails with KV_EIO. A lack of disk
  *    space then puts the log in doubt (doubt.h). Any other failure breaks the engine.
  * 5. A leader hands over after GROUPS_MAX groups, and where a group needs a sync: it wakes the next

@@ -13,7 +13,9 @@
  *    `log_sync_lock` is held until the log is in doubt (doubt.h), or the engine is broken.
  * 4. A watermark adds a disk page to the next sync. So one is written only after every
  *    WATERMARK_BYTES, and with each sync near the end of a segment. It only helps to find damage,
- *    so one that has no disk space is left to the next sync.
+ *    so one that has no disk space is left to the next sync. Most of a small segment would be near
+ *    its end. So where sizes follow the room (sizes.h), that part is shorter, and the first sync of
+ *    each segment writes a watermark, which proves that the earlier segments are complete.
  * 5. A synced append makes only its own bytes durable (os/fs.h). So the leader uses it only if
  *    everything before the group is on disk, the watermark included. Otherwise it syncs the whole
  *    file.
@@ -22,19 +24,30 @@
 #include "system/base/check.h"
 
 #define WATERMARK_BYTES 16384u
+#define NEAR_END_PART   32u  /* of a small segment (4) */
 #define COMPARED_BYTES  512u /* read at a time */
+
+static bool needs_watermark(const kvi_lsm *l, const kvi_lsm_segment *s, uint64_t upto)
+{
+    uint64_t marked = s->journal.watermark, near = WATERMARK_BYTES;
+
+    if (upto <= marked)
+        return false;
+    if (l->room.followed && marked <= KVI_JOURNAL_HEADER_LEN)
+        return true;
+    if (l->room.followed)
+        near = kvi_min_u64(near, s->file_bytes / NEAR_END_PART);
+    return upto - marked >= WATERMARK_BYTES || s->file_bytes - upto < near;
+}
 
 /** Records that the segment is synced up to upto. Requires `log_sync_lock`. */
 static int note_synced(kvi_lsm *l, kvi_lsm_segment *s, uint64_t upto)
 {
-    kvi_journal *j = &s->journal;
-    uint64_t left = s->file_bytes - upto;
     int r = KV_OK;
 
-    s->watermark_unsynced =
-        upto > j->watermark && (upto - j->watermark >= WATERMARK_BYTES || left < WATERMARK_BYTES);
+    s->watermark_unsynced = needs_watermark(l, s, upto);
     if (s->watermark_unsynced)
-        r = kvi_journal_watermark(j, upto);
+        r = kvi_journal_watermark(&s->journal, upto);
     if (r < 0 && r != KV_ENOSPC)
         return r;
     kvi_os_mutex_lock(&l->write_lock);

@@ -90,8 +90,8 @@ static int reserve(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
         kvi_lsm_garbage_wake(l);
     l->disk_space.freeing |= size->deletes > 0 || w->needed;
     w->frees = w->needed || size->deletes == w->count;
-    if (l->ephemeral && size->deletes > 0)
-        kvi_lsm_disk_space_allow_check(l);
+    if (size->deletes > 0)
+        kvi_lsm_disk_space_note_delete(l);
     w->segment = NULL;
     w->payload = size->payload;
     if (size->record) {

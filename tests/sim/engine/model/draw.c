@@ -6,6 +6,7 @@
 
 #include "api/options.h"
 #include "sim/engine/model/impl.h"
+#include "sim/engine/room.h"
 #include "system/base/hash.h"
 
 #define HOT_KEYS    20u
@@ -319,11 +320,22 @@ static void lower_range_limits(kvt_twin *m)
     s->ranges_stall = 3 * s->ranges_urgent;
 }
 
+static void draw_quota(kvt_twin *m)
+{
+    uint64_t least = kvt_room_for(kvt_twin_live_bytes(m));
+    uint64_t most = kvt_twin_one_in(m, 2) ? 2 * least : kvi_max_u64(least, KVT_ROOM_MOST);
+
+    m->plan.shape = (kvi_lsm_sizes){0};
+    m->plan.options.disk = kvt_room_draw(&m->rng, least, most);
+}
+
 void kvt_twin_draw_session(kvt_twin *m, size_t memory)
 {
     kvt_plan_tiny(&m->plan);
-    draw_options(m, memory);
+    draw_options(m, m->fitted_memory > 0 ? m->fitted_memory : memory);
     draw_shape(m);
+    if (m->fitted_memory > 0)
+        draw_quota(m);
     lower_range_limits(m);
     /* A file in memory takes at least 64 KiB, so tiny tables need a large budget. */
     if (m->kind == KVT_TWIN_IN_MEMORY && m->plan.shape.table_bytes > 0) {

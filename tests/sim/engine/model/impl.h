@@ -123,7 +123,10 @@ bool kvt_twin_pass_time(kvt_twin *m, uint64_t n); /* n nanoseconds */
 
 /** Returns the value that a write gives to a slot. It is valid until the next call. */
 const uint8_t *kvt_twin_value(kvt_twin *m, uint64_t write, size_t slot, uint32_t len);
-/** Returns whether err is the answer of a store in memory that is full. */
+/** Returns the bytes of the array's entries, as the share of a room counts them (room.h). */
+uint64_t kvt_twin_live_bytes(const kvt_twin *m);
+/** Returns whether err is the answer of a store in memory that is full, or of one whose quota may
+ *  be. */
 bool kvt_twin_is_full(kvt_twin *m, int err);
 /** Puts a value that never expires, and that differs from those of other writes. */
 bool kvt_twin_put_lasting(kvt_twin *m, unsigned space, size_t key);

@@ -73,6 +73,9 @@ static bool ingest(kvt_twin *m, unsigned space, size_t low, uint32_t count)
         return kvt_twin_fail(m, "an ingestion has taken a key that has a value");
     m->ingested += taken;
     m->work += count / 4;
+    /* An ingestion does not wait for space, because a node can write the entries instead. */
+    if (g.result == KV_ENOSPC && m->plan.options.disk > 0)
+        return good;
     return good && (m->kind == KVT_TWIN_IN_MEMORY || kvt_twin_expect(m, "ingest", g.result, KV_OK));
 }
 

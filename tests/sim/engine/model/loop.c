@@ -83,6 +83,9 @@ bool kvt_twin_draw_submitted(kvt_twin *m, kv *db, bool writes)
     kv_batch *empty = NULL;
     int err = KV_OK;
 
+    /* A refusal for the quota is judged by its detail, which ends with the callback. */
+    if (m->plan.options.disk > 0)
+        return false;
     if (!kvt_twin_one_in(m, 3))
         return false;
     kvt_awaited_clear(&m->awaited);

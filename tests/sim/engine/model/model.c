@@ -120,7 +120,7 @@ static bool begin(kvt_twin *m)
     if (m->kind != KVT_TWIN_IN_MEMORY)
         kvt_machine_begin_secrecy(m->seed, &m->h);
     kvt_machine_init(&m->m, &m->plan, m->seed);
-    return kvt_twin_open(m);
+    return kvt_twin_open(m) && (m->fitted_memory == 0 || kvt_twin_restart(m, 0));
 }
 
 static bool end(kvt_twin *m, bool good)

@@ -136,6 +136,8 @@ typedef struct kvt_twin {
     bool counts; /* a setting: writes to counters follow the random operations */
     uint64_t sums, out_of_range, returned; /* statistics of these: KV_OK, KV_ERANGE, KV_ECONFLICT */
     bool submits; /* a setting: submitted requests follow each random operation */
+    /* A setting: later sessions have the sizes of a host, this budget, and a small quota. */
+    size_t fitted_memory;
     bool freezes; /* a setting: frozen views are opened during the random operations */
     struct kvt_readers *readers; /* NULL: none */
     uint64_t views, spoiled;     /* statistics of these: judged views, repeated attempts */

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "api/options.h"
 #include "sim/engine/model/model.h"
 #include "sim/scale.h"
 #include "support/tags.h"
@@ -230,6 +231,28 @@ Test(s6, additions)
         kvt_twin_deinit(&m);
         cr_assert(good, "%s", m.why);
         cr_assert(m.sums > 0 && m.out_of_range > 0 && m.returned > 0);
+    }
+}
+
+/* The sizes are those of a host, and follow a quota that each session draws. Half of the seeds have
+ * the least budget. */
+Test(s6, small_rooms)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS);
+
+    (void)sources();
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        double begin = kvt_seconds();
+        static kvt_twin m;
+        bool good;
+
+        kvt_twin_init(&m, KVT_TWIN_ANY_SHAPE, seed);
+        m.fitted_memory = seed % 2 ? KVI_API_MEMORY_MIN_ALONE : KVI_API_MEMORY_DEFAULT;
+        m.transacts = seed % 4 == 0; /* the twin's longest keys exceed those of the least budget */
+        good = kvt_twin_run(&m, WORK / 2);
+        (void)report(&m, begin);
+        kvt_twin_deinit(&m);
+        cr_assert(good, "%s", m.why);
     }
 }
 

@@ -8,7 +8,7 @@
  *    account knows of counts too.
  * 3. The exceptions of kv_production(7) apply. A batch has a limited number of writes. A get may
  *    briefly take twice the size of a value more, and short entries in a small budget a quarter of
- *    it.
+ *    it. A budget below 4 MiB may be exceeded by half.
  *
  * SEED: the first seed. SEEDS / WORTH programs.
  */
@@ -23,6 +23,7 @@
 #define KEY_LEN 8u
 
 #define SMALL_BUDGET  ((size_t)8 << 20)
+#define TINY_BUDGET   ((size_t)4 << 20)
 #define SMALL_BLOCK   4000u
 #define SHORT_ENTRY   1024u
 #define BUDGET_PER_OP 2048u /* of a batch */
@@ -147,13 +148,16 @@ static void run(uint64_t seed)
     l = (load){.seed = seed, .plan.options = KV_OPTIONS_INIT};
     kvt_rng_init(&l.rng, seed);
     l.way = (enum way)kvt_rng_below(&l.rng, WAYS);
-    l.budget = l.plan.options.memory = (size_t)4 << 20 << kvt_rng_below(&l.rng, 3);
+    l.budget = l.plan.options.memory = (size_t)1 << 20 << kvt_rng_below(&l.rng, 5);
     l.plan.options.durability = KV_OS;
     l.value_len = l.budget / 8 >> (seed % 2 ? 0 : kvt_rng_below(&l.rng, 15));
     if (seed % 4 == 0) /* just below the thresholds, which are powers of two */
         l.value_len -= l.value_len / 32;
-    l.allowed =
-        l.budget + (l.budget < SMALL_BUDGET && l.value_len < SHORT_ENTRY ? l.budget / 4 : 0);
+    l.allowed = l.budget;
+    if (l.budget < TINY_BUDGET)
+        l.allowed += l.budget / 2;
+    else if (l.budget < SMALL_BUDGET && l.value_len < SHORT_ENTRY)
+        l.allowed += l.budget / 4;
     l.keys = WRITES * (l.budget / 8 / l.value_len);
     jobs = 1 + kvt_rng_below(&l.rng, 8);
     make_value(&l);

@@ -173,7 +173,7 @@ bool kvt_twin_restart(kvt_twin *m, uint64_t n)
         m->plan = plan;
         return true;
     }
-    if (kill && !fill_log(m))
+    if (kill && (m->fitted_memory == 0 || m->plan.options.disk > 0) && !fill_log(m))
         return false;
     kvt_secrecy_change(2);
     if (!kvt_twin_close(m, kill) || (kvt_twin_one_in(m, kill ? 2 : 8) && !read_only_session(m)))
@@ -213,7 +213,7 @@ bool kvt_twin_recreate(kvt_twin *m, uint64_t n)
         unsigned space = 1 + (unsigned)kvt_twin_draw(m, KVT_SPACES - 1);
         const char *name = space_names[space];
 
-        if (m->kind == KVT_TWIN_IN_MEMORY && kvt_twin_is_full(m, KV_ENOSPC))
+        if (kvt_twin_is_full(m, KV_ENOSPC))
             return true;
         if (!EXPECT(m, KV_EBUSY, kv_space_drop, m->m.db, name) ||
             !EXPECT(m, KV_OK, kv_close, m->spaces[space]))

@@ -245,7 +245,8 @@ static bool submit_one(kvt_twin *m, const submitted *all, submitted *s, bool sma
     q.call = s->call = calls[kvt_twin_draw(m, sizeof calls)];
     if (s->call == KV_REQUEST_ADD && is_expiring_zero(m, &s->at))
         q.call = s->call = KV_REQUEST_GET;
-    s->at.len = small ? s->at.len : kvt_twin_draw_len(m);
+    if (!small) /* the least budget refuses the largest values */
+        s->at.len = (uint32_t)kvi_min_u64(kvt_twin_draw_len(m), m->plan.options.memory / 8);
     good = prepare(m, all, s, &q, &op);
     if (good) {
         int r = CALL(m, kv_submit)(m->spaces[s->at.space], &q, on_done, s, &s->ticket);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "sim/engine/model/impl.h"
+#include "sim/engine/room.h"
 
 #define TTL_MAX_MS 6000u
 #define VALUE_MAX  ((size_t)64 << 20) /* as kv.h promises */
@@ -34,10 +35,53 @@ const uint8_t *kvt_twin_value(kvt_twin *m, uint64_t write, size_t slot, uint32_t
     return m->value.data;
 }
 
+uint64_t kvt_twin_live_bytes(const kvt_twin *m)
+{
+    uint64_t sum = 0;
+
+    for (unsigned space = 0; space < KVT_SPACES; space++)
+        for (size_t key = 0; key < m->h.key_count; key++) {
+            const kvt_version *v = kvt_twin_lookup(m, space, key, NULL);
+
+            sum += v ? KVT_ROOM_ENTRY + m->h.keys[key].len + v->len : 0;
+        }
+    return sum;
+}
+
+static bool has_readers(const kvt_twin *m)
+{
+    bool any = m->transacts;
+
+    for (size_t i = 0; i < KVT_SNAPS; i++)
+        any |= m->snaps[i].snap != NULL;
+    for (size_t i = 0; i < KVT_WALKS; i++)
+        any |= m->walks[i].it != NULL;
+    return any;
+}
+
+/** Readers keep replaced values and tables, and the share holds only for short keys and small
+ *  writes. So this only bounds refusals roughly; space/fit_test.c checks the share itself. */
+static bool quota_may_be_full(kvt_twin *m)
+{
+    uint64_t tables = 0;
+    kv_statistics s = KV_STATISTICS_INIT;
+
+    if (strstr(kv_error_detail(), "write less at once") ||
+        (strstr(kv_error_detail(), "close older") && has_readers(m)))
+        return true;
+    if (kv_stats(m->m.db, &s) < 0)
+        return false;
+    for (size_t level = 0; level < KV_LEVELS; level++)
+        tables += s.table_bytes[level];
+    return tables > kvt_room_share(m->plan.options.disk) / 2;
+}
+
 bool kvt_twin_is_full(kvt_twin *m, int err)
 {
     kv_statistics s = KV_STATISTICS_INIT;
 
+    if (err == KV_ENOSPC && m->plan.options.disk > 0)
+        return quota_may_be_full(m);
     return err == KV_ENOSPC && m->kind == KVT_TWIN_IN_MEMORY && kv_stats(m->m.db, &s) == KV_OK &&
            s.memory_used - s.memory_cache > s.memory_limit / 4;
 }

@@ -158,6 +158,29 @@ Test(s1, key_changes)
     }
 }
 
+/* The sizes are those of a host. They change with the disk space, and the log shrinks at rest and
+ * at a close. In most seeds, mishaps take the place of the cuts, which are slow. */
+Test(s1, small_disks)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), runs = kvt_seeds(WORTH / 100, KVT_SCALED(40u));
+
+    for (uint64_t seed = first; seed < first + runs; seed++) {
+        kvt_workload w;
+        bool good;
+
+        kvt_workload_init(&w, seed);
+        kvt_workload_fit(&w);
+        w.changing = true;
+        w.cutting = seed % 21 == 1;
+        w.mishaps = !w.cutting;
+        w.life = 100;
+        w.large_every = 8;
+        good = kvt_workload_run(&w, w.cutting ? OPS_FULL / 5 : OPS_FULL / 2);
+        kvt_workload_deinit(&w);
+        cr_assert(good, "%s", w.why);
+    }
+}
+
 /* --- many short sessions ---------------------------------------------------------------------- */
 
 #define SHORT_OPS  200u

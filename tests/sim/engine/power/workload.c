@@ -10,15 +10,18 @@
 #include "sim/engine/ingestion.h"
 #include "sim/engine/power/session_fault.h"
 #include "sim/engine/power/workload_impl.h"
+#include "sim/engine/room.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
-#define KEYS          500u
-#define INGEST_EVERY  16u /* operations */
-#define INGEST_KEYS   40u
-#define COMPACT_STEPS 6u
-#define REST_SECONDS  3u
-#define REST_JOBS     60u
+#define KEYS             500u
+#define INGEST_EVERY     16u /* operations */
+#define INGEST_KEYS      40u
+#define COMPACT_STEPS    6u
+#define REST_SECONDS     3u
+#define LOG_REST_SECONDS 12u /* the log of a host's store shrinks within that time */
+#define ROOM_LEAST       (UINT64_C(640) << 10) /* enough for the live data, and that of snapshots */
+#define REST_JOBS        60u
 
 static const kvt_key_shape key_shape = {
     .count = KEYS, .len_max = 20, .long_len = 200, .letters = 5};
@@ -30,6 +33,12 @@ void kvt_workload_init(kvt_workload *w, uint64_t seed)
     kvt_rng_init(&w->rng, seed);
     kvt_history_init(&w->h, &w->rng, &key_shape, 1, KVT_SEQ_CREATED);
     kvt_power_init(&w->power, &w->plan, &w->h, seed);
+}
+
+void kvt_workload_fit(kvt_workload *w)
+{
+    w->plan = (kvt_plan){.options = KV_OPTIONS_INIT};
+    w->power.room = w->power.disk = kvt_room_draw(&w->rng, ROOM_LEAST, KVT_ROOM_MOST);
 }
 
 void kvt_workload_deinit(kvt_workload *w)
@@ -135,7 +144,7 @@ static void count_life(kvt_workload *w)
 static void draw_plan(kvt_workload *w)
 {
     static const uint8_t durabilities[] = {KV_MEMORY, KV_OS, KV_DISK};
-    kvi_lsm_sizes *s = &w->plan.shape;
+    kvi_lsm_sizes unused, *s = w->power.disk > 0 ? &unused : &w->plan.shape;
 
     s->memtable_bytes = (size_t)(6 + draw(w, 12)) << 10;
     s->segment_bytes = (size_t)(8 + draw(w, 16)) << 10;
@@ -146,6 +155,15 @@ static void draw_plan(kvt_workload *w)
     w->plan.options.durability = durabilities[draw(w, sizeof durabilities)];
     w->plan.options.compression = draw(w, 2) ? 1 : KV_COMPRESS_NONE;
     w->plan.options.flags = (w->seed + w->lives) % 3 == 0 ? KV_MAP_FILES : 0;
+}
+
+/** The other program takes or frees space. */
+static void move_neighbour(kvt_workload *w)
+{
+    uint64_t room = draw(w, 2) ? ROOM_LEAST : kvt_room_draw(&w->rng, ROOM_LEAST, w->power.disk);
+
+    w->power.room = kvi_min_u64(w->power.disk, kvi_max_u64(room, kvt_room_needed(&w->m)));
+    kvt_room_set(w->m.env.fs, w->power.room);
 }
 
 /** Returns whether the mishap has stopped the process, even if no call has reported that. */
@@ -174,6 +192,8 @@ static bool begin_life(kvt_workload *w, uint64_t synced, uint64_t written)
         w->lax = draw(w, 2) == 0;
         kvt_mishap_draw(w->m.env.fs, &w->rng, !w->names_hit);
     }
+    if (w->power.disk > 0)
+        kvt_room_set(w->m.env.fs, w->power.room);
     if (!expect(w, "open", kvt_machine_open(&w->m), KV_OK) || is_stopped(w))
         return false;
     w->names_hit = false;
@@ -242,6 +262,8 @@ static bool lose_power_and_open(kvt_workload *w)
     note(w, (uint64_t)(int64_t)kvt_machine_close(&w->m));
     err = kvi_sim_env_crash(&w->m.env, variant, draw(w, UINT64_MAX));
     KVI_ASSERT(err == KV_OK);
+    if (w->power.disk > 0)
+        w->power.room = kvt_room_set_after_crash(w->m.env.fs, w->power.room, w->power.disk);
     w->crashes++;
     return begin_life(w, low, low);
 }
@@ -329,7 +351,8 @@ static bool do_compact(kvt_workload *w)
 /** Writes nothing for a while, so that the store may begin to collect its garbage. */
 static bool do_rest(kvt_workload *w)
 {
-    for (unsigned second = 0; second < REST_SECONDS; second++) {
+    for (unsigned second = 0; second < (w->power.disk > 0 ? LOG_REST_SECONDS : REST_SECONDS);
+         second++) {
         kvi_sim_clock_advance(&w->m.env.clock, KVI_SECOND_NS);
         note(w, kvi_sim_exec_run_all(&w->m.env.exec, 1 + (size_t)draw(w, REST_JOBS)));
     }
@@ -385,6 +408,10 @@ static bool step(kvt_workload *w)
 
     if (draw(w, w->life) == 0)
         return do_reopen(w);
+    if (w->power.disk > 0 && draw(w, 50) == 0)
+        move_neighbour(w);
+    if (w->power.disk > 0 && draw(w, 100) == 0)
+        return do_rest(w);
     if (w->ingests && draw(w, INGEST_EVERY) == 0)
         return do_ingest(w);
     if (w->transacts && draw(w, 3) == 0)

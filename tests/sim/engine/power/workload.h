@@ -68,6 +68,8 @@ typedef struct kvt_workload {
 } kvt_workload;
 
 void kvt_workload_init(kvt_workload *w, uint64_t seed);
+/** Replaces the tiny plan by the sizes that a host gets, and draws a disk for them. */
+void kvt_workload_fit(kvt_workload *w);
 void kvt_workload_deinit(kvt_workload *w);
 
 /** Opens the store, runs this many operations, and closes it. Returns false if something went

@@ -139,6 +139,22 @@ Test(lsm_ballast, it_has_space_for_the_rewrite_of_a_large_table)
     engine_end(&t);
 }
 
+Test(lsm_ballast, each_kind_of_work_retries_once_after_a_release)
+{
+    (void)fill();
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    set_capacity(kvi_sim_fs_used(t.env.fs));
+    engine_open(&t);
+    cr_assert_gt(held(), 0);
+    cr_assert(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_FLUSH));
+    cr_assert_eq(held(), 0);
+    cr_assert(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_LOG), "it may have failed meanwhile");
+    cr_assert_not(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_LOG));
+    cr_assert_not(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_FLUSH));
+    engine_end(&t);
+}
+
 /* Returns a number that tells one ballast file from the next; 0: there is none. */
 static uint64_t birth_of_ballast(void)
 {

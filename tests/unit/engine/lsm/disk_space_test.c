@@ -373,6 +373,7 @@ Test(lsm_disk_space, a_compaction_that_fails_is_not_tried_for_ever)
         OK(engine_flush(&t));
     }
     engine_idle(&t);
+    (void)kvi_lsm_segments_trim(t.l, 0); /* the compaction would get their space */
     full.capacity = kvi_sim_fs_used(t.env.fs) + (40 << 10);
     kvi_sim_fs_set_faults(t.env.fs, &full);
     kvi_lsm_disk_space_measure(t.l);
@@ -507,6 +508,7 @@ Test(lsm_disk_space, writers_learn_that_a_damaged_table_blocks_level_0)
 
     engine_start(&d, 4 << 20, manual_shape);
     damage_level_1(&d);
+    (void)kvi_lsm_segments_trim(d.l, 0); /* compactions would get their space */
     faults.capacity = kvi_sim_fs_used(d.env.fs);
     kvi_sim_fs_set_faults(d.env.fs, &faults);
     kvi_lsm_disk_space_measure(d.l);

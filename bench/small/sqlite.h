@@ -1,0 +1,12 @@
+/*
+ * The adapter for SQLite, with its default options. It only opens, puts, deletes and closes.
+ */
+#ifndef BENCH_SMALL_SQLITE_H
+#define BENCH_SMALL_SQLITE_H
+
+#include "engines/interface.h"
+
+/** Without SQLite's header at build time, it has no functions. */
+extern const engine_ops engine_sqlite;
+
+#endif

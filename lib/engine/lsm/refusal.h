@@ -1,0 +1,28 @@
+/*
+ * The errors of writes that are refused for lack of space (disk_space.h). Each names the bytes that
+ * are needed and left, and what would help. It advises deleting keys only if the store without its
+ * keys would have the space, and if flushes and compactions still work.
+ *
+ * All functions return KV_ENOSPC, and require `write_lock`.
+ */
+#ifndef KVI_LSM_REFUSAL_H
+#define KVI_LSM_REFUSAL_H
+
+#include "engine/lsm/lsm.h"
+
+#define KVI_LSM_DISK_FULL "the disk is full" /* how a detail begins */
+
+/** For a write that finds less than the reserve, or whose background work has found no space. */
+int kvi_lsm_disk_space_refuse(kvi_lsm *l) KVI_NODISCARD;
+
+/** For a caller that has waited for background work, which has found no space and left this
+ *  detail. */
+int kvi_lsm_disk_space_explain(kvi_lsm *l, const char *failure) KVI_NODISCARD;
+
+/** For a delete that would take the space of compactions while a snapshot keeps its key. */
+int kvi_lsm_disk_space_refuse_pinned(kvi_lsm *l) KVI_NODISCARD;
+
+/** For a write of this many bytes that needs `more` bytes beyond the reserve. */
+int kvi_lsm_disk_space_refuse_large(kvi_lsm *l, uint64_t bytes, uint64_t more) KVI_NODISCARD;
+
+#endif

@@ -1,0 +1,207 @@
+/*
+ * The sizes of a store; see the header for the contract.
+ */
+#include "engine/lsm/sizes.h"
+
+#include "engine/lsm/engine.h"
+#include "system/base/check.h"
+
+#define MEMTABLE_MAX    ((size_t)512 << 20) /* a record of one write must fit a journal */
+#define MAP_STEP        (64u << 10)
+#define MAP_AFTER       64u
+#define SEGMENT_LEAST   ((size_t)2 << 20)
+#define SEGMENT_MOST    ((size_t)8 << 20)
+#define LOG_REST        ((size_t)2 << 20) /* more than is written while a segment is prepared */
+/* In memory: three memtables hold all writes in flight. */
+#define MEMTABLE_LEAST  ((size_t)192 << 10)
+#define TABLE_LEAST     ((size_t)2 << 20) /* each table costs a sync */
+/* With twice as many, and those of the upper levels, all tables can still be open. */
+#define LEVEL_TABLES    96u
+/* Tables that fill level 0. Each costs readers a lookup, and a wider merge writes fewer bytes. */
+#define LEVEL0_COMPACT  8u
+#define LEVEL0_OPEN     4u  /* limit of LEVEL0_COMPACT if few files can be open */
+#define SEGMENTS_MAX    16u /* segments per memtable, at most: each is an open file */
+/* With this value, an overwritten byte costs 4/3 bytes in the last level, and files have about 7/4
+ * of the live data at most. */
+#define GARBAGE_PERCENT 75u
+
+#define ROOM_UNITS     64u
+#define RESERVE_UNITS  8u
+#define MANIFEST_PART  4u /* of a unit */
+#define MEMTABLE_FLOOR (UINT64_C(16) << 10)
+#define TABLE_FLOOR    (UINT64_C(32) << 10)
+#define MANIFEST_FLOOR (KVI_MANIFEST_AHEAD / 2) /* its file does not grow before that */
+#define CHANGE_PART    8u /* the room is known only roughly, so a smaller change is ignored */
+
+/* --- by the budget ------------------------------------------------------------------------ */
+
+/** Returns the segment size. To prepare a segment costs syncs, whatever its size, so small ones are
+ *  full before the next is ready. After a crash, the segment in which the last flush ended is read
+ *  again, which is slow if segments are large. */
+static size_t derive_segment(size_t memtable)
+{
+    size_t least = kvi_min_size(2 * memtable, SEGMENT_LEAST);
+    size_t most = kvi_max_size(memtable / SEGMENTS_MAX, SEGMENT_MOST);
+
+    return kvi_min_size(kvi_max_size(memtable / 2, least), most);
+}
+
+/** Sets the sizes of a store in memory. There, the input and the output of a compaction share the
+ *  budget with all data. So compactions are small: they take a few small tables. */
+static void derive_shape_in_memory(kvi_lsm_sizes *s, size_t memory)
+{
+    if (!s->write_bytes)
+        s->write_bytes = kvi_min_size(memory / 8, MEMTABLE_MAX);
+    if (!s->memtable_bytes)
+        s->memtable_bytes = kvi_max_size(s->write_bytes / 4, MEMTABLE_LEAST);
+    if (!s->table_bytes)
+        s->table_bytes = s->memtable_bytes / 2;
+    if (!s->merge_tables)
+        s->merge_tables = 4;
+    if (!s->description_bytes) /* they count as data, and larger tables would not fit */
+        s->description_bytes = UINT64_MAX;
+    if (!s->level0_compact)
+        s->level0_compact = 4;
+    if (!s->level0_stall)
+        s->level0_stall = 12;
+}
+
+/** Limits the writes that are only in the log: they are those in the memtables. The largest write
+ *  does not depend on that limit. */
+static void limit_memtables(kvi_lsm_sizes *s, size_t memory, uint64_t log_limit)
+{
+    size_t usual = kvi_min_size(memory / 8, MEMTABLE_MAX);
+
+    if (!s->write_bytes)
+        s->write_bytes = usual;
+    if (!s->memtable_bytes)
+        s->memtable_bytes = (size_t)kvi_min_u64(usual, log_limit / (KVI_LSM_IMM_MAX + 1));
+}
+
+static void derive_shape(kvi_lsm_sizes *s, size_t memory)
+{
+    if (!s->memtable_bytes)
+        s->memtable_bytes = kvi_min_size(memory / 8, MEMTABLE_MAX);
+    if (!s->write_bytes)
+        s->write_bytes = s->memtable_bytes;
+    if (!s->segment_bytes)
+        s->segment_bytes = derive_segment(s->memtable_bytes);
+    if (!s->idle_log_bytes)
+        s->idle_log_bytes = LOG_REST;
+    if (!s->map_step_bytes)
+        s->map_step_bytes = MAP_STEP;
+    if (!s->map_after)
+        s->map_after = MAP_AFTER;
+    if (!s->block_bytes)
+        s->block_bytes = 4096;
+    if (!s->table_bytes)
+        s->table_bytes = kvi_max_size(s->memtable_bytes, TABLE_LEAST);
+    if (!s->level_tables)
+        s->level_tables = LEVEL_TABLES;
+    /* A builder keeps 8 bytes for each key, for the filter. They take 1/8 of the budget at most. */
+    if (!s->table_entries)
+        s->table_entries = memory / 64;
+    if (!s->description_bytes)
+        s->description_bytes = memory / 8;
+    if (!s->merge_tables)
+        s->merge_tables = 10;
+    if (!s->reserve_bytes)
+        s->reserve_bytes = 2 * (uint64_t)memory;
+    if (!s->level0_compact)
+        s->level0_compact = LEVEL0_COMPACT;
+    if (!s->overwrite_percent)
+        s->overwrite_percent = GARBAGE_PERCENT;
+    if (!s->level0_stall)
+        s->level0_stall = 48;
+    if (!s->secret_encryptions)
+        s->secret_encryptions = KVI_LSM_SECRET_ENCRYPTIONS;
+    if (!s->manifest_bytes)
+        s->manifest_bytes = KVI_MANIFEST_ROLL;
+    if (!s->ranges_memtable)
+        s->ranges_memtable = KVI_LSM_RANGES_MEMTABLE;
+    if (!s->ranges_urgent)
+        s->ranges_urgent = KVI_LSM_RANGES_URGENT;
+    if (!s->ranges_stall)
+        s->ranges_stall = KVI_LSM_RANGES_STALL;
+    KVI_ASSERT(s->level0_stall >= s->level0_compact && s->merge_tables > 1);
+}
+
+/** Limits level 0 by the number of open files: a compaction opens all of its tables at once, in
+ *  addition to those of readers. */
+static void limit_level0(kvi_lsm_sizes *s, uint32_t tables_open)
+{
+    uint32_t least = s->level0_compact < LEVEL0_OPEN ? s->level0_compact : LEVEL0_OPEN;
+
+    s->level0_stall = (uint32_t)kvi_max_u64(least, kvi_min_u64(s->level0_stall, tables_open / 2));
+    if (s->level0_compact > s->level0_stall)
+        s->level0_compact = s->level0_stall;
+}
+
+void kvi_lsm_sizes_init(kvi_lsm *l, const kvi_lsm_options *o)
+{
+    if (l->ephemeral)
+        derive_shape_in_memory(&l->shape, o->budget->limit);
+    if (o->log && o->log_limit)
+        limit_memtables(&l->shape, o->budget->limit, o->log_limit);
+    derive_shape(&l->shape, o->budget->limit);
+    if (o->tables_open)
+        limit_level0(&l->shape, o->tables_open);
+    l->room.ample = l->shape;
+    l->room.followed = !l->ephemeral && !l->read_only && !o->shape.memtable_bytes &&
+                       !o->shape.segment_bytes && !o->shape.table_bytes;
+}
+
+/* --- by the room -------------------------------------------------------------------------- */
+
+static void fit_to_unit(kvi_lsm_sizes *s, const kvi_lsm_sizes *ample, uint64_t unit)
+{
+    uint64_t memtable = kvi_max_u64(unit, MEMTABLE_FLOOR);
+    uint64_t segment = KVI_JOURNAL_HEADER_LEN + kvi_align_up(memtable / 2, KVI_JOURNAL_HEADER_LEN);
+
+    s->memtable_bytes = (size_t)kvi_min_u64(ample->memtable_bytes, memtable);
+    s->segment_bytes = (size_t)kvi_min_u64(ample->segment_bytes, segment);
+    s->idle_log_bytes = (size_t)kvi_min_u64(ample->idle_log_bytes, segment);
+    s->table_bytes = kvi_min_u64(ample->table_bytes, kvi_max_u64(unit, TABLE_FLOOR));
+    s->reserve_bytes = kvi_min_u64(ample->reserve_bytes, RESERVE_UNITS * unit);
+    s->manifest_bytes =
+        kvi_min_u64(ample->manifest_bytes, kvi_max_u64(unit / MANIFEST_PART, MANIFEST_FLOOR));
+}
+
+void kvi_lsm_sizes_fit(kvi_lsm *l, uint64_t room)
+{
+    kvi_lsm_room *r = &l->room;
+    uint64_t unit = kvi_max_u64(room / ROOM_UNITS, 1), table_before;
+
+    KVI_ASSERT(r->followed);
+    kvi_os_mutex_lock(&l->write_lock);
+    table_before = l->shape.table_bytes;
+    if (unit < r->unit - r->unit / CHANGE_PART || unit > r->unit + r->unit / CHANGE_PART) {
+        r->unit = unit;
+        fit_to_unit(&l->shape, &r->ample, unit);
+        kvi_memtable_limit(l->active, l->shape.memtable_bytes);
+        atomic_store(&r->tight, l->shape.reserve_bytes < r->ample.reserve_bytes ||
+                                    l->shape.table_bytes < r->ample.table_bytes ||
+                                    l->shape.idle_log_bytes < r->ample.idle_log_bytes);
+        if (l->shape.table_bytes < table_before)
+            atomic_store(&r->split_below, atomic_load(&l->next_file));
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+}
+
+static bool is_large(const kvi_lsm *l, const kvi_version_file *table)
+{
+    return table->size > 2 * l->shape.table_bytes && table->entries > 1;
+}
+
+void kvi_lsm_sizes_note_flush(kvi_lsm *l, const kvi_version_file *table)
+{
+    kvi_os_mutex_lock(&l->write_lock);
+    if (atomic_load(&l->room.tight) && is_large(l, table))
+        atomic_store(&l->room.split_below, atomic_load(&l->next_file));
+    kvi_os_mutex_unlock(&l->write_lock);
+}
+
+bool kvi_lsm_sizes_is_oversized(const kvi_lsm *l, const kvi_version_file *table)
+{
+    return table->number < atomic_load(&l->room.split_below) && is_large(l, table);
+}

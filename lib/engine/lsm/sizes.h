@@ -1,0 +1,51 @@
+/*
+ * The sizes of memtables, tables, log segments and the reserve. They derive from the memory budget,
+ * and shrink to fit the disk.
+ *
+ * 1. The *room* is what the store's files take plus the free space of the disk, or kv_options.disk
+ *    if that is less. The store's own writes do not change it. Other programs do, so each
+ *    measurement of the disk space (disk_space.h) fits the sizes again.
+ * 2. A *unit* is 1/64 of the room. A memtable and a table take one unit, a log segment half of one,
+ *    and the reserve eight. Each has a floor, because files take whole blocks.
+ * 3. No size exceeds the one that the budget gives. So from a room of 16 budgets and 256 MiB on,
+ *    the room changes nothing. With less, the room is *tight*.
+ * 4. Files that were made for a larger room stay until disk space is low. Then the log is replaced
+ *    (log_shrink.h), and each large table is split once, because the reserve is a multiple of the
+ *    largest. That includes the table of a memtable that was filled before the room shrank.
+ * 5. Recovery uses the sizes of the budget, so that it need not write a table on a full disk. So
+ *    its memtable may become such a large table, too.
+ *
+ * The sizes of a store in memory or read-only, and those of a test that sets its own, are fixed.
+ */
+#ifndef KVI_LSM_SIZES_H
+#define KVI_LSM_SIZES_H
+
+#include <stdatomic.h>
+
+#include "engine/lsm/lsm.h"
+
+struct kvi_version_file;
+
+typedef struct kvi_lsm_room {
+    /* Fixed after open: */
+    bool followed;       /* the sizes follow the room, and the log follows the contents */
+    kvi_lsm_sizes ample; /* the sizes by the budget alone */
+    /* Written under `write_lock`, like the sizes: */
+    uint64_t unit;                /* in bytes; 0: not measured yet */
+    _Atomic bool tight;           /* (3) */
+    _Atomic uint64_t split_below; /* tables with lower numbers may be from a larger room (4) */
+} kvi_lsm_room;
+
+/** Sets the sizes that the options leave open. For opening. */
+void kvi_lsm_sizes_init(kvi_lsm *l, const kvi_lsm_options *o);
+
+/** Fits the sizes to a room of this many bytes. Takes `write_lock`. */
+void kvi_lsm_sizes_fit(kvi_lsm *l, uint64_t room);
+
+/** Notes that a flush has written this table (4). Takes `write_lock`. */
+void kvi_lsm_sizes_note_flush(kvi_lsm *l, const struct kvi_version_file *table);
+
+/** Returns whether the table was made for a larger room, and can be split (4). */
+bool kvi_lsm_sizes_is_oversized(const kvi_lsm *l, const struct kvi_version_file *table);
+
+#endif
