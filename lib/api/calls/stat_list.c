@@ -172,9 +172,10 @@ static const row ROWS[] = {
     GAUGE(old_secret_bytes, "bytes", "Size of the tables from before the last change of the key"),
     GAUGE(encrypted, "", "Whether the store encrypts the files that it writes: 1 or 0"),
     GAUGE(waits_for, "", "Why the store does not run requests yet: KV_WAITS_FOR_...; 0: it does"),
+    GAUGE(table_format, "", "Format of new tables; releases before 0.5.0 read only format 1"),
 };
 
-_Static_assert(AT(waits_for) + sizeof(uint64_t) == sizeof(kv_statistics),
+_Static_assert(AT(table_format) + sizeof(uint64_t) == sizeof(kv_statistics),
                "a new field of kv_statistics needs a row, and its name here");
 
 /** Fills *stat, except its value and latency, and sets *offset to the position of the figure in
