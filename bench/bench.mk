@@ -22,7 +22,7 @@ $(PEER_OBJ): private FLAGS.bench += $(PEER_FLAGS)
 bench_objects = $(1:%=$(RELEASE)/bench/%.o)
 
 # These begin separate programs. All other files are kv_bench.
-BENCH_ALONE = cost/kv_cost cost/instructions cost/copies ring/kv_ring repair/kv_sync repair/kv_merkle \
+BENCH_ALONE = cost/kv_cost cost/instructions cost/copies \
               cluster/kv_scale cluster/node disk/kv_disk frames/kv_frames frames/blocking frames/cached_gets \
               small/kv_small small/sqlite
 BENCH_PARTS = $(filter-out $(call bench_objects,$(BENCH_ALONE)),$(call objects,release,$(filter bench/%,$(SOURCES))))
@@ -35,13 +35,10 @@ $(RELEASE)/bench/kv_bench: $(BENCH_PARTS) $(RELEASE)/libkv.a | $(RELEASE)/bench/
 $(RELEASE)/bench/kv_node: $(NODE_PARTS)
 $(RELEASE)/bench/kv_scale: $(call bench_objects,cluster/kv_scale cluster/process common/interrupts common/socket_io \
                              common/temp_store)
-$(RELEASE)/bench/kv_ring: $(call bench_objects,ring/kv_ring)
-$(RELEASE)/bench/kv_merkle: $(call bench_objects,repair/kv_merkle)
-$(RELEASE)/bench/kv_sync: $(call bench_objects,repair/kv_sync) $(RELEASE)/libkvsim.a
 $(RELEASE)/bench/kv_cost: $(call bench_objects,cost/kv_cost cost/instructions)
 $(RELEASE)/bench/kv_copies: $(call bench_objects,cost/kv_cost cost/copies)
 $(RELEASE)/bench/kv_copies: private LDLIBS += -Wl,--wrap=memcpy,--wrap=memmove,--wrap=realloc
-$(addprefix $(RELEASE)/bench/kv_,node scale ring merkle sync cost copies): $(RELEASE)/libkv.a
+$(addprefix $(RELEASE)/bench/kv_,node scale cost copies): $(RELEASE)/libkv.a
 	$(call link,release,$(LDLIBS))
 
 FRAMES_WRAPS = -Wl,--wrap=kv_step,--wrap=ppoll,--wrap=game_done,--wrap=kv_open
@@ -85,7 +82,7 @@ $(COMMITS)/%/kv_bench: $(BENCH_PARTS) $(COMMITS)/%/libkv.a | $(COMMITS)/%/kv_nod
 
 COMPARED = $(if $(COMMIT),$(call bench_of,$(COMMIT)),$(RELEASE)/bench/kv_bench) $(call bench_of,$(AGAINST))
 
-.PHONY: bench bench-release bench-cost bench-python bench-import bench-plots bench-growth bench-ring bench-scale bench-sync
+.PHONY: bench bench-release bench-cost bench-python bench-import bench-plots bench-growth bench-scale
 bench: $(RELEASE)/bench/kv_bench  ## compare with other engines, then measure a cluster (10 minutes); ARGS= goes to kv_bench
 	@$< $(ARGS)
 
@@ -151,13 +148,5 @@ bench-summary:  ## draw the plot of the README again, from the figures in bench/
 bench-growth: $(RELEASE)/bench/kv_bench  ## costs as the data grows to N= records (10M), 100 times the memory; draws build/growth.svg
 	$(call measure_and_draw,growth,growth,--growth=$(or $(N),10M))
 
-bench-ring: $(RELEASE)/bench/kv_ring  ## how evenly rings divide the data; draws build/ring.svg
-	@$< '$(BUILD)/ring.svg'
-
 bench-scale: $(RELEASE)/bench/kv_scale  ## cost of an idle node among N= processes (100) in network namespaces; needs root
 	@$< $(N)
-
-bench-sync: $(RELEASE)/bench/kv_sync $(RELEASE)/bench/kv_merkle  ## cost of Merkle trees and of repairing differences; draws build/sync.svg
-	@$(RELEASE)/bench/kv_merkle
-	@$< $(N) | tee '$(BUILD)/sync.tsv'
-	@gnuplot -c bench/repair/sync.gnuplot '$(BUILD)/sync.tsv' '$(BUILD)/sync.svg'

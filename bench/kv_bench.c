@@ -5,7 +5,6 @@
  * Exit status: 0 if everything was measured and all results were right, 1 if a result was wrong or
  * a call failed, 2 for a usage error.
  */
-#include "alone/report.h"
 #include "cluster/cluster.h"
 #include "cluster/join.h"
 #include "cluster/moving.h"
@@ -14,24 +13,6 @@
 #include <signal.h>
 #include <stdio.h>
 
-static bool run_alone(const options *o)
-{
-    workload w;
-    if (!workload_init(&w, o))
-        return false;
-    report_begin(o, &w.place);
-    bool ok = true;
-    for (size_t i = 0; ok && i < o->count; i++) {
-        outcome out;
-        ok = workload_run(&w, o->list[i], &out);
-        if (ok)
-            report_outcome(o, &out);
-    }
-    if (ok)
-        report_end(o);
-    return workload_deinit(&w) && ok;
-}
-
 /** Returns the exit status. */
 static int run_command(int argc, char **argv)
 {
@@ -39,10 +20,10 @@ static int run_command(int argc, char **argv)
     if (!options_parse(&o, argc, argv))
         return 2;
     static bool (*const run[])(const options *o) = {
-        [BENCH_ENGINES] = engine_run,        [BENCH_ALONE] = run_alone,
-        [BENCH_CLUSTER] = cluster_run,       [BENCH_JOIN] = cluster_join_run,
-        [BENCH_MOVING] = cluster_moving_run, [BENCH_POLICY] = cluster_moving_run,
-        [BENCH_GROWTH] = engine_growth_run,  [BENCH_DISK] = engine_disk_run};
+        [BENCH_ENGINES] = engine_run,        [BENCH_CLUSTER] = cluster_run,
+        [BENCH_JOIN] = cluster_join_run,     [BENCH_MOVING] = cluster_moving_run,
+        [BENCH_POLICY] = cluster_moving_run, [BENCH_GROWTH] = engine_growth_run,
+        [BENCH_DISK] = engine_disk_run};
     return run[o.mode](&o) ? 0 : 1;
 }
 

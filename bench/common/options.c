@@ -5,23 +5,9 @@
 
 #include <errno.h>
 #include <getopt.h>
-#include <kv.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-static const char *const names[BENCH_KINDS] = {
-    [BENCH_FILLSEQ] = "fillseq",
-    [BENCH_FILLRANDOM] = "fillrandom",
-    [BENCH_FILLSYNC] = "fillsync",
-    [BENCH_SETTLE] = "settle",
-    [BENCH_READRANDOM] = "readrandom",
-    [BENCH_READMISSING] = "readmissing",
-    [BENCH_SCAN] = "scan",
-};
-
-static const char default_list[] =
-    "fillrandom,settle,readrandom,readmissing,scan,fillsync:1,fillsync:8";
 
 static const char usage[] =
     "usage: kv_bench [--option=value …]\n"
@@ -55,19 +41,7 @@ static const char usage[] =
     "  latency, and read, write and space amplification; needs root, and --db on an idle device\n"
     "  --num=N             records (4M); --value-size=BYTES (984); --memory=BYTES (64M)\n"
     "  --seconds=N         for each row that reads (10); overwrites may take 30 times as long\n"
-    "  --systems           as above (libkv,rocksdb,lmdb)\n"
-    "usage: kv_bench --alone [--option=value …]\n"
-    "  measures only libkv\n"
-    "  --benchmarks=LIST   in order, each NAME or NAME:THREADS; the default is\n"
-    "                      fillrandom,settle,readrandom,readmissing,scan,fillsync:1,fillsync:8\n"
-    "                      fillseq, fillrandom and fillsync begin a new store; settle flushes it\n"
-    "                      and waits for compaction; the others read the latest store\n"
-    "  --num=N             records (1M); --sync-num=N for fillsync (10K)\n"
-    "  --reads=N           reads of readrandom and readmissing (as many as records)\n"
-    "  --value-size=BYTES  (100), half of it compressible; keys have 16 bytes\n"
-    "  --threads=N         for benchmarks without :THREADS (1)\n"
-    "  --memory=BYTES      memory budget of the store (64M)\n"
-    "  --compression=N     a zstd level, none, or default\n";
+    "  --systems           as above (libkv,rocksdb,lmdb)\n";
 
 /* C limits the length of one string. */
 static const char cluster_usage[] =
@@ -110,11 +84,6 @@ static const char cluster_usage[] =
     "  --seed=N            seed for keys, values and their order (1)\n"
     "  --tsv               prints tab-separated values instead of the table\n"
     "Numbers may end in K or M: times 1,000 for counts, times 1,024 for bytes; bytes also in G.\n";
-
-const char *bench_name(enum bench_kind kind)
-{
-    return names[kind];
-}
 
 bool options_names(const char *list, const char *name)
 {
@@ -167,68 +136,6 @@ static bool parse_size(const char *text, uint64_t min, uint64_t max, size_t *out
         return false;
     *out = (size_t)value;
     return true;
-}
-
-static bool parse_threads(const char *text, unsigned *out)
-{
-    uint64_t value;
-    if (!parse_count(text, 1, BENCH_THREADS_MAX, &value))
-        return false;
-    *out = (unsigned)value;
-    return true;
-}
-
-static bool parse_compression(const char *text, int *out)
-{
-    uint64_t level;
-    if (strcmp(text, "none") == 0)
-        *out = KV_COMPRESS_NONE;
-    else if (strcmp(text, "default") == 0)
-        *out = 0;
-    else if (!parse_count(text, 1, 19, &level))
-        return false;
-    else
-        *out = (int)level;
-    return true;
-}
-
-static bool parse_entry(options *o, const char *word, size_t len)
-{
-    bench_entry e = {BENCH_KINDS, 0};
-    const char *colon = memchr(word, ':', len);
-    size_t name_len = colon == NULL ? len : (size_t)(colon - word);
-    for (int k = 0; k < BENCH_KINDS; k++)
-        if (strlen(names[k]) == name_len && memcmp(names[k], word, name_len) == 0)
-            e.kind = (enum bench_kind)k;
-    if (e.kind == BENCH_KINDS)
-        return complain("no such benchmark", word);
-    if (colon != NULL) {
-        char digits[8];
-        size_t digits_len = len - name_len - 1;
-        if (digits_len >= sizeof digits)
-            return complain("too many threads", word);
-        memcpy(digits, colon + 1, digits_len);
-        digits[digits_len] = '\0';
-        if (!parse_threads(digits, &e.threads))
-            return false;
-    }
-    if (o->count == BENCH_LIST_MAX)
-        return complain("too many benchmarks", word);
-    o->list[o->count++] = e;
-    return true;
-}
-
-static bool parse_list(options *o, const char *list)
-{
-    o->count = 0;
-    for (;;) {
-        size_t len = strcspn(list, ",");
-        if (!parse_entry(o, list, len))
-            return false;
-        if (list[len] == '\0')
-            return true;
-        list += len + 1;
-    }
 }
 
 /** Accepts a comma-separated list in which each entry is one of words, an array that ends with
@@ -298,8 +205,6 @@ static bool parse_number_option(options *o, int option)
         return parse_count(optarg, 1, UINT64_C(1) << 40, &o->reads);
     case 'v':
         return parse_size(optarg, 0, BENCH_VALUE_MAX, &o->value_size);
-    case 't':
-        return parse_threads(optarg, &o->threads);
     case 'm':
         return parse_size(optarg, 1, SIZE_MAX, &o->memory);
     case 's':
@@ -322,10 +227,6 @@ static bool parse_number_option(options *o, int option)
 static bool parse_option(options *o, int option)
 {
     switch (option) {
-    case 'b':
-        return parse_list(o, optarg);
-    case 'c':
-        return parse_compression(optarg, &o->compression);
     case 'd':
         o->db = optarg;
         return true;
@@ -367,9 +268,6 @@ static bool parse_option(options *o, int option)
     case 'E':
         o->mode = BENCH_ENGINES;
         return true;
-    case 'A':
-        o->mode = BENCH_ALONE;
-        return true;
     case 'G':
         return parse_groups(o, optarg);
     case 'R':
@@ -385,12 +283,12 @@ static bool parse_option(options *o, int option)
 static bool check_mode(const options *o, const struct option *table, const char *given)
 {
     static const char *const known[] = {
-        [BENCH_ENGINES] = "EGRNYnyrWmdsTV", [BENCH_ALONE] = "AbnyrvtmcdsT",
-        [BENCH_CLUSTER] = "CYFLINSfnvmdsT", [BENCH_JOIN] = "JSnvmdsW",
-        [BENCH_MOVING] = "MnvmdsT",         [BENCH_POLICY] = "Pnvmds",
-        [BENCH_GROWTH] = "gYSrmdsTV",       [BENCH_DISK] = "DYSnvmds"};
-    static const char *const strangers[] = {[BENCH_ENGINES] = "only with --alone or --cluster",
-                                            [BENCH_ALONE] = "not an option of --alone",
+        [BENCH_ENGINES] = "EGRNYnyrWmdsTV", [BENCH_CLUSTER] = "CYFLINSfnvmdsT",
+        [BENCH_JOIN] = "JSnvmdsW",          [BENCH_MOVING] = "MnvmdsT",
+        [BENCH_POLICY] = "Pnvmds",          [BENCH_GROWTH] = "gYSrmdsTV",
+        [BENCH_DISK] = "DYSnvmds"};
+    static const char *const strangers[] = {[BENCH_ENGINES] =
+                                                "not an option of the comparison of engines",
                                             [BENCH_CLUSTER] = "not an option of --cluster",
                                             [BENCH_JOIN] = "not an option of --join",
                                             [BENCH_MOVING] = "not an option of --moving",
@@ -411,13 +309,13 @@ static bool check_mode(const options *o, const struct option *table, const char 
 static void fill_in(options *o)
 {
     static const uint64_t nums[] = {
-        [BENCH_ENGINES] = 200000, [BENCH_ALONE] = 1000000, [BENCH_CLUSTER] = 100000,
-        [BENCH_JOIN] = 1000000,   [BENCH_MOVING] = 0, /* two sizes */
-        [BENCH_POLICY] = 200000,  [BENCH_GROWTH] = 200000, [BENCH_DISK] = 4000000};
+        [BENCH_ENGINES] = 200000, [BENCH_CLUSTER] = 100000, [BENCH_JOIN] = 1000000,
+        [BENCH_MOVING] = 0, /* two sizes */
+        [BENCH_POLICY] = 200000,  [BENCH_GROWTH] = 200000,  [BENCH_DISK] = 4000000};
     if (o->num == 0)
         o->num = nums[o->mode];
     if (o->sync_num == 0)
-        o->sync_num = o->mode == BENCH_ENGINES ? 3000 : 10000;
+        o->sync_num = 3000;
     if (o->value_size == SIZE_MAX && o->mode != BENCH_CLUSTER)
         o->value_size = o->mode == BENCH_JOIN                                ? 1024
                         : o->mode == BENCH_MOVING || o->mode == BENCH_POLICY ? 500
@@ -445,14 +343,11 @@ static void fill_in(options *o)
 bool options_parse(options *o, int argc, char **argv)
 {
     static const struct option table[] = {
-        {"benchmarks", required_argument, NULL, 'b'},
         {"num", required_argument, NULL, 'n'},
         {"sync-num", required_argument, NULL, 'y'},
         {"reads", required_argument, NULL, 'r'},
         {"value-size", required_argument, NULL, 'v'},
-        {"threads", required_argument, NULL, 't'},
         {"memory", required_argument, NULL, 'm'},
-        {"compression", required_argument, NULL, 'c'},
         {"db", required_argument, NULL, 'd'},
         {"seed", required_argument, NULL, 's'},
         {"tsv", no_argument, NULL, 'T'},
@@ -470,16 +365,13 @@ bool options_parse(options *o, int argc, char **argv)
         {"fill", no_argument, NULL, 'f'},
         {"in-flight", required_argument, NULL, 'I'},
         {"engine", no_argument, NULL, 'E'}, /* the default */
-        {"alone", no_argument, NULL, 'A'},
         {"groups", required_argument, NULL, 'G'},
         {"repeat", required_argument, NULL, 'N'},
         {"rows", required_argument, NULL, 'R'},
         {"write-rate", required_argument, NULL, 'W'},
         {NULL, 0, NULL, 0},
     };
-    *o = (options){.value_size = SIZE_MAX, .threads = 1, .seed = 1, .repeat = 1};
-    if (!parse_list(o, default_list))
-        return false;
+    *o = (options){.value_size = SIZE_MAX, .seed = 1, .repeat = 1};
     optind = 0; /* an earlier command line may have been parsed */
     char given[sizeof table / sizeof *table + 1] = "";
     for (int c; (c = getopt_long(argc, argv, "", table, NULL)) != -1;) {

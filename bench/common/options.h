@@ -8,28 +8,15 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define BENCH_LIST_MAX    32
 #define BENCH_THREADS_MAX 64
 #define BENCH_VALUE_MAX   (1u << 20)
 #define BENCH_SECONDS_MAX 100000
 #define BENCH_REPEAT_MAX  15u
 #define OPTIONS_PATH_MAX  4096u
 
-enum bench_kind {
-    BENCH_FILLSEQ,
-    BENCH_FILLRANDOM,
-    BENCH_FILLSYNC,
-    BENCH_SETTLE,
-    BENCH_READRANDOM,
-    BENCH_READMISSING,
-    BENCH_SCAN,
-    BENCH_KINDS
-};
-
 /** The kind of measurement. */
 enum bench_mode {
     BENCH_ENGINES, /* libkv and other engines */
-    BENCH_ALONE,
     BENCH_CLUSTER,
     BENCH_JOIN,   /* a node joins a cluster under load */
     BENCH_MOVING, /* the cost of scans, joins and leaves */
@@ -38,22 +25,14 @@ enum bench_mode {
     BENCH_DISK    /* engines with more data than page cache */
 };
 
-/** One entry of --benchmarks. */
-typedef struct bench_entry {
-    enum bench_kind kind;
-    unsigned threads; /* 0: the value of --threads */
-} bench_entry;
-
 typedef struct options {
     enum bench_mode mode;
     uint64_t num;      /* number of records; clusters: for each size; engines: in the first group */
     uint64_t sync_num; /* number of records in fillsync, and of synced transfers */
     uint64_t reads;    /* number of reads in readrandom and readmissing; 0: num */
     size_t value_size; /* clusters: SIZE_MAX: all */
-    unsigned threads;
-    const char *db; /* directory for the stores; NULL: the one for temporary files */
-    size_t memory;  /* 0: the engines get a budget that depends on the group */
-    int compression;
+    const char *db;    /* directory for the stores; NULL: the one for temporary files */
+    size_t memory;     /* 0: the engines get a budget that depends on the group */
     uint64_t seed;
     bool fill;          /* --cluster: all records are written before they are measured */
     bool tsv;           /* print values instead of the table */
@@ -69,14 +48,10 @@ typedef struct options {
     const char *rows;    /* engines: list of rows; NULL: all */
     unsigned repeat;     /* number of rounds of each row */
     uint64_t write_rate; /* per second: of the background writer; join: of all requests */
-    bench_entry list[BENCH_LIST_MAX];
-    size_t count;
 } options;
 
 /** Returns whether a list contains the name. A NULL list contains every name. */
 bool options_names(const char *list, const char *name);
-
-const char *bench_name(enum bench_kind kind);
 
 /** Returns false, with a message, if the command line is invalid. */
 bool options_parse(options *o, int argc, char **argv);

@@ -1,11 +1,10 @@
 /*
- * Temporary directories, and the rate of syncs; see the header for the contract.
+ * Temporary directories, and the clock; see the header for the contract.
  */
 #include "common/temp_store.h"
 
 #include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,8 +13,7 @@
 
 #include "system/base/base.h"
 
-#define RATE_FILE_BYTES ((size_t)4 << 20)
-#define NAME_SPACE      512u /* reserved for names inside the directory */
+#define NAME_SPACE 512u /* reserved for names inside the directory */
 
 uint64_t clock_ns(void)
 {
@@ -76,49 +74,4 @@ void place_store(const place *p, unsigned number, char *out)
     int len = snprintf(out, PLACE_PATH_MAX, "%s/store-%u", p->dir, number);
     if (len < 0 || (size_t)len >= PLACE_PATH_MAX)
         abort(); /* cannot happen: place_make() has reserved the space */
-}
-
-/** Writes the whole file once, so that later writes overwrite allocated blocks. */
-static bool fill_file(int fd, const unsigned char *bytes, size_t step)
-{
-    for (size_t at = 0; at < RATE_FILE_BYTES; at += step)
-        if (pwrite(fd, bytes, step, (off_t)at) != (ssize_t)step)
-            return false;
-    return fsync(fd) == 0;
-}
-
-static bool sync_repeatedly(int fd, size_t bytes, uint64_t duration_ns, double *rate)
-{
-    unsigned char page[4096];
-    if (bytes > sizeof page)
-        bytes = sizeof page;
-    memset(page, 0x5a, sizeof page);
-    if (!fill_file(fd, page, sizeof page))
-        return false;
-    uint64_t begin = clock_ns();
-    uint64_t end = begin;
-    uint64_t count = 0;
-    for (size_t at = 0; end - begin < duration_ns; at += bytes, count++) {
-        if (at + bytes > RATE_FILE_BYTES)
-            at = 0;
-        if (pwrite(fd, page, bytes, (off_t)at) != (ssize_t)bytes || fdatasync(fd) != 0)
-            return false;
-        end = clock_ns();
-    }
-    *rate = (double)count * 1e9 / (double)(end - begin);
-    return true;
-}
-
-double disk_sync_rate(const place *p, size_t bytes, uint64_t duration_ns)
-{
-    char path[PLACE_PATH_MAX + 16];
-    double rate = 0;
-    snprintf(path, sizeof path, "%s/sync-rate", p->dir);
-    int fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    if (fd < 0 || !sync_repeatedly(fd, bytes, duration_ns, &rate))
-        complain("cannot write and sync", path);
-    if (fd >= 0)
-        close(fd);
-    unlink(path);
-    return rate;
 }

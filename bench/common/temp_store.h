@@ -1,7 +1,6 @@
 /*
- * What kv_bench does on the disk besides using the stores: it creates a temporary directory and
- * measures the disk's own rate of syncs for comparison. Any thread, but only one at a time for each
- * place.
+ * The temporary directory in which a benchmark keeps its stores, and the clock. Any thread, but
+ * only one at a time for each place.
  */
 #ifndef BENCH_TEMP_STORE_H
 #define BENCH_TEMP_STORE_H
@@ -31,10 +30,5 @@ bool place_remove(const place *p);
 void place_store(const place *p, unsigned number, char *out);
 /** Deletes a closed store. */
 bool place_remove_store(const char *store);
-
-/** Returns how many times per second this disk completes a pwrite of this many bytes followed by
- *  fdatasync, overwriting a file that is already written and synced. Returns 0, with a message, if
- *  it fails. */
-double disk_sync_rate(const place *p, size_t bytes, uint64_t duration_ns);
 
 #endif

@@ -87,7 +87,6 @@ static bool prepare(thread_state *s, team *t, const team_work *work, unsigned in
     s->team = t;
     s->member.work = work;
     s->member.index = index;
-    s->member.result = (kv_result)KV_RESULT_INIT;
     s->member.value = malloc(work->value_size + 1);
     s->first = work->count / threads * index;
     s->end = index + 1 == threads ? work->count : work->count / threads * (index + 1);
@@ -117,7 +116,6 @@ bool team_run(const team_work *work, team_op *op, unsigned threads, team_outcome
         fprintf(stderr, "kv_bench: out of memory\n");
     }
     for (unsigned i = 0; states != NULL && i < threads && states[i].team != NULL; i++) {
-        kv_result_free(&states[i].member.result);
         free(states[i].member.value);
     }
     free(states);

@@ -16,22 +16,18 @@
 
 /** The work. The caller's op defines what is done with the i-th record. */
 typedef struct team_work {
-    kv *db;            /* NULL if op does not need it */
     void *context;     /* for op */
     shuffle order;     /* maps operations to records */
     uint64_t count;    /* total number of operations of all threads */
     uint64_t limit_ns; /* no operation begins after this duration; 0: no limit */
-    uint64_t seed;     /* for the values */
     size_t value_size; /* bytes */
-    uint8_t durability;
-    bool in_sequence; /* do not shuffle */
+    bool in_sequence;  /* do not shuffle */
 } team_work;
 
 /** The state of one thread. */
 typedef struct team_member {
     const team_work *work;
-    unsigned index; /* index of the thread */
-    kv_result result;
+    unsigned index;       /* index of the thread */
     unsigned char *value; /* buffer of value_size bytes */
 } team_member;
 

@@ -24,7 +24,6 @@ bool engine_job_run(engine_job *job, team_op *op, uint64_t count, bool in_sequen
                       .order = shuffle_make(s->records, s->seed + job->row.kind),
                       .count = count,
                       .limit_ns = job->limit_ns,
-                      .seed = s->seed,
                       .value_size = s->value_size,
                       .in_sequence = in_sequence};
     bool ok = engine_store_sessions(s, threads) && team_run(&work, op, threads, out);

@@ -48,7 +48,7 @@ def main() -> None:
     if len(sys.argv) < 4 or not sys.argv[1].isdigit() or int(sys.argv[1]) == 0:
         sys.exit(__doc__)
     count, programs, options = int(sys.argv[1]), sys.argv[2:4], sys.argv[4:]
-    if any(x.startswith(("--alone", "--growth", "--join")) for x in options):
+    if any(x.startswith(("--growth", "--join")) for x in options):
         sys.exit("pairs: only the rows of one store, --cluster and --moving can be compared")
     moving = "--moving" in options
     options = ["--tsv", *([] if moving else ["--systems=libkv"]), *options]
