@@ -23,8 +23,8 @@ void latency_init(latency *l);
 void latency_add(latency *l, uint64_t ns);
 void latency_merge(latency *into, const latency *from);
 
-/** Returns the duration that the given share (0 to 1) of all samples does not exceed; 0 if there
- *  are none. */
+/** Returns the duration that the given share (0 to 1) of all samples does not exceed, rounded
+ *  up to the end of its cell; 0 if there are none. */
 uint64_t latency_percentile(const latency *l, double share);
 
 #endif
