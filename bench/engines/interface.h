@@ -5,7 +5,8 @@
  *    are closed before their store.
  * 2. Calls return KV_OK, KV_ENOTFOUND or another negative code. Before they return another code,
  *    they print a message to standard error; for libkv itself the message is in kv_error_detail().
- * 3. Data returned by get and next is valid until the next call on the session.
+ * 3. Data returned by get and next is valid until the next call on the session. The key of a seek
+ *    must stay valid until the first next has returned.
  * 4. A read sees everything that was written before it began: get and seek never use an old
  *    snapshot.
  * 5. An acknowledged write survives the end of the process. With engine_settings.sync it also
@@ -46,6 +47,14 @@ typedef struct engine_transfer {
     int64_t changes[2];
 } engine_transfer;
 
+#define ENGINE_FIRST ((kv_slice){NULL, 0}) /* for engine_ops.seek */
+
+/** Returns a key of record.h as a slice, which borrows it. */
+static inline kv_slice engine_key(const char key[RECORD_KEY_LEN])
+{
+    return (kv_slice){key, RECORD_KEY_LEN};
+}
+
 /** For adapters: adds change to the balance in value. KV_ECORRUPT: the value is no balance. */
 static inline int engine_balance_after(kv_slice value, int64_t change, int64_t *out)
 {
@@ -76,12 +85,12 @@ typedef struct engine_ops {
 
     void *(*begin)(void *store); /* creates a session; NULL: failed */
     void (*end)(void *session);
-    int (*put)(void *session, const char key[RECORD_KEY_LEN], kv_slice value);
-    int (*delete)(void *session, const char key[RECORD_KEY_LEN]);
-    int (*get)(void *session, const char key[RECORD_KEY_LEN], kv_slice *value);
-    int (*batch_put)(void *session, const char key[RECORD_KEY_LEN], kv_slice value);
+    int (*put)(void *session, kv_slice key, kv_slice value);
+    int (*delete)(void *session, kv_slice key);
+    int (*get)(void *session, kv_slice key, kv_slice *value);
+    int (*batch_put)(void *session, kv_slice key, kv_slice value);
     int (*batch_commit)(void *session);
-    int (*seek)(void *session, const char *key); /* NULL: to the first entry */
+    int (*seek)(void *session, kv_slice key); /* an empty key: to the first entry */
     int (*next)(void *session, kv_slice *key, kv_slice *value);
     /** Reads both balances, writes both and commits, in one serializable transaction. Returns
      *  KV_ECONFLICT, without a message, if it has to be repeated. NULL: there are no transactions.

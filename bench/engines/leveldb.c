@@ -91,12 +91,12 @@ static void release(session *s)
     s->iter = NULL;
 }
 
-static int get(void *of, const char key[RECORD_KEY_LEN], kv_slice *value)
+static int get(void *of, kv_slice key, kv_slice *value)
 {
     session *s = of;
     char *error = NULL;
     release(s);
-    s->value = leveldb_get(s->store->db, s->store->read, key, RECORD_KEY_LEN, &value->len, &error);
+    s->value = leveldb_get(s->store->db, s->store->read, key.data, key.len, &value->len, &error);
     if (error != NULL)
         return checked(error);
     value->data = s->value;

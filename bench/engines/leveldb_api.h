@@ -42,26 +42,26 @@ static void end(void *of)
     free(s);
 }
 
-static int put(void *of, const char key[RECORD_KEY_LEN], kv_slice value)
+static int put(void *of, kv_slice key, kv_slice value)
 {
     session *s = of;
     char *error = NULL;
-    LEVEL(put)(s->store->db, s->store->write, key, RECORD_KEY_LEN, value.data, value.len, &error);
+    LEVEL(put)(s->store->db, s->store->write, key.data, key.len, value.data, value.len, &error);
     return checked(error);
 }
 
-static int delete (void *of, const char key[RECORD_KEY_LEN])
+static int delete (void *of, kv_slice key)
 {
     session *s = of;
     char *error = NULL;
-    LEVEL(delete)(s->store->db, s->store->write, key, RECORD_KEY_LEN, &error);
+    LEVEL(delete)(s->store->db, s->store->write, key.data, key.len, &error);
     return checked(error);
 }
 
-static int batch_put(void *of, const char key[RECORD_KEY_LEN], kv_slice value)
+static int batch_put(void *of, kv_slice key, kv_slice value)
 {
     session *s = of;
-    LEVEL(writebatch_put)(s->batch, key, RECORD_KEY_LEN, value.data, value.len);
+    LEVEL(writebatch_put)(s->batch, key.data, key.len, value.data, value.len);
     return KV_OK;
 }
 
@@ -74,16 +74,16 @@ static int batch_commit(void *of)
     return checked(error);
 }
 
-static int seek(void *of, const char *key)
+static int seek(void *of, kv_slice key)
 {
     session *s = of;
     release(s); /* the C interface cannot refresh an iterator */
     s->iter = LEVEL(create_iterator)(s->store->db, s->store->read);
     s->moved = false;
-    if (key == NULL)
+    if (key.len == 0)
         LEVEL(iter_seek_to_first)(s->iter);
     else
-        LEVEL(iter_seek)(s->iter, key, RECORD_KEY_LEN);
+        LEVEL(iter_seek)(s->iter, key.data, key.len);
     return KV_OK;
 }
 

@@ -103,33 +103,33 @@ static void end(void *of)
     free(s);
 }
 
-static int put(void *of, const char key[RECORD_KEY_LEN], kv_slice value)
+static int put(void *of, kv_slice key, kv_slice value)
 {
     session *s = of;
-    return kv_put(s->db, key, RECORD_KEY_LEN, value.data, value.len, NULL, NULL);
+    return kv_put(s->db, key.data, key.len, value.data, value.len, NULL, NULL);
 }
 
-static int delete (void *of, const char key[RECORD_KEY_LEN])
+static int delete (void *of, kv_slice key)
 {
     session *s = of;
-    return kv_delete(s->db, key, RECORD_KEY_LEN, NULL, NULL);
+    return kv_delete(s->db, key.data, key.len, NULL, NULL);
 }
 
-static int get(void *of, const char key[RECORD_KEY_LEN], kv_slice *value)
+static int get(void *of, kv_slice key, kv_slice *value)
 {
     session *s = of;
-    int err = kv_get(s->db, key, RECORD_KEY_LEN, NULL, &s->result);
+    int err = kv_get(s->db, key.data, key.len, NULL, &s->result);
     if (err == KV_OK)
         *value = (kv_slice){s->result.values[0].data, s->result.values[0].len};
     return err;
 }
 
-static int batch_put(void *of, const char key[RECORD_KEY_LEN], kv_slice value)
+static int batch_put(void *of, kv_slice key, kv_slice value)
 {
     session *s = of;
     int err = s->batch == NULL ? kv_batch_new(s->db, &s->batch) : KV_OK;
     return err != KV_OK ? err
-                        : kv_batch_put(s->batch, key, RECORD_KEY_LEN, value.data, value.len, NULL);
+                        : kv_batch_put(s->batch, key.data, key.len, value.data, value.len, NULL);
 }
 
 static int batch_commit(void *of)
@@ -138,11 +138,11 @@ static int batch_commit(void *of)
     return kv_batch_commit(s->batch, NULL, NULL);
 }
 
-static int seek(void *of, const char *key)
+static int seek(void *of, kv_slice key)
 {
     session *s = of;
     int err = s->iter == NULL ? kv_iter_open(s->db, NULL, &s->iter) : kv_iter_renew(s->iter, NULL);
-    return err != KV_OK ? err : kv_iter_seek(s->iter, key, key == NULL ? 0 : RECORD_KEY_LEN);
+    return err != KV_OK ? err : kv_iter_seek(s->iter, key.data, key.len);
 }
 
 static int next(void *of, kv_slice *key, kv_slice *value)

@@ -39,7 +39,7 @@ typedef struct session {
     bool reading;  /* `read` is active, not reset */
     MDB_cursor *cursor;
     MDB_txn *batch;
-    char first[RECORD_KEY_LEN];
+    kv_slice first; /* the key of the last seek */
     MDB_cursor_op step;
 } session;
 
@@ -53,22 +53,13 @@ static int checked(int err)
     return KV_EIO;
 }
 
-static MDB_val key_of(const char *key)
-{
-    union {
-        const char *in;
-        void *out;
-    } plain = {.in = key}; /* LMDB does not modify it */
-    return (MDB_val){RECORD_KEY_LEN, plain.out};
-}
-
-static MDB_val value_of(kv_slice value)
+static MDB_val val_of(kv_slice bytes)
 {
     union {
         const void *in;
         void *out;
-    } plain = {.in = value.data};
-    return (MDB_val){value.len, plain.out};
+    } plain = {.in = bytes.data}; /* LMDB does not modify them */
+    return (MDB_val){bytes.len, plain.out};
 }
 
 static int open_table(store *s)
@@ -157,11 +148,11 @@ static void end(void *of)
     free(s);
 }
 
-static int batch_put(void *of, const char key[RECORD_KEY_LEN], kv_slice value)
+static int batch_put(void *of, kv_slice key, kv_slice value)
 {
     session *s = of;
-    MDB_val k = key_of(key);
-    MDB_val v = value_of(value);
+    MDB_val k = val_of(key);
+    MDB_val v = val_of(value);
     stop_reading(s);
     int err = s->batch == NULL ? mdb_txn_begin(s->store->env, NULL, 0, &s->batch) : 0;
     return checked(err != 0 ? err : mdb_put(s->batch, s->store->dbi, &k, &v, 0));
@@ -175,16 +166,16 @@ static int batch_commit(void *of)
     return checked(mdb_txn_commit(txn));
 }
 
-static int put(void *of, const char key[RECORD_KEY_LEN], kv_slice value)
+static int put(void *of, kv_slice key, kv_slice value)
 {
     int err = batch_put(of, key, value);
     return err != KV_OK ? err : batch_commit(of);
 }
 
-static int delete (void *of, const char key[RECORD_KEY_LEN])
+static int delete (void *of, kv_slice key)
 {
     session *s = of;
-    MDB_val k = key_of(key);
+    MDB_val k = val_of(key);
     stop_reading(s);
     int err = mdb_txn_begin(s->store->env, NULL, 0, &s->batch);
     if (err == 0)
@@ -192,10 +183,10 @@ static int delete (void *of, const char key[RECORD_KEY_LEN])
     return checked(err) != KV_OK ? KV_EIO : batch_commit(s);
 }
 
-static int get(void *of, const char key[RECORD_KEY_LEN], kv_slice *value)
+static int get(void *of, kv_slice key, kv_slice *value)
 {
     session *s = of;
-    MDB_val k = key_of(key);
+    MDB_val k = val_of(key);
     MDB_val v;
     int err = start_reading(s);
     if (err == 0)
@@ -205,25 +196,22 @@ static int get(void *of, const char key[RECORD_KEY_LEN], kv_slice *value)
     return checked(err);
 }
 
-static int seek(void *of, const char *key)
+static int seek(void *of, kv_slice key)
 {
     session *s = of;
     int err = start_reading(s);
     if (err == 0)
         err = s->cursor == NULL ? mdb_cursor_open(s->read, s->store->dbi, &s->cursor)
                                 : mdb_cursor_renew(s->read, s->cursor);
-    s->step = MDB_FIRST;
-    if (key != NULL) {
-        memcpy(s->first, key, RECORD_KEY_LEN);
-        s->step = MDB_SET_RANGE;
-    }
+    s->first = key;
+    s->step = key.len == 0 ? MDB_FIRST : MDB_SET_RANGE;
     return checked(err);
 }
 
 static int next(void *of, kv_slice *key, kv_slice *value)
 {
     session *s = of;
-    MDB_val k = key_of(s->first);
+    MDB_val k = val_of(s->first);
     MDB_val v;
     int err = mdb_cursor_get(s->cursor, &k, &v, s->step);
     s->step = MDB_NEXT;
@@ -236,7 +224,7 @@ static int next(void *of, kv_slice *key, kv_slice *value)
 
 static int read_balance(session *s, const char *key, int64_t change, int64_t *out)
 {
-    MDB_val k = key_of(key);
+    MDB_val k = val_of(engine_key(key));
     MDB_val v;
     int err = checked(mdb_get(s->batch, s->store->dbi, &k, &v));
     return err != KV_OK ? err : engine_balance_after((kv_slice){v.mv_data, v.mv_size}, change, out);
@@ -254,7 +242,7 @@ static int transfer(void *of, const engine_transfer *t)
     for (unsigned i = 0; err == KV_OK && i < 2; i++)
         err = read_balance(s, t->keys[i], t->changes[i], &balances[i]);
     for (unsigned i = 0; err == KV_OK && i < 2; i++)
-        err = batch_put(s, t->keys[i], (kv_slice){&balances[i], sizeof *balances});
+        err = batch_put(s, engine_key(t->keys[i]), (kv_slice){&balances[i], sizeof *balances});
     if (err == KV_OK)
         return batch_commit(s);
     mdb_txn_abort(s->batch); /* the other threads wait for its lock */

@@ -40,7 +40,7 @@ int engine_put(team_member *m, uint64_t number)
     engine_store_value(s, m->value, number, s->latest);
     if (s->paced)
         engine_store_pace(job->store);
-    return s->ops->put(s->sessions[m->index], key, (kv_slice){m->value, s->value_size});
+    return s->ops->put(s->sessions[m->index], engine_key(key), (kv_slice){m->value, s->value_size});
 }
 
 int engine_get(team_member *m, uint64_t number)
@@ -50,7 +50,7 @@ int engine_get(team_member *m, uint64_t number)
     char key[RECORD_KEY_LEN];
     kv_slice value;
     engine_store_key(s, key, number);
-    int err = s->ops->get(s->sessions[m->index], key, &value);
+    int err = s->ops->get(s->sessions[m->index], engine_key(key), &value);
     if (err != KV_OK)
         return err;
     return engine_store_is_value(s, value, m->value, number) ? KV_OK : KV_ECORRUPT;
@@ -61,7 +61,7 @@ int engine_delete(team_member *m, uint64_t number)
     const engine_job *job = m->work->context;
     char key[RECORD_KEY_LEN];
     record_key(key, number);
-    return job->store->ops->delete (job->store->sessions[m->index], key);
+    return job->store->ops->delete (job->store->sessions[m->index], engine_key(key));
 }
 
 /* ---- random requests -------------------------------------------------------------------- */
@@ -102,7 +102,7 @@ static int read_missing(team_member *m, uint64_t i)
     char key[RECORD_KEY_LEN];
     kv_slice value;
     record_missing_key(key, any_record(job, draw(job, i)));
-    int err = s->ops->get(s->sessions[m->index], key, &value);
+    int err = s->ops->get(s->sessions[m->index], engine_key(key), &value);
     if (err == KV_OK)
         return KV_ECORRUPT;
     return err == KV_ENOTFOUND ? KV_OK : err;
@@ -117,7 +117,7 @@ static int walk(team_member *m, uint64_t from, uint64_t count)
     void *session = s->sessions[m->index];
     char start[RECORD_KEY_LEN];
     record_key(start, from);
-    int err = s->ops->seek(session, start);
+    int err = s->ops->seek(session, engine_key(start));
     for (uint64_t i = 0; err == KV_OK && i < count; i++) {
         kv_slice key, value;
         uint64_t number;

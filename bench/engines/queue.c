@@ -17,7 +17,7 @@ static int turn(team_member *m, uint64_t head)
     uint64_t number;
     int err = engine_put(m, head + s->records);
     if (err == KV_OK)
-        err = s->ops->seek(s->sessions[0], NULL);
+        err = s->ops->seek(s->sessions[0], ENGINE_FIRST);
     if (err == KV_OK)
         err = s->ops->next(s->sessions[0], &key, &value);
     if (err != KV_OK)

@@ -159,12 +159,12 @@ static void release(session *s)
     s->iter = NULL;
 }
 
-static int get(void *of, const char key[RECORD_KEY_LEN], kv_slice *value)
+static int get(void *of, kv_slice key, kv_slice *value)
 {
     session *s = of;
     char *error = NULL;
     release(s);
-    s->pinned = rocksdb_get_pinned(s->store->db, s->store->read, key, RECORD_KEY_LEN, &error);
+    s->pinned = rocksdb_get_pinned(s->store->db, s->store->read, key.data, key.len, &error);
     if (error != NULL)
         return checked(error);
     if (s->pinned == NULL)

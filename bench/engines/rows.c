@@ -77,7 +77,7 @@ static int put_batch(team_member *m, uint64_t batch)
         uint64_t number = shuffle_at(&order, i);
         record_key(key, number);
         engine_store_value(s, m->value, number, s->latest);
-        int err = s->ops->batch_put(session, key, (kv_slice){m->value, s->value_size});
+        int err = s->ops->batch_put(session, engine_key(key), (kv_slice){m->value, s->value_size});
         if (err != KV_OK)
             return err;
     }
@@ -133,7 +133,7 @@ static bool wrong(const engine_store *s, const char *what, uint64_t at)
 static bool scan_steps(engine_store *s, uint64_t until_ns, team_outcome *out)
 {
     static unsigned char scratch[BENCH_VALUE_MAX];
-    if (s->ops->seek(s->sessions[0], NULL) != KV_OK)
+    if (s->ops->seek(s->sessions[0], ENGINE_FIRST) != KV_OK)
         return wrong(s, "the scan does not start", 0);
     for (;; out->ops++) {
         kv_slice key, value;

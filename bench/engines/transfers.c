@@ -38,7 +38,7 @@ static bool has_balance(const engine_store *s, uint64_t account, int64_t expecte
     kv_slice value;
     int64_t balance = 0;
     record_key(key, account);
-    int err = s->ops->get(s->sessions[0], key, &value);
+    int err = s->ops->get(s->sessions[0], engine_key(key), &value);
     if (err == KV_OK)
         err = engine_balance_after(value, 0, &balance);
     if (err != KV_OK)
@@ -80,7 +80,7 @@ static int open_accounts(team_member *m, uint64_t batch)
     for (uint64_t i = batch * BATCH; i < (batch + 1) * BATCH && i < s->records; i++) {
         char key[RECORD_KEY_LEN];
         record_key(key, i);
-        int err = s->ops->batch_put(session, key, (kv_slice){&balance, sizeof balance});
+        int err = s->ops->batch_put(session, engine_key(key), (kv_slice){&balance, sizeof balance});
         if (err != KV_OK)
             return err;
     }

@@ -26,13 +26,13 @@ void blocking_close(const blocking_store *b)
 static game_record get(const blocking_store *b, game_key key)
 {
     kv_slice value;
-    MUST(b->ops->get(b->session, key.text, &value));
+    MUST(b->ops->get(b->session, engine_key(key.text), &value));
     return game_decode(value.data, value.len);
 }
 
 static void add_to_batch(const blocking_store *b, game_key key, game_record r)
 {
-    MUST(b->ops->batch_put(b->session, key.text, (kv_slice){&r, sizeof r}));
+    MUST(b->ops->batch_put(b->session, engine_key(key.text), (kv_slice){&r, sizeof r}));
 }
 
 static kv_slice next_value(const blocking_store *b)
@@ -59,14 +59,14 @@ static game_record next_record(void *store)
 
 void blocking_audit(blocking_store *b, const game *g)
 {
-    MUST(b->ops->seek(b->session, NULL));
+    MUST(b->ops->seek(b->session, ENGINE_FIRST));
     game_audit(g, next_record, b);
 }
 
 static void list(const blocking_store *b, game_player *p)
 {
     game_key first = game_key_of(p->account, GAME_FIRST_SLOT);
-    MUST(b->ops->seek(b->session, first.text));
+    MUST(b->ops->seek(b->session, engine_key(first.text)));
     for (unsigned part = GAME_FIRST_SLOT; part < GAME_PARTS; part++) {
         kv_slice item = next_value(b);
         game_show(p, item.data, item.len);

@@ -66,15 +66,15 @@ static void nothing(void *session)
     (void)session;
 }
 
-static int execute(const database *d, sqlite3_stmt *statement, const char *key)
+static int execute(const database *d, sqlite3_stmt *statement, kv_slice key)
 {
-    bool done = sqlite3_bind_blob(statement, 1, key, RECORD_KEY_LEN, SQLITE_STATIC) == SQLITE_OK &&
+    bool done = sqlite3_bind_blob64(statement, 1, key.data, key.len, SQLITE_STATIC) == SQLITE_OK &&
                 sqlite3_step(statement) == SQLITE_DONE;
 
     return sqlite3_reset(statement) == SQLITE_OK && done ? KV_OK : complain(d);
 }
 
-static int put_row(void *session, const char key[RECORD_KEY_LEN], kv_slice value)
+static int put_row(void *session, kv_slice key, kv_slice value)
 {
     database *d = session;
 
@@ -83,7 +83,7 @@ static int put_row(void *session, const char key[RECORD_KEY_LEN], kv_slice value
     return execute(d, d->put, key);
 }
 
-static int delete_row(void *session, const char key[RECORD_KEY_LEN])
+static int delete_row(void *session, kv_slice key)
 {
     database *d = session;
 
