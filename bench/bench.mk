@@ -28,9 +28,11 @@ BENCH_ALONE = cost/kv_cost cost/instructions cost/copies \
 BENCH_PARTS = $(filter-out $(call bench_objects,$(BENCH_ALONE)),$(call objects,release,$(filter bench/%,$(SOURCES))))
 NODE_PARTS  = $(call bench_objects,cluster/node cluster/load cluster/fixed_rate cluster/large_puts cluster/watcher \
                 common/temp_store common/latency common/record common/socket_io)
+# bench/engines/skipped_time.h explains this.
+SKIPS_TIME  = -Wl,--wrap=clock_gettime
 
 $(RELEASE)/bench/kv_bench: $(BENCH_PARTS) $(RELEASE)/libkv.a | $(RELEASE)/bench/kv_node
-	$(call link,release,$(PEER_LIBS) $(LDLIBS) -lm)
+	$(call link,release,$(SKIPS_TIME) $(PEER_LIBS) $(LDLIBS) -lm)
 
 $(RELEASE)/bench/kv_node: $(NODE_PARTS)
 $(RELEASE)/bench/kv_scale: $(call bench_objects,cluster/kv_scale cluster/process common/interrupts common/socket_io \
@@ -78,7 +80,7 @@ $(COMMITS)/%/libkv.a: .ci/released include/kv.h $(RELEASE)/flags
 $(COMMITS)/%/kv_node: $(NODE_PARTS) $(COMMITS)/%/libkv.a
 	$(call link,release,$(LACKS_SOME) $(LDLIBS))
 $(COMMITS)/%/kv_bench: $(BENCH_PARTS) $(COMMITS)/%/libkv.a | $(COMMITS)/%/kv_node
-	$(call link,release,$(LACKS_SOME) $(PEER_LIBS) $(LDLIBS) -lm)
+	$(call link,release,$(LACKS_SOME) $(SKIPS_TIME) $(PEER_LIBS) $(LDLIBS) -lm)
 
 COMPARED = $(if $(COMMIT),$(call bench_of,$(COMMIT)),$(RELEASE)/bench/kv_bench) $(call bench_of,$(AGAINST))
 

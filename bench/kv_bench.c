@@ -23,7 +23,7 @@ static int run_command(int argc, char **argv)
         [BENCH_ENGINES] = engine_run,        [BENCH_CLUSTER] = cluster_run,
         [BENCH_JOIN] = cluster_join_run,     [BENCH_MOVING] = cluster_moving_run,
         [BENCH_POLICY] = cluster_moving_run, [BENCH_GROWTH] = engine_growth_run,
-        [BENCH_DISK] = engine_disk_run};
+        [BENCH_DISK] = engine_disk_run,      [BENCH_DATA] = engine_data_run};
     return run[o.mode](&o) ? 0 : 1;
 }
 

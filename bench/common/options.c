@@ -41,7 +41,14 @@ static const char usage[] =
     "  latency, and read, write and space amplification; needs root, and --db on an idle device\n"
     "  --num=N             records (4M); --value-size=BYTES (984); --memory=BYTES (64M)\n"
     "  --seconds=N         for each row that reads (10); overwrites may take 30 times as long\n"
-    "  --systems           as above (libkv,rocksdb,lmdb)\n";
+    "  --systems           as above (libkv,rocksdb,lmdb)\n"
+    "usage: kv_bench --data[=LIST] [--option=value …]\n"
+    "  CPU time, bytes of the device, size after compaction and uncached reads, in Markdown\n"
+    "  LIST                of packages, unihan, sources (real records of this machine), series,\n"
+    "                      sorted, expiring4, expiring12 (so many budgets are alive) (all)\n"
+    "  --num=N             records of series (1M) and sorted (170K); --reads=N gets (30K)\n"
+    "  --memory=BYTES      memory budget for writing (64M; sorted: 16M; expiring: 4M)\n"
+    "  --systems, --repeat as above (libkv,rocksdb,leveldb,lmdb)\n";
 
 /* C limits the length of one string. */
 static const char cluster_usage[] =
@@ -184,6 +191,14 @@ static bool parse_groups(options *o, const char *list)
     return parse_words(list, words, &o->groups);
 }
 
+static bool parse_data(options *o, const char *list)
+{
+    static const char *const words[] = {"packages", "unihan",    "sources",    "series",
+                                        "sorted",   "expiring4", "expiring12", NULL};
+    o->mode = BENCH_DATA;
+    return list == NULL || parse_words(list, words, &o->data);
+}
+
 static bool parse_repeat(options *o, const char *text)
 {
     uint64_t value;
@@ -247,6 +262,8 @@ static bool parse_option(options *o, int option)
     case 'D':
         o->mode = BENCH_DISK;
         return true;
+    case 'a':
+        return parse_data(o, optarg);
     case 'C':
         o->mode = BENCH_CLUSTER;
         return true;
@@ -286,7 +303,7 @@ static bool check_mode(const options *o, const struct option *table, const char 
         [BENCH_ENGINES] = "EGRNYnyrWmdsTV", [BENCH_CLUSTER] = "CYFLINSfnvmdsT",
         [BENCH_JOIN] = "JSnvmdsW",          [BENCH_MOVING] = "MnvmdsT",
         [BENCH_POLICY] = "Pnvmds",          [BENCH_GROWTH] = "gYSrmdsTV",
-        [BENCH_DISK] = "DYSnvmds"};
+        [BENCH_DISK] = "DYSnvmds",          [BENCH_DATA] = "aYNnrmdsT"};
     static const char *const strangers[] = {[BENCH_ENGINES] =
                                                 "not an option of the comparison of engines",
                                             [BENCH_CLUSTER] = "not an option of --cluster",
@@ -294,7 +311,8 @@ static bool check_mode(const options *o, const struct option *table, const char 
                                             [BENCH_MOVING] = "not an option of --moving",
                                             [BENCH_POLICY] = "not an option of --policy",
                                             [BENCH_GROWTH] = "not an option of --growth",
-                                            [BENCH_DISK] = "not an option of --disk"};
+                                            [BENCH_DISK] = "not an option of --disk",
+                                            [BENCH_DATA] = "not an option of --data"};
     for (const char *letter = given; *letter != '\0'; letter++) {
         if (strchr(known[o->mode], *letter) != NULL)
             continue;
@@ -309,9 +327,10 @@ static bool check_mode(const options *o, const struct option *table, const char 
 static void fill_in(options *o)
 {
     static const uint64_t nums[] = {
-        [BENCH_ENGINES] = 200000, [BENCH_CLUSTER] = 100000, [BENCH_JOIN] = 1000000,
-        [BENCH_MOVING] = 0, /* two sizes */
-        [BENCH_POLICY] = 200000,  [BENCH_GROWTH] = 200000,  [BENCH_DISK] = 4000000};
+        [BENCH_ENGINES] = 200000, [BENCH_CLUSTER] = 100000,
+        [BENCH_JOIN] = 1000000,   [BENCH_MOVING] = 0, /* two sizes */
+        [BENCH_POLICY] = 200000,  [BENCH_GROWTH] = 200000,
+        [BENCH_DISK] = 4000000,   [BENCH_DATA] = 0 /* each workload has its own */};
     if (o->num == 0)
         o->num = nums[o->mode];
     if (o->sync_num == 0)
@@ -323,11 +342,12 @@ static void fill_in(options *o)
                                                 : 100;
     if (o->write_rate == 0)
         o->write_rate = o->mode == BENCH_JOIN ? 1000 : 200000;
-    if (o->memory == 0 && o->mode != BENCH_ENGINES && o->mode != BENCH_GROWTH)
+    if (o->memory == 0 && o->mode != BENCH_ENGINES && o->mode != BENCH_GROWTH &&
+        o->mode != BENCH_DATA)
         o->memory = (size_t)(o->mode == BENCH_JOIN ? 256 : 64) << 20;
     if (o->systems == NULL && o->mode == BENCH_ENGINES)
         o->systems = "libkv,mapped,fast,plain,rocksdb,leveldb,lmdb";
-    if (o->systems == NULL && o->mode == BENCH_GROWTH)
+    if (o->systems == NULL && (o->mode == BENCH_GROWTH || o->mode == BENCH_DATA))
         o->systems = "libkv,rocksdb,leveldb,lmdb";
     if (o->systems == NULL && o->mode == BENCH_DISK)
         o->systems = "libkv,rocksdb,lmdb";
@@ -337,7 +357,7 @@ static void fill_in(options *o)
                      : o->mode == BENCH_DISK ? 10
                                              : 1;
     if (o->reads == 0)
-        o->reads = o->num;
+        o->reads = o->mode == BENCH_DATA ? 30000 : o->num;
 }
 
 bool options_parse(options *o, int argc, char **argv)
@@ -354,6 +374,7 @@ bool options_parse(options *o, int argc, char **argv)
         {"values", required_argument, NULL, 'V'},
         {"growth", required_argument, NULL, 'g'},
         {"disk", no_argument, NULL, 'D'},
+        {"data", optional_argument, NULL, 'a'},
         {"cluster", no_argument, NULL, 'C'},
         {"join", no_argument, NULL, 'J'},
         {"moving", no_argument, NULL, 'M'},

@@ -22,7 +22,8 @@ enum bench_mode {
     BENCH_MOVING, /* the cost of scans, joins and leaves */
     BENCH_POLICY, /* the cost of more replicas */
     BENCH_GROWTH, /* engines while their data grows */
-    BENCH_DISK    /* engines with more data than page cache */
+    BENCH_DISK,   /* engines with more data than page cache */
+    BENCH_DATA    /* engines with real records, and with data that expires */
 };
 
 typedef struct options {
@@ -46,6 +47,7 @@ typedef struct options {
     uint64_t in_flight;  /* clusters: of the figures; 0: all */
     const char *groups;  /* engines: list of groups; NULL: all */
     const char *rows;    /* engines: list of rows; NULL: all */
+    const char *data;    /* --data: list of workloads; NULL: all */
     unsigned repeat;     /* number of rounds of each row */
     uint64_t write_rate; /* per second: of the background writer; join: of all requests */
 } options;

@@ -12,5 +12,7 @@ bool engine_run(const options *o);
 bool engine_growth_run(const options *o);
 /** Measures them with ten times as much data as page cache. */
 bool engine_disk_run(const options *o);
+/** Measures them on real records, a time series, a sorted load and data that expires. */
+bool engine_data_run(const options *o);
 
 #endif

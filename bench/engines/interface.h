@@ -32,6 +32,9 @@ typedef struct engine_settings {
     bool transactions;   /* the store is opened for engine_ops.transfer */
     bool small_cache;    /* the page cache holds only a small part of the data */
     uint64_t data_bytes; /* upper bound for the keys and values that the store will contain */
+    /* The time to live of all records; 0: none. If it is set, data_bytes of records are alive at
+     * any time, and an engine with engine_ops.step has no threads of its own. */
+    uint64_t ttl_ms;
 } engine_settings;
 
 /** Writes that had to wait since the store was opened. */
@@ -76,10 +79,16 @@ typedef struct engine_ops {
     /** Writes the data in memory to tables. NULL: closing and opening the store does that, or it is
      *  not necessary. */
     int (*flush)(void *store);
+    /** Compacts the whole store. NULL: the engine has no compaction. */
+    int (*compact)(void *store);
+    /** Runs the background work of a store with a time to live. Returns the time in ns until more
+     *  is due, or UINT64_MAX. NULL: the engine's threads do that work. */
+    uint64_t (*step)(void *store);
     void (*stalls)(void *store, engine_stalls *out); /* NULL: not available */
     bool reopens;                                    /* closing and opening flushes */
     bool unbounded;                                  /* it uses all available memory */
     bool compresses;                                 /* it supports compression */
+    bool expires;     /* it removes records after engine_settings.ttl_ms, without a delete */
     bool variant;     /* it is libkv with other options, and not one of the other engines */
     bool packed_only; /* it takes part only in rows with compression */
 

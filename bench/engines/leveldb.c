@@ -81,6 +81,13 @@ static void *open_store(const char *path, const engine_settings *settings, bool 
     return NULL;
 }
 
+static int compact(void *of)
+{
+    store *s = of;
+    leveldb_compact_range(s->db, NULL, 0, NULL, 0);
+    return KV_OK;
+}
+
 static void release(session *s)
 {
     if (s->value != NULL)
@@ -118,6 +125,7 @@ const engine_ops engine_leveldb = {
     .version = version,
     .open = open_store,
     .close = close_store,
+    .compact = compact,
     .reopens = true,
     .compresses = true,
     .begin = begin,

@@ -6,6 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "system/base/base.h"
+
+#define STEP_NS (10 * KVI_MS_NS)
+
 typedef struct session {
     kv *db;
     kv_result result;
@@ -24,11 +28,17 @@ static void *open_with(const char *path, const engine_settings *s, bool create, 
                        int compression, bool encrypted)
 {
     kv_options o = KV_OPTIONS_INIT;
+    kv_policy policy = KV_POLICY_INIT;
     kv *db;
     o.flags = flags | (create ? KV_MUST_CREATE : KV_MUST_EXIST);
     o.memory = s->memory;
     o.durability = s->sync ? KV_DISK : KV_OS;
     o.compression = s->compressed ? compression : KV_COMPRESS_NONE;
+    if (s->ttl_ms > 0) {
+        policy.ttl_ms = s->ttl_ms;
+        o.policy = &policy;
+        o.mode = KV_STEPPED;
+    }
     if (encrypted)
         o.store_key = (kv_slice){"only for kv_bench", 17};
     int err = kv_open(path, &o, &db);
@@ -73,6 +83,19 @@ static int flush_store(void *store)
 {
     int err = kv_flush(store);
     return err == KV_OK ? KV_OK : failed("kv_flush", err);
+}
+
+static int compact(void *store)
+{
+    int err = kv_compact(store, NULL, NULL, NULL, NULL);
+    return err == KV_OK ? KV_OK : failed("kv_compact", err);
+}
+
+static uint64_t step(void *store)
+{
+    kv_step(store, STEP_NS);
+    int64_t due_ns = kv_next_deadline(store);
+    return due_ns < 0 ? UINT64_MAX : (uint64_t)due_ns;
 }
 
 static void stalls(void *store, engine_stalls *out)
@@ -181,7 +204,7 @@ static int transfer(void *of, const engine_transfer *t)
     .version = kv_version, .close = close_store, .flush = flush_store, .stalls = stalls,      \
     .compresses = true, .begin = begin, .end = end, .put = put, .delete = delete, .get = get, \
     .batch_put = batch_put, .batch_commit = batch_commit, .seek = seek, .next = next,         \
-    .transfer = transfer
+    .transfer = transfer, .compact = compact, .step = step, .expires = true
 
 const engine_ops engine_kv = {
     .name = "libkv",

@@ -60,7 +60,7 @@ int engine_delete(team_member *m, uint64_t number)
 {
     const engine_job *job = m->work->context;
     char key[RECORD_KEY_LEN];
-    record_key(key, number);
+    engine_store_key(job->store, key, number);
     return job->store->ops->delete (job->store->sessions[m->index], engine_key(key));
 }
 

@@ -17,6 +17,8 @@
 #include "common/memory_limit.h"
 #include "common/socket_io.h"
 #include "engines/crash.h"
+#include "engines/data_rows.h"
+#include "engines/expiring.h"
 
 #define INTERRUPT_CHECK_MS 1000
 
@@ -50,6 +52,16 @@ static bool confine(engine_store *s, const engine_amount *e, engine_row first)
     return fill_elsewhere(s, e) && engine_store_confine(s, e->confined) && engine_store_open(s);
 }
 
+static bool run_row(engine_store *s, const engine_amount *e, engine_row row, engine_outcome *out)
+{
+    if (e->data != NULL)
+        return engine_data_row_run(s, e, row, out);
+    if (row.kind == ENGINE_EXPIRE)
+        return engine_expiring_run(s, e, out);
+    return row.kind == ENGINE_RECOVER ? engine_crash_run(s, e, out)
+                                      : engine_row_run(s, e, row, out);
+}
+
 /** Runs rows until the parent closes the channel. After a failure no more rows are run; the parent
  *  is informed and closes the channel. */
 static bool serve(int channel, engine_store *s, const engine_amount *e)
@@ -61,8 +73,7 @@ static bool serve(int channel, engine_store *s, const engine_amount *e)
         /* Only now, when it is this engine's turn, because others were being measured. */
         if (e->confined > 0 && !s->confined)
             ok = ok && confine(s, e, row);
-        ok = ok && (row.kind == ENGINE_RECOVER ? engine_crash_run(s, e, &out)
-                                               : engine_row_run(s, e, row, &out));
+        ok = ok && run_row(s, e, row, &out);
         out.ok = ok;
         if (!transfer_send(channel, &out, sizeof out))
             break;

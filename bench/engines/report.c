@@ -195,15 +195,10 @@ static void print_cpu_ratio(const engine_line *own, const engine_line *lines, si
  *  round run seconds apart, so a drift of the machine affects it less than a ratio of medians. */
 static double median_ratio(const engine_line *a, const engine_line *b, unsigned rounds)
 {
-    double sorted[BENCH_REPEAT_MAX] = {0};
-    for (unsigned i = 0; i < rounds; i++) {
-        double ratio = engine_rate(&a->rounds[i]) / engine_rate(&b->rounds[i]);
-        unsigned at = i;
-        for (; at > 0 && sorted[at - 1] > ratio; at--)
-            sorted[at] = sorted[at - 1];
-        sorted[at] = ratio;
-    }
-    return sorted[(rounds - 1) / 2];
+    double ratios[BENCH_REPEAT_MAX] = {0};
+    for (unsigned i = 0; i < rounds; i++)
+        ratios[i] = engine_rate(&a->rounds[i]) / engine_rate(&b->rounds[i]);
+    return engine_median(ratios, rounds);
 }
 
 /** Prints a line that compares libkv or a variant with each other engine, and with itself without

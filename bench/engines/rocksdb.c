@@ -22,10 +22,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define FILTER_BITS     10
-#define BACKGROUND_JOBS 2
-#define WRITEBACK_BYTES (1u << 20)
-#define MEMTABLE_FILTER 0.02 /* share of a write buffer */
+#define FILTER_BITS      10
+#define BACKGROUND_JOBS  2
+#define WRITEBACK_BYTES  (1u << 20)
+#define MEMTABLE_FILTER  0.02 /* share of a write buffer */
+#define BOTTOMMOST_FORCE 2    /* BottommostLevelCompaction::kForce, which the C interface lacks */
 
 typedef struct store {
     rocksdb_t *db;
@@ -63,6 +64,18 @@ static void tune_for_disk(rocksdb_options_t *o, rocksdb_block_based_table_option
     rocksdb_options_set_bytes_per_sync(o, WRITEBACK_BYTES);
 }
 
+/** FIFO compaction merges nothing, and deletes the oldest table when all exceed a size. The rate of
+ *  puts is steady, so a size stands for an age. It has room for indexes and for one more table. */
+static void expire_by_fifo(rocksdb_options_t *o, const engine_settings *s)
+{
+    rocksdb_fifo_compaction_options_t *fifo = rocksdb_fifo_compaction_options_create();
+    rocksdb_fifo_compaction_options_set_max_table_files_size(
+        fifo, s->data_bytes + s->data_bytes / 20 + s->memory / 8);
+    rocksdb_options_set_compaction_style(o, rocksdb_fifo_compaction);
+    rocksdb_options_set_fifo_compaction_options(o, fifo);
+    rocksdb_fifo_compaction_options_destroy(fifo);
+}
+
 static rocksdb_options_t *make_options(const engine_settings *s, bool create)
 {
     rocksdb_options_t *o = rocksdb_options_create();
@@ -75,6 +88,8 @@ static rocksdb_options_t *make_options(const engine_settings *s, bool create)
         table, rocksdb_filterpolicy_create_bloom_full(FILTER_BITS));
     if (s->small_cache)
         tune_for_disk(o, table, s->memory);
+    if (s->ttl_ms > 0)
+        expire_by_fifo(o, s);
     rocksdb_options_set_block_based_table_factory(o, table);
     rocksdb_options_set_create_if_missing(o, create);
     rocksdb_options_set_error_if_exists(o, create);
@@ -147,6 +162,16 @@ static int flush_store(void *of)
     rocksdb_flush(s->db, o, &error);
     rocksdb_flushoptions_destroy(o);
     return checked(error);
+}
+
+static int compact(void *of)
+{
+    store *s = of;
+    rocksdb_compactoptions_t *o = rocksdb_compactoptions_create();
+    rocksdb_compactoptions_set_bottommost_level_compaction(o, BOTTOMMOST_FORCE);
+    rocksdb_compact_range_opt(s->db, o, NULL, 0, NULL, 0);
+    rocksdb_compactoptions_destroy(o);
+    return KV_OK;
 }
 
 static void release(session *s)
@@ -249,6 +274,8 @@ const engine_ops engine_rocksdb = {
     .open = open_store,
     .close = close_store,
     .flush = flush_store,
+    .compact = compact,
+    .expires = true,
     .compresses = true,
     .begin = begin,
     .end = end_with_txn,

@@ -47,6 +47,12 @@ static const char *const names[ENGINE_KINDS] = {
     [ENGINE_GROW] = "grow",
     [ENGINE_TRANSFER] = "transfer",
     [ENGINE_TRANSFER_SYNC] = "transfersync",
+    [ENGINE_LOAD] = "load",
+    [ENGINE_COMPACT] = "compact",
+    [ENGINE_GET_UNCACHED] = "getuncached",
+    [ENGINE_GET_EVICTED] = "getevicted",
+    [ENGINE_SEEK_EVICTED] = "seekevicted",
+    [ENGINE_EXPIRE] = "expire",
 };
 
 const char *engine_row_name(enum engine_kind kind)
@@ -62,6 +68,26 @@ bool engine_is_transfer(enum engine_kind kind)
 double engine_rate(const engine_outcome *out)
 {
     return (double)out->team.ops * 1e9 / (double)(out->team.ns > 0 ? out->team.ns : 1);
+}
+
+static int by_value(const void *a, const void *b)
+{
+    return (*(const double *)a > *(const double *)b) - (*(const double *)a < *(const double *)b);
+}
+
+double engine_median(double *values, unsigned count)
+{
+    qsort(values, count, sizeof *values, by_value);
+    return values[(count - 1) / 2];
+}
+
+void engine_outcome_usage(engine_outcome *out, const engine_usage *before)
+{
+    engine_usage now = engine_usage_now();
+    out->cpu_ns = now.cpu_ns - before->cpu_ns;
+    out->device_written = now.device_written - before->device_written;
+    out->device_read = now.device_read - before->device_read;
+    out->call_written = now.call_written - before->call_written;
 }
 
 /* ---- writing ---------------------------------------------------------------------------- */
@@ -232,11 +258,6 @@ static bool grow(engine_job *job, const engine_amount *e, engine_outcome *out)
     return true;
 }
 
-static int by_value(const void *a, const void *b)
-{
-    return (*(const double *)a > *(const double *)b) - (*(const double *)a < *(const double *)b);
-}
-
 /** Measures reading and opening at the current size. The gets are divided into rounds, of which the
  *  median counts: the first one fills the caches. */
 static bool look_back(engine_job *job, const engine_amount *e, engine_grown *out)
@@ -255,10 +276,8 @@ static bool look_back(engine_job *job, const engine_amount *e, engine_grown *out
     }
     if (!reopen(job, &opening))
         return false;
-    qsort(rates, GROWN_ROUNDS, sizeof *rates, by_value);
-    qsort(bytes, GROWN_ROUNDS, sizeof *bytes, by_value);
-    out->gets_per_s = rates[GROWN_ROUNDS / 2];
-    out->get_bytes = bytes[GROWN_ROUNDS / 2];
+    out->gets_per_s = engine_median(rates, GROWN_ROUNDS);
+    out->get_bytes = engine_median(bytes, GROWN_ROUNDS);
     out->open_ms = (double)latency_percentile(&opening.latency, 0.5) / 1e6;
     return true;
 }

@@ -6,6 +6,7 @@
 #define BENCH_ENGINE_ROWS_H
 
 #include "common/workers.h"
+#include "engines/data_set.h"
 #include "engines/store.h"
 
 enum engine_kind {
@@ -35,6 +36,12 @@ enum engine_kind {
     ENGINE_GROW,
     ENGINE_TRANSFER, /* transfers.h */
     ENGINE_TRANSFER_SYNC,
+    ENGINE_LOAD, /* data_rows.h */
+    ENGINE_COMPACT,
+    ENGINE_GET_UNCACHED,
+    ENGINE_GET_EVICTED,
+    ENGINE_SEEK_EVICTED,
+    ENGINE_EXPIRE, /* expiring.h */
     ENGINE_KINDS
 };
 
@@ -58,6 +65,8 @@ typedef struct engine_amount {
     size_t confined;
     /* Time limits of a scan or a row of random requests, and of overwriting; 0: none. */
     uint64_t reads_ns, overwrite_ns;
+    const data_set *data; /* NULL: the records are those of record.h */
+    unsigned batch;       /* number of records of the data set in one write */
 } engine_amount;
 
 /** Measured after each growth step. */
@@ -83,6 +92,10 @@ typedef struct engine_outcome {
     uint64_t records;    /* number of records at the end */
     uint64_t live_bytes; /* size of their keys and values */
     uint64_t conflicts;  /* transactions that had to be repeated */
+    /* Only the rows of --data set these. The first three are described at engine_usage. */
+    uint64_t device_written, device_read, call_written;
+    uint64_t table_bytes;
+    uint64_t get_cpu_ns; /* of one get after ENGINE_EXPIRE */
     engine_stalls stalls;
     engine_grown grown;
     double writer_rate; /* rate reached by the background writer; 0: there was none */
@@ -94,6 +107,10 @@ bool engine_is_fill(enum engine_kind kind);
 bool engine_is_transfer(enum engine_kind kind);
 /** Returns the number of operations per second. */
 double engine_rate(const engine_outcome *out);
+/** Sorts at least one value, and returns the median; of an even number, the lower of the two. */
+double engine_median(double *values, unsigned count);
+/** Sets the CPU time and the bytes read and written to those of the process since `before`. */
+void engine_outcome_usage(engine_outcome *out, const engine_usage *before);
 
 /** Creates a store with all records and waits until it has settled. */
 bool engine_rows_fill(engine_store *s, const engine_amount *e);

@@ -39,8 +39,10 @@ bool engine_schedule_start(engine_schedule *t, engine_store *like, const engine_
     like->place = &t->place;
     for (unsigned i = 0; i < ENGINES; i++) {
         const engine_ops *engine = engine_all[i];
+        /* A data set is also stored by engines that cannot compress it. */
         t->takes_part[i] =
-            t->there[i] && (like->settings.compressed ? engine->compresses : !engine->packed_only);
+            t->there[i] && (like->settings.compressed ? engine->compresses || e->data != NULL
+                                                      : !engine->packed_only);
         if (like->settings.transactions && engine->transfer == NULL)
             t->takes_part[i] = false;
         like->ops = engine;

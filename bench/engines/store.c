@@ -6,8 +6,11 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -57,12 +60,16 @@ engine_usage engine_usage_now(void)
 {
     struct rusage u;
     getrusage(RUSAGE_SELF, &u);
+    uint64_t written = read_proc("/proc/self/io", "write_bytes:", 1);
     return (engine_usage){
         .cpu_ns = ((uint64_t)u.ru_utime.tv_sec + (uint64_t)u.ru_stime.tv_sec) * KVI_SECOND_NS +
                   ((uint64_t)u.ru_utime.tv_usec + (uint64_t)u.ru_stime.tv_usec) * 1000u -
                   atomic_load(&excluded_cpu_ns),
-        .written = read_proc("/proc/self/io", "write_bytes:", 1),
-        .read = read_proc("/proc/self/io", "rchar:", 1)};
+        .written = written,
+        .read = read_proc("/proc/self/io", "rchar:", 1),
+        .device_written = written - read_proc("/proc/self/io", "cancelled_write_bytes:", 1),
+        .device_read = read_proc("/proc/self/io", "read_bytes:", 1),
+        .call_written = read_proc("/proc/self/io", "wchar:", 1)};
 }
 
 uint64_t engine_peak(void)
@@ -172,6 +179,24 @@ uint64_t engine_store_disk(const engine_store *s)
     return each_file(s->path, weigh);
 }
 
+static uint64_t weigh_table(int dir, const char *name)
+{
+    const char *suffix = strrchr(name, '.');
+    bool is_table = suffix != NULL && (strcmp(suffix, ".sst") == 0 || strcmp(suffix, ".ldb") == 0 ||
+                                       strcmp(name, "data.mdb") == 0);
+    return is_table ? weigh(dir, name) : 0;
+}
+
+uint64_t engine_store_tables(const engine_store *s)
+{
+    return each_file(s->path, weigh_table);
+}
+
+void engine_store_sync(const engine_store *s)
+{
+    each_file(s->path, clean);
+}
+
 /** Drops a clean file from the system's page cache. */
 static uint64_t forget(int dir, const char *name)
 {
@@ -183,10 +208,32 @@ static uint64_t forget(int dir, const char *name)
     return 0;
 }
 
+/** The system keeps pages that a process has mapped, so this unmaps those of the files in a
+ *  directory. The mappings are shared, and read the files again when they are used. */
+static void unmap_pages(const char *path)
+{
+    char dir[PATH_MAX], line[2 * PATH_MAX], access[5];
+    void *begin, *end;
+    FILE *f = realpath(path, dir) != NULL ? fopen("/proc/self/maps", "re") : NULL;
+    if (f == NULL)
+        return;
+    while (fgets(line, sizeof line, f) != NULL)
+        if (strstr(line, dir) != NULL && sscanf(line, "%p-%p %4s", &begin, &end, access) == 3 &&
+            access[3] == 's')
+            madvise(begin, (size_t)((uintptr_t)end - (uintptr_t)begin), MADV_DONTNEED);
+    fclose(f);
+}
+
+void engine_store_evict(const engine_store *s)
+{
+    unmap_pages(s->path);
+    each_file(s->path, forget);
+}
+
 bool engine_store_confine(engine_store *s, size_t bytes)
 {
-    each_file(s->path, clean);
-    each_file(s->path, forget);
+    engine_store_sync(s);
+    engine_store_evict(s);
     s->confined = memory_limit_set(bytes);
     return s->confined;
 }
@@ -238,7 +285,7 @@ bool engine_store_settle(engine_store *s, uint64_t *ns)
     } while (new.cpu_ns > old.cpu_ns + QUIET_CPU_NS || new.written != old.written ||
              others_have_work());
     *ns = checked - begin;
-    each_file(s->path, clean);
+    engine_store_sync(s);
     return true;
 }
 

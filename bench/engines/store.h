@@ -44,6 +44,10 @@ typedef struct engine_usage {
     uint64_t cpu_ns;
     uint64_t written; /* bytes written to disk */
     uint64_t read;    /* bytes read by system calls, also from the page cache */
+    /* `written` without the dirty pages of deleted files, which never reach the device. */
+    uint64_t device_written;
+    uint64_t device_read;  /* including read-ahead */
+    uint64_t call_written; /* bytes passed to system calls that write */
 } engine_usage;
 
 engine_usage engine_usage_now(void);
@@ -72,6 +76,11 @@ bool engine_store_settle(engine_store *s, uint64_t *ns);
 void engine_store_pace(engine_store *s);
 /** Returns the disk usage of the store's files in bytes. */
 uint64_t engine_store_disk(const engine_store *s);
+/** Returns that of its tables, without logs and manifests. */
+uint64_t engine_store_tables(const engine_store *s);
+void engine_store_sync(const engine_store *s);
+/** Drops the clean pages of the store's files from the system's page cache, also mapped ones. */
+void engine_store_evict(const engine_store *s);
 
 void engine_store_key(const engine_store *s, char key[RECORD_KEY_LEN], uint64_t number);
 void engine_store_value(const engine_store *s, unsigned char *value, uint64_t number,
