@@ -12,7 +12,7 @@
 #include "system/base/base.h"
 
 #define SENSORS         10000u
-#define SERIES_BEGIN_MS (UINT64_C(1800000000) * KVI_SECOND_MS)
+#define SERIES_BEGIN_MS (500000 * KVI_HOUR_MS) /* in January 2027 */
 #define SERIES_STEP_MS  (10 * KVI_SECOND_MS)
 #define SORTED_BYTES    1000u /* of a key and its value */
 
