@@ -1,11 +1,12 @@
 /*
- * Converts a time to live to an expiry time. Pure.
+ * Converts a time to live to an expiry time. Any thread.
  */
 #ifndef KVI_API_EXPIRY_H
 #define KVI_API_EXPIRY_H
 
 #include "api/store.h"
 #include "system/base/check.h"
+#include "system/base/error.h"
 
 /** Returns the time to live of a put to db in ms; 0: no expiry. op may be NULL and has been
  *  checked. */
@@ -26,6 +27,12 @@ static inline void kvi_api_set_expiry(kvi_lsm_op *put, uint64_t ttl_ms, int64_t 
     put->expires_ms = (now_ms < latest ? now_ms : latest) + (int64_t)ttl_ms;
     if (put->expires_ms <= 0)
         put->expires_ms = 1; /* 0 would mean never; a time before 1970 expires at once */
+}
+
+/** Returns the error of a touch that finds no value. */
+KVI_NODISCARD static inline int kvi_api_touch_missing_error(void)
+{
+    return kvi_error_set(KV_ENOTFOUND, "cannot set the time to live: the key has no value");
 }
 
 #endif

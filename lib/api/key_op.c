@@ -19,10 +19,9 @@ static int check_value(const kv *db, const kvi_api_key_op *ask)
 int kvi_api_check_key_op(const kv *db, const kvi_api_key_op *ask)
 {
     static const unsigned known[] = {
-        [KV_REQUEST_GET] = KVI_API_OP_OF_GET,
-        [KV_REQUEST_PUT] = KVI_API_OP_OF_PUT,
-        [KV_REQUEST_DELETE] = KVI_API_OP_OF_DELETE,
-        [KV_REQUEST_ADD] = KVI_API_OP_OF_PUT,
+        [KV_REQUEST_GET] = KVI_API_OP_OF_GET,       [KV_REQUEST_PUT] = KVI_API_OP_OF_PUT,
+        [KV_REQUEST_DELETE] = KVI_API_OP_OF_DELETE, [KV_REQUEST_ADD] = KVI_API_OP_OF_PUT,
+        [KV_REQUEST_TOUCH] = KVI_API_OP_OF_PUT,
     };
     int err = ask->call == KV_REQUEST_GET ? KV_OK : kvi_api_check_writable(db->store);
 

@@ -1,6 +1,6 @@
 /*
- * The checked arguments of a get, put, delete or addition. Blocking calls and submitted requests
- * share this form; after it, ordered and placed stores take different paths.
+ * The checked arguments of a get, put, delete, addition or touch. Blocking calls and submitted
+ * requests share this form; after it, ordered and placed stores take different paths.
  *
  *     op.c          the public calls: have the arguments checked, then call one of
  *     ordered_op.c    the engine, in the caller's thread
@@ -18,6 +18,18 @@ typedef struct kvi_api_key_op {
     const kv_op *op;      /* NULL: all defaults */
 } kvi_api_key_op;
 
+/** Returns whether a KV_REQUEST_… is a call on one key. */
+static inline bool kvi_api_is_on_key(uint8_t call)
+{
+    return (call >= KV_REQUEST_GET && call <= KV_REQUEST_ADD) || call == KV_REQUEST_TOUCH;
+}
+
+/** Returns whether a KV_REQUEST_… asks for a page of an iterator. */
+static inline bool kvi_api_is_page(uint8_t call)
+{
+    return call == KV_REQUEST_NEXT || call == KV_REQUEST_PREV;
+}
+
 /** Checks the arguments of a call on db. */
 int kvi_api_check_key_op(const kv *db, const kvi_api_key_op *ask) KVI_NODISCARD;
 
@@ -27,7 +39,8 @@ static inline bool kvi_api_keeps_result(const kvi_api_key_op *ask, int err)
     return err == KV_ECONFLICT && ask->op && (ask->op->flags & KV_RETURN_CURRENT);
 }
 
-/** Counts an acknowledged write, in a store of either layout. An addition counts as a put. */
+/** Counts an acknowledged write, in a store of either layout. An addition or a touch counts as a
+ *  put. */
 void kvi_api_count_write(kvi_api_store *s, const kvi_api_key_op *ask);
 
 /* ordered_op.c: db's store is ordered, and the arguments have been checked. result may be NULL.

@@ -71,7 +71,7 @@ static inline void kvi_api_latency_end(kvi_api_store *s, enum kvi_api_latency_ki
 /** Sums the shards of one kind. */
 void kvi_api_latency_sum(const kvi_api_store *s, enum kvi_api_latency_kind what, kv_latency *out);
 
-/** Maps kv_request.call to the kind that is timed. An addition is timed as a put. */
+/** Maps kv_request.call to the kind that is timed. Additions and touches are timed as puts. */
 static inline enum kvi_api_latency_kind kvi_api_latency_kind_of(uint8_t call)
 {
     return call == KV_REQUEST_GET      ? KVI_API_TIME_GET

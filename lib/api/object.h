@@ -49,7 +49,7 @@ struct kvi_api_object {
 
 #define KVI_API_OBJECT_EXCLUSIVE UINT32_MAX
 
-/** What a call above KV_REQUEST_WATCH has in place of a key and a value. */
+/** What a request for a batch, a commit or a page has in place of a key and a value. */
 typedef struct kvi_api_object_call {
     kvi_api_object *object;
     kv_result result;
@@ -63,7 +63,7 @@ typedef struct kvi_api_object_call {
 
 static inline bool kvi_api_has_object(const kvi_api_submitted *call)
 {
-    return call->ask.call > KV_REQUEST_WATCH;
+    return call->ask.call >= KV_REQUEST_BATCH && call->ask.call <= KV_REQUEST_PREV;
 }
 
 static inline kvi_api_object_call *kvi_api_object_call_of(kvi_api_submitted *call)

@@ -113,6 +113,18 @@ public:
         return added.sum;
     }
 
+    /** Gives a value the time to live that a put with op would. Returns the context of the new
+     *  version, or nothing if the key has no value. */
+    std::optional<std::string> touch(std::string_view key, const kv_op &op = default_op)
+    {
+        result touched = try_touch(key, op);
+
+        if (touched.code == KV_ENOTFOUND)
+            return std::nullopt;
+        touched.throw_if_failed();
+        return std::move(touched.context);
+    }
+
     void erase_range(const range &keys, const kv_op &op = default_op)
     {
         const kv_range bounds = keys.as_struct();
@@ -162,6 +174,13 @@ public:
         return detail::result_of(
             [&](kv_result *r) { return kv_add(use(), key.data(), key.size(), delta, &own, r); });
     }
+    [[nodiscard]] result try_touch(std::string_view key, const kv_op &op = default_op)
+    {
+        const kv_op own = in_txn(op);
+
+        return detail::result_of(
+            [&](kv_result *r) { return kv_touch(use(), key.data(), key.size(), &own, r); });
+    }
 
     /** Returns one result for each key. Only the first failure has an exact reason. */
     [[nodiscard]] std::vector<result> try_get_many(const key_list &keys,
@@ -207,6 +226,10 @@ public:
     {
         return detail::ticket_of(try_submit_add(key, delta, std::move(done), op));
     }
+    uint64_t submit_touch(std::string_view key, callback done, const kv_op &op = default_op)
+    {
+        return detail::ticket_of(try_submit_touch(key, std::move(done), op));
+    }
 
     /** These return the code and the ticket. After a refusal, such as KV_EBUSY, or KV_ECANCELED
      *  while the store is being closed, done is not called. */
@@ -243,6 +266,11 @@ public:
 
         request.delta = delta;
         return submit(request, op, std::move(done));
+    }
+    [[nodiscard]] result try_submit_touch(std::string_view key, callback done,
+                                          const kv_op &op = default_op)
+    {
+        return submit(detail::request_of(KV_REQUEST_TOUCH, key), op, std::move(done));
     }
 
 protected:

@@ -147,6 +147,8 @@ PyObject *answer_of(int kind, int err, const char *detail, const kv_result *r)
 
     if (kind == KV_REQUEST_GET && (err == KV_ENOTFOUND || err == KV_ESIBLINGS))
         err = KV_OK;
+    if (kind == KV_REQUEST_TOUCH && err == KV_ENOTFOUND)
+        return Py_NewRef(Py_None);
     if (!err && kind == KV_REQUEST_ADD)
         return PyLong_FromLongLong(r->sum);
     if (!err && kind == KV_REQUEST_WATCH) {

@@ -64,7 +64,7 @@ bool request_parse(PyObject *const *args, Py_ssize_t count, request *r)
 
     r->key = r->value = r->settings.context = NULL;
     r->request = (kv_request)KV_REQUEST_INIT;
-    if (kind < KV_REQUEST_GET || kind > KV_REQUEST_ADD) {
+    if ((kind < KV_REQUEST_GET || kind > KV_REQUEST_ADD) && kind != KV_REQUEST_TOUCH) {
         if (!PyErr_Occurred())
             PyErr_SetString(PyExc_ValueError, "unknown request");
         return false;
@@ -98,6 +98,8 @@ static int run(kv *db, const kv_request *q, kv_result *r)
         return kv_put(db, q->key.data, q->key.len, q->value.data, q->value.len, q->op, r);
     case KV_REQUEST_DELETE:
         return kv_delete(db, q->key.data, q->key.len, q->op, r);
+    case KV_REQUEST_TOUCH:
+        return kv_touch(db, q->key.data, q->key.len, q->op, r);
     default:
         return kv_add(db, q->key.data, q->key.len, q->delta, q->op, r);
     }

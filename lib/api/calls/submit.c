@@ -17,7 +17,7 @@
 /** Returns the name of a field for objects or keys that the call does not take, or NULL. */
 static const char *stray_field(const kv_request *q)
 {
-    bool pages = q->call >= KV_REQUEST_NEXT;
+    bool pages = kvi_api_is_page(q->call);
 
     if (q->watch && q->call != KV_REQUEST_WATCH)
         return "watch";
@@ -35,7 +35,7 @@ KVI_NOINLINE static int check_other(const kv_request *request)
 {
     const char *field = stray_field(request);
 
-    if (request->call < KV_REQUEST_GET || request->call > KV_REQUEST_PREV)
+    if (request->call < KV_REQUEST_GET || request->call > KV_REQUEST_TOUCH)
         return kvi_error_set(KV_EINVAL, "kv_request.call is %u, which is not defined",
                              request->call);
     return field ? kvi_error_set(KV_EINVAL, "kv_request.%s has no meaning for this call", field)
@@ -51,7 +51,7 @@ static int check_request(const kv *db, const kv_request *request)
         err = kvi_api_check_struct("kv_request", request->size, sizeof *request, request->flags, 0);
     if (err)
         return err;
-    if (request->call < KV_REQUEST_GET || request->call > KV_REQUEST_ADD ||
+    if (!kvi_api_is_on_key(request->call) ||
         (request->limit | (uintptr_t)request->watch | (uintptr_t)request->batch |
          (uintptr_t)request->iter) != 0)
         return check_other(request);

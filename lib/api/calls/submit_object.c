@@ -80,7 +80,7 @@ static int start_borrowing(kvi_api_store *s, kvi_api_submitted *call, uint64_t *
 int kvi_api_submit_object(kv *db, const kv_request *request, kv_done_fn *done, void *user,
                           uint64_t *ticket)
 {
-    bool on_key = request->call < KV_REQUEST_WATCH;
+    bool on_key = kvi_api_is_on_key(request->call);
     kvi_api_submitted *call = NULL;
     int err =
         on_key ? kvi_api_submitted_new(db, request, &call) : object_call_new(db, request, &call);

@@ -7,7 +7,7 @@
 
 #include "api/store.h"
 
-/** Checks and submits a request whose call is above KV_REQUEST_WATCH, or one on a key whose op has
+/** Checks and submits a request for a batch, a commit or a page, or one on a key whose op has
  *  a transaction. The caller has checked a request on a key completely. In other requests it has
  *  checked only the fields that have no meaning for their call. */
 int kvi_api_submit_object(kv *db, const kv_request *request, kv_done_fn *done, void *user,

@@ -50,7 +50,7 @@ static inline bool kvi_api_is_plain_get(const kvi_api_submitted *call)
  *  and has yet to read the value for KV_RETURN_CURRENT. */
 static inline bool kvi_api_is_write(const kvi_api_submitted *call)
 {
-    return call->ask.call != KV_REQUEST_GET && call->ask.call < KV_REQUEST_NEXT && !call->op.txn &&
+    return call->ask.call != KV_REQUEST_GET && !kvi_api_is_page(call->ask.call) && !call->op.txn &&
            !call->op.snapshot;
 }
 
@@ -58,7 +58,8 @@ static inline bool kvi_api_is_write(const kvi_api_submitted *call)
 static inline bool kvi_api_reads_key(const kvi_api_submitted *call)
 {
     return call->ask.call == KV_REQUEST_GET || call->ask.call == KV_REQUEST_ADD ||
-           call->op.condition != KV_ALWAYS || call->op.context.len > 0;
+           call->ask.call == KV_REQUEST_TOUCH || call->op.condition != KV_ALWAYS ||
+           call->op.context.len > 0;
 }
 
 /** Removes a call from its queue, so that it can no longer be canceled. Requires calls.lock. */

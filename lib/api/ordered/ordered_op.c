@@ -1,15 +1,17 @@
 /*
- * Get, put, delete and add in an ordered store. They call the engine directly, in the caller's
- * thread.
+ * Get, put, delete, add and touch in an ordered store. They call the engine directly, in the
+ * caller's thread.
  *
  * A write with a condition or a context takes a precondition on the key, reads the current version,
  * checks the condition, and writes under the precondition. If another write to the key intervened,
- * the engine returns KVI_STALE and all steps are repeated. An addition does the same, and computes
- * its value from the one that it has read.
+ * the engine returns KVI_STALE and all steps are repeated. An *update*, which is an addition or a
+ * touch, does the same, and derives its entry from the value that it has read. The precondition of
+ * a touch also ends when that value expires, so that a write stall cannot bring it back.
  *
- * A durable addition is readable before its sync, like a submitted write. Otherwise the next
- * addition to the key would wait for that sync, and no two could share one.
+ * A durable update is readable before its sync, like a submitted write. Otherwise the next update
+ * of the key would wait for that sync, and no two could share one.
  */
+#include "api/check.h"
 #include "api/expiry.h"
 #include "api/key.h"
 #include "api/key_op.h"
@@ -111,16 +113,19 @@ int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_
     return err;
 }
 
-/* --- put, delete and add ------------------------------------------------------------------ */
+/* --- put, delete, add and touch ----------------------------------------------------------- */
 
-/** An addition in progress. */
-typedef struct addition {
+/** An addition or a touch in progress. */
+typedef struct update {
+    bool touches;
     int64_t delta;
-    uint64_t ttl_ms;   /* the time to live if the addition creates the key; 0: none */
-    kvi_lsm_op *entry; /* gets the sum as its value */
+    uint64_t ttl_ms;   /* of a touch, or of an addition that creates the key; 0: none */
+    kvi_lsm_op *entry; /* gets the sum, or the value that a touch has read */
     uint64_t sync_seq; /* a blocking call syncs up to here after the write; 0: no sync */
     kvi_number sum;
-} addition;
+    kvi_lsm_value touched; /* the value that a touch has read, until it is written */
+    kvi_buf copy;          /* the memory of `touched`, unless that is pinned */
+} update;
 
 /** The preconditions of a write. */
 typedef struct demand {
@@ -167,7 +172,7 @@ static int judge(const demand *d, kvi_api_version now)
 }
 
 /** Sets the entry of an addition. found: the value of the key; NULL: it has none. */
-static int compute(const kv *db, addition *a, const kvi_lsm_value *found)
+static int compute(const kv *db, update *a, const kvi_lsm_value *found)
 {
     kvi_lsm_op *entry = a->entry;
     int err = kvi_number_add(found ? &found->data : NULL, a->delta, &a->sum);
@@ -182,10 +187,38 @@ static int compute(const kv *db, addition *a, const kvi_lsm_value *found)
     return KV_OK;
 }
 
-/** Reads the key, and checks the demand. Computes the addition a, unless that is NULL. After
+/** Sets the entry of a touch. found: the value of the key; NULL: it has none. On success, u has
+ *  taken over the value's pin and its copy. */
+static int renew(const kv *db, update *u, kvi_lsm_value *found, kvi_buf *copy)
+{
+    kvi_lsm_op *entry = u->entry;
+    /* The store may have been opened with a larger budget when the value was written. */
+    int err = found ? kvi_api_check_value(db->store, found->data) : kvi_api_touch_missing_error();
+
+    if (err)
+        return err;
+    u->touched = *found;
+    found->unpin = NULL;
+    u->copy = *copy;
+    kvi_buf_init(copy, db->store->env.mem);
+    *entry = (kvi_lsm_op){KVI_KIND_PUT, entry->key, u->touched.data, 0};
+    if (u->ttl_ms > 0)
+        kvi_api_set_expiry(entry, u->ttl_ms, kvi_os_wall_ms(db->store->env.clock));
+    return KV_OK;
+}
+
+/** Releases the value that a touch has read, if there is one. */
+static void release_touched(update *u)
+{
+    kvi_lsm_value_release(&u->touched);
+    u->touched = (kvi_lsm_value){.unpin = NULL};
+    kvi_buf_deinit(&u->copy);
+}
+
+/** Reads the key, and checks the demand. Sets the entry of the update u, unless that is NULL. After
  *  KV_ECONFLICT, `current` has what was read, unless it is NULL. Until then it keeps its contents,
  *  which may be the value to write. */
-static int examine(kv *db, kvi_slice key, const demand *d, addition *a, kv_result *current)
+static int examine(kv *db, kvi_slice key, const demand *d, update *u, kv_result *current)
 {
     kvi_api_version now = NO_VERSION;
     kvi_lsm_value v;
@@ -193,6 +226,8 @@ static int examine(kv *db, kvi_slice key, const demand *d, addition *a, kv_resul
     bool found;
     int err;
 
+    if (u)
+        release_touched(u);
     kvi_buf_init(&copy, current ? &current->held->mem : db->store->env.mem);
     err = find(db, &(kvi_lsm_get){key, KVI_LSM_SEQ_LATEST, NOTHING_EXPIRES, false}, &copy, &v);
     found = !err;
@@ -200,8 +235,9 @@ static int examine(kv *db, kvi_slice key, const demand *d, addition *a, kv_resul
         now = kvi_api_version_of(v.seq, v.data, v.expires_ms);
     if (found || err == KV_ENOTFOUND)
         err = judge(d, now);
-    if (!err && a)
-        err = compute(db, a, found ? &v : NULL);
+    if (!err && u)
+        err =
+            u->touches ? renew(db, u, found ? &v : NULL, &copy) : compute(db, u, found ? &v : NULL);
     if (err == KV_ECONFLICT && current) {
         kvi_api_result_clear(current);
         kvi_buf_swap(&current->held->copy, &copy);
@@ -216,7 +252,7 @@ static int examine(kv *db, kvi_slice key, const demand *d, addition *a, kv_resul
 }
 
 KVI_NOINLINE static int write_demanding(kv *db, kvi_lsm_write *w, kvi_api_deferred_write *later,
-                                        const demand *d, addition *a, kv_result *current)
+                                        const demand *d, update *u, kv_result *current)
 {
     kvi_slice key = w->ops[0].key;
 
@@ -225,7 +261,9 @@ KVI_NOINLINE static int write_demanding(kv *db, kvi_lsm_write *w, kvi_api_deferr
         int err = kvi_api_precondition(db->store, key, &w->precondition);
 
         if (!err)
-            err = examine(db, key, d, a, current);
+            err = examine(db, key, d, u, current);
+        if (!err && u)
+            w->precondition.expires_ms = u->touched.expires_ms;
         if (!err)
             err = kvi_api_write_or_try(db->store, w, later);
         if (err != KVI_STALE)
@@ -234,8 +272,8 @@ KVI_NOINLINE static int write_demanding(kv *db, kvi_lsm_write *w, kvi_api_deferr
     return kvi_api_conflict_error();
 }
 
-/** Writes one entry. Its key is physical. a: the addition that completes the entry, or NULL. */
-static int write_entry(kv *db, const kvi_lsm_op *entry, addition *a, const kv_op *op,
+/** Writes one entry. Its key is physical. u: the update that completes the entry, or NULL. */
+static int write_entry(kv *db, const kvi_lsm_op *entry, update *u, const kv_op *op,
                        kvi_api_deferred_write *later, kv_result *result, uint64_t *sync_seq)
 {
     kvi_api_store *s = db->store;
@@ -251,8 +289,8 @@ static int write_entry(kv *db, const kvi_lsm_op *entry, addition *a, const kv_op
     err = demand_of(db, entry->key, op, &d);
     if (err)
         return err;
-    if (d.condition != KV_ALWAYS || d.has_context || a)
-        err = write_demanding(db, w, later, &d, a,
+    if (d.condition != KV_ALWAYS || d.has_context || u)
+        err = write_demanding(db, w, later, &d, u,
                               op && (op->flags & KV_RETURN_CURRENT) ? result : NULL);
     else
         err = kvi_api_write_or_try(s, w, later);
@@ -271,13 +309,26 @@ static int write_entry(kv *db, const kvi_lsm_op *entry, addition *a, const kv_op
     return KV_OK;
 }
 
-/** Ends an addition that was written. */
-static int end_addition(kv *db, const addition *a, kv_result *result)
+/** Writes the entry of an addition or a touch, of which only the key is set. */
+KVI_NOINLINE static int write_update(kv *db, const kvi_api_key_op *ask, kvi_lsm_op *entry,
+                                     kvi_api_deferred_write *later, kv_result *result,
+                                     uint64_t *sync_seq)
 {
-    int err = a->sync_seq > 0 ? kvi_api_sync(db->store, a->sync_seq) : KV_OK;
+    update u = {.touches = ask->call == KV_REQUEST_TOUCH,
+                .delta = ask->call == KV_REQUEST_ADD ? kvi_number_delta(ask->value) : 0,
+                .ttl_ms = kvi_api_ttl(db, ask->op),
+                .entry = entry};
+    int err;
 
+    kvi_buf_init(&u.copy, db->store->env.mem);
+    err = write_entry(db, entry, &u, ask->op, later, result, sync_seq ? sync_seq : &u.sync_seq);
+    release_touched(&u);
+    if (!err && u.sync_seq > 0)
+        err = kvi_api_sync(db->store, u.sync_seq);
     if (!err && result)
-        result->sum = a->sum.value;
+        result->sum = u.sum.value;
+    if (err == KV_ENOTFOUND)
+        kvi_api_result_clear(result);
     return err;
 }
 
@@ -285,7 +336,6 @@ int kvi_api_ordered_write(kv *db, const kvi_api_key_op *ask, kvi_api_deferred_wr
                           kv_result *result, uint64_t *sync_seq)
 {
     kvi_lsm_op entry = {KVI_KIND_DELETE, {NULL, 0}, ask->value, 0};
-    addition own, *a = NULL;
     kvi_api_key key;
     int err;
 
@@ -301,16 +351,11 @@ int kvi_api_ordered_write(kv *db, const kvi_api_key_op *ask, kvi_api_deferred_wr
         entry.kind = KVI_KIND_PUT;
         if (ttl_ms > 0)
             kvi_api_set_expiry(&entry, ttl_ms, kvi_os_wall_ms(db->store->env.clock));
-    } else if (ask->call == KV_REQUEST_ADD) {
-        own = (addition){.delta = kvi_number_delta(ask->value),
-                         .ttl_ms = kvi_api_ttl(db, ask->op),
-                         .entry = &entry};
-        a = &own;
-        sync_seq = sync_seq ? sync_seq : &own.sync_seq;
     }
-    err = write_entry(db, &entry, a, ask->op, later, result, sync_seq);
-    if (a && !err)
-        err = end_addition(db, a, result);
+    if (ask->call == KV_REQUEST_PUT || ask->call == KV_REQUEST_DELETE)
+        err = write_entry(db, &entry, NULL, ask->op, later, result, sync_seq);
+    else
+        err = write_update(db, ask, &entry, later, result, sync_seq);
     kvi_api_key_deinit(&key, db);
     return err;
 }

@@ -166,6 +166,25 @@ static int add(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_op *ask
                   found ? old.expires_ms : new_expiry(db, ask->op));
 }
 
+/* The value is copied, because the new write may replace the transaction's own one. */
+static int touch(kv_txn *t, const kv *db, kvi_slice key, const kv_op *op)
+{
+    kvi_lsm_value old = {.unpin = NULL};
+    kvi_buf copy;
+    int err;
+
+    kvi_buf_init(&copy, db->store->env.mem);
+    err = find(t, key, &copy, &old);
+    if (!err) {
+        err = kvi_api_check_value(db->store, old.data);
+        if (!err)
+            err = record(t, db, key, old.data, new_expiry(db, op));
+        kvi_lsm_value_release(&old);
+    }
+    kvi_buf_deinit(&copy);
+    return err == KV_ENOTFOUND ? kvi_api_touch_missing_error() : err;
+}
+
 static int write_key(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_op *ask,
                      kv_result *result)
 {
@@ -178,6 +197,8 @@ static int write_key(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_o
     }
     if (!err && ask->call == KV_REQUEST_ADD)
         err = add(t, db, key, ask, &sum);
+    else if (!err && ask->call == KV_REQUEST_TOUCH)
+        err = touch(t, db, key, ask->op);
     else if (!err)
         err = record(t, db, key, ask->value,
                      ask->call == KV_REQUEST_PUT ? new_expiry(db, ask->op) : KVI_API_TXN_DELETE);

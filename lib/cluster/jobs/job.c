@@ -21,7 +21,7 @@ void kvi_jobs_init(kvi_jobs *jobs)
     kvi_lane_init(&jobs->lane);
     for (unsigned i = 0; i < KVI_JOBS_QUEUES; i++)
         kvi_list_init(&jobs->queues[i]);
-    jobs->answer_bytes = KVI_LANE_REQUEST_BYTES;
+    jobs->answer_bytes = jobs->touched_bytes = KVI_LANE_REQUEST_BYTES;
     /* Answers to requests of an earlier session may still arrive. Ids start at a random number, so
      * no such answer matches a new request. */
     jobs->last_id = kvi_rng_next(&jobs->cluster->rng) >> 3;
@@ -161,6 +161,8 @@ static void leave_lane(kvi_jobs *jobs, kvi_request *request, int err)
 
     if (done && err != KV_EBUSY && request->call == KVI_REQUEST_GET)
         jobs->answer_bytes = (3 * jobs->answer_bytes + request->object.len) / 4;
+    if (err == KV_OK && request->call == KVI_REQUEST_TOUCH)
+        jobs->touched_bytes = (3 * jobs->touched_bytes + request->touched_bytes) / 4;
     kvi_lane_leave(&request->place, done, load, c->now_ns);
     kvi_jobs_wake_waiters(jobs);
 }
@@ -187,7 +189,7 @@ void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
         leave_lane(jobs, request, err);
     request->err = err;
     request->state = NULL;
-    if (err && err != KV_ENOTFOUND)
+    if (err && (err != KV_ENOTFOUND || request->call == KVI_REQUEST_TOUCH))
         note_failure(jobs, request, err);
     kvi_list_push_back(waits_for_time(jobs, request) ? &jobs->untimed : &jobs->finished,
                        &request->link);

@@ -107,6 +107,7 @@ struct kvi_jobs {
     uint32_t waiting; /* number of waiters in all queues */
     uint64_t last_turn;
     size_t answer_bytes;    /* the usual size of the object that a get returns */
+    size_t touched_bytes;   /* the usual size of the value that a touch writes again */
     uint64_t stuck_poll_ns; /* private to admission.c */
     bool closing;
     const char *gone; /* NULL, or why the node has stopped without being closed; borrowed */

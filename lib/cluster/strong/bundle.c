@@ -44,7 +44,7 @@ int kvi_strong_bundle_begin(kvi_strong *s)
     if (!s->bundled) {
         s->bundle = kvi_mem_alloc(mem, sizeof *s->bundle);
         if (!s->bundle)
-            return kvi_error_set(KV_ENOMEM, "cannot allocate memory for an addition");
+            return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a request");
         s->bundled = true;
         s->bundle->leader = s;
         kvi_buf_init(&s->bundle->seats, mem);
@@ -197,7 +197,7 @@ void kvi_strong_bundle_sent(kvi_strong *s)
             /* If it returns to the queue, it counts as a write that was sent and interrupted. */
             seat->member->last = s->paxos.ballot.counter;
             seat->member->tries = 1;
-            KVI_STRONG_STORY(seat->member, "an earlier addition proposes it with its own");
+            KVI_STRONG_STORY(seat->member, "an earlier request proposes it with its own");
         }
     }
 }

@@ -1,6 +1,6 @@
 /*
  * A bundle: the writes of one key that this node proposes as one version (strong.h, 19). The
- * addition whose turn it is *leads* it, and its job sends all messages. The other *members* stay in
+ * update whose turn it is *leads* it, and its job sends all messages. The other *members* stay in
  * the queue of the key. decide.c applies the writes, and answers them.
  *
  * 1. Members join only while no proposal of the bundle is pending. Otherwise an earlier proposal

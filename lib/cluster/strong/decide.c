@@ -14,7 +14,7 @@ int kvi_strong_check(const kvi_request *r)
         return kvi_error_set(KV_EINVAL, "kv_op.r and kv_op.w can only be KV_QUORUM in a strong "
                                         "keyspace, where a majority of the replicas decides");
     if (r->ttl_ms <= KV_TTL_MAX || r->ttl_ms == KV_TTL_NONE ||
-        (r->call != KVI_REQUEST_PUT && r->call != KVI_REQUEST_ADD))
+        (r->call != KVI_REQUEST_PUT && !kvi_strong_is_update(r)))
         return KV_OK;
     return kvi_error_set(KV_EINVAL, "ttl_ms is more than KV_TTL_MAX");
 }
@@ -113,7 +113,7 @@ static void apply(const kvi_strong *s, size_t i, state *key)
 {
     kvi_strong_seat *seat = kvi_strong_bundle_seat(s->bundle, i);
     const kvi_request *r = seat->member->request;
-    bool adds = r->call == KVI_REQUEST_ADD;
+    bool adds = r->call == KVI_REQUEST_ADD, touches = r->call == KVI_REQUEST_TOUCH;
     kvi_strong_verdict *v = &seat->verdict;
 
     /* A request with a context is alone, so obstacle() has judged it. */
@@ -124,11 +124,16 @@ static void apply(const kvi_strong *s, size_t i, state *key)
         v->why = kvi_number_try_add(key->live ? &key->value : NULL, kvi_number_delta(r->value),
                                     &key->number);
     }
+    if (!v->why && touches && !key->live) {
+        v->outcome = KV_ENOTFOUND;
+        v->why = "cannot set the time to live: the key has no value";
+    }
     if (v->why)
         return;
     v->outcome = KV_OK;
     v->sum = adds ? key->number.value : 0;
-    key->value = adds ? kvi_number_text(&key->number) : r->value;
+    if (!touches)
+        key->value = adds ? kvi_number_text(&key->number) : r->value;
     if (!adds || !key->live)
         key->expires_ms = expiry_of(seat->member);
     key->live = key->written = true;
@@ -192,7 +197,7 @@ static int decide_write(kvi_strong *s, kvi_object *o, bool live, uint64_t counte
     s->why = obstacle(s, o, live, &err);
     if (err)
         return err;
-    if (s->adds) {
+    if (s->updates) {
         int next = write_bundle(s, o, live ? version : NULL, counter);
 
         return next == KVI_STRONG_ANSWER ? conclude(s, o, !live && !deleted, counter) : next;
@@ -247,7 +252,7 @@ int kvi_strong_decide(kvi_strong *s, kvi_object *o, uint64_t counter)
 /* --- the result ------------------------------------------------------------------------------- */
 
 /* Sets the context for the answer. If that shows the version, it names the version. That of a put
- * or an addition names its own write, which others may have replaced meanwhile. It is empty if the
+ * or an update names its own write, which others may have replaced meanwhile. It is empty if the
  * key had no value. */
 static inline int seal(kvi_strong *s, const kvi_object *o, bool shows)
 {
@@ -302,7 +307,7 @@ static inline void answer(kvi_strong *s, const kvi_strong *by, kvi_slice encoded
     uint8_t voters = (uint8_t)kvi_count_bits(by->accepted ? by->accepted : by->agreed);
     int err = s->outcome;
 
-    if (err == KV_OK || err == KV_ENOTFOUND) {
+    if (err == KV_OK || (err == KV_ENOTFOUND && r->call == KVI_REQUEST_GET)) {
         int failed = seal(s, &by->object, r->call == KVI_REQUEST_GET);
 
         if (!failed && r->call == KVI_REQUEST_GET && err == KV_OK)
@@ -334,6 +339,7 @@ KVI_NOINLINE static void answer_bundle(kvi_strong *s, kvi_slice encoded)
         member->why = seat.verdict.why;
         member->replaced = !seat.verdict.last;
         member->request->sum = seat.verdict.sum;
+        member->request->touched_bytes = s->bundle->value.len;
         answer(member, s, encoded);
     }
 }

@@ -11,7 +11,7 @@
  *   overload.c what a request gives up when it is late
  *   round.c    the messages of a round
  *   decide.c   what a request does with the version that it finds, and its result
- *   bundle.c   the writes that an addition proposes with its own
+ *   bundle.c   the writes that an update proposes with its own
  *   keys.c     the queue of each key, and what this node remembers of its last write
  */
 #ifndef KVI_STRONG_IMPL_H
@@ -56,7 +56,7 @@ typedef struct kvi_strong_key {
     uint64_t decided_ns;       /* when the deciding round ended */
     uint32_t accepted;         /* the voters that have accepted the writer's version */
     uint8_t durability;        /* the durability that the accepting voters have reached */
-    bool complete;             /* `version` is all that an addition needs */
+    bool complete;             /* `version` is all that an update needs */
     uint64_t crowd_ns;       /* round time of the last request that met a crowd of proposers (14) */
     uint64_t crowd_until_ns; /* until when the next request expects a crowd */
 } kvi_strong_key;
@@ -127,7 +127,7 @@ typedef struct kvi_strong {
     const char *why; /* error detail */
     bool own;        /* the current proposal is the own write */
     bool replaced;   /* another write of this node has replaced the own one at once */
-    bool adds;       /* the job has begun as an addition, so it writes by a bundle (19) */
+    bool updates;    /* the job has begun as an update, so it writes by a bundle (19) */
     bool yielded;    /* it has let other requests enter the queue before its first attempt */
     bool bundled;    /* it leads a bundle, or is a member of one */
 
@@ -281,11 +281,16 @@ static inline bool kvi_strong_proposes_here_first(const kvi_strong *s)
            s->paxos.value.len >= KVI_STRONG_LONG_BYTES;
 }
 
-/** Returns true for a request that writes a value: a put or an addition. */
+/** Returns true for an *update*: an addition or a touch. It depends on the value that it finds. */
+static inline bool kvi_strong_is_update(const kvi_request *r)
+{
+    return r->call == KVI_REQUEST_ADD || r->call == KVI_REQUEST_TOUCH;
+}
+
+/** Returns true for a request that writes a value: a put or an update. */
 static inline bool kvi_strong_puts(const kvi_strong *s)
 {
-    return s->request &&
-           (s->request->call == KVI_REQUEST_PUT || s->request->call == KVI_REQUEST_ADD);
+    return s->request && (s->request->call == KVI_REQUEST_PUT || kvi_strong_is_update(s->request));
 }
 
 static inline bool kvi_strong_wants_current(const kvi_strong *s)
@@ -293,7 +298,7 @@ static inline bool kvi_strong_wants_current(const kvi_strong *s)
     return s->request->flags & KV_RETURN_CURRENT;
 }
 
-/** Returns the time to live of a put or an addition; 0: none. The keyspace may have been dropped
+/** Returns the time to live of a put or an update; 0: none. The keyspace may have been dropped
  *  since the request began. */
 static inline uint64_t kvi_strong_ttl_ms(const kvi_strong *s)
 {
@@ -351,7 +356,7 @@ int kvi_strong_enter(kvi_strong *s) KVI_NODISCARD;
 void kvi_strong_leave(kvi_strong *s);
 /** Takes what is known of the key since the last write: the ballot that is promised, and the
  *  version, which may lack its value. Returns false if nothing is known, or too little for an
- *  addition. */
+ *  update. */
 bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o);
 /** Returns true if the version that is known of the key was proposed after s had begun. */
 bool kvi_strong_is_fresh(const kvi_strong *s);

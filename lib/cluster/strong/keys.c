@@ -154,9 +154,9 @@ void kvi_strong_leave(kvi_strong *s)
     if (!kvi_list_empty(&k->waiting)) {
         k->writer = next_writer(k);
         kvi_list_remove(&k->writer->waits);
-        /* The callbacks of a bundle often submit more additions. The next bundle begins one step of
+        /* The callbacks of a bundle often submit more updates. The next bundle begins one step of
          * the node later, and has them. Otherwise two halves would take turns. */
-        if (s->adds && k->writer->adds)
+        if (s->updates && k->writer->updates)
             k->writer->resume_ns = kvi_max_u64(k->writer->resume_ns, kvi_strong_now(s) + 1);
         kvi_job_wake(&k->writer->job, s->job.cluster->now_ns);
         return;
@@ -173,7 +173,7 @@ bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o)
 
     if (!s->request || !k || s->tries > 0 || s->crowd_ns) /* rivals outdate what is known */
         return false;
-    if (s->adds && !k->complete) /* it has to ask for new promises, which replace the old one */
+    if (s->updates && !k->complete) /* it has to ask for new promises, which replace the old one */
         k->epoch = 0;
     if (k->epoch != s->voters.epoch || k->promised.node != s->writer || !is_key(k, s) ||
         kvi_object_decode(o, kvi_buf_slice(&k->version)))
@@ -211,9 +211,9 @@ void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_obj
 
     if (!k)
         return;
-    /* Only an addition depends on the value, and it mostly follows another one. */
+    /* Only an update depends on the value, and it mostly follows another one. */
     value = o->siblings[0].value;
-    k->complete = s->adds && value.len <= KVI_NUMBER_LEN_MAX;
+    k->complete = s->updates && value.len <= KVI_NUMBER_LEN_MAX;
     if (!k->complete)
         o->siblings[0].value = kvi_slice_of(NULL, 0);
     kvi_buf_clear(&k->version);

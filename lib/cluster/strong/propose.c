@@ -111,7 +111,7 @@ static int apply_once(kvi_strong *s, bool settled, uint64_t counter)
             s->first = 0; /* every later version follows from this one, so none has the write */
         settled = settled && !s->first;
         next = kvi_strong_decide(s, o, counter);
-    } else if (s->adds && !kvi_strong_bundle_recall(s, o)) {
+    } else if (s->updates && !kvi_strong_bundle_recall(s, o)) {
         return kvi_error_set(KV_EUNCERTAIN,
                              "the write was proposed so often that its answer is lost");
     }

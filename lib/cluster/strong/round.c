@@ -20,7 +20,7 @@ static bool reads_value(const kvi_strong *s)
 {
     if (!s->request)
         return s->refresh && s->refresh->moves;
-    return s->request->call == KVI_REQUEST_GET || s->adds || kvi_strong_wants_current(s);
+    return s->request->call == KVI_REQUEST_GET || s->updates || kvi_strong_wants_current(s);
 }
 
 /* Asks a voter for its vote in the current round. */

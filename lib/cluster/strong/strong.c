@@ -142,11 +142,11 @@ static uint64_t resumes_at(const kvi_strong *s)
     return s->resume_ns;
 }
 
-/* Returns true once for an addition whose turn has come. It then runs again after the jobs that are
+/* Returns true once for an update whose turn has come. It then runs again after the jobs that are
  * due now, so that those of its key can join its bundle. */
 static bool yields(kvi_strong *s)
 {
-    if (!s->adds || s->yielded)
+    if (!s->updates || s->yielded)
         return false;
     s->yielded = true;
     s->resume_ns = kvi_strong_now(s);
@@ -329,7 +329,7 @@ int kvi_strong_begin(kvi_strong_proposer *proposer, kvi_request *request)
     if (err)
         return err;
     s->request = request;
-    s->adds = request->call == KVI_REQUEST_ADD;
+    s->updates = kvi_strong_is_update(request);
     s->reads = request->call == KVI_REQUEST_GET ? 0 : KVI_STRONG_READS;
     request->state = &s->job;
     KVI_STRONG_STORY(s, "%s", kvi_request_call_name(request->call));

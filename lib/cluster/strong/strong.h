@@ -79,11 +79,12 @@
  *    once, while it has the guard.
  * 18. A client that may only read proposes nothing. If its get has to (1, 5), a replica does the
  *    get for it (coordinator/read/proxy.h).
- * 19. An addition whose turn it is takes the additions and puts that wait after it into a bundle
- *    (bundle.h). It applies them in order, and proposes the result as one version. So one round
- *    serves them all, and they take effect together, once or not at all (4). A member whose
- *    condition fails is answered with the others (3). An addition that is refused itself takes no
- *    members.
+ * 19. An update is an addition or a touch. The proposer derives its version from the one that it
+ *    finds, so the voters see an ordinary put. An update whose turn it is takes the updates and
+ *    puts that wait after it into a bundle (bundle.h). It applies them in order, and proposes the
+ *    result as one version. So one round serves them all, and they take effect together, once or
+ *    not at all (4). A member whose condition fails is answered with the others (3). An update that
+ *    is refused itself takes no members.
  * 20. A write is decided without its slowest voter, so the queue of that link could grow without
  *    bound. So a write waits a while before it begins, if the link to a voter is jammed
  *    (jobs/peer.h). The lane then admits fewer.

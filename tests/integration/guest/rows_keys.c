@@ -33,6 +33,17 @@ static void add(guest_actor *a)
     MUST(kv_add(guest.strong, "sum", 3, 1, NULL, &a->result));
 }
 
+static void touch(guest_actor *a)
+{
+    kv_slice value = guest_value();
+    kv_op op = KV_OP_INIT;
+
+    op.ttl_ms = KV_TTL_MAX;
+    MUST(kv_put(guest.strong, "lease", 5, value.data, value.len, NULL, NULL));
+    MUST(kv_touch(guest.strong, "lease", 5, &op, &a->result));
+    MAY(KV_ENOTFOUND, kv_touch(guest.strong, "no lease", 8, &op, NULL));
+}
+
 static void swap(guest_actor *a)
 {
     kv_slice value = guest_value();
@@ -180,6 +191,7 @@ const guest_row guest_key_rows[] = {
     {"get", get, GUEST_USES(VALUE)},
     {"put", put, GUEST_USES(VALUE)},
     {"add", add, 0},
+    {"touch", touch, GUEST_USES(VALUE)},
     {"swap", swap, GUEST_USES(VALUE)},
     {"get_many", get_many, GUEST_USES(KEYS) | GUEST_USES(VALUE)},
     {"batch", batch, GUEST_USES(KEYS) | GUEST_USES(VALUE)},

@@ -3,7 +3,10 @@
  */
 #include "integration/guest/guest.h"
 
+#include <stdio.h>
 #include <stdlib.h>
+
+#define TOUCHED_KEYS 16u
 
 /* Returns an empty request of this kind. Its code must be KV_OK or `allowed`. */
 #define REQUEST(kind, allowed) request_of(a, kind, #kind, allowed)
@@ -65,6 +68,24 @@ static void submit_additions(guest_actor *a)
     add.delta = 1;
     for (unsigned i = 0; i < GUEST_INPUT(REQUESTS); i++)
         (void)guest_submit(a, guest.strong, &add, NULL);
+    guest_await(a);
+}
+
+/* A touch is small, but the store has to hold the value that it writes again. */
+static void submit_touches(guest_actor *a)
+{
+    kv_request touch = REQUEST(KV_REQUEST_TOUCH, KV_OK);
+    kv_slice value = guest_value();
+    char keys[TOUCHED_KEYS][16];
+
+    for (unsigned i = 0; i < TOUCHED_KEYS; i++) {
+        (void)snprintf(keys[i], sizeof keys[i], "session %u", i);
+        MUST(kv_put(guest.strong, keys[i], strlen(keys[i]), value.data, value.len, NULL, NULL));
+    }
+    for (unsigned i = 0; i < GUEST_INPUT(REQUESTS); i++) {
+        touch.key = (kv_slice){keys[i % TOUCHED_KEYS], strlen(keys[i % TOUCHED_KEYS])};
+        (void)guest_submit(a, guest.strong, &touch, NULL);
+    }
     guest_await(a);
 }
 
@@ -176,6 +197,7 @@ const guest_row guest_request_rows[] = {
      GUEST_USES(VALUE) | GUEST_USES(REQUESTS) | GUEST_RESULTS | GUEST_LOOP_ONLY},
     {"submit_writes", submit_writes, MANY_REQUESTS},
     {"submit_additions", submit_additions, GUEST_USES(REQUESTS) | GUEST_ANY_THREAD},
+    {"submit_touches", submit_touches, GUEST_USES(VALUE) | GUEST_USES(REQUESTS)},
     {"cancel", cancel, GUEST_ANY_THREAD},
     {"submit_batch", submit_batch, GUEST_USES(KEYS) | GUEST_USES(VALUE)},
     {"submit_transaction", submit_transaction,

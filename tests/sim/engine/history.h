@@ -106,6 +106,14 @@ kvi_slice kvt_number_text(int64_t number, char text[KVT_NUMBER_TEXT]);
 /** Returns false if the value of v is no number. A short random one may be. */
 bool kvt_version_number(const kvt_version *v, size_t slot, int64_t *number);
 
+/** Returns the version that a touch makes of v. */
+static inline kvt_version kvt_version_touched(kvt_version v, int64_t expires_ms)
+{
+    v.maker = v.maker ? v.maker : v.write;
+    v.expires_ms = expires_ms;
+    return v;
+}
+
 static inline size_t kvt_history_slot(const kvt_history *h, unsigned space, size_t key)
 {
     return space * h->key_count + key;

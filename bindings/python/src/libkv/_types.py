@@ -16,7 +16,7 @@ Bounds: TypeAlias = tuple[bytes, bytes, bytes]  # prefix, start, stop
 Fields: TypeAlias = Mapping[str, object]  # of a struct of kv.h
 Merge: TypeAlias = Callable[[bytes, tuple[bytes, ...]], Buffer]
 
-GET, PUT, DELETE, ADD = 1, 2, 3, 4  # kv_request.call
+GET, PUT, DELETE, ADD, TOUCH = 1, 2, 3, 4, 10  # kv_request.call
 
 
 def c_string(text: PathName) -> bytes:

@@ -9,7 +9,7 @@ from functools import wraps
 from typing import TYPE_CHECKING, TypeVar, overload
 
 from ._core import Handle, to_bytes
-from ._types import ADD, DELETE, GET, PUT, Bounds, Buffer, Merge
+from ._types import ADD, DELETE, GET, PUT, TOUCH, Bounds, Buffer, Merge
 from .errors import ConflictError, NotSupportedError, SiblingsError
 from .options import Condition, Durability
 from .result import Entry, Result, merged
@@ -348,6 +348,27 @@ class Writer(Reader):
         """
         return self._handle.request(  # type: ignore[no-any-return]
             ADD, key, delta, self._view, timeout, False, 0, durability, False,
+            condition, return_current, require_context, context, ttl,
+        )
+
+    def touch(
+        self,
+        key: Buffer,
+        *,
+        ttl: float | None = None,
+        context: Buffer = b"",
+        require_context: bool = False,
+        condition: Condition = Condition.ALWAYS,
+        durability: Durability = Durability.DEFAULT,
+        return_current: bool = False,
+        timeout: float | None = None,
+    ) -> Result | None:
+        """Gives a value the time to live that put() would, as kv_touch().
+
+        ttl math.inf: removes the expiry. Returns None if the key has no value.
+        """
+        return self._handle.request(  # type: ignore[no-any-return]
+            TOUCH, key, None, self._view, timeout, False, 0, durability, False,
             condition, return_current, require_context, context, ttl,
         )
 

@@ -63,6 +63,7 @@ int kvi_lsm_precondition_take(kvi_lsm *l, kvi_slice key, kvi_lsm_precondition *o
         g = atomic_load(&l->preconditions);
     }
     out->slot = slot;
+    out->expires_ms = 0;
     out->seen = atomic_load(&g->last[slot]);
     if (out->seen > atomic_load(&l->published)) {
         int r = kvi_lsm_check_broken(l); /* a write that broke the log is never published */
@@ -81,6 +82,9 @@ bool kvi_lsm_precondition_holds(const kvi_lsm *l, const kvi_lsm_write *w)
     if (w->precondition.slot == KVI_LSM_PRECONDITION_READS)
         return kvi_lsm_read_set_holds(w->precondition.reads);
     KVI_ASSERT(g && w->precondition.slot < PRECONDITION_SLOTS);
+    if (w->precondition.expires_ms != 0 &&
+        w->precondition.expires_ms <= kvi_os_wall_ms(l->env.clock))
+        return false;
     return atomic_load(&g->last[w->precondition.slot]) == w->precondition.seen;
 }
 

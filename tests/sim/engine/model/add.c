@@ -1,6 +1,6 @@
 /*
- * The counters of a twin: additions, and the puts and deletes that come between them. Any of these
- * may have a condition, a context and the flags for these, and may be submitted.
+ * The counters of a twin: additions, and the puts, deletes and touches that come between them. Any
+ * of these may have a condition, a context and the flags for these, and may be submitted.
  */
 #include <stdio.h>
 #include <string.h>
@@ -51,6 +51,8 @@ static void draw_request(kvt_twin *m, tally *t)
     t->request.call = kvt_twin_one_in(m, numeric ? 6 : 2)
                           ? (uint8_t)(KV_REQUEST_PUT + kvt_twin_draw(m, 2))
                           : KV_REQUEST_ADD;
+    if (kvt_twin_one_in(m, 4))
+        t->request.call = KV_REQUEST_TOUCH;
     t->request.key = m->h.keys[t->key];
     t->request.op = &t->op;
     t->number = draw_number(m);
@@ -93,6 +95,8 @@ static void foresee(tally *t)
         t->expected = KV_ECONFLICT;
     if ((t->op.flags & KV_REQUIRE_CONTEXT) && t->context.len == 0)
         t->expected = KV_EINVAL;
+    if (!t->expected && t->request.call == KV_REQUEST_TOUCH && !t->found)
+        t->expected = KV_ENOTFOUND;
     if (t->expected || t->request.call != KV_REQUEST_ADD)
         return;
     if ((t->found && !kvt_version_number(&t->before, t->slot, &old)) ||
@@ -132,6 +136,8 @@ static bool take(tally *t, int err, const kv_result *r)
     kvt_history_begin(&m->h, 1);
     if (deletes)
         kvt_history_delete(&m->h, t->space, t->key);
+    else if (t->request.call == KV_REQUEST_TOUCH)
+        kvt_history_set(&m->h, t->slot, kvt_version_touched(t->before, t->expires_ms));
     else
         kvt_history_put_number(&m->h, t->slot, t->number, t->expires_ms);
     kvt_twin_keep_context(m, r, t->slot, deletes ? 0 : m->h.writes);
@@ -147,6 +153,8 @@ static bool call(kvt_twin *m, tally *t)
 
     if (q->call == KV_REQUEST_ADD)
         err = CALL(m, kv_add)(db, q->key.data, q->key.len, q->delta, q->op, r);
+    else if (q->call == KV_REQUEST_TOUCH)
+        err = CALL(m, kv_touch)(db, q->key.data, q->key.len, q->op, r);
     else if (q->call == KV_REQUEST_PUT)
         err = kv_put(db, q->key.data, q->key.len, q->value.data, q->value.len, q->op, r);
     else
@@ -194,7 +202,7 @@ static bool write_counter(kvt_twin *m, unsigned space, size_t key)
     foresee(&t);
     /* The time at which a submitted request runs is not known. */
     submits = t.expires_ms == 0 && t.before.expires_ms == 0 && kvt_twin_one_in(m, 2);
-    m->work += 1 + t.request.key.len / 512;
+    m->work += 1 + t.request.key.len / 512 + t.before.len / 512;
     return (submits ? submit(m, &t) : call(m, &t)) && kvt_twin_check_get(m, space, key);
 }
 

@@ -290,7 +290,7 @@ static bool sweep_counters(kvt_twin *m)
 {
     bool good = true;
 
-    while (good && !kvt_twin_has_called(m, "kv_add"))
+    while (good && !(kvt_twin_has_called(m, "kv_add") && kvt_twin_has_called(m, "kv_touch")))
         good = kvt_twin_count(m);
     return good;
 }

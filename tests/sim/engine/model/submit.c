@@ -235,9 +235,9 @@ static bool is_expiring_zero(const kvt_twin *m, const change *c)
 static bool submit_one(kvt_twin *m, const submitted *all, submitted *s, bool small)
 {
     static const uint8_t calls[] = {
-        KV_REQUEST_GET, KV_REQUEST_GET,    KV_REQUEST_GET, KV_REQUEST_GET,   KV_REQUEST_GET,
-        KV_REQUEST_PUT, KV_REQUEST_PUT,    KV_REQUEST_PUT, KV_REQUEST_BATCH, KV_REQUEST_COMMIT,
-        KV_REQUEST_ADD, KV_REQUEST_DELETE, KV_REQUEST_NEXT};
+        KV_REQUEST_GET, KV_REQUEST_GET,    KV_REQUEST_GET,  KV_REQUEST_GET,   KV_REQUEST_GET,
+        KV_REQUEST_PUT, KV_REQUEST_PUT,    KV_REQUEST_PUT,  KV_REQUEST_BATCH, KV_REQUEST_COMMIT,
+        KV_REQUEST_ADD, KV_REQUEST_DELETE, KV_REQUEST_NEXT, KV_REQUEST_TOUCH};
     kv_op op = KV_OP_INIT;
     kv_request q = {.size = sizeof q, .op = &op};
     bool good;
@@ -334,6 +334,19 @@ static bool take_addition(kvt_twin *m, const submitted *s)
     return kvt_twin_expect(m, "a submitted addition", s->err, expected);
 }
 
+static bool take_touch(kvt_twin *m, const submitted *s)
+{
+    const kvt_version *v = version_seen(m, s, s->err == KV_OK);
+    kvt_version touched = kvt_version_touched(v ? *v : (kvt_version){0}, 0);
+
+    if (!kvt_twin_expect(m, "a submitted touch", s->err, v ? KV_OK : KV_ENOTFOUND))
+        return false;
+    kvt_history_begin(&m->h, s->err == KV_OK);
+    if (s->err == KV_OK)
+        kvt_history_set(&m->h, kvt_history_slot(&m->h, s->at.space, s->at.key), touched);
+    return true;
+}
+
 /** Makes the request the next write of the array. Reads and refused requests are empty writes. */
 static bool take(kvt_twin *m, const submitted *s)
 {
@@ -344,6 +357,8 @@ static bool take(kvt_twin *m, const submitted *s)
         return kvt_twin_fail(m, "a submitted request ended %u times, with %d", s->ends, s->err);
     if (done && s->call == KV_REQUEST_ADD)
         return take_addition(m, s);
+    if (done && s->call == KV_REQUEST_TOUCH)
+        return take_touch(m, s);
     kvt_history_begin(&m->h, done && !refused ? s->change_count : 0);
     if (!done)
         return true;

@@ -153,6 +153,25 @@ static bool put_or_delete(kvt_twin *m, kvt_txn *t)
     return kvt_twin_expect(m, "a transaction's write", err, holds ? KV_OK : KV_ECONFLICT);
 }
 
+static bool touch_key(kvt_twin *m, kvt_txn *t)
+{
+    size_t slot = kvt_txn_draw_slot(m, t);
+    kv_op op = {.size = sizeof op, .txn = t->txn};
+    int64_t expires_ms = draw_put(m, slot, &op).expires_ms;
+    const kvt_version *found = kvt_txn_read(m, t, slot);
+    kvi_slice k = m->h.keys[slot % m->h.key_count];
+    kvt_version v = found ? kvt_version_touched(*found, expires_ms) : no_value;
+    int expected = found ? KV_OK : KV_ENOTFOUND;
+
+    if (v.len > m->plan.options.memory / 32) /* the limit of draw_put() */
+        return EXPECT(m, KV_OK, kv_get, m->spaces[slot / m->h.key_count], k.data, k.len,
+                      &(kv_op){.size = sizeof op, .txn = t->txn}, NULL);
+    if (found)
+        note_write(t, slot, &v);
+    return EXPECT(m, expected, kv_touch, m->spaces[slot / m->h.key_count], k.data, k.len, &op,
+                  NULL);
+}
+
 static bool delete_range(kvt_twin *m, kvt_txn *t)
 {
     kv_op op = KV_OP_INIT;
@@ -306,7 +325,7 @@ static bool step(kvt_twin *m, kvt_txn *t)
         return disturb(m, t);
     if (dice < 67 && !((m->left_out | m->habits.left_out) >> 63))
         return delete_range(m, t);
-    return put_or_delete(m, t);
+    return dice >= 94 ? touch_key(m, t) : put_or_delete(m, t);
 }
 
 bool kvt_twin_transact(kvt_twin *m)

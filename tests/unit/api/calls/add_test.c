@@ -1,7 +1,7 @@
 /*
- * kv_add(), KV_RETURN_CURRENT and KV_REQUIRE_CONTEXT: what they return, and what they refuse. Each
- * test runs in an ordered store and in a strong keyspace of one node, with blocking and with
- * submitted calls.
+ * kv_add(), kv_touch(), KV_RETURN_CURRENT and KV_REQUIRE_CONTEXT: what they return, and what they
+ * refuse. Each test runs in an ordered store and in a strong keyspace of one node, with blocking
+ * and with submitted calls.
  */
 #include "unit/api/placed_fixture.h"
 
@@ -51,9 +51,10 @@ static int write_key(uint8_t call, const char *value, int64_t delta)
     q.delta = delta;
     q.op = &op;
     if (!submits) {
-        err = call == KV_REQUEST_ADD   ? kv_add(space, "k", 1, delta, &op, &r)
-              : call == KV_REQUEST_PUT ? kv_put(space, "k", 1, value, q.value.len, &op, &r)
-                                       : kv_delete(space, "k", 1, &op, &r);
+        err = call == KV_REQUEST_ADD     ? kv_add(space, "k", 1, delta, &op, &r)
+              : call == KV_REQUEST_TOUCH ? kv_touch(space, "k", 1, &op, &r)
+              : call == KV_REQUEST_PUT   ? kv_put(space, "k", 1, value, q.value.len, &op, &r)
+                                         : kv_delete(space, "k", 1, &op, &r);
         keep(NULL, 0, err, &r);
         return err;
     }
@@ -173,6 +174,69 @@ ADD_TEST(only_the_first_addition_sets_the_expiry)
     op.ttl_ms = 1000;
     expect_sum(1, 2);
     cr_assert_eq(expiry(), 0);
+}
+
+static int touch(uint64_t ttl_ms)
+{
+    op.ttl_ms = ttl_ms;
+    return write_key(KV_REQUEST_TOUCH, NULL, 0);
+}
+
+ADD_TEST(a_touch_sets_the_expiry_and_keeps_the_value)
+{
+    static const size_t lengths[] = {0, 5, 5000, LARGE};
+    static char value[LARGE];
+
+    for (size_t i = 0; i < sizeof lengths / sizeof *lengths; i++) {
+        int64_t first;
+
+        OK(kv_put(space, "k", 1, memset(value, 'a' + (int)i, LARGE), lengths[i], NULL, NULL));
+        OK(touch(1000));
+        first = expiry();
+        kvt_pass_ms(&t, 600);
+        OK(kv_flush(t.db));
+        OK(touch(1000));
+        cr_assert(first != 0 && expiry() >= first + 600 && expiry() < first + 700);
+        kvt_pass_ms(&t, 600);
+        OK(touch(i % 2 ? KV_TTL_NONE : 0));
+        cr_assert_eq(expiry(), 0);
+        cr_assert(kvi_slice_eq(kvi_slice_of(r.values[0].data, r.values[0].len),
+                               kvi_slice_of(value, lengths[i])));
+    }
+}
+
+ADD_TEST(a_touch_brings_no_key_back)
+{
+    for (unsigned way = 0; way < 3; way++) {
+        if (way > 0) {
+            kvt_put(space, "k", "v");
+            OK(touch(1000));
+        }
+        if (way == 1)
+            kvt_delete(space, "k");
+        else
+            kvt_pass_ms(&t, 1001);
+        cr_assert_eq(touch(KV_TTL_NONE), KV_ENOTFOUND);
+        cr_assert(strstr(got.detail, "has no value"), "%s", got.detail);
+        cr_assert(got.count == 0 && got.context_len == 0 && kvt_has(space, "k", NULL));
+    }
+}
+
+ADD_TEST(only_the_holder_of_a_context_can_touch_with_it)
+{
+    op.condition = KV_IF_PRESENT;
+    cr_assert_eq(touch(1000), KV_ECONFLICT);
+    op.condition = KV_IF_ABSENT;
+    OK(write_key(KV_REQUEST_PUT, "mine", 0));
+    op.flags = KV_REQUIRE_CONTEXT | KV_RETURN_CURRENT;
+    for (unsigned i = 0; i < 2; i++) {
+        use_context();
+        OK(touch(1000));
+    }
+    use_context();
+    kvt_put(space, "k", "theirs");
+    cr_assert_eq(touch(1000), KV_ECONFLICT);
+    cr_assert(strcmp(got.value, "theirs") == 0 && expiry() == 0);
 }
 
 ADD_TEST(conditions_and_contexts_work_as_in_a_put)
@@ -307,9 +371,10 @@ ADD_TEST(what_has_no_meaning_is_refused)
     cr_assert(kvt_has(space, "k", NULL));
 }
 
-Test(api_add, an_available_keyspace_has_no_additions, .init = begin, .fini = end)
+Test(api_add, an_available_keyspace_has_no_additions_or_touches, .init = begin, .fini = end)
 {
     FAILS(kv_add(t.db, "k", 1, 1, NULL, &r), KV_ENOTSUP, "kv_add() is not supported in the KV_AP");
+    FAILS(kv_touch(t.db, "k", 1, NULL, &r), KV_ENOTSUP, "kv_touch() is not supported in the KV_AP");
     op.flags = KV_RETURN_CURRENT;
     FAILS(put("k", "1"), KV_ENOTSUP, "KV_RETURN_CURRENT is not supported in the KV_AP");
     cr_assert(kvt_has(t.db, "k", NULL));
