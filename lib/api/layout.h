@@ -32,9 +32,10 @@ typedef struct kvi_api_placed_iter_ops {
     void (*close)(kvi_api_placed_iter *w);
     int (*renew)(kvi_api_placed_iter *w, const kv_range *range); /* NULL keeps the old range */
     int (*seek)(kvi_api_placed_iter *w, kvi_slice key);
-    int (*next)(kvi_api_placed_iter *w, kv_entry *entry); /* entry may be NULL */
-    /* Makes a submitted call fetch the next entries (page.h). */
-    void (*prepare)(kvi_api_submitted *call, kvi_api_placed_iter *w);
+    int (*seek_last)(kvi_api_placed_iter *w);
+    int (*move)(kvi_api_placed_iter *w, bool reverse, kv_entry *entry); /* entry may be NULL */
+    /* Makes a submitted call fetch the next entries in its direction (page.h). */
+    int (*prepare)(kvi_api_submitted *call, kvi_api_placed_iter *w);
     /* Fills result with all values of the entry that was returned last, and returns as a get of its
      * key would. Asks no replica. */
     int (*values)(const kvi_api_placed_iter *w, kvi_slice key, kv_result *result);

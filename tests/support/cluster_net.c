@@ -55,6 +55,7 @@ static bool for_replica(const kvt_cluster *cl, const kvi_wire_message *m)
     case KVI_WIRE_READ:
     case KVI_WIRE_SCAN:
     case KVI_WIRE_SURVEY:
+    case KVI_WIRE_REVERSE_SURVEY:
         return true;
     case KVI_WIRE_TREE:
     case KVI_WIRE_TREE_ANSWER:

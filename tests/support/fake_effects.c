@@ -209,7 +209,10 @@ static int visit_all(kvt_effects *e, kvi_store_scan *s)
     size_t at = lower_bound(e, s->from);
     int err = KV_OK;
 
-    while (!err && at < e->entry_count && kvi_slice_cmp(e->entries[at].key, s->to) < 0) {
+    for (size_t end = s->reverse ? lower_bound(e, s->to) : at; !err && end > at; end--)
+        err = s->visit(s, e->entries[end - 1].key, e->entries[end - 1].value, &(kvi_slice){0});
+    while (!err && !s->reverse && at < e->entry_count &&
+           kvi_slice_cmp(e->entries[at].key, s->to) < 0) {
         kvi_slice skip_to = {NULL, 0};
 
         err = s->visit(s, e->entries[at].key, e->entries[at].value, &skip_to);

@@ -99,6 +99,8 @@ class AioGroupsTest(Case, unittest.IsolatedAsyncioTestCase):
         self.assertEqual(await listed(self.store), pairs)
         self.assertCountEqual(await listed(self.node), pairs)
         self.assertEqual(await listed(self.other), [])
+        backwards = [pair async for pair in self.node.items(prefix=b"{tag}", reverse=True)]
+        self.assertEqual(backwards, pairs[::-1])
         with self.assertRaises(libkv.Error):
             await anext(self.node.items(reverse=True))
 

@@ -219,8 +219,8 @@ static void cancel_arrived(kvi_post *post, kvi_node *n)
     orphan = call->orphan;
     ended = call->state == KVI_API_SUBMITTED_ENDED;
     kvi_os_mutex_unlock(&c->lock);
-    if (!ended && call->ask.call == KV_REQUEST_NEXT) /* it may need further requests */
-        kvi_api_object_call_of(call)->canceled = true;
+    if (!ended && (call->ask.call == KV_REQUEST_NEXT || call->ask.call == KV_REQUEST_PREV))
+        kvi_api_object_call_of(call)->canceled = true; /* a page may need further requests */
     if (orphan)
         kvi_api_submitted_free(call);
     else if (!ended && call->ask.call == KV_REQUEST_WATCH)

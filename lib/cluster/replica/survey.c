@@ -319,6 +319,7 @@ void kvi_survey_begin(kvi_survey *s)
     s->scan = (kvi_store_scan){.from = kvi_buf_slice(&s->from),
                                .to = kvi_buf_slice(&s->to),
                                .limit = 1,
+                               .reverse = s->ask.reverse,
                                .entries = &s->findings,
                                .visit = visit_entry,
                                .done = survey_scanned};
@@ -362,6 +363,24 @@ static int set_range(kvi_survey *s)
     return KV_OK;
 }
 
+/* Sets the physical range of a reverse survey: the keys with the prefix below its position. */
+static int set_reverse_range(kvi_survey *s)
+{
+    const kvi_wire_survey *a = &s->ask;
+    bool below = a->key_after.len > 0;
+    int err;
+
+    if (a->token_from != a->token_to || (below && !kvi_slice_has_prefix(a->key_after, a->prefix)))
+        return kvi_error_set(KV_EINVAL, "a REVERSE_SURVEY request names several tokens, or begins "
+                                        "at a key without its prefix");
+    err = kvi_key_data(&s->from, a->space, s->first, a->prefix);
+    if (!err)
+        err = kvi_key_data(&s->to, a->space, s->first, below ? a->key_after : a->prefix);
+    if (!err && !below)
+        kvi_key_end(&s->to);
+    return err;
+}
+
 int kvi_survey_init(kvi_survey *s, kvi_replica *r, const kvi_wire_survey *ask)
 {
     int err;
@@ -383,7 +402,7 @@ int kvi_survey_init(kvi_survey *s, kvi_replica *r, const kvi_wire_survey *ask)
         ask->now_ms > INT64_MAX || !first_cell(s))
         return kvi_error_set(KV_EINVAL, "a SURVEY request names no data keyspace or no partition, "
                                         "asks for no keys, or has an impossible time");
-    return set_range(s);
+    return ask->reverse ? set_reverse_range(s) : set_range(s);
 }
 
 void kvi_survey_deinit(kvi_survey *s)
@@ -450,10 +469,13 @@ static int begin_survey_job(kvi_replica *r, uint64_t from, const kvi_wire_survey
     return KV_OK;
 }
 
-void kvi_survey_receive(kvi_replica *r, uint64_t from, const kvi_wire_survey *m)
+void kvi_survey_receive(kvi_replica *r, uint64_t from, const kvi_wire_message *m)
 {
-    int err = begin_survey_job(r, from, m);
+    kvi_wire_survey ask = m->u.survey;
+    int err;
 
+    ask.reverse = m->kind == KVI_WIRE_REVERSE_SURVEY;
+    err = begin_survey_job(r, from, &ask);
     if (err)
-        send_answer(r, from, &(kvi_wire_survey_answer){.id = m->id, .part = m->part, .err = err});
+        send_answer(r, from, &(kvi_wire_survey_answer){.id = ask.id, .part = ask.part, .err = err});
 }

@@ -20,6 +20,7 @@
  * 6. The work and the memory of a survey are bounded by the limits of its request. Only with
  *    KVI_WIRE_SURVEY_LEADS, the last object may exceed them. Such a survey always gets past the
  *    position at which it begins.
+ * 7. A reverse survey covers one token, and has its findings in descending order of their keys.
  *
  * The node's owner thread, except that the store's executor makes the findings.
  */
@@ -73,7 +74,7 @@ void kvi_survey_begin(kvi_survey *s);
  *  SCAN of the survey's whole range, so its registers may not be durable (4). */
 void kvi_survey_page(kvi_survey *s, const kvi_wire_scan_answer *page);
 
-/** Handles a SURVEY request of another node. */
-void kvi_survey_receive(kvi_replica *r, uint64_t from, const kvi_wire_survey *m);
+/** Handles a SURVEY or a REVERSE_SURVEY of another node. */
+void kvi_survey_receive(kvi_replica *r, uint64_t from, const kvi_wire_message *m);
 
 #endif

@@ -59,7 +59,7 @@ static int visit_all(kvi_store_scan *c, kvi_lsm_iter *it)
     kvi_lsm_entry e;
     int err = KV_OK;
 
-    while (!err && !(err = kvi_lsm_iter_next(it, &e))) {
+    while (!err && !(err = c->reverse ? kvi_lsm_iter_prev(it, &e) : kvi_lsm_iter_next(it, &e))) {
         kvi_slice skip_to = {NULL, 0};
 
         err = c->visit(c, e.key, e.value, &skip_to);

@@ -21,7 +21,8 @@ enum {
 };
 
 /** Asks for the keys of some partitions in the order of (token, key), from after (token_from,
- *  key_after) to the last one of token_to. */
+ *  key_after) to the last one of token_to. A REVERSE_SURVEY has one token, and asks for its keys
+ *  below key_after in descending order; if key_after is empty, for all of them. */
 typedef struct kvi_wire_survey {
     uint64_t id;
     uint32_t part;  /* distinguishes the requests with this id; not 0 */
@@ -35,6 +36,7 @@ typedef struct kvi_wire_survey {
     uint64_t now_ms;       /* values have expired if their time is at most this */
     uint32_t limit, bytes; /* limits of the answer: keys, and their size with their objects */
     kvi_wire_items cells;  /* kvi_wire_cell */
+    bool reverse;          /* not encoded: the kind of the message says it */
 } kvi_wire_survey;
 
 KVI_WIRE_CODEC kvi_wire_code_survey(kvi_wire_io io, kvi_wire_survey *m)

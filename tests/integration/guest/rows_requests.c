@@ -152,10 +152,12 @@ static void submit_pages(guest_actor *a)
         (void)guest_submit(a, guest.db, &page, NULL);
     }
     guest_await(a);
-    page = REQUEST(KV_REQUEST_PREV, guest.role == GUEST_STANDALONE ? KV_OK : KV_ENOTSUP);
-    page.iter = iters[0];
-    MUST(kv_iter_renew(iters[0], NULL));
-    (void)guest_submit(a, guest.db, &page, NULL);
+    page = REQUEST(KV_REQUEST_PREV, KV_OK);
+    for (unsigned i = 0; i < GUEST_INPUT(ITERATORS); i++) {
+        MUST(kv_iter_renew(iters[i], NULL));
+        page.iter = iters[i];
+        (void)guest_submit(a, guest.db, &page, NULL);
+    }
     guest_await(a);
     for (unsigned i = 0; i < GUEST_INPUT(ITERATORS); i++)
         DO(kv_iter_close(iters[i]));

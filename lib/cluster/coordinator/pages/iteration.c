@@ -96,14 +96,21 @@ static int set_start(kvi_iteration *it)
     int err = position_of(it, &start);
 
     it->one_token = kvi_ring_hash_tag(prefix).len != prefix.len;
-    /* The prefix without its last byte sorts before all keys with the prefix. */
-    if (!err && it->one_token) {
+    KVI_ASSERT(it->one_token || (!it->reverse && it->request->scan.until.len == 0));
+    if (!err && it->reverse) {
+        start.token = kvi_ring_token(it->job.cluster->ring, prefix);
+        if (start.key.len > 0 && kvi_slice_cmp(start.key, prefix) <= 0)
+            return KV_ENOTFOUND;
+        if (!kvi_slice_has_prefix(start.key, prefix))
+            start.key.len = 0;
+    } else if (!err && it->one_token) {
+        /* The prefix without its last byte sorts before all keys with the prefix. */
         kvi_position first = {kvi_ring_token(it->job.cluster->ring, prefix),
                               kvi_slice_of(prefix.data, prefix.len - 1)};
 
         if (start.token > first.token)
             return KV_ENOTFOUND;
-        if (kvi_position_cmp(start, first) < 0)
+        if (kvi_iteration_cmp(it, start, first) < 0)
             start = first;
     }
     if (!err)
@@ -185,7 +192,7 @@ static void repeat_round(kvi_iteration *it)
 static void end_round(kvi_iteration *it)
 {
     int err = kvi_iteration_merge(it);
-    bool moved = it->through || kvi_position_cmp(it->at, it->start) > 0;
+    bool moved = it->through || kvi_iteration_cmp(it, it->at, it->start) > 0;
 
     if (err == KVI_AGAIN && !moved && !it->names_deleted) {
         it->names_deleted = true; /* the voters' gaps differ at the start of the page (6) */
@@ -256,8 +263,7 @@ static void give_up(kvi_iteration *it)
     else if (!it->begun)
         finish(it, kvi_preflist_not_serving_error(it->job.cluster));
     else
-        finish(it, kvi_error_set(KV_EUNAVAILABLE, KVI_ITERATION_TOO_LATE,
-                                 kvi_cluster_disk_advice(it->job.cluster)));
+        finish(it, kvi_iteration_timeout_error(it));
 }
 
 static void end(kvi_iteration *it)
@@ -317,6 +323,7 @@ int kvi_iteration_begin(kvi_coordinator *c, kvi_request *request)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a page of an iteration");
     KVI_ASSERT(request->scan.limit > 0);
     it->request = request;
+    it->reverse = request->scan.reverse;
     it->span = KVI_ITERATION_SPAN_FIRST;
     kvi_buf_init(&it->after, c->jobs.mem);
     kvi_buf_init(&it->asks, c->jobs.mem);

@@ -53,7 +53,7 @@ static void find_answers(const kvi_iteration *it, uint32_t cell, cell_answers *o
         out->unsure = out->unsure || a->unsure;
         out->fallbacks = out->fallbacks || a->fallback;
         if (a->more && a->end.token <= out->last &&
-            (!out->cut || kvi_position_cmp(a->end, out->end) < 0)) {
+            (!out->cut || kvi_iteration_cmp(it, a->end, out->end) < 0)) {
             out->cut = true;
             out->end = a->end;
         }
@@ -67,17 +67,17 @@ static bool has_head(const cell_answers *c, const kvi_ask *a)
 
 /* Moves all answers past a position. Returns the one whose finding is the next in the cell; NULL:
  * none is left. */
-static const kvi_ask *advance(const cell_answers *c, kvi_position past)
+static const kvi_ask *advance(const kvi_iteration *it, const cell_answers *c, kvi_position past)
 {
     const kvi_ask *least = NULL;
 
     for (unsigned i = 0; i < c->count; i++) {
         kvi_ask *a = c->asks[i];
 
-        while (a->has_head && kvi_position_cmp(head_position(a), past) <= 0)
+        while (a->has_head && kvi_iteration_cmp(it, head_position(a), past) <= 0)
             a->has_head = kvi_wire_findings_next(&a->rest, &a->head);
         if (has_head(c, a) &&
-            (!least || kvi_position_cmp(head_position(a), head_position(least)) < 0))
+            (!least || kvi_iteration_cmp(it, head_position(a), head_position(least)) < 0))
             least = a;
     }
     return least;
@@ -85,7 +85,8 @@ static const kvi_ask *advance(const cell_answers *c, kvi_position past)
 
 /* Compares what the answers have at the finding of `least`. A gap counts from the previous finding.
  * So gaps can be compared only if all answers have a finding here. */
-static void compare(const cell_answers *c, const kvi_ask *least, key_verdict *v)
+static void compare(const kvi_iteration *it, const cell_answers *c, const kvi_ask *least,
+                    key_verdict *v)
 {
     bool any_gap = false, same_gaps = !c->unsure;
 
@@ -93,8 +94,8 @@ static void compare(const cell_answers *c, const kvi_ask *least, key_verdict *v)
     for (unsigned i = 0; i < c->count; i++) {
         const kvi_ask *a = c->asks[i];
         const kvi_wire_finding *f = &a->head;
-        bool here = a == least ||
-                    (a->has_head && kvi_position_cmp(head_position(a), head_position(least)) == 0);
+        bool here = a == least || (a->has_head && kvi_iteration_cmp(it, head_position(a),
+                                                                    head_position(least)) == 0);
 
         if (!here && a->fallback)
             continue; /* a key that a fallback replica lacks proves nothing (3) */
@@ -166,20 +167,30 @@ static bool is_page_full(const kvi_iteration *it)
            it->disputes.len >= KVI_ITERATION_GETS_MAX * sizeof(kvi_dispute);
 }
 
+/* Returns true if a key is beyond the bound of the scan. */
+static bool is_beyond(const kvi_iteration *it, kvi_slice key)
+{
+    kvi_slice until = it->request->scan.until;
+
+    return until.len > 0 && (kvi_slice_cmp(key, until) < 0) == it->reverse;
+}
+
 /* Merges a cell. KVI_PENDING: the page ends within it. KVI_AGAIN: because of its gaps. */
 static int merge_cell(kvi_iteration *it, const cell_answers *c)
 {
     const kvi_ask *least;
 
-    while ((least = advance(c, it->at))) {
+    while ((least = advance(it, c, it->at))) {
         key_verdict v;
         int err;
 
-        if (c->cut && kvi_position_cmp(head_position(least), c->end) > 0)
+        if (c->cut && kvi_iteration_cmp(it, head_position(least), c->end) > 0)
             break;
+        compare(it, c, least, &v);
+        if (!v.gaps_differ && is_beyond(it, least->head.key))
+            return KV_OK;
         if (is_page_full(it))
             return KVI_PENDING;
-        compare(c, least, &v);
         err = v.gaps_differ ? KVI_AGAIN : take_key(it, c, &v);
         if (err)
             return err;
@@ -280,7 +291,7 @@ int kvi_iteration_end_gets(kvi_iteration *it)
             continue;
         }
         if (d->get.err) {
-            if (it->job.canceled || kvi_position_cmp(d->before, it->start) == 0)
+            if (it->job.canceled || kvi_iteration_cmp(it, d->before, it->start) == 0)
                 err = kvi_error_set(d->get.err, "%s", d->get.detail);
             it->at = d->before;
             it->through = false;

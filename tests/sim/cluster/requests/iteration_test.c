@@ -2,7 +2,8 @@
  * Iterators of a real cluster, at nodes and at a client, in all kinds of keyspace. One replica has
  * missed puts and deletes, and a hash tag begins with a long run of tombstones. Between any two
  * entries a node may join, leave, hang or get a damaged table, and the iteration may move to
- * another store. Each key with a value is returned exactly once, and no other.
+ * another store. Each key with a value is returned exactly once, and no other. The hash tag is read
+ * in both directions.
  *
  * SEED: the first seed. SEEDS / 3 seeds run (sim/scale.h).
  */
@@ -176,7 +177,7 @@ static kv_iter *open_iterator(world *w, const kv_range *range, kv_slice last)
     return it;
 }
 
-static void iterate(world *w, bool by_tag)
+static void iterate(world *w, bool by_tag, bool reverse)
 {
     kv_range range = KV_RANGE_INIT;
     kv_entry e = KV_ENTRY_INIT;
@@ -189,7 +190,9 @@ static void iterate(world *w, bool by_tag)
     memset(w->listed, 0, sizeof w->listed);
     range.prefix = kvi_slice_of("{q}", by_tag ? 3 : 0);
     it = open_iterator(w, &range, last);
-    while ((err = kv_iter_next(it, &e)) != KV_ENOTFOUND) {
+    if (reverse)
+        OK(kv_iter_seek_last(it));
+    while ((err = reverse ? kv_iter_prev(it, &e) : kv_iter_next(it, &e)) != KV_ENOTFOUND) {
         cr_assert(!err || (err == KV_EUNAVAILABLE && ++failures < TRIES), "SEED=%llu: %s",
                   (unsigned long long)w->seed, kv_error_detail());
         if (err || kvi_slice_eq(e.key, last))
@@ -218,7 +221,7 @@ static void run_seed(uint64_t seed)
     for (unsigned round = 0; round < 6; round++) {
         if (round == calm)
             begin_event(&w);
-        iterate(&w, round % 3 == 1);
+        iterate(&w, round % 3 == 1, round % 3 == 1 && (round + seed / EVENTS) % 2);
     }
     kv_sim_pause(w.sim, 1, 0);
     for (unsigned i = 0; i < MACHINES; i++)

@@ -207,14 +207,21 @@ static void walk(c1_clients *c, unsigned machine)
     kv_range range = KV_RANGE_INIT;
     kv_entry e = KV_ENTRY_INIT;
     kvt_awaited a = c1_awaited(c->cluster->sim, c->cluster->machines[machine].db, c->walks);
+    unsigned last = C1_KEYS;
+    bool reverse;
     kv_iter *it;
 
     if (c1_chance(&c->rng, 70))
         range.prefix = kvi_slice_of(C1_PART, strlen(C1_PART));
+    reverse = range.prefix.len > 0 && (c->walks + c->batches) / 2 % 2;
     c1_cluster_blocking(c->cluster, machine, true);
     if (kv_iter_open(c->cluster->machines[machine].db, &range, &it) == KV_OK) {
-        while (c1_next_entry(&a, it, &e) == KV_OK)
+        while ((reverse ? c1_previous_entry : c1_next_entry)(&a, it, &e) == KV_OK) {
+            if (reverse && c1_key_named(e.key) >= last)
+                c1_oracle_report(c->oracle, "a reverse walk is not in descending order");
+            last = c1_key_named(e.key);
             c1_oracle_scanned(c->oracle, e.key, &e.value);
+        }
         kv_iter_close(it);
     }
     c1_cluster_blocking(c->cluster, machine, false);
@@ -323,12 +330,12 @@ static bool read_key(c1_clients *c, unsigned key, kv_result *result)
 /* Compares a scan with the gets: for each key the scan must return the first value, and whether
  * there are more. */
 static void compare_walk(c1_clients *c, const bool *present, const uint64_t *first,
-                         const bool *many, const char *prefix)
+                         const bool *many, const char *prefix, bool reverse)
 {
     kv_range range = KV_RANGE_INIT;
     kv_entry e = KV_ENTRY_INIT;
     bool seen[C1_KEYS] = {false};
-    unsigned machine, last = 0;
+    unsigned machine, last = reverse ? C1_KEYS : 0;
     kvt_awaited a;
     kv_iter *it;
 
@@ -339,7 +346,7 @@ static void compare_walk(c1_clients *c, const bool *present, const uint64_t *fir
         return;
     }
     a = c1_awaited(c->cluster->sim, c->cluster->machines[machine].db, c->walks);
-    while (c1_next_entry(&a, it, &e) == KV_OK) {
+    while ((reverse ? c1_previous_entry : c1_next_entry)(&a, it, &e) == KV_OK) {
         unsigned key = c1_key_named(e.key);
 
         if (c1_is_guest_key(e.key))
@@ -349,7 +356,7 @@ static void compare_walk(c1_clients *c, const bool *present, const uint64_t *fir
             many[key] != ((e.flags & KV_ENTRY_SIBLINGS) != 0))
             c1_oracle_report(c->oracle, "the end: a walk and a get of key %u (%s) differ", key,
                              key < C1_KEYS ? c1_key_name(key) : "?");
-        if (prefix[0] && key < last)
+        if (prefix[0] && (reverse ? key > last : key < last))
             c1_oracle_report(c->oracle, "the end: a walk within a part is not in order");
         last = key;
         if (key < C1_KEYS)
@@ -377,9 +384,10 @@ void c1_clients_read_all(c1_clients *c, bool check)
     kv_result_free(&result);
     if (!check)
         return;
-    compare_walk(c, present, first, many, C1_PART);
+    compare_walk(c, present, first, many, C1_PART, false);
+    compare_walk(c, present, first, many, C1_PART, true);
     if (c->cluster->plan->blocking)
-        compare_walk(c, present, first, many, "");
+        compare_walk(c, present, first, many, "", false);
 }
 
 void c1_clients_init(c1_clients *c, c1_cluster *cluster, c1_oracle *oracle, uint64_t seed)

@@ -12,7 +12,7 @@ static inline void c1_run_briefly(void *sim)
     kv_sim_run(sim, KVI_MS_NS);
 }
 
-/** dice: any number. If it is even, the two calls below block. */
+/** dice: any number. If it is even, the calls below block. */
 static inline kvt_awaited c1_awaited(kv_sim *sim, kv *db, uint64_t dice)
 {
     return (kvt_awaited){.db = dice % 2 ? db : NULL,
@@ -32,6 +32,11 @@ static inline int c1_commit_batch(kvt_awaited *a, kv_batch *batch, const kv_op *
 static inline int c1_next_entry(kvt_awaited *a, kv_iter *it, kv_entry *e)
 {
     return a->db ? kvt_await_entry(a, it, KV_REQUEST_NEXT, e) : kv_iter_next(it, e);
+}
+
+static inline int c1_previous_entry(kvt_awaited *a, kv_iter *it, kv_entry *e)
+{
+    return a->db ? kvt_await_entry(a, it, KV_REQUEST_PREV, e) : kv_iter_prev(it, e);
 }
 
 #endif

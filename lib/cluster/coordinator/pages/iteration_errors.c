@@ -1,0 +1,45 @@
+/*
+ * The errors of a round that lacks answers, which name a node that is too old for it; see
+ * iteration.h for the contract, to which the numbers in parentheses refer.
+ */
+#include "cluster/coordinator/pages/iteration.h"
+#include "system/base/error.h"
+
+int kvi_iteration_check_version(const kvi_iteration *it, const kvi_ask *a)
+{
+    return it->reverse ? kvi_cluster_require(it->job.cluster, a->node, KVI_FEATURE_REVERSE,
+                                             "reverse iteration")
+                       : KV_OK;
+}
+
+/* Returns true, with the detail set, if the check of a node that has not answered gives err. */
+static bool has_version_error(const kvi_iteration *it, int err)
+{
+    for (uint32_t part = 1; part <= kvi_iteration_ask_count(it); part++) {
+        const kvi_ask *a = kvi_iteration_ask(it, part);
+
+        if (a->state != KVI_ASK_ANSWERED && kvi_iteration_check_version(it, a) == err)
+            return true;
+    }
+    return false;
+}
+
+int kvi_iteration_failure_error(const kvi_iteration *it)
+{
+    if (has_version_error(it, KV_ENOTSUP))
+        return KV_ENOTSUP;
+    return kvi_error_set(it->failure, "the replicas could not read a page of an iteration: %s",
+                         kvi_error_name(it->failure));
+}
+
+int kvi_iteration_timeout_error(const kvi_iteration *it)
+{
+    const kvi_cluster *c = it->job.cluster;
+
+    /* A node of 0.1.0a announces no features, so only its silence tells its version (11). */
+    if (c->ring && it->preflist.epoch == kvi_ring_epoch(c->ring) &&
+        has_version_error(it, KV_EUNAVAILABLE))
+        return KV_EUNAVAILABLE;
+    return kvi_error_set(KV_EUNAVAILABLE, "too few replicas have answered in time%s",
+                         kvi_cluster_disk_advice(c));
+}

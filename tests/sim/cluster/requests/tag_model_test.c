@@ -1,0 +1,305 @@
+/*
+ * One hash tag of a cluster against a sorted array, at nodes and at a client, in all kinds of
+ * keyspace. Iterators with random bounds move in both directions, seek and fetch submitted pages.
+ * One replica has missed puts and deletes, and the keys have long runs of tombstones.
+ *
+ * SEED: the first seed. SEEDS / 3 seeds run (sim/scale.h).
+ */
+#include <criterion/criterion.h>
+#include <stdio.h>
+
+#include "sim/cluster/swarm/submitted.h"
+#include "sim/scale.h"
+#include "sim/sim_cluster.h"
+#include "support/check.h"
+#include "system/base/slice.h"
+
+#define NODES      4u
+#define STALE      3u /* the node that misses writes */
+#define CLIENT     NODES
+#define KEYS       2000
+#define RUN        1200 /* deleted keys in a row; more than one run of a survey */
+#define NAME_BYTES 16u
+#define ITERATORS  12u
+#define STEPS      25u
+
+#define EXPECT(w, holds)                                                             \
+    cr_assert(holds, "SEED=%llu: not %s; %s", (unsigned long long)(w)->seed, #holds, \
+              kv_error_detail())
+
+typedef struct world {
+    uint64_t seed;
+    kvt_rng rng;
+    kv_sim *sim;
+    kv *db[NODES + 1];
+    kv_policy policy;
+    uint8_t editions[KEYS]; /* of the values; 0: none */
+} world;
+
+/* A range, and the keys from <= key < to that it selects. */
+typedef struct bounds {
+    kv_range range;
+    char names[3][NAME_BYTES];
+    int from, to;
+} bounds;
+
+/* An iterator, and its model: the first key that each direction may return. */
+typedef struct cursor {
+    kv *db;
+    kv_iter *it;
+    bounds b;
+    int next, previous;
+} cursor;
+
+static int draw(world *w, int n)
+{
+    return (int)kvt_rng_below(&w->rng, (uint64_t)n);
+}
+
+static kv_slice name_of(char name[NAME_BYTES], int key)
+{
+    return kvi_slice_of(name, (size_t)snprintf(name, NAME_BYTES, "{t}%04d", key));
+}
+
+/* --- the cluster and its data ----------------------------------------------------------------- */
+
+static void open_machine(world *w, unsigned i)
+{
+    static const char *const SEED_NODES[] = {"m0", "m1"};
+    kv_options o = KV_OPTIONS_INIT;
+
+    o.listen = "m";
+    o.start = i ? KV_JOIN : KV_CREATE;
+    o.policy = i ? NULL : &w->policy;
+    o.seeds = SEED_NODES;
+    o.seed_count = i ? 2 : 0;
+    o.flags = i == CLIENT ? KV_CLIENT : 0;
+    OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
+}
+
+static void write_key(world *w, int key, uint8_t edition)
+{
+    const kv_op op = {.size = sizeof op, .flags = KV_PRIMARIES_ONLY};
+    char name[NAME_BYTES];
+    kv_slice k = name_of(name, key);
+    uint8_t value[400];
+
+    memset(value, edition, sizeof value);
+    if (w->editions[key])
+        OK(kv_delete(w->db[0], k.data, k.len, &op, NULL));
+    if (edition)
+        OK(kv_put(w->db[0], k.data, k.len, value, 1 + (size_t)draw(w, sizeof value), &op, NULL));
+    w->editions[key] = edition;
+}
+
+static void begin_world(world *w, uint64_t seed)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+    int run;
+
+    *w = (world){.seed = seed, .policy = KV_POLICY_INIT};
+    kvt_rng_init(&w->rng, seed);
+    w->policy.mode = seed % 3 == 0 ? KV_STRONG : KV_AP;
+    w->policy.conflict = seed % 3 == 1 ? KV_LAST_WRITE_WINS : 0;
+    o.seed = seed;
+    o.machines = NODES + 1;
+    o.partitions_log2 = 6;
+    OK(kv_sim_new(&o, &w->sim));
+    for (unsigned i = 0; i < NODES; i++)
+        open_machine(w, i);
+    kv_sim_run(w->sim, 5 * KVI_SECOND_NS);
+    OK(kv_put(w->db[0], "{s}", 3, "", 0, NULL, NULL));
+    OK(kv_put(w->db[0], "{u}", 3, "", 0, NULL, NULL));
+    run = draw(w, 3) * (KEYS - RUN) / 2;
+    for (int key = 0; key < KEYS; key++) {
+        write_key(w, key, 1);
+        if (key >= run && key < run + RUN)
+            write_key(w, key, 0);
+    }
+    open_machine(w, CLIENT);
+    OK(kv_sim_crash(w->sim, STALE, KV_SIM_POWER_LOSS));
+    kv_sim_run(w->sim, 2 * KVI_SECOND_NS);
+    for (int key = 0; key < KEYS; key++)
+        if (draw(w, w->editions[key] ? 6 : 600) == 0)
+            write_key(w, key, draw(w, 2) ? 0 : 2);
+    open_machine(w, STALE);
+}
+
+static void end_world(world *w)
+{
+    for (unsigned i = 0; i <= CLIENT; i++)
+        OK(kv_sim_crash(w->sim, i, KV_SIM_PROCESS_END));
+    kv_sim_free(w->sim);
+}
+
+/* Draws a key to seek or a bound. Returns the first key of the array that is not below it. */
+static int draw_position(world *w, char name[NAME_BYTES], kv_slice *out)
+{
+    int key = draw(w, KEYS), kind = draw(w, 12);
+
+    *out = name_of(name, key);
+    if (kind < 3)
+        *out = kvi_slice_of(kind == 0 ? "{s}" : kind == 1 ? "{t}" : "{u}", 3);
+    else if (kind < 6)
+        name[out->len++] = '+';
+    return kind < 2 ? 0 : kind == 2 ? KEYS : kind < 6 ? key + 1 : key;
+}
+
+static void draw_bounds(world *w, bounds *b)
+{
+    int key = draw(w, KEYS), open = draw(w, 3) ? 4 : draw(w, 4), width = 1, at;
+
+    *b = (bounds){.range = KV_RANGE_INIT};
+    b->range.prefix = name_of(b->names[0], key);
+    for (; open > 0; open--, width *= 10)
+        b->range.prefix.len--;
+    b->from = key / width * width;
+    b->to = b->from + width < KEYS ? b->from + width : KEYS;
+    if (draw(w, 3) == 0 && (at = draw_position(w, b->names[1], &b->range.from)) > b->from)
+        b->from = at;
+    if (draw(w, 3) == 0 && (at = draw_position(w, b->names[2], &b->range.to)) < b->to)
+        b->to = at;
+}
+
+/* --- iterators -------------------------------------------------------------------------------- */
+
+/* Moves the model, and requires that the iterator has returned the same. e: NULL at the end. */
+static void judge_move(world *w, cursor *c, bool reverse, const kv_entry *e)
+{
+    int key = reverse ? (c->previous < c->b.to ? c->previous : c->b.to - 1)
+                      : (c->next > c->b.from ? c->next : c->b.from);
+    char name[NAME_BYTES];
+
+    while (key >= c->b.from && key < c->b.to && !w->editions[key])
+        key += reverse ? -1 : 1;
+    if (key < c->b.from || key >= c->b.to) {
+        EXPECT(w, e == NULL);
+        key = reverse ? -1 : KEYS;
+    } else {
+        EXPECT(w, e && kvi_slice_eq(e->key, name_of(name, key)));
+        EXPECT(w, !e->flags && *(const uint8_t *)e->value.data == w->editions[key]);
+    }
+    c->next = key + 1;
+    c->previous = key - 1;
+}
+
+static void move(world *w, cursor *c, bool reverse, int count)
+{
+    kv_entry e = KV_ENTRY_INIT;
+    int err = KV_OK;
+
+    while (!err && count-- > 0) {
+        err = reverse ? kv_iter_prev(c->it, &e) : kv_iter_next(c->it, &e);
+        EXPECT(w, err == KV_OK || err == KV_ENOTFOUND);
+        judge_move(w, c, reverse, err ? NULL : &e);
+    }
+}
+
+static void fetch_page(world *w, cursor *c, bool reverse)
+{
+    kvt_awaited a = c1_awaited(w->sim, c->db, 1 + 2 * (uint64_t)draw(w, 4));
+    kv_entry e = KV_ENTRY_INIT;
+    uint32_t taken = 0;
+    int err;
+
+    do {
+        err = kvt_await_entry(&a, c->it, reverse ? KV_REQUEST_PREV : KV_REQUEST_NEXT, &e);
+        EXPECT(w, err == KV_OK || err == KV_ENOTFOUND);
+        judge_move(w, c, reverse, err ? NULL : &e);
+    } while (!err && (++taken < a.result.count || (a.result.flags & KV_RESULT_LAST)));
+    kvt_awaited_clear(&a);
+}
+
+static void step_cursor(world *w, cursor *c)
+{
+    int kind = draw(w, 16);
+    char name[NAME_BYTES];
+    kv_slice key;
+
+    if (kind < 7) {
+        move(w, c, draw(w, 2), draw(w, 6) ? 1 + draw(w, 3) : draw(w, KEYS / 2));
+    } else if (kind < 11) {
+        fetch_page(w, c, draw(w, 2));
+    } else if (kind < 14) {
+        c->next = draw_position(w, name, &key);
+        c->previous = c->next - 1;
+        OK(kv_iter_seek(c->it, key.data, key.len));
+    } else {
+        OK(kind == 14 ? kv_iter_seek_last(c->it) : kv_iter_renew(c->it, NULL));
+        c->next = kind == 14 ? KEYS : 0;
+        c->previous = KEYS;
+    }
+}
+
+static void run_cursor(world *w)
+{
+    cursor c = {.db = w->db[draw(w, CLIENT + 1)], .previous = KEYS};
+
+    draw_bounds(w, &c.b);
+    OK(kv_iter_open(c.db, &c.b.range, &c.it));
+    for (unsigned i = 0; i < STEPS; i++)
+        step_cursor(w, &c);
+    kv_iter_close(c.it);
+}
+
+Test(tag_model, iterators_agree_with_a_sorted_array)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(3, KVT_STRIDE > 1 ? 1 : 3);
+
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        world w;
+
+        begin_world(&w, seed);
+        for (unsigned i = 0; i < ITERATORS; i++)
+            run_cursor(&w);
+        end_world(&w);
+    }
+}
+
+/* --- cost ------------------------------------------------------------------------------------- */
+
+static void count_bytes(void *user, const kvi_sim_flight *f)
+{
+    *(uint64_t *)user += f->message.len;
+}
+
+/* Reads 20 keys through a client that has just started. Returns the time that this takes. */
+static uint64_t read_twenty(world *w, bool reverse, uint64_t *bytes)
+{
+    cursor c = {.b = {.range = {.size = sizeof(kv_range), .prefix = {"{t}", 3}}, .to = KEYS},
+                .previous = KEYS};
+    uint64_t begin_ns;
+
+    OK(kv_close(w->db[CLIENT]));
+    open_machine(w, CLIENT);
+    begin_ns = kv_sim_now(w->sim);
+    w->sim->net.watch = count_bytes;
+    w->sim->net.watch_user = bytes;
+    OK(kv_iter_open(w->db[CLIENT], &c.b.range, &c.it));
+    move(w, &c, reverse, 20);
+    kv_iter_close(c.it);
+    w->sim->net.watch = NULL;
+    return kv_sim_now(w->sim) - begin_ns;
+}
+
+Test(tag_model, the_last_keys_cost_what_the_first_ones_cost)
+{
+    kv_sim_network far = KV_SIM_NETWORK_INIT;
+    uint64_t bytes[2] = {0}, took_ns[2];
+    world w;
+
+    begin_world(&w, 2);
+    for (int key = 0; key < 300; key++) {
+        write_key(&w, key, 3);
+        write_key(&w, KEYS - 1 - key, 3);
+    }
+    kv_sim_run(w.sim, KVI_MINUTE_NS);
+    far.delay_min_ns = far.delay_max_ns = 20 * KVI_MS_NS;
+    OK(kv_sim_set_network(w.sim, &far));
+    for (int reverse = 0; reverse < 2; reverse++)
+        took_ns[reverse] = read_twenty(&w, reverse, &bytes[reverse]);
+    cr_assert_lt(took_ns[1], took_ns[0] + far.delay_min_ns, "it takes more round trips");
+    cr_assert_lt(bytes[1], bytes[0] * 5 / 4, "%llu bytes, against %llu forwards",
+                 (unsigned long long)bytes[1], (unsigned long long)bytes[0]);
+    end_world(&w);
+}
