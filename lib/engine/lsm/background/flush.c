@@ -280,6 +280,18 @@ static int flush_some(kvi_lsm *l, bool *again)
     return KV_OK;
 }
 
+/** Like flush_some(), and tries again while file descriptors or disk space can be freed for it. */
+static int flush_making_way(kvi_lsm *l, bool *again)
+{
+    int r = flush_some(l, again);
+
+    while (r == KV_EMFILE && kvi_lsm_tables_free_descriptors(&l->tables))
+        r = flush_some(l, again);
+    while (r == KV_ENOSPC && kvi_lsm_disk_space_make_way(l, KVI_LSM_FOR_FLUSH))
+        r = flush_some(l, again);
+    return r;
+}
+
 void kvi_lsm_flush_abandon(kvi_lsm *l)
 {
     if (l->flushing)
@@ -294,7 +306,7 @@ int kvi_lsm_flush_oldest(kvi_lsm *l)
     int r;
 
     do
-        r = flush_some(l, &again);
+        r = flush_making_way(l, &again);
     while (r == KV_OK && again && atomic_load(&l->stats.flushes) == before);
     return r;
 }
@@ -308,11 +320,7 @@ void kvi_lsm_flush_run(void *lsm)
     if (kvi_lsm_rate_limit_postpone(l, KVI_LSM_RATE_LIMIT_FLUSH_DEBT_NS, &l->flush_task))
         return;
     kvi_lsm_read_cost_rotate(l);
-    r = flush_some(l, &again);
-    while (r == KV_EMFILE && kvi_lsm_tables_free_descriptors(&l->tables))
-        r = flush_some(l, &again);
-    while (r == KV_ENOSPC && kvi_lsm_disk_space_make_way(l, KVI_LSM_FOR_FLUSH))
-        r = flush_some(l, &again);
+    r = flush_making_way(l, &again);
     if (again)
         kvi_lsm_task_request(&l->flush_task);
     if (r == KV_OK) {
