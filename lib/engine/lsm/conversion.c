@@ -4,10 +4,15 @@
 #include "engine/lsm/conversion.h"
 
 #include "engine/lsm/engine.h"
+#include "system/base/retry.h"
 
-#define BYTE_NS          (KVI_SECOND_NS >> 22) /* 4 MiB per second */
-#define FIRST_PAUSE_NS   KVI_SECOND_NS /* so a session that only changes the key rewrites nothing */
-#define BLOCKED_PAUSE_NS (60 * KVI_SECOND_NS) /* while disk space or damage allows no rewrite */
+#define BYTE_NS        (KVI_SECOND_NS >> 22) /* 4 MiB per second */
+#define FIRST_PAUSE_NS KVI_SECOND_NS /* so a session that only changes the key rewrites nothing */
+
+/* The pauses while disk space or damage allows no rewrite. That may last for ever, and an idle
+ * appliance should rarely wake. */
+static const kvi_backoff BLOCKED_PAUSES = {.first_ns = 60 * KVI_SECOND_NS,
+                                           .max_ns = 600 * KVI_SECOND_NS};
 
 uint64_t kvi_lsm_old_bytes(const kvi_lsm *l, const kvi_version *v)
 {
@@ -48,10 +53,11 @@ void kvi_lsm_conversion_picked(kvi_lsm *l, const kvi_version *v, const kvi_lsm_p
 
     if (pick->converts) {
         l->conversion.due_ns = now + kvi_lsm_pick_bytes(pick) * BYTE_NS;
+        l->conversion.blocked = 0;
     } else if (kvi_lsm_old_bytes(l, v) == 0) {
         l->conversion.due_ns = UINT64_MAX;
     } else if (pick->level == KVI_LSM_PICK_NONE) {
-        l->conversion.due_ns = now + BLOCKED_PAUSE_NS;
+        l->conversion.due_ns = now + kvi_backoff_ns(BLOCKED_PAUSES, l->conversion.blocked++);
         kvi_lsm_task_request(&l->clean_task); /* it measures the disk space again */
     }
 }
