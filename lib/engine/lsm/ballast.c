@@ -87,13 +87,15 @@ static void create(kvi_lsm *l, uint64_t bytes)
 /* Requires `manifest_lock`. */
 static bool release(kvi_lsm *l)
 {
-    uint64_t bytes = atomic_exchange(&l->disk_space.held, 0), left = 0;
+    uint64_t bytes = atomic_exchange(&l->disk_space.held, 0), left;
     kvi_file_name name;
 
     if (bytes == 0)
         return false;
-    if (l->dir->ops->free_space && l->dir->ops->free_space(l->dir, &left) == KV_OK)
-        atomic_store(&l->disk_space.given, left + bytes + table_bytes_written(l));
+    left = kvi_lsm_disk_space_unused(l);
+    if (left < UINT64_MAX)
+        atomic_store(&l->disk_space.given, kvi_max_u64(left + bytes + table_bytes_written(l),
+                                                       atomic_load(&l->disk_space.given)));
     kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next session takes it over */
     kvi_lsm_disk_space_sub(l, bytes);
@@ -121,6 +123,8 @@ void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
         (atomic_load(&l->disk_space.holding) && !atomic_load(&l->room.tight)))
         return;
     grow(l, bytes);
+    /* The estimate at a release lacks the rounding of unfinished tables to whole blocks. */
+    atomic_store(&l->disk_space.given, left);
 }
 
 bool kvi_lsm_ballast_release(kvi_lsm *l)
@@ -153,13 +157,30 @@ void kvi_lsm_ballast_adjust(kvi_lsm *l, uint64_t left, uint64_t reserve)
     uint64_t flushes = atomic_load(&l->stats.flushes), held = atomic_load(&r->held), bytes = 0;
     bool ample = left / 2 >= reserve;
 
-    /* Near a quota, nothing would fail and release it. */
-    if (atomic_load(&l->room.tight) && (ample || !atomic_load(&r->limited)))
+    if (atomic_load(&l->room.tight))
         bytes = standing_bytes(l, reserve);
     if (held > bytes + bytes / 2)
         (void)kvi_lsm_ballast_release(l);
     /* Once for each flush, so that work that keeps failing does not go on forever. */
     if (bytes > 0 && ample && atomic_exchange(&r->adjusted, flushes) != flushes)
+        grow(l, bytes);
+}
+
+bool kvi_lsm_ballast_is_used_up(kvi_lsm *l)
+{
+    return atomic_load(&l->room.tight) && atomic_load(&l->stats.flushes) > 0 &&
+           !atomic_load(&l->disk_space.holding) && standing_bytes(l, UINT64_MAX) > 0;
+}
+
+void kvi_lsm_ballast_rest(kvi_lsm *l)
+{
+    uint64_t left, bytes;
+
+    if (!kvi_lsm_ballast_is_used_up(l))
+        return;
+    left = kvi_lsm_disk_space_left(l);
+    bytes = standing_bytes(l, kvi_min_u64(atomic_load(&l->disk_space.reserve), left - left / 8));
+    if (bytes > 0 && table_bytes_written(l) == 0)
         grow(l, bytes);
 }
 

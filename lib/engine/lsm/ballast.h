@@ -6,8 +6,8 @@
  * 1. Created when the disk has less free space than the reserve of disk_space.h. It takes most of
  *    what is left, but no more than a few tables need.
  * 2. Released when a flush, a compaction, the log or a recovery finds no space, and when the disk
- *    is no longer full, except for (5). Created again only if more is free than right after the
- *    release, so that work that keeps failing does not go on forever.
+ *    is no longer full, except for (5). While the disk stays full, it is created again only if more
+ *    is free than before, so that work that keeps failing does not go on forever.
  * 3. The file is named like an unfinished log segment of libkv 0.1.0, so that version deletes or
  *    adopts it when it opens the store. If another program has taken the name, there is no ballast.
  * 4. It is created and released under `manifest_lock`. So work that finds no space because the
@@ -15,6 +15,9 @@
  * 5. The small log of a tight room (sizes.h) holds few deletes. So there, a store with some tables
  *    keeps a *standing* ballast before the disk is full: no more than its tables, its reserve, or
  *    two log segments of an ample room. It is sized after a flush, if twice the reserve is left.
+ *    With less, compactions need its space all the time, so it returns only at rest and at a close.
+ * 6. In a tight room, the store's own limit counts like the size of the disk. The ballast stays
+ *    within that limit, and is released when other files reach it.
  *
  * Any thread that holds no lock may call these functions.
  */
@@ -36,6 +39,13 @@ void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left);
 
 /** Creates, resizes or releases the ballast of a store that is not low on space (2 and 5). */
 void kvi_lsm_ballast_adjust(kvi_lsm *l, uint64_t left, uint64_t reserve);
+
+/** Returns whether the store has written tables in this session, and lacks its standing ballast
+ *  (5). */
+bool kvi_lsm_ballast_is_used_up(kvi_lsm *l);
+
+/** Makes such a ballast again. For a store that has come to rest or is closing. */
+void kvi_lsm_ballast_rest(kvi_lsm *l);
 
 /** Releases the ballast. Returns whether there was any. */
 bool kvi_lsm_ballast_release(kvi_lsm *l);

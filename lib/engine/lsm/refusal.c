@@ -25,8 +25,9 @@ static const char *ways_to_shrink(kvi_lsm *l, uint64_t left, uint64_t more)
 
     if (stored == 0 || left + stored < kvi_lsm_disk_space_least_reserve(l) + more)
         return "";
-    return kvi_lsm_has_snapshots(l) ? "delete keys and close older snapshots and iterators, or "
-                                    : "delete keys, or ";
+    return kvi_lsm_has_snapshots(l, UINT64_MAX)
+               ? "delete keys and close older snapshots and iterators, or "
+               : "delete keys, or ";
 }
 
 static int refuse(kvi_lsm *l, const char *what, uint64_t left, const char *shrink)

@@ -55,12 +55,13 @@ void kvi_lsm_snapshot_drop(kvi_lsm *l, kvi_lsm_snapshot *s)
         kvi_lsm_task_request(&l->compact_task);
 }
 
-bool kvi_lsm_has_snapshots(kvi_lsm *l)
+bool kvi_lsm_has_snapshots(kvi_lsm *l, uint64_t seq)
 {
     bool any;
 
     kvi_os_mutex_lock(&l->snapshot_lock);
-    any = !kvi_list_empty(&l->snapshots);
+    any = !kvi_list_empty(&l->snapshots) &&
+          KVI_LIST_FIRST(&l->snapshots, kvi_lsm_snapshot, link)->seq < seq;
     kvi_os_mutex_unlock(&l->snapshot_lock);
     return any;
 }

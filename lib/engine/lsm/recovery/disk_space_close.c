@@ -2,6 +2,7 @@
  * Closes a store on a full disk: gives the ballast (ballast.h) the space of all files that the next
  * session does not need; see disk_space.h.
  */
+#include "engine/lsm/ballast.h"
 #include "engine/lsm/disk_space.h"
 #include "engine/lsm/engine.h"
 
@@ -17,8 +18,13 @@ static void delete_leftovers(kvi_lsm *l)
 
 void kvi_lsm_disk_space_keep_ballast(kvi_lsm *l)
 {
-    if (!kvi_lsm_disk_space_is_low(l))
+    bool low = kvi_lsm_disk_space_is_low(l);
+
+    if (!low && !atomic_load(&l->room.tight))
         return;
     delete_leftovers(l);
-    kvi_lsm_disk_space_renew_ballast(l);
+    if (low)
+        kvi_lsm_disk_space_renew_ballast(l);
+    else
+        kvi_lsm_ballast_rest(l);
 }

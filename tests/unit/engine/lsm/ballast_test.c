@@ -155,6 +155,27 @@ Test(lsm_ballast, each_kind_of_work_retries_once_after_a_release)
     engine_end(&t);
 }
 
+/* A compaction finds no space beside the ballast. Its unfinished tables take whole blocks, so their
+ * deletion frees more than their bytes. A new ballast would make the next attempt fail as well. */
+Test(lsm_ballast, it_is_not_made_again_from_the_space_of_failed_work)
+{
+    uint64_t capacity;
+
+    (void)fill();
+    engine_idle(&t);
+    (void)kvi_lsm_ballast_release(t.l);
+    capacity = kvi_sim_fs_used(t.env.fs) + (64 << 10);
+    set_capacity(capacity);
+    kvi_lsm_disk_space_renew_ballast(t.l);
+    cr_assert_gt(held(), 0);
+    set_capacity(capacity - 4096);
+    cr_assert(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_COMPACTION));
+    set_capacity(capacity);
+    kvi_lsm_disk_space_measure(t.l);
+    cr_assert_eq(held(), 0);
+    engine_end(&t);
+}
+
 /* Returns a number that tells one ballast file from the next; 0: there is none. */
 static uint64_t birth_of_ballast(void)
 {
