@@ -10,6 +10,8 @@
  * 5. The store always has all acknowledged writes, and nothing else.
  * 6. Rule 2 also holds with long keys, and if the other program takes all free space. Under a
  *    snapshot or an iterator, a delete may be refused for that reason, but only until its end.
+ * 7. Rule 2 also holds for batches and transactions of deletes. One that is too large for the disk
+ *    is refused with the advice to write less at once. A quota alone refuses none.
  *
  * SEED: the first seed. SEEDS / 25 seeds run (sim/scale.h). The live data is that of a room of
  * 6 MiB at most, unless FULL=1.
@@ -269,11 +271,60 @@ static void erase_all(fit_run *r)
         }
 }
 
+/** Deletes the keys from `first` to `end` in one write. A transaction reads the first one. */
+static int erase_at_once(fit_run *r, uint32_t first, uint32_t end, bool transacts)
+{
+    kv_result got = KV_RESULT_INIT;
+    kv_batch *batch = NULL;
+    kv_op op = KV_OP_INIT;
+    int err = transacts ? kv_txn_new(r->m.db, &op.txn) : kv_batch_new(r->m.db, &batch);
+
+    if (!err && transacts && kv_get(r->m.db, name_of(r, first), r->key_len, &op, &got) == KV_OK)
+        kv_result_free(&got);
+    for (uint32_t key = first; key < end && !err; key++)
+        err = transacts ? kv_delete(r->m.db, name_of(r, key), r->key_len, &op, NULL)
+                        : kv_batch_delete(batch, name_of(r, key), r->key_len);
+    if (!err)
+        err = transacts ? kv_txn_commit(op.txn, NULL, NULL) : kv_batch_commit(batch, NULL, NULL);
+    kv_txn_free(op.txn);
+    kv_batch_free(batch);
+    for (uint32_t key = first; key < end && !err; key++) {
+        r->live -= r->size[key];
+        r->size[key] = 0;
+    }
+    return err;
+}
+
+/** Checks 7. The writes begin at any size up to all keys, and get smaller when one is refused. */
+static void erase_in_batches(fit_run *r, bool disk_is_ample)
+{
+    uint32_t end = KEYS, count;
+    bool transacts = below(r, 2);
+
+    while (end > 1 && r->size[end - 1] == 0)
+        end--;
+    count = 1 + (uint32_t)(below(r, 2) ? below(r, end) : kvt_room_draw(&r->rng, 1, end));
+    for (uint32_t key = 0; key < end; pass(r, false)) {
+        uint32_t last = (uint32_t)kvi_min_u64(key + count, end);
+        int err = erase_at_once(r, key, last, transacts);
+
+        CHECK(r,
+              !err || (count > 1 && (err == KV_ETOOBIG || err == KV_ENOMEM ||
+                                     (err == KV_ENOSPC && !disk_is_ample &&
+                                      strstr(kv_error_detail(), "write less at once")))),
+              "a write of deletes fails");
+        if (err)
+            count -= (count + 3) / 4;
+        else
+            key = last;
+    }
+}
+
 static void fill(fit_run *r)
 {
     int err = KV_OK;
 
-    if (r->disk > 0)
+    if (r->plan.options.disk == 0)
         set_capacity(r, kvi_min_u64(r->disk, kvi_max_u64(r->least_room, kvt_room_needed(&r->m))));
     for (uint32_t key = 0; key < KEYS && !err; key++) {
         err = put(r, key, draw_len(r));
@@ -289,6 +340,8 @@ static void fill_and_empty(fit_run *r)
 {
     fill(r);
     read_all(r);
+    if (below(r, 2))
+        erase_in_batches(r, r->disk == 0);
     erase_all(r);
     CHECK(r, put(r, 0, draw_len(r)) == KV_OK, "an emptied store refuses a put");
 }
@@ -320,10 +373,10 @@ static void erase_pinned(fit_run *r)
 /** The other program takes all free space, while the store is open or closed. */
 static void lose_free_space(fit_run *r)
 {
-    bool closed = below(r, 2);
+    bool closed = !r->m.db || below(r, 2);
 
     if (closed) {
-        CHECK(r, kvt_machine_close(&r->m) == KV_OK, "the close fails");
+        CHECK(r, !r->m.db || kvt_machine_close(&r->m) == KV_OK, "the close fails");
         kvi_sim_env_restart(&r->m.env);
     }
     set_capacity(r, kvi_sim_fs_used(r->m.env.fs));
@@ -382,6 +435,15 @@ static void draw_run(fit_run *r, uint64_t seed)
     r->keys = (uint32_t)(kvt_room_share(r->least_room) / size_for(r->value_max * 2 / 3));
 }
 
+/** Creates the store. In a third of the runs it works in slices, as a stepped store does. */
+static void begin(fit_run *r)
+{
+    kvt_machine_init(&r->m, &r->plan, r->seed);
+    kvi_sim_env_set_slice(&r->m.env, below(r, 3) == 0 ? KVI_OS_SLICE : 0);
+    set_capacity(r, r->disk);
+    CHECK(r, kvt_machine_open(&r->m) == KV_OK, "no store is created");
+}
+
 static void run(uint64_t seed)
 {
     static void (*const phases[])(fit_run *) = {
@@ -390,9 +452,7 @@ static void run(uint64_t seed)
     static fit_run r;
 
     draw_run(&r, seed);
-    kvt_machine_init(&r.m, &r.plan, seed);
-    set_capacity(&r, r.disk);
-    CHECK(&r, kvt_machine_open(&r.m) == KV_OK, "no store is created");
+    begin(&r);
     overwrite(&r);
     for (unsigned i = 0; i < PHASES; i++)
         phases[below(&r, sizeof phases / sizeof *phases)](&r);
@@ -414,21 +474,32 @@ static void run_emptying(uint64_t seed)
 {
     /* The disk has ample space until the other program takes it. The tables exceed 128 KiB. */
     bool ample = seed % 12 == 4;
+    /* The store is nearly full, refuses nothing, and has come to rest by then. */
+    bool rested = seed % 12 == 10;
     static fit_run r;
 
     draw_run(&r, seed);
-    r.least_room = r.disk = kvt_room_draw(&r.rng, (ample ? 4 : 2) * KVT_ROOM_LEAST, QUICK_ROOM / 2);
-    r.plan.options.disk = 0;
-    r.value_max = (uint32_t)kvt_room_draw(&r.rng, r.disk / 32768, 512);
+    r.least_room = r.disk =
+        kvt_room_draw(&r.rng, (ample || rested ? 4 : 2) * KVT_ROOM_LEAST, QUICK_ROOM / 2);
+    r.plan.options.disk = seed % 5 == 4 ? r.disk : 0;
+    r.disk += r.plan.options.disk;
+    r.value_max = (uint32_t)kvt_room_draw(&r.rng, r.least_room / 32768, 512);
     if (seed % 2)
-        r.key_len = (uint32_t)kvt_room_draw(&r.rng, 500, kvi_min_u64(r.disk / 256, KEY_MAX));
+        r.key_len = (uint32_t)kvt_room_draw(&r.rng, 500, kvi_min_u64(r.least_room / 256, KEY_MAX));
     r.keys = KEYS;
-    kvt_machine_init(&r.m, &r.plan, seed);
-    set_capacity(&r, r.disk);
-    CHECK(&r, kvt_machine_open(&r.m) == KV_OK, "no store is created");
+    begin(&r);
     if (ample) {
-        for (uint32_t key = 0; key < r.disk / 4 / (r.key_len + r.value_max); key++)
+        for (uint32_t key = 0; key < r.least_room / 4 / (r.key_len + r.value_max); key++)
             CHECK(&r, put(&r, key, r.value_max) == KV_OK, "a put is refused");
+    } else if (rested) {
+        for (uint32_t key = 0; key < KEYS && r.live < kvt_room_share(r.least_room); key++)
+            CHECK(&r, put(&r, key, r.value_max) == KV_OK, "a put is refused");
+        for (uint32_t key = 0; key < KEYS && r.size[key] > 0; key++)
+            CHECK(&r, put(&r, key, r.value_max) == KV_OK, "a put is refused");
+        if (seed % 24 == 10)
+            rest(&r);
+        else
+            CHECK(&r, kvt_machine_close(&r.m) == KV_OK, "the close fails");
     } else {
         fill(&r);
     }
@@ -436,6 +507,8 @@ static void run_emptying(uint64_t seed)
         erase_pinned(&r);
     else if (seed % 3 == 1)
         lose_free_space(&r);
+    if (seed % 3 == 2 || (seed % 3 == 1 && below(&r, 2)))
+        erase_in_batches(&r, false);
     erase_all(&r);
     CHECK(&r, put(&r, 0, draw_len(&r)) == KV_OK, "an emptied store refuses a put");
     read_all(&r);
