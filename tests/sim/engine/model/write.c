@@ -4,6 +4,8 @@
  */
 #include <stdlib.h>
 
+#include "api/store.h"
+#include "engine/lsm/engine.h"
 #include "sim/engine/model/impl.h"
 #include "sim/engine/room.h"
 
@@ -63,7 +65,7 @@ static bool has_readers(const kvt_twin *m)
  *  writes. So this only bounds refusals roughly; space/fit_test.c checks the share itself. */
 static bool quota_may_be_full(kvt_twin *m)
 {
-    uint64_t tables = 0;
+    uint64_t stored = m->m.db->store->lsm->disk_space.manifest; /* it repeats long keys */
     kv_statistics s = KV_STATISTICS_INIT;
 
     if (strstr(kv_error_detail(), "write less at once") ||
@@ -72,8 +74,8 @@ static bool quota_may_be_full(kvt_twin *m)
     if (kv_stats(m->m.db, &s) < 0)
         return false;
     for (size_t level = 0; level < KV_LEVELS; level++)
-        tables += s.table_bytes[level];
-    return tables > kvt_room_share(m->plan.options.disk) / 2;
+        stored += s.table_bytes[level];
+    return stored > kvt_room_share(m->plan.options.disk) / 2;
 }
 
 bool kvt_twin_is_full(kvt_twin *m, int err)
