@@ -42,6 +42,10 @@ void kvi_sst_builder_set_time(kvi_sst_builder *b, int64_t now_ms);
  *  outlives the builder. By it each table knows that its predecessor could not be compressed. A
  *  short table goes to the disk only with its sync. Call this before the first entry. */
 void kvi_sst_builder_set_series(kvi_sst_builder *b, uint32_t *incompressible);
+/** Lets the data blocks of a table without compression end with a page of the file, if that takes
+ *  little padding. A get then reads, and decrypts, one page instead of two. The table grows by an
+ *  eighth at most, and by half an entry for each page on average. */
+void kvi_sst_builder_align_blocks(kvi_sst_builder *b);
 /** NULL is allowed. */
 void kvi_sst_builder_free(kvi_sst_builder *b);
 

@@ -13,7 +13,7 @@
  * Data and index blocks (uncompressed payload):
  *     count u32, skip u32 (length of the prefix that all keys share),
  *     slot u64 for each entry: its offset in the payload | its head << 32,
- *     padding: any number of zeros, by which a block can end with a page of an encrypted table,
+ *     padding: any number of zeros, by which a block can end with a page of the file,
  *     entry…: key length varint, tag u64, key, value (up to the next entry or the payload's end)
  *
  * The head of an entry consists of the four bytes of its key after the shared prefix, as a

@@ -240,3 +240,24 @@ Test(lsm_output, small_store_with_fast_compression_has_blocks_of_half_the_size)
     cr_assert_gt(blocks_in(KV_ORDERED, KV_COMPRESS_FAST, 15), usual * 3 / 2);
     cr_assert_eq(blocks_in(KV_ORDERED, KV_COMPRESS_FAST, 16), usual);
 }
+
+/* Returns the size of a table without compression. others: further files, in bytes. */
+static uint64_t plain_size_beside(uint64_t others)
+{
+    kvi_version_file *f = NULL;
+    uint64_t size;
+
+    engine_start(&e, (size_t)8 << 20, (kvi_lsm_sizes){.memtable_bytes = 64 << 10});
+    atomic_store(&e.l->disk_space.left, UINT64_C(1) << 30);
+    kvi_lsm_disk_space_add(e.l, others);
+    OK(make(1, &f));
+    size = f->size;
+    drop(f);
+    engine_end(&e);
+    return size;
+}
+
+Test(lsm_output, blocks_are_padded_only_if_the_disk_could_hold_the_store_twice)
+{
+    cr_assert_gt(plain_size_beside(0), plain_size_beside(UINT64_C(1) << 30));
+}

@@ -239,6 +239,52 @@ Test(builder, gives_a_large_value_its_own_block, .init = setup, .fini = teardown
     cr_assert_eq(blocks, 3);
 }
 
+/* Builds the model with aligned blocks. Returns the percentage of blocks that lie in one page. */
+static unsigned aligned_percent(void)
+{
+    static const kvi_sst_builder_options options = {5, 4096, KV_COMPRESS_NONE};
+    kvi_sst_block_cursor index = {.at = 0};
+    unsigned blocks = 0, aligned = 0;
+    kvi_sst_builder *b;
+    kvi_sst_built built;
+
+    file.len = 0;
+    cr_assert_eq(kvi_sst_builder_new(&s.ctx, &options, &file.base, &b), KV_OK);
+    kvi_sst_builder_align_blocks(b);
+    for (const kvt_entry *e = model.entries; e < model.entries + model.count; e++)
+        cr_assert_eq(kvi_sst_builder_add(b, e->key, e->tag, e->value), KV_OK);
+    cr_assert_eq(kvi_sst_builder_finish(b, &built), KV_OK);
+    kvi_sst_builder_free(b);
+    cr_assert_eq(kvi_sst_block_cursor_set(&index, raw_index()), KV_OK);
+    for (int err = kvi_sst_block_cursor_first(&index); !err && index.c.valid; blocks++) {
+        const uint8_t *p = index.c.value.data, *end = p + index.c.value.len;
+        uint32_t offset, len;
+
+        cr_assert(kvi_get_varint32(kvi_get_varint32(p, end, &offset), end, &len));
+        aligned += offset % 4096 + len <= 4096;
+        err = kvi_sst_block_cursor_next(&index);
+    }
+    return aligned * 100 / blocks;
+}
+
+Test(builder, aligns_blocks_if_that_takes_little_padding, .init = setup, .fini = teardown)
+{
+    static const kvi_sst_builder_options unaligned = {5, 4096, KV_COMPRESS_NONE};
+
+    for (size_t value_len = 10; value_len < 3000; value_len += value_len / 2) {
+        kvi_sst_built built;
+        unsigned percent;
+
+        kvt_model_counted(&model, 200000 / value_len, value_len);
+        file.len = 0;
+        cr_assert_eq(kvt_sst_build(&s, &model, &unaligned, &file, &built), KV_OK);
+        percent = aligned_percent();
+        cr_assert(percent == 100 || value_len > 200, "values of %zu bytes", value_len);
+        cr_assert_leq(file.len, built.file_size + built.file_size / 15);
+        kvt_model_deinit(&model);
+    }
+}
+
 /* For any keys: an index key is at or above all entries of its block and below all entries of the
  * next. */
 Test(builder, index_entries_part_the_blocks, .init = setup, .fini = teardown)
