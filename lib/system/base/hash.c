@@ -22,15 +22,27 @@
 #define FASTEST(function) (function)
 #endif
 
+KVI_NOINLINE void kvi_hash_clear_vectors(void)
+{
+#ifdef XXH_DISPATCH_DISABLE_REPLACE
+    if (__builtin_cpu_supports("avx"))
+        __asm__ volatile("vzeroupper");
+#endif
+}
+
 KVI_NOINLINE static uint64_t long_hash64(const void *data, size_t len, uint64_t seed)
 {
-    return FASTEST(XXH3_64bits_withSeed)(data, len, seed);
+    uint64_t hash = FASTEST(XXH3_64bits_withSeed)(data, len, seed);
+
+    kvi_hash_clear_vectors();
+    return hash;
 }
 
 KVI_NOINLINE static void long_hash128(const void *data, size_t len, uint64_t seed, uint64_t out[2])
 {
     XXH128_hash_t hash = FASTEST(XXH3_128bits_withSeed)(data, len, seed);
 
+    kvi_hash_clear_vectors();
     out[0] = hash.low64;
     out[1] = hash.high64;
 }

@@ -6,6 +6,7 @@
 #include <xxhash.h>
 
 #include "system/base/check.h"
+#include "system/base/hash.h"
 
 /* As in hash.c. In the amalgamation, that file has made the names those of inline functions,
  * and xxHash has then defined XXH_STATIC_LINKING_ONLY. */
@@ -45,6 +46,7 @@ void kvi_hasher_add(kvi_hasher *h, const void *data, size_t len)
 {
     bool failed = len > 0 && UPDATE((void *)h, data, len) != XXH_OK;
 
+    kvi_hash_clear_vectors();
     KVI_ASSERT(!failed);
 }
 

@@ -8,6 +8,9 @@
 #include <criterion/criterion.h>
 #include <xxhash.h>
 
+#include "support/skip.h"
+#include "system/base/hash_parts.h"
+
 static void fill(uint8_t *data, size_t len)
 {
     uint64_t state = UINT64_C(2654435761);
@@ -89,3 +92,40 @@ Test(base_hash, mix_is_a_permutation_that_spreads)
     cr_assert(kvi_mix64(UINT64_C(0x3c6ef372fe94f82a)) == UINT64_C(0x6e789e6aa1b965f4));
     cr_assert(kvi_mix64(0) == 0);
 }
+
+#if defined(__x86_64__) && defined(__GNUC__)
+#include <cpuid.h>
+
+/* Returns whether the upper halves of the first 16 vector registers are in use, and clears them. */
+static bool vectors_were_in_use(void)
+{
+    const unsigned upper_halves = 0x44; /* the state components YMM_Hi128 and ZMM_Hi256 */
+    unsigned low, high;
+
+    __asm__ volatile("xgetbv; vzeroupper" : "=a"(low), "=d"(high) : "c"(1));
+    return (low & upper_halves) != 0;
+}
+
+Test(base_hash, long_inputs_leave_the_vector_registers_clear)
+{
+    static uint8_t data[5000];
+    const kvi_slice part = {data, sizeof data};
+    unsigned a, b, c, d, in_use[3] = {0};
+    uint64_t wide[2];
+
+    if (!__builtin_cpu_supports("avx") || !__get_cpuid_count(13, 1, &a, &b, &c, &d) || !(a & 4))
+        SKIP("the processor does not report which registers are in use");
+    (void)vectors_were_in_use();
+    for (unsigned i = 0; i < 100; i++) {
+        (void)kvi_hash64(data, sizeof data, i);
+        in_use[0] += vectors_were_in_use();
+        kvi_hash128(data, sizeof data, i, wide);
+        in_use[1] += vectors_were_in_use();
+        (void)kvi_hash64_parts(&part, 1);
+        in_use[2] += vectors_were_in_use();
+    }
+    /* The kernel may restore the registers as used after an interrupt. */
+    for (unsigned i = 0; i < 3; i++)
+        cr_assert_lt(in_use[i], 50, "function %u", i);
+}
+#endif
