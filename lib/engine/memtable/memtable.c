@@ -14,6 +14,7 @@
 #include "system/base/pages.h"
 
 #define USAGE_CLAIMED_SHIFT 32
+#define PREFETCH_MAX        512u /* bytes of an entry */
 
 int kvi_memtable_new(const kvi_mem *mem, kvi_budget *budget, size_t capacity, kvi_memtable **out)
 {
@@ -153,6 +154,16 @@ size_t kvi_memtable_claimed(const kvi_memtable *m)
 uint64_t kvi_memtable_count(const kvi_memtable *m)
 {
     return atomic_load_explicit(&m->count, memory_order_relaxed);
+}
+
+void kvi_memtable_prefetch(const kvi_memtable *m, kvi_slice key, size_t value_len)
+{
+    size_t at = (uint32_t)atomic_load_explicit(&m->usage, memory_order_relaxed);
+    size_t len = kvi_min_size(kvi_memtable_need(key.len, value_len), PREFETCH_MAX);
+
+    KVI_PREFETCH(kvi_memtable_index_bucket(m, kvi_memtable_hash(key)));
+    for (size_t end = kvi_min_size(at + len, m->capacity); at < end; at += KVI_CACHE_LINE)
+        KVI_PREFETCH(m->block + at);
 }
 
 /* Turns the claim of entries into the bytes that they use. Returns where the first begins. */

@@ -90,6 +90,9 @@ void kvi_memtable_batch_end(kvi_memtable_batch *b, kvi_memtable *m);
 size_t kvi_memtable_claimed(const kvi_memtable *m);
 uint64_t kvi_memtable_count(const kvi_memtable *m);
 
+/** Prefetches the memory that the next addition changes if it has this key. */
+void kvi_memtable_prefetch(const kvi_memtable *m, kvi_slice key, size_t value_len);
+
 /** Returns the hash that kvi_memtable_get() needs, which is the same for all memtables. */
 static inline uint64_t kvi_memtable_hash(kvi_slice key)
 {
