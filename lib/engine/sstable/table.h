@@ -132,7 +132,7 @@ int kvi_sst_table_get(kvi_sst_table *t, kvi_slice key, uint64_t hash, uint64_t m
  *  it cannot read the filter or, with memory_only, would have to wait for the disk. */
 bool kvi_sst_table_filter_has(const kvi_sst_table *t, uint64_t hash, bool memory_only);
 
-#define KVI_SST_SCAN_AHEAD (64u << 10) /* bytes that a scan reads at once from its third block on */
+#define KVI_SST_SCAN_AHEAD (64u << 10) /* the most bytes that a scan reads at once */
 
 /** Prefetches what a scan of a range reads first. Never waits. Returns false if it has only asked
  *  for the index so far. */

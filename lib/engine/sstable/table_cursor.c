@@ -15,13 +15,15 @@
 #include "engine/sstable/table_readahead.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
+#include "system/os/prefetch.h"
 
 #define REST_PART 256u /* a cursor is heavy if it holds more than 1 / REST_PART of the budget */
 
-/* After ROW_MIN consecutive blocks that were not in the cache, the cursor reads ahead, ROW_AHEAD
- * bytes at once. It begins to do so only while background work and iterators use less than 1 /
- * AHEAD_PART of the budget. A cursor that knows its end wastes nothing and is soon closed, so it
- * reads ahead from its first block on, up to 1 / BOUNDED_PART of the budget. */
+/* After ROW_MIN consecutive blocks that were not in the cache, the cursor reads ahead: 1.5 times
+ * the bytes that it has passed, up to ROW_AHEAD at once. It begins to do so only while background
+ * work and iterators use less than 1 / AHEAD_PART of the budget. A cursor that knows its end wastes
+ * nothing and is soon closed, so it reads ahead from its first block on, up to 1 / BOUNDED_PART of
+ * the budget. */
 #define ROW_MIN      2u
 #define ROW_AHEAD    KVI_SST_SCAN_AHEAD
 #define AHEAD_PART   32u
@@ -110,6 +112,21 @@ static bool reads_ahead(const table_cursor *tc)
            kvi_budget_held(budget, KVI_BUDGET_WORK) < budget->limit / budget_part;
 }
 
+/* Limits the next read of a forward scan that may soon end. The kernel takes a second read in a row
+ * for a long scan, and reads many times as much, unless a hint has asked for just these bytes. */
+static void limit_read(table_cursor *tc, bool ahead)
+{
+    const kvi_sst_handle at = tc->find.place.at;
+    uint64_t passed = tc->row * at.len, len = ahead ? passed + passed / 2 : at.len;
+
+    tc->bulk.until = UINT64_MAX;
+    if (tc->row == 0 || len >= ROW_AHEAD || tc->steps_back || kvi_sst_readahead_has(&tc->bulk, at))
+        return;
+    tc->bulk.until = at.offset + len;
+    if (ahead || !kvi_sst_table_mapped(tc->find.t, at.offset, at.len))
+        kvi_os_prefetch(tc->find.t->file, at.offset, at.offset + len);
+}
+
 /* Reads the current block, to which no slot points. */
 static int read_on(table_cursor *tc, kvi_sst_block **out)
 {
@@ -119,7 +136,9 @@ static int read_on(table_cursor *tc, kvi_sst_block **out)
     int err;
 
     kvi_sst_readahead_note(&tc->bulk, f->place.at, tc->steps_back);
-    if (ahead && tc->data.c.until.len > 0 && bulk->until == UINT64_MAX)
+    if (tc->data.c.until.len == 0)
+        limit_read(tc, ahead);
+    else if (ahead && bulk->until == UINT64_MAX)
         bulk->until = kvi_sst_finder_end_of(f, tc->data.c.until);
     err = tc->how == KVI_SST_ONE_PASS ? kvi_sst_table_block_once(f->t, &f->place, bulk, out)
                                       : kvi_sst_table_block(f->t, &f->place, false, bulk, out);

@@ -39,6 +39,9 @@ void kvi_sst_readahead_set_table(kvi_sst_readahead *b, const kvi_sst_table *t);
  *  prefetches the blocks before it, because the system reads ahead only forwards. */
 void kvi_sst_readahead_note(kvi_sst_readahead *b, kvi_sst_handle at, bool backwards);
 
+/** Returns whether the block at `at` was read already, together with an earlier one. */
+bool kvi_sst_readahead_has(const kvi_sst_readahead *b, kvi_sst_handle at);
+
 /** Returns the stored bytes of the data block at `at`, a handle from the index. They are not
  *  verified. */
 int kvi_sst_readahead_stored_block(kvi_sst_readahead *b, kvi_sst_handle at, kvi_slice *bytes)

@@ -254,6 +254,38 @@ Test(table_cursor, through_the_cache_reads_ahead_in_a_row, .init = setup, .fini 
     cr_assert_eq(file.reads, reads);
 }
 
+static uint64_t hinted_bytes;
+
+static void note_hint(kvi_os_file *f, uint64_t offset, size_t len)
+{
+    (void)f, (void)offset;
+    hinted_bytes += len;
+}
+
+/* Without the hints, the kernel would read ahead of the cursor's own reads. */
+Test(table_cursor, readahead_grows_with_the_scan, .init = setup, .fini = teardown)
+{
+    static struct kvi_os_file_ops hinting;
+    const size_t block = 4300;
+
+    kvt_model_counted(&model, 4000, 1000);
+    start(4096, KV_COMPRESS_NONE, KVI_SST_CACHED);
+    hinting = *file.base.ops;
+    hinting.prefetch = note_hint;
+    file.base.ops = &hinting;
+    for (size_t count = 5, from = 0; count <= 640; count *= 2, from += 2 * count) {
+        file.reads = file.read_bytes = hinted_bytes = 0;
+        cr_assert_eq(cursor->ops->seek(cursor, model.entries[from].key, KVI_TAG_NEWEST), KV_OK);
+        for (size_t i = 1; i < count; i++)
+            cr_assert_eq(cursor->ops->next(cursor), KV_OK);
+        is_on_entry(from + count - 1);
+        cr_assert_leq(file.read_bytes, count * 2600 + block, "%zu entries", count);
+        cr_assert_leq(file.reads, 6 + count / 50, "%zu entries", count);
+        cr_assert(count > 40 || hinted_bytes + block >= file.read_bytes, "%zu entries", count);
+        cr_assert_leq(hinted_bytes, kvi_min_u64(file.read_bytes, 2 * KVI_SST_SCAN_AHEAD));
+    }
+}
+
 Test(table_cursor, reads_ahead_at_once_and_up_to_a_known_end, .init = setup, .fini = teardown)
 {
     kvt_model_counted(&model, 20000, 60);
