@@ -55,8 +55,8 @@ void kvi_sst_builder_free(kvi_sst_builder *b);
 int kvi_sst_builder_add(kvi_sst_builder *b, kvi_slice key, uint64_t tag, kvi_slice value)
     KVI_NODISCARD;
 
-/** Declares that the next entry was in the cache. The block that will contain it is then cached
- *  too, as soon as it is complete, if the budget has space. */
+/** Declares that the next entry is likely to be read. The block that will contain it is then
+ *  cached as soon as it is complete, if the budget has space. */
 void kvi_sst_builder_cache_next(kvi_sst_builder *b);
 
 /** Puts the next entry into a group, which is not 0. A run of entries of one group ends its block,

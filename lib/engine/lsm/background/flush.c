@@ -7,6 +7,8 @@
  * 3. A failed flush changes nothing. Stalled writers are told, and the next writer that needs space
  *    triggers a retry.
  * 4. If the executor asks for slices (os/executor.h), a flush takes many runs of its task.
+ * 5. If tables have been read, the new blocks also go into the block cache, while the budget has
+ *    free space. A store that is only written to spends neither time nor memory on that.
  */
 #include "engine/lsm/background/overwrites.h"
 #include "engine/lsm/engine.h"
@@ -31,14 +33,17 @@ typedef struct table_build {
     kvi_lsm_retention retention;
     kvi_lsm_output output; /* opened for the first entry that is kept */
     kvi_lsm_overwrites garbage;
+    bool caches; /* (5) */
 } table_build;
 
 /** The caller ends b by build_deinit(), even after a failure. */
 static int build_begin(table_build *b, kvi_lsm *l, kvi_memtable *m, kvi_version *beneath)
 {
+    uint64_t hits, misses;
     int r;
 
-    *b = (table_build){0};
+    kvi_sst_cache_counts(l->cache, &hits, &misses);
+    *b = (table_build){.caches = !l->ephemeral && misses > 0};
     r = kvi_lsm_retention_init(&b->retention, l, in_any_level, beneath);
     b->retention.ranges = kvi_memtable_ranges(m);
     if (r == KV_OK)
@@ -65,6 +70,8 @@ static int build_slice(table_build *b, kvi_lsm *l, uint64_t most)
         if (r == KV_OK && keep) {
             kvi_lsm_overwrites_sample(&b->garbage,
                                       kvi_hash64(c->key.data, c->key.len, l->sst.filter_seed));
+            if (b->caches)
+                kvi_sst_builder_cache_next(b->output.builder);
             r = kvi_lsm_output_add(&b->output, c->key, tag, value);
         }
         if (r == KV_OK)

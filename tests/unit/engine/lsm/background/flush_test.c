@@ -76,6 +76,24 @@ Test(lsm_flush, makes_one_table_of_level_0, .init = setup, .fini = teardown)
     engine_check(&t, 32, 50, 0);
 }
 
+/* Flushes the keys, and returns how many blocks their gets do not find in the cache. */
+static uint64_t misses_after_flush(unsigned from, unsigned to)
+{
+    uint64_t before;
+
+    engine_put_all(&t, from, to, 0);
+    OK(engine_flush(&t));
+    before = engine_stats(&t).cache_misses;
+    engine_check(&t, from, to, 0);
+    return engine_stats(&t).cache_misses - before;
+}
+
+Test(lsm_flush, fills_free_cache_once_tables_are_read, .init = setup, .fini = teardown)
+{
+    cr_assert_gt(misses_after_flush(0, 100), 10);
+    cr_assert_eq(misses_after_flush(100, 200), 0);
+}
+
 /* The flush writes no table, but frees the log. */
 Test(lsm_flush, keys_deleted_before_the_flush_leave_nothing, .init = setup, .fini = teardown)
 {
