@@ -69,13 +69,9 @@ static bool is_over_others(const kvi_version *v, uint32_t level, uint32_t at)
 {
     const kvi_version_file *f = v->level[level].files[at];
 
-    for (uint32_t i = at + 1; level == 0 && i < v->level[0].count; i++) {
-        const kvi_version_file *older = v->level[0].files[i];
-
-        if (kvi_slice_cmp(older->smallest, f->largest) <= 0 &&
-            kvi_slice_cmp(f->smallest, older->largest) <= 0)
+    for (uint32_t i = at + 1; level == 0 && i < v->level[0].count; i++)
+        if (kvi_version_files_overlap(v->level[0].files[i], f))
             return true;
-    }
     while (++level < KVI_LSM_LEVELS)
         if (kvi_version_overlaps(v, level, f->smallest, f->largest))
             return true;

@@ -96,6 +96,12 @@ kvi_version_file *kvi_version_file_new(const kvi_mem *mem, const kvi_version_fil
 void kvi_version_file_ref(kvi_version_file *f);
 void kvi_version_file_unref(kvi_version_file *f);
 
+static inline bool kvi_version_files_overlap(const kvi_version_file *a, const kvi_version_file *b)
+{
+    return kvi_slice_cmp(a->smallest, b->largest) <= 0 &&
+           kvi_slice_cmp(b->smallest, a->largest) <= 0;
+}
+
 typedef struct kvi_version {
     _Atomic uint32_t refs;
     const kvi_mem *mem;

@@ -4,7 +4,6 @@
 #include "engine/lsm/background/overwrites.h"
 
 #include "engine/lsm/engine.h"
-#include "engine/lsm/table_size.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
@@ -53,21 +52,31 @@ static void look_up(kvi_lsm_overwrites *g, kvi_lsm *l, kvi_version_file *older)
     }
 }
 
+static uint32_t count_overlapping(const kvi_version *v, const kvi_version_file *f)
+{
+    uint32_t count = 0;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            count += kvi_version_files_overlap(v->level[level].files[i], f);
+    return count;
+}
+
 uint64_t kvi_lsm_overwrites_new_keys(kvi_lsm_overwrites *g, kvi_lsm *l, const kvi_version *beneath,
                                      const kvi_version_file *f)
 {
-    uint32_t sampled = g->count, absent;
+    uint32_t sampled = g->count, lookups = count_overlapping(beneath, f), absent;
+    size_t keys_len = lookups > 0 ? f->smallest.len + f->largest.len : 0;
 
     /* An open table holds its two keys, so with long keys the lookups would exceed the budget. */
-    if (kvi_lsm_table_count(beneath) > KVI_LSM_OVERWRITES_TABLES ||
-        f->smallest.len + f->largest.len > l->shape.description_bytes / KVI_LSM_OVERWRITES_TABLES)
+    if (lookups > KVI_LSM_OVERWRITES_TABLES ||
+        keys_len > l->shape.description_bytes / KVI_LSM_OVERWRITES_TABLES)
         g->count = 0;
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < beneath->level[level].count && g->count > 0; i++) {
             kvi_version_file *older = beneath->level[level].files[i];
 
-            if (kvi_slice_cmp(older->smallest, f->largest) <= 0 &&
-                kvi_slice_cmp(f->smallest, older->largest) <= 0)
+            if (kvi_version_files_overlap(older, f))
                 look_up(g, l, older);
         }
     absent = g->count;

@@ -1,9 +1,10 @@
 /*
  * Estimates how many entries of a new table replace older ones in the tables under it. About as
  * many entries are garbage, which a compaction of both would free. A sample of the table's keys is
- * looked up in the Bloom filters of those tables. That spares a small store the merges that would
- * free nothing. In a large one, level 0 is too small to matter, and all its entries count as
- * replacements. So do those of a table with very long keys.
+ * looked up in the Bloom filters of those tables. That spares a small store, and one whose keys
+ * arrive in order, the merges that would free nothing. A table that overlaps many others is too
+ * small to matter beside them, and all its entries count as replacements. So do those of a table
+ * with very long keys, if it overlaps any.
  *
  * 1. The sample is chosen by hash: at most KVI_LSM_OVERWRITES_SAMPLE keys, independent of their
  *    order.
@@ -19,7 +20,7 @@
 #include "engine/manifest/version.h"
 
 #define KVI_LSM_OVERWRITES_SAMPLE 256u
-#define KVI_LSM_OVERWRITES_TABLES 24u /* a store with more tables is large */
+#define KVI_LSM_OVERWRITES_TABLES 24u /* the most tables in which a sample is looked up */
 
 /** A sample of keys. Zeroed: empty. */
 typedef struct kvi_lsm_overwrites {

@@ -58,6 +58,19 @@ Test(lsm_overwrites, those_of_deeper_levels_count, .init = setup, .fini = teardo
     cr_assert_eq(replaced, 100, "%llu", (unsigned long long)replaced);
 }
 
+Test(lsm_overwrites, only_overlapping_tables_limit_the_lookups, .init = setup, .fini = teardown)
+{
+    const unsigned tables = KVI_LSM_OVERWRITES_TABLES + 2;
+
+    for (unsigned i = 0; i < tables; i++)
+        cr_assert_eq(flush_keys(100 * i, 100 * i + 10, 0), 0, "table %u", i);
+    cr_assert_lt(flush_keys(5, 100, 1), 20);
+    engine_put(&t, 1, 1);
+    engine_put(&t, 100 * tables, 1);
+    OK(engine_flush(&t));
+    cr_assert_eq(engine_version(&t)->level[0].files[0]->new_keys, 0, "it overlaps all");
+}
+
 /* The sample is uniform for any number of entries. */
 Test(lsm_overwrites, sample_is_uniform_for_any_number_of_entries)
 {
