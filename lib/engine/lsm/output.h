@@ -23,6 +23,7 @@ typedef struct kvi_lsm_output {
     kvi_os_file *file;
     kvi_os_file null_file; /* of a dry run, whose number is 0 */
     int compression;
+    bool paused, was_paused; /* its compression */
     kvi_sst_builder *builder;
     enum kvi_lsm_building work;
     uint64_t counted;                       /* bytes already counted in disk_space.h */
@@ -35,6 +36,12 @@ int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODIS
 /** Does the same for a compaction's table that lies above older data, and so will be rewritten.
  *  While there is ample disk space, it gets KV_COMPRESS_FAST in place of a zstd level. */
 int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
+
+/** Does the same for a flush. Its table gets KV_COMPRESS_FAST in place of a zstd level. */
+int kvi_lsm_output_open_flush(kvi_lsm_output *o, kvi_lsm *l) KVI_NODISCARD;
+
+/** Stops or resumes the compression of the open table. */
+void kvi_lsm_output_pause_compression(kvi_lsm_output *o, bool paused);
 
 /** Begins a dry run: a table for the last level whose bytes are only counted. */
 int kvi_lsm_output_open_dry(kvi_lsm_output *o, kvi_lsm *l) KVI_NODISCARD;

@@ -21,6 +21,7 @@
  *    nothing, and no writer is delayed.
  * 4. All writes count: those of blocking calls (api/wait.c), of a stepped store
  *    (api/ordered/step_runner.c) and of a node (cluster/storage/write.c).
+ * 5. All bytes are counted without compression, as writers add them.
  *
  * `write_lock` protects all of it.
  */
@@ -52,6 +53,8 @@ typedef struct kvi_lsm_throttle {
     uint64_t merged;     /* fractions of level 0 tables that the running compaction has merged */
     uint64_t unmerged;   /* fractions that it still has to merge; 0: none */
     uint64_t flush_rate; /* bytes per second of recent flushes; 0: unknown */
+    /* Of the last flush (background/flush.c, 6). They belong to the flush task. */
+    bool disk_is_slow, flush_was_late;
     _Atomic uint64_t flush_begin_ns; /* of the running flush, which sets it without a lock; or 0 */
 } kvi_lsm_throttle;
 

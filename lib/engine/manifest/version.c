@@ -56,7 +56,7 @@ kvi_version_file *kvi_version_file_new(const kvi_mem *mem, const kvi_version_fil
     atomic_init(&f->kept, false);
     atomic_init(&f->incomplete, false);
     f->number = info->number;
-    f->size = info->size;
+    f->size = f->plain_size = info->size;
     f->entries = info->entries;
     f->deletes = info->deletes;
     f->delete_seq_min = info->seq_min;

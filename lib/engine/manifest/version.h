@@ -63,6 +63,8 @@ struct kvi_version_file {
      * the session when the table was made. Fixed before the table is in a version. Not recorded in
      * the manifest: 0 after a restart, except for the new keys of ingested tables. */
     uint64_t new_keys, read_cost_before;
+    /* For lsm/throttle.h: about its size without compression. After a restart: its size. */
+    uint64_t plain_size;
     /* The next file number when a requested compaction last found no garbage in the table, or 0.
      * The compaction task's. */
     uint64_t checked;

@@ -46,6 +46,8 @@ void kvi_sst_builder_set_series(kvi_sst_builder *b, uint32_t *incompressible);
  *  little padding. A get then reads, and decrypts, one page instead of two. The table grows by an
  *  eighth at most, and by half an entry for each page on average. */
 void kvi_sst_builder_align_blocks(kvi_sst_builder *b);
+/** Stops the compression of data blocks, from the current one on, or resumes it. */
+void kvi_sst_builder_pause_compression(kvi_sst_builder *b, bool paused);
 /** NULL is allowed. */
 void kvi_sst_builder_free(kvi_sst_builder *b);
 

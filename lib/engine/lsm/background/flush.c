@@ -9,6 +9,8 @@
  * 4. If the executor asks for slices (os/executor.h), a flush takes many runs of its task.
  * 5. If tables have been read, the new blocks also go into the block cache, while the budget has
  *    free space. A store that is only written to spends neither time nor memory on that.
+ * 6. Compression must not slow down a burst of writes. So it pauses while writers wait for the
+ *    flush, or are about to. On a slow disk it goes on, because fewer bytes take less time there.
  */
 #include "engine/lsm/background/overwrites.h"
 #include "engine/lsm/engine.h"
@@ -16,6 +18,13 @@
 #include "engine/lsm/retention.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
+
+#define PACE_BYTES     (64u << 10) /* between two checks whether writers wait (6) */
+/* After a late flush, the burst goes on if writers fill this part of a memtable during the next. */
+#define BURST_PART     4u
+/* Bytes per second. The fastest compression takes less time than such a disk needs for the bytes
+ * that it saves. */
+#define SLOW_DISK_RATE (128u << 20)
 
 static bool in_any_level(void *user, kvi_slice key)
 {
@@ -33,7 +42,10 @@ typedef struct table_build {
     kvi_lsm_retention retention;
     kvi_lsm_output output; /* opened for the first entry that is kept */
     kvi_lsm_overwrites garbage;
-    bool caches; /* (5) */
+    bool caches;      /* (5) */
+    bool recovers;    /* the open of the store waits for the table */
+    bool late;        /* writers have caught up with it */
+    uint64_t unpaced; /* bytes since the last check whether writers wait */
 } table_build;
 
 /** The caller ends b by build_deinit(), even after a failure. */
@@ -51,6 +63,39 @@ static int build_begin(table_build *b, kvi_lsm *l, kvi_memtable *m, kvi_version 
     return r < 0 ? r : b->input->ops->first(b->input);
 }
 
+/** Returns whether the compression has to pause (6). */
+static bool is_awaited(table_build *b, kvi_lsm *l)
+{
+    bool in_burst;
+
+    if (l->throttle.disk_is_slow || atomic_load(&l->disk_space.low))
+        return false;
+    kvi_os_mutex_lock(&l->write_lock);
+    b->late |= l->imm_count == KVI_LSM_IMM_MAX || !kvi_list_empty(&l->stalled);
+    in_burst = l->throttle.flush_was_late &&
+               kvi_memtable_claimed(l->active) > l->shape.memtable_bytes / BURST_PART;
+    kvi_os_mutex_unlock(&l->write_lock);
+    return b->late || in_burst;
+}
+
+static int add_entry(table_build *b, kvi_lsm *l, kvi_slice key, uint64_t tag, kvi_slice value)
+{
+    bool first = !b->output.lsm;
+    int r = first ? kvi_lsm_output_open_flush(&b->output, l) : KV_OK;
+
+    if (r < 0)
+        return r;
+    b->unpaced += key.len + value.len;
+    if ((first || b->unpaced >= PACE_BYTES) && b->output.compression != KV_COMPRESS_NONE) {
+        kvi_lsm_output_pause_compression(&b->output, b->recovers || is_awaited(b, l));
+        b->unpaced = 0;
+    }
+    kvi_lsm_overwrites_sample(&b->garbage, kvi_hash64(key.data, key.len, l->sst.filter_seed));
+    if (b->caches)
+        kvi_sst_builder_cache_next(b->output.builder);
+    return kvi_lsm_output_add(&b->output, key, tag, value);
+}
+
 /** Copies the entries to keep (retention.h), until all are read, or `most` bytes. */
 static int build_slice(table_build *b, kvi_lsm *l, uint64_t most)
 {
@@ -65,15 +110,8 @@ static int build_slice(table_build *b, kvi_lsm *l, uint64_t most)
 
         bytes += KVI_LSM_SLICE_ENTRY + c->key.len + value.len;
         r = kvi_lsm_retention_check(&b->retention, c->key, &tag, &value, &keep);
-        if (r == KV_OK && keep && !b->output.lsm)
-            r = kvi_lsm_output_open(&b->output, l, 0);
-        if (r == KV_OK && keep) {
-            kvi_lsm_overwrites_sample(&b->garbage,
-                                      kvi_hash64(c->key.data, c->key.len, l->sst.filter_seed));
-            if (b->caches)
-                kvi_sst_builder_cache_next(b->output.builder);
-            r = kvi_lsm_output_add(&b->output, c->key, tag, value);
-        }
+        if (r == KV_OK && keep)
+            r = add_entry(b, l, c->key, tag, value);
         if (r == KV_OK)
             r = c->ops->next(c);
     }
@@ -111,6 +149,7 @@ int kvi_lsm_build_level0(kvi_lsm *l, kvi_memtable *m, kvi_version *beneath, kvi_
     table_build b;
     int r = build_begin(&b, l, m, beneath);
 
+    b.recovers = true;
     if (r == KV_OK)
         r = build_slice(&b, l, UINT64_MAX);
     if (r == KV_OK)
@@ -214,7 +253,7 @@ static int flushing_install(kvi_lsm *l, struct kvi_lsm_flushing *f)
     if (f->table) {
         kvi_version_file *table = f->table;
 
-        size = table->size;
+        size = table->plain_size;
         kvi_lsm_sizes_note_flush(l, table);
         r = kvi_lsm_dir_sync(l, table->number);
         if (r < 0)
@@ -229,6 +268,14 @@ static int flushing_install(kvi_lsm *l, struct kvi_lsm_flushing *f)
     return r;
 }
 
+/** Notes that the end of a table of this size, which is mostly its sync, has taken ns. */
+static void note_sync(kvi_lsm *l, uint64_t bytes, uint64_t ns)
+{
+    l->throttle.disk_is_slow =
+        ns / KVI_US_NS > bytes * (KVI_SECOND_NS / KVI_US_NS) / SLOW_DISK_RATE ||
+        (l->rate_limit.rate > 0 && l->rate_limit.rate < SLOW_DISK_RATE);
+}
+
 /** Does one step: some entries, the end of the table, the log, or the installation. *done: the
  *  flush is complete. */
 static int flushing_step(kvi_lsm *l, struct kvi_lsm_flushing *f, bool *done)
@@ -239,9 +286,13 @@ static int flushing_step(kvi_lsm *l, struct kvi_lsm_flushing *f, bool *done)
     if (f->build.input->valid)
         return build_slice(&f->build, l, kvi_lsm_slice(l, UINT64_MAX));
     if (!f->built) {
+        uint64_t begin_ns = kvi_os_mono_ns(l->env.clock);
+
         r = build_end(&f->build, &f->table);
         f->built = r == KV_OK;
         if (f->table) {
+            l->throttle.flush_was_late = f->build.late;
+            note_sync(l, f->table->size, kvi_os_mono_ns(l->env.clock) - begin_ns);
             f->table->new_keys =
                 kvi_lsm_overwrites_new_keys(&f->build.garbage, l, f->version, f->table);
             kvi_lsm_count(&l->stats.flush_bytes, f->table->size);

@@ -12,6 +12,7 @@
 #include "engine/lsm/recovery/own_files.h"
 #include "support/check.h"
 #include "support/tmpdir.h"
+#include "system/base/hash.h"
 
 #define KEYS 300u
 
@@ -180,8 +181,10 @@ Test(lsm_own_files, a_table_without_its_end_is_an_orphan, .init = setup, .fini =
     uint64_t number;
     int fd;
 
+    for (size_t i = 0; i < sizeof bytes; i++) /* libkv 0.1.0 did not compress its flushes */
+        bytes[i] = (uint8_t)kvi_mix64(i);
     for (unsigned key = 0; key < KEYS; key++)
-        OK(kv_put(db, &key, sizeof key, bytes, 100, NULL, NULL));
+        OK(kv_put(db, &key, sizeof key, bytes + (size_t)key % 100 * 100, 100, NULL, NULL));
     OK(kv_flush(db));
     OK(kv_close(db));
     (void)count_names(original, KVI_FILE_NAME_IS_TABLE, &number);
