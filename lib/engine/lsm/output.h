@@ -37,8 +37,9 @@ int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODIS
  *  While there is ample disk space, it gets KV_COMPRESS_FAST in place of a zstd level. */
 int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
 
-/** Does the same for a flush. Its table gets KV_COMPRESS_FAST in place of a zstd level. */
-int kvi_lsm_output_open_flush(kvi_lsm_output *o, kvi_lsm *l) KVI_NODISCARD;
+/** Does the same for a flush. Its table gets KV_COMPRESS_FAST in place of a zstd level, unless it
+ *  is `alone`, and so may reach the last level unchanged, and the level is fast enough. */
+int kvi_lsm_output_open_flush(kvi_lsm_output *o, kvi_lsm *l, bool alone) KVI_NODISCARD;
 
 /** Stops or resumes the compression of the open table. */
 void kvi_lsm_output_pause_compression(kvi_lsm_output *o, bool paused);

@@ -21,7 +21,7 @@ typedef struct kvi_lsm_policy {
     uint64_t read_cost;     /* of one run for the readers of this session, in bytes; 0: ignore it */
     uint64_t convert_below; /* one table with a lower number is due for a rewrite; 0: none is */
     uint32_t level0_full;   /* number of tables, at least 1 */
-    bool compresses;        /* so tables of level 0 do not go down unchanged */
+    bool compresses;        /* so a table of level 0 may lack its compression */
     bool quiet;             /* there are hardly any writes, so level 0 may not fill soon */
     bool low_space;
     bool puts_free; /* puts stand for deletes, or wait for the space of replaced values */

@@ -26,14 +26,17 @@
  * that it saves. */
 #define SLOW_DISK_RATE (128u << 20)
 
-static bool in_any_level(void *user, kvi_slice key)
+static bool overlaps_any_level(const kvi_version *v, kvi_slice smallest, kvi_slice largest)
 {
-    const kvi_version *v = user;
-
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        if (kvi_version_overlaps(v, level, key, key))
+        if (kvi_version_overlaps(v, level, smallest, largest))
             return true;
     return false;
+}
+
+static bool in_any_level(void *version, kvi_slice key)
+{
+    return overlaps_any_level(version, key, key);
 }
 
 /** A table of level 0 that is built from a memtable, one slice at a time. */
@@ -42,11 +45,25 @@ typedef struct table_build {
     kvi_lsm_retention retention;
     kvi_lsm_output output; /* opened for the first entry that is kept */
     kvi_lsm_overwrites garbage;
+    bool alone;       /* no table overlaps it, as when keys arrive in order */
     bool caches;      /* (5) */
     bool recovers;    /* the open of the store waits for the table */
     bool late;        /* writers have caught up with it */
     uint64_t unpaced; /* bytes since the last check whether writers wait */
 } table_build;
+
+/** Moves to the first entry, and sets b->alone. */
+static int begin_input(table_build *b, const kvi_version *beneath)
+{
+    kvi_cursor *c = b->input;
+    int r = c->ops->last(c);
+    kvi_slice largest = c->key; /* stays valid, because it points into the memtable */
+
+    if (r == KV_OK)
+        r = c->ops->first(c);
+    b->alone = r == KV_OK && c->valid && !overlaps_any_level(beneath, c->key, largest);
+    return r;
+}
 
 /** The caller ends b by build_deinit(), even after a failure. */
 static int build_begin(table_build *b, kvi_lsm *l, kvi_memtable *m, kvi_version *beneath)
@@ -60,7 +77,7 @@ static int build_begin(table_build *b, kvi_lsm *l, kvi_memtable *m, kvi_version 
     b->retention.ranges = kvi_memtable_ranges(m);
     if (r == KV_OK)
         r = kvi_memtable_cursor(m, l->mem, &b->input);
-    return r < 0 ? r : b->input->ops->first(b->input);
+    return r < 0 ? r : begin_input(b, beneath);
 }
 
 /** Returns whether the compression has to pause (6). */
@@ -81,7 +98,7 @@ static bool is_awaited(table_build *b, kvi_lsm *l)
 static int add_entry(table_build *b, kvi_lsm *l, kvi_slice key, uint64_t tag, kvi_slice value)
 {
     bool first = !b->output.lsm;
-    int r = first ? kvi_lsm_output_open_flush(&b->output, l) : KV_OK;
+    int r = first ? kvi_lsm_output_open_flush(&b->output, l, b->alone) : KV_OK;
 
     if (r < 0)
         return r;

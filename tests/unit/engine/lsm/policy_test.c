@@ -130,6 +130,22 @@ Test(lsm_policy, level_0_moves_only_as_it_is, .init = begin, .fini = teardown)
     cr_assert_not(pick().trivial);
 }
 
+Test(lsm_policy, level_0_rewrites_only_tables_without_their_compression, .init = begin,
+     .fini = teardown)
+{
+    policy.compresses = true;
+    for (uint64_t i = 0; i < FULL; i++)
+        table(add(0, 10 * i, 10 * i + 9, MEMTABLE))->has_compression = true;
+    ASSERT_PICK(pick(), 0, LAST, "4000000");
+    cr_assert(pick().trivial);
+    table(3)->has_compression = false;
+    ASSERT_PICK(pick(), 0, LAST, "2000000");
+    cr_assert(pick().trivial && pick().run[0].files[0]->number == 2);
+    table(1)->has_compression = false;
+    ASSERT_PICK(pick(), 0, LAST, "1000000");
+    cr_assert(!pick().trivial && pick().run[0].files[0]->number == 1);
+}
+
 Test(lsm_policy, upper_runs_count_as_garbage_unless_their_keys_are_new, .init = begin,
      .fini = teardown)
 {

@@ -559,6 +559,18 @@ Test(lsm_flush, pauses_compression_when_writers_catch_up, .init = setup_compress
     cr_assert(stored_percent(1) > 25 && stored_percent(1) < 80, "%u", (unsigned)stored_percent(1));
 }
 
+Test(lsm_flush, keys_in_order_are_compressed_once, .init = setup_compressing, .fini = teardown)
+{
+    for (unsigned i = 0; i < 4; i++) {
+        fill_memtables(1);
+        engine_idle(&t);
+        cr_assert(engine_version(&t)->level[0].files[0]->has_compression);
+    }
+    engine_put(&t, 0, 0);
+    OK(engine_flush(&t));
+    cr_assert_not(engine_version(&t)->level[0].files[0]->has_compression, "it overlaps another");
+}
+
 static void take_time(void *user, kvi_sim_fs *fs, uint64_t mutation)
 {
     (void)fs, (void)mutation;
