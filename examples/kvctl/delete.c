@@ -3,8 +3,8 @@
  *
  * 1. The keys of a prefix are counted first, and deleted only with consent.
  * 2. An empty prefix is refused, because it is often a variable that a script has not set.
- * 3. An ordered store deletes a prefix with one write. A cluster has no such write, so the keys are
- *    listed again, and deleted in groups that share syncs and round trips.
+ * 3. A cluster has a range delete only within a hash tag. For another prefix the keys are listed
+ *    again, and deleted in groups that share syncs and round trips.
  */
 #include "cluster.h"
 #include "request.h"
@@ -110,7 +110,7 @@ static int for_each_key(sweep *s, int (*visit)(sweep *s, kv_slice key))
 
 static int delete_counted(const kvctl *ctl, sweep *s)
 {
-    int code, err = kv_delete_range(s->db, &s->range, NULL, NULL);
+    int code, err = kv_delete_range(s->db, &s->range, &s->op, NULL);
 
     if (err == KV_ENOTSUP) {
         pthread_mutex_init(&s->lock, NULL);

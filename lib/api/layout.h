@@ -44,6 +44,12 @@ typedef struct kvi_api_placed_iter_ops {
 /** Returns the iterator behind one of a cluster node. Defined in iter.c. */
 const kvi_api_placed_iter *kvi_api_placed_iter_of(const kv_iter *iter);
 
+/** The keys that a node's range delete selects. The prefix has a hash tag. */
+typedef struct kvi_api_tag_range {
+    uint32_t space;
+    kvi_slice prefix, from, to;
+} kvi_api_tag_range;
+
 /** Replaces the requests that have ended, for a call that has more than it may run at once. */
 typedef struct kvi_api_refill {
     /* Completes q, on the caller's thread. Returns true if q is now the next request. */
@@ -108,6 +114,8 @@ typedef struct kvi_api_layout {
     int (*batch_encode)(kvi_buf *ops, const kvi_wire_op *op);
     int (*batch_commit)(const kv *db, kvi_wire_items ops, const kv_op *op, kv_result *result);
     void (*batch_prepare)(kvi_api_submitted *call, kvi_wire_items ops);
+    int (*delete_range)(const kv *db, kvi_api_tag_range range, const kv_op *op, kv_result *result);
+    void (*delete_range_prepare)(kvi_api_submitted *call, kvi_api_tag_range range);
     const kvi_api_placed_iter_ops *iter;
     bool (*is_self)(const kvi_node *n);
     void (*set_host_busy)(kvi_node *n, bool busy);

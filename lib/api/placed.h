@@ -163,6 +163,15 @@ int kvi_api_placed_batch(const kv *db, kvi_wire_items ops, const kv_op *op, kv_r
 /** placed_batch.c: Makes a submitted call work like kvi_api_placed_batch(). ops may be empty. */
 void kvi_api_placed_batch_prepare(kvi_api_submitted *call, kvi_wire_items ops);
 
+/** placed_batch.c: Deletes a range in any keyspace of the store. result may be NULL. It gets only
+ *  the counts of replicas and the durability, so range may point into it. */
+int kvi_api_placed_delete_range(const kv *db, kvi_api_tag_range range, const kv_op *op,
+                                kv_result *result) KVI_NODISCARD;
+
+/** placed_batch.c: Makes a submitted call work like kvi_api_placed_delete_range(). It borrows the
+ *  bytes of the bounds. */
+void kvi_api_placed_delete_range_prepare(kvi_api_submitted *call, kvi_api_tag_range range);
+
 /** placed_watch.c: Ends the request of a watch, which has not ended yet. The owner thread. */
 void kvi_api_placed_watch_cancel(kv_watch *w);
 

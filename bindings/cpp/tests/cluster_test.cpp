@@ -119,6 +119,18 @@ TEST(a_cluster_describes_and_repairs_itself)
     assert(CODE_OF(libkv::store(nullptr).cluster().members()) == KV_ENOTSUP);
 }
 
+TEST(a_hash_tag_is_reversed_and_erased_as_a_range)
+{
+    std::vector<libkv::store> nodes = open_cluster(3);
+    const libkv::range tag = libkv::range::with_prefix("{t}");
+
+    for (const char *key : {"{t}a", "{t}b", "{t}c"})
+        nodes[0].put(key, "v", request_options().w(KV_ALL));
+    nodes[1].erase_range({"{t}c", {}, "{t}"}, request_options().w(KV_ALL));
+    assert(nodes[2].scan(tag).reversed().owned().next().value().key == "{t}b");
+    assert(CODE_OF(nodes[2].erase_range({})) == KV_ENOTSUP);
+}
+
 TEST(calls_run_on_another_node)
 {
     std::vector<libkv::store> nodes = open_cluster(3);

@@ -103,6 +103,9 @@ class AioGroupsTest(Case, unittest.IsolatedAsyncioTestCase):
         self.assertEqual(backwards, pairs[::-1])
         with self.assertRaises(libkv.Error):
             await anext(self.node.items(reverse=True))
+        async with self.node.batch() as batch:
+            batch.delete_range(prefix=b"{tag}", start=pairs[2][0])
+        self.assertCountEqual(await listed(self.node), pairs[:2])
 
     async def test_large_batches_wait_and_keep_their_order(self) -> None:
         values = [b"%d" % i * 240000 for i in range(10)]

@@ -18,6 +18,14 @@ class ClusterTest(Case):
         while cluster.progress().stage is not Stage.SETTLED:  # each call asks all members
             pass
 
+    def test_a_hash_tag_is_reversed_and_deleted_as_a_range(self):
+        one, two = self.cluster({}, {})
+        for key in b"{t}a", b"{t}b", b"{t}c":
+            one.put(key, b"v", w=libkv.ALL)
+        self.assertEqual(two.delete_range(prefix=b"{t}", stop=b"{t}b", w=libkv.ALL).acks, 2)
+        self.assertEqual(list(two.keys(prefix=b"{t}", reverse=True)), [b"{t}c", b"{t}b"])
+        self.assertRaises(libkv.NotSupportedError, two.delete_range)
+
     def test_requests_and_siblings(self):
         one, two = self.cluster({}, {})
         written = one.put(b"{t}a", b"v", w=libkv.ALL)

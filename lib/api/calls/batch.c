@@ -9,7 +9,8 @@
  *    buffers.
  * 3. A failed call leaves the batch unchanged.
  * 4. In a placed store all keys have the same hash tag as the first one, and key prefixes are
- *    empty.
+ *    empty. A range delete is not atomic there, so it has a batch of its own, with two entries.
+ *    Both have its prefix as the key. Their values are `from` and `to`.
  *
  * Used by one thread at a time: the caller's, or the one that has its request (object.h).
  */
@@ -200,13 +201,19 @@ static int check_part(const kv_batch *b, kvi_slice user_key)
                          (int)kvi_min_size(first_key.len, 64), (const char *)first_key.data);
 }
 
+static int mixed_error(void)
+{
+    return kvi_error_set(KV_ENOTSUP, "a range delete in a cluster is not atomic, so it must be the "
+                                     "only operation of its batch");
+}
+
 static int add(kv_batch *b, enum kvi_kind kind, kvi_slice user_key, kvi_slice value,
                uint64_t ttl_ms)
 {
     entry e = {kind,      b->space.space, b->bytes.len, b->space.prefix_len + user_key.len,
                value.len, ttl_ms};
     size_t bytes = e.key_len + e.value_len;
-    int err = check_part(b, user_key);
+    int err = b->object.store->placed && b->ranges > 0 ? mixed_error() : check_part(b, user_key);
 
     if (err)
         return err;
@@ -290,6 +297,29 @@ static int add_range(kv_batch *b, const kvi_lsm_bounds *bounds)
     return err;
 }
 
+static int add_placed_range(kv_batch *b, const kv_range *range)
+{
+    int err = count_of(b) > 0 ? mixed_error()
+                              : add(b, KVI_KIND_DELETE_RANGE, range->prefix, range->from, 0);
+
+    if (!err && (err = add(b, KVI_KIND_DELETE_RANGE, range->prefix, range->to, 0)) != KV_OK)
+        empty(b);
+    b->ranges += err == KV_OK;
+    return err;
+}
+
+/** Returns the range that the batch of a placed store deletes (4). */
+static kvi_api_tag_range placed_range(const kv_batch *b)
+{
+    const entry *e = (const entry *)(const void *)b->entries.data;
+    const uint8_t *at = b->bytes.data + e->key_len;
+
+    return (kvi_api_tag_range){.space = e->space,
+                               .prefix = {b->bytes.data, e->key_len},
+                               .from = {at, e[0].value_len},
+                               .to = {at + e[1].key_at, e[1].value_len}};
+}
+
 int kv_batch_delete_range(kv_batch *batch, const kv_range *range)
 {
     kvi_api_bounds b;
@@ -299,16 +329,15 @@ int kv_batch_delete_range(kv_batch *batch, const kv_range *range)
     range = KVI_CURRENT_STRUCT(range, &own);
     if (!err)
         err = kvi_api_check_delete_range(batch->object.store, range);
+    if (!err && batch->object.store->placed) {
+        err = add_placed_range(batch, range);
+    } else if (!err && (err = kvi_api_bounds_init(&b, &batch->space, range)) == KV_OK) {
+        err = add_range(batch, &b.physical);
+        kvi_api_bounds_deinit(&b, &batch->space);
+    }
     if (!err)
-        err = kvi_api_bounds_init(&b, &batch->space, range);
-    if (err)
-        return err;
-    err = add_range(batch, &b.physical);
-    kvi_api_bounds_deinit(&b, &batch->space);
-    if (err)
-        return err;
-    batch->deletes++;
-    return KV_OK;
+        batch->deletes++;
+    return err;
 }
 
 /** Converts the entries to the operations of w. */
@@ -362,8 +391,11 @@ static int make_wire_ops(kv_batch *b, kvi_wire_items *out)
 static int commit_placed(kv_batch *b, const kv_op *op, kv_result *result)
 {
     kvi_wire_items items;
-    int err = make_wire_ops(b, &items);
+    int err;
 
+    if (b->ranges > 0)
+        return b->object.store->layout->delete_range(&b->space, placed_range(b), op, result);
+    err = make_wire_ops(b, &items);
     return err ? err : b->object.store->layout->batch_commit(&b->space, items, op, result);
 }
 
@@ -455,6 +487,10 @@ static int batch_prepare(kvi_api_submitted *call)
     kvi_api_object_call_of(call)->batch_bytes = b->bytes.len + b->entries.len;
     if (!b->object.store->placed)
         return KV_OK;
+    if (b->ranges > 0) {
+        b->object.store->layout->delete_range_prepare(call, placed_range(b));
+        return KV_OK;
+    }
     err = make_wire_ops(b, &items);
     if (!err)
         b->object.store->layout->batch_prepare(call, items);

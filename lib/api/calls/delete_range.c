@@ -1,5 +1,6 @@
 /*
- * kv_delete_range(): writes one range tombstone to the engine, in the caller's thread.
+ * kv_delete_range(): writes one range tombstone to the engine, in the caller's thread. A cluster
+ * node passes the range to its coordinator instead.
  */
 #include "api/calls/delete_range.h"
 
@@ -21,10 +22,11 @@ int kvi_api_check_delete_range(const kvi_api_store *s, const kv_range *range)
     if (range && range->snapshot)
         return kvi_error_set(
             KV_EINVAL, "kv_range.snapshot is set, but data cannot be deleted from a snapshot");
-    if (s->placed)
-        return kvi_error_set(KV_ENOTSUP,
-                             "a cluster node cannot delete a range, because its replicas need a "
-                             "tombstone for each key: delete the keys one by one");
+    if (s->placed && (!range || s->layout->hash_tag(range->prefix).len == range->prefix.len))
+        return kvi_error_set(
+            KV_ENOTSUP, "a range delete in a cluster needs a kv_range.prefix with a whole "
+                        "hash tag, such as \"{user7}\": other keys have different replicas, so "
+                        "delete them one by one");
     return KV_OK;
 }
 
@@ -41,19 +43,37 @@ static int write_range(kv *db, const kvi_lsm_bounds *b, uint8_t durability)
     return !err && durability == KV_DISK ? kvi_api_sync(db->store, w.last_seq) : err;
 }
 
-/** Deletes the range. The arguments have been checked. */
-static int run(kv *db, const kv_range *range, uint8_t durability)
+static int delete_ordered(kv *db, const kv_range *range, const kv_op *op, kv_result *receipt)
 {
-    kvi_api_store *s = db->store;
-    uint64_t begin = kvi_api_latency_begin(s, kvi_api_own_shard(&s->counters), KVI_API_TIME_DELETE);
+    uint8_t durability = kvi_api_durability(db->store, op);
     kvi_api_bounds b;
     int err = kvi_api_bounds_init(&b, db, range);
 
-    if (!err) {
-        kvi_api_follow_begun(s, KVI_API_WRITES);
-        err = write_range(db, &b.physical, durability);
-        kvi_api_bounds_deinit(&b, db);
-    }
+    if (err)
+        return err;
+    kvi_api_follow_begun(db->store, KVI_API_WRITES);
+    err = write_range(db, &b.physical, durability);
+    kvi_api_bounds_deinit(&b, db);
+    if (!err)
+        receipt->durability = durability;
+    return err;
+}
+
+static int delete_placed(kv *db, const kv_range *range, const kv_op *op, kv_result *receipt)
+{
+    const kvi_api_tag_range keys = {db->space, range->prefix, range->from, range->to};
+
+    return db->store->layout->delete_range(db, keys, op, receipt);
+}
+
+/** Deletes the range. The arguments have been checked. */
+static int run(kv *db, const kv_range *range, const kv_op *op, kv_result *receipt)
+{
+    kvi_api_store *s = db->store;
+    uint64_t begin = kvi_api_latency_begin(s, kvi_api_own_shard(&s->counters), KVI_API_TIME_DELETE);
+    int err =
+        s->placed ? delete_placed(db, range, op, receipt) : delete_ordered(db, range, op, receipt);
+
     kvi_api_latency_end(s, KVI_API_TIME_DELETE, begin, err);
     if (err)
         return err;
@@ -66,7 +86,7 @@ static int run(kv *db, const kv_range *range, uint8_t durability)
 
 static int delete_current(kv *db, const kv_range *range, const kv_op *op, kv_result *result)
 {
-    uint8_t durability = KV_DEFAULT;
+    kv_result receipt = KV_RESULT_INIT;
     int err = kvi_api_result_check(result);
 
     if (err)
@@ -75,18 +95,23 @@ static int delete_current(kv *db, const kv_range *range, const kv_op *op, kv_res
     if (!err)
         err = kvi_api_check_delete_range(db->store, range);
     if (!err)
-        err = kvi_api_check_op(db, op, KVI_API_OP_DURABILITY | KVI_API_OP_TXN);
+        err = kvi_api_check_op(db, op, KVI_API_OP_OF_DELETE & ~(unsigned)KVI_API_OP_CONDITION);
     if (!err && op && op->txn) {
         err = kvi_api_txn_delete_range(op->txn, db, range);
     } else if (!err) {
-        durability = kvi_api_durability(db->store, op);
         err = kvi_api_check_not_in_callback(db->store);
+        if (!err && db->store->placed)
+            err = kvi_api_check_writable(db->store);
         if (!err)
-            err = run(db, range, durability);
+            err = run(db, range, op, &receipt);
     }
     kvi_api_result_clear(result); /* cleared only now, because the range may point into it */
-    if (!err && result)
-        result->durability = durability;
+    if (result) {
+        result->durability = receipt.durability;
+        result->acks = receipt.acks;
+        result->primaries = receipt.primaries;
+        result->fallbacks = receipt.fallbacks;
+    }
     return err;
 }
 

@@ -99,6 +99,8 @@ const kvi_api_layout *kvi_api_placed_layout(void)
         .batch_encode = kvi_wire_ops_put,
         .batch_commit = kvi_api_placed_batch,
         .batch_prepare = kvi_api_placed_batch_prepare,
+        .delete_range = kvi_api_placed_delete_range,
+        .delete_range_prepare = kvi_api_placed_delete_range_prepare,
         .iter = &kvi_api_placed_iterators,
         .is_self = kvi_node_is_self,
         .set_host_busy = kvi_node_set_host_busy,

@@ -1,6 +1,7 @@
 /*
- * Batches of a placed store; see placed.h for the contract.
+ * Batches and range deletes of a placed store; see placed.h for the contract.
  */
+#include "api/object.h"
 #include "api/placed.h"
 #include "system/base/error.h"
 
@@ -93,5 +94,38 @@ int kvi_api_placed_batch(const kv *db, kvi_wire_items ops, const kv_op *op, kv_r
     err = kvi_api_request_code(&b.request);
     kvi_api_placed_fill_acks(&b.request, result);
     kvi_api_request_deinit(&b.request);
+    return err;
+}
+
+/* --- range deletes ---------------------------------------------------------------------------- */
+
+static void range_request_init(kvi_request *q, const kv *db, kvi_api_tag_range range,
+                               const kv_op *op)
+{
+    kvi_api_request_init_empty(q, db, KVI_REQUEST_DELETE_RANGE, op, db->store->env.mem);
+    q->space = range.space;
+    q->key = range.from;
+    q->scan.prefix = range.prefix;
+    q->scan.until = range.to;
+}
+
+void kvi_api_placed_delete_range_prepare(kvi_api_submitted *call, kvi_api_tag_range range)
+{
+    range_request_init(&call->placed.request, &call->space, range, &call->op);
+    kvi_api_placed_set_begin(call, kvi_api_placed_begin);
+    kvi_api_object_call_of(call)->batch_bytes += KVI_REQUEST_RANGE_BYTES;
+}
+
+int kvi_api_placed_delete_range(const kv *db, kvi_api_tag_range range, const kv_op *op,
+                                kv_result *result)
+{
+    kvi_request q;
+    int err;
+
+    range_request_init(&q, db, range, op);
+    kvi_api_request_run(db->store, &q);
+    err = kvi_api_request_code(&q);
+    kvi_api_placed_fill_acks(&q, result);
+    kvi_api_request_deinit(&q);
     return err;
 }

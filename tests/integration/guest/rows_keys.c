@@ -111,7 +111,14 @@ static void delete_range(guest_actor *a)
     kv_size_estimate estimate = KV_SIZE_ESTIMATE_INIT;
 
     range.prefix = (kv_slice){"{w}/", 4};
-    STANDALONE_ONLY(kv_delete_range(guest.db, &range, NULL, NULL));
+    for (unsigned i = 0; i < GUEST_INPUT(KEYS) / 8; i++) {
+        kv_slice key = guest_written_key(a, i);
+
+        MUST(
+            kv_put(guest.db, key.data, key.len, guest_value().data, guest_value().len, NULL, NULL));
+    }
+    MUST(kv_delete_range(guest.db, &range, NULL, NULL));
+    MUST(kv_delete_range(guest.strong, &range, NULL, NULL));
     MUST(kv_range_size(guest.db, NULL, &estimate));
     add(a);
 }
@@ -197,7 +204,7 @@ const guest_row guest_key_rows[] = {
     {"swap", swap, GUEST_USES(VALUE)},
     {"get_many", get_many, GUEST_USES(KEYS) | GUEST_USES(VALUE)},
     {"batch", batch, GUEST_USES(KEYS) | GUEST_USES(VALUE)},
-    {"delete_range", delete_range, 0},
+    {"delete_range", delete_range, GUEST_USES(KEYS) | GUEST_USES(VALUE)},
     {"iterate", iterate, GUEST_USES(KEYS) | GUEST_USES(VALUE) | GUEST_USES(ITERATORS)},
     {"snapshot", snapshot, 0},
     {"transact", transact, GUEST_USES(KEYS) | GUEST_USES(VALUE)},

@@ -118,6 +118,27 @@ static void submit_batch(guest_actor *a)
     DO(kv_batch_free(commit.batch));
 }
 
+/* All requests delete the same keys, so each of them reads the values. */
+static void submit_range_deletes(guest_actor *a)
+{
+    kv_request commit = REQUEST(KV_REQUEST_BATCH, KV_OK);
+    kv_range range = {.size = sizeof range, .prefix = {"{w}/", 4}};
+    kv_slice value = guest_value();
+
+    for (unsigned i = 0; i < 4; i++) {
+        kv_slice key = guest_written_key(a, i);
+
+        MUST(kv_put(guest.db, key.data, key.len, value.data, value.len, NULL, NULL));
+    }
+    for (unsigned i = 0; i < GUEST_INPUT(ITERATORS); i++) {
+        MUST(kv_batch_new(guest.db, &commit.batch));
+        MUST(kv_batch_delete_range(commit.batch, &range));
+        (void)guest_submit(a, guest.db, &commit, NULL);
+        DO(kv_batch_free(commit.batch));
+    }
+    guest_await(a);
+}
+
 static void submit_transaction(guest_actor *a)
 {
     kv_request request = REQUEST(KV_REQUEST_GET, KV_OK);
@@ -202,6 +223,7 @@ const guest_row guest_request_rows[] = {
     {"submit_touches", submit_touches, GUEST_USES(VALUE) | GUEST_USES(REQUESTS)},
     {"cancel", cancel, GUEST_ANY_THREAD},
     {"submit_batch", submit_batch, GUEST_USES(KEYS) | GUEST_USES(VALUE)},
+    {"submit_range_deletes", submit_range_deletes, GUEST_USES(VALUE) | GUEST_USES(ITERATORS)},
     {"submit_transaction", submit_transaction,
      GUEST_USES(KEYS) | GUEST_USES(VALUE) | GUEST_RESULTS},
     {"submit_pages", submit_pages, GUEST_USES(VALUE) | GUEST_USES(ITERATORS) | GUEST_RESULTS},

@@ -41,6 +41,10 @@ TEST(prefix_is_counted_and_deleted_only_with_consent, TAGS(clock))
         PRINTS("Keys to delete: 600\nKeys deleted: 600\n", "kvctl delete %s -yep 'a\\x2f'", t);
         PRINTS("Keys to delete: 0\n", "kvctl delete %s --prefix a/", t);
         PRINTS("{\"keys\":2}\n{\"deleted\":2}\n", "kvctl delete %s --all -jy", t);
+        PRINTS("", "kvctl put %s {t}a v && kvctl put %s {t}b v", t, t);
+        PRINTS("{t}b\n{t}a\n", "kvctl scan %s --prefix {t} --reverse --keys-only", t);
+        PRINTS("Keys to delete: 2\nKeys deleted: 2\n", "kvctl delete %s -yp {t}", t);
+        PRINTS("0\n", "kvctl scan %s --count", t);
     }
     put_three("$CLUSTER");
     EXITS(3, "cannot delete a key", "kvctl delete $CLUSTER --all -y --write-quorum 3");

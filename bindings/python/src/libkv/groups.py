@@ -62,7 +62,10 @@ class Batch:
     def delete_range(
         self, *, prefix: Buffer = b"", start: Buffer = b"", stop: Buffer = b""
     ) -> None:
-        """Adds a delete of a range. It includes the keys that the batch has put so far."""
+        """Adds a delete of a range. It includes the keys that the batch has put so far.
+
+        In a cluster, it must be the only write of the batch, and prefix needs a whole hash tag.
+        """
         self._add(bounds_of(prefix, start, stop), None, 0)
 
     def __setitem__(self, key: Buffer, value: Buffer) -> None:

@@ -379,10 +379,16 @@ class Writer(Reader):
         start: Buffer = b"",
         stop: Buffer = b"",
         durability: Durability = Durability.DEFAULT,
+        w: int = 0,
+        timeout: float | None = None,
+        primaries_only: bool = False,
     ) -> Result:
-        """Deletes the keys of a range by one write, as kv_delete_range(). No bounds: all keys."""
+        """Deletes the keys of a range, as kv_delete_range(). No bounds: all keys.
+
+        In a cluster, prefix needs a whole hash tag, and the keys are deleted one by one.
+        """
         bounds = bounds_of(prefix, start, stop)
-        return self._handle.delete_range(bounds, self._view, None, False, 0, durability)
+        return self._handle.delete_range(bounds, self._view, timeout, primaries_only, w, durability)
 
     @overload
     def pop(self, key: Buffer) -> bytes:

@@ -1,6 +1,7 @@
 /*
  * One hash tag of a cluster against a sorted array, at nodes and at a client, in all kinds of
  * keyspace. Iterators with random bounds move in both directions, seek and fetch submitted pages.
+ * Range deletes, blocking and submitted, come between them.
  * One replica has missed puts and deletes, and the keys have long runs of tombstones.
  *
  * SEED: the first seed. SEEDS / 3 seeds run (sim/scale.h).
@@ -22,6 +23,8 @@
 #define NAME_BYTES 16u
 #define ITERATORS  12u
 #define STEPS      25u
+#define SHORT      4u /* the edition whose values have one byte, so that a page has many */
+#define RUNNING    1  /* in place of the code of a request that has not ended */
 
 #define EXPECT(w, holds)                                                             \
     cr_assert(holds, "SEED=%llu: not %s; %s", (unsigned long long)(w)->seed, #holds, \
@@ -35,6 +38,8 @@ typedef struct world {
     kv_policy policy;
     uint8_t editions[KEYS]; /* of the values; 0: none */
 } world;
+
+static const kv_range TAG = {.size = sizeof TAG, .prefix = {"{t}", 3}};
 
 /* A range, and the keys from <= key < to that it selects. */
 typedef struct bounds {
@@ -83,12 +88,13 @@ static void write_key(world *w, int key, uint8_t edition)
     char name[NAME_BYTES];
     kv_slice k = name_of(name, key);
     uint8_t value[400];
+    size_t len = edition == SHORT ? 1 : 1 + (size_t)draw(w, sizeof value);
 
     memset(value, edition, sizeof value);
     if (w->editions[key])
         OK(kv_delete(w->db[0], k.data, k.len, &op, NULL));
     if (edition)
-        OK(kv_put(w->db[0], k.data, k.len, value, 1 + (size_t)draw(w, sizeof value), &op, NULL));
+        OK(kv_put(w->db[0], k.data, k.len, value, len, &op, NULL));
     w->editions[key] = edition;
 }
 
@@ -242,7 +248,38 @@ static void run_cursor(world *w)
     kv_iter_close(c.it);
 }
 
-Test(tag_model, iterators_agree_with_a_sorted_array)
+/* --- range deletes ---------------------------------------------------------------------------- */
+
+static void delete_range(world *w)
+{
+    kv *db = w->db[draw(w, CLIENT + 1)];
+    kvt_awaited a = c1_awaited(w->sim, db, (uint64_t)draw(w, 2));
+    cursor all = {.b = {.range = TAG, .to = KEYS}, .previous = KEYS};
+    bool any = false;
+    kv_batch *batch;
+    bounds b;
+
+    draw_bounds(w, &b);
+    OK(kv_batch_new(db, &batch));
+    OK(kv_batch_delete_range(batch, &b.range));
+    EXPECT(w, (draw(w, 3) ? c1_commit_batch(&a, batch, NULL)
+                          : kv_delete_range(db, &b.range, NULL, &a.result)) == KV_OK);
+    kv_batch_free(batch);
+    for (int key = b.from; key < b.to; key++) {
+        any = any || w->editions[key];
+        w->editions[key] = 0;
+    }
+    EXPECT(w, any ? a.result.acks >= 2 : a.result.acks == 0);
+    OK(kv_iter_open(w->db[draw(w, CLIENT + 1)], &all.b.range, &all.it));
+    move(w, &all, draw(w, 2), KEYS + 1);
+    kv_iter_close(all.it);
+    OK(kv_get(db, "{s}", 3, NULL, NULL));
+    OK(kv_get(db, "{u}", 3, NULL, NULL));
+    for (int key = b.from; key < b.to; key += 1 + draw(w, 6))
+        write_key(w, key, 3);
+}
+
+Test(tag_model, iterators_and_range_deletes_agree_with_a_sorted_array)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(3, KVT_STRIDE > 1 ? 1 : 3);
 
@@ -250,8 +287,102 @@ Test(tag_model, iterators_agree_with_a_sorted_array)
         world w;
 
         begin_world(&w, seed);
-        for (unsigned i = 0; i < ITERATORS; i++)
+        for (unsigned i = 0; i < ITERATORS; i++) {
             run_cursor(&w);
+            if (i >= ITERATORS / 2 || seed % 2)
+                delete_range(&w);
+        }
+        end_world(&w);
+    }
+}
+
+static void note_code(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    (void)ticket, (void)result;
+    *(int *)user = err;
+}
+
+/* Submits a delete of the whole tag at the client, and runs until the first key is gone. */
+static uint64_t begin_delete(world *w, int *code)
+{
+    kv_request q = {.size = sizeof q, .call = KV_REQUEST_BATCH};
+    kv_sim_network far = KV_SIM_NETWORK_INIT;
+    uint64_t ticket;
+
+    for (int key = 0; key < 300; key++)
+        write_key(w, key, SHORT);
+    far.delay_min_ns = far.delay_max_ns = 20 * KVI_MS_NS; /* so that the deletes take a while */
+    OK(kv_sim_set_network(w->sim, &far));
+    *code = RUNNING;
+    OK(kv_batch_new(w->db[CLIENT], &q.batch));
+    OK(kv_batch_delete_range(q.batch, &TAG));
+    OK(kv_submit(w->db[CLIENT], &q, note_code, code, &ticket));
+    kv_batch_free(q.batch);
+    while (kv_get(w->db[0], "{t}0000", 7, NULL, NULL) == KV_OK)
+        kv_sim_run(w->sim, KVI_MS_NS / 10);
+    return ticket;
+}
+
+static int await_code(world *w, const int *code)
+{
+    while (*code == RUNNING)
+        kv_sim_run(w->sim, KVI_MS_NS);
+    return *code;
+}
+
+/* The client has read key 199 in its first page, and pauses before it deletes that key. */
+Test(tag_model, a_range_delete_keeps_a_version_that_it_has_not_seen)
+{
+    for (uint64_t seed = 2; seed <= 3; seed++) { /* with siblings, and strong */
+        kv_result result = KV_RESULT_INIT;
+        int code;
+        world w;
+
+        begin_world(&w, seed);
+        (void)begin_delete(&w, &code);
+        kv_sim_pause(w.sim, CLIENT, 1);
+        OK(kv_get(w.db[0], "{t}0199", 7, NULL, NULL));
+        OK(kv_put(w.db[0], "{t}0199", 7, "new", 3, NULL, NULL));
+        kv_sim_pause(w.sim, CLIENT, 0);
+        OK(await_code(&w, &code));
+        OK(kv_get(w.db[1], "{t}0199", 7, NULL, &result));
+        cr_assert_eq(result.values[0].len, 3);
+        cr_assert_eq(kv_get(w.db[1], "{t}0200", 7, NULL, NULL), KV_ENOTFOUND);
+        kv_result_free(&result);
+        end_world(&w);
+    }
+}
+
+static void cut_client(world *w, int cut)
+{
+    for (unsigned i = 0; i < NODES; i++)
+        kv_sim_cut(w->sim, CLIENT, i, cut);
+}
+
+Test(tag_model, an_interrupted_range_delete_is_uncertain_and_can_be_repeated)
+{
+    for (uint64_t seed = 1; seed <= 3; seed++) {
+        uint64_t ticket;
+        kv_iter *it;
+        int code;
+        world w;
+
+        begin_world(&w, seed);
+        ticket = begin_delete(&w, &code);
+        OK(kv_cancel(w.db[CLIENT], ticket));
+        cr_assert_eq(await_code(&w, &code), KV_EUNCERTAIN);
+        kv_sim_run(w.sim, KVI_SECOND_NS);
+        (void)begin_delete(&w, &code);
+        cut_client(&w, 1);
+        cr_assert_eq(await_code(&w, &code), KV_EUNCERTAIN);
+        cr_assert_eq(kv_delete_range(w.db[CLIENT], &TAG, NULL, NULL), KV_EUNAVAILABLE);
+        OK(kv_get(w.db[0], "{t}0299", 7, NULL, NULL));
+        cut_client(&w, 0);
+        kv_sim_run(w.sim, 10 * KVI_SECOND_NS);
+        OK(kv_delete_range(w.db[CLIENT], &TAG, NULL, NULL));
+        OK(kv_iter_open(w.db[0], &TAG, &it));
+        cr_assert_eq(kv_iter_next(it, NULL), KV_ENOTFOUND);
+        kv_iter_close(it);
         end_world(&w);
     }
 }
@@ -266,8 +397,7 @@ static void count_bytes(void *user, const kvi_sim_flight *f)
 /* Reads 20 keys through a client that has just started. Returns the time that this takes. */
 static uint64_t read_twenty(world *w, bool reverse, uint64_t *bytes)
 {
-    cursor c = {.b = {.range = {.size = sizeof(kv_range), .prefix = {"{t}", 3}}, .to = KEYS},
-                .previous = KEYS};
+    cursor c = {.b = {.range = TAG, .to = KEYS}, .previous = KEYS};
     uint64_t begin_ns;
 
     OK(kv_close(w->db[CLIENT]));

@@ -5,6 +5,8 @@
 
 #include <stdio.h>
 
+#include "sim/cluster/swarm/ranges.h"
+
 #include "system/base/check.h"
 
 typedef struct count_minimum {
@@ -94,6 +96,8 @@ static const count_minimum MINIMUMS[C1_COUNTS] = {
     [C1_COUNT_CALLS] = {"calls on other nodes that have succeeded", 3, 70, has_calls},
     [C1_COUNT_CHECKPOINTS] = {"checkpoints of such calls after a power loss", 1, 50, has_calls},
     [C1_COUNT_SUMS] = {"sums of additions", 15, 75, NULL},
+    [C1_COUNT_RANGE_GONE] = {"keys that a range delete has deleted", 2, 60, c1_plan_deletes_ranges},
+    [C1_COUNT_RANGE_KEPT] = {"keys that range deletes must keep", 5, 60, c1_plan_deletes_ranges},
     [C1_COUNT_EVENTS] = {"events of watches", 8, 70, NULL},
     [C1_COUNT_EQUAL_COPIES] = {"copies of watches held against gets", 8, 85, NULL},
     [C1_COUNT_PARTIAL_COPIES] = {"copies of which only some keys can be read", 1, 5, NULL},

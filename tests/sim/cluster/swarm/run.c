@@ -22,6 +22,7 @@
 #include "sim/cluster/swarm/keys.h"
 #include "sim/cluster/swarm/nemesis.h"
 #include "sim/cluster/swarm/policies.h"
+#include "sim/cluster/swarm/ranges.h"
 #include "sim/cluster/swarm/splits.h"
 #include "sim/cluster/swarm/watches.h"
 #include "sim/sim_cluster.h"
@@ -55,6 +56,7 @@ typedef struct run {
     c1_backups backups;
     kvt_register_clients registers; /* clients of the strong keyspace */
     c1_counters counters;
+    c1_ranges ranges;
     kvi_shortcuts shortcuts;
 } run;
 
@@ -168,6 +170,7 @@ static bool faulty(run *r)
             c1_splits_check(&r->splits, &r->oracle);
             c1_splits_step(&r->splits);
             c1_clients_step(&r->clients);
+            c1_ranges_step(&r->ranges);
             if (kvt_rng_below(&r->registers.rng, REGISTERS_EVERY) == 0)
                 ask_registers(r);
             if (kvt_rng_below(&r->counters.rng, COUNTERS_EVERY) == 0)
@@ -352,6 +355,7 @@ static void play(run *r)
     c1_guests_judge(&r->days.guests, &r->oracle);
     judge_registers(r);
     judge_counters(r);
+    c1_ranges_judge(&r->ranges);
     if (r->oracle.violations == 0)
         c1_collector_finish(&r->collector);
     c1_copies_restore(&r->copies);
@@ -448,6 +452,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, enum c1_turn turn, c1_totals *figu
     c1_splits_init(&r->splits, &r->cluster, seed);
     kvt_register_clients_init(&r->registers, seed, r->plan.machines);
     c1_counters_init(&r->counters, seed);
+    c1_ranges_init(&r->ranges, &r->oracle, seed);
     r->backups = (c1_backups){.clients = &r->clients,
                               .collector = &r->collector,
                               .nemesis = &r->nemesis,

@@ -238,7 +238,7 @@ STORE_TEST(without_memory_nothing_is_deleted)
     }
 }
 
-Test(api_delete_range, placed_store_does_not_support_it, TAGS(clock))
+Test(api_delete_range, placed_store_needs_a_hash_tag, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_batch *b;

@@ -118,6 +118,31 @@ PLACED_TEST(unsupported_calls_are_refused)
     kv_iter_close(it);
 }
 
+PLACED_TEST(a_range_delete_needs_a_hash_tag_and_a_batch_of_its_own)
+{
+    const kv_range tag = {.size = sizeof tag, .prefix = {"{t}", 3}};
+    const kv_range open = {.size = sizeof tag, .prefix = {"{t", 2}};
+    kv_batch *b;
+    kv *other;
+
+    OK(kv_batch_new(t.db, &b));
+    FAILS(kv_batch_delete_range(b, &open), KV_ENOTSUP, "hash tag");
+    OK(kv_batch_put(b, "{t}a", 4, "", 0, NULL));
+    FAILS(kv_batch_delete_range(b, &tag), KV_ENOTSUP, "only operation");
+    OK(kv_batch_commit(b, NULL, NULL));
+    OK(kv_space(t.db, "other", NULL, &other));
+    OK(kv_put(other, "{t}a", 4, "", 0, NULL, NULL));
+    OK(kv_batch_delete_range(b, &tag));
+    FAILS(kv_batch_delete_range(b, &tag), KV_ENOTSUP, "only operation");
+    FAILS(kv_batch_delete(b, "{t}a", 4), KV_ENOTSUP, "only operation");
+    OK(kv_batch_use(b, other)); /* only for later operations */
+    OK(kv_batch_commit(b, NULL, NULL));
+    cr_assert_eq(kv_get(t.db, "{t}a", 4, NULL, NULL), KV_ENOTFOUND);
+    OK(kv_get(other, "{t}a", 4, NULL, NULL));
+    kv_batch_free(b);
+    OK(kv_close(other));
+}
+
 PLACED_TEST(statistics_count_requests)
 {
     kv_statistics s = KV_STATISTICS_INIT;

@@ -1,0 +1,377 @@
+/*
+ * Deletes a range of keys within a hash tag. It reads a page, deletes each key of it with the
+ * context of what it has read, and goes on with the next page.
+ *
+ *   WAITING -> READING -> DELETING -> WAITING ...
+ *
+ * 1. Pages and deletes are ordinary requests, so replicas of any release can serve them. Each has
+ *    the whole timeout, because a range may have any number of keys.
+ * 2. A context keeps the versions that were written after the read: as siblings, or in a strong
+ *    keyspace by KV_ECONFLICT, which is no failure here. With KV_LAST_WRITE_WINS, the stamps
+ *    decide instead, as for any delete.
+ * 3. The first failure ends the job. It is KV_EUNCERTAIN once a delete may have taken effect,
+ *    because the other errors say that nothing was written.
+ * 4. A page may hold a large value. So only READERS jobs read at a time, in the order in which they
+ *    have asked, and they keep only keys and contexts.
+ *
+ * Step functions of the node's owner thread.
+ */
+#include "cluster/coordinator/impl.h"
+#include "cluster/jobs/context.h"
+#include "system/base/error.h"
+
+#define PAGE_KEYS  256u
+#define PAGE_BYTES ((size_t)32 << 10)
+#define IN_FLIGHT  32u /* deletes of one job */
+#define READERS    2u
+#define PADDING    8u /* bytes of 0xff in the key before `from` */
+
+enum state { WAITING, READING, DELETING };
+
+typedef struct deletion {
+    kvi_request request;
+    bool running;
+    uint64_t completed; /* of the job, when the request began */
+} deletion;
+
+typedef struct range_delete {
+    kvi_job job;
+    kvi_request *request;
+    enum state state;
+    kvi_list link;        /* in kvi_coordinator.range_readers, unless DELETING (4) */
+    uint64_t deadline_ns; /* of WAITING */
+    kvi_request page;
+    kvi_buf after; /* where the next page begins */
+    kvi_buf keys;  /* kvi_wire_entry items, with a sealed context in place of each object */
+    kvi_wire_items_iter left;
+    size_t charged;     /* bytes of the memory budget */
+    uint32_t running;   /* requests, the page included */
+    uint64_t completed; /* deletes that have not failed */
+    bool written;       /* a delete may have taken effect */
+    int err;            /* the first failure, whose detail is in request->detail */
+    deletion deletions[IN_FLIGHT];
+} range_delete;
+
+_Static_assert(sizeof(range_delete) + 2 * PAGE_BYTES <= KVI_REQUEST_RANGE_BYTES,
+               "a submitted range delete counts with all of its memory");
+
+static void fail(range_delete *d, int err, const char *detail)
+{
+    if (d->err)
+        return;
+    d->err = err;
+    memcpy(d->request->detail, detail, strlen(detail) + 1);
+}
+
+static void set_charge(range_delete *d, size_t bytes)
+{
+    kvi_budget *budget = d->job.jobs->budget;
+
+    kvi_budget_end_lend(budget, d->charged);
+    kvi_budget_release(budget, KVI_BUDGET_WORK, d->charged);
+    d->charged = bytes;
+    if (bytes > 0)
+        kvi_budget_charge_reclaiming(budget, KVI_BUDGET_WORK, bytes);
+    kvi_budget_lend(budget, bytes);
+}
+
+/* --- requests (1) ----------------------------------------------------------------------------- */
+
+static void request_init(range_delete *d, kvi_request *q, enum kvi_request_call call,
+                         void (*done)(kvi_request *))
+{
+    const kvi_request *r = d->request;
+
+    *q = (kvi_request){.call = call,
+                       .space = r->space,
+                       .flags = r->flags & KV_PRIMARIES_ONLY,
+                       .r = r->r,
+                       .w = r->w,
+                       .durability = r->durability,
+                       .done = done,
+                       .user = d};
+    kvi_buf_init(&q->object, d->job.jobs->mem);
+    kvi_buf_init(&q->sealed, d->job.jobs->mem);
+    kvi_buf_init(&q->entries, d->job.jobs->mem);
+    kvi_buf_init(&q->resume, d->job.jobs->mem);
+    kvi_list_init(&q->link);
+}
+
+static void request_deinit(kvi_request *q)
+{
+    kvi_buf_deinit(&q->object);
+    kvi_buf_deinit(&q->sealed);
+    kvi_buf_deinit(&q->entries);
+    kvi_buf_deinit(&q->resume);
+}
+
+static void begin_request(range_delete *d, kvi_request *q)
+{
+    q->timeout_ns = d->request->timeout_ns;
+    d->running++;
+    kvi_coordinator_begin(kvi_coordinator_of(&d->job), q);
+}
+
+static void end_request(range_delete *d)
+{
+    d->running--;
+    kvi_job_wake(&d->job, d->job.cluster->now_ns);
+}
+
+/* --- pages ------------------------------------------------------------------------------------ */
+
+/* Sets `after` to a key just below `from`, because a page excludes the key at which it begins. The
+ * few keys between the two are left out later. */
+static int set_first_position(range_delete *d)
+{
+    kvi_slice from = d->request->key;
+    int err;
+
+    if (kvi_slice_cmp(from, d->request->scan.prefix) <= 0)
+        return KV_OK;
+    d->page.more = kvi_slice_has_prefix(from, d->request->scan.prefix);
+    err = kvi_buf_set(&d->after, from.data, from.len);
+    if (err)
+        return err;
+    if (d->after.data[from.len - 1]-- == 0) {
+        d->after.len--;
+        return KV_OK;
+    }
+    while (!err && d->after.len < kvi_min_size(from.len + PADDING, KVI_WIRE_KEY_MAX))
+        err = kvi_buf_append(&d->after, "\xff", 1);
+    return err;
+}
+
+/* Seals the context that a get of this entry would have returned. */
+static int seal_entry(const range_delete *d, const kvi_wire_entry *e, kvi_object *o, kvi_buf *out)
+{
+    uint32_t space = d->request->space;
+    int err = kvi_object_decode(o, e->object);
+    kvi_vv seen = kvi_object_borrow_context(o);
+
+    /* The context of a register names only its version. */
+    if (!err && o->count > 0 && kvi_cluster_is_strong(d->job.cluster, space))
+        seen = (kvi_vv){.entries = &o->siblings[0].dot, .count = 1};
+    return err ? err : kvi_seal(d->job.jobs, space, e->key, &seen, out);
+}
+
+/* Replaces `keys` by those of the page. */
+static int take_keys(range_delete *d)
+{
+    kvi_request *page = &d->page;
+    kvi_wire_items_iter it;
+    kvi_wire_entry e;
+    kvi_object o;
+    uint32_t count = 0;
+    int err = kvi_buf_set(&d->after, page->resume.data, page->resume.len);
+
+    kvi_object_init(&o, d->job.jobs->mem);
+    kvi_buf_clear(&d->keys);
+    kvi_wire_items_begin(&it, (kvi_wire_items){page->entry_count, kvi_buf_slice(&page->entries)});
+    while (!err && kvi_wire_entries_next(&it, &e)) {
+        if (kvi_slice_cmp(e.key, d->request->key) < 0)
+            continue;
+        err = seal_entry(d, &e, &o, &page->sealed);
+        e.object = kvi_buf_slice(&page->sealed);
+        if (!err)
+            err = kvi_wire_entries_put(&d->keys, &e);
+        count += !err;
+    }
+    kvi_object_deinit(&o);
+    kvi_wire_items_begin(&d->left, (kvi_wire_items){count, kvi_buf_slice(&d->keys)});
+    page->scan.after_is_position = true;
+    return err;
+}
+
+/* Returns the job's place among those that read or wait for that, up to READERS (4). */
+static unsigned place_of(const range_delete *d)
+{
+    const kvi_list *at = kvi_coordinator_of(&d->job)->range_readers.next;
+    unsigned place = 0;
+
+    for (; at != &d->link && place < READERS; at = at->next)
+        place++;
+    return place;
+}
+
+static void stop_reading(range_delete *d)
+{
+    kvi_list *readers = &kvi_coordinator_of(&d->job)->range_readers, *at;
+
+    kvi_list_remove(&d->link);
+    d->state = DELETING;
+    at = readers->next;
+    for (unsigned place = 0; at != readers && place < READERS; place++, at = at->next)
+        kvi_job_wake(&KVI_CONTAINER_OF(at, range_delete, link)->job, d->job.cluster->now_ns);
+}
+
+static void page_read(kvi_request *page)
+{
+    range_delete *d = page->user;
+    int err = page->err;
+
+    if (!err)
+        err = d->job.cluster->ring ? take_keys(d) : kvi_preflist_not_serving_error(d->job.cluster);
+    if (err)
+        fail(d, err, page->err ? page->detail : kvi_error_detail());
+    request_deinit(page);
+    set_charge(d, sizeof *d + d->keys.cap + d->after.cap);
+    stop_reading(d);
+    end_request(d);
+}
+
+static void begin_waiting(range_delete *d)
+{
+    d->state = WAITING;
+    d->deadline_ns = d->job.cluster->now_ns + kvi_min_u64(d->request->timeout_ns, KVI_NEVER / 2);
+    kvi_list_push_back(&kvi_coordinator_of(&d->job)->range_readers, &d->link);
+}
+
+static void run_waiting(range_delete *d)
+{
+    if (place_of(d) < READERS) {
+        d->state = READING;
+        d->page.scan.after = kvi_buf_slice(&d->after);
+        d->page.scan.has_after = d->after.len > 0;
+        begin_request(d, &d->page);
+    } else if (d->job.cluster->now_ns >= d->deadline_ns) {
+        fail(d, KV_EBUSY, "a range delete has waited for its whole timeout behind others");
+    } else {
+        kvi_job_wake(&d->job, d->deadline_ns);
+    }
+}
+
+/* --- deletes ---------------------------------------------------------------------------------- */
+
+/* The receipt of a range is the weakest of its deletes. */
+static void add_receipt(kvi_request *r, const kvi_request *q, bool first)
+{
+    r->acks = first || q->acks < r->acks ? q->acks : r->acks;
+    r->primaries = first || q->primaries < r->primaries ? q->primaries : r->primaries;
+    r->fallbacks = q->fallbacks > r->fallbacks ? q->fallbacks : r->fallbacks;
+    r->reached = first || q->reached < r->reached ? q->reached : r->reached;
+}
+
+static void deleted(kvi_request *q)
+{
+    deletion *one = KVI_CONTAINER_OF(q, deletion, request);
+    range_delete *d = q->user;
+
+    end_request(d);
+    /* It may have been refused only because it has waited behind the job's other deletes. */
+    if (q->err == KV_EBUSY && d->completed > one->completed && !d->err) {
+        one->completed = d->completed;
+        begin_request(d, q);
+        return;
+    }
+    one->running = false;
+    if (q->err == KV_OK || q->err == KV_EUNCERTAIN) {
+        add_receipt(d->request, q, !d->written);
+        d->written = true;
+    }
+    if (q->err == KV_OK || q->err == KV_ECONFLICT)
+        d->completed++;
+    else
+        fail(d, q->err, q->detail);
+    request_deinit(q);
+}
+
+static void begin_deletes(range_delete *d)
+{
+    kvi_wire_entry e;
+
+    for (deletion *one = d->deletions; one < d->deletions + IN_FLIGHT; one++) {
+        if (one->running || !kvi_wire_entries_next(&d->left, &e))
+            continue;
+        request_init(d, &one->request, KVI_REQUEST_DELETE, deleted);
+        one->request.key = e.key;
+        one->request.context = e.object;
+        one->running = true;
+        one->completed = d->completed;
+        begin_request(d, &one->request);
+    }
+}
+
+/* --- the job ---------------------------------------------------------------------------------- */
+
+static void cancel_requests(range_delete *d)
+{
+    kvi_coordinator *c = kvi_coordinator_of(&d->job);
+
+    fail(d, KV_ECANCELED, "the request was canceled");
+    kvi_coordinator_cancel(c, &d->page);
+    for (deletion *one = d->deletions; one < d->deletions + IN_FLIGHT; one++)
+        kvi_coordinator_cancel(c, &one->request);
+    d->job.canceled = false;
+}
+
+static void end(range_delete *d)
+{
+    kvi_request *r = d->request;
+    kvi_jobs *jobs = d->job.jobs;
+    int err = d->err;
+
+    if (err && d->written)
+        err = kvi_error_set(KV_EUNCERTAIN, "a part of the range may be deleted, so repeat it: %s",
+                            r->detail);
+    else if (err)
+        err = kvi_error_set(err, "%s", r->detail);
+    else if (!d->written)
+        r->reached = r->durability ? r->durability : kvi_cluster_durability(jobs->cluster, 0);
+    if (d->state == WAITING)
+        stop_reading(d);
+    set_charge(d, 0);
+    kvi_job_end(&d->job);
+    kvi_buf_deinit(&d->keys);
+    kvi_buf_deinit(&d->after);
+    kvi_mem_free(jobs->mem, d);
+    kvi_request_finish(jobs, r, err);
+}
+
+static void due(kvi_job *job)
+{
+    range_delete *d = KVI_CONTAINER_OF(job, range_delete, job);
+
+    if (job->canceled)
+        cancel_requests(d);
+    if (d->state == DELETING && !d->err)
+        begin_deletes(d);
+    if (d->state == DELETING && !d->err && d->running == 0 && d->page.more)
+        begin_waiting(d);
+    if (d->state == WAITING && !d->err)
+        run_waiting(d);
+    if (d->running == 0 && (d->err || d->state == DELETING))
+        end(d);
+}
+
+int kvi_range_delete_begin(kvi_coordinator *c, kvi_request *request)
+{
+    static const kvi_job_ops ops = {.due = due};
+    range_delete *d = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *d);
+    int err;
+
+    if (!d)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a range delete");
+    err = kvi_job_begin(&c->jobs, &d->job, &ops, true);
+    if (err) {
+        kvi_mem_free(c->jobs.mem, d);
+        return err;
+    }
+    d->request = request;
+    d->state = DELETING;
+    kvi_buf_init(&d->after, c->jobs.mem);
+    kvi_buf_init(&d->keys, c->jobs.mem);
+    kvi_wire_items_begin(&d->left, (kvi_wire_items){0});
+    request_init(d, &d->page, KVI_REQUEST_SCAN, page_read);
+    d->page.scan.prefix = request->scan.prefix;
+    d->page.scan.until = request->scan.until;
+    d->page.scan.limit = PAGE_KEYS;
+    d->page.scan.bytes = PAGE_BYTES;
+    d->page.more = true;
+    err = set_first_position(d);
+    if (err)
+        fail(d, err, kvi_error_detail());
+    set_charge(d, sizeof *d);
+    request->state = &d->job;
+    return KV_OK;
+}

@@ -1,0 +1,172 @@
+/*
+ * The range deletes of the swarm; see the header for the contract, to which the numbers in
+ * parentheses refer.
+ */
+#include "sim/cluster/swarm/ranges.h"
+
+#include <stdio.h>
+
+#include "sim/cluster/swarm/guests.h"
+#include "system/base/check.h"
+#include "system/base/error.h"
+
+#define STREAM     UINT64_C(0x72616e676573)
+#define PREFIX     C1_GUEST_KEY "{r}" /* the oracle of the other clients leaves such keys alone */
+#define KEYS       24u
+#define WIDTH_MAX  8u
+#define NAME_BYTES 16u
+#define READ_TRIES 5u
+
+static kv_slice name_of(char name[NAME_BYTES], unsigned key)
+{
+    return kvi_slice_of(name, (size_t)snprintf(name, NAME_BYTES, PREFIX "%02u", key));
+}
+
+static kv *const *draw_space(c1_ranges *x, bool strong)
+{
+    c1_cluster *c = x->oracle->cluster;
+    c1_machine *m = &c->machines[kvt_rng_below(&x->rng, c->plan->machines)];
+
+    if (strong)
+        c1_cluster_open_strong(c);
+    return strong ? &m->strong : &m->db;
+}
+
+void c1_ranges_init(c1_ranges *x, c1_oracle *oracle, uint64_t seed)
+{
+    *x = (c1_ranges){.oracle = oracle};
+    kvt_rng_init(&x->rng, seed ^ STREAM);
+}
+
+/* --- requests --------------------------------------------------------------------------------- */
+
+static void ended(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    c1_range_op *op = user;
+
+    (void)ticket, (void)result;
+    op->end = ++op->all->now;
+    op->err = err;
+    op->all->running--;
+}
+
+static int submit(c1_range_op *op)
+{
+    kv_op o = {.size = sizeof o, .flags = KV_PRIMARIES_ONLY, .w = KV_QUORUM};
+    kv_request q = {.size = sizeof q, .op = &o};
+    kv_range range = {.size = sizeof range, .prefix = {PREFIX, strlen(PREFIX)}};
+    char from[NAME_BYTES], to[NAME_BYTES];
+    int err;
+
+    o.timeout_ms = (uint32_t)c1_between(&op->all->rng, 300, 3000);
+    range.from = name_of(from, op->from);
+    range.to = name_of(to, op->to);
+    q.call = op->deletes ? KV_REQUEST_BATCH : KV_REQUEST_PUT;
+    if (op->deletes) {
+        err = kv_batch_new(*op->space, &q.batch);
+        KVI_ASSERT(err == KV_OK && kv_batch_delete_range(q.batch, &range) == KV_OK);
+    } else {
+        o.flags |= KV_OVERWRITE;
+        q.key = q.value = range.from;
+    }
+    err = kv_submit(*op->space, &q, ended, op, &op->ticket);
+    kv_batch_free(q.batch);
+    return err;
+}
+
+void c1_ranges_step(c1_ranges *x)
+{
+    const c1_plan *plan = x->oracle->cluster->plan;
+    c1_range_op *op = &x->ops[x->count];
+    int err;
+
+    if (!c1_plan_deletes_ranges(plan) || x->count == C1_RANGE_OPS)
+        return;
+    if (x->count > 0 && op[-1].deletes && op[-1].end == 0 && *op[-1].space &&
+        c1_chance(&x->rng, 10))
+        (void)kv_cancel(*op[-1].space, op[-1].ticket);
+    if (kvt_rng_below(&x->rng, plan->ops) >= C1_RANGE_OPS)
+        return;
+    *op = (c1_range_op){.all = x, .strong = c1_chance(&x->rng, 50), .begin = ++x->now};
+    op->deletes = c1_chance(&x->rng, 20);
+    op->from = (unsigned)kvt_rng_below(&x->rng, KEYS);
+    op->to = op->from + (op->deletes ? (unsigned)c1_between(&x->rng, 0, WIDTH_MAX) : 1);
+    op->space = draw_space(x, op->strong);
+    if (!*op->space)
+        return;
+    x->count++;
+    x->running++;
+    err = submit(op);
+    if (err)
+        ended(op, 0, err, NULL);
+}
+
+/* --- the judge -------------------------------------------------------------------------------- */
+
+/* What the requests that were not refused say about a key. 0: there is no such request. */
+typedef struct key_history {
+    uint32_t good_begin[2]; /* of the last put and of the last range delete that succeeded */
+    uint32_t last_end[2];   /* of the puts and of the range deletes; UINT32_MAX: still open */
+} key_history;
+
+static key_history history_of(const c1_ranges *x, bool strong, unsigned key)
+{
+    bool stamps = !strong && x->oracle->cluster->plan->lww;
+    key_history h = {{0}, {0}};
+
+    for (const c1_range_op *op = x->ops; op < x->ops + x->count; op++) {
+        uint32_t end = (op->deletes ? stamps : op->err != KV_OK) ? UINT32_MAX : op->end;
+
+        if (op->strong != strong || key < op->from || key >= op->to ||
+            (op->err != KV_OK && op->err != KV_EUNCERTAIN))
+            continue;
+        if (op->err == KV_OK)
+            h.good_begin[op->deletes] = op->begin;
+        if (end > h.last_end[op->deletes])
+            h.last_end[op->deletes] = end;
+    }
+    return h;
+}
+
+static int read_key(c1_ranges *x, bool strong, unsigned key)
+{
+    const kv_op op = {.size = sizeof op, .flags = KV_PRIMARIES_ONLY, .r = strong ? 0 : KV_ALL};
+    char name[NAME_BYTES];
+    kv_slice k = name_of(name, key);
+    int err = KV_EUNAVAILABLE;
+
+    for (unsigned tries = 0; tries < READ_TRIES && err != KV_OK && err != KV_ENOTFOUND;) {
+        kv *db = *draw_space(x, strong);
+
+        tries += db || c1_chance(&x->rng, 5);
+        err = db ? kv_get(db, k.data, k.len, &op, NULL) : err;
+        err = err == KV_ESIBLINGS ? KV_OK : err;
+    }
+    return err;
+}
+
+static void judge_key(c1_ranges *x, bool strong, unsigned key)
+{
+    key_history h = history_of(x, strong, key);
+    bool kept = h.good_begin[0] > h.last_end[1];                      /* (1) */
+    bool gone = h.last_end[0] > 0 && h.good_begin[1] > h.last_end[0]; /* (2) */
+    int err = kept || gone ? read_key(x, strong, key) : KV_OK;
+
+    x->oracle->cluster->judged[C1_COUNT_RANGE_KEPT] += kept;
+    x->oracle->cluster->judged[C1_COUNT_RANGE_GONE] += gone;
+    if (err != (gone ? KV_ENOTFOUND : KV_OK))
+        c1_oracle_report(x->oracle, "range: key %u of the %s keyspace must %s, but its get is %s",
+                         key, strong ? "strong" : "default", gone ? "be deleted" : "have a value",
+                         kvi_error_name(err));
+}
+
+void c1_ranges_judge(c1_ranges *x)
+{
+    if (x->running > 0)
+        c1_oracle_report(x->oracle, "live: a range delete or a put beside it has not ended");
+    for (const c1_range_op *op = x->ops; op < x->ops + x->count; op++)
+        if (op->err == KV_EINVAL || op->err == KV_ENOTSUP || op->err == KV_ECONFLICT)
+            c1_oracle_report(x->oracle, "range: nothing explains %s", kvi_error_name(op->err));
+    for (unsigned i = 0; i < 2 * KEYS && x->running == 0; i++)
+        judge_key(x, i % 2, i / 2);
+}

@@ -1,0 +1,52 @@
+/*
+ * The range deletes of the swarm: puts and submitted range deletes on the keys of one hash tag, in
+ * the default keyspace and in the strong one. Some of the deletes are canceled.
+ *
+ * A request is *refused* if its error says that nothing was written. After the faults have ended:
+ *
+ * 1. A key has a value if a put was acknowledged that began after the end of each range delete of
+ *    the key that was not refused. So a range delete keeps to its bounds, and one that is uncertain
+ *    deletes no later version. With last-write-wins, the key must be outside all such ranges.
+ * 2. A key has no value if a range delete succeeded that began after the acknowledgement of each
+ *    put of the key that was not refused.
+ */
+#ifndef KVT_SIM_C1_RANGES_H
+#define KVT_SIM_C1_RANGES_H
+
+#include "sim/cluster/swarm/oracle.h"
+
+#define C1_RANGE_OPS 160u
+
+/** A put of the key `from`, or a delete of the keys from <= key < to. */
+typedef struct c1_range_op {
+    struct c1_ranges *all;
+    bool strong, deletes;
+    unsigned from, to;
+    uint32_t begin, end; /* in events of these requests; end 0: in progress */
+    int err;
+    kv *const *space; /* the handle at its machine, which is NULL while that is down */
+    uint64_t ticket;
+} c1_range_op;
+
+typedef struct c1_ranges {
+    c1_oracle *oracle;
+    kvt_rng rng;
+    c1_range_op ops[C1_RANGE_OPS];
+    unsigned count, running;
+    uint32_t now;
+} c1_ranges;
+
+static inline bool c1_plan_deletes_ranges(const c1_plan *p)
+{
+    return p->seed % 5 < 2;
+}
+
+void c1_ranges_init(c1_ranges *x, c1_oracle *oracle, uint64_t seed);
+
+/** May send a request. Called for each step of the other clients. */
+void c1_ranges_step(c1_ranges *x);
+
+/** Reports violations to the oracle, after all faults have ended. */
+void c1_ranges_judge(c1_ranges *x);
+
+#endif
