@@ -137,14 +137,16 @@ static void iterate(guest_actor *a)
         MUST(kv_iter_seek(iters[i], key.data, key.len));
         MUST(kv_iter_next(iters[i], &entry));
     }
-    MUST(kv_iter_seek_last(iters[0]));
-    MUST(kv_iter_prev(iters[0], &entry));
+    for (unsigned i = 0; i < GUEST_INPUT(ITERATORS); i++) {
+        MUST(kv_iter_seek_last(iters[i]));
+        MUST(kv_iter_prev(iters[i], &entry));
+    }
+    while (MAY(KV_ENOTFOUND, kv_iter_prev(iters[0], &entry)) == KV_OK)
+        continue;
     range.prefix = (kv_slice){a->key, strcspn(a->key, "-")};
     MUST(kv_iter_renew(iters[0], &range));
     for (unsigned i = 0; i < GUEST_INPUT(KEYS); i++)
         MUST(kv_iter_next(iters[0], &entry));
-    for (unsigned i = 1; i < GUEST_INPUT(KEYS); i++)
-        MUST(kv_iter_prev(iters[0], &entry));
     for (unsigned i = 0; i < GUEST_INPUT(ITERATORS); i++)
         DO(kv_iter_close(iters[i]));
     free(iters);
