@@ -82,6 +82,7 @@ typedef struct kvctl_command {
     X(put) \
     X(delete) \
     X(add) \
+    X(touch) \
     X(scan) \
     X(watch) \
     X(lock) \

@@ -17,11 +17,11 @@
 #define LINE_BYTES_MAX  ((size_t)1 << 20)
 #define WORDS_MAX       (LINE_BYTES_MAX / 2) /* a blank follows each word but the last */
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
-#define NAMES           "get, put, delete, add, scan and keyspaces"
+#define NAMES           "get, put, delete, add, touch, scan and keyspaces"
 
-static const kvctl_command *const COMMANDS[] = {&kvctl_get_command,    &kvctl_put_command,
-                                                &kvctl_delete_command, &kvctl_add_command,
-                                                &kvctl_scan_command,   &kvctl_keyspaces_command};
+static const kvctl_command *const COMMANDS[] = {
+    &kvctl_get_command,   &kvctl_put_command,  &kvctl_delete_command,   &kvctl_add_command,
+    &kvctl_touch_command, &kvctl_scan_command, &kvctl_keyspaces_command};
 
 typedef struct input {
     char *line;

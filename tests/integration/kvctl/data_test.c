@@ -339,6 +339,27 @@ TEST(add_prints_the_sum, TAGS(clock))
                   "kvctl add $CLUSTER -k s n 2");
 }
 
+TEST(touch_changes_only_the_expiry, TAGS(clock))
+{
+    EXITS(2, "needs --ttl or --no-ttl", "kvctl touch -d db k");
+    EXITS(2, "only one of them", "kvctl touch -d db k --ttl 1h --no-ttl");
+    EXITS(3, "db", "kvctl touch -d db k --ttl 1h");
+    PRINTS("", "test ! -e db && kvctl put -d db k v");
+    EXITS(1, "the key has no value", "kvctl touch -d db other --ttl 1h");
+    PRINTS("1\n", "kvctl touch -d db k --ttl 1h && kvctl get -d db k --json | grep -c expires");
+    PRINTS("{\"key\":\"k\",\"value\":\"v\"}\n",
+           "echo touch k --no-ttl | kvctl shell -d db && kvctl get -d db k --json");
+    PRINTS("v", "kvctl get -d db k --context seen && cp seen old &&"
+                " for i in 1 2; do kvctl touch -d db k --ttl 1h --context seen || exit; done");
+    EXITS(6, "was written since", "kvctl touch -d db k --ttl 1h --context old");
+    kvt_shell_cluster();
+    EXITS(3, "strong", "kvctl touch $CLUSTER k --ttl 1h");
+    PRINTS("1\n", "kvctl keyspaces $CLUSTER create s --strong --replicas 1 &&"
+                  " kvctl put $CLUSTER -k s k v && kvctl touch $CLUSTER -k s k --ttl 1h &&"
+                  " kvctl get $CLUSTER -k s k --json | grep -c '\"v\".*expires'");
+    EXITS(1, "the key has no value", "kvctl touch $CLUSTER -k s other --no-ttl");
+}
+
 /* The shell writes when it has read the end of a round, so each change is a round of its own. */
 TEST(watch_prints_the_keys_and_their_changes, TAGS(clock))
 {
