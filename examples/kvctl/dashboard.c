@@ -1,7 +1,8 @@
 /*
  * kvctl dashboard: serves the metrics of a cluster and a page about it, until a signal comes.
  *
- * 1. It listens only on loopback, because it asks for no password.
+ * 1. It serves the page only on loopback, because it asks for no password. Only --metrics makes it
+ *    listen elsewhere.
  * 2. A cluster that does not answer is shown as such, also at the start. The command goes on.
  * 3. All threads block the signals that end it, and the main thread takes them between two polls.
  */
@@ -20,9 +21,15 @@
 #define INTERVAL_DEFAULT_MS 2000
 #define INTERVAL_MAX_MS     (3600 * 1000)
 
-typedef struct dashboard {
-    const char *http; /* the address, as the user gave it */
+typedef struct listener {
+    const char *option;
+    const char *text; /* the address, as the user gave it; NULL: the listener is not wanted */
     dashboard_address address;
+    int fd; /* -1: it is not open, or the server has it */
+} listener;
+
+typedef struct dashboard {
+    listener page, metrics;
     uint64_t interval_ms;
     sigset_t signals;
     dashboard_history history;
@@ -35,51 +42,85 @@ static in_port_t *port_of(dashboard_address *a)
 
 static int read_options(kvctl *ctl, dashboard *d)
 {
+    listener *page = &d->page, *metrics = &d->metrics;
     kv_options unused;
     int port, code = kvctl_duration(ctl, "interval", INTERVAL_MAX_MS, &d->interval_ms);
 
     if (code != KVCTL_OK)
         return code;
-    d->http = kvctl_value(ctl, "http") ? kvctl_value(ctl, "http") : HTTP_DEFAULT;
-    if (!dashboard_parse_loopback(d->http, &d->address, &port) || port < 0)
-        return kvctl_usage(ctl, "--http is \"%s\", not a loopback address with a port, such as %s",
-                           d->http, HTTP_DEFAULT);
-    *port_of(&d->address) = htons((uint16_t)port);
+    page->text = kvctl_value(ctl, "http") ? kvctl_value(ctl, "http") : HTTP_DEFAULT;
+    if (!dashboard_parse_loopback(page->text, &page->address, &port) || port < 0)
+        return kvctl_usage(ctl,
+                           "--http is \"%s\", not a loopback address with a port, such as %s; "
+                           "--metrics serves other machines",
+                           page->text, HTTP_DEFAULT);
+    *port_of(&page->address) = htons((uint16_t)port);
+    metrics->text = kvctl_value(ctl, "metrics");
+    if (metrics->text) {
+        if (!dashboard_parse_address(metrics->text, &metrics->address, &port) || port < 0)
+            return kvctl_usage(
+                ctl, "--metrics is \"%s\", not an IP address with a port, such as 10.0.0.1:7081",
+                metrics->text);
+        *port_of(&metrics->address) = htons((uint16_t)port);
+    }
     return kvctl_target_options(ctl, &unused);
 }
 
-/** Sets the port of d->address to the one that the system has chosen. */
-static int open_listener(dashboard *d, int *out)
+/** Sets the port of l->address to the one that the system has chosen. The caller closes l->fd, also
+ *  after a failure. */
+static int open_listener(listener *l)
 {
-    struct sockaddr *address = &d->address.any;
-    socklen_t len = address->sa_family == AF_INET6 ? sizeof d->address.v6 : sizeof d->address.v4;
-    int on = 1, fd = kvctl_close_on_exec(socket(address->sa_family, SOCK_STREAM, 0));
-    int code;
+    struct sockaddr *address = &l->address.any;
+    socklen_t len = address->sa_family == AF_INET6 ? sizeof l->address.v6 : sizeof l->address.v4;
+    int on = 1;
 
-    if (fd >= 0 && fcntl(fd, F_SETFL, O_NONBLOCK) == 0 &&
-        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
-        bind(fd, address, len) == 0 && listen(fd, SOMAXCONN) == 0 &&
-        getsockname(fd, address, &len) == 0) {
-        *out = fd;
+    l->fd = kvctl_close_on_exec(socket(address->sa_family, SOCK_STREAM, 0));
+    if (l->fd >= 0 && fcntl(l->fd, F_SETFL, O_NONBLOCK) == 0 &&
+        setsockopt(l->fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
+        bind(l->fd, address, len) == 0 && listen(l->fd, SOMAXCONN) == 0 &&
+        getsockname(l->fd, address, &len) == 0)
         return KVCTL_OK;
-    }
-    code = kvctl_fail(KVCTL_FAILED, "cannot listen at %s: %s; --http names another address",
-                      d->http, strerror(errno));
-    if (fd >= 0)
-        close(fd);
-    return code;
+    return kvctl_fail(KVCTL_FAILED, "cannot listen at %s: %s; %s names another address", l->text,
+                      strerror(errno), l->option);
 }
 
-static void print_url(const kvctl *ctl, dashboard *d)
+/** Returns the socket, which the caller then owns. */
+static int take_socket(listener *l)
+{
+    int fd = l->fd;
+
+    l->fd = -1;
+    return fd;
+}
+
+static void close_listener(listener *l)
+{
+    if (l->fd >= 0)
+        close(take_socket(l));
+}
+
+/** Prints the URL of a path, or adds it to an object of JSON unless that is NULL. */
+static void report_url(listener *l, const char *path, json_t *object, const char *member)
 {
     char url[96];
 
-    snprintf(url, sizeof url, "http://%.*s:%u/", (int)(strrchr(d->http, ':') - d->http), d->http,
-             (unsigned)ntohs(*port_of(&d->address)));
-    if (ctl->json)
-        kvctl_print_json(json_pack("{ss}", "url", url));
+    snprintf(url, sizeof url, "http://%.*s:%u%s", (int)(strrchr(l->text, ':') - l->text), l->text,
+             (unsigned)ntohs(*port_of(&l->address)), path);
+    if (object)
+        json_object_set_new(object, member, json_string(url));
     else
         puts(url);
+}
+
+static void print_urls(const kvctl *ctl, dashboard *d)
+{
+    json_t *object = ctl->json ? json_object() : NULL;
+
+    report_url(&d->page, "/", object, "url");
+    if (d->metrics.text)
+        report_url(&d->metrics, "/metrics", object, "metrics_url");
+    if (object)
+        kvctl_print_json(object);
     fflush(stdout);
 }
 
@@ -89,17 +130,19 @@ static bool await_turn(const dashboard *d)
     return kvctl_await_signal(&d->signals, (int64_t)d->interval_ms) < 0;
 }
 
-static int serve(kvctl *ctl, dashboard *d, int listener)
+static int serve(kvctl *ctl, dashboard *d)
 {
     dashboard_server *server = NULL;
     dashboard_poll before, now;
     int code;
 
     dashboard_poll_init(&now, ctl->store);
-    code = dashboard_start(listener, ctl->store, dashboard_metrics(&now),
+    code = dashboard_start(take_socket(&d->page), ctl->store, dashboard_metrics(&now),
                            dashboard_state(&now, &d->history, d->interval_ms), &server);
+    if (code == KVCTL_OK && d->metrics.text)
+        code = dashboard_export(server, take_socket(&d->metrics));
     if (code == KVCTL_OK) {
-        print_url(ctl, d);
+        print_urls(ctl, d);
         while (await_turn(d)) {
             before = now;
             dashboard_poll_init(&now, ctl->store);
@@ -108,37 +151,50 @@ static int serve(kvctl *ctl, dashboard *d, int listener)
             dashboard_publish(server, dashboard_metrics(&now),
                               dashboard_state(&now, &d->history, d->interval_ms));
         }
-        dashboard_stop(server);
     }
+    if (server)
+        dashboard_stop(server);
     dashboard_poll_deinit(&now);
     return code;
 }
 
+static int connect_and_serve(kvctl *ctl, dashboard *d)
+{
+    kv *db;
+    int code;
+
+    kvctl_block_signals(&d->signals);
+    code = kvctl_open(ctl, KVCTL_READ, &db);
+    if (code == KVCTL_UNAVAILABLE && ctl->store)
+        kvctl_note("the dashboard keeps trying");
+    else if (code != KVCTL_OK)
+        return code;
+    return serve(ctl, d);
+}
+
 static int run(kvctl *ctl)
 {
-    dashboard d = {.interval_ms = INTERVAL_DEFAULT_MS};
-    int listener = -1, code = dashboard_check_http();
-    kv *db;
+    dashboard d = {.page = {.option = "--http", .fd = -1},
+                   .metrics = {.option = "--metrics", .fd = -1},
+                   .interval_ms = INTERVAL_DEFAULT_MS};
+    int code = dashboard_check_http();
 
     if (code == KVCTL_OK)
         code = read_options(ctl, &d);
     if (code == KVCTL_OK)
-        code = open_listener(&d, &listener);
-    if (code != KVCTL_OK)
-        return code;
-    kvctl_block_signals(&d.signals);
-    code = kvctl_open(ctl, KVCTL_READ, &db);
-    if (code == KVCTL_UNAVAILABLE && ctl->store) {
-        kvctl_note("the dashboard keeps trying");
-    } else if (code != KVCTL_OK) {
-        close(listener);
-        return code;
-    }
-    return serve(ctl, &d, listener);
+        code = open_listener(&d.page);
+    if (code == KVCTL_OK && d.metrics.text)
+        code = open_listener(&d.metrics);
+    if (code == KVCTL_OK)
+        code = connect_and_serve(ctl, &d);
+    close_listener(&d.page);
+    close_listener(&d.metrics);
+    return code;
 }
 
 static const kvctl_option OPTIONS[] = {
     {"http", 0, "HOST:PORT", "serve at this loopback address (" HTTP_DEFAULT ")"},
+    {"metrics", 0, "IP:PORT", "also serve /metrics, and only that, at any address"},
     {"interval", 0, "DURATION", "between two polls of the cluster (2s)"},
     {0},
 };
@@ -148,12 +204,16 @@ const kvctl_command kvctl_dashboard_command = {
     .summary = "serve a page about a cluster, and its metrics for Prometheus",
     .shared = KVCTL_CLUSTER,
     .options = OPTIONS,
-    .help = "Prints the address of a page, and serves it until SIGTERM or SIGINT. The page shows\n"
-            "the ring, the health, the plan in progress, throughput, latencies, and a key's\n"
-            "replicas. /metrics has the metrics of all nodes. Every user of this machine can read\n"
-            "both. With port 0, the system chooses a free one.\n",
+    .help =
+        "Prints the address of a page, and serves it until SIGTERM or SIGINT. The page shows\n"
+        "the ring, the health, the plan in progress, throughput, latencies, and a key's\n"
+        "replicas. /metrics has the metrics of all nodes. Every user of this machine can read\n"
+        "both. With port 0, the system chooses a free one.\n"
+        "\n--metrics is for a Prometheus on another machine. It has no password and no TLS, so\n"
+        "name an address in a private network. The page stays on loopback.\n",
     .examples = "kvctl dashboard -s 10.0.0.1:7000 --key-file cluster.key\n"
                 "kvctl dashboard --http 127.0.0.1:9000 --interval 10s\n"
+                "kvctl dashboard --metrics 10.0.0.1:7081\n"
                 "curl -s http://127.0.0.1:7080/metrics | grep '^kv_up'\n",
     .run = run,
 };

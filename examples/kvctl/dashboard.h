@@ -111,9 +111,12 @@ typedef union dashboard_address {
     struct sockaddr_in6 v6;
 } dashboard_address;
 
-/** Parses HOST or HOST:PORT, and returns whether HOST is "localhost" or a loopback address. Sets
- *  *port to -1 if there is none, and leaves the port of *address 0. It asks no resolver. Any
- *  thread. (dashboard_address.c) */
+/** Parses HOST or HOST:PORT, and returns whether HOST is "localhost" or an IP address. Sets *port
+ *  to -1 if there is none, and leaves the port of *address 0. It asks no resolver. Any thread.
+ *  (dashboard_address.c) */
+bool dashboard_parse_address(const char *text, dashboard_address *address, int *port);
+
+/** The same, but returns false for an address that is not loopback. */
 bool dashboard_parse_loopback(const char *text, dashboard_address *address, int *port);
 
 typedef struct dashboard_server dashboard_server;
@@ -124,6 +127,10 @@ int dashboard_check_http(void);
 /** Serves the listening socket, which the server then owns, also after a failure. It takes the
  *  texts as dashboard_publish() does. db must outlive it. */
 int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_server **out);
+
+/** Also serves the metrics, and nothing else, to any host at this listening socket. The server then
+ *  owns the socket, also after a failure. */
+int dashboard_export(dashboard_server *server, int listener);
 
 /** Replaces the texts that the server sends. It owns them afterwards. */
 void dashboard_publish(dashboard_server *server, char *metrics, char *state);

@@ -1,5 +1,5 @@
 /*
- * Recognizes the addresses of loopback, in --http and in the Host header of a request.
+ * Parses the addresses of --http and --metrics, and that in the Host header of a request.
  *
  * 1. No name but "localhost" counts. The owner of any other name can make it point to loopback.
  */
@@ -22,7 +22,7 @@ static bool parse_port(const char *text, int *port)
     return *port <= UINT16_MAX;
 }
 
-bool dashboard_parse_loopback(const char *text, dashboard_address *address, int *port)
+bool dashboard_parse_address(const char *text, dashboard_address *address, int *port)
 {
     bool is_v6 = *text == '[';
     const char *begin = text + is_v6;
@@ -36,11 +36,18 @@ bool dashboard_parse_loopback(const char *text, dashboard_address *address, int 
     memset(address, 0, sizeof *address);
     if (is_v6) {
         address->v6.sin6_family = AF_INET6;
-        return inet_pton(AF_INET6, host, &address->v6.sin6_addr) == 1 &&
-               IN6_IS_ADDR_LOOPBACK(&address->v6.sin6_addr);
+        return inet_pton(AF_INET6, host, &address->v6.sin6_addr) == 1;
     }
     address->v4.sin_family = AF_INET;
     return inet_pton(AF_INET, strcasecmp(host, "localhost") == 0 ? "127.0.0.1" : host,
-                     &address->v4.sin_addr) == 1 &&
-           ntohl(address->v4.sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
+                     &address->v4.sin_addr) == 1;
+}
+
+bool dashboard_parse_loopback(const char *text, dashboard_address *address, int *port)
+{
+    if (!dashboard_parse_address(text, address, port))
+        return false;
+    if (address->any.sa_family == AF_INET6)
+        return IN6_IS_ADDR_LOOPBACK(&address->v6.sin6_addr);
+    return ntohl(address->v4.sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
 }

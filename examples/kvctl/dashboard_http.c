@@ -5,6 +5,10 @@
  *    read the answers, after its owner has made its name point to this machine.
  * 2. Each connection has a thread, so a lookup that waits for a node delays no other request.
  * 3. The browser may load, run and ask nothing but what this server sends.
+ * 4. The *exporter* is a second server, for other machines, to which 1 and 2 do not apply. It has
+ *    only the metrics, and shares no thread and no limit with the page. Its one thread waits for no
+ *    scraper, and closes each connection after one answer. If it has too many, it closes the
+ *    oldest. So idle and slow ones keep no scraper out, and hold a bounded number of texts.
  */
 #include "dashboard.h"
 
@@ -22,6 +26,12 @@ int dashboard_check_http(void)
 int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_server **out)
 {
     (void)listener, (void)db, (void)metrics, (void)state, (void)out;
+    abort(); /* dashboard_check_http() has refused */
+}
+
+int dashboard_export(dashboard_server *server, int listener)
+{
+    (void)server, (void)listener;
     abort(); /* dashboard_check_http() has refused */
 }
 
@@ -44,6 +54,9 @@ void dashboard_stop(dashboard_server *server)
 #define IDLE_S          30u          /* until a connection is closed */
 #define REQUEST_BYTES   (512u << 10) /* half of it holds the longest key, percent-encoded */
 
+#define SCRAPES_MAX  32u         /* connections of the exporter */
+#define SCRAPE_BYTES (16u << 10) /* for the request of one of them */
+
 #define PLAIN   "text/plain; charset=utf-8"
 #define METRICS "text/plain; version=0.0.4; charset=utf-8"
 #define SCRIPT  "text/javascript; charset=utf-8"
@@ -54,6 +67,10 @@ struct dashboard_server {
     kv *db;
     pthread_mutex_t lock; /* protects the texts */
     char *metrics, *state;
+    struct MHD_Daemon *exporter; /* NULL: there is none */
+    /* The exporter's connections, oldest first. Only its thread uses them. */
+    struct MHD_Connection *scrapes[SCRAPES_MAX];
+    size_t scrape_count;
 };
 
 typedef struct reply {
@@ -147,6 +164,16 @@ static enum MHD_Result send_reply(struct MHD_Connection *c, reply r)
     return result;
 }
 
+static bool only_reads(const char *method)
+{
+    return strcmp(method, MHD_HTTP_METHOD_GET) == 0 || strcmp(method, MHD_HTTP_METHOD_HEAD) == 0;
+}
+
+static reply wrong_method(void)
+{
+    return copy_of(MHD_HTTP_METHOD_NOT_ALLOWED, PLAIN, "The method must be GET or HEAD.\n");
+}
+
 /** libmicrohttpd calls this after the header, for each part of a body, and at the end. An answer to
  *  the first call closes the connection. */
 static enum MHD_Result on_request(void *user, struct MHD_Connection *c, const char *path,
@@ -161,14 +188,60 @@ static enum MHD_Result on_request(void *user, struct MHD_Connection *c, const ch
     if (!host || !dashboard_parse_loopback(host, &address, &port))
         return send_reply(c, copy_of(MHD_HTTP_FORBIDDEN, PLAIN,
                                      "The host must be localhost or a loopback address.\n"));
-    if (strcmp(method, MHD_HTTP_METHOD_GET) != 0 && strcmp(method, MHD_HTTP_METHOD_HEAD) != 0)
-        return send_reply(
-            c, copy_of(MHD_HTTP_METHOD_NOT_ALLOWED, PLAIN, "The method must be GET or HEAD.\n"));
+    if (!only_reads(method))
+        return send_reply(c, wrong_method());
     if (*request && *body_len == 0)
         return send_reply(c, answer(user, c, path));
     *request = user;
     *body_len = 0;
     return MHD_YES;
+}
+
+/** Answers a request to the exporter at the first call, which closes the connection (4). */
+static enum MHD_Result on_scrape(void *user, struct MHD_Connection *c, const char *path,
+                                 const char *method, const char *version, const char *body,
+                                 size_t *body_len, void **request)
+{
+    dashboard_server *s = user;
+
+    (void)version, (void)body, (void)body_len, (void)request;
+    if (!only_reads(method))
+        return send_reply(c, wrong_method());
+    if (strcmp(path, "/metrics") != 0)
+        return send_reply(c, copy_of(MHD_HTTP_NOT_FOUND, PLAIN, "There is only /metrics here.\n"));
+    return send_reply(c, published(s, METRICS, &s->metrics));
+}
+
+static void forget_scrape(dashboard_server *s, const struct MHD_Connection *c)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < s->scrape_count; i++)
+        if (s->scrapes[i] != c)
+            s->scrapes[kept++] = s->scrapes[i];
+    s->scrape_count = kept;
+}
+
+/** Lists the exporter's connections. libmicrohttpd closes one whose socket was shut down. */
+static void on_scraper(void *user, struct MHD_Connection *c, void **context,
+                       enum MHD_ConnectionNotificationCode what)
+{
+    dashboard_server *s = user;
+
+    (void)context;
+    if (what != MHD_CONNECTION_NOTIFY_STARTED) {
+        forget_scrape(s, c);
+        return;
+    }
+    if (s->scrape_count == SCRAPES_MAX) {
+        struct MHD_Connection *oldest = s->scrapes[0];
+
+        (void)shutdown(
+            MHD_get_connection_info(oldest, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
+            SHUT_RDWR);
+        forget_scrape(s, oldest);
+    }
+    s->scrapes[s->scrape_count++] = c;
 }
 
 int dashboard_check_http(void)
@@ -195,6 +268,17 @@ int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_
     return KVCTL_OK;
 }
 
+int dashboard_export(dashboard_server *s, int listener)
+{
+    /* The limit leaves space for the connections that were shut down and are not closed yet. */
+    s->exporter = MHD_start_daemon(
+        MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC, 0, NULL, NULL, on_scrape, s,
+        MHD_OPTION_LISTEN_SOCKET, listener, MHD_OPTION_NOTIFY_CONNECTION, on_scraper, s,
+        MHD_OPTION_CONNECTION_LIMIT, 2 * SCRAPES_MAX, MHD_OPTION_CONNECTION_TIMEOUT, IDLE_S,
+        MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)SCRAPE_BYTES, MHD_OPTION_END);
+    return s->exporter ? KVCTL_OK : kvctl_fail(KVCTL_FAILED, "cannot start the HTTP server");
+}
+
 void dashboard_publish(dashboard_server *s, char *metrics, char *state)
 {
     pthread_mutex_lock(&s->lock);
@@ -207,6 +291,8 @@ void dashboard_publish(dashboard_server *s, char *metrics, char *state)
 
 void dashboard_stop(dashboard_server *s)
 {
+    if (s->exporter)
+        MHD_stop_daemon(s->exporter);
     if (s->daemon)
         MHD_stop_daemon(s->daemon);
     dashboard_publish(s, NULL, NULL);

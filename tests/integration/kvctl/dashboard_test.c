@@ -4,6 +4,7 @@
 #include "integration/kvctl/nodes.h"
 
 #include "support/ports.h"
+#include "support/skip.h"
 #include "support/tags.h"
 
 #include <signal.h>
@@ -140,6 +141,80 @@ TEST(it_listens_only_on_loopback, TAGS(clock))
         kvt_dashboard_start("$(cat seeds) --http [::1]:0");
         await_metric("kv_cluster_up 1");
         dashboard_ends_on(SIGTERM);
+    }
+}
+
+TEST(address_of_the_metrics_is_checked, TAGS(clock))
+{
+    watch_own_node();
+    /* These have no seeds, so nothing would listen even if the address were accepted. */
+    PRINTS("", "for a in '' :0 7081 127.0.0.1 127.0.0.1:65536 a.invalid:0; do kvctl dashboard"
+               " --metrics \"$a\" 2>&1 | grep -q 'not an IP address' || echo \"<$a>\"; done");
+    EXITS(3, "--metrics names another address",
+          "kvctl dashboard $CLUSTER --http localhost:0 --metrics $(cut -d / -f 3 url)");
+    dashboard_ends_on(SIGTERM);
+}
+
+/* Runs a script as the first process of new namespaces, so that all its processes end with it. */
+#define ISOLATED "unshare --map-root-user --net --pid --mount-proc --kill-child "
+
+/* Joins this network namespace, 192.0.2.1, to a second one, in which `there` runs a command. */
+#define TWO_MACHINES                                                             \
+    "set -e; PATH=$PATH:/usr/sbin:/sbin; ip link set lo up\n"                    \
+    "unshare --net sh -c ': >apart; exec sleep 600' & other=$!\n" AWAIT "\n"     \
+    "await 'test -e apart'; there() { nsenter --target $other --net \"$@\"; }\n" \
+    "ip link add near type veth peer name far netns $other\n"                    \
+    "ip address add 192.0.2.1/24 dev near; ip link set near up\n"                \
+    "there ip address add 192.0.2.2/24 dev far; there ip link set far up\n"
+
+/* Its argument is the host of --metrics. `ask` prints the status, or 000 without a connection. */
+static const char SCRAPE_FROM_AFAR[] = TWO_MACHINES
+    "ask='curl -q -s --noproxy * -m 20 -o body -w %{http_code},'; set -f\n"
+    "kvctl serve -d node -l 127.0.0.1:7000 --key-file cluster.key --create >log 2>&1 & node=$!\n"
+    "kvctl dashboard -s 127.0.0.1:7000 --key-file cluster.key --interval 100ms"
+    " --metrics $1:7081 >urls & dashboard=$!\n"
+    "m=http://192.0.2.1:7081\n"
+    "await 'there $ask $m/metrics && grep \"^kv_up.* 1$\" body'; cat urls\n"
+    "there $ask -H 'Host: monitored.invalid' $m/metrics; there $ask --head $m/metrics\n"
+    "there $ask -X POST $m/metrics; echo\n"
+    "for path in '' state 'explain?key=a' dashboard.js metrics/../state; do\n"
+    "    there $ask --path-as-is -H 'Host: localhost' $m/$path; done; echo\n"
+    "there $ask http://192.0.2.1:7080/metrics || true; $ask http://127.0.0.1:7080/state; echo\n"
+    /* The connections are idle, stop within their request, or read no answer. */
+    "there bash -c 'trap \"\" PIPE; for i in {1..100}; do"
+    " for text in \"\" \"GET /met\" \"GET /metrics HTTP/1.0\\r\\n\\r\\n\"; do"
+    " exec {fd}<>/dev/tcp/192.0.2.1/7081; printf \"$text\" >&$fd; done; done;"
+    " : >held; exec sleep 600' &\n"
+    "await 'test -e held'; there $ask $m/metrics; grep -c '^kv_cluster_up 1' body\n"
+    "$ask http://127.0.0.1:7080/state; echo\n"
+    "[ $(ls /proc/$dashboard/fd | wc -l) -lt 100 ]\n"
+    "kill $dashboard; wait $dashboard; kill $node; wait $node\n";
+
+static void write_script(const char *name, const char *text)
+{
+    FILE *out = fopen(kvt_shell_path(name), "we");
+
+    cr_assert(out && fputs(text, out) >= 0 && fclose(out) == 0);
+}
+
+TEST(another_machine_gets_the_metrics_and_nothing_else, TAGS(clock))
+{
+    static const char *const hosts[] = {"192.0.2.1", "0.0.0.0"};
+    char expected[256];
+
+    if (kvt_shell("kvctl dashboard --http none 2>&1 | grep -q 'has no dashboard'") == 0)
+        SKIP("kvctl was built without libmicrohttpd");
+    write_script("probe", TWO_MACHINES "there bash -c true\n");
+    if (kvt_shell(ISOLATED "sh probe") != 0)
+        SKIP("network namespaces are not permitted, or util-linux, iproute2 or bash is missing");
+    kvt_nodes_keygen();
+    write_script("scrape", SCRAPE_FROM_AFAR);
+    for (size_t i = 0; i < 2; i++) {
+        snprintf(expected, sizeof expected,
+                 "http://127.0.0.1:7080/\nhttp://%s:7081/metrics\n"
+                 "200,200,405,\n404,404,404,404,404,\n000,200,\n200,1\n200,\n",
+                 hosts[i]);
+        PRINTS(expected, "rm -rf apart held node && " ISOLATED "sh scrape %s", hosts[i]);
     }
 }
 
