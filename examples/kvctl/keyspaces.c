@@ -4,6 +4,7 @@
 #include "cluster.h"
 #include "request.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 static int list(kvctl *ctl)
@@ -20,6 +21,29 @@ static int list(kvctl *ctl)
     return code;
 }
 
+static void print_value(char *text, size_t size, uint64_t value, bool is_quorum)
+{
+    if (is_quorum && value >= KV_QUORUM)
+        snprintf(text, size, "%s", value == KV_ALL ? "all" : "most");
+    else
+        snprintf(text, size, "%" PRIu64, value);
+}
+
+/** given 0: the option is missing. */
+static void warn_of_option(const char *name, const char *option, uint64_t has, uint64_t given)
+{
+    bool is_quorum = strstr(option, "quorum");
+    char stored[24], requested[24];
+
+    if (given == 0 || given == has)
+        return;
+    print_value(stored, sizeof stored, has, is_quorum);
+    print_value(requested, sizeof requested, given, is_quorum);
+    kvctl_note("warning: keyspace %s exists with another policy, so an option has no effect: %s "
+               "(stored %s, requested %s); kvctl policy changes it",
+               name, option, stored, requested);
+}
+
 /** kv_space() ignores these fields once a plan has changed the policy of the keyspace. */
 static void warn_if_ignored(kv *space, const char *name, const kv_policy *given)
 {
@@ -27,11 +51,10 @@ static void warn_if_ignored(kv *space, const char *name, const kv_policy *given)
 
     if (kv_space_policy(space, &has) != KV_OK)
         return;
-    if ((given->n && given->n != has.n) || (given->r && given->r != has.r) ||
-        (given->w && given->w != has.w) || (given->ttl_ms && given->ttl_ms != has.ttl_ms))
-        kvctl_note("warning: keyspace %s exists with another policy, so the options have no "
-                   "effect; kvctl policy shows and changes it",
-                   name);
+    warn_of_option(name, "--replicas", has.n, given->n);
+    warn_of_option(name, "--read-quorum", has.r, given->r);
+    warn_of_option(name, "--write-quorum", has.w, given->w);
+    warn_of_option(name, "--ttl in ms", has.ttl_ms, given->ttl_ms);
 }
 
 static int create(kvctl *ctl, const char *name)

@@ -174,12 +174,8 @@ static int read_options(kvctl *ctl, server *s)
 static int open_node(kvctl *ctl, server *s)
 {
     const char *dir = kvctl_value(ctl, "dir");
-    int err = kv_open(dir, &s->options, &ctl->store), code = kvctl_check(err, "serve %s", dir);
 
-    if (err == KV_ECONFLICT && s->options.policy)
-        kvctl_note("leave out --replicas and the other options of the policy: a member needs none, "
-                   "and kvctl policy changes them");
-    return code;
+    return kvctl_check(kv_open(dir, &s->options, &ctl->store), "serve %s", dir);
 }
 
 /* --- Going on without a majority ----------------------------------------------------------- */

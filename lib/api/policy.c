@@ -142,7 +142,8 @@ void kvi_api_policy_log_ignored(const kvi_os_env *env, const char *name,
                    kvi_log_number("n", policy->n),
                    kvi_log_number("r", number_of(policy->r, policy->n)),
                    kvi_log_number("w", number_of(policy->w, policy->n)),
-                   kvi_log_number("ttl_ms", policy->ttl_ms));
+                   kvi_log_number("ttl_ms", policy->ttl_ms),
+                   kvi_log_text("differences", kvi_ring_policy_differences(policy, wanted).text));
 }
 
 typedef struct policy_text {

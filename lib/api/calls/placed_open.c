@@ -274,14 +274,8 @@ static int check_policy(const kvi_api_store *s, const kvi_api_settings *set,
         return KV_OK;
     }
     space = kvi_ring_space_of(ring, KVI_RING_SPACE_DEFAULT);
-    if (set->policy && !kvi_ring_accepts_policy(ring, space, wanted))
-        return kvi_error_set(
-            KV_ECONFLICT,
-            "kv_options.policy (n %u, r %u, w %u, mode %u, conflict %u, ttl_ms %llu) differs from "
-            "the policy that the default keyspace was created with (%u, %u, %u, %u, %u, %llu)",
-            wanted->n, wanted->r, wanted->w, wanted->mode, wanted->conflict,
-            (unsigned long long)wanted->ttl_ms, space->policy.n, space->policy.r, space->policy.w,
-            space->policy.mode, space->policy.conflict, (unsigned long long)space->policy.ttl_ms);
+    if (set->policy && kvi_ring_match_policy(ring, space, wanted))
+        return KV_ECONFLICT;
     if (set->policy)
         kvi_api_policy_log_ignored(&s->env, "", wanted, &space->policy);
     kvi_api_policy_warn(&s->env, "", &space->policy, kvi_ring_weighted(ring));
@@ -308,6 +302,7 @@ int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t r
                                  &c.policy);
     if (err)
         return err;
+    c.has_policy = set->policy != NULL;
     c.ring_bits = ring_bits;
     kvi_list_init(&s->paused_pages);
     s->root = (kv){.store = s, .space = KVI_RING_SPACE_DEFAULT};

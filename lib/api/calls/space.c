@@ -242,9 +242,14 @@ static int record_check_policy(const record *r, kvi_slice name, const kv_policy 
     if (!policy || policy_ttl(policy) == r->ttl_ms)
         return KV_OK;
     return kvi_error_set(
-        KV_ECONFLICT, "kv_policy.ttl_ms is %llu, but the keyspace \"%.*s\" was created with %llu",
-        (unsigned long long)policy_ttl(policy), (int)name.len,
-        name.len ? (const char *)name.data : "", (unsigned long long)r->ttl_ms);
+        KV_ECONFLICT,
+        "the %s%.*s%s has another policy: kv_policy.ttl_ms (stored %llu, requested %llu); pass the "
+        "stored policy or NULL; it is fixed in a standalone store, so set kv_op.ttl_ms in each "
+        "put, "
+        "or use a new keyspace",
+        name.len ? "keyspace \"" : "default keyspace", (int)name.len,
+        name.len ? (const char *)name.data : "", name.len ? "\"" : "",
+        (unsigned long long)r->ttl_ms, (unsigned long long)policy_ttl(policy));
 }
 
 /** Logs that the policy of the default keyspace is lost. The rest of its record is constant. */

@@ -64,6 +64,7 @@ typedef struct kvi_bootstrap {
     /* When this member of an unused cluster looks for other clusters again; UINT64_MAX: never. */
     uint64_t ask_again_at;
     kvi_ring_policy policy; /* the default keyspace's policy */
+    bool has_policy;        /* the application has passed it */
     uint8_t ring_bits;
     uint8_t rounds; /* how often the seeds were asked, up to KVI_BOOTSTRAP_WARN_ROUNDS */
     bool warned;    /* the log says why the cluster is not created */
@@ -203,6 +204,7 @@ typedef struct kvi_membership_config {
     bool restored;          /* KV_RESTORED: may continue without a lost majority (force_new.c) */
     bool create;            /* KV_CREATE; a store that has never had a network needs none */
     kvi_ring_policy policy; /* the policy of a new cluster's default keyspace */
+    bool has_policy;        /* the application has passed it */
     uint8_t ring_bits;      /* log2 of the number of partitions of a new cluster; 0: 10 */
 } kvi_membership_config;
 

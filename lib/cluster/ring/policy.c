@@ -7,12 +7,6 @@
 
 /* --- comparing policies ----------------------------------------------------------------------- */
 
-/* Compares the fields that determine how values are stored. */
-static bool same_kind(const kvi_ring_policy *a, const kvi_ring_policy *b)
-{
-    return a->mode == b->mode && a->conflict == b->conflict;
-}
-
 bool kvi_ring_has_changed_policy(const kvi_ring *ring)
 {
     const kvi_ring *last = ring->target ? ring->target : ring;
@@ -27,7 +21,7 @@ bool kvi_ring_accepts_policy(const kvi_ring *ring, const kvi_ring_space *space,
                              const kvi_ring_policy *wanted)
 {
     return kvi_ring_policy_is_changed(ring, space->id)
-               ? same_kind(&space->policy, wanted)
+               ? kvi_ring_same_kind(&space->policy, wanted)
                : kvi_ring_same_policy(&space->policy, wanted);
 }
 
@@ -58,7 +52,7 @@ const char *kvi_ring_spaces_fault(const kvi_ring *ring, const kvi_ring *target)
         if (from->id != to->id || strcmp(from->name, to->name) != 0 ||
             (!to->changed && (from->changed || !kvi_ring_same_policy(&from->policy, &to->policy))))
             return "its target has other keyspaces";
-        if (!same_kind(&from->policy, &to->policy))
+        if (!kvi_ring_same_kind(&from->policy, &to->policy))
             return "a keyspace keeps the mode and the conflict rule that it was created with";
         if (is_changing(ring, target, i) && (from->policy.n != ring->spaces[first].policy.n ||
                                              to->policy.n != target->spaces[first].policy.n))

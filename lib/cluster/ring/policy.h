@@ -30,6 +30,12 @@ static inline bool kvi_ring_same_policy(const kvi_ring_policy *a, const kvi_ring
            a->ttl_ms == b->ttl_ms;
 }
 
+/** Compares the fields that determine how values are stored. No plan changes them. */
+static inline bool kvi_ring_same_kind(const kvi_ring_policy *a, const kvi_ring_policy *b)
+{
+    return a->mode == b->mode && a->conflict == b->conflict;
+}
+
 /** Returns true if the policy of a keyspace was changed, or the plan in progress changes it (5).
  *  The ring has the keyspace. */
 static inline bool kvi_ring_policy_is_changed(const kvi_ring *ring, uint32_t space)
@@ -45,7 +51,28 @@ bool kvi_ring_has_changed_policy(const kvi_ring *ring);
 bool kvi_ring_accepts_policy(const kvi_ring *ring, const kvi_ring_space *space,
                              const kvi_ring_policy *wanted);
 
+/** The fields in which two policies differ, each with both values. Empty: there are none. */
+typedef struct kvi_ring_differences {
+    char text[336];
+} kvi_ring_differences;
+
+kvi_ring_differences kvi_ring_policy_differences(const kvi_ring_policy *stored,
+                                                 const kvi_ring_policy *requested);
+
+/** Returns KV_ECONFLICT unless kvi_ring_accepts_policy(). The detail has the fields that cause the
+ *  conflict, and says how to change them. */
+int kvi_ring_match_policy(const kvi_ring *ring, const kvi_ring_space *space,
+                          const kvi_ring_policy *wanted) KVI_NODISCARD;
+
 /* --- for this folder -------------------------------------------------------------------------- */
+
+/** Returns err, with a detail that says how wanted differs from the policy of the keyspace. */
+int kvi_ring_policy_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)
+    KVI_NODISCARD;
+
+/** The same if only mode and conflict are the cause. */
+int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)
+    KVI_NODISCARD;
 
 /** Does what kvi_ring_apply() does, for steps of which one is a KVI_RING_STEP_POLICY. KV_ENOENT: no
  *  such keyspace. KV_EINVAL: the steps change members, mode or conflict, or need more than one

@@ -43,6 +43,8 @@ static int apply_one(const kvi_ring *ring, const kvi_ring_step *step, kvi_ring_s
 
         if (!kvi_slice_eq(step->space, kvi_slice_of(old->name, strlen(old->name))))
             continue;
+        if (!kvi_ring_same_kind(&old->policy, &step->policy))
+            return kvi_ring_kind_error(KV_EINVAL, old, &step->policy);
         spaces[i].policy = step->policy;
         spaces[i].changed = old->changed || !kvi_ring_same_policy(&old->policy, &step->policy);
         return kvi_ring_same_quorums(&old->policy, &step->policy)

@@ -124,8 +124,7 @@ int kvi_ring_add_space(const kvi_ring *ring, const char *name, const kvi_ring_po
         return KV_OK;
     }
     if (known)
-        return kvi_error_set(KV_EEXIST, "the keyspace \"%s\" was created with another policy",
-                             name);
+        return kvi_ring_policy_error(KV_EEXIST, known, policy);
     err = check_space(ring, name, policy);
     if (err)
         return err;

@@ -56,8 +56,9 @@ TEST(only_the_named_fields_and_keyspaces_change, TAGS(clock))
     PRINTS("s0\treplicas=3 r=1 w=3 siblings\n", "kvctl keyspaces -d n1 | grep s0");
     PRINTS("{\"name\":\"s0\",\"replicas\":3,\"r\":1,\"w\":3,\"kind\":\"siblings\"}\n",
            "kvctl keyspaces -d n1 -j | grep s0");
-    EXITS(0, "no effect; kvctl policy", CREATE "s0 --replicas 5");
-    EXITS(0, "no effect; kvctl policy", CREATE "s0 --ttl 1s");
+    EXITS(0, "no effect: --replicas (stored 3, requested 5); kvctl policy",
+          CREATE "s0 --replicas 5");
+    EXITS(0, "requested 1000); kvctl policy", CREATE "s0 --ttl 1s");
     PRINTS("", CREATE "s0 --replicas 3 --write-quorum all 2>err && ! grep 'no effect' err");
     PRINTS("", CREATE "new --read-quorum most --ttl 1s 2>err && ! grep 'no effect' err");
     EXITS(0, "like this already", P "s0 --no-ttl --replicas 3 >plan");

@@ -106,8 +106,20 @@ TEST(default_keyspace_gets_the_policy_of_the_first_node, TAGS(clock))
     PRINTS("", K "k put --timeout 60s --if-absent a b");
     EXITS(6, "cannot put", K "k put --if-absent a c");
     PRINTS("1\n", K "k get --json a | grep -c expires_ms");
+    PRINTS("", K "k keyspaces create named --replicas 1");
+    EXITS(6,
+          "--replicas (stored 1, requested 2), --write-quorum (stored most, requested all); leave "
+          "out the options of the policy; kvctl policy changes it",
+          K "k keyspaces create named --replicas 2 --write-quorum all");
+    kvt_node_start(2, "--seeds $A1 --replicas 2 --strong --ttl 1h");
+    PRINTS("", AWAIT "await 'grep \"policy-ignored.*(stored 1, requested 2)\" n2.log';"
+                     " ! grep policy-ignored n1.log");
+    cr_assert_eq(kvt_node_stop(2, SIGTERM), 0);
     cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
-    EXITS(6, "leave out --replicas", SERVE "--replicas 1 --last-write-wins");
+    EXITS(6,
+          "mode (stored strong, requested available), conflict (stored siblings, requested "
+          "last-write-wins), --ttl in ms (stored 3600000, requested 0); leave out",
+          SERVE "--replicas 1 --last-write-wins");
 }
 
 TEST(sigterm_closes_the_store_in_order, TAGS(clock))

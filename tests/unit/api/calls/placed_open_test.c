@@ -47,8 +47,34 @@ PLACED_TEST(read_only_node_tells_another_policy_from_a_missing_keyspace)
     options.flags |= KV_READ_ONLY;
     OK(reopen());
     policy.ttl_ms = 1000;
-    FAILS(kv_space(t.db, "named", &policy, &space), KV_ECONFLICT, "another policy");
+    FAILS(kv_space(t.db, "named", &policy, &space), KV_ECONFLICT,
+          "kv_policy.ttl_ms (stored 0, requested 1000)");
     FAILS(kv_space(t.db, "other", &policy, &space), KV_ENOENT, "other");
+}
+
+PLACED_TEST(longest_conflict_of_policies_keeps_all_fields_and_the_advice)
+{
+    const kv_policy strong = {.size = sizeof strong, .ttl_ms = KV_TTL_MAX - 1, .mode = KV_STRONG};
+    char name[256] = "";
+    kv *space;
+
+    policy = (kv_policy){.size = sizeof policy,
+                         .ttl_ms = KV_TTL_MAX,
+                         .n = 2,
+                         .r = KV_ALL,
+                         .w = KV_ALL,
+                         .conflict = KV_LAST_WRITE_WINS};
+    OK(kv_space(t.db, memset(name, 'x', sizeof name - 1), &policy, &space));
+    OK(kv_close(space));
+    FAILS(
+        kv_space(t.db, name, &strong, &space), KV_ECONFLICT,
+        "xx\" has another policy: kv_policy.n (stored 2, requested 1), "
+        "kv_policy.r (stored KV_ALL, requested KV_QUORUM), "
+        "kv_policy.w (stored KV_ALL, requested KV_QUORUM), "
+        "kv_policy.mode (stored KV_AP, requested KV_STRONG), "
+        "kv_policy.conflict (stored KV_LAST_WRITE_WINS, requested KV_SIBLINGS), "
+        "kv_policy.ttl_ms (stored 31536000000000, requested 31535999999999); pass the stored "
+        "policy; mode and conflict are fixed, so to change them, copy the keys to a new keyspace");
 }
 
 Test(api_placed_open, weak_policy_logs_a_warning, .init = begin_machine, .fini = end)
@@ -76,7 +102,9 @@ Test(api_placed_open, the_default_space_is_as_it_was_created, .init = begin_mach
     cr_assert_eq(warnings, 1);
     OK(reopen());
     policy.w = 0;
-    FAILS(reopen(), KV_ECONFLICT, "n 2");
+    FAILS(reopen(), KV_ECONFLICT,
+          "the default keyspace has another policy: kv_policy.w (stored KV_ALL, requested "
+          "KV_QUORUM); pass the stored policy or NULL; kv_ring_plan() changes it");
     policy.w = KV_ALL;
     OK(reopen());
     options.policy = NULL;

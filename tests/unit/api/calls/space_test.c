@@ -145,9 +145,10 @@ STORE_TEST(policy_cannot_change)
     policy.ttl_ms = 1001;
     again = NULL;
     FAILS(kv_space(t.db, "a", &policy, &again), KV_ECONFLICT,
-          "kv_policy.ttl_ms is 1001, but the keyspace \"a\" was created with 1000");
+          "the keyspace \"a\" has another policy: kv_policy.ttl_ms (stored 1000, requested 1001); "
+          "pass");
     policy.ttl_ms = 0;
-    FAILS(kv_space(t.db, "a", &policy, &again), KV_ECONFLICT, "kv_policy.ttl_ms is 0");
+    FAILS(kv_space(t.db, "a", &policy, &again), KV_ECONFLICT, "(stored 1000, requested 0)");
     cr_assert_null(again);
     policy.ttl_ms = KV_TTL_NONE;
     OK(kv_space(t.db, "b", &policy, &again));
@@ -256,8 +257,7 @@ Test(api_space, the_default_one_has_the_policy_of_its_creation, .init = machine,
     t.db = NULL;
     kvi_sim_env_restart(&t.env);
     policy.ttl_ms = 400;
-    FAILS(kvi_api_open("store", &o, &t.env.os, NULL, &t.db), KV_ECONFLICT,
-          "kv_policy.ttl_ms is 400");
+    FAILS(kvi_api_open("store", &o, &t.env.os, NULL, &t.db), KV_ECONFLICT, "requested 400)");
     cr_assert_null(t.db);
     policy.ttl_ms = 500;
     OK(kvi_api_open("store", &o, &t.env.os, NULL, &t.db));
@@ -274,7 +274,8 @@ Test(api_space, a_default_one_without_a_policy_takes_none_later, .init = machine
     kvi_sim_env_restart(&t.env);
     policy.ttl_ms = 1;
     o.policy = &policy;
-    FAILS(kvi_api_open("store", &o, &t.env.os, NULL, &none), KV_ECONFLICT, "was created with 0");
+    FAILS(kvi_api_open("store", &o, &t.env.os, NULL, &none), KV_ECONFLICT,
+          "the default keyspace has another policy: kv_policy.ttl_ms (stored 0,");
     cr_assert_null(none);
     kvi_sim_env_restart(&t.env);
     OK(kvi_api_open("store", NULL, &t.env.os, NULL, &t.db));
