@@ -348,8 +348,34 @@ static void add_together(metal *m, kv *const spaces[2], counter *c)
                  atomic_load(&c->wrong));
 }
 
-/* Clients of today add while all voters run a release, and after each of them is upgraded. */
-TEST(voters_of_a_release_decide_additions)
+/* A touch needs nothing new from the voters, and each of them then serves the value. */
+static void touch_together(metal *m, kv *const spaces[2])
+{
+    metal_request strong = metal_in_time();
+    kv_result before = KV_RESULT_INIT, r = KV_RESULT_INIT;
+    kv_op op = KV_OP_INIT;
+    static metal_answer a;
+
+    strong.strong = true;
+    cr_assert_eq(kv_get(spaces[0], "first", 5, NULL, &before), KV_OK, "%s", kv_error_detail());
+    cr_assert_geq(before.values[0].len, 4);
+    for (unsigned i = 0; i < 2; i++) {
+        op.ttl_ms = i == 0 ? KV_TTL_MAX : KV_TTL_NONE;
+        cr_assert_eq(kv_touch(spaces[i], "first", 5, &op, NULL), KV_OK, "%s", kv_error_detail());
+        for (unsigned node = 0; node < 3; node++)
+            cr_assert_eq(metal_get(m, node, "first", &strong, &a), KV_OK);
+        cr_assert_eq(kv_get(spaces[1 - i], "first", 5, NULL, &r), KV_OK, "%s", kv_error_detail());
+        cr_assert(r.values[0].len == before.values[0].len &&
+                  memcmp(r.values[0].data, before.values[0].data, r.values[0].len) == 0);
+        cr_assert_eq(r.values[0].expires_ms != 0, i == 0);
+    }
+    cr_assert_eq(kv_touch(spaces[0], "missing", 7, &op, NULL), KV_ENOTFOUND);
+    kv_result_free(&before);
+    kv_result_free(&r);
+}
+
+/* Clients of today add and touch while all voters run a release, and after each is upgraded. */
+TEST(voters_of_a_release_decide_additions_and_touches)
 {
     metal_request strong = metal_in_time();
     metal *m = metal_new(5); /* the last two only have the clients' addresses */
@@ -368,11 +394,13 @@ TEST(voters_of_a_release_decide_additions)
     for (unsigned i = 0; i < 2; i++)
         clients[i] = open_adder(m, 3 + i, &spaces[i]);
     add_together(m, spaces, &c);
+    touch_together(m, spaces);
     for (unsigned i = 0; i < 3; i++) {
         metal_close(m, i);
         m->nodes[i].release = NULL;
         metal_open(m, i);
         add_together(m, spaces, &c);
+        touch_together(m, spaces);
     }
     cr_assert_eq(kv_add(spaces[0], "n", 1, 0, NULL, &r), KV_OK, "%s", kv_error_detail());
     cr_assert_eq(r.sum, 4 * 2 * ADDITIONS);

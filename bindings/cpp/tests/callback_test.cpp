@@ -56,6 +56,11 @@ TEST(submitted_requests_return_whole_results)
     step_until(db, [&] { return results.size() == 5; });
     assert(results[0].ok() && results[1].sum == 3 && results[4].code == KV_ENOTFOUND);
     assert(results[2].values.at(0) == "3" && !results[2].reason.empty());
+    db.submit_touch("n", keep);
+    db.submit_put("n", "1", keep);
+    db.submit_touch("n", keep, request_options().no_expiry());
+    step_until(db, [&] { return results.size() == 8; });
+    assert(results[5].code == KV_ENOTFOUND && results[7].ok());
     assert(libkv::store(nullptr).pollfd() == -1 && !libkv::store(nullptr).next_deadline());
 }
 

@@ -13,6 +13,19 @@ TEST(counters_add_and_refuse_other_values)
     assert(CODE_OF(db.add("a", 1)) == KV_ERANGE && db.try_add("a", 1).code == KV_ERANGE);
 }
 
+TEST(a_touch_changes_only_the_expiry)
+{
+    libkv::store db = store_of("a");
+    const request_options hour = request_options().ttl(std::chrono::hours(1));
+    const std::string context = db.touch("a", hour).value();
+
+    assert(db.get("a") == "aa" && db.read("a").expires_ms.at(0) != 0);
+    assert(db.touch("a", request_options().no_expiry().context(context)));
+    assert(db.read("a").expires_ms.at(0) == 0);
+    assert(CODE_OF(db.touch("a", hour.context(context))) == KV_ECONFLICT);
+    assert(!db.touch("b", hour) && db.try_touch("b").code == KV_ENOTFOUND && !db.contains("b"));
+}
+
 TEST(a_conflict_returns_the_current_value)
 {
     libkv::store db = store_of("a");

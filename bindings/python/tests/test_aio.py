@@ -112,6 +112,17 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
         canceled.set()
         self.assertIsNone(await asyncio.to_thread(self.store.blocking.get, b"k"))  # after work
 
+    async def test_touches_keep_their_place_among_writes(self) -> None:
+        missing, _, touched = await asyncio.gather(
+            self.store.touch(b"k", ttl=60),
+            self.store.put(b"k", b"v"),
+            self.store.touch(b"k", ttl=60),
+        )
+        found = await self.store.read(b"k")
+        self.assertIsNone(missing)
+        self.assertEqual((found.value, found.context), (b"v", touched and touched.context))
+        self.assertNotEqual(found.expires, (None,))
+
     async def test_counters_batches_and_iterations(self) -> None:
         sums = await asyncio.gather(*(self.store.add(b"n", 2) for _ in range(200)))
         self.assertEqual(sums, list(range(2, 402, 2)))

@@ -87,6 +87,18 @@ class KeysTest(Case):
         self.assertRaises(OverflowError, space.put, b"k", b"v", ttl=1e30)
         self.assertRaises(OverflowError, space.put, b"k", b"v", durability=259)
 
+    def test_a_touch_changes_only_the_expiry(self):
+        self.assertIsNone(self.store.touch(b"k", ttl=60))
+        self.store[b"k"] = b"v"
+        context = self.store.touch(b"k", ttl=60).context
+        self.assertLess(time.time() + 30, self.store.read(b"k").expires[0])
+        self.store.touch(b"k", ttl=math.inf, context=context, require_context=True)
+        self.assertRaises(libkv.ConflictError, self.store.touch, b"k", ttl=60, context=context)
+        self.assertEqual((self.store[b"k"], self.store.read(b"k").expires), (b"v", (None,)))
+        with self.store.transaction() as transaction:
+            self.assertIsNotNone(transaction.touch(b"k", ttl=60))
+        self.assertNotEqual(self.store.read(b"k").expires, (None,))
+
     def test_counters(self):
         self.assertEqual((self.store.add(b"n"), self.store.add(b"n", -3)), (1, -2))
         self.assertEqual(self.store[b"n"], b"-2")

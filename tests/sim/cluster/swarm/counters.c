@@ -13,6 +13,7 @@
 #define STREAM         UINT64_C(0x636f756e74657273)
 #define GOES_ON_ONE_IN 3u
 #define CANCEL_ONE_IN  12u
+#define TOUCH_ONE_IN   9u
 
 _Static_assert(64 > (C1_ADDERS) * (C1_DIGIT_BITS), "the sum fits into an int64_t");
 
@@ -90,6 +91,22 @@ static void ask(c1_adder *a)
         end(a, err, 0);
 }
 
+static void touched(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    (void)ticket, (void)err, (void)result;
+    ((c1_counters *)user)->running--;
+}
+
+static void touch(c1_counters *c, kv *space)
+{
+    const kv_op op = {.size = sizeof op, .timeout_ms = c->calm ? 0 : 2500, .ttl_ms = KV_TTL_NONE};
+    const kv_request q = {
+        .size = sizeof q, .call = KV_REQUEST_TOUCH, .key = {KEY, strlen(KEY)}, .op = &op};
+
+    if (space && kv_submit(space, &q, touched, c, NULL) == KV_OK)
+        c->running++;
+}
+
 void c1_counters_ask(c1_counters *c, kv *const *const *spaces, unsigned machines)
 {
     unsigned first = draw(c, machines), competing = draw(c, 4) ? 2 + draw(c, 2) : 1;
@@ -100,6 +117,8 @@ void c1_counters_ask(c1_counters *c, kv *const *const *spaces, unsigned machines
         if (a->running)
             continue;
         a->space = spaces[(first + i % competing) % machines];
+        if (draw(c, TOUCH_ONE_IN) == 0)
+            touch(c, *a->space);
         ask(a);
     }
 }

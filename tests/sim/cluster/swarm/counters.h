@@ -1,6 +1,7 @@
 /*
  * The counter of the swarm: additions to one key of a strong keyspace, several at a time at each of
- * a few machines. Some are canceled, and some follow at once on an answer.
+ * a few machines. Some are canceled, and some follow at once on an answer. Touches come between
+ * them, and must leave the number alone.
  *
  * Each adder has one addition in flight, and adds 1 to a digit of its own. So a sum tells how many
  * additions of each adder have taken effect, and the sums sort the additions. The judge needs no

@@ -98,6 +98,7 @@ static const count_minimum MINIMUMS[C1_COUNTS] = {
     [C1_COUNT_SUMS] = {"sums of additions", 15, 75, NULL},
     [C1_COUNT_RANGE_GONE] = {"keys that a range delete has deleted", 2, 60, c1_plan_deletes_ranges},
     [C1_COUNT_RANGE_KEPT] = {"keys that range deletes must keep", 5, 60, c1_plan_deletes_ranges},
+    [C1_COUNT_TOUCHES] = {"touches that have succeeded", 3, 60, NULL},
     [C1_COUNT_EVENTS] = {"events of watches", 8, 70, NULL},
     [C1_COUNT_EQUAL_COPIES] = {"copies of watches held against gets", 8, 85, NULL},
     [C1_COUNT_PARTIAL_COPIES] = {"copies of which only some keys can be read", 1, 5, NULL},

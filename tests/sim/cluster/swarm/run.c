@@ -20,6 +20,7 @@
 #include "sim/cluster/swarm/counters.h"
 #include "sim/cluster/swarm/days.h"
 #include "sim/cluster/swarm/keys.h"
+#include "sim/cluster/swarm/leases.h"
 #include "sim/cluster/swarm/nemesis.h"
 #include "sim/cluster/swarm/policies.h"
 #include "sim/cluster/swarm/ranges.h"
@@ -57,6 +58,7 @@ typedef struct run {
     kvt_register_clients registers; /* clients of the strong keyspace */
     c1_counters counters;
     c1_ranges ranges;
+    c1_leases leases;
     kvi_shortcuts shortcuts;
 } run;
 
@@ -137,6 +139,32 @@ static void judge_counters(run *r)
     r->cluster.judged[C1_COUNT_SUMS] += r->counters.sums;
 }
 
+/* Steps of the other clients for each step of those of the lease. */
+#define LEASES_EVERY 12u
+
+static void ask_leases(run *r)
+{
+    kv *spaces[C1_MACHINES_MAX];
+
+    c1_cluster_open_strong(&r->cluster);
+    for (unsigned i = 0; i < r->plan.machines; i++)
+        spaces[i] = r->cluster.machines[i].strong;
+    c1_leases_ask(&r->leases, spaces, r->plan.machines);
+}
+
+static void judge_leases(run *r)
+{
+    const char *wrong;
+
+    ask_leases(r);
+    for (uint64_t ns = 0; ns < REQUESTS_NS && r->leases.running > 0; ns += RETURN_NS)
+        kv_sim_run(r->cluster.sim, RETURN_NS);
+    wrong = c1_leases_check(&r->leases);
+    if (wrong)
+        c1_oracle_report(&r->oracle, "truth 7: %s", wrong);
+    r->cluster.judged[C1_COUNT_TOUCHES] += r->leases.touches;
+}
+
 /* Alternates between clients, faults and simulated time. */
 static bool faulty(run *r)
 {
@@ -175,6 +203,8 @@ static bool faulty(run *r)
                 ask_registers(r);
             if (kvt_rng_below(&r->counters.rng, COUNTERS_EVERY) == 0)
                 ask_counters(r);
+            if (kvt_rng_below(&r->leases.rng, LEASES_EVERY) == 0)
+                ask_leases(r);
             client_at = now + kvt_rng_below(&r->clients.rng, pause + 1);
         }
         now = kv_sim_now(r->cluster.sim);
@@ -356,6 +386,7 @@ static void play(run *r)
     judge_registers(r);
     judge_counters(r);
     c1_ranges_judge(&r->ranges);
+    judge_leases(r);
     if (r->oracle.violations == 0)
         c1_collector_finish(&r->collector);
     c1_copies_restore(&r->copies);
@@ -453,6 +484,7 @@ void c1_run(uint64_t seed, enum c1_mode mode, enum c1_turn turn, c1_totals *figu
     kvt_register_clients_init(&r->registers, seed, r->plan.machines);
     c1_counters_init(&r->counters, seed);
     c1_ranges_init(&r->ranges, &r->oracle, seed);
+    c1_leases_init(&r->leases, seed);
     r->backups = (c1_backups){.clients = &r->clients,
                               .collector = &r->collector,
                               .nemesis = &r->nemesis,

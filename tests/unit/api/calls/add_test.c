@@ -380,6 +380,34 @@ Test(api_add, an_available_keyspace_has_no_additions_or_touches, .init = begin, 
     cr_assert(kvt_has(t.db, "k", NULL));
 }
 
+static unsigned locks_until_expiry;
+
+static void expire_at_lock(kvi_os_jitter *hook)
+{
+    (void)hook;
+    if (locks_until_expiry > 0 && --locks_until_expiry == 0)
+        kvi_sim_clock_advance(&t.env.clock, 2 * KVI_SECOND_NS);
+}
+
+/* The first lock of a touch is that of the engine's writers, which it takes after its read. */
+Test(api_add, a_value_that_expires_while_its_touch_waits_stays_expired)
+{
+    static kvi_os_jitter hook = {expire_at_lock};
+
+    begin_machine();
+    t.env.os.jitter = &hook;
+    options.layout = KV_ORDERED;
+    OK(reopen());
+    op.ttl_ms = 1000;
+    kvt_put(t.db, "k", "v");
+    OK(kv_touch(t.db, "k", 1, &op, NULL));
+    op.ttl_ms = KV_TTL_NONE;
+    locks_until_expiry = 1;
+    cr_assert_eq(kv_touch(t.db, "k", 1, &op, NULL), KV_ENOTFOUND);
+    cr_assert(kvt_has(t.db, "k", NULL));
+    end();
+}
+
 Test(api_add, a_store_that_is_open_for_reading_has_none)
 {
     begin_machine();
