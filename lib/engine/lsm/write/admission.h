@@ -4,6 +4,7 @@
  *   reason, in the order of the checks       ends by                      in kv_stats()
  *   disk space is low (disk_space.h)         compactions that free some   stalls_disk
  *   it is nearly gone, under a snapshot      the same                     stalls_disk
+ *   it is low, and earlier deletes wait      flushes and compactions      stalls_disk
  *   the write is too large for that space    the same                     stalls_disk
  *   no log segment is ready                  the segment task             stalls_log
  *   a file is in doubt (doubt.h)             the flush task               stalls_disk
