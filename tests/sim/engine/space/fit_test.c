@@ -26,14 +26,15 @@
 #include "sim/scale.h"
 #include "system/base/hash.h"
 
-#define WORTH      25u /* costs as much as this many seeds of the cluster swarm */
-#define SEEDS      KVT_SCALED(24u)
-#define KEYS       60000u
-#define KEY_LEN    16u
-#define KEY_MAX    8000u
-#define QUICK_ROOM (UINT64_C(6) << 20)
-#define VALUE_MAX  (UINT32_C(8) << 20)
-#define PHASES     12u
+#define WORTH         25u /* costs as much as this many seeds of the cluster swarm */
+#define SEEDS         KVT_SCALED(24u)
+#define KEYS          60000u
+#define KEY_LEN       16u
+#define KEY_MAX       8000u
+#define QUICK_ROOM    (UINT64_C(6) << 20)
+#define VALUE_MAX     (UINT32_C(8) << 20)
+#define PHASES        12u
+#define INTERRUPTIONS 150u
 
 typedef struct fit_run {
     kvt_machine m;
@@ -262,13 +263,23 @@ static void change_few(fit_run *r)
     }
 }
 
+/** Some programs flush or restart after every few deletes, up to INTERRUPTIONS times. */
 static void erase_all(fit_run *r)
 {
-    for (uint32_t key = 0; key < KEYS; key++)
-        if (r->size[key] > 0) {
-            erase(r, key);
-            pass(r, false);
-        }
+    uint64_t habit = below(r, 4), period = kvt_room_draw(&r->rng, 1, 512), count = 0;
+
+    for (uint32_t key = 0; key < KEYS; key++) {
+        if (r->size[key] == 0)
+            continue;
+        erase(r, key);
+        pass(r, false);
+        if (++count % period != 0 || count / period > INTERRUPTIONS)
+            continue;
+        if (habit == 0)
+            restart(r);
+        else if (habit == 1)
+            CHECK(r, kv_flush(r->m.db) == KV_OK, "a flush of deletes fails");
+    }
 }
 
 /** Deletes the keys from `first` to `end` in one write. A transaction reads the first one. */
