@@ -36,8 +36,9 @@ typedef struct kvi_api_settings {
     unsigned workers;                     /* 0: none; only if stepped */
     uint32_t tables_open;                 /* kvi_lsm_options.tables_open */
     int compression;
-    uint8_t durability; /* KV_MEMORY, KV_OS, KV_DISK */
-    uint8_t layout;     /* layout that the store must have; KV_LAYOUT_DEFAULT: any */
+    uint8_t durability;   /* KV_MEMORY, KV_OS, KV_DISK */
+    uint8_t layout;       /* layout that the store must have; KV_LAYOUT_DEFAULT: any */
+    uint8_t table_format; /* kvi_lsm_options.table_format */
     bool may_create, must_create;
     bool default_durability; /* the host has not chosen one */
     bool read_only;          /* then durability is KV_MEMORY, and both of the above are false */

@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
+from itertools import accumulate
 from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -22,6 +23,7 @@ from zstandard import ZstdDecompressor
 
 LOG, MANIFEST, TABLE = 1, 2, 3
 PUT = 2
+COLUMNS = 2
 PAGE = 4096
 
 Entries = Iterator[tuple[bytes, bytes]]
@@ -44,11 +46,34 @@ def varint(data: bytes, at: int) -> tuple[int, int]:
     return sum((byte & 127) << 7 * i for i, byte in enumerate(data[at:end])), end
 
 
+def column_entries(data: bytes) -> Entries:
+    """Yields the keys and values of a data block in columns."""
+    count, _, *lengths = struct.unpack_from("<7H", data)
+    starts = accumulate([14, *lengths, count])
+    shared_at, rest_len_at, value_len_at, _, rest_at, _, value_at = starts
+    key = b""
+    for _ in range(count):
+        shared, shared_at = varint(data, shared_at)
+        rest_len, rest_len_at = varint(data, rest_len_at)
+        value_len, value_len_at = varint(data, value_len_at)
+        rest = data[rest_at:rest_at + rest_len]
+        if rest_len <= 4 and shared + rest_len == len(key):
+            rest = bytes((a + b) % 256 for a, b in zip(rest, key[shared:]))
+        key = key[:shared] + rest
+        yield key, data[value_at:value_at + value_len]
+        rest_at, value_at = rest_at + rest_len, value_at + value_len
+    assert value_at == len(data)
+
+
 def block_entries(table: bytes, offset: int, length: int) -> Entries:
     """Yields the keys and values of a data or index block."""
     payload = table[offset:offset + length - 16]
-    if table[offset + length - 16]:
+    compression = table[offset + length - 16]
+    if compression:
         payload = ZstdDecompressor().stream_reader(payload, read_across_frames=True).read(-1)
+    if compression == COLUMNS:
+        yield from column_entries(payload)
+        return
     count = struct.unpack_from("<I", payload)[0]
     starts = [struct.unpack_from("<I", payload, 8 + 8 * i)[0] for i in range(count)]
     for start, end in zip(starts, [*starts[1:], len(payload)]):

@@ -451,6 +451,7 @@ TEST(releases_read_the_tables_of_today)
 
     m->nodes[0].setup.has_policy = true;
     m->nodes[0].setup.n = 1;
+    m->nodes[0].setup.table_format_1 = true;
     m->nodes[0].setup.memory = 4 << 20;
     m->nodes[0].setup.durability = KV_MEMORY; /* so the close leaves all keys in tables */
     metal_open(m, 0);

@@ -1,6 +1,7 @@
 /*
  * The format of an encrypted store, which is format 2 of CURRENT and of journals. Everything that
- * is not described here is as in format 1. All numbers are little-endian.
+ * is not described here is as in format 1. All numbers are little-endian. The table
+ * format is another number: an encrypted store may have either one.
  *
  *   box(key, associated data, plaintext) = ciphertext, tag [16], nonce [12]
  *
@@ -46,7 +47,7 @@
  * notes and marks are not authenticated. By changing them one can cut off the end of a journal, or
  * revive a record that a crash has cut off.
  *
- * TABLES (sstable/table_format.h). The bytes of format 1 are cut into parts of 4064 bytes. The last
+ * TABLES (sstable/table_format.h). The bytes of a table are cut into parts of 4064 bytes. The last
  * part has 1 to 4064. Each is stored as a page, so that all but the last page have 4096 bytes:
  *
  *   page = box(secret, position, part), magic u32

@@ -34,7 +34,7 @@ static bool has_block(const uint8_t store_id[16], uint64_t number, const uint8_t
         kvi_sst_stored unused;
         bool plain;
 
-        if (kvi_get_u32(trailer) >> 8 != KVI_SST_DATA || trailer[0] > KVI_SST_ZSTD)
+        if (kvi_get_u32(trailer) >> 8 != KVI_SST_DATA || trailer[0] > KVI_SST_COLUMNS)
             continue;
         raw_len = kvi_get_u32(trailer + 4);
         plain = trailer[0] == KVI_SST_PLAIN;

@@ -47,6 +47,7 @@ typedef struct kvi_manifest_store {
     uint64_t context_seed; /* secret: seed of the MACs of causal contexts */
     /* 0, or the random number of a copy that a checkpoint made of a placed store's directory. */
     uint64_t copy;
+    bool columns;     /* it has table format 2; an upgrade sets this, and nothing clears it */
     kvi_crypt *crypt; /* the engine owns it; NULL: the store was opened without a key */
 } kvi_manifest_store;
 

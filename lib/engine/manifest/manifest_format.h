@@ -1,6 +1,7 @@
 /*
  * The format of a manifest record's payload and of the file CURRENT. Format 1. All numbers are
- * little-endian. Format 2 is that of an encrypted store: see crypt/crypt_format.h.
+ * little-endian. Format 2 is that of an encrypted store: see crypt/crypt_format.h. The table
+ * format (sstable/table_format.h) is another number, which field 10 holds.
  *
  * payload = fields…, in any order, each: id u8, then
  *   1 STORE       layout u8, filter seed u64, context seed u64
@@ -15,14 +16,16 @@
  *                 and bytes of the range's first key, length varint and bytes of its exclusive end
  *   8 REMOVE_RANGE  sequence varint
  *   9 COPY        u64, not 0: random number of a directory that was made as a copy of another
+ *  10 TABLE_FORMAT  u64, absent if it is 1: the format of new tables. No table has a higher one. By
+ *                 this field, a release that cannot read the tables refuses the store at the open.
  *
  * An unknown id is KV_EFORMAT, because part of a manifest is useless. A record's count is the
- * number of its fields. Fields 1 to 4 and 9 appear at most once in a record.
+ * number of its fields. Fields 1 to 4, 9 and 10 appear at most once in a record.
  *
- * The first record of a manifest is the whole state, and the only one with STORE and COPY. Each
- * further record is one edit. Removes take effect before adds, whatever their order. FLUSHED,
- * MIN_LOG and NEXT_FILE only grow, so the greatest value counts. Each added tombstone is newer
- * than all before it.
+ * The first record of a manifest is the whole state, and the only one with STORE, COPY and
+ * TABLE_FORMAT. Each further record is one edit. Removes take effect before adds, whatever their
+ * order. FLUSHED, MIN_LOG and NEXT_FILE only grow, so the greatest value counts. Each added
+ * tombstone is newer than all before it.
  *
  * CURRENT (48 bytes) = magic u32, format u32, store id [16], manifest number u64, zero u64,
  *                      checksum u64 (XXH3-64 of all bytes before, seed 0)
@@ -65,7 +68,8 @@ enum kvi_manifest_field {
     KVI_MANIFEST_REMOVE = 6,
     KVI_MANIFEST_ADD_RANGE = 7,
     KVI_MANIFEST_REMOVE_RANGE = 8,
-    KVI_MANIFEST_COPY = 9
+    KVI_MANIFEST_COPY = 9,
+    KVI_MANIFEST_TABLE_FORMAT = 10
 };
 
 #endif

@@ -46,6 +46,7 @@ static int take_record(loader *l, const kvi_manifest_record *r)
         s->store.filter_seed = r->store.filter_seed;
         s->store.context_seed = r->store.context_seed;
         s->store.copy = r->store.copy;
+        s->store.columns = r->store.columns;
         l->has_first = true;
     }
     s->flushed_seq = kvi_max_u64(s->flushed_seq, r->edit.flushed_seq);

@@ -5,6 +5,7 @@
 
 #include <inttypes.h>
 
+#include "engine/sstable/table_format.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -219,6 +220,8 @@ int kvi_manifest_encode_state(const kvi_manifest_state *s, kvi_buf *out, uint32_
         err = put_store(&w, &s->store);
     if (!err)
         err = put_number(&w, KVI_MANIFEST_COPY, s->store.copy);
+    if (!err && s->store.columns)
+        err = put_number(&w, KVI_MANIFEST_TABLE_FORMAT, KVI_SST_FORMAT);
     if (!err)
         err = put_numbers(&w, s->flushed_seq, s->min_log, s->next_file);
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
@@ -279,6 +282,20 @@ static int get_store(decoder *r)
         return corrupt(r, "it occurs twice");
     r->out->has_store = true;
     return KV_OK;
+}
+
+static int get_table_format(decoder *r)
+{
+    uint64_t format = r->out->store.columns; /* get_number() detects a repetition by it */
+    int err = get_number(r, UINT64_MAX, &format);
+
+    if (!err && format != KVI_SST_FORMAT)
+        return kvi_error_set(KV_EFORMAT,
+                             "the store has table format %" PRIu64
+                             ", which this libkv does not support: use a newer version",
+                             format);
+    r->out->store.columns = true;
+    return err;
 }
 
 static kvi_slice get_key(decoder *r)
@@ -367,6 +384,8 @@ static int get_field(decoder *r)
         return get_store(r);
     case KVI_MANIFEST_COPY:
         return get_number(r, UINT64_MAX, &r->out->store.copy);
+    case KVI_MANIFEST_TABLE_FORMAT:
+        return get_table_format(r);
     case KVI_MANIFEST_FLUSHED:
         return get_number(r, KVI_SEQ_MAX, &e->flushed_seq);
     case KVI_MANIFEST_MIN_LOG:

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "engine/sstable/block_allocator.h"
+#include "engine/sstable/block_columns.h"
 #include "engine/sstable/codec.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
@@ -19,6 +20,9 @@ enum { TRAILER_COMPRESSION = 0, TRAILER_KIND = 1, TRAILER_ZERO = 2, TRAILER_RAW_
 
 /* From this size on, blocks are evicted before a new one is allocated. */
 #define LARGE ((size_t)64 << 10)
+
+/* Columns are compressed if that saves this part of them. Less is not worth a get's time. */
+#define ZSTD_SAVES_PART 16u
 
 _Static_assert(TRAILER_CHECKSUM + sizeof(uint64_t) == KVI_SST_TRAILER_LEN, "the trailer's bytes");
 
@@ -163,6 +167,13 @@ int kvi_sst_block_from_payload(const kvi_sst_env *ctx, enum kvi_budget_consumer 
     return err;
 }
 
+int kvi_sst_block_restore(const kvi_sst_env *ctx, const kvi_sst_stored *form, uint8_t *raw)
+{
+    return form->compression == KVI_SST_COLUMNS
+               ? kvi_sst_decompress_columns(ctx->codec, form->payload, raw, form->raw_len)
+               : kvi_sst_decompress(ctx->codec, form->payload, raw, form->raw_len);
+}
+
 int kvi_sst_block_unpack(const kvi_sst_env *ctx, uint64_t file_no, kvi_sst_handle at,
                          enum kvi_sst_block_kind kind, enum kvi_budget_consumer consumer,
                          const kvi_sst_stored *form, kvi_sst_block **out)
@@ -175,7 +186,7 @@ int kvi_sst_block_unpack(const kvi_sst_env *ctx, uint64_t file_no, kvi_sst_handl
     b = block_new(ctx, form->raw_len, consumer);
     if (!b)
         return KV_ENOMEM;
-    err = kvi_sst_decompress(ctx->codec, form->payload, b->data, form->raw_len);
+    err = kvi_sst_block_restore(ctx, form, b->data);
     if (err == KV_ECORRUPT)
         err = kvi_sst_block_corrupt(file_no, at.offset, kind, "it cannot be decompressed");
     if (err) {
@@ -243,7 +254,8 @@ int kvi_sst_block_check(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offse
     raw_len = kvi_get_u32(trailer + TRAILER_RAW_LEN);
     if (trailer[TRAILER_KIND] != (uint8_t)kind)
         return kvi_sst_block_corrupt(file_no, offset, kind, "it is a block of another kind");
-    if (trailer[TRAILER_COMPRESSION] > KVI_SST_ZSTD || kvi_get_u16(trailer + TRAILER_ZERO) != 0)
+    if (trailer[TRAILER_COMPRESSION] > (kind == KVI_SST_DATA ? KVI_SST_COLUMNS : KVI_SST_ZSTD) ||
+        kvi_get_u16(trailer + TRAILER_ZERO) != 0)
         return kvi_sst_block_corrupt(file_no, offset, kind, "its trailer is malformed");
     if (raw_len == 0 || raw_len > KVI_SST_BLOCK_MAX ||
         (trailer[TRAILER_COMPRESSION] == KVI_SST_PLAIN
@@ -257,22 +269,22 @@ int kvi_sst_block_check(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offse
     return KV_OK;
 }
 
-void kvi_sst_block_begin_trailer(uint8_t *trailer, enum kvi_sst_block_kind kind, bool packed,
-                                 size_t raw_len)
+void kvi_sst_block_begin_trailer(uint8_t *trailer, enum kvi_sst_block_kind kind,
+                                 enum kvi_sst_compression compression, size_t raw_len)
 {
     memset(trailer, 0, KVI_SST_TRAILER_LEN);
-    trailer[TRAILER_COMPRESSION] = packed ? KVI_SST_ZSTD : KVI_SST_PLAIN;
+    trailer[TRAILER_COMPRESSION] = (uint8_t)compression;
     trailer[TRAILER_KIND] = (uint8_t)kind;
     kvi_put_u32(trailer + TRAILER_RAW_LEN, (uint32_t)raw_len);
 }
 
 void kvi_sst_block_put_trailer(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset,
                                enum kvi_sst_block_kind kind, uint8_t *payload, size_t len,
-                               bool packed, size_t raw_len)
+                               enum kvi_sst_compression compression, size_t raw_len)
 {
     uint8_t *trailer = payload + len;
 
-    kvi_sst_block_begin_trailer(trailer, kind, packed, raw_len);
+    kvi_sst_block_begin_trailer(trailer, kind, compression, raw_len);
     kvi_put_u64(
         trailer + TRAILER_CHECKSUM,
         kvi_hash64(payload, len + TRAILER_CHECKSUM,
@@ -300,7 +312,41 @@ int kvi_sst_block_encode(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offs
         return err;
     start = out->data + out->len;
     memcpy(start, payload.data, payload.len);
-    kvi_sst_block_put_trailer(ctx, file_no, offset, kind, start, payload.len, packed, raw.len);
+    kvi_sst_block_put_trailer(ctx, file_no, offset, kind, start, payload.len,
+                              packed ? KVI_SST_ZSTD : KVI_SST_PLAIN, raw.len);
     out->len += payload.len + KVI_SST_TRAILER_LEN;
+    return KV_OK;
+}
+
+int kvi_sst_block_encode_columns(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset,
+                                 int level, kvi_slice raw, kvi_buf *scratch, kvi_buf *out,
+                                 size_t *plain_len)
+{
+    size_t start = out->len, most = raw.len - raw.len / 8, framed;
+    int err;
+
+    kvi_buf_clear(scratch);
+    err = kvi_buf_reserve(scratch, raw.len);
+    if (err)
+        return err;
+    scratch->len = kvi_sst_columns_encode(raw, scratch->data);
+    framed = scratch->len + KVI_SST_FRAME_HEAD;
+    *plain_len = framed <= most ? framed : raw.len;
+    if (level != KV_COMPRESS_NONE)
+        err = kvi_sst_compress_frame(ctx->codec, level, kvi_buf_slice(scratch), out);
+    if (out->len - start > kvi_min_size(most, framed - framed / ZSTD_SAVES_PART))
+        out->len = start;
+    if (!err && out->len == start && framed > most)
+        return kvi_sst_block_encode(ctx, file_no, offset, KVI_SST_DATA, KV_COMPRESS_NONE, raw,
+                                    scratch, out);
+    if (!err && out->len == start)
+        err = kvi_sst_store_frame(kvi_buf_slice(scratch), out);
+    if (!err)
+        err = kvi_buf_reserve(out, KVI_SST_TRAILER_LEN);
+    if (err)
+        return err;
+    kvi_sst_block_put_trailer(ctx, file_no, offset, KVI_SST_DATA, out->data + start,
+                              out->len - start, KVI_SST_COLUMNS, raw.len);
+    out->len += KVI_SST_TRAILER_LEN;
     return KV_OK;
 }

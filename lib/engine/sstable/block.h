@@ -119,6 +119,10 @@ int kvi_sst_block_check(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offse
                         enum kvi_sst_block_kind kind, kvi_slice bytes, kvi_sst_stored *out)
     KVI_NODISCARD;
 
+/** Writes the form->raw_len bytes of a compressed block to raw. Fails like kvi_sst_decompress(). */
+int kvi_sst_block_restore(const kvi_sst_env *ctx, const kvi_sst_stored *form, uint8_t *raw)
+    KVI_NODISCARD;
+
 /** Creates a block from a verified stored one, whose bytes are not needed afterwards. */
 int kvi_sst_block_unpack(const kvi_sst_env *ctx, uint64_t file_no, kvi_sst_handle at,
                          enum kvi_sst_block_kind kind, enum kvi_budget_consumer consumer,
@@ -131,14 +135,21 @@ int kvi_sst_block_encode(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offs
                          enum kvi_sst_block_kind kind, int level, kvi_slice raw, kvi_buf *scratch,
                          kvi_buf *out) KVI_NODISCARD;
 
+/** Like kvi_sst_block_encode() for a data block that kvi_sst_columns_encode() accepts. Stores it in
+ *  columns, with or without zstd, if that saves an eighth. Sets *plain_len to the length that its
+ *  payload would have without zstd. */
+int kvi_sst_block_encode_columns(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset,
+                                 int level, kvi_slice raw, kvi_buf *scratch, kvi_buf *out,
+                                 size_t *plain_len) KVI_NODISCARD;
+
 /** Writes a trailer except for its last field, the checksum. */
-void kvi_sst_block_begin_trailer(uint8_t *trailer, enum kvi_sst_block_kind kind, bool packed,
-                                 size_t raw_len);
+void kvi_sst_block_begin_trailer(uint8_t *trailer, enum kvi_sst_block_kind kind,
+                                 enum kvi_sst_compression compression, size_t raw_len);
 
 /** Writes the trailer of a stored block directly after its payload, which must have
  *  KVI_SST_TRAILER_LEN bytes of space there. raw_len is the length before compression. */
 void kvi_sst_block_put_trailer(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset,
                                enum kvi_sst_block_kind kind, uint8_t *payload, size_t len,
-                               bool packed, size_t raw_len);
+                               enum kvi_sst_compression compression, size_t raw_len);
 
 #endif

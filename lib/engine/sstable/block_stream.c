@@ -43,7 +43,8 @@ int kvi_sst_block_stream(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offs
             kvi_sst_compress_stream(ctx, level, parts, (kvi_sst_sink){hash_and_write, &s}, &packed);
     for (size_t i = 0; !err && !packed && i < 2; i++)
         err = hash_and_write(&s, parts[i].data, parts[i].len);
-    kvi_sst_block_begin_trailer(trailer, KVI_SST_DATA, packed, head.len + value.len);
+    kvi_sst_block_begin_trailer(trailer, KVI_SST_DATA, packed ? KVI_SST_ZSTD : KVI_SST_PLAIN,
+                                head.len + value.len);
     kvi_hasher_add(s.hasher, trailer, hashed);
     kvi_put_u64(trailer + hashed, kvi_hasher_sum(s.hasher));
     kvi_mem_free_aligned(ctx->mem, s.hasher);

@@ -8,7 +8,9 @@
 #include <zstd.h>
 #include <zstd_errors.h>
 
+#include "engine/sstable/block_columns.h"
 #include "system/base/budget_mem.h"
+#include "system/base/bytes.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 
@@ -22,12 +24,19 @@
 #define LOOKBACK_LOG_MIN 15
 #define LOOKBACK_LOG_MAX 23
 
+typedef struct unpacker {
+    ZSTD_DCtx *zstd;
+    const kvi_mem *mem; /* has allocated this struct */
+    /* Not on the stack, which belongs to the application's thread and may be small. */
+    uint8_t columns[KVI_SST_COLUMNS_MAX + KVI_SST_COLUMNS_SLACK];
+} unpacker;
+
 struct kvi_sst_codec {
     kvi_mem mem;
     kvi_budget_mem charged; /* zeroed: contexts are not charged */
     kvi_os_mutex lock;
     ZSTD_CCtx *packers[KVI_SST_CODEC_POOL]; /* idle contexts */
-    ZSTD_DCtx *unpackers[KVI_SST_CODEC_POOL];
+    unpacker *unpackers[KVI_SST_CODEC_POOL];
     unsigned packer_count, unpacker_count;
 };
 
@@ -44,6 +53,27 @@ static void codec_free(void *mem, void *ptr)
 static ZSTD_customMem custom_mem(kvi_sst_codec *c)
 {
     return (ZSTD_customMem){codec_alloc, codec_free, c->charged.budget ? &c->charged.mem : &c->mem};
+}
+
+static void free_unpacker(unpacker *u)
+{
+    ZSTD_freeDCtx(u->zstd);
+    kvi_mem_free(u->mem, u);
+}
+
+static unpacker *new_unpacker(kvi_sst_codec *c)
+{
+    ZSTD_customMem mem = custom_mem(c);
+    unpacker *u = kvi_mem_alloc(mem.opaque, sizeof *u);
+
+    if (!u)
+        return NULL;
+    u->mem = mem.opaque;
+    u->zstd = ZSTD_createDCtx_advanced(mem);
+    if (u->zstd)
+        return u;
+    free_unpacker(u);
+    return NULL;
 }
 
 int kvi_sst_codec_new(const kvi_mem *mem, kvi_os_jitter *jitter, kvi_sst_codec **out)
@@ -72,7 +102,7 @@ void kvi_sst_codec_free(kvi_sst_codec *c)
     while (c->packer_count > 0)
         ZSTD_freeCCtx(c->packers[--c->packer_count]);
     while (c->unpacker_count > 0)
-        ZSTD_freeDCtx(c->unpackers[--c->unpacker_count]);
+        free_unpacker(c->unpackers[--c->unpacker_count]);
     kvi_os_mutex_deinit(&c->lock);
     mem = c->mem;
     kvi_mem_free(&mem, c);
@@ -124,28 +154,28 @@ static void give_packer(kvi_sst_codec *c, ZSTD_CCtx *packer)
         ZSTD_freeCCtx(packer);
 }
 
-static ZSTD_DCtx *take_unpacker(kvi_sst_codec *c)
+static unpacker *take_unpacker(kvi_sst_codec *c)
 {
-    ZSTD_DCtx *unpacker = NULL;
+    unpacker *u = NULL;
 
     kvi_os_mutex_lock(&c->lock);
     if (c->unpacker_count > 0)
-        unpacker = c->unpackers[--c->unpacker_count];
+        u = c->unpackers[--c->unpacker_count];
     kvi_os_mutex_unlock(&c->lock);
-    return unpacker ? unpacker : ZSTD_createDCtx_advanced(custom_mem(c));
+    return u ? u : new_unpacker(c);
 }
 
-static void give_unpacker(kvi_sst_codec *c, ZSTD_DCtx *unpacker)
+static void give_unpacker(kvi_sst_codec *c, unpacker *u)
 {
-    bool keep = may_keep(c, ZSTD_sizeof_DCtx(unpacker));
+    bool keep = may_keep(c, ZSTD_sizeof_DCtx(u->zstd) + sizeof *u);
 
     kvi_os_mutex_lock(&c->lock);
     keep = keep && c->unpacker_count < KVI_SST_CODEC_POOL;
     if (keep)
-        c->unpackers[c->unpacker_count++] = unpacker;
+        c->unpackers[c->unpacker_count++] = u;
     kvi_os_mutex_unlock(&c->lock);
     if (!keep)
-        ZSTD_freeDCtx(unpacker);
+        free_unpacker(u);
 }
 
 static int out_of_memory(void)
@@ -200,6 +230,19 @@ int kvi_sst_compress_frame(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *
 
     KVI_ASSERT(err || out->len > before); /* any frame fits into the bound */
     return err;
+}
+
+int kvi_sst_store_frame(kvi_slice raw, kvi_buf *out)
+{
+    /* The magic number, a window of 8 KiB, and the header of a last, raw block (RFC 8878). */
+    uint8_t head[KVI_SST_FRAME_HEAD] = {0x28, 0xb5, 0x2f, 0xfd, 0, 3 << 3};
+    int err;
+
+    KVI_ASSERT(raw.len <= KVI_SST_COLUMNS_MAX);
+    head[6] = (uint8_t)(raw.len << 3 | 1);
+    kvi_put_u16(head + 7, (uint16_t)(raw.len >> 5));
+    err = kvi_buf_append(out, head, sizeof head);
+    return err ? err : kvi_buf_append(out, raw.data, raw.len);
 }
 
 typedef struct frame_stream {
@@ -265,16 +308,39 @@ int kvi_sst_compress_stream(const kvi_sst_env *ctx, int level, const kvi_slice p
     return err;
 }
 
+/* Decompresses packed to at most *len bytes, and sets *len to their number. */
+static int unpack(unpacker *u, kvi_slice packed, uint8_t *out, size_t *len)
+{
+    *len = ZSTD_decompressDCtx(u->zstd, out, *len, packed.data, packed.len);
+    if (!ZSTD_isError(*len))
+        return KV_OK;
+    return ZSTD_getErrorCode(*len) == ZSTD_error_memory_allocation ? out_of_memory() : KV_ECORRUPT;
+}
+
 int kvi_sst_decompress(kvi_sst_codec *c, kvi_slice packed, uint8_t *raw, size_t raw_len)
 {
-    ZSTD_DCtx *unpacker = take_unpacker(c);
-    size_t n;
+    unpacker *u = take_unpacker(c);
+    size_t len = raw_len;
+    int err;
 
-    if (!unpacker)
+    if (!u)
         return out_of_memory();
-    n = ZSTD_decompressDCtx(unpacker, raw, raw_len, packed.data, packed.len);
-    give_unpacker(c, unpacker);
-    if (ZSTD_isError(n) && ZSTD_getErrorCode(n) == ZSTD_error_memory_allocation)
+    err = unpack(u, packed, raw, &len);
+    give_unpacker(c, u);
+    return err || len == raw_len ? err : KV_ECORRUPT;
+}
+
+int kvi_sst_decompress_columns(kvi_sst_codec *c, kvi_slice packed, uint8_t *raw, size_t raw_len)
+{
+    unpacker *u = take_unpacker(c);
+    size_t len = KVI_SST_COLUMNS_MAX;
+    int err;
+
+    if (!u)
         return out_of_memory();
-    return n == raw_len ? KV_OK : KV_ECORRUPT;
+    err = unpack(u, packed, u->columns, &len);
+    if (!err && !kvi_sst_columns_decode(kvi_slice_of(u->columns, len), raw, raw_len))
+        err = KV_ECORRUPT;
+    give_unpacker(c, u);
+    return err;
 }

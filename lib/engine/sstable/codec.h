@@ -33,6 +33,12 @@ int kvi_sst_compress(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out, b
  *  of frames like one. KV_OK, KV_ENOMEM. */
 int kvi_sst_compress_frame(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *out) KVI_NODISCARD;
 
+#define KVI_SST_FRAME_HEAD 9u /* bytes that kvi_sst_store_frame() adds */
+
+/** Appends raw, of at most KVI_SST_COLUMNS_MAX bytes, to out as a frame without compression. The
+ *  search for the blocks of a damaged table finds it like any other frame. KV_OK, KV_ENOMEM. */
+int kvi_sst_store_frame(kvi_slice raw, kvi_buf *out) KVI_NODISCARD;
+
 /** Takes bytes in their order. */
 typedef struct kvi_sst_sink {
     int (*write)(void *user, const uint8_t *data, size_t len);
@@ -55,6 +61,10 @@ static inline uint64_t kvi_sst_unpacked_max(size_t packed_len)
 /** Decompresses packed to exactly raw_len bytes. KV_ECORRUPT: the data is malformed or has another
  *  length; the caller, which knows the file, sets the detail. KV_ENOMEM. */
 int kvi_sst_decompress(kvi_sst_codec *c, kvi_slice packed, uint8_t *raw, size_t raw_len)
+    KVI_NODISCARD;
+
+/** The same for a frame of columns (block_columns.h), whose payload it restores. */
+int kvi_sst_decompress_columns(kvi_sst_codec *c, kvi_slice packed, uint8_t *raw, size_t raw_len)
     KVI_NODISCARD;
 
 #endif

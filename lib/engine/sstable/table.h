@@ -21,7 +21,7 @@ typedef struct kvi_sst_table kvi_sst_table;
 
 /** Reads the footer, index, filter and meta block. On success the table owns file and closes it
  *  later; on failure file still belongs to the caller. KV_EFORMAT: the table is intact, but has
- *  another format version. */
+ *  an unknown table format. */
 int kvi_sst_table_open(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                        kvi_sst_table **out) KVI_NODISCARD;
 /** Like kvi_sst_table_open(), but opens the table in pieces if it has some, and if its index and
@@ -74,6 +74,7 @@ void kvi_sst_table_drop_cached(const kvi_sst_table *t);
 /** The contents of the meta block. The slices belong to the table. */
 typedef struct kvi_sst_meta {
     uint64_t entries, deletes, seq_min, seq_max, raw_bytes;
+    uint32_t format; /* from the footer; 0: that is damaged */
     kvi_slice smallest, largest;
     kvi_sst_expiry expiry;
     kvi_slice index_pieces, filter_pieces; /* the directories; empty if the table has none */

@@ -141,7 +141,8 @@ int kvi_sst_cut_index(kvi_sst_cut *c, uint64_t offset, int level, kvi_slice raw,
     if (err)
         return err;
     kvi_sst_block_put_trailer(c->ctx, c->file_no, offset, KVI_SST_INDEX, out->data + k.start,
-                              out->len - k.start, k.level != KV_COMPRESS_NONE, raw.len);
+                              out->len - k.start,
+                              k.level == KV_COMPRESS_NONE ? KVI_SST_PLAIN : KVI_SST_ZSTD, raw.len);
     out->len += KVI_SST_TRAILER_LEN;
     return KV_OK;
 }

@@ -25,6 +25,7 @@ typedef struct kvi_sst_env {
     kvi_epoch *epoch;     /* for readers that access cached blocks without a reference */
     uint64_t store_seed;  /* derived from the store's identity; binds checksums to the store */
     uint64_t filter_seed; /* secret; for the key hashes of filters */
+    bool columns;         /* new tables have format 2 */
     bool ignore_filters;  /* the filter seed was lost, so reads do not use the filters */
     bool map_files;       /* the engine maps the tables that it opens for reads */
     bool always_in_place; /* for tests: no get adds a mapped block to the cache */

@@ -1,6 +1,7 @@
 /*
- * The file format of an SSTable, version 1. All numbers are little-endian. An encrypted store keeps
- * these bytes in pages: see crypt/crypt_format.h.
+ * The file format of an SSTable: table formats 1 and 2, which differ only in "Columns" below. All
+ * numbers are little-endian. Encryption is independent of the table format: an encrypted store
+ * keeps these bytes in pages (crypt/crypt_format.h).
  *
  *     table  = data block…, filter block, index block, meta block, footer; without gaps
  *     block  = payload, trailer
@@ -19,6 +20,23 @@
  * The head of an entry consists of the four bytes of its key after the shared prefix, as a
  * big-endian number, padded with zeros. So slots are sorted like entries, and a search compares few
  * keys.
+ *
+ * Columns (table format 2): a data block with compression 2 is one zstd frame of the bytes below.
+ * They decode to the payload above, without padding, and the trailer has its raw length. Neither
+ * has more than 8192 bytes.
+ *     count u16, skip u16, the lengths of the first five columns u16, seven columns
+ *
+ * Each column has one item for each entry, and nothing else:
+ *     1. the length of the prefix that its key shares with the previous key, varint
+ *     2. the length of the rest of its key, varint
+ *     3. the length of its value, varint
+ *     4. d = its sequence number minus the previous one, as the varint 2d, or -2d - 1 if d < 0
+ *     5. the rest of its key. If that has at most 4 bytes, and the key is as long as the previous
+ *        one, the byte at the same place in that key is subtracted from each, modulo 256.
+ *     6. its kind u8 (tag = sequence number << 8 | kind)
+ *     7. its value
+ * Before the first entry, the previous key is empty and the previous sequence number is 0. A table
+ * of format 2 may also have blocks of compression 0 (none) and 1 (zstd frames of the payload).
  *
  * Index block: one entry for each data block. In sort order it is not before any entry of its
  * block, and before every entry of the next one. Its key is either the last key of the block, with
@@ -61,7 +79,7 @@
 #include "system/base/base.h"
 
 #define KVI_SST_MAGIC       UINT32_C(0x74736b76) /* "vkst" */
-#define KVI_SST_FORMAT      1u
+#define KVI_SST_FORMAT      2u                   /* the newest, and the first with columns */
 #define KVI_SST_TRAILER_LEN 16u
 #define KVI_SST_FOOTER_LEN  64u
 #define KVI_SST_LOST_LEN    (KVI_SST_TRAILER_LEN + 1u)
@@ -69,6 +87,9 @@
 
 /* Maximum length of an uncompressed payload in bytes. A value of 64 MiB with its key fits. */
 #define KVI_SST_BLOCK_MAX (UINT32_C(80) << 20)
+
+#define KVI_SST_COLUMNS_MAX    8192u /* bytes of columns, and of their payload */
+#define KVI_SST_DIFFERENCE_MAX 4u    /* bytes of a key's rest that is stored as a difference */
 
 enum kvi_sst_block_kind {
     KVI_SST_DATA = 1,
@@ -79,7 +100,7 @@ enum kvi_sst_block_kind {
     KVI_SST_LOST = 6
 };
 
-enum kvi_sst_compression { KVI_SST_PLAIN = 0, KVI_SST_ZSTD = 1 };
+enum kvi_sst_compression { KVI_SST_PLAIN = 0, KVI_SST_ZSTD = 1, KVI_SST_COLUMNS = 2 };
 
 enum kvi_sst_meta_id {
     KVI_SST_META_ENTRIES = 1,   /* u64 */

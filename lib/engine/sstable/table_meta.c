@@ -76,7 +76,7 @@ int kvi_sst_encode_footer(const kvi_sst_env *ctx, uint64_t file_no, uint64_t off
     uint64_t seed =
         kvi_sst_block_seed(kvi_sst_store_seed(ctx, file_no), file_no, offset, KVI_SST_FOOTER);
 
-    kvi_put_u32(p, KVI_SST_FORMAT);
+    kvi_put_u32(p, ctx->columns ? KVI_SST_FORMAT : 1);
     kvi_put_u32(p + sizeof(uint32_t), KVI_SST_MAGIC);
     p += 2 * sizeof(uint32_t);
     kvi_put_u64(p, kvi_hash64(footer, (size_t)(p - footer), seed));

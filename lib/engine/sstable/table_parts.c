@@ -68,11 +68,12 @@ int kvi_sst_table_read_footer(kvi_sst_table *t, kvi_sst_parts *out)
                                       KVI_SST_FOOTER)))
         return kvi_sst_block_corrupt(t->file_no, f.at, KVI_SST_FOOTER,
                                      "the checksum does not match");
-    if (kvi_get_u32(bytes + FOOTER_FORMAT) != KVI_SST_FORMAT)
+    t->meta.format = kvi_get_u32(bytes + FOOTER_FORMAT);
+    if (t->meta.format == 0 || t->meta.format > KVI_SST_FORMAT)
         return kvi_error_set(KV_EFORMAT,
-                             "table %06" PRIu64 ".sst: the file has format %" PRIu32
-                             ", but this libkv supports only format %u",
-                             t->file_no, kvi_get_u32(bytes + FOOTER_FORMAT), KVI_SST_FORMAT);
+                             "table %06" PRIu64 ".sst: the file has table format %" PRIu32
+                             ", but this libkv supports only 1 to %u",
+                             t->file_no, t->meta.format, KVI_SST_FORMAT);
     f.index = get_handle(bytes + FOOTER_INDEX);
     f.filter = get_handle(bytes + FOOTER_FILTER);
     f.meta = get_handle(bytes + FOOTER_META);

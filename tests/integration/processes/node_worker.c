@@ -64,6 +64,8 @@ static int open_store(const metal_setup *setup, const char *path, kv_options *o,
 {
     if (setup->salvage)
         o->flags |= KV_SALVAGE;
+    if (setup->table_format_1)
+        o->flags |= KV_TABLE_FORMAT_1;
     return setup->clock_shift_ms != 0 ? open_shifted(setup, path, o, out) : kv_open(path, o, out);
 }
 

@@ -44,6 +44,7 @@ typedef struct metal_setup {
     bool strong; /* the keyspace METAL_STRONG as well */
     bool trusted;
     bool salvage;           /* KV_SALVAGE */
+    bool table_format_1;    /* KV_TABLE_FORMAT_1; releases ignore it */
     bool client;            /* KV_CLIENT */
     bool own_tcp;           /* the program makes the transport with kv_tcp_new() itself */
     int64_t clock_shift_ms; /* error of the wall clock (own_tcp) */

@@ -128,6 +128,8 @@ Test(api_options, a_wrong_size_or_flag_is_named, .init = begin)
     refused("x", "kv_options.flags has 0x40000000");
     options.flags = KV_MUST_EXIST | KV_MUST_CREATE;
     refused("x", "KV_MUST_EXIST and KV_MUST_CREATE");
+    options.flags = KV_TABLE_FORMAT_1 | KV_UPGRADE_TABLES;
+    refused("x", "KV_TABLE_FORMAT_1 and KV_UPGRADE_TABLES");
     options.flags = KV_MUST_EXIST;
     refused(NULL, "kv_options.flags");
     policy.size--;

@@ -62,7 +62,7 @@ static void fill_disk(kvi_lsm *l, kv_statistics *out)
     out->old_secret_bytes = now_of(&l->conversion.left);
     kvi_version_unref(v);
     out->encrypted = kvi_crypt_keyring(l->store.crypt) != NULL;
-    out->table_format = KVI_SST_FORMAT;
+    out->table_format = l->store.columns ? KVI_SST_FORMAT : 1;
     out->disk_bytes = now_of(&l->disk_space.used) + now_of(&l->disk_space.manifest);
     out->disk_left = now_of(&l->disk_space.left);
     out->disk_reserve = now_of(&l->disk_space.reserve);

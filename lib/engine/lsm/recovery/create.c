@@ -5,7 +5,7 @@
 #include "engine/lsm/recovery/recover.h"
 #include "system/base/hash.h"
 
-static int draw_identity(kvi_lsm *l, uint8_t layout)
+static int draw_identity(kvi_lsm *l, const kvi_lsm_options *o)
 {
     uint64_t drawn[4];
     int r = kvi_os_rand_numbers(l->env.rand, drawn, 4);
@@ -16,7 +16,8 @@ static int draw_identity(kvi_lsm *l, uint8_t layout)
     kvi_put_u64(l->store.id + 8, drawn[1]);
     l->store.filter_seed = drawn[2];
     l->store.context_seed = drawn[3];
-    l->store.layout = layout;
+    l->store.layout = o->layout ? o->layout : KV_ORDERED;
+    l->store.columns = o->table_format != 1;
     return KV_OK;
 }
 
@@ -25,6 +26,7 @@ void kvi_lsm_set_identity(kvi_lsm *l, const kvi_manifest_store *store)
     l->store = *store;
     l->sst.store_seed = kvi_hash64(l->store.id, sizeof l->store.id, 0);
     l->sst.filter_seed = l->store.filter_seed;
+    l->sst.columns = l->store.columns;
 }
 
 const uint8_t *kvi_lsm_store_id(const kvi_lsm *l)
@@ -82,7 +84,7 @@ static int avoid_other_logs(kvi_lsm *l, kvi_manifest_state *state)
     return KV_OK;
 }
 
-KVI_COLD int kvi_lsm_create(kvi_lsm *l, uint8_t layout)
+KVI_COLD int kvi_lsm_create(kvi_lsm *l, const kvi_lsm_options *o)
 {
     _Atomic uint64_t first = 1;
     uint64_t manifest_no = kvi_new_file_number(l->dir, &first, kvi_file_name_manifest);
@@ -98,7 +100,7 @@ KVI_COLD int kvi_lsm_create(kvi_lsm *l, uint8_t layout)
             "the directory contains tables or logs of a store, but CURRENT is missing");
     r = avoid_other_logs(l, &state);
     if (r == KV_OK)
-        r = draw_identity(l, layout);
+        r = draw_identity(l, o);
     if (r == KV_OK && l->store.crypt)
         r = kvi_crypt_create(l->store.crypt, l->store.id);
     if (r < 0)

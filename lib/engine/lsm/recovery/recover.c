@@ -7,6 +7,9 @@
  * after a gap -> delete orphans. A crash between any two steps leaves a directory from which the
  * same state is recovered. A read-only session does none of this: the replayed writes stay in
  * memory.
+ *
+ * An upgrade to table format 2 is a new manifest, so it is atomic. Tables get that format only once
+ * the manifest is in force. After a crash before that, earlier releases can read all files.
  */
 #include "engine/lsm/recovery/recover.h"
 #include "engine/lsm/charge.h"
@@ -117,6 +120,11 @@ static int make_salvage_durable(kvi_lsm *l, kvi_lsm_replay *replay)
     return r < 0 ? r : roll(l, replay);
 }
 
+static bool upgrades_tables(const kvi_lsm *l)
+{
+    return l->store.columns && !l->sst.columns;
+}
+
 static int make_durable(kvi_lsm *l, kvi_lsm_replay *replay)
 {
     int r;
@@ -129,8 +137,9 @@ static int make_durable(kvi_lsm *l, kvi_lsm_replay *replay)
     }
     r = settle_segments(l, replay);
     if (r == KV_OK)
-        r = replay->flushed > replay->settled ? roll(l, replay)
-                                              : kvi_manifest_resume(&l->manifest, &l->store);
+        r = replay->flushed > replay->settled || upgrades_tables(l)
+                ? roll(l, replay)
+                : kvi_manifest_resume(&l->manifest, &l->store);
     return r == KV_OK ? empty_unused_logs(l, replay) : r;
 }
 
@@ -254,6 +263,18 @@ static int check_layout(const kvi_lsm *l, uint8_t wanted)
     return KV_OK;
 }
 
+/** Applies kvi_lsm_options.table_format to the next manifest. */
+static int choose_table_format(kvi_lsm *l, uint8_t wanted)
+{
+    if (wanted == 1 && l->store.columns)
+        return kvi_error_set(KV_EFORMAT,
+                             "the store has table format 2, so it cannot be opened with "
+                             "KV_TABLE_FORMAT_1: copy its data to a new store with kv_dump() and "
+                             "kv_load()");
+    l->store.columns = l->store.columns || (wanted == KVI_SST_FORMAT && !l->read_only);
+    return KV_OK;
+}
+
 /** Returns whether no session has written to the store since it was closed. */
 static bool is_as_closed(const kvi_manifest_state *state, const kvi_lsm_replay *replay)
 {
@@ -296,6 +317,11 @@ static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_d
         r = check_layout(l, l->salvage.layout);
     if (r == KV_OK && !l->read_only)
         r = make_durable(l, &replay);
+    if (r == KV_OK && upgrades_tables(l)) {
+        l->sst.columns = true;
+        kvi_os_log(&l->env, KV_LOG_INFO, "table-format-upgraded",
+                   kvi_log_number("format", KVI_SST_FORMAT));
+    }
     if (r == KV_OK)
         r = adopt(l, &replay);
     kvi_lsm_replay_deinit(&replay);
@@ -413,14 +439,16 @@ static int load_state(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *st
     return r;
 }
 
-static int recover(kvi_lsm *l, uint8_t layout, kvi_dir_listing *files)
+static int recover(kvi_lsm *l, const kvi_lsm_options *o, kvi_dir_listing *files)
 {
     kvi_manifest_state state;
     int r = load_state(l, files, &state);
 
     if (r < 0)
         return r;
-    r = l->salvage.guessed ? KV_OK : check_layout(l, layout);
+    r = l->salvage.guessed ? KV_OK : check_layout(l, o->layout);
+    if (r == KV_OK)
+        r = choose_table_format(l, o->table_format);
     if (r == KV_OK) {
         kvi_lsm_disk_space_add(l, kvi_version_bytes(state.version));
         r = recover_state(l, &state, files);
@@ -429,13 +457,13 @@ static int recover(kvi_lsm *l, uint8_t layout, kvi_dir_listing *files)
     return r;
 }
 
-KVI_COLD int kvi_lsm_recover(kvi_lsm *l, uint8_t layout)
+KVI_COLD int kvi_lsm_recover(kvi_lsm *l, const kvi_lsm_options *o)
 {
     kvi_dir_listing files;
     int r;
 
     kvi_dir_listing_init(&files, l->mem);
-    r = recover(l, layout, &files);
+    r = recover(l, o, &files);
     if (r == KV_ENOSPC && kvi_lsm_ballast_release_old(l, &files))
         r = KVI_AGAIN;
     kvi_dir_listing_free(&files);

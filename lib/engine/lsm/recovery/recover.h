@@ -15,13 +15,13 @@ int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains) KVI_NODISCARD;
 
 /** Creates a new store in the directory: identity, empty version, manifest. Returns KV_ECORRUPT if
  *  it has tables or logs of a store but no CURRENT. */
-int kvi_lsm_create(kvi_lsm *l, uint8_t layout) KVI_NODISCARD;
+int kvi_lsm_create(kvi_lsm *l, const kvi_lsm_options *o) KVI_NODISCARD;
 
 /** Loads the manifest, replays the log, makes the recovered state durable, and deletes files that
  *  nothing refers to: unfinished tables, old manifests, flushed log segments. Sets the engine's
- *  view, sequences, segments and manifest. Detects every error before it changes anything. layout:
- *  the layout that the store must have, or KV_LAYOUT_DEFAULT. KVI_AGAIN: the disk was full, and the
- *  ballast (ballast.h) is released now; begin again with a new engine. */
-int kvi_lsm_recover(kvi_lsm *l, uint8_t layout) KVI_NODISCARD;
+ *  view, sequences, segments and manifest. Detects every error before it changes anything. Applies
+ *  o->layout and o->table_format. KVI_AGAIN: the disk was full, and the ballast (ballast.h) is
+ *  released now; begin again with a new engine. */
+int kvi_lsm_recover(kvi_lsm *l, const kvi_lsm_options *o) KVI_NODISCARD;
 
 #endif

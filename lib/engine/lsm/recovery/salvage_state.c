@@ -17,6 +17,8 @@
  * 6. Anyone can forge a plain table, and the holder of an old key one from before its change. So a
  *    table that no manifest names needs KV_ENCRYPT_EXISTING if it is plain, and that flag or
  *    old_store_key if it has an old secret.
+ * 7. The table format is the highest that the manifest or a table has. So a salvage never takes a
+ *    store away from the releases that could read it.
  */
 #include "engine/journal/journal_check.h"
 #include "engine/lsm/engine.h"
@@ -307,6 +309,7 @@ static int open_table(kvi_lsm *l, uint64_t number, const char *name, kvi_version
             (void)file->ops->close(file); /* it was only read */
         return r;
     }
+    l->store.columns = l->store.columns || kvi_sst_table_meta(t)->format == KVI_SST_FORMAT;
     r = note_keys(l, t);
     if (r == KV_OK && known) {
         kvi_version_file_ref(known);

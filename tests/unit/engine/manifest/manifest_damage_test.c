@@ -155,7 +155,7 @@ Test(manifest_damage, records_that_do_not_fit_are_refused)
          2,
          KV_ECORRUPT,
          "offset 4136: the store's identity is recorded twice"},
-        {{RAW(IDENTITY, 1), RAW("\12", 1)}, 2, KV_EFORMAT, "offset 4136: field 1"},
+        {{RAW(IDENTITY, 1), RAW("\13", 1)}, 2, KV_EFORMAT, "offset 4136: field 1"},
         {{RAW(IDENTITY, 1), RAW("\6\1\7", 1)}, 2, KV_ECORRUPT, "removes table 000007.sst"},
         {{RAW(IDENTITY ADD("\1", "\7", "a", "b"), 2), RAW("\6\2\7", 1)}, 2, KV_ECORRUPT, "level 2"},
         {{RAW(IDENTITY ADD("\1", "\7", "a", "b"), 2), RAW("\6\1\7\6\1\7", 2)},

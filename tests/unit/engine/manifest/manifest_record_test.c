@@ -172,15 +172,17 @@ Test(manifest_record, states_come_back, .init = setup)
         OK(kvi_version_edit_add(&e, i % KVI_LSM_LEVELS, file_make(&o, i, i, i, i)));
     state_of(&e, &s);
     s.store.copy = 12;
+    s.store.columns = true;
     kvi_version_edit_deinit(&e);
     OK(kvi_manifest_encode_state(&s, &b, &count));
-    cr_assert_eq(count, 2 + 2 + 100);
+    cr_assert_eq(count, 3 + 2 + 100);
     OK(decode(&o, b.data, b.len, count, &r));
     cr_assert(r.has_store);
     cr_assert_eq(r.store.layout, KV_ORDERED);
     cr_assert_eq(r.store.filter_seed, s.store.filter_seed);
     cr_assert_eq(r.store.context_seed, s.store.context_seed);
     cr_assert_eq(r.store.copy, 12);
+    cr_assert(r.store.columns);
     cr_assert_eq(r.edit.flushed_seq, 77);
     cr_assert_eq(r.edit.min_log, 0);
     cr_assert_eq(r.edit.next_file, 1000);
@@ -283,7 +285,11 @@ Test(manifest_record, malformed_edit_is_refused, .init = setup)
         CASE("\5\0" FILE1 "\1a\1b", 2, KV_ECORRUPT), /* wrong record count */
         CASE("\5\0" FILE1 "\1a\1b", 0, KV_ECORRUPT),
         CASE("\0", 1, KV_EFORMAT), /* unknown field ids */
-        CASE("\12", 1, KV_EFORMAT),
+        CASE("\13", 1, KV_EFORMAT),
+        CASE("\12\2\0\0\0\0\0\0\0", 1, KV_OK), /* table formats */
+        CASE("\12\3\0\0\0\0\0\0\0", 1, KV_EFORMAT),
+        CASE("\12\2\0\0\0\0\0\0\0\12\2\0\0\0\0\0\0\0", 2, KV_ECORRUPT),
+        CASE("\12\2", 1, KV_ECORRUPT),
         CASE("\11\0\0\0\0\0\0\0\0", 1, KV_ECORRUPT), /* copy number 0 */
         CASE("\377\1\2\3", 1, KV_EFORMAT),
         CASE("\2" ZEROS, 1, KV_ECORRUPT), /* numbers that are 0, too high, or repeated */

@@ -9,8 +9,13 @@
 #include "unit/engine/manifest/versions.h"
 #include "unit/sim/disk.h"
 
-static const kvi_manifest_store STORE = {
-    {0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, KV_ORDERED, 0x1234, 0x5678, 0, NULL};
+static const kvi_manifest_store STORE = {{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15},
+                                         KV_ORDERED,
+                                         0x1234,
+                                         0x5678,
+                                         0,
+                                         false,
+                                         NULL};
 
 /* --- a script and its states -------------------------------------------------------------- */
 

@@ -158,7 +158,7 @@ Test(table_damage, refuses_another_format_as_such, .init = setup, .fini = teardo
     cr_assert_eq(kvt_one_open(&one), KV_ECORRUPT, "nothing without a right checksum is believed");
     reseal_footer();
     cr_assert_eq(kvt_one_open(&one), KV_EFORMAT);
-    cr_assert_not_null(strstr(kvi_error_detail(), "format 2"));
+    cr_assert_not_null(strstr(kvi_error_detail(), "table format 3"));
     kvi_put_u32(footer + 48, KVI_SST_FORMAT);
     kvi_put_u32(footer + 52, KVI_SST_MAGIC + 1);
     reseal_footer();
