@@ -67,7 +67,7 @@ static int run(kvctl *ctl)
     return code == KVCTL_OK ? compact(ctl, db, NULL, NULL) : code;
 }
 
-static const kvctl_option OPTIONS[] = {KVCTL_MEMBER_OPTIONS, {0}};
+static const kvctl_option OPTIONS[] = {KVCTL_MEMBER_OPTIONS, KVCTL_TABLE_FORMAT_OPTION, {0}};
 
 const kvctl_command kvctl_compact_command = {
     .name = "compact",
@@ -77,7 +77,9 @@ const kvctl_command kvctl_compact_command = {
     .help =
         "Removes deleted, replaced and expired values from the store, or from one keyspace, and\n"
         "merges small tables. In a cluster, one node after the other compacts its whole store.\n"
-        "The exit code is 5 if it finds a corrupt table.\n",
+        "The exit code is 5 if it finds a corrupt table.\n"
+        "\n"
+        "--table-format 2 upgrades a store first. Releases before 0.5.0 then cannot open it.\n",
     .examples = "kvctl compact -d data\n",
     .run = run,
 };

@@ -230,6 +230,7 @@ static int run_load(kvctl *ctl)
 static const kvctl_option LOAD_OPTIONS[] = {
     {"placed", 0, NULL, "make the new store a node of a new cluster"},
     {"if-absent", 0, NULL, "keep existing keys, and list those that differ"},
+    KVCTL_TABLE_FORMAT_OPTION,
     {0},
 };
 

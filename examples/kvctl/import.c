@@ -236,6 +236,7 @@ static const kvctl_option OPTIONS[] = {
     {"duplicates", 0, "WHICH", "keep the first or last record of a key; default: refuse"},
     {"overwrite", 0, NULL, "also replace keys that have siblings"},
     KVCTL_WRITE_OPTIONS,
+    KVCTL_TABLE_FORMAT_OPTION,
     {"format", 'f', "FORMAT", "csv, tsv or jsonl; default: by name or contents"},
     {"encoding", 0, "NAME", "such as windows-1252; default: UTF-8 or UTF-16"},
     {"delimiter", 0, "CHAR", "the separator of columns: , ; | or tab; default: detected"},

@@ -218,6 +218,14 @@ int kvctl_close(kvctl *ctl);
  *  log, --memory and the store's keys. For a command that opens the target by itself. */
 int kvctl_target_options(kvctl *ctl, kv_options *options);
 
+/* clang-format off */
+#define KVCTL_TABLE_FORMAT_OPTION \
+    {"table-format", 0, "1|2", "1: for releases before 0.5.0; 2: upgrade the directory"}
+/* clang-format on */
+
+/** Adds the flag of that option to options. */
+int kvctl_use_table_format(const kvctl *ctl, kv_options *options);
+
 /** Set the fields of options from --seeds, and from the options of KVCTL_CREDENTIALS. ctl owns the
  *  memory. kvctl_open() calls them; they are for a command that opens a store by itself. */
 int kvctl_use_seeds(kvctl *ctl, kv_options *options);

@@ -96,6 +96,7 @@ static const kvctl_option OPTIONS[] = {
     KVCTL_CONTEXT_OPTION,
     KVCTL_WRITE_OPTIONS,
     KVCTL_ESCAPED_OPTION,
+    KVCTL_TABLE_FORMAT_OPTION,
     {0},
 };
 

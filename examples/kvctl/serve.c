@@ -95,6 +95,8 @@ static int read_numbers(const kvctl *ctl, server *s)
     if (code == KVCTL_OK)
         code = kvctl_number(ctl, "weight", 1, UINT16_MAX, &weight);
     if (code == KVCTL_OK)
+        code = kvctl_use_table_format(ctl, o);
+    if (code == KVCTL_OK)
         code = kvctl_read_policy(ctl, &s->policy);
     o->memory = (size_t)memory;
     o->weight = (uint16_t)weight;
@@ -307,6 +309,7 @@ static const kvctl_option OPTIONS[] = {
     {"weight", 0, "N", "a new node's share of the data (100)"},
     {"memory", 0, "SIZE", "the memory budget (64M); a value may have an eighth of it"},
     {"disk", 0, "SIZE", "the limit for the node's files"},
+    KVCTL_TABLE_FORMAT_OPTION,
     {"checkpoint-dir", 0, "DIR", "an existing directory for backups that clients ask for"},
     {"durability", 0, "disk|os", "os: do not sync each write (disk)"},
     {"write-rate", 0, "SIZE", "rate limit of flushes and compactions, per second"},

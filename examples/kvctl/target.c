@@ -121,7 +121,7 @@ static int open_directory(kvctl *ctl, const char *dir, kvctl_access access, kv_o
     if (code != KVCTL_OK)
         return code;
     err = creates ? tool_create(dir, *options, &ctl->store) : KV_EEXIST;
-    options->flags = KV_MUST_EXIST;
+    options->flags |= KV_MUST_EXIST;
     if (!creates && access != KVCTL_WRITE) {
         err = tool_open_to_read(dir, *options, &ctl->store, &ctl->frozen);
     } else if (err == KV_EEXIST) {
@@ -184,6 +184,19 @@ static int require_space(kv *db, const char *name)
     return code;
 }
 
+int kvctl_use_table_format(const kvctl *ctl, kv_options *options)
+{
+    uint64_t format = 0;
+    int code = kvctl_number(ctl, "table-format", 1, 2, &format);
+
+    if (format == 0)
+        return code;
+    if (!kvctl_value(ctl, "dir"))
+        return kvctl_usage(ctl, "--table-format needs --dir: in a cluster, each node has its own");
+    options->flags |= format == 1 ? (uint32_t)KV_TABLE_FORMAT_1 : (uint32_t)KV_UPGRADE_TABLES;
+    return KVCTL_OK;
+}
+
 int kvctl_target_options(kvctl *ctl, kv_options *options)
 {
     bool has_dir = kvctl_value(ctl, "dir"), has_seeds = kvctl_value(ctl, "seeds");
@@ -195,6 +208,8 @@ int kvctl_target_options(kvctl *ctl, kv_options *options)
     options->memory = (size_t)memory;
     options->log = kvctl_log;
     options->user = ctl;
+    if (code == KVCTL_OK)
+        code = kvctl_use_table_format(ctl, options);
     /* The command would otherwise work on another store than the user has in mind. */
     if (code == KVCTL_OK && has_dir && !has_seeds && kvctl_value(ctl, "node"))
         return kvctl_usage(ctl, "--node needs --seeds, not --dir");
@@ -245,6 +260,8 @@ int kvctl_open(kvctl *ctl, kvctl_access access, kv **db)
 
     if (code == KVCTL_OK && ctl->shell && kvctl_value(ctl, "zone"))
         code = kvctl_usage(owner, "--zone is for the whole shell, not for a line");
+    if (code == KVCTL_OK && ctl->shell && kvctl_value(ctl, "table-format"))
+        code = kvctl_usage(owner, "--table-format is not for a line of the shell");
     if (code == KVCTL_OK)
         code = kvctl_open_store(owner, access);
     ctl->store = owner->store;

@@ -66,6 +66,8 @@ static const struct term {
     {"pass the stored policy or NULL", "leave out the options of the policy"},
     {"pass the stored policy", "leave out the options of the policy"},
     {"kv_ring_plan() changes it", "kvctl policy changes it"},
+    {"KV_TABLE_FORMAT_1: copy its data to a new store with kv_dump() and kv_load()",
+     "--table-format 1: copy its data with kvctl dump and kvctl load --table-format 1"},
     {"kv_dump()", "kvctl dump"},
     {"kv_load()", "kvctl load --placed"},
     {"it is open with KV_READ_ONLY", "another program reads it"},

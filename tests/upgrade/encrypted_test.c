@@ -1,12 +1,13 @@
 /*
  * The releases from before encryption at rest refuse an encrypted store, and leave it unchanged.
- * The later ones read it.
+ * The later ones read it. The same holds for table format 2, which all releases refuse.
  */
 #include <dlfcn.h>
 #include <limits.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "integration/kvctl/shell.h"
 #include "support/tags.h"
@@ -18,6 +19,7 @@
 static int (*released_open)(const char *path, const kv_options *options, kv **out);
 static int (*released_close)(kv *db);
 static __typeof__(kv_get) *released_get;
+static kv_slice store_key; /* of try_open() */
 
 static void load_release(const char *commit)
 {
@@ -36,16 +38,20 @@ static void load_release(const char *commit)
 
 static int try_open(const char *dir, uint32_t flags)
 {
-    /* These are the fields that all releases know. */
-    const kv_options o = {.size = offsetof(kv_options, timeout_ms), .flags = flags};
+    /* All releases know the fields before timeout_ms. */
+    const kv_options o = {.size = store_key.data ? offsetof(kv_options, old_store_key)
+                                                 : offsetof(kv_options, timeout_ms),
+                          .flags = flags,
+                          .store_key = store_key};
     kv *db;
     int err = released_open(kvt_shell_path(dir), &o, &db);
 
     return err == KV_OK ? released_close(db) : err;
 }
 
-/** Without CURRENT, a release may find no store, or a damaged one. It must not salvage it. */
-static void check_refused(const char *store, uint32_t flags)
+/** Without the file `marked`, which has the format, a release may find no store, or a damaged one.
+ *  It must not salvage it. */
+static void check_refused(const char *store, uint32_t flags, const char *marked)
 {
     static const char *const LOST[] = {"", "db/MANIFEST-*", "db/CURRENT",
                                        "db/CURRENT db/MANIFEST-*"};
@@ -55,8 +61,8 @@ static void check_refused(const char *store, uint32_t flags)
 
         PRINTS("", "rm -rf db && cp -r %s db && rm -f %s && " SUMS " >sums", store, LOST[i]);
         err = try_open("db", flags);
-        cr_assert(err == KV_EFORMAT ||
-                      ((err == KV_ECORRUPT || err == KV_ENOENT) && strstr(LOST[i], "CURRENT")),
+        cr_assert(err == KV_EFORMAT || ((err == KV_ECORRUPT || err == KV_ENOENT) &&
+                                        (strstr(LOST[i], "CURRENT") || strstr(LOST[i], marked))),
                   "%s without \"%s\", flags 0x%x: %s", store, LOST[i], flags, kv_strerror(err));
         PRINTS("", SUMS " | diff sums -");
     }
@@ -65,11 +71,14 @@ static void check_refused(const char *store, uint32_t flags)
 /** Each store has the key "a" in a table, and "b" in a later table or in its log. */
 static void make_stores(void)
 {
-    EXITS(0, "",
-          "fill() { kvctl put -d $1 a 1 && kvctl compact -d $1 && kvctl put -d $1 b 2; }; "
-          "fill plain && fill converted && printf '" KEY "' >key && "
-          "export KVCTL_STORE_KEY_FILE=key && "
-          "fill encrypted && kvctl encrypt -d converted --no-compact");
+    EXITS(
+        0, "",
+        "fill() { kvctl put -d $* a 1 && kvctl compact -d $1 && kvctl put -d $1 b 2; }; "
+        "old='--table-format 1' && fill plain $old && fill converted $old && "
+        "fill columns && fill upgraded $old && kvctl put -d upgraded --table-format 2 c 3 && "
+        "kvctl compact -d upgraded && kvctl backup -d columns backup && printf '" KEY "' >key && "
+        "export KVCTL_STORE_KEY_FILE=key && "
+        "fill encrypted $old && fill encrypted-columns && kvctl encrypt -d converted --no-compact");
 }
 
 /** known: the flags that the release has. */
@@ -84,22 +93,43 @@ static void check_release(const char *commit, uint32_t known)
         if (FLAGS[i] & ~known)
             continue;
         cr_assert_eq(try_open("plain", FLAGS[i]), KV_OK, "%s, flags 0x%x", commit, FLAGS[i]);
-        check_refused("encrypted", FLAGS[i]);
-        check_refused("converted", FLAGS[i]);
+        check_refused("columns", FLAGS[i], "MANIFEST");
+        check_refused("upgraded", FLAGS[i], "MANIFEST");
+        check_refused("backup", FLAGS[i], "MANIFEST");
+        if (strcmp(commit, LAST) == 0)
+            continue;
+        check_refused("encrypted", FLAGS[i], "CURRENT");
+        check_refused("converted", FLAGS[i], "CURRENT");
     }
     kvt_shell_end();
 }
 
-Test(upgrade, earlier_releases_refuse_an_encrypted_store, TAGS(clock))
+Test(upgrade, earlier_releases_refuse_encryption_and_table_format_2, TAGS(clock))
 {
     check_release(FIRST, KV_READ_ONLY);
     check_release(SECOND, KV_READ_ONLY | KV_SALVAGE);
     check_release(THIRD, KV_READ_ONLY | KV_SALVAGE);
 }
 
-Test(upgrade, fourth_release_refuses_an_encrypted_store, TAGS(clock))
+Test(upgrade, fourth_release_refuses_encryption_and_table_format_2, TAGS(clock))
 {
     check_release(FOURTH, KV_READ_ONLY | KV_SALVAGE | KV_FROZEN);
+}
+
+Test(upgrade, last_release_refuses_table_format_2, TAGS(clock))
+{
+    check_release(LAST, KV_READ_ONLY | KV_SALVAGE | KV_FROZEN);
+}
+
+Test(upgrade, last_release_refuses_table_format_2_with_its_key, TAGS(clock),
+     .init = kvt_shell_begin, .fini = kvt_shell_end)
+{
+    load_release(LAST);
+    make_stores();
+    store_key = (kv_slice){KEY, sizeof KEY - 1};
+    check_refused("encrypted-columns", 0, "MANIFEST");
+    check_refused("encrypted-columns", KV_SALVAGE, "MANIFEST");
+    store_key = (kv_slice){NULL, 0};
 }
 
 Test(upgrade, last_release_reads_an_encrypted_store, TAGS(clock), .init = kvt_shell_begin,

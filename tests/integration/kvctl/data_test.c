@@ -210,6 +210,22 @@ TEST(compact_frees_the_space_of_a_deleted_value, TAGS(clock))
     PRINTS("", "find db -name '*.sst' -size +90k");
 }
 
+TEST(table_format_is_chosen_kept_and_upgraded, TAGS(clock))
+{
+    EXITS(0, "",
+          "seq 10000 | sed 's/.*/key&,1/' >rows.csv && "
+          "kvctl import -d db --no-header --table-format 1 rows.csv && kvctl compact -d db");
+    EXITS(0, "", "kvctl put -d db --table-format 1 a b && kvctl compact -d db && cp -r db old");
+    EXITS(0, "", "kvctl compact -d db --table-format 2");
+    PRINTS("", "test $(cat db/*.sst | wc -c) -lt $(($(cat old/*.sst | wc -c) / 2))");
+    EXITS(3, "kvctl load --table-format 1", "kvctl put -d db --table-format 1 c d");
+    EXITS(0, "", "kvctl dump -d db | kvctl load -d back --table-format 1");
+    PRINTS("10001\n", "kvctl put -d back --table-format 1 a c && kvctl scan -d back | wc -l");
+    EXITS(2, "not a number from 1 to 2", "kvctl put -d db --table-format 3 a b");
+    EXITS(2, "--table-format needs --dir", "kvctl compact -s unused --table-format 2");
+    EXITS(2, "not for a line", "echo 'put --table-format 2 a b' | kvctl shell -d old");
+}
+
 TEST(compact_reports_a_damaged_table, TAGS(clock))
 {
 #define DAMAGE_AND_COMPACT                                                                     \

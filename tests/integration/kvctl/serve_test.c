@@ -257,14 +257,17 @@ TEST(encrypted_node_gets_a_new_key_and_its_backup_keeps_the_old_one, TAGS(clock)
         SKIP("this build has no encryption");
     kvt_nodes_keygen();
     PRINTS("", "kvctl keygen old && kvctl keygen new && mkdir backups && "
-               "echo '{\"store-key-file\": \"new\"}' >config");
-    kvt_node_start(1, "--create --replicas 1 --store-key-file old --checkpoint-dir backups");
+               "echo '{\"store-key-file\": \"new\", \"table-format\": 2}' >config");
+    kvt_node_start(
+        1, "--create --replicas 1 --store-key-file old --checkpoint-dir backups --table-format 1");
     PRINTS("", K AWAIT "await 'k put a CONFIDENTIAL' && k backup monday >report");
+    PRINTS("1\n", K "k stats | grep -c ' table_format 1$'");
     cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
     EXITS(8, "--store-key-file is not set", SERVE);
     EXITS(0, "", "kvctl encrypt -d n1 --no-compact --old-store-key-file old --store-key-file new");
     kvt_node_start(1, "--config config");
     PRINTS("CONFIDENTIAL", K AWAIT "await 'k compact --node $A1' && k get a");
+    PRINTS("1\n", K "k stats | grep -c ' table_format 2$'");
     PRINTS("2\n", K "k stats | grep -c 'old_secret_bytes  *0\\| encrypted 1$'");
     PRINTS("yes\n1\n", K "k status | awk 'NR == 2 { print $13 }' && "
                          "k status --json | grep -c '\"encrypted\":true'");
