@@ -53,6 +53,16 @@ class StoreTest(unittest.TestCase):
         with Store(path, Options(store_key=new)) as store:
             self.assertEqual(store.get(b"k"), b"confidential")
 
+    def test_store_keeps_table_format_1_until_it_is_upgraded(self) -> None:
+        path, first = self.top / "old", Options(table_format_1=True)
+        self.assertEqual(self.store.stats()["table_format"], 2)
+        for options, expected in (first, 1), (Options(), 1), (Options(upgrade_tables=True), 2):
+            with Store(path, options) as store:
+                self.assertEqual(store.stats()["table_format"], expected)
+        with self.assertRaises(libkv.Error) as refusal:
+            Store(path, first)
+        self.assertEqual(refusal.exception.code, libkv.Code.EFORMAT)
+
     def test_frozen_store_keeps_its_moment_beside_the_writer(self) -> None:
         self.store.put(b"k", b"old")
         with Store(self.top / "store", Options(frozen=True)) as view:

@@ -33,6 +33,8 @@ _FLAGS = {
     "frozen": 12,
     "rejoin": 13,
     "encrypt_existing": 14,
+    "table_format_1": 15,
+    "upgrade_tables": 16,
 }
 
 
@@ -99,6 +101,8 @@ class Options:
     store_key: Buffer | None = field(default=None, repr=False)  # 16 to 256 random bytes
     old_store_key: Buffer | None = field(default=None, repr=False)  # store_key replaces it
     encrypt_existing: bool = False  # convert a plain store; set it only once
+    table_format_1: bool = False  # create a store that releases before 0.5.0 can open
+    upgrade_tables: bool = False  # convert a store to table format 2; this cannot be undone
     # For a node or a client of a cluster:
     placed: bool = False  # the layout of a node, even without listen
     listen: str | None = None
