@@ -96,11 +96,16 @@ int kvt_machine_open(kvt_machine *m)
 {
     const kvi_api_open_env open_env = {
         .env = &m->env.os, .shape = &m->plan->shape, .idle = pass_time, .idle_user = m};
+    const kvt_table_formats *formats = &m->plan->formats;
+    bool had_columns = kvt_table_formats_find_columns(formats, m->env.fs, KVT_STORE_PATH);
     kv_options o = m->plan->options;
+    int err;
 
     KVI_ASSERT(!m->db);
     kvt_secrecy_apply(&m->env, kvt_secrecy_keys(), &o);
-    return kvi_api_open_over(KVT_STORE_PATH, &o, &open_env, &m->db);
+    o.flags |= formats->flags;
+    err = kvi_api_open_over(KVT_STORE_PATH, &o, &open_env, &m->db);
+    return err ? err : kvt_table_formats_check(formats, m->db, had_columns);
 }
 
 int kvt_machine_close(kvt_machine *m)

@@ -12,6 +12,7 @@
 
 #include "api/calls/open.h"
 #include "sim/engine/history.h"
+#include "sim/engine/table_formats.h"
 #include "sim/sim_env.h"
 #include "support/secrecy.h"
 
@@ -20,6 +21,7 @@
 typedef struct kvt_plan {
     kv_options options;
     kvi_lsm_sizes shape;
+    kvt_table_formats formats;
     /* Optional. Returns whether another program has made this file in the store's directory. */
     bool (*is_foreign)(const void *user, const char *name);
     const void *foreign_user;
@@ -50,7 +52,7 @@ void kvt_machine_deinit(kvt_machine *m);
 /** Begins a run that may have keys (support/secrecy.h), and marks the keys of its history. */
 void kvt_machine_begin_secrecy(uint64_t seed, const kvt_history *h);
 
-/** Opens the store, with the keys of the run if it has some. */
+/** Opens the store, with the keys of the run if it has some. Checks its table format. */
 int kvt_machine_open(kvt_machine *m);
 int kvt_machine_close(kvt_machine *m);
 

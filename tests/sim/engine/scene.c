@@ -46,6 +46,14 @@ static void change_key(kvt_stage *g)
     g->scene->plan.options.store_key = kvt_secrecy_keys().key;
 }
 
+static void upgrade_tables(kvt_stage *g)
+{
+    need(kvt_stage_close(g), "close");
+    kvt_table_formats_draw(&g->scene->plan.formats, 1);
+    need(kvt_stage_open(g), "open with an upgrade");
+    kvt_table_formats_settle(&g->scene->plan.formats, g->m.db);
+}
+
 /* Each round overwrites some keys, so that there are versions in several levels. */
 static void fill(kvt_stage *g, kvt_rng *rng)
 {
@@ -68,6 +76,8 @@ static void fill(kvt_stage *g, kvt_rng *rng)
         (void)kvi_sim_exec_run_all(&g->m.env.exec, SIZE_MAX);
         if (round == 1 && kvt_secrecy_is_on())
             change_key(g);
+        if (round == 1 && g->scene->plan.formats.upgrades)
+            upgrade_tables(g);
     }
     for (size_t key = KVT_SCENE_KEY_LOGGED; key < g->scene->h.key_count; key += 5)
         kvt_stage_settle(g, kvt_stage_put(g, key, VALUE_MAX, NULL));
@@ -111,9 +121,12 @@ void kvt_scene_init(kvt_scene *s, uint64_t seed, bool synced)
     }
     kvt_machine_begin_secrecy(seed, &s->h);
     need(kvi_sim_fs_new(kvt_machine_mem(), seed, &s->disk), "disk");
+    kvt_table_formats_begin(&s->plan.formats, seed);
     kvt_stage_begin(&g, s);
     need(kvt_stage_open(&g), "open");
+    kvt_table_formats_settle(&s->plan.formats, g.m.db);
     fill(&g, &rng);
+    s->plan.formats = (kvt_table_formats){0}; /* a salvage may lose all tables of format 2 */
     keep(s, &g);
 }
 

@@ -23,6 +23,7 @@
  */
 #include "engine/lsm/keyspace.h"
 #include "engine/manifest/dir_listing.h"
+#include "sim/engine/table_formats.h"
 #include "sim/scale.h"
 #include "support/secrecy.h"
 #include "unit/engine/lsm/fixture.h"
@@ -74,6 +75,8 @@ static void step(engine *s, model *m)
 static uint64_t first_new_file; /* the first file number after the key change */
 static bool has_old_table;      /* a salvage needs KV_ENCRYPT_EXISTING if no manifest names it */
 
+static kvt_table_formats formats;
+
 static void set_keys(engine *s)
 {
     s->options.keys = kvt_secrecy_keys();
@@ -100,8 +103,14 @@ static void draw_store(engine *s, model *m, uint64_t seed)
         set(m, i, NONE);
     engine_begin(s);
     set_keys(s);
+    kvt_table_formats_begin(&formats, seed);
+    s->options.table_format = (uint8_t)formats.least;
     engine_open(s);
     for (unsigned i = 0; i < 900; i++) {
+        if (i == 600 && formats.upgrades) {
+            s->options.table_format = 2;
+            engine_reopen(s);
+        }
         if (i == 850 && kvt_secrecy_is_on())
             change_key(s);
         step(s, m);
@@ -307,6 +316,8 @@ static void try(kvi_sim_fs *disk, const model *m, enum kvi_file_name_kind kind, 
     engine_reopen(&s);
     read_all(&s, again);
     same(found, again, what, "opened again");
+    cr_assert_eq(s.l->store.columns, formats.least == 2 || formats.upgrades,
+                 "%s: the salvage has changed the table format", what);
     engine_end(&s);
     check_shots(&taken, found, what);
     fail_calls(disk, found, what);

@@ -119,6 +119,7 @@ static bool begin(kvt_twin *m)
 {
     if (m->kind != KVT_TWIN_IN_MEMORY)
         kvt_machine_begin_secrecy(m->seed, &m->h);
+    kvt_table_formats_begin(&m->formats, m->seed);
     kvt_machine_init(&m->m, &m->plan, m->seed);
     return kvt_twin_open(m) && (m->fitted_memory == 0 || kvt_twin_restart(m, 0));
 }

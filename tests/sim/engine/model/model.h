@@ -107,6 +107,7 @@ typedef struct kvt_twin {
     uint64_t seed;
     const kvt_sources *sources;
     kvt_plan plan; /* of this session */
+    kvt_table_formats formats;
     kvt_habits habits;
     uint64_t left_out; /* bits of the operations that no session makes */
     kvt_machine m;

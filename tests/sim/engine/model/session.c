@@ -33,19 +33,28 @@ static void note_sizes(kvt_twin *m)
 
 bool kvt_twin_open(kvt_twin *m)
 {
+    bool had_columns = kvt_table_formats_find_columns(&m->formats, m->m.env.fs, KVT_STORE_PATH);
+    bool writes = !(m->plan.options.flags & KV_READ_ONLY);
+    kv_options o;
     int r;
 
     m->interruption.hook.yield = kvt_twin_at_lock;
     m->m.env.os.jitter = &m->interruption.hook;
     kvt_secrecy_apply(&m->m.env, kvt_secrecy_keys(), &m->plan.options);
-    r = kvi_api_open(m->kind == KVT_TWIN_IN_MEMORY ? NULL : KVT_STORE_PATH, &m->plan.options,
-                     &m->m.env.os, &m->plan.shape, &m->m.db);
+    if (writes)
+        kvt_table_formats_draw(&m->formats, 2);
+    o = m->plan.options;
+    o.flags |= writes ? m->formats.flags : KV_UPGRADE_TABLES; /* a reader ignores it */
+    r = kvi_api_open(m->kind == KVT_TWIN_IN_MEMORY ? NULL : KVT_STORE_PATH, &o, &m->m.env.os,
+                     &m->plan.shape, &m->m.db);
     m->spaces[0] = m->m.db;
-    if (m->plan.options.flags & KV_READ_ONLY && kvt_secrecy_keys().accepts_plain)
+    if (!writes && kvt_secrecy_keys().accepts_plain)
         m->m.env.fs->on_write = NULL; /* it is still plain, and so is its checkpoint */
     if (r == KV_OK) {
         kvt_twin_play_thread(m, true);
         note_sizes(m);
+        r = kvt_table_formats_check(&m->formats, m->m.db, had_columns);
+        kvt_table_formats_settle(&m->formats, m->m.db);
     }
     for (unsigned s = 1; r == KV_OK && s < KVT_SPACES; s++)
         r = kvt_twin_open_space(m, m->m.db, s, &m->spaces[s]);

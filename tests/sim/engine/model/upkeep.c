@@ -266,7 +266,9 @@ bool kvt_twin_checkpoint(kvt_twin *m, uint64_t n)
     os.log_user = &warned;
     o.flags = KV_MUST_EXIST | (kvt_twin_one_in(m, 2) ? KV_READ_ONLY : 0);
     o.flags |= m->plan.options.flags & KV_ENCRYPT_EXISTING;
-    good = take_copy(m, m->m.db, COPY_PATH, &o, &os, &copy);
+    good = take_copy(m, m->m.db, COPY_PATH, &o, &os, &copy) &&
+           kvt_twin_expect(m, "a checkpoint", kvt_table_formats_check(&m->formats, copy, false),
+                           KV_OK);
     if (good && o.flags & KV_READ_ONLY) {
         good = take_copy(m, copy, "restored", &o, &os, &restored);
         good = drop_copy(m, restored, "restored", good);

@@ -158,6 +158,33 @@ Test(s1, key_changes)
     }
 }
 
+/* Short sessions, so that the power fails at each step of upgrades to table format 2, and of the
+ * recoveries after them. Half of these stores have keys. */
+Test(s1, upgrades)
+{
+    uint64_t seed = kvt_env_u64("SEED", 1), runs = kvt_seeds(WORTH / 20, 4), upgraded = 0;
+
+    for (uint64_t i = 0; i < runs; seed++) {
+        kvt_table_formats formats;
+        kvt_workload w;
+        bool good;
+
+        kvt_table_formats_begin(&formats, seed);
+        if (!formats.upgrades)
+            continue;
+        kvt_workload_init(&w, seed);
+        w.changing = w.cutting = true;
+        w.life = 8;
+        w.power.nested_every = NESTED_EVERY / 4;
+        good = kvt_workload_run(&w, OPS_FULL / 40);
+        upgraded += w.plan.formats.least == 2;
+        kvt_workload_deinit(&w);
+        cr_assert(good, "%s", w.why);
+        i++;
+    }
+    cr_assert(upgraded > 0 || runs < 4, "no store was upgraded");
+}
+
 /* The sizes are those of a host. They change with the disk space, and the log shrinks at rest and
  * at a close. In most seeds, mishaps take the place of the cuts, which are slow. */
 Test(s1, small_disks)

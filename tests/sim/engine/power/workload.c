@@ -180,7 +180,9 @@ static bool begin_life(kvt_workload *w, uint64_t synced, uint64_t written)
     const char *wrong;
     char why[384];
     uint64_t state;
+    int err;
 
+    kvt_table_formats_draw(&w->plan.formats, 3);
     if (w->changing)
         draw_plan(w);
     if (w->lives++ > 0)
@@ -194,7 +196,9 @@ static bool begin_life(kvt_workload *w, uint64_t synced, uint64_t written)
     }
     if (w->power.disk > 0)
         kvt_room_set(w->m.env.fs, w->power.room);
-    if (!expect(w, "open", kvt_machine_open(&w->m), KV_OK) || is_stopped(w))
+    err = kvt_machine_open(&w->m);
+    w->plan.formats.flags &= ~(uint32_t)KV_UPGRADE_TABLES; /* the copies show how far it has come */
+    if (!expect(w, "open", err, KV_OK) || is_stopped(w))
         return false;
     w->names_hit = false;
     w->manifest = kvt_machine_manifest(&w->m);
@@ -209,6 +213,7 @@ static bool begin_life(kvt_workload *w, uint64_t synced, uint64_t written)
     if (!judge(w)) /* before the history is cut */
         return false;
     kvt_secrecy_settle();
+    kvt_table_formats_settle(&w->plan.formats, w->m.db);
     kvt_history_cut(&w->h, state);
     kvt_power_forget(&w->power);
     w->written = w->synced = state;
@@ -463,6 +468,7 @@ bool kvt_workload_run(kvt_workload *w, uint32_t ops)
     bool good;
 
     kvt_machine_begin_secrecy(w->seed, &w->h);
+    kvt_table_formats_begin(&w->plan.formats, w->seed);
     kvt_machine_init(&w->m, &w->plan, w->seed);
     if (w->seed % 2 == 1) { /* the host has just created the directory */
         int err = kvi_sim_fs_make_dir(w->m.env.fs, KVT_STORE_PATH);
