@@ -1,9 +1,10 @@
 /*
  * Stores that released versions have left, closed and killed, tests/corpus/<format>/<kind>. Today's
  * library opens them, also read-only, verifies them, finds exactly the listed entries, and can
- * write to them. They also open on a disk that barely holds them. It refuses a newer format and
- * leaves such a directory unchanged. A build without the cluster does the same with a placed store,
- * and one without encryption with an encrypted one.
+ * write to them. They keep their table format until they are upgraded. They also open on a disk
+ * that barely holds them. It refuses a newer format and leaves such a directory unchanged. A build
+ * without the cluster does the same with a placed store, and one without encryption with an
+ * encrypted one.
  *
  * The files never change. `make corpus` adds missing kinds (corpus_worker.c).
  */
@@ -153,14 +154,21 @@ static unsigned check_entries(kv *db, const char *list)
 static void check_store(const char *dir, const char *list)
 {
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
+    kv_statistics stats = KV_STATISTICS_INIT;
     kv_options o = KV_OPTIONS_INIT;
+    uint64_t table_format = 0;
     unsigned lost;
     kv *db;
 
     o.store_key = store_key;
-    for (int life = 0; life < 3; life++) {
-        o.flags = life == 0 ? KV_READ_ONLY : KV_MUST_EXIST;
+    for (int life = 0; life < 5; life++) {
+        o.flags = life == 0 ? KV_READ_ONLY : life == 3 ? KV_UPGRADE_TABLES : KV_MUST_EXIST;
         OK(kv_open(dir, &o, &db));
+        OK(kv_stats(db, &stats));
+        table_format = life == 0 ? stats.table_format : life == 3 ? 2 : table_format;
+        cr_assert_eq(stats.table_format, table_format, "%s has another table format", place);
+        if (life == 3)
+            OK(kv_compact(db, NULL, NULL, NULL, NULL));
         lost = check_entries(db, list);
         cr_assert_eq(kv_verify(db, &report), lost ? KV_ECORRUPT : KV_OK, "%s: %s", place,
                      kv_error_detail());

@@ -255,6 +255,70 @@ static void make_encrypted_converted(const char *dir)
     make_with_keys(dir, (kv_slice[]){{NULL, 0}, {"an earlier key of it", 20}, CORPUS_KEY}, true);
 }
 
+/** Writes a table with each kind of item that columns have, and lists the entries. */
+static void write_columns(kv *db, uint8_t session, FILE *entries)
+{
+    uint8_t key[160], value[200];
+
+    for (unsigned i = 0; i < 300; i++) {
+        unsigned n = i * 7 % 300; /* so that sequence numbers also fall */
+        size_t key_len = n < 290 ? 6 + n / 100 : sizeof key;
+        size_t len = n < 240 ? n % 9 : n < 280 ? 40 : sizeof value;
+
+        memset(key, 'k', sizeof key);
+        key[1] = session;
+        key[4] = (uint8_t)(n * 50 >> 8);
+        key[5] = (uint8_t)(n * 50);
+        for (size_t at = 0; at < len; at++) /* zstd cannot compress the longer ones */
+            value[at] = (uint8_t)(n < 240 ? n % 3 : kvi_hash64(key, key_len, at));
+        corpus_check(kv_put(db, key, key_len, value, len, NULL, NULL), "put");
+        if (n % 11 == 0) {
+            corpus_check(kv_delete(db, key, key_len, NULL, NULL), "delete");
+            continue;
+        }
+        fputs("- ", entries);
+        corpus_write_hex(entries, (kv_slice){key, key_len});
+        corpus_write_hex(entries, (kv_slice){value, len});
+        fputs("0\n", entries);
+    }
+    corpus_check(kv_flush(db), "flush");
+    corpus_check(
+        kv_compact(db, &(kv_range){.size = sizeof(kv_range), .prefix = {key, 2}}, NULL, NULL, NULL),
+        "compact");
+}
+
+/** Makes a store in table format 1, upgrades it, and writes tables of format 2. */
+static void make_upgraded(const char *dir, kv_slice store_key)
+{
+    FILE *entries = corpus_new_file(dir, "entries");
+    kvt_machine m;
+    kvt_plan plan;
+
+    kvt_plan_tiny(&plan);
+    plan.shape.memtable_bytes = 64 << 10;
+    plan.shape.block_bytes = 1024;
+    plan.options.store_key = store_key;
+    kvt_machine_init(&m, &plan, SEED);
+    for (uint8_t session = 0; session < 2; session++) {
+        plan.options.flags = session == 0 ? KV_TABLE_FORMAT_1 : KV_UPGRADE_TABLES;
+        corpus_check(kvt_machine_open(&m), "open");
+        write_columns(m.db, session, entries);
+        corpus_check(kvt_machine_close(&m), "close");
+    }
+    end_kind(entries, m.env.fs, dir);
+    kvt_machine_deinit(&m);
+}
+
+static void make_columns(const char *dir)
+{
+    make_upgraded(dir, (kv_slice){NULL, 0});
+}
+
+static void make_encrypted_columns(const char *dir)
+{
+    make_upgraded(dir, CORPUS_KEY);
+}
+
 /** Declares the last of three nodes lost, and removes all nodes except the first. */
 static void lose_and_shrink(kv_sim *sim, kv *db, const uint64_t ids[3])
 {
@@ -328,11 +392,13 @@ int main(int argc, char **argv)
     make_kind(argv[1], "ordered", make_ordered);
     make_kind(argv[1], "placed", make_placed);
     make_kind(argv[1], "after-loss", make_after_loss);
+    make_kind(argv[1], "columns", make_columns);
     corpus_make_ordered(argv[1]);
     corpus_make_cluster(argv[1]);
     (void)corpus_make_dir(argv[2]);
     make_kind(argv[2], "encrypted-closed", make_encrypted_closed);
     make_kind(argv[2], "encrypted-converted", make_encrypted_converted);
     make_kind(argv[2], "encrypted-placed", make_encrypted_placed);
+    make_kind(argv[2], "encrypted-columns", make_encrypted_columns);
     return 0;
 }
