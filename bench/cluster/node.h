@@ -25,7 +25,7 @@ typedef struct node_setup {
     uint8_t mode; /* of the default keyspace: KV_AP, KV_STRONG */
     uint8_t n;    /* its replicas; 0: three */
     bool tls;
-    bool tuned;   /* for the least CPU time, as kv_production(7) advises: KV_COMPRESS_NONE */
+    bool tuned;   /* for the least CPU time, as kv_operations(7) advises: KV_COMPRESS_NONE */
     bool stepped; /* the node takes only loads with frames */
 } node_setup;
 
