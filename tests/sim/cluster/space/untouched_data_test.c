@@ -18,7 +18,7 @@
 #define SMALL_BYTES  (2u << 20) /* of untouched data */
 #define VALUE_MAX    30000u
 #define CHANGES      6u         /* of each kind in a phase */
-#define RATE         (2u << 20) /* of verification, as kv_production(7) states it */
+#define RATE         (2u << 20) /* of verification, as kv_cluster(7) states it */
 #define SLACK_PASSES 0.1
 
 typedef struct traffic {
