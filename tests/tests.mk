@@ -143,7 +143,7 @@ abi: $(RELEASED_LIB) $(RELEASE)/libkv.so  ## compare the binary interface with t
 	@CC='$(CC)' bash .ci/abi $(RELEASE)/libkv.so $(RELEASED:%=$(RELEASED_DIR)/%)
 
 # The directory is named after the format's number and the commit. Existing files are never replaced.
-# Encrypted stores have format 2.
+# The number is that of CURRENT, which is 2 in encrypted stores. It is not the table format.
 FORMAT = $(shell sed -n 's/^$(hash)define KVI_CURRENT_FORMAT *\([0-9]*\)u$$/\1/p' lib/engine/manifest/manifest_format.h)
 corpus: $(WORKER_DIR)/corpus_worker  ## add the stores that this commit writes to tests/corpus
 	$< tests/corpus/$(FORMAT)-$$(git rev-parse --short=7 HEAD) tests/corpus/2-$$(git rev-parse --short=7 HEAD)

@@ -4,6 +4,7 @@
  * Each kind is a directory with the files of a store and the list of its contents. The lists come
  * from the generator's own record of its writes.
  *
+ * FORMAT is that of CURRENT: 1 for plain stores, 2 for encrypted ones. It is not the table format.
  * tests/corpus/FORMAT has what the first library of that format wrote. tests/corpus/FORMAT-COMMIT
  * has what the library of that commit wrote. CHANGELOG.md has the commit of each release. The
  * stores of the commits between releases show the stages of the format, and cost no build:
@@ -26,6 +27,8 @@
  *   2-98458da  0.4.0 as of commit 98458da: encrypted stores (crypt/crypt_format.h)
  *   1-a0b5217  release 0.4.0
  *   2-a0b5217  release 0.4.0: encrypted stores
+ *   1-f10a7eb  0.5.0 as of commit f10a7eb: only a store that was upgraded to table format 2
+ *   2-f10a7eb  the same, encrypted
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
@@ -37,7 +40,7 @@
 
 #define CORPUS_PATH_MAX 512
 
-/* The key of the stores of format 2, which are encrypted. */
+/* The key of the encrypted stores. */
 #define CORPUS_KEY ((kv_slice){"no secret: the key of the corpus", 32})
 
 /** Ends the process unless err is KV_OK. */
@@ -74,7 +77,8 @@ static inline bool corpus_is_cluster(const char *kind)
 static inline bool corpus_is_addition(const char *format)
 {
     return strcmp(format, "1-c0ca89e") == 0 || strcmp(format, "1-4bc6dd9") == 0 ||
-           strcmp(format, "1-2fb6dfa") == 0 || strncmp(format, "2-", 2) == 0;
+           strcmp(format, "1-2fb6dfa") == 0 || strcmp(format, "1-f10a7eb") == 0 ||
+           strncmp(format, "2-", 2) == 0;
 }
 
 /** Joins dir and name to a path of CORPUS_PATH_MAX bytes. */
