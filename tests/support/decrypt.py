@@ -166,14 +166,17 @@ def main(kvctl: Path, top: Path) -> None:
     run("compact")
     in_tables |= put(b"b", "")
     run("encrypt --store-key-file old --no-compact")
+    db = top / "db"
+    store = Store(db, (top / "old").read_bytes())
+    assert store.plain_below > 0  # the next sessions rewrite the plain tables
+    assert own_keys(e for path in db.glob("*.sst") for e in store.table(path)) == in_tables
     in_tables |= put(b"c", "--store-key-file old")
     run("encrypt --store-key-file new --old-store-key-file old --no-compact")
     # Closing a store flushes a large log.
     in_logs = put(b"d", "--store-key-file new", 9) | put(b"e", "--store-key-file new", 9)
 
-    db = top / "db"
     store = Store(db, (top / "new").read_bytes())
-    assert store.plain_below > 0 and len(store.secrets) == 2
+    assert len(store.secrets) == 2
     assert own_keys(e for path in db.glob("*.sst") for e in store.table(path)) == in_tables
     assert own_keys(e for path in db.glob("*.log") for e in store.log(path)) == in_logs
     run("compact --store-key-file new")
