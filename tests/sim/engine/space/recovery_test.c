@@ -11,8 +11,9 @@
  *    most 1.25 times as often as before, plus a constant.
  * 4. In the end the directory has no file that the store does not need.
  *
- * In one seed of three, some sessions end while the disk is full. SEED: the first seed. SEEDS /
- * WORTH seeds run (sim/scale.h).
+ * In one seed of three, some sessions end while the disk is full. In another, nothing is synced
+ * while there is space, so that reused log segments have other old bytes in the page cache than on
+ * the disk. SEED: the first seed. SEEDS / WORTH seeds run (sim/scale.h).
  */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -56,6 +57,11 @@ static uint64_t draw(trial *t, uint64_t n)
 static bool has_log(const trial *t)
 {
     return t->plan.options.durability != KV_MEMORY;
+}
+
+static bool may_sync(const trial *t)
+{
+    return has_log(t) && (t->full || t->seed % 3 != 2);
 }
 
 static uint64_t mutations(const trial *t)
@@ -106,7 +112,7 @@ static void write_one(trial *t)
 {
     size_t key = (size_t)draw(t, t->h.key_count);
     uint32_t len = 1 + (uint32_t)draw(t, VALUE_MAX);
-    bool deletes = draw(t, 4) == 0, durable = draw(t, 2) == 0 && has_log(t);
+    bool deletes = draw(t, 4) == 0, durable = draw(t, 2) == 0 && may_sync(t);
     kvi_slice k = t->h.keys[key];
     uint8_t value[VALUE_MAX];
     kv_op op = KV_OP_INIT;
@@ -158,9 +164,9 @@ static void step(trial *t)
     kvi_sim_fs_set_hook(t->m.env.fs, t->full && dice >= 70 ? cut_sometimes : NULL, t);
     if (dice < 70)
         write_one(t);
-    else if (dice < 76 && has_log(t))
+    else if (dice < 76 && may_sync(t))
         make_durable(t, kv_sync);
-    else if (dice < 78)
+    else if (dice < 78 && (dice >= 76 || !has_log(t)))
         make_durable(t, kv_flush);
     else
         (void)kvi_sim_exec_run_all(&t->m.env.exec, 1 + (size_t)draw(t, 20));

@@ -67,6 +67,35 @@ Test(lsm_group_commit, a_write_without_disk_space_is_refused_and_the_store_goes_
     }
 }
 
+/* No log was synced, so the disk has zeros where the page cache has old records. The zeros would
+ * complete a record that was written in part, and whose header could not be overwritten. */
+Test(lsm_group_commit, old_bytes_on_the_disk_complete_no_refused_write)
+{
+    const kvi_sim_fs_faults full = {
+        .fail_call = KVI_SIM_CALL_WRITE, .fail_with = KV_ENOSPC, .from_then_on = true};
+
+    for (unsigned seed = 1; seed <= 400; seed++) {
+        int r;
+
+        engine_begin(&t);
+        kvi_sim_fs_restart(t.env.fs, seed);
+        engine_open(&t);
+        for (unsigned edition = 0; edition < 3; edition++) {
+            engine_put_all(&t, 0, 60, edition);
+            OK(engine_flush(&t));
+            engine_idle(&t);
+        }
+        kvi_sim_fs_set_faults(t.env.fs, &full);
+        r = put_zeros(100);
+        cr_assert(r == KV_ENOSPC || r == KV_EIO);
+        engine_crash(&t, seed % 2 ? KVI_SIM_RANDOM : KVI_SIM_TORN_512, seed);
+        engine_open(&t);
+        if (r == KV_ENOSPC)
+            engine_check_none(&t, 100, 101);
+        engine_end(&t);
+    }
+}
+
 /* The space of the next segment is allocated in advance, as far as the file system can guarantee
  * that. */
 Test(lsm_group_commit, a_delete_without_disk_space_goes_to_the_next_segment, .init = setup,
