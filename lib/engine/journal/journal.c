@@ -11,12 +11,13 @@
 
 #define SETTLE_BYTES (64u << 10) /* bytes rewritten at a time */
 
-int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
-                      const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
+static int begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
+                 const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt, bool synced)
 {
     uint8_t block[KVI_JOURNAL_HEADER_LEN] = {0}; /* also clears the slots of an earlier journal */
     uint64_t seed = kvi_journal_seed(kind, store_id, file_no);
     const uint8_t *keyring = kvi_crypt_keyring(crypt);
+    size_t done;
     int err;
 
     KVI_ASSERT(file_no > 0);
@@ -28,7 +29,8 @@ int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind k
     kvi_put_u64(block + KVI_JOURNAL_AT_CHECKSUM, kvi_journal_header_sum(block));
     if (keyring)
         memcpy(block + KVI_JOURNAL_AT_KEYRING, keyring, KVI_KEYRING_LEN);
-    err = file->ops->write(file, 0, block, sizeof block);
+    err = synced ? file->ops->append(file, 0, block, sizeof block, true, &done)
+                 : file->ops->write(file, 0, block, sizeof block);
     if (err)
         return err;
 
@@ -41,6 +43,18 @@ int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind k
         .cipher = {keyring ? crypt : NULL, kind, 0},
     };
     return KV_OK;
+}
+
+int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
+                      const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
+{
+    return begin(j, file, kind, store_id, file_no, crypt, false);
+}
+
+int kvi_journal_begin_again(kvi_journal *j, kvi_os_file *file, const uint8_t store_id[16],
+                            uint64_t file_no, const kvi_crypt *crypt)
+{
+    return begin(j, file, KVI_JOURNAL_LOG, store_id, file_no, crypt, true);
 }
 
 size_t kvi_journal_record_len(size_t payload_len)

@@ -67,6 +67,11 @@ int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind k
                       const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
     KVI_NODISCARD;
 
+/** Does the same for a log in a reused file whose size is on disk, and syncs only the header. The
+ *  records of earlier logs need never reach the disk. */
+int kvi_journal_begin_again(kvi_journal *j, kvi_os_file *file, const uint8_t store_id[16],
+                            uint64_t file_no, const kvi_crypt *crypt) KVI_NODISCARD;
+
 /** Returns the size in the file of a record with this payload. */
 size_t kvi_journal_record_len(size_t payload_len);
 

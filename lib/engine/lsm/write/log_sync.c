@@ -221,6 +221,8 @@ static bool is_incomplete(const kvi_lsm_write *w, const uint8_t *record)
     uint64_t end = w->record_at + KVI_JOURNAL_RECORD_HEADER + w->payload;
     uint8_t old[COMPARED_BYTES];
 
+    if (!w->segment->remains_synced && file->ops->sync(file) < 0) /* log_segment.c, 6 */
+        return false;
     if (file->ops->evict) /* a failed sync of an earlier session may have left other bytes there */
         file->ops->evict(file);
     for (uint64_t at = w->segment->torn_end; at < end; at += sizeof old) {

@@ -44,6 +44,34 @@ Test(lsm_log_segment, flushed_ones_are_used_again, .init = setup, .fini = teardo
     engine_check_tidy(&t);
 }
 
+Test(lsm_log_segment, reuse_syncs_the_header_but_no_old_records, .init = setup, .fini = teardown)
+{
+    static const uint8_t zeros[1000];
+    kvi_file_name name;
+    kvi_sim_fs *disk;
+    kvi_buf cached, durable;
+
+    kvi_buf_init(&cached, engine_mem());
+    kvi_buf_init(&durable, engine_mem());
+    engine_open(&t);
+    for (unsigned edition = 0; edition < 5; edition++) {
+        engine_put_all(&t, 0, 100, edition);
+        OK(engine_flush(&t));
+        engine_idle(&t);
+    }
+    kvi_file_name_log(name, t.l->ready->journal.file_no);
+    OK(kvi_sim_fs_crash_copy(t.env.fs, KVI_SIM_DROP, 1, &disk));
+    OK(kvi_sim_fs_file_bytes(t.env.fs, ENGINE_PATH, name, &cached));
+    OK(kvi_sim_fs_file_bytes(disk, ENGINE_PATH, name, &durable));
+    cr_assert_eq(durable.len, cached.len);
+    cr_assert_eq(memcmp(durable.data, cached.data, KVI_JOURNAL_HEADER_LEN), 0);
+    cr_assert_neq(memcmp(cached.data + KVI_JOURNAL_HEADER_LEN, zeros, sizeof zeros), 0);
+    cr_assert_eq(memcmp(durable.data + KVI_JOURNAL_HEADER_LEN, zeros, sizeof zeros), 0);
+    kvi_buf_deinit(&cached);
+    kvi_buf_deinit(&durable);
+    kvi_sim_fs_free(disk);
+}
+
 /* Old records in a recycled file never pass for new ones. */
 Test(lsm_log_segment, nothing_comes_back_out_of_a_recycled_one, .init = setup, .fini = teardown)
 {
