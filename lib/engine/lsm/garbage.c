@@ -359,6 +359,7 @@ static void compact(kvi_lsm *l, const kvi_version *v, const kvi_lsm_pick_limits 
         .keys = {kvi_slice_of(c->keys.data, c->from_len),
                  kvi_slice_of(c->keys.data + c->from_len, c->keys.len - c->from_len)},
         .seq = c->seq,
+        .wide = !atomic_load(&l->disk_space.low) && !atomic_load(&l->room.tight) && !l->ephemeral,
         .first_file = c->first_file,
     };
 

@@ -3,7 +3,8 @@
  * sizes of runs and by counts of entries, so they stop with the writes, and miss large values.
  *
  * A *collection* flushes the memtable, samples each table, oldest first, and compacts the keys of
- * those with much garbage as kv_compact() does (requested.h). It has the lowest priority.
+ * those with much garbage as kv_compact() does (requested.h). It has the lowest priority. With
+ * ample disk space its steps are wide, so that they reach the last level at once.
  *
  * 1. A sampling of all tables is due after each change: a write, a new version, the end of a
  *    snapshot, or the time at which enough of the last sample has expired.

@@ -128,6 +128,9 @@ static void pick_step(const kvi_lsm_request *r, const kvi_version *v,
 
     if (level < KVI_LSM_LAST_LEVEL)
         top = level == 0 ? kvi_lsm_run_of(v, 0) : covered_from(r, v, level, at);
+    /* Each step also rewrites the tables at its edges, which the next step would rewrite again. */
+    if (r->wide && level > 0 && level < KVI_LSM_LAST_LEVEL)
+        top.count = v->level[level].count - at;
     kvi_lsm_pick_merge(v, level, top, KVI_LSM_LAST_LEVEL, &step);
     step.if_garbage = level == KVI_LSM_LAST_LEVEL;
     if (kvi_lsm_pick_divide(v, limits, &step))
@@ -192,8 +195,9 @@ void kvi_lsm_request_pick(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_
 {
     kvi_lsm_pick_limits step = *limits; /* short, so that the caller can report progress or stop */
 
-    step.usual_bytes =
-        kvi_min_u64(step.usual_bytes, kvi_lsm_step_bytes(v, &l->shape, step.spare_bytes));
+    if (!r->wide)
+        step.usual_bytes =
+            kvi_min_u64(step.usual_bytes, kvi_lsm_step_bytes(v, &l->shape, step.spare_bytes));
     for (uint32_t level = 0; level < KVI_LSM_LEVELS && out->level == KVI_LSM_PICK_NONE; level++) {
         if (level == KVI_LSM_LAST_LEVEL)
             pick_join(l, r, v, &step, out);

@@ -34,6 +34,7 @@ typedef struct kvi_lsm_request {
     kvi_lsm_bounds keys; /* borrowed */
     uint64_t seq;        /* all writes up to here are in tables */
     uint64_t table;      /* the number of an old table, which is rewritten within its level */
+    bool wide;           /* its steps are as long as other compactions, and may reach past `keys` */
     bool done;           /* out: the last step found nothing left to do */
     /* Out: the bytes that the steps have read and written, and those of tables that need one. */
     uint64_t read, written, left;
