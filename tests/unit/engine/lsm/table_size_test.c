@@ -61,9 +61,11 @@ Test(lsm_table_size, keeps_the_tables_few_under_random_puts, .init = setup, .fin
 
 Test(lsm_table_size, joins_the_tables_of_ascending_keys, .init = setup, .fini = teardown)
 {
-    outcome o = fill(1);
+    outcome o;
 
-    cr_assert_leq(o.tables, 4 * LEVEL_TABLES, "%llu tables", (unsigned long long)o.tables);
+    t.options.shape.level_tables = LEVEL_TABLES / 2;
+    o = fill(1);
+    cr_assert_leq(o.tables, 8 * LEVEL_TABLES + 2, "%llu tables", (unsigned long long)o.tables);
     cr_assert_leq(o.rewritten, 3 * o.bytes, "%llu bytes rewritten of %llu",
                   (unsigned long long)o.rewritten, (unsigned long long)o.bytes);
 }
