@@ -30,6 +30,8 @@
 /* A busy store is sampled early when its new deletes are this part of all entries. */
 #define NEW_DELETES_PART 16u
 
+#define FEW_REPLACED_PART 16u /* of the points of a sampling are garbage that has not expired */
+
 #define FUTILE_PART 32u /* a collection that frees less than this part of the store is futile */
 
 static const kvi_backoff SAMPLING_PAUSES = {.first_ns = IDLE_NS, .max_ns = PAUSE_MAX_NS};
@@ -168,6 +170,24 @@ static bool take_new_deletes(kvi_lsm_garbage *g, const kvi_version *v)
     return many;
 }
 
+/** Returns whether the oldest data expires, and half of the store is newer than the sample. */
+static bool has_turned_over(kvi_lsm *l, const kvi_version *v)
+{
+    const kvi_lsm_run last = kvi_lsm_run_of(v, KVI_LSM_LAST_LEVEL);
+    uint64_t flushed = atomic_load(&l->stats.flush_bytes) - l->garbage.sampled_flush_bytes;
+    uint64_t expiring = 0;
+
+    for (uint32_t i = 0; i < last.count; i++)
+        if (atomic_load(&last.files[i]->stale_ms) != KVI_SST_EXPIRY_NEVER)
+            expiring += last.files[i]->size;
+    return expiring > least_bytes(l, true) && flushed > kvi_version_bytes(v) / 2;
+}
+
+static bool has_few_replaced(const kvi_lsm_sampling *s)
+{
+    return s->garbage - s->expired <= s->points / FEW_REPLACED_PART;
+}
+
 /** Begins a sampling if one is due now. Otherwise sets the timer. */
 static void begin_sampling(kvi_lsm *l, const kvi_version *v)
 {
@@ -189,12 +209,14 @@ static void begin_sampling(kvi_lsm *l, const kvi_version *v)
                         g->collections.due_ns);
     g->deleting = g->busy && kvi_version_bytes(v) > least_bytes(l, true) &&
                   kvi_retry_is_due(&g->collections, now) && take_new_deletes(g, v);
-    if (now < at_ns && !g->deleting) {
+    if (now < at_ns && !g->deleting &&
+        !(kvi_retry_is_due(&g->collections, now) && has_turned_over(l, v))) {
         rest(l, (g->busy ? idle_ns : at_ns) - now, false);
         return;
     }
     g->due = g->busy; /* a busy store is sampled again when it has come to rest */
     g->due_ns = now;
+    g->sampled_flush_bytes = atomic_load(&l->stats.flush_bytes);
     g->expiry_ms = 0;
     if (!g->busy)
         kvi_retry_tried(&g->samplings, SAMPLING_PAUSES, now);
@@ -236,6 +258,7 @@ static void end_sampling(kvi_lsm *l, const kvi_version *v)
     uint32_t enough = (uint32_t)kvi_max_u64(
         s->points / garbage_part(l), least_bytes(l, g->busy) * s->points / kvi_version_bytes(v));
 
+    g->few_replaced = has_few_replaced(s);
     if (first && s->garbage > 0 && s->garbage + error > enough && s->garbage < enough + error) {
         kvi_lsm_sampling_begin(s, SECOND_POINTS);
     } else if (s->garbage >= enough) {
@@ -345,6 +368,7 @@ static int search(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rea
     c->next_file++;
     if (2 * g->sampling.garbage * garbage_part(l) >= TABLE_POINTS) {
         err = note_keys(c, f);
+        c->keys_seq = has_few_replaced(&g->sampling) ? kvi_min_u64(f->seq_max, c->seq) : c->seq;
         g->phase = KVI_LSM_GARBAGE_COMPACTING;
     }
     kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
@@ -358,7 +382,7 @@ static void compact(kvi_lsm *l, const kvi_version *v, const kvi_lsm_pick_limits 
     kvi_lsm_request r = {
         .keys = {kvi_slice_of(c->keys.data, c->from_len),
                  kvi_slice_of(c->keys.data + c->from_len, c->keys.len - c->from_len)},
-        .seq = c->seq,
+        .seq = c->keys_seq,
         .wide = !atomic_load(&l->disk_space.low) && !atomic_load(&l->room.tight) && !l->ephemeral,
         .first_file = c->first_file,
     };

@@ -19,6 +19,9 @@
  *    disk or damaged tables block is repeated after a minute at most.
  * 6. The timer of the tasks (task.h) is set only while a sampling is due, values will expire, the
  *    log has segments to free (log_shrink.c), or tables await their conversion (conversion.h).
+ * 7. Expired values are dropped without newer tables. So a collection leaves those alone if they
+ *    replace little, and tables of different ages stay apart. So does the policy (policy.h), which
+ *    learns that from the samplings. They are then repeated whenever half of the store is new.
  *
  * The compaction task, except where a function says otherwise.
  */
@@ -47,9 +50,10 @@ typedef struct kvi_lsm_collection {
     uint64_t next_file;  /* it is done with the tables with lower numbers */
     /* When it began: the size of the tables, and the counter of flushed bytes. */
     uint64_t bytes, flush_bytes;
-    bool compacted;  /* it has picked a compaction */
-    kvi_buf keys;    /* COMPACTING: the lower bound of the keys, then the upper one */
-    size_t from_len; /* COMPACTING: length of the lower bound */
+    bool compacted;    /* it has picked a compaction */
+    kvi_buf keys;      /* COMPACTING: the lower bound of the keys, then the upper one */
+    uint64_t keys_seq; /* COMPACTING: the tables with writes up to here take part (7) */
+    size_t from_len;   /* COMPACTING: length of the lower bound */
 } kvi_lsm_collection;
 
 /** Times are monotonic, unless they are in ms. */
@@ -65,10 +69,12 @@ typedef struct kvi_lsm_garbage {
     bool busy;                                   /* the last sampling began while writes went on */
     bool deleting;                               /* new deletes caused it */
     uint64_t seen_deletes;                       /* the fewest in the tables since they last did */
-    kvi_retry samplings;                         /* at rest */
-    kvi_retry collections;                       /* those in a row that have freed nothing */
-    uint64_t flush_until_ns;                     /* FLUSHING: end of the wait */
-    int64_t expiry_ms;                           /* when expiry makes a sampling due; 0: never */
+    uint64_t sampled_flush_bytes; /* the counter of flushed bytes at the last sampling */
+    bool few_replaced;            /* by the last sampling (7) */
+    kvi_retry samplings;          /* at rest */
+    kvi_retry collections;        /* those in a row that have freed nothing */
+    uint64_t flush_until_ns;      /* FLUSHING: end of the wait */
+    int64_t expiry_ms;            /* when expiry makes a sampling due; 0: never */
     kvi_lsm_sampling sampling;
     kvi_lsm_collection collection;
 } kvi_lsm_garbage;

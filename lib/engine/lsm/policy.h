@@ -24,6 +24,7 @@ typedef struct kvi_lsm_policy {
     uint32_t level0_full;   /* number of tables, at least 1 */
     bool compresses;        /* so a table of level 0 may lack its compression */
     bool quiet;             /* there are hardly any writes, so level 0 may not fill soon */
+    bool few_replaced;      /* the last sampling has found few overwritten or deleted values */
     bool low_space;
     bool puts_free; /* puts stand for deletes, or wait for the space of replaced values */
 } kvi_lsm_policy;

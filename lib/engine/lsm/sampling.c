@@ -19,7 +19,7 @@ typedef struct sample {
     uint64_t reader_seq; /* of the oldest reader that could see it */
     size_t bytes;
     int64_t expires_ms; /* 0: never */
-    bool garbage;
+    bool garbage, expired;
     double end; /* share of its table at which it ends */
 } sample;
 
@@ -42,6 +42,7 @@ static int judge_in_table(kvi_cursor *c, const kvi_lsm_retention *readers, sampl
     /* While an older snapshot exists, the key of an expired value stays as a tombstone. */
     e->garbage = err == KV_ENOTFOUND && (e->seq <= kvi_lsm_retention_first_reader(readers, 0) ||
                                          c->value.len > c->key.len);
+    e->expired = e->garbage && kvi_tag_kind(c->tag) == KVI_KIND_PUT_EXPIRING;
     if (e->garbage)
         return KV_OK;
     err = c->ops->seek(c, kvi_buf_slice(&e->key), KVI_TAG_SEEK(e->reader_seq));
@@ -154,7 +155,7 @@ static int take_sample(kvi_lsm *l, kvi_version_file *f, double share,
 void kvi_lsm_sampling_begin(kvi_lsm_sampling *s, uint32_t points)
 {
     s->points = points;
-    s->seen = s->garbage = s->expiry_count = 0;
+    s->seen = s->garbage = s->expired = s->expiry_count = 0;
 }
 
 /** Returns the next point, as a share of all bytes. Each point has its own stretch, and a random
@@ -199,6 +200,7 @@ static void count_points(kvi_lsm_sampling *s, const sample *e, double end)
         s->seen++;
         s->draws++;
         s->garbage += e->garbage;
+        s->expired += e->expired;
         if (!e->garbage && e->expires_ms != 0)
             note_expiry(s, e->expires_ms);
     } while (!kvi_lsm_sampling_is_done(s) && next_point(s) < end);

@@ -29,6 +29,7 @@ typedef struct kvi_lsm_sampling {
     uint32_t points;  /* to look at */
     uint32_t seen;    /* points so far */
     uint32_t garbage; /* of the points seen */
+    uint32_t expired; /* of the garbage */
     /* The earliest times at which live entries of the points expire, ascending. */
     uint32_t expiry_count;
     int64_t expiries_ms[KVI_LSM_SAMPLING_EXPIRIES];

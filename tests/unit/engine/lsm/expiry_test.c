@@ -176,3 +176,69 @@ Test(lsm_expiry, an_idle_store_does_nothing_once_its_expired_values_are_gone)
     cr_assert_eq(memcmp(&before, kvi_sim_fs_get_counts(t.env.fs), sizeof before), 0);
     engine_end(&t);
 }
+
+/* --- random keys ---------------------------------------------------------------------------- */
+
+#define MEMTABLE   (32u << 10)
+#define ENTRY      140u /* bytes in a table */
+#define LIFE_MS    300000u
+#define KEYS_PRIME 999983u
+
+typedef struct stream {
+    unsigned memtables; /* that are written within LIFE_MS */
+    unsigned pause_ms;  /* between two groups of puts */
+    unsigned keys;      /* that are written in turn */
+    bool mixed;         /* nine values of ten live for a tenth of LIFE_MS */
+    /* Results, after two lives: compacted bytes in percent of the flushed ones, and the largest
+     * size of the tables in percent of the live data. */
+    uint64_t rewritten, space;
+} stream;
+
+static stream run_stream(stream s)
+{
+    uint64_t per_life = (uint64_t)s.memtables * MEMTABLE / (ENTRY + 30), most = 0, n = 0;
+    uint64_t live = kvi_min_u64(s.mixed ? per_life * 19 / 100 : per_life, s.keys) * ENTRY;
+    kv_statistics before = KV_STATISTICS_INIT;
+
+    engine_start(&t, 8 << 20, (kvi_lsm_sizes){.memtable_bytes = MEMTABLE, .table_bytes = MEMTABLE});
+    for (uint64_t ms = 0; ms < UINT64_C(4) * LIFE_MS; ms += s.pause_ms) {
+        for (; n < ms * per_life / LIFE_MS; n++) {
+            put_expiring((unsigned)(n % s.keys * 618034 % KEYS_PRIME),
+                         s.mixed && n % 10 > 0 ? LIFE_MS / 10 : LIFE_MS);
+            engine_idle(&t);
+        }
+        for (unsigned waited_ms = 0; waited_ms < s.pause_ms; waited_ms += 500) {
+            kvi_sim_clock_advance(&t.env.clock, 500 * KVI_MS_NS);
+            engine_idle(&t);
+        }
+        if (ms == UINT64_C(2) * LIFE_MS)
+            before = engine_stats(&t);
+        most = ms > UINT64_C(2) * LIFE_MS ? kvi_max_u64(most, table_bytes()) : 0;
+    }
+    s.rewritten = (written() - before.compaction_write_bytes) * 100 /
+                  (engine_stats(&t).flush_bytes - before.flush_bytes);
+    s.space = most * 100 / live;
+    engine_end(&t);
+    return s;
+}
+
+Test(lsm_expiry, random_keys_are_rewritten_once_or_twice)
+{
+    for (unsigned i = 0; i < 4; i++) {
+        stream s = run_stream((stream){
+            .memtables = i / 2 ? 96 : 32, .pause_ms = i % 2 ? 5000 : 500, .keys = KEYS_PRIME});
+
+        cr_expect_leq(s.rewritten, i / 2 ? 230 : 140, "case %u: %u %%", i, (unsigned)s.rewritten);
+        cr_expect_leq(s.space, 150, "case %u: %u %%", i, (unsigned)s.space);
+    }
+}
+
+Test(lsm_expiry, mixed_and_renewed_values_take_at_most_twice_their_space)
+{
+    stream mixed =
+        run_stream((stream){.memtables = 200, .pause_ms = 500, .keys = KEYS_PRIME, .mixed = true});
+    stream renewed = run_stream((stream){.memtables = 200, .pause_ms = 500, .keys = 8000});
+
+    cr_expect_leq(mixed.space, 200, "%u %%", (unsigned)mixed.space);
+    cr_expect_leq(renewed.space, 200, "%u %%", (unsigned)renewed.space);
+}

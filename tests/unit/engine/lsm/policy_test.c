@@ -196,6 +196,39 @@ Test(lsm_policy, stale_table_is_rewritten_in_its_level, .init = begin, .fini = t
     ASSERT_PICK(pick(), 5, 5, "0000010");
 }
 
+/** Adds a table over all keys that expires as a whole after life_ms. */
+static kvi_version_file *add_expiring(uint32_t level, uint64_t memtables, int64_t life_ms)
+{
+    kvi_version_file *f = table(add_run(level, memtables));
+
+    f->stale_ms = f->dead_ms = NOW_MS + life_ms;
+    return f;
+}
+
+Test(lsm_policy, runs_are_merged_only_if_they_expire_together, .init = begin, .fini = teardown)
+{
+    kvi_version_file *oldest;
+
+    add_run(LAST, 1000);
+    oldest = add_expiring(5, 10, 500);
+    add_expiring(4, 10, 1000);
+    add_expiring(3, 10, 1000);
+    cr_assert(rests());
+    oldest->dead_ms = INT64_MAX; /* a few entries stay */
+    cr_assert(rests());
+    oldest->stale_ms = oldest->dead_ms = NOW_MS + 1000;
+    ASSERT_PICK(pick(), 3, 5, "0001110");
+}
+
+Test(lsm_policy, expiring_run_is_spared_only_if_little_is_replaced, .init = begin, .fini = teardown)
+{
+    add_expiring(LAST, 100, 500);
+    add_expiring(5, 100, 1000);
+    ASSERT_PICK(pick(), 5, LAST, "0000011");
+    policy.few_replaced = true;
+    cr_assert(rests());
+}
+
 Test(lsm_policy, readers_pay_for_a_merge_but_not_for_any, .init = begin, .fini = teardown)
 {
     add_run(LAST, 1000);
