@@ -184,9 +184,11 @@ HEALTH_TEST(a_cluster_with_too_few_nodes_lacks_replicas)
     FAILS(kv_cluster_health(machines[2], NULL, &health, NULL, NULL), KV_EUNAVAILABLE, "no cluster");
 }
 
+#define FULL_DISK_LEFT (24u << 10) /* less than the reserve of an empty store in the least room */
+
 HEALTH_TEST(a_full_disk_is_named)
 {
-    kvi_sim_fs_faults faults = {.capacity = kvi_sim_fs_used(disk_of(1)) + (64 << 10)};
+    kvi_sim_fs_faults faults = {.capacity = kvi_sim_fs_used(disk_of(1)) + FULL_DISK_LEFT};
 
     kvi_sim_fs_set_faults(disk_of(1), &faults);
     OK(kv_flush(machines[1]));
@@ -204,7 +206,7 @@ enum activity { IDLE, FLUSHES, WRITES, ACTIVITIES };
 static void expect_disk_state(unsigned state)
 {
     bool full = state >= ACTIVITIES;
-    uint64_t room = full ? 64 << 10 : UINT64_C(1) << 30;
+    uint64_t room = full ? FULL_DISK_LEFT : UINT64_C(1) << 30;
     kvi_sim_fs_faults faults = {.capacity = kvi_sim_fs_used(disk_of(1)) + room};
 
     kvi_sim_fs_set_faults(disk_of(1), &faults);
