@@ -108,8 +108,19 @@ static void request_deinit(kvi_request *q)
 static void begin_request(range_delete *d, kvi_request *q)
 {
     q->timeout_ns = d->request->timeout_ns;
+    q->place.lane = NULL;
     d->running++;
-    kvi_coordinator_begin(kvi_coordinator_of(&d->job), q);
+    d->job.jobs->restart(d->job.jobs, q);
+}
+
+static void cancel_request(const kvi_request *q)
+{
+    kvi_job *job = q->state;
+
+    if (!job)
+        return;
+    job->canceled = true;
+    kvi_job_wake(job, job->cluster->now_ns);
 }
 
 static void end_request(range_delete *d)
@@ -296,12 +307,10 @@ static void begin_deletes(range_delete *d)
 
 static void cancel_requests(range_delete *d)
 {
-    kvi_coordinator *c = kvi_coordinator_of(&d->job);
-
     fail(d, KV_ECANCELED, "the request was canceled");
-    kvi_coordinator_cancel(c, &d->page);
+    cancel_request(&d->page);
     for (deletion *one = d->deletions; one < d->deletions + IN_FLIGHT; one++)
-        kvi_coordinator_cancel(c, &one->request);
+        cancel_request(&one->request);
     d->job.canceled = false;
 }
 
