@@ -12,7 +12,7 @@
 /* The pauses while disk space or damage allows no rewrite. That may last for ever, and an idle
  * appliance should rarely wake. */
 static const kvi_backoff BLOCKED_PAUSES = {.first_ns = 60 * KVI_SECOND_NS,
-                                           .max_ns = 600 * KVI_SECOND_NS};
+                                           .max_ns = 360 * KVI_SECOND_NS};
 
 uint64_t kvi_lsm_old_bytes(const kvi_lsm *l, const kvi_version *v)
 {
