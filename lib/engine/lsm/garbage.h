@@ -9,7 +9,8 @@
  * 1. A sampling of all tables is due after each change: a write, a new version, the end of a
  *    snapshot, or the time at which enough of the last sample has expired.
  * 2. If writes have stopped, a collection begins when a quarter of the bytes is garbage. So the
- *    tables of a store at rest have at most 1.5 times the live data, plus half a memtable.
+ *    tables of a store at rest have at most 1.5 times the live data, plus a constant: garbage below
+ *    half a memtable is ignored, and with the error of sampling that is three quarters of one.
  * 3. While writes go on, samplings are rare, and half of the bytes must be garbage. Ordinary
  *    workloads stay below that, and pay nothing. But many new deletes cause a sampling at once,
  *    and then a third is enough. So a busy queue of large values stays below twice its live data.
