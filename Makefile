@@ -101,7 +101,7 @@ KV_SRC     := $(shell sh build-aux/sources $(if $(SMALL),small,kv) $(SYSTEM))
 SIM_SRC    := $(shell sh build-aux/sources sim)
 KVCTL_SRC  := $(wildcard examples/kvctl/*.c)
 PAGE_FILES := $(wildcard $(addprefix examples/kvctl/*.,html css js))
-SOURCES    := $(call files_below,lib transport examples bench tests bindings/python/native,*.c)
+SOURCES    := $(call files_below,lib transport examples bench tests bindings/python/native bindings/node/native,*.c)
 
 TCP ?= 1
 TLS ?= $(TCP)
@@ -216,9 +216,9 @@ $(RELEASE)/options: FORCE
 
 # ---- packages of the system ---------------------------------------------------------------
 
-.PHONY: deps deps-ci deps-recipes deps-bench deps-migration deps-site deps-systems deps-compilers deps-cross deps-windows deps-newest deps-languages
+.PHONY: deps deps-ci deps-recipes deps-bench deps-migration deps-site deps-systems deps-compilers deps-cross deps-windows deps-newest deps-languages deps-node
 deps:  ## install what the library and its tests need; deps-ci, deps-recipes, deps-bench, deps-site: what those need, too
-deps deps-ci deps-recipes deps-bench deps-migration deps-site deps-systems deps-compilers deps-cross deps-windows deps-newest deps-languages:
+deps deps-ci deps-recipes deps-bench deps-migration deps-site deps-systems deps-compilers deps-cross deps-windows deps-newest deps-languages deps-node:
 	@CC='$(CC)' TCP='$(or $(SMALL),$(TCP))' TLS='$(TLS)' ENCRYPTION='$(ENCRYPTION)' FETCHED='$(FETCHED)' PEERS='$(PEERS)' sh .ci/deps $@
 
 # ---- install ------------------------------------------------------------------------------
@@ -297,7 +297,7 @@ dist:  ## a tarball of HEAD or, without git, of the sources as they are
 	$(Q)mkdir -p $(BUILD)
 	$(Q)if [ -e .git ]; then git archive --prefix=libkv-$(VERSION)/ -o '$(DIST).tar' HEAD; else \
 	  tar -cf '$(DIST).tar' --sort=name --owner=0 --group=0 --numeric-owner --exclude=./build --exclude='./$(BUILD)' \
-	    --exclude=__pycache__ --transform='s,^\.,libkv-$(VERSION),S' .; fi
+	    --exclude=__pycache__ --exclude=node_modules --transform='s,^\.,libkv-$(VERSION),S' .; fi
 	$(Q)gzip -9nf '$(DIST).tar'
 	@echo $(DIST).tar.gz
 

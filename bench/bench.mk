@@ -84,7 +84,7 @@ $(COMMITS)/%/kv_bench: $(BENCH_PARTS) $(COMMITS)/%/libkv.a | $(COMMITS)/%/kv_nod
 
 COMPARED = $(if $(COMMIT),$(call bench_of,$(COMMIT)),$(RELEASE)/bench/kv_bench) $(call bench_of,$(AGAINST))
 
-.PHONY: bench bench-release bench-cost bench-python bench-import bench-plots bench-growth bench-scale
+.PHONY: bench bench-release bench-cost bench-python bench-node bench-import bench-plots bench-growth bench-scale
 bench: $(RELEASE)/bench/kv_bench  ## compare with other engines, then measure a cluster (10 minutes); ARGS= goes to kv_bench
 	@$< $(ARGS)
 
@@ -126,6 +126,13 @@ $(BUILD)/python/installed: $$(call files_below,include lib transport bindings/py
 
 bench-python: $(BUILD)/python/installed  ## CPU time of the Python binding beside plyvel's; ARGS= goes to the benchmark
 	@PYTHONPATH='$(<D)' $(BENCH_PYTHON) bench/python/calls.py $(ARGS)
+
+# The module links this build of the library, which has the options that npm would compile it with.
+bench-node:  ## the Node.js binding beside classic-level; needs deps-node; ARGS= goes to the benchmark
+	@$(MAKE) -s install PREFIX='$(abspath $(BUILD))/node'
+	@cd bindings/node && npm ci --silent --ignore-scripts --no-audit --no-fund && lib='$(abspath $(BUILD))/node/lib' && \
+	  export PKG_CONFIG_PATH="$$lib/pkgconfig" LD_LIBRARY_PATH="$$lib" && \
+	  LIBKV_USE_INSTALLED=1 node build.js && node bench.js $(ARGS)
 
 bench-import: $(RELEASE)/kvctl  ## CPU time of kvctl import and export beside the sqlite3 shell's; N= rows (100000), PAIRS=
 	@LD_LIBRARY_PATH='$(abspath $(RELEASE))' python3 -B bench/python/files.py $< $(or $(N),100000) $(PAIRS)

@@ -1,15 +1,16 @@
 # Lint, and the targets that rewrite sources. The Makefile includes this file. All of it needs `make deps-ci`.
 
 LINT     = $(BUILD)/lint
-HEADERS := $(call files_below,include lib transport examples bench tests bindings/python/native,*.h)
+HEADERS := $(call files_below,include lib transport examples bench tests bindings/python/native bindings/node/native,*.h)
 CPP_SRC := $(wildcard bindings/cpp/*.[ch]pp bindings/cpp/*/*.[ch]pp)
 # These are read, but only .ci/windows compiles them.
 WINDOWS := $(sort $(shell find lib transport tests -path '*/windows/*.[ch]'))
 LIB_SRC  = $(KV_SRC) $(SIM_SRC)
 
-# pip builds the module of the Python binding. make only lints it.
+# pip and npm build the modules of the bindings. make only lints them.
 PYTHON_INCLUDE = $(shell python3 -c 'import sysconfig; print(sysconfig.get_path("include"))')
-FLAGS.bindings = $(COMMON) -D_GNU_SOURCE -isystem $(PYTHON_INCLUDE) -fPIC $(WARN_STRICT)
+NODE_INCLUDE   = $(shell node -p 'path.resolve(process.execPath, "../../include/node")')
+FLAGS.bindings = $(COMMON) -D_GNU_SOURCE -isystem $(PYTHON_INCLUDE) -isystem $(NODE_INCLUDE) -fPIC $(WARN_STRICT)
 
 # Each of these steps is the script .ci/lint-STEP.
 SCRIPTED = layers systems map protocol bindings events paths

@@ -41,6 +41,7 @@ GUIDES = {
 OTHERS = {
     "C++": "bindings/cpp/README.md",
     "Python": "bindings/python/README.md",
+    "Node.js": "bindings/node/README.md",
     "Examples": "examples/README.md",
     "Benchmarks": "bench/RESULTS.md",
     "Changelog": "CHANGELOG.md",

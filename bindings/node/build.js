@@ -1,0 +1,158 @@
+// Compiles the native module, build/kv.node. npm runs this when it installs or packs the package.
+//
+// The module contains libkv, or links the installed one if LIBKV_USE_INSTALLED is 1. It uses the
+// libuv and OpenSSL of Node.js. CC, CPPFLAGS, CFLAGS and LDFLAGS are as for the Makefile.
+// node-gyp is not used, because it needs Python and downloads the headers of Node.js.
+"use strict";
+
+const { execFileSync, spawn, spawnSync } = require("node:child_process");
+const { once } = require("node:events");
+const fs = require("node:fs");
+const os = require("node:os");
+const path = require("node:path");
+
+const PACKED = path.join(__dirname, "library"); // the sources of libkv in the package
+const MODULE = path.join(__dirname, "build", "kv.node");
+
+// The options of the Makefile's release profile, by the first folder of a source.
+const OPTIONS = ["-std=c11", "-O2", "-fPIC", "-fvisibility=hidden", "-D_FILE_OFFSET_BITS=64"];
+const OPTIONS_IF_ACCEPTED = ["-mstringop-strategy=libcall", "-fno-plt"];
+/** @type {Record<string, string[]>} */
+const FOLDER_OPTIONS = {
+    lib: ["-D_POSIX_C_SOURCE=200809L", "-DKV_WITH_ENCRYPTION", "-Iinclude", "-Ilib",
+        "-Ilib/system/base/posix", "-Ilib/system/os/posix"],
+    transport: ["-D_GNU_SOURCE", "-Iinclude", "-Itransport", "-Itransport/posix"],
+    native: ["-D_GNU_SOURCE"],
+};
+
+/** @param {string | undefined} text */
+const words = (text) => (text ?? "").split(/\s+/).filter(Boolean);
+const [cc = "cc", ...ccOptions] = words(process.env.CC);
+const userOptions = [...words(process.env.CPPFLAGS), ...words(process.env.CFLAGS)];
+
+/**
+ * Returns whether the preprocessor finds no error in a source.
+ * @param {string} input @param {string[]} options
+ */
+function accepts(input, options) {
+    const all = [...ccOptions, "-D_GNU_SOURCE", ...options, ...userOptions, "-E", "-xc", "-"];
+    return spawnSync(cc, all, { input, stdio: ["pipe", "ignore", "ignore"] }).status === 0;
+}
+
+/** Returns the top of the sources of libkv, in the repository or in the package. */
+function findLibkv() {
+    const repository = path.join(__dirname, "..", "..");
+    return fs.existsSync(path.join(repository, "lib", "kv.map")) ? repository : PACKED;
+}
+
+/** @param {string} top */
+function sourcesOf(top) {
+    return words(execFileSync("sh", [`${top}/build-aux/sources`, "kv"], { encoding: "utf8" }));
+}
+
+/** Returns the option that finds the headers which came with Node.js. */
+function nodeHeaders() {
+    const prefix = process.env.npm_config_nodedir || path.join(process.execPath, "..", "..");
+    const option = `-I${path.resolve(prefix, "include", "node")}`;
+    if (!accepts("#include <stdio.h>\n", [])) {
+        throw new Error("libkv needs a C compiler: apt-get install gcc libc6-dev");
+    }
+    if (!accepts("#include <node_api.h>\n#include <uv.h>\n", [option])) {
+        throw new Error(`the headers of Node.js are not in ${option.slice(2)}. Install ` +
+            "libnode-dev or nodejs-devel, or set npm_config_nodedir to their prefix.");
+    }
+    return option;
+}
+
+/** @param {string[]} options @param {string} cwd */
+async function runCompiler(options, cwd) {
+    const child = spawn(cc, [...ccOptions, ...options], { cwd, stdio: "inherit" });
+    if ((await once(child, "exit"))[0] !== 0) {
+        throw new Error(`this command failed: ${cc} ${options.join(" ")}`);
+    }
+}
+
+/**
+ * Compiles sources below a directory on all processors, and returns the objects.
+ * @param {string} top @param {string[]} sources @param {string[]} options @param {string} work
+ */
+async function compile(top, sources, options, work) {
+    const objectOf = (/** @type {string} */ name) => `${work}/${name.replaceAll("/", "-")}.o`;
+    const left = sources.values();
+    await Promise.all(Array.from({ length: os.availableParallelism?.() ?? 2 }, async () => {
+        for (const source of left) {
+            const own = FOLDER_OPTIONS[source.slice(0, source.indexOf("/"))] ?? [];
+            await runCompiler([...own, ...options, "-c", source, "-o", objectOf(source)], top);
+        }
+    }));
+    return sources.map(objectOf);
+}
+
+/** @param {string} what */
+function pkgConfig(what) {
+    const { status, stdout } = spawnSync("pkg-config", [what, "kv"], { encoding: "utf8" });
+    if (status !== 0) {
+        throw new Error("pkg-config finds no libkv. PKG_CONFIG_PATH names the directory of kv.pc.");
+    }
+    return words(stdout);
+}
+
+/** @param {string} work */
+async function build(work) {
+    const accepted = OPTIONS_IF_ACCEPTED.filter((option) => accepts("", ["-Werror", option]));
+    const options = [...OPTIONS, nodeHeaders(), ...accepted, ...userOptions];
+    const native = fs.readdirSync(path.join(__dirname, "native"))
+        .filter((name) => name.endsWith(".c")).map((name) => `native/${name}`);
+    const inputs = [];
+    if (process.env.LIBKV_USE_INSTALLED === "1") {
+        options.push(...pkgConfig("--cflags"));
+        inputs.push(...await compile(__dirname, native, options, work), ...pkgConfig("--libs"));
+    } else {
+        if (!accepts("#include <zstd.h>\n#include <xxhash.h>\n", [])) {
+            throw new Error("libkv needs zstd and xxHash.\n" +
+                "  Debian, Ubuntu: apt-get install libzstd-dev libxxhash-dev\n" +
+                "  Fedora:         dnf install libzstd-devel xxhash-devel");
+        }
+        const top = findLibkv();
+        inputs.push(...await compile(__dirname, native, [...options, `-I${top}/include`], work),
+            ...await compile(top, sourcesOf(top), options, work), "-lzstd", "-lxxhash");
+    }
+    fs.writeFileSync(`${work}/exports.map`, "{ global: napi_*; node_api_*; local: *; };\n");
+    fs.mkdirSync(path.dirname(MODULE), { recursive: true });
+    // Node.js unloads the modules of a worker that ends, but handlers of exit() and fork() remain.
+    await runCompiler(["-shared", ...words(process.env.CFLAGS), ...words(process.env.LDFLAGS),
+        "-Wl,-z,nodelete", "-Wl,--version-script=exports.map", "-o", MODULE, ...inputs,
+        "-lpthread", "-ldl"], work);
+}
+
+/**
+ * Copies the sources of libkv, which are outside this directory, into the package.
+ * @param {string} top
+ */
+function copyLibkv(top) {
+    const folders = new Set(["include", ...sourcesOf(top).map((source) => path.dirname(source))]);
+    const files = [...folders].flatMap((folder) => fs.readdirSync(path.join(top, folder))
+        .filter((name) => /\.[ch]$/.test(name)).map((name) => path.join(folder, name)));
+    for (const file of [...files, "build-aux/sources"]) {
+        fs.cpSync(path.join(top, file), path.join(PACKED, file));
+    }
+}
+
+async function main() {
+    if (process.argv[2] === "--before-pack" || process.argv[2] === "--after-pack") {
+        if (findLibkv() !== PACKED) {
+            fs.rmSync(PACKED, { recursive: true, force: true });
+            if (process.argv[2] === "--before-pack") {
+                copyLibkv(findLibkv());
+            }
+        }
+        return;
+    }
+    const work = fs.mkdtempSync(path.join(os.tmpdir(), "libkv-"));
+    await build(work).finally(() => fs.rmSync(work, { recursive: true, force: true }));
+}
+
+main().catch((error) => {
+    console.error(`error: ${error.message}`);
+    process.exitCode = 1;
+});

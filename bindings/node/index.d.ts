@@ -1,0 +1,167 @@
+/// <reference types="node" />
+
+import {
+    AbstractBatchOperation, AbstractBatchOptions, AbstractChainedBatch,
+    AbstractChainedBatchPutOptions, AbstractChainedBatchWriteOptions, AbstractClearOptions,
+    AbstractDatabaseHooks, AbstractDatabaseOptions, AbstractDelOptions, AbstractLevel,
+    AbstractOpenOptions, AbstractPutOptions,
+} from "abstract-level";
+
+/** An abstract-level database on a standalone store, a node of a cluster, or a client of one. */
+export class KvLevel<KDefault = string, VDefault = string>
+    extends AbstractLevel<string | Buffer | Uint8Array, KDefault, VDefault> {
+    /** @param location The directory of the store; null for a client. */
+    constructor(location: string | null, options?: DatabaseOptions<KDefault, VDefault>);
+
+    // The inherited type would keep a KvLevel from being assignable to AbstractLevel.
+    hooks: AbstractDatabaseHooks<any>;
+
+    get location(): string | null;
+
+    open(options?: OpenOptions): Promise<void>;
+
+    put(key: KDefault, value: VDefault): Promise<void>;
+    put<K = KDefault, V = VDefault>(key: K, value: V, options: PutOptions<K, V>): Promise<void>;
+
+    del(key: KDefault): Promise<void>;
+    del<K = KDefault>(key: K, options: DelOptions<K>): Promise<void>;
+
+    batch(operations: Array<BatchOperation<this, KDefault, VDefault>>): Promise<void>;
+    batch<K = KDefault, V = VDefault>(operations: Array<BatchOperation<this, K, V>>,
+        options: BatchOptions<K, V>): Promise<void>;
+    batch(): ChainedBatch<this, KDefault, VDefault>;
+
+    /**
+     * Gives a value a new time to live in milliseconds; Infinity removes its expiry. Returns false
+     * if the key has no value. In a cluster, the keyspace must be strong.
+     */
+    touch(key: KDefault, ttl: number): Promise<boolean>;
+    touch<K = KDefault>(key: K, ttl: number, options: TouchOptions<K>): Promise<boolean>;
+
+    clear(): Promise<void>;
+    clear<K = KDefault>(options: AbstractClearOptions<K> & SyncOptions): Promise<void>;
+}
+
+export interface OpenOptions extends AbstractOpenOptions {
+    /** The memory budget in bytes; 64 MiB by default. A value or batch may take an eighth. */
+    memory?: number | undefined;
+    /** A quota of disk space in bytes. */
+    disk?: number | undefined;
+    /** The default of writes: false in a standalone store, true in a node. Not for a client. */
+    sync?: boolean | undefined;
+    readOnly?: boolean | undefined;
+    /** A level of zstd from 1 to 19, or "fast" for quicker reads. true is the default, level 1. */
+    compression?: boolean | number | "fast" | undefined;
+    /** Encrypts the files: 16 to 256 random bytes, not a passphrase. */
+    storeKey?: Uint8Array | undefined;
+    /** If the store has this key, it is replaced by storeKey. */
+    oldStoreKey?: Uint8Array | undefined;
+    /** Lets storeKey convert a store that is not encrypted. */
+    encryptExisting?: boolean | undefined;
+    /** Uses this keyspace instead of the default one, and creates it if necessary. */
+    keyspace?: string | undefined;
+    /** Is recorded when the keyspace is created, and must match afterwards. */
+    policy?: Policy | undefined;
+    /** The limit for requests that wait under backpressure; 256 MiB by default. */
+    maxQueueBytes?: number | undefined;
+    /** Prints libkv's events of at least this level to standard error. */
+    logLevel?: "error" | "warn" | "info" | "debug" | undefined;
+}
+
+export interface DatabaseOptions<K = string, V = string>
+    extends AbstractDatabaseOptions<K, V>, Omit<OpenOptions, "passive"> {
+    cluster?: ClusterOptions | undefined;
+}
+
+/** A standalone store has only ttl. */
+export interface Policy {
+    /** The default time to live in milliseconds. */
+    ttl?: number | undefined;
+    /** The number of replicas; 3 by default. */
+    n?: number | undefined;
+    /** The replicas that must answer a read; a quorum by default. */
+    r?: number | "quorum" | "all" | undefined;
+    /** The replicas that must store a write; a quorum by default. */
+    w?: number | "quorum" | "all" | undefined;
+    /** Of concurrent writes, keeps only the one with the latest timestamp, and no siblings. */
+    lastWriteWins?: boolean | undefined;
+    /** Makes each key linearizable. Such a keyspace has no batches. */
+    strong?: boolean | undefined;
+}
+
+/** The credential is one of key, keyFile, and the three files of TLS. */
+export interface ClusterOptions {
+    /** The address of this node, as "host:port". Without it, the database is a client. */
+    listen?: string | undefined;
+    /** The address that peers connect to, if it is not that of listen. */
+    advertise?: string | undefined;
+    /** The addresses of up to 64 members. */
+    seeds?: string[] | undefined;
+    /** Creates the cluster unless a seed knows one. Set it on one node only. */
+    create?: boolean | undefined;
+    zone?: string | undefined;
+    /** The hash tag, which names the database in the cluster; "level" by default. */
+    tag?: string | undefined;
+    /** The timeout of a request in milliseconds; 5,000 by default. */
+    timeout?: number | undefined;
+    /** 16 to 256 random bytes that all nodes share. */
+    key?: Uint8Array | undefined;
+    /** A file from `kvctl keygen`. */
+    keyFile?: string | undefined;
+    caFile?: string | undefined;
+    certificateFile?: string | undefined;
+    privateKeyFile?: string | undefined;
+}
+
+export interface SyncOptions {
+    /** Whether the write survives a power loss, and not only a crash of the process. */
+    sync?: boolean | undefined;
+}
+
+export interface TtlOptions {
+    /** The time to live in milliseconds. Infinity: none, even if the policy has one. */
+    ttl?: number | undefined;
+}
+
+export interface WriteOptions extends SyncOptions {
+    /** In a cluster, also replaces siblings. */
+    overwrite?: boolean | undefined;
+}
+
+export interface ContextOptions {
+    /** The context of a KV_ESIBLINGS error. The write replaces exactly its siblings. */
+    context?: Uint8Array | undefined;
+}
+
+export interface PutOptions<K, V>
+    extends AbstractPutOptions<K, V>, WriteOptions, TtlOptions, ContextOptions {}
+export interface DelOptions<K> extends AbstractDelOptions<K>, SyncOptions, ContextOptions {}
+export interface TouchOptions<K> extends AbstractDelOptions<K>, SyncOptions {}
+export interface BatchOptions<K, V> extends AbstractBatchOptions<K, V>, WriteOptions, TtlOptions {}
+export type BatchOperation<TDatabase, K, V> = AbstractBatchOperation<TDatabase, K, V> & TtlOptions;
+
+export interface ChainedBatch<TDatabase, KDefault, VDefault>
+    extends AbstractChainedBatch<TDatabase, KDefault, VDefault> {
+    put(key: KDefault, value: VDefault): this;
+    put<K = KDefault, V = VDefault>(key: K, value: V,
+        options: AbstractChainedBatchPutOptions<TDatabase, K, V> & TtlOptions): this;
+    write(options?: AbstractChainedBatchWriteOptions & WriteOptions): Promise<void>;
+}
+
+/** An error of libkv. If open() fails, this is the cause of its error. */
+export interface KvError extends Error {
+    /** Level's code, such as "LEVEL_LOCKED". If Level has none, the same as kvCode. */
+    code: string;
+    /** libkv's code, such as "KV_EINUSE". */
+    kvCode: string;
+    /** KV_ESIBLINGS: the values, not decoded. */
+    siblings?: Buffer[];
+    /** KV_ESIBLINGS: for the write that resolves them. */
+    context?: Buffer;
+    /** KV_ESIBLINGS of an iterator, in place of siblings and context: the key, not decoded. */
+    key?: Buffer;
+    /** getMany() and hasMany(): the position of the key that has failed. */
+    index?: number;
+    /** KV_EUNCERTAIN: the replicas that are known to have the write. */
+    acks?: number;
+}

@@ -1,0 +1,115 @@
+/*
+ * The native module of the Node.js binding: what its files share.
+ *
+ * Only the JavaScript in src/ calls the module, which src/types.d.ts describes. It passes stores
+ * and their objects as externals, and never uses one after it has closed or freed it.
+ *
+ * 1. A store belongs to the thread of one environment, the main thread or a worker. Only kv_open()
+ *    and kv_close() run on another one, in libuv's thread pool.
+ * 2. Callbacks of requests run only in addon_step() or kv_close(), and never call JavaScript.
+ * 3. A call of Node-API fails while its environment is being terminated. It then leaves a NULL
+ *    napi_value, which later calls refuse. So most results need no check.
+ */
+#ifndef KV_NODE_ADDON_H
+#define KV_NODE_ADDON_H
+
+#define NAPI_VERSION 8
+
+#include <kv.h>
+#include <node_api.h>
+#include <pthread.h>
+#include <stdbool.h>
+#include <uv.h>
+
+#define SEEDS_MAX 64
+
+/* The arguments of kv_open(). Their strings and keys point into buffers of JavaScript. */
+typedef struct open_options {
+    const char *path, *keyspace;
+    kv_options store;
+    kv_policy policy;
+    bool has_policy;
+    kv_tls tls;
+    const char *seeds[SEEDS_MAX];
+    int log_level;
+} open_options;
+
+/* A batch, iterator or snapshot. Its store frees it if JavaScript has not done so. */
+typedef struct object {
+    struct object *next, **link;
+    kv_batch *batch;
+    kv_iter *iter;
+    kv_snap *snapshot;
+} object;
+
+typedef struct store {
+    kv *db;    /* NULL unless the store is open */
+    kv *space; /* the keyspace of all requests; may be db */
+    object *objects;
+    uint32_t pending; /* submitted requests; the event loop stays alive for them */
+    uv_poll_t poll;
+
+    /* The other fields are private to store.c. */
+    struct store *next, **link; /* the stores of this thread */
+    pthread_mutex_t lock;       /* held while the store is opened or closed */
+    napi_env env;
+    napi_ref host; /* has the buffers of the options, and the function onReady */
+    napi_async_context context;
+    napi_async_cleanup_hook_handle hook;
+    napi_async_work work; /* NULL unless the thread pool opens or closes the store */
+    napi_deferred promise;
+    bool polls;  /* poll is initialized, and libuv has not released it */
+    bool ending; /* the environment or the process ends */
+    int err;     /* of the last work */
+    char detail[1024];
+    open_options options;
+} store;
+
+/* The bytes of a string, as UTF-8, or of a buffer, which is borrowed. */
+typedef struct bytes {
+    kv_slice slice;
+    char *heap;
+    char small[1024];
+} bytes;
+
+/* values.c. A value of another type counts as 0, false, NULL or empty. */
+void addon_arguments(napi_env env, napi_callback_info info, size_t count, napi_value *out);
+napi_value addon_field(napi_env env, napi_value parent, const char *name);
+uint64_t addon_number(napi_env env, napi_value value); /* saturates, also for Infinity */
+bool addon_flag(napi_env env, napi_value value);
+void *addon_pointer(napi_env env, napi_value value);
+kv_slice addon_buffer(napi_env env, napi_value value);
+napi_value addon_copy(napi_env env, const void *data, size_t len);
+
+/* Returns a code of libkv. undefined has no bytes. Call the second function after a failure too. */
+int addon_bytes_init(bytes *b, napi_env env, napi_value value);
+void addon_bytes_deinit(bytes *b);
+
+/* Returns an Error. result, which may be NULL, adds the siblings or the acknowledgements. */
+napi_value addon_error(napi_env env, int err, const char *detail, const kv_result *result);
+/* Throws the error of the last call of libkv, unless err is KV_OK. Returns NULL. */
+napi_value addon_throw(napi_env env, int err);
+/* The same after a call with a key and perhaps a value, one of which may have been too long. */
+napi_value addon_throw_for_key(napi_env env, int err, size_t key_len);
+
+/* options.c. out must not move afterwards. */
+void addon_read_options(napi_env env, napi_value from, open_options *out);
+
+/* objects.c */
+void addon_free_objects(store *s);
+
+/* The functions that the module exports. */
+napi_value addon_open(napi_env env, napi_callback_info info);
+napi_value addon_close(napi_env env, napi_callback_info info);
+napi_value addon_submit(napi_env env, napi_callback_info info);
+napi_value addon_step(napi_env env, napi_callback_info info);
+napi_value addon_get_sync(napi_env env, napi_callback_info info);
+napi_value addon_snapshot(napi_env env, napi_callback_info info);
+napi_value addon_iterator(napi_env env, napi_callback_info info);
+napi_value addon_seek(napi_env env, napi_callback_info info);
+napi_value addon_batch(napi_env env, napi_callback_info info);
+napi_value addon_batch_add(napi_env env, napi_callback_info info);
+napi_value addon_batch_clear(napi_env env, napi_callback_info info);
+napi_value addon_free(napi_env env, napi_callback_info info);
+
+#endif

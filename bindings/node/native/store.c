@@ -1,0 +1,237 @@
+/*
+ * Opens and closes stores, and connects them to the event loop.
+ *
+ * A store is closed by the first of these: addon_close(), the end of its environment, or exit().
+ * The last two cancel its requests, and block their thread until libkv's threads have ended.
+ * The struct is freed when the store is closed, no work runs, and libuv has released the poll.
+ */
+#include "addon.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+static _Thread_local store *stores;
+
+static void set_outcome(store *s, int err)
+{
+    s->err = err;
+    snprintf(s->detail, sizeof s->detail, "%s", err == KV_OK ? "" : kv_error_detail());
+}
+
+/* The caller holds the lock. Returns the result of the final sync. */
+static int close_locked(store *s)
+{
+    int err;
+
+    addon_free_objects(s);
+    if (s->space != s->db)
+        kv_close(s->space);
+    err = kv_close(s->db);
+    s->db = s->space = NULL;
+    return err;
+}
+
+static int open_locked(store *s)
+{
+    const open_options *o = &s->options;
+    int err = kv_open(o->path, &o->store, &s->db);
+
+    s->space = s->db;
+    if (err == KV_OK && kv_pollfd(s->db) < 0)
+        err = kv_fail(KV_EMFILE, "no descriptor is left for the event loop");
+    if (err == KV_OK && o->keyspace)
+        err = kv_space(s->db, o->keyspace, o->has_policy ? &o->policy : NULL, &s->space);
+    return err;
+}
+
+static void open_in_pool(napi_env env, void *data)
+{
+    store *s = data;
+
+    (void)env;
+    pthread_mutex_lock(&s->lock);
+    if (!s->ending)
+        set_outcome(s, open_locked(s));
+    if (s->err != KV_OK)
+        close_locked(s);
+    pthread_mutex_unlock(&s->lock);
+}
+
+static void close_in_pool(napi_env env, void *data)
+{
+    store *s = data;
+
+    (void)env;
+    pthread_mutex_lock(&s->lock);
+    set_outcome(s, close_locked(s));
+    pthread_mutex_unlock(&s->lock);
+}
+
+static void close_for_good(store *s)
+{
+    pthread_mutex_lock(&s->lock);
+    s->ending = true;
+    close_locked(s);
+    pthread_mutex_unlock(&s->lock);
+}
+
+static void free_if_unused(store *s)
+{
+    if (s->work || s->polls || s->db)
+        return;
+    if ((*s->link = s->next))
+        s->next->link = s->link;
+    napi_async_destroy(s->env, s->context);
+    napi_delete_reference(s->env, s->host);
+    napi_remove_async_cleanup_hook(s->hook);
+    pthread_mutex_destroy(&s->lock);
+    free(s);
+}
+
+static void on_poll_closed(uv_handle_t *poll)
+{
+    store *s = poll->data;
+
+    s->polls = false;
+    free_if_unused(s);
+}
+
+/* This must precede kv_close(), which closes the descriptor. */
+static void stop_polling(store *s)
+{
+    if (s->polls && !uv_is_closing((uv_handle_t *)&s->poll))
+        uv_close((uv_handle_t *)&s->poll, on_poll_closed);
+}
+
+static void on_environment_end(napi_async_cleanup_hook_handle hook, void *data)
+{
+    store *s = data;
+
+    (void)hook;
+    stop_polling(s);
+    close_for_good(s);
+    free_if_unused(s);
+}
+
+/* process.exit() and uncaught exceptions end the workers, but run no cleanup hook of the main
+   thread. OpenSSL's exit handler, which runs after this one, frees what libkv's threads use. */
+static void on_process_exit(void)
+{
+    for (store *s = stores; s; s = s->next)
+        close_for_good(s);
+}
+
+static void register_exit_handler(void)
+{
+    atexit(on_process_exit);
+}
+
+static void on_readable(uv_poll_t *poll, int status, int events)
+{
+    store *s = poll->data;
+    napi_handle_scope scope = NULL;
+    napi_value host = NULL, exception = NULL;
+
+    (void)status;
+    (void)events;
+    napi_open_handle_scope(s->env, &scope);
+    napi_get_reference_value(s->env, s->host, &host);
+    if (napi_make_callback(s->env, s->context, host, addon_field(s->env, host, "onReady"), 0, NULL,
+                           NULL) == napi_pending_exception &&
+        napi_get_and_clear_last_exception(s->env, &exception) == napi_ok)
+        napi_fatal_exception(s->env, exception);
+    napi_close_handle_scope(s->env, scope);
+}
+
+static void start_polling(store *s)
+{
+    uv_loop_t *loop = NULL;
+
+    napi_get_uv_event_loop(s->env, &loop);
+    if (uv_poll_init(loop, &s->poll, kv_pollfd(s->db)) != 0) {
+        set_outcome(s, kv_fail(KV_ENOMEM, "the event loop cannot poll the store"));
+        close_for_good(s);
+        return;
+    }
+    s->polls = true;
+    s->poll.data = s;
+    uv_poll_start(&s->poll, UV_READABLE, on_readable);
+    uv_unref((uv_handle_t *)&s->poll);
+}
+
+/* Settles the promise of addon_open() or addon_close(). */
+static void on_work_done(napi_env env, napi_status status, void *data)
+{
+    store *s = data;
+    napi_value handle = NULL;
+
+    (void)status;
+    napi_delete_async_work(env, s->work);
+    s->work = NULL;
+    if (s->db)
+        start_polling(s);
+    if (s->db)
+        napi_create_external(env, s, NULL, NULL, &handle);
+    else
+        napi_get_undefined(env, &handle);
+    if (s->err == KV_OK)
+        napi_resolve_deferred(env, s->promise, handle);
+    else
+        napi_reject_deferred(env, s->promise, addon_error(env, s->err, s->detail, NULL));
+    free_if_unused(s);
+}
+
+static napi_value resource_name(napi_env env)
+{
+    napi_value name = NULL;
+
+    napi_create_string_utf8(env, "libkv", NAPI_AUTO_LENGTH, &name);
+    return name;
+}
+
+static napi_value start_work(store *s, napi_async_execute_callback run)
+{
+    napi_value promise = NULL;
+
+    if (napi_create_promise(s->env, &s->promise, &promise) == napi_ok &&
+        napi_create_async_work(s->env, NULL, resource_name(s->env), run, on_work_done, s,
+                               &s->work) == napi_ok)
+        napi_queue_async_work(s->env, s->work);
+    return promise;
+}
+
+/* open(host) */
+napi_value addon_open(napi_env env, napi_callback_info info)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    store *s = calloc(1, sizeof *s);
+    napi_value host = NULL;
+
+    if (!s)
+        return addon_throw(env, kv_fail(KV_ENOMEM, "no memory for a store"));
+    pthread_once(&once, register_exit_handler);
+    addon_arguments(env, info, 1, &host);
+    addon_read_options(env, host, &s->options);
+    pthread_mutex_init(&s->lock, NULL);
+    s->env = env;
+    s->link = &stores;
+    if ((s->next = stores))
+        s->next->link = &s->next;
+    stores = s;
+    napi_create_reference(env, host, 1, &s->host);
+    napi_async_init(env, host, resource_name(env), &s->context);
+    napi_add_async_cleanup_hook(env, on_environment_end, s, &s->hook);
+    return start_work(s, open_in_pool);
+}
+
+/* close(store) */
+napi_value addon_close(napi_env env, napi_callback_info info)
+{
+    napi_value handle = NULL;
+
+    addon_arguments(env, info, 1, &handle);
+    store *s = addon_pointer(env, handle);
+
+    stop_polling(s);
+    return start_work(s, close_in_pool);
+}

@@ -1,0 +1,283 @@
+// KvLevel: the private interface of abstract-level, which has checked and encoded all arguments.
+// index.d.ts has the public one.
+"use strict";
+
+const { AbstractLevel } = require("abstract-level");
+const fs = require("node:fs/promises");
+const path = require("node:path");
+const { Batch, ChainedBatch } = require("./batch");
+const { Cursor, EntryIterator, KeyIterator, ValueIterator } = require("./iterator");
+const { Keys, checkData } = require("./keys");
+const { Call, Form, addon, errorWith } = require("./native");
+const { clusterSettings, openSettings, splitOptions, writeSettings } = require("./options");
+const { Snapshot } = require("./snapshot");
+const { Request, Store } = require("./store");
+
+/** @typedef {import("./types").CallOptions} CallOptions */
+/** @typedef {import("./types").Data} Data */
+/** @typedef {import("./types").RangeOptions} RangeOptions */
+
+const DEFAULT_TAG = "level";
+const CLEAR_PAGE = 1000; // keys
+
+/** @param {CallOptions} options */
+const formOf = (options) => options.valueEncoding === "utf8" ? Form.TEXT : Form.BUFFER;
+
+/** @extends {AbstractLevel<Data, string, string>} */
+class KvLevel extends AbstractLevel {
+    #location;
+    #options;
+    #store;
+
+    /** @param {string | null} location @param {import("..").DatabaseOptions} [options] */
+    constructor(location, options) {
+        const [own, others] = splitOptions(options);
+        const cluster = clusterSettings(own.cluster);
+        const isClient = cluster && !cluster.listen;
+        if (isClient ? location !== null : typeof location !== "string" || location === "") {
+            throw new TypeError("The first argument 'location' must be the path of a directory, " +
+                "or null for a client, which has the option 'cluster' without 'listen'");
+        }
+        super({
+            encodings: { buffer: true, utf8: true },
+            has: true,
+            // @ts-expect-error: the types of level-supports lack this feature.
+            getSync: true,
+            additionalMethods: { touch: true },
+            createIfMissing: !cluster,
+            errorIfExists: !cluster,
+            implicitSnapshots: !cluster,
+            explicitSnapshots: !cluster,
+        }, others);
+        this.#location = location;
+        this.#options = own;
+        this.#store = new Store(new Keys(cluster && String(cluster.tag ?? DEFAULT_TAG)), !!cluster);
+    }
+
+    get location() {
+        return this.#location;
+    }
+
+    /**
+     * @param {unknown} key @param {number} ttl
+     * @param {import("..").TouchOptions<unknown>} [options] @returns {Promise<boolean>}
+     */
+    async touch(key, ttl, options) {
+        if (this.status === "opening") {
+            return this.deferAsync(() => this.touch(key, ttl, options));
+        }
+        if (this.status !== "open") {
+            throw errorWith("LEVEL_DATABASE_NOT_OPEN", "Database is not open");
+        }
+        if (key === undefined || key === null) {
+            throw errorWith("LEVEL_INVALID_KEY", "Key cannot be null or undefined");
+        }
+        // A missing ttl must be refused, because the default would remove the expiry.
+        const settings = writeSettings({ sync: options?.sync, ttl: ttl ?? NaN });
+        const encoding = this.keyEncoding(/** @type {any} */ (options?.keyEncoding));
+        return this.#write(Call.TOUCH, checkData(encoding.encode(key)), undefined, settings);
+    }
+
+    /** @param {import("..").DatabaseOptions} given */
+    async _open(given) {
+        if (given.cluster !== undefined) {
+            throw new TypeError("Only the constructor takes the option 'cluster'");
+        }
+        const options = { ...this.#options, ...given };
+        const settings = openSettings(this.#location, options);
+        if (this.#location !== null && !settings.mustExist && !options.readOnly) {
+            if (settings.mustCreate && !options.createIfMissing) {
+                await fs.access(this.#location);
+            }
+            await fs.mkdir(path.dirname(this.#location), { recursive: true });
+        }
+        await this.#store.open(settings, settings.maxQueueBytes).catch((error) => {
+            // Programs for LevelDB look for these words.
+            if (error.kvCode === "KV_ENOENT" && settings.mustExist) {
+                error.message = `The database does not exist: ${error.message}`;
+            }
+            throw error;
+        });
+    }
+
+    _close() {
+        return this.#store.close();
+    }
+
+    /** @param {Data} key @param {CallOptions} options */
+    _get(key, options) {
+        return this.#read(key, formOf(options), options);
+    }
+
+    /** @param {Data} key @param {CallOptions} options */
+    _has(key, options) {
+        return this.#read(key, Form.PRESENCE, options);
+    }
+
+    /** @param {Data[]} keys @param {CallOptions} options */
+    _getMany(keys, options) {
+        return this.#readMany(keys, formOf(options), options);
+    }
+
+    /** @param {Data[]} keys @param {CallOptions} options */
+    _hasMany(keys, options) {
+        return this.#readMany(keys, Form.PRESENCE, options);
+    }
+
+    /** @param {Data} key @param {CallOptions} options */
+    _getSync(key, options) {
+        const store = this.#store;
+        return addon.getSync(store.handle, formOf(options), store.keys.stored(key),
+            Snapshot.of(store, options)?.handle);
+    }
+
+    /** @param {Data} key @param {Data} value @param {CallOptions} options */
+    _put(key, value, options) {
+        return this.#write(Call.PUT, key, checkData(value), writeSettings(options));
+    }
+
+    /** @param {Data} key @param {CallOptions} options */
+    _del(key, { sync, context }) {
+        return this.#write(Call.DELETE, key, undefined, writeSettings({ sync, context }));
+    }
+
+    /** @param {import("./types").Operation[]} operations @param {CallOptions} options */
+    _batch(operations, options) {
+        return this.#commit(options, (batch) => {
+            for (const operation of operations) {
+                batch.add(operation.type === "put", operation.key, operation.value, operation);
+            }
+        });
+    }
+
+    _chainedBatch() {
+        return new ChainedBatch(this, this.#store);
+    }
+
+    /** @param {RangeOptions} options */
+    async _clear(options) {
+        const store = this.#store;
+        const range = store.keys.range(options);
+        if (options.limit >= 0 || options.snapshot) {
+            return store.clearInOrder(range, () => this.#deleteEach(range, options));
+        }
+        const clear = () => this.#commit({ sync: options.sync }, (batch) => batch.addRange(range));
+        return store.inCluster ? store.clearInOrder(range, clear) : clear();
+    }
+
+    /** @param {RangeOptions} options */
+    _iterator(options) {
+        return new EntryIterator(this, this.#store, options);
+    }
+
+    /** @param {RangeOptions} options */
+    _keys(options) {
+        return new KeyIterator(this, this.#store, options);
+    }
+
+    /** @param {RangeOptions} options */
+    _values(options) {
+        return new ValueIterator(this, this.#store, options);
+    }
+
+    /** @param {object} options */
+    _snapshot(options) {
+        if (this.#store.inCluster) {
+            throw errorWith("LEVEL_NOT_SUPPORTED", "A cluster has no snapshots");
+        }
+        return new Snapshot(this.#store, options);
+    }
+
+    /** @param {Data} key @param {number} form @param {CallOptions} options */
+    #read(key, form, options) {
+        if (options.snapshot) {
+            return this.#readMany([key], form, options).then((results) => results[0]);
+        }
+        return new Promise((resolve, reject) => this.#store.submit(
+            new Request(Call.GET, form, this.#store.keys.stored(key), undefined, resolve, reject)));
+    }
+
+    /** @param {Data[]} keys @param {number} form @param {CallOptions} options */
+    async #readMany(keys, form, options) {
+        const snapshot = Snapshot.of(this.#store, options);
+        // has() and hasMany() of abstract-level release the snapshot before they have completed.
+        snapshot?.ref();
+        try {
+            return await this.#requestEach(Call.GET, form, keys, snapshot, undefined);
+        } finally {
+            snapshot?.unref();
+        }
+    }
+
+    /**
+     * Settles only after all requests, because they use the snapshot or belong to a clear.
+     * @param {number} call @param {number} form @param {Data[]} keys at least one
+     * @param {Snapshot | undefined} snapshot
+     * @param {import("./types").WriteSettings | undefined} settings
+     * @returns {Promise<unknown[]>}
+     */
+    #requestEach(call, form, keys, snapshot, settings) {
+        const stored = keys.map((key) => this.#store.keys.stored(key));
+        const results = new Array(keys.length);
+        let left = keys.length;
+        /** @type {unknown} */ let failure;
+        return new Promise((resolve, reject) => stored.forEach((key, index) => {
+            const end = (/** @type {unknown} */ result) => {
+                results[index] = result;
+                return --left === 0 && (failure ? reject(failure) : resolve(results));
+            };
+            const request = new Request(call, form, key, undefined, end, (error) => {
+                failure ??= Object.assign(/** @type {Error} */ (error), { index });
+                end(undefined);
+            });
+            request.snapshot = snapshot;
+            request.settings = settings;
+            this.#store.submit(request, call === Call.DELETE);
+        }));
+    }
+
+    /**
+     * @param {number} call @param {Data} key @param {Data | undefined} value
+     * @param {import("./types").WriteSettings | undefined} settings
+     */
+    #write(call, key, value, settings) {
+        return new Promise((resolve, reject) => {
+            const stored = this.#store.keys.stored(key);
+            const form = call === Call.TOUCH ? Form.PRESENCE : Form.NOTHING;
+            const request = new Request(call, form, stored, value, resolve, reject);
+            request.settings = settings;
+            this.#store.submit(request);
+        });
+    }
+
+    /** @param {CallOptions} options @param {(batch: Batch) => void} fill */
+    async #commit(options, fill) {
+        const batch = new Batch(this.#store);
+        try {
+            fill(batch);
+            await batch.write(options);
+        } finally {
+            batch.free();
+        }
+    }
+
+    /** @param {import("./types").Range} range @param {RangeOptions} options */
+    async #deleteEach(range, options) {
+        const cursor = new Cursor(this.#store, { ...options, keyEncoding: "buffer" }, "key", range);
+        const settings = writeSettings({ sync: options.sync });
+        try {
+            for (let left = options.limit < 0 ? Infinity : options.limit; left > 0;) {
+                const keys = /** @type {Data[]} */ (await cursor.nextv(Math.min(left, CLEAR_PAGE)));
+                if (keys.length === 0) {
+                    break;
+                }
+                await this.#requestEach(Call.DELETE, Form.NOTHING, keys, undefined, settings);
+                left -= keys.length;
+            }
+        } finally {
+            cursor.close();
+        }
+    }
+}
+
+exports.KvLevel = KvLevel;

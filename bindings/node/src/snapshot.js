@@ -1,0 +1,64 @@
+// Explicit snapshots of a standalone store.
+"use strict";
+
+const { AbstractSnapshot } = require("abstract-level");
+const { addon } = require("./native");
+
+/** @typedef {import("./store").Store} Store */
+
+class Snapshot extends AbstractSnapshot {
+    #store;
+    /** @type {import("./types").Handle | undefined} */ #handle;
+    /** @type {unknown} */ #error;
+
+    /** @param {Store} store @param {object} options */
+    constructor(store, options) {
+        // @ts-expect-error: the types of abstract-level lack this constructor.
+        super(options);
+        this.#store = store;
+        // kv_snapshot() would block until the pending writes are in the log.
+        this.taken = new Promise((resolve) => store.afterWrites(() => resolve(this.#take())));
+    }
+
+    /**
+     * Returns the snapshot of a call. That of another store would be a pointer to foreign memory.
+     * @param {Store} store @param {import("./types").CallOptions} options
+     */
+    static of(store, { snapshot }) {
+        if (snapshot === undefined || snapshot === null) {
+            return undefined;
+        }
+        if (!(snapshot instanceof Snapshot) || snapshot.#store !== store) {
+            throw new TypeError("The snapshot is not one of this database");
+        }
+        return snapshot;
+    }
+
+    /** Only getSync() needs this before `taken`, and may wait for the disk. */
+    get handle() {
+        this.#take();
+        if (!this.#handle) {
+            throw this.#error;
+        }
+        return this.#handle;
+    }
+
+    #take() {
+        try {
+            if (!this.#handle && !this.#error) {
+                this.#handle = addon.snapshot(this.#store.handle);
+            }
+        } catch (error) {
+            this.#error = error;
+        }
+    }
+
+    async _close() {
+        await this.taken;
+        this.#store.free(this.#handle);
+        this.#handle = undefined;
+        this.#error = new Error("Snapshot is not open");
+    }
+}
+
+module.exports = { Snapshot };

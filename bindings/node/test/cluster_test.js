@@ -1,0 +1,118 @@
+// What a cluster adds to abstract-level: hash tags, lost nodes, siblings and uncertain writes.
+"use strict";
+
+const { spawn } = require("node:child_process");
+const { once } = require("node:events");
+const path = require("node:path");
+const test = require("tape");
+const { KvLevel } = require("..");
+const {
+    failureOf, freeAddresses, newLocation, run, startCluster, whenAvailable,
+} = require("./support");
+
+test("a database is one hash tag, and survives the loss of a node", async (t) => {
+    const cluster = await startCluster({ storeKey: Buffer.alloc(32, "key") });
+    const [shop, other] = [cluster.client({ cluster: { tag: "shop" } }), cluster.client()];
+    t.teardown(() => Promise.all([shop.close(), other.close(), cluster.close()]));
+    await cluster.nodes[0].put("key", "of the nodes");
+    await shop.open();
+    await shop.batch().put("", "0").put("{a}", "1").write();
+    t.is((await cluster.kvctl("get", "{level}key")).stdout.trim(), "of the nodes");
+    t.is((await cluster.kvctl("get", "{shop}{a}")).stdout.trim(), "1");
+    await other.clear();
+    t.throws(() => other.snapshot(), { code: "LEVEL_NOT_SUPPORTED" });
+    t.is((await failureOf(shop.touch("", 1))).code, "LEVEL_NOT_SUPPORTED");
+    await cluster.nodes[0].close();
+    t.is(await whenAvailable(() => cluster.nodes[1].get("key")), "of the nodes");
+    t.same(await whenAvailable(() => shop.iterator().all()), [["", "0"], ["{a}", "1"]]);
+});
+
+test("a strong keyspace has all calls but batches", async (t) => {
+    const cluster = await startCluster();
+    const db = cluster.client({ keyspace: "strong", policy: { strong: true } });
+    t.teardown(() => Promise.all([db.close(), cluster.close()]));
+    await Promise.all(["a", "b", "c"].map((key) => db.put(key, key)));
+    t.is((await failureOf(db.batch([{ type: "del", key: "a" }]))).code, "LEVEL_NOT_SUPPORTED");
+    await db.clear({ gt: "b" });
+    t.same(await Promise.all([db.touch("a", 3600000), db.touch("c", 3600000)]), [true, false]);
+    t.same(await db.values({ reverse: true }).all(), ["b", "a"]);
+});
+
+test("siblings are errors that have all values, until a write resolves them", async (t) => {
+    const cluster = await startCluster({ policy: { w: 1, r: "all" } });
+    const [db] = cluster.nodes;
+    t.teardown(cluster.close);
+    await db.batch(["a", "z"].map((key) => ({ type: "put", key, value: key })));
+    await cluster.close();
+    for (const [i, node] of cluster.nodes.slice(0, 2).entries()) {
+        await node.open();
+        for (const key of ["k", "l", "m"]) {
+            await whenAvailable(() => node.put(key, `node ${i}`));
+        }
+        await node.close();
+    }
+    await Promise.all(cluster.nodes.map((node) => node.open()));
+    await cluster.healthy();
+    const error = await failureOf(db.get("k"));
+    t.is(error.code, "KV_ESIBLINGS");
+    t.same(error.siblings.map(String).sort(), ["node 0", "node 1"]);
+    t.throws(() => db.getSync("k"), { code: "KV_ESIBLINGS" });
+    t.is((await failureOf(db.getMany(["a", "k"]))).index, 1);
+    t.is(await db.has("k"), true);
+    t.same(await db.keys().all(), ["a", "k", "l", "m", "z"]);
+    const iterator = db.iterator();
+    t.same(await iterator.nextv(9), [["a", "a"]]);
+    for (const key of ["k", "l", "m"]) {
+        t.is(String((await failureOf(iterator.next())).key), key);
+    }
+    t.same(await iterator.all(), [["z", "z"]]);
+    t.is((await failureOf(db.values().all())).code, "KV_ESIBLINGS");
+    await db.put("k", "merged", { context: error.context });
+    await db.put("l", "replaced", { overwrite: true });
+    await db.del("m");
+    await cluster.healthy();
+    t.same(await db.getMany(["k", "l", "m"]), ["merged", "replaced", undefined]);
+});
+
+test("a write to a node that hangs is uncertain, and one without a cluster is not", async (t) => {
+    const [listen] = await freeAddresses(1);
+    const cluster = { seeds: [listen], key: Buffer.alloc(32, "key"), timeout: 400 };
+    const db = new KvLevel(null, { cluster });
+    t.teardown(() => db.close());
+    const refused = await failureOf(db.put("key", "0"));
+    t.same([refused.code, refused.kvCode], ["LEVEL_CONNECTION_LOST", "KV_EUNAVAILABLE"]);
+    const node = spawn(process.execPath,
+        [path.join(__dirname, "programs.js"), "serves", newLocation(), listen],
+        { stdio: ["pipe", "inherit", "inherit"] });
+    t.teardown(() => node.kill("SIGKILL") && once(node, "exit"));
+    await whenAvailable(() => db.put("key", "1"));
+    node.kill("SIGSTOP");
+    let error;
+    while (!error) {
+        error = await db.put("key", "2").catch((failure) => failure);
+    }
+    t.same([error.code, error.acks], ["KV_EUNCERTAIN", 0]);
+});
+
+test("a node and a client with certificates record the policy of a keyspace", async (t) => {
+    const [caFile, caKey, certificateFile, privateKeyFile] = Array.from({ length: 4 }, newLocation);
+    const certify = (name, out, key, ...more) => run("openssl", ["req", "-x509", "-newkey", "ec",
+        "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", `/CN=${name}`, "-out", out,
+        "-keyout", key, ...more]);
+    await certify("authority", caFile, caKey);
+    await certify("node", certificateFile, privateKeyFile, "-CA", caFile, "-CAkey", caKey,
+        "-addext", "basicConstraints=CA:false");
+    const [listen] = await freeAddresses(1);
+    const cluster = { seeds: [listen], caFile, certificateFile, privateKeyFile, timeout: 30000 };
+    const node = new KvLevel(newLocation(), { policy: { n: 1, lastWriteWins: true },
+        cluster: { ...cluster, listen, advertise: listen, zone: "north", create: true } });
+    await node.open();
+    const client = new KvLevel(null, { cluster });
+    t.teardown(() => Promise.all([client.close(), node.close()]));
+    await client.put("key", "value");
+    t.is(await node.get("key"), "value");
+    const kvctl = async (command) => (await run("kvctl", [command, "--seeds", listen,
+        "--tls-ca", caFile, "--tls-cert", certificateFile, "--tls-key", privateKeyFile])).stdout;
+    t.match(await kvctl("status"), /north/);
+    t.match(await kvctl("policy"), /last.write.wins/);
+});

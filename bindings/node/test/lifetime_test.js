@@ -1,0 +1,29 @@
+// However a program or a worker ends, it neither crashes nor hangs, and keeps acknowledged writes.
+"use strict";
+
+const path = require("node:path");
+const test = require("tape");
+const { freeAddresses, newLocation, run } = require("./support");
+
+const PROGRAMS = ["closesWithRequests", "forgetsEverything", "exitsWithRequests",
+    "throwsWithRequests", "exitsWhileOpening", "exitsWhileClosing", "endsWorkers",
+    "terminatesWorkers", "exitsBesideWorker"];
+
+for (const inCluster of [false, true]) {
+    for (const program of PROGRAMS) {
+        test(`${program}, with a ${inCluster ? "node" : "standalone store"}`, async (t) => {
+            const store = [newLocation(), ...await freeAddresses(inCluster ? 1 : 0)];
+            const start = (name) => run(process.execPath,
+                ["--expose-gc", path.join(__dirname, "programs.js"), name, ...store]);
+            const silent = { status: 0, stdout: "", stderr: "" };
+            const ended = await start(program);
+            if (program === "throwsWithRequests") {
+                t.is(ended.status, 1);
+                t.match(ended.stderr, /Error: on purpose[^]*Node\.js v[\d.]+\n$/);
+            } else {
+                t.same(ended, silent);
+            }
+            t.same(await start("checks"), silent);
+        });
+    }
+}

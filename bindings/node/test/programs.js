@@ -1,0 +1,141 @@
+// Programs that tests run in processes of their own: node programs.js NAME LOCATION [ADDRESS]
+// With an address, the database is the only node of a cluster.
+"use strict";
+
+const assert = require("node:assert/strict");
+const { randomBytes } = require("node:crypto");
+const { once } = require("node:events");
+const { Worker, parentPort } = require("node:worker_threads");
+
+const [name, location, listen] = process.argv.slice(2);
+const key = Buffer.alloc(32, "key");
+
+// A worker loads the module itself, so that its end also tests the unloading.
+function open(options) {
+    const { KvLevel } = require("..");
+    return new KvLevel(location, { memory: 16 * 2 ** 20, storeKey: key, sync: false,
+        policy: listen && { n: 1 },
+        cluster: listen && { listen, key, create: true, timeout: 30000 }, ...options });
+}
+
+/** Leaves objects open, and requests of each kind pending and waiting. Returns their promises. */
+async function load(db) {
+    await db.put("acknowledged", "yes");
+    await db.iterator().next();
+    db.keys();
+    db.batch().put("never", "written");
+    const snapshot = listen ? undefined : db.snapshot();
+    const value = "v".repeat(20000);
+    return Array.from({ length: 150 }, (_, i) => [
+        db.put(`put ${i}`, value, { sync: i % 50 === 0 }),
+        db.batch([{ type: "put", key: `batch ${i}`, value }]),
+        db.has("acknowledged", { snapshot }),
+        db.values({ snapshot }).next(),
+        i === 140 && db.clear({ gte: "batch", lt: "c", limit: 9 }),
+    ]).flat();
+}
+
+function worker(program) {
+    return new Worker(__filename, { argv: [program, ...process.argv.slice(3)] });
+}
+
+const programs = {
+    async closesWithRequests() {
+        const db = open();
+        const requests = await load(db);
+        await Promise.all([db.close(), ...requests]);
+        await db.open();
+        assert.equal(await db.has("put 149"), true);
+        await db.close();
+    },
+    async forgetsEverything() {
+        await Promise.all(await load(open()));
+        global.gc?.();
+    },
+    async exitsWithRequests() {
+        const db = open();
+        await (await load(db))[0];
+        process.on("exit", () => assert.equal(db.getSync("acknowledged"), "yes"));
+        process.exit(0);
+    },
+    async throwsWithRequests() {
+        await load(open());
+        throw new Error("on purpose");
+    },
+    async exitsWhileOpening() {
+        const db = open();
+        await db.put("acknowledged", "yes");
+        await db.close();
+        db.open();
+        setImmediate(() => process.exit(0));
+    },
+    async exitsWhileClosing() {
+        const db = open();
+        await db.put("acknowledged", "yes");
+        db.close();
+        setImmediate(() => process.exit(0));
+    },
+    // Each worker can open the store only if the one before it has closed it.
+    async endsWorkers() {
+        for (const program of ["forgetsEverything", "exitsWithRequests", "exitsWhileOpening",
+            "exitsWhileClosing"]) {
+            assert.deepEqual(await once(worker(program), "exit"), [0]);
+        }
+    },
+    async terminatesWorkers() {
+        for (const messages of [1, 2, 3, 40]) {
+            const running = worker("worksForEver");
+            let left = messages;
+            running.on("message", () => --left === 0 && running.terminate());
+            assert.deepEqual(await once(running, "exit"), [1]);
+        }
+    },
+    async exitsBesideWorker() {
+        let left = 3;
+        worker("worksForEver").on("message", () => --left === 0 && process.exit(0));
+    },
+    async worksForEver() {
+        const db = open();
+        for (;;) {
+            parentPort.postMessage("opening or loading");
+            for (const request of await load(db)) {
+                parentPort.postMessage("requests are pending");
+                await request;
+            }
+        }
+    },
+    async checks() {
+        const db = open();
+        assert.deepEqual(await db.getMany(["acknowledged", "never"]), ["yes", undefined]);
+        await db.close();
+    },
+    async logs() {
+        await open({ logLevel: "info" }).open();
+    },
+    async serves() {
+        await open().open();
+        process.stdin.resume();
+    },
+    // The data is four times the budget, so there are flushes, compactions and reads of tables.
+    async usesTheDisk() {
+        const db = open({ memory: 2 ** 20 });
+        await db.open();
+        const keys = Array.from({ length: 1000 }, (_, i) => String(i * 7919 % 1000));
+        await Promise.all(keys.flatMap((k, i) => [
+            db.put(k, randomBytes(2000).toString("hex"), { sync: i % 100 === 0 }),
+            i % 200 === 1 && db.keys({ gte: k, snapshot: db.snapshot() }).next(),
+            i % 200 === 101 && db.keys({ gte: k }).next(),
+        ]));
+        await db.close();
+        await db.open();
+        assert.equal((await db.getMany(keys)).filter(Boolean).length, keys.length);
+        const iterator = db.iterator({ reverse: true });
+        iterator.seek("5");
+        await iterator.all();
+        await db.clear({ limit: 100 });
+        await db.clear();
+        await db.close();
+    },
+};
+
+programs[name]();

@@ -1,0 +1,40 @@
+// The test suite of abstract-level, on a standalone store and on a cluster of three.
+"use strict";
+
+const suite = require("abstract-level/test");
+const test = require("tape");
+const { KvLevel } = require("..");
+const { MEMORY, newLocation, startCluster } = require("./support");
+
+const OPTIONAL = ["implicitSnapshots", "explicitSnapshots", "createIfMissing", "errorIfExists",
+    "permanence", "deferredOpen", "seek", "has", "getSync"];
+
+// The suite skips the tests of what a database does not declare.
+function lacksOnly(factory, expected) {
+    test("only what is lacking by design is declared unsupported", async (t) => {
+        const db = factory();
+        t.same(OPTIONAL.filter((feature) => !db.supports[feature]), expected);
+        await db.close();
+    });
+}
+
+const standalone = (options) => new KvLevel(newLocation(), { memory: MEMORY, ...options });
+lacksOnly(standalone, []);
+suite({ test, factory: standalone });
+
+let cluster;
+test("three nodes start", async () => {
+    cluster = await startCluster();
+});
+// The suite reads the manifest of a database while it defines its tests, before the cluster runs.
+function client(options) {
+    if (cluster) {
+        return cluster.client(options);
+    }
+    const unopened = new KvLevel(null, { cluster: {} });
+    unopened.close();
+    return unopened;
+}
+lacksOnly(client, OPTIONAL.slice(0, 4));
+suite({ test, factory: client });
+test("three nodes close", () => cluster.close());
