@@ -22,6 +22,7 @@
 #define PACE_BYTES     (64u << 10) /* between two checks whether writers wait (6) */
 /* After a late flush, the burst goes on if writers fill this part of a memtable during the next. */
 #define BURST_PART     4u
+#define SMALL_ENTRY    64u /* bytes: a shorter entry is compressed in less time than it is put */
 /* Bytes per second. The fastest compression takes less time than such a disk needs for the bytes
  * that it saves. */
 #define SLOW_DISK_RATE (128u << 20)
@@ -45,11 +46,12 @@ typedef struct table_build {
     kvi_lsm_retention retention;
     kvi_lsm_output output; /* opened for the first entry that is kept */
     kvi_lsm_overwrites garbage;
-    bool alone;       /* no table overlaps it, as when keys arrive in order */
-    bool caches;      /* (5) */
-    bool recovers;    /* the open of the store waits for the table */
-    bool late;        /* writers have caught up with it */
-    uint64_t unpaced; /* bytes since the last check whether writers wait */
+    bool alone;    /* no table overlaps it, as when keys arrive in order */
+    bool caches;   /* (5) */
+    bool recovers; /* the open of the store waits for the table */
+    bool late;     /* writers have caught up with it */
+    uint64_t unpaced_entries;
+    uint64_t unpaced; /* their bytes, since the last check whether writers wait */
 } table_build;
 
 /** Moves to the first entry, and sets b->alone. */
@@ -85,10 +87,13 @@ static bool is_awaited(table_build *b, kvi_lsm *l)
 {
     bool in_burst;
 
-    if (l->throttle.disk_is_slow || atomic_load(&l->disk_space.low))
+    if (b->unpaced < b->unpaced_entries * SMALL_ENTRY || l->throttle.disk_is_slow ||
+        atomic_load(&l->disk_space.low))
         return false;
     kvi_os_mutex_lock(&l->write_lock);
-    b->late |= l->imm_count == KVI_LSM_IMM_MAX || !kvi_list_empty(&l->stalled);
+    /* Without a next segment, a stalled writer probably waits for that. */
+    b->late |=
+        l->imm_count == KVI_LSM_IMM_MAX || (!kvi_list_empty(&l->stalled) && (l->ready || !l->log));
     in_burst = l->throttle.flush_was_late &&
                kvi_memtable_claimed(l->active) > l->shape.memtable_bytes / BURST_PART;
     kvi_os_mutex_unlock(&l->write_lock);
@@ -103,9 +108,10 @@ static int add_entry(table_build *b, kvi_lsm *l, kvi_slice key, uint64_t tag, kv
     if (r < 0)
         return r;
     b->unpaced += key.len + value.len;
+    b->unpaced_entries++;
     if ((first || b->unpaced >= PACE_BYTES) && b->output.compression != KV_COMPRESS_NONE) {
         kvi_lsm_output_pause_compression(&b->output, b->recovers || is_awaited(b, l));
-        b->unpaced = 0;
+        b->unpaced = b->unpaced_entries = 0;
     }
     kvi_lsm_overwrites_sample(&b->garbage, kvi_hash64(key.data, key.len, l->sst.filter_seed));
     if (b->caches)

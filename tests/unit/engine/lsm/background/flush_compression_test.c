@@ -112,3 +112,13 @@ Test(lsm_flush_compression, stays_uncompressed_while_a_burst_goes_on, .init = se
     engine_idle(&t);
     cr_assert_lt(stored_percent(0), 20);
 }
+
+Test(lsm_flush_compression, never_pauses_for_small_entries, .init = setup, .fini = teardown)
+{
+    char key[16];
+
+    for (unsigned i = 0; engine_full_memtables(&t) < KVI_LSM_IMM_MAX; i++)
+        OK(engine_put_pair(&t, engine_key(key, i), text("the same short value for each key")));
+    engine_idle(&t);
+    cr_assert_lt(stored_percent(1), 30);
+}
