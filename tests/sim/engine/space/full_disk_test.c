@@ -529,6 +529,9 @@ Test(full_disk, opens_after_a_crash_on_a_disk_that_copies_on_write)
     kvt_machine_init(&r.m, &r.plan, 1);
     open_store(&r);
     full = fill(&r);
+    /* A session that finds its log segment nearly full gives the ballast to the next segment. */
+    while (kvi_lsm_segment_newest(r.m.db->store->lsm)->used > r.plan.shape.segment_bytes * 2 / 3)
+        cr_assert_eq(kv_delete(r.m.db, "none", 4, NULL, NULL), KV_OK);
     cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
     kvi_sim_env_restart(&r.m.env);
     r.capacity = kvi_sim_fs_used(r.m.env.fs);
