@@ -124,6 +124,13 @@ static void open_store(disk_run *r)
     r->reopened++;
 }
 
+static void create_store(disk_run *r, uint64_t seed)
+{
+    kvt_rng_init(&r->rng, seed);
+    kvt_machine_init(&r->m, &r->plan, seed);
+    open_store(r);
+}
+
 /** All writes are synced, so the power may fail as well. */
 static void reopen(disk_run *r, uint32_t upto)
 {
@@ -288,9 +295,7 @@ static void run(disk_run *r, uint64_t seed)
 {
     uint32_t most = 0;
 
-    kvt_rng_init(&r->rng, seed);
-    kvt_machine_init(&r->m, &r->plan, seed);
-    open_store(r);
+    create_store(r, seed);
     for (uint32_t round = 0; round < ROUNDS; round++) {
         uint32_t full = fill(r);
 
@@ -455,9 +460,7 @@ Test(full_disk, survives_others_that_fill_it)
     uint32_t key = 0, deletes = 0;
 
     begin(&r);
-    kvt_rng_init(&r.rng, 1);
-    kvt_machine_init(&r.m, &r.plan, 1);
-    open_store(&r);
+    create_store(&r, 1);
     for (uint32_t round = 1; round <= 20; round++) {
         for (uint32_t i = 0; i < 60; i++)
             cr_assert_eq(put(&r, key++), KV_OK, "%s", kv_error_detail());
@@ -497,9 +500,7 @@ Test(full_disk, recovers_after_others_took_the_rest)
             r.plan.shape.level0_compact = 4;
             r.plan.options.compression = KV_COMPRESS_NONE;
         }
-        kvt_rng_init(&r.rng, seed);
-        kvt_machine_init(&r.m, &r.plan, seed);
-        open_store(&r);
+        create_store(&r, seed);
         full = fill(&r);
         cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
         kvi_sim_env_restart(&r.m.env);
@@ -517,7 +518,7 @@ Test(full_disk, recovers_after_others_took_the_rest)
     }
 }
 
-/* Other files take all space but that of the ballast. The recovery needs it to write in place. */
+/* The recovery needs the ballast to write in place, so the log must not need a segment before. */
 Test(full_disk, opens_after_a_crash_on_a_disk_that_copies_on_write)
 {
     static disk_run r;
@@ -525,11 +526,8 @@ Test(full_disk, opens_after_a_crash_on_a_disk_that_copies_on_write)
 
     begin(&r);
     r.keeps_up = true;
-    kvt_rng_init(&r.rng, 1);
-    kvt_machine_init(&r.m, &r.plan, 1);
-    open_store(&r);
+    create_store(&r, 1);
     full = fill(&r);
-    /* A session that finds its log segment nearly full gives the ballast to the next segment. */
     while (kvi_lsm_segment_newest(r.m.db->store->lsm)->used > r.plan.shape.segment_bytes * 2 / 3)
         cr_assert_eq(kv_delete(r.m.db, "none", 4, NULL, NULL), KV_OK);
     cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
@@ -580,8 +578,7 @@ static void delete_long_keys(size_t key_len, uint64_t limit)
     r.plan.shape.table_bytes = 64 << 10;
     r.plan.shape.merge_tables = 10;
     r.plan.shape.level0_compact = 6;
-    kvt_machine_init(&r.m, &r.plan, kvt_env_u64("SEED", 1));
-    open_store(&r);
+    create_store(&r, kvt_env_u64("SEED", 1));
     while (write_long_key(&r, keys, key_len, false) == KV_OK)
         keys++;
     cr_assert_gt(keys, limit / key_len / 3, "%s", kv_error_detail());
