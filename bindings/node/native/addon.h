@@ -6,7 +6,7 @@
  *
  * 1. A store belongs to the thread of one environment, the main thread or a worker. Only kv_open()
  *    and kv_close() run on another one, in libuv's thread pool.
- * 2. Callbacks of requests run only in addon_step() or kv_close(), and never call JavaScript.
+ * 2. Callbacks of requests run only in kv_step() or kv_close(), and never call JavaScript.
  * 3. A call of Node-API fails while its environment is being terminated. It then leaves a NULL
  *    napi_value, which later calls refuse. So most results need no check.
  */
@@ -95,7 +95,10 @@ napi_value addon_throw_for_key(napi_env env, int err, size_t key_len);
 /* options.c. out must not move afterwards. */
 void addon_read_options(napi_env env, napi_value from, open_options *out);
 
-/* objects.c */
+/* requests.c. Blocks until no request is pending, and discards the outcomes. */
+void addon_finish_requests(store *s);
+
+/* objects.c. Blocks if a pending request may read a snapshot. */
 void addon_free_objects(store *s);
 
 /* The functions that the module exports. */

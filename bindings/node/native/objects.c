@@ -1,4 +1,4 @@
-/* Batches, iterators and snapshots. None of these calls waits for the disk or the network. */
+/* Batches, iterators and snapshots. No call of JavaScript waits for the disk or the network. */
 #include "addon.h"
 
 #include <stdlib.h>
@@ -34,6 +34,9 @@ static napi_value adopt(napi_env env, store *s, int err, const object *made)
 void addon_free_objects(store *s)
 {
     for (object *o; (o = s->objects); free(o)) {
+        /* A snapshot must outlive its requests, and kv_close() would cancel them too late. */
+        if (o->snapshot)
+            addon_finish_requests(s);
         s->objects = o->next;
         release(o);
     }

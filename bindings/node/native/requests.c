@@ -7,10 +7,12 @@
  */
 #include "addon.h"
 
+#include <poll.h>
 #include <string.h>
 
 #define NS_PER_MS      1000000u
 #define STEP_BUDGET_NS NS_PER_MS
+#define FINISH_POLL_MS 1
 #define ENTRY_HEAD     8u
 #define HAS_SIBLINGS   0xffffffffu /* in place of the length of a value, which then has no bytes */
 
@@ -19,7 +21,7 @@ enum { NOTHING, TEXT, BUFFER, PRESENCE, ENTRIES, KEYS, FORMS };
 
 /* The outcomes of the step that runs on this thread. */
 typedef struct outcomes {
-    napi_env env;
+    napi_env env; /* NULL: the outcomes are discarded */
     store *store;
     napi_value array;
     uint32_t length;
@@ -111,11 +113,24 @@ static void on_done(void *user, uint64_t ticket, int err, const kv_result *resul
     if (!o) /* kv_close() cancels the request, and no JavaScript is left to be told. */
         return;
     o->store->pending--;
+    if (!o->env)
+        return;
     bool ok = outcome_of(o->env, err, result, (unsigned)((uintptr_t)user % FORMS), &outcome);
 
     napi_create_int32(o->env, ok ? id : ~id, &label);
     napi_set_element(o->env, o->array, o->length++, label);
     napi_set_element(o->env, o->array, o->length++, outcome);
+}
+
+void addon_finish_requests(store *s)
+{
+    struct pollfd ready = {.fd = kv_pollfd(s->db), .events = POLLIN};
+    outcomes discarded = {.store = s};
+
+    collected = &discarded;
+    while (s->pending > 0 && kv_step(s->db, STEP_BUDGET_NS) == KV_OK && s->pending > 0)
+        poll(&ready, 1, FINISH_POLL_MS);
+    collected = NULL;
 }
 
 /* step(store) */

@@ -2,7 +2,7 @@
  * Opens and closes stores, and connects them to the event loop.
  *
  * A store is closed by the first of these: addon_close(), the end of its environment, or exit().
- * The last two cancel its requests, and block their thread until libkv's threads have ended.
+ * The last two end its requests, and block their thread until libkv's threads have ended.
  * The struct is freed when the store is closed, no work runs, and libuv has released the poll.
  */
 #include "addon.h"

@@ -6,8 +6,8 @@ const test = require("tape");
 const { freeAddresses, newLocation, run } = require("./support");
 
 const PROGRAMS = ["closesWithRequests", "forgetsEverything", "exitsWithRequests",
-    "throwsWithRequests", "exitsWhileOpening", "exitsWhileClosing", "endsWorkers",
-    "terminatesWorkers", "exitsBesideWorker"];
+    "exitsWithSnapshotReads", "throwsWithRequests", "exitsWhileOpening", "exitsWhileClosing",
+    "endsWorkers", "terminatesWorkers", "exitsBesideWorker"];
 
 for (const inCluster of [false, true]) {
     for (const program of PROGRAMS) {

@@ -58,6 +58,18 @@ const programs = {
         process.on("exit", () => assert.equal(db.getSync("acknowledged"), "yes"));
         process.exit(0);
     },
+    // A snapshot must not be freed before the gets that read it have ended.
+    async exitsWithSnapshotReads() {
+        const db = open();
+        await db.put("acknowledged", "yes");
+        const snapshot = listen ? undefined : db.snapshot();
+        const gets = Array.from({ length: 3000 }, () => {
+            db.put("key", "value");
+            return db.get("key", { snapshot });
+        });
+        await gets[0];
+        process.exit(0);
+    },
     async throwsWithRequests() {
         await load(open());
         throw new Error("on purpose");
