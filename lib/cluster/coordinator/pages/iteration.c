@@ -88,6 +88,27 @@ static int position_of(kvi_iteration *it, kvi_position *out)
     return KV_OK;
 }
 
+/* Moves a position to the keys with a prefix that has a hash tag. Only the order of keys counts, as
+ * the token of a bound with another tag is arbitrary. KV_ENOTFOUND: it is past these keys. */
+static int clamp_to_prefix(const kvi_iteration *it, kvi_position *at)
+{
+    kvi_slice prefix = it->request->scan.prefix;
+    bool above = kvi_slice_cmp(at->key, prefix) > 0;
+
+    at->token = kvi_ring_token(it->job.cluster->ring, prefix);
+    if (it->reverse && at->key.len > 0 && !above)
+        return KV_ENOTFOUND;
+    if (kvi_slice_has_prefix(at->key, prefix))
+        return KV_OK;
+    if (!it->reverse && above)
+        return KV_ENOTFOUND;
+    if (it->reverse)
+        at->key.len = 0;
+    else if (kvi_slice_cmp(at->key, kvi_slice_of(prefix.data, prefix.len - 1)) < 0)
+        at->key = kvi_slice_of(prefix.data, prefix.len - 1); /* before all keys with the prefix */
+    return KV_OK;
+}
+
 /* Sets the start of the page. KV_ENOTFOUND: no key with the prefix can follow. */
 static int set_start(kvi_iteration *it)
 {
@@ -97,22 +118,8 @@ static int set_start(kvi_iteration *it)
 
     it->one_token = kvi_ring_hash_tag(prefix).len != prefix.len;
     KVI_ASSERT(it->one_token || (!it->reverse && it->request->scan.until.len == 0));
-    if (!err && it->reverse) {
-        start.token = kvi_ring_token(it->job.cluster->ring, prefix);
-        if (start.key.len > 0 && kvi_slice_cmp(start.key, prefix) <= 0)
-            return KV_ENOTFOUND;
-        if (!kvi_slice_has_prefix(start.key, prefix))
-            start.key.len = 0;
-    } else if (!err && it->one_token) {
-        /* The prefix without its last byte sorts before all keys with the prefix. */
-        kvi_position first = {kvi_ring_token(it->job.cluster->ring, prefix),
-                              kvi_slice_of(prefix.data, prefix.len - 1)};
-
-        if (start.token > first.token)
-            return KV_ENOTFOUND;
-        if (kvi_iteration_cmp(it, start, first) < 0)
-            start = first;
-    }
+    if (!err && it->one_token)
+        err = clamp_to_prefix(it, &start);
     if (!err)
         err = kvi_buf_set(&it->after, start.key.data, start.key.len);
     it->start = (kvi_position){start.token, kvi_buf_slice(&it->after)};

@@ -23,8 +23,9 @@
 #define NAME_BYTES 16u
 #define ITERATORS  12u
 #define STEPS      25u
-#define SHORT      4u /* the edition whose values have one byte, so that a page has many */
-#define RUNNING    1  /* in place of the code of a request that has not ended */
+#define BRIEF      12u /* iterators with few steps after each, so that many bounds occur */
+#define SHORT      4u  /* the edition whose values have one byte, so that a page has many */
+#define RUNNING    1   /* in place of the code of a request that has not ended */
 
 #define EXPECT(w, holds)                                                             \
     cr_assert(holds, "SEED=%llu: not %s; %s", (unsigned long long)(w)->seed, #holds, \
@@ -46,6 +47,7 @@ typedef struct bounds {
     kv_range range;
     char names[3][NAME_BYTES];
     int from, to;
+    int first, width; /* of the keys with the prefix */
 } bounds;
 
 /* An iterator, and its model: the first key that each direction may return. */
@@ -138,17 +140,40 @@ static void end_world(world *w)
     kv_sim_free(w->sim);
 }
 
-/* Draws a key to seek or a bound. Returns the first key of the array that is not below it. */
-static int draw_position(world *w, char name[NAME_BYTES], kv_slice *out)
+/* Returns the first key of the array that is not below a position. */
+static int key_at(kv_slice position)
 {
-    int key = draw(w, KEYS), kind = draw(w, 12);
+    char name[NAME_BYTES];
+    int key = 0;
 
-    *out = name_of(name, key);
-    if (kind < 3)
-        *out = kvi_slice_of(kind == 0 ? "{s}" : kind == 1 ? "{t}" : "{u}", 3);
-    else if (kind < 6)
-        name[out->len++] = '+';
-    return kind < 2 ? 0 : kind == 2 ? KEYS : kind < 6 ? key + 1 : key;
+    while (key < KEYS && kvi_slice_cmp(name_of(name, key), position) < 0)
+        key++;
+    return key;
+}
+
+/* Draws a key to seek or a bound, and returns key_at() of it. It is before, inside or after the tag
+ * and the prefix of b. Many other tags occur, because the order of tokens is not that of keys. */
+static int draw_position(world *w, const bounds *b, char name[NAME_BYTES], kv_slice *out)
+{
+    static const char *const EDGES[] = {"a", "{t", "{t}", "{t}/", "{t}9", "{t~", "~"};
+    int kind = draw(w, 12);
+
+    if (kind < 3) {
+        *out = name_of(name, draw(w, KEYS));
+        name[1] = (char)(draw(w, 2) ? 't' - 1 - draw(w, 6) : 't' + 1 + draw(w, 6));
+        out->len = draw(w, 2) ? 3 : out->len;
+    } else if (kind < 5) {
+        const char *edge = EDGES[draw(w, sizeof EDGES / sizeof *EDGES)];
+
+        *out = kvi_slice_of(edge, strlen(edge));
+    } else {
+        *out = name_of(name, kind < 8 ? draw(w, KEYS) : b->first + draw(w, b->width));
+        if (draw(w, 3) == 0)
+            name[out->len++] = '+';
+        else if (draw(w, 3) == 0)
+            out->len -= 1 + (size_t)draw(w, 3);
+    }
+    return key_at(*out);
 }
 
 static void draw_bounds(world *w, bounds *b)
@@ -159,11 +184,16 @@ static void draw_bounds(world *w, bounds *b)
     b->range.prefix = name_of(b->names[0], key);
     for (; open > 0; open--, width *= 10)
         b->range.prefix.len--;
-    b->from = key / width * width;
+    b->first = b->from = key / width * width;
     b->to = b->from + width < KEYS ? b->from + width : KEYS;
-    if (draw(w, 3) == 0 && (at = draw_position(w, b->names[1], &b->range.from)) > b->from)
+    b->width = b->to - b->from;
+    if (draw(w, 2) && (at = draw_position(w, b, b->names[1], &b->range.from)) > b->from)
         b->from = at;
-    if (draw(w, 3) == 0 && (at = draw_position(w, b->names[2], &b->range.to)) < b->to)
+    if (draw(w, 3) == 0)
+        (void)draw_position(w, b, b->names[2], &b->range.to);
+    else if (draw(w, 8) == 0)
+        b->range.to = b->range.from;
+    if (b->range.to.len > 0 && (at = key_at(b->range.to)) < b->to)
         b->to = at;
 }
 
@@ -227,7 +257,7 @@ static void step_cursor(world *w, cursor *c)
     } else if (kind < 11) {
         fetch_page(w, c, draw(w, 2));
     } else if (kind < 14) {
-        c->next = draw_position(w, name, &key);
+        c->next = draw_position(w, &c->b, name, &key);
         c->previous = c->next - 1;
         OK(kv_iter_seek(c->it, key.data, key.len));
     } else {
@@ -237,13 +267,13 @@ static void step_cursor(world *w, cursor *c)
     }
 }
 
-static void run_cursor(world *w)
+static void run_cursor(world *w, unsigned steps)
 {
     cursor c = {.db = w->db[draw(w, CLIENT + 1)], .previous = KEYS};
 
     draw_bounds(w, &c.b);
     OK(kv_iter_open(c.db, &c.b.range, &c.it));
-    for (unsigned i = 0; i < STEPS; i++)
+    for (unsigned i = 0; i < steps; i++)
         step_cursor(w, &c);
     kv_iter_close(c.it);
 }
@@ -288,7 +318,9 @@ Test(tag_model, iterators_and_range_deletes_agree_with_a_sorted_array)
 
         begin_world(&w, seed);
         for (unsigned i = 0; i < ITERATORS; i++) {
-            run_cursor(&w);
+            run_cursor(&w, STEPS);
+            for (unsigned k = 0; k < BRIEF; k++)
+                run_cursor(&w, 3);
             if (i >= ITERATORS / 2 || seed % 2)
                 delete_range(&w);
         }
