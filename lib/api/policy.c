@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "api/check.h"
-#include "cluster/ring/policy.h"
 #include "system/base/error.h"
 
 static bool is_majority(uint8_t count)
@@ -109,43 +108,6 @@ int kvi_api_policy_resolve(const kv_policy *policy, unsigned default_n, kvi_ring
     return err;
 }
 
-static unsigned number_of(uint8_t count, uint8_t n)
-{
-    return count == KV_QUORUM ? n / 2u + 1u : count == KV_ALL ? n : count;
-}
-
-void kvi_api_policy_warn(const kvi_os_env *env, const char *name, const kvi_ring_policy *policy,
-                         unsigned nodes)
-{
-    unsigned n = policy->n, r = number_of(policy->r, policy->n),
-             w = number_of(policy->w, policy->n);
-
-    if (r + w <= n)
-        kvi_os_log(env, KV_LOG_WARN, "reads-may-miss-writes", kvi_log_text("space", name),
-                   kvi_log_number("n", n), kvi_log_number("r", r), kvi_log_number("w", w),
-                   kvi_log_text("reason", "r + w is not more than n"));
-    if (w <= n / 2)
-        kvi_os_log(env, KV_LOG_WARN, "writes-may-become-siblings", kvi_log_text("space", name),
-                   kvi_log_number("n", n), kvi_log_number("w", w),
-                   kvi_log_text("reason", "w is not more than half of n"));
-    if (n > nodes)
-        kvi_os_log(env, KV_LOG_WARN, "fewer-replicas", kvi_log_text("space", name),
-                   kvi_log_number("n", n), kvi_log_number("nodes", nodes),
-                   kvi_log_text("reason", "each node has at most one replica of a key"));
-}
-
-void kvi_api_policy_log_ignored(const kvi_os_env *env, const char *name,
-                                const kvi_ring_policy *wanted, const kvi_ring_policy *policy)
-{
-    if (!kvi_ring_same_policy(wanted, policy))
-        kvi_os_log(env, KV_LOG_INFO, "policy-differs", kvi_log_text("space", name),
-                   kvi_log_number("n", policy->n),
-                   kvi_log_number("r", number_of(policy->r, policy->n)),
-                   kvi_log_number("w", number_of(policy->w, policy->n)),
-                   kvi_log_number("ttl_ms", policy->ttl_ms),
-                   kvi_log_text("differences", kvi_ring_policy_differences(policy, wanted).text));
-}
-
 typedef struct policy_text {
     char text[80];
 } policy_text;
@@ -160,7 +122,7 @@ static policy_text describe_policy(const kv_policy *p, bool replicated)
 
     if (replicated)
         (void)snprintf(out.text, sizeof out.text, "%s, n %u, r %u, w %u, ttl_ms %llu", kind, p->n,
-                       number_of(p->r, p->n), number_of(p->w, p->n), ttl_ms);
+                       kvi_api_policy_count(p->r, p->n), kvi_api_policy_count(p->w, p->n), ttl_ms);
     else
         (void)snprintf(out.text, sizeof out.text, "ttl_ms %llu", ttl_ms);
     return out;

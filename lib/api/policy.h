@@ -20,6 +20,12 @@ int kvi_api_check_policy(const kv_policy *policy, bool placed) KVI_NODISCARD;
 int kvi_api_policy_resolve(const kv_policy *policy, unsigned default_n, kvi_ring_policy *out)
     KVI_NODISCARD;
 
+/** Returns the number of replicas that r or w stands for. */
+static inline unsigned kvi_api_policy_count(uint8_t count, uint8_t n)
+{
+    return count == KV_QUORUM ? n / 2u + 1u : count == KV_ALL ? n : count;
+}
+
 /** Logs a warning for each guarantee that the policy does not give. name: of the space ("": the
  *  default one). nodes: number of nodes that store data. */
 void kvi_api_policy_warn(const kvi_os_env *env, const char *name, const kvi_ring_policy *policy,
