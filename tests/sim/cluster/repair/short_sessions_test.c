@@ -165,10 +165,11 @@ Test(short_sessions, verification_of_trees_continues_after_a_close)
     build_in_sessions(CLOSE, BYTES / 16 * VERIFY_FRACTION * 2 / 8, FIRST_PASS_S + 20, 8);
 }
 
-/* No tree survives a power loss. A session has the time to rebuild a quarter of them. */
+/* No tree survives a power loss. A session has the time to rebuild a quarter of them, less what its
+ * start takes on the slow disk. The position is saved after 80 seconds. */
 Test(short_sessions, rebuild_of_trees_continues_after_a_power_loss)
 {
-    build_in_sessions(POWER_LOSS, BYTES / 2 / 85, 85, 8);
+    build_in_sessions(POWER_LOSS, BYTES / 2 / 100, 100, 16);
 }
 
 /* --- cost ------------------------------------------------------------------------------------- */
