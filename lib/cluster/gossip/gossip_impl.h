@@ -21,11 +21,13 @@
 
 /** Upper bound of the local health multiplier. */
 #define KVI_GOSSIP_HEALTH_MAX           4u
-/* A record of this node whose incarnation is further ahead than this is ignored as false. */
+/* If another node reports an incarnation of this node that is ahead of the real one by more than
+ * this, the record is ignored as false. */
 #define KVI_GOSSIP_INCARNATION_LEAP_MAX 65536u
 
-/** The timeout of a ping, as a part of the period: before a round trip was measured, its lower and
- *  upper bound, and for a relayed ping. */
+/** The timeouts of a ping, as fractions of the period. FIRST applies until a round trip has been
+ *  measured, MIN and MAX bound the measured timeout, and RELAY bounds a ping on behalf of another
+ *  node. */
 #define KVI_GOSSIP_TIMEOUT_FIRST(period) ((period) / 2)
 #define KVI_GOSSIP_TIMEOUT_MIN(period)   ((period) / 8)
 #define KVI_GOSSIP_TIMEOUT_MAX(period)   ((period) / 2)
@@ -37,14 +39,15 @@
 
 /** No node is declared dead without a last ping: in the last KVI_GOSSIP_LAST_PERIODS periods of a
  *  suspicion, the suspecting node pings the suspect, at most KVI_GOSSIP_LAST_PINGS suspects per
- *  period. A refutation may still be queued behind other news. */
+ *  period. The ping fetches a refutation that may otherwise still be queued behind other records.
+ *  */
 #define KVI_GOSSIP_LAST_PERIODS 3u
 #define KVI_GOSSIP_LAST_PINGS   4u
 
-/** The round trip to a distant member counts for this time, because no regular probe renews it. */
+/** A distant member's round trip expires after this time, because no regular probe renews it. */
 #define KVI_GOSSIP_RTT_AGE_NS (30 * KVI_SECOND_NS)
 
-/** After this number of misses (table.h) the link to a member counts as broken. */
+/** The link to a live member counts as broken after this many probes without a direct pong. */
 #define KVI_GOSSIP_MISSES_MAX 2u
 
 /** Longest pause between two probes of a dead node. */
@@ -74,27 +77,29 @@
 /** Limit of queued records per message. */
 #define KVI_GOSSIP_MESSAGE_RECORDS_MAX 128u
 
-/** Random draws for a live member before the search is given up. */
+/** The search for a random live member gives up after this many draws. */
 #define KVI_GOSSIP_PICK_DRAWS 16u
 
-/** Messages per period that are reserved for those that this node starts itself. When half of the
- *  others are sent, answers carry no more records. */
+/** Of the messages allowed per period, this many are reserved for exchanges that this node starts.
+ *  Answers may use the rest; once half of the rest is used, answers carry no records. */
 #define KVI_GOSSIP_PERIOD_OWN 12u
 
 /** Limit of the wards that are pinged. Further ones are probed like other neighbours. */
 #define KVI_GOSSIP_WARDS_MAX 8u
 
-/** How often per period a node with neighbours passes news on at once. */
+/** The most times per period that a node with neighbours sends a change of state immediately,
+ *  instead of with its regular messages. */
 #define KVI_GOSSIP_PERIOD_PUSHES 3u
 
 /** A node with neighbours sends a short digest when it has seen no difference between records for
  *  this number of periods. */
 #define KVI_GOSSIP_CALM_PERIODS 8u
 
-/** The seeds get as many pings from a larger cluster as from one with this number of members. */
+/** In a cluster with more members than this, each node pings the seeds less often, so that the load
+ *  on the seeds does not grow. */
 #define KVI_GOSSIP_SEED_MEMBERS 64u
 
-/** A neighbour, in the order of probing. */
+/** An entry of the list of neighbours, which is kept in the order of probing. */
 typedef struct kvi_gossip_near {
     uint64_t node;
     uint64_t pinged_ns; /* when a ward was pinged in the last period; 0: it was not */
@@ -123,7 +128,9 @@ struct kvi_gossip {
     kvi_gossip_table table;
     kvi_rng rng;
     uint64_t node_id, session_id;
-    uint64_t insists_below; /* this session insists against lower session ids (gossip.h, 7) */
+    /** This session stops for a session of this node with an id below this one only if that session
+     *  is still running (kvi_gossip_insist()). */
+    uint64_t insists_below;
     uint64_t rival;         /* the other session of this node that this one last refuted */
     uint32_t rival_returns; /* how often the rival has come back with a greater incarnation */
     uint32_t incarnation;
@@ -141,13 +148,15 @@ struct kvi_gossip {
     uint32_t sent;        /* messages in this period, except to distant nodes */
     uint32_t beat_cursor; /* the member whose heartbeat is sent next */
     uint32_t seed_cursor;
-    bool urgent; /* a refutation or other news must be sent at once */
+    bool urgent; /* a refutation or a change of state must be sent at once */
     kvi_gossip_near *neighbours;
     uint32_t neighbour_count; /* 0: no node is distant */
     uint32_t neighbour_cursor;
     uint32_t neighbours_away;   /* neighbours that were not alive when this period began */
     uint64_t neighbours_rtt_us; /* the neighbours' mean round trip (kvi_gossip_round_trip_us()) */
-    uint32_t sent_distant, pushes, fetches; /* counts for this period */
+    /** The counts of this period: messages to distant nodes, changes that were sent at once, and
+     *  requests for missing records. */
+    uint32_t sent_distant, pushes, fetches;
     uint32_t differed; /* the last period in which a record changed or a digest differed */
     kvi_gossip_probe probe;
     kvi_gossip_relay relays[KVI_GOSSIP_RELAYS_MAX];
@@ -163,7 +172,8 @@ static inline bool kvi_gossip_is_distant(const kvi_gossip *g, const kvi_gossip_s
     return g->neighbour_count > 0 && !s->neighbour;
 }
 
-/** Returns true if this node sends short digests. */
+/** Returns true if this node has neighbours and its records have not changed or differed lately. It
+ *  then sends short digests. */
 static inline bool kvi_gossip_is_calm(const kvi_gossip *g)
 {
     return g->neighbour_count > 0 && g->period - g->differed > KVI_GOSSIP_CALM_PERIODS;
@@ -172,7 +182,8 @@ static inline bool kvi_gossip_is_calm(const kvi_gossip *g)
 /** Returns the upper estimate of a round trip in microseconds; 0: not measured. */
 static inline uint64_t kvi_gossip_rtt_bound_us(const kvi_gossip_slot *s)
 {
-    /* One pong that a pause of either node has delayed raises the deviation for a minute. */
+    /* The result is capped at twice the recent round trip, because a single pong that was delayed
+     * by a pause of either node inflates the deviation for a minute. */
     return kvi_min_u64((uint64_t)s->rtt_us + UINT64_C(4) * s->rtt_dev_us,
                        UINT64_C(2) * s->rtt_recent_us);
 }
@@ -182,8 +193,9 @@ static inline uint64_t kvi_gossip_rtt_bound_us(const kvi_gossip_slot *s)
 /** Updates neighbours_away and neighbours_rtt_us. */
 void kvi_gossip_measure_neighbours(kvi_gossip *g);
 
-/** Returns the node to probe in this period; NULL: there is none. any: the next one in the order of
- *  all known nodes, or NULL. */
+/** Returns the node to probe in this period, or NULL if there is none. `any` is the next candidate
+ *  among all known nodes, or NULL. It is chosen if it is a stranger or has no record, or if the
+ *  next neighbour is dead. */
 kvi_gossip_slot *kvi_gossip_next_neighbour(kvi_gossip *g, kvi_gossip_slot *any);
 
 /** Pings the wards that are alive, except the one that is being probed. */
@@ -193,10 +205,10 @@ void kvi_gossip_ping_wards(kvi_gossip *g, const kvi_gossip_port *port);
 
 /** The result of merging a record. */
 enum kvi_gossip_merge_result {
-    KVI_GOSSIP_MERGE_OLD,   /* older than the known one */
-    KVI_GOSSIP_MERGE_KNOWN, /* equal to the known one */
+    KVI_GOSSIP_MERGE_OLD,   /* the record is older than the stored one */
+    KVI_GOSSIP_MERGE_KNOWN, /* the record equals the stored one */
     KVI_GOSSIP_MERGE_ACCEPTED,
-    KVI_GOSSIP_MERGE_IGNORED, /* about this node itself, or it cannot be stored */
+    KVI_GOSSIP_MERGE_IGNORED, /* the record is about this node itself, or cannot be stored */
 };
 
 /** Merges a record. second_hand: it comes from a comparison of digests and may be old, so DEAD is
@@ -224,10 +236,10 @@ typedef struct kvi_gossip_outgoing {
     enum kvi_gossip_kind kind;
     uint32_t seq;
     uint64_t subject;
-    bool answer; /* dropped first when the period's limit is near */
-    bool fetch;  /* counts for KVI_GOSSIP_PERIOD_FETCHES only */
-    /** If set, the records of those digest parts are added whose sums differ between this received
-     *  message and this node. */
+    bool answer; /* an answer, which is dropped first near the period's limit of messages */
+    bool fetch;  /* a request for missing records, limited by KVI_GOSSIP_PERIOD_FETCHES alone */
+    /** A received digest, or NULL. The outgoing message carries this node's records of each part
+     *  whose sum differs from that digest. */
     const kvi_gossip_message *differ;
 } kvi_gossip_outgoing;
 
@@ -235,8 +247,8 @@ typedef struct kvi_gossip_outgoing {
 void kvi_gossip_send(kvi_gossip *g, kvi_gossip_slot *s, uint64_t node, const char *address,
                      const kvi_gossip_outgoing *letter, const kvi_gossip_port *port);
 
-/** Pings a member out of turn, at most once per period. The ping also tells it what others say of
- *  it. */
+/** Pings a member outside the probing order, at most once per period. If the member is suspected or
+ *  dead, the ping carries that record, so that the member can refute it. */
 void kvi_gossip_ping_now(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port);
 
 /** Returns true if the sums of the message differ from those of this node. */

@@ -5,10 +5,9 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* The address for answers to a message. It is the known one of the sender. If the sender could not
- * be added, or another session or address of its node is known, it is the address that the message
- * itself names. So an older copy of a node's directory hears of the newer one, wherever the two
- * run. */
+/* Where the answers to a message go: normally to the sender's known address. If the sender has no
+ * slot, or the slot has another session or address, they go to the address that the message names.
+ * So an old copy of a node's directory learns of the newer one, wherever the two run. */
 typedef struct reply_to {
     kvi_gossip_slot *slot; /* NULL: the sender could not be added */
     uint64_t node;
@@ -19,7 +18,7 @@ typedef struct reply_to {
 static void reply(kvi_gossip *g, const reply_to *to, const kvi_gossip_outgoing *letter,
                   const kvi_gossip_port *port)
 {
-    /* node 0: if nothing answers at the named address, that does not count against the known
+    /* Send to the named address as node 0, so that a failure there does not count against the known
      * node. */
     uint64_t node = to->address == to->named ? 0 : to->node;
 
@@ -52,7 +51,7 @@ static void measure(kvi_gossip_slot *s, uint64_t rtt_ns)
     s->rtt_us = (uint32_t)kvi_max_u64((UINT64_C(7) * s->rtt_us + us) / 8, 1);
 }
 
-/* Forwards a pong that this node, as a relay, has waited for to the node that asked for it. */
+/* As a relay, forwards the target's pong to the node that requested the indirect probe. */
 static void pass_on(kvi_gossip *g, const kvi_gossip_message *m, const kvi_gossip_port *port)
 {
     for (uint32_t i = 0; i < KVI_GOSSIP_RELAYS_MAX; i++) {
@@ -126,8 +125,9 @@ static void ping_for(kvi_gossip *g, const kvi_gossip_message *m, const reply_to 
     kvi_gossip_send(g, s, s->node, s->address, &ping, port);
 }
 
-/* Asks for further records at once. One comparison per period would take a minute to give a node
- * that has just started the records of 1,000 members, and a period for that of a dead one. */
+/* Requests missing records at once by sending a digest. With one comparison per period, a node that
+ * has just started would need a minute to get the records of 1,000 members, and a whole period to
+ * get that of a dead one. */
 static void fetch(kvi_gossip *g, kvi_gossip_slot *sender, const kvi_gossip_port *port)
 {
     kvi_gossip_outgoing sync = {.kind = KVI_GOSSIP_SYNC, .fetch = true};
@@ -139,7 +139,7 @@ static void fetch(kvi_gossip *g, kvi_gossip_slot *sender, const kvi_gossip_port 
         kvi_gossip_send(g, s, s->node, s->address, &sync, port);
 }
 
-/* Answers a message. fresh: it had a record of a member of which this node had none. */
+/* Answers a message. fresh: the message brought the first record of some member. */
 static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, bool fresh,
                 const kvi_gossip_port *port)
 {
@@ -165,7 +165,8 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
     case KVI_GOSSIP_SYNC_ANSWER:
         if (!kvi_gossip_differs(g, m))
             break;
-        /* The answer to a short digest seldom has the record that differs. */
+        /* If this node sends short digests, the answer seldom has room for the record that differs,
+         * so fetch again with a full digest. */
         fresh |= kvi_gossip_is_calm(g);
         g->differed = g->period;
         more.kind = m->kind == KVI_GOSSIP_SYNC ? KVI_GOSSIP_SYNC_ANSWER : KVI_GOSSIP_TELL;
@@ -178,8 +179,8 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
     default:
         break;
     }
-    /* The sender does not know what others say of it, and has not received an answer that could
-     * tell it. */
+    /* If the sender is recorded as suspected or dead, or its message is outdated, ping it so that
+     * it can refute the record. The pong to a PING has told it already. */
     if (to->slot && (to->slot->behind || to->slot->state != KVI_GOSSIP_ALIVE) &&
         m->kind != KVI_GOSSIP_PING)
         kvi_gossip_ping_now(g, to->slot, port);
@@ -210,7 +211,7 @@ static bool learn_all(kvi_gossip *g, const kvi_gossip_message *m, const kvi_goss
         if (kvi_gossip_merge(g, &record, second_hand, port) != KVI_GOSSIP_MERGE_ACCEPTED || !lacked)
             continue;
         fresh = true;
-        /* The record is no news to others, so it is sent only once, and last. */
+        /* Other nodes have this record already, so send it only once, at the lowest priority. */
         if (m->kind == KVI_GOSSIP_SYNC_ANSWER)
             kvi_gossip_table_queue(&g->table, kvi_gossip_table_find(&g->table, record.node),
                                    KVI_GOSSIP_RECORD_SENDS_MAX - 1);
@@ -248,8 +249,9 @@ static kvi_gossip_slot *learn_sender(kvi_gossip *g, const kvi_gossip_message *m,
     return s;
 }
 
-/* Returns true if the slot has the session of the sender, and its address. A session that was
- * entered from memory (merge.c) has the address of the ring document, which may be an old one. */
+/* Returns true if the slot has the sender's session and address. The addresses can differ: a
+ * session that recall() in merge.c has entered has the ring document's address, which may be
+ * outdated. */
 static bool is_known_sender(const kvi_gossip_slot *s, const kvi_gossip_record *sender)
 {
     return s && s->session_id == sender->session_id &&

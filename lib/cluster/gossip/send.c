@@ -21,8 +21,8 @@ static kvi_gossip_record record_of(const kvi_gossip_slot *s)
     return r;
 }
 
-/* Returns the number of parts of an outgoing digest: about eight members each. While all records
- * are equal, the shortest digest shows that as well as a long one. */
+/* Returns the number of parts of an outgoing digest: one for about eight members. While no records
+ * have differed lately, the shortest digest suffices to confirm that. */
 static uint32_t parts_reported(const kvi_gossip *g)
 {
     uint32_t n = 4;
@@ -134,7 +134,8 @@ static void write_queued(kvi_gossip *g, kvi_gossip_writer *w)
 static void write_records(kvi_gossip *g, kvi_gossip_writer *w, kvi_gossip_slot *s,
                           const kvi_gossip_outgoing *letter)
 {
-    /* First the record of the receiver itself, if it is wrong: only the receiver can refute it. */
+    /* If the receiver is recorded as suspected or dead, or is outdated, its own record goes first,
+     * because only the receiver can refute it. */
     if (s && s->state != KVI_GOSSIP_UNKNOWN && (s->state != KVI_GOSSIP_ALIVE || s->behind)) {
         kvi_gossip_record r = record_of(s);
 
@@ -145,9 +146,9 @@ static void write_records(kvi_gossip *g, kvi_gossip_writer *w, kvi_gossip_slot *
     write_queued(g, w);
 }
 
-/* Returns the number of messages in this period that a message counts to. Hundreds of distant nodes
- * may need a node that has just restarted. If it spent all its messages on them, it could not
- * answer the probes of its neighbours. */
+/* Returns the counter of this period that a message is charged to. Distant nodes have their own
+ * counter, because hundreds of them may contact a node that has just restarted. With a shared limit
+ * it could not answer the probes of its neighbours. */
 static uint32_t *counter_of(kvi_gossip *g, const kvi_gossip_slot *to,
                             const kvi_gossip_outgoing *letter)
 {

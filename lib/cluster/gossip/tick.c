@@ -92,13 +92,13 @@ static void conclude_probe(kvi_gossip *g, const kvi_gossip_port *port)
             s->misses++;
         return;
     }
-    /* If relays are silent as well, the fault is probably this node's. */
+    /* If there was no relay, or a relay is silent too, the fault probably lies with this node. */
     if (p->asked == 0)
         be_worse(g, s->state == KVI_GOSSIP_ALIVE);
     else if (p->nacks < p->asked)
         be_worse(g, 1);
-    /* A node from which others have heard since the probe began is not suspected, unless it was
-     * already spared for this reason last time. */
+    /* If other nodes have heard from the target since the probe began, do not suspect it. This
+     * excuses only one failed probe in a row. */
     if (s->reported_beat > p->reported_beat && !s->spared) {
         s->spared = true;
         return;
