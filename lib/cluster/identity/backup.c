@@ -8,7 +8,8 @@
 #include "system/base/bytes.h"
 #include "system/base/hash.h"
 
-/* The numbers of the record. Both are hashes; 0: none. */
+/* The record holds two hashes, each 0 if unset: of the node's address in the backup's ring
+ * document, and of the directory and address at which KV_NEW_CLUSTER was applied. */
 enum { OLD_ADDRESS, SEPARATED_AT, NUMBERS };
 
 static uint64_t hash_of(const char *address, uint64_t seed)
@@ -31,7 +32,7 @@ int kvi_backup_encode(kvi_lsm *lsm, const kvi_mem *mem, const kvi_backup_options
                       uint8_t record[KVI_RECORD_BACKUP_LEN], kvi_buf *ring)
 {
     uint64_t numbers[NUMBERS] = {0, 0};
-    /* Earlier releases have hashed a missing birth mark as 0. */
+    /* A missing birth mark is hashed as 0, to match the records that earlier releases wrote. */
     uint64_t mark = ask->directory->birth_mark;
     uint64_t here = hash_of(ask->address, kvi_mix64(ask->directory->copy) ^
                                               (mark == KVI_DIRECTORY_NO_MARK ? 0 : mark));

@@ -7,8 +7,9 @@
  * 2. With KV_NEW_CLUSTER the document gets another UUID before the node sends anything. That UUID
  *    depends only on the old one. So the backups of one cluster form one new cluster, whenever they
  *    were made, and the old cluster refuses all their messages.
- * 3. The store also records in which directory and at which address it has done that. So a second
- *    opening with the flag does not separate the node from the others.
+ * 3. The store also records in which directory and at which address it has done that. So opening it
+ *    again with KV_NEW_CLUSTER does not change the UUID a second time, which would separate the
+ *    node from the others.
  *
  * Called while a store is opened. May wait for the disk.
  */
@@ -21,7 +22,7 @@
 
 typedef struct kvi_backup_options {
     const char *address; /* where other nodes reach this one */
-    bool new_cluster;    /* KV_NEW_CLUSTER */
+    bool new_cluster;    /* the store is opened with KV_NEW_CLUSTER */
     uint64_t node_id;
     const kvi_directory *directory; /* from kvi_directory_check() */
 } kvi_backup_options;

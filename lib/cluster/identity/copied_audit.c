@@ -10,10 +10,10 @@
 
 /* The flags of partitions and members. */
 enum {
-    ASKED = 1,    /* member: it was sent a request */
-    PENDING = 2,  /* in this round: the member, or a node of the partition's list, was asked */
+    ASKED = 1,    /* the member has been sent a request */
+    PENDING = 2,  /* the member, or a node of the partition's list, was asked in this round */
     ANSWERED = 4, /* the member, or a node of the partition's list, has answered */
-    HIGHER = 8    /* partition: a member has a higher generation */
+    HIGHER = 8    /* a member has a higher generation of the partition than this store */
 };
 
 struct kvi_copied_audit {
@@ -21,9 +21,9 @@ struct kvi_copied_audit {
     kvi_copied_audit_port port;
     kvi_ring *ring;
     const kvi_ring *copied;
-    uint8_t *partitions, *members; /* flags; the members in the order of the ring */
+    uint8_t *partitions, *members; /* flags of each partition, and of each member in ring order */
     uint32_t partition_count;
-    uint32_t open; /* partitions that lack the answer of a node of their list */
+    uint32_t open; /* partitions for which no node of their preference list has answered */
     bool needs_senior, has_answers;
     uint32_t next_senior;
     uint32_t round, next_partition, pending; /* pending: members that this round waits for */
@@ -91,8 +91,8 @@ static uint8_t *flags_of(const kvi_copied_audit *s, const kvi_ring_member *membe
     return &s->members[member - kvi_ring_members(s->ring, &count)];
 }
 
-/* Sets a flag of all partitions without an answer whose lists name the node. Returns their
- * number. */
+/* Sets `flag` on each partition that has no answer yet and has `node` in its preference list.
+ * Returns the number of partitions that got the flag. */
 static uint32_t mark_listed(kvi_copied_audit *s, uint64_t node, uint8_t flag)
 {
     uint32_t count = 0;
@@ -126,7 +126,8 @@ static void ask(kvi_copied_audit *s, const kvi_ring_member *member)
     s->port.ask(s->port.user, member);
 }
 
-/* Asks the next senior member. Returns false if there is none. */
+/* Asks the next senior member, that is, one that has had data since before the copy was made.
+ * Returns false if there is none. */
 static bool ask_senior(kvi_copied_audit *s)
 {
     uint32_t count;
@@ -177,7 +178,7 @@ bool kvi_copied_audit_ask(kvi_copied_audit *s)
     if (s->needs_senior ? !ask_senior(s) : s->open == 0)
         return false;
     (void)kvi_ring_members(s->ring, &members);
-    for (uint32_t i = 0; i < s->partition_count + members; i++) /* the two arrays are adjacent */
+    for (uint32_t i = 0; i < s->partition_count + members; i++) /* `members` follows `partitions` */
         s->partitions[i] &= (uint8_t)~PENDING;
     s->round++;
     s->next_partition = s->pending = 0;
@@ -187,14 +188,16 @@ bool kvi_copied_audit_ask(kvi_copied_audit *s)
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
-/* Marks the partitions of a range whose generation is lower here. A range that the audit's
- * document lacks is from a later split. It tells of no collection that its parent does not (the
- * header, 1). */
+/* Marks the partitions of `range` as stale if a member's generation is higher than this store's. A
+ * range that the audit's document lacks comes from a later split, and is skipped: no collection can
+ * have completed in it without the new node. */
 static void compare_generation(kvi_copied_audit *s, uint32_t range, uint64_t generation,
                                uint64_t epoch)
 {
     const kvi_ring *ring = s->ring;
-    bool unseen = s->port.removed && epoch > kvi_ring_epoch(s->copied); /* the header, 5 */
+    /* A removed original may have raised its own generation unnoticed, so for its copy any
+     * generation that was raised after the copy's epoch means a missed collection. */
+    bool unseen = s->port.removed && epoch > kvi_ring_epoch(s->copied);
     uint64_t first, last;
 
     if (!kvi_ring_has_range(ring, range))

@@ -18,7 +18,7 @@
  *    later epoch than that of the copy. Members know only an upper bound of that epoch after a
  *    restart, and older versions do not tell it. Then the copy deletes more than it has to.
  *
- * The node's owner thread.
+ * All functions run on the node's owner thread.
  */
 #ifndef KVI_IDENTITY_COPIED_AUDIT_H
 #define KVI_IDENTITY_COPIED_AUDIT_H
@@ -28,7 +28,7 @@
 #define KVI_COPIED_AUDIT_WINDOW 8u /* nodes of preference lists that are asked at a time */
 
 /* If this bit is set in the range of an answer's item, the item's number is the epoch in which the
- * next item's generation was raised (5). Older versions know no such range, and skip the item. */
+ * next item's generation was raised. Older versions know no such range, and skip the item. */
 #define KVI_COPIED_AUDIT_EPOCH (UINT32_C(1) << 31)
 
 typedef struct kvi_copied_audit_port {
@@ -37,7 +37,9 @@ typedef struct kvi_copied_audit_port {
     void (*ask)(void *user, const kvi_ring_member *member);
     /** Returns this store's generation of a range of `ring`. */
     uint64_t (*generation)(void *user, const kvi_ring *ring, uint32_t range);
-    bool removed; /* the original is no member any more, or is lost (5) */
+    /** The original has been removed from the ring, or declared lost. Then a partition is also
+     *  stale if its generation was raised after the copy's epoch. */
+    bool removed;
 } kvi_copied_audit_port;
 
 typedef struct kvi_copied_audit kvi_copied_audit;

@@ -44,7 +44,8 @@ static uint64_t own_generation(void *user, const kvi_ring *ring, uint32_t range)
 }
 
 /** Asks members for the generations. Returns false if there is nothing left to wait for. Until a
- *  member has answered, the audit follows the ring, because the members may have moved. */
+ * member has answered, the audit restarts with each newer ring document, because the members'
+ * addresses may have changed. */
 static bool ask(kvi_identity *me, const kvi_ring *ring)
 {
     const kvi_ring_member *former = kvi_ring_member_of(ring, me->directory.former);
@@ -64,8 +65,9 @@ static bool ask(kvi_identity *me, const kvi_ring *ring)
     return now < me->copy.audit_until && kvi_copied_audit_ask(me->copy.audit);
 }
 
-/** Lists a partition and the ranges that it was split from, if it is their first part. A range is
- *  left out if its generation is that of its parent. */
+/** Appends to `list` the generations of a partition and of the ranges that it was split from. A
+ *  range is listed only with its first partition, and only if its generation is above that of its
+ *  parent. */
 static int list_ranges(const kvi_identity *me, uint32_t partition, kvi_buf *list)
 {
     uint64_t token = kvi_ring_first_token(me->cluster->ring, partition), last;
@@ -81,7 +83,9 @@ static int list_ranges(const kvi_identity *me, uint32_t partition, kvi_buf *list
             me->local->port->generation_epoch(me->local->user, me->cluster->ring, range);
         uint8_t item[2 * KVI_WIRE_GENERATION_LEN];
 
-        if (epoch == 0) /* an earlier session has raised the generation */
+        /* The epoch is unknown if an earlier session raised the generation, so report an upper
+         * bound. */
+        if (epoch == 0)
             epoch = me->opened_epoch ? me->opened_epoch : kvi_ring_epoch(me->cluster->ring);
         kvi_put_u32(item, range | KVI_COPIED_AUDIT_EPOCH);
         kvi_put_u64(item + 4, epoch);
@@ -124,7 +128,7 @@ void kvi_copied_data_receive(kvi_identity *me, uint64_t from, const kvi_wire_gen
     }
     if (me->copy.audit && !me->copy.deleting &&
         kvi_copied_audit_take(me->copy.audit, from, g->list))
-        me->local->join.at = me->cluster->now_ns; /* Another JOIN gets the ring document again. */
+        me->local->join.at = me->cluster->now_ns; /* JOIN again to get the ring document */
 }
 
 /* --- deleting --------------------------------------------------------------------------------- */
@@ -173,7 +177,7 @@ static void end(deletion *s, int err)
         kvi_local_log(me->local, KV_LOG_ERROR, "copy-not-cleared",
                       kvi_log_text("error", kvi_error_name(err)));
     else
-        me->local->join.at = me->cluster->now_ns; /* another JOIN gets the ring document again */
+        me->local->join.at = me->cluster->now_ns; /* JOIN again to get the ring document */
     if (me->copy.deleted) {
         kvi_copied_audit_free(me->copy.audit);
         me->copy.audit = NULL;
@@ -206,8 +210,8 @@ static void put_range(deletion *s, uint32_t i)
                                  .remove = true};
 }
 
-/** Lists the ranges of the hints and Merkle trees, which belong to the copied node, and of the
- *  reserved keyspaces. The generations stay. */
+/** Lists the key ranges to delete besides user data: the hints and Merkle trees, which belong to
+ *  the original node, and the reserved keyspaces. The tombstone generations are kept. */
 static int own_ranges(deletion *s)
 {
     static const uint32_t bounds[] = {KVI_KEYSPACE_HINTS, KVI_KEYSPACE_GENERATIONS,
@@ -240,7 +244,7 @@ static bool next_run(const deletion *s, uint8_t kind, uint32_t *at, uint32_t *fi
 
 static uint64_t first_token(const deletion *s, uint32_t partition)
 {
-    /* The partition after the last one gives 0. */
+    /* For the partition after the last one, the shift wraps to 0. */
     return s->bits == 0 ? 0 : (uint64_t)partition << (64 - s->bits);
 }
 
@@ -316,8 +320,9 @@ static bool was_passed_on(const kvi_identity *me, uint32_t partition)
            kvi_ring_owner(ring, partition) != former->node_id;
 }
 
-/** Returns true if the original was at most a further replica of a partition, before n became 1.
- *  Another member was its owner then, and still is. */
+/** Returns true if the partition has the same owner now as when the copy was made, and that owner
+ *  is neither the original nor lost. The original then held at most an additional replica, from
+ *  before n became 1. */
 static bool has_same_other_owner(const kvi_identity *me, uint32_t partition)
 {
     const kvi_ring *ring = kvi_copied_audit_ring(me->copy.audit), *then = me->copy.ring;
@@ -343,8 +348,8 @@ static uint32_t mark_stale(deletion *s, bool original_runs)
     return count;
 }
 
-/** Searches for data that may be the only copy of a stale partition (3). Returns like
- *  kvi_membership_port.find_data. */
+/** Searches the keyspaces with one replica for data, if this directory may have the only copy of a
+ *  stale partition. Returns like kvi_membership_port.find_data. */
 static int find_only_copy(const kvi_identity *me, const kvi_ring *ring)
 {
     uint32_t partitions = UINT32_C(1) << kvi_ring_bits(kvi_copied_audit_ring(me->copy.audit));

@@ -1,5 +1,6 @@
 /*
- * Finds out whether the original of a copied directory is running (copied_data.c, 3).
+ * Finds out whether the original of a copied directory is running, which decides whether the copy
+ * may delete unreplicated data.
  *
  * The original runs if it answers an inquiry (inquiry.h). It is gone if it has not answered for
  * KVI_INQUIRY_STEADY_NS, and the members have reported it as dead for that long. If neither is
@@ -58,7 +59,7 @@ enum kvi_original_state kvi_copied_original_find(kvi_identity *me, const kvi_rin
                      former->address, KVI_INQUIRY_NO_SEED);
     kvi_inquiry_send(me->local->peers, kvi_ring_uuid(me->copy.ring), me->local->advertise,
                      members[o->turn++ % count].address, KVI_INQUIRY_NO_SEED);
-    /* The answer to the next JOIN leads here again. */
+    /* The answer to the next JOIN calls this function again, so send that JOIN soon. */
     me->local->join.at = kvi_min_u64(me->local->join.at, now + KVI_INQUIRY_PERIOD_NS);
     return KVI_ORIGINAL_UNKNOWN;
 }

@@ -69,7 +69,7 @@ int kvi_directory_read_ring(kvi_lsm *lsm, const kvi_mem *mem, kvi_ring **out)
 
 /* The directory that is being opened. */
 typedef struct directory {
-    uint64_t copy, birth_mark; /* as in kvi_directory */
+    uint64_t copy, birth_mark; /* its current kvi_lsm_copy() and kvi_lsm_birth_mark() */
     bool gone;                 /* its node was removed from the cluster */
 } directory;
 
@@ -79,8 +79,8 @@ static bool marks_differ(const kvi_directory *o, const directory *here)
            o->birth_mark != here->birth_mark;
 }
 
-/* Returns true if the directory is a copy, so other nodes may know more about this member than the
- * directory does. If only the mark differs, the address must differ, too. */
+/* Returns true if the directory is a copy: its copy number is not the recorded one, or both its
+ * birth mark and its address have changed. */
 static bool is_copy(const kvi_ring *ring, const kvi_directory *o, const kvi_directory_options *ask,
                     uint64_t node_id, const directory *here)
 {
@@ -90,22 +90,22 @@ static bool is_copy(const kvi_ring *ring, const kvi_directory *o, const kvi_dire
            (marks_differ(o, here) && self && strcmp(self->address, ask->address) != 0);
 }
 
-/* Returns true if another node has said that the directory is a copy. The node has then recorded a
- * number that no checkpoint has made (duplicate.c). */
+/* Returns true if an earlier session stopped as a duplicate. It then recorded the complement of the
+ * directory's copy number (duplicate.c). */
 static bool was_called_a_copy(const kvi_directory *o, const directory *here)
 {
     return here->copy == ~o->copy;
 }
 
-/* Returns true if another node has contradicted the directory, in the last session or before the
- * node got its present id. So the cluster has more members than the ring document may show. */
+/* Returns true if another node has ever reported this directory as a duplicate or as removed, or it
+ * has had another node id. The cluster may then have more members than the ring document shows. */
 static bool was_contradicted(const kvi_directory *o, const directory *here)
 {
     return was_called_a_copy(o, here) || here->gone || o->former != 0;
 }
 
-/* Returns true if the directory is no copy, but has lost files. Then a salvage has changed
- * kvi_lsm_copy(), and the mark is the same. */
+/* Returns true if the directory is the original, but a salvage has given up some of its files. A
+ * salvage changes the copy number, and keeps the birth mark. */
 static bool is_salvaged(const kvi_directory *o, const directory *here)
 {
     return here->birth_mark != 0 && here->birth_mark == o->birth_mark && here->copy != o->copy &&
@@ -135,7 +135,7 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
     if (ring)
         (void)kvi_ring_members(ring, &members);
     if (!ring || (self && self->weight > 0))
-        o->former = 0; /* the node is in no cluster, or is no newcomer any more */
+        o->former = 0; /* the node is in no cluster, or has weight under its present id */
     if (ask->restored && o->former && !self)
         id->node_id = o->former;
     if (ask->restored ||

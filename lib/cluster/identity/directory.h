@@ -15,10 +15,10 @@
  * 3. The ring document stays until the new node is in a newer one. The node finds the members by
  *    it, and can until then return to its old identity (KV_RESTORED).
  * 4. The only member of a ring keeps its identity, because it knows no cluster to join. That ends
- *    when another node contradicts it (2b, 2d): the cluster has grown since the copy was made.
- *    The original may also be in use, and admit members. So if a copy is opened at another
- *    address, its cluster gets another UUID, and the two clusters never mix. A copy that its
- *    seeds contradict at once gets the old UUID back (membership/startup.c).
+ *    when another node reports it as a duplicate or as removed, which shows that the cluster has
+ *    grown since the copy was made. The original may also be in use, and admit members. So if a
+ *    copy is opened at another address, its cluster gets another UUID, and the two clusters never
+ *    mix. A copy that its seeds contradict at once gets the old UUID back (membership/startup.c).
  * 5. A store that is opened without a network, such as a backup that is inspected, keeps its
  *    identity.
  *
@@ -30,29 +30,29 @@
 #include "cluster/identity/record.h"
 #include "cluster/ring/ring.h"
 
-/* The recorded birth mark is 0 only until the store is first opened with a network. It then becomes
- * this number if the file system has no marks. */
+/* The recorded birth mark if the file system has no birth marks. It differs from 0, which is
+ * recorded only until the store is first opened with a network. */
 #define KVI_DIRECTORY_NO_MARK 1u
 
-/** The directory that the identity belongs to. The fields from `salvaged` on are not stored: they
- *  are about the current session. */
+/** The directory that the node's identity belongs to. The fields from `salvaged` on describe the
+ *  current session, and are not stored. */
 typedef struct kvi_directory {
     uint64_t copy; /* the recorded kvi_lsm_copy(); a directory with another one is a copy */
-    /* The member that this node was before it got a new identity, until the new node has weight
-     * (decisions/missed.c). 0: it has no earlier identity. */
+    /* The node id that this directory had before it was recognized as a copy; 0: none. It is kept
+     * until the new node has weight in the ring (decisions/missed.c). */
     uint64_t former;
     uint64_t birth_mark; /* the directory's kvi_lsm_birth_mark(), which has its own record */
-    bool salvaged; /* the directory is that of `former`, not a copy, so `former` cannot return */
-    bool needs_new_uuid;  /* a copy of the only member: its cluster needs another UUID */
-    uint8_t old_uuid[16]; /* with needs_new_uuid: the cluster's previous UUID */
+    bool salvaged; /* this is `former`'s own directory after a salvage, so `former` cannot return */
+    bool needs_new_uuid;  /* a copy of a cluster's only member, whose cluster needs another UUID */
+    uint8_t old_uuid[16]; /* the cluster's previous UUID, if needs_new_uuid is set */
     /** The ring document with old_uuid; the caller frees it once the node is open. */
     kvi_buf old_document;
 } kvi_directory;
 
 typedef struct kvi_directory_options {
     const char *address; /* where other nodes reach this one; NULL: there is no network */
-    bool restored;       /* KV_RESTORED: keeps its old identity, even if it is a copy */
-    bool rejoins;        /* KV_REJOIN: even a copy of the only member gets a new identity (4) */
+    bool restored;       /* KV_RESTORED: the node keeps its identity, even in a copied directory */
+    bool rejoins;        /* KV_REJOIN: even a copy of the only member gets a new identity */
 } kvi_directory_options;
 
 /** Decides whether the new session keeps the node id in *id, which is from kvi_identity_next(), and

@@ -19,7 +19,7 @@ void kvi_inquiry_send(kvi_peers *p, const uint8_t *uuid, const char *own, const 
     const kvi_wire_message msg = {
         .kind = KVI_WIRE_SESSION,
         .u.session = {.address = {own, strlen(own)}, .ask = true, .next = 1}};
-    /* No node has a higher epoch, so none sends its ring document. */
+    /* The epoch is the highest possible, so that no receiver answers with its ring document. */
     kvi_wire_header h = {
         .from_node = first_id(p) + tag, .from_session_id = first_id(p) + tag, .epoch = UINT64_MAX};
 

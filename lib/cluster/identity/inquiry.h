@@ -10,7 +10,7 @@
  *    led to the answering one, also if the address is a host name.
  * 3. Versions without client sessions do not answer.
  *
- * The node's owner thread.
+ * All functions run on the node's owner thread.
  */
 #ifndef KVI_IDENTITY_INQUIRY_H
 #define KVI_IDENTITY_INQUIRY_H
@@ -19,17 +19,18 @@
 #include "cluster/peers/local.h"
 #include "cluster/wire/envelope.h"
 
-#define KVI_INQUIRY_NO_SEED   KVI_SEEDS_MAX     /* lower tags are the indexes of seeds */
+/** The tag of an inquiry to an address that is no seed. An inquiry to a seed has the seed's index
+ *  as its tag. */
+#define KVI_INQUIRY_NO_SEED   KVI_SEEDS_MAX
 #define KVI_INQUIRY_PERIOD_NS (250 * KVI_MS_NS) /* pause between inquiries to one address */
-/* An original counts as gone if for this time it has not answered, and no member has heard it. */
+/* An original counts as gone if it has not answered, and no member has heard it, for this long. */
 #define KVI_INQUIRY_STEADY_NS (3 * KVI_SECOND_NS)
 
-/** Asks the node at an address, if it is of the cluster with this UUID. own: this node's
- *  address. */
+/** Sends an inquiry to `address`, as a client of the cluster `uuid`. own: this node's address. */
 void kvi_inquiry_send(kvi_peers *p, const uint8_t *uuid, const char *own, const char *address,
                       unsigned tag);
 
-/** Returns true if an envelope is meant for the sender of an inquiry. Then sets *tag. */
+/** Returns true if an envelope answers an inquiry of this node, and then sets *tag to its tag. */
 bool kvi_inquiry_is_answer(const kvi_peers *p, const kvi_wire_header *h, unsigned *tag);
 
 /** Finds the list of members (kvi_wire_contact) in the answer to an inquiry. Returns false if it

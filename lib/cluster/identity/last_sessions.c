@@ -2,7 +2,7 @@
  * Keeps the last known session of each other member across restarts of this node
  * (membership/membership.h).
  *
- * Each session of a node has a greater incarnation than the one before (gossip.h, 7). So if a
+ * Each session of a node has a greater incarnation than the one before. So if a
  * member runs with an older image of its disk, the others notice it, even if all of them have
  * restarted since. They tell that member, which then stops (duplicate.c).
  */
@@ -74,7 +74,8 @@ static void written(kvi_record_write *w, int err)
         return;
     kvi_local_note_unwritten(me->local, &me->last_sessions_unwritten, "openings",
                              kvi_error_name(err));
-    if (err == KV_ENOSPC || err == KV_ENOMEM) /* after other errors the engine takes no write */
+    /* Other errors are not retried, because the engine then refuses all writes. */
+    if (err == KV_ENOSPC || err == KV_ENOMEM)
         retry(me);
 }
 

@@ -1,6 +1,7 @@
 /*
  * The lineage of a directory: the last sessions that have written to it, and how much of each it
- * holds. By it a node judges the watermarks that other members remember (identity/watermarks.h).
+ * holds. A node checks against it the watermarks that other members remember
+ * (identity/watermarks.h).
  *
  * A watermark names a session, and a sequence number of the engine up to which that session has
  * synced its writes.
@@ -18,8 +19,9 @@
  *    notes that before it votes, and deletes the note with its last write. If the next session
  *    finds the note, it continues like one from a backup (repair/restored.h).
  *
- * The record: u8 version, u8 1 if the note of 4 is set, u64 node id, u64 era, u64 end of the last
- * session that was dropped, then u64 session id and u64 end of each session, the oldest first.
+ * The record: u8 version, u8 1 if a session without a log has not closed, u64 node id, u64 era, u64
+ * end of the last session that was dropped, then u64 session id and u64 end of each session, the
+ * oldest first.
  */
 #ifndef KVI_IDENTITY_LINEAGE_H
 #define KVI_IDENTITY_LINEAGE_H
@@ -32,12 +34,12 @@
 
 typedef struct kvi_lineage {
     uint64_t node_id, era;
-    uint64_t dropped; /* the end of the last session that was dropped from the list; 0: none was */
-    bool unlogged;    /* a session without a log may have voted, and has not closed (4) */
+    uint64_t dropped; /* last sequence number of the newest dropped session; 0: none was dropped */
+    bool unlogged;    /* a session without a log may have voted, and has not closed */
     uint32_t count;
     struct kvi_lineage_session {
         uint64_t id;
-        uint64_t end; /* its last sequence number; UINT64_MAX: no later session has noted it */
+        uint64_t end; /* last sequence number of the session; UINT64_MAX: not noted yet */
     } sessions[KVI_LINEAGE_SESSIONS];
 } kvi_lineage;
 
@@ -48,8 +50,8 @@ int kvi_lineage_read(kvi_lsm *lsm, const kvi_mem *mem, kvi_lineage *out) KVI_NOD
 /** Encodes the record, and returns its length. */
 size_t kvi_lineage_encode(const kvi_lineage *l, uint8_t out[KVI_RECORD_LINEAGE_MAX]);
 
-/** Ends the last session at this sequence number, because the session of `id` begins. restored: it
- *  has KV_RESTORED. A node with a new id has no lineage. */
+/** Begins the session of `id`, and records last_seq as the end of the previous one. The lineage
+ *  starts empty if the node id has changed, or if `restored` (KV_RESTORED) begins a new era. */
 void kvi_lineage_begin(kvi_lineage *l, const kvi_node_identity *id, uint64_t last_seq,
                        bool restored);
 

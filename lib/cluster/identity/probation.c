@@ -9,7 +9,9 @@
 #include "cluster/identity/identity.h"
 #include "cluster/identity/inquiry.h"
 
-#define LEAST_ROUNDS 4u /* rounds of inquiries before a new address is recorded: two per seed */
+/* A new address is recorded only after this many rounds of inquiries, in which each seed is asked
+ * twice. */
+#define LEAST_ROUNDS 4u
 
 _Static_assert(KVI_SEEDS_MAX <= 64, "copy_seeds has a bit for each seed");
 
@@ -45,8 +47,9 @@ int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm)
     err = kvi_backup_is_from(lsm, me->mem,
                              kvi_ring_member_of(me->cluster->ring, me->cluster->self)->address,
                              &me->probation.on);
-    /* The session insists even after a restart without KV_RESTORED, because the members may
-     * remember a later session. If this node stopped for that, it would join as a new node next. */
+    /* On probation, do not stop because members remember a later session of this node, even after a
+     * restart without KV_RESTORED. A node that stopped would join as a new node at its next
+     * start. */
     if (!err && me->probation.on)
         kvi_gossip_insist(me->local->gossip, UINT64_MAX);
     return err;
@@ -89,7 +92,8 @@ static bool is_copy_seed(const kvi_identity *me, uint32_t i)
            strcmp(me->local->join.seeds[i], me->local->advertise) == 0;
 }
 
-/** Returns true if the copies need no other node, and know no way to one but the ring document. */
+/** Returns true if all members that are not lost have live copies, and no seed may lead to an
+ *  original. */
 static bool are_complete(const kvi_identity *me)
 {
     uint32_t count;
@@ -121,7 +125,8 @@ static bool is_in_document(const kvi_ring *ring, const char *address)
     return false;
 }
 
-/** Returns true if a seed with a new address has not answered. */
+/** Returns true if a seed whose address is not in the ring document has not led to a copy yet. It
+ *  may be a copy that has yet to start. */
 static bool expects_copies(const kvi_identity *me)
 {
     for (uint32_t i = 0; i < me->local->join.seed_count; i++)
@@ -158,7 +163,8 @@ static bool is_at(const kvi_wire_contact *contact, const char *address)
     return kvi_slice_eq(contact->address, kvi_slice_of(address, strlen(address)));
 }
 
-/** Returns true if a member's list has the original of a copy, and does not say that it is dead. */
+/** Returns true if a member's list of contacts has the original of some copy, that is, its node id
+ *  at another address, and not as dead. */
 static bool lists_original(const kvi_identity *me, kvi_wire_items list)
 {
     kvi_wire_items_iter it;
@@ -203,9 +209,9 @@ static bool lists_this_copy(const kvi_identity *me, kvi_wire_items list)
     return false;
 }
 
-/** Ends the probation by a list that has this node at its new address (7). This node first takes
- *  the list's addresses, because those in its own ring document may lead to the originals. epoch:
- *  that of the sender's document. */
+/** Handles a member's list of contacts that has this node at its new address, which can end the
+ *  probation. First adopts the list's addresses, because those in this node's ring document may
+ *  lead to the originals. epoch: that of the sender's document. */
 static void resume(kvi_identity *me, kvi_wire_items list, uint64_t epoch)
 {
     kvi_probation *p = &me->probation;
@@ -230,7 +236,8 @@ static void resume(kvi_identity *me, kvi_wire_items list, uint64_t epoch)
     if (p->known_since == 0)
         p->known_since = me->cluster->now_ns;
     p->known_epoch = kvi_max_u64(p->known_epoch, epoch);
-    /* The sender may have restarted, too, and not have heard of all members yet. */
+    /* Unless all copies are known, wait a while: the sender may have restarted too, and not know
+     * all members yet. */
     if (!(p->other_seeds && p->original_runs) &&
         (are_complete(me) || me->cluster->now_ns - p->known_since >= KVI_INQUIRY_STEADY_NS))
         end(me, "a member knows it at this address");
@@ -248,7 +255,7 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
         return false;
     if (!on_probation && lists_this_copy(me, list)) {
         if (tag < me->local->join.seed_count && strcmp(me->local->join.seeds[tag], address) == 0)
-            p->other_seeds &= ~(UINT64_C(1) << tag); /* the seed leads to a copy after all (9) */
+            p->other_seeds &= ~(UINT64_C(1) << tag); /* the seed leads to a copy after all */
         resume(me, list, h->epoch);
         return !p->on;
     }
@@ -272,7 +279,8 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
 
 /* --- other envelopes -------------------------------------------------------------------------- */
 
-/** Returns true if the sender could get a ring document with the addresses of the originals (7). */
+/** Returns true if the sender is a client or a joining node, and this node's ring document, which
+ *  the sender would get, may still have the addresses of the originals. */
 static bool is_too_early(const kvi_identity *me, const kvi_wire_header *h)
 {
     return kvi_ring_epoch(me->cluster->ring) < me->probation.known_epoch &&
@@ -299,8 +307,8 @@ bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h)
 
 /* --- time ------------------------------------------------------------------------------------- */
 
-/** Asks at this node's former address, at those of the next member, and at the next seeds. All
- *  seeds get their turn within two rounds. */
+/** Sends one round of inquiries: to this node's former address, to the next member's address in the
+ *  ring document, and to every second seed. So each seed is asked within two rounds. */
 static void inquire(kvi_identity *me)
 {
     const uint8_t *uuid = kvi_ring_uuid(me->cluster->ring);
@@ -334,8 +342,8 @@ static bool has_majority(const kvi_identity *me)
     return 2 * alive > count;
 }
 
-/** Returns true if this node would send to no member at an address that the ring document has
- *  replaced. */
+/** Returns true if the ring document has this node's new address, and this node has no address
+ *  other than the document's for any member that is not alive. */
 static bool follows_document(const kvi_identity *me)
 {
     uint32_t count;

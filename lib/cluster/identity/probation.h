@@ -9,7 +9,8 @@
  * 2. It refuses clients and joining nodes. They would get the addresses of the originals with the
  *    ring document.
  * 3. Meanwhile it sends inquiries (inquiry.h) to its seeds and to the addresses in the ring
- *    document. If the original of any copy answers, only 4 can end the probation in this session.
+ *    document. If the original of any copy answers, the probation ends in this session only if
+ *    every member has a copy (4).
  * 4. If there is a copy of every member, and no seed leads to an original, the voters record the
  *    new addresses. That ends the probation, because no node knows a way to the originals any more.
  * 5. If members are left, the probation ends when they have not reported the original of any copy
@@ -19,22 +20,22 @@
  * 6. If no member answers, and the copies are a majority of the voters, it ends after
  *    KVI_PROBATION_SILENT_NS. If a seed with a new address has not answered, it ends
  *    KVI_PROBATION_LONGEST_NS after the last copy was found, because the next one may have a newer
- *    ring document. A copy that has failed gets as much time to return, because 4 may then end the
- *    probation, which leaves no way to the originals.
+ *    ring document. A copy that has failed gets as much time to return, because the probation may
+ *    then end with a copy of every member (4), which leaves no way to the originals.
  * 7. Copies that know each other's sessions go on working together when one of them has ended its
- *    probation. That of the other one ends when a member knows it at its new address. The member
- *    may send its ring document only afterwards. So the node refuses clients and joining nodes (2)
- *    until it has adopted that document.
+ *    probation. The other one's probation ends when a member knows it at its new address. The
+ *    member may send its ring document only afterwards. So the node refuses clients and joining
+ *    nodes (2) until it has adopted that document.
  * 8. A node on probation ignores the sessions that its backup remembers. Gossip would spread them
  *    with the addresses of the originals, and the copies would later send messages there.
  * 9. A copy that has ended its probation looks like any member until it lists this node at its new
  *    address. From then on its seed no longer counts as a way to the originals. A seed that is not
  *    its own address still does, because a host name may stand for several nodes.
  *
- * By 5 and 6, originals that are stopped or cannot be reached count as gone. Only the operator
- * knows better, and then opens the backups with KV_NEW_CLUSTER (backup.h).
+ * The timeouts above mean that originals that are stopped or cannot be reached count as gone. Only
+ * the operator knows better, and then opens the backups with KV_NEW_CLUSTER (backup.h).
  *
- * The node's owner thread.
+ * All functions run on the node's owner thread.
  */
 #ifndef KVI_IDENTITY_PROBATION_H
 #define KVI_IDENTITY_PROBATION_H
@@ -50,17 +51,21 @@ typedef struct kvi_identity kvi_identity;
 typedef struct kvi_probation {
     bool on;
     bool original_runs;   /* the original of a copy has answered */
-    bool logged;          /* the log says that this node waits */
+    bool logged;          /* the warning that this node is waiting has been logged */
     uint32_t turn;        /* counts the rounds of inquiries */
     uint64_t copy_seeds;  /* a bit for each seed that has led to a copy */
-    uint64_t other_seeds; /* a bit for each seed that has led to a node that is no copy (9) */
-    uint64_t ask_at;      /* when the next round is due */
-    uint64_t answered_at; /* when the wait for silent members began (6) */
-    uint64_t together_at; /* the last round in which all known copies were alive */
-    /** Since when all reports show no living original; 0: the last showed one. */
+    uint64_t other_seeds; /* a bit for each seed that has led to a node that is no copy */
+    uint64_t ask_at;      /* when the next round of inquiries is due */
+    /** When the wait for silent members began. An answer from a member that is no copy restarts it,
+     *  and so does a newly found copy while more are expected. */
+    uint64_t answered_at;
+    uint64_t together_at; /* the time of the last round in which all known copies were alive */
+    /** The time since which no member has reported a live original; 0: the last report had one. */
     uint64_t gone_since;
     uint64_t known_since; /* when a member first reported this node at its new address; 0: never */
-    uint64_t known_epoch; /* highest ring epoch at which the new address is known (4, 7) */
+    /** The highest epoch of a member that knows this node's new address; 0: none. Until this node
+     *  has adopted that epoch, it refuses clients and joining nodes. */
+    uint64_t known_epoch;
 } kvi_probation;
 
 /** Begins the probation if this node needs one. The node must have read its ring document, and sent
@@ -79,13 +84,14 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
  *  UUID in *h by that of the cluster, if this node works with the sender. */
 bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h);
 
-/** Returns true if the new addresses of members must not be recorded yet (4). */
+/** Returns true if the voters must not record the members' new addresses yet, because a member has
+ *  no copy or a seed may still lead to an original. */
 bool kvi_probation_keeps_addresses(const kvi_identity *me);
 
-/** Returns what this node waits for, and how an operator ends the wait. */
+/** Returns a static text for the operator: what this node waits for, and how to end the wait. */
 const char *kvi_probation_step(const kvi_identity *me);
 
-/** Takes the step that is due. Returns true if that has ended the probation. */
+/** Sends the next round of inquiries, or ends the probation. Returns true if it has ended. */
 bool kvi_probation_tick(kvi_identity *me);
 /** Returns when tick is next due; UINT64_MAX: never. */
 uint64_t kvi_probation_deadline(const kvi_identity *me);

@@ -149,13 +149,13 @@ static int read_newest(kvi_lsm *lsm, char letter, kvi_buf *out)
     copy = read_copy(lsm, letter, out, &copy_seq);
     err = read_one(lsm, own, out, &own_seq);
     damaged = kvi_sst_is_damage(err);
-    /* One write puts both, the copy second. If the copy is newer than that, a salvage has lost the
-     * newest record. */
+    /* One batch writes the record and then its copy, so their sequence numbers differ by one. If
+     * the copy is newer than that, a salvage has lost the newest version of the record. */
     if (!damaged && (copy_seq <= own_seq + 1 || (copy && copy != KV_ENOTFOUND)))
         return err;
     if ((copy && copy != KV_ENOTFOUND) ||
         (copy && copy_seq == 0 && !kvi_record_has_copies(lsm, out)))
-        return read_one(lsm, own, out, &own_seq); /* sets the error detail again */
+        return read_one(lsm, own, out, &own_seq); /* repeats the read for its error detail */
     return read_copy(lsm, letter, out, &copy_seq);
 }
 
@@ -202,15 +202,15 @@ int kvi_identity_draw(const kvi_os_env *env, uint64_t *out)
     return KV_OK;
 }
 
-/* A later session has a greater id, as far as the clock is right to the minute. So gossip knows
- * which of two sessions must stop (gossip.h, 7). */
+/* Draws a session id whose upper bits are the current minute. So a later session has a greater id,
+ * if the clock is right to the minute, and gossip can tell which of two sessions must stop. */
 static int draw_session_id(const kvi_os_env *env, uint64_t *out)
 {
     int64_t minutes = kvi_os_wall_ms(env->clock) / KVI_MINUTE_MS - KVI_SESSION_ID_MINUTE_ZERO;
     int err = kvi_identity_draw(env, out);
 
     if (!err)
-        *out = *out >> KVI_SESSION_ID_MINUTE_BITS | 1 | /* not 0 */
+        *out = *out >> KVI_SESSION_ID_MINUTE_BITS | 1 | /* bit 0 keeps the id from being 0 */
                (uint64_t)(minutes > 0 ? minutes : 0) << (64 - KVI_SESSION_ID_MINUTE_BITS);
     return err;
 }

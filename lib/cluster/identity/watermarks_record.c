@@ -1,5 +1,5 @@
 /*
- * Keeps the watermarks of the other members across restarts of this node (watermarks.h, 2).
+ * Keeps the watermarks of the other members across restarts of this node.
  *
  * The record: u8 version, then u64 node id, u64 session id, u64 era and u64 sequence number of each
  * member.
@@ -10,8 +10,8 @@
 
 #define ITEM_LEN 32u
 
-/** A write of the record. A collection cannot wait for the previous one, so there may be
- *  several. */
+/** One write of the record. Several may be in flight, because a tombstone collection saves the
+ *  record without waiting for the previous write. */
 typedef struct saving {
     kvi_watermarks *of;
     kvi_buf bytes;
@@ -79,7 +79,7 @@ static void free_saving(saving *s)
     kvi_mem_free(s->of->local->mem, s);
 }
 
-/* A store without a log does not sync, because that would flush its memtable each time. */
+/* Syncs the record, unless the store has no log: there each sync would flush the memtable. */
 static void written(kvi_store_write *write)
 {
     saving *s = KVI_CONTAINER_OF(write, saving, write);
