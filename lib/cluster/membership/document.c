@@ -17,9 +17,9 @@ int kvi_document_read(kvi_membership *m, kvi_lsm *lsm, char letter, kvi_ring **o
     return err;
 }
 
-/* A store that has had no document in an earlier session may be waiting to join. A session without
- * a network must not make it a cluster of its own, unless it is used. So the first document stays
- * in memory. Every request needs a second one, which is written. */
+/* Returns true if the first ring document must stay in memory only. A store that had no document in
+ * an earlier session may be waiting to join a cluster. Merely opening it without a network must not
+ * turn it into a cluster of its own. Any request leads to a second document, which is written. */
 static bool is_provisional(const kvi_membership *m)
 {
     return !m->ring && !m->local->has_network && m->identity->stored.incarnation > 1;

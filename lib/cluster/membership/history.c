@@ -1,5 +1,5 @@
 /*
- * Keeps this node on one history of ring documents (membership.h, 13). Voters that start from old
+ * Keeps this node on one history of ring documents. Voters that start from old
  * directories, and reach no node that knows better, decide on documents a second time. That is a
  * fork, or split brain: its sides give one epoch and one keyspace id different meanings.
  *
@@ -7,18 +7,19 @@
  * 2. It takes nothing from a node of another history: no document, notice of removal, gossip or
  *    data. Neither side wins, because each may have acknowledged writes. A copy that joins is
  *    judged by the document that it came with.
- * 3. It also drops an envelope whose HISTORY does not tell. In both cases it answers with its own
- *    last entry, so that the sender can judge, and sends the entries that tell.
+ * 3. It also drops an envelope whose HISTORY message is inconclusive. In both cases it answers with
+ *    its own last entry, so that the sender can compare the trails and send the entries that settle
+ *    the question.
  * 4. Each envelope is judged by itself, so nothing is left of a fork when one side has stopped.
  * 5. Older versions send no HISTORY, and count as the same history. If one sends a document that
  *    is not the next, or has written the stored one, the trail begins again.
  *
- * The node's owner thread.
+ * All functions run on the node's owner thread.
  */
 #include "cluster/membership/impl.h"
 #include "cluster/ring/ring_format.h"
 
-#define HEAD_LEN 1u /* the record's version, which the trail follows */
+#define HEAD_LEN 1u /* bytes of the record's version, before the trail */
 
 /* --- the trail -------------------------------------------------------------------------------- */
 
@@ -34,7 +35,8 @@ static kvi_trail_entry entry_of(const kvi_ring *ring, const kvi_buf *encoded)
                              kvi_get_u64(encoded->data + encoded->len - KVI_RING_CHECKSUM_LEN)};
 }
 
-/** Appends an entry to a record that has space for it, unless it is there. */
+/** Appends an entry to the trail in `record`, which must have space for it. Does nothing if the
+ *  trail already reaches the entry's epoch. */
 static void append(kvi_buf *record, kvi_trail_entry entry)
 {
     if (record->len > HEAD_LEN && entry.epoch <= kvi_trail_last(trail_of(record)).epoch)
@@ -44,8 +46,9 @@ static void append(kvi_buf *record, kvi_trail_entry entry)
     record->len += KVI_WIRE_TRAIL_ENTRY_LEN;
 }
 
-/** Encodes the trail of a document as m->history.next. own: the entries to continue, if the
- *  document is their child, or if `other` connects the two. */
+/** Encodes the trail that ends in `document` as m->history.next. `own` is this node's trail, and
+ *  `other` a received one. The entries of `own` are kept only if the document descends from them,
+ *  as `other` shows or else as is_child says. */
 static int encode(kvi_membership *m, kvi_trail_entry document, kvi_slice own, bool is_child,
                   kvi_slice other)
 {
@@ -57,7 +60,9 @@ static int encode(kvi_membership *m, kvi_trail_entry document, kvi_slice own, bo
         others = kvi_trail_count_until(other, document.epoch);
     if (own.len > 0 && others > 0)
         link = kvi_trail_find(kvi_trail_part(other, 0, others), kvi_trail_last(own));
-    if (link != KVI_TRAIL_UNKNOWN) /* a sender that is far ahead shows only its recent entries */
+    /* The received trail may be inconclusive, because a sender that is far ahead sends only its
+     * recent entries. */
+    if (link != KVI_TRAIL_UNKNOWN)
         is_child = link == KVI_TRAIL_SAME;
     kvi_buf_clear(out);
     if (kvi_buf_reserve(out, HEAD_LEN + own.len + other.len + KVI_WIRE_TRAIL_ENTRY_LEN))
@@ -148,7 +153,7 @@ bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char
     if (verdict == KVI_TRAIL_FORKED)
         report_fork(m, h, address);
     else if (!m->ring && address[0] == '\0')
-        return false; /* the copy cannot answer, but its first document will tell */
+        return false; /* without an address the copy cannot reply; it checks the first document */
     if (m->cluster->now_ns >= *answer_at && !kvi_local_is_out(m->local)) {
         *answer_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
         if (m->ring)

@@ -81,7 +81,8 @@ bool kvi_leave_is_proved(const kvi_membership *m, const kvi_wire_join_answer *an
 
 int kvi_leave_open(kvi_membership *m, kvi_lsm *lsm)
 {
-    kvi_buf *bytes = &m->removed_write.bytes; /* kept as if this session had written it */
+    /* Read the record into the buffer of its write, as if this session had written it. */
+    kvi_buf *bytes = &m->removed_write.bytes;
     int err = kvi_record_read(lsm, KVI_RECORD_REMOVED, bytes);
 
     if (err)
@@ -124,7 +125,7 @@ void kvi_leave_notify_sender(kvi_membership *m, const kvi_wire_header *h, const 
         return;
     member = kvi_ring_member_of(m->ring, h->from_node);
     if (member && !member->lost)
-        return; /* this node is switching to another cluster */
+        return; /* the sender is still a member; this node is switching to another cluster */
     m->notify_sender_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
     kvi_leave_notify(m, h->from_node, address, h->from_session_id);
 }

@@ -84,8 +84,9 @@ static bool has_replica(const kvi_ring *document, const kvi_ring *now, uint64_t 
     return false;
 }
 
-/** Counts the partitions without a replica. Returns 0 if none had one in `old`. After a plan
- *  has turned, an old owner that remains a member keeps its copy (rebalance/orphans.h). */
+/** Returns the number of partitions that have no replica left, or 0 if all of them had none in
+ *  `old` either. Old owners count as replicas after a plan has cut over, because they keep their
+ *  copies while they are members (rebalance/orphans.h). */
 static uint32_t count_new_loss(const kvi_ring *old, const kvi_ring *ring,
                                const kvi_ring_space *space)
 {
@@ -146,7 +147,7 @@ static bool has_lost_member(const kvi_ring *ring)
 
 void kvi_losses_adopted(kvi_membership *m, const kvi_ring *old)
 {
-    /* A member has no old document if it goes on without a majority (force_new.c). */
+    /* A member that restarts without the lost majority (force_new.c) has no `old` document. */
     bool was_member = (old || m->identity->opened_epoch != 0) && !m->cluster->outside;
     bool seen[KVI_RING_PLACEMENTS] = {false};
     uint32_t count;

@@ -38,7 +38,7 @@
  * 13. A node that starts acts only on the newest document that it has heard of (startup.c). It
  *     follows only documents that descend from its own (history.c).
  *
- * Used by lib/cluster/node; the node's owner thread.
+ * Used by lib/cluster/node. All functions run on the node's owner thread.
  */
 #ifndef KVI_MEMBERSHIP_MEMBERSHIP_H
 #define KVI_MEMBERSHIP_MEMBERSHIP_H
@@ -52,11 +52,12 @@
 
 #define KVI_RECORD_LOST_MAX (9u + 8 * KVI_RING_STEPS_MAX) /* bytes */
 #define KVI_SPREAD_DELTAS   4u
-#define KVI_DEPARTED_NS     (30 * KVI_SECOND_NS) /* time for a node to learn that it has left */
+/** How long messages are still expected from a member that has left, but may not know it yet. */
+#define KVI_DEPARTED_NS     (30 * KVI_SECOND_NS)
 
 typedef struct kvi_membership kvi_membership;
 
-/** A cluster that this node will create (bootstrap.c). */
+/** The state of a node that is about to create a cluster (bootstrap.c). */
 typedef struct kvi_bootstrap {
     /* When to create the cluster, unless a seed knows one by then. 0: this node will not create
      * one, or has created it. */
@@ -66,8 +67,8 @@ typedef struct kvi_bootstrap {
     kvi_ring_policy policy; /* the default keyspace's policy */
     bool has_policy;        /* the application has passed it */
     uint8_t ring_bits;
-    uint8_t rounds; /* how often the seeds were asked, up to KVI_BOOTSTRAP_WARN_ROUNDS */
-    bool warned;    /* the log says why the cluster is not created */
+    uint8_t rounds; /* rounds of requests to the seeds, capped at KVI_BOOTSTRAP_WARN_ROUNDS */
+    bool warned;    /* the reason why no cluster is created has been logged */
     bool found;     /* a store that is in a cluster has answered this node */
 } kvi_bootstrap;
 
@@ -75,9 +76,10 @@ typedef struct kvi_bootstrap {
 typedef struct kvi_seeds {
     uint8_t faults[KVI_SEEDS_MAX];       /* why each seed does not answer */
     uint64_t reported_ns[KVI_SEEDS_MAX]; /* when each fault was reported last */
-    uint32_t named;                      /* the seed that local->why names */
-    bool awaited; /* this node would create a cluster if the named seed denied having one */
-    /* The last member that has refused the handshake, and the advice that says so. */
+    uint32_t named; /* index of the seed that the error detail in local->why mentions */
+    bool awaited;   /* this node creates no cluster until that seed has denied being in one */
+    /* The address of the last member that refused the handshake, and the text about it that is
+     * appended to error details. */
     char refuser[KVI_PEERS_ADDRESS_MAX + 1], refusal[KVI_ERROR_DETAIL_MAX];
 } kvi_seeds;
 
@@ -90,9 +92,9 @@ typedef struct kvi_delta {
 
 enum kvi_rejoin_state {
     KVI_REJOIN_NONE,
-    KVI_REJOIN_SEARCHING_DATA, /* scans the store for data */
-    KVI_REJOIN_ASKING,         /* has no data, and asks to be admitted again */
-    KVI_REJOIN_NEVER           /* has data, so it cannot join again */
+    KVI_REJOIN_SEARCHING_DATA, /* the node is scanning its store for data */
+    KVI_REJOIN_ASKING,         /* the node has no data, and asks to be admitted again */
+    KVI_REJOIN_NEVER           /* the node has data, so it cannot rejoin under its old id */
 };
 
 /** The state of a member without data that was removed while the others could not reach it
@@ -125,16 +127,16 @@ typedef struct kvi_serve_request {
 
 struct kvi_membership {
     kvi_local *local;
-    kvi_cluster *cluster; /* cluster and mem are copies of those in `local` */
+    kvi_cluster *cluster; /* `cluster` and `mem` are the same pointers as in `local` */
     const kvi_mem *mem;
     kvi_identity *identity;
     kvi_client *client;
     kvi_decisions *decisions;
-    kvi_peer_part part; /* the kvi_peer_membership of each peer (impl.h) */
+    kvi_peer_part part; /* locates the kvi_peer_membership in each peer (impl.h) */
 
     /* Adopting and spreading documents. */
-    kvi_ring *ring;              /* cluster->ring, owned */
-    kvi_record_write ring_write; /* writes local->next */
+    kvi_ring *ring; /* the current ring document, owned here; cluster->ring borrows it */
+    kvi_record_write ring_write; /* the write of the next ring document, local->next */
     kvi_timers timers; /* includes the timers of identity and decisions; the node runs them */
     /* When to pass the members to gossip and peers again, after a failure; UINT64_MAX: never. */
     uint64_t adopt_retry_at;
@@ -145,34 +147,38 @@ struct kvi_membership {
 
     struct {
         kvi_buf record, next; /* the trails of `ring` and of local->next, as they are stored */
-        kvi_slice received;   /* the trail entries in the envelope that is being handled */
+        kvi_slice received;   /* the trail that came with the envelope now being handled */
         bool deciding;        /* this voter is adopting the document that it has decided on */
-        uint64_t log_at, answer_at; /* when a fork may be logged, and a stranger answered, again */
-    } history;                      /* history.c */
+        /** The earliest times at which a fork is logged again, and at which an envelope of another
+         *  history from an unknown node is answered again. */
+        uint64_t log_at, answer_at;
+    } history; /* the state of history.c */
     struct {
         uint64_t seeds; /* a bit for each seed whose answer is awaited */
         /** The highest reported epoch above this node's, and the node that has reported it. */
         uint64_t epoch, informant;
         char address[KVI_PEERS_ADDRESS_MAX + 1]; /* the informant's address */
         uint64_t ping_at;
-        uint64_t seeds_until_ns; /* when the seeds are given up; 0: the members still have time */
-    } startup;                   /* startup.c */
+        /** When the node stops waiting for its seeds; 0: it is still waiting for the members. */
+        uint64_t seeds_until_ns;
+    } startup; /* the state of startup.c */
     struct {
-        uint64_t began_ns;     /* when the meeting began; 0: its timer has not run yet */
-        uint64_t quiet_ns;     /* when members without a record are given up; 0: not decided yet */
-        bool pings;            /* the members without a record are to be pinged */
-        bool any_alive;        /* this session has found a living member */
-        bool check_was_silent; /* no member has answered the check of the directory */
-        bool check_timed_out;  /* some members have answered it, but not all in time */
-    } meeting;                 /* meeting.c */
+        uint64_t began_ns; /* when the meeting began; 0: its timer has not run yet */
+        uint64_t quiet_ns; /* when the wait for members without a gossip record ends; 0: not set */
+        bool pings;        /* the next tick must ping the members of which gossip has no record */
+        bool any_alive;    /* this session has found a living member */
+        bool check_was_silent; /* no member answered the startup check of the directory */
+        bool check_timed_out;  /* some members answered the startup check, but others timed out */
+    } meeting;                 /* the state of meeting.c */
 
     /* Joining and leaving. */
     kvi_bootstrap bootstrap;
     kvi_seeds seeds;
     uint64_t opened_ns;
-    bool seeds_are_foreign; /* this copy has met another cluster */
-    bool wait_logged;       /* the log says why this node is not admitted */
-    /** The epoch of the last forwarded JOIN, and when the first JOIN was forwarded in it. */
+    bool seeds_are_foreign; /* this directory is a copy, and a seed belongs to another cluster */
+    bool wait_logged;       /* the reason why this node is not admitted has been logged */
+    /** The epoch in which this node last forwarded a JOIN, and when it forwarded the first one of
+     *  that epoch. They select the voter that gets the next. */
     uint64_t forwarding_epoch, forwarding_since;
     kvi_record_write removed_write;
     uint64_t notify_sender_at; /* when the next former member may be told that it was removed */
@@ -185,12 +191,12 @@ struct kvi_membership {
     struct {
         kvi_record_write write;
         bool writing, unwritten; /* unwritten: kvi_local.losses is newer than the record */
-    } losses;                    /* losses.c */
+    } losses;                    /* the state of losses.c */
 
     /* Requesting changes. */
     uint64_t next_change_id;
-    kvi_list space_requests; /* kvi_space_request */
-    kvi_list plan_requests;  /* kvi_plan_request */
+    kvi_list space_requests; /* the pending kvi_space_request structs */
+    kvi_list plan_requests;  /* the pending kvi_plan_request structs */
     kvi_serve_request serve;
 };
 
@@ -202,15 +208,15 @@ typedef struct kvi_membership_config {
     const char *zone;
     uint16_t weight;
     bool restored;          /* KV_RESTORED: may continue without a lost majority (force_new.c) */
-    bool create;            /* KV_CREATE; a store that has never had a network needs none */
+    bool create;            /* KV_CREATE; not needed by a store that has never had a network */
     kvi_ring_policy policy; /* the policy of a new cluster's default keyspace */
     bool has_policy;        /* the application has passed it */
     uint8_t ring_bits;      /* log2 of the number of partitions of a new cluster; 0: 10 */
 } kvi_membership_config;
 
-/** Returns the outlet by which m takes the results of decisions. */
+/** Returns the callbacks through which decisions/ passes decided documents and answers to m. */
 kvi_decisions_outlet kvi_membership_outlet(kvi_membership *m);
-/** Initializes m, before any other call. Borrows client and decisions, which are initialized. */
+/** Initializes m, before any other call. Borrows the initialized `client` and `decisions`. */
 void kvi_membership_init(kvi_membership *m, kvi_client *client, kvi_decisions *decisions);
 /** Reads the ring document of the store; if there is none, starts to create or join a cluster.
  *  Waits for the disk, so only called when the node is opened. */
@@ -225,13 +231,14 @@ void kvi_join_receive(kvi_membership *m, uint64_t from, const kvi_wire_join *joi
 /** Handles a JOIN_ANSWER message. */
 void kvi_join_receive_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                              const kvi_wire_join_answer *answer);
-/** Sends this node's document to a member or a client that has the one of this epoch; 0: none. */
+/** Sends this node's ring document to a member or client, as deltas if possible. epoch: that of the
+ *  receiver's document; 0: it has none. */
 void kvi_spread_send(kvi_membership *m, uint64_t node, uint64_t epoch);
 /** Handles an encoded document of another node: decodes it, and adopts it if this node may. */
 void kvi_adopt_encoded(kvi_membership *m, kvi_slice document);
 /** Handles a RING_DELTA message: passes it on, and keeps it for kvi_adopt_delta(). */
 void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_delta *delta);
-/** Adopts the document of a delta that has waited for the current one, if there is any. */
+/** Adopts the next ring document, if a received delta has the current one as its base. */
 void kvi_adopt_delta(kvi_membership *m);
 /** Handles a voter's answer to a change that this node has requested. */
 void kvi_requests_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer);
@@ -250,9 +257,10 @@ void kvi_spread_to_client(kvi_membership *m, const kvi_wire_header *h);
 bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                                 kvi_wire_reader messages);
 
-/** Returns true if an envelope has the question of a founder, or the answer to this node's, and
- *  then handles it (question.c). Also tells a new client what this node waits for (waiting.c).
- *  address: of the sender; "": unknown. trusted: the sender is a node of this history. */
+/** Returns true if an envelope asks which cluster this store is in, or answers that question of
+ *  this node, and then handles it (question.c). Also tells a new client what this node is waiting
+ *  for (waiting.c). address: the sender's; "": unknown. trusted: the sender has the same history of
+ *  ring documents. */
 bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *address,
                        kvi_wire_reader messages, bool trusted);
 
@@ -271,32 +279,35 @@ void kvi_membership_want_serving(kvi_membership *m);
 /** Starts a request for a keyspace. ask->done() may be called from inside. */
 void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
 
-/* --- functions named after their files -------------------------------------------------------- */
+/* --- startup, history, leaving and plans ------------------------------------------------------ */
 
-/** Handles an envelope of a node that is not shown to have the same history. Returns true if it
- *  must be dropped. address: of the sender; "": unknown. */
+/** Handles an envelope whose trail does not prove that its sender has the same history of ring
+ *  documents as this node. Returns true if the envelope must be dropped. address: the sender's; "":
+ *  unknown. */
 bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char *address,
                          enum kvi_trail_verdict verdict);
-/** Returns true while a starting member awaits the answer of a seed. send: asks again. late: the
- *  members have had their time, so only other seeds count. */
+/** Returns true while a starting member waits for a seed to report its epoch. send: also repeats
+ *  the question. late: the wait for members has timed out, so only seeds that are no members
+ *  count. */
 bool kvi_startup_ask(kvi_membership *m, bool send, bool late);
 /** Takes note of the epoch of a member or seed, if this node is starting. */
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address);
 /** Stops waiting for the seed at this address. */
 void kvi_startup_skip_seed(kvi_membership *m, const char *address);
-/** Holds the requests until this node knows which members run. */
+/** Enters KVI_STATUS_MEETING, in which requests wait until the live members are known. */
 void kvi_meeting_begin(kvi_membership *m);
-/** Acts on the answers to a starting node's questions: the node meets the members, waits for a
- *  newer ring document, or stops. */
+/** Ends the startup check. Depending on the epochs that were reported, the node goes on to find the
+ *  live members, waits for a newer ring document, or stops as an outdated copy. */
 void kvi_startup_asked(kvi_membership *m);
 /** Returns true if this node is a member of a cluster that was never used. */
 bool kvi_bootstrap_is_unused(const kvi_membership *m);
 /** Returns true while this node, which was removed as a member without data, asks to be admitted
  *  again. */
 bool kvi_rejoin_is_asking(const kvi_membership *m);
-/** Returns true if the notice that this node was removed has a valid proof (leave.c, 4). */
+/** Returns true if `answer` is a notice of this node's removal, and proves that its sender has a
+ *  ring document of this cluster. */
 bool kvi_leave_is_proved(const kvi_membership *m, const kvi_wire_join_answer *answer);
-/** Ends the membership of this node: it is no member by the document of this epoch. */
+/** Ends the membership of this node, because the ring document of this epoch has removed it. */
 void kvi_leave_removed(kvi_membership *m, uint64_t epoch);
 /** Tells the sender of an envelope that it was removed, if it was a member once. address: where it
  *  is; "": unknown. */

@@ -1,7 +1,7 @@
 /*
- * The question whether a store is in a cluster. A founder, which is a node that is about to create
- * a cluster, puts it to each of its seeds (bootstrap.c). So does a member that starts (startup.c),
- * and a client that no member answers (clients/client_session.h, 12).
+ * Asks and answers the question whether a store is in a cluster. A founder, which is a node that is
+ * about to create a cluster, puts it to each of its seeds (bootstrap.c). So does a member that
+ * starts (startup.c), and a client that no member answers (clients/client_session.h, 12).
  *
  * The question is an IDENTIFY without a UUID, and its token names the seed. The header of the
  * answer has the UUID of the seed's cluster. An answer without a UUID is a denial.
@@ -15,7 +15,7 @@
  * 3. Older versions answer as to any IDENTIFY (peers/address_check.h), to one stranger at a time.
  *    Their copies deny, and their backups on probation are silent. 0.1.0a does not answer.
  *
- * The node's owner thread.
+ * All functions run on the node's owner thread.
  */
 #include <string.h>
 
@@ -29,7 +29,7 @@ static bool has_uuid(const kvi_wire_header *h)
     return memcmp(h->uuid, NONE, sizeof NONE) != 0;
 }
 
-/** Returns the token of the first seed. Those of the others follow it. None is 0. */
+/** Returns the token of the question to seed 0. Seed i gets this token plus i. None is 0. */
 static uint64_t first_token(const kvi_membership *m)
 {
     return (kvi_mix64(m->cluster->session_id) >> 1) + 1;
@@ -57,17 +57,19 @@ static void reply_to_asker(kvi_membership *m, const kvi_wire_header *asker, cons
 
     if (ring) {
         memcpy(h.uuid, kvi_ring_uuid(ring), sizeof h.uuid);
-        /* The JOIN_ANSWER to a client has no epoch (waiting.c, 3). */
+        /* Only an IDENTIFY gets an epoch. The advice to a client has none, so that a client that
+         * has found its cluster meanwhile drops it without a warning. */
         if (msg->kind == KVI_WIRE_IDENTIFY)
             h.epoch = serves ? kvi_ring_epoch(ring) : 1;
     } else if (m->local->next || m->bootstrap.found) {
-        /* A node that a cluster has answered must not deny that there is one (2). */
+        /* This node has no document yet, but knows that a cluster exists. A placeholder UUID keeps
+         * its answer from counting as a denial. */
         memset(h.uuid, 0xff, sizeof h.uuid);
     }
     kvi_peers_send_as(m->local->peers, &h, address, 0, msg);
 }
 
-/** Sends the operator's step, if there is one, to a client that has no cluster yet. */
+/** If this node waits for an operator, tells a client without a cluster what must be done. */
 static void tell_step(kvi_membership *m, const kvi_wire_header *client, const char *address)
 {
     const char *step = kvi_waiting_step(m);
@@ -108,7 +110,7 @@ bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *
             tell_step(m, h, address);
     }
     if (!err && m->ring && msg.kind == KVI_WIRE_JOIN_ANSWER && msg.u.join_answer.err == KV_EBUSY)
-        return true; /* a member drops another node's advice to wait (waiting.c, 3) */
+        return true; /* advice to wait is useless once this node has a ring document */
     if (err || msg.kind != KVI_WIRE_IDENTIFY || m->local->closing)
         return false;
     if (!msg.u.identify.answer) {

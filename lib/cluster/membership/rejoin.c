@@ -34,7 +34,9 @@ static void searched(kvi_store_scan *scan)
     kvi_rejoin *r = KVI_CONTAINER_OF(scan, kvi_rejoin, pager.scan);
     kvi_membership *m = KVI_CONTAINER_OF(r, kvi_membership, rejoin);
 
-    if (scan->err || scan->count > 0) { /* with data, the next notice removes this node */
+    /* If there is data, the next notice of removal stops this node. After an error, that notice
+     * repeats the search. */
+    if (scan->err || scan->count > 0) {
         r->state = scan->count > 0 ? KVI_REJOIN_NEVER : KVI_REJOIN_NONE;
     } else if (kvi_slice_bytes(scan->from)[0] == KVI_KEYSPACE_DEFAULT) {
         search_data(m, KVI_KEYSPACE_PLACED_NAMED, KVI_KEYSPACE_COPIES);
@@ -92,7 +94,7 @@ void kvi_rejoin_refused(kvi_membership *m, const kvi_wire_join_answer *answer)
     if (answer->proof != 0) {
         uint64_t proof = kvi_join_respond(answer);
 
-        if (proof != m->local->join.proof) { /* asks the same member again, with the proof */
+        if (proof != m->local->join.proof) { /* ask the same member again, with the proof */
             r->asked--;
             r->ask.due_ns = m->cluster->now_ns;
         }
@@ -122,7 +124,7 @@ static void tick(void *module)
 
     if (m->rejoin.state != KVI_REJOIN_ASKING)
         return;
-    if (kvi_plans_is_leaving(m)) /* the next notice then ends its membership */
+    if (kvi_plans_is_leaving(m)) /* the next notice of removal then ends the membership */
         m->rejoin.state = KVI_REJOIN_NONE;
     else if (kvi_retry_is_due(&m->rejoin.ask, m->cluster->now_ns))
         ask(m);

@@ -55,7 +55,7 @@ const kvi_timer kvi_requests_timer = {.due_ns = due_ns, .run = tick};
 
 void kvi_requests_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer)
 {
-    if (answer->err == 0) { /* the requested change is in the document */
+    if (answer->err == 0) { /* success: the change is in the ring document */
         (void)kvi_plans_receive_answer(m, answer);
         return;
     }

@@ -21,15 +21,17 @@
 typedef struct kvi_space_request {
     kvi_list link;
     bool drop;
-    const char *name;              /* borrowed */
-    const kvi_ring_policy *policy; /* borrowed. NULL: any; a new keyspace gets the default's */
-    uint64_t timeout_ns;           /* from the start of the request; not 0 */
-    int err;                       /* out */
-    uint32_t id;                   /* out */
-    kvi_ring_policy found;         /* out: the policy that the keyspace has */
+    const char *name; /* borrowed */
+    /** The required policy, borrowed. NULL accepts any, and gives a new keyspace the policy of the
+     *  default keyspace. */
+    const kvi_ring_policy *policy;
+    uint64_t timeout_ns;                   /* from the start of the request; not 0 */
+    int err;                               /* out: the result of the request */
+    uint32_t id;                           /* out: the keyspace's id */
+    kvi_ring_policy found;                 /* out: the policy that the keyspace has */
     char detail[KVI_ERROR_DETAIL_MAX + 1]; /* out: the error detail */
     void (*done)(struct kvi_space_request *s);
-    /* private */
+    /* The remaining fields are private to spaces.c. */
     uint64_t deadline, resend_at, change_id;
     unsigned tries;
 } kvi_space_request;
@@ -62,14 +64,14 @@ typedef struct kvi_plan_request {
      * borrowed. */
     kvi_wire_plan plan;
     uint64_t timeout_ns;                   /* from the start of the request; not 0 */
-    int err;                               /* out */
+    int err;                               /* out: the result of the request */
     char detail[KVI_ERROR_DETAIL_MAX + 1]; /* out: the error detail */
     void (*done)(struct kvi_plan_request *ask);
-    /* private */
+    /* The remaining fields are private to plans.c. */
     uint64_t begun_at, deadline, resend_at;
     unsigned tries;
     bool granted;       /* a voter has answered that the change is decided */
-    bool awaits_record; /* ends when the record of lost nodes is written (force_new.c) */
+    bool awaits_record; /* the request ends when the lost nodes are recorded (force_new.c) */
 } kvi_plan_request;
 
 static inline kvi_wire_policy kvi_requests_wire_policy(const kvi_ring_policy *p)

@@ -14,7 +14,7 @@
  * 5. The transport does not report that a seed has started, or that its name has begun to resolve.
  *    So these faults count only for KVI_SEEDS_REPORT_NS after their last report.
  *
- * The node's owner thread.
+ * All functions run on the node's owner thread.
  */
 #include <stdio.h>
 #include <string.h>
@@ -96,7 +96,8 @@ int kvi_seeds_open(kvi_membership *m, const char *const *seeds, size_t count)
     return kvi_gossip_set_seeds(m->local->gossip, others, other_count);
 }
 
-/** Returns the fault of a seed that still counts (5). */
+/** Returns the current fault of a seed. DOWN and INVALID expire after KVI_SEEDS_REPORT_NS, because
+ *  the transport does not report that a seed has recovered. */
 static enum fault fault_of(const kvi_membership *m, uint32_t seed)
 {
     enum fault fault = (enum fault)m->seeds.faults[seed];
@@ -133,7 +134,8 @@ static void seed_failed(kvi_membership *m, uint32_t seed, enum fault fault, cons
     s->reported_ns[seed] = m->cluster->now_ns;
     if (fault < s->faults[s->named] || (s->awaited && seed != s->named && fault != REFUSES))
         return;
-    /* The reason of a copied directory suggests KV_RESTORED, which is no remedy for a wrong key. */
+    /* For a copied directory, a refused handshake replaces the usual advice. That advice suggests
+     * KV_RESTORED, which does not help against a wrong key. */
     if (m->local->why_is_silence ||
         (m->identity->copy.ring && fault == REFUSES && !kvi_local_is_out(m->local)))
         name_seed(m, seed, why);
@@ -150,7 +152,8 @@ void kvi_seeds_cluster_exists(kvi_membership *m)
         return;
     m->bootstrap.at = 0;
     m->seeds.awaited = false;
-    m->local->join.proof = 0; /* so no unused cluster yields to this node */
+    /* Stop sending KVI_JOIN_BOOTSTRAP, so that no unused cluster yields to this node. */
+    m->local->join.proof = 0;
     kvi_local_log(m->local, KV_LOG_WARN, "joins-instead-of-creating",
                   kvi_log_id("node", m->cluster->self));
 }
@@ -228,7 +231,7 @@ void kvi_membership_refused_unauthenticated(kvi_membership *m)
 {
     if (m->cluster->refusal)
         return;
-    m->seeds.refuser[0] = '\0'; /* a message of any peer shows that the transport authenticates */
+    m->seeds.refuser[0] = '\0'; /* with no refuser, a message from any peer clears the refusal */
     m->cluster->refusal = "; this store refuses peers that are not authenticated: set "
                           "kv_peer.identity in the transport, or KV_TRUSTED_NETWORK";
 }

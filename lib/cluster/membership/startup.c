@@ -1,5 +1,5 @@
 /*
- * A member that starts asks first whether its ring document is the newest (membership.h, 13),
+ * A member that starts asks first whether its ring document is the newest,
  * because its directory may be an old copy. An old document may make it the only voter or replica.
  *
  * 1. While the node waits for its watermarks (identity/watermarks.h, 3), it also asks its seeds for
@@ -17,13 +17,14 @@
  *    ring document has its new address, it belongs to that side, and awaits the document from
  *    there. It must not contact the informant, whose cluster would accept it and its writes.
  *
- * The node's owner thread.
+ * All functions run on the node's owner thread.
  */
 #include "cluster/membership/impl.h"
 
-/* How much longer than for the members a node waits for a seed whose connection has not failed. It
- * may never answer, like a node of 0.1.0a or a stopped process. An ordinary start ends within the
- * default timeout of its first request. A backup is known to be old, so it has more patience. */
+/* How long a starting node waits, after the wait for members, for a seed whose connection has not
+ * failed. Such a seed may never answer, like a node of 0.1.0a or a stopped process. An ordinary
+ * start must end within the default timeout of its first request. A restored backup is known to be
+ * old, so it waits longer. */
 #define SEEDS_NS          (3 * KVI_SECOND_NS)
 #define RESTORED_SEEDS_NS (29 * KVI_SECOND_NS)
 
@@ -128,7 +129,8 @@ static void tick(void *module)
         m->local->port->directory_checked(m->local->user);
     } else if (m->startup.address[0] != '\0' && !m->identity->probation.on &&
                m->identity->probation.known_epoch == 0) {
-        /* The informant may be no member of the old ring. Its answer brings the document. */
+        /* Ping the node that reported the higher epoch by its address, because it may not be in
+         * this node's old ring. Its answer brings the newer document. */
         kvi_gossip_ping_address(m->local->gossip, m->cluster->now_ns, m->startup.address,
                                 m->local->gossip_port);
     }

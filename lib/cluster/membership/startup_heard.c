@@ -1,12 +1,13 @@
 /*
- * Notes the highest epoch that a starting member hears of, for startup.c. The node's owner thread.
+ * Notes the highest epoch that a starting member hears of, for startup.c. Runs on the node's owner
+ * thread.
  */
 #include "cluster/membership/impl.h"
 
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address)
 {
     const kvi_directory *d = &m->identity->directory;
-    /* The change to a new UUID has used up one epoch. */
+    /* Compare with the epoch from before the change to a new UUID, which raised it by one. */
     uint64_t own = kvi_ring_epoch(m->ring) - d->needs_new_uuid;
 
     if (m->cluster->status != KVI_STATUS_CHECKING || h->from_node == m->cluster->self ||
