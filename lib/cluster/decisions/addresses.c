@@ -2,11 +2,10 @@
  * Updates the addresses in the ring document when members have moved (membership/membership.h).
  *
  * 1. An address says where a member is now, not which member it is. A member that restarts at
- *    another address announces it by gossip, under its node id and with a greater incarnation
- *    (gossip.h, 2).
+ *    another address announces it by gossip, under its node id and with a greater incarnation.
  * 2. A voter writes the addresses of living members to the ring document, because a node that
  *    restarts looks for the others there first. It collects changes for KVI_ADDRESSES_PERIOD_NS.
- *    The voters take turns (advance.c, 1).
+ *    The voters take turns at this.
  * 3. Nodes of 0.1.0a accept messages of a member only from the address in their ring document.
  *    So they ignore a member that has moved until a newer voter has written its address.
  */
@@ -93,9 +92,9 @@ static void tick(void *module)
     d->addresses_at = UINT64_MAX;
     if (!d->cluster->ring || kvi_local_is_out(d->local) || !d->local->has_network || !any_moved(d))
         return;
-    /* A node that has moved pings the members before it sends anything else, which they would
-     * refuse from a new address. The others do not ping, because they would have no messages left
-     * to answer probes. */
+    /* A node that has moved pings the members first, because they refuse its other messages from
+     * the new address. Nodes that have not moved do not ping: that would use up the messages that
+     * they need to answer probes. */
     self = kvi_ring_member_of(d->cluster->ring, d->cluster->self);
     if (!d->address_announced && self && has_moved(d, self))
         kvi_gossip_ping_all(d->local->gossip, d->cluster->now_ns, d->local->gossip_port);

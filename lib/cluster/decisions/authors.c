@@ -5,7 +5,7 @@
 
 #include "cluster/decisions/change.h"
 
-/* The last fields of each line. */
+/* The fields that end each log line: the epoch, and the requester's id and address. */
 #define AUTHOR_FIELDS(d, c)                                                \
     kvi_log_number("epoch", (c)->logged_epoch),                            \
         kvi_log_id("by", (c)->from != 0 ? (c)->from : (d)->cluster->self), \

@@ -16,7 +16,7 @@ static int require_feature(const kvi_decisions *d, uint64_t feature, const char 
     int err = KV_OK;
 
     if (kvi_ring_splits(d->cluster->ring) > 0 && (feature & KVI_FEATURES_OF_LARGE_RINGS))
-        return KV_OK; /* no version without these features reads this document */
+        return KV_OK; /* every version that can read a split ring has these features */
     for (uint32_t i = 0; i < count && !err; i++)
         if (!members[i].lost)
             err = kvi_features_require(d->local, members[i].node_id, feature, does);
@@ -36,7 +36,7 @@ static kvi_ring_member newcomer_of(const kvi_ring *ring, const kvi_change *c)
     kvi_ring_member member = {c->node_id, c->weight, c->zone, c->address, 0, false, false};
 
     if (kvi_ring_stage(ring) != KVI_RING_FORMING) {
-        member.weight = 0; /* data has to move first; a plan gives it its weight */
+        member.weight = 0; /* the node gets its weight later, by a plan that moves data */
         member.wanted = c->weight;
     }
     return member;
@@ -69,7 +69,7 @@ static int decide_join(const kvi_decisions *d, const kvi_change *c, kvi_ring **o
     const kvi_ring_member *there = kvi_ring_member_of(ring, c->node_id);
 
     if (!there && kvi_ring_is_full(ring) && kvi_ring_can_split(ring))
-        return decide_split(d, out); /* then the change is decided again */
+        return decide_split(d, out); /* the join is decided again after the split */
     if (!there)
         return decide_admit(d, out);
     if (there->lost)
@@ -106,7 +106,7 @@ static int decide_space(const kvi_decisions *d, const kvi_change *c, kvi_ring **
     if (err)
         return err;
     if (c->name[0] != '\0' && kvi_ring_space_named(ring, c->name)) {
-        *out = NULL; /* the requester compares the policy itself */
+        *out = NULL; /* the keyspace exists; the requester checks its policy */
         return KV_OK;
     }
     return kvi_ring_add_space(ring, c->name, &c->policy, out);

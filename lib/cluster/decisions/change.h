@@ -8,7 +8,7 @@
  * 3. A voter logs the author of a drop, a plan, an abort or a loss before it proposes the document
  *    (authors.c). Later would be too late, because another voter may complete the proposal.
  *
- * The node's owner thread.
+ * All functions run on the node's owner thread.
  */
 #ifndef KVI_DECISIONS_CHANGE_H
 #define KVI_DECISIONS_CHANGE_H
@@ -22,7 +22,7 @@ enum kvi_change_kind {
     KVI_CHANGE_SPACE,
     KVI_CHANGE_DROP,
     KVI_CHANGE_PLAN,
-    KVI_CHANGE_OWN /* no node has requested it */
+    KVI_CHANGE_OWN /* a change that the voter makes without a request */
 };
 
 typedef struct kvi_change {
@@ -31,24 +31,24 @@ typedef struct kvi_change {
     uint64_t from; /* the requesting node; 0: this one */
     uint64_t id;
     uint64_t expires_at; /* renewed when the requester repeats the request */
-    /* The address of the node that joins, or else of the requester, which may be gone when the
-     * change's turn comes. */
+    /* For a join, the address of the joining node. Otherwise that of the requester, copied because
+     * the requester may be gone when the change is decided. */
     char address[KVI_RING_ADDRESS_MAX + 1];
     uint64_t logged_epoch; /* epoch of the last document for which the author was logged */
-    /* KVI_CHANGE_JOIN */
+    /* The fields of a KVI_CHANGE_JOIN. */
     uint64_t node_id;
     uint16_t weight;
     char zone[KVI_RING_ZONE_MAX + 1];
     enum kvi_join_level level; /* the level that the joining node has proved */
-    /* KVI_CHANGE_SPACE */
+    /* The fields of a KVI_CHANGE_SPACE. */
     char name[KVI_RING_NAME_MAX + 1];
     kvi_ring_policy policy;
-    /* KVI_CHANGE_DROP */
+    /* The keyspace of a KVI_CHANGE_DROP. */
     uint32_t space;
-    /* KVI_CHANGE_PLAN */
+    /* The fields of a KVI_CHANGE_PLAN. */
     kvi_wire_plan plan;
     kvi_buf steps; /* the memory of the plan's steps */
-    /* KVI_CHANGE_OWN; otherwise NULL */
+    /* Makes the document of a KVI_CHANGE_OWN. NULL for the other kinds. */
     kvi_change_decide *decide;
 } kvi_change;
 
@@ -58,8 +58,8 @@ int kvi_change_apply(kvi_decisions *d, const kvi_change *c, kvi_ring **out) KVI_
 
 /** Sets c->address to that of the requester. */
 void kvi_authors_note(const kvi_decisions *d, kvi_change *c);
-/** Logs the author of a change before its document `next` is proposed, because another voter may
- *  complete the proposal (3). */
+/** Logs which node has requested a change. Called before its document `next` is proposed, because
+ *  afterwards another voter may complete the proposal. */
 void kvi_authors_log(const kvi_decisions *d, kvi_change *c, const kvi_ring *next);
 
 #endif

@@ -1,7 +1,7 @@
 /*
- * What a voter has learned in one epoch about the latency of the votes. vote.c reports it, and
- * propose.c paces its attempts by it. Votes that fit into the first pause of a proposer change
- * nothing.
+ * Tracks how long the votes of one epoch take to become durable. vote.c reports the times, and
+ * propose.c paces its attempts by them. Votes that are faster than a proposer's shortest pause have
+ * no effect.
  */
 #include "cluster/decisions/impl.h"
 

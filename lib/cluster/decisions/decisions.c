@@ -49,7 +49,7 @@ void kvi_decisions_adopted(kvi_decisions *d)
     kvi_abandon_adopted(d);
     kvi_advance_adopted(d);
     d->missed_at = d->cluster->now_ns + KVI_MISSED_PERIOD_NS;
-    /* The document may lack new addresses of members. */
+    /* Check the members' addresses again, because the new document may lack recent moves. */
     d->addresses_at = d->cluster->now_ns + KVI_ADDRESSES_PERIOD_NS;
 }
 

@@ -1,6 +1,6 @@
 /*
  * The decisions on the ring: how the voters turn a change into the next ring document
- * (membership/membership.h, 2, 3 and 6), and how all members report to them.
+ * (the contract is in membership/membership.h), and how all members report to them.
  *
  *   a request waits in the queue, and is applied to the newest document      changes.c, change.h
  *   -> the voters decide on the result by Paxos                              propose.c, vote.c
@@ -11,8 +11,8 @@
  * owners have failed (abandon.c), a new address (addresses.c), the return of a member (missed.c),
  * the removal of one (client_members.c).
  *
- * This folder never writes or adopts a document. Functions are named after their files. The node's
- * owner thread.
+ * This folder never writes or adopts a document. Functions are named after their files. They run on
+ * the node's owner thread.
  */
 #ifndef KVI_DECISIONS_DECISIONS_H
 #define KVI_DECISIONS_DECISIONS_H
@@ -21,7 +21,7 @@
 #include "cluster/paxos/proposer.h"
 #include "cluster/port/timer.h"
 
-#define KVI_CHANGES_MAX 256u /* most changes that wait for a voter's decision */
+#define KVI_CHANGES_MAX 256u /* most changes that may wait for a voter's decision */
 
 #define KVI_CHANGE_RESEND_NS (200 * KVI_MS_NS) /* pause before a change is requested again */
 #define KVI_CHANGE_TRIES     3u                /* requests to one voter before the next is asked */
@@ -31,8 +31,8 @@
 
 typedef struct kvi_decisions kvi_decisions;
 
-/** The callbacks for the two results of a voter that are not messages. Neither calls back into this
- *  folder. */
+/** The callbacks through which a voter passes results to its own node: a decided document, and the
+ *  answer to a local request. Neither calls back into this folder. */
 typedef struct kvi_decisions_outlet {
     void *user;
     /** Starts to adopt a document that was decided; kvi_propose_adopted() reports the end.
@@ -42,15 +42,16 @@ typedef struct kvi_decisions_outlet {
     void (*answered)(void *user, const kvi_wire_change_answer *answer);
 } kvi_decisions_outlet;
 
-/** How the attempts of this voter have fared in one epoch (propose.c). */
+/** How this voter's attempts to decide the document of one epoch have fared against competing
+ *  proposers and slow disks. It paces the next attempts (propose.c). */
 typedef struct kvi_contest {
     uint64_t epoch;
     unsigned defeats;      /* attempts that some voters have granted, and others refused */
-    bool granted, refused; /* some voter has granted, or refused, the last attempt */
+    bool granted, refused; /* whether any voter has granted, or has refused, the last attempt */
     bool late;             /* a vote has arrived after its attempt was given up */
     uint64_t highest;      /* the highest ballot counter seen in a refusal */
     uint64_t disks_ns;     /* the time that a round allows for the disks of the voters */
-    uint64_t resume_ns;    /* no attempt begins earlier */
+    uint64_t resume_ns;    /* no attempt begins before this time */
 } kvi_contest;
 
 /** The ring document that this voter proposes as the next one (propose.c). */
@@ -61,9 +62,9 @@ typedef struct kvi_proposal {
     uint32_t voter_count;
     kvi_paxos_proposer paxos;
     bool sent; /* some voters may have accepted `wanted` */
-    /** The register has decided on a document, maybe another, which is being written. */
+    /** The register has decided on a document, perhaps not `wanted`, which is being written. */
     bool decided;
-    bool foreign; /* this node has switched to another cluster since (membership/bootstrap.c) */
+    bool foreign; /* this node has switched to another cluster since it proposed */
     unsigned tries;
     uint64_t retry_at, deadline;
     kvi_contest contest;
@@ -72,8 +73,8 @@ typedef struct kvi_proposal {
 
 /** Why the next ring document has to wait for a member. */
 enum kvi_blocker_reason {
-    KVI_BLOCKER_OUTDATED = 1,   /* it has another document than this node, or has not answered */
-    KVI_BLOCKER_MOVING_DATA = 2 /* it still has data to fetch, or to send away */
+    KVI_BLOCKER_OUTDATED = 1,   /* the member has another document, or has not reported */
+    KVI_BLOCKER_MOVING_DATA = 2 /* the member still has data to fetch or to send */
 };
 
 typedef struct kvi_blocker {
@@ -89,7 +90,7 @@ typedef struct kvi_plan_state {
     uint64_t partitions_done, partitions;
     uint32_t ring_partitions, splits;
     uint64_t stored;    /* estimated bytes in the stores of all members */
-    uint64_t rate;      /* kv_options.transfer_rate of this node; set by the node */
+    uint64_t rate;      /* kv_options.transfer_rate of this node, filled in by the caller */
     uint32_t blockers;  /* number of members that the next stage waits for */
     uint64_t waits_for; /* if blockers is not 0: the member that is the cause (obstacle.c) */
     char why[KVI_BLOCKER_TEXT_MAX]; /* if blockers is not 0: the reason, for a person */
@@ -97,17 +98,17 @@ typedef struct kvi_plan_state {
 
 struct kvi_decisions {
     kvi_local *local;
-    kvi_cluster *cluster; /* cluster and mem are copies of those in `local` */
+    kvi_cluster *cluster; /* `cluster` and `mem` are the same pointers as in `local` */
     const kvi_mem *mem;
     kvi_identity *identity;
     const kvi_watermarks *watermarks;
-    const kvi_mover *mover; /* NULL: there is no network to move data by */
+    const kvi_mover *mover; /* moves partitions; NULL if the store has no network */
     kvi_decisions_outlet outlet;
-    kvi_peer_part reports; /* the kvi_peer_reports of each peer (impl.h) */
-    uint64_t adopted_at;   /* when the ring document came into force */
+    kvi_peer_part reports; /* locates the kvi_peer_reports in each peer (impl.h) */
+    uint64_t adopted_at;   /* when this node adopted its current ring document */
 
     /* Deciding on changes, as a voter. */
-    kvi_list changes; /* kvi_change (change.h); a document is proposed for the first one */
+    kvi_list changes; /* the queue of kvi_change; the first one is being proposed */
     uint32_t change_count;
     struct {
         uint64_t node;
@@ -115,40 +116,44 @@ struct kvi_decisions {
     } refused_join; /* the last join that was refused */
     kvi_proposal proposal;
     kvi_list votes; /* requests that wait until the previous document is durable (vote.c) */
-    /** Number of vote requests: all, and those waiting for the disk. */
+    /** The number of vote requests in progress, and how many of them are waiting for the disk. */
     uint32_t vote_count, votes_unsynced;
     kvi_buf voted; /* the record of this node's last vote; empty: there is none */
 
     /* Collecting reports, and advancing plans. */
     uint64_t advance_at;       /* next check of the members' progress; UINT64_MAX: none is needed */
-    uint64_t poll_until;       /* until then this node asks all members for their progress */
-    uint64_t collect_until;    /* until then this node polls the members that lack its document */
+    uint64_t poll_until;       /* until this time the node asks all members for their progress */
+    uint64_t collect_until;    /* until this time it polls the members that lack its document */
     uint64_t check_reports_at; /* when to check the reports that have arrived; UINT64_MAX: never */
     uint64_t moving_epoch;     /* epoch for which this node has told the members to move data */
-    uint64_t plan, plan_epoch; /* the plan in progress, or 0, and its first document known here */
-    uint64_t log_blocked_at;   /* when the log may name again the member that a plan waits for */
-    uint64_t ask_adopted_at;   /* when to ask again whether all have adopted the document */
-    int adopt_err;             /* result of this node's last attempt to adopt a document */
+    /** The id of the plan in progress (0: none), and the epoch of the first document with that plan
+     *  that this node has adopted. */
+    uint64_t plan, plan_epoch;
+    uint64_t log_blocked_at; /* the earliest time to log again which member a plan waits for */
+    uint64_t ask_adopted_at; /* when to ask again whether all have adopted the document */
+    int adopt_err;           /* result of this node's last attempt to adopt a document */
     struct {
         int err; /* the error with which the disk has failed (own_disk.c); KV_OK: it works */
-        uint64_t sync, sync_seen_at; /* the sync in progress, and when it was first noticed */
+        uint64_t sync, sync_seen_at; /* id of the running sync or 0, and when it was first seen */
     } disk;
 
     /* Abandoning plans. */
-    uint64_t hostage_ns, silent_ns; /* KVI_ABANDON_HOSTAGE_NS and _SILENT_NS; tests shorten them */
+    uint64_t hostage_ns, silent_ns; /* the KVI_ABANDON_ timeouts; tests shorten them */
     uint64_t watched_at;            /* when the members were last checked */
-    uint64_t watch_since; /* since when this voter has checked the members without a gap */
+    uint64_t watch_since;           /* start of this voter's uninterrupted watch of the members */
     /** The member whose failure made this voter propose to abandon the plan. */
     uint64_t abandoned_for;
-    uint64_t turned_plan; /* id of the plan in progress, if it has turned at some time; or 0 */
+    uint64_t turned_plan; /* id of the plan in progress if it has ever cut over; otherwise 0 */
 
-    /* Regular checks of the members. UINT64_MAX: there are no such members. */
+    /* When each regular check of the members is next due; UINT64_MAX: there is nothing to check. */
     uint64_t client_members_at; /* next check of the members without data */
     uint64_t addresses_at;      /* next check for members with new addresses */
     uint64_t missed_at;         /* next check of the missed members */
     uint64_t voters_at;         /* next check of how the voters are spread over the zones */
-    uint64_t introduce_at;      /* next introduction to a node with a newer document (missed.c) */
-    bool address_announced;     /* this node has announced its new address to the others */
+    /** The earliest time to ping an unknown node with a newer document again, so that it sends that
+     *  document (missed.c). */
+    uint64_t introduce_at;
+    bool address_announced; /* this node has announced its new address to the others */
 };
 
 void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, const kvi_watermarks *watermarks,
@@ -179,8 +184,8 @@ extern const kvi_timer kvi_voters_timer;
 
 /* --- deciding on changes, as a voter ---------------------------------------------------------- */
 
-/** Queue a change that node `from` has requested; 0: this node. KV_EBUSY, KV_ENOMEM, KV_EINVAL (a
- *  malformed text). */
+/** These three queue a change that node `from` has requested; 0: this node. KV_EBUSY, KV_ENOMEM,
+ *  KV_EINVAL (a malformed text). */
 int kvi_changes_queue_join(kvi_decisions *d, uint64_t from, const kvi_wire_join *join)
     KVI_NODISCARD;
 int kvi_changes_queue_change(kvi_decisions *d, uint64_t from, const kvi_wire_change *change)
@@ -191,8 +196,9 @@ int kvi_changes_queue_plan(kvi_decisions *d, uint64_t from, const kvi_wire_plan 
 /** Makes the next ring document for a change. *out: NULL if there is nothing to change. */
 typedef int kvi_change_decide(const kvi_decisions *d, kvi_ring **out);
 
-/** Queues a change that no node has requested, unless it is queued already. decide makes its
- *  document, again each time that another document was decided instead. KV_EBUSY, KV_ENOMEM. */
+/** Queues a change that no node has requested, unless it is queued already. decide() makes its
+ *  document, and is called again whenever another document was decided first. KV_EBUSY,
+ *  KV_ENOMEM. */
 int kvi_changes_queue_own(kvi_decisions *d, kvi_change_decide *decide) KVI_NODISCARD;
 /** Counts a node that was not allowed to join. The reason is the error detail of this thread. */
 void kvi_changes_count_refused_join(kvi_decisions *d, uint64_t node, kvi_slice address);
@@ -216,8 +222,8 @@ extern const kvi_timer kvi_propose_timer;
 int kvi_vote_open(kvi_decisions *d, kvi_lsm *lsm) KVI_NODISCARD;
 /** Handles a PROPOSE message. */
 void kvi_vote_receive_propose(kvi_decisions *d, uint64_t from, const kvi_wire_propose *propose);
-/** Votes on the requests that have waited for the previous document, because no document is being
- *  written any more. */
+/** Votes on the requests that were waiting for the previous document. Called when the write of a
+ *  document has ended. */
 void kvi_vote_resume(kvi_decisions *d);
 
 /* --- the progress of the members -------------------------------------------------------------- */
@@ -238,11 +244,12 @@ void kvi_progress_poll_now(kvi_decisions *d);
 /** Returns true if all reachable members have reported their progress since since_ns. */
 bool kvi_progress_all_reported(const kvi_decisions *d, uint64_t since_ns);
 
-/** Handle PROGRESS_VIA and PROGRESS messages. Return true if they have taken a member's report. */
+/** These two handle PROGRESS_VIA and PROGRESS messages. They return true if they have stored a
+ *  member's report. */
 bool kvi_advance_receive_via(kvi_decisions *d, uint64_t from, const kvi_wire_progress_via *via);
 bool kvi_advance_receive_progress(kvi_decisions *d, uint64_t from,
                                   const kvi_wire_progress *progress);
-/** Handle PROGRESS_ASK, UNREACHED and CONDITION messages. */
+/** These three handle PROGRESS_ASK, UNREACHED and CONDITION messages. */
 void kvi_advance_receive_progress_ask(kvi_decisions *d, uint64_t from,
                                       const kvi_wire_progress_ask *ask);
 void kvi_advance_receive_unreached(kvi_decisions *d, uint64_t from,
@@ -256,7 +263,7 @@ extern const kvi_timer kvi_advance_timer;
 
 /** Returns true if the ring is so large that this node asks members through delegates. */
 bool kvi_delegates_are_used(const kvi_decisions *d);
-/** Passes a PROGRESS_VIA on. Returns false if it is for this node. */
+/** As a delegate, forwards a PROGRESS_VIA. Returns false if the message is for this node itself. */
 bool kvi_delegates_pass_on(kvi_decisions *d, uint64_t from, const kvi_wire_message *msg);
 
 /** Handles an ADOPTED message. */
@@ -268,17 +275,18 @@ extern const kvi_timer kvi_adopted_by_all_timer;
 
 /** Schedules an update of the ring document if this member is alive at another address. */
 void kvi_addresses_changed(kvi_decisions *d, uint64_t node);
-/** Announces the new address of this node again, because the members have refused its pings. */
+/** Announces this node's new address again, because members ignored it during its probation. */
 void kvi_addresses_announce(kvi_decisions *d);
-/** Greets the members from a new address, and proposes a document with the addresses. */
+/** The timer that pings the members after this node has moved, and proposes a document with the
+ *  members' new addresses. */
 extern const kvi_timer kvi_addresses_timer;
 
 /** Handles a FORMER message: a member that waits for its weight names the node that its directory
  *  belonged to before. */
 void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_former *former);
 /** Handles an envelope of an unknown node. Returns true if that node has a newer document of this
- *  cluster. A member then introduces itself, at that address, so that the node sends the document.
- *  A client has done that by its SESSION. */
+ *  cluster. If this node is a member, it then pings `address`, so that the other node sends the
+ *  document. A client needs no ping, because its SESSION has the same effect. */
 bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, const char *address);
 /** Checks whether missed members have returned. */
 extern const kvi_timer kvi_missed_timer;

@@ -46,7 +46,7 @@ bool kvi_delegates_pass_on(kvi_decisions *d, uint64_t from, const kvi_wire_messa
 
     if (receiver == d->cluster->self)
         return false;
-    if (from == sender) /* passed on only once, so never in circles */
+    if (from == sender) /* a message is forwarded only once, so it cannot loop */
         kvi_local_send(d->local, receiver, msg);
     return true;
 }

@@ -10,8 +10,8 @@
 #include "system/base/error.h"
 #include "system/base/hash.h"
 
-#define PROOF_SEED  UINT64_C(0x70726f6f66) /* "proof" */
-#define STRONG_BIT  UINT64_C(1)            /* set in each proof */
+#define PROOF_SEED  UINT64_C(0x70726f6f66) /* "proof" in ASCII */
+#define STRONG_BIT  UINT64_C(1)            /* this bit is set in every proof */
 #define FLIPPED_BIT UINT64_C(2)
 
 enum kvi_join_level kvi_join_level_of(const kvi_ring *ring)
@@ -27,7 +27,7 @@ uint64_t kvi_join_proof(const kvi_ring *ring, enum kvi_join_level level, uint64_
                         const char *address)
 {
     const uint64_t *secret = kvi_ring_secret(ring);
-    uint8_t bytes[16]; /* the same on machines of either byte order */
+    uint8_t bytes[16]; /* the secret in little-endian order, so that all machines agree */
     uint64_t key;
 
     kvi_put_u64(bytes, secret[0]);

@@ -22,7 +22,7 @@
 #include "cluster/wire/message.h"
 
 enum kvi_join_level {
-    KVI_JOIN_ANY,    /* the proof is the challenge */
+    KVI_JOIN_ANY,    /* any version: the proof equals the challenge */
     KVI_JOIN_STRONG, /* ring format 4: the proof is the challenge with bit 0 set */
     /* Ring format 5: the challenge comes with KV_ENOTSUP, and the proof has bit 1 flipped. */
     KVI_JOIN_SPLIT,
@@ -32,8 +32,8 @@ enum kvi_join_level {
 /** Returns the level that a new member of this ring needs. */
 enum kvi_join_level kvi_join_level_of(const kvi_ring *ring);
 
-/** Returns the proof of a node at this address, which is never 0. The address is "" for the proof
- *  in a notice of removal (membership/leave.c, 4). */
+/** Returns the proof of a node at this address, which is never 0. A notice of removal has a proof,
+ *  too, for which the address is "". */
 uint64_t kvi_join_proof(const kvi_ring *ring, enum kvi_join_level level, uint64_t node_id,
                         const char *address);
 

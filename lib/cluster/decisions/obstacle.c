@@ -47,12 +47,12 @@ static uint64_t add_node(text *t, uint64_t node)
 /* --- the members that may be the cause -------------------------------------------------------- */
 
 typedef struct suspects {
-    uint64_t silent;   /* is silent, and neither lost nor missed (1) */
-    uint64_t bad_disk; /* its disk has failed, or hangs */
-    uint64_t failing;  /* reports an error */
-    uint64_t restored; /* continues from a backup */
-    uint64_t missed;   /* is silent, and owns partitions by the old document */
-    uint32_t missing;  /* number of those */
+    uint64_t silent;   /* a silent member that is neither lost nor missed */
+    uint64_t bad_disk; /* a member whose disk has failed or hangs */
+    uint64_t failing;  /* a member that reports an error */
+    uint64_t restored; /* a member that continues from a backup */
+    uint64_t missed;   /* a silent missed member that still owns partitions */
+    uint32_t missing;  /* the number of silent missed members that own partitions */
 } suspects;
 
 static suspects find_suspects(const kvi_decisions *d, const kvi_blocker *blocker)
@@ -72,7 +72,8 @@ static suspects find_suspects(const kvi_decisions *d, const kvi_blocker *blocker
         if (kvi_local_reaches(d->local, node)) {
             bool is_current = report.progress.epoch == kvi_ring_epoch(ring);
 
-            if (!kvi_ring_target(ring)) /* a full disk holds up no plan that has yet to begin */
+            /* A full disk does not hold up a plan that has not begun yet. */
+            if (!kvi_ring_target(ring))
                 report.progress.err = KV_OK;
             s.restored = report.restored ? node : s.restored;
             if (!member->missed && kvi_report_has_bad_disk(&report) &&

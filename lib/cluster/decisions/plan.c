@@ -66,7 +66,7 @@ static int decide_begin(kvi_decisions *d, const kvi_wire_plan *plan, const steps
     int err;
 
     if (kvi_ring_plan_id(ring) == plan->plan) {
-        *out = NULL; /* a repeated request: the answer was lost */
+        *out = NULL; /* the plan has begun already; the request is a repetition */
         return KV_OK;
     }
     if (kvi_ring_target(ring))
@@ -97,7 +97,7 @@ static int decide_abort(const kvi_decisions *d, const kvi_wire_plan *plan, kvi_r
     const kvi_ring *ring = d->cluster->ring;
 
     if (kvi_ring_plan_id(ring) != plan->plan) {
-        *out = NULL; /* aborted already */
+        *out = NULL; /* the plan has been aborted already */
         return KV_OK;
     }
     if (!kvi_ring_target(ring))
@@ -105,8 +105,8 @@ static int decide_abort(const kvi_decisions *d, const kvi_wire_plan *plan, kvi_r
     return kvi_ring_abort(ring, out);
 }
 
-/** Returns true if a running member may still read from the new owners of a plan that was turned
- *  back (abandon.c, 2). */
+/** Returns true if the cutover of the plan was undone, but a reachable member has not reported that
+ *  document yet, and so may still read from the new owners. */
 static bool is_turning_back(const kvi_decisions *d)
 {
     const kvi_ring *ring = d->cluster->ring;

@@ -18,8 +18,10 @@ static void own_report(const kvi_decisions *d, kvi_report *out)
     }
     if (out->progress.err && d->mover && d->mover->unreached)
         out->source = d->mover->unreached(d->local->user);
+    /* Outside a plan, report a full disk, so that the next join gives this member no further
+     * replicas (advance.c). */
     if (!kvi_ring_target(ring) && d->cluster->disk_is_low &&
-        d->cluster->disk_is_low(d->cluster->user)) { /* advance.c, 6 */
+        d->cluster->disk_is_low(d->cluster->user)) {
         out->progress.complete = false;
         out->progress.err = KV_ENOSPC;
     }
@@ -48,8 +50,9 @@ static bool is_given_up(const kvi_ring_step *steps, uint32_t count, uint64_t nod
 }
 
 /** Returns true if the plan gives partitions to a member that is silent or whose disk has failed,
- *  or to a newcomer that cannot store data. It may have been ready before. But the next stage would
- *  make keys depend on it, and after the last one a leaving node takes its copies away. */
+ *  or to a newcomer that cannot store data. Such a member blocks the plan even if it has reported
+ *  that it is ready: the next stage would make keys depend on it, and after the last stage a
+ *  leaving node takes its copies away. */
 static bool is_unfit_owner(const kvi_decisions *d, const kvi_ring_member *member,
                            const kvi_report *report)
 {
@@ -84,7 +87,7 @@ uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *
         else
             continue;
         blockers++;
-        /* A member without the current document is reported first. */
+        /* Prefer a member that lacks the current document as the blocker to return. */
         if (blockers == 1 || blocker.why < out->why)
             *out = blocker;
     }

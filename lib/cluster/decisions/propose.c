@@ -64,8 +64,9 @@ static void try_later(kvi_decisions *d)
         answered_ns(d) + kvi_backoff_jittered_ns(BACKOFF, d->proposal.tries, &d->cluster->rng);
 }
 
-/** Judges the last attempt. Returns true if the next one has to leave time to other proposers. An
- *  attempt that no voter has granted does not count: it has interrupted no one. */
+/** Accounts for the outcome of the last attempt. Returns true if the next attempt must wait, to
+ *  leave time to other proposers. An attempt that no voter granted is no defeat, because it has
+ *  interrupted no other proposer. */
 static bool yields(kvi_decisions *d)
 {
     kvi_contest *c = &d->proposal.contest;
@@ -119,7 +120,7 @@ void kvi_propose_adopted(kvi_decisions *d, int err, kvi_slice document)
     if (epoch < p->epoch) {
         p->decided = false;
         if (p->voter_count == 1)
-            end(d, err); /* a single voter decides by writing, which has failed */
+            end(d, err); /* the only voter could not write the document */
         else
             try_later(d);
         return;
@@ -134,8 +135,8 @@ void kvi_propose_adopted(kvi_decisions *d, int err, kvi_slice document)
 
 static void own_vote(kvi_decisions *d, uint64_t epoch, const kvi_paxos_answer *answer);
 
-/** Sends the current request to a set of voters. The first of them changes with each try, because
- *  the transport may have space for only one. */
+/** Sends the current request to the voters in the bit set `voters`, starting at index `first`. The
+ *  caller varies `first`, because the transport may have space for only one message. */
 static void ask_voters(kvi_decisions *d, uint32_t voters, unsigned first)
 {
     kvi_proposal *p = &d->proposal;
@@ -147,9 +148,10 @@ static void ask_voters(kvi_decisions *d, uint32_t voters, unsigned first)
                                           .document = ask.value}};
     bool own = false;
 
-    try_later(d); /* if no majority answers until then */
+    try_later(d); /* schedule the retry, in case no majority answers */
     p->retry_at += p->contest.disks_ns;
-    if (d->cluster->now_ns < p->deadline) /* a round that has begun in time may end */
+    /* Give a round that begins before the deadline the time to finish on slow disks. */
+    if (d->cluster->now_ns < p->deadline)
         p->deadline = kvi_max_u64(p->deadline, d->cluster->now_ns + p->contest.disks_ns);
     for (unsigned k = 0; k < p->voter_count; k++) {
         unsigned i = (first + k) % p->voter_count;
@@ -163,8 +165,8 @@ static void ask_voters(kvi_decisions *d, uint32_t voters, unsigned first)
         kvi_vote_cast_own(d, p->epoch, &ask, own_vote);
 }
 
-/** Proposes a document, after a majority has promised its votes: that of an earlier proposal, which
- *  may be decided already, or else the one of this node. */
+/** Starts the accept phase after a majority has promised. It proposes the document that a voter has
+ *  accepted before, which may be decided already, or this node's own if there is none. */
 static enum kvi_paxos_next choose(kvi_proposal *p)
 {
     if (p->paxos.top.counter == 0) {
@@ -190,7 +192,7 @@ static void advance(kvi_decisions *d, enum kvi_paxos_next next)
             try_later(d);
         break;
     case KVI_PAXOS_RETRY:
-    case KVI_PAXOS_UNCERTAIN: /* does no harm: the adopted document will show the outcome */
+    case KVI_PAXOS_UNCERTAIN: /* harmless: the adopted document will show the outcome */
         try_later(d);
         break;
     case KVI_PAXOS_WAIT:
@@ -251,7 +253,8 @@ void kvi_propose_receive_vote(kvi_decisions *d, uint64_t from, const kvi_wire_vo
                                      .seen = {vote->seen_counter, vote->seen_node},
                                      .value = vote->document};
 
-    /* No correct voter sends these. The proposal could never succeed if it continued from them. */
+    /* Drop a vote with an absurd ballot or a corrupt document. No correct voter sends one, and a
+     * proposal that continued from it could never succeed. */
     if (vote->seen_counter > vote->counter + KVI_VOTE_JUMP_MAX ||
         (vote->document.len > 0 &&
          kvi_vote_check_document(d, vote->epoch, vote->document) == KV_ECORRUPT)) {
@@ -320,13 +323,13 @@ int kvi_propose(kvi_decisions *d, const kvi_ring *next, uint64_t deadline,
     if (err)
         return err;
     memcpy(p->voters, voters, p->voter_count * sizeof *voters);
-    /* The epoch of `next` may be higher (skip.h). */
+    /* The register is that of the next epoch, even if `next` skips to a higher one (skip.h). */
     p->epoch = kvi_ring_epoch(d->cluster->ring) + 1;
     p->deadline = deadline;
     p->done = done;
     p->tries = 0;
     p->sent = p->decided = p->foreign = false;
-    if (p->voter_count == 1) { /* the document is decided when it is durable here */
+    if (p->voter_count == 1) { /* the only voter decides by writing the document */
         err = decided(d, kvi_buf_slice(&p->wanted));
         if (err)
             p->epoch = 0;

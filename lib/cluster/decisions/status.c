@@ -41,7 +41,7 @@ static uint64_t estimate_stored(const kvi_decisions *d)
     return share(stored, all, reported);
 }
 
-/** Returns true if the member does not report its share of the plan's bytes as a donor. */
+/** Returns true if the member's version is too old to report the bytes that it has to send. */
 static bool is_older(const kvi_decisions *d, uint64_t node)
 {
     return kvi_features_unanswered(d->local, node) ||
@@ -65,8 +65,9 @@ static bool all_own_all(const kvi_ring *ring)
     return true;
 }
 
-/** Returns a member's last report, or the one before it if the member has a newer document than
- *  this node. Otherwise its bytes would vanish from the sums until this node has it, too. */
+/** Returns a member's last report, or its report about the previous document if the member is ahead
+ *  of this node. Otherwise the member's bytes would vanish from the totals until this node catches
+ *  up. */
 static kvi_wire_progress progress_of(const kvi_decisions *d, uint64_t node)
 {
     const kvi_peer *peer = kvi_peers_find(d->local->peers, node);
@@ -78,7 +79,7 @@ static kvi_wire_progress progress_of(const kvi_decisions *d, uint64_t node)
     return report.progress;
 }
 
-/** Returns the new replicas that the plan gives to the partitions of one keyspace. */
+/** Returns the number of new replicas that the plan creates in one keyspace with this placement. */
 static uint64_t count_gained(const kvi_ring *ring, unsigned placement)
 {
     uint64_t nodes[KVI_RING_HOLDERS_MAX], sum = 0;
@@ -91,7 +92,7 @@ static uint64_t count_gained(const kvi_ring *ring, unsigned placement)
     return sum;
 }
 
-/** Returns the replicas of partitions that the plan in progress moves, in all keyspaces. */
+/** Returns the number of partition replicas that the plan in progress moves, over all keyspaces. */
 static uint64_t count_moving(const kvi_ring *ring)
 {
     uint32_t count, alike[KVI_RING_PLACEMENTS] = {0};

@@ -6,7 +6,7 @@
  *    Records become durable in the order in which they are written. So no answer depends on a state
  *    that a crash could undo.
  * 2. An older image of the disk lacks votes. So each vote raises the incarnation in the same batch,
- *    by which other members recognize such an image (gossip.h, 7).
+ *    by which other members recognize such an image.
  * 3. A request that arrives before the previous document is in force here waits for it. Otherwise
  *    the proposer would wait for its next attempt.
  */
@@ -16,7 +16,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define EPOCH_LEN 8u /* before the state, in the record */
+#define EPOCH_LEN 8u /* bytes of the epoch, which precedes the state in the record */
 
 /** A request of a proposer, while it waits for the previous document, or for the disk. */
 typedef struct vote {
@@ -26,7 +26,7 @@ typedef struct vote {
     kvi_vote_done *done;            /* takes the answer if the proposer is this node */
     uint64_t epoch;
     kvi_paxos_request request;
-    kvi_buf document; /* the value of request */
+    kvi_buf document; /* owns the bytes of request.value */
     kvi_paxos_answer answer;
     kvi_record_write write;
     uint64_t cast_ns; /* when the write began */
@@ -72,7 +72,7 @@ int kvi_vote_open(kvi_decisions *d, kvi_lsm *lsm)
     err = kvi_vote_check_document(d, kvi_get_u64(d->voted.data), state.value);
     if (err != KV_ECORRUPT)
         return err;
-    /* It is of a cluster that this node has left since (membership/bootstrap.c). */
+    /* Ignore a vote for a cluster that this node has left since (membership/bootstrap.c). */
     kvi_buf_clear(&d->voted);
     return KV_OK;
 }
@@ -103,7 +103,7 @@ static void answer(vote *v)
         return;
     }
     if (d->cluster->session_id_of(d->cluster->user, v->from) != v->from_session_id)
-        return; /* the proposer has restarted, and may use the same ballot again */
+        return; /* do not answer a restarted proposer: it may use the same ballot again */
     msg.u.vote = (kvi_wire_vote){.epoch = v->epoch,
                                  .accept = a->kind == KVI_PAXOS_ACCEPT,
                                  .counter = a->ballot.counter,
@@ -156,7 +156,7 @@ static void cast_vote(vote *v)
         answer(v);
         vote_free(v);
     } else if (set_voted(v, &state)) {
-        vote_free(v); /* abstains, because there is no memory */
+        vote_free(v); /* out of memory: the voter abstains */
     } else {
         v->write.done = written;
         v->write.user = v;
@@ -184,10 +184,11 @@ int kvi_vote_check_document(const kvi_decisions *d, uint64_t epoch, kvi_slice do
     return is ? KV_OK : KV_ECORRUPT;
 }
 
-/** Returns true if a request waits for the previous document (3). One that has not arrived may
- *  never come. So only one request of each voter waits for it, which leaves most of KVI_VOTES_MAX
- *  free. None does in an unused cluster, because it would keep this node from switching to another
- *  one (membership/bootstrap.c). */
+/** Returns true if the request is for the epoch after the next, and may wait until this node has
+ *  the document in between. A document that has not arrived may never come, so only one request of
+ *  each voter waits for it, which leaves most of KVI_VOTES_MAX free. In an unused cluster none
+ *  waits for it, because that would keep this node from switching to another cluster
+ *  (membership/bootstrap.c). */
 static bool is_early(const kvi_decisions *d, uint64_t from, uint64_t epoch)
 {
     const kvi_ring *ring = d->cluster->ring;

@@ -8,7 +8,7 @@
 #include "cluster/decisions/impl.h"
 #include "system/base/error.h"
 
-/** Makes a copy of the document, in which the proposal swaps voters. */
+/** Makes a document that differs only in its epoch. Proposing it rebalances the voters. */
 static int decide(const kvi_decisions *d, kvi_ring **out)
 {
     const kvi_ring *ring = d->cluster->ring;
