@@ -10,8 +10,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* Requests for sums that are in flight at most. A second one is sent only while the ranges that are
- * pending or asked for are fewer than SUMS_AHEAD. */
+/* At most SUM_REQUESTS requests for sums are in flight. More than one is sent only while fewer than
+ * SUMS_AHEAD ranges are pending or requested. */
 #define SUM_REQUESTS 16u
 #define SUMS_AHEAD   (KVI_EXCHANGE_RANGES_MAX / 4)
 
@@ -32,8 +32,8 @@ static const kvi_cluster *cluster_of(const kvi_exchange *s)
 
 /* --- comparing sums -------------------------------------------------------------------------- */
 
-/* Returns the level of the parts whose sums are requested for a range. If it is the level of the
- * range itself, there are no parts, only keys. */
+/* Returns the level of the parts whose sums are requested for a range. If that is the range's own
+ * level, it cannot be divided further, and is compared key by key. */
 static unsigned level_below(const kvi_exchange *s, const kvi_exchange_range *range)
 {
     unsigned bits = kvi_ring_bits(cluster_of(s)->ring), end = bits;
@@ -51,8 +51,8 @@ static int fetch(kvi_exchange *s, const kvi_exchange_range *range)
     return kvi_exchange_fetch(s, range->space, first, last, range->density);
 }
 
-/* Returns true if this node has only a few of the keys that the peer is expected to have in an
- * incoming partition. They are the writes that came since the plan began. */
+/* Returns true if this node has only a small fraction of the keys that the peer is expected to have
+ * in an incoming partition. Those few are the writes since the plan began. */
 static bool has_few_keys(const kvi_exchange *s, const kvi_exchange_range *range)
 {
     const kvi_trees_slot *slot;
@@ -64,8 +64,8 @@ static bool has_few_keys(const kvi_exchange *s, const kvi_exchange_range *range)
     return slot && slot->known && slot->tree.keys <= range->density.keys / KVI_EXCHANGE_BULK_FACTOR;
 }
 
-/* Handles a range within one partition of which a node has no tree. empty: this node is known to
- * have nothing of it. */
+/* Handles a range within one partition for which one of the two nodes has no tree. empty: this node
+ * is known to have no object in it. by_peer: the missing tree is the peer's. */
 static int judge_unknown(kvi_exchange *s, kvi_exchange_range range, bool empty, bool by_peer)
 {
     uint64_t first, last;
@@ -85,7 +85,7 @@ static int judge_unknown(kvi_exchange *s, kvi_exchange_range range, bool empty, 
 static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *theirs)
 {
     kvi_trees *trees = s->trees;
-    bool split = range.level < s->bits; /* it has several partitions */
+    bool split = range.level < s->bits; /* the range spans several partitions */
     kvi_sum own, other = {theirs->low, theirs->high};
     enum kvi_trees_say say =
         kvi_trees_sum(trees, s->peer, range.space, range.level, range.index, &own);
@@ -99,7 +99,8 @@ static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *
         (empty_there && kvi_exchange_only_takes(s, range.space)))
         return KV_OK;
     if (split && say != KVI_TREES_UNKNOWN && kvi_trees_is_summarized(trees, range.space)) {
-        /* A summary has no sums of parts, unless they are empty. */
+        /* A summary has no sums for parts of its keyspace, so compare key by key, unless this
+         * node's range is known to be empty. */
         range.keys = !known || !empty;
         return kvi_exchange_push(s, &range);
     }
@@ -109,7 +110,8 @@ static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *
     if (!split && (known || range.level == s->bits) && (empty || has_few_keys(s, &range)) &&
         kvi_exchange_may_fetch(s, range.space))
         return fetch(s, &range);
-    /* If one node has nothing, there is no need to compare parts. */
+    /* Compare key by key if a sum is not available, or if one node has nothing in the range, which
+     * makes the sums of its parts useless. */
     range.keys = !known || (!split && (empty || empty_there));
     return kvi_exchange_push(s, &range);
 }
@@ -130,8 +132,8 @@ static int judge_all(kvi_exchange *s, const kvi_wire_sum *theirs)
         s->replica->stats.exchanges_equal += !s->repeated;
         return KV_OK;
     }
-    /* Each round begins with another keyspace, so that exchanges that are often aborted reach
-     * all. */
+    /* Each round begins with a different keyspace, so that all are reached even if exchanges are
+     * often aborted. */
     for (uint32_t i = count; i-- > 0 && !err;) {
         uint64_t at = (i + kvi_mix64(s->all->rounds) % count) % count;
         kvi_exchange_range range = {.space = spaces[at].id, .itself = count > 1};
@@ -190,7 +192,7 @@ static int send_sums(kvi_exchange_request *request)
     m.u.tree.id = request->id;
     m.u.tree.epoch = kvi_ring_epoch(cluster_of(s)->ring);
     m.u.tree.spans = (kvi_wire_items){q->count, kvi_buf_slice(&spans)};
-    if (!err) /* otherwise it is sent later */
+    if (!err) /* after an error, the resend timer tries again */
         e->ops->send(e, s->peer, &m);
     kvi_buf_deinit(&spans);
     return KV_OK;
@@ -220,8 +222,9 @@ static void sums_answered(kvi_exchange_request *request, const kvi_wire_message 
 static const kvi_exchange_request_ops SUMS_OPS = {KVI_WIRE_TREE_ANSWER, send_sums, sums_answered,
                                                   end_sums};
 
-/* Returns the first partition from p on that the exchange may include; above all: there is none.
- * Unless its data is orphaned, this node has a tree of it. In a large ring those are few. */
+/* Returns the first partition from p on that the exchange may include; UINT64_MAX: there is none.
+ * Except for orphaned data, only partitions of which this node has a tree qualify, and in a large
+ * ring those are few. */
 static uint64_t next_candidate(const kvi_exchange *s, uint32_t space_id, uint64_t p)
 {
     const kvi_trees_space *space = kvi_trees_find_space(s->trees, space_id);
@@ -241,7 +244,7 @@ static uint64_t next_candidate(const kvi_exchange *s, uint32_t space_id, uint64_
     return low < held->count ? held->partitions[low] : UINT64_MAX;
 }
 
-/* Takes the next partition of a list. Returns false if there is none. */
+/* Takes the next included partition from a `listed` range. Returns false if there is none. */
 static bool take_listed(const kvi_exchange *s, kvi_exchange_range *list, kvi_exchange_range *out)
 {
     uint64_t p = next_candidate(s, list->space, list->index);
@@ -259,8 +262,8 @@ static bool take_listed(const kvi_exchange *s, kvi_exchange_range *list, kvi_exc
     return true;
 }
 
-/* Takes ranges off the stack for one request. A range of which only keys are left ends the request,
- * and stays on top of the stack. */
+/* Moves ranges from the stack into one request for sums. Stops at a range that must be compared key
+ * by key, which stays on top of the stack. */
 static void take_ranges(kvi_exchange *s, sum_request *q, uint32_t most)
 {
     while (s->range_count > 0 && q->count < most) {
@@ -272,7 +275,7 @@ static void take_ranges(kvi_exchange *s, sum_request *q, uint32_t most)
             break;
         if (!top->listed || !take_listed(s, top, &range))
             s->range_count--;
-        if (range.listed) /* it had no partition left */
+        if (range.listed) /* the list had no partition left */
             continue;
         q->asked[q->count].range = range;
         q->asked[q->count++].level = (uint8_t)below;
@@ -302,7 +305,8 @@ static int ask_sums(kvi_exchange *s, uint32_t most)
 
 /* --- the next steps -------------------------------------------------------------------------- */
 
-/* Returns true if there is space for the ranges and pieces that more sums may bring. */
+/* Returns true if more sums may be requested, because there is space for the ranges that their
+ * answers may add. */
 static bool wants_sums(const kvi_exchange *s)
 {
     return s->waiting_count + s->sum_requests * KVI_WIRE_SPANS_MAX < 2 * s->all->steps_max &&

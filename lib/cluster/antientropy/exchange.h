@@ -29,14 +29,14 @@
  *    repeats only those that were lost. They are background work (port/background.h).
  * 7. Memory is bounded: pending ranges by KVI_EXCHANGE_RANGES_MAX, pages and objects by bytes_max.
  * 8. Hints go first. A round skips, or aborts, the exchanges of a node that is receiving a backlog
- *    of hints (peers/features.h, 5). After about an hour of that, one round skips none.
+ *    of hints (KVI_FEATURE_CATCHING_UP). After about an hour of that, one round skips none.
  *
  * rounds.c starts exchanges, and runs them from its timer. exchange.c compares ranges, and alone
  * decides what comes next. The files below it do one kind of step each: exchange_keys.c compares
  * the keys of ranges, exchange_fetch.c fetches pages, key_repair.c repairs single keys, and
  * exchange_request.c sends their requests. A step that has ended calls kvi_exchange_wake(); only
- * the timer starts steps and ends exchanges. repair.c handles requested repairs. Used by
- * replication alone; the node's owner thread.
+ * the timer starts steps and ends exchanges. repair.c handles requested repairs. Only replication
+ * uses them, on the node's owner thread.
  */
 #ifndef KVI_ANTIENTROPY_EXCHANGE_H
 #define KVI_ANTIENTROPY_EXCHANGE_H
@@ -50,22 +50,22 @@
 
 #define KVI_EXCHANGE_PERIOD_NS (10 * KVI_SECOND_NS)
 #define KVI_EXCHANGE_RECENT_MS (int64_t) KV_TIMEOUT_DEFAULT_MS
-#define KVI_EXCHANGE_SENDS     6u                /* how often a request is sent to a silent peer */
+#define KVI_EXCHANGE_SENDS     6u /* the most times that a request is sent to a silent peer */
 #define KVI_EXCHANGE_RESEND_NS (200 * KVI_MS_NS) /* first pause before a resend; it doubles */
 
-#define KVI_EXCHANGE_SOURCE_PEERS 16u /* exchanges that one source has at a time */
+#define KVI_EXCHANGE_SOURCE_PEERS 16u /* most exchanges that one source runs at a time */
 #define KVI_EXCHANGE_SPLIT_BITS   4u  /* each range is split into 2^4 parts */
 #define KVI_EXCHANGE_RANGES_MAX   16384u
 
-/* A range is fetched in pages if the peer has at least this many keys of it, and this many times as
- * many as this node. */
+/* A range is fetched in pages, instead of key by key, if the peer has at least BULK_KEYS keys in
+ * it, and at least BULK_FACTOR times as many as this node. */
 #define KVI_EXCHANGE_BULK_KEYS   16u
 #define KVI_EXCHANGE_BULK_FACTOR 4u
 
 /** The purpose of an exchange. */
 enum kvi_exchange_purpose {
-    KVI_EXCHANGE_REGULAR,  /* all that is shared, except recently written keys */
-    KVI_EXCHANGE_REPAIR,   /* for a requested repair: all that is shared */
+    KVI_EXCHANGE_REGULAR,  /* compares all shared keys, except recently written ones */
+    KVI_EXCHANGE_REPAIR,   /* compares all shared keys, for a requested repair */
     KVI_EXCHANGE_INCOMING, /* fetches incoming partitions, and changes nothing on the peer */
     KVI_EXCHANGE_ORPHANS   /* sends orphaned data, and changes nothing on this node */
 };
@@ -87,23 +87,25 @@ typedef struct kvi_exchange_counts {
 typedef struct kvi_repair {
     uint64_t timeout_ns;
     uint64_t only; /* the one node to compare with; 0: all */
-    bool copies;   /* registers are copied from the other nodes, and not decided again */
+    bool copies;   /* registers of strong keyspaces are copied, not decided again by Paxos */
     void (*done)(struct kvi_repair *repair);
-    /* out */
-    int err; /* KV_OK: all were equal, or were repaired. KV_EUNAVAILABLE, KV_ECANCELED */
+    /* The results, which are valid when `done` is called. */
+    int err; /* KV_OK: all were equal or are repaired; else KV_EUNAVAILABLE or KV_ECANCELED */
     char detail[KVI_ERROR_DETAIL_MAX + 1];
     /** Number of nodes that share data with this one, and how many of them were compared. */
     uint32_t nodes, nodes_done;
     kvi_exchange_counts counts;
-    uint64_t root; /* hash of all trees; 0: some are not built */
-    /* private */
+    uint64_t root; /* hash of all trees of this node; 0: some are not built */
+    /* The remaining fields are private to repair.c. */
     kvi_list link;
     uint64_t deadline_ns, skip_after_ns, retry_ns, after;
     uint32_t nodes_skipped;
-    bool again; /* an earlier node may lack what a later one had: compares with all again */
+    /** A later node has supplied objects that an earlier one may lack, so the repair compares with
+     *  all nodes again. */
+    bool again;
 } kvi_repair;
 
-/** What the peer is expected to have in one partition; zeros: unknown. */
+/** How many keys and bytes the peer is expected to have in one partition; zeros: unknown. */
 typedef struct kvi_exchange_density {
     uint32_t keys, bytes;
 } kvi_exchange_density;
@@ -114,15 +116,15 @@ typedef struct kvi_exchange_range {
     uint8_t level;
     bool itself; /* the range's own sum is requested next, not those of its parts */
     bool keys;   /* the range is compared key by key */
-    /* The range stands for the included partitions from `index` to `last`, each compared by
-     * itself. */
+    /* The entry is a list of partitions, from `index` to `last`. Each one that the exchange
+     * includes is compared separately. */
     bool listed;
     uint64_t index;
     uint32_t last;
     kvi_exchange_density density;
 } kvi_exchange_range;
 
-/** Why something has failed. */
+/** Why an exchange, or one of its steps, has failed. */
 typedef struct kvi_exchange_problem {
     int err;      /* KV_OK: nothing has failed */
     bool by_peer; /* the peer has answered with err, or is silent (KV_EUNAVAILABLE) */
@@ -130,13 +132,13 @@ typedef struct kvi_exchange_problem {
 
 typedef struct kvi_exchange kvi_exchange;
 
-/** A module that starts exchanges for selected partitions. They are aborted when the ring changes,
- *  and only `ended` is called then. */
+/** A module, such as rebalancing, that starts exchanges for partitions that it selects. When the
+ *  ring changes, these exchanges are aborted, and only `ended` is called. */
 typedef struct kvi_exchange_source {
     enum kvi_exchange_purpose purpose; /* KVI_EXCHANGE_INCOMING or KVI_EXCHANGE_ORPHANS */
-    /** Pushes the ranges to compare, the last one first (kvi_exchange_push()). Each is one
-     *  partition, or a whole keyspace with `keys`. Called once the peer has answered, which shows
-     *  that it knows this ring. */
+    /** Adds the ranges to compare with kvi_exchange_push(). They form a stack, so the range to
+     *  compare last is pushed first. Each is one partition, or a whole keyspace with `keys` set.
+     *  Called once the peer has answered, which shows that it has the same ring document. */
     int (*push)(kvi_exchange *s);
     /** Returns true if the exchange is about this partition. */
     bool (*includes)(const kvi_exchange *s, uint32_t space, uint32_t partition);
@@ -147,14 +149,17 @@ typedef struct kvi_exchange_source {
     void (*ended)(const kvi_exchange *s);
 } kvi_exchange_source;
 
-/** The pages of all exchanges. */
+/** The state of fetching objects in pages, which all exchanges share (exchange_fetch.c). */
 typedef struct kvi_exchange_stream {
-    kvi_list asked; /* pieces whose request is in flight */
+    kvi_list asked; /* the token ranges (pieces) whose page has been requested */
     uint32_t asked_count;
     uint64_t asked_bytes; /* expected size of the pages that are requested */
     uint64_t held_bytes;  /* size of the pages that are being stored */
-    uint64_t push_ns;     /* when the intake is told to store its pages; UINT64_MAX: it was */
-    /* The recent pages of keyspace `space` had seen_bytes bytes in a range of seen_width tokens. */
+    /** When the intake must store the pages that it holds, without waiting for more; UINT64_MAX: it
+     *  has been told already. */
+    uint64_t push_ns;
+    /* The estimated density of keyspace `space`: its recent pages had seen_bytes bytes in token
+     * ranges whose widths add up to seen_width. */
     uint32_t space;
     uint64_t seen_bytes, seen_width;
 } kvi_exchange_stream;
@@ -163,12 +168,14 @@ typedef struct kvi_exchange_stream {
 typedef struct kvi_exchanges {
     kvi_replica *replica;
     kvi_trees *trees;
-    uint64_t bytes_max; /* limit for the pages being requested or stored; single objects get half */
+    /** The most bytes of pages that are being requested or stored. Repairs of single keys may use
+     *  half as many. */
+    uint64_t bytes_max;
     uint32_t steps_max; /* most pages in flight */
-    uint64_t resume_ns; /* when a step that was refused may begin; UINT64_MAX: none was */
+    uint64_t resume_ns; /* when a rate-limited step may begin; UINT64_MAX: none is waiting */
     kvi_exchange_stream stream;
     kvi_list running;   /* the running exchanges (kvi_exchange) */
-    kvi_exchange *own;  /* the exchange of a round or a repair; NULL: none */
+    kvi_exchange *own;  /* the running exchange of a round or a repair; NULL: none */
     kvi_repair *repair; /* the repair that `own` is for; NULL: none, or it has ended */
     bool woken;         /* a step has ended since the last tick */
     uint64_t key_repair_bytes;
@@ -177,11 +184,11 @@ typedef struct kvi_exchanges {
     uint64_t period_ns;
     uint64_t round_ns;        /* when the next round begins or continues */
     uint64_t rounds;          /* number of completed rounds */
-    uint64_t round_last_node; /* the last node of the current round so far */
-    uint64_t complete_rounds; /* `rounds` after the last round that skipped no node (8) */
-    bool skips;               /* the current round has skipped a node */
-    unsigned postponed;       /* periods for which the current round has waited */
-    kvi_list repairs;         /* kvi_repair, in order of arrival */
+    uint64_t round_last_node; /* the last node that the current round has compared with */
+    uint64_t complete_rounds; /* the value of `rounds` after the last round that skipped no node */
+    bool skips;               /* the current round has skipped a node that is receiving hints */
+    unsigned postponed;       /* periods for which load has postponed the current round */
+    kvi_list repairs;         /* the pending kvi_repair structs, in order of arrival */
 } kvi_exchanges;
 
 struct kvi_exchange {
@@ -191,46 +198,50 @@ struct kvi_exchange {
     kvi_trees *trees;
     uint64_t peer;
     enum kvi_exchange_purpose purpose;
-    const kvi_exchange_source *source; /* NULL: it has none, or was canceled */
+    const kvi_exchange_source *source; /* NULL for a round or a repair, and after a cancel */
     void *user;                        /* the argument of the source's functions */
     bool without_trees; /* set by the source: compares key by key where a tree is unknown */
-    bool copying;   /* a further exchange follows with each replica, so this one copies registers */
+    /** The exchange copies registers of strong keyspaces, instead of deciding them again. That is
+     *  safe because another exchange with each replica follows. */
+    bool copying;
     uint64_t epoch; /* epoch of the ring when the exchange began */
     unsigned bits;  /* log2 of that ring's number of partitions */
 
     kvi_exchange_problem aborted; /* if set, the exchange ends as soon as nothing is in progress */
-    kvi_exchange_problem first;   /* why the first incomplete range is incomplete */
+    kvi_exchange_problem first;   /* the first problem that has left a range incomplete */
     kvi_exchange_counts counts;
-    bool again;    /* it has fetched ranges of which the peer may lack keys, so it compares again */
-    bool repeated; /* it compares for the second time */
+    /** The exchange has fetched ranges in pages, which does not show the keys that the peer lacks.
+     *  So it must compare once more. */
+    bool again;
+    bool repeated; /* the exchange is in its second comparison */
 
-    /* exchange.c */
+    /* The state of exchange.c. */
     kvi_exchange_range *ranges; /* pending ranges, a stack */
     uint32_t range_count, range_cap;
-    uint32_t sum_requests, sums_asked; /* requests and sums in flight */
+    uint32_t sum_requests, sums_asked; /* requests for sums in flight, and the sums they ask for */
 
-    /* exchange_request.c */
+    /* The state of exchange_request.c. */
     kvi_map requests;       /* id -> kvi_exchange_request */
     uint64_t resend_ns;     /* no request is overdue before then */
     uint64_t answers;       /* number of answers so far */
-    uint64_t long_sent_ns;  /* when the request with the last long answer was sent */
+    uint64_t long_sent_ns;  /* when the request that got the last long answer was sent */
     uint64_t long_until_ns; /* until when further long answers are expected */
-    bool silent;            /* a request was sent three times since the last answer */
+    bool silent;            /* a request has been sent three times since the peer last answered */
 
-    /* exchange_keys.c */
+    /* The state of exchange_keys.c. */
     kvi_list key_ranges;
     uint32_t key_range_count, own_reads;
-    uint64_t key_range_bytes; /* size of the objects that a recent page of digests stood for */
+    uint64_t key_range_bytes; /* moving average of the object bytes that a page of digests covers */
 
-    /* exchange_fetch.c */
-    kvi_list waiting; /* pieces that are not requested yet, in the order of their keys */
+    /* The state of exchange_fetch.c. */
+    kvi_list waiting; /* token ranges (pieces) that are not requested yet, in key order */
     uint32_t waiting_count, piece_count;
     uint64_t asked_bytes;
-    uint64_t held_bytes;   /* size of its pages that are being stored */
-    uint32_t stored_space; /* the greatest position up to which a page was stored */
+    uint64_t held_bytes;   /* bytes of this exchange's pages that are being stored */
+    uint32_t stored_space; /* with stored_token: the furthest end of a stored page */
     uint64_t stored_token;
 
-    /* key_repair.c */
+    /* The state of key_repair.c. */
     uint32_t repair_count;
     uint64_t repair_bytes;
 };
@@ -247,7 +258,7 @@ bool kvi_exchanges_has(const kvi_exchanges *all, uint64_t peer);
 /** Starts an exchange for a source. Returns NULL if there is no memory. */
 kvi_exchange *kvi_exchanges_begin(kvi_exchanges *all, uint64_t peer,
                                   const kvi_exchange_source *source, void *user);
-/** Aborts the exchanges of a source, which hears no more of them. */
+/** Aborts the exchanges of a source. None of its callbacks is called again. */
 void kvi_exchanges_cancel(kvi_exchanges *all, const kvi_exchange_source *source);
 
 /** Starts and runs the exchanges of a kvi_exchanges, and ends those with a peer that has become
@@ -265,7 +276,7 @@ static inline void kvi_exchange_tokens(const kvi_exchange_range *range, uint64_t
     *to = *from | (range->level > 0 ? UINT64_MAX >> range->level : UINT64_MAX);
 }
 
-/* exchange_answer.c: requests of other nodes. m is borrowed */
+/* Answer the TREE and DIGESTS requests of other nodes (exchange_answer.c). m is borrowed. */
 void kvi_answer_tree(kvi_replica *r, kvi_trees *trees, uint64_t from, const kvi_wire_tree *m);
 void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m);
 
@@ -273,11 +284,12 @@ void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m
 
 /* exchange_state.c */
 
-/** Has the timer continue the exchanges. */
+/** Makes the timer due, so that it continues the exchanges. */
 void kvi_exchange_wake(kvi_exchange *s);
 /** Aborts the exchange, unless it is aborted already. */
 void kvi_exchange_abort(kvi_exchange *s, kvi_exchange_problem why);
-/** Returns true if the exchange is not aborted. Aborts it if its ranges are of an earlier ring. */
+/** Returns true if the exchange is not aborted. First aborts it if a change of the ring has
+ *  invalidated its ranges. */
 bool kvi_exchange_is_live(kvi_exchange *s);
 /** Takes note that keys with tokens from first to last may still differ. The caller counts them. */
 void kvi_exchange_note_incomplete(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last,
@@ -290,7 +302,8 @@ void kvi_exchange_fail(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t
 bool kvi_exchange_includes(const kvi_exchange *s, uint32_t space, uint32_t partition);
 /** Returns true if the exchange may fetch objects of this keyspace in pages. */
 bool kvi_exchange_may_fetch(const kvi_exchange *s, uint32_t space);
-/** Returns true if the exchange leaves the keys alone that only this node has. */
+/** Returns true if the exchange only fetches from the peer in this keyspace, and ignores keys that
+ *  only this node has. */
 bool kvi_exchange_only_takes(const kvi_exchange *s, uint32_t space);
 /** Adds a pending range. KV_EBUSY: there are too many. KV_ENOMEM. */
 int kvi_exchange_push(kvi_exchange *s, const kvi_exchange_range *range) KVI_NODISCARD;
@@ -311,7 +324,7 @@ typedef struct kvi_exchange_request kvi_exchange_request;
 
 typedef struct kvi_exchange_request_ops {
     enum kvi_wire_kind answer;
-    /** Sends the request, or a copy of it. After an error it fails with that. */
+    /** Sends or resends the request. If it returns an error, the request fails with that error. */
     int (*send)(kvi_exchange_request *q);
     /** Either `answered` or `failed` ends the request. `failed` is also called if the exchange is
      *  aborted. */
@@ -319,34 +332,38 @@ typedef struct kvi_exchange_request_ops {
     void (*failed)(kvi_exchange_request *q, kvi_exchange_problem why);
 } kvi_exchange_request_ops;
 
-/** A request to the peer. It is a part of the step that waits for the answer. */
+/** A request to the peer. It is embedded in the struct of the step that waits for the answer. */
 struct kvi_exchange_request {
     kvi_exchange *exchange;
     const kvi_exchange_request_ops *ops;
     uint64_t id;
-    bool repeated; /* a copy was sent, or is being sent */
-    /* private */
-    bool doubted; /* its last copy has become overdue while background work yielded */
+    bool repeated; /* the request has been resent, or is being resent */
+    /* `doubted` and the fields after it are private to exchange_request.c. */
+    bool doubted; /* overdue while background work yielded; a resend awaits a newer receipt */
     kvi_retry resend;
-    /** When the request was first sent; the exchange's `answers` at its last copy. */
+    /** When the request was first sent, and the exchange's count of `answers` when it was last
+     *  sent. */
     uint64_t sent_ns, answers;
 };
 
-/** Sends a request. After an error, KV_ENOMEM or that of `send`, nothing else is called. */
+/** Sends a request. If that fails, with KV_ENOMEM or the error of ops->send, neither `answered` nor
+ *  `failed` is called. */
 int kvi_exchange_request_begin(kvi_exchange *s, kvi_exchange_request *q,
                                const kvi_exchange_request_ops *ops) KVI_NODISCARD;
 /** Returns true if m has answered a request of this exchange. */
 bool kvi_exchange_request_answer(kvi_exchange *s, const kvi_wire_message *m);
-/** Repeats the overdue requests. If the exchange is aborted, fails all. */
+/** Resends the overdue requests. If the exchange is aborted, fails all its requests. */
 void kvi_exchange_request_tick(kvi_exchange *s);
-/** Returns the bytes that the steps of one kind may have in flight (port/background.h). */
+/** Returns how many bytes the exchange may have in flight for each kind of step: pages, digests or
+ *  key repairs (port/background.h). */
 uint64_t kvi_exchange_allowed(const kvi_exchange *s);
-/** Returns true if a step that is expected to move these bytes may begin now, and pays for them. */
+/** Returns true if the rate limit lets a step begin now, and then charges its expected bytes to
+ *  that limit. */
 bool kvi_exchange_admit(kvi_exchanges *all, uint64_t bytes);
 
 /* exchange.c */
 
-/** Requests the sum of everything. KV_ENOMEM. */
+/** Starts the comparison by requesting the peer's sum of all shared data. KV_ENOMEM. */
 int kvi_exchange_start(kvi_exchange *s) KVI_NODISCARD;
 /** Starts the steps that can start, or drops those of an aborted exchange. Returns true if the
  *  exchange is over. */
@@ -365,19 +382,19 @@ void kvi_exchange_keys_advance(kvi_exchange *s);
 /* exchange_fetch.c */
 
 void kvi_exchange_fetch_init(kvi_exchanges *all);
-/** Adds the tokens from first to last, which are of one partition, to the stream. KV_ENOMEM. */
+/** Queues the tokens from first to last, all of one partition, for a fetch in pages. KV_ENOMEM. */
 int kvi_exchange_fetch(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last,
                        kvi_exchange_density density) KVI_NODISCARD;
 /** Requests the next pages of all exchanges. */
 void kvi_exchange_fetch_advance(kvi_exchanges *all);
-/** Frees the pieces that are not requested. */
+/** Frees the ranges that wait to be fetched, and are not requested yet. */
 void kvi_exchange_fetch_drop(kvi_exchange *s);
 
 /* key_repair.c */
 
 /** Returns true if the repair of a key with an object of this size may start now. */
 bool kvi_key_repair_admit(kvi_exchange *s, uint32_t space, uint64_t bytes);
-/** Starts to repair a key. there: the peer's object has to be read first. KV_ENOMEM. */
+/** Starts to repair a key. there: the peer has an object of it, to be read first. KV_ENOMEM. */
 int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_slice key,
                          uint64_t bytes, bool there) KVI_NODISCARD;
 

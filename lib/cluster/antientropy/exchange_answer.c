@@ -21,8 +21,9 @@ static int sum_span(const kvi_trees *trees, uint64_t with, const kvi_wire_span *
         enum kvi_trees_say say =
             kvi_trees_sum(trees, with, span->space, span->level, span->first + i, &sum);
 
-        /* An older version would compare all keys of such a range, also of partitions that the two
-         * nodes do not share. */
+        /* Report a coarse sum of several partitions as unknown. A peer of an older version would
+         * otherwise compare all keys of the range, including partitions that the two nodes do not
+         * share. */
         if (say == KVI_TREES_COARSE && (span->space == 0 || span->level < trees->bits))
             say = KVI_TREES_UNKNOWN;
         item.say = (uint8_t)say;
@@ -120,7 +121,9 @@ static int begin_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *
     job->id = m->id;
     kvi_digests_init(&job->digests, r->mem, r->budget);
     job->digests.done = digests_read;
-    if (kvi_background_is_congested(r->cluster)) /* exchange_keys.c, 4 */
+    /* Shorten the page on a congested link. A new node asks for its first page before it has
+     * noticed the congestion. */
+    if (kvi_background_is_congested(r->cluster))
         limit = (uint32_t)kvi_min_u64(limit, kvi_exchange_page_keys(r->cluster, from));
     err = kvi_digests_read(&job->digests, r->effects, kvi_digests_seed(r->cluster->ring), m->space,
                            m->token_from, m->key_after, m->token_to, limit);

@@ -18,27 +18,28 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define WIDTH_BITS 20u  /* a partition has a width of 2^20 */
+#define WIDTH_BITS 20u  /* a range's width is measured in 2^-20 of a partition */
 #define WIDTH_MIN  256u /* the least width to which a piece is cut */
-#define SEEN_PAGES 8u   /* the estimate follows about this many pages */
+#define SEEN_PAGES 8u   /* the density estimate averages about this many pages */
 
-/* The bytes that a piece is cut to: a part of those that the link allows, within limits. */
+/* A piece is cut to 1 / FLIGHT_PAGES of the bytes that the link allows in flight, and to at most
+ * PAGE_BYTES_MAX. */
 #define FLIGHT_PAGES   4u
-#define PAGE_BYTES_MAX (96u << 10) /* a much longer one costs fragments, and memory mappings */
+#define PAGE_BYTES_MAX (96u << 10) /* a much longer page needs fragments and mmap() */
 #define PAGE_SLACK     4096u       /* a SCAN allows these bytes beyond twice the expected ones */
 #define PAGE_OVERHEAD  128u        /* bytes of the messages for an empty page */
 
-#define PUSH_AFTER_NS KVI_SECOND_NS /* longest wait of a page for others to be stored with */
+#define PUSH_AFTER_NS KVI_SECOND_NS /* longest wait of a page to be stored with others */
 
 typedef struct piece {
     kvi_list link; /* in exchange->waiting or stream.asked */
     kvi_exchange *exchange;
     uint32_t space;
     uint64_t token_from, token_to;
-    kvi_buf after; /* key of token_from after which the piece begins */
+    kvi_buf after; /* the piece begins after this key of token_from; empty: at its start */
     kvi_exchange_density density;
-    uint64_t at_least; /* bytes that an earlier page has shown it to have */
-    uint64_t expected; /* bytes, while it is requested */
+    uint64_t at_least; /* an earlier page has shown that the piece has at least these bytes */
+    uint64_t expected; /* the expected bytes of its page, while that is requested */
     kvi_exchange_request request;
     kvi_buf items;
     kvi_intake_page page;
@@ -81,7 +82,7 @@ static bool is_before(const piece *a, const piece *b)
     return a->space != b->space ? a->space < b->space : a->token_from < b->token_from;
 }
 
-/* Most pieces belong at one end of the list. */
+/* Inserts a piece into the waiting list, in key order. Most pieces belong at one end of it. */
 static void enqueue(piece *p)
 {
     kvi_list *list = &p->exchange->waiting, *next = list;
@@ -156,7 +157,7 @@ static uint64_t expected_of(const piece *p)
     return kvi_max_u64(bytes, p->at_least) + PAGE_OVERHEAD;
 }
 
-/* Takes note that a page of this size has covered a piece up to a token. */
+/* Updates the density estimate: a page of `bytes` bytes has covered the piece up to `token`. */
 static void learn(const piece *p, uint64_t token, uint64_t bytes)
 {
     kvi_exchange_stream *stream = &p->exchange->all->stream;
@@ -168,8 +169,8 @@ static void learn(const piece *p, uint64_t token, uint64_t bytes)
     stream->seen_width += width_to(p, token) - stream->seen_width / SEEN_PAGES;
 }
 
-/* Cuts a waiting piece to about one page, and lets the rest wait after it. Without memory it stays
- * as it is, and takes several pages in turn. */
+/* Cuts a waiting piece to about one page, and queues the rest after it. If there is no memory for
+ * that, the piece stays whole, and is fetched page by page. */
 static void cut(piece *p)
 {
     kvi_exchange *s = p->exchange;
@@ -194,7 +195,7 @@ static bool overlaps(const piece *p, uint32_t space, uint64_t first, uint64_t la
     return p->space == space && p->token_from <= last && p->token_to >= first;
 }
 
-/* Tells the intake whether pages with such tokens will come. */
+/* Tells the intake whether pages with tokens from first to last are requested or waiting. */
 static bool expects(void *user, uint32_t space, uint64_t first, uint64_t last)
 {
     const kvi_exchanges *all = user;
@@ -231,7 +232,7 @@ static void page_stored(kvi_intake_page *page)
     s->counts.received += page->received;
     s->counts.bytes += page->bytes;
     s->counts.failed += page->failed;
-    if (page->err) /* more pages would be useless */
+    if (page->err) /* the store refuses writes, so more pages would be useless */
         kvi_exchange_abort(s, kvi_exchange_here(page->err));
     else if (page->failed > 0)
         kvi_exchange_note_incomplete(s, p->space, p->token_from, p->token_to,
@@ -289,9 +290,9 @@ static int check_page(const piece *p, const kvi_wire_scan_answer *m, kvi_wire_en
     return KV_OK;
 }
 
-/* Returns true if the page is from before a tombstone collection, so that none of its objects would
- * be accepted. Then the peer has missed that collection. Tells it the generation, because it may
- * not learn it from any other node. */
+/* Returns true if the page was read in a generation before this node's last tombstone collection,
+ * so that none of its objects would be accepted. The peer has then missed that collection, and is
+ * sent the generation, because it may not learn it from any other node. */
 static bool is_outdated(const piece *p, const kvi_wire_scan_answer *m)
 {
     kvi_generations *g = &p->exchange->replica->generations;
@@ -302,8 +303,9 @@ static bool is_outdated(const piece *p, const kvi_wire_scan_answer *m)
     return true;
 }
 
-/* Ends a piece with the last entry of its page, and lets the rest wait. Its page may be twice as
- * long, because the width says nothing about the keys of one hash tag. KV_ENOMEM. */
+/* Ends a piece at the last entry of its page, and queues the rest as a new piece. The rest is
+ * expected to be about as long as this page, because a width says nothing about the many keys that
+ * one hash tag can have. KV_ENOMEM. */
 static int queue_rest(piece *p, const kvi_wire_entry *last, uint64_t bytes)
 {
     piece *rest = new_piece(p->exchange, p->space, last->token, p->token_to, p->density);
@@ -320,7 +322,8 @@ static int queue_rest(piece *p, const kvi_wire_entry *last, uint64_t bytes)
     return KV_OK;
 }
 
-/* Takes a piece out of those that are requested. bytes: of its answer. */
+/* Removes a piece from the requested ones, and corrects the charge to the rate limit. bytes: the
+ * size of its answer. */
 static void end_request(piece *p, uint64_t bytes)
 {
     kvi_exchange *s = p->exchange;
@@ -349,7 +352,7 @@ static void page_answered(kvi_exchange_request *q, const kvi_wire_message *answe
     int err;
 
     end_request(p, bytes + PAGE_OVERHEAD);
-    if (m->err || is_outdated(p, m)) { /* the other ranges can still be fetched */
+    if (m->err || is_outdated(p, m)) { /* only this range fails; the exchange continues */
         kvi_exchange_fail(s, p->space, p->token_from, p->token_to,
                           kvi_exchange_there(m->err ? m->err : KV_EBUSY));
         free_piece(p);
@@ -379,15 +382,16 @@ static void page_answered(kvi_exchange_request *q, const kvi_wire_message *answe
 
 /* --- requests -------------------------------------------------------------------------------- */
 
-/* KV_EBUSY: pages have turned out far longer than expected, so the peer may have dropped the answer
- * for lack of memory. The piece is not repeated, but has to pass the window again. */
+/* Sends or resends the SCAN for a piece. Returns KV_EBUSY instead of resending if pages have turned
+ * out far longer than expected, so that the peer may have dropped the answer for lack of memory.
+ * The piece is then queued and admitted again. */
 static int send_scan(kvi_exchange_request *q)
 {
     const piece *p = KVI_CONTAINER_OF(q, piece, request);
     kvi_effects *e = p->exchange->replica->effects;
     const kvi_cluster *c = p->exchange->replica->cluster;
     uint64_t bytes = 2 * p->expected + PAGE_SLACK;
-    size_t most = kvi_background_yields(c) /* a longer page would delay the requests that wait */
+    size_t most = kvi_background_yields(c) /* a longer page would delay foreground requests */
                       ? kvi_background_bytes(c, p->exchange->peer, KVI_SCAN_BYTES_MAX)
                       : KVI_SCAN_BYTES_MAX;
     const kvi_wire_message m = {.kind = KVI_WIRE_SCAN,
@@ -451,7 +455,8 @@ static bool wants_page(const kvi_exchange *s)
     return s->waiting_count > 0 && !s->aborted.err && !(s->silent && s->asked_bytes > 0);
 }
 
-/* Returns the exchange of a source whose waiting piece is the lowest; NULL: none has any. */
+/* Returns the exchange of a source whose next waiting piece is first in key order; NULL: none has a
+ * waiting piece. */
 static kvi_exchange *lowest_waiting(const kvi_exchanges *all)
 {
     kvi_exchange *lowest = NULL;

@@ -13,7 +13,8 @@
 
 #define SILENT_SENDS 3u
 #define LONG_BYTES   (64u << 10) /* a page of this size may have needed fragments */
-/* One peer gets this part of bytes_max, because it has to queue the answers in its own budget. */
+/* One peer may be asked for at most 1 / PEER_DIVISOR of bytes_max, because it has to queue the
+ * answers within its own memory budget. */
 #define PEER_DIVISOR 3u
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_EXCHANGE_RESEND_NS,
@@ -94,7 +95,7 @@ bool kvi_exchange_request_answer(kvi_exchange *s, const kvi_wire_message *m)
     return true;
 }
 
-/* Sends an overdue request again. Returns why it has failed instead. */
+/* Resends an overdue request. Returns a problem with err set if the request has failed instead. */
 static kvi_exchange_problem repeat(kvi_exchange_request *q)
 {
     if (q->answers != q->exchange->answers)
@@ -105,8 +106,9 @@ static kvi_exchange_problem repeat(kvi_exchange_request *q)
     return kvi_exchange_here(send_copy(q));
 }
 
-/* Returns when the oldest request was sent whose long answer is arriving, or has just arrived (3).
- * UINT64_MAX: there is none. */
+/* Returns when the oldest request was sent whose long answer is arriving, or has just arrived;
+ * UINT64_MAX: there is none. Later requests are not resent meanwhile, because their answers may be
+ * queued behind it. */
 static uint64_t arriving_ns(const kvi_exchange *s)
 {
     const kvi_cluster *c = s->replica->cluster;
@@ -129,7 +131,9 @@ static bool is_overdue(kvi_exchange_request *q, uint64_t ahead_ns)
         q->resend.due_ns = c->now_ns + KVI_EXCHANGE_RESEND_NS;
     if (kvi_retry_is_due(&q->resend, c->now_ns) && !q->doubted && kvi_background_yields(c)) {
         q->doubted = true;
-        q->resend.sent_ns = c->now_ns - 1; /* only receipts sent from now on count (2) */
+        /* The peer may still be reading its disk, so only a receipt that is sent from now on shows
+         * that the request was lost. */
+        q->resend.sent_ns = c->now_ns - 1;
     }
     return kvi_retry_is_overdue(&q->resend, c, q->exchange->peer, q->id);
 }

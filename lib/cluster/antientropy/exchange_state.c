@@ -51,7 +51,8 @@ bool kvi_exchange_includes(const kvi_exchange *s, uint32_t space, uint32_t parti
                      : kvi_trees_compares(s->trees, s->peer, space, partition);
 }
 
-/* Registers are copied only before the comparison with all replicas (replica/register_copy.h). */
+/* Registers of strong keyspaces are fetched in bulk only by a copying exchange, after which they
+ * are compared with all replicas (replica/register_copy.h). */
 bool kvi_exchange_may_fetch(const kvi_exchange *s, uint32_t space)
 {
     if (kvi_cluster_is_strong(s->replica->cluster, space))
@@ -59,7 +60,9 @@ bool kvi_exchange_may_fetch(const kvi_exchange *s, uint32_t space)
     return s->purpose != KVI_EXCHANGE_ORPHANS;
 }
 
-/* A register that the peer lacks may be the copy of a proposal that was never decided. */
+/* In a strong keyspace, only a copying exchange ignores the registers that the peer lacks. Any
+ * other must refresh them, because such a register may be the copy of a proposal that was never
+ * decided. */
 bool kvi_exchange_only_takes(const kvi_exchange *s, uint32_t space)
 {
     if (kvi_cluster_is_strong(s->replica->cluster, space))

@@ -8,7 +8,8 @@
  * left out. A failed repair is counted, and the next exchange finds the key again.
  *
  * Registers of strong keyspaces are not merged. An exchange that copies them takes the peer's
- * (replica/register_copy.h). Any other starts a refresh (strong/strong.h, 12):
+ * (replica/register_copy.h). Any other starts a refresh, which decides the register again by Paxos
+ * (strong/strong.h):
  *
  *   refresh -> copy the version, if it is decided and only this newcomer lacks it -> refresh
  *
@@ -34,8 +35,8 @@ typedef struct key_repair {
     uint64_t generation; /* the tombstone generation of `theirs` */
     bool young, gained;
     kvi_update update;
-    kvi_refresh refresh; /* only for strong keyspaces */
-    kvi_list turn;       /* in kvi_exchanges.refreshing, if it starts with a refresh */
+    kvi_refresh refresh; /* decides the register again; only in strong keyspaces */
+    kvi_list turn;       /* link in kvi_exchanges.refreshing, if the repair starts with a refresh */
     kvi_exchange_request request;
 } key_repair;
 
@@ -77,7 +78,7 @@ static void free_repair(key_repair *m)
     kvi_mem_free(mem, m);
 }
 
-/* Ends a repair, and returns the one whose turn it is now; NULL: none waits. */
+/* Ends a repair, and returns the next one that waits for the same register, or NULL. */
 static key_repair *end_turn(key_repair *m, kvi_exchange_problem why)
 {
     kvi_exchange *s = m->sync;
@@ -228,7 +229,7 @@ static void merge_done(kvi_update *u, int err)
     key_repair *m = u->user;
     kvi_exchange *s = m->sync;
     kvi_slice now = kvi_buf_slice(&u->items[0].bytes);
-    /* The peer lacks the merged object if that differs from its own. */
+    /* The peer needs the merged object if it differs from the one that the peer has sent. */
     bool lacks = now.len > 0 && !kvi_slice_eq(now, kvi_buf_slice(&m->theirs));
 
     if (m->generation < kvi_generations_floor(&s->replica->generations, m->token))
@@ -321,7 +322,8 @@ static void refreshed(kvi_refresh *refresh)
     }
     s->counts.received += refresh->wrote && !m->gained;
     s->counts.bytes += !err && refresh->wrote && !m->gained ? m->bytes : 0;
-    /* A failure of the replicas that the proposer needs is attributed to the peer. */
+    /* If the refresh has failed because other replicas are unavailable or full, blame the peer and
+     * not this node. */
     end(m, (kvi_exchange_problem){
                err, err == KV_EUNAVAILABLE ||
                         (err == KV_ENOSPC && refresh->full != s->replica->cluster->self)});

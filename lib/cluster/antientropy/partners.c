@@ -5,7 +5,7 @@
 
 #include "system/base/hash.h"
 
-/* Returns true if no reachable node stands between two places of a list. */
+/* Returns true if no reachable node lies between positions a and b of a preference list. */
 static bool is_link(const kvi_cluster *c, const uint64_t *list, unsigned a, unsigned b)
 {
     for (unsigned i = (a < b ? a : b) + 1; i < (a < b ? b : a); i++)
@@ -14,14 +14,16 @@ static bool is_link(const kvi_cluster *c, const uint64_t *list, unsigned a, unsi
     return true;
 }
 
-/* Spreads the rare exchanges over the rounds, differently after each restart. */
+/* Returns true if `node`, which is no neighbour in a chain, is a partner in this round. The hash
+ * spreads these rare exchanges over the rounds, differently after each restart. */
 static bool is_rare_round(const kvi_cluster *c, uint64_t node, uint64_t round)
 {
     return kvi_mix64(c->session_id ^ node) % KVI_PARTNERS_RARE_ROUNDS ==
            round % KVI_PARTNERS_RARE_ROUNDS;
 }
 
-/* Searches the lists of this node's partitions, which are far fewer than the members. */
+/* Finds the next partner in a large ring. It searches the preference lists of this node's
+ * partitions, which are far fewer than the members. */
 static uint64_t next_in_chains(const kvi_trees *t, uint64_t after, uint64_t round)
 {
     const kvi_cluster *c = t->cluster;

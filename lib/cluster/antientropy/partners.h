@@ -10,7 +10,7 @@
  * 3. Other nodes that share a partition are partners in one of KVI_PARTNERS_RARE_ROUNDS rounds.
  *    That repairs a chain of which one link fails although both its nodes are reachable.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_ANTIENTROPY_PARTNERS_H
 #define KVI_ANTIENTROPY_PARTNERS_H

@@ -80,7 +80,7 @@ uint64_t kvi_repair_next(kvi_exchanges *s)
 
         if (repair->retry_ns > c->now_ns)
             return 0;
-        if (!kvi_trees_match_ring(s->trees)) { /* there was no memory for the trees */
+        if (!kvi_trees_match_ring(s->trees)) { /* out of memory for the new ring's trees */
             repair->retry_ns = c->now_ns + RETRY_NS;
             return 0;
         }
@@ -127,7 +127,9 @@ void kvi_repair_exchange_ended(kvi_exchanges *s, uint64_t peer, int err,
     sum->received += counts->received;
     sum->sent += counts->sent;
     sum->unknown = counts->unknown;
-    if (err || counts->unknown > 0) { /* the next attempt meets the failed keys again */
+    /* An incomplete exchange is repeated. Its failed keys are not counted now, because the next
+     * attempt meets them again. */
+    if (err || counts->unknown > 0) {
         repair->retry_ns = s->replica->cluster->now_ns + RETRY_NS;
         return;
     }

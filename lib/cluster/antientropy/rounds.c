@@ -8,7 +8,7 @@
 #include "system/base/check.h"
 
 #define POSTPONED_MAX  5u   /* most periods for which one round is postponed */
-#define SKIPPING_MAX   360u /* most rounds in a row that skip a node for its hints */
+#define SKIPPING_MAX   360u /* most consecutive rounds that skip nodes receiving hints */
 /* The exchanges share 1 / BUDGET_DIVISOR of the budget, at most BYTES_MAX. One page may be in
  * flight for each STEP_BYTES of that memory. */
 #define BUDGET_DIVISOR 8u
@@ -164,7 +164,8 @@ kvi_exchange *kvi_exchanges_begin(kvi_exchanges *all, uint64_t peer,
     return s;
 }
 
-/* Returns true if a regular exchange would send what hints are delivering (exchange.h, 8). */
+/* Returns true if the regular exchange with `peer` must be skipped, because one of the two nodes is
+ * receiving a backlog of hints, and the exchange would send the same objects. */
 static bool yields_to_hints(kvi_exchanges *all, uint64_t peer)
 {
     const kvi_cluster *c = cluster_of(all);
@@ -195,8 +196,9 @@ static uint64_t next_of_round(kvi_exchanges *all)
     return node;
 }
 
-/* Returns true if the rest of the round waits for another period. While requests wait behind long
- * queues or for slow disks, most differences are writes that are still on their way. */
+/* Returns true if the rest of the round is postponed by a period because of load. While requests
+ * wait behind long queues or for slow disks, most differences are only writes that are still in
+ * flight. */
 static bool postpone(kvi_exchanges *all)
 {
     const kvi_cluster *c = cluster_of(all);
@@ -284,7 +286,7 @@ const kvi_timer kvi_exchanges_timer = {.due_ns = due_ns, .run = tick, .follows =
 
 void kvi_exchange_receive(kvi_exchanges *all, uint64_t from, const kvi_wire_message *m)
 {
-    /* The intake of a closing replica would never be told to store another page. */
+    /* Ignore answers while the replica closes, because their pages would never be stored. */
     if (all->replica->closing)
         return;
     KVI_LIST_EACH(l, &all->running) {

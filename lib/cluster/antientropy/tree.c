@@ -28,7 +28,7 @@ void kvi_tree_deinit(kvi_tree *t, const kvi_mem *mem)
     t->depth = 0;
 }
 
-/* The depth is above 0. */
+/* Returns the index of a token's bucket. The tree's depth must be above 0. */
 static size_t bucket_of(const kvi_tree *t, uint64_t token)
 {
     return (size_t)(token << t->bits >> (64 - t->depth));

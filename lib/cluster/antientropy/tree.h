@@ -19,14 +19,16 @@
 #include "cluster/replica/sum.h"
 #include "system/base/mem.h"
 
-#define KVI_TREE_BUCKET_KEYS       64u /* greatest weight of a bucket, on average */
-/** A tree should be deeper if its buckets weigh this many times more. */
+#define KVI_TREE_BUCKET_KEYS       64u /* the depth keeps the mean weight of a bucket within this */
+/** A tree is too coarse if its mean bucket weight exceeds KVI_TREE_BUCKET_KEYS by this factor. */
 #define KVI_TREE_TOO_COARSE_FACTOR 4u
 #define KVI_TREE_DEPTH_MAX         20u
 
 typedef struct kvi_tree {
     uint8_t bits, depth;
-    bool lacks_bytes; /* `bytes` and the transient objects are unknown: a saved tree has neither */
+    /** `bytes` and the counts of transient objects are unknown, because the tree was restored from
+     *  a saved one, or split. */
+    bool lacks_bytes;
     uint32_t transient; /* number of transient objects (tombstones/transient.h) */
     uint64_t keys;
     uint64_t bytes; /* size of the keys and objects; the tree's owner keeps it up to date */
@@ -40,7 +42,7 @@ typedef struct kvi_tree {
 int kvi_tree_init(kvi_tree *t, const kvi_mem *mem, unsigned bits, unsigned depth) KVI_NODISCARD;
 void kvi_tree_deinit(kvi_tree *t, const kvi_mem *mem);
 
-/** Returns the size of the buckets of this depth. */
+/** Returns the bytes of memory that the buckets of a tree of this depth need. */
 static inline size_t kvi_tree_bytes(unsigned depth)
 {
     return depth > 0 ? (sizeof(kvi_sum) + sizeof(uint32_t)) << depth : 0;
@@ -54,7 +56,8 @@ void kvi_tree_change(kvi_tree *t, uint64_t token, kvi_sum old, kvi_sum new);
 void kvi_tree_add_transient(kvi_tree *t, uint64_t token, int change);
 /** Returns the number of transient objects in the bucket of a token, or an upper bound of it. */
 uint32_t kvi_tree_transient_at(const kvi_tree *t, uint64_t token);
-/** Gives a saved tree what it lacks, from a tree of the same objects with fewer buckets. */
+/** Gives a restored tree the byte and transient counts that were not saved with it. `coarse` is a
+ *  tree of the same objects with fewer buckets. */
 void kvi_tree_take_counts(kvi_tree *t, const kvi_tree *coarse);
 
 /** Returns the sum of a range within the tree's partition. level: at least bits, at most bits +
@@ -64,9 +67,9 @@ kvi_sum kvi_tree_range(const kvi_tree *t, unsigned level, uint64_t index);
 /** Merges neighbouring buckets until there are 2^depth, if there are more. */
 void kvi_tree_coarsen(kvi_tree *t, const kvi_mem *mem, unsigned depth);
 
-/** Makes the tree of one of the 2^splits equal parts of a partition. `keys` is then an estimate,
- *  until the tree is built again. whole: its depth is at least splits, unless it is empty.
- *  KV_ENOMEM. */
+/** Makes the tree of part `index` of a partition that is split into 2^splits equal parts. Its
+ *  `keys` is an estimate until the tree is built again. The depth of `whole` must be at least
+ *  `splits`, unless it is empty. KV_ENOMEM. */
 int kvi_tree_part(const kvi_tree *whole, const kvi_mem *mem, unsigned splits, uint32_t index,
                   kvi_tree *out) KVI_NODISCARD;
 
@@ -76,11 +79,12 @@ static inline unsigned kvi_tree_part_depth(const kvi_tree *whole, unsigned split
     return whole->depth > splits ? whole->depth - splits : 0;
 }
 
-/** Returns the weight of the tree's objects (kvi_scan_weight()). No object weighs more than a
- *  bucket, because no depth would divide it. */
+/** Returns the weight of the tree's objects (kvi_scan_weight()). An object counts for at most the
+ *  weight of one bucket, because more buckets could not divide it. */
 static inline uint64_t kvi_tree_weight(const kvi_tree *t)
 {
-    /* While a tree is built, it also counts removals of objects that the scan has not reached. */
+    /* While a tree is being built, the counters can be negative: they include removals of objects
+     * that the scan has not reached yet. */
     uint64_t keys = t->keys <= INT64_MAX ? t->keys : 0;
     uint64_t bytes = t->bytes <= INT64_MAX && !t->lacks_bytes ? t->bytes : 0;
 

@@ -175,7 +175,7 @@ KVI_NOINLINE void kvi_trees_invalidate(kvi_trees *t, uint32_t space_id, uint64_t
 
 void kvi_trees_invalidate_between(kvi_trees *t, uint32_t space_id, uint64_t first, uint64_t last)
 {
-    uint64_t rest = UINT64_MAX >> t->bits; /* the bits of a token within its partition */
+    uint64_t rest = UINT64_MAX >> t->bits; /* mask of a token's offset within its partition */
 
     for (uint64_t token = first; token <= last; token = (token | rest) + 1) {
         kvi_trees_invalidate(t, space_id, token);

@@ -5,7 +5,8 @@
 
 #define DISPLACE_FACTOR 2u /* a keyspace takes the slots of one that is this many times smaller */
 
-/* Returns the weight of a keyspace with slots. UINT64_MAX: it has to keep its slots. */
+/* Returns the weight of a keyspace that has slots; UINT64_MAX if it has none to give up, is the
+ * default keyspace, or its weight is not known. */
 static uint64_t weight_in_slots(const kvi_trees_space *space)
 {
     uint64_t weight = 0;
@@ -20,8 +21,9 @@ static uint64_t weight_in_slots(const kvi_trees_space *space)
     return weight;
 }
 
-/* Takes the slots from keyspaces that have become small. Returns the smallest one of the others
- * that could give them up, with *weight; NULL: there is none. */
+/* Replaces the slots of keyspaces that have become small by summaries. Returns the smallest
+ * remaining keyspace that could give up its slots, and sets *weight to its weight; NULL: there is
+ * none. */
 static kvi_trees_space *shrink(kvi_trees *t, uint64_t *weight)
 {
     kvi_trees_space *smallest = NULL;

@@ -21,7 +21,7 @@ unsigned kvi_trees_depth_wanted(const kvi_trees_slot *slot)
         return slot->wanted_depth;
     if (!slot->known)
         return DEPTH_FIRST;
-    /* The depth of a saved tree is all that shows the size of its values. */
+    /* A restored tree lacks the sizes of its objects, so keep the depth that reflects them. */
     return (unsigned)kvi_max_size(kvi_tree_depth_for(kvi_tree_weight(&slot->tree)),
                                   slot->tree.lacks_bytes ? slot->tree.depth : 0);
 }
@@ -49,7 +49,8 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
 }
 
 /* Returns true if the summary of a keyspace has to be built. Gives the keyspace slots instead if it
- * has outgrown the summary, or if the last session has stopped among its slots (`slot` > 1). */
+ * has outgrown the summary, or if it had slots in the last session, which a resume position `slot`
+ * above 1 shows. */
 static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, uint32_t slot, bool verifies)
 {
     bool wants_slots = kvi_trees_wants_slots(space) || (slot > 1 && !space->whole.known);
@@ -85,7 +86,8 @@ static bool choose_next(kvi_trees *t, bool verifies)
     return false;
 }
 
-/* A tree that cannot be read stays due. So verification gets a turn after each failed build. */
+/* A tree whose range cannot be read stays due for building. So that it cannot starve verification,
+ * that gets a turn after each failed build. */
 bool kvi_trees_choose_run(kvi_trees *t)
 {
     bool may_verify = t->maybe_unverified &&
@@ -103,7 +105,7 @@ bool kvi_trees_choose_run(kvi_trees *t)
 
 void kvi_trees_poll_pass(kvi_trees *t)
 {
-    t->maybe_unverified = true; /* a split also makes unverified trees */
+    t->maybe_unverified = true; /* a split of partitions also creates unverified trees */
     if (t->cluster->now_ns < t->pass_ns || choose_next(t, true))
         return;
     t->pass_ns = t->cluster->now_ns + KVI_SCAN_VERIFY_PERIOD_NS;

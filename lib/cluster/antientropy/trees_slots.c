@@ -109,7 +109,7 @@ static uint32_t slot_from(const kvi_trees_space *space, uint64_t partition)
 
 kvi_trees_slot *kvi_trees_find_slot(const kvi_trees_space *space, uint64_t partition)
 {
-    /* In a ring of up to n nodes, each partition has a slot. */
+    /* In a ring of at most n nodes every partition has a slot, so its number is the index. */
     bool direct = partition < space->count && space->slots[partition].partition == partition;
     uint32_t i = direct ? (uint32_t)partition : slot_from(space, partition);
 
@@ -129,7 +129,8 @@ static bool has_tree(const kvi_trees *t, const kvi_ring *ring, unsigned placemen
     return mine && count > 1;
 }
 
-/* Hashes all that the slots and the shares of a partition depend on. */
+/* Adds a partition and its primaries to `hash`. The slots and the shares of a summary depend only
+ * on these. */
 static uint64_t hash_nodes(const kvi_ring *ring, unsigned placement, uint32_t partition,
                            uint64_t hash)
 {
@@ -171,7 +172,8 @@ static bool make_placement(kvi_trees *t, const kvi_ring *ring, unsigned placemen
 
 /* Returns true if a known tree is kept although the partition now belongs to other nodes. It is
  * kept until the data is deleted (rebalance/orphans.h), so that the new owners are asked for sums
- * and not for the digests of all keys. splits: of the partitions since the old slots were made. */
+ * and not for the digests of all keys. splits: how often the partitions were split since `old` was
+ * made. */
 static bool is_kept(const kvi_trees_space *old, uint32_t partition, unsigned splits)
 {
     const kvi_trees_slot *slot = old ? kvi_trees_find_slot(old, partition >> splits) : NULL;
@@ -303,13 +305,14 @@ void kvi_trees_take_slots(kvi_trees *t, kvi_trees_space *space)
     space->summarized = t->maybe_due = true;
 }
 
-/* Makes a keyspace for the new ring from the old one, which is NULL if there is none. moved: the
- * placement of its partitions has changed. */
+/* Makes the trees of a keyspace for the new ring from `old`, those for the previous ring, which may
+ * be NULL. moved: the nodes of some of its partitions have changed. */
 static void follow_space(kvi_trees *t, const kvi_ring_space *from, kvi_trees_space *old, bool moved,
                          kvi_trees_space *out)
 {
     const kvi_ring *ring = t->cluster->ring;
-    /* Only a client, which has no trees, may follow a cluster with fewer partitions. */
+    /* The number of partitions never shrinks, except at a client that follows another cluster, and
+     * a client has no trees. */
     unsigned splits = kvi_ring_bits(ring) > t->bits ? kvi_ring_bits(ring) - t->bits : 0;
 
     if (old && (old->summarized || !moved || (splits == 0 && still_fits(t, ring, from, old)))) {
@@ -332,7 +335,7 @@ static void follow_space(kvi_trees *t, const kvi_ring_space *from, kvi_trees_spa
         split_trees(t, old, splits, out);
     else
         take_over(old, out);
-    free_space(t, old); /* the next keyspace may need its memory */
+    free_space(t, old); /* free it now: the next keyspace may need the memory */
 }
 
 void kvi_trees_follow_ring(kvi_trees *t)
@@ -352,7 +355,7 @@ void kvi_trees_follow_ring(kvi_trees *t)
     for (uint32_t i = 0; i < count && good; i++)
         if (placements[from[i].placement].hash == 0)
             good = make_placement(t, ring, from[i].placement, &placements[from[i].placement]);
-    if (!good) { /* no tree counts as known until the next attempt */
+    if (!good) { /* out of memory: no tree counts as known until the next attempt */
         free_placements(t, placements);
         kvi_mem_free(t->mem, spaces);
         t->unknown = kvi_max_u64(t->unknown, 1);
@@ -374,7 +377,8 @@ void kvi_trees_follow_ring(kvi_trees *t)
     kvi_mem_free(t->mem, t->spaces);
     t->spaces = spaces;
     t->count = count;
-    /* The first ring keeps the position at which the last session has stopped. */
+    /* Restart building at the first tree, except for the first ring of this session: then continue
+     * where the last session stopped. */
     if (t->epoch != 0)
         t->due_at = (kvi_trees_position){0, 0};
     t->epoch = kvi_ring_epoch(ring);

@@ -8,7 +8,8 @@ static bool has_counts(const kvi_trees_slot *slot)
     return slot && slot->known && !slot->doubted && !slot->tree.lacks_bytes;
 }
 
-/* Returns true if there may be transient objects at a token. The same holds up to *last. */
+/* Returns true if there may be transient objects at `token`. Sets *last to the last token for which
+ * the same answer holds. */
 static bool may_have(const kvi_trees *t, const kvi_trees_space *space, uint64_t token,
                      uint64_t *last)
 {
@@ -45,7 +46,9 @@ static bool find_span(void *user, uint32_t space_id, uint64_t *first, uint64_t *
     return true;
 }
 
-/* A tree that could not be read counts as verified, so no scan waits for it for ever. */
+/* Returns true if the transient counts of a token's tree are still to be built. needed: schedules
+ * that build early. A tree whose range could not be read counts as verified, so that no scan waits
+ * for it forever. */
 static bool is_pending(void *user, uint32_t space, uint64_t token, bool needed)
 {
     kvi_trees *t = user;
