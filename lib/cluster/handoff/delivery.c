@@ -3,7 +3,7 @@
  *
  *   read -> send, resend -> acked -> settle (an update of the token) -> end
  *
- * The removal of a hint that is not delivered begins at settle.
+ * A hint that is discarded without a delivery goes straight to the settle step.
  */
 #include "cluster/handoff/delivery.h"
 
@@ -21,20 +21,20 @@ typedef struct replay {
     kvi_hint_owner *owner;
     uint32_t space;
     uint64_t token;
-    uint64_t weight; /* bytes, counted in owner->active_bytes */
-    bool drop;       /* deletes the hint without delivering it, unless it is newer than made_ms */
-    int64_t made_ms; /* if drop: latest time of a hint to delete */
+    uint64_t weight; /* bytes that this delivery adds to owner->active_bytes */
+    bool drop;       /* the hint is discarded instead of delivered */
+    int64_t made_ms; /* with `drop`: a hint that was renewed after this time is kept */
     kvi_buf key, physical;
     kvi_buf sent;        /* the object that was read */
     uint64_t generation; /* the tombstone generation of `sent` (replica/generations.h) */
     kvi_store_read read;
-    uint64_t id; /* key in handoff->replays; 0: no answer is expected */
+    uint64_t id; /* key in all->replays; 0: no answer is expected */
     kvi_retry resend;
     kvi_heap_node timer;
     kvi_update update;
 } replay;
 
-/* --- the end of one -------------------------------------------------------------------------- */
+/* --- ending a delivery ------------------------------------------------------------------------ */
 
 static void stop_waiting(replay *p)
 {
@@ -67,7 +67,7 @@ static void end(replay *p, enum kvi_delivery_outcome outcome)
     all->done(o, outcome);
 }
 
-/* Ends without success. The hint stays. */
+/* Ends a delivery as failed. The hint stays. */
 static void give_up(replay *p, int err)
 {
     if (err == KV_ECANCELED)
@@ -83,7 +83,7 @@ static int settle_decide(kvi_update *u)
     kvi_update_item *item = &u->items[0];
 
     if (!p->drop && !kvi_slice_eq(kvi_buf_slice(&item->found), kvi_buf_slice(&p->sent)))
-        return KV_OK; /* the object has changed since: the owner lacks the new version */
+        return KV_OK; /* the object has changed since it was sent, so keep the hint */
     u->delete_hints_for = p->owner->node;
     if (p->drop)
         u->delete_hints_until_ms = p->made_ms;
@@ -146,8 +146,9 @@ static int send_object(replay *p)
     kvi_replica *r = p->all->replica;
     kvi_wire_object object = {p->space, kvi_buf_slice(&p->key), kvi_buf_slice(&p->sent)};
     const kvi_hint_owner *o = p->owner;
-    /* The owner postpones anti-entropy during a backlog, so hints that keep failing do not count as
-     * one. */
+    /* Tell the owner whether a backlog of hints follows, because it postpones anti-entropy
+     * meanwhile. Hints that keep failing are no backlog: they must not keep anti-entropy from
+     * repairing their keys. */
     bool more = o->count > o->active && o->retry.tries <= 1;
     int err = kvi_apply_send(r, o->node, p->id, p->token, p->generation, &object,
                              more ? KVI_WIRE_APPLY_BACKLOG : KVI_WIRE_APPLY_HANDOFF);
@@ -183,7 +184,7 @@ static void object_read(kvi_store_read *read)
         give_up(p, read->err);
     } else if (read->err == KV_ENOTFOUND) {
         kvi_buf_clear(&p->sent);
-        settle(p); /* the hint has no object, unless one was written meanwhile */
+        settle(p); /* no object to deliver: delete the hint, unless one was written since */
     } else if (p->sent.len == 0) {
         give_up(p, KV_ECORRUPT);
     } else {
@@ -198,8 +199,8 @@ void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_app
     if (!p || p->owner->node != from)
         return;
     stop_waiting(p);
-    /* A store without a log answers with the best durability that it has. The owner's error code
-     * says nothing about this node. */
+    /* KV_MEMORY is accepted because it is the best that an owner without a log can give. The
+     * owner's error code is not passed on, because it says nothing about this node. */
     if (m->err == KV_EBUSY)
         end(p, KVI_DELIVERY_BUSY);
     else if (m->err || (m->durability != KV_DISK && m->durability != KV_MEMORY) ||
@@ -263,8 +264,8 @@ static replay *new_replay(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice phys
     return NULL;
 }
 
-/* Ignores a corrupt key, which must not block the other hints. It was logged when the hints were
- * counted. */
+/* Turns KV_ECORRUPT into KV_OK, so that a hint with a corrupt key does not block the others. It was
+ * logged when the hints were counted. */
 static int or_skip(int err)
 {
     return err == KV_ECORRUPT ? KV_OK : err;
@@ -311,7 +312,7 @@ int kvi_delivery_begin_discard(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice
     return KV_OK;
 }
 
-/* --- all of them ------------------------------------------------------------------------------ */
+/* --- the set of deliveries -------------------------------------------------------------------- */
 
 void kvi_deliveries_init(kvi_deliveries *all, kvi_replica *r, kvi_delivery_done_fn *done)
 {

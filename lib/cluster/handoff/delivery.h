@@ -3,7 +3,7 @@
  * itself in `active` and `active_bytes` of its owner, and reports its outcome once. What follows
  * from that, a pause or the next page of hints, is decided by the caller.
  *
- * Step functions of the node's owner thread.
+ * The functions never block, and run on the node's owner thread.
  */
 #ifndef KVI_HANDOFF_DELIVERY_H
 #define KVI_HANDOFF_DELIVERY_H
@@ -11,21 +11,21 @@
 #include "cluster/replica/replica.h"
 #include "system/base/heap.h"
 
-/* A delivery without an answer is sent again, with doubled pauses; then other hints get their
- * turn. */
+/* A delivery without an answer is resent up to RESENDS times, with a pause that doubles. Then it
+ * fails, so that other hints get their turn. */
 #define KVI_HANDOFF_RESEND_NS (200 * KVI_MS_NS)
 #define KVI_HANDOFF_RESENDS   6u
 
 enum kvi_delivery_outcome {
     KVI_DELIVERY_DELIVERED, /* the owner has the object, and the hint is deleted */
     KVI_DELIVERY_DISCARDED, /* the hint is deleted without a delivery */
-    KVI_DELIVERY_POSTPONED, /* no hint was deleted: it has changed, or its owner is away again */
+    KVI_DELIVERY_POSTPONED, /* the hint stays: the object has changed, or the owner is away */
     KVI_DELIVERY_BUSY,      /* the owner has refused the object with KV_EBUSY */
-    KVI_DELIVERY_FAILED /* it has refused otherwise or not answered, or a step here has failed */
+    KVI_DELIVERY_FAILED     /* another refusal, no answer, or a local error */
 };
 
-/** Takes the outcome of a delivery, which is freed already. If the delivery fails at once, the call
- *  comes from inside the function that begins it. */
+/** Takes the outcome of a delivery, which has been freed already. If a delivery fails at once, this
+ *  is called before the function that begins it returns. */
 typedef void kvi_delivery_done_fn(kvi_hint_owner *o, enum kvi_delivery_outcome outcome);
 
 typedef struct kvi_deliveries {
@@ -39,7 +39,7 @@ void kvi_deliveries_init(kvi_deliveries *all, kvi_replica *r, kvi_delivery_done_
 /** Forgets the deliveries that wait for an answer, without an outcome. No effect may be pending. */
 void kvi_deliveries_deinit(kvi_deliveries *all);
 
-/** Takes an APPLY_ACK, which may be that of another module. */
+/** Handles an APPLY_ACK. Ignores one that answers the APPLY of another module. */
 void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_apply_ack *m);
 /** Repeats or gives up the deliveries whose answer is overdue. */
 void kvi_deliveries_tick(kvi_deliveries *all);

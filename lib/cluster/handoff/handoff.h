@@ -14,7 +14,7 @@
  *    memory budget allow. Each failed delivery reduces it by one. It falls below its initial size
  *    only if the owner is busy, as with a slow disk.
  *
- * Step functions of the node's owner thread.
+ * The functions never block, and run on the node's owner thread.
  */
 #ifndef KVI_HANDOFF_HANDOFF_H
 #define KVI_HANDOFF_HANDOFF_H
@@ -23,13 +23,13 @@
 #include "cluster/port/timer.h"
 #include "cluster/replica/replica.h"
 
-/* The initial window, and its bounds (3). */
+/* The initial number of hints that may be in flight to one owner, and the bounds of that window. */
 #define KVI_HANDOFF_WINDOW     64u
 #define KVI_HANDOFF_WINDOW_MIN 8u
 #define KVI_HANDOFF_WINDOW_MAX 1024u
 
-/* Delivery to an owner that has refused a hint pauses, each time for longer, within these
- * bounds. */
+/* After an owner refuses a hint, delivery to it pauses. The pause grows with each refusal, within
+ * these bounds. */
 #define KVI_HANDOFF_PAUSE_NS     (100 * KVI_MS_NS)
 #define KVI_HANDOFF_PAUSE_MAX_NS (30 * KVI_SECOND_NS)
 
@@ -44,7 +44,7 @@ void kvi_handoff_deinit(kvi_handoff *h);
 
 /** Resends what is due, and continues or starts the scans of the owners' hints. */
 void kvi_handoff_tick(kvi_handoff *h);
-/** Calls kvi_handoff_tick() for a kvi_handoff. */
+/** The timer that calls kvi_handoff_tick(). Its module is a kvi_handoff. */
 extern const kvi_timer kvi_handoff_timer;
 
 #endif
