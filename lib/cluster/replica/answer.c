@@ -9,7 +9,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define SCAN_SHORT_BYTES (8u << 10) /* a longer page gets its memory at once */
+#define SCAN_SHORT_BYTES (8u << 10) /* a longer page reserves most of its buffer in one step */
 
 typedef struct read_job {
     kvi_replica *replica;
@@ -34,8 +34,9 @@ typedef struct scan_job {
     bool more;
 } scan_job;
 
-/* Other nodes do not wait for a replica whose disk lags, so their requests pile up there. One with
- * a small value takes about a third of this. */
+/* One request of another node is admitted for each BUDGET_PER_JOB bytes of the memory budget. Other
+ * nodes do not wait for a replica whose disk lags, so their requests pile up there. A request with
+ * a small value uses about a third of this. */
 #define BUDGET_PER_JOB (6u << 10)
 #define SCARCE_DIVISOR 4u
 
@@ -94,8 +95,9 @@ static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err
     r->effects->ops->send(r->effects, to, &m);
 }
 
-/* Says that the next answer may lack writes (coordinator/read/read.h, 7). It is a message of its
- * own, which older versions skip, because the features of a new client are not known yet. */
+/* Warns the reader that the next answer may lack writes, because this node refuses puts
+ * (coordinator/read/read.h, 7). The warning is a separate message, which older versions skip,
+ * because the features of a new client are not known yet. */
 KVI_COLD static void warn_reader(const read_job *job)
 {
     const kvi_wire_message m = {.kind = KVI_WIRE_DISK,
@@ -236,14 +238,15 @@ static int visit_entry(kvi_store_scan *scan, kvi_slice physical, kvi_slice value
     job->more = job->count == scan->limit || (job->count > 0 && len > scan->bytes_max);
     if (job->more)
         return KVI_AGAIN;
-    /* A stream allows twice the bytes that it expects. Growing to them would copy the page. */
+    /* A requester that streams pages allows twice the bytes that it expects. Reserve a little more
+     * than it expects, because growing step by step would copy the page. */
     if (len > SCAN_SHORT_BYTES && job->entries.cap < scan->bytes_max / 2 &&
         kvi_buf_reserve(&job->entries, scan->bytes_max * 5 / 8 - job->entries.len))
         return KV_ENOMEM;
     return put_entry(job, physical, value);
 }
 
-/* Encodes the page of a scan around damage, which cannot visit its entries. */
+/* Encodes the page of a scan that skips damaged ranges. Such a scan cannot use visit_entry(). */
 static int put_page(scan_job *job)
 {
     kvi_page page = kvi_pager_page(&job->pager);

@@ -25,7 +25,8 @@ typedef struct kvi_apply_job {
     kvi_buf bytes;      /* copy of the items, unless they are in `shared` */
     kvi_shared *shared; /* a counted reference, or NULL */
     uint32_t count;
-    uint32_t newer;       /* the newest item whose stored stamp is newer; NONE: there is none */
+    /* The item with the highest stored stamp that beats the incoming one; UINT32_MAX: none. */
+    uint32_t newer;
     uint64_t newer_stamp; /* the stamp of `newer` */
     kvi_update update;
     kvi_apply_object incoming[]; /* one for each item */
@@ -40,14 +41,15 @@ static inline int kvi_apply_job_merge(kvi_apply_job *job, uint32_t i, unsigned *
     return kvi_update_merge(&job->update.items[i], &from->decoded, from->encoded, merged);
 }
 
-/** Checks and keeps m, and prepares the update. The caller sets its callbacks and `user`, and
- *  begins it. The job counts towards the replica's limits until it is freed. */
+/** Checks the message, keeps its objects, and prepares the job's update. The caller sets the
+ *  update's callbacks and `user`, and begins it. The job counts towards the replica's limits until
+ *  it is freed. */
 int kvi_apply_job_new(kvi_replica *r, uint64_t from, const kvi_wire_apply *m, kvi_apply_job **out)
     KVI_NODISCARD;
 void kvi_apply_job_free(kvi_apply_job *job);
 
-/** Returns true if a failed update's objects are from before a tombstone collection. It then sends
- *  the generation to their sender, which has missed that collection. */
+/** Returns true if the objects of a failed update predate a tombstone collection. In that case it
+ *  also sends the current generation to their sender, which has missed that collection. */
 bool kvi_apply_job_report_outdated(const kvi_apply_job *job);
 
 /** Logs a step of the job (port/story.h), unless it delivers a hint or serves anti-entropy. */

@@ -10,8 +10,8 @@
  *   highest  the highest floor that this node has heard of, its own included
  *
  * 1. A replica refuses every ballot below its own floor. So it keeps each promise of an earlier
- *    session, also if that was only in memory (promises.h) or in a part of the log that a crash
- *    took.
+ *    session, also if that was only in memory (promises.h) or in a part of the log that was lost in
+ *    a crash.
  * 2. Requests and answers carry the highest floor. Voters choose their ballots above it. So they
  *    choose the same ballot for a register, and all of them can accept it. Only speed depends on
  *    this.
@@ -34,14 +34,14 @@
 _Static_assert(KVI_WIRE_FLOOR_MAX <= UINT32_C(1) << (KVI_REGISTER_GENERATION_BITS - 1),
                "half of the ballots of a generation are above every floor");
 
-/** Takes note of the highest floor that another node has heard of. */
+/** Records the highest ballot floor that another node has heard of. */
 static inline void kvi_ballot_floor_learn(kvi_cluster *c, uint32_t floor)
 {
     if (floor > c->ballots.highest)
         c->ballots.highest = floor;
 }
 
-/** Raises the floor of this session to at least this one, or to the limit. */
+/** Raises the floor of this session to at least `floor`, but not above KVI_WIRE_FLOOR_MAX. */
 static inline void kvi_ballot_floor_raise(kvi_cluster *c, uint32_t floor)
 {
     c->ballots.own = (uint32_t)kvi_max_u64(c->ballots.own, kvi_min_u64(floor, KVI_WIRE_FLOOR_MAX));
@@ -62,14 +62,15 @@ static inline uint64_t kvi_ballot_floor_highest(const kvi_cluster *c, uint64_t g
 }
 
 /** Returns true if later sessions will refuse a ballot with this counter, and all lower ones.
- *  generation: one that is durable here. */
+ *  `generation` must be durable on this node. */
 static inline bool kvi_ballot_floor_covers(const kvi_cluster *c, uint64_t generation,
                                            uint64_t counter)
 {
     return counter < kvi_register_first_of(generation) + c->ballots.bound;
 }
 
-/** Has the node raise the bound, if it is not KVI_BALLOT_FLOOR_STEP above the highest floor. */
+/** Asks the node to persist a new bound, unless the bound is already KVI_BALLOT_FLOOR_STEP above
+ *  the highest floor. */
 static inline void kvi_ballot_floor_extend(kvi_cluster *c)
 {
     uint32_t bound =
@@ -79,16 +80,17 @@ static inline void kvi_ballot_floor_extend(kvi_cluster *c)
         c->raise_ballot_bound(c->user, bound);
 }
 
-/** Raises the floor of this session above each promise that a node can have in memory, if this node
- *  has heard of its floor since the promise (3). */
+/** Raises the floor of this session above every promise that another node can hold only in memory.
+ *  That node's bound is KVI_BALLOT_FLOOR_STEP above its highest floor, so this node must have heard
+ *  of that floor after the promise was made. */
 static inline void kvi_ballot_floor_inherit(kvi_cluster *c)
 {
     kvi_ballot_floor_raise(c, c->ballots.highest + KVI_BALLOT_FLOOR_STEP);
     kvi_ballot_floor_extend(c);
 }
 
-/** Returns true if later sessions will have at least this floor, or if their votes will not be
- *  trusted anyway. */
+/** Returns true if later sessions will have at least this floor. Also returns true if this node
+ *  persists no bound, because the votes of later sessions are not trusted then. */
 static inline bool kvi_ballot_floor_is_durable(const kvi_cluster *c, uint32_t floor)
 {
     return !c->logged || !c->raise_ballot_bound || c->ballots.bound >= floor;

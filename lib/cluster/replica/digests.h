@@ -17,8 +17,8 @@
 
 #define KVI_DIGESTS_LIMIT_MAX      1024u                 /* keys in a page */
 #define KVI_DIGESTS_BYTES_MAX      (size_t)(1024u << 10) /* bytes of objects read for a page */
-/* A page reads at most this part of the memory budget. Long keys make its items nearly as long, and
- * a message holds them several times on its way. */
+/* A page reads at most the memory budget divided by this number. With long keys the digests are
+ * nearly as large as the objects, and they are copied several times while they are sent. */
 #define KVI_DIGESTS_BUDGET_DIVISOR 16u
 
 typedef struct kvi_digests {

@@ -9,9 +9,9 @@
  *
  * 1. An object is sent with the generation that its store had when it was read, or an earlier one;
  *    a merged object with the least generation of its sources. So an object keeps its age, however
- *    long a message or a request holds it. No node sends objects older than its own generation. It
- *    reads them again from its store, which has the write or a newer one
- *    (coordinator/write/write_renew.c), or gives up.
+ *    long a message or a request holds it. If objects are older than a node's own generation, the
+ *    node does not send them. It reads them again from its store, which has the write or a newer
+ *    one (coordinator/write/write_renew.c), or gives up.
  * 2. Objects of other nodes are stored only through updates (update.h), which compare their
  *    generation with the floor under the lock of its keys.
  * 3. `own` rises when the new number is durable. So after a crash no object is sent with a newer
@@ -35,7 +35,8 @@
 #include "cluster/port/effects.h"
 #include "system/base/map.h"
 
-/** The generation of objects that this node has just made, without any from other nodes. */
+/** The generation of objects that this node has just made without merging any from other nodes. It
+ *  passes every floor. */
 #define KVI_GENERATION_FRESH UINT64_MAX
 
 #define KVI_GENERATION_SEND_AFTER_NS (500 * KVI_MS_NS)
@@ -43,7 +44,7 @@
 typedef struct kvi_generation {
     uint32_t range; /* kvi_ring_range() */
     uint64_t own, floor;
-    uint64_t kept;      /* the highest number that is durable or being written */
+    uint64_t kept;      /* the highest generation that is durable or being written */
     uint32_t writes;    /* writes in progress that include this partition */
     uint64_t raised_ns; /* when the floor was last raised */
     /** Epoch of this node's ring when the floor was last raised; 0: in an earlier session. */
@@ -78,11 +79,11 @@ void kvi_generations_init(kvi_generations *g, const kvi_mem *mem, kvi_effects *e
 /** Frees the memory of g. No write may be in progress. */
 void kvi_generations_deinit(kvi_generations *g);
 
-/** Returns the numbers that apply to a range; zeros if there are none. ring: the one of the range,
- *  which need not be known to the cluster yet. */
+/** Returns the own generation and the floor of a range; zeros if it has none. `ring` is the
+ *  document that defines the range, and may be newer than the cluster's. */
 kvi_generation kvi_generations_of(const kvi_generations *g, const kvi_ring *ring, uint32_t range);
 
-/** Returns the numbers that apply to a token. */
+/** Returns the own generation and the floor of a token's partition. */
 static inline kvi_generation kvi_generations_at(const kvi_generations *g, uint64_t token)
 {
     const kvi_ring *ring = g->cluster->ring;
@@ -109,18 +110,18 @@ static inline bool kvi_generations_is_rising(const kvi_generations *g, uint64_t 
     return kvi_generations_floor(g, token) > kvi_generations_own(g, token);
 }
 
-/** Returns the generation to send with objects of the tokens from first to last: the least one. The
- *  tokens of one partition are in several here if this node has split it and the requester has
- *  not. */
+/** Returns the generation to send with objects of the tokens from first to last: the least one of
+ *  their partitions. A requested partition spans several on this node if this node has split it and
+ *  the requester has not. */
 uint64_t kvi_generations_own_between(const kvi_generations *g, uint64_t first, uint64_t last);
 
 /** Raises the floor of a range to at least this generation. KV_ENOMEM. */
 int kvi_generations_raise(kvi_generations *g, uint32_t range, uint64_t generation) KVI_NODISCARD;
 
-/** Writes the generation of these ranges, whose floors have reached it already. When it is
- *  durable, and with it all earlier writes, sets their `own` to it and calls done. On failure done
- *  is not called: KV_ENOMEM. w belongs to the caller, and must stay valid until done has begun.
- *  ranges are copied. */
+/** Persists the generation of these ranges, whose floors must have reached it already. When the
+ *  record and all earlier writes are durable, sets `own` of the ranges and calls w->done. After
+ *  KV_ENOMEM, done is not called. w belongs to the caller, and must stay valid until done has
+ *  begun. `ranges` is copied. */
 int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uint32_t *ranges,
                          uint32_t count, uint64_t generation) KVI_NODISCARD;
 
@@ -129,14 +130,14 @@ int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uin
  *  stay valid until done has begun. */
 int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w) KVI_NODISCARD;
 
-/** Begins a generation that none of the partitions between two tokens has reached on this node, and
- *  writes it as kvi_generations_save() does. So this node refuses all that others have begun
- *  before, until they learn of it. The generation is above `voted`, and no other member of the ring
- *  chooses it. skipped: the least number of further generations that are left out. */
+/** Begins a generation above that of every partition between two tokens, and persists it as
+ *  kvi_generations_save() does. So this node refuses all operations that other nodes have begun
+ *  earlier, until they learn the new generation. It is above `voted`, and no other member of the
+ *  ring chooses the same one. At least `skipped` further generations are left out. */
 int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
                               uint64_t last, uint64_t skipped) KVI_NODISCARD;
 
-/** Tells a node the floor of a token's partition, because one of its objects was refused. Does
+/** Sends the floor of a token's partition to a node whose object was refused as outdated. Does
  *  nothing for KVI_GENERATION_SEND_AFTER_NS after the floor was raised. */
 void kvi_generations_send(kvi_generations *g, uint64_t node, uint64_t token);
 /** Works like kvi_generations_send() for the owners of the partitions between two tokens, because
@@ -157,8 +158,9 @@ void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generati
 
 #define KVI_GENERATION_FORMAT 1u
 
-/** Takes a record, or its copy without the prefix, that was found when the store was opened. The
- *  higher one applies. Called before any other function. KV_ECORRUPT, KV_ENOMEM. */
+/** Loads a generation record, or its copy without the prefix, while the store is opened. If the two
+ *  differ, the higher generation applies. Called before any other function. KV_ECORRUPT,
+ *  KV_ENOMEM. */
 int kvi_generations_restore(kvi_generations *g, kvi_slice key, kvi_slice value) KVI_NODISCARD;
 
 #endif

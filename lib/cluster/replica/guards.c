@@ -3,7 +3,7 @@
  */
 #include "cluster/replica/guards.h"
 
-/* Returns NULL if the register is not guarded. */
+/* Returns the active guard of a register, or NULL if it has none. */
 static kvi_guard *guard_of(kvi_guards *g, uint64_t hash, uint64_t now_ns)
 {
     if (now_ns >= g->until_ns)
@@ -14,7 +14,7 @@ static kvi_guard *guard_of(kvi_guards *g, uint64_t hash, uint64_t now_ns)
     return NULL;
 }
 
-/* Returns NULL if all slots are in use. */
+/* Returns a free or expired slot, or NULL if all slots are in use. */
 static kvi_guard *unused_guard(kvi_guards *g, uint64_t now_ns)
 {
     for (kvi_guard *slot = g->slots; slot < g->slots + KVI_GUARDS_MAX; slot++)

@@ -1,9 +1,9 @@
 /*
- * The guards of this replica's registers. A proposer needs one round trip between its promises and
- * its proposal, and any other promise in that time makes the proposal fail. A write that was
- * proposed and interrupted knows its outcome only when some later version is decided. If distant
- * proposers keep interrupting each other, none is. So such a write asks for a guard with its
- * promise (strong/strong.h, 17).
+ * A guard is a proposer's short hold on a register, which keeps proposers from duelling. A proposer
+ * needs one round trip between its promises and its proposal, and any other promise in that time
+ * makes the proposal fail. A write that was proposed and interrupted knows its outcome only when
+ * some later version is decided. If distant proposers keep interrupting each other, no version is
+ * decided. So such a write asks for a guard with its promise (strong/strong.h, 17).
  *
  * 1. While a register is guarded, this replica refuses the promises of other proposers. Paxos lets
  *    a voter refuse any request, and a guard never makes it grant one. So no decision depends on a
@@ -26,10 +26,10 @@
 #define KVI_GUARDS_MAX   64u
 #define KVI_GUARD_MAX_NS (2 * KVI_SECOND_NS)
 
-/** What a proposer asks for. */
+/** A proposer's request for a guard. */
 typedef struct kvi_guard_wish {
     uint64_t rank;
-    uint64_t hold_ns; /* 0: no guard */
+    uint64_t hold_ns; /* how long the guard is to last; 0: the proposer wants none */
 } kvi_guard_wish;
 
 typedef struct kvi_guard {
@@ -43,7 +43,7 @@ typedef struct kvi_guards {
 } kvi_guards;
 
 /** Admits a proposer's request for a promise. Returns false if another proposer has the guard of
- *  the register, and keeps it. Otherwise grants the wish. */
+ *  the register, and is not outranked. Otherwise grants the guard that `wish` asks for, if any. */
 bool kvi_guards_admit(kvi_guards *g, uint64_t hash, uint64_t proposer, kvi_guard_wish wish,
                       uint64_t now_ns) KVI_NODISCARD;
 

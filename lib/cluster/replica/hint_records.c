@@ -173,7 +173,7 @@ static uint32_t take_back(kvi_update *u, kvi_store_put *puts)
     }
     u->unhinted = n;
     /* If a peer brings an old state of a dropped object back, the dots that this node has issued
-     * for it must not be issued again (vclock/object.h). The token is locked until the write has
+     * for it must not be issued again (vclock/object.h). The key is locked until the write has
      * ended. Collected keys need no minimum birth, because no old state of them is left
      * (tombstones/gc.h). */
     if (u->delete_hints_for && others_matter(u))

@@ -31,19 +31,19 @@ typedef struct kvi_hint_owner {
     uint64_t node;
     uint64_t count, bytes;
     int64_t oldest_ms; /* no hint is older than this; wall clock */
-    uint64_t moved_ns; /* when the count last fell, or rose from 0 */
+    uint64_t moved_ns; /* when `count` last fell, or rose from 0 */
 
     /* Private to lib/cluster/handoff: the scan of this node's hints. */
     struct kvi_handoff *handoff;
     kvi_pager pager;
     bool scanning;         /* a page is being read */
     bool walking;          /* a scan has read its first page, but not its last */
-    bool judged;           /* the outcome of the last scan was evaluated */
+    bool judged;           /* the last scan's outcome has been evaluated */
     bool was_reachable;    /* the owner was reachable at the last tick */
     uint32_t active;       /* deliveries and deletions in flight */
     uint64_t active_bytes; /* size of the objects of the deliveries in flight */
-    uint32_t active_max;   /* the window, which limits active; 0: not set yet */
-    uint64_t bytes_max;    /* limit of active_bytes, as of the last page */
+    uint32_t active_max;   /* limit of `active`; 0: not set yet */
+    uint64_t bytes_max;    /* limit of active_bytes, computed for the last page */
     uint64_t resume_ns;    /* when the next page may be read (port/background.h) */
     uint32_t scan_settled; /* hints that the current scan has delivered or deleted */
     uint64_t delivered;    /* hints delivered since the last log line about them */
@@ -67,7 +67,7 @@ typedef struct kvi_hints {
     bool counted, counting;
     bool recount;      /* the hints are to be counted again (kvi_hints_recount()) */
     uint64_t retry_ns; /* when to repeat a scan that has failed */
-    kvi_list parked;   /* the updates that wait for the count, by kvi_update.parked */
+    kvi_list parked;   /* updates that wait for the count, linked by kvi_update.parked */
     kvi_pager pager;
     void (*on_counted)(struct kvi_handoff *h);
 } kvi_hints;
@@ -82,14 +82,15 @@ void kvi_hints_count(kvi_hints *h);
 /** Counts the hints again as soon as no update is in progress, because the disk may have lost some.
  *  Their owners get the missing objects through anti-entropy. */
 void kvi_hints_recount(kvi_hints *h);
-/** Starts a count that has failed or is to be repeated. Its module is the kvi_replica. */
+/** The timer that starts a count of hints which has failed or is to be repeated. Its module
+ *  argument is the kvi_replica. */
 extern const kvi_timer kvi_hints_timer;
 
 /** Parks u until the hints are counted. KVI_PENDING: kvi_update_unpark() continues it. KV_EBUSY: no
  *  count is in progress. */
 int kvi_hints_park(kvi_hints *h, kvi_update *u) KVI_NODISCARD;
 
-/** Returns true if this many more hints and bytes exceed no limit. */
+/** Returns true if `count` more hints of `bytes` more bytes would exceed no limit. */
 bool kvi_hints_fit(const kvi_hints *h, int64_t count, int64_t bytes);
 
 /** Adds hints and bytes to the counts of owner; negative numbers subtract. KV_ENOSPC: a limit would
@@ -119,14 +120,14 @@ struct kvi_updates {
     const kvi_generations *generations; /* NULL: generations are not checked */
     kvi_update_listener listeners[KVI_UPDATE_LISTENERS_MAX];
     unsigned listener_count;
-    /* Maps a token to one of the kvi_updates that have or await locks of its keys. If the value is
-     * this struct itself, the token is reserved. */
+    /* Maps a token to one of the updates that hold or await locks of its keys. If the value is this
+     * struct itself, the token is reserved for an ingestion. */
     kvi_map holders;
     kvi_list waiting; /* the updates of reserved tokens, in the order of their arrival */
     kvi_map queues;   /* the queue for the lock of each key (base/key_queue.h) */
     uint64_t last_seq;
     uint64_t in_flight;
-    /* The last epoch of a plan for which this node has the generations (placement.h); 0: none. */
+    /* The last epoch of a plan whose generations this node has received (placement.h); 0: none. */
     uint64_t handed_epoch;
 };
 
@@ -143,7 +144,7 @@ typedef struct kvi_hint_record {
     uint64_t bytes;
     kvi_buf key, value;
     kvi_store_read read;
-    uint8_t fresh[KVI_KEY_HINT_VALUE_LEN]; /* the new record */
+    uint8_t fresh[KVI_KEY_HINT_VALUE_LEN]; /* the encoded value that the update writes */
 } kvi_hint_record;
 
 /** Lists the hints that u would change, with their keys. KV_ENOMEM. */
@@ -151,7 +152,8 @@ int kvi_hint_records_list(kvi_update *u) KVI_NODISCARD;
 
 /** Returns the maximum number of puts that the hints of u need. */
 uint32_t kvi_hint_records_puts_max(const kvi_update *u);
-/** Counts new hints, and appends the puts. KV_ENOSPC, KV_ENOMEM. */
+/** Appends the writes and deletes of u's hints to `puts`, and counts the new hints. KV_ENOSPC,
+ *  KV_ENOMEM. */
 int kvi_hint_records_put(kvi_update *u, kvi_store_put *puts, uint32_t *count) KVI_NODISCARD;
 /** Corrects the counts after the write of u has ended with err. */
 void kvi_hint_records_written(kvi_update *u, int err);

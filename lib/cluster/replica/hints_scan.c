@@ -113,7 +113,8 @@ void kvi_hints_recount(kvi_hints *h)
     h->recount = true;
 }
 
-/* An update in progress may have counted some of its hints already. */
+/* Returns true if a recount is wanted and no update is in progress. Such an update may have counted
+ * some of its hints already. */
 static bool may_recount(const kvi_replica *r)
 {
     return r->hints.recount && r->hints.counted && r->updates->in_flight == 0;
@@ -123,7 +124,8 @@ static uint64_t count_due_ns(const void *module)
 {
     const kvi_replica *r = module;
 
-    if (r->hints.recount) /* the end of any update may allow it */
+    /* The end of any update may allow the recount, so the due time must not be cached. */
+    if (r->hints.recount)
         kvi_timers_invalidate(r->cluster);
     return may_recount(r) ? 0 : r->hints.retry_ns;
 }

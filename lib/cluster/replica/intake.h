@@ -38,8 +38,8 @@ struct kvi_replica;
 typedef struct kvi_intake_page {
     uint32_t space;
     uint64_t generation; /* the tombstone generation of the objects at their sender */
-    /* The kvi_wire_entry items, which may be none. The caller has checked their order and their
-     * tokens. */
+    /* The page's kvi_wire_entry items; there may be none. The caller has checked their order and
+     * their tokens. */
     kvi_wire_items items;
     /* Out: KV_OK, or the reason why more pages would be useless: the store refuses writes
      * (KV_ENOSPC, KV_EIO, KV_EUNAVAILABLE), or the node closes (KV_ECANCELED). */
@@ -65,18 +65,18 @@ typedef struct kvi_intake_cursor {
 typedef struct kvi_intake {
     struct kvi_replica *replica;
     size_t batch_bytes;
-    size_t ingest_bytes; /* least size of a batch that is ingested; 0: none is */
-    /** Optional. Returns true if further pages with tokens in this range are on their way. No table
-     *  then spans the range, because it would leave no gap for theirs. */
+    size_t ingest_bytes; /* least size of a batch that is ingested; 0: never ingest */
+    /** Optional. Returns true if further pages with tokens in this range are still to arrive. No
+     *  ingested table then spans the range, so that their tables can be ingested, too. */
     bool (*expects)(void *user, uint32_t space, uint64_t token_from, uint64_t token_to);
     void *user;
     uint64_t ingested; /* number of objects ingested since the replica was created */
 
     kvi_list waiting; /* pages, in the order of their first keys */
     uint64_t waiting_bytes, waiting_objects;
-    bool pushed; /* the waiting pages start without waiting for a full batch */
+    bool pushed; /* kvi_intake_push() was called: do not wait for a full batch */
 
-    kvi_list batch; /* the pages in progress, in the same order */
+    kvi_list batch; /* the pages in progress, ordered by their first keys */
     bool busy;
     int err;                /* the batch's error, as in kvi_intake_page */
     kvi_intake_cursor next; /* the next object to merge */
@@ -86,9 +86,9 @@ typedef struct kvi_intake {
     /* intake_ingest.c */
     void (*resume)(struct kvi_intake *in); /* continues the batch after the ingestion */
     bool ingested_all;                     /* no object of the batch is left to merge */
-    bool ingesting;                        /* the tokens are reserved */
-    kvi_store_ingest ingest;               /* the offered objects */
-    kvi_buf keys;                          /* the physical keys of the offered objects */
+    bool ingesting;          /* an ingestion is in progress, and has reserved its tokens */
+    kvi_store_ingest ingest; /* the objects offered to the engine */
+    kvi_buf keys;            /* the physical keys of the offered objects */
     kvi_store_put mark;
     kvi_store_write write;
 } kvi_intake;
@@ -110,12 +110,12 @@ static inline void kvi_intake_init(kvi_intake *in, struct kvi_replica *r, const 
 }
 
 void kvi_intake_add(kvi_intake *in, kvi_intake_page *page);
-/** Starts the waiting pages as soon as possible. Called when no further page may come before they
- *  are done. */
+/** Starts to store the waiting pages as soon as possible, even if they do not fill a batch. Called
+ *  when no further page may arrive until these are done. */
 void kvi_intake_push(kvi_intake *in);
 
-/** Returns true if objects with tokens from first to last may become readable, also in snapshots,
- *  or have done so, before the listeners of updates hear of them. */
+/** Returns true while an ingestion covers some token from first to last. Its objects can become
+ *  readable, even in existing snapshots, before the listeners of updates are called. */
 bool kvi_intake_is_ingesting(const kvi_intake *in, uint32_t space, uint64_t first, uint64_t last);
 
 /* --- intake_ingest.c, for intake.c ------------------------------------------------------------ */
@@ -125,8 +125,8 @@ void kvi_intake_ingest(kvi_intake *in);
 /** Frees the list of the offered objects. */
 void kvi_intake_end_ingest(kvi_intake *in);
 
-/** Moves to the next object of the batch. Returns false if there is none. *offered: its entry in
- *  the ingestion, or NULL. */
+/** Moves to the next object of the batch. Returns false if there is none. Sets *offered to the
+ *  object's entry in the ingestion, or to NULL if it was not offered to the engine. */
 bool kvi_intake_next(const kvi_intake *in, kvi_intake_cursor *c, kvi_wire_entry *out,
                      const kvi_lsm_ingest_entry **offered);
 

@@ -11,9 +11,9 @@
 #include "cluster/replica/replica.h"
 #include "system/base/check.h"
 
-/* Bytes that a physical key has beyond the user's key, at most. */
+/* The most bytes that a physical key adds to the user's key. */
 #define KEY_HEAD_MAX       (KVI_KEYSPACE_PREFIX_MAX + sizeof(uint64_t))
-/* Entries between the next one and the one that is prefetched. */
+/* The prefetch distance, in entries. */
 #define PREFETCHED_ENTRIES 2u
 
 static kvi_intake_page *page_of(kvi_list *link)
@@ -76,7 +76,8 @@ void kvi_intake_end_ingest(kvi_intake *in)
     kvi_buf_deinit(&in->keys);
 }
 
-/* Deletes a key that never exists, because the key of a tree is longer than its prefix. */
+/* Writes a mark, which takes a sequence number but changes nothing. It deletes the bare prefix of
+ * the Merkle trees, which is never a key. */
 static void write_mark(kvi_intake *in, void (*done)(kvi_store_write *))
 {
     static const uint8_t key[] = {KVI_KEYSPACE_TREES};
@@ -89,7 +90,7 @@ static void write_mark(kvi_intake *in, void (*done)(kvi_store_write *))
 
 /* --- after the ingestion ---------------------------------------------------------------------- */
 
-/* Tells the listeners of an object as of an update that has found nothing. */
+/* Announces an ingested object to the listeners, as if an update had written it to a new key. */
 static void announce(kvi_updates *all, uint32_t space, const kvi_wire_entry *entry,
                      kvi_slice physical, kvi_update *u)
 {
@@ -105,7 +106,9 @@ static void announce(kvi_updates *all, uint32_t space, const kvi_wire_entry *ent
     if (kvi_object_decode(&item->object, entry->object) == KV_OK) {
         kvi_updates_announce(all, u);
         kvi_object_deinit(&item->object);
-    } else { /* no memory: an old tombstone beside the right bytes makes the collector look */
+    } else {
+        /* There is no memory to decode the object. Announce its real bytes with an old tombstone,
+         * so that the tombstone collector examines the key. */
         kvi_sibling tombstone = {.flags = KVI_SIBLING_TOMBSTONE};
 
         item->object = (kvi_object){.siblings = &tombstone, .count = 1};
@@ -157,8 +160,8 @@ static void ingest_done(kvi_store_ingest *g)
 
 /* --- choosing the objects --------------------------------------------------------------------- */
 
-/* Returns true if an update that finds nothing would write exactly these bytes. scratch: any
- * object. */
+/* Returns true if an update would write exactly the entry's bytes for a key that this replica
+ * lacks. `scratch` is overwritten. */
 static bool is_acceptable(kvi_replica *r, const kvi_intake_page *page, const kvi_wire_entry *entry,
                           kvi_object *scratch)
 {
@@ -169,17 +172,18 @@ static bool is_acceptable(kvi_replica *r, const kvi_intake_page *page, const kvi
         !kvi_placement_allows(r->updates, entry->token))
         return false;
     err = kvi_apply_decode(r, scratch, entry->object);
-    r->stats.drift_refused = refused; /* the update that then takes the entry counts the refusal */
+    /* A refused entry goes to an update next, which counts the refusal. Do not count it twice. */
+    r->stats.drift_refused = refused;
     return !err && kvi_object_bytes(scratch) == entry->object.len &&
            (!kvi_cluster_is_strong(r->cluster, page->space) ||
             kvi_register_may_ingest(r, page->space, entry, scratch));
 }
 
-/* Returns true if other data lies between two pages, or will. */
+/* Returns true if other keys lie between two pages, or are expected there. */
 static bool has_gap(const kvi_intake *in, const kvi_intake_page *a, const kvi_intake_page *b)
 {
     if (a->space < KVI_KEYSPACE_PLACED_NAMED && b->space != a->space)
-        return true; /* hints and generations */
+        return true; /* the keyspaces of hints and generations lie between them */
     if (!in->expects)
         return false;
     if (a->space == b->space)
@@ -190,8 +194,8 @@ static bool has_gap(const kvi_intake *in, const kvi_intake_page *a, const kvi_in
            (b->token_first > 0 && in->expects(in->user, b->space, 0, b->token_first - 1));
 }
 
-/* Appends an object to the ingestion, unless it repeats the range of an earlier page or an update
- * has its token. */
+/* Appends an object to the ingestion, unless its key is too long, is not after the previous key
+ * (pages may overlap), or an update holds its token. */
 static void offer(kvi_intake *in, uint32_t space, const kvi_wire_entry *entry, bool *after_gap)
 {
     kvi_lsm_ingest_entry *e = &in->ingest.entries[in->ingest.count];

@@ -28,7 +28,7 @@ static inline bool kvi_key_holds_data(uint32_t space)
     return space == KVI_KEYSPACE_DEFAULT || space >= KVI_KEYSPACE_PLACED_NAMED;
 }
 
-/** Returns the number that stands for a key in tables in memory. Unlike the token, it differs
+/** Returns the hash that identifies a key in hash tables in memory. Unlike the token, it differs
  *  between the keys of one hash tag. */
 static inline uint64_t kvi_key_hash(uint32_t space, uint64_t token, kvi_slice key)
 {
@@ -38,7 +38,8 @@ static inline uint64_t kvi_key_hash(uint32_t space, uint64_t token, kvi_slice ke
 /** The most bytes that precede the user's key in a data key. */
 #define KVI_KEY_HEAD_MAX (KVI_KEYSPACE_PREFIX_MAX + 8u)
 
-/** Makes a data key in place. KVI_KEY_HEAD_MAX bytes before the user's key belong to the caller. */
+/** Makes a data key in place, by writing its prefix and token before the user's key. The caller
+ *  provides KVI_KEY_HEAD_MAX writable bytes there. */
 kvi_slice kvi_key_data_before(uint8_t *key, size_t key_len, uint32_t space, uint64_t token);
 
 /** Append a data key or a hint's key to out, which belongs to the caller. After KV_ENOMEM, out is

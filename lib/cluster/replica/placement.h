@@ -3,10 +3,11 @@
  * deletions are confirmed only by the nodes that may hold the key (tombstones/holders.h). So the
  * other nodes must not store it.
  *
- * 1. A node stores objects of a partition only while the list of its ring document, or of the
- *    target of a plan, names it. It may still read and delete the objects that it has.
- * 2. A node that a plan takes into a list stores nothing of that partition before it has the
- *    partition's generation (tombstones/handover.h).
+ * 1. A node stores objects of a partition only while it is in the partition's preference list, in
+ *    its ring document or in the target of a plan. It may still read and delete the objects that it
+ *    has.
+ * 2. A node that a plan adds to a preference list stores nothing of that partition before it has
+ *    the partition's generation (tombstones/handover.h).
  *
  * The node's owner thread.
  */

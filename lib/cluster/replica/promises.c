@@ -25,7 +25,8 @@ kvi_paxos_ballot kvi_promises_find(const kvi_promises *p, uint64_t hash)
     return ballot ? *ballot : (kvi_paxos_ballot){0, 0};
 }
 
-/* Replaces all promises by a floor, if that is allowed again. */
+/* Raises the ballot floor above all promises and drops them, at most every
+ * KVI_PROMISES_CLEAR_NS. */
 static void clear(kvi_promises *p)
 {
     if (p->cluster->now_ns < p->clear_ns)
@@ -36,7 +37,7 @@ static void clear(kvi_promises *p)
     kvi_promises_deinit(p);
 }
 
-/* Returns a new entry; NULL: there is no space for one. */
+/* Adds an entry for a register. Returns NULL if the table was full, or if there is no memory. */
 static kvi_paxos_ballot *add(kvi_promises *p, uint64_t hash)
 {
     kvi_paxos_ballot *entry;

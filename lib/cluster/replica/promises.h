@@ -3,13 +3,13 @@
  * their version one round trip later. Storing one would write the whole register for that short
  * time.
  *
- * 1. Only promises below the bound of ballots are kept here. So the floor of the next session keeps
- *    them (ballot_floor.h).
+ * 1. Only promises below the durable bound of ballots are kept here. After a restart that bound is
+ *    the floor, so the replica still honours them (ballot_floor.h).
  * 2. A promise is dropped when the stored register has the same one or a higher one.
- * 3. Promises that no version follows stay. If they fill the table, the floor of this session is
- *    raised above all of them, and the table is emptied. That costs requests in flight a round
- *    trip, and uses up floors. So it happens at most every KVI_PROMISES_CLEAR_NS. Meanwhile
- *    promises are stored.
+ * 3. A promise that is never followed by a version stays in the table. If such promises fill the
+ *    table, the floor of this session is raised above all of them, and the table is emptied. That
+ *    costs requests in flight a round trip, and uses up floors. So it happens at most every
+ *    KVI_PROMISES_CLEAR_NS. Meanwhile promises are stored.
  * 4. A newcomer inherits the promises that its donors have in memory, by a higher floor
  *    (rebalance/donor_floors.h). That floor does not apply to the proposals under the ring document
  *    in which it was inherited. They need a majority of the donors, which keep their promises
@@ -33,8 +33,9 @@ typedef struct kvi_promises {
     kvi_map ballots;   /* hash of a register -> kvi_paxos_ballot */
     uint32_t floor;    /* the least floor that is above all promises in `ballots` */
     uint64_t clear_ns; /* when the table may be emptied again */
-    /* Proposals of epoch plan_epoch need only reach plan_floor, not the inherited floor (4). An
-     * epoch of 0 exempts none. */
+    /* Proposals under the ring document of plan_epoch need only reach plan_floor, not the floor
+     * inherited from the donors, because the donors vote on them, too (4). An epoch of 0 exempts
+     * none. */
     uint64_t plan_epoch;
     uint32_t plan_floor;
 } kvi_promises;
@@ -42,19 +43,20 @@ typedef struct kvi_promises {
 void kvi_promises_init(kvi_promises *p, const kvi_mem *mem, kvi_cluster *cluster);
 void kvi_promises_deinit(kvi_promises *p);
 
-/** Returns the promise for a register; a counter of 0: there is none here. */
+/** Returns the promise in memory for a register, or a ballot with counter 0 if there is none. */
 kvi_paxos_ballot kvi_promises_find(const kvi_promises *p, uint64_t hash);
 
-/** Keeps a promise, which replaces a lower one. generation: one that is durable here. Returns false
- *  if the promise has to be stored instead. */
+/** Keeps a promise in memory, in place of a lower one. `generation` must be durable on this node.
+ *  Returns false if the promise has to be stored instead. */
 bool kvi_promises_keep(kvi_promises *p, uint64_t hash, kvi_paxos_ballot ballot, uint64_t generation)
     KVI_NODISCARD;
 
-/** Drops the promise for a register, unless it is above the ballot that was stored (2). */
+/** Drops the promise for a register, unless it is above the ballot that was stored. */
 void kvi_promises_drop(kvi_promises *p, uint64_t hash, kvi_paxos_ballot stored);
 
-/** Inherits the promises of the donors (kvi_ballot_floor_inherit()). plan_epoch: the ring's epoch
- *  if all its decisions need a majority of the donors (4); otherwise 0. */
+/** Raises the floor above the promises that the donors hold in memory (kvi_ballot_floor_inherit()).
+ *  plan_epoch is the ring's epoch if each decision under that ring needs a majority of the donors,
+ *  and otherwise 0. Proposals of that epoch are exempt from the new floor. */
 void kvi_promises_inherit(kvi_promises *p, uint64_t plan_epoch);
 
 #endif

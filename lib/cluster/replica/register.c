@@ -79,14 +79,14 @@ int kvi_register_put(kvi_object *o, const kvi_register *ballots)
 
 /* --- the history ------------------------------------------------------------------------------ */
 
-/* The ids of the entries that belong to no session. That of a mark has a time in its lower half, in
- * seconds. A session that has drawn such an id is only dropped at another time. */
+/* The session ids of the horizon and of marks. The lower half of a mark's id is a time in seconds.
+ * If a real session draws such an id, its entry is merely dropped at another time. */
 #define HORIZON UINT64_C(0x686f72697a6f6e00)
 #define MARK    UINT64_C(0x6d61726b00000000)
 
-#define SHORTEST (KVI_REGISTER_WHOLE + 1) /* entries that are always kept, with the horizon */
+#define SHORTEST (KVI_REGISTER_WHOLE + 1) /* a history is never shortened below this many entries */
 
-/* Returns the index of the oldest entry except the horizon. There is one. */
+/* Returns the index of the oldest entry other than the horizon. Such an entry must exist. */
 static uint32_t find_oldest(const kvi_vv *seen)
 {
     uint32_t oldest = seen->entries[0].actor.session_id == HORIZON;
@@ -103,8 +103,8 @@ static int raise_horizon(kvi_object *o, uint64_t counter)
     return add(o, KVI_REGISTER_WRITE, (kvi_paxos_ballot){kvi_max_u64(counter, 1), HORIZON});
 }
 
-/* Returns true for the counter with which a generation begins. A horizon has it only while nothing
- * was dropped. */
+/* Returns true if the counter is the first of a generation. A horizon has such a counter only while
+ * the history has dropped no entry. */
 static bool is_beginning(uint64_t counter)
 {
     return counter == kvi_register_first_of(counter >> KVI_REGISTER_GENERATION_BITS);
@@ -123,13 +123,13 @@ static bool are_far_apart(uint32_t seconds, uint32_t other)
            KVI_REGISTER_KEEP_MS / 1000;
 }
 
-/* Drops the entries that are old at `now`, in seconds, and marks the others. last: the version
- * before the new one. */
+/* Drops the entries of the history that are older than KVI_REGISTER_KEEP_MS at `now`, in seconds,
+ * and adds a mark that dates the others. `last` is the version before the new one. */
 static int shorten(kvi_object *o, const kvi_sibling *last, uint32_t now)
 {
     kvi_vv *seen = &o->seen;
     uint64_t old = are_far_apart(seconds_of(last->written_ms), now) ? last->dot.counter : 0;
-    bool marked = old > 0; /* then nothing is left to mark */
+    bool marked = old > 0; /* if the last version is old, no entry needs a mark */
     int err = KV_OK;
 
     for (uint32_t i = 0; i < seen->count; i++) {
@@ -168,7 +168,9 @@ int kvi_register_write(kvi_object *o, const kvi_sibling *s)
     if (!err && whole && o->seen.count == KVI_REGISTER_WHOLE) {
         uint64_t oldest = o->seen.entries[find_oldest(&o->seen)].counter;
 
-        if (is_beginning(oldest)) /* an older node might drop this writer before the horizon */
+        /* Keep the horizon above this writer, because a node of an older release might drop the
+         * writer before the horizon. */
+        if (is_beginning(oldest))
             return raise_horizon(o, oldest + 1);
         return raise_horizon(o, kvi_register_first_of(oldest >> KVI_REGISTER_GENERATION_BITS));
     }

@@ -29,7 +29,8 @@
  *    of the last writer that was dropped, at first the beginning of the generation. A mark has a
  *    time in its id: the entries up to its counter were written before that time.
  * 7. Nodes of version 0.1.0 drop the oldest entry with each write, down to KVI_REGISTER_WHOLE. They
- *    take the horizon and the marks for writers. Both keep 3 true.
+ *    treat the horizon and the marks as writers. In spite of both, the history has every writer
+ *    that wrote after its oldest entry (3).
  *
  * Pure, except that it allocates memory.
  */
@@ -40,23 +41,26 @@
 #include "cluster/vclock/object.h"
 #include "system/base/hash.h"
 
-#define KVI_REGISTER_WHOLE       5u    /* fixed, because nodes of all versions rely on it (3, 7) */
-#define KVI_REGISTER_HISTORY_MAX 4000u /* most entries of a history, however young */
+/* A history with fewer entries has dropped none. Nodes of all versions rely on this value, so it
+ * must not change. */
+#define KVI_REGISTER_WHOLE       5u
+#define KVI_REGISTER_HISTORY_MAX 4000u /* most entries of a history, even if all are recent */
 #define KVI_REGISTER_KEEP_MS     20000
 
 _Static_assert(KVI_REGISTER_HISTORY_MAX + 3 <= KVI_VV_ACTORS_MAX,
                "a full history can take a writer, a mark and a horizon, or the ballots");
 
-/* Ballots of one generation. A key that takes more of them goes on with those of the next one. It
- * is not removed before the generation has caught up. Each tombstone collection begins a
- * generation, in all keyspaces: at 100 in a second, their number lasts for ten years. */
+/* Each generation has 2^28 ballots. A key that needs more continues with those of the next
+ * generation, and is not removed before that generation has begun. Each tombstone collection begins
+ * a generation, in all keyspaces. At 100 collections per second, the generations last for ten
+ * years. */
 #define KVI_REGISTER_GENERATION_BITS 28u
 #define KVI_REGISTER_GENERATION_MAX  (UINT64_MAX / 2 >> KVI_REGISTER_GENERATION_BITS)
 
-/* The births of the entries in `seen`. */
+/* The kind of an entry in `seen`, which is stored as the birth number of its actor. */
 enum { KVI_REGISTER_WRITE = 0, KVI_REGISTER_ACCEPTED = 1, KVI_REGISTER_PROMISED = 2 };
 
-/** The ballots of a voter. A counter of 0: none. */
+/** The ballots of a voter. A counter of 0 means that there is no such ballot. */
 typedef struct kvi_register {
     kvi_paxos_ballot accepted, promised;
 } kvi_register;
@@ -70,7 +74,7 @@ static inline kvi_paxos_ballot kvi_register_next(kvi_paxos_ballot accepted)
 
 /** Returns the writer of the tombstones by which a session replaces expired and missing values.
  *  Gets and refreshes decide them while a write of the same session to the same key is in progress.
- *  That write must not find such a tombstone in the history, and take it for its own version. */
+ *  That write must not find such a tombstone in the history, and mistake it for its own version. */
 static inline uint64_t kvi_register_sweeper(uint64_t session_id)
 {
     return ~session_id;
@@ -95,8 +99,8 @@ int kvi_register_take(kvi_object *o, kvi_register *out) KVI_NODISCARD;
 /** Adds ballots to a version and its history: the reverse of kvi_register_take(). KV_ENOMEM. */
 int kvi_register_put(kvi_object *o, const kvi_register *ballots) KVI_NODISCARD;
 
-/** Replaces the version in o, which has no ballots, by s. The counter of its dot is greater than
- *  that of the version. o borrows the value. KV_ENOMEM. */
+/** Replaces the version in o by s. o must have no ballots, and the counter of s's dot must be
+ *  greater than that of the old version. o borrows the value. KV_ENOMEM. */
 int kvi_register_write(kvi_object *o, const kvi_sibling *s) KVI_NODISCARD;
 
 /** What the history tells about a write. */
@@ -106,8 +110,8 @@ enum kvi_register_found {
     KVI_REGISTER_FORGOTTEN /* too many others have written since, or the register was removed */
 };
 
-/** Searches the history for a write of a session that proposed it with ballots from `first` on.
- *  next: the ballot that a majority has promised since. */
+/** Searches the history for the write that a session has proposed with ballot counters from `first`
+ *  on. `next` is the counter of the ballot that a majority has promised since. */
 enum kvi_register_found kvi_register_find(const kvi_object *o, uint64_t session_id, uint64_t first,
                                           uint64_t next);
 
@@ -117,7 +121,7 @@ bool kvi_register_is_uncut(const kvi_object *o);
 /** Returns true if a stored register has no ballots of this generation or later ones. */
 bool kvi_register_is_before(const kvi_object *o, uint64_t generation);
 
-/** Returns the version; NULL: there is none. */
+/** Returns the accepted version of a register, or NULL if it has none. */
 static inline const kvi_sibling *kvi_register_version(const kvi_object *o)
 {
     return o->count > 0 ? &o->siblings[0] : NULL;

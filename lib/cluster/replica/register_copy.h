@@ -32,7 +32,8 @@
  *    That also covers a version which a donor has shown before its sync, and then lost in a crash.
  *    A newcomer stores each promise, so that it knows all of them after a restart.
  * 5. Floors. A copy ignores the floors of ballots and of generations (ballot_floor.h). They refuse
- *    the ballots of nearly all stored registers, and stand for no promise that 4 needs.
+ *    the ballots of nearly all stored registers, and represent no promise that a proposal in flight
+ *    relies on (4).
  * 6. Promises of the donors. The stored ones are copied with the registers. Those in memory matter
  *    only if their proposal is at a node that the newcomer has not compared with, such as a missed
  *    member, which may become a voter again. So the replica raises its floor above the bounds of
@@ -40,8 +41,8 @@
  * 7. Removed tombstones. A copy is an update with the generation of its page, so a page from before
  *    a collection is refused (generations.h). No collection runs during a plan. The newcomer takes
  *    the generations of its donors, and so refuses the ballots of removed registers (vote.h, 4).
- * 8. Durability. An answer may show a copy before it is durable. By 1 nothing rests on that answer,
- *    and the copies are synced before the comparison ends. After a crash it starts again.
+ * 8. Durability. An answer may show a copy before it is durable. No decision rests on that answer
+ *    (1), and the copies are synced before the comparison ends. After a crash it starts again.
  *
  * The node's owner thread.
  */
@@ -54,20 +55,20 @@
 /** Returns true if this node is a newcomer for the keys with this token. */
 bool kvi_register_is_incoming(const kvi_cluster *c, uint32_t space, uint64_t token);
 
-/** Takes from the register of another replica what the rules at the top of this file allow, which
- *  may be nothing. Called by the `decide` of an update that has the generation of `theirs`; sets
- *  item->changed. `theirs` is left with any content. KV_ECORRUPT: one of the two is no register.
- *  KV_ENOMEM. */
+/** Copies the version and the promise of another replica's register into the item, as far as the
+ *  rules at the top of this file allow. Called by the `decide` of an update that has the generation
+ *  of `theirs`; sets item->changed. `theirs` is left with any content. KV_ECORRUPT: one of the two
+ *  is no register. KV_ENOMEM. */
 int kvi_register_copy(kvi_replica *r, uint64_t token, kvi_update_item *item, kvi_object *theirs)
     KVI_NODISCARD;
 
-/** Returns true if kvi_register_copy() would store an entry as it is, if nothing is stored of its
- *  key. theirs: the entry's object, which is left with any content. */
+/** Returns true if kvi_register_copy() would store the entry unchanged for a key that this replica
+ *  lacks. `theirs` is the entry's decoded object, and is left with any content. */
 bool kvi_register_may_ingest(const kvi_replica *r, uint32_t space, const kvi_wire_entry *entry,
                              kvi_object *theirs);
 
-/** Like kvi_register_take(), for a register that another replica has sent. Also KV_ECORRUPT if no
- *  voter can have its ballots. */
+/** Like kvi_register_take(), for a register that another replica has sent. Also returns KV_ECORRUPT
+ *  if its ballots are impossible for a correct voter. */
 int kvi_register_take_foreign(kvi_object *o, kvi_register *out) KVI_NODISCARD;
 
 #endif

@@ -30,7 +30,7 @@ void kvi_removals_deinit(kvi_removals *r)
     free_notes(r, &r->ranges);
 }
 
-/* Returns the new note; NULL: there is no memory. */
+/* Inserts a note, and returns it. Returns NULL if there is no memory. */
 static note *add(const kvi_removals *r, kvi_map *notes, uint64_t id, note content)
 {
     note *n = kvi_mem_alloc(r->generations->mem, sizeof *n);
@@ -43,7 +43,8 @@ static note *add(const kvi_removals *r, kvi_map *notes, uint64_t id, note conten
     return n;
 }
 
-/* Returns the bound for a partition without a note: that of all registers before its generation. */
+/* Returns the bound of removed counters for a partition without a note: the first ballot of its
+ * generation. */
 static uint64_t floor_of(const kvi_removals *r, uint32_t range)
 {
     const kvi_generations *g = r->generations;

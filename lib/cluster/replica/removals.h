@@ -24,8 +24,8 @@
 
 #define KVI_REMOVALS_KEYS_MAX 4096u
 
-/* A vote has the counter in kvi_wire_register_answer.epoch, with this bit. Voters of version 0.1.0
- * send the epoch of their ring there, which no proposer reads. */
+/* A vote reports the bound of removed counters in kvi_wire_register_answer.epoch, with this bit
+ * set. Voters of version 0.1.0 send the epoch of their ring there, which no proposer reads. */
 #define KVI_REMOVALS_REPORTED (UINT64_C(1) << 63)
 
 typedef struct kvi_removals {
@@ -37,12 +37,12 @@ typedef struct kvi_removals {
 void kvi_removals_init(kvi_removals *r, const kvi_generations *generations);
 void kvi_removals_deinit(kvi_removals *r);
 
-/** Records the generation of a partition as the bound for what earlier sessions have agreed to
- *  remove (3). Called before a collection begins a generation there. */
+/** Records the generation of a partition as the bound for the removals that earlier sessions have
+ *  agreed to, whose notes are lost. Called before a collection begins a generation there. */
 void kvi_removals_prepare(kvi_removals *r, uint32_t range);
 
-/** Notes that the register with this hash may be removed. counter: that of its version. After
- *  KV_ENOMEM it must not be removed. */
+/** Notes that the register with this hash may be removed. `counter` is the counter of its version's
+ *  dot. After KV_ENOMEM the register must not be removed. */
 int kvi_removals_note(kvi_removals *r, uint64_t token, uint64_t hash, uint64_t counter)
     KVI_NODISCARD;
 

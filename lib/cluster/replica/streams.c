@@ -12,22 +12,22 @@
 
 typedef struct stream {
     kvi_streams *all;
-    uint64_t origin, session_id, id; /* id: that of the origin's requests */
+    uint64_t origin, session_id, id; /* `id` is the id in the origin's requests */
     uint64_t name;
     uint64_t seed; /* seeds the hashes, because origins and writers choose what is hashed */
     kvi_list lease, due;
     uint64_t asked_ns;
     kvi_map ranges;
     uint64_t batch;
-    uint32_t taken; /* edits of that batch */
+    uint32_t taken; /* number of edits of the last batch that were applied */
     kvi_list queue; /* the notices, by their numbers */
     size_t key_bytes;
     uint64_t number, sent; /* numbers of the last notice made, and of the last one sent */
-    bool waits;            /* the last answer had no notices */
+    bool waits;            /* the last answer had no notices, so the next change is sent at once */
 } stream;
 
 typedef struct notice {
-    kvi_watch_key key; /* its link is in the queue */
+    kvi_watch_key key; /* key.link links the notice into the stream's queue */
     struct range *range;
     uint64_t number;
 } notice;
@@ -36,8 +36,8 @@ typedef struct range {
     kvi_watch_range watched;
     stream *stream;
     uint64_t id;
-    notice whole;        /* in the queue only while the range has changed */
-    kvi_watch_keys keys; /* its other notices */
+    notice whole;        /* the notice for the whole range; queued only after a change */
+    kvi_watch_keys keys; /* the notices for single keys of the range */
     uint8_t bytes[];     /* storage of watched.key */
 } range;
 
@@ -84,7 +84,8 @@ static bool is_unsent(const stream *s, const notice *n)
     return !kvi_list_empty(&n->key.link) && n->number > s->sent;
 }
 
-/* Returns the notice that stands for a key (3). */
+/* Returns the notice that reports a change of this key. That is the notice of the whole range if
+ * the range is a single key, if that notice is still unsent, or if the key does not fit. */
 static notice *notice_for(range *r, kvi_slice key)
 {
     stream *s = r->stream;
@@ -101,7 +102,8 @@ static notice *notice_for(range *r, kvi_slice key)
     return KVI_CONTAINER_OF(k, notice, key);
 }
 
-/* A notice that was not sent keeps its place, so a hot key does not stay behind all others. */
+/* Queues a notice that a key has changed. An unsent notice keeps its place in the queue, so that a
+ * hot key does not stay behind all others. */
 static void note(range *r, kvi_slice key)
 {
     stream *s = r->stream;
@@ -135,7 +137,7 @@ static void send_answer(kvi_streams *all, uint64_t origin, const kvi_wire_watch_
         all->effects->ops->send(all->effects, origin, &m);
 }
 
-/* Notices for which there is no memory follow in a later answer. */
+/* Sends the queued notices to the origin. Those that do not fit follow in a later answer. */
 static void answer(stream *s)
 {
     kvi_wire_watch_answer a = {
@@ -163,8 +165,8 @@ static void answer(stream *s)
 
 /* --- updates ---------------------------------------------------------------------------------- */
 
-/* Returns true if a vote has changed only the ballots of a register (1). The get that follows a
- * notice may vote itself, and must not cause the next one. */
+/* Returns true if a vote has changed only the ballots of a register. That must make no notice: the
+ * get that follows a notice may cause such a vote, and so would cause notices for ever. */
 static bool keeps_version(const kvi_streams *all, const kvi_update_item *item)
 {
     const kvi_sibling *version = kvi_register_version(&item->object), *old;
@@ -182,7 +184,7 @@ static bool keeps_version(const kvi_streams *all, const kvi_update_item *item)
     return same;
 }
 
-/* A changed item, while the index finds its ranges. */
+/* A changed item, passed to touch() for each range that contains its key. */
 typedef struct change {
     const kvi_update_item *item;
     bool judged, matters;
@@ -268,7 +270,7 @@ static bool add_range(stream *s, const kvi_wire_edit *e)
     return false;
 }
 
-/* Applies a batch of edits in order, until one does not fit into the memory of all streams (5). */
+/* Applies a batch of edits in order, until one does not fit into the memory of all streams. */
 static void edit(stream *s, const kvi_wire_watch *m)
 {
     kvi_wire_items_iter it;
@@ -303,7 +305,7 @@ static void end_stream(stream *s)
         kvi_updates_unlisten(all->updates, all);
 }
 
-/* Returns NULL if there is no memory. */
+/* Creates the stream of an origin. Returns NULL if there is no memory. */
 static stream *begin_stream(kvi_streams *all, uint64_t origin, uint64_t session_id, uint64_t id)
 {
     stream *s = allocate(all, sizeof *s);
@@ -348,7 +350,7 @@ void kvi_streams_receive(kvi_streams *all, uint64_t origin, uint64_t session_id,
     stream *s = kvi_map_find(&all->by_origin, origin);
 
     if (s && s->session_id == session_id && m->id < s->id)
-        return; /* it is late */
+        return; /* a delayed request for an earlier stream */
     if (s && (s->session_id != session_id || s->id != m->id)) {
         if (m->stream == 0 && !m->ends)
             end_stream(s);

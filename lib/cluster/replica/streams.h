@@ -12,8 +12,8 @@
  *    and no writer waits.
  * 4. Each WATCH is answered at once. If the answer has no notices, another one follows at the next
  *    change. So an origin gets no more than it asks for.
- * 5. The edits of ranges come in numbered batches, and each batch is made once. Its edits are made
- *    in order, until one does not fit into the memory of all streams.
+ * 5. The edits of ranges come in numbered batches, and each batch is applied once. Its edits are
+ *    applied in order, until one does not fit into the memory of all streams.
  * 6. A stream ends if its origin has not asked for KVI_STREAM_LEASE_NS. No name of a stream is used
  *    again, so the origin notices that, and a restart, too.
  * 7. The streams listen to updates only while there are any. Otherwise they cost a write nothing.
@@ -30,27 +30,28 @@
 #include "system/base/map.h"
 
 #define KVI_STREAM_KEYS_BYTES      ((size_t)64 << 10)
-#define KVI_STREAM_MESSAGE_BYTES   ((size_t)8 << 10) /* a list ends with the item that exceeds it */
+/* A list in a message ends with the first item that exceeds this size. */
+#define KVI_STREAM_MESSAGE_BYTES   ((size_t)8 << 10)
 #define KVI_STREAM_LEASE_NS        (10 * KVI_SECOND_NS)
-#define KVI_STREAMS_BUDGET_DIVISOR 8u /* all streams take at most this part of the budget */
+#define KVI_STREAMS_BUDGET_DIVISOR 8u /* all streams together get the budget divided by this */
 
 typedef struct kvi_streams {
     kvi_updates *updates;
     kvi_effects *effects;
     kvi_cluster *cluster;
-    kvi_watch_pool pool;   /* the owner may set its limit while there is no stream */
+    kvi_watch_pool pool;   /* the memory of all streams; set its limit only while none exists */
     kvi_watch_index index; /* the ranges of all streams */
     kvi_map by_origin;
     kvi_list leased; /* the streams of other nodes, the least recently asked first */
-    kvi_list due;    /* the streams that must answer because of an update (4) */
+    kvi_list due;    /* the streams that wait for a change, and now have a notice to send */
     uint64_t made;   /* number of streams created in this session */
-    /** Takes an answer to this node itself, possibly inside an update. It must not call the
-     *  replica. Set while this node has watches. */
+    /** Delivers an answer whose origin is this node, possibly inside an update. It must not call
+     *  the replica. Set while this node has watches. */
     void (*answer_self)(void *user, const kvi_wire_watch_answer *answer);
     void *user;
 } kvi_streams;
 
-/** Ends the streams whose origins are silent (6). */
+/** Ends the streams whose origins have sent no request for KVI_STREAM_LEASE_NS. */
 extern const kvi_timer kvi_streams_timer;
 
 /** Initializes the streams without allocating. The arguments are borrowed. */

@@ -53,7 +53,7 @@ static inline uint64_t kvi_sum_key_seed(uint64_t seed, kvi_slice physical)
     return kvi_hash64(physical.data, physical.len, seed);
 }
 
-/** Returns the sum of one object; that of no object if `object` is empty. */
+/** Returns the sum of one object, or the empty sum if `object` is empty. */
 static inline kvi_sum kvi_sum_with(uint64_t key_seed, kvi_slice object)
 {
     uint64_t hash[2] = {0, 0};

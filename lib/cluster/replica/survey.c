@@ -10,12 +10,13 @@
 
 /* Reading an entry is one unit of work, and one more for each UNIT_BYTES of it. */
 #define UNIT_BYTES   512u
-#define WORK_PER_KEY 128u   /* units of a survey, for each key that it may find */
+#define WORK_PER_KEY 128u   /* units of work allowed for each key that a survey may find */
 #define WORK_MAX     65536u /* so that a survey keeps the executor for milliseconds only */
-#define RUNS         32u    /* marks of a survey that spends all of its work on passed keys */
+#define RUNS         32u    /* a survey that only passes keys adds about this many marks */
 
-/* The share of one of many nodes may be less than one object. So a survey may always find
- * FEW_KEYS, without their objects, and may exceed its bytes by SPARE_BYTES for that. */
+/* If a page is divided among many nodes, one node's share of its bytes may be less than one object.
+ * So a survey may always find FEW_KEYS keys, without their objects, and may exceed its byte limit
+ * by SPARE_BYTES for them. */
 #define FEW_KEYS    4u
 #define SPARE_BYTES 2048u
 
@@ -74,8 +75,8 @@ static int stop(kvi_survey *s)
     return KVI_AGAIN;
 }
 
-/* Appends a finding, whose `bytes` are set. object: that of its key; empty for a mark. sends: the
- * object is wanted. */
+/* Appends a finding, whose `bytes` the caller has set. `object` is the key's object, or empty for a
+ * mark. With `sends`, the finding includes the object if that fits. */
 static int add_finding(kvi_survey *s, kvi_wire_finding *f, kvi_slice object, bool sends)
 {
     size_t len = KVI_SURVEY_FINDING_BYTES + f->key.len;
@@ -111,7 +112,8 @@ static int end_cell(kvi_survey *s)
     s->run = 0;
     if (s->gap == 0)
         return KV_OK;
-    /* Before the last token, the mark needs no key to be after all deleted ones. */
+    /* The mark must not sort before any deleted key of the cell. It needs a key for that only if a
+     * deleted key has the cell's last token. */
     return add_mark(s, s->last,
                     s->passed_token < s->last ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&s->passed));
 }
@@ -146,13 +148,15 @@ static bool is_spent(const kvi_survey *s)
             (s->keys >= FEW_KEYS || has_flag(s, KVI_WIRE_SURVEY_LEADS)));
 }
 
-/* Passes a key (2). */
+/* Skips a key that is no finding. After a long run of such keys it adds a mark, so that the survey
+ * can end there. */
 static int pass_key(kvi_survey *s, const kvi_wire_entry *e)
 {
     return s->run >= work_max(s) / RUNS ? add_mark(s, e->token, e->key) : KV_OK;
 }
 
-/* Takes a register without a value (3). */
+/* Handles a deleted register: reports it if the request asks for those, and otherwise adds it to
+ * the sum in `gap`. */
 static int take_deleted(kvi_survey *s, const kvi_wire_entry *e)
 {
     kvi_wire_finding f = {
@@ -167,7 +171,7 @@ static int take_deleted(kvi_survey *s, const kvi_wire_entry *e)
     return err ? err : pass_key(s, e);
 }
 
-/* Takes an entry of the current cell. */
+/* Turns an entry of the current cell into a finding, or skips it. */
 static int take_in_cell(kvi_survey *s, const kvi_wire_entry *e)
 {
     kvi_wire_finding f = {
@@ -188,12 +192,14 @@ static int take_in_cell(kvi_survey *s, const kvi_wire_entry *e)
         return pass_key(s, e);
     if (kvi_object_values(&s->object, INT64_MIN) == 0)
         return take_deleted(s, e);
-    if (s->ask.now_ms < INT64_MAX) /* otherwise the value may be alive, and get into the page */
+    /* An expired value is never sent, so its bytes do not count. If now_ms is INT64_MAX, the value
+     * may still be alive, and be sent in the page. */
+    if (s->ask.now_ms < INT64_MAX)
         f.bytes -= s->object.siblings[0].value.len;
     return add_finding(s, &f, e->object, false);
 }
 
-/* Takes the next entry of the store. It may lie between two cells. */
+/* Handles the next entry of the store, which may lie between two cells. */
 static int take_entry(kvi_survey *s, const kvi_wire_entry *e)
 {
     uint64_t work = 1 + (e->key.len + e->object.len) / UNIT_BYTES;
@@ -210,7 +216,7 @@ static int take_entry(kvi_survey *s, const kvi_wire_entry *e)
     return take_in_cell(s, e);
 }
 
-/* Completes the answer after the last entry. err: that of the last step. */
+/* Completes the answer after the last entry. `err` is the result of the survey's last step. */
 static void complete(kvi_survey *s, int err)
 {
     if (!err && !s->ended)
@@ -257,8 +263,9 @@ static int visit_entry(kvi_store_scan *scan, kvi_slice physical, kvi_slice value
     return err;
 }
 
-/* Checks rules 4 and 5 against the ring document. That is done after the reading, because a former
- * owner may have deleted its keys meanwhile. */
+/* Fails if this node need not store one of the cells, or if registers were requested under an older
+ * ring document. This is checked after the read, because a former owner may have deleted its keys
+ * meanwhile. */
 static int check_cells(kvi_survey *s)
 {
     const kvi_cluster *c = s->replica->cluster;
@@ -302,7 +309,7 @@ static void survey_scanned(kvi_store_scan *scan)
         s->done(s);
         return;
     }
-    /* The survey may have read a version whose vote still waits for the disk (4). */
+    /* Sync before answering: the survey may have read a version whose vote is not durable yet. */
     r->effects->ops->hold(r->effects, &latest);
     s->sync.seq = latest.seq;
     r->effects->ops->release(r->effects, &latest);

@@ -9,10 +9,11 @@
  *    A *mark* is a finding that only gives a position. One follows each long run of passed keys, so
  *    that a survey can end there.
  * 3. With KVI_WIRE_SURVEY_REGISTERS, each finding has a `gap`: the sum of the deleted registers
- *    that were passed since the previous finding. A mark ends each cell that has such a rest. So
- *    replicas with the same registers have the same findings, and others do not. An expired value
- *    is a finding without its object, because it is present until a tombstone was decided. The
- *    bytes of such a value do not count, because it is never sent.
+ *    that were passed since the previous finding. If deleted registers follow the last finding of a
+ *    cell, a mark ends the cell and carries their sum. So replicas with the same registers have the
+ *    same findings, and others do not. An expired value is a finding without its object, because it
+ *    is present until a tombstone was decided. The bytes of such a value do not count, because it
+ *    is never sent.
  * 4. The registers that a survey shows are durable, and it is refused for an older ring document,
  *    as a vote is (vote.h, 1 and 2).
  * 5. A survey fails if a key cannot be read, or if this node need not store one of the cells. So
@@ -42,19 +43,19 @@ typedef struct kvi_survey {
 
     /* private */
     kvi_replica *replica;
-    kvi_wire_survey ask; /* its slices point into `asked` */
+    kvi_wire_survey ask; /* the request; its slices point into `asked` */
     kvi_buf asked;
     kvi_wire_items_iter cells; /* the cells after the current one */
     uint64_t partition_next;
     uint64_t first, last; /* the tokens of the current cell */
     bool full;            /* the current cell wants objects */
     bool ended;
-    uint32_t keys;      /* findings that are not marks */
+    uint32_t keys;      /* number of findings that are not marks */
     uint64_t weight;    /* bytes of the findings, as if they had their objects */
-    uint64_t work, run; /* units of reading: in total, and since the last finding */
-    uint64_t gap;       /* sum of the deleted registers passed since the last finding (3) */
+    uint64_t work, run; /* units of reading work: in total, and since the last finding */
+    uint64_t gap;       /* sum of the deleted registers passed since the last finding */
     uint64_t passed_token;
-    kvi_buf passed; /* the last deleted key in `gap` */
+    kvi_buf passed; /* the key of the last deleted register that `gap` includes */
     kvi_object object;
     kvi_buf from, to, skip; /* physical keys */
     kvi_store_scan scan;
@@ -70,8 +71,9 @@ void kvi_survey_deinit(kvi_survey *s);
 /** Starts to survey this node's store. */
 void kvi_survey_begin(kvi_survey *s);
 
-/** Surveys, at once, the page of a node that lacks KVI_FEATURE_SURVEYS. The page is the answer to a
- *  SCAN of the survey's whole range, so its registers may not be durable (4). */
+/** Makes the survey synchronously from the page of a node that lacks KVI_FEATURE_SURVEYS. The page
+ *  is the answer to a SCAN of the survey's whole range. Unlike in a real survey, its registers may
+ *  not be durable. */
 void kvi_survey_page(kvi_survey *s, const kvi_wire_scan_answer *page);
 
 /** Handles a SURVEY or a REVERSE_SURVEY of another node. */

@@ -71,7 +71,7 @@ void kvi_updates_announce(const kvi_updates *all, const kvi_update *u)
 
 /* --- locks ---------------------------------------------------------------------------------- */
 
-/* The caller has reserved the entries of the map. */
+/* Queues the update for the lock of each of its keys. The caller has reserved space in the map. */
 static void enter_queues(kvi_update *u)
 {
     u->queued = true;
@@ -221,7 +221,8 @@ static void write_done(kvi_store_write *w)
     written(u);
 }
 
-/* The object borrows from the bytes, so the buffers are swapped, not copied. */
+/* Moves the stored encoding between `found` and `bytes`. The decoded object borrows from it, so the
+ * buffers are swapped, not copied. */
 static void swap_bytes(kvi_update_item *item)
 {
     kvi_buf_swap(&item->bytes, &item->found);
@@ -306,7 +307,7 @@ static bool frees_space(const kvi_update *u)
     return puts == 0 || (deletes > puts && put <= freed);
 }
 
-/* Returns true if the update stores data that moves, and needs the reserve for that. */
+/* Returns true if the update stores data of a moving partition, and may use the disk reserve. */
 static bool borrows_reserve(const kvi_update *u)
 {
     const kvi_cluster *c = u->owner->cluster;
@@ -326,7 +327,8 @@ KVI_NOINLINE static int put_with_hints(kvi_update *u, uint32_t *count)
     uint32_t max = u->count + kvi_hint_records_puts_max(u), hints = 0, objects;
     int err;
 
-    u->puts = kvi_mem_zalloc(u->mem, max, sizeof *u->puts); /* those of the items are too few */
+    /* The items' own puts leave no space for hints. */
+    u->puts = kvi_mem_zalloc(u->mem, max, sizeof *u->puts);
     if (!u->puts)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %u writes", (unsigned)max);
     /* Hints come first: they determine which objects are dropped. */
@@ -366,7 +368,7 @@ static int write_all(kvi_update *u)
     return KV_OK;
 }
 
-/* Writes, unless a step before has failed with err. */
+/* Writes the update if err is KV_OK, and otherwise ends it with err. */
 static void write_or_finish(kvi_update *u, int err)
 {
     if (!err)
@@ -393,7 +395,8 @@ static void hint_read(kvi_store_read *r)
         write_or_finish(u, u->err);
 }
 
-/* KVI_PENDING: hint_read() continues u. KV_OK: it changes no hint. */
+/* Starts to read the hints that u would change. Returns KVI_PENDING if hint_read() continues u, and
+ * KV_OK if u changes no hint. */
 static int read_hints(kvi_update *u)
 {
     kvi_effects *e = u->owner->effects;
@@ -438,8 +441,8 @@ void kvi_update_unpark(kvi_update *u, int err)
 
 /* --- reading -------------------------------------------------------------------------------- */
 
-/* Called under the lock of the keys. So after the floor has risen, no update merges an older
- * object. */
+/* Refuses objects from before the last tombstone collection. This runs under the lock of the keys,
+ * so no update merges an older object after the floor has risen. */
 static int check_generation(kvi_update *u)
 {
     const kvi_generations *g = u->owner->generations;
@@ -450,7 +453,8 @@ static int check_generation(kvi_update *u)
     return KV_OK;
 }
 
-/* A node that may not store a key may still read and drop its object. */
+/* Refuses to write an object of a dropped keyspace, or one that the ring does not place on this
+ * node. The node may still read and drop such an object. */
 static int check_placement(const kvi_update *u)
 {
     const kvi_cluster *c = u->owner->cluster;
@@ -485,7 +489,7 @@ KVI_FLATTEN static void item_read(kvi_store_read *r)
     int err;
 
     item->lost = r->err == KV_ECORRUPT && u->regains;
-    if (item->lost) /* as for a dropped object: its dots must not be issued again */
+    if (item->lost) /* never issue the dots of the lost object again */
         *kvi_cluster_min_birth(u->owner->cluster, u->token) = u->owner->cluster->next_birth + 1;
     if (r->err == KV_ENOTFOUND || item->lost)
         kvi_buf_clear(&item->found);
@@ -555,7 +559,7 @@ bool kvi_updates_reserve(kvi_updates *all, uint64_t token)
 
 void kvi_updates_end_reservations(kvi_updates *all)
 {
-    if (all->in_flight == 0) /* all tokens are reserved ones; this also shrinks the map */
+    if (all->in_flight == 0) /* no update holds a token: free the map, which also shrinks it */
         kvi_map_deinit(&all->holders);
     KVI_MAP_EACH_BACK(i, &all->holders)
         if (kvi_map_at(&all->holders, i)->value == all)

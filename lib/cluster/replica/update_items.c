@@ -10,13 +10,14 @@
 /* The physical keys of most items are at most this long. */
 #define KEY_ROOM_BYTES 64u
 
-/* Memory of an item that saves allocations. It stays in place if the caller reorders the items. */
+/* Inline storage for an item's object and key, which saves allocations. It stays in place if the
+ * caller reorders the items. */
 typedef struct room {
     kvi_object_room object;
     uint8_t key[KEY_ROOM_BYTES];
 } room;
 
-/* One block has the items, and then a put for each. A room for the first item precedes them. */
+/* Returns the size of an update's allocation: one `room`, the items, and a put for each item. */
 static size_t block_bytes(uint32_t count)
 {
     return sizeof(room) + count * (sizeof(kvi_update_item) + sizeof(kvi_store_put));
@@ -146,8 +147,8 @@ int kvi_update_merge(kvi_update_item *item, const kvi_object *from, kvi_slice en
 {
     int err;
 
-    /* A short cut, if the result equals `from`. Equal objects have equal bytes, so it is neither
-     * merged nor encoded. */
+    /* Fast path: if `from` replaces the stored object, the result equals `from`. Equal objects have
+     * equal bytes, so it is neither merged nor encoded. */
     if (kvi_object_replaces(from, &item->object) &&
         kvi_shortcut(item->update->owner->cluster->shortcuts, KVI_SHORTCUT_STORE_AS_RECEIVED)) {
         err = kvi_object_copy(&item->object, from);

@@ -1,6 +1,6 @@
 /*
- * The registers on which this replica has voted since some moment. The set errs on one side: it may
- * also have other registers, the more the fuller it is.
+ * The registers on which this replica has voted since some moment. The set never omits one, but has
+ * false positives, whose rate grows as it fills.
  *
  * Registers are identified by a hash with a secret seed (register.h). The node's owner thread.
  */

@@ -12,7 +12,7 @@
 #define ENTRY_BYTES 32u /* size of a map entry, for each write */
 
 typedef struct taken {
-    kvi_dot dot; /* counter 0: unknown whether it was taken */
+    kvi_dot dot; /* counter 0: it is unknown whether the write was taken */
     size_t len;  /* length of the context, which follows this struct */
 } taken;
 
@@ -20,7 +20,9 @@ typedef struct origin {
     uint64_t node, session_id;
     uint32_t incarnation;
     uint64_t least;
-    kvi_map writes;    /* number -> taken, or this record: a promise. Some are below least */
+    /* Maps the number of a write to its `taken`, or to this record for a promise. Entries below
+     * `least` stay until the next sweep. */
+    kvi_map writes;
     uint32_t sweep_at; /* number of writes at which those below least are removed */
 } origin;
 
@@ -97,7 +99,7 @@ static void forget_half(kvi_witness *w, origin *o)
     }
 }
 
-/* Makes room for one more write. */
+/* Forgets old writes as the limits require, so that one more can be recorded. */
 static void make_space(kvi_witness *w, origin *o)
 {
     uint32_t count = kvi_map_count(&o->writes);
@@ -129,7 +131,7 @@ static void sweep_origins(kvi_witness *w)
     w->sweep_at = 2 * kvi_map_count(&w->origins) + SWEEP_MIN;
 }
 
-/* Returns NULL if there is no memory. */
+/* Creates the record of a write's origin. Returns NULL if there is no memory. */
 static origin *origin_new(kvi_witness *w, const kvi_wire_write_id *write, uint64_t first)
 {
     origin *o;
@@ -152,8 +154,9 @@ static origin *origin_new(kvi_witness *w, const kvi_wire_write_id *write, uint64
     return o;
 }
 
-/* Returns the record of the write's origin, after updating it from the write. NULL: nothing certain
- * is known about the write. by_itself: the request comes from the origin itself. */
+/* Returns the record of the write's origin, after updating it from the write, or NULL if nothing
+ * certain is known about the write. `by_itself` is true if the request comes from the origin
+ * itself. */
 static origin *look_up_as(kvi_witness *w, const kvi_wire_write_id *write, bool by_itself)
 {
     uint64_t first = 0;
@@ -198,7 +201,7 @@ static known known_of(const origin *o, uint64_t number)
     return (known){value && value == o, value == o ? NULL : value};
 }
 
-/* Records a write. value: a taken, or o for a promise. */
+/* Records a write. `value` is its `taken`, or o for a promise never to take it. */
 static int note(kvi_witness *w, origin *o, uint64_t number, void *value)
 {
     int err;
@@ -247,7 +250,8 @@ static void look_up_all(kvi_witness *w, kvi_witness_offer offered)
 
 unsigned kvi_witness_check_offer(kvi_witness *w, kvi_witness_offer offered, uint64_t *refused)
 {
-    uint64_t gone = 0, promised = 0; /* gone: nothing certain is known about the write */
+    /* Bit masks of the writes that are unknown, or refused for good. */
+    uint64_t gone = 0, promised = 0;
     bool same = false, otherwise = false;
 
     KVI_ASSERT(offered.count <= 64);

@@ -42,11 +42,11 @@ typedef struct kvi_witness_offer {
     uint32_t count; /* at most KVI_WIRE_OFFERED_MAX */
 } kvi_witness_offer;
 
-/* What an origin is to this node. */
+/* The relation of a write's origin to this node. */
 enum kvi_witness_origin_kind { KVI_WITNESS_STRANGER, KVI_WITNESS_CLIENT, KVI_WITNESS_MEMBER };
 
-/** Returns what a node is to this one. *first: for a client, the number of its next write when its
- *  session began. */
+/** Returns the relation of `node` to this node. For a client, sets *first to the number that its
+ *  next write had when its session began. */
 typedef enum kvi_witness_origin_kind kvi_witness_origin_kind_fn(void *user, uint64_t node,
                                                                 uint64_t *first);
 
@@ -63,14 +63,14 @@ void kvi_witness_init(kvi_witness *w, const kvi_mem *mem, kvi_witness_origin_kin
                       void *user);
 void kvi_witness_deinit(kvi_witness *w);
 
-/** Answers a claim: TAKEN, or NEVER, which promises that the write is never taken from now on.
- *  UNKNOWN also if there is no memory. */
+/** Answers a claim with TAKEN, or with NEVER, which promises that this witness will never take the
+ *  write. Returns UNKNOWN if it cannot tell, or if there is no memory. */
 enum kvi_wire_verdict kvi_witness_claim(kvi_witness *w, const kvi_wire_write_id *write);
 
-/** Decides on an offer of these writes. 0: none of them is known, so the offer
- *  may be taken. TAKEN: it was taken before, and may be merged again. NOT_COVERED: another version
- *  of one of them was taken. NEVER, UNKNOWN: it is refused; *refused has a bit for each write that
- *  is the reason. */
+/** Decides on an offer of these writes. 0: none of them is known, so the offer may be taken. TAKEN:
+ *  it was taken before, and may be merged again. NOT_COVERED: another version of one of them was
+ *  taken. NEVER, UNKNOWN: it is refused; *refused has a bit for each write that causes the
+ *  refusal. */
 unsigned kvi_witness_check_offer(kvi_witness *w, kvi_witness_offer offered, uint64_t *refused);
 
 /** Records that the offer is taken, after kvi_witness_check_offer() has returned 0. KV_ENOMEM: it
