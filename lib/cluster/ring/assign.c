@@ -24,11 +24,12 @@
 #include "system/base/error.h"
 #include "system/base/hash.h"
 
-/* The spacing for the n that most keyspaces have, used even if no keyspace has asked for it yet. */
+/* The least distance to keep between two partitions of one owner. It is the usual n, and applies
+ * even if no keyspace has that n yet. */
 #define SPREAD_MIN 3u
 
-/* The strain from an owner's own partitions, relative to that from its zone: more than all of the
- * latter together. */
+/* The weight of the strain from an owner's own partitions. It exceeds all strain from the other
+ * partitions of the owner's zone together. */
 #define OWN_STRAIN 128
 
 /* The number of others with which a strained partition tries to trade owners. */
@@ -37,11 +38,11 @@
 typedef struct plan {
     kvi_ring *ring;
     uint32_t mask;                /* Q - 1 */
-    unsigned spread, zone_spread; /* least distance of an owner's partitions; of a zone's */
+    unsigned spread, zone_spread; /* wanted distance between partitions of one owner; of one zone */
     kvi_ring_order order;         /* the order in which partitions are visited */
     uint16_t *before;             /* for each partition: its owner before the change */
     uint32_t *load;               /* for each member: the partitions that it owns now */
-    uint32_t *moves;              /* for each member: how many it still gives, or still gets */
+    uint32_t *moves;              /* for each member: partitions that it has yet to give or get */
 } plan;
 
 /* --- loads ----------------------------------------------------------------------------------- */
@@ -214,7 +215,7 @@ int kvi_ring_assign_gain(kvi_ring *ring, uint32_t member)
     return err;
 }
 
-/* Takes `count` partitions from giver, starting with those that strain most under it. */
+/* Leaves `count` partitions of giver without an owner, starting with those that strain most. */
 static void orphan(plan *p, uint16_t giver, uint32_t count)
 {
     int level = INT_MAX;
@@ -277,7 +278,8 @@ static bool trade(plan *p, uint32_t a, uint32_t b)
     return after < before;
 }
 
-/* Gives every partition in the list an owner, in that order. Then lets those that strain trade. */
+/* Gives every partition in the list an owner, in that order. Then strained partitions trade owners
+ * if that reduces their strain. */
 static void place(plan *p, const uint32_t *orphans, uint32_t count)
 {
     uint16_t *owners = p->ring->owners;

@@ -10,14 +10,14 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* How far a walk for n zones is followed: far enough, unless one of the zones is rare. */
+/* The most places that a walk for n zones visits. That is enough unless a zone is rare. */
 #define WALK_MIN    12u
-#define WALK_FACTOR 4u /* times n */
+#define WALK_FACTOR 4u /* places for each of the n zones */
 
 /* Limits on attempts to trade: in one change, and for one partition. */
 #define TRIES_MAX  4096u
 #define TRIES_EACH 64u
-#define ROUNDS     3u /* over all partitions */
+#define ROUNDS     3u /* passes over all partitions */
 
 #define LOAD_SCALE (INT64_C(1) << 20)
 
@@ -28,7 +28,7 @@ typedef struct evening {
     kvi_ring *ring;
     uint32_t mask;      /* Q - 1 */
     unsigned spread, n; /* spacing of partitions; zones that a walk should reach */
-    uint32_t walk_max;  /* how far a walk is followed */
+    uint32_t walk_max;  /* most places that a walk visits */
     int64_t cost;       /* total cost of the counted walks, up to a constant */
     int64_t *load;      /* for each member: walks in which it is a primary */
     int64_t *scale;     /* for each member: cost factor of its load */
@@ -112,8 +112,8 @@ static bool may_trade(const evening *e, const uint16_t *before, uint32_t a, uint
                    kvi_ring_proximity(e->ring, e->spread, b, of_b);
 }
 
-/* Tries to trade the partition at this place of the order with later ones. Returns the number of
- * attempts. */
+/* Tries to swap the owner of the partition at index `place` of the order with those of later ones.
+ * Returns the number of attempts. */
 static uint32_t try_trades(evening *e, const uint16_t *before, kvi_ring_order order, uint32_t place)
 {
     uint32_t a = kvi_ring_visit(order, e->mask, place), tries = 0;

@@ -84,7 +84,7 @@ int kvi_ring_continue_plan(const kvi_ring *ring, int err, kvi_ring *made, kvi_ri
     kvi_ring_place_spaces(made);
     memcpy(made->head.voters, ring->head.voters, sizeof made->head.voters);
     made->head.voter_count = ring->head.voter_count;
-    kvi_ring_elect(made); /* again, now that the plan is known */
+    kvi_ring_elect(made); /* the voters depend on the plan, which is set only now */
     *out = made;
     return KV_OK;
 }
@@ -173,15 +173,15 @@ static bool same_member(const kvi_ring_member *a, const kvi_ring_member *b)
 }
 
 /* Makes a document of the next epoch in which the member at index `at` is removed (drop), another
- * one is inserted there (put is not NULL), or both. Partitions keep their owners, unless these
- * leave. */
+ * one is inserted there (put is not NULL), or both. Partitions keep their owners, except that those
+ * of a removed member get none. */
 static int remake(const kvi_ring *ring, uint32_t at, bool drop, const kvi_ring_member *put,
                   kvi_ring **out)
 {
     kvi_ring_tables tables = kvi_ring_tables_of(ring);
     kvi_ring_head head = kvi_ring_next_head(ring);
     uint32_t after = at + drop;            /* index in ring of the first member after the change */
-    uint32_t ahead = at + (put ? 1u : 0u); /* its index in the new document */
+    uint32_t ahead = at + (put ? 1u : 0u); /* index of that member in the new document */
     kvi_ring_member *members;
     kvi_ring *made;
     int err;
@@ -372,7 +372,8 @@ static int find_pair(const kvi_ring *ring, uint64_t node_id, uint64_t newcomer, 
     return KV_OK;
 }
 
-/* Gives newcomer the place of a member. missed: the replaced member stays, without weight. */
+/* Gives newcomer the weight and the partitions of a member. With `missed`, the replaced member
+ * stays in the ring, without weight. */
 static int replace(const kvi_ring *ring, uint64_t node_id, uint64_t newcomer, bool missed,
                    kvi_ring **out)
 {

@@ -11,7 +11,7 @@
 
 typedef struct moves {
     const kvi_mem *mem;
-    kvi_ring_move *list; /* sorted */
+    kvi_ring_move *list; /* sorted by `to`, then by `from` */
     uint32_t count, cap;
 } moves;
 

@@ -23,8 +23,7 @@ typedef struct reader {
     bool has_target, turned;
     kvi_ring_head head;
     uint32_t member_count, space_count;
-    /* One allocation, owned by the decoder: the tables, and the strings with their terminating
-     * 0. */
+    /* One allocation, which the decoder owns, for the tables and the NUL-terminated strings. */
     void *scratch;
     kvi_ring_member *members;
     kvi_ring_space *spaces;
@@ -209,7 +208,8 @@ static int get_member(reader *r, uint32_t i)
     return KV_OK;
 }
 
-/* Records the name of a keyspace, which is not the first. Returns false if another one has it. */
+/* Records the name of keyspace i, which is not the default keyspace. Returns false if another
+ * keyspace has that name. */
 static bool add_name(reader *r, uint32_t i)
 {
     const char *name = r->spaces[i].name;

@@ -18,8 +18,8 @@ typedef struct writer {
     int err;
     const uint8_t *base, *next; /* both documents, encoded */
     size_t done;                /* bytes of next that instructions have been written for */
-    /* The copy that may still grow: of the bytes of next from copy_at on, from this offset in
-     * base. */
+    /* The pending COPY, which may still grow: copy_len bytes of `next` at copy_at equal those of
+     * `base` at copy_from. */
     size_t copy_at, copy_from, copy_len;
 } writer;
 
@@ -63,7 +63,8 @@ static void end_copy(writer *w)
     w->copy_len = 0;
 }
 
-/* Copies those of the next len bytes that are equal in both parts, and moves past them. */
+/* Compares the next len bytes of `next` with those of `source`, extends or begins COPY instructions
+ * for the equal ones, and advances both parts. */
 static void match(writer *w, part *next, size_t len, part *source, size_t source_len)
 {
     for (size_t i = 0; i < len && i < source_len; i++) {
@@ -107,7 +108,8 @@ static void match_members(writer *w, part *next, part *source)
         source->at += member_len(source, k++);
 }
 
-/* Writes the runs of the members that both have, and sets their new indexes in `index`. */
+/* Writes the runs of consecutive members that both documents have. Sets `index` to map their
+ * indexes in source to those in next. */
 static void put_runs(writer *w, const kvi_ring *next, const kvi_ring *source, uint16_t *index)
 {
     for (uint32_t from = 0; from < source->member_count;) {

@@ -8,13 +8,14 @@
 
 #define KVI_RING_BITS_MAX              16u /* at most 2^16 partitions */
 #define KVI_RING_SPLITS_MAX            7u
-/* Q partitions allow Q / 16 members, at least one. */
+/* A ring of Q partitions can have Q / 16 members, but at least one. */
 #define KVI_RING_PARTITIONS_PER_MEMBER 16u
 #define KVI_RING_MEMBERS_MAX           ((1u << KVI_RING_BITS_MAX) / KVI_RING_PARTITIONS_PER_MEMBER)
-#define KVI_RING_VOTERS_MAX            7u /* odd: one more would need a larger majority */
+/* Odd, because an even number tolerates no more failures. */
+#define KVI_RING_VOTERS_MAX            7u
 #define KVI_RING_SPACES_MAX            1024u
 #define KVI_RING_N_MAX                 8u /* replicas of a keyspace */
-/* The most nodes that a walk finds: primaries, then fallback replicas. */
+/* The most nodes that kvi_ring_walk() returns: primaries, then fallback replicas. */
 #define KVI_RING_LIST_MAX              16u
 #define KVI_RING_ZONE_MAX              63u  /* bytes of a zone's name */
 #define KVI_RING_ADDRESS_MAX           255u /* bytes of an address */
@@ -22,8 +23,8 @@
 
 /* Keyspaces with the same placement have the same primaries, in a document and in its target. The
  * placement of a keyspace is its n, or KVI_RING_CHANGING while a plan changes its n, r or w.
- * Without such a plan that one has no primaries: state that follows the ring late may still have
- * it. */
+ * Without such a plan, KVI_RING_CHANGING has no primaries. A module that has not yet seen the end
+ * of the plan may still look it up. */
 #define KVI_RING_CHANGING   (KVI_RING_N_MAX + 1u)
 #define KVI_RING_PLACEMENTS (KVI_RING_CHANGING + 1u) /* size of an array indexed by placement */
 
@@ -41,7 +42,7 @@ typedef struct kvi_ring_member {
     uint64_t node_id; /* never 0 */
     uint16_t weight;  /* its share of partitions is weight / sum of weights; 0: owns none */
     const char *zone, *address;
-    uint16_t wanted; /* the weight that a plan will give it; 0: it waits for none */
+    uint16_t wanted; /* the weight that it waits to get from a plan; 0: none */
     bool lost;       /* gone for good: other nodes neither wait for it nor accept its messages */
     /* Replaced by another member while it was away, or a newcomer whose plan was abandoned. Its
      * disk may have the only copy of a write, so tombstone collection waits for it. Plans do not,
@@ -53,7 +54,7 @@ typedef struct kvi_ring_member {
 typedef struct kvi_ring_policy {
     uint8_t n;              /* 1 to KVI_RING_N_MAX */
     uint8_t r, w;           /* 1 to n, KV_QUORUM or KV_ALL */
-    uint8_t mode, conflict; /* at most 15; their meaning is the caller's */
+    uint8_t mode, conflict; /* at most 15 each; the ring only stores them */
     uint64_t ttl_ms;
 } kvi_ring_policy;
 
@@ -62,7 +63,7 @@ typedef struct kvi_ring_space {
     const char *name; /* "": the default keyspace */
     kvi_ring_policy policy;
     bool changed;      /* the policy has been changed since the keyspace was created */
-    uint8_t placement; /* set by the document, and the same in its target */
+    uint8_t placement; /* n, or KVI_RING_CHANGING; the same in the document's target */
 } kvi_ring_space;
 
 /* --- private to this folder; visible for the inline functions of ring.h ----------------------- */
@@ -82,12 +83,12 @@ typedef struct kvi_ring_head {
     uint64_t voters[KVI_RING_VOTERS_MAX];
 } kvi_ring_head;
 
-/* One block of memory with everything that its pointers point to, except the index and the
+/* A document. It is one allocation with all its tables and strings, except the index and the
  * target. */
 struct kvi_ring {
     const kvi_mem *mem;
     kvi_ring_head head;
-    uint32_t partitions; /* Q */
+    uint32_t partitions; /* Q, the number of partitions */
     uint32_t member_count, space_count;
     uint32_t weighted;                      /* members with weight */
     uint32_t zone_count;                    /* zones of members with weight */
@@ -95,12 +96,12 @@ struct kvi_ring {
     kvi_ring_member *members;
     kvi_ring_space *spaces;
     uint16_t *zone_of; /* For each member with weight, the index of the first member in its zone. */
-    uint16_t *owners;  /* for each place: an index into members */
+    uint16_t *owners;  /* for each place (kvi_ring_place()): its owner's index in `members` */
     /* Maps the low bits of a node id to the index into `members` to try before a search. */
     uint8_t guesses[KVI_RING_GUESSES];
 
-    /* The index: for each place the first `near` owners met clockwise, and the first `zoned`
-     * owners of different zones. zoned is 0 if there is only one zone, near in a large ring
+    /* The index: for each place the first `near` owners met clockwise, and the first `zoned` owners
+     * of different zones. `zoned` is 0 if there is only one zone, and `near` is 0 in a large ring
      * (lookup.c). */
     unsigned near, zoned;
     uint16_t *near_list, *zoned_list;

@@ -14,7 +14,7 @@
 #include "cluster/ring/ring_impl.h"
 #include "system/base/check.h"
 
-#define RANK_DOWN KVI_RING_VOTERS_MAX /* worse than that of any running member */
+#define RANK_DOWN KVI_RING_VOTERS_MAX /* rank of a member that is down: worse than any other */
 
 static bool is_able(const kvi_ring_member *member)
 {
@@ -53,8 +53,8 @@ static uint32_t beside(const kvi_ring *ring, uint32_t member)
     return count;
 }
 
-/* Returns the number of members that may vote. *any: none of them stays, so leaving members vote,
- * too. */
+/* Returns the number of members that may vote. If no such member stays after the plan, sets *any,
+ * and counts the leaving members instead. */
 static uint32_t count_able(const kvi_ring *ring, bool *any)
 {
     uint32_t count = 0;
@@ -94,14 +94,15 @@ static void drop_one(kvi_ring *ring)
     drop(&ring->head, worst);
 }
 
-/* Returns the rank of a member without a vote as the next voter. The lowest is the best. */
+/* Returns how good a member would be as an additional voter. The lowest rank is the best. */
 static uint32_t rank_of(const kvi_ring *ring, uint32_t member, kvi_ring_member_test *is_down,
                         const void *user)
 {
     return is_down && is_down(user, &ring->members[member]) ? RANK_DOWN : beside(ring, member);
 }
 
-/** Returns the first of the best members that may vote and do not yet. There is one. */
+/** Returns the index of the best-ranked member that may vote and is no voter yet; the first of them
+ *  if there is a tie. Such a member must exist. */
 static uint32_t find_best(const kvi_ring *ring, bool any, kvi_ring_member_test *is_down,
                           const void *user)
 {
@@ -148,7 +149,9 @@ void kvi_ring_elect(kvi_ring *ring)
         head->voter_count = ring->target->head.voter_count;
         return;
     }
-    if (able == 0) /* the old document of a turned plan, which is about to get its target */
+    /* This happens only for the old document of a turned plan, before its target is attached. It
+     * then gets the voters of the target. */
+    if (able == 0)
         return;
     wanted -= wanted % 2 == 0;
     for (uint32_t i = head->voter_count; i-- > 0;) {
@@ -188,7 +191,7 @@ bool kvi_ring_swap_voters(kvi_ring *ring, kvi_ring_member_test *is_down, const v
 
 bool kvi_ring_has_uneven_voters(const kvi_ring *ring)
 {
-    kvi_ring trial = *ring; /* only its head changes */
+    kvi_ring trial = *ring; /* a shallow copy is enough, because only the head changes */
 
     return !ring->target && kvi_ring_swap_voters(&trial, NULL, NULL);
 }

@@ -22,7 +22,8 @@ static void sort(uint64_t *nodes, uint32_t count)
         }
 }
 
-/* Derives 16 bytes that no other ring has, nor this one at another epoch or without other nodes. */
+/* Derives a UUID of 16 bytes from the ring's UUID, its epoch and the lost nodes. If any of them
+ * differs, so does the result. */
 static void derive_uuid(const kvi_ring *ring, const uint64_t *lost, uint32_t count, uint8_t *out)
 {
     uint8_t bytes[16 + 8 + 8 * KVI_RING_STEPS_MAX];
@@ -113,7 +114,8 @@ int kvi_ring_force_new(const kvi_ring *ring, const uint64_t *lost, uint32_t coun
     if (err == KV_EINVAL && ring->target && kvi_ring_eligible_voters(ring) > 0)
         err = replace_plan(ring, nodes, count, kvi_get_u64(uuid) | 1, &made);
     if (!err && kvi_ring_find_lost_owner(made->target) != 0 && kvi_ring_eligible_voters(made) > 0) {
-        /* Releases up to 0.3.0 keep these members. Two documents must not share UUID and epoch. */
+        /* Releases up to 0.3.0 keep lost members with weight, and so make another document from the
+         * same arguments. Change the UUID, because two documents must not share UUID and epoch. */
         uuid[0] ^= 1;
         err = kvi_ring_remove_lost(&made);
     }

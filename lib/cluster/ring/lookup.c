@@ -50,7 +50,7 @@ uint64_t kvi_ring_first_token(const kvi_ring *ring, uint32_t partition)
 
 /* --- ranges ---------------------------------------------------------------------------------- */
 
-/* Returns the number of bits of the tokens' common prefix. The range is valid. */
+/* Returns the number of leading bits that all tokens of a range share. The range must be valid. */
 static unsigned level_of(const kvi_ring *ring, uint32_t range)
 {
     unsigned level = ring->head.bits - ring->head.splits;
@@ -87,7 +87,8 @@ bool kvi_ring_has_range(const kvi_ring *ring, uint32_t range)
 uint64_t kvi_ring_range_tokens(const kvi_ring *ring, uint32_t range, uint64_t *last)
 {
     unsigned level = level_of(ring, range);
-    uint64_t first = level > 0 ? (uint64_t)range << (64 - level) : 0; /* without the leading 1 */
+    /* The shift drops the leading 1 bit that marks the range of a split partition. */
+    uint64_t first = level > 0 ? (uint64_t)range << (64 - level) : 0;
 
     *last = first | (level > 0 ? UINT64_MAX >> level : UINT64_MAX);
     return first;
@@ -197,7 +198,8 @@ static unsigned add(uint16_t *buffer, unsigned have, const uint16_t *list, unsig
     return have;
 }
 
-/* Walks from a place: first to at most n owners of different zones, then to the nearest others. */
+/* Collects the members of a walk from a place in buffer: at most n owners of different zones, then
+ * the nearest others. Returns their number. */
 KVI_NOINLINE static unsigned merge_lists(const kvi_ring *ring, size_t place, unsigned n,
                                          unsigned max, uint16_t *buffer)
 {
@@ -212,7 +214,8 @@ KVI_NOINLINE static unsigned merge_lists(const kvi_ring *ring, size_t place, uns
     return add(buffer, have, ring->owners, (unsigned)place, max);
 }
 
-/* Most walks are the beginning of one list of the index, and then nothing is copied. */
+/* Returns the members of a walk. Most walks are a prefix of one list of the index, and then nothing
+ * is copied to buffer. */
 static inline found walk_from(const kvi_ring *ring, uint32_t partition, unsigned n, unsigned max,
                               uint16_t buffer[KVI_RING_LIST_MAX])
 {

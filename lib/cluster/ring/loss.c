@@ -9,8 +9,8 @@
 #include "system/base/error.h"
 
 typedef struct risks {
-    uint64_t receiver; /* a lost member that gets keys (1); 0: none */
-    bool of_abort;     /* an abort may lose a write that only a new owner has (2) */
+    uint64_t receiver; /* a lost member to which the plan gives keys; 0: none */
+    bool of_abort;     /* an abort may lose a write that only a new owner has */
 } risks;
 
 static void add_risks(const kvi_ring *ring, const kvi_ring *target, uint64_t lost,
@@ -38,7 +38,7 @@ static void add_risks(const kvi_ring *ring, const kvi_ring *target, uint64_t los
         r->of_abort = true;
 }
 
-/* lost: a further member that counts as lost; 0: none. */
+/* Returns the risks of the plan. Unless `lost` is 0, that member counts as lost, too. */
 static risks risks_of(const kvi_ring *ring, const kvi_ring *target, uint64_t lost)
 {
     bool seen[KVI_RING_PLACEMENTS] = {false};
@@ -129,7 +129,8 @@ int kvi_ring_lose(const kvi_ring *ring, uint64_t node_id, kvi_ring **out)
     err = kvi_ring_abandon(ring, as_before, NULL, &aborted);
     if (err)
         return err;
-    aborted->head.epoch = ring->head.epoch; /* the abort and the loss share one document (3) */
+    /* The abort and the loss share one document, so that the plan cannot turn between them. */
+    aborted->head.epoch = ring->head.epoch;
     err = kvi_ring_mark_lost(aborted, node_id, out);
     kvi_ring_free(aborted);
     return err;

@@ -23,8 +23,9 @@ uint64_t kvi_ring_find_lost_owner(const kvi_ring *ring);
 /** Refuses a plan that gives keys to a lost member: KV_EINVAL. target may be NULL. */
 int kvi_ring_check_receivers(const kvi_ring *ring, const kvi_ring *target) KVI_NODISCARD;
 
-/** Replaces *ring, which has a plan and is not in force yet, by a document of the same epoch. Its
- *  plan has not turned, and also removes the lost members with weight. KV_ENOMEM: *ring is NULL. */
+/** Replaces *ring, which has a plan and is not in force yet, by a document of the same epoch. The
+ *  new plan has not turned, and also removes the lost members with weight. After KV_ENOMEM, *ring
+ *  is NULL. */
 int kvi_ring_remove_lost(kvi_ring **ring) KVI_NODISCARD;
 
 /** Returns true if the loss of this node aborts a plan. */

@@ -15,7 +15,7 @@
 typedef struct reader {
     kvi_field_reader in; /* the delta */
     const kvi_ring *base;
-    kvi_slice encoded; /* the base */
+    kvi_slice encoded; /* the encoding of `base` */
     kvi_buf *out;
 } reader;
 

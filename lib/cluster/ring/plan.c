@@ -52,8 +52,8 @@ static void mark_lost(kvi_ring_member *member, const void *user)
         member->missed = true;
 }
 
-/* Checks that some member can still vote without the lost ones, and without those that target
- * misses. */
+/* Checks that some member can still vote without the lost members, and without those that are
+ * missed in the target. */
 static int check_left(const kvi_ring *ring, const nodes *lost)
 {
     uint32_t left = kvi_ring_eligible_voters(ring);
@@ -201,9 +201,9 @@ int kvi_ring_commit(const kvi_ring *ring, kvi_ring **out)
     return kvi_ring_copy(ring->target, ring->head.epoch + 1, out);
 }
 
-/* A member that the plan would have given a weight does not wait for it any more; otherwise the
- * plan would start again by itself. A member that it would have replaced keeps its place, and is
- * waited for like any other. */
+/* Adjusts a member when its plan is aborted. If the plan would have given it a weight, it waits for
+ * that no longer; otherwise the plan would start again by itself. If the plan would have replaced
+ * it, it keeps its place, and is no longer missed. */
 static void stop_waiting(kvi_ring_member *member, const void *user)
 {
     const kvi_ring_member *planned = kvi_ring_member_of(user, member->node_id);

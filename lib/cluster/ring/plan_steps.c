@@ -8,8 +8,8 @@
 
 /* --- the target ------------------------------------------------------------------------------ */
 
-/* Returns made instead of last, which is freed, or last if made is NULL. The new epoch is the next
- * one after ring, however many steps there are. */
+/* Returns the result of the steps so far: `made`, after freeing `last`, or `last` if the step has
+ * changed nothing. Its epoch is one above that of ring, however many steps there are. */
 static kvi_ring *go_on(const kvi_ring *ring, kvi_ring *last, kvi_ring *made)
 {
     if (!made)
@@ -24,7 +24,8 @@ static kvi_ring *go_on(const kvi_ring *ring, kvi_ring *last, kvi_ring *made)
 static int apply_one(const kvi_ring *ring, const kvi_ring_step *s, kvi_ring **out)
 {
     uint32_t at;
-    int err = kvi_ring_require_member(ring, s->node_id, &at); /* kvi_ring_leave() would accept it */
+    /* kvi_ring_leave() accepts a node that is no member, but a step must not. */
+    int err = kvi_ring_require_member(ring, s->node_id, &at);
 
     if (err)
         return err;

@@ -6,11 +6,13 @@
  *    w of the new ones, and reads use the new r only when the plan has turned.
  * 2. Every new primary compares with every old one, also if it was a primary before. It may have
  *    missed a write, and the new r need not overlap the old w.
- * 3. One plan changes no members, and takes its keyspaces from one n to one other. So they have one
- *    placement, KVI_RING_CHANGING. Only kvi_ring_force_new() lets it remove lost members, too.
- * 4. One document is enough for ttl_ms, and for any change while one member has all data.
- * 5. A keyspace that was changed stays marked. Programs go on passing their old policy and their
- *    old quorums, and the mark lets them.
+ * 3. Such a plan changes no members, and all keyspaces that it changes have the same old n and the
+ *    same new n. So they have one placement, KVI_RING_CHANGING. Only kvi_ring_force_new() lets it
+ *    remove lost members, too.
+ * 4. A change of ttl_ms needs no plan, only a new document. So does any change while one member has
+ *    all data.
+ * 5. A keyspace that was changed stays marked. For a marked keyspace, programs may continue to pass
+ *    their old policy and their old quorums.
  *
  * Pure: any thread.
  */
@@ -36,8 +38,8 @@ static inline bool kvi_ring_same_kind(const kvi_ring_policy *a, const kvi_ring_p
     return a->mode == b->mode && a->conflict == b->conflict;
 }
 
-/** Returns true if the policy of a keyspace was changed, or the plan in progress changes it (5).
- *  The ring has the keyspace. */
+/** Returns true if the policy of a keyspace was ever changed, or the plan in progress changes it.
+ *  The ring must have the keyspace. */
 static inline bool kvi_ring_policy_is_changed(const kvi_ring *ring, uint32_t space)
 {
     return kvi_ring_space_of(ring->target ? ring->target : ring, space)->changed;
@@ -47,7 +49,8 @@ static inline bool kvi_ring_policy_is_changed(const kvi_ring *ring, uint32_t spa
  *  progress. */
 bool kvi_ring_has_changed_policy(const kvi_ring *ring);
 
-/** Returns true if a program may open a keyspace of the ring with this policy (5). */
+/** Returns true if a program may open the keyspace with the policy `wanted`. That must equal the
+ *  keyspace's policy. Once the policy was changed, only mode and conflict must match. */
 bool kvi_ring_accepts_policy(const kvi_ring *ring, const kvi_ring_space *space,
                              const kvi_ring_policy *wanted);
 
@@ -70,25 +73,27 @@ int kvi_ring_match_policy(const kvi_ring *ring, const kvi_ring_space *space,
 int kvi_ring_policy_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)
     KVI_NODISCARD;
 
-/** The same if only mode and conflict are the cause. */
+/** Like kvi_ring_policy_error(), if only mode and conflict are the cause. */
 int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)
     KVI_NODISCARD;
 
 /** Does what kvi_ring_apply() does, for steps of which one is a KVI_RING_STEP_POLICY. KV_ENOENT: no
- *  such keyspace. KV_EINVAL: the steps change members, mode or conflict, or need more than one
- *  placement (3), or the members could not serve the new policy. KV_EBUSY: a plan is in
- *  progress. */
+ *  such keyspace. KV_EINVAL: the steps change members, mode or conflict, or name keyspaces that
+ *  differ in their old or new n, or the members could not serve the new policy. KV_EBUSY: a plan is
+ *  in progress. */
 int kvi_ring_apply_policies(const kvi_ring *ring, const kvi_ring_step *steps, uint32_t count,
                             kvi_ring **out) KVI_NODISCARD;
 
-/** Returns why the keyspaces of target cannot follow those of ring; NULL: they can. Both have the
- *  same number of them. */
+/** Returns why the keyspaces of target cannot replace those of ring, or NULL if they can. Both
+ *  documents must have the same number of keyspaces. */
 const char *kvi_ring_spaces_fault(const kvi_ring *ring, const kvi_ring *target);
 
-/** Returns true if changing to the policies of target needs all stages of a plan (4). */
+/** Returns true if changing to the policies of target needs a plan: some n, r or w changes, and
+ *  more than one member has data. */
 bool kvi_ring_policies_need_plan(const kvi_ring *ring, const kvi_ring *target);
 
-/** Sets the placements of a new document and of its target, if it has one (3). */
+/** Gives the placement KVI_RING_CHANGING to the keyspaces whose n, r or w the plan changes, in a
+ *  new document and in its target. */
 void kvi_ring_place_spaces(kvi_ring *ring);
 
 #endif

@@ -9,8 +9,9 @@
 #include "cluster/ring/ring_impl.h"
 #include "system/base/error.h"
 
-/* Refuses quorums with which requests would fail at once. A lost member could also become the only
- * primary of keys that have other replicas now. */
+/* Refuses a quorum that exceeds the number of members with data, because requests would fail at
+ * once. Also refuses while a lost member has weight: it could become the only primary of keys that
+ * have other replicas now. */
 static int check_members(const kvi_ring *ring, const kvi_ring_policy *policy)
 {
     const uint8_t quorums[] = {policy->r, policy->w};
@@ -55,7 +56,7 @@ static int apply_one(const kvi_ring *ring, const kvi_ring_step *step, kvi_ring_s
                          (const char *)step->space.data);
 }
 
-/* Makes the next document with these keyspaces, unless ring has their policies. */
+/* Makes the next document with these keyspaces. Sets *out to NULL if no policy changes. */
 static int derive(const kvi_ring *ring, const kvi_ring_space *spaces, kvi_ring **out)
 {
     kvi_ring_tables tables = kvi_ring_tables_of(ring);

@@ -19,7 +19,8 @@
 
 #include "cluster/ring/ring.h"
 
-#define KVI_PREFERENCE_MAX (KVI_RING_N_MAX + 2u) /* every keyspace has two fallback replicas */
+/* Most nodes in a preference list. Even the largest n leaves two fallback replicas. */
+#define KVI_PREFERENCE_MAX (KVI_RING_N_MAX + 2u)
 
 typedef struct kvi_preference {
     uint64_t nodes[KVI_PREFERENCE_MAX];

@@ -28,7 +28,7 @@ static size_t place(layout *l, size_t count, size_t size)
     return at;
 }
 
-/* All counts are limited, so the sizes do not overflow 32 bits. */
+/* Computes the offsets in a document's block. All counts are limited, so the sizes fit 32 bits. */
 static layout lay_out(const kvi_ring_head *head, const kvi_ring_tables *t)
 {
     layout l = {0, 0, 0, 0, 0, 0};
@@ -118,7 +118,7 @@ void kvi_ring_free(kvi_ring *ring)
 {
     if (!ring)
         return;
-    kvi_ring_free(ring->target); /* the target has none itself */
+    kvi_ring_free(ring->target); /* recurses only once: a target has no target */
     kvi_mem_free(ring->mem, ring->near_list);
     kvi_mem_free(ring->mem, ring->zoned_list);
     kvi_mem_free(ring->mem, ring);

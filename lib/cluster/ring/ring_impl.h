@@ -40,8 +40,8 @@ static inline kvi_ring_head kvi_ring_next_head(const kvi_ring *ring)
     return head;
 }
 
-/** Make a document in which every partition keeps its owner: with this head and these tables, or
- *  with another epoch. */
+/** These two make a document in which every partition keeps its owner. kvi_ring_derive() gives it
+ *  this head and these tables, kvi_ring_copy() only another epoch. */
 int kvi_ring_derive(const kvi_ring *ring, const kvi_ring_head *head, const kvi_ring_tables *tables,
                     kvi_ring **out) KVI_NODISCARD;
 int kvi_ring_copy(const kvi_ring *ring, uint64_t epoch, kvi_ring **out) KVI_NODISCARD;
@@ -52,8 +52,8 @@ int kvi_ring_copy_with(const kvi_ring *ring, uint64_t epoch,
                        kvi_ring **out) KVI_NODISCARD;
 
 /** Completes a change that is allowed during a plan: the plan continues in `made`, with `target`,
- *  or with a copy of its old target if that is NULL. err: the result of making target. Takes over
- *  made and target, also on failure. */
+ *  or with a copy of its old target if that is NULL. `err` is the result of making target, and is
+ *  returned if it is an error. Takes over made and target, also on failure. */
 int kvi_ring_continue_plan(const kvi_ring *ring, int err, kvi_ring *made, kvi_ring *target,
                            kvi_ring **out) KVI_NODISCARD;
 
@@ -70,8 +70,8 @@ uint32_t kvi_ring_eligible_voters(const kvi_ring *ring);
 /** Returns the lowest format that can represent ring (encode.c). */
 uint32_t kvi_ring_format(const kvi_ring *ring);
 
-/** Return encoded lengths (encode.c): of all before the members, of a member, of all keyspaces, and
- *  of all before the target. */
+/** These return lengths in the encoded document (encode.c): of the part before the members, of one
+ *  member, of all keyspaces, and of the part before the target. */
 size_t kvi_ring_head_len(const kvi_ring *ring);
 size_t kvi_ring_member_len(const kvi_ring_member *member, uint32_t format);
 size_t kvi_ring_spaces_len(const kvi_ring *ring);
@@ -89,7 +89,7 @@ uint32_t kvi_ring_find(const kvi_ring *ring, uint64_t node_id, bool *found);
 /** Works like kvi_ring_find(), but returns KV_ENOENT if the node is no member. */
 int kvi_ring_require_member(const kvi_ring *ring, uint64_t node_id, uint32_t *at) KVI_NODISCARD;
 
-/** Return what is wrong with a member or a policy; NULL: nothing. */
+/** These return the text of what is wrong with a member or a policy, or NULL if it is valid. */
 const char *kvi_ring_member_fault(const kvi_ring_member *member);
 const char *kvi_ring_policy_fault(const kvi_ring_policy *policy);
 int kvi_ring_check_policy(const kvi_ring_policy *policy) KVI_NODISCARD;
@@ -123,12 +123,12 @@ int kvi_ring_assign_gain(kvi_ring *ring, uint32_t member) KVI_NODISCARD;
 /** Moves partitions from `member` to the least loaded ones, until it has no more than its share. */
 int kvi_ring_assign_shed(kvi_ring *ring, uint32_t member) KVI_NODISCARD;
 
-/** Gives the partitions without an owner, which leaver has left, to the least loaded members. */
+/** Gives the former partitions of `leaver`, which have no owner, to the least loaded members. */
 int kvi_ring_assign_unowned(kvi_ring *ring, uint64_t leaver) KVI_NODISCARD;
 
 /** The order in which a change visits the partitions. */
 typedef struct kvi_ring_order {
-    uint32_t start, stride; /* stride is odd */
+    uint32_t start, stride; /* stride is odd, so that every partition is visited */
 } kvi_ring_order;
 
 static inline uint32_t kvi_ring_visit(kvi_ring_order order, uint32_t mask, uint32_t i)
@@ -136,11 +136,13 @@ static inline uint32_t kvi_ring_visit(kvi_ring_order order, uint32_t mask, uint3
     return (order.start + i * order.stride) & mask;
 }
 
-/** Returns how near other partitions of member are to `at`: 0 if none is less than spread away. */
+/** Returns a penalty for the partitions of `member` that are less than `spread` places from `at`.
+ *  The nearer they are, the higher it is; 0: there are none. */
 int kvi_ring_proximity(const kvi_ring *ring, unsigned spread, uint32_t at, uint16_t member);
 
-/** Lets moved partitions trade owners, so that the members' loads with spread replicas become more
- *  even. before: the owners before the change, KVI_RING_NO_OWNER for one that has left. */
+/** Lets moved partitions trade owners, so that the members hold more even numbers of replicas for n
+ *  = spread. `before` has the owners before the change, with KVI_RING_NO_OWNER for one that has
+ *  left. */
 int kvi_ring_balance_replicas(kvi_ring *ring, unsigned spread, const uint16_t *before,
                               kvi_ring_order order) KVI_NODISCARD;
 

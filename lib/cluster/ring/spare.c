@@ -68,9 +68,9 @@ static bool is_join(const kvi_ring *ring)
     return true;
 }
 
-/* The members among which a newcomer finds its partitions. */
+/* The members from which a newcomer takes its partitions. */
 typedef struct donor_pool {
-    const char *zone; /* NULL: all members */
+    const char *zone; /* the zone of these members; NULL: all zones */
     uint64_t partitions, weight;
 } donor_pool;
 
@@ -128,8 +128,9 @@ static void take_from_pool(const kvi_ring *ring, kvi_ring *made, uint32_t *load,
 
 /* --- giving partitions back ------------------------------------------------------------------- */
 
-/* For each partition by which an old member gains in `tried`, restores in made the first owner that
- * has changed from there on. Returns false if there is no such partition. */
+/* Finds each partition of which `tried` makes an old member a new primary. For each, gives the
+ * first reassigned place clockwise from it back to its old owner, in `made`. Returns false if there
+ * is no such partition. */
 static bool give_back(const kvi_ring *ring, const kvi_ring *tried, kvi_ring *made, uint32_t *load)
 {
     bool any = false;
