@@ -1,10 +1,11 @@
 /*
- * Ends the expired values of strong keyspaces that a scan has found. A replica must not drop such a
- * value by itself. The proposer of this node decides a tombstone in its place (strong/strong.h, 5),
- * which a collection removes later (gc.h). That needs only a majority of the key's replicas.
+ * Replaces the expired values that a scan has found in strong keyspaces by tombstones. A replica
+ * must not drop such a value by itself. The proposer of this node decides a tombstone in its place
+ * (strong/strong.h, 5), which a collection removes later (gc.h). That needs only a majority of the
+ * key's replicas.
  *
- * 1. Each key that is added gets a refresh, however many keys there are. Those for which no refresh
- *    is free wait in a queue.
+ * 1. Each key that is added gets a refresh, however many keys there are. Keys beyond the limit of
+ *    concurrent refreshes wait in a queue.
  * 2. A scan reads no further page while keys wait. So the queue holds at most one page of each
  *    scan, and a scan goes as fast as the replicas decide.
  * 3. If a refresh fails, the value stays, and the next scan finds it again.
@@ -32,8 +33,8 @@ typedef struct kvi_expiry {
 /** Initializes x. There is nothing to release when no refresh is in progress. */
 void kvi_expiry_init(kvi_expiry *x, kvi_replica *r);
 
-/** Ends the value of a key, if it has expired. The key is copied. bytes: the size of the stored
- *  object. */
+/** Queues a refresh that replaces the value of a key by a tombstone, if it has expired. The key is
+ *  copied. `bytes` is the size of the stored object. */
 void kvi_expiry_add(kvi_expiry *x, uint32_t space, kvi_slice key, size_t bytes);
 
 /** Returns true if a scan has to wait before it reads its next page. */

@@ -65,8 +65,8 @@ static void rest(kvi_gc *c, uint64_t ns)
     c->resume_ns = c->replica->cluster->now_ns + ns;
 }
 
-/* Records the member that blocks collection; 0: none. Logs it if it was another one before, and
- * again every KVI_GC_LOG_BLOCKED_NS. */
+/* Records the member that blocks collection; 0: none. Logs the member when it changes, and again
+ * every KVI_GC_LOG_BLOCKED_NS. */
 static void hold_up(kvi_gc *c, uint64_t node)
 {
     uint64_t now_ns = c->replica->cluster->now_ns;
@@ -101,8 +101,8 @@ static bool is_away(const kvi_cluster *cluster, uint64_t node)
     return member && is_asked(member) && !is_here(cluster, member);
 }
 
-/* Like hold_up(), but keeps a member that is still away. It blocks its partitions while others are
- * collected, and must not be logged again for each of them. */
+/* Like hold_up(), but keeps the recorded member while that is still away. It blocks only its own
+ * partitions, and must not be logged again after each batch of another one. */
 static void hold_up_next(kvi_gc *c, uint64_t node)
 {
     hold_up(c, is_away(c->replica->cluster, c->blocked_by) ? c->blocked_by : node);
@@ -165,8 +165,8 @@ static void ask(kvi_gc *c, enum kvi_gc_state state)
 
 /* --- a batch ---------------------------------------------------------------------------------- */
 
-/* Returns a generation that is new in all partitions of the batch, also for the members that are
- * not asked (holders.h, 4). */
+/* Returns a generation that is new in all partitions of the batch, and above the highest one that
+ * any member has reported. A member that is not asked may have begun that one (holders.h, 4). */
 static uint64_t next_generation(const kvi_gc *c)
 {
     const kvi_replica *r = c->replica;
@@ -197,7 +197,8 @@ static void mark_holders(kvi_gc *c, uint32_t partition)
             c->members[i].node = members[i].node_id;
 }
 
-/* A batch has keys of several partitions if the ring was split while it was gathered. */
+/* Calls mark_holders() for each partition of the batch. There are several if the ring was split
+ * while the batch was gathered. */
 static void mark_holders_of_batch(kvi_gc *c)
 {
     const kvi_ring *ring = c->replica->cluster->ring;
@@ -239,7 +240,8 @@ static int list_members(kvi_gc *c)
     return KV_OK;
 }
 
-/* Returns true if the members of a batch in a ring with bounded lists cannot be asked now. */
+/* Returns true if a batch in a ring with bounded lists cannot be collected now: one of its holders
+ * is away, or there are too many of them. */
 static bool is_blocked(kvi_gc *c)
 {
     for (uint32_t i = 0; i < c->member_count; i++)
@@ -259,7 +261,7 @@ static void begin_batch(kvi_gc *c)
     }
     if (kvi_preference_is_bounded(c->replica->cluster->ring) && is_blocked(c)) {
         kvi_gc_scan_postpone(&c->garbage);
-        rest(c, 0); /* other partitions need not wait */
+        rest(c, 0); /* no pause: other partitions may have other holders */
         return;
     }
     for (uint32_t i = 0; i < KVI_GC_BATCH_KEYS; i++)
@@ -274,7 +276,7 @@ static void gathered(kvi_gc_scan *g)
 
     KVI_ASSERT(c->state == KVI_GC_GATHERING);
     if (r->closing || g->item_count == 0) {
-        kvi_buf_deinit(&c->items); /* with long keys, both are large */
+        kvi_buf_deinit(&c->items); /* free both lists, which are large if the keys are long */
         kvi_buf_deinit(&g->items);
         g->item_count = 0;
         rest(c, KVI_GC_PAUSE_NS);
@@ -306,8 +308,9 @@ static int list_agreed(kvi_gc *c)
     return err;
 }
 
-/* Returns the time that a strong write needs to end, if the batch has interrupted one. The next
- * batch may be of the same partition, and would interrupt it again. */
+/* Returns the pause after a batch. If the batch has interrupted a strong write, that is the time
+ * which the write needs to end, because the next batch could interrupt it again. Otherwise it is
+ * 0. */
 static uint64_t yield_ns(const kvi_gc *c)
 {
     const kvi_cluster *cluster = c->replica->cluster;
@@ -352,7 +355,9 @@ static void all_answered(kvi_gc *c)
         c->members[i].answered = !c->members[i].has_some;
         c->waiting += c->members[i].has_some;
     }
-    if (c->replica->cluster->save_watermarks) /* gc.h, 9 */
+    /* Before any key is removed, save how far each member has synced. That exposes a member whose
+     * directory is later replaced by an older copy (gc.h, 9). */
+    if (c->replica->cluster->save_watermarks)
         c->replica->cluster->save_watermarks(c->replica->cluster->user);
     ask(c, KVI_GC_REMOVING);
 }
@@ -399,7 +404,7 @@ void kvi_gc_answered(kvi_gc *c, uint64_t from, const kvi_wire_collect_answer *m)
         try_again(c, m->generation);
         return;
     }
-    if (m->err || m->has.len != count) /* the request is sent again */
+    if (m->err || m->has.len != count) /* ignore the answer: the request will be sent again */
         return;
     member->answered = true;
     if (!removing)
@@ -410,7 +415,8 @@ void kvi_gc_answered(kvi_gc *c, uint64_t from, const kvi_wire_collect_answer *m)
 
 /* --- time ------------------------------------------------------------------------------------- */
 
-/* Returns true if all members can be asked that may hold keys of any partition. */
+/* Returns true if a collection may begin: the ring serves, has no plan, and each member that may
+ * hold keys of any partition is reachable. */
 static bool is_ready(kvi_gc *c)
 {
     const kvi_cluster *cluster = c->replica->cluster;
@@ -421,7 +427,8 @@ static bool is_ready(kvi_gc *c)
     if (!ring || kvi_ring_stage(ring) != KVI_RING_SERVING || kvi_ring_target(ring))
         return false;
     members = kvi_ring_members(ring, &count);
-    (void)kvi_holders_follow(&c->reports.holders); /* without knowledge all members are unknown */
+    /* If this fails, all members count as unknown, which is safe. */
+    (void)kvi_holders_follow(&c->reports.holders);
     for (uint32_t i = 0; i < count; i++)
         if (is_asked(&members[i]) && kvi_holders_is_unknown(&c->reports.holders, i) &&
             !is_here(cluster, &members[i])) {

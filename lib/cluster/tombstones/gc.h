@@ -97,20 +97,19 @@
 /** Pause after a search that found nothing. */
 #define KVI_GC_PAUSE_NS            (30 * KVI_SECOND_NS)
 #define KVI_GC_RETRY_NS            (5 * KVI_SECOND_NS) /* pause after a failure */
-/* If nothing of a batch could be removed, the pause is this many times as long as the batch took.
- * */
+/* If nothing of a batch could be removed, the pause is this multiple of the batch's duration. */
 #define KVI_GC_FUTILE_PAUSE_FACTOR 8u
 /* The pause after a batch that has interrupted a strong write, in round trips. */
 #define KVI_GC_YIELD_TRIPS         12u
-#define KVI_GC_SENDS               6u                /* how often a request is sent */
+#define KVI_GC_SENDS               6u                /* most times that a request is sent */
 #define KVI_GC_RESEND_NS           (200 * KVI_MS_NS) /* first pause before a resend; it doubles */
 #define KVI_GC_TRIES               4u                /* generations that are tried for one batch */
 #define KVI_GC_LOG_BLOCKED_NS      KVI_HOUR_NS       /* a blocking member is logged this often */
 
 enum kvi_gc_state {
     KVI_GC_PAUSED,
-    KVI_GC_GATHERING, /* finds a batch */
-    KVI_GC_ASKING,    /* asks the members what they have */
+    KVI_GC_GATHERING, /* the leader scans for a batch of keys */
+    KVI_GC_ASKING,    /* the leader asks the members what they have of these keys */
     KVI_GC_REMOVING
 };
 
@@ -130,18 +129,18 @@ typedef struct kvi_gc {
     enum kvi_gc_state state;
     uint64_t resume_ns;   /* when PAUSED ends */
     uint64_t asked_ns;    /* when the batch was sent first */
-    uint64_t complain_ns; /* when to log the member that blocks collection again */
+    uint64_t complain_ns; /* when the member that blocks collection may be logged again */
     uint64_t blocked_by;  /* the member that the last batch, or the next one, waits for; 0: none */
     uint64_t removed;     /* keys removed by the collections that this node has led */
     uint64_t pruned;      /* version vectors pruned by the collections that this node has led */
 
-    uint64_t id, epoch, generation, least; /* the next generation has to be higher than `least` */
+    uint64_t id, epoch, generation, least; /* the next generation must be above `least` */
     unsigned tries;
     kvi_retry resend;
     kvi_gc_member *members;
     uint32_t member_count, waiting; /* `waiting` members have not answered */
     bool agreed[KVI_GC_BATCH_KEYS];
-    kvi_buf items; /* the keys that all have agreed to, as kvi_wire_digest */
+    kvi_buf items; /* the keys that all members have agreed to, as kvi_wire_digest */
     uint32_t item_count, prune_count;
 
     /* gc_member.c */
@@ -152,7 +151,7 @@ typedef struct kvi_gc {
     kvi_map held;    /* counts the keys in kvi_replica.held by their tokens */
 } kvi_gc;
 
-/** Tombstone collection, in the partitions in which this node leads it. */
+/** Statistics of the tombstone collections that this node leads. */
 typedef struct kvi_gc_stats {
     uint64_t waiting;    /* deleted and expired keys that are still stored; an estimate */
     uint64_t removed;    /* keys removed since kvi_gc_init() */
@@ -177,7 +176,7 @@ void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off);
  *  outstanding. */
 void kvi_gc_deinit(kvi_gc *c);
 
-/** Takes the next step of the collection that a kvi_gc leads. */
+/** The timer that drives the collections which this node leads. Its module is the kvi_gc. */
 extern const kvi_timer kvi_gc_timer;
 
 /** Handles a COLLECT_ANSWER; from may be this node. */

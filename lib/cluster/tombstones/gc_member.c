@@ -32,11 +32,11 @@ typedef struct checked_key {
 typedef struct key_check {
     kvi_list link;
     kvi_gc *collect;
-    uint64_t from, id, epoch, generation; /* from: the leader */
+    uint64_t from, id, epoch, generation; /* `from` is the leader */
     uint32_t space;
     bool remove;
     kvi_buf items;        /* copy of the request's keys */
-    uint32_t count, left; /* keys; those not checked yet */
+    uint32_t count, left; /* number of keys, and of those not checked yet */
     checked_key *keys;
     uint32_t *ranges; /* the ranges of the keys' partitions, in the order of the keys */
     uint32_t range_count;
@@ -203,7 +203,9 @@ static void check_done(key_check *l)
     for (uint32_t i = 0; i < l->range_count; i++)
         own = kvi_max_u64(own,
                           kvi_generations_of(&r->generations, r->cluster->ring, l->ranges[i]).own);
-    if (own >= l->generation) { /* learnt from another message meanwhile: gc.h, 3 */
+    /* Another message has raised the generation during the check. Then this generation must collect
+     * nothing (gc.h, 3). */
+    if (own >= l->generation) {
         end(l, KV_ECONFLICT, own);
         return;
     }
@@ -216,8 +218,8 @@ static void check_done(key_check *l)
 
 /* --- a key ------------------------------------------------------------------------------------ */
 
-/* Returns true if a tombstone of a strong keyspace may be removed: after that the voters refuse
- * every ballot that it knew (replica/vote.h). */
+/* Returns true if a register may be removed: it has no value, and all its ballots are of earlier
+ * generations. So the voters refuse these ballots after the removal (replica/vote.h). */
 static bool is_removable_register(const key_check *l, const kvi_object *o)
 {
     return !kvi_gc_has_value(o) && kvi_register_is_before(o, l->generation);
@@ -267,7 +269,7 @@ static int key_decide(kvi_update *u)
 }
 
 /* Records the result for one key. An object that cannot be read may be any version, so it counts as
- * another one. */
+ * different from the leader's. */
 static void key_done(kvi_update *u, int err)
 {
     checked_key *k = u->user;
@@ -289,7 +291,9 @@ static int check(const kvi_gc *c, const kvi_wire_collect *m)
     if (!is_of_ring(c->replica, m->epoch))
         return kvi_error_set(KV_EBUSY,
                              "this node's ring is not of the requested epoch, or is being changed");
-    if (c->replica->cluster->now_ns < c->replica->cluster->time_ns) /* gc.h, 8 */
+    /* The node saves its time with the generation as a bound of its stamps, so it must have checked
+     * its clock first (gc.h, 8). */
+    if (c->replica->cluster->now_ns < c->replica->cluster->time_ns)
         return kvi_error_set(KV_EBUSY, "this node is checking its clock");
     if (c->check_count >= KVI_GC_CHECKS_MAX)
         return kvi_error_set(
@@ -323,7 +327,7 @@ static int take_keys(key_check *l)
         k->digest = from.digest;
         k->prune = from.bytes == 0;
         u->token = kvi_ring_token(ring, from.key);
-        u->durability = KV_MEMORY; /* the generation is written later, and synced */
+        u->durability = KV_MEMORY; /* the sync of the generation covers this update */
         u->items[0].space = l->space;
         u->items[0].key = from.key;
         u->decide = key_decide;

@@ -12,7 +12,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* The pauses after a wasteful scan grow by their usual length for each such weight, up to a day. */
+/* The pause after a wasteful scan is multiplied by 1 + weight / PAUSE_WEIGHT, up to a day. */
 #define PAUSE_WEIGHT 4096u
 
 _Static_assert(KVI_GC_GRACE_MS >= KVI_HLC_DRIFT_MAX_MS,
@@ -111,7 +111,8 @@ static kvi_gc_scan_range *range_of(const kvi_gc_scan *g, uint32_t space, uint32_
     return kvi_map_find(&g->ranges, id_of(space, partition));
 }
 
-/* Returns NULL if there is no memory. Then the garbage is found after the next start. */
+/* Finds or adds a range. Returns NULL if there is no memory; its garbage is then found only after
+ * the next start. */
 static kvi_gc_scan_range *add_range(kvi_gc_scan *g, uint32_t space, uint32_t partition)
 {
     kvi_gc_scan_range *range = range_of(g, space, partition);
@@ -165,7 +166,7 @@ static void note_item(kvi_gc_scan *g, uint32_t partition, const kvi_update_item 
     }
 }
 
-/* Returns true if o is never removed or pruned, unless it changes. So are most objects. */
+/* Returns true if o is never removed or pruned, unless it changes. That holds for most objects. */
 static bool lasts(const kvi_object *o)
 {
     return o->count > 0 && kvi_sibling_live(o->siblings, INT64_MAX) &&
@@ -224,7 +225,7 @@ void kvi_gc_scan_follow(kvi_gc_scan *g)
 
 static void end_walk(kvi_gc_scan *g, bool through);
 
-/* Returns true if the scan of a range has begun, and false if it has nothing to read. */
+/* Begins the scan of a range. Returns false if it has nothing to read, or if there is no memory. */
 static bool begin_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
 {
     kvi_gc_scan_range *range = range_of(g, space, partition);
@@ -236,7 +237,8 @@ static bool begin_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
     g->seen = g->due = g->found = g->taken = g->seen_bytes = g->taken_bytes = 0;
     g->ripe_ms = INT64_MAX;
     g->walking = true;
-    if (range) { /* changes from now on may be in a part that the scan has already passed */
+    /* Count changes from now on, because they may be in a part that the scan has passed. */
+    if (range) {
         range->fresh = range->gone = 0;
         range->noted = range->unread = false;
         range->ripe_ms = INT64_MAX;
@@ -263,14 +265,16 @@ static void remove_range(kvi_gc_scan *g, kvi_gc_scan_range *range)
     kvi_mem_free(g->mem, range);
 }
 
-/* Returns true if a scan of the range was due and has begun. Otherwise the range may be gone. */
+/* Begins the scan of a range if that is due, and returns true if it has begun. May free the range
+ * if it returns false. */
 static bool try_range(kvi_gc_scan *g, kvi_gc_scan_range *range)
 {
     bool ripe = range->ripe_ms <= g->cluster->wall_ms;
 
     if (!kvi_gc_scan_has_paused(&range->rescan, g->cluster))
         return false;
-    if (range->ripe_ms == INT64_MAX && !range->unread) { /* it was kept for its pause */
+    /* The range has no garbage, and was kept only until its pause had ended. */
+    if (range->ripe_ms == INT64_MAX && !range->unread) {
         remove_range(g, range);
         return false;
     }
@@ -279,7 +283,8 @@ static bool try_range(kvi_gc_scan *g, kvi_gc_scan_range *range)
            begin_walk(g, range->space, range->partition);
 }
 
-/* Goes backwards, because the last range takes the place of one that is removed. */
+/* Begins the scan of the next range that is due, round-robin. Returns false if there is none. It
+ * iterates backwards, because the map moves its last range into the slot of a removed one. */
 static bool choose_range(kvi_gc_scan *g)
 {
     for (uint32_t left = kvi_map_count(&g->ranges); left > 0; left--) {
@@ -335,8 +340,9 @@ static bool choose_first(kvi_gc_scan *g)
     return false;
 }
 
-/* The first scan has priority. A range that it has just scanned is not due again at once, so no
- * batch has a key twice. */
+/* Begins the scan of another range, and returns false if none is due. The first scan after a start
+ * has priority. A range that it has just scanned is not due again at once, so no batch has a key
+ * twice. */
 static bool choose(kvi_gc_scan *g)
 {
     if (g->item_count > 0 && kvi_preference_is_bounded(g->cluster->ring))
@@ -440,7 +446,7 @@ bool kvi_gc_scan_has_paused(const kvi_retry *rescan, const kvi_cluster *c)
            (c->now_ns >= rescan->sent_ns + rescan->pause_ns && kvi_cluster_refuses_puts(c));
 }
 
-/* Ends the scan of a range. through: the scan was completed, not given up. */
+/* Ends the scan of a range. `through` is true if it was completed, false if given up. */
 static void end_walk(kvi_gc_scan *g, bool through)
 {
     kvi_gc_scan_range *range = range_of(g, g->space, g->partition);
@@ -461,7 +467,7 @@ static void end_walk(kvi_gc_scan *g, bool through)
     known = g->found + range->fresh;
     if (through)
         set_count(g, range, known > range->gone ? known - range->gone : 0);
-    if (!through || g->taken > 0) /* the next scan checks whether all of it was removed */
+    if (!through || g->taken > 0) /* scan again, to check that the garbage was removed */
         range->ripe_ms = g->cluster->wall_ms;
     else
         range->ripe_ms = g->ripe_ms < range->ripe_ms ? g->ripe_ms : range->ripe_ms;

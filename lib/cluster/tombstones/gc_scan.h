@@ -18,8 +18,8 @@
  *    there.
  * 5. In a ring with bounded preference lists a batch has keys of one partition only. So a member
  *    that is offline blocks no other partition.
- * 6. An expired value of a strong keyspace is not taken into a batch, but ended (expiry.h). That
- *    counts as a result of the scan (3).
+ * 6. An expired value of a strong keyspace is not taken into a batch, but replaced by a tombstone
+ *    (expiry.h). For the pause between scans, that counts like a key taken into the batch.
  *
  * Used by replication alone; the node's owner thread.
  */
@@ -46,17 +46,18 @@
 #define KVI_GC_SCAN_FIRST_NS      KVI_MINUTE_NS /* wait after the node starts */
 #define KVI_GC_SCAN_PAGE_KEYS     1024u
 
-/* The keys of a batch take at most this part of the memory budget. A node holds them six times. */
+/* The keys of a batch take at most the memory budget divided by this number. A node holds six
+ * copies of them. */
 #define KVI_GC_BATCH_DIVISOR 128u
 
 /** A partition of a keyspace that has garbage, or will have. */
 typedef struct kvi_gc_scan_range {
     uint32_t space, partition;
-    uint64_t count;       /* objects without a value: those of the last scan, and changes since */
+    uint64_t count;       /* objects without a value: found by the last scan, plus changes */
     uint64_t fresh, gone; /* objects without a value added and removed since the last scan began */
     bool noted;           /* present or future garbage was written since the last scan began */
-    bool unread;          /* the first scan has skipped the range, because its tree was pending */
-    int64_t ripe_ms;      /* nothing is ripe before this time */
+    bool unread;          /* the first scan skipped it, because its Merkle tree was not ready */
+    int64_t ripe_ms;      /* no object can be removed or pruned before this time */
     kvi_retry rescan;
 } kvi_gc_scan_range;
 
@@ -70,7 +71,7 @@ typedef struct kvi_gc_scan {
     uint64_t epoch; /* epoch of the ring that `led` is for */
     uint64_t led;   /* digest of the partitions that this node leads */
 
-    /* The first scan after a start, and its position: id of the keyspace, and partition. */
+    /* The state of the first scan after a start. Its position is a keyspace id and a partition. */
     bool first_done;
     uint64_t first_ns;
     uint32_t first_space, first_partition;
@@ -82,7 +83,7 @@ typedef struct kvi_gc_scan {
      *  into the batch. */
     uint64_t seen, due, found, taken;
     uint64_t seen_bytes, taken_bytes;
-    int64_t ripe_ms; /* when the next object that was not taken is ripe */
+    int64_t ripe_ms; /* when the next object that was not taken can be collected */
     uint64_t resume_ns;
     kvi_transient_cursor cursor;
     kvi_pager pager;
@@ -94,7 +95,8 @@ typedef struct kvi_gc_scan {
     uint32_t item_count, item_space;
     void (*gathered)(struct kvi_gc_scan *g);
     kvi_expiry expiry;
-    /** Takes an object with siblings, which may expire one by one (sweep.h, 3). May be NULL. */
+    /** Called for each scanned object with siblings. They may expire one by one, which only the
+     *  sweep handles (sweep.h). May be NULL. */
     void (*found_siblings)(struct kvi_gc_scan *g, const kvi_object *o);
     kvi_transient_index index;
 } kvi_gc_scan;
@@ -106,17 +108,19 @@ void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
 /** Frees the memory of g. No scan may be in progress. */
 void kvi_gc_scan_deinit(kvi_gc_scan *g);
 
-/** Returns true if the scan of a partition has to wait (transient.h, 2). The wait is short if it
- *  is known to have a ripe object, or if the disk is full. */
+/** Returns true if the scan of a partition has to wait until its Merkle tree has counted the
+ *  transient objects (transient.h). The tree is verified early if the partition is known to have a
+ *  `ripe` object, or if the disk is full. */
 bool kvi_gc_scan_is_pending(const kvi_gc_scan *g, uint32_t space, uint32_t partition, bool ripe);
 
 /** Starts the pause after a scan of a range that has read objects of this weight
- *  (kvi_scan_weight()). The scan is *wasteful* if that is more than a page of keys, and it has not
- *  paid off by 1 / KVI_GC_SCAN_WORTH_FACTOR. Then the pause doubles, and is longer for more weight.
- *  Returns true if the scan was wasteful. */
+ *  (kvi_scan_weight()). `paid_off` says whether its result was at least 1 /
+ *  KVI_GC_SCAN_WORTH_FACTOR of what it has read. If not, and it has read more than a page of keys,
+ *  the scan was wasteful: the pause doubles, and grows with the weight. Returns true in that
+ *  case. */
 bool kvi_gc_scan_pause(kvi_retry *rescan, uint64_t now_ns, uint64_t weight, bool paid_off);
-/** Returns true if the pause of kvi_gc_scan_pause() is over. On a full disk, weight does not
- *  lengthen it. */
+/** Returns true if the pause of kvi_gc_scan_pause() is over. On a full disk, the part of the pause
+ *  that is due to the scan's weight is skipped. */
 bool kvi_gc_scan_has_paused(const kvi_retry *rescan, const kvi_cluster *c);
 
 /** Returns true if o, which is not empty, may be removed. */
@@ -129,16 +133,16 @@ static inline bool kvi_gc_has_value(const kvi_object *o)
     return kvi_object_values(o, INT64_MIN) > 0;
 }
 
-/** Follows the changes of an update whose write has ended (kvi_updates_listen()); user:
- *  kvi_gc_scan. */
+/** The listener (kvi_updates_listen()) that records the garbage which an update has written or
+ *  removed. `user` is the kvi_gc_scan. */
 void kvi_gc_scan_updated(void *user, const kvi_update *u);
 
 /** If the ring has changed which partitions this node leads, searches all of them again, as after a
- *  start. No batch is being gathered. */
+ *  start. Must not be called while a batch is being gathered. */
 void kvi_gc_scan_follow(kvi_gc_scan *g);
 
-/** Returns true if there is garbage, or may be. A ring that was not followed yet may give this node
- *  partitions that have some. */
+/** Returns true if there is garbage, or may be. That includes a ring which kvi_gc_scan_follow() has
+ *  not seen yet, because it may give this node partitions with garbage. */
 static inline bool kvi_gc_scan_may_find(const kvi_gc_scan *g)
 {
     return !g->first_done || kvi_map_count(&g->ranges) > 0 ||
@@ -146,9 +150,10 @@ static inline bool kvi_gc_scan_may_find(const kvi_gc_scan *g)
 }
 
 /** Starts to gather a batch. `gathered` is called later, when the batch is complete; it may be
- *  empty. Returns false if nothing is due. The cluster is serving, and its ring was followed. */
+ *  empty. Returns false if nothing is due. The cluster must be serving, and kvi_gc_scan_follow()
+ *  must have seen its ring. */
 bool kvi_gc_scan_gather(kvi_gc_scan *g);
-/** Leaves the range of a batch alone for a while, because the batch was not collected. */
+/** Postpones the next scan of the batch's range, because the batch was not collected. */
 void kvi_gc_scan_postpone(kvi_gc_scan *g);
 
 /** Continues to gather the batch that is in progress. */

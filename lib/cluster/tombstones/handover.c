@@ -101,7 +101,8 @@ static bool list_items(kvi_handover *h)
     return true;
 }
 
-/* Asks a donor for all partitions from item `first` on that it knows and no other was asked for. */
+/* Asks a donor for the generations of all items from index `first` on whose old lists name it,
+ * unless they were asked for in this round. */
 static void ask_donor(kvi_handover *h, uint64_t donor, uint32_t first)
 {
     const kvi_ring *ring = h->replica->cluster->ring;
@@ -139,7 +140,7 @@ static void ask_round(kvi_handover *h)
     kvi_retry_tried(&h->ask, ASK, answer_ns);
 }
 
-/* Stores the generations that were answered, again if that has failed. Removes the items whose
+/* Stores the generations that donors have sent, and repeats failed writes. Removes the items whose
  * generations are durable. */
 static void store_answers(kvi_handover *h)
 {
@@ -189,7 +190,7 @@ static void answer(const kvi_handover *h, uint64_t to, kvi_slice asked)
     kvi_buf_deinit(&list);
 }
 
-/* The answer has the order of the request, which is that of the items. */
+/* Records the generations in a donor's answer. Like the items, it is sorted by partition. */
 static void take_answer(kvi_handover *h, uint64_t from, kvi_slice list)
 {
     const kvi_cluster *c = h->replica->cluster;

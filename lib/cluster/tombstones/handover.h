@@ -25,14 +25,14 @@
 /* Pause before other donors are asked. It doubles each time, up to the maximum. */
 #define KVI_HANDOVER_PAUSE_NS     (20 * KVI_MS_NS)
 #define KVI_HANDOVER_PAUSE_MAX_NS KVI_SECOND_NS
-#define KVI_HANDOVER_POLL_NS      (2 * KVI_MS_NS) /* polls the sync of an answer's writes */
+#define KVI_HANDOVER_POLL_NS      (2 * KVI_MS_NS) /* between checks that the answers are durable */
 
 /** A partition whose generation is not durable here yet. */
 typedef struct kvi_handover_item {
     uint32_t partition;
     bool asked; /* a donor was asked in the current round */
     bool answered;
-    uint64_t generation; /* set once `answered` is */
+    uint64_t generation; /* the donor's generation; valid if `answered` */
 } kvi_handover_item;
 
 typedef struct kvi_handover {
@@ -40,14 +40,15 @@ typedef struct kvi_handover {
     uint64_t epoch;           /* epoch of the document that the items are for; 0: none */
     kvi_handover_item *items; /* sorted by partition */
     uint32_t count;
-    kvi_retry ask;  /* each try asks other donors */
-    kvi_retry poll; /* each try checks whether the answers are durable */
+    kvi_retry ask;  /* schedules the requests; each retry asks other donors */
+    kvi_retry poll; /* schedules the checks whether the answers are durable */
 } kvi_handover;
 
 void kvi_handover_init(kvi_handover *h, kvi_replica *r);
 void kvi_handover_deinit(kvi_handover *h);
 
-/** Repeats the requests of a kvi_handover, and follows the ring. */
+/** The timer that repeats the requests, and reacts to new ring documents. Its module is the
+ *  kvi_handover. */
 extern const kvi_timer kvi_handover_timer;
 
 /** Handles a HANDOVER message: a request or an answer. */

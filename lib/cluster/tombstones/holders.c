@@ -37,7 +37,7 @@ static void reset(kvi_holders_member *m, bool known)
     m->known = known;
 }
 
-/* If the partition cannot be added, the member becomes unknown. */
+/* Adds a former partition to a member. If that fails, the member becomes unknown, which is safe. */
 static void add_former(kvi_holders_member *m, uint32_t partition)
 {
     uint8_t item[2];
@@ -48,7 +48,8 @@ static void add_former(kvi_holders_member *m, uint32_t partition)
         reset(m, false);
 }
 
-/* Returns NULL if the node is no member. The knowledge belongs to the cluster's document. */
+/* Returns the knowledge on a node, or NULL if it is no member. The knowledge must be about the
+ * cluster's current document. */
 static kvi_holders_member *member_of(const kvi_holders *h, uint64_t node)
 {
     uint32_t count;
@@ -97,8 +98,8 @@ static void add_difference(kvi_holders *h, uint32_t partition, const kvi_prefere
     }
 }
 
-/* A plan may be completed or aborted. So a node of only one of the two lists may be left with keys
- * of a partition that does not list it. */
+/* Adds former partitions for a new plan. It may be completed or aborted, so a node that is in only
+ * one of a partition's two lists may be left with keys that it should not store. */
 static void add_plan(kvi_holders *h, const kvi_ring *ring)
 {
     for (uint32_t p = 0; p < UINT32_C(1) << h->bits; p++) {
@@ -110,8 +111,8 @@ static void add_plan(kvi_holders *h, const kvi_ring *ring)
     }
 }
 
-/* Replaces the members by those of the ring. follows: it is the next document. Returns false if
- * there is no memory. */
+/* Replaces the members by those of the ring. With `follows`, the ring is the next document, and the
+ * knowledge is carried over. Returns false if there is no memory. */
 static bool take_members(kvi_holders *h, const kvi_ring *ring, bool follows)
 {
     uint32_t count, old = follows ? 0 : h->count;
@@ -233,7 +234,8 @@ int kvi_holders_describe(const kvi_holders *h, uint32_t former_max, bool only_aw
     return KV_OK;
 }
 
-/* Returns true if the former partitions are those of this document's members, in their order. */
+/* Returns true if another node's knowledge is about this node's document, and its former partitions
+ * are in range and sorted by member. */
 static bool is_of_document(const kvi_holders *h, const kvi_wire_holders *theirs)
 {
     const uint8_t *items = kvi_slice_bytes(theirs->former);
@@ -252,7 +254,8 @@ static bool is_of_document(const kvi_holders *h, const kvi_wire_holders *theirs)
     return true;
 }
 
-/* Takes the statement of another node on a member, if it is narrower. */
+/* Adopts another node's list of a member's former partitions, if the member is unknown here or the
+ * list is shorter. */
 static void merge_member(kvi_holders *h, kvi_holders_member *m, const uint8_t *items, size_t count)
 {
     if (count > KVI_HOLDERS_FORMER_MAX || (m->known && former_count(m) <= count))

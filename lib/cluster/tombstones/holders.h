@@ -44,7 +44,7 @@ typedef struct kvi_holders {
     const kvi_mem *mem;
     const kvi_cluster *cluster;
 
-    /* The document that the knowledge belongs to. epoch 0: none, and there are no members. */
+    /* The ring document that the knowledge is about. Epoch 0: none, and `members` is empty. */
     uint64_t epoch;
     uint8_t uuid[KVI_WIRE_UUID_LEN];
     unsigned bits;
@@ -77,12 +77,13 @@ static inline bool kvi_holders_is_unknown(const kvi_holders *h, uint32_t member)
 /** Returns true if a node is known to hold only keys of the partitions that list it. */
 bool kvi_holders_has_reported(const kvi_holders *h, uint64_t node);
 
-/** Takes the report of this node. No plan may be in progress. generation: this node's highest. */
+/** Records this node's own report that it holds only keys of the partitions that list it.
+ *  `generation` is its highest one. No plan may be in progress. */
 void kvi_holders_report(kvi_holders *h, uint64_t generation);
 
-/** Describes the knowledge in *out, whose slices point into `bytes`. Members with former partitions
- *  are left out once there are former_max of these; with only_away also if they are reachable,
- *  because then they will soon report again. KV_ENOMEM. */
+/** Encodes the knowledge in *out, whose slices point into `bytes`. Members with former partitions
+ *  are left out once former_max such partitions are listed. With only_away they are also left out
+ *  if they are reachable, because they will soon report again. KV_ENOMEM. */
 int kvi_holders_describe(const kvi_holders *h, uint32_t former_max, bool only_away, kvi_buf *bytes,
                          kvi_wire_holders *out) KVI_NODISCARD;
 

@@ -36,7 +36,7 @@ void kvi_reports_deinit(kvi_reports *s)
     kvi_buf_deinit(&s->record);
 }
 
-/* Ends an effect. Returns true if it has succeeded. */
+/* Records that a read, scan, write or sync has ended with err. Returns true if it has succeeded. */
 static bool end_effect(kvi_reports *s, int err)
 {
     s->busy = false;
@@ -248,8 +248,9 @@ static void read_next(kvi_reports *s)
     kvi_pager_find(&s->pager, s->replica->effects, page_done);
 }
 
-/* The scan covers all keyspaces in the store. A node with a newer document may have sent objects of
- * one that this node does not know yet. */
+/* Begins to search for an object of a partition that does not list this node. The scan covers all
+ * keyspaces in the store, because a node with a newer document may have sent objects of one that
+ * this node does not know yet. */
 static void begin_scan(kvi_reports *s)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -326,7 +327,8 @@ static void exchange(kvi_reports *s)
         send_knowledge(s, partner, false);
 }
 
-/* A client keeps no objects, and confirms nothing. */
+/* Returns true if this node is a member of a serving ring with bounded lists. A client stores no
+ * objects, and so makes no reports. */
 static bool takes_part(const kvi_reports *s)
 {
     const kvi_cluster *c = cluster_of(s);

@@ -12,8 +12,8 @@
  *    ring document starts the scan again. There is no report while a plan is in progress.
  * 3. The node exchanges its knowledge with one of its neighbours on the ring at a time. The pause
  *    between two exchanges doubles while nothing changes.
- * 4. The knowledge is stored, so that it survives a restart of all nodes that one of them does not
- *    return from. A record that is lost or outdated costs only the knowledge.
+ * 4. The knowledge is stored, so that it survives if all nodes restart and one of them does not
+ *    return. A record that is lost or outdated costs only the knowledge.
  *
  * Used by gc.c alone; the node's owner thread.
  */
@@ -69,7 +69,8 @@ void kvi_reports_init(kvi_reports *s, kvi_replica *r, const kvi_map *held);
 /** Frees the memory of s. No effect may be pending. */
 void kvi_reports_deinit(kvi_reports *s);
 
-/** Makes, exchanges and saves the reports of a kvi_reports, and follows the ring. */
+/** The timer that makes, exchanges and saves the reports, and reacts to new ring documents. Its
+ *  module is the kvi_reports. */
 extern const kvi_timer kvi_reports_timer;
 
 /** Handles a HOLDERS message. */

@@ -88,7 +88,7 @@ static kvi_sweep_range *need_range(kvi_sweep *s, uint32_t space, uint32_t partit
     return range;
 }
 
-/* Returns when the first value of o is ripe; INT64_MAX: none expires. */
+/* Returns the earliest time at which a value of o may be stripped; INT64_MAX: none expires. */
 static int64_t first_ripe_ms(const kvi_object *o)
 {
     int64_t first = INT64_MAX - KVI_GC_GRACE_MS;
@@ -225,8 +225,8 @@ static void strip_done(kvi_update *u, int err)
     s->updates--;
 }
 
-/* If the update fails, the next scan finds the value again. It needs no sync for the same
- * reason. */
+/* Starts the update that strips a key. It needs no sync and no retry: if it fails or is lost, the
+ * next scan finds the value again. */
 static void begin_stripping(kvi_sweep *s, uint64_t token, kvi_slice key)
 {
     const kvi_mem *mem = s->replica->mem;
@@ -272,13 +272,15 @@ static void sweep_object(kvi_sweep *s, kvi_object *o, uint64_t token, kvi_slice 
         note_ripe(s, s->space, partition, ripe, false);
     } else if (strip(c, o)) {
         begin_stripping(s, token, key);
-        note_ripe(s, s->space, partition, ripe, sibling); /* the update may fail */
-    } else {                                              /* the expiry is in doubt (2) */
+        /* Keep the range due, because the update may fail. */
+        note_ripe(s, s->space, partition, ripe, sibling);
+    } else {
+        /* A wrong clock could have caused the expiry, so keep the value and check again later. */
         note_ripe(s, s->space, partition, c->wall_ms + KVI_GC_GRACE_MS, sibling);
     }
 }
 
-/* An object that cannot be decoded is skipped. It is repaired elsewhere. */
+/* Sweeps the objects of a page. Skips corrupt ones, which are repaired elsewhere. */
 static int sweep_page(kvi_sweep *s)
 {
     kvi_page page = kvi_pager_page(&s->pager);
@@ -355,7 +357,7 @@ static int next_span(kvi_sweep *s)
     return err;
 }
 
-/* range: NULL for the whole keyspace. */
+/* Begins to scan a range, or the whole keyspace if `range` is NULL. */
 static void begin_scan(kvi_sweep *s, uint32_t space, kvi_sweep_range *range)
 {
     s->cursor = (kvi_transient_cursor){.space = space, .ended = true};
@@ -373,7 +375,8 @@ static void begin_scan(kvi_sweep *s, uint32_t space, kvi_sweep_range *range)
     if (range->unread)
         set_tombstones(s, range, 0, range->acts);
     range->unread = false;
-    range->ripe_ms = range->sibling_ms = INT64_MAX; /* the scan and the updates note what is left */
+    /* The scan and concurrent updates lower these times again for the values that are left. */
+    range->ripe_ms = range->sibling_ms = INT64_MAX;
 }
 
 static void end_scan(kvi_sweep *s)
@@ -421,8 +424,8 @@ static void choose_scan(kvi_sweep *s)
 
 /* --- time ------------------------------------------------------------------------------------- */
 
-/* If partitions have moved, or were split, the counts are void: whole ranges of objects come and go
- * without updates. */
+/* Restarts the first sweep if partitions have moved or were split. The counts are invalid then,
+ * because whole ranges of objects arrive and disappear without updates. */
 static void follow_owners(kvi_sweep *s)
 {
     const kvi_ring *ring = s->replica->cluster->ring;
@@ -463,7 +466,8 @@ static uint64_t find_away(const kvi_cluster *c)
     return 0;
 }
 
-/* Finds out whether collections are held up, and for which ranges this node acts. */
+/* Finds out whether collections are held up, and of which ranges this node is the first reachable
+ * primary. */
 static void check_held(kvi_sweep *s)
 {
     const kvi_cluster *c = s->replica->cluster;

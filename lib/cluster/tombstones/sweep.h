@@ -34,12 +34,13 @@
 /** A partition of a keyspace that has tombstones, or values that expire. */
 typedef struct kvi_sweep_range {
     uint32_t space, partition;
-    bool acts;   /* this node is its first reachable primary, and so counts its tombstones (5) */
-    bool unread; /* the first sweep has skipped the range, because its tree was pending */
+    /* This node is the partition's first reachable primary, and so counts its tombstones. */
+    bool acts;
+    bool unread;          /* the first sweep skipped it, because its Merkle tree was not ready */
     uint64_t tombstones;  /* objects without a value; an estimate */
     uint64_t freed_bytes; /* bytes that updates have freed since the last scan ended */
-    int64_t ripe_ms;      /* no value is ripe before this time */
-    int64_t sibling_ms;   /* no value with siblings is ripe before this time */
+    int64_t ripe_ms;      /* no value can be stripped before this time */
+    int64_t sibling_ms;   /* no value with siblings can be stripped before this time */
     kvi_retry rescan;
 } kvi_sweep_range;
 
@@ -49,15 +50,16 @@ typedef struct kvi_sweep {
     const uint64_t *blocked_by; /* the member that blocks this node's collections; 0: none */
     kvi_map ranges;             /* space << 32 | partition -> kvi_sweep_range */
     uint32_t next;              /* index of the range to check first */
-    uint64_t epoch, owners;     /* the epoch and a digest of the ring that the ranges are for */
-    unsigned bits;              /* log2 of that ring's number of partitions */
+    uint64_t epoch, owners; /* epoch of the ring that `ranges` is for, and digest of its owners */
+    unsigned bits;          /* log2 of that ring's number of partitions */
     uint64_t poll_ns;
     uint64_t held_ns; /* since when collections are held up; 0: they are not */
     bool held;        /* collections have been held up for KVI_SWEEP_HELD_NS or longer */
     uint64_t away;    /* a member that is away; 0: none */
-    uint64_t waiting; /* tombstones of the ranges for which this node acts */
+    uint64_t waiting; /* tombstones in the ranges that have `acts` set */
 
-    /* The first sweep (4). It has read the keyspaces with ids below first_space. */
+    /* The state of the first sweep, which reads all transient objects. It has finished the
+     * keyspaces with ids below first_space. */
     bool follows, first_done;
     uint32_t first_space;
 
@@ -73,7 +75,7 @@ typedef struct kvi_sweep {
     kvi_pager pager;
 } kvi_sweep;
 
-/** Follows the updates of r from now on. garbage and blocked_by are borrowed. */
+/** Initializes s, and makes it listen to r's updates. garbage and blocked_by are borrowed. */
 void kvi_sweep_init(kvi_sweep *s, kvi_replica *r, kvi_gc_scan *garbage, const uint64_t *blocked_by);
 /** Frees the memory of s. No effect may be pending. */
 void kvi_sweep_deinit(kvi_sweep *s);
@@ -81,10 +83,10 @@ void kvi_sweep_deinit(kvi_sweep *s);
 /** Starts and continues the sweep. Its module is the kvi_sweep. */
 extern const kvi_timer kvi_sweep_timer;
 
-/** Takes note of the values that expire in a stored object. */
+/** Records when the values of a stored object expire, so that its partition is swept then. */
 void kvi_sweep_note(kvi_sweep *s, uint32_t space, uint32_t partition, const kvi_object *o);
 
-/** Returns the number of tombstones that wait because collections are held up (5). */
+/** Returns the number of tombstones that wait because collections are held up. */
 static inline uint64_t kvi_sweep_waiting(const kvi_sweep *s)
 {
     return s->held ? s->waiting : 0;

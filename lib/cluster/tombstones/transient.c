@@ -13,7 +13,7 @@ static void skip_number(kvi_field_reader *in)
         continue;
 }
 
-/* Each write asks this, so it skips through the bytes (object_format.h) without decoding them. */
+/* This runs for each write, so it skips through the bytes (object_format.h) without decoding. */
 KVI_FLATTEN bool kvi_transient_is(kvi_slice object)
 {
     kvi_field_reader in = kvi_field_reader_of(object);
@@ -39,7 +39,9 @@ KVI_FLATTEN bool kvi_transient_is(kvi_slice object)
             skip_number(&in);
             skip_number(&in);
         }
-        if (kvi_field_get_u16(&in) != 0 || in.why) /* the flags, and the start of the expiry */
+        /* These two bytes are the sibling's flags and the first byte of its expiry. Both are 0 for
+         * a value that never expires. */
+        if (kvi_field_get_u16(&in) != 0 || in.why)
             break;
         if (--siblings == 0)
             return false;

@@ -19,7 +19,8 @@
 
 #define KVI_GC_PRUNE_ACTORS 8u /* a vector with this many replaced actors is pruned */
 
-/** Returns true if an encoded object is transient, and false if it is empty. Takes any bytes. */
+/** Returns true if an encoded object is transient, and false if it is empty. The bytes need not be
+ *  a valid object. */
 bool kvi_transient_is(kvi_slice object);
 
 typedef struct kvi_transient_index {
@@ -27,8 +28,8 @@ typedef struct kvi_transient_index {
     /** Narrows the tokens from *first to *last to their first span that may have transient
      *  objects. Returns false if there is none. */
     bool (*find)(void *user, uint32_t space, uint64_t *first, uint64_t *last);
-    /** Returns true if the transient objects of a token's partition are not counted yet (2). With
-     *  `needed`, its tree is then verified ahead of its turn. */
+    /** Returns true if the transient objects of a token's partition are not counted yet, because
+     *  its Merkle tree is not built or verified. With `needed`, the tree is then verified early. */
     bool (*is_pending)(void *user, uint32_t space, uint64_t token, bool needed);
 } kvi_transient_index;
 
@@ -43,7 +44,8 @@ typedef struct kvi_transient_cursor {
 kvi_transient_cursor kvi_transient_cursor_of(const kvi_ring *ring, uint32_t space,
                                              uint32_t partition);
 
-/** Sets the bounds of a pager to the next span. KV_ENOTFOUND: there is none. KV_ENOMEM. */
+/** Sets the bounds of a pager to the next span of tokens that may have transient objects.
+ *  KV_ENOTFOUND: there is none. KV_ENOMEM. */
 int kvi_transient_next(const kvi_transient_index *index, kvi_transient_cursor *c, kvi_pager *pager)
     KVI_NODISCARD;
 
