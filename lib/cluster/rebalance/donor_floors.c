@@ -48,7 +48,8 @@ static bool is_current(const kvi_donor_floors *f)
 
 /* --- asking ----------------------------------------------------------------------------------- */
 
-/* Asks an old owner, unless `asked` has it already. If memory is short, the next try asks it. */
+/* Asks an old owner for its floor, unless it is in `asked` already. If there is no memory, the next
+ * try asks it. */
 static void ask(kvi_donor_floors *f, kvi_map *asked, const kvi_ring_space *space, uint64_t node)
 {
     const kvi_ring *ring = donors_ring(f);
@@ -74,8 +75,9 @@ static void ask(kvi_donor_floors *f, kvi_map *asked, const kvi_ring_space *space
     e->ops->send(e, node, &m);
 }
 
-/* Checks whether enough old owners of a partition have answered (3). If not, sets f->silent, and
- * asks the others unless `asked` is NULL. */
+/* Checks whether enough old owners of a partition have answered: all that are not lost, or so many
+ * trusted ones that the rest is no majority. If not, sets f->silent, and asks the rest unless
+ * `asked` is NULL. */
 static void check_partition(kvi_donor_floors *f, const kvi_ring_space *space, uint32_t partition,
                             kvi_map *asked)
 {
@@ -201,7 +203,8 @@ static void tick(void *module)
     } else if (kvi_ballot_floor_is_durable(c, f->floor)) {
         f->state = KVI_DONOR_FLOORS_INHERITED;
     } else {
-        kvi_ballot_floor_extend(c); /* the node ignores that while it writes another bound */
+        /* Ask again, because the node ignores a request while it writes another bound. */
+        kvi_ballot_floor_extend(c);
         f->retry.due_ns = c->now_ns + KVI_DONOR_FLOORS_POLL_NS;
     }
 }

@@ -32,7 +32,8 @@
 #define KVI_DONOR_FLOORS_PAUSE_NS     (100 * KVI_MS_NS)
 #define KVI_DONOR_FLOORS_PAUSE_MAX_NS KVI_SECOND_NS
 #define KVI_DONOR_FLOORS_SILENT       5u /* requests after which a donor is named as silent */
-#define KVI_DONOR_FLOORS_POLL_NS      (10 * KVI_MS_NS) /* polls the write of the floor */
+/* Pause between checks that the new floor is durable. */
+#define KVI_DONOR_FLOORS_POLL_NS      (10 * KVI_MS_NS)
 
 enum kvi_donor_floors_state {
     KVI_DONOR_FLOORS_ASKING,
@@ -42,13 +43,13 @@ enum kvi_donor_floors_state {
 
 typedef struct kvi_donor_floors {
     kvi_replica *replica;
-    bool restores;  /* the floors are inherited by a restored node, not by a newcomer (5) */
+    bool restores;  /* a restored node inherits the floors, not a newcomer */
     uint64_t epoch; /* epoch of the ring that the fields below are for; 0: none */
     enum kvi_donor_floors_state state;
     uint64_t id;     /* the id of the requests */
     kvi_map heard;   /* the members that have answered */
     kvi_map trusted; /* the members that have answered, and whose votes count */
-    uint64_t silent; /* a member whose answer is needed */
+    uint64_t silent; /* a member whose answer is still needed; 0: none */
     uint32_t floor;  /* in WRITING: the floor that has to become durable */
     kvi_retry retry;
 } kvi_donor_floors;
@@ -63,11 +64,12 @@ void kvi_donor_floors_start(kvi_donor_floors *f);
 void kvi_donor_floors_answered(kvi_donor_floors *f, uint64_t from,
                                const kvi_wire_register_answer *m);
 
-/** Returns true if the plan or the restored node has to wait. *silent: the member that does not
- *  answer, or 0. */
+/** Returns true if the plan or the restored node has to wait until the floors are inherited. Sets
+ *  *silent to a member that does not answer, or to 0. */
 bool kvi_donor_floors_are_awaited(const kvi_donor_floors *f, uint64_t *silent);
 
-/** Sends the requests of a kvi_donor_floors, and waits for its floor to be durable. */
+/** The timer that sends the requests, and waits for the floor to be durable. Its module is the
+ *  kvi_donor_floors. */
 extern const kvi_timer kvi_donor_floors_timer;
 
 #endif

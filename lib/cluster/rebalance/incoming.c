@@ -29,8 +29,8 @@ static bool is_last_owner(const kvi_ring *ring, uint32_t partition, unsigned pla
     return count > 1;
 }
 
-/* Returns true if this node fetches the partition from `node`. A missed member is left out, unless
- * it is the last owner (2): it sends its data when it returns, and the plan does not wait. */
+/* Returns true if this node fetches the partition from `node`. The plan does not wait for a missed
+ * member, which sends its data when it returns, unless all other owners are lost. */
 static bool is_donor(const kvi_cluster *c, uint32_t partition, unsigned placement, uint64_t node)
 {
     const kvi_ring *ring = c->ring;
@@ -87,7 +87,7 @@ static bool is_relayed(const kvi_donor *d, uint32_t partition, unsigned placemen
     return false;
 }
 
-/* Returns true if the pass of the donor is about this partition of keyspaces with this
+/* Returns true if the donor's current pass has to fetch this partition of the keyspaces with this
  * placement. */
 static bool is_needed(const kvi_donor *d, uint32_t partition, unsigned placement)
 {
@@ -104,7 +104,8 @@ static bool is_needed(const kvi_donor *d, uint32_t partition, unsigned placement
            is_first(d, partition, placement);
 }
 
-/* Finds the first such partition. It is one of those that this node has trees for. */
+/* Finds the first partition for which is_needed() holds, among those that this node has Merkle
+ * trees for. Returns false if there is none. */
 static bool find_needed(const kvi_donor *d, unsigned placement, uint32_t *partition)
 {
     const kvi_trees_placement *held = &d->incoming->sync->trees->placements[placement];
@@ -193,8 +194,8 @@ static bool is_unreached(const kvi_donor *d)
     return d->problem.err == KV_EUNAVAILABLE && d->problem.by_peer;
 }
 
-/* The donor does not answer this node: asks another old owner, which may reach it. The relay has
- * one request at a time, so the first such donor goes first. */
+/* Asks another old owner to compare with a donor that does not answer this node. The relay has one
+ * request at a time, so only the first unreached donor is handled. */
 static void ask_relay(const kvi_donor *d)
 {
     const kvi_incoming *m = d->incoming;
@@ -219,7 +220,8 @@ static void ask_relay(const kvi_donor *d)
         kvi_relay_ask(m->relay, m->epoch, d->node, nodes, count);
 }
 
-/* Ends the first pass of a donor that fails. That of the others begins again, with its share. */
+/* Ends the first pass of a donor that fails. The other donors begin their first pass again, now
+ * including its partitions. */
 static void do_without(kvi_donor *d)
 {
     kvi_incoming *m = d->incoming;
@@ -340,7 +342,7 @@ static void reset(kvi_incoming *m)
         .replica = m->replica, .sync = m->sync, .relay = m->relay, .start_epoch = m->start_epoch};
 }
 
-/* Returns false if there is no memory. */
+/* Adds the donors of a partition that are not listed yet. Returns false if there is no memory. */
 static bool add_donors(kvi_incoming *m, uint32_t partition, unsigned placement)
 {
     const kvi_ring *ring = cluster_of(m)->ring;
@@ -457,7 +459,8 @@ void kvi_incoming_relayed(kvi_incoming *m)
         kvi_retry_reset(&m->donors[i].retry);
 }
 
-/* Adds the exchanges in progress, and names a problem unless one of them is without any. */
+/* Adds the progress of the running exchanges to *out. Reports the error of a failing donor only if
+ * no exchange is making progress. */
 static void add_exchanges(const kvi_incoming *m, kvi_rebalance_progress *out)
 {
     const kvi_donor *failing = NULL;
@@ -472,7 +475,8 @@ static void add_exchanges(const kvi_incoming *m, kvi_rebalance_progress *out)
         if (!s)
             continue;
         moves = moves || !d->problem.err || s->counts.received > 0;
-        /* Pages may wait a second for the intake. Those of a retry may fail again. */
+        /* Count the pages that wait for the intake, too, because that can take a second. Those of a
+         * retry do not count, because they may fail again. */
         out->bytes_done += s->counts.bytes + (d->problem.err ? 0 : s->held_bytes);
         out->partitions_done =
             kvi_max_u64(out->partitions_done, count_before(m, s->stored_space, s->stored_token));

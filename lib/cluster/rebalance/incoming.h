@@ -11,9 +11,9 @@
  *    lost, this node also waits for a missed one, or reads would find the partition empty. The only
  *    owner is missed only if a copy of it replaces it (decisions/missed.c, 4).
  * 3. There are two passes, each with many donors at once. The first one copies each partition from
- *    one donor, so that it crosses the network once; (2) does not depend on it. The second one
- *    compares with all donors. An exchange that was not complete is repeated for the partitions
- *    that it has left.
+ *    one donor, so that it crosses the network once; completeness (2) does not depend on that. The
+ *    second one compares with all donors. An exchange that was not complete is repeated for the
+ *    partitions that it has left.
  * 4. After a crash, or for a new plan, this node starts again, because data that it already has
  *    compares equal by its Merkle tree. It waits for a tree that is not built yet, but not for
  *    long: there may be no memory for it.
@@ -34,18 +34,18 @@
 
 #define KVI_INCOMING_PAUSE_NS     (20 * KVI_MS_NS) /* first pause after a failure; it doubles */
 #define KVI_INCOMING_PAUSE_MAX_NS (2 * KVI_SECOND_NS)
-/** After this many tries without progress, other donors copy a donor's share. */
+/** After this many tries without progress, other donors take over a donor's partitions. */
 #define KVI_INCOMING_COPY_TRIES   8u
 #define KVI_INCOMING_SET_BITS     1024u
 
 /** The progress of a plan: partitions that this node fetches, and those that it has to send if it
  *  leaves. */
 typedef struct kvi_rebalance_progress {
-    uint64_t epoch; /* epoch of the ring that this is about */
+    uint64_t epoch; /* epoch of the ring that this progress refers to */
     bool complete;  /* this node does not hold up the next stage of the ring */
     uint64_t bytes_done, bytes_all;
     uint64_t partitions_done, partitions_all; /* summed over all keyspaces */
-    int err; /* why there is no progress now: KV_EUNAVAILABLE, KV_EBUSY …; KV_OK: there is */
+    int err;            /* why nothing moves, such as KV_EUNAVAILABLE; KV_OK: there is progress */
     uint64_t unreached; /* the member that has answered with err, or is silent; 0: this node */
 } kvi_rebalance_progress;
 
@@ -63,12 +63,12 @@ typedef struct kvi_donor {
     struct kvi_incoming *incoming;
     uint64_t node;
     enum kvi_donor_pass pass;
-    kvi_exchange *exchange;       /* the exchange in progress, or NULL */
-    kvi_incoming_set wanted;      /* what is left of the pass */
-    kvi_incoming_set left;        /* what the exchange has left incomplete so far */
-    bool again;                   /* the exchange does not count, because the pass began again */
-    bool absent;                  /* the first pass does without this donor */
-    bool without_trees;           /* a node has had no tree for a while: compares key by key */
+    kvi_exchange *exchange;  /* the exchange in progress, or NULL */
+    kvi_incoming_set wanted; /* the partitions that the current pass still needs */
+    kvi_incoming_set left;   /* the partitions that the exchange has not completed */
+    bool again;              /* the pass has restarted, so the running exchange cannot end it */
+    bool absent;             /* the donor has failed, so the first pass copies from others */
+    bool without_trees;      /* compare key by key, because a Merkle tree stays missing */
     kvi_exchange_problem problem; /* why the last try has failed */
     uint64_t problem_ns;          /* since when the tries have failed with `problem` */
     kvi_retry retry;
@@ -86,22 +86,23 @@ typedef struct kvi_incoming {
     uint32_t donor_count, running;
     uint32_t in_pass[KVI_DONOR_DONE + 1]; /* number of donors in each pass */
     uint32_t gained[KVI_RING_PLACEMENTS]; /* number of gained partitions, by placement */
-    uint64_t passed, bytes; /* partitions and bytes of the exchanges that have ended */
+    uint64_t passed, bytes;               /* totals of the ended exchanges: partitions, and bytes */
 } kvi_incoming;
 
 void kvi_incoming_init(kvi_incoming *m, kvi_replica *r, kvi_exchanges *sync, kvi_relay *relay);
 /** Frees the memory of m. Its exchanges must have been freed. */
 void kvi_incoming_deinit(kvi_incoming *m);
 
-/** Starts the exchanges of a kvi_incoming. */
+/** The timer that starts the exchanges with the donors. Its module is the kvi_incoming. */
 extern const kvi_timer kvi_incoming_timer;
 
 /** Lets this node start to fetch its incoming partitions, because every member has adopted the ring
  *  document with the plan. Called again after each restart; repeated calls do no harm. */
 void kvi_incoming_start(kvi_incoming *m);
-/** Reports the progress. bytes_all stays 0. */
+/** Reports the progress of the incoming partitions. Leaves out->bytes_all at 0. */
 void kvi_incoming_progress(const kvi_incoming *m, kvi_rebalance_progress *out);
-/** Takes note that another owner has compared with one that does not answer this node (relay.h). */
+/** Resumes the fetch after another old owner has compared with a donor that does not answer this
+ *  node (relay.h). */
 void kvi_incoming_relayed(kvi_incoming *m);
 
 #endif

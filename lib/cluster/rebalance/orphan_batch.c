@@ -98,8 +98,8 @@ void kvi_orphan_batch_narrow(kvi_orphan_batch *b)
 
 /* --- deleting --------------------------------------------------------------------------------- */
 
-/* Spares partitions with updates in progress. Those were decided on the basis of the stored
- * objects, and the deletion would include them. */
+/* Keeps partitions with updates in progress from being deleted. Such an update was decided on the
+ * basis of the stored objects, and the deletion would remove its result. */
 static void spare_updates(kvi_orphan_batch *b, uint32_t space)
 {
     const kvi_map *holders = &b->replica->updates->holders;

@@ -39,7 +39,7 @@ void kvi_orphan_batch_init(kvi_orphan_batch *b, kvi_replica *r, kvi_trees *trees
 /** Empties the batch, and frees its memory. No write may be in progress. */
 void kvi_orphan_batch_clear(kvi_orphan_batch *b);
 
-/** Returns the partition of a token. */
+/** Returns the partition of a token, in the ring that the batch was made for. */
 static inline uint32_t kvi_orphan_batch_partition(const kvi_orphan_batch *b, uint64_t token)
 {
     return b->bits > 0 ? (uint32_t)(token >> (64 - b->bits)) : 0;
@@ -53,16 +53,17 @@ void kvi_orphan_batch_tokens(const kvi_orphan_batch *b, uint32_t first, uint32_t
 bool kvi_orphan_batch_add(kvi_orphan_batch *b, uint32_t space, uint32_t partition);
 bool kvi_orphan_batch_has(const kvi_orphan_batch *b, uint32_t space, uint32_t partition);
 
-/** Clears `stays` of all partitions, because their comparisons begin. */
+/** Clears `stays` of all partitions. Called when their comparisons begin. */
 void kvi_orphan_batch_watch(kvi_orphan_batch *b);
-/** Keeps the partitions with tokens from first to last. */
+/** Sets `stays` of the partitions with tokens from first to last, so that they are not deleted. */
 void kvi_orphan_batch_keep(kvi_orphan_batch *b, uint32_t space, uint64_t first, uint64_t last);
 
-/** Removes the partitions that need not stay. */
+/** Removes the entries without `stays` from the batch. Deletes no data. */
 void kvi_orphan_batch_narrow(kvi_orphan_batch *b);
 
-/** Takes the next entries, and starts to delete those that need not stay. Returns true if `done` is
- *  called later, which calls kvi_orphan_batch_deleted(). Sets *left if some stay. */
+/** Starts to delete the partitions of the next entries, except those with `stays`. Returns true if
+ *  it has begun a write; `done` must then call kvi_orphan_batch_deleted(). Sets *left if it skips a
+ *  partition. */
 bool kvi_orphan_batch_delete(kvi_orphan_batch *b, void (*done)(kvi_store_write *w), bool *left);
 void kvi_orphan_batch_deleted(kvi_orphan_batch *b);
 

@@ -85,7 +85,8 @@ static void rest(kvi_orphans *s, uint64_t ns)
 
 static void end_walk(kvi_orphans *s)
 {
-    /* One slow scan may only have waited for other reads, such as those of an exchange. */
+    /* Use the quicker of the last two scans. A single slow one may only have waited for other
+     * reads, such as those of an exchange. */
     uint64_t cost_ns = s->arrived ? 0 : kvi_min_u64(s->spent_ns, s->spent_before_ns);
 
     s->spent_before_ns = s->spent_ns;
@@ -93,9 +94,9 @@ static void end_walk(kvi_orphans *s)
         s->given = s->epoch;
         s->retry_ns = 0;
         rest(s, kvi_max_u64(KVI_ORPHANS_PERIOD_NS, KVI_ORPHANS_PAUSE_FACTOR * cost_ns));
-    } else if (is_leaving(cluster_of(s))) { /* the ring waits for this node */
+    } else if (is_leaving(cluster_of(s))) { /* retry soon: the plan waits for this node */
         rest(s, KVI_ORPHANS_RETRY_NS);
-    } else { /* most obstacles are brief, such as a write to the partition */
+    } else { /* back off from a short pause: most obstacles, such as a write, are brief */
         s->retry_ns = kvi_backoff_next_ns(RESCAN, s->retry_ns);
         rest(s, s->retry_ns);
     }
@@ -169,7 +170,7 @@ static void scan_done(kvi_store_scan *scan)
     if (!err && !kvi_pager_found(&s->pager, &key))
         return;
     if (err || kvi_key_parse_data(key, &space, &token, &value)) {
-        s->left = true; /* the other ranges need not wait */
+        s->left = true; /* retry in the next scan, and continue with the other ranges */
         return;
     }
     s->partition = kvi_orphan_batch_partition(&s->batch, token);
@@ -284,14 +285,14 @@ static bool is_for(const kvi_orphans *s, uint32_t space, uint32_t partition, uin
 
 /* Returns true if a lost or missed member may be skipped. If it owns some of these partitions,
  * their data stays here until it has returned or another node has its place; only a leaving node
- * cannot wait for that. If it owns none, only its ring document matters: a missed member is heard
- * again only after it has adopted the newest one (decisions/missed.c). */
+ * skips it, because it cannot wait. If it owns none, only its ring document matters: a missed
+ * member is heard again only after it has adopted the newest one (decisions/missed.c). */
 static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool leaving)
 {
     return kvi_ring_is_lost_or_missed(ring, node) && (leaving || !owns);
 }
 
-/* Returns the lowest owner of these partitions above the last one; 0: none is left. */
+/* Returns the lowest node above s->owner that must get partitions of the batch; 0: none. */
 static uint64_t next_owner(const kvi_orphans *s)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -312,8 +313,7 @@ static uint64_t next_owner(const kvi_orphans *s)
     return lowest;
 }
 
-/* Returns the lowest member above the last one that has to show its ring document; 0: none is
- * left. */
+/* Returns the lowest member above s->owner that has to confirm its ring document; 0: none. */
 static uint64_t next_member(const kvi_orphans *s)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -329,13 +329,13 @@ static uint64_t next_member(const kvi_orphans *s)
     return 0;
 }
 
-/* Takes note that an owner may lack some data. A leaving node decides that in end_or_repeat(). */
+/* Records that an owner may lack some data. A leaving node decides that in end_or_repeat(). */
 static void note_left(kvi_orphans *s)
 {
     s->left = s->left || !is_leaving(cluster_of(s));
 }
 
-/* Leaves the partitions of an owner for later. */
+/* Leaves the partitions of an owner for the next scan, because it cannot be compared with now. */
 static void pass_over(kvi_orphans *s, uint64_t owner)
 {
     note_left(s);
@@ -357,7 +357,8 @@ static bool is_small(const kvi_orphans *s, uint32_t space_id)
            space->whole.tree.keys <= KVI_TREES_SUMMARY_KEYS;
 }
 
-/* If the member only has to show its ring document, its first answer was all. */
+/* Gives an exchange the ranges that its peer must get. Until all members have confirmed the ring
+ * there are none: the exchange then only checks the peer's epoch. */
 static int push(kvi_exchange *x)
 {
     const kvi_orphans *s = x->user;
@@ -417,7 +418,7 @@ static void ended(const kvi_exchange *x)
 static const kvi_exchange_source OUTGOING = {KVI_EXCHANGE_ORPHANS, push, includes, incomplete,
                                              ended};
 
-/* Waits for a member. The partitions that were found stay, so the wait costs no reads. */
+/* Pauses until a member is asked again. The batch is kept, so the wait costs no reads. */
 static void await_member(kvi_orphans *s)
 {
     s->resume_ns = cluster_of(s)->now_ns + KVI_ORPHANS_RETRY_NS;
@@ -444,7 +445,7 @@ static bool ask_nodes(kvi_orphans *s)
     return true;
 }
 
-/* Compares the incomplete partitions of a leaving node again, as long as they become fewer (4). */
+/* Compares a leaving node's incomplete partitions again while they get fewer, or ends the batch. */
 static void end_or_repeat(kvi_orphans *s)
 {
     uint32_t before = s->batch.count;

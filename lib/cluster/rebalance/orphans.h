@@ -16,8 +16,9 @@
  * 4. If a plan leaves no partition to this node, it checks before the plan turns (ring/ring.h) that
  *    the future owners have all its objects, and sends them the rest; it deletes nothing.
  *    Exception: a node that becomes an owner of a partition fetches from this node what this one
- *    has owned (incoming.h). Its old versions differ from the owners' however often it sends them.
- *    So after a refusal it repeats only the incomplete partitions, or it might never get through.
+ *    has owned (incoming.h). The old versions of the leaving node differ from those of the owners,
+ *    however often it sends them. After a refusal the node therefore repeats only the incomplete
+ *    partitions; otherwise it might never finish.
  *
  * The comparisons are exchanges (antientropy/exchange.h) that only send. Copies that this node
  * keeps as a fallback replica are compared like all others. Once every owner has them, they are not
@@ -33,10 +34,11 @@
 #include "cluster/port/timer.h"
 #include "cluster/rebalance/orphan_batch.h"
 
-/* The pause between two scans: the period or KVI_ORPHANS_PAUSE_FACTOR times the duration of the
- * reads of the quicker one of the last two scans, whichever is longer. If data had to stay, the
- * pause doubles with each scan, from twice KVI_ORPHANS_RETRY_NS up to the period. If orphaned data
- * has arrived since the last scan began, the pause ends at most one period later. */
+/* The pause between two scans is at least KVI_ORPHANS_PERIOD_NS, and at least
+ * KVI_ORPHANS_PAUSE_FACTOR times the read time of a scan (the quicker of the last two). If data had
+ * to stay, the pause instead doubles with each scan, from twice KVI_ORPHANS_RETRY_NS up to the
+ * period. If orphaned data has arrived since the last scan began, the pause ends at most one period
+ * later. */
 #define KVI_ORPHANS_PERIOD_NS     KVI_MINUTE_NS
 #define KVI_ORPHANS_PAUSE_FACTOR  50u
 #define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* pause between a scan's reads */
@@ -54,8 +56,9 @@ typedef struct kvi_orphans {
     kvi_exchanges *sync;
     enum kvi_orphans_state state;
     uint64_t epoch; /* epoch of the ring that the scan is for */
-    uint64_t given; /* last epoch in which a scan has left nothing that other nodes lack; 0: none */
-    uint64_t heard; /* epoch that all members have adopted; 0: unknown */
+    /* The last epoch in which a scan has found that the owners have all orphaned data; 0: none. */
+    uint64_t given;
+    uint64_t heard;           /* epoch that all members have adopted; 0: unknown */
     uint64_t read_began_ns;   /* when the last read began */
     uint64_t spent_ns;        /* total duration of the reads of this scan */
     uint64_t spent_before_ns; /* total duration of the reads of the previous scan */
@@ -67,9 +70,10 @@ typedef struct kvi_orphans {
     uint32_t space_at, partition; /* position of the scan */
 
     kvi_orphan_batch batch;
-    uint64_t owner;   /* the exchanges for the batch have begun with the nodes up to this one */
+    uint64_t owner;   /* highest id of a node whose exchange for the batch has begun */
     uint32_t running; /* number of exchanges in progress */
-    uint64_t unheard; /* the lowest member that has not shown its ring document; 0: none */
+    /* The lowest id of a member whose ring document is not confirmed yet; 0: none. */
+    uint64_t unheard;
 
     bool busy; /* scan or write is in progress */
     kvi_pager pager;
@@ -79,11 +83,11 @@ void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchanges *sync);
 /** Frees the memory of s. No effect may be pending. */
 void kvi_orphans_deinit(kvi_orphans *s);
 
-/** Starts and continues the scans of a kvi_orphans. */
+/** The timer that starts and continues the scans. Its module is the kvi_orphans. */
 extern const kvi_timer kvi_orphans_timer;
 
-/** Follows the changes of an update whose write has ended (kvi_updates_listen()). user is a
- *  kvi_orphans. */
+/** The listener (kvi_updates_listen()) that notices new orphaned data, and keeps written partitions
+ *  from being deleted. `user` is the kvi_orphans. */
 void kvi_orphans_updated(void *user, const kvi_update *u);
 
 /** Returns true if this node may leave without loss of data: it is not leaving, or the other nodes

@@ -30,7 +30,7 @@ void kvi_purge_updated(void *user, const kvi_update *u)
         }
 }
 
-/* After an error the same range is tried again. */
+/* Advances to the next range, or schedules a retry of the same one after an error. */
 static void end_range(kvi_purge *p, int err)
 {
     p->busy = false;
@@ -50,7 +50,7 @@ static void deleted(kvi_store_write *w)
     end_range(KVI_CONTAINER_OF(w, kvi_purge, write), w->err);
 }
 
-/* A range that cannot be read is deleted, too. */
+/* Deletes the range if the scan has found a key in it, or has found it corrupt. */
 static void scan_done(kvi_store_scan *scan)
 {
     kvi_purge *p = KVI_CONTAINER_OF(scan, kvi_purge, pager.scan);

@@ -25,9 +25,9 @@ typedef struct kvi_purge {
     uint32_t dropped; /* number of dropped keyspaces when the last pass began */
     uint32_t next;    /* id at which the pass continues; 0: there is no pass */
     uint32_t end;     /* id after the gap that is being purged */
-    bool again;       /* an object was written since the last pass began */
+    bool again;       /* an object of a dropped keyspace was written since the last pass began */
     bool busy;        /* scan or write is in progress */
-    bool trees;       /* the range is that of the gap's trees, not of its objects */
+    bool trees;       /* the pass is at the gap's Merkle trees, not at its objects */
     uint64_t resume_ns;
     kvi_pager pager;
     kvi_store_put range;
@@ -38,10 +38,11 @@ void kvi_purge_init(kvi_purge *p, kvi_replica *r);
 /** Frees the memory of p. No effect may be pending. */
 void kvi_purge_deinit(kvi_purge *p);
 
-/** Starts and continues the deletions of a kvi_purge. */
+/** The timer that starts and continues the deletions. Its module is the kvi_purge. */
 extern const kvi_timer kvi_purge_timer;
 
-/** Follows an update whose write has ended (kvi_updates_listen()). user is a kvi_purge. */
+/** The listener (kvi_updates_listen()) that requests another pass if an update has written to a
+ *  dropped keyspace. `user` is the kvi_purge. */
 void kvi_purge_updated(void *user, const kvi_update *u);
 
 #endif

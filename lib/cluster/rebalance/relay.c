@@ -72,8 +72,9 @@ void kvi_relay_ask(kvi_relay *relay, uint64_t epoch, uint64_t owner, const uint6
         send(relay);
 }
 
-/* Adds a pair, and cancels those that do not count any more (relay.h, 4). If there is no space, the
- * oldest one gives way. It is requested again if it is still needed. */
+/* Adds a pair, and removes those whose `owner` is its `by`. Otherwise two owners could each count
+ * as covered by the other. If the table is full, the oldest pair is dropped, and is requested again
+ * if it is still needed. */
 static void add(kvi_relay *relay, kvi_relay_pair pair)
 {
     uint32_t kept = 0;

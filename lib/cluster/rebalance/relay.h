@@ -27,7 +27,7 @@
 #define KVI_RELAY_PAIRS       64u
 #define KVI_RELAY_JOBS        16u /* concurrent requests of other nodes */
 
-/** The member `by` has everything that `owner` had. */
+/** A completed relayed comparison: the member `by` has everything that `owner` had. */
 typedef struct kvi_relay_pair {
     uint64_t owner, by;
 } kvi_relay_pair;
@@ -43,7 +43,7 @@ typedef struct kvi_relay {
     uint64_t id; /* the request's id; 0: none is pending */
     kvi_relay_pair asked;
     uint64_t resend_ns, until_ns;
-    uint32_t tries; /* requests so far; chooses whom to ask */
+    uint32_t tries; /* number of requests so far; selects the next member to ask */
 
     kvi_list jobs; /* requests of other nodes */
     uint32_t job_count;
@@ -55,13 +55,14 @@ void kvi_relay_deinit(kvi_relay *relay);
 
 /** Returns true if `by` has compared with `owner` for the ring of this epoch. */
 bool kvi_relay_has(const kvi_relay *relay, uint64_t epoch, uint64_t owner, uint64_t by);
-/** Asks one of these members to compare with `owner`, unless a request for it is pending. */
+/** Asks one of these members to compare with `owner`. If a request about `owner` is pending, only
+ *  resends it when that is due. */
 void kvi_relay_ask(kvi_relay *relay, uint64_t epoch, uint64_t owner, const uint64_t *members,
                    uint32_t count);
 
 /** Handles a COMPARE. */
 void kvi_relay_asked(kvi_relay *relay, uint64_t from, const kvi_wire_compare *m);
-/** Handles a COMPARED. Returns true if there is a new pair. */
+/** Handles a COMPARED. Returns true if it reports that the pending comparison has succeeded. */
 bool kvi_relay_answered(kvi_relay *relay, uint64_t from, const kvi_wire_compared *m);
 
 #endif

@@ -3,13 +3,14 @@
  */
 #include "cluster/rebalance/volume.h"
 
-#define SHARE_ONE  840u /* a multiple of each number of replicas */
-#define MINOR_PART 64u  /* a keyspace with less than this fraction of all keys may be left out */
+#define SHARE_ONE  840u /* fixed-point 1; divisible by every number of replicas */
+/* A keyspace with less than 1 / MINOR_PART of all keys may be left out. */
+#define MINOR_PART 64u
 
-/* What a partition is to this node. */
+/* The role of this node for a partition. */
 typedef struct role {
     bool owns, gains;
-    unsigned share; /* how often its bytes count as outgoing, times SHARE_ONE */
+    unsigned share; /* the factor by which its bytes count as outgoing; 1 is SHARE_ONE */
 } role;
 
 static role role_of(const kvi_cluster *c, uint32_t partition, unsigned placement)
@@ -92,7 +93,7 @@ static bool is_minor(const kvi_trees *t, const kvi_trees_space *space)
     return count_keys(space) < all / MINOR_PART;
 }
 
-/* Has enough trees from slot `first` on built to show the size of a key. */
+/* Requests that enough trees from slot `first` on are built to estimate the size of a key. */
 static void build_sample(kvi_trees *t, const kvi_trees_space *space, uint32_t first)
 {
     uint64_t end = kvi_min_u64(space->count, first + KVI_TREES_RUN_MAX), keys = 0;
@@ -103,7 +104,8 @@ static void build_sample(kvi_trees *t, const kvi_trees_space *space, uint32_t fi
     }
 }
 
-/* Returns the mean size of a key with its object; 0: unknown (2). */
+/* Returns the mean size of a key with its object. Returns 0 if no tree knows its bytes yet, and has
+ * some built then. */
 static uint64_t size_of_key(kvi_volume *v, kvi_trees *t, uint32_t index)
 {
     const kvi_trees_space *space = &t->spaces[index];
@@ -154,7 +156,7 @@ static void add_slots(kvi_volume *v, kvi_trees *t, uint32_t index)
     mean = known > 0 ? owned / known : 0;
     v->owned += owned + mean * unknown;
     v->outgoing += outgoing + mean * unknown_shares / SHARE_ONE;
-    /* A partition that this node shares with no other has no tree. */
+    /* With a single replica there are no Merkle trees, so the size is unknown. */
     v->partial = v->partial || (known == 0 && unknown > 0) ||
                  kvi_ring_effective_n(t->cluster->ring, space->placement) == 1;
 }
@@ -176,6 +178,8 @@ void kvi_volume_update(kvi_volume *v, kvi_trees *t)
         if (!t->spaces[i].summarized)
             add_slots(v, t, i);
     add_summaries(v, t);
-    if (v->partial) /* for example while a keyspace that has outgrown its summary gets trees */
+    /* A partial result must not lower the total. It occurs, for example, while a keyspace that has
+     * outgrown its summary gets trees. */
+    if (v->partial)
         v->outgoing = kvi_max_u64(v->outgoing, before);
 }

@@ -24,14 +24,15 @@
 /** The last result. The owner zeroes it before use. */
 typedef struct kvi_volume {
     uint64_t owned;    /* bytes in the partitions that this node owns by the old document */
-    uint64_t outgoing; /* this node's share of the bytes that the plan moves (1) */
-    uint64_t gained;   /* bytes that this node already has of the partitions that it gains (4) */
+    uint64_t outgoing; /* this node's share of the bytes that the plan moves */
+    uint64_t gained;   /* bytes that this node already has of the partitions that it gains */
     bool partial;      /* the size of some keyspace is unknown, and is left out */
 
     /** The ring epoch that the result is for, and when the result expires. */
     uint64_t epoch, until_ns;
     /* The part of `outgoing` in keyspaces with a summary, and a hash of the plan and of these
-     * keyspaces. It is not computed again, because a summary also counts arriving objects. */
+     * keyspaces. That part is computed only once for each hash, because a summary also counts the
+     * objects that arrive during the plan. */
     uint64_t summarized, summarized_for;
 } kvi_volume;
 
