@@ -5,9 +5,9 @@
  *
  * 1. The node adds up the bytes that its updates have freed, and offers them to the engine
  *    (kvi_lsm_reclaim()), which may then rewrite all its tables.
- * 2. That is worth it if 1 / KVI_RECLAIM_PART of the store is free, once the deletions have paused.
- *    While they go on, the usual compactions do most of the work, so as many bytes must have been
- *    freed as the store has.
+ * 2. Once the deletions have paused, that is done if 1 / KVI_RECLAIM_PART of the store is free.
+ *    While they continue, the usual compactions do most of the work, so as many bytes must have
+ *    been freed as the store has.
  * 3. After such a pass the node pauses, so that it rewrites at most KVI_RECLAIM_RATE on average.
  *
  * All functions run on the node's owner thread.
@@ -27,7 +27,7 @@ typedef struct kvi_reclaim {
     kvi_lsm *lsm;
     uint64_t freed;  /* bytes freed since the last pass */
     uint64_t polled; /* `freed` at the last check */
-    uint64_t due_ns; /* time of the next check; UINT64_MAX: not before more is freed */
+    uint64_t due_ns; /* time of the next check; UINT64_MAX: none until more is freed */
 } kvi_reclaim;
 
 /** Initializes r, and makes it listen to the updates. All arguments are borrowed. */

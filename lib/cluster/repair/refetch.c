@@ -11,27 +11,27 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* usual copies of a page in memory: those of two replicas, and their merge. */
+/* The usual number of copies of a page in memory: those of two replicas, and their merge. */
 #define COPIES       3u
-#define FLIGHT_PAGES 8u /* this many pages fit into the window of a link */
-#define USUAL_PAGES  8u /* kvi_refetch.usual follows about this many pages */
+#define FLIGHT_PAGES 8u /* pages are sized so that this many fit into a link's window */
+#define USUAL_PAGES  8u /* kvi_refetch.usual averages over about this many pages */
 
 enum slice_state { SLICE_WAITING, SLICE_PAGING, SLICE_ENDED };
 
 typedef struct kvi_refetch_slice {
     kvi_refetch *refetch;
     enum slice_state state;
-    uint64_t token, last; /* the position is after the key `after` of `token` */
-    kvi_buf after;        /* as kvi_request.resume: the token, then the key */
+    uint64_t token, last; /* the token of the position, and the slice's last token */
+    kvi_buf after;        /* the position, as in kvi_request.resume: the token, then the key */
     uint64_t resume_ns;
-    unsigned outdated; /* how often the next page was of an earlier generation */
+    unsigned outdated; /* how often the next page has come from an earlier generation */
     uint64_t epoch;    /* the ring's epoch when the page was requested */
-    size_t expected;   /* bytes of the page, as they were paid for */
+    size_t expected;   /* bytes charged to the rate limit when the page was requested */
     kvi_request request;
     kvi_buf unanimous;
-    kvi_wire_items_iter it; /* over the entries of the page that are left */
-    uint32_t taken;         /* number of the other entries */
-    uint32_t objects;       /* in progress */
+    kvi_wire_items_iter it; /* iterates over the remaining entries of the page */
+    uint32_t taken;         /* number of entries that the iterator has passed */
+    uint32_t objects;       /* number of objects that are being repaired */
 } slice;
 
 /* An object that is being repaired. */
@@ -123,8 +123,9 @@ static int decide(kvi_update *u)
     unsigned merged = 0;
     int err;
 
-    /* A readable object is left to anti-entropy. A missing one may have been deleted and
-     * collected. The object of a partition that does not list this node belongs to other nodes. */
+    /* Write only a lost object. A readable one is left to anti-entropy, and a missing one may have
+     * been deleted and collected. This node must not store objects of a partition that does not
+     * list it. */
     if (!item->lost || !kvi_placement_allows(u->owner, u->token))
         return KV_OK;
     err = kvi_object_merge(&item->object, &p->theirs, &merged);
@@ -215,8 +216,9 @@ static void begin_objects(slice *s)
 
 /* --- pages ------------------------------------------------------------------------------------ */
 
-/* Returns true if the page has to be requested again (1). An empty page of a strong keyspace
- * counts, too, because this node may have lost a proposal that the others have not accepted yet. */
+/* Returns true if the page is of an earlier generation than this node's, and has to be requested
+ * again. That also applies to an empty page of a strong keyspace, because this node may have lost a
+ * proposal that the others have not accepted yet. */
 static bool is_outdated(const slice *s)
 {
     const kvi_refetch *f = s->refetch;
@@ -262,7 +264,8 @@ static size_t page_bytes(const kvi_refetch *f, uint64_t token)
     return allowed_bytes(f, token, FLIGHT_PAGES * bytes) / FLIGHT_PAGES;
 }
 
-/* Pays for a page of these bytes from each other replica, instead of one of the expected bytes. */
+/* Charges a page of `bytes` from each other replica to the rate limit of background work, in place
+ * of the `expected` bytes that were charged for it before. */
 static void pay(kvi_refetch *f, size_t expected, size_t bytes)
 {
     const kvi_ring *ring = cluster_of(f)->ring;
@@ -292,14 +295,15 @@ static void page_done(kvi_request *request)
     fit = kvi_min_size(f->budget / KVI_REFETCH_BUDGET_DIVISOR / COPIES / f->largest,
                        allowed_bytes(f, s->token, SIZE_MAX) / (f->usual + 1));
     f->pages_max = (uint32_t)kvi_min_size(f->pages_max + 1, kvi_max_size(fit, 1));
-    kvi_timers_invalidate(f->replica->cluster); /* the node takes the scan for a client's request */
+    /* This scan counts as a client's request, after which the node does not recompute timers. */
+    kvi_timers_invalidate(f->replica->cluster);
     kvi_wire_items_begin(&s->it,
                          (kvi_wire_items){request->entry_count, kvi_buf_slice(&request->entries)});
     s->taken = 0;
     begin_objects(s);
 }
 
-/* Requests the next page of a slice, unless this node has to store nothing of what is left. */
+/* Requests the next page of a slice. Skips the partitions that this node need not store. */
 static int ask_page(slice *s)
 {
     kvi_refetch *f = s->refetch;
@@ -354,7 +358,9 @@ static void init_slice(kvi_refetch *f, slice *s, uint64_t first, uint64_t last)
 
 int kvi_refetch_begin(kvi_refetch *f, uint64_t first, uint64_t last)
 {
-    unsigned bits = 0; /* a slice has 2^bits tokens, so it cuts no partition unless it is smaller */
+    /* Each slice is an aligned range of 2^bits tokens. So it has whole partitions, or part of
+     * one. */
+    unsigned bits = 0;
 
     KVI_ASSERT(!f->slices && first <= last);
     while ((last >> bits) - (first >> bits) >= KVI_REFETCH_SLICES)

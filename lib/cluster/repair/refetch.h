@@ -10,8 +10,8 @@
  *    other replicas are in an earlier one than this node, they are told, and are asked again.
  * 2. The pages in memory take about a sixteenth of the budget. A page may exceed its size by one
  *    object. So their number starts small, and is limited by the largest page so far.
- * 3. The pages of all replicas are background work (port/background.h). Each is paid for when it
- *    is requested, so that no burst of them exceeds the rate.
+ * 3. The pages of all replicas are background work (port/background.h). Each is charged to the rate
+ *    limit when it is requested, so that no burst of them exceeds the rate.
  * 4. The first failure ends all slices. Nothing is synced here.
  *
  * The node's owner thread.
@@ -45,14 +45,15 @@ typedef struct kvi_refetch {
     size_t budget; /* bytes of the store's memory budget */
     uint32_t space;
     uint64_t fence;   /* strong keyspaces: the generation that was begun for the lost range */
-    uint64_t objects; /* counts the objects that are written again */
+    uint64_t objects; /* number of objects that were written again */
     /** Called once, never from inside kvi_refetch_begin(). */
     void (*done)(struct kvi_refetch *f, int err);
 
     /* private */
     struct kvi_refetch_slice *slices; /* NULL: nothing is in progress */
     uint32_t count;
-    /** Slices that have or await a page, and the limit that memory sets (2). */
+    /** The number of slices that have or await a page, and the limit on that number, which bounds
+     *  the memory. */
     uint32_t pages, pages_max;
     size_t largest;     /* size of the largest page so far */
     size_t usual;       /* mean size of the recent pages */

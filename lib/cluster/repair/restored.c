@@ -36,7 +36,8 @@ static void forgotten(kvi_store_write *w)
     r->cluster->restored = w->err != KV_OK;
 }
 
-/* Deletes the record. If a crash undoes that, the next session compares the data again. */
+/* Deletes the record that marks this node as restored. If a crash undoes that, the next session
+ * compares the data again. */
 static void forget(kvi_restored *r)
 {
     kvi_record_key(KVI_RECORD_RESTORED, r->key);
@@ -68,8 +69,8 @@ static void compared(kvi_repair *repair)
     forget(r);
 }
 
-/* Ends the copying of registers. Copying only saves Paxos rounds, so the comparison follows
- * whatever is left. Only if the time has run out while copying made progress is it repeated. */
+/* Ends the copying of registers. Copying only saves Paxos rounds, so the comparison follows even if
+ * some are left. Copying is repeated only if it has timed out while it made progress. */
 static void copied(kvi_repair *repair)
 {
     kvi_restored *r = KVI_CONTAINER_OF(repair, kvi_restored, repair);

@@ -3,11 +3,11 @@
  * backup was made, on the registers of strong keyspaces (replica/vote.h).
  * So has a node without a log that has crashed (identity/lineage.h).
  *
- * 1. Until the node has compared its data with all other replicas, its votes say so. They count
- *    only where all replicas of a key vote, because then one of them knows the newest version
- *    (strong/electorate.h). So if all nodes were restored from backups of different moments,
- *    all clients see the same version of each key.
- *    The same holds for its surveys of strong keyspaces, because it may lack keys.
+ * 1. Until the node has compared its data with all other replicas, its votes are marked as
+ *    restored. They count only where all replicas of a key vote, because then one of them knows the
+ *    newest version (strong/electorate.h). So if all nodes were restored from backups of different
+ *    moments, all clients see the same version of each key. The same holds for its surveys of
+ *    strong keyspaces, because it may lack keys.
  * 2. A first repair (antientropy/repair.c) copies the newer registers of the other replicas
  *    (replica/register_copy.h). A second one is the comparison. If the replicas of a register still
  *    differ, also in a promise, a version is decided again. After that any majority knows it, and
@@ -43,8 +43,8 @@ typedef struct kvi_restored {
     kvi_exchanges *exchange;
     kvi_donor_floors *floors;
     bool busy, tried;
-    bool has_copied;    /* the registers are copied, so the next repair is the comparison */
-    uint64_t copies;    /* registers that the replica had copied when the repair began */
+    bool has_copied;    /* copying is done, so the next repair is the comparison */
+    uint64_t copies;    /* stats.registers_copied when the current repair began */
     uint64_t different; /* keys that the repairs before the comparison have changed */
     uint64_t due_ns;
     kvi_repair repair;
@@ -58,7 +58,8 @@ typedef struct kvi_restored {
 int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchanges *exchange,
                       kvi_donor_floors *floors, kvi_lsm *lsm) KVI_NODISCARD;
 
-/** Starts the comparison of a kvi_restored, again after a failure. */
+/** The timer that starts the comparison, and repeats it after a failure. Its module is the
+ *  kvi_restored. */
 extern const kvi_timer kvi_restored_timer;
 
 #endif

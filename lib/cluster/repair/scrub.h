@@ -44,11 +44,13 @@ typedef struct kvi_scrub {
 void kvi_scrub_init(kvi_scrub *s, kvi_identity *identity, kvi_storage *storage);
 /** Frees the memory of s. No job or write may be in progress. */
 void kvi_scrub_deinit(kvi_scrub *s);
-/** Reads the positions of the last session, before any scan. Borrows trees. Waits for the disk. */
+/** Loads the scan positions that the last session has saved. Must be called before any scan.
+ *  Borrows `trees`, and waits for the disk. */
 void kvi_scrub_open(kvi_scrub *s, kvi_trees *trees, kvi_lsm *lsm);
-/** Begins to write the positions, unless they are unchanged or being written. */
+/** Begins to write the record of the scan positions, unless they are unchanged or being written. */
 void kvi_scrub_save(kvi_scrub *s);
-/** Starts the next read or write of a kvi_scrub. */
+/** The timer that starts the next read of the scrubber, or the next write of the record. Its module
+ *  is the kvi_scrub. */
 extern const kvi_timer kvi_scrub_timer;
 
 #endif

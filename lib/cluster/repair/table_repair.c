@@ -148,7 +148,7 @@ static void synced(kvi_store_sync *s)
 /* Syncs everything that was written. */
 static void sync_all(kvi_table_repair *r)
 {
-    /* Other updates may have written lost keys. */
+    /* Sync all writes, because updates outside the repair may have written lost keys, too. */
     r->sync.seq = kvi_lsm_last_seq(r->lsm);
     r->sync.done = synced;
     r->local->effects->ops->sync(r->local->effects, &r->sync);
@@ -182,8 +182,8 @@ static int begin_fence(kvi_table_repair *r, uint64_t first, uint64_t last)
                                      skipped);
 }
 
-/* Starts with the strong keyspaces. Begins a new generation in the partitions where promises to
- * proposers may be lost: see table_repair_registers.h. */
+/* Begins the repair of the strong keyspaces. First begins a new generation in the partitions where
+ * promises to proposers may be lost (table_repair_registers.h). */
 static void begin_strong(kvi_table_repair *r)
 {
     const kvi_ring *ring = r->cluster->ring;
@@ -207,7 +207,7 @@ static void begin_strong(kvi_table_repair *r)
         end_table(r);
 }
 
-/* Starts with the next keyspace that has lost keys. */
+/* Begins the repair of the next keyspace that has lost keys. */
 static void next_space(kvi_table_repair *r)
 {
     const kvi_ring *ring = r->cluster->ring;
@@ -301,7 +301,9 @@ static void own_written(kvi_store_write *w)
 void kvi_table_repair_retry_now(kvi_table_repair *r)
 {
     kvi_retry_reset(&r->pass);
-    r->renewed = 0; /* this node may have voted on many registers since the fence */
+    /* Begin a new fence, because this node may have voted on many registers since the last one, and
+     * could copy none of them. */
+    r->renewed = 0;
 }
 
 void kvi_table_repair_poll(kvi_table_repair *r)

@@ -1,7 +1,8 @@
 /*
- * Writes the node's own records (identity/record.h) again, because the disk may have lost some.
- * No other node has them, but this one still knows their contents. It writes all of them in one
- * batch. If a newer version of a record is being written already, it writes that version.
+ * Writes the node's own records (identity/record.h) again, because the disk may have lost some. No
+ * other node has them, but this one still knows their contents. It writes them in one batch, except
+ * those that identity/record.h exempts. If a newer version of a record is being written already, it
+ * writes that version.
  */
 #include "cluster/repair/table_repair.h"
 

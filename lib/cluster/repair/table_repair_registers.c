@@ -16,7 +16,8 @@ static void refreshed(kvi_refresh *refresh)
         l->done(l, err);
 }
 
-/* Returns true if the entry is what all other voters had after the fence. */
+/* Returns true if the entry is what all other voters had after the fence, the generation that was
+ * begun for this repair, and this node has not voted on it since. */
 static bool is_fenced(const kvi_lost_register *l)
 {
     const kvi_ring *ring = l->replica->cluster->ring;
@@ -28,7 +29,8 @@ static bool is_fenced(const kvi_lost_register *l)
            kvi_generations_floor(&l->replica->generations, l->entry.token) == l->fence;
 }
 
-/* Finds out whether this node can read the register, and copies it if it cannot and may. */
+/* Finds out whether the stored register is lost. If so, copies the entry when that is safe without
+ * a Paxos round. */
 static int decide(kvi_update *u)
 {
     kvi_lost_register *l = u->user;
@@ -77,7 +79,8 @@ int kvi_lost_register_repair(kvi_lost_register *l)
     if (err)
         return err;
     l->update.token = l->entry.token;
-    l->update.durability = KV_MEMORY; /* the table stays until all its registers are synced */
+    /* All registers are synced before the damaged table is removed. */
+    l->update.durability = KV_MEMORY;
     l->update.regains = true;
     l->update.items[0].space = l->space;
     l->update.items[0].key = l->entry.key;

@@ -45,7 +45,7 @@ typedef struct kvi_lost_register {
     uint64_t fence;
     /** Called when the repair ends. An error means that the register could not be repaired now. */
     void (*done)(struct kvi_lost_register *l, int err);
-    bool written; /* out: it was lost, and is stored again */
+    bool written; /* out: the register was lost, and is stored again */
     /* private */
     bool lost;
     unsigned refreshes;
