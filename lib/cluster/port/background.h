@@ -20,7 +20,7 @@
 
 #include "cluster/port/cluster.h"
 
-/** How long a request, or the news that requests wait, has an effect. */
+/** How long a request, or a report that requests wait, continues to affect background work. */
 #define KVI_BACKGROUND_MEMORY_NS (500 * KVI_MS_NS)
 /** The rate limit gives credit for at most this much idle time, because timers are not exact. */
 #define KVI_BACKGROUND_CREDIT_NS (50 * KVI_MS_NS)
@@ -30,8 +30,8 @@ static inline bool kvi_background_yields(const kvi_cluster *c)
     return c->now_ns < c->load.crowded_until_ns;
 }
 
-/** Returns the next time at which a step may begin, ignoring the rate limit. While background work
- *  yields, that is only in the first eighth of each second (3). */
+/** Returns the next time at which a background step may begin, ignoring the rate limit. While
+ *  background work yields to requests, steps begin only in the first eighth of each second. */
 static inline uint64_t kvi_background_turn_ns(const kvi_cluster *c)
 {
     uint64_t phase_ns = c->now_ns % KVI_SECOND_NS;
@@ -41,50 +41,50 @@ static inline uint64_t kvi_background_turn_ns(const kvi_cluster *c)
                : c->now_ns;
 }
 
-/** Returns how many bytes may be in flight to or from a member, at most `most` (1). One object may
- *  exceed it. With a rate it is at most the bytes of half a second. */
+/** Returns how many bytes of background work may be in flight to or from a member, at most `most`.
+ *  One object may exceed the result. A transfer rate limits it to the bytes of half a second. */
 static inline size_t kvi_background_bytes(const kvi_cluster *c, uint64_t node, size_t most)
 {
     if (c->transfer.rate > 0)
         most = (size_t)kvi_min_u64(most, c->transfer.rate / 2);
-    if (c->backpressure.rate > 0) /* the writes of clients queue behind these bytes */
+    if (c->backpressure.rate > 0) /* client writes would queue behind these bytes */
         most = (size_t)kvi_min_u64(most, c->backpressure.rate / 4 + 1);
     if (!c->link_bytes)
         return most;
     return kvi_min_size(c->link_bytes(c->user, node) / (kvi_background_yields(c) ? 4 : 1), most);
 }
 
-/** Charges the bytes of a step to the rate limit (2). expected: the bytes that were charged for
- *  that step in advance. */
+/** Charges the bytes of a background step to kv_options.transfer_rate. expected: the bytes that
+ *  were charged for that step in advance. */
 static inline void kvi_background_pay(kvi_cluster *c, uint64_t expected, uint64_t bytes)
 {
     uint64_t paid_ns = c->now_ns - kvi_min_u64(c->now_ns, KVI_BACKGROUND_CREDIT_NS);
 
-    /* Verification slows down while replicas are repaired (scan_budget.h, 4). */
+    /* Background transfers count as repairs, which slow down verification (scan_budget.h, 4). */
     c->scans.repairs_until_ns = c->now_ns + KVI_BACKGROUND_MEMORY_NS;
     if (c->transfer.rate == 0)
         return;
-    /* A peer may claim any size for an object. */
+    /* The byte counts are capped against overflow, because a peer may claim any object size. */
     paid_ns = kvi_max_u64(paid_ns, c->transfer.paid_ns) +
               kvi_min_u64(bytes, UINT32_MAX) * KVI_SECOND_NS / c->transfer.rate;
     c->transfer.paid_ns = paid_ns - kvi_min_u64(paid_ns, kvi_min_u64(expected, UINT32_MAX) *
                                                              KVI_SECOND_NS / c->transfer.rate);
 }
 
-/** Takes note that a request of a client is at this node. */
+/** Records that this node is serving a client's request. */
 static inline void kvi_background_note_request(kvi_cluster *c)
 {
     c->load.used_until_ns = c->now_ns + KVI_BACKGROUND_MEMORY_NS;
 }
 
-/** Takes note that requests wait elsewhere for this node. */
+/** Makes background work yield, because requests at another node wait for this one. */
 static inline void kvi_background_note_crowd(kvi_cluster *c)
 {
     c->load.crowded_until_ns =
         kvi_max_u64(c->load.crowded_until_ns, c->now_ns + KVI_BACKGROUND_MEMORY_NS);
 }
 
-/** Takes note that requests wait for a node from which this one gets data (4). */
+/** Makes background work yield, because requests wait for a node that sends data to this one. */
 static inline void kvi_background_note_busy_donor(kvi_cluster *c)
 {
     /* The long time lets this node yield until the donor's next steps have ended. */
@@ -98,8 +98,8 @@ static inline bool kvi_background_is_congested(const kvi_cluster *c)
            c->now_ns < c->load.queued_until_ns;
 }
 
-/** Takes note that requests wait at this node, which is their origin. Its receipts tell the
- *  peers. */
+/** Records that requests wait for admission at this node, their origin. Background work then
+ *  yields, and this node's receipts (peers/link.h) report the wait to its peers. */
 static inline void kvi_background_note_waiting(kvi_cluster *c)
 {
     kvi_background_note_crowd(c);

@@ -31,7 +31,7 @@ typedef struct kvi_membership_port {
     void (*directory_checked)(void *user);
     /** Tells the node that it is known which members run, so requests may choose their replicas. */
     void (*serves)(void *user);
-    /** Implemented by kvi_startup_ask(). */
+    /** Asks the seeds while the node starts; kvi_startup_ask() describes the arguments. */
     bool (*ask_seeds)(void *user, bool send, bool late);
     /** Returns true if no write is in progress. */
     bool (*is_idle)(void *user);

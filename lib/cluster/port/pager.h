@@ -42,7 +42,7 @@ void kvi_pager_free_page(kvi_pager *p);
 void kvi_pager_read(kvi_pager *p, kvi_effects *e, uint32_t limit, size_t bytes_max,
                     kvi_pager_done_fn *done);
 
-/** Looks for the first key of the range. */
+/** Starts to read the first key of the range. In `done`, kvi_pager_found() returns it. */
 void kvi_pager_find(kvi_pager *p, kvi_effects *e, kvi_pager_done_fn *done);
 /** Looks for the first key between `from` and `to`, which are borrowed until `done`. The pager's
  *  own bounds are not used. */

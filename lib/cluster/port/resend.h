@@ -20,17 +20,17 @@
 #include "cluster/port/cluster.h"
 #include "system/base/retry.h"
 
-/** The least time between two checks whether a request is still in a queue. */
+/** The shortest interval between checks whether a request is still in a queue. */
 #define KVI_RESEND_POLL_NS (12 * KVI_MS_NS)
 
-/** Returns when the answer to a request that is sent now can be here. */
+/** Returns when the answer to a request that is sent now is expected: one round trip later. */
 static inline uint64_t kvi_resend_answer_ns(const kvi_cluster *c, uint64_t node)
 {
     return c->now_ns + c->round_trip_ns(c->user, node);
 }
 
 /** Returns when to check an overdue request again, if its last copy or the answer may still be in a
- *  queue (2). Returns 0 if neither is queued. */
+ *  queue. Returns 0 if neither is queued. */
 static inline uint64_t kvi_retry_queued_ns(const kvi_retry *r, const kvi_cluster *c, uint64_t node)
 {
     if (node == c->self || !c->queued || r->sent_ns == 0 || !c->queued(c->user, node, r->sent_ns))
@@ -38,23 +38,24 @@ static inline uint64_t kvi_retry_queued_ns(const kvi_retry *r, const kvi_cluster
     return c->now_ns + kvi_max_u64((c->now_ns - r->sent_ns) / 8, KVI_RESEND_POLL_NS);
 }
 
-/** Returns true if queues explain why a member is late: a link has a long one, and the member
- *  responds. The request may wait where no receipt passes, such as between two other nodes. */
+/** Returns true if queueing may explain why a member is late: some link of this node has a long
+ *  queue, and the member returns receipts. The request may wait on a link that this node cannot
+ *  probe, such as one between two other nodes. */
 static inline bool kvi_cluster_is_busy(const kvi_cluster *c, uint64_t node)
 {
     return c->now_ns < c->load.queued_until_ns && c->responds && c->responds(c->user, node);
 }
 
-/** Counts a copy of the request that is sent now, and starts the next pause (1). */
+/** Counts a copy of the request that is sent now. The next pause begins one round trip later. */
 static inline void kvi_retry_sent(kvi_retry *r, kvi_backoff b, const kvi_cluster *c, uint64_t node)
 {
     kvi_retry_tried(r, b, kvi_resend_answer_ns(c, node));
     r->sent_ns = c->now_ns;
 }
 
-/** Returns true if the request with this id or its answer is in transit. The retry is then due
- *  later (2). Before the pause is over a queue counts only while requests wait at this node: a late
- *  request may then be given to another member, which under overload would only add load. */
+/** Returns true, and postpones the retry, if the request with this id or its answer is in transit.
+ *  Before the retry is due, queues are checked only while requests wait at this node. The caller
+ *  might otherwise give the late request to another member, which only adds to an overload. */
 static inline bool kvi_retry_awaits_transit(kvi_retry *r, const kvi_cluster *c, uint64_t node,
                                             uint64_t id)
 {
@@ -79,8 +80,9 @@ static inline bool kvi_retry_is_overdue(kvi_retry *r, const kvi_cluster *c, uint
     return kvi_retry_is_due(r, c->now_ns) && !kvi_retry_awaits_transit(r, c, node, id);
 }
 
-/** Returns true, and postpones the retry, if the answer of this member is not overdue yet (1, 2).
- *  The retry must be due, and kvi_retry_tried() must have counted its last try. */
+/** Returns true, and postpones the retry, if this member's round trip and the pause have not passed
+ *  yet, or if the request or its answer is in transit. The retry must be due, and kvi_retry_tried()
+ *  must have counted its last try. */
 static inline bool kvi_retry_awaits_answer(kvi_retry *r, const kvi_cluster *c, uint64_t node,
                                            uint64_t id)
 {

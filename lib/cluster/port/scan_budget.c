@@ -5,13 +5,14 @@
 
 #include "cluster/port/background.h"
 
-/* A step costs these multiples of the time that it took (2). */
+/* A step is charged a multiple of its duration: beside requests, as verification, or while scans
+ * yield. */
 #define USED_FACTOR   2u
 #define VERIFY_FACTOR 4u
 #define YIELD_FACTOR  8u
 
-#define STEP_BYTES_MIN 4096u /* a step that finds nothing reads a block, too */
-/* unused time is credited up to this, because timers are not exact. */
+#define STEP_BYTES_MIN 4096u /* even a step that finds nothing reads a block */
+/* The most unused time that is credited to the next step, because timers are not exact. */
 #define CREDIT_NS      (5 * KVI_MS_NS)
 /* Scans yield to a disk that has kept a request waiting this long. */
 #define DISK_BEHIND_NS (100 * KVI_MS_NS)
@@ -24,7 +25,8 @@ static const uint64_t RATES[] = {[KVI_SCAN_REBUILD] = KVI_SCAN_REBUILD_RATE,
                                  [KVI_SCAN_GARBAGE] = KVI_SCAN_GARBAGE_RATE,
                                  [KVI_SCAN_VERIFY] = KVI_SCAN_VERIFY_RATE};
 
-/* Counts the requests during the whole step, because a long step holds back the next ones. */
+/* Returns the multiple of its duration that a step is charged. Requests at any time during the step
+ * count, because a long step may itself have delayed later requests. */
 static unsigned time_factor(const kvi_cluster *c, enum kvi_scan_kind kind, uint64_t began_ns)
 {
     bool used = began_ns < c->load.used_until_ns;

@@ -49,17 +49,18 @@ static inline uint64_t kvi_scan_weight(uint64_t keys, uint64_t bytes)
     return kvi_max_u64(keys, bytes >> 10);
 }
 
-/** Returns when the next step of this kind may begin. */
+/** Returns the earliest time at which the next scan step of this kind may begin. */
 static inline uint64_t kvi_scan_budget_due_ns(const kvi_cluster *c, enum kvi_scan_kind kind)
 {
     return kvi_max_u64(c->scans.paid_ns, kind == KVI_SCAN_VERIFY ? c->scans.verify_paid_ns : 0);
 }
 
-/** Pays for a step that has ended now. */
+/** Charges a scan step that has just ended to the budget. */
 void kvi_scan_budget_pay(kvi_cluster *c, enum kvi_scan_kind kind, uint64_t began_ns,
                          uint64_t bytes);
 
-/** Reads a page of at most `limit` entries as a step. `done` has to pay for it. */
+/** Reads a page of at most `limit` entries as one scan step. `done` must charge the step with
+ *  kvi_scan_budget_pay_page(). */
 void kvi_scan_budget_read(const kvi_cluster *c, kvi_pager *p, kvi_effects *e, uint32_t limit,
                           kvi_pager_done_fn *done);
 

@@ -23,16 +23,17 @@ enum kvi_status {
     KVI_STATUS_DUPLICATE /* its directory is a copy, so it must not speak for that node id */
 };
 
-/** What a status allows. Every status answers the question which cluster it is in. */
+/** The bits for what a status allows. In every status, a node tells others which cluster it is
+ *  in. */
 enum {
     /* Without either of the next two bits, the application's requests fail with kvi_local.why. */
-    KVI_STARTS_REQUESTS = 1u << 0, /* they start, then wait for kvi_cluster_serves() */
-    KVI_HOLDS_REQUESTS = 1u << 1,  /* they wait in coordinator/dispatch/held.c */
+    KVI_STARTS_REQUESTS = 1u << 0, /* requests start, then wait for kvi_cluster_serves() */
+    KVI_HOLDS_REQUESTS = 1u << 1,  /* requests wait in coordinator/dispatch/held.c */
     KVI_TAKES_WATERMARKS = 1u << 2,
-    KVI_TAKES_MEMBERSHIP = 1u << 3, /* gossip, ring documents, and joins */
-    KVI_TAKES_DATA = 1u << 4,       /* reads, writes, and votes on keys and on the ring */
-    KVI_SENDS = 1u << 5,            /* sends more than watermarks and questions */
-    KVI_RUNS_TIMERS = 1u << 6,      /* also decides on queued changes of the ring, or fails them */
+    KVI_TAKES_MEMBERSHIP = 1u << 3, /* handles gossip, ring documents and joins */
+    KVI_TAKES_DATA = 1u << 4,       /* handles reads, writes, and votes on keys and the ring */
+    KVI_SENDS = 1u << 5,            /* may send any message, not only watermarks and questions */
+    KVI_RUNS_TIMERS = 1u << 6,      /* timers run, and queued ring changes are decided or fail */
 
     KVI_TAKES_ALL = KVI_TAKES_WATERMARKS | KVI_TAKES_MEMBERSHIP | KVI_TAKES_DATA
 };

@@ -13,7 +13,8 @@
 #define NOT_IN_STEP "%\"=\\"
 #define NOT_IN_WORD NOT_IN_STEP " "
 
-/* Writes bytes as text, as far as they fit. also: the printable characters to escape. */
+/* Writes bytes as text with %XX escapes, truncated to `size`. also: the printable characters to
+ * escape. */
 static const char *escape(kvi_slice from, const char *also, char *out, size_t size)
 {
     static const char digits[] = "0123456789ABCDEF";
@@ -56,7 +57,7 @@ static kvi_log_field *add_name(kvi_log_field *next, const char *field, const cha
     return next;
 }
 
-/* The step comes last, because the end of a long line is cut. */
+/* Logs one line of a trace. The step is the last field, because a long line is truncated. */
 static void write_line(const kvi_story_subject *s, uint64_t link, const char *step)
 {
     const kvi_ring *ring = s->cluster->ring;

@@ -34,7 +34,8 @@ typedef struct kvi_story_subject {
     kvi_slice key; /* for a batch, its first key */
 } kvi_story_subject;
 
-/** Finds the subject in the state of a job. It is a function, so that callers build no struct. */
+/** Builds the subject from the state of a job. It is a callback, so that no subject is built while
+ *  tracing is off. */
 typedef kvi_story_subject kvi_story_subject_fn(const void *of);
 
 static inline bool kvi_story_is_on(const kvi_cluster *cluster)
@@ -42,7 +43,8 @@ static inline bool kvi_story_is_on(const kvi_cluster *cluster)
     return cluster->logs_requests;
 }
 
-/** Logs a step, given as for printf. link: another id of the same request; 0: none. */
+/** Logs one step of a request's trace, with a printf format. link: another id of the same request;
+ *  0: none. */
 #define KVI_STORY(cluster, subject, of, link, ...)                \
     do {                                                          \
         if (KVI_UNLIKELY(kvi_story_is_on(cluster)))               \
@@ -52,8 +54,8 @@ static inline bool kvi_story_is_on(const kvi_cluster *cluster)
 KVI_COLD void kvi_story_tell(kvi_story_subject_fn *subject, const void *of, uint64_t link,
                              const char *format, ...) KVI_PRINTF(4, 5);
 
-/** Logs a step that is followed by the names of those nodes whose bit is set in `chosen`. The
- *  caller has asked kvi_story_is_on(). */
+/** Logs a step, followed by the names of the nodes whose bit is set in `chosen`. Call it only if
+ *  kvi_story_is_on() is true. */
 KVI_COLD void kvi_story_tell_nodes(kvi_story_subject_fn *subject, const void *of, uint64_t link,
                                    const char *step, const uint64_t *nodes, uint32_t chosen);
 
@@ -61,7 +63,7 @@ KVI_COLD void kvi_story_tell_nodes(kvi_story_subject_fn *subject, const void *of
  *  Valid until the ring changes. */
 KVI_COLD const char *kvi_story_name(const kvi_cluster *cluster, uint64_t node);
 
-/** Returns what a witness says with an enum kvi_wire_verdict, such as "has taken it". */
+/** Returns the trace text for a witness's enum kvi_wire_verdict, such as "has taken it". */
 KVI_COLD const char *kvi_story_verdict(uint8_t verdict);
 
 #endif

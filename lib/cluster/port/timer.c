@@ -47,7 +47,7 @@ void kvi_timers_check(const kvi_timers *t)
 uint64_t kvi_timers_next(kvi_timers *t)
 {
     if (!t->cluster->timers_known) {
-        t->cluster->timers_known = true; /* first, because a timer may invalidate it again */
+        t->cluster->timers_known = true; /* set first, because a timer may clear it when asked */
         t->next_ns = kvi_timers_due(t);
         t->short_lived = !t->cluster->timers_known;
         t->cluster->timers_known = true;

@@ -30,9 +30,9 @@
 #define KVI_TIMERS_MAX 18u
 
 typedef struct kvi_timer {
-    /** Returns when `run` is due; any time in the past means now. A function whose result changes
-     *  without an event, such as with the wall clock, calls kvi_timers_invalidate() to be asked
-     *  again (5). */
+    /** Returns when `run` is due; any time in the past means now. If the result can change without
+     *  an event, such as with the wall clock, the function must call kvi_timers_invalidate() to be
+     *  asked again. */
     uint64_t (*due_ns)(const void *module);
     void (*run)(void *module);
     /* True if `run` also looks for changes that other modules have made, such as a new ring or a
@@ -41,12 +41,12 @@ typedef struct kvi_timer {
     bool follows;
 } kvi_timer;
 
-/** All fields are private. */
+/** A set of timers. All fields are private. */
 typedef struct kvi_timers {
     kvi_cluster *cluster;
     uint64_t next_ns;
     unsigned count;
-    bool short_lived; /* next_ns is valid only until kvi_timers_expire() (5) */
+    bool short_lived; /* true if next_ns is valid only until kvi_timers_expire() */
     struct {
         const kvi_timer *timer;
         void *module;
@@ -65,11 +65,11 @@ void kvi_timers_add(kvi_timers *t, const kvi_timer *timer, void *module);
 /** Asks each timer, and returns the earliest time. */
 uint64_t kvi_timers_due(const kvi_timers *t);
 
-/** Returns the same as kvi_timers_due(), but asks the timers only if their times may have changed
- *  (4). Only one set of a cluster may use it, the outermost. */
+/** Returns the same as kvi_timers_due(), but caches the result until kvi_timers_invalidate(). Only
+ *  the outermost set of a node may use it. */
 uint64_t kvi_timers_next(kvi_timers *t);
 
-/** In the builds of the tests: asserts that the time which kvi_timers_next() remembers is right. */
+/** Asserts, in test builds only, that the time which kvi_timers_next() has cached is right. */
 void kvi_timers_check(const kvi_timers *t);
 
 /** Runs each timer that is due or that follows, once. Returns true if any has run. */
@@ -81,7 +81,8 @@ static inline void kvi_timers_invalidate(kvi_cluster *c)
     c->timers_known = false;
 }
 
-/** Forgets the result of kvi_timers_next() if it is short-lived (5). Accepts a zeroed set. */
+/** Drops the cached result of kvi_timers_next() if a timer has called kvi_timers_invalidate() while
+ *  it was asked. Accepts a zeroed set. */
 static inline void kvi_timers_expire(kvi_timers *t)
 {
     if (t->short_lived)
