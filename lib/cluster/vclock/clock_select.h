@@ -37,13 +37,14 @@ enum kvi_clock_select_state {
 
 typedef struct kvi_clock_select {
     enum kvi_clock_select_state state;
-    int64_t earliest_ms, latest_ms; /* limits of the time, as votes; equal unless DISPUTED */
-    bool known;                     /* two or more clocks have agreed on known_ms */
-    int64_t known_ms;               /* the last known time, as a vote */
+    /* The bounds of the true time as offsets; equal unless DISPUTED. */
+    int64_t earliest_ms, latest_ms;
+    bool known;       /* true if two or more clocks have agreed on known_ms */
+    int64_t known_ms; /* the last agreed time, as an offset like a vote */
 } kvi_clock_select;
 
-/** Judges the votes. The first one is this node's own; count is 1 to KVI_CLOCK_SELECT_VOTES_MAX. w
- *  is the last verdict, zeroed before the first call. */
+/** Decides which clocks are right, and updates w, which holds the previous verdict or zeros.
+ *  votes[0] is this node's own vote. count is 1 to KVI_CLOCK_SELECT_VOTES_MAX. */
 void kvi_clock_select_judge(kvi_clock_select *w, const kvi_clock_vote *votes, unsigned count);
 
 #endif

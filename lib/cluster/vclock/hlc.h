@@ -22,7 +22,7 @@
 
 #include "system/base/base.h"
 
-/* Distance of a new bound from the wall clock. It determines how often a bound has to be
+/* How far a new bound is ahead of the wall clock. This determines how often a bound has to be
  * persisted. */
 #define KVI_HLC_AHEAD_MS (10 * KVI_SECOND_MS)
 
@@ -32,8 +32,8 @@
 #define KVI_HLC_LOGICAL_BITS 16
 #define KVI_HLC_MS_MAX       ((INT64_C(1) << 48) - 1)
 
-/* Latest time that a wall clock is believed to show, the year 6429. Later stamps stay available to
- * win over those of any clock. */
+/* The latest wall clock time that is accepted, in the year 6429. Later stamps are reserved, so that
+ * a write can always win over a stamp from any clock. */
 #define KVI_HLC_WALL_MAX_MS (KVI_HLC_MS_MAX / 2)
 
 typedef struct kvi_hlc {
@@ -79,8 +79,8 @@ bool kvi_hlc_observe(kvi_hlc *h, uint64_t stamp, int64_t wall_ms) KVI_NODISCARD;
  *  is no higher stamp. */
 int kvi_hlc_stamp_after(uint64_t stamp, uint64_t *next) KVI_NODISCARD;
 
-/** Returns whether the stamp is valid, which includes that a higher one exists. Reject data with an
- *  invalid stamp: no clock has issued it. */
+/** Returns true if the stamp is not 0 and a higher one exists. Callers reject data with any other
+ *  stamp, because no clock has issued it. */
 static inline bool kvi_hlc_is_stamp(uint64_t stamp)
 {
     return stamp > 0 && kvi_hlc_ms(stamp) < KVI_HLC_MS_MAX;

@@ -71,7 +71,7 @@ kvi_dot kvi_object_next_dot_from(const kvi_object *o, const kvi_vv *context, uin
     known = own_actor(&o->seen, session_id, min_birth, &dot.actor);
     if (known)
         dot.counter = kvi_max_u64(greatest(&o->seen, context, &dot.actor), *next_birth);
-    /* There is no such actor, or its counter has reached the maximum. */
+    /* Start a new actor if this session has none in the object, or its counter is exhausted. */
     while (dot.counter == UINT64_MAX) {
         KVI_ASSERT(*next_birth < UINT64_MAX);
         known = false;
@@ -192,7 +192,7 @@ void kvi_object_prune_actors(kvi_object *o)
 {
     uint32_t kept = 0;
 
-    /* Only the version vector is left, and the object must not become empty. */
+    /* An object without siblings keeps its actors, because it would otherwise become empty. */
     if (o->count == 0)
         return;
     for (uint32_t i = 0; i < o->seen.count; i++)

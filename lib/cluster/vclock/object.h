@@ -33,7 +33,8 @@
 /* Maximum number of siblings in a decoded object, and in the result of a merge. */
 #define KVI_OBJECT_SIBLINGS_MAX 4096u
 
-/* A bit of the birth in a last-write-wins dot: see kvi_object_strip(). No counter gets so high. */
+/* Marks the tombstone of an expired value in the birth number of a last-write-wins dot
+ * (kvi_object_strip()). No real birth number reaches this bit. */
 #define KVI_BIRTH_STRIPPED (UINT64_C(1) << 63)
 
 typedef struct kvi_sibling {
@@ -48,7 +49,7 @@ typedef struct kvi_sibling {
 typedef struct kvi_object {
     const kvi_mem *mem; /* borrowed, must outlive the object */
     bool lww;
-    bool in_room; /* `siblings` is not owned (kvi_object_init_in()) */
+    bool in_room; /* true if `siblings` points into a kvi_object_room, and is not to be freed */
     kvi_vv seen;
     kvi_sibling *siblings; /* owned; NULL if cap is 0 */
     uint32_t count, cap;
@@ -66,14 +67,14 @@ static inline void kvi_object_init(kvi_object *o, const kvi_mem *mem)
 
 #define KVI_OBJECT_ROOM_ACTORS 4u
 
-/** Memory for the usual object, which has a few actors and one sibling. */
+/** Inline memory for a typical object, which has a few actors and one sibling. */
 typedef struct kvi_object_room {
     kvi_dot entries[KVI_OBJECT_ROOM_ACTORS];
     kvi_sibling sibling;
 } kvi_object_room;
 
-/** Initializes an empty object that allocates memory only if it outgrows the room. The room serves
- *  no other object, and does not move until the deinit. */
+/** Initializes an empty object that allocates memory only if it outgrows `room`. Until the deinit,
+ *  `room` must not move or be used for another object. */
 static inline void kvi_object_init_in(kvi_object *o, const kvi_mem *mem, kvi_object_room *room)
 {
     *o = (kvi_object){.mem = mem,
@@ -147,7 +148,7 @@ int kvi_object_merge(kvi_object *into, const kvi_object *from, unsigned *out) KV
  *  seen. Their merge then equals `from`, and its result is KVI_MERGE_GAINED. */
 bool kvi_object_replaces(const kvi_object *from, const kvi_object *into);
 
-/** Sets `into` to `from`, and to refer to its values. KV_ENOMEM. */
+/** Copies `from` to `into`, which then borrows the values of `from`. KV_ENOMEM. */
 int kvi_object_copy(kvi_object *into, const kvi_object *from) KVI_NODISCARD;
 
 /** Merges an encoded object. `from` must live as long as `into` refers to its values. */
@@ -208,13 +209,14 @@ uint32_t kvi_object_count_prunable_actors(const kvi_object *o);
  *  that they wrote, and none can ever receive one: it would become a sibling again. */
 void kvi_object_prune_actors(kvi_object *o);
 
-/** Replaces the values that have expired by until_ms and were written for at most lifetime_ms.
- *  Returns true if there were any. The result wins over o in a merge, and over nothing else that o
- *  does not win over. It depends on no clock, so all replicas come to the same object.
+/** Removes the values that have expired by until_ms and had a time to live of at most lifetime_ms.
+ *  Returns true if there were any. In a merge, the result wins over the old object, and otherwise
+ *  only over what the old object wins over. It contains no clock reading, so all replicas arrive at
+ *  the same object.
  *
- *  With version vectors such a sibling is dropped, and `seen` goes on covering it. So the object
- *  may have no sibling left. A last-write-wins value becomes a tombstone that was written when the
- *  value expired. Its dot is that of the value with KVI_BIRTH_STRIPPED, the next in their order. */
+ *  With version vectors the sibling is dropped, and `seen` still covers it, so the object may have
+ *  no sibling left. A last-write-wins value becomes a tombstone dated at the expiry. Its dot is the
+ *  value's dot with KVI_BIRTH_STRIPPED, which sorts directly after that dot. */
 bool kvi_object_strip(kvi_object *o, int64_t until_ms, int64_t lifetime_ms);
 
 /** Returns what a client has seen after reading o: o->seen, or the only dot of a last-write-wins

@@ -49,8 +49,7 @@ static uint8_t *put_body(uint8_t *p, const kvi_sibling *s)
     return p + s->value.len;
 }
 
-/* Returns the index in o->seen of the actor of s, which is there. The search begins at index `at`,
- * which must not be past it. */
+/* Returns the index in o->seen of the actor of s, which must be present at index `at` or later. */
 static inline uint32_t actor_index(const kvi_object *o, const kvi_sibling *s, uint32_t at)
 {
     while (at < o->seen.count && !kvi_actor_eq(&o->seen.entries[at].actor, &s->dot.actor))
@@ -216,7 +215,7 @@ static int decode_siblings(kvi_object *o, kvi_field_reader *in)
     return err;
 }
 
-/* o is empty, and stays so on failure. */
+/* Decodes into o, which must be empty and stays empty on failure. */
 KVI_NOINLINE KVI_FLATTEN static int decode_into_empty(kvi_object *o, kvi_slice encoded)
 {
     kvi_field_reader in = kvi_field_reader_of(encoded);

@@ -8,7 +8,7 @@
 
 #include "cluster/vclock/object.h"
 
-/** Does the work of kvi_object_reserve() if the space is missing. */
+/** The slow path of kvi_object_reserve(), which allocates memory. */
 int kvi_object_grow(kvi_object *o, size_t count) KVI_NODISCARD;
 
 /** Makes space for a total of count siblings. KV_ENOMEM; KV_ETOOBIG: more than
@@ -26,7 +26,8 @@ static inline int kvi_object_lww_cmp(const kvi_dot *a, const kvi_dot *b)
 
     if (a->counter != b->counter)
         return a->counter < b->counter ? -1 : 1;
-    /* KVI_BIRTH_STRIPPED counts least, so no write comes between a value and its tombstone. */
+    /* The rotation makes KVI_BIRTH_STRIPPED the least significant bit, so that no write sorts
+     * between a value and the tombstone that replaces it. */
     x.birth = x.birth << 1 | x.birth >> 63;
     y.birth = y.birth << 1 | y.birth >> 63;
     return kvi_actor_cmp(&x, &y);

@@ -43,7 +43,7 @@ typedef struct kvi_vv {
     const kvi_mem *mem; /* borrowed, must outlive this struct */
     kvi_dot *entries;   /* the highest counter of each actor; owned; NULL if cap is 0 */
     uint32_t count, cap;
-    bool in_room; /* `entries` is not owned (kvi_object_init_in()) */
+    bool in_room; /* true if `entries` points into a kvi_object_room, and is not to be freed */
 } kvi_vv;
 
 enum kvi_vv_order {
@@ -105,7 +105,7 @@ static inline void kvi_vv_clear(kvi_vv *c)
     c->count = 0;
 }
 
-/** Does the work of kvi_vv_reserve() if the space is missing. */
+/** The slow path of kvi_vv_reserve(), which allocates memory. */
 int kvi_vv_grow(kvi_vv *c, size_t count) KVI_NODISCARD;
 
 /** Makes space for a total of count entries. KV_ENOMEM; KV_ETOOBIG: too many actors. */

@@ -13,7 +13,7 @@
 #include "system/base/error.h"
 #include "system/base/field.h"
 
-/** Writes kvi_vv_bytes() bytes at p. Returns their end. */
+/** Encodes c at p, which has space for kvi_vv_bytes() bytes. Returns the end of the encoding. */
 static inline uint8_t *kvi_vv_put(uint8_t *p, const kvi_vv *c)
 {
     const kvi_dot *entry = c->entries;
@@ -27,7 +27,8 @@ static inline uint8_t *kvi_vv_put(uint8_t *p, const kvi_vv *c)
     return p;
 }
 
-/** Reads into c, which is empty, and stays so on failure. KV_ECORRUPT, KV_ENOMEM. */
+/** Decodes a version vector into c, which must be empty and stays empty on failure. KV_ECORRUPT,
+ *  KV_ENOMEM. */
 KVI_NODISCARD static inline int kvi_vv_take(kvi_vv *c, kvi_field_reader *in)
 {
     uint64_t count = kvi_field_get_varint64(in);
