@@ -12,7 +12,8 @@ static void job_run(void *user)
     kvi_os_mutex_lock(&s->lock);
     kvi_list_push_back(&s->back, &job->link);
     s->any_back = true;
-    s->wake(s->user); /* under the lock: once that is free, the storage may be freed */
+    /* The wake-up needs the lock, because the storage may be freed as soon as it is released. */
+    s->wake(s->user);
     kvi_os_mutex_unlock(&s->lock);
 }
 

@@ -19,8 +19,9 @@ typedef struct kvi_storage_job {
 void kvi_storage_job_begin(kvi_storage *s, kvi_storage_job *job, void (*run)(kvi_storage_job *),
                            void (*back)(kvi_storage_job *));
 
-/** The two halves of kvi_storage_job_begin(), for a job that waits for an event. The storage is not
- *  idle from the first call on. Any thread may make the second, once. */
+/** The two halves of kvi_storage_job_begin(), for a job that must wait for an event before it runs.
+ *  After kvi_storage_job_expect(), the storage is not idle. Any thread may then call
+ *  kvi_storage_job_submit(), once. */
 void kvi_storage_job_expect(kvi_storage *s, kvi_storage_job *job, void (*run)(kvi_storage_job *),
                             void (*back)(kvi_storage_job *));
 void kvi_storage_job_submit(kvi_storage_job *job);

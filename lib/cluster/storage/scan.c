@@ -8,7 +8,9 @@
 #include "system/base/error.h"
 
 #define PAGES_AT_ONCE 4u
-#define PAUSE_FACTOR  3u /* the pause after a page, as a multiple of its time (storage.h, 6) */
+/* While writers are throttled, each page is followed by a pause of this multiple of its
+ * duration. */
+#define PAUSE_FACTOR  3u
 #define PAUSE_MAX_NS  (3 * KVI_SECOND_NS)
 
 typedef struct scan_job {
@@ -126,7 +128,8 @@ static void scan_back(kvi_storage_job *job)
     kvi_mem_free(s->env->mem, j);
 }
 
-/** The engine lifts its limit for a moment after each flush, so a recent limit counts, too. */
+/** Returns true if the engine throttles writers or has done so recently. Recent throttling counts,
+ *  because the engine lifts its limit briefly after each flush. */
 static bool is_throttled(kvi_storage *s, uint64_t now_ns)
 {
     if (kvi_lsm_throttle_rate(s->lsm) > 0)

@@ -32,9 +32,9 @@ static void read_run(kvi_storage_job *job)
     KVI_ASSERT(j->read->err != KVI_AGAIN);
 }
 
-/* Prefetches for a read, because the owner thread gives no read hints (storage.h, 7). The read then
- * queues behind the hints of the others, so that the disk works on more reads than there are
- * workers. */
+/* Prefetches the block of a read on a worker, because the host's event loop must not block on that
+ * (storage.h, 7). The read is then queued behind the other prefetches, so that the disk works on
+ * more reads than there are workers. */
 static void read_hint(void *user)
 {
     read_job *j = user;
@@ -72,7 +72,8 @@ KVI_NOINLINE static void read_from_disk(kvi_storage *s, kvi_store_read *r)
                               s->offloads && s->disk_reads > 1 ? &j->hint : &j->base.job);
 }
 
-/** Returns true if the last result of a repeatable read holds. Otherwise takes a new mark. */
+/** Returns true if the key of a repeatable read has not changed since its last result. Otherwise
+ *  records the engine's current state in r->mark for the next repetition. */
 static bool keeps_result(kvi_storage *s, kvi_store_read *r)
 {
     r->unchanged = r->marked && (r->err == KV_OK || r->err == KV_ENOTFOUND) &&
@@ -258,7 +259,7 @@ bool kvi_storage_complete(kvi_storage *s)
         r->done(r);
     }
     if (!kvi_list_empty(&s->write_queue))
-        kvi_storage_write_next(s); /* the writes of all these reads form one write of the engine */
+        kvi_storage_write_next(s); /* groups the writes that these reads have queued */
     for (; (l = take(&s->writes)) != NULL; any = true) {
         kvi_store_write *w = KVI_CONTAINER_OF(l, kvi_store_write, link);
 
@@ -315,7 +316,7 @@ void kvi_storage_init(kvi_storage *s, const kvi_os_env *env, kvi_lsm *lsm, bool 
 void kvi_storage_deinit(kvi_storage *s)
 {
     KVI_ASSERT(kvi_storage_idle(s));
-    kvi_os_mutex_lock(&s->lock); /* the last thread that returned a result may still hold it */
+    kvi_os_mutex_lock(&s->lock); /* waits for a worker that still holds the lock after its result */
     kvi_os_mutex_unlock(&s->lock);
     kvi_os_mutex_deinit(&s->lock);
     kvi_mem_free(s->env->mem, s->ops);

@@ -36,12 +36,14 @@ typedef struct kvi_storage {
     const kvi_os_env *env; /* env and lsm are borrowed */
     kvi_lsm *lsm;
     bool logged;
-    bool offloads; /* jobs, not the owner, append to the log (7); set it before the first write */
+    /* If true, jobs append to the log, so that the owner thread never blocks on it. Set it before
+     * the first write. */
+    bool offloads;
     void (*wake)(void *user); /* called when a job has returned; any thread */
     void *user;
     kvi_list reads, writes, syncs, scans; /* the completed requests, whose `done` is due */
-    /* Waiting writes in order. While `writing`, the first `grouped` ones are at the engine. The
-     * first `apart` ones go there one by one, because their group has failed. */
+    /* The waiting writes, in order. While `writing` is set, the first `grouped` of them are in the
+     * engine. The first `apart` of them are retried one by one, because their group has failed. */
     kvi_list write_queue;
     uint32_t grouped;
     uint32_t apart;
@@ -49,15 +51,15 @@ typedef struct kvi_storage {
     kvi_lsm_op *ops;
     uint32_t ops_cap;
     bool writing;
-    bool stalled; /* the write at the engine was stalled before */
+    bool stalled; /* true if `stalls` has already counted the current write */
     /** Number and total time of stalls, and the start of the last one. */
     uint64_t stalls, stall_ns, stalled_at;
     kvi_lsm_waiter write_waiter;
     kvi_os_job write_job;
     kvi_lsm_delay delay;
-    uint64_t held_until_ns; /* when the throttled group may be written (5); 0: none is held */
+    uint64_t held_until_ns; /* when the throttled group may be written; 0: no group is delayed */
     uint64_t held_ns;       /* total throttling delay */
-    uint64_t measure_at_ns; /* when the owner may next request a measurement of disk space (7) */
+    uint64_t measure_at_ns; /* when the owner may next request a measurement of disk space */
     kvi_list sync_queue;    /* the requests for the next sync */
     kvi_list sync_now;      /* the requests that the running sync serves */
     kvi_os_job sync_job;
@@ -68,16 +70,16 @@ typedef struct kvi_storage {
     bool syncing;
     uint64_t sync_began_at;
     uint32_t disk_reads;      /* reads that wait for the disk */
-    uint64_t read_at;         /* when one of them has last returned, or the first one began */
+    uint64_t read_at;         /* when a disk read last returned, or the first pending one began */
     uint64_t spared_reads;    /* repeated reads whose key was unchanged */
     kvi_store_ingest *ingest; /* the ingestion in progress, or NULL */
     kvi_lsm_waiter ingest_waiter;
     bool ingest_ended;           /* the ingestion's `done` is due */
-    kvi_list page_queue;         /* jobs of scans that are not at the executor yet (6) */
+    kvi_list page_queue;         /* scan jobs that wait to be submitted to the executor */
     uint32_t pages;              /* number of scan jobs at the executor */
     uint64_t page_began_ns;      /* when the last scan job went to the executor */
     uint64_t pages_resume_ns;    /* when the pause between pages ends; 0: there is none */
-    uint64_t throttled_until_ns; /* until then pages yield to throttled writers */
+    uint64_t throttled_until_ns; /* until this time, scans yield to throttled writers */
     uint32_t jobs;               /* number of jobs that were submitted, and have not returned */
     bool closing;                /* reads and scans that are requested from now on are canceled */
     /* Results of other threads, protected by `lock`. */
@@ -85,7 +87,7 @@ typedef struct kvi_storage {
     kvi_list back;
     bool write_back, sync_back, ingest_back;
     int write_result, sync_result;
-    /** A result of another thread waits; the owner reads this without the lock. */
+    /** True if another thread has left a result. The owner reads this without the lock. */
     atomic_bool any_back;
     /* Set when a job, or a request without `for_client`, has completed. The owner clears it. */
     bool background_done;
@@ -123,7 +125,8 @@ bool kvi_storage_complete(kvi_storage *s);
 void kvi_storage_start_sync(kvi_storage *s);
 /** Returns true if kvi_storage_complete() or kvi_storage_start_sync() has something to do. */
 bool kvi_storage_ready(kvi_storage *s);
-/** Returns when kvi_storage_complete() is due for a held group or a page; UINT64_MAX: never. */
+/** Returns when kvi_storage_complete() must run to resume a throttled write or a paused scan;
+ *  UINT64_MAX: never. */
 static inline uint64_t kvi_storage_deadline(const kvi_storage *s)
 {
     if (KVI_LIKELY((s->held_until_ns | s->pages_resume_ns) == 0))
@@ -149,18 +152,19 @@ static inline uint64_t kvi_storage_wait_ns(const kvi_storage *s, uint64_t now_ns
     return now_ns - since;
 }
 
-/** Implement kvi_cluster.disk_is_low and kvi_cluster.lends_reserve (7). */
+/** These two functions implement kvi_cluster.disk_is_low and kvi_cluster.lends_reserve. With
+ *  `offloads`, they use the last measurement and do not ask the file system. */
 bool kvi_storage_disk_is_low(kvi_storage *s);
 bool kvi_storage_lends_reserve(kvi_storage *s);
 
 /* scan.c, for storage.c */
 
-/** Passes waiting pages to the executor, unless they pause (6). */
+/** Submits waiting scan jobs to the executor, unless scans pause for throttled writers. */
 void kvi_storage_submit_pages(kvi_storage *s);
 
 /* write.c, for storage.c */
 
-/** Passes waiting writes to the engine until one is stalled or held. */
+/** Passes waiting writes to the engine until one is stalled or throttled. */
 void kvi_storage_write_next(kvi_storage *s);
 /** Handles the engine's decision about a stalled write. */
 void kvi_storage_write_decided(kvi_storage *s, int result);
