@@ -56,9 +56,10 @@ typedef struct kvi_paxos_answer {
     enum kvi_paxos_kind kind; /* the request's kind */
     kvi_paxos_ballot ballot;  /* the request's ballot, or the one that the voter has chosen */
     bool granted;
-    kvi_paxos_ballot seen; /* granted READ or PREPARE: the accepted ballot; refused request: the
-                              promised one; otherwise zeros */
-    kvi_slice value;       /* the accepted value */
+    /* The voter's accepted ballot if it grants a READ or PREPARE, or its promised ballot if it
+     * refuses. Otherwise zeros. */
+    kvi_paxos_ballot seen;
+    kvi_slice value; /* the accepted value */
 } kvi_paxos_answer;
 
 /** The state that a voter stores for a register. */

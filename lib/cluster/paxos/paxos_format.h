@@ -21,6 +21,6 @@ enum {
     KVI_PAXOS_AS_PROMISED = 1u << 1 /* the accepted ballot is the promised one */
 };
 
-#define KVI_PAXOS_STATE_MAX 37u /* bytes beside the value */
+#define KVI_PAXOS_STATE_MAX 37u /* the most bytes of an encoded state, without its value */
 
 #endif

@@ -113,7 +113,8 @@ static enum kvi_paxos_next end(kvi_paxos_proposer *p, enum kvi_paxos_next how)
     return how;
 }
 
-/** Sends p->value to the voters, as this change. */
+/** Sends p->value in an ACCEPT, and records the ballot as one of this change. Returns UNCERTAIN
+ *  after KVI_PAXOS_SENT_MAX attempts. */
 static enum kvi_paxos_next accept(kvi_paxos_proposer *p)
 {
     if (p->sent_count == KVI_PAXOS_SENT_MAX)
@@ -131,7 +132,7 @@ enum kvi_paxos_next kvi_paxos_propose(kvi_paxos_proposer *p)
 
 /* --- answers ------------------------------------------------------------------------------ */
 
-/** Returns the bit of a voter that has not answered yet; 0: it has, or it is no voter. */
+/** Returns the bit of a voter, or 0 if the node has already answered or is not a voter. */
 static uint32_t bit_of(const kvi_paxos_proposer *p, uint64_t voter)
 {
     for (unsigned i = 0; i < p->voter_count; i++)
@@ -150,8 +151,8 @@ static bool is_current(const kvi_paxos_proposer *p, const kvi_paxos_answer *answ
     return kvi_paxos_compare(answer->ballot, p->ballot) == 0;
 }
 
-/** Takes the ballot that a voter has chosen. If it is the highest, the earlier ones do not count.
- *  Returns false if there is a higher one. */
+/** Adopts the ballot counter that a voter has chosen, if it is the highest so far. Promises of
+ *  lower ballots then count as refusals. Returns false if another voter has chosen a higher one. */
 static bool take_choice(kvi_paxos_proposer *p, uint64_t counter)
 {
     if (counter > p->ballot.counter) {

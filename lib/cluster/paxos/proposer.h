@@ -43,7 +43,7 @@
 /** A group of voters. */
 typedef struct kvi_paxos_group {
     uint32_t members; /* a bit for each voter, in the order of the voters */
-    unsigned quorum;  /* the number of its members that is needed; 0: none */
+    unsigned quorum;  /* the number of members that form a quorum; 0: none is needed */
 } kvi_paxos_group;
 
 /** Returns true if these voters are a quorum of the group. */
@@ -78,9 +78,9 @@ enum kvi_paxos_next {
 typedef struct kvi_paxos_proposer {
     kvi_paxos_ballot ballot; /* the ballot of the current attempt */
     kvi_buf value; /* the value of `top`; the caller replaces it before kvi_paxos_propose() */
-    kvi_paxos_ballot top; /* the highest accepted ballot heard of; none: there is no value */
+    kvi_paxos_ballot top; /* the highest accepted ballot in the answers; zeros: there is no value */
     uint32_t agreed;      /* the voters that have accepted `top`, a bit for each */
-    bool settled;         /* at CHANGE: value is decided, even if nothing is proposed */
+    bool settled;         /* at CHANGE: true if `value` is decided even without a proposal */
     /* private */
     const uint64_t *voters;
     unsigned voter_count;
@@ -88,10 +88,9 @@ typedef struct kvi_paxos_proposer {
     bool reading;
     bool open; /* the voters choose the ballot; `ballot` is their highest so far */
     kvi_paxos_group groups[KVI_PAXOS_GROUPS];
-    uint64_t highest; /* highest counter in a refusal */
-    /* Sets of voters, with a bit for each: */
-    uint32_t granted, refused;         /* answered the current request */
-    kvi_paxos_ballot base;             /* ballot of the value that the change was applied to */
+    uint64_t highest;          /* highest counter in a refusal */
+    uint32_t granted, refused; /* the voters that have granted or refused the request, as bits */
+    kvi_paxos_ballot base;     /* ballot of the value that the change was applied to */
     uint64_t sent[KVI_PAXOS_SENT_MAX]; /* the ballot counters of the proposals */
     unsigned sent_count;
 } kvi_paxos_proposer;
@@ -103,8 +102,8 @@ void kvi_paxos_init(kvi_paxos_proposer *p, const kvi_mem *mem, uint64_t node, ui
                     const uint64_t *voters, unsigned voter_count);
 void kvi_paxos_deinit(kvi_paxos_proposer *p);
 
-/** Replaces the one group of all voters, of which a majority is needed. Called before
- *  kvi_paxos_begin(). */
+/** Sets the groups of voters and their quorums, in place of the default, which is a majority of all
+ *  voters. Call it before kvi_paxos_begin(). */
 void kvi_paxos_set_groups(kvi_paxos_proposer *p, const kvi_paxos_group groups[KVI_PAXOS_GROUPS]);
 
 /** Starts an operation. The previous one is complete, or is abandoned. Returns SEND. read: only
@@ -115,8 +114,8 @@ enum kvi_paxos_next kvi_paxos_begin(kvi_paxos_proposer *p, bool read) KVI_NODISC
  *  ones, the next attempt is above all of them. */
 enum kvi_paxos_next kvi_paxos_begin_open(kvi_paxos_proposer *p) KVI_NODISCARD;
 
-/** Starts a change without a round trip: a majority has promised this ballot already, and p's
- *  caller knows the value that it had accepted then, which is decided. Returns CHANGE. */
+/** Starts a change without a PREPARE, and returns CHANGE. A majority must already have promised
+ *  this ballot, and the caller must know the decided value that this majority had accepted then. */
 enum kvi_paxos_next kvi_paxos_begin_promised(kvi_paxos_proposer *p, kvi_paxos_ballot promised)
     KVI_NODISCARD;
 
