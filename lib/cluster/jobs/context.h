@@ -7,8 +7,8 @@
 #include "cluster/jobs/job.h"
 #include "cluster/vclock/object.h"
 
-/** Seals the context that a client gets: `seen`, or, for kvi_seal_object(), everything that a
- *  reader of o has seen. Requires a ring. After KV_ENOMEM, out is empty. */
+/** Encodes the context for a client, bound to its key. kvi_seal() takes the version vector, and
+ *  kvi_seal_object() takes it from o. Both require a ring. After KV_ENOMEM, out is empty. */
 int kvi_seal(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_vv *seen, kvi_buf *out)
     KVI_NODISCARD;
 int kvi_seal_object(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_object *o,

@@ -146,8 +146,8 @@ static bool is_late(const kvi_jobs *jobs, const kvi_request *request)
     return spent >= request->timeout_ns - kvi_request_margin(request->timeout_ns);
 }
 
-/* Returns true if the answer has to wait, because it is not known whether a value has expired until
- * other nodes have confirmed the time. */
+/* Returns true if the answer must wait until other nodes have confirmed the time, because a value
+ * in it may have expired. */
 static bool waits_for_time(const kvi_jobs *jobs, const kvi_request *request)
 {
     return request->timed && !jobs->closing && jobs->cluster->now_ns < jobs->cluster->time_ns;
@@ -183,7 +183,7 @@ KVI_NOINLINE static void note_failure(kvi_jobs *jobs, kvi_request *request, int 
 
 void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
 {
-    if (KVI_UNLIKELY(err == KV_ECANCELED) && jobs->gone) /* the application has canceled nothing */
+    if (KVI_UNLIKELY(err == KV_ECANCELED) && jobs->gone) /* the node has stopped by itself */
         err = kvi_error_set(KV_EUNAVAILABLE, "%s", jobs->gone);
     if (request->place.lane)
         leave_lane(jobs, request, err);
@@ -195,8 +195,8 @@ void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
                        &request->link);
 }
 
-/* Returns when the requests that wait for the time get their answers: at the end of the wait, or at
- * the first timeout of one of them. */
+/* Returns when the requests in `untimed` are answered: at the end of the clock check, or when the
+ * first of them times out. */
 static uint64_t untimed_deadline(const kvi_jobs *jobs)
 {
     uint64_t next = jobs->closing ? 0 : jobs->cluster->time_ns;

@@ -50,18 +50,19 @@ struct kvi_job {
     kvi_cluster *cluster; /* jobs->cluster */
     const kvi_job_ops *ops;
     kvi_list link;       /* in kvi_jobs.all */
-    kvi_heap_node timer; /* its key is KVI_NEVER while it is not in kvi_jobs.timers */
+    kvi_heap_node timer; /* when the job is due; the key is KVI_NEVER outside kvi_jobs.timers */
     uint64_t id;
     bool counted;    /* counts towards KVI_REQUESTS_MAX */
     bool canceled;   /* the job is to end when it is next due */
-    bool background; /* set by its owner: kvi_job_renew_id() adds KVI_BACKGROUND_ID */
-    bool hurried;    /* the job is to wait for no other node any more (backlog.c) */
+    bool background; /* if true, kvi_job_renew_id() sets KVI_BACKGROUND_ID in the id */
+    bool hurried;    /* the backlog is too large, so the job must stop waiting for other nodes */
     bool paused;     /* the job waits for space for its results (kvi_job_pauses()) */
     kvi_list backlog_link;
     size_t backlog_bytes; /* memory held in the backlog; 0: the job has not entered it */
 };
 
-/** The jobs that go on after their answer and are not hurried, the oldest first. */
+/** The jobs that continue after they have answered, oldest first, except hurried ones
+ *  (backlog.c). */
 typedef struct kvi_backlog {
     kvi_list jobs;
     size_t count, bytes;
@@ -76,29 +77,29 @@ typedef struct kvi_waiter {
     kvi_request *request;
 } kvi_waiter;
 
-/** The table of jobs, and what all of them work with. */
+/** The table of jobs, and the resources that all jobs share. */
 struct kvi_jobs {
     /* Set by the owner before kvi_jobs_init(): */
     const kvi_mem *mem;
     kvi_effects *effects;
     kvi_cluster *cluster;
     kvi_replica *replica; /* this node's replica */
-    kvi_gc *gc;           /* holds the keys of versions that are not stored yet */
+    kvi_gc *gc;           /* pins the keys of versions that are not stored yet */
     kvi_budget *budget;   /* limits the memory of the backlog */
-    /** Begins a request again that a job has given back. */
+    /** Starts a request that has waited for admission, or that a job has handed back. */
     void (*restart)(kvi_jobs *jobs, kvi_request *request);
 
     /* During `restart`, the id under which the request was logged (port/story.h); otherwise 0. */
     uint64_t former_id;
     kvi_list all;
     size_t count;    /* number of jobs in `all` */
-    kvi_heap timers; /* the jobs that have a time; there is space for all jobs */
+    kvi_heap timers; /* the jobs that are scheduled; has capacity for all jobs */
     kvi_map by_id;   /* the jobs that receive messages */
     uint64_t last_id;
     uint32_t counted;
     kvi_backlog backlog;
     kvi_list finished; /* requests whose done is to be called */
-    kvi_list untimed;  /* finished requests that wait for cluster->time_ns first */
+    kvi_list untimed;  /* finished requests that wait for the clock check (cluster->time_ns) */
     kvi_map peers;     /* kvi_jobs_peer by node id (peer.h) */
     kvi_lane lane;
     /* The queues of kvi_waiter, the oldest first. Each kind of request has two: one for requests
@@ -124,8 +125,8 @@ bool kvi_jobs_idle(const kvi_jobs *jobs);
 void kvi_jobs_tick(kvi_jobs *jobs);
 uint64_t kvi_jobs_deadline(const kvi_jobs *jobs);
 
-/** Adds a new job, which is due at once. KV_ENOMEM; KV_EBUSY: it is counted, and there are too
- *  many. */
+/** Adds a new job, which is due at once. KV_ENOMEM. KV_EBUSY: `counted` is set, and
+ *  KVI_REQUESTS_MAX counted jobs are already running. */
 int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool counted) KVI_NODISCARD;
 /** Returns KV_EBUSY, because there are KVI_REQUESTS_MAX requests. */
 int kvi_jobs_full_error(void) KVI_NODISCARD;
@@ -150,7 +151,8 @@ static inline uint64_t kvi_jobs_cost(uint64_t requests, uint64_t bytes)
 {
     return requests * KVI_JOBS_REQUEST_BYTES + KVI_JOBS_COPIES * bytes;
 }
-/** Returns the memory for the running requests, and for the forwarded writes. */
+/** Returns the share of the memory budget for running requests. Forwarded writes have a share of
+ *  the same size. */
 static inline size_t kvi_jobs_share(const kvi_jobs *jobs)
 {
     return jobs->budget->limit / KVI_JOBS_BUDGET_DIVISOR;
@@ -173,36 +175,38 @@ static inline void kvi_job_run(kvi_job *job)
 {
     job->ops->due(job);
 }
-/** Returns what the lines of the job's story have in common (port/story.h). */
+/** Returns the fields that all lines of the job's trace share (port/story.h). */
 static inline kvi_story_subject kvi_job_subject(const kvi_job *job, const char *role,
                                                 uint32_t space, kvi_slice key)
 {
     return (kvi_story_subject){job->jobs->effects, job->cluster, role, job->id, space, key};
 }
-/** Returns the name of a node for the job's story. */
+/** Returns the name of a node for the job's trace. */
 static inline const char *kvi_job_name(const kvi_job *job, uint64_t node)
 {
     return kvi_story_name(job->cluster, node);
 }
-/** Counts the job from now on, even above the limit, because it continues after its answer. */
+/** Counts the job towards KVI_REQUESTS_MAX from now on, even if that exceeds the limit. Called for
+ *  a job that continues after its answer. */
 void kvi_job_count(kvi_job *job);
 /** Gives a job that receives messages a new id. KV_ENOMEM. */
 int kvi_job_renew_id(kvi_job *job) KVI_NODISCARD;
-/** Returns a number that is greater for each job or id that came later. */
+/** Returns the job's id without its flag. The result grows with each id that is assigned. */
 static inline uint64_t kvi_job_order(const kvi_job *job)
 {
     return job->id & ~KVI_BACKGROUND_ID;
 }
 void kvi_jobs_wake_all(kvi_jobs *jobs);
 
-/** Takes note that the job goes on after its answer, and holds this much memory. Called once. */
+/** Adds a job that continues after its answer to the backlog, with the memory that it holds. Called
+ *  once for a job. */
 void kvi_backlog_enter(kvi_job *job, size_t bytes);
 /** Removes a job from the backlog, unless it has not entered or is hurried. kvi_job_end() calls
  *  it. */
 void kvi_backlog_leave(kvi_job *job);
 
-/** Sets the request's err and detail (this thread's, unless err is KV_OK), and schedules the call
- *  of done. */
+/** Ends a request with err, copies this thread's error detail into it on failure, and schedules the
+ *  call of `done`. */
 void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err);
 
 #endif

@@ -4,12 +4,15 @@
 #include "cluster/jobs/lane.h"
 
 #define GROWTH_MAX  4u
-/* The target is this part of the timeout (3). It is longer with few requests in flight, up to
- * FEW_PART with FEW of them. So they keep several links busy, and origins get similar shares. */
+/* The target queueing time is the timeout divided by TARGET_PART. With fewer requests in flight,
+ * the divisor falls to FEW_PART, which it reaches at FEW requests. A few large requests can then
+ * keep several links busy, and origins get similar shares. */
 #define TARGET_PART 20
 #define FEW_PART    8
 #define FEW         4
-#define MANY        256 /* more requests are in flight only while that slows them little (5) */
+/* The window exceeds this many requests only while that adds little latency, because thousands of
+ * requests evict each other from the CPU caches. */
+#define MANY        256
 
 static uint64_t oldest_ns(const kvi_lane *l)
 {
@@ -59,7 +62,8 @@ static uint64_t target_ns(const struct kvi_lane_round *r, uint64_t base_ns)
     return kvi_min_u64((uint64_t)queue_ns + 2 * base_ns, timeout_ns / 3);
 }
 
-/* Returns the factor by which the weight of the round may change (2, 5). */
+/* Returns the factor by which the weight in flight should change to meet the target latency. Growth
+ * beyond MANY requests is limited to what adds little latency. */
 static double factor_of(kvi_lane *l, uint64_t base_ns, uint64_t now_ns)
 {
     const struct kvi_lane_round *r = &l->round;

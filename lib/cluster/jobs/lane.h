@@ -3,17 +3,17 @@
  * weight, which is their bytes and KVI_LANE_REQUEST_BYTES for each. The lane looks only at how long
  * requests take, so it does not matter whether a link, a processor or a disk is the limit.
  *
- * 1. A round ends when all requests that were in flight at its beginning have ended. Its time is
- *    their mean time, in which each time is weighted by itself. So quick requests hide no queue.
- * 2. After a round the window is the weight that takes the target time (Little's law). It changes
- *    at most fourfold, and grows only while requests wait. A round shows a sudden fall of the
- *    capacity late, so no request begins while one has taken twice the target time.
+ * 1. A round ends when all requests that were in flight at its beginning have ended. Its latency is
+ *    the mean of their latencies, each weighted by itself, so that quick requests hide no queue.
+ * 2. After a round, the window becomes the weight that would take the target time (Little's law).
+ *    It changes at most fourfold, and grows only while requests wait. A round shows a sudden drop
+ *    in capacity late, so no request begins while one has taken twice the target time.
  * 3. The target is a small part of the timeout, plus twice the base: the round trip of idle links,
  *    or the time of a few requests if that is longer. So the slowest part of the cluster is never
  *    idle, and what is sent ends long before its timeout.
- * 4. A long queue in a link shows that the capacity is reached. Then a round lasts at least the
- *    target time, and the window grows only by a quarter. Without such a queue a failure may make
- *    requests slow. So only such a queue makes the window fall below its start.
+ * 4. A long queue in a link shows that the link is saturated. A round then lasts at least the
+ *    target time, and the window grows only by a quarter. Without such a queue, slow requests may
+ *    be due to a failure, so the window does not fall below its initial size.
  * 5. Thousands of requests push each other out of the CPU caches. So more than a few hundred are in
  *    flight only while that makes them little slower, or the base is long.
  * 6. The window and the base start again after a few seconds without use (base/recent.h).
@@ -48,10 +48,10 @@ typedef struct kvi_lane_place {
     kvi_list link;
     uint64_t entered_ns;
     uint64_t ahead; /* the weight in flight just after the request entered */
-    bool stuck;     /* its weight is set aside (kvi_lane_set_aside()) */
+    bool stuck;     /* true if the window does not count it (kvi_lane_set_aside()) */
 } kvi_lane_place;
 
-/** What the owner knows when a request ends. */
+/** The load of the node at the time when a request ends. */
 typedef struct kvi_lane_load {
     bool waiting;         /* requests wait for the lane */
     bool queued;          /* a link has a long queue */
@@ -62,17 +62,17 @@ struct kvi_lane {
     kvi_list flying;        /* kvi_lane_place of each request in flight, the oldest first */
     uint64_t count, weight; /* number and total weight of the requests in flight */
     uint64_t weights[KVI_LANE_KINDS];
-    uint64_t aside; /* the weight that is set aside */
+    uint64_t aside; /* the total weight of the requests that are set aside */
     uint64_t window, target_ns;
-    uint64_t base_ns;      /* how long a few requests take (3); 0 after a link has had a queue */
-    kvi_recent queued;     /* a request has ended while a link had a long queue */
-    kvi_recent many_ns;    /* the least time of a round with a few hundred requests (5) */
-    kvi_recent used;       /* the greatest weight in flight */
-    kvi_recent longest_ns; /* the longest time of a request that has succeeded */
+    uint64_t base_ns;  /* the latency with few requests in flight; 0 after a link has had a queue */
+    kvi_recent queued; /* true if a request has recently ended while a link had a long queue */
+    kvi_recent many_ns;    /* the lowest recent latency with a few hundred requests in flight */
+    kvi_recent used;       /* the greatest recent weight in flight */
+    kvi_recent longest_ns; /* the highest recent latency of a completed request */
     struct kvi_lane_round {
         uint64_t begun_ns;
-        /** Sums over the round's requests. All except took_ns are weighted by the request's time
-         *  (1). */
+        /** Sums over the requests of the round. In all except took_ns, each term is multiplied by
+         *  the request's latency, so that quick requests do not hide a queue. */
         double took_ns, squares, ahead, each, timeout_ns;
         bool full; /* requests have waited for the lane in this round */
     } round;
@@ -82,10 +82,11 @@ void kvi_lane_init(kvi_lane *l);
 /** Returns true if another request may enter. An empty lane always has space. */
 bool kvi_lane_has_space(kvi_lane *l, uint64_t now_ns);
 void kvi_lane_enter(kvi_lane *l, kvi_lane_place *place, uint64_t now_ns);
-/** Takes note that a request has ended. done: the replicas have answered it. */
+/** Removes a request that has ended, and adjusts the window if that ends a round. done: true if the
+ *  replicas have answered the request. */
 void kvi_lane_leave(kvi_lane_place *place, bool done, kvi_lane_load load, uint64_t now_ns);
-/** Gives the weight of a request back, because it seems to wait for a member that has failed. Its
- *  time counts only if it is done after all. */
+/** Stops counting a request against the window, because it seems to wait for a failed member. Its
+ *  latency is sampled only if the replicas answer it after all. */
 void kvi_lane_set_aside(kvi_lane_place *place);
 
 #endif

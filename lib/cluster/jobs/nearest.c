@@ -10,8 +10,8 @@
 #define MARGIN_NS      (5 * KVI_MS_NS)
 #define ZONE_MARGIN_NS (20 * KVI_MS_NS)
 
-/* Returns this node's zone; "": none. That of a member is in the ring, where a plan may change
- * it. */
+/* Returns this node's zone, or "" if it has none. A member reads it from the ring, because a plan
+ * may change it. */
 static inline const char *own_zone(const kvi_cluster *c)
 {
     const kvi_ring_member *self = kvi_ring_member_of(c->ring, c->self);
@@ -46,7 +46,8 @@ static uint64_t margin_ns(const kvi_cluster *c, uint64_t node)
     return node == c->self || (zone[0] && is_in_zone(c, node, zone)) ? ZONE_MARGIN_NS : MARGIN_NS;
 }
 
-/* Returns the first reachable node by rule 1. */
+/* Returns the index of this node if it is a candidate, or else of the first reachable node in its
+ * zone, or else of the first reachable node. */
 static inline unsigned first_by_rank(const kvi_cluster *c, const uint64_t *nodes, uint32_t among)
 {
     unsigned first = KVI_NEAREST_NONE;
@@ -67,7 +68,8 @@ static inline unsigned first_by_rank(const kvi_cluster *c, const uint64_t *nodes
     return first;
 }
 
-/* Returns those of the nodes that are reachable, and not passed over (3). */
+/* Returns the reachable nodes of `among`, without those whose delay exceeds twice the lowest delay
+ * by more than their margin. */
 KVI_NOINLINE static uint32_t without_slow(const kvi_jobs *jobs, const uint64_t *nodes,
                                           uint32_t among)
 {

@@ -20,11 +20,13 @@
 
 #define KVI_NEAREST_NONE 32u
 
-/** Returns the index of the reachable node to ask first, by zone and delay (1 to 3), or
- *  KVI_NEAREST_NONE. among: a bit for each of `nodes` that may be chosen. Requires a ring. */
+/** Returns the index of the reachable node to ask first, or KVI_NEAREST_NONE. Prefers this node and
+ *  then its zone, but skips slow nodes. among: a bit for each of `nodes` that may be chosen.
+ *  Requires a ring. */
 unsigned kvi_nearest(const kvi_jobs *jobs, const uint64_t *nodes, uint32_t among);
 
-/** Returns the time after which a node's answer is late (4). usual_ns: its latency. */
+/** Returns how long a read waits for a node before it asks another. usual_ns: the node's usual
+ *  latency. */
 uint64_t kvi_nearest_patience_ns(const kvi_cluster *cluster, uint64_t node, uint64_t usual_ns);
 
 #endif

@@ -3,8 +3,8 @@
  */
 #include "cluster/jobs/peer.h"
 
-#define JAMMED_NS (450 * KVI_MS_NS) /* by which the round trip of a jammed link is longer */
-#define NARROWER  4u /* a link with less than this part of another one's rate is not jammed */
+#define JAMMED_NS (450 * KVI_MS_NS) /* the least extra delay of a jammed link */
+#define NARROWER  4u /* a link that is more than this many times slower is not jammed */
 
 void kvi_jobs_peers_deinit(kvi_jobs *jobs)
 {
@@ -27,9 +27,8 @@ KVI_COLD static kvi_jobs_peer *add(kvi_jobs *jobs, uint64_t node)
         kvi_mem_free(jobs->mem, p);
         return NULL;
     }
-    p->next_seq = p->least_seq =
-        (kvi_rng_next(&jobs->cluster->rng) >> 2) + 1; /* random start, as for
-                                                                               ids */
+    /* Sequence numbers start at random, so that they differ from those of an earlier session. */
+    p->next_seq = p->least_seq = (kvi_rng_next(&jobs->cluster->rng) >> 2) + 1;
     kvi_map_init(&p->forwards, jobs->mem);
     return p;
 }
@@ -59,7 +58,8 @@ uint64_t kvi_jobs_peer_answer_ns(const kvi_jobs *jobs, uint64_t node, uint64_t s
     if (!p || p->answered_ns + KVI_SECOND_NS < sent_ns)
         return due_ns;
     due_ns = kvi_max_u64(due_ns, sent_ns + kvi_min_u64(2 * p->took_ns, KVI_SECOND_NS));
-    if (p->answered_ns > sent_ns && p->latest_sent_ns <= sent_ns) /* it is still at earlier ones */
+    /* The peer is still answering writes that were sent before this one. */
+    if (p->answered_ns > sent_ns && p->latest_sent_ns <= sent_ns)
         due_ns = kvi_max_u64(due_ns, p->answered_ns + KVI_REQUEST_RESEND_NS);
     return due_ns;
 }
@@ -106,8 +106,9 @@ void kvi_jobs_peer_tried(kvi_jobs *jobs, uint64_t node)
         kvi_retry_tried(&p->lost, AVOID, jobs->cluster->now_ns);
 }
 
-/* Returns the round trip to a node, after the long messages of others. Those to a node that has
- * failed pile up, too, but waiting would not help. */
+/* Returns the round trip to a node, plus the time for the large messages of other requests that are
+ * queued for it. These count only if the node responds: messages to a failed node pile up too, but
+ * waiting for them would not help. */
 static uint64_t delay_ns(const kvi_cluster *c, uint64_t node, size_t own_bytes)
 {
     size_t bytes = c->backlog_bytes && c->responds && c->responds(c->user, node)

@@ -74,7 +74,7 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
 
 void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist)
 {
-    /* A bounded list is the same for every n. */
+    /* A preference list of bounded length is the same for every n. */
     bool bounded = kvi_preference_is_bounded(cluster->ring);
 
     preflist->token = token;
@@ -95,7 +95,7 @@ static void move_up(kvi_preflist *preflist, unsigned from, unsigned to)
     preflist->nodes[to] = node;
 }
 
-/* Adds a primary of the other document. */
+/* Adds a node that is a primary in the ring document that reads do not use. */
 static void add_holder(kvi_preflist *preflist, uint64_t node)
 {
     unsigned at = kvi_preflist_index(preflist, node);
@@ -219,7 +219,7 @@ bool kvi_preflist_is_enough(const kvi_cluster *cluster, const kvi_preflist *pref
     c.others = fallbacks ? c.others + more : 0;
     for (unsigned l = 0; l < LISTS; l++)
         lacks[l] = wanted[l] > c.primaries[l] ? wanted[l] - c.primaries[l] : 0;
-    /* A fallback replica for a primary by both documents counts for both. */
+    /* A fallback replica counts for both quorums if it replaces a primary of both documents. */
     return lacks[0] + lacks[1] <= c.others + kvi_min_size(c.away, kvi_min_size(lacks[0], lacks[1]));
 }
 

@@ -7,8 +7,8 @@
 
 #include "cluster/port/cluster.h"
 
-/* The documents by which a node is a primary while the ring changes, as bits: the one that reads
- * use, and the other one. */
+/* While the ring changes, there are two ring documents. These bits say in which of them a node is a
+ * primary: the one that reads use, or the other one. */
 enum { KVI_PREFLIST_READS = 1u << 0, KVI_PREFLIST_OTHER = 1u << 1 };
 
 /** The preference list of a key: its primaries, then the fallback replicas, with the quorums. It
@@ -16,13 +16,13 @@ enum { KVI_PREFLIST_READS = 1u << 0, KVI_PREFLIST_OTHER = 1u << 1 };
 typedef struct kvi_preflist {
     uint64_t epoch; /* epoch of the ring */
     uint64_t token;
-    uint8_t r, w;  /* as numbers of replicas */
+    uint8_t r, w;  /* the read and write quorums, as numbers of replicas */
     uint8_t n;     /* the first n nodes are the primaries */
     uint8_t count; /* number of nodes: primaries and fallback replicas */
-    /* For a write while the ring changes: */
-    uint8_t other_n, other_w;            /* n and w by the other document; 0: there is none */
-    uint8_t holders;                     /* number of nodes that are primaries by either document;
-                                            they come first */
+    /* For a write: n and w in the document that reads do not use; 0: the ring is not changing. */
+    uint8_t other_n, other_w;
+    /* The number of nodes that are primaries in either document. They come first in `nodes`. */
+    uint8_t holders;
     uint8_t lists[KVI_RING_HOLDERS_MAX]; /* the KVI_PREFLIST_… bits of each holder */
     uint64_t nodes[KVI_RING_LIST_MAX + KVI_RING_N_MAX];
 } kvi_preflist;
@@ -34,8 +34,8 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
                       kvi_preflist *out) KVI_NODISCARD;
 /** Fills in the nodes for a token. preflist->n must be set. */
 void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist);
-/** Returns true if the ring known now has other primaries for the reads of this list's token, or
- *  needs more of them. r: that of the request. */
+/** Returns true if the current ring has other primaries for reads of the token than `old`, or a
+ *  larger read quorum. r: the request's read quorum. */
 bool kvi_preflist_has_moved(const kvi_cluster *cluster, uint32_t space, uint8_t r,
                             const kvi_preflist *old);
 /** Extends the list for a write: adds the primaries of the other document, and removes fallback
@@ -57,16 +57,16 @@ static inline unsigned kvi_preflist_index(const kvi_preflist *preflist, uint64_t
 
 typedef bool kvi_node_test(const kvi_cluster *cluster, uint64_t node);
 
-/** Returns true if the nodes that pass the test are enough for the w of both documents. fallbacks:
- *  fallback replicas count as well, including `more` that are not in the list. */
+/** Returns true if the nodes that pass `test` reach the write quorum of both ring documents. If
+ *  `fallbacks` is set, fallback replicas count too, including `more` that are not in the list. */
 bool kvi_preflist_is_enough(const kvi_cluster *cluster, const kvi_preflist *preflist,
                             bool fallbacks, unsigned more, kvi_node_test *test);
-/** Returns KV_EUNAVAILABLE if the living nodes are fewer than the w of a write. The list was
- *  extended for a write. */
+/** Returns KV_EUNAVAILABLE if too few nodes are alive for the write quorum. The list must have been
+ *  extended by kvi_preflist_add_fallbacks(). */
 int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                  uint32_t flags) KVI_NODISCARD;
-/** Returns KV_EUNAVAILABLE. The detail says how many replicas are dead, and that `name` (r or w)
- *  requires `wanted` of them. Requests that the dead ones are pinged. */
+/** Returns KV_EUNAVAILABLE, and has the dead replicas pinged. The detail says how many are dead,
+ *  and that the quorum `name` ("r" or "w") needs `wanted` replicas. */
 int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                    const char *name, unsigned wanted) KVI_NODISCARD;
 /** Returns KV_EUNAVAILABLE. The detail says why the cluster does not serve. */
