@@ -22,7 +22,8 @@ static int take_seat(kvi_strong_bundle *b, kvi_strong *member)
     return KV_OK;
 }
 
-/* Leaves the members to the queue. No proposal of theirs can take effect. */
+/* Empties the bundle, so that its members wait in the key's queue again. None of their proposals
+ * may still be able to take effect. */
 static void release(kvi_strong_bundle *b)
 {
     for (size_t i = 0; i < kvi_strong_bundle_count(b); i++) {
@@ -55,9 +56,9 @@ int kvi_strong_bundle_begin(kvi_strong *s)
     return take_seat(s->bundle, s);
 }
 
-/* Returns true for a write that may share a version with others. Not so a delete, which a full disk
- * must not refuse, and a large put, which has rules of its own (18). A context names a stored
- * version, and KV_RETURN_CURRENT shows one; the states within a bundle are none. */
+/* Returns true if a write may join a bundle. A delete may not, because a full disk could then
+ * refuse it. A large put is admitted separately. A context, or a condition with KV_RETURN_CURRENT,
+ * refers to a stored version, and the intermediate states of a bundle are never stored. */
 static bool may_share(const kvi_strong *s)
 {
     const kvi_request *r = s->request;
@@ -66,15 +67,15 @@ static bool may_share(const kvi_strong *s)
            !(r->condition && kvi_strong_wants_current(s));
 }
 
-/* Returns true if the checks that the leader s has passed hold for w, too: those of the time that
- * is left (6, 14, 16), and of the clocks. */
+/* Returns true if w needs no checks of its own, because those that the leader s has passed apply to
+ * it too: enough time is left, and the clocks agree well enough for its time to live. */
 static bool is_covered(const kvi_strong *w, const kvi_strong *s)
 {
     return w->deadline_ns >= s->deadline_ns && kvi_strong_now(s) < w->reserve_ns &&
            (s->job.cluster->apart_ms <= KVI_HLC_DRIFT_MAX_MS || kvi_strong_ttl_ms(w) == 0);
 }
 
-/* Returns true if w is a write of the key of s, and does not end at its next step. */
+/* Returns true if w is a write of the same key as s, and is neither replaced nor canceled. */
 static bool waits_to_write(const kvi_strong *w, const kvi_strong *s)
 {
     return w->request && w->request->call != KVI_REQUEST_GET && !w->replaced && !w->job.canceled &&
@@ -121,7 +122,7 @@ void kvi_strong_bundle_leave(kvi_strong *s)
 
 /* --- another leader --------------------------------------------------------------------------- */
 
-/** What a job has of its request. */
+/** The fields of a job that move with its request when two jobs swap requests. */
 typedef struct errand {
     kvi_request *request;
     uint64_t deadline_ns, reserve_ns;
@@ -194,7 +195,8 @@ void kvi_strong_bundle_sent(kvi_strong *s)
         if (seat->member && seat->member != s) {
             seat->member->first = s->first;
             seat->member->writer = s->writer;
-            /* If it returns to the queue, it counts as a write that was sent and interrupted. */
+            /* A member that returns to the queue counts as a write that was sent and
+             * interrupted. */
             seat->member->last = s->paxos.ballot.counter;
             seat->member->tries = 1;
             KVI_STRONG_STORY(seat->member, "an earlier request proposes it with its own");

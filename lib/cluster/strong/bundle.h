@@ -6,7 +6,8 @@
  * 1. Members join only while no proposal of the bundle is pending. Otherwise an earlier proposal
  *    could be found in the history, and a newcomer would be acknowledged without effect.
  * 2. While a proposal is pending, no member returns to the queue, because it would be applied
- *    twice. It ends with the bundle, or alone as uncertain. Later proposals then leave it out (10).
+ *    twice. It ends with the bundle, or alone as uncertain. Later proposals then leave it out, and
+ *    supersede those that had it (strong.h, 10).
  * 3. Each proposal may have another base, and so other answers. They are kept for each proposal.
  *    The counter in the history tells which one has taken effect.
  * 4. A member that is canceled or times out ends no other one. If it leads, its job goes on with
@@ -22,15 +23,15 @@
 #include "cluster/strong/impl.h"
 
 #define KVI_STRONG_BUNDLE_MAX    512u /* most members of a bundle */
-#define KVI_STRONG_PROPOSALS_MAX 32u  /* answers are kept for this many last proposals (3) */
+#define KVI_STRONG_PROPOSALS_MAX 32u  /* verdicts are kept for this many recent proposals */
 
-/** What one proposal means for one member. */
+/** The result that a member of the bundle gets if one particular proposal is decided. */
 typedef struct kvi_strong_verdict {
     uint64_t counter; /* the proposal's ballot counter, once it was sent */
     int64_t sum;      /* the result of an addition */
     const char *why;  /* the error detail of a refusal */
     int outcome;
-    bool last; /* the version is that of this write */
+    bool last; /* true if this is the last write that the proposed version contains */
 } kvi_strong_verdict;
 
 typedef struct kvi_strong_seat {
@@ -64,20 +65,21 @@ static inline kvi_strong_seat *kvi_strong_bundle_seat(const kvi_strong_bundle *b
 
 /** Makes s the only member of its bundle. No proposal may be pending. KV_ENOMEM. */
 int kvi_strong_bundle_begin(kvi_strong *s) KVI_NODISCARD;
-/** Adds the writes that are queued after the leader s to its bundle, in order (1, 5). Without
- *  memory, it adds fewer. */
+/** Adds the writes that are queued after the leader s to its bundle, in order, up to the first that
+ *  cannot join. No proposal may be pending. If memory runs out, it adds fewer. */
 void kvi_strong_bundle_gather(kvi_strong *s);
 /** Makes space for the verdicts of the next proposal. KV_ENOMEM. */
 int kvi_strong_bundle_reserve(kvi_strong_bundle *b) KVI_NODISCARD;
-/** Takes note that the leader s sends the version that the verdicts belong to. */
+/** Saves the members' current verdicts under the ballot that the leader s is now proposing. */
 void kvi_strong_bundle_sent(kvi_strong *s);
-/** Restores the verdicts of the proposal in the history of o. Returns false if they are gone. */
+/** Restores the verdicts of the proposal that the history of o contains. Returns false if they are
+ *  no longer kept. */
 bool kvi_strong_bundle_recall(kvi_strong *s, const kvi_object *o) KVI_NODISCARD;
 /** Takes a member other than the leader out of the bundle and the queue. The caller ends its
  *  request. */
 void kvi_strong_bundle_dismiss(kvi_strong *member);
-/** Passes the lead on when the leader's request has to end. Returns true if another member has
- *  exchanged requests with the leader (4). */
+/** Swaps the leader's request, which has to end, with that of a member that can continue, so that
+ *  the proposal goes on. Returns false if there is no such member. */
 bool kvi_strong_bundle_pass_lead(kvi_strong *s);
 /** Removes a member whose job ends. If it leads, the remaining members wait for their turn. */
 void kvi_strong_bundle_leave(kvi_strong *s);

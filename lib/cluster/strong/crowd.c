@@ -12,13 +12,13 @@
  */
 #include "cluster/strong/impl.h"
 
-#define RANKS         UINT64_C(256) /* random ones, in each class */
-#define CLASSES       4u /* by age; the last is for writes that must learn their outcome now */
+#define RANKS         UINT64_C(256) /* the number of random ranks in each class */
+#define CLASSES       4u /* classes by age; the highest is for writes that are about to time out */
 #define LEVEL         (RANKS * CLASSES)
-#define CLASS_ROUNDS  8u  /* the age of one class */
-#define PAUSE_ROUNDS  2u  /* at least, so that the winner of a level can finish */
-#define LEARN_ROUNDS  14u /* three levels and a read */
-#define MEMORY_ROUNDS 16u /* for how long the next request of this node expects the crowd */
+#define CLASS_ROUNDS  8u  /* a request rises by one class after this many rounds */
+#define PAUSE_ROUNDS  2u  /* the least pause, which lets the winner of a level finish */
+#define LEARN_ROUNDS  14u /* rounds to learn an outcome: three levels and a read */
+#define MEMORY_ROUNDS 16u /* rounds for which later requests expect the same crowd */
 
 /* Returns the longest round trip to a voter that can be reached. */
 static uint64_t distance_ns(const kvi_strong *s)
@@ -73,7 +73,7 @@ void kvi_strong_crowd_expect(kvi_strong *s)
     s->reads_first = s->reads >= KVI_STRONG_READS;
 }
 
-/* Whatever the estimate of a round is, the first third of the timeout is never too late. */
+/* The reserve is capped at two thirds of the timeout, in case a round is overestimated. */
 bool kvi_strong_crowd_is_late(const kvi_strong *s)
 {
     uint64_t needed_ns =
@@ -88,7 +88,7 @@ uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter)
     uint64_t class =
         s->first && kvi_strong_crowd_is_late(s) ? CLASSES - 1 : kvi_min_u64(age, CLASSES - 2);
 
-    /* The ballot, and the one that is promised with its version, stay within the level. */
+    /* The ballot and its successor, which is promised on acceptance, stay within the level. */
     return (counter / LEVEL + 1) * LEVEL + class * RANKS +
            kvi_rng_below(&s->job.cluster->rng, RANKS - 2);
 }

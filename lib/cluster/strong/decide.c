@@ -98,7 +98,7 @@ static const char *obstacle(const kvi_strong *s, const kvi_object *o, bool live,
 
 /* --- bundles ---------------------------------------------------------------------------------- */
 
-/** The key after the members of a bundle that were applied so far. */
+/** The state of the key after the members of a bundle that were applied so far. */
 typedef struct state {
     bool live;
     kvi_slice value; /* borrowed from the version, a request or `number` */
@@ -116,7 +116,7 @@ static void apply(const kvi_strong *s, size_t i, state *key)
     bool adds = r->call == KVI_REQUEST_ADD, touches = r->call == KVI_REQUEST_TOUCH;
     kvi_strong_verdict *v = &seat->verdict;
 
-    /* A request with a context is alone, so obstacle() has judged it. */
+    /* A request with a context shares no bundle, so s->why is its own result from obstacle(). */
     *v = (kvi_strong_verdict){.outcome = KV_ECONFLICT,
                               .why = r->context.len > 0 ? s->why : unmet(r, key->live)};
     if (!v->why && adds) {
@@ -141,7 +141,8 @@ static void apply(const kvi_strong *s, size_t i, state *key)
 }
 
 /* Replaces the version in o by the result of the bundle of s. Returns KVI_STRONG_WRITE, an error
- * code, or KVI_STRONG_ANSWER if all members are refused. live: that version if it has a value. */
+ * code, or KVI_STRONG_ANSWER if all members are refused. live: the version in o, or NULL if the key
+ * has no live value. */
 static int write_bundle(kvi_strong *s, kvi_object *o, const kvi_sibling *live, uint64_t counter)
 {
     kvi_sibling new = {.dot = {{s->writer, KVI_REGISTER_WRITE}, counter},
@@ -159,7 +160,8 @@ static int write_bundle(kvi_strong *s, kvi_object *o, const kvi_sibling *live, u
     for (size_t i = 0; i < kvi_strong_bundle_count(s->bundle); i++) {
         if (kvi_strong_bundle_seat(s->bundle, i)->member)
             apply(s, i, &key);
-        /* A refusal may be answered by a round that began before the others did (3). */
+        /* Others join only if the leader writes. A refusal may be answered from a round that began
+         * before they did, which would be a stale read for them. */
         if (i == 0 && !pending && key.written)
             kvi_strong_bundle_gather(s);
     }
@@ -179,8 +181,9 @@ static int write_bundle(kvi_strong *s, kvi_object *o, const kvi_sibling *live, u
 
 /* --- decisions -------------------------------------------------------------------------------- */
 
-/* Ends a write request that is refused. An expired value ends, because the answer says that it has.
- * A pending proposal must be superseded (propose.c), by a tombstone if there is no version. */
+/* Returns the next step of a refused write. An expired value is first replaced by a tombstone,
+ * because the answer reports it as absent. A pending proposal must be superseded (propose.c), which
+ * needs a tombstone if there is no version. */
 static int conclude(const kvi_strong *s, kvi_object *o, bool expired, uint64_t counter)
 {
     if (expired || (s->first && !kvi_register_version(o)))
@@ -208,8 +211,8 @@ static int decide_write(kvi_strong *s, kvi_object *o, bool live, uint64_t counte
     return conclude(s, o, !live && !deleted, counter);
 }
 
-/* A refresh leaves a version alone that was written recently, because the write may still be on its
- * way to the replicas. */
+/* Returns true if a refresh should skip a version because it is recent. Its write may still be on
+ * the way to the replicas. */
 static bool is_young(const kvi_strong *s, const kvi_sibling *version)
 {
     int64_t now = s->job.cluster->wall_ms;
@@ -218,9 +221,9 @@ static bool is_young(const kvi_strong *s, const kvi_sibling *version)
            version->written_ms > now - (int64_t)KV_TIMEOUT_DEFAULT_MS;
 }
 
-/* A refresh on a full node leaves a value alone, too. The replica that lacks it is probably full as
- * well, so each comparison would propose it again, and interrupt the requests for the key. A
- * replica that has space fetches the value by its own refresh. */
+/* Returns true if a refresh should skip a value because this node's disk is full. The replica that
+ * lacks it is probably full too, so each comparison would propose it again and interrupt the
+ * requests for the key. A replica that has space fetches the value by its own refresh. */
 static bool is_futile(const kvi_strong *s, bool live)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -243,7 +246,7 @@ int kvi_strong_decide(kvi_strong *s, kvi_object *o, uint64_t counter)
     if (s->refresh && s->state == KVI_STRONG_READING &&
         (is_young(s, version) || is_futile(s, live)))
         return KVI_STRONG_ANSWER;
-    /* Replicas of which some have only a promise become equal by a tombstone. */
+    /* If a refresh finds only promises and no version, a tombstone makes the replicas equal. */
     if (expired || (s->refresh && !version))
         return sweep(s, o, counter);
     return KVI_STRONG_CONFIRM;
@@ -251,19 +254,19 @@ int kvi_strong_decide(kvi_strong *s, kvi_object *o, uint64_t counter)
 
 /* --- the result ------------------------------------------------------------------------------- */
 
-/* Sets the context for the answer. If that shows the version, it names the version. That of a put
- * or an update names its own write, which others may have replaced meanwhile. It is empty if the
- * key had no value. */
+/* Sets the context of the answer. If the answer returns the version (`shows`), the context names
+ * that version, or is empty if the key has no value. Otherwise, a put or an update gets the context
+ * of its own write, which others may have replaced meanwhile. */
 static inline int seal(kvi_strong *s, const kvi_object *o, bool shows)
 {
     const kvi_sibling *version = kvi_register_version(o);
     bool put = !shows && s->request->call != KVI_REQUEST_DELETE;
     kvi_dot dot = {{s->writer, KVI_REGISTER_WRITE}, 0};
-    kvi_vv seen = {.entries = &dot}; /* it is only read */
+    kvi_vv seen = {.entries = &dot}; /* never modified, so it needs no allocator */
     kvi_slice physical =
         kvi_key_data_before(s->bytes + KVI_KEY_HEAD_MAX, s->key.len, s->space, s->token);
 
-    if (put && s->replaced) { /* no version has such a dot, and no other answer */
+    if (put && s->replaced) { /* a unique dot, which matches no version */
         dot.actor.birth = KVI_REGISTER_PROMISED;
         dot.counter = s->begun;
     } else if (put) {
@@ -286,8 +289,9 @@ static int error_of(const kvi_strong *s, int err)
                          kvi_error_name(err));
 }
 
-/* Returns the code of a write that is refused. With KV_RETURN_CURRENT, its answer shows the version
- * in o. That has not expired, because conclude() ends an expired value first. */
+/* Returns the error code of a refused write. With KV_RETURN_CURRENT, the answer includes the
+ * version in o. That version has not expired, because conclude() first replaces an expired
+ * value. */
 KVI_NOINLINE static int refuse(kvi_strong *s, const kvi_object *o, kvi_slice encoded)
 {
     int err = KV_OK;
@@ -374,7 +378,7 @@ static void finish(kvi_strong *s, int err)
     if (request)
         kvi_request_finish(s->job.jobs, request, err);
     if (refresh) {
-        kvi_timers_invalidate(s->job.cluster); /* its owner is a module in the background */
+        kvi_timers_invalidate(s->job.cluster); /* a background module owns the refresh */
         refresh->err = err;
         refresh->done(refresh);
     }
@@ -390,7 +394,7 @@ void kvi_strong_finish(kvi_strong *s, int err)
 
         if (member && member != s) {
             kvi_strong_bundle_dismiss(member);
-            finish(member, KV_EUNCERTAIN); /* with the detail of the leader */
+            finish(member, KV_EUNCERTAIN); /* keeps the leader's error detail */
         }
     }
 }

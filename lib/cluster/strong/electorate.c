@@ -19,7 +19,7 @@ static unsigned index_of(kvi_electorate *e, uint64_t node)
     return i;
 }
 
-/* Adds the primaries by a document: the ring itself, or its target. */
+/* Adds the primaries of `document`, which is the ring or its target, as group `at`. */
 static void add_group(const kvi_cluster *cluster, const kvi_ring *document, uint32_t partition,
                       unsigned placement, kvi_electorate *e, unsigned at)
 {

@@ -22,7 +22,7 @@ typedef struct kvi_electorate {
     uint64_t epoch; /* epoch of the ring document; 0: none */
     uint64_t nodes[KVI_RING_HOLDERS_MAX];
     unsigned count;
-    kvi_paxos_group groups[KVI_PAXOS_GROUPS]; /* bits by the order of `nodes` */
+    kvi_paxos_group groups[KVI_PAXOS_GROUPS]; /* the groups, in which bit i stands for nodes[i] */
     unsigned living[KVI_PAXOS_GROUPS];        /* members of each group that are not lost */
 } kvi_electorate;
 
@@ -31,7 +31,7 @@ typedef struct kvi_electorate {
 int kvi_electorate_find(const kvi_cluster *cluster, uint32_t space, uint64_t token,
                         kvi_electorate *out) KVI_NODISCARD;
 
-/** Makes all voters that are not lost a quorum, instead of a majority. */
+/** Raises the quorum of each group from a majority to all voters that are not lost. */
 void kvi_electorate_need_all(kvi_electorate *e);
 
 /** Returns true if the voters and their groups are the same. */
@@ -47,7 +47,8 @@ static inline bool kvi_electorate_is_quorum(const kvi_electorate *e, uint32_t vo
     return kvi_paxos_is_quorum(e->groups, voters);
 }
 
-/** Returns the other voters of the groups in which these voters are no quorum. */
+/** Returns the voters that could complete a quorum: the remaining members of each group in which
+ *  `voters` is not a quorum yet. */
 uint32_t kvi_electorate_wanted(const kvi_electorate *e, uint32_t voters);
 
 static inline uint32_t kvi_electorate_all(const kvi_electorate *e)

@@ -51,8 +51,8 @@ void kvi_strong_need_all(kvi_strong *s)
     kvi_strong_retry_at(s, 0);
 }
 
-/* Returns true if full disks leave no quorum. Silent voters count as missing if they are dead, or
- * with `suspects` if they cannot be reached. */
+/* Returns true if the voters with disk space are too few for a quorum. A voter that has not
+ * answered is excluded if it is dead, or, with `suspects`, if it is unreachable. */
 static bool lacks_space(const kvi_strong *s, bool suspects)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -68,7 +68,9 @@ static bool lacks_space(const kvi_strong *s, bool suspects)
     return !kvi_electorate_is_quorum(&s->voters, able & ~s->no_space);
 }
 
-/* Returns true if full disks may use their reserve for the current proposal (13, 15). */
+/* Returns true if voters with a full disk may use their reserve for the current proposal. That is
+ * allowed for a refresh of a moving key, and for a get or delete that is not proposing its own
+ * write. */
 static bool may_insist(const kvi_strong *s)
 {
     if (s->state != KVI_STRONG_ACCEPTING)
@@ -88,8 +90,8 @@ static int unconfirmed(const kvi_strong *s, unsigned i)
         member ? member->address : "a replica");
 }
 
-/* Asks for the reserve, or ends the job, if too many voters have a full disk, of which voter i is
- * the last. A delete goes on, because its own tombstone frees space. */
+/* Handles KV_ENOSPC from voter i. If no quorum is left, asks the voters to use their reserve, or
+ * ends the job. A delete keeps trying, because its own tombstone frees space. */
 static void take_full_disk(kvi_strong *s, unsigned i)
 {
     if (may_insist(s) && !s->insists && lacks_space(s, true)) {

@@ -26,7 +26,7 @@
 #include "system/base/arena.h"
 
 enum kvi_strong_state {
-    KVI_STRONG_WAITING, /* for the ring, for its turn, or for a pause to end */
+    KVI_STRONG_WAITING, /* waits for the ring, for its turn in the key's queue, or for a pause */
     KVI_STRONG_READING,
     KVI_STRONG_PREPARING,
     KVI_STRONG_ACCEPTING,
@@ -56,9 +56,9 @@ typedef struct kvi_strong_key {
     uint64_t decided_ns;       /* when the deciding round ended */
     uint32_t accepted;         /* the voters that have accepted the writer's version */
     uint8_t durability;        /* the durability that the accepting voters have reached */
-    bool complete;             /* `version` is all that an update needs */
-    uint64_t crowd_ns;       /* round time of the last request that met a crowd of proposers (14) */
-    uint64_t crowd_until_ns; /* until when the next request expects a crowd */
+    bool complete;             /* true if `version` includes the value, which an update needs */
+    uint64_t crowd_ns;         /* the round time of the last request among many distant proposers */
+    uint64_t crowd_until_ns;   /* until this time, new requests expect those proposers too */
 } kvi_strong_key;
 
 typedef struct kvi_strong {
@@ -68,26 +68,27 @@ typedef struct kvi_strong {
     kvi_request *request; /* NULL if the request was answered, or the job is a refresh */
     kvi_refresh *refresh; /* NULL if the refresh has ended, or the job is a request */
     uint64_t deadline_ns, resume_ns;
-    uint64_t since_ns;   /* when the oldest of the requests began that this one will answer */
-    uint64_t reserve_ns; /* from then on, the time is reserved for learning the outcome (6) */
+    uint64_t since_ns; /* the start of the oldest request that this job will answer */
+    /* After this time no write is first proposed, so outcomes can be learned. */
+    uint64_t reserve_ns;
     uint32_t space;
     uint64_t token;
     kvi_slice key;      /* points into `bytes` */
-    uint64_t writer;    /* this node's id in the job's ballots and in the dot of its write (11) */
-    int64_t expired_ms; /* voters may omit a value that has expired by this time (5); 0: none */
+    uint64_t writer;    /* this node's id in ballots and dots; changes when a member restarts */
+    int64_t expired_ms; /* voters may omit a value that has expired by this time; 0: they may not */
     uint64_t restarts;  /* kvi_cluster.restarts when the attempt began */
-    uint64_t begun;     /* the first id of the job */
-    unsigned tries;     /* number of interruptions so far */
-    bool reads_first;   /* the attempt begins with one round of reads (4) */
-    uint64_t quorum_ns; /* how long the last quorum took that answered without a resend */
-    uint64_t crowd_ns; /* the time of a round among many distant proposers (14); 0: no such crowd */
-    uint64_t rank;     /* the rank of the request's guards (17); 0: it has asked for none yet */
-    uint32_t guard_ms; /* for how long the current attempt asks for a guard; 0: it does not */
-    bool recalled;     /* the current attempt uses the promise of the last write (2) */
-    bool hurried;      /* the current attempt has followed a refusal without a pause (17) */
-    bool queued;       /* a link of this node has had a long queue since the request began (16) */
+    uint64_t begun;     /* the job's first id; each round has a new one */
+    unsigned tries;     /* how often the job has backed off after a conflict */
+    bool reads_first;   /* the attempt reads first, which disturbs no other proposer */
+    uint64_t quorum_ns; /* the latency of the last quorum that answered without a resend */
+    uint64_t crowd_ns; /* the round time among many distant proposers (crowd.c); 0: no such crowd */
+    uint64_t rank;     /* the request's priority for guards, lowest first; 0: not assigned yet */
+    uint32_t guard_ms; /* the duration of the guard that this attempt requests; 0: none */
+    bool recalled;     /* the attempt skips PREPARE, using the promise from the last write */
+    bool hurried;      /* the attempt has followed a refusal at once, to use its guard */
+    bool queued;       /* a link of this node has had a long queue since the request began */
 
-    /** The key whose queue it has entered; NULL: none yet, or it proposes nothing. */
+    /** The key in whose queue the job is. NULL if it has not entered one, or proposes nothing. */
     kvi_strong_key *turn;
     kvi_list waits; /* in kvi_strong_key.waiting */
 
@@ -96,21 +97,24 @@ typedef struct kvi_strong {
     uint64_t late_ns;
     uint32_t asked;      /* the voters of the current round, a bit for each */
     uint32_t answered;   /* the voters that have answered in the current round */
-    uint64_t ask_all_ns; /* when the other voters are asked, too */
-    /** The highest bound of removed counters in this round's votes (replica/removals.h). */
+    uint64_t ask_all_ns; /* when the round is extended to the voters that were not asked */
+    /** The highest bound on the ballot counters of removed registers that a voter has reported in
+     *  this round (replica/removals.h). */
     uint64_t removed;
     uint32_t unreadable; /* voters that have lost the register; a bit for each */
     uint32_t no_space;   /* voters of the current round whose disk is full */
-    uint32_t erring;     /* voters of the current round that have a fault instead of a vote */
-    bool insists;        /* the request has asked full disks to use their reserve (13, 15) */
-    bool left_behind;    /* a voter has refused the version of the current attempt (22) */
-    uint32_t outbid;     /* voters that have refused the promise of the current attempt (22) */
-    uint32_t restored;   /* voters that continue from a backup, so their answers do not count (8) */
-    bool needs_all;      /* all voters are needed, because some continue from a backup */
-    uint32_t accepted;   /* voters that have accepted the current proposal */
-    uint8_t durability;  /* the least durability that an accepting voter has reached */
+    uint32_t erring;    /* voters that have answered this round with an error other than KV_EBUSY */
+    bool insists;       /* the job has asked voters with a full disk to use their reserve */
+    bool left_behind;   /* a voter has refused the refresh's ACCEPT in this attempt */
+    uint32_t outbid;    /* voters that have refused the refresh's PREPARE in this attempt */
+    uint32_t restored;  /* voters whose answers do not count, because they were restored */
+    bool needs_all;     /* the quorum is all voters, because some were restored from a backup */
+    uint32_t accepted;  /* voters that have accepted the current proposal */
+    uint8_t durability; /* the least durability that an accepting voter has reached */
 
-    /* READING: the highest accepted ballot, the voters that have it, and its version. */
+    /* The state of READING. `reads` counts the rounds. `top` is the highest accepted ballot in the
+     * answers, and `version` its version. `heard` has the voters that answered, and `agreed` those
+     * with `top`. */
     unsigned reads;
     unsigned full; /* the index of the voter that is asked for its version */
     kvi_paxos_ballot top;
@@ -122,28 +126,29 @@ typedef struct kvi_strong {
     uint64_t first;
     uint64_t last;        /* the ballot counter of the write's last proposal */
     uint64_t first_epoch; /* epoch of the ring in which the write was first proposed */
-    /* The result after the current proposal is decided: */
+    /* The result that the request gets if the current proposal is decided. */
     int outcome;
     const char *why; /* error detail */
-    bool own;        /* the current proposal is the own write */
-    bool replaced;   /* another write of this node has replaced the own one at once */
-    bool updates;    /* the job has begun as an update, so it writes by a bundle (19) */
-    bool yielded;    /* it has let other requests enter the queue before its first attempt */
-    bool bundled;    /* it leads a bundle, or is a member of one */
+    bool own;        /* the current proposal is the job's own write */
+    bool replaced;   /* a later write of this node has replaced this one before any read saw it */
+    bool updates;    /* the request is an addition or a touch, which is written in a bundle */
+    bool yielded;    /* the job has let other requests enter the queue before its first attempt */
+    bool bundled;    /* the job leads a bundle, or is a member of one */
 
     kvi_electorate voters;
     struct kvi_strong_bundle *bundle; /* set with `bundled`; the leader owns it */
     size_t seat;                      /* the job's index in the bundle */
     kvi_electorate proposed; /* the voters to which the own write was proposed; set with `first` */
     kvi_paxos_proposer paxos;
-    kvi_strong_voter voter[KVI_RING_HOLDERS_MAX]; /* one for each of `voters`, from a round on */
+    /* Parallel to `voters`; valid once a round has begun. */
+    kvi_strong_voter voter[KVI_RING_HOLDERS_MAX];
     /* The version that the request decides on. In ACCEPTING it is paxos.value, decoded. Its value
      * borrows from the request, `version` or paxos.value. */
     kvi_object object;
     kvi_object_room room; /* memory for `object` */
     kvi_arena arena;      /* memory for a proposal */
     KVI_ARENA_REGION(region, 1536);
-    uint8_t bytes[]; /* KVI_KEY_HEAD_MAX to make a physical key in place, then the key */
+    uint8_t bytes[]; /* KVI_KEY_HEAD_MAX bytes for the prefix of the physical key, then the key */
 } kvi_strong;
 
 /** Logs a step of the request (port/story.h). */
@@ -162,54 +167,61 @@ static inline kvi_story_subject kvi_strong_subject(const void *strong)
 
 /** Sets s->voters for a new attempt. KV_ENOENT, KV_EUNCERTAIN. */
 int kvi_strong_find_voters(kvi_strong *s) KVI_NODISCARD;
-/** Abandons the current round if its voters have changed (7), or a member has restarted (11). */
+/** Abandons the current round if a ring change has replaced its voters, or if a member has
+ *  restarted. */
 void kvi_strong_follow_voters(kvi_strong *s);
 /** Chooses a new ballot, and begins the first round of an attempt. It may answer the request. */
 void kvi_strong_begin_attempt(kvi_strong *s);
 /** Takes the answer of voter i to a request. */
 void kvi_strong_take_answer(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a);
-/** Notes what voter i says of itself. Returns true if its vote may count for a quorum. */
+/** Records whether voter i was restored, and the removals and durability that it reports. Returns
+ *  true if its vote may count for a quorum. */
 bool kvi_strong_admit_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a);
 /** Counts an admitted answer to a PREPARE or an ACCEPT. Returns true if it decides the version. */
 bool kvi_strong_tally(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a);
 /** Applies the request to the newest version of a quorum. Then answers, proposes, or goes on from
  *  reads to promises. settled: a quorum has accepted that version with the same ballot. */
 void kvi_strong_change(kvi_strong *s, kvi_slice encoded, bool settled);
-/** Counts this node's own promise once that is safe, in a refresh that regains a lost register. */
+/** Counts this node as an empty promise once all other voters have promised. Only for a refresh
+ *  that recovers a register which this node has lost. */
 void kvi_strong_regain(kvi_strong *s);
 
 /* --- refresh.c -------------------------------------------------------------------------------- */
 
 /** Takes the answer of voter i to a refresh. */
 void kvi_strong_refresh_take_answer(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a);
-/** Gives a refresh more time while a long version of it is on its way (23). */
+/** Extends the timeout of a refresh while a large version is in transit, unless a request waits for
+ *  the key. */
 void kvi_strong_await_pieces(kvi_strong *s);
 
 /* --- pacing.c --------------------------------------------------------------------------------- */
 
-/** Tries again because another proposer was faster, or the voters had different ballots. From the
- *  second time on, after a random pause. There is also a pause if a version was refused: the voters
- *  have then promised to accept that of another node, which needs the time of a round for it. */
+/** Schedules another attempt, because another proposer was faster or the voters had different
+ *  ballots. From the second time on, a random pause comes first. A refused ACCEPT causes a pause
+ *  too, because the proposer that has the voters' promise needs one round to finish. */
 void kvi_strong_back_off(kvi_strong *s);
 /** Returns the counter that the next ballot has to exceed, at least `counter`. Another node may
  *  have used ballots meanwhile. The older request skips more, so that the younger one cannot
  *  interrupt it. */
 uint64_t kvi_strong_skip_ballots(kvi_strong *s, uint64_t counter);
-/** Begins a round of reads and returns true, unless it is time to ask for promises (1, 4). */
+/** Begins a round of reads and returns true. Returns false if the job has used up its reads, and
+ *  must send PREPARE. */
 bool kvi_strong_try_read(kvi_strong *s);
-/** Goes on from the reads to the promises. The voters of `top` have promised the next ballot. */
+/** Ends the reads, so that the next attempt sends PREPARE. Its ballot must exceed the one after
+ *  `top`, which the voters promised when they accepted `top`. */
 void kvi_strong_end_reads(kvi_strong *s);
-/** Reads again if a majority agrees on a version that none of it has sent. */
+/** Reads again if a quorum agrees on a ballot, but no voter has sent the version itself. */
 void kvi_strong_fetch_version(kvi_strong *s);
-/** Ends a round that is lost: some voters knew another ballot, and the others have answered, are
- *  late, or cannot be reached. */
+/** Abandons a round that is not expected to succeed: some voters have reported another ballot, and
+ *  the others have answered, are late, or are unreachable. */
 void kvi_strong_end_lost_round(kvi_strong *s);
 
 /* --- faults.c --------------------------------------------------------------------------------- */
 
 /** Returns KV_EUNAVAILABLE if the living voters are too few for a quorum. */
 int kvi_strong_check_alive(const kvi_strong *s) KVI_NODISCARD;
-/** Notes that voter i has no vote. It is asked again soon, and the others at once. */
+/** Records that voter i has answered with an error. It is asked again soon, and the other voters at
+ *  once. */
 void kvi_strong_take_error(kvi_strong *s, unsigned i, int err);
 /** Starts again, needing all voters, if there is no quorum without those that were restored from a
  *  backup. */
@@ -217,31 +229,37 @@ void kvi_strong_need_all(kvi_strong *s);
 
 /* --- crowd.c ---------------------------------------------------------------------------------- */
 
-/** Returns the pause of a request that was interrupted again, if it is now in a crowd (14). Returns
- *  0 if its voters are near. */
+/** Marks a repeatedly interrupted request as one of many distant proposers, and returns its pause.
+ *  Returns 0 if its voters are near. */
 uint64_t kvi_strong_crowd_join(kvi_strong *s);
-/** Decides whether the next round of promises asks for a guard (17). */
+/** Sets s->guard_ms for the next PREPARE. A pending write with distant voters asks for a guard,
+ *  which briefly blocks other proposers. */
 void kvi_strong_crowd_guard(kvi_strong *s);
 /** Returns true if an interrupted request is to ask for promises again at once, because it may have
  *  the guard. */
 bool kvi_strong_crowd_hurries(kvi_strong *s);
-/** Puts a request into the crowd that an earlier one of this node has met lately. */
+/** Marks a request as one of many distant proposers, if an earlier request for its key has recently
+ *  met them. */
 void kvi_strong_crowd_expect(kvi_strong *s);
-/** Returns true if s is in a crowd, and needs the rest of its time to learn an outcome. */
+/** Returns true if s competes with many distant proposers, and has only enough time left to learn
+ *  the outcome of a proposal. */
 bool kvi_strong_crowd_is_late(const kvi_strong *s);
-/** Returns the counter that the next ballot exceeds. counter: the highest that s knows. */
+/** Returns the counter that the next ballot must exceed, in the next level of ballots. counter: the
+ *  highest one that s knows. */
 uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter);
 
 /* --- overload.c ------------------------------------------------------------------------------- */
 
-/** Returns KV_EBUSY or KV_EUNAVAILABLE if s is a write that is too late to be proposed (6). */
+/** Returns KV_EBUSY or KV_EUNAVAILABLE if s is a write that has not been proposed, and too little
+ *  time is left to learn the outcome of a proposal. */
 int kvi_strong_check_time(const kvi_strong *s) KVI_NODISCARD;
-/** Returns KV_EBUSY if s has proposed nothing yet, and the queues leave too little time to learn
- *  the outcome of a proposal (16). Called after a round of promises. */
+/** Returns KV_EBUSY if s has proposed nothing yet, and queueing leaves too little time to learn the
+ *  outcome of a proposal. Called after a round of promises. */
 int kvi_strong_check_queue(const kvi_strong *s) KVI_NODISCARD;
-/** Makes s wait, and returns true, while the link to one of its voters is jammed (20). */
+/** Delays a write, and returns true, while the link to one of its voters has a much longer queue
+ *  than the others (kvi_link_is_jammed()). */
 bool kvi_strong_awaits_jammed(kvi_strong *s);
-/** Returns KV_EBUSY if s has sent no write, and load explains the delay (16). Called at the
+/** Returns KV_EBUSY if s has sent no write, and overload explains its delay. Called at the
  *  timeout. */
 int kvi_strong_check_overload(const kvi_strong *s) KVI_NODISCARD;
 
@@ -274,7 +292,8 @@ static inline bool kvi_strong_regains(const kvi_strong *s)
     return s->refresh && s->refresh->regains;
 }
 
-/** Returns true if s sends its proposal to the other voters only after this node's vote (21). */
+/** Returns true if s sends its proposal to the other voters only after this node has accepted it.
+ *  This keeps two concurrent refreshes from both sending a large version. */
 static inline bool kvi_strong_proposes_here_first(const kvi_strong *s)
 {
     return s->state == KVI_STRONG_ACCEPTING && s->refresh && s->refresh->patient &&
@@ -312,18 +331,19 @@ static inline uint64_t kvi_strong_ttl_ms(const kvi_strong *s)
 void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state);
 /** Begins a round of reads. */
 void kvi_strong_begin_read(kvi_strong *s);
-/** Sends the messages that are due, and returns when the next one is. */
+/** Sends the messages that are due, and returns when the next one is due. */
 uint64_t kvi_strong_ask_due(kvi_strong *s);
 /** Returns how long a round of promises takes, unless a voter is late. */
 uint64_t kvi_strong_votes_ns(const kvi_strong *s);
-/** Takes the accepted version of voter i. KV_ENOMEM. */
+/** Records the answer of voter i to a read, and keeps the version with the highest ballot.
+ *  KV_ENOMEM. */
 int kvi_strong_take_read(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
     KVI_NODISCARD;
-/** Notes that voter i has answered. As soon as a majority has, the others get as long again. So a
- *  replica that hangs delays no request until it is suspected. */
+/** Records that voter i has answered. Once a quorum has answered, the others get as much time
+ *  again. So a replica that hangs does not delay requests until it is suspected. */
 void kvi_strong_hear(kvi_strong *s, unsigned i);
-/** Returns true if every voter has answered that can be reached now. Voters that have lost the
- *  register answer only after it was decided. */
+/** Returns true if every reachable voter has answered. Voters that have lost the register are
+ *  awaited only after the decision, because they cannot answer before it. */
 bool kvi_strong_heard_all(const kvi_strong *s);
 
 /* --- decide.c --------------------------------------------------------------------------------- */
@@ -334,12 +354,12 @@ int kvi_strong_check(const kvi_request *request) KVI_NODISCARD;
 enum kvi_strong_next {
     KVI_STRONG_ANSWER, /* answer with s->outcome */
     KVI_STRONG_WRITE,  /* propose `o`, which has a new version */
-    KVI_STRONG_CONFIRM /* answer with s->outcome once `o` is decided as it is */
+    KVI_STRONG_CONFIRM /* answer with s->outcome once the unchanged `o` is decided */
 };
 
 /** Decides what the request does with the version in o, which is empty if there is none. counter:
- *  of the ballot for a new version. Sets s->own for a write, and s->outcome unless that is KV_OK.
- *  Returns enum kvi_strong_next, or an error code. */
+ *  the ballot counter for a new version. Sets s->own for a write, and s->outcome unless that is
+ *  KV_OK. Returns enum kvi_strong_next, or an error code. */
 int kvi_strong_decide(kvi_strong *s, kvi_object *o, uint64_t counter) KVI_NODISCARD;
 /** Ends the request with s->outcome, or each member of its bundle with its verdict. The answer
  *  shows s->object. encoded: its bytes, which only a get and KV_RETURN_CURRENT need. */
@@ -354,14 +374,13 @@ void kvi_strong_finish(kvi_strong *s, int err);
 int kvi_strong_enter(kvi_strong *s) KVI_NODISCARD;
 /** Leaves the queue. The next request is woken. */
 void kvi_strong_leave(kvi_strong *s);
-/** Takes what is known of the key since the last write: the ballot that is promised, and the
- *  version, which may lack its value. Returns false if nothing is known, or too little for an
- *  update. */
+/** Retrieves the promised ballot and the version that this node remembers from its last write of
+ *  the key. The version may lack its value. Returns false if nothing usable is remembered. */
 bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o);
-/** Returns true if the version that is known of the key was proposed after s had begun. */
+/** Returns true if the remembered version of the key was proposed after s had begun. */
 bool kvi_strong_is_fresh(const kvi_strong *s);
-/** Wakes the unconditional writes that wait and began before s, which is one that has taken effect.
- *  It has replaced them at once. */
+/** Completes the unconditional writes that began before s and still wait in the queue. s is an
+ *  unconditional write that has taken effect, so they count as overwritten by it. */
 void kvi_strong_replace_waiting(const kvi_strong *s);
 /** Remembers that this version was decided with this ballot, in the current round of s. */
 void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_object *o);

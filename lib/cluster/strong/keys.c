@@ -67,8 +67,8 @@ void kvi_strong_proposer_deinit(kvi_strong_proposer *proposer)
     kvi_map_deinit(&proposer->keys);
 }
 
-/* Returns a key of which nothing is known. If the idle keys have almost all of their memory, that
- * of the oldest one is used again. NULL: there is no memory. */
+/* Returns an empty entry for a key, or NULL if there is no memory. If idle keys use almost all of
+ * their memory limit, the oldest entry is reused. */
 static kvi_strong_key *unknown_key(kvi_strong_proposer *proposer)
 {
     kvi_strong_key *k;
@@ -120,8 +120,9 @@ int kvi_strong_enter(kvi_strong *s)
     return KV_OK;
 }
 
-/* Returns the waiting request whose turn is next: the first one, or the last of the unconditional
- * writes that the queue begins with, which replaces the others, and takes their age. */
+/* Returns the waiting request whose turn is next, normally the first. If the queue begins with
+ * several unconditional writes, it is the last of them, which replaces the others and inherits
+ * their age. */
 static kvi_strong *next_writer(const kvi_strong_key *k)
 {
     kvi_strong *next = KVI_LIST_FIRST(&k->waiting, kvi_strong, waits);
@@ -154,8 +155,9 @@ void kvi_strong_leave(kvi_strong *s)
     if (!kvi_list_empty(&k->waiting)) {
         k->writer = next_writer(k);
         kvi_list_remove(&k->writer->waits);
-        /* The callbacks of a bundle often submit more updates. The next bundle begins one step of
-         * the node later, and has them. Otherwise two halves would take turns. */
+        /* The callbacks of a bundle often submit more updates. The next bundle waits one step of
+         * the node to include them. Otherwise the updates would split into two alternating
+         * bundles. */
         if (s->updates && k->writer->updates)
             k->writer->resume_ns = kvi_max_u64(k->writer->resume_ns, kvi_strong_now(s) + 1);
         kvi_job_wake(&k->writer->job, s->job.cluster->now_ns);
@@ -171,9 +173,9 @@ bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o)
 {
     kvi_strong_key *k = s->turn;
 
-    if (!s->request || !k || s->tries > 0 || s->crowd_ns) /* rivals outdate what is known */
+    if (!s->request || !k || s->tries > 0 || s->crowd_ns) /* rivals have outdated the cache */
         return false;
-    if (s->updates && !k->complete) /* it has to ask for new promises, which replace the old one */
+    if (s->updates && !k->complete) /* an update needs the value, so it must send a new PREPARE */
         k->epoch = 0;
     if (k->epoch != s->voters.epoch || k->promised.node != s->writer || !is_key(k, s) ||
         kvi_object_decode(o, kvi_buf_slice(&k->version)))
@@ -211,7 +213,8 @@ void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_obj
 
     if (!k)
         return;
-    /* Only an update depends on the value, and it mostly follows another one. */
+    /* The value is cached only after an update. Only updates need it, and they tend to come in
+     * runs. */
     value = o->siblings[0].value;
     k->complete = s->updates && value.len <= KVI_NUMBER_LEN_MAX;
     if (!k->complete)

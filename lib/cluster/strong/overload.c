@@ -8,17 +8,17 @@
 #include "cluster/strong/impl.h"
 #include "system/base/error.h"
 
-/* The proposal may meet a new ring. It then takes three rounds: its own, promises, and a second
- * proposal. The fourth is a margin. */
+/* The rounds that a proposal must have time for. If the ring changes, it takes three: ACCEPT,
+ * PREPARE and a second ACCEPT. The fourth is a margin. */
 #define OUTCOME_ROUNDS 4u
-#define GIVE_WAY_PART  4u /* a write may wait for others for this part of its timeout */
+#define GIVE_WAY_PART  4u /* a write waits for a jammed link for at most timeout / GIVE_WAY_PART */
 
 static bool is_get(const kvi_strong *s)
 {
     return s->request->call == KVI_REQUEST_GET;
 }
 
-/* Returns true if load explains that s is late. No member need have failed then. */
+/* Returns true if contention or queueing explains why s is late, without any failed member. */
 static bool is_busy(const kvi_strong *s)
 {
     return s->crowd_ns || s->queued || kvi_cluster_has_queue(s->job.cluster);
@@ -29,7 +29,7 @@ int kvi_strong_check_time(const kvi_strong *s)
     if (!s->request || is_get(s) || s->first ||
         (kvi_strong_now(s) < s->reserve_ns && !kvi_strong_crowd_is_late(s)))
         return KV_OK;
-    /* KV_EBUSY says that the value was not sent. */
+    /* KV_EBUSY is allowed only if the value was never sent. */
     return kvi_error_set(s->last == 0 && is_busy(s) ? KV_EBUSY : KV_EUNAVAILABLE,
                          "cannot write the key in time: other writers of it were ahead, or its "
                          "replicas answered late; nothing was written");

@@ -4,8 +4,8 @@
  */
 #include "cluster/strong/impl.h"
 
-#define BUSY_PART    3u /* a get waits this part of its time for the version of a busy voter */
-#define RIVAL_ROUNDS 4u /* as long as the lost one, for which a refresh may pause */
+#define BUSY_PART    3u /* a get waits for a busy voter for its remaining time / BUSY_PART */
+#define RIVAL_ROUNDS 4u /* a refresh pauses for up to this many times the round that it lost */
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_STRONG_PAUSE_NS,
                                     .max_ns = KVI_STRONG_PAUSE_MAX_NS};
@@ -31,9 +31,9 @@ void kvi_strong_back_off(kvi_strong *s)
         longest = kvi_max_u64(longest, 2 * kvi_strong_votes_ns(s));
     else if (pauses == 0)
         longest = 0;
-    if (s->refresh && !s->refresh->moves) /* two refreshes must not keep outbidding (23) */
+    if (s->refresh && !s->refresh->moves) /* keeps two refreshes from outbidding each other */
         longest = kvi_max_u64(longest, RIVAL_ROUNDS * (cluster->now_ns - s->round_ns));
-    if (s->first && cluster->now_ns < s->deadline_ns) /* it needs attempts to learn its outcome */
+    if (s->first && cluster->now_ns < s->deadline_ns) /* leaves time to learn the outcome */
         longest = kvi_min_u64(longest, (s->deadline_ns - cluster->now_ns) / 4);
     s->reads_first = s->request && (pauses > 0 || crowd_ns) && s->reads >= KVI_STRONG_READS;
     kvi_strong_retry_at(s, 0);
@@ -50,7 +50,8 @@ uint64_t kvi_strong_skip_ballots(kvi_strong *s, uint64_t counter)
 {
     uint64_t age_ms = (kvi_strong_now(s) - s->since_ns) / KVI_MS_NS;
 
-    if (s->last > 0 && s->tries == 0) /* by accepting it, the voters have promised the next one */
+    /* When the voters accepted the last proposal, they also promised the ballot after it. */
+    if (s->last > 0 && s->tries == 0)
         counter = kvi_max_u64(counter, s->last + 1);
     if (s->crowd_ns && !s->reads_first && s->reads >= KVI_STRONG_READS)
         return kvi_strong_crowd_bid(s, kvi_max_u64(counter, s->top.counter + 1));
@@ -77,9 +78,10 @@ void kvi_strong_end_reads(kvi_strong *s)
     kvi_strong_retry_at(s, 0);
 }
 
-/* Returns true if the one answer that has the version is only behind a long queue. Brief answers
- * overtake it. Another read would add the versions of all voters to that queue. No receipt shows a
- * long answer that waits at its voter behind others, so a busy voter gets a part of the time. */
+/* Returns true if the one answer that carries the version is only delayed by a long queue, which
+ * the answers without a version have overtaken. Another read would add the versions of all voters
+ * to that queue. Receipts cannot reveal an answer that is still queued at its voter, so a busy
+ * voter gets a fixed part of the remaining time. */
 static bool awaits_version(const kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -102,8 +104,8 @@ void kvi_strong_fetch_version(kvi_strong *s)
         kvi_strong_begin_read(s); /* all voters send their versions */
 }
 
-/* Returns when to look again if a missing answer may be in a long queue; 0: none is. The next round
- * would wait in the same queue, and its proposal would make it longer. */
+/* Returns when to check again if a missing answer may be in a long queue, or 0 if none is. A new
+ * round would wait in the same queue, and its proposal would lengthen it. */
 static uint64_t queued_ns(const kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -121,8 +123,8 @@ static uint64_t queued_ns(const kvi_strong *s)
     return next;
 }
 
-/* Returns until when a refresh waits for the missing promises of a round that was refused. They
- * bring a long version, which the next round would ask for again. No client waits for it. */
+/* Returns until when a refresh waits for the missing promises of a refused round. They carry a
+ * large version, which a new round would request again. The wait delays no client. */
 static uint64_t promises_ns(const kvi_strong *s)
 {
     uint64_t until_ns = 0;
@@ -137,8 +139,8 @@ static uint64_t promises_ns(const kvi_strong *s)
     return until_ns;
 }
 
-/* Returns true if a get reads again instead of interrupting a writer (1). It does not if further
- * reads would make a long queue longer. */
+/* Returns true if a get should read again instead of interrupting a writer. It does not while a
+ * link has a long queue, which more reads would lengthen. */
 static bool is_patient(const kvi_strong *s)
 {
     return s->request && s->request->flags & KVI_STRONG_PATIENT &&

@@ -47,14 +47,15 @@ void kvi_strong_follow_voters(kvi_strong *s)
     if (s->voters.epoch != kvi_ring_epoch(c->ring)) {
         if (s->needs_all || kvi_electorate_find(c, s->space, s->token, &now) ||
             !kvi_electorate_equal(&now, &s->voters)) {
-            /* A second read would have all voters send their values, for all gets in flight. */
+            /* Repeat the read as a first one. In a second read all voters send their values, and a
+             * ring change would cause that for all gets in flight. */
             if (s->request && s->state == KVI_STRONG_READING && s->reads == 1)
                 s->reads = 0;
             kvi_strong_retry_at(s, 0);
             return;
         }
         s->voters.epoch = now.epoch;
-        for (unsigned i = 0; i < s->voters.count; i++) /* they refuse the old epoch */
+        for (unsigned i = 0; i < s->voters.count; i++) /* resend now: voters refuse the old epoch */
             s->voter[i].resend.due_ns = 0;
     }
     if (s->restarts != c->restarts) /* a voter may have been restored since its promise */
@@ -77,8 +78,9 @@ bool kvi_strong_admit_vote(kvi_strong *s, unsigned i, const kvi_wire_register_an
 
 /* --- step 5: the change ----------------------------------------------------------------------- */
 
-/* Returns true if the history has all writes since the own one was proposed, although a generation
- * has begun meanwhile. Voters know of the removals only while the ring stays the same. */
+/* Returns true if the history of o has all writes since the job's own was proposed, although a new
+ * tombstone generation has begun meanwhile. The voters' reports of removed registers are valid only
+ * while the ring stays the same. */
 static bool is_complete(const kvi_strong *s, const kvi_object *o)
 {
     return s->removed < s->first && s->first_epoch == s->voters.epoch && kvi_register_is_uncut(o);
@@ -108,7 +110,7 @@ static int apply_once(kvi_strong *s, bool settled, uint64_t counter)
                                             "written the key since that its outcome is lost");
     if (found != KVI_REGISTER_INCLUDED) {
         if (settled && s->top.counter > s->last)
-            s->first = 0; /* every later version follows from this one, so none has the write */
+            s->first = 0; /* all later versions derive from this one, which lacks the write */
         settled = settled && !s->first;
         next = kvi_strong_decide(s, o, counter);
     } else if (s->updates && !kvi_strong_bundle_recall(s, o)) {
@@ -153,14 +155,14 @@ void kvi_strong_change(kvi_strong *s, kvi_slice encoded, bool settled)
         err = kvi_strong_check_time(s);
     if (!err && promised && next != KVI_STRONG_ANSWER)
         err = kvi_strong_check_queue(s);
-    if (!err && promised && next == KVI_STRONG_WRITE) { /* otherwise paxos.value stays */
+    if (!err && promised && next == KVI_STRONG_WRITE) { /* otherwise paxos.value is reproposed */
         kvi_buf_clear(&s->paxos.value);
         err = kvi_object_encode(&s->object, &s->paxos.value);
     }
     if (err) {
         kvi_strong_finish(s, err);
     } else if (next == KVI_STRONG_ANSWER) {
-        s->accepted = 0; /* the receipt counts the voters that have this version */
+        s->accepted = 0; /* the result then counts the voters that have this version */
         kvi_strong_answer(s, encoded);
     } else if (promised) {
         send_accept(s);
@@ -173,7 +175,8 @@ void kvi_strong_change(kvi_strong *s, kvi_slice encoded, bool settled)
 
 /* --- step 2: the ballot ----------------------------------------------------------------------- */
 
-/* Returns true if the version is the same by every clock: it never expires, or is a tombstone. */
+/* Returns true if the meaning of the version depends on no clock: it never expires, or is a
+ * tombstone. */
 static bool is_timeless(const kvi_object *o)
 {
     const kvi_sibling *version = kvi_register_version(o);

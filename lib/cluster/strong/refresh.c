@@ -6,7 +6,7 @@
 #include "cluster/strong/impl.h"
 #include "system/base/error.h"
 
-/* Gives the owner of a refresh the register that the voters of `top` have. */
+/* Encodes the register that the voters of `top` have into refresh->copy. */
 static int give_copy(kvi_strong *s)
 {
     const kvi_register ballots = {s->top, kvi_register_next(s->top)};
@@ -25,8 +25,8 @@ static int give_copy(kvi_strong *s)
     return err;
 }
 
-/* Ends the refresh of a key that moves, if its reads show that it needs no proposal (12). Returns
- * false if it needs one. */
+/* Ends the refresh of a moving key if its reads show that a quorum has the newest version, so that
+ * no proposal is needed. Returns false otherwise. */
 static bool end_move(kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -58,7 +58,7 @@ static void linger(kvi_strong *s)
     s->state = KVI_STRONG_LINGERING;
     kvi_strong_leave(s);
     s->resume_ns = kvi_strong_now(s) + KVI_STRONG_LINGER_NS;
-    if (s->left_behind) /* only a higher ballot brings that voter up to date (22) */
+    if (s->left_behind) /* only a higher ballot can update the voter that has refused */
         kvi_strong_back_off(s);
 }
 
@@ -68,7 +68,7 @@ static void take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
     uint32_t bit = UINT32_C(1) << i;
 
     if (!a->granted && s->state == KVI_STRONG_ACCEPTING && !s->refresh->moves &&
-        !s->refresh->regains) { /* also if its vote does not count, the voter needs the version */
+        !s->refresh->regains) { /* a restored voter needs the version, too */
         s->paxos.highest = kvi_max_u64(s->paxos.highest, a->seen_counter);
         s->left_behind = true;
     }
@@ -77,7 +77,7 @@ static void take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
     if (!a->granted && s->state == KVI_STRONG_PREPARING)
         s->outbid |= bit;
     if (!a->granted && s->asked == bit && kvi_strong_proposes_here_first(s)) {
-        if (s->outbid & bit) /* the higher promise is older, so its proposer may be gone (22) */
+        if (s->outbid & bit) /* the rival's promise is old, so the rival may have failed */
             kvi_strong_back_off(s);
         else
             kvi_strong_finish(s, KV_OK); /* the other proposer sends the version to all voters */
@@ -96,7 +96,7 @@ void kvi_strong_refresh_take_answer(kvi_strong *s, unsigned i, const kvi_wire_re
             kvi_strong_change(s, kvi_buf_slice(&s->version), false);
     } else if (s->state != KVI_STRONG_LINGERING) {
         take_vote(s, i, a);
-    } else if (!a->granted) { /* it has promised a higher ballot to others meanwhile */
+    } else if (!a->granted) { /* the voter has meanwhile promised a higher ballot */
         s->paxos.highest = kvi_max_u64(s->paxos.highest, a->seen_counter);
         kvi_strong_back_off(s);
     }

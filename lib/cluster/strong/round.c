@@ -14,8 +14,8 @@ static const char *const questions[] = {[KVI_WIRE_REGISTER_READ] = "for its vers
                                         [KVI_WIRE_REGISTER_PREPARE] = "for a promise",
                                         [KVI_WIRE_REGISTER_ACCEPT] = "to accept the version"};
 
-/* Returns true if the end of s may need the value that a read finds. A put or delete looks only at
- * the history and the expiry. In a crowd, their values would fill the links of the voters (4). */
+/* Returns true if the result of s may need the value that a read finds. A put or delete needs only
+ * the history and the expiry. With many proposers, needless values would fill the voters' links. */
 static bool reads_value(const kvi_strong *s)
 {
     if (!s->request)
@@ -29,7 +29,7 @@ static void ask(kvi_strong *s, unsigned i)
     kvi_jobs *jobs = s->job.jobs;
     kvi_strong_voter *voter = &s->voter[i];
     uint64_t node = s->voters.nodes[i];
-    kvi_wire_message m; /* the other kinds are longer, and no reader looks at their bytes */
+    kvi_wire_message m; /* not zeroed: the rest of the union is large, and is never read */
     kvi_wire_register *r = &m.u.reg;
 
     m.kind = KVI_WIRE_REGISTER;
@@ -47,10 +47,12 @@ static void ask(kvi_strong *s, unsigned i)
         r->counter = request.ballot.counter;
         r->node = request.ballot.node;
         r->version = request.value;
-        /* A put that was proposed needs the promise to learn its outcome. */
+        /* A full disk may refuse the promise for a new put, but not for one that was already
+         * proposed, which needs it to learn its outcome. */
         if (request.kind == KVI_PAXOS_PREPARE && kvi_strong_puts(s) && !s->first)
             r->flags = KVI_WIRE_REGISTER_PUTS;
-        /* If the answers are lost, resends must not keep the other proposers out. */
+        /* Only the first PREPARE asks for a guard. If answers are lost, resends must not keep
+         * blocking the other proposers. */
         if (request.kind == KVI_PAXOS_PREPARE && s->guard_ms > 0 && voter->resend.tries == 0 &&
             kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_GUARDS)) {
             r->flags |= KVI_WIRE_REGISTER_GUARD;
@@ -63,9 +65,9 @@ static void ask(kvi_strong *s, unsigned i)
             r->flags = s->request ? KVI_WIRE_REGISTER_AWAITED : KVI_WIRE_REGISTER_NEEDED;
     } else if (s->request && s->reads == 1 && i != s->full &&
                (voter->resend.tries == 0 || s->version.len > 0)) {
-        r->flags = KVI_WIRE_REGISTER_BRIEF; /* one version is enough */
+        r->flags = KVI_WIRE_REGISTER_BRIEF; /* only voter s->full sends the version */
     } else if (!reads_value(s) && kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_SURVEYS)) {
-        r->flags = KVI_WIRE_REGISTER_BARE; /* if it has to write, the promises bring the value */
+        r->flags = KVI_WIRE_REGISTER_BARE; /* no value; a later PREPARE fetches it if needed */
     }
     if (s->expired_ms && r->what != KVI_WIRE_REGISTER_ACCEPT &&
         kvi_cluster_has(jobs->cluster, node, KVI_FEATURE_SURVEYS)) {
@@ -85,9 +87,9 @@ static void ask(kvi_strong *s, unsigned i)
 
 /* --- which voters ----------------------------------------------------------------------------- */
 
-/* Returns the nearest of these voters for a read. During a plan, a voter that keeps the key counts
- * in both groups, and a newcomer may lack the key. So it prefers the former, then the old owners.
- * This node goes first if it is an old owner, because its answer uses no link. */
+/* Returns the voter of `among` to read from. During a plan it prefers voters that keep the key,
+ * because they count in both groups, and then old owners, because a newcomer may lack the key. This
+ * node comes first if it is an old owner, because its answer uses no link. */
 static unsigned choose_reader(const kvi_strong *s, uint32_t among)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -125,7 +127,7 @@ static uint32_t choose_first(const kvi_strong *s)
     return first;
 }
 
-/* NULL: there is no memory. */
+/* Returns the latency record of voter i for this kind of round, or NULL if there is no memory. */
 static kvi_latency *latency_of(kvi_strong *s, unsigned i)
 {
     kvi_strong_voter *voter = &s->voter[i];
@@ -136,9 +138,9 @@ static kvi_latency *latency_of(kvi_strong *s, unsigned i)
     return voter->latency;
 }
 
-/* Returns how long the first voters may take for their answers: as long as usual, but not most of
- * the time that was left. by_distance: also by their zones and round trips, which most rounds
- * end too early to need. */
+/* Returns how long to wait for the voters that were asked first: their usual latency, but at most a
+ * quarter of the remaining time. by_distance: also consider their zones and round trips. Most
+ * rounds end before that lookup is needed. */
 static uint64_t patience_ns(kvi_strong *s, bool by_distance)
 {
     uint64_t longest = KVI_REQUEST_HEDGE_MIN_NS;
@@ -167,8 +169,9 @@ uint64_t kvi_strong_votes_ns(const kvi_strong *s)
     return shortest;
 }
 
-/* Returns true if queues explain why these voters have not accepted the proposal yet. Further
- * copies would delay it. But a disk may hang, so half of the time is left for the others. */
+/* Returns true if queues explain why these voters have not accepted the proposal yet, so that more
+ * copies would only delay it. This holds for at most half of the remaining time, because a voter's
+ * disk may hang. */
 static bool is_sending(const kvi_strong *s, uint32_t voters)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -237,7 +240,7 @@ void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state)
     s->late_ns = KVI_NEVER;
     s->asked = choose_first(s);
     s->ask_all_ns = kvi_strong_now(s) + patience_ns(s, false);
-    if (kvi_job_renew_id(&s->job)) { /* the id distinguishes late answers */
+    if (kvi_job_renew_id(&s->job)) { /* a new id filters out answers to earlier rounds */
         kvi_strong_retry_at(s, kvi_strong_now(s) + KVI_REQUEST_POLL_NS);
     }
 }

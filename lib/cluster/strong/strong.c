@@ -32,14 +32,14 @@ static int check_clock(kvi_strong *s)
                          (long long)(c->apart_ms / 1000));
 }
 
-/* Returns true if the voters need not send a value that has expired (5). A key that moves may be
- * copied, and then needs its value. */
+/* Returns true if the voters may omit an expired value. A moving key may be copied, and then needs
+ * its value. */
 static bool omits_expired(const kvi_strong *s)
 {
     return s->request ? (s->request->flags & KVI_STRONG_MAY_HAVE_EXPIRED) != 0 : !s->refresh->moves;
 }
 
-/* Begins with the voters of the ring known here. */
+/* Begins an attempt with the voters of the current ring, or ends the job if it cannot succeed. */
 static void attempt(kvi_strong *s)
 {
     kvi_jobs *jobs = s->job.jobs;
@@ -131,8 +131,8 @@ static void hand_over(kvi_strong *s)
     s->job.jobs->former_id = 0;
 }
 
-/* Returns when a waiting request goes on; KVI_NEVER: after the ring has changed, or when it is its
- * turn. */
+/* Returns when a waiting job continues. KVI_NEVER: it is woken by a ring change, or when its turn
+ * comes. */
 static uint64_t resumes_at(const kvi_strong *s)
 {
     if (s->state == KVI_STRONG_LINGERING)
@@ -142,8 +142,8 @@ static uint64_t resumes_at(const kvi_strong *s)
     return s->resume_ns;
 }
 
-/* Returns true once for an update whose turn has come. It then runs again after the jobs that are
- * due now, so that those of its key can join its bundle. */
+/* Returns true the first time that an update has its turn. The update then runs again after the
+ * other jobs that are due now, so that writes of its key can join its bundle. */
 static bool yields(kvi_strong *s)
 {
     if (!s->updates || s->yielded)
@@ -174,7 +174,7 @@ static void run_waiting(kvi_strong *s)
         return;
     }
     if (s->request && s->reads >= KVI_STRONG_READS && cluster->role == KV_ROLE_READER) {
-        s->request->needs_proxy = true; /* a reader may not propose (18) */
+        s->request->needs_proxy = true; /* a read-only client may not propose */
         hand_over(s);
         return;
     }
@@ -196,7 +196,8 @@ static bool has_ended(const kvi_strong *s)
     return !s->request && !s->refresh;
 }
 
-/* Answers a write that another one has replaced at once. The answer shows no version. */
+/* Answers a write that a later write of this node has overwritten in the queue. The answer has no
+ * version. */
 static void answer_replaced(kvi_strong *s)
 {
     KVI_STRONG_STORY(s, "a later write has replaced it");
@@ -290,7 +291,7 @@ static int begin(kvi_strong_proposer *proposer, uint32_t space, kvi_slice key, u
     kvi_strong *s;
     int err;
 
-    if (jobs->closing) /* nothing would cancel it any more */
+    if (jobs->closing) /* a job that began now would never be canceled */
         return kvi_error_set(KV_ECANCELED, "the store is closing");
     s = kvi_mem_alloc(jobs->mem, size_of(key));
     if (!s)

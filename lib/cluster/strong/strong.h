@@ -108,21 +108,22 @@
 #include "cluster/jobs/job.h"
 #include "cluster/replica/register.h"
 
-/* Flags of a get in kvi_request.flags, beside those of kv_op. This one lets the voters omit a value
- * that has expired (5). */
+/* These are flags of a get in kvi_request.flags, in addition to those of kv_op.
+ * KVI_STRONG_MAY_HAVE_EXPIRED lets the voters omit an expired value. KVI_STRONG_PATIENT makes the
+ * get use all its reads before it interrupts a writer. */
 #define KVI_STRONG_MAY_HAVE_EXPIRED (UINT32_C(1) << 31)
-#define KVI_STRONG_PATIENT          (UINT32_C(1) << 30) /* avoids interrupting a writer (1) */
+#define KVI_STRONG_PATIENT          (UINT32_C(1) << 30)
 
 #define KVI_STRONG_READS         3u        /* rounds of READING before PREPARING */
 #define KVI_STRONG_PAUSE_NS      KVI_MS_NS /* first pause after an interruption; it doubles */
 #define KVI_STRONG_PAUSE_MAX_NS  (256 * KVI_MS_NS)
 #define KVI_STRONG_RESEND_MAX_NS (64 * KVI_REQUEST_RESEND_NS) /* longest pause before a resend */
-#define KVI_STRONG_SKIP_MAX      4096u /* ballots that an attempt skips, one per ms of its age */
-/** This much of a timeout, or a quarter of it if that is less, is reserved for learning the outcome
- *  (6). */
+#define KVI_STRONG_SKIP_MAX      4096u /* most ballots that a retry skips; one per ms of age */
+/** The end of a timeout that is reserved for learning the outcome of a write, but at most a quarter
+ *  of the timeout. */
 #define KVI_STRONG_RESERVE_NS    (2 * KVI_SECOND_NS)
-#define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS) /* voters with this round trip are far (14) */
-/* For how long a write uses the promise that came with the last one. */
+#define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS) /* the least round trip of a distant voter */
+/* How long the promise that came with a write may be used for the next write. */
 #define KVI_STRONG_PROMISE_NS    (5 * KVI_SECOND_NS)
 /* Pause before a voter that could not vote is asked again. */
 #define KVI_STRONG_REFUSED_NS    (10 * KVI_MS_NS)
@@ -130,7 +131,7 @@
 /* Longest wait of a refresh for all replicas. */
 #define KVI_STRONG_LINGER_NS     (500 * KVI_MS_NS)
 #define KVI_STRONG_REFRESH_NS    (5 * KVI_SECOND_NS) /* timeout of a refresh */
-#define KVI_STRONG_LONG_BYTES    (8u << 10)          /* a refresh avoids sending this much twice */
+#define KVI_STRONG_LONG_BYTES    (8u << 10)          /* a refresh avoids resending such a version */
 #define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20)   /* memory for remembering idle keys */
 
 _Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
