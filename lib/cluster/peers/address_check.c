@@ -47,7 +47,7 @@ void kvi_address_check_send(kvi_local *local, kvi_peer *peer)
         !peer->member)
         return;
     if (is_taken(local, peer)) {
-        kvi_peer_recheck_address(peer); /* ignores an answer in transit */
+        kvi_peer_recheck_address(peer); /* so a pending answer is ignored */
         peer->address_check.due_ns = now + KVI_ADDRESS_CHECK_PERIOD_NS;
         return;
     }

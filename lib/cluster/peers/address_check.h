@@ -50,8 +50,8 @@ static inline bool kvi_address_check_is_possible(const kvi_local *local)
  *  peer. */
 void kvi_address_check_send(kvi_local *local, kvi_peer *peer);
 
-/** Takes an IDENTIFY of any node, also of this one. address: where the sender can be reached; "":
- *  unknown. */
+/** Handles an IDENTIFY from any node, including this one. address: where the sender can be reached,
+ *  or "" if that is unknown. */
 void kvi_address_check_receive(kvi_local *local, const kvi_wire_header *h, const char *address,
                                const kvi_wire_identify *msg);
 

@@ -7,10 +7,12 @@
 
 /* About the least length of an envelope with one object, without the object and its key. */
 #define OBJECT_OVERHEAD  (KVI_WIRE_HEADER_LEN + 32u)
-/* The pause after a fragment was taken back, and how often that is done in a row (12). */
+/* If a full transport refuses a new fragment, it is tried again after this pause, and does not
+ * count as sent. After REFUSALS_MAX refusals in a row it counts, so that the envelope ends. */
 #define REFUSED_PAUSE_NS (20 * KVI_MS_NS)
 #define REFUSALS_MAX     100u
-/* Fragments of requests that may always be in flight. A link without a queue gets twice as many. */
+/* The number of fragments of requests that may always be in flight. A link without a queue gets
+ * twice as many. */
 #define FLIGHTS_MIN      2u
 /* An envelope of background work has no more fragments than this, unless the transport needs it. */
 #define PIECES_MAX       512u
@@ -22,7 +24,7 @@ static void fragmenter_free(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s
     kvi_list_remove(&s->link);
     KVI_ASSERT(peer->fragmenter_count > 0);
     peer->fragmenter_count--;
-    peer->link.flying = 0; /* until the next flush */
+    peer->link.flying = 0; /* the next flush recomputes it */
     peer->fragmenter_bytes -= s->fragmenter.len;
     p->fragmenter_bytes -= s->fragmenter.len;
     p->fragmenter_count--;
@@ -100,8 +102,8 @@ static bool waits_for_acks(const kvi_peer *peer)
     return false;
 }
 
-/** Returns true if there is space for another long envelope of len bytes to the peer. One peer uses
- *  at most as much as it leaves to the others, or one envelope. */
+/** Returns true if there is space for another long envelope of len bytes to the peer. Beyond its
+ *  first envelope, a peer may not hold more than the space that is still free. */
 static bool fits(const kvi_peers *p, const kvi_peer *peer, size_t len)
 {
     size_t share =
@@ -147,7 +149,7 @@ void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, k
         p->dropped++;
         return;
     }
-    s->label = peer->first; /* the only message, except a client's SESSION */
+    s->label = peer->first; /* the envelope has no other message, except a client's SESSION */
     if (s->label.background)
         most = (size_t)kvi_min_u64(
             most, kvi_max_u64(kvi_peers_background_window(p, peer) / 2, len / PIECES_MAX));
@@ -202,9 +204,9 @@ static uint64_t timeout_ns(const kvi_peers *p, const kvi_peer *peer, uint64_t tr
            (trip_ns ? MARGIN_NS : KVI_PEERS_UNMEASURED_NS);
 }
 
-/* Takes note that a fragment is sent again. If the link has shown no round trip for two timeouts,
- * that may have become longer. Only a longer time-out can show it (Karn and Partridge, "Improving
- * round-trip time estimates in reliable transport protocols", 1987). */
+/* Backs off the timeout when a fragment is resent. If the link has given no sample for two
+ * timeouts, its round trip may have grown, which only a longer timeout can reveal (Karn and
+ * Partridge, "Improving round-trip time estimates in reliable transport protocols", 1987). */
 static void note_resent(kvi_link *l, const kvi_wire_fragmenter *s, uint64_t now_ns)
 {
     if (now_ns - l->sampled_ns < 2 * s->first_ns)
@@ -242,7 +244,7 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
     } else {
         err = KV_ENOTFOUND;
     }
-    s->fragmenter.window = s->fragmenter.fresh; /* none is due before the next acknowledgement */
+    s->fragmenter.window = s->fragmenter.fresh; /* closes the window until the next ack */
     if (kvi_wire_fragmenter_state(&s->fragmenter) != KVI_WIRE_FRAGMENTER_SENDING) {
         p->dropped += kvi_wire_fragmenter_state(&s->fragmenter) == KVI_WIRE_FRAGMENTER_FAILED;
         fragmenter_free(p, peer, s);
@@ -262,7 +264,7 @@ static void await_queued(kvi_peers *p, kvi_peer *peer, kvi_wire_fragmenter *s,
         if (!f->used || f->resends > 0 || f->due_ns > now_ns)
             continue;
         if (l->sampled_ns - l->took_ns < f->sent_ns && now_ns < l->sampled_ns + s->first_ns)
-            f->due_ns = l->sampled_ns + s->first_ns; /* earlier ones are still arriving */
+            f->due_ns = l->sampled_ns + s->first_ns; /* earlier fragments are still arriving */
         else if (is_queued(p, peer, f->sent_ns, now_ns))
             f->due_ns = now_ns + kvi_max_u64((now_ns - f->sent_ns) / 8, REFUSED_PAUSE_NS);
     }
@@ -270,7 +272,8 @@ static void await_queued(kvi_peers *p, kvi_peer *peer, kvi_wire_fragmenter *s,
 
 /** Sends the fragments that the window allows. Only the KVI_PEERS_FRAGMENTERS_MAX oldest envelopes
  *  of requests take part, and as many of background work, because the peer cannot reassemble more
- *  at a time. The former take turns, and the latter go one after the other. */
+ *  at a time. Envelopes of requests are interleaved, and background envelopes are sent one after
+ *  the other. */
 static void send_fragments(kvi_peers *p, kvi_peer *peer, kvi_peers_queued_fn *is_queued,
                            uint64_t now_ns)
 {
@@ -284,7 +287,8 @@ static void send_fragments(kvi_peers *p, kvi_peer *peer, kvi_peers_queued_fn *is
     peer->resume_ns = 0;
     if (!waits_for_acks(peer))
         peer->acked_at = now_ns;
-    /* The peer has dropped its fragments by now. */
+    /* After this long without an acknowledgement, the peer has dropped the fragments that it
+     * had. */
     if (now_ns - peer->acked_at >= KVI_PEERS_REASSEMBLY_AGE_NS)
         give_up(p, peer);
     KVI_LIST_EACH(n, &peer->fragmenters)

@@ -13,8 +13,9 @@ static inline size_t kvi_peers_whole_max(const kvi_peers *p)
     return kvi_min_size(p->transport->max_message, KVI_PEERS_FRAGMENT_MAX);
 }
 
-/** Returns the window of a link for the long messages of background work. While requests wait for a
- *  narrow link, even the gaps between them are too short for more than the minimum. */
+/** Returns the window of a link for the large messages of background work. While requests wait for
+ *  a saturated link, it is the minimum, because even the gaps between requests are too short for
+ *  more. */
 static inline uint64_t kvi_peers_background_window(const kvi_peers *p, const kvi_peer *peer)
 {
     return p->crowded && kvi_link_is_narrow(&peer->link, p->now_ns)
@@ -22,8 +23,8 @@ static inline uint64_t kvi_peers_background_window(const kvi_peers *p, const kvi
                : kvi_link_window(&peer->link, p->now_ns);
 }
 
-/** Hands a finished envelope to the transport. Returns the transport's result, which is counted
- *  already. */
+/** Passes a finished envelope to the transport, counts the result in the statistics, and returns
+ *  it. */
 int kvi_peers_send_envelope(kvi_peers *p, const char *address, uint64_t node, kvi_slice bytes,
                             int urgency);
 /** Works like kvi_peers_send_envelope(), for a non-urgent envelope of len bytes in several
@@ -36,8 +37,7 @@ int kvi_peers_send_parts(kvi_peers *p, const kvi_peer *peer, const kvi_slice *pa
 void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, kvi_wire_tail tail);
 /** Returns true if this message is being sent to the peer in fragments. */
 bool kvi_peer_is_sending(const kvi_peer *peer, const kvi_wire_message *m);
-/** Takes note that a message was refused because of its length, and is never sent. bytes: the
- *  length that is refused. */
+/** Records that a message will never be sent, because it is too long. bytes: the refused length. */
 void kvi_peer_note_oversized(kvi_peers *p, kvi_peer *peer, kvi_wire_label label, size_t bytes);
 void kvi_peer_drop_fragmented(kvi_peers *p, kvi_peer *peer);
 /** Drops incomplete incoming envelopes that have made no progress for too long. */

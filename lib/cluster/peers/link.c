@@ -5,12 +5,13 @@
 
 /* An urgent receipt may take this much longer than usual. */
 #define MARGIN_NS  (10 * KVI_MS_NS)
-/* A ping has this many bytes with its answer. */
+/* The bytes of a ping and its answer together. */
 #define PING_BYTES 256u
 
 /* --- estimates -------------------------------------------------------------------------------- */
 
-/* Returns the time in which `carried` is counted (2). */
+/* Returns the interval over which `carried` is measured: the least round trip plus the target
+ * queueing delay. */
 static uint64_t span_ns(const kvi_link *l, uint64_t now_ns)
 {
     uint64_t least_ns = kvi_recent_least(&l->least_ns, now_ns, 0);
@@ -37,12 +38,15 @@ uint64_t kvi_link_window(const kvi_link *l, uint64_t now_ns)
         return 2 * window;
     if (l->took_ns > span)
         window = window * 2 * aim_ns / (aim_ns + l->took_ns - least_ns);
-    if (now_ns % KVI_RECENT_NS < span) /* a standing queue would become part of least_ns */
+    /* The window is halved periodically to drain the queue. A standing queue would otherwise become
+     * part of least_ns. */
+    if (now_ns % KVI_RECENT_NS < span)
         window /= 2;
     return kvi_max_u64(window, KVI_LINK_MIN_BYTES);
 }
 
-/* A link without a queue may be much faster than it has shown, as the time of a ping reveals. */
+/* A link without a queue may be much faster than its traffic has shown, so the round trip of a ping
+ * also bounds the result. */
 uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes, uint64_t known_ns, uint64_t now_ns)
 {
     uint64_t ns = bytes * span_ns(l, now_ns) / carried(l, now_ns);
@@ -67,7 +71,7 @@ void kvi_link_sample(kvi_link *l, uint64_t sent_ns, uint64_t bytes, uint64_t now
     elapsed_ns = kvi_max_u64(now_ns - l->counted_ns, span);
     l->counted = kvi_min_u64(l->counted + bytes, UINT32_MAX);
     if (elapsed_ns >= l->took_ns && l->took_ns > span + KVI_LINK_QUEUE_NS)
-        l->carried = (kvi_recent){0}; /* the link was busy all the time, so it carries no more */
+        l->carried = (kvi_recent){0}; /* the link was saturated, so this sample is its capacity */
     kvi_recent_note_greatest(
         &l->carried, l->counted * (span / 1024) / (kvi_max_u64(elapsed_ns, l->took_ns) / 1024),
         now_ns);
@@ -89,7 +93,7 @@ void kvi_link_count(kvi_link *l, size_t bytes, enum kvi_link_traffic traffic, ui
         kvi_min_u64(kvi_max_u64(l->busy_ns, now_ns) + 2 * ns, now_ns + KVI_LINK_STALLED_NS);
     if (traffic == KVI_LINK_ENVELOPE) {
         l->sent += bytes;
-    } else if (traffic == KVI_LINK_RECEIVED) { /* a receipt that is awaited may be behind it */
+    } else if (traffic == KVI_LINK_RECEIVED) { /* these bytes may delay the awaited receipt */
         l->counted += bytes;
         l->awaited_ns = kvi_min_u64(l->awaited_ns + ns, l->stalled_ns);
     }
@@ -100,7 +104,8 @@ static bool awaits_receipt(const kvi_link *l)
     return l->confirmed_ns < l->asked_ns || l->confirmed_bytes < l->asked_bytes;
 }
 
-/* Begins to wait for a receipt whose bytes have arrived at arrival_ns. */
+/* Sets the deadline for a receipt. arrival_ns: when the bytes before it are expected to have
+ * arrived. */
 static void await(kvi_link *l, uint64_t arrival_ns, uint64_t now_ns)
 {
     /* An urgent receipt renews least_ns, but neither longest_ns nor took_ns. */
@@ -112,7 +117,7 @@ static void await(kvi_link *l, uint64_t arrival_ns, uint64_t now_ns)
 
 kvi_wire_receipt kvi_link_ask(kvi_link *l, uint64_t now_ns)
 {
-    if (!awaits_receipt(l)) /* a peer that has failed gains no time by further receipts */
+    if (!awaits_receipt(l)) /* more receipts do not extend the wait for a failed peer */
         await(l, kvi_max_u64(l->busy_ns, now_ns), now_ns);
     l->asked_ns = now_ns;
     l->asked_bytes = l->sent;
@@ -178,10 +183,10 @@ enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64
                                                                                  : KVI_LINK_QUEUED;
     if (age_ns < wait_ns)
         return KVI_LINK_QUEUED;
-    if (l->alive && l->confirmed_ns < l->probed_ns) /* the other receipt may also be lost */
+    if (l->alive && l->confirmed_ns < l->probed_ns) /* the probe's normal receipt is late or lost */
         return age_ns >= kvi_max_u64(pause_ns, (now_ns - sent_ns) / 4) ? KVI_LINK_PROBE
                                                                        : KVI_LINK_QUEUED;
-    if (l->confirmed_ns >= l->probed_ns) /* the last probe has returned, and was too early */
+    if (l->confirmed_ns >= l->probed_ns) /* the last probe has returned, but predates the message */
         return age_ns >= 2 * MARGIN_NS ? KVI_LINK_PROBE : KVI_LINK_QUEUED;
     if (l->probed_ns <= sent_ns && age_ns >= pause_ns)
         return KVI_LINK_PROBE;

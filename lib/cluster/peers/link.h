@@ -30,21 +30,22 @@
 #include "cluster/wire/node_format.h"
 #include "system/base/recent.h"
 
-#define KVI_LINK_QUEUE_NS      (50 * KVI_MS_NS) /* the queueing delay that the window aims at */
+#define KVI_LINK_QUEUE_NS      (50 * KVI_MS_NS) /* the target queueing delay of the window */
 /** A queue of this delay counts as long. It is also the period of receipts. */
 #define KVI_LINK_LONG_QUEUE_NS (2 * KVI_LINK_QUEUE_NS)
 #define KVI_LINK_STALLED_NS    (3 * KVI_SECOND_NS) /* the longest wait for a receipt */
 #define KVI_LINK_MIN_BYTES     UINT64_C(4096)      /* every link is assumed to carry this much */
-/** After this many bytes, a receipt follows at once. */
+/** A receipt is sent at once after this many bytes without one. */
 #define KVI_LINK_MANY_BYTES    (UINT64_C(128) << 10)
 
 /** The estimates for one link. A zeroed link has sent and received nothing. */
 typedef struct kvi_link {
     kvi_recent least_ns, longest_ns; /* the shortest and the longest recent round trip */
     kvi_recent distance_ns;
-    kvi_recent carried; /* most bytes carried in the least round trip plus a short queue (2) */
+    /* The most bytes recently carried in one least round trip plus queue target. */
+    kvi_recent carried;
     uint64_t counted, counted_ns; /* `counted` bytes have arrived since counted_ns */
-    uint64_t took_ns, sampled_ns; /* the last round trip, and when it has ended */
+    uint64_t took_ns, sampled_ns; /* the last round trip, and when it ended */
 
     uint64_t sent;                  /* bytes of envelopes, without fragments */
     uint64_t flying;                /* bytes of unacknowledged fragments; the owner sets it */
@@ -53,8 +54,9 @@ typedef struct kvi_link {
     /** Time and byte count of the last receipt that returned. */
     uint64_t confirmed_ns, confirmed_bytes;
     uint64_t returned_ns; /* when the last receipt returned */
-    uint64_t busy_ns;     /* when all bytes so far are expected to have arrived (5) */
-    /** The next receipt is awaited until awaited_ns; at most until stalled_ns. */
+    uint64_t busy_ns;     /* when all bytes so far are expected to have arrived */
+    /** The deadline for the next receipt, and the limit up to which that deadline may be
+     *  extended. */
     uint64_t awaited_ns, stalled_ns;
     uint64_t urgent_ns, probed_ns; /* when the last urgent receipt, or probe, was sent */
     bool alive;                    /* the urgent receipt of the last probe has returned */
@@ -89,7 +91,7 @@ static inline uint64_t kvi_link_queue_ns(const kvi_link *l, uint64_t known_ns, u
 }
 
 /** Returns true if a receipt should follow the bytes sent so far. With `eager`, one is also due
- *  after only a few bytes. */
+ *  after some time, however few bytes were sent. */
 static inline bool kvi_link_needs_receipt(const kvi_link *l, uint64_t now_ns, bool eager)
 {
     uint64_t age_ns = now_ns - l->asked_ns;
@@ -98,7 +100,7 @@ static inline bool kvi_link_needs_receipt(const kvi_link *l, uint64_t now_ns, bo
            (l->unasked >= KVI_LINK_MIN_BYTES && age_ns >= KVI_LINK_LONG_QUEUE_NS);
 }
 
-/** Returns true if the link has had a long queue lately, so it was used to its capacity. */
+/** Returns true if the link has recently had a long queue, which shows that it was saturated. */
 bool kvi_link_is_narrow(const kvi_link *l, uint64_t now_ns);
 uint64_t kvi_link_window(const kvi_link *l, uint64_t now_ns);
 /** Returns the longest time that these bytes are expected to take. */
@@ -107,18 +109,22 @@ uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes, uint64_t known_ns, 
 /** Counts an envelope that was sent or received. */
 void kvi_link_count(kvi_link *l, size_t bytes, enum kvi_link_traffic traffic, uint64_t known_ns,
                     uint64_t now_ns);
-/** Takes note that the peer has confirmed these bytes, the last of which left at sent_ns. */
+/** Updates the estimates when the peer has confirmed `bytes`, the last of which was sent at
+ *  sent_ns. */
 void kvi_link_sample(kvi_link *l, uint64_t sent_ns, uint64_t bytes, uint64_t now_ns);
 
 /** Returns the receipt to send now, after the envelopes that are counted. */
 kvi_wire_receipt kvi_link_ask(kvi_link *l, uint64_t now_ns);
-/** Returns the urgent receipt to send now. probe: it follows one of kvi_link_ask(). */
+/** Returns the urgent receipt to send now. probe: true if it directly follows a receipt from
+ *  kvi_link_ask(), with which it forms a probe. */
 kvi_wire_receipt kvi_link_ask_urgently(kvi_link *l, bool probe, uint64_t now_ns);
-/** Takes a receipt that has returned. Ignores one that is overtaken, or cannot have been sent. */
+/** Handles a receipt that has returned. Ignores one that is older than the last confirmed one, or
+ *  that this node cannot have sent. */
 void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t known_ns,
                       uint64_t now_ns);
 
-/** Judges a message that was sent at sent_ns, and whose answer is overdue. */
+/** Decides whether a message that was sent at sent_ns, and whose answer is overdue, may still be in
+ *  a queue. */
 enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64_t known_ns,
                                      uint64_t now_ns);
 

@@ -10,7 +10,7 @@
 #include "system/base/error.h"
 
 #define UNWRITTEN_QUIET_NS (10 * KVI_SECOND_NS)
-#define SPACES             " \t\r\n" /* around a seed, as a list or a line of a file leaves them */
+#define SPACES             " \t\r\n" /* the white space that is trimmed from a seed */
 
 void kvi_local_set_why(kvi_local *local, const char *format, ...)
 {
@@ -88,7 +88,7 @@ void kvi_local_send_join_to(kvi_local *local, const char *address, uint64_t sess
 {
     kvi_wire_message msg = {.kind = KVI_WIRE_JOIN};
 
-    if (!kvi_local_may_join(local)) { /* it sends only its SESSION */
+    if (!kvi_local_may_join(local)) { /* a client that cannot join sends only its SESSION */
         kvi_peers_send_joining(local->peers, address, session_id, NULL);
         return;
     }

@@ -50,7 +50,7 @@ typedef struct kvi_unwritten {
     uint64_t quiet_until_ns;
 } kvi_unwritten;
 
-/** What this node says when it asks for admission, and where and when it asks. */
+/** The state of this node's request to join a cluster: its contents, the seeds, and the retries. */
 typedef struct kvi_join_request {
     char *zone;
     uint16_t weight;
@@ -117,8 +117,8 @@ int kvi_local_set_join(kvi_local *local, const char *zone, uint16_t weight) KVI_
 /** Adds a copy of an address, without the spaces around it, to the seeds. There must be fewer than
  *  KVI_SEEDS_MAX seeds. KV_ENOMEM. */
 int kvi_local_add_seed(kvi_local *local, const char *address) KVI_NODISCARD;
-/** Asks the node at this address to let this one join. Other sessions than this one ignore the
- *  request; 0: any takes it. */
+/** Asks the node at this address to let this node join. Only the receiver's session `session_id`
+ *  handles the request; 0: any session. */
 void kvi_local_send_join_to(kvi_local *local, const char *address, uint64_t session_id);
 
 static inline void kvi_local_send_join(kvi_local *local, const char *seed)
@@ -126,7 +126,7 @@ static inline void kvi_local_send_join(kvi_local *local, const char *seed)
     kvi_local_send_join_to(local, seed, 0);
 }
 
-/** Counts a failed write of a record, and logs it unless it has just logged one. */
+/** Counts a failed write of a record, and logs it, at most once in ten seconds. */
 void kvi_local_note_unwritten(kvi_local *local, kvi_unwritten *u, const char *record,
                               const char *error);
 

@@ -8,15 +8,15 @@
 /** A member that is not lost. */
 typedef struct candidate {
     uint64_t node;
-    struct candidate *watcher; /* the neighbour whose ward it is */
+    struct candidate *watcher; /* the neighbour that is responsible for probing this member */
     uint32_t wards;
-    bool neighbour; /* is a neighbour of the node whose neighbours are chosen */
+    bool neighbour; /* true if it is a neighbour of choice.node */
 } candidate;
 
 typedef struct choice {
     candidate *all; /* sorted by node id */
     uint32_t count;
-    uint64_t node; /* whose neighbours are chosen */
+    uint64_t node; /* the node whose neighbours are being chosen */
 } choice;
 
 bool kvi_neighbours_are_chosen(const kvi_ring *ring)
@@ -42,7 +42,8 @@ static candidate *find(const choice *c, uint64_t node)
     return low < c->count && c->all[low].node == node ? &c->all[low] : NULL;
 }
 
-/** Makes a and b neighbours, and a the ward of b if that spreads the wards more evenly. */
+/** Makes a and b neighbours. Makes b the watcher of a, which probes it, if that balances the
+ *  watchers' load better. */
 static void link_pair(const choice *c, candidate *a, candidate *b)
 {
     a->neighbour |= b->node == c->node;
@@ -71,7 +72,8 @@ static void link_owners(const choice *c, const kvi_ring *ring)
     }
 }
 
-/** Connects each candidate that has no watcher yet, by the order of node ids. */
+/** Connects each candidate that has no watcher yet with those 1, 2, 4, … places before and after it
+ *  in the order of node ids. */
 static void link_others(const choice *c)
 {
     for (uint32_t i = 0; i < c->count; i++) {

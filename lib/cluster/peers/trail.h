@@ -20,9 +20,9 @@
 #include "cluster/wire/message.h"
 #include "system/base/bytes.h"
 
-/** A receiver that may be behind is sent this many of the last entries (2). */
+/** A receiver that may be behind is sent this many of the newest entries. */
 #define KVI_TRAIL_RECENT      4u
-/* The most bytes that a HISTORY adds to an envelope without a whole ring document (2). */
+/* The most bytes that a HISTORY adds to an envelope without a whole ring document. */
 #define KVI_TRAIL_MESSAGE_MAX ((KVI_TRAIL_RECENT + 3) * KVI_WIRE_TRAIL_ENTRY_LEN)
 
 typedef struct kvi_trail_entry {
@@ -32,7 +32,7 @@ typedef struct kvi_trail_entry {
 enum kvi_trail_verdict {
     KVI_TRAIL_SAME,   /* one history, as far as the trails reach back */
     KVI_TRAIL_FORKED, /* two histories */
-    KVI_TRAIL_UNKNOWN /* the entries at hand do not tell */
+    KVI_TRAIL_UNKNOWN /* the available entries are not enough to decide */
 };
 
 static inline size_t kvi_trail_count(kvi_slice trail)
@@ -65,8 +65,8 @@ size_t kvi_trail_count_until(kvi_slice trail, uint64_t epoch);
 /** Looks a document up. KVI_TRAIL_UNKNOWN: its epoch is outside the trail. */
 enum kvi_trail_verdict kvi_trail_find(kvi_slice trail, kvi_trail_entry document);
 
-/** Returns the HISTORY, which borrows from the trail, for a node that has shown this epoch; 0:
- *  none. whole: a document follows. The trail must not be empty. */
+/** Returns the HISTORY for a node whose last shown epoch is `shown` (0: none). It borrows from the
+ *  trail, which must not be empty. whole: a whole ring document follows it. */
 kvi_wire_history kvi_trail_message(kvi_slice trail, uint64_t shown, bool whole);
 
 /** Compares a trail, which must not be empty, with the HISTORY of another node of the same
