@@ -148,7 +148,8 @@ int kvi_client_restore_bind_spaces(kvi_client *c, const kvi_ring *ring)
     uint32_t count;
     const kvi_ring_space *spaces = kvi_ring_spaces(c->cluster->ring, &count);
     uint32_t first = kvi_ring_next_space_id(ring);
-    /* Only the first ids of dropped keyspaces are bound, because millions may have been skipped. */
+    /* Only the first KVI_RING_SPACES_MAX ids of dropped keyspaces are recorded, because millions of
+     * ids may have been skipped. */
     uint64_t end = kvi_min_u64(kvi_ring_next_space_id(c->cluster->ring),
                                (uint64_t)first + KVI_RING_SPACES_MAX);
     int err = KV_OK;
