@@ -70,7 +70,8 @@ static int unknown_call_error(const kvi_wire_call *call)
 
 /* --- inquiries -------------------------------------------------------------------------------- */
 
-/** The statistics and their encoding. This is too large for the stacks of some applications. */
+/** The statistics and their encoding. They are allocated, because they are too large for the stacks
+ *  of some applications. */
 typedef struct figures {
     kv_statistics stats;
     uint8_t encoded[KVI_REMOTE_STATS_NUMBERS * KVI_VARINT64_MAX];
@@ -134,8 +135,9 @@ static void probe_ended(kvi_disk_probe *probe)
     }
 }
 
-/** Returns true if the inquiry waits for a probe of the disk. Its caller repeats it meanwhile, with
- *  pauses that grow like the age of the probe. It waits only if there is time for that. */
+/** Returns true if the answer to the inquiry is deferred until a disk probe ends. The caller
+ *  repeats the inquiry meanwhile, with pauses that grow like the age of the probe. The answer is
+ *  deferred only if the caller's timeout allows for another repetition. */
 static bool awaits_probe(kvi_remote *r, uint64_t from, const kvi_wire_call *call)
 {
     uint64_t pause_ns;
@@ -202,7 +204,8 @@ int kvi_remote_check_name(kvi_slice name)
                          KVI_WIRE_CALL_NAME_MAX);
 }
 
-/** Sets the path of the checkpoint (remote.h, 4). */
+/** Sets the path of a checkpoint, directly below the directory that the application has
+ *  configured. */
 static int set_path(const kvi_remote *r, kvi_slice name, kvi_task *task)
 {
     int err = kvi_remote_check_name(name);

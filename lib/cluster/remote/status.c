@@ -14,8 +14,8 @@ static bool disk_hangs(const kvi_storage *storage, const kvi_disk_probe *p, uint
 
 /* --- the probe -------------------------------------------------------------------------------- */
 
-/* Syncs the directory if that is due, and measures the free space. Only the duration of the sync
- * counts. The engine itself handles a sync that fails. */
+/* Syncs the directory if that is due, and measures the free space. The sync serves only to detect a
+ * hanging disk, so its result is ignored; the engine itself handles a failure. */
 static void probe_disk(kvi_storage_job *job)
 {
     kvi_disk_probe *p = KVI_CONTAINER_OF(job, kvi_disk_probe, job);

@@ -33,12 +33,13 @@ typedef struct kvi_disk_probe {
     void (*ended)(struct kvi_disk_probe *probe);
 } kvi_disk_probe;
 
-/** Starts a probe unless one runs (1). Returns true if one is in progress, and the disk does not
- *  count as hanging yet. `ended` is called at the end of each probe, never from this call. */
+/** Starts a probe of the disk, unless one is running. Returns true if a probe is in progress and
+ *  the disk does not count as hanging yet. `ended` is called at the end of each probe, never from
+ *  this call. */
 bool kvi_disk_probe_run(kvi_disk_probe *probe, const kvi_local *local, kvi_storage *storage,
                         void (*ended)(kvi_disk_probe *probe));
 
-/** Sets the numbers of KVI_WIRE_CALL_STATUS, which were zeroed. */
+/** Fills in the numbers of a KVI_WIRE_CALL_STATUS report. The caller has zeroed them. */
 void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
                      const kvi_disk_probe *probe, const kvi_hints *hints,
                      const kv_statistics *stats, uint64_t *numbers);

@@ -51,7 +51,7 @@ static void repaired(kvi_repair *repair)
     t->done(t);
 }
 
-/* --- steps that handle one table (1) ---------------------------------------------------------- */
+/* --- steps that handle one table -------------------------------------------------------------- */
 
 static int verify_table(kvi_task *t)
 {
@@ -93,7 +93,7 @@ static void next_table(kvi_task *t)
     kvi_storage_job_begin(t->storage, &t->job, handle_table, table_handled);
 }
 
-/* --- steps of the engine (2) ------------------------------------------------------------------ */
+/* --- steps that the engine runs --------------------------------------------------------------- */
 
 /* The job `job` asks the engine for the step, which may need the disk. The job `woken` is submitted
  * when the step has ended. They return in either order. */
