@@ -35,8 +35,9 @@ int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm)
     return KV_OK;
 }
 
-/* After a failure the old bound stays, so promises above it are synced. But a new owner of
- * registers waits for the new one (donor_floors.h), so it must be tried again. */
+/* Completes the write of a bound. After a failure the old bound stays, and promises above it are
+ * synced. The write must still be retried, because a new owner of registers waits for the new bound
+ * (donor_floors.h). */
 static void raised(kvi_record_write *w, int err)
 {
     kvi_ballot_bound *b = w->user;
@@ -58,7 +59,7 @@ void kvi_ballot_bound_raise(kvi_ballot_bound *b, uint32_t bound)
 
     if (b->busy || bound <= c->ballots.bound || c->now_ns < b->retry_ns)
         return;
-    if (bound < b->written) /* a failed write may be on the disk */
+    if (bound < b->written) /* a failed write may have reached the disk, so never go lower */
         bound = b->written;
     kvi_put_u32(bytes + 1, bound);
     if (kvi_buf_set(&b->write.bytes, bytes, sizeof bytes))

@@ -23,8 +23,8 @@ void kvi_ballot_bound_init(kvi_ballot_bound *b, kvi_identity *identity);
 /** Frees the memory of b. No write may be in progress. */
 void kvi_ballot_bound_deinit(kvi_ballot_bound *b);
 
-/** Makes the stored bound the floor of this session. May wait for the disk. KV_ECORRUPT, KV_EIO,
- *  KV_ENOMEM. */
+/** Reads the stored bound, and makes it the ballot floor of this session. May wait for the disk.
+ *  KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm) KVI_NODISCARD;
 
 /** Writes a higher bound, and sets kvi_cluster.ballots.bound when it is durable. Does nothing while

@@ -25,11 +25,11 @@
  * 5. A store without other nodes uses its own clock.
  * 6. A change between right, wrong and disputed is logged once it has lasted for
  *    KVI_CLUSTER_TIME_LOG_NS.
- * 7. The expiry of a value is beyond doubt if the time is checked and two clocks have agreed on it,
- *    or if no other member has a vote. Otherwise the time may be wrong by any amount, but it is
+ * 7. A value has certainly expired if the time is checked and two clocks have agreed on it, or if
+ *    no other member has a vote. Otherwise the time may be wrong by any amount. But it has been
  *    *steady* since it last jumped, and since a member with an unknown clock was last heard. A
- *    value that was written for no longer than that is older than its lifetime, or has its expiry
- *    from this time.
+ *    value whose time to live is within that period either is older than its time to live, or got
+ *    its expiry from this same time, so its expiry is certain too.
  *
  * All functions run on the node's owner thread.
  */
@@ -55,28 +55,28 @@
 /* The error of a measurement grows by 1 ms in this many ms. */
 #define KVI_CLUSTER_TIME_DRIFT             2000
 
-/** What this node knows of a member's clock; a part of its peer. */
+/** What this node knows of a member's clock, stored in its peer. */
 typedef struct kvi_peer_clock {
     bool known;          /* the member has answered with its time */
     kvi_clock_vote vote; /* the member's own clock */
     bool sure;           /* the member knows the cluster time */
-    int64_t sure_ms;     /* the member's cluster time, as a vote */
-    uint64_t at_ns;      /* when it answered */
+    int64_t sure_ms;     /* the member's cluster time, as an offset like a vote */
+    uint64_t at_ns;      /* when the member answered */
     kvi_retry ask;
-    bool waited;         /* its first message has started a wait for the time */
+    bool waited;         /* the member's first message has started a wait for its time */
     uint64_t awaited_ns; /* since when the member is alive without answering; 0: not awaited */
 } kvi_peer_clock;
 
 typedef struct kvi_cluster_time {
     kvi_peer_part part;
     kvi_clock_select wall;
-    int64_t own_ms;       /* this node's own vote (vclock/clock_select.h) */
-    int64_t suspended_ms; /* kvi_os_boot_ns() minus kvi_os_mono_ns(): how long the machine was
-                         suspended */
-    bool answered;        /* a member has told its time */
-    bool checked;         /* the time was confirmed by other clocks since the start (3) */
-    uint64_t steady_ns;   /* since when the time is steady (invariant 7) */
-    int64_t judged_ms;    /* the cluster time by the last verdict, as a vote */
+    int64_t own_ms; /* this node's own vote (vclock/clock_select.h) */
+    /* How long the machine has been suspended: kvi_os_boot_ns() minus kvi_os_mono_ns(). */
+    int64_t suspended_ms;
+    bool answered;      /* at least one member has reported its time */
+    bool checked;       /* other clocks have confirmed the time since the node started */
+    uint64_t steady_ns; /* when the time last jumped, or a member with an unknown clock was heard */
+    int64_t judged_ms;  /* the cluster time at the last verdict, as an offset like a vote */
     uint64_t due_ns;
     enum kvi_clock_select_state logged; /* the state that was last logged */
     uint64_t changed_ns;                /* when wall.state last changed */
@@ -96,7 +96,8 @@ enum kvi_time_trust kvi_cluster_time_judge_trust(void *user);
 /** Implements kvi_cluster.sure_lifetime_ms. */
 int64_t kvi_cluster_time_sure_lifetime_ms(void *user);
 
-/** Handles a sign of life of a member. The first one starts the wait for that member's time (3). */
+/** Handles a sign of life of a member. Until the time is checked, the first one makes
+ *  time-dependent requests wait briefly for that member's clock. */
 void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer);
 /** Asks a member for its time, now that its features are known. */
 void kvi_cluster_time_request(kvi_node *n, kvi_peer *peer);

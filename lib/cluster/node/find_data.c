@@ -16,7 +16,7 @@
 typedef struct kvi_data_search {
     kvi_storage_job job;
     kvi_buf document;
-    kvi_ring *ring; /* decoded from it */
+    kvi_ring *ring; /* the decoded `document` */
     enum kvi_data_kind kind;
     uint64_t seq; /* sequence number of the last write before the job */
     bool found, ended;

@@ -53,7 +53,8 @@ static bool note(const kvi_mailbox *m, char **list, uint32_t *count, uint32_t ma
     return copy != NULL;
 }
 
-/** Tells the owner what the lists hold now. Requires `lock`. */
+/** Publishes which lists are not empty, so that the owner can check without the lock. Requires
+ *  `lock`. */
 static void note_contents(kvi_mailbox *m)
 {
     m->contents = (kvi_list_empty(&m->mails) ? 0 : HAS_MAIL) | (m->lost_count > 0 ? HAS_LOST : 0) |
@@ -84,7 +85,7 @@ static int refuse(kvi_mailbox *m, const char *address)
     return noted || !address ? KV_EBUSY : KV_OK;
 }
 
-/** Requires `lock`. */
+/** Queues a message, and wakes the owner. Requires `lock`. */
 static void add(kvi_mailbox *m, kvi_mail *mail)
 {
     kvi_list_push_back(&m->mails, &mail->link);

@@ -31,9 +31,11 @@
 /** A received message. Freed by kvi_mail_free(). */
 typedef struct kvi_mail {
     kvi_list link;
-    bool proved;   /* the transport has authenticated the peer */
-    uint8_t role;  /* kv_peer.role */
-    int failure;   /* not 0: the err of kv_connect_failed(); bytes is its text, with a NUL */
+    bool proved;  /* the transport has authenticated the peer */
+    uint8_t role; /* kv_peer.role */
+    /* If not 0, this is a report of kv_connect_failed() with this error, and `bytes` is its text
+     * with a NUL. */
+    int failure;
     char *address; /* "": unknown */
     kvi_slice bytes;
 } kvi_mail;

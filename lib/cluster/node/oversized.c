@@ -27,8 +27,9 @@ static void refuse_apply(kvi_node *n, const kvi_peers_oversized *u)
     kvi_node_to_asker(n, &from, &m);
 }
 
-/** Ends a forwarded write, as if the node had refused it. The node would have: its limit for
- *  messages is above those for values and batches. */
+/** Fails a forwarded write that is too long to send, as if the receiver had refused it. The
+ *  receiver would have done so, because its limit for messages is above those for values and
+ *  batches. */
 static void refuse_forward(kvi_node *n, const kvi_peers_oversized *u)
 {
     static const char why[] = "the write is longer than the node accepts: open the nodes with more "
@@ -42,7 +43,7 @@ static void refuse_forward(kvi_node *n, const kvi_peers_oversized *u)
     kvi_coordinator_receive(n->coordinator, u->node, kvi_node_open_id_of(n, u->node), &m);
 }
 
-/** Answers the node's request for an object or a page with an error. */
+/** Sends KV_ETOOBIG in place of an answer that was too long to send. */
 static void answer(kvi_node *n, const kvi_peers_oversized *u)
 {
     kvi_wire_message m = {.kind = u->label.kind};

@@ -140,5 +140,5 @@ void kvi_replication_cancel(kvi_replication *r)
 {
     r->replica.closing = true;
     kvi_repair_cancel(&r->exchange);
-    kvi_intake_push(&r->replica.intake); /* so that its pages end */
+    kvi_intake_push(&r->replica.intake); /* flushes the received pages, so that they complete */
 }

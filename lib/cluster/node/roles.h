@@ -20,14 +20,15 @@
 
 #include "cluster/node/senders.h"
 
-/** Takes the role that the transport has reported while it started. KV_EACCES: the store is not a
- *  client, and the role is not that of a node. */
+/** Adopts the role that the transport has reported for this node's credential at its start.
+ *  KV_EACCES: the store is not a client, and the role is not that of a node. */
 int kvi_roles_take_own(kvi_node *n, bool is_client) KVI_NODISCARD;
 
-/** Checks an envelope whose credential is not that of a node (1). Counts it if it is refused. */
+/** Checks an envelope whose credential is not that of a node. Returns false, and counts a refusal,
+ *  if it is in the name of a member. */
 bool kvi_roles_admit_envelope(kvi_node *n, const kvi_sender *from);
 
-/** Returns true if the role allows the message (2). */
+/** Returns true if a sender with this role may send the message. */
 bool kvi_roles_allow(unsigned role, const kvi_wire_message *m);
 
 /** Handles a reader's request for a keyspace that its ring document lacks. Creates nothing. */

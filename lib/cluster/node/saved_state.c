@@ -60,7 +60,8 @@ void kvi_node_save_trees(kvi_node *n)
     kvi_buf_deinit(&k.value);
 }
 
-/* Restores the generations that can be read: the records, or their copies. */
+/* Restores the tombstone generations that are readable, from their records or, with `copies`, from
+ * the copies of these. */
 static int restore_generations(kvi_node *n, kvi_lsm *lsm, bool copies)
 {
     uint8_t from[2 * KVI_KEYSPACE_PREFIX_MAX] = {0}, to[2 * KVI_KEYSPACE_PREFIX_MAX];

@@ -61,7 +61,8 @@ enum kvi_wire_sender kvi_sender_standing(const kvi_node *n, const kvi_sender *fr
     return address_fits(n, member, from) ? KVI_WIRE_FROM_MEMBER : KVI_WIRE_FROM_ELSEWHERE;
 }
 
-/** Returns true if a message meets the further condition that its kind has for this standing. */
+/** Returns true if a message passes the extra check that some kinds have for a sender of this
+ *  standing. */
 static bool meets_condition(const kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     if (from->standing == KVI_WIRE_FROM_HOST && m->kind == KVI_WIRE_WATERMARKS)
@@ -83,8 +84,9 @@ bool kvi_sender_may_send(const kvi_node *n, const kvi_sender *from, const kvi_wi
         return true;
     if (from->standing == KVI_WIRE_FROM_CLIENT)
         return kvi_client_session_may_send(&n->local, m->kind, from->header.epoch);
-    /* Members address the lost session of a backup until it has refuted that. All of them may have
-     * joined after the backup, so it needs their gossip before it can get their document. */
+    /* Members keep addressing the lost session of a node restored from a backup, until it refutes
+     * that session. All of them may have joined after the backup, so the node needs their gossip
+     * before it can get their ring document. */
     if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_GOSSIP)
         return n->watermarks.restored || n->cluster.status == KVI_STATUS_BEHIND;
     return kvi_wire_may_send(m->kind, from->standing) && meets_condition(n, from, m);

@@ -25,8 +25,8 @@ typedef struct kvi_sender {
     enum kvi_trail_verdict history; /* valid only if the sender is of this cluster */
 } kvi_sender;
 
-/** Returns the standing that follows from the header and the address. That is never CLIENT or
- *  NEWER: a stranger becomes one of these when receive.c has met it. */
+/** Classifies the sender of an envelope by its header and address. The result is never CLIENT or
+ *  NEWER: only receive.c promotes a stranger to one of these. */
 enum kvi_wire_sender kvi_sender_standing(const kvi_node *n, const kvi_sender *from);
 
 /** Returns true if the sender is a member at its own address. */
@@ -40,7 +40,8 @@ bool kvi_sender_may_send(const kvi_node *n, const kvi_sender *from, const kvi_wi
 
 /** Counts a refused message in *counter, and remembers its sender for the log. */
 void kvi_sender_refuse(kvi_node *n, const kvi_sender *from, uint64_t *counter);
-/** Refuses a message of a sender that this node does not know, under the counter that fits. */
+/** Refuses a message from an unknown sender, and counts it as foreign, misdirected or a
+ *  stranger's. */
 void kvi_sender_refuse_unknown(kvi_node *n, const kvi_sender *from);
 
 #endif

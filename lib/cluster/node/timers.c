@@ -5,7 +5,7 @@
 #include "cluster/node/impl.h"
 #include "cluster/peers/features.h"
 
-/** A client takes no part in gossip. */
+/** Returns when gossip is due; never for a client, which takes no part in it. */
 static uint64_t gossip_due_ns(const void *module)
 {
     const kvi_node *n = module;
