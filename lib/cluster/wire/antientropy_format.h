@@ -8,8 +8,9 @@
 
 #include "cluster/wire/codec.h"
 
-/** Asks for the sums of token ranges (antientropy/tree.h) under the ring of this epoch. The sum of
- *  a range with several partitions includes only those that both nodes serve reads for. */
+/** Asks for the Merkle tree hashes ("sums") of token ranges (antientropy/tree.h), under the ring
+ *  document of `epoch`. The sum of a range with several partitions includes only the partitions for
+ *  which both nodes serve reads. */
 typedef struct kvi_wire_tree {
     uint64_t id, epoch;
     /** At most KVI_WIRE_SPANS_MAX kvi_wire_span items, which together have 1 to KVI_WIRE_SUMS_MAX
@@ -54,7 +55,8 @@ KVI_WIRE_CODEC kvi_wire_code_tree_answer(kvi_wire_io io, kvi_wire_tree_answer *m
     return (m->err != 0) == (m->sums.count > 0) ? "it must have either an error or hashes" : NULL;
 }
 
-/** Like a SCAN, but asks for digests only. */
+/** Asks for a page of the keys in a token range, as a SCAN does, but with the digest of each object
+ *  in place of the object. */
 typedef struct kvi_wire_digests {
     uint64_t id;
     uint32_t space;
@@ -80,7 +82,7 @@ typedef struct kvi_wire_digests_answer {
     uint64_t id;
     int32_t err;
     bool more;
-    kvi_wire_items items; /* kvi_wire_digest */
+    kvi_wire_items items; /* a list of kvi_wire_digest */
 } kvi_wire_digests_answer;
 
 KVI_WIRE_CODEC kvi_wire_code_digests_answer(kvi_wire_io io, kvi_wire_digests_answer *m)

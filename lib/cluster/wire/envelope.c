@@ -75,7 +75,7 @@ int kvi_wire_begin(kvi_buf *b, const kvi_wire_header *header)
     return KV_OK;
 }
 
-/* The builds of the tests do not trust the lists of a node's own messages. */
+/* Test builds also validate the lists in the messages that a node has built itself. */
 #ifdef KVI_CHECK_LOCKS
 #define CHECKS_OWN_LISTS true
 #else
@@ -217,7 +217,8 @@ int kvi_wire_open(kvi_slice envelope, kvi_wire_header *header, kvi_wire_reader *
     return KV_OK;
 }
 
-/* Makes each further kvi_wire_next() fail: it finds a message left, but no byte of it. */
+/* Reports a malformed message, and makes each further kvi_wire_next() fail: the reader is left with
+ * one message to read, but no bytes. */
 KVI_COLD static int spoil(kvi_wire_reader *r, const char *name, const char *why)
 {
     r->p = r->end;

@@ -22,9 +22,10 @@
 #include "system/base/buf.h"
 
 typedef struct kvi_wire_header {
-    uint8_t uuid[KVI_WIRE_UUID_LEN]; /* all zero: not a member of a cluster yet */
+    /* The cluster's id; all zero if the sender has no cluster yet. */
+    uint8_t uuid[KVI_WIRE_UUID_LEN];
     uint64_t from_node, from_session_id;
-    uint64_t to_session_id; /* 0: any session */
+    uint64_t to_session_id; /* the receiver's session; 0: any session may receive it */
     uint64_t epoch;
 } kvi_wire_header;
 
@@ -32,7 +33,7 @@ typedef struct kvi_wire_header {
  *  same sender has it. id 0: the message cannot be identified. */
 typedef struct kvi_wire_label {
     enum kvi_wire_kind kind;
-    bool background; /* kvi_wire_is_background(), also if the message cannot be identified */
+    bool background; /* the message is background work; valid even if id is 0 */
     uint64_t id;
 } kvi_wire_label;
 

@@ -85,7 +85,7 @@ static kvi_wire_fragment_in_flight *free_flight(kvi_wire_fragmenter *s)
     return NULL;
 }
 
-/* Returns those of the bytes that are between the offsets from and to. */
+/* Returns the part of `bytes` between the offsets `from` and `to`, clipped to its length. */
 static kvi_slice between(kvi_slice bytes, size_t from, size_t to)
 {
     to = kvi_min_size(to, bytes.len);
@@ -137,7 +137,7 @@ int kvi_wire_fragmenter_next(kvi_wire_fragmenter *s, const kvi_wire_header *head
         flight = free_flight(s);
     }
     if (!flight) {
-        s->retry_ns = 0; /* the window has closed meanwhile */
+        s->retry_ns = 0; /* nothing can be sent now, so a planned retry is obsolete */
         return KV_ENOTFOUND;
     }
     err = write_fragment(s, header, next.index, b, parts);

@@ -46,7 +46,7 @@
 
 #define KVI_WIRE_WINDOW              64u
 #define KVI_WIRE_RESENDS_MAX         16u /* a fragmenter fails if one fragment needs more */
-#define KVI_WIRE_RESEND_SHIFT        4u  /* the timeout doubles up to 4 times */
+#define KVI_WIRE_RESEND_SHIFT        4u  /* most doublings of the retransmission timeout */
 #define KVI_WIRE_REASSEMBLIES_MAX    16u /* envelopes of one peer that are reassembled at a time */
 #define KVI_WIRE_REASSEMBLED_IDS_MAX 64u /* delivered ids that are remembered */
 
@@ -69,7 +69,7 @@ typedef struct kvi_wire_fragment_in_flight {
 
 typedef struct kvi_wire_fragmenter {
     kvi_buf head;       /* owned: the envelope without its tail */
-    kvi_wire_tail tail; /* with a reference */
+    kvi_wire_tail tail; /* the envelope's last field, if it was not copied; holds a reference */
     size_t len;         /* total length of head and tail */
     uint64_t id;
     uint64_t first_ns;  /* timeout of a fragment that was sent once */
@@ -80,7 +80,7 @@ typedef struct kvi_wire_fragmenter {
     uint32_t flights; /* fragments in flight */
     uint32_t fresh;   /* fragments in flight that were sent only once */
     bool failed;
-    uint64_t retry_ns; /* not 0: memory was lacking, try again at this time */
+    uint64_t retry_ns; /* when to retry after an allocation has failed; 0: none has */
     kvi_wire_fragment_in_flight flight[KVI_WIRE_WINDOW];
 } kvi_wire_fragmenter;
 
@@ -102,7 +102,8 @@ void kvi_wire_fragmenter_deinit(kvi_wire_fragmenter *s);
 int kvi_wire_fragmenter_next(kvi_wire_fragmenter *s, const kvi_wire_header *header, uint64_t now_ns,
                              kvi_buf *b, kvi_slice parts[KVI_WIRE_FRAGMENT_PARTS]) KVI_NODISCARD;
 
-/** Takes back the fragment that was just written for the first time, because it has not left. */
+/** Marks the last new fragment as unsent again. Call it if that fragment could not be handed to the
+ *  transport. */
 void kvi_wire_fragmenter_take_back(kvi_wire_fragmenter *s);
 
 /** Takes the acknowledgement of a fragment; ignores it if the fragment is not in flight. Returns
@@ -137,7 +138,7 @@ typedef struct kvi_wire_reassembly {
     uint64_t id;
     uint32_t count, total_len, have;
     uint64_t touched_ns; /* when the last new fragment arrived */
-    /** Identifies its first message, once the start of the envelope has arrived. */
+    /** The label of the envelope's first message. It is set when the first fragment arrives. */
     kvi_wire_label label;
     uint8_t *bytes; /* owned: the envelope's total_len bytes, then one bit per fragment */
     size_t bytes_len;
@@ -157,7 +158,7 @@ void kvi_wire_reassembler_init(kvi_wire_reassembler *g, const kvi_mem *mem,
                                const kvi_wire_reassembler_limits *limits);
 void kvi_wire_reassembler_deinit(kvi_wire_reassembler *g);
 
-/** Drops everything, because the peer has restarted. */
+/** Drops all incomplete envelopes and forgets the delivered ids. Call it when the peer restarts. */
 void kvi_wire_reassembler_reset(kvi_wire_reassembler *g);
 
 /** Takes a decoded fragment. The caller acknowledges it if the result is not negative:

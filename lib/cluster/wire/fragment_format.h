@@ -50,8 +50,8 @@ KVI_WIRE_CODEC kvi_wire_code_fragment(kvi_wire_io io, kvi_wire_fragment *m)
     return m->bytes.len == len ? NULL : "its length does not match its index";
 }
 
-/** As kvi_wire_fragment_ack.index, this says that the envelope is longer than the receiver accepts.
- *  Older versions ignore it. */
+/** A special value of kvi_wire_fragment_ack.index: the envelope is longer than the receiver
+ *  accepts. Older versions ignore it. */
 #define KVI_WIRE_FRAGMENT_TOO_LONG UINT32_MAX
 
 typedef struct kvi_wire_fragment_ack {

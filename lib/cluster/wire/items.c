@@ -248,7 +248,8 @@ KVI_FLATTEN int kvi_wire_objects_put_later(kvi_buf *b, uint32_t space, kvi_slice
                                            uint8_t **at)
 {
     kvi_field_writer w = {NULL, 0, KV_OK, NULL};
-    kvi_wire_object item = {space, key, kvi_slice_of(key.data, len)}; /* is only counted */
+    /* This item only serves to measure the length. Its object bytes are never read. */
+    kvi_wire_object item = {space, key, kvi_slice_of(key.data, len)};
     int err = append_counted(b, &w, code_object(KVI_WIRE_WRITING(&w), &item));
 
     if (err)

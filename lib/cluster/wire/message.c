@@ -3,8 +3,8 @@
  */
 #include "cluster/wire/message.h"
 
-/* The passes of a codec. Each works on a local variable, which stays in registers. An encoder may
- * drop the const, because it changes nothing. */
+/* Defines the measure, encode and decode functions of a kind. Each works on a local reader or
+ * writer, which stays in registers. Encoding may cast away const, because it changes nothing. */
 #define DIRECTIONS(number, name, type, member, codec, ...)                                    \
     KVI_FLATTEN static const char *kvi_wire_measure_##name(                                   \
         kvi_field_writer *out, const kvi_wire_message *m, bool checks_lists)                  \
@@ -39,7 +39,7 @@
 
 KVI_WIRE_TABLE(DIRECTIONS)
 
-/* The words of the columns `id` and `senders`. */
+/* The short names that the columns `id` and `senders` of kinds.h use. */
 #define NO_ID               KVI_WIRE_ID_NONE, 0
 #define ID(field)           KVI_WIRE_ID_PLAIN, offsetof(kvi_wire_message, u.field)
 #define LONG_REQUEST(field) KVI_WIRE_ID_LONG_REQUEST, offsetof(kvi_wire_message, u.field)

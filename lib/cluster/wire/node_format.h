@@ -32,8 +32,8 @@ KVI_WIRE_CODEC kvi_wire_code_features(kvi_wire_io io, kvi_wire_features *m)
     return NULL;
 }
 
-/** Asks for the receiver's node id. The header of the answer has it (peers/address_check.h).
- *  */
+/** Asks for the receiver's node id, which arrives in the envelope header of the answer
+ *  (peers/address_check.h). */
 typedef struct kvi_wire_identify {
     uint64_t token; /* random; the answer repeats it */
     bool answer;
@@ -50,8 +50,8 @@ KVI_WIRE_CODEC kvi_wire_code_identify(kvi_wire_io io, kvi_wire_identify *m)
 typedef struct kvi_wire_clock {
     uint64_t asked_ns; /* monotonic clock of the requesting node; the answer repeats it */
     uint64_t wall_ms;  /* since 1970, UTC */
-    uint64_t time_ms;  /* the cluster time that the sender uses, if the clocks have agreed on one;
-                          otherwise 0 */
+    /* The cluster time that the sender uses; 0 if the clocks have not agreed on one. */
+    uint64_t time_ms;
     bool answer;
 } kvi_wire_clock;
 
@@ -70,8 +70,8 @@ typedef struct kvi_wire_watermark {
     uint64_t seq; /* a sequence number of its engine; 0: there is no watermark */
 } kvi_wire_watermark;
 
-/** The watermark of the sender's session, and the last one that the sender knows of the
- *  receiver. */
+/** Tells how far the sender has synced its writes (era and seq), and the last watermark of the
+ *  receiver that the sender knows (yours). */
 typedef struct kvi_wire_watermarks {
     uint64_t era, seq;
     uint64_t to; /* the node id of the receiver: another node may have its address by now */
@@ -91,14 +91,14 @@ KVI_WIRE_CODEC kvi_wire_code_watermarks(kvi_wire_io io, kvi_wire_watermarks *m)
     return NULL;
 }
 
-/** Travels through the queues of a link and back (peers/link.h). The answer repeats the numbers,
- *  which only the node that asks interprets. */
+/** A probe that passes through the queues of a link and back, to measure their delay
+ *  (peers/link.h). The answer repeats the numbers, which only the asking node interprets. */
 typedef struct kvi_wire_receipt {
     uint64_t sent_ns, bytes;
     uint32_t envelope_bytes;
     bool answer;
     bool urgent;  /* the receipt overtakes the queues, and so does its answer */
-    bool waiting; /* requests wait at the sender, which is their origin (port/background.h) */
+    bool waiting; /* the sender has client requests that wait for admission (port/background.h) */
 } kvi_wire_receipt;
 
 KVI_WIRE_CODEC kvi_wire_code_receipt(kvi_wire_io io, kvi_wire_receipt *m)
@@ -116,7 +116,7 @@ KVI_WIRE_CODEC kvi_wire_code_receipt(kvi_wire_io io, kvi_wire_receipt *m)
 typedef struct kvi_wire_session {
     kvi_slice address; /* the client's own address */
     bool ask;          /* requests a SESSION_ANSWER */
-    uint64_t known;    /* `known` of the last SESSION_ANSWER; 0: there was none */
+    uint64_t known;    /* id of the member list that the client has received last; 0: none */
     uint64_t next;     /* lower bound for the number of the client's next write with witnesses */
 } kvi_wire_session;
 

@@ -24,8 +24,8 @@ void kvi_wire_lend_tail(kvi_wire_message *m, kvi_shared *envelope)
     apply->shared = envelope;
 }
 
-/* Writes the body of a valid message whose tail was emptied, up to the length of the tail. Returns
- * the end. */
+/* Encodes the body of a valid message whose tail was emptied, and writes tail_len as the length of
+ * that tail. Returns the end of the written bytes. */
 static uint8_t *put_body(uint8_t *p, kvi_wire_message *m, size_t tail_len)
 {
     kvi_field_writer w = {p, 0, KV_OK, NULL};
@@ -62,7 +62,7 @@ int kvi_wire_add_head(kvi_buf *b, const kvi_wire_message *message)
 
     KVI_ASSERT(apply || m.kind == KVI_WIRE_FRAGMENT);
     if (len == 0 || len > KVI_WIRE_ENVELOPE_MAX - b->len || count == KVI_WIRE_MESSAGES_MAX) {
-        err = kvi_wire_add(b, message); /* names the reason */
+        err = kvi_wire_add(b, message); /* fails, and sets the error detail */
         KVI_ASSERT(err);
         return err;
     }

@@ -18,7 +18,8 @@
 
 #define KVI_WIRE_TAIL_PARTS_MAX 2u
 
-/** A tail that stays valid while its owner does. Zeroed: there is none. */
+/** The long last field of a message, in a shared buffer. `bytes` is valid as long as `owner` lives.
+ *  A zeroed struct means that there is no tail. */
 typedef struct kvi_wire_tail {
     kvi_shared *owner;
     kvi_slice bytes;
@@ -38,7 +39,8 @@ static inline kvi_wire_tail kvi_wire_shared_tail(const kvi_wire_message *m)
 }
 
 /** Lets the handler of a decoded APPLY or OFFER keep the envelope instead of a copy of the objects.
- *  Does nothing unless they are most of it, so that a short message holds no long envelope. */
+ *  Does nothing unless the objects fill more than half of the envelope, so that a short message
+ *  does not pin a long envelope in memory. */
 void kvi_wire_lend_tail(kvi_wire_message *m, kvi_shared *envelope);
 
 /** Like kvi_wire_add() for an APPLY, an OFFER or a FRAGMENT, but leaves out the bytes of the tail.

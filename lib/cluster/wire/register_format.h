@@ -8,24 +8,25 @@
 
 #include "cluster/wire/codec.h"
 
-/** kvi_wire_register.what */
+/** The kinds of requests, for kvi_wire_register.what. */
 enum { KVI_WIRE_REGISTER_READ = 1, KVI_WIRE_REGISTER_PREPARE = 2, KVI_WIRE_REGISTER_ACCEPT = 3 };
 
 /** kvi_wire_register.flags. Unknown bits are refused. */
 enum {
     KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* READ: the answer needs no version */
     KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* PREPARE: for a put, so a full disk refuses it */
-    /* ACCEPT: a moving key waits for the version, so a full disk takes it. Only with
-     * KVI_FEATURE_NEEDED. */
+    /* In an ACCEPT: rebalancing of the key waits for this version, so a replica stores it even if
+     * its disk is full. Needs KVI_FEATURE_NEEDED. */
     KVI_WIRE_REGISTER_NEEDED = 1u << 2,
-    /* READ, PREPARE: expired_ms follows. Only with KVI_FEATURE_SURVEYS. */
+    /* In a READ or PREPARE: the message includes expired_ms. Needs KVI_FEATURE_SURVEYS. */
     KVI_WIRE_REGISTER_EXPIRED = 1u << 3,
-    /* ACCEPT: a client's answer waits for the version, so a full disk takes it while it lends its
-     * reserve. Only with KVI_FEATURE_NEEDED. */
+    /* In an ACCEPT: a client waits for this version, so a replica with a full disk stores it as
+     * long as it may use its reserved space. Needs KVI_FEATURE_NEEDED. */
     KVI_WIRE_REGISTER_AWAITED = 1u << 4,
-    /* READ: the answer shows the version without its value. Only with KVI_FEATURE_SURVEYS. */
+    /* In a READ: the answer has the version without its value. Needs KVI_FEATURE_SURVEYS. */
     KVI_WIRE_REGISTER_BARE = 1u << 5,
-    /* PREPARE: rank and hold_ms follow (replica/guards.h). Only with KVI_FEATURE_GUARDS. */
+    /* In a PREPARE: the message includes rank and hold_ms, which ask for a guard against other
+     * proposers (replica/guards.h). Needs KVI_FEATURE_GUARDS. */
     KVI_WIRE_REGISTER_GUARD = 1u << 6
 };
 
@@ -40,10 +41,11 @@ typedef struct kvi_wire_register {
      *  it. */
     uint64_t counter, node;
     kvi_slice key;
-    kvi_slice version;   /* ACCEPT: the proposed version, an object; otherwise empty */
-    uint64_t expired_ms; /* a version that has expired by then is shown without its value; or 0 */
-    uint64_t rank;       /* the rank of the guard that the proposer asks for */
-    uint32_t hold_ms;    /* how long the proposer needs the guard; 0: it asks for none */
+    kvi_slice version; /* ACCEPT: the proposed version, an object; otherwise empty */
+    /* The answer omits the value of a version that has expired by this time; 0: not set. */
+    uint64_t expired_ms;
+    uint64_t rank;    /* the rank of the guard that the proposer asks for */
+    uint32_t hold_ms; /* how long the proposer needs the guard; 0: it asks for none */
 } kvi_wire_register;
 
 /** Returns the flags that this kind of request may have. */
@@ -97,16 +99,18 @@ KVI_WIRE_CODEC kvi_wire_code_register(kvi_wire_io io, kvi_wire_register *m)
 typedef struct kvi_wire_register_answer {
     uint64_t id;
     int32_t err; /* not 0: there is no vote, and the fields after floor are 0 */
-    /** The sender's ring epoch, or a bound of removed counters (replica/removals.h). */
+    /** With the bit KVI_REMOVALS_REPORTED, a ballot counter that no removed version of the key
+     *  exceeds (replica/removals.h). Otherwise the sender's ring epoch. */
     uint64_t epoch;
     uint32_t floor;   /* the highest ballot floor that the sender knows (replica/ballot_floor.h) */
     uint64_t counter; /* the counter of the ballot that the replica has voted on */
     bool granted;
     bool restored;      /* the replica may have forgotten earlier votes (repair/restored.h) */
     uint8_t durability; /* the durability of what the vote has changed */
-    uint64_t seen_counter, seen_node; /* the ballot that was accepted last; if not granted, the one
-                                         that was promised */
-    kvi_slice version;                /* the version that was accepted with the seen ballot */
+    /* The last ballot that the replica has accepted or, if it refuses, the one that it has
+     * promised. */
+    uint64_t seen_counter, seen_node;
+    kvi_slice version; /* the version that was accepted with the seen ballot */
 } kvi_wire_register_answer;
 
 KVI_WIRE_CODEC kvi_wire_code_register_answer(kvi_wire_io io, kvi_wire_register_answer *m)
@@ -135,7 +139,7 @@ KVI_WIRE_CODEC kvi_wire_code_register_answer(kvi_wire_io io, kvi_wire_register_a
     return NULL;
 }
 
-/** Asks a replica to do a get for a reader (coordinator/read/proxy.h). The answer is a
+/** Asks a replica to do a get for a read-only client (coordinator/read/proxy.h). The answer is a
  *  kvi_wire_forward_answer, whose `object` is the version. */
 typedef struct kvi_wire_proxy_get {
     uint64_t id;

@@ -18,8 +18,8 @@
 enum {
     /* Inquiries. */
     KVI_WIRE_CALL_STATUS = 1,
-    KVI_WIRE_CALL_STATS = 2, /* its numbers are those of kv_statistics, from `gets` on */
-    /* Tasks. The numbers of each are the fields of its public report, after `flags`. */
+    KVI_WIRE_CALL_STATS = 2, /* reports the fields of kv_statistics, from `gets` on */
+    /* Tasks. Each reports the fields of its public report struct that follow `flags`. */
     KVI_WIRE_CALL_REPAIR = 3,
     KVI_WIRE_CALL_VERIFY = 4,
     KVI_WIRE_CALL_COMPACT = 5,
@@ -28,15 +28,17 @@ enum {
 
 #define KVI_WIRE_UNREACHED_MAX 64u
 
-/** The numbers that describe the last loss of all replicas, in the keyspaces with one n. All are 0
- *  if there was none. */
+/** Indexes of the numbers that describe the last time that all replicas of some partitions were
+ *  lost. There is one such group for each replication factor n. All its numbers are 0 if there was
+ *  no loss. */
 enum {
     KVI_WIRE_LOSS_MS,         /* the time of the loss, since 1970 */
     KVI_WIRE_LOSS_SHARE,      /* the lost share of the ring, out of KVI_WIRE_LOSS_WHOLE */
     KVI_WIRE_LOSS_NEXT_SPACE, /* the keyspaces from this id on were created after the loss */
     KVI_WIRE_LOSS_NUMBERS,
-    /* A status has the numbers above for each n from 1 to 8. One more number for each n follows:
-     * all bits except the kvi_wire_loss_bit() of each keyspace that had this n. */
+    /* A status has one group of loss numbers for each n from 1 to 8. Then it has one mask for each
+     * n, in which all bits are set except the kvi_wire_loss_bit() of each keyspace that had this
+     * n. */
     KVI_WIRE_LOSSES_SPARED = 8 * KVI_WIRE_LOSS_NUMBERS,
     KVI_WIRE_LOSSES_NUMBERS = KVI_WIRE_LOSSES_SPARED + 8
 };
@@ -48,7 +50,7 @@ static inline uint64_t kvi_wire_loss_bit(uint32_t space)
     return UINT64_C(1) << space % 64;
 }
 
-/** Returns the index of the first number for this n, among KVI_WIRE_LOSSES_NUMBERS. */
+/** Returns the index at which the group of loss numbers for the replication factor n begins. */
 static inline size_t kvi_wire_loss_at(size_t n)
 {
     return (n - 1) * KVI_WIRE_LOSS_NUMBERS;
@@ -65,7 +67,7 @@ enum {
     KVI_WIRE_STATUS_MEMBERS_ALIVE,
     KVI_WIRE_STATUS_HINTS,
     KVI_WIRE_STATUS_CERTIFICATE_ENDS,
-    KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED, /* by the cluster's time */
+    KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED, /* judged by the cluster's time */
     KVI_WIRE_STATUS_DISK_HANGS,            /* the node then also refuses writes */
     KVI_WIRE_STATUS_STUCK_HINTS_FOR,       /* a member that is alive, but takes no hints; 0: none */
     /* The first KVI_WIRE_UNREACHED_MAX members that the node does not reach, then zeros. */
@@ -99,10 +101,10 @@ KVI_WIRE_CODEC kvi_wire_code_call(kvi_wire_io io, kvi_wire_call *m)
 
 typedef struct kvi_wire_report {
     uint64_t id;
-    bool running; /* the task has not ended, and the next fields are empty */
+    bool running; /* the task has not ended; err, text and numbers are empty */
     int32_t err;
     kvi_slice text;    /* the error detail; in a status without an error, the version of libkv */
-    kvi_slice numbers; /* varints */
+    kvi_slice numbers; /* the reported numbers, as consecutive varints */
 } kvi_wire_report;
 
 KVI_WIRE_CODEC kvi_wire_code_report(kvi_wire_io io, kvi_wire_report *m)

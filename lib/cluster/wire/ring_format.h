@@ -9,13 +9,14 @@
 #include "cluster/wire/codec.h"
 
 /** Asks to become a member. If the cluster holds data, the node must first show that it receives
- *  messages sent to its address: it repeats the JOIN with the proof that it was sent there. */
+ *  messages sent to its address: it gets a number there, the proof, and repeats the JOIN with
+ *  it. */
 typedef struct kvi_wire_join {
     uint64_t node_id;
     uint16_t weight;
     kvi_slice zone;    /* may be empty; at most KVI_WIRE_NAME_MAX */
     kvi_slice address; /* at most KVI_WIRE_ADDRESS_MAX */
-    uint64_t proof;    /* 0: none yet */
+    uint64_t proof;    /* the proof from the JOIN_ANSWER; 0 in the first JOIN */
 } kvi_wire_join;
 
 KVI_WIRE_CODEC kvi_wire_code_join(kvi_wire_io io, kvi_wire_join *m)
@@ -30,7 +31,7 @@ KVI_WIRE_CODEC kvi_wire_code_join(kvi_wire_io io, kvi_wire_join *m)
 
 typedef struct kvi_wire_join_answer {
     int32_t err;      /* KV_OK or a KV_E… code, as in every message */
-    kvi_slice detail; /* for people; the encoder truncates it to KVI_WIRE_DETAIL_MAX */
+    kvi_slice detail; /* an error text; the encoder truncates it to KVI_WIRE_DETAIL_MAX */
     kvi_slice document;
     uint64_t proof; /* not 0: the JOIN must be repeated with this proof; there is no document yet */
 } kvi_wire_join_answer;
@@ -68,7 +69,9 @@ KVI_WIRE_CODEC kvi_wire_code_ring(kvi_wire_io io, kvi_wire_ring *m)
 /** A ring document as the difference to an earlier one (membership/spread.c). */
 typedef struct kvi_wire_ring_delta {
     uint64_t base; /* the epoch of the earlier document */
-    uint64_t last; /* the receiver passes the delta on to the members above itself, up to this id */
+    /* The receiver forwards the delta to the members whose ids are above its own and at most
+     * this. */
+    uint64_t last;
     kvi_slice bytes;
 } kvi_wire_ring_delta;
 
@@ -172,7 +175,8 @@ typedef struct kvi_wire_vote {
     /** The last ballot that the voter has accepted or, if it refuses, the one that it has
      *  promised. */
     uint64_t seen_counter, seen_node;
-    kvi_slice document; /* the document accepted at that ballot; otherwise empty */
+    /* In a promise, the document of the last accepted ballot; otherwise empty. */
+    kvi_slice document;
 } kvi_wire_vote;
 
 KVI_WIRE_CODEC kvi_wire_code_vote(kvi_wire_io io, kvi_wire_vote *m)
@@ -196,7 +200,8 @@ KVI_WIRE_CODEC kvi_wire_code_vote(kvi_wire_io io, kvi_wire_vote *m)
 #define KVI_WIRE_TRAIL_ENTRY_LEN 16u
 #define KVI_WIRE_TRAIL_MAX       ((size_t)1024 * KVI_WIRE_TRAIL_ENTRY_LEN) /* bytes */
 
-/** Parts of the sender's trail (peers/trail.h). */
+/** The epochs and checksums of some of the sender's last ring documents. The receiver compares them
+ *  with its own to detect a split brain (peers/trail.h). */
 typedef struct kvi_wire_history {
     uint64_t since;   /* the epoch at which the trail begins */
     kvi_slice older;  /* consecutive entries */

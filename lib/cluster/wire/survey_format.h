@@ -12,8 +12,8 @@
 
 /** kvi_wire_survey.flags. Unknown bits are refused. */
 enum {
-    KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* sums up the deleted keys, as a voter must */
-    KVI_WIRE_SURVEY_DELETED = 1u << 1,   /* with REGISTERS: names each deleted key instead */
+    KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* for strong keyspaces: report a hash of deleted keys */
+    KVI_WIRE_SURVEY_DELETED = 1u << 1,   /* with REGISTERS: list each deleted key, not a hash */
     /** The iterator's page begins with this survey, so it must find a key even if that exceeds the
      *  limits. */
     KVI_WIRE_SURVEY_LEADS = 1u << 2,
@@ -25,7 +25,7 @@ enum {
  *  below key_after in descending order; if key_after is empty, for all of them. */
 typedef struct kvi_wire_survey {
     uint64_t id;
-    uint32_t part;  /* distinguishes the requests with this id; not 0 */
+    uint32_t part;  /* tells apart the surveys that share an id; never 0 */
     uint64_t epoch; /* epoch of the sender's ring document */
     uint32_t space;
     uint8_t flags;
@@ -33,10 +33,10 @@ typedef struct kvi_wire_survey {
     uint64_t token_from, token_to;
     kvi_slice key_after;   /* empty: start at the first key of token_from */
     kvi_slice prefix;      /* only keys with this prefix are wanted */
-    uint64_t now_ms;       /* values have expired if their time is at most this */
+    uint64_t now_ms;       /* a value counts as expired if its expiry time is at most this */
     uint32_t limit, bytes; /* limits of the answer: keys, and their size with their objects */
-    kvi_wire_items cells;  /* kvi_wire_cell */
-    bool reverse;          /* not encoded: the kind of the message says it */
+    kvi_wire_items cells;  /* the partitions to survey, a list of kvi_wire_cell */
+    bool reverse;          /* true in a REVERSE_SURVEY; this field is not encoded */
 } kvi_wire_survey;
 
 KVI_WIRE_CODEC kvi_wire_code_survey(kvi_wire_io io, kvi_wire_survey *m)
@@ -70,14 +70,14 @@ typedef struct kvi_wire_survey_answer {
     uint64_t id;
     uint32_t part; /* the request's part; 0: an error for all requests with this id */
     int32_t err;
-    /* In a survey of registers, the replica may have forgotten votes (repair/restored.h). In any
-     * other, it refuses puts, so it may lack writes. */
+    /* The answer may lack writes. In a survey of registers, the cause is that the replica may have
+     * forgotten votes (repair/restored.h). In any other survey, the replica refuses puts. */
     bool incomplete;
     /* A limit has ended the survey. It is complete up to its last finding, and for all tokens below
      * token_next. */
     bool more;
     uint64_t token_next;
-    kvi_wire_items findings; /* kvi_wire_finding */
+    kvi_wire_items findings; /* a list of kvi_wire_finding */
 } kvi_wire_survey_answer;
 
 KVI_WIRE_CODEC kvi_wire_code_survey_answer(kvi_wire_io io, kvi_wire_survey_answer *m)

@@ -38,8 +38,8 @@ KVI_WIRE_CODEC kvi_wire_code_collect(kvi_wire_io io, kvi_wire_collect *m)
 /** A member's answer about one key. */
 enum {
     KVI_WIRE_HAS_NOTHING = 0,
-    KVI_WIRE_HAS_IT = 1,   /* the version asked about, and it may be removed */
-    KVI_WIRE_HAS_OTHER = 2 /* another version, or one that is too recent */
+    KVI_WIRE_HAS_IT = 1,   /* the member has that version, and agrees to its removal */
+    KVI_WIRE_HAS_OTHER = 2 /* the member has another version, or one that is too recent */
 };
 
 typedef struct kvi_wire_collect_answer {
@@ -67,10 +67,10 @@ KVI_WIRE_CODEC kvi_wire_code_collect_answer(kvi_wire_io io, kvi_wire_collect_ans
     return NULL;
 }
 
-/** Tells the receiver that the objects which it sends of this partition are from before this
- *  generation. */
+/** Tells the receiver the current tombstone generation of a partition, because it has sent objects
+ *  that were read in an earlier one. */
 typedef struct kvi_wire_generation {
-    uint32_t range; /* kvi_ring_range() */
+    uint32_t range; /* the partition's token range, as kvi_ring_range() returns it */
     uint64_t generation;
 } kvi_wire_generation;
 
@@ -91,8 +91,8 @@ KVI_WIRE_CODEC kvi_wire_code_generation(kvi_wire_io io, kvi_wire_generation *m)
 /** Asks a member for its generations of all partitions, or answers that. */
 typedef struct kvi_wire_generations {
     bool answer;
-    /* Answers only: range u32, generation u64, for each range whose generation is higher than that
-     * of the range that it was split from. */
+    /* Empty in a request. An answer has an item (range u32, generation u64) for each range whose
+     * generation is higher than that of the range that it was split from. */
     kvi_slice list;
 } kvi_wire_generations;
 
@@ -107,15 +107,17 @@ KVI_WIRE_CODEC kvi_wire_code_generations(kvi_wire_io io, kvi_wire_generations *m
                : NULL;
 }
 
-/** What the sender knows of the members that may hold keys of partitions that do not list them
+/** Tells which members may still hold keys of partitions whose preference lists do not name them
  *  (tombstones/holders.h). The receiver answers with its own knowledge. */
 typedef struct kvi_wire_holders {
     uint64_t epoch; /* epoch of the document whose members and partitions are meant */
     bool answer;
-    uint64_t generation; /* the highest generation in any report */
-    /* A bit for each member in the document, the lowest bit first. */
+    uint64_t generation; /* the highest tombstone generation that any member has reported */
+    /* A bit for each member of the ring document, the lowest bit first. It is set if the sender
+     * knows which partitions that member may hold. */
     kvi_slice known;
-    /* By ascending member: index of the member u16, partition u16. */
+    /* The partitions that members may still hold from earlier rings. The items (member index u16,
+     * partition u16) are sorted by member. */
     kvi_slice former;
 } kvi_wire_holders;
 
@@ -138,7 +140,8 @@ KVI_WIRE_CODEC kvi_wire_code_holders(kvi_wire_io io, kvi_wire_holders *m)
 typedef struct kvi_wire_handover {
     uint64_t epoch; /* epoch of the document with the plan */
     bool answer;
-    /* By ascending partition: partition u32, generation u64 (0 in a request). */
+    /* The items (partition u32, generation u64), sorted by partition. In a request, each generation
+     * is 0. */
     kvi_slice list;
 } kvi_wire_handover;
 

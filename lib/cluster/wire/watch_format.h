@@ -9,11 +9,11 @@
 #include "cluster/wire/codec.h"
 
 typedef struct kvi_wire_watch {
-    uint64_t id;          /* rises within a session, whenever the origin wants a new stream */
+    uint64_t id;          /* the origin raises the id whenever it wants a new stream */
     uint64_t stream;      /* the stream that the replica has named for this id; 0: none yet */
-    uint64_t number;      /* the origin has the changes up to this number */
+    uint64_t number;      /* acknowledges all changes up to this number */
     uint64_t batch;       /* the number of the origin's last list of edits, from 1 */
-    bool ends;            /* the origin needs the stream no more, and wants no answer */
+    bool ends;            /* closes the stream; the replica does not answer */
     kvi_wire_items edits; /* the last list of kvi_wire_edit, until an answer has confirmed it */
 } kvi_wire_watch;
 
@@ -34,7 +34,7 @@ typedef struct kvi_wire_watch_answer {
     uint64_t id;
     uint64_t stream; /* 0: the replica does not have the stream, or no memory for a new one */
     uint64_t batch;  /* the number of the last list of edits that the stream has received */
-    uint32_t taken;  /* how many edits from the start of that list were made */
+    uint32_t taken;  /* how many edits of that list were applied, counted from its start */
     uint64_t number; /* the number of the last change in `changes`; 0: there is none */
     kvi_wire_items changes; /* kvi_wire_notice: the oldest ones that are not acknowledged */
 } kvi_wire_watch_answer;

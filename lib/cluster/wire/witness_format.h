@@ -49,20 +49,22 @@ enum kvi_wire_verdict {
     KVI_WIRE_VERDICT_NOT_COVERED = 3,
     /** The witness does not know whether it took the version, and does not take it now. */
     KVI_WIRE_VERDICT_UNKNOWN = 4,
-    /** Offers only: a later generation has begun. The version may be taken if it is offered
-     *  again in that one. */
+    /** Offers only: a later generation has begun. The witness may take the version if it is offered
+     *  again in the new generation. */
     KVI_WIRE_VERDICT_OUTDATED = 5
 };
 
-/** Objects that only their coordinator has. The witness merges them with its own if it accepts the
- *  offer. */
+/** Offers a witness new versions, which the coordinator has not stored yet. If the witness accepts
+ *  them, it merges them with its own objects. */
 typedef struct kvi_wire_offer {
     kvi_wire_apply apply;        /* hint_for and flags are 0 */
     uint64_t witness_session_id; /* the session of the witness; any other one ignores the offer */
     bool strict;                 /* accept only if the objects cover all versions stored there */
-    bool direct; /* strict, and the witness is the arbiter (coordinator/origin/origin_direct.c) */
-    /* The kvi_wire_offered items. Older versions name none for a write of the coordinator's own
-     * clients. */
+    /* The offer is for a direct write, whose arbiter is this witness
+     * (coordinator/origin/origin_direct.c). It implies `strict`. */
+    bool direct;
+    /* The writes that the offer contains, a list of kvi_wire_offered. Older versions list none for
+     * a write of the coordinator's own clients. */
     kvi_wire_items offered;
 } kvi_wire_offer;
 
@@ -92,7 +94,8 @@ KVI_WIRE_CODEC kvi_wire_code_offer(kvi_wire_io io, kvi_wire_offer *m)
     return why;
 }
 
-/** Sent when the objects are readable, and again when they have the requested durability. */
+/** Answers an OFFER. A witness sends it when the objects are readable, and again when they have the
+ *  requested durability. */
 typedef struct kvi_wire_offer_answer {
     uint64_t id;
     uint8_t said; /* enum kvi_wire_verdict */
@@ -120,7 +123,8 @@ KVI_WIRE_CODEC kvi_wire_code_offer_answer(kvi_wire_io io, kvi_wire_offer_answer 
                                                                  : "its objects are malformed";
 }
 
-/** The origin asks whether a witness took a write. If it did not, it must never take it. */
+/** The origin asks whether a witness took a write. A witness that has not taken the write must
+ *  refuse it from then on. */
 typedef struct kvi_wire_claim {
     uint64_t id;
     kvi_wire_write_id write;
