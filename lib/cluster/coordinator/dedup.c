@@ -18,7 +18,8 @@ typedef struct scoreboard {
     uint64_t origin, session_id;
     uint64_t top; /* the highest sequence number checked; 0: none */
     uint64_t used_ns;
-    uint64_t bits[KVI_DEDUP_NUMBERS / 64]; /* by sequence number, modulo their count */
+    /* A bit for each seen number, modulo the scoreboard's size. */
+    uint64_t bits[KVI_DEDUP_NUMBERS / 64];
 } scoreboard;
 
 typedef struct answer {

@@ -13,9 +13,9 @@ static const kvi_backoff ASK_AGAIN = {.first_ns = KVI_REQUEST_RESEND_NS,
 typedef struct node_disk {
     uint64_t node;
     bool suspect;
-    uint64_t answer;   /* kvi_full_disks.answers after its last answer */
-    uint64_t question; /* id of the question to it; 0: none is open */
-    uint64_t asks;     /* id of its question that waits for the trial here; 0: none */
+    uint64_t answer;   /* value of kvi_full_disks.answers after the node's last answer */
+    uint64_t question; /* id of the unanswered DISK request to the node; 0: none */
+    uint64_t asks;     /* id of the node's DISK request that awaits the local trial; 0: none */
     kvi_retry resend;
 } node_disk;
 
@@ -39,7 +39,8 @@ void kvi_full_disks_deinit(kvi_full_disks *d)
 
 /* --- suspects --------------------------------------------------------------------------------- */
 
-/* Returns NULL if there is no memory. The node then counts as having space. */
+/* Finds or creates the record of a node's disk. Returns NULL if there is no memory; the node then
+ * counts as having space. */
 static node_disk *disk_of(kvi_full_disks *d, uint64_t node)
 {
     node_disk *disk = kvi_map_find(&d->nodes, node);
@@ -72,7 +73,9 @@ void kvi_full_disks_suspect(kvi_full_disks *d, uint64_t node)
 
     if (disk && !disk->suspect) {
         set_suspect(d, disk, true);
-        disk->answer = 0; /* it has said that it has space, so that answer must not refuse a put */
+        /* Forget the node's last answer, which reported free space. Together with the suspect flag,
+         * it would now count as "full" and refuse a put. */
+        disk->answer = 0;
     }
 }
 
@@ -139,7 +142,8 @@ void kvi_full_disks_receive(kvi_full_disks *d, uint64_t from, const kvi_wire_dis
     }
 }
 
-/* Asks a node, unless a question is on its way. Returns when to call this again. */
+/* Asks a node whether it has disk space, unless such a request is in flight and not overdue.
+ * Returns when to call this again. */
 static uint64_t ask_disk(kvi_full_disks *d, node_disk *disk)
 {
     const kvi_cluster *cluster = d->jobs->cluster;
@@ -187,7 +191,7 @@ static unsigned count_able(const kvi_disk_put *put, uint32_t full, unsigned list
     return primaries + (absent < fallbacks ? absent : fallbacks);
 }
 
-/* Returns true if the put is to be refused, given that these nodes are full (4). */
+/* Returns true if the put cannot reach its write quorum without the nodes in the mask `full`. */
 static bool is_too_full(const kvi_disk_put *put, uint32_t full)
 {
     const kvi_preflist *p = put->preflist;
@@ -206,7 +210,8 @@ static uint32_t suspects_of(const kvi_full_disks *d, const kvi_disk_put *put)
     return suspects;
 }
 
-/* Returns the nodes that have answered that they are full. *open: those that may yet do so. */
+/* Returns the mask of the nodes that have reported a full disk since the check began. Sets *open to
+ * the reachable nodes that have not answered yet. */
 static uint32_t count_answers(kvi_full_disks *d, const kvi_disk_check *check,
                               const kvi_disk_put *put, uint32_t *open)
 {

@@ -10,10 +10,11 @@
  *    the check has begun count. So no put is refused for a disk that was full earlier.
  * 3. A node answers by a trial: a write that the engine admits like a put, and that leaves no key.
  * 4. A put is refused if w cannot be reached without the full nodes. Fallback replicas count for
- *    dead primaries, but not for full ones (write_replicate.h, 6).
+ *    dead primaries, but not for full ones, which they never replace (write_replicate.h, 6).
  * 5. A node that does not answer in time, or whose version does not know DISK, counts as having
  *    space.
- * 6. Puts share the questions and the trials. One of each is in flight for a node.
+ * 6. Concurrent puts share the questions and the trials: at most one question to each node, and one
+ *    trial at this node, are in flight.
  *
  * The node's owner thread.
  */
@@ -24,7 +25,8 @@
 #include "cluster/jobs/job.h"
 #include "cluster/jobs/preflist.h"
 
-/* A check ends after this time, or after half of the time that its put has left. */
+/* A put waits at most this long for the nodes' answers about their disk space, and at most half of
+ * its remaining time. */
 #define KVI_DISK_CHECK_NS (2 * KVI_SECOND_NS)
 
 typedef struct kvi_full_disks {
@@ -41,14 +43,14 @@ typedef struct kvi_full_disks {
 
 /** The check whether enough disks have space for one put. The owner zeroes it before use. */
 typedef struct kvi_disk_check {
-    kvi_job *job;      /* the job that answers wake; NULL: the check is not in progress */
+    kvi_job *job;      /* the job to wake when a node answers; NULL: no check is in progress */
     kvi_list link;     /* in kvi_full_disks.checks */
     uint64_t since;    /* value of kvi_full_disks.answers when the check began */
     uint64_t until_ns; /* when the check ends; 0: it has not begun */
     bool rejected;     /* set by the owner: the witnesses have failed to store the put */
 } kvi_disk_check;
 
-/** The put that is checked. */
+/** Describes the put for which disk space is checked. */
 typedef struct kvi_disk_put {
     kvi_job *job;
     const kvi_preflist *preflist;
@@ -61,16 +63,16 @@ void kvi_full_disks_init(kvi_full_disks *d, kvi_jobs *jobs);
 /** Frees the memory of d. No check and no effect may be in progress. */
 void kvi_full_disks_deinit(kvi_full_disks *d);
 
-/** Takes note that a node, which may be this one, has failed to store a write. */
+/** Records that a node, which may be this one, has failed to store a write. */
 void kvi_full_disks_suspect(kvi_full_disks *d, uint64_t node);
 bool kvi_full_disks_is_suspect(const kvi_full_disks *d, uint64_t node);
 
 /** Handles a DISK message. */
 void kvi_full_disks_receive(kvi_full_disks *d, uint64_t from, const kvi_wire_disk *m);
 
-/** Begins or continues a check. KV_OK: the put may go on. KVI_PENDING: the job is woken later.
- *  KV_ENOSPC: w cannot be reached without the full nodes (4). KV_EUNAVAILABLE: the put was
- *  rejected, but another coordinator may succeed. */
+/** Begins or continues the check of disk space for a put. KV_OK: the put may go on. KVI_PENDING:
+ *  the job is woken later. KV_ENOSPC: w cannot be reached without the full nodes. KV_EUNAVAILABLE:
+ *  the witnesses have failed to store the put, but another coordinator may succeed. */
 int kvi_disk_check_step(kvi_full_disks *d, kvi_disk_check *check, const kvi_disk_put *put)
     KVI_NODISCARD;
 

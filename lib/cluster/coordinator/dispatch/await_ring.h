@@ -25,7 +25,8 @@ typedef struct kvi_await_ring {
 
 /** Starts the wait. If it fails with KV_ECANCELED or KV_ENOMEM, done is not called. */
 int kvi_await_ring_begin(kvi_coordinator *c, kvi_await_ring *a) KVI_NODISCARD;
-/** Wakes all jobs, because kvi_cluster.awaits_states has been cleared. */
+/** Wakes all jobs. Call it when a client has learned the states of the members, which clears
+ *  kvi_cluster.awaits_states. */
 void kvi_await_ring_wake(kvi_coordinator *c);
 
 #endif

@@ -12,18 +12,18 @@
 /* The request to one node. */
 typedef struct question {
     bool answered;
-    kvi_retry resend; /* counts since the node became reachable */
+    kvi_retry resend; /* counts the requests since the node last became reachable */
 } question;
 
 typedef struct explainer {
     kvi_job job;
-    kvi_explain *ask; /* NULL after it was answered */
+    kvi_explain *ask; /* the caller's request; NULL after its `done` was called */
     uint64_t deadline_ns;
     uint64_t token;
-    unsigned asked; /* the first nodes of ask->replicas, which are asked */
+    unsigned asked; /* number of nodes to ask, from the start of ask->replicas */
     question questions[KVI_EXPLAIN_MAX];
 
-    /* this node's replica: */
+    /* The read from this node's own replica: */
     kvi_buf physical, object;
     kvi_store_read read;
     bool reading;
@@ -93,14 +93,14 @@ static void take(explainer *x, unsigned i, int err, kvi_slice encoded)
 static void take_answer(explainer *x, unsigned i, const kvi_wire_read_answer *a)
 {
     if (kvi_error_is_temporary(a->err) && x->questions[i].resend.tries < KVI_EXPLAIN_SENDS)
-        x->ask->replicas[i].err = a->err; /* asked again later */
+        x->ask->replicas[i].err = a->err; /* the error is temporary, so the node is asked again */
     else if (a->err)
         take(x, i, a->err, a->object);
     else if (a->holds == KVI_WIRE_HOLDS_NONE || a->holds == KVI_WIRE_HOLDS_NOT_OWNED)
         take(x, i, KV_ENOTFOUND, a->object);
     else if (a->holds == KVI_WIRE_HOLDS_OBJECT)
         take(x, i, KV_OK, a->object);
-    /* otherwise it is a digest, which was not requested */
+    /* Any other answer is a digest, which was not requested and is ignored. */
 }
 
 /* Returns the index of a node whose answer is expected; x->asked: there is none. */

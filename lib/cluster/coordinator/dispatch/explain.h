@@ -7,8 +7,8 @@
  * 2. Each reachable node is asked for the whole object, also this one. Slow nodes are waited for
  *    until the timeout. Unreachable ones are not, unless they return meanwhile; their answer counts
  *    if it arrives.
- * 3. It has no side effects: it repairs nothing and updates no latency. It is no request with which
- *    a new cluster starts to serve (membership/membership.h, 4).
+ * 3. The request has no side effects: it repairs nothing and updates no latency. Unlike a get, it
+ *    does not make a new cluster start serving.
  *
  * Step functions of the node's owner thread.
  */
@@ -18,7 +18,7 @@
 #include "cluster/coordinator/coordinator.h"
 
 #define KVI_EXPLAIN_MAX   KVI_RING_LIST_MAX /* nodes per key */
-#define KVI_EXPLAIN_SENDS 4u                /* requests to one node while it is reachable */
+#define KVI_EXPLAIN_SENDS 4u                /* most requests to one node while it is reachable */
 
 /** What one node stores of the key. */
 typedef struct kvi_explained {
@@ -45,14 +45,15 @@ typedef struct kvi_explain {
     unsigned count; /* number of nodes of the key */
     kvi_explained replicas[KVI_EXPLAIN_MAX]; /* only the first `capacity` are filled in */
 
-    /** Called once, by kvi_coordinator_tick(). The error detail is that of this thread. */
+    /** Called once, by kvi_coordinator_tick(). After an error, kvi_error_detail() has its text. */
     void (*done)(struct kvi_explain *e);
     void *user;
 } kvi_explain;
 
 /** Starts a request, which belongs to the coordinator until its done is called. On failure nothing
  *  has begun. KV_EUNAVAILABLE: there is no ring yet, or it does not serve. KV_ENOENT: the ring
- *  lacks the keyspace. KV_EBUSY: KVI_REQUESTS_MAX. KV_ECANCELED: the store closes. KV_ENOMEM. */
+ *  lacks the keyspace. KV_EBUSY: KVI_REQUESTS_MAX requests are running. KV_ECANCELED: the store
+ *  closes. KV_ENOMEM. */
 int kvi_explain_begin(kvi_coordinator *c, kvi_explain *e) KVI_NODISCARD;
 
 #endif

@@ -13,10 +13,10 @@
 
 #include "cluster/coordinator/impl.h"
 
-/* A node that is unreachable for this time is not expected to answer. */
+/* After a node has been unreachable for this long, the origin expects no answer from it. */
 #define KVI_ORIGIN_LOST_NS (50 * KVI_MS_NS)
 
-/* Bounds of the wait for a coordinator, before the witnesses are asked. */
+/* Bounds of the time that the origin waits for a coordinator before it asks the witnesses. */
 #define KVI_ORIGIN_HEDGE_MIN_NS (20 * KVI_MS_NS)
 #define KVI_ORIGIN_HEDGE_MAX_NS (250 * KVI_MS_NS)
 
@@ -34,7 +34,7 @@ enum kvi_origin_way { KVI_ORIGIN_UNDECIDED, KVI_ORIGIN_DIRECT, KVI_ORIGIN_INDIRE
 /** A message to one session of a node, which is answered by a FORWARD_ANSWER. */
 typedef struct kvi_route {
     uint64_t node, session_id;
-    uint64_t seq; /* 0: no answer is expected */
+    uint64_t seq; /* the message's sequence number; 0: no answer is expected */
     kvi_jobs_peer *known_peer;
     uint64_t lost_ns; /* since when the node is unreachable; 0: it is reachable */
 } kvi_route;
@@ -52,19 +52,21 @@ typedef struct kvi_origin_job {
     uint64_t deadline_ns;
     uint64_t tried[KVI_RING_LIST_MAX]; /* nodes that have refused the write */
     unsigned tried_count;
-    unsigned failures; /* of coordinators, up to 2; trying all nodes again does not reset it */
-    int refusal;       /* error of the last refusal; its detail is in the request */
-    kvi_job *writer;   /* LOCAL: the write at this node's coordinator */
-    /** The write was taken back from this node's coordinator. If it returns there because no other
-     *  node takes it, it is not taken back again. */
+    /* Number of coordinators that have failed, capped at 2. Unlike `tried`, it is not reset when
+     * all nodes are tried again. */
+    unsigned failures;
+    int refusal;     /* error of the last refusal; its detail is in the request */
+    kvi_job *writer; /* in state LOCAL: the job that coordinates the write here */
+    /** The write was withdrawn from this node's coordinator because the local disk is stalled. That
+     *  happens only once: if no other node takes the write, it returns and stays here. */
     bool taken_back;
 
-    /* origin_direct.c: */
+    /* The state of a direct write (origin_direct.c): */
     enum kvi_origin_way way;
     uint64_t token;
-    bool contends; /* counted in kvi_coordinator.contended */
+    bool contends; /* the write's keys are counted in kvi_coordinator.contended */
 
-    /* QUEUED, FORWARDED and CLAIMING: */
+    /* Used in the states QUEUED, FORWARDED and CLAIMING: */
     kvi_route to; /* the coordinator */
     uint64_t sent_ns;
     kvi_retry resend;
@@ -72,12 +74,13 @@ typedef struct kvi_origin_job {
     /* Set if there are witnesses: */
     kvi_origin_witness witnesses[KVI_WIRE_WITNESSES];
     unsigned witness_count;
-    /* A client waits for its first witness until this time; 0: it has not waited. */
+    /* If no node can be a witness yet, the write waits for one until this time; 0: it has not
+     * waited. */
     uint64_t witness_wait_ns;
     kvi_wire_write_id write; /* identifies the write for the witnesses */
     kvi_list numbered;       /* in kvi_coordinator.numbered, by write.number */
     bool kept; /* the write is left to its coordinator permanently: no other node gets it */
-    uint64_t overdue_ns; /* since when the answer is overdue, if that is after sent_ns */
+    uint64_t overdue_ns; /* when the answer became overdue; valid only if after sent_ns */
     uint64_t claim_ns;   /* when the witnesses are asked, or asked again */
     kvi_route finisher;  /* a witness that has taken the write and now replicates it */
     /** The job that finishes the write, if this node is the witness that does so. */
@@ -94,8 +97,8 @@ typedef struct kvi_origin_job {
 /* origin_choice.c */
 
 kvi_story_subject kvi_origin_subject(const void *origin_job);
-/** Finds the preference list and the coordinator. *node 0: none can be asked at the moment. After
- *  an error the write is to end with it. */
+/** Finds the write's preference list, and sets *node to its coordinator, or to 0 if no node can be
+ *  asked at the moment. If this fails, the caller must end the write with the error. */
 int kvi_origin_choose(const kvi_origin_job *o, kvi_preflist *preflist, uint64_t *node)
     KVI_NODISCARD;
 /** Returns true if this node's disk lags, so that another primary should coordinate the write. */
@@ -106,7 +109,8 @@ bool kvi_origin_should_forward(const kvi_origin_job *o, const kvi_preflist *pref
 /** Returns true if this node is to coordinate the write in place of `first`, which is then its only
  *  witness. */
 bool kvi_origin_go_direct(kvi_origin_job *o, const kvi_preflist *preflist, uint64_t first);
-/** Takes note that a direct write was refused. */
+/** Records that a direct write was refused, so that it and later writes of its keys are
+ *  forwarded. */
 void kvi_origin_end_direct(kvi_origin_job *o);
 /** Removes the write from kvi_coordinator.contended. Called when the write ends. */
 void kvi_origin_end_contention(kvi_origin_job *o);
@@ -124,11 +128,12 @@ void kvi_origin_resend(kvi_origin_job *o);
  *  KV_ENOMEM. */
 int kvi_route_open(kvi_origin_job *o, kvi_route *route) KVI_NODISCARD;
 void kvi_route_close(kvi_route *route);
-/** Returns when to continue with a large write that is still being transmitted to its coordinator.
- *  The coordinator needs about as much time again to offer it to witnesses. */
+/** Returns when to check again on a large write that is still in transit to its coordinator. The
+ *  result allows for about as much time again, in which the coordinator offers it to the
+ *  witnesses. */
 uint64_t kvi_origin_after_transit(const kvi_origin_job *o, uint64_t pause_ns);
-/** Returns true if the node has restarted, or was unreachable for KVI_ORIGIN_LOST_NS. It waits that
- *  long because the answer may be on its way, or a suspicion may be refuted. */
+/** Returns true if the node has restarted, or was unreachable for KVI_ORIGIN_LOST_NS. The delay is
+ *  needed because the answer may be on its way, or a suspicion may be refuted. */
 bool kvi_origin_is_lost(const kvi_origin_job *o, uint64_t node, uint64_t session_id,
                         uint64_t *lost_ns);
 
@@ -140,21 +145,22 @@ bool kvi_origin_choose_witnesses(kvi_origin_job *o, const kvi_preflist *preflist
     KVI_NODISCARD;
 /** Adds the write's witnesses to the message for its coordinator. */
 void kvi_origin_add_witnesses(kvi_origin_job *o, kvi_wire_forward *f);
-/** Returns the name of the write for its witnesses. */
+/** Returns the id by which the witnesses know the write. */
 kvi_wire_write_id kvi_origin_write_id(const kvi_origin_job *o);
 
 /* origin_claim.c */
 
 enum kvi_claim_result {
-    KVI_CLAIM_OPEN,    /* the job is woken later */
+    KVI_CLAIM_OPEN,    /* the outcome is not known yet; the job is woken later */
     KVI_CLAIM_BARRED,  /* all witnesses have promised never to take the write */
     KVI_CLAIM_HOPELESS /* no node that may know the outcome can be reached */
 };
 
-/** FORWARDED: returns true if it is time to ask the witnesses. */
+/** Returns true if the coordinator of a forwarded write is overdue or gone, so that the witnesses
+ *  must be asked. */
 bool kvi_origin_must_claim(kvi_origin_job *o);
-/** CLAIMING: asks the witnesses, and has one that has taken the write finish it. If that is this
- *  node, finished_here gets o and the outcome. */
+/** Asks the witnesses whether they have taken the write, and tells one that has to finish it. If
+ *  that witness is this node, finished_here is called with o and the outcome. */
 enum kvi_claim_result kvi_origin_claim(kvi_origin_job *o, kvi_write_outcome_fn *finished_here)
     KVI_NODISCARD;
 void kvi_origin_claimed(kvi_origin_job *o, uint64_t from, const kvi_wire_claim_answer *answer);

@@ -32,8 +32,8 @@ static bool answers_others(const origin *o)
            kvi_cluster_is_busy(o->job.cluster, o->to.node);
 }
 
-/* Returns the time that such a coordinator gets. Behind queues another one is no faster, and a
- * takeover sends the value again. */
+/* Returns how long to wait for a coordinator that is slow but alive. If queues cause the delay,
+ * another coordinator would be no faster, and a takeover would send the value again. */
 static uint64_t slow_ns(const origin *o)
 {
     uint64_t time_ns = o->deadline_ns - o->sent_ns;
@@ -44,8 +44,8 @@ static uint64_t slow_ns(const origin *o)
     return kvi_cluster_is_busy(o->job.cluster, o->to.node) ? busy_ns : KVI_ORIGIN_HEDGE_MAX_NS;
 }
 
-/* Returns true if the coordinator responds, and requests wait at other nodes only. The write may
- * then be in a queue between two of them, which this node cannot see. */
+/* Returns true if the coordinator responds, and requests are queued at other nodes but not here.
+ * The write may then wait on a link between two other nodes, which this node cannot observe. */
 static bool is_crowded_elsewhere(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -54,8 +54,8 @@ static bool is_crowded_elsewhere(const origin *o)
            c->responds(c->user, o->to.node);
 }
 
-/* Returns the bytes that may travel with the write. The writes of a burst share their envelopes, so
- * the coordinator answers none of them before all have reached a witness. */
+/* Returns the size of the write, or of the whole burst that it belongs to. The writes of a burst
+ * share envelopes, so the coordinator answers none of them before all have reached a witness. */
 static uint64_t burst_bytes(const origin *o)
 {
     const kvi_lane *lane = o->request->place.lane;
@@ -65,8 +65,9 @@ static uint64_t burst_bytes(const origin *o)
                : bytes_of(o);
 }
 
-/* Returns the time of these bytes to the coordinator and on to a witness. On a narrow link that is
- * far more than the round trips. The queue of a longer write is found by receipts. */
+/* Returns the time to transmit the write's burst to the coordinator and on to a witness. With low
+ * bandwidth that is far more than the round trips. The result is capped, because receipts detect
+ * the queue that a larger write causes. */
 static uint64_t sending_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -77,9 +78,10 @@ static uint64_t sending_ns(const origin *o)
                        KVI_ORIGIN_HEDGE_MAX_NS);
 }
 
-/* Returns until when the answer may be on its way, through the coordinator and a witness. The way
- * between these two is no longer than that through this node. A claim that overtakes the offer bars
- * the write, so each node that has failed in that way doubles the time. */
+/* Returns the time until which the answer may still be in transit, by way of the coordinator and a
+ * witness. The path between those two is assumed to be no longer than the detour through this node.
+ * A claim that overtakes the offer makes the witness refuse the write, so each failed coordinator
+ * doubles the wait. */
 static uint64_t way_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -93,8 +95,9 @@ static uint64_t way_ns(const origin *o)
                        kvi_jobs_peer_answer_ns(o->job.jobs, o->to.node, o->sent_ns));
 }
 
-/* Returns when to check again if one of the write's nodes has a queue; the present: none has. The
- * answer may have been sent until the write became overdue, so only a later receipt counts. */
+/* Returns when to check again if the link to the coordinator or to a witness has a queue, and
+ * otherwise the current time. The coordinator may have sent its answer just before the write became
+ * overdue, so only a receipt from after that moment shows that the answer is not queued. */
 static uint64_t queued_ns(origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -133,7 +136,8 @@ bool kvi_origin_must_claim(origin *o)
         o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + KVI_ORIGIN_HEDGE_MAX_NS);
     if (now_ns >= o->claim_ns)
         o->claim_ns = queued_ns(o);
-    if (kvi_cluster_is_busy(jobs->cluster, o->to.node)) /* so its connection is not blocked */
+    /* A busy coordinator is slow, but its connection is not blocked, so it may exceed the limit. */
+    if (kvi_cluster_is_busy(jobs->cluster, o->to.node))
         limit_ns = kvi_max_u64(limit_ns, o->sent_ns + slow_ns(o));
     o->claim_ns = kvi_min_u64(o->claim_ns, limit_ns);
     if (now_ns < o->claim_ns)
@@ -187,8 +191,9 @@ bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint
         return false;
     KVI_ORIGIN_STORY(o, "leave it to %s for good", kvi_job_name(&o->job, from));
     o->kept = true;
-    for (unsigned i = 0; i < o->witness_count; i++) { /* the witnesses may have forgotten this
-                                                         client */
+    /* The coordinator has reached no witness. They may have forgotten this client, so it introduces
+     * itself to them again. */
+    for (unsigned i = 0; i < o->witness_count; i++) {
         kvi_jobs_peer *p = kvi_map_find(&o->job.jobs->peers, o->witnesses[i].node);
 
         if (p && p->introduced)

@@ -8,23 +8,24 @@
  *
  * 1. The arbiter takes a version only if it covers all that the arbiter has stored, and if the
  *    arbiter is not offering a version of the key itself (replica/offer.c). So the version is one
- *    that the arbiter could have decided at that moment. No other node gets it before.
- * 2. Otherwise the arbiter promises never to take it. The write then gives way: it is refused, and
- *    its origin forwards it. So do the direct writes that are queued after it, in their order.
+ *    that the arbiter could have decided at that moment. No other node gets the version before the
+ *    arbiter has taken it.
+ * 2. Otherwise the arbiter promises never to take it. The write is then refused, and its origin
+ *    forwards it. The direct writes that are queued after it are forwarded, too, in their order.
  * 3. If the arbiter does not answer, another primary becomes a second witness, or the version is
  *    written without one (write_offer.h). It may then become the sibling of a concurrent write, as
  *    if two nodes had taken over from a failed coordinator. Later writes avoid the arbiter.
  *
  * This file decides whether a write is direct:
  *
- * 4. The origin is a primary, w is more than 1, and no node has refused the write so far. Its
- *    disk does not lag (impl.h). While the ring changes, writes are direct only under
- *    overload: forwarding takes one more copy, and puts all others on the first primary's link.
+ * 4. The origin is a primary, w is more than 1, and no node has refused the write so far. Its disk
+ *    does not lag (impl.h). While the ring changes, writes are direct only under overload, because
+ *    forwarding sends one more copy, and all other copies over the first primary's link.
  * 5. A direct write that fails before anything was written is forwarded, whatever the error. So the
  *    client gets the answer of the first primary, also if the replica here is stale or damaged.
- * 6. Its keys are then contended, until no forwarded write of them is left here. Further writes of
- *    such a key are forwarded at once. So they do not overtake it, and a key that several nodes
- *    write all the time costs no refused offers.
+ * 6. The keys of a failed direct write are *contended*, until no forwarded write of them is left
+ *    here. Further writes of such a key are forwarded at once. So they do not overtake it, and a
+ *    key that several nodes write all the time costs no refused offers.
  */
 #include "cluster/coordinator/origin/origin.h"
 
@@ -32,7 +33,8 @@
 
 typedef kvi_origin_job origin;
 
-/* Calls visit for the hash of each key of the write, until it returns true. Returns true then. */
+/* Calls visit with the hash of each key of the write. Stops and returns true as soon as visit
+ * returns true. */
 static bool each_key(const origin *o, bool (*visit)(kvi_map *contended, uint64_t hash))
 {
     kvi_map *contended = &kvi_coordinator_of(&o->job)->contended;
@@ -68,7 +70,8 @@ static bool count_down(kvi_map *contended, uint64_t hash)
     return false;
 }
 
-/* Without memory a write is not counted, which costs only time. */
+/* Marks the keys of the write as contended. If there is no memory, they stay unmarked, which costs
+ * only time. */
 static void count_in(origin *o)
 {
     uint32_t keys = o->request->call == KVI_REQUEST_BATCH ? o->request->items.count : 1;

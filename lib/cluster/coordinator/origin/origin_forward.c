@@ -133,8 +133,9 @@ uint64_t kvi_origin_after_transit(const origin *o, uint64_t pause_ns)
            2 * (cluster->now_ns - o->sent_ns);
 }
 
-/* Returns the time that a long write may need for its bytes, on a link that is narrow or that
- * returns no receipts. No receipt of this node shows the way on to the replicas. */
+/* Returns extra time for the transmission of a large write, if links have queues or the coordinator
+ * returns no receipts. This node's receipts cannot measure the links from the coordinator to the
+ * replicas. */
 static uint64_t bytes_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -146,8 +147,9 @@ static uint64_t bytes_ns(const origin *o)
     return kvi_min_u64(bytes * KVI_TAKEOVER_BYTE_NS, BYTES_MAX_NS);
 }
 
-/* Returns when the answer to the last FORWARD is overdue. Under overload a busy coordinator may
- * keep it back for a third of the write's time (write_replicate.h, 7). */
+/* Returns when the answer to the last FORWARD is overdue. Under overload, a busy coordinator may
+ * delay its answer for a third of the write's timeout, to slow the origin down (write_replicate.h,
+ * 7). */
 static uint64_t overdue_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;

@@ -5,7 +5,9 @@
 #include "cluster/coordinator/impl.h"
 #include "system/base/error.h"
 
-/* Decides whether there is a value. *timed: that depends on a clock that may be wrong. */
+/* Returns KV_OK if the object has a live value, and otherwise KV_ENOTFOUND. If a value has a TTL
+ * and this node's clock is not verified yet, it sets *timed and returns KV_OK, so that the expiry
+ * is judged later. */
 static int judge(const kvi_cluster *cluster, const kvi_object *o, bool *timed)
 {
     *timed = KVI_UNLIKELY(cluster->now_ns < cluster->time_ns) &&

@@ -57,7 +57,8 @@ static int follow_ring(asker *a)
     return kvi_electorate_find(c, r->space, kvi_ring_token(c->ring, r->key), &a->voters);
 }
 
-/** Asks the next voter (2). Returns false if none can be asked now. */
+/** Sends the get to the nearest voter that has neither been asked nor failed. When all were asked,
+ *  it starts over. Returns false if no voter can be asked now. */
 static bool ask_next(asker *a)
 {
     const kvi_cluster *c = a->job.cluster;
@@ -128,7 +129,8 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
         finish(a, take_result(r, answer));
         return;
     }
-    /* A proxy that closes cancels its get, but the reader's is not canceled. */
+    /* A proxy that is closing returns KV_ECANCELED. The client has canceled nothing, so it gets
+     * KV_EUNAVAILABLE. */
     a->err = answer->err == KV_ECANCELED ? KV_EUNAVAILABLE : answer->err;
     (void)snprintf(r->detail, sizeof r->detail, "the get failed at a replica (%s): %.*s",
                    kvi_error_name(answer->err), (int)answer->detail.len,
@@ -170,7 +172,8 @@ typedef struct proxied {
     uint8_t key[];
 } proxied;
 
-/* If two gets have the same hash, the later one waits for its repetition. */
+/* Returns the key of a get in kvi_coordinator.proxied. After a collision, the later get is ignored,
+ * and served when its client repeats it. */
 static uint64_t hash_of(uint64_t from, uint64_t id)
 {
     return kvi_mix64(from) ^ id;

@@ -8,7 +8,7 @@
  * 2. The reader asks the nearest voter of the key. If that is silent or fails, it asks the next
  *    one. It gives up when all that it can reach have failed, or its time is over.
  * 3. A proxy ignores a repetition while it does the get. Its gets wait for admission like those of
- *    its own host, which bounds their memory.
+ *    its own application, which bounds their memory.
  *
  * Step functions of the node's owner thread.
  */
@@ -20,7 +20,8 @@
 /** The longest time for which a proxy works on one get, whatever the reader asks for. */
 #define KVI_PROXY_TIMEOUT_MAX_MS 60000u
 
-/** Starts the reader's side of a get. On failure nothing has begun. */
+/** Starts a get of a read-only client, which asks a replica to do it. On failure nothing has
+ *  begun. */
 int kvi_proxy_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
 /** Handles a PROXY_GET. */
 void kvi_proxy_serve(kvi_coordinator *c, uint64_t from, const kvi_wire_proxy_get *m);

@@ -9,8 +9,8 @@ static inline void take_failure(kvi_reader *r, kvi_read_replica *p, int err)
     r->failure = err;
 }
 
-/* owned: the replica is a primary by its own ring document. If it is not, it may have deleted the
- * object. */
+/* Records that a replica has no object. `owned` says that it is a primary by its own ring document.
+ * If it is not, it may have deleted the object, so its answer does not count. */
 static void take_nothing(kvi_read_replica *p, bool owned)
 {
     p->state = KVI_REPLICA_NOTHING;
@@ -41,7 +41,7 @@ KVI_NOINLINE static void copy_object(kvi_reader *r, kvi_read_replica *p, kvi_sli
         take_object(r, p);
 }
 
-/* Returns what the story says of a replica that has answered. */
+/* Returns the text that describes a replica's answer in the request's trace. */
 static const char *standing(const kvi_read_replica *p)
 {
     switch (p->state) {
@@ -94,7 +94,7 @@ void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_r
     r->heard = true;
     p->generation = a->generation;
     if (a->err && kvi_error_is_temporary(a->err)) {
-        p->slow = true; /* asked again later */
+        p->slow = true; /* the error is temporary, so the replica is asked again later */
     } else if (a->err) {
         take_failure(r, p, a->err);
     } else if (a->holds == KVI_WIRE_HOLDS_NONE || a->holds == KVI_WIRE_HOLDS_NOT_OWNED) {
@@ -104,7 +104,7 @@ void kvi_reader_take_answer(kvi_reader *r, kvi_read_replica *p, const kvi_wire_r
     } else if (!p->full) {
         p->state = KVI_REPLICA_DIGEST;
         p->digest = a->digest;
-    } /* otherwise it is a late answer to the previous request */
+    } /* a digest is ignored if the replica has since been asked for its object */
     KVI_READ_STORY(r, "%s %s", kvi_job_name(&r->job, p->node), standing(p));
 }
 

@@ -169,7 +169,8 @@ static void send(kvi_reader *r, uint64_t node)
     jobs->effects->ops->send(jobs->effects, node, &m);
 }
 
-/* Sends the object, unless it was sent often enough. */
+/* Sends the merged object to a stale replica, or gives up after KVI_READER_REPAIR_SENDS
+ * attempts. */
 static void repair(kvi_reader *r, uint64_t node, bool *stale, uint8_t *repairs)
 {
     if (*repairs >= KVI_READER_REPAIR_SENDS) {
@@ -201,8 +202,8 @@ bool kvi_reader_repair(kvi_reader *r)
     bool due = kvi_retry_is_due(&r->repair, now_ns) && !awaits_answer(r), waits = false;
 
     if (r->generation < kvi_generations_own(&jobs->replica->generations, r->preflist.token))
-        return true; /* the merged object is from before a tombstone collection: a node must not
-                        send those */
+        /* A node must not send an object that was read before a tombstone collection. */
+        return true;
     for (unsigned i = 0; i < r->preflist.n; i++) {
         kvi_read_replica *p = &r->replicas[i];
 

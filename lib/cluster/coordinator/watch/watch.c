@@ -1,8 +1,9 @@
 /*
- * The job of a watch; see the header for the contract, to which the numbers in parentheses refer.
+ * The job of a watch: begins its rounds, and turns the results of reads into events. See the header
+ * for the contract.
  *
  * The steps of the job return KV_OK if the wait has its event, KVI_AGAIN if the next step may
- * follow, KVI_PENDING if something else wakes the job, or an error for the host.
+ * follow, KVI_PENDING if something else wakes the job, or an error for the application.
  */
 #include "cluster/coordinator/watch/watch.h"
 
@@ -11,7 +12,7 @@
 #include "system/base/key_text.h"
 #include "system/base/retry.h"
 
-#define POLL_FACTOR   10u /* a poll waits this many times as long as the last listing took (4) */
+#define POLL_FACTOR   10u /* a poll waits this many times as long as the last listing took */
 #define RETRY_NS      (100 * KVI_MS_NS)
 #define EXPIRY_MAX_MS 60000 /* longest sleep until an expiry, because clocks drift */
 #define TOO_LARGE     "a value is too large for the memory budget of this store (kv_options.memory)"
@@ -24,14 +25,14 @@ typedef struct found {
     kvi_object object;
     kvi_object_room room;
     bool strong;
-    int64_t now_ms;     /* the time by which the values have expired or not */
-    uint64_t version;   /* a digest of the dots of its values, so a repair causes no event */
+    int64_t now_ms;     /* the time against which expiry is judged */
+    uint64_t version;   /* a hash of the values' dots, so that a repair causes no event */
     int64_t expires_ms; /* when the key is to be read again; 0: never */
 } found;
 
-/* Decodes the result of a read into *f. Only a decided tombstone ends the value of a strong key. If
- * the read has returned such a value although it seems to have expired, it is read again after a
- * pause that grows. */
+/* Decodes the result of a read into *f. In a strong keyspace, a value expires only when the
+ * replicas have agreed on a tombstone. So if a read returns a value that has expired by the local
+ * clock, the key is read again after a growing pause. */
 static int judge(const kvi_cluster_watch *w, kvi_slice key, kvi_slice encoded, found *f)
 {
     const kvi_cluster *c = w->job.cluster;
@@ -63,7 +64,7 @@ static void clear_event(kvi_watch_wait *wait)
     kvi_buf_clear(&wait->sealed);
 }
 
-/* Gives the wait the key, and the values and the context that a get returns. */
+/* Copies the event into the wait: the key, and the values and context that a get would return. */
 static int copy_event(const kvi_cluster_watch *w, found *f)
 {
     kvi_watch_wait *wait = w->wait;
@@ -92,8 +93,8 @@ static int copy_event(const kvi_cluster_watch *w, found *f)
     return err ? err : kvi_seal(w->job.jobs, w->range.space, f->key, &seen, &wait->sealed);
 }
 
-/* Turns a result into an event, if it is one. All that may fail comes before the rounds count the
- * event as reported. */
+/* Reports the result of a read as an event, if the key has changed. The copy, which may fail, is
+ * made before the event is recorded as reported, so that no event is lost. */
 static int note(kvi_cluster_watch *w, found *f)
 {
     int err = copy_event(w, f);
@@ -112,7 +113,9 @@ static int report(kvi_cluster_watch *w, uint8_t event)
 
 /* --- the results of reads --------------------------------------------------------------------- */
 
-/* Returns the error of a read. The codes that end a watch or a wait have another meaning there. */
+/* Returns the error of a read, for the application. KV_ENOENT, KV_ETOOBIG and KV_ECANCELED become
+ * KV_EUNAVAILABLE, because from kv_watch_next() they would mean that the watch or the wait has
+ * ended. */
 static int error_of(const kvi_request *q)
 {
     bool misleads = q->err == KV_ENOENT || q->err == KV_ETOOBIG || q->err == KV_ECANCELED;
@@ -125,7 +128,7 @@ static int error_of(const kvi_request *q)
                          q->err == KV_ETOOBIG ? TOO_LARGE : q->detail);
 }
 
-/* Ends the round because of an error, unless that ends the watch. */
+/* Ends the round after an error. KV_ETOOBIG ends the whole watch. */
 static int fail_round(kvi_cluster_watch *w, int err)
 {
     kvi_watch_reads_drop(w);
@@ -163,8 +166,8 @@ static int take_get(kvi_cluster_watch *w, kvi_watch_read *read)
     return err;
 }
 
-/* Takes an entry of a page. If it differs from what is known, the rounds ask for a read, whose
- * result the page has already. */
+/* Handles one entry of a page. If its version differs from the last one reported, the round asks
+ * for a read of the key, and the entry itself serves as the result. */
 static int take_entry(kvi_cluster_watch *w, const kvi_wire_entry *e)
 {
     found f;
@@ -188,12 +191,13 @@ static int take_page(kvi_cluster_watch *w, kvi_watch_read *read)
     if (q->entry_count > 0 && kvi_wire_entries_next(&read->left, &e)) {
         bool last = --q->entry_count == 0;
 
-        err = take_entry(w, &e); /* any other result than KV_OK may have freed the read */
+        err = take_entry(w, &e); /* unless this returns KV_OK, `read` may have been freed */
         if (err == KV_OK && last)
-            kvi_buf_deinit(&q->entries); /* the host may not ask again for long */
+            kvi_buf_deinit(&q->entries); /* free the page now: the next wait may come much later */
         return err;
     }
-    /* If nothing could be listed, the gets of all known keys would fail, too. */
+    /* If no part of the range could be listed, end the listing as failed, because gets of the known
+     * keys would fail, too. */
     w->listed = w->listed || q->scan.read_any;
     goes_on = !q->err && (q->more || w->listed || !q->scan.skipped);
     q->err = q->err ? q->err : q->scan.skipped;
@@ -210,7 +214,7 @@ static int take_page(kvi_cluster_watch *w, kvi_watch_read *read)
 
 /* --- rounds ----------------------------------------------------------------------------------- */
 
-/* Returns true if a time has come. Otherwise the job is due then. */
+/* Returns true if at_ns has passed. Otherwise schedules the job for that time. */
 static bool has_come(kvi_cluster_watch *w, uint64_t at_ns)
 {
     if (at_ns <= w->job.cluster->now_ns)
@@ -231,7 +235,8 @@ static uint64_t pause_ns(kvi_cluster_watch *w)
     return w->retry_ns;
 }
 
-/* Returns true if it is time for a poll or a retry (4). */
+/* Returns true if it is time for a poll or a retry. Those of all watches begin at least
+ * KVI_WATCH_PACE_NS apart. */
 static bool repeats(kvi_cluster_watch *w)
 {
     kvi_watch_hub *hub = w->follower.topic->hub;
@@ -315,7 +320,7 @@ static int take_step(kvi_cluster_watch *w)
     if (!w->probed || step == KVI_WATCH_READ || step == KVI_WATCH_LIST) {
         int err;
 
-        /* Keys that have changed meanwhile are read before the next page or batch (7). */
+        /* Keys that have changed meanwhile are read before the next page or batch. */
         if (w->yields)
             kvi_watch_rounds_take_changes(&w->rounds);
         w->yields = false;
@@ -360,9 +365,9 @@ static void init_rounds(kvi_cluster_watch *w)
                           w->forgets ? flags | KV_WATCH_CHANGES : flags, w->limit);
 }
 
-/* Returns true once the first round may begin, because the topic has no gap or has settled (2).
- * Earlier changes are forgotten: with KV_WATCH_CHANGES, kv_watch_open() has not returned yet, so
- * nothing was missed. */
+/* Returns true once the first round may begin: the subscriptions are confirmed, or the time for
+ * that has passed. Changes that were marked until then are dropped. That loses nothing even with
+ * KV_WATCH_CHANGES, because kv_watch_open() has not returned yet. */
 static bool settles(kvi_cluster_watch *w)
 {
     const kvi_topic *t = w->follower.topic;

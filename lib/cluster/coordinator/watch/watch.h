@@ -1,15 +1,16 @@
 /*
- * A watch of a placed store. Its job drives the rounds (watch/rounds.h) by ordinary gets and pages,
- * and its topic marks the keys (watch_sources.h).
+ * A watch in a cluster. Its topic marks the keys that may have changed (watch_sources.h), and its
+ * job reads them in rounds (watch/rounds.h), by ordinary gets and iterator pages.
  *
  *   watch.c        when a round begins, and the events that its reads cause
  *   watch_reads.c  the reads, and the turns that the watches of a node take
  *
- * 1. A watch reads only while its host asks: from a wait until the next event. So a slow host costs
+ * 1. A watch reads only while the application waits for its next event. So a slow application costs
  *    the cluster nothing, and a watch holds at most one page, or one *batch* of gets. The bytes of
  *    both grow while the reads are quick, and shrink if they are slow.
- * 2. The first round waits until the topic has no gap, or has settled. Otherwise each subscription
- *    would cause another listing.
+ * 2. The first round waits until all reachable replicas have confirmed their subscriptions (the
+ *    topic has no *gap*), or until the time for that has passed (it has *settled*). Otherwise each
+ *    confirmation would cause another listing.
  * 3. Rounds begin at least KVI_WATCH_ROUND_NS apart, so the notices of all replicas for one write
  *    cause two gets at most.
  * 4. While the topic has a gap, the watch *polls*: it lists after KVI_WATCH_POLL_NS, or after ten
@@ -17,16 +18,17 @@
  *    up to that time. The polls and retries of all watches begin at least KVI_WATCH_PACE_NS apart.
  * 5. Each lane (kvi_watch_lane) has KVI_WATCH_TURNS *turns*, which its watches take in order. A
  *    turn allows one read, or gets of KVI_WATCH_TURN_BYTES. So any number of watches delays the
- *    host's requests by a bounded time, and a change is not read behind thousands of listings or
- *    of reads that time out.
- * 6. With KV_WATCH_CHANGES a get takes the place of each listing, and of the first one. Its only
- *    use is that a watch which is cut off reports an error.
- * 7. After each page, and each batch of doubtful keys, the watch reads the keys that have changed
- *    meanwhile. So a listing delays them by one read, and they cause no further listing. A page and
- *    a batch are never in flight together, because the older result could come second.
+ *    application's requests by a bounded time, and a change is not read behind thousands of
+ *    listings or of reads that time out.
+ * 6. With KV_WATCH_CHANGES the watch never lists. It does one get, a *probe*, in place of each
+ *    listing, only so that it reports an error if it is cut off from the replicas.
+ * 7. After each page, and each batch of keys whose changes it may have missed, the watch reads the
+ *    keys that have changed meanwhile. So a listing delays them by one read, and they cause no
+ *    further listing. A page and a batch are never in flight together, because the older result
+ *    could come second.
  * 8. Neither a key nor a part of the range that cannot be read stops the others. The watch goes on
- *    after it, and only the retry waits for the pause (4). But a read that fails only by its
- *    timeout delays the next page or batch until then.
+ *    after it, and only the retry waits for the pause after a failure. But a read that times out
+ *    delays the next page or batch for its whole timeout.
  *
  * Step functions of the node's owner thread.
  */
@@ -48,22 +50,24 @@
 typedef struct kvi_watch_wait {
     uint64_t wait_ns;                      /* KVI_NEVER: no limit */
     const _Atomic ptrdiff_t *result_space; /* the caller's space for results, as in kvi_request */
-    bool opens; /* Waits for no event, but until later changes are sure to be noticed. */
-    /** Called once, from the job or from a cancellation. err is that of kv_watch_next(),
-     *  and this thread has its detail. It must not call the watch. */
+    /* If set, the wait returns no event. It ends as soon as later changes are sure to be
+     * noticed. */
+    bool opens;
+    /** Called once, from the job or from a cancellation. err is the result for kv_watch_next(), and
+     *  kvi_error_detail() has its text. The callback must not call the watch. */
     void (*done)(struct kvi_watch_wait *wait, int err);
     /* The event. The caller has initialized the bufs. */
     uint8_t event; /* KV_EVENT_… */
     size_t key_len;
     kvi_buf bytes;  /* the key, and then the values */
     kvi_buf values; /* kv_value[], which point into `bytes` */
-    kvi_buf sealed; /* the context */
+    kvi_buf sealed; /* the key's context, encoded for the client */
 } kvi_watch_wait;
 
 typedef struct kvi_cluster_watch {
     /* Set by the caller; the other fields are 0: */
-    kvi_watch_range range;    /* its key is borrowed until the end */
-    bool forgets;             /* KV_WATCH_CHANGES */
+    kvi_watch_range range;    /* its key is borrowed until the watch ends */
+    bool forgets;             /* the watch was opened with KV_WATCH_CHANGES */
     bool alone;               /* only this node's replica answers, as in kvi_request */
     uint64_t timeout_ns;      /* timeout of each read */
     kvi_watch_memory *memory; /* `memory` and `limit` go to kvi_watch_rounds_init() */
@@ -72,17 +76,18 @@ typedef struct kvi_cluster_watch {
     void (*begin)(void *user, kvi_request *request);
     void *user;
 
-    kvi_job job; /* kvi_coordinator_cancel_all() does not end it, but makes its reads fail */
+    /* kvi_coordinator_cancel_all() does not end this job, but makes its reads fail. */
+    kvi_job job;
     kvi_follower follower;
     kvi_watch_rounds rounds;
     kvi_watch_wait *wait;
     uint64_t deadline_ns; /* when `wait` times out */
     int ended;            /* the error that has ended the watch */
-    bool settled;         /* the first round may begin: the topic has no gap, or has settled (2) */
-    bool wanted;          /* the application has asked for an event, so the watch may read (1) */
-    bool probed;          /* the get that replaces a listing is done, or is not needed (6) */
-    bool yields;          /* the changed keys are read before the next page or batch (7) */
-    bool listed;          /* this round could list a part of the range */
+    bool settled;         /* the initial wait for the subscriptions is over */
+    bool wanted;          /* the application has asked for an event, so the watch may read */
+    bool probed;          /* this round's test get (KV_WATCH_CHANGES) is done or needless */
+    bool yields;          /* the changed keys are read before the next page or batch */
+    bool listed;          /* this round has listed at least a part of the range */
     uint64_t round_ns;    /* when the last round began */
     uint64_t again_ns;    /* time of the next poll or retry; 0: none is planned */
     uint64_t paced_ns; /* the start time that the hub has assigned to the poll or retry; 0: none */
@@ -92,12 +97,12 @@ typedef struct kvi_cluster_watch {
     /* watch_reads.c */
     kvi_list reads, ended_reads; /* the reads in flight, and those that have ended, in order */
     kvi_list turn;  /* link in the list of watches that wait for a turn in their lane */
-    uint8_t lane;   /* enum kvi_watch_lane; changes only while it has no read and no turn */
+    uint8_t lane;   /* enum kvi_watch_lane; fixed while the watch has a read or a turn */
     uint32_t turns; /* number of turns that the watch holds */
-    size_t flying;  /* the sum of kvi_watch_read.weight in `reads` */
+    size_t flying;  /* total weight of the reads in flight, in bytes */
     kvi_buf after;  /* the position of the listing; empty: its beginning */
     size_t page_bytes, batch_bytes;  /* size limits of the next page and the next batch */
-    bool batch_is_full;              /* more keys have waited than the last batch could take */
+    bool batch_is_full;              /* the last batch has reached its limit of keys */
     size_t received, received_count; /* the bytes and the keys of the last results */
 } kvi_cluster_watch;
 

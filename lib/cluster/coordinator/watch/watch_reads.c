@@ -1,6 +1,6 @@
 /*
- * The reads of a watch, and its turns; see watch.h for the contract, to which the numbers in
- * parentheses refer.
+ * The reads of a watch, and the turns that limit the concurrent reads of all watches; see watch.h
+ * for the contract.
  */
 #include "cluster/coordinator/watch/watch_reads.h"
 
@@ -16,7 +16,7 @@
 #define QUICK_DIVISOR 8u    /* a read is quick if it takes less than this part of its timeout */
 #define SLOW_DIVISOR  4u
 
-/* --- turns (5) -------------------------------------------------------------------------------- */
+/* --- turns ------------------------------------------------------------------------------------ */
 
 /* Gives the turns that the reads in flight do not need to the watches that have waited longest. */
 static void pass_turns(kvi_cluster_watch *w)
@@ -38,8 +38,9 @@ static void pass_turns(kvi_cluster_watch *w)
     }
 }
 
-/* Returns true if the watch's turns allow a further read of this weight. Takes another turn if
- * necessary, and if one is free. Then no watch waits. */
+/* Returns true if the watch's turns allow a further read of this weight. Takes another turn if it
+ * needs one and one is free. That overtakes no other watch, because none waits while a turn is
+ * free. */
 static bool has_turn(kvi_cluster_watch *w, size_t weight)
 {
     uint32_t *taken = &w->follower.topic->hub->lanes[w->lane].taken;
@@ -53,16 +54,16 @@ static bool has_turn(kvi_cluster_watch *w, size_t weight)
     return true;
 }
 
-/* --- the sizes of pages and batches (1) ------------------------------------------------------- */
+/* --- the sizes of pages and batches ----------------------------------------------------------- */
 
 static size_t batch_bytes_max(const kvi_cluster_watch *w)
 {
     return kvi_min_size(KVI_WATCH_BATCH_BYTES, w->memory->changed.limit / POOL_DIVISOR);
 }
 
-/* Adapts the size of the next page. A page that has read nothing in a long time may be too large
- * for a slow link. Otherwise the time of a page that has skipped keys says nothing about its
- * size. */
+/* Adapts the size of the next page. It shrinks if this page was slow and read nothing, because it
+ * may be too large for the link. It doubles if this page was quick, or has skipped unreadable keys,
+ * because then its duration says nothing about its size. */
 static void measure_page(kvi_cluster_watch *w, const kvi_request *q, uint64_t took_ns)
 {
     bool quick = took_ns < w->timeout_ns / QUICK_DIVISOR;
@@ -81,8 +82,8 @@ static void measure_page(kvi_cluster_watch *w, const kvi_request *q, uint64_t to
 }
 
 /* Adapts the size of the next batch. A full batch of quick gets doubles it, and a batch of slow
- * gets halves it. Failures other than KV_EBUSY do not count, because they concern only some keys
- * (8). */
+ * gets halves it. Failures other than KV_EBUSY do not count, because they concern only some
+ * keys. */
 static void measure_get(kvi_cluster_watch *w, const kvi_watch_read *read, uint64_t took_ns)
 {
     const kvi_request *q = &read->request;
@@ -145,7 +146,7 @@ static void read_ended(kvi_request *q)
     kvi_job_wake(&w->job, now_ns);
 }
 
-/* Copies s to the bytes of a read from *at on. */
+/* Copies s to *at, advances *at past the copy, and returns the copy. */
 static kvi_slice keep(uint8_t **at, kvi_slice s)
 {
     uint8_t *copy = *at;
@@ -179,7 +180,8 @@ static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slic
     q->space = w->range.space;
     q->flags = KV_PRIMARIES_ONLY; /* fallback replicas send no notices */
     if (call == KVI_REQUEST_GET && kvi_cluster_is_strong(w->job.cluster, q->space))
-        q->flags |= KVI_STRONG_PATIENT; /* a notice comes while the write is in progress */
+        /* A notice may arrive while its write is still in progress, so let that write finish. */
+        q->flags |= KVI_STRONG_PATIENT;
     q->r = q->alone = w->alone;
     q->timeout_ns = w->timeout_ns;
     *(call == KVI_REQUEST_SCAN ? &q->scan.prefix : &q->key) = keep(&at, key);
@@ -227,7 +229,7 @@ static int begin_reads(kvi_cluster_watch *w)
     size_t expected = w->received_count > 0 ? w->received / w->received_count : GUESSED_BYTES;
     kvi_slice key = w->range.key;
 
-    /* The mean so far counts as one result in the next mean. */
+    /* Restart the mean size of a result, with the previous mean as its first sample. */
     w->received = kvi_min_size(expected, batch_bytes_max(w));
     w->received_count = 1;
     w->yields = !kvi_watch_rounds_has_changes(&w->rounds);

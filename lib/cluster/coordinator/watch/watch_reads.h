@@ -9,20 +9,20 @@
 
 typedef struct kvi_watch_read {
     kvi_list link;
-    kvi_cluster_watch *watch; /* NULL: it was dropped, and frees itself when it ends */
+    kvi_cluster_watch *watch; /* NULL: the read was canceled, and frees itself when it ends */
     const kvi_mem *mem;
     kvi_request request;
-    size_t weight; /* the part of a turn that it takes (watch.h, 5) */
+    size_t weight; /* estimated bytes, charged to the watch's turns while the read is in flight */
     bool ended;
-    bool probes; /* the get replaces a listing, and only tests that reads work (watch.h, 6) */
+    bool probes;              /* the get replaces a listing, and only tests that reads work */
     kvi_wire_items_iter left; /* the entries of a page that the job has not taken */
     uint8_t bytes[];          /* the key of a get; the prefix and the position of a page */
 } kvi_watch_read;
 
 void kvi_watch_reads_init(kvi_cluster_watch *w);
 
-/** Starts the reads for the step of the round, or a probe, or waits for the watch's turn. The watch
- *  has no read. KV_ENOMEM. */
+/** Starts the next reads of the round, or queues the watch until it gets a turn. The watch must
+ *  have no read in flight. May fail with KV_ENOMEM. */
 int kvi_watch_reads_begin(kvi_cluster_watch *w) KVI_NODISCARD;
 
 /** Frees a read, and cancels it if it has not ended. */

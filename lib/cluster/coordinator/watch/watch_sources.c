@@ -1,33 +1,37 @@
 /*
- * The job of a source; see the header for the contract, to which the numbers in parentheses refer.
+ * The job that keeps this node's stream of change notices open at one replica, its source. See the
+ * header for the contract.
  */
 #include "cluster/coordinator/watch/watch_sources.h"
 
 #include "system/base/error.h"
 #include "system/base/retry.h"
 
-/* What a subscription is to its topic (2), and what a source is to those that its stream has. */
+/* The state of a source or of a subscription. COVERS: the replica reports changes. GAP: it is
+ * reachable but may not report them, so the watches must poll. */
 enum state { GAP, COVERS, UNREACHABLE };
 
 typedef struct kvi_source {
-    kvi_job job; /* its id is that of the requests for one stream */
+    kvi_job job; /* the job's id is the id of all WATCH requests for one stream */
     kvi_watch_hub *hub;
     uint64_t node;
     enum state state;
-    kvi_map subscriptions; /* by id: those that have a topic */
+    kvi_map subscriptions; /* id -> subscription, for those that still have a topic */
     uint64_t last_id;
 
-    uint64_t stream;               /* 0: none is known */
+    uint64_t stream;               /* the stream's id at the replica; 0: not known yet */
     bool lost;                     /* the stream has ended, and the job needs a new id */
     uint64_t number, acknowledged; /* the last notice received, and the last acknowledged */
     uint64_t asked_ns, heard_ns;
-    uint64_t pause_ns; /* from the last question to the next one */
+    uint64_t pause_ns; /* the pause between the last WATCH and the next one */
 
-    kvi_list adding, dropping, sent; /* the subscriptions that are to be edited, or are being */
+    /* Subscriptions that wait to be added to the stream or dropped from it, and those whose edits
+     * are in flight. */
+    kvi_list adding, dropping, sent;
     uint64_t batch;
     kvi_buf edits; /* the encoded edits of the subscriptions in `sent` */
     uint32_t edit_count;
-    uint64_t adds_ns; /* the stream has had no memory: nothing is added before this time */
+    uint64_t adds_ns; /* after a lack of memory, no subscription is added before this time */
 } kvi_source;
 
 static kvi_subscription *first_of(kvi_list *queue)
@@ -67,7 +71,7 @@ void kvi_topic_doubt(kvi_topic *t)
     wake_followers(t);
 }
 
-/* key empty: any key may have changed. */
+/* Marks a key as changed in all watches of the topic. An empty key stands for any key. */
 static void mark(kvi_topic *t, kvi_slice key)
 {
     if (t->range.prefix && key.len == 0) {
@@ -83,8 +87,8 @@ static void mark(kvi_topic *t, kvi_slice key)
     wake_followers(t);
 }
 
-/* Gives a subscription the state of its source, but makes it a gap while its edit is pending (2). A
- * new gap makes the watches poll, and any other change makes them doubt their keys (3). */
+/* Gives a subscription the state of its source, but makes it a gap until the stream has confirmed
+ * it. A new gap makes the watches poll. Any other change makes them read all their keys again. */
 static void restate(kvi_subscription *sub)
 {
     enum state state = sub->source->state;
@@ -117,7 +121,7 @@ int64_t kvi_watch_hub_clock_ms(const kvi_cluster *c)
     return c->wall_ms - (int64_t)(c->now_ns / KVI_MS_NS);
 }
 
-/* After a jump back, gets return values again that had expired. */
+/* After the clock has jumped back, expired values are visible again, so all keys must be read. */
 void kvi_watch_hub_check_clock(kvi_watch_hub *hub)
 {
     int64_t jump_ms = kvi_watch_hub_clock_ms(hub->jobs->cluster) - hub->clock_ms;
@@ -166,7 +170,8 @@ static uint64_t batch_ns(const kvi_source *s)
     return kvi_list_empty(&s->adding) ? KVI_NEVER : s->adds_ns;
 }
 
-/* Drops come first, because they cannot fail, and free memory. */
+/* Builds the next batch of edits. Drops come first, because they cannot fail, and free memory at
+ * the replica. */
 static void begin_batch(kvi_source *s)
 {
     uint64_t now_ns = s->job.cluster->now_ns;
@@ -180,7 +185,7 @@ static void begin_batch(kvi_source *s)
         s->adds_ns = now_ns + KVI_SOURCE_ASK_NS;
 }
 
-/* The stream has made the first `taken` edits of the batch. */
+/* Ends the batch in flight, of which the stream has applied the first `taken` edits. */
 static void end_batch(kvi_source *s, uint32_t taken)
 {
     for (uint32_t i = 0; i < s->edit_count; i++) {
@@ -220,7 +225,7 @@ static void lose_stream(kvi_source *s)
 
 /* --- messages --------------------------------------------------------------------------------- */
 
-/* The answer of this node's own replica arrives inside this call. */
+/* Sends a WATCH. If the source is this node, its answer is handled before this call returns. */
 static void send_watch(kvi_source *s, bool ends)
 {
     kvi_jobs *jobs = s->job.jobs;
@@ -242,7 +247,7 @@ static uint64_t round_trip_ns(const kvi_source *s)
     return s->node == c->self ? 0 : c->round_trip_ns(c->user, s->node);
 }
 
-/* Returns when the source is to be asked next: soon if edits or acknowledgements are due (5). */
+/* Returns when the source is to be asked next: soon if edits or acknowledgements are due. */
 static uint64_t question_ns(const kvi_source *s)
 {
     bool owes = s->number > s->acknowledged && s->edit_count == 0;
@@ -250,7 +255,7 @@ static uint64_t question_ns(const kvi_source *s)
     return kvi_min_u64(batch_ns(s), s->asked_ns + (owes ? KVI_SOURCE_PAUSE_NS : s->pause_ns));
 }
 
-/* A question that is not answered is repeated soon at first, and then once a second. */
+/* Sends the next WATCH. An unanswered one is repeated soon at first, and then once a second. */
 static void ask(kvi_source *s)
 {
     uint64_t now_ns = s->job.cluster->now_ns;
@@ -331,7 +336,8 @@ static void due(kvi_job *job)
     const kvi_cluster *c = job->cluster;
     uint64_t silent_ns = s->heard_ns + KVI_SOURCE_SILENT_NS + round_trip_ns(s);
 
-    if (job->jobs->closing) { /* also for good, if this node was removed from its cluster */
+    /* `closing` is also set, permanently, when this node is removed from its cluster. */
+    if (job->jobs->closing) {
         set_state(s, UNREACHABLE);
         return;
     }
@@ -351,7 +357,7 @@ static void due(kvi_job *job)
 
 static const kvi_job_ops source_ops = {.due = due, .receive = receive};
 
-/* Returns NULL if there is no memory. */
+/* Creates the source for a node, and starts its job. Returns NULL if there is no memory. */
 static kvi_source *begin_source(kvi_watch_hub *hub, uint64_t node)
 {
     kvi_jobs *jobs = hub->jobs;
@@ -374,7 +380,8 @@ static kvi_source *begin_source(kvi_watch_hub *hub, uint64_t node)
     return s;
 }
 
-/* If the last message is lost, the lease ends the stream. */
+/* Closes the stream and frees the source. If the closing message is lost, the replica ends the
+ * stream when its lease expires. */
 static void end_source(kvi_source *s)
 {
     lose_stream(s);

@@ -10,16 +10,17 @@
  * 1. The sources of a topic are all its primaries, old and new ones during a plan. Those of a
  *    prefix without a whole hash tag are all members with partitions.
  * 2. A subscription *covers* its source if the stream has confirmed it, and has answered within
- *    KVI_SOURCE_SILENT_NS. It is a *gap* if it does not, although the source is reachable. That is
- *    so at a node of a version without watches, and at one without memory for the range.
- * 3. The watches of a topic *doubt* all its keys after each new ring document, when a subscription
- *    begins to cover, when a source becomes unreachable, and when the wall clock goes back. While a
- *    topic has a gap, they poll (watch.h). A document that only adds or drops a keyspace, or with
- *    which the cluster begins to serve, causes no doubt.
- * 4. So no change is missed. The result of a get changes only if a replica changes that has
- *    answered the last one. That replica sends a notice, or is a gap, or causes a doubt.
+ *    KVI_SOURCE_SILENT_NS. It is a *gap* if it does not, although the source is reachable. A node
+ *    whose version lacks watches is always a gap, and so is one without memory for the range.
+ * 3. The watches of a topic *doubt* all its keys, which means that they read them again, after each
+ *    new ring document, when a subscription begins to cover, when a source becomes unreachable, and
+ *    when the wall clock goes back. While a topic has a gap, they poll (watch.h). A document that
+ *    only adds or drops a keyspace, or with which the cluster begins to serve, causes no doubt.
+ * 4. So no change is missed. The result of a get can change only if one of the replicas that
+ *    answered the previous get changes. That replica sends a notice, or is a gap, or causes a
+ *    doubt.
  * 5. A source is asked once a second, and soon after each answer with new notices, which the
- *    question acknowledges. Edits are sent one batch at a time. What gets no answer is repeated.
+ *    question acknowledges. Edits are sent one batch at a time. An unanswered question is repeated.
  *
  * Step functions of the node's owner thread.
  */
@@ -31,14 +32,17 @@
 #include "engine/watch/rounds.h"
 
 #define KVI_SOURCE_ASK_NS    KVI_SECOND_NS
-#define KVI_SOURCE_SILENT_NS (3 * KVI_SECOND_NS) /* a round trip is added to this */
-/* Least time from one question to the next that only acknowledges. Notices gather meanwhile. */
+#define KVI_SOURCE_SILENT_NS (3 * KVI_SECOND_NS) /* longest silence, plus one round trip */
+/* Minimum pause before a WATCH that only acknowledges notices. The replica batches further notices
+ * meanwhile. */
 #define KVI_SOURCE_PAUSE_NS  (5 * KVI_MS_NS)
-/* A new topic waits for this long and a few round trips until its gaps count as lasting. */
+/* A new topic waits this long, plus a few round trips, for its subscriptions to be confirmed. After
+ * that its watches begin without them, and poll. */
 #define KVI_TOPIC_SETTLE_NS  (250 * KVI_MS_NS)
 #define KVI_TOPIC_JUMP_MS    500 /* least change of the wall clock that counts as a jump */
 
-/** The kinds of rounds, whose reads take turns separately (watch.h). */
+/** Why a round reads: for reported changes, for changes that may have been missed, or after a
+ *  failure. Each kind has its own turns, so that it does not wait behind the others (watch.h). */
 enum kvi_watch_lane {
     KVI_WATCH_LANE_CHANGES,
     KVI_WATCH_LANE_DOUBTS,
@@ -66,7 +70,9 @@ typedef struct kvi_topic {
     kvi_watch_hub *hub;
     kvi_list link; /* in hub->topics */
     kvi_list followers, subscriptions;
-    uint64_t document; /* identifies the ring document that gave the sources; 0: some are unknown */
+    /* Identifies the ring document from which the sources were chosen; 0 if they are not all chosen
+     * yet. */
+    uint64_t document;
     uint32_t gaps;
     uint64_t settled_ns;
     uint8_t bytes[]; /* storage of range.key */
@@ -76,13 +82,13 @@ typedef struct kvi_topic {
 typedef struct kvi_follower {
     kvi_job *job;
     kvi_watch_rounds *rounds;
-    kvi_topic *topic; /* NULL: it follows none */
+    kvi_topic *topic; /* NULL: the watch has not joined a topic, or has left it */
     kvi_list link;
-    bool doubts; /* set by the topic, cleared by the watch */
+    bool doubts; /* changes may have been missed; the topic sets this, the watch clears it */
 } kvi_follower;
 
 typedef struct kvi_subscription {
-    kvi_topic *topic; /* NULL: the source still has to drop it */
+    kvi_topic *topic; /* NULL: unsubscribed, but the replica has not confirmed that yet */
     kvi_list of_topic;
     uint64_t node;
     /* Private to watch_sources.c: */
@@ -96,8 +102,8 @@ typedef struct kvi_subscription {
 
 /* --- watch_topics.c --------------------------------------------------------------------------- */
 
-/** Makes f follow the topic of a range, whose key is copied. f has its job and its rounds.
- *  KV_ENOMEM. */
+/** Adds f to the topic of a range, whose key is copied. f->job and f->rounds must be set. May fail
+ *  with KV_ENOMEM. */
 int kvi_topic_join(kvi_coordinator *c, kvi_follower *f, const kvi_watch_range *range) KVI_NODISCARD;
 /** Removes f from its topic. This may free the topic and the hub. */
 void kvi_topic_leave(kvi_follower *f);
@@ -120,9 +126,9 @@ void kvi_source_unsubscribe(kvi_subscription *sub);
 /** Implements kvi_streams.answer_self. user is the hub. */
 void kvi_source_answer_self(void *user, const kvi_wire_watch_answer *answer);
 
-/** Makes the watches of a topic doubt all keys. */
+/** Makes the watches of a topic read all its keys again, because changes may have been missed. */
 void kvi_topic_doubt(kvi_topic *t);
-/** Returns the value for hub->clock_ms. */
+/** Returns the wall clock minus the monotonic clock, in milliseconds. */
 int64_t kvi_watch_hub_clock_ms(const kvi_cluster *c);
 /** Wakes all watches if the wall clock has jumped, because values expire at other times then. */
 void kvi_watch_hub_check_clock(kvi_watch_hub *hub);

@@ -1,11 +1,10 @@
 /*
- * The topics of a node and their sources; see watch_sources.h for the contract, to which the
- * numbers in parentheses refer.
+ * The topics of a node and their sources; see watch_sources.h for the contract.
  */
 #include "cluster/coordinator/watch/watch_sources.h"
 #include "system/base/error.h"
 
-#define SETTLE_ROUND_TRIPS 3u /* a new stream confirms its first range after two */
+#define SETTLE_ROUND_TRIPS 3u /* a new stream needs two round trips to confirm a range */
 
 /* --- the sources of a topic ------------------------------------------------------------------- */
 
@@ -23,7 +22,8 @@ static bool has_partitions(const kvi_ring *ring, uint64_t node)
     return m && m->weight > 0;
 }
 
-/* Sets the flag of each member that is a source (1). */
+/* Sets wanted[i] for each member i that is a primary for keys of the topic, now or after the
+ * current plan. */
 static void choose_sources(const kvi_topic *t, const kvi_ring *ring, unsigned placement,
                            bool *wanted)
 {
@@ -48,7 +48,8 @@ static void choose_sources(const kvi_topic *t, const kvi_ring *ring, unsigned pl
     }
 }
 
-/* Ends the subscriptions that are not wanted, and clears the flags of the others. */
+/* Ends the subscriptions at members that are no longer wanted. Clears wanted[i] for those that are
+ * kept, so that only members without a subscription stay set. */
 static void keep_wanted(kvi_topic *t, const kvi_ring *ring, bool *wanted)
 {
     uint32_t count;
@@ -93,9 +94,10 @@ static int subscribe(kvi_topic *t, const kvi_ring_space *space)
     return err;
 }
 
-/* Returns a number, not 0, that changes with each document that causes a doubt (3). Each of the
- * others raises both the epoch and `harmless` by one. Comparing the owners would not be enough,
- * because a partition may have moved and returned since the last look. */
+/* Returns a nonzero number that changes with each ring document after which watches must read their
+ * keys again. A document that only adds or drops a keyspace, or starts serving, raises both the
+ * epoch and `harmless` by one, and so keeps the number. Comparing the owners would not be enough,
+ * because a partition may have moved away and back since the last check. */
 static uint64_t document_of(const kvi_ring *ring)
 {
     uint64_t harmless = (uint64_t)kvi_ring_next_space_id(ring) + kvi_ring_dropped_count(ring) +
@@ -105,7 +107,8 @@ static uint64_t document_of(const kvi_ring *ring)
 }
 
 /* A new document may give a partition to another source of the topic, and its former owner deletes
- * the keys without notices. So it causes a doubt, even if the sources remain (3). */
+ * the keys without notices. So the watches read all keys again, even if the set of sources is
+ * unchanged. */
 int kvi_topic_follow_ring(kvi_topic *t)
 {
     const kvi_cluster *c = t->hub->jobs->cluster;
@@ -158,7 +161,7 @@ static void end_hub_if_unused(kvi_coordinator *c)
     c->jobs.replica->streams.user = c->watches = NULL;
 }
 
-/* Returns NULL if there is no memory. */
+/* Finds or creates the topic of a range. Returns NULL if there is no memory. */
 static kvi_topic *topic_of(kvi_watch_hub *hub, const kvi_watch_range *range)
 {
     kvi_watch_range *found = kvi_watch_index_find(&hub->index, range);
