@@ -1,13 +1,13 @@
 /*
- * The job of a page: its position, its span, and its end; see iteration.h for the contract, to
- * which the numbers in parentheses refer.
+ * The job of a page: its position, its span, and its end; see iteration.h for the contract.
  */
 #include "cluster/coordinator/pages/iteration.h"
 
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 
-#define FILL_PERCENT 80u /* the next span aims to fill this much of a page, so it is seldom cut */
+/* The next span is sized to fill this percentage of a page, so that it seldom overflows. */
+#define FILL_PERCENT 80u
 
 /* --- the result ------------------------------------------------------------------------------- */
 
@@ -26,7 +26,8 @@ static void finish(kvi_iteration *it, int err)
     kvi_request_finish(it->job.jobs, r, err);
 }
 
-/* Returns the span that is likely to fill the next page, if the keys lie as dense there. */
+/* Returns how many partitions are likely to fill the next page, if the keys are as dense there as
+ * in this page. */
 static uint16_t next_span(const kvi_iteration *it)
 {
     const kvi_request *r = it->request;
@@ -43,7 +44,8 @@ static uint16_t next_span(const kvi_iteration *it)
     return (uint16_t)kvi_min_u64(kvi_max_u64(cells, 1), KVI_ITERATION_SPAN_MAX);
 }
 
-/* Ends the page where the merge has got to. */
+/* Ends the page at the position that the merge has reached, and writes the cursor for the next
+ * page. */
 static void finish_page(kvi_iteration *it)
 {
     kvi_request *r = it->request;
@@ -63,7 +65,7 @@ static void finish_page(kvi_iteration *it)
 
 /* --- the position ----------------------------------------------------------------------------- */
 
-/* Finds the position at which the request continues, and takes the span that comes with it. */
+/* Finds the position at which the request continues, and reads the span from its cursor. */
 static int position_of(kvi_iteration *it, kvi_position *out)
 {
     const kvi_request *r = it->request;
@@ -128,9 +130,9 @@ static int set_start(kvi_iteration *it)
 
 /* --- rounds ----------------------------------------------------------------------------------- */
 
-/* Returns the time by which the surveys tell expired values from others. Until this node knows the
- * time, an available keyspace keeps all values for the caller to judge, and a strong one leaves
- * those that may expire to gets. */
+/* Returns the time against which the surveys judge expiry. Until this node has checked its clock,
+ * an available keyspace uses 0, so that all values are returned for the caller to judge. A strong
+ * keyspace uses the maximum, so that gets decide on all values with a TTL. */
 static uint64_t expiry_time_ms(const kvi_iteration *it)
 {
     const kvi_cluster *c = it->job.cluster;
@@ -202,7 +204,7 @@ static void end_round(kvi_iteration *it)
     bool moved = it->through || kvi_iteration_cmp(it, it->at, it->start) > 0;
 
     if (err == KVI_AGAIN && !moved && !it->names_deleted) {
-        it->names_deleted = true; /* the voters' gaps differ at the start of the page (6) */
+        it->names_deleted = true; /* the voters differ in deleted keys: have them listed */
         repeat_round(it);
     } else if (err && err != KVI_AGAIN) {
         finish(it, err);
@@ -225,19 +227,22 @@ static void run_asking(kvi_iteration *it)
     int err;
 
     if (it->preflist.epoch != kvi_ring_epoch(it->job.cluster->ring)) {
-        repeat_round(it); /* former owners may have deleted their keys (8) */
+        repeat_round(it); /* former owners may have deleted their keys */
         return;
     }
     err = kvi_iteration_gather(it);
     if (!err) {
         if (it->request->scan.skips)
-            set_deadline(it); /* holes may have used up the time */
+            /* Waiting for skipped partitions may have used up the time, so the gets need a new
+             * deadline. */
+            set_deadline(it);
         end_round(it);
     } else if (err == KV_ETOOBIG && it->request->scan.skips && !it->no_objects) {
         it->no_objects = true;
         repeat_round(it);
     } else if (err == it->failure && it->cell_count > 1) {
-        /* The replicas may have failed because of different later cells. */
+        /* Each replica may have failed at a different later partition, so retry with a shorter
+         * span. */
         it->span = (uint32_t)kvi_max_u64(it->cell_count / KVI_ITERATION_GROWTH, 1);
         repeat_round(it);
     } else if (err != KVI_PENDING) {

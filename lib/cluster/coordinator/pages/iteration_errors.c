@@ -1,6 +1,6 @@
 /*
  * The errors of a round that lacks answers, which name a node that is too old for it; see
- * iteration.h for the contract, to which the numbers in parentheses refer.
+ * iteration.h for the contract.
  */
 #include "cluster/coordinator/pages/iteration.h"
 #include "system/base/error.h"
@@ -12,7 +12,8 @@ int kvi_iteration_check_version(const kvi_iteration *it, const kvi_ask *a)
                        : KV_OK;
 }
 
-/* Returns true, with the detail set, if the check of a node that has not answered gives err. */
+/* Returns true if kvi_iteration_check_version() gives err for some node that has not answered. The
+ * error detail then names that node. */
 static bool has_version_error(const kvi_iteration *it, int err)
 {
     for (uint32_t part = 1; part <= kvi_iteration_ask_count(it); part++) {
@@ -36,7 +37,8 @@ int kvi_iteration_timeout_error(const kvi_iteration *it)
 {
     const kvi_cluster *c = it->job.cluster;
 
-    /* A node of 0.1.0a announces no features, so only its silence tells its version (11). */
+    /* A node of release 0.1.0a announces no features, so a timeout is the only sign that it is too
+     * old for a reverse survey. */
     if (c->ring && it->preflist.epoch == kvi_ring_epoch(c->ring) &&
         has_version_error(it, KV_EUNAVAILABLE))
         return KV_EUNAVAILABLE;

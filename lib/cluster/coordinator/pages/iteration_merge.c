@@ -1,6 +1,6 @@
 /*
  * Compares the findings of the replicas of each cell, and reads the keys on which they differ; see
- * iteration.h for the contract, to which the numbers in parentheses refer.
+ * iteration.h for the contract.
  */
 #include <stdio.h>
 
@@ -11,19 +11,19 @@
 typedef struct cell_answers {
     kvi_ask *asks[KVI_RING_HOLDERS_MAX];
     unsigned count;
-    uint64_t last;  /* token of the cell */
-    bool unsure;    /* an answer may show votes that are not durable (7) */
-    bool fallbacks; /* some are those of fallback replicas */
-    bool cut;       /* they are complete only up to `end` */
+    uint64_t last;  /* the last token of the cell */
+    bool unsure;    /* an answer may show votes that are not durable */
+    bool fallbacks; /* some answers come from fallback replicas */
+    bool cut;       /* the answers are complete only up to `end` */
     kvi_position end;
 } cell_answers;
 
 /* What the answers say of one key. */
 typedef struct key_verdict {
-    kvi_wire_finding found; /* one of their findings; if possible one with the object */
-    bool agreed;            /* all have this finding */
-    bool named;             /* one of them is not a mark */
-    bool gaps_differ;       /* they may differ in deleted keys before it */
+    kvi_wire_finding found; /* one replica's finding, if possible one with the object */
+    bool agreed;            /* all replicas have the same finding */
+    bool named;             /* some replica names a key here, and not only a position */
+    bool gaps_differ;       /* the replicas may differ in the deleted keys before this key */
     uint64_t bytes;         /* size of the largest object */
 } key_verdict;
 
@@ -83,8 +83,9 @@ static const kvi_ask *advance(const kvi_iteration *it, const cell_answers *c, kv
     return least;
 }
 
-/* Compares what the answers have at the finding of `least`. A gap counts from the previous finding.
- * So gaps can be compared only if all answers have a finding here. */
+/* Compares the answers at the position of least->head. A finding's `gap` is a hash of the deleted
+ * keys since the previous finding, so gaps can be compared only if all answers have a finding
+ * here. */
 static void compare(const kvi_iteration *it, const cell_answers *c, const kvi_ask *least,
                     key_verdict *v)
 {
@@ -98,7 +99,7 @@ static void compare(const kvi_iteration *it, const cell_answers *c, const kvi_as
                                                                     head_position(least)) == 0);
 
         if (!here && a->fallback)
-            continue; /* a key that a fallback replica lacks proves nothing (3) */
+            continue; /* a key that a fallback replica lacks proves nothing */
         any_gap = any_gap || (has_head(c, a) && f->gap != 0);
         same_gaps = same_gaps && here && f->gap == least->head.gap;
         v->agreed =
@@ -140,7 +141,8 @@ static int add_dispute(kvi_iteration *it, const cell_answers *c, const kvi_wire_
     return kvi_buf_append(&it->disputes, &d, sizeof d);
 }
 
-/* Makes an entry of a key, or a dispute, or nothing (5). */
+/* Adds a key to the page if all replicas have the same object. If they differ, or none has sent the
+ * object, it records a dispute, which a get resolves. Marks and agreed deletions add nothing. */
 static int take_key(kvi_iteration *it, const cell_answers *c, const key_verdict *v)
 {
     const kvi_wire_finding *f = &v->found;
@@ -175,7 +177,8 @@ static bool is_beyond(const kvi_iteration *it, kvi_slice key)
     return until.len > 0 && (kvi_slice_cmp(key, until) < 0) == it->reverse;
 }
 
-/* Merges a cell. KVI_PENDING: the page ends within it. KVI_AGAIN: because of its gaps. */
+/* Merges the answers for one cell. KVI_PENDING: the page ends within the cell. KVI_AGAIN: it ends
+ * there because the voters differ in their deleted keys. */
 static int merge_cell(kvi_iteration *it, const cell_answers *c)
 {
     const kvi_ask *least;

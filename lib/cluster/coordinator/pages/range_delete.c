@@ -6,9 +6,9 @@
  *
  * 1. Pages and deletes are ordinary requests, so replicas of any release can serve them. Each has
  *    the whole timeout, because a range may have any number of keys.
- * 2. A context keeps the versions that were written after the read: as siblings, or in a strong
- *    keyspace by KV_ECONFLICT, which is no failure here. With KV_LAST_WRITE_WINS, the stamps
- *    decide instead, as for any delete.
+ * 2. Because each delete has a context, versions that were written after the read survive. They
+ *    remain as siblings or, in a strong keyspace, make the delete return KV_ECONFLICT, which is no
+ *    failure here. With KV_LAST_WRITE_WINS, the stamps decide instead, as for any delete.
  * 3. The first failure ends the job. It is KV_EUNCERTAIN once a delete may have taken effect,
  *    because the other errors say that nothing was written.
  * 4. A page may hold a large value. So only READERS jobs read at a time, in the order in which they
@@ -22,30 +22,30 @@
 
 #define PAGE_KEYS  256u
 #define PAGE_BYTES ((size_t)32 << 10)
-#define IN_FLIGHT  32u /* deletes of one job */
+#define IN_FLIGHT  32u /* most concurrent deletes of one job */
 #define READERS    2u
-#define PADDING    8u /* bytes of 0xff in the key before `from` */
+#define PADDING    8u /* 0xff bytes that pad the start position, just below the first key */
 
 enum state { WAITING, READING, DELETING };
 
 typedef struct deletion {
     kvi_request request;
     bool running;
-    uint64_t completed; /* of the job, when the request began */
+    uint64_t completed; /* value of range_delete.completed when this delete began */
 } deletion;
 
 typedef struct range_delete {
     kvi_job job;
     kvi_request *request;
     enum state state;
-    kvi_list link;        /* in kvi_coordinator.range_readers, unless DELETING (4) */
-    uint64_t deadline_ns; /* of WAITING */
+    kvi_list link;        /* in kvi_coordinator.range_readers, unless DELETING */
+    uint64_t deadline_ns; /* when the wait for a turn to read times out */
     kvi_request page;
     kvi_buf after; /* where the next page begins */
     kvi_buf keys;  /* kvi_wire_entry items, with a sealed context in place of each object */
     kvi_wire_items_iter left;
-    size_t charged;     /* bytes of the memory budget */
-    uint32_t running;   /* requests, the page included */
+    size_t charged;     /* bytes that are charged to the memory budget */
+    uint32_t running;   /* number of requests in flight, including the page */
     uint64_t completed; /* deletes that have not failed */
     bool written;       /* a delete may have taken effect */
     int err;            /* the first failure, whose detail is in request->detail */
@@ -75,7 +75,7 @@ static void set_charge(range_delete *d, size_t bytes)
     kvi_budget_lend(budget, bytes);
 }
 
-/* --- requests (1) ----------------------------------------------------------------------------- */
+/* --- requests --------------------------------------------------------------------------------- */
 
 static void request_init(range_delete *d, kvi_request *q, enum kvi_request_call call,
                          void (*done)(kvi_request *))
@@ -166,7 +166,7 @@ static int seal_entry(const range_delete *d, const kvi_wire_entry *e, kvi_object
     return err ? err : kvi_seal(d->job.jobs, space, e->key, &seen, out);
 }
 
-/* Replaces `keys` by those of the page. */
+/* Fills d->keys with the keys of the page that are in the range, and their contexts. */
 static int take_keys(range_delete *d)
 {
     kvi_request *page = &d->page;
@@ -194,7 +194,8 @@ static int take_keys(range_delete *d)
     return err;
 }
 
-/* Returns the job's place among those that read or wait for that, up to READERS (4). */
+/* Returns the job's position in the queue of range deletes that read a page or wait to, capped at
+ * READERS. Only the first READERS may read, which bounds the memory of pages. */
 static unsigned place_of(const range_delete *d)
 {
     const kvi_list *at = kvi_coordinator_of(&d->job)->range_readers.next;
@@ -254,7 +255,8 @@ static void run_waiting(range_delete *d)
 
 /* --- deletes ---------------------------------------------------------------------------------- */
 
-/* The receipt of a range is the weakest of its deletes. */
+/* Adds the acknowledgements of one delete to the result. A range reports those of its weakest
+ * delete. */
 static void add_receipt(kvi_request *r, const kvi_request *q, bool first)
 {
     r->acks = first || q->acks < r->acks ? q->acks : r->acks;
@@ -269,7 +271,8 @@ static void deleted(kvi_request *q)
     range_delete *d = q->user;
 
     end_request(d);
-    /* It may have been refused only because it has waited behind the job's other deletes. */
+    /* Retry a delete that was refused as busy while others of this job have completed, because it
+     * may only have waited behind them. */
     if (q->err == KV_EBUSY && d->completed > one->completed && !d->err) {
         one->completed = d->completed;
         begin_request(d, q);

@@ -195,7 +195,7 @@ static uint64_t step_page(kvi_scanner *s, kvi_replica_page *p)
         p->slow = true;
     if (kvi_retry_is_due(&p->resend, now_ns)) {
         if (p->resend.tries >= KVI_SCANNER_SENDS)
-            kvi_retry_forgive(&p->resend); /* no other replica can answer in its place */
+            kvi_retry_forgive(&p->resend); /* keep trying, because all replicas must answer */
         send(s, p);
     }
     return p->slow ? p->resend.due_ns : kvi_min_u64(p->slow_ns, p->resend.due_ns);
@@ -279,8 +279,9 @@ static bool ask_outdated(kvi_scanner *s)
     }
     if (!any)
         return false;
-    if (kvi_job_renew_id(&s->job)) { /* the new id distinguishes late answers to the first
-                                        request */
+    /* The job needs a new id, so that late answers to the first request are ignored. Retry if that
+     * fails. */
+    if (kvi_job_renew_id(&s->job)) {
         kvi_job_wake(&s->job, now_ns + KVI_REQUEST_POLL_NS);
         return true;
     }
@@ -308,8 +309,8 @@ static uint64_t least_generation(const kvi_scanner *s)
     return least;
 }
 
-/* Fails if no replica has read its keys without gaps: the missing ones may be lost everywhere, so
- * they must not be reported as absent. */
+/* Fails if every replica has skipped unreadable keys. These keys may be lost everywhere, so they
+ * must not be reported as absent. */
 static int check_holes(const kvi_scanner *s)
 {
     for (unsigned i = 0; i < s->preflist.n; i++)

@@ -51,13 +51,13 @@ typedef struct kvi_scanner {
     uint64_t token;
     kvi_buf after;
     uint64_t token_to;           /* the last token of the partition */
-    unsigned partitions, rounds; /* how many this page has completed */
+    unsigned partitions, rounds; /* partitions and rounds that this page has completed */
     kvi_preflist preflist;
     kvi_replica_page pages[KVI_RING_N_MAX];
     int failure;
 } kvi_scanner;
 
-/** How far a merge has got. */
+/** The reason why a merge has ended. */
 enum kvi_scanner_end {
     KVI_SCANNER_FRONTIER, /* the entries are complete only up to some key; the partition has more */
     KVI_SCANNER_THROUGH,  /* all entries of the round are merged */
@@ -69,8 +69,8 @@ int kvi_scanner_merge(kvi_scanner *s, enum kvi_scanner_end *end) KVI_NODISCARD;
 
 /** Returns the highest generation of the pages received. */
 uint64_t kvi_scanner_latest(const kvi_scanner *s);
-/** Returns true if p differs from the latest page, and may be from before a tombstone collection,
- *  so that the two must not be merged. */
+/** Returns true if p differs from the page of the highest tombstone generation, and may predate a
+ *  tombstone collection. Merging the two could bring deleted values back. */
 bool kvi_scanner_outdated(const kvi_scanner *s, const kvi_replica_page *p);
 
 /** Returns true if the page has reached the requested number of entries, or of bytes with at least

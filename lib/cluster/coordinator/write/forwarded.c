@@ -1,5 +1,5 @@
 /*
- * Executes writes that other nodes forward to this one, each at most once; see coordinator.h, 2.
+ * Executes writes that other nodes forward to this one, each at most once.
  *
  * The sequence number is checked first, and is NEW only once. If the write is refused after that,
  * for any reason, the refusal is definitive: nothing was done and nothing ever will be. The answer
@@ -100,8 +100,8 @@ static void unpack(kvi_slice kept, kvi_wire_forward_answer *a)
         kvi_slice_of(p + a->context.len + a->object.len, kvi_get_u32(bytes + AT_DETAIL_LEN));
 }
 
-/* Sends the answer only to the session of the origin that has sent the write. A later one would not
- * recognize it. */
+/* Sends the answer only to the session of the origin that has sent the write. After a restart, the
+ * origin would not recognize it. */
 static void send(const served *s, const kvi_wire_forward_answer *answer)
 {
     kvi_coordinator *c = s->c;
@@ -163,9 +163,10 @@ static void refuse(const served *s, int err)
     answer(s, &outcome);
 }
 
-/* Returns true if this node is stalled, and the origin could not take the write to another replica
- * later, because it has no witnesses. The first write of a client may have none. Once the disk
- * hangs, a refusal is also faster than a takeover. */
+/* Returns true if this node should refuse a forwarded write because its disk is stalled. Without
+ * witnesses, as for a client's first write, the origin could not move the write to another replica
+ * later. With witnesses it is refused only once the disk hangs, because a refusal is faster than a
+ * takeover. */
 static bool would_strand(const kvi_cluster *c, enum kvi_write_kind kind,
                          const kvi_wire_forward *forward)
 {

@@ -1,5 +1,5 @@
 /*
- * The way of a write at its coordinator, in the order in which it happens; see the header for the
+ * The steps of a write at its coordinator, in the order in which they run; see the header for the
  * contract and the reasons.
  */
 #include "cluster/coordinator/write/write.h"
@@ -17,7 +17,7 @@ static void update_written(kvi_update *u);
 static void run_replicating(kvi_writer *w);
 static void end(kvi_writer *w);
 
-/* What most writes never meet is at the end of the file. */
+/* These functions handle rare cases, and are at the end of the file. */
 static void give_up_if_over(kvi_writer *w);
 static void update_failed(kvi_writer *w, int err);
 static void run_bounding(kvi_writer *w);
@@ -107,7 +107,7 @@ void kvi_writer_detach(kvi_job *job)
     KVI_CONTAINER_OF(job, kvi_writer, job)->on_outcome = NULL;
 }
 
-/* Goes on until the write has to wait. May free it. */
+/* Advances the write until it has to wait. May free it. */
 static void step(kvi_job *job)
 {
     kvi_writer *w = KVI_CONTAINER_OF(job, kvi_writer, job);
@@ -149,7 +149,8 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
     if (m->kind == KVI_WIRE_OFFER_ANSWER) {
         unsigned witness = 0;
 
-        if (m->u.offer_answer.refused == UINT64_MAX) /* it could not store the version */
+        /* Every bit of `refused` is set if the witness could not store the version. */
+        if (m->u.offer_answer.refused == UINT64_MAX)
             kvi_full_disks_suspect(&kvi_coordinator_of(job)->full_disks, from);
         if (kvi_write_offer_receive(&w->offer, from, &m->u.offer_answer, &witness) && replicating)
             kvi_replicator_count_witness(&w->replicator, witness);
@@ -178,15 +179,15 @@ static void run_waiting(kvi_writer *w)
                              w->disk_check.job || w->disk_check.rejected))
         err = kvi_writer_check_disks(w);
     if (err == KVI_PENDING) {
-        /* A write that is to be finished here is not refused when its client gives up, and would
-         * wait for ever. */
+        /* A write that this node finishes as a witness is not refused when its client gives up. End
+         * it here, or it would wait forever. */
         if (!w->on_outcome)
             set_state(w, KVI_WRITER_ENDING);
     } else if (err) {
         refuse(w, err);
     } else if (kvi_write_request_awaits_time(&w->request)) {
         STORY(w, "wait until the clock is checked");
-        if (w->job.canceled) /* likewise, it would delay the close of the node */
+        if (w->job.canceled) /* a canceled write must not wait, or it would delay the close */
             set_state(w, KVI_WRITER_ENDING);
         else
             kvi_job_wake(&w->job, w->job.cluster->time_ns);
@@ -241,7 +242,8 @@ static void begin_update(kvi_writer *w)
         kvi_update_begin(w->job.jobs->replica->updates, &w->update);
     } else if (!kvi_writer_has_written(w)) {
         update_failed(w, err);
-    } else if (w->state != KVI_WRITER_REPLICATING) { /* the write keeps the stamp that it has */
+    } else if (w->state != KVI_WRITER_REPLICATING) {
+        /* No new version can be made, so replication continues with the current stamp. */
         set_state(w, KVI_WRITER_REPLICATING);
     }
 }
@@ -299,7 +301,7 @@ static void run_offering(kvi_writer *w)
 
 /* --- 4. store it here ------------------------------------------------------------------------- */
 
-/* The version is readable here. The replicas get it while this node's log is synced. */
+/* Starts replication once the version is readable here, in parallel with the local sync. */
 static void update_written(kvi_update *u)
 {
     kvi_writer *w = u->user;
@@ -341,7 +343,8 @@ static void run_replicating(kvi_writer *w)
     if (kvi_replicator_is_settled(r)) {
         STORY(w, "nothing is left to send");
         set_state(w, KVI_WRITER_ENDING);
-    } else if (w->job.backlog_bytes == 0) { /* it keeps only what the last replicas need */
+    } else if (w->job.backlog_bytes == 0) {
+        /* Free all that the remaining replicas do not need. */
         kvi_update_release(&w->update, w->job.jobs->mem);
         kvi_write_offer_shrink(&w->offer);
         kvi_backlog_enter(&w->job, sizeof *w + kvi_write_request_bytes(&w->request) +
@@ -357,7 +360,7 @@ static void end(kvi_writer *w)
     KVI_ASSERT(!w->on_outcome);
     kvi_coordinator_of(&w->job)->writers--;
     kvi_coordinator_of(&w->job)->writer_bytes -= w->bytes;
-    requeue_group(w); /* if the version was not offered */
+    requeue_group(w); /* members remain only if the version was not offered */
     kvi_write_offer_release(&w->offer);
     kvi_write_queue_leave(w);
     kvi_disk_check_end(&w->disk_check);
@@ -372,8 +375,8 @@ static void end(kvi_writer *w)
 
 /* --- if the client's wait is over ------------------------------------------------------------- */
 
-/* Answers the client. If nothing was written, that is definitive, because an update refuses a write
- * that has answered. */
+/* Answers the client of a write that cannot go on. If no version exists yet, the refusal is
+ * definitive, because an update makes none for a write that has answered. */
 static void give_up(kvi_writer *w, int err, const char *why)
 {
     if (kvi_writer_has_written(w) || w->decision.decided || w->offer.may_commit ||
@@ -448,7 +451,7 @@ static void run_bounding(kvi_writer *w)
 
 /* --- if no witness takes the version ---------------------------------------------------------- */
 
-/* Ends a write that all witnesses bar. If their disks may be full, the check finds out first. */
+/* Ends a write that no witness will ever take. If their disks may be full, it checks that first. */
 static void end_barred(kvi_writer *w)
 {
     if (!kvi_writer_may_lack_space(w)) {
@@ -467,8 +470,8 @@ static void refuse_direct(kvi_writer *w)
     refuse(w, kvi_error_set(KV_EUNAVAILABLE, "another node is writing the same key"));
 }
 
-/* Refuses the direct writes that wait for w. Their origins may begin other writes meanwhile, which
- * do not run before the next tick. */
+/* Refuses the direct writes that wait for w, so that their origins forward them. The callbacks may
+ * begin other writes meanwhile, but those do not run before the next tick. */
 static void refuse_all_direct(kvi_writer *w, bool members)
 {
     kvi_list writes;
@@ -484,8 +487,8 @@ static void refuse_all_direct(kvi_writer *w, bool members)
     }
 }
 
-/* The witnesses are silent, so the write needs the word of its origin instead. If it can, it first
- * asks another primary, which may have a value that this node has missed. */
+/* Asks the origins not to retry the writes elsewhere, because the witnesses are silent. If it can,
+ * it first adds another primary as a witness, which may have a value that this node has missed. */
 static void ask_origins(kvi_writer *w)
 {
     if (kvi_group_is_kept(w))
@@ -518,7 +521,8 @@ static void take_keep_answer(kvi_writer *w, bool kept)
     }
 }
 
-/* All witnesses have refused the version. The next one covers what they hold instead. */
+/* All witnesses have refused the version. Makes a new one that covers the objects that they
+ * hold. */
 static void decide_again(kvi_writer *w)
 {
     bool withdrawn = kvi_write_offer_all_bar(&w->offer, 0) && !w->group.kept;
@@ -533,7 +537,8 @@ static void decide_again(kvi_writer *w)
         begin_update(w);
 }
 
-/* The arbiter has refused a direct write. It is forwarded, and so are those that wait for it. */
+/* Has the origin forward a direct write that its arbiter has refused, and those queued behind
+ * it. */
 static void give_way(kvi_writer *w)
 {
     refuse_direct(w);
@@ -557,7 +562,7 @@ static void answer_group(kvi_writer *w, const char *why_uncertain)
     }
 }
 
-/* Ends a member that has answered. Its leader ends, too, if no client waits any more. */
+/* Ends a group member whose client was answered. Its leader ends, too, if no client waits. */
 static void leave_group(kvi_writer *w)
 {
     kvi_writer *leader = w->group.leader;

@@ -14,7 +14,8 @@ KVI_COLD static void log_answer(const kvi_writer *w, const kvi_write_outcome *ou
 {
     const char *name = kvi_error_name(out->err);
 
-    if (out->err && out->err != KV_ESIBLINGS) /* the detail of that code quotes the key */
+    /* The detail of KV_ESIBLINGS is not logged, because it quotes the key. */
+    if (out->err && out->err != KV_ESIBLINGS)
         KVI_WRITE_STORY(&w->request, "answer %s: %s", name, kvi_error_detail());
     else if (!out->err && kvi_writer_has_written(leader_of(w)))
         KVI_WRITE_STORY(&w->request, "%u of %u: answer %s", out->acks,

@@ -6,7 +6,7 @@
 #include "cluster/vclock/context.h"
 #include "system/base/error.h"
 
-/* Generous allowance for the rest of an envelope. */
+/* Bytes of an envelope that are reserved for all but the objects. This is a generous bound. */
 #define ENVELOPE_EXTRA (UINT32_C(1) << 20)
 /* Bytes of version vectors and dots that do not count towards the limit of a write, so that the
  * largest value always fits under the longest key. This covers a vector of KVI_VV_ACTORS_MAX, and
@@ -119,7 +119,8 @@ static int stamp(kvi_decision *d, const kvi_object *o, const kvi_vv *context, kv
         birth = ++cluster->next_birth;
         err = kvi_hlc_stamp_after(known, &stamp);
     } else {
-        /* An unchecked clock may be behind the stamps of the last session (tombstones/gc.h, 8). */
+        /* Reset a clock that is ahead only after the wall clock was checked. An unchecked one may
+         * be behind the stamps of the previous session (tombstones/gc.h, 8). */
         if (kvi_cluster_time_trust(cluster) == KVI_TIME_CHECKED &&
             kvi_hlc_reset_if_ahead(&c->hlc, latest_ms))
             c->hlc_birth = ++cluster->next_birth;
@@ -135,8 +136,8 @@ static int stamp(kvi_decision *d, const kvi_object *o, const kvi_vv *context, kv
     return err;
 }
 
-/* The clock of this node does not follow a stamp that is too far ahead. Then only this writer
- * stamps above it. */
+/* The node's clock ignores a stamp that is too far ahead. In that case only this write is stamped
+ * above it, through d->newer_stamp. */
 void kvi_decision_learn_stamp(kvi_decision *d, kvi_slice object)
 {
     kvi_coordinator *c = kvi_coordinator_of(d->job);
@@ -231,7 +232,8 @@ static int seal_made(kvi_decision *d, const kvi_update_item *made, const kvi_vv 
     return err;
 }
 
-/* Applies one item. *part: `out` contains the write, even if an error followed. */
+/* Applies one item of the write to the object in `out`. Sets *part if `out` contains the write,
+ * which may be so even after an error. */
 static int decide_item(kvi_decision *d, const kvi_write_item *item, kvi_update_item *out,
                        bool *part)
 {

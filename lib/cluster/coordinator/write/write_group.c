@@ -51,7 +51,7 @@ void kvi_group_gather(kvi_writer *w)
     KVI_ASSERT(w->queue.at_head);
     if (!may_share(w))
         return;
-    KVI_LIST_EACH(n, &w->group.members) /* left over from a decision that failed */
+    KVI_LIST_EACH(n, &w->group.members) /* members may remain from a failed decision */
         count++;
     while (count < KVI_WIRE_OFFERED_MAX && (other = kvi_write_queue_next(other, 0)) != NULL &&
            other->request.ask.op != KVI_WIRE_BATCH) {
@@ -111,7 +111,7 @@ bool kvi_group_has_no_context(const kvi_writer *w)
     return true;
 }
 
-/* --- the origins (write_offer.h, 4) ----------------------------------------------------------- */
+/* --- the origins ------------------------------------------------------------------------------ */
 
 static void ask_origin(const kvi_writer *w)
 {

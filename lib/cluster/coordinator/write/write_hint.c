@@ -4,8 +4,8 @@
  */
 #include "cluster/coordinator/write/write_replicate.h"
 
-/* Merges the version again, because this node's copy may be gone: a fallback replica drops its copy
- * with the hint, when the owner has it. */
+/* Merges the version into the local objects again, because this node's copy may be gone: a fallback
+ * replica drops its copy together with a hint that it has delivered. */
 static int keep_all(kvi_update *u)
 {
     kvi_replicator *r = u->user;
@@ -23,8 +23,9 @@ static int keep_all(kvi_update *u)
     return err;
 }
 
-/* Returns true if the hint was refused only until this node's new generation is durable. A slow
- * disk needs longer for that than the usual attempts last. A write that must end does not wait. */
+/* Returns true if the hint was refused only because this node is still persisting a new tombstone
+ * generation. On a slow disk that takes longer than the usual attempts last. Returns false for a
+ * write that must end soon. */
 static bool awaits_generation(const kvi_replicator *r, const kvi_slot *s, int err)
 {
     const kvi_jobs *jobs = r->job->jobs;
@@ -46,9 +47,10 @@ static void hint_done(kvi_update *u, int err)
         s->hint = r->hint_round == r->round ? KVI_WRITE_HINT_WRITTEN : KVI_WRITE_HINT_NONE;
     else
         s->hint = err == KV_ENOMEM || err == KV_EBUSY ? KVI_WRITE_HINT_NONE : KVI_WRITE_HINT_FAILED;
-    if (err) /* a lack of memory, or a generation that begins: not again at once */
+    if (err) /* pause, because a lack of memory or a new generation takes time to pass */
         s->hint_ns = r->job->cluster->now_ns + KVI_REQUEST_RESEND_NS;
-    /* The first attempt always counts, because that makes the slot wake the job for the next. */
+    /* Do not count an attempt that has only met a new generation. The first one always counts,
+     * because step_slot() schedules a retry only if hint_tries is above 0. */
     if (s->hint_tries > 1 && awaits_generation(r, s, err)) {
         s->hint_waits++;
         s->hint_tries--;

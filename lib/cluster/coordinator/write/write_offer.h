@@ -24,17 +24,17 @@
  *    tombstone collection begins meanwhile, the version remains valid in the new generation.
  * 6. The first witness of a direct write is its arbiter (origin_direct.c). Its refusal is final.
  * 7. If one witness has refused a put and the other is silent, the put cannot be decided again: the
- *    silent one may have shown it to a reader. So it keeps its dot, and when it is stored (4), its
- *    version vector is extended to cover the reported object. Concurrent puts must not cover each
- *    other in this way, because no value would remain. So the object must lack the put, and include
- *    all that this node has stored. A majority has then had exactly that state. Such states are
- *    totally ordered, and so are the puts that cover them. Otherwise the put becomes a sibling.
- *    A restart may lose a state, so the reporting witness must have run since the round began. A
- *    restart of any other node does not matter, because it is not part of that majority.
+ *    silent one may have shown it to a reader. So it keeps its dot, and when it is stored without a
+ *    witness, its version vector is extended to cover the reported object. Concurrent puts must not
+ *    cover each other in this way, because no value would remain. So the object must lack the put,
+ *    and include all that this node has stored. A majority has then had exactly that state. Such
+ *    states are totally ordered, and so are the puts that cover them. Otherwise the put becomes a
+ *    sibling. A restart may lose a state, so the reporting witness must have run since the round
+ *    began. A restart of any other node does not matter, because it is not part of that majority.
  * 8. Under backpressure a witness may delay or drop offers for seconds, and this node may lack the
  *    last value for the same reason. A put without a context would become its sibling if it were
- *    stored alone (4). So silent witnesses are *probed*, and awaited for as long as they respond.
- *    A witness that has failed is given up as soon as without backpressure.
+ *    stored without a witness. So silent witnesses are *probed*, and awaited for as long as they
+ *    respond. A witness that does not answer the probes is given up after the usual time.
  */
 #ifndef KVI_COORDINATOR_WRITE_OFFER_H
 #define KVI_COORDINATOR_WRITE_OFFER_H
@@ -44,17 +44,17 @@
 
 enum kvi_offer_result {
     KVI_OFFER_OPEN,       /* answers are still awaited */
-    KVI_OFFER_TAKEN,      /* the version may be stored here (1) */
-    KVI_OFFER_UNANSWERED, /* ask the origins to leave the write here (4); the offer stays open */
-    KVI_OFFER_REFUSED,    /* all witnesses have refused the version (2, 3) */
-    KVI_OFFER_OVERRULED   /* the arbiter has refused the version, which is final (6) */
+    KVI_OFFER_TAKEN,      /* a witness has taken the version, so it may be stored here */
+    KVI_OFFER_UNANSWERED, /* the witnesses are silent: ask the origins to leave the write here */
+    KVI_OFFER_REFUSED,    /* all witnesses have refused the version */
+    KVI_OFFER_OVERRULED   /* the arbiter has refused the version, which is final */
 };
 
 /** The answer of one witness. */
 typedef struct kvi_offer_witness {
     uint8_t verdict;   /* enum kvi_wire_verdict; 0: no answer yet */
-    bool held;         /* it has taken the version, with the requested durability */
-    uint64_t alive_ns; /* when it last answered a probe (8); 0: never */
+    bool held;         /* the witness has the version with the requested durability */
+    uint64_t alive_ns; /* when the witness last answered a liveness probe; 0: never */
 } kvi_offer_witness;
 
 typedef struct kvi_write_offer {
@@ -63,9 +63,9 @@ typedef struct kvi_write_offer {
     kvi_decision *decision;
 
     uint8_t witness_count; /* 0: the write needs no offer */
-    bool may_commit;       /* the version may be stored here (1) */
+    bool may_commit;       /* a witness has the version, or none is needed: it may be stored */
     bool forced;     /* witnesses are asked to store the version even if it does not cover theirs */
-    uint32_t held;   /* number of keys that the version holds against tombstone collection (5) */
+    uint32_t held;   /* number of keys that are pinned against tombstone collection */
     uint32_t rounds; /* number of versions that were offered, and that a witness may have seen */
 
     kvi_write_objects version;
@@ -73,22 +73,25 @@ typedef struct kvi_write_offer {
     uint32_t writes_count;
 
     /* The current round: */
-    kvi_offer_witness witnesses[KVI_WIRE_WITNESSES]; /* in the order of request->ask */
-    kvi_write_objects theirs; /* the objects for which witnesses have refused the version (2) */
+    kvi_offer_witness witnesses[KVI_WIRE_WITNESSES]; /* indexed like request->ask.witnesses */
+    kvi_write_objects theirs; /* the conflicting objects that refusing witnesses have sent */
     /** A bit for each write in the version that some witness, or every witness, has promised never
-     *  to take (3). */
+     *  to take. */
     uint64_t barred_by_any, barred_by_all;
-    bool outdated;      /* a witness waits for the version in a later generation */
-    bool origins_asked; /* the result was UNANSWERED */
-    uint32_t reported;  /* how many objects at the start of `theirs` the version may replace (7) */
-    /** The session, when the round began, of the primary that may become the second witness. */
+    bool outdated;      /* a witness wants the offer again, in a later tombstone generation */
+    bool origins_asked; /* the check has returned KVI_OFFER_UNANSWERED in this round */
+    /* Number of objects at the start of `theirs` that the version may be extended to cover if it is
+     * stored without a witness (kvi_write_offer_replace_theirs()). */
+    uint32_t reported;
+    /** The session that the spare primary had when the round began. That primary becomes the second
+     *  witness if the first one is silent. */
     uint64_t spare_session_id;
-    bool spare_restarted; /* that witness was added with another session (7) */
+    bool spare_restarted; /* the spare primary has restarted, so its report may lack writes */
     uint64_t begun_ns;
     kvi_retry resend;
-    uint64_t sending_ns;    /* how long the version takes to the witnesses, as last estimated */
+    uint64_t sending_ns;    /* estimated time to transmit the version to the witnesses */
     uint64_t unanswered_ns; /* when the check next returns UNANSWERED */
-    uint64_t probe_ns;      /* when the silent witnesses are probed next (8) */
+    uint64_t probe_ns;      /* when the silent witnesses are probed next */
 } kvi_write_offer;
 
 /** Initializes *o, which must be zeroed. Allocates nothing. */
@@ -104,16 +107,16 @@ static inline bool kvi_write_offer_is_needed(const kvi_write_offer *o)
 
 /* --- in the update that makes the version ----------------------------------------------------- */
 
-/** Returns the generation of the objects that kvi_write_offer_merge_theirs() brings. */
+/** Returns the tombstone generation of the objects that refusing witnesses have sent. */
 static inline uint64_t kvi_write_offer_their_generation(const kvi_write_offer *o)
 {
     return o->theirs.count > 0 ? o->theirs.generation : KVI_GENERATION_FRESH;
 }
 
-/** Merges into u what the witnesses have answered to the previous version. */
+/** Merges into u the objects that witnesses have sent when they refused the previous version. */
 int kvi_write_offer_merge_theirs(const kvi_write_offer *o, kvi_update *u) KVI_NODISCARD;
-/** Returns true if the update has failed with err because these objects are from before a tombstone
- *  collection. Drops them, so the next update does without. */
+/** Returns true if err means that the witnesses' objects predate a tombstone collection. It then
+ *  drops these objects, so that the next update runs without them. */
 bool kvi_write_offer_drop_outdated(kvi_write_offer *o, int err);
 
 static inline void kvi_write_offer_clear_writes(kvi_write_offer *o)
@@ -122,7 +125,7 @@ static inline void kvi_write_offer_clear_writes(kvi_write_offer *o)
     o->writes_count = 0;
 }
 
-/** Names a write that is part of the version. KV_ENOMEM. */
+/** Adds the id, the dot and the context of a write to the offer's list of writes. KV_ENOMEM. */
 int kvi_write_offer_add_write(kvi_write_offer *o, const kvi_decision *d) KVI_NODISCARD;
 /** Copies the objects of u as the version, and keeps u from storing them. KV_ENOMEM. */
 int kvi_write_offer_take_version(kvi_write_offer *o, kvi_update *u) KVI_NODISCARD;
@@ -132,50 +135,58 @@ int kvi_write_offer_take_version(kvi_write_offer *o, kvi_update *u) KVI_NODISCAR
 void kvi_write_offer_begin(kvi_write_offer *o);
 /** Evaluates the answers and the time. Sends nothing. */
 enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o) KVI_NODISCARD;
-/** Sends the offers that are due, and has the job woken for the next check. blind: no client that
- *  waits for the version has given a context. */
+/** Sends the offers that are due, and has the job woken for the next check. `blind` says that no
+ *  write in the version has a context. */
 void kvi_write_offer_send(kvi_write_offer *o, bool blind);
-/** Takes an answer, also after the round. Returns true if it counts, as that of *witness. */
+/** Records a witness's answer, which may arrive after the round has ended. Returns false if it is
+ *  ignored; otherwise sets *witness to the index of the witness. */
 bool kvi_write_offer_receive(kvi_write_offer *o, uint64_t from, const kvi_wire_offer_answer *answer,
                              unsigned *witness);
-/** Records that a witness has answered a probe, so it is still awaited (8). */
+/** Records that a witness has answered a probe, so it is still awaited. */
 void kvi_write_offer_note_alive(kvi_write_offer *o, uint64_t from);
 
 /* --- after a round ---------------------------------------------------------------------------- */
 
-/** Lets the version be stored without a witness, because all its origins have agreed (4). */
+/** Lets the version be stored without a witness, because all its origins have promised not to retry
+ *  their writes elsewhere. */
 static inline void kvi_write_offer_waive(kvi_write_offer *o)
 {
     o->may_commit = true;
 }
 
-/** After UNANSWERED: names a second witness in out, which is the list of the request, and awaits
- *  it for a while. Returns false if there is none. Only for a write of this node's own client,
- *  because another origin would not ask that witness before it hands the write over. */
+/** Adds a second witness after the first has stayed silent, and waits a while for it. `out` is the
+ *  request's array of witnesses. Returns false if no primary is available. Use it only for a write
+ *  of this node's own client: another origin would not know of that witness, and would not ask it
+ *  before a retry. */
 bool kvi_write_offer_add_witness(kvi_write_offer *o, kvi_wire_witness *out);
-/** Extends the version vector of item `index` to cover the object that a witness has reported, if
- *  that is safe (7). Called in the update that stores the version. */
+/** Extends the version vector of item `index` to cover the object that a refusing witness has
+ *  reported, so that the put replaces it and does not become its sibling. It does so only if a
+ *  majority has had exactly that state. Called in the update that stores the version. */
 int kvi_write_offer_replace_theirs(const kvi_write_offer *o, const kvi_update *u, uint32_t index,
                                    kvi_object *version) KVI_NODISCARD;
 
-/** Keeps later writes from an arbiter that has not answered. */
+/** Makes later writes avoid the arbiter, if it has answered nothing since the round began. */
 void kvi_write_offer_avoid_arbiter(const kvi_write_offer *o);
 
-/** After REFUSED: returns true if a witness bars the write with this index in the version. */
+/** After KVI_OFFER_REFUSED, returns true if some witness has promised never to take the write with
+ *  this index. */
 static inline bool kvi_write_offer_any_bars(const kvi_write_offer *o, unsigned index)
 {
     return o->barred_by_any >> index & 1;
 }
 
-/** After REFUSED: returns true if all witnesses bar that write. */
+/** After KVI_OFFER_REFUSED, returns true if every witness has promised never to take the write with
+ *  this index. */
 static inline bool kvi_write_offer_all_bar(const kvi_write_offer *o, unsigned index)
 {
     return o->barred_by_all >> index & 1;
 }
 
-/** After REFUSED: prepares for the next version. kept: it needs no witnesses any more (4). */
+/** Prepares for the next version after a refusal. If `kept` is set, the origin has left the write
+ *  to this node, so that version needs no witnesses. */
 void kvi_write_offer_retry(kvi_write_offer *o, bool kept);
-/** Releases the keys (5): the version is in this node's store, or never will be. */
+/** Lets tombstone collection touch the keys again, because the version is in this node's store, or
+ *  never will be. */
 void kvi_write_offer_release(kvi_write_offer *o);
 /** Frees the objects, when no further version will be offered or stored. */
 void kvi_write_offer_shrink(kvi_write_offer *o);

@@ -43,7 +43,8 @@ int kvi_write_queue_enter(kvi_writer *w)
     return w->queue.at_head ? KV_OK : KVI_PENDING;
 }
 
-/* Gives later versions of this token at this node new actors. */
+/* Makes later versions of this token use new actors, so that their dots cannot cover an offered
+ * version that this node has not stored. */
 static void raise_min_birth(const kvi_writer *w)
 {
     kvi_cluster *cluster = w->job.cluster;
@@ -68,10 +69,11 @@ void kvi_write_queue_leave(kvi_writer *w)
 {
     if (w->queue.number == 0)
         return;
-    /* Other nodes may have the version, but this one has not. */
+    /* A witness may hold the offered version, although this node has not stored it. */
     if (w->queue.at_head && w->offer.rounds > 0 && !kvi_writer_has_written(w))
         raise_min_birth(w);
-    KVI_LIST_EACH(n, &w->group.members) /* first, so that none of them gets to the head */
+    /* The members leave before the leader, so that none of them reaches the head of the queue. */
+    KVI_LIST_EACH(n, &w->group.members)
         leave_places(kvi_writer_of_link(n));
     leave_places(w);
 }

@@ -24,9 +24,9 @@
 typedef struct kvi_context_read {
     kvi_job *job;
     uint32_t pending; /* reads in progress, which point to this struct */
-    uint32_t next;    /* index of the next item */
+    uint32_t next;    /* index of the next item to read */
     int err;
-    uint8_t answered, primaries; /* the counts of the last read's result */
+    uint8_t answered, primaries; /* replicas, and primaries, that have answered the last read */
 } kvi_context_read;
 
 /** Returns true if an item must be read first. */
@@ -38,9 +38,9 @@ static inline bool kvi_context_read_is_needed(const kvi_write_request *r)
     return false;
 }
 
-/** Continues to read. KVI_PENDING: the job is woken later. KV_OK: the items have their contexts,
- *  and those with nothing to delete are removed. If that was the key of a single delete, `sealed`
- *  has the context for its answer. Otherwise the error of a read. */
+/** Starts further reads, and checks for their end. KVI_PENDING: the job is woken later. KV_OK: the
+ *  items have their contexts, and those with nothing to delete are removed; if a single delete was
+ *  removed, `sealed` has the context for its answer. Any other result is the error of a read. */
 int kvi_context_read_step(kvi_context_read *read, kvi_write_request *r, kvi_buf *sealed)
     KVI_NODISCARD;
 

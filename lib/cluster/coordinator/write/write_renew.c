@@ -39,7 +39,7 @@ static int check_stored(kvi_update *u)
     return err;
 }
 
-/* Gives up all replicas that do not hold the write yet. */
+/* Stops replication to all replicas that do not hold the write yet. */
 static void give_up_rest(kvi_replicator *r)
 {
     r->fallbacks_used = UINT32_MAX; /* no further fallback replicas */
@@ -119,7 +119,8 @@ bool kvi_replicator_renews(kvi_replicator *r)
 
     if (r->updating)
         return r->hinted == NULL;
-    /* The offer still holds the keys if this node's store has refused the version. */
+    /* If this node's store has refused the version, the offer still pins its keys against tombstone
+     * collection. So the version is valid in the new generation as it is. */
     if (r->offer->held > 0 && r->version.generation < generation) {
         r->version.generation = generation;
         send_again(r);

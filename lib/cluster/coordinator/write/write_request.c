@@ -97,7 +97,7 @@ static int dedupe(kvi_write_request *r)
         uint64_t hash = hash_of(item);
         const kvi_write_item *other;
 
-        /* A different key with the same hash is stored at the next free number. */
+        /* Resolve hash collisions by linear probing. */
         while ((other = kvi_map_find(&seen, hash)) &&
                (other->space != item->space || !kvi_slice_eq(other->key, item->key)))
             hash++;
@@ -191,7 +191,8 @@ static int place_item(kvi_write_request *r, kvi_write_item *item)
         return kvi_error_set(
             KV_ENOTSUP, "a strong keyspace (KV_STRONG) has no batches: write the keys one by one");
     item->lww = space->policy.conflict == KV_LAST_WRITE_WINS;
-    /* A version with a new stamp would repeat the write in the keyspaces with siblings. */
+    /* A last-write-wins batch may be repeated with a new stamp. That would apply its writes to
+     * keyspaces with siblings twice. */
     if (item->lww != r->items[0].lww)
         return kvi_error_set(KV_EINVAL, "a batch cannot write both to keyspaces that keep siblings "
                                         "and to keyspaces where the last write wins");
@@ -205,8 +206,8 @@ static int place_item(kvi_write_request *r, kvi_write_item *item)
         return kvi_error_set(KV_EINVAL, "ttl_ms is more than KV_TTL_MAX");
     item->expires_ms = cluster->wall_ms + cluster->apart_ms + (int64_t)ttl;
     if (item->expires_ms <= 0)
-        item->expires_ms = 1; /* the clock is before 1970: the value has expired, but 0 means
-                                 never */
+        /* The clock is before 1970. Use the earliest expiry time, because 0 means never. */
+        item->expires_ms = 1;
     return KV_OK;
 }
 
@@ -250,7 +251,8 @@ int kvi_write_request_place(kvi_write_request *r)
     for (uint32_t i = 0; i < r->count; i++) {
         int err = place_item(r, &r->items[i]);
 
-        if (err) /* after KV_ENOENT it waits, because the forwarding node knows the keyspace */
+        /* Wait for a missing keyspace: the origin knows it, so a newer ring document will come. */
+        if (err)
             return err == KV_ENOENT ? KVI_PENDING : err;
     }
     r->durability = r->ask.durability ? r->ask.durability : kvi_cluster_durability(cluster, 0);
@@ -277,7 +279,7 @@ int kvi_write_request_renew_preflist(kvi_write_request *r)
         add_to(&all, &preflist);
     }
     /* A plan has given the keyspaces of the batch different numbers of replicas. A quorum of the
-     * longest list need not be one of the shorter lists, with which it begins. */
+     * longest preference list need not be a quorum of the shorter ones, so require all replicas. */
     if (parted) {
         all.w = more(all.w, all.n);
         all.other_w = more(all.other_w, all.other_n);

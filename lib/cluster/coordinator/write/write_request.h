@@ -31,7 +31,7 @@ typedef struct kvi_write_item {
 typedef struct kvi_write_request {
     kvi_job *job;
     enum kvi_write_kind kind;
-    kvi_wire_forward ask; /* numbers only; the slices are empty */
+    kvi_wire_forward ask; /* the request's scalar fields; its slices are empty */
     uint64_t deadline_ns;
     kvi_buf bytes; /* copies of keys, values and context */
     kvi_slice context;
@@ -43,14 +43,15 @@ typedef struct kvi_write_request {
     kvi_preflist preflist;
 } kvi_write_request;
 
-/** Copies and checks the request. *r was zeroed, and needs deinit after a failure, too. KV_EINVAL,
- *  KV_ENOTSUP, KV_ETOOBIG, KV_ENOMEM. */
+/** Copies and checks the request. *r must be zeroed, and needs kvi_write_request_deinit() even
+ *  after a failure. KV_EINVAL, KV_ENOTSUP, KV_ETOOBIG, KV_ENOMEM. */
 int kvi_write_request_init(kvi_write_request *r, kvi_job *job, const kvi_write_ask *ask)
     KVI_NODISCARD;
 void kvi_write_request_deinit(kvi_write_request *r);
 
-/** Sets the preference list and the policies of the items. KVI_PENDING: that needs another ring
- *  document. KV_EUNAVAILABLE: see kvi_write_request_check_reachable(). KV_EINVAL, KV_ENOTSUP. */
+/** Sets the preference list and the policies of the items. KVI_PENDING: the ring does not serve
+ *  yet, or lacks a keyspace. KV_EUNAVAILABLE: see kvi_write_request_check_reachable(). KV_EINVAL,
+ *  KV_ENOTSUP. */
 int kvi_write_request_place(kvi_write_request *r) KVI_NODISCARD;
 /** Returns KV_EUNAVAILABLE unless this node may store the write, and w nodes are reachable. */
 int kvi_write_request_check_reachable(const kvi_write_request *r) KVI_NODISCARD;
@@ -78,8 +79,8 @@ static inline bool kvi_write_request_is_own(const kvi_write_request *r)
     return r->ask.write.origin == r->job->cluster->self;
 }
 
-/** Returns true if this node still checks its clock, and a wrong one would do harm through a stamp
- *  or an early expiry. */
+/** Returns true if the write must wait until this node has checked its clock against the other
+ *  members. That applies to writes with a stamp or a TTL, which a wrong clock would harm. */
 static inline bool kvi_write_request_awaits_time(const kvi_write_request *r)
 {
     if (r->job->cluster->now_ns >= r->job->cluster->time_ns)
@@ -126,7 +127,7 @@ static inline kvi_story_subject kvi_write_subject(const void *request)
 
 /* Overhead of one object in a message, besides key and object. */
 #define KVI_WRITE_OBJECT_EXTRA       ((size_t)3 * KVI_VARINT64_MAX)
-/* Pause between checks while a generation begins. */
+/* How often a write checks whether this node has entered a new tombstone generation. */
 #define KVI_WRITE_GENERATION_POLL_NS (2 * KVI_MS_NS)
 
 typedef struct kvi_write_objects {

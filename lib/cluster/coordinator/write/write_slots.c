@@ -51,8 +51,8 @@ static kvi_slot *unused(kvi_replicator *r)
     return &r->slots[r->slot_count++];
 }
 
-/* Adds slots for the primaries that have none. Those that are in both lists come first, so they get
- * a fallback replica first if there are few. */
+/* Adds slots for the primaries that have none. During a ring change, nodes that are both old and
+ * new primaries come first, so that they are served first if fallback replicas are scarce. */
 static void add_slots(kvi_replicator *r)
 {
     unsigned all = KVI_PREFLIST_READS | (r->request->preflist.other_n ? KVI_PREFLIST_OTHER : 0u);
@@ -149,9 +149,10 @@ void kvi_replicator_follow_ring(kvi_replicator *r)
 
 /* --- acknowledgements ------------------------------------------------------------------------- */
 
-/* Returns true if a fallback replica counts for this primary (6). A primary that was full before
- * may be silent because it compacts before it refuses the write. It gets the time of one more
- * retransmission, and no more, because its disk may have failed instead. */
+/* Returns true if a fallback replica's copy counts in place of this primary. It never does for a
+ * full primary, which would hide the write from reads. A primary that was full before may be silent
+ * because it compacts before it refuses the write. It gets the time of one more retransmission, and
+ * no more, because its disk may have failed instead. */
 KVI_NOINLINE static bool is_replaceable(const kvi_replicator *r, const kvi_holder *h)
 {
     if (h->full)
@@ -172,9 +173,10 @@ bool kvi_replicator_has_spare_copy(const kvi_replicator *r)
     return false;
 }
 
-/* Counts the acknowledgements of one list. The coordinator may have been a primary when it offered
- * the write to witnesses, and no longer be one when it stores it. That copy does not count if only
- * primaries may hold the write. */
+/* Counts the acknowledgements for one list of primaries: 0 is the list that reads use, and 1 the
+ * other list during a ring change. A coordinator that has ceased to be a primary since its offer
+ * does not count under KV_PRIMARIES_ONLY, because kvi_writer_prepare_update() then stores
+ * nothing. */
 static inline kvi_write_acks count_list(const kvi_replicator *r, unsigned list)
 {
     kvi_write_acks t = {.wanted = (uint8_t)wanted(r, list)};
@@ -201,7 +203,7 @@ static inline kvi_write_acks count_list(const kvi_replicator *r, unsigned list)
 kvi_write_acks kvi_replicator_count(const kvi_replicator *r)
 {
     kvi_write_acks reads = count_list(r, 0), other;
-    int more; /* acknowledgements that `other` lacks in addition */
+    int more; /* how many more acknowledgements `other` lacks than `reads` */
 
     if (r->request->preflist.other_n == 0)
         return reads;

@@ -62,7 +62,7 @@ static int merge_offered(kvi_writer *w, kvi_update *u, uint32_t index, kvi_slice
         err = kvi_object_decode(&offered, encoded);
     if (!err && w->offer.reported > 0) {
         err = kvi_write_offer_replace_theirs(&w->offer, u, index, &offered);
-        encoded = kvi_slice_of(NULL, 0); /* the update encodes it again */
+        encoded = kvi_slice_of(NULL, 0); /* the object may have changed, so it is encoded again */
     }
     if (!err)
         err = kvi_update_merge(item, &offered, encoded, &merged);
@@ -72,8 +72,8 @@ static int merge_offered(kvi_writer *w, kvi_update *u, uint32_t index, kvi_slice
     return err;
 }
 
-/* A short cut, if the first key still has the object that the version was made from. The version
- * has all that this object has, and a new dot. So their merge is the version. */
+/* Returns true if the fast path applies: the first key still has the object from which the version
+ * was made. The version includes that object, so it can be stored without a merge. */
 static bool is_unchanged(const kvi_writer *w, const kvi_update *u)
 {
     return u->items[0].read.unchanged && w->offer.reported == 0 &&
