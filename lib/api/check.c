@@ -7,6 +7,7 @@
 #include "api/txn_state.h"
 #include "cluster/vclock/context.h"
 #include "system/base/error.h"
+#include "system/base/key_text.h"
 #include "system/base/thread_id.h"
 
 int kvi_api_check_store(const kvi_api_store *s)
@@ -58,9 +59,11 @@ int kvi_api_check_writable(const kvi_api_store *s)
 
 int kvi_api_no_space_error(kvi_slice name)
 {
+    char text[KVI_KEY_TEXT_MAX];
+
     return kvi_error_set(KV_ENOENT,
-                         "there is no keyspace \"%.*s\", and the store is open for reading only",
-                         (int)name.len, (const char *)name.data);
+                         "there is no keyspace %s, and the store is open for reading only",
+                         kvi_name_text(name, text, sizeof text));
 }
 
 int kvi_api_refuse_struct(const char *name, uint32_t size, size_t known_size, uint32_t flags,

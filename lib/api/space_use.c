@@ -6,6 +6,7 @@
 #include "engine/lsm/charge.h"
 #include "system/base/error.h"
 #include "system/base/hash.h"
+#include "system/base/key_text.h"
 
 int kvi_api_space_handle_new(kvi_api_store *s, size_t bytes, kv **out)
 {
@@ -37,6 +38,7 @@ static bool has_name(const kvi_list *uses, uint64_t name_hash)
 
 int kvi_api_space_use_begin(kvi_api_store *s, const char *name, bool drop, kvi_api_space_use **out)
 {
+    char text[KVI_KEY_TEXT_MAX];
     kvi_api_space_use *use;
     const char *why = NULL;
     kv *handle;
@@ -58,8 +60,9 @@ int kvi_api_space_use_begin(kvi_api_store *s, const char *name, bool drop, kvi_a
     kvi_os_mutex_unlock(&s->spaces_lock);
     if (why) {
         kvi_api_space_handle_free(&use->handle, sizeof *use);
-        return kvi_error_set(KV_EBUSY, "cannot %s the keyspace \"%s\": %s", drop ? "drop" : "open",
-                             name, why);
+        return kvi_error_set(KV_EBUSY, "cannot %s the keyspace %s: %s", drop ? "drop" : "open",
+                             kvi_name_text(kvi_slice_of(name, strlen(name)), text, sizeof text),
+                             why);
     }
     *out = use;
     return KV_OK;

@@ -12,6 +12,7 @@
 #include "engine/sstable/table.h"
 #include "system/base/bytes.h"
 #include "system/base/error.h"
+#include "system/base/key_text.h"
 #include "system/os/cancel.h"
 
 #define SPACES_MAX 65535u /* limit of named keyspaces */
@@ -239,17 +240,18 @@ static uint64_t policy_ttl(const kv_policy *policy)
 
 static int record_check_policy(const record *r, kvi_slice name, const kv_policy *policy)
 {
+    char text[KVI_KEY_TEXT_MAX];
+
     if (!policy || policy_ttl(policy) == r->ttl_ms)
         return KV_OK;
     return kvi_error_set(
         KV_ECONFLICT,
-        "the %s%.*s%s has another policy: kv_policy.ttl_ms (stored %llu, requested %llu); pass the "
+        "the %s%s has another policy: kv_policy.ttl_ms (stored %llu, requested %llu); pass the "
         "stored policy or NULL; it is fixed in a standalone store, so set kv_op.ttl_ms in each "
-        "put, "
-        "or use a new keyspace",
-        name.len ? "keyspace \"" : "default keyspace", (int)name.len,
-        name.len ? (const char *)name.data : "", name.len ? "\"" : "",
-        (unsigned long long)r->ttl_ms, (unsigned long long)policy_ttl(policy));
+        "put, or use a new keyspace",
+        name.len ? "keyspace " : "default keyspace",
+        name.len ? kvi_name_text(name, text, sizeof text) : "", (unsigned long long)r->ttl_ms,
+        (unsigned long long)policy_ttl(policy));
 }
 
 /** Logs that the policy of the default keyspace is lost. The rest of its record is constant. */
@@ -390,6 +392,7 @@ void kvi_api_space_close(kv *space)
 /** Deletes a keyspace's record and its keys in one write. The id counter stays as it is. */
 static int drop_ordered(kvi_api_store *s, kvi_slice name)
 {
+    char text[KVI_KEY_TEXT_MAX];
     uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
     kvi_lsm_op ops[3] = {{.kind = KVI_KIND_DELETE}, {.kind = KVI_KIND_DELETE}};
     kvi_lsm_write w = {.ops = ops, .count = 3, .needed = true};
@@ -400,8 +403,8 @@ static int drop_ordered(kvi_api_store *s, kvi_slice name)
     own_key_make(&key, KVI_KEYSPACE_RECORD_KEY, name);
     err = record_read(s, &key, &r);
     if (err == KV_ENOTFOUND)
-        return kvi_error_set(KV_ENOENT, "the store has no keyspace \"%.*s\"", (int)name.len,
-                             (const char *)name.data);
+        return kvi_error_set(KV_ENOENT, "the store has no keyspace %s",
+                             kvi_name_text(name, text, sizeof text));
     if (!err && (r.id < KVI_KEYSPACE_NAMED || r.id == KVI_KEYSPACE_COPIES))
         err = kvi_error_set(KV_ECORRUPT, "the record of a keyspace is corrupt: its id is reserved");
     if (err)

@@ -4,6 +4,7 @@
 #include "api/object.h"
 #include "api/placed.h"
 #include "system/base/error.h"
+#include "system/base/key_text.h"
 
 typedef struct batch {
     kvi_api_owner_call owner_call;
@@ -21,6 +22,7 @@ static void batch_done(kvi_request *q)
  *  store all of it. On the owner thread, which knows the ring. */
 static int check_spaces(const kvi_node *n, const kvi_request *q)
 {
+    char one[KVI_KEY_TEXT_MAX], other[KVI_KEY_TEXT_MAX];
     const kvi_ring *ring = kvi_node_ring(n);
     const kvi_ring_space *first = ring ? kvi_ring_space_of(ring, q->space) : NULL;
     kvi_wire_items_iter it;
@@ -31,10 +33,14 @@ static int check_spaces(const kvi_node *n, const kvi_request *q)
         const kvi_ring_space *space = kvi_ring_space_of(ring, op.space);
 
         if (space && space->policy.n != first->policy.n)
-            return kvi_error_set(KV_EINVAL,
-                                 "a batch cannot write to keyspaces with different numbers of "
-                                 "replicas: \"%s\" has n %u, and \"%s\" has n %u",
-                                 first->name, first->policy.n, space->name, space->policy.n);
+            return kvi_error_set(
+                KV_EINVAL,
+                "a batch cannot write to keyspaces with different numbers of "
+                "replicas: %s has n %u, and %s has n %u",
+                kvi_name_text(kvi_slice_of(first->name, strlen(first->name)), one, sizeof one),
+                first->policy.n,
+                kvi_name_text(kvi_slice_of(space->name, strlen(space->name)), other, sizeof other),
+                space->policy.n);
     }
     return KV_OK;
 }

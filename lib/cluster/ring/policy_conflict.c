@@ -7,6 +7,7 @@
 
 #include "cluster/ring/policy.h"
 #include "system/base/error.h"
+#include "system/base/key_text.h"
 
 #define ADVICE_OF_KIND                                                              \
     "pass the stored policy; mode and conflict are fixed, so to change them, copy " \
@@ -14,7 +15,8 @@
 #define ADVICE_OF_PLAN "pass the stored policy or NULL; kv_ring_plan() changes it"
 #define FRAME_BYTES    48u /* of a detail, beside the name, the differences and the advice */
 
-_Static_assert(sizeof(kvi_ring_differences) + sizeof ADVICE_OF_KIND + FRAME_BYTES <
+_Static_assert(sizeof(kvi_ring_differences) + sizeof ADVICE_OF_KIND + FRAME_BYTES +
+                       sizeof "\"\"..." <
                    KVI_ERROR_DETAIL_MAX,
                "only the name of the keyspace is ever shortened");
 
@@ -72,12 +74,15 @@ int kvi_ring_policy_error(int err, const kvi_ring_space *space, const kvi_ring_p
         kvi_ring_same_kind(&space->policy, wanted) ? ADVICE_OF_PLAN : ADVICE_OF_KIND;
     size_t name_max =
         KVI_ERROR_DETAIL_MAX - FRAME_BYTES - strlen(differences.text) - strlen(advice);
+    char name[KVI_ERROR_DETAIL_MAX];
 
     if (!*space->name)
         return kvi_error_set(err, "the default keyspace has another policy: %s; %s",
                              differences.text, advice);
-    return kvi_error_set(err, "the keyspace \"%.*s\" has another policy: %s; %s", (int)name_max,
-                         space->name, differences.text, advice);
+    return kvi_error_set(
+        err, "the keyspace %s has another policy: %s; %s",
+        kvi_name_text(kvi_slice_of(space->name, strlen(space->name)), name, name_max),
+        differences.text, advice);
 }
 
 int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)

@@ -8,6 +8,7 @@
 #include "cluster/ring/policy.h"
 #include "cluster/ring/ring_impl.h"
 #include "system/base/error.h"
+#include "system/base/key_text.h"
 
 /* Refuses a quorum that exceeds the number of members with data, because requests would fail at
  * once. Also refuses while a lost member has weight: it could become the only primary of keys that
@@ -33,6 +34,7 @@ static int check_members(const kvi_ring *ring, const kvi_ring_policy *policy)
 /* Applies a step to a copy of the keyspaces of ring. */
 static int apply_one(const kvi_ring *ring, const kvi_ring_step *step, kvi_ring_space *spaces)
 {
+    char text[KVI_KEY_TEXT_MAX];
     int err = step->what == KVI_RING_STEP_POLICY
                   ? kvi_ring_check_policy(&step->policy)
                   : kvi_error_set(KV_EINVAL, "a plan changes either members or policies");
@@ -52,8 +54,8 @@ static int apply_one(const kvi_ring *ring, const kvi_ring_step *step, kvi_ring_s
                    ? KV_OK
                    : check_members(ring, &step->policy);
     }
-    return kvi_error_set(KV_ENOENT, "the cluster has no keyspace \"%.*s\"", (int)step->space.len,
-                         (const char *)step->space.data);
+    return kvi_error_set(KV_ENOENT, "the cluster has no keyspace %s",
+                         kvi_name_text(step->space, text, sizeof text));
 }
 
 /* Makes the next document with these keyspaces. Sets *out to NULL if no policy changes. */

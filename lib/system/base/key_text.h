@@ -1,5 +1,6 @@
 /*
- * Shows a key in an error detail or in the log. Whatever its bytes are, the text is one short line.
+ * Shows a key or a name in an error detail or in the log. Whatever its bytes are, the text is one
+ * short line.
  *
  * Pure.
  */
@@ -13,5 +14,9 @@
 /** Writes the key in quotes, and returns out. A long key is truncated. Quotes, backslashes and
  *  bytes that are not printable appear as \\xNN. */
 const char *kvi_key_text(kvi_slice key, char out[KVI_KEY_TEXT_MAX]);
+
+/** Does the same for the name of a keyspace, and truncates it only if it does not fit into size
+ *  bytes, which are at least 6. */
+const char *kvi_name_text(kvi_slice name, char *out, size_t size);
 
 #endif

@@ -68,13 +68,27 @@ PLACED_TEST(longest_conflict_of_policies_keeps_all_fields_and_the_advice)
     OK(kv_close(space));
     FAILS(
         kv_space(t.db, name, &strong, &space), KV_ECONFLICT,
-        "xx\" has another policy: kv_policy.n (stored 2, requested 1), "
+        "xx\"... has another policy: kv_policy.n (stored 2, requested 1), "
         "kv_policy.r (stored KV_ALL, requested KV_QUORUM), "
         "kv_policy.w (stored KV_ALL, requested KV_QUORUM), "
         "kv_policy.mode (stored KV_AP, requested KV_STRONG), "
         "kv_policy.conflict (stored KV_LAST_WRITE_WINS, requested KV_SIBLINGS), "
         "kv_policy.ttl_ms (stored 31536000000000, requested 31535999999999); pass the stored "
         "policy; mode and conflict are fixed, so to change them, copy the keys to a new keyspace");
+}
+
+PLACED_TEST(details_escape_the_name_of_a_keyspace)
+{
+    char name[256] = "";
+    kv *space;
+
+    FAILS(kv_space_drop(t.db, "a\n\"b"), KV_ENOENT, "keyspace \"a\\x0a\\x22b\"");
+    OK(kv_space(t.db, memset(name, 1, sizeof name - 1), &policy, &space));
+    OK(kv_close(space));
+    policy.ttl_ms = 1;
+    FAILS(kv_space(t.db, name, &policy, &space), KV_ECONFLICT,
+          "\\x01\"... has another policy: kv_policy.ttl_ms (stored 0, requested 1); pass the "
+          "stored policy or NULL; kv_ring_plan() changes it");
 }
 
 Test(api_placed_open, weak_policy_logs_a_warning, .init = begin_machine, .fini = end)

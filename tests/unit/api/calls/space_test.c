@@ -130,6 +130,21 @@ STORE_TEST(names_are_checked)
     OK(kv_close(space));
 }
 
+STORE_TEST(details_escape_the_name_of_a_keyspace)
+{
+    const char *name = "a\n\"b, which is longer than a key that is shown";
+    const char *shown = "keyspace \"a\\x0a\\x22b, which is longer than a key that is shown\"";
+    kv_policy policy = KV_POLICY_INIT;
+    kv *space, *again;
+
+    FAILS(kv_space_drop(t.db, name), KV_ENOENT, shown);
+    OK(kv_space(t.db, name, &policy, &space));
+    policy.ttl_ms = 1;
+    FAILS(kv_space(t.db, name, &policy, &again), KV_ECONFLICT, shown);
+    FAILS(kv_space_drop(t.db, name), KV_EBUSY, shown);
+    OK(kv_close(space));
+}
+
 STORE_TEST(policy_cannot_change)
 {
     kv_policy policy = KV_POLICY_INIT;
