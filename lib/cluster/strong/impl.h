@@ -348,9 +348,6 @@ bool kvi_strong_heard_all(const kvi_strong *s);
 
 /* --- decide.c --------------------------------------------------------------------------------- */
 
-/** Checks the options of a request. KV_EINVAL. */
-int kvi_strong_check(const kvi_request *request) KVI_NODISCARD;
-
 enum kvi_strong_next {
     KVI_STRONG_ANSWER, /* answer with s->outcome */
     KVI_STRONG_WRITE,  /* propose `o`, which has a new version */

@@ -150,6 +150,8 @@ void kvi_strong_proposer_init(kvi_strong_proposer *proposer, kvi_jobs *jobs);
 /** Frees the memory of the proposer. No request may be in progress. */
 void kvi_strong_proposer_deinit(kvi_strong_proposer *proposer);
 
+/** Checks the options of a request. KV_EINVAL. */
+int kvi_strong_check(const kvi_request *request) KVI_NODISCARD;
 /** Starts a request. On failure nothing has begun. */
 int kvi_strong_begin(kvi_strong_proposer *proposer, kvi_request *request) KVI_NODISCARD;
 /** Starts to bring the replicas of a key up to date. */

@@ -105,6 +105,23 @@ static void request_deinit(kvi_request *q)
     kvi_buf_deinit(&q->resume);
 }
 
+/* Refuses the options that a delete would refuse, also if the range has no key. That needs the ring
+ * document, so a node that has just started can tell only after the first page. */
+static void check_options(range_delete *d)
+{
+    const kvi_cluster *c = d->job.cluster;
+    const kvi_request *r = d->request;
+    kvi_preflist unused;
+    int err;
+
+    if (!kvi_cluster_serves(c))
+        return;
+    err = kvi_cluster_is_strong(c, r->space) ? kvi_strong_check(r)
+                                             : kvi_preflist_init(c, r->space, r->r, r->w, &unused);
+    if (err)
+        fail(d, err, kvi_error_detail());
+}
+
 static void begin_request(range_delete *d, kvi_request *q)
 {
     q->timeout_ns = d->request->timeout_ns;
@@ -140,7 +157,6 @@ static int set_first_position(range_delete *d)
 
     if (kvi_slice_cmp(from, d->request->scan.prefix) <= 0)
         return KV_OK;
-    d->page.more = kvi_slice_has_prefix(from, d->request->scan.prefix);
     err = kvi_buf_set(&d->after, from.data, from.len);
     if (err)
         return err;
@@ -222,6 +238,7 @@ static void page_read(kvi_request *page)
     range_delete *d = page->user;
     int err = page->err;
 
+    check_options(d);
     if (!err)
         err = d->job.cluster->ring ? take_keys(d) : kvi_preflist_not_serving_error(d->job.cluster);
     if (err)
@@ -383,6 +400,7 @@ int kvi_range_delete_begin(kvi_coordinator *c, kvi_request *request)
     err = set_first_position(d);
     if (err)
         fail(d, err, kvi_error_detail());
+    check_options(d);
     set_charge(d, sizeof *d);
     request->state = &d->job;
     return KV_OK;

@@ -419,6 +419,43 @@ Test(tag_model, an_interrupted_range_delete_is_uncertain_and_can_be_repeated)
     }
 }
 
+static void expect_refusals(world *w, kv *db)
+{
+    const kv_range ranges[] = {TAG,
+                               {.size = sizeof TAG, .prefix = {"{empty}", 7}},
+                               {.size = sizeof TAG, .prefix = TAG.prefix, .from = {"{u}", 3}}};
+    const uint8_t wrong = w->policy.mode == KV_STRONG ? 1 : 7;
+    const kv_op ops[] = {{.size = sizeof *ops, .r = wrong}, {.size = sizeof *ops, .w = wrong}};
+
+    for (unsigned i = 0; i < 6; i++) {
+        char detail[512];
+
+        EXPECT(w, kv_delete_range(db, &ranges[i / 2], &ops[i % 2], NULL) == KV_EINVAL);
+        (void)snprintf(detail, sizeof detail, "%s", kv_error_detail());
+        FAILS(kv_delete(db, "{t}", 3, &ops[i % 2], NULL), KV_EINVAL, detail);
+    }
+}
+
+Test(tag_model, a_range_delete_refuses_the_quorums_that_a_delete_refuses)
+{
+    for (uint64_t seed = 2; seed <= 3; seed++) { /* with siblings, and strong */
+        world w;
+
+        begin_world(&w, seed);
+        expect_refusals(&w, w.db[CLIENT]);
+        for (unsigned i = 1; i < NODES; i++)
+            OK(kv_sim_crash(w.sim, i, KV_SIM_POWER_LOSS));
+        kv_sim_run(w.sim, 20 * KVI_SECOND_NS);
+        expect_refusals(&w, w.db[0]);
+        for (unsigned i = 1; i < NODES; i++)
+            open_machine(&w, i);
+        OK(kv_close(w.db[CLIENT]));
+        open_machine(&w, CLIENT);
+        expect_refusals(&w, w.db[CLIENT]); /* it has no ring document yet */
+        end_world(&w);
+    }
+}
+
 /* --- cost ------------------------------------------------------------------------------------- */
 
 static void count_bytes(void *user, const kvi_sim_flight *f)
