@@ -36,11 +36,15 @@ int kvi_iteration_failure_error(const kvi_iteration *it)
 int kvi_iteration_timeout_error(const kvi_iteration *it)
 {
     const kvi_cluster *c = it->job.cluster;
+    bool same_ring = c->ring && it->preflist.epoch == kvi_ring_epoch(c->ring);
 
+    /* This is not KV_ENOTSUP, because the silent replicas may answer the next attempt. */
+    if (same_ring && has_version_error(it, KV_ENOTSUP))
+        return kvi_error_set(KV_EUNAVAILABLE, "too few replicas have answered in time, and %s",
+                             kvi_error_detail());
     /* A node of release 0.1.0a announces no features, so a timeout is the only sign that it is too
      * old for a reverse survey. */
-    if (c->ring && it->preflist.epoch == kvi_ring_epoch(c->ring) &&
-        has_version_error(it, KV_EUNAVAILABLE))
+    if (same_ring && has_version_error(it, KV_EUNAVAILABLE))
         return KV_EUNAVAILABLE;
     return kvi_error_set(KV_EUNAVAILABLE, "too few replicas have answered in time%s",
                          kvi_cluster_disk_advice(c));
