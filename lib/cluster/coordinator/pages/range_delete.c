@@ -13,10 +13,14 @@
  *    because the other errors say that nothing was written.
  * 4. A page may hold a large value. So only READERS jobs read at a time, in the order in which they
  *    have asked, and they keep only keys and contexts.
+ * 5. Before its second page, the job reads the last key in reverse, and ends the range there, so
+ *    that it does not follow a writer who appends. If that read fails, as it does with replicas of
+ *    older releases, the range keeps its end.
  *
  * Step functions of the node's owner thread.
  */
 #include "cluster/coordinator/impl.h"
+#include "cluster/coordinator/pages/iteration.h"
 #include "cluster/jobs/context.h"
 #include "system/base/error.h"
 
@@ -41,6 +45,9 @@ typedef struct range_delete {
     kvi_list link;        /* in kvi_coordinator.range_readers, unless DELETING */
     uint64_t deadline_ns; /* when the wait for a turn to read times out */
     kvi_request page;
+    kvi_request last; /* reads the last key (5) */
+    bool asked_last;
+    kvi_buf until; /* the least key above the last one */
     kvi_buf after; /* where the next page begins */
     kvi_buf keys;  /* kvi_wire_entry items, with a sealed context in place of each object */
     kvi_wire_items_iter left;
@@ -244,9 +251,78 @@ static void page_read(kvi_request *page)
     if (err)
         fail(d, err, page->err ? page->detail : kvi_error_detail());
     request_deinit(page);
-    set_charge(d, sizeof *d + d->keys.cap + d->after.cap);
+    set_charge(d, sizeof *d + d->keys.cap + d->after.cap + d->until.cap);
     stop_reading(d);
     end_request(d);
+}
+
+/* Returns a key above which `last` has found no value; empty: it has found none. A page that has
+ * passed only tombstones has no entry, so the key at which it has stopped stands in. */
+static kvi_slice last_key_of(const kvi_request *last)
+{
+    kvi_wire_items_iter it;
+    kvi_wire_entry e;
+
+    kvi_wire_items_begin(&it, (kvi_wire_items){last->entry_count, kvi_buf_slice(&last->entries)});
+    if (kvi_wire_entries_next(&it, &e))
+        return e.key;
+    if (!last->more)
+        return kvi_slice_of(NULL, 0);
+    return kvi_slice_of(last->resume.data + KVI_ITERATION_CURSOR_LEN,
+                        last->resume.len - KVI_ITERATION_CURSOR_LEN);
+}
+
+/* Ends the range after a key, unless it ends earlier. */
+static int end_range_after(range_delete *d, kvi_slice key)
+{
+    kvi_slice to = d->request->scan.until;
+    int err;
+
+    if (key.len == 0 || (to.len > 0 && kvi_slice_cmp(key, to) >= 0))
+        return KV_OK;
+    err = kvi_buf_set(&d->until, key.data, key.len);
+    if (!err)
+        err = kvi_buf_append(&d->until, "", 1);
+    if (!err)
+        d->page.scan.until = kvi_buf_slice(&d->until);
+    return err;
+}
+
+static void last_read(kvi_request *last)
+{
+    range_delete *d = last->user;
+    int err = last->err ? KV_OK : end_range_after(d, last_key_of(last));
+
+    if (err)
+        fail(d, err, kvi_error_detail());
+    if (!last->err && !last->more && last->entry_count == 0)
+        d->page.more = false; /* the rest of the range has no value */
+    request_deinit(last);
+    stop_reading(d);
+    end_request(d);
+}
+
+static void read_last(range_delete *d)
+{
+    kvi_request *last = &d->last;
+
+    request_init(d, last, KVI_REQUEST_SCAN, last_read);
+    last->scan.prefix = d->request->scan.prefix;
+    last->scan.reverse = true;
+    last->scan.after = d->request->scan.until;
+    last->scan.has_after = last->scan.after.len > 0;
+    last->scan.until = d->request->key;
+    last->scan.limit = 1;
+    last->scan.bytes = PAGE_BYTES;
+    d->asked_last = true;
+    begin_request(d, last);
+}
+
+static void read_page(range_delete *d)
+{
+    d->page.scan.after = kvi_buf_slice(&d->after);
+    d->page.scan.has_after = d->after.len > 0;
+    begin_request(d, &d->page);
 }
 
 static void begin_waiting(range_delete *d)
@@ -260,9 +336,10 @@ static void run_waiting(range_delete *d)
 {
     if (place_of(d) < READERS) {
         d->state = READING;
-        d->page.scan.after = kvi_buf_slice(&d->after);
-        d->page.scan.has_after = d->after.len > 0;
-        begin_request(d, &d->page);
+        if (d->page.scan.after_is_position && !d->asked_last)
+            read_last(d);
+        else
+            read_page(d);
     } else if (d->job.cluster->now_ns >= d->deadline_ns) {
         fail(d, KV_EBUSY, "a range delete has waited for its whole timeout behind others");
     } else {
@@ -329,6 +406,7 @@ static void cancel_requests(range_delete *d)
 {
     fail(d, KV_ECANCELED, "the request was canceled");
     cancel_request(&d->page);
+    cancel_request(&d->last);
     for (deletion *one = d->deletions; one < d->deletions + IN_FLIGHT; one++)
         cancel_request(&one->request);
     d->job.canceled = false;
@@ -353,6 +431,7 @@ static void end(range_delete *d)
     kvi_job_end(&d->job);
     kvi_buf_deinit(&d->keys);
     kvi_buf_deinit(&d->after);
+    kvi_buf_deinit(&d->until);
     kvi_mem_free(jobs->mem, d);
     kvi_request_finish(jobs, r, err);
 }
@@ -389,6 +468,7 @@ int kvi_range_delete_begin(kvi_coordinator *c, kvi_request *request)
     d->request = request;
     d->state = DELETING;
     kvi_buf_init(&d->after, c->jobs.mem);
+    kvi_buf_init(&d->until, c->jobs.mem);
     kvi_buf_init(&d->keys, c->jobs.mem);
     kvi_wire_items_begin(&d->left, (kvi_wire_items){0});
     request_init(d, &d->page, KVI_REQUEST_SCAN, page_read);

@@ -385,6 +385,41 @@ Test(tag_model, a_range_delete_keeps_a_version_that_it_has_not_seen)
     }
 }
 
+/* The client is paused for each burst of puts, so it never reaches the last key. */
+Test(tag_model, a_range_delete_does_not_follow_an_appender)
+{
+    for (uint64_t seed = 1; seed <= 3; seed++) {
+        const kv_range old = {.size = sizeof old, .prefix = TAG.prefix, .to = {"{t}a", 4}};
+        kv_sim_network near = KV_SIM_NETWORK_INIT, far = KV_SIM_NETWORK_INIT;
+        char name[NAME_BYTES];
+        int code, appended = 0;
+        kv_iter *it;
+        world w;
+
+        begin_world(&w, seed);
+        (void)begin_delete(&w, &code);
+        far.delay_min_ns = far.delay_max_ns = 20 * KVI_MS_NS;
+        while (code == RUNNING) {
+            cr_assert_lt(appended, 8000, "the range delete does not end");
+            kv_sim_pause(w.sim, CLIENT, 1);
+            OK(kv_sim_set_network(w.sim, &near));
+            for (int i = 0; i < 200; i++)
+                OK(kv_put(w.db[0], name,
+                          (size_t)snprintf(name, sizeof name, "{t}a%05d", appended++), "", 0, NULL,
+                          NULL));
+            OK(kv_sim_set_network(w.sim, &far));
+            kv_sim_pause(w.sim, CLIENT, 0);
+            kv_sim_run(w.sim, 400 * KVI_MS_NS);
+        }
+        OK(code);
+        OK(kv_get(w.db[0], name, strlen(name), NULL, NULL));
+        OK(kv_iter_open(w.db[0], &old, &it));
+        cr_assert_eq(kv_iter_next(it, NULL), KV_ENOTFOUND);
+        kv_iter_close(it);
+        end_world(&w);
+    }
+}
+
 static void cut_client(world *w, int cut)
 {
     for (unsigned i = 0; i < NODES; i++)
