@@ -20,7 +20,6 @@ typedef struct kvi_lsm_policy {
     uint64_t available_bytes; /* if low_space: all disk space that new tables can get */
     uint64_t read_cost;     /* of one run for the readers of this session, in bytes; 0: ignore it */
     uint64_t convert_below; /* one table with a lower number is due for a rewrite; 0: none is */
-    uint64_t join_credit;   /* bytes of joins that readers have paid for (table_size.h, 8) */
     uint32_t level0_full;   /* number of tables, at least 1 */
     bool compresses;        /* so a table of level 0 may lack its compression */
     bool quiet;             /* there are hardly any writes, so level 0 may not fill soon */

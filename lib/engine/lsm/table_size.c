@@ -10,8 +10,6 @@
 #define LEVEL0_PART 4u  /* of shape.description_bytes */
 #define SPLITS_MAX  2u  /* (7) */
 #define RETRY_PART  8u  /* after a join in vain, the number of tables must grow by this part */
-#define TINY_PART   8u  /* of shape.table_bytes: the join of smaller tables does not wait (8) */
-#define WAITING_MAX 16u /* times shape.level_tables: no join waits among more tables (8) */
 
 uint32_t kvi_lsm_table_count(const kvi_version *v)
 {
@@ -48,14 +46,6 @@ bool kvi_lsm_tables_are_many(const kvi_version *v, const kvi_lsm_sizes *shape)
 {
     return kvi_lsm_table_count(v) - v->level[0].count > 2 * (uint64_t)shape->level_tables ||
            description_bytes(v, 1) > shape->description_bytes;
-}
-
-bool kvi_lsm_join_can_wait(const kvi_version *v, const kvi_lsm_sizes *shape,
-                           const kvi_lsm_run *join)
-{
-    return kvi_lsm_run_bytes(join) / join->count >= shape->table_bytes / TINY_PART &&
-           kvi_lsm_table_count(v) <= WAITING_MAX * (uint64_t)shape->level_tables &&
-           description_bytes(v, 1) <= shape->description_bytes;
 }
 
 kvi_lsm_table_size kvi_lsm_table_size_of(const kvi_version *v, const kvi_lsm_sizes *shape,

@@ -16,8 +16,6 @@
  *    full when its descriptions take a quarter of shape.description_bytes.
  * 7. If key lengths differ widely, a split can raise the aim (5), and a join lower it again.
  *    So data that was split twice is not joined before it is merged, or the two would never end.
- * 8. If keys arrive in order, most readers want the newest ones. So tables of a usual size are
- *    joined only when readers have paid for it by reopening tables, or when they are far too many.
  */
 #ifndef KVI_LSM_TABLE_SIZE_H
 #define KVI_LSM_TABLE_SIZE_H
@@ -40,10 +38,6 @@ bool kvi_lsm_descriptions_fill_level0(const kvi_version *v, const kvi_lsm_sizes 
 /** Returns whether the store has twice the tables that it aims at (1, 5). Level 0 does not count,
  *  or a few small flushes would cause joins of old data. */
 bool kvi_lsm_tables_are_many(const kvi_version *v, const kvi_lsm_sizes *shape);
-
-/** Returns whether the join waits until readers have paid for it (8). */
-bool kvi_lsm_join_can_wait(const kvi_version *v, const kvi_lsm_sizes *shape,
-                           const kvi_lsm_run *join);
 
 /** Picks the join (4) that writes the fewest bytes for each table that it saves, among adjacent
  *  tables of a level from 1 on. Returns false if there is none. */

@@ -29,9 +29,6 @@
 /* How often a reader tries again although it has found nothing to close or to wait for. */
 #define IDLE_RETRIES 50u
 
-#define OPEN_COST_BYTES (128u << 10) /* of a join: they take about as long as opening a table */
-#define CREDIT_OPENS    64u          /* between two calls of on_credit */
-
 void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,
                          kvi_os_dir *dir, kvi_epoch *epoch)
 {
@@ -49,8 +46,6 @@ void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst
     kvi_os_mutex_init(&t->wait_lock, KVI_RANK_LEAF, NULL);
     kvi_os_cond_init(&t->woken);
     t->visitors = t->awaited = t->wakeups = 0;
-    atomic_init(&t->join_credit, 0);
-    t->on_credit = NULL;
     t->memory = 0;
     t->memory_max = sst->budget->limit / BUDGET_SHARE;
     t->whole_max = sst->budget->limit / 8 * WHOLE_EIGHTHS;
@@ -450,7 +445,6 @@ fail:
 static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
 {
     kvi_lsm_table *mine = NULL, *table;
-    bool beyond_limit = false;
     kvi_list evicted;
     int err = open_table(t, f, &mine);
 
@@ -464,16 +458,12 @@ static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **
         table = mine;
         clock_add(t, table);
         recover(t);
-        beyond_limit = t->open_count > kvi_lsm_tables_open_limit(t);
         if (kvi_sst_table_can_shrink(table->table))
             evict_deeper(t, f->level, &evicted);
         evict(t, table, &evicted);
     }
     kvi_os_mutex_unlock(&t->lock);
 
-    if (beyond_limit && t->on_credit &&
-        atomic_fetch_add(&t->join_credit, OPEN_COST_BYTES) / OPEN_COST_BYTES % CREDIT_OPENS == 0)
-        t->on_credit(t->sst->user);
     if (table != mine)
         kvi_lsm_table_unref(mine);
     (void)retire_all(t, &evicted);

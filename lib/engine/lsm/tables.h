@@ -55,12 +55,8 @@ typedef struct kvi_lsm_tables {
     kvi_list clock;
     _Atomic uint32_t open_count; /* other stores read it without the lock */
     uint32_t open_max;
-    uint32_t open_max_before; /* open_max before file descriptors ran out; 0: they never did */
-    uint64_t changed_ns;      /* when open_max last changed after that */
-    /* The bytes of joins that readers have paid for by opening tables at the limit (table_size.h,
-     * 8). It needs no lock. on_credit(sst->user), if set, is called now and then as it grows. */
-    _Atomic uint64_t join_credit;
-    void (*on_credit)(void *user);
+    uint32_t open_max_before;  /* open_max before file descriptors ran out; 0: they never did */
+    uint64_t changed_ns;       /* when open_max last changed after that */
     size_t memory, memory_max; /* of the indexes and filters of open tables, and its limit */
     size_t whole_max;
     kvi_lsm_open_level level[KVI_LSM_LEVELS];

@@ -212,15 +212,12 @@ static void check_costs(routine *r, uint64_t rounds)
     uint64_t live = (r->end - r->first) * entry_bytes(r);
     uint64_t level0 = r->pace == KEEPS_UP ? LEVEL0_FULL : LEVEL0_STALL;
     tables t = tables_of(r);
-    /* Tables of a usual size are not joined before readers need that (lsm/table_size.h). */
-    uint64_t waiting = kvi_min_u64(17 * LEVEL_TABLES, 2 * LEVEL_TABLES + 8 * t.bytes / MEMTABLE);
 
     /* Two full memtables may still follow, and those of a replayed log. */
     check_bound(r, "tables in level 0", t.level0, level0 + 4);
     /* Joins may be behind. But a table that leaves level 0 has an eighth of a memtable. */
     check_bound(r, "tables", t.count - t.level0,
-                kvi_max_u64(4 * LEVEL_TABLES, waiting) +
-                    (r->pace == KEEPS_UP ? 0 : 8 * t.bytes / MEMTABLE));
+                4 * LEVEL_TABLES + (r->pace == KEEPS_UP ? 0 : 8 * t.bytes / MEMTABLE));
     if (r->pace == KEEPS_UP)
         check_bound(r, "bytes in tables", t.bytes, 2 * live + LEVEL0_FULL * MEMTABLE);
     if (r->ending != FLUSH_AND_KILL || r->pace == KEEPS_UP) /* a kill wastes any work in progress */

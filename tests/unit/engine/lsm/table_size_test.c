@@ -61,31 +61,11 @@ Test(lsm_table_size, keeps_the_tables_few_under_random_puts, .init = setup, .fin
 
 Test(lsm_table_size, joins_the_tables_of_ascending_keys, .init = setup, .fini = teardown)
 {
-    outcome o;
+    outcome o = fill(1);
 
-    t.options.shape.level_tables = LEVEL_TABLES / 2;
-    o = fill(1);
-    cr_assert_leq(o.tables, 8 * LEVEL_TABLES + 2, "%llu tables", (unsigned long long)o.tables);
+    cr_assert_leq(o.tables, 4 * LEVEL_TABLES, "%llu tables", (unsigned long long)o.tables);
     cr_assert_leq(o.rewritten, 3 * o.bytes, "%llu bytes rewritten of %llu",
                   (unsigned long long)o.rewritten, (unsigned long long)o.bytes);
-}
-
-Test(lsm_table_size, joins_tables_of_a_usual_size_when_readers_reopen_them, .init = setup,
-     .fini = teardown)
-{
-    t.options.tables_open = 3 * LEVEL_TABLES;
-    engine_open(&t);
-    for (uint32_t i = 0; i < KEYS; i++) {
-        engine_put(&t, i, 1);
-        engine_idle(&t);
-    }
-    cr_assert_gt(engine_stats(&t).table_files[KVI_LSM_LAST_LEVEL], 10 * LEVEL_TABLES);
-    cr_assert_eq(engine_stats(&t).compaction_write_bytes, 0);
-    for (uint32_t i = 0; i < 1000; i++) {
-        engine_check(&t, i * STRIDE % KEYS, i * STRIDE % KEYS + 1, 1);
-        engine_idle(&t);
-    }
-    cr_assert_leq(engine_stats(&t).table_files[KVI_LSM_LAST_LEVEL], 3 * LEVEL_TABLES);
 }
 
 Test(lsm_table_size, joins_nothing_in_a_store_with_few_tables, .init = setup, .fini = teardown)
