@@ -4,8 +4,8 @@
  * Only the JavaScript in src/ calls the module, which src/types.d.ts describes. It passes stores
  * and their objects as externals, and never uses one after it has closed or freed it.
  *
- * 1. A store belongs to the thread of one environment, the main thread or a worker. Only kv_open()
- *    and kv_close() run on another one, in libuv's thread pool.
+ * 1. A store belongs to the thread of one environment, the main thread or a worker. Only the calls
+ *    that open and close it run on another one, in libuv's thread pool.
  * 2. Callbacks of requests run only in kv_step() or kv_close(), and never call JavaScript.
  * 3. A call of Node-API fails while its environment is being terminated. It then leaves a NULL
  *    napi_value, which later calls refuse. So most results need no check.
@@ -22,6 +22,7 @@
 #include <uv.h>
 
 #define SEEDS_MAX 64
+#define NS_PER_MS 1000000u
 
 /* The arguments of kv_open(). Their strings and keys point into buffers of JavaScript. */
 typedef struct open_options {
@@ -29,6 +30,7 @@ typedef struct open_options {
     kv_options store;
     kv_policy policy;
     bool has_policy;
+    bool awaits_cluster; /* the open is complete only when the store knows its cluster */
     kv_tls tls;
     const char *seeds[SEEDS_MAX];
     int log_level;
@@ -44,7 +46,7 @@ typedef struct object {
 
 typedef struct store {
     kv *db;    /* NULL unless the store is open */
-    kv *space; /* the keyspace of all requests; may be db */
+    kv *space; /* the keyspace of all requests; may be db. NULL until the open is complete */
     object *objects;
     uint32_t pending; /* submitted requests; the event loop stays alive for them */
     uv_poll_t poll;
@@ -58,9 +60,11 @@ typedef struct store {
     napi_async_cleanup_hook_handle hook;
     napi_async_work work; /* NULL unless the thread pool opens or closes the store */
     napi_deferred promise;
-    bool polls;  /* poll is initialized, and libuv has not released it */
-    bool ending; /* the environment or the process ends */
-    int err;     /* of the last work */
+    uint64_t deadline_ns; /* of the wait for the cluster, by uv_hrtime() */
+    bool attaches;        /* addon_attach() has been called */
+    bool polls;           /* poll is initialized, and libuv has not released it */
+    bool ending;          /* the environment or the process ends */
+    int err;              /* of the last work */
     char detail[1024];
     open_options options;
 } store;
@@ -103,6 +107,7 @@ void addon_free_objects(store *s);
 
 /* The functions that the module exports. */
 napi_value addon_open(napi_env env, napi_callback_info info);
+napi_value addon_attach(napi_env env, napi_callback_info info);
 napi_value addon_close(napi_env env, napi_callback_info info);
 napi_value addon_submit(napi_env env, napi_callback_info info);
 napi_value addon_step(napi_env env, napi_callback_info info);

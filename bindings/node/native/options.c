@@ -65,6 +65,7 @@ static void read_cluster(napi_env env, napi_value from, open_options *out)
         o->tls = &out->tls;
     /* A node has threads of its own, so that its peers do not wait for busy JavaScript. */
     o->flags |= KV_CALLBACKS_IN_STEP;
+    out->awaits_cluster = flag(env, from, "awaitsCluster");
 }
 
 void addon_read_options(napi_env env, napi_value from, open_options *out)

@@ -10,7 +10,6 @@
 #include <poll.h>
 #include <string.h>
 
-#define NS_PER_MS      1000000u
 #define STEP_BUDGET_NS NS_PER_MS
 #define FINISH_POLL_MS 1
 #define ENTRY_HEAD     8u

@@ -31,17 +31,40 @@ static int close_locked(store *s)
     return err;
 }
 
+static int choose_keyspace(store *s)
+{
+    const open_options *o = &s->options;
+
+    if (o->keyspace)
+        return kv_space(s->db, o->keyspace, o->has_policy ? &o->policy : NULL, &s->space);
+    s->space = s->db;
+    return KV_OK;
+}
+
 static int open_locked(store *s)
 {
     const open_options *o = &s->options;
+    uint64_t timeout_ms = o->store.timeout_ms ? o->store.timeout_ms : KV_TIMEOUT_DEFAULT_MS;
     int err = kv_open(o->path, &o->store, &s->db);
 
-    s->space = s->db;
     if (err == KV_OK && kv_pollfd(s->db) < 0)
         err = kv_fail(KV_EMFILE, "no descriptor is left for the event loop");
-    if (err == KV_OK && o->keyspace)
-        err = kv_space(s->db, o->keyspace, o->has_policy ? &o->policy : NULL, &s->space);
-    return err;
+    s->deadline_ns = uv_hrtime() + timeout_ms * NS_PER_MS;
+    return err != KV_OK || o->awaits_cluster ? err : choose_keyspace(s);
+}
+
+/* Completes the open if the store knows its cluster. Nothing can interrupt a blocking call, and a
+   long one would delay exit() and occupy a thread of the pool. So JavaScript repeats this one. */
+static int attach_locked(store *s)
+{
+    kv_op briefly = KV_OP_INIT;
+
+    briefly.timeout_ms = 1;
+    int err = kv_wait_cluster(s->db, &briefly);
+
+    if (err == KV_EUNAVAILABLE && uv_hrtime() < s->deadline_ns)
+        return KV_OK;
+    return err != KV_OK ? err : choose_keyspace(s);
 }
 
 static void open_in_pool(napi_env env, void *data)
@@ -51,7 +74,7 @@ static void open_in_pool(napi_env env, void *data)
     (void)env;
     pthread_mutex_lock(&s->lock);
     if (!s->ending)
-        set_outcome(s, open_locked(s));
+        set_outcome(s, s->db ? attach_locked(s) : open_locked(s));
     if (s->err != KV_OK)
         close_locked(s);
     pthread_mutex_unlock(&s->lock);
@@ -159,7 +182,7 @@ static void start_polling(store *s)
     uv_unref((uv_handle_t *)&s->poll);
 }
 
-/* Settles the promise of addon_open() or addon_close(). */
+/* Settles the promise of addon_open(), addon_attach() or addon_close(). */
 static void on_work_done(napi_env env, napi_status status, void *data)
 {
     store *s = data;
@@ -168,9 +191,11 @@ static void on_work_done(napi_env env, napi_status status, void *data)
     (void)status;
     napi_delete_async_work(env, s->work);
     s->work = NULL;
-    if (s->db)
+    if (s->space)
         start_polling(s);
-    if (s->db)
+    if (s->db && s->attaches)
+        napi_get_boolean(env, s->space != NULL, &handle);
+    else if (s->db)
         napi_create_external(env, s, NULL, NULL, &handle);
     else
         napi_get_undefined(env, &handle);
@@ -221,6 +246,18 @@ napi_value addon_open(napi_env env, napi_callback_info info)
     napi_create_reference(env, host, 1, &s->host);
     napi_async_init(env, host, resource_name(env), &s->context);
     napi_add_async_cleanup_hook(env, on_environment_end, s, &s->hook);
+    return start_work(s, open_in_pool);
+}
+
+/* attach(store) */
+napi_value addon_attach(napi_env env, napi_callback_info info)
+{
+    napi_value handle = NULL;
+
+    addon_arguments(env, info, 1, &handle);
+    store *s = addon_pointer(env, handle);
+
+    s->attaches = true;
     return start_work(s, open_in_pool);
 }
 

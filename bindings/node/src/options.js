@@ -116,6 +116,7 @@ function openSettings(location, options) {
         location: location === null ? undefined : text(location, "location"),
         hasPolicy: options.policy !== undefined,
         inCluster: cluster !== undefined,
+        awaitsCluster: cluster !== undefined && options.keyspace !== undefined,
         mustExist: !cluster && !options.createIfMissing && !options.errorIfExists,
         mustCreate: !cluster && options.errorIfExists,
     };

@@ -16,6 +16,7 @@ const { Call, addon, errorWith } = require("./native");
 // More requests would only wait in the cluster's queues, where their timeouts run.
 const CLUSTER_PENDING_MAX = 256;
 const WAITING_OVERHEAD = 256; // about the bytes of a request and its promises
+const ATTACH_INTERVAL_MS = 20;
 const WRITING = -1;
 const TIMER_MAX_MS = 2 ** 31 - 1;
 
@@ -128,10 +129,17 @@ class Store {
         return this.#handle;
     }
 
-    /** @param {object} options for the native module @param {number} maxQueueBytes */
+    /**
+     * @param {{ awaitsCluster: boolean }} options for the native module
+     * @param {number} maxQueueBytes
+     */
     async open(options, maxQueueBytes) {
         this.#maxQueueBytes = maxQueueBytes;
-        this.#handle = await addon.open({ ...options, onReady: () => this.#step() });
+        const handle = await addon.open({ ...options, onReady: () => this.#step() });
+        while (options.awaitsCluster && !await addon.attach(handle)) {
+            await new Promise((resolve) => timers.setTimeout(resolve, ATTACH_INTERVAL_MS));
+        }
+        this.#handle = handle;
         this.#step();
     }
 

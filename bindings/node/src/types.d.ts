@@ -50,6 +50,11 @@ export interface Operation extends CallOptions {
 export interface Addon {
     /** host has the options, and onReady(), which is called when step() has work. */
     open(host: object): Promise<Handle>;
+    /**
+     * With awaitsCluster, call this after open() until it returns true, and only then use the
+     * store. After an error, such as the timeout, the store is closed.
+     */
+    attach(store: Handle): Promise<boolean>;
     close(store: Handle): Promise<void>;
     /** Returns false under backpressure. argument is a value, or the most entries of a page. */
     submit(store: Handle, id: number, call: number, form: number, subject: Data | Handle,

@@ -116,3 +116,10 @@ test("a node and a client with certificates record the policy of a keyspace", as
     t.match(await kvctl("status"), /north/);
     t.match(await kvctl("policy"), /last.write.wins/);
 });
+
+test("an open that waits for the cluster fails after the timeout", async (t) => {
+    const cluster = { seeds: await freeAddresses(1), key: Buffer.alloc(32, "key"), timeout: 100 };
+    const { cause } = await failureOf(new KvLevel(null, { keyspace: "named", cluster }).open());
+    t.is(cause.code, "LEVEL_CONNECTION_LOST");
+    t.match(cause.message, /knows no cluster/);
+});

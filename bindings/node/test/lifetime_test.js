@@ -27,3 +27,10 @@ for (const inCluster of [false, true]) {
         });
     }
 }
+
+for (const program of ["exitsWhileAwaitingCluster", "terminatesWorkerAwaitingCluster"]) {
+    test(`${program}, with a silent seed`, async (t) => {
+        t.same(await run(process.execPath, [path.join(__dirname, "programs.js"), program]),
+            { status: 0, stdout: "", stderr: "" });
+    });
+}

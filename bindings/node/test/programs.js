@@ -5,6 +5,8 @@
 const assert = require("node:assert/strict");
 const { randomBytes } = require("node:crypto");
 const { once } = require("node:events");
+const fs = require("node:fs/promises");
+const net = require("node:net");
 const { Worker, parentPort } = require("node:worker_threads");
 
 const [name, location, listen] = process.argv.slice(2);
@@ -115,6 +117,33 @@ const programs = {
                 await request;
             }
         }
+    },
+    // The timeout is longer than the test waits, and there are more opens than libuv has threads.
+    async exitsWhileAwaitingCluster() {
+        const { KvLevel } = require("..");
+        const seed = net.createServer().listen(0, "127.0.0.1");
+        await once(seed, "listening");
+        const cluster = { seeds: [`127.0.0.1:${seed.address().port}`], key, timeout: 3600000 };
+        for (let i = 0; i < 6; i++) {
+            new KvLevel(null, { memory: 16 * 2 ** 20, keyspace: "named", cluster });
+            await once(seed, "connection");
+        }
+        await fs.stat(".");
+        process.exit(0);
+    },
+    async terminatesWorkerAwaitingCluster() {
+        const seed = net.createServer((socket) => socket.unref()).listen(0, "127.0.0.1");
+        await once(seed, "listening");
+        const running = new Worker(__filename,
+            { argv: ["awaitsCluster", "", `127.0.0.1:${seed.address().port}`] });
+        await once(seed, "connection");
+        await running.terminate();
+        seed.unref();
+    },
+    async awaitsCluster() {
+        const { KvLevel } = require("..");
+        const cluster = { seeds: [listen], key, timeout: 3600000 };
+        await new KvLevel(null, { keyspace: "named", cluster }).open();
     },
     async checks() {
         const db = open();
