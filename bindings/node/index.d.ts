@@ -60,7 +60,11 @@ export interface OpenOptions extends AbstractOpenOptions {
     encryptExisting?: boolean | undefined;
     /** Uses this keyspace instead of the default one, and creates it if necessary. */
     keyspace?: string | undefined;
-    /** Is recorded when the keyspace is created, and must match afterwards. */
+    /**
+     * Is recorded when the keyspace is created; for the default keyspace, that is with the store or
+     * the cluster. Afterwards it must match, or open() fails with KV_ECONFLICT. In a cluster,
+     * open() waits for a member to compare it.
+     */
     policy?: Policy | undefined;
     /** The limit for requests that wait under backpressure; 256 MiB by default. */
     maxQueueBytes?: number | undefined;

@@ -34,6 +34,7 @@ typedef struct open_options {
     kv_tls tls;
     const char *seeds[SEEDS_MAX];
     int log_level;
+    char policy_conflict[512]; /* how the cluster's default policy differs; empty: it does not */
 } open_options;
 
 /* A batch, iterator or snapshot. Its store frees it if JavaScript has not done so. */

@@ -2,11 +2,27 @@
 #include "addon.h"
 
 #include <stdio.h>
+#include <string.h>
 
-static void log_to_stderr(void *user, int level, const char *message)
+/* kv_open() cannot compare the policy of a client or a new node with that of its cluster. libkv
+   does so before kv_wait_cluster() returns, and reports a difference only by this event. */
+static void note_policy_conflict(open_options *options, const char *message)
 {
-    const open_options *options = user;
+    static const char start[] = "policy-ignored error=\"";
 
+    if (strncmp(message, start, sizeof start - 1) != 0)
+        return;
+    message += sizeof start - 1;
+    snprintf(options->policy_conflict, sizeof options->policy_conflict, "%.*s",
+             (int)strcspn(message, "\""), message);
+}
+
+static void on_log(void *user, int level, const char *message)
+{
+    open_options *options = user;
+
+    if (options->store.policy)
+        note_policy_conflict(options, message);
     if (level <= options->log_level)
         fprintf(stderr, "libkv: %s\n", message);
 }
@@ -88,10 +104,7 @@ void addon_read_options(napi_env env, napi_value from, open_options *out)
     o->compression = compression;
     if (out->path)
         o->durability = flag(env, from, "sync") ? KV_DISK : KV_OS;
-    if ((out->log_level = (int)number(env, from, "logLevel"))) {
-        o->log = log_to_stderr;
-        o->user = out;
-    }
+    out->log_level = (int)number(env, from, "logLevel");
     if ((out->has_policy = flag(env, from, "hasPolicy")))
         read_policy(env, from, &out->policy);
     if (out->has_policy && !out->keyspace)
@@ -104,5 +117,9 @@ void addon_read_options(napi_env env, napi_value from, open_options *out)
         o->layout = KV_ORDERED;
         o->mode = KV_STEPPED;
         o->workers = 3;
+    }
+    if (out->log_level || (out->awaits_cluster && o->policy)) {
+        o->log = on_log;
+        o->user = out;
     }
 }

@@ -37,6 +37,8 @@ static int choose_keyspace(store *s)
 
     if (o->keyspace)
         return kv_space(s->db, o->keyspace, o->has_policy ? &o->policy : NULL, &s->space);
+    if (o->policy_conflict[0])
+        return kv_fail(KV_ECONFLICT, o->policy_conflict);
     s->space = s->db;
     return KV_OK;
 }

@@ -116,7 +116,8 @@ function openSettings(location, options) {
         location: location === null ? undefined : text(location, "location"),
         hasPolicy: options.policy !== undefined,
         inCluster: cluster !== undefined,
-        awaitsCluster: cluster !== undefined && options.keyspace !== undefined,
+        awaitsCluster: cluster !== undefined &&
+            (options.keyspace !== undefined || options.policy !== undefined),
         mustExist: !cluster && !options.createIfMissing && !options.errorIfExists,
         mustCreate: !cluster && options.errorIfExists,
     };

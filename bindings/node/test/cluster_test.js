@@ -123,3 +123,24 @@ test("an open that waits for the cluster fails after the timeout", async (t) => 
     t.is(cause.code, "LEVEL_CONNECTION_LOST");
     t.match(cause.message, /knows no cluster/);
 });
+
+test("a client or a new node does not open with another policy than its cluster's", async (t) => {
+    const [seed, listen] = await freeAddresses(2);
+    const cluster = { seeds: [seed], key: Buffer.alloc(32, "key"), timeout: 30000 };
+    const policy = { n: 1 };
+    const first = new KvLevel(newLocation(),
+        { policy, cluster: { ...cluster, listen: seed, create: true } });
+    t.teardown(() => first.close());
+    await first.open();
+    for (const [location, more] of [[null, {}], [newLocation(), { listen }]]) {
+        const db = new KvLevel(location, { cluster: { ...cluster, ...more } });
+        const others = [[{ strong: true }, /mode \(stored/], [{ ttl: 20 }, /ttl_ms/]];
+        for (const [other, field] of others) {
+            const { cause } = await failureOf(db.open({ policy: { ...policy, ...other } }));
+            t.is(cause?.code, "KV_ECONFLICT");
+            t.match(String(cause?.message), field);
+        }
+        await db.open({ policy });
+        await db.close();
+    }
+});
