@@ -149,6 +149,7 @@ export interface ChainedBatch<TDatabase, KDefault, VDefault>
     put(key: KDefault, value: VDefault): this;
     put<K = KDefault, V = VDefault>(key: K, value: V,
         options: AbstractChainedBatchPutOptions<TDatabase, K, V> & TtlOptions): this;
+    /** Refuses ttl with LEVEL_NOT_SUPPORTED: give it to each put(). */
     write(options?: AbstractChainedBatchWriteOptions & WriteOptions): Promise<void>;
 }
 

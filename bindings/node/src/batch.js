@@ -10,6 +10,13 @@ const { Request } = require("./store");
 /** @typedef {import("./types").CallOptions} CallOptions */
 /** @typedef {import("./types").Data} Data */
 
+/** @param {CallOptions} options */
+function refuseContext({ context }) {
+    if (context !== undefined) {
+        throw errorWith("LEVEL_NOT_SUPPORTED", "A write in a batch cannot have a context");
+    }
+}
+
 class Batch {
     #store;
     #handle;
@@ -29,9 +36,7 @@ class Batch {
      * @param {CallOptions} options
      */
     add(isPut, key, value, options) {
-        if (options.context !== undefined) {
-            throw errorWith("LEVEL_NOT_SUPPORTED", "A write in a batch cannot have a context");
-        }
+        refuseContext(options);
         const stored = this.#store.keys.stored(key);
         const data = isPut ? checkData(value) : undefined;
         addon.batchAdd(this.#handle, stored, isPut, data, isPut ? ttlOf(options.ttl) : 0);
@@ -91,6 +96,12 @@ class ChainedBatch extends AbstractChainedBatch {
 
     /** @param {CallOptions} options */
     async _write(options) {
+        // libkv has copied the writes already, each with its own time to live.
+        if (options.ttl !== undefined) {
+            throw errorWith("LEVEL_NOT_SUPPORTED",
+                "A chained batch takes the option 'ttl' in each put(), not in write()");
+        }
+        refuseContext(options);
         await this.#batch?.write(options);
     }
 

@@ -204,3 +204,14 @@ test("the event loop's thread does not touch the files of a store", async (t) =>
     t.ok(calls.some((call) => call.startsWith("epoll_")), "the trace is that of the event loop");
     t.same(calls.filter((call) => call.includes(location) && !call.includes("RWF_NOWAIT")), []);
 });
+
+test("write() of a chained batch refuses the options that it cannot apply", async (t) => {
+    const db = open();
+    await db.open();
+    for (const options of [{ ttl: HOUR }, { context: Buffer.from("context") }]) {
+        const error = await failureOf(db.batch().put("a", "1").write(options));
+        t.is(error.code, "LEVEL_NOT_SUPPORTED");
+    }
+    t.is(await db.has("a"), false);
+    await db.close();
+});
