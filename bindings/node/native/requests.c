@@ -11,7 +11,7 @@
 #include <string.h>
 
 #define STEP_BUDGET_NS NS_PER_MS
-#define FINISH_POLL_MS 1
+#define WAIT_MS        1
 #define ENTRY_HEAD     8u
 #define HAS_SIBLINGS   0xffffffffu /* in place of the length of a value, which then has no bytes */
 
@@ -121,14 +121,30 @@ static void on_done(void *user, uint64_t ticket, int err, const kv_result *resul
     napi_set_element(o->env, o->array, o->length++, outcome);
 }
 
-void addon_finish_requests(store *s)
+static void wait_for_work(const store *s)
 {
     struct pollfd ready = {.fd = kv_pollfd(s->db), .events = POLLIN};
+
+    poll(&ready, 1, WAIT_MS);
+}
+
+/* wait(store) */
+napi_value addon_wait(napi_env env, napi_callback_info info)
+{
+    napi_value handle = NULL;
+
+    addon_arguments(env, info, 1, &handle);
+    wait_for_work(addon_pointer(env, handle));
+    return NULL;
+}
+
+void addon_finish_requests(store *s)
+{
     outcomes discarded = {.store = s};
 
     collected = &discarded;
     while (s->pending > 0 && kv_step(s->db, STEP_BUDGET_NS) == KV_OK && s->pending > 0)
-        poll(&ready, 1, FINISH_POLL_MS);
+        wait_for_work(s);
     collected = NULL;
 }
 

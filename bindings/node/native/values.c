@@ -194,6 +194,7 @@ NAPI_MODULE_INIT()
         {.utf8name = "close", .method = addon_close},
         {.utf8name = "submit", .method = addon_submit},
         {.utf8name = "step", .method = addon_step},
+        {.utf8name = "wait", .method = addon_wait},
         {.utf8name = "getSync", .method = addon_get_sync},
         {.utf8name = "snapshot", .method = addon_snapshot},
         {.utf8name = "iterator", .method = addon_iterator},

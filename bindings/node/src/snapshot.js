@@ -34,9 +34,9 @@ class Snapshot extends AbstractSnapshot {
         return snapshot;
     }
 
-    /** Only getSync() needs this before `taken`, and may wait for the disk. */
+    /** Only getSync() needs this before `taken`, and then waits for the earlier writes. */
     get handle() {
-        this.#take();
+        this.#store.blockUntil(() => Boolean(this.#handle || this.#error));
         if (!this.#handle) {
             throw this.#error;
         }
@@ -45,9 +45,7 @@ class Snapshot extends AbstractSnapshot {
 
     #take() {
         try {
-            if (!this.#handle && !this.#error) {
-                this.#handle = addon.snapshot(this.#store.handle);
-            }
+            this.#handle = addon.snapshot(this.#store.handle);
         } catch (error) {
             this.#error = error;
         }

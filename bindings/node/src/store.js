@@ -204,6 +204,22 @@ class Store {
         }
     }
 
+    /**
+     * Runs requests without the event loop, until a function of afterWrites() has had its effect.
+     * @param {() => boolean} isDone
+     */
+    blockUntil(isDone) {
+        while (!isDone()) {
+            // Such a clear advances by promises, which cannot run during this call.
+            if (this.#cleared) {
+                throw errorWith("KV_EBUSY", "getSync() cannot wait for the clear() that precedes " +
+                    "its snapshot: await the clear(), or use get()", { kvCode: "KV_EBUSY" });
+            }
+            addon.wait(this.handle);
+            this.#step();
+        }
+    }
+
     get #pendingCount() {
         return this.#pending.length - this.#freeIds.length;
     }

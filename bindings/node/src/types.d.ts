@@ -64,6 +64,8 @@ export interface Addon {
      * element is the time until the next step in milliseconds, negative if none is due.
      */
     step(store: Handle): unknown[];
+    /** Blocks until step() has work, but at most for a millisecond. */
+    wait(store: Handle): void;
     getSync(store: Handle, form: number, key: Data, snapshot: Handle | undefined): Data | undefined;
     snapshot(store: Handle): Handle;
     iterator(store: Handle, range: Range, snapshot: Handle | undefined): Handle;

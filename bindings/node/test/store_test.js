@@ -215,3 +215,27 @@ test("write() of a chained batch refuses the options that it cannot apply", asyn
     t.is(await db.has("a"), false);
     await db.close();
 });
+
+test("a snapshot has exactly the earlier writes, also if getSync() reads it first", async (t) => {
+    const db = open({ memory: 2 ** 20 });
+    await db.put("key", "old");
+    // The second round has more writes than libkv takes at once.
+    for (const count of [1, 500]) {
+        const value = (i) => `${i} of ${count}`.padEnd(2000);
+        const writes = Array.from({ length: count }, (_, i) =>
+            db.put("key", value(i), { sync: i === 0 }));
+        const snapshot = db.snapshot();
+        const read = db.get("key", { snapshot });
+        writes.push(db.put("key", "later"));
+        t.is(db.getSync("other", { snapshot }), undefined);
+        t.is(db.getSync("key", { snapshot })?.trim(), value(count - 1).trim());
+        t.is((await read).trim(), value(count - 1).trim());
+        await Promise.all(writes);
+    }
+    const cleared = db.clear({ limit: 1 });
+    const snapshot = db.snapshot();
+    t.throws(() => db.getSync("key", { snapshot }), { code: "KV_EBUSY" });
+    await cleared;
+    t.is(db.getSync("key", { snapshot }), undefined);
+    await db.close();
+});
