@@ -87,9 +87,12 @@ export interface Policy {
     r?: number | "quorum" | "all" | undefined;
     /** The replicas that must store a write; a quorum by default. */
     w?: number | "quorum" | "all" | undefined;
-    /** Of concurrent writes, keeps only the one with the latest timestamp, and no siblings. */
+    /**
+     * Keeps only the value with the latest timestamp where there would be siblings. Even without
+     * this, a put that has no context replaces a value that its caller has not read.
+     */
     lastWriteWins?: boolean | undefined;
-    /** Makes each key linearizable. Such a keyspace has no batches. */
+    /** Makes each key linearizable, but not a get and a put atomic. There are no batches. */
     strong?: boolean | undefined;
 }
 

@@ -38,6 +38,17 @@ test("a strong keyspace has all calls but batches", async (t) => {
     t.same(await db.values({ reverse: true }).all(), ["b", "a"]);
 });
 
+test("a put without a context replaces a value that its database has not read", async (t) => {
+    const cluster = await startCluster({ policy: { w: "all" } });
+    const [first, second] = cluster.nodes;
+    t.teardown(cluster.close);
+    await first.put("count", "0");
+    const counts = await Promise.all([first.get("count"), second.get("count")]);
+    await first.put("count", `${counts[0]} + first`);
+    await second.put("count", `${counts[1]} + second`);
+    t.is(await first.get("count"), "0 + second");
+});
+
 test("siblings are errors that have all values, until a write resolves them", async (t) => {
     const cluster = await startCluster({ policy: { w: 1, r: "all" } });
     const [db] = cluster.nodes;
