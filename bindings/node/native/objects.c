@@ -79,6 +79,13 @@ static kv_range range_of(napi_env env, napi_value from)
     return range;
 }
 
+static size_t longest_bound(const kv_range *range)
+{
+    size_t len = range->from.len > range->to.len ? range->from.len : range->to.len;
+
+    return len > range->prefix.len ? len : range->prefix.len;
+}
+
 /* iterator(store, range, snapshot) */
 napi_value addon_iterator(napi_env env, napi_callback_info info)
 {
@@ -91,7 +98,10 @@ napi_value addon_iterator(napi_env env, napi_callback_info info)
     const object *view = addon_pointer(env, args[2]);
 
     range.snapshot = view ? view->snapshot : NULL;
-    return adopt(env, s, kv_iter_open(s->space, &range, &made.iter), &made);
+    int err = kv_iter_open(s->space, &range, &made.iter);
+
+    return err == KV_OK ? adopt(env, s, err, &made)
+                        : addon_throw_for_key(env, err, longest_bound(&range));
 }
 
 /* seek(iterator, key) */
@@ -151,5 +161,5 @@ napi_value addon_batch_clear(napi_env env, napi_callback_info info)
     const object *o = addon_pointer(env, args[0]);
     kv_range range = range_of(env, args[1]);
 
-    return addon_throw(env, kv_batch_delete_range(o->batch, &range));
+    return addon_throw_for_key(env, kv_batch_delete_range(o->batch, &range), longest_bound(&range));
 }

@@ -20,6 +20,9 @@ test("a database is one hash tag, and survives the loss of a node", async (t) =>
     t.is((await cluster.kvctl("get", "{level}key")).stdout.trim(), "of the nodes");
     t.is((await cluster.kvctl("get", "{shop}{a}")).stdout.trim(), "1");
     await other.clear();
+    t.is(await cluster.nodes[0].has("k".repeat(65528)), false);
+    t.is((await failureOf(cluster.nodes[0].has("k".repeat(65529)))).code, "LEVEL_INVALID_KEY");
+    t.is((await failureOf(other.clear({ gte: "k".repeat(65535) }))).code, "LEVEL_INVALID_KEY");
     t.throws(() => other.snapshot(), { code: "LEVEL_NOT_SUPPORTED" });
     t.is((await failureOf(shop.touch("", 1))).code, "LEVEL_NOT_SUPPORTED");
     await cluster.nodes[0].close();

@@ -239,3 +239,14 @@ test("a snapshot has exactly the earlier writes, also if getSync() reads it firs
     t.is(db.getSync("key", { snapshot }), undefined);
     await db.close();
 });
+
+test("a bound that is too long is an invalid key", async (t) => {
+    const db = open();
+    await db.open();
+    for (const range of ["gt", "gte", "lt", "lte"].map((name) => ({ [name]: "k".repeat(65536) }))) {
+        t.throws(() => db.keys(range), { code: "LEVEL_INVALID_KEY" });
+        t.is((await failureOf(db.clear(range))).code, "LEVEL_INVALID_KEY");
+        t.is((await failureOf(db.clear({ ...range, limit: 1 }))).code, "LEVEL_INVALID_KEY");
+    }
+    await db.close();
+});
