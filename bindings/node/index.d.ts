@@ -126,7 +126,7 @@ export interface SyncOptions {
 }
 
 export interface TtlOptions {
-    /** The time to live in milliseconds. Infinity: none, even if the policy has one. */
+    /** The time to live in milliseconds, up to 1,000 years. Infinity: none, despite a policy. */
     ttl?: number | undefined;
 }
 

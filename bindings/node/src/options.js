@@ -2,11 +2,13 @@
 "use strict";
 
 const { isUint8Array } = require("node:util").types;
+const { errorWith } = require("./native");
 
 /** @typedef {(value: unknown, name: string) => unknown} Convert */
 
 const QUEUE_BYTES = 256 * 2 ** 20;
 const SEEDS_MAX = 64;
+const TTL_MAX = 31536000000000; // KV_TTL_MAX
 const GROUPS = ["policy", "cluster"];
 
 /** @param {string} name @param {string} expected @returns {never} */
@@ -42,6 +44,11 @@ const replicas = count(8, { quorum: 254, all: 255 });
 function ttlOf(ttl) {
     if (ttl === undefined) {
         return 0;
+    }
+    // The native module would take a number of more than 64 bits for Infinity.
+    if (Number.isFinite(ttl) && Number(ttl) > TTL_MAX) {
+        throw errorWith("KV_EINVAL", `The option 'ttl' is ${ttl}, more than the limit of ` +
+            `${TTL_MAX} milliseconds. Infinity means no expiry`, { kvCode: "KV_EINVAL" });
     }
     return typeof ttl === "number" && ttl > 0
         ? Math.ceil(ttl) : refuse("ttl", "a positive number of milliseconds, or Infinity");

@@ -51,7 +51,11 @@ test("values expire by the time to live of their write or policy", async (t) => 
     for (const ttl of [0, -1, NaN, "1", null]) {
         t.is((await failureOf(db.put("a", "1", { ttl }))).name, "TypeError", `ttl ${ttl}`);
     }
-    t.is((await failureOf(db.put("a", "1", { ttl: 2 ** 60 }))).code, "KV_EINVAL");
+    const longest = 1000 * 365 * 24 * HOUR;
+    await db.put("a", "1", { ttl: longest });
+    for (const ttl of [longest + 1, 2 ** 60, 2 ** 64, 1e300]) {
+        t.is((await failureOf(db.put("a", "1", { ttl }))).code, "KV_EINVAL", `ttl ${ttl}`);
+    }
     await db.close();
 });
 
