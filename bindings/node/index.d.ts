@@ -49,6 +49,7 @@ export interface OpenOptions extends AbstractOpenOptions {
     disk?: number | undefined;
     /** The default of writes: false in a standalone store, true in a node. Not for a client. */
     sync?: boolean | undefined;
+    /** Not for a node or a client. */
     readOnly?: boolean | undefined;
     /** A level of zstd from 1 to 19, or "fast" for quicker reads. true is the default, level 1. */
     compression?: boolean | number | "fast" | undefined;

@@ -114,6 +114,9 @@ function openSettings(location, options) {
     if (location === null && options.sync !== undefined) {
         refuse("sync", "given to the nodes or to each write, because a client stores nothing");
     }
+    if (cluster && options.readOnly === true) {
+        throw new TypeError("The option 'readOnly' is not for a node or a client of a cluster");
+    }
     return {
         maxQueueBytes: QUEUE_BYTES,
         sync: cluster !== undefined,

@@ -159,6 +159,8 @@ test("wrong options and arguments are refused", async (t) => {
         { storeKey: Buffer.alloc(0) }, { keyspace: "a\0b" }, { policy: { n: 256 } }]) {
         t.is((await causeOf(open(options))).name, "TypeError", JSON.stringify(options));
     }
+    const readOnlyClient = open({ readOnly: true, cluster: {} }, null);
+    t.match((await causeOf(readOnlyClient)).message, /readOnly.*client/);
     const [db, other] = [open(), open()];
     t.is((await failureOf(db.open({ cluster: {} }))).cause.name, "TypeError");
     await Promise.all([db.open(), other.open()]);
