@@ -59,6 +59,10 @@ export interface OpenOptions extends AbstractOpenOptions {
     oldStoreKey?: Uint8Array | undefined;
     /** Lets storeKey convert a store that is not encrypted. */
     encryptExisting?: boolean | undefined;
+    /** Creates a store that releases before 0.5.0 can open, and refuses one in table format 2. */
+    tableFormat1?: boolean | undefined;
+    /** Converts a store to table format 2. This cannot be undone. */
+    upgradeTables?: boolean | undefined;
     /** Uses this keyspace instead of the default one, and creates it if necessary. */
     keyspace?: string | undefined;
     /**

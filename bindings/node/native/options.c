@@ -96,6 +96,8 @@ void addon_read_options(napi_env env, napi_value from, open_options *out)
     o->flags |= flag(env, from, "mustCreate") ? KV_MUST_CREATE : 0;
     o->flags |= flag(env, from, "readOnly") ? KV_READ_ONLY : 0;
     o->flags |= flag(env, from, "encryptExisting") ? KV_ENCRYPT_EXISTING : 0;
+    o->flags |= flag(env, from, "tableFormat1") ? KV_TABLE_FORMAT_1 : 0;
+    o->flags |= flag(env, from, "upgradeTables") ? KV_UPGRADE_TABLES : 0;
     o->memory = (size_t)number(env, from, "memory");
     o->disk = number(env, from, "disk");
     o->store_key = buffer(env, from, "storeKey");

@@ -58,6 +58,7 @@ function ttlOf(ttl) {
 const STORE = {
     memory: size, disk: size, maxQueueBytes: size, sync: flag, readOnly: flag, keyspace: text,
     storeKey: secret, oldStoreKey: secret, encryptExisting: flag,
+    tableFormat1: flag, upgradeTables: flag,
     compression: count(19, { true: 0, false: -1, fast: -2 }),
     logLevel: count(0, { error: 1, warn: 2, info: 3, debug: 4 }),
 };

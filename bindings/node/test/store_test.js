@@ -256,3 +256,15 @@ test("a bound that is too long is an invalid key", async (t) => {
     }
     await db.close();
 });
+
+test("a store keeps table format 1 until it is upgraded", async (t) => {
+    const db = open();
+    for (const options of [{ tableFormat1: true }, {}, { tableFormat1: true },
+        { upgradeTables: true }]) {
+        await db.open(options);
+        await db.put("key", "value");
+        await db.close();
+    }
+    t.is((await failureOf(db.open({ tableFormat1: true }))).cause.code, "KV_EFORMAT");
+    t.is((await causeOf(open({ tableFormat1: true, upgradeTables: true }))).code, "KV_EINVAL");
+});
