@@ -81,11 +81,18 @@ static bool take_entries(kvi_sst_index *x, uint64_t data_end)
     return x->places[x->count].offset == data_end;
 }
 
-/* Keys are sorted, so a common prefix of the first and the last one is common to all. */
+/* Returns the index of the first key that must have the common prefix (3). */
+static uint32_t first_with_prefix(const kvi_sst_index *x)
+{
+    return x->count > 2 ? 1 : 0;
+}
+
+/* Keys are sorted, so a common prefix of two keys is common to all between them. A first key that
+ * lacks it sorts before every key that has it, so it gets the least head. */
 static void fill_heads(kvi_sst_index *x)
 {
     uint64_t tag;
-    kvi_slice first = key_at(x, 0, &tag);
+    kvi_slice first = key_at(x, first_with_prefix(x), &tag);
     kvi_slice last = key_at(x, x->count - 1, &tag);
 
     x->skip =
@@ -93,8 +100,10 @@ static void fill_heads(kvi_sst_index *x)
     x->prefix = first.data;
     for (uint32_t i = 0; i < x->count; i++) {
         kvi_slice key = key_at(x, i, &tag);
+        bool has_prefix = i > 0 || (key.len >= x->skip &&
+                                    kvi_sst_common_prefix(key.data, x->prefix, x->skip) == x->skip);
 
-        x->heads[i] = head_of(key, x->skip);
+        x->heads[i] = has_prefix ? head_of(key, x->skip) : 0;
         KVI_ASSERT(i == 0 || x->heads[i - 1] <= x->heads[i]);
     }
 }
@@ -174,8 +183,8 @@ uint32_t kvi_sst_index_search(const kvi_sst_index *x, kvi_slice key, uint64_t ta
     uint32_t low;
 
     KVI_ASSERT(x->count > 0);
-    if (order != 0 || begin < x->skip) /* the key sorts before or after all of them */
-        return order > 0 ? x->count : 0;
+    if (order != 0 || begin < x->skip) /* the key sorts before or after all that have the prefix */
+        return order > 0 ? x->count : first_key(x, 0, first_with_prefix(x), key, tag);
     head = head_of(key, x->skip);
     low = first_head(x, 0, head);
     if (low == x->count || x->heads[low] != head)

@@ -8,9 +8,11 @@
  *    entry, or its key lies between two user keys and its tag is 0, which sorts after every other
  *    tag. So the first index entry at or after (key, tag) belongs to the only block that may
  *    contain the result, even if the versions of one key fill several blocks.
- * 2. Heads: for each key, the eight bytes after the common prefix of all keys are stored as a
+ * 2. Heads: for each key, the eight bytes after the common prefix of the keys are stored as a
  *    number in an array. So a search touches few cache lines, and compares keys only if their heads
  *    are equal.
+ * 3. The first key need not have that prefix. The store's own records have the first block of their
+ *    table to themselves, and its key would leave users' keys with a long prefix all the same head.
  *
  * Immutable, except for the slots, which belong to the cache (block_cache.h).
  */
@@ -29,7 +31,7 @@ typedef struct kvi_sst_block_location {
 typedef struct kvi_sst_index {
     uint32_t count;  /* number of data blocks */
     bool incomplete; /* the table has missing ranges */
-    uint32_t skip;   /* length of the prefix that all keys share */
+    uint32_t skip;   /* length of the prefix that all keys after the first share */
     const uint8_t *prefix;
     /* Has one more entry than there are blocks, for the end of the last one. */
     kvi_sst_block_location *places;

@@ -103,6 +103,36 @@ Test(table_index, skips_the_common_prefix_of_all_keys, .init = setup, .fini = te
     kvi_sst_index_deinit(&idx, &s.ctx);
 }
 
+/* The block with the store's own records has such a key. */
+Test(table_index, skips_a_prefix_that_the_first_key_lacks, .init = setup, .fini = teardown)
+{
+    static const char *const firsts[] = {"",       "a",       "azzzzzzzzz", "comm",
+                                         "common", "common/", "common/a"};
+    static const char *const others[] = {"common/b", "common/bb", "common/c", "common/d",
+                                         "common/e", "common0",   "d"};
+    const char *keys[] = {NULL, "common/b", "common/d"};
+    const size_t count = sizeof firsts / sizeof *firsts;
+
+    for (size_t first = 0; first < count; first++) {
+        keys[0] = firsts[first];
+        for (size_t i = 0; i < 3; i++)
+            add(kvi_slice_of(keys[i], strlen(keys[i])), 0, 100 * i, 100);
+        cr_assert_eq(init(300), KV_OK);
+        cr_assert_eq(idx.skip, 7);
+        for (size_t i = 0; i < count + sizeof others / sizeof *others; i++) {
+            const char *key = i < count ? firsts[i] : others[i - count];
+            uint32_t block = 0;
+
+            while (block < 3 && strcmp(keys[block], key) < 0)
+                block++;
+            cr_assert_eq(kvi_sst_index_search(&idx, kvi_slice_of(key, strlen(key)), 0), block,
+                         "'%s' with the first key '%s'", key, keys[0]);
+        }
+        kvi_sst_index_deinit(&idx, &s.ctx);
+        kvi_sst_block_builder_reset(&builder);
+    }
+}
+
 Test(table_index, refuses_a_malformed_index, .init = setup, .fini = teardown)
 {
     static const struct {
