@@ -343,8 +343,10 @@ int kvi_lsm_group_commit(kvi_lsm *l, kvi_lsm_write *own)
     kvi_lsm_write *next = own;
     int result = KVI_PENDING;
 
-    /* The memory for the insertion then arrives during the system call for the log. */
-    kvi_memtable_prefetch(own->memtable, own->ops[0].key, own->ops[0].value.len);
+    /* The memory for the insertion then arrives during the system call for the log. A merged
+     * write has many keys, so the first one hardly matters. */
+    if (!own->merged)
+        kvi_memtable_prefetch(own->memtable, own->ops[0].key, own->ops[0].value.len);
     for (unsigned groups = 1; next; groups++) {
         kvi_lsm_write *lost = NULL;
         group g = take_group(l, next);
