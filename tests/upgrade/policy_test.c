@@ -23,6 +23,7 @@ static metal *new_cluster(uint8_t n)
     for (unsigned i = 0; i < MEMBERS; i++) {
         m->nodes[i].setup.has_policy = true;
         m->nodes[i].setup.n = n;
+        m->nodes[i].setup.table_format_1 = true; /* releases open these directories */
     }
     return m;
 }

@@ -182,6 +182,8 @@ static void strip_beside(const char *release, uint8_t conflict)
 
     m->nodes[0].setup.has_policy = true;
     m->nodes[0].setup.conflict = conflict;
+    for (unsigned i = 0; i < 3; i++)
+        m->nodes[i].setup.table_format_1 = true; /* the release opens these directories */
     write_in_the_past(m);
     reopen_as(m, 0, NULL);
     reopen_as(m, 1, release);
