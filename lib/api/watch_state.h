@@ -6,8 +6,8 @@
 
 #include "engine/lsm/observer.h"
 #include "engine/lsm/task.h"
-#include "engine/watch/index.h"
-#include "engine/watch/rounds.h"
+#include "watch/index.h"
+#include "watch/rounds.h"
 
 /* Parts of the memory budget. */
 #define KVI_API_WATCH_DIVISOR           16u /* the default of kv_watch_options.memory */

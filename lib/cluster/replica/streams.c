@@ -5,8 +5,8 @@
 #include "cluster/replica/streams.h"
 
 #include "cluster/replica/register.h"
-#include "engine/watch/keys.h"
 #include "system/base/check.h"
+#include "watch/keys.h"
 
 #define TABLE_BYTES 64u /* bytes that a range or a stream takes in the maps and in the index */
 

@@ -25,9 +25,9 @@
 
 #include "cluster/port/timer.h"
 #include "cluster/replica/update.h"
-#include "engine/watch/index.h"
-#include "engine/watch/pool.h"
 #include "system/base/map.h"
+#include "watch/index.h"
+#include "watch/pool.h"
 
 #define KVI_STREAM_KEYS_BYTES      ((size_t)64 << 10)
 /* A list in a message ends with the first item that exceeds this size. */

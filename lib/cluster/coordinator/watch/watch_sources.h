@@ -28,8 +28,8 @@
 #define KVI_COORDINATOR_WATCH_SOURCES_H
 
 #include "cluster/coordinator/impl.h"
-#include "engine/watch/index.h"
-#include "engine/watch/rounds.h"
+#include "watch/index.h"
+#include "watch/rounds.h"
 
 #define KVI_SOURCE_ASK_NS    KVI_SECOND_NS
 #define KVI_SOURCE_SILENT_NS (3 * KVI_SECOND_NS) /* longest silence, plus one round trip */

@@ -11,9 +11,9 @@
 #ifndef KVI_WATCH_KEYS_H
 #define KVI_WATCH_KEYS_H
 
-#include "engine/watch/pool.h"
 #include "system/base/list.h"
 #include "system/base/slice.h"
+#include "watch/pool.h"
 
 typedef struct kvi_watch_key {
     kvi_list link;

@@ -1,7 +1,7 @@
 /*
  * A set of changed keys; see the header for the contract.
  */
-#include "engine/watch/changes.h"
+#include "watch/changes.h"
 
 #include "system/base/check.h"
 

@@ -1,7 +1,7 @@
 /*
  * The memory of watches; see the header for the contract.
  */
-#include "engine/watch/pool.h"
+#include "watch/pool.h"
 
 #include "system/base/check.h"
 

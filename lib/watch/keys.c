@@ -1,7 +1,7 @@
 /*
  * A hash table of keys, with a chain for each bucket; see the header for the contract.
  */
-#include "engine/watch/keys.h"
+#include "watch/keys.h"
 
 #include "system/base/check.h"
 #include "system/base/hash.h"

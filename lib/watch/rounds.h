@@ -29,8 +29,8 @@
 #ifndef KVI_WATCH_ROUNDS_H
 #define KVI_WATCH_ROUNDS_H
 
-#include "engine/watch/changes.h"
 #include "system/base/heap.h"
+#include "watch/changes.h"
 
 #define KVI_WATCH_NEVER INT64_MAX
 

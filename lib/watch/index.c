@@ -5,7 +5,7 @@
  * bytes. So the ranges that a prefix encloses directly follow it. Each range that contains a key is
  * therefore the last range at or before that key, or one of its ancestors.
  */
-#include "engine/watch/index.h"
+#include "watch/index.h"
 
 #include "system/base/check.h"
 #include "system/base/error.h"

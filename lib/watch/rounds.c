@@ -1,7 +1,7 @@
 /*
  * The rounds of a watch; see the header for the contract.
  */
-#include "engine/watch/rounds.h"
+#include "watch/rounds.h"
 
 #include "system/base/check.h"
 #include "system/base/error.h"

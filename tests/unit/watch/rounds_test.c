@@ -2,10 +2,10 @@
  * The rounds of a watch under a random driver: writes, expiry and failures fall between any two of
  * its steps. No event repeats, and the host's copy becomes equal to the store.
  */
-#include "engine/watch/rounds.h"
 #include "support/check.h"
 #include "support/failmem.h"
 #include "support/rng.h"
+#include "watch/rounds.h"
 
 #define KEYS      24u
 #define KEY_LEN   8u

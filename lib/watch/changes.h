@@ -12,7 +12,7 @@
 #ifndef KVI_WATCH_CHANGES_H
 #define KVI_WATCH_CHANGES_H
 
-#include "engine/watch/keys.h"
+#include "watch/keys.h"
 
 #define KVI_WATCH_CHANGES_BYTES   ((size_t)64 << 10) /* the limit without known keys */
 #define KVI_WATCH_CHANGES_DIVISOR 4u                 /* it grows by this part of their memory */

@@ -1,10 +1,10 @@
 /*
  * The index of ranges finds what a search of all ranges finds, in few steps.
  */
-#include "engine/watch/index.h"
 #include "support/check.h"
 #include "support/failmem.h"
 #include "support/rng.h"
+#include "watch/index.h"
 
 #define RANGES  60u
 #define KEY_MAX 4u
