@@ -1,5 +1,5 @@
 /*
- * Statistics (api/calls/maintenance.c, api/counters.h), and the waits that they count (api/wait.c).
+ * Statistics (api/stats.c, api/counters.h), and the waits that they count (api/wait.c).
  */
 #include <pthread.h>
 #include <sched.h>
