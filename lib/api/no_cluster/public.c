@@ -26,7 +26,7 @@ const kvi_api_layout *kvi_api_placed_layout(void)
     return NULL;
 }
 
-/* --- in place of api/admin -------------------------------------------------------------------- */
+/* --- in place of api/placed/admin ------------------------------------------------------------- */
 
 int kv_wait_cluster(kv *db, const kv_op *op)
 {

@@ -5,7 +5,7 @@
  * are no workers, and steps the node, which sleeps only if neither has work. Submitting a job wakes
  * the node, so no job waits while the node sleeps.
  */
-#include "api/placed.h"
+#include "api/placed/placed.h"
 
 #include "system/base/check.h"
 

@@ -2,7 +2,7 @@
  * Batches and range deletes of a placed store; see placed.h for the contract.
  */
 #include "api/object.h"
-#include "api/placed.h"
+#include "api/placed/placed.h"
 #include "system/base/error.h"
 #include "system/base/key_text.h"
 

@@ -5,7 +5,7 @@
 
 #include "api/layout.h"
 #include "api/object.h"
-#include "api/placed.h"
+#include "api/placed/placed.h"
 #include "api/result.h"
 #include "system/base/check.h"
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "api/check.h"
-#include "api/placed.h"
+#include "api/placed/placed.h"
 #include "api/policy.h"
 #include "api/space_use.h"
 #include "system/base/error.h"

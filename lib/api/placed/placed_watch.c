@@ -7,7 +7,7 @@
  */
 #include <stdio.h>
 
-#include "api/placed.h"
+#include "api/placed/placed.h"
 #include "api/result.h"
 #include "api/watch.h"
 #include "cluster/coordinator/watch/watch.h"

@@ -2,7 +2,7 @@
  * A cluster node as a process of its own, with today's library; see node_program.h.
  */
 #include "api/calls/open.h"
-#include "api/placed.h"
+#include "api/placed/placed.h"
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "cluster/replica/key.h"

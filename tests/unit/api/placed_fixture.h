@@ -1,5 +1,5 @@
 /*
- * A placed store (api/placed.h) that is a cluster of one node, for the tests of its calls.
+ * A placed store (api/placed/placed.h) that is a cluster of one node, for the tests of its calls.
  *
  * It is stepped on a simulated machine, so that a test controls the clock. Tests that need threads
  * use kv_open(). Each test file that includes this has its own store, options and result, so no

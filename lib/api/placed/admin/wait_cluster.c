@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "api/check.h"
-#include "api/placed.h"
+#include "api/placed/placed.h"
 #include "cluster/coordinator/dispatch/await_ring.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"

@@ -2,7 +2,7 @@
  * kv_node_stats() and the other calls on a member of the cluster: passes them to the node
  * (remote/remote.h), waits, and converts the numbers of the report.
  */
-#include "api/admin/node_calls.h"
+#include "api/placed/admin/node_calls.h"
 
 #include "api/check.h"
 #include "system/base/error.h"

@@ -5,7 +5,7 @@
 #ifndef KVI_API_NODE_CALLS_H
 #define KVI_API_NODE_CALLS_H
 
-#include "api/placed.h"
+#include "api/placed/placed.h"
 
 /** Runs count calls concurrently, and waits until all have ended. Sets their `done` and `user`.
  *  count is not 0. */

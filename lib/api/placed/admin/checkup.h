@@ -7,8 +7,8 @@
 #ifndef KVI_API_CHECKUP_H
 #define KVI_API_CHECKUP_H
 
-#include "api/admin/node_calls.h"
-#include "api/admin/tolerance.h"
+#include "api/placed/admin/node_calls.h"
+#include "api/placed/admin/tolerance.h"
 #include "system/base/error.h"
 
 typedef struct kvi_checkup {

@@ -10,7 +10,7 @@
 #include <stdio.h>
 
 #include "api/check.h"
-#include "api/placed.h"
+#include "api/placed/placed.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 

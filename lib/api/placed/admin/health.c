@@ -7,8 +7,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "api/admin/checkup.h"
 #include "api/check.h"
+#include "api/placed/admin/checkup.h"
 #include "cluster/identity/identity.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"

@@ -4,7 +4,7 @@
  * The identity of the new session is on disk before the node sends its first message
  * (identity/record.h). The node cannot ensure that itself, because it never blocks.
  */
-#include "api/placed.h"
+#include "api/placed/placed.h"
 #include "api/policy.h"
 #include "api/submitted.h"
 #include "api/wait.h"

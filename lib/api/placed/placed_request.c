@@ -6,7 +6,7 @@
  * callback receives the key. So the result first only points to its new contents, and takes them
  * over at the end. A submitted request outlives its result, which therefore takes over nothing.
  */
-#include "api/placed.h"
+#include "api/placed/placed.h"
 #include "api/result.h"
 #include "cluster/vclock/object.h"
 #include "system/base/check.h"

@@ -8,10 +8,10 @@
  */
 #include <stdio.h>
 
-#include "api/admin/plan_estimate.h"
-#include "api/admin/redundancy.h"
 #include "api/check.h"
-#include "api/placed.h"
+#include "api/placed/admin/plan_estimate.h"
+#include "api/placed/admin/redundancy.h"
+#include "api/placed/placed.h"
 #include "api/policy.h"
 #include "system/base/error.h"
 #include "system/base/hash.h"

@@ -1,7 +1,7 @@
 /*
  * The operations of a cluster node; see layout.h for the contract.
  */
-#include "api/placed.h"
+#include "api/placed/placed.h"
 #include "api/watch.h"
 
 static int placed_call_init(kvi_api_submitted *call)

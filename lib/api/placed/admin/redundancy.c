@@ -1,13 +1,13 @@
 /*
  * Counts the replicas that changes of the ring leave; see the header for the rules.
  */
-#include "api/admin/redundancy.h"
+#include "api/placed/admin/redundancy.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "api/admin/checkup.h"
-#include "api/admin/plan_estimate.h"
+#include "api/placed/admin/checkup.h"
+#include "api/placed/admin/plan_estimate.h"
 #include "cluster/ring/loss.h"
 #include "system/base/struct_size.h"
 

@@ -1,7 +1,7 @@
 /*
  * How many more members may stop before requests fail; see the header for the rules.
  */
-#include "api/admin/tolerance.h"
+#include "api/placed/admin/tolerance.h"
 
 #include <kv.h>
 

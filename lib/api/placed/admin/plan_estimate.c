@@ -5,9 +5,9 @@
  * different spaces do not, but spaces with the same number of replicas are placed on the same nodes
  * and move together. A change of n moves only its own keyspaces, which count as average ones.
  */
-#include "api/admin/plan_estimate.h"
+#include "api/placed/admin/plan_estimate.h"
 
-#include "api/admin/checkup.h"
+#include "api/placed/admin/checkup.h"
 #include "api/policy.h"
 #include "cluster/ring/loss.h"
 #include "system/base/struct_size.h"

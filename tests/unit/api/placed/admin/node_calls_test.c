@@ -4,7 +4,7 @@
  */
 #define MACHINES 4
 
-#include "api/admin/node_calls.h"
+#include "api/placed/admin/node_calls.h"
 #include "unit/api/node_calls_fixture.h"
 
 #define CALLS_TEST(name) Test(api_node_calls, name, .init = begin, .fini = end_cluster)

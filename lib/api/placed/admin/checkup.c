@@ -1,7 +1,7 @@
 /*
  * Asks all members for their status; see the header for the contract.
  */
-#include "api/admin/checkup.h"
+#include "api/placed/admin/checkup.h"
 
 #include <stdio.h>
 

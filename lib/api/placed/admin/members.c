@@ -2,7 +2,7 @@
  * kv_members(): lists the members in the ring document, with their state as seen by this node.
  */
 #include "api/check.h"
-#include "api/placed.h"
+#include "api/placed/placed.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
