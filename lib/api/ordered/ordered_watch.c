@@ -4,6 +4,8 @@
  */
 #include "api/ordered/ordered_watch.h"
 
+#include "api/step.h"
+
 /* --- waiting ------------------------------------------------------------------------------ */
 
 /** Reads until there is an event, or until a round that began in this call has found none. */
@@ -54,6 +56,36 @@ static bool sleep_on_feed(kvi_api_store *s, kvi_api_ordered_watch *ow, uint64_t 
     return ran_out;
 }
 
+/** For a blocking call in a stepped, ordered store. Runs requests and jobs for a moment, or sleeps
+ *  until there are some, for at most wait_ns. Leaves callbacks to kv_step(). Returns the time that
+ *  it has slept if no work has ended the sleep, and otherwise 0.
+ *  Does not sleep if f, which may be NULL, has news. */
+static uint64_t step_or_sleep(kvi_api_store *s, const kvi_api_follower *f, uint64_t wait_ns)
+{
+    uint64_t slept_ns = 0;
+    int64_t due_ns;
+
+    if (kvi_api_results_are_full(s)) { /* the caller may wait for a write after those reads */
+        kvi_api_step_round_once(s, kvi_api_step_quantum_end(s, KVI_API_NO_DEADLINE));
+        kvi_api_follow_begun(s, KVI_API_READS);
+    }
+    kvi_os_notifier_clear(&s->calls.wake);
+    due_ns = kvi_api_earlier(kvi_api_step_job_deadline(s), kvi_api_step_requests_deadline(s));
+    if (f && kvi_api_feed_has_news(f)) /* a worker has written before the notifier was cleared */
+        due_ns = 0;
+    if (due_ns > 0)
+        wait_ns = kvi_min_u64(wait_ns, (uint64_t)due_ns);
+    if (due_ns == 0)
+        kvi_api_step_round_once(s, kvi_api_step_quantum_end(s, KVI_API_NO_DEADLINE));
+    else if (s->idle)
+        s->idle(s->idle_user, wait_ns);
+    else if (!kvi_os_notifier_wait(&s->calls.wake, wait_ns))
+        slept_ns = wait_ns;
+    if (kvi_api_step_next_deadline(s) == 0)
+        kvi_api_wake_host(s);
+    return slept_ns;
+}
+
 /** Waits until the watch may have work, for at most wait_ns. Returns the time that has passed. A
  *  sleep counts in full, also if the store's clock is not the real one. */
 static uint64_t wait_for_work(kvi_api_ordered_watch *ow, uint64_t wait_ns)
@@ -63,7 +95,7 @@ static uint64_t wait_for_work(kvi_api_ordered_watch *ow, uint64_t wait_ns)
     uint64_t ns = kvi_min_u64(wait_ns, until_due(ow, begin_ns));
 
     if (s->stepped) /* only submitted requests write meanwhile */
-        slept_ns = kvi_api_step_or_sleep(s, ow->rounds.failing ? NULL : &ow->follower, ns);
+        slept_ns = step_or_sleep(s, ow->rounds.failing ? NULL : &ow->follower, ns);
     else
         slept_ns = sleep_on_feed(s, ow, ns) ? ns : 0;
     return kvi_max_u64(slept_ns, kvi_os_mono_ns(s->env.clock) - begin_ns);

@@ -73,14 +73,6 @@ void kvi_api_watch_stop_reading(kvi_api_ordered_watch *ow);
 /** Returns the nanoseconds to sleep for an expiry at this time. */
 uint64_t kvi_api_watch_sleep_ns(const kvi_api_store *s, int64_t expires_ms);
 
-/* step.c */
-
-/** For a blocking call in a stepped, ordered store. Runs requests and jobs for a moment, or sleeps
- *  until there are some, for at most wait_ns. Leaves callbacks to kv_step(). Returns the time that
- *  it has slept if no work has ended the sleep, and otherwise 0.
- *  Does not sleep if f, which may be NULL, has news. */
-uint64_t kvi_api_step_or_sleep(kvi_api_store *s, const kvi_api_follower *f, uint64_t wait_ns);
-
 /* watch_runner.c */
 
 /** These two implement kvi_api_watch_ops. */
