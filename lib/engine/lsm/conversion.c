@@ -4,6 +4,7 @@
 #include "engine/lsm/conversion.h"
 
 #include "engine/lsm/engine.h"
+#include "engine/lsm/pick.h"
 #include "system/base/retry.h"
 
 #define BYTE_NS        (KVI_SECOND_NS >> 22) /* 4 MiB per second */

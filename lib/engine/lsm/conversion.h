@@ -14,7 +14,10 @@
 #ifndef KVI_LSM_CONVERSION_H
 #define KVI_LSM_CONVERSION_H
 
-#include "engine/lsm/pick.h"
+#include "engine/lsm/lsm.h"
+#include "engine/manifest/version.h"
+
+struct kvi_lsm_pick;
 
 typedef struct kvi_lsm_conversion {
     _Atomic uint64_t left;      /* bytes of old tables that may be on the disk */
@@ -35,7 +38,7 @@ void kvi_lsm_conversion_start(kvi_lsm *l, const kvi_version *v);
 uint64_t kvi_lsm_conversion_delay(const kvi_lsm *l);
 
 /** Begins the next pause, if a rewrite was due when the policy made this pick or found none. */
-void kvi_lsm_conversion_picked(kvi_lsm *l, const kvi_version *v, const kvi_lsm_pick *pick);
+void kvi_lsm_conversion_picked(kvi_lsm *l, const kvi_version *v, const struct kvi_lsm_pick *pick);
 
 /** Makes the removal of an old table's name durable. err: the result of that removal. Any thread
  *  that holds no lock. */

@@ -51,3 +51,8 @@ uint64_t kvi_lsm_disk_space_left_for_deletes(const kvi_lsm *l)
 {
     return with_reserved_files(&l->disk_space, kvi_lsm_disk_space_on_disk(l));
 }
+
+bool kvi_lsm_disk_space_is_low(const kvi_lsm *l)
+{
+    return atomic_load_explicit(&l->disk_space.low, memory_order_relaxed);
+}

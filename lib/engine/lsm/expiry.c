@@ -149,13 +149,3 @@ void kvi_lsm_expiry_rewind(kvi_lsm *l)
     if (removed_ms > now_ms)
         (void)atomic_compare_exchange_strong(&l->expiry_removed_ms, &removed_ms, now_ms);
 }
-
-void kvi_lsm_expiry_check(kvi_lsm *l, int64_t now_ms)
-{
-    int64_t next_ms = atomic_load_explicit(&l->expiry_next_ms, memory_order_relaxed);
-
-    if (next_ms == 0 || now_ms < next_ms || l->read_only)
-        return;
-    atomic_store(&l->expiry_next_ms, 0); /* request it only once */
-    kvi_lsm_task_request(&l->compact_task);
-}

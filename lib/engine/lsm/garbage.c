@@ -86,19 +86,6 @@ void kvi_lsm_garbage_watch_snapshots(kvi_lsm *l)
     kvi_retry_reset(&l->garbage.samplings);
 }
 
-void kvi_lsm_garbage_snapshot_ended(kvi_lsm *l, uint64_t seq)
-{
-    if (seq >= atomic_load(&l->garbage.pinned_below) ||
-        atomic_exchange(&l->garbage.pinned_below, 0) == 0)
-        return;
-    kvi_os_mutex_lock(&l->write_lock);
-    kvi_lsm_garbage_wake(l);
-    kvi_os_mutex_unlock(&l->write_lock);
-    /* Deletes wait only for work that is requested (disk_space.h, 10). */
-    if (atomic_load(&l->room.tight) && kvi_lsm_disk_space_is_low(l))
-        kvi_lsm_task_request(&l->compact_task);
-}
-
 /** Returns the time until a wall clock time; 0 and KVI_SST_EXPIRY_NEVER stand for none. */
 static uint64_t delay_until(const kvi_lsm *l, int64_t wall_ms)
 {

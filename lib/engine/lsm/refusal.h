@@ -10,8 +10,6 @@
 
 #include "engine/lsm/lsm.h"
 
-#define KVI_LSM_DISK_FULL "the disk is full" /* how a detail begins */
-
 /** For a write that finds less than the reserve, or whose background work has found no space. */
 int kvi_lsm_disk_space_refuse(kvi_lsm *l) KVI_NODISCARD;
 

@@ -3,8 +3,6 @@
  */
 #include "engine/lsm/table_descriptors.h"
 
-#include "engine/lsm/engine.h"
-
 /* --- waiting ------------------------------------------------------------------------------ */
 
 /* Requires wait_lock. */
@@ -52,42 +50,6 @@ bool kvi_lsm_tables_await(kvi_lsm_tables *t)
 }
 
 /* --- the pool ----------------------------------------------------------------------------- */
-
-void kvi_lsm_join_pool(kvi_lsm *l, kvi_os_descriptor_pool *pool, uint32_t max)
-{
-    kvi_lsm_tables *t = &l->tables;
-
-    if (!pool)
-        return;
-    kvi_os_mutex_lock(&t->lock);
-    kvi_os_mutex_lock(&pool->lock);
-    t->pool = pool;
-    pool->max = max;
-    pool->open += t->open_count;
-    pool->member_count++;
-    kvi_list_push_back(&pool->members, &t->pool_link);
-    kvi_os_mutex_unlock(&pool->lock);
-    kvi_os_mutex_unlock(&t->lock);
-}
-
-void kvi_lsm_leave_pool(kvi_lsm *l)
-{
-    kvi_lsm_tables *t = &l->tables;
-    kvi_os_descriptor_pool *pool = t->pool;
-
-    if (!pool)
-        return;
-    kvi_os_mutex_lock(&t->lock);
-    t->pool = NULL;
-    pool->open -= t->open_count;
-    kvi_os_mutex_unlock(&t->lock);
-    kvi_os_mutex_lock(&pool->lock);
-    pool->member_count--;
-    kvi_list_remove(&t->pool_link);
-    while (t->visitors > 0)
-        kvi_os_cond_wait(&pool->visited, &pool->lock);
-    kvi_os_mutex_unlock(&pool->lock);
-}
 
 uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t)
 {

@@ -18,16 +18,9 @@
 #ifndef KVI_LSM_TABLE_DESCRIPTORS_H
 #define KVI_LSM_TABLE_DESCRIPTORS_H
 
-#include "engine/lsm/lsm.h"
 #include "engine/lsm/tables.h"
 
 #define KVI_LSM_TABLES_OPEN_MIN 4u /* that a store may keep open, whatever the others have */
-
-/** Makes an open engine a member of the pool, which may be NULL, and sets the pool's limit. From
- *  then on, threads of other stores may free its memory and submit its jobs. It leaves the pool
- *  before it is closed. */
-void kvi_lsm_join_pool(kvi_lsm *l, kvi_os_descriptor_pool *pool, uint32_t max);
-void kvi_lsm_leave_pool(kvi_lsm *l);
 
 /** Returns how many tables may be open now. Requires t->lock. */
 uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t);

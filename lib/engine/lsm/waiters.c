@@ -139,13 +139,6 @@ bool kvi_lsm_withdraw(kvi_lsm *l, kvi_lsm_waiter *waiter)
     return found;
 }
 
-void kvi_lsm_garbage_wake(kvi_lsm *l)
-{
-    KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
-    l->garbage.asleep = false;
-    kvi_lsm_task_request_after(&l->compact_task, KVI_LSM_IDLE_NS);
-}
-
 void kvi_lsm_unstall(kvi_lsm *l)
 {
     wake_list(l, &l->stalled, KVI_AGAIN);

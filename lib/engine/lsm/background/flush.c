@@ -15,6 +15,7 @@
 #include "engine/lsm/background/overwrites.h"
 #include "engine/lsm/engine.h"
 #include "engine/lsm/output.h"
+#include "engine/lsm/refusal.h"
 #include "engine/lsm/retention.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
