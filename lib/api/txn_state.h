@@ -4,7 +4,7 @@
  * 1. The engine knows nothing of its writes before the commit. The last write of a key is in
  *    `values` or in `tombstones`, and `deleted` has the ranges. A deleted range removes the earlier
  *    writes within it, so each write is newer than the ranges.
- * 2. The snapshot answers for all other keys, and only these count as read (lsm/read_set.h).
+ * 2. The snapshot answers for all other keys, and only these count as read (lsm/read/read_set.h).
  * 3. A failed call leaves the writes unchanged. What it has read may count as read.
  * 4. `passed` has spans in which iterators have found no value. Each key there is written, or has
  *    been read from the snapshot in vain. So later moves there need to search only `values`. The
@@ -16,7 +16,7 @@
 #define KVI_API_TXN_STATE_H
 
 #include "api/object.h"
-#include "engine/lsm/read_set.h"
+#include "engine/lsm/read/read_set.h"
 
 /** The note of a node of `tombstones`. That of a value is its expiry; 0: it has none. */
 #define KVI_API_TXN_DELETE (-1)

@@ -10,7 +10,7 @@
 #define KVI_API_WAIT_H
 
 #include "api/store.h"
-#include "engine/lsm/requested.h"
+#include "engine/lsm/policy/requested.h"
 
 /** Limit of the attempts of a conditional write, each of which another write has overtaken. */
 #define KVI_API_TRIES_MAX 1000000u

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/lsm/deleted_runs.h"
+#include "engine/lsm/iter/deleted_runs.h"
 #include "engine/manifest/file_names.h"
 #include "system/base/bytes.h"
 

@@ -9,7 +9,7 @@
 #include "api/layout.h"
 #include "api/result.h"
 #include "api/wait.h"
-#include "engine/lsm/read_set.h"
+#include "engine/lsm/read/read_set.h"
 #include "system/base/error.h"
 
 #define VALUES_DIVISOR 8u /* the part of the budget for the values that a window has read (5) */

@@ -2,8 +2,8 @@
  * The part of kv_load_missing() that differs from kv_load(): it writes the entries whose keys have
  * no value, and compares the others with the store. It takes KVI_LOAD_WINDOW keys at a time.
  *
- * 1. A standalone store writes the missing keys at once, under a read set (lsm/read_set.h) of only
- *    these keys. So writes to keys that exist cause no retry.
+ * 1. A standalone store writes the missing keys at once, under a read set (lsm/read/read_set.h) of
+ *    only these keys. So writes to keys that exist cause no retry.
  * 2. A cluster reads the keys, and then puts the missing ones. In a strong keyspace the puts have
  *    KV_IF_ABSENT. In others they have the context of the get, so a value that the get has not seen
  *    stays as a sibling.

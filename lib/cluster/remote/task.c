@@ -129,7 +129,7 @@ static void note_result(kvi_storage_job *job)
                             err < 0 ? kvi_lsm_restore_failure_detail(t->storage->lsm, err) : err);
 }
 
-/** Lets other compactions begin again (lsm/requested.h, 5). */
+/** Lets other compactions begin again (lsm/policy/requested.h, 5). */
 static void release(kvi_task *t)
 {
     if (t->holds)

@@ -14,7 +14,7 @@
 
 #include "cluster/antientropy/exchange.h"
 #include "cluster/storage/job.h"
-#include "engine/lsm/requested.h"
+#include "engine/lsm/policy/requested.h"
 
 #define KVI_TASK_NUMBERS_MAX 8u
 #define KVI_TASK_DIR_MAX     1024u /* longest kv_options.checkpoint_dir */

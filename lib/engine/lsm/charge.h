@@ -13,7 +13,7 @@
 #ifndef KVI_LSM_CHARGE_H
 #define KVI_LSM_CHARGE_H
 
-#include "engine/lsm/tables.h"
+#include "engine/lsm/tables/tables.h"
 #include "system/base/budget.h"
 
 /** Changes the charge for a buffer from `before` to `after` bytes. */

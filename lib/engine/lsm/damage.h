@@ -34,7 +34,7 @@
 #include <stdatomic.h>
 
 #include "engine/lsm/lsm.h"
-#include "engine/lsm/tables.h"
+#include "engine/lsm/tables/tables.h"
 #include "system/os/lock.h"
 
 #define KVI_LSM_DAMAGED_MAX 64u

@@ -1,6 +1,6 @@
 /*
- * Events in the threads of writers and readers that give the compaction task work: a write to an idle
- * store, the end of a snapshot, and the expiry of a table. See garbage.h and expiry.h.
+ * Events in the threads of writers and readers that give the compaction task work: a write to an
+ * idle store, the end of a snapshot, and the expiry of a table. See garbage.h and expiry.h.
  */
 #include "engine/lsm/engine.h"
 

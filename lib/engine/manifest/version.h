@@ -40,7 +40,7 @@ typedef struct kvi_version_hidden {
 } kvi_version_hidden;
 
 typedef struct kvi_version_file kvi_version_file;
-struct kvi_lsm_table; /* lsm/tables.h */
+struct kvi_lsm_table; /* lsm/tables/tables.h */
 
 /** Called when the last reference to f is released, on any thread. Must free f in the end, by
  *  kvi_mem_free(). */
@@ -59,19 +59,19 @@ struct kvi_version_file {
      * Fixed before the table is in a version. Not recorded in the manifest: seq_min and seq_max
      * after a restart. */
     uint64_t delete_seq_min, value_seq_max;
-    /* For lsm/policy.h: the entries that are known to replace no older ones, and the read cost of
-     * the session when the table was made. Fixed before the table is in a version. Not recorded in
-     * the manifest: 0 after a restart, except for the new keys of ingested tables. */
+    /* For lsm/policy/policy.h: the entries that are known to replace no older ones, and the read
+     * cost of the session when the table was made. Fixed before the table is in a version. Not
+     * recorded in the manifest: 0 after a restart, except for the new keys of ingested tables. */
     uint64_t new_keys, read_cost_before;
     /* For lsm/throttle.h: about its size without compression. After a restart: its size. */
     uint64_t plain_size;
     /* The next file number when a requested compaction last found no garbage in the table, or 0.
      * The compaction task's. */
     uint64_t checked;
-    uint8_t splits; /* of its data since the last merge, in this session (lsm/table_size.h, 7) */
+    uint8_t splits; /* of its data since the last merge, in this session (policy/table_size.h, 7) */
     bool has_compression; /* it is known to have that of this session; the compaction task's */
-    _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables.h */
-    uint8_t level;           /* its latest level; protected by the lock of lsm/tables.h */
+    _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables/tables.h */
+    uint8_t level;           /* its latest level; protected by the lock of lsm/tables/tables.h */
     _Atomic bool doomed;     /* removed by an edit in force: its file is to be deleted */
     _Atomic bool kept;       /* if doomed: its file is kept for inspection instead (lsm/damage.h) */
     _Atomic bool incomplete; /* some of it cannot be read: no compaction uses it (lsm/damage.h) */

@@ -16,7 +16,7 @@
 
 #define KVI_SHORTCUT_TABLE(X)                                   \
     X(ASCENDING_KEYS)    /* memtable/memtable_list.c */         \
-    X(STEP_IN_BLOCK)     /* lsm/iter_span.h */                  \
+    X(STEP_IN_BLOCK)     /* lsm/iter/iter_span.h */             \
     X(STORE_AS_RECEIVED) /* replica/update_items.c */           \
     X(SHOW_AS_STORED)    /* replica/vote.c */                   \
     X(STORE_AS_PROPOSED) /* replica/vote.c */                   \

@@ -10,7 +10,8 @@
 #include "system/base/list.h"
 #include "system/os/lock.h"
 
-/** The state that stores share to limit their open tables (engine/lsm/table_descriptors.h). */
+/** The state that stores share to limit their open tables
+ *  (engine/lsm/tables/table_descriptors.h). */
 typedef struct kvi_os_descriptor_pool {
     _Atomic uint32_t open, max;
     kvi_os_mutex lock; /* rank LEAF; protects the rest */

@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "engine/lsm/ballast.h"
 #include "engine/lsm/engine.h"
+#include "engine/lsm/space/ballast.h"
 #include "engine/manifest/file_names.h"
 #include "sim/sim_disk.h"
 #include "system/base/check.h"

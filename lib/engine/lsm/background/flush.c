@@ -14,9 +14,9 @@
  */
 #include "engine/lsm/background/overwrites.h"
 #include "engine/lsm/engine.h"
-#include "engine/lsm/output.h"
-#include "engine/lsm/refusal.h"
-#include "engine/lsm/retention.h"
+#include "engine/lsm/files/output.h"
+#include "engine/lsm/policy/retention.h"
+#include "engine/lsm/space/refusal.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
 

@@ -8,11 +8,11 @@
  */
 #include "engine/lsm/background/ingest.h"
 
-#include "engine/lsm/deleted_runs.h"
 #include "engine/lsm/engine.h"
-#include "engine/lsm/iter_impl.h"
-#include "engine/lsm/output.h"
-#include "engine/lsm/pick.h"
+#include "engine/lsm/files/output.h"
+#include "engine/lsm/iter/deleted_runs.h"
+#include "engine/lsm/iter/iter_impl.h"
+#include "engine/lsm/policy/pick.h"
 #include "system/base/check.h"
 
 #define INGEST_BYTES_MAX      ((size_t)4 << 20)

@@ -14,7 +14,7 @@
 #ifndef KVI_LSM_RANGE_ESTIMATE_H
 #define KVI_LSM_RANGE_ESTIMATE_H
 
-#include "engine/lsm/retention.h"
+#include "engine/lsm/policy/retention.h"
 #include "engine/manifest/version.h"
 
 /** Does a step of the work. Returns whether the estimates of all tables of v are current. */

@@ -17,7 +17,7 @@
  * doubled.
  */
 #include "engine/lsm/engine.h"
-#include "engine/lsm/retention.h"
+#include "engine/lsm/policy/retention.h"
 #include "system/base/check.h"
 
 #define FEW_MEMTABLES 4u /* the tombstones of this many memtables are checked each time */

@@ -4,7 +4,7 @@
  * last level, as kv_compact() does (requested.h). It runs when the policy has nothing to do.
  */
 #include "engine/lsm/engine.h"
-#include "engine/lsm/requested.h"
+#include "engine/lsm/policy/requested.h"
 
 #define FREED_LEAST 16u /* less than 1 / FREED_LEAST of a memtable is not worth a flush */
 

@@ -18,7 +18,7 @@
 #include <string.h>
 
 #include "engine/lsm/engine.h"
-#include "engine/lsm/file_proof.h"
+#include "engine/lsm/files/file_proof.h"
 #include "system/base/check.h"
 
 #define COPY_CHUNK ((size_t)256 << 10)

@@ -2,9 +2,9 @@
  * Closes a store on a full disk: gives the ballast (ballast.h) the space of all files that the next
  * session does not need; see disk_space.h.
  */
-#include "engine/lsm/ballast.h"
 #include "engine/lsm/disk_space.h"
 #include "engine/lsm/engine.h"
+#include "engine/lsm/space/ballast.h"
 
 /** Deletes the files that would not outlast the close, so that the ballast can take their space. */
 static void delete_leftovers(kvi_lsm *l)

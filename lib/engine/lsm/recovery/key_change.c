@@ -3,7 +3,7 @@
  */
 #include "engine/lsm/recovery/key_change.h"
 
-#include "engine/lsm/requested.h"
+#include "engine/lsm/policy/requested.h"
 
 KVI_COLD int kvi_lsm_key_change_begin(kvi_lsm *l, const kvi_version *v)
 {

@@ -16,7 +16,7 @@
 #ifndef KVI_LSM_OWN_FILES_H
 #define KVI_LSM_OWN_FILES_H
 
-#include "engine/lsm/file_proof.h"
+#include "engine/lsm/files/file_proof.h"
 #include "engine/manifest/manifest.h"
 
 /** A log has at most this distance from the highest number that is known to be used. The numbers

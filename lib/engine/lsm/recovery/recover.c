@@ -14,10 +14,10 @@
 #include "engine/lsm/recovery/recover.h"
 #include "engine/lsm/charge.h"
 
-#include "engine/lsm/ballast.h"
 #include "engine/lsm/recovery/key_change.h"
 #include "engine/lsm/recovery/own_files.h"
 #include "engine/lsm/recovery/replay.h"
+#include "engine/lsm/space/ballast.h"
 #include "engine/manifest/file_names.h"
 #include "engine/manifest/manifest.h"
 #include "system/base/sort.h"

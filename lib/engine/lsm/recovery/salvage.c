@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "engine/lsm/engine.h"
-#include "engine/lsm/file_proof.h"
+#include "engine/lsm/files/file_proof.h"
 #include "engine/lsm/keyspace.h"
 #include "engine/manifest/file_names.h"
 

@@ -5,9 +5,9 @@
  * deletes and hidden entries are dropped.
  */
 #include "engine/lsm/engine.h"
-#include "engine/lsm/merge.h"
-#include "engine/lsm/output.h"
-#include "engine/lsm/retention.h"
+#include "engine/lsm/files/output.h"
+#include "engine/lsm/policy/retention.h"
+#include "engine/lsm/tables/merge.h"
 #include "system/base/check.h"
 
 #define LEVEL (KVI_LSM_LEVELS - 1) /* level of the new tables */

@@ -6,7 +6,7 @@
  * rewritten.
  */
 #include "engine/lsm/engine.h"
-#include "engine/lsm/output.h"
+#include "engine/lsm/files/output.h"
 #include "engine/manifest/file_names.h"
 #include "engine/manifest/manifest.h"
 #include "system/base/check.h"

@@ -20,7 +20,7 @@
 #ifndef KVI_LSM_ADMISSION_H
 #define KVI_LSM_ADMISSION_H
 
-#include "engine/lsm/table_size.h"
+#include "engine/lsm/policy/table_size.h"
 
 /** The space that a write needs, computed before it is reserved. */
 typedef struct kvi_lsm_write_size {

@@ -21,7 +21,7 @@
  *    file.
  */
 #include "engine/lsm/engine.h"
-#include "engine/lsm/refusal.h"
+#include "engine/lsm/space/refusal.h"
 #include "system/base/check.h"
 
 #define WATERMARK_BYTES 16384u

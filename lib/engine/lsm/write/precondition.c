@@ -17,7 +17,7 @@
  *    everything reserved before.
  */
 #include "engine/lsm/engine.h"
-#include "engine/lsm/read_set.h"
+#include "engine/lsm/read/read_set.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
 

@@ -12,8 +12,8 @@
  *    complete. So when a write is acknowledged, all earlier ones are in the log before it, and a
  *    crash leaves a prefix of them.
  */
-#include "engine/lsm/deleted_runs.h"
 #include "engine/lsm/engine.h"
+#include "engine/lsm/iter/deleted_runs.h"
 #include "engine/lsm/write/admission.h"
 #include "engine/lsm/write/log_record.h"
 #include "system/base/check.h"

@@ -1,7 +1,7 @@
 /*
  * The writes and commits of a twin's transactions (txn.h), and other writes that disturb them.
  * These also run in the middle of a commit, as if from another thread: before its observer is
- * registered, before the comparison, and during or after it (lsm/read_set.h).
+ * registered, before the comparison, and during or after it (lsm/read/read_set.h).
  */
 #include "sim/engine/model/txn.h"
 

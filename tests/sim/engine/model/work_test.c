@@ -15,7 +15,7 @@
 #include <criterion/criterion.h>
 
 #include "api/txn_state.h"
-#include "engine/lsm/iter_impl.h"
+#include "engine/lsm/iter/iter_impl.h"
 #include "sim/engine/machine.h"
 #include "sim/engine/model/sources.h"
 #include "sim/scale.h"

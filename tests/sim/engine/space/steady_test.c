@@ -9,7 +9,7 @@
  *    It may also read the entries of a queue that were deleted since the last search, and the
  *    sessions that have expired since then. Their table may stay until all of it has expired
  *    (sstable/expiry.h, 3). The first search of a queue after the store was opened may read all
- *    deleted entries that are not compacted yet (lsm/deleted_runs.h, 4).
+ *    deleted entries that are not compacted yet (lsm/iter/deleted_runs.h, 4).
  * 4. An idle store does nothing, once its values have expired and its garbage is freed.
  *
  * SEED: the seed.

@@ -4,7 +4,7 @@
 #ifndef KVT_LSM_MADE_VERSION_H
 #define KVT_LSM_MADE_VERSION_H
 
-#include "engine/lsm/pick.h"
+#include "engine/lsm/policy/pick.h"
 #include "support/check.h"
 #include "unit/engine/manifest/versions.h"
 

@@ -1,7 +1,7 @@
 /*
  * Compaction: the entries that it drops and keeps, trivial moves, and the state after failures.
  */
-#include "engine/lsm/requested.h"
+#include "engine/lsm/policy/requested.h"
 #include "unit/engine/lsm/fixture.h"
 
 #define LATEST KVI_LSM_SEQ_LATEST

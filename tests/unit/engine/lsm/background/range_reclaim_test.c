@@ -3,7 +3,7 @@
  * covered as a whole are dropped unread; others are rewritten if that is worth its bytes, or if the
  * tombstones are too many. Nothing is reclaimed while a reader can still see the deleted entries.
  */
-#include "engine/lsm/requested.h"
+#include "engine/lsm/policy/requested.h"
 #include "engine/manifest/dir_listing.h"
 #include "unit/engine/lsm/fixture.h"
 

@@ -1,0 +1,167 @@
+/*
+ * Recognizes the files of libkv by their contents; see the header for the contract.
+ */
+#include "engine/lsm/files/file_proof.h"
+
+#include <string.h>
+
+#include "engine/journal/journal.h"
+#include "engine/lsm/space/ballast.h"
+#include "engine/manifest/manifest_format.h"
+#include "engine/sstable/block.h"
+#include "system/base/bytes.h"
+#include "system/base/hash.h"
+
+#define MAGIC_LEN    4u
+#define HEAD_LEN     512u
+#define FOOTER_MAGIC 12u         /* distance of a table's magic number from the end of the file */
+#define BLOCKS_LEN   (64u << 10) /* bytes of a table that are searched for a block */
+#define TRIES_MAX    64u         /* checksums that are computed in that search */
+
+/* --- tables ------------------------------------------------------------------------------- */
+
+/** Returns whether the first bytes of a table contain a data block of this store and this file. A
+ *  compressed block does not store its length, so it is sought after the previous trailer. */
+static bool has_block(const uint8_t store_id[16], uint64_t number, const uint8_t *bytes, size_t len)
+{
+    const kvi_sst_env env = {.store_seed = kvi_hash64(store_id, 16, 0)};
+    size_t previous = 0;
+    unsigned tries = 0;
+
+    for (size_t at = 1; at + KVI_SST_TRAILER_LEN <= len && tries < TRIES_MAX; at++) {
+        const uint8_t *trailer = bytes + at;
+        size_t raw_len, from, end = at + KVI_SST_TRAILER_LEN;
+        kvi_sst_stored unused;
+        bool plain;
+
+        if (kvi_get_u32(trailer) >> 8 != KVI_SST_DATA || trailer[0] > KVI_SST_COLUMNS)
+            continue;
+        raw_len = kvi_get_u32(trailer + 4);
+        plain = trailer[0] == KVI_SST_PLAIN;
+        if (raw_len == 0 || (plain ? raw_len : previous) > at)
+            continue;
+        from = plain ? at - raw_len : previous;
+        if (kvi_sst_block_check(&env, number, from, KVI_SST_DATA,
+                                kvi_slice_of(bytes + from, end - from), &unused) == KV_OK)
+            return true;
+        previous = end;
+        tries++;
+    }
+    return false;
+}
+
+/** Looks for the footer, or an encrypted page. A damaged table may have no footer, and neither has
+ *  one that libkv 0.1.0 was writing at a crash. Then it looks for a block. */
+static int prove_table(const kvi_lsm_prover *p, kvi_os_file *file, uint64_t number, uint64_t size,
+                       bool *own)
+{
+    uint8_t magic[MAGIC_LEN];
+    size_t got = 0, len = (size_t)kvi_min_u64(size, BLOCKS_LEN);
+    kvi_buf head;
+    int err = KV_OK;
+
+    if (size >= KVI_SST_FOOTER_LEN)
+        err = file->ops->read(file, size - FOOTER_MAGIC, magic, sizeof magic, &got);
+    *own = !err && got == sizeof magic && kvi_get_u32(magic) == KVI_SST_MAGIC;
+    if (!err && !*own)
+        err = kvi_crypt_file_recognize(file, size, own);
+    if (err || *own || !p->store_id)
+        return err;
+    kvi_buf_init(&head, p->mem);
+    err = kvi_buf_reserve(&head, len);
+    if (!err)
+        err = file->ops->read(file, 0, head.data, len, &got);
+    *own = !err && has_block(p->store_id, number, head.data, got);
+    kvi_buf_deinit(&head);
+    return err;
+}
+
+/* --- other files -------------------------------------------------------------------------- */
+
+static bool is_journal(const kvi_lsm_prover *p, const uint8_t head[HEAD_LEN])
+{
+    return kvi_get_u32(head + KVI_JOURNAL_AT_MAGIC) == KVI_JOURNAL_MAGIC ||
+           (p->store_id && memcmp(head + KVI_JOURNAL_AT_STORE, p->store_id, 16) == 0);
+}
+
+static bool is_ballast(const uint8_t head[HEAD_LEN], uint64_t size)
+{
+    static const uint8_t zeros[HEAD_LEN];
+
+    return size % KVI_LSM_BALLAST_CHUNK == 0 && memcmp(head, zeros, HEAD_LEN) == 0;
+}
+
+static int prove_head(const kvi_lsm_prover *p, kvi_os_file *file, const kvi_dir_entry *f,
+                      uint64_t size, bool *own)
+{
+    uint8_t head[HEAD_LEN] = {0};
+    size_t got;
+    int err = file->ops->read(file, 0, head, sizeof head, &got);
+
+    if (err)
+        return err;
+    if (f->number == 0)
+        *own = kvi_get_u32(head + KVI_CURRENT_AT_MAGIC) == KVI_CURRENT_MAGIC;
+    else if (f->kind == KVI_FILE_NAME_IS_TMP && f->number == KVI_LSM_BALLAST_NO)
+        *own = is_ballast(head, size);
+    else
+        *own = is_journal(p, head);
+    return KV_OK;
+}
+
+KVI_COLD int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f, bool *own)
+{
+    kvi_file_name name;
+
+    kvi_dir_entry_name(f, name);
+    return kvi_lsm_file_prove_renamed(p, f, name, own);
+}
+
+KVI_COLD int kvi_lsm_file_prove_renamed(const kvi_lsm_prover *p, const kvi_dir_entry *f,
+                                        const char *name, bool *own)
+{
+    kvi_os_file *file;
+    kvi_os_entry entry;
+    int err;
+
+    *own = false;
+    err = p->dir->ops->stat(p->dir, name, &entry);
+    if (err || entry.type != KVI_OS_REGULAR)
+        return err;
+    *own = f->kind == KVI_FILE_NAME_IS_NEW || f->kind == KVI_FILE_NAME_IS_LOCK;
+    if (*own || entry.size < MAGIC_LEN)
+        return KV_OK;
+    err = p->dir->ops->open(p->dir, name, KVI_OS_READ, &file);
+    if (err)
+        return err;
+    if (f->kind == KVI_FILE_NAME_IS_TABLE || f->kind == KVI_FILE_NAME_IS_KEPT)
+        err = prove_table(p, file, f->number, entry.size, own);
+    else
+        err = prove_head(p, file, f, entry.size, own);
+    (void)file->ops->close(file); /* it was only read */
+    return err;
+}
+
+KVI_COLD int kvi_lsm_file_prove_headless(const kvi_lsm_prover *p, uint64_t log, bool *own)
+{
+    kvi_journal_reader reader;
+    kvi_journal_record first;
+    kvi_os_file *file;
+    kvi_file_name name;
+    int err;
+
+    *own = false;
+    kvi_file_name_log(name, log);
+    err = p->dir->ops->open(p->dir, name, KVI_OS_READ, &file);
+    if (err)
+        return err;
+    err = kvi_journal_reader_open_headless(&reader, p->mem, file, name, KVI_JOURNAL_LOG,
+                                           p->store_id, log, NULL);
+    if (!err) {
+        err = reader.synced > 0 ? KV_OK : kvi_journal_reader_next(&reader, &first);
+        *own = err == KV_OK;
+        kvi_journal_reader_close(&reader);
+    }
+    (void)file->ops->close(file); /* it was only read */
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}

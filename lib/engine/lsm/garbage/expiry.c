@@ -1,0 +1,151 @@
+/*
+ * Tables of expired entries; see the header for the contract.
+ */
+#include "engine/lsm/expiry.h"
+
+#include "engine/lsm/engine.h"
+#include "engine/lsm/policy/retention.h"
+#include "engine/sstable/expiry.h"
+#include "system/base/check.h"
+
+#define LEARN_TABLES 16u /* tables whose expiry is read at a time */
+
+static bool is_usable(const kvi_version_file *f)
+{
+    return !atomic_load_explicit(&f->incomplete, memory_order_relaxed);
+}
+
+/* --- after opening the store -------------------------------------------------------------- */
+
+/* Reads when a table expires. After KV_EMFILE and KV_ENOMEM it is tried again. A table that cannot
+ * be read never expires: damage.h handles it. */
+static int learn(kvi_lsm *l, kvi_version_file *f)
+{
+    const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
+    int64_t now_ms = kvi_os_wall_ms(l->env.clock);
+    kvi_sst_expiry e = {0, 0};
+    kvi_os_file *file;
+    int err = kvi_lsm_tables_open_file(&l->tables, f, &file);
+
+    if (!err) {
+        err = kvi_sst_expiry_read(&l->sst, file, f->number, &e);
+        if (!err && e.dead_ms == 0)
+            err = kvi_sst_expiry_sample(&l->sst, file, f->number, &recorded, now_ms, &e);
+        (void)file->ops->close(file); /* it was only read */
+    }
+    if (err == KV_EMFILE || err == KV_ENOMEM)
+        return err;
+    if (err)
+        e = (kvi_sst_expiry){KVI_SST_EXPIRY_NEVER, KVI_SST_EXPIRY_NEVER};
+    atomic_store(&f->stale_ms, e.stale_ms);
+    atomic_store(&f->dead_ms, e.dead_ms);
+    return KV_OK;
+}
+
+static void learn_some(kvi_lsm *l, const kvi_version *v)
+{
+    uint32_t count = 0;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            kvi_version_file *f = v->level[level].files[i];
+
+            if (atomic_load(&f->dead_ms) != 0)
+                continue;
+            if (count++ == LEARN_TABLES) {
+                kvi_lsm_task_request(&l->compact_task);
+                return;
+            }
+            if (learn(l, f) != KV_OK)
+                return;
+        }
+    l->expiry_known = true; /* newer tables know their expiry */
+}
+
+/* --- dead tables -------------------------------------------------------------------------- */
+
+/* Returns whether another table may have an older entry of one of its keys. */
+static bool is_over_others(const kvi_version *v, uint32_t level, uint32_t at)
+{
+    const kvi_version_file *f = v->level[level].files[at];
+
+    for (uint32_t i = at + 1; level == 0 && i < v->level[0].count; i++)
+        if (kvi_version_files_overlap(v->level[0].files[i], f))
+            return true;
+    while (++level < KVI_LSM_LEVELS)
+        if (kvi_version_overlaps(v, level, f->smallest, f->largest))
+            return true;
+    return false;
+}
+
+static int remove_dead(const kvi_version *v, int64_t now_ms, kvi_version_edit *edit)
+{
+    int err = KV_OK;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count && !err; i++) {
+            const kvi_version_file *f = v->level[level].files[i];
+            int64_t dead_ms = atomic_load(&f->dead_ms);
+
+            if (dead_ms > 0 && dead_ms <= now_ms && is_usable(f) && !is_over_others(v, level, i))
+                err = kvi_version_edit_remove(edit, level, f->number);
+        }
+    return err;
+}
+
+/* Returns when the next table becomes stale or dead. */
+static int64_t next_after(const kvi_version *v, int64_t now_ms)
+{
+    int64_t next = KVI_SST_EXPIRY_NEVER;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            int64_t stale = atomic_load(&v->level[level].files[i]->stale_ms);
+            int64_t dead = atomic_load(&v->level[level].files[i]->dead_ms);
+
+            if (stale > now_ms && stale < next)
+                next = stale;
+            if (dead > now_ms && dead < next)
+                next = dead;
+        }
+    return next;
+}
+
+int kvi_lsm_expiry_remove_dead(kvi_lsm *l)
+{
+    kvi_version *v = kvi_lsm_version_current(l);
+    int64_t now_ms = kvi_lsm_retention_now_ms(l);
+    kvi_version_edit edit;
+    int err;
+
+    if (!l->expiry_known)
+        learn_some(l, v);
+    kvi_version_edit_init(&edit, l->mem);
+    err = remove_dead(v, now_ms, &edit);
+    if (!err && edit.remove_count > 0) {
+        kvi_lsm_expiry_note_removed(&l->expiry_removed_ms, now_ms);
+        err = kvi_lsm_install(l, &edit, false);
+        if (!err)
+            /* Other tables may have nothing beneath them now. */
+            kvi_lsm_task_request(&l->compact_task);
+    }
+    kvi_version_edit_deinit(&edit);
+    atomic_store(&l->expiry_next_ms, next_after(v, now_ms));
+    kvi_version_unref(v);
+    return err;
+}
+
+int64_t kvi_lsm_expiry_removed_ms(kvi_lsm *l)
+{
+    return atomic_load(&l->expiry_removed_ms);
+}
+
+void kvi_lsm_expiry_rewind(kvi_lsm *l)
+{
+    /* In this order, only a jump puts the removal after the present. */
+    int64_t removed_ms = atomic_load(&l->expiry_removed_ms);
+    int64_t now_ms = kvi_os_wall_ms(l->env.clock);
+
+    if (removed_ms > now_ms)
+        (void)atomic_compare_exchange_strong(&l->expiry_removed_ms, &removed_ms, now_ms);
+}

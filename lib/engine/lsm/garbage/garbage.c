@@ -1,0 +1,437 @@
+/*
+ * Deciding when to sample and what to collect; see garbage.h.
+ */
+#include "engine/lsm/garbage.h"
+
+#include "engine/lsm/engine.h"
+#include "engine/lsm/policy/pick.h"
+#include "engine/lsm/policy/requested.h"
+#include "engine/lsm/policy/retention.h"
+
+#define IDLE_NS      KVI_LSM_IDLE_NS
+#define PAUSE_MAX_NS (60 * KVI_SECOND_NS) /* between samplings; also that of a busy store */
+/* The wall clock may jump, and the monotonic one stops while the machine is suspended. */
+#define SLEEP_MAX_NS (600 * KVI_SECOND_NS)
+
+/* A collection begins when 1 / PART of all bytes is garbage. It takes tables with half of that. */
+#define IDLE_PART      4u
+#define DELETING_PART  3u
+#define BUSY_PART      2u
+#define LOW_SPACE_PART 8u
+
+/* A sampling with n points errs by less than 1 / sqrt(n) in 19 of 20 cases. If the first one ends
+ * that close to the threshold, a larger one decides. */
+#define FIRST_POINTS  64u
+#define FIRST_ERROR   8u /* in points */
+#define SECOND_POINTS 512u
+#define SECOND_ERROR  22u
+#define TABLE_POINTS  32u
+
+/* A busy store is sampled early when its new deletes are this part of all entries. */
+#define NEW_DELETES_PART 16u
+
+#define FEW_REPLACED_PART 16u /* of the points of a sampling are garbage that has not expired */
+
+#define FUTILE_PART 32u /* a collection that frees less than this part of the store is futile */
+
+static const kvi_backoff SAMPLING_PAUSES = {.first_ns = IDLE_NS, .max_ns = PAUSE_MAX_NS};
+/* After a collection that could not compact. Space may return at any time. */
+static const kvi_backoff BLOCKED_PAUSES = {.first_ns = 16 * IDLE_NS, .max_ns = PAUSE_MAX_NS};
+/* After a futile collection, which may have rewritten the store. At most 12 days. */
+static const kvi_backoff FUTILE_PAUSES = {.first_ns = PAUSE_MAX_NS, .max_ns = IDLE_NS << 20};
+
+static uint64_t now_ns(const kvi_lsm *l)
+{
+    return kvi_os_mono_ns(l->env.clock);
+}
+
+/** Returns the bytes of garbage that are never collected. A collection flushes the memtable, so
+ *  with less a small store that is overwritten would be rewritten for each few writes. */
+static uint64_t least_bytes(const kvi_lsm *l, bool busy)
+{
+    return busy ? 2 * (uint64_t)l->shape.memtable_bytes : l->shape.memtable_bytes / 2;
+}
+
+static uint32_t garbage_part(const kvi_lsm *l)
+{
+    if (l->garbage.busy)
+        return l->garbage.deleting ? DELETING_PART : BUSY_PART;
+    return atomic_load(&l->disk_space.low) ? LOW_SPACE_PART : IDLE_PART;
+}
+
+void kvi_lsm_garbage_init(kvi_lsm *l)
+{
+    kvi_buf_init(&l->garbage.collection.keys, l->mem);
+}
+
+void kvi_lsm_garbage_deinit(kvi_lsm *l)
+{
+    kvi_buf_deinit(&l->garbage.collection.keys);
+}
+
+/* --- the timer ---------------------------------------------------------------------------- */
+
+static void make_due(kvi_lsm *l)
+{
+    if (!l->garbage.due)
+        l->garbage.due_ns = now_ns(l);
+    l->garbage.due = true;
+}
+
+void kvi_lsm_garbage_watch_snapshots(kvi_lsm *l)
+{
+    if (atomic_exchange(&l->garbage.pinned_below, kvi_max_u64(atomic_load(&l->published), 1)) > 0)
+        return;
+    make_due(l);
+    kvi_retry_reset(&l->garbage.samplings);
+}
+
+/** Returns the time until a wall clock time; 0 and KVI_SST_EXPIRY_NEVER stand for none. */
+static uint64_t delay_until(const kvi_lsm *l, int64_t wall_ms)
+{
+    int64_t now_ms = kvi_os_wall_ms(l->env.clock);
+
+    if (wall_ms == 0 || wall_ms == KVI_SST_EXPIRY_NEVER)
+        return KVI_OS_STEP_NONE;
+    if (wall_ms <= now_ms)
+        return 0;
+    return kvi_min_u64((uint64_t)wall_ms - (uint64_t)now_ms, SLEEP_MAX_NS / KVI_MS_NS) * KVI_MS_NS;
+}
+
+/** Sets the timer to delay_ns, the next expiry, the next conversion of a table or the shrinking of
+ *  the log, whichever is first. asleep: the next write sets it again. */
+static void rest(kvi_lsm *l, uint64_t delay_ns, bool asleep)
+{
+    kvi_lsm_garbage *g = &l->garbage;
+    uint64_t expiry_ns = kvi_min_u64(delay_until(l, g->due ? 0 : g->expiry_ms),
+                                     delay_until(l, atomic_load(&l->expiry_next_ms)));
+
+    delay_ns = kvi_min_u64(delay_ns, kvi_max_u64(expiry_ns, IDLE_NS));
+    delay_ns = kvi_min_u64(delay_ns, kvi_lsm_conversion_delay(l));
+    delay_ns = kvi_min_u64(delay_ns, kvi_lsm_log_rest(l, now_ns(l) - g->written_ns));
+    kvi_os_mutex_lock(&l->write_lock);
+    /* A write or the end of a snapshot may have come since the store was checked. */
+    if ((asleep && l->next_seq - 1 != g->seen_seq) || atomic_load(&g->pinned_below) == 0) {
+        delay_ns = kvi_min_u64(delay_ns, IDLE_NS);
+        asleep = false;
+    }
+    g->asleep = asleep;
+    kvi_lsm_task_request_after(&l->compact_task, delay_ns);
+    kvi_os_mutex_unlock(&l->write_lock);
+}
+
+/* --- samplings of all tables -------------------------------------------------------------- */
+
+static void notice_changes(kvi_lsm *l, const kvi_version *v, int64_t now_ms)
+{
+    kvi_lsm_garbage *g = &l->garbage;
+    uint64_t seq = atomic_load(&l->published), bytes = kvi_version_bytes(v);
+    uint64_t flushes = atomic_load(&l->stats.flushes);
+
+    if (seq != g->seen_seq || bytes != g->seen_bytes || (g->expiry_ms && g->expiry_ms <= now_ms))
+        make_due(l);
+    if (seq != g->seen_seq)
+        g->written_ns = now_ns(l);
+    if (flushes != g->seen_flushes) /* a flush costs more than a sampling */
+        kvi_retry_reset(&g->samplings);
+    g->seen_seq = seq;
+    g->seen_bytes = bytes;
+    g->seen_flushes = flushes;
+}
+
+/** Returns whether the tables have many deletes that no early sampling has seen, and notes them as
+ *  seen. The policy cannot tell how large the values under them are. */
+static bool take_new_deletes(kvi_lsm_garbage *g, const kvi_version *v)
+{
+    uint64_t deletes = 0, entries = 0;
+    bool many;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            deletes += v->level[level].files[i]->deletes;
+            entries += v->level[level].files[i]->entries;
+        }
+    many = deletes > g->seen_deletes + entries / NEW_DELETES_PART;
+    if (many || deletes < g->seen_deletes)
+        g->seen_deletes = deletes;
+    return many;
+}
+
+/** Returns whether the oldest data expires, and half of the store is newer than the sample. */
+static bool has_turned_over(kvi_lsm *l, const kvi_version *v)
+{
+    const kvi_lsm_run last = kvi_lsm_run_of(v, KVI_LSM_LAST_LEVEL);
+    uint64_t flushed = atomic_load(&l->stats.flush_bytes) - l->garbage.sampled_flush_bytes;
+    uint64_t expiring = 0;
+
+    for (uint32_t i = 0; i < last.count; i++)
+        if (atomic_load(&last.files[i]->stale_ms) != KVI_SST_EXPIRY_NEVER)
+            expiring += last.files[i]->size;
+    return expiring > least_bytes(l, true) && flushed > kvi_version_bytes(v) / 2;
+}
+
+static bool has_few_replaced(const kvi_lsm_sampling *s)
+{
+    return s->garbage - s->expired <= s->points / FEW_REPLACED_PART;
+}
+
+/** Begins a sampling if one is due now. Otherwise sets the timer. */
+static void begin_sampling(kvi_lsm *l, const kvi_version *v)
+{
+    kvi_lsm_garbage *g = &l->garbage;
+    uint64_t now = now_ns(l), idle_ns = g->written_ns + IDLE_NS, at_ns;
+
+    if (kvi_version_bytes(v) <= least_bytes(l, false)) {
+        g->due = false;
+        g->expiry_ms = 0;
+        rest(l, KVI_OS_STEP_NONE, false); /* no write matters before the next flush */
+        return;
+    }
+    if (!g->due) {
+        rest(l, KVI_OS_STEP_NONE, true);
+        return;
+    }
+    g->busy = now < idle_ns;
+    at_ns = kvi_max_u64(g->busy ? g->due_ns + PAUSE_MAX_NS : g->samplings.due_ns,
+                        g->collections.due_ns);
+    g->deleting = g->busy && kvi_version_bytes(v) > least_bytes(l, true) &&
+                  kvi_retry_is_due(&g->collections, now) && take_new_deletes(g, v);
+    if (now < at_ns && !g->deleting &&
+        !(kvi_retry_is_due(&g->collections, now) && has_turned_over(l, v))) {
+        rest(l, (g->busy ? idle_ns : at_ns) - now, false);
+        return;
+    }
+    g->due = g->busy; /* a busy store is sampled again when it has come to rest */
+    g->due_ns = now;
+    g->sampled_flush_bytes = atomic_load(&l->stats.flush_bytes);
+    g->expiry_ms = 0;
+    if (!g->busy)
+        kvi_retry_tried(&g->samplings, SAMPLING_PAUSES, now);
+    kvi_lsm_sampling_begin(&g->sampling, FIRST_POINTS);
+    g->phase = KVI_LSM_GARBAGE_SAMPLING;
+}
+
+static void begin_collection(kvi_lsm *l)
+{
+    kvi_lsm_garbage *g = &l->garbage;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    if (kvi_memtable_claimed(l->active) > 0 && l->imm_count < KVI_LSM_IMM_MAX)
+        (void)!kvi_lsm_rotate(l, 0); /* without memory for that, it collects what it can */
+    g->collection.seq = l->imm_count > 0 ? l->imm_last_seq[0] : atomic_load(&l->flushed_seq);
+    kvi_os_mutex_unlock(&l->write_lock);
+    g->flush_until_ns = now_ns(l) + PAUSE_MAX_NS;
+    g->phase = KVI_LSM_GARBAGE_FLUSHING;
+}
+
+/** Returns when the garbage may reach `enough` points by expiry, or 0. */
+static int64_t expiry_of(const kvi_lsm_sampling *s, uint32_t enough, uint32_t error)
+{
+    uint32_t more = error / 2; /* so that the next sampling sees a difference */
+
+    if (s->garbage + more + error < enough)
+        more = enough - error - s->garbage;
+    if (more > KVI_LSM_SAMPLING_EXPIRIES)
+        more = KVI_LSM_SAMPLING_EXPIRIES;
+    return more <= s->expiry_count ? s->expiries_ms[more - 1] : 0;
+}
+
+static void end_sampling(kvi_lsm *l, const kvi_version *v)
+{
+    kvi_lsm_garbage *g = &l->garbage;
+    kvi_lsm_sampling *s = &g->sampling;
+    bool first = s->points == FIRST_POINTS;
+    uint32_t error = first ? FIRST_ERROR : SECOND_ERROR;
+    uint32_t enough = (uint32_t)kvi_max_u64(
+        s->points / garbage_part(l), least_bytes(l, g->busy) * s->points / kvi_version_bytes(v));
+
+    g->few_replaced = has_few_replaced(s);
+    if (first && s->garbage > 0 && s->garbage + error > enough && s->garbage < enough + error) {
+        kvi_lsm_sampling_begin(s, SECOND_POINTS);
+    } else if (s->garbage >= enough) {
+        begin_collection(l);
+    } else {
+        g->expiry_ms = expiry_of(s, enough, error);
+        kvi_retry_reset(&g->collections);
+        g->phase = KVI_LSM_GARBAGE_RESTING;
+    }
+}
+
+/* --- collections -------------------------------------------------------------------------- */
+
+/** Begins the search once the flush is in v. A flush that fails is not awaited for ever. */
+static void await_flush(kvi_lsm *l, const kvi_version *v)
+{
+    kvi_lsm_garbage *g = &l->garbage;
+    kvi_lsm_collection *c = &g->collection;
+    uint64_t now = now_ns(l);
+    bool flushed;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    flushed = atomic_load(&l->flushed_seq) >= c->seq && atomic_load(&l->view)->version == v;
+    kvi_os_mutex_unlock(&l->write_lock);
+    if (!flushed && now < g->flush_until_ns) { /* each flush requests the compaction task */
+        rest(l, g->flush_until_ns - now, false);
+        return;
+    }
+    c->first_file = kvi_lsm_request_first_file(l);
+    c->next_file = 0;
+    c->bytes = kvi_version_bytes(v);
+    c->flush_bytes = atomic_load(&l->stats.flush_bytes);
+    c->compacted = false;
+    kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
+    g->phase = KVI_LSM_GARBAGE_SEARCHING;
+    kvi_lsm_task_request(&l->compact_task); /* with the snapshots of now */
+}
+
+/** Ends a sampling or a collection. Another sampling follows. */
+static void stop(kvi_lsm *l)
+{
+    kvi_lsm_garbage *g = &l->garbage;
+
+    g->phase = KVI_LSM_GARBAGE_RESTING;
+    kvi_buf_deinit(&g->collection.keys);
+    make_due(l);
+}
+
+static void end_collection(kvi_lsm *l, const kvi_version *v)
+{
+    kvi_lsm_garbage *g = &l->garbage;
+    const kvi_lsm_collection *c = &g->collection;
+    uint64_t added = atomic_load(&l->stats.flush_bytes) - c->flush_bytes;
+    bool freed = kvi_version_bytes(v) + c->bytes / FUTILE_PART <= c->bytes + added;
+
+    if (freed) {
+        kvi_retry_reset(&g->collections);
+        kvi_retry_reset(&g->samplings);
+    } else {
+        kvi_retry_tried(&g->collections, c->compacted ? FUTILE_PAUSES : BLOCKED_PAUSES, now_ns(l));
+    }
+    stop(l);
+}
+
+/** Returns the oldest table that the collection has not looked at, or NULL. */
+static kvi_version_file *next_table(const kvi_lsm_collection *c, const kvi_version *v)
+{
+    kvi_version_file *next = NULL;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            kvi_version_file *f = v->level[level].files[i];
+
+            if (f->number >= c->next_file && f->number < (next ? next->number : c->first_file))
+                next = f;
+        }
+    return next;
+}
+
+static int note_keys(kvi_lsm_collection *c, const kvi_version_file *f)
+{
+    int err = kvi_buf_set(&c->keys, f->smallest.data, f->smallest.len);
+
+    c->from_len = f->smallest.len;
+    if (!err)
+        err = kvi_buf_append(&c->keys, f->largest.data, f->largest.len);
+    return err ? err : kvi_buf_append(&c->keys, "", 1); /* the next possible key */
+}
+
+static int search(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *readers)
+{
+    kvi_lsm_garbage *g = &l->garbage;
+    kvi_lsm_collection *c = &g->collection;
+    kvi_version_file *f = next_table(c, v);
+    int err;
+
+    if (!f) {
+        end_collection(l, v);
+        return KV_OK;
+    }
+    if (f->number != c->next_file) /* also if another compaction has taken the last table */
+        kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
+    c->next_file = f->number;
+    err = kvi_lsm_sampling_step(&g->sampling, l, v, f, readers);
+    if (err || !kvi_lsm_sampling_is_done(&g->sampling))
+        return err;
+    c->next_file++;
+    if (2 * g->sampling.garbage * garbage_part(l) >= TABLE_POINTS) {
+        err = note_keys(c, f);
+        c->keys_seq = has_few_replaced(&g->sampling) ? kvi_min_u64(f->seq_max, c->seq) : c->seq;
+        g->phase = KVI_LSM_GARBAGE_COMPACTING;
+    }
+    kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
+    return err;
+}
+
+static void compact(kvi_lsm *l, const kvi_version *v, const kvi_lsm_pick_limits *limits,
+                    kvi_lsm_pick *out)
+{
+    kvi_lsm_collection *c = &l->garbage.collection;
+    kvi_lsm_request r = {
+        .keys = {kvi_slice_of(c->keys.data, c->from_len),
+                 kvi_slice_of(c->keys.data + c->from_len, c->keys.len - c->from_len)},
+        .seq = c->keys_seq,
+        .wide = !atomic_load(&l->disk_space.low) && !atomic_load(&l->room.tight) && !l->ephemeral,
+        .first_file = c->first_file,
+    };
+
+    kvi_lsm_request_pick(l, &r, v, limits, out);
+    if (out->level == KVI_LSM_PICK_NONE)
+        l->garbage.phase = KVI_LSM_GARBAGE_SEARCHING;
+    else
+        c->compacted = true;
+}
+
+void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *readers,
+                          const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out)
+{
+    kvi_lsm_garbage *g = &l->garbage;
+    int err = KV_OK;
+
+    if (kvi_lsm_is_broken(l))
+        return;
+    notice_changes(l, v, readers->now_ms);
+    switch (g->phase) {
+    case KVI_LSM_GARBAGE_RESTING:
+        begin_sampling(l, v);
+        if (g->phase == KVI_LSM_GARBAGE_RESTING)
+            return;
+        break;
+    case KVI_LSM_GARBAGE_SAMPLING:
+        if (kvi_version_bytes(v) == 0)
+            stop(l);
+        else if (kvi_lsm_sampling_is_done(&g->sampling))
+            end_sampling(l, v);
+        else
+            err = kvi_lsm_sampling_step(&g->sampling, l, v, NULL, readers);
+        break;
+    case KVI_LSM_GARBAGE_FLUSHING:
+        await_flush(l, v);
+        return;
+    case KVI_LSM_GARBAGE_SEARCHING:
+        err = search(l, v, readers);
+        break;
+    case KVI_LSM_GARBAGE_COMPACTING:
+        compact(l, v, limits, out);
+        break;
+    }
+    if (err)
+        stop(l);
+    if (out->level == KVI_LSM_PICK_NONE)
+        kvi_lsm_task_request(&l->compact_task);
+}
+
+void kvi_lsm_garbage_failed(kvi_lsm *l)
+{
+    kvi_lsm_garbage *g = &l->garbage;
+    uint64_t now = now_ns(l);
+
+    if (kvi_lsm_is_broken(l))
+        return;
+    /* Failures within one pause count once, however many writes or flushes cause them. */
+    if (g->phase != KVI_LSM_GARBAGE_RESTING || kvi_retry_is_due(&g->collections, now)) {
+        kvi_retry_tried(&g->collections, BLOCKED_PAUSES, now);
+        stop(l);
+    }
+    l->conversion.due_ns = kvi_max_u64(l->conversion.due_ns, g->collections.due_ns);
+    rest(l, g->collections.due_ns - now, false);
+}

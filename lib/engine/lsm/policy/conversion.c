@@ -1,0 +1,72 @@
+/*
+ * The rate and the progress of a conversion; see the header for the contract.
+ */
+#include "engine/lsm/conversion.h"
+
+#include "engine/lsm/engine.h"
+#include "engine/lsm/policy/pick.h"
+#include "system/base/retry.h"
+
+#define BYTE_NS        (KVI_SECOND_NS >> 22) /* 4 MiB per second */
+#define FIRST_PAUSE_NS KVI_SECOND_NS /* so a session that only changes the key rewrites nothing */
+
+/* The pauses while disk space or damage allows no rewrite. That may last for ever, and an idle
+ * appliance should rarely wake. */
+static const kvi_backoff BLOCKED_PAUSES = {.first_ns = 60 * KVI_SECOND_NS,
+                                           .max_ns = 360 * KVI_SECOND_NS};
+
+uint64_t kvi_lsm_old_bytes(const kvi_lsm *l, const kvi_version *v)
+{
+    uint64_t from = kvi_crypt_newest_from(l->store.crypt), bytes = 0;
+
+    if (from == 0 || (l->read_only && kvi_crypt_needs_change(l->store.crypt)))
+        from = UINT64_MAX;
+    for (uint32_t level = 0; l->store.crypt && level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            if (v->level[level].files[i]->number < from)
+                bytes += v->level[level].files[i]->size;
+    return bytes;
+}
+
+void kvi_lsm_conversion_start(kvi_lsm *l, const kvi_version *v)
+{
+    kvi_lsm_conversion *c = &l->conversion;
+
+    atomic_store(&c->left, kvi_lsm_old_bytes(l, v));
+    if (atomic_load(&c->left) == 0)
+        c->due_ns = UINT64_MAX;
+    else
+        c->due_ns = c->overdue ? 0 : kvi_os_mono_ns(l->env.clock) + FIRST_PAUSE_NS;
+}
+
+uint64_t kvi_lsm_conversion_delay(const kvi_lsm *l)
+{
+    uint64_t due_ns = l->conversion.due_ns;
+
+    if (due_ns == UINT64_MAX)
+        return KVI_OS_STEP_NONE;
+    return due_ns - kvi_min_u64(due_ns, kvi_os_mono_ns(l->env.clock));
+}
+
+void kvi_lsm_conversion_picked(kvi_lsm *l, const kvi_version *v, const kvi_lsm_pick *pick)
+{
+    uint64_t now = kvi_os_mono_ns(l->env.clock);
+
+    if (pick->converts) {
+        l->conversion.due_ns = now + kvi_lsm_pick_bytes(pick) * BYTE_NS;
+        l->conversion.blocked = 0;
+    } else if (kvi_lsm_old_bytes(l, v) == 0) {
+        l->conversion.due_ns = UINT64_MAX;
+    } else if (pick->level == KVI_LSM_PICK_NONE) {
+        l->conversion.due_ns = now + kvi_backoff_ns(BLOCKED_PAUSES, l->conversion.blocked++);
+        kvi_lsm_task_request(&l->clean_task); /* it measures the disk space again */
+    }
+}
+
+void kvi_lsm_conversion_deleted(kvi_lsm *l, uint64_t bytes, int err)
+{
+    if ((err == KV_OK || err == KV_ENOENT) && kvi_lsm_dir_sync(l, UINT64_MAX) == KV_OK)
+        atomic_fetch_sub(&l->conversion.left, bytes);
+    else
+        atomic_fetch_add(&l->conversion.undeleted, bytes);
+}

@@ -1,0 +1,449 @@
+/*
+ * The compaction policy; see policy.h and COMPACTION.md.
+ */
+#include "engine/lsm/policy/policy.h"
+
+#include "engine/crypt/crypt_format.h"
+#include "engine/lsm/policy/retention.h"
+#include "engine/lsm/policy/table_size.h"
+#include "engine/sstable/expiry.h"
+#include "system/base/check.h"
+
+/* The bytes that may be written for 100 merged ones. Two equal runs would need 200. */
+#define MERGE_PERCENT      150u
+#define READ_REWRITES      32u /* the same for one merged byte, if readers have paid for it */
+#define DELETE_REWRITES    8u  /* the same for one deleted byte */
+/* Larger entries count as this many bytes there. Sampling finds their garbage (garbage.h). */
+#define DELETE_ENTRY_BYTES 512u
+#define TIGHT_PERCENT      12u /* replaces shape.overwrite_percent on a full disk */
+#define LOW_SPACE_WEIGHT   4u  /* there, merges that free space must keep ahead of new deletes */
+/* On a small disk that is full, earlier parts are merged before another table is split. */
+#define SPLIT_PENALTY      1024
+/* Replaced entries of less than this part of a memtable are ignored. Otherwise a small store would
+ * be rewritten with every flush. */
+#define REPLACED_PART      4u
+#define SMALL_PART         8u  /* of a memtable: level 0 keeps tables of a smaller average size */
+#define WEIGHT_LEAST_PART  16u /* of the gain of merging a table remains, however soon it expires */
+
+/** The search for the best candidate. */
+typedef struct search {
+    const kvi_lsm_policy *p;
+    const kvi_version *v;
+    uint64_t oldest_seq;       /* of the snapshots */
+    uint64_t replaced_percent; /* of the other entries: this much is worth a merge */
+    bool full;                 /* level 0 */
+    kvi_lsm_pick *best;
+    double worth;      /* of the best: its gain for each byte that it writes; -1: there is none */
+    uint64_t read_due; /* the lowest read cost at which a candidate is worth its bytes */
+} search;
+
+/* --- what a candidate gains --------------------------------------------------------------- */
+
+/** Sums over the tables of a candidate. */
+typedef struct tally {
+    uint64_t bytes, entries, largest_run, newest_value;
+    /* The smaller of each run and all runs above it: between levels, and within level 0. */
+    uint64_t merged, merged_level0;
+    uint64_t written; /* like bytes, without ingested entries */
+    /* Like merged, with each run weighted by its life. The second lacks ingested entries on top. */
+    uint64_t merged_living, merged_written;
+    double life_ms;           /* the longest of its tables, or 0 */
+    double weight;            /* of its oldest run */
+    uint64_t replaced, stale; /* bytes */
+    uint64_t deletes;         /* that no snapshot needs */
+    uint64_t deleted;         /* their bytes, by the average entry of their own tables */
+    uint64_t oldest_delete;
+    double runs;      /* that readers are spared; a part of a run counts by its bytes */
+    double read_cost; /* of these runs so far */
+} tally;
+
+/** Returns the bytes of the entries that may replace older ones. */
+static uint64_t replacing_bytes(const kvi_version_file *f)
+{
+    return f->new_keys < f->entries ? f->size - f->size / f->entries * f->new_keys : 0;
+}
+
+/** Returns the time until the table has expired, or else until half of it has. Returns 0 if that is
+ *  not to come. */
+static double life_ms(const search *s, const kvi_version_file *f)
+{
+    int64_t end_ms = atomic_load(&f->dead_ms), now_ms = s->p->readers->now_ms;
+
+    if (end_ms == KVI_SST_EXPIRY_NEVER)
+        end_ms = atomic_load(&f->stale_ms);
+    return end_ms > now_ms && end_ms != KVI_SST_EXPIRY_NEVER ? (double)end_ms - (double)now_ms : 0;
+}
+
+/** Sets the weight of merging the run with the newer ones. A table that expires costs no merge.
+ *  So merging gains only until then, and afterwards the output carries its entries as garbage. The
+ *  weight is the cube of the share of the output's life that the table has left (COMPACTION.md). */
+static void weigh_by_life(const search *s, const kvi_lsm_run *run, tally *t)
+{
+    double lost = 0;
+
+    for (uint32_t i = 0; i < run->count; i++)
+        if (life_ms(s, run->files[i]) > t->life_ms)
+            t->life_ms = life_ms(s, run->files[i]);
+    for (uint32_t i = 0; t->life_ms > 0 && i < run->count; i++) {
+        double share = life_ms(s, run->files[i]) / t->life_ms;
+
+        lost += share > 0 ? (double)run->files[i]->size * (1 - share * share * share) : 0;
+    }
+    t->weight =
+        lost > 0 ? 1 - (lost - lost / WEIGHT_LEAST_PART) / (double)kvi_lsm_run_bytes(run) : 1;
+}
+
+/** upper: the candidate has an older run. */
+static void count_gains(const search *s, uint32_t level, const kvi_version_file *f, bool upper,
+                        tally *t)
+{
+    double share = level == 0 ? 1 : (double)f->size / (double)s->v->level[level].bytes;
+    int64_t stale_ms = atomic_load(&f->stale_ms);
+
+    if (stale_ms != 0 && stale_ms <= s->p->readers->now_ms)
+        t->stale += f->size;
+    if (f->seq_max <= s->oldest_seq) {
+        t->deletes += f->deletes;
+        t->deleted += f->deletes * kvi_min_u64(f->size / f->entries + 1, DELETE_ENTRY_BYTES);
+    }
+    if (f->deletes > 0)
+        t->oldest_delete = kvi_min_u64(t->oldest_delete, f->delete_seq_min);
+    if (!upper)
+        return;
+    t->replaced += replacing_bytes(f);
+    t->runs += share;
+    if (s->p->read_cost > f->read_cost_before)
+        t->read_cost += share * (double)(s->p->read_cost - f->read_cost_before);
+}
+
+/** divided: only the top run is sure to take part, so the gains of the others do not count. */
+static tally tally_of(const search *s, const kvi_lsm_pick *pick, bool divided)
+{
+    uint64_t all = kvi_lsm_pick_bytes(pick);
+    tally t = {.oldest_delete = UINT64_MAX};
+
+    for (uint32_t level = pick->level; level <= pick->to; level++) {
+        uint32_t count = pick->run[level].count, length = level == 0 ? 1 : count;
+
+        for (uint32_t at = 0; at < count; at += length) {
+            const kvi_lsm_run run = {pick->run[level].files + at, length};
+            uint64_t bytes = kvi_lsm_run_bytes(&run);
+
+            weigh_by_life(s, &run, &t);
+            if (level == 0) {
+                t.merged_level0 += kvi_min_u64(t.bytes, bytes);
+            } else if (!divided || t.merged == 0) {
+                t.merged += kvi_min_u64(t.bytes, bytes);
+                t.merged_living += (uint64_t)(t.weight * (double)kvi_min_u64(t.bytes, bytes));
+                t.merged_written += (uint64_t)(t.weight * (double)kvi_min_u64(t.written, bytes));
+            }
+            t.bytes += bytes;
+            t.largest_run = kvi_max_u64(t.largest_run, bytes);
+            for (uint32_t i = 0; i < length; i++) {
+                t.entries += run.files[i]->entries;
+                t.written += level == 0 ? run.files[i]->size : replacing_bytes(run.files[i]);
+                t.newest_value = kvi_max_u64(t.newest_value, run.files[i]->value_seq_max);
+                if (!divided || level == pick->level)
+                    count_gains(s, level, run.files[i], t.bytes < all, &t);
+            }
+        }
+    }
+    KVI_ASSERT(t.entries > 0);
+    return t;
+}
+
+/** Returns the gain of fewer runs. Level 0 waits until it is full, and then pays for itself.
+ *  Ingested runs wait until writes need their levels. */
+static uint64_t merge_gain(const search *s, const kvi_lsm_pick *pick, const tally *t)
+{
+    bool levels_taken = s->full && s->v->level[1].count > 0;
+    uint64_t between_levels = levels_taken ? t->merged_living : t->merged_written;
+    uint64_t merged = pick->to == 0 ? t->merged_level0 : between_levels;
+
+    if (pick->level == 0 && (!s->full || (pick->to == 0 && merged == 0)))
+        return 0;
+    return kvi_lsm_run_bytes(&pick->run[0]) + merged / 100 * MERGE_PERCENT;
+}
+
+/** Returns the gain of disk space. deepest: no further table can join the candidate, so its entries
+ *  meet all that they hide. */
+static uint64_t space_gain(const search *s, const kvi_lsm_pick *pick, const tally *t, bool deepest)
+{
+    uint64_t replaced = kvi_min_u64(t->replaced, t->bytes - t->largest_run), gain = 0;
+
+    if (s->p->few_replaced)
+        replaced = (uint64_t)(t->weight * (double)replaced);
+    if (pick->level > 0 || s->p->quiet || s->full)
+        gain = kvi_max_u64(t->stale, deepest ? t->deleted * DELETE_REWRITES : 0);
+    if (deepest && replaced >= s->p->shape->memtable_bytes / REPLACED_PART)
+        gain = kvi_max_u64(gain, replaced + replaced / s->replaced_percent * 100);
+    return gain;
+}
+
+/** Returns the gain of readers, and notes when it will be enough. */
+static double read_gain(search *s, const tally *t)
+{
+    double lacking = (double)t->bytes - t->read_cost;
+
+    if (t->merged + t->merged_level0 <= t->bytes / READ_REWRITES)
+        return 0;
+    if (lacking > 0 && lacking / t->runs < (double)(s->read_due - s->p->read_cost))
+        s->read_due = s->p->read_cost + (uint64_t)(lacking / t->runs) + 1;
+    return lacking > 0 ? 0 : t->read_cost;
+}
+
+/** Returns whether a deepest candidate may free any space. Deletes free none while a snapshot is
+ *  older than all of them, and sees every value. Puts count while the upper runs together have more
+ *  than their share. */
+static bool may_free(const search *s, const tally *t)
+{
+    uint64_t last = s->v->level[KVI_LSM_LAST_LEVEL].bytes;
+
+    if (t->largest_run == t->bytes)
+        return t->oldest_delete <= s->oldest_seq;
+    return s->p->puts_free ||
+           (t->replaced > 0 && kvi_version_bytes(s->v) - last > last / 100 * TIGHT_PERCENT) ||
+           t->oldest_delete <= kvi_lsm_retention_first_reader(s->p->readers, t->newest_value);
+}
+
+/* --- the best candidate ------------------------------------------------------------------- */
+
+static void offer(search *s, kvi_lsm_pick pick, double worth)
+{
+    if (worth <= s->worth || !kvi_lsm_pick_divide(s->v, &s->p->limits, &pick))
+        return;
+    if (pick.cover > 0 && s->p->low_space && s->p->limits.part_bytes > 0)
+        worth /= SPLIT_PENALTY;
+    if (worth <= s->worth)
+        return;
+    *s->best = pick;
+    s->worth = worth;
+}
+
+/** Offers a candidate for the case that nothing fits on a full disk. It may take the space of other
+ *  work. Failing that, it may count on each of its deletes to drop an entry. */
+static void offer_as_last_resort(search *s, const kvi_lsm_pick *pick, const tally *t)
+{
+    uint64_t kept = t->entries - kvi_min_u64(2 * t->deletes, t->entries);
+    kvi_lsm_pick_limits limits = s->p->limits;
+    kvi_lsm_pick part = *pick;
+
+    limits.max_bytes = s->p->available_bytes;
+    if (kvi_lsm_pick_divide(s->v, &limits, &part))
+        *s->best = part;
+    else if (s->best->level == KVI_LSM_PICK_NONE && pick->to == KVI_LSM_LAST_LEVEL &&
+             (t->bytes / t->entries + 1) * kept <= limits.max_bytes &&
+             pick->run[0].count <= limits.inputs && !kvi_lsm_pick_has_missing_ranges(pick))
+        *s->best = *pick;
+}
+
+static void judge(search *s, const kvi_lsm_pick *pick, bool deepest)
+{
+    bool divided = !kvi_lsm_pick_fits(pick, &s->p->limits);
+    const tally t = tally_of(s, pick, divided);
+    uint64_t merge = merge_gain(s, pick, &t);
+    double gain = (double)kvi_max_u64(merge, space_gain(s, pick, &t, deepest));
+    double reads = read_gain(s, &t), worth = (reads > gain ? reads : gain) / (double)t.bytes;
+    bool frees = s->p->low_space && deepest && may_free(s, &t);
+    bool needed = frees || (s->full && merge > 0);
+
+    if (worth < 1 && !needed)
+        return;
+    if (divided && worth > 1) /* work that is done in one piece costs less */
+        worth = 1;
+    if (frees)
+        worth *= LOW_SPACE_WEIGHT;
+    if (pick->level == 0 && s->full)
+        worth = worth * s->v->level[0].count / s->p->level0_full;
+    offer(s, *pick, worth);
+    if (s->p->low_space && needed && s->worth < 0)
+        offer_as_last_resort(s, pick, &t);
+}
+
+/** Judges the merges of `top` down to level `to`, and down to each deeper one. */
+static void judge_depths(search *s, uint32_t level, kvi_lsm_run top, uint32_t to)
+{
+    kvi_lsm_pick pick, next;
+
+    kvi_lsm_pick_merge(s->v, level, top, to, &next);
+    do {
+        bool deepest = next.to == KVI_LSM_LAST_LEVEL;
+
+        pick = next;
+        if (level > 0 && top.count > 1 && !kvi_lsm_pick_fits(&pick, &s->p->limits))
+            return; /* its halves are candidates too */
+        if (!deepest) {
+            kvi_lsm_pick_merge(s->v, level, top, pick.to + 1, &next);
+            deepest = pick.to > level && kvi_lsm_pick_has_missing_ranges(&next);
+        }
+        if (pick.trivial)
+            offer(s, pick, 1);
+        else
+            judge(s, &pick, deepest);
+    } while (pick.to < KVI_LSM_LAST_LEVEL);
+}
+
+/** Judges the whole level, its halves, and so on down to each table. */
+static void judge_level(search *s, uint32_t level)
+{
+    const kvi_lsm_run all = kvi_lsm_run_of(s->v, level);
+
+    for (uint32_t width = all.count; width > 0; width = width > 1 ? (width + 1) / 2 : 0)
+        for (uint32_t at = 0; at < all.count; at += width) {
+            const kvi_lsm_run top = {all.files + at, (uint32_t)kvi_min_u64(width, all.count - at)};
+
+            judge_depths(s, level, top, level);
+        }
+}
+
+/** Returns whether the key ranges of the files are disjoint. There are few files. */
+static bool disjoint(const kvi_lsm_run *run)
+{
+    for (uint32_t i = 0; i < run->count; i++)
+        for (uint32_t k = i + 1; k < run->count; k++)
+            if (kvi_version_files_overlap(run->files[i], run->files[k]))
+                return false;
+    return true;
+}
+
+/** The best pick has only tables of level 0, which do not overlap. Narrows it to the oldest ones
+ *  that can move down unchanged, or to the oldest ones that lack their compression. */
+static void move_level0(search *s)
+{
+    const kvi_lsm_run all = s->best->run[0];
+    kvi_lsm_run *run = &s->best->run[0];
+    bool moves = !s->p->compresses || all.files[all.count - 1]->has_compression;
+
+    *run = (kvi_lsm_run){all.files + all.count, 0};
+    while (run->count < all.count &&
+           (!s->p->compresses || run->files[-1]->has_compression == moves))
+        *run = (kvi_lsm_run){run->files - 1, run->count + 1};
+    s->best->trivial = moves;
+}
+
+/** Small tables are merged within level 0. In a level of their own they would soon force a merge
+ *  of large runs. They go down only if that leaves one run, or if they cannot be merged. */
+static void judge_level0(search *s)
+{
+    const kvi_lsm_run all = kvi_lsm_run_of(s->v, 0);
+    const kvi_lsm_sizes *shape = s->p->shape;
+    uint64_t bytes = s->v->level[0].bytes;
+    bool small =
+        bytes / kvi_max_u64(all.count, s->p->level0_full) < shape->memtable_bytes / SMALL_PART;
+    kvi_lsm_pick pick;
+
+    for (uint32_t count = all.count; small && count > 0; count--) {
+        kvi_lsm_pick_rewrite(0, (kvi_lsm_run){all.files, count}, &pick);
+        judge(s, &pick, false);
+    }
+    judge_depths(s, 0, all, small && (!s->full || s->worth >= 1) ? KVI_LSM_LAST_LEVEL : 1);
+    if (s->best->level == 0 && s->full && !small &&
+        kvi_lsm_pick_bytes(s->best) == kvi_lsm_run_bytes(&s->best->run[0]) &&
+        disjoint(&s->best->run[0]))
+        move_level0(s);
+}
+
+/** Offers the best join of a level. table_size.h has judged it. */
+static void offer_join(search *s, uint32_t level)
+{
+    kvi_lsm_pick pick;
+
+    if (kvi_lsm_pick_join(s->v, s->p->shape, &s->p->limits, level, kvi_lsm_run_of(s->v, level),
+                          &pick))
+        offer(s, pick, pick.run[level].count);
+}
+
+/** Returns the gain of the entries that range tombstones hide, for each byte of the table. */
+static double hidden_worth(const kvi_version_file *f)
+{
+    uint32_t count = 0;
+
+    for (uint64_t points = f->hidden.points; points != 0; points &= points - 1)
+        count++;
+    return (double)(count * DELETE_REWRITES) / KVI_VERSION_FILE_POINTS;
+}
+
+/** Judges the rewrite of each table that deleted ranges overlap. Their tombstones apply to every
+ *  level, so a merge would gain no more. too_many: the tombstones themselves are the gain. */
+static void judge_ranges(search *s, bool too_many)
+{
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < s->v->level[level].count; i++) {
+            const kvi_lsm_run table = {s->v->level[level].files + i, 1};
+            const kvi_version_file *f = table.files[0];
+            kvi_lsm_pick pick;
+
+            if (f->hidden.tombstones == 0)
+                continue;
+            kvi_lsm_pick_rewrite(level, table, &pick);
+            if (too_many)
+                offer(s, pick, (double)f->hidden.tombstones / (double)f->size);
+            else if (s->p->low_space)
+                offer(s, pick, hidden_worth(f) * LOW_SPACE_WEIGHT);
+            else if (hidden_worth(f) >= 1)
+                offer(s, pick, hidden_worth(f));
+        }
+}
+
+/** Picks the oldest table that is due for the newest secret. It leaves the reserve alone, because a
+ *  checkpoint may keep the old file, so that the rewrite frees nothing. */
+static void pick_conversion(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out)
+{
+    uint64_t below = p->convert_below;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            kvi_version_file **f = &v->level[level].files[i];
+            /* Each page gets a nonce and a tag, and two blocks may be padded to a page. */
+            uint64_t bytes = (*f)->size + (*f)->size / 64 + UINT64_C(2) * KVI_CRYPT_PAGE_LEN;
+
+            if ((*f)->number >= below || bytes > p->free_bytes || atomic_load(&(*f)->incomplete))
+                continue;
+            kvi_lsm_pick_rewrite(level, (kvi_lsm_run){f, 1}, out);
+            out->converts = true;
+            below = (*f)->number;
+        }
+}
+
+bool kvi_lsm_policy_pick_for_ranges(const kvi_lsm_policy *p, const kvi_version *v,
+                                    kvi_lsm_pick *out)
+{
+    search s = {.p = p, .v = v, .best = out, .worth = -1};
+
+    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
+    judge_ranges(&s, true);
+    return out->level != KVI_LSM_PICK_NONE;
+}
+
+uint64_t kvi_lsm_policy_pick(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out)
+{
+    uint64_t free_percent = p->free_bytes / (kvi_version_bytes(v) / 100 + 1);
+    bool crowded = kvi_lsm_tables_are_many(v, p->shape);
+    search s = {
+        .p = p,
+        .v = v,
+        .oldest_seq = kvi_lsm_retention_first_reader(p->readers, 0),
+        .replaced_percent =
+            kvi_min_u64(p->shape->overwrite_percent, kvi_max_u64(free_percent, TIGHT_PERCENT)),
+        .full = v->level[0].count >= p->level0_full,
+        .best = out,
+        .worth = -1,
+        .read_due = UINT64_MAX,
+    };
+
+    *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
+    if (kvi_lsm_pick_move(v, out))
+        return UINT64_MAX;
+    for (uint32_t level = KVI_LSM_LAST_LEVEL; level > 0; level--) {
+        judge_level(&s, level);
+        if (crowded)
+            offer_join(&s, level);
+    }
+    if (v->level[0].count > 0)
+        judge_level0(&s);
+    if (!s.full || out->level == KVI_LSM_PICK_NONE) /* a wide range must not throttle writers */
+        judge_ranges(&s, false);
+    if (p->convert_below > 0 && out->level == KVI_LSM_PICK_NONE)
+        pick_conversion(p, v, out);
+    return s.read_due;
+}

@@ -1,0 +1,138 @@
+/*
+ * The size of tables; see the header for the contract.
+ */
+#include "engine/lsm/policy/table_size.h"
+
+#include "engine/lsm/keyspace.h"
+
+#define GROWTH_MAX  16u /* times shape.table_bytes */
+#define DISK_TABLES 32u /* tables grow while the disk has space for this many */
+#define LEVEL0_PART 4u  /* of shape.description_bytes */
+#define SPLITS_MAX  2u  /* (7) */
+#define RETRY_PART  8u  /* after a join in vain, the number of tables must grow by this part */
+
+uint32_t kvi_lsm_table_count(const kvi_version *v)
+{
+    uint32_t count = 0;
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        count += v->level[level].count;
+    return count;
+}
+
+static uint64_t description_bytes(const kvi_version *v, uint32_t first_level)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t level = first_level; level < KVI_LSM_LEVELS; level++)
+        bytes += kvi_version_description_bytes(v, level);
+    return bytes;
+}
+
+/** Returns the size of tables that their descriptions ask for (5). */
+static uint64_t size_for_descriptions(const kvi_version *v, const kvi_lsm_sizes *shape)
+{
+    uint64_t each = description_bytes(v, 0) / kvi_max_u64(kvi_lsm_table_count(v), 1);
+
+    return kvi_version_bytes(v) / kvi_max_u64(shape->description_bytes / 2 / (each + 1), 1);
+}
+
+bool kvi_lsm_descriptions_fill_level0(const kvi_version *v, const kvi_lsm_sizes *shape)
+{
+    return kvi_version_description_bytes(v, 0) > shape->description_bytes / LEVEL0_PART;
+}
+
+bool kvi_lsm_tables_are_many(const kvi_version *v, const kvi_lsm_sizes *shape)
+{
+    return kvi_lsm_table_count(v) - v->level[0].count > 2 * (uint64_t)shape->level_tables ||
+           description_bytes(v, 1) > shape->description_bytes;
+}
+
+kvi_lsm_table_size kvi_lsm_table_size_of(const kvi_version *v, const kvi_lsm_sizes *shape,
+                                         uint64_t spare, uint32_t level)
+{
+    uint64_t bytes =
+        kvi_min_u64(kvi_version_bytes(v) / shape->level_tables, GROWTH_MAX * shape->table_bytes);
+
+    if (level < KVI_LSM_LAST_LEVEL)
+        bytes /= 2;
+    bytes = kvi_max_u64(bytes, size_for_descriptions(v, shape));
+    bytes = kvi_min_u64(bytes, spare / DISK_TABLES);
+    return (kvi_lsm_table_size){kvi_max_u64(bytes, shape->table_bytes), shape->table_entries};
+}
+
+uint64_t kvi_lsm_step_bytes(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t spare)
+{
+    return shape->merge_tables * kvi_lsm_table_size_of(v, shape, spare, KVI_LSM_LAST_LEVEL).bytes;
+}
+
+uint8_t kvi_lsm_splits_after(const kvi_lsm_pick *pick)
+{
+    const kvi_lsm_run *run = &pick->run[pick->level];
+    uint64_t most = 0;
+
+    for (uint32_t i = 0; pick->to == pick->level && i < run->count; i++)
+        most = kvi_max_u64(most, run->files[i]->splits);
+    return (uint8_t)kvi_min_u64(most + (pick->cover > 0), SPLITS_MAX);
+}
+
+/* Returns whether f may be a part of the join that begins with first. */
+static bool may_join(const kvi_version_file *first, const kvi_version_file *f)
+{
+    return !atomic_load_explicit(&f->incomplete, memory_order_relaxed) && f->splits < SPLITS_MAX &&
+           kvi_keyspace_is_copy(f->largest) == kvi_keyspace_is_copy(first->smallest);
+}
+
+/* Returns the longest join (4) at the beginning of `among`. It has no table if there is none. */
+static kvi_lsm_run gather(kvi_lsm_run among, kvi_lsm_table_size aim)
+{
+    kvi_lsm_run run = {among.files, 0};
+    kvi_lsm_table_size sum = {0, 0};
+    uint64_t largest = 0;
+
+    for (uint32_t i = 0; i < among.count && may_join(among.files[0], among.files[i]); i++) {
+        sum.bytes += among.files[i]->size;
+        sum.entries += among.files[i]->entries;
+        if (sum.bytes > aim.bytes || sum.entries > aim.entries)
+            break;
+        largest = kvi_max_u64(largest, among.files[i]->size);
+        if (3 * largest <= 2 * sum.bytes)
+            run.count = i + 1;
+    }
+    return run;
+}
+
+bool kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape,
+                       const kvi_lsm_pick_limits *limits, uint32_t level, kvi_lsm_run among,
+                       kvi_lsm_pick *out)
+{
+    kvi_lsm_table_size aim = kvi_lsm_table_size_of(v, shape, limits->spare_bytes, level);
+    uint64_t step =
+        kvi_min_u64(kvi_lsm_step_bytes(v, shape, limits->spare_bytes), limits->usual_bytes);
+    uint64_t least = UINT64_MAX; /* bytes for each table that goes */
+    kvi_lsm_run run;
+
+    for (uint32_t at = 0;
+         limits->may_join && at<among.count; at += run.count> 2 ? run.count / 2 : 1) {
+        kvi_lsm_pick down;
+
+        run = gather((kvi_lsm_run){among.files + at, among.count - at}, aim);
+        if (run.count < 2 || kvi_lsm_run_bytes(&run) / (run.count - 1) >= least)
+            continue;
+        /* With much data or with damage under it, the table would be split again. */
+        kvi_lsm_pick_merge(v, level, run, level + 1, &down);
+        if (kvi_lsm_pick_bytes(&down) > step / 2 || kvi_lsm_pick_has_missing_ranges(&down))
+            continue;
+        least = kvi_lsm_run_bytes(&run) / (run.count - 1);
+        kvi_lsm_pick_rewrite(level, run, out);
+        out->join = true;
+    }
+    return least < UINT64_MAX;
+}
+
+uint32_t kvi_lsm_join_postponed(const kvi_version *v)
+{
+    uint32_t count = kvi_lsm_table_count(v);
+
+    return count + count / RETRY_PART + 1;
+}

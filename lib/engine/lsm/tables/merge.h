@@ -1,0 +1,27 @@
+/*
+ * Cursors over several cursors: a level (adjacent tables) and a merge (overlapping sources).
+ */
+#ifndef KVI_LSM_MERGE_H
+#define KVI_LSM_MERGE_H
+
+#include "engine/lsm/tables/tables.h"
+
+#define KVI_LSM_MERGE_MAX 1024u /* limit of the sources */
+
+/** Opens a cursor over the files of one level from 1 on, or any list of disjoint files that ascends
+ *  by key. The caller owns files, which outlives the cursor, and keeps each file referenced
+ *  (through a version). Opens one table at a time; a single file at once. */
+int kvi_lsm_level_cursor(kvi_lsm_tables *t, kvi_version_file *const *files, uint32_t count,
+                         enum kvi_sst_scan how, kvi_cursor **out) KVI_NODISCARD;
+
+/** Opens a cursor over count sources without common entries. Takes over the sources and closes
+ *  them, even on failure. Moves in both directions. count 0: an empty cursor; count 1: the source
+ *  itself. */
+int kvi_lsm_merge_cursor(const kvi_mem *mem, kvi_cursor **sources, uint32_t count, kvi_cursor **out)
+    KVI_NODISCARD;
+
+/** Moves c to its last entry before (key, tag), also if writers insert entries into a memtable
+ *  meanwhile. A seek and one step back would stop on such an entry. */
+int kvi_lsm_seek_below(kvi_cursor *c, kvi_slice key, uint64_t tag) KVI_NODISCARD;
+
+#endif

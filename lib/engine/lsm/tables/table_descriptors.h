@@ -1,0 +1,37 @@
+/*
+ * The file descriptors of open tables: the limit that the stores of a process share, and the wait
+ * of a thread that lacks one.
+ *
+ * 1. The members of a pool together keep at most pool->max tables open. Only tables that are in
+ *    use, and a few for each store, can exceed that, so no store fails or waits for the limit.
+ * 2. A store that opens a table at the limit advances the clock hand of the next other member. So
+ *    idle stores lose all their tables to busy ones. If that member has more open tables, it loses
+ *    one even if all are in demand. Otherwise the store may have to close one of its own.
+ * 3. The opening thread closes the other store's table itself, because that store may have no
+ *    thread. Meanwhile it holds no lock, and keeps the store from leaving the pool.
+ * 4. A table is *awaited* while it has a descriptor, but is neither in the clock nor used by a
+ *    cursor. Then running calls will add it to the clock or close it, without the help of the
+ *    application. A thread that lacks a descriptor sleeps only for such tables.
+ *
+ * Any thread.
+ */
+#ifndef KVI_LSM_TABLE_DESCRIPTORS_H
+#define KVI_LSM_TABLE_DESCRIPTORS_H
+
+#include "engine/lsm/tables/tables.h"
+
+#define KVI_LSM_TABLES_OPEN_MIN 4u /* that a store may keep open, whatever the others have */
+
+/** Returns how many tables may be open now. Requires t->lock. */
+uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t);
+
+/** Sleeps until an awaited table may have been closed or added. Returns false if there is none. */
+bool kvi_lsm_tables_await(kvi_lsm_tables *t);
+
+/** Records a change of (4). A table with a cursor does not become awaited. */
+void kvi_lsm_table_set_awaited(kvi_lsm_table *table, bool awaited);
+
+/** Wakes the threads that lack a descriptor, so that they poll the epoch. */
+void kvi_lsm_tables_wake(kvi_lsm_tables *t);
+
+#endif

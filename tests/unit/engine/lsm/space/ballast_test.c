@@ -1,0 +1,246 @@
+/*
+ * Disk space that is held while the disk is full (lsm/space/ballast.h).
+ */
+#include "engine/lsm/space/ballast.h"
+#include "unit/engine/lsm/fixture.h"
+
+#define DISK (1u << 20)
+
+static engine t;
+
+static void set_capacity(uint64_t bytes)
+{
+    kvi_sim_fs_faults faults = {.capacity = bytes};
+
+    kvi_sim_fs_set_faults(t.env.fs, &faults);
+}
+
+static uint64_t held(void)
+{
+    return atomic_load(&t.l->disk_space.held);
+}
+
+static unsigned fill(void)
+{
+    unsigned n = 0;
+    int r;
+
+    engine_begin(&t);
+    t.options.shape.memtable_bytes = 32 << 10;
+    t.options.shape.level0_compact = 4;
+    t.options.shape.table_bytes = 64 << 10;
+    engine_open(&t);
+    set_capacity(DISK);
+    while ((r = engine_try_put(&t, n, 0)) == KV_OK)
+        n++;
+    FAILS(r, KV_ENOSPC, "");
+    return n;
+}
+
+Test(lsm_ballast, it_is_held_over_a_close_and_by_the_next_session)
+{
+    unsigned n = fill();
+    uint64_t bytes;
+
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    set_capacity(kvi_sim_fs_used(t.env.fs));
+    engine_open(&t);
+    bytes = held();
+    cr_assert_geq(bytes, 64 << 10);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TMP), 1);
+    cr_assert_eq(engine_stats(&t).disk_bytes + 48, kvi_sim_fs_used(t.env.fs), "it counts as used");
+    engine_check(&t, 0, n, 0);
+    engine_end(&t);
+}
+
+Test(lsm_ballast, ballast_is_released_for_a_flush_or_if_unneeded)
+{
+    unsigned n = fill();
+
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    set_capacity(kvi_sim_fs_used(t.env.fs));
+    engine_open(&t);
+    cr_assert_gt(held(), 0);
+    engine_delete(&t, 0);
+    OK(engine_flush(&t));
+    for (unsigned i = 1; i < n; i++)
+        engine_delete(&t, i);
+    kvi_sim_clock_advance(&t.env.clock, KVI_SECOND_NS);
+    engine_put(&t, n, 0);
+    engine_idle(&t);
+    engine_check_none(&t, 0, n);
+    engine_check(&t, n, n + 1, 0);
+    engine_repair(&t);
+    kvi_lsm_disk_space_measure(t.l);
+    cr_assert_eq(held(), 0);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TMP), 0);
+    engine_end(&t);
+}
+
+Test(lsm_ballast, it_takes_the_space_of_tables_that_the_close_deletes)
+{
+    unsigned n = fill();
+    uint64_t capacity, taken;
+
+    engine_idle(&t);
+    for (unsigned i = 0; i < n; i += 2)
+        engine_delete(&t, i);
+    OK(engine_flush(&t));
+    while (!atomic_load(&t.l->obsolete_files)) {
+        kvi_sim_clock_advance(&t.env.clock, KVI_SECOND_NS); /* sampling finds the deleted values */
+        cr_assert_eq(kvi_sim_exec_run_all(&t.env.exec, 1), 1);
+        (void)kvi_epoch_poll(t.l->epoch);
+    }
+    (void)kvi_lsm_ballast_release(t.l);
+    capacity = kvi_sim_fs_used(t.env.fs);
+    set_capacity(capacity);
+    kvi_lsm_disk_space_measure(t.l);
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    taken = capacity - kvi_sim_fs_used(t.env.fs);
+    set_capacity(kvi_sim_fs_used(t.env.fs));
+    engine_open(&t);
+    cr_assert_gt(held(), taken, "other files have taken most of it");
+    engine_end(&t);
+}
+
+/* The tables are far larger than the shape says, as those of a deep level or of a session with more
+ * memory. Other files take the rest of the disk while the store is closed. */
+Test(lsm_ballast, it_has_space_for_the_rewrite_of_a_large_table)
+{
+    const unsigned keys = 12000;
+    uint64_t before;
+
+    engine_begin(&t);
+    t.options.shape.memtable_bytes = 1 << 20;
+    t.options.shape.table_bytes = 512 << 10;
+    t.options.shape.level0_compact = 1;
+    engine_open(&t);
+    engine_put_all(&t, 0, keys, 0);
+    OK(engine_flush(&t));
+    engine_idle(&t);
+    t.options.shape.memtable_bytes = 32 << 10;
+    t.options.shape.table_bytes = 8 << 10;
+    engine_restart(&t);
+    before = kvi_version_bytes(engine_version(&t));
+    set_capacity(kvi_sim_fs_used(t.env.fs) + before - before / 16);
+    kvi_lsm_disk_space_measure(t.l);
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    set_capacity(kvi_sim_fs_used(t.env.fs));
+    engine_open(&t);
+    for (unsigned i = 0; i < keys; i += 1000)
+        engine_delete_range(&t, i, i + 300);
+    OK(engine_flush(&t));
+    engine_idle(&t);
+    cr_assert_lt(kvi_version_bytes(engine_version(&t)), before / 5 * 4, "deletes free nothing");
+    engine_end(&t);
+}
+
+Test(lsm_ballast, each_kind_of_work_retries_once_after_a_release)
+{
+    (void)fill();
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    set_capacity(kvi_sim_fs_used(t.env.fs));
+    engine_open(&t);
+    cr_assert_gt(held(), 0);
+    cr_assert(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_FLUSH));
+    cr_assert_eq(held(), 0);
+    cr_assert(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_LOG), "it may have failed meanwhile");
+    cr_assert_not(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_LOG));
+    cr_assert_not(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_FLUSH));
+    engine_end(&t);
+}
+
+/* A compaction finds no space beside the ballast. Its unfinished tables take whole blocks, so their
+ * deletion frees more than their bytes. A new ballast would make the next attempt fail as well. */
+Test(lsm_ballast, it_is_not_made_again_from_the_space_of_failed_work)
+{
+    uint64_t capacity;
+
+    (void)fill();
+    engine_idle(&t);
+    (void)kvi_lsm_ballast_release(t.l);
+    capacity = kvi_sim_fs_used(t.env.fs) + (64 << 10);
+    set_capacity(capacity);
+    kvi_lsm_disk_space_renew_ballast(t.l);
+    cr_assert_gt(held(), 0);
+    set_capacity(capacity - 4096);
+    cr_assert(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_COMPACTION));
+    set_capacity(capacity);
+    kvi_lsm_disk_space_measure(t.l);
+    cr_assert_eq(held(), 0);
+    engine_end(&t);
+}
+
+/* Returns a number that tells one ballast file from the next; 0: there is none. */
+static uint64_t birth_of_ballast(void)
+{
+    kvi_os_fs *fs = t.env.os.fs;
+    uint64_t birth = 0;
+    kvi_file_name name;
+    kvi_os_dir *dir;
+    bool created;
+
+    kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
+    OK(fs->ops->open_dir(fs, t.options.path, false, &created, &dir));
+    (void)dir->ops->birth(dir, name, &birth);
+    OK(dir->ops->close(dir));
+    return birth;
+}
+
+/* With smaller memtables, the recovery has to flush some of the log. Returns true if it has needed
+ * the ballast beside these free bytes. */
+static bool recover_with(uint64_t free_bytes)
+{
+    unsigned n = fill();
+    uint64_t before;
+    bool released;
+
+    OK(engine_flush(&t));
+    for (unsigned i = 0; i < 400; i++)
+        engine_delete(&t, i);
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    before = birth_of_ballast();
+    cr_assert_neq(before, 0);
+    set_capacity(kvi_sim_fs_used(t.env.fs) + free_bytes);
+    t.options.shape.memtable_bytes = 4 << 10;
+    engine_open(&t);
+    released = birth_of_ballast() != before;
+    engine_check_none(&t, 0, 400);
+    engine_check(&t, 400, n, 0);
+    engine_end(&t);
+    return released;
+}
+
+/* The search ends where the tables of the recovery fit, but the new manifest does not. */
+Test(lsm_ballast, it_is_released_for_a_recovery)
+{
+    uint64_t few = 0, enough = 32 << 10;
+
+    cr_assert(recover_with(few) && !recover_with(enough));
+    while (enough - few > 256) {
+        uint64_t middle = (few + enough) / 2;
+
+        *(recover_with(middle) ? &few : &enough) = middle;
+    }
+}
+
+/* A plan or a strong get may use the reserve of a full node. The ballast is a part of it. */
+Test(lsm_ballast, it_counts_for_the_reserve_that_is_lent)
+{
+    (void)fill();
+    engine_idle(&t);
+    (void)kvi_lsm_ballast_release(t.l);
+    set_capacity(kvi_sim_fs_used(t.env.fs) + engine_stats(&t).disk_reserve / 32 * 31);
+    kvi_lsm_disk_space_measure(t.l);
+    cr_assert(kvi_lsm_disk_space_is_low(t.l) && kvi_lsm_disk_space_has_half_reserve(t.l));
+    (void)kvi_lsm_ballast_release(t.l);
+    set_capacity(kvi_sim_fs_used(t.env.fs) + engine_stats(&t).disk_reserve / 4);
+    cr_assert_not(kvi_lsm_disk_space_has_half_reserve(t.l));
+    engine_end(&t);
+}
