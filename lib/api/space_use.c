@@ -3,7 +3,6 @@
  */
 #include "api/space_use.h"
 
-#include "engine/lsm/charge.h"
 #include "system/base/error.h"
 #include "system/base/hash.h"
 #include "system/base/key_text.h"
@@ -14,7 +13,7 @@ int kvi_api_space_handle_new(kvi_api_store *s, size_t bytes, kv **out)
 
     if (!handle)
         return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a keyspace handle", bytes);
-    kvi_lsm_charge_buffer(&s->budget, 0, bytes);
+    kvi_budget_charge_lent(&s->budget, KVI_BUDGET_WORK, 0, bytes);
     handle->store = s;
     *out = handle;
     return KV_OK;
@@ -25,7 +24,7 @@ void kvi_api_space_handle_free(kv *handle, size_t bytes)
     kvi_api_store *s = handle->store;
 
     kvi_mem_free(s->env.mem, handle);
-    kvi_lsm_charge_buffer(&s->budget, bytes, 0);
+    kvi_budget_charge_lent(&s->budget, KVI_BUDGET_WORK, bytes, 0);
 }
 
 static bool has_name(const kvi_list *uses, uint64_t name_hash)

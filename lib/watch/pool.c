@@ -21,10 +21,8 @@ bool kvi_watch_pool_take(kvi_watch_pool *p, size_t bytes)
         if (bytes > p->limit - used)
             return false;
     } while (!atomic_compare_exchange_weak(&p->used, &used, used + bytes));
-    if (p->budget) {
-        kvi_budget_charge_reclaiming(p->budget, KVI_BUDGET_WORK, bytes);
-        kvi_budget_lend(p->budget, bytes);
-    }
+    if (p->budget)
+        kvi_budget_charge_lent(p->budget, KVI_BUDGET_WORK, 0, bytes);
     return true;
 }
 
@@ -33,10 +31,8 @@ void kvi_watch_pool_give(kvi_watch_pool *p, size_t bytes)
     size_t before = atomic_fetch_sub(&p->used, bytes);
 
     KVI_ASSERT(before >= bytes);
-    if (p->budget) {
-        kvi_budget_end_lend(p->budget, bytes);
-        kvi_budget_release(p->budget, KVI_BUDGET_WORK, bytes);
-    }
+    if (p->budget)
+        kvi_budget_charge_lent(p->budget, KVI_BUDGET_WORK, bytes, 0);
 }
 
 int kvi_watch_pool_alloc(kvi_watch_pool *p, size_t bytes, void **out)

@@ -62,13 +62,7 @@ static void settle(kv_batch *b)
 {
     size_t now = b->bytes.cap + b->entries.cap + b->ops.cap;
 
-    if (now > b->charged) {
-        kvi_budget_charge_reclaiming(&b->object.store->budget, KVI_BUDGET_WORK, now - b->charged);
-        kvi_budget_lend(&b->object.store->budget, now - b->charged);
-    } else if (now < b->charged) {
-        kvi_budget_end_lend(&b->object.store->budget, b->charged - now);
-        kvi_budget_release(&b->object.store->budget, KVI_BUDGET_WORK, b->charged - now);
-    }
+    kvi_budget_charge_lent(&b->object.store->budget, KVI_BUDGET_WORK, b->charged, now);
     b->charged = now;
 }
 

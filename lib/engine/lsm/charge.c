@@ -1,26 +1,9 @@
 /*
- * Charges the memory that the engine keeps between operations; see the header for the contract.
+ * Charges the memory of the current version; see the header for the contract.
  */
 #include "engine/lsm/charge.h"
 
 #define VERSION_PART 4u /* of the budget; see invariant 3 */
-
-static void change_charge(kvi_budget *b, enum kvi_budget_consumer consumer, size_t before,
-                          size_t after)
-{
-    if (after > before) {
-        kvi_budget_charge_reclaiming(b, consumer, after - before);
-        kvi_budget_lend(b, after - before);
-    } else {
-        kvi_budget_end_lend(b, before - after);
-        kvi_budget_release(b, consumer, before - after);
-    }
-}
-
-void kvi_lsm_charge_buffer(kvi_budget *b, size_t before, size_t after)
-{
-    change_charge(b, KVI_BUDGET_WORK, before, after);
-}
 
 static size_t descriptions_of(const kvi_version *v)
 {
@@ -36,7 +19,7 @@ void kvi_lsm_charge_version(kvi_lsm_tables *t, const kvi_version *before, const 
     kvi_budget *b = t->sst->budget;
     size_t from = descriptions_of(before), to = descriptions_of(after);
 
-    change_charge(b, KVI_BUDGET_TABLE, from, to);
+    kvi_budget_charge_lent(b, KVI_BUDGET_TABLE, from, to);
     kvi_os_mutex_lock(&t->lock);
     t->memory_max += kvi_min_size(from, b->limit / VERSION_PART);
     t->memory_max -= kvi_min_size(to, b->limit / VERSION_PART);

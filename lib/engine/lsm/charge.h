@@ -1,7 +1,6 @@
 /*
- * Charges the memory that the engine keeps between operations, and that has no other account: the
- * descriptions of the tables, the flushed range tombstones, and the buffer of the log. Handles
- * of keyspaces are charged in the same way.
+ * Charges the memory of the current version to the budget: the descriptions of its tables, and its
+ * range tombstones.
  *
  * 1. No flush frees this memory, so it is lent (base/budget.h, 4) and never blocks a write.
  * 2. Only the current version counts. An older one shares most of its descriptions with it.
@@ -16,8 +15,6 @@
 #include "engine/lsm/tables/tables.h"
 #include "system/base/budget.h"
 
-/** Changes the charge for a buffer from `before` to `after` bytes. */
-void kvi_lsm_charge_buffer(kvi_budget *b, size_t before, size_t after);
 /** Changes the charge from one version to another. NULL: no version. */
 void kvi_lsm_charge_version(kvi_lsm_tables *t, const kvi_version *before, const kvi_version *after);
 

@@ -42,10 +42,10 @@ typedef size_t kvi_budget_reclaim_fn(void *user, size_t want);
 
 typedef struct kvi_budget {
     size_t limit;
-    size_t headroom; /* see invariant 5; 0 unless it is set before the budget is shared */
+    size_t headroom; /* bytes that the reclaimer keeps free; set before the budget is shared */
     _Atomic size_t used;
     _Atomic size_t lent;  /* part of used: held by results and idle iterators */
-    _Atomic bool pressed; /* a writer has waited in vain: see invariant 4 */
+    _Atomic bool pressed; /* a writer has waited in vain, so a memtable may exceed the limit */
     /* Evicted and no longer part of used, but not yet freed: readers may use it. */
     _Atomic size_t leaving;
     _Atomic size_t held[KVI_BUDGET_COUNT];
@@ -84,6 +84,20 @@ void kvi_budget_end_lend(kvi_budget *b, size_t bytes);
  *  time. */
 void kvi_budget_allow_lent_excess(kvi_budget *b, bool pressed);
 void kvi_budget_release(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes);
+
+/** Changes a charge for lent memory from `before` to `after` bytes. A larger charge may call the
+ *  reclaimer, so the caller holds no lock that the reclaimer takes. */
+static inline void kvi_budget_charge_lent(kvi_budget *b, enum kvi_budget_consumer consumer,
+                                          size_t before, size_t after)
+{
+    if (after > before) {
+        kvi_budget_charge_reclaiming(b, consumer, after - before);
+        kvi_budget_lend(b, after - before);
+    } else if (after < before) {
+        kvi_budget_end_lend(b, before - after);
+        kvi_budget_release(b, consumer, before - after);
+    }
+}
 
 static inline size_t kvi_budget_held(const kvi_budget *b, enum kvi_budget_consumer consumer)
 {

@@ -39,7 +39,7 @@ static bool group_take(kvi_key_pool_group *g, size_t bytes, size_t most)
 
 static void uncharge(kvi_key_pool *p, size_t bytes)
 {
-    kvi_budget_release(p->budget, KVI_BUDGET_WORK, bytes);
+    kvi_budget_charge_lent(p->budget, KVI_BUDGET_WORK, bytes, 0);
     if (p->group)
         atomic_fetch_sub(&p->group->used, bytes);
 }
@@ -54,13 +54,12 @@ static int block_new(kvi_key_pool *p, size_t bytes, size_t most, block **list)
                              "all transactions together have reached their limit of %zu bytes; "
                              "commit or free some, or raise kv_options.memory",
                              most);
-    kvi_budget_charge_reclaiming(p->budget, KVI_BUDGET_WORK, bytes);
+    kvi_budget_charge_lent(p->budget, KVI_BUDGET_WORK, 0, bytes);
     b = kvi_mem_alloc(p->mem, sizeof *b + bytes);
     if (!b) {
         uncharge(p, bytes);
         return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a transaction", bytes);
     }
-    kvi_budget_lend(p->budget, bytes);
     b->bytes = bytes;
     b->next = *list;
     *list = b;
@@ -73,7 +72,6 @@ static void blocks_free(kvi_key_pool *p, block **list)
         block *b = *list;
 
         *list = b->next;
-        kvi_budget_end_lend(p->budget, b->bytes);
         uncharge(p, b->bytes);
         kvi_mem_free(p->mem, b);
     }

@@ -61,13 +61,7 @@ void kvi_meter_init(kvi_meter *m, const kvi_mem *below, kvi_budget *budget)
 
 static void set_charge(kvi_meter *m, size_t bytes)
 {
-    if (bytes > m->charged) {
-        kvi_budget_charge_reclaiming(m->budget, KVI_BUDGET_NET, bytes - m->charged);
-        kvi_budget_lend(m->budget, bytes - m->charged);
-    } else {
-        kvi_budget_end_lend(m->budget, m->charged - bytes);
-        kvi_budget_release(m->budget, KVI_BUDGET_NET, m->charged - bytes);
-    }
+    kvi_budget_charge_lent(m->budget, KVI_BUDGET_NET, m->charged, bytes);
     m->charged = bytes;
 }
 

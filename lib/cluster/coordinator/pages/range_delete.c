@@ -72,14 +72,8 @@ static void fail(range_delete *d, int err, const char *detail)
 
 static void set_charge(range_delete *d, size_t bytes)
 {
-    kvi_budget *budget = d->job.jobs->budget;
-
-    kvi_budget_end_lend(budget, d->charged);
-    kvi_budget_release(budget, KVI_BUDGET_WORK, d->charged);
+    kvi_budget_charge_lent(d->job.jobs->budget, KVI_BUDGET_WORK, d->charged, bytes);
     d->charged = bytes;
-    if (bytes > 0)
-        kvi_budget_charge_reclaiming(budget, KVI_BUDGET_WORK, bytes);
-    kvi_budget_lend(budget, bytes);
 }
 
 /* --- requests --------------------------------------------------------------------------------- */

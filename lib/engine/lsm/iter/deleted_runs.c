@@ -6,7 +6,6 @@
 
 #include <string.h>
 
-#include "engine/lsm/charge.h"
 #include "engine/lsm/engine.h"
 #include "system/base/check.h"
 #include "system/base/rng.h"
@@ -72,7 +71,7 @@ static void set_key_max(runs *t, run *r, size_t key_max)
     size_t before = r->key_max > 0 ? sizeof *r + (size_t)RUN_KEYS * r->key_max : 0;
     size_t after = key_max > 0 ? sizeof *r + RUN_KEYS * key_max : 0;
 
-    kvi_lsm_charge_buffer(t->l->budget, before, after);
+    kvi_budget_charge_lent(t->l->budget, KVI_BUDGET_WORK, before, after);
     t->bytes = t->bytes - before + after;
     r->key_max = (uint32_t)key_max;
 }

@@ -67,23 +67,14 @@ static int save_key(kvi_lsm_iter *it, kvi_slice key)
 
 static int save_value(kvi_lsm_iter *it, kvi_slice value)
 {
-    kvi_budget *budget = it->l->budget;
-    size_t before;
     int err;
 
     if (it->value.cap > KVI_LSM_ITER_VALUE_KEPT_MAX && value.len <= KVI_LSM_ITER_VALUE_KEPT_MAX)
         kvi_buf_deinit(&it->value);
     kvi_buf_clear(&it->value);
     err = kvi_buf_append(&it->value, value.data, value.len);
-    before = it->charged;
+    kvi_budget_charge_lent(it->l->budget, KVI_BUDGET_WORK, it->charged, it->value.cap);
     it->charged = it->value.cap;
-    if (it->charged > before) {
-        kvi_budget_charge(budget, KVI_BUDGET_WORK, it->charged - before);
-        kvi_budget_lend(budget, it->charged - before);
-    } else if (it->charged < before) {
-        kvi_budget_end_lend(budget, before - it->charged);
-        kvi_budget_release(budget, KVI_BUDGET_WORK, before - it->charged);
-    }
     return err;
 }
 

@@ -297,8 +297,7 @@ void kvi_lsm_iter_close(kvi_lsm_iter *it)
     kvi_buf_deinit(&it->stretch.start);
     kvi_buf_deinit(&it->key);
     kvi_buf_deinit(&it->value);
-    kvi_budget_end_lend(l->budget, it->charged);
-    kvi_budget_release(l->budget, KVI_BUDGET_WORK, it->charged);
+    kvi_budget_charge_lent(l->budget, KVI_BUDGET_WORK, it->charged, 0);
     kvi_mem_free(l->mem, it->failure_detail);
     kvi_mem_free(l->mem, it);
 }

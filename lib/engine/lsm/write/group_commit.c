@@ -24,7 +24,6 @@
  */
 #include <stdio.h>
 
-#include "engine/lsm/charge.h"
 #include "engine/lsm/engine.h"
 #include "engine/lsm/write/log_record.h"
 #include "system/base/check.h"
@@ -96,7 +95,7 @@ static void encode(const kvi_lsm_write *w, uint8_t *record)
 static void drop_buffer(kvi_lsm *l)
 {
     kvi_mem_free(l->mem, l->log_buffer);
-    kvi_lsm_charge_buffer(l->budget, l->log_buffer_len, 0);
+    kvi_budget_charge_lent(l->budget, KVI_BUDGET_WORK, l->log_buffer_len, 0);
     l->log_buffer = NULL;
     l->log_buffer_len = 0;
 }
@@ -112,7 +111,7 @@ static uint8_t *buffer(kvi_lsm *l, size_t len)
     kvi_budget_make_space(l->budget, cap);
     l->log_buffer = kvi_mem_alloc(l->mem, cap);
     l->log_buffer_len = l->log_buffer ? cap : 0;
-    kvi_lsm_charge_buffer(l->budget, 0, l->log_buffer_len);
+    kvi_budget_charge_lent(l->budget, KVI_BUDGET_WORK, 0, l->log_buffer_len);
     if (!l->log_buffer)
         (void)kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for log records", len);
     return l->log_buffer;

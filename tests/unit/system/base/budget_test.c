@@ -76,6 +76,19 @@ Test(base_budget, lent_memory_stops_no_memtable)
     cr_assert_eq(kvi_budget_reserve(&b, KVI_BUDGET_MEMTABLE, 1), KV_ENOMEM);
 }
 
+Test(base_budget, lent_charge_follows_the_size_of_its_memory)
+{
+    static const size_t sizes[] = {0, 30, 30, 150, 10, 0};
+    kvi_budget b;
+
+    kvi_budget_init(&b, 100);
+    for (size_t i = 1; i < sizeof sizes / sizeof *sizes; i++) {
+        kvi_budget_charge_lent(&b, KVI_BUDGET_WORK, sizes[i - 1], sizes[i]);
+        cr_assert_eq(kvi_budget_held(&b, KVI_BUDGET_WORK), sizes[i]);
+        cr_assert(b.used == sizes[i] && b.lent == sizes[i]);
+    }
+}
+
 Test(base_budget, pinned_blocks_do_not_block_a_pressed_writer)
 {
     kvi_budget b;
