@@ -75,6 +75,9 @@ static inline bool kvi_os_spin(kvi_os_executor *e, uint32_t *iteration)
  *  a crash. kvi_os_pool_free() stops and frees it. */
 int kvi_os_pool_new(const kvi_mem *mem, unsigned threads, kvi_os_executor **out) KVI_NODISCARD;
 
+/** Waits until each thread of the pool has its name and its scheduling policy. */
+void kvi_os_pool_wait_ready(kvi_os_executor *pool);
+
 /** NULL is allowed. */
 void kvi_os_pool_free(kvi_os_executor *pool);
 

@@ -9,7 +9,7 @@
  * SIGKILL could end the child.
  *
  * The thread inherits the nice value and the affinity of the thread that starts it, but not a
- * real-time policy. It has its name and its policy when the start returns.
+ * real-time policy. It is ready once it has its name and its policy.
  *
  * The struct is in the caller's memory and must not move from start to join. Each started thread is
  * joined once, by another thread.
@@ -19,6 +19,7 @@
 
 #include <stdatomic.h>
 
+#include "system/os/event.h"
 #include "system/os/lock.h"
 
 #define KVI_OS_THREAD_NAME_MAX 15 /* bytes; the limit on Linux */
@@ -29,18 +30,36 @@ typedef struct kvi_os_thread {
     kvi_native_thread native;
     void (*fn)(void *user);
     void *user;
+    kvi_os_event ready;
 } kvi_os_thread;
 
 /** Runs fn(user) on a new thread; user is borrowed until fn returns. name is copied. Returns KV_OK,
  *  or KV_ENOMEM if the system cannot create a thread. After an error there is nothing to join. */
-int kvi_os_thread_start(kvi_os_thread *t, const char *name, void (*fn)(void *user), void *user)
+int kvi_os_thread_create(kvi_os_thread *t, const char *name, void (*fn)(void *user), void *user)
     KVI_NODISCARD;
+
+/** Waits until the thread is ready. Right after its creation, that takes two context switches. */
+static inline void kvi_os_thread_wait_ready(kvi_os_thread *t)
+{
+    (void)kvi_os_event_wait(&t->ready, NULL);
+}
+
+/** Creates a thread as kvi_os_thread_create() does, and waits until it is ready. */
+KVI_NODISCARD static inline int kvi_os_thread_start(kvi_os_thread *t, const char *name,
+                                                    void (*fn)(void *user), void *user)
+{
+    int err = kvi_os_thread_create(t, name, fn, user);
+
+    if (!err)
+        kvi_os_thread_wait_ready(t);
+    return err;
+}
 
 /** Waits until fn has returned. The caller holds no lock that fn takes. */
 void kvi_os_thread_join(kvi_os_thread *t);
 
-/** Returns whether the caller runs on this thread. Valid between start and join, on any thread,
- *  including inside fn. */
+/** Returns whether the caller runs on this thread. Valid inside fn, and on any other thread from
+ *  when this one is ready until it is joined. */
 bool kvi_os_thread_is_self(const kvi_os_thread *t);
 
 /** The side of a memory barrier for threads that check a flag often. It costs nothing on a system

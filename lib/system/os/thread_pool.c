@@ -148,7 +148,7 @@ static int start_threads(pool *p, unsigned threads)
         char name[24];
 
         (void)snprintf(name, sizeof name, "kv-worker-%u", p->count);
-        err = kvi_os_thread_start(&p->threads[p->count], name, run_thread, p);
+        err = kvi_os_thread_create(&p->threads[p->count], name, run_thread, p);
         p->count += !err;
     }
     return err;
@@ -207,6 +207,14 @@ int kvi_os_pool_new(const kvi_mem *mem, unsigned threads, kvi_os_executor **out)
     }
     *out = &p->base;
     return KV_OK;
+}
+
+void kvi_os_pool_wait_ready(kvi_os_executor *e)
+{
+    pool *p = (pool *)(void *)e;
+
+    for (unsigned i = 0; i < p->count; i++)
+        kvi_os_thread_wait_ready(&p->threads[i]);
 }
 
 void kvi_os_pool_free(kvi_os_executor *e)

@@ -1,8 +1,8 @@
 /*
  * A thread based on POSIX threads; see the header for the contract.
  *
- * The new thread may run before pthread_create() has stored its id. So it stores the id itself, and
- * the starting thread waits for that.
+ * The new thread may run before pthread_create() has stored its id. So it stores the id itself,
+ * before it is ready.
  */
 #include "system/base/posix/extensions.h"
 
@@ -22,7 +22,6 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
-#include "system/os/event.h"
 #include "system/os/posix/errno_text.h"
 #include "system/os/posix/fork_handlers.h"
 #include "system/os/posix/signal_mask.h"
@@ -60,16 +59,9 @@ static void leave_real_time(void)
         (void)pthread_setschedparam(pthread_self(), SCHED_OTHER, &usual);
 }
 
-/* On the stack of the starting thread. */
-typedef struct start {
-    kvi_os_thread *thread;
-    kvi_os_event ready;
-} start;
-
 static void *run_thread(void *arg)
 {
-    start *s = arg;
-    kvi_os_thread *t = s->thread;
+    kvi_os_thread *t = arg;
     /* Permanently: a callback could pass this thread's id to the host application. */
     int former = kvi_os_cancel_defer();
 
@@ -79,7 +71,7 @@ static void *run_thread(void *arg)
     leave_real_time();
     /* Before any use of thread-local storage, which may need the lock of the dynamic loader. The
      * starting thread holds that lock in a library's constructor. */
-    kvi_os_event_set(&s->ready, KV_OK);
+    kvi_os_event_set(&t->ready, KV_OK);
     kvi_os_fork_set_child_mask(&t->native.starter_mask);
     t->fn(t->user);
     return NULL;
@@ -88,24 +80,20 @@ static void *run_thread(void *arg)
 /* Creates the thread while the mask is changed, because a new thread inherits it. */
 static int create_masked(kvi_os_thread *t)
 {
-    start s = {.thread = t};
     sigset_t blocked;
     pthread_t id;
     int err;
 
     kvi_os_fork_add_handlers();
     kvi_os_signal_mask_fill(&blocked);
-    kvi_os_event_init(&s.ready);
+    kvi_os_event_init(&t->ready);
     (void)pthread_sigmask(SIG_SETMASK, &blocked, &t->native.starter_mask);
-    err = pthread_create(&id, NULL, run_thread, &s);
+    err = pthread_create(&id, NULL, run_thread, t);
     (void)pthread_sigmask(SIG_SETMASK, &t->native.starter_mask, NULL);
-    if (!err)
-        (void)kvi_os_event_wait(&s.ready, NULL);
-    kvi_os_event_deinit(&s.ready);
     return err;
 }
 
-int kvi_os_thread_start(kvi_os_thread *t, const char *name, void (*fn)(void *user), void *user)
+int kvi_os_thread_create(kvi_os_thread *t, const char *name, void (*fn)(void *user), void *user)
 {
     kvi_os_errno_text cause;
     int err;
@@ -124,6 +112,7 @@ void kvi_os_thread_join(kvi_os_thread *t)
 {
     int err, cancel = kvi_os_cancel_defer();
 
+    kvi_os_thread_wait_ready(t);
     KVI_ASSERT(!kvi_os_thread_is_self(t));
     err = pthread_join(t->native.id, NULL);
     kvi_os_cancel_restore(cancel);

@@ -32,7 +32,7 @@ static unsigned run_thread(void *arg)
     return 0;
 }
 
-int kvi_os_thread_start(kvi_os_thread *t, const char *name, void (*fn)(void *user), void *user)
+int kvi_os_thread_create(kvi_os_thread *t, const char *name, void (*fn)(void *user), void *user)
 {
     kvi_os_win_cause cause;
 
@@ -45,6 +45,8 @@ int kvi_os_thread_start(kvi_os_thread *t, const char *name, void (*fn)(void *use
         return kvi_error_set(KV_ENOMEM, "cannot start a thread: %s",
                              kvi_os_win_error_text(_doserrno, &cause));
     set_name(t->native.handle, name);
+    kvi_os_event_init(&t->ready);
+    kvi_os_event_set(&t->ready, KV_OK);
     (void)ResumeThread(t->native.handle);
     return KV_OK;
 }
