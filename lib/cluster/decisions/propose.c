@@ -64,6 +64,36 @@ static void try_later(kvi_decisions *d)
         answered_ns(d) + kvi_backoff_jittered_ns(BACKOFF, d->proposal.tries, &d->cluster->rng);
 }
 
+/** Returns the statistics of this voter's attempts in this epoch. A new epoch resets them. */
+static kvi_contest *contest_of(kvi_decisions *d, uint64_t epoch)
+{
+    if (d->proposal.contest.epoch != epoch)
+        d->proposal.contest = (kvi_contest){.epoch = epoch};
+    return &d->proposal.contest;
+}
+
+/** Lets each round allow at least this time for the disks, up to KVI_PROPOSE_DISKS_MAX_NS. */
+static void allow_for_disks(kvi_contest *c, uint64_t ns)
+{
+    c->disks_ns = kvi_max_u64(c->disks_ns, kvi_min_u64(ns, KVI_PROPOSE_DISKS_MAX_NS));
+}
+
+void kvi_propose_voted(kvi_decisions *d, uint64_t epoch, bool for_rival, uint64_t took_ns)
+{
+    uint64_t ns = kvi_min_u64(2 * took_ns, KVI_PROPOSE_DISKS_MAX_NS);
+    kvi_contest *c;
+
+    if (!d->cluster->ring || epoch != kvi_ring_epoch(d->cluster->ring) + 1 ||
+        ns < KVI_PROPOSE_PAUSE_NS)
+        return;
+    c = contest_of(d, epoch);
+    allow_for_disks(c, ns);
+    if (for_rival)
+        c->resume_ns = kvi_max_u64(c->resume_ns, d->cluster->now_ns + ns);
+    else
+        d->proposal.retry_at = kvi_max_u64(d->proposal.retry_at, d->cluster->now_ns + ns / 2);
+}
+
 /** Accounts for the outcome of the last attempt. Returns true if the next attempt must wait, to
  *  leave time to other proposers. An attempt that no voter granted is no defeat, because it has
  *  interrupted no other proposer. */
@@ -73,7 +103,7 @@ static bool yields(kvi_decisions *d)
     uint64_t now_ns = d->cluster->now_ns;
 
     if (c->late)
-        kvi_contest_allow_for_disks(c, 2 * c->disks_ns + KVI_PROPOSE_PAUSE_NS);
+        allow_for_disks(c, 2 * c->disks_ns + KVI_PROPOSE_PAUSE_NS);
     if (c->granted && c->refused && ++c->defeats > KVI_PROPOSE_DEFEATS_FEW) {
         uint64_t round_ns = answered_ns(d) - now_ns + c->disks_ns + KVI_PROPOSE_PAUSE_NS;
         uint64_t rivals =
@@ -336,7 +366,7 @@ int kvi_propose(kvi_decisions *d, const kvi_ring *next, uint64_t deadline,
         return err;
     }
     kvi_paxos_deinit(&p->paxos);
-    counter = kvi_max_u64(counter, kvi_contest_of(d, p->epoch)->highest);
+    counter = kvi_max_u64(counter, contest_of(d, p->epoch)->highest);
     kvi_paxos_init(&p->paxos, d->mem, d->cluster->self, counter, p->voters, p->voter_count);
     begin_attempt(d);
     return KV_OK;

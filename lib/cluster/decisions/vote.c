@@ -125,7 +125,7 @@ static void written(kvi_record_write *w, int err)
 
         kvi_local_note_unwritten(local, &local->unwritten_votes, "vote", kvi_error_name(err));
     } else {
-        kvi_contest_voted(v->d, v->epoch, v->from != 0, v->d->cluster->now_ns - v->cast_ns);
+        kvi_propose_voted(v->d, v->epoch, v->from != 0, v->d->cluster->now_ns - v->cast_ns);
         state_of(&w->bytes, &state);
         if (v->answer.kind == KVI_PAXOS_PREPARE)
             v->answer.value = state.value;
