@@ -150,7 +150,7 @@ void kvi_repair_tick(kvi_exchanges *s)
         next = l->next;
         if (c->now_ns >= repair->deadline_ns)
             end(s, repair,
-                kvi_error_set(KV_EUNAVAILABLE, "the time-out was over before all nodes were "
+                kvi_error_set(KV_EUNAVAILABLE, "the timeout was over before all nodes were "
                                                "compared; the rest is repaired in the background"));
     }
 }

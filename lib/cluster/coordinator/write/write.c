@@ -396,7 +396,7 @@ static void give_up_if_over(kvi_writer *w)
     if (w->job.canceled)
         give_up(w, KV_ECANCELED, "the request was canceled");
     else if (w->job.cluster->now_ns >= w->request.deadline_ns)
-        give_up(w, KV_EUNAVAILABLE, "the time-out is over");
+        give_up(w, KV_EUNAVAILABLE, "the timeout is over");
     else if (kvi_write_request_is_dropped(&w->request))
         give_up(w, KV_ENOENT, "the keyspace was dropped");
 }

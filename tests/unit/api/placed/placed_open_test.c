@@ -180,7 +180,7 @@ Test(api_placed_open, calls_that_name_no_timeout_take_that_of_the_store)
     check_took("kv_leave", 300);
     how.timeout_ms = 500;
     cr_assert_eq(kv_put(db, "key", 3, "value", 5, &how, NULL), KV_EUNAVAILABLE);
-    check_took("kv_put with a time-out", 500);
+    check_took("kv_put with a timeout", 500);
     kv_result_free(&result);
     OK(kv_close(db));
     kv_sim_free(sim);

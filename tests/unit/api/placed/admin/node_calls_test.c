@@ -313,7 +313,7 @@ CALLS_TEST(a_call_ends_in_time_while_its_node_starts)
     open_node(1);
     begin = kv_sim_now(sim);
     cr_assert_eq(kv_node_stats(machines[1], ids[0], within_ms(100), &stats), KV_EUNAVAILABLE);
-    cr_assert_leq(kv_sim_now(sim) - begin, 110 * KVI_MS_NS, "the call has outlasted its time-out");
+    cr_assert_leq(kv_sim_now(sim) - begin, 110 * KVI_MS_NS, "the call has outlasted its timeout");
     kv_sim_heal(sim);
     OK(kv_node_stats(machines[1], ids[0], NULL, &stats));
 }
