@@ -80,13 +80,13 @@ static int read_current(kvi_os_dir *dir, bool unlock, kvi_crypt *crypt, uint8_t 
     return KV_OK;
 }
 
-KVI_COLD int kvi_current_read(kvi_os_dir *dir, uint8_t store_id[16], uint64_t *manifest_no)
+int kvi_current_read(kvi_os_dir *dir, uint8_t store_id[16], uint64_t *manifest_no)
 {
     return read_current(dir, false, NULL, store_id, manifest_no);
 }
 
-KVI_COLD int kvi_current_unlock(kvi_os_dir *dir, kvi_crypt *crypt, uint8_t store_id[16],
-                                uint64_t *manifest_no)
+int kvi_current_unlock(kvi_os_dir *dir, kvi_crypt *crypt, uint8_t store_id[16],
+                       uint64_t *manifest_no)
 {
     return read_current(dir, true, crypt, store_id, manifest_no);
 }
@@ -105,8 +105,8 @@ static int write_synced(kvi_os_dir *dir, const char *name, const uint8_t *bytes,
     return err ? err : close_err;
 }
 
-KVI_COLD int kvi_current_prepare(kvi_os_dir *dir, const uint8_t store_id[16], uint64_t manifest_no,
-                                 const kvi_crypt *crypt)
+int kvi_current_prepare(kvi_os_dir *dir, const uint8_t store_id[16], uint64_t manifest_no,
+                        const kvi_crypt *crypt)
 {
     const uint8_t *keyring = kvi_crypt_keyring(crypt);
     size_t len = keyring ? ENCRYPTED_LEN : KVI_CURRENT_LEN;
@@ -128,7 +128,7 @@ KVI_COLD int kvi_current_prepare(kvi_os_dir *dir, const uint8_t store_id[16], ui
     return write_synced(dir, KVI_FILE_NAME_CURRENT_NEW, bytes, len);
 }
 
-KVI_COLD int kvi_current_switch(kvi_os_dir *dir)
+int kvi_current_switch(kvi_os_dir *dir)
 {
     int err = dir->ops->rename(dir, KVI_FILE_NAME_CURRENT_NEW, KVI_FILE_NAME_CURRENT);
 

@@ -229,9 +229,9 @@ static int load(loader *l, kvi_os_dir *dir, kvi_version_obsolete_fn *on_obsolete
     return load_number(l, dir, manifest_no, on_obsolete, user, out);
 }
 
-KVI_COLD int kvi_manifest_salvage(const kvi_mem *mem, kvi_os_dir *dir, uint64_t manifest_no,
-                                  kvi_version_obsolete_fn *on_obsolete, void *user,
-                                  kvi_manifest_state *state, kvi_buf *removed, bool *whole)
+int kvi_manifest_salvage(const kvi_mem *mem, kvi_os_dir *dir, uint64_t manifest_no,
+                         kvi_version_obsolete_fn *on_obsolete, void *user,
+                         kvi_manifest_state *state, kvi_buf *removed, bool *whole)
 {
     loader l = {.mem = mem, .salvage = true, .removed = removed};
     int err;
@@ -244,18 +244,16 @@ KVI_COLD int kvi_manifest_salvage(const kvi_mem *mem, kvi_os_dir *dir, uint64_t 
     return err;
 }
 
-KVI_COLD int kvi_manifest_load(const kvi_mem *mem, kvi_os_dir *dir, kvi_crypt *crypt,
-                               kvi_version_obsolete_fn *on_obsolete, void *user,
-                               kvi_manifest_state *out)
+int kvi_manifest_load(const kvi_mem *mem, kvi_os_dir *dir, kvi_crypt *crypt,
+                      kvi_version_obsolete_fn *on_obsolete, void *user, kvi_manifest_state *out)
 {
     loader l = {.mem = mem, .state.store.crypt = crypt};
 
     return load(&l, dir, on_obsolete, user, out);
 }
 
-KVI_COLD int kvi_manifest_open(kvi_manifest *m, kvi_crypt *crypt, uint64_t salt,
-                               kvi_version_obsolete_fn *on_obsolete, void *user,
-                               kvi_manifest_state *out)
+int kvi_manifest_open(kvi_manifest *m, kvi_crypt *crypt, uint64_t salt,
+                      kvi_version_obsolete_fn *on_obsolete, void *user, kvi_manifest_state *out)
 {
     loader l = {.mem = m->mem, .keep = m, .salt = salt, .state.store.crypt = crypt};
     int err;
@@ -276,7 +274,7 @@ bool kvi_manifest_table_exists(const kvi_dir_listing *files, const kvi_version_f
     return kvi_dir_entries_have(files->files, files->count, &table);
 }
 
-KVI_COLD int kvi_manifest_check_tables(const kvi_dir_listing *files, const kvi_version *v)
+int kvi_manifest_check_tables(const kvi_dir_listing *files, const kvi_version *v)
 {
     const kvi_version_file *missing = NULL;
     uint64_t there = 0, listed = 0;

@@ -6,9 +6,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-KVI_COLD int kvi_sst_table_salvage_open(kvi_sst_table_salvage *s, const kvi_sst_env *ctx,
-                                        kvi_os_file *file, uint64_t file_no,
-                                        const kvi_sst_built *recorded)
+int kvi_sst_table_salvage_open(kvi_sst_table_salvage *s, const kvi_sst_env *ctx, kvi_os_file *file,
+                               uint64_t file_no, const kvi_sst_built *recorded)
 {
     int err;
 
@@ -79,7 +78,7 @@ static bool in_order(kvi_sst_table_salvage *s, uint32_t block)
     return !err && kvi_entry_cmp(last.key, last.tag, end.key, end.tag) <= 0;
 }
 
-KVI_COLD int kvi_sst_table_salvage_read(kvi_sst_table_salvage *s, uint32_t block)
+int kvi_sst_table_salvage_read(kvi_sst_table_salvage *s, uint32_t block)
 {
     kvi_sst_handle at = kvi_sst_index_handle(&s->t.index, block);
     int err;

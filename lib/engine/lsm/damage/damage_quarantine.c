@@ -263,7 +263,7 @@ static int run_quarantine(quarantine *a)
     return KV_OK;
 }
 
-KVI_COLD int kvi_lsm_damage_quarantine(kvi_lsm_damage_work *w, uint64_t *incomplete)
+int kvi_lsm_damage_quarantine(kvi_lsm_damage_work *w, uint64_t *incomplete)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(w->f);
     quarantine a = {.w = w};

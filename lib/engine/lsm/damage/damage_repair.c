@@ -216,7 +216,7 @@ static int rewrite(ending *e)
     return err ? err : replace(e);
 }
 
-KVI_COLD int kvi_lsm_damage_repair(kvi_lsm_damage_work *w, bool *again)
+int kvi_lsm_damage_repair(kvi_lsm_damage_work *w, bool *again)
 {
     ending e = {.w = w};
     kvi_lsm *l = w->l;

@@ -109,7 +109,7 @@ static int prove_head(const kvi_lsm_prover *p, kvi_os_file *file, const kvi_dir_
     return KV_OK;
 }
 
-KVI_COLD int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f, bool *own)
+int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f, bool *own)
 {
     kvi_file_name name;
 
@@ -117,8 +117,8 @@ KVI_COLD int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f,
     return kvi_lsm_file_prove_renamed(p, f, name, own);
 }
 
-KVI_COLD int kvi_lsm_file_prove_renamed(const kvi_lsm_prover *p, const kvi_dir_entry *f,
-                                        const char *name, bool *own)
+int kvi_lsm_file_prove_renamed(const kvi_lsm_prover *p, const kvi_dir_entry *f, const char *name,
+                               bool *own)
 {
     kvi_os_file *file;
     kvi_os_entry entry;
@@ -142,7 +142,7 @@ KVI_COLD int kvi_lsm_file_prove_renamed(const kvi_lsm_prover *p, const kvi_dir_e
     return err;
 }
 
-KVI_COLD int kvi_lsm_file_prove_headless(const kvi_lsm_prover *p, uint64_t log, bool *own)
+int kvi_lsm_file_prove_headless(const kvi_lsm_prover *p, uint64_t log, bool *own)
 {
     kvi_journal_reader reader;
     kvi_journal_record first;

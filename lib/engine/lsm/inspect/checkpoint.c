@@ -273,7 +273,7 @@ static int take_logs(checkpoint *c)
 
 /* --- the whole checkpoint ----------------------------------------------------------------- */
 
-KVI_COLD int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy)
+int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy)
 {
     uint64_t drawn = 0;
     int err = kvi_os_rand_numbers(l->env.rand, &drawn, 1);
@@ -349,7 +349,7 @@ static void undo(checkpoint *c)
     kvi_os_dir_unlink_quietly(c->to, KVI_FILE_NAME_LOCK);
 }
 
-KVI_COLD int kvi_lsm_checkpoint_check(const kvi_lsm *l)
+int kvi_lsm_checkpoint_check(const kvi_lsm *l)
 {
     if (l->ephemeral)
         return kvi_error_set(KV_ENOTSUP,
@@ -414,7 +414,7 @@ static int finish(checkpoint *c, int err)
     return err;
 }
 
-KVI_COLD int kvi_lsm_checkpoint(kvi_lsm *l, const char *path)
+int kvi_lsm_checkpoint(kvi_lsm *l, const char *path)
 {
     checkpoint c;
     int err;
@@ -426,8 +426,7 @@ KVI_COLD int kvi_lsm_checkpoint(kvi_lsm *l, const char *path)
     return finish(&c, err);
 }
 
-KVI_COLD int kvi_lsm_checkpoint_step(kvi_lsm *l, const char *path, kvi_lsm_copying **state,
-                                     bool cancel)
+int kvi_lsm_checkpoint_step(kvi_lsm *l, const char *path, kvi_lsm_copying **state, bool cancel)
 {
     checkpoint *c = *state ? *state : kvi_mem_alloc(l->mem, sizeof *c);
     int err;

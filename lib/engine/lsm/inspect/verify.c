@@ -238,7 +238,7 @@ static int finish(const verify *v, int err, kv_verify_report *out)
                          v->found.problems);
 }
 
-KVI_COLD int kvi_lsm_verify(kvi_lsm *l, kv_verify_report *out)
+int kvi_lsm_verify(kvi_lsm *l, kv_verify_report *out)
 {
     verify v = {.l = l};
     int err;
@@ -249,8 +249,8 @@ KVI_COLD int kvi_lsm_verify(kvi_lsm *l, kv_verify_report *out)
     return finish(&v, err, out);
 }
 
-KVI_COLD int kvi_lsm_verify_step(kvi_lsm *l, kvi_lsm_verification **state, bool cancel,
-                                 kv_verify_report *out)
+int kvi_lsm_verify_step(kvi_lsm *l, kvi_lsm_verification **state, bool cancel,
+                        kv_verify_report *out)
 {
     verify *v = *state ? *state : kvi_mem_zalloc(l->mem, 1, sizeof *v);
     int err;

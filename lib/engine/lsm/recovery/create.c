@@ -49,7 +49,7 @@ uint64_t kvi_lsm_copy(const kvi_lsm *l)
     return l->store.copy;
 }
 
-KVI_COLD int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains)
+int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains)
 {
     const kvi_lsm_known nothing = {.prover = {l->mem, l->dir, NULL}};
     kvi_dir_listing own;
@@ -84,7 +84,7 @@ static int avoid_other_logs(kvi_lsm *l, kvi_manifest_state *state)
     return KV_OK;
 }
 
-KVI_COLD int kvi_lsm_create(kvi_lsm *l, const kvi_lsm_options *o)
+int kvi_lsm_create(kvi_lsm *l, const kvi_lsm_options *o)
 {
     _Atomic uint64_t first = 1;
     uint64_t manifest_no = kvi_new_file_number(l->dir, &first, kvi_file_name_manifest);

@@ -125,7 +125,7 @@ static int refuse(const char *path, const char *engine)
         engine);
 }
 
-KVI_COLD int kvi_lsm_foreign_check(kvi_os_dir *dir, const char *path, int current, bool may_create)
+int kvi_lsm_foreign_check(kvi_os_dir *dir, const char *path, int current, bool may_create)
 {
     evidence s = {.engine = NULL};
 
@@ -148,7 +148,7 @@ KVI_COLD int kvi_lsm_foreign_check(kvi_os_dir *dir, const char *path, int curren
 
 /* --- a file in place of a directory ------------------------------------------------------- */
 
-KVI_COLD int kvi_lsm_foreign_explain(kvi_os_fs *fs, const char *path, int err)
+int kvi_lsm_foreign_explain(kvi_os_fs *fs, const char *path, int err)
 {
     char parent[KVI_ERROR_DETAIL_MAX];
     const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path, *engine;

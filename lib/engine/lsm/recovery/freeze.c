@@ -275,7 +275,7 @@ static int repeat(freezer *z, int (*step)(freezer *))
     return err;
 }
 
-KVI_COLD int kvi_lsm_freeze(kvi_lsm *l, kvi_lsm_race *race)
+int kvi_lsm_freeze(kvi_lsm *l, kvi_lsm_race *race)
 {
     freezer z = {.l = l, .race = race};
     kvi_dir_listing remaining;

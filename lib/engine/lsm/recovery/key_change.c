@@ -5,7 +5,7 @@
 
 #include "engine/lsm/policy/requested.h"
 
-KVI_COLD int kvi_lsm_key_change_begin(kvi_lsm *l, const kvi_version *v)
+int kvi_lsm_key_change_begin(kvi_lsm *l, const kvi_version *v)
 {
     l->conversion.overdue = kvi_crypt_keyring(l->store.crypt) && kvi_lsm_old_bytes(l, v) > 0;
     if (l->read_only || !kvi_crypt_needs_change(l->store.crypt))
@@ -21,7 +21,7 @@ bool kvi_lsm_key_change_is_begun(const kvi_lsm *l)
     return kvi_crypt_newest_from(l->store.crypt) == l->first_file;
 }
 
-KVI_COLD int kvi_lsm_key_change_unlink(kvi_lsm *l, const kvi_dir_entry *f, const char *name)
+int kvi_lsm_key_change_unlink(kvi_lsm *l, const kvi_dir_entry *f, const char *name)
 {
     kvi_os_entry table = {.size = 1}; /* if its size is unknown, it must still count */
     int r = l->dir->ops->unlink(l->dir, name);
@@ -62,7 +62,7 @@ static void count_old_files(kvi_lsm *l, const kvi_dir_listing *files)
     atomic_store(&l->conversion.left, kvi_max_u64(bytes, atomic_load(&l->conversion.left)));
 }
 
-KVI_COLD int kvi_lsm_key_change_finish(kvi_lsm *l, const kvi_dir_listing *files)
+int kvi_lsm_key_change_finish(kvi_lsm *l, const kvi_dir_listing *files)
 {
     const kvi_crypt_keys keys = kvi_crypt_keys_of(l->store.crypt);
     int r;
@@ -129,7 +129,7 @@ static void wake(kvi_lsm_waiter *waiter, int result)
     kvi_os_event_set(&KVI_CONTAINER_OF(waiter, rewrite, waiter)->done, result);
 }
 
-KVI_COLD int kvi_lsm_key_change_free_secret(kvi_lsm *l)
+int kvi_lsm_key_change_free_secret(kvi_lsm *l)
 {
     int err = KV_OK;
 

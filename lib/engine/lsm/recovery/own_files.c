@@ -152,7 +152,7 @@ static int sift(sifter *s, const kvi_dir_listing *all)
     return err;
 }
 
-KVI_COLD int kvi_lsm_own_files_read(kvi_dir_listing *out, const kvi_lsm_known *known)
+int kvi_lsm_own_files_read(kvi_dir_listing *out, const kvi_lsm_known *known)
 {
     const kvi_mem *mem = known->prover.mem;
     kvi_dir_listing all, own;

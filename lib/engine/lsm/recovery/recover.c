@@ -457,7 +457,7 @@ static int recover(kvi_lsm *l, const kvi_lsm_options *o, kvi_dir_listing *files)
     return r;
 }
 
-KVI_COLD int kvi_lsm_recover(kvi_lsm *l, const kvi_lsm_options *o)
+int kvi_lsm_recover(kvi_lsm *l, const kvi_lsm_options *o)
 {
     kvi_dir_listing files;
     int r;

@@ -180,7 +180,7 @@ static int remove_in(kvi_os_dir *dir, const kvi_mem *mem, const char *path)
     return err;
 }
 
-KVI_COLD int kvi_lsm_remove(kvi_os_fs *fs, const kvi_mem *mem, const char *path)
+int kvi_lsm_remove(kvi_os_fs *fs, const kvi_mem *mem, const char *path)
 {
     kvi_os_dir *dir;
     bool made;

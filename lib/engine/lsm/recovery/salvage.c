@@ -31,7 +31,7 @@ static bool is_damaged(const kvi_lsm_salvage *s, const char *name)
     return false;
 }
 
-KVI_COLD int kvi_lsm_salvage_accept_loss(kvi_lsm *l, const char *name, int err)
+int kvi_lsm_salvage_accept_loss(kvi_lsm *l, const char *name, int err)
 {
     kvi_lsm_salvage *s = &l->salvage;
     kvi_file_name file = "";
@@ -118,7 +118,7 @@ void kvi_lsm_salvage_note_key(kvi_lsm *l, kvi_slice key)
         l->store.layout = KV_PLACED;
 }
 
-KVI_COLD int kvi_lsm_salvage_mark_as_copy(kvi_lsm *l)
+int kvi_lsm_salvage_mark_as_copy(kvi_lsm *l)
 {
     return l->store.layout == KV_PLACED ? kvi_lsm_draw_copy(l, &l->store.copy) : KV_OK;
 }

@@ -456,8 +456,7 @@ static int list_again(kvi_lsm *l, kvi_dir_listing *files, uint64_t named,
     return kvi_lsm_own_files_read(files, &known);
 }
 
-KVI_COLD static int find_state(kvi_lsm *l, kvi_dir_listing *files, kvi_buf *removed,
-                               kvi_manifest_state *out)
+static int find_state(kvi_lsm *l, kvi_dir_listing *files, kvi_buf *removed, kvi_manifest_state *out)
 {
     kvi_manifest_state s = {.next_file = 2};
     uint64_t named;

@@ -75,7 +75,7 @@ static int examine_table(kvi_lsm *l, const kvi_dir_listing *files, uint32_t leve
     return r == KV_EIO || r == KV_EACCES ? KV_OK : r; /* a later read may succeed */
 }
 
-KVI_COLD int kvi_lsm_salvage_tables(kvi_lsm *l, const kvi_dir_listing *files, kvi_version **version)
+int kvi_lsm_salvage_tables(kvi_lsm *l, const kvi_dir_listing *files, kvi_version **version)
 {
     const kvi_version *v = *version;
     kvi_version *next;
@@ -146,7 +146,7 @@ static int copy_all(kvi_lsm *l, const kvi_version *v, kvi_version_edit *edit)
     return r;
 }
 
-KVI_COLD int kvi_lsm_salvage_rewrite(kvi_lsm *l, kvi_version **version)
+int kvi_lsm_salvage_rewrite(kvi_lsm *l, kvi_version **version)
 {
     kvi_version *next;
     kvi_version_edit edit;
