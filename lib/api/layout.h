@@ -122,12 +122,15 @@ typedef struct kvi_api_layout {
     int (*pollfd)(kvi_node *n);
 } kvi_api_layout;
 
-/** Returns whether this build has the cluster. If not, kv_open() refuses to open a node. */
-bool kvi_api_has_cluster(void);
-
 const kvi_api_layout *kvi_api_ordered_layout(void);
 /** Returns NULL in a build without the cluster. */
 const kvi_api_layout *kvi_api_placed_layout(void);
+
+/** Returns whether this build has the cluster. If not, kv_open() refuses to open a node. */
+static inline bool kvi_api_has_cluster(void)
+{
+    return kvi_api_placed_layout() != NULL;
+}
 
 /** Returns whether a step has begun requests that such a call must follow, and not run them. */
 static inline bool kvi_api_has_begun(const kvi_api_store *s, enum kvi_api_access access)

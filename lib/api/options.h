@@ -78,9 +78,10 @@ typedef struct kvi_api_settings {
 } kvi_api_settings;
 
 /** Checks and resolves the options o (NULL: all defaults) for a store at path (NULL: in memory).
- *  KV_EINVAL: the detail names the field; KV_ENOTSUP: it names what this version lacks. */
-int kvi_api_options_resolve(const char *path, const kv_options *o, kvi_api_settings *out)
-    KVI_NODISCARD;
+ *  KV_EINVAL: the detail names the field; KV_ENOTSUP: it names what this version lacks, or what
+ *  needs the cluster in a build without it. */
+int kvi_api_options_resolve(const char *path, const kv_options *o, bool has_cluster,
+                            kvi_api_settings *out) KVI_NODISCARD;
 
 /** Checks kv_options.memory. alone: it is that of a standalone store on a disk. KV_EINVAL. */
 int kvi_api_check_memory(size_t memory, bool alone) KVI_NODISCARD;

@@ -16,11 +16,6 @@ static int refuse(const char *call)
 
 /* --- in place of the layout of a node --------------------------------------------------------- */
 
-bool kvi_api_has_cluster(void)
-{
-    return false;
-}
-
 const kvi_api_layout *kvi_api_placed_layout(void)
 {
     return NULL;

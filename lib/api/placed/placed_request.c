@@ -337,8 +337,3 @@ int kvi_api_placed_fill_result(const kv *db, const kvi_api_key_op *ask, kvi_requ
     kvi_api_answer_deinit(&a);
     return err;
 }
-
-bool kvi_api_has_cluster(void)
-{
-    return true;
-}

@@ -44,7 +44,7 @@ static void begin(void)
 
 static void check_defaults(const char *path, const kv_options *o)
 {
-    OK(kvi_api_options_resolve(path, o, &set));
+    OK(kvi_api_options_resolve(path, o, true, &set));
     cr_assert_eq(set.memory, (size_t)64 << 20);
     cr_assert_eq(set.workers, 2);
     cr_assert_eq(set.compression, 1);
@@ -85,7 +85,7 @@ Test(api_options, given_options_are_used, .init = begin)
     options.log = log_line;
     options.user = &options;
     policy.ttl_ms = KV_TTL_MAX;
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
     cr_assert_eq(set.memory, (size_t)4 << 20);
     cr_assert_eq(set.workers, 16);
     cr_assert_eq(set.compression, KV_COMPRESS_NONE);
@@ -96,13 +96,13 @@ Test(api_options, given_options_are_used, .init = begin)
     cr_assert(set.policy == &policy && set.allocator == &allocator && set.log == log_line &&
               set.user == &options);
     options.flags = KV_MUST_CREATE;
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
     cr_assert(set.may_create && set.must_create);
     options.flags = 0;
     options.durability = KV_MEMORY;
     options.disk = options.write_rate = 0;
-    OK(kvi_api_options_resolve(NULL, &options, &set));
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve(NULL, &options, true, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
 }
 
 /** Checks that the options are refused with a detail that names the field, and that nothing is
@@ -113,7 +113,7 @@ static void refused(const char *path, const char *field)
 
     options.policy = &policy;
     options.allocator = &allocator;
-    FAILS(kvi_api_options_resolve(path, &options, &set), KV_EINVAL, field);
+    FAILS(kvi_api_options_resolve(path, &options, true, &set), KV_EINVAL, field);
     cr_assert_arr_eq(&set, &none, sizeof set);
     begin();
 }
@@ -206,16 +206,16 @@ Test(api_options, a_missing_function_or_path_is_named, .init = begin)
 Test(api_options, a_stepped_store_has_the_workers_that_it_asks_for, .init = begin)
 {
     options.mode = KV_STEPPED;
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
     cr_assert(set.stepped && set.callbacks_in_step);
     cr_assert_eq(set.workers, 0);
     options.workers = 3;
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
     cr_assert_eq(set.workers, 3);
     options.mode = KV_THREADED;
     options.workers = 0;
     options.flags = KV_CALLBACKS_IN_STEP;
-    OK(kvi_api_options_resolve(NULL, &options, &set));
+    OK(kvi_api_options_resolve(NULL, &options, true, &set));
     cr_assert(!set.stepped && set.callbacks_in_step);
     cr_assert_eq(set.workers, 2);
 }
@@ -265,27 +265,27 @@ static void begin_node(void)
 
 static void node_refused(int code, const char *detail)
 {
-    FAILS(kvi_api_options_resolve("x", &options, &set), code, detail);
+    FAILS(kvi_api_options_resolve("x", &options, true, &set), code, detail);
     begin_node();
 }
 
 Test(api_options, a_client_keeps_nothing, .init = begin_node)
 {
     options.flags = KV_CLIENT;
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
     cr_assert_eq(set.weight, 0);
     options.weight = 1;
-    cr_assert_eq(kvi_api_options_resolve("x", &options, &set), KV_EINVAL);
+    cr_assert_eq(kvi_api_options_resolve("x", &options, true, &set), KV_EINVAL);
     cr_assert(strstr(kv_error_detail(), "but weight is only for"));
     options.weight = 0;
     options.start = KV_CREATE;
-    cr_assert_eq(kvi_api_options_resolve("x", &options, &set), KV_EINVAL);
+    cr_assert_eq(kvi_api_options_resolve("x", &options, true, &set), KV_EINVAL);
     cr_assert(strstr(kv_error_detail(), "but start KV_CREATE is only for"));
 }
 
 Test(api_options, a_node_has_its_defaults, .init = begin_node)
 {
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
     cr_assert_eq(set.layout, KV_PLACED);
     cr_assert(!set.create && !set.trusted && !set.zone && set.seed_count == 0);
     cr_assert_str_eq(set.advertise, "me:1");
@@ -303,7 +303,7 @@ Test(api_options, a_node_has_its_defaults, .init = begin_node)
     policy.w = KV_QUORUM;
     policy.conflict = KV_LAST_WRITE_WINS;
     options.policy = &policy;
-    OK(kvi_api_options_resolve(NULL, &options, &set));
+    OK(kvi_api_options_resolve(NULL, &options, true, &set));
     cr_assert(set.create && set.trusted && set.seeds == seeds && set.seed_count == 2);
     cr_assert_str_eq(set.listen, "me:1");
     cr_assert_str_eq(set.advertise, "outside:1");
@@ -314,7 +314,7 @@ Test(api_options, a_node_has_its_defaults, .init = begin_node)
 Test(api_options, a_placed_store_alone_needs_no_network, .init = begin)
 {
     options.layout = KV_PLACED;
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
     cr_assert(!set.transport && !set.listen);
     cr_assert_eq(set.layout, KV_PLACED);
 }
@@ -325,19 +325,19 @@ Test(api_options, default_transport_is_authenticated_tcp, .init = begin_node)
 
     options.transport = NULL;
     options.flags = KV_TRUSTED_NETWORK;
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
     cr_assert_null(set.transport);
     options.flags = 0;
     options.cluster_key = (kv_slice){"0123456789abcdef", 16};
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
     cr_assert_eq(set.cluster_key.len, 16);
     options.cluster_key.len = 0;
     options.tls = &tls;
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
     cr_assert(set.tls == &tls);
     options.tls = NULL;
     options.cluster_key_file = "cluster.key";
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
     cr_assert_str_eq(set.cluster_key_file, "cluster.key");
 }
 
@@ -471,6 +471,6 @@ Test(api_options, node_options_are_refused_for_other_stores, .init = begin)
     options.start = KV_CREATE;
     policy.n = 1;
     options.policy = &policy;
-    OK(kvi_api_options_resolve("x", &options, &set));
+    OK(kvi_api_options_resolve("x", &options, true, &set));
     cr_assert(set.merge == no_merge);
 }
