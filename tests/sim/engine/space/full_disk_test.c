@@ -21,7 +21,6 @@
 #include "sim/engine/machine.h"
 #include "sim/scale.h"
 #include "support/has_cluster.h"
-#include "system/base/hash.h"
 
 #define KEYS      20000u
 #define VALUE_MAX 6000u
@@ -35,7 +34,7 @@ typedef struct disk_run {
     kvt_machine m;
     kvt_plan plan;
     kvt_rng rng;
-    uint64_t capacity; /* size of the disk; 0: the store's own limit applies instead */
+    uint64_t capacity; /* size of the disk */
     bool copies_on_write;
     uint32_t value_max; /* in bytes */
     bool batches;       /* some deletes come in batches with a put */
@@ -543,58 +542,4 @@ Test(full_disk, opens_after_a_crash_on_a_disk_that_copies_on_write)
     check_all(&r, full);
     cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
     kvt_machine_deinit(&r.m);
-}
-
-#define LONG_KEY_MAX 4000u
-
-/* Puts a long key without a value, or deletes it, and checks the size of the files. */
-static int write_long_key(disk_run *r, uint32_t key, size_t key_len, bool deletes)
-{
-    uint64_t words[LONG_KEY_MAX / 8], used;
-    int err;
-
-    for (size_t i = 0; i < key_len / 8; i++)
-        words[i] = kvi_mix64((uint64_t)key << 32 | i);
-    err = deletes ? kv_delete(r->m.db, words, key_len, NULL, NULL)
-                  : kv_put(r->m.db, words, key_len, NULL, 0, NULL, NULL);
-    used = kvi_sim_fs_used(r->m.env.fs);
-    cr_assert_leq(used, r->plan.options.disk,
-                  "the %s of key %u, of %zu bytes, leaves %llu bytes on the disk",
-                  deletes ? "delete" : "put", key, key_len, (unsigned long long)used);
-    return err;
-}
-
-/* The sizes are in the same proportions as those of a host. */
-static void delete_long_keys(size_t key_len, uint64_t limit)
-{
-    static disk_run r;
-    uint32_t keys = 0;
-
-    begin(&r);
-    r.capacity = 0;
-    r.plan.options.disk = limit;
-    r.plan.options.compression = KV_COMPRESS_NONE;
-    r.plan.shape.memtable_bytes = r.plan.shape.segment_bytes = 32 << 10;
-    r.plan.shape.table_bytes = 64 << 10;
-    r.plan.shape.merge_tables = 10;
-    r.plan.shape.level0_compact = 6;
-    create_store(&r, kvt_env_u64("SEED", 1));
-    while (write_long_key(&r, keys, key_len, false) == KV_OK)
-        keys++;
-    cr_assert_gt(keys, limit / key_len / 3, "%s", kv_error_detail());
-    for (uint32_t key = 0; key < keys; key++)
-        cr_assert_eq(write_long_key(&r, key, key_len, true), KV_OK, "%s", kv_error_detail());
-    cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
-    kvt_machine_deinit(&r.m);
-}
-
-/* The tombstone of a long key is as large as the entry that it hides. At these limits the reserve
- * covers all tombstones on their way down, unless they pile up. At larger ones, deletes
- * exceed the limit for a while, as kv.h allows. */
-Test(full_disk, deletes_of_long_keys_keep_to_the_limit)
-{
-    for (size_t key_len = LONG_KEY_MAX / 4; key_len <= LONG_KEY_MAX; key_len *= 2) {
-        delete_long_keys(key_len, 4u << 20);
-        delete_long_keys(key_len, 6u << 20);
-    }
 }

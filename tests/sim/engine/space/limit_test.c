@@ -1,7 +1,8 @@
 /*
  * A store with the sizes that a host gets, and with a limit (kv_options.disk) close to the lowest
  * one. It is filled, emptied by deletes and filled again, with flushes and compactions in between.
- * Its log must always leave a part of the limit to the tables.
+ * Its log must always leave a part of the limit to the tables. Deletes of long keys must not
+ * exceed the limit.
  *
  * SEED: the first seed. SEEDS / 50 seeds run (sim/scale.h).
  */
@@ -10,6 +11,7 @@
 #include "sim/engine/machine.h"
 #include "sim/scale.h"
 #include "support/rng.h"
+#include "system/base/hash.h"
 
 #define WORTH     50u /* costs as much as this many seeds of the cluster swarm */
 #define SEEDS     KVT_SCALED(6u)
@@ -88,4 +90,59 @@ Test(limit, an_emptied_store_takes_puts_again)
 
     for (uint64_t i = 0, seeds = kvt_seeds(WORTH, SEEDS); i < seeds; i++)
         run(seed + i);
+}
+
+#define LONG_KEY_MAX 4000u
+
+/* Puts a long key without a value, or deletes it, and checks the size of the files. */
+static int write_long_key(limit_run *r, uint32_t key, size_t key_len, bool deletes)
+{
+    uint64_t words[LONG_KEY_MAX / 8], used;
+    int err;
+
+    for (size_t i = 0; i < key_len / 8; i++)
+        words[i] = kvi_mix64((uint64_t)key << 32 | i);
+    err = deletes ? kv_delete(r->m.db, words, key_len, NULL, NULL)
+                  : kv_put(r->m.db, words, key_len, NULL, 0, NULL, NULL);
+    used = kvi_sim_fs_used(r->m.env.fs);
+    cr_assert_leq(used, r->plan.options.disk,
+                  "the %s of key %u, of %zu bytes, leaves %llu bytes on the disk",
+                  deletes ? "delete" : "put", key, key_len, (unsigned long long)used);
+    return err;
+}
+
+/* The sizes are in the same proportions as those of a host. */
+static void delete_long_keys(size_t key_len, uint64_t limit)
+{
+    limit_run r = {0};
+    uint32_t keys = 0;
+
+    kvt_plan_tiny(&r.plan);
+    r.plan.options.durability = KV_DISK;
+    r.plan.options.disk = limit;
+    r.plan.options.compression = KV_COMPRESS_NONE;
+    r.plan.shape.memtable_bytes = r.plan.shape.segment_bytes = 32 << 10;
+    r.plan.shape.table_bytes = 64 << 10;
+    r.plan.shape.merge_tables = 10;
+    r.plan.shape.level0_compact = 6;
+    kvt_machine_init(&r.m, &r.plan, kvt_env_u64("SEED", 1));
+    cr_assert_eq(kvt_machine_open(&r.m), KV_OK, "%s", kv_error_detail());
+    while (write_long_key(&r, keys, key_len, false) == KV_OK)
+        keys++;
+    cr_assert_gt(keys, limit / key_len / 3, "%s", kv_error_detail());
+    for (uint32_t key = 0; key < keys; key++)
+        cr_assert_eq(write_long_key(&r, key, key_len, true), KV_OK, "%s", kv_error_detail());
+    cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
+    kvt_machine_deinit(&r.m);
+}
+
+/* The tombstone of a long key is as large as the entry that it hides. At these limits the reserve
+ * covers all tombstones on their way down, unless they pile up. At larger ones, deletes
+ * exceed the limit for a while, as kv.h allows. */
+Test(limit, deletes_of_long_keys_keep_to_the_limit)
+{
+    for (size_t key_len = LONG_KEY_MAX / 4; key_len <= LONG_KEY_MAX; key_len *= 2) {
+        delete_long_keys(key_len, 4u << 20);
+        delete_long_keys(key_len, 6u << 20);
+    }
 }
