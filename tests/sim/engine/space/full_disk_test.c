@@ -4,7 +4,7 @@
  *
  * 1. At every moment, the store has all acknowledged writes and nothing else.
  * 2. On a full disk, reads and deletes work. A put returns KV_ENOSPC and has no other effect.
- * 3. After most entries are deleted, there is space again without a restart.
+ * 3. After a quarter or more of the entries are deleted, there is space again without a restart.
  * 4. The store opens at every moment, however full the disk is.
  * 5. The same holds if other files took the rest of the disk while the store was closed.
  * 6. When puts are refused, the reserve is within the limit that kv.h states.
@@ -200,11 +200,10 @@ static void check_reserve(disk_run *r)
                   (unsigned long long)table);
 }
 
-/** Puts until the disk is full and stays full after a pause. Returns the first refused key. */
-static uint32_t fill(disk_run *r)
+/** Puts the keys from `key` on, until the disk is full and stays full after a pause. Returns the
+ *  first refused key. */
+static uint32_t fill(disk_run *r, uint32_t key)
 {
-    uint32_t key = 0;
-
     for (uint32_t in_a_row = 0; in_a_row < 3;) {
         int err = put(r, key);
 
@@ -296,7 +295,7 @@ static void run(disk_run *r, uint64_t seed)
 
     create_store(r, seed);
     for (uint32_t round = 0; round < ROUNDS; round++) {
-        uint32_t full = fill(r);
+        uint32_t full = fill(r, 0);
 
         if (most == 0)
             most = full;
@@ -339,8 +338,37 @@ static void run_seeds(uint32_t reopen_one_in)
     }
 }
 
+/* So few deletes do not fill level 0, and the later puts replace nothing. So the space returns only
+ * if a full disk makes the store compact the tombstones with the entries that they hide. */
+static void run_with_few_deletes(uint64_t seed)
+{
+    static disk_run r;
+    uint32_t full, added;
+
+    begin(&r);
+    create_store(&r, seed);
+    full = fill(&r, 0);
+    for (uint32_t key = 0; key < full; key += 4) {
+        char text[12];
+
+        key_text(&r, key, text);
+        cr_assert_eq(kv_delete(r.m.db, text, 8, NULL, NULL), KV_OK, "%s", kv_error_detail());
+        r.len[key] = 0;
+    }
+    added = fill(&r, full) - full;
+    cr_assert_gt(added, full / 8, "SEED=%llu: %u deletes have made space for only %u puts",
+                 (unsigned long long)seed, full / 4, added);
+    check_all(&r, full + added);
+    cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
+    kvt_machine_deinit(&r.m);
+}
+
 Test(full_disk, writes_resume_when_disk_space_is_freed)
 {
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
+
+    for (uint64_t seed = first; seed < first + seeds; seed++)
+        run_with_few_deletes(seed);
     run_seeds(UINT32_MAX);
 }
 
@@ -500,7 +528,7 @@ Test(full_disk, recovers_after_others_took_the_rest)
             r.plan.options.compression = KV_COMPRESS_NONE;
         }
         create_store(&r, seed);
-        full = fill(&r);
+        full = fill(&r, 0);
         cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
         kvi_sim_env_restart(&r.m.env);
         r.capacity = kvi_sim_fs_used(r.m.env.fs);
@@ -526,7 +554,7 @@ Test(full_disk, opens_after_a_crash_on_a_disk_that_copies_on_write)
     begin(&r);
     r.keeps_up = true;
     create_store(&r, 1);
-    full = fill(&r);
+    full = fill(&r, 0);
     while (kvi_lsm_segment_newest(r.m.db->store->lsm)->used > r.plan.shape.segment_bytes * 2 / 3)
         cr_assert_eq(kv_delete(r.m.db, "none", 4, NULL, NULL), KV_OK);
     cr_assert_eq(kvt_machine_close(&r.m), KV_OK);
