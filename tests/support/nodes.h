@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "cluster/node/impl.h"
+#include "cluster/storage/traits.h"
 #include "sim/sim_env.h"
 #include "sim/sim_net.h"
 #include "support/check.h"
@@ -59,6 +60,7 @@ static inline void nodes_open_engine(machine *m)
         .budget = &m->budget,
         .path = "store",
         .layout = KV_PLACED,
+        .placed = &kvi_storage_traits,
         .may_create = true,
         .log = true,
         .compression = KV_COMPRESS_NONE,

@@ -91,12 +91,13 @@ static inline bool kvi_keyspace_is_copy(kvi_slice key)
            p[2] == 0xff && p[3] == 0xff && p[4] == 0xff;
 }
 
-/** Returns whether a key is in a keyspace whose records have copies (4). */
-static inline bool kvi_keyspace_has_copies(kvi_slice key, bool placed)
+/** Returns whether a key is in a keyspace whose records have copies (4): KVI_KEYSPACE_OWN or
+ *  `other`. */
+static inline bool kvi_keyspace_has_copies(kvi_slice key, uint8_t other)
 {
     const uint8_t *p = kvi_slice_bytes(key);
 
-    return key.len > 0 && (*p == KVI_KEYSPACE_OWN || (placed && *p == KVI_KEYSPACE_GENERATIONS));
+    return key.len > 0 && (*p == KVI_KEYSPACE_OWN || *p == other);
 }
 
 /** Returns the physical key of KVI_KEYSPACE_NODE, or that of its copy. */

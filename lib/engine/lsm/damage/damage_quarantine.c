@@ -33,8 +33,8 @@ static bool is_lost(const quarantine *a, int err)
 {
     kvi_lsm *l = a->w->l;
 
-    return err == KV_ECORRUPT || (err == KV_EIO && l->store.layout == KV_PLACED &&
-                                  a->w->rechecked && !kvi_lsm_is_broken(l));
+    return err == KV_ECORRUPT ||
+           (err == KV_EIO && l->traits.repairs_losses && a->w->rechecked && !kvi_lsm_is_broken(l));
 }
 
 /* Finds the damaged blocks. Fails for other errors, which do not tell whether a block is

@@ -46,11 +46,11 @@ static bool has_space_for_speed(const kvi_lsm *l)
 }
 
 /** Returns the size of data blocks. A get that misses the cache decompresses a whole block. So
- *  compressed blocks have half the size in a node, which also reads for each put, and in a store
- *  that prefers speed to size. */
+ *  compressed blocks have half the size if each put needs a get, too, and in a store that
+ *  prefers speed to size. */
 static uint32_t block_bytes(const kvi_lsm *l, int compression)
 {
-    bool for_speed = l->store.layout == KV_PLACED || l->compression == KV_COMPRESS_FAST;
+    bool for_speed = l->traits.reads_before_puts || l->compression == KV_COMPRESS_FAST;
     bool half = compression != KV_COMPRESS_NONE && for_speed && has_space_for_speed(l) &&
                 atomic_load(&l->disk_space.used) / HALF_BLOCKS_BUDGETS < l->budget->limit;
 
@@ -177,7 +177,7 @@ int kvi_lsm_output_add(kvi_lsm_output *o, kvi_slice key, uint64_t tag, kvi_slice
     uint64_t size;
     int r;
 
-    if (KVI_UNLIKELY(kvi_keyspace_has_copies(key, o->lsm->store.layout == KV_PLACED)))
+    if (KVI_UNLIKELY(kvi_keyspace_has_copies(key, o->lsm->traits.copied_keyspace)))
         kvi_sst_builder_group_next(o->builder, RECORDS);
     else if (KVI_UNLIKELY(kvi_keyspace_is_copy(key)))
         kvi_sst_builder_group_next(o->builder, COPIES);

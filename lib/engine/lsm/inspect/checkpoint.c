@@ -287,7 +287,7 @@ int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy)
 static int draw_copy(checkpoint *c)
 {
     c->state.store.copy = 0;
-    return c->l->store.layout == KV_PLACED ? kvi_lsm_draw_copy(c->l, &c->state.store.copy) : KV_OK;
+    return c->l->traits.marks_copies ? kvi_lsm_draw_copy(c->l, &c->state.store.copy) : KV_OK;
 }
 
 /* Takes the version and its sequence. Both change only under `manifest_lock`. */

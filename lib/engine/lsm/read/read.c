@@ -239,7 +239,7 @@ static void count_refusals(kvi_lsm *l, kvi_lsm_reads *reads, uint64_t n)
 
     if (KVI_UNLIKELY(before / REFUSALS_PAID != (before + n) / REFUSALS_PAID)) {
         uint64_t each =
-            l->store.layout == KV_PLACED ? KVI_LSM_READ_COST_PLACED_GET : KVI_LSM_READ_COST_GET;
+            l->traits.reads_before_puts ? KVI_LSM_READ_COST_PUT_GET : KVI_LSM_READ_COST_GET;
 
         kvi_lsm_read_cost_charge(l, REFUSALS_PAID * each);
     }

@@ -24,7 +24,7 @@ void kvi_lsm_cache_limit_set(kvi_lsm *l)
     if (l->ephemeral || l->read_only)
         return;
     kvi_sst_codec_charge(l->codec, l->budget);
-    if (l->store.layout != KV_PLACED) {
+    if (!l->traits.needs_free_memory) {
         l->budget->headroom = kvi_min_size(l->budget->limit / HEADROOM_PART, HEADROOM_MOST);
         kvi_sst_cache_leave(l->cache, 0, l->budget->headroom);
         return;

@@ -5,6 +5,12 @@
 #include "engine/lsm/recovery/recover.h"
 #include "system/base/hash.h"
 
+void kvi_lsm_set_layout(kvi_lsm *l, uint8_t layout)
+{
+    l->store.layout = layout;
+    l->traits = layout == KV_PLACED && l->placed ? *l->placed : (kvi_lsm_traits){0};
+}
+
 static int draw_identity(kvi_lsm *l, const kvi_lsm_options *o)
 {
     uint64_t drawn[4];
@@ -16,7 +22,7 @@ static int draw_identity(kvi_lsm *l, const kvi_lsm_options *o)
     kvi_put_u64(l->store.id + 8, drawn[1]);
     l->store.filter_seed = drawn[2];
     l->store.context_seed = drawn[3];
-    l->store.layout = o->layout ? o->layout : KV_ORDERED;
+    kvi_lsm_set_layout(l, o->layout ? o->layout : KV_ORDERED);
     l->store.columns = o->table_format != 1;
     return KV_OK;
 }
@@ -24,6 +30,7 @@ static int draw_identity(kvi_lsm *l, const kvi_lsm_options *o)
 void kvi_lsm_set_identity(kvi_lsm *l, const kvi_manifest_store *store)
 {
     l->store = *store;
+    kvi_lsm_set_layout(l, store->layout);
     l->sst.store_seed = kvi_hash64(l->store.id, sizeof l->store.id, 0);
     l->sst.filter_seed = l->store.filter_seed;
     l->sst.columns = l->store.columns;

@@ -253,7 +253,7 @@ static int check_layout(const kvi_lsm *l, uint8_t wanted)
             KV_ELAYOUT,
             "the store has layout %u, which this libkv does not support: use a newer version",
             store->layout);
-    if (store->layout == KV_PLACED && l->no_cluster)
+    if (store->layout == KV_PLACED && !l->placed)
         return kvi_error_set(KV_ENOTSUP, "cannot open a cluster node: " KVI_ERROR_NO_CLUSTER);
     if (wanted != KV_LAYOUT_DEFAULT && wanted != store->layout)
         return kvi_error_set(KV_ELAYOUT,

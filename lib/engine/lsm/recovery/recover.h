@@ -7,6 +7,9 @@
 
 #include "engine/lsm/engine.h"
 
+/** Sets the layout of the store, and the traits that go with it. */
+void kvi_lsm_set_layout(kvi_lsm *l, uint8_t layout);
+
 /** Sets the identity of the engine's store, on which the checksums of its files depend. */
 void kvi_lsm_set_identity(kvi_lsm *l, const kvi_manifest_store *store);
 

@@ -8,6 +8,7 @@
 #include "engine/lsm/engine.h"
 #include "engine/lsm/files/file_proof.h"
 #include "engine/lsm/keyspace.h"
+#include "engine/lsm/recovery/recover.h"
 #include "engine/manifest/file_names.h"
 
 #define SHOWN_MAX 80u /* limit of a key's text, with its NUL */
@@ -115,12 +116,12 @@ void kvi_lsm_salvage_note_key(kvi_lsm *l, kvi_slice key)
 {
     if (KVI_UNLIKELY(l->salvage.guessed) &&
         kvi_slice_eq(key, kvi_keyspace_node_key(kvi_keyspace_is_copy(key))))
-        l->store.layout = KV_PLACED;
+        kvi_lsm_set_layout(l, KV_PLACED);
 }
 
 int kvi_lsm_salvage_mark_as_copy(kvi_lsm *l)
 {
-    return l->store.layout == KV_PLACED ? kvi_lsm_draw_copy(l, &l->store.copy) : KV_OK;
+    return l->traits.marks_copies ? kvi_lsm_draw_copy(l, &l->store.copy) : KV_OK;
 }
 
 bool kvi_lsm_salvage_keep_file(kvi_lsm *l, const char *name)

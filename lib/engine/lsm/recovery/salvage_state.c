@@ -440,7 +440,7 @@ static int guess(kvi_lsm *l, kvi_manifest_state *s)
     s->next_file = kvi_max_u64(s->min_log, 1) + 1;
     l->store.filter_seed = seeds[0];
     l->store.context_seed = seeds[1];
-    l->store.layout = KV_ORDERED;
+    kvi_lsm_set_layout(l, KV_ORDERED);
     l->salvage.guessed = l->sst.ignore_filters = true;
     s->store = l->store;
     return r;

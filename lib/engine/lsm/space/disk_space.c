@@ -260,9 +260,9 @@ void kvi_lsm_disk_space_measure(kvi_lsm *l)
     left = kvi_lsm_disk_space_left(l);
     unused = for_ballast(l);
     low = left < reserve;
-    /* A node refuses puts without asking the engine (10). */
-    full = low && (!atomic_load(&l->room.tight) || atomic_load(&r->refused) ||
-                   l->store.layout == KV_PLACED);
+    /* In a tight room, the disk counts as full only once a put is refused (disk_space.h, 10). */
+    full =
+        low && (!atomic_load(&l->room.tight) || atomic_load(&r->refused) || l->traits.refuses_puts);
     note_left(r, left, kvi_lsm_disk_space_on_disk(l));
     /* At the store's own limit, no work fails and releases the ballast. */
     if (unused == 0 && atomic_load(&r->limited))

@@ -5,6 +5,7 @@
 
 #include <stdio.h>
 
+#include "cluster/storage/traits.h"
 #include "sim/cluster/swarm/keys.h"
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
@@ -80,6 +81,7 @@ static void judge_checkpoint(c1_calls *x, unsigned machine, const char *name)
     kvi_budget_init(&budget, COPY_MEMORY);
     o.compression = KV_COMPRESS_NONE;
     o.shape = c1_tiny;
+    o.placed = &kvi_storage_traits;
     o.keys = kvt_secrecy_all_keys();
     kvt_secrecy_apply(&env, o.keys, NULL);
     err = kvi_lsm_open(&o, &l, &created);

@@ -11,6 +11,7 @@
 
 #include "api/calls/open.h"
 #include "api/store.h"
+#include "cluster/storage/traits.h"
 #include "engine/crypt/cipher.h"
 #include "engine/lsm/keyspace.h"
 #include "engine/manifest/file_names.h"
@@ -112,6 +113,7 @@ static void try_byte(const char *table, size_t at, uint8_t byte)
                                .budget = &budget,
                                .path = KVT_STORE_PATH,
                                .read_only = true,
+                               .placed = &kvi_storage_traits,
                                .keys.key = options.store_key};
     kvi_sim_fs *disk;
     kvi_buf found;

@@ -3,6 +3,7 @@
  * a copy of the directory gets a new one.
  */
 #include "cluster/identity/directory.h"
+#include "cluster/storage/traits.h"
 #include "support/nodes.h"
 #include "system/base/bytes.h"
 
@@ -61,6 +62,7 @@ static void go_to_copy(home *h, const char *path)
         .budget = &h->m->budget,
         .path = path,
         .layout = KV_PLACED,
+        .placed = &kvi_storage_traits,
         .log = true,
         .compression = KV_COMPRESS_NONE,
         .shape = nodes_shape,

@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/storage/traits.h"
 #include "engine/lsm/engine.h"
 #include "sim/sim_env.h"
 #include "support/check.h"
@@ -87,6 +88,7 @@ static inline void engine_set(engine *e)
     e->options = (kvi_lsm_options){
         .path = ENGINE_PATH, .may_create = true, .log = true, .compression = KV_COMPRESS_NONE};
     e->options.shape = manual_shape;
+    e->options.placed = &kvi_storage_traits;
     e->memory = 8 << 20;
     e->l = NULL;
     e->in_between = e->while_writing = NULL;
