@@ -39,6 +39,10 @@ typedef struct kvi_lsm_room {
 /** Sets the sizes that the options leave open. For opening. */
 void kvi_lsm_sizes_init(kvi_lsm *l, const kvi_lsm_options *o);
 
+/** Decides how much of the budget the block cache and whole indexes leave free. That depends on the
+ *  traits, so the opening thread calls it after recovery, and before any task runs. */
+void kvi_lsm_sizes_limit_cache(kvi_lsm *l);
+
 /** Fits the sizes to a room of this many bytes. Takes `write_lock`. */
 void kvi_lsm_sizes_fit(kvi_lsm *l, uint64_t room);
 
