@@ -27,4 +27,7 @@ int kvi_lsm_create(kvi_lsm *l, const kvi_lsm_options *o) KVI_NODISCARD;
  *  released now; begin again with a new engine. */
 int kvi_lsm_recover(kvi_lsm *l, const kvi_lsm_options *o) KVI_NODISCARD;
 
+/** Frees the engine, however far opening got. No task runs any more. */
+void kvi_lsm_free(kvi_lsm *l);
+
 #endif

@@ -1,0 +1,168 @@
+/*
+ * Closes the engine: makes all writes durable, completes the work that must not be left to the next
+ * session, and frees everything. On a full disk, the ballast (ballast.h) gets the space of all
+ * files that the next session does not need.
+ */
+#include "engine/lsm/charge.h"
+#include "engine/lsm/engine.h"
+#include "engine/lsm/iter/deleted_runs.h"
+#include "engine/lsm/recovery/recover.h"
+#include "engine/lsm/space/ballast.h"
+#include "engine/manifest/file_names.h"
+
+static void deinit_state(kvi_lsm *l)
+{
+    kvi_os_mutex_deinit(&l->manifest_lock);
+    kvi_os_mutex_deinit(&l->sync_lock);
+    kvi_os_mutex_deinit(&l->log_sync_lock);
+    kvi_os_mutex_deinit(&l->write_lock);
+    kvi_os_mutex_deinit(&l->snapshot_lock);
+    kvi_lsm_damage_deinit(&l->damage);
+    kvi_lsm_garbage_deinit(l);
+}
+
+static void free_segments(kvi_lsm *l, kvi_list *list, bool delete_files)
+{
+    while (!kvi_list_empty(list)) {
+        kvi_lsm_segment *s = KVI_LIST_FIRST(list, kvi_lsm_segment, link);
+        kvi_file_name name;
+
+        kvi_list_remove(&s->link);
+        kvi_file_name_log(name, s->journal.file_no);
+        kvi_lsm_segment_free(l, s);
+        if (delete_files)
+            kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next open deletes it */
+    }
+}
+
+void kvi_lsm_free(kvi_lsm *l)
+{
+    kvi_lsm_view *view = atomic_load(&l->view);
+
+    kvi_lsm_compact_abandon(l);
+    kvi_lsm_flush_abandon(l);
+    kvi_lsm_doubt_deinit(&l->doubt);
+    if (l->ready)
+        kvi_list_push_back(&l->spare, &l->ready->link);
+    free_segments(l, &l->segments, false);
+    free_segments(l, &l->spare, true);
+    if (view) {
+        kvi_lsm_charge_version(&l->tables, view->version, NULL);
+        kvi_lsm_view_unref(view);
+    }
+    while (l->epoch && kvi_epoch_poll(l->epoch))
+        ;
+    kvi_lsm_clean(l);
+    if (l->tables.env)
+        kvi_lsm_tables_deinit(&l->tables);
+    kvi_budget_set_reclaim(l->budget, NULL, NULL);
+    kvi_sst_cache_free(l->cache);
+    kvi_epoch_free(l->epoch);
+    kvi_sst_block_allocator_free(l->arena);
+    kvi_sst_codec_free(l->codec);
+    kvi_manifest_close(&l->manifest);
+    kvi_lsm_preconditions_free(l);
+    kvi_lsm_deleted_runs_free(l);
+    kvi_mem_free(l->mem, l->log_buffer);
+    kvi_budget_charge_lent(l->budget, KVI_BUDGET_WORK, l->log_buffer_len, 0);
+    if (l->dir)
+        (void)l->dir->ops->close(l->dir);
+    kvi_crypt_free(l->store.crypt);
+    deinit_state(l);
+    kvi_lsm_salvage_deinit(l);
+    kvi_mem_free_aligned(l->mem, l);
+}
+
+/** Flushes all immutable memtables. No task runs any more. */
+static int flush_full(kvi_lsm *l)
+{
+    int r = KV_OK;
+
+    while (r == KV_OK && l->imm_count > 0)
+        r = kvi_lsm_flush_oldest(l);
+    return r;
+}
+
+/** Flushes all memtables. No task runs any more. */
+static int flush_all(kvi_lsm *l)
+{
+    int r;
+
+    kvi_lsm_compact_abandon(l); /* the flushes may need its memory and its disk space */
+    r = flush_full(l);          /* the view may have no space for another immutable memtable */
+    if (r < 0)
+        return r;
+    kvi_os_mutex_lock(&l->write_lock);
+    if (atomic_load(&l->flushed_seq) < atomic_load(&l->published))
+        r = kvi_lsm_rotate_pressed(l, 0);
+    kvi_os_mutex_unlock(&l->write_lock);
+    return r < 0 ? r : flush_full(l);
+}
+
+/** Makes everything durable before a close: syncs the log. If there is none, or if it is in doubt,
+ *  flushes all memtables. */
+static int settle(kvi_lsm *l)
+{
+    if (l->ephemeral || l->read_only)
+        return KV_OK;
+    if (l->log) {
+        bool synced = atomic_load(&l->synced_seq) == atomic_load(&l->published);
+        int r = synced ? kvi_lsm_check_broken(l) : kvi_lsm_sync_published(l);
+
+        if (r == KV_OK && kvi_lsm_log_rest_for_close(l))
+            (void)!flush_all(l); /* if that fails, the log keeps the writes */
+        if (r != KV_ENOSPC)
+            return r;
+    }
+    return flush_all(l);
+}
+
+/** Deletes the files that would not outlast the close, so that the ballast can take their space. */
+static void delete_leftovers(kvi_lsm *l)
+{
+    kvi_lsm_compact_abandon(l);
+    kvi_lsm_flush_abandon(l);
+    kvi_lsm_clean(l);
+    kvi_lsm_segment_spare_ready(l);
+    (void)kvi_lsm_segments_trim(l, 0);
+}
+
+/** Keeps ballast for the next session if the disk is full (ballast.h). No task runs. */
+static void keep_ballast(kvi_lsm *l)
+{
+    bool low = kvi_lsm_disk_space_is_low(l);
+
+    if (!low && !atomic_load(&l->room.tight))
+        return;
+    delete_leftovers(l);
+    if (low)
+        kvi_lsm_disk_space_renew_ballast(l);
+    else
+        kvi_lsm_ballast_rest(l);
+}
+
+int kvi_lsm_close(kvi_lsm *l)
+{
+    bool compacting;
+    int r;
+
+    KVI_ASSERT(kvi_list_empty(&l->order) && kvi_list_empty(&l->snapshots));
+    kvi_lsm_task_group_stop(&l->task_group);
+    compacting = l->compaction != NULL;
+    r = settle(l);
+    if (r == KV_OK)
+        kvi_lsm_compact_before_close(l, compacting);
+    if (r == KV_OK && !l->read_only && kvi_lsm_check_broken(l) == KV_OK) {
+        kvi_manifest_closed closed = {.last_log = kvi_lsm_segments_finish(l)};
+        const kvi_lsm_segment *newest = kvi_lsm_segment_newest(l);
+
+        if (!l->ephemeral)
+            closed.last_seq = atomic_load(&l->published);
+        if (l->log && newest)
+            closed.newest_log = newest->journal.file_no;
+        kvi_manifest_finish(&l->manifest, &closed);
+        keep_ballast(l);
+    }
+    kvi_lsm_free(l);
+    return r;
+}
