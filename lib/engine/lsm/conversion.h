@@ -7,7 +7,7 @@
  *    count has reached 0.
  * 2. A pause in proportion to its size follows each rewrite, which limits the average rate.
  * 3. Tables that were old before this session are *overdue*. The first is due at once, and a close
- *    completes its rewrite (compact.c, 6), so short sessions make progress, too.
+ *    completes its rewrite (compact_task.c, 2), so short sessions make progress, too.
  *
  * The compaction task, except where a function says otherwise.
  */

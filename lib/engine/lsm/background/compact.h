@@ -1,0 +1,56 @@
+/*
+ * Compaction: merges tables of one level and the tables under them into new tables of a deeper
+ * level. To remove hidden entries, it also rewrites tables within their level. One compaction at a
+ * time, in steps.
+ *
+ * 1. Input is read in bulk, and every block is checked. The merge must return as many entries as
+ *    the manifest says the input has.
+ * 2. All entries of a key go to one table.
+ * 3. A step ends after STEP_BYTES, so that a single worker thread can run flushes in between.
+ *    If the executor asks for slices (os/executor.h), a step is one
+ *    slice, and the beginning, the end of each table and the installation are steps of their own.
+ * 4. Nothing takes effect before the last output is synced and the edit is in the manifest. A
+ *    failed compaction leaves no trace.
+ */
+#ifndef KVI_LSM_COMPACT_H
+#define KVI_LSM_COMPACT_H
+
+#include "engine/lsm/files/output.h"
+#include "engine/lsm/policy/requested.h"
+#include "engine/lsm/policy/retention.h"
+#include "engine/sstable/cursor.h"
+
+struct kvi_lsm_compaction {
+    kvi_lsm *lsm;
+    kvi_version *version; /* referenced; holds the input */
+    kvi_lsm_pick pick;
+    kvi_lsm_request *request; /* that it is a step of, or NULL */
+    uint64_t written;         /* bytes of the finished outputs */
+    uint32_t outputs;         /* their number */
+    kvi_cursor *input;
+    kvi_lsm_retention retention;
+    kvi_lsm_output output;
+    kvi_version_edit edit; /* removes the input, adds the outputs so far */
+    kvi_buf last_key;      /* last key of the open output */
+    /* Per level: files before this index are below all keys to come. */
+    uint32_t beneath_at[KVI_LSM_LEVELS];
+    uint64_t cover;    /* of a split: bytes of the next level under the open output */
+    uint32_t cover_at; /* first file of the next level that is not counted yet */
+    uint64_t read_entries, expected_entries;
+    uint64_t new_keys;       /* of the input below level 0; the outputs inherit their share */
+    uint64_t level0_bytes;   /* size of the input from level 0, without compression */
+    uint64_t reported_bytes; /* part of level0_bytes that throttling knows about */
+    uint64_t reported_ns;    /* end of the work that throttling knows about */
+};
+
+/** Chooses and begins a compaction. Sets *out to NULL if there is nothing to compact now. */
+int kvi_lsm_compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out) KVI_NODISCARD;
+/** Does one step. Sets *done if the compaction is installed. */
+int kvi_lsm_compaction_continue(struct kvi_lsm_compaction *c, bool *done) KVI_NODISCARD;
+/** Reports to the write throttling how fast level 0 is compacted. `done` of
+ *  KVI_LSM_THROTTLE_TABLE_PARTS parts of the input are merged; with all, its tables are gone. */
+void kvi_lsm_compaction_report(struct kvi_lsm_compaction *c, uint64_t done);
+/** Frees c, which may be NULL, and deletes the tables that it has not installed. */
+void kvi_lsm_compaction_free(struct kvi_lsm_compaction *c);
+
+#endif

@@ -1,0 +1,177 @@
+/*
+ * The compaction task: runs one compaction at a time (compact.h), and handles its failure. Between
+ * compactions it handles damaged tables, and removes those that are deleted or expired as a whole.
+ *
+ * 1. While level 0 stalls writers, a compaction begins or fails. Otherwise the writers would be
+ *    woken, and ask for it again, without end. It may wait for a running flush (disk_space.h, 8).
+ * 2. A close abandons the running compaction. But if compactions have been due ever since the open,
+ *    it completes one, and goes on while level 0 would stall writers. Otherwise short sessions
+ *    would begin the same work for ever.
+ */
+#include "engine/lsm/background/compact.h"
+#include "engine/lsm/background/ingest.h"
+#include "engine/lsm/engine.h"
+#include "engine/lsm/expiry.h"
+#include "engine/lsm/policy/table_size.h"
+
+#define PARTS KVI_LSM_THROTTLE_TABLE_PARTS
+
+static void count_compaction(kvi_lsm *l, const struct kvi_lsm_compaction *c)
+{
+    if (c->pick.trivial) {
+        kvi_lsm_count(&l->stats.trivial_moves, 1);
+        return;
+    }
+    kvi_lsm_count(&l->stats.compactions, !c->pick.if_garbage);
+    kvi_lsm_count(&l->stats.compaction_read_bytes, kvi_lsm_pick_bytes(&c->pick));
+}
+
+/** Returns whether another attempt may need fewer file descriptors than the one that has just
+ *  failed. Each attempt closes unused tables. From the third on, each takes half as many tables of
+ *  level 0 as the one before. */
+static bool can_need_fewer(kvi_lsm *l)
+{
+    bool closed = kvi_lsm_tables_free_descriptors(&l->tables);
+    uint32_t tables = atomic_load(&l->level0_count);
+
+    if (closed && !l->compaction_lacked_fds)
+        return true;
+    if (l->level0_max_inputs > 0 && l->level0_max_inputs < tables)
+        tables = l->level0_max_inputs;
+    l->level0_max_inputs = tables / 2 + tables % 2;
+    return tables > 1;
+}
+
+static void compaction_done(kvi_lsm *l)
+{
+    l->compaction_lacked_fds = false;
+    l->level0_max_inputs =
+        l->level0_max_inputs < atomic_load(&l->level0_count) ? 2 * l->level0_max_inputs : 0;
+}
+
+/** Handles a failed compaction, of which nothing took effect and nothing is left. */
+static void compaction_failed(kvi_lsm *l, int err)
+{
+    bool again = err == KV_EMFILE && can_need_fewer(l);
+
+    l->compaction_lacked_fds = again;
+    /* KV_EEXIST: another program has taken the name of a table. */
+    if (err == KV_EEXIST ||
+        (err == KV_ENOSPC && kvi_lsm_disk_space_make_way(l, KVI_LSM_FOR_COMPACTION))) {
+        kvi_lsm_task_request(&l->compact_task);
+        return;
+    }
+    if (kvi_lsm_disk_space_work_failed(l, err))
+        kvi_os_log(&l->env, KV_LOG_ERROR, "compaction-failed",
+                   kvi_log_text("error", kvi_error_detail()));
+    if (again || (kvi_sst_is_damage(err) && atomic_load(&l->damage.fresh))) {
+        kvi_lsm_task_request(&l->compact_task); /* the damage will be avoided */
+        return;
+    }
+    kvi_lsm_fail_stalled(l, err);
+    kvi_lsm_requested_fail(l, err);
+    kvi_lsm_garbage_failed(l);
+}
+
+/** Returns whether tables were just removed, each of which is deleted in its own slice. */
+static bool has_trash(kvi_lsm *l)
+{
+    if (!kvi_lsm_sliced(l))
+        return false;
+    (void)kvi_epoch_poll(l->epoch);
+    return atomic_load(&l->obsolete_files) != NULL;
+}
+
+/** Begins a compaction if there is something to compact. */
+static void begin_next(kvi_lsm *l)
+{
+    int r;
+
+    kvi_lsm_damage_process(l);
+    r = kvi_lsm_ranges_reclaim(l);
+    if (r == KV_OK)
+        r = kvi_lsm_expiry_remove_dead(l);
+    if (r == KV_OK && has_trash(l)) {
+        kvi_lsm_task_request(&l->compact_task);
+        return;
+    }
+    if (r == KV_OK)
+        r = kvi_lsm_compaction_begin(l, &l->compaction);
+    if (r < 0)
+        compaction_failed(l, r);
+}
+
+/** Does a step of the compaction in progress. Returns false if it has failed. */
+static bool advance(kvi_lsm *l)
+{
+    struct kvi_lsm_compaction *c = l->compaction;
+    bool done;
+    int r = kvi_lsm_compaction_continue(c, &done);
+
+    if (r == KV_OK && !done) {
+        kvi_lsm_compaction_report(
+            c, kvi_min_u64(c->read_entries * PARTS / (c->expected_entries + 1),
+                           PARTS - 1)); /* a damaged table may have more than it says */
+        return true;
+    }
+    if (done) {
+        compaction_done(l);
+        kvi_lsm_compaction_report(c, PARTS);
+        count_compaction(l, c);
+        if (c->pick.join && c->outputs > 1)
+            l->join_after = kvi_lsm_join_postponed(c->version);
+        if (c->request)
+            kvi_lsm_requested_done(
+                l, c->request, c->pick.if_garbage ? 0 : kvi_lsm_pick_bytes(&c->pick), c->written);
+    } else {
+        kvi_lsm_throttle_compacted(l, 0, 0, 0, 0);
+        compaction_failed(l, r);
+    }
+    l->compaction = NULL;
+    kvi_lsm_compaction_free(c);
+    return done;
+}
+
+void kvi_lsm_compact_run(void *lsm)
+{
+    kvi_lsm *l = lsm;
+    bool fresh = !l->compaction;
+
+    if (kvi_lsm_rate_limit_postpone(l, 0, &l->compact_task))
+        return;
+    if (kvi_lsm_rate_limit_wait(l, 0) || (fresh && kvi_lsm_sliced(l) && kvi_lsm_clean_some(l)) ||
+        kvi_lsm_ingest_step(l, fresh ? 0 : l->compaction->pick.to)) {
+        kvi_lsm_task_request(&l->compact_task);
+        return;
+    }
+    if (fresh)
+        begin_next(l);
+    if (l->compaction && ((fresh && kvi_lsm_sliced(l)) || advance(l)))
+        kvi_lsm_task_request(&l->compact_task);
+}
+
+void kvi_lsm_compact_before_close(kvi_lsm *l, bool begun)
+{
+    bool due =
+        begun || l->conversion.overdue || atomic_load(&l->level0_count) >= l->shape.level0_compact;
+
+    if (l->caught_up || l->read_only || l->ephemeral)
+        return;
+    if (l->conversion.overdue) /* the last flushes may have abandoned a rewrite */
+        l->conversion.due_ns = 0;
+    kvi_lsm_flush_abandon(l); /* its version would keep the replaced tables on the disk */
+    while (due) {
+        if (kvi_lsm_is_broken(l) ||
+            (!l->compaction && kvi_lsm_compaction_begin(l, &l->compaction) < 0))
+            return;
+        if (!l->compaction || l->caught_up || !advance(l))
+            return;
+        due = l->compaction || atomic_load(&l->level0_count) >= l->shape.level0_stall;
+    }
+}
+
+void kvi_lsm_compact_abandon(kvi_lsm *l)
+{
+    kvi_lsm_compaction_free(l->compaction);
+    l->compaction = NULL;
+}
