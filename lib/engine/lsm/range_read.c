@@ -2,6 +2,7 @@
  * Checks whether range tombstones hide an entry: of one key for a get, of many keys in a row for an
  * iterator. Without range tombstones in this session, nothing here runs (kvi_lsm.ranged).
  */
+#include "engine/lsm/range_read.h"
 #include "engine/lsm/engine.h"
 #include "system/base/check.h"
 

@@ -8,9 +8,9 @@
  *    it completes one, and goes on while level 0 would stall writers. Otherwise short sessions
  *    would begin the same work for ever.
  */
+#include "engine/lsm/background/background.h"
 #include "engine/lsm/background/compact.h"
 #include "engine/lsm/background/ingest.h"
-#include "engine/lsm/engine.h"
 #include "engine/lsm/expiry.h"
 #include "engine/lsm/policy/table_size.h"
 

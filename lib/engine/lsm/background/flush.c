@@ -12,8 +12,8 @@
  * 6. Compression must not slow down a burst of writes. So it pauses while writers wait for the
  *    flush, or are about to. On a slow disk it goes on, because fewer bytes take less time there.
  */
+#include "engine/lsm/background/background.h"
 #include "engine/lsm/background/overwrites.h"
-#include "engine/lsm/engine.h"
 #include "engine/lsm/files/output.h"
 #include "engine/lsm/policy/retention.h"
 #include "engine/lsm/space/refusal.h"

@@ -16,7 +16,7 @@
  * There may be any number of these, so they are checked only each time that their number has
  * doubled.
  */
-#include "engine/lsm/engine.h"
+#include "engine/lsm/background/background.h"
 #include "engine/lsm/policy/retention.h"
 #include "system/base/check.h"
 

@@ -3,7 +3,7 @@
  * of it (kvi_lsm_reclaim()). A *pass* flushes the memtable, and merges all writes so far into the
  * last level, as kv_compact() does (requested.h). It runs when the policy has nothing to do.
  */
-#include "engine/lsm/engine.h"
+#include "engine/lsm/background/background.h"
 #include "engine/lsm/policy/requested.h"
 
 #define FREED_LEAST 16u /* less than 1 / FREED_LEAST of a memtable is not worth a flush */

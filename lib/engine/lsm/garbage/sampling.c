@@ -6,6 +6,7 @@
 #include "engine/lsm/engine.h"
 #include "engine/lsm/entry.h"
 #include "engine/lsm/policy/retention.h"
+#include "engine/lsm/range_read.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
 

@@ -17,6 +17,7 @@
 
 #include "engine/lsm/engine.h"
 #include "engine/lsm/iter/deleted_runs.h"
+#include "engine/lsm/range_read.h"
 #include "engine/sstable/block_cursor.h"
 #include "system/base/buf.h"
 #include "system/os/thread.h"

@@ -6,6 +6,7 @@
  * Entries that are hidden one by one, among newer ones, are left to the iterator. One thread.
  */
 #include "engine/lsm/engine.h"
+#include "engine/lsm/range_read.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 

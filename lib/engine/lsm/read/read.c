@@ -13,6 +13,7 @@
 #include "engine/lsm/read/read.h"
 
 #include "engine/lsm/entry.h"
+#include "engine/lsm/range_read.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
 

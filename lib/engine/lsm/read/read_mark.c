@@ -4,6 +4,7 @@
 #include "engine/lsm/read/read_mark.h"
 
 #include "engine/lsm/engine.h"
+#include "engine/lsm/range_read.h"
 
 kvi_lsm_read_mark kvi_lsm_read_mark_now(kvi_lsm *l)
 {

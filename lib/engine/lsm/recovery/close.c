@@ -3,11 +3,12 @@
  * session, and frees everything. On a full disk, the ballast (ballast.h) gets the space of all
  * files that the next session does not need.
  */
+#include "engine/lsm/background/background.h"
 #include "engine/lsm/charge.h"
-#include "engine/lsm/engine.h"
 #include "engine/lsm/iter/deleted_runs.h"
 #include "engine/lsm/recovery/recover.h"
 #include "engine/lsm/space/ballast.h"
+#include "engine/lsm/write/write_impl.h"
 #include "engine/manifest/file_names.h"
 
 static void deinit_state(kvi_lsm *l)

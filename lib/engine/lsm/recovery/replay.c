@@ -3,7 +3,9 @@
  */
 #include "engine/lsm/recovery/replay.h"
 
+#include "engine/lsm/background/background.h"
 #include "engine/lsm/write/log_record.h"
+#include "engine/lsm/write/write_impl.h"
 #include "engine/manifest/file_names.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"

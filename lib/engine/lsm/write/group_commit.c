@@ -24,8 +24,8 @@
  */
 #include <stdio.h>
 
-#include "engine/lsm/engine.h"
 #include "engine/lsm/write/log_record.h"
+#include "engine/lsm/write/write_impl.h"
 #include "system/base/check.h"
 
 #define GROUPS_MAX  8u

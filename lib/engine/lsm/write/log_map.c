@@ -9,7 +9,7 @@
  *    not used until many operations are unsynced: a caller that syncs often does not pay for it.
  * 4. A long record is written by a call, which costs less than populating its pages.
  */
-#include "engine/lsm/engine.h"
+#include "engine/lsm/write/write_impl.h"
 
 #define RECORD_DIVISOR 4u /* a record is long if it exceeds this part of a step */
 

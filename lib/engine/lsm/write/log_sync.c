@@ -20,8 +20,8 @@
  *    everything before the group is on disk, the watermark included. Otherwise it syncs the whole
  *    file.
  */
-#include "engine/lsm/engine.h"
 #include "engine/lsm/space/refusal.h"
+#include "engine/lsm/write/write_impl.h"
 #include "system/base/check.h"
 
 #define WATERMARK_BYTES 16384u

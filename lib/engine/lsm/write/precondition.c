@@ -16,8 +16,8 @@
  * 4. The slots are created under `write_lock`, each with the newest reserved sequence, which covers
  *    everything reserved before.
  */
-#include "engine/lsm/engine.h"
 #include "engine/lsm/read/read_set.h"
+#include "engine/lsm/write/write_impl.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
 

@@ -11,7 +11,7 @@
  *
  * engine.h says which of these functions require `write_lock`.
  */
-#include "engine/lsm/engine.h"
+#include "engine/lsm/write/write_impl.h"
 #include "system/base/check.h"
 
 bool kvi_lsm_ranges_have_space(kvi_lsm *l, uint32_t more)

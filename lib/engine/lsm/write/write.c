@@ -12,10 +12,10 @@
  *    complete. So when a write is acknowledged, all earlier ones are in the log before it, and a
  *    crash leaves a prefix of them.
  */
-#include "engine/lsm/engine.h"
 #include "engine/lsm/iter/deleted_runs.h"
 #include "engine/lsm/write/admission.h"
 #include "engine/lsm/write/log_record.h"
+#include "engine/lsm/write/write_impl.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 

@@ -2,8 +2,8 @@
  * The last two steps of a write (write.c): inserts it into the memtable, and publishes it when all
  * earlier writes are complete.
  */
-#include "engine/lsm/engine.h"
 #include "engine/lsm/observer.h"
+#include "engine/lsm/write/write_impl.h"
 #include "system/base/check.h"
 
 /** Inserts the ops of w into its memtable, except range tombstones, which were inserted when w was

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "api/submitted.h"
-#include "engine/lsm/engine.h"
+#include "engine/lsm/write/write_impl.h"
 #include "support/has_cluster.h"
 #include "support/readable.h"
 #include "unit/api/fixture.h"

@@ -2,6 +2,7 @@
  * Log segments: preparation in advance, recycling, and segments for large records. Also the effects
  * of a full disk or a lack of address space on writers.
  */
+#include "engine/lsm/write/write_impl.h"
 #include "support/mutex.h"
 #include "unit/engine/lsm/fixture.h"
 

@@ -3,6 +3,7 @@
  * lsm/rate_limit.h). For the effects of a full disk on a whole store see
  * tests/sim/engine/space/full_disk_test.c.
  */
+#include "engine/lsm/write/write_impl.h"
 #include "unit/engine/lsm/fixture.h"
 
 #define LIMIT (600u << 10)

@@ -3,6 +3,7 @@
  * leader. All tests run on the simulated disk. Other threads are played at the moments when one
  * could run (fixture.h).
  */
+#include "engine/lsm/write/write_impl.h"
 #include "support/mutex.h"
 #include "unit/engine/lsm/fixture.h"
 

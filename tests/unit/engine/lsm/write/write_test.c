@@ -5,6 +5,7 @@
  * A test delays a write by running other code between two of its steps (while_writing in
  * fixture.h). For real threads see write_threads_test.c.
  */
+#include "engine/lsm/write/write_impl.h"
 #include "unit/engine/lsm/fixture.h"
 
 #define LATEST KVI_LSM_SEQ_LATEST

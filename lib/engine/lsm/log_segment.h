@@ -1,0 +1,74 @@
+/*
+ * Segments: the files of the log. log_segment.c states their invariants.
+ */
+#ifndef KVI_LSM_LOG_SEGMENT_H
+#define KVI_LSM_LOG_SEGMENT_H
+
+#include "engine/journal/journal.h"
+#include "engine/lsm/lsm.h"
+
+/** One segment of the log. No record crosses a segment boundary. `write_lock` protects all fields,
+ *  unless their comments say otherwise. */
+typedef struct kvi_lsm_segment {
+    kvi_list link;
+    /* Each writer owns the ranges it reserved; the leader of the sync owns the watermark. */
+    kvi_journal journal;
+    /* Bytes that records may use: file_bytes, or less until the next segment is requested. */
+    uint64_t capacity;
+    uint64_t file_bytes; /* size on disk */
+    uint64_t used;       /* offset of the next record */
+    uint64_t published;  /* end of the records that are written and readable */
+    uint64_t synced;     /* end of the records that are on disk */
+    uint64_t last_seq;   /* newest sequence reserved in it; 0: none */
+    uint32_t pins;       /* the leader of a sync is using it */
+    /* The leader's (log_map.c): the end of the range that it last tried to populate, and whether
+     * that succeeded. */
+    uint64_t populate_end;
+    bool populated;
+    /* The newest watermark is not on disk yet. `log_sync_lock` protects this. */
+    bool watermark_unsynced;
+    bool remains_synced; /* fixed: the bytes of earlier logs in its file are known to be on disk */
+    bool full;           /* it takes no more records, whatever its capacity */
+    bool in_doubt;       /* doubt.h: its file is not used again */
+    uint64_t torn_end;   /* the leader's: no partly written record reaches past this offset */
+} kvi_lsm_segment;
+
+/** Returns whether the newest segment has space for a record of record_len bytes, switching to the
+ *  next segment if necessary. If none is ready, notes the size that the next one needs. Requires
+ *  `write_lock`. */
+bool kvi_lsm_segment_has_space(kvi_lsm *l, size_t record_len);
+/** Makes the prepared segment the newest. Requires `write_lock`. */
+void kvi_lsm_segment_switch(kvi_lsm *l);
+/** Makes the prepared segment spare, if there is one. Requires `write_lock`. */
+void kvi_lsm_segment_spare_ready(kvi_lsm *l);
+/** Creates and prepares a segment of at least bytes, reusing a spare one if possible. */
+int kvi_lsm_segment_prepare(kvi_lsm *l, uint64_t bytes, kvi_lsm_segment **out) KVI_NODISCARD;
+void kvi_lsm_segment_free(kvi_lsm *l, kvi_lsm_segment *s);
+/** Returns how many bytes records can use in the file of a segment. */
+static inline uint64_t kvi_lsm_segment_bytes(const kvi_lsm_segment *s)
+{
+    return s->file_bytes / KVI_JOURNAL_ALIGN * KVI_JOURNAL_ALIGN;
+}
+/** Returns the segment that takes records, or NULL if there is none. Requires `write_lock`. */
+kvi_lsm_segment *kvi_lsm_segment_newest(const kvi_lsm *l);
+/** Continues the log in the newest segment that was replayed, or in a new one, which is small so
+ *  that opening is fast. If the disk is full, there may be none. For opening. */
+int kvi_lsm_segments_begin(kvi_lsm *l) KVI_NODISCARD;
+/** Records in the newest segment that it was closed cleanly: everything is synced, and nothing more
+ *  will be written. Returns the number of the newest segment with data that is in no table; 0:
+ *  none. */
+uint64_t kvi_lsm_segments_finish(kvi_lsm *l);
+/** Returns the size of a small segment, which the log begins with. */
+uint64_t kvi_lsm_segment_first_bytes(const kvi_lsm *l);
+/** Closes spare segments: they hold no file descriptors. */
+void kvi_lsm_segments_close_spare(kvi_lsm *l);
+/** Deletes spare segments until keep are left, none of them in doubt. Returns whether it has. */
+bool kvi_lsm_segments_trim(kvi_lsm *l, uint32_t keep);
+/** Makes flushed segments spare, if their number is below min_log, as stored in the manifest: a
+ *  segment that the next session would read keeps its name and header. Requires `write_lock`. */
+void kvi_lsm_segments_retire(kvi_lsm *l, uint64_t min_log);
+/** Returns the number of the first segment that takes records or contains a sequence above seq. If
+ *  there is none, returns a number that no later segment is below. */
+uint64_t kvi_lsm_segments_min_log(kvi_lsm *l, uint64_t seq);
+
+#endif

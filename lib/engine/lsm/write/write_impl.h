@@ -1,0 +1,73 @@
+/*
+ * The functions that the files of the write path share. Recovery calls a few of them, too.
+ */
+#ifndef KVI_LSM_WRITE_IMPL_H
+#define KVI_LSM_WRITE_IMPL_H
+
+#include "engine/lsm/engine.h"
+
+/** Progress of a write. */
+enum kvi_lsm_write_state {
+    KVI_LSM_WRITE_NEW,         /* not reserved */
+    KVI_LSM_WRITE_QUEUED,      /* waits for the leader to log it */
+    KVI_LSM_WRITE_NEXT_LEADER, /* its thread was told to lead */
+    KVI_LSM_WRITE_IN_GROUP,    /* a thread is logging or inserting it */
+    KVI_LSM_WRITE_DONE         /* complete; readable once all earlier writes are */
+};
+
+/* --- writing the log (group_commit.c, log_sync.c, log_map.c) ---------------------------------- */
+
+/** Logs, inserts and publishes own, and writes that were reserved after it. The caller's thread
+ *  leads the log. Returns the result of own, as kvi_lsm_write_ops(). */
+int kvi_lsm_group_commit(kvi_lsm *l, kvi_lsm_write *own) KVI_NODISCARD;
+/** Inserts the writes from first to last, which are adjacent in the queue, and publishes everything
+ *  that is complete. Returns KV_OK if own is readable now, or KVI_PENDING if it will be later, or
+ *  is not one of these writes. */
+int kvi_lsm_write_finish(kvi_lsm *l, kvi_lsm_write *first, kvi_lsm_write *last, kvi_lsm_write *own);
+/** Writes the records of first and the writes after it, up to last_seq, and makes the log durable
+ *  up to there. Sets *done and returns errors as append in os/fs.h. A failed sync has put the log
+ *  in doubt (KV_ENOSPC), or has broken the engine. */
+int kvi_lsm_sync_records(kvi_lsm *l, const kvi_lsm_write *first, uint64_t last_seq,
+                         const uint8_t *bytes, size_t len, size_t *done) KVI_NODISCARD;
+/** Writes the records of first and the writes after it without a sync, through the mapping of their
+ *  segment if that pays. Returns the errors of append in os/fs.h. */
+int kvi_lsm_map_records(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *bytes, size_t len,
+                        size_t *done) KVI_NODISCARD;
+/** Makes sure that recovery never finds the record of w, of which only `written` bytes are in the
+ *  log. Returns false if it may. */
+bool kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w, const uint8_t *record,
+                          size_t written);
+/** Syncs all published writes. KV_ENOSPC: the log is in doubt (doubt.h). */
+int kvi_lsm_sync_published(kvi_lsm *l) KVI_NODISCARD;
+
+/** Runs the segment task. A writer that waits for a segment may also call it, on any thread that
+ *  holds no lock. */
+void kvi_lsm_segment_run(void *lsm);
+
+/* --- preconditions (precondition.c) ----------------------------------------------------------- */
+
+/** Returns whether the precondition of w still holds. Requires `write_lock`. */
+bool kvi_lsm_precondition_holds(const kvi_lsm *l, const kvi_lsm_write *w);
+/** Records that the ops of w are reserved. Requires `write_lock`. */
+void kvi_lsm_precondition_note(kvi_lsm *l, const kvi_lsm_write *w);
+/** Forgets sequences above last, which were released. Requires `write_lock`. */
+void kvi_lsm_preconditions_lower(kvi_lsm *l, uint64_t last);
+void kvi_lsm_preconditions_free(kvi_lsm *l);
+
+/* --- range tombstones (range_write.c) --------------------------------------------------------- */
+
+/** Returns whether the active memtable takes this many more. Requires `write_lock`. */
+bool kvi_lsm_ranges_have_space(kvi_lsm *l, uint32_t more);
+/** Adds the range tombstones of w, which is about to get its sequences, to the active memtable.
+ *  Readers see them according to their sequence. On failure adds nothing. Requires `write_lock`. */
+int kvi_lsm_ranges_write(kvi_lsm *l, kvi_lsm_write *w) KVI_NODISCARD;
+/** Makes the range tombstones of w final, once w is in the log: afterwards
+ *  kvi_lsm_ranges_undo() cannot undo them. */
+void kvi_lsm_ranges_commit(kvi_lsm *l, kvi_lsm_write *w);
+/** Undoes kvi_lsm_ranges_write(); of several writes, the newest first. Requires `write_lock`. */
+void kvi_lsm_ranges_undo(kvi_lsm *l, kvi_lsm_write *w);
+/** Adds the range tombstones of e to a memtable. One thread at a time. */
+int kvi_lsm_ranges_insert(kvi_lsm *l, kvi_memtable *m, const kvi_range_tombstone_edit *e)
+    KVI_NODISCARD;
+
+#endif
