@@ -1,0 +1,66 @@
+/*
+ * The state of a table's builder, which table_builder.c and table_builder_blocks.c share.
+ */
+#ifndef KVI_SST_TABLE_BUILDER_IMPL_H
+#define KVI_SST_TABLE_BUILDER_IMPL_H
+
+#include "engine/sstable/block_builder.h"
+#include "engine/sstable/table_builder.h"
+#include "engine/sstable/table_cut.h"
+#include "system/base/budget_mem.h"
+
+#define KVI_SST_PAGE_LEN 4096u
+
+struct kvi_sst_builder {
+    const kvi_sst_env *ctx;
+    kvi_sst_builder_options options;
+    kvi_os_file *file;
+    kvi_budget_mem buffers; /* allocates all of the following */
+    kvi_sst_block_builder data, index;
+    kvi_sst_cut cut;
+    kvi_buf out;     /* finished blocks that are not written yet */
+    kvi_buf scratch; /* a compressed block, the filter or the meta block */
+    kvi_buf hashes;  /* one u64 for each distinct key */
+    kvi_buf smallest;
+    kvi_buf last_key;
+    uint64_t last_tag;
+    uint64_t written; /* bytes of the file before those in out */
+    /* A finished data block without an index entry; len is 0 if there is none. */
+    kvi_sst_handle closed;
+    kvi_sst_built built;
+    kvi_sst_expiry_count expiry;
+    bool incomplete;           /* the table has missing ranges; only `filter` knows their keys */
+    kvi_slice filter;          /* borrowed; see kvi_sst_missing_range */
+    bool keep;                 /* add the current data block to the cache */
+    bool kept;                 /* some block was added to the cache */
+    bool aligns;               /* see kvi_sst_builder_align_blocks() */
+    uint8_t group, next_group; /* of the last entry and the next one; 0: none */
+    uint32_t incompressible;   /* data blocks in a row that zstd has not made smaller */
+    uint32_t untried;          /* data blocks that are still to be stored without an attempt */
+    uint32_t *series; /* follows `incompressible`; NULL: the table is not one of a series */
+    bool ended;       /* finished or failed; only free may follow */
+};
+
+/** Returns the bytes that are left in the last page of the data block, if it is written now without
+ *  compression. */
+static inline size_t kvi_sst_builder_left_in_page(const kvi_sst_builder *b)
+{
+    uint64_t last =
+        b->written + b->out.len + kvi_sst_block_builder_len(&b->data) + KVI_SST_TRAILER_LEN - 1;
+
+    return (size_t)(b->ctx->crypt ? KVI_CRYPT_PART_LEN - 1 - last % KVI_CRYPT_PART_LEN
+                                  : KVI_SST_PAGE_LEN - 1 - last % KVI_SST_PAGE_LEN);
+}
+
+/** Writes the buffered blocks to the file. */
+int kvi_sst_builder_write_out(kvi_sst_builder *b) KVI_NODISCARD;
+/** Appends a block to the file and sets *at to its location. If level compresses, raw must not be
+ *  in b->scratch. */
+int kvi_sst_builder_put_block(kvi_sst_builder *b, enum kvi_sst_block_kind kind, int level,
+                              kvi_slice raw, kvi_sst_handle *at) KVI_NODISCARD;
+/** Ends the data block. If it is `aligned`, it is padded so that it ends with its page. */
+int kvi_sst_builder_close_block(kvi_sst_builder *b, bool aligned) KVI_NODISCARD;
+/** Ends the data block with the value of its last entry, which was added without it. */
+int kvi_sst_builder_close_with(kvi_sst_builder *b, kvi_slice value) KVI_NODISCARD;
+
+#endif
