@@ -38,7 +38,7 @@ uint64_t kvi_lsm_range_filter_newest(kvi_lsm_range_filter *s, uint32_t i, kvi_sl
 /** Replaces *tables, a cursor over these files as of kvi_lsm_level_cursor(), by one that skips
  *  tables which the tombstones hide completely from the reader and all later ones. Closes *tables
  *  on failure. */
-int kvi_lsm_range_filter_cursor(const kvi_mem *mem, const kvi_lsm_range_filter *shade,
+int kvi_lsm_range_filter_cursor(const kvi_mem *mem, const kvi_lsm_range_filter *filter,
                                 kvi_version_file *const *files, uint32_t count, kvi_cursor **tables)
     KVI_NODISCARD;
 /** Returns whether a tombstone hides the entry of key with entry_seq. */

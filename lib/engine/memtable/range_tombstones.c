@@ -236,7 +236,7 @@ static int ranges_new(const kvi_mem *mem, kvi_range_tombstone *const *list, uint
 }
 
 /* Removes one tombstone from the list, which is ordered by sequence, by setting it to NULL. */
-static int strike(kvi_range_tombstone **list, uint64_t *seqs, uint32_t count, uint64_t seq)
+static int remove_by_seq(kvi_range_tombstone **list, uint64_t *seqs, uint32_t count, uint64_t seq)
 {
     uint32_t low = 0, high = count;
 
@@ -282,7 +282,7 @@ static int change_list(const kvi_range_tombstones *base, uint32_t first,
     for (uint32_t i = 0; i < count; i++)
         seqs[i] = list[i]->seq;
     for (uint32_t i = 0; i < kvi_range_tombstone_edit_removed(e); i++) {
-        int err = strike(list, seqs, count, kvi_range_tombstone_edit_removed_at(e, i));
+        int err = remove_by_seq(list, seqs, count, kvi_range_tombstone_edit_removed_at(e, i));
 
         if (err)
             return err;

@@ -248,9 +248,9 @@ static bool is_held_up(const kvi_sst_cache *c)
 
 /* Returns whether the new block with this hash may be admitted, even if others have to be evicted
  * for it. uncharged: its bytes that the budget does not count yet. */
-static bool welcomes(kvi_sst_cache *c, shard *s, uint64_t hash, size_t uncharged)
+static bool admits(kvi_sst_cache *c, shard *s, uint64_t hash, size_t uncharged)
 {
-    bool welcome;
+    bool admitted;
 
     if (KVI_UNLIKELY(is_held_up(c))) {
         (void)kvi_epoch_poll(c->epoch);
@@ -260,9 +260,9 @@ static bool welcomes(kvi_sst_cache *c, shard *s, uint64_t hash, size_t uncharged
     if (over_limit(c, uncharged) == 0)
         return true;
     kvi_os_mutex_lock(&s->lock);
-    welcome = kvi_sst_policy_should_admit(&s->policy, hash);
+    admitted = kvi_sst_policy_should_admit(&s->policy, hash);
     kvi_os_mutex_unlock(&s->lock);
-    return welcome;
+    return admitted;
 }
 
 /* Evicts until the budget is met, beginning with the shard of the new block, so that the shards
@@ -426,7 +426,7 @@ bool kvi_sst_cache_wants(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, si
     uint64_t hash = kvi_sst_policy_hash(file_no, offset);
 
     keep_for_others(c, len);
-    return welcomes(c, shard_of(c, hash), hash, NEARLY_FULL);
+    return admits(c, shard_of(c, hash), hash, NEARLY_FULL);
 }
 
 void kvi_sst_cache_put(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, kvi_sst_slot *slot,
@@ -439,7 +439,7 @@ void kvi_sst_cache_put(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, kvi_
 
     KVI_ASSERT(block->consumer == KVI_BUDGET_CACHE);
     keep_for_others(c, block->charged);
-    if (!welcomes(c, s, hash, 0) || !make_space(c, s))
+    if (!admits(c, s, hash, 0) || !make_space(c, s))
         return;
     kvi_os_mutex_lock(&s->lock);
     if (s->policy.count > s->mask && s->mask < BUCKETS_MAX - 1)

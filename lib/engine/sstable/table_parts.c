@@ -167,7 +167,7 @@ static bool meta_parse(kvi_slice raw, kvi_sst_meta *m)
     return ours == KVI_SST_META_LARGEST;
 }
 
-static bool meta_makes_sense(const kvi_sst_meta *m)
+static bool meta_is_valid(const kvi_sst_meta *m)
 {
     return m->entries > 0 && m->deletes <= m->entries && m->seq_min <= m->seq_max &&
            m->seq_max <= KVI_SEQ_MAX && kvi_slice_cmp(m->smallest, m->largest) <= 0 &&
@@ -188,7 +188,7 @@ int kvi_sst_table_read_meta(kvi_sst_table *t, kvi_sst_handle at)
 
     if (err)
         return err;
-    if (!meta_parse(kvi_sst_block_raw(t->meta_block), &t->meta) || !meta_makes_sense(&t->meta))
+    if (!meta_parse(kvi_sst_block_raw(t->meta_block), &t->meta) || !meta_is_valid(&t->meta))
         return kvi_sst_block_corrupt(t->file_no, at.offset, KVI_SST_META,
                                      "its properties are inconsistent");
     return KV_OK;

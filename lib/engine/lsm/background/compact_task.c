@@ -74,7 +74,7 @@ static void compaction_failed(kvi_lsm *l, int err)
 }
 
 /** Returns whether tables were just removed, each of which is deleted in its own slice. */
-static bool has_trash(kvi_lsm *l)
+static bool has_obsolete_tables(kvi_lsm *l)
 {
     if (!kvi_lsm_sliced(l))
         return false;
@@ -91,7 +91,7 @@ static void begin_next(kvi_lsm *l)
     r = kvi_lsm_ranges_reclaim(l);
     if (r == KV_OK)
         r = kvi_lsm_expiry_remove_dead(l);
-    if (r == KV_OK && has_trash(l)) {
+    if (r == KV_OK && has_obsolete_tables(l)) {
         kvi_lsm_task_request(&l->compact_task);
         return;
     }

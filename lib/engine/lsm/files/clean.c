@@ -14,7 +14,7 @@
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
 
-static void add_trash(kvi_lsm *l, kvi_version_file *f)
+static void add_obsolete(kvi_lsm *l, kvi_version_file *f)
 {
     kvi_version_file *head = atomic_load(&l->obsolete_files);
 
@@ -28,7 +28,7 @@ void kvi_lsm_file_obsolete(kvi_version_file *f, void *lsm)
     kvi_lsm *l = lsm;
 
     KVI_ASSERT(atomic_load(&f->refs) == 0);
-    add_trash(l, f);
+    add_obsolete(l, f);
     kvi_lsm_task_request(&l->clean_task);
 }
 
@@ -103,7 +103,7 @@ bool kvi_lsm_clean_some(kvi_lsm *l)
     while (rest) {
         kvi_version_file *next = rest->next_obsolete;
 
-        add_trash(l, rest);
+        add_obsolete(l, rest);
         rest = next;
     }
     clean_file(l, first);

@@ -99,8 +99,8 @@ static int open_entry(kvi_lsm_iter *it, kvi_lsm_content *out)
     int64_t expires_ms;
     int err;
 
-    if (KVI_UNLIKELY(it->shade.count > 0) &&
-        kvi_lsm_range_filter_hides(&it->shade, it->c->key, kvi_tag_seq(it->c->tag)))
+    if (KVI_UNLIKELY(it->filter.count > 0) &&
+        kvi_lsm_range_filter_hides(&it->filter, it->c->key, kvi_tag_seq(it->c->tag)))
         return KV_ENOTFOUND;
     if (kvi_tag_kind(it->c->tag) != KVI_KIND_PUT_EXPIRING)
         return kvi_lsm_entry_open(it->c->tag, it->c->value, it->now_ms, out);
@@ -256,7 +256,7 @@ static inline bool is_plain(const kvi_lsm_iter *it)
     const kvi_cursor *c = it->c;
 
     return c->valid && kvi_tag_kind(c->tag) == KVI_KIND_PUT && !too_new(it) &&
-           it->shade.count == 0 && !above_range(it, c->key) && !on_saved_key(it);
+           it->filter.count == 0 && !above_range(it, c->key) && !on_saved_key(it);
 }
 
 /* Moves from the current entry to the next. A plain step within a memtable adds nothing to its

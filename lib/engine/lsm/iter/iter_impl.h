@@ -71,7 +71,7 @@ struct kvi_lsm_iter {
     uint64_t lost;           /* what these have cost since that was last charged: read_cost.c */
     int64_t lost_memtable;   /* what a flush would have saved since then; may be negative */
     uint64_t seq;
-    kvi_lsm_range_filter shade; /* range tombstones that it sees */
+    kvi_lsm_range_filter filter; /* range tombstones that it sees */
     /* `c` omits entries that readers at or above this sequence do not see; 0: none. */
     uint64_t filtered_from;
     kvi_buf from, to; /* copies of the bounds; empty: no bound */
@@ -125,7 +125,7 @@ typedef struct kvi_lsm_iter_source {
 /** Opens a cursor over everything in the view within the bounds. With KVI_SST_ONE_PASS the
  *  cursor borrows the bytes of the upper bound. */
 int kvi_lsm_iter_open_cursor(kvi_lsm *l, const kvi_lsm_view *v, const kvi_lsm_bounds *b,
-                             const kvi_lsm_range_filter *shade, kvi_lsm_iter_source *out)
+                             const kvi_lsm_range_filter *filter, kvi_lsm_iter_source *out)
     KVI_NODISCARD;
 /** Gives an iterator without a cursor this one. */
 void kvi_lsm_iter_use_source(kvi_lsm_iter *it, const kvi_lsm_iter_source *o);
@@ -133,7 +133,7 @@ void kvi_lsm_iter_use_source(kvi_lsm_iter *it, const kvi_lsm_iter_source *o);
 void kvi_lsm_iter_replace_cursor(kvi_lsm_iter *it, kvi_lsm_view *view,
                                  const kvi_lsm_iter_source *o);
 
-static inline void kvi_lsm_iter_swap_shades(kvi_lsm_range_filter *a, kvi_lsm_range_filter *b)
+static inline void kvi_lsm_iter_swap_filters(kvi_lsm_range_filter *a, kvi_lsm_range_filter *b)
 {
     kvi_lsm_range_filter c = *a;
 

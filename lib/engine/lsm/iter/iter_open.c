@@ -89,17 +89,17 @@ static int open_iter(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, enum kvi
     kvi_os_mutex_lock(&l->snapshot_lock);
     kvi_list_push_back(&l->iters, &it->link);
     kvi_os_mutex_unlock(&l->snapshot_lock);
-    kvi_lsm_range_filter_init(&it->shade, l, it->view, it->seq);
+    kvi_lsm_range_filter_init(&it->filter, l, it->view, it->seq);
     err = copy_bounds(b, &it->from, &it->to);
     if (lazy) {
         kvi_lsm_iter_drop_cursor(it);
     } else if (!err) {
         const kvi_lsm_bounds own = {kvi_buf_slice(&it->from), kvi_buf_slice(&it->to)};
 
-        err = kvi_lsm_iter_open_cursor(l, it->view, &own, &it->shade, &o);
+        err = kvi_lsm_iter_open_cursor(l, it->view, &own, &it->filter, &o);
     }
     it->to_head = head_of_bound(&it->to);
-    it->filtered_from = it->shade.count > 0 ? it->seq : 0;
+    it->filtered_from = it->filter.count > 0 ? it->seq : 0;
     if (err) {
         kvi_lsm_iter_close(it);
         return err;
@@ -176,9 +176,9 @@ static bool renew_in_place(kvi_lsm_iter *it, uint64_t seq)
     kvi_os_mutex_unlock(&l->snapshot_lock);
     if (!same)
         return false;
-    KVI_ASSERT(own.seq <= KVI_SEQ_MAX && it->shade.count == 0);
+    KVI_ASSERT(own.seq <= KVI_SEQ_MAX && it->filter.count == 0);
     it->seq = own.seq;
-    it->shade.seq = own.seq;
+    it->filter.seq = own.seq;
     it->place = ITER_UNPOSITIONED;
     return true;
 }
@@ -188,7 +188,7 @@ static int renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
     kvi_lsm_bounds bounds = {kvi_buf_slice(&it->from), kvi_buf_slice(&it->to)};
     kvi_lsm_snapshot own;
     kvi_lsm_view *view;
-    kvi_lsm_range_filter shade;
+    kvi_lsm_range_filter filter;
     kvi_buf from, to;
     kvi_lsm_iter_source o = {.how = it->how};
     bool outdated;
@@ -199,7 +199,7 @@ static int renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
     if (!b && renew_in_place(it, seq))
         return KV_OK;
     view = pin_view(it->l, &seq, &own);
-    kvi_lsm_range_filter_init(&shade, it->l, view, seq);
+    kvi_lsm_range_filter_init(&filter, it->l, view, seq);
     kvi_buf_init(&from, it->l->mem);
     kvi_buf_init(&to, it->l->mem);
     if (b) {
@@ -209,10 +209,10 @@ static int renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
     /* If the view is unchanged, the existing cursor also returns entries written since. */
     outdated = view != it->view || (b && it->within_bounds_only) || seq < it->filtered_from;
     if (!err && outdated && !it->lazy) {
-        err = kvi_lsm_iter_open_cursor(it->l, view, &bounds, &shade, &o);
+        err = kvi_lsm_iter_open_cursor(it->l, view, &bounds, &filter, &o);
         if (!err) {
             kvi_lsm_iter_replace_cursor(it, view, &o);
-            it->filtered_from = shade.count > 0 ? seq : 0;
+            it->filtered_from = filter.count > 0 ? seq : 0;
             view = NULL;
         }
     }
@@ -226,7 +226,7 @@ static int renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
         }
         it->seq = seq;
         it->place = ITER_UNPOSITIONED;
-        kvi_lsm_iter_swap_shades(&it->shade, &shade);
+        kvi_lsm_iter_swap_filters(&it->filter, &filter);
         if (outdated && it->lazy)
             kvi_lsm_iter_drop_cursor(it);
         kvi_os_mutex_lock(&it->l->snapshot_lock);
@@ -235,7 +235,7 @@ static int renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
     } else {
         unlist(it->l, &own);
     }
-    kvi_lsm_range_filter_deinit(&shade);
+    kvi_lsm_range_filter_deinit(&filter);
     kvi_buf_deinit(&from);
     kvi_buf_deinit(&to);
     return err;
@@ -291,7 +291,7 @@ void kvi_lsm_iter_close(kvi_lsm_iter *it)
         it->c->ops->close(it->c);
     if (it->view)
         kvi_lsm_view_unref(it->view); /* after the cursor, which borrows from it */
-    kvi_lsm_range_filter_deinit(&it->shade);
+    kvi_lsm_range_filter_deinit(&it->filter);
     kvi_buf_deinit(&it->from);
     kvi_buf_deinit(&it->to);
     kvi_buf_deinit(&it->stretch.start);

@@ -26,7 +26,7 @@
 typedef struct taken {
     kvi_cursor *c;
     kvi_lsm_view *view;
-    kvi_lsm_range_filter shade;
+    kvi_lsm_range_filter filter;
 } taken;
 
 /* --- loans -------------------------------------------------------------------------------- */
@@ -77,7 +77,7 @@ void kvi_lsm_iter_drop_cursor(kvi_lsm_iter *it)
     if (it->view)
         kvi_lsm_view_unref(it->view);
     it->view = NULL;
-    kvi_lsm_range_filter_deinit(&it->shade);
+    kvi_lsm_range_filter_deinit(&it->filter);
 }
 
 void kvi_lsm_iter_keep_view(kvi_lsm_iter *it)
@@ -155,10 +155,10 @@ static uint32_t take_some(kvi_lsm *l, uint64_t request, taken *out)
         }
         if (!can_take(l, it, request) || !position_on_key(it, true))
             continue;
-        out[count++] = (taken){it->c, it->view, it->shade};
+        out[count++] = (taken){it->c, it->view, it->filter};
         it->c = NULL;
         it->view = NULL;
-        it->shade.count = 0;
+        it->filter.count = 0;
     }
     kvi_os_mutex_unlock(&l->snapshot_lock);
     return count;
@@ -174,7 +174,7 @@ void kvi_lsm_iters_take_views(kvi_lsm *l, uint64_t request)
         for (uint32_t i = 0; i < count; i++) {
             list[i].c->ops->close(list[i].c);
             kvi_lsm_view_unref(list[i].view);
-            kvi_lsm_range_filter_deinit(&list[i].shade);
+            kvi_lsm_range_filter_deinit(&list[i].filter);
         }
     } while (count == TAKEN_MAX);
 }

@@ -12,7 +12,7 @@ typedef struct sources {
     kvi_cursor **list;
     uint32_t count;
     bool within_bounds_only;
-    const kvi_lsm_range_filter *shade;
+    const kvi_lsm_range_filter *filter;
     enum kvi_sst_scan how;
 } sources;
 
@@ -49,7 +49,7 @@ static int add_tables(sources *s, kvi_version_file *const *files, uint32_t count
         s->list[s->count]->until = s->to;
         s->within_bounds_only = true;
     }
-    err = kvi_lsm_range_filter_cursor(s->l->mem, s->shade, files, count, &s->list[s->count]);
+    err = kvi_lsm_range_filter_cursor(s->l->mem, s->filter, files, count, &s->list[s->count]);
     s->count += err == KV_OK;
     return err;
 }
@@ -94,10 +94,10 @@ static int add_level(sources *s, const kvi_version *v, uint32_t level)
 }
 
 int kvi_lsm_iter_open_cursor(kvi_lsm *l, const kvi_lsm_view *v, const kvi_lsm_bounds *b,
-                             const kvi_lsm_range_filter *shade, kvi_lsm_iter_source *out)
+                             const kvi_lsm_range_filter *filter, kvi_lsm_iter_source *out)
 {
     size_t most = 1 + v->imm_count + v->version->level[0].count + KVI_LSM_LEVELS - 1;
-    sources s = {l, b->from, b->to, NULL, 0, false, shade, out->how};
+    sources s = {l, b->from, b->to, NULL, 0, false, filter, out->how};
     uint32_t memtables = 1 + v->imm_count;
     int err;
 
@@ -145,16 +145,16 @@ int kvi_lsm_iter_switch_view(kvi_lsm_iter *it, kvi_lsm_view *view)
 {
     kvi_lsm_bounds bounds = {kvi_buf_slice(&it->from), kvi_buf_slice(&it->to)};
     kvi_lsm_iter_source o = {.how = it->how};
-    kvi_lsm_range_filter shade;
+    kvi_lsm_range_filter filter;
     int err;
 
-    kvi_lsm_range_filter_init(&shade, it->l, view, it->seq);
-    err = kvi_lsm_iter_open_cursor(it->l, view, &bounds, &shade, &o);
+    kvi_lsm_range_filter_init(&filter, it->l, view, it->seq);
+    err = kvi_lsm_iter_open_cursor(it->l, view, &bounds, &filter, &o);
     if (!err) {
         kvi_lsm_iter_replace_cursor(it, view, &o);
-        it->filtered_from = shade.count > 0 ? it->seq : 0;
-        kvi_lsm_iter_swap_shades(&it->shade, &shade);
+        it->filtered_from = filter.count > 0 ? it->seq : 0;
+        kvi_lsm_iter_swap_filters(&it->filter, &filter);
     }
-    kvi_lsm_range_filter_deinit(&shade);
+    kvi_lsm_range_filter_deinit(&filter);
     return err;
 }

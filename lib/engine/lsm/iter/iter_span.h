@@ -29,8 +29,8 @@ static inline void kvi_lsm_span_limit(kvi_lsm_span *s, kvi_slice key)
         s->head_limit = kvi_min_u64(s->head_limit, kvi_sst_head(key, skip));
 }
 
-/** Sets the span after the entry that a general move has just lent. That move has left each part of
- *  `shade` at the fragment of the entry. */
+/** Sets the span after the entry that a general move has just lent. That move must have checked the
+ *  entry against the range filter, which positions each part of the filter at the entry's key. */
 static inline void kvi_lsm_span_begin(kvi_lsm_iter *it)
 {
     kvi_sst_block_cursor *b = it->c->block;
@@ -50,8 +50,8 @@ static inline void kvi_lsm_span_begin(kvi_lsm_iter *it)
     }
     if (it->to.len > 0)
         kvi_lsm_span_limit(s, kvi_buf_slice(&it->to));
-    for (uint32_t i = 0; i < it->shade.count; i++) {
-        const struct kvi_lsm_range_filter_part *part = &it->shade.of[i];
+    for (uint32_t i = 0; i < it->filter.count; i++) {
+        const struct kvi_lsm_range_filter_part *part = &it->filter.of[i];
 
         s->seq_min = kvi_max_u64(s->seq_min, part->newest);
         if (part->place < part->ranges->edge_count)

@@ -10,22 +10,22 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-typedef struct shaded {
+typedef struct range_cursor {
     kvi_cursor c;
     const kvi_mem *mem;
     kvi_cursor *tables;
     kvi_version_file *const *files; /* the tables' files: disjoint, ascending by key */
     uint32_t count, at;             /* at: the last file used */
-    kvi_lsm_range_filter shade;
-} shaded;
+    kvi_lsm_range_filter filter;
+} range_cursor;
 
-static shaded *self(kvi_cursor *c)
+static range_cursor *self(kvi_cursor *c)
 {
-    return KVI_CONTAINER_OF(c, shaded, c);
+    return KVI_CONTAINER_OF(c, range_cursor, c);
 }
 
 /* Finds the file that holds key. */
-static void find_file(shaded *s, kvi_slice key)
+static void find_file(range_cursor *s, kvi_slice key)
 {
     uint32_t low = 0, high = s->count - 1;
 
@@ -43,22 +43,22 @@ static void find_file(shaded *s, kvi_slice key)
     s->at = low;
 }
 
-/* Returns the part of the shade with a tombstone that covers key and is newer than key's file, or
+/* Returns the part of the filter with a tombstone that covers key and is newer than key's file, or
  * NULL. */
-static const struct kvi_lsm_range_filter_part *find_shade(shaded *s, kvi_slice key)
+static const struct kvi_lsm_range_filter_part *find_hiding_part(range_cursor *s, kvi_slice key)
 {
-    for (uint32_t i = 0; i < s->shade.count; i++) {
-        if (kvi_lsm_range_filter_newest(&s->shade, i, key) == 0)
+    for (uint32_t i = 0; i < s->filter.count; i++) {
+        if (kvi_lsm_range_filter_newest(&s->filter, i, key) == 0)
             continue;
         find_file(s, key);
-        if (s->shade.of[i].newest > s->files[s->at]->seq_max)
-            return &s->shade.of[i];
+        if (s->filter.of[i].newest > s->files[s->at]->seq_max)
+            return &s->filter.of[i];
     }
     return NULL;
 }
 
 /* Lends the current entry of the tables. Ends every move. */
-static int settle(shaded *s, int err)
+static int settle(range_cursor *s, int err)
 {
     s->c.valid = !err && s->tables->valid;
     s->c.weight = s->tables->weight;
@@ -73,11 +73,11 @@ static int settle(shaded *s, int err)
 
 /* Moves forward from the current entry of the tables to the first one that no such tombstone
  * covers. */
-static int settle_up(shaded *s, int err)
+static int settle_up(range_cursor *s, int err)
 {
     const struct kvi_lsm_range_filter_part *part;
 
-    while (!err && s->tables->valid && (part = find_shade(s, s->tables->key)) != NULL) {
+    while (!err && s->tables->valid && (part = find_hiding_part(s, s->tables->key)) != NULL) {
         kvi_slice end = part->ranges->edges[part->place];
         uint32_t next = s->at + 1;
 
@@ -92,11 +92,11 @@ static int settle_up(shaded *s, int err)
 }
 
 /* Does the same backwards. */
-static int settle_down(shaded *s, int err)
+static int settle_down(range_cursor *s, int err)
 {
     const struct kvi_lsm_range_filter_part *part;
 
-    while (!err && s->tables->valid && (part = find_shade(s, s->tables->key)) != NULL) {
+    while (!err && s->tables->valid && (part = find_hiding_part(s, s->tables->key)) != NULL) {
         kvi_slice begin = part->ranges->edges[part->place - 1];
         uint32_t first = s->at;
 
@@ -115,42 +115,42 @@ static int settle_down(shaded *s, int err)
 
 static int op_first(kvi_cursor *c)
 {
-    shaded *s = self(c);
+    range_cursor *s = self(c);
 
     return settle_up(s, s->tables->ops->first(s->tables));
 }
 
 static int op_last(kvi_cursor *c)
 {
-    shaded *s = self(c);
+    range_cursor *s = self(c);
 
     return settle_down(s, s->tables->ops->last(s->tables));
 }
 
 static int op_seek(kvi_cursor *c, kvi_slice key, uint64_t tag)
 {
-    shaded *s = self(c);
+    range_cursor *s = self(c);
 
     return settle_up(s, s->tables->ops->seek(s->tables, key, tag));
 }
 
 static int op_next(kvi_cursor *c)
 {
-    shaded *s = self(c);
+    range_cursor *s = self(c);
 
     return settle_up(s, s->tables->ops->next(s->tables));
 }
 
 static int op_prev(kvi_cursor *c)
 {
-    shaded *s = self(c);
+    range_cursor *s = self(c);
 
     return settle_down(s, s->tables->ops->prev(s->tables));
 }
 
 static void op_rest(kvi_cursor *c)
 {
-    shaded *s = self(c);
+    range_cursor *s = self(c);
 
     s->tables->ops->rest(s->tables);
     s->c.weight = s->tables->weight;
@@ -160,7 +160,7 @@ static void op_rest(kvi_cursor *c)
 
 static int op_wake(kvi_cursor *c, bool forward)
 {
-    shaded *s = self(c);
+    range_cursor *s = self(c);
     int err = s->tables->ops->wake(s->tables, forward);
 
     return forward ? settle_up(s, err) : settle_down(s, err);
@@ -173,23 +173,23 @@ static struct kvi_sst_block *op_hold(kvi_cursor *c)
 
 static void op_close(kvi_cursor *c)
 {
-    shaded *s = self(c);
+    range_cursor *s = self(c);
 
     s->tables->ops->close(s->tables);
-    kvi_lsm_range_filter_deinit(&s->shade);
+    kvi_lsm_range_filter_deinit(&s->filter);
     kvi_mem_free(s->mem, s);
 }
 
-int kvi_lsm_range_filter_cursor(const kvi_mem *mem, const kvi_lsm_range_filter *shade,
+int kvi_lsm_range_filter_cursor(const kvi_mem *mem, const kvi_lsm_range_filter *filter,
                                 kvi_version_file *const *files, uint32_t count, kvi_cursor **tables)
 {
     static const struct kvi_cursor_ops ops = {
         op_first, op_last, op_seek, op_next, op_prev, op_close, op_rest, op_wake, op_hold,
     };
-    shaded *s;
+    range_cursor *s;
 
     KVI_ASSERT(count > 0);
-    if (KVI_LIKELY(shade->count == 0))
+    if (KVI_LIKELY(filter->count == 0))
         return KV_OK;
     s = kvi_mem_zalloc(mem, 1, sizeof *s);
     if (!s) {
@@ -201,7 +201,7 @@ int kvi_lsm_range_filter_cursor(const kvi_mem *mem, const kvi_lsm_range_filter *
     s->tables = *tables;
     s->files = files;
     s->count = count;
-    kvi_lsm_range_filter_copy(&s->shade, shade);
+    kvi_lsm_range_filter_copy(&s->filter, filter);
     *tables = &s->c;
     return KV_OK;
 }

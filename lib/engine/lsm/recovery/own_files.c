@@ -8,12 +8,12 @@
 
 #define STUB_MAX 3u /* bytes of a truncated log that are too few for its magic number */
 
-typedef struct sifter {
+typedef struct classifier {
     const kvi_lsm_known *known;
     kvi_buf named; /* kvi_dir_entry each, in order: files that CURRENT or the manifest names */
     kvi_buf logs;  /* uint64_t each, ascending: files without proof, named like needed logs */
     kvi_dir_listing *own;
-} sifter;
+} classifier;
 
 static int add(kvi_buf *files, enum kvi_file_name_kind kind, uint64_t number)
 {
@@ -22,7 +22,7 @@ static int add(kvi_buf *files, enum kvi_file_name_kind kind, uint64_t number)
     return kvi_buf_append(files, &f, sizeof f);
 }
 
-static int collect_named(sifter *s)
+static int collect_named(classifier *s)
 {
     const kvi_manifest_state *state = s->known->state;
     const kvi_version *v = state ? state->version : NULL;
@@ -43,7 +43,7 @@ static int collect_named(sifter *s)
     return err;
 }
 
-static bool is_named(const sifter *s, const kvi_dir_entry *f)
+static bool is_named(const classifier *s, const kvi_dir_entry *f)
 {
     return kvi_dir_entries_have((const void *)s->named.data, s->named.len / sizeof *f, f);
 }
@@ -65,7 +65,7 @@ static bool can_pass_over(const kvi_lsm_known *known, const kvi_dir_entry *f, in
     return f->kind == KVI_FILE_NAME_IS_MANIFEST ? known->whole : !may_be_needed_log(known, f);
 }
 
-static int sift_file(sifter *s, const kvi_dir_entry *f)
+static int classify_file(classifier *s, const kvi_dir_entry *f)
 {
     bool own = is_named(s, f);
     int err = own ? KV_OK : kvi_lsm_file_prove(&s->known->prover, f, &own);
@@ -82,7 +82,7 @@ static int sift_file(sifter *s, const kvi_dir_entry *f)
 /* --- logs without proof ------------------------------------------------------------------- */
 
 /** Returns whether the store may have given this number to a log. No two files share a number. */
-static bool is_possible_log(const sifter *s, uint64_t number)
+static bool is_possible_log(const classifier *s, uint64_t number)
 {
     if (number > KVI_LSM_LOG_DISTANCE_MAX &&
         number - KVI_LSM_LOG_DISTANCE_MAX >
@@ -106,7 +106,7 @@ static bool is_oldest_log(const kvi_lsm_known *known, uint64_t number)
 /** Adds a file without proof to the store's files, or notes that it is ambiguous, or neither. A log
  *  consists of whole pages, and keeps its size if it is overwritten. A link to such a file fails
  *  when it is opened: a writer that passed over it would lose writes that readers still see. */
-static int examine_log(sifter *s, uint64_t number)
+static int examine_log(classifier *s, uint64_t number)
 {
     const kvi_lsm_prover *p = &s->known->prover;
     kvi_os_entry entry;
@@ -136,12 +136,12 @@ static int examine_log(sifter *s, uint64_t number)
     return err;
 }
 
-static int sift(sifter *s, const kvi_dir_listing *all)
+static int classify(classifier *s, const kvi_dir_listing *all)
 {
     int err = collect_named(s);
 
     for (size_t i = 0; !err && i < all->count; i++)
-        err = sift_file(s, &all->files[i]);
+        err = classify_file(s, &all->files[i]);
     kvi_dir_listing_sort(s->own);
     for (size_t at = 0; !err && at < s->logs.len; at += sizeof(uint64_t)) {
         uint64_t number;
@@ -156,7 +156,7 @@ int kvi_lsm_own_files_read(kvi_dir_listing *out, const kvi_lsm_known *known)
 {
     const kvi_mem *mem = known->prover.mem;
     kvi_dir_listing all, own;
-    sifter s = {.known = known, .own = &own};
+    classifier s = {.known = known, .own = &own};
     int err = kvi_dir_listing_read(&all, mem, known->prover.dir);
 
     if (err)
@@ -164,7 +164,7 @@ int kvi_lsm_own_files_read(kvi_dir_listing *out, const kvi_lsm_known *known)
     kvi_dir_listing_init(&own, mem);
     kvi_buf_init(&s.named, mem);
     kvi_buf_init(&s.logs, mem);
-    err = sift(&s, &all);
+    err = classify(&s, &all);
     kvi_buf_deinit(&s.named);
     kvi_buf_deinit(&s.logs);
     kvi_dir_listing_free(&all);

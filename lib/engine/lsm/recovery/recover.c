@@ -24,7 +24,7 @@
 
 /** Continues the newest segment of a log that was not finished. Writes a session mark first, which
  *  invalidates anything that a crash may have left after the end. A full segment stays full. */
-static int revive(kvi_lsm_segment *s)
+static int continue_segment(kvi_lsm_segment *s)
 {
     uint64_t segment_bytes = kvi_lsm_segment_bytes(s);
 
@@ -41,7 +41,7 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
 {
     KVI_LIST_EACH(n, &replay->segments) {
         kvi_lsm_segment *s = KVI_CONTAINER_OF(n, kvi_lsm_segment, link);
-        int r = l->log && n->next == &replay->segments ? revive(s) : KV_OK;
+        int r = l->log && n->next == &replay->segments ? continue_segment(s) : KV_OK;
 
         if (r == KV_OK)
             r = kvi_journal_rewrite_tail(&s->journal, l->mem, s->used);

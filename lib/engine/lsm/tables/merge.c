@@ -1,7 +1,7 @@
 /*
  * A merge of overlapping sources; see merge.h for the contract.
  *
- * The valid sources are in a sorted array, `line`, ordered by their current entries. The first of
+ * The valid sources are in an array, `sorted`, ordered by their current entries. The first of
  * them has the current entry of the merge. While the direction stays the same, only that source
  * moves, and is then put back in order. All others are positioned after it in that direction, so a
  * change of direction moves each of them to its other side.
@@ -21,10 +21,10 @@
 typedef struct merge {
     kvi_cursor c;
     const kvi_mem *mem;
-    bool forward;   /* direction in which the line is ordered and the sources are positioned */
-    uint32_t live;  /* length of the line */
+    bool forward;   /* direction in which `sorted` is ordered and the sources are positioned */
+    uint32_t live;  /* length of `sorted` */
     uint32_t count; /* number of sources */
-    kvi_cursor **line;
+    kvi_cursor **sorted;
     kvi_cursor *sources[];
 } merge;
 
@@ -33,7 +33,7 @@ static merge *self(kvi_cursor *c)
     return KVI_CONTAINER_OF(c, merge, c);
 }
 
-/* --- the line ----------------------------------------------------------------------------- */
+/* --- the sorted array --------------------------------------------------------------------- */
 
 static bool comes_before(const merge *m, const kvi_cursor *a, const kvi_cursor *b)
 {
@@ -48,7 +48,7 @@ static uint32_t find_place(const merge *m, const kvi_cursor *c, uint32_t low, ui
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
 
-        if (comes_before(m, c, m->line[middle]))
+        if (comes_before(m, c, m->sorted[middle]))
             high = middle;
         else
             low = middle + 1;
@@ -56,8 +56,8 @@ static uint32_t find_place(const merge *m, const kvi_cursor *c, uint32_t low, ui
     return low;
 }
 
-/* Builds the line from all valid sources, wherever they are positioned. */
-KVI_FLATTEN static void line_up(merge *m, bool forward)
+/* Builds `sorted` from all valid sources, wherever they are positioned. */
+KVI_FLATTEN static void sort_sources(merge *m, bool forward)
 {
     m->forward = forward;
     m->live = 0;
@@ -68,8 +68,8 @@ KVI_FLATTEN static void line_up(merge *m, bool forward)
         if (!c->valid)
             continue;
         at = find_place(m, c, 0, m->live);
-        memmove(m->line + at + 1, m->line + at, (m->live - at) * sizeof(kvi_cursor *));
-        m->line[at] = c;
+        memmove(m->sorted + at + 1, m->sorted + at, (m->live - at) * sizeof(kvi_cursor *));
+        m->sorted[at] = c;
         m->live++;
     }
 }
@@ -77,19 +77,19 @@ KVI_FLATTEN static void line_up(merge *m, bool forward)
 /* Returns whether the first source, which has moved, is still the first. */
 static bool stays_first(const merge *m, const kvi_cursor *c)
 {
-    return c->valid && (m->live == 1 || comes_before(m, c, m->line[1]));
+    return c->valid && (m->live == 1 || comes_before(m, c, m->sorted[1]));
 }
 
-/* Moves the first source to its new position in the line. */
+/* Moves the first source to its new position in `sorted`. */
 static void reorder(merge *m)
 {
-    kvi_cursor *c = m->line[0];
+    kvi_cursor *c = m->sorted[0];
     uint32_t at = c->valid ? find_place(m, c, 2, m->live) : m->live;
 
     /* Swaps, because compilers turn a shift of these few pointers into a call of memmove(). */
     for (uint32_t i = 1; i < at; i++) {
-        m->line[i - 1] = m->line[i];
-        m->line[i] = c;
+        m->sorted[i - 1] = m->sorted[i];
+        m->sorted[i] = c;
     }
     if (!c->valid)
         m->live--;
@@ -101,9 +101,9 @@ static inline void let_rest(kvi_cursor *c)
         c->ops->rest(c);
 }
 
-/* Handles a heavy source that was repositioned before the line is built: only the one that comes
+/* Handles a heavy source that was repositioned before `sorted` is built: only the one that comes
  * first keeps its block. */
-static void wait_in_line(const merge *m, kvi_cursor *c, kvi_cursor **awake)
+static void rest_unless_first(const merge *m, kvi_cursor *c, kvi_cursor **awake)
 {
     if (KVI_LIKELY(c->weight != KVI_CURSOR_HEAVY))
         return;
@@ -131,12 +131,12 @@ KVI_COLD static int wake_first(merge *m)
 {
     int err = KV_OK;
 
-    while (!err && m->live > 0 && m->line[0]->weight == KVI_CURSOR_RESTING) {
-        kvi_cursor *c = m->line[0];
+    while (!err && m->live > 0 && m->sorted[0]->weight == KVI_CURSOR_RESTING) {
+        kvi_cursor *c = m->sorted[0];
 
         err = c->ops->wake(c, m->forward);
         /* Not stays_first(): a salvage merges tables with equal entries, which would take turns. */
-        if (!err && (!c->valid || (m->live > 1 && comes_before(m, m->line[1], c)))) {
+        if (!err && (!c->valid || (m->live > 1 && comes_before(m, m->sorted[1], c)))) {
             reorder(m);
             let_rest(c);
         }
@@ -147,12 +147,12 @@ KVI_COLD static int wake_first(merge *m)
 /* Lends the current entry of the first source, if there is one. Ends every move. */
 static int settle(merge *m, int err)
 {
-    if (!err && m->live > 0 && KVI_UNLIKELY(m->line[0]->weight == KVI_CURSOR_RESTING))
+    if (!err && m->live > 0 && KVI_UNLIKELY(m->sorted[0]->weight == KVI_CURSOR_RESTING))
         err = wake_first(m);
     m->c.valid = !err && m->live > 0;
-    m->c.second = m->live > 1 ? m->line[1] : NULL;
+    m->c.second = m->live > 1 ? m->sorted[1] : NULL;
     if (m->c.valid)
-        lend(m, m->line[0]);
+        lend(m, m->sorted[0]);
     return err;
 }
 
@@ -167,10 +167,10 @@ static int op_first(kvi_cursor *c)
     m->forward = true;
     for (uint32_t i = 0; !err && i < m->count; i++) {
         err = m->sources[i]->ops->first(m->sources[i]);
-        wait_in_line(m, m->sources[i], &awake);
+        rest_unless_first(m, m->sources[i], &awake);
     }
     if (!err)
-        line_up(m, true);
+        sort_sources(m, true);
     return settle(m, err);
 }
 
@@ -183,10 +183,10 @@ static int op_last(kvi_cursor *c)
     m->forward = false;
     for (uint32_t i = 0; !err && i < m->count; i++) {
         err = m->sources[i]->ops->last(m->sources[i]);
-        wait_in_line(m, m->sources[i], &awake);
+        rest_unless_first(m, m->sources[i], &awake);
     }
     if (!err)
-        line_up(m, false);
+        sort_sources(m, false);
     return settle(m, err);
 }
 
@@ -199,22 +199,22 @@ static int op_seek(kvi_cursor *c, kvi_slice key, uint64_t tag)
     m->forward = true;
     for (uint32_t i = 0; !err && i < m->count; i++) {
         err = m->sources[i]->ops->seek(m->sources[i], key, tag);
-        wait_in_line(m, m->sources[i], &awake);
+        rest_unless_first(m, m->sources[i], &awake);
     }
     if (!err)
-        line_up(m, true);
+        sort_sources(m, true);
     return settle(m, err);
 }
 
 /* Completes a move of the first source, which returned err. */
 static int step(merge *m, int err)
 {
-    if (KVI_LIKELY(!err && stays_first(m, m->line[0]))) {
-        lend(m, m->line[0]);
+    if (KVI_LIKELY(!err && stays_first(m, m->sorted[0]))) {
+        lend(m, m->sorted[0]);
         return KV_OK;
     }
     if (!err) {
-        kvi_cursor *before = m->line[0];
+        kvi_cursor *before = m->sorted[0];
 
         reorder(m);
         let_rest(before);
@@ -237,7 +237,7 @@ int kvi_lsm_seek_below(kvi_cursor *c, kvi_slice key, uint64_t tag)
 /* Changes the direction: moves all sources except the first to its other side. */
 KVI_NOINLINE static int turn(merge *m, bool forward)
 {
-    const kvi_cursor *first = m->line[0];
+    const kvi_cursor *first = m->sorted[0];
     int err = KV_OK;
 
     for (uint32_t i = 0; !err && i < m->count; i++) {
@@ -250,8 +250,8 @@ KVI_NOINLINE static int turn(merge *m, bool forward)
         let_rest(c);
     }
     if (!err) {
-        line_up(m, forward);
-        KVI_ASSERT(m->line[0] == first);
+        sort_sources(m, forward);
+        KVI_ASSERT(m->sorted[0] == first);
     }
     return settle(m, err);
 }
@@ -265,7 +265,7 @@ KVI_FLATTEN static int op_next(kvi_cursor *c)
     KVI_ASSERT(m->c.valid);
     if (KVI_UNLIKELY(!m->forward))
         err = turn(m, true);
-    return err ? err : step(m, m->line[0]->ops->next(m->line[0]));
+    return err ? err : step(m, m->sorted[0]->ops->next(m->sorted[0]));
 }
 
 static int op_prev(kvi_cursor *c)
@@ -276,7 +276,7 @@ static int op_prev(kvi_cursor *c)
     KVI_ASSERT(m->c.valid);
     if (KVI_UNLIKELY(m->forward))
         err = turn(m, false);
-    return err ? err : step(m, m->line[0]->ops->prev(m->line[0]));
+    return err ? err : step(m, m->sorted[0]->ops->prev(m->sorted[0]));
 }
 
 /* --- opening and closing ------------------------------------------------------------------ */
@@ -289,7 +289,7 @@ static void close_all(kvi_cursor *const *sources, uint32_t count)
 
 static struct kvi_sst_block *op_hold(kvi_cursor *c)
 {
-    kvi_cursor *first = self(c)->line[0];
+    kvi_cursor *first = self(c)->sorted[0];
 
     KVI_ASSERT(c->valid);
     return first->ops->hold(first);
@@ -324,7 +324,7 @@ int kvi_lsm_merge_cursor(const kvi_mem *mem, kvi_cursor **sources, uint32_t coun
     m->c.ops = &ops;
     m->mem = mem;
     m->count = count;
-    m->line = m->sources + count;
+    m->sorted = m->sources + count;
     for (uint32_t i = 0; i < count; i++)
         m->sources[i] = sources[i];
     *out = &m->c;
