@@ -33,7 +33,7 @@
  * note of a manifest has the number of the newest log with data that is in no table, the generation
  * of the watermark that it was written with, and the manifest's end; with another generation, it is
  * out of date. The second note of a manifest has the store's last sequence, that generation, and
- * the number of the newest log, or 0. 9eb56f1 writes no notes.
+ * the number of the newest log, or 0. Release 0.1.0a writes no notes.
  *
  * Payload of a log record (count = number of ops): sequence of the first op u64, ops…
  *   op = kind u8 (sstable/tag.h), key length varint, value length varint, key, value

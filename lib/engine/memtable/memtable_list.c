@@ -160,7 +160,7 @@ static bool guess_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
     return true;
 }
 
-/* A short cut for an overwrite: finds its splice from the predecessors that the key's newest entry
+/* A fast path for an overwrite: finds its splice from the predecessors that the key's newest entry
  * has kept. The start is verified, because entries of a key may be added out of order. Returns
  * false if the search has to begin at the head. */
 static bool resume_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
@@ -264,7 +264,7 @@ static bool are_new_and_ascend(const kvi_memtable_insertion *all, unsigned count
     return true;
 }
 
-/* A short cut for new keys that ascend: searches only for the first. Each further key in the same
+/* A fast path for new keys that ascend: searches only for the first. Each further key in the same
  * gap of the list follows the ones before it. Returns the number of splices that it has set. */
 static unsigned chain_splices(const kvi_memtable *m, kvi_memtable_insertion *all, unsigned count)
 {

@@ -1,5 +1,5 @@
 /*
- * Spans: the short cut by which an iterator steps forward within one block. A span consists of the
+ * Spans: the fast path by which an iterator steps forward within one block. A span consists of the
  * entries after the current one that come before the entries of all other sources, before the upper
  * bound, and before the next edge of a range tombstone. Each of these limits is reduced once to a
  * head of the block (sstable/block_entry.h). A step then compares two numbers, and moves only the
