@@ -5,7 +5,7 @@
  * 1. A dead table with nothing older beneath it hides nothing, and is removed without being read.
  * 2. A stale table is worth a rewrite without its expired entries (policy.h).
  * 3. Tables are checked after each flush and compaction, and by a timer when the next one becomes
- *    stale or dead (garbage.h). The timer does not follow a jump of the wall clock. So writes,
+ *    stale or dead (timer.c). The timer does not follow a jump of the wall clock. So writes,
  *    reads that find an expired entry, and the statistics trigger the check too
  *    (kvi_lsm_expiry_check()).
  */

@@ -18,8 +18,7 @@
  *    proportion to what it frees, and a snapshot causes no rewrites of the data that it pins.
  * 5. Samplings that find nothing become rarer. So do collections that free nothing. One that a full
  *    disk or damaged tables block is repeated after a minute at most.
- * 6. The timer of the tasks (task.h) is set only while a sampling is due, values will expire, the
- *    log has segments to free (log_shrink.c), or tables await their conversion (conversion.h).
+ * 6. A store without a due sampling or other timed work sets no timer (garbage/timer.c).
  * 7. Expired values are dropped without newer tables. So a collection leaves those alone if they
  *    replace little, and tables of different ages stay apart. So does the policy (policy.h), which
  *    learns that from the samplings. They are then repeated whenever half of the store is new.
@@ -95,6 +94,10 @@ void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const struct kvi_lsm
 /** Called after any compaction has failed. Ends the collection, pauses the conversion, and sets the
  *  timer for a retry. */
 void kvi_lsm_garbage_failed(kvi_lsm *l);
+
+/** Sets the timer to delay_ns, the next expiry, the next conversion of a table or the shrinking of
+ *  the log, whichever is first. If `asleep` is set, the next write sets the timer again. */
+void kvi_lsm_timer_set(kvi_lsm *l, uint64_t delay_ns, bool asleep);
 
 /** Sets the timer, because something has changed. Any thread. Requires `write_lock`. */
 void kvi_lsm_garbage_wake(kvi_lsm *l);

@@ -10,8 +10,6 @@
 
 #define IDLE_NS      KVI_LSM_IDLE_NS
 #define PAUSE_MAX_NS (60 * KVI_SECOND_NS) /* between samplings; also that of a busy store */
-/* The wall clock may jump, and the monotonic one stops while the machine is suspended. */
-#define SLEEP_MAX_NS (600 * KVI_SECOND_NS)
 
 /* A collection begins when 1 / PART of all bytes is garbage. It takes tables with half of that. */
 #define IDLE_PART      4u
@@ -69,8 +67,6 @@ void kvi_lsm_garbage_deinit(kvi_lsm *l)
     kvi_buf_deinit(&l->garbage.collection.keys);
 }
 
-/* --- the timer ---------------------------------------------------------------------------- */
-
 static void make_due(kvi_lsm *l)
 {
     if (!l->garbage.due)
@@ -84,40 +80,6 @@ void kvi_lsm_garbage_watch_snapshots(kvi_lsm *l)
         return;
     make_due(l);
     kvi_retry_reset(&l->garbage.samplings);
-}
-
-/** Returns the time until a wall clock time; 0 and KVI_SST_EXPIRY_NEVER stand for none. */
-static uint64_t delay_until(const kvi_lsm *l, int64_t wall_ms)
-{
-    int64_t now_ms = kvi_os_wall_ms(l->env.clock);
-
-    if (wall_ms == 0 || wall_ms == KVI_SST_EXPIRY_NEVER)
-        return KVI_OS_STEP_NONE;
-    if (wall_ms <= now_ms)
-        return 0;
-    return kvi_min_u64((uint64_t)wall_ms - (uint64_t)now_ms, SLEEP_MAX_NS / KVI_MS_NS) * KVI_MS_NS;
-}
-
-/** Sets the timer to delay_ns, the next expiry, the next conversion of a table or the shrinking of
- *  the log, whichever is first. asleep: the next write sets it again. */
-static void rest(kvi_lsm *l, uint64_t delay_ns, bool asleep)
-{
-    kvi_lsm_garbage *g = &l->garbage;
-    uint64_t expiry_ns = kvi_min_u64(delay_until(l, g->due ? 0 : g->expiry_ms),
-                                     delay_until(l, atomic_load(&l->expiry_next_ms)));
-
-    delay_ns = kvi_min_u64(delay_ns, kvi_max_u64(expiry_ns, IDLE_NS));
-    delay_ns = kvi_min_u64(delay_ns, kvi_lsm_conversion_delay(l));
-    delay_ns = kvi_min_u64(delay_ns, kvi_lsm_log_rest(l, now_ns(l) - g->written_ns));
-    kvi_os_mutex_lock(&l->write_lock);
-    /* A write or the end of a snapshot may have come since the store was checked. */
-    if ((asleep && l->next_seq - 1 != g->seen_seq) || atomic_load(&g->pinned_below) == 0) {
-        delay_ns = kvi_min_u64(delay_ns, IDLE_NS);
-        asleep = false;
-    }
-    g->asleep = asleep;
-    kvi_lsm_task_request_after(&l->compact_task, delay_ns);
-    kvi_os_mutex_unlock(&l->write_lock);
 }
 
 /* --- samplings of all tables -------------------------------------------------------------- */
@@ -184,11 +146,11 @@ static void begin_sampling(kvi_lsm *l, const kvi_version *v)
     if (kvi_version_bytes(v) <= least_bytes(l, false)) {
         g->due = false;
         g->expiry_ms = 0;
-        rest(l, KVI_OS_STEP_NONE, false); /* no write matters before the next flush */
+        kvi_lsm_timer_set(l, KVI_OS_STEP_NONE, false); /* no write matters before the next flush */
         return;
     }
     if (!g->due) {
-        rest(l, KVI_OS_STEP_NONE, true);
+        kvi_lsm_timer_set(l, KVI_OS_STEP_NONE, true);
         return;
     }
     g->busy = now < idle_ns;
@@ -198,7 +160,7 @@ static void begin_sampling(kvi_lsm *l, const kvi_version *v)
                   kvi_retry_is_due(&g->collections, now) && take_new_deletes(g, v);
     if (now < at_ns && !g->deleting &&
         !(kvi_retry_is_due(&g->collections, now) && has_turned_over(l, v))) {
-        rest(l, (g->busy ? idle_ns : at_ns) - now, false);
+        kvi_lsm_timer_set(l, (g->busy ? idle_ns : at_ns) - now, false);
         return;
     }
     g->due = g->busy; /* a busy store is sampled again when it has come to rest */
@@ -271,7 +233,7 @@ static void await_flush(kvi_lsm *l, const kvi_version *v)
     flushed = atomic_load(&l->flushed_seq) >= c->seq && atomic_load(&l->view)->version == v;
     kvi_os_mutex_unlock(&l->write_lock);
     if (!flushed && now < g->flush_until_ns) { /* each flush requests the compaction task */
-        rest(l, g->flush_until_ns - now, false);
+        kvi_lsm_timer_set(l, g->flush_until_ns - now, false);
         return;
     }
     c->first_file = kvi_lsm_request_first_file(l);
@@ -433,5 +395,5 @@ void kvi_lsm_garbage_failed(kvi_lsm *l)
         stop(l);
     }
     l->conversion.due_ns = kvi_max_u64(l->conversion.due_ns, g->collections.due_ns);
-    rest(l, g->collections.due_ns - now, false);
+    kvi_lsm_timer_set(l, g->collections.due_ns - now, false);
 }
