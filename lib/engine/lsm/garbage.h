@@ -22,6 +22,9 @@
  * 7. Expired values are dropped without newer tables. So a collection leaves those alone if they
  *    replace little, and tables of different ages stay apart. So does the policy (policy.h), which
  *    learns that from the samplings. They are then repeated whenever half of the store is new.
+ * 8. Garbage that the caller reports (kvi_lsm_reclaim()) needs no sampling. Its collection merges
+ *    all writes up to the report into the last level, and begins again after a failure. The caller
+ *    limits its rate, so it neither obeys nor changes the pauses of (5).
  *
  * The compaction task, except where a function says otherwise.
  */
@@ -46,12 +49,12 @@ enum kvi_lsm_garbage_phase {
 
 typedef struct kvi_lsm_collection {
     uint64_t seq;        /* it covers the writes up to here */
-    uint64_t first_file; /* it covers the tables with lower numbers */
+    uint64_t first_file; /* it covers the tables with lower numbers; 0: it is a reported one (8) */
     uint64_t next_file;  /* it is done with the tables with lower numbers */
     /* When it began: the size of the tables, and the counter of flushed bytes. */
     uint64_t bytes, flush_bytes;
     bool compacted;    /* it has picked a compaction */
-    kvi_buf keys;      /* COMPACTING: the lower bound of the keys, then the upper one */
+    kvi_buf keys;      /* COMPACTING: the lower bound of the keys, then the upper one; empty: all */
     uint64_t keys_seq; /* COMPACTING: the tables with writes up to here take part (7) */
     size_t from_len;   /* COMPACTING: length of the lower bound */
 } kvi_lsm_collection;
@@ -61,6 +64,7 @@ typedef struct kvi_lsm_garbage {
     bool asleep; /* the next write must set the timer; `write_lock` protects it, and the timer */
     /* The end of a snapshot below this sequence must set the timer; 0: one has ended. */
     _Atomic uint64_t pinned_below;
+    _Atomic uint64_t reported_seq; /* writes up to here have left reported garbage (8); 0: none */
     enum kvi_lsm_garbage_phase phase;
     uint64_t seen_seq, seen_bytes, seen_flushes; /* the store when it was last checked */
     uint64_t written_ns;                         /* when a write was last noticed */

@@ -37,8 +37,4 @@ void kvi_lsm_compact_abandon(kvi_lsm *l);
  *  longer hide anything. Run by the compaction task between compactions. */
 int kvi_lsm_ranges_reclaim(kvi_lsm *l) KVI_NODISCARD;
 
-/** Picks the next step of a pass of kvi_lsm_reclaim(), or leaves *out without a pick. */
-void kvi_lsm_replaced_pick(kvi_lsm *l, const kvi_version *v,
-                           const struct kvi_lsm_pick_limits *limits, struct kvi_lsm_pick *out);
-
 #endif

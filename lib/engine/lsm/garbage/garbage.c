@@ -30,6 +30,7 @@
 
 #define FEW_REPLACED_PART 16u /* of the points of a sampling are garbage that has not expired */
 
+#define REPORT_PART 16u /* less reported garbage than this part of a memtable is ignored */
 #define FUTILE_PART 32u /* a collection that frees less than this part of the store is futile */
 
 static const kvi_backoff SAMPLING_PAUSES = {.first_ns = IDLE_NS, .max_ns = PAUSE_MAX_NS};
@@ -173,13 +174,20 @@ static void begin_sampling(kvi_lsm *l, const kvi_version *v)
     g->phase = KVI_LSM_GARBAGE_SAMPLING;
 }
 
+/** Has the active memtable flushed, or returns KVI_AGAIN. Requires `write_lock`. */
+static int rotate(kvi_lsm *l)
+{
+    if (kvi_memtable_claimed(l->active) == 0)
+        return KV_OK;
+    return l->imm_count < KVI_LSM_IMM_MAX && kvi_lsm_rotate(l, 0) == KV_OK ? KV_OK : KVI_AGAIN;
+}
+
 static void begin_collection(kvi_lsm *l)
 {
     kvi_lsm_garbage *g = &l->garbage;
 
     kvi_os_mutex_lock(&l->write_lock);
-    if (kvi_memtable_claimed(l->active) > 0 && l->imm_count < KVI_LSM_IMM_MAX)
-        (void)!kvi_lsm_rotate(l, 0); /* without memory for that, it collects what it can */
+    (void)rotate(l); /* if that fails, it collects what it can */
     g->collection.seq = l->imm_count > 0 ? l->imm_last_seq[0] : atomic_load(&l->flushed_seq);
     kvi_os_mutex_unlock(&l->write_lock);
     g->flush_until_ns = now_ns(l) + PAUSE_MAX_NS;
@@ -221,6 +229,40 @@ static void end_sampling(kvi_lsm *l, const kvi_version *v)
 
 /* --- collections -------------------------------------------------------------------------- */
 
+int kvi_lsm_reclaim(kvi_lsm *l, uint64_t freed, unsigned part, uint64_t *bytes)
+{
+    uint64_t size;
+    int r = KV_OK;
+
+    if (freed == 0 || freed < l->shape.memtable_bytes / REPORT_PART || l->read_only ||
+        kvi_lsm_is_broken(l))
+        return KV_OK;
+    kvi_os_mutex_lock(&l->write_lock);
+    size = kvi_version_bytes(atomic_load(&l->view)->version) + kvi_memtable_claimed(l->active);
+    if (freed >= size / part && (r = rotate(l)) == KV_OK) {
+        atomic_store(&l->garbage.reported_seq, l->next_seq - 1);
+        kvi_lsm_task_request(&l->compact_task);
+        *bytes = kvi_max_u64(size, 1);
+    }
+    kvi_os_mutex_unlock(&l->write_lock);
+    return r;
+}
+
+/** Begins a collection of all keys if reported garbage is in tables by now. */
+static bool begin_reported(kvi_lsm *l)
+{
+    kvi_lsm_garbage *g = &l->garbage;
+    kvi_lsm_collection *c = &g->collection;
+    uint64_t seq = atomic_load(&g->reported_seq);
+
+    if (seq == 0 || atomic_load(&l->flushed_seq) < seq) /* each flush requests the task again */
+        return false;
+    c->seq = c->keys_seq = seq;
+    c->first_file = 0;
+    g->phase = KVI_LSM_GARBAGE_COMPACTING;
+    return true;
+}
+
 /** Begins the search once the flush is in v. A flush that fails is not awaited for ever. */
 static void await_flush(kvi_lsm *l, const kvi_version *v)
 {
@@ -259,11 +301,13 @@ static void stop(kvi_lsm *l)
 static void end_collection(kvi_lsm *l, const kvi_version *v)
 {
     kvi_lsm_garbage *g = &l->garbage;
-    const kvi_lsm_collection *c = &g->collection;
+    kvi_lsm_collection *c = &g->collection;
     uint64_t added = atomic_load(&l->stats.flush_bytes) - c->flush_bytes;
     bool freed = kvi_version_bytes(v) + c->bytes / FUTILE_PART <= c->bytes + added;
 
-    if (freed) {
+    if (c->first_file == 0) { /* a newer report stays */
+        (void)atomic_compare_exchange_strong(&g->reported_seq, &c->seq, 0);
+    } else if (freed) {
         kvi_retry_reset(&g->collections);
         kvi_retry_reset(&g->samplings);
     } else {
@@ -329,13 +373,15 @@ static void compact(kvi_lsm *l, const kvi_version *v, const kvi_lsm_pick_limits 
 {
     kvi_lsm_collection *c = &l->garbage.collection;
     kvi_lsm_request r = {
-        .keys = {kvi_slice_of(c->keys.data, c->from_len),
-                 kvi_slice_of(c->keys.data + c->from_len, c->keys.len - c->from_len)},
         .seq = c->keys_seq,
         .wide = !atomic_load(&l->disk_space.low) && !atomic_load(&l->room.tight) && !l->ephemeral,
         .first_file = c->first_file,
     };
 
+    if (c->keys.len > 0)
+        r.keys =
+            (kvi_lsm_bounds){kvi_slice_of(c->keys.data, c->from_len),
+                             kvi_slice_of(c->keys.data + c->from_len, c->keys.len - c->from_len)};
     kvi_lsm_request_pick(l, &r, v, limits, out);
     if (out->level == KVI_LSM_PICK_NONE)
         l->garbage.phase = KVI_LSM_GARBAGE_SEARCHING;
@@ -354,7 +400,8 @@ void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retent
     notice_changes(l, v, readers->now_ms);
     switch (g->phase) {
     case KVI_LSM_GARBAGE_RESTING:
-        begin_sampling(l, v);
+        if (!begin_reported(l))
+            begin_sampling(l, v);
         if (g->phase == KVI_LSM_GARBAGE_RESTING)
             return;
         break;

@@ -2,6 +2,7 @@
  * The cost of collecting garbage, and collections while writes go on. The model test checks
  * that a store at rest has freed each kind of garbage.
  */
+#include "api/store.h"
 #include "support/rng.h"
 #include "unit/api/fixture.h"
 
@@ -229,5 +230,49 @@ GARBAGE_TEST(a_collection_that_fails_is_repeated_once_a_minute)
     cr_assert_geq(stored(), FILES);
     kvi_sim_fs_set_faults(t.env.fs, NULL);
     (void)idle(MINUTE + 5);
+    cr_assert_lt(stored(), FILES / 4, "garbage is left");
+}
+
+/* Reports the bytes of this many large values, as a node does after its deletes. */
+static void report(unsigned files)
+{
+    uint64_t bytes = 0;
+
+    OK(kvi_lsm_reclaim(t.db->store->lsm, (uint64_t)files * LARGE, FILES, &bytes));
+    cr_assert_gt(bytes, 0, "the report was ignored");
+}
+
+GARBAGE_TEST(reported_garbage_is_collected_although_it_is_little_and_the_first_attempt_fails)
+{
+    kvi_sim_fs_faults broken = {.error_ppm[KVI_SIM_CALL_CREATE] = 1000000};
+    uint64_t full;
+
+    put_files(KV_TTL_NONE);
+    full = stored();
+    delete_contents(FILES / 10);
+    OK(kv_flush(t.db));
+    expect_sleep();
+    cr_assert_geq(stored(), full);
+    kvi_sim_fs_set_faults(t.env.fs, &broken);
+    report(FILES / 10);
+    (void)idle(MINUTE);
+    cr_assert_geq(stored(), full);
+    kvi_sim_fs_set_faults(t.env.fs, NULL);
+    (void)idle(MINUTE + 5);
+    cr_assert_leq(stored(), full - FILES / 10 + 1, "garbage is left");
+    expect_sleep();
+}
+
+GARBAGE_TEST(reports_that_free_nothing_do_not_delay_other_collections)
+{
+    put_files(KV_TTL_NONE);
+    for (unsigned i = 0; i < 5; i++) {
+        kvt_put(t.db, key_of(0, 1), "tick");
+        report(FILES / 10);
+        pass_ms(100);
+    }
+    delete_contents(FILES);
+    OK(kv_flush(t.db));
+    (void)idle(5);
     cr_assert_lt(stored(), FILES / 4, "garbage is left");
 }
