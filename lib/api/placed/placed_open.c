@@ -1,211 +1,43 @@
 /*
  * Opens and closes the node above the engine of a placed store; see placed.h for the contract.
- *
- * The identity of the new session is on disk before the node sends its first message
- * (identity/record.h). The node cannot ensure that itself, because it never blocks.
  */
 #include "api/placed/placed.h"
 #include "api/policy.h"
 #include "api/submitted.h"
 #include "api/wait.h"
-#include "cluster/identity/backup.h"
-#include "cluster/identity/lineage.h"
+#include "cluster/identity/new_session.h"
 #include "cluster/ring/policy.h"
-#include "system/base/check.h"
 #include "system/base/error.h"
 
-#define RECORDS  5u /* records that opening a store may write, each with a copy */
-#define UPGRADED 4u /* other records, of which a store of 0.1.0a has no copies */
-
-typedef struct upgrade {
-    uint8_t keys[UPGRADED][KVI_RECORD_COPY_KEY_LEN];
-    kvi_buf values[UPGRADED];
-} upgrade;
-
-/** Adds the copies that a store of 0.1.0a lacks to the first write of an identity with a copy
- *  (identity.h). removed: the same write deletes the record that this node has left a cluster. */
-static int add_copies(kvi_api_store *s, bool removed, upgrade *u, kvi_lsm_op *ops, size_t *count)
+static int write_records(void *store, kvi_lsm_write *w)
 {
-    static const char letters[UPGRADED] = {KVI_RECORD_RING, KVI_RECORD_HLC, KVI_RECORD_VOTE,
-                                           KVI_RECORD_REMOVED};
-
-    if (kvi_record_has_copies(s->lsm, &u->values[0]))
-        return KV_OK;
-    for (size_t i = 0; i < UPGRADED - (removed ? 1 : 0); i++) {
-        int err = kvi_record_read(s->lsm, letters[i], &u->values[i]);
-
-        if (err == KV_ENOTFOUND)
-            continue;
-        if (err)
-            return err;
-        kvi_record_copy_key(letters[i], u->keys[i]);
-        ops[(*count)++] = (kvi_lsm_op){
-            KVI_KIND_PUT, {u->keys[i], sizeof u->keys[i]}, kvi_buf_slice(&u->values[i]), 0};
-    }
-    return KV_OK;
+    return kvi_api_write(store, w);
 }
 
-/** Writes the identity of a session durably. */
-static int write_identity(kvi_api_store *s, bool removed, kvi_lsm_op *ops, size_t count)
-{
-    kvi_lsm_write w = {.ops = ops, .needed = true};
-    upgrade u;
-    int err;
-
-    for (size_t i = 0; i < UPGRADED; i++)
-        kvi_buf_init(&u.values[i], s->env.mem);
-    err = add_copies(s, removed, &u, ops, &count);
-    w.count = (uint32_t)count;
-    if (!err)
-        err = kvi_api_write(s, &w);
-    for (size_t i = 0; i < UPGRADED; i++)
-        kvi_buf_deinit(&u.values[i]);
-    if (err)
-        return err;
-    if (kvi_api_logged(s))
-        return kvi_api_sync(s, w.last_seq);
-    /* A store in memory has no later session. */
-    return s->memory_files.mem ? KV_OK : kvi_api_flush(s);
-}
-
-/** A copy of the only member of a cluster goes on as another cluster. Durable by the write of the
- *  identity. */
-static int split(kvi_api_store *s, kvi_directory *directory)
-{
-    uint8_t key[KVI_RECORD_KEY_LEN], copy[KVI_RECORD_COPY_KEY_LEN];
-    kvi_lsm_op ops[2];
-    kvi_lsm_write w = {.ops = ops, .count = 2, .needed = true};
-    kvi_buf ring;
-    int err;
-
-    kvi_buf_init(&ring, s->env.mem);
-    err = kvi_directory_new_cluster(s->lsm, &s->env, directory, &ring);
-    kvi_record_key(KVI_RECORD_RING, key);
-    kvi_record_copy_key(KVI_RECORD_RING, copy);
-    ops[0] = (kvi_lsm_op){KVI_KIND_PUT, {key, sizeof key}, kvi_buf_slice(&ring), 0};
-    ops[1] = (kvi_lsm_op){KVI_KIND_PUT, {copy, sizeof copy}, kvi_buf_slice(&ring), 0};
-    if (!err)
-        err = kvi_api_write(s, &w);
-    kvi_buf_deinit(&ring);
-    if (!err)
-        kvi_os_log(&s->env, KV_LOG_WARN, "copy-is-another-cluster",
-                   kvi_log_text("why", "the only member of its cluster was copied"));
-    return err;
-}
-
-/** Notes where the last session has ended, and whether it has lost votes because it had no log
- *  (identity/lineage.h). Durable by the write of the identity. */
-static int continue_lineage(kvi_api_store *s, const kvi_api_settings *set,
-                            const kvi_node_identity *id)
-{
-    static const char letters[2] = {KVI_RECORD_LINEAGE, KVI_RECORD_RESTORED};
-    static const uint8_t version = KVI_RECORD_VERSION;
-    uint8_t keys[2][KVI_RECORD_KEY_LEN], copies[2][KVI_RECORD_COPY_KEY_LEN];
-    uint8_t bytes[KVI_RECORD_LINEAGE_MAX];
-    kvi_slice values[2] = {{bytes, 0}, {&version, 1}};
-    kvi_lsm_op ops[4];
-    kvi_lsm_write w = {.ops = ops, .needed = true};
-    kvi_lineage l;
-    bool forgot;
-    int err = kvi_lineage_read(s->lsm, s->env.mem, &l);
-
-    if (err)
-        return err;
-    forgot = l.unlogged && l.node_id == id->node_id;
-    kvi_lineage_begin(&l, id, kvi_lsm_last_seq(s->lsm), set->restored);
-    l.unlogged = !kvi_api_logged(s) && set->transport && set->weight > 0;
-    values[0].len = kvi_lineage_encode(&l, bytes);
-    for (size_t i = 0; i < (forgot ? 2u : 1u); i++) {
-        kvi_record_key(letters[i], keys[i]);
-        kvi_record_copy_key(letters[i], copies[i]);
-        ops[w.count++] = (kvi_lsm_op){KVI_KIND_PUT, {keys[i], sizeof keys[i]}, values[i], 0};
-        ops[w.count++] = (kvi_lsm_op){KVI_KIND_PUT, {copies[i], sizeof copies[i]}, values[i], 0};
-    }
-    return kvi_api_write(s, &w);
-}
-
-/** Records that the store is opened from a backup (identity/backup.h). Durable by the write of
- *  the identity. */
-static int note_backup(kvi_api_store *s, const kvi_api_settings *set, const kvi_node_config *c)
-{
-    static const char letters[2] = {KVI_RECORD_BACKUP, KVI_RECORD_RING};
-    const kvi_backup_options ask = {set->advertise, set->new_cluster, c->identity.node_id,
-                                    &c->directory};
-    uint8_t keys[2][KVI_RECORD_KEY_LEN], copies[2][KVI_RECORD_COPY_KEY_LEN];
-    uint8_t record[KVI_RECORD_BACKUP_LEN];
-    kvi_lsm_op ops[4];
-    kvi_lsm_write w = {.ops = ops, .needed = true};
-    kvi_buf ring;
-    int err;
-
-    kvi_buf_init(&ring, s->env.mem);
-    err = kvi_backup_encode(s->lsm, s->env.mem, &ask, record, &ring);
-    for (size_t i = 0; !err && i < (ring.len > 0 ? 2u : 1u); i++) {
-        const kvi_slice value = i == 0 ? kvi_slice_of(record, sizeof record) : kvi_buf_slice(&ring);
-
-        kvi_record_key(letters[i], keys[i]);
-        kvi_record_copy_key(letters[i], copies[i]);
-        ops[w.count++] = (kvi_lsm_op){KVI_KIND_PUT, {keys[i], sizeof keys[i]}, value, 0};
-        ops[w.count++] = (kvi_lsm_op){KVI_KIND_PUT, {copies[i], sizeof copies[i]}, value, 0};
-    }
-    if (!err)
-        err = kvi_api_write(s, &w);
-    if (!err && ring.len > 0)
-        kvi_os_log(&s->env, KV_LOG_WARN, "copy-is-another-cluster",
-                   kvi_log_text("why", "it was opened with KV_NEW_CLUSTER"));
-    kvi_buf_deinit(&ring);
-    return err == KV_ENOTFOUND ? KV_OK : err;
-}
-
-/** Generates the identity of this session and stores it. */
+/** Generates the identity of this session, and makes it durable before the node sends anything. */
 static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_config *c)
 {
-    static const char letters[RECORDS] = {KVI_RECORD_IDENTITY, KVI_RECORD_DIRECTORY,
-                                          KVI_RECORD_BIRTH_MARK, KVI_RECORD_REMOVED,
-                                          KVI_RECORD_RESTORED};
-    static const uint8_t version = KVI_RECORD_VERSION;
-    uint8_t keys[RECORDS][KVI_RECORD_KEY_LEN], copies[RECORDS][KVI_RECORD_COPY_KEY_LEN];
-    uint8_t id[KVI_RECORD_IDENTITY_LEN], origin[KVI_RECORD_DIRECTORY_LEN],
-        place[KVI_RECORD_BIRTH_MARK_LEN];
-    const kvi_slice values[RECORDS] = {
-        {id, sizeof id}, {origin, sizeof origin}, {place, sizeof place}, {NULL, 0}, {&version, 1}};
-    kvi_lsm_op ops[2 * RECORDS + UPGRADED];
-    const kvi_directory_options ask = {set->transport ? set->advertise : NULL, set->restored,
-                                       set->rejoins};
-    bool removed; /* the cluster has removed this node, so it joins with a new identity */
-    size_t count = 0;
-    uint64_t was;
+    kvi_new_session session = {
+        .lsm = s->lsm,
+        .env = &s->env,
+        .options = {set->transport ? set->advertise : NULL, set->restored, set->rejoins},
+        .new_cluster = set->new_cluster,
+        .unlogged = !kvi_api_logged(s) && set->transport && set->weight > 0,
+        .write = write_records,
+        .user = s,
+    };
     int err = kvi_identity_next(s->lsm, &s->env, &c->identity);
 
     /* A read-only session is invisible to other nodes and stores no records. */
     if (err || s->read_only)
         return err;
-    was = c->identity.node_id;
-    err = kvi_directory_check(s->lsm, &s->env, &ask, &c->identity, &c->directory);
-    if (!err)
-        err = continue_lineage(s, set, &c->identity);
-    if (!err && c->directory.needs_new_uuid)
-        err = split(s, &c->directory);
-    if (!err && set->restored && ask.address)
-        err = note_backup(s, set, c);
+    err = kvi_new_session_write(&session, &c->identity, &c->directory);
     if (err)
         return err;
-    removed = c->identity.node_id != was;
-    kvi_identity_encode(&c->identity, id);
-    kvi_directory_encode(&c->directory, origin);
-    kvi_directory_encode_birth_mark(&c->directory, place);
-    for (size_t i = 0; i < RECORDS; i++) {
-        const enum kvi_kind kind = values[i].len > 0 ? KVI_KIND_PUT : KVI_KIND_DELETE;
-
-        if ((letters[i] == KVI_RECORD_REMOVED && !removed) ||
-            (letters[i] == KVI_RECORD_RESTORED && !set->restored))
-            continue;
-        kvi_record_key(letters[i], keys[i]);
-        kvi_record_copy_key(letters[i], copies[i]);
-        ops[count++] = (kvi_lsm_op){kind, {keys[i], sizeof keys[i]}, values[i], 0};
-        ops[count++] = (kvi_lsm_op){kind, {copies[i], sizeof copies[i]}, values[i], 0};
-    }
-    return write_identity(s, removed, ops, count);
+    if (kvi_api_logged(s))
+        return kvi_api_sync(s, session.last_seq);
+    /* A store in memory has no later session. */
+    return s->memory_files.mem ? KV_OK : kvi_api_flush(s);
 }
 
 /** Called by the node's thread after each step: runs callbacks. */

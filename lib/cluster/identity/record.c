@@ -107,6 +107,29 @@ void kvi_record_copy_key(char letter, uint8_t out[KVI_RECORD_COPY_KEY_LEN])
     out[len] = (uint8_t)letter;
 }
 
+static void add_op(kvi_record_batch *b, size_t key_len, kvi_slice bytes)
+{
+    enum kvi_kind kind = bytes.len > 0 ? KVI_KIND_PUT : KVI_KIND_DELETE;
+
+    b->ops[b->count] = (kvi_lsm_op){kind, {b->keys[b->count], key_len}, bytes, 0};
+    b->count++;
+}
+
+void kvi_record_batch_add_copy(kvi_record_batch *b, char letter, kvi_slice bytes)
+{
+    KVI_ASSERT(b->count < KVI_RECORD_BATCH_OPS);
+    kvi_record_copy_key(letter, b->keys[b->count]);
+    add_op(b, KVI_RECORD_COPY_KEY_LEN, bytes);
+}
+
+void kvi_record_batch_add(kvi_record_batch *b, char letter, kvi_slice bytes)
+{
+    KVI_ASSERT(b->count < KVI_RECORD_BATCH_OPS);
+    kvi_record_key(letter, b->keys[b->count]);
+    add_op(b, KVI_RECORD_KEY_LEN, bytes);
+    kvi_record_batch_add_copy(b, letter, bytes);
+}
+
 /* Reads one of the two keys of a record. *seq: the sequence number of its newest write, also if
  * that is a delete; 0: there is none. */
 static int read_one(kvi_lsm *lsm, kvi_slice key, kvi_buf *out, uint64_t *seq)

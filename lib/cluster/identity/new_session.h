@@ -1,0 +1,27 @@
+/*
+ * Decides on the identity of a new session while a store is opened, and writes its records
+ * (record.h). The record of the identity is written last, so one sync makes all of them durable.
+ * The caller does that before it opens the node, which never blocks and so cannot do it itself.
+ */
+#ifndef KVI_IDENTITY_NEW_SESSION_H
+#define KVI_IDENTITY_NEW_SESSION_H
+
+#include "cluster/identity/directory.h"
+
+typedef struct kvi_new_session {
+    kvi_lsm *lsm;
+    const kvi_os_env *env;
+    kvi_directory_options options;
+    bool new_cluster; /* the store is opened with KV_NEW_CLUSTER */
+    bool unlogged;    /* this member has no log, so the session may lose its votes */
+    int (*write)(void *user, kvi_lsm_write *w); /* waits until w is readable, or has failed */
+    void *user;
+    uint64_t last_seq; /* out: the caller syncs up to this sequence number */
+} kvi_new_session;
+
+/** Writes the records of the session. *id is from kvi_identity_next(); a copied directory gets
+ *  another node id in it. The caller frees directory->old_document, also after a failure. */
+int kvi_new_session_write(kvi_new_session *s, kvi_node_identity *id, kvi_directory *directory)
+    KVI_NODISCARD;
+
+#endif
