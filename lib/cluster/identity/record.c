@@ -54,13 +54,13 @@ static void raise_incarnation(kvi_identity *me, kvi_record_write *w)
     w->second_letter = KVI_RECORD_IDENTITY;
 }
 
-static void put_twice(kvi_store_put puts[2], char letter, kvi_slice bytes, uint8_t *key,
-                      uint8_t *copy_key)
+void kvi_record_put_twice(kvi_store_put puts[2], char letter, kvi_slice bytes, uint8_t *key,
+                          uint8_t *copy_key)
 {
     kvi_record_key(letter, key);
     kvi_record_copy_key(letter, copy_key);
-    puts[0] = (kvi_store_put){kvi_slice_of(key, KVI_RECORD_KEY_LEN), bytes, false};
-    puts[1] = (kvi_store_put){kvi_slice_of(copy_key, KVI_RECORD_COPY_KEY_LEN), bytes, false};
+    puts[0] = (kvi_store_put){kvi_slice_of(key, KVI_RECORD_KEY_LEN), bytes, !bytes.len};
+    puts[1] = (kvi_store_put){kvi_slice_of(copy_key, KVI_RECORD_COPY_KEY_LEN), bytes, !bytes.len};
 }
 
 void kvi_record_begin(kvi_identity *me, char letter, kvi_record_write *w)
@@ -69,8 +69,9 @@ void kvi_record_begin(kvi_identity *me, char letter, kvi_record_write *w)
     w->owner = me;
     if (w->raises)
         raise_incarnation(me, w);
-    put_twice(w->puts, letter, kvi_buf_slice(&w->bytes), w->key, w->copy_key);
-    put_twice(w->puts + 2, w->second_letter, w->second, w->second_key, w->second_copy_key);
+    kvi_record_put_twice(w->puts, letter, kvi_buf_slice(&w->bytes), w->key, w->copy_key);
+    kvi_record_put_twice(w->puts + 2, w->second_letter, w->second, w->second_key,
+                         w->second_copy_key);
     w->write.puts = w->puts;
     w->write.count = w->second.len > 0 ? 4 : 2;
     w->write.needed = true;

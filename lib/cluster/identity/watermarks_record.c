@@ -114,10 +114,8 @@ void kvi_watermarks_save(kvi_watermarks *w)
         save_later(w);
         return;
     }
-    kvi_record_key(KVI_RECORD_WATERMARKS, s->key);
-    kvi_record_copy_key(KVI_RECORD_WATERMARKS, s->copy_key);
-    s->puts[0] = (kvi_store_put){{s->key, sizeof s->key}, kvi_buf_slice(&s->bytes), false};
-    s->puts[1] = (kvi_store_put){{s->copy_key, sizeof s->copy_key}, s->puts[0].value, false};
+    kvi_record_put_twice(s->puts, KVI_RECORD_WATERMARKS, kvi_buf_slice(&s->bytes), s->key,
+                         s->copy_key);
     s->write = (kvi_store_write){.puts = s->puts, .count = 2, .needed = true, .done = written};
     kvi_storage_write(w->storage, &s->write);
 }

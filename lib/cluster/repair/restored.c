@@ -40,10 +40,7 @@ static void forgotten(kvi_store_write *w)
  * compares the data again. */
 static void forget(kvi_restored *r)
 {
-    kvi_record_key(KVI_RECORD_RESTORED, r->key);
-    kvi_record_copy_key(KVI_RECORD_RESTORED, r->copy_key);
-    r->puts[0] = (kvi_store_put){.key = {r->key, sizeof r->key}, .remove = true};
-    r->puts[1] = (kvi_store_put){.key = {r->copy_key, sizeof r->copy_key}, .remove = true};
+    kvi_record_put_twice(r->puts, KVI_RECORD_RESTORED, kvi_slice_of(NULL, 0), r->key, r->copy_key);
     r->write = (kvi_store_write){.puts = r->puts, .count = 2, .needed = true, .done = forgotten};
     r->local->effects->ops->write(r->local->effects, &r->write);
 }

@@ -22,12 +22,8 @@ static int collect(kvi_table_repair *r)
 
         kvi_buf_clear(&record->bytes);
         err = r->encode_record(r->user, letters[i], &record->bytes);
-        kvi_record_key(letters[i], record->key);
-        kvi_record_copy_key(letters[i], record->copy_key);
-        r->puts[2 * i] = (kvi_store_put){kvi_slice_of(record->key, sizeof record->key),
-                                         kvi_buf_slice(&record->bytes), record->bytes.len == 0};
-        r->puts[2 * i + 1] = r->puts[2 * i];
-        r->puts[2 * i + 1].key = kvi_slice_of(record->copy_key, sizeof record->copy_key);
+        kvi_record_put_twice(&r->puts[2 * i], letters[i], kvi_buf_slice(&record->bytes),
+                             record->key, record->copy_key);
     }
     return err;
 }
