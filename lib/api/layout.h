@@ -50,14 +50,22 @@ typedef struct kvi_api_tag_range {
     kvi_slice prefix, from, to;
 } kvi_api_tag_range;
 
-/** Replaces the requests that have ended, for a call that has more than it may run at once. */
-typedef struct kvi_api_refill {
-    /* Completes q, on the caller's thread. Returns true if q is now the next request. */
-    bool (*ended)(struct kvi_api_refill *self, kvi_request *q);
-    bool more;           /* there is a next request */
-    bool discard;        /* the requests are gets, of which only the codes are needed */
-    size_t discard_from; /* with discard: the values of an object with fewer bytes are kept */
-} kvi_api_refill;
+/** The gets or the puts of many keys, which a node runs concurrently. Whenever one has ended, the
+ *  next takes its place, so a slow key delays no other. The calling thread runs the callbacks. */
+typedef struct kvi_api_many {
+    uint8_t call;         /* KV_REQUEST_GET or KV_REQUEST_PUT */
+    size_t count, window; /* all requests, and the most that run at a time; neither is 0 */
+    /* One prepared result for each get. If this is NULL, the gets share a temporary result, and
+     * values of discard_from bytes or more may be discarded: only their number remains. */
+    kv_result *results;
+    size_t discard_from;
+    /* Completes *ask as request i, or returns false to skip it. ask->op may point to *op. */
+    bool (*begin)(struct kvi_api_many *self, size_t i, kvi_api_key_op *ask, kv_op *op);
+    /* Takes the code of request i, whose detail is set. found is NULL for a put, and for a get
+     * whose values were discarded. An error fails the whole call, and `end` is not called again.
+     * NULL: the first request that fails does that. */
+    int (*end)(struct kvi_api_many *self, size_t i, int err, const kv_result *found);
+} kvi_api_many;
 
 typedef struct kvi_api_layout {
     /* Opens the layer above the engine, and makes s->root the handle of the default keyspace. */
@@ -103,12 +111,7 @@ typedef struct kvi_api_layout {
 
     /* Only a node has the rest (2). placed.h and node/node.h have the contracts. */
     int (*run)(kv *db, const kvi_api_key_op *ask, kv_result *result);
-    void (*request_init)(kvi_request *q, const kv *db, const kvi_api_key_op *ask,
-                         const kv_result *result);
-    void (*request_deinit)(kvi_request *q);
-    void (*request_run_all)(kvi_api_store *s, kvi_request *q, size_t count, kvi_api_refill *refill);
-    int (*request_code)(const kvi_request *q);
-    int (*fill_result)(const kv *db, const kvi_api_key_op *ask, kvi_request *q, kv_result *result);
+    int (*run_many)(const kv *db, kvi_api_many *many);
     void (*fill_acks)(const kvi_request *q, kv_result *result);
     kvi_slice (*hash_tag)(kvi_slice key);
     int (*batch_encode)(kvi_buf *ops, const kvi_wire_op *op);

@@ -8,8 +8,6 @@
  * 3. Ordered: all windows read one view at one sequence, and judge expiry by one time. The old
  *    values of all results are released before the first read, so that old and new values are never
  *    in memory together.
- * 4. Placed: whenever the request of a key has ended, the next key takes its place. So a slow key
- *    delays no other.
  */
 #include <stdio.h>
 
@@ -27,6 +25,7 @@
 #define WINDOW_DIVISOR 32u
 
 typedef struct many {
+    kvi_api_many requests; /* used in a cluster only */
     kv *db;
     const kv_slice *asked;
     size_t count;
@@ -186,71 +185,31 @@ static int get_ordered(many *m)
 
 /* --- placed ------------------------------------------------------------------------------- */
 
-typedef struct window {
-    kvi_api_refill refill;
-    many *m;
-    kvi_request *requests;
-    size_t *key_of;   /* the index of each request's key */
-    size_t begun;     /* number of keys whose request has begun */
-    kv_result shared; /* for all keys, if the caller wants no results */
-} window;
-
-static kvi_api_key_op ask_of(const many *m, size_t i)
+static bool begin_placed(kvi_api_many *requests, size_t i, kvi_api_key_op *ask, kv_op *op)
 {
-    return (kvi_api_key_op){KV_REQUEST_GET, m->keys ? m->keys[i] : m->asked[i], {NULL, 0}, m->op};
-}
+    const many *m = KVI_CONTAINER_OF(requests, many, requests);
 
-static kv_result *result_of(window *w, size_t i)
-{
-    return w->m->results ? &w->m->results[i] : &w->shared;
-}
-
-/* Makes q the request for the next key. Returns false if there is none. */
-static bool take_key(window *w, kvi_request *q)
-{
-    kvi_api_key_op ask;
-
-    if (!w->refill.more)
-        return false;
-    ask = ask_of(w->m, w->begun);
-    w->m->db->store->layout->request_init(q, w->m->db, &ask, result_of(w, w->begun));
-    w->key_of[q - w->requests] = w->begun++;
-    w->refill.more = w->begun < w->m->count;
+    (void)op;
+    ask->key = m->keys ? m->keys[i] : m->asked[i];
+    ask->op = m->op;
     return true;
 }
 
-static bool request_ended(kvi_api_refill *refill, kvi_request *q)
+static int end_placed(kvi_api_many *requests, size_t i, int err, const kv_result *found)
 {
-    window *w = KVI_CONTAINER_OF(refill, window, refill);
-    const kvi_api_layout *layout = w->m->db->store->layout;
-    size_t i = w->key_of[q - w->requests];
-    kvi_api_key_op ask = ask_of(w->m, i);
-
-    end_one(w->m, i, layout->fill_result(w->m->db, &ask, q, result_of(w, i)));
-    layout->request_deinit(q);
-    return take_key(w, q);
+    (void)found;
+    end_one(KVI_CONTAINER_OF(requests, many, requests), i, err);
+    return KV_OK;
 }
 
 static int get_placed(many *m)
 {
-    kvi_api_store *s = m->db->store;
-    window w = {.refill = {request_ended, true, !m->results, 0}, .m = m, .shared = KV_RESULT_INIT};
-    size_t each = sizeof *w.requests + sizeof *w.key_of;
-    size_t count = kvi_min_size(m->count, s->budget.limit / WINDOW_DIVISOR / each + 1);
-    int err = kvi_api_result_prepare(&w.shared, s);
+    const kvi_api_store *s = m->db->store;
+    size_t window = s->budget.limit / WINDOW_DIVISOR / (sizeof(kvi_request) + sizeof(size_t)) + 1;
 
-    w.requests = kvi_mem_alloc(s->env.mem, count * each);
-    if (!w.requests && !err)
-        err = no_memory(m);
-    if (!err) {
-        w.key_of = (size_t *)(void *)(w.requests + count);
-        for (size_t i = 0; i < count; i++)
-            (void)take_key(&w, &w.requests[i]);
-        s->layout->request_run_all(s, w.requests, count, &w.refill);
-    }
-    kv_result_free(&w.shared);
-    kvi_mem_free(s->env.mem, w.requests);
-    return err;
+    m->requests =
+        (kvi_api_many){KV_REQUEST_GET, m->count, window, m->results, 0, begin_placed, end_placed};
+    return s->layout->run_many(m->db, &m->requests);
 }
 
 /* --- the call ----------------------------------------------------------------------------- */

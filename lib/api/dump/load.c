@@ -36,7 +36,7 @@ typedef struct load {
     kv *space;       /* NULL before the first space; root, or a handle to close */
     kvi_buf entries; /* kvi_dump_entry[]: the entries of the current chunk */
     kvi_buf keys;    /* ordered: physical keys, end to end */
-    kvi_buf ops;     /* kvi_lsm_op[], or kvi_request[] */
+    kvi_buf ops;     /* ordered: kvi_lsm_op[] */
     uint64_t last_seq;
     uint64_t spaces, loaded; /* `loaded` counts the keys that were written, kept or expired */
     char name[KVI_API_NAME_MAX + 1]; /* the name of `space` */
@@ -189,48 +189,34 @@ static int load_ordered(load *l)
 
 /* --- entries of a placed store ------------------------------------------------------------ */
 
-/* Puts the entries from `from` up to, not including, `end` concurrently. Returns the first
- * error. */
-static int put_some(load *l, size_t from, size_t end)
+/* Concurrent puts of consecutive entries. */
+typedef struct window {
+    kvi_api_many puts;
+    const load *l;
+    size_t first;
+} window;
+
+static bool begin_put(kvi_api_many *puts, size_t i, kvi_api_key_op *ask, kv_op *op)
 {
-    const kvi_api_layout *layout = l->db->store->layout;
-    kvi_request *q = (kvi_request *)(void *)l->ops.data;
-    size_t count = 0;
-    int err = KV_OK;
+    const window *w = KVI_CONTAINER_OF(puts, window, puts);
+    const kvi_dump_entry *e = entry_at(w->l, w->first + i);
+    bool live = kvi_load_put_op(w->l->db->store, e, op);
 
-    for (size_t i = from; i < end; i++) {
-        const kvi_dump_entry *e = entry_at(l, i);
-        kvi_api_key_op ask = {KV_REQUEST_PUT, e->key, e->value, NULL};
-        kv_op op;
-
-        if (!kvi_load_put_op(l->db->store, e, &op))
-            continue;
-        op.flags = KV_OVERWRITE;
-        ask.op = &op;
-        layout->request_init(&q[count++], l->space, &ask, NULL);
-    }
-    if (count > 0)
-        layout->request_run_all(l->db->store, q, count, NULL);
-    for (size_t i = 0; i < count; i++) {
-        if (!err)
-            err = layout->request_code(&q[i]);
-        layout->request_deinit(&q[i]);
-    }
-    return err;
+    op->flags = KV_OVERWRITE;
+    *ask = (kvi_api_key_op){KV_REQUEST_PUT, e->key, e->value, op};
+    return live;
 }
 
 static int load_placed(load *l)
 {
+    window w = {{.call = KV_REQUEST_PUT, .window = KVI_LOAD_WINDOW, .begin = begin_put}, l, 0};
     int err = KV_OK;
 
-    kvi_buf_clear(&l->ops);
-    err = kvi_buf_reserve(&l->ops, KVI_LOAD_WINDOW * sizeof(kvi_request));
-    for (size_t at = 0; !err && at < count_of(l); at += KVI_LOAD_WINDOW) {
-        size_t end = kvi_min_size(at + KVI_LOAD_WINDOW, count_of(l));
-
-        err = put_some(l, at, end);
-        for (size_t i = at; !err && i < end; i++, l->loaded++)
-            kvi_load_count_put(l->db->store, entry_at(l, i));
+    for (; !err && w.first < count_of(l); w.first += KVI_LOAD_WINDOW) {
+        w.puts.count = kvi_min_size(count_of(l) - w.first, KVI_LOAD_WINDOW);
+        err = l->db->store->layout->run_many(l->space, &w.puts);
+        for (size_t i = 0; !err && i < w.puts.count; i++, l->loaded++)
+            kvi_load_count_put(l->db->store, entry_at(l, w.first + i));
     }
     return err;
 }

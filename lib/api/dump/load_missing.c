@@ -3,8 +3,6 @@
  */
 #include "api/dump/load_missing.h"
 
-#include <stdio.h>
-
 #include "api/dump/load_entry.h"
 #include "api/layout.h"
 #include "api/result.h"
@@ -193,148 +191,110 @@ static int load_ordered(window *w)
 
 /* The gets or the puts of a window. */
 typedef struct requests {
-    kvi_api_refill refill;
+    kvi_api_many many;
     window *w;
-    kvi_request *q;
-    size_t count;
-    uint16_t entry_of[KVI_LOAD_WINDOW]; /* the index of each request's entry */
-    kvi_buf *contexts;                  /* the context of each entry's get */
-    kv_result found;
-    int err;                           /* the first failure */
-    char detail[KVI_ERROR_DETAIL_MAX]; /* the detail of the first failure */
+    kvi_buf *contexts; /* the context of each entry's get */
 } requests;
 
-static void add_request(requests *r, size_t i, uint8_t call, const kv_op *op)
+static bool begin_get(kvi_api_many *many, size_t i, kvi_api_key_op *ask, kv_op *op)
 {
-    const kvi_dump_entry *e = &r->w->entries[i];
-    bool gets = call == KV_REQUEST_GET;
-    kvi_api_key_op ask = {call, e->key, gets ? kvi_slice_of(NULL, 0) : e->value, op};
+    const window *w = KVI_CONTAINER_OF(many, requests, many)->w;
 
-    r->w->store->layout->request_init(&r->q[r->count], r->w->m->space, &ask,
-                                      gets ? &r->found : NULL);
-    r->entry_of[r->count++] = (uint16_t)i;
+    *op = get_op(w->m);
+    ask->key = w->entries[i].key;
+    ask->op = op;
+    return w->states[i] == KEY_MISSING;
 }
 
-static int take_get(requests *r, kvi_request *q, size_t i)
+static int end_get(kvi_api_many *many, size_t i, int err, const kv_result *found)
 {
-    window *w = r->w;
-    kvi_api_key_op ask = {KV_REQUEST_GET, w->entries[i].key, {NULL, 0}, NULL};
-    bool discarded = q->object.len == 0;
-    int err = failure_of_get(w->store->layout->fill_result(w->m->space, &ask, q, &r->found));
+    requests *r = KVI_CONTAINER_OF(many, requests, many);
 
-    if (err)
+    if (failure_of_get(err))
         return err;
-    if (r->found.count == 0)
-        return kvi_buf_set(&r->contexts[i], r->found.context.data, r->found.context.len);
-    w->states[i] = (uint8_t)(discarded ? KEY_PRESENT : compare(&w->entries[i], 1, &r->found));
+    if (found && found->count == 0)
+        return kvi_buf_set(&r->contexts[i], found->context.data, found->context.len);
+    r->w->states[i] = (uint8_t)(found ? compare(&r->w->entries[i], 1, found) : KEY_PRESENT);
     return KV_OK;
 }
 
-static int take_put(requests *r, const kvi_request *q, size_t i)
+static bool begin_put(kvi_api_many *many, size_t i, kvi_api_key_op *ask, kv_op *op)
 {
-    if (q->err != KV_ECONFLICT)
-        return r->w->store->layout->request_code(q);
-    r->w->states[i] = KEY_PRESENT;
-    return KV_OK;
-}
-
-static bool request_ended(kvi_api_refill *refill, kvi_request *q)
-{
-    requests *r = KVI_CONTAINER_OF(refill, requests, refill);
-    size_t i = r->entry_of[q - r->q];
-
-    if (!r->err) {
-        r->err = q->call == KVI_REQUEST_GET ? take_get(r, q, i) : take_put(r, q, i);
-        if (r->err)
-            (void)snprintf(r->detail, sizeof r->detail, "%s", kvi_error_detail());
-    }
-    r->w->store->layout->request_deinit(q);
-    return false;
-}
-
-static int run_requests(requests *r, bool gets)
-{
-    kvi_api_store *s = r->w->store;
-
-    if (r->count == 0)
-        return KV_OK;
-    r->refill = (kvi_api_refill){.ended = request_ended,
-                                 .discard = gets,
-                                 .discard_from = s->budget.limit / VALUES_DIVISOR / r->count};
-    s->layout->request_run_all(s, r->q, r->count, &r->refill);
-    r->count = 0;
-    return r->err ? kvi_error_set(r->err, "%s", r->detail) : KV_OK;
-}
-
-static int get_all(requests *r)
-{
-    kv_op op = get_op(r->w->m);
-
-    for (size_t i = 0; i < r->w->count; i++)
-        if (r->w->states[i] == KEY_MISSING)
-            add_request(r, i, KV_REQUEST_GET, &op);
-    return run_requests(r, true);
-}
-
-static int put_missing(requests *r)
-{
+    const requests *r = KVI_CONTAINER_OF(many, requests, many);
     window *w = r->w;
 
-    for (size_t i = 0; i < w->count; i++) {
-        kv_op op;
+    if (w->states[i] == KEY_MISSING && !kvi_load_put_op(w->store, &w->entries[i], op))
+        w->states[i] = KEY_EXPIRED;
+    if (w->states[i] != KEY_MISSING)
+        return false;
+    if (w->m->policy->mode == KV_STRONG)
+        op->condition = KV_IF_ABSENT;
+    else
+        op->context = kvi_buf_slice(&r->contexts[i]);
+    *ask = (kvi_api_key_op){KV_REQUEST_PUT, w->entries[i].key, w->entries[i].value, op};
+    return true;
+}
 
-        if (w->states[i] == KEY_MISSING && !kvi_load_put_op(w->store, &w->entries[i], &op))
-            w->states[i] = KEY_EXPIRED;
-        if (w->states[i] != KEY_MISSING)
-            continue;
-        if (w->m->policy->mode == KV_STRONG)
-            op.condition = KV_IF_ABSENT;
-        else
-            op.context = kvi_buf_slice(&r->contexts[i]);
-        add_request(r, i, KV_REQUEST_PUT, &op);
-    }
-    return run_requests(r, false);
+static int end_put(kvi_api_many *many, size_t i, int err, const kv_result *found)
+{
+    (void)found;
+    if (err != KV_ECONFLICT)
+        return err;
+    KVI_CONTAINER_OF(many, requests, many)->w->states[i] = KEY_PRESENT;
+    return KV_OK;
+}
+
+/* Reads the keys that have not expired, and then puts those that are missing. */
+static int get_and_put(window *w, kvi_buf *contexts)
+{
+    const kvi_api_store *s = w->store;
+    requests r = {.w = w, .contexts = contexts};
+    size_t gets = 0, share;
+    int err;
+
+    for (size_t i = 0; i < w->count; i++)
+        gets += w->states[i] == KEY_MISSING;
+    if (gets == 0)
+        return KV_OK;
+    share = s->budget.limit / VALUES_DIVISOR / gets;
+    r.many = (kvi_api_many){KV_REQUEST_GET, w->count, w->count, NULL, share, begin_get, end_get};
+    err = s->layout->run_many(w->m->space, &r.many);
+    r.many = (kvi_api_many){KV_REQUEST_PUT, w->count, w->count, NULL, 0, begin_put, end_put};
+    return err ? err : s->layout->run_many(w->m->space, &r.many);
 }
 
 /* Compares the keys that the store has with the dump. A key that has been deleted since it was
  * found stays deleted, and counts as different. */
-static int compare_present(window *w, kv_result *found)
+static int compare_present(window *w)
 {
+    kv_result found = KV_RESULT_INIT;
     int err = KV_OK;
 
     for (size_t i = 0; !err && i < w->count; i++) {
         if (w->states[i] != KEY_PRESENT)
             continue;
-        err = get(w->m, w->entries[i].key, found);
-        w->states[i] = (uint8_t)compare(&w->entries[i], 1, found);
+        err = get(w->m, w->entries[i].key, &found);
+        w->states[i] = (uint8_t)compare(&w->entries[i], 1, &found);
     }
+    kv_result_free(&found);
     return err;
 }
 
 static int load_placed(window *w)
 {
     const kvi_mem *mem = w->store->env.mem;
-    requests r = {.w = w, .found = KV_RESULT_INIT};
+    kvi_buf *contexts = kvi_mem_alloc(mem, w->count * sizeof *contexts);
     int err;
 
-    r.q = kvi_mem_alloc(mem, w->count * (sizeof *r.q + sizeof *r.contexts));
-    if (!r.q)
-        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %zu requests", w->count);
-    r.contexts = (kvi_buf *)(void *)(r.q + w->count);
+    if (!contexts)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %zu contexts", w->count);
     for (size_t i = 0; i < w->count; i++)
-        kvi_buf_init(&r.contexts[i], mem);
-    err = kvi_api_result_prepare(&r.found, w->store);
-    if (!err)
-        err = get_all(&r);
-    if (!err)
-        err = put_missing(&r);
-    if (!err)
-        err = compare_present(w, &r.found);
-    kv_result_free(&r.found);
+        kvi_buf_init(&contexts[i], mem);
+    err = get_and_put(w, contexts);
     for (size_t i = 0; i < w->count; i++)
-        kvi_buf_deinit(&r.contexts[i]);
-    kvi_mem_free(mem, r.q);
-    return err;
+        kvi_buf_deinit(&contexts[i]);
+    kvi_mem_free(mem, contexts);
+    return err ? err : compare_present(w);
 }
 
 /* --- windows ------------------------------------------------------------------------------ */

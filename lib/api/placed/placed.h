@@ -104,11 +104,8 @@ bool kvi_api_placed_discard(const kvi_api_store *s, kvi_request *q);
 
 /** Passes the request to the coordinator and waits until it has ended. */
 void kvi_api_request_run(kvi_api_store *s, kvi_request *q);
-struct kvi_api_refill;
-/** Runs count requests concurrently, and waits for all of them. count is not 0. If refill is not
- *  NULL, also runs the requests that it makes (layout.h), whose timeouts count from this call. */
-void kvi_api_request_run_all(kvi_api_store *s, kvi_request *q, size_t count,
-                             struct kvi_api_refill *refill);
+/** Runs many requests, and waits for all of them. Their timeouts count from this call. */
+int kvi_api_placed_run_many(const kv *db, kvi_api_many *many) KVI_NODISCARD;
 
 /** Runs a call on one key whose arguments have been checked. result may be NULL,
  *  and is filled in every case. */

@@ -8,16 +8,71 @@
 #include "api/placed/placed.h"
 #include "api/result.h"
 #include "system/base/check.h"
+#include "system/base/error.h"
 
 /* --- blocking requests ------------------------------------------------------------------------ */
+
+/* The requests of kvi_api_placed_run_many() that are running. */
+typedef struct window {
+    const kv *db;
+    kvi_api_many *many;
+    kvi_request *requests;
+    size_t *index_of; /* the index in `many` of each request */
+    size_t next;      /* the index of the next request to begin */
+    bool discards;    /* the requests are gets that share a result */
+    kv_result shared;
+    int err; /* the first error of many->end */
+    char detail[KVI_ERROR_DETAIL_MAX];
+} window;
+
+static kv_result *result_of(window *w, size_t i)
+{
+    return w->discards ? &w->shared : w->many->results ? &w->many->results[i] : NULL;
+}
+
+/* Makes q the next request. Returns false if there is none. */
+static bool window_take(window *w, kvi_request *q)
+{
+    while (w->next < w->many->count) {
+        kvi_api_key_op ask = {.call = w->many->call};
+        size_t i = w->next++;
+        kv_op op;
+
+        if (w->many->begin(w->many, i, &ask, &op)) {
+            kvi_api_request_init(q, w->db, &ask, result_of(w, i));
+            w->index_of[q - w->requests] = i;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Completes q, which has ended. Returns true if q is now the next request. */
+static bool window_refill(window *w, kvi_request *q)
+{
+    const kvi_api_key_op get = {KV_REQUEST_GET, q->key, {NULL, 0}, NULL};
+    size_t i = w->index_of[q - w->requests];
+    kv_result *result = result_of(w, i);
+    bool discarded = q->object.len == 0 && q->entry_count > 0;
+
+    if (!w->err) {
+        int err =
+            result ? kvi_api_placed_fill_result(w->db, &get, q, result) : kvi_api_request_code(q);
+
+        w->err = w->many->end ? w->many->end(w->many, i, err, discarded ? NULL : result) : err;
+        if (w->err)
+            (void)snprintf(w->detail, sizeof w->detail, "%s", kvi_error_detail());
+    }
+    kvi_api_request_deinit(q);
+    return window_take(w, q);
+}
 
 /* The requests of a blocking call, on the caller's stack. The caller posts owner_call to begin the
  * requests of `due`, and gets those that have ended in `handed`. It repeats that until none is
  * left. */
 typedef struct waited {
     kvi_api_owner_call owner_call;
-    const kvi_api_store *store;
-    const kvi_api_refill *refill;
+    const window *window; /* NULL for a single request */
     kvi_list due, handed;
     /* Used by the owner thread only: */
     kvi_list ended;
@@ -45,8 +100,8 @@ static void waited_done(kvi_request *q)
     w->running--;
     /* The value is discarded on this thread, because values would pile up while the caller gets no
      * CPU time. */
-    if (w->refill && w->refill->discard && q->object.len >= w->refill->discard_from &&
-        !kvi_api_placed_discard(w->store, q))
+    if (w->window && w->window->discards && q->object.len >= w->window->many->discard_from &&
+        !kvi_api_placed_discard(w->window->db->store, q))
         w->eager = true;
     kvi_list_push_back(&w->ended, &q->link);
     hand_over(w);
@@ -57,7 +112,8 @@ static void waited_begin(kvi_post *post, kvi_node *n)
     kvi_api_owner_call *owner_call = KVI_CONTAINER_OF(post, kvi_api_owner_call, post);
     waited *w = KVI_CONTAINER_OF(owner_call, waited, owner_call);
 
-    w->eager = w->refill && (w->refill->more || !kvi_list_empty(&w->ended));
+    w->eager =
+        w->window && (w->window->next < w->window->many->count || !kvi_list_empty(&w->ended));
     while (!kvi_list_empty(&w->due)) {
         kvi_request *q = KVI_LIST_FIRST(&w->due, kvi_request, link);
 
@@ -87,14 +143,13 @@ static bool is_in_time(kvi_request *q, uint64_t waited_ns)
     return false;
 }
 
-void kvi_api_request_run_all(kvi_api_store *s, kvi_request *q, size_t count, kvi_api_refill *refill)
+static void run_all(kvi_api_store *s, kvi_request *q, size_t count, window *win)
 {
-    uint64_t begun_ns = refill ? kvi_os_mono_ns(s->env.clock) : 0;
+    uint64_t begun_ns = win ? kvi_os_mono_ns(s->env.clock) : 0;
     waited w;
 
     KVI_ASSERT(count > 0);
-    w.store = s;
-    w.refill = refill;
+    w.window = win;
     w.running = 0;
     w.posted = false;
     kvi_list_init(&w.due);
@@ -111,7 +166,7 @@ void kvi_api_request_run_all(kvi_api_store *s, kvi_request *q, size_t count, kvi
             q = KVI_LIST_FIRST(&w.handed, kvi_request, link);
             kvi_list_remove(&q->link);
             do
-                again = refill && refill->ended(refill, q);
+                again = win && window_refill(win, q);
             while (again && !is_in_time(q, kvi_os_mono_ns(s->env.clock) - begun_ns));
             if (again)
                 kvi_list_push_back(&w.due, &q->link);
@@ -122,7 +177,29 @@ void kvi_api_request_run_all(kvi_api_store *s, kvi_request *q, size_t count, kvi
 
 void kvi_api_request_run(kvi_api_store *s, kvi_request *q)
 {
-    kvi_api_request_run_all(s, q, 1, NULL);
+    run_all(s, q, 1, NULL);
+}
+
+int kvi_api_placed_run_many(const kv *db, kvi_api_many *many)
+{
+    kvi_api_store *s = db->store;
+    window w = {.db = db, .many = many, .shared = KV_RESULT_INIT};
+    size_t count = 0, most = kvi_min_size(many->count, many->window);
+    int err;
+
+    w.discards = many->call == KV_REQUEST_GET && !many->results;
+    w.requests = kvi_mem_alloc(s->env.mem, most * (sizeof *w.requests + sizeof *w.index_of));
+    if (!w.requests)
+        return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %zu requests", most);
+    w.index_of = (size_t *)(void *)(w.requests + most);
+    err = w.discards ? kvi_api_result_prepare(&w.shared, s) : KV_OK;
+    while (!err && count < most && window_take(&w, &w.requests[count]))
+        count++;
+    if (count > 0)
+        run_all(s, w.requests, count, &w);
+    kv_result_free(&w.shared);
+    kvi_mem_free(s->env.mem, w.requests);
+    return w.err ? kvi_error_set(w.err, "%s", w.detail) : err;
 }
 
 static int run_into(kv *db, const kvi_api_key_op *ask, kv_result *result)
