@@ -4,8 +4,8 @@
  *
  * 1. The files that serve both layouts call the cluster only through this table. So a build without
  *    the cluster lacks one table, and needs no replacement for its functions.
- * 2. Blocking reads and writes of a standalone store call the engine directly. They are inlined,
- *    and a static link leaves out those that the program does not use.
+ * 2. Blocking gets, puts and iterators of a standalone store call the engine directly. They are
+ *    inlined, and a static link leaves out those that the program does not use.
  * 3. The public call has checked the arguments of an operation.
  */
 #ifndef KVI_API_LAYOUT_H
@@ -44,12 +44,6 @@ typedef struct kvi_api_placed_iter_ops {
 /** Returns the iterator behind one of a cluster node. Defined in iter.c. */
 const kvi_api_placed_iter *kvi_api_placed_iter_of(const kv_iter *iter);
 
-/** The keys that a node's range delete selects. The prefix has a hash tag. */
-typedef struct kvi_api_tag_range {
-    uint32_t space;
-    kvi_slice prefix, from, to;
-} kvi_api_tag_range;
-
 /** The gets or the puts of many keys, which a node runs concurrently. Whenever one has ended, the
  *  next takes its place, so a slow key delays no other. The calling thread runs the callbacks. */
 typedef struct kvi_api_many {
@@ -80,6 +74,9 @@ typedef struct kvi_api_layout {
      * owner thread; KV_EUNAVAILABLE: it is not a member of a cluster yet. */
     int (*space_list)(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit, void *user);
     int (*watch_open)(kv_watch *w); /* watch.h */
+    /* Deletes a range, and waits. receipt gets only the durability and the counts of replicas. */
+    int (*delete_range)(const kv *db, const kv_range *range, const kv_op *op, kv_result *receipt);
+    const struct kvi_api_batch_ops *batch; /* batch.h */
 
     /* Initializes the layout's zeroed part of a submitted call. Cannot fail for a watch. */
     int (*call_init)(kvi_api_submitted *call);
@@ -109,16 +106,10 @@ typedef struct kvi_api_layout {
     /* Returns the nanoseconds until `step` has work; 0: now; -1: not before a wake-up. */
     int64_t (*deadline)(kvi_api_store *s);
 
-    /* Only a node has the rest (2). placed.h and node/node.h have the contracts. */
+    /* Only a node has the rest. placed.h and node/node.h have the contracts. */
     int (*run)(kv *db, const kvi_api_key_op *ask, kv_result *result);
     int (*run_many)(const kv *db, kvi_api_many *many);
-    void (*fill_acks)(const kvi_request *q, kv_result *result);
-    kvi_slice (*hash_tag)(kvi_slice key);
-    int (*batch_encode)(kvi_buf *ops, const kvi_wire_op *op);
-    int (*batch_commit)(const kv *db, kvi_wire_items ops, const kv_op *op, kv_result *result);
-    void (*batch_prepare)(kvi_api_submitted *call, kvi_wire_items ops);
-    int (*delete_range)(const kv *db, kvi_api_tag_range range, const kv_op *op, kv_result *result);
-    void (*delete_range_prepare)(kvi_api_submitted *call, kvi_api_tag_range range);
+    int (*check_delete_range)(const kv_range *range); /* range may be NULL */
     const kvi_api_placed_iter_ops *iter;
     bool (*is_self)(const kvi_node *n);
     void (*set_host_busy)(kvi_node *n, bool busy);

@@ -4,6 +4,7 @@
 #include "api/range.h"
 
 #include "api/check.h"
+#include "api/layout.h"
 
 void kvi_api_bounds_deinit(kvi_api_bounds *b, const kv *space)
 {
@@ -87,6 +88,16 @@ int kvi_api_check_range(const kvi_api_store *s, const kv_range *range)
         err = kvi_error_set(KV_EINVAL, "kv_range.txn is only for iterators; kv_delete_range() "
                                        "takes its transaction in kv_op.txn");
     return err;
+}
+
+int kvi_api_check_delete_range(const kvi_api_store *s, const kv_range *range)
+{
+    int err = kvi_api_check_range(s, range);
+
+    if (!err && range && range->snapshot)
+        err = kvi_error_set(KV_EINVAL,
+                            "kv_range.snapshot is set, but data cannot be deleted from a snapshot");
+    return err || !s->placed ? err : s->layout->check_delete_range(range);
 }
 
 int kvi_api_check_iter_range(const kvi_api_store *s, const kv_range *range)

@@ -3,6 +3,7 @@
  */
 #include "api/calls/space.h"
 #include "api/ordered/execute.h"
+#include "api/ordered/ordered.h"
 #include "api/ordered/ordered_watch.h"
 #include "api/result.h"
 #include "api/space_use.h"
@@ -121,6 +122,8 @@ const kvi_api_layout *kvi_api_ordered_layout(void)
         .space_drop = kvi_api_ordered_space_drop,
         .space_list = kvi_api_ordered_space_list,
         .watch_open = kvi_api_ordered_watch_open,
+        .delete_range = kvi_api_ordered_delete_range,
+        .batch = &kvi_api_ordered_batches,
         .call_init = ordered_call_init,
         .call_deinit = ordered_call_deinit,
         .enqueue = ordered_enqueue,

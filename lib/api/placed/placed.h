@@ -152,22 +152,11 @@ int kvi_api_placed_space_drop(kvi_api_store *s, const char *name) KVI_NODISCARD;
 int kvi_api_placed_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit,
                               void *user) KVI_NODISCARD;
 
-/** placed_batch.c: Writes ops, encoded kvi_wire_op items whose keys have the same hash tag. result
- *  is that of kv_batch_commit(), already cleared. */
-int kvi_api_placed_batch(const kv *db, kvi_wire_items ops, const kv_op *op, kv_result *result)
-    KVI_NODISCARD;
-
-/** placed_batch.c: Makes a submitted call work like kvi_api_placed_batch(). ops may be empty. */
-void kvi_api_placed_batch_prepare(kvi_api_submitted *call, kvi_wire_items ops);
-
-/** placed_batch.c: Deletes a range in any keyspace of the store. result may be NULL. It gets only
- *  the counts of replicas and the durability, so range may point into it. */
-int kvi_api_placed_delete_range(const kv *db, kvi_api_tag_range range, const kv_op *op,
-                                kv_result *result) KVI_NODISCARD;
-
-/** placed_batch.c: Makes a submitted call work like kvi_api_placed_delete_range(). It borrows the
- *  bytes of the bounds. */
-void kvi_api_placed_delete_range_prepare(kvi_api_submitted *call, kvi_api_tag_range range);
+/* placed_batch.c: see layout.h. */
+int kvi_api_placed_check_delete_range(const kv_range *range) KVI_NODISCARD;
+int kvi_api_placed_delete_range(const kv *db, const kv_range *range, const kv_op *op,
+                                kv_result *receipt) KVI_NODISCARD;
+extern const struct kvi_api_batch_ops kvi_api_placed_batches;
 
 /** placed_watch.c: Ends the request of a watch, which has not ended yet. The owner thread. */
 void kvi_api_placed_watch_cancel(kv_watch *w);

@@ -1,10 +1,138 @@
 /*
- * Batches and range deletes of a placed store; see placed.h for the contract.
+ * The batches (api/batch.h) and range deletes of a cluster, each of which is one request.
+ *
+ * All keys of a batch have the same hash tag, and so the same replicas. A range delete is not
+ * atomic, so it has a batch of its own, with two entries. Both have its prefix as the key. Their
+ * values are `from` and `to`.
  */
-#include "api/object.h"
+#include "api/batch.h"
 #include "api/placed/placed.h"
 #include "system/base/error.h"
 #include "system/base/key_text.h"
+
+/* --- range deletes ---------------------------------------------------------------------------- */
+
+/** The keys that a range delete selects. The prefix has a hash tag. */
+typedef struct tag_range {
+    uint32_t space;
+    kvi_slice prefix, from, to;
+} tag_range;
+
+int kvi_api_placed_check_delete_range(const kv_range *range)
+{
+    if (!range || kvi_ring_hash_tag(range->prefix).len == range->prefix.len)
+        return kvi_error_set(
+            KV_ENOTSUP, "a range delete in a cluster needs a kv_range.prefix with a whole "
+                        "hash tag, such as \"{user7}\": other keys have different replicas, so "
+                        "delete them one by one");
+    return KV_OK;
+}
+
+static void range_request_init(kvi_request *q, const kv *db, tag_range range, const kv_op *op)
+{
+    kvi_api_request_init_empty(q, db, KVI_REQUEST_DELETE_RANGE, op, db->store->env.mem);
+    q->space = range.space;
+    q->key = range.from;
+    q->scan.prefix = range.prefix;
+    q->scan.until = range.to;
+}
+
+static int delete_range(const kv *db, tag_range range, const kv_op *op, kv_result *result)
+{
+    kvi_request q;
+    int err;
+
+    range_request_init(&q, db, range, op);
+    kvi_api_request_run(db->store, &q);
+    err = kvi_api_request_code(&q);
+    kvi_api_placed_fill_acks(&q, result);
+    kvi_api_request_deinit(&q);
+    return err;
+}
+
+int kvi_api_placed_delete_range(const kv *db, const kv_range *range, const kv_op *op,
+                                kv_result *receipt)
+{
+    return delete_range(db, (tag_range){db->space, range->prefix, range->from, range->to}, op,
+                        receipt);
+}
+
+/* --- adding to a batch ------------------------------------------------------------------------ */
+
+static int mixed_error(void)
+{
+    return kvi_error_set(KV_ENOTSUP, "a range delete in a cluster is not atomic, so it must be the "
+                                     "only operation of its batch");
+}
+
+static int add(kv_batch *b, enum kvi_kind kind, kvi_slice key, kvi_slice value, const kv_op *op)
+{
+    kvi_slice first = key;
+
+    if (b->ranges > 0)
+        return mixed_error();
+    if (kvi_api_batch_count(b) > 0)
+        first = kvi_slice_of(b->bytes.data, kvi_api_batch_entries(b)->key_len);
+    if (!kvi_slice_eq(kvi_ring_hash_tag(first), kvi_ring_hash_tag(key)))
+        return kvi_error_set(
+            KV_EINVAL,
+            "key \"%.*s\" has another hash tag than the batch's first key, \"%.*s\": "
+            "keys with different hash tags may be on different nodes",
+            (int)kvi_min_size(key.len, 64), (const char *)key.data,
+            (int)kvi_min_size(first.len, 64), (const char *)first.data);
+    /* The coordinator applies the keyspace's default time to live. */
+    return kvi_api_batch_add(b, kind, key, value, op ? op->ttl_ms : 0);
+}
+
+static int add_range(kv_batch *b, const kv_range *range)
+{
+    int err = kvi_api_batch_count(b) > 0
+                  ? mixed_error()
+                  : kvi_api_batch_add(b, KVI_KIND_DELETE_RANGE, range->prefix, range->from, 0);
+
+    if (!err &&
+        (err = kvi_api_batch_add(b, KVI_KIND_DELETE_RANGE, range->prefix, range->to, 0)) != KV_OK)
+        kvi_api_batch_empty(b);
+    b->ranges += err == KV_OK;
+    return err;
+}
+
+/** Returns the range that a batch deletes. */
+static tag_range range_of(const kv_batch *b)
+{
+    const kvi_api_batch_entry *e = kvi_api_batch_entries(b);
+    const uint8_t *at = b->bytes.data + e->key_len;
+
+    return (tag_range){.space = e->space,
+                       .prefix = {b->bytes.data, e->key_len},
+                       .from = {at, e[0].value_len},
+                       .to = {at + e[1].key_at, e[1].value_len}};
+}
+
+/* --- committing a batch ----------------------------------------------------------------------- */
+
+/** Encodes the entries for the coordinator. */
+static int make_wire_ops(kv_batch *b, kvi_wire_items *out)
+{
+    const kvi_api_batch_entry *entries = kvi_api_batch_entries(b);
+    int err = KV_OK;
+
+    kvi_buf_clear(&b->ops);
+    for (size_t i = 0; i < kvi_api_batch_count(b) && !err; i++) {
+        const kvi_api_batch_entry *e = &entries[i];
+        const uint8_t *key = b->bytes.data + e->key_at;
+        kvi_wire_op op = {e->kind == KVI_KIND_DELETE ? KVI_WIRE_DELETE : KVI_WIRE_PUT,
+                          e->space,
+                          e->ttl_ms,
+                          {key, e->key_len},
+                          {key + e->key_len, e->value_len}};
+
+        err = kvi_wire_ops_put(&b->ops, &op);
+    }
+    kvi_api_batch_settle(b);
+    *out = (kvi_wire_items){(uint32_t)kvi_api_batch_count(b), kvi_buf_slice(&b->ops)};
+    return err;
+}
 
 typedef struct batch {
     kvi_api_owner_call owner_call;
@@ -83,55 +211,69 @@ static void submitted_batch_begin(kvi_post *post, kvi_node *n)
         kvi_api_placed_begin(post, n);
 }
 
-void kvi_api_placed_batch_prepare(kvi_api_submitted *call, kvi_wire_items ops)
+static int batch_prepare(kvi_api_submitted *call)
 {
+    kv_batch *b = (void *)kvi_api_object_of(call);
+    kvi_wire_items ops;
+    int err;
+
+    kvi_api_object_call_of(call)->batch_bytes = b->bytes.len + b->entries.len;
+    if (b->ranges > 0) {
+        range_request_init(&call->placed.request, &call->space, range_of(b), &call->op);
+        kvi_api_placed_set_begin(call, kvi_api_placed_begin);
+        kvi_api_object_call_of(call)->batch_bytes += KVI_REQUEST_RANGE_BYTES;
+        return KV_OK;
+    }
+    err = make_wire_ops(b, &ops);
+    if (err)
+        return err;
     batch_request_init(&call->placed.request, &call->space, ops, &call->op);
     kvi_api_placed_set_begin(call, submitted_batch_begin);
+    return KV_OK;
 }
 
-int kvi_api_placed_batch(const kv *db, kvi_wire_items ops, const kv_op *op, kv_result *result)
+static void batch_end(kvi_api_submitted *call, int err)
 {
-    batch b;
+    kv_batch *b = (void *)kvi_api_object_of(call);
+    kv_result *result = &kvi_api_object_call_of(call)->result;
+
+    if (kvi_api_batch_count(b) > 0) {
+        kvi_api_placed_fill_acks(&call->placed.request, result);
+        kvi_api_batch_end_commit(b, call->begin, err);
+    } else if (!err) {
+        result->durability = kvi_api_durability(b->object.store, &call->op);
+    }
+}
+
+static int commit(kv_batch *b, const kv_op *op, kv_result *result)
+{
+    kvi_wire_items ops;
+    batch waited;
     int err;
 
-    batch_request_init(&b.request, db, ops, op);
-    b.request.done = batch_done;
-    kvi_api_owner_call_run(db->store, &b.owner_call, batch_begin);
-    err = kvi_api_request_code(&b.request);
-    kvi_api_placed_fill_acks(&b.request, result);
-    kvi_api_request_deinit(&b.request);
+    if (b->ranges > 0)
+        return delete_range(&b->space, range_of(b), op, result);
+    err = make_wire_ops(b, &ops);
+    if (err)
+        return err;
+    batch_request_init(&waited.request, &b->space, ops, op);
+    waited.request.done = batch_done;
+    kvi_api_owner_call_run(b->object.store, &waited.owner_call, batch_begin);
+    err = kvi_api_request_code(&waited.request);
+    kvi_api_placed_fill_acks(&waited.request, result);
+    kvi_api_request_deinit(&waited.request);
     return err;
 }
 
-/* --- range deletes ---------------------------------------------------------------------------- */
-
-static void range_request_init(kvi_request *q, const kv *db, kvi_api_tag_range range,
-                               const kv_op *op)
-{
-    kvi_api_request_init_empty(q, db, KVI_REQUEST_DELETE_RANGE, op, db->store->env.mem);
-    q->space = range.space;
-    q->key = range.from;
-    q->scan.prefix = range.prefix;
-    q->scan.until = range.to;
-}
-
-void kvi_api_placed_delete_range_prepare(kvi_api_submitted *call, kvi_api_tag_range range)
-{
-    range_request_init(&call->placed.request, &call->space, range, &call->op);
-    kvi_api_placed_set_begin(call, kvi_api_placed_begin);
-    kvi_api_object_call_of(call)->batch_bytes += KVI_REQUEST_RANGE_BYTES;
-}
-
-int kvi_api_placed_delete_range(const kv *db, kvi_api_tag_range range, const kv_op *op,
-                                kv_result *result)
-{
-    kvi_request q;
-    int err;
-
-    range_request_init(&q, db, range, op);
-    kvi_api_request_run(db->store, &q);
-    err = kvi_api_request_code(&q);
-    kvi_api_placed_fill_acks(&q, result);
-    kvi_api_request_deinit(&q);
-    return err;
-}
+const kvi_api_batch_ops kvi_api_placed_batches = {
+    .object =
+        {
+            .name = "batch",
+            .prepare = batch_prepare,
+            .end = batch_end,
+            .deinit = kvi_api_batch_deinit,
+        },
+    .add = add,
+    .add_range = add_range,
+    .commit = commit,
+};
