@@ -79,35 +79,6 @@ int kvi_api_check_policy(const kv_policy *policy, bool placed)
     return placed ? check_placed(policy) : check_ordered(policy);
 }
 
-static int resolve_count(const char *field, uint8_t count, uint8_t n, uint8_t *out)
-{
-    if (count != KV_QUORUM && count != KV_ALL && count > n)
-        return kvi_error_set(KV_EINVAL, "%s is %u, more than kv_policy.n, which is %u", field,
-                             count, n);
-    *out = count ? count : KV_QUORUM;
-    return KV_OK;
-}
-
-int kvi_api_policy_resolve(const kv_policy *policy, unsigned default_n, kvi_ring_policy *out)
-{
-    static const kv_policy all_defaults = KV_POLICY_INIT;
-    kvi_ring_policy p = {0};
-    int err;
-
-    if (!policy)
-        policy = &all_defaults;
-    p.n = policy->n ? policy->n : (uint8_t)default_n;
-    p.mode = policy->mode;
-    p.conflict = policy->conflict;
-    p.ttl_ms = policy->ttl_ms == KV_TTL_NONE ? 0 : policy->ttl_ms;
-    err = resolve_count("kv_policy.r", policy->r, p.n, &p.r);
-    if (!err)
-        err = resolve_count("kv_policy.w", policy->w, p.n, &p.w);
-    if (!err)
-        *out = p;
-    return err;
-}
-
 typedef struct policy_text {
     char text[80];
 } policy_text;

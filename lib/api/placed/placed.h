@@ -139,6 +139,22 @@ int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t r
 /** Stops the node. Requests in flight are ended, and their callbacks run. */
 void kvi_api_placed_close(kvi_api_store *s);
 
+/* --- policies (placed_policy.c) --------------------------------------------------------------- */
+
+/** Fills in the defaults. policy has been checked; NULL: all defaults. KV_EINVAL: r or w is
+ *  greater than n. */
+int kvi_api_policy_resolve(const kvi_api_store *s, const kv_policy *policy, kvi_ring_policy *out)
+    KVI_NODISCARD;
+
+/** Logs a warning for each guarantee that the policy does not give. name: of the space ("": the
+ *  default one). nodes: number of nodes that store data. */
+void kvi_api_policy_warn(const kvi_os_env *env, const char *name, const kvi_ring_policy *policy,
+                         unsigned nodes);
+
+/** Logs the policy that a changed keyspace has, if the program has passed another one. */
+void kvi_api_policy_log_ignored(const kvi_os_env *env, const char *name,
+                                const kvi_ring_policy *wanted, const kvi_ring_policy *policy);
+
 /* --- other calls ------------------------------------------------------------------------------ */
 
 /** members.c: Fills up to `capacity` members as kv_members() does, and returns the number of all.

@@ -2,7 +2,6 @@
  * Opens and closes the node above the engine of a placed store; see placed.h for the contract.
  */
 #include "api/placed/placed.h"
-#include "api/policy.h"
 #include "api/submitted.h"
 #include "api/wait.h"
 #include "cluster/identity/new_session.h"
@@ -130,8 +129,7 @@ int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t r
     kvi_node_config c = config_of(s, set);
     int err;
 
-    err = kvi_api_policy_resolve(set->policy, s->has_network ? KVI_API_REPLICAS_DEFAULT : 1,
-                                 &c.policy);
+    err = kvi_api_policy_resolve(s, set->policy, &c.policy);
     if (err)
         return err;
     c.has_policy = set->policy != NULL;

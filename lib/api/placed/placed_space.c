@@ -6,7 +6,6 @@
 
 #include "api/check.h"
 #include "api/placed/placed.h"
-#include "api/policy.h"
 #include "api/space_use.h"
 #include "system/base/error.h"
 #include "system/base/sort.h"
@@ -51,8 +50,7 @@ static int handle_init(kv *handle, kvi_api_store *s, const char *name, const kv_
     int err;
 
     if (policy) {
-        err = kvi_api_policy_resolve(policy, s->has_network ? KVI_API_REPLICAS_DEFAULT : 1,
-                                     &resolved);
+        err = kvi_api_policy_resolve(s, policy, &resolved);
         if (err)
             return err;
         a.ask.policy = &resolved;

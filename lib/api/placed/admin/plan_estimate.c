@@ -32,9 +32,7 @@ int kvi_api_plan_step(const kvi_api_store *s, const kv_ring_change *c, kvi_ring_
         return KV_OK;
     out->space = kvi_slice_of(c->space, strlen(c->space));
     err = kvi_api_check_policy(policy, true);
-    return err ? err
-               : kvi_api_policy_resolve(policy, s->has_network ? KVI_API_REPLICAS_DEFAULT : 1,
-                                        &out->policy);
+    return err ? err : kvi_api_policy_resolve(s, policy, &out->policy);
 }
 
 int kvi_api_plan_apply(const kvi_api_store *s, const kvi_ring *ring, const kv_plan *plan,

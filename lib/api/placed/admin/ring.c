@@ -12,7 +12,6 @@
 #include "api/placed/admin/plan_estimate.h"
 #include "api/placed/admin/redundancy.h"
 #include "api/placed/placed.h"
-#include "api/policy.h"
 #include "system/base/error.h"
 #include "system/base/hash.h"
 #include "system/os/cancel.h"
