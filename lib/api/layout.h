@@ -1,5 +1,5 @@
 /*
- * The table of operations of a layout: calls/ordered_layout.c has that of a standalone store, and
+ * The table of operations of a layout: ordered/ordered_layout.c has that of a standalone store, and
  * placed/placed_layout.c that of a cluster node. kv_open() selects one, as kvi_api_store.layout.
  *
  * 1. The files that serve both layouts call the cluster only through this table. So a build without

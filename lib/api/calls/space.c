@@ -1,346 +1,14 @@
 /*
- * Keyspaces of an ordered store; see the header for the contract. Those of a placed store are in
- * placed_space.c.
+ * The public calls that open, drop and list keyspaces. They check their arguments, and call the
+ * operations of the store's layout.
  */
 #include "api/calls/space.h"
 
 #include "api/check.h"
-#include "api/ordered/watch_feed.h"
 #include "api/policy.h"
 #include "api/space_use.h"
-#include "api/wait.h"
-#include "engine/sstable/table.h"
-#include "system/base/bytes.h"
 #include "system/base/error.h"
-#include "system/base/key_text.h"
 #include "system/os/cancel.h"
-
-#define SPACES_MAX 65535u /* limit of named keyspaces */
-
-typedef kvi_api_space_record record;
-
-/** The two keys of a record or, without a name, of the id counter: in keyspace 0, and of its
- *  copy. */
-typedef struct own_key {
-    uint8_t data[2][KVI_KEYSPACE_PREFIX_MAX + 1 + KVI_API_NAME_MAX];
-    kvi_slice own, copy;
-    uint64_t seq; /* at which they are read */
-} own_key;
-
-static kvi_slice make_key(uint8_t *p, uint32_t space, char what, kvi_slice name)
-{
-    size_t len = kvi_keyspace_put_prefix(p, space);
-
-    p[len++] = (uint8_t)what;
-    if (name.len > 0)
-        memcpy(p + len, name.data, name.len);
-    return kvi_slice_of(p, len + name.len);
-}
-
-static void own_key_make(own_key *k, char what, kvi_slice name)
-{
-    k->own = make_key(k->data[0], KVI_KEYSPACE_OWN, what, name);
-    k->copy = make_key(k->data[1], KVI_KEYSPACE_COPIES, what, name);
-    k->seq = KVI_LSM_SEQ_LATEST;
-}
-
-/** Reads a record of len bytes into out. KV_ENOTFOUND, or the reason why it is invalid. *lost: the
- *  disk has damaged it. *seq: sequence number of its write; 0: there is none. */
-static int read_one(kvi_api_store *s, const own_key *key, bool of_copy, uint8_t *out, size_t len,
-                    bool *lost, uint64_t *seq)
-{
-    kvi_lsm_get g = {of_copy ? key->copy : key->own, key->seq, 0, false};
-    kvi_lsm_value v = {.seq = 0};
-    kvi_buf copy;
-    int err;
-
-    kvi_buf_init(&copy, s->env.mem);
-    err = kvi_lsm_get_value(s->lsm, &g, &copy, &v);
-    *lost = kvi_sst_is_damage(err);
-    *seq = v.seq;
-    if (!err) {
-        const uint8_t *p = v.data.data;
-
-        if (v.data.len < 1 ||
-            (p[KVI_KEYSPACE_VERSION_AT] == KVI_KEYSPACE_VERSION && v.data.len != len))
-            err = kvi_error_set(KV_ECORRUPT,
-                                "the record of a keyspace is corrupt: it has %zu bytes, not %zu",
-                                v.data.len, len);
-        else if (p[KVI_KEYSPACE_VERSION_AT] != KVI_KEYSPACE_VERSION)
-            err = kvi_error_set(
-                KV_EFORMAT, "the record of a keyspace has version %u, but this libkv supports %u",
-                p[KVI_KEYSPACE_VERSION_AT], KVI_KEYSPACE_VERSION);
-        else
-            memcpy(out, p, len);
-        kvi_lsm_value_release(&v);
-    }
-    kvi_buf_deinit(&copy);
-    return err;
-}
-
-/** Returns whether the store's records have copies. If that of the default keyspace has one, all
- *  have. */
-static bool has_copies(kvi_api_store *s)
-{
-    uint8_t value[KVI_KEYSPACE_RECORD_LEN];
-    own_key first;
-    uint64_t seq;
-    bool lost;
-
-    own_key_make(&first, KVI_KEYSPACE_RECORD_KEY, kvi_slice_of(NULL, 0));
-    return read_one(s, &first, true, value, sizeof value, &lost, &seq) == KV_OK;
-}
-
-/** Reads a record, or its copy if the record is damaged or a salvage has restored an older
- *  version. */
-static int own_read(kvi_api_store *s, const own_key *key, uint8_t *out, size_t len)
-{
-    uint8_t other[KVI_KEYSPACE_RECORD_LEN];
-    uint64_t own_seq, copy_seq;
-    bool lost, copy_lost;
-    int copy = read_one(s, key, true, other, len, &copy_lost, &copy_seq);
-    int err = read_one(s, key, false, out, len, &lost, &own_seq);
-
-    /* One write stores both, and the copy has the next sequence number. */
-    if (!lost && (copy || copy_seq <= own_seq + 1))
-        return err;
-    if (!copy)
-        memcpy(out, other, len);
-    if (!copy || (copy == KV_ENOTFOUND && has_copies(s)))
-        return copy;
-    /* Read it again to set the error detail. */
-    return read_one(s, key, false, out, len, &lost, &own_seq);
-}
-
-static int record_read(kvi_api_store *s, const own_key *key, record *out)
-{
-    uint8_t p[KVI_KEYSPACE_RECORD_LEN];
-    int err = own_read(s, key, p, sizeof p);
-    uint64_t ttl_ms;
-
-    if (err)
-        return err;
-    ttl_ms = kvi_get_u64(p + KVI_KEYSPACE_TTL_AT);
-    if (ttl_ms > KV_TTL_MAX && ttl_ms != KV_TTL_NONE)
-        return kvi_error_set(
-            KV_ECORRUPT, "the record of a keyspace is corrupt: its time to live is out of range");
-    out->id = kvi_get_u32(p + KVI_KEYSPACE_ID_AT);
-    out->ttl_ms = ttl_ms;
-    return KV_OK;
-}
-
-int kvi_api_space_record_read(kvi_api_store *s, kvi_slice name, uint64_t seq, record *out)
-{
-    own_key key;
-
-    if (name.len > KVI_API_NAME_MAX)
-        return kvi_error_set(
-            KV_ECORRUPT, "the record of a keyspace is corrupt: its name has %zu bytes", name.len);
-    own_key_make(&key, KVI_KEYSPACE_RECORD_KEY, name);
-    key.seq = seq;
-    return record_read(s, &key, out);
-}
-
-/** Finds the highest keyspace id in use: that of the last named keyspace with a key, or the default
- *  one. */
-static int last_used(kvi_api_store *s, uint32_t *id)
-{
-    uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
-    const kvi_lsm_bounds named = {{from, kvi_keyspace_put_prefix(from, KVI_KEYSPACE_NAMED)},
-                                  {to, kvi_keyspace_put_prefix(to, KVI_KEYSPACE_COPIES)}};
-    kvi_lsm_iter *it;
-    kvi_lsm_entry e;
-    int err = kvi_lsm_iter_open(s->lsm, &named, KVI_LSM_SEQ_LATEST, &it);
-
-    *id = KVI_KEYSPACE_DEFAULT;
-    if (err)
-        return err;
-    err = kvi_lsm_iter_prev(it, &e);
-    if (!err)
-        *id = kvi_keyspace_id(e.key);
-    kvi_lsm_iter_close(it);
-    return err == KV_ENOTFOUND ? KV_OK : err;
-}
-
-/** Reads the next free id. A salvage may have lost the counter or restored an older one, so the
- *  keys are checked too: no id may be reused. */
-static int counter_read(kvi_api_store *s, const own_key *key, uint32_t *next)
-{
-    uint8_t p[KVI_KEYSPACE_COUNTER_LEN];
-    int err = own_read(s, key, p, sizeof p);
-    uint32_t last;
-
-    if (err && err != KV_ENOTFOUND)
-        return err;
-    *next = err ? KVI_KEYSPACE_NAMED : kvi_get_u32(p + KVI_KEYSPACE_ID_AT);
-    err = last_used(s, &last);
-    if (!err && last >= *next)
-        *next = last + 1;
-    /* Damage was found, so no salvage has run and the counter is current. */
-    return kvi_sst_is_damage(err) ? KV_OK : err;
-}
-
-/** Writes the record of a new keyspace under a precondition on the id counter. For a named
- *  keyspace, also writes the counter. KVI_STALE: another keyspace was created concurrently. */
-static int record_write(kvi_api_store *s, const own_key *record_key, const own_key *counter_key,
-                        const record *r, const kvi_lsm_precondition *precondition)
-{
-    uint8_t value[KVI_KEYSPACE_RECORD_LEN], counter[KVI_KEYSPACE_COUNTER_LEN];
-    kvi_lsm_op ops[] = {
-        {KVI_KIND_PUT, record_key->own, {value, sizeof value}, 0},
-        {KVI_KIND_PUT, record_key->copy, {value, sizeof value}, 0},
-        {KVI_KIND_PUT, counter_key->own, {counter, sizeof counter}, 0},
-        {KVI_KIND_PUT, counter_key->copy, {counter, sizeof counter}, 0},
-    };
-    kvi_lsm_write w = {.ops = ops,
-                       .count = r->id == KVI_KEYSPACE_DEFAULT ? 2 : 4,
-                       .conditional = true,
-                       .needed = true,
-                       .precondition = *precondition};
-    int err;
-
-    value[KVI_KEYSPACE_VERSION_AT] = counter[KVI_KEYSPACE_VERSION_AT] = KVI_KEYSPACE_VERSION;
-    kvi_put_u32(value + KVI_KEYSPACE_ID_AT, r->id);
-    kvi_put_u64(value + KVI_KEYSPACE_TTL_AT, r->ttl_ms);
-    kvi_put_u32(counter + KVI_KEYSPACE_ID_AT, r->id + 1);
-    err = kvi_api_write(s, &w);
-    if (!err && kvi_api_logged(s))
-        err = kvi_api_sync(s, w.last_seq);
-    return err;
-}
-
-static int count_named(void *count, const kvi_api_space_info *info)
-{
-    *(uint32_t *)count += *info->name != '\0';
-    return KV_OK;
-}
-
-/** Checks that another keyspace may be created with this id. If the id is low, the keyspaces need
- *  not be counted. */
-static int check_limit(kvi_api_store *s, uint32_t id)
-{
-    uint32_t named = 0;
-    int err;
-
-    if (id - KVI_KEYSPACE_NAMED < SPACES_MAX)
-        return KV_OK;
-    if (id == KVI_KEYSPACE_COPIES)
-        return kvi_error_set(KV_ETOOBIG, "the store has used up the ids of keyspaces");
-    err = s->layout->space_list(s, KVI_LSM_SEQ_LATEST, count_named, &named);
-    if (!err && named >= SPACES_MAX)
-        err = kvi_error_set(KV_ETOOBIG, "the store has %u keyspaces already, which is the limit",
-                            SPACES_MAX);
-    return err;
-}
-
-static uint64_t policy_ttl(const kv_policy *policy)
-{
-    return policy && policy->ttl_ms != KV_TTL_NONE ? policy->ttl_ms : 0;
-}
-
-static int record_check_policy(const record *r, kvi_slice name, const kv_policy *policy)
-{
-    char text[KVI_KEY_TEXT_MAX];
-
-    if (!policy || policy_ttl(policy) == r->ttl_ms)
-        return KV_OK;
-    return kvi_error_set(
-        KV_ECONFLICT,
-        "the %s%s has another policy: kv_policy.ttl_ms (stored %llu, requested %llu); pass the "
-        "stored policy or NULL; it is fixed in a standalone store, so set kv_op.ttl_ms in each "
-        "put, or use a new keyspace",
-        name.len ? "keyspace " : "default keyspace",
-        name.len ? kvi_name_text(name, text, sizeof text) : "", (unsigned long long)r->ttl_ms,
-        (unsigned long long)policy_ttl(policy));
-}
-
-/** Logs that the policy of the default keyspace is lost. The rest of its record is constant. */
-static void log_default_lost(const kvi_api_store *s, const kv_policy *policy)
-{
-    kvi_os_log(&s->env, KV_LOG_ERROR, "default-policy-lost",
-               kvi_log_number("ttl_ms", policy_ttl(policy)),
-               kvi_log_text("error", kvi_error_detail()));
-}
-
-/** Makes one attempt to find or create the record. KVI_STALE: another keyspace was created
- *  concurrently. */
-static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy *policy,
-                               record *out)
-{
-    own_key record_key, counter_key;
-    kvi_lsm_precondition precondition;
-    bool lost;
-    int err;
-
-    own_key_make(&record_key, KVI_KEYSPACE_RECORD_KEY, name);
-    own_key_make(&counter_key, KVI_KEYSPACE_COUNTER_KEY, kvi_slice_of(NULL, 0));
-    err = kvi_api_precondition(s, counter_key.own, &precondition);
-    if (!err)
-        err = record_read(s, &record_key, out);
-    if (!err)
-        return record_check_policy(out, name, policy);
-    lost = err == KV_ECORRUPT && name.len == 0;
-    if (lost)
-        log_default_lost(s, policy);
-    if (err == KV_ENOTFOUND && s->read_only && name.len > 0)
-        return kvi_api_no_space_error(name);
-    if (err == KV_ENOTFOUND && name.len > 0)
-        err = counter_read(s, &counter_key, &out->id);
-    if (err && err != KV_ENOTFOUND && !lost)
-        return err;
-    if (name.len == 0)
-        out->id = KVI_KEYSPACE_DEFAULT;
-    else if ((err = check_limit(s, out->id)) != KV_OK)
-        return err;
-    out->ttl_ms = policy_ttl(policy);
-    /* Write no record for the default keyspace if the store is read-only, or if its record is
-     * damaged and the host has not passed the policy. A read-only store may have no such record
-     * because it crashed before the record was written. */
-    if (s->read_only || (lost && !policy))
-        return KV_OK;
-    return record_write(s, &record_key, &counter_key, out, &precondition);
-}
-
-/** Initializes the handle of the keyspace called name, and creates the keyspace if it does not
- *  exist. */
-static int handle_init(kv *db, kvi_api_store *s, kvi_slice name, const kv_policy *policy)
-{
-    record r = {0};
-    int err = KVI_STALE;
-
-    for (unsigned tries = 0; err == KVI_STALE && tries < KVI_API_TRIES_MAX; tries++)
-        err = record_find_or_make(s, name, policy, &r);
-    if (err == KVI_STALE)
-        return kvi_api_conflict_error();
-    if (err)
-        return err;
-    db->store = s;
-    db->space = r.id;
-    db->ttl_ms = r.ttl_ms;
-    db->prefix_len = (uint8_t)kvi_keyspace_put_prefix(db->prefix, r.id);
-    return KV_OK;
-}
-
-int kvi_api_space_open_default(kvi_api_store *s, const kv_policy *policy)
-{
-    return handle_init(&s->root, s, kvi_slice_of(NULL, 0), policy);
-}
-
-int kvi_api_ordered_space_open(kvi_api_store *s, const char *name, const kv_policy *policy,
-                               kv **out)
-{
-    kvi_api_space_use *use;
-    int err = kvi_api_space_use_begin(s, name, false, &use);
-
-    if (err)
-        return err;
-    err = handle_init(&use->handle, s, kvi_slice_of(name, strlen(name)), policy);
-    if (err)
-        kvi_api_space_use_unref(use);
-    else
-        *out = &use->handle;
-    return err;
-}
 
 static int check_name(const kv *db, const char *name)
 {
@@ -389,50 +57,6 @@ void kvi_api_space_close(kv *space)
     kvi_api_end_borrow(s, KVI_API_LIVE_SPACES);
 }
 
-/** Deletes a keyspace's record and its keys in one write. The id counter stays as it is. */
-static int drop_ordered(kvi_api_store *s, kvi_slice name)
-{
-    char text[KVI_KEY_TEXT_MAX];
-    uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
-    kvi_lsm_op ops[3] = {{.kind = KVI_KIND_DELETE}, {.kind = KVI_KIND_DELETE}};
-    kvi_lsm_write w = {.ops = ops, .count = 3, .needed = true};
-    own_key key;
-    record r;
-    int err;
-
-    own_key_make(&key, KVI_KEYSPACE_RECORD_KEY, name);
-    err = record_read(s, &key, &r);
-    if (err == KV_ENOTFOUND)
-        return kvi_error_set(KV_ENOENT, "the store has no keyspace %s",
-                             kvi_name_text(name, text, sizeof text));
-    if (!err && (r.id < KVI_KEYSPACE_NAMED || r.id == KVI_KEYSPACE_COPIES))
-        err = kvi_error_set(KV_ECORRUPT, "the record of a keyspace is corrupt: its id is reserved");
-    if (err)
-        return err;
-    ops[0].key = key.own;
-    ops[1].key = key.copy;
-    ops[2] = (kvi_lsm_op){KVI_KIND_DELETE_RANGE,
-                          {from, kvi_keyspace_put_prefix(from, r.id)},
-                          {to, kvi_keyspace_put_prefix(to, r.id + 1)},
-                          0};
-    err = kvi_api_write(s, &w);
-    if (!err)
-        kvi_api_feeds_drop(s, ops[2].key, ops[2].value);
-    return !err && kvi_api_logged(s) ? kvi_api_sync(s, w.last_seq) : err;
-}
-
-int kvi_api_ordered_space_drop(kvi_api_store *s, const char *name)
-{
-    kvi_api_space_use *drop;
-    int err = kvi_api_space_use_begin(s, name, true, &drop);
-
-    if (err)
-        return err;
-    err = drop_ordered(s, kvi_slice_of(name, strlen(name)));
-    kvi_api_space_use_unref(drop);
-    return err;
-}
-
 int kv_space_drop(kv *db, const char *name)
 {
     int err = check_name(db, name);
@@ -444,4 +68,126 @@ int kv_space_drop(kv *db, const char *name)
         return err;
     kvi_api_follow_begun(db->store, KVI_API_WRITES);
     return db->store->layout->space_drop(db->store, name);
+}
+
+/* --- lists ---------------------------------------------------------------------------------- */
+
+#define LIST_STOPPED 1 /* differs from every error */
+
+static int take_first_policy(void *policy, const kvi_api_space_info *info)
+{
+    *(kv_policy *)policy = info->policy;
+    return LIST_STOPPED;
+}
+
+int kvi_api_space_default_policy(kvi_api_store *s, kv_policy *out)
+{
+    int err = s->layout->space_list(s, KVI_LSM_SEQ_LATEST, take_first_policy, out);
+
+    return err == LIST_STOPPED ? KV_OK : err;
+}
+
+kv kvi_api_space_reader(kvi_api_store *s, const kvi_api_space_info *info)
+{
+    kv db = {.store = s, .space = info->id};
+
+    if (!s->placed)
+        db.prefix_len = (uint8_t)kvi_keyspace_put_prefix(db.prefix, info->id);
+    return db;
+}
+
+/* --- kv_spaces() ---------------------------------------------------------------------------- */
+
+/* A failed call must not change its output, so the entries wait here until the list is complete. */
+typedef struct showing {
+    size_t capacity; /* entries that fit into the caller's array */
+    size_t named;    /* keyspaces so far */
+    kvi_buf staged;  /* for each entry a kv_policy, then the name with its NUL */
+} showing;
+
+static int stage(void *user, const kvi_api_space_info *info)
+{
+    showing *w = user;
+    int err;
+
+    if (!*info->name || w->named++ >= w->capacity)
+        return KV_OK;
+    err = kvi_buf_append(&w->staged, &info->policy, sizeof info->policy);
+    return err ? err : kvi_buf_append(&w->staged, info->name, strlen(info->name) + 1);
+}
+
+/** Returns the bytes of the staged entry. */
+static size_t show(const uint8_t *staged, kv_space_info *out)
+{
+    kv_space_info shown = KV_SPACE_INFO_INIT;
+    const char *name = (const char *)staged + sizeof(kv_policy);
+    size_t name_bytes = strlen(name) + 1;
+    kv_policy policy;
+
+    memcpy(&policy, staged, sizeof policy);
+    memcpy(shown.name, name, name_bytes);
+    shown.ttl_ms = policy.ttl_ms;
+    shown.n = policy.n;
+    shown.r = policy.r;
+    shown.w = policy.w;
+    shown.mode = policy.mode;
+    shown.conflict = policy.conflict;
+    kvi_struct_copy_out(out, &shown);
+    return sizeof policy + name_bytes;
+}
+
+int kv_spaces(kv *db, kv_space_info *spaces, size_t *count)
+{
+    showing w = {.named = 0};
+    int err = kvi_api_check_may_block(db);
+
+    kvi_os_cancel_point();
+    if (!err)
+        err = kvi_api_check_not_null(count, "count");
+    if (!err && spaces)
+        err = kvi_api_check_array("kv_space_info", spaces, *count, sizeof *spaces);
+    if (err)
+        return err;
+    w.capacity = spaces ? *count : 0;
+    kvi_buf_init(&w.staged, db->store->env.mem);
+    err = db->store->layout->space_list(db->store, KVI_LSM_SEQ_LATEST, stage, &w);
+    for (size_t i = 0, at = 0; !err && spaces && at < w.staged.len; i++)
+        at += show(w.staged.data + at, kvi_struct_array_at(spaces, i));
+    if (!err)
+        *count = w.named;
+    kvi_buf_deinit(&w.staged);
+    return err;
+}
+
+/* --- kv_space_policy() ---------------------------------------------------------------------- */
+
+static int copy_if_same_id(void *user, const kvi_api_space_info *info)
+{
+    kvi_api_space_info *wanted = user;
+
+    if (info->id == wanted->id)
+        wanted->policy = info->policy;
+    return KV_OK;
+}
+
+int kv_space_policy(kv *db, kv_policy *given)
+{
+    kv_policy own, *policy = KVI_CURRENT_STRUCT(given, &own);
+    kvi_api_space_info found = {0};
+    int err = kvi_api_check_may_block(db);
+
+    kvi_os_cancel_point();
+    if (!err)
+        err = kvi_api_check_not_null(policy, "policy");
+    if (!err)
+        err = kvi_api_check_struct("kv_policy", policy->size, sizeof *policy, policy->flags, 0);
+    if (err)
+        return err;
+    found.id = db->space;
+    err = db->store->layout->space_list(db->store, KVI_LSM_SEQ_LATEST, copy_if_same_id, &found);
+    if (!err && found.policy.size == 0)
+        err = kvi_error_set(KV_ENOENT, "the keyspace was dropped");
+    if (!err)
+        kvi_struct_copy_out(given, &found.policy);
+    return err;
 }

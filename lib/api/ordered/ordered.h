@@ -6,7 +6,31 @@
 
 #include "api/layout.h"
 
+/* ordered_space.c and ordered_space_list.c */
+
+/** The decoded record of a keyspace. */
+typedef struct kvi_api_space_record {
+    uint32_t id;
+    uint64_t ttl_ms;
+} kvi_api_space_record;
+
+/** Reads the record of a keyspace at a sequence number, or its copy if damage or a salvage has
+ *  taken the record. KV_ENOTFOUND: there is no such keyspace. */
+int kvi_api_space_record_read(kvi_api_store *s, kvi_slice name, uint64_t seq,
+                              kvi_api_space_record *out) KVI_NODISCARD;
+
+/** Makes s->root the handle of the default keyspace. In a new store, records its policy. The engine
+ *  is open. policy may be NULL. */
+int kvi_api_space_open_default(kvi_api_store *s, const kv_policy *policy) KVI_NODISCARD;
+
+int kvi_api_ordered_space_open(kvi_api_store *s, const char *name, const kv_policy *policy,
+                               kv **out) KVI_NODISCARD;
+int kvi_api_ordered_space_drop(kvi_api_store *s, const char *name) KVI_NODISCARD;
+int kvi_api_ordered_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit,
+                               void *user) KVI_NODISCARD;
+
 /* ordered_batch.c */
+
 int kvi_api_ordered_delete_range(const kv *db, const kv_range *range, const kv_op *op,
                                  kv_result *receipt) KVI_NODISCARD;
 extern const struct kvi_api_batch_ops kvi_api_ordered_batches;

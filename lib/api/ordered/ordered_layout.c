@@ -1,7 +1,6 @@
 /*
  * The operations of a standalone store; see layout.h for the contract.
  */
-#include "api/calls/space.h"
 #include "api/ordered/execute.h"
 #include "api/ordered/ordered.h"
 #include "api/ordered/ordered_watch.h"

@@ -1,0 +1,95 @@
+/*
+ * Lists the keyspaces of a standalone store from their records; see layout.h for the contract.
+ */
+#include "api/ordered/ordered.h"
+#include "engine/sstable/table.h"
+
+/** A cursor over the names in the records, or in their copies. */
+typedef struct names {
+    kvi_lsm_iter *it;
+    size_t skip; /* bytes of a key before the name */
+    kvi_slice name;
+    int err; /* KV_OK: it is at a name; KV_ENOTFOUND: at the end */
+} names;
+
+static void names_next(names *n)
+{
+    kvi_lsm_entry e;
+
+    n->err = kvi_lsm_iter_next(n->it, &e);
+    if (!n->err)
+        n->name = kvi_slice_of(kvi_slice_bytes(e.key) + n->skip, e.key.len - n->skip);
+}
+
+static void names_open(names *n, kvi_api_store *s, uint32_t space, uint64_t seq)
+{
+    uint8_t from[KVI_KEYSPACE_PREFIX_MAX + 2] = {0}, to[KVI_KEYSPACE_PREFIX_MAX + 1];
+    size_t len = kvi_keyspace_put_prefix(from, space);
+    /* The zero after the letter leaves out the default keyspace, whose name is empty. */
+    const kvi_lsm_bounds named = {{from, len + 2}, {to, len + 1}};
+
+    memcpy(to, from, len);
+    from[len] = KVI_KEYSPACE_RECORD_KEY;
+    to[len] = KVI_KEYSPACE_RECORD_KEY + 1;
+    n->skip = len + 1;
+    n->err = kvi_lsm_iter_open(s->lsm, &named, seq, &n->it);
+    if (n->err)
+        n->it = NULL;
+    else
+        names_next(n);
+}
+
+/** Returns the error of a cursor. Damage to the copies is none, because the records are there. */
+static int names_error(const names *own, const names *copies)
+{
+    if (own->err && own->err != KV_ENOTFOUND)
+        return own->err;
+    return copies->err == KV_ENOTFOUND || kvi_sst_is_damage(copies->err) ? KV_OK : copies->err;
+}
+
+static int visit_one(kvi_api_space_visit_fn *visit, void *user, kvi_slice name,
+                     const kvi_api_space_record *r)
+{
+    kvi_api_space_info info = {.id = r->id, .policy = KV_POLICY_INIT};
+
+    info.policy.ttl_ms = r->ttl_ms;
+    if (name.len > 0)
+        memcpy(info.name, name.data, name.len);
+    return visit(user, &info);
+}
+
+/* A salvage may have lost a record or its copy, so the list has the names of both. Each is then
+ * read as kv_space() reads it. */
+int kvi_api_ordered_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit,
+                               void *user)
+{
+    kvi_api_space_record r = {KVI_KEYSPACE_DEFAULT, s->root.ttl_ms};
+    names own, copies;
+    int err = visit_one(visit, user, kvi_slice_of(NULL, 0), &r);
+
+    if (err)
+        return err;
+    names_open(&copies, s, KVI_KEYSPACE_COPIES, seq);
+    names_open(&own, s, KVI_KEYSPACE_OWN, seq); /* last, so that the error detail is its own */
+    while ((err = names_error(&own, &copies)) == KV_OK && !(own.err && copies.err)) {
+        int order = own.err ? 1 : copies.err ? -1 : kvi_slice_cmp(own.name, copies.name);
+        kvi_slice name = order <= 0 ? own.name : copies.name;
+
+        err = kvi_api_space_record_read(s, name, seq, &r);
+        if (!err)
+            err = visit_one(visit, user, name, &r);
+        else if (err == KV_ENOTFOUND) /* a salvage has restored the copy of a dropped one */
+            err = KV_OK;
+        if (err)
+            break;
+        if (order >= 0)
+            names_next(&copies);
+        if (order <= 0)
+            names_next(&own);
+    }
+    if (own.it)
+        kvi_lsm_iter_close(own.it);
+    if (copies.it)
+        kvi_lsm_iter_close(copies.it);
+    return err;
+}
