@@ -236,6 +236,27 @@ int kvi_object_context(const kvi_object *o, kvi_vv *context)
     return kvi_vv_copy(context, &seen);
 }
 
+/* Returns true if a context that covers this dot would cover another value of its actor. */
+static bool shares_actor(const kvi_object *o, const kvi_dot *dot)
+{
+    for (uint32_t i = 0; i < o->count; i++) {
+        const kvi_sibling *s = &o->siblings[i];
+
+        if (!(s->flags & KVI_SIBLING_TOMBSTONE) && kvi_actor_eq(&s->dot.actor, &dot->actor) &&
+            s->dot.counter < dot->counter)
+            return true;
+    }
+    return false;
+}
+
+int kvi_object_context_of_put(const kvi_object *o, const kvi_vv *context, const kvi_dot *dot,
+                              kvi_vv *out)
+{
+    int err = kvi_vv_copy(out, context);
+
+    return err || shares_actor(o, dot) ? err : kvi_vv_add_dot(out, dot);
+}
+
 /* --- reading ---------------------------------------------------------------------------------- */
 
 const kvi_sibling *kvi_object_next_value(const kvi_object *o, int64_t now_ms, uint32_t *at)

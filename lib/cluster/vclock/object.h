@@ -230,6 +230,13 @@ static inline kvi_vv kvi_object_borrow_context(const kvi_object *o)
  *  KV_ENOMEM. */
 int kvi_object_context(const kvi_object *o, kvi_vv *context) KVI_NODISCARD;
 
+/** Sets `out` to the context for the client of a put: `context`, which the put had, and its dot. o
+ *  is the result of the put, and is not last-write-wins. The dot is left out if o has an earlier
+ *  value of the same actor, because the client's next write would replace that value without having
+ *  seen it. KV_ENOMEM, KV_ETOOBIG. */
+int kvi_object_context_of_put(const kvi_object *o, const kvi_vv *context, const kvi_dot *dot,
+                              kvi_vv *out) KVI_NODISCARD;
+
 /* --- reading ---------------------------------------------------------------------------------- */
 
 /** Returns whether s is a live value at now_ms. An expired value is equivalent to a tombstone. */

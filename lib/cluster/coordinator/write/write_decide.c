@@ -192,25 +192,7 @@ static int put(kvi_decision *d, const kvi_write_item *item, kvi_object *o, const
     return kvi_object_put(o, context, &s);
 }
 
-/* Returns true if a write with this context would replace a value other than the one with this
- * dot. */
-static bool replaces_others(const kvi_object *o, const kvi_vv *context, const kvi_dot *dot)
-{
-    for (uint32_t i = 0; i < o->count; i++) {
-        const kvi_sibling *s = &o->siblings[i];
-
-        if (!(s->flags & KVI_SIBLING_TOMBSTONE) && !kvi_dot_eq(&s->dot, dot) &&
-            kvi_vv_covers(context, &s->dot))
-            return true;
-    }
-    return false;
-}
-
-/* Seals the context for the answer: the versions that the client has seen, and the one that it
- * wrote. A version vector that covers this dot also covers all earlier ones of the same actor. If
- * one of these is a sibling, which the client has never seen, the answer contains only what the
- * client has seen. Its next write will then be a sibling of this one, which is better than to
- * replace the unseen sibling. */
+/* Seals the context that is returned to the client of the write with this dot. */
 static int seal_made(kvi_decision *d, const kvi_update_item *made, const kvi_vv *context,
                      const kvi_dot *dot)
 {
@@ -222,12 +204,9 @@ static int seal_made(kvi_decision *d, const kvi_update_item *made, const kvi_vv 
     if (o->lww || context == &o->seen) /* the write has replaced all other versions */
         return kvi_seal_at(d->job->jobs, physical, &known, &d->context);
     kvi_vv_init(&known, d->job->jobs->mem);
-    err = kvi_vv_copy(&known, context);
+    err = kvi_object_context_of_put(o, context, dot, &known);
     if (!err)
-        err = kvi_vv_add_dot(&known, dot);
-    if (!err)
-        err = kvi_seal_at(d->job->jobs, physical,
-                          replaces_others(o, &known, dot) ? context : &known, &d->context);
+        err = kvi_seal_at(d->job->jobs, physical, &known, &d->context);
     kvi_vv_deinit(&known);
     return err;
 }
