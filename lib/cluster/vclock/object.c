@@ -40,15 +40,31 @@ int kvi_object_grow(kvi_object *o, size_t count)
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-/* Finds the youngest actor of session_id in c. Returns whether its birth is at least min_birth. */
-static bool own_actor(const kvi_vv *c, uint64_t session_id, uint64_t min_birth, kvi_actor *actor)
+/* Returns true if o has a value of this actor that a put with this context does not replace. */
+static bool keeps_value_of(const kvi_object *o, const kvi_vv *context, const kvi_actor *actor)
 {
-    for (uint32_t i = c->count; i > 0; i--) {
-        const kvi_actor *a = &c->entries[i - 1].actor;
+    for (uint32_t i = 0; context != &o->seen && i < o->count; i++) {
+        const kvi_sibling *s = &o->siblings[i];
 
-        if (a->session_id == session_id) {
+        if (kvi_actor_eq(&s->dot.actor, actor) && !(s->flags & KVI_SIBLING_TOMBSTONE) &&
+            !(context && kvi_vv_covers(context, &s->dot)))
+            return true;
+    }
+    return false;
+}
+
+/* Finds the youngest actor of session_id in o that a put with this context may use. Returns false
+ * if there is none. */
+static bool own_actor(const kvi_object *o, const kvi_vv *context, uint64_t session_id,
+                      uint64_t min_birth, kvi_actor *actor)
+{
+    for (uint32_t i = o->seen.count; i > 0; i--) {
+        const kvi_actor *a = &o->seen.entries[i - 1].actor;
+
+        if (a->session_id == session_id && a->birth >= min_birth &&
+            (!keeps_value_of(o, context, a) || o->seen.count >= KVI_OBJECT_ACTORS_SHARED)) {
             *actor = *a;
-            return a->birth >= min_birth;
+            return true;
         }
     }
     return false;
@@ -68,10 +84,10 @@ kvi_dot kvi_object_next_dot_from(const kvi_object *o, const kvi_vv *context, uin
     bool known;
 
     KVI_ASSERT(!o->lww || kvi_object_empty(o));
-    known = own_actor(&o->seen, session_id, min_birth, &dot.actor);
+    known = own_actor(o, context, session_id, min_birth, &dot.actor);
     if (known)
         dot.counter = kvi_max_u64(greatest(&o->seen, context, &dot.actor), *next_birth);
-    /* Start a new actor if this session has none in the object, or its counter is exhausted. */
+    /* Start a new actor if this session has none to use, or its counter is exhausted. */
     while (dot.counter == UINT64_MAX) {
         KVI_ASSERT(*next_birth < UINT64_MAX);
         known = false;

@@ -33,6 +33,11 @@
 /* Maximum number of siblings in a decoded object, and in the result of a merge. */
 #define KVI_OBJECT_SIBLINGS_MAX 4096u
 
+/* From this number of actors on, concurrent writers share the actor of their coordinator. Their
+ * puts may then add siblings, but do not drive the version vector to KVI_VV_ACTORS_MAX, at which
+ * the key could no longer be written. */
+#define KVI_OBJECT_ACTORS_SHARED (KVI_VV_ACTORS_MAX / 4)
+
 /* Marks the tombstone of an expired value in the birth number of a last-write-wins dot
  * (kvi_object_strip()). No real birth number reaches this bit. */
 #define KVI_BIRTH_STRIPPED (UINT64_C(1) << 63)
@@ -157,9 +162,14 @@ int kvi_object_merge_encoded(kvi_object *into, kvi_slice from, unsigned *out) KV
 /* --- writing ---------------------------------------------------------------------------------- */
 
 /** Returns the dot for a put to o, which is not last-write-wins, at the node with session id
- *  session_id. context is the version vector that the client has seen, or NULL. The actor is the
- *  youngest of this session in o->seen whose birth is at least min_birth. If there is none, it is
- *  a new one with birth ++*next_birth. Neither o nor context covers the dot.
+ *  session_id. context is the version vector that the client has seen, or NULL. Neither o nor
+ *  context covers the dot.
+ *
+ *  The actor is the youngest of this session in o->seen whose birth is at least min_birth, and that
+ *  has no value which the put keeps as a sibling. If there is none, it is a new one with birth
+ *  ++*next_birth. A version vector that covers a dot covers all earlier ones of its actor. So only
+ *  with such an actor can the client's next write replace this put, and keep the siblings that it
+ *  has not seen. A session needs at most one actor more than a put keeps siblings.
  *
  *  *next_birth also increases with each dot of an existing actor, over all keys, and the dot's
  *  counter is at least the new value. It therefore exceeds every counter issued before in this
@@ -232,8 +242,8 @@ int kvi_object_context(const kvi_object *o, kvi_vv *context) KVI_NODISCARD;
 
 /** Sets `out` to the context for the client of a put: `context`, which the put had, and its dot. o
  *  is the result of the put, and is not last-write-wins. The dot is left out if o has an earlier
- *  value of the same actor, because the client's next write would replace that value without having
- *  seen it. KV_ENOMEM, KV_ETOOBIG. */
+ *  value of the same actor (KVI_OBJECT_ACTORS_SHARED), because the client's next write would
+ *  replace that value unseen. `out` may be `context`. KV_ENOMEM, KV_ETOOBIG. */
 int kvi_object_context_of_put(const kvi_object *o, const kvi_vv *context, const kvi_dot *dot,
                               kvi_vv *out) KVI_NODISCARD;
 

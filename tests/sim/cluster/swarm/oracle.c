@@ -348,7 +348,8 @@ static void check_get(c1_oracle *o, const c1_op *get, const kv_result *result)
     }
 }
 
-/* The context in the answer must cover only what the client had seen, and the write itself. */
+/* The context in the answer must cover the write itself, and no value that the client has not seen
+ * and that still counts. */
 static void check_made(c1_oracle *o, const c1_op *op)
 {
     const c1_contents *k = &o->contents[op->key];
@@ -356,6 +357,10 @@ static void check_made(c1_oracle *o, const c1_op *op)
     if (c1_class_of(op->key) != C1_CONTEXTS || o->cluster->plan->lww)
         return;
     look_at_all(o, op->key);
+    if (op->dot_known && !kvi_vv_covers(&op->made, &op->dot))
+        c1_oracle_report(o,
+                         "truth 4: the context that put %u of %s was answered with lacks that put",
+                         op->id, c1_key_name(op->key));
     for (unsigned i = 0; i < k->count; i++) {
         const c1_content *c = &k->items[i];
 

@@ -38,8 +38,8 @@
  *   truth 3  A value that was seen and is gone was covered by the context of a request that was not
  *            refused. In the final state that request must be included in the object, or be a
  *            delete.
- *   truth 4  The context in the answer to a write covers only what the write had seen, the write
- *            itself, and versions that are replaced already.
+ *   truth 4  The context in the answer to a write covers the write itself, and otherwise only
+ *            what the write had seen, and versions that are replaced already.
  *   truth 5  A version that the context of an acknowledged request covers is not in the final
  *            state, nor in the result of a get that must have seen that request. No version in the
  *            final state covers another one there.

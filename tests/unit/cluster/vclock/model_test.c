@@ -1,10 +1,14 @@
 /*
  * Compares objects with a model of causality. The model has no version vectors. It records for each
- * write the set of writes that its writer had seen, and for each replica the set of writes that it
- * knows. A write is a sibling if it is known and no other known write has seen it. Random histories
+ * replica the set of writes that it knows, and the set of those that the contexts of the puts which
+ * it has received cover. A write is a sibling if it is in the first set only. Random histories
  * have puts and deletes with fresh, old, foreign and no contexts, merges, objects that are dropped
  * and return, nodes that are restored from an old disk, and tombstone collections. After each step
  * the object must match the model, and merging must be commutative, associative and idempotent.
+ *
+ * Some writers never read, and pass the context of their last write. That context must cover the
+ * write, and no value that the writer has not seen, unless its coordinator had replaced it already.
+ * So each such writer has at most one sibling in any object.
  *
  * A collected write is in `gone`: only clients still know it. A replica that does not know it may
  * cover it, and may or may not have a tombstone of it.
@@ -27,13 +31,13 @@
 #define WRAPPED_MERGES 20000
 
 enum { REPLICAS_MIN = 3, REPLICAS_MAX = 5, EVENTS_MAX = 64, CONTEXTS = 3, STEPS_MAX = 160 };
+enum { WRITERS = 4 };
 
 typedef uint64_t set; /* set of events, one bit for each */
 
 typedef struct event {
     kvi_dot dot;
     bool tombstone;
-    set past; /* writes that its writer had seen */
 } event;
 
 typedef struct replica {
@@ -41,10 +45,17 @@ typedef struct replica {
     kvi_buf bytes[2]; /* o borrows from bytes[at] */
     unsigned at;
     uint64_t session_id, births, min_birth;
-    set known;
+    set known, replaced;
     kvi_buf disk; /* an old state of the object */
-    set on_disk;
+    set on_disk, replaced_on_disk;
 } replica;
+
+/** A client that writes with the context of its last write. */
+typedef struct writer {
+    kvi_vv context;
+    set seen; /* the writes that the context covers */
+    set wrote;
+} writer;
 
 typedef struct history {
     kvt_rng rng;
@@ -57,6 +68,7 @@ typedef struct history {
     uint64_t next_open_id;
     kvi_vv contexts[CONTEXTS];
     set context_sets[CONTEXTS];
+    writer writers[WRITERS];
     kvi_buf left, right;
     uint64_t merges;
 } history;
@@ -78,21 +90,6 @@ static bool in(set s, unsigned e)
     return s >> e & 1;
 }
 
-static set siblings_of(const history *h, set known)
-{
-    set siblings = 0;
-
-    for (unsigned e = 0; e < h->event_count; e++) {
-        bool replaced = false;
-
-        for (unsigned f = 0; f < h->event_count; f++)
-            replaced = replaced || (in(known, f) && in(h->events[f].past, e));
-        if (in(known, e) && !replaced)
-            siblings |= UINT64_C(1) << e;
-    }
-    return siblings;
-}
-
 static unsigned event_of(const history *h, const kvi_dot *dot)
 {
     unsigned e = 0;
@@ -103,9 +100,9 @@ static unsigned event_of(const history *h, const kvi_dot *dot)
 }
 
 /* Requires that o is the object of a replica that knows these events. */
-static void check(const history *h, const kvi_object *o, set known)
+static void check(const history *h, const kvi_object *o, set known, set replaced)
 {
-    set wanted = siblings_of(h, known), got = 0;
+    set wanted = known & ~replaced, got = 0;
 
     for (uint32_t i = 0; i < o->count; i++) {
         const kvi_sibling *s = &o->siblings[i];
@@ -119,6 +116,11 @@ static void check(const history *h, const kvi_object *o, set known)
         got |= UINT64_C(1) << e;
     }
     MUST((got | h->gone) == (wanted | h->gone));
+    for (unsigned i = 0; i < WRITERS; i++) {
+        set own = got & h->writers[i].wrote & ~h->gone;
+
+        MUST((own & (own - 1)) == 0);
+    }
     for (unsigned e = 0; e < h->event_count; e++)
         MUST(in(h->gone, e) || kvi_vv_covers(&o->seen, &h->events[e].dot) == in(known, e));
 }
@@ -140,12 +142,25 @@ static void store(history *h, replica *r)
     MUST(fresh->len == kvi_object_bytes(&r->o));
     MUST(kvi_object_decode(&r->o, kvi_buf_slice(fresh)) == KV_OK);
     r->at ^= 1;
-    check(h, &r->o, r->known);
+    check(h, &r->o, r->known, r->replaced);
+}
+
+/* Returns the number of actors that r may still use for its writes. */
+static unsigned own_actors(const replica *r)
+{
+    unsigned count = 0;
+
+    for (uint32_t i = 0; i < r->o.seen.count; i++) {
+        const kvi_actor *a = &r->o.seen.entries[i].actor;
+
+        count += a->session_id == r->session_id && a->birth >= r->min_birth;
+    }
+    return count;
 }
 
 static void put(history *h, replica *r, const kvi_vv *context, set past)
 {
-    unsigned e = h->event_count;
+    unsigned e = h->event_count, actors = own_actors(r);
     kvi_sibling s = {.flags = 0, .expires_ms = 0, .written_ms = (int64_t)below(h, 1000) - 500};
 
     if (e == EVENTS_MAX)
@@ -156,20 +171,44 @@ static void put(history *h, replica *r, const kvi_vv *context, set past)
         s.value = kvi_slice_of(&values[e], 1);
     s.dot = kvi_object_next_dot_from(&r->o, context, r->session_id, r->min_birth, &r->births);
     MUST(event_of(h, &s.dot) == e); /* no dot is used twice */
-    h->events[e] = (event){s.dot, s.flags == KVI_SIBLING_TOMBSTONE, past};
+    /* A new actor begins only if each of the others has a sibling that remains. */
+    MUST(kvi_vv_get(&r->o.seen, &s.dot.actor) > 0 ||
+         actors <= kvi_object_count_uncovered(&r->o, context));
+    h->events[e] = (event){s.dot, s.flags == KVI_SIBLING_TOMBSTONE};
     h->event_count++;
     MUST(kvi_object_put(&r->o, context, &s) == KV_OK);
     r->known |= past | UINT64_C(1) << e;
+    r->replaced |= past;
     store(h, r);
 }
 
-/* Writes with a context: none, that of this replica, that of another one, or an old one. */
+static void put_as_writer(history *h, replica *r, writer *w)
+{
+    unsigned made = h->event_count;
+
+    put(h, r, &w->context, w->seen);
+    if (made == h->event_count)
+        return;
+    MUST(kvi_object_context_of_put(&r->o, &w->context, &h->events[made].dot, &w->context) == KV_OK);
+    MUST(kvi_vv_covers(&w->context, &h->events[made].dot));
+    for (unsigned e = 0; e < made; e++) {
+        if (in(w->seen, e) || !kvi_vv_covers(&w->context, &h->events[e].dot))
+            continue;
+        MUST(in(h->gone | r->replaced, e) || (in(r->known, e) && h->events[e].tombstone));
+        w->seen |= UINT64_C(1) << e;
+    }
+    w->seen |= UINT64_C(1) << made;
+    w->wrote |= UINT64_C(1) << made;
+}
+
+/* Writes with a context: none, that of this replica, that of another one, an old one, or that of a
+ * writer's last write. */
 static void put_any(history *h, replica *r)
 {
     const replica *other = &h->r[below(h, h->count)];
     unsigned old = (unsigned)below(h, CONTEXTS);
 
-    switch (below(h, 5)) {
+    switch (below(h, 8)) {
     case 0:
         put(h, r, NULL, 0);
         break;
@@ -180,10 +219,18 @@ static void put_any(history *h, replica *r)
     case 3:
         put(h, r, &other->o.seen, other->known);
         break;
-    default:
+    case 4:
         put(h, r, &h->contexts[old], h->context_sets[old]);
         break;
+    default:
+        put_as_writer(h, r, &h->writers[below(h, WRITERS)]);
+        break;
     }
+}
+
+static bool knows_more(const replica *a, const replica *b)
+{
+    return ((a->known & ~b->known) | (a->replaced & ~b->replaced)) != 0;
 }
 
 static void merge(history *h, replica *r, const replica *from)
@@ -192,11 +239,12 @@ static void merge(history *h, replica *r, const replica *from)
 
     MUST(kvi_object_merge(&r->o, &from->o, &merged) == KV_OK);
     if (h->gone == 0) {
-        MUST(!!(merged & KVI_MERGE_GAINED) == ((from->known & ~r->known) != 0));
-        MUST(!!(merged & KVI_MERGE_AHEAD) == ((r->known & ~from->known) != 0));
+        MUST(!!(merged & KVI_MERGE_GAINED) == knows_more(from, r));
+        MUST(!!(merged & KVI_MERGE_AHEAD) == knows_more(r, from));
     }
     h->merges++;
     r->known |= from->known;
+    r->replaced |= from->replaced;
     store(h, r);
 }
 
@@ -204,7 +252,7 @@ static void merge(history *h, replica *r, const replica *from)
 static void drop(replica *r)
 {
     kvi_object_clear(&r->o);
-    r->known = 0;
+    r->known = r->replaced = 0;
     r->min_birth = r->births + 1;
 }
 
@@ -218,6 +266,7 @@ static void restore(history *h, replica *r)
         MUST(kvi_object_decode(&r->o, kvi_buf_slice(bytes)) == KV_OK);
     }
     r->known = r->on_disk;
+    r->replaced = r->replaced_on_disk;
     r->session_id = h->next_open_id;
     h->next_open_id = h->next_open_id * UINT64_C(6364136223846793005) + 1;
     r->births = r->min_birth = 0;
@@ -264,7 +313,7 @@ static void collect(history *h)
         return;
     for (unsigned i = 0; i < h->count; i++) {
         kvi_buf_clear(&h->r[i].disk);
-        h->r[i].on_disk = 0;
+        h->r[i].on_disk = h->r[i].replaced_on_disk = 0;
     }
     for (unsigned i = 0; i < h->count; i++)
         if (!kvi_object_empty(&h->r[i].o) && below(h, 4) > 0)
@@ -279,6 +328,7 @@ static void keep(history *h, replica *r)
         kvi_buf_clear(&r->disk);
         MUST(kvi_object_encode(&r->o, &r->disk) == KV_OK);
         r->on_disk = r->known;
+        r->replaced_on_disk = r->replaced;
     } else {
         MUST(kvi_object_context(&r->o, &h->contexts[c]) == KV_OK);
         h->context_sets[c] = r->known;
@@ -326,7 +376,7 @@ static void check_laws(history *h)
     merged(h, &o[3], &y->o, &z->o, NULL);
     merged(h, &o[4], &x->o, &o[3], NULL);
     same(h, &o[2], &o[4]); /* associative */
-    check(h, &o[2], x->known | y->known | z->known);
+    check(h, &o[2], x->known | y->known | z->known, x->replaced | y->replaced | z->replaced);
     MUST(kvi_object_merge(&o[2], &y->o, &bits) == KV_OK);
     MUST(!(bits & KVI_MERGE_GAINED)); /* idempotent, even after other merges */
     MUST(kvi_object_merge(&o[2], &o[4], &bits) == KV_OK && bits == 0);
@@ -347,13 +397,17 @@ static void begin(history *h, uint64_t seed)
     h->gone = 0;
     h->next_open_id = kvt_rng_next(&h->rng);
     for (unsigned i = 0; i < h->count; i++) {
-        h->r[i].on_disk = 0;
+        h->r[i].on_disk = h->r[i].replaced_on_disk = 0;
         kvi_buf_clear(&h->r[i].disk);
         restore(h, &h->r[i]);
     }
     for (unsigned i = 0; i < CONTEXTS; i++) {
         kvi_vv_clear(&h->contexts[i]);
         h->context_sets[i] = 0;
+    }
+    for (unsigned i = 0; i < WRITERS; i++) {
+        kvi_vv_clear(&h->writers[i].context);
+        h->writers[i].seen = h->writers[i].wrote = 0;
     }
 }
 
@@ -407,6 +461,8 @@ static void set_up(history *h)
     }
     for (unsigned i = 0; i < CONTEXTS; i++)
         kvi_vv_init(&h->contexts[i], &mem);
+    for (unsigned i = 0; i < WRITERS; i++)
+        kvi_vv_init(&h->writers[i].context, &mem);
     kvi_buf_init(&h->left, &mem);
     kvi_buf_init(&h->right, &mem);
     h->merges = 0;
@@ -422,6 +478,8 @@ static void tear_down(history *h)
     }
     for (unsigned i = 0; i < CONTEXTS; i++)
         kvi_vv_deinit(&h->contexts[i]);
+    for (unsigned i = 0; i < WRITERS; i++)
+        kvi_vv_deinit(&h->writers[i].context);
     kvi_buf_deinit(&h->left);
     kvi_buf_deinit(&h->right);
 }

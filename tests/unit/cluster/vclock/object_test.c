@@ -84,7 +84,7 @@ Test(vclock_object, mints_on_with_the_youngest_actor_of_its_own, .init = setup, 
     put_text(&o, NULL, dot_of(9, 5, 3), "b");
     put_text(&o, NULL, dot_of(9 + 1, 7, 8), "c");
     put_text(&o, NULL, dot_of(9 - 1, 7, 8), "d");
-    cr_assert(minted(kvi_object_next_dot(&o, NULL, 9, &births), 9, 5, 4));
+    cr_assert(minted(kvi_object_next_dot(&o, &o.seen, 9, &births), 9, 5, 4));
     see(9, 5, 10); /* a client has seen more of its writes than this replica */
     see(9, 2, 100);
     cr_assert(minted(kvi_object_next_dot(&o, &context, 9, &births), 9, 5, 11));
@@ -93,12 +93,40 @@ Test(vclock_object, mints_on_with_the_youngest_actor_of_its_own, .init = setup, 
     cr_assert(minted(kvi_object_next_dot(&o, &context, 77, &births), 77, 22, 1));
 }
 
+Test(vclock_object, mints_with_an_actor_whose_values_the_put_replaces, .init = setup,
+     .fini = teardown)
+{
+    births = 5;
+    put_text(&o, NULL, dot_of(9, 2, 4), "a");
+    put_text(&o, NULL, dot_of(9, 5, 3), "b");
+    see(9, 2, 4);
+    cr_assert(minted(kvi_object_next_dot(&o, &context, 9, &births), 9, 2, 6));
+    cr_assert(minted(kvi_object_next_dot_from(&o, &context, 9, 3, &births), 9, 7, 1));
+    cr_assert(minted(kvi_object_next_dot(&o, NULL, 9, &births), 9, 8, 1));
+}
+
+Test(vclock_object, writers_of_a_key_with_many_actors_share_one_and_lose_no_value, .init = setup,
+     .fini = teardown)
+{
+    kvi_dot dot;
+
+    births = 5;
+    for (uint64_t birth = 1; birth < KVI_OBJECT_ACTORS_SHARED; birth++)
+        see(8, birth, 1);
+    put_text(&o, &context, dot_of(9, 5, 3), "unseen");
+    dot = kvi_object_next_dot(&o, &context, 9, &births);
+    cr_assert(minted(dot, 9, 5, 6));
+    put_text(&o, &context, dot, "mine");
+    OK(kvi_object_context_of_put(&o, &context, &dot, &context));
+    cr_assert_eq(kvi_object_count_uncovered(&o, &context), 2);
+}
+
 Test(vclock_object, mints_a_new_actor_above_the_min_birth, .init = setup, .fini = teardown)
 {
     births = 5;
     put_text(&o, NULL, dot_of(9, 5, 3), "a");
-    cr_assert(minted(kvi_object_next_dot_from(&o, NULL, 9, 5, &births), 9, 5, 6));
-    cr_assert(minted(kvi_object_next_dot_from(&o, NULL, 9, 6, &births), 9, 7, 1));
+    cr_assert(minted(kvi_object_next_dot_from(&o, &o.seen, 9, 5, &births), 9, 5, 6));
+    cr_assert(minted(kvi_object_next_dot_from(&o, &o.seen, 9, 6, &births), 9, 7, 1));
 }
 
 Test(vclock_object, mints_above_the_counter_of_a_new_actor_in_the_context, .init = setup,
@@ -112,7 +140,7 @@ Test(vclock_object, an_actor_that_has_counted_to_the_end_is_left, .init = setup,
 {
     put_text(&o, NULL, dot_of(9, 1, UINT64_MAX), "a");
     births = 1;
-    cr_assert(minted(kvi_object_next_dot(&o, NULL, 9, &births), 9, 2, 1));
+    cr_assert(minted(kvi_object_next_dot(&o, &o.seen, 9, &births), 9, 2, 1));
     births = 1;
     see(9, 2, UINT64_MAX);
     cr_assert(minted(kvi_object_next_dot(&o, &context, 9, &births), 9, 3, 1));
