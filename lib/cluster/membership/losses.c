@@ -6,15 +6,15 @@
  *    replicas in a record, and reports it in its status. A node that joins later knows of none.
  * 2. The record only informs operators. So no step waits for it, and a corrupt one is ignored. If
  *    its write fails, the node tries again with the next document.
- * 3. A keyspace may get another n later. So a loss has a bit for each of its keyspaces. A changed
- *    keyspace that shares its bit with one of them counts as one of them.
+ * 3. A keyspace may get another n later. So a loss has a mask with a bit for each of its keyspaces.
+ *    Keyspaces share the 64 bits. Those that the mask includes wrongly are listed as *exceptions*.
  */
 #include "cluster/membership/impl.h"
 #include "engine/sstable/table.h"
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 
-#define LOSSES_LEN (1u + 8u * KVI_WIRE_LOSSES_NUMBERS) /* bytes of the record */
+#define LOSSES_LEN (1u + 8u * KVI_WIRE_LOSSES_NUMBERS) /* the record without its exceptions */
 
 _Static_assert(KVI_WIRE_LOSSES_SPARED / KVI_WIRE_LOSS_NUMBERS == KVI_RING_N_MAX, "one for each n");
 _Static_assert(KVI_WIRE_LOSS_WHOLE >> KVI_RING_BITS_MAX > 0, "one partition has a share");
@@ -23,16 +23,20 @@ _Static_assert(KVI_WIRE_LOSS_WHOLE >> KVI_RING_BITS_MAX > 0, "one partition has 
 
 static void write_losses(kvi_membership *m)
 {
+    const kvi_buf *exceptions = &m->local->loss_exceptions;
     kvi_buf *bytes = &m->losses.write.bytes;
 
-    if (!m->losses.unwritten || m->losses.writing || m->local->closing)
+    if (!m->losses.unwritten || m->losses.writing || m->local->closing ||
+        kvi_buf_reserve(bytes, LOSSES_LEN + exceptions->len))
         return;
     m->losses.unwritten = false;
     m->losses.writing = true;
     bytes->data[0] = KVI_RECORD_VERSION;
     for (size_t i = 0; i < KVI_WIRE_LOSSES_NUMBERS; i++)
         kvi_put_u64(bytes->data + 1 + 8 * i, m->local->losses[i]);
-    bytes->len = LOSSES_LEN;
+    if (exceptions->len > 0)
+        memcpy(bytes->data + LOSSES_LEN, exceptions->data, exceptions->len);
+    bytes->len = LOSSES_LEN + exceptions->len;
     kvi_record_begin(m->identity, KVI_RECORD_LOSSES, &m->losses.write);
 }
 
@@ -53,18 +57,20 @@ static void losses_written(kvi_record_write *w, int err)
 int kvi_losses_open(kvi_membership *m, kvi_lsm *lsm)
 {
     kvi_buf *bytes = &m->losses.write.bytes;
-    int err = kvi_buf_reserve(bytes, LOSSES_LEN);
+    int err = kvi_record_read(lsm, KVI_RECORD_LOSSES, bytes);
 
     m->losses.write.done = losses_written;
     m->losses.write.user = m;
-    if (!err)
-        err = kvi_record_read(lsm, KVI_RECORD_LOSSES, bytes);
     if (err)
         return err == KV_ENOTFOUND || kvi_sst_is_damage(err) ? KV_OK : err;
-    if (bytes->len > 0 && bytes->data[0] == KVI_RECORD_VERSION)
-        for (size_t i = 0; i < kvi_min_size((bytes->len - 1) / 8, KVI_WIRE_LOSSES_NUMBERS); i++)
-            m->local->losses[i] = kvi_get_u64(bytes->data + 1 + 8 * i);
-    return KV_OK;
+    if (bytes->len == 0 || bytes->data[0] != KVI_RECORD_VERSION)
+        return KV_OK;
+    for (size_t i = 0; i < kvi_min_size((bytes->len - 1) / 8, KVI_WIRE_LOSSES_NUMBERS); i++)
+        m->local->losses[i] = kvi_get_u64(bytes->data + 1 + 8 * i);
+    if (bytes->len <= LOSSES_LEN)
+        return KV_OK;
+    return kvi_buf_set(&m->local->loss_exceptions, bytes->data + LOSSES_LEN,
+                       (bytes->len - LOSSES_LEN) / KVI_LOSS_EXCEPTION_LEN * KVI_LOSS_EXCEPTION_LEN);
 }
 
 /* --- finding a loss --------------------------------------------------------------------------- */
@@ -116,11 +122,33 @@ static uint64_t bits_of_spaces(const kvi_ring *ring, unsigned n)
     return bits;
 }
 
+/** Replaces the exceptions for this n by the keyspaces that have another n, but one of these bits.
+ *  If there is no memory for one, it is reported with the loss. */
+static void list_exceptions(kvi_buf *list, const kvi_ring *ring, unsigned n, uint64_t bits)
+{
+    uint32_t count;
+    const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
+    uint8_t one[KVI_LOSS_EXCEPTION_LEN] = {(uint8_t)n};
+    size_t kept = 0;
+
+    for (size_t at = 0; at < list->len; at += sizeof one)
+        if (list->data[at] != n) {
+            memmove(list->data + kept, list->data + at, sizeof one);
+            kept += sizeof one;
+        }
+    list->len = kept;
+    for (uint32_t i = 0; i < count; i++) {
+        kvi_put_u32(one + 1, spaces[i].id);
+        if (spaces[i].policy.n != n && (bits & kvi_wire_loss_bit(spaces[i].id)))
+            (void)!kvi_buf_append(list, one, sizeof one);
+    }
+}
+
 static void note_loss(kvi_membership *m, const kvi_ring *old, const kvi_ring_space *space)
 {
     unsigned n = space->policy.n;
     uint64_t *loss = &m->local->losses[kvi_wire_loss_at(n)];
-    uint64_t count = count_new_loss(old, m->ring, space);
+    uint64_t count = count_new_loss(old, m->ring, space), mask = bits_of_spaces(m->ring, n);
     unsigned bits = kvi_ring_bits(m->ring);
 
     if (count == 0)
@@ -128,7 +156,8 @@ static void note_loss(kvi_membership *m, const kvi_ring *old, const kvi_ring_spa
     loss[KVI_WIRE_LOSS_MS] = m->cluster->wall_ms > 0 ? (uint64_t)m->cluster->wall_ms : 1;
     loss[KVI_WIRE_LOSS_SHARE] = count * (KVI_WIRE_LOSS_WHOLE >> bits);
     loss[KVI_WIRE_LOSS_NEXT_SPACE] = kvi_ring_next_space_id(m->ring);
-    m->local->losses[KVI_WIRE_LOSSES_SPARED + n - 1] = ~bits_of_spaces(m->ring, n);
+    m->local->losses[KVI_WIRE_LOSSES_SPARED + n - 1] = ~mask;
+    list_exceptions(&m->local->loss_exceptions, m->ring, n, mask);
     m->losses.unwritten = true;
     kvi_local_log(m->local, KV_LOG_WARN, "keys-lost", kvi_log_number("replicas", n),
                   kvi_log_number("partitions", count), kvi_log_number("of", UINT64_C(1) << bits));

@@ -90,8 +90,13 @@ typedef struct kvi_local {
     kvi_join_request join;
     kvi_membership_counters counters;
     kvi_unwritten unwritten_rings, unwritten_votes;
-    uint64_t losses[KVI_WIRE_LOSSES_NUMBERS]; /* membership/losses.c */
+    /* The last losses of all replicas, and the keyspaces that their masks include wrongly, encoded
+     * as in the record (membership/losses.c). */
+    uint64_t losses[KVI_WIRE_LOSSES_NUMBERS];
+    kvi_buf loss_exceptions;
 } kvi_local;
+
+#define KVI_LOSS_EXCEPTION_LEN 5u /* u8 replication factor, u32 id of a keyspace */
 
 static inline bool kvi_local_allows(const kvi_local *local, unsigned what)
 {

@@ -70,23 +70,26 @@ static int unknown_call_error(const kvi_wire_call *call)
 
 /* --- inquiries -------------------------------------------------------------------------------- */
 
+#define NUMBERS_MAX                                                                \
+    (KVI_REMOTE_STATS_NUMBERS > KVI_WIRE_STATUS_NUMBERS ? KVI_REMOTE_STATS_NUMBERS \
+                                                        : KVI_WIRE_STATUS_NUMBERS)
+
 /** The statistics and their encoding. They are allocated, because they are too large for the stacks
  *  of some applications. */
 typedef struct figures {
     kv_statistics stats;
-    uint8_t encoded[KVI_REMOTE_STATS_NUMBERS * KVI_VARINT64_MAX];
+    uint64_t status[KVI_WIRE_STATUS_NUMBERS];
+    uint8_t encoded[NUMBERS_MAX * KVI_VARINT64_MAX];
 } figures;
 
-_Static_assert(KVI_REMOTE_STATS_NUMBERS <= KVI_WIRE_NUMBERS_BYTES_MAX / KVI_VARINT64_MAX,
+_Static_assert(NUMBERS_MAX <= KVI_WIRE_NUMBERS_BYTES_MAX / KVI_VARINT64_MAX,
                "the statistics fit into a report");
 
 static kvi_slice encode_status(const kvi_remote *r, figures *f)
 {
-    uint64_t numbers[KVI_WIRE_STATUS_NUMBERS] = {0};
-
     kvi_status_fill(r->local, r->storage, &r->probe, &r->exchanges->replica->hints, &f->stats,
-                    numbers);
-    return encode(numbers, KVI_WIRE_STATUS_NUMBERS, f->encoded);
+                    f->status);
+    return encode(f->status, KVI_WIRE_STATUS_NUMBERS, f->encoded);
 }
 
 static kvi_slice encode_stats(figures *f)

@@ -5,6 +5,7 @@
 
 #include "engine/lsm/disk_space.h"
 #include "engine/lsm/engine.h"
+#include "system/base/bytes.h"
 
 static bool disk_hangs(const kvi_storage *storage, const kvi_disk_probe *p, uint64_t now_ns)
 {
@@ -80,6 +81,28 @@ static void fill_members(const kvi_gossip *gossip, const kvi_hints *hints, uint6
     }
 }
 
+_Static_assert(KVI_RING_SPACES_MAX <= KVI_WIRE_LOSS_SPACES, "a status has bits for each keyspace");
+
+static void fill_losses(const kvi_local *local, uint64_t *numbers)
+{
+    const kvi_ring *ring = local->cluster->ring;
+    const kvi_buf *list = &local->loss_exceptions;
+
+    memcpy(&numbers[KVI_WIRE_STATUS_LOSSES], local->losses, sizeof local->losses);
+    for (size_t at = 0; ring && at < list->len; at += KVI_LOSS_EXCEPTION_LEN) {
+        const kvi_ring_space *space = kvi_ring_space_of(ring, kvi_get_u32(list->data + at + 1));
+        unsigned n = list->data[at];
+        uint32_t count;
+        size_t index;
+
+        numbers[KVI_WIRE_STATUS_DROPPED] = (uint64_t)kvi_ring_dropped_count(ring) + 1;
+        if (!space || n == 0 || n > KVI_RING_N_MAX)
+            continue;
+        index = (size_t)(space - kvi_ring_spaces(ring, &count));
+        numbers[KVI_WIRE_STATUS_LOSS_EXCEPTIONS + index / 8] |= kvi_wire_exception_bit(index, n);
+    }
+}
+
 void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
                      const kvi_disk_probe *probe, const kvi_hints *hints,
                      const kv_statistics *stats, uint64_t *numbers)
@@ -104,10 +127,10 @@ void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
     numbers[KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED] =
         ends != 0 && c->wall_ms > 0 && (uint64_t)c->wall_ms / 1000 >= ends;
     numbers[KVI_WIRE_STATUS_EPOCH] = c->ring ? kvi_ring_epoch(c->ring) : 0;
-    memcpy(&numbers[KVI_WIRE_STATUS_LOSSES], local->losses, sizeof local->losses);
     numbers[KVI_WIRE_STATUS_FORKED] = c->now_ns < local->forked_until_ns ? local->forked_node : 0;
     numbers[KVI_WIRE_STATUS_BEHIND] = c->status == KVI_STATUS_BEHIND;
     numbers[KVI_WIRE_STATUS_MEETS] = c->status == KVI_STATUS_MEETING;
     numbers[KVI_WIRE_STATUS_ENCRYPTED] = stats->encrypted;
     fill_members(local->gossip, hints, numbers);
+    fill_losses(local, numbers);
 }

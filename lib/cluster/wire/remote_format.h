@@ -43,7 +43,8 @@ enum {
     KVI_WIRE_LOSSES_NUMBERS = KVI_WIRE_LOSSES_SPARED + 8
 };
 
-#define KVI_WIRE_LOSS_WHOLE (UINT32_C(1) << 16)
+#define KVI_WIRE_LOSS_WHOLE  (UINT32_C(1) << 16)
+#define KVI_WIRE_LOSS_SPACES 1024u /* keyspaces that a status can describe */
 
 static inline uint64_t kvi_wire_loss_bit(uint32_t space)
 {
@@ -80,8 +81,20 @@ enum {
     KVI_WIRE_STATUS_BEHIND, /* the node serves nothing before it has a newer ring document */
     KVI_WIRE_STATUS_ENCRYPTED,
     KVI_WIRE_STATUS_MEETS, /* the node holds its requests until it knows which members run */
-    KVI_WIRE_STATUS_NUMBERS
+    /* The kvi_ring_dropped_count() of the node, plus 1; 0: no exceptions follow. The exceptions
+     * refer to keyspaces by their index in the ring document, which only a drop changes. */
+    KVI_WIRE_STATUS_DROPPED,
+    /* A kvi_wire_exception_bit() for each keyspace that the mask of a loss includes wrongly. */
+    KVI_WIRE_STATUS_LOSS_EXCEPTIONS,
+    KVI_WIRE_STATUS_NUMBERS = KVI_WIRE_STATUS_LOSS_EXCEPTIONS + KVI_WIRE_LOSS_SPACES / 8
 };
+
+/** Returns the bit that excepts the keyspace with this index from the loss for the replication
+ *  factor n. It is in the number KVI_WIRE_STATUS_LOSS_EXCEPTIONS + index / 8. */
+static inline uint64_t kvi_wire_exception_bit(size_t index, unsigned n)
+{
+    return UINT64_C(1) << (index % 8 * 8 + n - 1);
+}
 
 typedef struct kvi_wire_call {
     uint64_t id;

@@ -148,19 +148,37 @@ static kv_redundancy count_all(const kvi_checkup *c, const kvi_ring *planned, ui
     return all;
 }
 
+/** Returns true if the keyspace with this index had this n at the member's last loss for n. Only
+ *  one whose policy was changed can have had another n. Returns false if that is unknown, because
+ *  the member's exceptions refer to a ring document with other indexes. */
+static bool had_n(const kvi_ring *ring, const uint64_t *status, size_t index, unsigned n)
+{
+    uint32_t count;
+    const kvi_ring_space *space = &kvi_ring_spaces(ring, &count)[index];
+    uint64_t spared = status[KVI_WIRE_STATUS_LOSSES + KVI_WIRE_LOSSES_SPARED + n - 1];
+    uint64_t dropped = status[KVI_WIRE_STATUS_DROPPED];
+
+    if (spared & kvi_wire_loss_bit(space->id))
+        return false;
+    if (!space->changed || dropped == 0)
+        return true;
+    return dropped - 1 == kvi_ring_dropped_count(ring) &&
+           !(status[KVI_WIRE_STATUS_LOSS_EXCEPTIONS + index / 8] &
+             kvi_wire_exception_bit(index, n));
+}
+
 /** Adds the latest loss of the keyspace that a member reports for this n (membership/losses.c). */
-static void add_last_loss(const kvi_checkup *c, const kvi_ring_space *space, unsigned n,
-                          kv_redundancy *out)
+static void add_last_loss(const kvi_checkup *c, const kvi_ring_space *space, size_t index,
+                          unsigned n, kv_redundancy *out)
 {
     for (size_t i = 0; i < c->count; i++) {
-        const uint64_t *losses = &c->statuses[i].numbers[KVI_WIRE_STATUS_LOSSES];
-        const uint64_t *loss = &losses[kvi_wire_loss_at(n)];
+        const uint64_t *status = c->statuses[i].numbers;
+        const uint64_t *loss = &status[KVI_WIRE_STATUS_LOSSES + kvi_wire_loss_at(n)];
         uint64_t share = kvi_min_u64(loss[KVI_WIRE_LOSS_SHARE], KVI_WIRE_LOSS_WHOLE);
         int64_t ms = (int64_t)kvi_min_u64(loss[KVI_WIRE_LOSS_MS], INT64_MAX);
 
-        if (space->id >= loss[KVI_WIRE_LOSS_NEXT_SPACE] ||
-            (losses[KVI_WIRE_LOSSES_SPARED + n - 1] & kvi_wire_loss_bit(space->id)) ||
-            ms <= out->last_loss_ms)
+        if (space->id >= loss[KVI_WIRE_LOSS_NEXT_SPACE] || ms <= out->last_loss_ms ||
+            !had_n(c->ring, status, index, n))
             continue;
         out->last_loss_ms = ms;
         out->last_loss_partitions = (uint32_t)(share * out->partitions / KVI_WIRE_LOSS_WHOLE);
@@ -185,7 +203,7 @@ static void fill_spaces(const kvi_checkup *c, const kvi_ring *planned, kv_redund
         (void)snprintf(one.name, sizeof one.name, "%s", spaces[i].name);
         for (unsigned n = 1; n <= KVI_RING_N_MAX; n++)
             if (spaces[i].changed || spaces[i].policy.n == n)
-                add_last_loss(c, &spaces[i], n, &one);
+                add_last_loss(c, &spaces[i], i, n, &one);
         kvi_struct_copy_out(kvi_struct_array_at(out, i), &one);
     }
     *count = space_count;

@@ -12,6 +12,8 @@
 #include "unit/api/machines.h"
 
 #include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
 
 #define BITS       7u
 #define PARTITIONS (1u << BITS)
@@ -296,6 +298,53 @@ Test(redundancy, a_loss_stays_with_its_keyspace_when_n_changes, .init = begin, .
     (void)carry_out();
     f = preview(0);
     cr_assert(f.of[2].n == 1 && f.of[2].last_loss_ms == 0 && f.of[1].last_loss_ms != 0);
+}
+
+#define MANY 140u /* keyspaces, so that some have the same kvi_wire_loss_bit() */
+
+static unsigned first_n_of(unsigned i)
+{
+    return i % 3 == 0 ? 1 : 2;
+}
+
+/** Checks that of the keyspaces with a number as their name, those that had one replica have lost
+ *  keys, and no others. */
+static void judge_many(void)
+{
+    static kv_redundancy all[SPACES + MANY];
+    size_t count = SPACES + MANY;
+
+    for (size_t i = 0; i < count; i++)
+        all[i] = (kv_redundancy)KV_REDUNDANCY_INIT;
+    OK(kv_ring_redundancy(machines[0], NULL, 0, NULL, all, &count));
+    cr_assert_gt(count, MANY);
+    for (size_t i = SPACES; i < count; i++)
+        cr_assert_eq(all[i].last_loss_ms != 0, first_n_of((unsigned)atoi(all[i].name)) == 1,
+                     "the last loss of keyspace %s is wrong", all[i].name);
+}
+
+Test(redundancy, a_loss_stays_with_its_keyspace_among_many, .init = begin, .fini = end_cluster)
+{
+    const kv_policy ttl = {.size = sizeof ttl, .ttl_ms = 1000};
+    char names[MANY][8];
+
+    for (unsigned i = 0; i < MANY; i++) {
+        (void)snprintf(names[i], sizeof names[i], "%u", i);
+        OK(kv_close(open_space(names[i], first_n_of(i))));
+    }
+    (void)wipe(node_count - 1);
+    cr_assert(declare_lost(node_count - 1));
+    add_change(KV_RING_REMOVE, node_count - 1);
+    (void)carry_out();
+    for (unsigned i = 0; i < MANY; i += 17) {
+        changes[change_count++] = (kv_ring_change){
+            .size = sizeof *changes, .what = KV_RING_POLICY, .space = names[i], .policy = &ttl};
+        (void)carry_out();
+    }
+    judge_many();
+    OK(kv_space_drop(machines[0], names[1]));
+    reopen(node_count - 1, 0);
+    judge_many();
 }
 
 /** Begins a plan that gives partitions to the last node: its join, or the removal of another. */
