@@ -137,19 +137,29 @@ static inline uint64_t kvi_storage_deadline(const kvi_storage *s)
 /** Returns true if every request has completed. */
 bool kvi_storage_idle(const kvi_storage *s);
 
-/** Returns how long the disk has kept the sync, the write or the reads in progress waiting; 0: none
- *  waits. Without a log a sync does not count, because a flush may take long on a sound disk. */
-static inline uint64_t kvi_storage_wait_ns(const kvi_storage *s, uint64_t now_ns)
+/** Returns how long the disk has kept the write or the reads in progress waiting; 0: none waits. */
+static inline uint64_t kvi_storage_access_wait_ns(const kvi_storage *s, uint64_t now_ns)
 {
     uint64_t since = now_ns;
 
-    if (s->syncing && s->logged)
-        since = kvi_min_u64(since, s->sync_began_at);
     if (s->writing)
         since = kvi_min_u64(since, s->stalled_at);
     if (s->disk_reads > 0)
         since = kvi_min_u64(since, s->read_at);
     return now_ns - since;
+}
+
+/** Returns how long the disk has kept the sync in progress waiting; 0: none waits. Without a log a
+ *  sync does not count, because a flush may take long on a sound disk. */
+static inline uint64_t kvi_storage_sync_wait_ns(const kvi_storage *s, uint64_t now_ns)
+{
+    return s->syncing && s->logged ? now_ns - kvi_min_u64(now_ns, s->sync_began_at) : 0;
+}
+
+/** Returns how long the disk has kept any request waiting. */
+static inline uint64_t kvi_storage_wait_ns(const kvi_storage *s, uint64_t now_ns)
+{
+    return kvi_max_u64(kvi_storage_access_wait_ns(s, now_ns), kvi_storage_sync_wait_ns(s, now_ns));
 }
 
 /** These two functions implement kvi_cluster.disk_is_low and kvi_cluster.lends_reserve. With

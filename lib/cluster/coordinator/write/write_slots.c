@@ -152,12 +152,13 @@ void kvi_replicator_follow_ring(kvi_replicator *r)
 /* Returns true if a fallback replica's copy counts in place of this primary. It never does for a
  * full primary, which would hide the write from reads. A primary that was full before may be silent
  * because it compacts before it refuses the write. It gets the time of one more retransmission, and
- * no more, because its disk may have failed instead. */
+ * no more, because its disk may hang instead. One that says that it is unavailable gets none. */
 KVI_NOINLINE static bool is_replaceable(const kvi_replicator *r, const kvi_holder *h)
 {
     if (h->full)
         return false;
-    if (kvi_holder_has(h) || h->state == KVI_HOLDER_FAILED || !reachable(r, h->node))
+    if (kvi_holder_has(h) || h->state == KVI_HOLDER_FAILED || h->unavailable ||
+        !reachable(r, h->node))
         return true;
     if (h->resend.tries > KVI_REPLICATOR_SENDS_BEFORE_FALLBACK + 1)
         return true;

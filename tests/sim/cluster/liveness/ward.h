@@ -25,6 +25,7 @@ typedef struct ward {
     unsigned nodes;
     bool zones;       /* node i is in zone i modulo 3, and the client in that of node 0 */
     bool has_visitor; /* one more machine follows, for other clients that the test opens */
+    size_t memory;    /* of each store, which then has real sizes; 0: small ones */
     kv_policy policy;
     kv *db[WARD_NODES_MAX + 2];
     const kv_op *op;          /* of all requests; may be NULL */
@@ -72,7 +73,9 @@ static inline void ward_open(ward *w, unsigned i)
     o.flags = i >= w->nodes ? KV_CLIENT : 0;
     o.policy = i >= w->nodes ? NULL : &w->policy;
     o.zone = w->zones ? ZONES[i % w->nodes % 3] : NULL;
-    OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
+    o.memory = w->memory;
+    OK(w->memory ? kvi_sim_open_sized(w->sim, i, &o, &(kvi_lsm_sizes){0}, &w->db[i])
+                 : kv_sim_open(w->sim, i, &o, &w->db[i]));
 }
 
 static inline void ward_begin(ward *w)
