@@ -185,6 +185,7 @@ int kvi_repair_begin(kvi_exchanges *s, kvi_repair *repair)
     repair->skip_after_ns = c->now_ns + kvi_min_u64(repair->timeout_ns / 2, PATIENCE_NS);
     repair->retry_ns = repair->after = 0;
     repair->nodes = repair->nodes_done = repair->nodes_skipped = 0;
+    repair->again = false;
     repair->counts = (kvi_exchange_counts){0};
     kvi_list_push_back(&s->repairs, &repair->link);
     return KV_OK;
