@@ -25,9 +25,8 @@
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
+#include "system/base/key_text.h"
 #include "system/os/cancel.h"
-
-#define KEY_SHOWN_MAX 100u /* bytes of a key in an error detail */
 
 typedef struct load {
     kv *db;
@@ -45,7 +44,7 @@ typedef struct load {
     kvi_load_missing missing;
     struct {
         uint64_t count, loaded_before;
-        char first[KEY_SHOWN_MAX + 1];
+        char first[KVI_KEY_TEXT_MAX];
     } skipped; /* keys with siblings that a strong keyspace cannot hold (3) */
 } load;
 
@@ -234,9 +233,14 @@ static int load_missing(load *l)
 
 /* --- siblings ----------------------------------------------------------------------------- */
 
-static int shown_len(kvi_slice key)
+KVI_NOINLINE static int siblings_error(kvi_slice key, size_t count)
 {
-    return (int)kvi_min_size(key.len, KEY_SHOWN_MAX);
+    char text[KVI_KEY_TEXT_MAX];
+
+    return kvi_error_set(KV_ESIBLINGS,
+                         "the key %s has %zu values, but a standalone store keeps only "
+                         "one: make the dump with kv_options.merge set",
+                         kvi_name_text(key, text, sizeof text), count);
 }
 
 static void skip_key(load *l, kvi_slice key)
@@ -244,8 +248,7 @@ static void skip_key(load *l, kvi_slice key)
     if (l->skipped.count++ > 0)
         return;
     l->skipped.loaded_before = l->loaded;
-    (void)snprintf(l->skipped.first, sizeof l->skipped.first, "%.*s", shown_len(key),
-                   (const char *)key.data);
+    (void)kvi_name_text(key, l->skipped.first, sizeof l->skipped.first);
 }
 
 /* Drops the siblings that have expired since the dump. If all have, the first one stays, and is
@@ -270,10 +273,7 @@ static int put_siblings(load *l, kv_result *before)
     int err;
 
     if (!l->db->store->placed && count_of(l) > 1)
-        return kvi_error_set(KV_ESIBLINGS,
-                             "the key \"%.*s\" has %zu values, but a standalone store keeps only "
-                             "one: make the dump with kv_options.merge set",
-                             shown_len(key), (const char *)key.data, count_of(l));
+        return siblings_error(key, count_of(l));
     if (!l->db->store->placed)
         return load_ordered(l);
     if (l->policy.mode == KV_STRONG && count_of(l) > 1) {
@@ -333,7 +333,7 @@ static int load_end(load *l, kvi_slice payload)
         return kvi_error_set(
             KV_ESIBLINGS,
             "cannot load keys with siblings into a strong keyspace: skipped %" PRIu64
-            ", first \"%s\", and loaded all other keys; resolve the siblings at the source, and "
+            ", first %s, and loaded all other keys; resolve the siblings at the source, and "
             "dump it again",
             l->skipped.count, l->skipped.first);
     if (s->placed || last_seq == 0 || s->memory_files.mem)

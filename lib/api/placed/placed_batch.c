@@ -65,6 +65,17 @@ static int mixed_error(void)
                                      "only operation of its batch");
 }
 
+KVI_NOINLINE static int hash_tag_error(kvi_slice key, kvi_slice first_key)
+{
+    char one[KVI_KEY_TEXT_MAX], first[KVI_KEY_TEXT_MAX];
+
+    return kvi_error_set(KV_EINVAL,
+                         "key %s has another hash tag than the batch's first key, %s: "
+                         "keys with different hash tags may be on different nodes",
+                         kvi_name_text(key, one, sizeof one),
+                         kvi_name_text(first_key, first, sizeof first));
+}
+
 static int add(kv_batch *b, enum kvi_kind kind, kvi_slice key, kvi_slice value, const kv_op *op)
 {
     kvi_slice first = key;
@@ -74,12 +85,7 @@ static int add(kv_batch *b, enum kvi_kind kind, kvi_slice key, kvi_slice value, 
     if (kvi_api_batch_count(b) > 0)
         first = kvi_slice_of(b->bytes.data, kvi_api_batch_entries(b)->key_len);
     if (!kvi_slice_eq(kvi_ring_hash_tag(first), kvi_ring_hash_tag(key)))
-        return kvi_error_set(
-            KV_EINVAL,
-            "key \"%.*s\" has another hash tag than the batch's first key, \"%.*s\": "
-            "keys with different hash tags may be on different nodes",
-            (int)kvi_min_size(key.len, 64), (const char *)key.data,
-            (int)kvi_min_size(first.len, 64), (const char *)first.data);
+        return hash_tag_error(key, first);
     /* The coordinator applies the keyspace's default time to live. */
     return kvi_api_batch_add(b, kind, key, value, op ? op->ttl_ms : 0);
 }

@@ -5,6 +5,7 @@
 
 #include "cluster/vclock/context.h"
 #include "system/base/error.h"
+#include "system/base/key_text.h"
 
 /* Bytes of an envelope that are reserved for all but the objects. This is a generous bound. */
 #define ENVELOPE_EXTRA (UINT32_C(1) << 20)
@@ -49,8 +50,7 @@ int kvi_decision_recall(kvi_decision *d)
 static int siblings(kvi_decision *d, const kvi_write_item *item, const kvi_object *o,
                     const char *why)
 {
-    char name[64];
-    size_t len = kvi_min_size(item->key.len, sizeof name - 1);
+    char text[KVI_KEY_TEXT_MAX];
     int err;
 
     kvi_buf_clear(&d->siblings);
@@ -59,16 +59,8 @@ static int siblings(kvi_decision *d, const kvi_write_item *item, const kvi_objec
         err = kvi_seal_object(d->job->jobs, item->space, item->key, o, &d->siblings_context);
     if (err)
         return err;
-    for (size_t i = 0; i < len; i++) {
-        char c = ((const char *)item->key.data)[i];
-
-        name[i] = '?';
-        if (c >= ' ' && c < 0x7f)
-            name[i] = c;
-    }
-    name[len] = 0;
-    return kvi_error_set(KV_ESIBLINGS, "the key \"%s\"%s has %u siblings: %s", name,
-                         len < item->key.len ? " (cut)" : "", o->count, why);
+    return kvi_error_set(KV_ESIBLINGS, "the key %s has %u siblings: %s",
+                         kvi_name_text(item->key, text, sizeof text), o->count, why);
 }
 
 /* Finds the versions that the write replaces: those in the client's context, which is decoded to

@@ -14,6 +14,7 @@ PLACED_TEST(a_batch_is_of_one_part)
     OK(kv_batch_put(b, "{u}/a", 5, "1", 1, NULL));
     OK(kv_batch_put(b, "{u}/b", 5, "2", 1, NULL));
     FAILS(kv_batch_put(b, "{v}/a", 5, "3", 1, NULL), KV_EINVAL, "key \"{v}/a\"");
+    FAILS(kv_batch_put(b, "{v}\n\0", 5, "3", 1, NULL), KV_EINVAL, "key \"{v}\\x0a\\x00\"");
     FAILS(kv_batch_delete(b, "alone", 5), KV_EINVAL, "key \"alone\"");
     OK(kv_batch_delete(b, "u", 1));
     OK(kv_batch_commit(b, NULL, &r));
