@@ -11,8 +11,8 @@
 #include "system/base/error.h"
 #include "system/base/hash.h"
 
-/* Of the secrets of the present key, only this many count as new when the store is opened. The
- * tables of the others are then converted, so that renewals do not fill the keyring. */
+/* Limit of the present key's secrets that count as new when the store is opened. The tables of its
+ * older secrets are then converted, so that renewals do not fill the keyring. */
 #define RENEWED_MAX (KVI_KEYRING_ENTRIES / 2)
 
 typedef struct file_secret {
@@ -34,7 +34,7 @@ struct kvi_crypt {
     kvi_crypt *copies;            /* the list of all copies, which are owned */
     uint64_t plain_below, key_from;
     uint32_t count;                               /* of secrets; 0: the store is plain */
-    file_secret secrets[KVI_KEYRING_ENTRIES + 1]; /* a change adds one to a full list */
+    file_secret secrets[KVI_KEYRING_ENTRIES + 1]; /* a key change may add to a full list */
 };
 
 /** The key material that is needed to read or write a keyring. It is wiped after use. */
@@ -200,8 +200,8 @@ static int try_key(kvi_slice key, const uint8_t *keyring, keyring_work *w)
     return err;
 }
 
-/** Returns whether the store's key is this one with other line ends, and without a byte order mark.
- *  crlf: they are CRLF, not LF. ended: the last line has one. */
+/** Returns whether key opens the keyring once a byte order mark is removed, and its line ends are
+ *  changed to LF, or to CRLF if crlf is set. ended: the last line gets a line end, too. */
 static bool matches_as(kvi_slice key, bool crlf, bool ended, const uint8_t *keyring,
                        keyring_work *w)
 {
@@ -437,7 +437,7 @@ int kvi_crypt_copy(kvi_crypt *c, kvi_crypt **out)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for the store's secrets");
     memcpy(copy, in_force(c), sizeof *copy);
     copy->plain_kept = false;
-    for (uint32_t i = 0; i < copy->count; i++) /* a file of the last may be about to be created */
+    for (uint32_t i = 0; i < copy->count; i++) /* new files may still use the last secret */
         copy->secrets[i].kept = i + 1 == copy->count;
     copy->copies = c->copies;
     *out = c->copies = copy;

@@ -68,7 +68,7 @@ int kvi_crypt_change(kvi_crypt *c, const uint8_t store_id[16], uint64_t first_fi
 /** Replaces all secrets by the first one of a new store. Fails like kvi_crypt_change(). */
 int kvi_crypt_create(kvi_crypt *c, const uint8_t store_id[16]) KVI_NODISCARD;
 
-/** c may be NULL. */
+/** Drops the borrowed keys of the application. c may be NULL. */
 void kvi_crypt_forget_keys(kvi_crypt *c);
 
 /* --- renewing the secret (5) ---------------------------------------------------------------- */
@@ -112,7 +112,7 @@ uint32_t kvi_crypt_secret_of(const kvi_crypt *c, uint64_t file_no);
 /** Returns the seed mask of a table, which is 0 for a plain one. */
 uint64_t kvi_crypt_seed_mask(const kvi_crypt *c, uint64_t file_no);
 
-/** These work as in cipher.h, with the secret of the file, which is encrypted. */
+/** Encrypt or decrypt bytes of an encrypted file with its secret, as cipher.h describes. */
 int kvi_crypt_encrypt(const kvi_crypt *c, const kvi_crypt_position *at, uint8_t *bytes, size_t len)
     KVI_NODISCARD;
 int kvi_crypt_decrypt(const kvi_crypt *c, const kvi_crypt_position *at, uint8_t *bytes, size_t len)

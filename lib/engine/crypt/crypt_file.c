@@ -12,7 +12,7 @@
 #define PAGE_LEN     ((size_t)KVI_CRYPT_PAGE_LEN)
 #define PART_LEN     ((size_t)KVI_CRYPT_PART_LEN)
 #define OVERHEAD     (PAGE_LEN - PART_LEN)
-#define STACK_PAGES  3u  /* a usual block touches at most these, so it takes one system call */
+#define STACK_PAGES  3u  /* enough to read a usual block with one system call */
 #define WRITE_PAGES  16u /* pages that are written at a time */
 #define SOUGHT_PAGES 16u /* first pages in which the magic number is sought */
 
@@ -86,7 +86,7 @@ static int decrypt_page(const paged_file *f, uint64_t at, uint8_t *page, size_t 
                          (unsigned long long)f->file_no, (unsigned long long)at);
 }
 
-/** cached: as read_cached of os/fs.h, which returns KVI_AGAIN here if it fails. */
+/** Reads stored bytes. If cached is set, returns KVI_AGAIN unless they are in the page cache. */
 static int read_stored(const paged_file *f, bool cached, uint64_t at, uint8_t *to, size_t len,
                        size_t *got)
 {
@@ -98,8 +98,8 @@ static int read_stored(const paged_file *f, bool cached, uint64_t at, uint8_t *t
     return ops->read_cached && ops->read_cached(f->stored, at, to, len) ? KV_OK : KVI_AGAIN;
 }
 
-/** Reads the first *got of len bytes that exist, with one call of the stored file. A large read
- *  uses `to` itself for the pages that fit there, and moves their plaintext down. */
+/** Reads up to len bytes of plaintext with one read of the stored file, and sets *got. A large read
+ *  puts the encrypted pages into `to` itself, and then moves their plaintext down. */
 static int read_some(const paged_file *f, bool cached, uint64_t offset, uint8_t *to, size_t len,
                      size_t *got)
 {
@@ -207,7 +207,7 @@ static int paged_write(kvi_os_file *file, uint64_t offset, const void *data, siz
     return err;
 }
 
-/** The end of the range may still be in the buffer, so this takes all pages that are written. */
+/** Writes back all stored pages instead of the range, whose end may still be in the buffer. */
 static void paged_write_back(kvi_os_file *file, uint64_t offset, size_t len)
 {
     paged_file *f = paged_of(file);
@@ -264,7 +264,7 @@ static int wrap_file(const kvi_crypt *c, const kvi_mem *mem, kvi_budget *budget,
                       .file_no = file_no,
                       .stored_size = size,
                       .budget = budget};
-    if (!stored->ops->prefetch) /* callers then skip the work that only serves it */
+    if (!stored->ops->prefetch) /* callers then need not work out what to prefetch */
         f->ops.prefetch = NULL;
     if (budget)
         kvi_budget_charge(budget, KVI_BUDGET_WORK, buffer_len);
