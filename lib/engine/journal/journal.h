@@ -29,9 +29,9 @@
 
 /** How the records of a journal are encrypted. */
 typedef struct kvi_journal_cipher {
-    const kvi_crypt *crypt; /* borrowed; NULL: they are not */
+    const kvi_crypt *crypt; /* borrowed; NULL: the records are not encrypted */
     enum kvi_journal_kind kind;
-    uint64_t link; /* of the next record (crypt/crypt_format.h); changes only in a manifest */
+    uint64_t link; /* chains a manifest's next record to the last (crypt/crypt_format.h) */
 } kvi_journal_cipher;
 
 typedef struct kvi_journal {
@@ -67,8 +67,8 @@ int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind k
                       const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
     KVI_NODISCARD;
 
-/** Does the same for a log in a reused file whose size is on disk, and syncs only the header. The
- *  records of earlier logs need never reach the disk. */
+/** Like kvi_journal_begin(), for a log in a reused file whose size is on disk. Syncs only the
+ *  header, because the records of earlier logs need never reach the disk. */
 int kvi_journal_begin_again(kvi_journal *j, kvi_os_file *file, const uint8_t store_id[16],
                             uint64_t file_no, const kvi_crypt *crypt) KVI_NODISCARD;
 
@@ -133,7 +133,7 @@ typedef struct kvi_journal_record {
     uint64_t offset; /* of the record */
 } kvi_journal_record;
 
-/** One thread at a time. */
+/** Reads the records of a journal in order. One thread at a time. */
 typedef struct kvi_journal_reader {
     const kvi_mem *mem;
     kvi_os_file *file;              /* borrowed */
@@ -142,9 +142,9 @@ typedef struct kvi_journal_reader {
     uint64_t slot_seed, seed; /* as in kvi_journal */
     uint64_t at;              /* offset of the next record, or where the valid records end */
     uint64_t synced;          /* newest valid watermark; 0: none */
-    uint64_t generation;      /* generation of that watermark; 0: none */
-    uint64_t tail_sum;        /* of the bytes from that watermark up to `at` */
-    bool finished;            /* both slots have that watermark */
+    uint64_t generation;      /* generation of the watermark `synced`; 0: none */
+    uint64_t tail_sum;        /* checksum of the bytes from `synced` up to `at` */
+    bool finished;            /* both slots have the watermark `synced` */
     bool begun;               /* the header belongs to this journal; otherwise it has no records */
     kvi_buf chunk;            /* private: bytes that were read ahead, from chunk_at on */
     uint64_t chunk_at;
