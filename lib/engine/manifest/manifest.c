@@ -47,7 +47,7 @@ static int write_record(kvi_journal *j, kvi_buf *b, uint32_t count, uint64_t at)
     return err ? err : kvi_journal_sync(j);
 }
 
-/* Records that everything before end is in force (5). */
+/* Writes and syncs a watermark, which puts the edits before end in force (manifest.h, 5). */
 static int sync_watermark(kvi_journal *j, uint64_t end)
 {
     int err = kvi_journal_watermark(j, end);
@@ -103,7 +103,7 @@ static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_
     return KV_OK;
 }
 
-/* Does the steps of a roll after the encoding. *switching: CURRENT may have changed. */
+/* Writes the new manifest, and points CURRENT to it. *switching: CURRENT may have changed. */
 static int roll(kvi_manifest *m, const kvi_manifest_store *store, uint64_t manifest_no,
                 kvi_buf *record, uint32_t count, kvi_journal *out, bool *switching)
 {
@@ -132,7 +132,7 @@ static int roll(kvi_manifest *m, const kvi_manifest_store *store, uint64_t manif
         return KV_OK;
     }
     (void)kvi_journal_close(&j);
-    if (!*switching) { /* if that fails, the next open deletes them */
+    if (!*switching) { /* if an unlink fails, the next open deletes the file */
         kvi_os_dir_unlink_quietly(dir, name);
         kvi_os_dir_unlink_quietly(dir, KVI_FILE_NAME_CURRENT_NEW);
     }
@@ -212,7 +212,7 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
         m->names_old_table = has_old_table(j.cipher.crypt, state->version);
         delete_unsure(m);
         m->end = m->full_end = m->prepared = m->bytes = KVI_JOURNAL_HEADER_LEN + record.len;
-        /* Now, before the disk may be full; if it fails, the first edit tries again. */
+        /* Allocate space for edits before the disk fills. If this fails, the first edit retries. */
         (void)make_space(m, 0);
     } else if (switching) {
         m->broken = err;
@@ -317,7 +317,7 @@ int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store)
         err = put_mark(m);
     if (!err)
         err = kvi_journal_rewrite_tail(&m->journal, m->mem, m->end);
-    /* The new watermark (5). The one that was read may be only in the system's memory. */
+    /* Sync the new watermark: the one that was read may be only in the page cache. */
     return err ? err : kvi_journal_sync(&m->journal);
 }
 

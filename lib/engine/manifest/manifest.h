@@ -37,7 +37,7 @@
 
 /* Default size in bytes at which a manifest is rolled. */
 #define KVI_MANIFEST_ROLL  (UINT64_C(64) << 10)
-#define KVI_MANIFEST_AHEAD (UINT64_C(16) << 10) /* zeros written ahead, about */
+#define KVI_MANIFEST_AHEAD (UINT64_C(16) << 10) /* approximate bytes of zeros written ahead */
 
 /** The identity of a store, fixed at its creation. */
 typedef struct kvi_manifest_store {
@@ -73,7 +73,7 @@ typedef struct kvi_manifest {
     uint64_t end;               /* offset of the next record */
     uint64_t prepared;          /* end of the space that the file has on disk, as far as is known */
     uint64_t bytes;             /* size of the file */
-    kvi_manifest_closed closed; /* as loaded */
+    kvi_manifest_closed closed; /* the notes that the open has found */
     uint64_t full_end;          /* end of the first record, which has the whole state */
     int broken;                 /* KV_OK, or the error that broke it */
     kvi_buf unsure;       /* numbers (uint64_t) of failed rolls that CURRENT may name on disk */
@@ -128,9 +128,9 @@ int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store) KVI_NO
 int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t manifest_no)
     KVI_NODISCARD;
 
-/** Returns whether it is time to roll: the manifest has this many bytes, and more than half of them
- *  are edits, or are not needed to describe v, the current version. low_space: disk space is low,
- *  so a smaller size is enough. See also 8. */
+/** Returns whether it is time to roll: the manifest has reached `bytes`, and more than half of it
+ *  is edits, or is not needed to describe v, the current version. With low_space, a smaller size is
+ *  enough. Also returns true once the last table from before a key change is gone (8). */
 bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64_t bytes,
                              bool low_space);
 

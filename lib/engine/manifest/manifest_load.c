@@ -33,7 +33,6 @@ static void free_file(kvi_version_file *f, void *user)
     kvi_mem_free(l->mem, f);
 }
 
-/* Applies one decoded record. */
 static int take_record(loader *l, const kvi_manifest_record *r)
 {
     kvi_manifest_state *s = &l->state;
@@ -187,7 +186,6 @@ static int note_removed(const loader *l)
     return err;
 }
 
-/* Hands the files to the caller. */
 static void hand_over(kvi_version *v, kvi_version_obsolete_fn *on_obsolete, void *user)
 {
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)

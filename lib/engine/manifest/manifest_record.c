@@ -86,8 +86,8 @@ static size_t add_max_len(const kvi_version_file *f)
     return 1 + 8 * KVI_VARINT64_MAX + f->smallest.len + f->largest.len;
 }
 
-/* Makes space for fields of that many bytes at once. With long keys a record is a large part of the
- * budget, and a buffer that doubles would take three times as much while it grows. */
+/* Reserves space for all fields at once. With long keys a record is a large part of the budget, and
+ * a buffer that doubles would take three times as much while it grows. */
 static int reserve_fields(encoder *w, uint64_t bytes)
 {
     return bytes > KVI_JOURNAL_PAYLOAD_MAX ? KV_OK /* begin_field() decides */
@@ -203,8 +203,8 @@ static uint64_t tables_max_len(const kvi_version *v)
     return bytes;
 }
 
-/* Does not visit the tombstones: a snapshot can keep any number, and this runs at each edit. Their
- * memory is larger than their fields. */
+/* Uses the memory of the range tombstones as an upper bound of their encoded size. Visiting them
+ * would be too slow: a snapshot can keep any number, and this runs at each edit. */
 uint64_t kvi_manifest_state_max_len(const kvi_version *v)
 {
     return KVI_JOURNAL_HEADER_LEN + KVI_JOURNAL_RECORD_HEADER + RECORD_REST + tables_max_len(v) +
@@ -238,7 +238,7 @@ int kvi_manifest_encode_state(const kvi_manifest_state *s, kvi_buf *out, uint32_
 
 typedef struct decoder {
     kvi_field_reader in;
-    uint32_t field; /* from 1 */
+    uint32_t field; /* number of the current field, from 1 */
     const kvi_mem *mem;
     kvi_version_obsolete_fn *on_obsolete;
     void *user;
@@ -286,7 +286,7 @@ static int get_store(decoder *r)
 
 static int get_table_format(decoder *r)
 {
-    uint64_t format = r->out->store.columns; /* get_number() detects a repetition by it */
+    uint64_t format = r->out->store.columns; /* not 0 makes get_number() refuse a duplicate */
     int err = get_number(r, UINT64_MAX, &format);
 
     if (!err && format != KVI_SST_FORMAT)

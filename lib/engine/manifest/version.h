@@ -32,11 +32,11 @@
 
 #define KVI_VERSION_FILE_POINTS 64u
 
-/** What range tombstones hide in a table from all readers (lsm/background/range_estimate.h). */
+/** The part of a table that range tombstones hide (lsm/background/range_estimate.h). */
 typedef struct kvi_version_hidden {
-    uint64_t seq;        /* the tombstones up to here are included */
-    uint64_t tombstones; /* those that overlap the table */
-    uint64_t points;     /* a bit for each of KVI_VERSION_FILE_POINTS equal parts of the table */
+    uint64_t seq;        /* sequence of the newest range tombstone that is included */
+    uint64_t tombstones; /* number of included range tombstones that overlap the table */
+    uint64_t points;     /* one bit per hidden part, of KVI_VERSION_FILE_POINTS equal parts */
 } kvi_version_hidden;
 
 typedef struct kvi_version_file kvi_version_file;
@@ -51,31 +51,31 @@ struct kvi_version_file {
     _Atomic uint32_t refs;
     uint64_t number, size, entries, deletes, seq_min, seq_max;
     kvi_slice smallest, largest; /* keys, in the same allocation */
-    /* No entry that a range tombstone up to here hides is in the table. Not recorded in the
-     * manifest: 0 after a restart. Once the table is in a version, the compaction task's. */
+    /* The table has no entry that is hidden by a range tombstone up to this sequence. It is 0 after
+     * a restart. Once the table is in a version, only the compaction task uses this field. */
     uint64_t cleared_seq;
-    kvi_version_hidden hidden; /* by later tombstones; the compaction task's */
-    /* No delete in the table is older than the first, and no other entry is newer than the second.
-     * Fixed before the table is in a version. Not recorded in the manifest: seq_min and seq_max
-     * after a restart. */
+    kvi_version_hidden hidden; /* by tombstones after cleared_seq; only for the compaction task */
+    /* No delete in the table is older than delete_seq_min, and no other entry is newer than
+     * value_seq_max. Fixed before the table is in a version. Not recorded in the manifest, so they
+     * are seq_min and seq_max after a restart. */
     uint64_t delete_seq_min, value_seq_max;
     /* For lsm/policy/policy.h: the entries that are known to replace no older ones, and the read
      * cost of the session when the table was made. Fixed before the table is in a version. Not
      * recorded in the manifest: 0 after a restart, except for the new keys of ingested tables. */
     uint64_t new_keys, read_cost_before;
-    /* For lsm/throttle.h: about its size without compression. After a restart: its size. */
+    /* Approximate uncompressed size, for lsm/throttle.h. After a restart it equals `size`. */
     uint64_t plain_size;
     /* The next file number when a requested compaction last found no garbage in the table, or 0.
-     * The compaction task's. */
+     * Only the compaction task uses this field. */
     uint64_t checked;
-    uint8_t splits; /* of its data since the last merge, in this session (policy/table_size.h, 7) */
-    bool has_compression; /* it is known to have that of this session; the compaction task's */
+    uint8_t splits; /* splits of its data since a merge or the open (policy/table_size.h, 7) */
+    bool has_compression; /* known to use this session's compression; for the compaction task */
     _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables/tables.h */
     uint8_t level;           /* its latest level; protected by the lock of lsm/tables/tables.h */
     _Atomic bool doomed;     /* removed by an edit in force: its file is to be deleted */
     _Atomic bool kept;       /* if doomed: its file is kept for inspection instead (lsm/damage.h) */
     _Atomic bool incomplete; /* some of it cannot be read: no compaction uses it (lsm/damage.h) */
-    _Atomic int64_t stale_ms; /* sstable/expiry.h; 0, for both: not known yet in this session */
+    _Atomic int64_t stale_ms; /* this and dead_ms: see sstable/expiry.h; 0: not known yet */
     _Atomic int64_t dead_ms;
     kvi_version_file *next_obsolete; /* the engine's list of obsolete files */
     kvi_version_obsolete_fn *on_obsolete;
@@ -113,7 +113,7 @@ typedef struct kvi_version {
         uint64_t bytes;
     } level[KVI_LSM_LEVELS];
     kvi_range_tombstones *ranges; /* referenced; NULL: none */
-    uint64_t edits;               /* that have led to it in this session */
+    uint64_t edits;               /* number of edits that were applied in this session */
 } kvi_version;
 
 /** One change of a version. Removes come before adds, so a file moves to another level by a remove
@@ -158,7 +158,7 @@ void kvi_version_unref(kvi_version *v); /* NULL is allowed */
 /** Returns the memory of the descriptions of a level's tables. Each has two keys. */
 size_t kvi_version_description_bytes(const kvi_version *v, uint32_t level);
 
-/** Returns the size of its tables. */
+/** Returns the total file size of the version's tables. */
 uint64_t kvi_version_bytes(const kvi_version *v);
 
 /** Returns the index of the first file that ends at or above key, in a level from 1 on, or count if
