@@ -14,7 +14,7 @@
 #include "system/base/pages.h"
 
 #define USAGE_CLAIMED_SHIFT 32
-#define PREFETCH_MAX        512u /* bytes of an entry */
+#define PREFETCH_MAX        512u /* most bytes of an entry that are prefetched */
 
 int kvi_memtable_new(const kvi_mem *mem, kvi_budget *budget, size_t capacity, kvi_memtable **out)
 {

@@ -47,7 +47,7 @@ size_t kvi_memtable_need(size_t key_len, size_t value_len);
 /** Claims bytes for entries that will be added. Returns false if there is no space. Any thread. */
 bool kvi_memtable_claim(kvi_memtable *m, size_t bytes);
 
-/** Refuses claims beyond this many bytes in all from now on. No claim runs meanwhile. */
+/** Limits the total of all claims to `bytes`. Must not run concurrently with a claim. */
 void kvi_memtable_limit(kvi_memtable *m, size_t bytes);
 
 /** Adds an entry within the claimed space, and copies it. expires_ms is stored before the value if

@@ -31,8 +31,8 @@
 
 typedef _Atomic uint32_t kvi_memtable_link; /* offset of an entry; 0: none */
 
-/** The level of kvi_memtable_node.start_high. One entry in 16 is higher, and searches from the
- *  head. */
+/** The level of kvi_memtable_node.start_high. One entry in 16 is higher, and the search for its
+ *  place begins at the head. */
 #define KVI_MEMTABLE_START_LEVEL 3u
 
 typedef struct kvi_memtable_node {
@@ -41,9 +41,9 @@ typedef struct kvi_memtable_node {
             kvi_memtable_link newest; /* the entry of this key with the highest tag */
             kvi_memtable_link chain;  /* the next key in the bucket */
         };
-        struct { /* in the others (5); unknown if start_low is the entry itself */
+        struct { /* in a key's later entries: where a search starts; unset if start_low is self */
             kvi_memtable_link start_low;  /* an earlier entry, or the head */
-            kvi_memtable_link start_high; /* the same on KVI_MEMTABLE_START_LEVEL */
+            kvi_memtable_link start_high; /* an earlier entry on KVI_MEMTABLE_START_LEVEL */
         };
     };
     uint32_t key_len;
@@ -62,7 +62,7 @@ struct kvi_memtable {
     size_t capacity;
     size_t limit; /* of claims: the capacity, or less */
     size_t charged;
-    _Atomic bool left;          /* `charged` counts as lent */
+    _Atomic bool left;          /* flushed: the budget counts `charged` as lent to readers */
     kvi_memtable_bucket *index; /* owned; the same allocation contains `block` */
     uint8_t *block;
     uint64_t index_mask;
