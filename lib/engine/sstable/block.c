@@ -21,7 +21,7 @@ enum { TRAILER_COMPRESSION = 0, TRAILER_KIND = 1, TRAILER_ZERO = 2, TRAILER_RAW_
 /* From this size on, blocks are evicted before a new one is allocated. */
 #define LARGE ((size_t)64 << 10)
 
-/* Columns are compressed if that saves this part of them. Less is not worth a get's time. */
+/* Columns are compressed only if that saves 1 / ZSTD_SAVES_PART: less is not worth a get's time. */
 #define ZSTD_SAVES_PART 16u
 
 _Static_assert(TRAILER_CHECKSUM + sizeof(uint64_t) == KVI_SST_TRAILER_LEN, "the trailer's bytes");

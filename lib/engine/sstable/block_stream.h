@@ -15,9 +15,9 @@
 #include "engine/sstable/table_format.h"
 
 #define KVI_SST_STREAM_MIN     ((size_t)32 << 10)
-#define KVI_SST_STREAM_DIVISOR 32u /* of the budget */
+#define KVI_SST_STREAM_DIVISOR 32u /* 1 / this of the budget is too large to copy */
 
-/** Returns whether a second copy of this many bytes would take too much of the budget. */
+/** Returns whether a second copy of len bytes would take too much of the budget. */
 static inline bool kvi_sst_is_huge(const kvi_sst_env *ctx, size_t len)
 {
     return len >= KVI_SST_STREAM_MIN && len >= ctx->budget->limit / KVI_SST_STREAM_DIVISOR;

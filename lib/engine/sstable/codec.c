@@ -18,7 +18,7 @@
  * whose tables take most of the time to decompress a small block. The format is the same. */
 #define LEVEL_FAST (-1)
 
-/* A stream finds repetitions within its lookback, this part of the budget. Its context takes up to
+/* The zstd window of a stream is about 1 / LOOKBACK_DIVISOR of the budget. Its context takes up to
  * eight times as much at the usual levels. */
 #define LOOKBACK_DIVISOR 128u
 #define LOOKBACK_LOG_MIN 15
@@ -26,7 +26,7 @@
 
 typedef struct unpacker {
     ZSTD_DCtx *zstd;
-    const kvi_mem *mem; /* has allocated this struct */
+    const kvi_mem *mem; /* the allocator of this struct */
     /* Not on the stack, which belongs to the application's thread and may be small. */
     uint8_t columns[KVI_SST_COLUMNS_MAX + KVI_SST_COLUMNS_SLACK];
 } unpacker;

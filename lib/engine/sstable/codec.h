@@ -21,7 +21,7 @@ int kvi_sst_codec_new(const kvi_mem *mem, kvi_os_jitter *jitter, kvi_sst_codec *
 /** Charges the contexts that are created from now on as KVI_BUDGET_WORK. budget is borrowed. No
  *  other thread uses the codec. */
 void kvi_sst_codec_charge(kvi_sst_codec *c, kvi_budget *budget);
-/** No thread may use it any more. NULL is allowed. */
+/** No thread may use the codec any more. NULL is allowed. */
 void kvi_sst_codec_free(kvi_sst_codec *c);
 
 /** Compresses raw at a zstd level or with KV_COMPRESS_FAST, and replaces the content of out. KV_OK,
@@ -39,7 +39,7 @@ int kvi_sst_compress_frame(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *
  *  search for the blocks of a damaged table finds it like any other frame. KV_OK, KV_ENOMEM. */
 int kvi_sst_store_frame(kvi_slice raw, kvi_buf *out) KVI_NODISCARD;
 
-/** Takes bytes in their order. */
+/** The destination of a stream of bytes. */
 typedef struct kvi_sst_sink {
     int (*write)(void *user, const uint8_t *data, size_t len);
     void *user;
@@ -63,7 +63,7 @@ static inline uint64_t kvi_sst_unpacked_max(size_t packed_len)
 int kvi_sst_decompress(kvi_sst_codec *c, kvi_slice packed, uint8_t *raw, size_t raw_len)
     KVI_NODISCARD;
 
-/** The same for a frame of columns (block_columns.h), whose payload it restores. */
+/** Like kvi_sst_decompress(), for a frame of columns (block_columns.h). Restores the payload. */
 int kvi_sst_decompress_columns(kvi_sst_codec *c, kvi_slice packed, uint8_t *raw, size_t raw_len)
     KVI_NODISCARD;
 

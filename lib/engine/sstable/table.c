@@ -95,7 +95,7 @@ bool kvi_sst_table_prefetch(const kvi_sst_table *t, kvi_slice from, kvi_slice to
     len = kvi_min_u64(end - first.offset, KVI_SST_SCAN_AHEAD / 2);
     start = backward ? end - len : first.offset;
     end = start + len;
-    if (last.offset > first.offset + first.len) { /* its large reads ignore the bounds */
+    if (last.offset > first.offset + first.len) { /* a scan's read-ahead ignores the bounds */
         start -= backward ? kvi_min_u64(start, KVI_SST_SCAN_AHEAD) : 0;
         end += KVI_SST_SCAN_AHEAD;
     }
@@ -227,14 +227,13 @@ int kvi_sst_table_block_once(const kvi_sst_table *t, const kvi_sst_place *p,
 
 /* --- gets --------------------------------------------------------------------------------- */
 
-/* The arguments of a get. */
 typedef struct wanted {
     kvi_slice key;
     uint64_t hash, max_tag;
     enum kvi_sst_wait wait;
 } wanted;
 
-/* part is the index or the data block. */
+/* Returns whether the get waits for `part`, which is the index or the data block. */
 static bool waits_for(const wanted *w, enum kvi_sst_wait part)
 {
     return w->wait == KVI_SST_WAIT_ALWAYS || w->wait >= part;
@@ -287,7 +286,7 @@ static int get_block(const kvi_sst_table *t, const kvi_sst_place *p, const wante
     if (waits && t->mapping)
         return block_in_place(t, p, out, raw);
     err = read_and_offer(t, p, kvi_slice_of(NULL, 0), !waits, NULL, out);
-    /* The hint of that call covers only the beginning of a large block. */
+    /* read_and_offer() has prefetched only the beginning of a large block. */
     if (err == KVI_AGAIN && w->wait != KVI_SST_WAIT_NEVER)
         kvi_os_prefetch(t->file, p->at.offset + KVI_OS_PREFETCH_STEP,
                         p->at.offset + kvi_min_u64(p->at.len, KVI_SST_PREFETCH_MAX));

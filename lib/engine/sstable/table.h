@@ -96,19 +96,18 @@ enum kvi_sst_wait {
     KVI_SST_WAIT_ALWAYS,
     KVI_SST_WAIT_NEVER,
     /* The stages of a get that is repeated, on a thread that may block. */
-    KVI_SST_WAIT_LATER,  /* for none yet */
-    KVI_SST_WAIT_FILTER, /* for the piece of the filter */
-    KVI_SST_WAIT_INDEX,  /* for the piece of the index; the filter is no longer read */
-    KVI_SST_WAIT_DATA    /* for that and the data block */
+    KVI_SST_WAIT_LATER,  /* waits for nothing yet */
+    KVI_SST_WAIT_FILTER, /* waits for the piece of the filter */
+    KVI_SST_WAIT_INDEX,  /* waits for the piece of the index, and skips the filter */
+    KVI_SST_WAIT_DATA    /* waits for the piece of the index, and for the data block */
 };
 
-/** Details of a get. */
 typedef struct kvi_sst_get_info {
-    enum kvi_sst_wait missing; /* after KVI_AGAIN: the stage that gets further */
+    enum kvi_sst_wait missing; /* after KVI_AGAIN: the stage at which a retry makes progress */
     bool filter_asked, filter_no;
     bool peeked; /* the block was in the cache; the cache has not counted the hit yet */
-    /* In. Called before the first use of the file, unless it is NULL: may leave the epoch, and then
-     * keeps the table open and sets `outside`. */
+    /* Input; may be NULL. Called before the first use of the file. If it leaves the epoch, it keeps
+     * the table open and sets `outside`. */
     void (*before_io)(struct kvi_sst_get_info *self);
     bool outside; /* in: the caller is not within the epoch, so it borrows no block */
 } kvi_sst_get_info;

@@ -38,9 +38,9 @@ int kvi_sst_builder_new(const kvi_sst_env *ctx, const kvi_sst_builder_options *o
 /** Sets the current wall clock time, so that expiries close to it are recorded precisely
  *  (expiry.h). Call this before the first entry. */
 void kvi_sst_builder_set_time(kvi_sst_builder *b, int64_t now_ms);
-/** Makes this one of a series of short tables with similar data. *incompressible is 0 at first, and
- *  outlives the builder. By it each table knows that its predecessor could not be compressed. A
- *  short table goes to the disk only with its sync. Call this before the first entry. */
+/** Makes this one of a series of short tables with similar data. Such a table is written back only
+ *  by its sync. *incompressible tells each table that its predecessor could not be compressed; it
+ *  is 0 at first, and outlives the builder. Call this before the first entry. */
 void kvi_sst_builder_set_series(kvi_sst_builder *b, uint32_t *incompressible);
 /** Lets the data blocks of a table without compression end with a page of the file, if that takes
  *  little padding. A get then reads, and decrypts, one page instead of two. The table grows by an
@@ -61,8 +61,8 @@ int kvi_sst_builder_add(kvi_sst_builder *b, kvi_slice key, uint64_t tag, kvi_sli
  *  cached as soon as it is complete, if the budget has space. */
 void kvi_sst_builder_cache_next(kvi_sst_builder *b);
 
-/** Puts the next entry into a group, which is not 0. A run of entries of one group ends its block,
- *  and its page of an encrypted table. So damage there spares what follows, also the filter. */
+/** Puts the next entry into a group, which is not 0. The block ends where the group ends, and so
+ *  does an encrypted page. So damage to the group spares later entries and the filter. */
 void kvi_sst_builder_group_next(kvi_sst_builder *b, uint8_t group);
 
 /** Returns whether any block was added to the cache. If the table is discarded, these blocks should

@@ -15,7 +15,7 @@
 #define FAILURES_TRIED 8u
 #define UNTRIED_BITS   6u
 
-#define WRITE_BUDGET_PART 128u /* of the budget that is buffered before a write, at most */
+#define WRITE_BUDGET_PART 128u /* at most 1 / this of the budget is buffered before a write */
 
 static int write_on(void *builder, const uint8_t *data, size_t len)
 {
@@ -137,7 +137,7 @@ static int put_padded(kvi_sst_builder *b, kvi_slice raw, kvi_sst_handle *at)
                                            kvi_buf_slice(&b->scratch), at);
 }
 
-/* A pause of the compression leaves no time for columns either. */
+/* Returns whether to store the block in columns. Paused compression saves their CPU time, too. */
 static bool gets_columns(const kvi_sst_builder *b, kvi_slice raw)
 {
     return b->ctx->columns && b->options.compression != KV_COMPRESS_NONE &&

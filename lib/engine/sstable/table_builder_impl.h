@@ -37,7 +37,7 @@ struct kvi_sst_builder {
     uint8_t group, next_group; /* of the last entry and the next one; 0: none */
     uint32_t incompressible;   /* data blocks in a row that zstd has not made smaller */
     uint32_t untried;          /* data blocks that are still to be stored without an attempt */
-    uint32_t *series; /* follows `incompressible`; NULL: the table is not one of a series */
+    uint32_t *series; /* passes `incompressible` on to the next table; NULL: there is none */
     bool ended;       /* finished or failed; only free may follow */
 };
 

@@ -37,7 +37,7 @@ typedef struct table_cursor {
     kvi_sst_block *block;  /* reference to the loaded block; unused with KVI_SST_BYPASS_CACHE */
     /* Number of consecutive blocks before this one that were not in the cache. */
     uint32_t row;
-    bool steps_back;        /* to the block that is being loaded */
+    bool steps_back;        /* the block that is being loaded precedes the last one */
     bool unreadable;        /* reading ahead has failed once */
     uint64_t peeked;        /* number of blocks that were in the cache */
     kvi_sst_readahead bulk; /* for KVI_SST_BYPASS_CACHE, and for reading ahead */
@@ -112,8 +112,8 @@ static bool reads_ahead(const table_cursor *tc)
            kvi_budget_held(budget, KVI_BUDGET_WORK) < budget->limit / budget_part;
 }
 
-/* Limits the next read of a forward scan that may soon end. The kernel takes a second read in a row
- * for a long scan, and reads many times as much, unless a hint has asked for just these bytes. */
+/* Limits the next read of a forward scan that may soon end. After two sequential reads the kernel
+ * assumes a long scan and reads far ahead, unless exactly these bytes were prefetched. */
 static void limit_read(table_cursor *tc, bool ahead)
 {
     const kvi_sst_handle at = tc->find.place.at;

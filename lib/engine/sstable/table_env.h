@@ -31,7 +31,7 @@ typedef struct kvi_sst_env {
     bool always_in_place; /* for tests: no get adds a mapped block to the cache */
     uint32_t readahead;   /* bytes that a bulk reader reads at once; 0: KVI_SST_READAHEAD */
     /* The kvi_thread_id() of the application's thread while it is in kv_step() and has workers, or
-     * 0. Its reads give no hints, because a file server that hangs can block one. */
+     * 0. That thread does not prefetch, because a file server that hangs can block a prefetch. */
     _Atomic uintptr_t stepping_thread;
     /* Reports a table by its file number each time that it is found damaged, and each time that a
      * table with missing ranges is opened. Called on the thread that finds it, possibly within an

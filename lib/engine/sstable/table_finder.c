@@ -27,7 +27,7 @@ void kvi_sst_finder_release(kvi_sst_finder *f)
 
 /* --- a whole index ------------------------------------------------------------------------ */
 
-/* The block may be beyond either end. */
+/* Moves to a block by its number. A number beyond either end makes the finder invalid. */
 static int to_block(kvi_sst_finder *f, uint32_t block)
 {
     f->valid = block < f->t->index.count;

@@ -18,7 +18,7 @@ typedef struct kvi_sst_finder {
     enum kvi_sst_read how;
     bool valid;
     kvi_sst_place place;
-    /* With pieces: the one of the place, which describes the blocks [first, end). */
+    /* If the index is in pieces: the current piece, which describes the blocks [first, end). */
     uint32_t piece_no, first, end;
     kvi_sst_block *piece; /* referenced, or NULL */
     kvi_sst_layout entries;

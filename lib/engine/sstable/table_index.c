@@ -81,7 +81,7 @@ static bool take_entries(kvi_sst_index *x, uint64_t data_end)
     return x->places[x->count].offset == data_end;
 }
 
-/* Returns the index of the first key that must have the common prefix (3). */
+/* Returns the index of the first key that must have the common prefix. Key 0 may be exempt. */
 static uint32_t first_with_prefix(const kvi_sst_index *x)
 {
     return x->count > 2 ? 1 : 0;

@@ -11,8 +11,8 @@
  * 2. Heads: for each key, the eight bytes after the common prefix of the keys are stored as a
  *    number in an array. So a search touches few cache lines, and compares keys only if their heads
  *    are equal.
- * 3. The first key need not have that prefix. The store's own records have the first block of their
- *    table to themselves, and its key would leave users' keys with a long prefix all the same head.
+ * 3. The first key need not have that prefix. The first block may hold the store's own records,
+ *    whose key would shorten the prefix until users' keys all had the same head.
  *
  * Immutable, except for the slots, which belong to the cache (block_cache.h).
  */

@@ -177,7 +177,7 @@ void kvi_sst_pieces_close(kvi_sst_table *t)
 
 /* --- reading a piece ---------------------------------------------------------------------- */
 
-/* The stored bytes of a piece. */
+/* The location of a piece's stored bytes. */
 typedef struct extent {
     enum kvi_sst_block_kind kind;
     uint64_t offset, checksum;
@@ -399,7 +399,7 @@ static bool equals_index(const kvi_sst_table *t, uint32_t piece, const kvi_sst_b
 int kvi_sst_pieces_verify(const kvi_sst_table *t)
 {
     const kvi_sst_pieces *x = t->pieces;
-    /* The bytes of the filter's pieces are those of the whole. */
+    /* The pieces and the whole filter share their bytes, so only the parameters can differ. */
     bool same =
         x->filter_count == 0 || (x->lines == t->bloom.line_count && x->probes == t->bloom.probes);
 

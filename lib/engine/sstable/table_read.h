@@ -66,14 +66,14 @@ static inline const uint8_t *kvi_sst_table_mapped(const kvi_sst_table *t, uint64
                                                    : NULL;
 }
 
-/** A data block. */
+/** The location of a data block. */
 typedef struct kvi_sst_place {
     uint32_t block;
     kvi_sst_handle at;
     kvi_sst_slot *slot; /* NULL if the table is open in pieces */
 } kvi_sst_place;
 
-/** For a table that is open whole. */
+/** Returns the location of a data block. The table must be open whole. */
 static inline kvi_sst_place kvi_sst_table_place(const kvi_sst_table *t, uint32_t block)
 {
     return (kvi_sst_place){block, kvi_sst_index_handle(&t->index, block),
@@ -124,7 +124,7 @@ int kvi_sst_table_block(const kvi_sst_table *t, const kvi_sst_place *p, bool mem
                         kvi_sst_readahead *ahead, kvi_sst_block **out) KVI_NODISCARD;
 
 /** Reads a data block from the disk, and does not add it to the cache. The caller gets the only
- *  reference. ahead: as above. */
+ *  reference. ahead: as for kvi_sst_table_block(). */
 int kvi_sst_table_block_once(const kvi_sst_table *t, const kvi_sst_place *p,
                              kvi_sst_readahead *ahead, kvi_sst_block **out) KVI_NODISCARD;
 
