@@ -319,7 +319,7 @@ int kvi_sim_open_sized(kv_sim *sim, unsigned machine, const kv_options *options,
     o.transport = NULL;
     o.allocator = NULL;
     if (o.listen || (o.flags & KV_CLIENT)) {
-        m->endpoint->reports = o.start == KV_CREATE && o.seed_count > 0; /* the others do without */
+        m->endpoint->reports = o.start == KV_CREATE && o.seed_count > 0; /* only joining nodes */
         kvi_sim_net_transport(m->endpoint, &transport);
         o.listen = o.listen ? m->endpoint->address : NULL;
         o.transport = &transport;

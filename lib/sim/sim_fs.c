@@ -356,7 +356,7 @@ static int dir_free_space(kvi_os_dir *base, uint64_t *bytes)
     return KV_OK;
 }
 
-/* Not counted as a call either. */
+/* Not counted as a call, so no fault is injected. */
 static int dir_birth(kvi_os_dir *base, const char *name, uint64_t *number)
 {
     const kvi_sim_dir *d = handle_of(base)->dir;

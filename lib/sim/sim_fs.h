@@ -64,7 +64,7 @@ void kvi_sim_fs_set_hook(kvi_sim_fs *fs, kvi_sim_mutation_fn *fn, void *user);
  *  disk may instead read as remains of other files, as on ext4 with data=writeback. */
 enum kvi_sim_crash {
     KVI_SIM_DROP,      /* no unsynced data */
-    KVI_SIM_KEEP,      /* all of it, as when the system has had time to write it */
+    KVI_SIM_KEEP,      /* all unsynced data, as if the system had had time to write it */
     KVI_SIM_RANDOM,    /* any subset of the write calls */
     KVI_SIM_TORN_1,    /* any subset of the write calls, each whole or truncated at any byte */
     KVI_SIM_TORN_512,  /* any subset of the changed sectors */
@@ -131,7 +131,7 @@ typedef struct kvi_sim_fs_faults {
     /* As on btrfs, or in shared blocks: each page of a write needs a free page of the capacity,
      * also in place. The page that it replaces is free after the next sync. */
     bool copies_on_write;
-    uint32_t evict_ppm; /* of reads: the same happens only now, however long ago the sync failed */
+    uint32_t evict_ppm; /* of reads: the file first loses the cached pages that a sync failed on */
     uint32_t rot_ppm;   /* of reads: a bit in the range flips on disk first, permanently */
     uint32_t misdirect_ppm;   /* of reads: the data comes from another place on the disk */
     uint32_t lost_rename_ppm; /* of renames: they succeed, but no sync makes them durable */
@@ -142,7 +142,7 @@ typedef struct kvi_sim_fs_faults {
 typedef struct kvi_sim_fs_counts {
     uint64_t mutations;
     uint64_t calls[KVI_SIM_CALLS];
-    uint64_t failed; /* because of injected faults */
+    uint64_t failed; /* calls that an injected fault has failed */
     uint64_t rotted, misdirected, lost_renames;
     uint64_t evicted;       /* pages that evict_ppm or a file's evict() has changed */
     uint64_t read_bytes;    /* by calls, not through mappings */

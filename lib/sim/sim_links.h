@@ -22,22 +22,22 @@ typedef struct kvi_sim_link_shape {
     uint64_t rate;        /* bytes that leave a queue in a second; 0: no limit */
     uint64_t queue_bytes; /* limit of a queue; 0: none */
     bool per_peer;        /* a machine has one queue for each peer, instead of one for all */
-    bool per_site;        /* see 5; the sites are numbers below that of the machines */
+    bool per_site;        /* one queue from site to site; sites must be below the machine count */
 } kvi_sim_link_shape;
 
 /** What distinguishes one direction between two machines from the others (6). */
 typedef struct kvi_sim_link_times {
     uint64_t latency_ns; /* one way, in addition to far_ns */
-    uint64_t setup_ns;   /* of the name lookup and the handshakes; 0: it needs no connection */
+    uint64_t setup_ns;   /* time for the name lookup and handshakes; 0: needs no connection */
 } kvi_sim_link_times;
 
 /** One direction between two machines. */
 typedef struct kvi_sim_link {
     kvi_sim_link_times times;
     uint64_t empty_ns;   /* when its queue is empty */
-    uint64_t arrival_ns; /* of its last message that was not urgent */
+    uint64_t arrival_ns; /* when its last message that was not urgent arrives */
     uint64_t ready_ns;   /* when the set-up of its connection ends; 0: there is no connection */
-    uint64_t life;       /* of the receiver, when it accepted the connection; 0: it has not yet */
+    uint64_t life;       /* the receiver's `life` when it accepted the connection; 0: not yet */
 } kvi_sim_link;
 
 typedef struct kvi_sim_links {

@@ -18,8 +18,8 @@ static uint64_t *connection_of(const kvi_sim_parcel *p)
                           : kvi_sim_net_connection(p->net, p->to, p->from);
 }
 
-/** Returns whether a message can get through. One of a client may still arrive after the end of its
- *  connection, and so after those of the next one. */
+/** Returns whether a message can get through. A client's message may still arrive after its
+ *  connection has ended, and so after the messages of the next connection. */
 static bool gets_through(const kvi_sim_parcel *p)
 {
     if (kvi_sim_net_is_cut(p->net, p->from, p->to, p->len))

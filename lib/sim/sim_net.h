@@ -12,8 +12,8 @@
  * 3. If a store waits in a step, the simulation continues until the store has something to do.
  * 4. Senders are authenticated: the address of a message is that at which its sender listens.
  * 5. An endpoint's address changes only while no store listens at it.
- * 6. Links may be long and narrow (sim_links.h). A send to a full queue is KV_EBUSY. If a store
- *    stops, the messages in its queues are lost.
+ * 6. Links may have high latency and low bandwidth (sim_links.h). A send to a full queue is
+ *    KV_EBUSY. If a store stops, the messages in its queues are lost.
  * 7. A client may start without listening. Its message to a machine opens a connection, if there is
  *    none. That machine can answer only to the name of the connection: the client's address, '#'
  *    and a serial number. As with TCP, a connection ends if one of the two stops, or if one of its
@@ -68,7 +68,7 @@ typedef struct kvi_sim_endpoint {
     bool woken, blocked, paused;
     uint8_t role;               /* KV_ROLE_… of its credential */
     bool only_connects;         /* its last store did not listen */
-    bool reports;               /* see 8; set before kvi_sim_net_transport() */
+    bool reports;               /* reports failed sends; set before kvi_sim_net_transport() */
     void (*notify)(void *user); /* called when there is a reason to step */
     void *user;
 } kvi_sim_endpoint;
@@ -88,7 +88,7 @@ struct kvi_sim_net {
     bool *cuts;            /* [from * count + to]: this direction is cut */
     uint64_t *connections; /* [client * count + to]: the serial number (7); 0: none */
     uint8_t injected_role; /* KV_ROLE_… of the messages of kvi_sim_net_inject() */
-    bool like_tcp;         /* see 9; set before the stores start */
+    bool like_tcp;         /* senders report resets and refusals (9); set before the stores start */
     kvi_sim_routes paths;
     kvi_sim_links links;
     kvi_list flying;
