@@ -53,8 +53,8 @@ struct kvi_epoch {
     /* Stack of newly retired objects. Any thread pushes; the poller takes all of it at once. */
     _Alignas(KVI_CACHE_LINE) _Atomic(kvi_retired *) incoming;
     _Atomic size_t unreleased; /* objects whose release function has not returned */
-    _Atomic size_t undeferred; /* those of them that were not deferred */
-    _Atomic bool missed;       /* a poll has found `polling` set while there were such objects */
+    _Atomic size_t undeferred; /* unreleased objects that were not deferred */
+    _Atomic bool missed;       /* a poll has found `polling` set while `undeferred` was not 0 */
     atomic_flag polling;
     /* Protected by `polling`: */
     uint64_t phase;

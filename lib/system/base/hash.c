@@ -47,8 +47,8 @@ KVI_NOINLINE static void long_hash128(const void *data, size_t len, uint64_t see
     out[1] = hash.high64;
 }
 
-/* XXH3 uses no vector instructions up to this length. The way into the library then takes as long
- * as the hash of a key. So from here on, the names of xxHash are those of its inline functions. */
+/* XXH3 uses no vector instructions up to this length, and a call into the shared library takes as
+ * long as hashing a key. So the rest of this file uses xxHash's inline functions. */
 #define SHORT_MAX 240u
 #define KEY_MAX   32u
 #define XXH_INLINE_ALL

@@ -8,8 +8,8 @@
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
-/* As in hash.c. In the amalgamation, that file has made the names those of inline functions,
- * and xxHash has then defined XXH_STATIC_LINKING_ONLY. */
+/* Selects vector instructions at run time, as hash.c does. Not in the amalgamation, where hash.c
+ * has switched to xxHash's inline functions, which defines XXH_STATIC_LINKING_ONLY. */
 #if defined(__x86_64__) && defined(__has_include) && !defined(XXH_STATIC_LINKING_ONLY)
 #if __has_include(<xxh_x86dispatch.h>)
 #define XXH_DISPATCH_DISABLE_REPLACE

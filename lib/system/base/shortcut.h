@@ -1,5 +1,5 @@
 /*
- * Short cuts. A short cut is a cheaper way to the result of the general code, for a usual case.
+ * Fast paths. A fast path is a cheaper way to the result of the general code, for a usual case.
  *
  * 1. It leaves exactly the state that the general code leaves: the same messages, writes, timers
  *    and random numbers. Only the use of memory may differ.
@@ -31,7 +31,7 @@ typedef struct kvi_shortcuts {
     uint64_t applied[KVI_SHORTCUTS];
 } kvi_shortcuts;
 
-/** Returns true if a short cut that applies is to be taken. s: kvi_os_env.shortcuts or
+/** Returns true if a fast path that applies is to be taken. s: kvi_os_env.shortcuts or
  *  kvi_cluster.shortcuts. */
 static inline bool kvi_shortcut(kvi_shortcuts *s, enum kvi_shortcut which)
 {

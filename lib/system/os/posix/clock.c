@@ -13,7 +13,7 @@
 #if KVI_LINUX
 #define MONO_CLOCK CLOCK_MONOTONIC
 #define BOOT_CLOCK CLOCK_BOOTTIME
-#elif defined(__APPLE__) /* the two differ only by the time that the machine has slept */
+#elif defined(__APPLE__) /* these clocks differ only by the time that the machine has slept */
 #define MONO_CLOCK CLOCK_UPTIME_RAW
 #define BOOT_CLOCK CLOCK_MONOTONIC_RAW
 #else /* on FreeBSD, CLOCK_BOOTTIME is only an alias */
@@ -26,7 +26,7 @@ static struct timespec now(clockid_t which)
     struct timespec t;
     int err = clock_gettime(which, &t);
 
-    if (KVI_UNLIKELY(err != 0) && which == BOOT_CLOCK) /* it is optional (refusal.h) */
+    if (KVI_UNLIKELY(err != 0) && which == BOOT_CLOCK) /* a sandbox may refuse it (refusal.h) */
         err = clock_gettime(MONO_CLOCK, &t);
     KVI_ASSERT(err == 0);
     return t;

@@ -33,7 +33,7 @@ static bool add_placeholder(void)
 {
     int cancel = kvi_os_cancel_defer(), fd = open("/dev/null", PLACEHOLDER_FLAGS);
 
-    if (fd < 0) /* a changed root may have no devices */
+    if (fd < 0) /* a chroot may have no /dev */
         fd = open("/", PLACEHOLDER_FLAGS);
     if (fd < 0) /* O_PATH is optional (refusal.h) */
         fd = open("/dev/null", O_RDONLY | O_CLOEXEC);

@@ -115,7 +115,7 @@ static void close_listed(void)
 
     for (unsigned i = 0; i < count; i++)
         close_word(i, atomic_exchange(&listed[i], 0) & ~atomic_load(&polled[i]), -1);
-    silence_polled(count); /* second, because descriptors are free by now */
+    silence_polled(count); /* needs a free descriptor, so it comes after the closes */
     for (unsigned i = 0; i < count; i++) {
         atomic_store(&polled[i], 0);
         atomic_store(&locked[i], 0);
@@ -227,7 +227,7 @@ int kvi_os_fork_close(int fd)
     int cancel = kvi_os_cancel_defer(), rc, saved;
 
     kvi_os_fork_begin_fd_change();
-    /* First: another thread may get the same number as soon as it is closed. */
+    /* Unlist fd before the close, after which another thread may get the same number. */
     kvi_os_fork_set_close(fd, false);
     rc = close(fd);
     saved = errno;

@@ -27,7 +27,7 @@
 #define DIR_FLAGS  (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
 /* O_NONBLOCK: do not block if the name is a pipe. For regular files it affects only leases. */
 #define FILE_FLAGS (O_NOFOLLOW | O_CLOEXEC | O_NONBLOCK)
-#define FILE_BITS  0666 /* of a directory's mode, those that its files get */
+#define FILE_BITS  0666 /* the bits of a directory's mode that its files inherit */
 
 /* Longest wait for another process to give up a lease. The kernel revokes it after
  * /proc/sys/fs/lease-break-time, by default 45 s. */
@@ -95,8 +95,8 @@ static int open_leased(const posix_dir *d, const char *name, int flags)
     return fd;
 }
 
-/* Leaves the new file fd to the owner of d, or else closes and removes it. Returns fd or a KV_E
- * code, which is negative. */
+/* Gives the new file fd to the owner of d. If that fails, closes and removes it. Returns fd or a
+ * KV_E code, which is negative. */
 static int give_file(const posix_dir *d, const char *name, int fd)
 {
     int errnum = kvi_os_posix_give_file(fd, d->fd, name, d->lock_fd);
@@ -153,7 +153,7 @@ static int open_name(posix_dir *d, const char *name, int flags)
         return give_file(d, name, fd);
     if (fd < 0 && errno == EEXIST && !(flags & O_EXCL))
         fd = open_leased(d, name, flags);
-    if (fd < 0 && (errno == ELOOP || errno == EMLINK)) /* the second on FreeBSD */
+    if (fd < 0 && (errno == ELOOP || errno == EMLINK)) /* FreeBSD reports a link as EMLINK */
         return d->follows_links && flags == O_RDONLY
                    ? open_target(d, name)
                    : kvi_error_set(
@@ -205,7 +205,7 @@ static int posix_rename(kvi_os_dir *base, const char *from, const char *to)
     return rc < 0 ? kvi_os_posix_error(errno, "rename %s/%s to %s", d->path, from, to) : KV_OK;
 }
 
-/* Older kernels, some sandboxes and some file systems, NFS for example, refuse the flag. */
+/* Older kernels, some sandboxes and some file systems, such as NFS, refuse RENAME_NOREPLACE. */
 static int posix_rename_new(kvi_os_dir *base, const char *from, const char *to)
 {
     posix_dir *d = (posix_dir *)(void *)base;
@@ -499,7 +499,7 @@ static void note_not_empty(void *user, const char *name)
     *(bool *)user = false;
 }
 
-/* Leaves a directory that root has made to the owner of its parent. That user may have put another
+/* Gives a directory that root has made to the owner of its parent. That user may have put another
  * directory in its place, so it must still be empty. */
 static void give_dir(posix_dir *d)
 {

@@ -44,7 +44,7 @@ int kvi_os_call_sync(int fd)
 }
 
 /* sync() may return before the writes have ended, and FUSE does not pass syncfs() on to its server.
- * The last call is the best wait there is. */
+ * So a sync of fd follows, which is the best available way to wait. */
 int kvi_os_call_sync_file_system(int fd)
 {
 #if KVI_LINUX
@@ -102,8 +102,8 @@ int kvi_os_call_sync_data(int fd)
     return errnum ? -1 : 0;
 }
 
-/* The type alone proves nothing, because 9p reports that of its server's file system. But 9p has no
- * block device, and only files in memory have seals. */
+/* f_type alone proves nothing, because 9p reports the type of its server's file system. So ext4 and
+ * XFS must also have a block device, which 9p lacks, and tmpfs is recognized by its seals. */
 bool kvi_os_call_is_known_file_system(int fd)
 {
     static const uint32_t ext4 = 0xef53, xfs = 0x58465342;
@@ -226,7 +226,7 @@ int kvi_os_call_free_space(int fd, uint64_t *bytes)
 }
 
 #ifdef __linux__
-#define BORN st_mtim /* the same for a file that is never written */
+#define BORN st_mtim /* equals the creation time if the file is never written */
 #else
 #define BORN st_birthtimespec
 #endif

@@ -11,9 +11,9 @@
 
 /** Writes a file or a directory to the disk, and past the disk's cache. */
 int kvi_os_call_sync(int fd);
-/** The same for the data and the size of a file. */
+/** Writes the data and the size of a file to the disk, and past its cache. */
 int kvi_os_call_sync_data(int fd);
-/** The same for the file system that contains fd. */
+/** Writes the whole file system that contains fd to the disk, and past its cache. */
 int kvi_os_call_sync_file_system(int fd);
 
 /** Returns whether fd is a file of ext4, XFS or tmpfs. Only these are known to sync a write with

@@ -30,7 +30,7 @@ static int try_lock(int fd, int how)
     return rc < 0 ? errno : 0;
 }
 
-/* fd holds no lock. */
+/* Returns whether another holder has the exclusive lock. fd must hold no lock. */
 static bool has_writer(int fd)
 {
     int errnum = try_lock(fd, LOCK_SH);
@@ -66,8 +66,8 @@ static int report(bool writer, int dir_fd, const char *dir_path, enum kvi_os_loc
 
 #if KVI_LINUX
 
-/* The first call releases nothing, because dir_fd holds no lock. If flock() is refused too, the
- * system may lack only locks on directories, so the caller tries F_OFD_SETLK on the lock file. */
+/* Probes F_OFD_SETLK with an unlock, which is harmless because dir_fd holds no lock. If flock() is
+ * refused too, only directories may lack locks, so the caller tries F_OFD_SETLK on the file. */
 int kvi_os_posix_begin_lock(int dir_fd, bool to_read, const char *dir_path,
                             enum kvi_os_locked *locked_by)
 {

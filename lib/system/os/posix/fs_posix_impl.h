@@ -41,7 +41,7 @@ void kvi_os_posix_file_free(kvi_os_file *f);
 typedef struct kvi_os_posix_map {
     uint8_t *bytes;
     size_t len;
-    bool tried; /* a failure is final */
+    bool tried; /* mapping was attempted; a failure is not retried */
 } kvi_os_posix_map;
 
 /** Tries to map the file fd, unless that was tried before. writable: only for a file of

@@ -79,8 +79,8 @@ static int win_dir_sync(kvi_os_dir *base)
     return error ? kvi_os_win_error(error, "sync directory %s", d->path) : KV_OK;
 }
 
-/* Not even its holder can delete an open lock file, so that ends the lock. If another store locks
- * the file in between, the delete fails. */
+/* Not even its holder can delete an open lock file, so the lock is released first. If another store
+ * locks the file in between, the delete fails. */
 static int win_unlink(kvi_os_dir *base, const char *name)
 {
     kvi_os_win_dir *d = kvi_os_win_dir_of(base);
@@ -93,7 +93,7 @@ static int win_unlink(kvi_os_dir *base, const char *name)
 static int win_free_space(kvi_os_dir *base, uint64_t *bytes)
 {
     const kvi_os_win_dir *d = kvi_os_win_dir_of(base);
-    WCHAR *path = kvi_os_win_path_of(d, ""); /* that of a share must end with a backslash */
+    WCHAR *path = kvi_os_win_path_of(d, ""); /* a share's path must end with a backslash */
     ULARGE_INTEGER available;
     DWORD error = path ? kvi_os_win_result(GetDiskFreeSpaceExW(path, &available, NULL, NULL))
                        : ERROR_NOT_ENOUGH_MEMORY;

@@ -24,7 +24,7 @@ typedef struct win_file {
     kvi_os_clock *clock; /* for the pauses between attempts */
     HANDLE handle;
     bool writable;
-    _Atomic(HANDLE) spare_event; /* saves creating one; NULL: none, or in use */
+    _Atomic(HANDLE) spare_event; /* an event for the next transfer; NULL: none, or in use */
     char path[];                 /* for error details; has space for any name */
 } win_file;
 

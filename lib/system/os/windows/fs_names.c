@@ -23,7 +23,7 @@
 
 #define FIRST_PAUSE_NS KVI_MS_NS
 #define HELD_PAUSES    12u   /* 4 seconds in all */
-#define DENIED_PAUSES  7u    /* of an open; an eighth of a second */
+#define DENIED_PAUSES  7u    /* if an open is denied; an eighth of a second in all */
 #define RIGHTS_MAX     1024u /* bytes of a security descriptor that are compared */
 
 /* FileDispositionInfoEx, FileRenameInfoEx and their flags, which older headers lack. */
@@ -120,7 +120,7 @@ int kvi_os_win_open_regular(const kvi_os_win_dir *d, const char *name, kvi_os_wi
         return kvi_error_set(KV_EIO, "cannot open %s/%s: it is not a regular file", d->path, name);
     }
     if (!error && info.dwFileAttributes & FILE_ATTRIBUTE_REPARSE_POINT) {
-        (void)CloseHandle(h); /* it bypasses the driver that has the data */
+        (void)CloseHandle(h); /* this handle bypasses the driver of the reparse point */
         error = open_name(d, name, how, &h, &info);
     }
     if (error)
