@@ -251,7 +251,7 @@ static void tcp_stop(void *self)
 
 /* --- creation ----------------------------------------------------------------------------- */
 
-/* Both were returned by KVI_TRANSPORT_STRUCT_IN(). a: the allocator of o. */
+/* Checks the options o and their allocator a, both as returned by KVI_TRANSPORT_STRUCT_IN(). */
 static int check_options(const kv_tcp_options *o, const kv_allocator *a)
 {
     struct kvi_tcp_address address;

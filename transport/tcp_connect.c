@@ -13,7 +13,7 @@
 
 #include <string.h>
 
-#define SHARES_MAX 4u /* of connect_ms, one per address; enough to repeat a lost SYN */
+#define SHARES_MAX 4u /* each address gets at least 1 / this of connect_ms, to resend a SYN */
 
 /* --- connecting --------------------------------------------------------------------------- */
 

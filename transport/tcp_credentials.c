@@ -1,6 +1,6 @@
 /*
  * Checks the node's keys and certificates every limits.credentials_ms, and logs what TLS finds:
- * renewed files, refused files, and certificates that end; see tcp.h.
+ * renewed files, refused files, and certificates that expire; see tcp.h.
  *
  * 1. When a renewal is logged, no connection is left whose peer the new files do not accept.
  * 2. A store suspects a node that ends a connection to it. So in a rotation it is always the side
@@ -10,7 +10,7 @@
  *    only if it has read a change. If that thread cannot be started, the store's thread checks.
  *
  * A check of unchanged files costs one stat() for each. A transport whose credentials can neither
- * change nor end has no checks.
+ * change nor expire has no checks.
  */
 #include "tcp.h"
 

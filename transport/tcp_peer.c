@@ -339,7 +339,7 @@ static void leave(struct kvi_tcp_peer *p)
         back_off(p, false);
 }
 
-/* Ignores peers that are connecting: the complaint was about an earlier connection. */
+/* Ignores peers that are connecting, because the request concerns an earlier connection. */
 void kvi_tcp_peer_reroute(kv_tcp *t, const char *address, bool certain)
 {
     struct kvi_tcp_peer *p = kvi_tcp_peer_find(t, address, kvi_tcp_peer_hash(address));
@@ -350,7 +350,7 @@ void kvi_tcp_peer_reroute(kv_tcp *t, const char *address, bool certain)
     if (certain)
         leave(p);
     else if (!p->address.is_number && !p->looking_up)
-        (void)kvi_tcp_lookup(p); /* without memory: next time */
+        (void)kvi_tcp_lookup(p); /* if memory is short, the next reroute tries again */
 }
 
 void kvi_tcp_peer_compare(struct kvi_tcp_peer *p, const union kvi_tcp_sockaddr *numbers,

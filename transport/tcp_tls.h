@@ -63,8 +63,8 @@ void kvi_tls_free(struct kvi_tls *tls);
  *  them, and returns true. Other threads may use the context meanwhile, but not check or renew
  *  it. */
 bool kvi_tls_check_files(struct kvi_tls *tls);
-/** Takes up the files after a check has returned true, for all handshakes that end later. host:
- *  that of this node's address, which a new certificate must cover; NULL: none. KV_OK: renewed.
+/** Loads the files after a check has returned true, for all handshakes that end later. host: that
+ *  of this node's address, which a new certificate must cover; NULL: none. KV_OK: renewed.
  *  KV_ENOTFOUND: there is nothing to report. Other errors, as for kvi_tls_new(): the changed files
  *  are refused, and the context is unchanged. No other thread may use the context or its sessions
  *  meanwhile. */
@@ -72,23 +72,23 @@ int kvi_tls_renew(struct kvi_tls *tls, const char *host);
 
 struct kvi_tls_summary {
     bool has_files;
-    unsigned keys, authorities; /* those that are accepted; one of the two is 0 */
-    const char *until; /* the end of this side's certificate; valid until the next renewal */
+    unsigned keys, authorities; /* numbers of accepted keys and authorities; one of them is 0 */
+    const char *until; /* expiry of this side's certificate; valid until the next renewal */
     int role;          /* KV_ROLE_… of this side; a renewal keeps it */
-    uint64_t ends_s;   /* the first end in this side's chain, in seconds since 1970; 0: none */
+    uint64_t ends_s;   /* earliest expiry in this side's chain, in seconds since 1970; 0: none */
 };
 
 struct kvi_tls_summary kvi_tls_summary_of(const struct kvi_tls *tls);
 
-/** The end of a certificate. */
+/** The expiry of a certificate. */
 struct kvi_tls_end {
     int64_t at_s; /* seconds since 1970 */
     bool of_authority;
     char subject[KVI_TLS_NAME_MAX], until[32];
 };
 
-/** Returns an end in this side's chain that is near or past, and due to be reported at now_s; NULL:
- *  there is no further one. Valid until the next renewal. One thread at a time may call this. */
+/** Returns an expiry in this side's chain that is near or past, and due to be reported at now_s, or
+ *  NULL if there is no further one. Valid until the next renewal. One thread at a time. */
 const struct kvi_tls_end *kvi_tls_end_to_report(struct kvi_tls *tls, int64_t now_s);
 
 /** client: this side has opened the connection. KV_ENOMEM. */

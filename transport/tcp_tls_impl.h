@@ -6,8 +6,8 @@
  *   tcp_tls_key_file.c  the format of a file with cluster keys
  *   tcp_tls_text.c      texts from files and memory
  *   tcp_tls_pem.c       certificates and their keys
- *   tcp_tls_renew.c     takes up changed files
- *   tcp_tls_expiry.c    certificates that end
+ *   tcp_tls_renew.c     reloads changed files
+ *   tcp_tls_expiry.c    certificates that expire
  *   tcp_tls_session.c   one connection: handshake, reading, writing
  *   tcp_tls_stream.c    queues of ciphertext, and OpenSSL's access to them
  *   tcp_tls_identity.c  the identity and the role of the peer
@@ -52,7 +52,7 @@ struct kvi_tls_key {
     int role;
 };
 
-/* The term of a certificate in this side's chain. */
+/* The expiry of a certificate in this side's chain, and when to report it. */
 struct kvi_tls_term {
     struct kvi_tls_end end;
     int64_t notice_s; /* when reports begin */
@@ -91,20 +91,20 @@ struct kvi_tls_session {
     kv_slice lent;                /* ciphertext that follows `in` */
     bool proved;                  /* the handshake is complete */
     bool closed;                  /* kvi_tls_close() was called */
-    bool no_memory;               /* while OpenSSL wrote to `out` */
+    bool no_memory;               /* an allocation failed while OpenSSL wrote to `out` */
     int failed;                   /* not KV_OK: the session has failed, and each further call
                                      returns this */
     char why[KVI_TLS_DETAIL_MAX]; /* detail of that error; empty: only OpenSSL's text is known */
-    uint64_t records;             /* written with the current key */
+    uint64_t records;             /* number of records written with the current key */
     char identity[KVI_TLS_IDENTITY_MAX + 1];
     int role;                           /* of the peer */
     unsigned char psk[KVI_TLS_PSK_LEN]; /* by_key: the key of this session */
-    uint64_t issuers;                   /* of the context, when the session began */
+    uint64_t issuers;                   /* the context's `issuers` when the session began */
 };
 
 enum { KVI_TLS_CA, KVI_TLS_CERTIFICATE, KVI_TLS_KEY, KVI_TLS_CLUSTER_KEY, KVI_TLS_PARTS };
 
-/* One of these parts of the credentials. */
+/* The text of one part of the credentials: authorities, certificate, key or cluster keys. */
 struct kvi_tls_text {
     const char *name; /* for error details: "kv_tls.ca" */
     const char *file; /* NULL: the text is in memory */

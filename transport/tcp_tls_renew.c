@@ -1,5 +1,5 @@
 /*
- * Takes up changed files of certificates and keys.
+ * Reloads changed files of certificates and keys.
  *
  * 1. The files are read only if two checks in a row have found the same stamps, and the result
  *    counts only if they still have these afterwards. So a file that is being written is not used.
@@ -38,9 +38,9 @@ struct kvi_tls_source {
     struct kvi_tls_stamp used[PARTS]; /* of the files in use */
     struct kvi_tls_stamp seen[PARTS]; /* at the last check */
     uint64_t attempts;                /* checks that have found `seen` again */
-    bool reported;                    /* a refusal of `seen` */
-    struct kvi_tls_text read[PARTS];  /* by the last check, for the renewal */
-    int read_error;                   /* of that, with the detail `why` */
+    bool reported;                    /* a refusal of the files in `seen` was reported */
+    struct kvi_tls_text read[PARTS];  /* texts that the last check has read for the renewal */
+    int read_error;                   /* error of reading them; `why` has its detail */
     char why[KVI_TLS_DETAIL_MAX];
 };
 
@@ -142,7 +142,7 @@ bool kvi_tls_check_files(struct kvi_tls *t)
 
 /* --- Renewal ---------------------------------------------------------------------------------- */
 
-/* Implements invariant 3. */
+/* Checks that next keeps the role, and accepts the key or certificate that is in use (3). */
 static int check_succession(const struct kvi_tls *t, const struct kvi_tls *next, const char *host)
 {
     STACK_OF(X509) *chain = NULL;

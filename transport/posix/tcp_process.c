@@ -57,7 +57,7 @@ void kvi_tcp_system_loop_wait(uv_loop_t *loop, uint64_t timeout_ns)
 {
     const struct timespec end = {.tv_nsec = (long)timeout_ns};
     int fd = uv_backend_fd(loop);
-    bool fits = fd < FD_SETSIZE; /* otherwise an event waits for the end of the time */
+    bool fits = fd < FD_SETSIZE; /* otherwise the wait lasts for the whole timeout */
     fd_set readable;
 
 #if !defined(__APPLE__) && !defined(KVI_SUBSTITUTES) /* ppoll() may be missing, or refused */
@@ -93,7 +93,7 @@ bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg, uv_thread_t *joinab
     return err == 0;
 }
 
-/* lib/system/os/posix/thread.c has the reasons. */
+/* A real-time thread could starve the application's threads; see lib/system/os/posix/thread.c. */
 static void leave_real_time(void)
 {
     struct sched_param param = {0};

@@ -117,7 +117,7 @@ int kvi_tcp_listen_socket(const union kvi_tcp_sockaddr *number)
 
     if (fd < 0)
         return fd;
-    /* An address in use is still refused. Only Linux counts a wildcard listener as such a use. */
+    /* bind() still refuses an address in use, but only Linux counts a wildcard listener as one. */
     (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
     if (number->any.sa_family == AF_INET6)
         (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &yes, sizeof yes);
