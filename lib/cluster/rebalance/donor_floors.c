@@ -75,9 +75,9 @@ static void ask(kvi_donor_floors *f, kvi_map *asked, const kvi_ring_space *space
     e->ops->send(e, node, &m);
 }
 
-/* Checks whether enough old owners of a partition have answered: all that are not lost, or so many
- * trusted ones that the rest is no majority. If not, sets f->silent, and asks the rest unless
- * `asked` is NULL. */
+/* Checks whether enough old owners of a partition have answered: either all that are not lost, or
+ * enough trusted ones that the rest is no majority. If not, sets f->silent, and asks the rest
+ * unless `asked` is NULL. */
 static void check_partition(kvi_donor_floors *f, const kvi_ring_space *space, uint32_t partition,
                             kvi_map *asked)
 {
