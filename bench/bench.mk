@@ -18,17 +18,17 @@ $(RELEASE)/bench/peers: FORCE
 $(PEER_OBJ): $(RELEASE)/bench/peers
 $(PEER_OBJ): private FLAGS.bench += $(PEER_FLAGS)
 
-# $1 sources below bench/, without .c
+# Returns the objects of the sources $1, which are named below bench/ and without .c.
 bench_objects = $(1:%=$(RELEASE)/bench/%.o)
 
-# These begin separate programs. All other files are kv_bench.
+# These sources belong to separate programs. All others are linked into kv_bench.
 BENCH_ALONE = cost/kv_cost cost/instructions cost/copies \
               cluster/kv_scale cluster/node disk/kv_disk frames/kv_frames frames/blocking frames/cached_gets \
               small/kv_small small/sqlite
 BENCH_PARTS = $(filter-out $(call bench_objects,$(BENCH_ALONE)),$(call objects,release,$(filter bench/%,$(SOURCES))))
 NODE_PARTS  = $(call bench_objects,cluster/node cluster/load cluster/fixed_rate cluster/large_puts cluster/watcher \
                 common/temp_store common/latency common/record common/socket_io)
-# bench/engines/skipped_time.h explains this.
+# Lets kv_bench move its clocks forward: see bench/engines/skipped_time.h.
 SKIPS_TIME  = -Wl,--wrap=clock_gettime
 
 $(RELEASE)/bench/kv_bench: $(BENCH_PARTS) $(RELEASE)/libkv.a | $(RELEASE)/bench/kv_node
@@ -71,7 +71,7 @@ PAIRS     ?= 5
 COMMITS    = $(BUILD)/commits
 LACKS_SOME = -Wl,--warn-unresolved-symbols
 
-# $1 commit: its kv_bench. The folder is named by the hash, because a branch may move.
+# Returns the path of the kv_bench of commit $1. The folder is named by the hash, because a branch may move.
 bench_of = $(COMMITS)/$(or $(shell git rev-parse -q --verify --short=12 '$1^{commit}'),$1)/kv_bench
 
 .PRECIOUS: $(COMMITS)/%/libkv.a $(COMMITS)/%/kv_node

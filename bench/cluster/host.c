@@ -26,7 +26,7 @@
 /* With more keys, one compaction outlasts a turn, and chance decides which load pays for it. */
 #define FLOOD_KEYS      10000u
 #define FLOOD_WARM_NS   (NS_PER_S / 2)
-#define OVERLOAD_ROUNDS 5u /* for each of --repeat */
+#define OVERLOAD_ROUNDS 5u /* multiplied by --repeat */
 
 enum { OVERLOAD_FEW, OVERLOAD_MANY, OVERLOAD_FLOOD, OVERLOAD_LOADS };
 
@@ -143,8 +143,8 @@ static bool run_overload_round(host_figure *f, load *l, load_outcome sums[OVERLO
     return take_turn(f, l, &sums[OVERLOAD_FLOOD]);
 }
 
-/** Puts get dearer as a store fills, and compactions come and go. So the loads take turns, and the
- *  first round does not count. Its flood outlasts a timeout, so that a late request shows. */
+/** The cost of a put varies as the store fills and compacts, so the loads take turns. The first
+ *  round is not counted. Its flood outlasts a timeout, to expose requests that time out. */
 static bool measure_overload(host_figure *f)
 {
     static const char *const names[OVERLOAD_LOADS] = {"64 in flight", "256 in flight",

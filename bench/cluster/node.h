@@ -23,7 +23,7 @@ typedef struct node_setup {
     size_t memory;
     uint8_t durability;
     uint8_t mode; /* of the default keyspace: KV_AP, KV_STRONG */
-    uint8_t n;    /* its replicas; 0: three */
+    uint8_t n;    /* replication factor of the default keyspace; 0: three */
     bool tls;
     bool tuned;   /* for the least CPU time, as kv_operations(7) advises: KV_COMPRESS_NONE */
     bool stepped; /* the node takes only loads with frames */
@@ -37,7 +37,7 @@ enum node_call {
     NODE_LEAVE,
     NODE_POLICY, /* commits a plan that gives the default keyspace the n and r of the command */
     NODE_TOTALS,
-    NODE_WATCH, /* these three: watcher.h */
+    NODE_WATCH, /* watcher.h describes NODE_WATCH, NODE_AWAIT and NODE_CHANGE */
     NODE_AWAIT,
     NODE_CHANGE
 };
@@ -54,12 +54,12 @@ typedef struct node_answer {
     /* Results of NODE_LOOK. */
     bool settled;
     unsigned members;      /* members that store data */
-    uint64_t moved, bytes; /* so far, and in total */
+    uint64_t moved, bytes; /* bytes moved so far, and bytes to move in total */
     /* Results of NODE_TOTALS: bytes since the node has started. */
     uint64_t written;  /* to logs and tables */
-    uint64_t merged;   /* the part of it that compactions have written */
+    uint64_t merged;   /* the part of `written` that compactions have written */
     uint64_t received; /* from other nodes */
-    uint64_t fetched;  /* keys, not bytes, that comparisons with other nodes have stored here */
+    uint64_t fetched;  /* keys, not bytes, that anti-entropy has repaired on this node */
     /* Result of NODE_AWAIT and NODE_CHANGE. */
     uint64_t at_ns;
 } node_answer;

@@ -31,7 +31,7 @@ typedef struct options {
     uint64_t num;      /* number of records; clusters: for each size; engines: in the first group */
     uint64_t sync_num; /* number of records in fillsync, and of synced transfers */
     uint64_t reads;    /* number of reads in readrandom and readmissing; 0: num */
-    size_t value_size; /* clusters: SIZE_MAX: all */
+    size_t value_size; /* bytes; SIZE_MAX: a cluster is measured with every size */
     const char *db;    /* directory for the stores; NULL: the one for temporary files */
     size_t memory;     /* 0: the engines get a budget that depends on the group */
     uint64_t seed;
@@ -39,12 +39,12 @@ typedef struct options {
     bool tsv;           /* print values instead of the table */
     const char *values; /* engines: file for the values, in addition to the table; NULL: none */
     uint64_t growth;    /* final number of records */
-    /* Clusters and --disk: for each figure; growth: time after which no new step begins. */
+    /* Clusters and --disk: duration of each figure. Growth: time after which no step begins. */
     uint64_t seconds;
     const char *systems; /* list of systems; NULL: all that are available */
     const char *figures; /* clusters: list of figures; NULL: all */
     const char *loads;   /* clusters: list of kinds of load; NULL: all */
-    uint64_t in_flight;  /* clusters: of the figures; 0: all */
+    uint64_t in_flight;  /* clusters: only figures with this many requests in flight; 0: all */
     const char *groups;  /* engines: list of groups; NULL: all */
     const char *rows;    /* engines: list of rows; NULL: all */
     const char *data;    /* --data: list of workloads; NULL: all */

@@ -24,10 +24,10 @@
 typedef struct workload {
     const char *name;
     data_source *source; /* NULL: the records expire */
-    uint64_t count;      /* of a generated source, unless --num is given */
+    uint64_t count;      /* records of a generated source, unless --num is given */
     unsigned batch;      /* records in a write */
     unsigned alive;      /* size of the records that have not expired, in memory budgets */
-    size_t memory;       /* unless --memory is given */
+    size_t memory;       /* memory budget, unless --memory is given */
     bool compressed;
 } workload;
 
@@ -65,7 +65,7 @@ static double write_amplification(const engine_outcome *out)
     return (double)out->device_written / (double)out->user_bytes;
 }
 
-/** An engine that writes through a mapping makes no such calls. */
+/** Returns the write amplification of system calls; HUGE_VAL if the engine writes by mmap(). */
 static double call_amplification(const engine_outcome *out)
 {
     return out->call_written > 0 ? (double)out->call_written / (double)out->user_bytes : HUGE_VAL;
@@ -139,7 +139,7 @@ static void print_head(const table *b)
     printf("\n");
 }
 
-/** figures has the rounds of each column, and is sorted by this function. */
+/** Prints the median of each column's rounds as one line of the table. Sorts `figures`. */
 static void print_line(const table *b, const char *data, const engine_ops *engine,
                        double figures[COLUMNS_MAX][BENCH_REPEAT_MAX], unsigned rounds)
 {

@@ -116,7 +116,7 @@ static bool load(data_job *j, engine_outcome *out)
     return run(j, put_record, s->records, &out->team) && engine_store_settle(s, &out->settle_ns);
 }
 
-/** Counts no operations if the engine has no compaction. */
+/** Times a compaction of the whole store. Counts no operations if the engine has none. */
 static bool compact(engine_store *s, engine_outcome *out)
 {
     uint64_t begin = clock_ns();

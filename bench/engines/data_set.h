@@ -24,7 +24,7 @@ typedef struct data_set {
     char *bytes;
     size_t bytes_len, bytes_cap;
     data_record *records; /* in the order in which they are written */
-    data_record *sorted;  /* the same in key order */
+    data_record *sorted;  /* the records in key order */
     size_t count, records_cap;
     uint64_t user_bytes; /* of the keys and values */
 } data_set;

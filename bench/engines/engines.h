@@ -8,11 +8,11 @@
 
 /** Returns false, with a message, if a call failed or a result was wrong. */
 bool engine_run(const options *o);
-/** Measures the same engines while their data grows. */
+/** Measures the engines while their data grows. */
 bool engine_growth_run(const options *o);
-/** Measures them with ten times as much data as page cache. */
+/** Measures the engines with ten times as much data as page cache. */
 bool engine_disk_run(const options *o);
-/** Measures them on real records, a time series, a sorted load and data that expires. */
+/** Measures the engines on real records, a time series, a sorted load and data that expires. */
 bool engine_data_run(const options *o);
 
 #endif

@@ -10,15 +10,15 @@
 #include "engines/skipped_time.h"
 #include "system/base/base.h"
 
-#define HALF_SECONDS      (2 * ENGINE_TTL_SECONDS) /* of the run */
+#define HALF_SECONDS      (2 * ENGINE_TTL_SECONDS) /* half of the run's duration */
 #define WRITEBACK_SECONDS 30u
 #define GETS_MAX_NS       (ENGINE_TTL_SECONDS / 20 * KVI_SECOND_NS)
-#define TURNS_MAX         1000000u /* of a stepped store in one second */
+#define TURNS_MAX         1000000u /* limit of engine_ops.step calls in one second */
 
 /** The context of the operations. */
 typedef struct expiring_job {
     engine_job job; /* is first, because engine_job_run() passes its address */
-    uint64_t alive; /* records */
+    uint64_t alive; /* number of records that have not expired */
     unsigned second;
     uint64_t second_end_ns; /* by clock_ns() */
     uint64_t skipped_ns, disk_most;

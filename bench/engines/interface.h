@@ -21,7 +21,7 @@
 
 #include "common/record.h"
 
-#define ENGINE_MEMORY_LEAST ((size_t)4 << 20) /* that of libkv */
+#define ENGINE_MEMORY_LEAST ((size_t)4 << 20) /* the smallest budget that libkv accepts */
 
 /** The parameters for opening a store. */
 typedef struct engine_settings {
@@ -108,7 +108,7 @@ typedef struct engine_ops {
 } engine_ops;
 
 extern const engine_ops engine_kv;
-/** Variants: with KV_MAP_FILES, KV_COMPRESS_FAST, and KV_COMPRESS_NONE. */
+/** Variants of libkv: with KV_MAP_FILES, KV_COMPRESS_FAST, KV_COMPRESS_NONE, and a store_key. */
 extern const engine_ops engine_kv_mapped, engine_kv_fast, engine_kv_plain, engine_kv_encrypted;
 /** If an engine's headers were not available at build time, its table has no functions (open is
  *  NULL). */

@@ -66,7 +66,7 @@ int engine_delete(team_member *m, uint64_t number)
 
 /* ---- random requests -------------------------------------------------------------------- */
 
-/** Each round draws other numbers. The few records that one round reads may fit into a cache. */
+/** Returns a random number. Each round draws new ones, or it might read only cached records. */
 static uint64_t draw(const engine_job *job, uint64_t i)
 {
     return record_random((job->store->seed << 20) + job->store->mixes, i);

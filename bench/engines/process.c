@@ -70,7 +70,7 @@ static bool serve(int channel, engine_store *s, const engine_amount *e)
     engine_row row;
     bool ok = true;
     while (transfer_receive(channel, &row, sizeof row)) {
-        /* Only now, when it is this engine's turn, because others were being measured. */
+        /* Confining may fill the store, so it waits until no other engine is being measured. */
         if (e->confined > 0 && !s->confined)
             ok = ok && confine(s, e, row);
         ok = ok && run_row(s, e, row, &out);

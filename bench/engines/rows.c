@@ -385,7 +385,7 @@ static void count_stalls(const engine_store *s, engine_stalls *sum, bool add)
     if (s->ops->stalls == NULL)
         return;
     s->ops->stalls(s->db, &now);
-    /* Multiplies by -1, because unsigned numbers wrap around. */
+    /* UINT64_MAX acts as -1, because unsigned numbers wrap around. */
     uint64_t sign = add ? 1 : UINT64_MAX;
     sum->count += sign * now.count;
     sum->ns += sign * now.ns;

@@ -15,7 +15,7 @@ enum engine_kind {
     ENGINE_FILLBATCH,
     ENGINE_FILLSYNC,
     ENGINE_FILLSETTLE, /* in random order; the time until the store has settled is included */
-    ENGINE_QUEUE,      /* queue.h; these begin a new store, like the rows before */
+    ENGINE_QUEUE,      /* queue.h; both queue rows begin a new store, as the fills do */
     ENGINE_LONG_QUEUE,
     ENGINE_OVERWRITE,
     ENGINE_DELETE,
@@ -86,16 +86,16 @@ typedef struct engine_outcome {
     uint64_t written;    /* bytes written to disk until settled */
     uint64_t user_bytes; /* keys and values written; 0: write amplification is not meaningful */
     uint64_t disk_bytes; /* disk usage after settling */
-    /* Peak disk usage until then; 0: not measured, the row does not overwrite. */
+    /* Peak disk usage until settled; 0: not measured, because the row does not overwrite. */
     uint64_t disk_most;
     uint64_t peak_bytes; /* peak resident memory, including mapped files */
     uint64_t records;    /* number of records at the end */
     uint64_t live_bytes; /* size of their keys and values */
     uint64_t conflicts;  /* transactions that had to be repeated */
-    /* Only the rows of --data set these. The first three are described at engine_usage. */
+    /* Only the rows of --data set the next five fields. engine_usage describes the first three. */
     uint64_t device_written, device_read, call_written;
     uint64_t table_bytes;
-    uint64_t get_cpu_ns; /* of one get after ENGINE_EXPIRE */
+    uint64_t get_cpu_ns; /* CPU time of one get after ENGINE_EXPIRE */
     engine_stalls stalls;
     engine_grown grown;
     double writer_rate; /* rate reached by the background writer; 0: there was none */

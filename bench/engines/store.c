@@ -27,9 +27,9 @@
 #define SETTLE_MAX_NS (30 * KVI_MINUTE_NS)
 #define BLOCK_BYTES   512u /* unit of st_blocks */
 
-#define PACE_WAITS   16u /* while as many bytes are put as the budget has */
+#define PACE_WAITS   16u /* waits for background work per memory budget of bytes put */
 #define PACE_POLL_NS (1 * KVI_MS_NS)
-#define PACE_POLLS   2u /* in a row, because one may miss work that passes between threads */
+#define PACE_POLLS   2u /* idle polls in a row; one may miss work that passes between threads */
 
 /* ---- resource use ----------------------------------------------------------------------- */
 

@@ -26,13 +26,13 @@ typedef struct engine_store {
     char path[PLACE_PATH_MAX];
     void *db; /* NULL: not open */
     uint64_t records;
-    uint64_t mixes;                  /* rows with random requests that were begun */
+    uint64_t mixes;                  /* number of rows with random requests begun so far */
     uint32_t least, latest;          /* versions */
     atomic_uint_fast64_t insertions; /* by the current row, in addition to `records` */
     /* Maps record numbers to keys; count 0: the key is that of the number. */
     shuffle scatter;
     bool paced;           /* puts call engine_store_pace() */
-    size_t unpaced_bytes; /* put since it has last waited */
+    size_t unpaced_bytes; /* bytes put since engine_store_pace() last waited */
     bool warm;            /* all records were read since the last write */
     bool confined;        /* the system limits the process's memory */
     /* One for each thread, and one for the background writer. */
@@ -76,7 +76,7 @@ bool engine_store_settle(engine_store *s, uint64_t *ns);
 void engine_store_pace(engine_store *s);
 /** Returns the disk usage of the store's files in bytes. */
 uint64_t engine_store_disk(const engine_store *s);
-/** Returns that of its tables, without logs and manifests. */
+/** Returns the disk usage of the store's tables, without logs and manifests. */
 uint64_t engine_store_tables(const engine_store *s);
 void engine_store_sync(const engine_store *s);
 /** Drops the clean pages of the store's files from the system's page cache, also mapped ones. */

@@ -35,7 +35,7 @@
 #include "frames/blocking.h"
 #include "frames/cached_gets.h"
 
-#define MEMORY      (32u << 20) /* with the page cache */
+#define MEMORY      (32u << 20) /* limit of the process, including its page cache */
 #define BUDGET      (MEMORY / 4)
 #define LOAD_BUDGET (128u << 20) /* fewer flushes, each of which waits for several syncs */
 #define ACCOUNTS    ((uint32_t)(10 * MEMORY / GAME_ACCOUNT_BYTES))
@@ -58,7 +58,7 @@ static const contender contenders[] = {
     {"lmdb", "LMDB", &engine_lmdb, 0},
 };
 #define CONTENDERS  (sizeof contenders / sizeof *contenders)
-#define CACHED_GETS (1u << CONTENDERS) /* among the bits of the chosen ones */
+#define CACHED_GETS (1u << CONTENDERS) /* the bit of "gets" in the result of choose() */
 
 /** The state that the phases of a contender share. */
 static struct trial {
@@ -272,7 +272,7 @@ static void report(FILE *values)
            ms_at(&t->actions, 0.99));
 }
 
-/** Returns the contenders with these names as bits: all without a name, none with a wrong one. */
+/** Returns a bit for each named contender: all bits if there is no name, 0 if one is unknown. */
 static unsigned choose(char **names)
 {
     unsigned chosen = *names ? 0 : ~0u;
