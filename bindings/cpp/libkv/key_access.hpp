@@ -195,7 +195,7 @@ public:
         bool failed = false;
 
         std::transform(keys.keys_.begin(), keys.keys_.end(), slices.begin(), slice);
-        /* codes has the code of the call, too. */
+        /* If the call fails, its error is also in codes. */
         (void)kv_get_many(use(), slices.data(), count, &own, found.results.data(), codes.data());
         for (size_t i = 0; i < count; i++) {
             const bool answered = codes[i] == KV_ENOTFOUND || codes[i] == KV_ESIBLINGS;

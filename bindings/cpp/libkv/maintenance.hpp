@@ -14,11 +14,11 @@
 namespace libkv
 {
 
-/** Follows a compaction. It cancels that by returning false, which throws KV_ECANCELED, or by an
- *  exception, which is passed on. */
+/** Receives the progress of a compaction. If it returns false, the compaction throws KV_ECANCELED.
+ *  An exception also cancels the compaction, and is passed on. */
 using progress = std::function<bool(const kv_compact_report &)>;
 
-/** Is told of a key that load_missing() has kept, and that has another value in the dump. space is
+/** Receives a key that load_missing() has kept, and that has another value in the dump. space is
  *  empty for the default keyspace. An exception ends the load, and is passed on. */
 using differs = std::function<void(std::string_view space, std::string_view key)>;
 
@@ -40,7 +40,7 @@ inline kv_policy dump_policy(std::string_view head)
 namespace detail
 {
 
-/** Carries the exception of a function or a stream of the host around one call of kv.h. */
+/** Keeps an exception of the application's callback or stream until the C call has returned. */
 template <class Target> struct host_code {
     Target &target;
     std::exception_ptr thrown{};

@@ -169,7 +169,7 @@ TEST(an_owned_range_keeps_a_temporary_prefix)
     assert(keys_of(db.scan(libkv::range::with_prefix(named))) == "a" && named == "a");
 }
 
-/* A container of entries would have views of bytes that the cursor has left. */
+/* A container of entries must not compile: its views would dangle once the cursor moves. */
 template <class Entries>
 constexpr bool fills_vector_of_views =
     std::is_constructible_v<std::vector<libkv::entry>, decltype(std::declval<Entries>().begin()),

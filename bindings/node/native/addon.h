@@ -65,7 +65,7 @@ typedef struct store {
     bool attaches;        /* addon_attach() has been called */
     bool polls;           /* poll is initialized, and libuv has not released it */
     bool ending;          /* the environment or the process ends */
-    int err;              /* of the last work */
+    int err;              /* result of the last work in the thread pool */
     char detail[1024];
     open_options options;
 } store;
@@ -86,7 +86,7 @@ void *addon_pointer(napi_env env, napi_value value);
 kv_slice addon_buffer(napi_env env, napi_value value);
 napi_value addon_copy(napi_env env, const void *data, size_t len);
 
-/* Returns a code of libkv. undefined has no bytes. Call the second function after a failure too. */
+/* Returns a code of libkv. undefined has no bytes. Deinitialize b also after a failure. */
 int addon_bytes_init(bytes *b, napi_env env, napi_value value);
 void addon_bytes_deinit(bytes *b);
 
@@ -94,7 +94,7 @@ void addon_bytes_deinit(bytes *b);
 napi_value addon_error(napi_env env, int err, const char *detail, const kv_result *result);
 /* Throws the error of the last call of libkv, unless err is KV_OK. Returns NULL. */
 napi_value addon_throw(napi_env env, int err);
-/* The same after a call with a key and perhaps a value, one of which may have been too long. */
+/* Like addon_throw(), after a call whose key or value may have been too long. */
 napi_value addon_throw_for_key(napi_env env, int err, size_t key_len);
 
 /* options.c. out must not move afterwards. */

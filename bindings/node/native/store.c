@@ -56,7 +56,7 @@ static int open_locked(store *s)
 }
 
 /* Completes the open if the store knows its cluster. Nothing can interrupt a blocking call, and a
-   long one would delay exit() and occupy a thread of the pool. So JavaScript repeats this one. */
+   long one would delay exit() and occupy a thread of the pool. So JavaScript polls with this. */
 static int attach_locked(store *s)
 {
     kv_op briefly = KV_OP_INIT;

@@ -14,7 +14,7 @@ const { Request } = require("./store");
 
 const FIRST_PAGE = 16; // entries; later pages are larger, up to libkv's limit of bytes
 const PAGE_MAX = 4096;
-const NEXTV_BYTES = 2 ** 20; // nextv() fetches no further page when it has as much
+const NEXTV_BYTES = 2 ** 20; // nextv() fetches no further page once it has this many bytes
 const ENTRY_HEAD = 8;
 const HAS_SIBLINGS = 0xffffffff;
 const EMPTY_PAGE = Buffer.from([0]);

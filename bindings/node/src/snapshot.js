@@ -34,7 +34,7 @@ class Snapshot extends AbstractSnapshot {
         return snapshot;
     }
 
-    /** Only getSync() needs this before `taken`, and then waits for the earlier writes. */
+    /** Blocks until the snapshot is taken. Only getSync() reads this before `taken` resolves. */
     get handle() {
         this.#store.blockUntil(() => Boolean(this.#handle || this.#error));
         if (!this.#handle) {

@@ -75,7 +75,7 @@ class Barrier {
     }
 }
 
-/** What waits to be submitted, first in, first out. */
+/** The requests and barriers that wait for their turn, first in, first out. */
 class Queue {
     /** @type {Item | undefined} */ first = undefined;
     /** @type {Item | undefined} */ #last = undefined;
@@ -188,7 +188,7 @@ class Store {
     }
 
     /**
-     * Runs a clear that is not atomic after earlier requests. Later ones in its range wait for it.
+     * Runs a non-atomic clear after all earlier requests. Later requests in its range wait for it.
      * @param {import("./types").Range} range @param {() => Promise<void>} clear
      */
     async clearInOrder(range, clear) {
@@ -210,7 +210,7 @@ class Store {
      */
     blockUntil(isDone) {
         while (!isDone()) {
-            // Such a clear advances by promises, which cannot run during this call.
+            // A running clear advances by promises, which cannot run during this call.
             if (this.#cleared) {
                 throw errorWith("KV_EBUSY", "getSync() cannot wait for the clear() that precedes " +
                     "its snapshot: await the clear(), or use get()", { kvCode: "KV_EBUSY" });

@@ -114,7 +114,7 @@ PyObject *error_of(int err, const char *detail)
     PyObject *type = code ? PyDict_GetItem(error_classes, code) : NULL, *error;
 
     if (code && !type)
-        type = PyDict_GetItem(error_classes, Py_False); /* which is 0 */
+        type = PyDict_GetItem(error_classes, Py_False); /* False equals 0, which is KV_OK */
     error = type ? allocate(type, arguments) : NULL;
     if (error && PyObject_SetAttrString(error, "code", code) < 0)
         Py_CLEAR(error);

@@ -49,8 +49,8 @@ typedef struct session {
     unsigned calls;
     bool cancels; /* close() could not wait, so compactions, dumps and loads end early */
     bool on_disk;
-    struct handle *handles; /* that have an object of the library, except the store's own */
-    int close_error;        /* until it has been reported */
+    struct handle *handles; /* handles with an object of the library, except the store's own */
+    int close_error;        /* the error of kv_close(), until it has been reported */
     char close_detail[DETAIL_MAX];
 
     /* Submitted requests. The lock protects the list, to which the store's thread appends. */
@@ -59,10 +59,10 @@ typedef struct session {
     int wake_fd; /* -1: the store is not used with asyncio */
     unsigned submitted;
 
-    /* Numbers of submitted writes, for order.c. The last fence has followed writes_fenced. */
+    /* Counts of submitted writes, for order.c. writes_fenced of them precede the last fence. */
     uint64_t writes, writes_ended, writes_fenced;
     _Atomic uint64_t writes_visible;
-    atomic_bool fencing; /* the callback of that fence has not run */
+    atomic_bool fencing; /* the callback of the last fence has not run */
 
     char name[]; /* for log records */
 } session;
@@ -100,7 +100,7 @@ typedef struct handle {
     enum kind kind;
     unsigned users; /* running calls */
     bool closed;
-    bool taken; /* by the thread `taker`, if the object is for one thread at a time */
+    bool taken; /* the thread `taker` uses the object, which is for one thread at a time */
     pthread_t taker;
     unsigned waiters;        /* threads that wait for their turn */
     bool reverse, keys_only; /* of an iterator's __next__() */
@@ -220,7 +220,7 @@ void submit_wake(session *s);
 void submit_discard(session *s);
 
 kv_merge_fn merge_for_dump;
-extern _Thread_local bool thread_merges; /* it is in kv_merge_fn, which must not call libkv */
+extern _Thread_local bool thread_merges; /* true inside kv_merge_fn, which must not call libkv */
 
 /* ---- The methods of handles, and further functions of the module --------------------------- */
 

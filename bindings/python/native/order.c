@@ -24,7 +24,7 @@ static void on_fence(void *user, uint64_t Py_UNUSED(ticket), int err,
     submit_wake(s);
 }
 
-/** Returns whether no earlier write is still to take effect. If not, the end of the fence or of the
+/** Returns whether all earlier writes are visible. If they are not, the end of the fence or of the
  *  writes wakes the loop. So a fence that fails only costs time. Sets no exception. */
 static bool writes_are_visible(session *s)
 {

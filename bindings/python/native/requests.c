@@ -4,7 +4,7 @@
  */
 #include "core.h"
 
-/** Takes the lock again, and ends a call with the answer in result. */
+/** Takes the global interpreter lock again, and ends a call with the answer in result. */
 static PyObject *finish(call *c, int kind, int err, kv_result *result)
 {
     PyObject *answer;

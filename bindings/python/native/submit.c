@@ -9,7 +9,7 @@
  * (settings…). An iterator takes (keyspace, bounds) and gives its next page, and a watch gives its
  * next event. order.c opens the snapshots and the iterators.
  *
- * A request moves from one to the other, and gets its answer, while no bytecode runs. So an
+ * A request moves from waiting to running, and gets its answer, while no bytecode runs. So an
  * exception can neither lose a request nor submit it twice. The result of a future is the answer or
  * the exception.
  *
@@ -31,7 +31,7 @@ typedef struct ending {
     session *session;
     void *future; /* only its address is used */
     int kind, err;
-    bool writes;      /* to the store, and not only to a transaction */
+    bool writes;      /* the request writes to the store, and not only to a transaction */
     kv_result result; /* points into copy */
     const char *detail;
     void *copy; /* NULL: there was no memory for it */

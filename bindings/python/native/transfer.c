@@ -107,7 +107,7 @@ int merge_for_dump(void *Py_UNUSED(user), kv_slice key, const kv_value *siblings
             memcpy(out, slice_of(merged).data, *len);
     }
     if (callback_end(t, merged) != KV_OK)
-        err = KV_ECANCELED; /* and so is the next callback */
+        err = KV_ECANCELED; /* the next callback is canceled, too */
     thread_merges = false;
     return err;
 }

@@ -25,7 +25,7 @@ from typing import TypeVar
 T = TypeVar("T")
 
 ALONE_EVERY = 6  # attempts; with fewer, occasional conflicts would stop all transactions too often
-FIRST_LIMIT_S = 0.01  # of the waits for a transaction's first attempt alone
+FIRST_LIMIT_S = 0.01  # limits the waits of a transaction's first attempt that runs alone
 
 _nested = ContextVar("libkv.nested", default=False)
 
@@ -34,14 +34,14 @@ class Admission:
     """The attempts of one store. Its futures have no results: a canceled one is a signal."""
 
     def __init__(self) -> None:
-        self._queue = asyncio.Lock()  # of the attempts that want to run alone
-        self._alone: asyncio.Future[None] | None = None  # the end of the last that left the queue
-        self._earlier: set[object] = set()  # the attempts that it waits for
-        self._drained: asyncio.Future[None] | None = None  # the end of all of these
-        self._later: set[object] = set()  # the attempts that have come after it
+        self._queue = asyncio.Lock()  # orders the attempts that want to run alone
+        self._alone: asyncio.Future[None] | None = None  # the end of the latest lone attempt
+        self._earlier: set[object] = set()  # the attempts that the lone attempt waits for
+        self._drained: asyncio.Future[None] | None = None  # the end of all attempts in _earlier
+        self._later: set[object] = set()  # the attempts that have come after the lone attempt
 
     def join(self, attempt: object) -> "asyncio.Future[None] | None":
-        """Adds an attempt that runs beside others. Returns a future if it must wait for that."""
+        """Adds an attempt that runs beside others. Returns a future to await first, or None."""
         self._later.add(attempt)
         return None if self._alone is None or self._alone.done() else self._alone
 

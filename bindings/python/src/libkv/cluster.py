@@ -235,8 +235,8 @@ class Redundancy:
 
     name: str  # empty: the default keyspace
     n: int
-    replicas: int  # the fewest that a key has
-    replicas_running: int  # the same on members that answer
+    replicas: int  # the fewest replicas that any key has
+    replicas_running: int  # the fewest replicas that any key has on members that answer
     partitions: int
     partitions_lost: int  # with keys that have no replica
     partitions_silent: int  # with replicas only on members that do not answer

@@ -34,7 +34,7 @@ class Batch:
         self.writes: list[tuple[Any, ...]] = []
         self.result: Result | None = None  # after the batch was written
         self._space: tuple[Handle, ...] = ()
-        # Shared with the batches of of(). After the end, it has the number of writes that count.
+        # Empty until the batch ends, then the number of accepted writes. of() shares this list.
         self._ended: list[int] = []
 
     def _end(self) -> list[tuple[Any, ...]]:

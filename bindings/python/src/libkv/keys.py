@@ -30,7 +30,7 @@ def bounds_of(prefix: Buffer, start: Buffer, stop: Buffer) -> Bounds:
 
 class Cursor:
     """A position in a range, as kv_iter. It sees the state in which it was opened or renewed, and
-    in a transaction the later writes of that.
+    in a transaction also that transaction's later writes.
 
     It stands on the entry that it has returned last. A new one has no position: next() returns the
     first entry, and previous() the last. After an error of a cluster, the next call tries again.
@@ -110,7 +110,7 @@ class Reader:
         self._merge = merge
 
     def __init_subclass__(cls, **arguments: object) -> None:
-        """get() and `in` take a short cut, unless a subclass has its own read()."""
+        """get() and `in` take a fast path, unless a subclass has its own read()."""
         super().__init_subclass__(**arguments)
         if cls.read is not Reader.read:
             for name, method in ("get", _get_by_read), ("__contains__", _contains_by_read):
@@ -255,7 +255,7 @@ class Reader:
             yield value
 
     def cursor(self, *, prefix: Buffer = b"", start: Buffer = b"", stop: Buffer = b"") -> Cursor:
-        """Returns a cursor over a range, which can seek and turn."""
+        """Returns a cursor over a range, which can seek and move in both directions."""
         return Cursor(self._iterate(bounds_of(prefix, start, stop), False))
 
 
@@ -450,6 +450,6 @@ class Writer(Reader):
                 self.delete(key)
 
 
-# As bases, these would give the subclasses of programs another metaclass.
+# Inheriting from these classes would change the metaclass of applications' subclasses.
 Mapping.register(Reader)
 MutableMapping.register(Writer)

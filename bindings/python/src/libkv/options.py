@@ -73,7 +73,7 @@ class Tls:
 
     ca_file: PathName | None = None
     certificate_file: PathName | None = None
-    key_file: PathName | None = field(default=None, repr=False)  # it may be a key by mistake
+    key_file: PathName | None = field(default=None, repr=False)  # may hold the key by mistake
     ca: Buffer = b""
     certificate: Buffer = b""
     key: Buffer = field(default=b"", repr=False)
@@ -112,7 +112,7 @@ class Options:
     weight: int = 0
     cluster_key: Buffer = field(default=b"", repr=False)
     cluster_key_file: PathName | None = field(default=None, repr=False)  # instead of cluster_key
-    tls: Tls | None = None  # instead of either
+    tls: Tls | None = None  # instead of cluster_key or cluster_key_file
     trusted_network: bool = False
     create_cluster: bool = False
     client: bool = False

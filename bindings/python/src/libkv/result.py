@@ -40,7 +40,7 @@ class Result:
 
 
 def merged(merge: Merge | None, key: bytes, result: Result) -> Result:
-    """Returns a result whose siblings are merged, if possible. That expires with the last one."""
+    """Merges the siblings of a result, if possible. The value expires with the last sibling."""
     if merge is None or len(result.values) < 2:
         return result
     ends = [end for end in result.expires if end is not None]
@@ -68,7 +68,7 @@ class CompactReport:
     """The progress of a compaction, in bytes of tables."""
 
     bytes_read: int  # of the tables that were replaced
-    bytes_written: int  # of those that took their place; the difference was freed
+    bytes_written: int  # of the new tables; the difference was freed
     bytes_left: int  # of the tables that are still to be read
 
 

@@ -42,7 +42,7 @@ _random = random.Random()  # not the program's, whose seeded sequence must stay 
 
 
 def pause_after(failures: int, longest: float) -> float:
-    """Returns a random time to wait, so that those who have collided do not collide again."""
+    """Returns a random time to wait, so that callers that have collided do not collide again."""
     return _random.uniform(0, min(0.0001 * 2.0 ** min(failures, 20), longest))
 
 
@@ -186,7 +186,7 @@ class Store(Keyspace):
             tls_fields(options.tls),
             tuple(map(c_string, options.seeds)),
             options.merge is not None,
-            not _log.delivering.get(),  # a store for each line would cause lines without end
+            not _log.delivering.get(),  # a store opened by a log handler must not log, or it loops
         )
         super().__init__(handle, None, options.merge)
         self.cluster = Cluster(handle)
@@ -259,12 +259,12 @@ class Store(Keyspace):
 
     def dump(self, file: "SupportsWrite[bytes]") -> DumpReport:
         """Writes all keyspaces to a binary file, as kv_dump(). The caller flushes the file."""
-        raw = isinstance(file, io.RawIOBase)  # only such a file may take a part
+        raw = isinstance(file, io.RawIOBase)  # only a raw file may write a part of the data
 
         def write(data: bytes) -> None:
             while data:
                 count = file.write(data)
-                if type(count) is not int:  # a raw file would block; others need not count
+                if type(count) is not int:  # a raw file would block; others may return no count
                     count = 0 if raw else len(data)
                 if count < len(data) and not (raw and count > 0):
                     raise OSError(errno.EIO, f"the file has taken {count} of {len(data)} bytes")
