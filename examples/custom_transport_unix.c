@@ -62,7 +62,7 @@ struct unix_end {
     int listener, wake_fd, all;
     uint64_t deaf_until_ns; /* the listener is not watched until then; 0: it is watched */
     char address[ADDRESS_MAX + 1];
-    char user[32]; /* the identity of every peer (see 2.) */
+    char user[32]; /* the identity of every peer: all have this process's user id */
     struct link links[LINKS_MAX];
     char buffer[MESSAGE_MAX];
 };

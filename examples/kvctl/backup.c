@@ -16,7 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/** member NULL: the store in the directory. */
+/** Warns if a copy has tables that lack the current key. member NULL: the store of --dir. */
 static void warn_of_old_tables(const kv_member *member, const kv_statistics *stats)
 {
     if (stats->old_secret_bytes > 0)
@@ -63,7 +63,7 @@ static int back_up_member(const kvctl *ctl, const kv_member *member, const kv_op
 {
     const char *name = ctl->arguments[0];
     kv_statistics stats = KV_STATISTICS_INIT;
-    /* The conversion goes on meanwhile, so afterwards the node may have fewer than its copy. */
+    /* Count the old tables first: the node may rewrite them later, but its copy keeps them. */
     int err = kv_node_stats(ctl->store, member->node, op, &stats);
 
     if (err == KV_OK)
@@ -232,7 +232,7 @@ static void warn_of_single_replicas(kv *backup)
     free(spaces.at);
 }
 
-/** In a directory of root, libkv finds no other owner for the copy. */
+/** Notes that the copy belongs to root, as it does if root restores into a directory of root. */
 static void explain_owner(const char *backup, const char *dir)
 {
     struct stat from, to;

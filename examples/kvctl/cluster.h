@@ -39,7 +39,7 @@ const char *kvctl_state_name(uint8_t state);
  *  and its release reports the field. */
 bool kvctl_knows_encryption(const kv_member *member);
 
-/** Returns whether stat is a 0 for `encrypted`, which needs kvctl_knows_encryption() to be read. */
+/** Returns whether stat is `encrypted` with 0, which is valid only if kvctl_knows_encryption(). */
 bool kvctl_may_be_unreported(const kv_stat *stat);
 
 /** Returns true or false for member->encrypted, or null if that is unknown. */
@@ -98,7 +98,7 @@ const char *kvctl_space_title(const char *name);
  *  read_quorum and write_quorum. */
 typedef enum kvctl_quorums { KVCTL_AS_NUMBERS, KVCTL_AS_SET } kvctl_quorums;
 
-/** Ends a line of the standard output: with before and the policy, if that has any setting. */
+/** Prints `before` and the policy, unless the policy has no setting, and then ends the line. */
 void kvctl_print_policy(const char *before, const kv_policy *p, kvctl_quorums form);
 
 /** Returns an object with the name and the policy of a keyspace. */

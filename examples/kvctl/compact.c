@@ -15,7 +15,7 @@ static int read_stats(kv *db, const kv_member *member, const kv_op *op, kv_stati
     return member ? kv_node_stats(db, member->node, op, stats) : kv_stats(db, stats);
 }
 
-/** A compaction goes around damage, and succeeds. known: the damaged tables found before it. */
+/** Reports corrupt tables, which a compaction skips silently. known: their count before it. */
 static int check_damage(kv *db, const kv_member *member, const kv_op *op, uint64_t known)
 {
     kv_statistics stats = KV_STATISTICS_INIT;
@@ -33,7 +33,7 @@ static int compact(const kvctl *ctl, kv *db, const kv_member *member, const kv_o
     kv_compact_report r = KV_COMPACT_REPORT_INIT;
     const kv_range all = KV_RANGE_INIT, *range = kvctl_value(ctl, "keyspace") ? &all : NULL;
     kv_statistics before = KV_STATISTICS_INIT;
-    /* A directory was opened for this command, so all that its store has counted is news. */
+    /* A local store was opened for this command, so its counters have begun at 0. */
     int err = member ? read_stats(db, member, op, &before) : KV_OK;
 
     if (err == KV_OK)

@@ -45,7 +45,7 @@ bool dashboard_is_healthy(const dashboard_poll *poll);
 
 /* --- Texts (dashboard_text.c). Any thread. ------------------------------------------------- */
 
-/** A text that grows in memory. It must not move between its two calls. */
+/** A text that grows in memory. The struct must not move while it is open. */
 typedef struct dashboard_text {
     FILE *out;
     char *data;
@@ -60,7 +60,7 @@ char *dashboard_text_close(dashboard_text *text);
 /** Returns any text as printable UTF-8, like kvctl_print_text(). The caller frees it. */
 char *dashboard_printable(const char *text);
 
-/** The same as a string of JSON. */
+/** Like dashboard_printable(), but returns a JSON string. */
 json_t *dashboard_json_text(const char *text);
 
 /** Returns the value as text, and releases it. The caller frees the text. */
@@ -116,7 +116,7 @@ typedef union dashboard_address {
  *  (dashboard_address.c) */
 bool dashboard_parse_address(const char *text, dashboard_address *address, int *port);
 
-/** The same, but returns false for an address that is not loopback. */
+/** Like dashboard_parse_address(), but returns false for an address that is not loopback. */
 bool dashboard_parse_loopback(const char *text, dashboard_address *address, int *port);
 
 typedef struct dashboard_server dashboard_server;

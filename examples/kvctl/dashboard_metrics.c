@@ -24,7 +24,7 @@ typedef struct printer {
     char name[NAME_MAX_LEN]; /* of the current metric */
 } printer;
 
-/** Different texts get different labels. */
+/** Prints a label. Its text is escaped reversibly, so different texts never get the same label. */
 static void print_label(FILE *out, const char *before, const char *name, const char *text)
 {
     dashboard_text escaped;

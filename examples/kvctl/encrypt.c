@@ -9,9 +9,9 @@
 
 #include <string.h>
 
-#define BUDGET_TABLES 8u /* a store writes tables of at least this part of its memory budget */
+#define BUDGET_TABLES 8u /* a full table has at least 1/BUDGET_TABLES of the memory budget */
 #define BUDGET_LEAST  ((size_t)4 << 20)
-#define TABLE_LEAST   ((size_t)2 << 20) /* the size of a full table with that budget */
+#define TABLE_LEAST   ((size_t)2 << 20) /* the size of a full table with BUDGET_LEAST */
 
 int kvctl_use_store_keys(kvctl *ctl, kv_options *options)
 {
@@ -118,7 +118,7 @@ static int encrypt_store(kvctl *ctl, kv_options options, kv_statistics *stats)
                       : kvctl_check(err, "encrypt %s", dir);
     if (err == KV_EKEY)
         kvctl_note("--old-store-key-file names the present key; leave it out for a plain store");
-    /* A compaction goes around damage, and succeeds. */
+    /* A compaction skips corrupt tables, and still succeeds. */
     if (code == KVCTL_OK && !kvctl_value(ctl, "no-compact") && stats->damaged_tables > 0)
         code = kvctl_fail(KVCTL_DAMAGED, "an old table is damaged; see kvctl verify --help");
     if (code == KVCTL_OK && !kvctl_value(ctl, "no-compact") && stats->old_secret_bytes > 0)

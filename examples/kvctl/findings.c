@@ -115,7 +115,7 @@ static void add_members(json_t *all, const kvctl_members *members, const struct 
     for (size_t i = 0; i < members->count; i++) {
         const kv_member *m = &members->at[i];
 
-        /* A member that awaits a newer ring has both bits, and one finding. */
+        /* A member that awaits a newer ring has STARTING and REQUESTS, but gets one finding. */
         if (!(m->problems & kind->bit) ||
             (kind->bit == KV_HEALTH_STARTING && (m->problems & KV_HEALTH_REQUESTS)))
             continue;

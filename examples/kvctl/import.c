@@ -15,7 +15,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#define PROGRESS_RECORDS 256u /* between two looks at the position in the file */
+#define PROGRESS_RECORDS 256u /* records between two checks of the position in the file */
 
 enum duplicates { REFUSE, KEEP_FIRST, KEEP_LAST };
 

@@ -29,7 +29,7 @@ static void print_value(char *text, size_t size, uint64_t value, bool is_quorum)
         snprintf(text, size, "%" PRIu64, value);
 }
 
-/** given 0: the option is missing. */
+/** Warns if an option differs from the stored policy. given 0: the option was not given. */
 static void warn_of_option(const char *name, const char *option, uint64_t has, uint64_t given)
 {
     bool is_quorum = strstr(option, "quorum");

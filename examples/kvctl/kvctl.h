@@ -145,7 +145,7 @@ struct kvctl {
     } given[KVCTL_GIVEN_MAX];
     size_t given_count;
     kv *space;
-    bool read_only; /* of store */
+    bool read_only; /* store was opened for reading only */
     bool frozen;    /* store shows one moment of a directory that another program writes */
     char *seeds[KVCTL_SEEDS_MAX];
     size_t seed_count;
@@ -169,7 +169,7 @@ int kvctl_parse(kvctl *ctl, int argc, char **argv);
 /** Returns the last argument of an option, "" if it takes none, or NULL if it was not given. */
 const char *kvctl_value(const kvctl *ctl, const char *name);
 
-/** The same for an option that may be repeated: returns its argument number index, from 0. */
+/** Like kvctl_value() for a repeated option: returns its argument number index, from 0. */
 const char *kvctl_value_at(const kvctl *ctl, const char *name, size_t index);
 
 /** Adds an option as if it stood at the end of the command line, and copies value. */
@@ -193,7 +193,7 @@ void kvctl_complete(int count, char **words);
 
 typedef enum kvctl_access {
     KVCTL_READ,           /* a directory is opened with KV_READ_ONLY, or KV_FROZEN if in use */
-    KVCTL_READ_FILES,     /* the same without the note that a node is only one replica */
+    KVCTL_READ_FILES,     /* like KVCTL_READ, without the note that a node is only one replica */
     KVCTL_WRITE,          /* the store and the keyspace must exist */
     KVCTL_CREATE_ORDERED, /* like KVCTL_CREATE, but in a cluster the keyspace must exist */
     KVCTL_CREATE /* creates the store in a directory, and the keyspace, if they are missing */
@@ -223,7 +223,7 @@ int kvctl_target_options(kvctl *ctl, kv_options *options);
     {"table-format", 0, "1|2", "1: for releases before 0.5.0; 2: upgrade the directory"}
 /* clang-format on */
 
-/** Adds the flag of that option to options. */
+/** Adds the flag that --table-format selects to options. */
 int kvctl_use_table_format(const kvctl *ctl, kv_options *options);
 
 /** Set the fields of options from --seeds, and from the options of KVCTL_CREDENTIALS. ctl owns the
@@ -255,8 +255,8 @@ void kvctl_log(void *user, int level, const char *message);
     {"plain", 0, NULL, "write the data of an encrypted store without encryption"}
 /* clang-format on */
 
-/** Sets the keys of options from the first two of these. They are valid until they are wiped, which
- *  the frame does after the command. */
+/** Sets the keys of options from --store-key-file and --old-store-key-file. They are valid until
+ *  the frame wipes them after the command. */
 int kvctl_use_store_keys(kvctl *ctl, kv_options *options);
 void kvctl_wipe_store_keys(kvctl *ctl);
 
@@ -273,10 +273,10 @@ int kvctl_allow_plain_output(const kvctl *ctl);
  *  message are escaped. Any thread. */
 KVCTL_PRINTF(1, 2) void kvctl_note(const char *format, ...);
 
-/** The same, and returns code. */
+/** Prints like kvctl_note(), and returns code. */
 KVCTL_PRINTF(2, 3) int kvctl_fail(int code, const char *format, ...);
 
-/** The same with a pointer to the command's help. Returns KVCTL_USAGE. */
+/** Prints like kvctl_note(), with a reference to the command's help. Returns KVCTL_USAGE. */
 KVCTL_PRINTF(2, 3) int kvctl_usage(const kvctl *ctl, const char *format, ...);
 
 /** Returns the exit code for err, which the last call of libkv has returned. Unless that is KV_OK,
@@ -334,7 +334,7 @@ bool kvctl_is_utf8(const void *data, size_t len);
  *  \n, \r or \xHH. Any thread. */
 void kvctl_print_escaped(FILE *out, const void *data, size_t len);
 
-/** The same, but does not double backslashes, so the output is only for display. Any thread. */
+/** Like kvctl_print_escaped(), but only for display: backslashes are not doubled. Any thread. */
 void kvctl_print_text(FILE *out, const char *text);
 
 /** Reverses kvctl_print_escaped() in place, and sets *len. Returns false for an unknown escape. Any
@@ -361,7 +361,7 @@ void kvctl_print_json(json_t *value);
 /** Sets *out to the bytes that an argument stands for. With --escaped it converts text in place. */
 int kvctl_argument_bytes(const kvctl *ctl, char *text, kv_slice *out);
 
-/** The same for a key. Refuses a length that no key has, so that no store is created for it. */
+/** Like kvctl_argument_bytes(), but refuses an invalid key length before a store is created. */
 int kvctl_argument_key(const kvctl *ctl, char *text, kv_slice *out);
 
 /** Sets the members for a value and its expiry. */
@@ -370,7 +370,7 @@ void kvctl_json_set_value(json_t *object, const kv_value *value);
 /** Prints a key with its value and expiry as a line of JSON. value NULL: only the key. */
 void kvctl_print_json_entry(kv_slice key, const kv_value *value);
 
-/** The same with --json. Otherwise prints a line of the key, a tab and the value, with escapes. */
+/** Prints a line of the key, a tab and the value, with escapes; with --json, a line of JSON. */
 void kvctl_print_entry(const kvctl *ctl, kv_slice key, const kv_value *value);
 
 #endif

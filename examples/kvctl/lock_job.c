@@ -136,7 +136,7 @@ int lock_job_open(lock_job *job, char **words, int64_t grace_ms)
         if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDWR | O_CLOEXEC) < 0)
             return kvctl_fail_system("open", "/dev/null");
     signal(SIGCHLD, SIG_DFL); /* if it is ignored, children have no status */
-    kvctl_adopt_orphans();    /* (3) */
+    kvctl_adopt_orphans();    /* the job ends only when all its processes have ended */
     job->command = fork_group(&job->to_command);
     if (job->command == 0)
         _exit(run_command(job->to_command, words));
@@ -219,7 +219,7 @@ static bool has_ended(lock_job *job)
            !kvctl_has_orphans(job->command);
 }
 
-/** Returns false unless the first group had the terminal. */
+/** Gives the terminal to the process group `to`. Returns false unless `from` had it. */
 static bool pass_terminal(const lock_job *job, pid_t from, pid_t to)
 {
     return job->terminal >= 0 && tcgetpgrp(job->terminal) == from &&

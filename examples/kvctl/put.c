@@ -77,7 +77,7 @@ static int run(kvctl *ctl)
         code = read_value(&input, &value.len);
         value.data = input;
     }
-    /* A get that feeds the standard input has written the context only at the end of that. */
+    /* A get that feeds the standard input may write the context until that input ends. */
     if (code == KVCTL_OK)
         code = kvctl_read_context(ctl, &op, &context);
     if (code == KVCTL_OK)

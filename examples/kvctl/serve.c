@@ -213,7 +213,7 @@ static int await_silence(kvctl *ctl, server *s, kvctl_members *members, uint64_t
  *  all, it decides the losses, and the node stays in its cluster. */
 static int go_on_without_lost(kvctl *ctl, server *s)
 {
-    uint64_t nodes[KVCTL_GIVEN_MAX] = {0}; /* ends with 0: --dir and --listen are options, too */
+    uint64_t nodes[KVCTL_GIVEN_MAX] = {0}; /* ends with 0: not all options can be --lost */
     kvctl_members members = {0};
     bool decided = true;
     int code = await_silence(ctl, s, &members, nodes);
@@ -283,7 +283,7 @@ static int run(kvctl *ctl)
     if (code != KVCTL_OK)
         return code;
     check_checkpoint_dir(s.options.checkpoint_dir);
-    if (!s.options.store_key.data) /* no refusal, because an existing plain node must start (2) */
+    if (!s.options.store_key.data) /* only a warning: an existing plain node must still start */
         tool_warn_of_unused_key("without --store-key-file, this node does not encrypt its files");
     code = serve(ctl, &s);
     /* The store logs through s, so the frame would close it too late. */

@@ -151,7 +151,7 @@ static int run_lines(kvctl *ctl, input *in)
         code = read_words(in);
         if (code == KVCTL_OK && in->count > 0)
             code = run_words(ctl, in);
-        if (ctl->frozen) /* the next line must see the writes until then */
+        if (ctl->frozen) /* reopen, so that the next line sees the other program's new writes */
             kvctl_close(ctl);
         if (fflush(stdout) != 0 || ferror(stdout))
             return kvctl_fail(code > KVCTL_NO ? code : KVCTL_FAILED,

@@ -78,8 +78,8 @@ int kvctl_use_seeds(kvctl *ctl, kv_options *options)
 
 /* --- Stores -------------------------------------------------------------------------------- */
 
-/** libkv goes on asking a seed whatever its fault, so only the detail tells the faults apart that
- *  another run would meet again. A name that does not resolve may do so later. */
+/** libkv retries a seed after any failure, so only the detail shows whether the failure is
+ *  permanent. A name that does not resolve counts as temporary. */
 static int await_cluster(kv *db)
 {
     int err = kv_wait_cluster(db, NULL), code = kvctl_check(err, "reach the cluster");
