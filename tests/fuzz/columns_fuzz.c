@@ -42,7 +42,7 @@ static void check_payload(kvi_slice raw)
     kvi_sst_entry e;
 
     if (!kvi_sst_layout_open(raw, &l)) {
-        KVI_ASSERT(kvi_get_u32(kvi_slice_bytes(raw) + sizeof l.count) > raw.len); /* the skip */
+        KVI_ASSERT(kvi_get_u32(kvi_slice_bytes(raw) + sizeof l.count) > raw.len); /* skip field */
         return;
     }
     for (uint32_t i = 0; i < l.count; i++)

@@ -316,7 +316,7 @@ static void ask_read(kvi_effects *e, kvi_store_read *r)
 
 static void ask_write(kvi_effects *e, kvi_store_write *w)
 {
-    uint8_t trial[KVI_RECORD_KEY_LEN]; /* one write puts and removes it */
+    uint8_t trial[KVI_RECORD_KEY_LEN]; /* the key that one write may both put and remove */
 
     kvi_record_key(KVI_RECORD_TRIAL, trial);
     KVI_ASSERT(w->count > 0 && w->done);

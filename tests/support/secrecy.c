@@ -33,7 +33,7 @@ static struct {
     bool mark_begins[1 << 16]; /* by its first two bytes */
     char texts[TEXTS_MAX][KVI_KEY_TEXT_MAX];
     size_t text_count;
-    kv_log_fn *log; /* the machines' own */
+    kv_log_fn *log; /* the log function that the machines had before */
 } run;
 
 static void violated(const char *what, const char *where)

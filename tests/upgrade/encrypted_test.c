@@ -49,8 +49,8 @@ static int try_open(const char *dir, uint32_t flags)
     return err == KV_OK ? released_close(db) : err;
 }
 
-/** Without the file `marked`, which has the format, a release may find no store, or a damaged one.
- *  It must not salvage it. */
+/** The file `marked` records the format. If it is lost, a release may find no store, or a damaged
+ * one, but must not salvage the store. */
 static void check_refused(const char *store, uint32_t flags, const char *marked)
 {
     static const char *const LOST[] = {"", "db/MANIFEST-*", "db/CURRENT",

@@ -13,7 +13,7 @@
 #define OUTSIDER     3u   /* a node that joins later, or a client */
 #define ADMIN        4u   /* only has the address of the test's client */
 #define NO_ANSWER_MS 200u /* timeout of a read that the members ignore */
-#define OLD_KEYS     12u  /* that the client of a release uses after the change */
+#define OLD_KEYS     12u  /* keys that the client of a release uses after the change */
 
 /* Sets up members that pass a policy of n replicas at each start. */
 static metal *new_cluster(uint8_t n)

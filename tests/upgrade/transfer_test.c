@@ -9,7 +9,7 @@
 #include "system/base/base.h"
 #include "upgrade/releases.h"
 
-/* Returns true if all running nodes see as many members with partitions. */
+/* Returns true if each of the *user running nodes sees that many members with partitions. */
 static bool all_own_partitions(metal *m, void *user)
 {
     const unsigned *running = user;
@@ -196,7 +196,7 @@ static void strip_beside(const char *release, uint8_t conflict)
         metal_await_value(m, 2, metal_key_of(i), i % 2 ? metal_text_of(i, 1) : NULL, &like);
     metal_close(m, 1);
     metal_close(m, 2);
-    for (unsigned i = 0; i < 3; i++) { /* alone, so that it shows what it had */
+    for (unsigned i = 0; i < 3; i++) { /* each runs alone, so no peer changes its data */
         reopen_as(m, i, NULL);
         cr_assert(is_stripped(m, i, METAL_STORED), "node %u has an expired value", i);
         metal_close(m, i);

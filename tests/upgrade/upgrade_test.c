@@ -174,7 +174,7 @@ static void upgrade_under_clients(const char *older, const char *newer)
     be_client(m, 3, older);
     be_client(m, 4, NULL);
     metal_open_all(m);
-    for (unsigned i = 0; i < 5; i++) /* it is accepted as a member */
+    for (unsigned i = 0; i < 5; i++) /* until each node or client is admitted */
         metal_await_put(m, i, metal_key_of(METAL_KEYS + i), "text", &like);
     write_and_read(m, version++);
     for (unsigned i = 0; i < 3; i++) {

@@ -162,7 +162,7 @@ Test(priority, the_first_submitter_has_no_influence, TAGS(clock))
 }
 
 typedef struct setting {
-    int opener;      /* its policy; SCHED_OTHER: as it is */
+    int opener;      /* the policy of the opening thread; SCHED_OTHER: unchanged */
     uint32_t filter; /* 0: none */
     int expected;    /* the policy of the library's threads */
 } setting;

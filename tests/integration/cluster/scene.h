@@ -47,7 +47,7 @@ typedef struct state {
 /* The state of a key, as its only writer knows it. */
 typedef struct record {
     state now, before;
-    bool unsure; /* it may be either; the key is not written again */
+    bool unsure; /* the state is `now` or `before`; the key is not written again */
     size_t context_len;
     uint8_t context[CONTEXT_MAX];
 } record;

@@ -39,7 +39,7 @@
 
 static _Thread_local bool in_step;
 static const char *offender;   /* the last call inside a step */
-static atomic_uint hints;      /* of any thread */
+static atomic_uint hints;      /* read hints that any thread has given */
 static _Atomic uint64_t space; /* the free bytes that the disk reports; 0: the true ones */
 static atomic_bool is_renewed, is_done;
 static char dir[256], key_file[300], address[32], failure[600];

@@ -25,7 +25,7 @@
 #define WRITERS        4u
 #define PUTS           100u /* of each writer */
 #define REFUSED_ONE_IN 37u
-#define REFUSED_FIRST  10u /* each writer alone makes more syncs */
+#define REFUSED_FIRST  10u /* first refused call; each writer makes more syncs */
 #define RESUME_SECONDS 30.0
 
 /* With 64-bit file offsets, the C library's functions have other names, which the declarations map
@@ -71,7 +71,7 @@ int fdatasync(int fd)
     return -1;
 }
 
-#ifdef KVI_SUBSTITUTES /* they sync files by the call that Linux uses for directories */
+#ifdef KVI_SUBSTITUTES /* that build syncs files with fsync(), not only directories */
 int fsync(int fd)
 {
     struct stat st;

@@ -42,7 +42,7 @@
 #define BUSY_SYNCS   16u   /* one write in this many is synced */
 #define BUSY_BESIDE  32u   /* the busy stores run beside this many sessions of quiet ones */
 #define SMALL_KEYS   600u
-#define KILL_MAX_US  300000u /* after which the small store is killed */
+#define KILL_MAX_US  300000u /* longest time until the small store is killed */
 #define LOOP_MAJOR   7u
 #define DISPOSABLE   "DISPOSABLE"
 
@@ -68,7 +68,7 @@ static size_t value_of(unsigned store, uint64_t write, uint8_t out[PAGE])
     if (keys == UINT64_MAX)
         return len;
     len = kvi_max_size(len, sizeof write);
-    for (size_t i = 0; i < len; i++) /* they must not compress */
+    for (size_t i = 0; i < len; i++) /* values must be incompressible */
         out[i] = (uint8_t)kvi_mix64(write * PAGE + i);
     kvi_put_be64(out, write);
     return len;
@@ -157,7 +157,7 @@ static void live(unsigned store, bool closes)
                 (unsigned long long)a->begun);
         _exit(1);
     }
-    a->synced = found; /* what a session has shown must stay */
+    a->synced = found; /* a write that was visible must survive later sessions */
     a->begun = found;
     for (unsigned i = 0; i < (store < QUIET ? QUIET_WRITES : BUSY_WRITES); i++)
         write_one(db, store);

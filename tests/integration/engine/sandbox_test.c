@@ -198,7 +198,7 @@ static void scan_across_flush(kv *db)
     kv_iter_close(it);
 }
 
-/* It gives read hints even if the page cache has the tables. */
+/* A backward scan gives read hints even if the page cache has the tables. */
 static void scan_backward(kv *db)
 {
     kv_entry entry = KV_ENTRY_INIT;
@@ -446,14 +446,14 @@ Test(sandbox, an_io_error_is_no_refusal, TAGS(clock))
         expect_error(use_node, "statx", EIO, KV_EIO);
 }
 
-/* NFS reports a write that its server has rejected in this way, and a second sync succeeds. */
+/* NFS reports a write that its server has rejected by these errors, and a second sync succeeds. */
 Test(sandbox, a_sync_that_has_run_was_not_refused, TAGS(clock))
 {
     expect_error(use_store, "fdatasync of a file", EACCES, KV_EACCES);
     expect_error(use_store, "fdatasync of a file", EINVAL, KV_EIO);
 }
 
-/* A log stays open while it gets its name. Ends with KV_EIO if the detail has that name. */
+/* A log is renamed while it is open. Ends with KV_EIO if the error detail has its current name. */
 static void fail_after_opening(void)
 {
     const char *named;

@@ -58,7 +58,7 @@ bool kvt_seccomp_read_manual(kvt_calls *for_store, kvt_calls *for_tcp, kvt_calls
 #include <sys/syscall.h>
 #include <time.h>
 
-/* It matches a call if the low half of one argument, masked, has the value. */
+/* A rule matches a call if the low 32 bits of the argument, masked, equal the value. */
 typedef struct rule {
     const char *name;
     uint32_t number, argument, mask, value;

@@ -41,7 +41,7 @@ bool kvt_seccomp_read_manual(kvt_calls *for_store, kvt_calls *for_tcp, kvt_calls
  *  false if the name is unknown, or if the kernel rejects the filter. */
 bool kvt_seccomp_deny(const char *name, int errnum);
 
-/** The same for all system calls except these, and exit_group. Flags are not filtered. */
+/** Makes all system calls fail with errnum, except `calls` and exit_group. Filters no flags. */
 bool kvt_seccomp_allow_only(const kvt_calls *calls, int errnum);
 
 /** Returns the name of a system call, or "?". */

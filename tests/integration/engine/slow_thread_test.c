@@ -241,7 +241,7 @@ static int commit(void)
     return kv_txn_commit(txn, NULL, NULL);
 }
 
-/** Returns the result of call, which has to wait for the write of slow. That ends with error. */
+/** Returns the result of `call`, which waits for the write of `slow`. That write gets `error`. */
 static int call_during(int (*slow)(void), int error, int (*call)(void))
 {
     kv_op op = KV_OP_INIT;
@@ -305,7 +305,7 @@ static int get(void)
     return check_cold(kv_get(s.db, "cold1500", 8, NULL, &r), &r);
 }
 
-/* Its range tombstone is in a memtable that the get does not keep. */
+/* The key's range tombstone is in a memtable that the get does not keep. */
 static int get_deleted(void)
 {
     return kv_get(s.db, "cold2500", 8, NULL, NULL) == KV_ENOTFOUND ? KV_OK : KV_ECORRUPT;

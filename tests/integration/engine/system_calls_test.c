@@ -40,7 +40,7 @@ static struct {
     bool armed;
     bool late;   /* only its sync fails: its bytes are in the page cache */
     bool lasts;  /* the next plain write fails too */
-    bool struck; /* that plain write is due */
+    bool struck; /* the synced write has failed, and the next plain write must fail */
 } full;
 
 /* A page cache that has only the prefetched bytes at the start of each file. */

@@ -105,7 +105,7 @@ typedef struct guest_actor {
     kv_health health;
     sem_t answered;
     _Atomic unsigned pending; /* submitted requests */
-    int allowed;              /* the code besides KV_OK that they may have */
+    int allowed;              /* the code besides KV_OK that a submitted request may return */
     char key[32];
     char path[GUEST_PATH_MAX];
 } guest_actor;
@@ -183,8 +183,7 @@ int guest_submit(guest_actor *a, kv *db, const kv_request *request, uint64_t *ti
 /** Waits for the actor's requests. The loop's thread of a stepped store steps it meanwhile. */
 void guest_await(guest_actor *a);
 
-/** Waits likewise until fd is readable, at most for ms; -1: without a limit. Only the loop's
- *  thread. */
+/** Steps or sleeps until fd is readable, for at most ms (-1: no limit). Loop's thread only. */
 void guest_await_fd(int fd, int ms);
 
 /* --- meters.c --- */

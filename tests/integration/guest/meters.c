@@ -19,7 +19,7 @@
 #define PRINTED_MAX   40u /* violations */
 #define STACK_BYTES   ((size_t)256 << 10)
 #define PAINT         0xa5
-#define OF_LIBUV      2u /* descriptors that it keeps for the whole process */
+#define OF_LIBUV      2u /* descriptors that libuv keeps for the whole process */
 #define STEP_ATTEMPTS 4u
 
 static const char *const meter_names[GUEST_METERS] = {

@@ -1,5 +1,5 @@
 /*
- * The rows of the calls on clusters and transports. A standalone store must refuse the first. See
+ * The rows of the calls on clusters, which a standalone store must refuse, and on transports. See
  * guest.h.
  */
 #include "integration/guest/guest.h"

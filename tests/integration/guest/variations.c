@@ -183,7 +183,7 @@ static void late(guest_actor *a)
 typedef struct place {
     const guest_row *row;
     guest_pause pause;
-    unsigned count; /* of such calls, from which one is drawn; 0: pause.skipped is set */
+    unsigned count; /* matching calls, from which one is drawn; 0: pause.skipped is set */
 } place;
 
 static place places[PLACES_MAX];
@@ -221,7 +221,7 @@ static bool run_with_tracer(guest_actor *a, const guest_row *row, enum guest_pau
     return was_paused;
 }
 
-/* Lists both sides of each system call of a row or, unless `each`, of each kind of system call. */
+/* Adds pauses before and after each system call of a row or, unless `each`, each kind of call. */
 static void find_places(guest_actor *a, const guest_row *row, bool each)
 {
     set_where("%s", row->name);
@@ -238,7 +238,7 @@ static void find_places(guest_actor *a, const guest_row *row, bool each)
     }
 }
 
-/* Returns whether a thread is likely to hold something there that others need. */
+/* Returns whether a thread in this system call is likely to hold something that others need. */
 static bool is_promising(unsigned syscall)
 {
     return syscall == SYS_pread64 || syscall == SYS_pwrite64 || syscall == SYS_pwritev2 ||

@@ -103,7 +103,7 @@ TEST(dump_goes_through_a_cluster_and_back, TAGS(clock))
     EXITS(3, "No space", "kvctl dump -d db >/dev/full");
 }
 
-/* The limit ends the program by a signal. */
+/* The limit on the size of files ends the program by a signal. */
 TEST(output_that_a_signal_cuts_off_leaves_no_file, TAGS(clock))
 {
     PRINTS("", "head -c 300000 /dev/urandom | kvctl put -d db a");

@@ -259,7 +259,7 @@ TEST(encrypt_fails_if_a_plain_table_cannot_be_deleted)
     make_keys();
     need_strace();
     PRINTS("", "kvctl put -d db a CONFIDENTIAL && kvctl compact -d db >report");
-    for (int i = 0; i < 2; i++) /* the second run finds it as an orphan */
+    for (int i = 0; i < 2; i++) /* the second run finds the old table as an orphan */
         EXITS(i ? 5 : 3, "old files are left",
               "ASAN_OPTIONS=detect_leaks=0 strace -f -o ../trace -e inject=unlinkat:error=EIO "
               "-P $(cd db && ls *.sst | head -n 1) kvctl encrypt -d db" KEY);

@@ -12,7 +12,7 @@
 
 #define TEST(...) Test(kvctl_move, __VA_ARGS__, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
 
-/* Writes the blocks to the files step1 and step2. */
+/* Writes the shell blocks of that section of the manual to the files step1 and step2. */
 #define EXTRACT                                                                                    \
     "sed 's/10\\.0\\.0\\.\\([14]\\):7000/$A\\1/g; s|/mnt/||g' \"$GUIDE\" | awk '/^## / { s = $0 }" \
     " /^```/ { on = s == \"## Moving a node\" && /sh$/; n += on; next }"                           \

@@ -75,7 +75,7 @@ TEST(drill_leaves_the_live_cluster_alone, TAGS(clock))
     begin();
     for (unsigned i = 1; i <= 3; i++)
         EXITS(0, "second cluster", "kvctl restore --for drill -d n%u b%u/monday", i + 3, i);
-    /* Starts that fail do not use up the purpose. */
+    /* After failed starts, the restored directory must still start as a drill. */
     EXITS(2, "leave out", "kvctl serve -d n4 -l $A4 --key-file cluster.key --new-cluster");
     EXITS(0, "listen", "! kvctl serve -d n4 -l $A1 --key-file cluster.key");
     start(4);

@@ -63,8 +63,8 @@ static bool early_ended(metal *m, void *user)
     return ((early *)user)->left == 0;
 }
 
-/** Writes before any node knows that one has stopped. A node for which that one would coordinate
- *  may not learn the result of a write, but must say so in time. */
+/** Writes before any node knows that one has stopped. If the stopped node is the coordinator, the
+ * origin may not learn the result of a write, but must say so in time. */
 static void write_early(metal *m, const metal_request *like)
 {
     static early e;

@@ -66,7 +66,7 @@ enum {
     METAL_REPAIR = 15,
     /* Only at nodes of today: */
     METAL_STORED = 16, /* counts the stored values of a key, including expired ones */
-    METAL_SWEEP = 17   /* the same, and ends the wait before a sweep (tombstones/sweep.h, 3) */
+    METAL_SWEEP = 17   /* METAL_STORED, and ends the wait before a sweep (tombstones/sweep.h) */
 };
 
 typedef struct metal_request {

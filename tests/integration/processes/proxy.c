@@ -20,8 +20,8 @@ enum link { LINK_WELL, LINK_STALLED, LINK_CUT };
 /** One direction of a connection. */
 typedef struct way {
     size_t at, len; /* the bytes that wait to be written */
-    size_t ripe;    /* the end of those whose delay is over */
-    size_t next;    /* the end of those whose delay is over at due_ms */
+    size_t ripe;    /* the end of the bytes whose delay is over */
+    size_t next;    /* the end of the bytes whose delay is over at due_ms */
     uint64_t due_ms;
     bool ended;    /* the sender has closed its side */
     bool notified; /* the receiver has been told */

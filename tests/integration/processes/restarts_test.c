@@ -20,8 +20,8 @@
 #define STRONG_EVERY 3u /* of the keys, one in this many is in the strong keyspace */
 #define ROUNDS       2u
 #define NEAR_MS      1u /* the latency of a near link, one way */
-#define FAR_MS       8u /* the longest one */
-#define STAGGER_MS   4u /* between two of the first requests */
+#define FAR_MS       8u /* the longest latency of a link */
+#define STAGGER_MS   4u /* between the first requests to a restarted node */
 #define NOBODY       METAL_NODES_MAX
 
 typedef struct key {
@@ -31,7 +31,7 @@ typedef struct key {
     unsigned goal;    /* the version that the test waits for */
     unsigned node;    /* of its request in progress; NOBODY: it has none */
     bool has_put;     /* its last request is a put */
-    bool is_first;    /* that request was among the first of a node that has just started */
+    bool is_first;    /* its last request was among the first to a restarted node */
 } key;
 
 typedef struct load {

@@ -59,8 +59,8 @@ typedef struct kvt_history {
 /** first_seq: the store's sequence number in state 0. */
 void kvt_history_init(kvt_history *h, kvt_rng *rng, const kvt_key_shape *shape, unsigned spaces,
                       uint64_t first_seq);
-/** The same with the caller's keys, in any order, which lie in key_bytes. Takes over both arrays,
- *  which come from malloc(). */
+/** Like kvt_history_init(), with the caller's keys, in any order, which lie in key_bytes. Takes
+ * over both arrays, which come from malloc(). */
 void kvt_history_init_on(kvt_history *h, kvi_slice *keys, uint8_t *key_bytes, size_t count,
                          unsigned spaces, uint64_t first_seq);
 void kvt_history_deinit(kvt_history *h);
@@ -71,9 +71,9 @@ uint64_t kvt_history_begin(kvt_history *h, uint32_t ops);
 /** Adds an operation to the newest write. If several have the same key, the last one counts. */
 void kvt_history_put(kvt_history *h, unsigned space, size_t key, uint32_t len, int64_t expires_ms);
 void kvt_history_delete(kvt_history *h, unsigned space, size_t key);
-/** The same for a counter. */
+/** Adds a put of a counter to the newest write. */
 void kvt_history_put_number(kvt_history *h, size_t slot, int64_t number, int64_t expires_ms);
-/** The same for a version that a transaction has made before its write had a number. */
+/** Adds to the newest write a version that a transaction has made before that had a number. */
 void kvt_history_set(kvt_history *h, size_t slot, kvt_version v);
 
 /** Deletes all keys with low <= index < high. */

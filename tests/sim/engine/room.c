@@ -39,7 +39,7 @@ void kvt_room_set(kvi_sim_fs *disk, uint64_t bytes)
 
 uint64_t kvt_room_set_after_crash(kvi_sim_fs *disk, uint64_t bytes, uint64_t most)
 {
-    kvt_room_set(disk, bytes); /* for the whole pages */
+    kvt_room_set(disk, bytes); /* so that the usage below counts whole pages */
     kvt_room_set(disk,
                  kvi_min_u64(kvi_max_u64(bytes, kvi_sim_fs_used(disk) + KVT_ROOM_LEAST), most));
     return disk->faults.capacity;
@@ -48,8 +48,8 @@ uint64_t kvt_room_set_after_crash(kvi_sim_fs *disk, uint64_t bytes, uint64_t mos
 uint64_t kvt_room_needed(const kvt_machine *m)
 {
     const kvi_lsm *l = m->db->store->lsm;
-    /* The reserve lacks what began after the last measurement: a compaction, and the memtables.
-     * Their tables take space, and so do the rewrites of these. */
+    /* The reserve does not cover a compaction or memtables that began after the last measurement.
+     * Their tables take space, and so do the rewrites of these tables. */
     uint64_t memtables = (KVI_LSM_IMM_MAX + 1) * kvi_min_u64(l->shape.memtable_bytes, l->room.unit);
     uint64_t bytes = kvi_sim_fs_used(m->env.fs) + atomic_load(&l->disk_space.reserve) +
                      atomic_load(&l->disk_space.compacting) + 2 * memtables;

@@ -20,9 +20,9 @@
 
 typedef struct kvt_table_formats {
     uint32_t flags;       /* for the next open */
-    uint64_t least, most; /* of the format that it may find */
+    uint64_t least, most; /* bounds of the format that the next open may find */
     bool exists;          /* an open has succeeded */
-    bool upgrades;        /* in some session */
+    bool upgrades;        /* some session of this run upgrades the tables */
     kvt_rng rng;
 } kvt_table_formats;
 
@@ -32,8 +32,8 @@ void kvt_table_formats_begin(kvt_table_formats *f, uint64_t seed);
  *  one_in. */
 void kvt_table_formats_draw(kvt_table_formats *f, uint64_t one_in);
 
-/** Returns whether the store in path has a plain table of format 2, where that matters (3). Call it
- *  before an open, which deletes orphans. */
+/** Returns whether the store in path has a plain table of format 2, if it may be of format 1. Call
+ * it before an open, which deletes orphans. */
 bool kvt_table_formats_find_columns(const kvt_table_formats *f, kvi_sim_fs *fs, const char *path);
 
 /** Checks the format of a store that was just opened. Returns KV_EFORMAT with a detail if it is

@@ -1,5 +1,6 @@
 /*
- * The filter of submitted writes never names too early a write, and seldom too late a one.
+ * The filter of submitted writes never returns a ticket below that of the key's last write, and
+ * seldom a higher one.
  */
 #include <criterion/criterion.h>
 

@@ -105,7 +105,7 @@ static void check_locked_out_by(side *s)
 
 static void callee_drops(void)
 {
-    post(); /* it is not delivered, although it was sent in time */
+    post(); /* it was sent while the credential was valid, but is not delivered */
     check_locked_out_by(&callee);
 }
 

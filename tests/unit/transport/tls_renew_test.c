@@ -1,5 +1,5 @@
 /*
- * A TLS context whose files change, and whose certificates end. Each test runs in a directory of
+ * A TLS context whose files change, and whose certificates expire. Each test runs in a directory of
  * its own.
  */
 #include "tls_pair.h"
@@ -36,7 +36,7 @@ static void begin(void)
     kvt_tmpdir(dir, sizeof dir);
     cr_assert_eq(chdir(dir), 0);
     old_ca = kvt_authority_new("old");
-    /* As if the same command had made it. The certificates have no key identifiers. */
+    /* The new authority has the old one's name, and the certificates have no key identifiers. */
     new_ca = kvt_authority_new("old");
 }
 
@@ -281,7 +281,7 @@ Test(tls_renew, a_handshake_fails_if_its_authority_is_dropped_meanwhile, TAGS(cl
 
 /* --- Ends ------------------------------------------------------------------------------------- */
 
-/* Opens a self-signed certificate with a life of that many days, and returns its end. */
+/* Opens a self-signed certificate that is valid for `days` days, and returns its expiry. */
 static int64_t open_for(long days)
 {
     const struct kvi_tls_end *e;

@@ -487,8 +487,7 @@ Test(tls, garbage, TAGS(clock))
         hello = kvi_tls_pending(p.client);
         cr_assert_lt(hello.len, sizeof bytes);
         memcpy(bytes, hello.data, hello.len);
-        at = 5 + (size_t)(kvt_rng_next(&rng) % (hello.len - 5)); /* the header of a record is not
-                                                                    authenticated */
+        at = 5 + (size_t)(kvt_rng_next(&rng) % (hello.len - 5)); /* no MAC covers a record header */
         bytes[at] ^= (unsigned char)(1 + kvt_rng_next(&rng) % 255);
         if (i % 2 == 0)
             for (at = i % 4 == 0 ? 0 : 5; at < hello.len; at++)
@@ -526,7 +525,7 @@ Test(tls, threads_share_a_context, TAGS(clock))
     kvi_tls_free(tls);
 }
 
-#ifndef __APPLE__ /* it has no barriers */
+#ifndef __APPLE__ /* macOS has no pthread barriers */
 /* A thread of the host may outlive the store. The data that OpenSSL kept in it is freed when it
  * ends. */
 struct life {

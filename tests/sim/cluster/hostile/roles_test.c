@@ -164,7 +164,7 @@ static int weakest_for(const kvi_wire_message *m)
 
 enum guise {
     CLIENT,    /* with a session */
-    FRAGMENTS, /* the same, in two fragments */
+    FRAGMENTS, /* a client whose envelope has two fragments */
     APPLICANT, /* of no cluster */
     MEMBER,    /* with the id, the session and the address of a member */
     NEWER,     /* an unknown node with a newer ring document */
@@ -236,7 +236,7 @@ static void try_message(int role, enum guise guise, const kvi_wire_message *m)
     } else {
         inject(role, guise == MEMBER ? member : STRANGER, to, &w.envelope);
     }
-    if (guise != NEWER) /* that is a stranger, whose envelope is not read */
+    if (guise != NEWER) /* the envelope of an unknown node is not read */
         cr_assert_eq(denied() - before, guise == MEMBER || role > weakest_for(m),
                      "role %d, guise %d, %s: denied %llu times", role, (int)guise,
                      kvi_wire_kind_name(m->kind), (unsigned long long)(denied() - before));
@@ -251,7 +251,7 @@ static kvi_wire_message draw_message(enum kvi_wire_kind kind)
 
     if (kvt_rng_below(&w.draw.rng, 2))
         return m;
-    if (kind == KVI_WIRE_WATCH) { /* it asks for a stream */
+    if (kind == KVI_WIRE_WATCH) { /* the message asks for a new stream */
         m.u.watch.stream = 0;
         m.u.watch.ends = false;
     } else if (kind == KVI_WIRE_REGISTER) {
@@ -492,7 +492,7 @@ Test(c8_roles, only_the_credential_of_a_node_makes_a_member)
     end();
 }
 
-/* The node's messages are all that a member sends, so they would keep it alive. */
+/* Node 2 sends all that a member sends, but with an admin's role. That must not keep it alive. */
 Test(c8_roles, messages_in_the_name_of_a_member_are_no_sign_of_life)
 {
     begin(1);

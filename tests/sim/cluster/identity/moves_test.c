@@ -122,7 +122,7 @@ MOVES_TEST(nodes_move_one_by_one_and_swap_addresses)
     expect_members(nodes, there);
 }
 
-/* It knows the others only at their former addresses, and they do not ping a removed node. */
+/* The removed node knows the others only at their former addresses, and they do not ping it. */
 MOVES_TEST(a_node_learns_of_its_removal_after_all_others_have_moved)
 {
     static const char *const there[] = {"n0", "n1", "n2"};

@@ -97,7 +97,7 @@ Test(start, health_names_a_member_that_meets_the_others, .init = begin_machines,
     start(2, 3, 0);
     while (waits_for(2) != KV_WAITS_FOR_PEERS)
         kv_sim_run(sim, SECOND / 100000);
-    kv_sim_pause(sim, 1, 1); /* it has confirmed the directory, so it is awaited */
+    kv_sim_pause(sim, 1, 1); /* node 1 has confirmed the directory, so node 2 waits for it */
     kv_sim_run(sim, SECOND / 20);
     OK(kv_cluster_health(machines[0], &(kv_op){.size = sizeof(kv_op), .timeout_ms = 300}, &health,
                          NULL, NULL));

@@ -25,7 +25,7 @@ typedef struct trial {
     ward w;
     unsigned sick, asker;
     bool starves;
-    unsigned ms;       /* that run_ms() has run */
+    unsigned ms;       /* time that has passed in run_ms() */
     unsigned messages; /* from the asker to the sick node */
 } trial;
 
@@ -73,7 +73,7 @@ static void move_keys_to_disk(trial *t)
     kv_sim_run(t->w.sim, 15 * SECOND);
 }
 
-/* The order of the two decides whether the first puts wait for a read, or for a write. */
+/* The order of puts and gets decides whether the first puts wait for a read, or for a write. */
 static void use_own_disk(trial *t)
 {
     bool puts_first = ward_draw(&t->w, 2);

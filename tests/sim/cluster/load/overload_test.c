@@ -148,7 +148,7 @@ Test(overload, burst_on_a_lan_is_not_refused, .init = begin, .fini = end)
     cr_assert_eq(stored, 1000);
 }
 
-/* Gossip still knows the round trip of the LAN. */
+/* The links become longer, while gossip still has the round-trip time of the LAN. */
 Test(overload, a_longer_distance_is_no_queue, .init = begin, .fini = end)
 {
     const kvi_sim_link_shape shape = {.far_ns = 125 * KVI_MS_NS};
@@ -228,8 +228,7 @@ static uint64_t longest_queue_ns(void)
     return empty_ns - sim->world.now_ns;
 }
 
-/* A round of anti-entropy would send the same objects, in bursts.
- * One of those takes longer than the hints may. */
+/* Anti-entropy would send the same objects, in bursts that take longer than the hints may. */
 static void postpone_rounds(void)
 {
     for (unsigned i = 0; i < MACHINES; i++)

@@ -4,14 +4,14 @@
 #include "sim/cluster/recovery/recovery.h"
 
 #define TICK_NS       (50 * C10_MS)
-#define TURN_NS       (2 * C10_MS) /* for which a slow node runs */
-#define CLOCK_MID_MS  20000        /* the amount of a clock that is right */
-#define FLOOD_NS      (4 * C10_S)  /* then only the narrow links remain */
+#define TURN_NS       (2 * C10_MS) /* how long a slow node runs in each period */
+#define CLOCK_MID_MS  20000        /* the c10_fault.amount that means no clock jump */
+#define FLOOD_NS      (4 * C10_S)  /* length of a flood; the narrow links outlast it */
 #define FLOOD_PUTS    4u           /* in a tick */
-#define QUEUE_SECONDS 20u          /* that a narrow link needs for its full queue */
+#define QUEUE_SECONDS 20u          /* time to drain the full queue of a narrow link */
 #define OTHER_KEYS    32u
-#define NOTICE_NS     (10 * C10_S) /* in which all must have noticed that a node is slow */
-#define RETURN_NS     (3 * C10_S)  /* the same for a node that is back */
+#define NOTICE_NS     (10 * C10_S) /* time for all stores to notice a slow node */
+#define RETURN_NS     (3 * C10_S)  /* time for all to notice that a node is gone or back */
 #define COMPARE_NS    (10 * C10_S) /* until a repair begins */
 
 static kvi_sim_fs *disk_of(c10_run *r, unsigned machine)

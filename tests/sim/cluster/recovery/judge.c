@@ -9,14 +9,14 @@
 
 #include "sim/cluster/recovery/recovery.h"
 
-#define TIME_FREE_NS   (2 * C10_MS)  /* and a round trip, in the mean of a kind at a machine */
-#define EVENT_FREE_NS  (10 * C10_MS) /* and a round trip */
+#define TIME_FREE_NS   (2 * C10_MS)  /* allowed rise of a mean latency, plus a round trip */
+#define EVENT_FREE_NS  (10 * C10_MS) /* allowed rise of an event's delay, plus a round trip */
 #define BYTES_FREE     4000u
 #define ANSWER_BYTES   1000u
 #define REPLICAS       3u
 #define REPLICA_PAIRS  (REPLICAS * (REPLICAS - 1) / 2)
-#define WRITERS_BYTES  100u /* by which the list of the writers of a strong key may grow */
-#define CONFLICT_TRIPS 6u   /* that one conflict of two requests may cost */
+#define WRITERS_BYTES  100u /* allowed growth of a strong key's list of writers */
+#define CONFLICT_TRIPS 6u   /* round trips that a conflict of two requests may cost */
 #define SLOW_PART      10u  /* one in this number of gets may wait for a sick node */
 #define HANG_FAILURES  2u   /* puts that are in progress when a node finds that its disk hangs */
 #define CATCH_UP_PART  50u  /* one in this number of requests may fail while a node catches up */
@@ -135,7 +135,7 @@ void c10_judge_during(c10_run *r)
         judge_failures(r, C10_RULE_HANG, &t, HANG_FAILURES);
 }
 
-/* The node's part of the workload is less than all stores have sent for it before the faults. */
+/* The workload adds to the node's bytes, at most at the rate of all stores before the faults. */
 void c10_judge_hinted(c10_run *r)
 {
     uint64_t workload = r->before.sent * (c10_now(r) - r->returned_ns) / C10_MEASURE_NS;

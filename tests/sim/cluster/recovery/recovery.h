@@ -44,9 +44,9 @@ enum c10_rule {
     /* After the minute: */
     C10_RULE_ERRORS,  /* no request, scan or watch fails */
     C10_RULE_TIME,    /* requests and scans take as long as before */
-    C10_RULE_EVENTS,  /* so do the events of watches */
+    C10_RULE_EVENTS,  /* events of watches take as long as before */
     C10_RULE_SENT,    /* the stores send as many bytes as before */
-    C10_RULE_WRITTEN, /* they write as many bytes as before */
+    C10_RULE_WRITTEN, /* the stores write as many bytes as before */
     C10_RULE_HEALTH,  /* kv_cluster_health() reports no problem */
     C10_RULES
 };
@@ -61,7 +61,7 @@ enum c10_kind {
     C10_STRONG_PUT,
     C10_FEED,    /* a put of a watched key */
     C10_CONTEND, /* a put of the one strong key that several machines write at once */
-    C10_ADD,     /* the same for a counter */
+    C10_ADD,     /* an addition to the one counter that several machines write at once */
     C10_SCAN,
     C10_EVENT, /* from the start of a put until a watch has reported it, or a later one */
     C10_KINDS
@@ -134,7 +134,7 @@ typedef struct c10_plan {
 /** The requests of one kind at one machine. */
 typedef struct c10_tally {
     uint64_t count, failed;
-    uint64_t slow;        /* these have taken longer than c10_slow_ns() */
+    uint64_t slow;        /* requests that took longer than c10_slow_ns() */
     uint64_t total_ns;    /* of all, also the failed ones */
     char why[C10_DETAIL]; /* the first failure */
 } c10_tally;
@@ -210,7 +210,7 @@ static inline uint64_t c10_catch_up_ns(const c10_plan *p)
 
 /* --- plan.c ----------------------------------------------------------------------------------- */
 
-#define C10_ACTS 24u /* consecutive seeds, among whose even and odd ones is each act */
+#define C10_ACTS 24u /* in this many consecutive seeds, each act has an even and an odd one */
 
 void c10_plan_draw(c10_plan *p, uint64_t seed);
 void c10_plan_print(const c10_plan *p);

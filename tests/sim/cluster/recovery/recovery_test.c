@@ -14,7 +14,7 @@
 #define SEEDS          KVT_SCALED(5 * C10_ACTS)
 #define WARM_UP_NS     (5 * C10_S)
 #define MINUTE_NS      (60 * C10_S)
-#define BACKLOG_NS     (90 * C10_S) /* and BACKLOG_FACTOR times what a narrow link needs */
+#define BACKLOG_NS     (90 * C10_S) /* time to drain; plus BACKLOG_FACTOR * c10_catch_up_ns() */
 #define BACKLOG_FACTOR 20u
 #define REPAIRS_NS     (30 * C10_S) /* three periods of the comparisons */
 

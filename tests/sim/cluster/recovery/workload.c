@@ -17,8 +17,8 @@
 #define STEP_NS       (20 * C10_MS)
 #define BEAT_NS       (250 * C10_MS) /* mean time between two requests */
 #define CONTENTION_NS (2500 * C10_MS)
-#define CALM_TRIPS    40u /* in which the watches catch up with the first puts */
-#define CROWD_TRIPS   30u /* that concurrent writers get beyond the default timeout */
+#define CALM_TRIPS    40u /* round trips for the watches to catch up with the first puts */
+#define CROWD_TRIPS   30u /* round trips added to the timeout of concurrent writers */
 #define TURN_TRIPS    6u  /* round trips for one write of the contended key */
 
 /* A request in progress. */
@@ -27,7 +27,7 @@ typedef struct request {
     c10_measurement *measurement;
     enum c10_kind kind;
     unsigned machine, key;
-    unsigned repeats; /* left */
+    unsigned repeats; /* further writes that follow this one */
     bool preloads;    /* a put takes the place of the get */
     uint64_t began_ns;
 } request;
@@ -170,7 +170,7 @@ void c10_scan(c10_run *r, unsigned machine)
 
 /* --- the script ------------------------------------------------------------------------------- */
 
-/* Each of these three begins its requests, and returns the time until its next call. */
+/* Each function in ACTS begins its requests, and returns the time until its next call. */
 
 /* Requests beside a fault are more frequent if they are judged, so that their shares mean
  * something. */
@@ -229,7 +229,7 @@ void c10_work(c10_run *r, uint64_t ns)
         uint64_t until_ns = end_ns;
 
         for (unsigned i = 0; i < C10_SERIES; i++) {
-            if (r->next_ns[i] <= c10_now(r)) /* it does not make up for a rest */
+            if (r->next_ns[i] <= c10_now(r)) /* calls that fell into a pause are skipped */
                 r->next_ns[i] = c10_now(r) + ACTS[i](r);
             until_ns = kvi_min_u64(until_ns, r->next_ns[i]);
         }
@@ -258,7 +258,7 @@ void c10_preload(c10_run *r)
 
 /* --- measurements ----------------------------------------------------------------------------- */
 
-/* Replaces each counter in m by its growth since then. */
+/* Sets each counter in m to the current total of the stores, minus its old value. */
 static void read_counters(c10_run *r, c10_measurement *m)
 {
     m->sent = 0 - m->sent;

@@ -21,13 +21,13 @@
 #define SEEDS     KVT_SCALED(10u)
 #define WORTH     2u
 #define RATE      (64u << 10) /* kv_options.transfer_rate */
-#define MISSED_S  40u         /* that the missed data takes at this rate */
+#define MISSED_S  40u         /* seconds to send the missed data at RATE */
 #define MISSED    (MISSED_S * RATE)
-#define STUCK_S   10u /* after which hints count as stuck, as kv_cluster(7) states it */
+#define STUCK_S   10u /* seconds until hints count as stuck: kv_cluster(7) */
 #define PERIOD_S  10u
 #define VALUE_MAX 64000u
 
-#define HEADER_BYTES 120u /* that the network carries for a hint, beside its value */
+#define HEADER_BYTES 120u /* bytes on the network for a hint, beside its value */
 #define LARGE_MEMORY ((size_t)32 << 20)
 
 enum holder_fate { STAYS, STAYS_TOO, CRASHES, IS_CUT_OFF, LOSES_DISK, FATES };

@@ -20,7 +20,7 @@
 #define VALUE_LEN       4096u
 #define PARTITION_BITS  5u
 #define ALL_PARTITIONS  UINT32_MAX
-#define FIRST_PASS_S    20u /* after a start */
+#define FIRST_PASS_S    20u /* seconds from a start to the first background scan */
 #define VERIFY_FRACTION 4u  /* verification gets a quarter of the disk's time */
 
 enum stop { CLOSE, POWER_LOSS };

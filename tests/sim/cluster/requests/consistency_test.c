@@ -275,8 +275,7 @@ static void glimpse(row_world *w, const row_setting *s)
     w->timeout_ms = KV_TIMEOUT_DEFAULT_MS;
 }
 
-/* No reader sees a write that only its coordinator has before that one has waited for the others.
- * */
+/* A write that only its coordinator has is invisible until that node has waited for the others. */
 ROW(sudden_unseen, 3, false)
 {
     row_part(w, FIRST);

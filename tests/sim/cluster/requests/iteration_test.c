@@ -58,7 +58,7 @@ static void open_machine(world *w, unsigned i)
     o.seeds = SEED_NODES;
     o.seed_count = i ? 2 : 0;
     o.flags = i == CLIENT ? KV_CLIENT : 0;
-    if (i == CLIENT && w->seed % 2) /* it can neither repair nor propose */
+    if (i == CLIENT && w->seed % 2) /* a reader can neither repair nor propose */
         OK(kv_sim_set_role(w->sim, i, KV_ROLE_READER));
     OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
 }
@@ -329,7 +329,7 @@ static void count_dead_keys(void *user, const kvi_sim_flight *f)
         *(unsigned *)user += memcmp((const char *)f->message.data + i, "dead", 4) == 0;
 }
 
-/* It has not heard of most nodes yet, so it does not know that they have surveys. */
+/* The client has not heard of most nodes yet, so it does not know that they answer surveys. */
 Test(iteration, a_new_client_is_sent_no_tombstones)
 {
     world w = {.policy = KV_POLICY_INIT};

@@ -23,7 +23,7 @@
 #define NAME_BYTES 16u
 #define ITERATORS  12u
 #define STEPS      25u
-#define BRIEF      12u /* iterators with few steps after each, so that many bounds occur */
+#define BRIEF      12u /* short iterations after each long one, so that many bounds occur */
 #define SHORT      4u  /* the edition whose values have one byte, so that a page has many */
 #define RUNNING    1   /* in place of the code of a request that has not ended */
 

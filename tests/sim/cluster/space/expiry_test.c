@@ -223,8 +223,8 @@ static void run(world *w, uint64_t seed)
         c9_close(&w->c, i);
     kv_sim_run(w->c.sim, 20 * C9_S);
     write_keys(w);
-    kv_sim_run(w->c.sim, C9_S); /* no comparison would give a fallback the write that it misses */
-    if (2 * w->up < w->c.nodes) /* or the last times of the others would outvote ripen() */
+    kv_sim_run(w->c.sim, C9_S); /* anti-entropy gives a fallback replica no missed write */
+    if (2 * w->up < w->c.nodes) /* else the last clocks of absent nodes would outvote ripen() */
         restart_all(w);
     if (w->up == 1 || c9_draw(&w->c, 2))
         be_ahead(w);
@@ -249,7 +249,7 @@ Test(c9_expiry, values_do_not_wait_for_members)
         run(&w, seed);
 }
 
-/* No collection removes such a value. After a restart only the leader's first scan finds it. */
+/* No collection removes an expired sibling. After a restart, the leader must scan for it. */
 Test(c9_expiry, sibling_expires_in_a_healthy_cluster)
 {
     static const kv_policy policy = KV_POLICY_INIT;

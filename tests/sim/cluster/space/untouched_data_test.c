@@ -4,7 +4,7 @@
  * as much untouched data as the other. The further bytes that it reads or writes in a phase,
  * divided by its further data, are the *passes* of that phase.
  *
- * A cluster has no kv_delete_range(). Its range deletes are those of dropped keyspaces.
+ * In a cluster, kv_delete_range() writes no range tombstone. A dropped keyspace does.
  */
 #include <stdio.h>
 
@@ -159,7 +159,7 @@ static kv_statistics tombstones(const world *w)
     return all;
 }
 
-/* A cluster that has not read enough fails here. */
+/* Requires that all tombstones are removed, so that no cluster passes by reading too little. */
 static void await_collection(world *w)
 {
     uint64_t removed = tombstones(w).tombstones_removed;
@@ -250,7 +250,7 @@ static const struct phase {
     const char *name;
     void (*run)(world *w);
     unsigned passes; /* one for the tables, and one for the Merkle trees */
-    bool limited;    /* to RATE */
+    bool limited;    /* its reads must stay within RATE */
 } PHASES[] = {
     {"restarts", restarts, 2, true},        {"deletes and expiry", deletes, 0, false},
     {"a hot key", hot_key, 0, false},       {"a dropped keyspace", dropped_keyspace, 0, false},

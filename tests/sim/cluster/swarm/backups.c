@@ -96,7 +96,7 @@ static void put_back(c1_backups *b)
     kvi_sim_machine *m = &c->sim->machines[b->machine];
     int err;
 
-    /* The machine may have left since, and joined again as another node. */
+    /* The machine may have left since its backup, and joined again as another node. */
     b->reset = c->machines[b->machine].node = b->node;
     b->node = 0;
     c->judged[C1_COUNT_RESETS]++;

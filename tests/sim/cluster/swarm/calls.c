@@ -12,7 +12,7 @@
 
 #define PAUSE_MAX      (4 * C1_S)
 #define TIMEOUT_MAX_MS 600u
-#define LATE_MS        10u /* that a call may end after its timeout, besides the drift of clocks */
+#define LATE_MS        10u /* how late a call may end, besides the drift of clocks */
 #define COPY_MEMORY    ((size_t)32 << 20)
 
 enum call { CALL_STATS, CALL_REPAIR, CALL_VERIFY, CALL_COMPACT, CALL_CHECKPOINT, CALL_KINDS };

@@ -17,7 +17,7 @@ typedef struct c1_calls {
     kvt_rng rng;
     uint64_t next_at;
     unsigned count;
-    bool no_stats; /* it asks for no statistics */
+    bool no_stats; /* kv_node_stats() is never called */
 } c1_calls;
 
 void c1_calls_init(c1_calls *x, c1_cluster *c, c1_oracle *o, uint64_t seed);

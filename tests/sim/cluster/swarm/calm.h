@@ -48,7 +48,7 @@ typedef struct c1_calm_worker {
     struct c1_calm *run;
     unsigned machine, space, key;
     uint32_t number;  /* of its last request */
-    bool goes_on;     /* its next request is a write with the context of that one */
+    bool goes_on;     /* its next request is a write with the context of its last one */
     bool only_reads;  /* restarts_load.c: another worker held the key when this one drew it */
     uint8_t *context; /* owned */
     size_t context_len;
@@ -105,7 +105,7 @@ static inline unsigned c1_calm_draw(c1_calm *c, unsigned n)
 
 /** Sends the next request of a worker that has none. */
 void c1_calm_ask(c1_calm_worker *w);
-/** The two parts of that, for a caller that chooses the worker's keyspace and key itself. */
+/** The two steps of c1_calm_ask(), for a caller that chooses the keyspace and the key itself. */
 uint8_t c1_calm_draw_call(c1_calm_worker *w);
 void c1_calm_send(c1_calm_worker *w, uint8_t call);
 /** Commits a batch, if the keyspace has batches. */

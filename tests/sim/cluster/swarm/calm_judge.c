@@ -81,7 +81,7 @@ static bool is_earned(const c1_calm_op *op, int err, const kv_result *result)
         return err == KV_OK || (get && err == KV_ENOTFOUND);
     if (op->kind != C1_CALM_SIBLINGS || op->call == KV_REQUEST_DELETE || op->overwrites || !result)
         return false;
-    /* Deletes are siblings, too, which the result does not show. */
+    /* A tombstone can be a sibling, too, but the result does not count it. */
     return op->conditional || result->count > 1;
 }
 
@@ -101,7 +101,7 @@ static bool may_use_fallbacks(const c1_calm_judge *j, const c1_calm_op *op)
     return op->machine != j->absent && op->begin <= j->back_at;
 }
 
-/* Returns true for the one uncertain write that rule 5 allows. */
+/* Returns true for the one uncertain last-write-wins write that a run with restarts may have. */
 static bool has_lost_its_witness(c1_calm_judge *j, const c1_calm_op *op)
 {
     return j->restarts && op->err == KV_EUNCERTAIN && op->kind == C1_CALM_LWW &&

@@ -48,10 +48,10 @@ typedef struct c1_calm_judge {
     uint32_t count, cap;
     uint64_t now;
     bool far;
-    bool restarts;      /* rule 4 applies */
+    bool restarts;      /* the run has planned restarts, and must have no siblings */
     unsigned absent;    /* the machine of the node that was closed last */
-    unsigned uncertain; /* writes under rule 5 */
-    uint64_t back_at;   /* when all knew that it was back; UINT64_MAX: they do not yet */
+    unsigned uncertain; /* last-write-wins writes that a restart has made uncertain */
+    uint64_t back_at;   /* when all knew that `absent` was back; UINT64_MAX: not yet */
     kv_history *history;
     char why[1024]; /* the first violation; empty: none */
 } c1_calm_judge;

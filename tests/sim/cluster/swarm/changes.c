@@ -15,9 +15,9 @@
 #define TURN_MS_MAX 3000u
 #define AWAY_MAX    (10 * C1_S)
 #define ASK_MS_MAX  4000u
-#define HEIR_MIN    (10 * C1_S) /* how long a machine stays down whose address a new one gets */
-#define PATIENCE_NS (10 * C1_S) /* of the voters with a newcomer, in an impatient run */
-#define WATCH_NS    (2 * C1_S)  /* after a join, with a look at its plan in each LOOK_NS */
+#define HEIR_MIN    (10 * C1_S) /* least downtime of a machine whose address is taken over */
+#define PATIENCE_NS (10 * C1_S) /* how long voters wait for a newcomer in an impatient run */
+#define WATCH_NS    (2 * C1_S)  /* after a join, its plan is polled this long, every LOOK_NS */
 #define LOOK_NS     (2 * C1_MS)
 #define HEIR_MAX    (40 * C1_S)
 
@@ -241,7 +241,7 @@ static bool bury(c1_changes *x, const kvi_ring *ring)
     return true;
 }
 
-/* (2) */
+/* Returns true if a machine may die permanently, because every write has another safe replica. */
 static bool can_lose_replica(const c1_changes *x)
 {
     const c1_plan *p = x->cluster->plan;
@@ -452,8 +452,7 @@ uint64_t c1_changes_step(c1_changes *x)
                  c1_chance(&x->rng, 8))
             c1_changes_abort(x, kvi_ring_plan_id(ring));
         for (unsigned i = 0; i < 2 && !x->ends; i++) {
-            ring = c1_cluster_ring(x->cluster); /* the node that held the previous document may have
-                                                   died */
+            ring = c1_cluster_ring(x->cluster); /* the holder of the last one may have died */
             if (ring && (i == 0 ? c1_chance(&x->rng, 70) : c1_chance(&x->rng, 30)))
                 change(x, ring);
         }

@@ -92,7 +92,7 @@ static uint8_t draw_quorum(c1_clients *c)
     uint8_t one = c->cluster->plan->rot ? 0 : 1;
 
     if (c->cluster->plan->policies && c1_chance(&c->rng, 5))
-        return (uint8_t)c->cluster->plan->n; /* which may be above the present n */
+        return (uint8_t)c->cluster->plan->n; /* may exceed the n of the current policy */
     return c1_chance(&c->rng, 85) ? 0 : c1_chance(&c->rng, 50) ? one : KV_ALL;
 }
 

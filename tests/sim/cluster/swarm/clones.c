@@ -166,7 +166,7 @@ static void start_clone(c1_copies *x, unsigned from, unsigned machine)
     if (machine == x->plan->machines) {
         (void)snprintf(m->address, sizeof m->address, "m%u", machine);
         x->plan->machines++;
-        kv_sim_clock_jump(x->cluster->sim, machine, x->cluster->aged_ms); /* collector.h */
+        kv_sim_clock_jump(x->cluster->sim, machine, x->cluster->aged_ms); /* as all other clocks */
     }
     kvt_copy_dir_to(x->cluster->sim, from, CLONE_DIR, machine, KVT_STORE_DIR);
     x->plan->changes = true;
@@ -179,7 +179,7 @@ static void start_clone(c1_copies *x, unsigned from, unsigned machine)
 
 /* --- the three clones ------------------------------------------------------------------------- */
 
-/* n 0: any number. */
+/* Changes the number of replicas to n; 0: to any number. */
 static void change_policy(c1_copies *x, unsigned n)
 {
     if (!c1_policies_change(x->policies, n))

@@ -53,7 +53,7 @@ static bool failed(c1_cluster *c, unsigned machine, const char *what, int err)
     return false;
 }
 
-/* A node may also learn that while it closes. Another one then has the document. */
+/* A node may learn of its removal only while it closes, so the ring of the others counts too. */
 static bool was_removed(const c1_cluster *c, const c1_machine *m)
 {
     const kvi_ring *ring = c1_cluster_ring(c);
@@ -117,7 +117,7 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine)
     m->up_at = 0;
     node = kvi_node_id(m->db->store->node);
     if (m->node && m->node != node && was_removed(c, m)) {
-        m->renewed = true; /* with the data of the old one */
+        m->renewed = true; /* a new node with the data of the removed one */
     } else if (m->node && m->node != node) {
         (void)snprintf(c->why, sizeof c->why, "machine %u has come back as another node", machine);
         return false;

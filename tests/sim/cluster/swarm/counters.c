@@ -79,7 +79,7 @@ static void ask(c1_adder *a)
     q.key = (kv_slice){KEY, strlen(KEY)};
     q.delta = delta_of(adder);
     q.op = &op;
-    /* Of equal timeouts, those of later requests end later, so these can share a proposal. */
+    /* With equal timeouts, later requests have later deadlines, and so can share a proposal. */
     if (!c->calm)
         op.timeout_ms = draw(c, 4) ? 2500 : 20 + draw(c, 2000);
     a->count++;
@@ -146,7 +146,7 @@ static int64_t explain(c1_counters *c, int64_t gap, const c1_addition *next, uin
         if (u->err == KV_EUNCERTAIN && u->end > fence && u->begin < next->end &&
             (gap / delta_of(u->adder) & C1_ADDITIONS_MAX) > 0) {
             gap -= delta_of(u->adder);
-            u->end = 0; /* it is used up */
+            u->end = 0; /* so that it explains no other gap */
         }
     return gap;
 }

@@ -64,8 +64,8 @@ enum c1_count {
 /** The counts of several seeds. */
 typedef struct c1_tally {
     uint64_t sum[C1_COUNTS];
-    uint64_t seeds[C1_COUNTS];   /* to which the minimum applies */
-    uint64_t reached[C1_COUNTS]; /* those of them that have reached `least` */
+    uint64_t seeds[C1_COUNTS];   /* seeds to which the minimum applies */
+    uint64_t reached[C1_COUNTS]; /* those seeds that have reached `least` */
 } c1_tally;
 
 /** Adds the counts of one seed. */

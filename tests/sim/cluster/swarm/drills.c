@@ -15,7 +15,7 @@
 #include "sim/cluster/swarm/keys.h"
 #include "system/base/check.h"
 
-#define BACKUPS_NS (15 * C1_S) /* the backups are made in this time, and opened in the next */
+#define BACKUPS_NS (15 * C1_S) /* period for making the backups, and again for opening them */
 #define PUT_NS     (400 * C1_MS)
 #define END_NS     (15 * C1_S)
 #define END_TRIES  10u

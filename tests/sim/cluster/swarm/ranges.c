@@ -1,6 +1,5 @@
 /*
- * The range deletes of the swarm; see the header for the contract, to which the numbers in
- * parentheses refer.
+ * The range deletes of the swarm; see the header for the contract.
  */
 #include "sim/cluster/swarm/ranges.h"
 
@@ -148,8 +147,8 @@ static int read_key(c1_ranges *x, bool strong, unsigned key)
 static void judge_key(c1_ranges *x, bool strong, unsigned key)
 {
     key_history h = history_of(x, strong, key);
-    bool kept = h.good_begin[0] > h.last_end[1];                      /* (1) */
-    bool gone = h.last_end[0] > 0 && h.good_begin[1] > h.last_end[0]; /* (2) */
+    bool kept = h.good_begin[0] > h.last_end[1];                      /* put after all deletes */
+    bool gone = h.last_end[0] > 0 && h.good_begin[1] > h.last_end[0]; /* deleted after all puts */
     int err = kept || gone ? read_key(x, strong, key) : KV_OK;
 
     x->oracle->cluster->judged[C1_COUNT_RANGE_KEPT] += kept;

@@ -19,7 +19,7 @@
 #define SEEDS    KVT_SCALED(30u)
 #define WORTH    3u  /* seeds of the swarm for one of these */
 #define RESTARTS 6u  /* of a seed */
-#define STEPS    40u /* of the load before a close, and after it */
+#define STEPS    40u /* steps of the load before a close, and after it */
 #define ALL      UINT32_MAX
 
 #define BURST_STEPS 12u
@@ -29,7 +29,7 @@
 #define SETTLE_NS     (60 * SECOND) /* for a plan, or until a member is declared dead */
 #define NOTICE_NS     (5 * SECOND)  /* until all stores list a node that has started as alive */
 
-/* The limits of rule 4. */
+/* Limits of the time from a start to the first answer (restarts.h, 4). */
 #define START_ROUND_TRIPS 8u
 #define JOIN_ROUND_TRIPS  16u
 #define START_SLACK_NS    (60 * MS) /* for the disk, and one repetition of a question */
@@ -209,7 +209,7 @@ static void begin_absence(c1_restarts *r, unsigned machine)
 static void await_notice(c1_restarts *r, unsigned machine, bool is_new)
 {
     const c1_calm *c = &r->calm;
-    bool is_untold = r->members == 1 && !c->sim->net.like_tcp; /* rule 7 */
+    bool is_untold = r->members == 1 && !c->sim->net.like_tcp; /* clients see no reset */
 
     if (r->down != C1_RESTARTS_NONE || is_new || machine >= c->nodes || is_untold) {
         await_all_alive(r, c->machines, r->down == C1_RESTARTS_NONE ? NOTICE_NS : SETTLE_NS);

@@ -40,7 +40,7 @@
 #include "sim/cluster/swarm/calm.h"
 
 #define C1_RESTARTS_DOWN_EVERY   6u
-#define C1_RESTARTS_FAR_EVERY    5u /* seeds for one with round trips of 100 to 140 ms */
+#define C1_RESTARTS_FAR_EVERY    5u /* one seed in this many has round trips of 100 to 140 ms */
 #define C1_RESTARTS_CLIENTS_MAX  3u
 #define C1_RESTARTS_MACHINES_MAX (C1_CALM_NODES_MAX + C1_RESTARTS_CLIENTS_MAX)
 #define C1_RESTARTS_WORKERS      12u /* of each machine */
@@ -52,7 +52,7 @@ enum c1_retired { C1_RETIRED_NONE, C1_RETIRED_REFUSES, C1_RETIRED_SILENT };
 typedef struct c1_restarts {
     c1_calm calm;     /* its nodes include the one that joins late */
     unsigned members; /* the first machines; fewer than calm.nodes until the last one has joined */
-    unsigned down;    /* the member of rule 5, or C1_RESTARTS_NONE */
+    unsigned down;    /* the member that is down all the time, or C1_RESTARTS_NONE */
     bool down_silent; /* no store learns that a connection to it has failed */
     bool hasty;
     enum c1_retired retired;

@@ -155,7 +155,7 @@ bool c1_restarts_open(c1_restarts *r, unsigned machine)
     for (unsigned i = 0; i < r->seed_count; i++)
         seeds[o.seed_count++] = c->sim->net.endpoints[i].address;
     o.listen = r->listens[machine] ? "anything" : NULL;
-    if (r->members == 1 && r->retired == C1_RETIRED_SILENT) /* the wait of rule 4 */
+    if (r->members == 1 && r->retired == C1_RETIRED_SILENT) /* it waits for the silent seed */
         o.timeout_ms = KV_TIMEOUT_DEFAULT_MS + KVI_SIM_NET_CONNECT_NS / MS;
     o.policy = &r->policies[0];
     o.start = machine == 0 ? KV_CREATE : KV_JOIN;

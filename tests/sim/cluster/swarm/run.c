@@ -35,7 +35,7 @@
 #define LATER_STEPS  1300u
 #define LOSSY_STEPS  10u
 #define SETTLE_STEPS 480u /* for changes to end, and old owners to delete data */
-#define DISK_PASSES  12u  /* over a value: its log, flush and compactions, and its moves */
+#define DISK_PASSES  12u  /* I/Os of a value: log, flush, compactions, rebalancing */
 #define REPAIR_NS    (2 * C1_S)
 #define REQUESTS_NS  (15 * C1_S) /* more than twice the longest timeout */
 #define RETURN_NS    (50 * C1_MS)
@@ -139,7 +139,7 @@ static void judge_counters(run *r)
     r->cluster.judged[C1_COUNT_SUMS] += r->counters.sums;
 }
 
-/* Steps of the other clients for each step of those of the lease. */
+/* Steps of the other clients for each step of the clients of the lease. */
 #define LEASES_EVERY 12u
 
 static void ask_leases(run *r)

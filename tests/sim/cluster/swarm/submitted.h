@@ -28,7 +28,7 @@ static inline int c1_commit_batch(kvt_awaited *a, kv_batch *batch, const kv_op *
     return a->db ? kvt_await_batch(a, batch, op) : kv_batch_commit(batch, op, &a->result);
 }
 
-/** To be called until it fails. */
+/** Returns the next entry, by a submitted or a blocking call. Call it until it fails. */
 static inline int c1_next_entry(kvt_awaited *a, kv_iter *it, kv_entry *e)
 {
     return a->db ? kvt_await_entry(a, it, KV_REQUEST_NEXT, e) : kv_iter_next(it, e);

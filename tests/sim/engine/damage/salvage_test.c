@@ -73,7 +73,7 @@ static void step(engine *s, model *m)
 }
 
 static uint64_t first_new_file; /* the first file number after the key change */
-static bool has_old_table;      /* a salvage needs KV_ENCRYPT_EXISTING if no manifest names it */
+static bool has_old_table;      /* a table may be plain, so a salvage needs KV_ENCRYPT_EXISTING */
 
 static kvt_table_formats formats;
 
@@ -336,7 +336,7 @@ static void run_seed(uint64_t seed)
 
     kvt_secrecy_begin(seed);
     draw_store(&s, &m, seed);
-    kvt_secrecy_change(2); /* by the salvage */
+    kvt_secrecy_change(2); /* the salvage may also change the key */
     OK(s.env.os.fs->ops->open_dir(s.env.os.fs, ENGINE_PATH, false, &made, &dir));
     OK(kvi_dir_listing_read(&files, engine_mem(), dir));
     OK(dir->ops->close(dir));

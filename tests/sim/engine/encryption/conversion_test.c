@@ -62,7 +62,7 @@ Test(conversion, idle_store_converts_at_a_low_rate_and_then_rests)
         kvi_sim_env_set_slice(&v.m.env, i / 2 ? KVI_OS_SLICE : 0);
         OK(change_key(&v, i % 2 ? KEY_A : NULL));
         left = stats_of(&v).old_secret_bytes;
-        idle(&v, KVI_SECOND_NS + left * KVI_SECOND_NS / (8 << 20)); /* enough at twice the rate */
+        idle(&v, KVI_SECOND_NS + left * KVI_SECOND_NS / (8 << 20)); /* too short at the limit */
         cr_assert(stats_of(&v).old_secret_bytes > 0 && stats_of(&v).old_secret_bytes < left);
         idle(&v, KVI_SECOND_NS);
         cr_assert(stats_of(&v).old_secret_bytes == 0 && !vault_shows(&v, MARK, strlen(MARK)));
@@ -390,7 +390,7 @@ Test(conversion, power_loss_while_a_full_keyring_is_freed)
 
     begin_full_keyring(&v);
     v.count = 50;                 /* reading all keys after each power loss would take long */
-    v.plan.shape.table_bytes = 0; /* and so would many new tables */
+    v.plan.shape.table_bytes = 0; /* many new tables would take long, too */
     run_procedure(&v, KEY_B, KEY_A, true);
     vault_end(&v);
 }

@@ -32,7 +32,7 @@ static inline void vault_check_line(void *user, int level, const char *line)
     cr_assert(!((vault *)user)->plan.options.store_key.data || !strstr(line, MARK), "%s", line);
 }
 
-/** Starts with this disk, which it takes over. It has the store of `of`, unless that is NULL. */
+/** Starts with this disk, which it takes over. The disk has the store of `of`, unless NULL. */
 static inline void vault_begin_on(vault *v, const vault *of, kvi_sim_fs *disk)
 {
     *v = (vault){.plan.options = KV_OPTIONS_INIT, .count = of ? of->count : 0};

@@ -30,7 +30,7 @@ void kvt_twin_note_call(kvt_twin *m, const char *name);
 /** Returns the version that a reader of this life and state sees now, or NULL. */
 const kvt_version *kvt_twin_seen(const kvt_twin *m, unsigned space, kvt_life life, size_t key,
                                  uint64_t state);
-/** The same for a current handle. snap NULL: the latest state. */
+/** Returns the version that a current handle sees, or NULL. snap NULL: in the latest state. */
 const kvt_version *kvt_twin_lookup(const kvt_twin *m, unsigned space, size_t key,
                                    const kvt_snap_held *snap);
 /** Compares a value with version v. */
@@ -41,12 +41,12 @@ bool kvt_twin_check_answer(kvt_twin *m, const char *call, int err, const kv_resu
                            const kvt_version *v, size_t slot);
 /** Compares all keyspaces of another store with the latest state at this time. */
 bool kvt_twin_check_copy(kvt_twin *m, const char *what, kv *db, int64_t now_ms);
-/** The same for any state. */
+/** Compares all keyspaces of another store with this state at this time. */
 bool kvt_twin_check_state(kvt_twin *m, const char *what, kv *db, uint64_t state, int64_t now_ms);
 
 /** Sometimes makes one of the next allocations, or one of the next calls of the disk, fail. */
 void kvt_twin_begin_risk(kvt_twin *m);
-/** Ends that risk. Returns whether err is the result of such a failure. */
+/** Ends the failures of kvt_twin_begin_risk(). Returns whether err is the result of one. */
 bool kvt_twin_end_risk(kvt_twin *m, int err);
 
 /* --- draw.c ---------------------------------------------------------------------------- */
@@ -180,7 +180,7 @@ bool kvt_twin_submit(kvt_twin *m, uint64_t n); /* n requests at once */
 bool kvt_twin_transact(kvt_twin *m);
 /** Frees the transactions, and closes their iterators. */
 void kvt_twin_release_txns(kvt_twin *m);
-/** Frees their model, at the end. */
+/** Frees the model of the transactions, at the end of a run. */
 void kvt_twin_free_txns(kvt_twin *m);
 /** Returns the oldest state that a transaction reads, or the latest one. */
 uint64_t kvt_twin_oldest_txn(const kvt_twin *m);
@@ -235,8 +235,8 @@ int64_t kvt_twin_deadline(kvt_twin *m);
 bool kvt_twin_step(kvt_twin *m, uint64_t budget_ns);
 /** Steps, and lets time pass, until a callback has raised *ends. */
 bool kvt_twin_await(kvt_twin *m, const unsigned *ends);
-/** Draws whether the next call on db is submitted, with m->awaited, instead of blocking.
- *  writes: it would await the throttling delay of an earlier request, so that time passes now. */
+/** Draws whether the next call on db is submitted, with m->awaited, instead of blocking. If it
+ * `writes`, first waits for the throttling delay of earlier requests, so that time passes now. */
 bool kvt_twin_draw_submitted(kvt_twin *m, kv *db, bool writes);
 
 #endif

@@ -88,7 +88,7 @@ bool kvt_twin_ingest(kvt_twin *m, uint64_t n)
 
     if (m->watches) /* only nodes ingest, and their watches use no observer */
         return true;
-    kvt_twin_release_readers(m); /* they may see the keys or not */
+    kvt_twin_release_readers(m); /* older readers may or may not see the ingested keys */
     if (!kvt_twin_one_in(m, 4))
         good = clear_keys(m, space, low, low + count);
     /* An iterator may remember that the keys are deleted. */

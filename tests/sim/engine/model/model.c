@@ -265,7 +265,7 @@ static bool sweep_operation(kvt_twin *m, const operation *o, uint64_t most)
     return good;
 }
 
-/* Transactions have no size, and runs of their own. */
+/* Transactions have no size, and a test of their own. A sweep only has to make their calls. */
 static bool sweep_transactions(kvt_twin *m)
 {
     bool good = true;
@@ -276,7 +276,7 @@ static bool sweep_transactions(kvt_twin *m)
     return good;
 }
 
-/* So have watches. */
+/* Runs watches until one is current, so that the sweep has made their calls. */
 static bool sweep_watches(kvt_twin *m)
 {
     bool good = true;
@@ -286,7 +286,7 @@ static bool sweep_watches(kvt_twin *m)
     return kvt_twin_close_watches(m) && good;
 }
 
-/* So have counters. */
+/* Writes counters until the sweep has called kv_add() and kv_touch(). */
 static bool sweep_counters(kvt_twin *m)
 {
     bool good = true;

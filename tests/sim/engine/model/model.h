@@ -122,7 +122,7 @@ typedef struct kvt_twin {
     kv_batch *batch;    /* empty between operations; NULL: none */
     kvi_buf value;      /* of the current write */
     uint8_t *bounds[3]; /* each has space for any key */
-    size_t longest;     /* value so far */
+    size_t longest;     /* length of the longest value so far */
     /* Of all sessions: the smallest block size, and the largest memtable, segment or write. */
     uint64_t least_block_bytes, most_log_bytes;
     kv_result result;
@@ -135,15 +135,15 @@ typedef struct kvt_twin {
     struct kvt_watchers *watchers;          /* NULL before the first one */
     uint64_t events, currents;              /* statistics of the watches */
     bool counts; /* a setting: writes to counters follow the random operations */
-    uint64_t sums, out_of_range, returned; /* statistics of these: KV_OK, KV_ERANGE, KV_ECONFLICT */
+    uint64_t sums, out_of_range, returned; /* counts of their KV_OK, KV_ERANGE and KV_ECONFLICT */
     bool submits; /* a setting: submitted requests follow each random operation */
     /* A setting: later sessions have the sizes of a host, this budget, and a small quota. */
     size_t fitted_memory;
     bool freezes; /* a setting: frozen views are opened during the random operations */
     struct kvt_readers *readers; /* NULL: none */
-    uint64_t views, spoiled;     /* statistics of these: judged views, repeated attempts */
+    uint64_t views, spoiled;     /* statistics: judged views, repeated attempts to open one */
     kvt_interruption interruption;
-    int disk_error;                     /* that the disk may return to the current call, or KV_OK */
+    int disk_error;                     /* the error that the current call may get, or KV_OK */
     const char *called[KVT_CALL_SLOTS]; /* names of the calls made, hashed by their address */
     uint64_t work;                      /* operations, weighted by their size */
     uint64_t ops, checks, reopened, scans, failures, flushes, compactions, deepest; /* statistics */

@@ -13,8 +13,7 @@
 #define JOBS_MAX 200000u
 #define WAKES    64u
 
-/* The formats add these bytes: to an entry, to a block beside its key, to a table beside two keys.
- */
+/* Bytes that the formats add to an entry, to a block beside its key, to a table beside two keys. */
 #define ENTRY_FRAME 30u
 #define BLOCK_FRAME 48u
 #define TABLE_FRAME 320u

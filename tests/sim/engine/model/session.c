@@ -44,12 +44,12 @@ bool kvt_twin_open(kvt_twin *m)
     if (writes)
         kvt_table_formats_draw(&m->formats, 2);
     o = m->plan.options;
-    o.flags |= writes ? m->formats.flags : KV_UPGRADE_TABLES; /* a reader ignores it */
+    o.flags |= writes ? m->formats.flags : KV_UPGRADE_TABLES; /* a reader must not upgrade */
     r = kvi_api_open(m->kind == KVT_TWIN_IN_MEMORY ? NULL : KVT_STORE_PATH, &o, &m->m.env.os,
                      &m->plan.shape, &m->m.db);
     m->spaces[0] = m->m.db;
     if (!writes && kvt_secrecy_keys().accepts_plain)
-        m->m.env.fs->on_write = NULL; /* it is still plain, and so is its checkpoint */
+        m->m.env.fs->on_write = NULL; /* the store and its checkpoint are still plain */
     if (r == KV_OK) {
         kvt_twin_play_thread(m, true);
         note_sizes(m);

@@ -39,7 +39,7 @@ typedef struct submitted {
     int64_t begin_ms, end_ms;
     int err;
     bool full;      /* it was refused, and the store was full then */
-    kv_value value; /* that it has read; it lies in `copy` */
+    kv_value value; /* the value that was read; it lies in `copy` */
     void *copy;
     int64_t sum;
 } submitted;
@@ -222,7 +222,7 @@ static bool prepare(kvt_twin *m, const submitted *all, submitted *s, kv_request 
     return true;
 }
 
-/** The sum of an addition would not tell whether it has come before the expiry of such a value. */
+/** Returns true for a 0 that expires: a sum would not tell whether it came before the expiry. */
 static bool is_expiring_zero(const kvt_twin *m, const change *c)
 {
     const kvt_version *v = kvt_twin_lookup(m, c->space, c->key, NULL);
@@ -423,7 +423,7 @@ bool kvt_twin_submit(kvt_twin *m, uint64_t n)
     *space -= withheld;
     good = submit_all(m, all, n);
     *space += withheld;
-    if (withheld > 0 && *space <= withheld) /* as the callback would that ends the limit */
+    if (withheld > 0 && *space <= withheld) /* like a callback that frees result memory */
         kvi_api_runner_wake(m->m.db->store);
     for (uint64_t i = 0; i < n; i++) {
         if (good && all[i].iter)

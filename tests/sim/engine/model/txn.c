@@ -21,7 +21,7 @@ typedef struct kvt_txns {
     uint64_t seq;       /* of the store when it began */
     unsigned countdown; /* calls of the hook until it is disturbed */
     bool disturbed, good;
-    bool conflicts; /* after the disturbance */
+    bool conflicts; /* the transaction has a conflict after the disturbance */
 } kvt_txns;
 
 /* --- beginning and ending ----------------------------------------------------------------- */
@@ -258,8 +258,8 @@ static void apply(kvt_twin *m, const kvt_txn *t)
         kvt_history_set(&m->h, t->wrote[i], t->touches[t->wrote[i]].own);
 }
 
-/** before: the commit had to fail when it began. Writes take effect after a disturbance. A commit
- *  without any, or a failure, may also be that of an earlier moment. */
+/** before: the commit had a conflict when it began. Its writes take effect after the disturbance. A
+ * commit without writes, or one that fails, may also have seen an earlier state. */
 static bool judge(kvt_twin *m, const kvt_txn *t, bool before, int err)
 {
     const kvt_txns *all = m->txns;

@@ -351,7 +351,7 @@ static bool load_on_simulated_files(kvt_twin *m, const kv_options *o, stream *s)
            kvt_twin_expect(m, "removing a copy", kvi_lsm_remove(os->fs, os->mem, COPY_PATH), KV_OK);
 }
 
-/* n 1: on real files. */
+/* Dumps the store and loads the dump; if n is 1, into a store on real files. */
 bool kvt_twin_dump(kvt_twin *m, uint64_t n)
 {
     kv_options o = KV_OPTIONS_INIT;

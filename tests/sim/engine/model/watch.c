@@ -40,7 +40,7 @@ typedef struct watcher {
     uint64_t laziness; /* it acts after one operation in this many */
     bool forgets;
     kvt_version *copy; /* by key - low; write 0: no value */
-    uint64_t state;    /* the copy is no older */
+    uint64_t state;    /* the oldest state that the copy may have */
     bool current, failing;
     uint64_t ticket; /* of its request; 0: none */
     bool answered;
@@ -50,7 +50,7 @@ typedef struct watcher {
 typedef struct kvt_watchers {
     watcher all[WATCHERS];
     int64_t *written_ms; /* [n]: write n was made by then */
-    uint64_t timed;      /* number of these */
+    uint64_t timed;      /* entries of written_ms */
 } kvt_watchers;
 
 static int64_t now_ms(const kvt_twin *m)

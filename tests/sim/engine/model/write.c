@@ -65,7 +65,7 @@ static bool has_readers(const kvt_twin *m)
  *  writes. So this only bounds refusals roughly; space/fit_test.c checks the share itself. */
 static bool quota_may_be_full(kvt_twin *m)
 {
-    uint64_t stored = m->m.db->store->lsm->disk_space.manifest; /* it repeats long keys */
+    uint64_t stored = m->m.db->store->lsm->disk_space.manifest; /* has long keys, too */
     kv_statistics s = KV_STATISTICS_INIT;
 
     if (strstr(kv_error_detail(), "write less at once") ||

@@ -373,7 +373,7 @@ static bool do_ingest(kvt_workload *w)
     uint32_t taken;
     bool doubtful;
 
-    release_all(w); /* they may see the keys or not */
+    release_all(w); /* older readers may or may not see the ingested keys */
     if (!(w->plan.options.durability == KV_MEMORY ? do_flush(w) : do_sync(w)))
         return false;
     kvt_ingestion_begin(&g, &w->h, &w->rng, w->m.db, 0, low, 1 + (uint32_t)draw(w, INGEST_KEYS));

@@ -42,11 +42,11 @@ typedef struct fit_run {
     kvt_rng rng;
     uint64_t seed;
     uint64_t disk;       /* its size; 0: unlimited */
-    uint64_t least_room; /* that the other program or the quota leaves */
-    uint64_t capacity;   /* that the other program leaves now */
+    uint64_t least_room; /* the least that the other program or the quota leaves */
+    uint64_t capacity;   /* bytes that the other program leaves now */
     uint32_t key_len, value_max, jobs;
     bool in_order;
-    uint32_t keys;        /* that the overwrites draw from */
+    uint32_t keys;        /* number of keys that the overwrites draw from */
     uint32_t size[KEYS];  /* of the entry; 0: there is none */
     uint32_t stamp[KEYS]; /* decides the bytes of its value */
     uint64_t live;
@@ -167,7 +167,7 @@ static void add_log_bytes(void *user, const char *name)
     kvi_buf_deinit(&file);
 }
 
-/** Checks 4. Tables count with their garbage, and the memtable is only sampled. */
+/** Checks the size of the log. Tables count with their garbage; the memtable is only sampled. */
 static void check_log(fit_run *r, const kv_statistics *s)
 {
     struct {
@@ -235,7 +235,7 @@ static uint32_t draw_len(fit_run *r)
     return r->value_max / 2 + (uint32_t)below(r, r->value_max / 2 + 1);
 }
 
-/** Checks 1. There are more keys than fit, so the live data stays at its limit. */
+/** Checks that no put is refused with the live data at its limit. More keys exist than fit. */
 static void overwrite(fit_run *r)
 {
     uint64_t most = kvt_room_share(r->least_room);
@@ -306,7 +306,7 @@ static int erase_at_once(fit_run *r, uint32_t first, uint32_t end, bool transact
     return err;
 }
 
-/** Checks 7. The writes begin at any size up to all keys, and get smaller when one is refused. */
+/** Empties the store by writes of any size up to all keys, which get smaller after a refusal. */
 static void erase_in_batches(fit_run *r, bool disk_is_ample)
 {
     uint32_t end = KEYS, count;
@@ -346,7 +346,7 @@ static void fill(fit_run *r)
           "a full store gives another error");
 }
 
-/** Checks 2. */
+/** Checks that a full store can be read and emptied, and then takes puts again. */
 static void fill_and_empty(fit_run *r)
 {
     fill(r);
@@ -395,7 +395,7 @@ static void lose_free_space(fit_run *r)
         CHECK(r, kvt_machine_open(&r->m) == KV_OK, "the store does not open");
 }
 
-/** Checks 3. */
+/** Checks that a write that is refused for its size leaves the store usable. */
 static void write_large(fit_run *r)
 {
     uint64_t most = kvi_min_u64(r->plan.options.memory / 8, r->least_room);
@@ -480,7 +480,7 @@ Test(fit, a_store_fits_its_disk)
         run(seed + i);
 }
 
-/** Checks 6. */
+/** Checks that a store can be emptied with long keys, or after the other program took all space. */
 static void run_emptying(uint64_t seed)
 {
     /* The disk has ample space until the other program takes it. The tables exceed 128 KiB. */

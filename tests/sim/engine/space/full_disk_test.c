@@ -39,7 +39,7 @@ typedef struct disk_run {
     uint32_t value_max; /* in bytes */
     bool batches;       /* some deletes come in batches with a put */
     bool keeps_up;      /* background tasks keep up, as with threads of their own */
-    bool overwrites;    /* the run ends with 7 */
+    bool overwrites;    /* the run ends by overwriting four fifths of the keys that fit */
     bool in_order;      /* keys are written in ascending order; otherwise all over the key range */
     uint16_t len[KEYS]; /* length of the value plus 1; 0: no value */
     uint32_t edition[KEYS];
@@ -460,7 +460,7 @@ static void run_placed(uint64_t capacity)
     begin(&r);
     r.plan.options.layout = KV_PLACED;
     r.plan.options.mode = KV_STEPPED;
-    r.batches = false; /* its keys are in different partitions */
+    r.batches = false; /* the keys of a batch would be in different partitions */
     r.capacity = capacity;
     r.reopen_one_in = 400;
     run(&r, kvt_env_u64("SEED", 1));

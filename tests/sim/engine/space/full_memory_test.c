@@ -30,7 +30,7 @@
 #define KEY_MAX   65535u
 #define KEY_SHARE 256u /* the least budget that kv_production(7) advises, in keys */
 #define TICK_NS   UINT64_C(1000)
-#define PAUSE_NS  (20 * KVI_MS_NS) /* after which a refused put looks again */
+#define PAUSE_NS  (20 * KVI_MS_NS) /* until a refused put checks the free space again */
 
 #define PREEMPT_NS        (10 * KVI_MS_NS)    /* at most */
 #define COLLECT_NS        (3 * KVI_MINUTE_NS) /* after the grace period of tombstones */

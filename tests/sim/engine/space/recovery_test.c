@@ -27,7 +27,7 @@
 #define WORKLOAD_OPS 600u
 #define EPISODES     8u
 #define EPISODE_OPS  50u
-#define CUT_ONE_IN   12u /* of the steps and changes that no rule selects */
+#define CUT_ONE_IN   12u /* odds of a power loss at an ordinary step or disk change */
 #define COST_SLACK   100u
 #define PAGE         4096u
 #define RETRY_NS     KVI_SECOND_NS /* the longest pause after a lack of space */
@@ -299,7 +299,7 @@ static void run(trial *t)
           (unsigned long long)after, (unsigned long long)before);
     rest(t, 1);
     CHECK(t, kvt_machine_is_tidy(&t->m, why, sizeof why), "%s", why);
-    /* No sync fails there, and one record in many thousands is completed by chance. */
+    /* With copy-on-write no sync fails, and old bytes complete one record in many thousands. */
     CHECK(t, !t->copies_on_write || t->doubted <= 1, "%llu refused writes have returned KV_EIO",
           (unsigned long long)t->doubted);
     CHECK(t, kvt_machine_close(&t->m) == KV_OK, "%s", kv_error_detail());

@@ -126,7 +126,7 @@ static int submit_delete(void)
     X(kv_node_compact(db, 1, NULL, NULL))                                      \
     X(kv_node_checkpoint(db, 1, "copy", NULL))
 
-/* In an order that releases everything. */
+/* The calls that are no cancellation points, in an order that releases everything. */
 #define OTHERS(X)                                              \
     X(kv_iter_next(iter, NULL))                                \
     X(kv_iter_prev(iter, NULL))                                \

@@ -210,7 +210,7 @@ Test(api_placed_open, requests_name_the_flag_that_a_transport_without_identities
     kv_sim_free(sim);
 }
 
-/* Its background work writes records, and syncs them. */
+/* A member's background work normally writes records, and syncs them. */
 Test(api_placed_open, read_only_member_may_idle)
 {
     static const char *const seeds[] = {"m0"};
@@ -283,7 +283,7 @@ static void end_node(void)
 
 #define CLIENT_TEST(name) Test(api_placed_open, name, .init = begin_node, .fini = end_node)
 
-/* It has no data, so only its cluster may answer a request. */
+/* A client has no data, so only its cluster may answer a request. */
 CLIENT_TEST(client_without_a_network_refuses_requests_and_stays_a_client)
 {
     static const uint32_t flags[] = {0, KV_READ_ONLY, KV_FROZEN, KV_SALVAGE};

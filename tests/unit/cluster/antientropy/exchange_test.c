@@ -266,8 +266,7 @@ SYNC_TEST(lost_messages_are_repeated)
     free(items);
 }
 
-/* A new owner adopts the partition's generation, and from then on accepts no older objects of it.
- * */
+/* A new owner adopts the partition's generation, and then accepts no older objects of it. */
 SYNC_TEST(new_owner_adopts_the_generation_of_the_partition)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_GENERATION, .u.generation = {PARTITION, 5}};

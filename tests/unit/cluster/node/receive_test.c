@@ -411,7 +411,7 @@ Test(node_receive, a_client_may_ask_before_there_is_a_cluster)
     nodes_open_engine(&n->m[0]);
     nodes_identify(&n->m[0]);
     config = nodes_config(n, 0);
-    config.seeds = seeds; /* it asks them before it creates a cluster */
+    config.seeds = seeds; /* the node asks its seeds before it creates a cluster */
     config.seed_count = 1;
     OK(kvi_node_open(&config, &n->m[0].node));
     nodes_run(n, 500);

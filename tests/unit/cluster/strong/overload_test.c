@@ -338,7 +338,7 @@ static bool responds(void *user, uint64_t node)
     return true;
 }
 
-/* Its answer waits behind other long ones, which no receipt shows. */
+/* The voter's answer waits behind other long answers, which no receipt shows. */
 OVERLOAD_TEST(a_get_waits_for_a_busy_voter_unless_it_hangs)
 {
     store("k");

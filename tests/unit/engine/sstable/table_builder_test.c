@@ -359,7 +359,7 @@ Test(builder, compresses_again_soon_after_blocks_that_it_could_not, .init = setu
 {
     uint64_t packed = size_with_random_blocks(0, 100) / 100 + 1, most = 0;
 
-    /* A few such blocks cost the following ones nothing. */
+    /* A few incompressible blocks do not keep the following ones from being compressed. */
     cr_assert_lt(size_with_random_blocks(7, 107), size_with_random_blocks(7, 7) + 101 * packed);
     for (size_t random = 600; random < 665; random += 16) {
         uint64_t more =

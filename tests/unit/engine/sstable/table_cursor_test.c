@@ -299,7 +299,7 @@ Test(table_cursor, reads_ahead_at_once_and_up_to_a_known_end, .init = setup, .fi
     }
     cr_assert_leq(file.reads, 2);
     cr_assert_leq(file.read_bytes, file.len * 300 / 20000 + (size_t)3 * 4300);
-    check_walks(); /* the end is only a hint */
+    check_walks(); /* `until` is only a hint: the cursor can move past it */
 }
 
 /* If other work uses much memory, or a block is large by itself, a cursor does not read ahead. */

@@ -103,7 +103,7 @@ Test(table_index, skips_the_common_prefix_of_all_keys, .init = setup, .fini = te
     kvi_sst_index_deinit(&idx, &s.ctx);
 }
 
-/* The block with the store's own records has such a key. */
+/* The first block has the store's own records, whose keys lack the prefix of the other keys. */
 Test(table_index, skips_a_prefix_that_the_first_key_lacks, .init = setup, .fini = teardown)
 {
     static const char *const firsts[] = {"",       "a",       "azzzzzzzzz", "comm",

@@ -56,7 +56,7 @@ Test(base_epoch, reader_delays_the_release, .init = setup, .fini = teardown)
     kvi_epoch_section section;
     thing t = {.released = 0};
 
-    /* In every phase of the epoch counter. */
+    /* Repeats the check in every phase of the epoch counter. */
     for (int turn = 0; turn < 8; turn++) {
         t.released = 0;
         section = kvi_epoch_enter(epoch);

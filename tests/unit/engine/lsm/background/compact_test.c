@@ -387,7 +387,7 @@ Test(lsm_compact, refuses_inputs_with_another_number_of_entries)
     kvi_sim_fs_free(disk);
 }
 
-/* The same error, found only after several steps. */
+/* The wrong number of entries is found only after several steps of the compaction. */
 Test(lsm_compact, refuses_inputs_with_many_more_entries_than_were_named)
 {
     kvi_sim_fs *disk = make_disk();

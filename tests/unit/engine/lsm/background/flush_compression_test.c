@@ -24,7 +24,7 @@ static void setup(void)
     engine_idle(&t);
 }
 
-/* Puts values that compress well, until so many memtables are full. Each call adds higher keys. */
+/* Puts values that compress well, until `count` memtables are full. Each call adds higher keys. */
 static void fill_memtables(uint32_t count)
 {
     static const char value[500] = "the rest are zeros";

@@ -253,7 +253,7 @@ static void begin_without_log(void)
     t.options.log = false;
     t.options.shape.memtable_bytes = SMALL_BUDGET / 8;
     t.options.shape.table_bytes = 2 * SMALL_BUDGET;
-    t.options.shape.description_bytes = UINT64_MAX; /* so that they can fill the budget */
+    t.options.shape.description_bytes = UINT64_MAX; /* descriptions may fill the budget */
     t.memory = SMALL_BUDGET;
     engine_open(&t);
 }

@@ -142,7 +142,7 @@ ENGINE_TEST(nothing_goes_while_a_snapshot_sees_it)
     engine_check_at(&t, 0, ALL, 1, snap.seq);
     engine_check_none(&t, 0, 400);
     kvi_lsm_snapshot_drop(t.l, &snap);
-    engine_idle(&t); /* the released snapshot has requested it */
+    engine_idle(&t); /* dropping the snapshot has requested the reclaim */
     cr_assert_eq(engine_stats(&t).deleted_ranges, 0);
     cr_assert_eq(entries(), ALL - 400);
     engine_check(&t, 400, ALL, 1);
@@ -206,7 +206,7 @@ ENGINE_TEST(too_many_make_writers_of_more_wait_but_not_for_a_snapshot)
     }
 }
 
-/* Calls of kv_compact() on several threads can hold other work without a break. */
+/* Calls of kv_compact() on several threads can block other background work without a break. */
 ENGINE_TEST(a_requested_compaction_holds_only_work_that_no_writer_waits_for)
 {
     kvi_lsm_snapshot snap;

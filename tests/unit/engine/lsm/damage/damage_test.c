@@ -500,7 +500,7 @@ DAMAGE_TEST(unreadable_table_is_kept)
     cr_assert_eq(verify(&r), KV_OK, "%s", kvi_error_detail());
 }
 
-/* The same for a table that was opened without its index, and is still open. */
+/* The table was opened while its index was unreadable, and is still open. */
 DAMAGE_TEST(unreadable_table_is_read_again_when_the_disk_recovers)
 {
     kvi_file_name name;

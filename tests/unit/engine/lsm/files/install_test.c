@@ -101,7 +101,7 @@ Test(lsm_install, a_manifest_that_cannot_be_written_breaks_the_store)
     break_edit_and_watermark(KVI_SIM_CALL_WRITE);
 }
 
-/* The next session relies on the edit, and reuses the log. So damage must not pass for a tear. */
+/* The next session relies on the edit and reuses the log, so damage must not pass as a torn end. */
 static void fail_watermark_and_reopen(enum kvi_sim_fs_call call, bool crashes)
 {
     uint64_t n = calls_of_flush(call), edit_at;

@@ -102,7 +102,7 @@ Test(lsm_log_shrink, a_small_log_stays_as_it_is, .init = setup, .fini = teardown
 
 static unsigned moment, written;
 
-/* Puts an entry at this moment, counted from the start of the flush. */
+/* Puts an entry at the call number `moment` of this hook, counted from the start of the flush. */
 static void put_then(void)
 {
     if (!t.l->flushing || !kvt_is_free(&t.l->write_lock) || moment == 0 || --moment > 0)

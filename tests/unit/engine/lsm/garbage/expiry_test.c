@@ -185,7 +185,7 @@ Test(lsm_expiry, an_idle_store_does_nothing_once_its_expired_values_are_gone)
 #define KEYS_PRIME 999983u
 
 typedef struct stream {
-    unsigned memtables; /* that are written within LIFE_MS */
+    unsigned memtables; /* memtables that are written within LIFE_MS */
     unsigned pause_ms;  /* between two groups of puts */
     unsigned keys;      /* that are written in turn */
     bool mixed;         /* nine values of ten live for a tenth of LIFE_MS */

@@ -145,7 +145,7 @@ GARBAGE_TEST(rare_writes_cause_a_sampling_a_minute_and_no_compaction)
         (void)idle(3);
         samplings += reads() != before;
     }
-    cr_assert_leq(samplings, 10 + 6, "%u samplings", samplings); /* 6 until the pause is long */
+    cr_assert_leq(samplings, 10 + 6, "%u samplings", samplings); /* 6 before the back-off */
     cr_assert_eq(kvt_stats(t.db).compactions, compactions);
 }
 

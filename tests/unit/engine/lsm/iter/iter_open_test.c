@@ -71,7 +71,7 @@ Test(lsm_iter_open, keeps_its_view_while_others_write, .init = setup, .fini = te
     kvi_lsm_iter_close(it);
 }
 
-/* The steps of a flush and a compaction, in the order of iter_release.c, 5. */
+/* A flush and a compaction ask iterators for their views, at the same time (iter_release.c, 5). */
 Test(lsm_iter_open, loses_its_view_only_after_the_barrier_of_its_request, .init = setup,
      .fini = teardown)
 {

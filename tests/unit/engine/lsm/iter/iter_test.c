@@ -140,7 +140,7 @@ static kvi_slice random_key(kvt_rng *rng, uint8_t *bytes, size_t cap)
 #define WRITER_BYTES ((size_t)256 << 10)
 #define BURST_MAX    70u /* more entries of a key than an iterator passes one by one */
 
-/* It does what other threads can do while the iterator's thread is preempted. */
+/* A writer that does what other threads can do while the iterator's thread is preempted. */
 static struct {
     kvt_rng *rng; /* NULL: there is no writer */
     const struct kvi_cursor_ops *real;

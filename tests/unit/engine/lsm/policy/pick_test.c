@@ -107,7 +107,7 @@ Test(lsm_pick, incomplete_table_sinks_from_under_level_0, .init = setup, .fini =
     add(0, 0, 100, 10);
     ASSERT_PICK(part(0, 1000), 2, LAST, "0011000");
     cr_assert_eq(part(1, 1000).level, KVI_LSM_PICK_NONE);
-    lose(under); /* two, one above the other */
+    lose(under); /* now one damaged table lies above another */
     ASSERT_PICK(part(0, 1000), 3, LAST, "0001000");
 }
 

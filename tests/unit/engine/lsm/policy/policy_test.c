@@ -1,5 +1,5 @@
 /*
- * Each gain of the policy, on both sides of the point at which it is worth its bytes.
+ * Each reason for a compaction, on both sides of the point at which its gain is worth its bytes.
  */
 #include "engine/lsm/policy/policy.h"
 #include "engine/lsm/policy/retention.h"

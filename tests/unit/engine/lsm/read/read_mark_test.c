@@ -7,7 +7,7 @@
 #include "support/rng.h"
 #include "unit/engine/lsm/fixture.h"
 
-#define KEYS   40u /* that a round may change */
+#define KEYS   40u /* keys that a round may change */
 #define ROUNDS 600u
 
 static engine e;

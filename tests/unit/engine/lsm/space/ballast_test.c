@@ -217,7 +217,7 @@ static bool recover_with(uint64_t free_bytes)
     return released;
 }
 
-/* The search ends where the tables of the recovery fit, but the new manifest does not. */
+/* The bisection ends at free space in which the recovered tables fit, but not the new manifest. */
 Test(lsm_ballast, it_is_released_for_a_recovery)
 {
     uint64_t few = 0, enough = 32 << 10;

@@ -321,7 +321,7 @@ Test(lsm_write, waits_for_level_0)
 
     shape.segment_bytes = 256 << 10;
     engine_start(&e, (size_t)8 << 20, shape);
-    engine_pretend_level0(&e, shape.level0_stall); /* what writers read */
+    engine_pretend_level0(&e, shape.level0_stall); /* only the count that writers read */
     check_stall_ends(offsetof(kv_statistics, stalls_level0), 1000);
     engine_end(&e);
 }
