@@ -83,6 +83,7 @@ typedef struct kvi_write_offer {
     /* Number of objects at the start of `theirs` that the version may be extended to cover if it is
      * stored without a witness (kvi_write_offer_replace_theirs()). */
     uint32_t reported;
+    bool extended; /* the stored version covers more than the one that the witnesses were offered */
     /** The session that the spare primary had when the round began. That primary becomes the second
      *  witness if the first one is silent. */
     uint64_t spare_session_id;
@@ -162,7 +163,7 @@ bool kvi_write_offer_add_witness(kvi_write_offer *o, kvi_wire_witness *out);
 /** Extends the version vector of item `index` to cover the object that a refusing witness has
  *  reported, so that the put replaces it and does not become its sibling. It does so only if a
  *  majority has had exactly that state. Called in the update that stores the version. */
-int kvi_write_offer_replace_theirs(const kvi_write_offer *o, const kvi_update *u, uint32_t index,
+int kvi_write_offer_replace_theirs(kvi_write_offer *o, const kvi_update *u, uint32_t index,
                                    kvi_object *version) KVI_NODISCARD;
 
 /** Makes later writes avoid the arbiter, if it has answered nothing since the round began. */
