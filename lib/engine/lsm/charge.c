@@ -3,7 +3,7 @@
  */
 #include "engine/lsm/charge.h"
 
-#define VERSION_PART 4u /* of the budget; see invariant 3 */
+#define VERSION_PART 4u /* the version may take 1 / this of the budget */
 
 static size_t descriptions_of(const kvi_version *v)
 {

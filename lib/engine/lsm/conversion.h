@@ -22,7 +22,7 @@ struct kvi_lsm_pick;
 typedef struct kvi_lsm_conversion {
     _Atomic uint64_t left;      /* bytes of old tables that may be on the disk */
     _Atomic uint64_t undeleted; /* part of `left` whose deletion has failed */
-    uint64_t due_ns;            /* of the next rewrite, monotonic; UINT64_MAX: there is none */
+    uint64_t due_ns;            /* monotonic time of the next rewrite; UINT64_MAX: there is none */
     uint32_t blocked;           /* consecutive times that a rewrite was due and not possible */
     bool overdue;
 } kvi_lsm_conversion;

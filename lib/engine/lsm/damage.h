@@ -13,20 +13,21 @@
  *    most KVI_LSM_KEPT_BYTES. They count towards the store's disk usage, and are the first to be
  *    deleted when disk space is low.
  * 3. Compactions skip tables with missing ranges and work around them (pick.c).
- * 4. The node of a placed store asks which ranges are missing, fetches their data from other
- *    replicas, writes it again, and reports that (repair/table_repair.h). Then the table with
- *    missing ranges is removed. Data under it is older than the lost data. So if the table may have
- *    had a version of a key, and no newer one exists, a delete replaces the lost version.
+ * 4. A cluster node asks which ranges are missing, fetches their data from other replicas, writes
+ *    it again, and reports that (repair/table_repair.h). Then the table with missing ranges is
+ *    removed. Data under it is older than the lost data. So if the table may have had a version of
+ *    a key, and no newer one exists, a delete replaces the lost version.
  * 5. A table that the disk fails to read stays in place, because a later read may succeed. Until
- *    then, reads of that part fail, and the table is checked again from time to time. Only a placed
- *    store treats a block that the disk cannot read as lost, because replicas can have all of it.
- *    It does so at the second check, a minute after the first: a brief fault may hit all replicas
- *    at once, and no replica has the node's own records. It never does while it accepts no writes.
+ *    then, reads of that part fail, and the table is checked again from time to time. Only a
+ *    cluster node treats a block that the disk cannot read as lost, because replicas can have all
+ *    of it. It does so at the second check, a minute after the first: a brief fault may hit all
+ *    replicas at once, and no replica has the node's own records. It never does while it accepts no
+ *    writes.
  * 6. The compaction task does all of this between compactions. It knows at most KVI_LSM_DAMAGED_MAX
  *    tables at once; others are noticed again later.
  *
- * damage.c has the list of damaged tables, damage_quarantine.c does 1, and damage_repair.c the last
- * part of 4.
+ * damage.c has the list of damaged tables, damage_quarantine.c quarantines one, and damage_repair.c
+ * removes a repaired one.
  */
 #ifndef KVI_LSM_DAMAGE_H
 #define KVI_LSM_DAMAGE_H
@@ -49,7 +50,7 @@ enum kvi_lsm_damage_state {
 typedef struct kvi_lsm_damaged {
     uint64_t table;
     enum kvi_lsm_damage_state state;
-    bool logged;        /* it was logged that handling it failed */
+    bool logged;        /* a failure to handle the table has been logged */
     uint64_t failed_ns; /* when the disk last failed to read it; 0: it did not */
 } kvi_lsm_damaged;
 

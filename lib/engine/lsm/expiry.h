@@ -31,8 +31,8 @@ static inline void kvi_lsm_expiry_note_removed(_Atomic int64_t *removed_ms, int6
  *  without a time do not keep expired values, so a reader that judges expiry by an earlier time may
  *  miss some. Any thread. */
 int64_t kvi_lsm_expiry_removed_ms(kvi_lsm *l);
-/** Sets that time back to the present if the wall clock has gone back, so that it shows the next
- *  removal. A reader calls it before it chooses its time. Any thread. */
+/** Sets kvi_lsm_expiry_removed_ms() back to the present if the wall clock has gone back, so that it
+ *  shows the next removal. A reader calls it before it chooses its time. Any thread. */
 void kvi_lsm_expiry_rewind(kvi_lsm *l);
 
 #endif

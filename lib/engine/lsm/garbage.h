@@ -41,15 +41,15 @@ struct kvi_lsm_pick_limits;
 
 enum kvi_lsm_garbage_phase {
     KVI_LSM_GARBAGE_RESTING,
-    KVI_LSM_GARBAGE_SAMPLING, /* all tables */
+    KVI_LSM_GARBAGE_SAMPLING, /* sampling all tables */
     KVI_LSM_GARBAGE_FLUSHING,
-    KVI_LSM_GARBAGE_SEARCHING, /* for the next table with much garbage */
-    KVI_LSM_GARBAGE_COMPACTING /* the keys of that table */
+    KVI_LSM_GARBAGE_SEARCHING, /* searching for the next table with much garbage */
+    KVI_LSM_GARBAGE_COMPACTING /* compacting the keys of that table */
 };
 
 typedef struct kvi_lsm_collection {
     uint64_t seq;        /* it covers the writes up to here */
-    uint64_t first_file; /* it covers the tables with lower numbers; 0: it is a reported one (8) */
+    uint64_t first_file; /* covers tables with lower numbers; 0: it collects reported garbage */
     uint64_t next_file;  /* it is done with the tables with lower numbers */
     /* When it began: the size of the tables, and the counter of flushed bytes. */
     uint64_t bytes, flush_bytes;
@@ -68,22 +68,22 @@ typedef struct kvi_lsm_garbage {
     enum kvi_lsm_garbage_phase phase;
     uint64_t seen_seq, seen_bytes, seen_flushes; /* the store when it was last checked */
     uint64_t written_ns;                         /* when a write was last noticed */
-    bool due;                                    /* a sampling is due */
-    uint64_t due_ns;                             /* since when, or since the last busy sampling */
-    bool busy;                                   /* the last sampling began while writes went on */
-    bool deleting;                               /* new deletes caused it */
-    uint64_t seen_deletes;                       /* the fewest in the tables since they last did */
+    bool due;
+    uint64_t due_ns;              /* when the sampling became due, or when the last one began */
+    bool busy;                    /* the last sampling began while writes went on */
+    bool deleting;                /* new deletes have caused the last sampling */
+    uint64_t seen_deletes;        /* fewest deletes in the tables since deletes caused a sampling */
     uint64_t sampled_flush_bytes; /* the counter of flushed bytes at the last sampling */
-    bool few_replaced;            /* by the last sampling (7) */
-    kvi_retry samplings;          /* at rest */
-    kvi_retry collections;        /* those in a row that have freed nothing */
+    bool few_replaced;            /* the last sampling found few overwritten or deleted values */
+    kvi_retry samplings;          /* the backoff between samplings of a store at rest */
+    kvi_retry collections;        /* the backoff after collections that have freed nothing */
     uint64_t flush_until_ns;      /* FLUSHING: end of the wait */
     int64_t expiry_ms;            /* when expiry makes a sampling due; 0: never */
     kvi_lsm_sampling sampling;
     kvi_lsm_collection collection;
 } kvi_lsm_garbage;
 
-/** The engine is zeroed, except for its allocator. */
+/** Requires that the engine is zeroed, except for its allocator. */
 void kvi_lsm_garbage_init(kvi_lsm *l);
 void kvi_lsm_garbage_deinit(kvi_lsm *l);
 

@@ -7,8 +7,8 @@
  *    range. No prefix begins with 0xff, so each range has an upper bound.
  * 2. The prefix of ids 0 to 239 is that byte. The prefix of a higher id is 0xf0 + (n - 1), followed
  *    by the n bytes of the id, big-endian, the first of them not zero.
- * 3. Keyspace 0 has the store's own records, and 1 is the default keyspace. In an ordered store,
- *    named keyspaces follow from 2. In a placed store, 2 has hints, 3 Merkle trees, 4 generations,
+ * 3. Keyspace 0 has the store's own records, and 1 is the default keyspace. In a standalone store,
+ *    named keyspaces follow from 2. In a cluster node, 2 has hints, 3 Merkle trees, 4 generations,
  *    5 the reports of members (tombstones/reports.h), 6 to 15 are reserved for replication, and
  *    named keyspaces follow from 16. An id is never reused.
  * 4. Keyspace KVI_KEYSPACE_COPIES has a second copy of each record of keyspace 0 that is needed to
@@ -27,15 +27,15 @@
 
 #define KVI_KEYSPACE_OWN          0u
 #define KVI_KEYSPACE_DEFAULT      1u
-#define KVI_KEYSPACE_NAMED        2u /* the first named one in an ordered store */
-#define KVI_KEYSPACE_HINTS        2u /* in a placed store */
+#define KVI_KEYSPACE_NAMED        2u /* first id of a named keyspace in a standalone store */
+#define KVI_KEYSPACE_HINTS        2u /* only in a cluster node */
 #define KVI_KEYSPACE_TREES        3u
 #define KVI_KEYSPACE_GENERATIONS  4u
 #define KVI_KEYSPACE_HOLDERS      5u
 #define KVI_KEYSPACE_PLACED_NAMED 16u
 #define KVI_KEYSPACE_COPIES       UINT32_MAX
 
-/* Key in keyspace 0 that every placed store has, and no other store. */
+/* Key in keyspace 0 that every cluster node has, and no other store. */
 #define KVI_KEYSPACE_NODE 'I'
 
 #define KVI_KEYSPACE_BYTE_MAX   239u  /* highest id that is its own prefix */

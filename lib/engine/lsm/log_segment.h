@@ -21,7 +21,7 @@ typedef struct kvi_lsm_segment {
     uint64_t synced;     /* end of the records that are on disk */
     uint64_t last_seq;   /* newest sequence reserved in it; 0: none */
     uint32_t pins;       /* the leader of a sync is using it */
-    /* The leader's (log_map.c): the end of the range that it last tried to populate, and whether
+    /* The end of the range that the log's leader (log_map.c) last tried to populate, and whether
      * that succeeded. */
     uint64_t populate_end;
     bool populated;
@@ -29,7 +29,7 @@ typedef struct kvi_lsm_segment {
     bool watermark_unsynced;
     bool remains_synced; /* fixed: the bytes of earlier logs in its file are known to be on disk */
     bool full;           /* it takes no more records, whatever its capacity */
-    bool in_doubt;       /* doubt.h: its file is not used again */
+    bool in_doubt;       /* its file is not used again (doubt.h) */
     uint64_t torn_end;   /* the leader's: no partly written record reaches past this offset */
 } kvi_lsm_segment;
 
@@ -62,7 +62,7 @@ uint64_t kvi_lsm_segments_finish(kvi_lsm *l);
 uint64_t kvi_lsm_segment_first_bytes(const kvi_lsm *l);
 /** Closes spare segments: they hold no file descriptors. */
 void kvi_lsm_segments_close_spare(kvi_lsm *l);
-/** Deletes spare segments until keep are left, none of them in doubt. Returns whether it has. */
+/** Deletes spare segments until keep are left, none of them in doubt. True: it deleted some. */
 bool kvi_lsm_segments_trim(kvi_lsm *l, uint32_t keep);
 /** Makes flushed segments spare, if their number is below min_log, as stored in the manifest: a
  *  segment that the next session would read keeps its name and header. Requires `write_lock`. */

@@ -26,9 +26,9 @@
 
 /** `write_lock` protects all fields but the last. */
 typedef struct kvi_lsm_log_rest_state {
-    bool due;          /* a segment was made for writers since the last rest */
-    bool resting;      /* none was, and there has been a rest */
-    uint64_t contents; /* bytes, at that rest */
+    bool due;          /* a segment was made for writers since the store was last at rest */
+    bool resting;      /* the store has come to rest, and no segment was made since */
+    uint64_t contents; /* bytes of the store's contents when it last came to rest */
     bool closing;      /* the log may shrink although the tasks have stopped */
     bool pressed;      /* the clean task has to call kvi_lsm_log_yield() */
     uint64_t flushes;  /* stats.flushes when kvi_lsm_log_rest() last acted; the compaction task's */

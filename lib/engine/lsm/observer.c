@@ -46,7 +46,7 @@ void kvi_lsm_observers_tell(kvi_lsm *l, const kvi_lsm_write *w)
     for (kvi_list *n = l->observers.next; n != &l->observers;) {
         kvi_lsm_observer *o = KVI_CONTAINER_OF(n, kvi_lsm_observer, link);
 
-        n = n->next; /* o may leave */
+        n = n->next; /* the callback may remove o from the list */
         o->published(o, w);
     }
 }

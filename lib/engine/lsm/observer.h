@@ -18,7 +18,7 @@
 
 #include "engine/lsm/lsm.h"
 
-/** In the caller's memory. */
+/** An observer. It lives in the caller's memory. */
 typedef struct kvi_lsm_observer {
     kvi_list link; /* private */
     /* w has just become readable. Its ops, count and last_seq are valid during the call. Its keys
@@ -30,7 +30,7 @@ typedef struct kvi_lsm_observer {
 uint64_t kvi_lsm_observer_add(kvi_lsm *l, kvi_lsm_observer *o);
 /** Afterwards no call of o is running, and none begins. */
 void kvi_lsm_observer_remove(kvi_lsm *l, kvi_lsm_observer *o);
-/** Does the same under `write_lock`, also from within o's own function. */
+/** Removes o while the caller holds `write_lock`, also from within o's own function. */
 static inline void kvi_lsm_observer_leave(kvi_lsm_observer *o)
 {
     kvi_list_remove(&o->link);
@@ -43,7 +43,7 @@ static inline void kvi_lsm_observer_leave(kvi_lsm_observer *o)
 void kvi_lsm_observers_lock(kvi_lsm *l);
 void kvi_lsm_observers_unlock(kvi_lsm *l);
 
-/** Registers o in between these two calls. */
+/** Registers o while the caller holds kvi_lsm_observers_lock(). */
 void kvi_lsm_observer_add_locked(kvi_lsm *l, kvi_lsm_observer *o);
 
 /** Calls all observers, for the write path. Requires `write_lock`. */

@@ -30,8 +30,6 @@ uint64_t kvi_lsm_ranges_hide(const kvi_lsm_view *v, kvi_slice key, uint64_t entr
     return newest > entry_seq ? newest : 0;
 }
 
-/* --- many keys ---------------------------------------------------------------------------- */
-
 static void add_parts(kvi_lsm_range_filter *s, kvi_range_tombstones *ranges)
 {
     for (kvi_range_tombstones *run = ranges; run; run = run->older) {

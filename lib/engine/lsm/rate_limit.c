@@ -7,7 +7,7 @@
 
 #define SLICE_NS  (10 * KVI_MS_NS)
 #define NS_PER_S  KVI_SECOND_NS
-#define SPEND_MAX (UINT64_C(1) << 32) /* bytes of one call: no product overflows */
+#define SPEND_MAX (UINT64_C(1) << 32) /* caps the bytes of one call, against overflow */
 /* Longest postponement in ns, for which a close may have to wait. */
 #define DELAY_MAX (50 * KVI_MS_NS)
 

@@ -66,6 +66,6 @@ void kvi_lsm_read_cost_rotate(kvi_lsm *l)
     if (l->imm_count == 0 && atomic_load(&l->level0_count) < l->shape.level0_compact &&
         !atomic_load(&l->disk_space.low) && !kvi_lsm_is_broken(l) &&
         kvi_memtable_claimed(l->active) > l->shape.memtable_bytes / FILLED_PART)
-        (void)!kvi_lsm_rotate(l, 0); /* without memory for that, scans pay again */
+        (void)!kvi_lsm_rotate(l, 0); /* on failure, scans add up the cost again */
     kvi_os_mutex_unlock(&l->write_lock);
 }

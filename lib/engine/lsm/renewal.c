@@ -7,7 +7,7 @@
 
 #define NUMBERS_BITS 18u        /* a secret lasts for 2^18 file numbers */
 #define AHEAD        (1u << 16) /* far more numbers than are taken during one roll (2) */
-#define RETRIES      16u        /* in the time that a secret lasts */
+#define RETRIES      16u        /* attempts to renew within the life of one secret */
 
 static uint64_t per_number(const kvi_lsm *l)
 {

@@ -15,7 +15,7 @@
 /* In memory: three memtables hold all writes in flight. */
 #define MEMTABLE_LEAST  ((size_t)192 << 10)
 #define TABLE_LEAST     ((size_t)2 << 20) /* each table costs a sync */
-/* With twice as many, and those of the upper levels, all tables can still be open. */
+/* Tables per level. Twice as many, plus those of the upper levels, can still all be open. */
 #define LEVEL_TABLES    96u
 /* Tables that fill level 0. Each costs readers a lookup, and a wider merge writes fewer bytes. */
 #define LEVEL0_COMPACT  8u
@@ -27,7 +27,7 @@
 
 #define ROOM_UNITS     64u
 #define RESERVE_UNITS  8u
-#define MANIFEST_PART  4u /* of a unit */
+#define MANIFEST_PART  4u /* the manifest is rolled at 1 / this of a unit */
 #define MEMTABLE_FLOOR (UINT64_C(16) << 10)
 #define TABLE_FLOOR    (UINT64_C(32) << 10)
 #define MANIFEST_FLOOR (KVI_MANIFEST_AHEAD / 2) /* its file does not grow before that */
@@ -40,7 +40,7 @@
 #define HEAP_MOST     ((size_t)32 << 20)
 /* Of the memory for whole indexes, a node leaves this much to its cache. */
 #define PIECES_BYTES  ((size_t)768 << 10)
-/* The headroom of an ordered store's budget, in the same way. */
+/* A standalone store leaves 1 / HEADROOM_PART of the budget free, at most HEADROOM_MOST. */
 #define HEADROOM_PART 16u
 #define HEADROOM_MOST ((size_t)1 << 20)
 
@@ -67,7 +67,7 @@ static void derive_shape_in_memory(kvi_lsm_sizes *s, size_t memory)
         s->table_bytes = s->memtable_bytes / 2;
     if (!s->merge_tables)
         s->merge_tables = 4;
-    if (!s->description_bytes) /* they count as data, and larger tables would not fit */
+    if (!s->description_bytes) /* descriptions count as data; larger tables would not fit */
         s->description_bytes = UINT64_MAX;
     if (!s->level0_compact)
         s->level0_compact = 4;
@@ -218,7 +218,7 @@ bool kvi_lsm_sizes_is_oversized(const kvi_lsm *l, const kvi_version_file *table)
 /** Keeps the cache of a node from memory that its process needs, beside that of zstd's contexts.
  *  Other nodes write to it at any time, and then it needs a second memtable. The blocks that the
  *  cache would evict for that are scattered, so their pages would stay. And the C library keeps
- *  much of what the node's many requests have freed. An ordered store needs only headroom. */
+ *  much of what the node's many requests have freed. A standalone store needs only headroom. */
 void kvi_lsm_sizes_limit_cache(kvi_lsm *l)
 {
     if (l->ephemeral || l->read_only)
@@ -231,8 +231,8 @@ void kvi_lsm_sizes_limit_cache(kvi_lsm *l)
     }
     kvi_sst_cache_leave(l->cache, 2 * l->shape.memtable_bytes,
                         kvi_min_size(l->budget->limit / HEAP_PART, HEAP_MOST));
-    /* With that and its own state, a small node would have no cache beside its whole indexes. Each
-     * lookup in any other table would then read a piece of its index or filter. */
+    /* With that free memory and its own state, a small node would have no cache beside its whole
+     * indexes. Each lookup in any other table would then read a piece of its index or filter. */
     if (!l->shape.whole_bytes)
         l->tables.whole_max -= kvi_min_size(l->tables.whole_max / 2, PIECES_BYTES);
 }

@@ -7,8 +7,8 @@
  *    measurement of the disk space (disk_space.h) fits the sizes again.
  * 2. A *unit* is 1/64 of the room. A memtable and a table take one unit, a log segment half of one,
  *    and the reserve eight. Each has a floor, because files take whole blocks.
- * 3. No size exceeds the one that the budget gives. So from a room of 16 budgets and 256 MiB on,
- *    the room changes nothing. With less, the room is *tight*.
+ * 3. No size exceeds the one that the budget gives. So a room of at least 16 budgets and 256 MiB
+ *    changes nothing. With less, the room is *tight*.
  * 4. Files that were made for a larger room stay until disk space is low. Then the log is replaced
  *    (log_shrink.h), and each large table is split once, because the reserve is a multiple of the
  *    largest. That includes the table of a memtable that was filled before the room shrank.
@@ -32,7 +32,7 @@ typedef struct kvi_lsm_room {
     kvi_lsm_sizes ample; /* the sizes by the budget alone */
     /* Written under `write_lock`, like the sizes: */
     uint64_t unit;                /* in bytes; 0: not measured yet */
-    _Atomic bool tight;           /* (3) */
+    _Atomic bool tight;           /* the disk space, not the budget, limits the sizes */
     _Atomic uint64_t split_below; /* tables with lower numbers may be from a larger room (4) */
 } kvi_lsm_room;
 

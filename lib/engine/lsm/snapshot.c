@@ -50,7 +50,7 @@ void kvi_lsm_snapshot_drop_brief(kvi_lsm *l, kvi_lsm_snapshot *s)
 void kvi_lsm_snapshot_drop(kvi_lsm *l, kvi_lsm_snapshot *s)
 {
     end_snapshot(l, s);
-    /* Deleted ranges that only it still needed may be removed now. */
+    /* Range tombstones that only this snapshot still needed may be removed now. */
     if (!l->read_only && atomic_load(&l->ranged))
         kvi_lsm_task_request(&l->compact_task);
 }

@@ -9,8 +9,8 @@
 #define NS_PER_S     KVI_SECOND_NS
 #define US_PER_S     (KVI_SECOND_NS / KVI_US_NS)
 #define HALF_LIFE_US US_PER_S /* time after which measurements lose half of their weight */
-#define BYTES_MAX    (UINT64_C(1) << 32) /* of one call: no product overflows */
-/* Limit of the sum, which only grows while the clock stands still. */
+#define BYTES_MAX    (UINT64_C(1) << 32) /* caps the bytes of one call, against overflow */
+/* Limit of `lowered`, which never decays while the clock stands still. */
 #define LOWERED_MAX  (UINT64_C(1) << 40)
 #define RATE_MAX     (UINT64_C(1) << 40) /* no product overflows */
 #define TABLE        KVI_LSM_THROTTLE_TABLE_PARTS
@@ -98,7 +98,7 @@ static void slow_down(kvi_lsm_throttle *b, uint64_t rate, enum kvi_lsm_throttle_
     b->why = why;
 }
 
-/** Returns the time of these bytes at the current rate, which is not 0. */
+/** Returns the time that writing these bytes takes at the current rate, which is not 0. */
 static uint64_t time_ns(const kvi_lsm_throttle *b, uint64_t bytes)
 {
     return kvi_min_u64(bytes, BYTES_MAX) * NS_PER_S / b->rate;

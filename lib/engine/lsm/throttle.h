@@ -53,9 +53,9 @@ typedef struct kvi_lsm_throttle {
     uint64_t merged;     /* fractions of level 0 tables that the running compaction has merged */
     uint64_t unmerged;   /* fractions that it still has to merge; 0: none */
     uint64_t flush_rate; /* bytes per second of recent flushes; 0: unknown */
-    /* Of the last flush (background/flush.c, 6). They belong to the flush task. */
+    /* What the last flush has found (background/flush.c, 6). Only the flush task uses them. */
     bool disk_is_slow, flush_was_late;
-    _Atomic uint64_t flush_begin_ns; /* of the running flush, which sets it without a lock; or 0 */
+    _Atomic uint64_t flush_begin_ns; /* start of the running flush, or 0; set without a lock */
 } kvi_lsm_throttle;
 
 /** Starts throttling when the store is open and kv_options.write_rate is known. Takes `write_lock`,

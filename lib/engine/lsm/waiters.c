@@ -86,7 +86,7 @@ static bool is_blocked(kvi_lsm *l, const kvi_lsm_task *helper)
         return l->preparing;
     if (helper == &l->flush_task)
         return l->imm_count > 0 && l->imm_last_seq[l->imm_count - 1] > atomic_load(&l->published);
-    return helper == &l->clean_task && kvi_lsm_background_is_busy(l); /* task.h, 4 */
+    return helper == &l->clean_task && kvi_lsm_background_is_busy(l); /* its end wakes writers */
 }
 
 /* The end of any task wakes the stalled writers. So a writer that requested a task without work

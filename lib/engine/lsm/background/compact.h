@@ -24,9 +24,9 @@ struct kvi_lsm_compaction {
     kvi_lsm *lsm;
     kvi_version *version; /* referenced; holds the input */
     kvi_lsm_pick pick;
-    kvi_lsm_request *request; /* that it is a step of, or NULL */
+    kvi_lsm_request *request; /* the request that this compaction is a step of, or NULL */
     uint64_t written;         /* bytes of the finished outputs */
-    uint32_t outputs;         /* their number */
+    uint32_t outputs;         /* number of finished outputs */
     kvi_cursor *input;
     kvi_lsm_retention retention;
     kvi_lsm_output output;
@@ -34,10 +34,10 @@ struct kvi_lsm_compaction {
     kvi_buf last_key;      /* last key of the open output */
     /* Per level: files before this index are below all keys to come. */
     uint32_t beneath_at[KVI_LSM_LEVELS];
-    uint64_t cover;    /* of a split: bytes of the next level under the open output */
+    uint64_t cover;    /* in a split: bytes of the next level under the open output */
     uint32_t cover_at; /* first file of the next level that is not counted yet */
     uint64_t read_entries, expected_entries;
-    uint64_t new_keys;       /* of the input below level 0; the outputs inherit their share */
+    uint64_t new_keys;       /* new keys of the input below level 0; the outputs share them */
     uint64_t level0_bytes;   /* size of the input from level 0, without compression */
     uint64_t reported_bytes; /* part of level0_bytes that throttling knows about */
     uint64_t reported_ns;    /* end of the work that throttling knows about */

@@ -111,7 +111,7 @@ static bool advance(kvi_lsm *l)
     if (r == KV_OK && !done) {
         kvi_lsm_compaction_report(
             c, kvi_min_u64(c->read_entries * PARTS / (c->expected_entries + 1),
-                           PARTS - 1)); /* a damaged table may have more than it says */
+                           PARTS - 1)); /* a damaged table may exceed its count */
         return true;
     }
     if (done) {

@@ -48,11 +48,11 @@ typedef struct table_build {
     kvi_lsm_output output; /* opened for the first entry that is kept */
     kvi_lsm_overwrites garbage;
     bool alone;    /* no table overlaps it, as when keys arrive in order */
-    bool caches;   /* (5) */
+    bool caches;   /* its blocks also go into the block cache */
     bool recovers; /* the open of the store waits for the table */
-    bool late;     /* writers have caught up with it */
+    bool late;     /* writers have had to wait for this flush */
     uint64_t unpaced_entries;
-    uint64_t unpaced; /* their bytes, since the last check whether writers wait */
+    uint64_t unpaced; /* bytes of entries since the last check whether writers wait */
 } table_build;
 
 /** Moves to the first entry, and sets b->alone. */
@@ -83,7 +83,7 @@ static int build_begin(table_build *b, kvi_lsm *l, kvi_memtable *m, kvi_version 
     return r < 0 ? r : begin_input(b, beneath);
 }
 
-/** Returns whether the compression has to pause (6). */
+/** Returns whether compression has to pause, because writers wait for the flush or soon will. */
 static bool is_awaited(table_build *b, kvi_lsm *l)
 {
     bool in_burst;

@@ -19,8 +19,8 @@
 #define INGEST_LEAST_DIVISOR  32u /* the smallest table, as a fraction of the usual ingestion */
 #define INGESTS_PER_S         4u  /* if the write rate is limited */
 #define INGEST_FLUSHES_MAX    3u
-#define INGEST_BOUNDS_SHORT   512u /* bytes of the first and the last key of a table */
-#define INGEST_BOUNDS_DIVISOR 64u  /* longer ones are at most this part of it */
+#define INGEST_BOUNDS_SHORT   512u /* bytes of first and last key that any table may have */
+#define INGEST_BOUNDS_DIVISOR 64u  /* longer keys may take 1 / this of the table */
 
 enum phase { PHASE_BEGIN, PHASE_LOOK_UP, PHASE_WRITE, PHASE_INSTALL, PHASE_DONE };
 
@@ -42,7 +42,7 @@ typedef struct kvi_lsm_ingestion {
 
     kvi_lsm_output output;
     uint32_t table_end; /* the entry after the last one of the open output */
-    uint32_t level;     /* of the open output */
+    uint32_t level;     /* level of the open output */
     kvi_version_edit edit;
 } ingestion;
 
@@ -60,8 +60,6 @@ static uint64_t entry_size(const kvi_lsm_ingest_entry *e)
 {
     return e->key.len + e->value.len;
 }
-
-/* --- the beginning ------------------------------------------------------------------------ */
 
 int kvi_lsm_ingest(kvi_lsm *l, kvi_lsm_ingest_entry *entries, uint32_t count,
                    kvi_lsm_waiter *waiter)
@@ -303,8 +301,6 @@ static int write_some(ingestion *g, uint32_t busy_level)
     g->phase = g->edit.add_count > 0 ? PHASE_INSTALL : PHASE_DONE;
     return KV_OK;
 }
-
-/* --- the end ------------------------------------------------------------------------------ */
 
 static int install_tables(ingestion *g)
 {

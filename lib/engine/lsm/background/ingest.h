@@ -1,5 +1,5 @@
 /*
- * Ingestion: sorted entries become tables at once. They pass neither the log nor a memtable, and no
+ * Ingestion: sorted entries become tables at once. They bypass the log and the memtable, and no
  * compaction has to rewrite them. A node stores the partitions that it receives in this way.
  *
  * 1. The engine takes only keys of which it has no entry at all, not even a delete or a hidden

@@ -22,8 +22,6 @@
 
 #define FEW_MEMTABLES 4u /* the tombstones of this many memtables are checked each time */
 
-/* --- hidden entries ----------------------------------------------------------------------- */
-
 /* What decides whether entries are hidden. */
 typedef struct hiding {
     kvi_lsm *l;

@@ -231,7 +231,7 @@ void kvi_lsm_damage_process(kvi_lsm *l)
     atomic_store(&l->damage.fresh, false);
     if (atomic_load(&l->damage.lost) > 0)
         forget_gone(l);
-    while (handle_all(l)) /* one that lies over another has to wait for it */
+    while (handle_all(l)) /* a table above another damaged one has to wait for it */
         ;
 }
 

@@ -68,8 +68,6 @@ static void choose_range(quarantine *a)
         a->from = f->smallest;
 }
 
-/* --- tables ------------------------------------------------------------------------------- */
-
 static int close_output(quarantine *a)
 {
     kvi_version_file *f;
@@ -249,7 +247,7 @@ static int run_quarantine(quarantine *a)
         choose_range(a);
     if (is_quarantined(a)) {
         if (kvi_crypt_is_old(a->w->l->store.crypt, a->w->f->number))
-            return replace(a, false); /* no compaction can give it the new secret */
+            return replace(a, false); /* rewritten here: no compaction can give it the new secret */
         a->incomplete = a->w->f->number;
         atomic_store(&a->w->f->incomplete, true);
         kvi_lsm_count(&a->w->l->damage.met, 1);
@@ -257,7 +255,7 @@ static int run_quarantine(quarantine *a)
     }
     if (!a->open || !is_whole(a))
         return replace(a, true);
-    /* It was set if the table could not be checked for a while. */
+    /* `incomplete` was set if the table could not be checked for a while. */
     atomic_store(&a->w->f->incomplete, false);
     kvi_lsm_tables_reopen(&a->w->l->tables, a->w->f);
     return KV_OK;

@@ -51,8 +51,6 @@ static int next_own(ending *e)
     return err ? err : cross(e);
 }
 
-/* --- older tables ------------------------------------------------------------------------- */
-
 static bool overlaps(const kvi_version_file *a, const kvi_version_file *b)
 {
     return kvi_slice_cmp(a->smallest, b->largest) <= 0 &&

@@ -18,8 +18,6 @@
 #define BLOCKS_LEN   (64u << 10) /* bytes of a table that are searched for a block */
 #define TRIES_MAX    64u         /* checksums that are computed in that search */
 
-/* --- tables ------------------------------------------------------------------------------- */
-
 /** Returns whether the first bytes of a table contain a data block of this store and this file. A
  *  compressed block does not store its length, so it is sought after the previous trailer. */
 static bool has_block(const uint8_t store_id[16], uint64_t number, const uint8_t *bytes, size_t len)
@@ -75,8 +73,6 @@ static int prove_table(const kvi_lsm_prover *p, kvi_os_file *file, uint64_t numb
     kvi_buf_deinit(&head);
     return err;
 }
-
-/* --- other files -------------------------------------------------------------------------- */
 
 static bool is_journal(const kvi_lsm_prover *p, const uint8_t head[HEAD_LEN])
 {

@@ -19,7 +19,7 @@ typedef struct kvi_lsm_prover {
 /** Sets *own to whether f is a regular file with a sign of the kind that its name says. On failure
  *  *own is false. */
 int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f, bool *own) KVI_NODISCARD;
-/** The same for a file that was f, and now has this name. */
+/** Like kvi_lsm_file_prove(), for a file that was f and has been renamed to name. */
 int kvi_lsm_file_prove_renamed(const kvi_lsm_prover *p, const kvi_dir_entry *f, const char *name,
                                bool *own) KVI_NODISCARD;
 

@@ -37,7 +37,7 @@ static void count_entry(void *user, uint64_t tag, size_t bytes, uint64_t weight)
 
 static uint64_t contents_bytes(const kvi_lsm *l)
 {
-    const kvi_slice first = {"", 0}, end = {"\xff\xff\xff\xff\xff", 5}; /* of all keyspaces */
+    const kvi_slice first = {"", 0}, end = {"\xff\xff\xff\xff\xff", 5}; /* bounds of all keys */
     const kvi_lsm_view *v = atomic_load(&l->view);
     uint64_t bytes = kvi_version_bytes(v->version);
 
@@ -131,7 +131,7 @@ void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq)
     l->preparing = false;
     rests = r == KV_OK && is_last(l, last_seq);
     if (r == KV_OK) {
-        kvi_lsm_segment_spare_ready(l); /* its number is lower */
+        kvi_lsm_segment_spare_ready(l); /* a prepared segment has a lower number */
         if (!l->log_rest.resting)
             kvi_lsm_log_has_grown(l);
         if (rests)
@@ -142,7 +142,7 @@ void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq)
     kvi_os_mutex_unlock(&l->write_lock);
     if (rests)
         return;
-    kvi_lsm_task_request(&l->segment_task); /* writers may have requested one in vain meanwhile */
+    kvi_lsm_task_request(&l->segment_task); /* writers' requests were ignored meanwhile */
     kvi_lsm_unstall(l);
 }
 
@@ -153,7 +153,7 @@ static void shrink_flushed(kvi_lsm *l, uint64_t flushed_seq)
 
     kvi_lsm_log_shrink(l, flushed_seq);
     kvi_version_edit_init(&edit, l->mem);
-    (void)!kvi_lsm_install(l, &edit, false); /* otherwise the next edit does so */
+    (void)!kvi_lsm_install(l, &edit, false); /* on failure, the next edit records it */
     kvi_version_edit_deinit(&edit);
 }
 
@@ -181,8 +181,8 @@ void kvi_lsm_log_has_grown(kvi_lsm *l)
     kvi_lsm_garbage_wake(l); /* its timer leads to kvi_lsm_log_rest() */
 }
 
-/** Returns whether the log is too large for the contents (5). On a full disk, puts see to that
- *  (7). Requires `write_lock`. */
+/** Returns whether the log is too large for the contents (5). On a full disk, waiting puts shrink
+ *  it. Requires `write_lock`. */
 static bool begin_rest(kvi_lsm *l)
 {
     kvi_lsm_segment *s = kvi_lsm_segment_newest(l);

@@ -10,7 +10,7 @@
 #include "system/base/check.h"
 
 #define COUNT_STEP          (64u << 10)
-/* Of a block without Huffman codes: they take at least a bit for a byte. */
+/* Limit of a block's growth without Huffman codes, which take at least a bit per byte. */
 #define GROWTH_MAX          8u
 /* Size of a store, in memory budgets, up to which its indexes may take twice the memory. */
 #define HALF_BLOCKS_BUDGETS 16u

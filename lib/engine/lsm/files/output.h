@@ -21,9 +21,9 @@ typedef struct kvi_lsm_output {
     kvi_lsm *lsm; /* NULL: no table is open */
     uint64_t number;
     kvi_os_file *file;
-    kvi_os_file null_file; /* of a dry run, whose number is 0 */
+    kvi_os_file null_file; /* takes the bytes of a dry run; its file number is 0 */
     int compression;
-    bool paused, was_paused; /* its compression */
+    bool paused, was_paused; /* compression is paused now, or was at some time */
     kvi_sst_builder *builder;
     enum kvi_lsm_building work;
     uint64_t counted;                       /* bytes already counted in disk_space.h */
@@ -33,11 +33,11 @@ typedef struct kvi_lsm_output {
 /** Begins a table for a level. */
 int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
 
-/** Does the same for a compaction's table that lies above older data, and so will be rewritten.
+/** Like kvi_lsm_output_open(), for a compaction's table above older data, which will be rewritten.
  *  While there is ample disk space, it gets KV_COMPRESS_FAST in place of a zstd level. */
 int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
 
-/** Does the same for a flush. Its table gets KV_COMPRESS_FAST in place of a zstd level, unless it
+/** Begins a table for a flush. Its table gets KV_COMPRESS_FAST in place of a zstd level, unless it
  *  is `alone`, and so may reach the last level unchanged, and the level is fast enough. */
 int kvi_lsm_output_open_flush(kvi_lsm_output *o, kvi_lsm *l, bool alone) KVI_NODISCARD;
 

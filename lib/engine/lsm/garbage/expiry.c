@@ -15,8 +15,6 @@ static bool is_usable(const kvi_version_file *f)
     return !atomic_load_explicit(&f->incomplete, memory_order_relaxed);
 }
 
-/* --- after opening the store -------------------------------------------------------------- */
-
 /* Reads when a table expires. After KV_EMFILE and KV_ENOMEM it is tried again. A table that cannot
  * be read never expires: damage.h handles it. */
 static int learn(kvi_lsm *l, kvi_version_file *f)
@@ -61,8 +59,6 @@ static void learn_some(kvi_lsm *l, const kvi_version *v)
         }
     l->expiry_known = true; /* newer tables know their expiry */
 }
-
-/* --- dead tables -------------------------------------------------------------------------- */
 
 /* Returns whether another table may have an older entry of one of its keys. */
 static bool is_over_others(const kvi_version *v, uint32_t level, uint32_t at)
@@ -142,7 +138,7 @@ int64_t kvi_lsm_expiry_removed_ms(kvi_lsm *l)
 
 void kvi_lsm_expiry_rewind(kvi_lsm *l)
 {
-    /* In this order, only a jump puts the removal after the present. */
+    /* Load the removal time first: then it is after now_ms only if the clock has gone back. */
     int64_t removed_ms = atomic_load(&l->expiry_removed_ms);
     int64_t now_ms = kvi_os_wall_ms(l->env.clock);
 

@@ -9,7 +9,7 @@
 #include "engine/lsm/policy/retention.h"
 
 #define IDLE_NS      KVI_LSM_IDLE_NS
-#define PAUSE_MAX_NS (60 * KVI_SECOND_NS) /* between samplings; also that of a busy store */
+#define PAUSE_MAX_NS (60 * KVI_SECOND_NS) /* between samplings; used by a busy store */
 
 /* A collection begins when 1 / PART of all bytes is garbage. It takes tables with half of that. */
 #define IDLE_PART      4u
@@ -28,15 +28,15 @@
 /* A busy store is sampled early when its new deletes are this part of all entries. */
 #define NEW_DELETES_PART 16u
 
-#define FEW_REPLACED_PART 16u /* of the points of a sampling are garbage that has not expired */
+#define FEW_REPLACED_PART 16u /* few are replaced: at most 1 / this of the points */
 
 #define REPORT_PART 16u /* less reported garbage than this part of a memtable is ignored */
 #define FUTILE_PART 32u /* a collection that frees less than this part of the store is futile */
 
 static const kvi_backoff SAMPLING_PAUSES = {.first_ns = IDLE_NS, .max_ns = PAUSE_MAX_NS};
-/* After a collection that could not compact. Space may return at any time. */
+/* Pauses after a collection that could not compact. Space may return at any time. */
 static const kvi_backoff BLOCKED_PAUSES = {.first_ns = 16 * IDLE_NS, .max_ns = PAUSE_MAX_NS};
-/* After a futile collection, which may have rewritten the store. At most 12 days. */
+/* Pauses after a futile collection, which may have rewritten the store. At most 12 days. */
 static const kvi_backoff FUTILE_PAUSES = {.first_ns = PAUSE_MAX_NS, .max_ns = IDLE_NS << 20};
 
 static uint64_t now_ns(const kvi_lsm *l)
@@ -285,7 +285,7 @@ static void await_flush(kvi_lsm *l, const kvi_version *v)
     c->compacted = false;
     kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
     g->phase = KVI_LSM_GARBAGE_SEARCHING;
-    kvi_lsm_task_request(&l->compact_task); /* with the snapshots of now */
+    kvi_lsm_task_request(&l->compact_task); /* the next run sees newer snapshots */
 }
 
 /** Ends a sampling or a collection. Another sampling follows. */
@@ -305,7 +305,7 @@ static void end_collection(kvi_lsm *l, const kvi_version *v)
     uint64_t added = atomic_load(&l->stats.flush_bytes) - c->flush_bytes;
     bool freed = kvi_version_bytes(v) + c->bytes / FUTILE_PART <= c->bytes + added;
 
-    if (c->first_file == 0) { /* a newer report stays */
+    if (c->first_file == 0) { /* clears the report, unless a newer one has come */
         (void)atomic_compare_exchange_strong(&g->reported_seq, &c->seq, 0);
     } else if (freed) {
         kvi_retry_reset(&g->collections);

@@ -17,7 +17,7 @@
 typedef struct sample {
     kvi_buf key;
     uint64_t seq;
-    uint64_t reader_seq; /* of the oldest reader that could see it */
+    uint64_t reader_seq; /* sequence of the oldest reader that could see it */
     size_t bytes;
     int64_t expires_ms; /* 0: never */
     bool garbage, expired;

@@ -33,7 +33,7 @@ typedef struct kvi_lsm_copying {
     bool no_links;                   /* a link was refused, so others would be too */
     kvi_buf chunk;
     kvi_buf logs;          /* names of the copied logs, kvi_file_name each */
-    uint32_t level, index; /* of the next table */
+    uint32_t level, index; /* position of the next table */
 } checkpoint;
 
 /* Returns whether a call that ended with err should be repeated: it lacked a file descriptor, and
@@ -283,7 +283,7 @@ int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy)
     return err;
 }
 
-/* Sets the number of this copy. An ordered store gets none, so that older libraries can open it. */
+/* Sets the number of this copy. A standalone store gets none, so older releases can open it. */
 static int draw_copy(checkpoint *c)
 {
     c->state.store.copy = 0;

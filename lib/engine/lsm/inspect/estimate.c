@@ -15,7 +15,7 @@
 
 typedef struct part {
     kvi_slice from, to;
-    uint64_t hidden_seq; /* of the newest range tombstone; 0: none */
+    uint64_t hidden_seq; /* sequence of the newest range tombstone over it; 0: none */
     double puts, deletes, bytes;
 } part;
 

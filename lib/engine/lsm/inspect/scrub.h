@@ -19,7 +19,7 @@ typedef struct kvi_lsm_scrubber {
     uint64_t table, last_table; /* file numbers */
     uint32_t block;
     bool begun;                           /* this session has taken a step of the pass */
-    struct kvi_sst_table_salvage *reader; /* of `table`, or NULL; owned */
+    struct kvi_sst_table_salvage *reader; /* reads `table`; owned; may be NULL */
 } kvi_lsm_scrubber;
 
 /** Reads about `bytes` more of one table, and sets *read to the bytes that it has read. Returns

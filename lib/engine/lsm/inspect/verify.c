@@ -24,10 +24,8 @@ typedef struct kvi_lsm_verification {
     uint64_t flushed_seq; /* at or above all sequences in its tables */
     kvi_sst_verify_result found;
     uint64_t tables, damaged;
-    uint32_t level, index; /* of the next table */
+    uint32_t level, index; /* position of the next table */
 } verify;
-
-/* --- the manifest ------------------------------------------------------------------------- */
 
 static void free_loaded(kvi_version_file *f, void *user)
 {
@@ -128,8 +126,6 @@ static int begin(verify *v)
     return err;
 }
 
-/* --- tables ------------------------------------------------------------------------------- */
-
 /* Checks the manifest's description of one table against the other tables and the store. */
 static int check_place(const verify *v, uint32_t level, uint32_t i)
 {
@@ -198,8 +194,6 @@ static int check_table(verify *v, uint32_t level, uint32_t i)
         add_findings(v, f, &found);
     return err;
 }
-
-/* --- the whole verification --------------------------------------------------------------- */
 
 /* Checks the manifest or the next table, and returns KVI_AGAIN. KV_OK: nothing is left. */
 static int check_next(verify *v)

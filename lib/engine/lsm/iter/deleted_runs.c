@@ -10,12 +10,12 @@
 #include "system/base/check.h"
 #include "system/base/rng.h"
 
-#define RUN_KEYS       3u  /* of each run */
+#define RUN_KEYS       3u  /* a run stores `from`, `to` and `limit` */
 #define BUDGET_DIVISOR 32u /* the runs take this part of the budget, or the space of one run */
 #define SPLITS_DIVISOR 8u  /* this part of their memory is kept free for splits */
-#define SPLITS_EARNED  8u  /* by each report */
+#define SPLITS_EARNED  8u  /* splits of runs that each report allows */
 #define SPLITS_MAX     1024u
-#define VICTIM_STRIDE  32u /* the next run to give way is at most this far from the last one */
+#define VICTIM_STRIDE  32u /* the next run to evict is at most this far from the last one */
 
 /** A key, or the beginning of a longer one, which is lower. `bytes` has space for key_max. */
 typedef struct run_key {
@@ -31,7 +31,7 @@ typedef struct run {
     run_key limit;
     uint64_t watched;
     uint64_t seq;
-    int64_t expired_ms; /* its time */
+    int64_t expired_ms; /* the run holds from this wall clock time on */
     struct run *next;   /* begins at or above `limit` */
     uint32_t priority, key_max;
 } run;
@@ -39,9 +39,9 @@ typedef struct run {
 struct kvi_lsm_deleted_runs {
     kvi_lsm *l;
     run *root, *first;
-    run *hand; /* the search for a run that gives way begins here; NULL: at the first */
+    run *hand; /* the search for a run to evict begins here; NULL: at the first */
     size_t bytes, bytes_max;
-    uint32_t splits;    /* that puts may still make */
+    uint32_t splits;    /* number of splits that puts may still make */
     int64_t expired_ms; /* no run has a later time */
     kvi_rng rng;
 };
@@ -191,8 +191,8 @@ static void forget_all(runs *t)
         forget_after(t, NULL);
 }
 
-/** Forgets random runs while they take too much memory. If the least recently used one gave way,
- *  queues that are served in turn would lose each run just before its next use. */
+/** Forgets random runs while they take too much memory. If the least recently used one were
+ *  evicted, queues that are served in turn would lose each run just before its next use. */
 static void trim(runs *t)
 {
     while (t->bytes > t->bytes_max - t->bytes_max / SPLITS_DIVISOR && t->first->next) {
@@ -337,7 +337,7 @@ static bool join(runs *t, run *r)
     return true;
 }
 
-/** Forgets the runs from whose time the clock was set back. They would keep new ones out. */
+/** Forgets runs whose time is after now_ms: the clock was set back. They would block new runs. */
 static void forget_early(runs *t, int64_t now_ms)
 {
     if (t->expired_ms <= now_ms)

@@ -10,8 +10,8 @@
  *    come. For that, a run notes the lowest key that was put after its last extension.
  * 3. A run grows upwards. To grow downwards, another one is created below it, and they join.
  * 4. Runs are only in memory, and may be forgotten at any time. They take a part of the budget, or
- *    the space of one run. Beyond that, random ones give way. Until there is a run, they cost each
- *    write one load.
+ *    the space of one run. Beyond that, random ones are evicted. Until there is a run, they cost
+ *    each write one load.
  * 5. The part of a run above a put becomes another run, so that an urgent item does not make the
  *    reader pass the other items' tombstones again. Readers earn these splits, so writes that fill
  *    a deleted range again make only few.

@@ -18,8 +18,6 @@
 /* Entries of a key that are skipped one by one before the cursor seeks past the rest. */
 #define PASSED_MAX 32u
 
-/* --- helpers ------------------------------------------------------------------------------ */
-
 static bool below_range(const kvi_lsm_iter *it, kvi_slice key)
 {
     return it->from.len > 0 && kvi_slice_cmp(key, kvi_buf_slice(&it->from)) < 0;
@@ -140,7 +138,7 @@ static int failed_before(const kvi_lsm_iter *it)
  * keys. */
 
 #define CREATE_AFTER 64u /* deleted keys in a row that are worth a run */
-#define FIRST_AFTER  16u /* the same before an iterator's first entry, where queues have them */
+#define FIRST_AFTER  16u /* like CREATE_AFTER, before the first entry, as in a queue */
 #define ASK_AFTER    8u  /* deleted keys in a row that cost more than a seek */
 
 static inline void stretch_begin(kvi_lsm_iter *it)

@@ -26,7 +26,7 @@
 #define KVI_LSM_ITER_VALUE_KEPT_MAX ((size_t)64 << 10)
 
 enum kvi_lsm_iter_position {
-    ITER_UNPOSITIONED, /* unpositioned: next returns the first entry, prev the last */
+    ITER_UNPOSITIONED, /* next returns the first entry, prev the last */
     ITER_BEGIN,        /* before the first entry */
     ITER_END,          /* after the last entry */
     ITER_GAP,          /* before the first entry at or above `key` */
@@ -38,16 +38,16 @@ enum kvi_lsm_iter_position {
 
 /** The deleted and expired keys that one move has passed in a row (iter.c). */
 typedef struct kvi_lsm_iter_stretch {
-    uint64_t deleted; /* their number */
-    uint64_t ask_at;  /* the number at which the iterator looks for a run */
-    uint64_t worth;   /* the number from which it creates one */
-    kvi_buf start;    /* one of the first; empty: there is nothing to tell */
+    uint64_t deleted; /* number of these keys */
+    uint64_t ask_at;  /* at this count, the iterator looks for a known run */
+    uint64_t worth;   /* from this count on, the iterator creates a run */
+    kvi_buf start;    /* one of the first of these keys; empty: nothing to report */
     kvi_lsm_run_reader reader;
 } kvi_lsm_iter_stretch;
 
 /** The entries that the iterator can return from its current block alone (iter_span.h). */
 typedef struct kvi_lsm_span {
-    kvi_sst_block_cursor *block; /* that of `c`; NULL: there is no span */
+    kvi_sst_block_cursor *block; /* the block cursor under `c`; NULL: there is no span */
     uint64_t head_limit;         /* entries with a lower head are in the span */
     uint64_t seq_min;            /* range tombstones hide older entries */
 } kvi_lsm_span;
@@ -68,8 +68,8 @@ struct kvi_lsm_iter {
     bool lazy;               /* only a move opens `c` */
     bool within_bounds_only; /* `c` omits parts of the view that have nothing within the bounds */
     uint32_t spare;          /* number of sources of `c` that a merge of all runs would save */
-    uint64_t lost;           /* what these have cost since that was last charged: read_cost.c */
-    int64_t lost_memtable;   /* what a flush would have saved since then; may be negative */
+    uint64_t lost;           /* read cost of the spare sources, not charged yet (read_cost.c) */
+    int64_t lost_memtable;   /* read cost that a flush would have saved; may be negative */
     uint64_t seq;
     kvi_lsm_range_filter filter; /* range tombstones that it sees */
     /* `c` omits entries that readers at or above this sequence do not see; 0: none. */
@@ -183,8 +183,8 @@ static inline void kvi_lsm_iter_claim(kvi_lsm_iter *it)
         kvi_lsm_iter_keep_view(it);
 }
 
-/** Does the same for a move: makes sure that there is a cursor, and ends the loan of the previous
- *  move. */
+/** Like kvi_lsm_iter_claim(), for a move: also makes sure that there is a cursor, and ends the loan
+ * of the previous move. */
 KVI_NODISCARD static inline int kvi_lsm_iter_ready(kvi_lsm_iter *it)
 {
     bool asked = atomic_load_explicit(&it->asked, memory_order_acquire);

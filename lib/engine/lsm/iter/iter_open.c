@@ -147,7 +147,7 @@ static void swap_bufs(kvi_buf *a, kvi_buf *b)
 static void pay(kvi_lsm_iter *it)
 {
     kvi_lsm_read_cost_charge(it->l, it->lost);
-    /* A full memtable has its flush already. If that fails, readers must not keep retrying it. */
+    /* A full memtable's flush is requested already. If it fails, readers must not retry it. */
     if (it->lost_memtable > 0 && it->how != KVI_SST_ONE_PASS && it->view &&
         it->view->imm_count == 0)
         kvi_lsm_read_cost_charge_memtable(it->l, (uint64_t)it->lost_memtable);

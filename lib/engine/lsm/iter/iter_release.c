@@ -29,8 +29,6 @@ typedef struct taken {
     kvi_lsm_range_filter filter;
 } taken;
 
-/* --- loans -------------------------------------------------------------------------------- */
-
 void kvi_lsm_iter_begin_loan(kvi_lsm_iter *it)
 {
     KVI_ASSERT(!it->lent);

@@ -91,7 +91,7 @@ static int settle_up(range_cursor *s, int err)
     return settle(s, err);
 }
 
-/* Does the same backwards. */
+/* Like settle_up(), but moves backward. */
 static int settle_down(range_cursor *s, int err)
 {
     const struct kvi_lsm_range_filter_part *part;

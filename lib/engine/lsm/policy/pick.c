@@ -10,8 +10,6 @@ typedef struct extent {
     kvi_slice smallest, largest;
 } extent;
 
-/* --- runs --------------------------------------------------------------------------------- */
-
 /** Returns the files of a level from 1 on that overlap the extent. */
 static kvi_lsm_run overlapping(const kvi_version *v, uint32_t level, extent e)
 {
@@ -45,8 +43,6 @@ uint64_t kvi_lsm_run_bytes(const kvi_lsm_run *run)
         bytes += run->files[i]->size;
     return bytes;
 }
-
-/* --- picks -------------------------------------------------------------------------------- */
 
 bool kvi_lsm_pick_has_missing_ranges(const kvi_lsm_pick *pick)
 {

@@ -40,9 +40,9 @@ typedef struct kvi_lsm_pick {
     bool join;       /* the input is to become one table (table_size.h) */
     bool if_garbage; /* the input is one table, which stays if a rewrite would not change it */
     bool converts;   /* the input is one table, which is rewritten for the newest secret */
-    /* Of a split: limit of the next level's bytes under each output, plus one table; 0: none. */
+    /* In a split: limit of the next level's bytes under each output, plus one table; 0: none. */
     uint64_t cover;
-    kvi_lsm_table_size size; /* of the outputs; kvi_lsm_compact_choose() sets it */
+    kvi_lsm_table_size size; /* size of the outputs; kvi_lsm_compact_choose() sets it */
     /* The input, borrowed from the version: files of the levels from `level` to `to`. */
     kvi_lsm_run run[KVI_LSM_LEVELS];
 } kvi_lsm_pick;

@@ -11,29 +11,29 @@
 
 /* The bytes that may be written for 100 merged ones. Two equal runs would need 200. */
 #define MERGE_PERCENT      150u
-#define READ_REWRITES      32u /* the same for one merged byte, if readers have paid for it */
-#define DELETE_REWRITES    8u  /* the same for one deleted byte */
-/* Larger entries count as this many bytes there. Sampling finds their garbage (garbage.h). */
+#define READ_REWRITES      32u /* bytes that a merge for readers may write per merged byte */
+#define DELETE_REWRITES    8u  /* bytes that may be written per deleted byte */
+/* A deleted entry counts as at most this many bytes. Sampling finds larger garbage (garbage.h). */
 #define DELETE_ENTRY_BYTES 512u
 #define TIGHT_PERCENT      12u /* replaces shape.overwrite_percent on a full disk */
-#define LOW_SPACE_WEIGHT   4u  /* there, merges that free space must keep ahead of new deletes */
+#define LOW_SPACE_WEIGHT   4u  /* on a full disk, freeing space must outpace new deletes */
 /* On a small disk that is full, earlier parts are merged before another table is split. */
 #define SPLIT_PENALTY      1024
 /* Replaced entries of less than this part of a memtable are ignored. Otherwise a small store would
  * be rewritten with every flush. */
 #define REPLACED_PART      4u
-#define SMALL_PART         8u  /* of a memtable: level 0 keeps tables of a smaller average size */
-#define WEIGHT_LEAST_PART  16u /* of the gain of merging a table remains, however soon it expires */
+#define SMALL_PART         8u  /* tables below 1 / this of a memtable stay in level 0 */
+#define WEIGHT_LEAST_PART  16u /* an expiring table keeps 1 / this of its merge gain */
 
 /** The search for the best candidate. */
 typedef struct search {
     const kvi_lsm_policy *p;
     const kvi_version *v;
-    uint64_t oldest_seq;       /* of the snapshots */
-    uint64_t replaced_percent; /* of the other entries: this much is worth a merge */
-    bool full;                 /* level 0 */
+    uint64_t oldest_seq;       /* sequence of the oldest snapshot */
+    uint64_t replaced_percent; /* replaced entries, per 100 others, that are worth a merge */
+    bool full;                 /* level 0 is full */
     kvi_lsm_pick *best;
-    double worth;      /* of the best: its gain for each byte that it writes; -1: there is none */
+    double worth;      /* the best candidate's gain per written byte; -1: there is none */
     uint64_t read_due; /* the lowest read cost at which a candidate is worth its bytes */
 } search;
 
@@ -42,19 +42,20 @@ typedef struct search {
 /** Sums over the tables of a candidate. */
 typedef struct tally {
     uint64_t bytes, entries, largest_run, newest_value;
-    /* The smaller of each run and all runs above it: between levels, and within level 0. */
+    /* Bytes that are merged between levels, and within level 0. Each run adds its size, or that of
+     * all runs above it if that is less. */
     uint64_t merged, merged_level0;
     uint64_t written; /* like bytes, without ingested entries */
-    /* Like merged, with each run weighted by its life. The second lacks ingested entries on top. */
+    /* `merged`, weighted by each run's time to expiry; merged_written omits ingested upper runs. */
     uint64_t merged_living, merged_written;
-    double life_ms;           /* the longest of its tables, or 0 */
-    double weight;            /* of its oldest run */
-    uint64_t replaced, stale; /* bytes */
-    uint64_t deletes;         /* that no snapshot needs */
-    uint64_t deleted;         /* their bytes, by the average entry of their own tables */
+    double life_ms;           /* longest time until one of its tables expires, or 0 */
+    double weight;            /* weight of its oldest run: see weigh_by_life() */
+    uint64_t replaced, stale; /* bytes of overwritten entries, and of expired ones */
+    uint64_t deletes;         /* number of deletes that no snapshot needs */
+    uint64_t deleted;         /* bytes that they free, by the average entry of their tables */
     uint64_t oldest_delete;
-    double runs;      /* that readers are spared; a part of a run counts by its bytes */
-    double read_cost; /* of these runs so far */
+    double runs;      /* runs that readers are spared; a part of one counts by its bytes */
+    double read_cost; /* what these runs have cost readers so far */
 } tally;
 
 /** Returns the bytes of the entries that may replace older ones. */

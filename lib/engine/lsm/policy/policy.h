@@ -18,10 +18,10 @@ typedef struct kvi_lsm_policy {
     kvi_lsm_pick_limits limits;
     uint64_t free_bytes;      /* disk space beyond the reserve */
     uint64_t available_bytes; /* if low_space: all disk space that new tables can get */
-    uint64_t read_cost;     /* of one run for the readers of this session, in bytes; 0: ignore it */
+    uint64_t read_cost; /* what one run has cost this session's readers, in bytes; 0: ignore it */
     uint64_t convert_below; /* one table with a lower number is due for a rewrite; 0: none is */
-    uint32_t level0_full;   /* number of tables, at least 1 */
-    bool compresses;        /* so a table of level 0 may lack its compression */
+    uint32_t level0_full;   /* number of tables that fill level 0, at least 1 */
+    bool compresses;        /* the store compresses, but a table of level 0 may lack that */
     bool quiet;             /* there are hardly any writes, so level 0 may not fill soon */
     bool few_replaced;      /* the last sampling has found few overwritten or deleted values */
     bool low_space;

@@ -6,7 +6,7 @@
 #include "engine/lsm/engine.h"
 #include "engine/lsm/policy/table_size.h"
 
-#define POLL_NS   (5 * KVI_MS_NS) /* between checks for deletions (8) */
+#define POLL_NS   (5 * KVI_MS_NS) /* pause between checks for deleted tables */
 #define POLLS_MAX 1000u
 
 void kvi_lsm_request_hold(kvi_lsm *l)
@@ -156,7 +156,7 @@ static bool needs_secret(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_v
            (f->number == r->table || is_covered(r, f)) && !atomic_load(&f->incomplete);
 }
 
-/** Picks such a table to be rewritten within its level, unless there is no space for any. */
+/** Picks a table that needs_secret() for a rewrite in its level, unless none fits the disk. */
 static void pick_old(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version *v,
                      const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out)
 {

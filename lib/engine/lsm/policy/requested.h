@@ -41,12 +41,12 @@ typedef struct kvi_lsm_request {
     /* private */
     kvi_list link;
     kvi_lsm_waiter *waiter;
-    uint64_t first_file; /* of the tables that were written since it was admitted; 0: it is new */
+    uint64_t first_file; /* tables written since its admission have this number or more; 0: new */
     uint64_t undeleted;  /* kvi_lsm_conversion.undeleted when it was admitted */
-    uint32_t polls;      /* for deletions (8) */
+    uint32_t polls;      /* checks so far whether the replaced tables are deleted */
 } kvi_lsm_request;
 
-/** The caller holds other work from before its flush until its first step has ended (5). */
+/** Holds back other compactions, from before the caller's flush until its first step has ended. */
 void kvi_lsm_request_hold(kvi_lsm *l);
 void kvi_lsm_request_release(kvi_lsm *l);
 

@@ -22,7 +22,7 @@ typedef bool kvi_lsm_has_older_fn(void *user, kvi_slice key);
 typedef struct kvi_lsm_retention {
     kvi_buf snapshots; /* uint64_t each, ascending; the last is the newest readable sequence */
     int64_t now_ms;
-    _Atomic int64_t *removed_ms; /* of the engine (expiry.h) */
+    _Atomic int64_t *removed_ms; /* points to the engine's expiry_removed_ms (expiry.h) */
     kvi_lsm_has_older_fn *beneath;
     void *user;
     kvi_buf key;    /* key of the last entry */

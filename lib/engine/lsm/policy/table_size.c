@@ -7,8 +7,8 @@
 
 #define GROWTH_MAX  16u /* times shape.table_bytes */
 #define DISK_TABLES 32u /* tables grow while the disk has space for this many */
-#define LEVEL0_PART 4u  /* of shape.description_bytes */
-#define SPLITS_MAX  2u  /* (7) */
+#define LEVEL0_PART 4u  /* level 0 is full at 1 / this of shape.description_bytes */
+#define SPLITS_MAX  2u  /* data that was split this often is not joined */
 #define RETRY_PART  8u  /* after a join in vain, the number of tables must grow by this part */
 
 uint32_t kvi_lsm_table_count(const kvi_version *v)
@@ -109,7 +109,7 @@ bool kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape,
     kvi_lsm_table_size aim = kvi_lsm_table_size_of(v, shape, limits->spare_bytes, level);
     uint64_t step =
         kvi_min_u64(kvi_lsm_step_bytes(v, shape, limits->spare_bytes), limits->usual_bytes);
-    uint64_t least = UINT64_MAX; /* bytes for each table that goes */
+    uint64_t least = UINT64_MAX; /* bytes written per table saved */
     kvi_lsm_run run;
 
     for (uint32_t at = 0;

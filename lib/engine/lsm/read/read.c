@@ -28,7 +28,7 @@ typedef struct lookup {
     uint64_t max_tag;
     bool memory_only;
     kvi_lsm_progress *progress; /* NULL: it cannot be resumed */
-    uint32_t tables;            /* with progress: those that it has come to */
+    uint32_t tables;            /* with `progress`: number of tables reached so far */
     uint64_t filters_asked, filters_no, filters_wrong, peeked;
     kvi_lsm_table *table; /* the one that is being searched */
     kvi_sst_get_info info;

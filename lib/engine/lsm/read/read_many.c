@@ -32,9 +32,9 @@ typedef struct reading {
     kvi_lsm *l;
     kvi_lsm_reader reader;
     uint64_t seq;
-    unsigned reads;             /* in this epoch, including those without a result */
+    unsigned reads;             /* lookups in this epoch, including those without a result */
     unsigned idle;              /* for kvi_lsm_tables_may_retry() */
-    const kvi_lsm_read *failed; /* the first one in the caller's order, or NULL */
+    const kvi_lsm_read *failed; /* the first failed read in the caller's order, or NULL */
     char detail[KVI_ERROR_DETAIL_MAX];
 } reading;
 
@@ -105,8 +105,6 @@ static size_t read_one_by_one(reading *g, kvi_lsm_read *reads, size_t count)
     return count;
 }
 
-/* --- closed tables ------------------------------------------------------------------------ */
-
 typedef struct closed_tables {
     kvi_version_file *files[CLOSED_MAX];
     size_t count;
@@ -154,8 +152,6 @@ static void open_tables(reading *g, const lookup *lookups, size_t count)
         }
     open_together(g, &c);
 }
-
-/* --- rounds ------------------------------------------------------------------------------- */
 
 static void read_overlapped(reading *g, kvi_lsm_read *reads, size_t count)
 {

@@ -17,8 +17,8 @@
 #include "engine/lsm/lsm.h"
 
 typedef struct kvi_lsm_read_mark {
-    uint64_t edits; /* of the version */
-    uint64_t seq;   /* the last published one */
+    uint64_t edits; /* kvi_version.edits of the current version */
+    uint64_t seq;   /* the last published sequence */
 } kvi_lsm_read_mark;
 
 kvi_lsm_read_mark kvi_lsm_read_mark_now(kvi_lsm *l);

@@ -25,14 +25,14 @@
 /** kvi_lsm_precondition.slot of a precondition that is a read set. */
 #define KVI_LSM_PRECONDITION_READS UINT32_MAX
 
-/** Must not move. */
+/** A read set. Its address must not change. */
 typedef struct kvi_lsm_read_set {
     /* private */
     kvi_lsm *lsm;
     kvi_key_map spans;
     kvi_lsm_snapshot snapshot;
     bool has_snapshot;
-    int64_t expires_ms; /* the earliest of the values that were read; 0: none */
+    int64_t expires_ms; /* earliest expiry of the values that were read; 0: none */
     kvi_buf scratch;
     /* While it is registered, `write_lock` protects the rest. */
     kvi_lsm_observer observer;
@@ -61,8 +61,8 @@ void kvi_lsm_read_set_add_expiry(kvi_lsm_read_set *r, int64_t expires_ms);
 int kvi_lsm_read_set_get(kvi_lsm_read_set *r, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
     KVI_NODISCARD;
 
-/** Does steps 1 and 2 for w, and gives it the precondition for step 3, which kvi_lsm_write_ops()
- *  does. Returns KV_OK, KV_ECONFLICT, or the error of a read. */
+/** Registers the observer, compares the state with the snapshot, and gives w the precondition that
+ *  kvi_lsm_write_ops() checks. Returns KV_OK, KV_ECONFLICT, or the error of a read. */
 int kvi_lsm_read_set_check(kvi_lsm_read_set *r, kvi_lsm_write *w) KVI_NODISCARD;
 
 /** After KVI_STALE: returns the sequence of the unpublished write that was the reason, or 0. Until
@@ -72,11 +72,11 @@ static inline uint64_t kvi_lsm_read_set_blocker(const kvi_lsm_read_set *r)
     return r->awaited;
 }
 
-/** Does only step 2, for one moment, if nothing is to be written. Returns as above. *seq: that of
- *  the snapshot; 0: there is none. */
+/** Only compares one moment's state with the snapshot, for a commit without writes. Returns like
+ *  kvi_lsm_read_set_check(). *seq: that of the snapshot; 0: there is none. */
 int kvi_lsm_read_set_compare(kvi_lsm_read_set *r, uint64_t *seq) KVI_NODISCARD;
 
-/** Does step 3, for the write path. Requires `write_lock`. */
+/** Returns whether the set's write may be reserved (step 3). Requires `write_lock`. */
 bool kvi_lsm_read_set_holds(kvi_lsm_read_set *r);
 
 #endif

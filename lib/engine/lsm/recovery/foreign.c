@@ -146,8 +146,6 @@ int kvi_lsm_foreign_check(kvi_os_dir *dir, const char *path, int current, bool m
     return KV_OK;
 }
 
-/* --- a file in place of a directory ------------------------------------------------------- */
-
 int kvi_lsm_foreign_explain(kvi_os_fs *fs, const char *path, int err)
 {
     char parent[KVI_ERROR_DETAIL_MAX];

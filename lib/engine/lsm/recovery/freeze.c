@@ -11,16 +11,14 @@ typedef struct freezer {
     kvi_lsm *l;
     kvi_lsm_race *race;
     kvi_lsm_frozen_dir *dir;
-    uint8_t header[KVI_JOURNAL_HEADER_LEN]; /* of the file that is being copied */
+    uint8_t header[KVI_JOURNAL_HEADER_LEN]; /* header of the file being copied */
     size_t header_len;
-    kvi_slice copy;           /* the last complete one */
+    kvi_slice copy;           /* the last complete copy */
     kvi_manifest_state state; /* of the last manifest; version NULL: none yet */
     uint64_t manifest_hash;
     kvi_dir_entry sought; /* the file that was opened last */
     bool disturbed;
 } freezer;
-
-/* --- copies ------------------------------------------------------------------------------- */
 
 /** Opens a live file, and copies its header. A manifest grows, so the size is read afterwards. */
 static int begin_copy(freezer *z, const kvi_dir_entry *f, kvi_os_file **file, uint64_t *size)
@@ -72,8 +70,6 @@ static int copy_whole(freezer *z, const kvi_dir_entry *f)
     (void)file->ops->close(file); /* it was only read */
     return err;
 }
-
-/* --- logs --------------------------------------------------------------------------------- */
 
 /** Lowers *end to the end of the records, because much of a log is unused. Leaves it if the log
  *  seems damaged, or if a writer has converted the store meanwhile: recovery judges that. */

@@ -29,7 +29,7 @@
 
 /** The race of one kv_open() with the writer. It begins zeroed. */
 typedef struct kvi_lsm_race {
-    unsigned spoiled; /* attempts */
+    unsigned spoiled; /* number of attempts that the writer has spoiled */
     bool disturbed;   /* the last freezing has succeeded, but the writer has changed files (6) */
 } kvi_lsm_race;
 

@@ -11,12 +11,10 @@
 typedef struct frozen_file {
     kvi_os_file base;  /* ops NULL: the name is passed on */
     kvi_os_file *held; /* NULL: the file is a copy */
-    uint8_t *bytes;    /* of a copy */
-    size_t len;        /* of bytes */
-    uint64_t size;     /* of a copy */
+    uint8_t *bytes;    /* the contents of a copy */
+    size_t len;        /* length of `bytes` */
+    uint64_t size;     /* file size of a copy; it reads as zeros past len */
 } frozen_file;
-
-/* --- files -------------------------------------------------------------------------------- */
 
 static frozen_file *file_of(kvi_os_file *file)
 {
@@ -109,8 +107,6 @@ static void file_free(const kvi_lsm_frozen_dir *d, frozen_file *f)
     kvi_mem_free(d->mem, f);
 }
 
-/* --- the directory ------------------------------------------------------------------------ */
-
 static kvi_lsm_frozen_dir *dir_of(kvi_os_dir *dir)
 {
     return KVI_CONTAINER_OF(dir, kvi_lsm_frozen_dir, base);
@@ -183,8 +179,6 @@ static const struct kvi_os_dir_ops dir_ops = {
     .close = dir_close,
     .stat = dir_stat,
 };
-
-/* --- filling it --------------------------------------------------------------------------- */
 
 int kvi_lsm_frozen_dir_new(const kvi_mem *mem, kvi_os_dir *live, kvi_lsm_frozen_dir **out)
 {

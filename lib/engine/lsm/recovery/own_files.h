@@ -19,7 +19,7 @@
 #include "engine/lsm/files/file_proof.h"
 #include "engine/manifest/manifest.h"
 
-/** A log has at most this distance from the highest number that is known to be used. The numbers
+/** A log's number is at most this far from the highest number that is known to be used. The numbers
  *  between them are those of failed work, which has left no file. */
 #define KVI_LSM_LOG_DISTANCE_MAX 64u
 

@@ -79,7 +79,7 @@ static int unlink_if_empty(kvi_os_dir *dir, const char *name)
 }
 
 typedef struct kept_journals {
-    kvi_dir_listing listing; /* with their former names */
+    kvi_dir_listing listing; /* the files, under their former names */
     int err;
 } kept_journals;
 

@@ -11,7 +11,7 @@
 #include "system/base/check.h"
 
 #define FIRST_BYTES ((size_t)256 << 10) /* size of the first memtable */
-#define OWN_BYTES   ((size_t)64 << 10)  /* read-only: for the few writes that are allowed (lsm.h) */
+#define OWN_BYTES   ((size_t)64 << 10)  /* memtable for a read-only session's own writes */
 
 /* A budget of this many times kvi_lsm_replay.need is enough. It holds two memtables of that size
  * with their indexes, and the buffers that write one of them to a table. */
@@ -431,8 +431,8 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
     return result;
 }
 
-/** Has a memtable that took long to replay flushed soon. Otherwise each session would replay it
- *  again, until there are enough writes to fill it. */
+/** Arranges an early flush of a memtable that took long to replay. Otherwise each session would
+ *  replay it again, until there are enough writes to fill it. */
 static int flush_soon(kvi_lsm_replay *r)
 {
     size_t usual = r->lsm->shape.memtable_bytes;

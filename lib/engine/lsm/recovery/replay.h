@@ -38,7 +38,7 @@ typedef struct kvi_lsm_replay {
     uint64_t flushed;             /* everything up to here is in tables */
     uint64_t settled;       /* everything up to here is in tables that the manifest on disk names */
     kvi_memtable *memtable; /* takes the replayed records */
-    kvi_memtable_batch batch;             /* entries on their way to it */
+    kvi_memtable_batch batch;             /* entries that are not inserted yet */
     kvi_memtable *full[KVI_LSM_FULL_MAX]; /* full memtables, newest first */
     uint64_t full_last_seq[KVI_LSM_FULL_MAX];
     uint32_t full_count;
@@ -50,12 +50,12 @@ typedef struct kvi_lsm_replay {
      * All later logs are dropped. */
     uint64_t last_used;
     uint64_t last_log;          /* number of the newest log that was read; 0: none */
-    uint64_t last_with_records; /* the same among those with a record before any gap */
+    uint64_t last_with_records; /* like last_log, among the logs with a record before any gap */
     /* A session may have written to that newest log, or to a later one, since it was finished. */
     bool last_log_continued;
     /* Bytes that must be in memory at once: of the largest record, or of all if read-only. */
     uint64_t need;
-    bool exceeds_budget; /* (6) */
+    bool exceeds_budget; /* a record does not fit, so the rest of the log is only measured */
 } kvi_lsm_replay;
 
 /** Prepares the replay of the logs among files that the manifest's state needs. files outlives r.

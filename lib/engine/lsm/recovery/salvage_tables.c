@@ -11,8 +11,6 @@
 #include "engine/manifest/manifest.h"
 #include "system/base/check.h"
 
-/* --- finding damaged tables --------------------------------------------------------------- */
-
 /** Only reading a block shows that it is damaged. */
 static int read_entries(kvi_sst_table *t)
 {
@@ -100,8 +98,6 @@ int kvi_lsm_salvage_tables(kvi_lsm *l, const kvi_dir_listing *files, kvi_version
     kvi_version_edit_deinit(&missing);
     return r;
 }
-
-/* --- rewriting damaged tables ------------------------------------------------------------- */
 
 /** Copies everything readable in f to a new table of the same level. Writes none if there is
  *  nothing. */

@@ -8,8 +8,8 @@
 #include "engine/manifest/dir_listing.h"
 
 #define BYTES_LEAST    (UINT64_C(256) << 10)
-#define BYTES_MOST     (UINT64_C(64) << 20)  /* some file systems have to write them */
-#define STANDING_LEAST (UINT64_C(128) << 10) /* of tables */
+#define BYTES_MOST     (UINT64_C(64) << 20)  /* some file systems allocate by writing */
+#define STANDING_LEAST (UINT64_C(128) << 10) /* fewer bytes of tables need no ballast */
 
 static uint64_t largest_table_bytes(kvi_lsm *l)
 {

@@ -26,7 +26,7 @@
 
 #include "system/base/base.h"
 
-#define KVI_LSM_BALLAST_NO    1u          /* in its name; no log has this number */
+#define KVI_LSM_BALLAST_NO    1u          /* the number in its file name; no log has it */
 #define KVI_LSM_BALLAST_CHUNK (16u << 10) /* its size is a multiple of this */
 
 typedef struct kvi_lsm kvi_lsm;
@@ -44,7 +44,7 @@ void kvi_lsm_ballast_adjust(kvi_lsm *l, uint64_t left, uint64_t reserve);
  *  (5). */
 bool kvi_lsm_ballast_is_used_up(kvi_lsm *l);
 
-/** Makes such a ballast again. For a store that has come to rest or is closing. */
+/** Creates a used-up standing ballast again, for a store that is at rest or closing. */
 void kvi_lsm_ballast_rest(kvi_lsm *l);
 
 /** Releases the ballast. Returns whether there was any. */

@@ -13,11 +13,11 @@
 #include "system/base/retry.h"
 
 #define PAUSE_MIN_NS    (10 * KVI_MS_NS)
-#define MANIFEST_RECORD 256u                  /* of a table in a manifest, beside its keys */
+#define MANIFEST_RECORD 256u /* bytes of a table's manifest entry, without its keys */
 #define WORK_BYTES      (UINT64_C(768) << 10) /* buffers of a flush and a compaction */
 /* Keys in those buffers, and in the bounds and indexes of the parts of a table that is split. */
 #define WORK_KEYS       96u
-#define DISK_BLOCK      4096u /* files take whole ones */
+#define DISK_BLOCK      4096u /* files occupy whole blocks of this size */
 /* Keys that a table of one entry costs: in its block, index and bounds, and in the manifest. */
 #define PART_KEYS       8u
 /* Bytes that a delete frees by assumption, if average entries are smaller or unknown. */
@@ -241,7 +241,7 @@ void kvi_lsm_disk_space_fit(kvi_lsm *l)
     kvi_lsm_sizes_fit(l, kvi_min_u64(room, r->limit));
 }
 
-/** Tells the host whether puts fail. In memory, that changes whenever values are replaced. */
+/** Tells the application whether puts fail. In memory, that changes as values are replaced. */
 static void report(kvi_lsm *l, bool full, uint64_t left, uint64_t reserve)
 {
     if (atomic_exchange(&l->disk_space.reported, full) != full && !l->ephemeral)

@@ -3,8 +3,6 @@
  */
 #include "engine/lsm/tables/table_descriptors.h"
 
-/* --- waiting ------------------------------------------------------------------------------ */
-
 /* Requires wait_lock. */
 static void wake(kvi_lsm_tables *t)
 {
@@ -48,8 +46,6 @@ bool kvi_lsm_tables_await(kvi_lsm_tables *t)
     kvi_os_mutex_unlock(&t->wait_lock);
     return any;
 }
-
-/* --- the pool ----------------------------------------------------------------------------- */
 
 uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t)
 {

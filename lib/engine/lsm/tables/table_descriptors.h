@@ -20,7 +20,7 @@
 
 #include "engine/lsm/tables/tables.h"
 
-#define KVI_LSM_TABLES_OPEN_MIN 4u /* that a store may keep open, whatever the others have */
+#define KVI_LSM_TABLES_OPEN_MIN 4u /* tables that a store may always keep open */
 
 /** Returns how many tables may be open now. Requires t->lock. */
 uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t);
@@ -28,7 +28,7 @@ uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t);
 /** Sleeps until an awaited table may have been closed or added. Returns false if there is none. */
 bool kvi_lsm_tables_await(kvi_lsm_tables *t);
 
-/** Records a change of (4). A table with a cursor does not become awaited. */
+/** Records whether threads that lack a descriptor may wait for the table: never with a cursor. */
 void kvi_lsm_table_set_awaited(kvi_lsm_table *table, bool awaited);
 
 /** Wakes the threads that lack a descriptor, so that they poll the epoch. */

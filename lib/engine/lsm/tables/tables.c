@@ -453,7 +453,7 @@ static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **
     kvi_list_init(&evicted);
     kvi_os_mutex_lock(&t->lock);
     table = atomic_load(&f->table);
-    kvi_lsm_table_ref(table ? table : mine); /* the caller's */
+    kvi_lsm_table_ref(table ? table : mine); /* the caller's reference */
     if (!table) {
         table = mine;
         clock_add(t, table);

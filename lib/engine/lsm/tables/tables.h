@@ -57,7 +57,7 @@ typedef struct kvi_lsm_tables {
     uint32_t open_max;
     uint32_t open_max_before;  /* open_max before file descriptors ran out; 0: they never did */
     uint64_t changed_ns;       /* when open_max last changed after that */
-    size_t memory, memory_max; /* of the indexes and filters of open tables, and its limit */
+    size_t memory, memory_max; /* bytes of open tables' indexes and filters, and their limit */
     size_t whole_max;
     kvi_lsm_open_level level[KVI_LSM_LEVELS];
 
@@ -74,7 +74,7 @@ typedef struct kvi_lsm_tables {
  *  With this, kvi_lsm_get.memory_only only keeps it from opening a table. */
 typedef struct kvi_lsm_progress {
     uint32_t passed;        /* tables that it has searched */
-    enum kvi_sst_wait wait; /* in the next one */
+    enum kvi_sst_wait wait; /* what the search of the next table waits for */
 } kvi_lsm_progress;
 
 void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,
@@ -83,8 +83,9 @@ void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst
  *  Otherwise closes unused tables of this store or another. Returns whether to try again. The
  *  caller holds no lock, is not within an epoch, and references tables only by cursors. */
 bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t);
-/** The same for a reader. It also tries again if nothing is left to close, because tables may have
- *  been closed just after its attempt. *idle counts these retries, and begins at 0. */
+/** Like kvi_lsm_tables_free_descriptors(), for a reader. It also tries again if nothing is left to
+ *  close, because tables may have been closed just after its attempt. *idle counts these retries,
+ *  and begins at 0. */
 bool kvi_lsm_tables_may_retry(kvi_lsm_tables *t, unsigned *idle);
 
 /** Closes one table, and returns whether it did. Unless it insists, it checks only the table at the

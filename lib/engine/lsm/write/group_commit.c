@@ -49,7 +49,7 @@ static group take_group(kvi_lsm *l, kvi_lsm_write *first)
 {
     group g = {first, first, first->synced, 0};
 
-    /* It was reserved while no thread led: it is the only one. */
+    /* A write that was reserved while no thread led is alone in its group. */
     if (first->state == KVI_LSM_WRITE_IN_GROUP)
         return g;
     kvi_os_mutex_lock(&l->write_lock);
@@ -304,7 +304,7 @@ void kvi_lsm_write_spin(kvi_lsm *l, const kvi_lsm_write *w)
 {
     uint32_t iteration = 0;
 
-    /* The lead was given to it: it would wait for itself. */
+    /* The writer has been told to lead, so it would wait for itself. */
     if (w->synced || w->state == KVI_LSM_WRITE_NEXT_LEADER)
         return;
     while (atomic_load_explicit(&l->logging, memory_order_relaxed) &&

@@ -25,8 +25,8 @@
 #include "system/base/check.h"
 
 #define WATERMARK_BYTES 16384u
-#define NEAR_END_PART   32u  /* of a small segment (4) */
-#define COMPARED_BYTES  512u /* read at a time */
+#define NEAR_END_PART   32u  /* the last 1 / this of a small segment is near its end */
+#define COMPARED_BYTES  512u /* bytes that are read at a time to compare a record */
 
 static bool needs_watermark(const kvi_lsm *l, const kvi_lsm_segment *s, uint64_t upto)
 {
@@ -222,7 +222,7 @@ static bool is_incomplete(const kvi_lsm_write *w, const uint8_t *record)
     uint64_t end = w->record_at + KVI_JOURNAL_RECORD_HEADER + w->payload;
     uint8_t old[COMPARED_BYTES];
 
-    if (!w->segment->remains_synced && file->ops->sync(file) < 0) /* log_segment.c, 6 */
+    if (!w->segment->remains_synced && file->ops->sync(file) < 0) /* the cache may be stale */
         return false;
     if (file->ops->evict) /* a failed sync of an earlier session may have left other bytes there */
         file->ops->evict(file);
