@@ -15,14 +15,14 @@
 #include "watch/keys.h"
 
 #define KVI_WATCH_CHANGES_BYTES   ((size_t)64 << 10) /* the limit without known keys */
-#define KVI_WATCH_CHANGES_DIVISOR 4u                 /* it grows by this part of their memory */
+#define KVI_WATCH_CHANGES_DIVISOR 4u                 /* plus 1 / this of the known keys' memory */
 
 typedef struct kvi_watch_change {
     kvi_watch_key key;
     uint64_t number;
 } kvi_watch_change;
 
-/** Must not move. */
+/** A set of changed keys. Its address must not change. */
 typedef struct kvi_watch_changes {
     kvi_watch_keys keys;
     kvi_list order; /* kvi_watch_change.key.link, oldest first; may be read */

@@ -17,7 +17,7 @@
 #include "system/base/mem.h"
 #include "system/base/slice.h"
 
-/** In the owner's memory. The owner sets the first three fields. */
+/** A watched range, in the owner's memory. The owner sets the first three fields. */
 typedef struct kvi_watch_range {
     kvi_slice key; /* borrowed while the range is in an index */
     uint32_t space;
@@ -31,17 +31,17 @@ typedef struct kvi_watch_range {
 typedef struct kvi_watch_index {
     const kvi_mem *mem; /* borrowed */
     kvi_watch_range **sorted;
-    size_t count, cap; /* of `sorted` */
+    size_t count, cap; /* used and allocated elements of `sorted` */
     uint64_t steps;    /* ranges that lookups have compared or visited */
 } kvi_watch_index;
 
-/** Must not add or remove a range. */
+/** Receives each range that a lookup finds. It must not add or remove a range. */
 typedef void kvi_watch_visit_fn(void *user, kvi_watch_range *range);
 
 /** Does not allocate. An index without ranges needs no deinit. */
 void kvi_watch_index_init(kvi_watch_index *x, const kvi_mem *mem);
 
-/** KV_ENOMEM. */
+/** Adds a range. Returns KV_OK or KV_ENOMEM. */
 int kvi_watch_index_add(kvi_watch_index *x, kvi_watch_range *range) KVI_NODISCARD;
 void kvi_watch_index_remove(kvi_watch_index *x, kvi_watch_range *range);
 

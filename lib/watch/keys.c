@@ -8,7 +8,7 @@
 
 #define KEYS_BUCKETS_MIN 2u
 #define KEYS_BUCKETS_MAX (UINT32_C(1) << 28)
-#define KEYS_SPARSE      8u /* buckets for each key, from which on the table shrinks */
+#define KEYS_SPARSE      8u /* the table shrinks at this many buckets per key */
 
 void kvi_watch_keys_init(kvi_watch_keys *t, kvi_watch_pool *pool, uint64_t seed, size_t head)
 {

@@ -2,8 +2,8 @@
  * A pool: the memory that the watches of a store share, with a limit.
  *
  * 1. `used` never exceeds the limit. Each block counts with the allocator's own overhead.
- * 2. The memory is charged to the budget and lent (base/budget.h, 4), because only the host can
- *    free it. So it never blocks a write.
+ * 2. The memory is charged to the budget and lent (base/budget.h, 4), because only the application
+ *    can free it. So it never blocks a write.
  * 3. No function sets an error detail, because writers allocate here on behalf of watches.
  *
  * Any thread. The caller holds no lock of the cache.

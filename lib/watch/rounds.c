@@ -13,7 +13,7 @@ typedef struct known_key {
     struct expiry_timer *timer; /* NULL: it does not expire */
 } known_key;
 
-/** In `timers`, with the time of the expiry, or with KVI_WATCH_NEVER until the key is read. */
+/** An entry of `timers`. Its key is the expiry, or KVI_WATCH_NEVER until the key is read. */
 typedef struct expiry_timer {
     kvi_heap_node node;
     known_key *of;

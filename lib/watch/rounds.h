@@ -1,6 +1,7 @@
 /*
  * The rounds of one watch: decides which keys to read, and which events the reads cause. A state
- * machine without I/O, for ordered and placed stores. Its *driver* reads, lists and reports:
+ * machine without I/O, for standalone stores and cluster nodes. Its *driver* reads, lists and
+ * reports:
  *
  *     if (kvi_watch_rounds_is_due(r, now_ms))
  *         kvi_watch_rounds_begin(r, now_ms);
@@ -15,16 +16,17 @@
  * 2. A round begins by taking the changed keys, the keys whose expiry is due, and the flag `list`.
  *    Keys that are marked later belong to the next round, even if this one still reads them. A
  *    driver without snapshots may add them to this round, so that they wait for no listing.
- * 3. No doubt is lost. A key that cannot be marked sets `list`. Keys and listings that have failed
- *    are *held* until the driver retries them. Rounds for other keys go on meanwhile.
+ * 3. No possible change is forgotten. A key that cannot be marked sets `list`. Keys and listings
+ *    that have failed are *held* until the driver retries them. Rounds for other keys go on
+ *    meanwhile.
  * 4. A listing only finds the keys to read: those that are new, differ or are missing. A watch of
  *    one key reads that key instead.
  * 5. KV_EVENT_CURRENT ends the first round, and each round after events or a failure. It is
  *    withheld while anything is held.
  * 6. With KV_WATCH_CHANGES no key is known, and each read is an event.
  *
- * A *version* is any number that changes when the host must be told; 0: the key has no value. Times
- * are in milliseconds of the clock that judges expiry. The driver synchronizes access.
+ * A *version* is any number that changes when the application must be told; 0: the key has no
+ * value. Times are in milliseconds of the clock that judges expiry. The driver synchronizes access.
  */
 #ifndef KVI_WATCH_ROUNDS_H
 #define KVI_WATCH_ROUNDS_H
@@ -49,24 +51,24 @@ enum kvi_watch_step {
     KVI_WATCH_END
 };
 
-/** Must not move. `failing` may be read; the other fields are private. */
+/** Its address must not change. `failing` may be read; the other fields are private. */
 typedef struct kvi_watch_rounds {
     kvi_slice key; /* borrowed */
-    size_t limit;  /* of kvi_watch_rounds_bytes() */
+    size_t limit;  /* limit of kvi_watch_rounds_bytes() */
     kvi_watch_keys known;
     /* Each known key is on one list. `unseen`: the listing has yet to find it. `doubtful`: it must
      * be read. `skipped`: it is held. */
     kvi_list settled, unseen, doubtful, skipped;
-    kvi_heap timers;                         /* of the known keys that expire */
+    kvi_heap timers;                         /* expiry times of the known keys */
     size_t timer_bytes;                      /* taken from the pool */
-    kvi_watch_changes changed, taken;        /* for the next round, and of this one */
+    kvi_watch_changes changed, taken;        /* changed keys for the next round, and for this one */
     kvi_watch_changes failed;                /* the held keys that are not known */
     bool prefix, forgets;                    /* KV_WATCH_PREFIX, KV_WATCH_CHANGES */
-    bool key_changed, key_taken, key_failed; /* the same as the sets, if there is no prefix */
-    bool list, listing, list_failed;         /* the same for a listing */
+    bool key_changed, key_taken, key_failed; /* replace the three sets in a watch of one key */
+    bool list, listing, list_failed;         /* a listing is due, is running, or has failed */
     bool overflowed; /* `changed` was full, and takes no key before the next round */
     bool running;
-    bool owes_current; /* see 5 */
+    bool owes_current; /* KV_EVENT_CURRENT is due when a round ends with nothing held */
     bool failing;      /* a read has failed, and no round has been complete since */
 } kvi_watch_rounds;
 
@@ -87,7 +89,7 @@ void kvi_watch_rounds_mark(kvi_watch_rounds *r, kvi_slice key);
 /** Notes that any key may have changed. */
 void kvi_watch_rounds_mark_all(kvi_watch_rounds *r);
 
-/** Makes all that is held the work of the next round. No round is running. */
+/** Gives the held keys and listing to the next round. No round may be running. */
 void kvi_watch_rounds_retry(kvi_watch_rounds *r);
 
 /** Returns the earliest expiry of a known key, or KVI_WATCH_NEVER. Leaves out keys that a round has
@@ -102,7 +104,7 @@ enum kvi_watch_step kvi_watch_rounds_step(const kvi_watch_rounds *r);
 
 /* --- a round ------------------------------------------------------------------------------ */
 
-/** No round is running. Returns whether the driver must list from the beginning of the range. */
+/** Begins a round while none runs. Returns whether the driver must list from the first key. */
 bool kvi_watch_rounds_begin(kvi_watch_rounds *r, int64_t now_ms);
 
 /** Returns whether this round has changed keys left to read. They come before its other work. */
