@@ -32,7 +32,7 @@ struct kv_batch {
     /** kvi_lsm_op[], or encoded kvi_wire_op items. Kept between commits, so that a reused batch
      *  allocates nothing. */
     kvi_buf ops;
-    kvi_buf uses;   /* kvi_api_space_use *[]: the keyspaces of entries that were selected before */
+    kvi_buf uses;   /* kvi_api_space_use *[]: earlier selected keyspaces that have entries */
     size_t charged; /* bytes charged to the budget for the three buffers */
     uint64_t user_bytes, puts, deletes;
     uint32_t ranges; /* number of range deletes */

@@ -238,7 +238,7 @@ static int check_unknown_fields(const kv_op *op, unsigned known)
     return field ? kvi_error_set(KV_EINVAL, "kv_op.%s has no meaning for this call", field) : KV_OK;
 }
 
-/** Refuses fields that only placed stores support. */
+/** Refuses fields that only cluster nodes support. */
 static int check_for_ordered(const kv_op *op)
 {
     const char *field = op->r ? "r" : op->w ? "w" : op->timeout_ms ? "timeout_ms" : NULL;

@@ -14,7 +14,7 @@
 #define KVI_API_VALUE_MAX (64u << 20) /* also at most an eighth of the memory budget */
 #define KVI_API_NAME_MAX  255u
 
-/** The fields of kv_op that a call supports. Some apply to ordered or to placed stores only. */
+/** The fields of kv_op that a call supports. Some apply to only one layout. */
 enum {
     KVI_API_OP_DURABILITY = 1u << 0,
     KVI_API_OP_CONDITION = 1u << 1, /* also: context, KV_RETURN_CURRENT, KV_REQUIRE_CONTEXT */
@@ -25,7 +25,7 @@ enum {
     KVI_API_OP_TIMEOUT = 1u << 6, /* also: KV_PRIMARIES_ONLY */
     KVI_API_OP_OVERWRITE = 1u << 7,
     KVI_API_OP_TXN = 1u << 8,    /* the call can be part of a transaction */
-    KVI_API_OP_TXN_OWN = 1u << 9 /* it commits one, which op may name */
+    KVI_API_OP_TXN_OWN = 1u << 9 /* the call commits a transaction, which op may name */
 };
 
 #define KVI_API_OP_OF_GET (KVI_API_OP_SNAPSHOT | KVI_API_OP_R | KVI_API_OP_TIMEOUT | KVI_API_OP_TXN)
@@ -45,7 +45,7 @@ int kvi_api_check_handle(const kv *db) KVI_NODISCARD;
  *  KV_EDEADLK. */
 int kvi_api_check_thread(const kvi_api_store *s) KVI_NODISCARD;
 
-/** The same, with a fast path for the usual case. */
+/** Like kvi_api_check_thread(), with a fast path for the usual case. */
 KVI_NODISCARD static inline int kvi_api_check_not_in_callback(const kvi_api_store *s)
 {
     /* A thread inside a callback stored its own id in `inside`, so it cannot read 0 here. */
@@ -110,7 +110,7 @@ int kvi_api_check_cluster_call(const kv *db, const kv_op *op, const char *call) 
 int kvi_api_check_snapshot(const kvi_api_store *s, const kv_snap *snap, const char *name)
     KVI_NODISCARD;
 
-/** Returns KV_ENOTSUP: a placed store has no transactions. */
+/** Returns KV_ENOTSUP: a cluster node has no transactions. */
 int kvi_api_no_txn_error(void) KVI_NODISCARD;
 
 /** Checks that a call of this store can be part of txn. owner: the struct with txn and snap. */

@@ -43,7 +43,7 @@ static inline bool kvi_api_keeps_result(const kvi_api_key_op *ask, int err)
  *  put. */
 void kvi_api_count_write(kvi_api_store *s, const kvi_api_key_op *ask);
 
-/* ordered_op.c: db's store is ordered, and the arguments have been checked. result may be NULL.
+/* ordered_op.c: db's store is standalone, and the arguments have been checked. result may be NULL.
  * After a failure other than KV_ENOTFOUND the caller clears it, unless kvi_api_keeps_result(). */
 
 /** memory_only: returns KVI_AGAIN instead of waiting for the disk. */

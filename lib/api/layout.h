@@ -17,7 +17,7 @@
 /** A keyspace in a list. */
 typedef struct kvi_api_space_info {
     uint32_t id;
-    kv_policy policy; /* ordered: only ttl_ms */
+    kv_policy policy; /* a standalone store sets only ttl_ms */
     char name[256];   /* "": the default keyspace */
 } kvi_api_space_info;
 
@@ -85,7 +85,7 @@ typedef struct kvi_api_layout {
      * follow, without the lock. */
     bool (*enqueue)(kvi_api_store *s, kvi_api_submitted *call);
     void (*wake)(kvi_api_store *s);
-    /* Continues the requests that wait because results were full. The delivering thread. */
+    /* Continues the requests that wait because results were full. Runs on the delivering thread. */
     void (*resume)(kvi_api_store *s);
     /* Begins to cancel a waiting call. Requires calls.lock. Returns whether `cancel` must follow,
      * without the lock. */
@@ -126,7 +126,7 @@ static inline bool kvi_api_has_cluster(void)
     return kvi_api_placed_layout() != NULL;
 }
 
-/** Returns whether a step has begun requests that such a call must follow, and not run them. */
+/** Returns whether a step has begun, but not run, requests that this kind of call must follow. */
 static inline bool kvi_api_has_begun(const kvi_api_store *s, enum kvi_api_access access)
 {
     return KVI_UNLIKELY(s->stepped) && s->runner.begun[access] > s->runner.steps.ran;

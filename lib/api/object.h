@@ -21,18 +21,17 @@ typedef struct kvi_api_object kvi_api_object;
 
 typedef struct kvi_api_object_ops {
     const char *name;
-    /* Completes a call before it is admitted. In a placed store it sets placed.begin.run. May be
-     * NULL. */
+    /* Completes a call before it is admitted. In a node it sets placed.begin.run. May be NULL. */
     int (*prepare)(kvi_api_submitted *call);
-    /* Ordered: runs the call except for its sync, like kvi_api_ordered_write(). */
+    /* Standalone: runs the call except for its sync, like kvi_api_ordered_write(). */
     int (*run)(kvi_api_submitted *call, kvi_api_deferred_write *later);
-    /* Ordered: works like kvi_lsm_iter_prefetch() for a call that will run soon. May be NULL. */
+    /* Standalone: like kvi_lsm_iter_prefetch() for a call that will run soon. May be NULL. */
     bool (*prefetch)(kvi_api_submitted *call);
-    /* Ordered: adds what a commit writes to the filter. NULL for an iterator. */
+    /* Standalone: adds what a commit writes to the filter. NULL for an iterator. */
     void (*list_writes)(const kvi_api_object *o, kvi_api_write_filter *f);
     /* Runs before the callback of a call that has ended with err. */
     void (*end)(kvi_api_submitted *call, int err);
-    /* Runs when the host has freed the object and no request has it (4). May be NULL. */
+    /* Runs when the application has freed the object and no request has it. May be NULL. */
     void (*abandon)(kvi_api_object *o);
     void (*deinit)(kvi_api_object *o);
 } kvi_api_object_ops;
@@ -43,7 +42,7 @@ struct kvi_api_object {
     kvi_api_store *store;
     _Atomic uint32_t refs;
     _Atomic uint32_t users;
-    _Atomic uint32_t borrowers; /* a number of requests, or KVI_API_OBJECT_EXCLUSIVE */
+    _Atomic uint32_t borrowers; /* number of requests, or KVI_API_OBJECT_EXCLUSIVE */
     bool freed;                 /* the host has freed it; only the host's calls use this field */
 };
 
@@ -57,7 +56,7 @@ typedef struct kvi_api_object_call {
     /* The remaining fields are for pages (page.h). */
     uint64_t limit;
     bool skipped;  /* the iterator has passed an entry that the page lacks */
-    bool canceled; /* used in a placed store only */
+    bool canceled; /* used only in a cluster node */
     struct kvi_api_placed_iter *placed;
 } kvi_api_object_call;
 
@@ -89,7 +88,7 @@ void kvi_api_object_unref(kvi_api_object *o);
 
 int kvi_api_object_busy_error(const kvi_api_object *o) KVI_NODISCARD;
 
-/** KV_EBUSY: a request has borrowed the object. */
+/** Checks that no request has borrowed the object. KV_EBUSY: one has. */
 KVI_NODISCARD static inline int kvi_api_object_check_idle(const kvi_api_object *o)
 {
     return KVI_LIKELY(o->borrowers == 0) ? KV_OK : kvi_api_object_busy_error(o);

@@ -14,7 +14,7 @@
 
 #define KVI_API_MEMORY_DEFAULT      ((size_t)64 << 20)
 #define KVI_API_MEMORY_MIN          ((size_t)4 << 20)
-#define KVI_API_MEMORY_MIN_ALONE    ((size_t)1 << 20) /* of a standalone store on a disk */
+#define KVI_API_MEMORY_MIN_ALONE    ((size_t)1 << 20) /* for a standalone store on a disk */
 #define KVI_API_DISK_MIN            (UINT64_C(256) << 10)
 #define KVI_API_WRITE_RATE_MIN      (UINT64_C(64) << 10)
 #define KVI_API_TRANSFER_RATE_MIN   (UINT64_C(64) << 10)
@@ -40,9 +40,9 @@ typedef struct kvi_api_settings {
     uint8_t layout;       /* layout that the store must have; KV_LAYOUT_DEFAULT: any */
     uint8_t table_format; /* kvi_lsm_options.table_format */
     bool may_create, must_create;
-    bool default_durability; /* the host has not chosen one */
-    bool read_only;          /* then durability is KV_MEMORY, and both of the above are false */
-    bool frozen;             /* then read_only is set, too */
+    bool default_durability; /* the application has not chosen a durability */
+    bool read_only;          /* durability is then KV_MEMORY, and the store is never created */
+    bool frozen;             /* KV_FROZEN; implies read_only */
     bool salvage;            /* KV_SALVAGE */
     bool use_umask;          /* KV_USE_UMASK */
     bool map_files;          /* KV_MAP_FILES */
@@ -54,11 +54,11 @@ typedef struct kvi_api_settings {
     kv_log_fn *log;
     kv_merge_fn *merge;
     void *user;
-    uint32_t timeout_ms; /* placed: default of calls */
+    uint32_t timeout_ms; /* default timeout of a cluster node's calls */
     /* For the node. Without a network all are NULL or 0, except create. */
-    bool has_network; /* it listens, or is a client */
+    bool has_network; /* the store listens, or is a client */
     bool create, trusted, restored, new_cluster, rejoins, logs_requests;
-    const kv_transport *transport; /* NULL with a network: TCP, with the next three */
+    const kv_transport *transport; /* NULL with a network: TCP, set up by the next three fields */
     const kv_tls *tls;
     kv_slice cluster_key;
     const char *cluster_key_file;

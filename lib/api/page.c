@@ -6,7 +6,7 @@
 #include "api/check.h"
 #include "api/result.h"
 
-#define SUBMITTED_PAGE_BYTES ((size_t)64 << 10) /* a page ends with the entry that reaches this */
+#define SUBMITTED_PAGE_BYTES ((size_t)64 << 10) /* a page ends when it reaches this size */
 
 static int append_to_page(struct kv_result_private *held, const kv_entry *e)
 {

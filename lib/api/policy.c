@@ -14,7 +14,7 @@ static bool is_majority(uint8_t count)
     return count == 0 || count == KV_QUORUM;
 }
 
-/** A strong keyspace has no choice: a majority decides, and there are no siblings. */
+/** Checks a strong keyspace's policy: a majority always decides, and there are no siblings. */
 static int check_strong(const kv_policy *p)
 {
     const char *field = !is_majority(p->r) ? "r" : !is_majority(p->w) ? "w" : NULL;

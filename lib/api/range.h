@@ -17,9 +17,9 @@ typedef struct kvi_api_bounds {
 
 /** Checks range, which may be NULL, for a call on the store. */
 int kvi_api_check_range(const kvi_api_store *s, const kv_range *range) KVI_NODISCARD;
-/** The same for a range delete. KV_ENOTSUP: in a cluster, its prefix has no hash tag. */
+/** Checks the range of a range delete. KV_ENOTSUP: in a cluster, its prefix has no hash tag. */
 int kvi_api_check_delete_range(const kvi_api_store *s, const kv_range *range) KVI_NODISCARD;
-/** The same for an iterator, whose range may have a transaction. */
+/** Checks the range of an iterator, which may have a transaction. */
 int kvi_api_check_iter_range(const kvi_api_store *s, const kv_range *range) KVI_NODISCARD;
 
 /** Intersects [from, to) with the prefix and the keyspace. range NULL: the whole keyspace. On

@@ -28,13 +28,13 @@ struct kv_result_private {
     kv_value shown;
     uint8_t context[KVI_API_CONTEXT_LEN];
     bool submitted; /* the result belongs to a kvi_api_submitted */
-    bool is_page;   /* page.h: `copy` has the bytes of `entries` and `values` */
+    bool is_page;   /* the result is a page: `copy` has the bytes of `entries` and `values` */
     union {
         kvi_buf entries;     /* kv_entry[] of a page */
-        kvi_buf ordered_key; /* the key of an event of an ordered store */
+        kvi_buf ordered_key; /* the key of a watch event in a standalone store */
         kvi_buf object;      /* encoded; the values point into it or, if merged, into `copy` */
     };
-    /* Placed stores only, like `object`. */
+    /* Only a cluster node uses `object` and the fields below. */
     kvi_buf sealed; /* the context */
     kvi_buf values; /* kv_value[] of siblings; a single value is in `shown` */
 };

@@ -17,7 +17,7 @@
 #include "api/store.h"
 
 typedef struct kvi_api_space_use {
-    kv handle; /* of a drop, only `store` is set */
+    kv handle; /* for a drop, only `store` is set */
     kvi_list link;
     uint64_t name_hash;
     _Atomic uint32_t refs;

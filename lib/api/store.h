@@ -32,12 +32,11 @@ typedef struct kvi_api_store kvi_api_store;
 
 struct kv {
     kvi_api_store *store;
-    /* Ordered, named: the handle of which this is a copy, or itself (space_use.h). Otherwise
-     * NULL. */
+    /* Named keyspace of a standalone store: its use (space_use.h). Otherwise NULL. */
     struct kvi_api_space_use *use;
-    uint64_t ttl_ms; /* ordered: time to live of puts without one; 0: no expiry */
+    uint64_t ttl_ms; /* standalone: default time to live of puts; 0: no expiry */
     uint32_t space;
-    uint8_t prefix_len; /* ordered: length of the prefix of physical keys. Placed: 0 */
+    uint8_t prefix_len; /* length of the prefix of physical keys; 0 in a cluster node */
     uint8_t prefix[KVI_KEYSPACE_PREFIX_MAX];
 };
 
@@ -45,11 +44,11 @@ enum kvi_api_borrow_kind {
     KVI_API_LIVE_SPACES, /* from kv_space() */
     KVI_API_LIVE_WATCHES,
     KVI_API_LIVE_ITERATORS,
-    KVI_API_LIVE_SNAPSHOTS, /* that the host has not freed */
+    KVI_API_LIVE_SNAPSHOTS, /* snapshots that the application has not freed */
     KVI_API_LIVE_BATCHES,
     KVI_API_LIVE_TRANSACTIONS,
     KVI_API_LIVE_PINNED_VALUES, /* values pinned by results */
-    KVI_API_LIVE_CALLS,         /* blocking calls that use the store after calling the host */
+    KVI_API_LIVE_CALLS,         /* blocking calls that use the store after a callback */
     KVI_API_LIVE_KINDS
 };
 
@@ -65,7 +64,7 @@ enum kvi_api_latency_kind {
     KVI_API_TIME_PUT,
     KVI_API_TIME_DELETE,
     KVI_API_TIME_BATCH,
-    KVI_API_TIME_PAGE, /* one page of an iterator of a placed store */
+    KVI_API_TIME_PAGE, /* one page of an iterator of a cluster node */
     KVI_API_TIME_KINDS
 };
 
@@ -76,7 +75,7 @@ typedef struct kvi_api_latency_shard {
 struct kvi_api_store {
     kvi_api_counters counters;
     kvi_api_latency_shard times[KVI_API_TIME_SHARDS];
-    kvi_node_stats figures; /* placed: published by the node */
+    kvi_node_stats figures; /* statistics that a cluster node has published */
     _Atomic uint32_t live[KVI_API_LIVE_KINDS];
     _Atomic uint32_t snapshots; /* all snapshots, including those that only iterators keep */
     kvi_os_env env;
@@ -85,14 +84,14 @@ struct kvi_api_store {
     const struct kvi_api_layout *layout; /* layout.h; NULL until the engine is open */
     kvi_os_fork_detector fork;
     uint64_t context_seed;
-    size_t value_max, batch_max; /* bytes */
+    size_t value_max, batch_max; /* size limits in bytes */
     uint8_t durability;          /* default of requests; KV_MEMORY: the store has no log */
     bool read_only;              /* clients cannot write; a node keeps its records in memory only */
-    bool client;                 /* placed: KV_CLIENT: only other nodes store its writes */
+    bool client;                 /* KV_CLIENT: only other nodes store its writes */
     bool placed;
     /* Bits of enum kvi_api_latency_kind: requests timed by sampling (latency.h). */
     unsigned sampled;
-    bool has_network;       /* placed: it listens, or is a client */
+    bool has_network;       /* a cluster node that listens, or is a client */
     bool stepped;           /* the host runs it, with kv_step() */
     bool callbacks_in_step; /* kv_step() runs the callbacks */
     bool offloads;          /* kv_step(), or the runner's thread, leaves the disk to workers */
@@ -105,23 +104,23 @@ struct kvi_api_store {
     const kv_tcp *tcp; /* the network that kv_open() made, owned by `machine_env`; NULL: none */
     struct kv root;
     kvi_os_mutex spaces_lock;
-    kvi_list spaces_used, spaces_dropping; /* space_use.h; under spaces_lock */
+    kvi_list spaces_used, spaces_dropping; /* lists of space_use.h; under spaces_lock */
 
-    /* Placed stores only. */
+    /* Cluster nodes only. */
     kvi_node *node; /* NULL again after kv_close() has ended the node */
     kv_merge_fn *merge;
     void *user;
-    uint32_t timeout_ms;                        /* default of calls: kvi_api_timeout_ns() */
+    uint32_t timeout_ms; /* default timeout of calls: see kvi_api_timeout_ns() */
     void (*idle)(void *user, uint64_t wait_ns); /* kvi_api_open_env.idle */
     void *idle_user;
-    /* For the limit of results (submitted.h): */
-    kvi_list paused_pages; /* kvi_api_submitted.link; the owner thread */
+    /* Requests for pages that wait because results are full (submitted.h): */
+    kvi_list paused_pages; /* kvi_api_submitted.link; only the owner thread uses it */
     kvi_post resume;
     atomic_bool resume_posted;
 
     /* Submitted requests. */
     kvi_api_submitted_state calls;
-    kvi_api_runner runner; /* ordered */
+    kvi_api_runner runner; /* runs the requests of a standalone store */
 
     kvi_key_pool_group txn_pools; /* the memory of transactions */
     kvi_api_watches watches;
@@ -130,7 +129,7 @@ struct kvi_api_store {
 struct kv_snap {
     kvi_api_store *store;
     kvi_lsm_snapshot view; /* its seq is KVI_LSM_SEQ_LATEST while it is on runner.snapshots */
-    uint64_t ticket;       /* its place among the requests, while it is on that list */
+    uint64_t ticket;       /* its place among the requests, while it is on runner.snapshots */
     _Atomic uint32_t refs;
 };
 

@@ -3,8 +3,8 @@
  *
  * 1. A call is in flight until its callback begins. It gets its ticket, and joins the queue of the
  *    runner or the node, under one lock. So its cancellation never overtakes it.
- * 2. Ordered: a call is on runner.waiting, then held by the runner, then on calls.ended. Placed: it
- *    is held by the node, in a post or in the coordinator, then on calls.ended.
+ * 2. Standalone: a call is on runner.waiting, then held by the runner, then on calls.ended.
+ *    Cluster: it is held by the node, in a post or in the coordinator, then on calls.ended.
  *    kvi_api_submitted_end() is called exactly once.
  * 3. The delivering thread (callback.c) moves all calls from calls.ended to calls.taken, and
  *    removes their tickets, so no further cancellation can find them. For each, it fills in the
@@ -45,8 +45,8 @@ typedef struct kvi_api_submitted {
     kv_done_fn *done;
     void *user;
     size_t cost; /* bytes charged to the budget */
-    /** Bytes that count against the limit of results (5), and the part that this call has
-     *  charged. */
+    /** Bytes that count against the limit of results, and the part of them charged to the
+     * budget. */
     size_t result_bytes, result_charge;
     uint64_t begin; /* start time (latency.h) */
     /* Changed under calls.lock, except by the owner thread of a node. */
@@ -58,7 +58,7 @@ typedef struct kvi_api_submitted {
         struct {
             kv_result result;
             uint64_t sync_seq;   /* sequence number to sync before the callback; 0: none */
-            unsigned prefetches; /* read_ahead.c */
+            unsigned prefetches; /* prefetches made for it so far (read_ahead.c) */
             kvi_list candidate;  /* in runner.candidates (overtake.c) */
             uint64_t follows;    /* the ticket of the last write that it must not overtake */
             kv_snap own;         /* op.snapshot of a postponed request that had none */
@@ -75,7 +75,7 @@ typedef struct kvi_api_submitted {
 /* submitted.c */
 
 void kvi_api_submitted_state_init(kvi_api_store *s);
-/** All calls must have ended. */
+/** Frees the state of submitted requests. All calls must have ended. */
 void kvi_api_submitted_state_deinit(kvi_api_store *s);
 
 /** Refuses a request as kvi_api_submitted_start() would, before anything is copied for it. Called
@@ -98,7 +98,7 @@ void kvi_api_submitted_end_ordered(kvi_api_submitted *call, int err);
 /** Frees a call that was delivered or never started, and its result. */
 void kvi_api_submitted_free(kvi_api_submitted *call);
 
-/** Returns whether undelivered results have reached their limit (5). */
+/** Returns whether undelivered results have reached their limit, calls.result_space. */
 static inline bool kvi_api_results_are_full(const kvi_api_store *s)
 {
     return s->calls.result_space <= 0;
@@ -136,7 +136,7 @@ void kvi_api_call_back(kvi_api_submitted *call, int err, const kv_result *result
  * a thread does, which kv_open() starts. */
 
 void kvi_api_runner_init(kvi_api_store *s);
-/** The runner is closed, or was never started. */
+/** Frees the runner, which is closed or was never started. */
 void kvi_api_runner_deinit(kvi_api_store *s);
 /** Starts the runner thread if the store needs one and it is not running. KV_ENOMEM. */
 int kvi_api_runner_start(kvi_api_store *s) KVI_NODISCARD;
@@ -148,12 +148,12 @@ void kvi_api_runner_close(kvi_api_store *s);
 
 /* step_worker.c: the requests and watches of an ordered store. */
 
-/** Runs them until end_ns, a monotonic time, or has a worker run them. */
+/** Runs requests and watches until end_ns, a monotonic time, or has a worker run them. */
 void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns);
 /** Returns when kvi_api_step_requests() has work, like kvi_api_step_runner_deadline(). */
 int64_t kvi_api_step_requests_deadline(kvi_api_store *s);
 
-/** The slow path of kvi_api_follow_begun(). */
+/** Runs or awaits the requests that a step has begun: the slow path of kvi_api_follow_begun(). */
 void kvi_api_step_finish_begun(kvi_api_store *s, enum kvi_api_access access);
 
 /** Returns the earlier of two deadlines in nanoseconds, where -1 means none. */

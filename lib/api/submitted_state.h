@@ -24,7 +24,7 @@
 
 /** Used by any thread, under `lock` unless stated otherwise. */
 typedef struct kvi_api_submitted_state {
-    kvi_os_mutex lock;       /* a node protects its posts with it, too */
+    kvi_os_mutex lock;       /* a node also protects its posts with this lock */
     kvi_api_tickets tickets; /* kvi_api_submitted.ticket, until the call is on `taken` */
     /* The calls in flight, and their memory, are the differences of these totals, which may wrap
      * around. The delivering thread raises the second pair without the lock. */
@@ -51,7 +51,7 @@ typedef struct kvi_api_submitted_state {
 typedef struct kvi_api_deferred_wait {
     struct kvi_api_store *store;
     kvi_lsm_waiter waiter;
-    atomic_bool pending; /* the engine or a job has it; they clear this under calls.lock */
+    atomic_bool pending; /* the engine or a job has the waiter, and clears this under calls.lock */
     /* Under calls.lock, while the wait is pending: */
     int result;          /* result of the last completed wait */
     kvi_os_event *ended; /* set at the end of the wait; NULL: no thread sleeps on it */
@@ -104,7 +104,7 @@ typedef struct kvi_api_runner {
     uint64_t begun[KVI_API_ACCESSES];  /* among those that a step has begun; the host's thread */
     kvi_list snapshots; /* kv_snap.view.link: to be taken in their turn; under calls.lock */
     /* overtake.c, under calls.lock: */
-    kvi_list candidates[2]; /* those that follow no write that has yet to run, and the others */
+    kvi_list candidates[2]; /* gets whose earlier writes have all run, and the other gets */
     kvi_api_write_filter writes;
 } kvi_api_runner;
 

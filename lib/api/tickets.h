@@ -25,7 +25,7 @@ typedef struct kvi_api_tickets {
 } kvi_api_tickets;
 
 void kvi_api_tickets_init(kvi_api_tickets *t, const kvi_mem *mem);
-/** All tickets have been removed. */
+/** Frees the table. All tickets must have been removed. */
 void kvi_api_tickets_deinit(kvi_api_tickets *t);
 
 /** Doubles the table, for kvi_api_tickets_issue(). KV_ENOMEM. */
@@ -48,7 +48,7 @@ KVI_NODISCARD static inline int kvi_api_tickets_issue(kvi_api_tickets *t, uint64
     return KV_OK;
 }
 
-/** ticket is a pointer that was passed to kvi_api_tickets_issue(). */
+/** Removes a ticket, by the pointer that was passed to kvi_api_tickets_issue(). */
 static inline void kvi_api_tickets_remove(kvi_api_tickets *t, const uint64_t *ticket)
 {
     uint64_t **slot = &t->slots[*ticket & (t->slot_count - 1)];

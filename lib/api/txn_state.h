@@ -18,7 +18,7 @@
 #include "api/object.h"
 #include "engine/lsm/read/read_set.h"
 
-/** The note of a node of `tombstones`. That of a value is its expiry; 0: it has none. */
+/** The `note` of each node in `tombstones`. A value's note is its expiry; 0: it has none. */
 #define KVI_API_TXN_DELETE (-1)
 
 struct kv_txn {
@@ -26,7 +26,7 @@ struct kv_txn {
     kvi_key_pool pool;
     kvi_lsm_read_set reads;
     kvi_key_map values, tombstones; /* physical keys */
-    kvi_key_map deleted;            /* spans */
+    kvi_key_map deleted;            /* the deleted ranges */
     kvi_buf uses;                   /* kvi_api_space_use *[]: the keyspaces that it writes to */
     _Atomic uint64_t generation;    /* rises when it is emptied, which ends its iterators */
     kvi_key_pool passed_pool;
@@ -34,7 +34,7 @@ struct kv_txn {
     int64_t passed_ms; /* `passed` holds from this time on, because values there may have expired */
     uint64_t user_bytes, puts, deletes;
     uint32_t ranges; /* number of range deletes */
-    uint64_t steps;  /* stretches that its iterators have ever passed */
+    uint64_t steps;  /* key ranges that its iterators have passed, in total */
 };
 
 /** Sets the limits for the memory of transactions, from the store's budget and batch_max. */

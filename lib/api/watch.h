@@ -42,7 +42,7 @@ struct kv_watch {
     kv space; /* a copy: the handle may be closed first */
     const kvi_api_watch_ops *ops;
     void *side;
-    kvi_slice key;  /* after this struct. Ordered: the physical key */
+    kvi_slice key;  /* stored after this struct; physical in a standalone store */
     size_t memory;  /* limit of the known keys, in bytes */
     uint32_t flags; /* KV_WATCH_… */
     _Atomic uint32_t refs;
@@ -55,12 +55,12 @@ struct kv_watch {
 /* watch_request.c */
 
 void kvi_api_watch_ref(kv_watch *w);
-/** The caller holds no lock. */
+/** Drops a reference. The last one frees the watch. The caller holds no lock. */
 void kvi_api_watch_unref(kv_watch *w);
 
 /** Allocates zeroed memory for a watch or its side from watches.memory.kept. KV_ENOMEM. */
 int kvi_api_watch_alloc(kvi_api_store *s, size_t bytes, void **out) KVI_NODISCARD;
-/** bytes is the size with which the block was allocated. NULL is allowed. */
+/** Frees a block of kvi_api_watch_alloc(), given its size. NULL is allowed. */
 void kvi_api_watch_free(kvi_api_store *s, void *block, size_t bytes);
 
 /** Checks that the watch is open (KV_ECANCELED) and has no reader (KV_EBUSY). Requires
@@ -75,8 +75,8 @@ int kvi_api_watch_submit(kv_watch *w, kv_done_fn *done, void *user, uint64_t *ti
 /** Runs the callback of a request, and drops its reference. The watch may be gone afterwards. */
 void kvi_api_watch_call_back(kvi_api_submitted *call, int err, const kv_result *result);
 
-/* The sides. These functions set w->ops and w->side. The caller may wait. After a failure there is
- * nothing to free. */
+/* These functions open a watch in each layout, and set w->ops and w->side. The caller may wait.
+ * After a failure there is nothing to free. */
 
 int kvi_api_ordered_watch_open(kv_watch *w) KVI_NODISCARD;
 int kvi_api_placed_watch_open(kv_watch *w) KVI_NODISCARD;

@@ -5,8 +5,6 @@
 #include "api/layout.h"
 #include "api/watch.h"
 
-/* --- memory ------------------------------------------------------------------------------- */
-
 int kvi_api_watch_alloc(kvi_api_store *s, size_t bytes, void **out)
 {
     kvi_watch_pool *pool = &s->watches.memory.kept;
@@ -37,8 +35,6 @@ void kvi_api_watch_unref(kv_watch *w)
     w->ops->free(w);
     kvi_api_watch_free(w->space.store, w, sizeof *w + w->key.len);
 }
-
-/* --- submitting --------------------------------------------------------------------------- */
 
 int kvi_api_watch_check_request(const kv *db, const kv_request *request)
 {
@@ -131,8 +127,6 @@ int kvi_api_watch_submit(kv_watch *w, kv_done_fn *done, void *user, uint64_t *ti
         s->layout->wake(s);
     return err;
 }
-
-/* --- the callback ------------------------------------------------------------------------- */
 
 void kvi_api_watch_call_back(kvi_api_submitted *call, int err, const kv_result *result)
 {

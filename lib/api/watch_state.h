@@ -9,7 +9,7 @@
 #include "watch/index.h"
 #include "watch/rounds.h"
 
-/* Parts of the memory budget. */
+/* Limits of the memory of watches, as divisors of the budget. */
 #define KVI_API_WATCH_DIVISOR           16u /* the default of kv_watch_options.memory */
 #define KVI_API_WATCHES_DIVISOR         4u  /* all watches with their known keys */
 #define KVI_API_WATCHES_CHANGED_DIVISOR 16u /* all changed keys */
@@ -22,11 +22,11 @@ typedef struct kvi_api_watches {
     kvi_lsm_observer observer; /* registered while there are feeds */
     /* These fields belong to ordered_watch.h, and are under calls.lock. */
     size_t count;             /* number of watches that are not freed */
-    _Atomic size_t requests;  /* in flight; may be read without the lock */
+    _Atomic size_t requests;  /* requests in flight; may be read without the lock */
     size_t served;            /* requests that are being read, or whose event is undelivered */
     kvi_list ready, retrying; /* kvi_api_submitted.link */
     kvi_list cold;            /* requests that are ready, but left to a worker */
-    kvi_heap expiries;        /* by the wall clock; has a place for each watch */
+    kvi_heap expiries;        /* by wall clock expiry; has a slot for each watch */
     /* These fields belong to watch_snapshot.h, and are under calls.lock. */
     kvi_list paused, overdue; /* snapshots paused since the last run of `revoke`, and before it */
     bool revoking;            /* `revoke` will run */
@@ -34,7 +34,7 @@ typedef struct kvi_api_watches {
     kvi_lsm_task revoke;
 } kvi_api_watches;
 
-/** seed: a secret of the store. */
+/** Initializes the state of watches. seed: a secret of the store. */
 static inline void kvi_api_watches_init(kvi_api_watches *ws, const kvi_mem *mem, kvi_budget *budget,
                                         uint64_t seed)
 {

@@ -21,7 +21,7 @@
 typedef struct kvi_api_write_filter {
     uint64_t ticket;       /* the newest write's; the owner raises it, and then adds its keys */
     uint64_t range_ticket; /* ticket of the newest write with a range */
-    uint64_t prefix_lens;  /* a bit for the length of each prefix (3) */
+    uint64_t prefix_lens;  /* bit n: a deleted range has a common prefix of n bytes */
     uint16_t slots[KVI_API_WRITE_FILTER_SLOTS];
 } kvi_api_write_filter;
 

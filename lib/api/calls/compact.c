@@ -65,7 +65,7 @@ static int compact(compaction *c, kvi_lsm_bounds keys)
 
 static int compact_range(compaction *c, const kv *db, const kv_range *range)
 {
-    kv space = *db; /* a handle of a placed store has no prefix */
+    kv space = *db; /* a handle of a cluster node has no prefix */
     kvi_api_bounds b;
     int err;
 

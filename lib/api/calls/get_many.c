@@ -32,7 +32,7 @@ typedef struct many {
     const kv_op *op;
     kv_result *results; /* NULL: the caller wants the codes only */
     int *codes;         /* NULL: the caller wants the results only */
-    kvi_slice *keys;    /* NULL, or the copies of all keys (2) */
+    kvi_slice *keys;    /* NULL, or copies of all keys, which may point into results */
     int failed;         /* the code of the first key that failed, or KV_OK */
     size_t failed_at;
     char detail[KVI_ERROR_DETAIL_MAX]; /* the error detail of the first key that failed */
@@ -89,9 +89,9 @@ static kvi_slice *copy_keys(const kv *db, const kv_slice *asked, size_t count)
     return keys;
 }
 
-/* --- ordered ------------------------------------------------------------------------------ */
+/* --- a standalone store ------------------------------------------------------------------- */
 
-/* The state of the store that all windows read (3). */
+/* The state of the store that all windows of one call read. */
 typedef struct moment {
     kvi_lsm_view *view; /* referenced; NULL unless there are several windows */
     uint64_t seq;
@@ -183,7 +183,7 @@ static int get_ordered(many *m)
     return err;
 }
 
-/* --- placed ------------------------------------------------------------------------------- */
+/* --- a cluster node ----------------------------------------------------------------------- */
 
 static bool begin_placed(kvi_api_many *requests, size_t i, kvi_api_key_op *ask, kv_op *op)
 {

@@ -41,7 +41,7 @@ int kv_range_size(kv *db, const kv_range *range, kv_size_estimate *estimate)
     err = check(db, range, e);
     if (err)
         return err;
-    space = *db; /* a handle of a placed store has no prefix */
+    space = *db; /* a handle of a cluster node has no prefix */
     space.prefix_len = (uint8_t)kvi_keyspace_put_prefix(space.prefix, space.space);
     err = kvi_api_bounds_init(&b, &space, range);
     if (err)

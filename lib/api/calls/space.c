@@ -72,7 +72,7 @@ int kv_space_drop(kv *db, const char *name)
 
 /* --- lists ---------------------------------------------------------------------------------- */
 
-#define LIST_STOPPED 1 /* differs from every error */
+#define LIST_STOPPED 1 /* a visitor's code that is no error */
 
 static int take_first_policy(void *policy, const kvi_api_space_info *info)
 {
@@ -101,7 +101,7 @@ kv kvi_api_space_reader(kvi_api_store *s, const kvi_api_space_info *info)
 /* A failed call must not change its output, so the entries wait here until the list is complete. */
 typedef struct showing {
     size_t capacity; /* entries that fit into the caller's array */
-    size_t named;    /* keyspaces so far */
+    size_t named;    /* keyspaces listed so far */
     kvi_buf staged;  /* for each entry a kv_policy, then the name with its NUL */
 } showing;
 

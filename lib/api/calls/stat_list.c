@@ -12,7 +12,7 @@
 
 typedef struct row {
     const char *name, *unit, *help;
-    uint16_t offset; /* in kv_statistics */
+    uint16_t offset; /* position in kv_statistics */
     uint8_t kind;
     uint8_t figures; /* 1, or KV_LEVELS */
 } row;

@@ -61,7 +61,7 @@ int kv_step(kv *db, uint64_t budget_ns)
     s = db->store;
     if (budget_ns > 0)
         end = kvi_os_mono_ns(s->env.clock) + kvi_min_u64(budget_ns, INT64_MAX);
-    if (s->stepped) /* otherwise the node's own thread has entered */
+    if (s->stepped) /* otherwise the node's own thread owns the recycler */
         kvi_mem_enter(s->env.mem);
     set_stepping_thread(s, kvi_thread_id());
     for (unsigned rounds = 0; rounds < ROUNDS_MAX; rounds++) {

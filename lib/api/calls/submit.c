@@ -12,7 +12,7 @@
 
 /* --- submitting --------------------------------------------------------------------------- */
 
-#define NAMES_OBJECT 1 /* a result of check_request(): submit_other() does the rest */
+#define NAMES_OBJECT 1 /* from check_request(): submit_other() does the rest */
 
 /** Returns the name of a field for objects or keys that the call does not take, or NULL. */
 static const char *stray_field(const kv_request *q)

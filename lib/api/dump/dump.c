@@ -14,7 +14,7 @@
 
 typedef struct dump {
     kv *db;
-    kv_snap *snap; /* NULL if the store is placed */
+    kv_snap *snap; /* NULL in a cluster node */
     kvi_dump_stream out;
     kv_result siblings;
     uint64_t spaces, entries;

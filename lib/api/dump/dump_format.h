@@ -38,8 +38,8 @@ enum kvi_dump_kind {
     KVI_DUMP_END = 4
 };
 
-#define KVI_DUMP_SPACE_LEN 16u /* followed by the name */
-#define KVI_DUMP_ENTRY_LEN 16u /* followed by key and value */
+#define KVI_DUMP_SPACE_LEN 16u /* fixed part of a keyspace; the name follows */
+#define KVI_DUMP_ENTRY_LEN 16u /* fixed part of an entry; key and value follow */
 #define KVI_DUMP_END_LEN   16u
 
 #endif

@@ -3,9 +3,9 @@
  * kv_dump_policy() tells the application beforehand with which policy to create that store.
  *
  * 1. A chunk is verified as a whole before any of its entries is written.
- * 2. Ordered: each chunk of entries is one write of the engine, and all of them share one sync at
- *    the end. After a crash the store holds a prefix of the dump. Placed: the entries of a chunk
- *    are written as concurrent puts.
+ * 2. Standalone: each chunk of entries is one write of the engine, and all of them share one sync
+ *    at the end. After a crash the store holds a prefix of the dump. Cluster: the entries of a
+ *    chunk are written as concurrent puts.
  * 3. A keyspace that exists keeps its policy, which never ends a load early. Each entry has its own
  *    expiry, so only siblings depend on the policy. A strong keyspace cannot hold them: such keys
  *    are skipped, and the load fails at its end.
@@ -34,8 +34,8 @@ typedef struct load {
     kv_policy own;   /* the policy of this store's default keyspace */
     kv *space;       /* NULL before the first space; root, or a handle to close */
     kvi_buf entries; /* kvi_dump_entry[]: the entries of the current chunk */
-    kvi_buf keys;    /* ordered: physical keys, end to end */
-    kvi_buf ops;     /* ordered: kvi_lsm_op[] */
+    kvi_buf keys;    /* standalone: physical keys, end to end */
+    kvi_buf ops;     /* standalone: kvi_lsm_op[] */
     uint64_t last_seq;
     uint64_t spaces, loaded; /* `loaded` counts the keys that were written, kept or expired */
     char name[KVI_API_NAME_MAX + 1]; /* the name of `space` */
@@ -45,7 +45,7 @@ typedef struct load {
     struct {
         uint64_t count, loaded_before;
         char first[KVI_KEY_TEXT_MAX];
-    } skipped; /* keys with siblings that a strong keyspace cannot hold (3) */
+    } skipped; /* keys with siblings that a strong keyspace cannot hold */
 } load;
 
 static size_t count_of(const load *l)
@@ -97,7 +97,7 @@ static kv_policy new_policy(const load *l, const kv_policy *dumped)
     if (!l->db->store->placed) {
         p = (kv_policy)KV_POLICY_INIT;
         p.ttl_ms = dumped->ttl_ms;
-    } else if (dumped->n == 0) { /* the dump is of an ordered store */
+    } else if (dumped->n == 0) { /* the dump is of a standalone store */
         p = l->own;
         p.ttl_ms = dumped->ttl_ms;
     }
@@ -141,7 +141,7 @@ static int load_space(load *l, kvi_slice payload)
     return KV_OK;
 }
 
-/* --- entries of an ordered store ---------------------------------------------------------- */
+/* --- entries of a standalone store -------------------------------------------------------- */
 
 static int make_ops(load *l)
 {
@@ -186,7 +186,7 @@ static int load_ordered(load *l)
     return KV_OK;
 }
 
-/* --- entries of a placed store ------------------------------------------------------------ */
+/* --- entries of a cluster node ------------------------------------------------------------ */
 
 /* Concurrent puts of consecutive entries. */
 typedef struct window {

@@ -10,7 +10,7 @@
 #include "engine/lsm/read/read_set.h"
 #include "system/base/error.h"
 
-#define VALUES_DIVISOR 8u /* the part of the budget for the values that a window has read (5) */
+#define VALUES_DIVISOR 8u /* the values that a window has read take 1 / this of the budget */
 
 enum key_state {
     KEY_EXPIRED,  /* the dump's value has expired */
@@ -35,7 +35,7 @@ static bool is_same(const kvi_dump_entry *e, const kv_value *v)
     return kvi_slice_eq(e->value, kvi_slice_of(v->data, v->len));
 }
 
-/* Compares two sets of values (4). */
+/* Compares the dump's values of a key with the store's, as sets and without their expiry. */
 static enum key_state compare(const kvi_dump_entry *dumped, size_t count, const kv_result *stored)
 {
     for (size_t i = 0, k; i < count; i++) {
@@ -72,7 +72,7 @@ static kv_op get_op(const kvi_load_missing *m)
 {
     kv_op op = KV_OP_INIT;
 
-    /* The put would replace a value that the get has missed (3). */
+    /* Ask all primaries, because the put would replace a value that the get has missed. */
     if (m->policy->mode == KV_AP && m->policy->conflict == KV_LAST_WRITE_WINS) {
         op.r = KV_ALL;
         op.flags = KV_PRIMARIES_ONLY;

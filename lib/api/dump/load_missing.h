@@ -24,7 +24,7 @@
 
 /** The caller sets the first five fields, and zeroes the rest. */
 typedef struct kvi_load_missing {
-    const kvi_dump_stream *in; /* has the argument of `differs` */
+    const kvi_dump_stream *in; /* has the user pointer for `differs` */
     kv_differs_fn *differs;    /* may be NULL */
     kv *space;                 /* the current keyspace */
     const char *name;          /* name of the current keyspace */

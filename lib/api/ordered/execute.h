@@ -11,7 +11,7 @@
 
 #include "api/object.h"
 
-/** After this, the worker turns to syncs and flushes. */
+/** After running requests for this long, the worker turns to syncs and flushes. */
 #define KVI_API_WORKER_SLICE_NS (10 * KVI_MS_NS)
 /* A longer request has probably waited for the disk. */
 #define KVI_API_SLOW_NS         (50 * KVI_US_NS)

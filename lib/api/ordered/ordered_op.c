@@ -41,7 +41,7 @@ static int find(const kv *db, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value
     kvi_lsm_expiry_check(s->lsm, now_ms);
     if (g->seq != KVI_LSM_SEQ_LATEST)
         return KV_ENOTFOUND;
-    /* Another thread may have renewed the value between the read and that time. */
+    /* Another thread may have renewed the value between the read and the check of its expiry. */
     return kvi_lsm_get_value(s->lsm, &(kvi_lsm_get){g->key, g->seq, now_ms, g->memory_only}, copy,
                              out);
 }
@@ -119,7 +119,7 @@ int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_
 typedef struct update {
     bool touches;
     int64_t delta;
-    uint64_t ttl_ms;   /* of a touch, or of an addition that creates the key; 0: none */
+    uint64_t ttl_ms;   /* TTL of a touch, or of an addition that creates the key; 0: none */
     kvi_lsm_op *entry; /* gets the sum, or the value that a touch has read */
     uint64_t sync_seq; /* a blocking call syncs up to here after the write; 0: no sync */
     kvi_number sum;

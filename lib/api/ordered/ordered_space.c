@@ -29,7 +29,7 @@ typedef kvi_api_space_record record;
 typedef struct own_key {
     uint8_t data[2][KVI_KEYSPACE_PREFIX_MAX + 1 + KVI_API_NAME_MAX];
     kvi_slice own, copy;
-    uint64_t seq; /* at which they are read */
+    uint64_t seq; /* the sequence at which they are read */
 } own_key;
 
 static kvi_slice make_key(uint8_t *p, uint32_t space, char what, kvi_slice name)

@@ -78,7 +78,7 @@ int kvi_api_ordered_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_vis
         err = kvi_api_space_record_read(s, name, seq, &r);
         if (!err)
             err = visit_one(visit, user, name, &r);
-        else if (err == KV_ENOTFOUND) /* a salvage has restored the copy of a dropped one */
+        else if (err == KV_ENOTFOUND) /* a salvage has restored the copy of a dropped keyspace */
             err = KV_OK;
         if (err)
             break;

@@ -28,7 +28,7 @@
 #include "api/ordered/watch_snapshot.h"
 #include "api/watch.h"
 
-/* Pause between rounds that fail, after the second one. */
+/* Pause before the next round, after two rounds have failed. */
 #define KVI_API_WATCH_RETRY_NS     KVI_SECOND_NS
 /* Longest sleep until an expiry, because the wall clock may jump. */
 #define KVI_API_WATCH_SLEEP_MAX_MS 10000
@@ -43,8 +43,8 @@ typedef struct kvi_api_ordered_watch {
     int64_t round_ms;                 /* the wall clock when the last round began */
     uint64_t retry_ns;                /* while rounds.failing: no round begins before this time */
     int ended;                        /* the error that has ended the watch, or KV_OK */
-    bool may_lack;                    /* the round may have missed a value that was removed */
-    bool paused;                      /* `snapshot` is paused */
+    bool may_lack;                    /* the round may have missed a removed, expired value */
+    bool paused;                      /* `snapshot` is paused (watch_snapshot.h) */
     /* The remaining fields describe the watch's request, and are under calls.lock. */
     bool served;
     bool canceled;        /* the request was canceled while it was served */
@@ -75,7 +75,7 @@ uint64_t kvi_api_watch_sleep_ns(const kvi_api_store *s, int64_t expires_ms);
 
 /* watch_runner.c */
 
-/** These two implement kvi_api_watch_ops. */
+/** These two implement kvi_api_watch_ops.begin and .deliver. */
 bool kvi_api_watch_runner_begin(kvi_api_submitted *call);
 void kvi_api_watch_runner_deliver(kvi_api_submitted *call);
 
@@ -90,7 +90,8 @@ static inline bool kvi_api_watch_runner_is_used(const kvi_api_store *s)
 }
 
 /** Serves a limited number of the requests that are ready; only the first one after end_ns, a
- *  monotonic time, or KVI_API_NO_DEADLINE. memory_only: on the stepping thread of (5). */
+ *  monotonic time, or KVI_API_NO_DEADLINE. memory_only: on the stepping thread, which must not wait
+ *  for the disk. */
 void kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
 
 /** Returns the nanoseconds until kvi_api_watch_runner_run() has work; 0: it has some now; -1: not

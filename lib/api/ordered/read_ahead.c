@@ -6,7 +6,7 @@
 /* A get may need a filter, an index and a data block in turn, in several tables. Without
  * kvi_os_file_ops.read_cached it never learns that they have arrived, so the tries are limited. */
 #define PREFETCHES_MAX 16u
-#define READ_AHEAD     KVI_LSM_OPEN_KEYS_MAX /* most calls that are prefetched at a time */
+#define READ_AHEAD     KVI_LSM_OPEN_KEYS_MAX /* limit of the calls prefetched at a time */
 
 bool kvi_api_prefetch(kvi_api_submitted *call)
 {

@@ -89,7 +89,7 @@ void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns)
         run_all_kinds(s, end_ns);
     }
     if (r->at_worker || r->steps.ticket != 0 || r->steps.resume_ns > 0 ||
-        kvi_api_results_are_full(s)) { /* the requests that are left count as begun (4) */
+        kvi_api_results_are_full(s)) { /* the remaining requests count as begun */
         kvi_os_mutex_lock(&s->calls.lock);
         memcpy(r->begun, r->newest, sizeof r->begun);
         kvi_os_mutex_unlock(&s->calls.lock);

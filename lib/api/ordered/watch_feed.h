@@ -27,21 +27,21 @@ typedef struct kvi_api_feed {
     uint64_t lost;             /* `changes` may lack the keys up to this write */
     _Atomic uint64_t last;     /* the newest write to the range, or KVI_API_FEED_DROPPED */
     /* Changed under calls.lock. */
-    atomic_bool awaited; /* one of the next two lists may have an entry */
+    atomic_bool awaited; /* `parked` or `sleepers` may have an entry */
     kvi_list parked;     /* kvi_api_submitted.link; a write moves them to watches.ready */
     kvi_list sleepers;   /* kvi_api_feed_sleeper.link */
 } kvi_api_feed;
 
 #define KVI_API_FEED_DROPPED UINT64_MAX /* the keyspace was dropped */
 
-/** Used by one thread at a time. */
+/** One watch's position in a feed. Used by one thread at a time. */
 typedef struct kvi_api_follower {
     kvi_api_feed *feed;
     kvi_list link;
     uint64_t seen; /* it has taken the changes up to this write */
 } kvi_api_follower;
 
-/** A thread that waits for a write. On its stack. */
+/** A thread that waits for a write. The struct is on that thread's stack. */
 typedef struct kvi_api_feed_sleeper {
     kvi_list link;
     kvi_os_notifier woken;
@@ -52,7 +52,7 @@ void kvi_api_feeds_init(kvi_api_store *s);
 /** Follows the writes from now on. key is physical, and is copied. KV_ENOMEM. */
 int kvi_api_feed_follow(kvi_api_store *s, kvi_api_follower *f, kvi_slice key, bool prefix)
     KVI_NODISCARD;
-/** The follower does not wait. */
+/** Stops following the feed. The follower must not be waiting for a write. */
 void kvi_api_feed_leave(kvi_api_store *s, kvi_api_follower *f);
 
 /** Marks the keys that changed since the last call, and takes a snapshot. Returns a time of the

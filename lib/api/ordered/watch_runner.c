@@ -4,7 +4,7 @@
  */
 #include "api/ordered/ordered_watch.h"
 
-#define WATCH_STEPS_MAX 64u /* most steps in one run */
+#define WATCH_STEPS_MAX 64u /* limit of the requests that one run serves */
 
 static kvi_api_submitted *call_of(kvi_list *link)
 {

@@ -31,7 +31,7 @@ int kvi_api_watch_snapshot_new(kvi_api_store *s, kvi_api_watch_snapshot **holder
 /** Drops a snapshot that is not paused. NULL is allowed. */
 void kvi_api_watch_snapshot_drop(kvi_api_store *s, kvi_api_watch_snapshot *snapshot);
 
-/** The holder must not be read from now on, until kvi_api_watch_snapshot_resume(). */
+/** Lets the background task revoke the snapshot. Do not read the holder until it is resumed. */
 void kvi_api_watch_snapshot_pause(kvi_api_store *s, kvi_api_watch_snapshot *snapshot);
 /** Ends the pause. Returns false if the snapshot was revoked. */
 bool kvi_api_watch_snapshot_resume(kvi_api_store *s, kvi_api_watch_snapshot **holder);

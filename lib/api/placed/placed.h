@@ -56,7 +56,7 @@ void kvi_api_request_deinit(kvi_request *q);
 typedef struct kvi_api_answer {
     bool shown; /* the result shows the values, even if there are none */
     uint32_t count;
-    kv_value first; /* if count is not 0 */
+    kv_value first; /* the first value, if count is not 0 */
     kvi_buf values; /* if count > 1: kv_value[], ordered by their dots, as on every node */
     kvi_buf merged; /* the bytes of the value that the merge callback made */
 } kvi_api_answer;
@@ -122,10 +122,10 @@ static inline void kvi_api_placed_set_begin(kvi_api_submitted *call,
 /** Starts a submitted call: passes placed.request to the coordinator. The call ends with that
  *  request. */
 void kvi_api_placed_begin(kvi_post *post, kvi_node *n);
-/** Ends a call that is not at the coordinator with err and this thread's detail. The owner
+/** Ends a call that is not at the coordinator with err and this thread's detail. On the owner
  *  thread. */
 void kvi_api_placed_end(kvi_api_submitted *call, int err);
-/** Continues the requests that wait because results were full. The delivering thread. */
+/** Continues the requests that wait because results were full. Runs on the delivering thread. */
 void kvi_api_placed_resume(kvi_api_store *s);
 /** Cancels a submitted call. The caller holds no lock. */
 void kvi_api_placed_cancel(kvi_api_submitted *call);
@@ -158,7 +158,7 @@ void kvi_api_policy_log_ignored(const kvi_os_env *env, const char *name,
 /* --- other calls ------------------------------------------------------------------------------ */
 
 /** members.c: Fills up to `capacity` members as kv_members() does, and returns the number of all.
- *  The owner thread. */
+ *  Runs on the owner thread. */
 size_t kvi_api_members_list(const kvi_node *n, kv_member *out, size_t capacity);
 
 /* placed_space.c: see layout.h. */
@@ -174,7 +174,7 @@ int kvi_api_placed_delete_range(const kv *db, const kv_range *range, const kv_op
                                 kv_result *receipt) KVI_NODISCARD;
 extern const struct kvi_api_batch_ops kvi_api_placed_batches;
 
-/** placed_watch.c: Ends the request of a watch, which has not ended yet. The owner thread. */
+/** placed_watch.c: Ends the request of a watch, which has not ended yet. On the owner thread. */
 void kvi_api_placed_watch_cancel(kv_watch *w);
 
 extern const kvi_api_placed_iter_ops kvi_api_placed_iterators; /* placed_iter.c */

@@ -225,7 +225,7 @@ int kvi_api_placed_run(kv *db, const kvi_api_key_op *ask, kv_result *result)
 
     if (result)
         return run_into(db, ask, result);
-    err = run_into(db, ask, &own); /* the code alone can need all the buffers of a result */
+    err = run_into(db, ask, &own); /* even the error code may need a result's buffers */
     kv_result_free(&own);
     return err;
 }

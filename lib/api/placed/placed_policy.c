@@ -7,7 +7,7 @@
 #include "cluster/ring/policy.h"
 #include "system/base/error.h"
 
-#define REPLICAS_DEFAULT 3u /* of a node that others can reach */
+#define REPLICAS_DEFAULT 3u /* default n, if the node has a network */
 
 static int resolve_count(const char *field, uint8_t count, uint8_t n, uint8_t *out)
 {

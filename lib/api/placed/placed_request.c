@@ -13,7 +13,7 @@
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
-/* Calls of the merge callback, each with the buffer size it asked for. */
+/* Limit of the calls of the merge callback, each with the buffer size that it asked for. */
 #define MERGE_TRIES_MAX    8u
 #define MERGE_CAPACITY_MIN 256u
 

@@ -22,7 +22,7 @@ struct kvi_api_txn_iter {
     kvi_buf from, to; /* the bounds */
     enum place place;
     kvi_buf at;    /* the key that the iterator stands before or on, then a 0 byte */
-    kvi_buf spare; /* the next `at` */
+    kvi_buf spare; /* the buffer in which a move builds the next `at` */
     kvi_buf value; /* the entry's value, if the transaction has written it */
     /* The last move of the engine's iterator. No value of the snapshot lies between the position
      * and `ahead`, unless the transaction has written its key. */

@@ -20,7 +20,7 @@ typedef struct kvi_api_txn_iter kvi_api_txn_iter;
 /** Makes an unpositioned iterator within b. The caller opens the engine's iterator with the same
  *  bounds, at the transaction's snapshot. KV_ENOMEM, KV_EBUSY. */
 int kvi_api_txn_iter_new(kv_txn *t, const kvi_lsm_bounds *b, kvi_api_txn_iter **out) KVI_NODISCARD;
-/** NULL is allowed. */
+/** Frees the iterator, which may be NULL. */
 void kvi_api_txn_iter_free(kvi_api_txn_iter *it);
 
 /** Returns the transaction, or NULL if that has ended. */

@@ -108,7 +108,7 @@ static int keep_use(kv_txn *t, const kv *db)
     return err;
 }
 
-/** note: as in txn_state.h. */
+/** Records a write in the transaction. note: the value's expiry, or KVI_API_TXN_DELETE. */
 static int record(kv_txn *t, const kv *db, kvi_slice key, kvi_slice value, int64_t note)
 {
     int err = keep_use(t, db);

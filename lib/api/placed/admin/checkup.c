@@ -55,7 +55,7 @@ static void take_answer(kv_member *m, kvi_member_status *s, const kvi_remote_cal
 {
     s->node = m->node;
     s->runs = call->seems_old || (call->err != KV_EUNAVAILABLE && call->err != KV_ENOENT);
-    if (!s->runs && m->state == KV_MEMBER_ALIVE) /* the list is older than the answers */
+    if (!s->runs && m->state == KV_MEMBER_ALIVE) /* the member list is older than the answers */
         m->state = KV_MEMBER_SUSPECT;
     if (call->err)
         return;

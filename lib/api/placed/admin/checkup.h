@@ -15,14 +15,14 @@ typedef struct kvi_checkup {
     kvi_api_owner_call owner_call;
     const kvi_mem *mem;
     size_t count;
-    kv_member *members; /* `count` of them, like the next */
+    kv_member *members; /* `count` members, in the order of their statuses */
     kvi_member_status *statuses;
     kvi_buf document; /* the encoded ring; empty: there was no memory */
     kvi_ring *ring;
-    kvi_remote_call *calls;               /* for one group */
+    kvi_remote_call *calls;               /* the status calls to one group of members */
     unsigned replicas;                    /* the greatest n of all keyspaces */
-    char handshake[KVI_ERROR_DETAIL_MAX]; /* why one fails; empty: none does */
-    kv_health health;                     /* empty, for the verdict of the caller */
+    char handshake[KVI_ERROR_DETAIL_MAX]; /* why a handshake fails; empty: none does */
+    kv_health health;                     /* empty; the caller fills it in */
 } kvi_checkup;
 
 /** Asks the members. The caller calls kvi_checkup_deinit(), also after a failure. KV_EUNAVAILABLE:

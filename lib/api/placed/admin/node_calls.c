@@ -82,7 +82,7 @@ int kv_node_stats(kv *db, uint64_t node, const kv_op *op, kv_statistics *stats)
         err = kvi_api_check_not_null(stats, "stats");
     if (err)
         return err;
-    /* It is too large for the stacks of some hosts. */
+    /* The statistics are too large for the stacks of some applications. */
     own = kvi_mem_zalloc(db->store->env.mem, 1, sizeof *own);
     if (!own)
         return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for statistics", sizeof *own);

@@ -10,7 +10,7 @@
 #include "system/base/mem.h"
 #include "system/base/slice.h"
 
-/** Converts a change whose own fields have been checked. KV_EINVAL: its policy. */
+/** Converts a checked change to a step of a plan. KV_EINVAL: its policy is invalid. */
 int kvi_api_plan_step(const kvi_api_store *s, const kv_ring_change *c, kvi_ring_step *out)
     KVI_NODISCARD;
 

@@ -45,7 +45,7 @@ static bool keeps_majority(const kvi_checkup *c)
     return left > count / 2;
 }
 
-/** Applies the losses to c->ring for as long as it has a plan that they may abort (4). */
+/** Applies the losses to c->ring for as long as it has a plan that they may abort. */
 static int assume_abort(kvi_checkup *c, const kv_plan *plan)
 {
     for (size_t i = 0; i < plan->change_count && kvi_ring_target(c->ring); i++) {
@@ -62,7 +62,7 @@ static int assume_abort(kvi_checkup *c, const kv_plan *plan)
     return KV_OK;
 }
 
-/** Replaces c->ring, which has a plan, by the document that the survivors would make (4). */
+/** Replaces c->ring, which has a plan, by the document that the survivors would make. */
 static int assume_new_cluster(kvi_checkup *c, const kv_plan *plan)
 {
     uint64_t lost[KVI_RING_STEPS_MAX];

@@ -198,7 +198,7 @@ static bool has_strong_keyspace(const kvi_ring *ring)
     return false;
 }
 
-/** Returns true if the member's disk keeps it at an older document (5). */
+/** Returns true if the member cannot store the current ring document, and so keeps an older one. */
 static bool is_left_behind(const kvi_ring *ring, const kvi_member_status *s)
 {
     uint64_t epoch = s->numbers[KVI_WIRE_STATUS_EPOCH];

@@ -5,7 +5,7 @@
  * members that run as the origin of the request. A replica is usable if it runs, its disk does not
  * hang, and neither it nor the origin reports the other as unreached.
  *
- * 1. A get needs r primaries. The "nothing" of a fallback replica does not count.
+ * 1. A get needs r primaries. A fallback replica's "not found" does not count.
  * 2. A put needs w nodes that accept writes. A fallback replica counts for a primary that is away.
  *    A primary that refuses writes takes a fallback replica, too, but that one does not count.
  *    Beside such a primary a put needs at least two nodes, because one may have to be its witness.
@@ -26,7 +26,7 @@
 /** What a member has answered. */
 typedef struct kvi_member_status {
     uint64_t node;
-    bool runs; /* it has answered, or has shown that its version cannot */
+    bool runs; /* the member has answered, or has shown that its version cannot */
     uint64_t numbers[KVI_WIRE_STATUS_NUMBERS];
 } kvi_member_status;
 
@@ -43,7 +43,7 @@ size_t kvi_api_status_index(const kvi_member_statuses *all, uint64_t node);
  *  there is none. */
 size_t kvi_api_first_unreached(const kvi_member_statuses *all, size_t i);
 
-/** Returns the least surplus; -1: it is negative. */
+/** Returns the least surplus of usable replicas, or -1 if requests fail already. */
 int kvi_api_tolerated_failures(const kvi_ring *ring, const kvi_member_statuses *all);
 
 #endif
