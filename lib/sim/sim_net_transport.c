@@ -175,7 +175,7 @@ static void deliver_all(kvi_sim_endpoint *e)
 
         from.address = sender_name(p, name);
         from.role = p->role;
-        from.identity = kvi_slice_of(p->address, strlen(p->address));
+        from.identity = kvi_slice_of_text(p->address);
         if (p->content != KVI_SIM_MESSAGE)
             report_notice(e, p);
         if (p->content == KVI_SIM_MESSAGE &&

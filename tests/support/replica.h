@@ -28,7 +28,7 @@ typedef struct kvt_replica {
 
 static inline kvi_slice kvt_text(const char *s)
 {
-    return kvi_slice_of(s, strlen(s));
+    return kvi_slice_of_text(s);
 }
 
 static inline void kvt_replica_open(kvt_replica *t)

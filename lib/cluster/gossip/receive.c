@@ -263,7 +263,7 @@ bool kvi_gossip_is_from(kvi_slice body, const char *address)
     kvi_gossip_message m;
 
     return kvi_gossip_decode(body, &m) == KV_OK &&
-           kvi_slice_eq(m.sender.address, kvi_slice_of(address, strlen(address)));
+           kvi_slice_eq(m.sender.address, kvi_slice_of_text(address));
 }
 
 int kvi_gossip_receive(kvi_gossip *g, uint64_t now_ns, uint64_t from, kvi_slice body,

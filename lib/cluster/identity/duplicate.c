@@ -70,5 +70,5 @@ void kvi_duplicate_outdated(kvi_identity *me, uint64_t session_id, const char *a
 {
     me->directory_write.second = kvi_slice_of(me->opened.data, was_old ? me->opened.len : 0);
     me->directory_write.second_letter = KVI_RECORD_RING;
-    kvi_duplicate_found(me, session_id, kvi_slice_of(address, strlen(address)), true);
+    kvi_duplicate_found(me, session_id, kvi_slice_of_text(address), true);
 }

@@ -160,7 +160,7 @@ static void found_original(kvi_identity *me, uint64_t node, const char *address)
 
 static bool is_at(const kvi_wire_contact *contact, const char *address)
 {
-    return kvi_slice_eq(contact->address, kvi_slice_of(address, strlen(address)));
+    return kvi_slice_eq(contact->address, kvi_slice_of_text(address));
 }
 
 /** Returns true if a member's list of contacts has the original of some copy, that is, its node id

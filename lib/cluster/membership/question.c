@@ -77,7 +77,7 @@ static void tell_step(kvi_membership *m, const kvi_wire_header *client, const ch
 
     if (!step)
         return;
-    msg.u.join_answer.detail = kvi_slice_of(step, strlen(step));
+    msg.u.join_answer.detail = kvi_slice_of_text(step);
     reply_to_asker(m, client, address, &msg);
 }
 

@@ -76,9 +76,8 @@ static void ask(kvi_membership *m)
         r->asked = (r->asked + 1) % count;
     } while (members[r->asked].weight == 0); /* at least one member has weight */
     kvi_retry_sent(&r->ask, KVI_JOIN_BACKOFF, m->cluster, members[r->asked].node_id);
-    msg.u.join = (kvi_wire_join){m->cluster->self, 0, kvi_slice_of(self->zone, strlen(self->zone)),
-                                 kvi_slice_of(m->local->advertise, strlen(m->local->advertise)),
-                                 m->local->join.proof};
+    msg.u.join = (kvi_wire_join){m->cluster->self, 0, kvi_slice_of_text(self->zone),
+                                 kvi_slice_of_text(m->local->advertise), m->local->join.proof};
     kvi_peers_send_joining(m->local->peers, members[r->asked].address, 0, &msg);
 }
 

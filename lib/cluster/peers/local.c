@@ -93,9 +93,8 @@ void kvi_local_send_join_to(kvi_local *local, const char *address, uint64_t sess
         return;
     }
     msg.u.join = (kvi_wire_join){local->cluster->self, local->join.weight,
-                                 kvi_slice_of(local->join.zone, strlen(local->join.zone)),
-                                 kvi_slice_of(local->advertise, strlen(local->advertise)),
-                                 local->join.proof};
+                                 kvi_slice_of_text(local->join.zone),
+                                 kvi_slice_of_text(local->advertise), local->join.proof};
     kvi_peers_send_joining(local->peers, address, session_id, &msg);
 }
 

@@ -39,11 +39,6 @@ static const char *escape(kvi_slice from, const char *also, char *out, size_t si
     return out;
 }
 
-static kvi_slice text_of(const char *text)
-{
-    return kvi_slice_of(text, strlen(text));
-}
-
 /* Adds the field of a key or a keyspace's name, and that of its length if it is cut. Returns the
  * next field. */
 static kvi_log_field *add_name(kvi_log_field *next, const char *field, const char *length_field,
@@ -70,12 +65,13 @@ static void write_line(const kvi_story_subject *s, uint64_t link, const char *st
     if (link != 0)
         *next++ = kvi_log_id("link", link);
     if (self)
-        *next++ = kvi_log_text("at", escape(text_of(self->address), NOT_IN_WORD, at, sizeof at));
+        *next++ = kvi_log_text(
+            "at", escape(kvi_slice_of_text(self->address), NOT_IN_WORD, at, sizeof at));
     *next++ = kvi_log_text("role", s->role);
     if (space && space->name[0] != '\0')
-        next = add_name(next, "space", "space_bytes", text_of(space->name), name);
+        next = add_name(next, "space", "space_bytes", kvi_slice_of_text(space->name), name);
     next = add_name(next, "key", "key_bytes", s->key, key);
-    *next = kvi_log_text("step", escape(text_of(step), NOT_IN_STEP, text, sizeof text));
+    *next = kvi_log_text("step", escape(kvi_slice_of_text(step), NOT_IN_STEP, text, sizeof text));
     kvi_effects_log_fields(s->effects, KV_LOG_DEBUG, "request", fields);
 }
 

@@ -36,16 +36,12 @@ static void send_report(kvi_remote *r, uint64_t to, const kvi_wire_report *repor
         kvi_local_send(r->local, to, &m);
 }
 
-static kvi_slice text_of(const char *text)
-{
-    return kvi_slice_of(text, strlen(text));
-}
-
 /** Reports err with this thread's detail. */
 static void send_error(kvi_remote *r, uint64_t to, uint64_t id, int err)
 {
-    send_report(r, to,
-                &(kvi_wire_report){.id = id, .err = err, .text = text_of(kvi_error_detail())});
+    send_report(
+        r, to,
+        &(kvi_wire_report){.id = id, .err = err, .text = kvi_slice_of_text(kvi_error_detail())});
 }
 
 /** Encodes count uint64_t into out, which has KVI_VARINT64_MAX bytes for each. */
@@ -115,7 +111,7 @@ static int answer_inquiry(kvi_remote *r, uint64_t from, const kvi_wire_call *cal
     f->stats.size = sizeof f->stats;
     err = r->host.stats(r->host.user, &f->stats);
     if (!err) {
-        report.text = text_of(is_status ? r->host.version : "");
+        report.text = kvi_slice_of_text(is_status ? r->host.version : "");
         report.numbers = is_status ? encode_status(r, f) : encode_stats(f);
         send_report(r, from, &report);
     }
@@ -168,7 +164,7 @@ static void send_record(const kvi_remote_tasks *all, const record *asked)
 
     if (!report.running) {
         report.err = asked->result.err;
-        report.text = text_of(asked->result.detail);
+        report.text = kvi_slice_of_text(asked->result.detail);
         report.numbers = encode(asked->result.numbers, asked->result.count, encoded);
     }
     send_report(all->remote, asked->from, &report);

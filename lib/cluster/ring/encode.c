@@ -66,11 +66,6 @@ static size_t encoded_len(const kvi_ring *ring)
            KVI_RING_CHECKSUM_LEN;
 }
 
-static kvi_slice text_of(const char *text)
-{
-    return kvi_slice_of(text, strlen(text));
-}
-
 /* Appends the bytes of a string. Its length was written earlier. */
 static uint8_t *put_text(uint8_t *p, kvi_slice text)
 {
@@ -111,7 +106,7 @@ static uint8_t *put_member(uint8_t *p, const kvi_ring_member *m, uint32_t format
         p[2] = m->lost ? KVI_RING_STATE_LOST : m->missed ? KVI_RING_STATE_MISSED : 0;
         p += KVI_RING_MEMBER_STATE_LEN;
     }
-    return put_text(put_text(p, text_of(m->zone)), text_of(m->address));
+    return put_text(put_text(p, kvi_slice_of_text(m->zone)), kvi_slice_of_text(m->address));
 }
 
 static uint8_t *put_space(uint8_t *p, const kvi_ring_space *s)
@@ -124,7 +119,7 @@ static uint8_t *put_space(uint8_t *p, const kvi_ring_space *s)
     p[8] = s->policy.conflict;
     p[9] = (uint8_t)strlen(s->name);
     kvi_put_u64(p + 10, s->policy.ttl_ms);
-    return put_text(p + KVI_RING_SPACE_LEN, text_of(s->name));
+    return put_text(p + KVI_RING_SPACE_LEN, kvi_slice_of_text(s->name));
 }
 
 static uint8_t *put_owners(uint8_t *p, const kvi_ring *ring)

@@ -79,10 +79,9 @@ int kvi_ring_policy_error(int err, const kvi_ring_space *space, const kvi_ring_p
     if (!*space->name)
         return kvi_error_set(err, "the default keyspace has another policy: %s; %s",
                              differences.text, advice);
-    return kvi_error_set(
-        err, "the keyspace %s has another policy: %s; %s",
-        kvi_name_text(kvi_slice_of(space->name, strlen(space->name)), name, name_max),
-        differences.text, advice);
+    return kvi_error_set(err, "the keyspace %s has another policy: %s; %s",
+                         kvi_name_text(kvi_slice_of_text(space->name), name, name_max),
+                         differences.text, advice);
 }
 
 int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)

@@ -44,7 +44,7 @@ static int apply_one(const kvi_ring *ring, const kvi_ring_step *step, kvi_ring_s
     for (uint32_t i = 0; i < ring->space_count; i++) {
         const kvi_ring_space *old = &ring->spaces[i];
 
-        if (!kvi_slice_eq(step->space, kvi_slice_of(old->name, strlen(old->name))))
+        if (!kvi_slice_eq(step->space, kvi_slice_of_text(old->name)))
             continue;
         if (!kvi_ring_same_kind(&old->policy, &step->policy))
             return kvi_ring_kind_error(KV_EINVAL, old, &step->policy);

@@ -17,6 +17,12 @@ static inline kvi_slice kvi_slice_of(const void *data, size_t len)
     return s;
 }
 
+/** Returns the bytes of a string without its terminating zero. */
+static inline kvi_slice kvi_slice_of_text(const char *text)
+{
+    return kvi_slice_of(text, strlen(text));
+}
+
 static inline const uint8_t *kvi_slice_bytes(kvi_slice s)
 {
     return s.data;

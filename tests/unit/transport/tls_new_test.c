@@ -17,6 +17,7 @@
 #include <openssl/pem.h>
 
 #include "support/tags.h"
+#include "support/text.h"
 #include "support/tmpdir.h"
 
 static const kv_slice none = {NULL, 0};
@@ -30,11 +31,6 @@ static void wrong(const kv_tls *options, kv_slice key, int err, const char *word
     cr_assert_null(tls);
     cr_assert_not_null(strstr(kv_error_detail(), words), "%s", kv_error_detail());
     cr_assert_eq(ERR_peek_error(), 0UL, "OpenSSL's error queue is not empty");
-}
-
-static kv_slice text(const char *of)
-{
-    return (kv_slice){of, strlen(of)};
 }
 
 Test(tls_new, keys, TAGS(clock))

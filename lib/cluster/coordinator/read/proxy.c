@@ -184,7 +184,7 @@ static void send_answer(kvi_coordinator *c, uint64_t to, kvi_wire_forward_answer
 {
     kvi_wire_message m = {.kind = KVI_WIRE_PROXY_ANSWER, .u.proxy_answer = answer};
 
-    m.u.proxy_answer.detail = kvi_slice_of(detail, strlen(detail));
+    m.u.proxy_answer.detail = kvi_slice_of_text(detail);
     c->jobs.effects->ops->send(c->jobs.effects, to, &m);
 }
 

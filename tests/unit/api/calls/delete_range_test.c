@@ -3,6 +3,7 @@
  * snapshots, and invalid arguments.
  */
 #include "support/tags.h"
+#include "support/text.h"
 #include "unit/api/fixture.h"
 
 static kvt_store t;
@@ -25,11 +26,6 @@ static void end(void)
 }
 
 #define STORE_TEST(name) Test(api_delete_range, name, .init = begin, .fini = end)
-
-static kv_slice text(const char *s)
-{
-    return (kv_slice){s, strlen(s)};
-}
 
 static kv_range range_of(const char *from, const char *to, const char *prefix)
 {

@@ -6,11 +6,6 @@
 
 #include "support/rng.h"
 
-static kvi_slice text_of(const char *text)
-{
-    return kvi_slice_of(text, strlen(text));
-}
-
 static void expect_round_trip(int64_t value)
 {
     char text[32];
@@ -19,8 +14,8 @@ static void expect_round_trip(int64_t value)
 
     snprintf(text, sizeof text, "%lld", (long long)value);
     kvi_number_set(&n, value);
-    cr_assert(kvi_slice_eq(kvi_number_text(&n), text_of(text)), "%s", text);
-    cr_assert(kvi_number_parse(text_of(text), &parsed) && parsed == value, "%s", text);
+    cr_assert(kvi_slice_eq(kvi_number_text(&n), kvi_slice_of_text(text)), "%s", text);
+    cr_assert(kvi_number_parse(kvi_slice_of_text(text), &parsed) && parsed == value, "%s", text);
 }
 
 Test(base_number, each_number_has_the_text_of_printf)
@@ -48,9 +43,9 @@ Test(base_number, no_other_text_is_a_number)
     int64_t value = 7;
 
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++)
-        cr_assert_not(kvi_number_parse(text_of(texts[i]), &value), "\"%s\"", texts[i]);
+        cr_assert_not(kvi_number_parse(kvi_slice_of_text(texts[i]), &value), "\"%s\"", texts[i]);
     for (size_t i = 0; i < sizeof large / sizeof *large; i++)
-        cr_assert_not(kvi_number_parse(text_of(large[i]), &value), "%s", large[i]);
+        cr_assert_not(kvi_number_parse(kvi_slice_of_text(large[i]), &value), "%s", large[i]);
     cr_assert_not(kvi_number_parse(kvi_slice_of("1", 2), &value), "a NUL at the end");
     cr_assert_not(kvi_number_parse(kvi_slice_of(NULL, 0), &value));
     cr_assert_eq(value, 7);
@@ -66,7 +61,7 @@ Test(base_number, a_sum_that_does_not_fit_is_refused)
     cr_assert_eq(kvi_number_add(&text, -1, &n), KV_ERANGE);
     cr_assert_eq(kvi_number_add(&text, INT64_MAX, &n), KV_OK);
     cr_assert_eq(n.value, -1);
-    text = text_of("1");
+    text = kvi_slice_of_text("1");
     cr_assert_eq(kvi_number_add(&text, INT64_MAX, &n), KV_ERANGE);
     cr_assert_eq(kvi_number_add(&text, INT64_MAX - 1, &n), KV_OK);
     cr_assert_eq(n.value, INT64_MAX);
