@@ -127,11 +127,8 @@ static int judge_all(kvi_exchange *s, const kvi_wire_sum *theirs)
     if (s->source)
         return s->source->push(s);
     if (kvi_trees_sum(s->trees, s->peer, 0, 0, 0, &own) == KVI_TREES_KNOWN &&
-        theirs->say == KVI_WIRE_SUM_KNOWN &&
-        kvi_sum_eq(own, (kvi_sum){theirs->low, theirs->high})) {
-        s->replica->stats.exchanges_equal += !s->repeated;
+        theirs->say == KVI_WIRE_SUM_KNOWN && kvi_sum_eq(own, (kvi_sum){theirs->low, theirs->high}))
         return KV_OK;
-    }
     /* Each round begins with a different keyspace, so that all are reached even if exchanges are
      * often aborted. */
     for (uint32_t i = count; i-- > 0 && !err;) {

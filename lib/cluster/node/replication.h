@@ -64,8 +64,7 @@ void kvi_replication_tick(kvi_replication *r);
 /** Returns when tick is next due, monotonic ns; UINT64_MAX: never. */
 uint64_t kvi_replication_deadline(const kvi_replication *r);
 
-/** Reports the progress of partitions that move to or from this node. bytes_all is an estimate, 0
- *  while there is none. */
+/** Reports the progress of partitions that move to or from this node. */
 void kvi_replication_rebalance_progress(const kvi_replication *r, kvi_rebalance_progress *out);
 
 #endif

@@ -43,7 +43,7 @@
 typedef struct kvi_rebalance_progress {
     uint64_t epoch; /* epoch of the ring that this progress refers to */
     bool complete;  /* this node does not hold up the next stage of the ring */
-    uint64_t bytes_done, bytes_all;
+    uint64_t bytes_done;
     uint64_t partitions_done, partitions_all; /* summed over all keyspaces */
     int err;            /* why nothing moves, such as KV_EUNAVAILABLE; KV_OK: there is progress */
     uint64_t unreached; /* the member that has answered with err, or is silent; 0: this node */
@@ -99,7 +99,7 @@ extern const kvi_timer kvi_incoming_timer;
 /** Lets this node start to fetch its incoming partitions, because every member has adopted the ring
  *  document with the plan. Called again after each restart; repeated calls do no harm. */
 void kvi_incoming_start(kvi_incoming *m);
-/** Reports the progress of the incoming partitions. Leaves out->bytes_all at 0. */
+/** Reports the progress of the incoming partitions. */
 void kvi_incoming_progress(const kvi_incoming *m, kvi_rebalance_progress *out);
 /** Resumes the fetch after another old owner has compared with a donor that does not answer this
  *  node (relay.h). */
