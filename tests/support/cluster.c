@@ -66,7 +66,7 @@ void cl_set_view(cl_node *n, unsigned other, bool up, uint64_t session_id)
     n->believes[other] = up;
     n->known_session_ids[other] = session_id;
     if (n->up) {
-        kvi_coordinator_peer_changed(n->c, other + 1);
+        kvi_coordinator_peer_changed(n->c);
         kvi_replication_tick(n->r);
     }
 }
@@ -95,7 +95,7 @@ void cl_declare_dead(kvt_cluster *cl, unsigned node, bool dead)
     for (unsigned i = 0; i < cl->count; i++) {
         cl->nodes[i].dead[node] = dead;
         if (i != node && cl->nodes[i].up)
-            kvi_coordinator_peer_changed(cl->nodes[i].c, node + 1);
+            kvi_coordinator_peer_changed(cl->nodes[i].c);
     }
 }
 
