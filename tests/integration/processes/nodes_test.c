@@ -40,7 +40,6 @@ Test(metal, killed_node_gets_its_hints_after_restart, TAGS(clock), .fini = metal
 }
 
 typedef struct early {
-    metal *m;
     uint64_t begin_ms;
     unsigned left, uncertain;
 } early;
@@ -70,7 +69,7 @@ static void write_early(metal *m, const metal_request *like)
     static early e;
     metal_request q;
 
-    e = (early){.m = m, .begin_ms = metal_now_ms(), .left = METAL_KEYS};
+    e = (early){.begin_ms = metal_now_ms(), .left = METAL_KEYS};
     for (unsigned i = 0; i < METAL_KEYS; i++) {
         q = *like;
         q.call = METAL_PUT;

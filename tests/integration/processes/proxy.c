@@ -45,7 +45,6 @@ struct metal_proxy {
     unsigned delays_ms[METAL_NODES_MAX][METAL_NODES_MAX];
     duct *ducts;
     unsigned count;
-    uint64_t bytes, resets;
 };
 
 static struct sockaddr_in loopback(unsigned port)
@@ -87,7 +86,6 @@ static void drop(metal_proxy *p, bool (*picked)(const duct *d, unsigned from, un
         fd_reset(d->out);
         free(d);
         p->count--;
-        p->resets++;
     }
 }
 
@@ -187,7 +185,7 @@ static void ripen(way *w, unsigned delay_ms)
         w->ripe = w->next;
 }
 
-static bool pour(metal_proxy *p, way *w, int fd)
+static bool pour(way *w, int fd)
 {
     ssize_t n;
 
@@ -198,7 +196,6 @@ static bool pour(metal_proxy *p, way *w, int fd)
         if (n < 0)
             return errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR;
         w->at += (size_t)n;
-        p->bytes += (uint64_t)n;
     }
     if (w->at == w->ripe && w->at > 0) {
         memmove(w->bytes, w->bytes + w->at, w->len - w->at);
@@ -237,7 +234,7 @@ static bool carry(metal_proxy *p, duct *d)
         return false;
     ripen(&d->there, p->delays_ms[d->from][d->to]);
     ripen(&d->back, p->delays_ms[d->to][d->from]);
-    return pour(p, &d->there, d->out) && pour(p, &d->back, d->in);
+    return pour(&d->there, d->out) && pour(&d->back, d->in);
 }
 
 /* --- forwarding ------------------------------------------------------------------------------- */
@@ -324,16 +321,6 @@ void proxy_heal_all(metal_proxy *p)
 void proxy_delay(metal_proxy *p, unsigned from, unsigned to, unsigned ms)
 {
     p->delays_ms[from][to] = ms;
-}
-
-uint64_t proxy_bytes(const metal_proxy *p)
-{
-    return p->bytes;
-}
-
-uint64_t proxy_resets(const metal_proxy *p)
-{
-    return p->resets;
 }
 
 /* --- starting and stopping -------------------------------------------------------------------- */

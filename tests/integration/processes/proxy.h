@@ -42,8 +42,4 @@ unsigned proxy_wants(metal_proxy *p, struct pollfd fds[PROXY_FDS_MAX]);
 unsigned proxy_wait_ms(const metal_proxy *p, unsigned wait_ms);
 void proxy_turn(metal_proxy *p, const struct pollfd *fds, unsigned count);
 
-/** Return the number of forwarded bytes, and of connections that the proxy has reset. */
-uint64_t proxy_bytes(const metal_proxy *p);
-uint64_t proxy_resets(const metal_proxy *p);
-
 #endif

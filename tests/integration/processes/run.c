@@ -19,7 +19,6 @@
 #define KEYS_PER_SECOND 3u /* each key gets some hundred requests, however long the run is */
 #define KEYS_MIN        24u
 #define PAUSE_MAX_MS    30u
-#define CROWD           10u /* with this many siblings, a client reads before it writes */
 #define GRACE_MS        (KVT_SLOW * 3000u)
 #define ROUNDS_MAX      200u
 
@@ -49,7 +48,6 @@ struct run {
     c7_walks walks;   /* only while nodes are upgraded */
     c7_strong strong; /* if has_strong() */
     kept contexts[C7_KEYS_MAX][CONTEXTS_KEPT];
-    unsigned crowd[C7_KEYS_MAX]; /* [key]: number of values that were last seen */
 };
 
 static bool has_strong(const c7_plan *plan)
@@ -97,8 +95,6 @@ static void take_values(run *r, c7_op *op, const metal_answer *a)
     cr_assert(a->u.op.count <= METAL_VALUES_MAX);
     for (uint32_t i = 0; i < a->u.op.count; i++)
         c7_show(r->h, &op->shown, op->key, a->u.op.values[i].text, a->u.op.values[i].intact);
-    if (op->call == KV_REQUEST_GET || a->err == KV_ESIBLINGS)
-        r->crowd[op->key] = op->shown.count;
 }
 
 static void ended(void *user, const metal_answer *a)

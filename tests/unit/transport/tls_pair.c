@@ -104,7 +104,6 @@ void tls_shake(struct tls_pair *p, size_t step)
         moved = tls_move(p->client, p->server, step);
         go_on(p->server, &p->server_said, p->server_why);
         moved += tls_move(p->server, p->client, step);
-        p->moved += moved;
         if (moved == 0)
             break;
     }

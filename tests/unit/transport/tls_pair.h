@@ -13,7 +13,6 @@ struct tls_pair {
     struct kvi_tls_session *client, *server;
     int client_said, server_said; /* results of kvi_tls_handshake() */
     char client_why[512], server_why[512];
-    size_t moved; /* bytes of ciphertext */
 };
 
 /** Creates a context from a certificate or a key. A failure ends the test. Release with

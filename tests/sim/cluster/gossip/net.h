@@ -56,7 +56,6 @@ struct c5_net {
     uint64_t round_ends_ns;
     /* Bytes of all nodes in the last round; most bytes of one node in any round. */
     uint64_t bytes, bytes_most;
-    uint64_t messages;
     uint32_t false_verdicts;
     /* The last false verdict: its time, the node that had it, and about which node. */
     uint64_t unjust_at_ns;

@@ -38,7 +38,6 @@ typedef struct world {
     kv_sim *sim;
     kv *db[NODES + PLACES];
     bool there[CLIENTS][KEYS]; /* acknowledged, and not deleted */
-    unsigned calls;            /* number of callbacks */
 } world;
 
 static world *w;
@@ -78,7 +77,6 @@ static uint32_t members(void)
 static void done(void *user, uint64_t ticket, int err, const kv_result *result)
 {
     (void)user, (void)ticket, (void)err, (void)result;
-    w->calls++;
 }
 
 static size_t key_of(unsigned client, unsigned key, char out[24])

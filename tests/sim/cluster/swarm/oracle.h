@@ -172,7 +172,6 @@ typedef struct c1_oracle {
     uint64_t handed_ns[C1_KEYS][C1_MACHINES_MAX]; /* when it last delivered a hint for the key */
     c1_collected collected[C1_KEYS];
     uint64_t removals;   /* of deleted keys, ordered by collections */
-    uint64_t collect_ns; /* when the last COLLECT was sent; 0: never */
     uint64_t generation; /* the highest that a COLLECT or an APPLY has named */
     kvi_buf look;
     bool final; /* the final state is being checked */

@@ -143,7 +143,6 @@ void c1_oracle_saw_collect(c1_oracle *o, unsigned from, const kvi_wire_collect *
     kvi_wire_items_iter it;
     kvi_wire_digest item;
 
-    o->collect_ns = kv_sim_now(o->cluster->sim);
     if (m->generation > o->generation)
         o->generation = m->generation;
     kvi_wire_items_begin(&it, m->items);

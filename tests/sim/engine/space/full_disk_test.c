@@ -44,7 +44,7 @@ typedef struct disk_run {
     uint16_t len[KEYS]; /* length of the value plus 1; 0: no value */
     uint32_t edition[KEYS];
     uint32_t reopen_one_in; /* average number of operations between two restarts */
-    uint64_t reopened, refused;
+    uint64_t reopened;
 } disk_run;
 
 static uint64_t draw(disk_run *r, uint64_t n)
@@ -214,7 +214,6 @@ static uint32_t fill(disk_run *r, uint32_t key)
             continue;
         }
         cr_assert_eq(err, KV_ENOSPC, "%d: %s", err, kv_error_detail());
-        r->refused++;
         in_a_row++;
         kvi_sim_clock_advance(&r->m.env.clock, PAUSE_NS);
     }

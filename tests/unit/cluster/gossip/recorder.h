@@ -28,7 +28,6 @@ typedef struct recorder {
     uint32_t persist; /* the incarnation to persist; 0: none was requested */
     uint64_t claimed; /* the other session that was reported */
     bool stop;        /* this session was told to stop */
-    uint32_t changes;
     uint64_t changed_node;
     enum kvi_gossip_state changed_state;
     uint64_t now;
@@ -52,7 +51,6 @@ static inline void recorder_changed(void *user, uint64_t node, enum kvi_gossip_s
 {
     recorder *r = user;
 
-    r->changes++;
     r->changed_node = node;
     r->changed_state = state;
 }

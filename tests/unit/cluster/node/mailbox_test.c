@@ -242,7 +242,6 @@ Test(node_mailbox, without_memory_a_peer_waits_or_its_message_is_lost)
 typedef struct sender {
     scene *s;
     unsigned index;
-    unsigned refused;
 } sender;
 
 static void *send_all(void *user)
@@ -255,9 +254,7 @@ static void *send_all(void *user)
         unsigned what[2] = {x->index, i};
         int err = say(x->s, address, "id", what, sizeof what);
 
-        if (err == KV_EBUSY)
-            x->refused++;
-        else
+        if (err != KV_EBUSY)
             i++;
         if (err)
             kvi_os_yield();
@@ -274,7 +271,7 @@ Test(node_mailbox, many_deliver_while_the_owner_takes, TAGS(clock))
 
     begin(&s, false);
     for (unsigned i = 0; i < THREADS; i++) {
-        x[i] = (sender){&s, i, 0};
+        x[i] = (sender){&s, i};
         cr_assert_eq(pthread_create(&id[i], NULL, send_all, &x[i]), 0);
     }
     while (got < THREADS * MESSAGES) {

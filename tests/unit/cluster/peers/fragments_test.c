@@ -42,8 +42,6 @@ typedef struct scene {
     uint64_t ns_per_byte;
     unsigned wholes, smalls; /* long and short messages that have arrived */
     unsigned others;         /* further messages that have arrived without fragments */
-    uint64_t asked_ns;       /* when a short message was sent */
-    uint64_t longest_ns;     /* longest time that one of them took */
     kvi_buf whole;
 } scene;
 

@@ -266,7 +266,6 @@ Test(manifest_record, every_truncation_is_corruption, .init = setup)
 
 Test(manifest_record, malformed_edit_is_refused, .init = setup)
 {
-#define N8(n) #n "\0\0\0\0\0\0\0"
 #define ZEROS "\0\0\0\0\0\0\0\0"
 #define FILE1 "\7\1\1\0\0\1" /* number, size, entries, deletes, sequence numbers */
 #define CASE(bytes, count, want)             \
