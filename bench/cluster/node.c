@@ -309,7 +309,6 @@ static int look(kv *db, node_answer *a)
     for (size_t i = 0; err == KV_OK && i < count && i < MEMBERS_MAX; i++)
         a->members += members[i].weight > 0;
     a->settled = s.stage == KV_RING_SETTLED && s.waiting == 0;
-    a->moved = s.bytes_moved;
     a->bytes = s.bytes;
     return err;
 }

@@ -53,8 +53,8 @@ typedef struct node_answer {
     load_outcome out;
     /* Results of NODE_LOOK. */
     bool settled;
-    unsigned members;      /* members that store data */
-    uint64_t moved, bytes; /* bytes moved so far, and bytes to move in total */
+    unsigned members; /* members that store data */
+    uint64_t bytes;   /* bytes to move in total */
     /* Results of NODE_TOTALS: bytes since the node has started. */
     uint64_t written;  /* to logs and tables */
     uint64_t merged;   /* the part of `written` that compactions have written */
