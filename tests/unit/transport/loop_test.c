@@ -13,6 +13,7 @@
 #include <kv_sim.h>
 
 #include "cluster/node/inbox.h"
+#include "support/failmem.h"
 #include "support/readable.h"
 #include "support/tags.h"
 
@@ -328,65 +329,36 @@ Test(transport_loop, arguments_are_checked, TAGS(clock))
     kv_loop_free(NULL);
 }
 
-/* Counts the live allocations. Each one after the first `left` fails. */
-typedef struct counter {
-    int alive, left;
-} counter;
-
-static void *count_alloc(void *user, size_t bytes)
-{
-    counter *c = user;
-
-    if (c->left-- <= 0)
-        return NULL;
-    c->alive++;
-    return malloc(bytes);
-}
-
-static void *count_resize(void *user, void *old, size_t bytes)
-{
-    (void)user;
-    return realloc(old, bytes);
-}
-
-static void count_free(void *user, void *old)
-{
-    ((counter *)user)->alive -= old != NULL;
-    free(old);
-}
-
 Test(transport_loop, memory_is_the_allocators_and_may_end, TAGS(clock))
 {
-    counter c = {0, 0};
-    kv_allocator a = KV_ALLOCATOR_INIT;
+    kvt_failmem fm;
+    kvi_mem mem;
     kv_transport t = KV_TRANSPORT_INIT, unused = KV_TRANSPORT_INIT;
     taker here = {.inbox = {.deliver = take}, .refuse = "me"};
 
-    a.alloc = count_alloc;
-    a.resize = count_resize;
-    a.free = count_free;
-    a.user = &c;
+    kvt_failmem_init(&fm, &mem);
+    kvt_failmem_arm(&fm, 0, true);
     loop = NULL;
-    cr_assert_eq(kv_loop_new(&a, &loop), KV_ENOMEM);
+    cr_assert_eq(kv_loop_new(&mem.host, &loop), KV_ENOMEM);
     cr_assert_null(loop);
-    c.left = 1;
-    cr_assert_eq(kv_loop_new(&a, &loop), KV_OK);
-    memset(&a, 0, sizeof a);
+    kvt_failmem_arm(&fm, 1, true);
+    cr_assert_eq(kv_loop_new(&mem.host, &loop), KV_OK);
+    memset(&mem, 0, sizeof mem);
     cr_assert_eq(kv_loop_transport(loop, &t), KV_ENOMEM);
     cr_assert_null(t.self);
-    c.left = 2;
+    kvt_failmem_arm(&fm, 2, true);
     cr_assert_eq(kv_loop_transport(loop, &t), KV_OK);
     cr_assert_eq(kv_loop_transport(loop, &unused), KV_OK);
     cr_assert_eq(t.start(t.self, &here.inbox, &host, "me"), KV_OK);
     cr_assert_eq(t.send(t.self, "me", &(kv_slice){"x", 1}, 1, 0), KV_ENOMEM);
-    c.left = 2;
+    kvt_failmem_arm(&fm, 2, true);
     cr_assert_eq(t.send(t.self, "me", &(kv_slice){"x", 1}, 1, 0), KV_OK);
     cr_assert_eq(t.step(t.self, 0), KV_OK);
     cr_assert_eq(t.send(t.self, "me", &(kv_slice){"x", 1}, 1, 0), KV_OK);
     t.stop(t.self);
-    cr_assert_eq(c.alive, 3, "what was ready or held back is gone");
+    cr_assert_eq(kvt_failmem_live(&fm), 3, "what was ready or held back is gone");
     kv_loop_free(loop);
-    cr_assert_eq(c.alive, 0);
+    cr_assert_eq(kvt_failmem_live(&fm), 0);
 }
 
 /* --- threads ---------------------------------------------------------------------------------- */

@@ -9,51 +9,27 @@
 
 #include "../../../transport/tcp_frame.h"
 #include "../../../transport/tcp_queue.h"
+#include "support/failmem.h"
 #include "support/tags.h"
 
-typedef struct counter {
-    unsigned allocs, alive, left; /* left: allocations until one fails; 0: none fails */
-} counter;
-
-static void *count_alloc(void *user, size_t bytes)
-{
-    counter *c = user;
-
-    if (c->left > 0 && --c->left == 0)
-        return NULL;
-    c->allocs++;
-    c->alive++;
-    return malloc(bytes);
-}
-
-static void count_free(void *user, void *old)
-{
-    ((counter *)user)->alive--;
-    free(old);
-}
-
-static counter memory;
-static kv_allocator allocator;
+static kvt_failmem fm;
+static kvi_mem mem;
 static struct kvi_tcp_pool pool;
 static struct kvi_tcp_queue q;
 
 static void setup(void)
 {
-    allocator = (kv_allocator)KV_ALLOCATOR_INIT;
-    allocator.alloc = count_alloc;
-    allocator.free = count_free;
-    allocator.user = &memory;
-    memset(&memory, 0, sizeof memory);
+    kvt_failmem_init(&fm, &mem);
     memset(&pool, 0, sizeof pool);
     memset(&q, 0, sizeof q);
-    pool.memory = &allocator;
+    pool.memory = &mem.host;
 }
 
 static void teardown(void)
 {
     (void)kvi_tcp_queue_drop(&q, &pool);
     kvi_tcp_pool_clear(&pool);
-    cr_assert_eq(memory.alive, 0);
+    cr_assert_eq(kvt_failmem_live(&fm), 0);
 }
 
 static void add(const char *text, bool urgent)
@@ -158,18 +134,18 @@ Test(transport_tcp_queue, warm_it_allocates_nothing, TAGS(clock), .init = setup,
 {
     static char message[1000];
     uint8_t sink[4096];
-    unsigned before;
+    size_t before;
 
     memset(message, 'm', sizeof message - 1);
     for (unsigned round = 0; round < 3; round++) {
         if (round == 2)
-            before = memory.allocs;
+            before = kvt_failmem_calls(&fm);
         for (unsigned i = 0; i < 500; i++)
             add(message, i % 50 == 0);
         while (q.bytes > 0)
             (void)leave(sink, sizeof sink);
     }
-    cr_assert_eq(memory.allocs, before);
+    cr_assert_eq(kvt_failmem_calls(&fm), before);
     cr_assert_leq(pool.small.count, KVI_TCP_POOL_FREE);
 }
 
@@ -295,7 +271,7 @@ Test(transport_tcp_queue, large_chunks_are_kept_and_go_when_idle, TAGS(clock), .
     memset(message, 'm', sizeof message - 1);
     for (unsigned i = 0; i < 25; i++)
         add(message, false);
-    cr_assert_eq(memory.allocs, 25, "each by itself");
+    cr_assert_eq(kvt_failmem_calls(&fm), 25, "each by itself");
     for (unsigned i = 0; i < 10; i++) {
         small[i] = kvi_tcp_pool_take(&pool, 1);
         cr_assert_not_null(small[i]);
@@ -316,7 +292,7 @@ Test(transport_tcp_queue, large_chunks_are_kept_and_go_when_idle, TAGS(clock), .
     cr_assert_eq(pool.small.count, KVI_TCP_POOL_IDLE);
     cr_assert_not(kvi_tcp_pool_trim(&pool));
     cr_assert_eq(pool.large.count, 0);
-    cr_assert_eq(memory.alive, KVI_TCP_POOL_IDLE);
+    cr_assert_eq(kvt_failmem_live(&fm), KVI_TCP_POOL_IDLE);
 }
 
 Test(transport_tcp_queue, without_memory_nothing_changes, TAGS(clock), .init = setup,
@@ -325,14 +301,14 @@ Test(transport_tcp_queue, without_memory_nothing_changes, TAGS(clock), .init = s
     kv_slice part = {"m", 1};
     char out[8];
 
-    memory.left = 1;
+    kvt_failmem_arm(&fm, 0, false);
     cr_assert_eq(kvi_tcp_queue_add(&q, &pool, &part, 1, 1, false), KV_ENOMEM);
     cr_assert_eq(q.bytes, 0);
-    memory.left = 1;
+    kvt_failmem_arm(&fm, 0, false);
     cr_assert_eq(kvi_tcp_queue_greet(&q, &pool, "h", 1), KV_ENOMEM);
     cr_assert_null(q.head);
     add("a", false);
-    memory.left = 1;
+    kvt_failmem_arm(&fm, 0, false);
     cr_assert_eq(kvi_tcp_queue_add(&q, &pool, &part, 1, 1, true), KV_ENOMEM);
     cr_assert_eq(q.messages, 1);
     texts(out);

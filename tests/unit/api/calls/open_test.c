@@ -15,6 +15,7 @@
 #include "engine/lsm/engine.h"
 #include "engine/manifest/file_names.h"
 #include "engine/manifest/manifest_format.h"
+#include "support/failmem.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
 #include "system/base/bytes.h"
@@ -448,38 +449,15 @@ DISK_TEST(a_store_in_memory_may_be_full, TAGS(clock))
 
 /* --- allocator and log of the host ------------------------------------------------------------ */
 
-static void *count_alloc(void *user, size_t bytes)
-{
-    atomic_fetch_add((_Atomic size_t *)user, 1);
-    return malloc(bytes);
-}
-
-static void *count_resize(void *user, void *old, size_t bytes)
-{
-    if (!old)
-        atomic_fetch_add((_Atomic size_t *)user, 1);
-    return realloc(old, bytes);
-}
-
-static void count_free(void *user, void *old)
-{
-    if (old)
-        atomic_fetch_sub((_Atomic size_t *)user, 1);
-    free(old);
-}
-
 DISK_TEST(all_memory_comes_from_the_hosts_allocator_and_goes_back, TAGS(clock))
 {
-    kv_allocator a = KV_ALLOCATOR_INIT;
     kv_result r = KV_RESULT_INIT;
-    _Atomic size_t live = 0;
+    kvt_failmem fm;
+    kvi_mem mem;
     kv *db, *space;
 
-    a.alloc = count_alloc;
-    a.resize = count_resize;
-    a.free = count_free;
-    a.user = &live;
-    options.allocator = &a;
+    kvt_failmem_init(&fm, &mem);
+    options.allocator = &mem.host;
     options.durability = KV_OS;
     options.compression = KV_COMPRESS_NONE;
     db = opened();
@@ -488,11 +466,11 @@ DISK_TEST(all_memory_comes_from_the_hosts_allocator_and_goes_back, TAGS(clock))
         OK(kv_put(i % 2 ? db : space, &i, sizeof i, "value", 5, NULL, &r));
     OK(kv_flush(db));
     OK(kv_get(space, "\0\0\0\0", 4, NULL, &r));
-    cr_assert_gt(live, 0);
+    cr_assert_gt(kvt_failmem_live(&fm), 0);
     kv_result_free(&r);
     OK(kv_close(space));
     OK(kv_close(db));
-    cr_assert_eq(live, 0);
+    cr_assert_eq(kvt_failmem_live(&fm), 0);
 }
 
 /* --- threads ------------------------------------------------------------------------------ */

@@ -7,40 +7,9 @@
 
 #include <stdlib.h>
 
+#include "support/failmem.h"
 #include "support/rng.h"
 #include "system/base/error.h"
-
-/* An allocator that succeeds a limited number of times. */
-static void *few_alloc(void *user, size_t bytes)
-{
-    int *left = user;
-
-    return (*left)-- > 0 ? malloc(bytes) : NULL;
-}
-
-static void *few_resize(void *user, void *old, size_t bytes)
-{
-    int *left = user;
-
-    return (*left)-- > 0 ? realloc(old, bytes) : NULL;
-}
-
-static void few_free(void *user, void *old)
-{
-    (void)user;
-    free(old);
-}
-
-static void few_init(kvi_mem *mem, int *left)
-{
-    kv_allocator host = KV_ALLOCATOR_INIT;
-
-    host.alloc = few_alloc;
-    host.resize = few_resize;
-    host.free = few_free;
-    host.user = left;
-    kvi_mem_init(mem, &host);
-}
 
 Test(base_buf, begins_empty_and_ends_empty)
 {
@@ -101,15 +70,15 @@ Test(base_buf, append_keeps_the_old_content)
 
 Test(base_buf, grows_by_doubling)
 {
-    int left = 12; /* sizes 64, 128, ... 128 KiB */
+    kvt_failmem fm;
     kvi_mem mem;
     kvi_buf b;
 
-    few_init(&mem, &left);
+    kvt_failmem_init(&fm, &mem);
     kvi_buf_init(&b, &mem);
     for (int i = 0; i < 128 * 1024; i++)
         cr_assert_eq(kvi_buf_append(&b, "x", 1), KV_OK, "byte %d", i);
-    cr_assert_eq(left, 0);
+    cr_assert_eq(kvt_failmem_calls(&fm), 12, "sizes 64, 128, ... 128 KiB");
     kvi_buf_deinit(&b);
 }
 
@@ -152,11 +121,12 @@ Test(base_buf, set_replaces_and_clear_keeps_the_capacity)
 Test(base_buf, failure_leaves_the_content)
 {
     char big[1000] = {0};
-    int left = 1;
+    kvt_failmem fm;
     kvi_mem mem;
     kvi_buf b;
 
-    few_init(&mem, &left);
+    kvt_failmem_init(&fm, &mem);
+    kvt_failmem_arm(&fm, 1, true);
     kvi_buf_init(&b, &mem);
     cr_assert_eq(kvi_buf_append(&b, "keep", 4), KV_OK);
     kvi_error_clear();

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "support/failmem.h"
 #include "support/rng.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
@@ -499,40 +500,6 @@ Test(os_fs, a_file_outlives_its_directory_in_memory, TAGS(clock))
     close_file_after_directory(true);
 }
 
-/* Makes each allocation fail in turn. The result must be KV_ENOMEM, and nothing may be left
- * over. */
-typedef struct fragile {
-    int until; /* allocations that still succeed */
-    int live;
-} fragile;
-
-static void *fragile_alloc(void *user, size_t bytes)
-{
-    fragile *f = user;
-
-    if (f->until-- <= 0)
-        return NULL;
-    f->live++;
-    return malloc(bytes);
-}
-
-static void *fragile_resize(void *user, void *old, size_t bytes)
-{
-    fragile *f = user;
-
-    if (!old)
-        return fragile_alloc(user, bytes);
-    return f->until-- > 0 ? realloc(old, bytes) : NULL;
-}
-
-static void fragile_free(void *user, void *old)
-{
-    fragile *f = user;
-
-    f->live--;
-    free(old);
-}
-
 /* Opens, locks, creates and writes. Returns the first error. */
 static int open_and_write(kvi_os_fs *fs, const char *path)
 {
@@ -556,27 +523,24 @@ static int open_and_write(kvi_os_fs *fs, const char *path)
     return err;
 }
 
+/* Makes each allocation fail in turn. The result must be KV_ENOMEM, and nothing may be left
+ * over. */
 static void fail_every_allocation(bool in_memory)
 {
-    kv_allocator host = KV_ALLOCATOR_INIT;
-    fragile granted = {0};
+    kvt_failmem fm;
     int n = 0, err;
     rig r;
 
-    host.alloc = fragile_alloc;
-    host.resize = fragile_resize;
-    host.free = fragile_free;
-    host.user = &granted;
     rig_open(&r, in_memory);
     cr_assert_eq(r.dir->ops->close(r.dir), KV_OK);
-    kvi_mem_init(&r.mem, &host);
+    kvt_failmem_init(&fm, &r.mem);
     do {
-        granted.until = n++;
+        kvt_failmem_arm(&fm, (size_t)n++, true);
         kvi_error_clear();
         err = open_and_write(in_memory ? &r.memory.base : &r.posix.base, r.path);
         cr_assert(err == KV_OK || err == KV_ENOMEM, "%d allocations: %d", n - 1, err);
         cr_assert(err == KV_OK || kvi_error_detail()[0] != '\0');
-        cr_assert_eq(granted.live, 0, "%d allocations", n - 1);
+        cr_assert_eq(kvt_failmem_live(&fm), 0, "%d allocations", n - 1);
         cr_assert_eq(atomic_load(&r.budget.used), 0, "%d allocations", n - 1);
     } while (err != KV_OK);
     cr_assert_gt(n, 2);
