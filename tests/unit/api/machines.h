@@ -42,6 +42,21 @@ static inline void open_machine(unsigned i)
     open_machine_as(i, 0);
 }
 
+static inline void close_machine(unsigned i)
+{
+    OK(kv_close(machines[i]));
+    machines[i] = NULL;
+}
+
+/** Cuts a machine off from all others, in both directions. */
+static inline void isolate_machine(unsigned machine)
+{
+    for (unsigned i = 0; i < MACHINES; i++) {
+        kv_sim_cut(sim, i, machine, i != machine);
+        kv_sim_cut(sim, machine, i, i != machine);
+    }
+}
+
 static inline void begin_cluster(void)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
@@ -85,11 +100,9 @@ static inline unsigned count_edition(unsigned machine, unsigned keys, unsigned e
 
 static inline void end_cluster(void)
 {
-    for (unsigned i = 0; i < MACHINES; i++) {
+    for (unsigned i = 0; i < MACHINES; i++)
         if (machines[i])
-            OK(kv_close(machines[i]));
-        machines[i] = NULL;
-    }
+            close_machine(i);
     kv_sim_free(sim);
 }
 

@@ -47,12 +47,6 @@ static inline void open_node(unsigned i)
     ids[i] = kvi_node_id(machines[i]->store->node);
 }
 
-static inline void close_node(unsigned i)
-{
-    OK(kv_close(machines[i]));
-    machines[i] = NULL;
-}
-
 /** The client is opened last, and does not know the cluster yet. */
 static inline void begin_nodes_with_seed(uint64_t seed)
 {

@@ -16,28 +16,14 @@
 
 #define FORGET_TEST(name) Test(forget, name, .init = begin_cluster, .fini = end_cluster)
 
-static void shut(unsigned machine)
-{
-    OK(kv_close(machines[machine]));
-    machines[machine] = NULL;
-}
-
 /* Stops a machine, and gives it the snapshot as its disk. */
 static void reset_to(unsigned machine, kvi_sim_fs *snapshot)
 {
-    shut(machine);
+    close_machine(machine);
     OK(kv_sim_wipe(sim, machine));
     kvi_sim_fs_free(sim->machines[machine].env.fs);
     sim->machines[machine].env.fs = snapshot;
     kvi_sim_env_restart(&sim->machines[machine].env);
-}
-
-static void cut_off(unsigned machine)
-{
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_sim_cut(sim, machine, i, i != machine);
-        kv_sim_cut(sim, i, machine, i != machine);
-    }
 }
 
 static bool has_stopped(unsigned machine)
@@ -73,7 +59,7 @@ static void back_up_and_go_on(void)
 
 static void restore(uint32_t flags)
 {
-    shut(1);
+    close_machine(1);
     kvt_copy_dir(sim, 1, "backup", KVT_STORE_DIR);
     open_machine_as(1, flags);
 }
@@ -87,7 +73,7 @@ FORGET_TEST(a_restart_waits_for_one_round_trip)
     network.delay_min_ns = network.delay_max_ns = MILLISECOND;
     OK(kv_sim_set_network(sim, &network));
     put_edition(0, KEYS, 1);
-    shut(1);
+    close_machine(1);
     open_machine(1);
     OK(get(KV_ALL, 0, &took_ns));
     cr_assert_lt(took_ns, 20 * MILLISECOND, "%llu ns", (unsigned long long)took_ns);
@@ -98,8 +84,8 @@ FORGET_TEST(a_restart_waits_a_second_for_a_silent_member)
     uint64_t took_ns;
 
     put_edition(0, KEYS, 1);
-    shut(1);
-    cut_off(2);
+    close_machine(1);
+    isolate_machine(2);
     open_machine(1);
     OK(get(KV_QUORUM, 0, &took_ns));
     cr_assert_lt(took_ns, KVI_WATERMARKS_WAIT_NS + 50 * MILLISECOND);
@@ -110,8 +96,8 @@ FORGET_TEST(a_node_that_reaches_no_member_serves_within_any_timeout)
     uint64_t took_ns;
 
     put_edition(1, KEYS, 1);
-    shut(1);
-    cut_off(1);
+    close_machine(1);
+    isolate_machine(1);
     open_machine(1);
     OK(get(1, 10, &took_ns));
     OK(get(1, 0, &took_ns));
@@ -160,7 +146,7 @@ Test(forget, a_node_learns_it_from_a_member_that_it_does_not_know, .fini = end_c
     machines_n = 0;
     kv_sim_run(sim, 20 * SECOND);
     OK(kv_leave(machines[0], NULL));
-    shut(0);
+    close_machine(0);
     put_edition(2, KEYS, 2);
     reset_to(1, snapshot);
     machines_n = 2;
@@ -178,10 +164,10 @@ Test(forget, a_node_learns_it_from_a_member_that_it_does_not_know, .fini = end_c
 FORGET_TEST(the_loss_is_accepted_for_good_with_kv_restored)
 {
     back_up_and_go_on();
-    shut(2);
+    close_machine(2);
     restore(KV_RESTORED);
     kv_sim_run(sim, 5 * SECOND);
-    shut(1);
+    close_machine(1);
     open_machine(1);
     open_machine(2);
     kv_sim_run(sim, 5 * SECOND);
@@ -195,9 +181,9 @@ FORGET_TEST(the_loss_is_accepted_for_good_with_kv_restored)
 FORGET_TEST(a_member_that_has_missed_many_sessions_stops_no_node)
 {
     put_edition(0, KEYS, 1);
-    shut(2);
+    close_machine(2);
     for (unsigned i = 0; i < 2 * KVI_LINEAGE_SESSIONS; i++) {
-        shut(1);
+        close_machine(1);
         open_machine(1);
         put_edition(1, 1, 1);
     }
@@ -326,13 +312,13 @@ static bool doubts_without_log(void)
 
 FORGET_TEST(a_node_without_a_log_doubts_its_votes_only_after_a_crash)
 {
-    shut(1);
+    close_machine(1);
     cr_assert_not(doubts_without_log());
     put_edition(1, KEYS, 1);
-    shut(1);
+    close_machine(1);
     cr_assert_not(doubts_without_log());
     OK(kv_sim_crash(sim, 1, KV_SIM_PROCESS_END));
     cr_assert(doubts_without_log());
-    shut(1);
+    close_machine(1);
     cr_assert(doubts_without_log(), "it has not compared its data yet");
 }

@@ -30,15 +30,9 @@ static int open_with(unsigned machine, int start, uint32_t flags)
     return kv_sim_open(sim, machine, &o, &machines[machine]);
 }
 
-static void shut(unsigned machine)
-{
-    OK(kv_close(machines[machine]));
-    machines[machine] = NULL;
-}
-
 static void wipe(unsigned machine)
 {
-    shut(machine);
+    close_machine(machine);
     OK(kv_sim_wipe(sim, machine));
 }
 
@@ -108,7 +102,7 @@ LOST_TEST(creator_restarts_before_the_other_members)
     kv_sim_run(sim, 5 * SECOND);
     wipe(0);
     for (unsigned i = 1; i < MACHINES; i++)
-        shut(i);
+        close_machine(i);
     OK(open_with(0, KV_CREATE, 0));
     kv_sim_run(sim, 20 * SECOND);
     cr_assert_not_null(ring_of(0));
@@ -191,19 +185,19 @@ LOST_TEST(the_survivor_of_a_lost_majority_goes_on)
     wipe(1);
     kv_sim_run(sim, 30 * SECOND);
     lose_others(2, lost, 2);
-    shut(2);
+    close_machine(2);
     OK(open_with(2, KV_JOIN, KV_RESTORED));
     kv_sim_run(sim, 10 * SECOND);
     cr_assert_eq(node_of(2), self);
     cr_assert_eq(count_of(2), KEYS, "alone it reads %u keys", count_of(2));
     put_all(2, NULL);
-    shut(2);
+    close_machine(2);
     OK(open_with(2, KV_JOIN, 0));
     OK(open_with(0, KV_JOIN, 0));
     OK(open_with(1, KV_CREATE, 0));
     kv_sim_run(sim, 60 * SECOND);
     cr_assert(same_cluster(0, 2) && same_cluster(1, 2));
-    shut(2); /* the others have all data by now */
+    close_machine(2); /* the others have all data by now */
     kv_sim_run(sim, 10 * SECOND);
     cr_assert_eq(count_of(1), KEYS);
 }
@@ -222,7 +216,7 @@ LOST_TEST(a_majority_that_was_alive_is_another_cluster)
     }
     kv_sim_run(sim, 30 * SECOND);
     lose_others(2, others, 2);
-    shut(2);
+    close_machine(2);
     OK(open_with(2, KV_JOIN, KV_RESTORED));
     kv_sim_run(sim, 10 * SECOND);
     kvt_put(machines[0], "early", "majority"); /* leaves a write that machine 2 has missed */
@@ -245,10 +239,10 @@ LOST_TEST(a_majority_that_is_back_decides)
     uint64_t one = node_of(0);
 
     for (unsigned i = 0; i < 2; i++)
-        shut(i);
+        close_machine(i);
     kv_sim_run(sim, 30 * SECOND);
     lose_others(2, &one, 1);
-    shut(2);
+    close_machine(2);
     OK(open_with(2, KV_JOIN, KV_RESTORED));
     for (unsigned i = 0; i < 2; i++)
         OK(open_with(i, KV_JOIN, 0));

@@ -13,12 +13,6 @@
 
 #define MOVES_TEST(name) Test(moves, name, .init = begin_cluster, .fini = end_cluster)
 
-static void shut(unsigned machine)
-{
-    OK(kv_close(machines[machine]));
-    machines[machine] = NULL;
-}
-
 /* seeds: the current addresses of other machines. */
 static void open_at(unsigned machine, const char *address, const char *const *seeds, size_t count)
 {
@@ -69,7 +63,7 @@ MOVES_TEST(all_nodes_move_at_once_and_keep_their_identities)
         const char *const *where = turn == 0 ? there : back;
 
         for (unsigned i = 0; i < MACHINES; i++)
-            shut(i);
+            close_machine(i);
         for (unsigned i = 0; i < MACHINES; i++)
             open_at(i, where[i], where, MACHINES);
         kv_sim_run(sim, 6 * SECOND);
@@ -90,7 +84,7 @@ MOVES_TEST(one_seed_that_is_alive_is_enough)
     put_edition(0, KEYS, 1);
     for (unsigned i = 0; i < MACHINES; i++) {
         nodes[i] = node_of(i);
-        shut(i);
+        close_machine(i);
     }
     for (unsigned i = 0; i < MACHINES; i++)
         open_at(i, there[i], &there[1], 1);
@@ -110,7 +104,7 @@ MOVES_TEST(nodes_move_one_by_one_and_swap_addresses)
     for (unsigned i = 0; i < MACHINES; i++)
         nodes[i] = node_of(i);
     for (unsigned i = 0; i < MACHINES; i++) {
-        shut(i);
+        close_machine(i);
         kv_sim_run(sim, 5 * SECOND); /* until the others have noticed */
         put_edition((i + 1) % MACHINES, KEYS, 2 + i);
         /* The other nodes have their old addresses, or have announced the new ones. */
@@ -134,7 +128,7 @@ MOVES_TEST(a_node_learns_of_its_removal_after_all_others_have_moved)
     change.node = node_of(2);
     plan.changes = &change;
     plan.change_count = 1;
-    shut(2);
+    close_machine(2);
     kv_sim_run(sim, 20 * SECOND);
     OK(kv_ring_lose(machines[0], change.node, NULL));
     OK(kv_ring_plan(machines[0], &plan, NULL));
@@ -142,13 +136,13 @@ MOVES_TEST(a_node_learns_of_its_removal_after_all_others_have_moved)
     kv_sim_run(sim, 10 * SECOND);
     for (unsigned i = 0; i < MACHINES; i++) {
         if (machines[i])
-            shut(i);
+            close_machine(i);
         open_at(i, there[i], there, 2);
         kv_sim_run(sim, 10 * SECOND);
     }
     cr_assert(kvi_local_is_out(&machines[2]->store->node->local),
               "it has not learned of its removal");
-    shut(2);
+    close_machine(2);
     open_at(2, there[2], there, 2);
     kv_sim_run(sim, 20 * SECOND);
     cr_assert_neq(node_of(2), change.node);

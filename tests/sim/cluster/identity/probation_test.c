@@ -30,12 +30,6 @@ static void start(unsigned machine, uint32_t flags, unsigned first, unsigned cou
     OK(kv_sim_open(sim, machine, &o, &machines[machine]));
 }
 
-static void shut(unsigned machine)
-{
-    OK(kv_close(machines[machine]));
-    machines[machine] = NULL;
-}
-
 /* Starts the cluster. The backups have edition 1, and the cluster has edition 2. */
 static void begin(void)
 {
@@ -99,13 +93,13 @@ static void expect_apart(void)
 /* Restores machines 1 and 2, whose seeds are `count` machines from `first` on. */
 static void expect_two_restored(unsigned first, unsigned count)
 {
-    shut(1);
-    shut(2);
+    close_machine(1);
+    close_machine(2);
     start(NODES + 1, KV_RESTORED, first, count);
     start(NODES + 2, KV_RESTORED, first, count);
     kv_sim_run(sim, 40 * SECOND);
     cr_assert_eq(count_alive(0), NODES);
-    shut(0);
+    close_machine(0);
     cr_assert_eq(count_edition(NODES + 1, KEYS, 2), KEYS);
 }
 
@@ -127,7 +121,7 @@ PROBATION_TEST(some_nodes_are_restored_without_seeds)
 PROBATION_TEST(one_node_is_restored_at_its_address_and_two_at_others)
 {
     for (unsigned i = 0; i < NODES; i++)
-        shut(i);
+        close_machine(i);
     kvt_copy_dir(sim, 0, "backup", KVT_STORE_DIR);
     start(0, KV_RESTORED, 0, 0);
     start(NODES + 1, KV_RESTORED, NODES + 1, 2);
@@ -140,7 +134,7 @@ PROBATION_TEST(one_node_is_restored_at_its_address_and_two_at_others)
 PROBATION_TEST(a_majority_serves_clients_although_the_others_never_return)
 {
     for (unsigned i = 0; i < NODES; i++)
-        shut(i);
+        close_machine(i);
     start(NODES, KV_RESTORED, NODES, 2);
     start(NODES + 1, KV_RESTORED, NODES, 2);
     start(CLIENT, KV_CLIENT, NODES, 2);
@@ -178,7 +172,7 @@ static void start_all_and_stop_the_last(void)
 
     start_all();
     last = kvi_node_id(machines[NODES + 2]->store->node);
-    shut(NODES + 2);
+    close_machine(NODES + 2);
     for (unsigned i = NODES; i < NODES + 2; i++) { /* as if its connections were reset */
         kvi_node *n = machines[i]->store->node;
 
@@ -189,7 +183,7 @@ static void start_all_and_stop_the_last(void)
 PROBATION_TEST(a_majority_serves_clients_although_a_backup_fails_for_good)
 {
     for (unsigned i = 0; i < NODES; i++)
-        shut(i);
+        close_machine(i);
     start_all_and_stop_the_last();
     start(CLIENT, KV_CLIENT, NODES, 2);
     kv_sim_run(sim, 75 * SECOND);
@@ -222,7 +216,7 @@ PROBATION_TEST(older_backups_wait_while_further_ones_keep_starting)
     OK(kv_checkpoint(machines[2], "newer"));
     OK(kv_sim_restore(sim, 2, "newer", NODES + 2));
     for (unsigned i = 0; i < NODES; i++)
-        shut(i);
+        close_machine(i);
     for (unsigned i = 0; i < NODES; i++) {
         start(NODES + i, KV_RESTORED, NODES, NODES);
         kv_sim_run(sim, 50 * SECOND);
@@ -240,7 +234,7 @@ Test(probation, of_two_nodes_from_one_backup_only_one_serves)
         begin();
         OK(kv_sim_restore(sim, 0, "backup", CLIENT));
         for (unsigned i = 0; i < NODES; i++)
-            shut(i);
+            close_machine(i);
         for (unsigned i = NODES; i < MACHINES; i++) {
             start(i, KV_RESTORED, NODES, NODES + 1);
             kv_sim_run(sim, delay * SECOND / 50);
@@ -259,7 +253,7 @@ PROBATION_TEST(a_fork_is_reported_if_only_a_seed_leads_there)
 {
     change_ring(0, 1);
     for (unsigned i = 0; i < NODES; i++)
-        shut(i);
+        close_machine(i);
     for (unsigned i = 0; i < NODES; i++)
         start(NODES + i, KV_RESTORED, NODES, NODES);
     kv_sim_run(sim, 60 * SECOND);
@@ -279,7 +273,7 @@ PROBATION_TEST(health_names_a_node_that_awaits_the_newer_document)
 {
     kv_health health;
 
-    shut(2);
+    close_machine(2);
     change_ring(0, 2);
     start(2, 0, 0, NODES);
     kv_sim_disk_pause(sim, 2, 1);
@@ -296,7 +290,7 @@ PROBATION_TEST(health_names_a_node_that_awaits_the_newer_document)
 /* The node does not take the place of its original, because its seeds show that others follow. */
 PROBATION_TEST(the_first_node_of_a_drill_waits_although_its_original_is_down)
 {
-    shut(0);
+    close_machine(0);
     start(NODES, KV_RESTORED, NODES, NODES);
     kv_sim_run(sim, 100 * SECOND);
     open_machine(0);
@@ -310,8 +304,8 @@ PROBATION_TEST(an_original_that_was_seen_is_not_replaced_when_it_stops)
     start(NODES, KV_RESTORED, 0, NODES);
     start(NODES + 1, KV_RESTORED, 0, 2 * NODES);
     kv_sim_run(sim, 5 * SECOND);
-    shut(0);
-    shut(1);
+    close_machine(0);
+    close_machine(1);
     kv_sim_run(sim, 100 * SECOND);
     open_machine(0);
     open_machine(1);
@@ -357,7 +351,7 @@ PROBATION_TEST(new_cluster_stays_separate_from_an_unreachable_old_one)
     for (unsigned round = 0; round < 2; round++) /* the second time changes nothing */
         for (unsigned i = NODES; i < NODES + 2 - round; i++) {
             if (machines[i])
-                shut(i);
+                close_machine(i);
             start(i, KV_NEW_CLUSTER, 0, 2 * NODES);
         }
     kv_sim_run(sim, 100 * SECOND);

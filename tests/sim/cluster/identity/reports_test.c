@@ -32,12 +32,6 @@ static void open_as(unsigned machine, uint32_t flags)
     OK(kv_sim_open(sim, machine, &o, &machines[machine]));
 }
 
-static void shut(unsigned machine)
-{
-    OK(kv_close(machines[machine]));
-    machines[machine] = NULL;
-}
-
 static void begin(void)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
@@ -61,7 +55,7 @@ static void restore_two(unsigned shift, uint64_t pause_ns)
     begin();
     for (unsigned i = 1; i < 3; i++) {
         OK(kv_checkpoint(machines[i], "monday"));
-        shut(i);
+        close_machine(i);
         open_as(i, 0);
         kv_sim_run(sim, 10 * SECOND);
     }
@@ -135,7 +129,7 @@ static void all_requests_fail(bool blames_seeds)
 CLIENT_TEST(client_says_that_its_cluster_was_created_again)
 {
     for (unsigned i = 0; i < 3; i++) {
-        shut(i);
+        close_machine(i);
         OK(kv_sim_wipe(sim, i));
     }
     all_requests_fail(false);
@@ -147,11 +141,11 @@ CLIENT_TEST(client_says_that_its_cluster_was_created_again)
 CLIENT_TEST(client_blames_a_foreign_seed_only_while_no_member_runs)
 {
     for (unsigned i = 0; i < 3; i++)
-        shut(i);
+        close_machine(i);
     open_as(4, 0);
     kv_sim_run(sim, 10 * SECOND);
     all_requests_fail(true);
-    shut(4);
+    close_machine(4);
     open_as(0, 0);
     foreign_warnings = 0;
     all_requests_fail(false);
@@ -163,18 +157,18 @@ CLIENT_TEST(client_says_that_the_survivor_has_gone_on_without_a_majority)
     size_t count = 3;
 
     OK(kv_members(machines[2], members, &count));
-    shut(0);
-    shut(1);
+    close_machine(0);
+    close_machine(1);
     all_requests_fail(false);
     for (size_t i = 0; i < count; i++)
         if (strcmp(members[i].address, "m2") != 0)
             cr_assert_eq(kv_ring_lose(machines[2], members[i].node, NULL), KV_EUNAVAILABLE);
-    shut(2);
+    close_machine(2);
     open_as(2, KV_RESTORED);
     all_requests_fail(true);
     OK(kv_close(strong));
     strong = NULL;
-    shut(CLIENT);
+    close_machine(CLIENT);
     open_as(CLIENT, KV_CLIENT);
     kvt_put(machines[CLIENT], "new", "value");
 }

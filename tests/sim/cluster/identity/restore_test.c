@@ -56,12 +56,6 @@ static void open_as(unsigned machine, uint32_t flags)
         stop_watermarks();
 }
 
-static void shut(unsigned machine)
-{
-    OK(kv_close(machines[machine]));
-    machines[machine] = NULL;
-}
-
 /* Returns the state that one machine reports for another, after enough time to notice it. */
 static unsigned state_of(unsigned machine, unsigned of)
 {
@@ -118,7 +112,7 @@ static void expect_successor(uint64_t before, unsigned edition)
     OK(kv_members(machines[0], NULL, &count));
     cr_assert_eq(count, MACHINES);
     cr_assert_eq(state_of(0, 1), KV_MEMBER_ALIVE);
-    shut(0); /* now its own copy is needed */
+    close_machine(0); /* now its own copy is needed */
     kv_sim_run(sim, 15 * SECOND);
     cr_assert_eq(count_edition(1, KEYS, edition), KEYS);
     open_as(0, 0);
@@ -132,7 +126,7 @@ RESTORE_TEST(a_wiped_disk_comes_back_as_a_new_node)
 
     put_edition(0, KEYS, 1);
     before = node_of(1);
-    shut(1);
+    close_machine(1);
     OK(kv_sim_wipe(sim, 1));
     open_as(1, 0);
     expect_successor(before, 1);
@@ -143,12 +137,12 @@ RESTORE_TEST(a_wiped_disk_comes_back_as_a_new_node)
 static void put_back_old_files(uint32_t flags)
 {
     put_edition(0, KEYS, 1);
-    shut(1);
+    close_machine(1);
     kvt_copy_dir(sim, 1, KVT_STORE_DIR, "cold");
     open_as(1, 0);
     kv_sim_run(sim, 70 * SECOND); /* sessions that start within a minute cannot be told apart */
     put_edition(1, KEYS, 2);
-    shut(1);
+    close_machine(1);
     kvt_copy_dir(sim, 1, "cold", KVT_STORE_DIR);
     open_as(1, flags);
     kv_sim_run(sim, 20 * SECOND);
@@ -164,7 +158,7 @@ UNMARKED_TEST(old_files_count_for_nothing)
     cr_assert_eq(count_edition(0, KEYS, 2), KEYS);
     cr_assert_eq(count_edition(1, KEYS, 1), 0, "it answers from what it has");
     before = node_of(1);
-    shut(1);
+    close_machine(1);
     open_as(1, 0);
     expect_successor(before, 2);
 }
@@ -174,14 +168,14 @@ UNMARKED_TEST(old_files_count_for_nothing)
 UNMARKED_TEST(old_files_count_for_nothing_though_all_were_restarted)
 {
     put_edition(0, KEYS, 1);
-    shut(1);
+    close_machine(1);
     kvt_copy_dir(sim, 1, KVT_STORE_DIR, "cold");
     open_as(1, 0);
     kv_sim_run(sim, 70 * SECOND);
     put_edition(1, KEYS, 2);
     kv_sim_run(sim, 5 * SECOND);
     for (unsigned i = 0; i < MACHINES; i++)
-        shut(i);
+        close_machine(i);
     kvt_copy_dir(sim, 1, "cold", KVT_STORE_DIR);
     for (unsigned i = 0; i < MACHINES; i++)
         open_as(i, 0);
@@ -209,7 +203,7 @@ UNMARKED_TEST(an_image_that_has_forgotten_votes_counts_for_nothing)
     open_as(1, 0);
     kv_sim_run(sim, 20 * SECOND);
     cr_assert_neq(state_of(0, 1), KV_MEMBER_ALIVE, "an image speaks for the node");
-    shut(1);
+    close_machine(1);
     open_as(1, 0);
     expect_successor(before, 1);
 }
@@ -220,7 +214,7 @@ RESTORE_TEST(old_files_keep_the_identity_on_request)
     cr_assert_eq(state_of(0, 1), KV_MEMBER_ALIVE);
     kv_sim_run(sim, 40 * SECOND);
     cr_assert_eq(count_edition(1, KEYS, 2), KEYS);
-    shut(1);
+    close_machine(1);
     open_as(1, 0);
     kv_sim_run(sim, 5 * SECOND);
     cr_assert_eq(state_of(0, 1), KV_MEMBER_ALIVE, "for good");
@@ -234,7 +228,7 @@ RESTORE_TEST(a_checkpoint_comes_back_as_a_new_node)
     OK(kv_checkpoint(machines[1], "backup"));
     put_edition(1, KEYS, 2);
     before = node_of(1);
-    shut(1);
+    close_machine(1);
     kvt_copy_dir(sim, 1, "backup", KVT_STORE_DIR);
     open_as(1, 0);
     expect_successor(before, 2);
@@ -249,7 +243,7 @@ RESTORE_TEST(a_checkpoint_takes_the_place_of_its_node_at_any_address)
     put_edition(0, KEYS, 1);
     OK(kv_checkpoint(machines[1], "backup"));
     put_edition(1, KEYS, 2);
-    shut(1);
+    close_machine(1);
     kvt_copy_dir(sim, 1, "backup", KVT_STORE_DIR);
     OK(kv_sim_move(sim, 1, "spare"));
     open_as(1, 0);
@@ -259,7 +253,7 @@ RESTORE_TEST(a_checkpoint_takes_the_place_of_its_node_at_any_address)
                  status.why);
     cr_assert(node_of(1) != 0 && node_of(1) != before);
     expect_missed_until_lost(before);
-    shut(0); /* now its own copy is needed */
+    close_machine(0); /* now its own copy is needed */
     kv_sim_run(sim, 15 * SECOND);
     cr_assert_eq(count_edition(1, KEYS, 2), KEYS);
 }
@@ -287,7 +281,7 @@ RESTORE_TEST(copy_keeps_data_that_no_other_node_has)
         OK(kv_put(machines[1], key, strlen(key), &edition, sizeof edition, &one, NULL));
     }
     OK(kv_checkpoint(machines[1], "backup"));
-    shut(1);
+    close_machine(1);
     kvt_copy_dir(sim, 1, "backup", KVT_STORE_DIR);
     kv_sim_heal(sim);
     open_as(1, 0);
@@ -302,13 +296,13 @@ RESTORE_TEST(a_node_that_was_declared_lost_comes_back_as_a_new_one)
     uint64_t before = node_of(1);
 
     put_edition(0, KEYS, 1);
-    shut(1);
+    close_machine(1);
     kv_sim_run(sim, 20 * SECOND);
     OK(kv_ring_lose(machines[0], before, NULL));
     open_as(1, 0);
     kv_sim_run(sim, 5 * SECOND);
     cr_assert_neq(kv_get(machines[1], "key1", 4, NULL, NULL), KV_OK, "it is out");
-    shut(1);
+    close_machine(1);
     open_as(1, 0);
     expect_successor(before, 1);
 }
@@ -330,7 +324,7 @@ RESTORE_TEST(a_salvaged_node_comes_back_as_a_new_node)
     OK(kv_flush(machines[1]));
     put_edition(0, KEYS, 2);
     before = node_of(1);
-    shut(1);
+    close_machine(1);
     kvt_each_file(sim, 1, KVT_STORE_DIR, remove_log);
     open_as(1, KV_SALVAGE);
     kv_sim_run(sim, 60 * SECOND);
@@ -366,7 +360,7 @@ RESTORE_TEST(keys_deleted_after_the_backup_do_not_return)
     kv_sim_run(sim, 1800 * SECOND);
     OK(kv_stats(machines[0], &s));
     cr_assert_gt(s.tombstones_removed, 0);
-    shut(1);
+    close_machine(1);
     kvt_copy_dir(sim, 1, "backup", KVT_STORE_DIR);
     open_as(1, 0);
     kv_sim_run(sim, 200 * SECOND);
@@ -396,7 +390,7 @@ UNMARKED_TEST(an_image_from_before_a_collection_brings_nothing_back)
     open_as(1, 0);
     kv_sim_run(sim, 20 * SECOND);
     cr_assert_neq(state_of(0, 1), KV_MEMBER_ALIVE, "an image speaks for the node");
-    shut(1);
+    close_machine(1);
     open_as(1, 0);
     kv_sim_run(sim, 200 * SECOND);
     for (unsigned i = 0; i < MACHINES; i++)
@@ -411,7 +405,7 @@ RESTORE_TEST(a_whole_cluster_comes_back_from_checkpoints)
         OK(kv_checkpoint(machines[i], "backup"));
     put_edition(0, KEYS, 2);
     for (unsigned i = 0; i < MACHINES; i++) {
-        shut(i);
+        close_machine(i);
         kvt_copy_dir(sim, i, "backup", KVT_STORE_DIR);
     }
     for (unsigned i = 0; i < MACHINES; i++)
@@ -421,7 +415,7 @@ RESTORE_TEST(a_whole_cluster_comes_back_from_checkpoints)
         cr_assert_eq(count_edition(i, KEYS, 1), KEYS);
     put_edition(2, KEYS, 3);
     for (unsigned i = 0; i < MACHINES; i++) {
-        shut(i);
+        close_machine(i);
         open_as(i, 0);
     }
     kv_sim_run(sim, 10 * SECOND);

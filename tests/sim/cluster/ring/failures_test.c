@@ -41,12 +41,6 @@ static void start(unsigned i, uint32_t flags)
     ids[i] = kvi_node_id(machines[i]->store->node);
 }
 
-static void stop(unsigned i)
-{
-    OK(kv_close(machines[i]));
-    machines[i] = NULL;
-}
-
 static void add_node(void)
 {
     zones[node_count] = draw(zone_count);
@@ -134,7 +128,7 @@ static void lose_one(void)
 
     if (during)
         REQUIRE(begin_plan() == KV_OK);
-    stop(lost);
+    close_machine(lost);
     kv_sim_run(sim, 15 * SECOND);
     REQUIRE(kv_ring_lose(machines[0], ids[lost], NULL) == KV_OK);
     if (!during)
@@ -162,7 +156,7 @@ static void stop_majority(void)
     for (unsigned i = 1; i < node_count; i++)
         if (i != other || !its || !kvi_ring_member_of(ring(), ids[i]) ||
             (voters < 5 && kvi_ring_is_voter(ring(), ids[i])))
-            stop(i);
+            close_machine(i);
 }
 
 static void lose_majority(void)
@@ -183,7 +177,7 @@ static void lose_majority(void)
         if (!machines[i])
             continue;
         survivors |= 1u << i;
-        stop(i);
+        close_machine(i);
         start(i, KV_RESTORED);
     }
     settle();
@@ -220,7 +214,7 @@ static void stop_and_return(void)
     kv *space;
 
     judge_voters();
-    stop(down);
+    close_machine(down);
     kv_sim_run(sim, 30 * SECOND);
     REQUIRE(kv_space(machines[0], "new", NULL, &space) == KV_OK);
     OK(kv_close(space));
@@ -228,7 +222,7 @@ static void stop_and_return(void)
     for (unsigned i = 0; seed % 2 && i < node_count; i++) { /* as in an upgrade */
         if (i == down)
             continue;
-        stop(i);
+        close_machine(i);
         start(i, 0);
     }
     start(down, 0);

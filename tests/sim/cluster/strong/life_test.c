@@ -23,20 +23,11 @@ static void begin_strong(void)
 
 #define LIFE_TEST(name) Test(strong_life, name, .init = begin_strong, .fini = end_cluster)
 
-static void shut(unsigned machine)
-{
-    OK(kv_close(machines[machine]));
-    machines[machine] = NULL;
-}
-
 /* Cuts a machine off from the others. */
 static void isolate(unsigned machine)
 {
     kv_sim_heal(sim);
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_sim_cut(sim, i, machine, i != machine);
-        kv_sim_cut(sim, machine, i, i != machine);
-    }
+    isolate_machine(machine);
 }
 
 /* Reads a key, then replaces its value if nothing has come between. Returns true if the write has
@@ -86,7 +77,7 @@ static unsigned replace_by_pairs(unsigned first, uint64_t pause_ns)
 static void continue_from_backups(void)
 {
     for (unsigned i = 0; i < MACHINES; i++) {
-        shut(i);
+        close_machine(i);
         kvt_copy_dir(sim, i, "backup", KVT_STORE_DIR);
     }
     for (unsigned i = 0; i < MACHINES; i++)
@@ -151,7 +142,7 @@ LIFE_TEST(a_node_that_continues_from_its_backup_has_no_vote_at_first)
     put_edition(1, KEYS, 2);
     for (unsigned i = 0; i < KEYS; i++)
         known[i] = 2;
-    shut(1);
+    close_machine(1);
     kvt_copy_dir(sim, 1, "backup", KVT_STORE_DIR);
     open_machine_as(1, KV_RESTORED);
     isolate(2);
@@ -181,10 +172,10 @@ Test(strong_life, the_only_node_continues_from_its_backup_at_once)
     of_node.listen = "anything";
     OK(kv_sim_open(sim, 0, &of_node, &machines[0]));
     put_edition(0, KEYS, 1);
-    shut(0);
+    close_machine(0);
     of_node.flags = KV_RESTORED;
     OK(kv_sim_open(sim, 0, &of_node, &machines[0]));
-    shut(0);
+    close_machine(0);
     of_node = (kv_options)KV_OPTIONS_INIT;
     OK(kv_sim_open(sim, 0, &of_node, &machines[0]));
     kv_sim_run(sim, SECOND);
@@ -195,12 +186,12 @@ Test(strong_life, the_only_node_continues_from_its_backup_at_once)
 /* The same without KV_RESTORED. The node must not answer from what it has. */
 LIFE_TEST(an_old_image_of_a_node_shows_no_old_value)
 {
-    shut(1);
+    close_machine(1);
     open_machine(1);
     kv_sim_run(sim, 10 * SECOND);
     put_edition(0, KEYS, 1);
     kv_sim_run(sim, 10 * SECOND);
-    shut(1);
+    close_machine(1);
     kvt_copy_dir(sim, 1, KVT_STORE_DIR, "image");
     open_machine(1);
     kv_sim_run(sim, 70 * SECOND); /* sessions that start within a minute cannot be told apart */
@@ -208,7 +199,7 @@ LIFE_TEST(an_old_image_of_a_node_shows_no_old_value)
     put_edition(1, KEYS, 2);
     for (unsigned i = 0; i < KEYS; i++)
         known[i] = 2;
-    shut(1);
+    close_machine(1);
     kvt_copy_dir(sim, 1, "image", KVT_STORE_DIR);
     open_machine(1);
     isolate(2);

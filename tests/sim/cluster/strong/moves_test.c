@@ -35,14 +35,6 @@ static const kvi_replica *replica_of(unsigned machine)
     return &kvi_node_replication(machines[machine]->store->node)->replica;
 }
 
-static void isolate(unsigned machine)
-{
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_sim_cut(sim, i, machine, i != machine);
-        kv_sim_cut(sim, machine, i, i != machine);
-    }
-}
-
 /* Runs until a condition holds at a machine. */
 static void await(bool (*holds)(unsigned machine), unsigned machine)
 {
@@ -166,7 +158,7 @@ static uint64_t time_move(unsigned members, void (*move)(void), uint64_t delay_n
     cr_assert(copied > KEYS / 2 && decided == 0, "%llu keys were copied, %llu needed a round",
               (unsigned long long)copied, (unsigned long long)decided);
     OK(kv_sim_set_network(sim, &near));
-    isolate(0);
+    isolate_machine(0);
     kv_sim_run(sim, 3 * SECOND);
     cr_assert_eq(count_edition(1, KEYS, 2), KEYS);
     end_cluster();
@@ -233,7 +225,7 @@ Test(strong_moves, a_replica_that_is_behind_costs_no_round)
     kv_sim_heal(sim);
     join();
     cr_assert_eq(count_decided(), 0);
-    isolate(0);
+    isolate_machine(0);
     cr_assert_eq(count_edition(3, KEYS / 4, 2), KEYS / 4, "an acknowledged put is lost");
     end_cluster();
 }
@@ -357,7 +349,7 @@ Test(strong_moves, a_lost_vote_decides_nothing)
     while (err == 1)
         kv_sim_run(sim, MS);
     OK(err);
-    isolate(at[1]);
+    isolate_machine(at[1]);
     cr_assert_eq(count_edition(at[0], 1, edition), 1, "an acknowledged put is lost");
     end_cluster();
 }
@@ -371,7 +363,7 @@ Test(strong_moves, a_repair_keeps_the_version_that_only_a_restored_node_has)
     begin_with(3, 6);
     put_edition(0, 1, 1);
     kv_sim_run(sim, SECOND);
-    isolate(1);
+    isolate_machine(1);
     put_edition(0, 1, 2);
     OK(kv_checkpoint(machines[2], "backup"));
     OK(kv_close(machines[2]));

@@ -99,7 +99,7 @@ HEALTH_TEST(each_member_reports_whether_it_is_encrypted)
 
     if (kvi_cipher_check())
         SKIP("this build has no encryption");
-    close_node(1);
+    close_machine(1);
     o.listen = "m1";
     o.flags = KV_ENCRYPT_EXISTING;
     o.store_key = (kv_slice){"the key of node 1", 17};
@@ -116,7 +116,7 @@ HEALTH_TEST(a_client_without_an_address_gets_the_reports)
     static const char *const seeds[] = {"m0"};
     kv_options o = KV_OPTIONS_INIT;
 
-    close_node(CLIENT);
+    close_machine(CLIENT);
     o.flags = KV_CLIENT;
     o.seeds = seeds;
     o.seed_count = 1;
@@ -127,7 +127,7 @@ HEALTH_TEST(a_client_without_an_address_gets_the_reports)
 
 HEALTH_TEST(a_stopped_member_is_named_until_it_returns)
 {
-    close_node(1);
+    close_machine(1);
     expect_health(CLIENT, KV_HEALTH_UNREACHABLE, "at m1 is down");
     cr_assert(!member_of(1)->answered && member_of(1)->state != KV_MEMBER_ALIVE);
     put_edition(0, KEYS, 2);
@@ -142,8 +142,8 @@ HEALTH_TEST(a_stopped_member_is_named_until_it_returns)
 
 HEALTH_TEST(two_stopped_members_leave_no_majority)
 {
-    close_node(1);
-    close_node(2);
+    close_machine(1);
+    close_machine(2);
     expect_health(0, KV_HEALTH_UNREACHABLE | KV_HEALTH_NO_MAJORITY | KV_HEALTH_REQUESTS,
                   "only 1 of 3 voters");
     cr_assert_not_null(strstr(health.why, "(and 1 more) is down"), "%s", health.why);
@@ -163,14 +163,14 @@ HEALTH_TEST(the_keyspace_that_needs_most_decides_how_many_may_fail)
     OK(kv_close(space));
     expect_health(0, 0, "");
     cr_assert_eq(health.tolerated_failures, 0);
-    close_node(1);
+    close_machine(1);
     expect_health(0, KV_HEALTH_UNREACHABLE | KV_HEALTH_REQUESTS, "; some requests fail");
     cr_assert_eq(health.tolerated_failures, -1);
 }
 
 HEALTH_TEST(a_lost_member_leaves_too_few_replicas)
 {
-    close_node(2);
+    close_machine(2);
     kv_sim_run(sim, 30 * SECOND);
     OK(kv_ring_lose(machines[0], ids[2], NULL));
     expect_health(0, KV_HEALTH_REPLICAS, "at m2 is lost");
@@ -280,7 +280,7 @@ HEALTH_TEST(a_disk_that_has_failed_is_named_although_it_has_space)
 
 HEALTH_TEST(damage_is_named_until_it_is_repaired)
 {
-    close_node(2); /* the repair needs all replicas */
+    close_machine(2); /* the repair needs all replicas */
     damage_table(1);
     FAILS(kv_node_verify(machines[0], ids[1], NULL, NULL), KV_ECORRUPT, ".sst");
     kv_sim_run(sim, 30 * SECOND);
@@ -327,7 +327,7 @@ HEALTH_TEST(a_struct_of_an_older_header_ends_before_tolerated_failures)
 {
     health.size = offsetof(kv_health, tolerated_failures);
     health.tolerated_failures = 77;
-    close_node(1);
+    close_machine(1);
     expect_health(0, KV_HEALTH_UNREACHABLE, "is down");
     cr_assert_eq(health.size, 2080);
     cr_assert_eq(health.tolerated_failures, 77);

@@ -40,14 +40,14 @@ static unsigned keys_in_checkpoint(unsigned machine, const char *path, unsigned 
     kv_options o = KV_OPTIONS_INIT;
     unsigned count;
 
-    close_node(machine);
+    close_machine(machine);
     o.flags = KV_READ_ONLY;
     o.layout = KV_PLACED;
     o.mode = KV_STEPPED;
     kvi_sim_env_restart(&sim->machines[machine].env);
     OK(kvi_api_open(path, &o, &sim->machines[machine].env.os, NULL, &machines[machine]));
     count = count_edition(machine, KEYS, edition);
-    close_node(machine);
+    close_machine(machine);
     return count;
 }
 
@@ -82,7 +82,7 @@ CALLS_TEST(a_member_repairs_its_replicas)
     OK(kv_repair(machines[1], NULL, &own));
     cr_assert(report.nodes == 2 && report.nodes_compared == 2 && report.root != 0);
     cr_assert_arr_eq(&report, &own, sizeof own);
-    close_node(2);
+    close_machine(2);
     FAILS(kv_node_repair(machines[CLIENT], ids[1], within_ms(1000), &report), KV_EUNAVAILABLE,
           "at m1");
     cr_assert(report.nodes == 2 && report.nodes_compared < 2);
@@ -211,7 +211,7 @@ static void close_during(uint8_t what, const char *name, uint64_t after_ns)
     kvi_remote_begin(kvi_node_remote(machines[0]->store->node), &call);
     OK(kv_step(machines[0], 0));
     kv_sim_run(sim, after_ns);
-    close_node(1);
+    close_machine(1);
     open_node(1);
     kv_sim_run(sim, 3 * SECOND);
     cr_assert(ended && (call.err == KV_OK || call.err == KV_EUNAVAILABLE), "%s", call.text);
@@ -257,7 +257,7 @@ CALLS_TEST(a_dead_member_fails_the_call_early)
 {
     uint64_t start_ns;
 
-    close_node(1);
+    close_machine(1);
     FAILS(kv_node_stats(machines[0], ids[1], within_ms(100), &stats), KV_EUNAVAILABLE, "in time");
     kv_sim_run(sim, 30 * SECOND);
     start_ns = kv_sim_now(sim);
@@ -307,7 +307,7 @@ CALLS_TEST(a_call_ends_in_time_while_its_node_starts)
 {
     uint64_t begin;
 
-    close_node(1);
+    close_machine(1);
     kv_sim_cut(sim, 0, 1, 1);
     kv_sim_cut(sim, 2, 1, 1);
     open_node(1);
