@@ -37,4 +37,11 @@ int kvt_await_entry(kvt_awaited *a, kv_iter *it, uint8_t call, kv_entry *e);
 /** Frees the last answer. */
 void kvt_awaited_clear(kvt_awaited *a);
 
+/** A callback for kv_submit() that stores the code of the request in the int at user. */
+static inline void kvt_keep_code(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    (void)ticket, (void)result;
+    *(int *)user = err;
+}
+
 #endif

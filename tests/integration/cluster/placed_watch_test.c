@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "support/awaited.h"
 #include "support/check.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
@@ -177,13 +178,6 @@ Test(placed_watch, callbacks_follow_the_writes_in_the_loop_of_the_host, TAGS(clo
     follow_by_callbacks(KV_STEPPED, 0);
 }
 
-static void note_code(void *user, uint64_t ticket, int err, const kv_result *result)
-{
-    (void)ticket;
-    (void)result;
-    *(int *)user = err;
-}
-
 Test(placed_watch, a_read_only_store_reports_its_keys_and_closing_cancels, TAGS(clock),
      .timeout = 120)
 {
@@ -205,7 +199,7 @@ Test(placed_watch, a_read_only_store_reports_its_keys_and_closing_cancels, TAGS(
     OK(kv_watch_next(q.watch, PATIENCE_MS, &result));
     cr_assert_eq(result.event, KV_EVENT_CURRENT);
     cr_assert_eq(kv_watch_next(q.watch, 1, &result), KV_ENOTFOUND);
-    OK(kv_submit(db, &q, note_code, &code, NULL));
+    OK(kv_submit(db, &q, kvt_keep_code, &code, NULL));
     cr_assert_eq(kv_watch_next(q.watch, 0, &result), KV_EBUSY);
     kv_watch_close(q.watch);
     kv_result_free(&result);

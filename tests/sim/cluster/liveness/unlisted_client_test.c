@@ -9,6 +9,7 @@
 
 #include "cluster/wire/envelope.h"
 #include "sim/sim_cluster.h"
+#include "support/awaited.h"
 #include "support/check.h"
 #include "system/base/error.h"
 
@@ -105,13 +106,6 @@ static void use_keyspace(const char *name, const kv_policy *policy)
     kv_iter_close(it);
     OK(kv_close(space));
     OK(kv_space_drop(fresh_client(), name));
-}
-
-static void note_result(void *user, uint64_t ticket, int err, const kv_result *result)
-{
-    (void)ticket;
-    (void)result;
-    *(int *)user = err;
 }
 
 /* Counts the messages of the client by their kinds. */
@@ -224,7 +218,7 @@ Test(unlisted_client, a_put_outlasts_the_end_of_its_connections, .init = begin, 
         int err = KV_ECANCELED;
 
         put.key = put.value = (kv_slice){&i, 1};
-        OK(kv_submit(db[CLIENT], &put, note_result, &err, NULL));
+        OK(kv_submit(db[CLIENT], &put, kvt_keep_code, &err, NULL));
         kv_sim_run(sim, i * SECOND / 10000);
         for (unsigned node = 0; node < NODES; node++)
             kv_sim_cut(sim, i % 2 ? node : CLIENT, i % 2 ? CLIENT : node, 1);

@@ -12,6 +12,7 @@
 #include "sim/cluster/swarm/submitted.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
+#include "support/awaited.h"
 #include "support/check.h"
 #include "system/base/slice.h"
 
@@ -328,12 +329,6 @@ Test(tag_model, iterators_and_range_deletes_agree_with_a_sorted_array)
     }
 }
 
-static void note_code(void *user, uint64_t ticket, int err, const kv_result *result)
-{
-    (void)ticket, (void)result;
-    *(int *)user = err;
-}
-
 /* Submits a delete of the whole tag at the client, and runs until the first key is gone. */
 static uint64_t begin_delete(world *w, int *code)
 {
@@ -348,7 +343,7 @@ static uint64_t begin_delete(world *w, int *code)
     *code = RUNNING;
     OK(kv_batch_new(w->db[CLIENT], &q.batch));
     OK(kv_batch_delete_range(q.batch, &TAG));
-    OK(kv_submit(w->db[CLIENT], &q, note_code, code, &ticket));
+    OK(kv_submit(w->db[CLIENT], &q, kvt_keep_code, code, &ticket));
     kv_batch_free(q.batch);
     while (kv_get(w->db[0], "{t}0000", 7, NULL, NULL) == KV_OK)
         kv_sim_run(w->sim, KVI_MS_NS / 10);

@@ -3,6 +3,7 @@
  */
 #define MACHINES 4
 
+#include "support/awaited.h"
 #include "unit/api/machines.h"
 
 #define WRITER 3u /* a client; the other machines have the replicas */
@@ -42,13 +43,6 @@ static void cut(unsigned a, unsigned b, bool is_cut)
     kv_sim_cut(sim, b, a, is_cut);
 }
 
-static void ended(void *user, uint64_t ticket, int err, const kv_result *result)
-{
-    (void)ticket;
-    (void)result;
-    *(int *)user = err;
-}
-
 /* Lets one replica accept a put and crash. A second one gets the put only after this pause, and is
  * cut off when the put has ended. deaf: the writer hears nothing of the restart. */
 static void put_across_a_crash(uint32_t timeout_ms, uint64_t pause_ns, bool deaf)
@@ -70,7 +64,7 @@ static void put_across_a_crash(uint32_t timeout_ms, uint64_t pause_ns, bool deaf
     put.call = KV_REQUEST_PUT;
     put.key = (kv_slice){"key0", 4};
     put.value = (kv_slice){&edition, sizeof edition};
-    OK(kv_submit(machines[WRITER], &put, ended, &err, NULL));
+    OK(kv_submit(machines[WRITER], &put, kvt_keep_code, &err, NULL));
     kv_sim_run(sim, SECOND / 50);
     OK(kv_sim_crash(sim, 0, KV_SIM_PROCESS_END));
     cut(WRITER, 0, deaf);

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "support/awaited.h"
 #include "system/base/base.h"
 
 #define MACHINES 5
@@ -96,13 +97,6 @@ LEFTOVERS_TEST(a_context_refused_because_of_an_expiry_stays_refused)
     kv_result_free(&seen);
 }
 
-static void keep_code(void *user, uint64_t ticket, int err, const kv_result *result)
-{
-    (void)ticket;
-    (void)result;
-    *(int *)user = err;
-}
-
 static void submit(unsigned machine, uint8_t call, const char *key, const kv_op *op, int *err)
 {
     kv_request q = KV_REQUEST_INIT;
@@ -113,7 +107,7 @@ static void submit(unsigned machine, uint8_t call, const char *key, const kv_op 
     if (call == KV_REQUEST_PUT)
         q.value = (kv_slice){"new", 3};
     q.op = op;
-    cr_assert_eq(kv_submit(space[machine], &q, keep_code, err, NULL), KV_OK);
+    cr_assert_eq(kv_submit(space[machine], &q, kvt_keep_code, err, NULL), KV_OK);
 }
 
 /* Both requests replace the expired value, and both come from the same node. */

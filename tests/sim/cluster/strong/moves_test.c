@@ -10,6 +10,7 @@
 #include "engine/manifest/file_names.h"
 #include "sim/cluster/copied_dirs.h"
 #include "sim/sim_cluster.h"
+#include "support/awaited.h"
 #include "unit/api/machines.h"
 
 #define KEYS    300u
@@ -203,13 +204,6 @@ Test(strong_moves, a_restored_node_catches_up_in_pages)
 
 /* --- replicas that differ --------------------------------------------------------------------- */
 
-static void keep_code(void *user, uint64_t ticket, int err, const kv_result *result)
-{
-    (void)ticket;
-    (void)result;
-    *(int *)user = err;
-}
-
 static uint64_t count_decided(void)
 {
     return replica_of(3)->stats.registers_decided;
@@ -246,7 +240,7 @@ static void leave_undecided(unsigned keys)
     q.op = &op;
     for (unsigned i = 0; i < keys; i++) {
         q.key = kvi_slice_of(key, (size_t)snprintf(key, sizeof key, "new%u", i));
-        OK(kv_submit(machines[0], &q, keep_code, &err, NULL));
+        OK(kv_submit(machines[0], &q, kvt_keep_code, &err, NULL));
     }
     kv_sim_run(sim, 15 * MS); /* the promises are on their way back */
     kv_sim_cut(sim, 0, 1, 1);
@@ -342,7 +336,7 @@ Test(strong_moves, a_lost_vote_decides_nothing)
     q.key = kvi_slice_of("key0", 4);
     q.value = kvi_slice_of(&edition, sizeof edition);
     q.op = &op;
-    OK(kv_submit(machines[at[3]], &q, keep_code, &err, NULL));
+    OK(kv_submit(machines[at[3]], &q, kvt_keep_code, &err, NULL));
     kv_sim_run(sim, 100 * MS);
     lose_tables_of(at[0]);
     kv_sim_cut(sim, at[3], at[1], 0);

@@ -10,6 +10,7 @@
 
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
+#include "support/awaited.h"
 #include "system/base/base.h"
 
 #define MACHINES    3
@@ -55,13 +56,6 @@ static void end(void)
     kv_sim_free(sim);
 }
 
-static void keep_code(void *user, uint64_t ticket, int err, const kv_result *result)
-{
-    (void)ticket;
-    (void)result;
-    *(int *)user = err;
-}
-
 /* Sends a request to machine 0, and returns how long it takes until it has succeeded. */
 static uint64_t time_of(uint8_t call, const char *key)
 {
@@ -73,7 +67,7 @@ static uint64_t time_of(uint8_t call, const char *key)
     q.key = (kv_slice){key, strlen(key)};
     if (call == KV_REQUEST_PUT)
         q.value = q.key;
-    cr_assert_eq(kv_submit(db[0], &q, keep_code, &err, NULL), KV_OK);
+    cr_assert_eq(kv_submit(db[0], &q, kvt_keep_code, &err, NULL), KV_OK);
     while (err == 1)
         kv_sim_run(sim, MS);
     cr_assert_eq(err, KV_OK, "%s of %s: %d", call == KV_REQUEST_PUT ? "a put" : "a get", key, err);
@@ -139,7 +133,7 @@ Test(strong_rounds, the_losers_of_a_race_need_no_round_of_their_own, .init = beg
     q.op = &op;
     for (unsigned i = 0; i < CLIENTS; i++) {
         err[i] = 1;
-        cr_assert_eq(kv_submit(db[0], &q, keep_code, &err[i], NULL), KV_OK);
+        cr_assert_eq(kv_submit(db[0], &q, kvt_keep_code, &err[i], NULL), KV_OK);
     }
     kv_sim_run(sim, CLIENTS / 4 * one);
     for (unsigned i = 0; i < CLIENTS; i++) {
@@ -334,7 +328,7 @@ static void put_beside_failing_conditions(void)
 
         q.call = KV_REQUEST_PUT;
         q.key = q.value = (kv_slice){"k", 1};
-        cr_assert_eq(kv_submit(db[MACHINES + 1], &q, keep_code, &codes[i], NULL), KV_OK);
+        cr_assert_eq(kv_submit(db[MACHINES + 1], &q, kvt_keep_code, &codes[i], NULL), KV_OK);
         kv_sim_run(sim, 9000 * MS + i * far.far_ns / 5);
     }
     stop = true;

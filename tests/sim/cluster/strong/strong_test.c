@@ -15,6 +15,7 @@
 
 #include "sim/cluster/register_clients.h"
 #include "sim/scale.h"
+#include "support/awaited.h"
 #include "support/rng.h"
 #include "system/base/base.h"
 
@@ -386,13 +387,6 @@ Test(strong, also_while_the_number_of_replicas_changes)
 
 /* --- single requests -------------------------------------------------------------------------- */
 
-static void keep_code(void *user, uint64_t ticket, int err, const kv_result *result)
-{
-    (void)ticket;
-    (void)result;
-    *(int *)user = err;
-}
-
 /* Sends a request for "k" to a machine, and returns its result. */
 static int result_of(run *r, unsigned machine, uint32_t call, uint8_t condition)
 {
@@ -406,7 +400,7 @@ static int result_of(run *r, unsigned machine, uint32_t call, uint8_t condition)
     if (call == KV_REQUEST_PUT)
         q.value = q.key;
     q.op = &op;
-    cr_assert_eq(kv_submit(r->db[machine], &q, keep_code, &err, NULL), KV_OK);
+    cr_assert_eq(kv_submit(r->db[machine], &q, kvt_keep_code, &err, NULL), KV_OK);
     kv_sim_run(r->sim, SECOND);
     return err;
 }
@@ -438,7 +432,7 @@ Test(strong, a_replica_that_hangs_does_not_delay_concurrent_writers)
     for (unsigned i = 0; i < 10; i++) {
         for (unsigned k = 0; k < 2; k++) {
             err[k] = 1;
-            cr_assert_eq(kv_submit(r.db[k], &q, keep_code, &err[k], NULL), KV_OK);
+            cr_assert_eq(kv_submit(r.db[k], &q, kvt_keep_code, &err[k], NULL), KV_OK);
         }
         kv_sim_run(r.sim, 100 * MS);
         cr_assert(err[0] == KV_OK && err[1] == KV_OK, "round %u: %d, %d", i, err[0], err[1]);

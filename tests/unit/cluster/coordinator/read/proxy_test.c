@@ -8,6 +8,7 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "sim/sim_cluster.h"
+#include "support/awaited.h"
 #include "support/check.h"
 
 #define NODES  3u
@@ -178,13 +179,6 @@ PROXY_TEST(the_get_fails_if_no_replica_can_decide)
     kv_result_free(&result);
 }
 
-static void keep_code(void *user, uint64_t ticket, int err, const kv_result *result)
-{
-    (void)ticket;
-    (void)result;
-    *(int *)user = err;
-}
-
 PROXY_TEST(both_sides_may_close_during_the_get)
 {
     kv_request q = KV_REQUEST_INIT;
@@ -195,7 +189,7 @@ PROXY_TEST(both_sides_may_close_during_the_get)
         cut(i, (i + 1) % NODES);
     q.call = KV_REQUEST_GET;
     q.key = (kv_slice){"k", 1};
-    OK(kv_submit(db[READER], &q, keep_code, &err, NULL));
+    OK(kv_submit(db[READER], &q, kvt_keep_code, &err, NULL));
     kv_sim_run(sim, SECOND);
     cr_assert(err == 1 && asked[0] > 0 && asked[1] > 0 && asked[2] > 0);
     OK(kv_close(db[0]));
