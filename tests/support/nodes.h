@@ -271,6 +271,18 @@ static inline uint64_t nodes_epoch(const nodes *n, unsigned i)
     return ring ? kvi_ring_epoch(ring) : 0;
 }
 
+/* Returns the header of an envelope from this machine to machine 0. */
+static inline kvi_wire_header nodes_header(const nodes *n, unsigned from)
+{
+    kvi_wire_header h = {.from_node = n->m[from].identity.node_id,
+                         .from_session_id = n->m[from].identity.session_id,
+                         .to_session_id = n->m[0].identity.session_id,
+                         .epoch = nodes_epoch(n, 0)};
+
+    memcpy(h.uuid, kvi_ring_uuid(kvi_node_ring(n->m[0].node)), sizeof h.uuid);
+    return h;
+}
+
 /* Opens all nodes, which must form a cluster within three seconds. */
 static inline nodes *nodes_form(unsigned count)
 {

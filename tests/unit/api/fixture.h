@@ -70,6 +70,14 @@ static inline void kvt_put(kv *db, const char *key, const char *value)
     OK(kv_put(db, key, strlen(key), value, strlen(value), NULL, NULL));
 }
 
+static inline void kvt_put_for(kv *db, const char *key, const char *value, uint64_t ttl_ms)
+{
+    kv_op op = KV_OP_INIT;
+
+    op.ttl_ms = ttl_ms;
+    OK(kv_put(db, key, strlen(key), value, strlen(value), &op, NULL));
+}
+
 static inline void kvt_delete(kv *db, const char *key)
 {
     OK(kv_delete(db, key, strlen(key), NULL, NULL));

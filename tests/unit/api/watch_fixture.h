@@ -66,14 +66,6 @@ static inline kvt_events kvt_events_take(kv_watch *w, unsigned most)
 
 #define EVENTS(w, expected) NEXT_EVENTS((w), 100000, (expected))
 
-static inline void kvt_put_for(kv *db, const char *key, const char *value, uint64_t ttl_ms)
-{
-    kv_op op = KV_OP_INIT;
-
-    op.ttl_ms = ttl_ms;
-    OK(kv_put(db, key, strlen(key), value, strlen(value), &op, NULL));
-}
-
 /** Puts the keys "k00000" and so on, with first <= number < end. */
 static inline void kvt_put_numbered(kv *db, unsigned first, unsigned end, const char *value)
 {

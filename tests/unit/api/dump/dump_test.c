@@ -131,14 +131,6 @@ Test(api_dump, callbacks_may_close_the_keyspace_handle_of_the_call)
     }
 }
 
-static void put_ttl(kv *db, const char *key, const char *value, uint64_t ttl_ms)
-{
-    kv_op op = KV_OP_INIT;
-
-    op.ttl_ms = ttl_ms;
-    OK(kv_put(db, key, strlen(key), value, strlen(value), &op, NULL));
-}
-
 static int64_t expiry(kv *db, const char *key)
 {
     kv_result r = KV_RESULT_INIT;
@@ -159,15 +151,15 @@ static void fill(kv *db)
 
     for (unsigned i = 0; i < 3000; i++) {
         (void)snprintf(key, sizeof key, "%u", i);
-        put_ttl(db, key, "a value that is long enough to make up several chunks of them",
-                KV_TTL_NONE);
+        kvt_put_for(db, key, "a value that is long enough to make up several chunks of them",
+                    KV_TTL_NONE);
     }
-    put_ttl(db, "expiring", "value", 0);
-    put_ttl(db, "empty", "", KV_TTL_NONE);
+    kvt_put_for(db, "expiring", "value", 0);
+    kvt_put_for(db, "empty", "", KV_TTL_NONE);
     OK(kv_put(db, "large", 5, large, sizeof large, NULL, NULL));
     policy.ttl_ms = 5000;
     OK(kv_space(db, "space", &policy, &space));
-    put_ttl(space, "expiring", "another", 0);
+    kvt_put_for(space, "expiring", "another", 0);
     OK(kv_close(space));
     OK(kv_space(db, "nothing in it", NULL, &space));
     OK(kv_close(space));
@@ -541,7 +533,7 @@ Test(api_dump, header_has_the_policy_or_is_refused, .fini = end)
     size_t needed = 0;
 
     open_two(KV_PLACED, KV_ORDERED);
-    put_ttl(from, "key", "value", 0);
+    kvt_put_for(from, "key", "value", 0);
     OK(kv_dump(from, take, NULL, NULL));
     while (kv_dump_policy(bytes.data, needed, &policy) == KV_ECORRUPT)
         cr_assert(policy.n == 0 && ++needed <= KV_DUMP_HEAD);

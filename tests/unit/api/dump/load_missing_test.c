@@ -179,28 +179,20 @@ TEST(counter_in_a_named_keyspace_does_not_go_back)
     }
 }
 
-static void put_ttl(const char *key, const char *value, uint64_t ttl_ms)
-{
-    kv_op op = KV_OP_INIT;
-
-    op.ttl_ms = ttl_ms;
-    OK(kv_put(t.db, key, strlen(key), value, strlen(value), &op, NULL));
-}
-
 TEST(expired_values_count_on_neither_side)
 {
     start_store(&POLICIES[0]);
-    put_ttl("a", "old", 1000);
-    put_ttl("b", "old", 1000);
-    put_ttl("c", "old", 9000);
-    put_ttl("d", "old", 9000);
+    kvt_put_for(t.db, "a", "old", 1000);
+    kvt_put_for(t.db, "b", "old", 1000);
+    kvt_put_for(t.db, "c", "old", 9000);
+    kvt_put_for(t.db, "d", "old", 9000);
     dump_store();
     FOR_POLICIES(policy)
     {
         start_store(policy);
-        put_ttl("b", "new", KV_TTL_NONE);
-        put_ttl("c", "new", 1000);
-        put_ttl("d", "old", KV_TTL_NONE);
+        kvt_put_for(t.db, "b", "new", KV_TTL_NONE);
+        kvt_put_for(t.db, "c", "new", 1000);
+        kvt_put_for(t.db, "d", "old", KV_TTL_NONE);
         kvt_pass_ms(&t, 5000);
         loads(t.db, 1, 1, 0);
         cr_assert(kvt_has(t.db, "a", NULL) && kvt_has(t.db, "b", "new"));

@@ -21,21 +21,6 @@ static void begin_with_client(unsigned count)
     cr_assert(has(0, 3));
 }
 
-static void cut(unsigned i, bool off)
-{
-    for (unsigned k = 0; k < n->count; k++)
-        n->net.cuts[i * n->count + k] = n->net.cuts[k * n->count + i] = off && k != i;
-}
-
-static bool asks_for_space(unsigned i, const char *name)
-{
-    asking a;
-
-    nodes_ask(n, i, &a, name, NULL);
-    run(2500);
-    return a.ended == 1 && a.ask.err == KV_OK;
-}
-
 Test(decisions_client_members, crashed_client_is_removed_and_blocks_no_newcomer)
 {
     begin_with_client(5);
@@ -83,10 +68,10 @@ Test(decisions_client_members, another_at_the_address_takes_the_place)
 Test(decisions_client_members, partitioned_client_is_admitted_again)
 {
     begin_with_client(4);
-    cut(3, true);
+    cut_node(3, true);
     run(50000);
     cr_assert_not(has(0, 3));
-    cut(3, false);
+    cut_node(3, false);
     run(10000);
     cr_assert(has(0, 3), "a client that was cut off did not come back");
     cr_assert_not(kvi_local_is_out(&n->m[3].node->local));
@@ -100,7 +85,7 @@ Test(decisions_client_members, partitioned_client_is_admitted_again)
 Test(decisions_client_members, client_that_knows_no_current_member_is_admitted_again)
 {
     begin_with_client(5);
-    cut(3, true);
+    cut_node(3, true);
     run(50000);
     cr_assert_not(has(0, 3));
     open_node(4);
@@ -123,7 +108,7 @@ Test(decisions_client_members, client_that_knows_no_current_member_is_admitted_a
         cr_assert(has(4, i));
     }
     crash(3);
-    cut(3, false);
+    cut_node(3, false);
     open_member(3);
     run(60000);
     cr_assert(has(4, 3), "a client that knows no member did not come back");
@@ -140,15 +125,15 @@ Test(decisions_client_members, minority_removes_no_client)
     begin_with_client(4);
     epoch = nodes_epoch(n, 0);
     for (unsigned i = 0; i < 3; i++)
-        cut(i, true);
+        cut_node(i, true);
     run(60000);
     for (unsigned i = 0; i < 3; i++)
         cr_assert(has(i, 3));
     for (unsigned i = 0; i < 3; i++)
-        cut(i, false);
-    cut(3, true); /* the voters have a majority again before they hear the client */
+        cut_node(i, false);
+    cut_node(3, true); /* the voters have a majority again before they hear the client */
     run(8000);
-    cut(3, false);
+    cut_node(3, false);
     run(12000);
     cr_assert(has(0, 3) && nodes_epoch(n, 0) == epoch, "a client was removed that is there");
     end();
@@ -161,10 +146,10 @@ Test(decisions_client_members, one_that_has_data_does_not_return)
     static const uint8_t key[] = {KVI_KEYSPACE_DEFAULT, 1, 2, 3};
 
     begin_with_client(4);
-    cut(3, true);
+    cut_node(3, true);
     run(50000);
     nodes_put(&n->m[3], kvi_slice_of(key, sizeof key), kvi_slice_of("value", 5));
-    cut(3, false);
+    cut_node(3, false);
     run(10000);
     cr_assert_not(has(0, 3), "a node with data of before has returned");
     cr_assert(kvi_local_is_out(&n->m[3].node->local));
@@ -178,13 +163,13 @@ Test(decisions_client_members, one_that_leaves_is_out)
 
     begin_with_client(4);
     self = removal(3, false);
-    cut(3, true);
+    cut_node(3, true);
     run(50000);
     step_of(&p, &self);
     p.ask.plan.what = KVI_WIRE_PLAN_BEGIN;
     ask_begin(&p, 3, KVI_PLAN_REQUEST_LEAVE, 20000);
     run(1000);
-    cut(3, false);
+    cut_node(3, false);
     OK(wait_for(&p));
     cr_assert(kvi_local_is_out(&n->m[3].node->local));
     run(5000);

@@ -284,4 +284,21 @@ static inline unsigned driver(void)
     return i;
 }
 
+/* Asks for a keyspace at node i, as kv_space() does. Returns true if the cluster has created it. */
+static inline bool asks_for_space(unsigned i, const char *name)
+{
+    asking a;
+
+    nodes_ask(n, i, &a, name, NULL);
+    run(2500);
+    return a.ended == 1 && a.ask.err == KV_OK;
+}
+
+/* Cuts node i off from all others, or connects it again. */
+static inline void cut_node(unsigned i, bool off)
+{
+    for (unsigned k = 0; k < n->count; k++)
+        n->net.cuts[i * n->count + k] = n->net.cuts[k * n->count + i] = off && k != i;
+}
+
 #endif

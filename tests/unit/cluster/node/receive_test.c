@@ -5,18 +5,6 @@
 #include "support/nodes.h"
 #include "support/rng.h"
 
-/* Returns the header of an envelope from this machine to machine 0. */
-static kvi_wire_header header_of(const nodes *n, unsigned from)
-{
-    kvi_wire_header h = {.from_node = n->m[from].identity.node_id,
-                         .from_session_id = n->m[from].identity.session_id,
-                         .to_session_id = n->m[0].identity.session_id,
-                         .epoch = nodes_epoch(n, 0)};
-
-    memcpy(h.uuid, kvi_ring_uuid(kvi_node_ring(n->m[0].node)), sizeof h.uuid);
-    return h;
-}
-
 static void envelope(kvi_buf *b, const nodes *n, const kvi_wire_header *h,
                      const kvi_wire_message *m)
 {
@@ -81,7 +69,7 @@ static bool serves(nodes *n)
 Test(node_receive, a_member_may_ask_for_changes)
 {
     nodes *n = nodes_form(3);
-    kvi_wire_header h = header_of(n, 1);
+    kvi_wire_header h = nodes_header(n, 1);
 
     say(n, "m1", &h, &SERVE);
     cr_assert(serves(n));
@@ -91,7 +79,7 @@ Test(node_receive, a_member_may_ask_for_changes)
 Test(node_receive, invalid_envelope_is_malformed)
 {
     nodes *n = nodes_form(3);
-    kvi_wire_header h = header_of(n, 1);
+    kvi_wire_header h = nodes_header(n, 1);
     uint64_t malformed = n->m[0].node->local.counters.malformed;
     state before = state_of(n);
     kvt_rng rng;
@@ -120,7 +108,7 @@ Test(node_receive, invalid_envelope_is_malformed)
 Test(node_receive, sender_with_no_id_or_the_own_id_is_malformed)
 {
     nodes *n = nodes_form(3);
-    kvi_wire_header h = header_of(n, 0);
+    kvi_wire_header h = nodes_header(n, 0);
     uint64_t malformed = n->m[0].node->local.counters.malformed;
     state before = state_of(n);
 
@@ -128,10 +116,10 @@ Test(node_receive, sender_with_no_id_or_the_own_id_is_malformed)
     cr_assert_eq(n->m[0].node->local.counters.malformed, malformed);
     h.from_session_id++;
     say(n, "m0", &h, &SERVE);
-    h = header_of(n, 1);
+    h = nodes_header(n, 1);
     h.from_node = 0;
     say(n, "m1", &h, &SERVE);
-    h = header_of(n, 1);
+    h = nodes_header(n, 1);
     h.from_session_id = 0;
     say(n, "m1", &h, &SERVE);
     cr_assert_eq(n->m[0].node->local.counters.malformed, malformed + 3);
@@ -168,16 +156,16 @@ Test(node_receive, strangers_are_counted)
     uint64_t strangers = n->m[0].node->local.counters.strangers;
     uint64_t foreign = n->m[0].node->local.counters.foreign;
     state before = state_of(n);
-    kvi_wire_header h = header_of(n, 1);
+    kvi_wire_header h = nodes_header(n, 1);
 
     h.uuid[3] ^= 1; /* of another cluster */
     say(n, "m1", &h, &SERVE);
-    h = header_of(n, 1);
+    h = nodes_header(n, 1);
     h.from_node++; /* no member */
     say(n, "m1", &h, &SERVE);
-    h = header_of(n, 1);
+    h = nodes_header(n, 1);
     say(n, "m2", &h, &SERVE); /* sent by a member in the name of another one */
-    h = header_of(n, 1);
+    h = nodes_header(n, 1);
     memset(h.uuid, 0, sizeof h.uuid); /* a node without a cluster may not ask for this */
     say(n, "m1", &h, &SERVE);
     cr_assert_eq(n->m[0].node->local.counters.strangers, strangers + 3);
@@ -191,7 +179,7 @@ Test(node_receive, an_address_that_is_named_is_the_members_proved_or_not)
 {
     uint64_t strangers;
     nodes *n = nodes_form(3);
-    kvi_wire_header h = header_of(n, 1);
+    kvi_wire_header h = nodes_header(n, 1);
     kv_peer from = KV_PEER_INIT;
     kvi_buf b;
 
@@ -212,7 +200,7 @@ Test(node_receive, an_address_that_is_named_is_the_members_proved_or_not)
 Test(node_receive, messages_for_another_session_are_ignored)
 {
     nodes *n = nodes_form(3);
-    kvi_wire_header h = header_of(n, 1);
+    kvi_wire_header h = nodes_header(n, 1);
     uint64_t sent = n->net.sent;
     state before = state_of(n);
 
@@ -230,7 +218,7 @@ Test(node_receive, messages_for_another_session_are_ignored)
     nodes_run(n, 1000);
     say(n, "m1", &h, &SERVE);
     cr_assert_eq(n->m[0].node->local.counters.misdirected, 3);
-    h = header_of(n, 1);
+    h = nodes_header(n, 1);
     h.to_session_id = 0; /* any session */
     say(n, "m1", &h, &SERVE);
     cr_assert(serves(n));
@@ -251,7 +239,7 @@ Test(node_receive, a_member_that_lies_about_the_ring_is_not_believed)
     kvi_node_want_serving(n->m[0].node); /* members of an unused cluster may move to another */
     nodes_run(n, 1000);
     cr_assert(serves(n));
-    h = header_of(n, 1);
+    h = nodes_header(n, 1);
     OK(kvi_ring_rezone(kvi_node_ring(n->m[0].node), h.from_node, "another", &newer));
     kvi_buf_init(&document, &n->mem);
     OK(kvi_ring_encode(newer, &document));
@@ -272,7 +260,7 @@ Test(node_receive, a_fragment_in_a_fragment_is_malformed)
 {
     static const uint8_t BYTES[2000];
     nodes *n = nodes_form(3);
-    kvi_wire_header h = header_of(n, 1);
+    kvi_wire_header h = nodes_header(n, 1);
     kvi_wire_message m = {.kind = KVI_WIRE_FRAGMENT};
     uint64_t malformed = n->m[0].node->local.counters.malformed;
     kvi_buf inner;
@@ -303,7 +291,7 @@ static kvi_wire_message join_of(uint64_t node, const char *address)
 Test(node_receive, joining_node_needs_an_identity_and_an_address)
 {
     nodes *n = nodes_form(2);
-    kvi_wire_header h = header_of(n, 1);
+    kvi_wire_header h = nodes_header(n, 1);
     kvi_wire_message m;
     state before;
     char zone[KVI_RING_ZONE_MAX + 2];

@@ -91,17 +91,6 @@ static void say_as(nodes *n, const char *address, const kvi_wire_header *h)
     kvi_buf_deinit(&b);
 }
 
-static kvi_wire_header header_of(const nodes *n, unsigned from)
-{
-    kvi_wire_header h = {.from_node = n->m[from].identity.node_id,
-                         .from_session_id = n->m[from].identity.session_id,
-                         .to_session_id = n->m[0].identity.session_id,
-                         .epoch = nodes_epoch(n, 0)};
-
-    memcpy(h.uuid, kvi_ring_uuid(kvi_node_ring(n->m[0].node)), sizeof h.uuid);
-    return h;
-}
-
 /* Checks that one refused message was logged, under the name of its counter and with its sender.
  * from NULL: does not check the sender. */
 static void check_logged(const char *name, int level, const char *from)
@@ -133,7 +122,7 @@ Test(node_stats, messages_and_members_are_counted)
 Test(node_stats, refused_incoming_messages_are_counted)
 {
     nodes *n = begin();
-    kvi_wire_header h = header_of(n, 1);
+    kvi_wire_header h = nodes_header(n, 1);
 
     cr_assert(FIGURE(received_malformed) == 0 && FIGURE(received_foreign) == 0 &&
               FIGURE(received_strangers) == 0 && FIGURE(received_unbelieved) == 0 &&
@@ -145,7 +134,7 @@ Test(node_stats, refused_incoming_messages_are_counted)
     say_as(n, "somebody else", &h);
     cr_assert_eq(FIGURE(received_foreign), 1);
     check_logged("received_foreign", KV_LOG_WARN, "somebody else");
-    h = header_of(n, 1);
+    h = nodes_header(n, 1);
     say_as(n, "m2", &h);
     cr_assert_eq(FIGURE(received_strangers), 1);
     check_logged("received_strangers", KV_LOG_WARN, "m2");

@@ -24,18 +24,6 @@ static void teardown(void)
 
 #define STEPS_TEST(name) Test(ring_plan_steps, name, .init = setup, .fini = teardown)
 
-static void add_newcomer(unsigned i, uint16_t wanted)
-{
-    char texts[2][32];
-    kvi_ring_member m = member(i, 1, texts);
-    kvi_ring *made = NULL;
-
-    m.weight = 0;
-    m.wanted = wanted;
-    OK(kvi_ring_join(ring, &m, &made));
-    replace(&ring, made);
-}
-
 STEPS_TEST(they_lead_to_the_next_epoch_however_many_they_are)
 {
     const kvi_ring_step steps[] = {
@@ -46,7 +34,7 @@ STEPS_TEST(they_lead_to_the_next_epoch_however_many_they_are)
     };
     kvi_ring *made = NULL;
 
-    add_newcomer(9, 0);
+    add_newcomer(&ring, 9, 0);
     OK(kvi_ring_apply(ring, steps, 4, &made));
     cr_assert_eq(kvi_ring_epoch(made), kvi_ring_epoch(ring) + 1);
     cr_assert_eq(kvi_ring_member_of(made, id_of(0))->weight, 2 * WEIGHT);
@@ -85,7 +73,7 @@ STEPS_TEST(plan_has_stages_only_if_data_moves)
                         zone = {.what = KVI_RING_STEP_ZONE, .node_id = id_of(0), .zone = "other"};
     kvi_ring *forming = ring_of(&mem, 8, 3, 4, 1), *made = NULL;
 
-    add_newcomer(9, 0);
+    add_newcomer(&ring, 9, 0);
     OK(kvi_ring_plan(ring, PLAN, &idle, 1, &made));
     cr_assert_null(kvi_ring_target(made));
     cr_assert_null(kvi_ring_member_of(made, id_of(9)));
@@ -116,7 +104,7 @@ STEPS_TEST(plan_without_steps_gives_weight_to_waiting_members)
     OK(kvi_ring_plan(ring, PLAN, NULL, 0, &made));
     cr_assert_null(made);
     cr_assert_not(kvi_ring_has_waiting(ring));
-    add_newcomer(8, WEIGHT);
+    add_newcomer(&ring, 8, WEIGHT);
     cr_assert(kvi_ring_has_waiting(ring));
     OK(kvi_ring_plan(ring, PLAN, NULL, 0, &made));
     cr_assert_eq(kvi_ring_member_of(kvi_ring_target(made), id_of(8))->weight, WEIGHT);
@@ -157,7 +145,7 @@ STEPS_TEST(successor_ends_the_plan_that_it_inherits)
     ring = ring_of_one(&mem, 6, 3);
     OK(kvi_ring_serve(ring, &made));
     replace(&ring, made);
-    add_newcomer(9, 0);
+    add_newcomer(&ring, 9, 0);
     OK(kvi_ring_plan(ring, PLAN, &all, 1, &made));
     replace(&ring, made);
     cr_assert(kvi_ring_is_voter(ring, id_of(0)));

@@ -19,27 +19,14 @@ static void teardown(void)
     kvi_ring_free(ring);
 }
 
-/* Adds a member that owns nothing yet, and waits for the weight `wanted`. */
-static void add_newcomer(unsigned i, uint16_t wanted)
-{
-    char texts[2][32];
-    kvi_ring_member m = member(i, 1, texts);
-    kvi_ring *made = NULL;
-
-    m.weight = 0;
-    m.wanted = wanted;
-    OK(kvi_ring_join(ring, &m, &made));
-    replace(&ring, made);
-}
-
 static void add_idle(unsigned i)
 {
-    add_newcomer(i, 0);
+    add_newcomer(&ring, i, 0);
 }
 
 static void add_waiting(unsigned i)
 {
-    add_newcomer(i, WEIGHT);
+    add_newcomer(&ring, i, WEIGHT);
 }
 
 /* Turns the plan in progress. */

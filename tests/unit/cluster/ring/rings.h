@@ -149,4 +149,17 @@ static inline uint64_t print_of(const kvi_mem *mem, const kvi_ring *ring)
     return hash;
 }
 
+/* Adds a member that owns nothing yet, and waits for the weight `wanted`. */
+static inline void add_newcomer(kvi_ring **ring, unsigned i, uint16_t wanted)
+{
+    char texts[2][32];
+    kvi_ring_member m = member(i, 1, texts);
+    kvi_ring *made = NULL;
+
+    m.weight = 0;
+    m.wanted = wanted;
+    OK(kvi_ring_join(*ring, &m, &made));
+    replace(ring, made);
+}
+
 #endif
