@@ -214,34 +214,11 @@ void kvt_cluster_reopen(kvt_cluster *cl, unsigned node)
 
 kvi_ring *cl_ring(kvt_cluster *cl, uint8_t n, bool serve)
 {
-    kvi_ring_params params;
-    kvi_ring_policy lww;
-    kvi_ring *ring = NULL, *next = NULL;
+    kvi_ring_policy policy = {.n = n, .r = KV_QUORUM, .w = KV_QUORUM};
+    kvi_ring *ring = kvt_ring_new(&cl->mem, cl->count, 7, policy), *next = NULL;
 
-    memset(&params, 0, sizeof params);
-    params.uuid[0] = 1;
-    params.token_seed = 7;
-    params.secret[0] = 1;
-    params.secret[1] = 2;
-    params.bits = 7;
-    params.policy.n = n;
-    params.policy.r = params.policy.w = KV_QUORUM;
-    params.first.weight = 1;
-    params.first.zone = "";
-    params.first.address = "1";
-    params.first.node_id = 1;
-    KVI_ASSERT(kvi_ring_create(&cl->mem, &params, &ring) == KV_OK);
-    for (uint32_t i = 2; i <= cl->count; i++) {
-        kvi_ring_member member = params.first;
-
-        member.node_id = i;
-        KVI_ASSERT(kvi_ring_join(ring, &member, &next) == KV_OK && next);
-        kvi_ring_free(ring);
-        ring = next;
-    }
-    lww = params.policy;
-    lww.conflict = KV_LAST_WRITE_WINS;
-    KVI_ASSERT(kvi_ring_add_space(ring, "lww", &lww, &next) == KV_OK && next);
+    policy.conflict = KV_LAST_WRITE_WINS;
+    KVI_ASSERT(kvi_ring_add_space(ring, "lww", &policy, &next) == KV_OK && next);
     kvi_ring_free(ring);
     ring = next;
     if (serve) {

@@ -106,6 +106,8 @@ void kvt_effects_forget_sent(kvt_effects *e);
 /** Sets whether cluster.reachable reports this node as reachable. */
 void kvt_effects_reachable(kvt_effects *e, uint64_t node, bool is);
 
+/** Returns a ring of nodes 1 to `nodes`, which does not serve yet. The caller owns it. */
+kvi_ring *kvt_ring_new(const kvi_mem *mem, uint32_t nodes, unsigned bits, kvi_ring_policy policy);
 /** Sets cluster.ring: nodes 1 to `nodes`, 2^bits partitions, the default space with n replicas. */
 void kvt_effects_ring(kvt_effects *e, uint32_t nodes, unsigned bits, uint8_t n);
 /** Replaces and frees the ring document. The port owns the new one. */

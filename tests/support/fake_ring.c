@@ -10,7 +10,7 @@ void kvt_effects_set_ring(kvt_effects *e, kvi_ring *ring)
     e->cluster.ring = ring;
 }
 
-void kvt_effects_ring(kvt_effects *e, uint32_t nodes, unsigned bits, uint8_t n)
+kvi_ring *kvt_ring_new(const kvi_mem *mem, uint32_t nodes, unsigned bits, kvi_ring_policy policy)
 {
     kvi_ring_params params;
     kvi_ring *ring = NULL, *next = NULL;
@@ -21,15 +21,12 @@ void kvt_effects_ring(kvt_effects *e, uint32_t nodes, unsigned bits, uint8_t n)
     params.secret[0] = 1;
     params.secret[1] = 2;
     params.bits = (uint8_t)bits;
-    params.policy.n = n;
-    params.policy.r = params.policy.w = 1;
-    params.policy.mode = KV_AP;
-    params.policy.conflict = 1;
+    params.policy = policy;
     params.first.weight = 1;
     params.first.zone = "";
     params.first.address = "1";
     params.first.node_id = 1;
-    KVI_ASSERT(kvi_ring_create(&e->mem, &params, &ring) == KV_OK);
+    KVI_ASSERT(kvi_ring_create(mem, &params, &ring) == KV_OK);
     for (uint32_t i = 2; i <= nodes; i++) {
         kvi_ring_member member = params.first;
 
@@ -38,6 +35,14 @@ void kvt_effects_ring(kvt_effects *e, uint32_t nodes, unsigned bits, uint8_t n)
         kvi_ring_free(ring);
         ring = next;
     }
+    return ring;
+}
+
+void kvt_effects_ring(kvt_effects *e, uint32_t nodes, unsigned bits, uint8_t n)
+{
+    const kvi_ring_policy policy = {.n = n, .r = 1, .w = 1, .mode = KV_AP, .conflict = 1};
+    kvi_ring *ring = kvt_ring_new(&e->mem, nodes, bits, policy), *next = NULL;
+
     KVI_ASSERT(kvi_ring_serve(ring, &next) == KV_OK && next);
     kvi_ring_free(ring);
     kvt_effects_set_ring(e, next);
