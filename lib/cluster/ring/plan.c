@@ -170,24 +170,29 @@ int kvi_ring_begin(const kvi_ring *ring, const kvi_ring *target, const uint64_t 
     return kvi_ring_continue_plan(ring, err, made, copy, out);
 }
 
-int kvi_ring_turn(const kvi_ring *ring, kvi_ring **out)
+/* Makes the next document of a plan, in which the new owners are in use, or the old ones. */
+static int set_turned(const kvi_ring *ring, bool turned, kvi_ring **out)
 {
     kvi_ring *made;
-    int err;
+    int err = kvi_ring_copy(ring, ring->head.epoch + 1, &made);
 
-    if (!ring->target || ring->turned) {
-        *out = NULL;
-        return KV_OK;
-    }
-    err = kvi_ring_copy(ring, ring->head.epoch + 1, &made);
     if (!err)
         err = kvi_ring_continue_plan(ring, KV_OK, made, NULL, &made);
     if (err)
         return err;
-    made->turned = true;
+    made->turned = turned;
     kvi_ring_elect(made);
     *out = made;
     return KV_OK;
+}
+
+int kvi_ring_turn(const kvi_ring *ring, kvi_ring **out)
+{
+    if (!ring->target || ring->turned) {
+        *out = NULL;
+        return KV_OK;
+    }
+    return set_turned(ring, true, out);
 }
 
 int kvi_ring_commit(const kvi_ring *ring, kvi_ring **out)
@@ -259,19 +264,8 @@ bool kvi_ring_can_abandon(const kvi_ring *ring)
 
 int kvi_ring_turn_back(const kvi_ring *ring, kvi_ring **out)
 {
-    kvi_ring *made;
-    int err;
-
     KVI_ASSERT(ring->turned && kvi_ring_eligible_voters(ring) > 0);
-    err = kvi_ring_copy(ring, ring->head.epoch + 1, &made);
-    if (!err)
-        err = kvi_ring_continue_plan(ring, KV_OK, made, NULL, &made);
-    if (err)
-        return err;
-    made->turned = false;
-    kvi_ring_elect(made);
-    *out = made;
-    return KV_OK;
+    return set_turned(ring, false, out);
 }
 
 typedef struct fates {
