@@ -51,12 +51,6 @@ static int next_own(ending *e)
     return err ? err : cross(e);
 }
 
-static bool overlaps(const kvi_version_file *a, const kvi_version_file *b)
-{
-    return kvi_slice_cmp(a->smallest, b->largest) <= 0 &&
-           kvi_slice_cmp(b->smallest, a->largest) <= 0;
-}
-
 static int open_beneath(ending *e)
 {
     const kvi_lsm_damage_work *w = e->w;
@@ -71,7 +65,7 @@ static int open_beneath(ending *e)
         return kvi_error_set(KV_ENOMEM,
                              "cannot allocate memory to read the tables below a damaged one");
     for (uint32_t i = w->at + 1; w->level == 0 && !err && i < v->level[0].count; i++)
-        if (overlaps(v->level[0].files[i], w->f)) {
+        if (kvi_version_files_overlap(v->level[0].files[i], w->f)) {
             err = kvi_lsm_tables_cursor(t, v->level[0].files[i], KVI_SST_BYPASS_CACHE,
                                         &sources[count]);
             count += err == KV_OK;
@@ -79,7 +73,8 @@ static int open_beneath(ending *e)
     for (uint32_t level = w->level + 1; !err && level < KVI_LSM_LEVELS; level++) {
         uint32_t first = kvi_version_find(v, level, w->f->smallest), end = first;
 
-        while (end < v->level[level].count && overlaps(v->level[level].files[end], w->f))
+        while (end < v->level[level].count &&
+               kvi_version_files_overlap(v->level[level].files[end], w->f))
             end++;
         if (end == first)
             continue;

@@ -136,14 +136,6 @@ int kvi_lsm_iter_open_around(kvi_lsm *l, const kvi_lsm_bounds *b, kvi_lsm_iter *
     return open_iter(l, b, KVI_LSM_SEQ_LATEST, KVI_SST_SKIP_DAMAGED, false, out);
 }
 
-static void swap_bufs(kvi_buf *a, kvi_buf *b)
-{
-    kvi_buf c = *a;
-
-    *a = *b;
-    *b = c;
-}
-
 static void pay(kvi_lsm_iter *it)
 {
     kvi_lsm_read_cost_charge(it->l, it->lost);
@@ -220,8 +212,8 @@ static int renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
         kvi_lsm_view_unref(view);
     if (!err) {
         if (b) {
-            swap_bufs(&it->from, &from);
-            swap_bufs(&it->to, &to);
+            kvi_buf_swap(&it->from, &from);
+            kvi_buf_swap(&it->to, &to);
             it->to_head = head_of_bound(&it->to);
         }
         it->seq = seq;

@@ -36,11 +36,6 @@ void kvi_lsm_set_identity(kvi_lsm *l, const kvi_manifest_store *store)
     l->sst.columns = l->store.columns;
 }
 
-const uint8_t *kvi_lsm_store_id(const kvi_lsm *l)
-{
-    return l->store.id;
-}
-
 uint8_t kvi_lsm_layout(const kvi_lsm *l)
 {
     return l->store.layout;
