@@ -50,7 +50,6 @@ int64_t kvi_api_expiry_ms(const kvi_api_store *s, const kvi_request *q);
 /** Initializes a request of any kind, with the fields of op that all kinds use. */
 void kvi_api_request_init_empty(kvi_request *q, const kv *db, enum kvi_request_call call,
                                 const kv_op *op, const kvi_mem *mem);
-void kvi_api_request_deinit(kvi_request *q);
 
 /** The values that a result shows. Their bytes are in the object of the request, or in `merged`. */
 typedef struct kvi_api_answer {

@@ -46,7 +46,7 @@ static int delete_range(const kv *db, tag_range range, const kv_op *op, kv_resul
     kvi_api_request_run(db->store, &q);
     err = kvi_api_request_code(&q);
     kvi_api_placed_fill_acks(&q, result);
-    kvi_api_request_deinit(&q);
+    kvi_request_deinit(&q);
     return err;
 }
 
@@ -267,7 +267,7 @@ static int commit(kv_batch *b, const kv_op *op, kv_result *result)
     kvi_api_owner_call_run(b->object.store, &waited.owner_call, batch_begin);
     err = kvi_api_request_code(&waited.request);
     kvi_api_placed_fill_acks(&waited.request, result);
-    kvi_api_request_deinit(&waited.request);
+    kvi_request_deinit(&waited.request);
     return err;
 }
 

@@ -13,7 +13,7 @@ static int placed_call_init(kvi_api_submitted *call)
 
 static void placed_call_deinit(kvi_api_submitted *call)
 {
-    kvi_api_request_deinit(&call->placed.request);
+    kvi_request_deinit(&call->placed.request);
 }
 
 static bool placed_enqueue(kvi_api_store *s, kvi_api_submitted *call)

@@ -63,7 +63,7 @@ static bool window_refill(window *w, kvi_request *q)
         if (w->err)
             (void)snprintf(w->detail, sizeof w->detail, "%s", kvi_error_detail());
     }
-    kvi_api_request_deinit(q);
+    kvi_request_deinit(q);
     return window_take(w, q);
 }
 
@@ -214,7 +214,7 @@ static int run_into(kv *db, const kvi_api_key_op *ask, kv_result *result)
     kvi_api_request_init(&q, db, ask, result);
     kvi_api_request_run(db->store, &q);
     err = kvi_api_placed_fill_result(db, ask, &q, result);
-    kvi_api_request_deinit(&q);
+    kvi_request_deinit(&q);
     return err;
 }
 

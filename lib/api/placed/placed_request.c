@@ -76,14 +76,6 @@ void kvi_api_request_init(kvi_request *q, const kv *db, const kvi_api_key_op *as
     kvi_api_request_init_zeroed(q, db, ask, result);
 }
 
-void kvi_api_request_deinit(kvi_request *q)
-{
-    kvi_buf_deinit(&q->object);
-    kvi_buf_deinit(&q->sealed);
-    kvi_buf_deinit(&q->entries);
-    kvi_buf_deinit(&q->resume);
-}
-
 int64_t kvi_api_expiry_ms(const kvi_api_store *s, const kvi_request *q)
 {
     return q->judged ? INT64_MIN : kvi_node_stats_cluster_ms(&s->figures, s->env.clock);
@@ -298,23 +290,15 @@ int kvi_api_placed_show(const kv *db, const kvi_api_key_op *ask, const kvi_reque
     return err;
 }
 
-static void swap(kvi_buf *a, kvi_buf *b)
-{
-    kvi_buf t = *a;
-
-    *a = *b;
-    *b = t;
-}
-
 /** Moves the values that the result shows from a and q into its own memory, and the old ones to a
  *  and q, which free them. */
 static void keep_values(kvi_request *q, kvi_api_answer *a, kv_result *result)
 {
     struct kv_result_private *held = result->held;
 
-    swap(&held->object, &q->object);
-    swap(&held->values, &a->values);
-    swap(&held->copy, &a->merged);
+    kvi_buf_swap(&held->object, &q->object);
+    kvi_buf_swap(&held->values, &a->values);
+    kvi_buf_swap(&held->copy, &a->merged);
     if (a->count == 1) {
         held->shown = a->first;
         result->values = &held->shown;
@@ -333,7 +317,7 @@ int kvi_api_placed_fill_result(const kv *db, const kvi_api_key_op *ask, kvi_requ
     if (a.shown)
         keep_values(q, &a, result);
     if (a.shown || err == KV_OK)
-        swap(&result->held->sealed, &q->sealed);
+        kvi_buf_swap(&result->held->sealed, &q->sealed);
     kvi_api_answer_deinit(&a);
     return err;
 }

@@ -98,14 +98,6 @@ static void request_init(range_delete *d, kvi_request *q, enum kvi_request_call 
     kvi_list_init(&q->link);
 }
 
-static void request_deinit(kvi_request *q)
-{
-    kvi_buf_deinit(&q->object);
-    kvi_buf_deinit(&q->sealed);
-    kvi_buf_deinit(&q->entries);
-    kvi_buf_deinit(&q->resume);
-}
-
 /* Refuses the options that a delete would refuse, also if the range has no key. That needs the ring
  * document, so a node that has just started can tell only after the first page. */
 static void check_options(range_delete *d)
@@ -244,7 +236,7 @@ static void page_read(kvi_request *page)
         err = d->job.cluster->ring ? take_keys(d) : kvi_preflist_not_serving_error(d->job.cluster);
     if (err)
         fail(d, err, page->err ? page->detail : kvi_error_detail());
-    request_deinit(page);
+    kvi_request_deinit(page);
     set_charge(d, sizeof *d + d->keys.cap + d->after.cap + d->until.cap);
     stop_reading(d);
     end_request(d);
@@ -291,7 +283,7 @@ static void last_read(kvi_request *last)
         fail(d, err, kvi_error_detail());
     if (!last->err && !last->more && last->entry_count == 0)
         d->page.more = false; /* the rest of the range has no value */
-    request_deinit(last);
+    kvi_request_deinit(last);
     stop_reading(d);
     end_request(d);
 }
@@ -375,7 +367,7 @@ static void deleted(kvi_request *q)
         d->completed++;
     else
         fail(d, q->err, q->detail);
-    request_deinit(q);
+    kvi_request_deinit(q);
 }
 
 static void begin_deletes(range_delete *d)
