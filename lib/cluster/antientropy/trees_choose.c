@@ -50,10 +50,10 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
 
 /* Returns true if the summary of a keyspace has to be built. Gives the keyspace slots instead if it
  * has outgrown the summary, or if it had slots in the last session, which a resume position `slot`
- * above 1 shows. */
+ * above 0 shows. */
 static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, uint32_t slot, bool verifies)
 {
-    bool wants_slots = kvi_trees_wants_slots(space) || (slot > 1 && !space->whole.known);
+    bool wants_slots = kvi_trees_wants_slots(space) || (slot > 0 && !space->whole.known);
 
     if (verifies)
         return is_due(&space->whole, true);
