@@ -38,9 +38,9 @@ int kvt_await_entry(kvt_awaited *a, kv_iter *it, uint8_t call, kv_entry *e);
 void kvt_awaited_clear(kvt_awaited *a);
 
 /** A callback for kv_submit() that stores the code of the request in the int at user. */
-static inline void kvt_keep_code(void *user, uint64_t ticket, int err, const kv_result *result)
+static inline void kvt_keep_code(void *user, uint64_t id, int err, const kv_result *result)
 {
-    (void)ticket, (void)result;
+    (void)id, (void)result;
     *(int *)user = err;
 }
 
