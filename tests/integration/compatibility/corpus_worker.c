@@ -19,7 +19,7 @@
 #include <sys/stat.h>
 
 #include "api/store.h"
-#include "cluster/node/node.h"
+#include "cluster/node/impl.h"
 #include "integration/compatibility/corpus.h"
 #include "sim/engine/scene.h"
 #include "sim/sim_cluster.h"
@@ -319,23 +319,67 @@ static void make_encrypted_columns(const char *dir)
     make_upgraded(dir, CORPUS_KEY);
 }
 
-/** Declares the last of three nodes lost, and removes all nodes except the first. */
+/** Creates the keyspace "spared" with two replicas. In the mask of a loss, it has the same bit as
+ *  the default keyspace. */
+static void create_spared(kv *db)
+{
+    const kv_policy policy = {.size = sizeof policy, .n = 2};
+
+    for (;;) {
+        kv *space;
+        uint64_t bit;
+
+        corpus_check(kv_space(db, "spared", &policy, &space), "space");
+        bit = kvi_wire_loss_bit(space->space);
+        corpus_check(kv_close(space), "close");
+        if (bit == kvi_wire_loss_bit(db->space))
+            return;
+        corpus_check(kv_space_drop(db, "spared"), "drop");
+    }
+}
+
+/** Declares the last of three nodes lost, removes all nodes except the first, and then leaves
+ *  "spared" one replica. */
 static void lose_and_shrink(kv_sim *sim, kv *db, const uint64_t ids[3])
 {
+    const kv_policy one = {.size = sizeof one, .n = 1};
     const kv_ring_change changes[] = {
         {.size = sizeof *changes, .what = KV_RING_REMOVE, .node = ids[1]},
-        {.size = sizeof *changes, .what = KV_RING_REMOVE, .node = ids[2]}};
-    kv_plan plan = {.size = sizeof plan, .changes = changes, .change_count = 2};
+        {.size = sizeof *changes, .what = KV_RING_REMOVE, .node = ids[2]},
+        {.size = sizeof *changes, .what = KV_RING_POLICY, .space = "spared", .policy = &one}};
 
     kv_sim_run(sim, 20 * KVI_SECOND_NS);
     corpus_check(kv_ring_lose(db, ids[2], NULL), "lose");
-    corpus_check(kv_ring_plan(db, &plan, NULL), "plan");
-    corpus_check(kv_ring_commit(db, &plan, NULL), "commit");
-    kv_sim_run(sim, 60 * KVI_SECOND_NS);
+    for (size_t i = 0; i < 3; i += 2) {
+        kv_plan plan = {.size = sizeof plan, .changes = &changes[i], .change_count = i ? 1 : 2};
+
+        corpus_check(kv_ring_plan(db, &plan, NULL), "plan");
+        corpus_check(kv_ring_commit(db, &plan, NULL), "commit");
+        kv_sim_run(sim, 60 * KVI_SECOND_NS);
+    }
+}
+
+/** Runs a node that has just been opened until its scrubber has begun a pass, and closes it before
+ *  the pass ends. Writes the scrubber's table, last table and block to dir/scrubber. */
+static void close_while_scrubbing(kv_sim *sim, kv *db, const char *dir)
+{
+    const kvi_lsm_scrubber *at = &db->store->node->scrub.reached;
+    FILE *f = corpus_new_file(dir, "scrubber");
+
+    for (unsigned ms = 0; at->table == 0; ms++) {
+        if (ms == 60000)
+            corpus_fail(dir, "the scrubber was never seen within a pass");
+        kv_sim_run(sim, KVI_MS_NS);
+    }
+    fprintf(f, "%u %u %u\n", (unsigned)at->table, (unsigned)at->last_table, (unsigned)at->block);
+    if (fclose(f) != 0)
+        corpus_fail(dir, strerror(errno));
+    corpus_check(kv_close(db), "close");
 }
 
 /** Makes the last node of a cluster with one replica, which has lost a third of its partitions.
- *  dir/loss has their number, and the time of the loss in ms. */
+ *  dir/loss has their number, and the time of the loss in ms. The record of the loss has an
+ *  exception for "spared", and the node has saved the positions of its scans. */
 static void make_after_loss(const char *dir)
 {
     static const char *const seeds[] = {"m0"};
@@ -361,6 +405,7 @@ static void make_after_loss(const char *dir)
     }
     for (const char *key = "abcdefghijkl"; *key; key++)
         corpus_check(kv_put(db[0], key, 1, "value", 5, NULL, NULL), "put");
+    create_spared(db[0]);
     corpus_check(kv_close(db[2]), "close");
     lose_and_shrink(sim, db[0], ids);
     corpus_check(kv_ring_redundancy(db[0], NULL, 0, NULL, &r, &(size_t){1}), "redundancy");
@@ -371,6 +416,9 @@ static void make_after_loss(const char *dir)
     corpus_check(kv_flush(db[0]), "flush");
     corpus_check(kv_close(db[1]), "close");
     corpus_check(kv_close(db[0]), "close");
+    o = (kv_options){.size = sizeof o, .listen = "simulated", .flags = KV_MUST_EXIST};
+    corpus_check(kvi_sim_open_sized(sim, 0, &o, &plan.shape, &db[0]), "open");
+    close_while_scrubbing(sim, db[0], dir);
     end_kind(entries, sim->machines[0].env.fs, dir);
     kv_sim_free(sim);
 }
