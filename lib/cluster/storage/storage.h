@@ -159,6 +159,8 @@ static inline uint64_t kvi_storage_sync_wait_ns(const kvi_storage *s, uint64_t n
 /** Returns how long the disk has kept any request waiting. */
 static inline uint64_t kvi_storage_wait_ns(const kvi_storage *s, uint64_t now_ns)
 {
+    if (!s->syncing && !s->writing && s->disk_reads == 0)
+        return 0;
     return kvi_max_u64(kvi_storage_access_wait_ns(s, now_ns), kvi_storage_sync_wait_ns(s, now_ns));
 }
 
