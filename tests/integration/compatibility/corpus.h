@@ -29,6 +29,8 @@
  *   2-a0b5217  release 0.4.0: encrypted stores
  *   1-f10a7eb  0.5.0 as of commit f10a7eb: only a store that was upgraded to table format 2
  *   2-f10a7eb  the same, encrypted
+ *   1-5f2a592  0.5.0 as of commit 5f2a592: only a node with the positions of its background scans
+ *              (repair/scrub.h), and with an exception in its record of a loss
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
@@ -78,7 +80,7 @@ static inline bool corpus_is_addition(const char *format)
 {
     return strcmp(format, "1-c0ca89e") == 0 || strcmp(format, "1-4bc6dd9") == 0 ||
            strcmp(format, "1-2fb6dfa") == 0 || strcmp(format, "1-f10a7eb") == 0 ||
-           strncmp(format, "2-", 2) == 0;
+           strcmp(format, "1-5f2a592") == 0 || strncmp(format, "2-", 2) == 0;
 }
 
 /** Joins dir and name to a path of CORPUS_PATH_MAX bytes. */

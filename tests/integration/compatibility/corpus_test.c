@@ -17,6 +17,8 @@
 
 #include <kv.h>
 
+#include "api/store.h"
+#include "cluster/node/impl.h"
 #include "engine/crypt/cipher.h"
 #include "engine/journal/journal_check.h"
 #include "engine/manifest/manifest_format.h"
@@ -338,6 +340,41 @@ Test(s7, stores_of_each_format, TAGS(clock))
 
     (void)corpus_each(CORPUS, try_format, &has_ours);
     cr_assert(has_ours, "there are none of format %u: run make corpus", KVI_CURRENT_FORMAT);
+}
+
+/* Only the exception in its record tells the node that "spared", which has one replica now, had two
+ * at the time of the loss. */
+Test(s7, a_node_keeps_its_scan_position_and_the_exception_to_its_loss, TAGS(clock))
+{
+    kv_options o = {.size = sizeof o, .flags = KV_MUST_EXIST, .mode = KV_STEPPED};
+    kv_redundancy r[2] = {KV_REDUNDANCY_INIT, KV_REDUNDANCY_INIT};
+    const kvi_lsm_scrubber *at;
+    path store, list, copy;
+    kvi_buf listed;
+    char *rest;
+    kv *db;
+
+    NEEDS_CLUSTER();
+    corpus_join(place, CORPUS, "1-5f2a592/after-loss");
+    corpus_join(store, place, "store");
+    corpus_join(list, place, "scrubber");
+    corpus_read_file(list, &listed);
+    OK(kvi_buf_append(&listed, "", 1));
+    kvt_tmpdir(copy, sizeof copy);
+    (void)corpus_each(store, copy_file, copy);
+    OK(kv_open(copy, &o, &db));
+    at = &db->store->node->scrub.reached;
+    cr_assert_gt(at->table, 0, "%s has forgotten the position of its scrubber", place);
+    cr_assert_eq(at->table, strtoull((const char *)listed.data, &rest, 10));
+    cr_assert_eq(at->last_table, strtoull(rest, &rest, 10));
+    cr_assert_eq(at->block, strtoull(rest, NULL, 10));
+    OK(kv_ring_redundancy(db, NULL, 0, NULL, r, &(size_t){2}));
+    cr_assert_gt(r[0].last_loss_ms, 0, "%s has forgotten its loss", place);
+    cr_assert_str_eq(r[1].name, "spared");
+    cr_assert_eq(r[1].last_loss_ms, 0, "%s reports the loss for the wrong keyspace", place);
+    OK(kv_close(db));
+    kvi_buf_deinit(&listed);
+    kvt_rmtree(copy);
 }
 
 /* --- newer formats ------------------------------------------------------------------------ */
