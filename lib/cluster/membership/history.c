@@ -158,8 +158,8 @@ bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char
         *answer_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
         if (m->ring)
             kvi_peers_send_urgent(m->local->peers, address, 0, NULL);
-        else if (verdict == KVI_TRAIL_UNKNOWN)
-            kvi_local_send_join(m->local, address);
+        else if (verdict == KVI_TRAIL_UNKNOWN) /* a later session may be in another cluster */
+            kvi_local_send_join_to(m->local, address, h->from_session_id);
     }
     return true;
 }

@@ -415,3 +415,58 @@ Test(c1, odd_disasters)
 {
     run_half(1);
 }
+
+/* Of three members, m0 is lost, and m1 starts from a backup that lacks the last ring documents. It
+ * asks to join until m2 goes on alone, while messages of m2's old session are still in flight. */
+static void go_on_beside_a_copy(uint64_t wait_ns)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+    kv_sim_network far = KV_SIM_NETWORK_INIT;
+    run r = {.d = {.seed = kvt_env_u64("SEED", 1), .n = 3, .joined = 3}, .witness = 2};
+    disaster *d = &r.d;
+    uint64_t lost[2];
+
+    o.seed = d->seed;
+    o.machines = DISASTER_CLIENT + 1;
+    DISASTER_OK(d, kv_sim_new(&o, &d->sim));
+    kvt_rng_init(&d->rng, d->seed);
+    c1_keys_begin(d->seed);
+    for (unsigned i = 0; i < d->joined; i++)
+        (void)snprintf(d->machines[i].address, sizeof d->machines[i].address, "m%u", i % 10);
+    for (unsigned i = 0; i < d->joined; i++) {
+        d->machines[i].has_seeds = i > 0;
+        disaster_start(d, i);
+    }
+    kv_sim_run(d->sim, 30 * SECOND);
+    DISASTER_OK(d, kv_checkpoint(d->machines[1].db, "backup"));
+    DISASTER_OK(d, kv_sim_copy_disk(d->sim, 1, DISASTER_NODES + 1));
+    while (d->spaces < DISASTER_SPACES)
+        DISASTER_OK(d, kv_close(disaster_space(d->machines[2].db, d->spaces++)));
+    for (unsigned i = 0; i < 2; i++) {
+        lost[i] = kvi_node_id(disaster_node(d->machines[i].db));
+        disaster_stop(d, i);
+    }
+    far.delay_min_ns = far.delay_max_ns = 100 * KVI_MS_NS;
+    DISASTER_OK(d, kv_sim_set_network(d->sim, &far));
+    DISASTER_OK(d, kv_sim_restore(d->sim, DISASTER_NODES + 1, "backup", 1));
+    disaster_start(d, 1);
+    kv_sim_run(d->sim, 30 * SECOND);
+    for (unsigned i = 0; i < 2; i++)
+        cr_assert_eq(kv_ring_lose(d->machines[2].db, lost[i], NULL), KV_EUNAVAILABLE);
+    kv_sim_run(d->sim, wait_ns);
+    disaster_stop(d, 2);
+    d->machines[2].flags = KV_RESTORED;
+    disaster_start(d, 2);
+    kv_sim_run(d->sim, 10 * SECOND);
+    judge_members(&r);
+    for (unsigned i = 0; i < d->joined; i++)
+        disaster_stop(d, i);
+    kv_sim_free(d->sim);
+    kvt_secrecy_end();
+}
+
+Test(c1, survivor_admits_no_copy_whenever_it_goes_on)
+{
+    for (uint64_t wait_ns = 0; wait_ns < 5 * SECOND; wait_ns += 100 * KVI_MS_NS)
+        go_on_beside_a_copy(wait_ns);
+}
