@@ -9,6 +9,7 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "cluster/replica/key.h"
+#include "sim/sim_cluster.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
@@ -488,6 +489,16 @@ bool c1_has_orphans(kvi_node *n)
     return found;
 }
 
+/* The search takes none of the disk's time. It is repeated more often than a slow disk could serve
+ * it, so the node would never get to delete what it finds. */
+static bool keeps_orphans(const c1_changes *x, unsigned i)
+{
+    bool found = c1_has_orphans(node_of(x, i));
+
+    (void)kvi_sim_fs_take_traffic(x->cluster->sim->machines[i].env.fs);
+    return found;
+}
+
 /* Returns what is wrong with a machine at the end; NULL: nothing. */
 static const char *fault_of(const c1_changes *x, unsigned i, const kvi_ring *ring)
 {
@@ -551,7 +562,7 @@ bool c1_changes_settled(c1_changes *x, char *why, size_t size)
         return false;
     }
     for (unsigned i = 0; i < x->cluster->plan->machines; i++)
-        if (c1_has_orphans(node_of(x, i))) {
+        if (keeps_orphans(x, i)) {
             (void)snprintf(why, size, "machine %u keeps what others own", i);
             return false;
         }
