@@ -1,12 +1,21 @@
 /*
  * TREE and DIGESTS: with these requests another node finds out where its objects differ from those
- * of this replica (exchange.h). No state is kept between requests.
+ * of this replica (exchange.h). Nothing is kept of a request after its answer.
+ *
+ * DIGESTS requests take turns at the disk. One that waits, and that its sender no longer repeats,
+ * is dropped unread; to a sender that still wants it, that is a lost message. Otherwise a slow disk
+ * would work only for exchanges that have given up, and each new one would time out behind them.
  */
 #include "cluster/antientropy/exchange.h"
 #include "cluster/port/background.h"
 #include "cluster/replica/digests.h"
 #include "cluster/replica/key.h"
+#include "cluster/replica/page_request.h"
 #include "system/base/error.h"
+
+#define READS_MAX    4u /* most pages of digests that are being read for other nodes */
+/* Twice the longest pause between the copies of a request (exchange_request.c). */
+#define ABANDONED_NS (16 * KVI_EXCHANGE_RESEND_NS)
 
 /* --- TREE ------------------------------------------------------------------------------------ */
 
@@ -65,9 +74,13 @@ void kvi_answer_tree(kvi_replica *r, kvi_trees *trees, uint64_t from, const kvi_
 /* --- DIGESTS --------------------------------------------------------------------------------- */
 
 typedef struct digests_job {
+    kvi_page_request request;
     kvi_replica *replica;
-    uint64_t from, id;
+    bool reading;
+    uint64_t seed;
+    kvi_wire_digests asked; /* its key_after points to `key` */
     kvi_digests digests;
+    uint8_t key[];
 } digests_job;
 
 static void answer_digests(kvi_replica *r, uint64_t to, uint64_t id, int err,
@@ -88,23 +101,69 @@ static void free_job(digests_job *job)
 {
     kvi_replica *r = job->replica;
 
-    r->jobs--;
+    kvi_page_request_end(r, &job->request);
     kvi_digests_deinit(&job->digests);
     kvi_mem_free(r->mem, job);
+}
+
+static int read_page(digests_job *job)
+{
+    const kvi_wire_digests *m = &job->asked;
+    kvi_replica *r = job->replica;
+    uint32_t limit = m->limit;
+
+    /* Shorten the page on a congested link. A new node asks for its first page before it has
+     * noticed the congestion. */
+    if (kvi_background_is_congested(r->cluster))
+        limit = (uint32_t)kvi_min_u64(limit, kvi_exchange_page_keys(r->cluster, job->request.from));
+    job->reading = true;
+    return kvi_digests_read(&job->digests, r->effects, job->seed, m->space, m->token_from,
+                            m->key_after, m->token_to, limit);
+}
+
+/* Drops or starts the oldest waiting requests, up to the first one that has to wait further. */
+static void take_turns(kvi_replica *r)
+{
+    unsigned reads = 0;
+    kvi_list *next;
+
+    for (kvi_list *l = r->scans.next; l != &r->scans; l = next) {
+        kvi_page_request *q = KVI_CONTAINER_OF(l, kvi_page_request, link);
+        digests_job *job;
+        int err;
+
+        next = l->next;
+        if (q->kind != KVI_WIRE_DIGESTS)
+            continue;
+        job = KVI_CONTAINER_OF(q, digests_job, request);
+        if (job->reading) {
+            reads++;
+        } else if (r->cluster->now_ns - q->asked_ns > ABANDONED_NS) {
+            free_job(job);
+        } else if (reads == READS_MAX) {
+            return;
+        } else if ((err = read_page(job)) != KV_OK) {
+            answer_digests(r, q->from, q->id, err, NULL);
+            free_job(job);
+        } else {
+            reads++;
+        }
+    }
 }
 
 static void digests_read(kvi_digests *d)
 {
     digests_job *job = KVI_CONTAINER_OF(d, digests_job, digests);
+    kvi_replica *r = job->replica;
 
-    answer_digests(job->replica, job->from, job->id, d->err, d);
+    answer_digests(r, job->request.from, job->request.id, d->err, d);
     free_job(job);
+    take_turns(r);
 }
 
-static int begin_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m)
+static int queue_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m)
 {
     int err = kvi_answer_check_ready(r);
-    uint32_t limit = m->limit;
     digests_job *job;
 
     if (err)
@@ -112,30 +171,27 @@ static int begin_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *
     if (!kvi_key_holds_data(m->space) || m->limit == 0)
         return kvi_error_set(KV_EINVAL,
                              "a DIGESTS request names no data keyspace, or asks for no keys");
-    job = kvi_mem_zalloc(r->mem, 1, sizeof *job);
+    job = kvi_mem_zalloc(r->mem, 1, sizeof *job + m->key_after.len);
     if (!job)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a DIGESTS request");
-    r->jobs++;
+    kvi_page_request_begin(r, &job->request, KVI_WIRE_DIGESTS, from, m->id);
     job->replica = r;
-    job->from = from;
-    job->id = m->id;
+    job->seed = kvi_digests_seed(r->cluster->ring);
+    job->asked = *m;
+    job->asked.key_after.data = job->key;
+    if (m->key_after.len > 0)
+        memcpy(job->key, m->key_after.data, m->key_after.len);
     kvi_digests_init(&job->digests, r->mem, r->budget);
     job->digests.done = digests_read;
-    /* Shorten the page on a congested link. A new node asks for its first page before it has
-     * noticed the congestion. */
-    if (kvi_background_is_congested(r->cluster))
-        limit = (uint32_t)kvi_min_u64(limit, kvi_exchange_page_keys(r->cluster, from));
-    err = kvi_digests_read(&job->digests, r->effects, kvi_digests_seed(r->cluster->ring), m->space,
-                           m->token_from, m->key_after, m->token_to, limit);
-    if (err)
-        free_job(job);
-    return err;
+    return KV_OK;
 }
 
 void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m)
 {
-    int err = begin_digests(r, from, m);
+    int err = kvi_page_request_renew(r, KVI_WIRE_DIGESTS, from, m->id) ? KV_OK
+                                                                       : queue_digests(r, from, m);
 
     if (err)
         answer_digests(r, from, m->id, err, NULL);
+    take_turns(r);
 }

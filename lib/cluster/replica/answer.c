@@ -5,7 +5,7 @@
 #include "cluster/port/story.h"
 #include "cluster/replica/cut_off.h"
 #include "cluster/replica/key.h"
-#include "cluster/replica/replica.h"
+#include "cluster/replica/page_request.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 
@@ -24,9 +24,9 @@ typedef struct read_job {
 } read_job;
 
 typedef struct scan_job {
-    kvi_list link; /* in kvi_replica.scans */
+    kvi_page_request request;
     kvi_replica *replica;
-    uint64_t from, id, generation;
+    uint64_t generation;
     uint32_t space;
     kvi_pager pager;
     kvi_buf entries; /* the encoded entries of the answer */
@@ -198,8 +198,7 @@ void kvi_answer_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
 
 static void free_scan(scan_job *job)
 {
-    job->replica->jobs--;
-    kvi_list_remove(&job->link);
+    kvi_page_request_end(job->replica, &job->request);
     kvi_pager_deinit(&job->pager);
     kvi_buf_deinit(&job->entries);
     kvi_mem_free(job->replica->mem, job);
@@ -269,14 +268,14 @@ static void scan_done(kvi_store_scan *scan)
     if (!err && !scan->visit)
         err = put_page(job);
     if (err) {
-        refuse_scan(r, job->from, job->id, err);
+        refuse_scan(r, job->request.from, job->request.id, err);
     } else {
-        m.u.scan_answer.id = job->id;
+        m.u.scan_answer.id = job->request.id;
         m.u.scan_answer.more = job->more;
         m.u.scan_answer.generation = job->generation;
         m.u.scan_answer.holes = scan->holes;
         m.u.scan_answer.items = (kvi_wire_items){job->count, kvi_buf_slice(&job->entries)};
-        r->effects->ops->send(r->effects, job->from, &m);
+        r->effects->ops->send(r->effects, job->request.from, &m);
     }
     free_scan(job);
 }
@@ -297,11 +296,8 @@ static int begin_scan(kvi_replica *r, uint64_t from, const kvi_wire_scan *m)
     job = kvi_mem_zalloc(r->mem, 1, sizeof *job);
     if (!job)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a SCAN request");
-    r->jobs++;
-    kvi_list_push_back(&r->scans, &job->link);
+    kvi_page_request_begin(r, &job->request, KVI_WIRE_SCAN, from, m->id);
     job->replica = r;
-    job->from = from;
-    job->id = m->id;
     job->space = m->space;
     job->generation = kvi_generations_own_between(&r->generations, m->token_from, m->token_to);
     kvi_pager_init(&job->pager, r->mem);
@@ -321,20 +317,10 @@ static int begin_scan(kvi_replica *r, uint64_t from, const kvi_wire_scan *m)
     return KV_OK;
 }
 
-static bool is_scanning(const kvi_replica *r, uint64_t from, uint64_t id)
-{
-    KVI_LIST_EACH(link, &r->scans) {
-        const scan_job *job = KVI_CONTAINER_OF(link, scan_job, link);
-
-        if (job->from == from && job->id == id)
-            return true;
-    }
-    return false;
-}
-
 void kvi_answer_scan(kvi_replica *r, uint64_t from, const kvi_wire_scan *m)
 {
-    int err = is_scanning(r, from, m->id) ? KV_OK : begin_scan(r, from, m);
+    int err =
+        kvi_page_request_renew(r, KVI_WIRE_SCAN, from, m->id) ? KV_OK : begin_scan(r, from, m);
 
     if (err)
         refuse_scan(r, from, m->id, err);
