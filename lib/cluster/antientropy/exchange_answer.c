@@ -136,17 +136,17 @@ static void take_turns(kvi_replica *r)
         if (q->kind != KVI_WIRE_DIGESTS)
             continue;
         job = KVI_CONTAINER_OF(q, digests_job, request);
-        if (job->reading) {
-            reads++;
-        } else if (r->cluster->now_ns - q->asked_ns > ABANDONED_NS) {
+        if (!job->reading && r->cluster->now_ns - q->asked_ns > ABANDONED_NS) {
             free_job(job);
-        } else if (reads == READS_MAX) {
+            continue;
+        }
+        if (!job->reading && reads == READS_MAX)
             return;
-        } else if ((err = read_page(job)) != KV_OK) {
+        err = job->reading ? KV_OK : read_page(job);
+        reads += !err;
+        if (err) {
             answer_digests(r, q->from, q->id, err, NULL);
             free_job(job);
-        } else {
-            reads++;
         }
     }
 }
