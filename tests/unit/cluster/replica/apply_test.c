@@ -261,6 +261,26 @@ APPLY_TEST(objects_beyond_their_share_of_the_memory_are_refused)
     kvi_buf_deinit(&a);
 }
 
+/* Objects of all these lengths fit into the share at least twice. */
+APPLY_TEST(backlog_of_hints_or_repairs_leaves_room_for_a_write)
+{
+    enum { LEN_MAX = 40000, BUDGET = 20 * LEN_MAX };
+    static const uint8_t FLAGS[] = {KVI_WIRE_APPLY_HANDOFF, KVI_WIRE_APPLY_REPAIR};
+    static char value[LEN_MAX + 1];
+
+    t.r->replica.budget = BUDGET;
+    for (size_t len = LEN_MAX / 10; len <= LEN_MAX; len += LEN_MAX / 10) {
+        kvi_buf a = kvt_object(&t, false, 9, len, memset(value, 'v', len));
+
+        for (size_t f = 0; f < sizeof FLAGS; f++) {
+            while (!kvt_ack(&t, kvt_apply(&t, K, &a, 0, FLAGS[f], KV_DISK)))
+                ;
+            cr_assert_eq(kvt_applied(&t, K, &a, 0)->err, KV_OK, "values of %zu bytes", len);
+        }
+        kvi_buf_deinit(&a);
+    }
+}
+
 /* Returns how many objects the replica takes while no write completes. */
 static unsigned taken_at_once(const char *value)
 {
