@@ -39,14 +39,33 @@ void c1_ranges_init(c1_ranges *x, c1_oracle *oracle, uint64_t seed)
 
 /* --- requests --------------------------------------------------------------------------------- */
 
+/* Marks the acknowledged puts that a successful range delete must have read. */
+static void mark_deleted(const c1_range_op *range)
+{
+    c1_ranges *x = range->all;
+
+    for (c1_range_op *put = x->ops; put < range; put++)
+        if (!put->deletes && put->strong == range->strong && put->from >= range->from &&
+            put->from < range->to && put->err == KV_OK && put->end > 0 && put->end < range->begin &&
+            (put->strong || c1_oracle_overlaps(x->oracle, &range->quorums, &put->quorums)))
+            put->deleted = true;
+}
+
 static void ended(void *user, uint64_t ticket, int err, const kv_result *result)
 {
     c1_range_op *op = user;
 
-    (void)ticket, (void)result;
+    (void)ticket;
     op->end = ++op->all->now;
     op->err = err;
     op->all->running--;
+    if (err)
+        return;
+    op->quorums.primaries = result->primaries;
+    c1_oracle_set_quorums(op->all->oracle, &op->quorums);
+    op->quorums.begin_ns = UINT64_MAX; /* so a later crash without a log excuses no missed put */
+    if (op->deletes)
+        mark_deleted(op);
 }
 
 static int submit(c1_range_op *op)
@@ -58,6 +77,8 @@ static int submit(c1_range_op *op)
     int err;
 
     o.timeout_ms = (uint32_t)c1_between(&op->all->rng, 300, 3000);
+    op->quorums = (c1_op){.asked_w = o.w, .begin_ns = kv_sim_now(op->all->oracle->cluster->sim)};
+    c1_oracle_set_quorums(op->all->oracle, &op->quorums);
     range.from = name_of(from, op->from);
     range.to = name_of(to, op->to);
     q.call = op->deletes ? KV_REQUEST_BATCH : KV_REQUEST_PUT;
@@ -104,25 +125,28 @@ void c1_ranges_step(c1_ranges *x)
 
 /* What the requests that were not refused say about a key. 0: there is no such request. */
 typedef struct key_history {
-    uint32_t good_begin[2]; /* of the last put and of the last range delete that succeeded */
-    uint32_t last_end[2];   /* of the puts and of the range deletes; UINT32_MAX: still open */
+    uint32_t put_begin;  /* of the last put that succeeded */
+    uint32_t delete_end; /* the latest end of a range delete; UINT32_MAX: it may win at any time */
+    unsigned puts, deleted_puts;
 } key_history;
 
 static key_history history_of(const c1_ranges *x, bool strong, unsigned key)
 {
     bool stamps = !strong && x->oracle->cluster->plan->lww;
-    key_history h = {{0}, {0}};
+    key_history h = {0};
 
     for (const c1_range_op *op = x->ops; op < x->ops + x->count; op++) {
-        uint32_t end = (op->deletes ? stamps : op->err != KV_OK) ? UINT32_MAX : op->end;
+        uint32_t end = stamps ? UINT32_MAX : op->end;
 
         if (op->strong != strong || key < op->from || key >= op->to ||
             (op->err != KV_OK && op->err != KV_EUNCERTAIN))
             continue;
-        if (op->err == KV_OK)
-            h.good_begin[op->deletes] = op->begin;
-        if (end > h.last_end[op->deletes])
-            h.last_end[op->deletes] = end;
+        if (!op->deletes && op->err == KV_OK)
+            h.put_begin = op->begin;
+        if (op->deletes && end > h.delete_end)
+            h.delete_end = end;
+        h.puts += !op->deletes;
+        h.deleted_puts += op->deleted;
     }
     return h;
 }
@@ -147,8 +171,8 @@ static int read_key(c1_ranges *x, bool strong, unsigned key)
 static void judge_key(c1_ranges *x, bool strong, unsigned key)
 {
     key_history h = history_of(x, strong, key);
-    bool kept = h.good_begin[0] > h.last_end[1];                      /* put after all deletes */
-    bool gone = h.last_end[0] > 0 && h.good_begin[1] > h.last_end[0]; /* deleted after all puts */
+    bool kept = h.put_begin > h.delete_end;
+    bool gone = h.puts > 0 && h.deleted_puts == h.puts;
     int err = kept || gone ? read_key(x, strong, key) : KV_OK;
 
     x->oracle->cluster->judged[C1_COUNT_RANGE_KEPT] += kept;

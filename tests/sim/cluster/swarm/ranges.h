@@ -7,8 +7,9 @@
  * 1. A key has a value if a put was acknowledged that began after the end of each range delete of
  *    the key that was not refused. So a range delete keeps to its bounds, and one that is uncertain
  *    deletes no later version. With last-write-wins, the key must be outside all such ranges.
- * 2. A key has no value if a range delete succeeded that began after the acknowledgement of each
- *    put of the key that was not refused.
+ * 2. A key has no value if each of its puts that was not refused was acknowledged before the start
+ *    of a successful range delete that must have read it. In the default keyspace, that needs their
+ *    primaries to overlap (oracle.h): the puts ask for a majority, but the keyspace's r may be 1.
  */
 #ifndef KVT_SIM_C1_RANGES_H
 #define KVT_SIM_C1_RANGES_H
@@ -24,6 +25,8 @@ typedef struct c1_range_op {
     unsigned from, to;
     uint32_t begin, end; /* in events of these requests; end 0: in progress */
     int err;
+    c1_op quorums;    /* has only the fields that c1_oracle_overlaps() needs */
+    bool deleted;     /* a successful range delete must have read this put */
     kv *const *space; /* the handle at its machine, which is NULL while that is down */
     uint64_t ticket;
 } c1_range_op;
