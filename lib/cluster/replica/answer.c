@@ -4,6 +4,7 @@
  */
 #include "cluster/port/story.h"
 #include "cluster/replica/cut_off.h"
+#include "cluster/replica/incomplete.h"
 #include "cluster/replica/key.h"
 #include "cluster/replica/page_request.h"
 #include "system/base/check.h"
@@ -118,7 +119,7 @@ static void read_done(kvi_store_read *read)
     } else if (!err && found.len == 0) {
         err = kvi_error_set(KV_ECORRUPT, "an object in the store is empty");
     }
-    if (!err && kvi_cluster_refuses_puts(job->replica->cluster))
+    if (!err && kvi_replica_is_incomplete(job->replica->cluster, job->space))
         warn_reader(job);
     answer_read(job->replica, job->from, job->id, err, job->digest, job->generation, found,
                 found.len > 0 || kvi_cluster_holds(job->replica->cluster, job->space, job->token));

@@ -2,6 +2,7 @@
  * Records what each replica of a read has answered, and whether that is complete; see read.h.
  */
 #include "cluster/coordinator/read/read.h"
+#include "cluster/replica/incomplete.h"
 
 static inline void take_failure(kvi_reader *r, kvi_read_replica *p, int err)
 {
@@ -76,7 +77,7 @@ void kvi_reader_take_own(kvi_reader *r)
 
     r->heard = true;
     note_time(r, p);
-    if (kvi_cluster_refuses_puts(r->job.cluster))
+    if (kvi_replica_is_incomplete(r->job.cluster, r->space))
         kvi_reader_take_warning(r, p);
     if (r->read.err == KV_ENOTFOUND)
         take_nothing(p, kvi_cluster_holds(r->job.cluster, r->space, r->preflist.token));
