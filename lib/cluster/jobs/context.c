@@ -6,7 +6,6 @@
 #include "cluster/replica/key.h"
 #include "cluster/vclock/context.h"
 
-/* Builds the physical key, to which a context is bound. */
 static int physical_of(const kvi_jobs *jobs, uint32_t space, kvi_slice key, kvi_buf *out)
 {
     return kvi_key_data(out, space, kvi_ring_token(jobs->cluster->ring, key), key);

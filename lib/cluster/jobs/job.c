@@ -137,7 +137,7 @@ void kvi_jobs_wake_all(kvi_jobs *jobs)
         kvi_job_wake(KVI_CONTAINER_OF(n, kvi_job, link), jobs->cluster->now_ns);
 }
 
-/* Returns true if a request failed because of its timeout: its own, or the earlier one that its
+/* Returns true if a request has used up its timeout, or the slightly shorter timeout that its
  * coordinator was given. */
 static bool is_late(const kvi_jobs *jobs, const kvi_request *request)
 {
@@ -146,8 +146,8 @@ static bool is_late(const kvi_jobs *jobs, const kvi_request *request)
     return spent >= request->timeout_ns - kvi_request_margin(request->timeout_ns);
 }
 
-/* Returns true if the answer must wait until other nodes have confirmed the time, because a value
- * in it may have expired. */
+/* Returns true if the answer must wait until this node has checked its clock against other nodes,
+ * because a value in the answer may have expired. */
 static bool waits_for_time(const kvi_jobs *jobs, const kvi_request *request)
 {
     return request->timed && !jobs->closing && jobs->cluster->now_ns < jobs->cluster->time_ns;

@@ -3,9 +3,9 @@
  * state machine. The table of jobs runs them, and hands their results to the clients.
  *
  * 1. A job runs when it is due, when a message with its id arrives, or when an effect that it
- *    requested completes. It is due at once when it begins and when the ring or the reachability of
- *    members changes. It then evaluates its whole situation again. So no job runs inside a call of
- *    another module, and begin calls no callback.
+ *    requested completes. It is due at once when it begins, and when the ring or the reachability
+ *    of members changes. It then evaluates its whole situation again. These events only schedule
+ *    the job, so it never runs inside a call of another module, and beginning it calls no callback.
  * 2. Ids are counted from a random start and never reused. An answer whose id is unknown is late,
  *    and is dropped.
  * 3. A job is freed when it has answered, has nothing more to do, and no pending effect points to
@@ -61,8 +61,8 @@ struct kvi_job {
     size_t backlog_bytes; /* memory held in the backlog; 0: the job has not entered it */
 };
 
-/** The jobs that continue after they have answered, oldest first, except hurried ones
- *  (backlog.c). */
+/** The jobs that continue after they have answered, oldest first. A job is removed when it is told
+ *  to stop waiting for other nodes (kvi_job.hurried, backlog.c). */
 typedef struct kvi_backlog {
     kvi_list jobs;
     size_t count, bytes;
@@ -108,7 +108,7 @@ struct kvi_jobs {
     uint32_t waiting; /* number of waiters in all queues */
     uint64_t last_turn;
     size_t answer_bytes;    /* the usual size of the object that a get returns */
-    size_t touched_bytes;   /* the usual size of the value that a touch writes again */
+    size_t touched_bytes;   /* the usual size of the value that kv_touch() rewrites */
     uint64_t stuck_poll_ns; /* private to admission.c */
     bool closing;
     const char *gone; /* NULL, or why the node has stopped without being closed; borrowed */
@@ -128,7 +128,7 @@ uint64_t kvi_jobs_deadline(const kvi_jobs *jobs);
 /** Adds a new job, which is due at once. KV_ENOMEM. KV_EBUSY: `counted` is set, and
  *  KVI_REQUESTS_MAX counted jobs are already running. */
 int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool counted) KVI_NODISCARD;
-/** Returns KV_EBUSY, because there are KVI_REQUESTS_MAX requests. */
+/** Sets the error detail for reaching KVI_REQUESTS_MAX, and returns KV_EBUSY. */
 int kvi_jobs_full_error(void) KVI_NODISCARD;
 /** Removes the job, so that nothing finds it any more. The caller frees its memory. */
 void kvi_job_end(kvi_job *job);
@@ -157,8 +157,8 @@ static inline size_t kvi_jobs_share(const kvi_jobs *jobs)
 {
     return jobs->budget->limit / KVI_JOBS_BUDGET_DIVISOR;
 }
-/** Returns true if the caller of a job has no space for results. The job then reads nothing, and
- *  kvi_coordinator_resume() makes it due again. result_space may be NULL. */
+/** Pauses the job and returns true if its caller has no space for results. A paused job must read
+ *  nothing until kvi_coordinator_resume() wakes it. result_space may be NULL. */
 static inline bool kvi_job_pauses(kvi_job *job, const _Atomic ptrdiff_t *result_space)
 {
     return job->paused = result_space && *result_space <= 0;
@@ -191,7 +191,7 @@ static inline const char *kvi_job_name(const kvi_job *job, uint64_t node)
 void kvi_job_count(kvi_job *job);
 /** Gives a job that receives messages a new id. KV_ENOMEM. */
 int kvi_job_renew_id(kvi_job *job) KVI_NODISCARD;
-/** Returns the job's id without its flag. The result grows with each id that is assigned. */
+/** Returns the job's id without KVI_BACKGROUND_ID. A later id gives a higher result. */
 static inline uint64_t kvi_job_order(const kvi_job *job)
 {
     return job->id & ~KVI_BACKGROUND_ID;
@@ -201,8 +201,7 @@ void kvi_jobs_wake_all(kvi_jobs *jobs);
 /** Adds a job that continues after its answer to the backlog, with the memory that it holds. Called
  *  once for a job. */
 void kvi_backlog_enter(kvi_job *job, size_t bytes);
-/** Removes a job from the backlog, unless it has not entered or is hurried. kvi_job_end() calls
- *  it. */
+/** Removes a job from the backlog, if it is still there. kvi_job_end() calls this. */
 void kvi_backlog_leave(kvi_job *job);
 
 /** Ends a request with err, copies this thread's error detail into it on failure, and schedules the

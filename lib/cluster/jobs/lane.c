@@ -4,9 +4,9 @@
 #include "cluster/jobs/lane.h"
 
 #define GROWTH_MAX  4u
-/* The target queueing time is the timeout divided by TARGET_PART. With fewer requests in flight,
- * the divisor falls to FEW_PART, which it reaches at FEW requests. A few large requests can then
- * keep several links busy, and origins get similar shares. */
+/* Requests may queue for 1/TARGET_PART of their timeout. As fewer are in flight, that fraction
+ * grows, up to 1/FEW_PART at FEW requests. The longer time lets a few large requests keep several
+ * links busy, and lets an origin with a small window catch up with the others. */
 #define TARGET_PART 20
 #define FEW_PART    8
 #define FEW         4

@@ -1,22 +1,22 @@
 /*
- * The lane: the requests that this node, their origin, has in flight. Its window limits their
- * weight, which is their bytes and KVI_LANE_REQUEST_BYTES for each. The lane looks only at how long
+ * The lane: the requests that this node, their origin, has in flight. Its window limits their total
+ * weight. A request weighs its bytes plus KVI_LANE_REQUEST_BYTES. The lane looks only at how long
  * requests take, so it does not matter whether a link, a processor or a disk is the limit.
  *
  * 1. A round ends when all requests that were in flight at its beginning have ended. Its latency is
- *    the mean of their latencies, each weighted by itself, so that quick requests hide no queue.
+ *    sum(latency^2) / sum(latency), so that quick requests do not hide a queue.
  * 2. After a round, the window becomes the weight that would take the target time (Little's law).
  *    It changes at most fourfold, and grows only while requests wait. A round shows a sudden drop
- *    in capacity late, so no request begins while one has taken twice the target time.
- * 3. The target is a small part of the timeout, plus twice the base: the round trip of idle links,
- *    or the time of a few requests if that is longer. So the slowest part of the cluster is never
- *    idle, and what is sent ends long before its timeout.
+ *    in capacity late, so admission pauses while the oldest request exceeds twice the target time.
+ * 3. The target time is a small part of the timeout, plus twice the *base latency*: the round trip
+ *    of idle links, or the latency with few requests in flight if that is longer. This keeps the
+ *    slowest part of the cluster busy, and yet lets requests end long before their timeout.
  * 4. A long queue in a link shows that the link is saturated. A round then lasts at least the
  *    target time, and the window grows only by a quarter. Without such a queue, slow requests may
  *    be due to a failure, so the window does not fall below its initial size.
- * 5. Thousands of requests push each other out of the CPU caches. So more than a few hundred are in
- *    flight only while that makes them little slower, or the base is long.
- * 6. The window and the base start again after a few seconds without use (base/recent.h).
+ * 5. Thousands of requests evict each other from the CPU caches. So the window exceeds a few
+ *    hundred requests only while that adds little latency, or the base latency is long.
+ * 6. The window and the base latency are reset after a few seconds without use (base/recent.h).
  *
  * Pure. Times are monotonic.
  */
@@ -64,8 +64,8 @@ struct kvi_lane {
     uint64_t weights[KVI_LANE_KINDS];
     uint64_t aside; /* the total weight of the requests that are set aside */
     uint64_t window, target_ns;
-    uint64_t base_ns;  /* the latency with few requests in flight; 0 after a link has had a queue */
-    kvi_recent queued; /* true if a request has recently ended while a link had a long queue */
+    uint64_t base_ns;      /* the latency with few requests in flight; 0 after a link had a queue */
+    kvi_recent queued;     /* true if a request has recently ended while a link had a long queue */
     kvi_recent many_ns;    /* the lowest recent latency with a few hundred requests in flight */
     kvi_recent used;       /* the greatest recent weight in flight */
     kvi_recent longest_ns; /* the highest recent latency of a completed request */

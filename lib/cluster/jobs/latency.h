@@ -1,11 +1,11 @@
 /*
- * How long a node takes for one kind of request: its longest answer of the last few seconds
- * (base/recent.h). So a request notices when a replica is slower than usual, and asks another one.
+ * The latency of a node for one kind of request: the maximum of the last few seconds
+ * (base/recent.h). A request uses it to notice an unusually slow replica, and asks another one.
  *
- * The answer of a late node mostly arrives after its request has ended, and is dropped unseen. So
- * that node counts as taking twice as long as it was awaited, like a retransmission timeout.
+ * The answer of a late node mostly arrives after its request has ended, and so yields no sample.
+ * Twice the time waited is recorded instead, like the backoff of a retransmission timeout.
  *
- * Pure. Each peer has its own, and so has this node's replica. Zeroed, it has no sample.
+ * Pure. Each peer has its own kvi_latency, and so has this node. A zeroed one has no sample.
  */
 #ifndef KVI_JOBS_LATENCY_H
 #define KVI_JOBS_LATENCY_H

@@ -4,12 +4,12 @@
  * 1. The order is: this node, the nodes of its zone, the others. Nodes of the same rank keep the
  *    order of the preference list, which spreads the load.
  * 2. The *delay* of a node is its latency for reads (latency.h). Without samples it is its round
- *    trip, so a node that is no longer asked gets another chance. That of this node is at least the
+ *    trip, so a node that is no longer asked gets another chance. This node's delay is at least the
  *    time for which its disk has been stalled.
- * 3. A node is passed over if its delay exceeds twice that of another one by a margin. The margin
- *    is wider for this node and its zone, because other zones cost more.
+ * 3. A node is skipped if its delay exceeds twice the lowest delay plus a margin. The margin is
+ *    wider for this node and its zone, because reads from other zones cost more.
  * 4. A replica is late if it takes longer than it usually does, and longer than its own round trip.
- *    One in this node's zone gets at least that wider margin.
+ *    A replica in this node's zone is awaited for at least the wider margin of rule 3.
  *
  * Lookups only. Thread: the node's owner.
  */

@@ -4,7 +4,7 @@
 #include "cluster/jobs/peer.h"
 
 #define JAMMED_NS (450 * KVI_MS_NS) /* the least extra delay of a jammed link */
-#define NARROWER  4u /* a link that is more than this many times slower is not jammed */
+#define NARROWER  4u /* a link with under 1/NARROWER of another's bandwidth is not jammed */
 
 void kvi_jobs_peers_deinit(kvi_jobs *jobs)
 {
@@ -27,7 +27,6 @@ KVI_COLD static kvi_jobs_peer *add(kvi_jobs *jobs, uint64_t node)
         kvi_mem_free(jobs->mem, p);
         return NULL;
     }
-    /* Sequence numbers start at random, so that they differ from those of an earlier session. */
     p->next_seq = p->least_seq = (kvi_rng_next(&jobs->cluster->rng) >> 2) + 1;
     kvi_map_init(&p->forwards, jobs->mem);
     return p;
@@ -107,8 +106,8 @@ void kvi_jobs_peer_tried(kvi_jobs *jobs, uint64_t node)
 }
 
 /* Returns the round trip to a node, plus the time for the large messages of other requests that are
- * queued for it. These count only if the node responds: messages to a failed node pile up too, but
- * waiting for them would not help. */
+ * queued for it. These messages count only if the node responds: messages to a failed node pile up
+ * too, but waiting for them would not help. */
 static uint64_t delay_ns(const kvi_cluster *c, uint64_t node, size_t own_bytes)
 {
     size_t bytes = c->backlog_bytes && c->responds && c->responds(c->user, node)

@@ -74,7 +74,8 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
 
 void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist)
 {
-    /* A preference list of bounded length is the same for every n. */
+    /* Use the maximum n for a preference list of bounded length: it must be the same for every
+     * n. */
     bool bounded = kvi_preference_is_bounded(cluster->ring);
 
     preflist->token = token;
@@ -110,8 +111,8 @@ static void add_holder(kvi_preflist *preflist, uint64_t node)
     preflist->lists[at] |= KVI_PREFLIST_OTHER;
 }
 
-/* Removes fallback replicas that are leaving the ring: they would have to deliver their hints
- * first. */
+/* Removes fallback replicas that are leaving the ring, because new hints would delay their
+ * departure. */
 static void drop_leaving(const kvi_cluster *cluster, kvi_preflist *preflist)
 {
     unsigned kept = preflist->holders;
@@ -122,8 +123,8 @@ static void drop_leaving(const kvi_cluster *cluster, kvi_preflist *preflist)
     preflist->count = (uint8_t)kept;
 }
 
-/* Removes lost primaries as long as w others remain in each list, so that no write waits for them
- * or keeps hints for them. */
+/* Removes lost primaries as long as w others remain in each ring document, so that no write waits
+ * for a lost node or keeps hints for it. */
 static void drop_lost(const kvi_cluster *cluster, kvi_preflist *preflist)
 {
     unsigned reads = preflist->n, others = preflist->other_n, i = 0;
@@ -181,11 +182,10 @@ unsigned kvi_preflist_next_reachable(const kvi_cluster *cluster, const kvi_prefl
 
 #define LISTS 2u
 
-/* Numbers of nodes that pass a test. */
 typedef struct census {
     unsigned primaries[LISTS];
     unsigned others;
-    unsigned away; /* nodes that are primaries by both documents and fail the test */
+    unsigned away; /* nodes that fail the test, and are both old and new primaries */
 } census;
 
 static census take_census(const kvi_cluster *cluster, const kvi_preflist *preflist,
@@ -219,7 +219,8 @@ bool kvi_preflist_is_enough(const kvi_cluster *cluster, const kvi_preflist *pref
     c.others = fallbacks ? c.others + more : 0;
     for (unsigned l = 0; l < LISTS; l++)
         lacks[l] = wanted[l] > c.primaries[l] ? wanted[l] - c.primaries[l] : 0;
-    /* A fallback replica counts for both quorums if it replaces a primary of both documents. */
+    /* A ring change needs a quorum of the old primaries and one of the new. A fallback replica
+     * counts for both quorums if it replaces a node that is both an old and a new primary. */
     return lacks[0] + lacks[1] <= c.others + kvi_min_size(c.away, kvi_min_size(lacks[0], lacks[1]));
 }
 

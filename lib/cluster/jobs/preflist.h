@@ -7,8 +7,8 @@
 
 #include "cluster/port/cluster.h"
 
-/* While the ring changes, there are two ring documents. These bits say in which of them a node is a
- * primary: the one that reads use, or the other one. */
+/* While the ring changes, the current ring document and its target each name primaries. Reads use
+ * one of the two documents. These bits say in which of them a node is a primary. */
 enum { KVI_PREFLIST_READS = 1u << 0, KVI_PREFLIST_OTHER = 1u << 1 };
 
 /** The preference list of a key: its primaries, then the fallback replicas, with the quorums. It
@@ -19,9 +19,9 @@ typedef struct kvi_preflist {
     uint8_t r, w;  /* the read and write quorums, as numbers of replicas */
     uint8_t n;     /* the first n nodes are the primaries */
     uint8_t count; /* number of nodes: primaries and fallback replicas */
-    /* For a write: n and w in the document that reads do not use; 0: the ring is not changing. */
+    /* For a write during a ring change: n and w of the document that reads do not use; else 0. */
     uint8_t other_n, other_w;
-    /* The number of nodes that are primaries in either document. They come first in `nodes`. */
+    /* Number of primaries, old or new during a ring change. They come first in `nodes`. */
     uint8_t holders;
     uint8_t lists[KVI_RING_HOLDERS_MAX]; /* the KVI_PREFLIST_… bits of each holder */
     uint64_t nodes[KVI_RING_LIST_MAX + KVI_RING_N_MAX];
@@ -38,8 +38,9 @@ void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist 
  *  larger read quorum. r: the request's read quorum. */
 bool kvi_preflist_has_moved(const kvi_cluster *cluster, uint32_t space, uint8_t r,
                             const kvi_preflist *old);
-/** Extends the list for a write: adds the primaries of the other document, and removes fallback
- *  replicas that are leaving the ring. Removes lost primaries, too, as long as w others remain. */
+/** Extends the list for a write: during a ring change, adds the primaries of the document that
+ *  reads do not use, and removes fallback replicas that are leaving the ring. Removes lost
+ *  primaries, too, as long as w others remain. */
 void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *preflist);
 
 /** Returns the index of the first reachable node, starting at `from`; preflist->count: none. */
@@ -57,16 +58,17 @@ static inline unsigned kvi_preflist_index(const kvi_preflist *preflist, uint64_t
 
 typedef bool kvi_node_test(const kvi_cluster *cluster, uint64_t node);
 
-/** Returns true if the nodes that pass `test` reach the write quorum of both ring documents. If
- *  `fallbacks` is set, fallback replicas count too, including `more` that are not in the list. */
+/** Returns true if the nodes that pass `test` form a write quorum: during a ring change, both the
+ *  old and the new one. If `fallbacks` is set, fallback replicas count too. `more` is the number of
+ *  further fallback replicas that are not in the list. */
 bool kvi_preflist_is_enough(const kvi_cluster *cluster, const kvi_preflist *preflist,
                             bool fallbacks, unsigned more, kvi_node_test *test);
 /** Returns KV_EUNAVAILABLE if too few nodes are alive for the write quorum. The list must have been
  *  extended by kvi_preflist_add_fallbacks(). */
 int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                  uint32_t flags) KVI_NODISCARD;
-/** Returns KV_EUNAVAILABLE, and has the dead replicas pinged. The detail says how many are dead,
- *  and that the quorum `name` ("r" or "w") needs `wanted` replicas. */
+/** Returns KV_EUNAVAILABLE, and asks gossip to ping the dead replicas. The detail says how many are
+ *  dead, and that the quorum `name` ("r" or "w") needs `wanted` replicas. */
 int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                    const char *name, unsigned wanted) KVI_NODISCARD;
 /** Returns KV_EUNAVAILABLE. The detail says why the cluster does not serve. */
