@@ -147,7 +147,6 @@ static scoreboard *make(kvi_dedup *r, uint64_t origin, uint64_t session_id, uint
     return b;
 }
 
-/* Raises the top of the scoreboard to seq. The new numbers are unseen. */
 static void rise(scoreboard *b, uint64_t seq)
 {
     if (seq - b->top >= KVI_DEDUP_NUMBERS) {

@@ -5,14 +5,14 @@
  *
  * 1. A sequence number is NEW once: when it is first checked while within the scoreboard, whose top
  *    is the highest number checked so far. After that it is SEEN.
- * 2. Nothing is known of numbers BELOW the scoreboard, so these writes must not be executed. The
- *    origin keeps fewer than KVI_DEDUP_NUMBERS numbers in use, so it no longer waits for any write
- *    below the scoreboard.
- * 3. A scoreboard is dropped only if there are KVI_DEDUP_ORIGINS and a new one is needed. That is
- *    the one unused for the longest time, and only if that is at least KVI_DEDUP_QUIET_NS.
+ * 2. Nothing is known of numbers BELOW the scoreboard, so these writes must not be executed. No
+ *    origin still waits for such a write, because the numbers that it has in use span no more than
+ *    the scoreboard's size.
+ * 3. A scoreboard is evicted only when KVI_DEDUP_ORIGINS exist and a new one is needed. The victim
+ *    is the least recently used one, provided that it has been idle for KVI_DEDUP_QUIET_NS.
  *    Otherwise writes of the new origin are refused (BELOW).
- * 4. At most KVI_DEDUP_ANSWERS answers with KVI_DEDUP_BYTES bytes are kept. The oldest are
- *    dropped first. That is safe: a later repetition gets no answer.
+ * 4. At most KVI_DEDUP_ANSWERS answers with KVI_DEDUP_BYTES bytes are kept. The oldest are dropped
+ *    first. That is safe: a later retransmission is then neither executed nor answered.
  *
  * Pure, except that it allocates memory. Used by the coordinator.
  */

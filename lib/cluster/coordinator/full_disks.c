@@ -73,8 +73,8 @@ void kvi_full_disks_suspect(kvi_full_disks *d, uint64_t node)
 
     if (disk && !disk->suspect) {
         set_suspect(d, disk, true);
-        /* Forget the node's last answer, which reported free space. Together with the suspect flag,
-         * it would now count as "full" and refuse a put. */
+        /* Forget the node's last answer, which reported free space. count_answers() takes a suspect
+         * with a recent answer for full, so that answer could now refuse a put. */
         disk->answer = 0;
     }
 }
@@ -170,7 +170,8 @@ static unsigned usable_count(const kvi_disk_put *put)
     return put->flags & KV_PRIMARIES_ONLY ? put->preflist->holders : put->preflist->count;
 }
 
-/* Returns how many nodes can confirm the put for one list of primaries. */
+/* Returns how many nodes outside the mask `full` can acknowledge the put. `list` is the
+ * KVI_PREFLIST_… bit of the primaries to count, with the fallback replicas for the dead ones. */
 static unsigned count_able(const kvi_disk_put *put, uint32_t full, unsigned list)
 {
     const kvi_preflist *p = put->preflist;

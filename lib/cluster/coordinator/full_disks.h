@@ -7,8 +7,9 @@
  * 1. A node is a *suspect* from when it has failed to store a write until it says that it has
  *    space. If the other nodes suffice for a put, the put goes on at once.
  * 2. Otherwise the put is *checked*: its nodes are asked with DISK. Only answers that arrive after
- *    the check has begun count. So no put is refused for a disk that was full earlier.
- * 3. A node answers by a trial: a write that the engine admits like a put, and that leaves no key.
+ *    the check has begun count. So outdated reports never refuse a put.
+ * 3. A node finds its answer by a *trial*: a write that the engine admits like a put, and that
+ *    leaves no key.
  * 4. A put is refused if w cannot be reached without the full nodes. Fallback replicas count for
  *    dead primaries, but not for full ones, which they never replace (write_replicate.h, 6).
  * 5. A node that does not answer in time, or whose version does not know DISK, counts as having
@@ -41,7 +42,7 @@ typedef struct kvi_full_disks {
     kvi_store_write trial;
 } kvi_full_disks;
 
-/** The check whether enough disks have space for one put. The owner zeroes it before use. */
+/** The state of one put's check for disk space. The owner zeroes it before use. */
 typedef struct kvi_disk_check {
     kvi_job *job;      /* the job to wake when a node answers; NULL: no check is in progress */
     kvi_list link;     /* in kvi_full_disks.checks */
@@ -50,7 +51,6 @@ typedef struct kvi_disk_check {
     bool rejected;     /* set by the owner: the witnesses have failed to store the put */
 } kvi_disk_check;
 
-/** Describes the put for which disk space is checked. */
 typedef struct kvi_disk_put {
     kvi_job *job;
     const kvi_preflist *preflist;
@@ -67,7 +67,6 @@ void kvi_full_disks_deinit(kvi_full_disks *d);
 void kvi_full_disks_suspect(kvi_full_disks *d, uint64_t node);
 bool kvi_full_disks_is_suspect(const kvi_full_disks *d, uint64_t node);
 
-/** Handles a DISK message. */
 void kvi_full_disks_receive(kvi_full_disks *d, uint64_t from, const kvi_wire_disk *m);
 
 /** Begins or continues the check of disk space for a put. KV_OK: the put may go on. KVI_PENDING:

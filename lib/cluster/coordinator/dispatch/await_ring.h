@@ -1,6 +1,6 @@
 /*
- * Waits until this node has a ring document, and, as a client, the states of the members. For
- * kv_wait_cluster().
+ * Implements kv_wait_cluster(): waits until this node has a ring document. A client also waits
+ * until it knows the states of the members.
  *
  * The node's owner thread.
  */

@@ -9,7 +9,6 @@
 #include "cluster/vclock/object.h"
 #include "system/base/error.h"
 
-/* The request to one node. */
 typedef struct question {
     bool answered;
     kvi_retry resend; /* counts the requests since the node last became reachable */
@@ -81,7 +80,6 @@ static int describe(const kvi_jobs *jobs, uint32_t space, kvi_slice encoded, kvi
     return err;
 }
 
-/* Takes the answer of a node: its object, KV_ENOTFOUND, or an error. */
 static void take(explainer *x, unsigned i, int err, kvi_slice encoded)
 {
     kvi_explained *replica = &x->ask->replicas[i];
@@ -167,7 +165,6 @@ static void send(explainer *x, uint64_t node)
     jobs->effects->ops->send(jobs->effects, node, &m);
 }
 
-/* Sends a request, or repeats it. */
 static void put_question(explainer *x, unsigned i)
 {
     const kvi_cluster *cluster = x->job.cluster;

@@ -4,9 +4,9 @@
  *
  * 1. The nodes are the primaries, in the order of the ring, and the same number of fallback
  *    replicas that would be used first, if there are as many.
- * 2. Each reachable node is asked for the whole object, also this one. Slow nodes are waited for
- *    until the timeout. Unreachable ones are not, unless they return meanwhile; their answer counts
- *    if it arrives.
+ * 2. Each reachable node, including this one, is asked for the whole object. The request waits for
+ *    slow nodes until its timeout. It does not wait for an unreachable node, unless that node
+ *    returns meanwhile. Any answer that arrives in time counts.
  * 3. The request has no side effects: it repairs nothing and updates no latency. Unlike a get, it
  *    does not make a new cluster start serving.
  *

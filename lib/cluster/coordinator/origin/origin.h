@@ -1,12 +1,12 @@
 /*
  * A client's write at its origin, the node where the client is. Shared by the origin*.c files.
  *
- *   origin.c            the way of the write, from top to bottom. Only it changes the state
+ *   origin.c            the steps of the write, in order. Only this file changes the state
  *   origin_choice.c     chooses the node that coordinates the write
- *   origin_direct.c     decides whether this node does that in place of the first primary
+ *   origin_direct.c     decides whether this node coordinates in place of the first primary
  *   origin_witnesses.c  chooses the witnesses
  *   origin_forward.c    sends the write to another node that coordinates it
- *   origin_claim.c      asks the witnesses if that node is slow or has failed
+ *   origin_claim.c      asks the witnesses if the coordinator is slow or has failed
  */
 #ifndef KVI_COORDINATOR_ORIGIN_H
 #define KVI_COORDINATOR_ORIGIN_H
@@ -57,8 +57,8 @@ typedef struct kvi_origin_job {
     unsigned failures;
     int refusal;     /* error of the last refusal; its detail is in the request */
     kvi_job *writer; /* in state LOCAL: the job that coordinates the write here */
-    /** The write was withdrawn from this node's coordinator because the local disk is stalled. That
-     *  happens only once: if no other node takes the write, it returns and stays here. */
+    /** The write was withdrawn from the local writer job because this node's disk is stalled. That
+     *  happens only once: if no other node takes the write, this node coordinates it after all. */
     bool taken_back;
 
     /* The state of a direct write (origin_direct.c): */
@@ -79,15 +79,15 @@ typedef struct kvi_origin_job {
     uint64_t witness_wait_ns;
     kvi_wire_write_id write; /* identifies the write for the witnesses */
     kvi_list numbered;       /* in kvi_coordinator.numbered, by write.number */
-    bool kept; /* the write is left to its coordinator permanently: no other node gets it */
-    uint64_t overdue_ns; /* when the answer became overdue; valid only if after sent_ns */
-    uint64_t claim_ns;   /* when the witnesses are asked, or asked again */
-    kvi_route finisher;  /* a witness that has taken the write and now replicates it */
+    bool kept;               /* the write must never be retried at another coordinator */
+    uint64_t overdue_ns;     /* when the answer became overdue; valid only if after sent_ns */
+    uint64_t claim_ns;       /* when the witnesses are asked, or asked again */
+    kvi_route finisher;      /* a witness that has taken the write and now replicates it */
     /** The job that finishes the write, if this node is the witness that does so. */
     kvi_job *finishes;
     unsigned finishers; /* number of witnesses that were asked to finish the write */
-    /* When to ask the next witness to finish the write. The pause doubles, because a write that
-     * needs longer than the pause would never be finished. */
+    /* When to ask the next witness to finish the write. The pause doubles each time, so that it
+     * eventually exceeds the time that a witness needs. */
     kvi_retry finish;
 } kvi_origin_job;
 
@@ -106,10 +106,10 @@ bool kvi_origin_should_forward(const kvi_origin_job *o, const kvi_preflist *pref
 
 /* origin_direct.c */
 
-/** Returns true if this node is to coordinate the write in place of `first`, which is then its only
- *  witness. */
+/** Returns true if this node is to coordinate the write in place of the primary `first`. That
+ *  primary then becomes the write's only witness. */
 bool kvi_origin_go_direct(kvi_origin_job *o, const kvi_preflist *preflist, uint64_t first);
-/** Records that a direct write was refused, so that it and later writes of its keys are
+/** Records that a direct write was refused, so that this write and later writes of its keys are
  *  forwarded. */
 void kvi_origin_end_direct(kvi_origin_job *o);
 /** Removes the write from kvi_coordinator.contended. Called when the write ends. */
@@ -122,18 +122,17 @@ void kvi_origin_fill_forward(const kvi_origin_job *o, kvi_wire_forward *f);
 /** Sends the write to o->to. KVI_AGAIN: no sequence number is free, and the job is woken later.
  *  KV_EUNAVAILABLE, without a detail: the node cannot be reached. KV_ENOMEM. */
 int kvi_origin_forward(kvi_origin_job *o) KVI_NODISCARD;
-/** Sends the write again if that is due, and has the job woken for the next time. */
+/** Retransmits the write if that is due, and schedules the job for the next retransmission. */
 void kvi_origin_resend(kvi_origin_job *o);
 /** Assigns a sequence number for the node of a route. KVI_AGAIN: too many are in use there.
  *  KV_ENOMEM. */
 int kvi_route_open(kvi_origin_job *o, kvi_route *route) KVI_NODISCARD;
 void kvi_route_close(kvi_route *route);
-/** Returns when to check again on a large write that is still in transit to its coordinator. The
- *  result allows for about as much time again, in which the coordinator offers it to the
- *  witnesses. */
+/** Returns when to check again on a large write that is still in transit to its coordinator. This
+ *  includes time for the coordinator to transmit the write to the witnesses. */
 uint64_t kvi_origin_after_transit(const kvi_origin_job *o, uint64_t pause_ns);
-/** Returns true if the node has restarted, or was unreachable for KVI_ORIGIN_LOST_NS. The delay is
- *  needed because the answer may be on its way, or a suspicion may be refuted. */
+/** Returns true if the node has restarted, or was unreachable for KVI_ORIGIN_LOST_NS. That grace
+ *  period lets an answer in transit arrive, or the node refute a suspicion. */
 bool kvi_origin_is_lost(const kvi_origin_job *o, uint64_t node, uint64_t session_id,
                         uint64_t *lost_ns);
 
@@ -159,8 +158,8 @@ enum kvi_claim_result {
 /** Returns true if the coordinator of a forwarded write is overdue or gone, so that the witnesses
  *  must be asked. */
 bool kvi_origin_must_claim(kvi_origin_job *o);
-/** Asks the witnesses whether they have taken the write, and tells one that has to finish it. If
- *  that witness is this node, finished_here is called with o and the outcome. */
+/** Asks the witnesses whether they have taken the write. If one has, asks it to finish the write.
+ *  If that witness is this node, finished_here is called with o and the outcome. */
 enum kvi_claim_result kvi_origin_claim(kvi_origin_job *o, kvi_write_outcome_fn *finished_here)
     KVI_NODISCARD;
 void kvi_origin_claimed(kvi_origin_job *o, uint64_t from, const kvi_wire_claim_answer *answer);

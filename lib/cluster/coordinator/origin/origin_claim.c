@@ -2,10 +2,10 @@
  * Claims: asks the witnesses of a client's write what has become of it, when its coordinator is
  * slow or has failed; see origin.h.
  *
- * Each witness is asked whether it has taken the write. One that has is told to finish it. If all
- * promise never to take it, nothing was written and nothing ever will be, so another node gets the
- * write, under a new number. A write that was left to its coordinator (kept) is never given to
- * another node.
+ * Each witness is asked whether it has taken the write. If one has, it is told to finish the write.
+ * If all promise never to take it, nothing was written and nothing ever will be, so another node
+ * gets the write, under a new number. The exception is a write that the origin has promised not to
+ * retry elsewhere (`kept`).
  */
 #include "cluster/coordinator/origin/origin.h"
 #include "cluster/port/background.h"
@@ -45,7 +45,7 @@ static uint64_t slow_ns(const origin *o)
 }
 
 /* Returns true if the coordinator responds, and requests are queued at other nodes but not here.
- * The write may then wait on a link between two other nodes, which this node cannot observe. */
+ * The write may then be delayed on a link between two other nodes, invisibly to this node. */
 static bool is_crowded_elsewhere(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -66,8 +66,8 @@ static uint64_t burst_bytes(const origin *o)
 }
 
 /* Returns the time to transmit the write's burst to the coordinator and on to a witness. With low
- * bandwidth that is far more than the round trips. The result is capped, because receipts detect
- * the queue that a larger write causes. */
+ * bandwidth that is far more than the round trips. The result is capped: a longer transmission
+ * shows as a queue in the link, for which queued_ns() allows. */
 static uint64_t sending_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -78,10 +78,10 @@ static uint64_t sending_ns(const origin *o)
                        KVI_ORIGIN_HEDGE_MAX_NS);
 }
 
-/* Returns the time until which the answer may still be in transit, by way of the coordinator and a
- * witness. The path between those two is assumed to be no longer than the detour through this node.
- * A claim that overtakes the offer makes the witness refuse the write, so each failed coordinator
- * doubles the wait. */
+/* Returns when the answer is expected at the latest, by way of the coordinator and a witness. The
+ * path between those two is assumed to be no longer than the detour through this node. A claim that
+ * overtakes the offer makes the witness refuse the write. The wait doubles with each failed
+ * coordinator, in case such an early claim was the cause. */
 static uint64_t way_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -136,7 +136,7 @@ bool kvi_origin_must_claim(origin *o)
         o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + KVI_ORIGIN_HEDGE_MAX_NS);
     if (now_ns >= o->claim_ns)
         o->claim_ns = queued_ns(o);
-    /* A busy coordinator is slow, but its connection is not blocked, so it may exceed the limit. */
+    /* A busy coordinator is slow, but its connection is not blocked, so allow it more time. */
     if (kvi_cluster_is_busy(jobs->cluster, o->to.node))
         limit_ns = kvi_max_u64(limit_ns, o->sent_ns + slow_ns(o));
     o->claim_ns = kvi_min_u64(o->claim_ns, limit_ns);
@@ -191,8 +191,8 @@ bool kvi_origin_keep(kvi_job *job, uint64_t from, uint64_t from_session_id, uint
         return false;
     KVI_ORIGIN_STORY(o, "leave it to %s for good", kvi_job_name(&o->job, from));
     o->kept = true;
-    /* The coordinator has reached no witness. They may have forgotten this client, so it introduces
-     * itself to them again. */
+    /* The coordinator has reached no witness, perhaps because the witnesses have forgotten this
+     * client. Make the next write introduce the client to them again. */
     for (unsigned i = 0; i < o->witness_count; i++) {
         kvi_jobs_peer *p = kvi_map_find(&o->job.jobs->peers, o->witnesses[i].node);
 
@@ -259,7 +259,7 @@ static void finish_at(origin *o, const kvi_origin_witness *w, kvi_write_outcome_
     c->jobs.effects->ops->send(c->jobs.effects, w->node, &m);
 }
 
-/* Postpones the next FINISH while the answer to the last one is not overdue. */
+/* Postpones the next FINISH until the answer to the last one is overdue. */
 static void await_finisher(origin *o)
 {
     const kvi_route *to = &o->finisher;

@@ -4,7 +4,8 @@
  * witness, and is called its arbiter.
  *
  * Writes without a context must replace each other, also if they are concurrent. Forwarding
- * achieves that because one node decides them all. Here the same node checks them all:
+ * achieves that because the first primary decides them all. With direct writes, the first primary
+ * checks them all instead:
  *
  * 1. The arbiter takes a version only if it covers all that the arbiter has stored, and if the
  *    arbiter is not offering a version of the key itself (replica/offer.c). So the version is one
@@ -18,14 +19,15 @@
  *
  * This file decides whether a write is direct:
  *
- * 4. The origin is a primary, w is more than 1, and no node has refused the write so far. Its disk
- *    does not lag (impl.h). While the ring changes, writes are direct only under overload, because
- *    forwarding sends one more copy, and all other copies over the first primary's link.
+ * 4. The origin is a primary, w is more than 1, and no node has refused the write so far. The
+ *    origin's disk does not lag (impl.h). While the ring changes, writes are direct only under
+ *    overload, where forwarding costs too much: it sends one more copy, and sends all other copies
+ *    over the first primary's link.
  * 5. A direct write that fails before anything was written is forwarded, whatever the error. So the
  *    client gets the answer of the first primary, also if the replica here is stale or damaged.
- * 6. The keys of a failed direct write are *contended*, until no forwarded write of them is left
- *    here. Further writes of such a key are forwarded at once. So they do not overtake it, and a
- *    key that several nodes write all the time costs no refused offers.
+ * 6. The keys of a failed direct write are *contended* until this node's last forwarded write of
+ *    them has ended. Further writes of such a key are forwarded at once. So they do not overtake
+ *    the failed write, and a key that several nodes write all the time costs no refused offers.
  */
 #include "cluster/coordinator/origin/origin.h"
 

@@ -148,8 +148,7 @@ static uint64_t bytes_ns(const origin *o)
 }
 
 /* Returns when the answer to the last FORWARD is overdue. Under overload, a busy coordinator may
- * delay its answer for a third of the write's timeout, to slow the origin down (write_replicate.h,
- * 7). */
+ * delay its answer by a third of the timeout, as backpressure (write_replicate.h, 7). */
 static uint64_t overdue_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;

@@ -90,8 +90,9 @@ static int position_of(kvi_iteration *it, kvi_position *out)
     return KV_OK;
 }
 
-/* Moves a position to the keys with a prefix that has a hash tag. Only the order of keys counts, as
- * the token of a bound with another tag is arbitrary. KV_ENOTFOUND: it is past these keys. */
+/* Clamps a position to the keys with the scan's prefix, which has a hash tag. Only keys are
+ * compared, because a bound with another tag has an arbitrary token. KV_ENOTFOUND: the position is
+ * past all keys with the prefix. */
 static int clamp_to_prefix(const kvi_iteration *it, kvi_position *at)
 {
     kvi_slice prefix = it->request->scan.prefix;
@@ -130,9 +131,9 @@ static int set_start(kvi_iteration *it)
 
 /* --- rounds ----------------------------------------------------------------------------------- */
 
-/* Returns the time against which the surveys judge expiry. Until this node has checked its clock,
- * an available keyspace uses 0, so that all values are returned for the caller to judge. A strong
- * keyspace uses the maximum, so that gets decide on all values with a TTL. */
+/* Returns the time against which the surveys judge expiry. Until this node has checked its clock, a
+ * KV_AP keyspace uses 0, so that all values are returned for the caller to judge. A strong keyspace
+ * uses the maximum, so that gets decide on all values with a TTL. */
 static uint64_t expiry_time_ms(const kvi_iteration *it)
 {
     const kvi_cluster *c = it->job.cluster;

@@ -14,8 +14,7 @@ typedef struct cell_census {
     uint32_t fallbacks;
     uint32_t asked, failed;
     uint32_t answered, incomplete;
-    /* In an available keyspace with an incomplete answer: the replicas whose answers must still be
-     * awaited. */
+    /* In a KV_AP keyspace, once an answer may lack writes: the replicas that must still answer. */
     uint32_t awaited;
     bool strong;
     uint32_t hoped; /* answered, or expected in time */
@@ -23,7 +22,7 @@ typedef struct cell_census {
     bool cut;       /* an answer ends before the end of the cell */
 } cell_census;
 
-/* Finds the replicas of a cell. Those of an available keyspace are one group with the quorum r. */
+/* Finds the replicas of a cell. In a KV_AP keyspace they form one group with the quorum r. */
 static void find_replicas(const kvi_iteration *it, uint64_t token, kvi_electorate *e)
 {
     const kvi_cluster *c = it->job.cluster;
@@ -41,8 +40,8 @@ static void find_replicas(const kvi_iteration *it, uint64_t token, kvi_electorat
     e->groups[0] = (kvi_paxos_group){.members = kvi_electorate_all(e), .quorum = it->preflist.r};
 }
 
-/* Returns true if it is worth waiting for a node that has not answered. `part` is that of its ask,
- * or 0 if it was not asked. */
+/* Returns true if it is worth waiting for a node that has not answered. `part` is the number of the
+ * survey sent to the node, or 0 if it was not asked. */
 static bool may_answer(const kvi_iteration *it, uint32_t part, uint64_t node)
 {
     const kvi_ask *a = part ? kvi_iteration_ask(it, part) : NULL;
@@ -56,7 +55,7 @@ static bool may_answer(const kvi_iteration *it, uint32_t part, uint64_t node)
     return kvi_node_reachable(it->job.cluster, node);
 }
 
-/* Appends the fallback replicas to the primaries of an available keyspace. */
+/* Appends the fallback replicas to the primaries of a KV_AP keyspace. */
 static void add_fallbacks(const kvi_iteration *it, uint64_t token, cell_census *n)
 {
     uint32_t primaries = kvi_electorate_all(&n->replicas);
@@ -102,7 +101,7 @@ static void count_cell(const kvi_iteration *it, uint32_t cell, cell_census *out)
 }
 
 /* Returns true if the answers of these replicas are enough for the cell. An answer that may lack
- * writes counts only if all voters answer or, in an available keyspace, all replicas that can. */
+ * writes counts only if all voters have answered, or in a KV_AP keyspace all reachable replicas. */
 static bool are_enough(const cell_census *n, uint32_t replicas)
 {
     kvi_electorate all;
@@ -135,8 +134,8 @@ static unsigned choose_replica(const kvi_iteration *it, const cell_census *n)
     return i != KVI_NEAREST_NONE ? i : kvi_nearest(it->job.jobs, e->nodes, left);
 }
 
-/* Returns the part of a node's ask that is not sent yet, and adds an ask if necessary. Returns 0 if
- * there is no memory. `fresh` maps each node to the part of its unsent ask. */
+/* Returns the part number of a node's unsent ask, and adds such an ask if necessary. Returns 0 if
+ * there is no memory. `fresh` maps each node to that number. */
 static uint32_t new_ask_of(kvi_iteration *it, kvi_map *fresh, uint64_t node, bool fallback)
 {
     uintptr_t part = (uintptr_t)kvi_map_find(fresh, node);
@@ -164,8 +163,8 @@ static int add_cell(kvi_ask *a, uint32_t cell, bool full)
     return err;
 }
 
-/* Adds a cell to the asks of as many further replicas as it needs. `fresh` has the unsent asks by
- * node (new_ask_of()), for primaries and for fallback replicas. */
+/* Asks further replicas for a cell, until enough answers are expected. fresh[0] has the unsent asks
+ * of primaries by node (new_ask_of()), and fresh[1] those of fallback replicas. */
 static int plan_cell(kvi_iteration *it, uint32_t index, cell_census *n, kvi_map fresh[2])
 {
     kvi_cell *cell = &it->cells[index];

@@ -1,6 +1,6 @@
 /*
- * The errors of a round that lacks answers, which name a node that is too old for it; see
- * iteration.h for the contract.
+ * The errors of a round that lacks answers. If a node's release is too old for the round, the error
+ * names that node; see iteration.h for the contract.
  */
 #include "cluster/coordinator/pages/iteration.h"
 #include "system/base/error.h"

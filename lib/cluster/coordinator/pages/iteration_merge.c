@@ -7,7 +7,6 @@
 #include "cluster/coordinator/pages/iteration.h"
 #include "system/base/error.h"
 
-/* The answers for one cell. */
 typedef struct cell_answers {
     kvi_ask *asks[KVI_RING_HOLDERS_MAX];
     unsigned count;
@@ -18,7 +17,6 @@ typedef struct cell_answers {
     kvi_position end;
 } cell_answers;
 
-/* What the answers say of one key. */
 typedef struct key_verdict {
     kvi_wire_finding found; /* one replica's finding, if possible one with the object */
     bool agreed;            /* all replicas have the same finding */
@@ -65,8 +63,8 @@ static bool has_head(const cell_answers *c, const kvi_ask *a)
     return a->has_head && a->head.token <= c->last;
 }
 
-/* Moves all answers past a position. Returns the one whose finding is the next in the cell; NULL:
- * none is left. */
+/* Moves all answers past a position. Returns the answer with the cell's next finding; NULL: none is
+ * left. */
 static const kvi_ask *advance(const kvi_iteration *it, const cell_answers *c, kvi_position past)
 {
     const kvi_ask *least = NULL;
@@ -142,7 +140,8 @@ static int add_dispute(kvi_iteration *it, const cell_answers *c, const kvi_wire_
 }
 
 /* Adds a key to the page if all replicas have the same object. If they differ, or none has sent the
- * object, it records a dispute, which a get resolves. Marks and agreed deletions add nothing. */
+ * object, it records a dispute, which a get resolves. A mere position or an agreed deletion adds
+ * nothing. */
 static int take_key(kvi_iteration *it, const cell_answers *c, const key_verdict *v)
 {
     const kvi_wire_finding *f = &v->found;

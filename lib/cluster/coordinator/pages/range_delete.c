@@ -1,6 +1,6 @@
 /*
- * Deletes a range of keys within a hash tag. It reads a page, deletes each key of it with the
- * context of what it has read, and goes on with the next page.
+ * Deletes a range of keys within a hash tag. It reads a page, deletes each key of the page with the
+ * context of the version read, and goes on with the next page.
  *
  *   WAITING -> READING -> DELETING -> WAITING ...
  *
@@ -9,13 +9,13 @@
  * 2. Because each delete has a context, versions that were written after the read survive. They
  *    remain as siblings or, in a strong keyspace, make the delete return KV_ECONFLICT, which is no
  *    failure here. With KV_LAST_WRITE_WINS, the stamps decide instead, as for any delete.
- * 3. The first failure ends the job. It is KV_EUNCERTAIN once a delete may have taken effect,
- *    because the other errors say that nothing was written.
+ * 3. The first failure ends the job. The result is KV_EUNCERTAIN once a delete may have taken
+ *    effect, because any other error promises that nothing was written.
  * 4. A page may hold a large value. So only READERS jobs read at a time, in the order in which they
  *    have asked, and they keep only keys and contexts.
  * 5. Before its second page, the job reads the last key in reverse, and ends the range there, so
- *    that it does not follow a writer who appends. If that read fails, as it does with replicas of
- *    older releases, the range keeps its end.
+ *    that a writer who keeps appending cannot prolong the job. If that read fails, as it does with
+ *    replicas of older releases, the range keeps its end.
  *
  * Step functions of the node's owner thread.
  */
@@ -45,7 +45,7 @@ typedef struct range_delete {
     kvi_list link;        /* in kvi_coordinator.range_readers, unless DELETING */
     uint64_t deadline_ns; /* when the wait for a turn to read times out */
     kvi_request page;
-    kvi_request last; /* reads the last key (5) */
+    kvi_request last; /* the reverse read that finds the last key of the range */
     bool asked_last;
     kvi_buf until; /* the least key above the last one */
     kvi_buf after; /* where the next page begins */
@@ -98,8 +98,9 @@ static void request_init(range_delete *d, kvi_request *q, enum kvi_request_call 
     kvi_list_init(&q->link);
 }
 
-/* Refuses the options that a delete would refuse, also if the range has no key. That needs the ring
- * document, so a node that has just started can tell only after the first page. */
+/* Refuses the options that the delete of a single key would refuse, even if the range is empty.
+ * That needs the ring document, so a node that has just started can tell only after the first
+ * page. */
 static void check_options(range_delete *d)
 {
     const kvi_cluster *c = d->job.cluster;
@@ -203,8 +204,8 @@ static int take_keys(range_delete *d)
     return err;
 }
 
-/* Returns the job's position in the queue of range deletes that read a page or wait to, capped at
- * READERS. Only the first READERS may read, which bounds the memory of pages. */
+/* Returns the job's position in the queue for reading pages, capped at READERS. Only the first
+ * READERS jobs may read, which bounds the memory of pages. */
 static unsigned place_of(const range_delete *d)
 {
     const kvi_list *at = kvi_coordinator_of(&d->job)->range_readers.next;
@@ -242,8 +243,8 @@ static void page_read(kvi_request *page)
     end_request(d);
 }
 
-/* Returns a key above which `last` has found no value; empty: it has found none. A page that has
- * passed only tombstones has no entry, so the key at which it has stopped stands in. */
+/* Returns the last key with a value that the reverse read has found. If the read has stopped after
+ * seeing only tombstones, returns the key at which it stopped. Empty: the range has no value. */
 static kvi_slice last_key_of(const kvi_request *last)
 {
     kvi_wire_items_iter it;
@@ -351,8 +352,8 @@ static void deleted(kvi_request *q)
     range_delete *d = q->user;
 
     end_request(d);
-    /* Retry a delete that was refused as busy while others of this job have completed, because it
-     * may only have waited behind them. */
+    /* Retry a delete that was refused as busy while others of this job have completed, because the
+     * cause may be only this job's own load. */
     if (q->err == KV_EBUSY && d->completed > one->completed && !d->err) {
         one->completed = d->completed;
         begin_request(d, q);

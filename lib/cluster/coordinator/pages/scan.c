@@ -22,7 +22,6 @@ static void finish(kvi_scanner *s, int err)
     kvi_request_finish(s->job.jobs, r, err);
 }
 
-/* Ends the page at the current position. */
 static void finish_here(kvi_scanner *s)
 {
     kvi_buf *resume = &s->request->resume;
@@ -203,7 +202,7 @@ static uint64_t step_page(kvi_scanner *s, kvi_replica_page *p)
 
 /* --- rounds ----------------------------------------------------------------------------------- */
 
-/* Continues after token_to, because no entry is left before it. */
+/* Moves the position past token_to, because no entry is left to read up to that token. */
 static void pass_through(kvi_scanner *s)
 {
     if (s->token_to == last_token(s)) {
@@ -216,8 +215,9 @@ static void pass_through(kvi_scanner *s)
         finish_here(s);
 }
 
-/* Counts the primaries except this node, and except those that are lost or missed: the plan that
- * replaces such a node may need the keys that this scan recovers. */
+/* Counts the other primaries that must answer. Lost or missed members are left out, or the scan
+ * could deadlock: the plan that replaces such a member may need the keys that this scan
+ * recovers. */
 static unsigned count_others(const kvi_scanner *s)
 {
     const kvi_cluster *cluster = s->job.cluster;
@@ -244,8 +244,8 @@ static void begin_round(kvi_scanner *s)
     kvi_preflist_fill(cluster, s->token, &s->preflist);
     s->token_to = partition_end(cluster->ring, s->token);
     s->token_to = kvi_min_u64(s->token_to, last_token(s));
-    /* Skip partitions that this node need not store. One that it is fetching is not skipped: keys
-     * lost here would be missing when this node becomes an owner. */
+    /* Skip partitions that this node need not store. A partition that it is fetching is scanned, or
+     * the lost keys would be missing when this node becomes its owner. */
     if (!kvi_cluster_holds(cluster, r->space, s->token)) {
         pass_through(s);
         return;
@@ -266,8 +266,8 @@ static void begin_round(kvi_scanner *s)
     s->asking = true;
 }
 
-/* Requests again the pages that must not be merged with the latest one. Returns false if there are
- * none. */
+/* Repeats the request for each page that may predate a tombstone collection which another page has
+ * seen. Returns false if there is no such page. */
 static bool ask_outdated(kvi_scanner *s)
 {
     uint64_t now_ns = s->job.cluster->now_ns;
@@ -319,7 +319,6 @@ static int check_holes(const kvi_scanner *s)
     return kvi_error_set(KV_ECORRUPT, "every other node has lost some of these keys too");
 }
 
-/* Ends a round after all replicas have answered. */
 static void end_round(kvi_scanner *s)
 {
     enum kvi_scanner_end how = KVI_SCANNER_THROUGH;

@@ -7,14 +7,14 @@
  *
  * 1. The order is (token, key). The position is just after a (token, key); an empty key stands for
  *    the position before the first key of that token.
- * 2. Each round asks all other primaries of one partition for the entries after the position. Their
- *    merged answers are complete only up to the lowest last entry of those replicas that have more.
- *    The position moves there.
- * 3. Fallback replicas are not asked: they have only what they were given, so they cannot prove
- *    that a key is missing.
+ * 2. Each round asks all other primaries of one partition for the entries after the position. A
+ *    replica may truncate its answer. The merge is complete only up to the earliest point of
+ *    truncation, and the position moves there.
+ * 3. Fallback replicas are not asked: they have only some of the writes, so they cannot prove that
+ *    a key is missing.
  * 4. Each round has its own id, so a late answer is not taken for one of another position.
- * 5. Pages that differ are merged under the same condition as the answers of a read (read.h, 5).
- *    One from before a tombstone collection is requested again.
+ * 5. Pages that differ are merged under the same condition as the answers of a read (read.h, 5). A
+ *    page from before a tombstone collection is requested again.
  */
 #ifndef KVI_COORDINATOR_SCAN_H
 #define KVI_COORDINATOR_SCAN_H
@@ -57,7 +57,6 @@ typedef struct kvi_scanner {
     int failure;
 } kvi_scanner;
 
-/** The reason why a merge has ended. */
 enum kvi_scanner_end {
     KVI_SCANNER_FRONTIER, /* the entries are complete only up to some key; the partition has more */
     KVI_SCANNER_THROUGH,  /* all entries of the round are merged */

@@ -3,7 +3,6 @@
  */
 #include "cluster/coordinator/pages/scan.h"
 
-/* An iterator over the page of one replica. */
 typedef struct cursor {
     kvi_wire_items_iter it;
     kvi_wire_entry entry;
@@ -65,7 +64,7 @@ static const cursor *least(const cursor *cursors, unsigned n)
     return best;
 }
 
-/* Notes whether each replica that has answered has the entry `at`, in the same generation. */
+/* Appends a byte to scan.unanimous: 1 if all answers have the entry `at` in the same generation. */
 static int note_unanimity(kvi_scanner *s, const cursor *cursors, const kvi_wire_entry *at)
 {
     uint8_t all = true;

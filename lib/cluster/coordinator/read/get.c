@@ -37,7 +37,6 @@ KVI_COLD static void log_answer(const kvi_cluster *cluster, const kvi_request *r
         kvi_story_tell(subject, request, 0, "answer %s", kvi_error_name(err));
 }
 
-/* Gives the request the object that was read, and its context. */
 static int take_object(kvi_request *request, const kvi_read_result *result)
 {
     const kvi_vv seen = kvi_object_borrow_context(result->merged);

@@ -172,8 +172,8 @@ typedef struct proxied {
     uint8_t key[];
 } proxied;
 
-/* Returns the key of a get in kvi_coordinator.proxied. After a collision, the later get is ignored,
- * and served when its client repeats it. */
+/* Returns the key of a get in kvi_coordinator.proxied. If two gets collide, the later one is
+ * ignored until its client retransmits it. */
 static uint64_t hash_of(uint64_t from, uint64_t id)
 {
     return kvi_mix64(from) ^ id;

@@ -1,14 +1,15 @@
 /*
  * Gets that a replica, the *proxy*, does for a client that may only read (KV_ROLE_READER). A get of
  * a strong keyspace has to propose a version if a write is in progress, or a value has expired
- * (strong/strong.h, 1 and 5). A reader must not, because it could propose any value.
+ * (strong/strong.h, 1 and 5). A read-only client must not propose, because it could then write any
+ * value.
  *
- * 1. The proxy does an ordinary get, and sends its result. That get begins after the reader's, and
- *    ends before it. So the answer of any proxy is linearizable, also that to a repetition.
- * 2. The reader asks the nearest voter of the key. If that is silent or fails, it asks the next
- *    one. It gives up when all that it can reach have failed, or its time is over.
- * 3. A proxy ignores a repetition while it does the get. Its gets wait for admission like those of
- *    its own application, which bounds their memory.
+ * 1. The proxy does an ordinary get, and sends its result. That get begins after the reader's get,
+ *    and ends before it. So every proxy's answer is linearizable, even one to a retransmission.
+ * 2. The reader asks the nearest voter of the key, and the next one if that voter is silent or
+ *    fails. The reader gives up when all reachable voters have failed, or at its timeout.
+ * 3. A proxy ignores retransmissions of a get in progress. Its gets wait for admission like those
+ *    of its own application, which bounds their memory.
  *
  * Step functions of the node's owner thread.
  */
@@ -23,7 +24,6 @@
 /** Starts a get of a read-only client, which asks a replica to do it. On failure nothing has
  *  begun. */
 int kvi_proxy_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
-/** Handles a PROXY_GET. */
 void kvi_proxy_serve(kvi_coordinator *c, uint64_t from, const kvi_wire_proxy_get *m);
 
 #endif

@@ -10,8 +10,8 @@ static inline void take_failure(kvi_reader *r, kvi_read_replica *p, int err)
     r->failure = err;
 }
 
-/* Records that a replica has no object. `owned` says that it is a primary by its own ring document.
- * If it is not, it may have deleted the object, so its answer does not count. */
+/* Records that a replica has no object. `owned` is true if the replica is a primary by its own ring
+ * document. Otherwise it may have deleted the object, so its answer does not count. */
 static void take_nothing(kvi_read_replica *p, bool owned)
 {
     p->state = KVI_REPLICA_NOTHING;

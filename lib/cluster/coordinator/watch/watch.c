@@ -19,7 +19,6 @@
 
 /* --- events ----------------------------------------------------------------------------------- */
 
-/* What a read has found of a key. */
 typedef struct found {
     kvi_slice key;
     kvi_object object;
@@ -166,8 +165,8 @@ static int take_get(kvi_cluster_watch *w, kvi_watch_read *read)
     return err;
 }
 
-/* Handles one entry of a page. If its version differs from the last one reported, the round asks
- * for a read of the key, and the entry itself serves as the result. */
+/* Handles one entry of a page. If its version differs from the last one reported, the key must be
+ * read; the entry itself then serves as the result of that read. */
 static int take_entry(kvi_cluster_watch *w, const kvi_wire_entry *e)
 {
     found f;
@@ -300,8 +299,8 @@ static int begin_round(kvi_cluster_watch *w)
     return KVI_AGAIN;
 }
 
-/* Takes the next step of a round. Without a wait, the watch goes as far as it can without an
- * event. */
+/* Takes the next step of a round. If the application is not waiting, the watch stops before any
+ * step that could produce an event. */
 static int take_step(kvi_cluster_watch *w)
 {
     enum kvi_watch_step step = kvi_watch_rounds_step(&w->rounds);
@@ -346,7 +345,6 @@ static void end_wait(kvi_cluster_watch *w, int err)
         wait->done(wait, err);
 }
 
-/* Frees all that the watch holds. */
 static void stop(kvi_cluster_watch *w)
 {
     if (!w->follower.topic)

@@ -6,29 +6,30 @@
  *   watch_reads.c  the reads, and the turns that the watches of a node take
  *
  * 1. A watch reads only while the application waits for its next event. So a slow application costs
- *    the cluster nothing, and a watch holds at most one page, or one *batch* of gets. The bytes of
- *    both grow while the reads are quick, and shrink if they are slow.
+ *    the cluster nothing, and a watch holds at most one page, or one *batch* of gets. Pages and
+ *    batches grow while the reads are quick, and shrink if they are slow.
  * 2. The first round waits until all reachable replicas have confirmed their subscriptions (the
  *    topic has no *gap*), or until the time for that has passed (it has *settled*). Otherwise each
  *    confirmation would cause another listing.
  * 3. Rounds begin at least KVI_WATCH_ROUND_NS apart, so the notices of all replicas for one write
  *    cause two gets at most.
- * 4. While the topic has a gap, the watch *polls*: it lists after KVI_WATCH_POLL_NS, or after ten
- *    times the duration of the last listing. After a failure it tries again with a pause that grows
- *    up to that time. The polls and retries of all watches begin at least KVI_WATCH_PACE_NS apart.
+ * 4. While the topic has a gap, the watch *polls*: it lists its range after KVI_WATCH_POLL_NS, or
+ *    after ten times the duration of the last listing if that is longer. After a failure it retries
+ *    with a backoff up to that interval. The polls and retries of all watches begin at least
+ *    KVI_WATCH_PACE_NS apart.
  * 5. Each lane (kvi_watch_lane) has KVI_WATCH_TURNS *turns*, which its watches take in order. A
  *    turn allows one read, or gets of KVI_WATCH_TURN_BYTES. So any number of watches delays the
  *    application's requests by a bounded time, and a change is not read behind thousands of
  *    listings or of reads that time out.
  * 6. With KV_WATCH_CHANGES the watch never lists. It does one get, a *probe*, in place of each
  *    listing, only so that it reports an error if it is cut off from the replicas.
- * 7. After each page, and each batch of keys whose changes it may have missed, the watch reads the
- *    keys that have changed meanwhile. So a listing delays them by one read, and they cause no
- *    further listing. A page and a batch are never in flight together, because the older result
- *    could come second.
- * 8. Neither a key nor a part of the range that cannot be read stops the others. The watch goes on
- *    after it, and only the retry waits for the pause after a failure. But a read that times out
- *    delays the next page or batch for its whole timeout.
+ * 7. A watch that may have missed changes resynchronizes in pages or batches. After each of these,
+ *    it reads the keys that have changed meanwhile. So a listing delays a change by only one read,
+ *    and the change causes no further listing. A page and a batch are never in flight together,
+ *    because an older result could then follow a newer one.
+ * 8. An unreadable key or part of the range does not block the rest. The watch skips it, and
+ *    retries it after a pause. But a read that times out delays the next page or batch for its
+ *    whole timeout.
  *
  * Step functions of the node's owner thread.
  */
@@ -86,13 +87,13 @@ typedef struct kvi_cluster_watch {
     bool settled;         /* the initial wait for the subscriptions is over */
     bool wanted;          /* the application has asked for an event, so the watch may read */
     bool probed;          /* this round's test get (KV_WATCH_CHANGES) is done or needless */
-    bool yields;          /* the changed keys are read before the next page or batch */
+    bool yields;          /* read the changed keys before the next page or batch */
     bool listed;          /* this round has listed at least a part of the range */
     uint64_t round_ns;    /* when the last round began */
     uint64_t again_ns;    /* time of the next poll or retry; 0: none is planned */
-    uint64_t paced_ns; /* the start time that the hub has assigned to the poll or retry; 0: none */
-    uint64_t retry_ns; /* the last pause after a failure */
-    uint64_t listing_ns; /* total duration of the reads of the last listing */
+    uint64_t paced_ns;    /* start time of the paced poll or retry (KVI_WATCH_PACE_NS); 0: none */
+    uint64_t retry_ns;    /* the last pause after a failure */
+    uint64_t listing_ns;  /* total duration of the reads of the last listing */
 
     /* watch_reads.c */
     kvi_list reads, ended_reads; /* the reads in flight, and those that have ended, in order */

@@ -12,13 +12,13 @@
 #define LEAST_BYTES   (KVI_WATCH_PAGE_BYTES / 32)
 #define GET_BYTES     256u  /* the cost of a get beside its key and its value */
 #define GUESSED_BYTES 1024u /* assumed size of a key with its value, until the watch has read one */
-#define POOL_DIVISOR  8u    /* a batch has at most this part of the memory for all changed keys */
+#define POOL_DIVISOR  8u    /* a batch uses at most 1/POOL_DIVISOR of the memory for changed keys */
 #define QUICK_DIVISOR 8u    /* a read is quick if it takes less than this part of its timeout */
 #define SLOW_DIVISOR  4u
 
 /* --- turns ------------------------------------------------------------------------------------ */
 
-/* Gives the turns that the reads in flight do not need to the watches that have waited longest. */
+/* Passes the turns that w no longer needs for its reads to the watches that have waited longest. */
 static void pass_turns(kvi_cluster_watch *w)
 {
     kvi_watch_hub *hub = w->follower.topic->hub;
@@ -62,8 +62,8 @@ static size_t batch_bytes_max(const kvi_cluster_watch *w)
 }
 
 /* Adapts the size of the next page. It shrinks if this page was slow and read nothing, because it
- * may be too large for the link. It doubles if this page was quick, or has skipped unreadable keys,
- * because then its duration says nothing about its size. */
+ * may be too large for the link. It doubles if this page was quick. It also doubles if the page has
+ * skipped unreadable keys, because then the failures, not its size, made it slow. */
 static void measure_page(kvi_cluster_watch *w, const kvi_request *q, uint64_t took_ns)
 {
     bool quick = took_ns < w->timeout_ns / QUICK_DIVISOR;
@@ -146,7 +146,6 @@ static void read_ended(kvi_request *q)
     kvi_job_wake(&w->job, now_ns);
 }
 
-/* Copies s to *at, advances *at past the copy, and returns the copy. */
 static kvi_slice keep(uint8_t **at, kvi_slice s)
 {
     uint8_t *copy = *at;

@@ -1,6 +1,6 @@
 /*
- * The job that keeps this node's stream of change notices open at one replica, its source. See the
- * header for the contract.
+ * The job that keeps this node's stream of change notices open at one source, which is a replica of
+ * watched keys. See the header for the contract.
  */
 #include "cluster/coordinator/watch/watch_sources.h"
 
@@ -87,8 +87,8 @@ static void mark(kvi_topic *t, kvi_slice key)
     wake_followers(t);
 }
 
-/* Gives a subscription the state of its source, but makes it a gap until the stream has confirmed
- * it. A new gap makes the watches poll. Any other change makes them read all their keys again. */
+/* Gives a subscription the state of its source, except that an unconfirmed one is a gap. A new gap
+ * makes the watches poll. After any other change of state, they reread all keys. */
 static void restate(kvi_subscription *sub)
 {
     enum state state = sub->source->state;
@@ -139,7 +139,7 @@ void kvi_watch_hub_check_clock(kvi_watch_hub *hub)
 
 /* --- edits ------------------------------------------------------------------------------------ */
 
-/* Moves subscriptions from a queue to the batch, while that has space and there is memory. */
+/* Moves subscriptions from a queue to the batch, until the batch is full or memory runs out. */
 static void fill_batch(kvi_source *s, kvi_list *queue)
 {
     while (!kvi_list_empty(queue) && s->edits.len < KVI_STREAM_MESSAGE_BYTES) {
@@ -247,7 +247,7 @@ static uint64_t round_trip_ns(const kvi_source *s)
     return s->node == c->self ? 0 : c->round_trip_ns(c->user, s->node);
 }
 
-/* Returns when the source is to be asked next: soon if edits or acknowledgements are due. */
+/* Returns when to send the next WATCH. That is soon if edits or acknowledgements are due. */
 static uint64_t question_ns(const kvi_source *s)
 {
     bool owes = s->number > s->acknowledged && s->edit_count == 0;

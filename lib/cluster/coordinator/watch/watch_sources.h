@@ -9,9 +9,9 @@
  *
  * 1. The sources of a topic are all its primaries, old and new ones during a plan. Those of a
  *    prefix without a whole hash tag are all members with partitions.
- * 2. A subscription *covers* its source if the stream has confirmed it, and has answered within
- *    KVI_SOURCE_SILENT_NS. It is a *gap* if it does not, although the source is reachable. A node
- *    whose version lacks watches is always a gap, and so is one without memory for the range.
+ * 2. A subscription *covers* its source if the stream has confirmed the subscription, and has
+ *    answered within KVI_SOURCE_SILENT_NS. Any other subscription at a reachable source is a *gap*.
+ *    That includes a source whose release lacks watches, or that has no memory for the range.
  * 3. The watches of a topic *doubt* all its keys, which means that they read them again, after each
  *    new ring document, when a subscription begins to cover, when a source becomes unreachable, and
  *    when the wall clock goes back. While a topic has a gap, they poll (watch.h). A document that
@@ -19,8 +19,9 @@
  * 4. So no change is missed. The result of a get can change only if one of the replicas that
  *    answered the previous get changes. That replica sends a notice, or is a gap, or causes a
  *    doubt.
- * 5. A source is asked once a second, and soon after each answer with new notices, which the
- *    question acknowledges. Edits are sent one batch at a time. An unanswered question is repeated.
+ * 5. A source is polled with a WATCH once a second, and soon after each answer with new notices, to
+ *    acknowledge them. *Edits*, which add or drop subscriptions, are sent one batch at a time. An
+ *    unanswered WATCH is retransmitted.
  *
  * Step functions of the node's owner thread.
  */
@@ -37,12 +38,13 @@
  * meanwhile. */
 #define KVI_SOURCE_PAUSE_NS  (5 * KVI_MS_NS)
 /* A new topic waits this long, plus a few round trips, for its subscriptions to be confirmed. After
- * that its watches begin without them, and poll. */
+ * that its watches begin anyway, and poll. */
 #define KVI_TOPIC_SETTLE_NS  (250 * KVI_MS_NS)
 #define KVI_TOPIC_JUMP_MS    500 /* least change of the wall clock that counts as a jump */
 
 /** Why a round reads: for reported changes, for changes that may have been missed, or after a
- *  failure. Each kind has its own turns, so that it does not wait behind the others (watch.h). */
+ *  failure. Each kind has its own limit of concurrent reads, so none waits behind another
+ *  (watch.h). */
 enum kvi_watch_lane {
     KVI_WATCH_LANE_CHANGES,
     KVI_WATCH_LANE_DOUBTS,
@@ -93,7 +95,7 @@ typedef struct kvi_subscription {
     uint64_t node;
     /* Private to watch_sources.c: */
     struct kvi_source *source;
-    kvi_list queued; /* link in its source's list of edits, until the stream has the edit */
+    kvi_list queued; /* link in a list of its source's edits, until the edit is applied */
     uint64_t id;
     uint8_t state;
     bool sent;  /* its edit is in the batch that awaits an answer */
@@ -108,8 +110,8 @@ int kvi_topic_join(kvi_coordinator *c, kvi_follower *f, const kvi_watch_range *r
 /** Removes f from its topic. This may free the topic and the hub. */
 void kvi_topic_leave(kvi_follower *f);
 
-/** Chooses the sources again if the ring document is new. Without memory for them the topic has a
- *  gap, and the next call tries again. KV_ENOENT: the keyspace is gone. */
+/** Chooses the sources again if the ring document is new. If memory runs out, the topic has a gap,
+ *  and the next call tries again. KV_ENOENT: the keyspace is gone. */
 int kvi_topic_follow_ring(kvi_topic *t) KVI_NODISCARD;
 
 static inline bool kvi_topic_has_gap(const kvi_topic *t)
@@ -130,7 +132,7 @@ void kvi_source_answer_self(void *user, const kvi_wire_watch_answer *answer);
 void kvi_topic_doubt(kvi_topic *t);
 /** Returns the wall clock minus the monotonic clock, in milliseconds. */
 int64_t kvi_watch_hub_clock_ms(const kvi_cluster *c);
-/** Wakes all watches if the wall clock has jumped, because values expire at other times then. */
+/** Wakes all watches if the wall clock has jumped, because that moves the expiry of values. */
 void kvi_watch_hub_check_clock(kvi_watch_hub *hub);
 
 #endif

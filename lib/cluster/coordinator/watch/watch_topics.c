@@ -95,9 +95,9 @@ static int subscribe(kvi_topic *t, const kvi_ring_space *space)
 }
 
 /* Returns a nonzero number that changes with each ring document after which watches must read their
- * keys again. A document that only adds or drops a keyspace, or starts serving, raises both the
- * epoch and `harmless` by one, and so keeps the number. Comparing the owners would not be enough,
- * because a partition may have moved away and back since the last check. */
+ * keys again. A document that only adds or drops a keyspace, or that starts the cluster, raises
+ * both the epoch and `harmless` by one, and so keeps the number. Comparing the owners would not be
+ * enough, because a partition may have moved away and back since the last check. */
 static uint64_t document_of(const kvi_ring *ring)
 {
     uint64_t harmless = (uint64_t)kvi_ring_next_space_id(ring) + kvi_ring_dropped_count(ring) +

@@ -3,13 +3,13 @@
  *
  * The sequence number is checked first, and is NEW only once. If the write is refused after that,
  * for any reason, the refusal is definitive: nothing was done and nothing ever will be. The answer
- * is stored, so a repetition gets the same one. If it was dropped, the origin gets no answer, and
- * its write correctly ends as uncertain.
+ * is stored, so a repetition gets the same one. If the stored answer was evicted, the origin gets
+ * no answer, and its write correctly ends as uncertain.
  *
- * Any number of origins may choose this node, each within its own limits. So the running writes
- * have a share of the memory budget. Further ones wait in their order, as copies of their messages,
- * which have another share. A write that finds no space there, or that has waited for a third of
- * its time, is refused with KV_EBUSY. A FINISH never waits: its write has begun long ago.
+ * Any number of origins may choose this node, each within its own limits. So this node limits the
+ * running writes to a share of its memory budget. Further writes wait in a queue, which is limited
+ * to a second share. A write is refused with KV_EBUSY if the queue is full, or after it has waited
+ * for a third of its timeout. A FINISH never waits: its write has begun long ago.
  */
 #include "cluster/coordinator/impl.h"
 #include "cluster/jobs/admission.h"
@@ -163,10 +163,10 @@ static void refuse(const served *s, int err)
     answer(s, &outcome);
 }
 
-/* Returns true if this node should refuse a forwarded write because its disk is stalled. Without
- * witnesses, as for a client's first write, the origin could not move the write to another replica
- * later. With witnesses it is refused only once the disk hangs, because a refusal is faster than a
- * takeover. */
+/* Returns true if this node should refuse a forwarded write because its disk is stalled. A write
+ * without witnesses, such as a client's first, is refused at once, because its origin could not
+ * move it to another replica later. A write with witnesses can be taken over, so it is refused only
+ * once the disk hangs; the refusal then saves the time of the takeover. */
 static bool would_strand(const kvi_cluster *c, enum kvi_write_kind kind,
                          const kvi_wire_forward *forward)
 {
@@ -179,7 +179,6 @@ static bool would_strand(const kvi_cluster *c, enum kvi_write_kind kind,
     return space && space->policy.n > 1;
 }
 
-/* Executes a write that was received for the first time. */
 static void execute(const served *s, enum kvi_write_kind kind, const kvi_wire_forward *forward)
 {
     kvi_coordinator *c = s->c;

@@ -32,7 +32,7 @@ static void requeue_group(kvi_writer *w);
 #define STORY(w, ...) KVI_STORY((w)->job.cluster, kvi_write_subject, &(w)->request, 0, __VA_ARGS__)
 #define TO(state)     (1u << KVI_WRITER_##state)
 
-/* The legal transitions from each state. Each except ENDING may also go to ENDING. */
+/* The legal transitions from each state. In addition, every other state may go to ENDING. */
 static const uint8_t legal[] = {
     [KVI_WRITER_WAITING] = TO(READING_CONTEXT) | TO(QUEUED) | TO(DECIDING),
     [KVI_WRITER_READING_CONTEXT] = TO(QUEUED) | TO(DECIDING),
@@ -107,7 +107,7 @@ void kvi_writer_detach(kvi_job *job)
     KVI_CONTAINER_OF(job, kvi_writer, job)->on_outcome = NULL;
 }
 
-/* Advances the write until it has to wait. May free it. */
+/* Advances the write until it has to wait. May free the write. */
 static void step(kvi_job *job)
 {
     kvi_writer *w = KVI_CONTAINER_OF(job, kvi_writer, job);
@@ -179,8 +179,8 @@ static void run_waiting(kvi_writer *w)
                              w->disk_check.job || w->disk_check.rejected))
         err = kvi_writer_check_disks(w);
     if (err == KVI_PENDING) {
-        /* A write that this node finishes as a witness is not refused when its client gives up. End
-         * it here, or it would wait forever. */
+        /* Nobody waits for the outcome any more. give_up() does not end a write that this node
+         * finishes as a witness, so end it here, or it would wait forever. */
         if (!w->on_outcome)
             set_state(w, KVI_WRITER_ENDING);
     } else if (err) {
@@ -344,7 +344,7 @@ static void run_replicating(kvi_writer *w)
         STORY(w, "nothing is left to send");
         set_state(w, KVI_WRITER_ENDING);
     } else if (w->job.backlog_bytes == 0) {
-        /* Free all that the remaining replicas do not need. */
+        /* Free the memory that is not needed to reach the remaining replicas. */
         kvi_update_release(&w->update, w->job.jobs->mem);
         kvi_write_offer_shrink(&w->offer);
         kvi_backlog_enter(&w->job, sizeof *w + kvi_write_request_bytes(&w->request) +
@@ -376,7 +376,7 @@ static void end(kvi_writer *w)
 /* --- if the client's wait is over ------------------------------------------------------------- */
 
 /* Answers the client of a write that cannot go on. If no version exists yet, the refusal is
- * definitive, because an update makes none for a write that has answered. */
+ * definitive, because make_version() fails for a write that has answered. */
 static void give_up(kvi_writer *w, int err, const char *why)
 {
     if (kvi_writer_has_written(w) || w->decision.decided || w->offer.may_commit ||
@@ -451,7 +451,7 @@ static void run_bounding(kvi_writer *w)
 
 /* --- if no witness takes the version ---------------------------------------------------------- */
 
-/* Ends a write that no witness will ever take. If their disks may be full, it checks that first. */
+/* Ends a write that no witness will ever take. If a witness may be full, checks the disks first. */
 static void end_barred(kvi_writer *w)
 {
     if (!kvi_writer_may_lack_space(w)) {
@@ -487,8 +487,9 @@ static void refuse_all_direct(kvi_writer *w, bool members)
     }
 }
 
-/* Asks the origins not to retry the writes elsewhere, because the witnesses are silent. If it can,
- * it first adds another primary as a witness, which may have a value that this node has missed. */
+/* Asks the origins not to retry the writes elsewhere, because the witnesses are silent. If
+ * possible, another primary is first tried as a witness: it may have a value that this node
+ * lacks. */
 static void ask_origins(kvi_writer *w)
 {
     if (kvi_group_is_kept(w))
@@ -521,8 +522,7 @@ static void take_keep_answer(kvi_writer *w, bool kept)
     }
 }
 
-/* All witnesses have refused the version. Makes a new one that covers the objects that they
- * hold. */
+/* Makes a new version that covers the witnesses' objects, after all have refused the last one. */
 static void decide_again(kvi_writer *w)
 {
     bool withdrawn = kvi_write_offer_all_bar(&w->offer, 0) && !w->group.kept;
@@ -537,8 +537,7 @@ static void decide_again(kvi_writer *w)
         begin_update(w);
 }
 
-/* Has the origin forward a direct write that its arbiter has refused, and those queued behind
- * it. */
+/* Refuses a direct write, and those queued behind it, so that the origin forwards them. */
 static void give_way(kvi_writer *w)
 {
     refuse_direct(w);
@@ -562,7 +561,7 @@ static void answer_group(kvi_writer *w, const char *why_uncertain)
     }
 }
 
-/* Ends a group member whose client was answered. Its leader ends, too, if no client waits. */
+/* Ends a group member whose client was answered. The leader ends too if no other client waits. */
 static void leave_group(kvi_writer *w)
 {
     kvi_writer *leader = w->group.leader;
@@ -576,7 +575,7 @@ static void leave_group(kvi_writer *w)
     kvi_job_wake(&w->job, w->job.cluster->now_ns);
 }
 
-/* Lets the members wait in the queue again, because no witness takes the version or ever will. */
+/* Returns the members to their key's queue, because no witness will take the group's version. */
 static void requeue_group(kvi_writer *w)
 {
     while (!kvi_list_empty(&w->group.members)) {

@@ -10,7 +10,7 @@
 /* Bytes of an envelope that are reserved for all but the objects. This is a generous bound. */
 #define ENVELOPE_EXTRA (UINT32_C(1) << 20)
 /* Bytes of version vectors and dots that do not count towards the limit of a write, so that the
- * largest value always fits under the longest key. This covers a vector of KVI_VV_ACTORS_MAX, and
+ * largest value always fits under the longest key. This is enough for KVI_VV_ACTORS_MAX actors, and
  * is far below the KVI_NODE_ENVELOPE_SLACK that nodes of all releases accept. */
 #define METADATA_FREE  (UINT32_C(128) << 10)
 
@@ -63,8 +63,8 @@ static int siblings(kvi_decision *d, const kvi_write_item *item, const kvi_objec
                          kvi_name_text(item->key, text, sizeof text), o->count, why);
 }
 
-/* Finds the versions that the write replaces: those in the client's context, which is decoded to
- * `given`, or those that the delete has read; otherwise all that exist. */
+/* Finds the versions that the write replaces. If the client has given a context, it is decoded into
+ * `given`. Otherwise they are the versions that a delete has read, or else all stored ones. */
 static int find_context(const kvi_decision *d, const kvi_write_item *item,
                         const kvi_update_item *stored, kvi_vv *given, const kvi_vv **context)
 {
@@ -93,10 +93,10 @@ static int check_siblings(kvi_decision *d, const kvi_write_item *item, const kvi
     return KV_OK;
 }
 
-/* Creates the dot of a last-write-wins put, above all known stamps. If one of these comes from a
- * wrong clock and is far ahead, the new stamp is the next higher one, for this key only; the node's
- * own clock is not advanced. If a replica has refused a batch because of such a stamp, the key is
- * unknown, so all keys of the batch are stamped above it. */
+/* Creates the dot of a last-write-wins put, with a stamp above all known stamps. If a known stamp
+ * is far ahead, because of a wrong clock, only this key gets the next higher stamp; the node's
+ * clock is not advanced. A replica that refuses a batch for such a stamp does not name the key, so
+ * all keys of the batch are then stamped above it. */
 static int stamp(kvi_decision *d, const kvi_object *o, const kvi_vv *context, kvi_dot *dot)
 {
     kvi_coordinator *c = kvi_coordinator_of(d->job);
@@ -111,8 +111,8 @@ static int stamp(kvi_decision *d, const kvi_object *o, const kvi_vv *context, kv
         birth = ++cluster->next_birth;
         err = kvi_hlc_stamp_after(known, &stamp);
     } else {
-        /* Reset a clock that is ahead only after the wall clock was checked. An unchecked one may
-         * be behind the stamps of the previous session (tombstones/gc.h, 8). */
+        /* Reset a hybrid clock that is ahead only after the wall clock was checked. An unchecked
+         * wall clock may be behind the stamps of the previous session (tombstones/gc.h, 8). */
         if (kvi_cluster_time_trust(cluster) == KVI_TIME_CHECKED &&
             kvi_hlc_reset_if_ahead(&c->hlc, latest_ms))
             c->hlc_birth = ++cluster->next_birth;
@@ -162,7 +162,6 @@ static int mint(kvi_decision *d, const kvi_write_item *item, kvi_object *o, cons
     return KV_OK;
 }
 
-/* Adds one item to the existing object. */
 static int put(kvi_decision *d, const kvi_write_item *item, kvi_object *o, const kvi_vv *context,
                kvi_dot *dot)
 {

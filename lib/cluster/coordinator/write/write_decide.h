@@ -47,7 +47,7 @@ static inline void kvi_decision_reset(kvi_decision *d)
  *  KV_ECORRUPT, KV_ENOMEM. */
 int kvi_decision_make(kvi_decision *d, kvi_update *u, size_t *bytes) KVI_NODISCARD;
 /** Adds a write of one key to an object that another write of its group has already changed. Sets
- *  *part if it has changed the object, which may be so even after an error. */
+ *  *part if the object now contains this write, which is possible even after an error. */
 int kvi_decision_add(kvi_decision *d, kvi_update_item *item, bool *part) KVI_NODISCARD;
 
 /** Makes the new version's context the one that the answer carries. Called when replication
@@ -72,8 +72,8 @@ void kvi_decision_choose_bound(kvi_decision *d);
  *  detail. */
 int kvi_decision_await_bound(kvi_decision *d) KVI_NODISCARD;
 
-/** Clears wants_bound of a write that leaves its group. The write asks for a new clock bound again
- *  when it is decided next. */
+/** Clears wants_bound of a write that leaves its group. If the write still needs a new clock bound,
+ *  its next decision sets the flag again. */
 static inline void kvi_decision_drop_bound(kvi_decision *d)
 {
     d->wants_bound = false;

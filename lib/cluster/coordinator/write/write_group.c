@@ -3,9 +3,9 @@
  * take or refuse it as a whole; see write.h.
  *
  * The write at the head of the key's queue is the leader. The others, its members, contribute to
- * the version, and stay QUEUED until the leader answers for them. They keep their places as long as
- * the leader does. So if the witnesses refuse the version, they are decided again in their order.
- * Those that caused the refusal are decided alone then. No write overtakes a batch to join a group.
+ * the version, and stay QUEUED until the leader answers for them. They stay in the queue as long as
+ * the leader does. So if the witnesses refuse the version, they are decided again in their order. A
+ * write that caused the refusal is then decided alone. No write overtakes a batch to join a group.
  */
 #include "cluster/coordinator/write/write.h"
 

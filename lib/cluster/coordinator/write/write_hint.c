@@ -49,8 +49,8 @@ static void hint_done(kvi_update *u, int err)
         s->hint = err == KV_ENOMEM || err == KV_EBUSY ? KVI_WRITE_HINT_NONE : KVI_WRITE_HINT_FAILED;
     if (err) /* pause, because a lack of memory or a new generation takes time to pass */
         s->hint_ns = r->job->cluster->now_ns + KVI_REQUEST_RESEND_NS;
-    /* Do not count an attempt that has only met a new generation. The first one always counts,
-     * because step_slot() schedules a retry only if hint_tries is above 0. */
+    /* Do not count an attempt that was refused only because a new tombstone generation is being
+     * persisted. The first attempt always counts: step_slot() retries only if hint_tries > 0. */
     if (s->hint_tries > 1 && awaits_generation(r, s, err)) {
         s->hint_waits++;
         s->hint_tries--;

@@ -8,33 +8,35 @@
  *                                   REFUSED -> retry -> take_version ...
  *                                   OVERRULED
  *
- * 1. The version is stored here when the first witness has taken it, or when the origin has left
- *    the write to this node permanently. From then on everything is as without witnesses.
- * 2. A witness refuses the version if it holds another one that this version does not cover, and
- *    that the client has not seen either. If all witnesses have refused it, none will ever take it,
- *    and the write is decided again, based on the versions that they hold. If that happens again,
- *    witnesses are asked to store it as a sibling instead. A last-write-wins version is always
- *    stamped again.
+ * 1. The version is stored here when the first witness has taken it, or when the origin has
+ *    promised never to retry the write elsewhere. From then on everything is as without witnesses.
+ * 2. A witness refuses the version if the witness holds a version that neither the new one covers
+ *    nor the client has seen. If all witnesses have refused, none will ever take the version, and
+ *    the write is decided again, based on the versions that they hold. After a second refusal, they
+ *    are asked to store the write as a sibling instead. A last-write-wins version always gets a new
+ *    stamp instead.
  * 3. A witness *bars* a write if it has promised never to take it. If all witnesses do, the origin
  *    has given the write to another node, so it is refused here.
- * 4. If the witnesses do not answer, the origin is asked to leave the write to this node. Other
+ * 4. If the witnesses do not answer, the origin is asked never to retry the write elsewhere. Other
  *    writes of the same key then wait no longer. Their versions get new actors, so that they do not
- *    cover this one, which a witness may have taken.
- * 5. The version holds its keys until it is stored here (kvi_gc_hold_begin()). So if a
- *    tombstone collection begins meanwhile, the version remains valid in the new generation.
+ *    cover the unanswered version, which a witness may have taken.
+ * 5. The offer pins the keys against tombstone collection until the version is stored here
+ *    (kvi_gc_hold_begin()). So if a collection begins meanwhile, the version remains valid in the
+ *    new generation.
  * 6. The first witness of a direct write is its arbiter (origin_direct.c). Its refusal is final.
  * 7. If one witness has refused a put and the other is silent, the put cannot be decided again: the
- *    silent one may have shown it to a reader. So it keeps its dot, and when it is stored without a
- *    witness, its version vector is extended to cover the reported object. Concurrent puts must not
- *    cover each other in this way, because no value would remain. So the object must lack the put,
- *    and include all that this node has stored. A majority has then had exactly that state. Such
- *    states are totally ordered, and so are the puts that cover them. Otherwise the put becomes a
- *    sibling. A restart may lose a state, so the reporting witness must have run since the round
- *    began. A restart of any other node does not matter, because it is not part of that majority.
+ *    silent one may have shown it to a reader. So the put keeps its dot. When it is stored without
+ *    a witness, its version vector is extended to cover the object that the refusing witness has
+ *    reported. Concurrent puts must not cover each other in this way, because no value would
+ *    remain. So the reported object must lack the put, and must include all that this node has
+ *    stored. A majority has then had exactly that state. Such states are totally ordered, and so
+ *    are the puts that cover them. Otherwise the put becomes a sibling. A restart may lose a state,
+ *    so the reporting witness must have run since the round began. A restart of any other node does
+ *    not matter, because it is not part of that majority.
  * 8. Under backpressure a witness may delay or drop offers for seconds, and this node may lack the
- *    last value for the same reason. A put without a context would become its sibling if it were
- *    stored without a witness. So silent witnesses are *probed*, and awaited for as long as they
- *    respond. A witness that does not answer the probes is given up after the usual time.
+ *    last value for the same reason. Stored without a witness, a put without a context would then
+ *    become a sibling of that value. So silent witnesses are *probed*, and awaited for as long as
+ *    they respond. A witness that does not answer the probes is given up after the usual time.
  */
 #ifndef KVI_COORDINATOR_WRITE_OFFER_H
 #define KVI_COORDINATOR_WRITE_OFFER_H
@@ -45,7 +47,7 @@
 enum kvi_offer_result {
     KVI_OFFER_OPEN,       /* answers are still awaited */
     KVI_OFFER_TAKEN,      /* a witness has taken the version, so it may be stored here */
-    KVI_OFFER_UNANSWERED, /* the witnesses are silent: ask the origins to leave the write here */
+    KVI_OFFER_UNANSWERED, /* the witnesses are silent: ask the origins not to retry elsewhere */
     KVI_OFFER_REFUSED,    /* all witnesses have refused the version */
     KVI_OFFER_OVERRULED   /* the arbiter has refused the version, which is final */
 };
@@ -78,14 +80,14 @@ typedef struct kvi_write_offer {
     /** A bit for each write in the version that some witness, or every witness, has promised never
      *  to take. */
     uint64_t barred_by_any, barred_by_all;
-    bool outdated;      /* a witness wants the offer again, in a later tombstone generation */
+    bool outdated;      /* a witness is in a later tombstone generation, and needs a new offer */
     bool origins_asked; /* the check has returned KVI_OFFER_UNANSWERED in this round */
     /* Number of objects at the start of `theirs` that the version may be extended to cover if it is
      * stored without a witness (kvi_write_offer_replace_theirs()). */
     uint32_t reported;
     bool extended; /* the stored version covers more than the one that the witnesses were offered */
-    /** The session that the spare primary had when the round began. That primary becomes the second
-     *  witness if the first one is silent. */
+    /** The session id, at the start of the round, of the spare primary: the one that becomes the
+     *  second witness if the first witness is silent. */
     uint64_t spare_session_id;
     bool spare_restarted; /* the spare primary has restarted, so its report may lack writes */
     uint64_t begun_ns;
@@ -128,7 +130,7 @@ static inline void kvi_write_offer_clear_writes(kvi_write_offer *o)
 
 /** Adds the id, the dot and the context of a write to the offer's list of writes. KV_ENOMEM. */
 int kvi_write_offer_add_write(kvi_write_offer *o, const kvi_decision *d) KVI_NODISCARD;
-/** Copies the objects of u as the version, and keeps u from storing them. KV_ENOMEM. */
+/** Copies the objects of u as the version to offer, and stops u from storing them. KV_ENOMEM. */
 int kvi_write_offer_take_version(kvi_write_offer *o, kvi_update *u) KVI_NODISCARD;
 
 /* --- a round ---------------------------------------------------------------------------------- */
@@ -136,7 +138,7 @@ int kvi_write_offer_take_version(kvi_write_offer *o, kvi_update *u) KVI_NODISCAR
 void kvi_write_offer_begin(kvi_write_offer *o);
 /** Evaluates the answers and the time. Sends nothing. */
 enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o) KVI_NODISCARD;
-/** Sends the offers that are due, and has the job woken for the next check. `blind` says that no
+/** Sends the offers that are due, and schedules the job for the next check. `blind` says that no
  *  write in the version has a context. */
 void kvi_write_offer_send(kvi_write_offer *o, bool blind);
 /** Records a witness's answer, which may arrive after the round has ended. Returns false if it is
@@ -155,18 +157,19 @@ static inline void kvi_write_offer_waive(kvi_write_offer *o)
     o->may_commit = true;
 }
 
-/** Adds a second witness after the first has stayed silent, and waits a while for it. `out` is the
+/** Adds a second witness after the first has stayed silent, and extends the wait. `out` is the
  *  request's array of witnesses. Returns false if no primary is available. Use it only for a write
- *  of this node's own client: another origin would not know of that witness, and would not ask it
- *  before a retry. */
+ *  of this node's own client: a remote origin would not know of the added witness, and could retry
+ *  the write without asking it. */
 bool kvi_write_offer_add_witness(kvi_write_offer *o, kvi_wire_witness *out);
 /** Extends the version vector of item `index` to cover the object that a refusing witness has
- *  reported, so that the put replaces it and does not become its sibling. It does so only if a
- *  majority has had exactly that state. Called in the update that stores the version. */
+ *  reported, so that the put replaces it and does not become its sibling. Does nothing unless a
+ *  majority of the primaries has stored exactly that object. Called in the update that stores the
+ *  version. */
 int kvi_write_offer_replace_theirs(kvi_write_offer *o, const kvi_update *u, uint32_t index,
                                    kvi_object *version) KVI_NODISCARD;
 
-/** Makes later writes avoid the arbiter, if it has answered nothing since the round began. */
+/** Makes later writes avoid the first witness of a direct write, if it was silent in this round. */
 void kvi_write_offer_avoid_arbiter(const kvi_write_offer *o);
 
 /** After KVI_OFFER_REFUSED, returns true if some witness has promised never to take the write with
@@ -183,8 +186,8 @@ static inline bool kvi_write_offer_all_bar(const kvi_write_offer *o, unsigned in
     return o->barred_by_all >> index & 1;
 }
 
-/** Prepares for the next version after a refusal. If `kept` is set, the origin has left the write
- *  to this node, so that version needs no witnesses. */
+/** Prepares for the next version after a refusal. If `kept` is set, the origin has promised not to
+ *  retry the write elsewhere, so the next version needs no witnesses. */
 void kvi_write_offer_retry(kvi_write_offer *o, bool kept);
 /** Lets tombstone collection touch the keys again, because the version is in this node's store, or
  *  never will be. */

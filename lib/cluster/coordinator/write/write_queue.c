@@ -2,11 +2,11 @@
  * The queues of keys: which writes may be decided next at this node; see write.h.
  *
  * A version that is being offered to witnesses is not in the store yet. A write of the same key
- * that was decided meanwhile would not cover it, but could get a dot that does. So the write whose
- * version is offered stays at the head of the queues of its keys until the version is readable here
- * or given up. The others wait in order (base/key_queue.h). Writes of other keys do not wait, even
- * if they have the same hash tag. A write without witnesses needs no queue if its keys have none,
- * because it is decided and written in one step.
+ * that was decided meanwhile would not have seen that version, but could get a dot that covers it.
+ * So the write whose version is offered stays at the head of the queues of its keys until the
+ * version is readable here or given up. The others wait in order (base/key_queue.h). Writes of
+ * other keys do not wait, even if they have the same hash tag. A write without witnesses skips the
+ * queues if they are empty, because it is decided and written in one step.
  */
 #include "cluster/coordinator/write/write.h"
 

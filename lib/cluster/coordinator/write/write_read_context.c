@@ -46,7 +46,6 @@ static int begin_read(kvi_context_read *read, const kvi_write_request *r, kvi_wr
     return err;
 }
 
-/* Removes the items that have nothing to delete. */
 static void drop_missing(kvi_write_request *r)
 {
     uint32_t kept = 0;

@@ -1,11 +1,11 @@
 /*
  * Reads the versions that a delete without a context replaces, from r replicas.
  *
- * If there are none, nothing is written, and the delete has succeeded. A tombstone replaces only
- * the versions that its context covers. This context is empty, so a tombstone would have no effect.
- * The read can miss an acknowledged write if r + w <= n, or if only a fallback replica has the
- * write. Such a tombstone would not delete that write either. A write that is still in progress is
- * concurrent, so either order is correct.
+ * If there are none, the delete succeeds without writing. A tombstone replaces only the versions
+ * that its context covers, so with an empty context it would have no effect. The read can miss an
+ * acknowledged write if r + w <= n, or if only a fallback replica has the write, but the tombstone
+ * would not delete that write either. A write that is still in progress is concurrent, so either
+ * order is correct.
  *
  * If any version is found, even only tombstones, the delete is written to w replicas, because
  * another replica may still hold the versions that these tombstones replaced.

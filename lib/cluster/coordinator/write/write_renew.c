@@ -1,19 +1,20 @@
 /*
  * Renews a write that is being replicated when a tombstone collection begins
- * (replica/generations.h): replicas no longer accept the object, because it was read before. This
- * node's replica holds the version, or a later one that has replaced it, so the object is read and
- * sent again. A version that a witness has taken and this node's store has refused is held
- * (kvi_gc_hold_begin()), and is sent unchanged.
+ * (replica/generations.h). Replicas then refuse its object, which was read in the old generation.
+ * This node's replica holds the version, or a later one that has replaced it, so the object is read
+ * and sent again. If this node's store has refused a version that a witness has taken, its keys are
+ * still pinned (kvi_gc_hold_begin()), and it is sent unchanged.
  *
- * If this node has lost a part of the write, it was a fallback replica, and dropped its copy with
- * the hint when the primary had it. The rest must not be acknowledged as the whole write. The other
- * replicas get it from that primary, through anti-entropy.
+ * A part of the write may be gone from this node: a fallback replica drops its copy once it has
+ * delivered the hint to the primary. The remaining part must not be acknowledged as the whole
+ * write, so replication stops. The other replicas get the write from that primary, through
+ * anti-entropy.
  */
 #include "cluster/coordinator/write/write_replicate.h"
 #include "system/base/error.h"
 
-/* Checks the stored objects, and changes nothing. KV_ENOTFOUND: a part of the version is neither
- * here nor replaced by a later one. */
+/* Checks the stored objects, and changes nothing. KV_ENOTFOUND: for some key, this node has neither
+ * the version nor a later one. */
 static int check_stored(kvi_update *u)
 {
     kvi_replicator *r = u->user;

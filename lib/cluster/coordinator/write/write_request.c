@@ -80,8 +80,7 @@ static uint64_t hash_of(const kvi_write_item *item)
     return kvi_hash64(item->key.data, item->key.len, item->space);
 }
 
-/* Removes superseded writes: goes from the last to the first, and drops each key that was seen
- * already. */
+/* Removes each write of a batch that is followed by another write of the same key. */
 static int dedupe(kvi_write_request *r)
 {
     kvi_map seen;
@@ -278,8 +277,9 @@ int kvi_write_request_renew_preflist(kvi_write_request *r)
         parted = parted || (i > 0 && (preflist.n != all.n || preflist.other_n != all.other_n));
         add_to(&all, &preflist);
     }
-    /* A plan has given the keyspaces of the batch different numbers of replicas. A quorum of the
-     * longest preference list need not be a quorum of the shorter ones, so require all replicas. */
+    /* A change of policy has given the keyspaces of the batch different numbers of replicas. A
+     * quorum of the longest preference list need not be a quorum of the shorter ones, so require
+     * all replicas. */
     if (parted) {
         all.w = more(all.w, all.n);
         all.other_w = more(all.other_w, all.other_n);

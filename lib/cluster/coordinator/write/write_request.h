@@ -72,8 +72,8 @@ int kvi_write_request_init_update(const kvi_write_request *r, kvi_update *u) KVI
  *  nothing to delete. u->count stays, so that the update frees all its items. */
 void kvi_write_request_drop_missing(kvi_write_request *r, kvi_update *u);
 
-/** Returns true if the client of a write that has witnesses is at this node. Then no other node
- *  gets the write meanwhile. */
+/** Returns true if this node is the write's origin, so that no other node can get the write
+ *  meanwhile. Valid only for a write that has witnesses. */
 static inline bool kvi_write_request_is_own(const kvi_write_request *r)
 {
     return r->ask.write.origin == r->job->cluster->self;
@@ -148,8 +148,8 @@ static inline size_t kvi_write_objects_len(const kvi_write_objects *objects)
     return kvi_write_objects_items(objects).bytes.len;
 }
 
-/** Lets messages refer to long objects instead of copying them, unless memory is lacking. Called
- *  after the last object is added. */
+/** Makes large objects reference-counted, if memory allows, so that messages need not copy them.
+ *  Called after the last object is added. */
 static inline void kvi_write_objects_share(kvi_write_objects *objects)
 {
     if (KVI_UNLIKELY(objects->bytes.len >= KVI_SHARED_MIN))

@@ -1,6 +1,6 @@
 /*
- * The slots of a write: the primaries that must hold it, by each ring document in force, and which
- * of them do; see write_replicate.h.
+ * The slots of a write: the primaries that must hold it, old and new ones during a ring change, and
+ * which of them hold it already; see write_replicate.h.
  *
  * A slot does not move while the write exists, because r->own and r->hinted point to slots. If a
  * slot's node is no longer a primary, its `lists` is 0, and it is reused when nothing points to it.
@@ -28,7 +28,6 @@ static unsigned wanted(const kvi_replicator *r, unsigned list)
 
 /* --- slots ------------------------------------------------------------------------------------ */
 
-/* Returns the slot of this primary; NULL: there is none. */
 static kvi_slot *find(kvi_replicator *r, uint64_t node)
 {
     for (unsigned i = 0; i < r->slot_count; i++)
@@ -68,7 +67,8 @@ static void add_slots(kvi_replicator *r)
         }
 }
 
-/* Finds this node's place in the slots of a new write. */
+/* Sets r->own for a new write. If this node is not a primary, it becomes the fallback replica of
+ * the first unreachable primary, or else of the first primary. */
 static void take_place(kvi_replicator *r)
 {
     uint64_t self = cluster_of(r)->self;
@@ -150,9 +150,10 @@ void kvi_replicator_follow_ring(kvi_replicator *r)
 /* --- acknowledgements ------------------------------------------------------------------------- */
 
 /* Returns true if a fallback replica's copy counts in place of this primary. It never does for a
- * full primary, which would hide the write from reads. A primary that was full before may be silent
- * because it compacts before it refuses the write. It gets the time of one more retransmission, and
- * no more, because its disk may hang instead. One that says that it is unavailable gets none. */
+ * primary with a full disk, which would hide the write from reads. A primary that was full earlier
+ * may be silent because it compacts before it refuses the write. So it is awaited for one more
+ * retransmission, but no longer, because its disk may hang. After KV_EUNAVAILABLE it is not
+ * awaited. */
 KVI_NOINLINE static bool is_replaceable(const kvi_replicator *r, const kvi_holder *h)
 {
     if (h->full)
@@ -175,9 +176,8 @@ bool kvi_replicator_has_spare_copy(const kvi_replicator *r)
 }
 
 /* Counts the acknowledgements for one list of primaries: 0 is the list that reads use, and 1 the
- * other list during a ring change. A coordinator that has ceased to be a primary since its offer
- * does not count under KV_PRIMARIES_ONLY, because kvi_writer_prepare_update() then stores
- * nothing. */
+ * other list during a ring change. KV_PRIMARIES_ONLY needs no check here: if this node has ceased
+ * to be a primary since its offer, kvi_writer_prepare_update() stores nothing. */
 static inline kvi_write_acks count_list(const kvi_replicator *r, unsigned list)
 {
     kvi_write_acks t = {.wanted = (uint8_t)wanted(r, list)};

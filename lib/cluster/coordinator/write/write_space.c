@@ -1,8 +1,9 @@
 /*
  * A write and the full disks of its nodes (full_disks.h); see write.h.
  *
- * A full disk still takes deletes, and batches that mostly delete. Only the replica can tell which
- * these are. So a batch with more deletes than puts is checked only after it was rejected.
+ * A full disk still takes deletes, and batches that mostly delete. Only the replica can tell
+ * whether a batch qualifies. So for a batch with more deletes than puts, the disks are checked only
+ * after the witnesses have rejected it.
  */
 #include "cluster/coordinator/write/write.h"
 
