@@ -1,13 +1,13 @@
 /*
- * Finds out what time it is, from the wall clocks of this node and of other nodes.
+ * Estimates the true time from the wall clocks of this node and of other nodes.
  *
- * Each clock has a vote: how far it is ahead of a local clock that is never set. So a vote remains
- * valid until the next one of the same node, even if other clocks are set meanwhile.
+ * Each clock's vote is its offset from a local clock that is never set. A node's vote therefore
+ * stays valid until that node votes again, even if other clocks are set meanwhile.
  *
- * 1. A clock is right if it agrees with more than half of all clocks, itself included. This node's
- *    own clock goes before the others.
- * 2. If there is no such clock, those are right that agree with the last known time. This node
- *    knows it from an earlier verdict, or from another node.
+ * 1. A clock is right if it agrees with more than half of all clocks, itself included. If several
+ *    clocks are right, this node's own is preferred.
+ * 2. If no clock has a majority, the clocks that agree with the last known time are right. That
+ *    time comes from an earlier verdict, or from another node.
  * 3. Otherwise the time is disputed. It is between the earliest and the latest clock of the largest
  *    groups that agree, and the caller uses the limit that does no harm.
  *
@@ -18,8 +18,8 @@
 
 #include "system/base/base.h"
 
-/* Clocks that differ by at most this much agree. A clock of this node that was wrong must come
- * within half of it to count as right again. */
+/* Two clocks agree if they differ by at most this much. Once this node's clock was judged wrong, it
+ * must come within half of this tolerance to count as right again. */
 #define KVI_CLOCK_SELECT_TOLERANCE_MS INT64_C(2000)
 
 #define KVI_CLOCK_SELECT_VOTES_MAX 64u

@@ -37,7 +37,7 @@ KVI_FLATTEN int kvi_context_seal(const kvi_vv *seen, const uint64_t secret[2], k
     return KV_OK;
 }
 
-/* Compares in constant time. */
+/* Compares two MACs in constant time. */
 static bool same_seal(const uint8_t *a, const uint8_t *b)
 {
     unsigned diff = 0;

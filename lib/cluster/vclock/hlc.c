@@ -51,8 +51,8 @@ uint64_t kvi_hlc_next_bound(const kvi_hlc *h, int64_t wall_ms)
 {
     int64_t wall = kvi_hlc_ms(stamp_of(wall_ms));
     /* If last is already ahead of the wall clock, for example after a restart, the bound allows
-     * only one more millisecond of stamps. So a node that crashes repeatedly does not drift away
-     * from its wall clock. */
+     * only one more millisecond of stamps. A restart continues from the bound, so a larger step
+     * would move the clock further ahead with each crash. */
     int64_t ms = kvi_hlc_ms(h->last) + 1;
 
     if (ms < wall + KVI_HLC_AHEAD_MS)

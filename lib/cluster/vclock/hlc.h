@@ -11,9 +11,9 @@
  * 3. The clock ignores stamps that are more than KVI_HLC_DRIFT_MAX_MS ahead of the wall clock, so
  *    one wrong clock does not advance the others. A write to a key with such a stamp uses the next
  *    higher stamp (kvi_hlc_stamp_after()), for this key only.
- * 4. The exception to the order: if the local wall clock turns out to have been that far ahead
- *    itself, the hybrid clock is set back. From then on stamps may be issued again, so the writer
- *    must use a new actor (object.h).
+ * 4. Stamps decrease in one case: the hybrid clock is set back if the local wall clock was itself
+ *    ahead by more than KVI_HLC_DRIFT_MAX_MS. From then on stamps may be issued again, so the
+ *    writer must use a new actor (object.h).
  *
  * Pure: the caller passes wall_ms. One owner. Each node has one.
  */
@@ -66,17 +66,16 @@ uint64_t kvi_hlc_next_bound(const kvi_hlc *h, int64_t wall_ms);
  *  it. */
 bool kvi_hlc_needs_bound(const kvi_hlc *h, int64_t wall_ms);
 
-/** Sets the bound, which is now durable. */
 void kvi_hlc_set_bound(kvi_hlc *h, uint64_t bound);
 
 /** Makes the next stamp greater than a received one. Returns false and changes nothing if the stamp
- *  is more than KVI_HLC_DRIFT_MAX_MS ahead of wall_ms. The caller counts that; a write that has to
- *  win over such a stamp uses kvi_hlc_stamp_after(). */
+ *  is more than KVI_HLC_DRIFT_MAX_MS ahead of wall_ms. The caller counts such stamps. A write that
+ *  has to win over such a stamp uses kvi_hlc_stamp_after(). */
 bool kvi_hlc_observe(kvi_hlc *h, uint64_t stamp, int64_t wall_ms) KVI_NODISCARD;
 
-/** Returns the next higher stamp, for a stamp that the clock ignores. Other nodes, or this one, may
- *  issue the same stamp again, so the writer must use a separate actor for it. KV_ECONFLICT: there
- *  is no higher stamp. */
+/** Sets *next to the successor of a stamp that kvi_hlc_observe() has ignored. Any node may issue
+ *  the same successor again, so the writer must use a separate actor for it. KV_ECONFLICT: there is
+ *  no higher stamp. */
 int kvi_hlc_stamp_after(uint64_t stamp, uint64_t *next) KVI_NODISCARD;
 
 /** Returns true if the stamp is not 0 and a higher one exists. Callers reject data with any other

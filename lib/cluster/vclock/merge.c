@@ -4,14 +4,14 @@
  * A sibling survives if both objects have it, or if one has it and the other has not seen its dot.
  * If the other object has seen the dot but does not have the sibling, the version was replaced
  * there. Before anything is changed, one pass over the siblings of both objects determines the
- * number of survivors and both result bits.
+ * number of survivors and the bits of enum kvi_object_merged.
  */
 #include "cluster/vclock/object.h"
 #include "cluster/vclock/object_impl.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* One dot of the pass over both objects. */
+/* The next dot in a merge of both objects' sorted siblings. */
 typedef struct step {
     int side;                /* <0: only in `into`, 0: in both, >0: only in `from` */
     const kvi_sibling *s;    /* the sibling; that of `into` if both have it */

@@ -208,7 +208,7 @@ void kvi_object_prune_actors(kvi_object *o)
 {
     uint32_t kept = 0;
 
-    /* An object without siblings keeps its actors, because it would otherwise become empty. */
+    /* An object without siblings keeps its actors, because an empty object counts as no object. */
     if (o->count == 0)
         return;
     for (uint32_t i = 0; i < o->seen.count; i++)

@@ -33,9 +33,9 @@
 /* Maximum number of siblings in a decoded object, and in the result of a merge. */
 #define KVI_OBJECT_SIBLINGS_MAX 4096u
 
-/* From this number of actors on, concurrent writers share the actor of their coordinator. Their
- * puts may then add siblings, but do not drive the version vector to KVI_VV_ACTORS_MAX, at which
- * the key could no longer be written. */
+/* Once a key has this many actors, concurrent puts share their coordinator's actor instead of
+ * getting new ones. That may leave extra siblings, but keeps the version vector below
+ * KVI_VV_ACTORS_MAX, at which the key could no longer be written. */
 #define KVI_OBJECT_ACTORS_SHARED (KVI_VV_ACTORS_MAX / 4)
 
 /* Marks the tombstone of an expired value in the birth number of a last-write-wins dot
@@ -99,7 +99,6 @@ static inline void kvi_object_deinit(kvi_object *o)
     o->count = o->cap = 0;
 }
 
-/** Makes the object empty but keeps its memory. */
 void kvi_object_clear(kvi_object *o);
 
 static inline bool kvi_object_empty(const kvi_object *o)
@@ -119,7 +118,6 @@ int kvi_object_encode(const kvi_object *o, kvi_buf *out) KVI_NODISCARD;
 /** Writes the encoding at p, which has space for it. Returns its end. */
 uint8_t *kvi_object_write(const kvi_object *o, uint8_t *p);
 
-/** Returns the length of the encoding. */
 size_t kvi_object_bytes(const kvi_object *o);
 
 /** Returns an upper bound of kvi_object_bytes() that is quicker to compute. */
@@ -149,8 +147,8 @@ enum kvi_object_merged {
  *  contents. KV_ENOMEM, KV_ETOOBIG (actors, siblings). */
 int kvi_object_merge(kvi_object *into, const kvi_object *from, unsigned *out) KVI_NODISCARD;
 
-/** Returns true if `from` has seen all that `into` has, and only has siblings that `into` has not
- *  seen. Their merge then equals `from`, and its result is KVI_MERGE_GAINED. */
+/** Returns true if `from` supersedes `into`: its version vector covers that of `into`, and all its
+ *  siblings are new to `into`. The merge then equals `from`, and reports KVI_MERGE_GAINED. */
 bool kvi_object_replaces(const kvi_object *from, const kvi_object *into);
 
 /** Copies `from` to `into`, which then borrows the values of `from`. KV_ENOMEM. */
@@ -165,22 +163,20 @@ int kvi_object_merge_encoded(kvi_object *into, kvi_slice from, unsigned *out) KV
  *  session_id. context is the version vector that the client has seen, or NULL. Neither o nor
  *  context covers the dot.
  *
- *  The actor is the youngest of this session in o->seen whose birth is at least min_birth, and that
- *  has no value which the put keeps as a sibling. If there is none, it is a new one with birth
- *  ++*next_birth. A version vector that covers a dot covers all earlier ones of its actor. So only
- *  with such an actor can the client's next write replace this put, and keep the siblings that it
- *  has not seen. A session needs at most one actor more than a put keeps siblings.
+ *  Actor: the put reuses this session's youngest actor in o->seen that has a birth of at least
+ *  min_birth and keeps no value after the put. Otherwise it gets a new actor, with birth
+ *  ++*next_birth. The reason is that covering a dot covers all earlier dots of its actor: the
+ *  client's next write would replace a kept value unseen. A session needs at most one actor more
+ *  than the number of siblings that a put keeps.
  *
- *  *next_birth also increases with each dot of an existing actor, over all keys, and the dot's
- *  counter is at least the new value. It therefore exceeds every counter issued before in this
- *  session. So no dot is issued twice, even if o has forgotten an actor (kvi_object_prune_actors())
- *  and an old context brings it back with a lower counter.
+ *  Counter: a reused actor's counter is at least *next_birth, which rises with each put to any key.
+ *  So no dot is issued twice, even if kvi_object_prune_actors() has removed an actor and an old
+ *  context restores it with a lower counter.
  *
- *  The caller has to persist nothing, because session ids are never reused. But if the node drops
- *  an object during this session, a peer may send an old state of it back, and the node would issue
- *  dots again that it had issued before the drop. To prevent this, the caller sets the key's
- *  min_birth to *next_birth + 1 when it drops the object. Keys may share a minimum. Each time that
- *  it rises, the other keys get a new actor too. */
+ *  Dropped objects: a peer may send back an old state of an object that this session has dropped,
+ *  and its actors would then repeat dots. So on a drop, the caller sets the key's min_birth to
+ *  *next_birth + 1. Keys may share a min_birth; all of them then get new actors. Nothing has to be
+ *  persisted, because session ids are never reused. */
 kvi_dot kvi_object_next_dot_from(const kvi_object *o, const kvi_vv *context, uint64_t session_id,
                                  uint64_t min_birth, uint64_t *next_birth);
 
@@ -191,8 +187,9 @@ static inline kvi_dot kvi_object_next_dot(const kvi_object *o, const kvi_vv *con
     return kvi_object_next_dot_from(o, context, session_id, 0, next_birth);
 }
 
-/** Returns the greatest stamp in o (last-write-wins or empty) and in context (NULL, or of such an
- *  object), or 0 if there is none. The node's kvi_hlc must observe it before it stamps a put. */
+/** Returns the greatest stamp in o and context, or 0 if there is none. o is last-write-wins or
+ *  empty; context may be NULL. The node's kvi_hlc must observe the result before it stamps a
+ *  put. */
 uint64_t kvi_object_max_stamp(const kvi_object *o, const kvi_vv *context);
 
 /** Returns the dot of a last-write-wins put. */
@@ -215,14 +212,14 @@ uint32_t kvi_object_count_uncovered(const kvi_object *o, const kvi_vv *context);
 /** Returns the number of actors in o->seen that have no sibling left. */
 uint32_t kvi_object_count_prunable_actors(const kvi_object *o);
 
-/** Removes the actors that have no sibling left from o->seen. Safe only if no node has a version
- *  that they wrote, and none can ever receive one: it would become a sibling again. */
+/** Removes the actors that have no sibling left from o->seen. Safe only if no node has or can ever
+ *  receive a version of those actors, because a merge would make that version a sibling again. */
 void kvi_object_prune_actors(kvi_object *o);
 
 /** Removes the values that have expired by until_ms and had a time to live of at most lifetime_ms.
- *  Returns true if there were any. In a merge, the result wins over the old object, and otherwise
- *  only over what the old object wins over. It contains no clock reading, so all replicas arrive at
- *  the same object.
+ *  Returns true if there was one. In a merge the result beats the old object but loses to whatever
+ *  beats the old object. The result does not depend on the local clock, so all replicas compute the
+ *  same one.
  *
  *  With version vectors the sibling is dropped, and `seen` still covers it, so the object may have
  *  no sibling left. A last-write-wins value becomes a tombstone dated at the expiry. Its dot is the
@@ -240,10 +237,10 @@ static inline kvi_vv kvi_object_borrow_context(const kvi_object *o)
  *  KV_ENOMEM. */
 int kvi_object_context(const kvi_object *o, kvi_vv *context) KVI_NODISCARD;
 
-/** Sets `out` to the context for the client of a put: `context`, which the put had, and its dot. o
- *  is the result of the put, and is not last-write-wins. The dot is left out if o has an earlier
- *  value of the same actor (KVI_OBJECT_ACTORS_SHARED), because the client's next write would
- *  replace that value unseen. `out` may be `context`. KV_ENOMEM, KV_ETOOBIG. */
+/** Sets `out` to the context that a put returns: the put's own `context`, plus its dot. o is the
+ *  result of the put, and is not last-write-wins. The dot is left out if o has an earlier value of
+ *  the same actor (KVI_OBJECT_ACTORS_SHARED), because the client's next write would replace that
+ *  value unseen. `out` may be `context`. KV_ENOMEM, KV_ETOOBIG. */
 int kvi_object_context_of_put(const kvi_object *o, const kvi_vv *context, const kvi_dot *dot,
                               kvi_vv *out) KVI_NODISCARD;
 
@@ -255,7 +252,6 @@ static inline bool kvi_sibling_live(const kvi_sibling *s, int64_t now_ms)
     return !(s->flags & KVI_SIBLING_TOMBSTONE) && (s->expires_ms == 0 || s->expires_ms > now_ms);
 }
 
-/** Returns the number of live values at now_ms. */
 static inline uint32_t kvi_object_values(const kvi_object *o, int64_t now_ms)
 {
     uint32_t values = 0;
@@ -272,7 +268,6 @@ bool kvi_object_has_distinct_values(const kvi_object *o, int64_t now_ms);
  *      for (uint32_t at = 0; (s = kvi_object_next_value(o, now_ms, &at)) != NULL;) */
 const kvi_sibling *kvi_object_next_value(const kvi_object *o, int64_t now_ms, uint32_t *at);
 
-/** Returns the sibling with this dot, or NULL. */
 const kvi_sibling *kvi_object_find(const kvi_object *o, const kvi_dot *dot);
 
 #endif

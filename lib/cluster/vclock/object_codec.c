@@ -14,8 +14,7 @@
 /* Seed of the digests. Nodes compare digests, so the seed is the same everywhere and not secret. */
 #define DIGEST_SEED UINT64_C(0x6a626f766b)
 
-/* Maps signed numbers of small magnitude to small unsigned ones: 0, -1, 1, -2 … become 0, 1, 2, 3
- * … */
+/* Zigzag encoding: maps 0, -1, 1, -2 and so on to 0, 1, 2, 3, which have short varints. */
 static uint64_t zigzag(int64_t v)
 {
     uint64_t twice = (uint64_t)v << 1;

@@ -16,8 +16,8 @@
  * tombstone of an expired value (kvi_object_strip()).
  *
  * A tombstone has no value and never expires. The other bits of flags are 0, and no bytes follow
- * the last sibling. This library returns KV_ECORRUPT for a higher format: the format of the store
- * determines the formats inside it.
+ * the last sibling. A higher object format is KV_ECORRUPT, because a store that may contain one has
+ * a higher store format too.
  */
 #ifndef KVI_VCLOCK_OBJECT_FORMAT_H
 #define KVI_VCLOCK_OBJECT_FORMAT_H

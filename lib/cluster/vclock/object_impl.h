@@ -8,7 +8,6 @@
 
 #include "cluster/vclock/object.h"
 
-/** The slow path of kvi_object_reserve(), which allocates memory. */
 int kvi_object_grow(kvi_object *o, size_t count) KVI_NODISCARD;
 
 /** Makes space for a total of count siblings. KV_ENOMEM; KV_ETOOBIG: more than

@@ -27,8 +27,8 @@
 #define KVI_VV_ACTORS_MAX 4096u
 
 /** The session id of a node and a birth number. The node takes a new birth number when it first
- *  writes an object in a session, and again if the object may have lost its record of that. An
- *  actor is never reused after a crash, a restored disk or a collected tombstone. */
+ *  writes an object in a session, and again if the object may have lost the node's earlier actor.
+ *  An actor is never reused after a crash, a restored disk or a collected tombstone. */
 typedef struct kvi_actor {
     uint64_t session_id, birth;
 } kvi_actor;
@@ -99,13 +99,11 @@ static inline void kvi_vv_deinit(kvi_vv *c)
     kvi_vv_init(c, c->mem);
 }
 
-/** Removes all entries but keeps the memory. */
 static inline void kvi_vv_clear(kvi_vv *c)
 {
     c->count = 0;
 }
 
-/** The slow path of kvi_vv_reserve(), which allocates memory. */
 int kvi_vv_grow(kvi_vv *c, size_t count) KVI_NODISCARD;
 
 /** Makes space for a total of count entries. KV_ENOMEM; KV_ETOOBIG: too many actors. */
@@ -141,7 +139,6 @@ enum kvi_vv_order kvi_vv_compare(const kvi_vv *a, const kvi_vv *b);
  *  little-endian u64, the birth and the counter as varints. KV_ENOMEM: out is unchanged. */
 int kvi_vv_encode(const kvi_vv *c, kvi_buf *out) KVI_NODISCARD;
 
-/** Returns the number of bytes that kvi_vv_encode() appends. */
 size_t kvi_vv_bytes(const kvi_vv *c);
 
 /** Decodes a version vector from the front of *in, and advances *in past it. KV_ECORRUPT: the bytes
