@@ -27,8 +27,8 @@ bool kvi_paxos_vote(kvi_paxos_state *state, const kvi_paxos_request *request,
         answer->value = state->value;
         return false;
     }
-    /* A promise is given only once: a proposer that asks for it again may have forgotten what it
-     * has proposed with this ballot. */
+    /* A ballot is promised only once, because a proposer that repeats its PREPARE may have
+     * forgotten what it has already proposed with that ballot. */
     if (request->kind == KVI_PAXOS_PREPARE ? order <= 0 : order < 0) {
         answer->seen = state->promised;
         return false;

@@ -11,9 +11,9 @@
  * 3. A voter that cannot read its state abstains: it does not answer. A voter without a state
  *    starts with zeros, or with the promise below which registers were removed.
  * 4. The voters of a register never change. A changing set of voters is a chain of registers: the
- *    value of each one names the voters of the next. No node proposes to the next register, or
- *    votes on it, before it knows that this value was decided. So there is one change at a time,
- *    and any set may follow any other.
+ *    value of each one names the voters of the next. A node proposes or votes on a register only
+ *    once it knows the decided value of the previous one. So there is one change at a time, and any
+ *    set may follow any other.
  *
  * Pure: no memory of its own, no clock, no file. A register costs only its bytes in the caller's
  * store.
@@ -23,8 +23,8 @@
 
 #include "system/base/buf.h"
 
-/** Orders proposals. Counter 0: none. No two ballots are equal: a proposer counts up, and proposers
- *  of one register that run at the same time have different nodes. */
+/** Orders proposals. Counter 0: none. Ballots are unique, because each proposer counts up, and
+ *  concurrent proposers of a register have different `node` ids. */
 typedef struct kvi_paxos_ballot {
     uint64_t counter, node;
 } kvi_paxos_ballot;
@@ -70,8 +70,8 @@ typedef struct kvi_paxos_state {
 
 /** Votes on a request. Sets *answer, whose value borrows from state, and updates state, whose value
  *  may borrow from request afterwards. Returns true if state must be durable before the answer is
- *  sent. A READ needs a state that is durable. Other requests may follow each other earlier, if the
- *  resulting states become durable in the same order. */
+ *  sent. A READ must see only a durable state. A PREPARE or ACCEPT may be voted on before the
+ *  previous state is durable, if the states become durable in order. */
 bool kvi_paxos_vote(kvi_paxos_state *state, const kvi_paxos_request *request,
                     kvi_paxos_answer *answer) KVI_NODISCARD;
 

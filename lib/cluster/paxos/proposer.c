@@ -188,7 +188,6 @@ static bool top_is_own(const kvi_paxos_proposer *p)
     return false;
 }
 
-/** Continues after a majority has promised. */
 static enum kvi_paxos_next promised(kvi_paxos_proposer *p)
 {
     p->settled = is_quorum(p, p->agreed);

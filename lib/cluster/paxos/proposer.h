@@ -11,12 +11,13 @@
  *     DONE       p.value is decided
  *     UNCERTAIN  the proposed value may be decided, now or later, or never
  *
- * 1. A change is applied to the value that is decided, or may be: the one with the highest accepted
- *    ballot of a majority.
- * 2. A change is applied once. After an accept was sent, it is tried again in two cases only. The
- *    promises of a majority show nothing newer than the value that it was applied to: then no
- *    majority can accept the earlier attempt any more. Or they show the change itself: then it is
- *    completed. Otherwise another proposer may have built on it: UNCERTAIN.
+ * 1. A change is applied to the value with the highest accepted ballot among a majority's promises.
+ *    That is the only value that may have been decided last.
+ * 2. A change is applied at most once. After an ACCEPT was sent, a retry depends on the newest
+ *    value among a majority's promises. If that is still the value that the change was applied to,
+ *    the earlier attempt can no longer win, and the change is applied again. If it is the change's
+ *    own result, it is proposed again. Otherwise another proposer may have built on the change:
+ *    UNCERTAIN.
  * 3. If the caller gives up before an accept was sent (kvi_paxos_has_sent_accept()), nothing has
  *    changed.
  * 4. A read takes one round trip if a majority has accepted the same value and no proposal is in
@@ -24,10 +25,10 @@
  * 5. While the set of voters changes, they are two groups, which may overlap. Then "a majority"
  *    means a quorum of each group (kvi_paxos_set_groups()).
  * 6. A proposer that does not know the register's ballots lets the voters choose one
- *    (kvi_paxos_begin_open()). The promises of those that have chosen the highest one count. A
- *    voter promises each ballot once, so two changes never get the same one from a majority.
- * 7. Answers may arrive late, twice, in any order, or from nodes that are no voters. Answers to an
- *    earlier session of this proposer must be kept away by the caller.
+ *    (kvi_paxos_begin_open()). Only the promises of the highest chosen ballot count. A voter
+ *    promises each ballot once, so no two changes get a majority for the same ballot.
+ * 7. Answers may arrive late, twice, in any order, or from nodes that are no voters. The caller
+ *    must filter out answers to an earlier session of this proposer.
  *
  * Pure: a step function. It allocates memory for one value.
  */
@@ -40,7 +41,6 @@
 #define KVI_PAXOS_SENT_MAX   16u /* a change is UNCERTAIN after this many accepts */
 #define KVI_PAXOS_GROUPS     2u
 
-/** A group of voters. */
 typedef struct kvi_paxos_group {
     uint32_t members; /* a bit for each voter, in the order of the voters */
     unsigned quorum;  /* the number of members that form a quorum; 0: none is needed */
@@ -148,7 +148,6 @@ static inline uint32_t kvi_paxos_missing_accepts(const kvi_paxos_proposer *p)
     return p->asked == KVI_PAXOS_ACCEPT ? all & ~(p->granted | p->refused) : 0;
 }
 
-/** Returns true if an accept of a change was sent. */
 static inline bool kvi_paxos_has_sent_accept(const kvi_paxos_proposer *p)
 {
     return p->sent_count > 0;
