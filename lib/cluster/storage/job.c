@@ -12,7 +12,7 @@ static void job_run(void *user)
     kvi_os_mutex_lock(&s->lock);
     kvi_list_push_back(&s->back, &job->link);
     s->any_back = true;
-    /* The wake-up needs the lock, because the storage may be freed as soon as it is released. */
+    /* Wake the owner under the lock, because the owner may free the storage after the unlock. */
     s->wake(s->user);
     kvi_os_mutex_unlock(&s->lock);
 }

@@ -8,8 +8,8 @@
 #include "system/base/error.h"
 
 #define PAGES_AT_ONCE 4u
-/* While writers are throttled, each page is followed by a pause of this multiple of its
- * duration. */
+/* While writers are throttled, a scan pauses after each page for this many times as long as it took
+ * to read the page. */
 #define PAUSE_FACTOR  3u
 #define PAUSE_MAX_NS  (3 * KVI_SECOND_NS)
 

@@ -32,9 +32,9 @@ static void read_run(kvi_storage_job *job)
     KVI_ASSERT(j->read->err != KVI_AGAIN);
 }
 
-/* Prefetches the block of a read on a worker, because the host's event loop must not block on that
- * (storage.h, 7). The read is then queued behind the other prefetches, so that the disk works on
- * more reads than there are workers. */
+/* Prefetches the block of a read on a worker, because a prefetch may block, and the host's event
+ * loop must not (storage.h, 7). The read is then queued behind the other prefetches, so that the
+ * disk works on more reads than there are workers. */
 static void read_hint(void *user)
 {
     read_job *j = user;
@@ -199,7 +199,6 @@ static void collect_jobs(kvi_storage *s, kvi_list *back)
     }
 }
 
-/** Takes the results of other threads. */
 KVI_NOINLINE static void collect(kvi_storage *s)
 {
     bool write_back, sync_back;
@@ -224,7 +223,6 @@ KVI_NOINLINE static void collect(kvi_storage *s)
         sync_decided(s, sync_result);
 }
 
-/** Removes the first element of a list and returns it; NULL: the list is empty. */
 static kvi_list *take(kvi_list *list)
 {
     kvi_list *first = list->next;

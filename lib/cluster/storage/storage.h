@@ -7,21 +7,20 @@
  *    a group, which is one write of the engine. While the engine stalls a write, the writes after
  *    it wait, and nothing else does.
  * 2. One sync runs at a time, for all requests that were made before it began. A request with seq 0
- *    waits for none. Without a write-ahead log, a sync is a flush.
+ *    completes without a sync. Without a write-ahead log, a sync is a flush.
  * 3. A job uses only its own data, and returns its result under a lock. Everything else belongs to
  *    the owner thread.
  * 4. No request is refused, because the modules limit their requests themselves. If there is no
  *    memory for a job, the request fails with KV_ENOMEM.
- * 5. While the engine throttles writers, each group is *held* for its delay before it is written.
- *    Nothing sleeps for that. Only the time beyond a second counts as a wait for the disk.
- * 6. A repair asks for hundreds of pages at once. Only a few of them are at the executor at a time,
- *    because flushes and compactions would wait for all. While the engine throttles writers, and
- *    for six seconds afterwards, pages run one at a time, with pauses. That includes the pages of
- *    hinted handoff. None of this applies to scans with `visit` or `background`.
- * 7. An append to the log blocks on a busy disk. With `offloads`, the owner is the host's event
- *    loop, so a job passes each group to the engine. The owner does not ask the file system for
- *    its free space then either. While that is low, each such job measures it. Nor does it
- *    give read hints.
+ * 5. While the engine throttles writers, a timer *holds* each group for its delay; no thread
+ *    sleeps. Only the part of a delay beyond one second counts as a wait for the disk.
+ * 6. A repair asks for hundreds of pages at once. Only a few are submitted to the executor at a
+ *    time, so that flushes and compactions do not queue behind them all. While the engine throttles
+ *    writers, and for six seconds afterwards, pages run one at a time, with pauses. That includes
+ *    the pages of hinted handoff. None of this applies to scans with `visit` or `background`.
+ * 7. An append to the log blocks on a busy disk. With `offloads`, the owner thread is the host's
+ *    event loop, which must not block. Jobs then pass the groups to the engine, prefetch blocks,
+ *    and measure the free disk space while it is low.
  */
 #ifndef KVI_STORAGE_STORAGE_H
 #define KVI_STORAGE_STORAGE_H
@@ -66,12 +65,12 @@ typedef struct kvi_storage {
     kvi_lsm_waiter sync_waiter;
     uint64_t sync_seq;
     uint64_t synced_seq; /* highest sequence number of a sync request that has succeeded */
-    const kvi_store_sync *unnoted; /* a request that does not count for synced_seq */
+    const kvi_store_sync *unnoted; /* a sync request that leaves synced_seq unchanged */
     bool syncing;
     uint64_t sync_began_at;
     uint32_t disk_reads;      /* reads that wait for the disk */
     uint64_t read_at;         /* when a disk read last returned, or the first pending one began */
-    uint64_t spared_reads;    /* repeated reads whose key was unchanged */
+    uint64_t spared_reads;    /* repeated reads skipped because the key was unchanged */
     kvi_store_ingest *ingest; /* the ingestion in progress, or NULL */
     kvi_lsm_waiter ingest_waiter;
     bool ingest_ended;           /* the ingestion's `done` is due */
@@ -118,7 +117,7 @@ KVI_NODISCARD static inline int kvi_storage_get(kvi_lsm *lsm, kvi_slice key, boo
 }
 
 /** Calls `done` of the completed requests, and of some that complete during the call. Returns true
- *  if there were any. Called until it returns false. */
+ *  if there were any. The main loop repeats the call until it returns false. */
 bool kvi_storage_complete(kvi_storage *s);
 /** Starts the sync that is due, unless one is running. Called at the end of an iteration, so that
  *  the sync covers all of its writes. */
@@ -134,7 +133,6 @@ static inline uint64_t kvi_storage_deadline(const kvi_storage *s)
     return kvi_min_u64(s->held_until_ns > 0 ? s->held_until_ns : UINT64_MAX,
                        s->pages_resume_ns > 0 ? s->pages_resume_ns : UINT64_MAX);
 }
-/** Returns true if every request has completed. */
 bool kvi_storage_idle(const kvi_storage *s);
 
 /** Returns how long the disk has kept the write or the reads in progress waiting; 0: none waits. */
