@@ -67,7 +67,6 @@ static void end(replay *p, enum kvi_delivery_outcome outcome)
     all->done(o, outcome);
 }
 
-/* Ends a delivery as failed. The hint stays. */
 static void give_up(replay *p, int err)
 {
     if (err == KV_ECANCELED)
@@ -112,8 +111,8 @@ static void settle_done(kvi_update *u, int err)
     end(p, p->drop ? KVI_DELIVERY_DISCARDED : KVI_DELIVERY_DELIVERED);
 }
 
-/* Starts the update that deletes the hint. It need not be durable, because a hint that a crash
- * brings back is delivered again. */
+/* Starts the update that deletes the hint. The deletion need not be durable, because a hint that a
+ * crash brings back is delivered again. */
 static void settle(replay *p)
 {
     kvi_replica *r = p->all->replica;
@@ -146,9 +145,9 @@ static int send_object(replay *p)
     kvi_replica *r = p->all->replica;
     kvi_wire_object object = {p->space, kvi_buf_slice(&p->key), kvi_buf_slice(&p->sent)};
     const kvi_hint_owner *o = p->owner;
-    /* Tell the owner whether a backlog of hints follows, because it postpones anti-entropy
-     * meanwhile. Hints that keep failing are no backlog: they must not keep anti-entropy from
-     * repairing their keys. */
+    /* Tell the owner whether more hints follow, so that it can postpone anti-entropy until they
+     * have arrived. Hints that keep failing do not count, because anti-entropy has to repair their
+     * keys. */
     bool more = o->count > o->active && o->retry.tries <= 1;
     int err = kvi_apply_send(r, o->node, p->id, p->token, p->generation, &object,
                              more ? KVI_WIRE_APPLY_BACKLOG : KVI_WIRE_APPLY_HANDOFF);
@@ -210,7 +209,7 @@ void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_app
         settle(p);
 }
 
-/* Sends a delivery again whose answer is overdue, or ends it. */
+/* Resends a delivery if its answer is overdue, or ends the delivery. */
 static void resend(replay *p)
 {
     kvi_deliveries *all = p->all;
@@ -231,7 +230,6 @@ static void resend(replay *p)
 
 /* --- the beginning ---------------------------------------------------------------------------- */
 
-/* Creates a delivery. On failure, returns NULL and sets *err. */
 static replay *new_replay(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice physical,
                           uint64_t weight, int *err)
 {
@@ -264,8 +262,8 @@ static replay *new_replay(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice phys
     return NULL;
 }
 
-/* Turns KV_ECORRUPT into KV_OK, so that a hint with a corrupt key does not block the others. It was
- * logged when the hints were counted. */
+/* Turns KV_ECORRUPT into KV_OK, so that a hint with a corrupt key does not block the others. The
+ * corrupt hint was logged when the hints were counted. */
 static int or_skip(int err)
 {
     return err == KV_ECORRUPT ? KV_OK : err;

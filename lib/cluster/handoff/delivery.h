@@ -1,7 +1,7 @@
 /*
- * The deliveries of single hints that are in progress; handoff.c has the steps. A delivery counts
- * itself in `active` and `active_bytes` of its owner, and reports its outcome once. What follows
- * from that, a pause or the next page of hints, is decided by the caller.
+ * The deliveries in progress, one for each hint; handoff.c has the steps. A hint's *owner* is the
+ * node that it is kept for. A delivery is counted in the owner's `active` and `active_bytes`, and
+ * reports its outcome once. The caller then decides whether to pause or to read more hints.
  *
  * The functions never block, and run on the node's owner thread.
  */
@@ -11,8 +11,8 @@
 #include "cluster/replica/replica.h"
 #include "system/base/heap.h"
 
-/* A delivery without an answer is resent up to RESENDS times, with a pause that doubles. Then it
- * fails, so that other hints get their turn. */
+/* A delivery without an answer is resent up to RESENDS times, with a pause that doubles. Then the
+ * delivery fails, so that other hints get their turn. */
 #define KVI_HANDOFF_RESEND_NS (200 * KVI_MS_NS)
 #define KVI_HANDOFF_RESENDS   6u
 
@@ -24,8 +24,8 @@ enum kvi_delivery_outcome {
     KVI_DELIVERY_FAILED     /* another refusal, no answer, or a local error */
 };
 
-/** Takes the outcome of a delivery, which has been freed already. If a delivery fails at once, this
- *  is called before the function that begins it returns. */
+/** Reports the outcome of a delivery, after the delivery was freed. If a delivery fails at once,
+ *  this callback runs before kvi_delivery_begin() returns. */
 typedef void kvi_delivery_done_fn(kvi_hint_owner *o, enum kvi_delivery_outcome outcome);
 
 typedef struct kvi_deliveries {
@@ -36,7 +36,7 @@ typedef struct kvi_deliveries {
 } kvi_deliveries;
 
 void kvi_deliveries_init(kvi_deliveries *all, kvi_replica *r, kvi_delivery_done_fn *done);
-/** Forgets the deliveries that wait for an answer, without an outcome. No effect may be pending. */
+/** Frees the unanswered deliveries without reporting an outcome. No effect may be pending. */
 void kvi_deliveries_deinit(kvi_deliveries *all);
 
 /** Handles an APPLY_ACK. Ignores one that answers the APPLY of another module. */

@@ -1,18 +1,18 @@
 /*
  * Hinted handoff: this node delivers the hints that it keeps for other nodes (replica/hints.h) when
- * these are reachable again. See handoff.c for the steps.
+ * those nodes, the hints' *owners*, are reachable again. See handoff.c for the steps.
  *
- * 1. A hint is deleted only after its owner has answered *durably* that it stores the object that
- *    was sent, and only if the object here is still the same. The object is deleted with its last
- *    hint if this node is not a replica of it. A hint that is discarded leaves the object alone,
- *    for rebalance/orphans.h. That happens if the hint is too old, if its owner has left the ring,
- *    or if the owner may no longer store the key (ring/preference.h).
+ * 1. A delivered hint is deleted only once its owner has stored the object durably, and only if the
+ *    local object is unchanged. The object is deleted with its last hint if this node is not a
+ *    replica of it. A discarded hint leaves its object to rebalance/orphans.h. A hint is discarded
+ *    if it is too old, if its owner has left the ring, or if the owner may no longer store the key
+ *    (ring/preference.h).
  * 2. Delivery to an owner has no more bytes in flight than the link needs, and yields to requests
  *    (port/background.h).
- * 3. A *window* limits the number of hints in flight to an owner. It grows by an eighth in each
- *    round trip, but beyond its initial size only for a distant owner, as far as the link and the
- *    memory budget allow. Each failed delivery reduces it by one. It falls below its initial size
- *    only if the owner is busy, as with a slow disk.
+ * 3. A *window* limits the number of hints in flight to an owner. The window grows by an eighth in
+ *    each round trip. It exceeds its initial size only for a distant owner, as far as the link and
+ *    the memory budget allow. Each failed delivery reduces it by one. It falls below its initial
+ *    size only if the owner is busy, as with a slow disk.
  *
  * The functions never block, and run on the node's owner thread.
  */
