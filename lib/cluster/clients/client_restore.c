@@ -6,16 +6,17 @@
  * again from those of the backups. So the higher number is not the newer one, until the cluster
  * has skipped the lost epochs and ids (decisions/skip.h).
  *
- * 1. A restore restarts most voters. After as many restarts, and after its own start with a stored
- *    document, the client asks a member for the whole ring document. It adopts that whatever its
- *    epoch, unless a running member still has the client's epoch or a higher one.
+ * 1. A restore restarts most voters. So the client asks a member for the whole ring document after
+ *    it has seen as many restarts as a majority of the voters, and after it starts with a stored
+ *    document. It adopts the answer whatever the epoch, unless a live member still has the client's
+ *    epoch or a higher one.
  * 2. The program may have handles of keyspaces that the restore has lost. Their ids stay bound to
- *    their names as long as the client runs. So it refuses a keyspace that gets such an id with
- *    another name (kvi_cluster_space_of()).
- * 3. The client accepts a session with a lower incarnation from the member itself, if another
- *    member has confirmed it or there is no other. Otherwise the session may be that of an outdated
- *    directory (gossip.h, 7).
- * 4. The client stays on its side of a fork (membership/history.c) while a member of that is alive.
+ *    their names as long as the client runs. So the client refuses a keyspace that gets such an id
+ *    with another name (kvi_cluster_space_of()).
+ * 3. A member's session with a lower incarnation may come from an outdated directory (gossip.h, 7).
+ *    The client accepts such a session only from the member itself, and only if a second member has
+ *    confirmed it or the cluster has one member.
+ * 4. After a fork (membership/history.c), the client keeps its side while a member there is alive.
  */
 #include <string.h>
 
@@ -148,8 +149,8 @@ int kvi_client_restore_bind_spaces(kvi_client *c, const kvi_ring *ring)
     uint32_t count;
     const kvi_ring_space *spaces = kvi_ring_spaces(c->cluster->ring, &count);
     uint32_t first = kvi_ring_next_space_id(ring);
-    /* Only the first KVI_RING_SPACES_MAX ids of dropped keyspaces are recorded, because millions of
-     * ids may have been skipped. */
+    /* Record at most KVI_RING_SPACES_MAX ids of dropped keyspaces, because an earlier restore may
+     * have skipped millions of ids. */
     uint64_t end = kvi_min_u64(kvi_ring_next_space_id(c->cluster->ring),
                                (uint64_t)first + KVI_RING_SPACES_MAX);
     int err = KV_OK;
