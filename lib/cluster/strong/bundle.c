@@ -22,8 +22,8 @@ static int take_seat(kvi_strong_bundle *b, kvi_strong *member)
     return KV_OK;
 }
 
-/* Empties the bundle, so that its members wait in the key's queue again. None of their proposals
- * may still be able to take effect. */
+/* Empties the bundle, so that its members wait in the key's queue again. The caller ensures that no
+ * proposal of the bundle can still take effect. */
 static void release(kvi_strong_bundle *b)
 {
     for (size_t i = 0; i < kvi_strong_bundle_count(b); i++) {
@@ -67,8 +67,8 @@ static bool may_share(const kvi_strong *s)
            !(r->condition && kvi_strong_wants_current(s));
 }
 
-/* Returns true if w needs no checks of its own, because those that the leader s has passed apply to
- * it too: enough time is left, and the clocks agree well enough for its time to live. */
+/* Returns true if the checks that the leader s has passed also hold for w: enough time is left, and
+ * the clocks agree well enough for the time to live of w. */
 static bool is_covered(const kvi_strong *w, const kvi_strong *s)
 {
     return w->deadline_ns >= s->deadline_ns && kvi_strong_now(s) < w->reserve_ns &&
@@ -195,8 +195,7 @@ void kvi_strong_bundle_sent(kvi_strong *s)
         if (seat->member && seat->member != s) {
             seat->member->first = s->first;
             seat->member->writer = s->writer;
-            /* A member that returns to the queue counts as a write that was sent and
-             * interrupted. */
+            /* If the member returns to the queue, it counts as sent once and interrupted. */
             seat->member->last = s->paxos.ballot.counter;
             seat->member->tries = 1;
             KVI_STRONG_STORY(seat->member, "an earlier request proposes it with its own");

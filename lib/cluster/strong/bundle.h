@@ -4,14 +4,16 @@
  * the queue of the key. decide.c applies the writes, and answers them.
  *
  * 1. Members join only while no proposal of the bundle is pending. Otherwise an earlier proposal
- *    could be found in the history, and a newcomer would be acknowledged without effect.
+ *    could be found in the history, and a new member would be acknowledged although that proposal
+ *    lacks its write.
  * 2. While a proposal is pending, no member returns to the queue, because it would be applied
- *    twice. It ends with the bundle, or alone as uncertain. Later proposals then leave it out, and
- *    supersede those that had it (strong.h, 10).
- * 3. Each proposal may have another base, and so other answers. They are kept for each proposal.
- *    The counter in the history tells which one has taken effect.
- * 4. A member that is canceled or times out ends no other one. If it leads, its job goes on with
- *    the request of another member.
+ *    twice. A member ends with the bundle, or alone as uncertain. In that case later proposals omit
+ *    it, and supersede the proposals that contained it (strong.h, 10).
+ * 3. Each proposal may start from a different version, so the members' results (*verdicts*) are
+ *    kept for each proposal. The ballot counter in the history tells which proposal has taken
+ *    effect.
+ * 4. If a member is canceled or times out, the others continue. If it was the leader, its job
+ *    continues with the request of another member.
  * 5. Members join in the order of the queue. The first write that cannot join ends the bundle, so
  *    no write overtakes another one.
  *
@@ -81,7 +83,7 @@ void kvi_strong_bundle_dismiss(kvi_strong *member);
 /** Swaps the leader's request, which has to end, with that of a member that can continue, so that
  *  the proposal goes on. Returns false if there is no such member. */
 bool kvi_strong_bundle_pass_lead(kvi_strong *s);
-/** Removes a member whose job ends. If it leads, the remaining members wait for their turn. */
+/** Removes s from its bundle. If s is the leader, the other members return to the queue. */
 void kvi_strong_bundle_leave(kvi_strong *s);
 
 #endif

@@ -1,14 +1,14 @@
 /*
  * Many distant proposers of one key: rules 14 and 17 of strong.h.
  *
- * A proposer needs one round trip between its promises and its proposal. Over distance, no pause
- * within the timeout makes it likely that none of a crowd sends a higher ballot meanwhile. So the
- * ballots have levels. All proposers that have lost in one level bid in the next one, each with a
- * rank that does not rise while it waits. Few bids then exceed all earlier ones, and the highest is
- * left alone until the next level begins.
+ * A proposer needs one undisturbed round trip between its promises and its proposal. Among many
+ * distant proposers (a *crowd*), random pauses that fit into the timeout rarely achieve that. So
+ * ballot counters are divided into *levels*. All proposers that have lost in one level choose a
+ * ballot in the next, at a rank that does not rise while they wait. Few of these ballots exceed all
+ * earlier ones, and the highest stays undisturbed until the next level begins.
  *
- * A request that does not know of the crowd still interrupts it. So the writes that have to learn
- * their outcome also ask the voters for a guard. Voters of older versions have only the levels.
+ * A request that does not know of the crowd can still interrupt the winner. So writes that must
+ * learn their outcome also ask the voters for a guard. Voters of older versions grant no guards.
  */
 #include "cluster/strong/impl.h"
 
@@ -73,7 +73,8 @@ void kvi_strong_crowd_expect(kvi_strong *s)
     s->reads_first = s->reads >= KVI_STRONG_READS;
 }
 
-/* The reserve is capped at two thirds of the timeout, in case a round is overestimated. */
+/* The time reserved for learning an outcome is capped at two thirds of the timeout, in case the
+ * round time is overestimated. */
 bool kvi_strong_crowd_is_late(const kvi_strong *s)
 {
     uint64_t needed_ns =
@@ -88,7 +89,7 @@ uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter)
     uint64_t class =
         s->first && kvi_strong_crowd_is_late(s) ? CLASSES - 1 : kvi_min_u64(age, CLASSES - 2);
 
-    /* The ballot and its successor, which is promised on acceptance, stay within the level. */
+    /* RANKS - 2 keeps the ballot, and the next one that an ACCEPT promises, within the level. */
     return (counter / LEVEL + 1) * LEVEL + class * RANKS +
            kvi_rng_below(&s->job.cluster->rng, RANKS - 2);
 }

@@ -75,7 +75,7 @@ static const char *unmet(const kvi_request *r, bool live)
     return NULL;
 }
 
-/* Returns why the write may not take effect; NULL: it may. *err is set if it cannot be checked. */
+/* Returns why the write's condition or context fails, or NULL. Sets *err if it cannot tell. */
 static const char *obstacle(const kvi_strong *s, const kvi_object *o, bool live, int *err)
 {
     const kvi_request *r = s->request;
@@ -116,7 +116,7 @@ static void apply(const kvi_strong *s, size_t i, state *key)
     bool adds = r->call == KVI_REQUEST_ADD, touches = r->call == KVI_REQUEST_TOUCH;
     kvi_strong_verdict *v = &seat->verdict;
 
-    /* A request with a context shares no bundle, so s->why is its own result from obstacle(). */
+    /* A request with a context is alone in its bundle, so s->why from obstacle() applies to it. */
     *v = (kvi_strong_verdict){.outcome = KV_ECONFLICT,
                               .why = r->context.len > 0 ? s->why : unmet(r, key->live)};
     if (!v->why && adds) {
@@ -160,8 +160,8 @@ static int write_bundle(kvi_strong *s, kvi_object *o, const kvi_sibling *live, u
     for (size_t i = 0; i < kvi_strong_bundle_count(s->bundle); i++) {
         if (kvi_strong_bundle_seat(s->bundle, i)->member)
             apply(s, i, &key);
-        /* Others join only if the leader writes. A refusal may be answered from a round that began
-         * before they did, which would be a stale read for them. */
+        /* Other writes join only if the leader writes. A refusal may rest on a round that began
+         * before those writes arrived, which would be a stale read for them. */
         if (i == 0 && !pending && key.written)
             kvi_strong_bundle_gather(s);
     }
@@ -182,8 +182,8 @@ static int write_bundle(kvi_strong *s, kvi_object *o, const kvi_sibling *live, u
 /* --- decisions -------------------------------------------------------------------------------- */
 
 /* Returns the next step of a refused write. An expired value is first replaced by a tombstone,
- * because the answer reports it as absent. A pending proposal must be superseded (propose.c), which
- * needs a tombstone if there is no version. */
+ * because the answer reports it as absent. A pending proposal must be superseded by a higher ballot
+ * (propose.c); if the key has no version to propose again, a tombstone serves. */
 static int conclude(const kvi_strong *s, kvi_object *o, bool expired, uint64_t counter)
 {
     if (expired || (s->first && !kvi_register_version(o)))
@@ -222,8 +222,9 @@ static bool is_young(const kvi_strong *s, const kvi_sibling *version)
 }
 
 /* Returns true if a refresh should skip a value because this node's disk is full. The replica that
- * lacks it is probably full too, so each comparison would propose it again and interrupt the
- * requests for the key. A replica that has space fetches the value by its own refresh. */
+ * lacks the value is probably full too, so each comparison would propose the value again and
+ * interrupt the requests for the key. A replica that has space fetches the value by its own
+ * refresh. */
 static bool is_futile(const kvi_strong *s, bool live)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -279,8 +280,8 @@ static inline int seal(kvi_strong *s, const kvi_object *o, bool shows)
     return kvi_seal_at(s->job.jobs, physical, &seen, &s->request->sealed);
 }
 
-/* Returns the error of a request that fails with err. Most errors say that nothing was written,
- * which is not known any more after the write was proposed. */
+/* Maps err to KV_EUNCERTAIN once the write was proposed, because other errors would tell the caller
+ * that nothing was written. */
 static int error_of(const kvi_strong *s, int err)
 {
     if (!s->first || err == KV_EUNCERTAIN)

@@ -4,8 +4,8 @@
  * 1. While a plan moves partitions, the old and the new primaries are two groups, and a decision
  *    needs a majority of each. So whatever was decided before, during or after a plan, any later
  *    majority has a voter that knows of it (rebalance/incoming.h).
- * 2. Voters that were declared lost do not count, as far as that leaves too few for a majority.
- *    What only they had accepted is lost.
+ * 2. If too few voters are left for a majority because the others were declared lost, the remaining
+ *    ones are the quorum. A version that only lost voters had accepted is lost.
  *
  * 3. Voters that were restored from a backup may have forgotten their votes. Their answers count
  *    only if all voters have answered, because then one of them knows what was decided.
@@ -34,14 +34,12 @@ int kvi_electorate_find(const kvi_cluster *cluster, uint32_t space, uint64_t tok
 /** Raises the quorum of each group from a majority to all voters that are not lost. */
 void kvi_electorate_need_all(kvi_electorate *e);
 
-/** Returns true if the voters and their groups are the same. */
 bool kvi_electorate_equal(const kvi_electorate *a, const kvi_electorate *b);
 
 /** Returns true if a and b have a group in common, so that a quorum of one overlaps each quorum of
  *  the other. */
 bool kvi_electorate_overlap(const kvi_electorate *a, const kvi_electorate *b);
 
-/** Returns true if these voters are a quorum. */
 static inline bool kvi_electorate_is_quorum(const kvi_electorate *e, uint32_t voters)
 {
     return kvi_paxos_is_quorum(e->groups, voters);

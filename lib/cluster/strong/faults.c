@@ -38,8 +38,8 @@ int kvi_strong_check_alive(const kvi_strong *s)
 void kvi_strong_need_all(kvi_strong *s)
 {
     bool in_round = kvi_strong_in_round(s);
-    /* Testing a voter's reachability also pings it if this node has not met it yet. The round does
-     * that for the voters that it asks. */
+    /* kvi_node_reachable() also pings a voter that this node has not met yet. Skip the voters that
+     * the round has asked, because the round pings them itself. */
     uint32_t others = 0, skipped = in_round && s->restored == 0 ? s->asked : s->restored;
 
     for (uint32_t i = 0, left = kvi_electorate_all(&s->voters) & ~skipped; left; i++, left >>= 1)
@@ -51,8 +51,8 @@ void kvi_strong_need_all(kvi_strong *s)
     kvi_strong_retry_at(s, 0);
 }
 
-/* Returns true if the voters with disk space are too few for a quorum. A voter that has not
- * answered is excluded if it is dead, or, with `suspects`, if it is unreachable. */
+/* Returns true if the voters with disk space are too few for a quorum. A silent voter counts as
+ * having space unless it is dead; with `suspects`, unless it is unreachable. */
 static bool lacks_space(const kvi_strong *s, bool suspects)
 {
     const kvi_cluster *c = s->job.cluster;

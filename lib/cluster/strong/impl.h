@@ -69,7 +69,7 @@ typedef struct kvi_strong {
     kvi_refresh *refresh; /* NULL if the refresh has ended, or the job is a request */
     uint64_t deadline_ns, resume_ns;
     uint64_t since_ns; /* the start of the oldest request that this job will answer */
-    /* After this time no write is first proposed, so outcomes can be learned. */
+    /* No write gets its first proposal after this time; the rest is for learning outcomes. */
     uint64_t reserve_ns;
     uint32_t space;
     uint64_t token;
@@ -77,7 +77,7 @@ typedef struct kvi_strong {
     uint64_t writer;    /* this node's id in ballots and dots; changes when a member restarts */
     int64_t expired_ms; /* voters may omit a value that has expired by this time; 0: they may not */
     uint64_t restarts;  /* kvi_cluster.restarts when the attempt began */
-    uint64_t begun;     /* the job's first id; each round has a new one */
+    uint64_t begun;     /* the job's first id, which orders jobs; each round takes a new id */
     unsigned tries;     /* how often the job has backed off after a conflict */
     bool reads_first;   /* the attempt reads first, which disturbs no other proposer */
     uint64_t quorum_ns; /* the latency of the last quorum that answered without a resend */
@@ -85,7 +85,7 @@ typedef struct kvi_strong {
     uint64_t rank;     /* the request's priority for guards, lowest first; 0: not assigned yet */
     uint32_t guard_ms; /* the duration of the guard that this attempt requests; 0: none */
     bool recalled;     /* the attempt skips PREPARE, using the promise from the last write */
-    bool hurried;      /* the attempt has followed a refusal at once, to use its guard */
+    bool hurried;      /* the attempt began right after a refusal, to use its guard */
     bool queued;       /* a link of this node has had a long queue since the request began */
 
     /** The key in whose queue the job is. NULL if it has not entered one, or proposes nothing. */
@@ -182,8 +182,8 @@ bool kvi_strong_tally(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
 /** Applies the request to the newest version of a quorum. Then answers, proposes, or goes on from
  *  reads to promises. settled: a quorum has accepted that version with the same ballot. */
 void kvi_strong_change(kvi_strong *s, kvi_slice encoded, bool settled);
-/** Counts this node as an empty promise once all other voters have promised. Only for a refresh
- *  that recovers a register which this node has lost. */
+/** For a refresh that recovers a register which this node has lost: once all other voters have
+ *  promised, counts this node as a voter that has promised and has no version. */
 void kvi_strong_regain(kvi_strong *s);
 
 /* --- refresh.c -------------------------------------------------------------------------------- */
@@ -200,9 +200,9 @@ void kvi_strong_await_pieces(kvi_strong *s);
  *  ballots. From the second time on, a random pause comes first. A refused ACCEPT causes a pause
  *  too, because the proposer that has the voters' promise needs one round to finish. */
 void kvi_strong_back_off(kvi_strong *s);
-/** Returns the counter that the next ballot has to exceed, at least `counter`. Another node may
- *  have used ballots meanwhile. The older request skips more, so that the younger one cannot
- *  interrupt it. */
+/** Returns the counter that the next ballot has to exceed, at least `counter`. A retry skips
+ *  ballots that other nodes may have used. An older request skips more, so that it outbids younger
+ *  ones. */
 uint64_t kvi_strong_skip_ballots(kvi_strong *s, uint64_t counter);
 /** Begins a round of reads and returns true. Returns false if the job has used up its reads, and
  *  must send PREPARE. */
@@ -223,8 +223,8 @@ int kvi_strong_check_alive(const kvi_strong *s) KVI_NODISCARD;
 /** Records that voter i has answered with an error. It is asked again soon, and the other voters at
  *  once. */
 void kvi_strong_take_error(kvi_strong *s, unsigned i, int err);
-/** Starts again, needing all voters, if there is no quorum without those that were restored from a
- *  backup. */
+/** Restarts the attempt with all voters as its quorum, if the voters that were not restored from a
+ *  backup are too few for a quorum. */
 void kvi_strong_need_all(kvi_strong *s);
 
 /* --- crowd.c ---------------------------------------------------------------------------------- */
@@ -235,11 +235,11 @@ uint64_t kvi_strong_crowd_join(kvi_strong *s);
 /** Sets s->guard_ms for the next PREPARE. A pending write with distant voters asks for a guard,
  *  which briefly blocks other proposers. */
 void kvi_strong_crowd_guard(kvi_strong *s);
-/** Returns true if an interrupted request is to ask for promises again at once, because it may have
- *  the guard. */
+/** Returns true if an interrupted request should repeat its PREPARE without a pause, because it may
+ *  hold the guard. */
 bool kvi_strong_crowd_hurries(kvi_strong *s);
-/** Marks a request as one of many distant proposers, if an earlier request for its key has recently
- *  met them. */
+/** Marks a request as one of many distant proposers, if a recent request for the same key was
+ *  marked so. */
 void kvi_strong_crowd_expect(kvi_strong *s);
 /** Returns true if s competes with many distant proposers, and has only enough time left to learn
  *  the outcome of a proposal. */
@@ -327,7 +327,6 @@ static inline uint64_t kvi_strong_ttl_ms(const kvi_strong *s)
     return ttl_ms == KV_TTL_NONE ? 0 : ttl_ms;
 }
 
-/** Begins a round, in which each voter is asked once more. */
 void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state);
 /** Begins a round of reads. */
 void kvi_strong_begin_read(kvi_strong *s);
@@ -339,11 +338,12 @@ uint64_t kvi_strong_votes_ns(const kvi_strong *s);
  *  KV_ENOMEM. */
 int kvi_strong_take_read(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
     KVI_NODISCARD;
-/** Records that voter i has answered. Once a quorum has answered, the others get as much time
- *  again. So a replica that hangs does not delay requests until it is suspected. */
+/** Records that voter i has answered. Once a quorum has answered, the other voters get as long
+ *  again as the quorum took. Without that limit, a hanging replica would delay requests until it is
+ *  suspected. */
 void kvi_strong_hear(kvi_strong *s, unsigned i);
-/** Returns true if every reachable voter has answered. Voters that have lost the register are
- *  awaited only after the decision, because they cannot answer before it. */
+/** Returns true if every reachable voter has answered. A voter that has lost the register cannot
+ *  answer until a version is decided, so it is awaited only from then on. */
 bool kvi_strong_heard_all(const kvi_strong *s);
 
 /* --- decide.c --------------------------------------------------------------------------------- */

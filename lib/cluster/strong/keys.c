@@ -1,8 +1,8 @@
 /*
  * The queue of writes of each key, and what this node remembers of its last write; see strong.h.
  *
- * Keys are found by a hash. Two keys with the same hash share a queue, which only costs time. What
- * is remembered is used for the same key alone.
+ * Keys are found by a hash. Two keys with the same hash share a queue, which only costs time. The
+ * remembered write is used only if the key itself matches.
  */
 #include "cluster/strong/impl.h"
 #include "system/base/check.h"
@@ -121,7 +121,7 @@ int kvi_strong_enter(kvi_strong *s)
 }
 
 /* Returns the waiting request whose turn is next, normally the first. If the queue begins with
- * several unconditional writes, it is the last of them, which replaces the others and inherits
+ * several unconditional writes, returns the last of those, which replaces the others and inherits
  * their age. */
 static kvi_strong *next_writer(const kvi_strong_key *k)
 {

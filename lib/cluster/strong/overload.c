@@ -1,9 +1,9 @@
 /*
- * What a request to a strong keyspace gives up when it is late: see strong.h, 6, 16 and 20.
+ * Refuses or delays requests to strong keyspaces under overload; see strong.h, 6, 16 and 20.
  *
- * Admission (jobs/admission.h) expects a request to need what the last ones did. A change of the
- * ring makes all requests in flight dearer at once, and admission sees that only when they end. So
- * each request looks at the queue again before it sends a value, when refusing is still possible.
+ * Admission control (jobs/admission.h) estimates a request's cost from recent ones. A ring change
+ * raises the cost of all requests in flight at once, which admission sees only when they end. So
+ * each request checks the queues again before it sends a value, while it can still be refused.
  */
 #include "cluster/strong/impl.h"
 #include "system/base/error.h"

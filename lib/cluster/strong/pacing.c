@@ -10,8 +10,8 @@
 static const kvi_backoff BACKOFF = {.first_ns = KVI_STRONG_PAUSE_NS,
                                     .max_ns = KVI_STRONG_PAUSE_MAX_NS};
 
-/* Returns true if the refused proposal has used a promise that was older than a round. Another node
- * may have finished a write since then, so the refusal is no sign of a rival. */
+/* Returns true if the refused proposal used a cached promise that was more than one round old.
+ * Another node may have finished a write since then, so the refusal does not imply contention. */
 static bool had_old_promise(const kvi_strong *s)
 {
     return s->recalled && s->turn &&
@@ -78,10 +78,10 @@ void kvi_strong_end_reads(kvi_strong *s)
     kvi_strong_retry_at(s, 0);
 }
 
-/* Returns true if the one answer that carries the version is only delayed by a long queue, which
- * the answers without a version have overtaken. Another read would add the versions of all voters
- * to that queue. Receipts cannot reveal an answer that is still queued at its voter, so a busy
- * voter gets a fixed part of the remaining time. */
+/* Returns true if the answer with the version is probably just waiting in a long queue, where the
+ * short answers have overtaken it. Another read would add every voter's version to that queue. An
+ * answer that is still queued at a busy voter cannot be detected, so such a voter gets 1 /
+ * BUSY_PART of the remaining time. */
 static bool awaits_version(const kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -104,8 +104,8 @@ void kvi_strong_fetch_version(kvi_strong *s)
         kvi_strong_begin_read(s); /* all voters send their versions */
 }
 
-/* Returns when to check again if a missing answer may be in a long queue, or 0 if none is. A new
- * round would wait in the same queue, and its proposal would lengthen it. */
+/* If a missing answer may be waiting in a long queue, returns when to check again; otherwise 0. A
+ * new round would wait in the same queue, and its proposal would lengthen the queue. */
 static uint64_t queued_ns(const kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -139,7 +139,7 @@ static uint64_t promises_ns(const kvi_strong *s)
     return until_ns;
 }
 
-/* Returns true if a get should read again instead of interrupting a writer. It does not while a
+/* Returns true if a get should read again instead of interrupting a writer. Returns false while a
  * link has a long queue, which more reads would lengthen. */
 static bool is_patient(const kvi_strong *s)
 {
@@ -175,8 +175,8 @@ void kvi_strong_end_lost_round(kvi_strong *s)
         return;
     }
     if (reading && (late || !(s->heard & ~s->agreed & s->voters.groups[0].members))) {
-        /* Another read would find the same: a voter is late, or only newcomers are behind. The
-         * voters of `top` have promised the next ballot. */
+        /* Another read would find the same: a voter is late, or only newcomers are behind. Go on to
+         * PREPARE, above the ballot that the voters promised when they accepted `top`. */
         s->reads = KVI_STRONG_READS;
         s->paxos.highest = kvi_max_u64(s->paxos.highest, s->top.counter + 1);
     }

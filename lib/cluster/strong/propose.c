@@ -12,10 +12,11 @@
  *   step 6  Each voter accepts, unless it knows a higher one.   paxos/acceptor.c
  *   step 7  After a quorum has accepted, the proposer answers.  kvi_strong_take_answer()
  *
- * Each deviation from these steps is marked "Deviation" below, with the reason why it is safe.
- * Those of the voters are in replica/vote.h. Requests that share a proposal (strong.h, 3 and 19)
- * are one f. No other file of this folder gives a ballot its version, or declares it decided. The
- * others may delay or omit messages, abandon an attempt, or raise the next ballot.
+ * Each deviation from these steps is marked "Unlike in CASPaxos" below, with the reason why it is
+ * safe. The deviations of the voters are in replica/vote.h. Requests that share a proposal
+ * (strong.h, 3 and 19) form one change function. No other file of this folder gives a ballot its
+ * version, or declares it decided. The other files may delay or omit messages, abandon an attempt,
+ * or raise the next ballot.
  */
 #include "cluster/replica/ballot_floor.h"
 #include "cluster/replica/removals.h"
@@ -24,9 +25,9 @@
 
 /* --- the quorum ------------------------------------------------------------------------------- */
 
-/* Deviation: the voters change by joint quorums (electorate.h, 1), in place of the steps of the
- * paper's section 2.3. A pending write goes on only if the new quorums intersect those that it was
- * proposed to. Otherwise no promise could keep the earlier proposal from being decided. */
+/* Unlike in CASPaxos (section 2.3), the voters change by joint quorums (electorate.h, 1). A pending
+ * write continues only if the new quorums intersect those that it was proposed to. Otherwise no
+ * promise could keep the earlier proposal from being decided. */
 int kvi_strong_find_voters(kvi_strong *s)
 {
     int err = kvi_electorate_find(s->job.cluster, s->space, s->token, &s->voters);
@@ -47,8 +48,9 @@ void kvi_strong_follow_voters(kvi_strong *s)
     if (s->voters.epoch != kvi_ring_epoch(c->ring)) {
         if (s->needs_all || kvi_electorate_find(c, s->space, s->token, &now) ||
             !kvi_electorate_equal(&now, &s->voters)) {
-            /* Repeat the read as a first one. In a second read all voters send their values, and a
-             * ring change would cause that for all gets in flight. */
+            /* The repeated read counts as the first, in which only one voter sends its value.
+             * Otherwise a ring change would make all voters send their values for every get in
+             * flight. */
             if (s->request && s->state == KVI_STRONG_READING && s->reads == 1)
                 s->reads = 0;
             kvi_strong_retry_at(s, 0);
@@ -62,8 +64,8 @@ void kvi_strong_follow_voters(kvi_strong *s)
         kvi_strong_retry_at(s, 0);
 }
 
-/* Deviation: a voter that was restored from a backup may have forgotten its votes. It counts only
- * if the quorum is all voters, which includes every voter that still has the decided version. */
+/* Unlike in CASPaxos, a voter may have forgotten its votes, if it was restored from a backup. Its
+ * vote counts only if the quorum is all voters, which includes any that has the decided version. */
 bool kvi_strong_admit_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
 {
     s->removed = kvi_max_u64(s->removed, kvi_removals_reported(a->epoch));
@@ -78,23 +80,25 @@ bool kvi_strong_admit_vote(kvi_strong *s, unsigned i, const kvi_wire_register_an
 
 /* --- step 5: the change ----------------------------------------------------------------------- */
 
-/* Returns true if the history of o has all writes since the job's own was proposed, although a new
- * tombstone generation has begun meanwhile. The voters' reports of removed registers are valid only
- * while the ring stays the same. */
+/* Returns true if the history of o lacks no write since the job's first proposal, even though a
+ * tombstone collection may have run. This relies on the voters' reports of removed registers, which
+ * are valid only while the ring stays the same. */
 static bool is_complete(const kvi_strong *s, const kvi_object *o)
 {
     return s->removed < s->first && s->first_epoch == s->voters.epoch && kvi_register_is_uncut(o);
 }
 
-/* Applies f to s->object. Returns enum kvi_strong_next, or an error code.
+/* Applies the request to the version in s->object. Returns enum kvi_strong_next, or an error.
  *
- * Deviation: the proposer retries after a refused ACCEPT, although another proposer may have built
- * on that version. Each version carries its history (replica/register.h, 3), and f is applied again
- * only if the history proves the write absent. So a write takes effect at most once.
+ * Unlike in CASPaxos, the proposer retries after a refused ACCEPT, although another proposer may
+ * have built on that version. Each version carries its history (replica/register.h, 3), and the
+ * request is applied again only if the history proves the write absent. So a write takes effect at
+ * most once.
  *
- * Deviation: if f changes nothing and a quorum has accepted the version with one ballot, there is
- * no ACCEPT, because the version is decided. But a write that is refused while its own proposal is
- * pending must decide a higher ballot, so that no proposer can complete that proposal later. */
+ * Unlike in CASPaxos, a request that changes nothing sends no ACCEPT if a quorum has accepted the
+ * version with one ballot, because that version is decided. The exception is a refused write whose
+ * earlier proposal is pending: it must decide a higher ballot, so that no proposer can complete
+ * that proposal later. */
 static int apply_once(kvi_strong *s, bool settled, uint64_t counter)
 {
     kvi_object *o = &s->object;
@@ -122,7 +126,7 @@ static int apply_once(kvi_strong *s, bool settled, uint64_t counter)
     return next;
 }
 
-/* Proposes paxos.value. From now on an error leaves the outcome of the own write uncertain. */
+/* Proposes paxos.value. If that is the job's own write, any later error means KV_EUNCERTAIN. */
 static void send_accept(kvi_strong *s)
 {
     (void)!kvi_paxos_propose(&s->paxos); /* the first proposal of an attempt is always sent */
@@ -166,7 +170,7 @@ void kvi_strong_change(kvi_strong *s, kvi_slice encoded, bool settled)
         kvi_strong_answer(s, encoded);
     } else if (promised) {
         send_accept(s);
-    } else { /* a read gives no right to propose, so the result of f is discarded */
+    } else { /* a read gives no right to propose, so the new version is discarded */
         if (s->turn)
             s->turn->epoch = 0; /* another node has written since this one */
         kvi_strong_end_reads(s);
@@ -184,11 +188,12 @@ static bool is_timeless(const kvi_object *o)
     return version && (version->flags & KVI_SIBLING_TOMBSTONE || version->expires_ms == 0);
 }
 
-/* Skips steps 2 to 4, as in the paper's section 2.2.1: by accepting the last version of this node,
- * a quorum has promised it the next ballot. Returns false if the voters have to be asked.
+/* Skips PREPARE, as section 2.2.1 of the CASPaxos paper allows: by accepting the last version of
+ * this node, a quorum has promised it the next ballot. Returns false if the voters have to be
+ * asked.
  *
- * Deviation: a condition that fails on that version is answered without a message, if the version
- * was proposed after the request began. It was then the current one during the request. */
+ * Unlike in CASPaxos, a failed condition is answered from the cached version without a message, if
+ * that version was proposed after the request began, and so was current during the request. */
 static bool use_last_write(kvi_strong *s, kvi_paxos_ballot promised)
 {
     int next = apply_once(s, false, promised.counter);
@@ -205,7 +210,7 @@ static bool use_last_write(kvi_strong *s, kvi_paxos_ballot promised)
         return false;
     }
     if (kvi_strong_now(s) - s->turn->round_ns >= KVI_STRONG_PROMISE_NS)
-        return false; /* the history may be too short to tell the outcome of so old a ballot */
+        return false; /* the history may no longer reach back to so old a ballot */
     (void)!kvi_paxos_begin_promised(&s->paxos, promised);
     s->recalled = kvi_object_encode(&s->object, &s->paxos.value) == KV_OK;
     if (s->recalled)
@@ -213,10 +218,11 @@ static bool use_last_write(kvi_strong *s, kvi_paxos_ballot promised)
     return s->recalled;
 }
 
-/* Deviation: the proposer stores no counter. If it knows none, the voters choose one
- * (paxos/proposer.h, 6). No ballot gets two versions, because a voter promises each ballot once.
- * A restored voter could promise it again, so the id changes when a member restarts. A pending
- * write keeps its id for the history, and its counter only rises. */
+/* Unlike in CASPaxos, the proposer does not persist its ballot counter. If it knows none, the
+ * voters choose one (paxos/proposer.h, 6). No ballot gets two versions, because a voter promises
+ * each ballot once. A restored voter could repeat a promise, so s->writer changes whenever a member
+ * restarts. A pending write keeps its writer, by which it finds itself in the history, and only
+ * raises its counter. */
 void kvi_strong_begin_attempt(kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -243,9 +249,9 @@ void kvi_strong_begin_attempt(kvi_strong *s)
 
 /* --- steps 4 and 7: the answers --------------------------------------------------------------- */
 
-/* Deviation: deleted registers are removed when a generation begins (tombstones/gc.h, 7).
- * A quorum then shows no version, and one that came with a promise of an earlier generation would
- * be the highest. So neither such a promise nor its version counts. */
+/* Unlike in CASPaxos, deleted registers are removed when a generation begins (tombstones/gc.h, 7).
+ * A voter that is still in the earlier generation may show an old version, which would win because
+ * the others show none. So its promise and its version are ignored. */
 static void drop_older_generation(kvi_strong *s, kvi_paxos_answer *answer)
 {
     uint64_t theirs = answer->ballot.counter >> KVI_REGISTER_GENERATION_BITS;
@@ -290,8 +296,8 @@ bool kvi_strong_tally(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
     return next == KVI_PAXOS_DONE;
 }
 
-/* Deviation: a read asks for no promise. If a quorum has accepted the same ballot, its version is
- * decided. No newer one was decided before the read began, because one of them would have it. */
+/* Unlike in CASPaxos, a read asks for no promise. If a quorum has accepted the same ballot, that
+ * version is decided. A newer one decided before the read would be at one of these voters. */
 void kvi_strong_take_answer(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
 {
     if (!kvi_strong_admit_vote(s, i, a))
@@ -307,9 +313,9 @@ void kvi_strong_take_answer(kvi_strong *s, unsigned i, const kvi_wire_register_a
     }
 }
 
-/* Deviation: if this node has lost its register, it counts as an empty promise after those of all
- * other voters were counted. They show every version that still exists, and the ballot is above all
- * that this node can have promised (repair/table_repair_registers.h). */
+/* Unlike in CASPaxos, a voter that has lost its register counts as an empty promise, but only after
+ * all other voters have promised. Their promises show every version that still exists, and the
+ * ballot is above any that this node can have promised (repair/table_repair_registers.h). */
 void kvi_strong_regain(kvi_strong *s)
 {
     const kvi_wire_register_answer promise = {.counter = s->paxos.ballot.counter, .granted = true};

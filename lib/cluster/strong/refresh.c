@@ -6,7 +6,7 @@
 #include "cluster/strong/impl.h"
 #include "system/base/error.h"
 
-/* Encodes the register that the voters of `top` have into refresh->copy. */
+/* Encodes the newest version that was read, with its ballots, into refresh->copy. */
 static int give_copy(kvi_strong *s)
 {
     const kvi_register ballots = {s->top, kvi_register_next(s->top)};
@@ -77,7 +77,7 @@ static void take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
     if (!a->granted && s->state == KVI_STRONG_PREPARING)
         s->outbid |= bit;
     if (!a->granted && s->asked == bit && kvi_strong_proposes_here_first(s)) {
-        if (s->outbid & bit) /* the rival's promise is old, so the rival may have failed */
+        if (s->outbid & bit) /* the rival's promise predates this refresh, so it may be dead */
             kvi_strong_back_off(s);
         else
             kvi_strong_finish(s, KV_OK); /* the other proposer sends the version to all voters */

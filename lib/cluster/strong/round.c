@@ -47,8 +47,8 @@ static void ask(kvi_strong *s, unsigned i)
         r->counter = request.ballot.counter;
         r->node = request.ballot.node;
         r->version = request.value;
-        /* A full disk may refuse the promise for a new put, but not for one that was already
-         * proposed, which needs it to learn its outcome. */
+        /* A voter with a full disk may refuse the PREPARE of a new put. A put that was already
+         * proposed must get its promises, because it needs them to learn its outcome. */
         if (request.kind == KVI_PAXOS_PREPARE && kvi_strong_puts(s) && !s->first)
             r->flags = KVI_WIRE_REGISTER_PUTS;
         /* Only the first PREPARE asks for a guard. If answers are lost, resends must not keep
@@ -139,8 +139,8 @@ static kvi_latency *latency_of(kvi_strong *s, unsigned i)
 }
 
 /* Returns how long to wait for the voters that were asked first: their usual latency, but at most a
- * quarter of the remaining time. by_distance: also consider their zones and round trips. Most
- * rounds end before that lookup is needed. */
+ * quarter of the remaining time. by_distance: also consider their zones and round trips. That
+ * lookup is deferred, because most rounds end without it. */
 static uint64_t patience_ns(kvi_strong *s, bool by_distance)
 {
     uint64_t longest = KVI_REQUEST_HEDGE_MIN_NS;
@@ -186,8 +186,8 @@ static bool is_sending(const kvi_strong *s, uint32_t voters)
            kvi_strong_now(s) < s->round_ns + (s->deadline_ns - s->round_ns) / 2;
 }
 
-/* Adds the other voters to the round when one of the first is late, or if their answers were not
- * enough. */
+/* Adds the remaining voters to the round if one of those asked first is late, or if all of those
+ * have answered without a decision. */
 static void ask_others(kvi_strong *s)
 {
     uint32_t all = kvi_electorate_all(&s->voters), silent = all & ~s->answered;
@@ -245,8 +245,7 @@ void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state)
     }
 }
 
-/* Chooses the voter that sends its version, while the others send only their ballots: the nearest
- * one. */
+/* Chooses the nearest voter to send its version; the others send only their ballots. */
 static unsigned choose_full(const kvi_strong *s)
 {
     unsigned full = choose_reader(s, kvi_electorate_all(&s->voters));

@@ -11,8 +11,9 @@
 /* --- attempts --------------------------------------------------------------------------------- */
 
 /* Keeps a wrong clock from ending or prolonging a value, such as a lock. KVI_PENDING: this node
- * awaits the time of other members (node/cluster_time.h, 3). If the time is disputed, a value lives
- * by the latest clock and ends by the earliest. A put is refused if that is far too long. */
+ * awaits the time of other members (node/cluster_time.h, 3). If clocks disagree, an expiry is set
+ * by the latest clock and checked by the earliest, which prolongs the value. A put with a time to
+ * live is refused if the clocks differ by more than KVI_HLC_DRIFT_MAX_MS. */
 static int check_clock(kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -32,8 +33,8 @@ static int check_clock(kvi_strong *s)
                          (long long)(c->apart_ms / 1000));
 }
 
-/* Returns true if the voters may omit an expired value. A moving key may be copied, and then needs
- * its value. */
+/* Returns true if the voters may omit an expired value. The refresh of a moving key needs the
+ * value, because it may copy the register. */
 static bool omits_expired(const kvi_strong *s)
 {
     return s->request ? (s->request->flags & KVI_STRONG_MAY_HAVE_EXPIRED) != 0 : !s->refresh->moves;
@@ -168,7 +169,7 @@ static void run_waiting(kvi_strong *s)
         kvi_strong_finish(s, kvi_cluster_no_space_error(cluster, s->space));
         return;
     }
-    /* The request began before this node had a ring document. */
+    /* A request that began before this node had a ring may turn out not to be strong. */
     if (s->request && !kvi_cluster_is_strong(cluster, s->space)) {
         hand_over(s);
         return;

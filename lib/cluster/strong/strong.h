@@ -10,8 +10,8 @@
  * 1. A get ends after one round trip if a majority has accepted the same version. Otherwise it
  *    completes the write in progress first, by proposing its version again. That interrupts the
  *    writer. So a get with KVI_STRONG_PATIENT uses all its reads first, even if a voter is late.
- * 2. The requests of this node that propose a version of a key are queued (keys.c), also
- *    gets that end an expired value. So the newest version of this node in a history is that of the
+ * 2. This node queues all requests that propose a version of one key (keys.c), including gets that
+ *    replace an expired value. So the newest version of this node in a history is that of the
  *    request whose turn it is, or older than its first proposal. By accepting a version, the voters
  *    promise the next ballot to the same node, which then needs no PREPARING. If another node has
  *    written in between, the proposal is refused, and PREPARING follows at once.
@@ -24,11 +24,11 @@
  *    proposed. The others take effect immediately before it, and no read sees them.
  * 4. A proposer that was interrupted by another one tries again, after a random pause that grows.
  *    The history of the version tells it whether its own write has taken effect meanwhile
- *    (kvi_register_find()). So a write takes effect once, or not at all.
- *    From the second interruption on, an attempt begins with a read, which disturbs no other
- *    proposer and often has the answer. Then the ballot exceeds the one that was read by the age of
- *    the request. So among any number of proposers the oldest request wins, and none starves.
- *    The reads of a put or delete fetch no value, unless it has KV_RETURN_CURRENT.
+ *    (kvi_register_find()). So a write takes effect once, or not at all. From the second
+ *    interruption on, an attempt begins with a read, which disturbs no other proposer and often has
+ *    the answer. The next ballot is the one that was read, plus the request's age in milliseconds.
+ *    So among any number of proposers the oldest request wins, and none starves. The reads of a put
+ *    or delete fetch no value, unless it has KV_RETURN_CURRENT.
  * 5. An expired value counts as present until a tombstone was decided. So all nodes agree on when
  *    it has ended, whatever their clocks say. A write that is refused because of the expiry decides
  *    the tombstone first.
@@ -52,33 +52,34 @@
  *    delete writes a tombstone even if the key has no value. That ballot is above those of all
  *    writes that had ended as uncertain, which therefore cannot take effect any more.
  * 11. A member that restarts may continue from a backup, and know neither the last write of this
- *    node nor its promise. So after each restart this node proposes as another writer, and attempts
- *    in progress start again. It then uses nothing that it remembers, and no new write has the dot,
- *    and so the context, of a lost one. A write that is pending keeps its writer.
- * 12. A refresh decides the newest version again, so that all voters accept it. That of a key which
- *    moves writes nothing if all voters answer its read, and a quorum has the newest version. At a
- *    newcomer, a quorum of the old owners is enough: the version is then the newest decided one,
- *    and the newcomer copies it (replica/register_copy.h). So a replica that is only behind costs
- *    no proposal.
- * 13. If full disks refuse the proposal of such a refresh, and no quorum is left, it asks the old
- *    owners to use their reserve of disk space. So a full cluster can grow, and the reserve is used
- *    only for the few keys whose last write was left undecided.
- * 14. A request is in a crowd if its voters are far and it is interrupted twice, or if that has
- *    just happened to another one of its key. Its pauses and its reserve (6) then count in rounds,
- *    and its ballots are chosen so that some proposal is decided every few rounds (crowd.c). Each
- *    such version tells all interrupted writers their outcome.
+ *     node nor its promise. So after any member's restart, this node proposes under a new writer
+ *     id, and restarts its attempts in progress. The new writer uses no cached promise, and none of
+ *     its writes gets the dot or context of a lost write. A write that is pending keeps its writer.
+ * 12. A refresh decides the newest version again, so that all voters accept it. The refresh of a
+ *     moving key writes nothing if all voters answer its read, and a quorum has the newest version.
+ *     At a newcomer, a quorum of the old owners is enough: the version is then the newest decided
+ *     one, and the newcomer copies it (replica/register_copy.h). So a replica that is only behind
+ *     costs no proposal.
+ * 13. If voters with full disks leave the refresh of a moving key without a quorum, the refresh
+ *     asks the old owners to use their reserve of disk space. So a full cluster can grow, and the
+ *     reserve is used only for the few keys whose last write was left undecided.
+ * 14. A request is in a crowd if its voters are far and it is interrupted twice, or if another
+ *     request for its key has just been in a crowd. Its pauses and its reserve (6) then count in
+ *     rounds, and its ballots are chosen so that some proposal is decided every few rounds
+ *     (crowd.c). Each such version tells all interrupted writers their outcome.
  * 15. A get or a delete may have to propose a version again that a full replica lacks (1, 3). If no
  *    quorum can be reached without that replica, it asks for the reserve, too. If the replica still
  *    refuses, and the missing voters are dead, the request fails at once and names the disk.
- * 16. While a link has a long queue, a version is first proposed only if the time that is left
- *    covers several rounds like that of its promises. Otherwise the request ends with KV_EBUSY. So
- *    does one that a queue or a crowd has delayed until its timeout, if it has sent no write.
+ * 16. While a link has a long queue, a version is first proposed only if the time that is left is
+ *     several times as long as its PREPARE round took. Otherwise the request ends with KV_EBUSY. A
+ *     request also ends with KV_EBUSY if a queue or a crowd delays it until its timeout, and it has
+ *     sent no write.
  * 17. A write that was proposed to far voters and interrupted asks for a guard with its next
- *    promises (replica/guards.h). The write with the earliest deadline gets it, and no promise to
- *    another proposer comes before its version. If its ballot is refused, it tries a higher one at
- *    once, while it has the guard.
- * 18. A client that may only read proposes nothing. If its get has to (1, 5), a replica does the
- *    get for it (coordinator/read/proxy.h).
+ *     promises (replica/guards.h). The write with the earliest deadline gets the guard, and the
+ *     voters then promise nothing to other proposers until its ACCEPT arrives. If its ballot is
+ *     refused, the write tries a higher one at once, while it has the guard.
+ * 18. A client that may only read proposes nothing. If its get needs a proposal (1, 5), a replica
+ *     executes the get (coordinator/read/proxy.h).
  * 19. An update is an addition or a touch. The proposer derives its version from the one that it
  *    finds, so the voters see an ordinary put. An update whose turn it is takes the updates and
  *    puts that wait after it into a bundle (bundle.h). It applies them in order, and proposes the
@@ -86,19 +87,21 @@
  *    not at all (4). A member whose condition fails is answered with the others (3). An update that
  *    is refused itself takes no members.
  * 20. A write is decided without its slowest voter, so the queue of that link could grow without
- *    bound. So a write waits a while before it begins, if the link to a voter is jammed
- *    (jobs/peer.h). The lane then admits fewer.
+ *     bound. To prevent that, a new write waits briefly while the link to a voter is jammed
+ *     (jobs/peer.h). The delay makes the lane admit fewer requests.
  * 21. Two replicas often find at the same time that the third lacks a version. So the refresh of a
- *    regular comparison proposes a long version to this node first. If that has promised a higher
- *    ballot meanwhile, the refresh ends, and leaves the key to the other proposer.
+ *     regular comparison proposes a large version to this node's own replica first. If that replica
+ *     has promised a higher ballot meanwhile, the refresh ends, and leaves the key to the other
+ *     proposer.
  * 22. A proposer that has failed may leave a high promise at one voter. A quorum decides without
- *    that voter, so no comparison would ever bring it up to date. So the refresh of any comparison
- *    tries again above the promise if a voter refuses its version, also one that does not count
- *    (8). It gives way (21) only to a promise that this node has made after the one to the refresh.
+ *     that voter, so no comparison would ever bring it up to date. Therefore a refresh retries with
+ *     a higher ballot if any voter refuses its version, even a restored voter (8). The refresh
+ *     yields to a rival (21) only if this node promised the rival's ballot after its own.
  * 23. A refresh is background work, so a long version travels slowly on a narrow link. Its timeout
- *    does not pass meanwhile, unless a request of this node waits for the key. If it loses a
- *    round, it pauses for up to several times as long, also with a short version. Otherwise two
- *    refreshes would keep outbidding each other, each while the version of the other one travels.
+ *     is extended meanwhile, unless a request of this node waits for the key. A refresh that loses
+ *     a round pauses for up to several times that round's duration, whatever the version's size.
+ *     Otherwise two refreshes would keep outbidding each other, each while the version of the other
+ *     one travels.
  *
  * Step functions of the node's owner thread.
  */
@@ -119,8 +122,8 @@
 #define KVI_STRONG_PAUSE_MAX_NS  (256 * KVI_MS_NS)
 #define KVI_STRONG_RESEND_MAX_NS (64 * KVI_REQUEST_RESEND_NS) /* longest pause before a resend */
 #define KVI_STRONG_SKIP_MAX      4096u /* most ballots that a retry skips; one per ms of age */
-/** The end of a timeout that is reserved for learning the outcome of a write, but at most a quarter
- *  of the timeout. */
+/** The last part of a timeout, at most a quarter of it, is reserved for learning a write's
+ *  outcome. */
 #define KVI_STRONG_RESERVE_NS    (2 * KVI_SECOND_NS)
 #define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS) /* the least round trip of a distant voter */
 /* How long the promise that came with a write may be used for the next write. */
