@@ -37,7 +37,7 @@ typedef struct scan_job {
 
 /* One request of another node is admitted for each BUDGET_PER_JOB bytes of the memory budget. Other
  * nodes do not wait for a replica whose disk lags, so their requests pile up there. A request with
- * a small value uses about a third of this. */
+ * a small value uses about a third of BUDGET_PER_JOB. */
 #define BUDGET_PER_JOB (6u << 10)
 #define SCARCE_DIVISOR 4u
 
@@ -97,8 +97,8 @@ static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err
 }
 
 /* Warns the reader that the next answer may lack writes, because this node refuses puts
- * (coordinator/read/read.h, 7). The warning is a separate message, which older versions skip,
- * because the features of a new client are not known yet. */
+ * (coordinator/read/read.h, 7). The reader may be a new client whose features are unknown, so the
+ * warning is a separate message, which older versions skip. */
 KVI_COLD static void warn_reader(const read_job *job)
 {
     const kvi_wire_message m = {.kind = KVI_WIRE_DISK,
@@ -238,8 +238,8 @@ static int visit_entry(kvi_store_scan *scan, kvi_slice physical, kvi_slice value
     job->more = job->count == scan->limit || (job->count > 0 && len > scan->bytes_max);
     if (job->more)
         return KVI_AGAIN;
-    /* A requester that streams pages allows twice the bytes that it expects. Reserve a little more
-     * than it expects, because growing step by step would copy the page. */
+    /* A requester that streams pages sets bytes_max to twice the expected size. Reserve a little
+     * over half of bytes_max at once, because growing step by step would copy the page. */
     if (len > SCAN_SHORT_BYTES && job->entries.cap < scan->bytes_max / 2 &&
         kvi_buf_reserve(&job->entries, scan->bytes_max * 5 / 8 - job->entries.len))
         return KV_ENOMEM;

@@ -1,6 +1,6 @@
 /*
  * Ballot floors: they let a replica promise a ballot without waiting for its disk (vote.h). So a
- * write to a strong keyspace waits for one sync, also if it needs two round trips.
+ * write to a strong keyspace waits for only one sync, even with two round trips.
  *
  * Floors and bounds are counted from the first ballot of a generation (register.h). They apply to
  * all registers of a node.
@@ -9,12 +9,12 @@
  *   own      the floor of this session: at first the bound of the session before
  *   highest  the highest floor that this node has heard of, its own included
  *
- * 1. A replica refuses every ballot below its own floor. So it keeps each promise of an earlier
- *    session, also if that was only in memory (promises.h) or in a part of the log that was lost in
- *    a crash.
- * 2. Requests and answers carry the highest floor. Voters choose their ballots above it. So they
- *    choose the same ballot for a register, and all of them can accept it. Only speed depends on
- *    this.
+ * 1. A replica refuses every ballot below its own floor. So it honours each promise of an earlier
+ *    session, even one that was only in memory (promises.h) or in a part of the log that was lost
+ *    in a crash.
+ * 2. Requests and answers carry the highest floor. Voters that choose a ballot themselves start
+ *    above that floor. So they choose the same ballot for a register, and all of them can accept
+ *    it. Only speed depends on this.
  * 3. The bound is KVI_BALLOT_FLOOR_STEP above the highest floor. A register that has used up these
  *    ballots has its promises synced, until a generation begins or a node restarts. The same holds
  *    for all registers after the floors have reached KVI_WIRE_FLOOR_MAX, which takes half a million
@@ -80,9 +80,9 @@ static inline void kvi_ballot_floor_extend(kvi_cluster *c)
         c->raise_ballot_bound(c->user, bound);
 }
 
-/** Raises the floor of this session above every promise that another node can hold only in memory.
- *  That node's bound is KVI_BALLOT_FLOOR_STEP above its highest floor, so this node must have heard
- *  of that floor after the promise was made. */
+/** Raises the floor of this session above every promise that another node holds only in memory.
+ *  Such promises are less than KVI_BALLOT_FLOOR_STEP above that node's highest floor. The caller
+ *  must have learned that floor after the promises were made. */
 static inline void kvi_ballot_floor_inherit(kvi_cluster *c)
 {
     kvi_ballot_floor_raise(c, c->ballots.highest + KVI_BALLOT_FLOOR_STEP);

@@ -1,10 +1,10 @@
 /*
  * Prevents stale reads at a new owner that loses contact with the cluster after its plan has turned
- * (reads have cut over to it). The other members may abort the plan without it
+ * (reads have cut over to it). The other members may abort the plan without that node
  * (decisions/abandon.c), and then write to the old owners alone. So such a node answers no reads of
- * the partitions that it has gained, or whose policy changes. It notices that it is cut off within
- * seconds, and the others wait for KVI_ABANDON_HOSTAGE_NS. The same holds for a newcomer that
- * cannot write ring documents (kvi_cluster.may_be_abandoned).
+ * the partitions that it has gained, or whose policy changes. The node notices within seconds that
+ * it is cut off, whereas the others abort only after KVI_ABANDON_HOSTAGE_NS. The same holds for a
+ * newcomer that cannot write ring documents (kvi_cluster.may_be_abandoned).
  *
  * Strong keyspaces do not depend on this, because they also ask the old owners during a plan.
  *

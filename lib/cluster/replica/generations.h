@@ -7,26 +7,25 @@
  *   own    the generation that this node sends with objects of the partition
  *   floor  the least generation that this node accepts; own <= floor
  *
- * 1. An object is sent with the generation that its store had when it was read, or an earlier one;
- *    a merged object with the least generation of its sources. So an object keeps its age, however
- *    long a message or a request holds it. If objects are older than a node's own generation, the
- *    node does not send them. It reads them again from its store, which has the write or a newer
- *    one (coordinator/write/write_renew.c), or gives up.
+ * 1. An object is sent with the generation that its store had when the object was read, or an
+ *    earlier one. A merged object gets the least generation of its sources. So an object keeps its
+ *    age, however long a message or a request holds it. A node never sends objects that are older
+ *    than its own generation. It either gives up or reads them again from its store, which has the
+ *    write or a newer one (coordinator/write/write_renew.c).
  * 2. Objects of other nodes are stored only through updates (update.h), which compare their
  *    generation with the floor under the lock of its keys.
  * 3. `own` rises when the new number is durable. So after a crash no object is sent with a newer
  *    generation than it has.
- * 4. A node that sends an outdated object is told the floor, but not at once: the collection itself
- *    is distributing that number to all members (tombstones/gc.h), and fails if a member
- *    learns it in another way. So a member that was offline or partitioned from the others can
- *    write again without intervention.
+ * 4. A node that sends an outdated object is told the floor, so a member that was offline or
+ *    partitioned can write again without intervention. A newly raised floor is withheld briefly,
+ *    because the collection is still distributing it (tombstones/gc.h), and fails if a member
+ *    learns it in another way.
  *
  * All keyspaces share the generations of a partition, because a batch may write to several of them.
  * A record is never rewritten when its partition is split: the greatest numbers of a partition and
  * of those that it was split from apply (kvi_ring_range()).
  *
- * Used by the modules of replication, and by the coordinator. The node's
- * owner thread.
+ * Used by the modules of replication, and by the coordinator. The node's owner thread.
  */
 #ifndef KVI_REPLICA_GENERATIONS_H
 #define KVI_REPLICA_GENERATIONS_H
@@ -111,8 +110,8 @@ static inline bool kvi_generations_is_rising(const kvi_generations *g, uint64_t 
 }
 
 /** Returns the generation to send with objects of the tokens from first to last: the least one of
- *  their partitions. A requested partition spans several on this node if this node has split it and
- *  the requester has not. */
+ *  their partitions. The tokens span several partitions if this node has split a partition and the
+ *  requester has not yet. */
 uint64_t kvi_generations_own_between(const kvi_generations *g, uint64_t first, uint64_t last);
 
 /** Raises the floor of a range to at least this generation. KV_ENOMEM. */
@@ -131,24 +130,23 @@ int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uin
 int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w) KVI_NODISCARD;
 
 /** Begins a generation above that of every partition between two tokens, and persists it as
- *  kvi_generations_save() does. So this node refuses all operations that other nodes have begun
- *  earlier, until they learn the new generation. It is above `voted`, and no other member of the
- *  ring chooses the same one. At least `skipped` further generations are left out. */
+ *  kvi_generations_save() does. This node then refuses the operations that other nodes began
+ *  earlier, until those nodes learn the new generation. The new generation is above g->voted, skips
+ *  at least `skipped` numbers, and is one that no other member would choose. */
 int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
                               uint64_t last, uint64_t skipped) KVI_NODISCARD;
 
 /** Sends the floor of a token's partition to a node whose object was refused as outdated. Does
  *  nothing for KVI_GENERATION_SEND_AFTER_NS after the floor was raised. */
 void kvi_generations_send(kvi_generations *g, uint64_t node, uint64_t token);
-/** Works like kvi_generations_send() for the owners of the partitions between two tokens, because
- *  objects that were read from them were too old. */
+/** Calls kvi_generations_send() for each owner of the partitions between two tokens. Used when
+ *  objects read from those owners were outdated. */
 void kvi_generations_send_between(kvi_generations *g, uint64_t first, uint64_t last);
 /** Handles a GENERATION message. */
 void kvi_generations_receive(kvi_generations *g, const kvi_wire_generation *m);
-/** Raises the floor to the generation of an object that another node has read and sent. Does so
- *  only while the ring changes: then a node receives the generations of its incoming partitions
- *  with their data. No collection can fail because of that, because none runs
- *  while the ring changes. */
+/** Raises the floor to the generation of an object that another node has read and sent. Acts only
+ *  during a plan, when a node receives the generations of its incoming partitions with their data.
+ *  That cannot make a collection fail, because none runs during a plan. */
 void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generation);
 
 /* Records: key = prefix of KVI_KEYSPACE_GENERATIONS, range u32 big-endian; value = format u8,

@@ -3,7 +3,6 @@
  */
 #include "cluster/replica/guards.h"
 
-/* Returns the active guard of a register, or NULL if it has none. */
 static kvi_guard *guard_of(kvi_guards *g, uint64_t hash, uint64_t now_ns)
 {
     if (now_ns >= g->until_ns)
@@ -14,7 +13,6 @@ static kvi_guard *guard_of(kvi_guards *g, uint64_t hash, uint64_t now_ns)
     return NULL;
 }
 
-/* Returns a free or expired slot, or NULL if all slots are in use. */
 static kvi_guard *unused_guard(kvi_guards *g, uint64_t now_ns)
 {
     for (kvi_guard *slot = g->slots; slot < g->slots + KVI_GUARDS_MAX; slot++)

@@ -6,12 +6,12 @@
  * decided. So such a write asks for a guard with its promise (strong/strong.h, 17).
  *
  * 1. While a register is guarded, this replica refuses the promises of other proposers. Paxos lets
- *    a voter refuse any request, and a guard never makes it grant one. So no decision depends on a
- *    guard, on its clock, or on whether a restart has lost it.
+ *    a voter refuse any request, and a guard only causes refusals. So safety depends neither on
+ *    guards nor on their clocks, and a restart may lose them.
  * 2. A proposer with a lower rank takes the guard over. All voters compare the same ranks, so one
  *    proposer has the guards of all of them.
- * 3. A proposer gets the guard even if its ballot is too low. The promised ballot then stays as the
- *    refusal shows it, so the next attempt succeeds.
+ * 3. A proposer gets the guard even if its ballot is too low. The refusal reports the promised
+ *    ballot, and the guard keeps that from rising, so the proposer's next attempt succeeds.
  * 4. A guard ends with the proposal of its owner, or after the time that the owner has asked for.
  *    So a proposer that fails delays the others by at most KVI_GUARD_MAX_NS.
  * 5. If KVI_GUARDS_MAX registers are guarded, further ones get no guard.
@@ -42,12 +42,11 @@ typedef struct kvi_guards {
     kvi_guard slots[KVI_GUARDS_MAX];
 } kvi_guards;
 
-/** Admits a proposer's request for a promise. Returns false if another proposer has the guard of
- *  the register, and is not outranked. Otherwise grants the guard that `wish` asks for, if any. */
+/** Admits a proposer's request for a promise. Returns false if the register's guard stays with
+ *  another proposer. Otherwise grants the guard that `wish` asks for, if any. */
 bool kvi_guards_admit(kvi_guards *g, uint64_t hash, uint64_t proposer, kvi_guard_wish wish,
                       uint64_t now_ns) KVI_NODISCARD;
 
-/** Ends the guard of a register, if this proposer has it. */
 void kvi_guards_end(kvi_guards *g, uint64_t hash, uint64_t proposer, uint64_t now_ns);
 
 #endif

@@ -4,9 +4,9 @@
  * hint refers to.
  *
  * A hint is written if it is new or if its object has changed. An existing hint for an unchanged
- * object stays as it is. With a deleted hint its object is deleted, too, if the update has asked
- * for that and no hint for another node refers to the key. Only nodes that have hints are checked.
- * If an object has lost its expired values, its hints keep their age, and record its new size.
+ * object stays as it is. An object is deleted with its hint if the update asks for that and no hint
+ * for another node refers to the key. Only nodes that have hints are checked. If an object has lost
+ * its expired values, its hints keep their age, and record its new size.
  */
 #include "cluster/replica/hints.h"
 #include "cluster/replica/key.h"
@@ -172,9 +172,9 @@ static uint32_t take_back(kvi_update *u, kvi_store_put *puts)
         u->hint_bytes_change -= (int64_t)mark->bytes;
     }
     u->unhinted = n;
-    /* If a peer brings an old state of a dropped object back, the dots that this node has issued
-     * for it must not be issued again (vclock/object.h). The key is locked until the write has
-     * ended. Collected keys need no minimum birth, because no old state of them is left
+    /* A peer may send back an old state of a dropped object. Raise the minimum birth, so that this
+     * node does not repeat that object's dots (vclock/object.h). The key stays locked until the
+     * write ends. Tombstone collection needs no such step, because it leaves no old state anywhere
      * (tombstones/gc.h). */
     if (u->delete_hints_for && others_matter(u))
         *kvi_cluster_min_birth(u->owner->cluster, u->token) = u->owner->cluster->next_birth + 1;

@@ -2,9 +2,9 @@
  * Counts the hints that this node keeps: for which nodes, and the size of the objects that they
  * refer to. The hints themselves are in the store (key.h).
  *
- * 1. A hint is counted before it is written (kvi_hints_admit()), and until after it is deleted
- *    (kvi_hints_subtract()). So the counts are never below what is stored: no limit is exceeded,
- *    and a node with a count of 0 has no hints.
+ * 1. A hint is counted before it is written (kvi_hints_admit()), and stays counted until it has
+ *    been deleted (kvi_hints_subtract()). So the counts are never below what is stored: no limit is
+ *    exceeded, and a node with a count of 0 has no hints.
  * 2. After a start the counts are unknown until a scan of all hints has completed. Until then no
  *    hint is written or deleted: an update that needs to is parked (kvi_hints_park()), and
  *    continues or fails when the scan ends.
@@ -38,7 +38,7 @@ typedef struct kvi_hint_owner {
     kvi_pager pager;
     bool scanning;         /* a page is being read */
     bool walking;          /* a scan has read its first page, but not its last */
-    bool judged;           /* the last scan's outcome has been evaluated */
+    bool judged;           /* the next scan may start without another backoff */
     bool was_reachable;    /* the owner was reachable at the last tick */
     uint32_t active;       /* deliveries and deletions in flight */
     uint64_t active_bytes; /* size of the objects of the deliveries in flight */
@@ -80,10 +80,9 @@ void kvi_hints_deinit(kvi_hints *h);
 /** Starts to count the hints, unless they are counted or being counted (hints_scan.c). */
 void kvi_hints_count(kvi_hints *h);
 /** Counts the hints again as soon as no update is in progress, because the disk may have lost some.
- *  Their owners get the missing objects through anti-entropy. */
+ *  The owners of lost hints get the missing objects through anti-entropy. */
 void kvi_hints_recount(kvi_hints *h);
-/** The timer that starts a count of hints which has failed or is to be repeated. Its module
- *  argument is the kvi_replica. */
+/** The timer that retries a failed count, or starts a recount. Its module is the kvi_replica. */
 extern const kvi_timer kvi_hints_timer;
 
 /** Parks u until the hints are counted. KVI_PENDING: kvi_update_unpark() continues it. KV_EBUSY: no
@@ -150,7 +149,6 @@ typedef struct kvi_hint_record {
 /** Lists the hints that u would change, with their keys. KV_ENOMEM. */
 int kvi_hint_records_list(kvi_update *u) KVI_NODISCARD;
 
-/** Returns the maximum number of puts that the hints of u need. */
 uint32_t kvi_hint_records_puts_max(const kvi_update *u);
 /** Appends the writes and deletes of u's hints to `puts`, and counts the new hints. KV_ENOSPC,
  *  KV_ENOMEM. */

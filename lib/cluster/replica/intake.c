@@ -9,7 +9,6 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* An object that is being merged. */
 typedef struct piece {
     kvi_intake *intake;
     kvi_intake_page *page;

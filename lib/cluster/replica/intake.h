@@ -5,10 +5,10 @@
  *   mark, sync -> reserve the tokens -> ingest -> mark -> release them      (intake_ingest.c)
  *              -> an update for each other object -> sync -> done           (intake.c)
  *
- * 1. Objects of keys that the engine knows nothing of go straight into tables
- *    (lsm/background/ingest.h). Each other object is merged by an update, and so is every object
- *    that the engine has not taken, for whatever reason. The result is the same in both ways.
- *    Registers of strong keyspaces are not merged, but copied (register_copy.h).
+ * 1. An object goes straight into a table if the engine has no entry for its key
+ *    (lsm/background/ingest.h). All other objects, including any that the engine declines, are
+ *    merged by updates, with the same result. Registers of strong keyspaces are not merged, but
+ *    copied (register_copy.h).
  * 2. An ingestion has the locks of its tokens, and its objects pass the checks of an update
  *    (update.h, 1 and 5). The listeners of updates hear of each object before the lock is released.
  * 3. A mark is a write that changes nothing. The first one is synced, so that no ingested object
@@ -46,8 +46,8 @@ typedef struct kvi_intake_page {
     int err;
     uint64_t received, bytes; /* out: the objects that have changed this replica, and their size */
     uint64_t failed;          /* out: objects that were not merged */
-    /** Called when all objects except the `failed` ones are merged and durable. Never called from
-     *  inside a call of the intake. */
+    /** Called when all objects except the `failed` ones are merged and durable. Never called
+     *  synchronously from kvi_intake_add() or kvi_intake_push(). */
     void (*done)(struct kvi_intake_page *page);
     /* private */
     kvi_list link;
@@ -66,8 +66,8 @@ typedef struct kvi_intake {
     struct kvi_replica *replica;
     size_t batch_bytes;
     size_t ingest_bytes; /* least size of a batch that is ingested; 0: never ingest */
-    /** Optional. Returns true if further pages with tokens in this range are still to arrive. No
-     *  ingested table then spans the range, so that their tables can be ingested, too. */
+    /** Optional. Returns true if further pages with tokens in this range are still to arrive.
+     *  Ingested tables then leave a gap there for the tables of those pages. */
     bool (*expects)(void *user, uint32_t space, uint64_t token_from, uint64_t token_to);
     void *user;
     uint64_t ingested; /* number of objects ingested since the replica was created */
@@ -111,7 +111,7 @@ static inline void kvi_intake_init(kvi_intake *in, struct kvi_replica *r, const 
 
 void kvi_intake_add(kvi_intake *in, kvi_intake_page *page);
 /** Starts to store the waiting pages as soon as possible, even if they do not fill a batch. Called
- *  when no further page may arrive until these are done. */
+ *  when the caller will add no page until the waiting ones are done. */
 void kvi_intake_push(kvi_intake *in);
 
 /** Returns true while an ingestion covers some token from first to last. Its objects can become

@@ -22,7 +22,7 @@ static kvi_intake_page *page_of(kvi_list *link)
 }
 
 /* Like kvi_wire_entries_next(). A batch is larger than the processor's caches, and only an entry
- * tells where the next one begins. So this guesses where later ones do, and prefetches them. */
+ * tells where the next one begins. So this prefetches as if all entries had the same size. */
 static bool next_entry(kvi_wire_items_iter *it, kvi_wire_entry *out)
 {
     const uint8_t *begin = it->p;
@@ -194,8 +194,8 @@ static bool has_gap(const kvi_intake *in, const kvi_intake_page *a, const kvi_in
            (b->token_first > 0 && in->expects(in->user, b->space, 0, b->token_first - 1));
 }
 
-/* Appends an object to the ingestion, unless its key is too long, is not after the previous key
- * (pages may overlap), or an update holds its token. */
+/* Appends an object to the ingestion. Skips it if its key is too long or out of order (pages may
+ * overlap), or if an update holds its token. */
 static void offer(kvi_intake *in, uint32_t space, const kvi_wire_entry *entry, bool *after_gap)
 {
     kvi_lsm_ingest_entry *e = &in->ingest.entries[in->ingest.count];

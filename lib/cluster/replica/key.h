@@ -22,7 +22,7 @@
 #define KVI_KEY_HINT_VALUE_LEN 16u
 #define KVI_KEY_HINT_BYTES_MAX (UINT64_C(1) << 40) /* a hint for a larger object is corrupt */
 
-/** Returns true for a keyspace of users' data. Data keys are made for no other. */
+/** Returns true for a keyspace of users' data. Only such keyspaces have data keys. */
 static inline bool kvi_key_holds_data(uint32_t space)
 {
     return space == KVI_KEYSPACE_DEFAULT || space >= KVI_KEYSPACE_PLACED_NAMED;

@@ -18,8 +18,9 @@
 #include "cluster/ring/preference.h"
 #include "system/base/error.h"
 
-/** Returns true if a plan is in progress for which this node may still lack generations. Two
- *  consecutive documents with a target belong to the same plan. */
+/** Returns true if a plan is in progress for which this node may still lack generations.
+ *  Generations received one epoch ago still count, because consecutive documents with a target
+ *  belong to one plan. */
 static inline bool kvi_placement_awaits_handover(const kvi_updates *all)
 {
     const kvi_ring *ring = all->cluster->ring;

@@ -1,7 +1,6 @@
 /*
- * The promises of this replica that are only in memory (vote.h). Most promises are followed by
- * their version one round trip later. Storing one would write the whole register for that short
- * time.
+ * The promises of this replica that are only in memory (vote.h). Storing a promise would rewrite
+ * the whole register, although its ACCEPT usually replaces it one round trip later.
  *
  * 1. Only promises below the durable bound of ballots are kept here. After a restart that bound is
  *    the floor, so the replica still honours them (ballot_floor.h).
@@ -10,10 +9,10 @@
  *    table, the floor of this session is raised above all of them, and the table is emptied. That
  *    costs requests in flight a round trip, and uses up floors. So it happens at most every
  *    KVI_PROMISES_CLEAR_NS. Meanwhile promises are stored.
- * 4. A newcomer inherits the promises that its donors have in memory, by a higher floor
- *    (rebalance/donor_floors.h). That floor does not apply to the proposals under the ring document
- *    in which it was inherited. They need a majority of the donors, which keep their promises
- *    themselves. Otherwise each newcomer would refuse all writes in flight, of all its keys.
+ * 4. A newcomer inherits the promises that its donors hold in memory by raising its floor
+ *    (rebalance/donor_floors.h). Proposals under the ring document of that moment are exempt, or
+ *    the newcomer would refuse every write in flight. The exemption is safe, because those
+ *    proposals also need a majority of the donors, which honour their own promises.
  *
  * Registers are identified by a hash with a secret seed. The node's owner thread.
  */
@@ -33,9 +32,8 @@ typedef struct kvi_promises {
     kvi_map ballots;   /* hash of a register -> kvi_paxos_ballot */
     uint32_t floor;    /* the least floor that is above all promises in `ballots` */
     uint64_t clear_ns; /* when the table may be emptied again */
-    /* Proposals under the ring document of plan_epoch need only reach plan_floor, not the floor
-     * inherited from the donors, because the donors vote on them, too (4). An epoch of 0 exempts
-     * none. */
+    /* Proposals under the ring document of plan_epoch are checked against plan_floor instead of the
+     * inherited floor, because the donors vote on them too. plan_epoch 0: no such exemption. */
     uint64_t plan_epoch;
     uint32_t plan_floor;
 } kvi_promises;

@@ -168,8 +168,8 @@ int kvi_register_write(kvi_object *o, const kvi_sibling *s)
     if (!err && whole && o->seen.count == KVI_REGISTER_WHOLE) {
         uint64_t oldest = o->seen.entries[find_oldest(&o->seen)].counter;
 
-        /* Keep the horizon above this writer, because a node of an older release might drop the
-         * writer before the horizon. */
+        /* Set the horizon above the oldest writer, because a node of an older release might drop
+         * that writer and keep the horizon. */
         if (is_beginning(oldest))
             return raise_horizon(o, oldest + 1);
         return raise_horizon(o, kvi_register_first_of(oldest >> KVI_REGISTER_GENERATION_BITS));

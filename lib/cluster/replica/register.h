@@ -24,13 +24,13 @@
  *    about writes that were proposed in an earlier generation than its oldest entry. The voters
  *    tell whether it was removed (removals.h).
  * 6. A writer stays in the history for at least KVI_REGISTER_KEEP_MS, by the clocks of the writers.
- *    If a clock is wrong, a write may end as uncertain, but no outcome is wrong. A long history has
- *    two kinds of entries that belong to no session. The horizon is its oldest entry: the counter
- *    of the last writer that was dropped, at first the beginning of the generation. A mark has a
- *    time in its id: the entries up to its counter were written before that time.
+ *    If a clock is wrong, a write may end as uncertain, but no outcome is wrong. A long history
+ *    also has two kinds of entries that are not writers. The *horizon* is the oldest entry, with
+ *    the counter of the last dropped writer, or the generation's first if none was dropped. A
+ *    *mark* has a time in its id: the entries up to its counter were written before that time.
  * 7. Nodes of version 0.1.0 drop the oldest entry with each write, down to KVI_REGISTER_WHOLE. They
- *    treat the horizon and the marks as writers. In spite of both, the history has every writer
- *    that wrote after its oldest entry (3).
+ *    treat the horizon and the marks as writers. Even so, the history has every writer that wrote
+ *    after its oldest entry (3).
  *
  * Pure, except that it allocates memory.
  */
@@ -65,16 +65,16 @@ typedef struct kvi_register {
     kvi_paxos_ballot accepted, promised;
 } kvi_register;
 
-/** Returns the ballot that a voter promises by accepting another one: the next one of the same
- *  writer, which then needs one round trip for its next write. */
+/** Returns the ballot that a voter implicitly promises when it accepts `accepted`: the same
+ *  writer's next ballot. That writer's next write then needs no PREPARE. */
 static inline kvi_paxos_ballot kvi_register_next(kvi_paxos_ballot accepted)
 {
     return (kvi_paxos_ballot){accepted.counter + 1, accepted.node};
 }
 
-/** Returns the writer of the tombstones by which a session replaces expired and missing values.
- *  Gets and refreshes decide them while a write of the same session to the same key is in progress.
- *  That write must not find such a tombstone in the history, and mistake it for its own version. */
+/** Returns the writer id for the tombstones that replace expired or missing values. It differs from
+ *  the session id, because gets and refreshes write them while a write of the same session may be
+ *  pending. That write must not mistake such a tombstone in the history for its own version. */
 static inline uint64_t kvi_register_sweeper(uint64_t session_id)
 {
     return ~session_id;
@@ -118,10 +118,9 @@ enum kvi_register_found kvi_register_find(const kvi_object *o, uint64_t session_
 /** Returns true if the history has dropped no writer since the register was created. */
 bool kvi_register_is_uncut(const kvi_object *o);
 
-/** Returns true if a stored register has no ballots of this generation or later ones. */
+/** Returns true if all ballots of a stored register are from before this generation. */
 bool kvi_register_is_before(const kvi_object *o, uint64_t generation);
 
-/** Returns the accepted version of a register, or NULL if it has none. */
 static inline const kvi_sibling *kvi_register_version(const kvi_object *o)
 {
     return o->count > 0 ? &o->siblings[0] : NULL;

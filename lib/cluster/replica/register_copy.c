@@ -75,7 +75,7 @@ int kvi_register_copy(kvi_replica *r, uint64_t token, kvi_update_item *item, kvi
         *theirs = old;
         own.accepted = other.accepted;
     }
-    /* If the version was copied, its promise is higher, too. So this test covers both. */
+    /* A copied version always comes with a higher promise, so this also detects a new version. */
     item->changed = is_below(own.promised, other.promised);
     if (item->changed)
         own.promised = other.promised;

@@ -2,17 +2,17 @@
  * Copies of registers (register.h): how a replica gets the keys of a strong keyspace in pages,
  * without a Paxos round for each of them.
  *
- * A copy says that this replica has accepted a version which it was never asked to accept. That is
- * safe only while no decision can rest on its vote, or if the version is known to be decided. So a
- * replica copies in three cases, and in no other:
+ * A copy records a version as accepted, although no proposer has sent this replica an ACCEPT. That
+ * is safe only while no decision can rest on the replica's vote, or if the version is known to be
+ * decided. So a replica copies in three cases, and in no other:
  *
  *   newcomer   a plan gives it the partition, and has not turned (rebalance/incoming.h)
  *   restored   it continues from a backup, and has not begun its comparison (repair/restored.h)
  *   regained   a damaged table has lost the register (repair/table_repair_registers.h, which has
  *              the argument for this case)
  *
- * A voter that stays while n changes is no newcomer. Its copy of an undecided version could
- * complete a majority of the old owners.
+ * A replica that remains a voter while a plan changes n does not count as a newcomer. Its copy of
+ * an undecided version could complete a majority of the old owners.
  *
  * A newcomer or a restored replica copies from one other replica, and afterwards compares with each
  * of them. A key that differs gets a refresh (strong/strong.h, 12). Why that keeps every decision:
@@ -31,13 +31,13 @@
  *    copy is like an ACCEPT that arrives late, and no promise that a proposer holds becomes false.
  *    That also covers a version which a donor has shown before its sync, and then lost in a crash.
  *    A newcomer stores each promise, so that it knows all of them after a restart.
- * 5. Floors. A copy ignores the floors of ballots and of generations (ballot_floor.h). They refuse
- *    the ballots of nearly all stored registers, and represent no promise that a proposal in flight
- *    relies on (4).
- * 6. Promises of the donors. The stored ones are copied with the registers. Those in memory matter
- *    only if their proposal is at a node that the newcomer has not compared with, such as a missed
- *    member, which may become a voter again. So the replica raises its floor above the bounds of
- *    its donors before its vote counts (kvi_ballot_floor_inherit()).
+ * 5. Floors. A copy ignores the floors of ballots and of generations (ballot_floor.h). The floors
+ *    are above the ballots of nearly all stored registers, and represent no promise that a proposal
+ *    in flight relies on (4).
+ * 6. Promises of the donors. Stored promises are copied with the registers. A promise in memory
+ *    matters only if its proposal was accepted by a node that the newcomer has not compared with,
+ *    such as a missed member that becomes a voter again. So the replica raises its floor above the
+ *    bounds of its donors before its vote counts (kvi_ballot_floor_inherit()).
  * 7. Removed tombstones. A copy is an update with the generation of its page, so a page from before
  *    a collection is refused (generations.h). No collection runs during a plan. The newcomer takes
  *    the generations of its donors, and so refuses the ballots of removed registers (vote.h, 4).
@@ -57,13 +57,13 @@ bool kvi_register_is_incoming(const kvi_cluster *c, uint32_t space, uint64_t tok
 
 /** Copies the version and the promise of another replica's register into the item, as far as the
  *  rules at the top of this file allow. Called by the `decide` of an update that has the generation
- *  of `theirs`; sets item->changed. `theirs` is left with any content. KV_ECORRUPT: one of the two
- *  is no register. KV_ENOMEM. */
+ *  of `theirs`; sets item->changed. Clobbers `theirs`. KV_ECORRUPT: one of the two is no register.
+ *  KV_ENOMEM. */
 int kvi_register_copy(kvi_replica *r, uint64_t token, kvi_update_item *item, kvi_object *theirs)
     KVI_NODISCARD;
 
 /** Returns true if kvi_register_copy() would store the entry unchanged for a key that this replica
- *  lacks. `theirs` is the entry's decoded object, and is left with any content. */
+ *  lacks. `theirs` is the entry's decoded object, and is clobbered. */
 bool kvi_register_may_ingest(const kvi_replica *r, uint32_t space, const kvi_wire_entry *entry,
                              kvi_object *theirs);
 

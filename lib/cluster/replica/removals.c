@@ -30,7 +30,6 @@ void kvi_removals_deinit(kvi_removals *r)
     free_notes(r, &r->ranges);
 }
 
-/* Inserts a note, and returns it. Returns NULL if there is no memory. */
 static note *add(const kvi_removals *r, kvi_map *notes, uint64_t id, note content)
 {
     note *n = kvi_mem_alloc(r->generations->mem, sizeof *n);

@@ -8,11 +8,11 @@
  *
  * 1. No register is removed before all its voters have agreed. A voter that agrees notes the
  *    counter of the tombstone here.
- * 2. Each vote tells the proposer a counter that no removed version of the key exceeds. If that is
- *    below the ballot of a write at a majority, no history with that write was removed.
- * 3. The notes are in memory. For what an earlier session has agreed to, the counter is that of the
- *    generation which the partition had before the first collection of this session. If there are
- *    too many notes, only the highest counter of each partition is kept.
+ * 2. Each vote reports an upper bound for the counters of the key's removed versions. If a majority
+ *    reports bounds below a write's ballot, no history with that write was removed.
+ * 3. The notes are in memory. The removals of earlier sessions are bounded by the generation that
+ *    the partition had before this session's first collection. If there are too many notes, only
+ *    the highest counter of each partition is kept.
  *
  * Registers are identified by a hash with a secret seed. The node's owner thread.
  */
@@ -37,8 +37,8 @@ typedef struct kvi_removals {
 void kvi_removals_init(kvi_removals *r, const kvi_generations *generations);
 void kvi_removals_deinit(kvi_removals *r);
 
-/** Records the generation of a partition as the bound for the removals that earlier sessions have
- *  agreed to, whose notes are lost. Called before a collection begins a generation there. */
+/** Records a partition's current generation as the bound for the removals of earlier sessions,
+ *  whose notes are lost. Called before a collection begins a new generation of the partition. */
 void kvi_removals_prepare(kvi_removals *r, uint32_t range);
 
 /** Notes that the register with this hash may be removed. `counter` is the counter of its version's
@@ -46,7 +46,7 @@ void kvi_removals_prepare(kvi_removals *r, uint32_t range);
 int kvi_removals_note(kvi_removals *r, uint64_t token, uint64_t hash, uint64_t counter)
     KVI_NODISCARD;
 
-/** Returns a counter that no removed version of the register exceeds. Requires a ring. */
+/** Returns an upper bound for the counters of the register's removed versions. Requires a ring. */
 uint64_t kvi_removals_bound(const kvi_removals *r, uint64_t token, uint64_t hash);
 
 /** Extracts the bound of removed counters from a vote's epoch field. Returns UINT64_MAX if the vote

@@ -14,7 +14,7 @@ typedef struct stream {
     kvi_streams *all;
     uint64_t origin, session_id, id; /* `id` is the id in the origin's requests */
     uint64_t name;
-    uint64_t seed; /* seeds the hashes, because origins and writers choose what is hashed */
+    uint64_t seed; /* hash seed, so that origins and writers cannot choose colliding hashes */
     kvi_list lease, due;
     uint64_t asked_ns;
     kvi_map ranges;
@@ -165,8 +165,8 @@ static void answer(stream *s)
 
 /* --- updates ---------------------------------------------------------------------------------- */
 
-/* Returns true if a vote has changed only the ballots of a register. That must make no notice: the
- * get that follows a notice may cause such a vote, and so would cause notices for ever. */
+/* Returns true if a vote has changed only the ballots of a register. Such a vote must cause no
+ * notice: the get that follows a notice may vote again, in an endless loop. */
 static bool keeps_version(const kvi_streams *all, const kvi_update_item *item)
 {
     const kvi_sibling *version = kvi_register_version(&item->object), *old;
@@ -305,7 +305,6 @@ static void end_stream(stream *s)
         kvi_updates_unlisten(all->updates, all);
 }
 
-/* Creates the stream of an origin. Returns NULL if there is no memory. */
 static stream *begin_stream(kvi_streams *all, uint64_t origin, uint64_t session_id, uint64_t id)
 {
     stream *s = allocate(all, sizeof *s);

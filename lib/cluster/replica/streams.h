@@ -4,19 +4,20 @@
  * stream has *ranges*, each a key or a prefix, and a queue of *notices*. It exists only in memory.
  *
  * 1. A notice names a key, never a value: only a get knows what the replicas have agreed on. It is
- *    made when the change is readable. A vote that leaves the version of a register makes none.
+ *    made when the change is readable. A vote that changes only a register's ballots makes no
+ *    notice.
  * 2. Notices are numbered, and stay in the queue until the origin acknowledges their number. A key
  *    is in the queue once for each range. If it changes after it was sent, it gets a new number.
- * 3. The keys of a queue take at most KVI_STREAM_KEYS_BYTES. In place of a further one, a notice
- *    names its whole range, which needs no memory. So no change is lost while the stream exists,
- *    and no writer waits.
- * 4. Each WATCH is answered at once. If the answer has no notices, another one follows at the next
- *    change. So an origin gets no more than it asks for.
+ * 3. The keys of a queue take at most KVI_STREAM_KEYS_BYTES. Beyond that, a change queues a notice
+ *    for its whole range, which needs no memory. So no change is lost while the stream exists, and
+ *    no writer waits.
+ * 4. Each WATCH is answered at once. If that answer has no notices, a second answer follows at the
+ *    next change. So each WATCH gets at most one answer with notices.
  * 5. The edits of ranges come in numbered batches, and each batch is applied once. Its edits are
  *    applied in order, until one does not fit into the memory of all streams.
- * 6. A stream ends if its origin has not asked for KVI_STREAM_LEASE_NS. No name of a stream is used
- *    again, so the origin notices that, and a restart, too.
- * 7. The streams listen to updates only while there are any. Otherwise they cost a write nothing.
+ * 6. A stream ends if its origin sends no WATCH for KVI_STREAM_LEASE_NS. Stream names are never
+ *    reused, so the origin can tell that its stream has expired or that this node has restarted.
+ * 7. The update listener is registered only while a stream exists, so other writes pay nothing.
  *
  * Step functions of the node's owner thread.
  */

@@ -15,9 +15,9 @@
 #define WORK_MAX     65536u /* so that a survey keeps the executor for milliseconds only */
 #define RUNS         32u    /* a survey that only passes keys adds about this many marks */
 
-/* If a page is divided among many nodes, one node's share of its bytes may be less than one object.
- * So a survey may always find FEW_KEYS keys, without their objects, and may exceed its byte limit
- * by SPARE_BYTES for them. */
+/* If a page is divided among many nodes, one node's byte limit may be less than one object. So a
+ * survey may always report FEW_KEYS keys without their objects, and exceed its byte limit by
+ * SPARE_BYTES to do so. */
 #define FEW_KEYS    4u
 #define SPARE_BYTES 2048u
 
@@ -113,8 +113,8 @@ static int end_cell(kvi_survey *s)
     s->run = 0;
     if (s->gap == 0)
         return KV_OK;
-    /* The mark must not sort before any deleted key of the cell. It needs a key for that only if a
-     * deleted key has the cell's last token. */
+    /* The mark must not sort before any deleted key of the cell. The cell's last token ensures
+     * that, unless a deleted key has this very token; then the mark needs that key too. */
     return add_mark(s, s->last,
                     s->passed_token < s->last ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&s->passed));
 }
@@ -193,8 +193,8 @@ static int take_in_cell(kvi_survey *s, const kvi_wire_entry *e)
         return pass_key(s, e);
     if (kvi_object_values(&s->object, INT64_MIN) == 0)
         return take_deleted(s, e);
-    /* An expired value is never sent, so its bytes do not count. If now_ms is INT64_MAX, the value
-     * may still be alive, and be sent in the page. */
+    /* An expired value is never sent, so its bytes do not count. With now_ms at INT64_MAX, even a
+     * live value looks expired here, and may still be sent. */
     if (s->ask.now_ms < INT64_MAX)
         f.bytes -= s->object.siblings[0].value.len;
     return add_finding(s, &f, e->object, false);
@@ -264,9 +264,9 @@ static int visit_entry(kvi_store_scan *scan, kvi_slice physical, kvi_slice value
     return err;
 }
 
-/* Fails if this node need not store one of the cells, or if registers were requested under an older
- * ring document. This is checked after the read, because a former owner may have deleted its keys
- * meanwhile. */
+/* Fails if this node is not a replica of one of the cells, or if registers were requested under an
+ * older ring document. This is checked after the read, because a former owner may have deleted its
+ * keys meanwhile. */
 static int check_cells(kvi_survey *s)
 {
     const kvi_cluster *c = s->replica->cluster;

@@ -6,21 +6,21 @@
  * 1. Each key with a value is a finding, with the digest of its object. It has the object itself
  *    only if its cell is `full`, and the object fits into the answer.
  * 2. The survey *passes* keys without the prefix, and keys whose values are all deleted or expired.
- *    A *mark* is a finding that only gives a position. One follows each long run of passed keys, so
- *    that a survey can end there.
+ *    A *mark* is a finding that only gives a position. A mark follows each long run of passed keys,
+ *    so that a survey can end there.
  * 3. With KVI_WIRE_SURVEY_REGISTERS, each finding has a `gap`: the sum of the deleted registers
  *    that were passed since the previous finding. If deleted registers follow the last finding of a
- *    cell, a mark ends the cell and carries their sum. So replicas with the same registers have the
- *    same findings, and others do not. An expired value is a finding without its object, because it
- *    is present until a tombstone was decided. The bytes of such a value do not count, because it
- *    is never sent.
- * 4. The registers that a survey shows are durable, and it is refused for an older ring document,
- *    as a vote is (vote.h, 1 and 2).
- * 5. A survey fails if a key cannot be read, or if this node need not store one of the cells. So
- *    the absence of a finding means that the replica has no value.
- * 6. The work and the memory of a survey are bounded by the limits of its request. Only with
- *    KVI_WIRE_SURVEY_LEADS, the last object may exceed them. Such a survey always gets past the
- *    position at which it begins.
+ *    cell, a mark ends the cell and carries their sum. So two replicas have the same findings
+ *    exactly if they have the same registers. An expired value is a finding without its object,
+ *    because the value counts as present until a tombstone is decided. The bytes of such a value do
+ *    not count, because it is never sent.
+ * 4. As with a vote (vote.h, 1 and 2), a survey shows only durable registers, and is refused if its
+ *    sender has an older ring document.
+ * 5. A survey fails if a key cannot be read, or if this node is not a replica of one of the cells.
+ *    So the absence of a finding means that the replica has no value.
+ * 6. The work and the memory of a survey are bounded by the limits of its request. With
+ *    KVI_WIRE_SURVEY_LEADS the last object may exceed the limits, so that the survey always makes
+ *    progress.
  * 7. A reverse survey covers one token, and has its findings in descending order of their keys.
  *
  * The node's owner thread, except that the store's executor makes the findings.
@@ -68,7 +68,6 @@ int kvi_survey_init(kvi_survey *s, kvi_replica *r, const kvi_wire_survey *ask) K
 /** Frees the memory of s. Must not be called between kvi_survey_begin() and `done`. */
 void kvi_survey_deinit(kvi_survey *s);
 
-/** Starts to survey this node's store. */
 void kvi_survey_begin(kvi_survey *s);
 
 /** Makes the survey synchronously from the page of a node that lacks KVI_FEATURE_SURVEYS. The page
@@ -76,7 +75,6 @@ void kvi_survey_begin(kvi_survey *s);
  *  not be durable. */
 void kvi_survey_page(kvi_survey *s, const kvi_wire_scan_answer *page);
 
-/** Handles a SURVEY or a REVERSE_SURVEY of another node. */
 void kvi_survey_receive(kvi_replica *r, uint64_t from, const kvi_wire_message *m);
 
 #endif

@@ -7,7 +7,7 @@
  * An update has the lock when it is the first in the queues of all its keys. Most updates are the
  * only one of their token, and enter the queues only if a second one arrives. Every update ends
  * through finish() or written(), which release the lock; then the next updates start their reads.
- * That calls no callback, so a long queue does not lead to deep recursion.
+ * Starting a read calls no callback, so a long queue does not lead to deep recursion.
  */
 #include "cluster/replica/update.h"
 
@@ -183,8 +183,8 @@ KVI_NOINLINE static void written(kvi_update *u)
 {
     kvi_effects *e = u->owner->effects;
 
-    /* Syncs even if this update has written nothing: the objects that it found may come from an
-     * update with a lower durability. That update is one of this session, or its objects were
+    /* Sync even if this update has written nothing, because an earlier update may have stored its
+     * objects with a lower durability. last_seq covers this session's writes; older ones were
      * synced when the store was opened. */
     u->sync.seq = u->owner->last_seq;
     unlock(u);
@@ -274,8 +274,8 @@ static inline uint32_t put_items(kvi_update *u)
     return n;
 }
 
-/* Returns true if an item has no value, or is a delete that has left other siblings: it has a
- * tombstone, and has grown by no more than that. */
+/* Returns true if the item's change is a delete: either no value is left, or the object has a
+ * tombstone beside other siblings and has grown by at most TOMBSTONE_BYTES. */
 static bool is_delete(const kvi_update_item *item)
 {
     uint32_t values = kvi_object_values(&item->object, INT64_MIN);
@@ -327,7 +327,7 @@ KVI_NOINLINE static int put_with_hints(kvi_update *u, uint32_t *count)
     uint32_t max = u->count + kvi_hint_records_puts_max(u), hints = 0, objects;
     int err;
 
-    /* The items' own puts leave no space for hints. */
+    /* The update's own array of puts has one entry for each item, and none for hints. */
     u->puts = kvi_mem_zalloc(u->mem, max, sizeof *u->puts);
     if (!u->puts)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %u writes", (unsigned)max);
@@ -368,7 +368,6 @@ static int write_all(kvi_update *u)
     return KV_OK;
 }
 
-/* Writes the update if err is KV_OK, and otherwise ends it with err. */
 static void write_or_finish(kvi_update *u, int err)
 {
     if (!err)

@@ -14,13 +14,13 @@
  * 4. This replica refuses the ballots of earlier generations (generations.h,
  *    kvi_register_first_of()). Tombstones are removed at the beginning of a generation. So a late
  *    message cannot bring back what was deleted.
- * 5. A full disk refuses versions with a value. From then on it also refuses the promises for puts,
- *    until it takes one again. So a put fails with KV_ENOSPC before anything is proposed.
- *    Exception: it takes a version without which a key cannot move (`needed`), because only the
- *    move frees its disk. It takes a version without which a key cannot be read (`awaited`) while
- *    it lends its reserve (update.h, 7). Deletes need the rest.
+ * 5. A replica whose disk is full refuses versions with a value. It then also refuses the PREPAREs
+ *    of puts until it can store one again, so that a put fails with KV_ENOSPC before it is
+ *    proposed. There are two exceptions. A version that a moving key needs (`needed`) is always
+ *    accepted, because only the move frees the disk. A version that a read needs (`awaited`) may
+ *    use half of the disk reserve (update.h, 7); the other half is for deletes.
  * 6. While the votes in progress take a quarter of the memory budget, this replica refuses further
- *    ones with KV_EBUSY, and their proposers ask again. It takes versions up to three eighths, so
+ *    ones with KV_EBUSY, and their proposers ask again. The limit for ACCEPTs is three eighths, so
  *    that writes which have their promises end first. If the cache has shrunk and the budget is
  *    still nearly used up, both shares shrink to a quarter.
  * 7. While another proposer has the guard of a register, this replica refuses promises (guards.h).
@@ -37,9 +37,9 @@
 void kvi_vote_receive(kvi_replica *r, uint64_t from, const kvi_wire_register *m);
 /** Handles a REGISTER request of this node's own proposer, which gets the answer later. On failure
  *  it gets none: KV_EBUSY (the proposer has to learn of a newer ring document, or there are too
- *  many requests), KV_EUNAVAILABLE (this node need not store the key), KV_EINVAL, KV_ENOMEM. With
- *  `regains`, an ACCEPT replaces a register that was lost. No other node may ask for that, because
- *  its message may be late. */
+ *  many requests), KV_EUNAVAILABLE (this node is not a replica of the key), KV_EINVAL, KV_ENOMEM.
+ *  With `regains`, an ACCEPT replaces a register that was lost. No other node may ask for that,
+ *  because a delayed ACCEPT could carry an outdated version. */
 int kvi_vote_request(kvi_replica *r, const kvi_wire_register *m, bool regains) KVI_NODISCARD;
 
 #endif

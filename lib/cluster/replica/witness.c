@@ -131,7 +131,6 @@ static void sweep_origins(kvi_witness *w)
     w->sweep_at = 2 * kvi_map_count(&w->origins) + SWEEP_MIN;
 }
 
-/* Creates the record of a write's origin. Returns NULL if there is no memory. */
 static origin *origin_new(kvi_witness *w, const kvi_wire_write_id *write, uint64_t first)
 {
     origin *o;
@@ -188,7 +187,6 @@ static origin *look_up(kvi_witness *w, const kvi_wire_write_id *write)
 
 /* --- claims and offers ---------------------------------------------------------------------- */
 
-/* What is known about a write. */
 typedef struct known {
     bool never;
     const taken *taken;
@@ -240,8 +238,8 @@ static bool is_same(const known *k, const kvi_wire_offered *offered)
     return k->taken && kvi_dot_eq(&k->taken->dot, &dot);
 }
 
-/* Updates the origins' records, because the least number of one write may make the witness forget
- * others of the same offer. */
+/* Raises each origin's `least` from all writes of the offer before any is checked, because a later
+ * write may raise it above an earlier one. */
 static void look_up_all(kvi_witness *w, kvi_witness_offer offered)
 {
     for (uint32_t i = 0; i < offered.count; i++)

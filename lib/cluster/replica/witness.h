@@ -1,23 +1,24 @@
 /*
  * What a replica knows, as a witness, of writes that other nodes coordinate. The origin of a write
- * is the node where its client is. It names one or two witnesses. The coordinator offers them the
- * version that it has made, and writes its own copy once a witness has taken it. So if the
+ * is the node where its client is. The origin names one or two witnesses. The coordinator offers
+ * them the version that it has made, and writes its own copy once a witness has taken it. So if the
  * coordinator fails, the origin can learn from the witnesses whether the version exists, and have
  * another node finish the write.
  *
- * 1. A version that no witness has taken is in no store, unless the origin has left the write to
- *    its coordinator for good (KEEP).
+ * 1. A version that no witness has taken is in no store, unless the origin has promised not to
+ *    retry the write at another coordinator (KEEP).
  * 2. A witness has either taken a write or promised never to take it. Neither ever changes to the
  *    other. If all witnesses have promised, the write was not done and never will be, so the origin
  *    may give it to another coordinator, under a new number.
- * 3. A witness forgets writes below the least number that their origin still waits for, and old
- *    writes if there are too many. It raises the least number above those that it forgets. For a
- *    write below the least number it answers UNKNOWN: it neither takes the write nor promises
- *    anything.
+ * 3. A witness keeps a *least number* for each origin, and forgets the writes below it. That is the
+ *    lowest number that the origin still waits for, or a higher one if the witness has too many
+ *    writes. For a write below it, the witness answers UNKNOWN: it neither takes the write nor
+ *    promises anything.
  * 4. It also answers UNKNOWN for writes of an earlier session of the origin, and of nodes that are
- *    neither members nor clients with a session on this node (clients/client_session.h). The
- *    record of a client may be dropped when its session ends. It is created again only by a claim,
- *    because that comes from the client itself, and only for writes since its session began.
+ *    neither members nor clients with a session on this node (clients/client_session.h). The record
+ *    of a client may be dropped when its session ends. Only a claim, which comes from the client
+ *    itself, creates the record again. The new record covers only the writes since the new session
+ *    began.
  * 5. Writes that were decided together are taken or refused together.
  *
  * All this is in memory only. Requests name the session of the witness that they are meant for. A
@@ -68,9 +69,9 @@ void kvi_witness_deinit(kvi_witness *w);
 enum kvi_wire_verdict kvi_witness_claim(kvi_witness *w, const kvi_wire_write_id *write);
 
 /** Decides on an offer of these writes. 0: none of them is known, so the offer may be taken. TAKEN:
- *  it was taken before, and may be merged again. NOT_COVERED: another version of one of them was
- *  taken. NEVER, UNKNOWN: it is refused; *refused has a bit for each write that causes the
- *  refusal. */
+ *  the offer was taken before, and may be merged again. NOT_COVERED: another version of one of the
+ *  writes was taken. NEVER, UNKNOWN: the offer is refused; *refused has a bit for each write that
+ *  causes the refusal. */
 unsigned kvi_witness_check_offer(kvi_witness *w, kvi_witness_offer offered, uint64_t *refused);
 
 /** Records that the offer is taken, after kvi_witness_check_offer() has returned 0. KV_ENOMEM: it
