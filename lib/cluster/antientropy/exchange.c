@@ -2,8 +2,7 @@
  * The exchange with a peer, from the sum of everything down to the ranges that differ; see the
  * header for the contract.
  *
- * The pending ranges are a stack. Ranges found last are compared first, so that few are pending,
- * however much differs.
+ * The pending ranges are a stack. Comparing depth-first keeps it small, however much differs.
  */
 #include "cluster/antientropy/exchange.h"
 
@@ -32,8 +31,8 @@ static const kvi_cluster *cluster_of(const kvi_exchange *s)
 
 /* --- comparing sums -------------------------------------------------------------------------- */
 
-/* Returns the level of the parts whose sums are requested for a range. If that is the range's own
- * level, it cannot be divided further, and is compared key by key. */
+/* Returns the level of the parts whose sums are requested for a range. Returns the range's own
+ * level if the range cannot be divided further, and must be compared key by key. */
 static unsigned level_below(const kvi_exchange *s, const kvi_exchange_range *range)
 {
     unsigned bits = kvi_ring_bits(cluster_of(s)->ring), end = bits;
@@ -52,7 +51,7 @@ static int fetch(kvi_exchange *s, const kvi_exchange_range *range)
 }
 
 /* Returns true if this node has only a small fraction of the keys that the peer is expected to have
- * in an incoming partition. Those few are the writes since the plan began. */
+ * in an incoming partition. A new owner has only the keys written since the plan began. */
 static bool has_few_keys(const kvi_exchange *s, const kvi_exchange_range *range)
 {
     const kvi_trees_slot *slot;
@@ -65,7 +64,7 @@ static bool has_few_keys(const kvi_exchange *s, const kvi_exchange_range *range)
 }
 
 /* Handles a range within one partition for which one of the two nodes has no tree. empty: this node
- * is known to have no object in it. by_peer: the missing tree is the peer's. */
+ * is known to have no object in it. by_peer: the peer lacks the tree. */
 static int judge_unknown(kvi_exchange *s, kvi_exchange_range range, bool empty, bool by_peer)
 {
     uint64_t first, last;
@@ -116,7 +115,7 @@ static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *
     return kvi_exchange_push(s, &range);
 }
 
-/* Compares the sums of everything that is shared. */
+/* Compares the two nodes' sums of all shared data, and pushes the ranges to compare next. */
 static int judge_all(kvi_exchange *s, const kvi_wire_sum *theirs)
 {
     uint32_t count;
@@ -220,8 +219,8 @@ static const kvi_exchange_request_ops SUMS_OPS = {KVI_WIRE_TREE_ANSWER, send_sum
                                                   end_sums};
 
 /* Returns the first partition from p on that the exchange may include; UINT64_MAX: there is none.
- * Except for orphaned data, only partitions of which this node has a tree qualify, and in a large
- * ring those are few. */
+ * Unless it sends orphaned data, an exchange includes only partitions that have a tree here.
+ * Searching their list skips most partitions of a large ring. */
 static uint64_t next_candidate(const kvi_exchange *s, uint32_t space_id, uint64_t p)
 {
     const kvi_trees_space *space = kvi_trees_find_space(s->trees, space_id);

@@ -6,37 +6,36 @@
  *   the sum of everything shared -> the sums of smaller and smaller ranges, where they differ ->
  *   the digests of the keys of a bucket -> the keys that differ, each merged on both nodes
  *
- * If this node has little or nothing of a range, it fetches the peer's objects in pages instead.
- * The pages of all exchanges are one stream (exchange_fetch.c).
+ * If this node has few or no objects in a range, it fetches the peer's objects in pages instead.
+ * All exchanges share one window for these pages (exchange_fetch.c).
  *
  * 1. The peer only answers and keeps no state for an exchange (exchange_answer.c). If nothing
  *    differs, an exchange is one request and one answer.
- * 2. Of two partners (partners.h), the one with the lower id starts the exchange, in a round every
- *    KVI_EXCHANGE_PERIOD_NS. A repair that the host application has requested (kv_repair()) goes
- *    first, and includes all nodes. Two nodes share the partitions for which reads ask both. One
- *    such exchange runs at a time. Beside it run those of sources, which select partitions: those
- *    that move to this node (rebalance/incoming.h), and data that belongs to other nodes now
- *    (rebalance/orphans.h).
+ * 2. Two nodes share a partition if reads ask both for it. In a round every KVI_EXCHANGE_PERIOD_NS,
+ *    the partner (partners.h) with the lower id starts the exchange. A repair that the application
+ *    has requested (kv_repair()) goes first, and includes all nodes. Rounds and repairs run one
+ *    exchange at a time. Other modules, the sources, run further ones for partitions that they
+ *    select: incoming ones (rebalance/incoming.h), and orphaned data (rebalance/orphans.h).
  * 3. An unknown sum never counts as equal: a partition whose Merkle tree is not built is not
  *    compared. A repair waits for the tree. A keyspace without slots (trees.h) is compared key by
  *    key unless both nodes know the same sum of it.
  * 4. The regular exchanges skip single keys written within the last KVI_EXCHANGE_RECENT_MS, because
  *    the write may still be in flight to a replica.
  * 5. Both nodes merge new versions (replica/update.h, replica/intake.h), so neither order nor
- *    repetition loses anything. What an aborted exchange has repaired stays repaired, and the next
- *    one finds it equal. An exchange ends only when all that it has received is durable.
- * 6. No range waits for the answer about another one: an exchange has many requests in flight, and
- *    repeats only those that were lost. They are background work (port/background.h).
+ *    repetition loses anything. An aborted exchange keeps its repairs, so the next one need not
+ *    repeat them. An exchange ends only when all that it has received is durable.
+ * 6. Ranges are compared concurrently: an exchange has many requests in flight, and resends only
+ *    the lost ones. The requests are background work (port/background.h).
  * 7. Memory is bounded: pending ranges by KVI_EXCHANGE_RANGES_MAX, pages and objects by bytes_max.
  * 8. Hints go first. A round skips, or aborts, the exchanges of a node that is receiving a backlog
- *    of hints (KVI_FEATURE_CATCHING_UP). After about an hour of that, one round skips none.
+ *    of hints (KVI_FEATURE_CATCHING_UP). After about an hour of skipping, one full round runs.
  *
  * rounds.c starts exchanges, and runs them from its timer. exchange.c compares ranges, and alone
  * decides what comes next. The files below it do one kind of step each: exchange_keys.c compares
  * the keys of ranges, exchange_fetch.c fetches pages, key_repair.c repairs single keys, and
  * exchange_request.c sends their requests. A step that has ended calls kvi_exchange_wake(); only
  * the timer starts steps and ends exchanges. repair.c handles requested repairs. Only replication
- * uses them, on the node's owner thread.
+ * uses these files, on the node's owner thread.
  */
 #ifndef KVI_ANTIENTROPY_EXCHANGE_H
 #define KVI_ANTIENTROPY_EXCHANGE_H
@@ -62,7 +61,6 @@
 #define KVI_EXCHANGE_BULK_KEYS   16u
 #define KVI_EXCHANGE_BULK_FACTOR 4u
 
-/** The purpose of an exchange. */
 enum kvi_exchange_purpose {
     KVI_EXCHANGE_REGULAR,  /* compares all shared keys, except recently written ones */
     KVI_EXCHANGE_REPAIR,   /* compares all shared keys, for a requested repair */
@@ -70,7 +68,6 @@ enum kvi_exchange_purpose {
     KVI_EXCHANGE_ORPHANS   /* sends orphaned data, and changes nothing on this node */
 };
 
-/** The results of comparing with one node or several. */
 typedef struct kvi_exchange_counts {
     uint64_t compared;  /* keys whose digests were compared */
     uint64_t different; /* keys whose digests differed */
@@ -82,7 +79,7 @@ typedef struct kvi_exchange_counts {
     uint64_t bytes;     /* size of the objects received */
 } kvi_exchange_counts;
 
-/** A repair that the host application has requested: compares this node's objects with those of all
+/** A repair that the application has requested: compares this node's objects with those of all
  *  nodes that share them. Belongs to the caller, and must stay valid until `done`. */
 typedef struct kvi_repair {
     uint64_t timeout_ns;
@@ -100,8 +97,8 @@ typedef struct kvi_repair {
     kvi_list link;
     uint64_t deadline_ns, skip_after_ns, retry_ns, after;
     uint32_t nodes_skipped;
-    /** A later node has supplied objects that an earlier one may lack, so the repair compares with
-     *  all nodes again. */
+    /** The repair must compare with all nodes again, because it has received objects that the nodes
+     *  compared earlier may lack. */
     bool again;
 } kvi_repair;
 
@@ -114,7 +111,7 @@ typedef struct kvi_exchange_density {
 typedef struct kvi_exchange_range {
     uint32_t space;
     uint8_t level;
-    bool itself; /* the range's own sum is requested next, not those of its parts */
+    bool itself; /* request the sum of the whole range next, not those of its parts */
     bool keys;   /* the range is compared key by key */
     /* The entry is a list of partitions, from `index` to `last`. Each one that the exchange
      * includes is compared separately. */
@@ -140,12 +137,12 @@ typedef struct kvi_exchange_source {
      *  compare last is pushed first. Each is one partition, or a whole keyspace with `keys` set.
      *  Called once the peer has answered, which shows that it has the same ring document. */
     int (*push)(kvi_exchange *s);
-    /** Returns true if the exchange is about this partition. */
+    /** Returns true if the exchange covers this partition. */
     bool (*includes)(const kvi_exchange *s, uint32_t space, uint32_t partition);
     /** Takes note that some keys with tokens from first to last may still differ. */
     void (*incomplete)(const kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last);
-    /** Called when s ends. Unless it was aborted, s has compared all included ranges that are not
-     *  incomplete. */
+    /** Called when s ends. Unless s was aborted, it has compared all included ranges, except those
+     *  reported to `incomplete`. */
     void (*ended)(const kvi_exchange *s);
 } kvi_exchange_source;
 
@@ -155,8 +152,8 @@ typedef struct kvi_exchange_stream {
     uint32_t asked_count;
     uint64_t asked_bytes; /* expected size of the pages that are requested */
     uint64_t held_bytes;  /* size of the pages that are being stored */
-    /** When the intake must store the pages that it holds, without waiting for more; UINT64_MAX: it
-     *  has been told already. */
+    /** When to make the intake store its buffered pages, without waiting for more; UINT64_MAX: no
+     *  page has arrived since the last kvi_intake_push(). */
     uint64_t push_ns;
     /* The estimated density of keyspace `space`: its recent pages had seen_bytes bytes in token
      * ranges whose widths add up to seen_width. */
@@ -201,8 +198,8 @@ struct kvi_exchange {
     const kvi_exchange_source *source; /* NULL for a round or a repair, and after a cancel */
     void *user;                        /* the argument of the source's functions */
     bool without_trees; /* set by the source: compares key by key where a tree is unknown */
-    /** The exchange copies registers of strong keyspaces, instead of deciding them again. That is
-     *  safe because another exchange with each replica follows. */
+    /** The exchange copies registers of strong keyspaces, instead of deciding them again by Paxos.
+     *  That is safe because an exchange that does not copy follows with each replica. */
     bool copying;
     uint64_t epoch; /* epoch of the ring when the exchange began */
     unsigned bits;  /* log2 of that ring's number of partitions */
@@ -210,8 +207,8 @@ struct kvi_exchange {
     kvi_exchange_problem aborted; /* if set, the exchange ends as soon as nothing is in progress */
     kvi_exchange_problem first;   /* the first problem that has left a range incomplete */
     kvi_exchange_counts counts;
-    /** The exchange has fetched ranges in pages, which does not show the keys that the peer lacks.
-     *  So it must compare once more. */
+    /** The exchange must compare once more, because it has fetched ranges in pages. A fetch does
+     *  not reveal the keys that the peer lacks. */
     bool again;
     bool repeated; /* the exchange is in its second comparison */
 
@@ -246,7 +243,6 @@ struct kvi_exchange {
     uint64_t repair_bytes;
 };
 
-/** Initializes `all`. period_ns is kvi_replication_config.sync_period_ns. budget may be NULL. */
 void kvi_exchanges_init(kvi_exchanges *all, kvi_replica *r, kvi_trees *trees, uint64_t period_ns,
                         const kvi_budget *budget);
 /** Frees the memory of `all`. No effect may be pending, but answers of other nodes may be
@@ -286,19 +282,18 @@ void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m
 
 /** Makes the timer due, so that it continues the exchanges. */
 void kvi_exchange_wake(kvi_exchange *s);
-/** Aborts the exchange, unless it is aborted already. */
+/** Aborts the exchange. If it is aborted already, the first reason is kept. */
 void kvi_exchange_abort(kvi_exchange *s, kvi_exchange_problem why);
-/** Returns true if the exchange is not aborted. First aborts it if a change of the ring has
- *  invalidated its ranges. */
+/** Aborts the exchange if a change of the ring has invalidated its ranges. Returns false if it is
+ *  aborted, for that or any earlier reason. */
 bool kvi_exchange_is_live(kvi_exchange *s);
-/** Takes note that keys with tokens from first to last may still differ. The caller counts them. */
+/** Records that keys with tokens from first to last may still differ. Does not update s->counts. */
 void kvi_exchange_note_incomplete(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last,
                                   kvi_exchange_problem why);
-/** Works like kvi_exchange_note_incomplete() for one key or range that has failed, and counts
- *  it. */
+/** Calls kvi_exchange_note_incomplete() for a failed key or range, and counts the failure. */
 void kvi_exchange_fail(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last,
                        kvi_exchange_problem why);
-/** Returns true if the exchange, which is live, is about this partition. */
+/** Returns true if the exchange covers this partition. The exchange must not be aborted. */
 bool kvi_exchange_includes(const kvi_exchange *s, uint32_t space, uint32_t partition);
 /** Returns true if the exchange may fetch objects of this keyspace in pages. */
 bool kvi_exchange_may_fetch(const kvi_exchange *s, uint32_t space);
@@ -394,21 +389,19 @@ void kvi_exchange_fetch_drop(kvi_exchange *s);
 
 /** Returns true if the repair of a key with an object of this size may start now. */
 bool kvi_key_repair_admit(kvi_exchange *s, uint32_t space, uint64_t bytes);
-/** Starts to repair a key. there: the peer has an object of it, to be read first. KV_ENOMEM. */
+/** Starts to repair a key. If `there` is true, first reads the peer's object. KV_ENOMEM. */
 int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_slice key,
                          uint64_t bytes, bool there) KVI_NODISCARD;
 
 /* repair.c */
 
-/** Starts a repair. On success `done` is called later; on failure never: KV_EUNAVAILABLE,
- *  KV_ECANCELED. */
+/** Starts a repair, and calls `done` later. KV_EUNAVAILABLE, KV_ECANCELED: `done` is not called. */
 int kvi_repair_begin(kvi_exchanges *s, kvi_repair *repair) KVI_NODISCARD;
 /** Ends all repairs with KV_ECANCELED. */
 void kvi_repair_cancel(kvi_exchanges *s);
 
-/** Returns the node with which the first repair has to be compared now; 0: none. */
+/** Returns the peer of the next exchange of the oldest pending repair; 0: none is due. */
 uint64_t kvi_repair_next(kvi_exchanges *s);
-/** Handles the end of the exchange with peer. */
 void kvi_repair_exchange_ended(kvi_exchanges *s, uint64_t peer, int err,
                                const kvi_exchange_counts *counts);
 void kvi_repair_tick(kvi_exchanges *s);

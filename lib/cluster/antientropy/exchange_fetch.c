@@ -1,17 +1,17 @@
 /*
- * The stream: fetches ranges of which this node has little or nothing, in pages of whole objects
- * instead of key by key; see exchange.h.
+ * Fetches ranges in which this node has few or no objects, in pages of whole objects instead of key
+ * by key; see exchange.h.
  *
  *   a piece waits -> SCAN -> its page is with the intake (replica/intake.h) -> it is durable
  *
  * 1. A piece is a range of tokens within one partition, because a page has one generation. Tokens
  *    are uniform, so earlier pages show how many bytes a range has. A range that would fill several
  *    pages is cut into pieces, which are requested without waiting for each other.
- * 2. The incoming pieces of all peers are requested in the order of their keys, because the intake
- *    stores such pages most cheaply. Those of a round or a repair go first. No piece waits for a
- *    silent peer.
- * 3. If a page is far longer than expected, the window may have no space for it. It is dropped, and
- *    requested again when there is.
+ * 2. Pieces of incoming partitions are requested in key order across all peers, because the intake
+ *    stores sorted pages most cheaply. The pieces of a round or a repair go first. A silent peer
+ *    does not delay the pieces of other peers.
+ * 3. If a page is far longer than expected and exceeds the memory limit, it is dropped. It is
+ *    requested again when memory is free.
  */
 #include "cluster/antientropy/exchange.h"
 #include "cluster/port/background.h"
@@ -169,8 +169,8 @@ static void learn(const piece *p, uint64_t token, uint64_t bytes)
     stream->seen_width += width_to(p, token) - stream->seen_width / SEEN_PAGES;
 }
 
-/* Cuts a waiting piece to about one page, and queues the rest after it. If there is no memory for
- * that, the piece stays whole, and is fetched page by page. */
+/* Cuts a waiting piece to about one page, and queues the rest after it. If memory is short, the
+ * piece stays whole, and is fetched page by page. */
 static void cut(piece *p)
 {
     kvi_exchange *s = p->exchange;
@@ -290,9 +290,9 @@ static int check_page(const piece *p, const kvi_wire_scan_answer *m, kvi_wire_en
     return KV_OK;
 }
 
-/* Returns true if the page was read in a generation before this node's last tombstone collection,
- * so that none of its objects would be accepted. The peer has then missed that collection, and is
- * sent the generation, because it may not learn it from any other node. */
+/* Returns true if the page's generation is below this node's floor, so that all its objects would
+ * be refused. The peer has then missed a tombstone collection. Sends it the current generation,
+ * because no other node may do so. */
 static bool is_outdated(const piece *p, const kvi_wire_scan_answer *m)
 {
     kvi_generations *g = &p->exchange->replica->generations;
@@ -303,9 +303,9 @@ static bool is_outdated(const piece *p, const kvi_wire_scan_answer *m)
     return true;
 }
 
-/* Ends a piece at the last entry of its page, and queues the rest as a new piece. The rest is
- * expected to be about as long as this page, because a width says nothing about the many keys that
- * one hash tag can have. KV_ENOMEM. */
+/* Ends a piece at the last entry of its page, and queues the rest as a new piece. The next page is
+ * expected to be about as long as this one. An estimate from the width of the range could be far
+ * too low, because all keys of a hash tag have one token. KV_ENOMEM. */
 static int queue_rest(piece *p, const kvi_wire_entry *last, uint64_t bytes)
 {
     piece *rest = new_piece(p->exchange, p->space, last->token, p->token_to, p->density);
@@ -382,9 +382,9 @@ static void page_answered(kvi_exchange_request *q, const kvi_wire_message *answe
 
 /* --- requests -------------------------------------------------------------------------------- */
 
-/* Sends or resends the SCAN for a piece. Returns KV_EBUSY instead of resending if pages have turned
- * out far longer than expected, so that the peer may have dropped the answer for lack of memory.
- * The piece is then queued and admitted again. */
+/* Sends or resends the SCAN for a piece. If the size estimate has outgrown the request's limit, the
+ * peer may have dropped the answer for lack of memory. A resend then fails with KV_EBUSY, so that
+ * the piece is queued again with the new estimate. */
 static int send_scan(kvi_exchange_request *q)
 {
     const piece *p = KVI_CONTAINER_OF(q, piece, request);
@@ -455,8 +455,7 @@ static bool wants_page(const kvi_exchange *s)
     return s->waiting_count > 0 && !s->aborted.err && !(s->silent && s->asked_bytes > 0);
 }
 
-/* Returns the exchange of a source whose next waiting piece is first in key order; NULL: none has a
- * waiting piece. */
+/* Returns the source's exchange with the first waiting piece in key order; NULL: there is none. */
 static kvi_exchange *lowest_waiting(const kvi_exchanges *all)
 {
     kvi_exchange *lowest = NULL;

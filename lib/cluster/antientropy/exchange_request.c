@@ -1,12 +1,12 @@
 /*
  * The requests of an exchange that are in flight, and when further ones may begin; see exchange.h.
  *
- * 1. Each request is repeated by itself. While the peer answers others, a missing answer means a
- *    lost message: the pause does not grow, and the copy counts as no try.
- * 2. The peer reads its disk for an answer, so a receipt (peers/link.h) may overtake that. While
- *    background work yields, only a receipt that was sent after the request became overdue counts.
- * 3. Receipts also overtake the long answers that wait at the peer. So no request is repeated while
- *    a long answer to an earlier one is arriving, or for a pause after that.
+ * 1. Each request has its own resend timer. While the peer answers other requests, a missing answer
+ *    means a lost message. The pause then does not grow, and the count of tries starts again.
+ * 2. A receipt (peers/link.h) may overtake an answer for which the peer reads its disk. So while
+ *    background work yields, a resend waits for a receipt sent after the request became overdue.
+ * 3. Receipts also overtake long answers that are queued at the peer. So while a long answer is
+ *    arriving, and for a pause afterwards, later requests are not resent.
  */
 #include "cluster/antientropy/exchange.h"
 #include "cluster/port/background.h"
@@ -106,9 +106,9 @@ static kvi_exchange_problem repeat(kvi_exchange_request *q)
     return kvi_exchange_here(send_copy(q));
 }
 
-/* Returns when the oldest request was sent whose long answer is arriving, or has just arrived;
+/* Returns the send time of the oldest request whose long answer is arriving, or has just arrived;
  * UINT64_MAX: there is none. Later requests are not resent meanwhile, because their answers may be
- * queued behind it. */
+ * queued behind the long one. */
 static uint64_t arriving_ns(const kvi_exchange *s)
 {
     const kvi_cluster *c = s->replica->cluster;

@@ -51,8 +51,8 @@ bool kvi_exchange_includes(const kvi_exchange *s, uint32_t space, uint32_t parti
                      : kvi_trees_compares(s->trees, s->peer, space, partition);
 }
 
-/* Registers of strong keyspaces are fetched in bulk only by a copying exchange, after which they
- * are compared with all replicas (replica/register_copy.h). */
+/* Only a copying exchange fetches registers of strong keyspaces in pages. The copies are compared
+ * with all replicas afterwards (replica/register_copy.h). */
 bool kvi_exchange_may_fetch(const kvi_exchange *s, uint32_t space)
 {
     if (kvi_cluster_is_strong(s->replica->cluster, space))

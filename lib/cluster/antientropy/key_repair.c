@@ -7,14 +7,14 @@
  * Afterwards both nodes have all versions that either had. For incoming partitions the last step is
  * left out. A failed repair is counted, and the next exchange finds the key again.
  *
- * Registers of strong keyspaces are not merged. An exchange that copies them takes the peer's
- * (replica/register_copy.h). Any other starts a refresh, which decides the register again by Paxos
- * (strong/strong.h):
+ * Registers of strong keyspaces are not merged. A copying exchange takes the peer's register
+ * (replica/register_copy.h). Other exchanges start a refresh, which decides the register again by
+ * Paxos (strong/strong.h):
  *
  *   refresh -> copy the version, if it is decided and only this newcomer lacks it -> refresh
  *
- * The exchanges with several peers find the same register. Their repairs take turns, because each
- * refresh that reads while another one is writing would decide the version once more.
+ * Exchanges with several peers may find the same register. Their repairs run one at a time, because
+ * a refresh that reads while another one writes would decide the version once more.
  */
 #include "cluster/antientropy/exchange.h"
 #include "cluster/port/background.h"
@@ -104,8 +104,8 @@ static void end(key_repair *m, kvi_exchange_problem why)
     }
 }
 
-/* Ends a repair after a write. If one of the two stores accepts no writes, aborts the exchange,
- * because it could repair no other key either. */
+/* Ends a repair after a write. If either store refuses writes, also aborts the exchange, because
+ * all other keys would fail too. */
 static void end_write(key_repair *m, kvi_exchange_problem why)
 {
     if (why.err == KV_EIO || why.err == KV_ENOSPC || why.err == KV_EUNAVAILABLE)
@@ -173,12 +173,11 @@ static bool has_same_siblings(const kvi_object *a, const kvi_object *b)
     return same == a->count && same == b->count;
 }
 
-/* Returns true if the difference probably comes from a tombstone collection that is removing the
- * key everywhere: either one node has a tombstone and the other nothing, or both have the same
- * siblings but different version vectors. Then the key is left as it is, so that it does not spread
- * again. Never true while the ring changes: then nothing is collected, but a node may have just
- * received the generation of another one, and new owners need everything that the old ones have.
- * Nor for orphaned data, which is deleted after the exchange. */
+/* Returns true if a tombstone collection in progress probably causes the difference: one node has a
+ * tombstone and the other nothing, or both have the same siblings but different version vectors.
+ * Repairing the key would undo the collection. Returns false during a ring change: no collection
+ * runs then, although a generation may just have been received, and new owners need all objects.
+ * Also returns false for orphaned data, which is deleted after the exchange. */
 static bool is_to_be_deleted(const key_repair *m, const kvi_object *own)
 {
     const kvi_replica *r = m->sync->replica;
@@ -330,7 +329,7 @@ static void refreshed(kvi_refresh *refresh)
 }
 
 /* Starts a refresh of a register. Only the first refresh of a key may end in a copy. The copy gets
- * this node's current generation, because no collection ends without this node. */
+ * this node's current generation. That is safe, because no collection ends without this node. */
 static int refresh(key_repair *m)
 {
     kvi_replica *r = m->sync->replica;

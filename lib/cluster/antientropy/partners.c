@@ -14,8 +14,8 @@ static bool is_link(const kvi_cluster *c, const uint64_t *list, unsigned a, unsi
     return true;
 }
 
-/* Returns true if `node`, which is no neighbour in a chain, is a partner in this round. The hash
- * spreads these rare exchanges over the rounds, differently after each restart. */
+/* Returns true if `node`, which is not adjacent in a chain (partners.h), is a partner in this
+ * round. The hash spreads these exchanges over the rounds, differently after each restart. */
 static bool is_rare_round(const kvi_cluster *c, uint64_t node, uint64_t round)
 {
     return kvi_mix64(c->session_id ^ node) % KVI_PARTNERS_RARE_ROUNDS ==
@@ -23,7 +23,7 @@ static bool is_rare_round(const kvi_cluster *c, uint64_t node, uint64_t round)
 }
 
 /* Finds the next partner in a large ring. It searches the preference lists of this node's
- * partitions, which are far fewer than the members. */
+ * partitions, which name far fewer nodes than the ring has. */
 static uint64_t next_in_chains(const kvi_trees *t, uint64_t after, uint64_t round)
 {
     const kvi_cluster *c = t->cluster;

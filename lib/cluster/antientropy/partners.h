@@ -8,7 +8,7 @@
  *    preference list. Two nodes that follow each other in any chain are partners in every round. So
  *    a version reaches all n primaries within n - 1 rounds, and a node needs half the connections.
  * 3. Other nodes that share a partition are partners in one of KVI_PARTNERS_RARE_ROUNDS rounds.
- *    That repairs a chain of which one link fails although both its nodes are reachable.
+ *    These rounds bridge a gap in a chain, where two reachable neighbours fail to exchange.
  *
  * Runs on the node's owner thread.
  */
@@ -20,8 +20,8 @@
 #define KVI_PARTNERS_ALL_MAX     64u
 #define KVI_PARTNERS_RARE_ROUNDS 30u
 
-/** Returns the reachable partner with the least id above `after`, in the round with this number; 0:
- *  there is none. after is not below the id of this node. */
+/** Returns the reachable partner with the least id above `after`, in the given round; 0: there is
+ *  none. `after` must be at least the id of this node. */
 uint64_t kvi_partners_next(const kvi_trees *t, uint64_t after, uint64_t round);
 
 #endif

@@ -1,9 +1,8 @@
 /*
- * Repairs that the host application has requested: exchanges (exchange.h) with each node that
- * shares partitions with this one, one after the other. An exchange that was aborted, or that met
- * trees that are not built yet, is repeated until the repair's time is over. An unreachable node is
- * skipped, but only after PATIENCE_NS, because gossip takes a while to find a node that has just
- * come back.
+ * Repairs that the application has requested: exchanges (exchange.h) with each node that shares
+ * partitions with this one, one after the other. An exchange that was aborted, or that met trees
+ * that are not built yet, is repeated until the repair times out. An unreachable node is skipped,
+ * but only after PATIENCE_NS, because gossip takes a while to find a node that has just come back.
  */
 #include <stdio.h>
 
@@ -127,8 +126,7 @@ void kvi_repair_exchange_ended(kvi_exchanges *s, uint64_t peer, int err,
     sum->received += counts->received;
     sum->sent += counts->sent;
     sum->unknown = counts->unknown;
-    /* An incomplete exchange is repeated. Its failed keys are not counted now, because the next
-     * attempt meets them again. */
+    /* An incomplete exchange is repeated. Counting its failed keys now would count them twice. */
     if (err || counts->unknown > 0) {
         repair->retry_ns = s->replica->cluster->now_ns + RETRY_NS;
         return;

@@ -21,7 +21,7 @@ static const kvi_cluster *cluster_of(const kvi_exchanges *all)
     return all->replica->cluster;
 }
 
-/* Returns the time `ns` from now, or never if there are no regular exchanges. */
+/* Returns the time `ns` from now, or UINT64_MAX if regular exchanges are disabled. */
 static uint64_t later(const kvi_exchanges *all, uint64_t ns)
 {
     return all->period_ns == UINT64_MAX ? UINT64_MAX : cluster_of(all)->now_ns + ns;
@@ -177,8 +177,7 @@ static bool yields_to_hints(kvi_exchanges *all, uint64_t peer)
     return yields;
 }
 
-/* Returns the next node of this round with which this node starts an exchange; 0: the round is
- * over. */
+/* Returns the peer of this round's next exchange; 0: the round is over. */
 static uint64_t next_of_round(kvi_exchanges *all)
 {
     uint64_t node = kvi_max_u64(cluster_of(all)->self, all->round_last_node);

@@ -19,7 +19,7 @@
 #include "cluster/replica/sum.h"
 #include "system/base/mem.h"
 
-#define KVI_TREE_BUCKET_KEYS       64u /* the depth keeps the mean weight of a bucket within this */
+#define KVI_TREE_BUCKET_KEYS       64u /* limit of the mean bucket weight; sets the depth */
 /** A tree is too coarse if its mean bucket weight exceeds KVI_TREE_BUCKET_KEYS by this factor. */
 #define KVI_TREE_TOO_COARSE_FACTOR 4u
 #define KVI_TREE_DEPTH_MAX         20u

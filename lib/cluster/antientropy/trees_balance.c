@@ -3,10 +3,10 @@
  */
 #include "cluster/antientropy/trees.h"
 
-#define DISPLACE_FACTOR 2u /* a keyspace takes the slots of one that is this many times smaller */
+#define DISPLACE_FACTOR 2u /* a keyspace displaces one that is smaller by this factor */
 
-/* Returns the weight of a keyspace that has slots; UINT64_MAX if it has none to give up, is the
- * default keyspace, or its weight is not known. */
+/* Returns the weight of a keyspace that could give up its slots. Returns UINT64_MAX for the default
+ * keyspace, and for one that has no slots or an unknown weight. */
 static uint64_t weight_in_slots(const kvi_trees_space *space)
 {
     uint64_t weight = 0;

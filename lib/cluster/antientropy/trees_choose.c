@@ -21,7 +21,7 @@ unsigned kvi_trees_depth_wanted(const kvi_trees_slot *slot)
         return slot->wanted_depth;
     if (!slot->known)
         return DEPTH_FIRST;
-    /* A restored tree lacks the sizes of its objects, so keep the depth that reflects them. */
+    /* A restored tree lacks the sizes of its objects, so its weight is too low. Keep its depth. */
     return (unsigned)kvi_max_size(kvi_tree_depth_for(kvi_tree_weight(&slot->tree)),
                                   slot->tree.lacks_bytes ? slot->tree.depth : 0);
 }
@@ -49,8 +49,8 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
 }
 
 /* Returns true if the summary of a keyspace has to be built. Gives the keyspace slots instead if it
- * has outgrown the summary, or if it had slots in the last session, which a resume position `slot`
- * above 0 shows. */
+ * has outgrown the summary, or had slots in the last session (the resume position `slot` is above
+ * 0). */
 static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, uint32_t slot, bool verifies)
 {
     bool wants_slots = kvi_trees_wants_slots(space) || (slot > 0 && !space->whole.known);
@@ -86,8 +86,8 @@ static bool choose_next(kvi_trees *t, bool verifies)
     return false;
 }
 
-/* A tree whose range cannot be read stays due for building. So that it cannot starve verification,
- * that gets a turn after each failed build. */
+/* A tree whose range cannot be read stays due for building, and could starve verification. So
+ * verification gets a turn after each failed build. */
 bool kvi_trees_choose_run(kvi_trees *t)
 {
     bool may_verify = t->maybe_unverified &&

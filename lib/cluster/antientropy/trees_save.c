@@ -63,7 +63,6 @@ static bool is_of_use(const kvi_trees *t, kvi_slice value, uint32_t incarnation)
            incarnation - kvi_get_u32(p + KVI_TREE_AT_INCARNATION) == 1;
 }
 
-/* Decodes a saved tree. KV_ENOMEM. */
 static int decode(kvi_trees *t, const uint8_t *p, kvi_tree *out)
 {
     unsigned depth = p[KVI_TREE_AT_DEPTH], reserved = kvi_trees_reserve(t, depth);

@@ -129,8 +129,8 @@ static bool has_tree(const kvi_trees *t, const kvi_ring *ring, unsigned placemen
     return mine && count > 1;
 }
 
-/* Adds a partition and its primaries to `hash`. The slots and the shares of a summary depend only
- * on these. */
+/* Adds a partition and its primaries to `hash`. No other part of the ring affects the slots, or the
+ * shares of a summary. */
 static uint64_t hash_nodes(const kvi_ring *ring, unsigned placement, uint32_t partition,
                            uint64_t hash)
 {
@@ -170,10 +170,9 @@ static bool make_placement(kvi_trees *t, const kvi_ring *ring, unsigned placemen
     return true;
 }
 
-/* Returns true if a known tree is kept although the partition now belongs to other nodes. It is
- * kept until the data is deleted (rebalance/orphans.h), so that the new owners are asked for sums
- * and not for the digests of all keys. splits: how often the partitions were split since `old` was
- * made. */
+/* Returns true if a known tree is kept although its partition now belongs to other nodes. Until the
+ * data is deleted (rebalance/orphans.h), the tree lets this node compare sums with the new owners,
+ * instead of all keys. splits: how often the partitions were split since `old` was made. */
 static bool is_kept(const kvi_trees_space *old, uint32_t partition, unsigned splits)
 {
     const kvi_trees_slot *slot = old ? kvi_trees_find_slot(old, partition >> splits) : NULL;
@@ -305,8 +304,8 @@ void kvi_trees_take_slots(kvi_trees *t, kvi_trees_space *space)
     space->summarized = t->maybe_due = true;
 }
 
-/* Makes the trees of a keyspace for the new ring from `old`, those for the previous ring, which may
- * be NULL. moved: the nodes of some of its partitions have changed. */
+/* Makes the trees of a keyspace for the new ring. old: its trees for the previous ring, or NULL.
+ * moved: the replicas of some of its partitions have changed. */
 static void follow_space(kvi_trees *t, const kvi_ring_space *from, kvi_trees_space *old, bool moved,
                          kvi_trees_space *out)
 {

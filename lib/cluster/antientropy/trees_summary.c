@@ -43,7 +43,6 @@ static kvi_trees_share *find_share(const kvi_trees_summary *s, uint64_t node)
     return NULL;
 }
 
-/* Adds an empty share for `node` to the summary. Returns NULL if there is no memory. */
 static kvi_trees_share *add_share(kvi_trees *t, kvi_trees_summary *s, uint64_t node)
 {
     kvi_trees_share *grown;
