@@ -1,8 +1,8 @@
 /*
  * Replaces the expired values that a scan has found in strong keyspaces by tombstones. A replica
- * must not drop such a value by itself. The proposer of this node decides a tombstone in its place
- * (strong/strong.h, 5), which a collection removes later (gc.h). That needs only a majority of the
- * key's replicas.
+ * must not drop such a value by itself. Instead, this node proposes a tombstone by Paxos
+ * (strong/strong.h, 5), which needs only a majority of the key's replicas. A collection removes the
+ * tombstone later (gc.h).
  *
  * 1. Each key that is added gets a refresh, however many keys there are. Keys beyond the limit of
  *    concurrent refreshes wait in a queue.

@@ -86,14 +86,14 @@ static bool is_asked(const kvi_ring_member *member)
     return !member->lost; /* other nodes ignore a lost member, so it can bring nothing back */
 }
 
-/* Returns true if a member can take part. A missed member that has returned may still have an older
- * ring document, so it only counts when it is not missed any more. */
+/* Returns true if a member can take part in a collection. A missed member cannot, even if it is
+ * reachable, because it may still have an older ring document. */
 static bool is_here(const kvi_cluster *cluster, const kvi_ring_member *member)
 {
     return !member->missed && cluster->reachable(cluster->user, member->node_id);
 }
 
-/* Returns true if a node is a member that cannot take part, although it would be asked. */
+/* Returns true if collections need the answer of this node, but it cannot take part. */
 static bool is_away(const kvi_cluster *cluster, uint64_t node)
 {
     const kvi_ring_member *member = kvi_ring_member_of(cluster->ring, node);
@@ -101,8 +101,8 @@ static bool is_away(const kvi_cluster *cluster, uint64_t node)
     return member && is_asked(member) && !is_here(cluster, member);
 }
 
-/* Like hold_up(), but keeps the recorded member while that is still away. It blocks only its own
- * partitions, and must not be logged again after each batch of another one. */
+/* Like hold_up(), but keeps the recorded member while it is still away. Otherwise each batch of a
+ * partition that it does not block would clear the record, and the member would be logged again. */
 static void hold_up_next(kvi_gc *c, uint64_t node)
 {
     hold_up(c, is_away(c->replica->cluster, c->blocked_by) ? c->blocked_by : node);
@@ -166,7 +166,7 @@ static void ask(kvi_gc *c, enum kvi_gc_state state)
 /* --- a batch ---------------------------------------------------------------------------------- */
 
 /* Returns a generation that is new in all partitions of the batch, and above the highest one that
- * any member has reported. A member that is not asked may have begun that one (holders.h, 4). */
+ * any member has reported. Members that are not asked may have begun one, too (holders.h, 4). */
 static uint64_t next_generation(const kvi_gc *c)
 {
     const kvi_replica *r = c->replica;
@@ -182,8 +182,7 @@ static uint64_t next_generation(const kvi_gc *c)
     return last + 1;
 }
 
-/* Enters each member that may hold keys of a partition into c->members, at its index in the
- * ring. */
+/* Enters each possible holder of a partition into c->members, at its index in the ring. */
 static void mark_holders(kvi_gc *c, uint32_t partition)
 {
     const kvi_ring *ring = c->replica->cluster->ring;
@@ -308,9 +307,8 @@ static int list_agreed(kvi_gc *c)
     return err;
 }
 
-/* Returns the pause after a batch. If the batch has interrupted a strong write, that is the time
- * which the write needs to end, because the next batch could interrupt it again. Otherwise it is
- * 0. */
+/* Returns the pause after a batch: 0, unless the batch has interrupted a strong write. Such a write
+ * gets time to end, because the next batch could interrupt it again. */
 static uint64_t yield_ns(const kvi_gc *c)
 {
     const kvi_cluster *cluster = c->replica->cluster;
@@ -325,8 +323,8 @@ static uint64_t yield_ns(const kvi_gc *c)
     return kvi_min_u64(KVI_GC_YIELD_TRIPS * longest, KVI_GC_RETRY_NS);
 }
 
-/* Pauses after a batch of which nothing may be removed. Perhaps a member is catching up on many
- * keys, and the requests must not slow it down. */
+/* Pauses after a batch of which nothing may be removed. A member may be catching up on many keys,
+ * and further COLLECT requests would slow it down. */
 static void pass_over(kvi_gc *c)
 {
     uint64_t took_ns = c->replica->cluster->now_ns - c->asked_ns;
@@ -334,7 +332,6 @@ static void pass_over(kvi_gc *c)
     rest(c, kvi_min_u64(KVI_GC_FUTILE_PAUSE_FACTOR * took_ns, KVI_GC_RETRY_NS));
 }
 
-/* Continues after all members have answered. */
 static void all_answered(kvi_gc *c)
 {
     const kvi_gc_scan *g = &c->garbage;
@@ -377,8 +374,8 @@ static void take(kvi_gc *c, kvi_gc_member *member, kvi_slice has)
     }
 }
 
-/* Tries the batch again with a higher generation, because a member has reached this one without a
- * check. */
+/* Tries the batch again with a higher generation. A member has already learnt the current one from
+ * another message, so its check would prove nothing. */
 static void try_again(kvi_gc *c, uint64_t generation)
 {
     c->least = kvi_max_u64(c->least, generation);
@@ -452,7 +449,7 @@ static void resume(kvi_gc *c)
         rest(c, KVI_GC_PAUSE_NS);
 }
 
-/* Returns true if the ring has changed since the batch was listed. Then members refuse it. */
+/* Returns true if the ring has changed since the batch began. Members then refuse the batch. */
 static bool is_outdated(const kvi_gc *c)
 {
     const kvi_ring *ring = c->replica->cluster->ring;
@@ -460,7 +457,6 @@ static bool is_outdated(const kvi_gc *c)
     return !ring || kvi_ring_epoch(ring) != c->epoch;
 }
 
-/* Returns when the leader has to act next. */
 static uint64_t due_ns(const void *module)
 {
     const kvi_gc *c = module;

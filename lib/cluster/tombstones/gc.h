@@ -1,11 +1,11 @@
 /*
  * Tombstone collection: removes deleted and expired keys for good when no node can bring them back.
- * By the same rule it prunes the version vectors of other objects: they forget the actors whose
- * writes were all replaced (kvi_object_prune_actors()).
+ * By the same rule it prunes from version vectors the actors whose writes were all replaced
+ * (kvi_object_prune_actors()).
  *
  * A deleted key stays stored as an object without a value, because a replica, a hint or a message
  * may still have the old value and must learn that it was replaced. The object may be removed when
- * none of them has it any more. The owner of a partition (its first primary) leads the collection:
+ * none of them has that value. The owner of a partition (its first primary) leads the collection:
  *
  *   gc_scan.h finds a batch of keys, and a digest of this node's object for each
  *   -> COLLECT to every member that may hold them (holders.h): a new generation begins; what do
@@ -17,10 +17,10 @@
  *
  * In a ring of up to 64 members, every member may hold any key. Once the ring was split, only ten
  * nodes may store the keys of a partition. Other members are asked only until they have reported
- * that they have none left (reports.h). Below, "member" means one that is asked.
+ * that they hold none of its keys (reports.h). Below, "member" means one that is asked.
  *
- * If the key has a value, the value stays, and the version vector is pruned. Everything below holds
- * for that, too: no node has a version that the object had replaced, and none ever will.
+ * If the key has a value, the value stays, and only the version vector is pruned. The argument
+ * below applies to pruning, too: no node has a version that the object replaced, or ever will.
  *
  * The rule is the same for owners, fallback replicas with a hint, and former owners: a member that
  * has any other object prevents the key from being collected. Why no old version of a key comes
@@ -31,12 +31,12 @@
  *    a store at g or later has none of these versions either: it was merged from such objects, or
  *    written since. So no store and no message of g or later ever has them again. This holds by
  *    induction, because every member has reached g in this way.
- * 2. A message, a hint or a request from before has an earlier generation, and is refused, however
- *    late it arrives. A put that was decided on the basis of the deleted object, and is not sent
- *    yet, is in the store of its coordinator, which then has another object than the one asked for.
- *    If the put is decided after that check, it still covers the versions that the deleted object
- *    had replaced. A put that its coordinator offers to witnesses first is in no store yet.
- *    Meanwhile it holds its key (kvi_gc_hold_begin()), which also counts as another object.
+ * 2. An old message, hint or request has an earlier generation, and is refused, however late it
+ *    arrives. A put that was based on the deleted object, and is not sent yet, is in its
+ *    coordinator's store. The coordinator then reports a different object, which prevents the
+ *    removal. If the put is decided after that check, it still covers the versions that the deleted
+ *    object had replaced. A put that is offered to witnesses first is in no store yet. It holds its
+ *    key instead (kvi_gc_hold_begin()), which also counts as a different object.
  * 3. A member that has learnt g from another message, without a check, answers KV_ECONFLICT. Then
  *    this generation collects nothing, and the next one is tried.
  * 4. If the leader crashes, some members may still have keys that others have removed. Anti-entropy
@@ -45,11 +45,11 @@
  * 5. A member that stays offline blocks the partitions that it may hold, until it is back or
  *    removed from the ring, even if another node has replaced it meanwhile (decisions/missed.c).
  *    The log names the member every KVI_GC_LOG_BLOCKED_NS. While a plan moves partitions, there is
- *    no collection. A member refuses if it knows a newer ring, which may have holders that the
- *    leader has not asked, also if it learns of that ring during its check. So if all members were
- *    asked, a member that joins later is sent nothing from before the generation. Otherwise a node
- *    that was not asked may still send such an object. The receiver refuses it, because it may not
- *    store the key (replica/placement.h), or has been given the generation (handover.h).
+ *    no collection. A member refuses if it learns of a newer ring before its check ends, because
+ *    that ring may have further holders. So if all members were asked, a node that joins later
+ *    receives no object of an earlier generation. A node that was not asked may still send one. The
+ *    receiver refuses that object: either the key is not placed on it (replica/placement.h), or it
+ *    was given the generation (handover.h).
  * 6. Versions that clients have seen may come back with their contexts, however late. No dot that a
  *    context covers is issued again (kvi_object_next_dot_from()).
  * 7. An answer that one member gave before a removal, and one that another member gave after it,
@@ -60,21 +60,21 @@
  *    time with the generation, as a bound of its stamps. After a restart it stamps above the bound
  *    until other nodes have confirmed its clock (node/cluster_time.h, 3).
  * 9. A member whose directory was replaced by an older copy has forgotten that it had agreed. But
- *    its answer told the leader how far it had synced, and no member removes a key before it has
- *    written what it knows of that. Other members learn it within seconds. The member stops before
- *    it takes a generation from any of them, so its old objects are refused
+ *    its answer gave the leader its watermark, and each member persists the watermarks that it
+ *    knows before it removes a key. Other members learn them within seconds. The outdated member
+ *    stops before it takes a generation from any of them, so its old objects are refused
  *    (identity/watermarks.h).
  * 10. A member that is removed from the ring may have begun generations that no other node has
- *    heard of. So a copy of its directory does not rely on its own numbers. It deletes each
- *    partition in which a generation has begun in a later epoch than its own
+ *    heard of. So a copy of its directory does not trust its stored generations. It deletes each
+ *    partition in which a generation has begun after the copy's ring epoch
  *    (identity/copied_audit.h, 5).
  *
- * Expired values do not wait for a collection that is held up (sweep.h).
+ * If collections are blocked, the sweep still frees the space of expired values (sweep.h).
  *
  * The work is bounded: a leader has one batch at a time, and a member checks KVI_GC_CHECKS_MAX of
- * them. A new generation costs the writes in flight in its partitions another round trip, after
- * they are on their coordinator's disk. A strong write has to begin again, which takes longer than
- * a batch. So the leader pauses after a batch that has interrupted one.
+ * them. A new generation costs each write in flight in its partitions another round trip, after the
+ * write is on its coordinator's disk. A strong write has to restart, which takes longer than a
+ * batch. So the leader pauses after a batch that has interrupted a strong write.
  *
  * gc.c leads, gc_member.c is the part of every member. Used by replication alone; the
  * node's owner thread.
@@ -91,8 +91,8 @@
 #include "system/base/retry.h"
 
 #define KVI_GC_CHECKS_MAX          8u /* batches that a member checks at a time */
-/* Members that are asked about a batch if the lists are bounded. If more may hold it, the leader
- * waits for their reports. */
+/* The most members that are asked about a batch if preference lists are bounded. If more members
+ * may hold its keys, the leader waits for their reports (reports.h). */
 #define KVI_GC_ASKED_MAX           64u
 /** Pause after a search that found nothing. */
 #define KVI_GC_PAUSE_NS            (30 * KVI_SECOND_NS)
@@ -189,11 +189,10 @@ void kvi_gc_asked(kvi_gc *c, uint64_t from, const kvi_wire_collect *m);
 /** Forgets the answers that were sent. No check may be in progress. */
 void kvi_gc_forget_answers(kvi_gc *c);
 
-/** Holds a key, given by kvi_key_hash(), from the moment when a version of it is decided under its
- *  lock, until the version is readable here or never will be. Meanwhile no tombstone of that key is
- *  removed anywhere. So the version stays as new as this node's store, and is sent with the store's
- *  generation, whatever collections begin. KV_EBUSY: this node may not store the key
- *  (replica/placement.h). KV_ENOMEM. */
+/** Blocks the collection of a key, given by kvi_key_hash(), on all nodes. Call it when a version is
+ *  decided under the key's lock; end the hold when the version is readable here, or abandoned. The
+ *  version can then be sent with the store's current generation, even if collections have begun
+ *  meanwhile. KV_EBUSY: this node may not store the key (replica/placement.h). KV_ENOMEM. */
 int kvi_gc_hold_begin(kvi_gc *c, uint64_t token, uint64_t hash) KVI_NODISCARD;
 void kvi_gc_hold_end(kvi_gc *c, uint64_t token, uint64_t hash);
 

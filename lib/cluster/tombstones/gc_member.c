@@ -69,8 +69,8 @@ static void refuse(kvi_gc *c, uint64_t to, uint64_t id, int err, uint64_t genera
     answer(c, to, &a);
 }
 
-/* Keeps an answer, in case the request is repeated. If there is no memory for it and the answer
- * gets lost, this generation collects nothing. */
+/* Keeps an answer, in case the request is repeated. If memory is short, a repeated request fails,
+ * and this generation collects nothing. */
 static void remember(kvi_gc *c, uint64_t from, uint64_t id, kvi_slice has)
 {
     const kvi_mem *mem = c->replica->mem;
@@ -189,7 +189,6 @@ static void kept(kvi_generations_write *w)
     end(l, w->err || !is_of_ring(l->collect->replica, l->epoch) ? KV_EBUSY : KV_OK, 0);
 }
 
-/* Continues after all keys were checked. */
 static void check_done(key_check *l)
 {
     kvi_replica *r = l->collect->replica;
@@ -219,13 +218,13 @@ static void check_done(key_check *l)
 /* --- a key ------------------------------------------------------------------------------------ */
 
 /* Returns true if a register may be removed: it has no value, and all its ballots are of earlier
- * generations. So the voters refuse these ballots after the removal (replica/vote.h). */
+ * generations. Voters refuse such ballots even without the register (replica/vote.h). */
 static bool is_removable_register(const key_check *l, const kvi_object *o)
 {
     return !kvi_gc_has_value(o) && kvi_register_is_before(o, l->generation);
 }
 
-/* Notes that this member agrees to remove a register. Returns false if it cannot. */
+/* Records that this member agrees to remove a register. Returns false if recording fails. */
 static bool note_removal(const key_check *l, const kvi_update *u)
 {
     kvi_replica *r = l->collect->replica;
@@ -340,8 +339,8 @@ static int take_keys(key_check *l)
     return err;
 }
 
-/* Begins the generation of a check by raising the floors of its partitions. KV_ECONFLICT: the same
- * generation or a later one has begun already, and *generation is the latest. For a removal, only
+/* Begins the generation of a check by raising the floors of its partitions. KV_ECONFLICT: that
+ * generation or a later one has begun already; *generation is the latest. For a removal, only
  * checks that this node has reached the generation. */
 static int begin_generation(key_check *l, uint64_t *generation)
 {

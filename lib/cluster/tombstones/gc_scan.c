@@ -47,9 +47,9 @@ void kvi_gc_scan_deinit(kvi_gc_scan *g)
 
 /* --- ripe objects ----------------------------------------------------------------------------- */
 
-/* Returns when the last value of o has ended or will end; INT64_MAX: it has a value that does not
- * expire. Never earlier than the time of a last-write-wins stamp: a write after the removal must
- * get a greater stamp, because a crash may have left the object on some member (gc.h, 4). */
+/* Returns when the last value of o expires or was deleted; INT64_MAX: some value never expires. The
+ * result is at least the time of o's last-write-wins stamp. A write after the removal must get a
+ * greater stamp, because a crash may have left o on some member (gc.h, 4). */
 static int64_t end_ms(const kvi_object *o)
 {
     int64_t last = o->lww ? kvi_hlc_ms(kvi_object_max_stamp(o, NULL)) : 0;
@@ -166,7 +166,7 @@ static void note_item(kvi_gc_scan *g, uint32_t partition, const kvi_update_item 
     }
 }
 
-/* Returns true if o is never removed or pruned, unless it changes. That holds for most objects. */
+/* Returns true if o cannot become garbage without another write. That holds for most objects. */
 static bool lasts(const kvi_object *o)
 {
     return o->count > 0 && kvi_sibling_live(o->siblings, INT64_MAX) &&
@@ -297,7 +297,7 @@ static bool choose_range(kvi_gc_scan *g)
     return false;
 }
 
-/* Begins the first scan of a partition, or leaves it for later if the partition is pending. */
+/* Begins the first scan of a partition, or postpones it until the partition's tree is ready. */
 static bool begin_first_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
 {
     kvi_gc_scan_range *range =
@@ -341,8 +341,7 @@ static bool choose_first(kvi_gc_scan *g)
 }
 
 /* Begins the scan of another range, and returns false if none is due. The first scan after a start
- * has priority. A range that it has just scanned is not due again at once, so no batch has a key
- * twice. */
+ * has priority. Each range pauses after a scan, so no batch has a key twice. */
 static bool choose(kvi_gc_scan *g)
 {
     if (g->item_count > 0 && kvi_preference_is_bounded(g->cluster->ring))

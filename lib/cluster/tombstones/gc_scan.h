@@ -1,9 +1,9 @@
 /*
- * Garbage: data that is kept only until all nodes know of it. There are two kinds. Objects without
- * a value, because all of it was deleted or has expired, are to be removed. Version vectors with
- * actors whose writes were all replaced are to be pruned (kvi_object_prune_actors(); `prune` in
- * names). An object is ripe when that may be done. This module knows which partitions have garbage,
- * if this node leads their collection (gc.h), and finds it by scans.
+ * Garbage is data that is kept only until all nodes know of it. Objects whose values were all
+ * deleted or have expired are to be removed. Version vectors with actors whose writes were all
+ * replaced are to be pruned (kvi_object_prune_actors()). An object is *ripe* once it may be removed
+ * or pruned. This module tracks the garbage in the partitions whose collection this node leads
+ * (gc.h), and finds it by scans.
  *
  * 1. An object may be removed KVI_GC_GRACE_MS after it was deleted or has expired. Each node
  *    that has it judges by its own clock, so a single wrong clock cannot cause a removal. Pruning
@@ -12,7 +12,7 @@
  * 2. Ranges with garbage are recorded when it is written, and found by a first scan after each
  *    start. Scans read only where transient objects are (transient.h), so other data costs nothing.
  * 3. A range is scanned when an object in it should be ripe. The cost stays in proportion to the
- *    result: if a scan has read much and taken little, the pause before the next one grows
+ *    result: if a scan has read much and found little garbage, the pause before the next one grows
  *    (kvi_gc_scan_pause()).
  * 4. Garbage that does not fit into a batch is left for the next one, and the scan continues from
  *    there.
@@ -38,7 +38,7 @@
 #define KVI_GC_BATCH_KEYS         256u                 /* most keys in a batch */
 /** Most bytes of keys in a batch; the last key may exceed the limit. */
 #define KVI_GC_BATCH_BYTES        (size_t)(256u << 10)
-/** A batch's objects are all read at once, and may have this size. */
+/** The most bytes of a batch's objects, which are all read at once. */
 #define KVI_GC_BATCH_OBJECT_BYTES (size_t)(4u << 20)
 #define KVI_GC_SCAN_WORTH_FACTOR  64u
 #define KVI_GC_SCAN_PAUSE_NS      (30 * KVI_SECOND_NS) /* pause between two scans of a range */
@@ -79,8 +79,8 @@ typedef struct kvi_gc_scan {
     /* The current scan, of one range. */
     bool gathering, walking, scanning;
     uint32_t space, partition;
-    /** Counts of the objects that were read, will be ripe some day, have no value, and were taken
-     *  into the batch. */
+    /** The numbers of objects that the scan has read (`seen`), that will become ripe (`due`), that
+     *  have no value (`found`), and that are in the batch (`taken`). */
     uint64_t seen, due, found, taken;
     uint64_t seen_bytes, taken_bytes;
     int64_t ripe_ms; /* when the next object that was not taken can be collected */
@@ -95,8 +95,8 @@ typedef struct kvi_gc_scan {
     uint32_t item_count, item_space;
     void (*gathered)(struct kvi_gc_scan *g);
     kvi_expiry expiry;
-    /** Called for each scanned object with siblings. They may expire one by one, which only the
-     *  sweep handles (sweep.h). May be NULL. */
+    /** Called for each scanned object with siblings, which may expire one by one. Only the sweep
+     *  (sweep.h) strips single siblings. May be NULL. */
     void (*found_siblings)(struct kvi_gc_scan *g, const kvi_object *o);
     kvi_transient_index index;
 } kvi_gc_scan;
@@ -113,11 +113,10 @@ void kvi_gc_scan_deinit(kvi_gc_scan *g);
  *  `ripe` object, or if the disk is full. */
 bool kvi_gc_scan_is_pending(const kvi_gc_scan *g, uint32_t space, uint32_t partition, bool ripe);
 
-/** Starts the pause after a scan of a range that has read objects of this weight
- *  (kvi_scan_weight()). `paid_off` says whether its result was at least 1 /
- *  KVI_GC_SCAN_WORTH_FACTOR of what it has read. If not, and it has read more than a page of keys,
- *  the scan was wasteful: the pause doubles, and grows with the weight. Returns true in that
- *  case. */
+/** Starts the pause after a scan that has read objects of this weight (kvi_scan_weight()).
+ *  paid_off: at least 1 / KVI_GC_SCAN_WORTH_FACTOR of them were garbage. Returns true if the scan
+ *  was wasteful: it has read more than a page of keys, and has not paid off. The pause then
+ *  doubles, and also grows with the weight. */
 bool kvi_gc_scan_pause(kvi_retry *rescan, uint64_t now_ns, uint64_t weight, bool paid_off);
 /** Returns true if the pause of kvi_gc_scan_pause() is over. On a full disk, the part of the pause
  *  that is due to the scan's weight is skipped. */
@@ -126,8 +125,8 @@ bool kvi_gc_scan_has_paused(const kvi_retry *rescan, const kvi_cluster *c);
 /** Returns true if o, which is not empty, may be removed. */
 bool kvi_gc_is_removable(const kvi_object *o, int64_t wall_ms);
 
-/** Returns true if o has a value, expired or not. In a strong keyspace a tombstone has to be
- *  decided before it may be removed. */
+/** Returns true if o has a value, expired or not. In a strong keyspace, such an object must be
+ *  replaced by a tombstone before it may be removed. */
 static inline bool kvi_gc_has_value(const kvi_object *o)
 {
     return kvi_object_values(o, INT64_MIN) > 0;

@@ -72,7 +72,6 @@ static uint64_t pick_donor(const kvi_handover *h, uint32_t partition)
     return donor;
 }
 
-/* Returns true if the plan takes this node into the list of a partition. */
 static bool enters(const kvi_cluster *c, uint32_t partition)
 {
     return kvi_preference_names(kvi_ring_target(c->ring), partition, c->self) &&
@@ -101,8 +100,8 @@ static bool list_items(kvi_handover *h)
     return true;
 }
 
-/* Asks a donor for the generations of all items from index `first` on whose old lists name it,
- * unless they were asked for in this round. */
+/* Asks a donor for the generation of each item from index `first` on, if the item's old preference
+ * list has that donor. Skips items that this round has already requested. */
 static void ask_donor(kvi_handover *h, uint64_t donor, uint32_t first)
 {
     const kvi_ring *ring = h->replica->cluster->ring;
@@ -190,7 +189,7 @@ static void answer(const kvi_handover *h, uint64_t to, kvi_slice asked)
     kvi_buf_deinit(&list);
 }
 
-/* Records the generations in a donor's answer. Like the items, it is sorted by partition. */
+/* Records the generations in a donor's answer, which is sorted by partition like h->items. */
 static void take_answer(kvi_handover *h, uint64_t from, kvi_slice list)
 {
     const kvi_cluster *c = h->replica->cluster;

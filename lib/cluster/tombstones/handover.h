@@ -1,17 +1,17 @@
 /*
- * The handover of generations: when a plan takes this node into the bounded preference lists of
- * some partitions (ring/preference.h), it asks nodes of the old lists for their generations. It has
- * not taken part in the collections of these partitions. Without their generations it would accept
- * a late message with a value whose deletion is recorded nowhere any more.
+ * Hands generations over to a node that a plan adds to the bounded preference lists of some
+ * partitions (ring/preference.h). The node has missed their collections, so it asks nodes of the
+ * old lists for the generations. Without them it would accept a late message with a deleted value
+ * whose tombstone is gone.
  *
- * 1. A donor is a node of the old list that is neither lost nor missed. Any one is enough, because
- *    every collection needs all of them. It answers only if it has adopted the plan. From then on
- *    it confirms no collection of an earlier document, so none can succeed with a higher
- *    generation.
+ * 1. A donor is a node of the old list that is neither lost nor missed. One donor is enough,
+ *    because each takes part in every collection. It answers only after it has adopted the plan.
+ *    From then on it refuses collections of earlier documents, so the generation cannot rise any
+ *    more.
  * 2. This node stores nothing of the new partitions until all their generations are durable here
- *    (replica/placement.h), and the plan does not turn before that. So every node of a list
- *    has the generation of the partition's last collection.
- * 3. Nothing is remembered. After a restart the node asks again, unless the plan has turned.
+ *    (replica/placement.h), and the plan does not cut over earlier. So every node of a list has the
+ *    generation of the partition's last collection.
+ * 3. The progress is not stored. After a restart the node asks again, unless the plan has cut over.
  *
  * Used by gc.c alone; the node's owner thread.
  */
@@ -51,7 +51,7 @@ void kvi_handover_deinit(kvi_handover *h);
  *  kvi_handover. */
 extern const kvi_timer kvi_handover_timer;
 
-/** Handles a HANDOVER message: a request or an answer. */
+/** Handles a HANDOVER request or answer. */
 void kvi_handover_receive(kvi_handover *h, uint64_t from, const kvi_wire_handover *m);
 
 #endif

@@ -76,7 +76,7 @@ void kvi_holders_deinit(kvi_holders *h)
 
 /* --- the next document ------------------------------------------------------------------------ */
 
-/* Copies the knowledge on a member. Each of its former partitions was split `splits` times. */
+/* Copies the knowledge on a member, splitting each of its former partitions `splits` times. */
 static void carry_over(const kvi_holders_member *from, unsigned splits, kvi_holders_member *to)
 {
     to->known = from->known;
@@ -85,7 +85,7 @@ static void carry_over(const kvi_holders_member *from, unsigned splits, kvi_hold
             add_former(to, former_at(from, i) << splits | part);
 }
 
-/* Adds the partition to the nodes of list a that list b does not name. */
+/* Adds `partition` to the former partitions of each node that is in list a, but not in list b. */
 static void add_difference(kvi_holders *h, uint32_t partition, const kvi_preference *a,
                            const kvi_preference *b)
 {
@@ -98,8 +98,8 @@ static void add_difference(kvi_holders *h, uint32_t partition, const kvi_prefere
     }
 }
 
-/* Adds former partitions for a new plan. It may be completed or aborted, so a node that is in only
- * one of a partition's two lists may be left with keys that it should not store. */
+/* Adds former partitions for a new plan. The plan may be completed or aborted. So any node that is
+ * in only one of a partition's old and new lists may be left with keys that it should not store. */
 static void add_plan(kvi_holders *h, const kvi_ring *ring)
 {
     for (uint32_t p = 0; p < UINT32_C(1) << h->bits; p++) {

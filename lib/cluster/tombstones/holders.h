@@ -4,8 +4,8 @@
  * In a ring whose preference lists are not bounded (ring/preference.h), that is every member. In
  * other rings a node stores new objects only for the partitions whose lists name it
  * (replica/placement.h). But it may still have objects from earlier rings or from a copied
- * directory. So it reports when it has none of these left (reports.h). This file keeps what follows
- * from the reports. A member is either unknown, and may hold any key, or it is known to hold keys
+ * directory. So it reports when no such object is left (reports.h). This file keeps the knowledge
+ * from these reports. A member is either unknown, and may hold any key, or it is known to hold keys
  * only of the partitions that list it, and of its `former` partitions.
  *
  * 1. A report stays true while the member is offline and when it restarts, because it was durable.
@@ -14,15 +14,15 @@
  *    former partition to each node that it takes into a list or out of one, and a new member is
  *    unknown. A node that skips a document may have missed a plan. It forgets everything, and
  *    learns it again from others.
- * 3. Two nodes with the same document merge their knowledge. Both are right, so the narrower
- *    statement on a member wins. To forget is always safe.
+ * 3. Two nodes with the same document merge their knowledge. Both are right, so for each member the
+ *    shorter list of former partitions wins. Forgetting is always safe.
  * 4. A member may have begun a generation that no other node has, and may have sent a value with it
  *    or left it in a backup. A leader that does not ask the member would not notice that. So each
  *    report includes the member's highest generation, and leaders begin generations above all of
  *    these.
  *
- * tests/models/collection.py searches all schedules of these rules, and shows for each of them the
- * schedule that needs it (--show).
+ * tests/models/collection.py checks these rules in all schedules. With --show it prints, for each
+ * rule, a schedule that fails without it.
  *
  * Pure, except that it allocates memory; the node's owner thread.
  */
@@ -64,8 +64,8 @@ void kvi_holders_deinit(kvi_holders *h);
  *  the ring does not serve, or there is no memory. */
 bool kvi_holders_follow(kvi_holders *h);
 
-/** Returns true if the member with this index may hold keys of a partition whose list does not name
- *  it. */
+/** Returns true if the member with this index may hold keys of a partition, although it is not in
+ *  that partition's preference list. */
 bool kvi_holders_may_hold(const kvi_holders *h, uint32_t member, uint32_t partition);
 
 /** Returns true if the member with this index may hold keys of any partition. */
@@ -81,14 +81,14 @@ bool kvi_holders_has_reported(const kvi_holders *h, uint64_t node);
  *  `generation` is its highest one. No plan may be in progress. */
 void kvi_holders_report(kvi_holders *h, uint64_t generation);
 
-/** Encodes the knowledge in *out, whose slices point into `bytes`. Members with former partitions
- *  are left out once former_max such partitions are listed. With only_away they are also left out
- *  if they are reachable, because they will soon report again. KV_ENOMEM. */
+/** Encodes the knowledge in *out, whose slices point into `bytes`. Omits members whose former
+ *  partitions would exceed a total of former_max. With only_away, also omits reachable members that
+ *  have former partitions, because they will soon report again. KV_ENOMEM. */
 int kvi_holders_describe(const kvi_holders *h, uint32_t former_max, bool only_away, kvi_buf *bytes,
                          kvi_wire_holders *out) KVI_NODISCARD;
 
-/** Adds the knowledge of another node. Returns false, and changes nothing, if it does not belong to
- *  this node's document. */
+/** Adds the knowledge of another node. Returns false, and changes nothing, if that knowledge is
+ *  about another ring document. */
 bool kvi_holders_merge(kvi_holders *h, const kvi_wire_holders *theirs);
 
 #endif

@@ -189,8 +189,7 @@ static int set_prefix(kvi_buf *out, uint32_t space)
     return kvi_buf_set(out, prefix, kvi_keyspace_put_prefix(prefix, space));
 }
 
-/* Moves the scan past the partition of an object, and past the next ones that list this node
- * too. */
+/* Moves the scan past the token's partition, and past all following ones that list this node. */
 static int skip_listed(kvi_reports *s, uint32_t space, uint64_t token)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -206,7 +205,8 @@ static int skip_listed(kvi_reports *s, uint32_t space, uint64_t token)
                         kvi_slice_of(NULL, 0));
 }
 
-/* Moves the scan past the key that it has found. Returns false if the key prevents a report. */
+/* Moves the scan past the key that it has found. Returns false if the key prevents a report, as an
+ * object of a partition that does not list this node does. */
 static bool pass_key(kvi_reports *s, kvi_slice physical)
 {
     kvi_slice key;
@@ -249,8 +249,8 @@ static void read_next(kvi_reports *s)
 }
 
 /* Begins to search for an object of a partition that does not list this node. The scan covers all
- * keyspaces in the store, because a node with a newer document may have sent objects of one that
- * this node does not know yet. */
+ * keyspaces in the store, because a node with a newer document may have sent objects of a keyspace
+ * that is unknown here. */
 static void begin_scan(kvi_reports *s)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -286,9 +286,9 @@ static void send_knowledge(kvi_reports *s, uint64_t to, bool answer)
     kvi_buf_deinit(&bytes);
 }
 
-/* Returns a neighbour (peers/neighbours.h), to which this node is connected anyway: the owner
- * after a random partition of this node. If it owns none, that is the member that stands a random
- * power of two after it in the document. */
+/* Returns a neighbour (peers/neighbours.h), because this node is connected to those anyway. It is
+ * the next owner on the ring after a random partition of this node. If this node owns none, it is
+ * the member 2^k places after this node in the document, for a random k. */
 static uint64_t pick_partner(kvi_cluster *c)
 {
     uint32_t mask = (UINT32_C(1) << kvi_ring_bits(c->ring)) - 1, count, steps = 1;

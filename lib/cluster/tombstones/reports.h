@@ -5,15 +5,16 @@
  *
  *   PAUSED -> SCANNING (for an object of another partition) -> SYNCING -> report
  *
- * 1. The scan begins when no update and no held version (gc.h) of another partition is left. None
- *    can begin later (replica/placement.h). Hinted handoff and rebalance/orphans.h delete
- *    the objects that the scan finds. It is repeated until there are none.
+ * 1. The scan waits until all updates and held versions (gc.h) in partitions that do not list this
+ *    node have ended. None can begin later (replica/placement.h). Hinted handoff and
+ *    rebalance/orphans.h delete the objects that the scan finds. The scan repeats until it finds
+ *    none.
  * 2. The node reports after a sync, because a crash must not bring back a deleted object. A new
  *    ring document starts the scan again. There is no report while a plan is in progress.
  * 3. The node exchanges its knowledge with one of its neighbours on the ring at a time. The pause
  *    between two exchanges doubles while nothing changes.
  * 4. The knowledge is stored, so that it survives if all nodes restart and one of them does not
- *    return. A record that is lost or outdated costs only the knowledge.
+ *    return. Losing the record is safe: members then count as unknown.
  *
  * Used by gc.c alone; the node's owner thread.
  */
@@ -73,7 +74,6 @@ void kvi_reports_deinit(kvi_reports *s);
  *  module is the kvi_reports. */
 extern const kvi_timer kvi_reports_timer;
 
-/** Handles a HOLDERS message. */
 void kvi_reports_receive(kvi_reports *s, uint64_t from, const kvi_wire_holders *m);
 
 #endif

@@ -66,8 +66,8 @@ static bool acts_for(const kvi_sweep *s, const kvi_sweep_range *range)
     return false;
 }
 
-/* Finds or adds a range. Returns NULL if there is no memory. Then its values wait for a collection,
- * or for the next first sweep. */
+/* Finds or adds a range. Returns NULL if there is no memory. The range's expired values then stay
+ * until a collection removes them, or a restart or ring change makes the sweep read all ranges. */
 static kvi_sweep_range *need_range(kvi_sweep *s, uint32_t space, uint32_t partition)
 {
     kvi_sweep_range *range = kvi_map_find(&s->ranges, range_id(space, partition));
@@ -132,7 +132,7 @@ static void add_tombstone(kvi_sweep *s, uint32_t space, uint32_t partition)
 
 /* --- following updates ------------------------------------------------------------------------ */
 
-/* Returns true if the first sweep has passed a key, so that it will not count its object. */
+/* Returns true if the first sweep has already passed a key, and so will not count its object. */
 static bool is_passed(const kvi_sweep *s, const kvi_update_item *item)
 {
     if (s->first_done || item->space < s->first_space)
@@ -322,8 +322,8 @@ static void sweep_page_done(kvi_store_scan *scan)
     kvi_pager_free_page(&s->pager);
 }
 
-/* Sets the cursor of the first sweep to the partitions from s->partition up to the next pending
- * one, which it leaves for later. */
+/* Sets the cursor of the first sweep to the partitions from s->partition up to the next one whose
+ * Merkle tree is not ready. Marks that partition as `unread`, for a later scan. */
 static void next_partitions(kvi_sweep *s)
 {
     const kvi_ring *ring = s->replica->cluster->ring;

@@ -1,24 +1,26 @@
 /*
- * The sweep: frees the space of expired values that no collection (gc.h) removes, and counts the
- * tombstones that wait. A collection needs every member, but a tombstone does not need its value.
- * So each node strips the expired values from its own objects (kvi_object_strip()), also from those
- * that it keeps for hints. In a strong keyspace the replicas decide on a tombstone (expiry.h).
+ * The sweep frees the space of expired values while collections (gc.h) cannot, and counts the
+ * waiting tombstones. A collection needs every member, but turning an expired value into a
+ * tombstone does not. So each node strips the expired values from its own objects
+ * (kvi_object_strip()), including those kept for hints. In a strong keyspace the replicas decide on
+ * a tombstone (expiry.h).
  *
  * 1. A value is stripped KVI_GC_GRACE_MS after it has expired, when a collection could have removed
  *    it. The stripped object replaces the whole one in every merge, also at nodes of older
  *    versions. So replicas become equal again, and the value cannot return.
- * 2. For the same reason one wrong clock could destroy a value on all nodes. So a value is stripped
- *    only if its expiry is beyond doubt (kvi_cluster.sure_lifetime_ms).
+ * 2. Because the stripped object wins every merge, one wrong clock could destroy a value on all
+ *    nodes. So expiry must be beyond doubt (kvi_cluster.sure_lifetime_ms).
  * 3. Collections are *held up* while a member is away or blocks them, while a plan runs, and while
  *    this node keeps hints. The sweep starts after that has lasted for KVI_SWEEP_HELD_NS, so it
  *    costs a healthy cluster nothing. The exception is an expired value with siblings, which no
  *    collection would remove. It is stripped at any time.
- * 4. The first sweep reads the transient objects of this node (transient.h). From then on the node
- *    follows its updates, and reads them only in partitions in which a value is ripe. It starts
- *    again when partitions have moved. If a scan has read many more bytes than were freed in its
- *    partition, the pause before the next one grows (kvi_gc_scan_pause()).
- * 5. The first reachable primary of a partition *acts* for it: it counts the tombstones, and ends
- *    the values of strong keyspaces. So each partition counts once, also if its owner is away.
+ * 4. The first sweep reads all transient objects of this node (transient.h), and is repeated when
+ *    partitions have moved. Afterwards the node tracks its updates, and scans only partitions in
+ *    which a value is ripe. If a scan has read many more bytes than were freed in its partition,
+ *    the pause before the next one grows (kvi_gc_scan_pause()).
+ * 5. The first reachable primary of a partition *acts* for it: it counts the tombstones, and
+ *    expires the values of strong keyspaces. So each partition counts once, even if its owner is
+ *    away.
  *
  * The node's owner thread.
  */

@@ -4,7 +4,7 @@
  * objects in each bucket, so scans for garbage skip all other buckets. The trees are in a higher
  * layer, and are asked through a kvi_transient_index.
  *
- * 1. The index may name too many tokens, but never too few, except for writes that have not ended.
+ * 1. The index may have false positives. It misses only objects whose writes have not ended.
  * 2. The counts are not saved. After a start a partition is *pending* until its tree was built or
  *    verified. Scans wait for that instead of reading the partition once more.
  * 3. A partition without a tree is scanned whole.
