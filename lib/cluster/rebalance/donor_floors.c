@@ -203,7 +203,7 @@ static void tick(void *module)
     } else if (kvi_ballot_floor_is_durable(c, f->floor)) {
         f->state = KVI_DONOR_FLOORS_INHERITED;
     } else {
-        /* Ask again, because the node ignores a request while it writes another bound. */
+        /* Request the write of the bound again: the node ignores that while it writes another. */
         kvi_ballot_floor_extend(c);
         f->retry.due_ns = c->now_ns + KVI_DONOR_FLOORS_POLL_NS;
     }

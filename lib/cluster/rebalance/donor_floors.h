@@ -2,22 +2,22 @@
  * The promises that a new owner of partitions inherits, if the cluster has strong keyspaces.
  *
  * A newcomer copies the stored registers of its donors (replica/register_copy.h), but not the
- * promises that they have only in memory. So it asks each old owner for its floor of ballots, and
- * raises its own floor above every promise that this floor allows (replica/ballot_floor.h).
+ * promises that the donors have only in memory. So it asks each old owner for its ballot floor, and
+ * raises its own floor above all promises that the owner may have given (replica/ballot_floor.h).
  *
  * 1. The node asks when all members have adopted the plan. So each later promise is given by a
  *    majority of the new owners, too.
  * 2. The request is a read of any register that the old owner votes on, because every answer has
  *    the floor. So nodes of all versions answer.
- * 3. For each partition, the node waits for all old owners that are not lost. It needs fewer if
- *    their votes count (strong/electorate.h) and the others are no majority. So each promise of a
- *    majority is inherited. And a plan cannot pass over owners that alone may know a decision,
- *    such as two missed members, or one of them and a restored one.
+ * 3. For each partition, the node waits for all old owners that are not lost. It stops earlier if
+ *    those that have answered with valid votes (strong/electorate.h) overlap every majority. So
+ *    each promise of a majority is inherited. And a plan cannot skip owners that may be the only
+ *    ones to know a decision, such as two missed members, or a missed and a restored one.
  * 4. The plan waits until the raised floor is durable. After a restart the node asks again.
  * 5. A restored node has forgotten its own promises (repair/restored.h). It inherits those of all
  *    other owners of its partitions in the same way, by a second kvi_donor_floors.
- * 6. If n changes, the voters that stay inherit, too. A new majority may consist of them alone, and
- *    need not overlap the old majority that has given a promise.
+ * 6. If the replica count n changes, the voters that stay inherit, too. A new majority may consist
+ *    of them alone, and need not overlap the old majority that has given a promise.
  *
  * Used by replication alone; the node's owner thread.
  */
@@ -57,10 +57,9 @@ typedef struct kvi_donor_floors {
 void kvi_donor_floors_init(kvi_donor_floors *f, kvi_replica *r, bool restores);
 void kvi_donor_floors_deinit(kvi_donor_floors *f);
 
-/** Starts to ask the donors, for the ring document known here. If it has a plan, every member must
- *  have adopted it. Repeated calls do no harm. */
+/** Starts to ask the donors, for the ring document known here. If the document has a plan, every
+ *  member must have adopted it. Repeated calls do no harm. */
 void kvi_donor_floors_start(kvi_donor_floors *f);
-/** Handles a REGISTER_ANSWER. */
 void kvi_donor_floors_answered(kvi_donor_floors *f, uint64_t from,
                                const kvi_wire_register_answer *m);
 

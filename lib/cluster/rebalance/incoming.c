@@ -29,8 +29,8 @@ static bool is_last_owner(const kvi_ring *ring, uint32_t partition, unsigned pla
     return count > 1;
 }
 
-/* Returns true if this node fetches the partition from `node`. The plan does not wait for a missed
- * member, which sends its data when it returns, unless all other owners are lost. */
+/* Returns true if this node fetches the partition from `node`. A missed member is a donor only if
+ * all other owners are lost. Otherwise it sends its data when it returns. */
 static bool is_donor(const kvi_cluster *c, uint32_t partition, unsigned placement, uint64_t node)
 {
     const kvi_ring *ring = c->ring;
@@ -40,7 +40,7 @@ static bool is_donor(const kvi_cluster *c, uint32_t partition, unsigned placemen
            (!kvi_ring_is_missed(ring, node) || is_last_owner(ring, partition, placement, node));
 }
 
-/* Returns true if the ring has a plan that has not turned yet (ring/ring.h). Otherwise there is
+/* Returns true if the ring has a plan that has not cut over yet (ring/ring.h). Otherwise there is
  * nothing to fetch. */
 static bool is_wanted(const kvi_ring *ring)
 {
@@ -71,7 +71,7 @@ static bool is_first(const kvi_donor *d, uint32_t partition, unsigned placement)
     return false;
 }
 
-/* Returns true if another old owner of the partition has what this donor had. */
+/* Returns true if another old owner has all the donor's data of the partition, by a relay. */
 static bool is_relayed(const kvi_donor *d, uint32_t partition, unsigned placement)
 {
     const kvi_incoming *m = d->incoming;
@@ -173,8 +173,8 @@ static void incomplete(const kvi_exchange *s, uint32_t space, uint64_t first, ui
         left->partitions[p % KVI_INCOMING_SET_BITS / 64] |= UINT64_C(1) << p % 64;
 }
 
-/* Counts the gained partitions of all keyspaces that come before a token, as if they were evenly
- * spread. */
+/* Estimates how many gained partitions precede a position (keyspace, token). Assumes that they are
+ * spread evenly over the tokens. */
 static uint64_t count_before(const kvi_incoming *m, uint32_t space, uint64_t token)
 {
     uint32_t count;
@@ -220,8 +220,8 @@ static void ask_relay(const kvi_donor *d)
         kvi_relay_ask(m->relay, m->epoch, d->node, nodes, count);
 }
 
-/* Ends the first pass of a donor that fails. The other donors begin their first pass again, now
- * including its partitions. */
+/* Ends the first pass of a failing donor. The other donors restart their first pass, and take over
+ * the failing donor's partitions. */
 static void do_without(kvi_donor *d)
 {
     kvi_incoming *m = d->incoming;
@@ -233,7 +233,6 @@ static void do_without(kvi_donor *d)
             set_pass(&m->donors[i], KVI_DONOR_COPY);
 }
 
-/* Pauses after a failure. */
 static void pause_for(kvi_donor *d, kvi_exchange_problem why)
 {
     uint64_t now_ns = cluster_of(d->incoming)->now_ns;
@@ -333,7 +332,6 @@ void kvi_incoming_deinit(kvi_incoming *m)
     kvi_mem_free(m->replica->mem, m->donors);
 }
 
-/* Forgets the plan. */
 static void reset(kvi_incoming *m)
 {
     kvi_exchanges_cancel(m->sync, &INCOMING);
@@ -475,8 +473,8 @@ static void add_exchanges(const kvi_incoming *m, kvi_rebalance_progress *out)
         if (!s)
             continue;
         moves = moves || !d->problem.err || s->counts.received > 0;
-        /* Count the pages that wait for the intake, too, because that can take a second. Those of a
-         * retry do not count, because they may fail again. */
+        /* Count the pages that wait for the intake, too, because they can wait for a second. Pages
+         * of a retry do not count, because they may fail again. */
         out->bytes_done += s->counts.bytes + (d->problem.err ? 0 : s->held_bytes);
         out->partitions_done =
             kvi_max_u64(out->partitions_done, count_before(m, s->stored_space, s->stored_token));

@@ -4,19 +4,18 @@
  *
  * 1. This node starts when it is told that every member has adopted the plan. From then on each
  *    write is also acknowledged by the new owners; writes acknowledged earlier are on the old ones.
- * 2. A partition is complete when this node has been compared with each old owner that is neither
- *    lost nor missed, and has everything that they had, durably. So each acknowledged write is on
- *    at least as many new owners as it was on old ones. If one link is broken, another old owner
- *    compares with the one that this node does not reach (relay.h). If all other old owners are
- *    lost, this node also waits for a missed one, or reads would find the partition empty. The only
- *    owner is missed only if a copy of it replaces it (decisions/missed.c, 4).
+ * 2. A partition is complete when this node durably has all data of each old owner that is neither
+ *    lost nor missed. So each acknowledged write is on at least as many new owners as it was on old
+ *    ones. If this node cannot reach an old owner, another one relays the comparison (relay.h). If
+ *    all other old owners are lost, this node also waits for a missed one, or reads would find the
+ *    partition empty. A sole owner counts as missed only if a copy of its directory replaces it
+ *    (decisions/missed.c, 4).
  * 3. There are two passes, each with many donors at once. The first one copies each partition from
- *    one donor, so that it crosses the network once; completeness (2) does not depend on that. The
- *    second one compares with all donors. An exchange that was not complete is repeated for the
- *    partitions that it has left.
- * 4. After a crash, or for a new plan, this node starts again, because data that it already has
- *    compares equal by its Merkle tree. It waits for a tree that is not built yet, but not for
- *    long: there may be no memory for it.
+ *    one donor, so that it crosses the network once; that is only an optimization. The second one
+ *    compares with all donors. An incomplete exchange is repeated for its unfinished partitions.
+ * 4. After a crash, or for a new plan, this node starts from the beginning. That is cheap, because
+ *    the Merkle trees show which data it already has. It waits only briefly for a tree that is not
+ *    built yet, because there may be no memory to build it.
  * 5. The progress is not stored, because it follows from the ring.
  * 6. If the policy of a keyspace changes, a primary that stays takes part in the second pass
  *    (ring/policy.h, 2).
@@ -49,8 +48,7 @@ typedef struct kvi_rebalance_progress {
     uint64_t unreached; /* the member that has answered with err, or is silent; 0: this node */
 } kvi_rebalance_progress;
 
-/** A set of partitions of some keyspaces. It may contain more than were added. A zeroed set is
- *  empty. */
+/** A set of partitions of some keyspaces. It may have false positives. A zeroed set is empty. */
 typedef struct kvi_incoming_set {
     uint32_t space_first, space_last;
     /** A bitmap, indexed by a partition's lowest bits. */
@@ -101,8 +99,7 @@ extern const kvi_timer kvi_incoming_timer;
 void kvi_incoming_start(kvi_incoming *m);
 /** Reports the progress of the incoming partitions. */
 void kvi_incoming_progress(const kvi_incoming *m, kvi_rebalance_progress *out);
-/** Resumes the fetch after another old owner has compared with a donor that does not answer this
- *  node (relay.h). */
+/** Resumes the fetch after a relayed comparison (relay.h) has covered an unreachable donor. */
 void kvi_incoming_relayed(kvi_incoming *m);
 
 #endif

@@ -1,8 +1,8 @@
 /*
  * A batch of partitions with orphaned data (orphans.h), of any keyspaces, and their deletion.
  *
- * 1. A partition is not deleted if an owner may lack some of its data, if anything in it was
- *    written since kvi_orphan_batch_watch(), or if it is being written.
+ * 1. A partition is kept if an owner may lack some of its data, if it was written since
+ *    kvi_orphan_batch_watch(), or if a write to it is in progress.
  * 2. The dots that this node has issued for deleted objects are not issued again
  *    (kvi_cluster_min_birth()).
  *

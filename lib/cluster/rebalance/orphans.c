@@ -50,8 +50,8 @@ static bool may_walk(const kvi_orphans *s)
            (!kvi_ring_target(c->ring) || is_leaving(c));
 }
 
-/* Returns true if hints can be delivered, or are not counted yet. The scan waits for them, because
- * their objects are deleted with them. */
+/* Returns true if hints can be delivered, or are not counted yet. The scan waits for the delivery,
+ * because it deletes the hints' objects anyway. */
 static bool hints_are_deliverable(const kvi_orphans *s)
 {
     const kvi_replica *r = s->replica;
@@ -178,8 +178,8 @@ static void scan_done(kvi_store_scan *scan)
         s->left = true;
 }
 
-/* Searches these partitions for their first object. The position of the scan is then after its
- * partition, or after all of them if there is no object. */
+/* Searches these partitions for their first object. The scan then continues after that object's
+ * partition, or after `last` if there is no object. */
 static void start_scan(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
 {
     uint64_t from, to;
@@ -195,8 +195,8 @@ static void start_scan(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t 
     kvi_pager_find(&s->pager, s->replica->effects, scan_done);
 }
 
-/* Adds the partitions from `first` on whose trees show that they have objects, which needs no read.
- * A leaving node has a tree of most partitions. Returns false if it has added none. */
+/* Adds partitions from `first` on to the batch while their trees show that they have objects. That
+ * saves reads, above all on a leaving node. Returns false if it has added none. */
 static bool add_by_trees(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
 {
     uint32_t p = first;
@@ -247,7 +247,6 @@ static void run_scanning(kvi_orphans *s)
     }
 }
 
-/* Continues the scan after a batch. */
 static void end_batch(kvi_orphans *s)
 {
     kvi_orphan_batch_clear(&s->batch);
@@ -263,8 +262,8 @@ static bool all_know(const kvi_orphans *s)
     return s->heard == s->epoch || is_leaving(cluster_of(s));
 }
 
-/* Returns true if a future owner fetches the partition itself, in pages, because it is new to it
- * and this node still owns it. */
+/* Returns true if `owner` gains the partition while this node still owns it. Then `owner` fetches
+ * the data itself (incoming.h). */
 static bool takes_over(const kvi_orphans *s, uint32_t partition, unsigned placement, uint64_t owner)
 {
     const kvi_ring *ring = cluster_of(s)->ring;
@@ -283,10 +282,10 @@ static bool is_for(const kvi_orphans *s, uint32_t space, uint32_t partition, uin
            !takes_over(s, partition, placement, owner);
 }
 
-/* Returns true if a lost or missed member may be skipped. If it owns some of these partitions,
- * their data stays here until it has returned or another node has its place; only a leaving node
- * skips it, because it cannot wait. If it owns none, only its ring document matters: a missed
- * member is heard again only after it has adopted the newest one (decisions/missed.c). */
+/* Returns true if `node` is lost or missed, and may be skipped. If it owns partitions of the batch
+ * (`owns`), their data stays here until it returns or is replaced. Only a leaving node, which
+ * cannot wait, skips such an owner. Other members need only confirm the ring, and a missed one must
+ * adopt the newest ring before its messages are accepted again (decisions/missed.c). */
 static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool leaving)
 {
     return kvi_ring_is_lost_or_missed(ring, node) && (leaving || !owns);
@@ -335,7 +334,7 @@ static void note_left(kvi_orphans *s)
     s->left = s->left || !is_leaving(cluster_of(s));
 }
 
-/* Leaves the partitions of an owner for the next scan, because it cannot be compared with now. */
+/* Keeps the partitions of an owner for the next scan, because no exchange with it succeeds now. */
 static void pass_over(kvi_orphans *s, uint64_t owner)
 {
     note_left(s);
@@ -357,8 +356,8 @@ static bool is_small(const kvi_orphans *s, uint32_t space_id)
            space->whole.tree.keys <= KVI_TREES_SUMMARY_KEYS;
 }
 
-/* Gives an exchange the ranges that its peer must get. Until all members have confirmed the ring
- * there are none: the exchange then only checks the peer's epoch. */
+/* Gives an exchange the ranges that its peer must get. Until all members have confirmed the ring,
+ * it pushes no ranges, and the exchange only checks the peer's epoch. */
 static int push(kvi_exchange *x)
 {
     const kvi_orphans *s = x->user;
@@ -445,7 +444,8 @@ static bool ask_nodes(kvi_orphans *s)
     return true;
 }
 
-/* Compares a leaving node's incomplete partitions again while they get fewer, or ends the batch. */
+/* On a leaving node, compares the incomplete partitions again if there are fewer than before.
+ * Otherwise ends the batch. */
 static void end_or_repeat(kvi_orphans *s)
 {
     uint32_t before = s->batch.count;
@@ -487,8 +487,8 @@ static void run_sending(kvi_orphans *s)
 
 /* --- deleting --------------------------------------------------------------------------------- */
 
-/* Limits the pause to the period if the update has stored orphaned data. An object with a hint does
- * not count, because it is deleted with the hint. */
+/* Limits the pause before the next scan to KVI_ORPHANS_PERIOD_NS if the update has stored orphaned
+ * data. An object with a hint does not count, because it is deleted with the hint. */
 static void note_arrival(kvi_orphans *s, const kvi_update *u)
 {
     kvi_cluster *c = s->replica->cluster;

@@ -4,21 +4,21 @@
  * more, or got them from a late message.
  *
  * 1. Orphaned data is deleted only when every member that is neither lost nor missed has adopted
- *    this ring, and every owner has the data: this node has compared with each of them after that,
- *    and each has durably acknowledged the objects that it lacked. So data of a missed owner stays.
- *    There are no deletions while a plan is in progress. This node asks each member for its ring;
- *    if the ring was split, it waits for kvi_cluster.adopted_by_all instead.
- * 2. A batch of partitions (orphan_batch.h) is compared with all their owners at once. Then each is
- *    deleted as a whole, or stays until the next scan.
+ *    this ring, and every owner has the data. For that, this node compares with each owner after
+ *    the adoption, and the owner durably acknowledges the objects that it lacked. So data of a
+ *    missed owner stays. Nothing is deleted while a plan is in progress. This node asks each member
+ *    for its ring; if the ring was split, it waits for kvi_cluster.adopted_by_all instead.
+ * 2. A batch of partitions (orphan_batch.h) is compared with all their owners at once. Then each
+ *    partition is deleted as a whole, or stays until the next scan.
  * 3. Nothing is remembered. Scans of the ranges that the ring assigns to other nodes find the data,
  *    also after a restart. An empty range costs one read, or none if the summary of its keyspace
  *    (antientropy/trees.h) shows that it is empty.
- * 4. If a plan leaves no partition to this node, it checks before the plan turns (ring/ring.h) that
- *    the future owners have all its objects, and sends them the rest; it deletes nothing.
- *    Exception: a node that becomes an owner of a partition fetches from this node what this one
- *    has owned (incoming.h). The old versions of the leaving node differ from those of the owners,
- *    however often it sends them. After a refusal the node therefore repeats only the incomplete
- *    partitions; otherwise it might never finish.
+ * 4. If a plan leaves no partition to this node, it sends the future owners all objects that they
+ *    lack before the plan cuts over (ring/ring.h), and deletes nothing. A new owner of one of this
+ *    node's partitions is skipped, because it fetches the data itself (incoming.h). Outdated
+ *    versions on the leaving node keep differing from the owners', however often they are sent. So
+ *    after a refusal the node repeats only the incomplete partitions; otherwise it might never
+ *    finish.
  *
  * The comparisons are exchanges (antientropy/exchange.h) that only send. Copies that this node
  * keeps as a fallback replica are compared like all others. Once every owner has them, they are not
@@ -35,10 +35,9 @@
 #include "cluster/rebalance/orphan_batch.h"
 
 /* The pause between two scans is at least KVI_ORPHANS_PERIOD_NS, and at least
- * KVI_ORPHANS_PAUSE_FACTOR times the read time of a scan (the quicker of the last two). If data had
- * to stay, the pause instead doubles with each scan, from twice KVI_ORPHANS_RETRY_NS up to the
- * period. If orphaned data has arrived since the last scan began, the pause ends at most one period
- * later. */
+ * KVI_ORPHANS_PAUSE_FACTOR times the read time of the quicker of the last two scans. If a scan
+ * could not delete all data, the pause instead backs off from twice KVI_ORPHANS_RETRY_NS up to the
+ * period. If new orphaned data arrives, the pause ends within one period. */
 #define KVI_ORPHANS_PERIOD_NS     KVI_MINUTE_NS
 #define KVI_ORPHANS_PAUSE_FACTOR  50u
 #define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* pause between a scan's reads */

@@ -2,12 +2,12 @@
  * Deletes what this node has stored of dropped keyspaces: their objects and their saved Merkle
  * trees. Their hints are deleted instead of delivered (handoff/delivery.c).
  *
- * The ring document does not list dropped keyspaces. They are the gaps between the ids that it has.
- * A pass looks into each gap, and deletes it as one range if it has a key.
+ * The ring document does not list dropped keyspaces; their ids are the gaps between the listed
+ * ones. A pass looks into each gap, and deletes it as one range if it has a key.
  *
  * 1. A pass runs in each session, so a crash or an absence during the drop leaves nothing behind.
- * 2. No update decides to write an object of a dropped keyspace (replica/update.h). One that had
- *    decided before the drop causes another pass when its write has ended.
+ * 2. Updates refuse to write to a dropped keyspace (replica/update.h). An update that was decided
+ *    before the drop causes another pass when its write has ended.
  *
  * The node's owner thread.
  */

@@ -6,7 +6,6 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/** A request of another node. */
 typedef struct relay_job {
     kvi_list link;
     kvi_relay *relay;
@@ -72,9 +71,9 @@ void kvi_relay_ask(kvi_relay *relay, uint64_t epoch, uint64_t owner, const uint6
         send(relay);
 }
 
-/* Adds a pair, and removes those whose `owner` is its `by`. Otherwise two owners could each count
- * as covered by the other. If the table is full, the oldest pair is dropped, and is requested again
- * if it is still needed. */
+/* Adds a pair, and removes the pairs that cover pair.by. Otherwise two owners could each count as
+ * covered by the other. If the table is full, drops the oldest pair, which is requested again if it
+ * is still needed. */
 static void add(kvi_relay *relay, kvi_relay_pair pair)
 {
     uint32_t kept = 0;

@@ -1,16 +1,16 @@
 /*
- * Relayed comparisons: a node that fetches partitions (incoming.h) may not reach one of their old
- * owners although other nodes do, because a single link is broken. Then it asks another old owner
- * of the partition to compare with that one.
+ * Relayed comparisons: a node that fetches partitions (incoming.h) may be unable to reach an old
+ * owner, because a single link is broken. It then asks another old owner of the partition to
+ * compare with the unreached one.
  *
  * 1. The request (COMPARE) names the epoch of the plan. All members have adopted the plan by then,
  *    so each new write also goes to the new owners. The asked owner answers (COMPARED) when it has
- *    everything that the unreached owner had from before.
+ *    all earlier writes of the unreached owner.
  * 2. So the new owner has everything once it has compared with the asked owner after that answer.
  * 3. For an owner that no node reaches, the plan waits.
- * 4. The new owner compares with the asked owner, or with one that has compared with it later. So
- *    an answer cancels earlier ones about the owner that has given it. Otherwise two owners could
- *    each count as covered by the other, and the new owner would compare with neither.
+ * 4. The new owner must still compare with the asked owner, or with one that covers it by a later
+ *    relay. So an answer from owner A cancels earlier answers that cover A. Otherwise two owners
+ *    could each count as covered by the other, and the new owner would compare with neither.
  *
  * Used by incoming.c and by the node; the node's owner thread.
  */
@@ -19,7 +19,7 @@
 
 #include "cluster/antientropy/exchange.h"
 
-/* Time without an answer of an owner before another one is asked. */
+/* How long an old owner may be silent before another one is asked to compare with it. */
 #define KVI_RELAY_PATIENCE_NS (5 * KVI_SECOND_NS)
 /* Longest wait for the answer (COMPARED) before the next owner is asked. */
 #define KVI_RELAY_WAIT_NS     (30 * KVI_SECOND_NS)
@@ -60,7 +60,7 @@ bool kvi_relay_has(const kvi_relay *relay, uint64_t epoch, uint64_t owner, uint6
 void kvi_relay_ask(kvi_relay *relay, uint64_t epoch, uint64_t owner, const uint64_t *members,
                    uint32_t count);
 
-/** Handles a COMPARE. */
+/** Handles a COMPARE: compares with the named owner, and then answers with COMPARED. */
 void kvi_relay_asked(kvi_relay *relay, uint64_t from, const kvi_wire_compare *m);
 /** Handles a COMPARED. Returns true if it reports that the pending comparison has succeeded. */
 bool kvi_relay_answered(kvi_relay *relay, uint64_t from, const kvi_wire_compared *m);

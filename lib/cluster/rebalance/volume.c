@@ -7,10 +7,9 @@
 /* A keyspace with less than 1 / MINOR_PART of all keys may be left out. */
 #define MINOR_PART 64u
 
-/* The role of this node for a partition. */
 typedef struct role {
     bool owns, gains;
-    unsigned share; /* the factor by which its bytes count as outgoing; 1 is SHARE_ONE */
+    unsigned share; /* the part of the partition's bytes that this node sends, of SHARE_ONE */
 } role;
 
 static role role_of(const kvi_cluster *c, uint32_t partition, unsigned placement)
@@ -104,8 +103,8 @@ static void build_sample(kvi_trees *t, const kvi_trees_space *space, uint32_t fi
     }
 }
 
-/* Returns the mean size of a key with its object. Returns 0 if no tree knows its bytes yet, and has
- * some built then. */
+/* Returns the mean size of a key with its object. If no tree knows its bytes yet, requests that
+ * some are built, and returns 0. */
 static uint64_t size_of_key(kvi_volume *v, kvi_trees *t, uint32_t index)
 {
     const kvi_trees_space *space = &t->spaces[index];

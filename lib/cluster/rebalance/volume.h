@@ -5,12 +5,12 @@
  *
  * 1. Each old owner of a partition counts an equal share of what the new owners fetch. So the sum
  *    over all members is the size of the plan, before any data has moved.
- * 2. A tree that was saved by the last session knows only its number of keys. The trees of its
- *    keyspace that were built since then give the size of a key. If there are none, some are built.
- *    Until then the result is partial, unless that keyspace has only a tiny part of all keys.
+ * 2. A tree that was saved by the last session knows only its number of keys. Its bytes are
+ *    estimated from newly built trees of the keyspace. If there are none, some are built. Until
+ *    then the result is partial, unless that keyspace has only a tiny part of all keys.
  * 3. A partition without a tree counts like the mean of the others. A keyspace with a summary
  *    counts as evenly spread over its partitions.
- * 4. A summary counts as gained only at a newcomer, which owns nothing else.
+ * 4. A keyspace with a summary adds to `gained` only at a newcomer, where all data is gained.
  *
  * The node's owner thread.
  */
