@@ -77,7 +77,6 @@ static void end_page(slice *s)
     kvi_timers_invalidate(s->refetch->replica->cluster);
 }
 
-/* Continues after a page whose objects were all repaired. */
 static void leave_page(slice *s)
 {
     const kvi_request *q = &s->request;
@@ -295,7 +294,7 @@ static void page_done(kvi_request *request)
     fit = kvi_min_size(f->budget / KVI_REFETCH_BUDGET_DIVISOR / COPIES / f->largest,
                        allowed_bytes(f, s->token, SIZE_MAX) / (f->usual + 1));
     f->pages_max = (uint32_t)kvi_min_size(f->pages_max + 1, kvi_max_size(fit, 1));
-    /* This scan counts as a client's request, after which the node does not recompute timers. */
+    /* Invalidate the timers here: the node does not, as it treats this scan as a client request. */
     kvi_timers_invalidate(f->replica->cluster);
     kvi_wire_items_begin(&s->it,
                          (kvi_wire_items){request->entry_count, kvi_buf_slice(&request->entries)});
@@ -358,8 +357,7 @@ static void init_slice(kvi_refetch *f, slice *s, uint64_t first, uint64_t last)
 
 int kvi_refetch_begin(kvi_refetch *f, uint64_t first, uint64_t last)
 {
-    /* Each slice is an aligned range of 2^bits tokens. So it has whole partitions, or part of
-     * one. */
+    /* Each slice is an aligned range of 2^bits tokens: whole partitions, or part of one. */
     unsigned bits = 0;
 
     KVI_ASSERT(!f->slices && first <= last);

@@ -6,10 +6,10 @@
  *
  *   a page from all other replicas -> its objects, several at once -> the next page …
  *
- * 1. A page has keys of one partition, so it has one generation (replica/generations.h). If the
- *    other replicas are in an earlier one than this node, they are told, and are asked again.
+ * 1. A page has keys of one partition, so it has one generation (replica/generations.h). If that is
+ *    below this node's, the node sends its generation to the replicas, and requests the page again.
  * 2. The pages in memory take about a sixteenth of the budget. A page may exceed its size by one
- *    object. So their number starts small, and is limited by the largest page so far.
+ *    object. So few pages are requested at first, and the largest one so far limits their number.
  * 3. The pages of all replicas are background work (port/background.h). Each is charged to the rate
  *    limit when it is requested, so that no burst of them exceeds the rate.
  * 4. The first failure ends all slices. Nothing is synced here.

@@ -67,7 +67,7 @@ static void compared(kvi_repair *repair)
 }
 
 /* Ends the copying of registers. Copying only saves Paxos rounds, so the comparison follows even if
- * some are left. Copying is repeated only if it has timed out while it made progress. */
+ * some are left. Copying is repeated only after a timeout in which it made progress. */
 static void copied(kvi_repair *repair)
 {
     kvi_restored *r = KVI_CONTAINER_OF(repair, kvi_restored, repair);

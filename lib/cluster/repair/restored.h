@@ -1,21 +1,21 @@
 /*
- * A node that continues from a backup (KV_RESTORED) has forgotten the votes that it cast after the
- * backup was made, on the registers of strong keyspaces (replica/vote.h).
- * So has a node without a log that has crashed (identity/lineage.h).
+ * A node that continues from a backup (KV_RESTORED) has forgotten its later votes on the registers
+ * of strong keyspaces (replica/vote.h). A node without a log likewise forgets its votes in a crash
+ * (identity/lineage.h).
  *
  * 1. Until the node has compared its data with all other replicas, its votes are marked as
  *    restored. They count only where all replicas of a key vote, because then one of them knows the
  *    newest version (strong/electorate.h). So if all nodes were restored from backups of different
- *    moments, all clients see the same version of each key. The same holds for its surveys of
- *    strong keyspaces, because it may lack keys.
+ *    moments, all clients see the same version of each key. The node's answers to surveys of strong
+ *    keyspaces are marked too, because it may lack keys.
  * 2. A first repair (antientropy/repair.c) copies the newer registers of the other replicas
  *    (replica/register_copy.h). A second one is the comparison. If the replicas of a register still
  *    differ, also in a promise, a version is decided again. After that any majority knows it, and
  *    has promised its ballot. So the votes of this node count again. The comparison does not see
  *    promises that are only in memory. The node therefore asks the replicas for their floors of
  *    ballots first, and raises its own above these promises (rebalance/donor_floors.h).
- * 3. A replica that cannot be reached delays that until it returns, or is declared lost. The node
- *    has a record of it, so a restart changes nothing.
+ * 3. An unreachable replica delays the comparison until it returns, or is declared lost. A record
+ *    marks the node as restored, so the mark survives a restart.
  * 4. A request may still count a vote from before the crash of a node without a log, and get the
  *    other votes only after the comparison. So such a node first waits KVI_RESTORED_UNLOGGED_NS,
  *    until the requests with the default timeout have ended. Longer ones start again when their

@@ -6,9 +6,9 @@
  * 1. A session may be shorter than a pass. So a record (identity/record.h) has the position of the
  *    scrubber, and those of the scans that build and verify Merkle trees. The next session
  *    continues there. Any position is safe, so a record that cannot be read or written is ignored.
- * 2. The record is written at a close, and in between after pauses that double from a minute up
- *    to an hour. They are long, because each write also makes the engine sample its tables.
- * 3. It is written only if it has changed. A scan that is complete has the position zero, so a node
+ * 2. The record is written at a close, and in between after pauses that double from a minute up to
+ *    an hour. The pauses are long, because each write also makes the engine sample its tables.
+ * 3. The record is written only if it has changed. A complete scan has the position zero, so a node
  *    whose scans take less than a minute writes nothing.
  *
  * All functions run on the node's owner thread. The reads are jobs of the executor.

@@ -63,8 +63,8 @@ static void end_table(kvi_table_repair *r)
     r->table = 0;
 }
 
-/* Gives all keys a new actor. This node may have issued dots for lost objects that no other node
- * has, and an old version with such a dot may still arrive. */
+/* Gives all keys a new actor, so that no dot is issued twice. This node may have issued dots for
+ * lost objects that no other replica stores, and a version with such a dot may still arrive. */
 static void raise_births(kvi_cluster *c)
 {
     for (uint32_t i = 0; i < KVI_MIN_BIRTHS; i++)
@@ -145,7 +145,6 @@ static void synced(kvi_store_sync *s)
     end_table(r);
 }
 
-/* Syncs everything that was written. */
 static void sync_all(kvi_table_repair *r)
 {
     /* Sync all writes, because updates outside the repair may have written lost keys, too. */
@@ -242,7 +241,7 @@ static void refetched(kvi_refetch *f, int err)
 
 /* --- data that no other node has ---------------------------------------------------------- */
 
-/* Continues when the lost data that no other node has was written again. */
+/* Continues after this node's own records and generations were written again. */
 static void recorded(kvi_table_repair *r, int err)
 {
     if (err || r->local->closing) {
@@ -281,8 +280,8 @@ static void own_synced(kvi_store_sync *s)
         keep_generations(r);
 }
 
-/* Syncs the node's own records before the rest, which may take long: the store cannot be opened
- * without them. */
+/* Syncs the node's own records before the rest of the repair, which may take long. The store cannot
+ * be opened without these records. */
 static void own_written(kvi_store_write *w)
 {
     kvi_table_repair *r = KVI_CONTAINER_OF(w, kvi_table_repair, write);
@@ -301,8 +300,8 @@ static void own_written(kvi_store_write *w)
 void kvi_table_repair_retry_now(kvi_table_repair *r)
 {
     kvi_retry_reset(&r->pass);
-    /* Begin a new fence, because this node may have voted on many registers since the last one, and
-     * could copy none of them. */
+    /* Begin a new fence (table_repair_registers.h). Registers that this node has voted on since the
+     * last fence cannot be copied, and they may be many by now. */
     r->renewed = 0;
 }
 

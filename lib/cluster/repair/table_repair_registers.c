@@ -16,8 +16,8 @@ static void refreshed(kvi_refresh *refresh)
         l->done(l, err);
 }
 
-/* Returns true if the entry is what all other voters had after the fence, the generation that was
- * begun for this repair, and this node has not voted on it since. */
+/* Returns true if all other voters had this entry at the fence, the generation that was begun for
+ * this repair, and this node has not voted on the register since. */
 static bool is_fenced(const kvi_lost_register *l)
 {
     const kvi_ring *ring = l->replica->cluster->ring;

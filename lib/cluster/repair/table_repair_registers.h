@@ -5,21 +5,22 @@
  * these votes.
  *
  * 1. This node first begins a new generation in the lost range, the fence. It then refuses every
- *    ballot of earlier generations, which keeps all its promises.
- * 2. It tells the other replicas, and reads their pages when they have the fence durably. They then
- *    refuse these ballots, too. So a proposal that this node had accepted is in their pages, or is
- *    never decided.
+ *    ballot of earlier generations, and so cannot break a forgotten promise.
+ * 2. This node sends the fence to the other replicas, and reads their pages once it is durable
+ *    there. They then refuse the earlier ballots, too. So a proposal that this node had accepted is
+ *    in their pages, or is never decided.
  * 3. If all of them have the same register, and its version was accepted before the fence, that
  *    version is durable there, and none of them has a newer one. So every later proposal follows
  *    from it, and this node copies it.
- * 4. Ballots follow the highest generation of any voter, which this node may not have reached. So
- *    the fence is above every ballot that this session has voted for. For the votes of earlier
- *    sessions, a page counts only if it has exactly the fence, and the fence is new to the others:
- *    no two members of a ring choose the same one (kvi_generations_begin_new()). It also skips a
- *    random number of generations, to avoid those of collections and of earlier rings.
- * 5. The fence says nothing about a vote that this node has cast after it, and lost in another
- *    table. So it notes these votes (kvi_replica.votes), and copies none of their registers.
- * 6. While a plan is in progress, the pages are not those of all voters, and nothing is copied.
+ * 4. A ballot has the highest generation of any voter, which may be above this node's. So the fence
+ *    is chosen above every ballot that this session has voted for. To cover earlier sessions, a
+ *    page counts only if its generation equals the fence, and the fence is new to the other
+ *    replicas: no two members of a ring choose the same one (kvi_generations_begin_new()). The
+ *    fence also skips a random number of generations, to avoid those of collections and of earlier
+ *    rings.
+ * 5. This node may vote after the fence, and lose that vote in another damaged table. So it records
+ *    its later votes (kvi_replica.votes), and does not copy the registers that they are for.
+ * 6. While a plan is in progress, the pages do not cover all voters, so nothing is copied.
  * 7. Every other register is decided again. The proposer of this node proposes its version with a
  *    ballot of the new generation, and this replica accepts it (kvi_strong_regain()).
  *
@@ -33,8 +34,7 @@
 #define KVI_LOST_REGISTER_SKIP_MAX  4096u
 #define KVI_LOST_REGISTER_REFRESHES 3u /* tries for a register in one pass */
 
-/** The repair of one register. It belongs to the caller, as does the entry, until `done` has
- *  begun. */
+/** The repair of one register. The caller keeps it and the bytes of `entry` until `done`. */
 typedef struct kvi_lost_register {
     kvi_replica *replica;
     uint32_t space;
