@@ -4,16 +4,16 @@
  *
  * 1. The window of a link limits the bytes in flight on it (peers/link.h). A longer object travels
  *    in short pieces (peers/peers.h, 4).
- * 2. The steps that this node begins pay for their bytes at kv_options.transfer_rate. A step begins
- *    only when the earlier ones are paid for.
- * 3. A processor or a disk may be the limit, which no link shows. So background work *yields* while
- *    requests wait at this node, or for it: steps then begin only in one eighth of each second,
- *    and have a quarter of the window.
+ * 2. The steps that this node begins are charged to the rate limit kv_options.transfer_rate. A step
+ *    begins only when the bytes of the earlier ones are within that limit.
+ * 3. The window does not reflect an overloaded CPU or disk. So background work *yields* while
+ *    requests wait at this node, or for it: steps then begin only in one eighth of each second, and
+ *    have a quarter of the window.
  * 4. A node without requests, such as a newcomer, would not notice that its donors are overloaded.
- *    So they tell it with each answer.
+ *    So donors report their overload with each answer.
  *
- * The results change without kvi_timers_invalidate(). So a module asks when it begins or ends a
- * step, and never in the `due_ns` of a timer. Thread: the node's owner.
+ * The results of these functions change without kvi_timers_invalidate(). So a module asks when it
+ * begins or ends a step, and never in the `due_ns` of a timer. Thread: the node's owner.
  */
 #ifndef KVI_PORT_BACKGROUND_H
 #define KVI_PORT_BACKGROUND_H
@@ -87,7 +87,7 @@ static inline void kvi_background_note_crowd(kvi_cluster *c)
 /** Makes background work yield, because requests wait for a node that sends data to this one. */
 static inline void kvi_background_note_busy_donor(kvi_cluster *c)
 {
-    /* The long time lets this node yield until the donor's next steps have ended. */
+    /* Yield longer than usual, so that the donor's next steps end within that time. */
     c->load.crowded_until_ns = c->now_ns + 4 * KVI_SECOND_NS;
 }
 

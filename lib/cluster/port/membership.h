@@ -1,6 +1,6 @@
 /*
- * What the folders of membership ask of the node, besides effects (effects.h): they tell it of
- * events that concern requests and data, and ask it about the store.
+ * What the membership modules need from the node, besides effects (effects.h). They notify it of
+ * events that concern requests and data, and query its store.
  *
  * Implemented by node/port_membership.c. Thread: the node's owner.
  */
@@ -23,21 +23,21 @@ typedef struct kvi_membership_port {
     void (*adopted)(void *user);
     /** Ends all requests, because this node has left the cluster, or its directory is a copy. */
     void (*cancel)(void *user);
-    /** Tells this node, a client that joins again, that the other members had removed it. As
-     *  witnesses, they may have forgotten its writes. */
+    /** Tells this node, a rejoining client, that the members had removed it. Their witness records
+     *  of its writes may be gone. */
     void (*forgotten)(void *user);
-    /** Tells the node that the check of its directory after a restart, or the wait for a newer ring
-     *  document, is over. */
+    /** Tells the node that a startup wait is over: for the check whether its directory is an old
+     *  copy, or for a newer ring document. */
     void (*directory_checked)(void *user);
-    /** Tells the node that it is known which members run, so requests may choose their replicas. */
+    /** Tells the node that requests may choose their replicas, as it knows which members run. */
     void (*serves)(void *user);
     /** Asks the seeds while the node starts; kvi_startup_ask() describes the arguments. */
     bool (*ask_seeds)(void *user, bool send, bool late);
     /** Returns true if no write is in progress. */
     bool (*is_idle)(void *user);
-    /** Searches the store while the document `ring` is being received. KV_OK: it has such data, or
-     *  cannot be read. KV_ENOTFOUND: it has none. KVI_AGAIN: that is not known yet, so the caller
-     *  drops the document, which will be received again. */
+    /** Searches the store for data of this kind while the document `ring` is being received. KV_OK:
+     *  the store has some, or cannot be read. KV_ENOTFOUND: it has none. KVI_AGAIN: the search is
+     *  not finished, so the caller drops the document, which will be received again. */
     int (*find_data)(void *user, const kvi_ring *ring, enum kvi_data_kind kind);
     /** Returns the estimated size of the store, in bytes. */
     uint64_t (*stored_bytes)(void *user);

@@ -1,6 +1,6 @@
 /*
  * A pager reads a range of physical keys from the store, page by page, or finds its first key. It
- * owns the bounds, the page and the effect.
+ * owns the bounds, the page and the scan request.
  *
  *   set `from` and `to` -> kvi_pager_read() -> `done` -> kvi_pager_page(), kvi_page_next() …
  *                       -> kvi_pager_resume() -> kvi_pager_read() …
@@ -26,8 +26,7 @@ typedef struct kvi_pager {
     uint64_t began_ns; /* when a background scan began to read the last page (scan_budget.h) */
 } kvi_pager;
 
-/** Called with the pager's `scan` when a page is read. KVI_CONTAINER_OF() finds the owner from
- *  it. */
+/** Called when a page is read. KVI_CONTAINER_OF() on `scan` finds the pager's owner. */
 typedef void kvi_pager_done_fn(kvi_store_scan *scan);
 
 /** Initializes p without allocating. */
@@ -92,8 +91,8 @@ static inline bool kvi_page_next(kvi_page *page, kvi_slice *key, kvi_slice *valu
     return true;
 }
 
-/** Sets `from` to the start of the next page, right after the entry that page returned last. If it
- *  returned none, `from` is unchanged. KV_ENOMEM. */
+/** Sets `from` to just after the last entry that kvi_page_next() has returned, so that the next
+ *  page starts there. If it has returned none, `from` is unchanged. KV_ENOMEM. */
 int kvi_pager_resume(kvi_pager *p, const kvi_page *page) KVI_NODISCARD;
 
 #endif

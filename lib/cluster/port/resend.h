@@ -54,8 +54,8 @@ static inline void kvi_retry_sent(kvi_retry *r, kvi_backoff b, const kvi_cluster
 }
 
 /** Returns true, and postpones the retry, if the request with this id or its answer is in transit.
- *  Before the retry is due, queues are checked only while requests wait at this node. The caller
- *  might otherwise give the late request to another member, which only adds to an overload. */
+ *  While requests wait at this node, queues are checked even before the retry is due. That keeps
+ *  the caller from sending a queued request to another member, which would add to the overload. */
 static inline bool kvi_retry_awaits_transit(kvi_retry *r, const kvi_cluster *c, uint64_t node,
                                             uint64_t id)
 {

@@ -5,8 +5,8 @@
 
 #include "cluster/port/background.h"
 
-/* A step is charged a multiple of its duration: beside requests, as verification, or while scans
- * yield. */
+/* The factors by which a step's duration is charged: while the node serves requests, for
+ * verification, and while scans yield to waiting requests or a slow disk. */
 #define USED_FACTOR   2u
 #define VERIFY_FACTOR 4u
 #define YIELD_FACTOR  8u
@@ -17,7 +17,7 @@
 /* Scans yield to a disk that has kept a request waiting this long. */
 #define DISK_BEHIND_NS (100 * KVI_MS_NS)
 #define PAUSE_MAX_NS   (10 * KVI_SECOND_NS)
-/* A step this long has met a hanging disk or a suspend. Its time is no measure of its cost. */
+/* A step this long was delayed by a hanging disk or a suspend, so its pause is HUNG_PAUSE_NS. */
 #define HUNG_NS        (4 * KVI_SECOND_NS)
 #define HUNG_PAUSE_NS  (2 * KVI_SECOND_NS)
 

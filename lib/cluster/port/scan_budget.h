@@ -4,16 +4,16 @@
  * for each step with time, and no step begins until the earlier ones are paid for.
  *
  * 1. A step costs at least the time of its bytes at the rate of its kind.
- * 2. It also costs a multiple of the time that it took, so the budget adapts to a slow or busy
- *    disk. Scans may take all the time of an idle node, half of it beside requests, and an eighth
- *    while requests wait (background.h, 3) or the disk is behind. The disk is also behind if the
- *    engine throttles writers, or a step takes half a second beside requests. Verification gets at
- *    most a quarter. The pause for the time of one step is at most ten seconds.
+ * 2. A step also costs a multiple of its duration, so the budget adapts to a slow or busy disk.
+ *    Scans may use all the time of an idle node, and half while it serves requests. They get an
+ *    eighth while requests wait (background.h, 3), the disk is slow, or the engine throttles
+ *    writers, and after a step of half a second beside requests. Verification gets at most a
+ *    quarter. The duration of one step causes a pause of at most ten seconds.
  * 3. Steps are ordinary jobs of the executor. They wait behind the jobs of requests and flushes,
- *    and take turns with compactions. That wait counts as time that they took.
+ *    and take turns with compactions. That wait counts towards their duration.
  * 4. Verification waits for the other scans, but they do not wait for it. It slows to an eighth
  *    while requests wait, trees are rebuilt or replicas are repaired.
- * 5. No scan starves, because all that wait for the same time begin together.
+ * 5. No scan starves, because all scans that wait for the budget resume together.
  *
  * The budget changes only when a step ends, so the `due_ns` of a timer may ask it. Thread: the
  * node's owner.

@@ -3,8 +3,8 @@
  * lib/cluster/IDENTITY.md says what leads to each status.
  *
  * Modules ask what the status allows, with kvi_status_allows(). Only the module that ends a status
- * compares it with a name. A probation (identity/probation.h) is independent of the status: it
- * decides which nodes are peers, not what this node does with them.
+ * tests for that particular status. A probation (identity/probation.h) is independent of the
+ * status: it decides which nodes are peers, not what this node does with them.
  */
 #ifndef KVI_PORT_STATUS_H
 #define KVI_PORT_STATUS_H
@@ -23,8 +23,7 @@ enum kvi_status {
     KVI_STATUS_DUPLICATE /* its directory is a copy, so it must not speak for that node id */
 };
 
-/** The bits for what a status allows. In every status, a node tells others which cluster it is
- *  in. */
+/** The bits for what a status allows. Every status allows a node to tell others its cluster. */
 enum {
     /* Without either of the next two bits, the application's requests fail with kvi_local.why. */
     KVI_STARTS_REQUESTS = 1u << 0, /* requests start, then wait for kvi_cluster_serves() */

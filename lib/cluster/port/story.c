@@ -39,8 +39,8 @@ static const char *escape(kvi_slice from, const char *also, char *out, size_t si
     return out;
 }
 
-/* Adds the field of a key or a keyspace's name, and that of its length if it is cut. Returns the
- * next field. */
+/* Adds a log field for a key or a keyspace's name, and one for its length if it is truncated.
+ * Returns the next free field. */
 static kvi_log_field *add_name(kvi_log_field *next, const char *field, const char *length_field,
                                kvi_slice name, char text[NAME_SIZE])
 {

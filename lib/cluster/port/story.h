@@ -7,7 +7,7 @@
  * 1. Without the flag a line costs one test. Its arguments are not evaluated, and nothing is
  *    called.
  * 2. A line changes nothing: it allocates no memory, and leaves the thread's error detail alone.
- *    Its arguments must have no effects either. kvi_cluster.reachable has one.
+ *    Its arguments must have no effects either. Note that kvi_cluster.reachable has a side effect.
  * 3. `id` is that of a job. A replica uses the id in the message, so no message carries anything
  *    for the story. When a request goes on under another id, a line has both, as `id` and `link`.
  * 4. A key, or the name of a keyspace, is cut after KVI_STORY_KEY_MAX bytes. In every field, bytes

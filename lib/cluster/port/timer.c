@@ -30,8 +30,8 @@ uint64_t kvi_timers_due(const kvi_timers *t)
     return first;
 }
 
-/* If this fails, a client's request has changed the time of a timer without a call of
- * kvi_timers_invalidate(). It runs in the builds that also check the order of locks. */
+/* The assertion fails if a client's request has changed the time of a timer without calling
+ * kvi_timers_invalidate(). It is enabled in the builds that also check the order of locks. */
 void kvi_timers_check(const kvi_timers *t)
 {
 #ifdef KVI_CHECK_LOCKS

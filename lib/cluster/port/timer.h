@@ -2,9 +2,9 @@
  * Timers: how a module gets called when time has passed.
  *
  * A module defines a constant kvi_timer, and its owner adds that to a set. The module does not arm
- * its timer. It computes the time from its state, so no change of state can leave an old time
- * behind. The jobs of one module, of which there may be thousands, are ordered by a heap
- * (base/heap.h), and the module's time is that of the first one.
+ * its timer. It computes the time from its state, so that time is never stale. The jobs of one
+ * module, of which there may be thousands, are ordered by a heap (base/heap.h), and the module's
+ * time is that of the first one.
  *
  * 1. The timers of a set run in the order in which they were added.
  * 2. A timer runs only when its own time has come, so `run` need not check that. The exception is
@@ -15,9 +15,9 @@
  *    post and storage request that is not part of a client's request. A module calls
  *    kvi_timers_invalidate() itself only if a client's request changes its time. The builds of the
  *    tests assert that the remembered result is right, after each phase that may change a time.
- * 5. A timer that invalidates while it is asked makes the result short-lived: the set remembers it
- *    only until kvi_timers_expire(). The node calls that when it has read the clock or done any
- *    work. So the host application may ask for the deadline often, and the timers are asked once.
+ * 5. If a `due_ns` function calls kvi_timers_invalidate(), the result is cached only until
+ *    kvi_timers_expire(). The node calls that when it has read the clock or done any work. So
+ *    repeated requests of the application for the deadline ask the timers only once.
  *
  * Times are monotonic, in nanoseconds; UINT64_MAX: never. Thread: the node's owner.
  */
@@ -72,7 +72,7 @@ uint64_t kvi_timers_next(kvi_timers *t);
 /** Asserts, in test builds only, that the time which kvi_timers_next() has cached is right. */
 void kvi_timers_check(const kvi_timers *t);
 
-/** Runs each timer that is due or that follows, once. Returns true if any has run. */
+/** Runs once each timer that is due or has `follows` set. Returns true if any has run. */
 bool kvi_timers_run(kvi_timers *t);
 
 /** Notes that the time of some timer may have changed. */
