@@ -6,8 +6,8 @@
 #include "cluster/remote/remote.h"
 #include "system/base/bytes.h"
 
-/* A repair ends 1 / REPAIR_MARGIN_PART of the caller's time early, so that its report arrives in
- * time. */
+/* A repair's timeout is shorter than the caller's by 1 / REPAIR_MARGIN_PART, so that the report
+ * arrives in time. */
 #define REPAIR_MARGIN_PART 8u
 
 /** A task that this node has been asked for. */
@@ -95,7 +95,6 @@ static kvi_slice encode_stats(figures *f)
                   f->encoded);
 }
 
-/** Sends the report, or returns an error. */
 static int answer_inquiry(kvi_remote *r, uint64_t from, const kvi_wire_call *call)
 {
     bool is_status = call->what == KVI_WIRE_CALL_STATUS;
@@ -123,7 +122,7 @@ static void probe_ended(kvi_disk_probe *probe)
 {
     kvi_remote *r = KVI_CONTAINER_OF(probe, kvi_remote, probe);
 
-    /* An answer to this node itself may start the next probe, which then ends the loop. */
+    /* An answer to this node itself may start a new probe. The other inquiries then wait for it. */
     while (r->waiting_count > 0 && !probe->running) {
         const struct kvi_remote_inquiry asked = r->waiting[--r->waiting_count];
         const kvi_wire_call call = {.id = asked.id, .what = KVI_WIRE_CALL_STATUS};
@@ -134,9 +133,9 @@ static void probe_ended(kvi_disk_probe *probe)
     }
 }
 
-/** Returns true if the answer to the inquiry is deferred until a disk probe ends. The caller
- *  repeats the inquiry meanwhile, with pauses that grow like the age of the probe. The answer is
- *  deferred only if the caller's timeout allows for another repetition. */
+/** Returns true if the answer to the inquiry is deferred until a disk probe ends. The answer is
+ *  deferred only if the caller has time to repeat the inquiry. The caller's next pause is estimated
+ *  from the age of the probe. */
 static bool awaits_probe(kvi_remote *r, uint64_t from, const kvi_wire_call *call)
 {
     uint64_t pause_ns;
@@ -203,8 +202,7 @@ int kvi_remote_check_name(kvi_slice name)
                          KVI_WIRE_CALL_NAME_MAX);
 }
 
-/** Sets the path of a checkpoint, directly below the directory that the application has
- *  configured. */
+/** Sets the path of a checkpoint, directly below kv_options.checkpoint_dir. */
 static int set_path(const kvi_remote *r, kvi_slice name, kvi_task *task)
 {
     int err = kvi_remote_check_name(name);
@@ -256,7 +254,7 @@ static record *find_record(kvi_remote_tasks *all, uint64_t from, uint64_t id)
     return NULL;
 }
 
-/** Replaces the oldest record, unless its task is running. */
+/** Replaces the oldest record whose task is not running. */
 static record *add_record(kvi_remote_tasks *all, uint64_t from, uint64_t id)
 {
     record *asked;
@@ -269,7 +267,6 @@ static record *add_record(kvi_remote_tasks *all, uint64_t from, uint64_t id)
     return asked;
 }
 
-/** Sends a report, or returns an error. */
 static int answer_task(kvi_remote *r, uint64_t from, const kvi_wire_call *call)
 {
     record *asked;

@@ -2,13 +2,13 @@
  * The status of this node, from which kv_cluster_health() judges the cluster.
  *
  * 1. The disk *hangs* if it has kept a request waiting for KVI_DISK_HANGS_NS. An idle node would
- *    not notice that. So a status is preceded by a *probe*, a job that syncs the store's directory
- *    and measures the free space. It skips the sync within KVI_STATUS_PROBE_NS of another one. A
- *    status that cannot wait for its probe has the engine's last measurement.
+ *    not notice that. So each status first runs a *probe*, a job that syncs the store's directory
+ *    and measures the free space. The probe skips its sync within KVI_STATUS_PROBE_NS of another
+ *    sync. A status that cannot wait for its probe reports the engine's last measurement.
  * 2. A member is *unreached* if gossip suspects it, has declared it dead, or has found that the
  *    link to it is broken.
- * 3. The hints for a member are *stuck* if it has been alive for KVI_STATUS_STUCK_NS, and none was
- *    delivered in that time.
+ * 3. The hints for a member are *stuck* if the member has been alive for KVI_STATUS_STUCK_NS, and
+ *    no hint was delivered in that time.
  *
  * The node's owner thread.
  */
