@@ -2,11 +2,11 @@
  * The rule of ownership: which partitions move when a member joins, leaves or changes its weight.
  *
  * First, the number of partitions that each member gives or gets is determined, by load relative to
- * weight. Then the partitions are chosen by strain. A partition strains under an owner if that
- * owner, or another one in its zone, has a partition less than `spread` away; the nearer, the more.
- * If nothing strains, any `spread` consecutive partitions have different owners, so the number of
- * replicas on each member is the number of its own partitions times n (kv_policy.n). Zones leave
- * some unevenness, which balance.c reduces.
+ * weight. Then the partitions are chosen by strain: a penalty for a partition whose owner, or its
+ * owner's zone, has another one fewer than `spread` places away. The nearer, the higher the strain.
+ * With no strain, any `spread` consecutive partitions have different owners, so each member holds n
+ * replicas (kv_policy.n) for each partition that it owns. Zones leave some imbalance, which
+ * balance.c reduces.
  *
  * 1. Only as many partitions move as must: the share of a new member, or the partitions of a
  *    leaving one.
@@ -32,7 +32,7 @@
  * partitions of the owner's zone together. */
 #define OWN_STRAIN 128
 
-/* The number of others with which a strained partition tries to trade owners. */
+/* The most partitions with which a strained partition tries to swap owners. */
 #define TRADES_MAX 512u
 
 typedef struct plan {
@@ -155,7 +155,7 @@ static bool same_zone(const kvi_ring *ring, uint32_t partition, uint16_t member)
     return owner != KVI_RING_NO_OWNER && ring->zone_of[owner] == ring->zone_of[member];
 }
 
-/* Returns how much a partition strains, or would strain, under member. */
+/* Returns the penalty if member owns place `at`, for nearby places of that member or its zone. */
 static int strain(const plan *p, uint32_t at, uint16_t member)
 {
     int sum = kvi_ring_proximity(p->ring, p->spread, at, member) * OWN_STRAIN;
@@ -169,8 +169,8 @@ static int strain(const plan *p, uint32_t at, uint16_t member)
 /* --- choosing partitions --------------------------------------------------------------------- */
 
 /* Moves `count` partitions to taker, from each member as many as it gives, starting with those that
- * relieve most strain. A move can only increase the strain of other partitions, so one pass for
- * each level is enough. */
+ * relieve most strain. A move can only add strain to other partitions, so one pass for each value
+ * of `level` is enough. */
 static void take(plan *p, uint16_t taker, uint32_t count)
 {
     uint16_t *owners = p->ring->owners;
@@ -241,8 +241,7 @@ static void orphan(plan *p, uint16_t giver, uint32_t count)
     }
 }
 
-/* Returns the member under which the partition strains least, of those that still get
- * partitions. */
+/* Of the members that have yet to get partitions, returns the one with least strain at `at`. */
 static uint16_t best_taker(const plan *p, uint32_t at)
 {
     uint16_t best = KVI_RING_NO_OWNER;

@@ -1,7 +1,8 @@
 /*
- * Evens out the replica loads in a ring with several zones. Partitions that have moved trade owners
- * with others as long as that reduces the sum of load squared over weight. Without zones, the
- * spacing of partitions is enough (assign.c).
+ * Evens out the members' numbers of replicas in a ring with several zones, by local search. A trade
+ * swaps the owners of a moved partition and another one, and is kept if it lowers the cost,
+ * sum(replicas^2 / weight). With one zone, assign.c evens out the replicas by itself, because it
+ * keeps the partitions of each owner apart.
  *
  * 1. Each member owns as many partitions as before, and no more partitions have moved than before.
  * 2. A trade does not bring partitions of the same owner nearer to each other.
@@ -10,7 +11,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* The most places that a walk for n zones visits. That is enough unless a zone is rare. */
+/* A walk visits at most max(WALK_MIN, WALK_FACTOR * n) places: enough unless a zone is rare. */
 #define WALK_MIN    12u
 #define WALK_FACTOR 4u /* places for each of the n zones */
 
@@ -27,7 +28,7 @@
 typedef struct evening {
     kvi_ring *ring;
     uint32_t mask;      /* Q - 1 */
-    unsigned spread, n; /* spacing of partitions; zones that a walk should reach */
+    unsigned spread, n; /* wanted gap between an owner's partitions; zones for a walk to reach */
     uint32_t walk_max;  /* most places that a walk visits */
     int64_t cost;       /* total cost of the counted walks, up to a constant */
     int64_t *load;      /* for each member: walks in which it is a primary */
@@ -59,8 +60,8 @@ static uint32_t count_walk(evening *e, uint32_t from, int sign)
     return i;
 }
 
-/* Calls count_walk() for all walks that pass `at`. If a walk from further back ends before `at`, so
- * do all walks from even further back. */
+/* Calls count_walk() for all walks that pass `at`. It steps backwards from `at`, and stops at the
+ * first walk that ends before `at`, because all earlier walks do so too. */
 static void count_walks_by(evening *e, uint32_t at, int sign)
 {
     for (uint32_t i = 0; i < e->walk_max; i++)

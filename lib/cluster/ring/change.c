@@ -248,7 +248,7 @@ int kvi_ring_join(const kvi_ring *ring, const kvi_ring_member *member, kvi_ring 
     return kvi_ring_continue_plan(ring, err, made, target, out);
 }
 
-/* Refuses to take the weight from the last member that has any. Lost and missed members do not
+/* Refuses to leave the ring without a member that has weight. Lost and missed members do not
  * count. */
 static int check_last(const kvi_ring *ring, const kvi_ring_member *member)
 {
@@ -353,7 +353,7 @@ int kvi_ring_rezone(const kvi_ring *ring, uint64_t node_id, const char *zone, kv
     return err ? err : finish(made, KV_OK, out);
 }
 
-/* Finds two members, the first with weight and the second without. */
+/* Finds the indexes of the member to replace, which must have weight, and of the newcomer. */
 static int find_pair(const kvi_ring *ring, uint64_t node_id, uint64_t newcomer, uint32_t *from,
                      uint32_t *to)
 {

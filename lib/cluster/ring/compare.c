@@ -1,13 +1,12 @@
 /*
- * Compares two documents: which replicas has one that the other does not have? See ring.h for the
- * contract.
+ * Compares two documents to find the replicas that must move. See ring.h for the contract.
  */
 #include <string.h>
 
 #include "cluster/ring/ring_impl.h"
 #include "system/base/error.h"
 
-#define MOVES_FIRST 64u /* initial capacity, doubled when it is full */
+#define MOVES_FIRST 64u
 
 typedef struct moves {
     const kvi_mem *mem;
@@ -51,7 +50,7 @@ static int add(moves *m, uint64_t from, uint64_t to, uint32_t partitions)
     return KV_OK;
 }
 
-/* Writes the nodes that are not among the others to out. Returns their number. */
+/* Copies to out the nodes that are not in `others`. Returns their number. */
 static unsigned without(const uint64_t *nodes, unsigned count, const uint64_t *others,
                         unsigned other_count, uint64_t out[KVI_RING_N_MAX])
 {
@@ -68,7 +67,7 @@ static unsigned without(const uint64_t *nodes, unsigned count, const uint64_t *o
     return left;
 }
 
-/* Adds the moves of all keyspaces that go from n to new_n replicas; these have the same owners. */
+/* Adds the moves of all keyspaces that go from n to new_n replicas. `spaces` is their number. */
 static int add_partitions(moves *m, const kvi_ring *ring, const kvi_ring *target, unsigned n,
                           unsigned new_n, uint32_t spaces)
 {

@@ -98,7 +98,7 @@ static int get_head(reader *r)
     return KV_OK;
 }
 
-/* Returns the length of a member without its strings. */
+/* Returns the encoded length of a member without its strings. */
 static size_t member_len(const reader *r)
 {
     return KVI_RING_MEMBER_LEN + (r->format > 1 ? KVI_RING_MEMBER_STATE_LEN : 0);

@@ -11,12 +11,12 @@
  *   run       = count, first index of a member in the source, its index in the result
  *   exception = distance from the previous exception (for the first: place + 1), owner
  *
- * OWNERS appends a table of owners. Unless it is an exception, the owner of a place is that of the
- * same place in the source, whose table is repeated if it is shorter. The runs translate the
- * indexes of members; those in no run become 0.
+ * OWNERS appends a table of owners. By default each place has the same owner as in the source,
+ * whose table is repeated if it is shorter; the exceptions override that. The runs map the members'
+ * indexes from the source to the result; an index in no run becomes 0.
  *
- * The result ends with the checksum of the document, which shows that the base was the right one.
- * A delta does not depend on the rule of ownership.
+ * The result ends with the checksum of the document, which shows that the base was the right one. A
+ * delta does not depend on how partitions are assigned to members (assign.c).
  */
 #ifndef KVI_RING_DELTA_FORMAT_H
 #define KVI_RING_DELTA_FORMAT_H

@@ -22,9 +22,9 @@
 #define KVI_RING_NAME_MAX              255u /* bytes of a keyspace's name */
 
 /* Keyspaces with the same placement have the same primaries, in a document and in its target. The
- * placement of a keyspace is its n, or KVI_RING_CHANGING while a plan changes its n, r or w.
- * Without such a plan, KVI_RING_CHANGING has no primaries. A module that has not yet seen the end
- * of the plan may still look it up. */
+ * placement of a keyspace is its n, or KVI_RING_CHANGING while a plan changes its n, r or w. After
+ * such a plan, a module that has not yet seen its end may still look up KVI_RING_CHANGING, and
+ * finds no primaries. */
 #define KVI_RING_CHANGING   (KVI_RING_N_MAX + 1u)
 #define KVI_RING_PLACEMENTS (KVI_RING_CHANGING + 1u) /* size of an array indexed by placement */
 
@@ -44,9 +44,9 @@ typedef struct kvi_ring_member {
     const char *zone, *address;
     uint16_t wanted; /* the weight that it waits to get from a plan; 0: none */
     bool lost;       /* gone for good: other nodes neither wait for it nor accept its messages */
-    /* Replaced by another member while it was away, or a newcomer whose plan was abandoned. Its
-     * disk may have the only copy of a write, so tombstone collection waits for it. Plans do not,
-     * and it has no vote. Never together with `lost`. */
+    /* The member was replaced while it was away, or was joining by a plan that was abandoned. Its
+     * disk may have the only copy of a write, so tombstone collection waits for its return. Plans
+     * do not wait for it, and it has no vote. Never set together with `lost`. */
     bool missed;
 } kvi_ring_member;
 
@@ -100,14 +100,14 @@ struct kvi_ring {
     /* Maps the low bits of a node id to the index into `members` to try before a search. */
     uint8_t guesses[KVI_RING_GUESSES];
 
-    /* The index: for each place the first `near` owners met clockwise, and the first `zoned` owners
-     * of different zones. `zoned` is 0 if there is only one zone, and `near` is 0 in a large ring
-     * (lookup.c). */
+    /* The lookup index. For each place, near_list has the first `near` distinct owners clockwise,
+     * and zoned_list the first `zoned` owners in distinct zones. `zoned` is 0 if there is only one
+     * zone, and `near` is 0 in a large ring (lookup.c). */
     unsigned near, zoned;
     uint16_t *near_list, *zoned_list;
 
     kvi_ring *target; /* the future document of the plan in progress, or NULL */
-    bool turned;      /* reads use the target, which is not NULL */
+    bool turned;      /* reads have cut over to the target; implies that there is one */
 };
 
 #endif

@@ -7,7 +7,8 @@
  * members allow, so that the failure of one zone should leave a majority.
  *
  * kvi_ring_elect() only adds and drops voters. Its result must be the same in all releases, because
- * nodes make some documents without a vote (force_new.c). So swapping voters is a separate step.
+ * nodes compute some documents independently, without a vote (force_new.c). Improvements therefore
+ * belong in kvi_ring_swap_voters(), whose result is voted on.
  */
 #include <string.h>
 
@@ -149,8 +150,8 @@ void kvi_ring_elect(kvi_ring *ring)
         head->voter_count = ring->target->head.voter_count;
         return;
     }
-    /* This happens only for the old document of a turned plan, before its target is attached. It
-     * then gets the voters of the target. */
+    /* No member can vote only while the document of a turned plan is being built. It gets the
+     * voters of its target when that is attached. */
     if (able == 0)
         return;
     wanted -= wanted % 2 == 0;

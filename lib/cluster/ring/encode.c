@@ -66,7 +66,6 @@ static size_t encoded_len(const kvi_ring *ring)
            KVI_RING_CHECKSUM_LEN;
 }
 
-/* Appends the bytes of a string. Its length was written earlier. */
 static uint8_t *put_text(uint8_t *p, kvi_slice text)
 {
     memcpy(p, text.data, text.len);

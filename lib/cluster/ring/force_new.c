@@ -1,6 +1,6 @@
 /*
- * Makes rings that continue as another cluster: without a majority of the voters, or as a copy
- * (ring.h). The result follows from the arguments alone.
+ * Makes the first document of a cluster that splits off from another: after most voters are lost,
+ * or from copied directories (ring.h). The result follows from the arguments alone.
  */
 #include <string.h>
 
@@ -74,8 +74,8 @@ static int mark(const kvi_ring *ring, const uint64_t *lost, uint32_t count, kvi_
     return KV_OK;
 }
 
-/* Does what take_out() does, in place of a plan whose new owners are all lost. The old owners have
- * acknowledged every write, also after the plan has turned. */
+/* Replaces a plan whose new owners are all lost by one that removes the lost members. This is safe
+ * even after the turn, because writes still need a quorum of the old owners. */
 static int replace_plan(const kvi_ring *ring, const uint64_t *lost, uint32_t count, uint64_t plan,
                         kvi_ring **out)
 {

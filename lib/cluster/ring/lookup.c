@@ -6,9 +6,8 @@
  * backwards: the list of a place is its owner, followed by the others in the list of the next
  * place.
  *
- * A ring with more than INDEXED_MAX owners has no list of the first kind, which would take 32 bytes
- * for each partition. Nearly each of its places has another owner than those before it, so a walk
- * over the owners is as short.
+ * A ring with more than INDEXED_MAX owners has no `near` lists, which would take 32 bytes for each
+ * partition. Neighbouring places there rarely share an owner, so scanning the owners is as fast.
  */
 #include <string.h>
 
@@ -103,7 +102,7 @@ static bool alike(const kvi_ring *ring, uint16_t a, uint16_t b, bool by_zone)
     return a == b || (by_zone && ring->zone_of[a] == ring->zone_of[b]);
 }
 
-/* Sets list to `first`, followed by the members in `next` that do not count as the same. Both lists
+/* Sets list to `first`, followed by the members of `next` that are not alike() to it. Both lists
  * have `size` entries. */
 static void prepend(const kvi_ring *ring, bool by_zone, uint16_t first, const uint16_t *next,
                     uint16_t *list, unsigned size)
@@ -116,7 +115,7 @@ static void prepend(const kvi_ring *ring, bool by_zone, uint16_t first, const ui
             list[n++] = next[i];
 }
 
-/* Finds the first `size` members met clockwise from partition 0 that do not count as the same. */
+/* Finds the first `size` owners clockwise from place 0, of which no two are alike(). */
 static void first_list(const kvi_ring *ring, bool by_zone, uint16_t *list, unsigned size)
 {
     unsigned count = 0;

@@ -1,11 +1,11 @@
 /*
- * Plans and lost members. A plan gives keys to a lost member if it makes that member their owner in
- * place of one that is not lost, or leaves them only lost owners. No such plan begins.
+ * Plans and lost members. A plan "gives keys to a lost member" if it moves them from a live owner
+ * to a lost one, or if all their new owners are lost. Such a plan is refused.
  *
- * 1. A loss aborts a plan that has not turned if the member is a newcomer, or if the plan now gives
- *    keys to a lost member. Any other plan goes on without the member.
- * 2. The plan also goes on if a new owner may have the only copy of a write, because a majority of
- *    the key's old owners is lost.
+ * 1. Declaring a member lost aborts a plan that has not turned, if the member is joining by that
+ *    plan, or if the plan now gives keys to a lost member. Other plans go on without the member.
+ * 2. As an exception, the plan goes on if a majority of some key's old owners is lost, because a
+ *    new owner may then have the only copy of a write.
  * 3. One document has both the loss and the abort, so the plan cannot turn in between. It is an
  *    ordinary document, which members of any version follow.
  * 4. Other members that waited for their weight get it by a new plan.
@@ -23,9 +23,9 @@ uint64_t kvi_ring_find_lost_owner(const kvi_ring *ring);
 /** Refuses a plan that gives keys to a lost member: KV_EINVAL. target may be NULL. */
 int kvi_ring_check_receivers(const kvi_ring *ring, const kvi_ring *target) KVI_NODISCARD;
 
-/** Replaces *ring, which has a plan and is not in force yet, by a document of the same epoch. The
- *  new plan has not turned, and also removes the lost members with weight. After KV_ENOMEM, *ring
- *  is NULL. */
+/** Extends the plan of *ring so that it also removes the lost members with weight. *ring must not
+ *  be adopted yet; it is replaced by a document of the same epoch whose plan has not turned. After
+ *  KV_ENOMEM, *ring is NULL. */
 int kvi_ring_remove_lost(kvi_ring **ring) KVI_NODISCARD;
 
 /** Returns true if the loss of this node aborts a plan. */

@@ -170,7 +170,7 @@ int kvi_ring_begin(const kvi_ring *ring, const kvi_ring *target, const uint64_t 
     return kvi_ring_continue_plan(ring, err, made, copy, out);
 }
 
-/* Makes the next document of a plan, in which the new owners are in use, or the old ones. */
+/* Makes the next document of a plan. Reads use the new owners if `turned`, otherwise the old. */
 static int set_turned(const kvi_ring *ring, bool turned, kvi_ring **out)
 {
     kvi_ring *made;
@@ -206,9 +206,8 @@ int kvi_ring_commit(const kvi_ring *ring, kvi_ring **out)
     return kvi_ring_copy(ring->target, ring->head.epoch + 1, out);
 }
 
-/* Adjusts a member when its plan is aborted. If the plan would have given it a weight, it waits for
- * that no longer; otherwise the plan would start again by itself. If the plan would have replaced
- * it, it keeps its place, and is no longer missed. */
+/* Adjusts a member when a plan is aborted. A member that was to get a weight stops waiting, or the
+ * plan would start again by itself. One that was to be replaced is no longer missed. */
 static void stop_waiting(kvi_ring_member *member, const void *user)
 {
     const kvi_ring_member *planned = kvi_ring_member_of(user, member->node_id);

@@ -13,7 +13,7 @@
     "pass the stored policy; mode and conflict are fixed, so to change them, copy " \
     "the keys to a new keyspace"
 #define ADVICE_OF_PLAN "pass the stored policy or NULL; kv_ring_plan() changes it"
-#define FRAME_BYTES    48u /* of a detail, beside the name, the differences and the advice */
+#define FRAME_BYTES    48u /* fixed text of an error detail, without name, differences, advice */
 
 _Static_assert(sizeof(kvi_ring_differences) + sizeof ADVICE_OF_KIND + FRAME_BYTES +
                        sizeof "\"\"..." <

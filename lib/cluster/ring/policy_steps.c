@@ -11,8 +11,8 @@
 #include "system/base/key_text.h"
 
 /* Refuses a quorum that exceeds the number of members with data, because requests would fail at
- * once. Also refuses while a lost member has weight: it could become the only primary of keys that
- * have other replicas now. */
+ * once. Also refuses while a lost member has weight: with a lower n, that member could become the
+ * only primary of keys that have other replicas now. */
 static int check_members(const kvi_ring *ring, const kvi_ring_policy *policy)
 {
     const uint8_t quorums[] = {policy->r, policy->w};

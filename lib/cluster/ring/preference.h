@@ -3,14 +3,14 @@
  *
  * A ring that was never split has few members, and any of them may keep a write for its primaries.
  * In a ring that was split, only the KVI_PREFERENCE_MAX nodes of the partition's preference list
- * may. So a deletion needs no confirmation of the other members (tombstones/holders.h).
+ * may. Tombstone collection then need not wait for the other members (tombstones/holders.h).
  *
  * 1. The list is the same for all keyspaces. For every n it begins with the n primaries; the other
  *    nodes are the fallback replicas.
  * 2. In a serving ring the nodes of a bounded list change only by a plan with all its stages
  *    (kvi_ring_plan()). A split changes no list.
- * 3. A ring whose lists are bounded stays so. No version that stores keys elsewhere can read its
- *    document, so such a node can neither be a member nor open a member's directory.
+ * 3. A ring whose lists are bounded stays so. Releases that store keys outside the lists cannot
+ *    decode its document, so they can neither join it nor open a member's directory.
  *
  * Pure: any thread.
  */
@@ -57,8 +57,8 @@ static inline bool kvi_preference_names(const kvi_ring *ring, uint32_t partition
     return kvi_preference_has(&list, node);
 }
 
-/** Returns true if a node may be sent keys of a partition: the lists are not bounded, or that of
- *  the ring or of its target names the node. */
+/** Returns true if a node may be sent keys of a partition: always in a ring that was never split,
+ *  otherwise only if the node is in the preference list of the ring or of its target. */
 static inline bool kvi_preference_admits(const kvi_ring *ring, uint32_t partition, uint64_t node)
 {
     const kvi_ring *target = kvi_ring_target(ring);

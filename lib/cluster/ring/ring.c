@@ -15,7 +15,6 @@
 
 /* --- creating and releasing ------------------------------------------------------------------ */
 
-/* Offsets of the parts in the block. */
 typedef struct layout {
     size_t members, spaces, zone_of, owners, strings, total;
 } layout;

@@ -19,12 +19,12 @@
  *
  * Strings contain no 0 byte. A member has weight if and only if it owns a partition. Each document
  * has exactly one encoding: in the lowest format that can represent it, so that an older library
- * can read every document that it can understand. Format 3 is used only while a member is missed,
- * format 4 only if there is a strong keyspace, which an older library would serve as an AP one, and
- * format 5 only if the partitions were split. Then the upper bits of the number of bits say how
- * often, and the owners are in the order of the places (kvi_ring_place()). Format 6 is used only if
- * the policy of a keyspace was changed, here or in the target. The top bit of the mode marks it.
- * Every later format will begin with magic and format and end with the checksum.
+ * can read every document that it can understand. Format 3 is needed while a member is missed.
+ * Format 4 is needed for a strong keyspace, which an older library would serve as an AP one. Format
+ * 5 is needed after a split: the upper bits of the `bits` byte count the splits, and the owners are
+ * ordered by place (kvi_ring_place()). Format 6 is needed once a policy has changed, here or in the
+ * target: the top bit of the keyspace's mode is then set. Every later format will begin with magic
+ * and format and end with the checksum.
  */
 #ifndef KVI_RING_RING_FORMAT_H
 #define KVI_RING_RING_FORMAT_H
@@ -67,7 +67,7 @@ enum { KVI_RING_STATE_LOST = 1, KVI_RING_STATE_MISSED = 2 };
 /* The greatest epoch, far below the number at which adding one would wrap around. */
 #define KVI_RING_EPOCH_MAX (UINT64_MAX / 2)
 
-/** Returns the number of bytes of an owner. */
+/** Returns the bytes of one entry in the table of owners. */
 static inline size_t kvi_ring_owner_len(uint32_t member_count)
 {
     return member_count <= 256 ? 1 : 2;

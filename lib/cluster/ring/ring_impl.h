@@ -24,8 +24,8 @@ typedef struct kvi_ring_tables {
 int kvi_ring_make(const kvi_mem *mem, const kvi_ring_head *head, const kvi_ring_tables *tables,
                   kvi_ring **out) KVI_NODISCARD;
 
-/* Building blocks of the changes (change.c). The documents that they make have no target, except by
- * kvi_ring_continue_plan(). */
+/* Building blocks of the changes (change.c). Of these, only kvi_ring_continue_plan() attaches a
+ * target to the new document. */
 
 static inline kvi_ring_tables kvi_ring_tables_of(const kvi_ring *ring)
 {
@@ -94,9 +94,9 @@ const char *kvi_ring_member_fault(const kvi_ring_member *member);
 const char *kvi_ring_policy_fault(const kvi_ring_policy *policy);
 int kvi_ring_check_policy(const kvi_ring_policy *policy) KVI_NODISCARD;
 
-/** Returns the place of a partition on the ring. The halves of a split partition are as far apart
- *  as the ring had partitions, so the new ring is the old one twice: each walk meets the same nodes
- *  in the same order. */
+/** Returns the place of a partition: its position in the clockwise order. A split appends a copy of
+ *  the table of owners, and puts one half of each partition in each copy. So a walk from either
+ *  half meets the same nodes in the same order as before. */
 static inline uint32_t kvi_ring_place(const kvi_ring *ring, uint32_t partition)
 {
     unsigned splits = ring->head.splits, created = ring->head.bits - splits;
@@ -140,8 +140,8 @@ static inline uint32_t kvi_ring_visit(kvi_ring_order order, uint32_t mask, uint3
  *  The nearer they are, the higher it is; 0: there are none. */
 int kvi_ring_proximity(const kvi_ring *ring, unsigned spread, uint32_t at, uint16_t member);
 
-/** Lets moved partitions trade owners, so that the members hold more even numbers of replicas for n
- *  = spread. `before` has the owners before the change, with KVI_RING_NO_OWNER for one that has
+/** Swaps the owners of moved partitions to even out the members' numbers of replicas, assuming n =
+ *  spread. `before` has the owners before the change, with KVI_RING_NO_OWNER for one that has
  *  left. */
 int kvi_ring_balance_replicas(kvi_ring *ring, unsigned spread, const uint16_t *before,
                               kvi_ring_order order) KVI_NODISCARD;

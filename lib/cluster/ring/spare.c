@@ -1,6 +1,7 @@
 /*
  * Makes the target of a sparing join; see the header for the contract. The newcomers first take
- * partitions that are far enough apart. Then they give back those by which an old member gains.
+ * partitions that are far enough apart. Then they give back each partition whose move would add a
+ * replica to an existing member.
  *
  * The ring and the target of a join have the same members, so their indexes are the same.
  */
@@ -128,9 +129,8 @@ static void take_from_pool(const kvi_ring *ring, kvi_ring *made, uint32_t *load,
 
 /* --- giving partitions back ------------------------------------------------------------------- */
 
-/* Finds each partition of which `tried` makes an old member a new primary. For each, gives the
- * first reassigned place clockwise from it back to its old owner, in `made`. Returns false if there
- * is no such partition. */
+/* Finds the partitions for which an existing member becomes a primary in `tried`. For each one,
+ * undoes in `made` the nearest move clockwise. Returns false if there is no such partition. */
 static bool give_back(const kvi_ring *ring, const kvi_ring *tried, kvi_ring *made, uint32_t *load)
 {
     bool any = false;

@@ -1,11 +1,11 @@
 /*
- * Joins that spare the old members. By the rule of ownership (assign.c), a join may make an old
- * member a primary of further partitions, above all if there are zones. That member must store them
- * before it may delete others. If its disk is full, the join would never end.
+ * Sparing joins, which add no data to existing members. An ordinary join (assign.c) may make an
+ * existing member a primary of more partitions, especially with zones. That member must store the
+ * new partitions before it may delete others, so with a full disk the join would never end.
  *
  * 1. A sparing join gives replicas only to the newcomers.
- * 2. A newcomer takes partitions from the members of its own zone, or from all if it is the first
- *    one there. So it may own fewer partitions than its share of the whole ring.
+ * 2. A newcomer takes partitions from the members of its own zone, or from all members if its zone
+ *    is new. It may therefore own fewer partitions than its share of the whole ring.
  * 3. The result is an ordinary document, which members of any version follow.
  *
  * Pure: any thread.
