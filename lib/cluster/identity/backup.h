@@ -1,15 +1,15 @@
 /*
  * What a store records when it is opened from a backup, with KV_RESTORED or KV_NEW_CLUSTER.
  *
- * 1. If it is opened at another address than its ring document names, it records the address of the
- *    document. The node is on probation as long as the document has that address (probation.h),
- *    also after a restart without the flag.
+ * 1. If the store is opened at another address than its ring document has for it, it records the
+ *    old address. The node is on probation as long as the document has the old address
+ *    (probation.h), also after a restart without the flag.
  * 2. With KV_NEW_CLUSTER the document gets another UUID before the node sends anything. That UUID
  *    depends only on the old one. So the backups of one cluster form one new cluster, whenever they
  *    were made, and the old cluster refuses all their messages.
- * 3. The store also records in which directory and at which address it has done that. So opening it
- *    again with KV_NEW_CLUSTER does not change the UUID a second time, which would separate the
- *    node from the others.
+ * 3. The store also records the directory and the address at which it changed the UUID. A second
+ *    open there with KV_NEW_CLUSTER keeps the UUID, because another change would separate the node
+ *    from the other backups.
  *
  * Called while a store is opened. May wait for the disk.
  */

@@ -144,7 +144,7 @@ static bool ask_senior(kvi_copied_audit *s)
     return false;
 }
 
-/* Asks a node of a partition's list, another one in each round. */
+/* Asks a node of the partition's preference list, a different one in each round. */
 static void ask_listed(kvi_copied_audit *s, uint32_t partition)
 {
     kvi_preference list = kvi_preference_of(s->ring, partition);
@@ -195,8 +195,8 @@ static void compare_generation(kvi_copied_audit *s, uint32_t range, uint64_t gen
                                uint64_t epoch)
 {
     const kvi_ring *ring = s->ring;
-    /* A removed original may have raised its own generation unnoticed, so for its copy any
-     * generation that was raised after the copy's epoch means a missed collection. */
+    /* A removed original may have raised its generation without telling anybody, so comparing is
+     * not enough. Any generation raised after the copy's epoch counts as a missed collection. */
     bool unseen = s->port.removed && epoch > kvi_ring_epoch(s->copied);
     uint64_t first, last;
 

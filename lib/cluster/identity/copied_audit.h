@@ -3,20 +3,20 @@
  * made (copied_data.c). It asks members for their generations. A partition is stale if a member has
  * a higher generation of it than this store.
  *
- * 1. A member answers only if it has adopted a ring document that names the new node. No later
- *    collection can complete without the new node, because it has made no report
- *    (tombstones/holders.h).
+ * 1. A member answers only if it has adopted a ring document that names the new node. From then on
+ *    no collection can complete, because each one needs a report from the new node, which has sent
+ *    none (tombstones/holders.h).
  * 2. If the preference lists are bounded (ring/preference.h), only the nodes of a partition's list
  *    are sure to have its generation. So one of them must answer for each partition.
- * 3. If the lists were not bounded when the copy was made, all members have confirmed the
- *    collections of that time, but later members were not told of them. So a member must answer
- *    that has had data since before the copy was made: a senior member.
+ * 3. If the lists were not bounded when the copy was made, the generations of that time are known
+ *    to all members of that time, but not to members that joined later. So a senior member must
+ *    answer: one that has had data since before the copy was made.
  * 4. A partition that lacks one of these answers counts as stale.
- * 5. A member that was removed or declared lost may have begun generations that no other node has
- *    heard of. The others may then have collected without it, in a generation that is not higher.
- *    So for a copy of such a member, a partition is also stale if its generation was raised in a
- *    later epoch than that of the copy. Members know only an upper bound of that epoch after a
- *    restart, and older versions do not tell it. Then the copy deletes more than it has to.
+ * 5. Comparing generations is not enough if the original was removed or declared lost. It may have
+ *    raised a generation without telling anybody, and the others may later have collected
+ *    tombstones in a generation that is no higher. So a partition is then also stale if a member
+ *    raised its generation in a later epoch than the copy's. Restarted members know only an upper
+ *    bound of that epoch, and older versions do not send it; the copy then deletes too much.
  *
  * All functions run on the node's owner thread.
  */
@@ -27,8 +27,9 @@
 
 #define KVI_COPIED_AUDIT_WINDOW 8u /* nodes of preference lists that are asked at a time */
 
-/* If this bit is set in the range of an answer's item, the item's number is the epoch in which the
- * next item's generation was raised. Older versions know no such range, and skip the item. */
+/* An answer is a list of (range, generation) items. An item with this bit in its range holds an
+ * epoch instead: the one in which the next item's generation was raised. Older versions know no
+ * such range, and skip the item. */
 #define KVI_COPIED_AUDIT_EPOCH (UINT32_C(1) << 31)
 
 typedef struct kvi_copied_audit_port {
@@ -62,7 +63,6 @@ bool kvi_copied_audit_ask(kvi_copied_audit *s);
  *  asked. Returns true if this was the last answer that was missing. */
 bool kvi_copied_audit_take(kvi_copied_audit *s, uint64_t from, kvi_slice list);
 
-/** Returns true if any member has answered. */
 bool kvi_copied_audit_has_answers(const kvi_copied_audit *s);
 
 /** Returns true if the data of a partition must be deleted, by the answers so far. */

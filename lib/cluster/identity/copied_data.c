@@ -4,16 +4,16 @@
  *
  * 1. The node keeps all other data, and sends it to the owners (rebalance/orphans.h), because some
  *    acknowledged writes may exist only in this directory.
- * 2. It must not keep partitions in which tombstones were collected since the copy was made
+ * 2. The node must not keep partitions in which tombstones were collected since the copy was made
  *    (tombstones/gc.h). No other node remembers the keys that were deleted, so this node would
  *    bring them back. It therefore asks members for the tombstone generations of all partitions
  *    (copied_audit.h), and deletes each partition whose generation is lower here. If it becomes an
  *    owner of such a partition, it fetches the data from other nodes.
- * 3. In a keyspace with one replica, this directory may have the only copy that is left. So unless
- *    the original runs (copied_original.c), the node keeps the partitions whose data the original
- *    has not passed on, although they may have deleted keys. If the original was removed, the
- *    cluster has gone on without that data. The node may then neither bring it back nor destroy
- *    it, so it does not join.
+ * 3. In a keyspace with one replica, this directory may have the only copy that is left. Unless the
+ *    original runs (copied_original.c), the node therefore keeps even stale partitions, if the
+ *    original had not handed them over to another owner. If the original was removed, the cluster
+ *    has gone on without that data. Keeping it could bring back deleted keys, and deleting it could
+ *    lose the only copy, so the node does not join.
  * 4. A partition is also deleted if no member that has its generation answers within
  *    KVI_COPIED_DATA_ASK_NS (0.1.0a does not answer).
  * 5. All this happens before the node adopts the ring document, so a crash never leaves a member
@@ -65,9 +65,9 @@ static bool ask(kvi_identity *me, const kvi_ring *ring)
     return now < me->copy.audit_until && kvi_copied_audit_ask(me->copy.audit);
 }
 
-/** Appends to `list` the generations of a partition and of the ranges that it was split from. A
- *  range is listed only with its first partition, and only if its generation is above that of its
- *  parent. */
+/** Appends to `list` the generations of a partition and of the ranges that it was split from. To
+ *  avoid repeats, a range is listed only with its first partition, and only if its generation is
+ *  above that of its parent. */
 static int list_ranges(const kvi_identity *me, uint32_t partition, kvi_buf *list)
 {
     uint64_t token = kvi_ring_first_token(me->cluster->ring, partition), last;
@@ -305,9 +305,9 @@ static bool is_removed(const kvi_identity *me)
     return !former || (former->lost && former->weight == 0);
 }
 
-/** Returns true if the original has given the data of a partition to another owner. The ring does
- *  not show that for a member that was replaced or removed. If such a member has left by a plan,
- *  its own last document does. */
+/** Returns true if the original has given the data of a partition to another owner. The current
+ *  ring cannot tell for an original that was replaced or removed. But if the original left by a
+ *  plan, the copy's own document shows that plan as turned. */
 static bool was_passed_on(const kvi_identity *me, uint32_t partition)
 {
     const kvi_ring *ring = kvi_copied_audit_ring(me->copy.audit);

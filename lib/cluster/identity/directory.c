@@ -104,7 +104,7 @@ static bool was_contradicted(const kvi_directory *o, const directory *here)
     return was_called_a_copy(o, here) || here->gone || o->former != 0;
 }
 
-/* Returns true if the directory is the original, but a salvage has given up some of its files. A
+/* Returns true if the directory is the original, but a salvage has dropped some of its files. A
  * salvage changes the copy number, and keeps the birth mark. */
 static bool is_salvaged(const kvi_directory *o, const directory *here)
 {

@@ -3,22 +3,23 @@
  *
  * 1. The identity in a copy belongs to the original directory, which may have been in use since.
  *    The copy lacks the votes and the acknowledged writes of that time, so its node must not use
- *    that identity. It joins the cluster as a new node, with the data that it may keep
+ *    that identity. It joins the cluster as a new node, after it has deleted its outdated data
  *    (copied_data.c).
  * 2. A directory counts as a copy in these cases. (a) kvi_lsm_copy() is not the recorded number: a
- *    checkpoint has made the directory, or a salvage has given up some of its files. (b) The node
+ *    checkpoint has made the directory, or a salvage has dropped some of its files. (b) The node
  *    has recorded that another one runs with the same identity (duplicate.c). (c) Neither the mark
  *    of the directory, kvi_lsm_birth_mark(), nor the address of the node is the recorded one. This
  *    finds copies that were made in other ways. A new address alone proves nothing, because a node
  *    may return at any address. If the old or the new mark is unknown, this case does not apply.
  *    (d) The member was removed or declared lost, and the others have continued without it.
- * 3. The ring document stays until the new node is in a newer one. The node finds the members by
- *    it, and can until then return to its old identity (KV_RESTORED).
- * 4. The only member of a ring keeps its identity, because it knows no cluster to join. That ends
- *    when another node reports it as a duplicate or as removed, which shows that the cluster has
- *    grown since the copy was made. The original may also be in use, and admit members. So if a
- *    copy is opened at another address, its cluster gets another UUID, and the two clusters never
- *    mix. A copy that its seeds contradict at once gets the old UUID back (membership/startup.c).
+ * 3. The copy keeps its old ring document until it adopts one that lists the new node. Until then
+ *    it finds the members in the old document, and KV_RESTORED can bring back its old identity.
+ * 4. A copy of a ring's only member keeps its identity, because it knows no cluster to join. It
+ *    gets a new one if another node reports it as a duplicate or as removed, which shows that the
+ *    cluster has grown since. The original may still run and admit members, so a copy that is
+ *    opened at another address gets a new cluster UUID, and the two clusters never mix. If its
+ *    seeds show at startup that the old cluster has grown, the copy takes the old UUID back
+ *    (membership/startup.c).
  * 5. A store that is opened without a network, such as a backup that is inspected, keeps its
  *    identity.
  *
@@ -61,8 +62,8 @@ int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory
                         kvi_node_identity *id, kvi_directory *out) KVI_NODISCARD;
 
 /** Encodes the ring document under a new UUID, for a copy whose `needs_new_uuid` is set. The caller
- *  writes it before the record of the directory. After a crash between the two, the next session
- *  repeats both. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
+ *  writes it before the record of the directory. After a crash between the two writes, the next
+ *  session repeats both. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_directory *o, kvi_buf *out)
     KVI_NODISCARD;
 

@@ -24,8 +24,8 @@ static void written(kvi_record_write *w, int err)
                       kvi_log_text("record", "origin"), kvi_log_text("error", kvi_error_name(err)));
 }
 
-/* Stops this node, and records that its directory is a copy. For that it records the complement of
- * the copy number, which the next session finds to differ from the directory's. */
+/* Stops this node, and records that its directory is a copy. It stores the complement of the copy
+ * number, so that the next session finds a mismatch. */
 static void stop_as_duplicate(kvi_identity *me)
 {
     kvi_record_write *w = &me->directory_write;
@@ -36,8 +36,7 @@ static void stop_as_duplicate(kvi_identity *me)
                       ": open the store again, without KV_RESTORED, to join as a new node",
                       me->cluster->self);
     me->local->port->cancel(me->local->user);
-    /* A copy that is still joining keeps `former`, because its ring document names only that
-     * node. */
+    /* A copy that is still joining keeps `former`: its ring document knows it only by that id. */
     me->directory = (kvi_directory){.copy = ~me->copy_number,
                                     .former = me->cluster->ring ? 0 : me->directory.former,
                                     .birth_mark = me->directory.birth_mark};

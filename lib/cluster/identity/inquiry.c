@@ -7,7 +7,7 @@
 
 #include "system/base/hash.h"
 
-/** Returns the id of the inquiries with tag 0. Those of the other tags follow it. None is 0. */
+/** Returns the node and session id for inquiries with tag 0, never 0. Tag t uses this id + t. */
 static uint64_t first_id(const kvi_peers *p)
 {
     return (kvi_mix64(p->header.from_session_id) >> 1) + 1;

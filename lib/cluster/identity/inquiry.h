@@ -1,13 +1,13 @@
 /*
- * Asks a node which members are alive, without speaking as a member.
+ * Asks a node which members are alive, without using this node's id.
  *
  * A copy of a directory must know whether its original is running before it acts in its place. A
  * message under the node id of the original would already disturb the cluster. So the inquiry is
  * the request of a client (clients/client_session.h), under a node id and a session id of its own.
  *
  * 1. An inquiry changes nothing at the receiver, except that it opens a client session.
- * 2. Each inquiry has a tag, which its answer has, too. So the asking node knows which address has
- *    led to the answering one, also if the address is a host name.
+ * 2. Each inquiry has a tag, which the answer echoes. The tag tells the asking node which seed has
+ *    answered, even if the address is a host name.
  * 3. Versions without client sessions do not answer.
  *
  * All functions run on the node's owner thread.

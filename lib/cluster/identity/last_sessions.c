@@ -2,9 +2,9 @@
  * Keeps the last known session of each other member across restarts of this node
  * (membership/membership.h).
  *
- * Each session of a node has a greater incarnation than the one before. So if a
- * member runs with an older image of its disk, the others notice it, even if all of them have
- * restarted since. They tell that member, which then stops (duplicate.c).
+ * Each session of a node has a greater incarnation than the one before. So if a member runs with an
+ * older image of its disk, the others notice it, even if all of them have restarted since. They
+ * tell the outdated member, which then stops (duplicate.c).
  */
 #include "cluster/identity/identity.h"
 #include "system/base/bytes.h"

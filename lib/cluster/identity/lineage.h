@@ -1,23 +1,23 @@
 /*
  * The lineage of a directory: the last sessions that have written to it, and how much of each it
- * holds. A node checks against it the watermarks that other members remember
+ * holds. A node compares its lineage with the watermarks that other members remember of it
  * (identity/watermarks.h).
  *
  * A watermark names a session, and a sequence number of the engine up to which that session has
  * synced its writes.
  *
- * 1. A session enters the lineage before it sends its first watermark. Other sessions never do. So
- *    a backup can be opened any number of times to inspect it, or while no member is reachable,
- *    and still shows its age.
- * 2. The next session that may write notes where the last one has ended, before it writes anything
- *    else. A watermark above that end proves that the directory lacks synced writes. So does one
- *    of a session that is not in the lineage, unless it is so low that its session may have been
- *    dropped from the list.
+ * 1. A session enters the lineage before it sends its first watermark. Sessions that send none
+ *    never enter. So opening a backup to inspect it, or while no member is reachable, does not push
+ *    out the old sessions that reveal its age.
+ * 2. Before a session writes anything else, it records the last sequence number of the previous
+ *    session. A watermark above that end proves that the directory lacks synced writes. A watermark
+ *    of an unlisted session proves the same, unless it is at most `dropped`: that session may have
+ *    been dropped from the list.
  * 3. KV_RESTORED begins a new era, because the operator has accepted the loss. Watermarks of
  *    earlier eras prove nothing.
  * 4. A session without a log loses its last votes on registers if it does not close the store. It
- *    notes that before it votes, and deletes the note with its last write. If the next session
- *    finds the note, it continues like one from a backup (repair/restored.h).
+ *    sets `unlogged` before it votes, and clears it with its last write. If the next session finds
+ *    the flag set, that session continues like one from a backup (repair/restored.h).
  *
  * The record: u8 version, u8 1 if a session without a log has not closed, u64 node id, u64 era, u64
  * end of the last session that was dropped, then u64 session id and u64 end of each session, the
@@ -47,7 +47,7 @@ typedef struct kvi_lineage {
  *  KV_EIO, KV_ENOMEM. */
 int kvi_lineage_read(kvi_lsm *lsm, const kvi_mem *mem, kvi_lineage *out) KVI_NODISCARD;
 
-/** Encodes the record, and returns its length. */
+/** Returns the length of the encoded record. */
 size_t kvi_lineage_encode(const kvi_lineage *l, uint8_t out[KVI_RECORD_LINEAGE_MAX]);
 
 /** Begins the session of `id`, and records last_seq as the end of the previous one. The lineage

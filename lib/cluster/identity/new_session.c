@@ -85,9 +85,9 @@ static int note_backup(kvi_new_session *s, uint64_t node_id, const kvi_directory
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 
-/** Writes a batch that has the identity. In a store of 0.1.0a, it adds the copies of the other
- *  records first, because all must have one once the identity has. removed: the batch deletes the
- *  record that this node has left a cluster, which therefore gets no copy. */
+/** Writes the batch with the identity record. A store of 0.1.0a has no second copies of its
+ *  records, so this adds them: once the identity has a copy, all records must. removed: the batch
+ *  deletes KVI_RECORD_REMOVED, which therefore gets no copy. */
 static int write_with_missing_copies(kvi_new_session *s, kvi_record_batch *b, bool removed)
 {
     static const char letters[UPGRADED] = {KVI_RECORD_RING, KVI_RECORD_HLC, KVI_RECORD_VOTE,

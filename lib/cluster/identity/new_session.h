@@ -1,7 +1,7 @@
 /*
  * Decides on the identity of a new session while a store is opened, and writes its records
- * (record.h). The record of the identity is written last, so one sync makes all of them durable.
- * The caller does that before it opens the node, which never blocks and so cannot do it itself.
+ * (record.h). The caller makes them all durable with one sync, up to the identity record, which is
+ * written last. It must sync before it opens the node, because the node never blocks.
  */
 #ifndef KVI_IDENTITY_NEW_SESSION_H
 #define KVI_IDENTITY_NEW_SESSION_H

@@ -163,8 +163,8 @@ static bool is_at(const kvi_wire_contact *contact, const char *address)
     return kvi_slice_eq(contact->address, kvi_slice_of_text(address));
 }
 
-/** Returns true if a member's list of contacts has the original of some copy, that is, its node id
- *  at another address, and not as dead. */
+/** Returns true if a member's contact list shows the original of some copy: an entry with the
+ *  copy's node id and another address, which is not marked dead. */
 static bool lists_original(const kvi_identity *me, kvi_wire_items list)
 {
     kvi_wire_items_iter it;
@@ -209,7 +209,7 @@ static bool lists_this_copy(const kvi_identity *me, kvi_wire_items list)
     return false;
 }
 
-/** Handles a member's list of contacts that has this node at its new address, which can end the
+/** Handles a member's contact list that shows this node at its new address. This can end the
  *  probation. First adopts the list's addresses, because those in this node's ring document may
  *  lead to the originals. epoch: that of the sender's document. */
 static void resume(kvi_identity *me, kvi_wire_items list, uint64_t epoch)
@@ -342,8 +342,8 @@ static bool has_majority(const kvi_identity *me)
     return 2 * alive > count;
 }
 
-/** Returns true if the ring document has this node's new address, and this node has no address
- *  other than the document's for any member that is not alive. */
+/** Returns true if the ring document has this node's new address, and each member is alive, lost,
+ *  or known only at its address in the document. */
 static bool follows_document(const kvi_identity *me)
 {
     uint32_t count;

@@ -1,39 +1,40 @@
 /*
- * Keeps a backup that is opened with KV_RESTORED at another address away from its cluster, until it
- * knows that it does not replace a running node. The operator may only be testing the backups.
+ * Probation isolates a backup that is opened with KV_RESTORED at a new address, until it is known
+ * that its original no longer runs. The operator may only be testing the backups.
  *
- * 1. A node is on probation if it continues from a backup (backup.h), and its ring document
- *    has another address for it. Its envelopes then have the probation UUID, which follows from
- *    that of the cluster. So it works with the other copies on probation, which it finds through
- *    its seeds. All other nodes, of any version, refuse it as a node of another cluster.
- * 2. It refuses clients and joining nodes. They would get the addresses of the originals with the
- *    ring document.
- * 3. Meanwhile it sends inquiries (inquiry.h) to its seeds and to the addresses in the ring
+ * 1. A node is on probation if it continues from a backup (backup.h), and its ring document has
+ *    another address for it. Its envelopes then have the probation UUID, which is derived from the
+ *    cluster's UUID. So it talks only to the other copies on probation, which it finds through its
+ *    seeds. All other nodes, of any version, refuse it as a node of another cluster.
+ * 2. The node refuses clients and joining nodes, because its ring document would give them the
+ *    addresses of the originals.
+ * 3. Meanwhile the node sends inquiries (inquiry.h) to its seeds and to the addresses in the ring
  *    document. If the original of any copy answers, the probation ends in this session only if
  *    every member has a copy (4).
  * 4. If there is a copy of every member, and no seed leads to an original, the voters record the
- *    new addresses. That ends the probation, because no node knows a way to the originals any more.
- * 5. If members are left, the probation ends when they have not reported the original of any copy
- *    as alive or suspected for KVI_INQUIRY_STEADY_NS. If no seed leads to these members, the node
- *    first waits for all seeds with new addresses: they may be copies of these members that start
- *    later.
- * 6. If no member answers, and the copies are a majority of the voters, it ends after
- *    KVI_PROBATION_SILENT_NS. If a seed with a new address has not answered, it ends
- *    KVI_PROBATION_LONGEST_NS after the last copy was found, because the next one may have a newer
- *    ring document. A copy that has failed gets as much time to return, because the probation may
- *    then end with a copy of every member (4), which leaves no way to the originals.
+ *    new addresses. That ends the probation, because no node then has an original's address.
+ * 5. If members that are no copies answer, the probation ends once they have reported no copy's
+ *    original as alive or suspected for KVI_INQUIRY_STEADY_NS. If no seed leads to these members,
+ *    the node first waits for each seed that is not in the ring document: it may be a copy of one
+ *    of them that starts later.
+ * 6. If only copies answer, and they are a majority of the voters, the probation ends after
+ *    KVI_PROBATION_SILENT_NS. While a seed with a new address is silent, it lasts until
+ *    KVI_PROBATION_LONGEST_NS after the last copy was found, because that seed may be a copy with a
+ *    newer ring document. A copy that has failed gets as long to return, because with a copy of
+ *    every member the probation can end by rule 4, which is safer.
  * 7. Copies that know each other's sessions go on working together when one of them has ended its
- *    probation. The other one's probation ends when a member knows it at its new address. The
- *    member may send its ring document only afterwards. So the node refuses clients and joining
- *    nodes (2) until it has adopted that document.
+ *    probation. The other copy's probation ends when a member lists it at its new address. That
+ *    member's ring document may arrive later, so the copy keeps refusing clients and joining nodes
+ *    until it has adopted the document.
  * 8. A node on probation ignores the sessions that its backup remembers. Gossip would spread them
  *    with the addresses of the originals, and the copies would later send messages there.
- * 9. A copy that has ended its probation looks like any member until it lists this node at its new
- *    address. From then on its seed no longer counts as a way to the originals. A seed that is not
- *    its own address still does, because a host name may stand for several nodes.
+ * 9. A copy that has ended its probation cannot be told from an ordinary member until it lists this
+ *    node at its new address. From then on, a seed that is exactly that copy's address counts as a
+ *    copy. A seed that reaches it under another name may still lead to an original, because a host
+ *    name may stand for several nodes.
  *
- * The timeouts above mean that originals that are stopped or cannot be reached count as gone. Only
- * the operator knows better, and then opens the backups with KV_NEW_CLUSTER (backup.h).
+ * The timeouts above mean that originals that are stopped or cannot be reached count as gone. If
+ * they may return, the operator must open the backups with KV_NEW_CLUSTER (backup.h).
  *
  * All functions run on the node's owner thread.
  */
