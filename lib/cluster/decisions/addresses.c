@@ -4,10 +4,10 @@
  * 1. An address says where a member is now, not which member it is. A member that restarts at
  *    another address announces it by gossip, under its node id and with a greater incarnation.
  * 2. A voter writes the addresses of living members to the ring document, because a node that
- *    restarts looks for the others there first. It collects changes for KVI_ADDRESSES_PERIOD_NS.
- *    The voters take turns at this.
- * 3. Nodes of 0.1.0a accept messages of a member only from the address in their ring document.
- *    So they ignore a member that has moved until a newer voter has written its address.
+ *    restarts looks for the others there first. The driver does this, and batches the changes of
+ *    KVI_ADDRESSES_PERIOD_NS.
+ * 3. Nodes of 0.1.0a accept messages of a member only from the address in their ring document. So
+ *    they ignore a member that has moved until a voter of a newer version has written its address.
  */
 #include <string.h>
 
@@ -50,7 +50,6 @@ static uint32_t list_moved(const kvi_decisions *d, kvi_ring_address *out)
     return moved;
 }
 
-/** Makes a document with the current addresses of the members. */
 static int decide(const kvi_decisions *d, kvi_ring **out)
 {
     uint32_t count;

@@ -1,13 +1,13 @@
 /*
  * Finds out whether every member that is neither lost nor missed has adopted the ring document of
- * this node (kvi_cluster.adopted_by_all). A node deletes orphaned data only after that, and in a
- * ring that was split it does not ask each member itself (rebalance/orphans.h).
+ * this node (kvi_cluster.adopted_by_all). A node deletes orphaned data only after that. In a ring
+ * that was split, it relies on this instead of asking each member (rebalance/orphans.h).
  *
  * 1. A voter collects the reports of the members (advance.c). Any other node asks its delegate
  *    (delegates.c), which asks the driver.
- * 2. A node answers only if it knows that all have the document. Otherwise it asks in turn, and
- *    knows it when it is asked again. No member goes back to an older document, so an answer stays
- *    true.
+ * 2. A node answers only if it knows that all have the document. Otherwise it stays silent and
+ *    finds out, so that it can answer the repeated question. No member goes back to an older
+ *    document, so an answer stays true.
  */
 #include "cluster/decisions/impl.h"
 

@@ -23,7 +23,6 @@ static int require_feature(const kvi_decisions *d, uint64_t feature, const char 
     return err;
 }
 
-/** Makes room for more members by splitting all partitions. */
 static int decide_split(const kvi_decisions *d, kvi_ring **out)
 {
     int err = require_feature(d, KVI_FEATURE_SPLIT, "more partitions");

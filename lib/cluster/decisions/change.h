@@ -1,12 +1,12 @@
 /*
- * One change of the ring, and the document that it makes of the newest one. changes.c has the queue
- * in which it waits.
+ * A requested change of the ring, and how it is applied to the newest document. Changes wait in the
+ * queue of changes.c.
  *
  * 1. The document for a join also admits the other new nodes that wait.
  * 2. If the ring is full, a document that splits the partitions comes first. The first split waits
  *    until every member has announced that it can read such a document.
  * 3. A voter logs the author of a drop, a plan, an abort or a loss before it proposes the document
- *    (authors.c). Later would be too late, because another voter may complete the proposal.
+ *    (authors.c). It cannot wait for the decision, because another voter may complete the proposal.
  *
  * All functions run on the node's owner thread.
  */
@@ -31,8 +31,8 @@ typedef struct kvi_change {
     uint64_t from; /* the requesting node; 0: this one */
     uint64_t id;
     uint64_t expires_at; /* renewed when the requester repeats the request */
-    /* For a join, the address of the joining node. Otherwise that of the requester, copied because
-     * the requester may be gone when the change is decided. */
+    /* For a join, the address of the joining node. Otherwise the requester's address, copied
+     * because the requester may be gone when the change is decided. */
     char address[KVI_RING_ADDRESS_MAX + 1];
     uint64_t logged_epoch; /* epoch of the last document for which the author was logged */
     /* The fields of a KVI_CHANGE_JOIN. */

@@ -6,10 +6,10 @@
  *   -> the voters decide on the result by Paxos                              propose.c, vote.c
  *   -> this node adopts the document, and the requester gets its answer      the outlet
  *
- * Other changes have no requester. The driver, which is each voter in turn (voters.c), queues them
- * when it finds that they are due: the next stage of a plan (advance.c), the end of one whose new
- * owners have failed (abandon.c), a new address (addresses.c), the return of a member (missed.c),
- * the removal of one (client_members.c).
+ * Other changes have no requester. The driver queues them when they are due; the voters take turns
+ * at that role (voters.c). They advance a plan (advance.c), abandon a plan whose new owners have
+ * failed (abandon.c), record a new address (addresses.c), take back a missed member (missed.c), or
+ * remove a client (client_members.c).
  *
  * This folder never writes or adopts a document. Functions are named after their files. They run on
  * the node's owner thread.
@@ -35,10 +35,10 @@ typedef struct kvi_decisions kvi_decisions;
  *  answer to a local request. Neither calls back into this folder. */
 typedef struct kvi_decisions_outlet {
     void *user;
-    /** Starts to adopt a document that was decided; kvi_propose_adopted() reports the end.
+    /** Starts to adopt a document that was decided; kvi_propose_adopted() gets the result.
      *  KV_ENOMEM, KV_EBUSY: not possible now. KV_EUNAVAILABLE: the document removes this node. */
     int (*decided)(void *user, kvi_slice document);
-    /** Takes the answer to a change that this node has requested from itself. */
+    /** Takes the answer to a change that this node has both requested and decided. */
     void (*answered)(void *user, const kvi_wire_change_answer *answer);
 } kvi_decisions_outlet;
 
@@ -123,7 +123,7 @@ struct kvi_decisions {
     /* Collecting reports, and advancing plans. */
     uint64_t advance_at;       /* next check of the members' progress; UINT64_MAX: none is needed */
     uint64_t poll_until;       /* until this time the node asks all members for their progress */
-    uint64_t collect_until;    /* until this time it polls the members that lack its document */
+    uint64_t collect_until;    /* until this time the node polls members without its document */
     uint64_t check_reports_at; /* when to check the reports that have arrived; UINT64_MAX: never */
     uint64_t moving_epoch;     /* epoch for which this node has told the members to move data */
     /** The id of the plan in progress (0: none), and the epoch of the first document with that plan
@@ -140,7 +140,7 @@ struct kvi_decisions {
     /* Abandoning plans. */
     uint64_t hostage_ns, silent_ns; /* the KVI_ABANDON_ timeouts; tests shorten them */
     uint64_t watched_at;            /* when the members were last checked */
-    uint64_t watch_since;           /* start of this voter's uninterrupted watch of the members */
+    uint64_t watch_since;           /* since when this voter has run and reached a majority */
     /** The member whose failure made this voter propose to abandon the plan. */
     uint64_t abandoned_for;
     uint64_t turned_plan; /* id of the plan in progress if it has ever cut over; otherwise 0 */
@@ -150,8 +150,8 @@ struct kvi_decisions {
     uint64_t addresses_at;      /* next check for members with new addresses */
     uint64_t missed_at;         /* next check of the missed members */
     uint64_t voters_at;         /* next check of how the voters are spread over the zones */
-    /** The earliest time to ping an unknown node with a newer document again, so that it sends that
-     *  document (missed.c). */
+    /** The earliest time for the next ping to an unknown node that has a newer document. The ping
+     *  makes that node send the document (missed.c). */
     uint64_t introduce_at;
     bool address_announced; /* this node has announced its new address to the others */
 };
@@ -202,14 +202,13 @@ typedef int kvi_change_decide(const kvi_decisions *d, kvi_ring **out);
 int kvi_changes_queue_own(kvi_decisions *d, kvi_change_decide *decide) KVI_NODISCARD;
 /** Counts a node that was not allowed to join. The reason is the error detail of this thread. */
 void kvi_changes_count_refused_join(kvi_decisions *d, uint64_t node, kvi_slice address);
-/** Decides on queued changes until one of them needs a new document, and proposes that. */
+/** Answers queued changes until one needs a new document, and proposes that document. */
 void kvi_changes_decide_next(kvi_decisions *d);
 /** Returns true if a request declares a member lost, and then sets *node. */
 bool kvi_plan_declares_lost(const kvi_wire_plan *plan, uint64_t *node);
 
 /* --- proposing a document, and voting on it --------------------------------------------------- */
 
-/** Handles a VOTE message. */
 void kvi_propose_receive_vote(kvi_decisions *d, uint64_t from, const kvi_wire_vote *vote);
 /** Returns true if this voter has decided on the document that is being adopted. */
 bool kvi_propose_is_decided(const kvi_decisions *d);
@@ -220,7 +219,6 @@ extern const kvi_timer kvi_propose_timer;
 
 /** Reads the record of this node's last vote. KV_ECORRUPT, KV_EIO. */
 int kvi_vote_open(kvi_decisions *d, kvi_lsm *lsm) KVI_NODISCARD;
-/** Handles a PROPOSE message. */
 void kvi_vote_receive_propose(kvi_decisions *d, uint64_t from, const kvi_wire_propose *propose);
 /** Votes on the requests that were waiting for the previous document. Called when the write of a
  *  document has ended. */
@@ -229,8 +227,8 @@ void kvi_vote_resume(kvi_decisions *d);
 /* --- the progress of the members -------------------------------------------------------------- */
 
 /** Returns the number of members that the next document of a plan has to wait for; if it is not 0,
- *  *out is one of them. Lost and missed members do not count, nor do those that `steps`, the steps
- *  of a new plan, declare lost or replace. */
+ *  *out is one of them. Lost and missed members do not count. Nor do members that `steps`, the
+ *  steps of a new plan, would make lost or missed. */
 uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *steps,
                                    uint32_t count, kvi_blocker *out);
 /** Writes a text for a person: which member holds up the plan, why, and what can be done. Returns
@@ -266,7 +264,6 @@ bool kvi_delegates_are_used(const kvi_decisions *d);
 /** As a delegate, forwards a PROGRESS_VIA. Returns false if the message is for this node itself. */
 bool kvi_delegates_pass_on(kvi_decisions *d, uint64_t from, const kvi_wire_message *msg);
 
-/** Handles an ADOPTED message. */
 void kvi_adopted_by_all_receive(kvi_decisions *d, uint64_t from, const kvi_wire_adopted *adopted);
 /** Finds out whether all members have the document, when a module has asked for that. */
 extern const kvi_timer kvi_adopted_by_all_timer;
@@ -281,12 +278,12 @@ void kvi_addresses_announce(kvi_decisions *d);
  *  members' new addresses. */
 extern const kvi_timer kvi_addresses_timer;
 
-/** Handles a FORMER message: a member that waits for its weight names the node that its directory
- *  belonged to before. */
+/** Handles a FORMER message: a member that waits for its weight reports the node id that its
+ *  directory had before. */
 void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_former *former);
-/** Handles an envelope of an unknown node. Returns true if that node has a newer document of this
- *  cluster. If this node is a member, it then pings `address`, so that the other node sends the
- *  document. A client needs no ping, because its SESSION has the same effect. */
+/** Handles an envelope of an unknown node. Returns true if the sender has a newer document of this
+ *  cluster. A member then pings `address`, so that the sender passes on the document. A client
+ *  needs no ping, because its SESSION message has the same effect. */
 bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, const char *address);
 /** Checks whether missed members have returned. */
 extern const kvi_timer kvi_missed_timer;

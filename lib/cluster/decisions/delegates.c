@@ -1,11 +1,11 @@
 /*
- * Delegates: in a large ring, a node that needs a report of every member does not connect to each.
- * The members form groups of KVI_DELEGATE_GROUP, in the order of their node ids. One member of each
- * group, its delegate, passes the requests on and the reports back.
+ * Delegates: in a large ring, a node that needs a report of every member does not connect to each
+ * of them. The members form groups of KVI_DELEGATE_GROUP, in the order of their node ids. One
+ * member of each group, its delegate, passes the requests on and the reports back.
  *
  * 1. A delegate keeps no state. So nodes may choose different delegates, and a lost message is
  *    repeated like any other (advance.c).
- * 2. The members of a group take turns, as the drivers do. So one that is reachable but does
+ * 2. The members of a group take turns as its delegate. So a delegate that is reachable but does
  *    nothing cannot block a plan.
  * 3. A ring is large if it has distant members (peers/neighbours.h). All of its members understand
  *    PROGRESS_VIA. A client that is no member asks each member itself.

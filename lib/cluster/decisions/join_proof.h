@@ -3,15 +3,16 @@
  *
  * Plans wait for all members. So a node that joins a serving cluster proves that it receives
  * messages at its address: a voter sends a challenge there, and the node's next request has the
- * proof. Only nodes with a ring document of the cluster can compute either.
+ * proof. Only nodes with a ring document of the cluster can compute a challenge.
  *
- * A node that cannot read the ring document would block plans, too. Earlier versions announce no
- * features before they are members, and repeat the challenge as their proof. So the proof also
- * shows the level of the node's version: which documents it reads.
+ * A node that cannot read the ring document would block plans, too. Nodes announce no features
+ * before they are members, so the proof also encodes a level: which ring formats the node reads. A
+ * newer version alters the challenge in a way that an older one does not.
  *
  * 1. Each level has a challenge of its own. A proof that a node got earlier does not admit it when
  *    the ring needs a higher level.
- * 2. A full ring needs the level of a split one, so no split is made for a node that cannot join.
+ * 2. A full ring already demands KVI_JOIN_SPLIT, so that it is never split for a node that could
+ *    not read the result.
  *
  * Pure functions, for decisions/ and membership/.
  */
@@ -43,8 +44,8 @@ kvi_wire_join_answer kvi_join_challenge(enum kvi_join_level level, uint64_t proo
 /** Returns the proof for a challenge that this node has received. */
 uint64_t kvi_join_respond(const kvi_wire_join_answer *challenge);
 
-/** Checks the proof that a node has sent. KV_ENOTSUP: the node has repeated the challenge, so its
- *  version is too old. KV_ENOTFOUND, without a detail: the node has no proof for this level. */
+/** Checks the proof that a node has sent. KV_ENOTSUP: the node has echoed the challenge unchanged,
+ *  so its version is too old. KV_ENOTFOUND, without a detail: the proof is not for this level. */
 int kvi_join_check(enum kvi_join_level level, uint64_t proof, uint64_t sent) KVI_NODISCARD;
 
 #endif

@@ -1,16 +1,16 @@
 /*
- * Names what holds up a plan, and the step that ends the wait.
+ * Names what holds up a plan, and what the operator can do about it.
  *
  * The member that the next stage waits for is often not the cause. It may wait for a donor, and
  * that donor for a third member. So the text names the end of the chain, by these rules:
  *
  * 1. A silent member comes first, unless it is lost or missed. No plan ends without it.
  * 2. Then come the members whose disks have failed, then those that report another error, then
- *    those without the document, then those that are at work.
- * 3. A missed member holds up the keys of strong keyspaces, if their other replicas cannot decide
- *    without it: because they are no majority, or because one continues from a backup and needs the
- *    votes of all (repair/restored.h). It holds up other keys if their other replicas are lost.
- * 4. An error belongs to the member that it comes from, which may be a donor.
+ *    those without the document, then those that are still moving data.
+ * 3. A missed member holds up the keys of strong keyspaces if their other replicas are no majority,
+ *    or if one of these was restored from a backup and needs the votes of all (repair/restored.h).
+ *    A missed member holds up other keys if their other replicas are lost.
+ * 4. An error is blamed on its source, which may be a donor of the member that reports it.
  */
 #include <inttypes.h>
 #include <stdarg.h>

@@ -1,12 +1,13 @@
 /*
- * Watches this node's disk, so that its reports say why it holds up a plan. A node whose disk has
- * failed still answers the others, so they cannot notice that by themselves.
+ * Watches this node's disk, so that the node's reports can say why it holds up a plan. A node whose
+ * disk has failed still answers the others, so they cannot notice that by themselves.
  *
  * 1. The disk has failed if the store accepts no writes any more (KV_EIO), or if one sync has been
  *    running for KVI_OWN_DISK_HUNG_NS (KV_EUNCERTAIN).
  * 2. The voters may abandon the plan of a newcomer that reports an error of its store (abandon.c).
- *    It cannot write the documents that say so. So it distrusts its document (replica/cut_off.h)
- *    from before the first such report, until the error is over and no newer document waits.
+ *    That newcomer cannot store the abort, and would act on an outdated document. So before its
+ *    first such report it stops trusting its document (replica/cut_off.h), until the error is over
+ *    and no newer document waits to be written.
  */
 #include "cluster/decisions/impl.h"
 

@@ -46,7 +46,7 @@ static int read_steps(const kvi_wire_plan *plan, steps *out)
 }
 
 /** Checks that all members have the current document. A plan may not begin before that, because no
- *  member may be two documents behind (ring/ring.h). */
+ *  two members may be more than one stage of a plan apart (ring/ring.h). */
 static int check_all_have_document(kvi_decisions *d, const steps *s)
 {
     char why[KVI_BLOCKER_TEXT_MAX];

@@ -1,6 +1,6 @@
 /*
- * How far the members have got with the ring document and its plan, by their last reports, and
- * which member the next document has to wait for. advance.c asks for the reports.
+ * Evaluates the members' last reports: how far the plan has got, and which member the next document
+ * has to wait for. advance.c asks for the reports.
  */
 #include "cluster/decisions/impl.h"
 

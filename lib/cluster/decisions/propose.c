@@ -4,21 +4,22 @@
  * decided, and never changes after that.
  *
  * If another voter has proposed a document before, this node completes that proposal, and adopts
- * the document like one of its own. Then it compares: the proposal has succeeded if the adopted
- * document is the proposed one. So the outcome is uncertain only if the deadline passes, or this
- * node gets a later document, before that.
+ * the document like one of its own. The proposal has succeeded if the adopted document equals the
+ * proposed one. The outcome is uncertain only if the deadline passes, or a later document arrives,
+ * before this node has learnt the decision.
  *
- * A document can be longer than the transport takes for all voters at once. So a document that no
- * voter has refused is sent again with the same ballot, to the voters that have not answered.
+ * The transport may lack the space to send a long document to all voters at once. So unless a voter
+ * has refused it, the document is resent with the same ballot to the voters that are silent.
  *
- * Several distant voters can interrupt each other without end. A voter that was interrupted often
- * in one epoch therefore pauses for several rounds. The pause outlasts its proposal, because a
- * change expires sooner, and its requester then asks again.
+ * Over slow links, competing proposers can preempt each other without end. A voter that was
+ * preempted often in one epoch therefore backs off for several rounds. The backoff carries over to
+ * its next proposal, because a change may expire meanwhile and be requested again.
  *
  * Each attempt is a synced write on every voter. On slow disks, attempts that come faster than the
- * votes only lengthen the queues, and no round ever ends. So a voter sends nothing while its own
- * votes wait for its disk, and then leaves time to the proposer that it has voted for. Its timeout
- * grows with the time of its own votes, and with each attempt whose votes have arrived too late.
+ * votes only lengthen the queues, and no round ever ends. So a voter proposes nothing while its own
+ * votes wait for its disk. After a vote for a rival, it leaves that rival time to finish. The
+ * timeout of a round grows with the duration of this voter's syncs, and with each attempt whose
+ * votes arrived too late.
  */
 #include <string.h>
 
@@ -56,8 +57,8 @@ static uint64_t answered_ns(const kvi_decisions *d)
     return answer_ns;
 }
 
-/** Plans the next attempt. The pause is random, so that two competing proposers do not collide
- *  again and again. It begins when the farthest voter could have answered. */
+/** Schedules the next attempt. The pause is random, so that two competing proposers do not collide
+ *  again and again. The pause begins when the farthest voter could have answered. */
 static void try_later(kvi_decisions *d)
 {
     d->proposal.retry_at =
@@ -95,8 +96,8 @@ void kvi_propose_voted(kvi_decisions *d, uint64_t epoch, bool for_rival, uint64_
 }
 
 /** Accounts for the outcome of the last attempt. Returns true if the next attempt must wait, to
- *  leave time to other proposers. An attempt that no voter granted is no defeat, because it has
- *  interrupted no other proposer. */
+ *  leave time to other proposers. Only an attempt that some voter granted can count as a defeat,
+ *  because only that preempts a rival. */
 static bool yields(kvi_decisions *d)
 {
     kvi_contest *c = &d->proposal.contest;
@@ -120,7 +121,6 @@ static bool yields(kvi_decisions *d)
 
 /* --- a decision --------------------------------------------------------------------------- */
 
-/** Passes on the document that was decided, so that this node adopts it. */
 static int decided(kvi_decisions *d, kvi_slice document)
 {
     int err = d->outlet.decided(d->outlet.user, document);

@@ -2,13 +2,14 @@
  * Sums up the reports of the members (progress.c) for kv_ring_plan() and kv_ring_progress().
  *
  * The ring document says how many partitions a plan moves. The donors report how many bytes that
- * is, and the receivers how much has arrived. So the total is known from the start. If a member of
- * an older version takes part, the total is the share of the stored data that the number of moving
- * partitions gives. A report about any document of the plan counts, because the members adopt each
- * one at different times.
+ * is, and the receivers how much has arrived. So the total is known from the start. Donors of older
+ * versions do not report it. The total is then estimated as stored bytes * moving replicas / all
+ * replicas. A report about any document of the plan counts, because the members adopt each one at
+ * different times.
  *
- * A donor may lack data, for example because its disk is full. If all donors own the same keys,
- * each counts like the one that has most. Otherwise they may differ because the data is uneven.
+ * A donor may lack data, for example because its disk is full. If all donors own the same keys, the
+ * largest report is used for each of them. If they own different keys, the reports are summed as
+ * they are, because the data may really be uneven.
  */
 #include "cluster/decisions/impl.h"
 #include "cluster/peers/features.h"
@@ -19,8 +20,8 @@ static uint64_t share(uint64_t bytes, uint64_t part, uint64_t whole)
     return whole > 0 ? bytes / whole * part + bytes % whole * part / whole : 0;
 }
 
-/** Returns the estimated size of all members' stores. Members that have not reported theirs count
- *  like the others, in proportion to their weight. */
+/** Returns the estimated size of all members' stores. Extrapolates by weight for members that have
+ *  not reported their size. */
 static uint64_t estimate_stored(const kvi_decisions *d)
 {
     uint32_t members;

@@ -5,8 +5,8 @@
  * 1. A vote changes the state in memory at once, and is answered when its record is durable.
  *    Records become durable in the order in which they are written. So no answer depends on a state
  *    that a crash could undo.
- * 2. An older image of the disk lacks votes. So each vote raises the incarnation in the same batch,
- *    by which other members recognize such an image.
+ * 2. An older image of the disk lacks votes. So the batch of each vote also raises the incarnation,
+ *    and other members recognize such an image by its lower incarnation.
  * 3. A request that arrives before the previous document is in force here waits for it. Otherwise
  *    the proposer would wait for its next attempt.
  */
@@ -185,9 +185,9 @@ int kvi_vote_check_document(const kvi_decisions *d, uint64_t epoch, kvi_slice do
 }
 
 /** Returns true if the request is for the epoch after the next, and may wait until this node has
- *  the document in between. A document that has not arrived may never come, so only one request of
- *  each voter waits for it, which leaves most of KVI_VOTES_MAX free. In an unused cluster none
- *  waits for it, because that would keep this node from switching to another cluster
+ *  the document in between. If that document has not arrived, it may never come. Then only one
+ *  request of each voter may wait, which leaves most of KVI_VOTES_MAX free. In an unused cluster
+ *  none may wait, because a waiting vote keeps this node from switching to another cluster
  *  (membership/bootstrap.c). */
 static bool is_early(const kvi_decisions *d, uint64_t from, uint64_t epoch)
 {

@@ -1,9 +1,9 @@
 /*
  * Spreads the voters of an existing cluster evenly over its zones.
  *
- * Each proposal improves the voters (kvi_ring_swap_voters()). They may still be unevenly spread,
- * because a member was down then, or an older release made the document. The driver corrects that
- * only while all members run: after a restore, an absent one may have a newer document.
+ * Each proposal also rebalances the voters (kvi_ring_swap_voters()). They may still be uneven if a
+ * member was down then, or an older release made the document. The driver corrects that only while
+ * all members run: after a restore, an absent member may have a newer document.
  */
 #include "cluster/decisions/impl.h"
 #include "system/base/error.h"
