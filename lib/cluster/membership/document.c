@@ -19,7 +19,8 @@ int kvi_document_read(kvi_membership *m, kvi_lsm *lsm, char letter, kvi_ring **o
 
 /* Returns true if the first ring document must stay in memory only. A store that had no document in
  * an earlier session may be waiting to join a cluster. Merely opening it without a network must not
- * turn it into a cluster of its own. Any request leads to a second document, which is written. */
+ * turn it into a cluster of its own. The first request makes a second document, which is
+ * written. */
 static bool is_provisional(const kvi_membership *m)
 {
     return !m->ring && !m->local->has_network && m->identity->stored.incarnation > 1;

@@ -5,9 +5,8 @@
  *    This node records the request on its disk instead, together with the epoch. The record does
  *    not apply to later documents.
  * 2. If the store is then opened with KV_RESTORED, the operator has confirmed that the members are
- *    lost. If the voters that are not in the record make up no majority, the ring continues without
- *    the members in the record, under another UUID. So even if a majority was alive after all, the
- *    two clusters never mix.
+ *    lost. If the remaining voters are no majority, the ring continues without the recorded
+ *    members, under another UUID. So even if a majority was alive, the two clusters never mix.
  * 3. The new document depends only on the old one and on the record. So survivors with the same
  *    record form one cluster without having to communicate.
  */

@@ -1,18 +1,18 @@
 /*
- * Keeps this node on one history of ring documents. Voters that start from old
- * directories, and reach no node that knows better, decide on documents a second time. That is a
- * fork, or split brain: its sides give one epoch and one keyspace id different meanings.
+ * Keeps this node on one history of ring documents. Voters that start from old directories, and
+ * reach no node with a newer document, decide the same epochs a second time. That is a fork, or
+ * split brain: its sides give one epoch and one keyspace id different meanings.
  *
  * 1. The node stores its trail (peers/trail.h) in the batch of each document.
- * 2. It takes nothing from a node of another history: no document, notice of removal, gossip or
- *    data. Neither side wins, because each may have acknowledged writes. A copy that joins is
- *    judged by the document that it came with.
- * 3. It also drops an envelope whose HISTORY message is inconclusive. In both cases it answers with
- *    its own last entry, so that the sender can compare the trails and send the entries that settle
- *    the question.
- * 4. Each envelope is judged by itself, so nothing is left of a fork when one side has stopped.
- * 5. Older versions send no HISTORY, and count as the same history. If one sends a document that
- *    is not the next, or has written the stored one, the trail begins again.
+ * 2. The node accepts nothing from a node of another history: no document, notice of removal,
+ *    gossip or data. Neither side wins, because each may have acknowledged writes. A copy that
+ *    joins is judged by the document that it came with.
+ * 3. The node also drops an envelope whose HISTORY message proves neither the same history nor a
+ *    fork. To either kind of envelope it answers with its own last entry, so that the sender can
+ *    compare the trails and send the entries that settle the question.
+ * 4. Each envelope is checked on its own, so a fork leaves no state once one side has stopped.
+ * 5. Older versions send no HISTORY, and count as the same history. The trail restarts if such a
+ *    version sends a document that skips an epoch, or has written the stored document.
  *
  * All functions run on the node's owner thread.
  */
@@ -47,8 +47,8 @@ static void append(kvi_buf *record, kvi_trail_entry entry)
 }
 
 /** Encodes the trail that ends in `document` as m->history.next. `own` is this node's trail, and
- *  `other` a received one. The entries of `own` are kept only if the document descends from them,
- *  as `other` shows or else as is_child says. */
+ *  `other` a received one. The entries of `own` are kept only if the document descends from them.
+ *  `other` decides that if it can; otherwise is_child does. */
 static int encode(kvi_membership *m, kvi_trail_entry document, kvi_slice own, bool is_child,
                   kvi_slice other)
 {
@@ -153,7 +153,7 @@ bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char
     if (verdict == KVI_TRAIL_FORKED)
         report_fork(m, h, address);
     else if (!m->ring && address[0] == '\0')
-        return false; /* without an address the copy cannot reply; it checks the first document */
+        return false; /* a copy with no address to reply to checks its first document instead */
     if (m->cluster->now_ns >= *answer_at && !kvi_local_is_out(m->local)) {
         *answer_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
         if (m->ring)

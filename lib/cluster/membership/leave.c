@@ -3,12 +3,13 @@
  *
  * 1. A node is no longer a member if a member with a newer epoch says so: by a ring document in
  *    which the node is missing or lost, or by a JOIN_ANSWER with KV_ENOENT. The node records that
- *    on disk. Its next session with a network joins as a new node (identity/directory.h). One with
- *    KV_RESTORED keeps the node id, and so stays removed.
+ *    on disk. Its next session with a network joins as a new node (identity/directory.h). A session
+ *    with KV_RESTORED keeps the node id, and so stays removed.
  * 2. The data stays on the disk. The node refuses requests, sends none, and can be closed.
  * 3. If a node that was removed or declared lost still sends messages as a member, they have no
- *    effect. The node is notified, at most one such node per KVI_MEMBERSHIP_REPEAT_NS. The notice
- *    names the node's session, so a different node that has its address by now ignores it.
+ *    effect. The receiver tells it of its removal, but sends at most one such notice per
+ *    KVI_MEMBERSHIP_REPEAT_NS. The notice names the node's session, so a different node that has
+ *    its address by now ignores it.
  * 4. All members that the removed node knows may have left the cluster, or have moved. So the
  *    notice contains a proof that its sender has a ring document of this cluster. With that proof,
  *    a node accepts the notice from an unknown node or address.

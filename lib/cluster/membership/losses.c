@@ -2,12 +2,14 @@
  * Remembers that keys have lost all their replicas (membership.h). The ring document shows that
  * only until the lost members are replaced, which may take less than a second.
  *
- * 1. Each member compares the documents that it adopts. It keeps the last loss for each number of
- *    replicas in a record, and reports it in its status. A node that joins later knows of none.
+ * 1. Each member compares each document that it adopts with the previous one. It keeps the last
+ *    loss for each number of replicas in a record, and reports it in its status. A node that joins
+ *    later knows of none.
  * 2. The record only informs operators. So no step waits for it, and a corrupt one is ignored. If
  *    its write fails, the node tries again with the next document.
- * 3. A keyspace may get another n later. So a loss has a mask with a bit for each of its keyspaces.
- *    Keyspaces share the 64 bits. Those that the mask includes wrongly are listed as *exceptions*.
+ * 3. A keyspace's n may change later, so n does not identify the affected keyspaces. A loss
+ *    therefore has a mask with a bit for each of them. Several keyspaces may map to one of the 64
+ *    bits; the false positives are listed as *exceptions*.
  */
 #include "cluster/membership/impl.h"
 #include "engine/sstable/table.h"
@@ -90,9 +92,9 @@ static bool has_replica(const kvi_ring *document, const kvi_ring *now, uint64_t 
     return false;
 }
 
-/** Returns the number of partitions that have no replica left, or 0 if all of them had none in
- *  `old` either. Old owners count as replicas after a plan has cut over, because they keep their
- *  copies while they are members (rebalance/orphans.h). */
+/** Returns the number of partitions without a replica, or 0 if none has lost its last replica since
+ *  `old`. Old owners count as replicas after a plan has cut over, because they keep their copies
+ *  while they are members (rebalance/orphans.h). */
 static uint32_t count_new_loss(const kvi_ring *old, const kvi_ring *ring,
                                const kvi_ring_space *space)
 {
@@ -122,8 +124,8 @@ static uint64_t bits_of_spaces(const kvi_ring *ring, unsigned n)
     return bits;
 }
 
-/** Replaces the exceptions for this n by the keyspaces that have another n, but one of these bits.
- *  If there is no memory for one, it is reported with the loss. */
+/** Rebuilds the exceptions for this n: the keyspaces with another n whose bit is in `bits`. If
+ *  memory runs out, such a keyspace is wrongly reported as affected. */
 static void list_exceptions(kvi_buf *list, const kvi_ring *ring, unsigned n, uint64_t bits)
 {
     uint32_t count;

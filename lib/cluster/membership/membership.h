@@ -3,23 +3,24 @@
  * documents (ring/ring.h), and requests changes of the ring. The voters decide on these changes
  * (decisions/). This contract covers both folders.
  *
- * 1. This node adopts a document only if it belongs to its cluster, has a higher epoch, and names
- *    it as a member. The document is durable here before it is used. Documents are adopted one at a
- *    time; those that arrive meanwhile are dropped, because they will be sent again. Exceptions: a
- *    client adopts documents that do not name it, also older ones (clients/), and a member of an
- *    unused cluster may switch to another cluster (bootstrap.c).
+ * 1. This node adopts a document only if it belongs to its cluster, has a higher epoch, and lists
+ *    this node as a member. The document is durable here before it is used. Documents are adopted
+ *    one at a time; those that arrive meanwhile are dropped, because they will be sent again.
+ *    Exceptions: a client adopts documents that do not name it, also older ones (clients/), and a
+ *    member of an unused cluster may switch to another cluster (bootstrap.c).
  * 2. The document of an epoch is decided by a majority of the voters of the previous document, in a
  *    Paxos register of its own (paxos/). No node proposes to that register, or votes on it, before
  *    the previous document is durable there. So each epoch has only one document, any majority can
  *    continue, and a minority changes nothing.
  * 3. A change is requested from a voter, and from another one if that does not answer. A voter
  *    applies each request to the newest document, and again to the next one if another change was
- *    decided first. So a change that was requested from two voters is made once.
- * 4. A cluster starts to serve when the first request needs it, and it has as many members with
- *    weight as the default keyspace has replicas. A store without a network needs
- *    only itself. A node that joins later must prove that messages to its address reach it. It is
- *    first a member without weight; a plan gives it its weight (decisions/advance.c). If the ring
- *    is full, its partitions are split first (decisions/changes.c).
+ *    decided first. A change that the newest document already contains does nothing, so one that
+ *    was requested from two voters is made once.
+ * 4. A cluster starts to serve at its first request, provided that it has as many members with
+ *    weight as the default keyspace has replicas. A store without a network needs only itself. A
+ *    node that joins later must prove that messages to its address reach it. It is first a member
+ *    without weight; a plan gives it its weight (decisions/advance.c). If the ring is full, its
+ *    partitions are split first (decisions/changes.c).
  * 5. A joining node asks its seeds in turn, with back-off, forever. The reason why it is not
  *    admitted is logged, and reported to waiting requests.
  * 6. At most KVI_CHANGES_MAX changes wait for a decision; more are refused with KV_EBUSY. A change
@@ -65,7 +66,7 @@ typedef struct kvi_bootstrap {
     /* When this member of an unused cluster looks for other clusters again; UINT64_MAX: never. */
     uint64_t ask_again_at;
     kvi_ring_policy policy; /* the default keyspace's policy */
-    bool has_policy;        /* the application has passed it */
+    bool has_policy;        /* the application has passed `policy` */
     uint8_t ring_bits;
     uint8_t rounds; /* rounds of requests to the seeds, capped at KVI_BOOTSTRAP_WARN_ROUNDS */
     bool warned;    /* the reason why no cluster is created has been logged */
@@ -77,9 +78,9 @@ typedef struct kvi_seeds {
     uint8_t faults[KVI_SEEDS_MAX];       /* why each seed does not answer */
     uint64_t reported_ns[KVI_SEEDS_MAX]; /* when each fault was reported last */
     uint32_t named; /* index of the seed that the error detail in local->why mentions */
-    bool awaited;   /* this node creates no cluster until that seed has denied being in one */
-    /* The address of the last member that refused the handshake, and the text about it that is
-     * appended to error details. */
+    bool awaited;   /* no cluster is created until seed `named` answers that it is in none */
+    /* The address of the last member that refused the handshake, and the text about that refusal
+     * which is appended to error details. */
     char refuser[KVI_PEERS_ADDRESS_MAX + 1], refusal[KVI_ERROR_DETAIL_MAX];
 } kvi_seeds;
 
@@ -143,14 +144,14 @@ struct kvi_membership {
     /* The deltas that have led to this node's last documents, and the received ones that wait to be
      * applied, each with the oldest first. */
     kvi_delta deltas_made[KVI_SPREAD_DELTAS], deltas_received[KVI_SPREAD_DELTAS];
-    bool members_changed; /* the counters of members and living members are out of date */
+    bool members_changed; /* the counts of members and of live members must be recomputed */
 
     struct {
         kvi_buf record, next; /* the trails of `ring` and of local->next, as they are stored */
         kvi_slice received;   /* the trail that came with the envelope now being handled */
         bool deciding;        /* this voter is adopting the document that it has decided on */
-        /** The earliest times at which a fork is logged again, and at which an envelope of another
-         *  history from an unknown node is answered again. */
+        /** Rate limits: the earliest times to log a fork again, and to answer again an unknown node
+         *  whose history of ring documents differs. */
         uint64_t log_at, answer_at;
     } history; /* the state of history.c */
     struct {
@@ -163,11 +164,11 @@ struct kvi_membership {
         uint64_t seeds_until_ns;
     } startup; /* the state of startup.c */
     struct {
-        uint64_t began_ns; /* when the meeting began; 0: its timer has not run yet */
+        uint64_t began_ns; /* when the wait to learn which members run began; 0: not yet */
         uint64_t quiet_ns; /* when the wait for members without a gossip record ends; 0: not set */
         bool pings;        /* the next tick must ping the members of which gossip has no record */
         bool any_alive;    /* this session has found a living member */
-        bool check_was_silent; /* no member answered the startup check of the directory */
+        bool check_was_silent; /* no member answered the startup watermark check */
         bool check_timed_out;  /* some members answered the startup check, but others timed out */
     } meeting;                 /* the state of meeting.c */
 
@@ -177,8 +178,8 @@ struct kvi_membership {
     uint64_t opened_ns;
     bool seeds_are_foreign; /* this directory is a copy, and a seed belongs to another cluster */
     bool wait_logged;       /* the reason why this node is not admitted has been logged */
-    /** The epoch in which this node last forwarded a JOIN, and when it forwarded the first one of
-     *  that epoch. They select the voter that gets the next. */
+    /** The epoch in which this node last forwarded a JOIN, and the time of its first forward in
+     *  that epoch. The time since then selects the voter that gets the next JOIN. */
     uint64_t forwarding_epoch, forwarding_since;
     kvi_record_write removed_write;
     uint64_t notify_sender_at; /* when the next former member may be told that it was removed */
@@ -210,7 +211,7 @@ typedef struct kvi_membership_config {
     bool restored;          /* KV_RESTORED: may continue without a lost majority (force_new.c) */
     bool create;            /* KV_CREATE; not needed by a store that has never had a network */
     kvi_ring_policy policy; /* the policy of a new cluster's default keyspace */
-    bool has_policy;        /* the application has passed it */
+    bool has_policy;        /* the application has passed `policy` */
     uint8_t ring_bits;      /* log2 of the number of partitions of a new cluster; 0: 10 */
 } kvi_membership_config;
 
@@ -228,7 +229,6 @@ void kvi_membership_close(kvi_membership *m);
 /** Handles a JOIN: queues it if this node is a voter, or else forwards it to one. */
 void kvi_join_receive(kvi_membership *m, uint64_t from, const kvi_wire_join *join,
                       const kvi_wire_message *msg);
-/** Handles a JOIN_ANSWER message. */
 void kvi_join_receive_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                              const kvi_wire_join_answer *answer);
 /** Sends this node's ring document to a member or client, as deltas if possible. epoch: that of the
@@ -242,10 +242,9 @@ void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_de
 void kvi_adopt_delta(kvi_membership *m);
 /** Handles a voter's answer to a change that this node has requested. */
 void kvi_requests_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer);
-/** Ends the requests about plans that are fulfilled. */
 void kvi_plans_end_fulfilled(kvi_membership *m);
-/** Takes note of the epoch in an envelope of a member. If that is not the epoch of this node, asks
- *  for the newer document, or sends it. */
+/** Takes note of the epoch in an envelope of a member. If the member is ahead, asks for its
+ *  document; if it is behind, sends it this node's. */
 void kvi_spread_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch);
 
 /** Takes note that an envelope of a client has arrived. Sends the client the ring document if it
@@ -257,9 +256,9 @@ void kvi_spread_to_client(kvi_membership *m, const kvi_wire_header *h);
 bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                                 kvi_wire_reader messages);
 
-/** Returns true if an envelope asks which cluster this store is in, or answers that question of
- *  this node, and then handles it (question.c). Also tells a new client what this node is waiting
- *  for (waiting.c). address: the sender's; "": unknown. trusted: the sender has the same history of
+/** Handles an envelope, and returns true, if it asks which cluster this store is in, or answers the
+ *  same question from this node (question.c). Also tells a new client what this node is waiting for
+ *  (waiting.c). address: the sender's; "": unknown. trusted: the sender has the same history of
  *  ring documents. */
 bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *address,
                        kvi_wire_reader messages, bool trusted);
@@ -276,7 +275,7 @@ void kvi_membership_heard(kvi_membership *m, const char *address);
 
 /** Asks the voters to let the cluster serve, because a request needs it. */
 void kvi_membership_want_serving(kvi_membership *m);
-/** Starts a request for a keyspace. ask->done() may be called from inside. */
+/** Starts a request for a keyspace. ask->done() may run before this returns. */
 void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
 
 /* --- startup, history, leaving and plans ------------------------------------------------------ */
@@ -287,8 +286,8 @@ void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
 bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char *address,
                          enum kvi_trail_verdict verdict);
 /** Returns true while a starting member waits for a seed to report its epoch. send: also repeats
- *  the question. late: the wait for members has timed out, so only seeds that are no members
- *  count. */
+ *  the question. late: the wait for members has timed out, so this waits only for seeds that are
+ *  not members. */
 bool kvi_startup_ask(kvi_membership *m, bool send, bool late);
 /** Takes note of the epoch of a member or seed, if this node is starting. */
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address);
@@ -312,7 +311,7 @@ void kvi_leave_removed(kvi_membership *m, uint64_t epoch);
 /** Tells the sender of an envelope that it was removed, if it was a member once. address: where it
  *  is; "": unknown. */
 void kvi_leave_notify_sender(kvi_membership *m, const kvi_wire_header *h, const char *address);
-/** Starts a request about a plan. ask->done() may be called from inside. */
+/** Starts a request about a plan. ask->done() may run before this returns. */
 void kvi_plans_request(kvi_membership *m, kvi_plan_request *ask);
 /** Counts and logs the state of a member, if it has changed since the last call. */
 void kvi_members_report_change(kvi_membership *m, kvi_peer *peer);

@@ -1,19 +1,21 @@
 /*
  * Asks and answers the question whether a store is in a cluster. A founder, which is a node that is
- * about to create a cluster, puts it to each of its seeds (bootstrap.c). So does a member that
- * starts (startup.c), and a client that no member answers (clients/client_session.h, 12).
+ * about to create a cluster, asks each of its seeds (bootstrap.c). So does a member that starts
+ * (startup.c), and a client that no member answers (clients/client_session.h, 12).
  *
  * The question is an IDENTIFY without a UUID, and its token names the seed. The header of the
- * answer has the UUID of the seed's cluster. An answer without a UUID is a denial.
+ * answer has the UUID of the seed's cluster. An answer without a UUID is a denial: the seed is in
+ * no cluster.
  *
  * 1. Every store answers, whatever its state: also a client, a removed node, a copy that joins, and
- *    a backup on probation. The question changes nothing there. These name epoch 1, because they
- *    would not hand out their ring document.
- * 2. A node that a cluster has answered, but not admitted yet, does not deny. Its answer has no
- *    epoch, and the founder does not pass it on. Otherwise nodes that restart in turn could tell
- *    each other of a cluster long after its end.
+ *    a backup on probation. Answering changes no state. These four kinds report epoch 1, because
+ *    they would not hand out their ring document.
+ * 2. A node that has heard from a cluster, but is not admitted yet, reports that a cluster exists,
+ *    without an epoch. A founder that gets such a second-hand answer does not repeat it to others.
+ *    Otherwise nodes that restart in turn could keep up the rumour of a cluster long after its end.
  * 3. Older versions answer as to any IDENTIFY (peers/address_check.h), to one stranger at a time.
- *    Their copies deny, and their backups on probation are silent. 0.1.0a does not answer.
+ *    Their copied directories answer with a denial, and their backups on probation are silent.
+ *    0.1.0a does not answer.
  *
  * All functions run on the node's owner thread.
  */
@@ -29,7 +31,7 @@ static bool has_uuid(const kvi_wire_header *h)
     return memcmp(h->uuid, NONE, sizeof NONE) != 0;
 }
 
-/** Returns the token of the question to seed 0. Seed i gets this token plus i. None is 0. */
+/** Returns the token of the question to seed 0. Seed i gets it plus i. It is never 0. */
 static uint64_t first_token(const kvi_membership *m)
 {
     return (kvi_mix64(m->cluster->session_id) >> 1) + 1;

@@ -3,8 +3,8 @@
  * reach it (decisions/client_members.c).
  *
  * 1. The node is told that it was removed (leave.c). It then asks for admission again, under the
- *    same node id, and its requests continue meanwhile. Its writes stay with their coordinators,
- *    because witnesses may have forgotten them.
+ *    same node id, and its requests continue meanwhile. Its writes in flight are not retried at
+ *    other coordinators, because the witnesses may have forgotten them.
  * 2. Only a node without any data returns in this way. Otherwise it could bring back keys whose
  *    tombstones were collected in the meantime.
  * 3. A member that is leaving, or was declared lost, does not return.

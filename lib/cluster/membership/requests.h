@@ -2,8 +2,8 @@
  * Requests to change the ring: to create a keyspace, to begin or abort a plan, to declare a member
  * lost, or to remove this node. Another request asks all members for their progress with a plan.
  *
- * A request belongs to the requester, which must keep it, and not change it, until done() is
- * called. done() is called once, on the node's owner thread; if the node closes, with KV_ECANCELED.
+ * A request belongs to the requester, which must keep it unchanged until done() is called. done()
+ * is called once, on the node's owner thread; if the node closes, with KV_ECANCELED.
  */
 #ifndef KVI_MEMBERSHIP_REQUESTS_H
 #define KVI_MEMBERSHIP_REQUESTS_H
@@ -36,7 +36,6 @@ typedef struct kvi_space_request {
     unsigned tries;
 } kvi_space_request;
 
-/** The kinds of requests about a plan. */
 enum kvi_plan_request_kind {
     /** Begins or aborts a plan, or declares a member lost. Ends when that is decided, and this node
      *  has adopted the document. */
@@ -60,8 +59,8 @@ enum kvi_plan_request_kind {
 typedef struct kvi_plan_request {
     kvi_list link;
     enum kvi_plan_request_kind what;
-    /* Set by the requester, except id. To leave, only what and steps are needed. The steps are
-     * borrowed. */
+    /* Set by the requester, except plan.id. A LEAVE needs only plan.what and plan.steps. The steps
+     * are borrowed. */
     kvi_wire_plan plan;
     uint64_t timeout_ns;                   /* from the start of the request; not 0 */
     int err;                               /* out: the result of the request */

@@ -3,16 +3,16 @@
  * connections (kv_connect_failed()). This file names the cause in the details of failed requests,
  * and tells bootstrap.c whether a seed may have a cluster.
  *
- * 1. A detail names one seed: one that a founder waits for, or else one with the gravest fault. It
- *    never replaces the answer of a seed.
+ * 1. An error detail names one seed: the one that a node waits for before it creates a cluster, or
+ *    else the one with the gravest fault. A fault never replaces a detail that a seed has sent.
  * 2. A seed that refuses the handshake may belong to a cluster. So a node that would create one
  *    remembers the refusal even if that seed stops, until another node asks it for admission.
- * 3. If no seed is a usable address, no seed was asked.
- * 4. A seed that can be reached may belong to a cluster until it denies that (question.c). With
- *    KV_TRANSPORT_REPORTS, each seed without a report can be reached. Without that flag, a silent
- *    seed counts as one that cannot.
+ * 3. If no seed has a usable address, none was asked, so a cluster may exist as well.
+ * 4. A seed that can be reached may belong to a cluster until it answers otherwise (question.c).
+ *    With KV_TRANSPORT_REPORTS, a seed counts as reachable unless a failure was reported. Without
+ *    that flag, a silent seed counts as unreachable.
  * 5. The transport does not report that a seed has started, or that its name has begun to resolve.
- *    So these faults count only for KVI_SEEDS_REPORT_NS after their last report.
+ *    So "down" and "unusable address" count only for KVI_SEEDS_REPORT_NS after their last report.
  *
  * All functions run on the node's owner thread.
  */
@@ -31,7 +31,7 @@
 enum fault { DENIES, SILENT, DOWN, INVALID, REFUSES };
 
 /** Copies as much of text as fits. Escapes control characters, so that a detail stays one line and
- *  shows a line end that was read with a seed. */
+ *  reveals a stray newline in a seed's address. */
 static const char *escaped(const char *text, char *out, size_t cap)
 {
     size_t len = 0;

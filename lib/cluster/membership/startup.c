@@ -1,21 +1,24 @@
 /*
- * A member that starts asks first whether its ring document is the newest,
- * because its directory may be an old copy. An old document may make it the only voter or replica.
+ * A starting member first checks that its ring document is the newest, because its directory may be
+ * an old copy. By an old document it could wrongly act as the only voter or replica.
  *
  * 1. While the node waits for its watermarks (identity/watermarks.h, 3), it also asks its seeds for
  *    their epochs (question.c). A backup on probation asks its members in that way, too.
  * 2. If any of them has a higher epoch, the node is *behind* until it has adopted such a document,
  *    without a time limit. Meanwhile it serves no request, and neither proposes nor votes.
- * 3. If such a member knows a watermark that the directory has, the node was only away. Then the
- *    document before is enough, because the last one may still need this node's vote. A drill,
- *    whose original runs (identity/probation.h), does not wait.
- * 4. The only member of a ring has decided each document itself. If it is behind, it stops as a
- *    copy, also with KV_RESTORED, because no other node's backup belongs to it.
- * 5. A seed may be the only way to the other side of a fork (history.c). So the node goes on asking
- *    its seeds while it reports one.
+ * 3. If a member at that epoch remembers a watermark whose writes the directory has, the directory
+ *    is intact, and the node was only away. It may then stay one epoch behind, because deciding the
+ *    last document may still need its vote. A backup whose original runs (a restore drill,
+ *    identity/probation.h) does not wait at all.
+ * 4. The only member of a ring has decided each document itself. If it is behind, it must be an old
+ *    copy, and stops. It does so even with KV_RESTORED, because its document lists no other member
+ *    whose backup could be restored with it.
+ * 5. A seed may be the only way to the other side of a fork (history.c). So the node keeps asking
+ *    its seeds as long as it reports a fork.
  * 6. A backup on probation may have heard the higher epoch from the originals. Once a member or the
- *    ring document has its new address, it belongs to that side, and awaits the document from
- *    there. It must not contact the informant, whose cluster would accept it and its writes.
+ *    ring document has its new address, the backup belongs with the restored nodes, and awaits the
+ *    document from them. It must not contact the node that reported the epoch, because the original
+ *    cluster would accept the backup and its writes.
  *
  * All functions run on the node's owner thread.
  */
@@ -51,9 +54,9 @@ void kvi_startup_skip_seed(kvi_membership *m, const char *address)
             m->startup.seeds &= ~(UINT64_C(1) << i);
 }
 
-/** Sets how long the seeds are still awaited, and stops waiting for those that are members: a
- *  member that is down must not delay the start further by being a seed. A transport that reports
- *  no failures cannot end the wait early, so there only a backup waits, and not as long. */
+/** Sets the deadline for the seeds, and stops waiting for seeds that are members, whose timeout has
+ *  already passed. If the transport reports no failures, a dead seed would always cost the full
+ *  wait. Then only a restored backup waits, and only for SEEDS_NS. */
 static void keep_only_pending_seeds(kvi_membership *m)
 {
     const kvi_peers *peers = m->local->peers;
