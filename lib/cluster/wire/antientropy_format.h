@@ -9,8 +9,8 @@
 #include "cluster/wire/codec.h"
 
 /** Asks for the Merkle tree hashes ("sums") of token ranges (antientropy/tree.h), under the ring
- *  document of `epoch`. The sum of a range with several partitions includes only the partitions for
- *  which both nodes serve reads. */
+ *  document of `epoch`. If a range has several partitions, its sum covers only those for which both
+ *  nodes serve reads. */
 typedef struct kvi_wire_tree {
     uint64_t id, epoch;
     /** At most KVI_WIRE_SPANS_MAX kvi_wire_span items, which together have 1 to KVI_WIRE_SUMS_MAX

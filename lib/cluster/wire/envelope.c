@@ -171,7 +171,6 @@ static int corrupt(const char *why)
     return kvi_error_set(KV_ECORRUPT, "a message from another node is malformed: %s", why);
 }
 
-/* Checks that the bytes are an envelope, and one of this format. */
 static int check_format(kvi_slice envelope)
 {
     const uint8_t *p = kvi_slice_bytes(envelope);

@@ -8,8 +8,8 @@
  *
  * 1. Everything that a reader returns was covered by the checksum, and is within the limits of
  *    wire_format.h. Reading allocates nothing.
- * 2. A failed kvi_wire_add() leaves the envelope unchanged: it can be finished and sent, and the
- *    message be added to the next one.
+ * 2. A failed kvi_wire_add() leaves the envelope unchanged: the caller can finish and send it, and
+ *    add the message to the next envelope.
  * 3. The encoding is canonical: encoding a decoded message gives the same bytes.
  *
  * The checksum detects accidental damage, not forgery. Pure: any thread, each buf and reader by one
@@ -38,8 +38,8 @@ typedef struct kvi_wire_label {
 } kvi_wire_label;
 
 kvi_wire_label kvi_wire_label_of(const kvi_wire_message *message);
-/** Returns the label of an envelope's first message, if that is an answer. The start of the
- *  envelope is enough. Its bytes are not verified. */
+/** Returns the label of an envelope's first message, if that is an answer. `beginning` may be only
+ *  a prefix of the envelope. The checksum is not verified. */
 kvi_wire_label kvi_wire_peek(kvi_slice beginning);
 
 /** Empties b and writes the header there: KV_OK or KV_ENOMEM. */
@@ -50,18 +50,17 @@ int kvi_wire_begin(kvi_buf *b, const kvi_wire_header *header) KVI_NODISCARD;
  *  field has a value that no reader accepts; KV_ENOMEM. */
 int kvi_wire_add(kvi_buf *b, const kvi_wire_message *message) KVI_NODISCARD;
 /** Like kvi_wire_add(), but returns KVI_AGAIN and adds nothing if the envelope is full, or would be
- *  longer than len_max, which is at most KVI_WIRE_ENVELOPE_MAX. The put functions of items.h have
- *  made the message's lists, so they need not be checked again. */
+ *  longer than len_max, which is at most KVI_WIRE_ENVELOPE_MAX. Skips the validation of the
+ *  message's lists, which must have been built by the put functions of items.h. */
 int kvi_wire_add_within(kvi_buf *b, const kvi_wire_message *message, size_t len_max) KVI_NODISCARD;
 
 /** Returns the number of bytes that kvi_wire_add() would append; 0 if the message is invalid. */
 size_t kvi_wire_message_len(const kvi_wire_message *message);
 
-/** Returns the number of messages added so far. */
 uint32_t kvi_wire_count(const kvi_buf *b);
 
 /** Writes the length and the checksum. b is then a complete envelope. More messages may be added,
- *  after which it must be finished again. */
+ *  but then b must be finished again. */
 void kvi_wire_finish(kvi_buf *b);
 
 /** Reads the messages of an envelope in order. The members are private to envelope.c. */

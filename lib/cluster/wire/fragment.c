@@ -1,9 +1,9 @@
 /*
  * Cuts long envelopes into fragments and reassembles them; see the header for the contract.
  *
- * How an envelope is cut: if a message can carry `most` bytes of a fragment, there are count =
- * ceil(total / most) pieces, and each except the last has ceil(total / count) bytes. That is at
- * most `most`, so each piece fits; and (count - 1) * most < total, so the last piece is not empty.
+ * If a message can carry `most` bytes of payload, an envelope is cut into count = ceil(total /
+ * most) pieces. Each except the last has ceil(total / count) <= most bytes, so it fits. The last
+ * piece is not empty, because (count - 1) * most < total.
  */
 #include "cluster/wire/fragment.h"
 
@@ -63,7 +63,7 @@ static uint64_t patience(const kvi_wire_fragmenter *s, uint32_t resends)
     return s->resend_ns > UINT64_MAX >> shift ? UINT64_MAX : s->resend_ns << shift;
 }
 
-/* Returns the fragment whose timeout at now_ns is the oldest; NULL: none is due. */
+/* Returns the fragment that has been overdue for longest at now_ns; NULL: none is due. */
 static kvi_wire_fragment_in_flight *overdue(kvi_wire_fragmenter *s, uint64_t now_ns)
 {
     kvi_wire_fragment_in_flight *first = NULL;
@@ -309,7 +309,7 @@ static int begin(kvi_wire_reassembler *g, const kvi_wire_fragment *f, kvi_wire_r
     return KV_OK;
 }
 
-/* Copies f into the envelope. Returns false if it is there already. */
+/* Copies fragment f into the envelope. Returns false if f is a duplicate. */
 static bool put(kvi_wire_reassembly *slot, const kvi_wire_fragment *f, uint32_t at)
 {
     uint8_t *bits = slot->bytes + slot->total_len + f->index / 8;
@@ -368,7 +368,7 @@ int kvi_wire_reassembler_add(kvi_wire_reassembler *g, const kvi_wire_fragment *f
     return KV_OK;
 }
 
-/* Returns when slot will be too old. */
+/* Returns when the incomplete envelope in this slot expires. */
 static uint64_t end_of(const kvi_wire_reassembler *g, const kvi_wire_reassembly *slot)
 {
     return add_saturating(slot->touched_ns, g->limits.age_ns);

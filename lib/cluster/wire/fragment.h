@@ -1,6 +1,6 @@
 /*
- * An envelope that is longer than a message of the transport may be is cut into fragments. Each is
- * sent in an envelope of its own, acknowledged separately, and sent again until it is. The receiver
+ * An envelope that exceeds the transport's message limit is cut into fragments. Each fragment is
+ * sent in an envelope of its own, and retransmitted until it is acknowledged. The receiver
  * reassembles the envelope.
  *
  * The sender has one fragmenter for each long envelope in flight:
@@ -27,8 +27,7 @@
  *    any message.
  * 5. The sender chooses the ids, and never uses one twice in a session.
  *
- * No sender puts a FRAGMENT into an envelope that is itself cut into fragments: the caller refuses
- * it.
+ * Fragments are never nested: the caller refuses a FRAGMENT inside a reassembled envelope.
  *
  * Pure: time comes in as now_ns. Used by node, on its owner thread.
  */
@@ -37,15 +36,15 @@
 
 #include "cluster/wire/parts.h"
 
-/* Upper bound of the bytes that a fragment's envelope has besides the fragment's own: the header,
- * the message's length and kind, five varints. */
+/* The most bytes that an envelope adds to the payload of one fragment: the header, the message's
+ * length and kind, five varints. */
 #define KVI_WIRE_FRAGMENT_OVERHEAD (KVI_WIRE_HEADER_LEN + 5u + 1u + 10u + 4u * 5u)
 #define KVI_WIRE_MAX_MESSAGE_MIN   1024u /* a transport with a lower limit is refused */
 
 #define KVI_WIRE_FRAGMENT_PARTS (1u + KVI_WIRE_TAIL_PARTS_MAX)
 
 #define KVI_WIRE_WINDOW              64u
-#define KVI_WIRE_RESENDS_MAX         16u /* a fragmenter fails if one fragment needs more */
+#define KVI_WIRE_RESENDS_MAX         16u /* most retransmissions of one fragment */
 #define KVI_WIRE_RESEND_SHIFT        4u  /* most doublings of the retransmission timeout */
 #define KVI_WIRE_REASSEMBLIES_MAX    16u /* envelopes of one peer that are reassembled at a time */
 #define KVI_WIRE_REASSEMBLED_IDS_MAX 64u /* delivered ids that are remembered */
@@ -58,7 +57,6 @@ enum kvi_wire_fragmenter_state {
     KVI_WIRE_FRAGMENTER_FAILED   /* a fragment was sent too often without an acknowledgement */
 };
 
-/** A fragment in flight. */
 typedef struct kvi_wire_fragment_in_flight {
     bool used;
     uint32_t index;
@@ -74,19 +72,19 @@ typedef struct kvi_wire_fragmenter {
     uint64_t id;
     uint64_t first_ns;  /* timeout of a fragment that was sent once */
     uint64_t resend_ns; /* timeout after the first repetition; doubles with each further one */
-    uint32_t window;    /* limit of fragments in flight that were sent once */
+    uint32_t window;    /* the limit of `fresh` */
     uint32_t count;
-    uint32_t unsent;  /* the first index that was never sent; all before it were */
+    uint32_t unsent;  /* index of the first fragment that was never sent */
     uint32_t flights; /* fragments in flight */
     uint32_t fresh;   /* fragments in flight that were sent only once */
     bool failed;
-    uint64_t retry_ns; /* when to retry after an allocation has failed; 0: none has */
+    uint64_t retry_ns; /* when to retry after a failed allocation; 0: no retry is planned */
     kvi_wire_fragment_in_flight flight[KVI_WIRE_WINDOW];
 } kvi_wire_fragmenter;
 
 /** Takes the content of envelope, and leaves an empty buf there. Takes a reference to the tail, if
- *  there is one (parts.h). Together they are a finished envelope of more than max_message bytes.
- *  Release with kvi_wire_fragmenter_deinit(). An unacknowledged fragment is sent
+ *  there is one (parts.h). Envelope and tail together must form a finished envelope of more than
+ *  max_message bytes. Release with kvi_wire_fragmenter_deinit(). An unacknowledged fragment is sent
  *  again after resend_ns (not 0), then after twice that time, and so on. The caller may change
  *  first_ns, resend_ns and window at any time. KV_EINVAL: max_message is below
  *  KVI_WIRE_MAX_MESSAGE_MIN, or the envelope needs no fragments; then envelope is unchanged. */
@@ -96,9 +94,9 @@ int kvi_wire_fragmenter_init(kvi_wire_fragmenter *s, uint64_t id, kvi_buf *envel
 void kvi_wire_fragmenter_deinit(kvi_wire_fragmenter *s);
 
 /** Sets parts to the next fragment that is due at now_ns, as a finished envelope of at most
- *  max_message bytes, and counts it as sent. The parts point into b and s; one may be empty.
- *  KV_ENOTFOUND: none is due; KV_ENOMEM: nothing was
- *  sent, and the next attempt is due after resend_ns. */
+ *  max_message bytes, and counts it as sent. The parts point into b and s, and a part may be empty.
+ *  KV_ENOTFOUND: none is due; KV_ENOMEM: nothing was sent, and the next attempt is due after
+ *  resend_ns. */
 int kvi_wire_fragmenter_next(kvi_wire_fragmenter *s, const kvi_wire_header *header, uint64_t now_ns,
                              kvi_buf *b, kvi_slice parts[KVI_WIRE_FRAGMENT_PARTS]) KVI_NODISCARD;
 
@@ -122,7 +120,7 @@ uint64_t kvi_wire_fragmenter_due(const kvi_wire_fragmenter *s);
 typedef struct kvi_wire_reassembly_pool {
     size_t bytes; /* the limit of `held` */
     size_t held;  /* bytes of the incomplete envelopes of all these reassemblers */
-    bool refused; /* an envelope did not fit; the owner resets this */
+    bool refused; /* an envelope did not fit; the pool's owner clears this flag */
 } kvi_wire_reassembly_pool;
 
 typedef struct kvi_wire_reassembler_limits {
@@ -132,7 +130,7 @@ typedef struct kvi_wire_reassembler_limits {
     kvi_wire_reassembly_pool *pool; /* the shared memory, or NULL */
 } kvi_wire_reassembler_limits;
 
-/** An incomplete envelope. */
+/** An envelope that is being reassembled. */
 typedef struct kvi_wire_reassembly {
     bool used;
     uint64_t id;

@@ -1,6 +1,6 @@
 /*
  * Lists inside messages; see the header for the contract. Each type of item has a codec (codec.h),
- * which defines its bytes. LIST() makes the three functions of a list from it.
+ * which defines its bytes. LIST() generates put, next and valid from the codec.
  */
 #include "cluster/wire/items.h"
 
@@ -167,8 +167,8 @@ KVI_WIRE_CODEC code_notice(kvi_wire_io io, kvi_wire_notice *notice)
     return NULL;
 }
 
-/* Appends to b the bytes that w has counted for an item, and points w at them. why: the result of
- * the item's codec. */
+/* Extends b by the length that w has measured for an item, and points w at the new space. why: the
+ * result of the item's codec. */
 static inline int append_counted(kvi_buf *b, kvi_field_writer *w, const char *why)
 {
     int err;

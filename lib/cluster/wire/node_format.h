@@ -18,7 +18,7 @@ KVI_WIRE_CODEC kvi_wire_code_gossip(kvi_wire_io io, kvi_wire_gossip *m)
     return NULL;
 }
 
-/** The features of the sender. Each node sends them to each session of each peer
+/** Announces the sender's features. Each session of each peer gets this message
  *  (peers/features.h). */
 typedef struct kvi_wire_features {
     uint64_t features; /* KVI_FEATURE_…; unknown bits belong to later versions */
@@ -46,7 +46,8 @@ KVI_WIRE_CODEC kvi_wire_code_identify(kvi_wire_io io, kvi_wire_identify *m)
     return NULL;
 }
 
-/** The sender's wall clock time, as a request for that of the receiver or as the answer. */
+/** Carries the sender's wall clock time. Unless `answer` is set, it asks for the receiver's
+ *  time. */
 typedef struct kvi_wire_clock {
     uint64_t asked_ns; /* monotonic clock of the requesting node; the answer repeats it */
     uint64_t wall_ms;  /* since 1970, UTC */
@@ -70,8 +71,8 @@ typedef struct kvi_wire_watermark {
     uint64_t seq; /* a sequence number of its engine; 0: there is no watermark */
 } kvi_wire_watermark;
 
-/** Tells how far the sender has synced its writes (era and seq), and the last watermark of the
- *  receiver that the sender knows (yours). */
+/** Carries the sender's own watermark (era and seq), and the receiver's last watermark as the
+ *  sender remembers it (yours). */
 typedef struct kvi_wire_watermarks {
     uint64_t era, seq;
     uint64_t to; /* the node id of the receiver: another node may have its address by now */
@@ -112,7 +113,7 @@ KVI_WIRE_CODEC kvi_wire_code_receipt(kvi_wire_io io, kvi_wire_receipt *m)
     return NULL;
 }
 
-/** The first message of each envelope from a client: identifies it. */
+/** Identifies a client. Each envelope from a client begins with this message. */
 typedef struct kvi_wire_session {
     kvi_slice address; /* the client's own address */
     bool ask;          /* requests a SESSION_ANSWER */

@@ -14,14 +14,14 @@ enum { KVI_WIRE_REGISTER_READ = 1, KVI_WIRE_REGISTER_PREPARE = 2, KVI_WIRE_REGIS
 /** kvi_wire_register.flags. Unknown bits are refused. */
 enum {
     KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* READ: the answer needs no version */
-    KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* PREPARE: for a put, so a full disk refuses it */
+    KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* PREPARE of a put: refused if the disk is full */
     /* In an ACCEPT: rebalancing of the key waits for this version, so a replica stores it even if
      * its disk is full. Needs KVI_FEATURE_NEEDED. */
     KVI_WIRE_REGISTER_NEEDED = 1u << 2,
     /* In a READ or PREPARE: the message includes expired_ms. Needs KVI_FEATURE_SURVEYS. */
     KVI_WIRE_REGISTER_EXPIRED = 1u << 3,
-    /* In an ACCEPT: a client waits for this version, so a replica with a full disk stores it as
-     * long as it may use its reserved space. Needs KVI_FEATURE_NEEDED. */
+    /* In an ACCEPT: a client waits for this version, so a replica with a full disk still stores it
+     * while reserved disk space is available. Needs KVI_FEATURE_NEEDED. */
     KVI_WIRE_REGISTER_AWAITED = 1u << 4,
     /* In a READ: the answer has the version without its value. Needs KVI_FEATURE_SURVEYS. */
     KVI_WIRE_REGISTER_BARE = 1u << 5,
@@ -37,8 +37,8 @@ typedef struct kvi_wire_register {
     uint64_t token;
     uint8_t what, flags;
     uint32_t floor; /* the highest ballot floor that the sender knows (replica/ballot_floor.h) */
-    /** The ballot, which is 0 for a READ. In a PREPARE, a counter of 0 lets the replica choose
-     *  it. */
+    /** The ballot, which is 0 for a READ. In a PREPARE, a counter of 0 means that the replica
+     *  chooses the counter. */
     uint64_t counter, node;
     kvi_slice key;
     kvi_slice version; /* ACCEPT: the proposed version, an object; otherwise empty */
@@ -99,8 +99,8 @@ KVI_WIRE_CODEC kvi_wire_code_register(kvi_wire_io io, kvi_wire_register *m)
 typedef struct kvi_wire_register_answer {
     uint64_t id;
     int32_t err; /* not 0: there is no vote, and the fields after floor are 0 */
-    /** With the bit KVI_REMOVALS_REPORTED, a ballot counter that no removed version of the key
-     *  exceeds (replica/removals.h). Otherwise the sender's ring epoch. */
+    /** The sender's ring epoch. If the bit KVI_REMOVALS_REPORTED is set, it is instead an upper
+     *  bound of the ballot counters of the key's removed versions (replica/removals.h). */
     uint64_t epoch;
     uint32_t floor;   /* the highest ballot floor that the sender knows (replica/ballot_floor.h) */
     uint64_t counter; /* the counter of the ballot that the replica has voted on */

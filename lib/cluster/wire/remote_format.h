@@ -28,17 +28,17 @@ enum {
 
 #define KVI_WIRE_UNREACHED_MAX 64u
 
-/** Indexes of the numbers that describe the last time that all replicas of some partitions were
- *  lost. There is one such group for each replication factor n. All its numbers are 0 if there was
- *  no loss. */
+/** A *loss* is the loss of all replicas of some partitions. For each replication factor n, a status
+ *  describes the last loss by a group of numbers with these indexes. All numbers of the group are 0
+ *  if there was no loss. */
 enum {
     KVI_WIRE_LOSS_MS,         /* the time of the loss, since 1970 */
     KVI_WIRE_LOSS_SHARE,      /* the lost share of the ring, out of KVI_WIRE_LOSS_WHOLE */
     KVI_WIRE_LOSS_NEXT_SPACE, /* the keyspaces from this id on were created after the loss */
     KVI_WIRE_LOSS_NUMBERS,
-    /* A status has one group of loss numbers for each n from 1 to 8. Then it has one mask for each
-     * n, in which all bits are set except the kvi_wire_loss_bit() of each keyspace that had this
-     * n. */
+    /* A status has one group for each n from 1 to 8, followed by one mask for each n. In a mask,
+     * the kvi_wire_loss_bit() of each keyspace that had this n is clear, and all other bits are
+     * set. */
     KVI_WIRE_LOSSES_SPARED = 8 * KVI_WIRE_LOSS_NUMBERS,
     KVI_WIRE_LOSSES_NUMBERS = KVI_WIRE_LOSSES_SPARED + 8
 };
@@ -78,13 +78,15 @@ enum {
     KVI_WIRE_STATUS_DISK_RESERVE = KVI_WIRE_STATUS_LOSSES + KVI_WIRE_LOSSES_NUMBERS,
     /* A node with a forked history that the sender has heard from lately; 0: none. */
     KVI_WIRE_STATUS_FORKED,
-    KVI_WIRE_STATUS_BEHIND, /* the node serves nothing before it has a newer ring document */
+    KVI_WIRE_STATUS_BEHIND, /* the node waits for a newer ring document before it serves */
     KVI_WIRE_STATUS_ENCRYPTED,
     KVI_WIRE_STATUS_MEETS, /* the node holds its requests until it knows which members run */
     /* The kvi_ring_dropped_count() of the node, plus 1; 0: no exceptions follow. The exceptions
-     * refer to keyspaces by their index in the ring document, which only a drop changes. */
+     * name keyspaces by their index in the ring document, and only dropping a keyspace changes
+     * these. */
     KVI_WIRE_STATUS_DROPPED,
-    /* A kvi_wire_exception_bit() for each keyspace that the mask of a loss includes wrongly. */
+    /* A kvi_wire_exception_bit() for each keyspace that a loss has spared, although the loss's mask
+     * includes it. */
     KVI_WIRE_STATUS_LOSS_EXCEPTIONS,
     KVI_WIRE_STATUS_NUMBERS = KVI_WIRE_STATUS_LOSS_EXCEPTIONS + KVI_WIRE_LOSS_SPACES / 8
 };

@@ -9,8 +9,8 @@
 #include "cluster/wire/codec.h"
 
 /** Asks to become a member. If the cluster holds data, the node must first show that it receives
- *  messages sent to its address: it gets a number there, the proof, and repeats the JOIN with
- *  it. */
+ *  messages sent to its address: the cluster sends a number, the *proof*, to that address, and the
+ *  node repeats its JOIN with that number. */
 typedef struct kvi_wire_join {
     uint64_t node_id;
     uint16_t weight;
@@ -69,8 +69,7 @@ KVI_WIRE_CODEC kvi_wire_code_ring(kvi_wire_io io, kvi_wire_ring *m)
 /** A ring document as the difference to an earlier one (membership/spread.c). */
 typedef struct kvi_wire_ring_delta {
     uint64_t base; /* the epoch of the earlier document */
-    /* The receiver forwards the delta to the members whose ids are above its own and at most
-     * this. */
+    /* The receiver forwards the delta to the members with node ids in (its own id, last]. */
     uint64_t last;
     kvi_slice bytes;
 } kvi_wire_ring_delta;
@@ -96,8 +95,8 @@ typedef struct kvi_wire_change {
     uint8_t what;   /* enum kvi_wire_change_type */
     kvi_slice name; /* at most KVI_WIRE_NAME_MAX */
     kvi_wire_policy policy;
-    /* DROP_SPACE: the id of the keyspace. With a name instead, a late message could drop a newer
-     * keyspace. */
+    /* DROP_SPACE: the id of the keyspace. A name would let a late message drop a newer keyspace of
+     * the same name. */
     uint32_t space;
 } kvi_wire_change;
 

@@ -14,15 +14,15 @@
 enum {
     KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* for strong keyspaces: report a hash of deleted keys */
     KVI_WIRE_SURVEY_DELETED = 1u << 1,   /* with REGISTERS: list each deleted key, not a hash */
-    /** The iterator's page begins with this survey, so it must find a key even if that exceeds the
-     *  limits. */
+    /** This survey covers the start of the iterator's page. To ensure progress, its last object may
+     *  exceed the limits. */
     KVI_WIRE_SURVEY_LEADS = 1u << 2,
     KVI_WIRE_SURVEY_FLAGS = (1u << 3) - 1
 };
 
-/** Asks for the keys of some partitions in the order of (token, key), from after (token_from,
- *  key_after) to the last one of token_to. A REVERSE_SURVEY has one token, and asks for its keys
- *  below key_after in descending order; if key_after is empty, for all of them. */
+/** Asks for the keys of some partitions in the order of (token, key), starting after (token_from,
+ *  key_after) and ending with token_to. A REVERSE_SURVEY asks in descending order for the keys of
+ *  one token that are below key_after, or for all its keys if key_after is empty. */
 typedef struct kvi_wire_survey {
     uint64_t id;
     uint32_t part;  /* tells apart the surveys that share an id; never 0 */
@@ -70,11 +70,11 @@ typedef struct kvi_wire_survey_answer {
     uint64_t id;
     uint32_t part; /* the request's part; 0: an error for all requests with this id */
     int32_t err;
-    /* The answer may lack writes. In a survey of registers, the cause is that the replica may have
-     * forgotten votes (repair/restored.h). In any other survey, the replica refuses puts. */
+    /* The answer may lack writes. For registers, the reason is that the replica may have forgotten
+     * votes (repair/restored.h). For other keys, the reason is that the replica refuses puts. */
     bool incomplete;
-    /* A limit has ended the survey. It is complete up to its last finding, and for all tokens below
-     * token_next. */
+    /* A limit has ended the survey. The answer covers all keys up to its last finding, and all
+     * tokens below token_next. */
     bool more;
     uint64_t token_next;
     kvi_wire_items findings; /* a list of kvi_wire_finding */

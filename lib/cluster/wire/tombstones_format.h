@@ -8,9 +8,9 @@
 
 #include "cluster/wire/codec.h"
 
-/** Asks which version of some keys a member has, or, when all members have agreed, makes it remove
- *  them. If an item gives the size of the object as 0, the object stays and its version vector is
- *  pruned (kvi_object_prune_actors()). */
+/** Asks a member which versions of some keys it has. Once all members have agreed, it is sent with
+ *  `remove`, and the member removes them. An item with an object size of 0 means: keep the object,
+ *  and only prune its version vector (kvi_object_prune_actors()). */
 typedef struct kvi_wire_collect {
     uint64_t id, epoch, generation;
     uint32_t space;
@@ -67,8 +67,8 @@ KVI_WIRE_CODEC kvi_wire_code_collect_answer(kvi_wire_io io, kvi_wire_collect_ans
     return NULL;
 }
 
-/** Tells the receiver the current tombstone generation of a partition, because it has sent objects
- *  that were read in an earlier one. */
+/** Names the current tombstone generation of a partition. It is sent to a node that has sent
+ *  objects from an earlier generation. */
 typedef struct kvi_wire_generation {
     uint32_t range; /* the partition's token range, as kvi_ring_range() returns it */
     uint64_t generation;
@@ -88,11 +88,11 @@ KVI_WIRE_CODEC kvi_wire_code_generation(kvi_wire_io io, kvi_wire_generation *m)
 #define KVI_WIRE_GENERATION_LEN 12u /* length of an item of GENERATIONS or HANDOVER */
 #define KVI_WIRE_FORMER_LEN     4u  /* length of a former partition in HOLDERS */
 
-/** Asks a member for its generations of all partitions, or answers that. */
+/** Requests or returns a member's tombstone generations of all partitions. */
 typedef struct kvi_wire_generations {
     bool answer;
-    /* Empty in a request. An answer has an item (range u32, generation u64) for each range whose
-     * generation is higher than that of the range that it was split from. */
+    /* Empty in a request. An answer has an item (range u32, generation u64) for each range that has
+     * a higher generation than its parent range before the split. */
     kvi_slice list;
 } kvi_wire_generations;
 
@@ -135,8 +135,8 @@ KVI_WIRE_CODEC kvi_wire_code_holders(kvi_wire_io io, kvi_wire_holders *m)
     return m->former.len % KVI_WIRE_FORMER_LEN != 0 ? "its list is malformed" : NULL;
 }
 
-/** Asks for the generations of partitions whose preference lists the sender enters, or answers that
- *  (tombstones/handover.h). */
+/** Requests or returns the tombstone generations of partitions. The requesting node is being added
+ *  to their preference lists (tombstones/handover.h). */
 typedef struct kvi_wire_handover {
     uint64_t epoch; /* epoch of the document with the plan */
     bool answer;

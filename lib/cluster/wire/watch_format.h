@@ -1,6 +1,6 @@
 /*
- * The messages of watches: an origin asks its stream at a replica (replica/streams.h), and the
- * replica answers. Each struct is followed by its codec, which defines its bytes (codec.h). The
+ * The messages of watches: a node opens and polls its stream of changes at a replica
+ * (replica/streams.h). Each struct is followed by its codec, which defines its bytes (codec.h). The
  * rules of message.h apply.
  */
 #ifndef KVI_WIRE_WATCH_FORMAT_H
@@ -9,12 +9,12 @@
 #include "cluster/wire/codec.h"
 
 typedef struct kvi_wire_watch {
-    uint64_t id;          /* the origin raises the id whenever it wants a new stream */
+    uint64_t id;          /* the watching node raises this id to get a new stream */
     uint64_t stream;      /* the stream that the replica has named for this id; 0: none yet */
     uint64_t number;      /* acknowledges all changes up to this number */
-    uint64_t batch;       /* the number of the origin's last list of edits, from 1 */
+    uint64_t batch;       /* the number of the sender's last list of edits, from 1 */
     bool ends;            /* closes the stream; the replica does not answer */
-    kvi_wire_items edits; /* the last list of kvi_wire_edit, until an answer has confirmed it */
+    kvi_wire_items edits; /* the last list of kvi_wire_edit; repeated until it is confirmed */
 } kvi_wire_watch;
 
 KVI_WIRE_CODEC kvi_wire_code_watch(kvi_wire_io io, kvi_wire_watch *m)

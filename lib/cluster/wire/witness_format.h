@@ -44,8 +44,8 @@ KVI_WIRE_CODEC kvi_wire_code_finish(kvi_wire_io io, kvi_wire_forward *m)
 enum kvi_wire_verdict {
     KVI_WIRE_VERDICT_TAKEN = 1, /* the witness holds the version */
     KVI_WIRE_VERDICT_NEVER = 2, /* the witness does not hold the version, and never will take it */
-    /** Offers only: the witness does not take this version, because it holds others that the
-     *  offer does not cover. */
+    /** Offers only: the witness refuses this version, because it stores versions that the offer's
+     *  version vector does not cover. */
     KVI_WIRE_VERDICT_NOT_COVERED = 3,
     /** The witness does not know whether it took the version, and does not take it now. */
     KVI_WIRE_VERDICT_UNKNOWN = 4,
@@ -58,13 +58,13 @@ enum kvi_wire_verdict {
  *  them, it merges them with its own objects. */
 typedef struct kvi_wire_offer {
     kvi_wire_apply apply;        /* hint_for and flags are 0 */
-    uint64_t witness_session_id; /* the session of the witness; any other one ignores the offer */
-    bool strict;                 /* accept only if the objects cover all versions stored there */
+    uint64_t witness_session_id; /* only this session of the witness handles the offer */
+    bool strict; /* accept only if the objects cover all versions that the witness stores */
     /* The offer is for a direct write, whose arbiter is this witness
      * (coordinator/origin/origin_direct.c). It implies `strict`. */
     bool direct;
-    /* The writes that the offer contains, a list of kvi_wire_offered. Older versions list none for
-     * a write of the coordinator's own clients. */
+    /* The writes that the offer contains, a list of kvi_wire_offered. Older versions omit a write
+     * whose origin is the coordinator itself. */
     kvi_wire_items offered;
 } kvi_wire_offer;
 
@@ -159,7 +159,8 @@ KVI_WIRE_CODEC kvi_wire_code_claim_answer(kvi_wire_io io, kvi_wire_claim_answer 
     return NULL;
 }
 
-/** The coordinator asks the origin to leave a write to it, and not to claim the write. */
+/** The coordinator asks the origin not to claim a write at its witnesses, nor retry it
+ *  elsewhere. */
 typedef struct kvi_wire_keep {
     uint64_t id, seq; /* seq is that of the FORWARD_WITNESSED */
 } kvi_wire_keep;
