@@ -59,7 +59,7 @@ void kvi_ballot_bound_raise(kvi_ballot_bound *b, uint32_t bound)
 
     if (b->busy || bound <= c->ballots.bound || c->now_ns < b->retry_ns)
         return;
-    if (bound < b->written) /* a failed write may have reached the disk, so never go lower */
+    if (bound < b->written) /* the disk may have the bound of a failed write, so never go lower */
         bound = b->written;
     kvi_put_u32(bytes + 1, bound);
     if (kvi_buf_set(&b->write.bytes, bytes, sizeof bytes))

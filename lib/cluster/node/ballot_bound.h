@@ -12,7 +12,7 @@
 
 typedef struct kvi_ballot_bound {
     kvi_identity *identity;
-    kvi_record_write write; /* its bytes are the newest record; empty: there is none */
+    kvi_record_write write; /* holds the newest encoded record; empty if there is none */
     uint32_t written;       /* the bound in the newest record, durable or not */
     bool busy;
     uint64_t retry_ns; /* after a failure, no write begins before this time */
@@ -27,8 +27,8 @@ void kvi_ballot_bound_deinit(kvi_ballot_bound *b);
  *  KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm) KVI_NODISCARD;
 
-/** Writes a higher bound, and sets kvi_cluster.ballots.bound when it is durable. Does nothing while
- *  another one is being written, and for a second after a failure: the caller asks again. */
+/** Writes a higher bound, and sets kvi_cluster.ballots.bound when it is durable. Does nothing
+ *  during another such write, or within a second of a failed one, so the caller must retry. */
 void kvi_ballot_bound_raise(kvi_ballot_bound *b, uint32_t bound);
 
 #endif

@@ -9,27 +9,27 @@
  *    and wall_ms + apart_ms the latest. So no timestamp lies in the future, and no value expires
  *    early.
  * 3. A node that has just started knows nothing of the other clocks. It asks each member that it
- *    hears from. Its time is checked once it agrees with more than half of the clocks, or is
- *    taken from a node that has checked its own, or all members have answered. From then on, a
- *    member that has not answered yet counts as agreeing. Until then:
+ *    hears from. Its time is *checked* once one of these holds: it agrees with more than half of
+ *    the clocks; it was adopted from a node with a checked time; all members have answered. From
+ *    then on, a member that has not answered yet counts as agreeing. Until the time is checked:
  *    - Requests to strong keyspaces wait while a living member has not answered. Once one member
  *      has answered, each other one is awaited for at most KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS.
  *    - In other keyspaces, writes that depend on the time wait, and so do responses with a value
  *      that expires. They wait for at most KVI_CLUSTER_TIME_WAIT_NS after a member's first message.
  *    - Timestamps continue from those of the last session, however far behind the clock is.
- * 4. Members without data are not asked, because they are programs on any machine. For the same
- *    reason, their own clock and that of a client have no vote once another node has answered.
- *    Nodes whose version does not know CLOCK are not asked either. A distant member
- *    (peers/neighbours.h) is asked only when this node meets it and does not know the time
- *    yet, or if it is a source of this client.
+ * 4. Members without data are not asked, because they may run on any machine. Such a member, like a
+ *    client, gives its own clock no vote once another node has answered. Nodes whose version does
+ *    not know CLOCK are not asked either. A distant member (peers/neighbours.h) is asked only on
+ *    first contact while the time is unknown, or by a client that gets its member list from it.
  * 5. A store without other nodes uses its own clock.
  * 6. A change between right, wrong and disputed is logged once it has lasted for
  *    KVI_CLUSTER_TIME_LOG_NS.
  * 7. A value has certainly expired if the time is checked and two clocks have agreed on it, or if
- *    no other member has a vote. Otherwise the time may be wrong by any amount. But it has been
- *    *steady* since it last jumped, and since a member with an unknown clock was last heard. A
- *    value whose time to live is within that period either is older than its time to live, or got
- *    its expiry from this same time, so its expiry is certain too.
+ *    no other member has a vote. Otherwise the time may be wrong by any amount, and the *steady*
+ *    period decides: the time since the last jump, or since a member with an unknown clock was
+ *    heard, whichever is shorter. Expiry is also certain if a value's time to live fits in that
+ *    period. A value from before the period is older than its time to live, and a later one got its
+ *    expiry from the same time that now judges it.
  *
  * All functions run on the node's owner thread.
  */
@@ -60,23 +60,23 @@ typedef struct kvi_peer_clock {
     bool known;          /* the member has answered with its time */
     kvi_clock_vote vote; /* the member's own clock */
     bool sure;           /* the member knows the cluster time */
-    int64_t sure_ms;     /* the member's cluster time, as an offset like a vote */
+    int64_t sure_ms;     /* the member's cluster time minus this node's time since boot */
     uint64_t at_ns;      /* when the member answered */
     kvi_retry ask;
     bool waited;         /* the member's first message has started a wait for its time */
-    uint64_t awaited_ns; /* since when the member is alive without answering; 0: not awaited */
+    uint64_t awaited_ns; /* when the wait for this member's answer began; 0: not awaited */
 } kvi_peer_clock;
 
 typedef struct kvi_cluster_time {
     kvi_peer_part part;
     kvi_clock_select wall;
-    int64_t own_ms; /* this node's own vote (vclock/clock_select.h) */
+    int64_t own_ms; /* this node's wall clock minus its time since boot: its own vote */
     /* How long the machine has been suspended: kvi_os_boot_ns() minus kvi_os_mono_ns(). */
     int64_t suspended_ms;
     bool answered;      /* at least one member has reported its time */
     bool checked;       /* other clocks have confirmed the time since the node started */
     uint64_t steady_ns; /* when the time last jumped, or a member with an unknown clock was heard */
-    int64_t judged_ms;  /* the cluster time at the last verdict, as an offset like a vote */
+    int64_t judged_ms;  /* cluster time minus time since boot, when the clocks were last judged */
     uint64_t due_ns;
     enum kvi_clock_select_state logged; /* the state that was last logged */
     uint64_t changed_ns;                /* when wall.state last changed */
@@ -96,7 +96,7 @@ enum kvi_time_trust kvi_cluster_time_judge_trust(void *user);
 /** Implements kvi_cluster.sure_lifetime_ms. */
 int64_t kvi_cluster_time_sure_lifetime_ms(void *user);
 
-/** Handles a sign of life of a member. Until the time is checked, the first one makes
+/** Handles a sign of life of a member. While the time is unchecked, a member's first sign makes
  *  time-dependent requests wait briefly for that member's clock. */
 void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer);
 /** Asks a member for its time, now that its features are known. */

@@ -2,10 +2,10 @@
  * Finds out whether the store has data, for a ring document whose adoption depends on that. A job
  * reads the store, and the document is then received again, like a delayed message.
  *
- * 1. The result holds only while the document is received again, and only if nothing was written
- *    since the job began.
- * 2. A document is dropped after such a write, without memory, or while another one waits. The node
- *    keeps asking for admission, so it gets the document again.
+ * 1. The result is used only during that second delivery of the document, and only if nothing was
+ *    written to the store since the job began.
+ * 2. The document is dropped if there was such a write, if memory is short, or if a search is
+ *    already running. The node keeps asking for admission, so it gets the document again.
  *
  * Thread: the node's owner, except for search_run().
  */

@@ -1,7 +1,7 @@
 /*
  * The handlers of messages: the functions that the rows of wire/kinds.h name. A handler passes a
- * message to the module that it is for. The sender may send it (senders.h). Both are borrowed for
- * the call.
+ * message to the module that it is for. The caller has checked that the sender is allowed to send
+ * the message (senders.h). Sender and message are borrowed for the call.
  *
  * handlers.c defines them, except that of FRAGMENT, which is in receive.c. The node's owner thread.
  */

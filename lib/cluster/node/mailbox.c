@@ -72,9 +72,9 @@ static void count_refused(kvi_mailbox *m, _Atomic uint64_t *counter, const char 
     m->last_refused_sender[len] = '\0';
 }
 
-/** Refuses a message because the mailbox is full, and remembers the peer to be resumed. A peer that
- *  cannot be remembered would wait forever, so its message is accepted and dropped. Requires
- *  `lock`. */
+/** Refuses a message because the mailbox is full, and remembers the peer for a resume. If the peer
+ *  cannot be remembered, drops the message and returns KV_OK, because after KV_EBUSY the peer would
+ *  wait forever. Requires `lock`. */
 static int refuse(kvi_mailbox *m, const char *address)
 {
     bool noted =
@@ -85,7 +85,7 @@ static int refuse(kvi_mailbox *m, const char *address)
     return noted || !address ? KV_EBUSY : KV_OK;
 }
 
-/** Queues a message, and wakes the owner. Requires `lock`. */
+/** Queues a message, and wakes the owner thread. Requires `lock`. */
 static void add(kvi_mailbox *m, kvi_mail *mail)
 {
     kvi_list_push_back(&m->mails, &mail->link);

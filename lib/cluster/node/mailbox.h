@@ -6,8 +6,8 @@
  *    returns KV_EBUSY. The mailbox remembers the peer's address, and the transport resumes the peer
  *    when the mailbox is empty. If the address cannot be remembered, the message is accepted and
  *    dropped, because KV_EBUSY without a resume would silence the peer forever.
- * 2. Addresses that were reported by kv_unreachable() also wait here. Those above their limit are
- *    dropped, because missing heartbeats show the same a little later.
+ * 2. Addresses that were reported by kv_unreachable() also wait here. If the list is full, further
+ *    ones are dropped: gossip detects these failures a little later.
  * 3. A message is kept with the address and the role that the transport named, and with whether the
  *    transport has authenticated the peer.
  * 4. A report of kv_connect_failed() waits among the messages. It is dropped if the mailbox is
@@ -24,7 +24,7 @@
 #include "system/base/slice.h"
 #include "system/os/lock.h"
 
-#define KVI_MAILBOX_REFUSED_MAX     64u /* peers that are remembered to be resumed */
+#define KVI_MAILBOX_REFUSED_MAX     64u /* refused peers that are remembered for a resume */
 #define KVI_MAILBOX_UNREACHABLE_MAX 64u /* addresses that were reported as unreachable */
 #define KVI_MAILBOX_ADDRESS_MAX     KVI_INBOX_ADDRESS_MAX
 
@@ -61,7 +61,7 @@ typedef struct kvi_mailbox {
     char last_refused_sender[KVI_MAILBOX_ADDRESS_MAX + 1];
     _Atomic uint64_t unbelieved; /* messages refused because the peer was not authenticated */
     _Atomic uint64_t busy;       /* messages refused with KV_EBUSY, and delivered again later */
-    _Atomic uint64_t forgotten;  /* messages lost because the peer could not be remembered */
+    _Atomic uint64_t forgotten;  /* messages dropped because `refused` could not take the sender */
     /* The role and the certificate's expiry that kv_report_credential() last reported. */
     atomic_uint own_role;
     _Atomic uint64_t certificate_ends;
@@ -75,8 +75,8 @@ void kvi_mailbox_deinit(kvi_mailbox *m);
 /** Moves all messages to out, in order of arrival. */
 void kvi_mailbox_take(kvi_mailbox *m, kvi_list *out);
 bool kvi_mailbox_empty(kvi_mailbox *m);
-/** Returns the address of a refused peer that may continue now, and forgets it. The caller frees
- *  the address. NULL: there is none. */
+/** Removes and returns the address of a refused peer that the transport may now resume. The caller
+ *  frees the address. NULL: there is none. */
 char *kvi_mailbox_take_resumable(kvi_mailbox *m);
 /** Returns an address that was reported as unreachable, and forgets it. The caller frees the
  *  address. NULL: there is none. */

@@ -1,8 +1,8 @@
 /*
  * Handles messages that are too long to be sent, or longer than their receiver accepts
- * (peers/peers.h). They are logged once per session of the receiver, and again if a shorter one is
- * refused. A request that waits for the message ends at once. Otherwise the message would be sent
- * again until the request times out. Only an offered write is left to its own timeout.
+ * (peers/peers.h). The first refusal for each session of the receiver is logged, and so is each
+ * later one of a shorter message. A request that waits for the message fails at once, instead of
+ * resending it until the timeout. Only an OFFER is left to time out.
  *
  * Runs on the owner thread.
  */
@@ -17,7 +17,7 @@ bool kvi_node_too_long(void *user, uint64_t node, uint64_t bytes)
     return peer && kvi_peer_refuses(peer, bytes);
 }
 
-/** Ends a write of objects to the node, as if the node had refused them. */
+/** Fails an APPLY that is too long to send, as if its receiver had refused it. */
 static void refuse_apply(kvi_node *n, const kvi_peers_oversized *u)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_APPLY_ACK,
@@ -27,9 +27,8 @@ static void refuse_apply(kvi_node *n, const kvi_peers_oversized *u)
     kvi_node_to_asker(n, &from, &m);
 }
 
-/** Fails a forwarded write that is too long to send, as if the receiver had refused it. The
- *  receiver would have done so, because its limit for messages is above those for values and
- *  batches. */
+/** Fails a forwarded write that is too long to send, as if the receiver had refused it. A write
+ *  above the receiver's message limit also exceeds its lower limits for values and batches. */
 static void refuse_forward(kvi_node *n, const kvi_peers_oversized *u)
 {
     static const char why[] = "the write is longer than the node accepts: open the nodes with more "

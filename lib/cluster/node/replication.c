@@ -122,7 +122,7 @@ void kvi_replication_rebalance_progress(const kvi_replication *r, kvi_rebalance_
     uint64_t silent;
 
     kvi_incoming_progress(&r->incoming, out);
-    /* A forming cluster has no data. Its plans have stages only so that voters can leave. */
+    /* A forming cluster has no data to move. Its plans are staged only to let voters leave. */
     if (ring && kvi_ring_stage(ring) == KVI_RING_FORMING) {
         out->complete = true;
         return;

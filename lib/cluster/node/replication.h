@@ -52,14 +52,14 @@ typedef struct kvi_replication_config {
     bool collects;
 } kvi_replication_config;
 
-/** Starts to count the stored hints; handoff begins when they are counted. */
+/** Creates the modules, and starts to count the stored hints. Handoff begins after that count. */
 int kvi_replication_new(const kvi_replication_config *config, kvi_replication **out) KVI_NODISCARD;
 /** Ends all repairs with KV_ECANCELED, and starts no more work, because the node closes. */
 void kvi_replication_cancel(kvi_replication *r);
 /** Frees r. All its effects must have completed, or been canceled. */
 void kvi_replication_free(kvi_replication *r);
 
-/** Does what is due by time, after a member has come back, or after the ring has changed. */
+/** Runs the timers that are due. Also called when a member returns or the ring changes. */
 void kvi_replication_tick(kvi_replication *r);
 /** Returns when tick is next due, monotonic ns; UINT64_MAX: never. */
 uint64_t kvi_replication_deadline(const kvi_replication *r);

@@ -55,9 +55,9 @@ void kvi_roles_look_up_space(kvi_node *n, uint64_t from, const kvi_wire_change *
 
     (void)snprintf(name, sizeof name, "%.*s", (int)change->name.len,
                    (const char *)change->name.data);
-    /* Answer only if the keyspace certainly does not exist. A client with an older ring document
-     * gets this node's without asking. If a new document is being written, it may have the
-     * keyspace, and the client asks again. */
+    /* Answer only if the keyspace certainly does not exist. If it exists, the client learns of it
+     * from this node's ring document, which is sent unasked. A document that is still being written
+     * may add the keyspace; without an answer, the client asks again. */
     if (!n->local.next && !kvi_ring_space_named(n->cluster.ring, name))
         kvi_node_send(n, from, &answer);
 }

@@ -60,8 +60,8 @@ void kvi_node_save_trees(kvi_node *n)
     kvi_buf_deinit(&k.value);
 }
 
-/* Restores the tombstone generations that are readable, from their records or, with `copies`, from
- * the copies of these. */
+/* Restores the tombstone generations from their records, or from the backup copies of the records
+ * if `copies` is set. Skips damaged ones. */
 static int restore_generations(kvi_node *n, kvi_lsm *lsm, bool copies)
 {
     uint8_t from[2 * KVI_KEYSPACE_PREFIX_MAX] = {0}, to[2 * KVI_KEYSPACE_PREFIX_MAX];
@@ -87,8 +87,8 @@ static int restore_generations(kvi_node *n, kvi_lsm *lsm, bool copies)
     return err == KV_ENOTFOUND ? KV_OK : err ? err : restored;
 }
 
-/* If a record and its copy are lost, other nodes send the generation again. The stored objects
- * already belong to it. */
+/* Losing both a generation's record and its copy is no error: other nodes send the generation
+ * again, and the stored objects are already valid in that generation. */
 int kvi_node_restore_generations(kvi_node *n, kvi_lsm *lsm)
 {
     int err = restore_generations(n, lsm, false);

@@ -28,8 +28,8 @@ static bool address_fits(const kvi_node *n, const kvi_ring_member *member, const
            strcmp(from->address, kvi_local_address_of(&n->local, member)) == 0;
 }
 
-/** Returns true for a member of an unused cluster, and for a client that searches its cluster. Both
- *  may change to another one. */
+/** Returns true if this node may still switch to another cluster: it is a member of an unused
+ *  cluster, or a client that is searching for its cluster. */
 static bool may_change_cluster(const kvi_node *n)
 {
     return kvi_bootstrap_is_unused(&n->membership) || kvi_client_searches_cluster(&n->client);
@@ -84,9 +84,9 @@ bool kvi_sender_may_send(const kvi_node *n, const kvi_sender *from, const kvi_wi
         return true;
     if (from->standing == KVI_WIRE_FROM_CLIENT)
         return kvi_client_session_may_send(&n->local, m->kind, from->header.epoch);
-    /* Members keep addressing the lost session of a node restored from a backup, until it refutes
-     * that session. All of them may have joined after the backup, so the node needs their gossip
-     * before it can get their ring document. */
+    /* After a restore from a backup, members address this node's lost session until the node
+     * refutes it, which takes their gossip. Accept that gossip from unknown members too, because
+     * all current members may have joined after the backup. */
     if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_GOSSIP)
         return n->watermarks.restored || n->cluster.status == KVI_STATUS_BEHIND;
     return kvi_wire_may_send(m->kind, from->standing) && meets_condition(n, from, m);
@@ -98,7 +98,7 @@ void kvi_sender_refuse(kvi_node *n, const kvi_sender *from, uint64_t *counter)
     memcpy(n->refused_from, from->address, strlen(from->address) + 1);
 }
 
-/** Returns true if the node has just left the cluster, and may not know that yet. */
+/** Returns true if `node` has just left the cluster, and may not know that yet. */
 static bool has_just_left(const kvi_node *n, uint64_t node)
 {
     const kvi_membership *m = &n->membership;
@@ -109,10 +109,9 @@ static bool has_just_left(const kvi_node *n, uint64_t node)
     return false;
 }
 
-/** Returns the counter for a refused envelope. While a cluster forms, joining nodes have each other
- *  as seeds, and a member may send before the ring document that names it has arrived here. A
- *  member that leaves is the last to learn that it has. Such envelopes are no fault of the
- *  sender. */
+/** Returns the counter for a refused envelope. Three harmless cases count as misdirected, not as
+ *  from strangers: this node is still joining; the sender is a new member whose ring document has
+ *  not arrived here; or the sender has just left, and does not know that yet. */
 static uint64_t *counter_of(kvi_node *n, const kvi_wire_header *h)
 {
     const kvi_ring *ring = n->cluster.ring;

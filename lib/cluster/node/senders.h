@@ -3,8 +3,8 @@
  * standings are those of enum kvi_wire_sender, and the rows of wire/kinds.h say what each may send.
  *
  * A member whose messages come from another address may have moved, or may be a copy. Gossip tells
- * which (decisions/addresses.c). So until then its gossip is accepted only if it names the same
- * address as the transport.
+ * which (decisions/addresses.c). Until that is known, its gossip is accepted only if the sender
+ * address inside the gossip equals the one that the transport reports.
  *
  * The node's owner thread.
  */
