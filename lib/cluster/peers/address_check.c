@@ -22,8 +22,8 @@ static uint64_t draw_token(kvi_local *local)
     return token;
 }
 
-/** Returns true if the member is away and another living member has its address. The address then
- *  leads to the right node, and the connection stays. */
+/** Returns true if the member is away and another living member has its address. The connection to
+ *  that address then serves the living member, and must not be reset. */
 static bool is_taken(const kvi_local *local, const kvi_peer *peer)
 {
     if (kvi_gossip_state(local->gossip, peer->node) == KVI_GOSSIP_ALIVE)

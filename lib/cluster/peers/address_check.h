@@ -4,8 +4,8 @@
  * Addresses change hands: a container gets the former address of another one, a name service has
  * old data, or a host name stands for several nodes. A connection made at such a time leads to the
  * wrong node. It would stay open, because both ends work. So a node sends IDENTIFY, which asks for
- * the node id of the receiver, whenever it sends something to a member and is not sure of the
- * address: after a lost connection, a new address, a restart of the member, and otherwise every
+ * the receiver's node id, along with its other messages to a member. It does so after a lost
+ * connection, a new address or a restart of the member, and otherwise every
  * KVI_ADDRESS_CHECK_PERIOD_NS. If another node answers, the transport is told to reconnect
  * (kv_transport.reroute).
  *
@@ -14,11 +14,11 @@
  *    connection.
  * 2. Every node answers, even if it belongs to another cluster or to none. The answer is as long as
  *    the request.
- * 3. A missing answer proves nothing: it may have gone to a wrong node, if several nodes have
- *    exchanged their addresses. The transport then only checks whether the host name still leads to
- *    the connected node.
- * 4. A member that is away is not checked if another living member has its address. That member
- *    would answer, and lose its connection.
+ * 3. A missing answer proves nothing: the answer may have gone to a wrong node, if several nodes
+ *    have exchanged their addresses. The transport then only checks whether the host name still
+ *    leads to the connected node.
+ * 4. A member that is away is not checked if another living member has its address. The living
+ *    member would answer, and the reconnect would break its working connection.
  * 5. Versions without IDENTIFY ignore it. The pause between requests to them grows.
  */
 #ifndef KVI_PEERS_ADDRESS_CHECK_H

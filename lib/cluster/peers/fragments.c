@@ -5,18 +5,19 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* About the least length of an envelope with one object, without the object and its key. */
+/* The approximate minimum overhead of an envelope with one object, besides the object and its
+ * key. */
 #define OBJECT_OVERHEAD  (KVI_WIRE_HEADER_LEN + 32u)
 /* If a full transport refuses a new fragment, it is tried again after this pause, and does not
- * count as sent. After REFUSALS_MAX refusals in a row it counts, so that the envelope ends. */
+ * count as sent. After REFUSALS_MAX refusals in a row it counts, so that the envelope can fail. */
 #define REFUSED_PAUSE_NS (20 * KVI_MS_NS)
 #define REFUSALS_MAX     100u
 /* The number of fragments of requests that may always be in flight. A link without a queue gets
  * twice as many. */
 #define FLIGHTS_MIN      2u
-/* An envelope of background work has no more fragments than this, unless the transport needs it. */
+/* The most fragments of a background envelope, unless the transport's message limit forces more. */
 #define PIECES_MAX       512u
-/* The timeout of a fragment beyond the round trip. */
+/* Added to the round trip to get the retransmission timeout of a fragment. */
 #define MARGIN_NS        (100 * KVI_MS_NS)
 
 static void fragmenter_free(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s)
@@ -102,8 +103,8 @@ static bool waits_for_acks(const kvi_peer *peer)
     return false;
 }
 
-/** Returns true if there is space for another long envelope of len bytes to the peer. Beyond its
- *  first envelope, a peer may not hold more than the space that is still free. */
+/** Returns true if there is space for another long envelope of len bytes to the peer. A peer that
+ *  already has one may hold, with the new one, at most as many bytes as are still free. */
 static bool fits(const kvi_peers *p, const kvi_peer *peer, size_t len)
 {
     size_t share =
@@ -167,8 +168,8 @@ void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, k
     p->fragmenter_count++;
 }
 
-/* Returns the bytes of the fragments in flight, of background work or of requests. Fragments that
- * were sent again count as lost, so they do not hold up others. */
+/* Returns the bytes of the fragments in flight, of background work or of requests. Retransmitted
+ * fragments are left out, so that they do not block new ones. */
 static uint64_t flying_bytes(const kvi_peer *peer, bool background)
 {
     uint64_t bytes = 0;
@@ -270,10 +271,9 @@ static void await_queued(kvi_peers *p, kvi_peer *peer, kvi_wire_fragmenter *s,
     }
 }
 
-/** Sends the fragments that the window allows. Only the KVI_PEERS_FRAGMENTERS_MAX oldest envelopes
- *  of requests take part, and as many of background work, because the peer cannot reassemble more
- *  at a time. Envelopes of requests are interleaved, and background envelopes are sent one after
- *  the other. */
+/** Sends the fragments that the window allows. The peer reassembles only a few envelopes at a time,
+ *  so only the oldest KVI_PEERS_FRAGMENTERS_MAX of each class, requests and background work, are
+ *  sent. Envelopes of requests are interleaved; background envelopes go one after the other. */
 static void send_fragments(kvi_peers *p, kvi_peer *peer, kvi_peers_queued_fn *is_queued,
                            uint64_t now_ns)
 {
@@ -287,8 +287,7 @@ static void send_fragments(kvi_peers *p, kvi_peer *peer, kvi_peers_queued_fn *is
     peer->resume_ns = 0;
     if (!waits_for_acks(peer))
         peer->acked_at = now_ns;
-    /* After this long without an acknowledgement, the peer has dropped the fragments that it
-     * had. */
+    /* After this long without an acknowledgement, the peer has dropped its partial envelopes. */
     if (now_ns - peer->acked_at >= KVI_PEERS_REASSEMBLY_AGE_NS)
         give_up(p, peer);
     KVI_LIST_EACH(n, &peer->fragmenters)
@@ -364,7 +363,7 @@ void kvi_peers_expire(kvi_peers *p)
     p->reassembly_pool.refused = false;
 }
 
-/** Handles the report that the peer does not accept an envelope as long as this one. */
+/** Drops the envelope with this id, which the peer has refused as too long. */
 static void too_long(kvi_peers *p, kvi_peer *peer, uint64_t id)
 {
     KVI_LIST_EACH(n, &peer->fragmenters) {

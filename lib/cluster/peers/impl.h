@@ -14,8 +14,8 @@ static inline size_t kvi_peers_whole_max(const kvi_peers *p)
 }
 
 /** Returns the window of a link for the large messages of background work. While requests wait for
- *  a saturated link, it is the minimum, because even the gaps between requests are too short for
- *  more. */
+ *  a saturated link, returns the minimum: a larger burst would not fit into the gaps between
+ *  requests. */
 static inline uint64_t kvi_peers_background_window(const kvi_peers *p, const kvi_peer *peer)
 {
     return p->crowded && kvi_link_is_narrow(&peer->link, p->now_ns)

@@ -45,8 +45,8 @@ uint64_t kvi_link_window(const kvi_link *l, uint64_t now_ns)
     return kvi_max_u64(window, KVI_LINK_MIN_BYTES);
 }
 
-/* A link without a queue may be much faster than its traffic has shown, so the round trip of a ping
- * also bounds the result. */
+/* Light traffic underestimates the capacity of a link without a queue. So for such a link, the
+ * result is capped by the rate that a ping's round trip implies. */
 uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes, uint64_t known_ns, uint64_t now_ns)
 {
     uint64_t ns = bytes * span_ns(l, now_ns) / carried(l, now_ns);
@@ -108,7 +108,7 @@ static bool awaits_receipt(const kvi_link *l)
  * arrived. */
 static void await(kvi_link *l, uint64_t arrival_ns, uint64_t now_ns)
 {
-    /* An urgent receipt renews least_ns, but neither longest_ns nor took_ns. */
+    /* Ignore an outdated took_ns. Only longest_ns shows that: urgent receipts renew least_ns. */
     uint64_t took_ns = kvi_recent_greatest(&l->longest_ns, now_ns, 0) ? l->took_ns : 0;
 
     l->stalled_ns = now_ns + KVI_LINK_STALLED_NS;
@@ -157,7 +157,7 @@ void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t kno
     left = kvi_min_u64(l->sent - l->confirmed_bytes + l->flying, 2 * KVI_LINK_MANY_BYTES);
     l->busy_ns =
         now_ns + kvi_min_u64(2 * kvi_link_time_ns(l, left, known_ns, now_ns), KVI_LINK_STALLED_NS);
-    await(l, l->busy_ns, now_ns); /* the next receipt is within those bytes */
+    await(l, l->busy_ns, now_ns); /* the next receipt is among the `left` bytes */
 }
 
 enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64_t known_ns,
@@ -168,8 +168,8 @@ enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64
     uint64_t wait_ns = idle_ns + idle_ns / 8 + MARGIN_NS;
     uint64_t pause_ns = kvi_max_u64(wait_ns, KVI_LINK_LONG_QUEUE_NS);
 
-    /* A message that has waited in a queue has only just arrived when its receipt returns. So the
-     * peer gets some more time for its answer. */
+    /* A later receipt has returned. If there was a queue, the message has only just arrived, so the
+     * peer gets some more time to answer. */
     if (sent_ns < l->confirmed_ns)
         return queue_ns > 0 && now_ns < sent_ns + idle_ns + queue_ns +
                                             kvi_min_u64(queue_ns, 2 * KVI_LINK_LONG_QUEUE_NS)

@@ -1,26 +1,27 @@
 /*
- * The link to a peer: how long it takes, how much it carries, and what is still on its way.
+ * The link to a peer: estimates its round trip, its capacity and the bytes in flight.
  *
  * A transport does not say how long its queue is, and no node sees the queues of the network. So a
- * node that sends much puts a RECEIPT among its messages, and the peer returns it among its own.
+ * busy sender queues a RECEIPT behind its messages, and the peer echoes it through its own queue.
  * Receipts and the acknowledgements of fragments are the samples of all estimates (base/recent.h).
  *
- * 1. The *distance* is the least round trip since that of the last urgent receipt, which overtakes
- *    the queues. The rest of a round trip is the *queue*.
- * 2. The *window* is what the link carries in its least round trip and a short queue. It is twice
- *    that until a queue appears, so a sender that follows it finds the capacity. It shrinks if the
- *    queue is longer, whichever traffic has caused that, as in LEDBAT (Shalunov et al., RFC 6817).
- * 3. If a link keeps the order, a receipt that has returned shows that all earlier messages have
- *    arrived or are lost, and so have the answers that the peer gave at once. If it does not, a
- *    request may be repeated too early, which costs only bytes.
- * 4. If an answer is overdue and no receipt has settled it, the node *probes*: it sends a receipt
- *    through the queues, and an urgent one past them. If only the urgent one returns, there is a
- *    queue. If none returns, the peer or the link may have failed. While slow receipts keep
- *    returning, the queue is known, and probes would only take a fifth of a narrow link.
- * 5. An urgent message cannot overtake in all queues, such as that of a socket. So a receipt is
- *    also awaited for twice the time that the bytes before it need, in both directions. Bytes that
- *    arrive meanwhile add their time only once. Otherwise a peer that can send but not receive
- *    would prolong the wait faster than time passes.
+ * 1. The *distance* is the round trip without queueing: that of the last urgent receipt, which
+ *    overtakes the queues, or any shorter one since. The rest of a round trip is the *queue*.
+ * 2. The *window* is the bytes that the link carries in its least round trip plus a short target
+ *    queue. Until a queue appears it is doubled, so that a sender discovers the capacity. It
+ *    shrinks while the queue exceeds the target, whichever traffic is the cause, as in LEDBAT
+ *    (Shalunov et al., RFC 6817).
+ * 3. On a link that keeps the order, a returned receipt shows that all earlier messages, and the
+ *    peer's immediate answers to them, have arrived or are lost. On a link that reorders, a request
+ *    may be repeated too early, which only wastes bytes.
+ * 4. If an answer is overdue and no later receipt has returned, the node *probes*: it sends a
+ *    receipt through the queues, and an urgent one past them. If only the urgent one returns, there
+ *    is a queue. If none returns, the peer or the link may have failed. While slow receipts keep
+ *    returning, the queue is known and no probes are sent; they would use a fifth of a slow link.
+ * 5. Some queues, such as a socket's, let no urgent message overtake. So the wait for a receipt
+ *    also includes twice the transmission time of the bytes ahead of it, in both directions. Bytes
+ *    that arrive during the wait extend it by their transmission time, not by twice that. Otherwise
+ *    a peer that can send but not receive would prolong the wait faster than time passes.
  *
  * Pure. Times are monotonic. known_ns: the round trip as gossip has measured it; 0: unknown.
  */
@@ -42,13 +43,13 @@
 typedef struct kvi_link {
     kvi_recent least_ns, longest_ns; /* the shortest and the longest recent round trip */
     kvi_recent distance_ns;
-    /* The most bytes recently carried in one least round trip plus queue target. */
+    /* The recent maximum of the bytes delivered in one least round trip plus the target queue. */
     kvi_recent carried;
     uint64_t counted, counted_ns; /* `counted` bytes have arrived since counted_ns */
     uint64_t took_ns, sampled_ns; /* the last round trip, and when it ended */
 
     uint64_t sent;                  /* bytes of envelopes, without fragments */
-    uint64_t flying;                /* bytes of unacknowledged fragments; the owner sets it */
+    uint64_t flying;                /* bytes of unacknowledged fragments; fragments.c sets it */
     uint64_t unasked;               /* bytes in both directions since the last receipt */
     uint64_t asked_ns, asked_bytes; /* time and byte count of the last receipt that was sent */
     /** Time and byte count of the last receipt that returned. */
@@ -65,7 +66,7 @@ typedef struct kvi_link {
 enum kvi_link_traffic { KVI_LINK_ENVELOPE, KVI_LINK_FRAGMENT, KVI_LINK_RECEIVED };
 
 enum kvi_link_verdict {
-    KVI_LINK_GONE,   /* the message has arrived or is lost, or the link is silent */
+    KVI_LINK_GONE,   /* the message is not queued: it has arrived or is lost, or the link is down */
     KVI_LINK_QUEUED, /* the message may be in a queue */
     KVI_LINK_ASK,    /* the message may be in a queue; send a receipt now */
     KVI_LINK_PROBE   /* the message may be in a queue; send a probe now */

@@ -1,8 +1,8 @@
 /*
- * The local node, as the folders of membership see it: the services that they borrow from the node,
- * whether the node takes part in a cluster, and how it asks for admission to one.
+ * The state of the local node that all membership modules share: the services that they borrow from
+ * the node, whether the node takes part in a cluster, and its request to join one.
  *
- * Each of these folders (identity/, clients/, decisions/, membership/) has a state of its own,
+ * Each of these modules (identity/, clients/, decisions/, membership/) has a state of its own,
  * which points to this one. The ring document in force, the time, the ids of this node and whether
  * it is a client are in kvi_cluster.
  *
@@ -26,7 +26,7 @@
  * one, or the session id of this node. */
 #define KVI_MEMBERSHIP_REPEAT_NS (300 * KVI_MS_NS)
 
-/* Pause between two attempts to join: the first one, then half as much again each time, up to the
+/* The first pause between two attempts to join. Each further one is 1.5 times as long, up to the
  * maximum. */
 #define KVI_JOIN_PAUSE_NS     (200 * KVI_MS_NS)
 #define KVI_JOIN_PAUSE_MAX_NS (5 * KVI_SECOND_NS)
@@ -90,8 +90,9 @@ typedef struct kvi_local {
     kvi_join_request join;
     kvi_membership_counters counters;
     kvi_unwritten unwritten_rings, unwritten_votes;
-    /* The last losses of all replicas, and the keyspaces that their masks include wrongly, encoded
-     * as in the record (membership/losses.c). */
+    /* `losses` describes when all replicas of some partitions were last lost
+     * (wire/remote_format.h). loss_exceptions lists the keyspaces that the masks of these losses
+     * include wrongly (membership/losses.c). */
     uint64_t losses[KVI_WIRE_LOSSES_NUMBERS];
     kvi_buf loss_exceptions;
 } kvi_local;
@@ -108,13 +109,12 @@ static inline bool kvi_local_is_out(const kvi_local *local)
     return kvi_status_is_out(local->cluster->status);
 }
 
-/** Returns false for a client that cannot be a member, not even one without data. */
+/** Returns true if this store may become a member: it listens, and has a node's credential. */
 static inline bool kvi_local_may_join(const kvi_local *local)
 {
     return !local->only_connects && local->cluster->role == KV_ROLE_NODE;
 }
 
-/** Frees the memory of local->join. */
 void kvi_local_deinit(kvi_local *local);
 
 /** Prepares local->join, without seeds. Copies zone, which may be NULL. KV_ENOMEM. */

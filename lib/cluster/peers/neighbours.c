@@ -42,8 +42,8 @@ static candidate *find(const choice *c, uint64_t node)
     return low < c->count && c->all[low].node == node ? &c->all[low] : NULL;
 }
 
-/** Makes a and b neighbours. Makes b the watcher of a, which probes it, if that balances the
- *  watchers' load better. */
+/** Makes a and b neighbours. Also makes b the watcher that probes a, unless the current watcher of
+ *  a has at most one ward more than b. */
 static void link_pair(const choice *c, candidate *a, candidate *b)
 {
     a->neighbour |= b->node == c->node;

@@ -20,8 +20,8 @@
 
 #include "cluster/peers/local.h"
 
-/* In a ring of up to this size, all members are neighbours. Versions without neighbours have no
- * larger rings, so they never meet a distant member. */
+/* In a ring of up to this size, all members are neighbours. Older versions, which do not choose
+ * neighbours, support no larger ring. */
 #define KVI_NEIGHBOURS_ALL_MAX 64u
 
 /** Returns true if the ring has more than KVI_NEIGHBOURS_ALL_MAX members. */
@@ -32,8 +32,8 @@ bool kvi_neighbours_are_chosen(const kvi_ring *ring);
 int kvi_neighbours_find(const kvi_mem *mem, const kvi_ring *ring, uint64_t node,
                         kvi_gossip_neighbour **out, uint32_t *count) KVI_NODISCARD;
 
-/** Tells gossip the neighbours by the ring document in force, and marks the other members' peers as
- *  distant. KV_ENOMEM, and nothing changes. */
+/** Passes the neighbours under the current ring document to gossip, and marks all other members as
+ *  distant. On KV_ENOMEM nothing changes. */
 int kvi_neighbours_update(kvi_local *local) KVI_NODISCARD;
 
 #endif

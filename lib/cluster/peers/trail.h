@@ -1,16 +1,16 @@
 /*
  * The trail of a node: the epochs and checksums of its last ring documents, each of which descends
- * from the one before. Two nodes have one history if the last entry of one trail is in the other.
- * Otherwise their histories have forked (membership/history.c).
+ * from the one before. Two nodes share a history if the last entry of either trail occurs in the
+ * other trail. Otherwise their histories have forked (membership/history.c).
  *
  * A trail is a list of entries, u64 epoch and u64 checksum, in ascending order of epochs. An epoch
  * between two entries was skipped (decisions/skip.h).
  *
- * 1. An envelope begins with a HISTORY, unless it is meant for a session that has shown the
- *    sender's own document. So requests carry none while the ring does not change.
+ * 1. An envelope begins with a HISTORY, unless the receiver's session is known to have the same
+ *    ring document as the sender. So requests carry no HISTORY while the ring does not change.
  * 2. A HISTORY has the sender's last entry. If the receiver may be behind, it also has the few
  *    entries before that, and those around the epoch that the receiver has shown last.
- * 3. Before a whole document, it has all entries that the receiver lacks.
+ * 3. A HISTORY that precedes a whole ring document has all entries that the receiver lacks.
  *
  * Pure: any thread.
  */
@@ -30,8 +30,8 @@ typedef struct kvi_trail_entry {
 } kvi_trail_entry;
 
 enum kvi_trail_verdict {
-    KVI_TRAIL_SAME,   /* one history, as far as the trails reach back */
-    KVI_TRAIL_FORKED, /* two histories */
+    KVI_TRAIL_SAME,   /* no fork, as far as the trails reach back */
+    KVI_TRAIL_FORKED, /* the histories have forked */
     KVI_TRAIL_UNKNOWN /* the available entries are not enough to decide */
 };
 
