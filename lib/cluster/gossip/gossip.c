@@ -126,7 +126,6 @@ static int check_peers(const kvi_gossip_peer *peers, uint32_t count)
     return KV_OK;
 }
 
-/* Adds the members that are not known yet. */
 static int add_peers(kvi_gossip *g, const kvi_gossip_peer *peers, uint32_t count,
                      const kvi_gossip_port *port)
 {

@@ -14,9 +14,9 @@
  * pong this is, or the node that a relay is asked to ping. An answer repeats the sequence number of
  * its request.
  *
- * The sums are a digest of all records that a node has: the members are divided into 2^k parts,
- * part i having those with mix64(node) mod 2^k = i, and each sum adds one hash per record of its
- * part. Equal sums mean equal records.
+ * The sums are a digest of all records that a node has: the members are divided into 2^k parts by
+ * mix64(node) mod 2^k. The sum of a part is the total of the hashes of its records. Equal sums mean
+ * equal records.
  */
 #ifndef KVI_GOSSIP_GOSSIP_FORMAT_H
 #define KVI_GOSSIP_GOSSIP_FORMAT_H

@@ -21,8 +21,8 @@
 
 /** Upper bound of the local health multiplier. */
 #define KVI_GOSSIP_HEALTH_MAX           4u
-/* If another node reports an incarnation of this node that is ahead of the real one by more than
- * this, the record is ignored as false. */
+/* A record of this node is ignored as false if its incarnation exceeds the real one by more than
+ * this. */
 #define KVI_GOSSIP_INCARNATION_LEAP_MAX 65536u
 
 /** The timeouts of a ping, as fractions of the period. FIRST applies until a round trip has been
@@ -37,10 +37,9 @@
  *  A suspicion lasts twice as long while no other node confirms it. */
 #define KVI_GOSSIP_SUSPICION_PERIODS 3u
 
-/** No node is declared dead without a last ping: in the last KVI_GOSSIP_LAST_PERIODS periods of a
- *  suspicion, the suspecting node pings the suspect, at most KVI_GOSSIP_LAST_PINGS suspects per
- *  period. The ping fetches a refutation that may otherwise still be queued behind other records.
- *  */
+/** A suspect is pinged in the last KVI_GOSSIP_LAST_PERIODS periods before it is declared dead. The
+ *  ping fetches a refutation that may still be queued behind other records. At most
+ *  KVI_GOSSIP_LAST_PINGS suspects are pinged per period. */
 #define KVI_GOSSIP_LAST_PERIODS 3u
 #define KVI_GOSSIP_LAST_PINGS   4u
 
@@ -65,13 +64,13 @@
 /** If a tick is late by more than this number of periods, this node was suspended. */
 #define KVI_GOSSIP_SUSPENDED_PERIODS 1u
 
-/** The number of other members' heartbeats in a ping or pong, and the largest number of members for
- *  which they are sent: with more members they would be too old to be useful. */
+/** A ping or pong carries the heartbeats of up to MESSAGE_BEATS other members. With more than
+ *  BEATS_MEMBERS members it carries none, because they would be too old to be useful. */
 #define KVI_GOSSIP_MESSAGE_BEATS 8u
 #define KVI_GOSSIP_BEATS_MEMBERS 64u
 
 /** Each node that learns a record sends it this many times, plus half the binary logarithm of the
- *  number of members. The comparison of digests finds the nodes that it did not reach. */
+ *  number of members. Nodes that still miss the record get it by comparing digests. */
 #define KVI_GOSSIP_RECORD_SENDS_MIN 4u
 
 /** Limit of queued records per message. */
@@ -128,8 +127,8 @@ struct kvi_gossip {
     kvi_gossip_table table;
     kvi_rng rng;
     uint64_t node_id, session_id;
-    /** This session stops for a session of this node with an id below this one only if that session
-     *  is still running (kvi_gossip_insist()). */
+    /** A conflicting session of this node with an id below this value stops the current session
+     *  only if it is still running (kvi_gossip_insist()). */
     uint64_t insists_below;
     uint64_t rival;         /* the other session of this node that this one last refuted */
     uint32_t rival_returns; /* how often the rival has come back with a greater incarnation */
@@ -194,7 +193,7 @@ static inline uint64_t kvi_gossip_rtt_bound_us(const kvi_gossip_slot *s)
 void kvi_gossip_measure_neighbours(kvi_gossip *g);
 
 /** Returns the node to probe in this period, or NULL if there is none. `any` is the next candidate
- *  among all known nodes, or NULL. It is chosen if it is a stranger or has no record, or if the
+ *  among all known nodes, or NULL. `any` is chosen if it is a stranger or has no record, or if the
  *  next neighbour is dead. */
 kvi_gossip_slot *kvi_gossip_next_neighbour(kvi_gossip *g, kvi_gossip_slot *any);
 
@@ -219,14 +218,12 @@ enum kvi_gossip_merge_result kvi_gossip_merge(kvi_gossip *g, const kvi_gossip_re
 /** Starts a suspicion of this member, or confirms it. */
 void kvi_gossip_suspect_slot(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port);
 
-/** Declares suspects dead whose time is over, and forgets strangers that have been dead for
- *  long. */
+/** Declares each suspect dead whose suspicion has timed out, and forgets long-dead strangers. */
 void kvi_gossip_expire_suspicions(kvi_gossip *g, const kvi_gossip_port *port);
 
 /** Restarts each suspicion, because this node was suspended. */
 void kvi_gossip_restart_suspicions(kvi_gossip *g);
 
-/** Reports the member's state to the port. */
 void kvi_gossip_report_state(const kvi_gossip_slot *s, const kvi_gossip_port *port);
 
 /* ---- send.c ---- */
@@ -254,8 +251,8 @@ void kvi_gossip_ping_now(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_por
 /** Returns true if the sums of the message differ from those of this node. */
 bool kvi_gossip_differs(const kvi_gossip *g, const kvi_gossip_message *m);
 
-/** Returns a random member that is alive and has an address, other than `except`: a neighbour,
- *  if one is alive. NULL: none was found. */
+/** Returns a random live member with an address, other than `except`, and prefers neighbours.
+ *  Returns NULL if none was found. */
 kvi_gossip_slot *kvi_gossip_pick(kvi_gossip *g, uint64_t except);
 
 /* ---- tick.c ---- */

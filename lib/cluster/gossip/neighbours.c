@@ -2,8 +2,8 @@
  * The neighbours and wards of a node in a large cluster: which of them is probed next. See
  * gossip.h, invariants 9 and 10.
  *
- * Probes in random order leave a member unprobed for more than three periods in one case of twenty.
- * The pings of wards bound that time.
+ * With probes in random order alone, one member in twenty would go unprobed for more than three
+ * periods. Pinging each ward in every period bounds that time.
  */
 #include "cluster/gossip/gossip_impl.h"
 #include "system/base/error.h"

@@ -7,7 +7,8 @@
 
 /* Where the answers to a message go: normally to the sender's known address. If the sender has no
  * slot, or the slot has another session or address, they go to the address that the message names.
- * So an old copy of a node's directory learns of the newer one, wherever the two run. */
+ * So a node that runs on an old copy of a directory gets the answer, and learns of the newer
+ * session. */
 typedef struct reply_to {
     kvi_gossip_slot *slot; /* NULL: the sender could not be added */
     uint64_t node;
@@ -165,8 +166,8 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
     case KVI_GOSSIP_SYNC_ANSWER:
         if (!kvi_gossip_differs(g, m))
             break;
-        /* If this node sends short digests, the answer seldom has room for the record that differs,
-         * so fetch again with a full digest. */
+        /* A short digest has few, large parts, so the answer seldom has space for the record that
+         * differs. Fetch again with a full digest. */
         fresh |= kvi_gossip_is_calm(g);
         g->differed = g->period;
         more.kind = m->kind == KVI_GOSSIP_SYNC ? KVI_GOSSIP_SYNC_ANSWER : KVI_GOSSIP_TELL;
@@ -180,7 +181,7 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
         break;
     }
     /* If the sender is recorded as suspected or dead, or its message is outdated, ping it so that
-     * it can refute the record. The pong to a PING has told it already. */
+     * it can refute the record. After a PING, the pong has already carried that record. */
     if (to->slot && (to->slot->behind || to->slot->state != KVI_GOSSIP_ALIVE) &&
         m->kind != KVI_GOSSIP_PING)
         kvi_gossip_ping_now(g, to->slot, port);

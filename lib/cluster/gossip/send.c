@@ -134,8 +134,8 @@ static void write_queued(kvi_gossip *g, kvi_gossip_writer *w)
 static void write_records(kvi_gossip *g, kvi_gossip_writer *w, kvi_gossip_slot *s,
                           const kvi_gossip_outgoing *letter)
 {
-    /* If the receiver is recorded as suspected or dead, or is outdated, its own record goes first,
-     * because only the receiver can refute it. */
+    /* The record about the receiver goes first if it says suspect or dead, or is newer than the
+     * receiver's last message. Only the receiver can refute that record. */
     if (s && s->state != KVI_GOSSIP_UNKNOWN && (s->state != KVI_GOSSIP_ALIVE || s->behind)) {
         kvi_gossip_record r = record_of(s);
 
@@ -147,8 +147,8 @@ static void write_records(kvi_gossip *g, kvi_gossip_writer *w, kvi_gossip_slot *
 }
 
 /* Returns the counter of this period that a message is charged to. Distant nodes have their own
- * counter, because hundreds of them may contact a node that has just restarted. With a shared limit
- * it could not answer the probes of its neighbours. */
+ * counter, because hundreds of them may contact a node that has just restarted. With a shared
+ * limit, that node could not answer the probes of its neighbours. */
 static uint32_t *counter_of(kvi_gossip *g, const kvi_gossip_slot *to,
                             const kvi_gossip_outgoing *letter)
 {

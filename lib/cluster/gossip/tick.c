@@ -76,7 +76,7 @@ static void probe_again(kvi_gossip *g, const kvi_gossip_port *port)
     }
 }
 
-/* Evaluates the probe of the period that ends. */
+/* Evaluates the last period's probe, and suspects its target if that has not answered. */
 static void conclude_probe(kvi_gossip *g, const kvi_gossip_port *port)
 {
     kvi_gossip_probe *p = &g->probe;
@@ -160,7 +160,6 @@ static void begin_probe(kvi_gossip *g, const kvi_gossip_port *port)
     kvi_gossip_send(g, s, s->node, s->address, &ping, port);
 }
 
-/* Probes one of the dead nodes whose probe is due. */
 static void probe_dead(kvi_gossip *g, const kvi_gossip_port *port)
 {
     const kvi_backoff backoff = {.first_ns = kvi_min_u64(g->period_ns, KVI_GOSSIP_DEAD_PROBE_NS),
