@@ -9,11 +9,11 @@
  * 3. The window does not reflect an overloaded CPU or disk. So background work *yields* while
  *    requests wait at this node, or for it: steps then begin only in one eighth of each second, and
  *    have a quarter of the window.
- * 4. A node without requests, such as a newcomer, would not notice that its donors are overloaded.
- *    So donors report their overload with each answer.
+ * 4. A node without requests, such as a newcomer, would not notice that the nodes that send it
+ *    data, its *donors*, are overloaded. So donors report their overload with each answer.
  *
  * The results of these functions change without kvi_timers_invalidate(). So a module asks when it
- * begins or ends a step, and never in the `due_ns` of a timer. Thread: the node's owner.
+ * begins or ends a step, and never in the `due_ns` of a timer. Runs on the node's owner thread.
  */
 #ifndef KVI_PORT_BACKGROUND_H
 #define KVI_PORT_BACKGROUND_H
@@ -47,7 +47,7 @@ static inline size_t kvi_background_bytes(const kvi_cluster *c, uint64_t node, s
 {
     if (c->transfer.rate > 0)
         most = (size_t)kvi_min_u64(most, c->transfer.rate / 2);
-    if (c->backpressure.rate > 0) /* client writes would queue behind these bytes */
+    if (c->backpressure.rate > 0) /* client writes are throttled, and would wait behind these */
         most = (size_t)kvi_min_u64(most, c->backpressure.rate / 4 + 1);
     if (!c->link_bytes)
         return most;
@@ -87,7 +87,8 @@ static inline void kvi_background_note_crowd(kvi_cluster *c)
 /** Makes background work yield, because requests wait for a node that sends data to this one. */
 static inline void kvi_background_note_busy_donor(kvi_cluster *c)
 {
-    /* Yield longer than usual, so that the donor's next steps end within that time. */
+    /* The donor reports its overload only with its answers, which are rare while this node yields.
+     * So yield for longer than usual, until the next report can arrive. */
     c->load.crowded_until_ns = c->now_ns + 4 * KVI_SECOND_NS;
 }
 

@@ -2,7 +2,7 @@
  * What the membership modules need from the node, besides effects (effects.h). They notify it of
  * events that concern requests and data, and query its store.
  *
- * Implemented by node/port_membership.c. Thread: the node's owner.
+ * Implemented by node/port_membership.c. Runs on the node's owner thread.
  */
 #ifndef KVI_PORT_MEMBERSHIP_H
 #define KVI_PORT_MEMBERSHIP_H
@@ -19,17 +19,16 @@ enum kvi_data_kind {
 
 /** The functions of the node that membership calls. */
 typedef struct kvi_membership_port {
-    /** Tells the node that another ring document is in force. */
     void (*adopted)(void *user);
     /** Ends all requests, because this node has left the cluster, or its directory is a copy. */
     void (*cancel)(void *user);
-    /** Tells this node, a rejoining client, that the members had removed it. Their witness records
-     *  of its writes may be gone. */
+    /** Tells a rejoining client that the members had removed it. They may have forgotten which of
+     *  its writes they have taken as witnesses. */
     void (*forgotten)(void *user);
     /** Tells the node that a startup wait is over: for the check whether its directory is an old
      *  copy, or for a newer ring document. */
     void (*directory_checked)(void *user);
-    /** Tells the node that requests may choose their replicas, as it knows which members run. */
+    /** Tells the node that it now knows which members run, so requests may choose replicas. */
     void (*serves)(void *user);
     /** Asks the seeds while the node starts; kvi_startup_ask() describes the arguments. */
     bool (*ask_seeds)(void *user, bool send, bool late);
@@ -39,19 +38,16 @@ typedef struct kvi_membership_port {
      *  the store has some, or cannot be read. KV_ENOTFOUND: it has none. KVI_AGAIN: the search is
      *  not finished, so the caller drops the document, which will be received again. */
     int (*find_data)(void *user, const kvi_ring *ring, enum kvi_data_kind kind);
-    /** Returns the estimated size of the store, in bytes. */
     uint64_t (*stored_bytes)(void *user);
     /** Returns KV_EIO if the store accepts no writes until it is reopened. Sets *sync to a number
      *  that identifies the sync in progress; 0: there is none. */
     int (*disk_state)(void *user, uint64_t *sync);
-    /** Returns the tombstone generation of a partition. */
     uint64_t (*generation)(void *user, const kvi_ring *ring, uint32_t range);
     /** Returns the epoch in which this session last raised the tombstone generation of a partition,
      *  or 0 if it never has. */
     uint64_t (*generation_epoch)(void *user, const kvi_ring *ring, uint32_t range);
     /** Counts the hints again, because data of this store was deleted. */
     void (*recount)(void *user);
-    /** Tells the node that a member has announced its features. */
     void (*features_known)(void *user, struct kvi_peer *peer);
 } kvi_membership_port;
 

@@ -10,7 +10,7 @@
  *    and `around`, which stay set for later pages.
  * 3. A length that does not fit the page is a bug of the port, and fails an assertion.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_PORT_PAGER_H
 #define KVI_PORT_PAGER_H
@@ -29,7 +29,6 @@ typedef struct kvi_pager {
 /** Called when a page is read. KVI_CONTAINER_OF() on `scan` finds the pager's owner. */
 typedef void kvi_pager_done_fn(kvi_store_scan *scan);
 
-/** Initializes p without allocating. */
 void kvi_pager_init(kvi_pager *p, const kvi_mem *mem);
 void kvi_pager_deinit(kvi_pager *p);
 

@@ -12,7 +12,7 @@
  *    fragments are sent (kvi_cluster.in_transit), and while it is in a queue of the transport or of
  *    the network (kvi_cluster.queued).
  *
- * Thread: the node's owner.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_PORT_RESEND_H
 #define KVI_PORT_RESEND_H
@@ -38,9 +38,8 @@ static inline uint64_t kvi_retry_queued_ns(const kvi_retry *r, const kvi_cluster
     return c->now_ns + kvi_max_u64((c->now_ns - r->sent_ns) / 8, KVI_RESEND_POLL_NS);
 }
 
-/** Returns true if queueing may explain why a member is late: some link of this node has a long
- *  queue, and the member returns receipts. The request may wait on a link that this node cannot
- *  probe, such as one between two other nodes. */
+/** Returns true if queueing may explain why a member is late: the member answers probes, and some
+ *  link of this node has a long queue. The request may then be queued between two other nodes. */
 static inline bool kvi_cluster_is_busy(const kvi_cluster *c, uint64_t node)
 {
     return c->now_ns < c->load.queued_until_ns && c->responds && c->responds(c->user, node);
@@ -54,8 +53,8 @@ static inline void kvi_retry_sent(kvi_retry *r, kvi_backoff b, const kvi_cluster
 }
 
 /** Returns true, and postpones the retry, if the request with this id or its answer is in transit.
- *  While requests wait at this node, queues are checked even before the retry is due. That keeps
- *  the caller from sending a queued request to another member, which would add to the overload. */
+ *  Under overload, queues are checked even before the retry is due, so that the caller does not
+ *  send a queued request to another member as well. */
 static inline bool kvi_retry_awaits_transit(kvi_retry *r, const kvi_cluster *c, uint64_t node,
                                             uint64_t id)
 {

@@ -3,7 +3,7 @@
  * (node/roles.h). So a module checks the role before it begins such a request, and the caller gets
  * the reason at once instead of a timeout.
  *
- * Thread: the node's owner.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_PORT_ROLE_H
 #define KVI_PORT_ROLE_H

@@ -25,8 +25,8 @@ static const uint64_t RATES[] = {[KVI_SCAN_REBUILD] = KVI_SCAN_REBUILD_RATE,
                                  [KVI_SCAN_GARBAGE] = KVI_SCAN_GARBAGE_RATE,
                                  [KVI_SCAN_VERIFY] = KVI_SCAN_VERIFY_RATE};
 
-/* Returns the multiple of its duration that a step is charged. Requests at any time during the step
- * count, because a long step may itself have delayed later requests. */
+/* Returns the multiple of its duration that a step is charged. The load counts from the start of
+ * the step, not only at its end, because a long step may itself have held requests back. */
 static unsigned time_factor(const kvi_cluster *c, enum kvi_scan_kind kind, uint64_t began_ns)
 {
     bool used = began_ns < c->load.used_until_ns;

@@ -6,8 +6,8 @@
  * 1. A step costs at least the time of its bytes at the rate of its kind.
  * 2. A step also costs a multiple of its duration, so the budget adapts to a slow or busy disk.
  *    Scans may use all the time of an idle node, and half while it serves requests. They get an
- *    eighth while requests wait (background.h, 3), the disk is slow, or the engine throttles
- *    writers, and after a step of half a second beside requests. Verification gets at most a
+ *    eighth if requests wait (background.h, 3), the disk is slow, the engine throttles writers, or
+ *    a step has taken half a second while requests were served. Verification gets at most a
  *    quarter. The duration of one step causes a pause of at most ten seconds.
  * 3. Steps are ordinary jobs of the executor. They wait behind the jobs of requests and flushes,
  *    and take turns with compactions. That wait counts towards their duration.
@@ -15,8 +15,8 @@
  *    while requests wait, trees are rebuilt or replicas are repaired.
  * 5. No scan starves, because all scans that wait for the budget resume together.
  *
- * The budget changes only when a step ends, so the `due_ns` of a timer may ask it. Thread: the
- * node's owner.
+ * The budget changes only when a step ends, so the `due_ns` of a timer may ask it. Runs on the
+ * node's owner thread.
  */
 #ifndef KVI_PORT_SCAN_BUDGET_H
 #define KVI_PORT_SCAN_BUDGET_H

@@ -2,7 +2,7 @@
  * Members that refuse the handshake, or have become another cluster, look like members that are
  * down. So the detail of a request that fails for lack of answers gets the cause, if one is known.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_PORT_SILENCE_H
 #define KVI_PORT_SILENCE_H

@@ -25,7 +25,7 @@ enum kvi_status {
 
 /** The bits for what a status allows. Every status allows a node to tell others its cluster. */
 enum {
-    /* Without either of the next two bits, the application's requests fail with kvi_local.why. */
+    /* If a status has neither of the next two bits, requests fail with the text kvi_local.why. */
     KVI_STARTS_REQUESTS = 1u << 0, /* requests start, then wait for kvi_cluster_serves() */
     KVI_HOLDS_REQUESTS = 1u << 1,  /* requests wait in coordinator/dispatch/held.c */
     KVI_TAKES_WATERMARKS = 1u << 2,

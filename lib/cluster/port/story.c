@@ -39,8 +39,6 @@ static const char *escape(kvi_slice from, const char *also, char *out, size_t si
     return out;
 }
 
-/* Adds a log field for a key or a keyspace's name, and one for its length if it is truncated.
- * Returns the next free field. */
 static kvi_log_field *add_name(kvi_log_field *next, const char *field, const char *length_field,
                                kvi_slice name, char text[NAME_SIZE])
 {

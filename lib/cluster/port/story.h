@@ -14,7 +14,7 @@
  *    that are not printable, or that mean something in a line, are written as %XX. A step does not
  *    repeat the key. Values are never logged.
  *
- * Thread: the node's owner.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_PORT_STORY_H
 #define KVI_PORT_STORY_H
@@ -24,7 +24,6 @@
 
 #define KVI_STORY_KEY_MAX 64u
 
-/** The request that a line is about. */
 typedef struct kvi_story_subject {
     kvi_effects *effects;
     const kvi_cluster *cluster;

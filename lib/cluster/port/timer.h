@@ -19,7 +19,7 @@
  *    kvi_timers_expire(). The node calls that when it has read the clock or done any work. So
  *    repeated requests of the application for the deadline ask the timers only once.
  *
- * Times are monotonic, in nanoseconds; UINT64_MAX: never. Thread: the node's owner.
+ * Times are monotonic, in nanoseconds; UINT64_MAX: never. Runs on the node's owner thread.
  */
 #ifndef KVI_PORT_TIMER_H
 #define KVI_PORT_TIMER_H
@@ -30,9 +30,8 @@
 #define KVI_TIMERS_MAX 18u
 
 typedef struct kvi_timer {
-    /** Returns when `run` is due; any time in the past means now. If the result can change without
-     *  an event, such as with the wall clock, the function must call kvi_timers_invalidate() to be
-     *  asked again. */
+    /** Returns when `run` is due; a past time means now. If the result can change without an event,
+     *  as with the wall clock, the function must call kvi_timers_invalidate(). */
     uint64_t (*due_ns)(const void *module);
     void (*run)(void *module);
     /* True if `run` also looks for changes that other modules have made, such as a new ring or a
@@ -62,7 +61,6 @@ void kvi_timers_init(kvi_timers *t, kvi_cluster *cluster);
 /** Adds a timer to the set. timer and module are borrowed for as long as the set is used. */
 void kvi_timers_add(kvi_timers *t, const kvi_timer *timer, void *module);
 
-/** Asks each timer, and returns the earliest time. */
 uint64_t kvi_timers_due(const kvi_timers *t);
 
 /** Returns the same as kvi_timers_due(), but caches the result until kvi_timers_invalidate(). Only
