@@ -12,7 +12,7 @@
  *    it.
  * 4. A function that is called with the result of a job may begin other jobs, but frees none.
  *
- * Step functions of the node's owner thread.
+ * The functions never block, and run on the node's owner thread.
  */
 #ifndef KVI_JOBS_JOB_H
 #define KVI_JOBS_JOB_H
@@ -55,7 +55,7 @@ struct kvi_job {
     bool counted;    /* counts towards KVI_REQUESTS_MAX */
     bool canceled;   /* the job is to end when it is next due */
     bool background; /* if true, kvi_job_renew_id() sets KVI_BACKGROUND_ID in the id */
-    bool hurried;    /* the backlog is too large, so the job must stop waiting for other nodes */
+    bool hurried;    /* the job has answered and must free its memory: it stops waiting for nodes */
     bool paused;     /* the job waits for space for its results (kvi_job_pauses()) */
     kvi_list backlog_link;
     size_t backlog_bytes; /* memory held in the backlog; 0: the job has not entered it */
@@ -68,7 +68,7 @@ typedef struct kvi_backlog {
     size_t count, bytes;
 } kvi_backlog;
 
-/** A request that waits for space in the lane (admission.h). */
+/** A request that waits for admission, because too many are in flight (admission.h). */
 typedef struct kvi_waiter {
     kvi_job job;
     kvi_list *queue; /* the queue for its kind of request */
@@ -86,7 +86,7 @@ struct kvi_jobs {
     kvi_replica *replica; /* this node's replica */
     kvi_gc *gc;           /* pins the keys of versions that are not stored yet */
     kvi_budget *budget;   /* limits the memory of the backlog */
-    /** Starts a request that has waited for admission, or that a job has handed back. */
+    /** Starts a request that has waited for admission, or that a job has created or returned. */
     void (*restart)(kvi_jobs *jobs, kvi_request *request);
 
     /* During `restart`, the id under which the request was logged (port/story.h); otherwise 0. */
@@ -128,7 +128,6 @@ uint64_t kvi_jobs_deadline(const kvi_jobs *jobs);
 /** Adds a new job, which is due at once. KV_ENOMEM. KV_EBUSY: `counted` is set, and
  *  KVI_REQUESTS_MAX counted jobs are already running. */
 int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *ops, bool counted) KVI_NODISCARD;
-/** Sets the error detail for reaching KVI_REQUESTS_MAX, and returns KV_EBUSY. */
 int kvi_jobs_full_error(void) KVI_NODISCARD;
 /** Removes the job, so that nothing finds it any more. The caller frees its memory. */
 void kvi_job_end(kvi_job *job);
@@ -151,8 +150,7 @@ static inline uint64_t kvi_jobs_cost(uint64_t requests, uint64_t bytes)
 {
     return requests * KVI_JOBS_REQUEST_BYTES + KVI_JOBS_COPIES * bytes;
 }
-/** Returns the share of the memory budget for running requests. Forwarded writes have a share of
- *  the same size. */
+/** Returns the share of the memory budget for running requests. */
 static inline size_t kvi_jobs_share(const kvi_jobs *jobs)
 {
     return jobs->budget->limit / KVI_JOBS_BUDGET_DIVISOR;
@@ -163,7 +161,6 @@ static inline bool kvi_job_pauses(kvi_job *job, const _Atomic ptrdiff_t *result_
 {
     return job->paused = result_space && *result_space <= 0;
 }
-/** Makes the first waiting request of each kind due. */
 static inline void kvi_jobs_wake_waiters(kvi_jobs *jobs)
 {
     for (kvi_list *q = jobs->queues; q < jobs->queues + KVI_JOBS_QUEUES && jobs->waiting > 0; q++)
@@ -175,13 +172,11 @@ static inline void kvi_job_run(kvi_job *job)
 {
     job->ops->due(job);
 }
-/** Returns the fields that all lines of the job's trace share (port/story.h). */
 static inline kvi_story_subject kvi_job_subject(const kvi_job *job, const char *role,
                                                 uint32_t space, kvi_slice key)
 {
     return (kvi_story_subject){job->jobs->effects, job->cluster, role, job->id, space, key};
 }
-/** Returns the name of a node for the job's trace. */
 static inline const char *kvi_job_name(const kvi_job *job, uint64_t node)
 {
     return kvi_story_name(job->cluster, node);

@@ -4,9 +4,8 @@
 #include "cluster/jobs/lane.h"
 
 #define GROWTH_MAX  4u
-/* Requests may queue for 1/TARGET_PART of their timeout. As fewer are in flight, that fraction
- * grows, up to 1/FEW_PART at FEW requests. The longer time lets a few large requests keep several
- * links busy, and lets an origin with a small window catch up with the others. */
+/* Requests may queue for 1/TARGET_PART of their timeout, rising to 1/FEW_PART if only FEW are in
+ * flight. That lets a few large requests keep several links busy, and a small window catch up. */
 #define TARGET_PART 20
 #define FEW_PART    8
 #define FEW         4

@@ -18,7 +18,7 @@
  *    hundred requests only while that adds little latency, or the base latency is long.
  * 6. The window and the base latency are reset after a few seconds without use (base/recent.h).
  *
- * Pure. Times are monotonic.
+ * The functions have no effects outside the lane. Times are monotonic.
  */
 #ifndef KVI_JOBS_LANE_H
 #define KVI_JOBS_LANE_H
@@ -47,8 +47,8 @@ typedef struct kvi_lane_place {
     kvi_lane *lane; /* NULL: the request is not in the lane */
     kvi_list link;
     uint64_t entered_ns;
-    uint64_t ahead; /* the weight in flight just after the request entered */
-    bool stuck;     /* true if the window does not count it (kvi_lane_set_aside()) */
+    uint64_t ahead; /* the total weight in flight just after the request entered */
+    bool stuck;     /* true if the request no longer counts against the window */
 } kvi_lane_place;
 
 /** The load of the node at the time when a request ends. */
@@ -62,7 +62,7 @@ struct kvi_lane {
     kvi_list flying;        /* kvi_lane_place of each request in flight, the oldest first */
     uint64_t count, weight; /* number and total weight of the requests in flight */
     uint64_t weights[KVI_LANE_KINDS];
-    uint64_t aside; /* the total weight of the requests that are set aside */
+    uint64_t aside; /* total weight of the stuck requests, which the window does not count */
     uint64_t window, target_ns;
     uint64_t base_ns;      /* the latency with few requests in flight; 0 after a link had a queue */
     kvi_recent queued;     /* true if a request has recently ended while a link had a long queue */
@@ -71,8 +71,10 @@ struct kvi_lane {
     kvi_recent longest_ns; /* the highest recent latency of a completed request */
     struct kvi_lane_round {
         uint64_t begun_ns;
-        /** Sums over the requests of the round. In all except took_ns, each term is multiplied by
-         *  the request's latency, so that quick requests do not hide a queue. */
+        /** took_ns is the sum of the requests' latencies. The others are sums weighted by latency,
+         *  so that quick requests do not hide a queue: `squares` of the latency itself, `ahead` of
+         *  the weight in flight at entry, `each` of the request's own weight, timeout_ns of its
+         *  timeout. */
         double took_ns, squares, ahead, each, timeout_ns;
         bool full; /* requests have waited for the lane in this round */
     } round;

@@ -5,7 +5,7 @@
  * The answer of a late node mostly arrives after its request has ended, and so yields no sample.
  * Twice the time waited is recorded instead, like the backoff of a retransmission timeout.
  *
- * Pure. Each peer has its own kvi_latency, and so has this node. A zeroed one has no sample.
+ * Each peer has its own kvi_latency, and so has this node. A zeroed one has no sample.
  */
 #ifndef KVI_JOBS_LATENCY_H
 #define KVI_JOBS_LATENCY_H

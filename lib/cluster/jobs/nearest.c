@@ -46,8 +46,6 @@ static uint64_t margin_ns(const kvi_cluster *c, uint64_t node)
     return node == c->self || (zone[0] && is_in_zone(c, node, zone)) ? ZONE_MARGIN_NS : MARGIN_NS;
 }
 
-/* Returns the index of this node if it is a candidate, or else of the first reachable node in its
- * zone, or else of the first reachable node. */
 static inline unsigned first_by_rank(const kvi_cluster *c, const uint64_t *nodes, uint32_t among)
 {
     unsigned first = KVI_NEAREST_NONE;
@@ -68,8 +66,6 @@ static inline unsigned first_by_rank(const kvi_cluster *c, const uint64_t *nodes
     return first;
 }
 
-/* Returns the reachable nodes of `among`, without those whose delay exceeds twice the lowest delay
- * by more than their margin. */
 KVI_NOINLINE static uint32_t without_slow(const kvi_jobs *jobs, const uint64_t *nodes,
                                           uint32_t among)
 {

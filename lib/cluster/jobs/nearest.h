@@ -11,7 +11,7 @@
  * 4. A replica is late if it takes longer than it usually does, and longer than its own round trip.
  *    A replica in this node's zone is awaited for at least the wider margin of rule 3.
  *
- * Lookups only. Thread: the node's owner.
+ * The functions change nothing, and run on the node's owner thread.
  */
 #ifndef KVI_JOBS_NEAREST_H
 #define KVI_JOBS_NEAREST_H

@@ -74,8 +74,8 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
 
 void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist)
 {
-    /* Use the maximum n for a preference list of bounded length: it must be the same for every
-     * n. */
+    /* If preference lists have a bounded length, all keyspaces must get the same list, whatever
+     * their n. So walk the ring with the maximum n. */
     bool bounded = kvi_preference_is_bounded(cluster->ring);
 
     preflist->token = token;

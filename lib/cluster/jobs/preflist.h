@@ -1,6 +1,6 @@
 /*
  * The preference list of a key: the nodes that a request may use, and how many of them it needs.
- * Pure lookups in the ring.
+ * The functions only read the ring.
  */
 #ifndef KVI_JOBS_PREFLIST_H
 #define KVI_JOBS_PREFLIST_H
@@ -38,9 +38,8 @@ void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist 
  *  larger read quorum. r: the request's read quorum. */
 bool kvi_preflist_has_moved(const kvi_cluster *cluster, uint32_t space, uint8_t r,
                             const kvi_preflist *old);
-/** Extends the list for a write: during a ring change, adds the primaries of the document that
- *  reads do not use, and removes fallback replicas that are leaving the ring. Removes lost
- *  primaries, too, as long as w others remain. */
+/** Extends the list for a write. During a ring change, writes go to the old and the new primaries,
+ *  and to no fallback replica that is leaving. Lost primaries are removed while w others remain. */
 void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *preflist);
 
 /** Returns the index of the first reachable node, starting at `from`; preflist->count: none. */
@@ -71,7 +70,6 @@ int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist 
  *  dead, and that the quorum `name` ("r" or "w") needs `wanted` replicas. */
 int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                    const char *name, unsigned wanted) KVI_NODISCARD;
-/** Returns KV_EUNAVAILABLE. The detail says why the cluster does not serve. */
 int kvi_preflist_not_serving_error(const kvi_cluster *cluster) KVI_NODISCARD;
 
 static inline bool kvi_node_reachable(const kvi_cluster *cluster, uint64_t node)
