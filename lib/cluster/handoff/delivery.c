@@ -209,7 +209,6 @@ void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_app
         settle(p);
 }
 
-/* Resends a delivery if its answer is overdue, or ends the delivery. */
 static void resend(replay *p)
 {
     kvi_deliveries *all = p->all;

@@ -41,7 +41,6 @@ void kvi_deliveries_deinit(kvi_deliveries *all);
 
 /** Handles an APPLY_ACK. Ignores one that answers the APPLY of another module. */
 void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_apply_ack *m);
-/** Repeats or gives up the deliveries whose answer is overdue. */
 void kvi_deliveries_tick(kvi_deliveries *all);
 
 /** Returns true if hints can be delivered to o now. Requires a ring. */

@@ -4,9 +4,9 @@
  *
  * 1. A delivered hint is deleted only once its owner has stored the object durably, and only if the
  *    local object is unchanged. The object is deleted with its last hint if this node is not a
- *    replica of it. A discarded hint leaves its object to rebalance/orphans.h. A hint is discarded
- *    if it is too old, if its owner has left the ring, or if the owner may no longer store the key
- *    (ring/preference.h).
+ *    replica of it. The object of a discarded hint stays until rebalance/orphans.h finds it. A hint
+ *    is discarded if it is too old, if its owner has left the ring, or if the owner may no longer
+ *    store the key (ring/preference.h).
  * 2. Delivery to an owner has no more bytes in flight than the link needs, and yields to requests
  *    (port/background.h).
  * 3. A *window* limits the number of hints in flight to an owner. The window grows by an eighth in
@@ -42,7 +42,6 @@ void kvi_handoff_init(kvi_handoff *h, kvi_replica *r);
 /** Forgets the deliveries that wait for an answer. No effect may be pending. */
 void kvi_handoff_deinit(kvi_handoff *h);
 
-/** Resends what is due, and continues or starts the scans of the owners' hints. */
 void kvi_handoff_tick(kvi_handoff *h);
 /** The timer that calls kvi_handoff_tick(). Its module is a kvi_handoff. */
 extern const kvi_timer kvi_handoff_timer;
