@@ -16,7 +16,8 @@
  * 3. A member's session with a lower incarnation may come from an outdated directory (gossip.h, 7).
  *    The client accepts such a session only from the member itself, and only if a second member has
  *    confirmed it or the cluster has one member.
- * 4. After a fork (membership/history.c), the client keeps its side while a member there is alive.
+ * 4. After a split brain (membership/history.c), the client stays on its side while a member there
+ *    is alive.
  */
 #include <string.h>
 
