@@ -91,7 +91,6 @@ static scoreboard *find(const kvi_dedup *r, uint64_t origin, uint64_t session_id
     return b;
 }
 
-/* Removes b from its chain. The map points to the first scoreboard of a chain. */
 static void forget(kvi_dedup *r, scoreboard *b)
 {
     uint64_t key = key_of(b->origin, b->session_id);

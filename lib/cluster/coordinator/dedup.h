@@ -14,7 +14,7 @@
  * 4. At most KVI_DEDUP_ANSWERS answers with KVI_DEDUP_BYTES bytes are kept. The oldest are dropped
  *    first. That is safe: a later retransmission is then neither executed nor answered.
  *
- * Pure, except that it allocates memory. Used by the coordinator.
+ * The coordinator calls these functions. Their only effect is to allocate memory.
  */
 #ifndef KVI_COORDINATOR_DEDUP_H
 #define KVI_COORDINATOR_DEDUP_H

@@ -73,8 +73,8 @@ void kvi_full_disks_suspect(kvi_full_disks *d, uint64_t node)
 
     if (disk && !disk->suspect) {
         set_suspect(d, disk, true);
-        /* Forget the node's last answer, which reported free space. count_answers() takes a suspect
-         * with a recent answer for full, so that answer could now refuse a put. */
+        /* Forget the node's last answer, which reported free space. Otherwise count_answers() would
+         * see a suspect with a recent answer, and take its disk for full. */
         disk->answer = 0;
     }
 }
@@ -192,7 +192,6 @@ static unsigned count_able(const kvi_disk_put *put, uint32_t full, unsigned list
     return primaries + (absent < fallbacks ? absent : fallbacks);
 }
 
-/* Returns true if the put cannot reach its write quorum without the nodes in the mask `full`. */
 static bool is_too_full(const kvi_disk_put *put, uint32_t full)
 {
     const kvi_preflist *p = put->preflist;

@@ -10,14 +10,14 @@
  *    the check has begun count. So outdated reports never refuse a put.
  * 3. A node finds its answer by a *trial*: a write that the engine admits like a put, and that
  *    leaves no key.
- * 4. A put is refused if w cannot be reached without the full nodes. Fallback replicas count for
- *    dead primaries, but not for full ones, which they never replace (write_replicate.h, 6).
+ * 4. A put is refused if w cannot be reached without the full nodes. A fallback replica can replace
+ *    a dead primary, but never a full one (write_replicate.h, 6).
  * 5. A node that does not answer in time, or whose version does not know DISK, counts as having
  *    space.
  * 6. Concurrent puts share the questions and the trials: at most one question to each node, and one
  *    trial at this node, are in flight.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_COORDINATOR_FULL_DISKS_H
 #define KVI_COORDINATOR_FULL_DISKS_H
@@ -58,7 +58,6 @@ typedef struct kvi_disk_put {
     uint64_t deadline_ns;
 } kvi_disk_put;
 
-/** Initializes d without allocating. */
 void kvi_full_disks_init(kvi_full_disks *d, kvi_jobs *jobs);
 /** Frees the memory of d. No check and no effect may be in progress. */
 void kvi_full_disks_deinit(kvi_full_disks *d);
@@ -75,7 +74,6 @@ void kvi_full_disks_receive(kvi_full_disks *d, uint64_t from, const kvi_wire_dis
 int kvi_disk_check_step(kvi_full_disks *d, kvi_disk_check *check, const kvi_disk_put *put)
     KVI_NODISCARD;
 
-/** Ends a check, if it is in progress. */
 static inline void kvi_disk_check_end(kvi_disk_check *check)
 {
     if (check->job)

@@ -2,7 +2,7 @@
  * Implements kv_wait_cluster(): waits until this node has a ring document. A client also waits
  * until it knows the states of the members.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_COORDINATOR_AWAIT_RING_H
 #define KVI_COORDINATOR_AWAIT_RING_H

@@ -259,7 +259,6 @@ static int check_ring(const kvi_coordinator *c)
     return KV_OK;
 }
 
-/* Finds the nodes of the key, and marks them as unanswered. */
 static int place(explainer *x, kvi_explain *e)
 {
     const kvi_cluster *cluster = x->job.cluster;

@@ -10,7 +10,7 @@
  * 3. The request has no side effects: it repairs nothing and updates no latency. Unlike a get, it
  *    does not make a new cluster start serving.
  *
- * Step functions of the node's owner thread.
+ * The functions never block, and run on the node's owner thread.
  */
 #ifndef KVI_COORDINATOR_EXPLAIN_H
 #define KVI_COORDINATOR_EXPLAIN_H
@@ -20,7 +20,6 @@
 #define KVI_EXPLAIN_MAX   KVI_RING_LIST_MAX /* nodes per key */
 #define KVI_EXPLAIN_SENDS 4u                /* most requests to one node while it is reachable */
 
-/** What one node stores of the key. */
 typedef struct kvi_explained {
     uint64_t node;
     bool primary;

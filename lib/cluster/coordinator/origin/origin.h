@@ -61,7 +61,7 @@ typedef struct kvi_origin_job {
      *  happens only once: if no other node takes the write, this node coordinates it after all. */
     bool taken_back;
 
-    /* The state of a direct write (origin_direct.c): */
+    /* Whether this node coordinates in place of the first primary (origin_direct.c): */
     enum kvi_origin_way way;
     uint64_t token;
     bool contends; /* the write's keys are counted in kvi_coordinator.contended */
@@ -83,7 +83,7 @@ typedef struct kvi_origin_job {
     uint64_t overdue_ns;     /* when the answer became overdue; valid only if after sent_ns */
     uint64_t claim_ns;       /* when the witnesses are asked, or asked again */
     kvi_route finisher;      /* a witness that has taken the write and now replicates it */
-    /** The job that finishes the write, if this node is the witness that does so. */
+    /** The job that replicates the write here, if this node is a witness that has taken it. */
     kvi_job *finishes;
     unsigned finishers; /* number of witnesses that were asked to finish the write */
     /* When to ask the next witness to finish the write. The pause doubles each time, so that it
@@ -91,7 +91,6 @@ typedef struct kvi_origin_job {
     kvi_retry finish;
 } kvi_origin_job;
 
-/** Logs a step of the write (port/story.h). */
 #define KVI_ORIGIN_STORY(o, ...) KVI_STORY((o)->job.cluster, kvi_origin_subject, o, 0, __VA_ARGS__)
 
 /* origin_choice.c */
@@ -109,10 +108,9 @@ bool kvi_origin_should_forward(const kvi_origin_job *o, const kvi_preflist *pref
 /** Returns true if this node is to coordinate the write in place of the primary `first`. That
  *  primary then becomes the write's only witness. */
 bool kvi_origin_go_direct(kvi_origin_job *o, const kvi_preflist *preflist, uint64_t first);
-/** Records that a direct write was refused, so that this write and later writes of its keys are
- *  forwarded. */
+/** Records that coordinating the write here has failed, so that it and later writes of its keys are
+ *  forwarded to the first primary. */
 void kvi_origin_end_direct(kvi_origin_job *o);
-/** Removes the write from kvi_coordinator.contended. Called when the write ends. */
 void kvi_origin_end_contention(kvi_origin_job *o);
 
 /* origin_forward.c */
@@ -142,9 +140,7 @@ bool kvi_origin_is_lost(const kvi_origin_job *o, uint64_t node, uint64_t session
  *  the write has to wait for one. Then its job is woken later. */
 bool kvi_origin_choose_witnesses(kvi_origin_job *o, const kvi_preflist *preflist, uint64_t node)
     KVI_NODISCARD;
-/** Adds the write's witnesses to the message for its coordinator. */
 void kvi_origin_add_witnesses(kvi_origin_job *o, kvi_wire_forward *f);
-/** Returns the id by which the witnesses know the write. */
 kvi_wire_write_id kvi_origin_write_id(const kvi_origin_job *o);
 
 /* origin_claim.c */

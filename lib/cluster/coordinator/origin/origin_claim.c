@@ -4,8 +4,8 @@
  *
  * Each witness is asked whether it has taken the write. If one has, it is told to finish the write.
  * If all promise never to take it, nothing was written and nothing ever will be, so another node
- * gets the write, under a new number. The exception is a write that the origin has promised not to
- * retry elsewhere (`kept`).
+ * gets the write, under a new number. That retry is skipped if the origin has promised the
+ * coordinator not to make it (`kept`).
  */
 #include "cluster/coordinator/origin/origin.h"
 #include "cluster/port/background.h"
@@ -65,9 +65,8 @@ static uint64_t burst_bytes(const origin *o)
                : bytes_of(o);
 }
 
-/* Returns the time to transmit the write's burst to the coordinator and on to a witness. With low
- * bandwidth that is far more than the round trips. The result is capped: a longer transmission
- * shows as a queue in the link, for which queued_ns() allows. */
+/* Returns the time to transmit the write, and those sent with it, to the coordinator and on to a
+ * witness. The result is capped, because queued_ns() allows for longer transmissions. */
 static uint64_t sending_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -78,10 +77,10 @@ static uint64_t sending_ns(const origin *o)
                        KVI_ORIGIN_HEDGE_MAX_NS);
 }
 
-/* Returns when the answer is expected at the latest, by way of the coordinator and a witness. The
- * path between those two is assumed to be no longer than the detour through this node. A claim that
- * overtakes the offer makes the witness refuse the write. The wait doubles with each failed
- * coordinator, in case such an early claim was the cause. */
+/* Returns when the answer is due, after a trip through the coordinator and a witness. The path
+ * between those two is assumed to be no longer than the detour through this node. A witness that is
+ * asked before it has received the write refuses it. So the wait doubles with each failed
+ * coordinator, in case asking too early was the cause. */
 static uint64_t way_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -95,9 +94,9 @@ static uint64_t way_ns(const origin *o)
                        kvi_jobs_peer_answer_ns(o->job.jobs, o->to.node, o->sent_ns));
 }
 
-/* Returns when to check again if the link to the coordinator or to a witness has a queue, and
- * otherwise the current time. The coordinator may have sent its answer just before the write became
- * overdue, so only a receipt from after that moment shows that the answer is not queued. */
+/* Returns when to check again if the link to the coordinator or to a witness has a queue; else the
+ * current time. The answer may have been sent just before it became overdue, so only a probe of the
+ * link from after that moment shows that the answer is not queued. */
 static uint64_t queued_ns(origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -210,7 +209,6 @@ void kvi_origin_finish_later(origin *o)
     kvi_job_wake(&o->job, o->finish.due_ns);
 }
 
-/* Returns the next reachable witness that has taken the write; NULL: none. */
 static kvi_origin_witness *pick_finisher(origin *o)
 {
     for (unsigned i = 0; i < o->witness_count; i++) {
@@ -252,14 +250,13 @@ static void finish_at(origin *o, const kvi_origin_witness *w, kvi_write_outcome_
     o->finisher = (kvi_route){.node = w->node, .session_id = w->session_id};
     o->finisher.known_peer = kvi_jobs_peer_of(&c->jobs, w->node);
     if (!o->finisher.known_peer || kvi_route_open(o, &o->finisher))
-        return; /* try again later */
+        return;
     m.u.forward.seq = o->finisher.seq;
     KVI_STORY(o->job.cluster, kvi_origin_subject, o, o->finisher.seq, "ask %s to finish it",
               kvi_job_name(&o->job, w->node));
     c->jobs.effects->ops->send(c->jobs.effects, w->node, &m);
 }
 
-/* Postpones the next FINISH until the answer to the last one is overdue. */
 static void await_finisher(origin *o)
 {
     const kvi_route *to = &o->finisher;

@@ -35,8 +35,6 @@
 
 typedef kvi_origin_job origin;
 
-/* Calls visit with the hash of each key of the write. Stops and returns true as soon as visit
- * returns true. */
 static bool each_key(const origin *o, bool (*visit)(kvi_map *contended, uint64_t hash))
 {
     kvi_map *contended = &kvi_coordinator_of(&o->job)->contended;

@@ -57,7 +57,6 @@ static void send(origin *o)
 
 /* --- sequence numbers ----------------------------------------------------------------------- */
 
-/* Returns true if the peer's scoreboard has space for one more sequence number. */
 static bool has_free_seq(kvi_jobs_peer *p)
 {
     while (p->least_seq < p->next_seq && !kvi_map_find(&p->forwards, p->least_seq))
@@ -133,9 +132,8 @@ uint64_t kvi_origin_after_transit(const origin *o, uint64_t pause_ns)
            2 * (cluster->now_ns - o->sent_ns);
 }
 
-/* Returns extra time for the transmission of a large write, if links have queues or the coordinator
- * returns no receipts. This node's receipts cannot measure the links from the coordinator to the
- * replicas. */
+/* Returns extra time for a large write if links have queues, or the coordinator answers no probes.
+ * This node cannot measure the links from the coordinator to the replicas. */
 static uint64_t bytes_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;

@@ -6,7 +6,7 @@
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 
-/* The next span is sized to fill this percentage of a page, so that it seldom overflows. */
+/* The next page covers enough partitions to be this many percent full, so it seldom overflows. */
 #define FILL_PERCENT 80u
 
 /* --- the result ------------------------------------------------------------------------------- */
@@ -36,7 +36,7 @@ static uint16_t next_span(const kvi_iteration *it)
     uint64_t cells = it->merged;
 
     if (cells == 1 && it->start.key.len > 0)
-        return 1; /* the rest of a partition says nothing about a whole one */
+        return 1; /* a part of one partition is no sample of the density */
     if (cells < it->cell_count)
         cells = cells * FILL_PERCENT / 100;
     else
@@ -44,8 +44,6 @@ static uint16_t next_span(const kvi_iteration *it)
     return (uint16_t)kvi_min_u64(kvi_max_u64(cells, 1), KVI_ITERATION_SPAN_MAX);
 }
 
-/* Ends the page at the position that the merge has reached, and writes the cursor for the next
- * page. */
 static void finish_page(kvi_iteration *it)
 {
     kvi_request *r = it->request;
@@ -65,7 +63,6 @@ static void finish_page(kvi_iteration *it)
 
 /* --- the position ----------------------------------------------------------------------------- */
 
-/* Finds the position at which the request continues, and reads the span from its cursor. */
 static int position_of(kvi_iteration *it, kvi_position *out)
 {
     const kvi_request *r = it->request;
@@ -242,8 +239,8 @@ static void run_asking(kvi_iteration *it)
         it->no_objects = true;
         repeat_round(it);
     } else if (err == it->failure && it->cell_count > 1) {
-        /* Each replica may have failed at a different later partition, so retry with a shorter
-         * span. */
+        /* Each replica may have failed on a different partition after the first, so retry with
+         * fewer partitions. */
         it->span = (uint32_t)kvi_max_u64(it->cell_count / KVI_ITERATION_GROWTH, 1);
         repeat_round(it);
     } else if (err != KVI_PENDING) {

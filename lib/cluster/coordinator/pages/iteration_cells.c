@@ -1,6 +1,6 @@
 /*
- * Chooses the replicas of each cell of a page, and decides when their answers are enough; see
- * iteration.h for the contract.
+ * Chooses the replicas of each partition (*cell*) of a page, and decides when their answers are
+ * enough; see iteration.h for the contract.
  */
 #include "cluster/coordinator/pages/iteration.h"
 #include "cluster/jobs/nearest.h"
@@ -55,7 +55,6 @@ static bool may_answer(const kvi_iteration *it, uint32_t part, uint64_t node)
     return kvi_node_reachable(it->job.cluster, node);
 }
 
-/* Appends the fallback replicas to the primaries of a KV_AP keyspace. */
 static void add_fallbacks(const kvi_iteration *it, uint64_t token, cell_census *n)
 {
     uint32_t primaries = kvi_electorate_all(&n->replicas);
@@ -163,8 +162,8 @@ static int add_cell(kvi_ask *a, uint32_t cell, bool full)
     return err;
 }
 
-/* Asks further replicas for a cell, until enough answers are expected. fresh[0] has the unsent asks
- * of primaries by node (new_ask_of()), and fresh[1] those of fallback replicas. */
+/* Asks further replicas for a partition, until enough answers are expected. fresh[0] maps primaries
+ * to their unsent requests, and fresh[1] does so for fallback replicas. */
 static int plan_cell(kvi_iteration *it, uint32_t index, cell_census *n, kvi_map fresh[2])
 {
     kvi_cell *cell = &it->cells[index];

@@ -1,6 +1,6 @@
 /*
- * Compares the findings of the replicas of each cell, and reads the keys on which they differ; see
- * iteration.h for the contract.
+ * Compares the keys that the replicas of each partition (*cell*) have reported, and reads those on
+ * which they differ; see iteration.h for the contract.
  */
 #include <stdio.h>
 
@@ -168,7 +168,6 @@ static bool is_page_full(const kvi_iteration *it)
            it->disputes.len >= KVI_ITERATION_GETS_MAX * sizeof(kvi_dispute);
 }
 
-/* Returns true if a key is beyond the bound of the scan. */
 static bool is_beyond(const kvi_iteration *it, kvi_slice key)
 {
     kvi_slice until = it->request->scan.until;
@@ -265,7 +264,6 @@ void kvi_iteration_cancel_gets(kvi_iteration *it)
     }
 }
 
-/* Appends the agreed entries between two offsets to the page. */
 static int copy_entries(kvi_request *r, const kvi_buf *agreed, size_t from, size_t to)
 {
     return from < to ? kvi_buf_append(&r->entries, agreed->data + from, to - from) : KV_OK;

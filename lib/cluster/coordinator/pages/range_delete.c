@@ -17,7 +17,7 @@
  *    that a writer who keeps appending cannot prolong the job. If that read fails, as it does with
  *    replicas of older releases, the range keeps its end.
  *
- * Step functions of the node's owner thread.
+ * The functions never block, and run on the node's owner thread.
  */
 #include "cluster/coordinator/impl.h"
 #include "cluster/coordinator/pages/iteration.h"
@@ -170,13 +170,12 @@ static int seal_entry(const range_delete *d, const kvi_wire_entry *e, kvi_object
     int err = kvi_object_decode(o, e->object);
     kvi_vv seen = kvi_object_borrow_context(o);
 
-    /* The context of a register names only its version. */
+    /* In a strong keyspace, the context names only the current version. */
     if (!err && o->count > 0 && kvi_cluster_is_strong(d->job.cluster, space))
         seen = (kvi_vv){.entries = &o->siblings[0].dot, .count = 1};
     return err ? err : kvi_seal(d->job.jobs, space, e->key, &seen, out);
 }
 
-/* Fills d->keys with the keys of the page that are in the range, and their contexts. */
 static int take_keys(range_delete *d)
 {
     kvi_request *page = &d->page;
@@ -204,8 +203,6 @@ static int take_keys(range_delete *d)
     return err;
 }
 
-/* Returns the job's position in the queue for reading pages, capped at READERS. Only the first
- * READERS jobs may read, which bounds the memory of pages. */
 static unsigned place_of(const range_delete *d)
 {
     const kvi_list *at = kvi_coordinator_of(&d->job)->range_readers.next;
@@ -259,7 +256,6 @@ static kvi_slice last_key_of(const kvi_request *last)
                         last->resume.len - KVI_ITERATION_CURSOR_LEN);
 }
 
-/* Ends the range after a key, unless it ends earlier. */
 static int end_range_after(range_delete *d, kvi_slice key)
 {
     kvi_slice to = d->request->scan.until;

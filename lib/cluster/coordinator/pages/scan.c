@@ -61,7 +61,6 @@ static uint64_t last_token(const kvi_scanner *s)
     return s->request->scan.has_last ? s->request->scan.last : UINT64_MAX;
 }
 
-/* Sets the position at which the request continues. */
 static int start(kvi_scanner *s)
 {
     const kvi_request *r = s->request;
@@ -202,7 +201,6 @@ static uint64_t step_page(kvi_scanner *s, kvi_replica_page *p)
 
 /* --- rounds ----------------------------------------------------------------------------------- */
 
-/* Moves the position past token_to, because no entry is left to read up to that token. */
 static void pass_through(kvi_scanner *s)
 {
     if (s->token_to == last_token(s)) {
@@ -215,9 +213,9 @@ static void pass_through(kvi_scanner *s)
         finish_here(s);
 }
 
-/* Counts the other primaries that must answer. Lost or missed members are left out, or the scan
- * could deadlock: the plan that replaces such a member may need the keys that this scan
- * recovers. */
+/* Counts the other primaries that must answer. Members that were declared lost, or replaced while
+ * away, are left out. The ring change that replaces them may wait for this scan, so waiting for
+ * them could deadlock. */
 static unsigned count_others(const kvi_scanner *s)
 {
     const kvi_cluster *cluster = s->job.cluster;

@@ -72,8 +72,6 @@ uint64_t kvi_scanner_latest(const kvi_scanner *s);
  *  tombstone collection. Merging the two could bring deleted values back. */
 bool kvi_scanner_outdated(const kvi_scanner *s, const kvi_replica_page *p);
 
-/** Returns true if the page has reached the requested number of entries, or of bytes with at least
- *  one entry. */
 bool kvi_scanner_page_full(const kvi_request *r);
 
 #endif

@@ -64,7 +64,6 @@ static const cursor *least(const cursor *cursors, unsigned n)
     return best;
 }
 
-/* Appends a byte to scan.unanimous: 1 if all answers have the entry `at` in the same generation. */
 static int note_unanimity(kvi_scanner *s, const cursor *cursors, const kvi_wire_entry *at)
 {
     uint8_t all = true;
@@ -77,8 +76,6 @@ static int note_unanimity(kvi_scanner *s, const cursor *cursors, const kvi_wire_
     return kvi_buf_append(s->request->scan.unanimous, &all, 1);
 }
 
-/* Merges the objects of all replicas that have the entry `at`, and appends the result to the
- * page. */
 static int put_entry(kvi_scanner *s, const cursor *cursors, const kvi_wire_entry *at)
 {
     const kvi_mem *mem = s->job.jobs->mem;

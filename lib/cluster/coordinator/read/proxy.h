@@ -11,7 +11,7 @@
  * 3. A proxy ignores retransmissions of a get in progress. Its gets wait for admission like those
  *    of its own application, which bounds their memory.
  *
- * Step functions of the node's owner thread.
+ * The functions never block, and run on the node's owner thread.
  */
 #ifndef KVI_COORDINATOR_PROXY_H
 #define KVI_COORDINATOR_PROXY_H

@@ -18,7 +18,6 @@ static void take_nothing(kvi_read_replica *p, bool owned)
     p->primary = p->primary && owned;
 }
 
-/* Checks the received object in p->object. If it cannot be decoded, the replica has failed. */
 static inline void take_object(kvi_reader *r, kvi_read_replica *p)
 {
     int err = kvi_object_decode(&r->decoded, kvi_buf_slice(&p->object));
@@ -42,7 +41,6 @@ KVI_NOINLINE static void copy_object(kvi_reader *r, kvi_read_replica *p, kvi_sli
         take_object(r, p);
 }
 
-/* Returns the text that describes a replica's answer in the request's trace. */
 static const char *standing(const kvi_read_replica *p)
 {
     switch (p->state) {

@@ -25,7 +25,6 @@ static bool mark_stale(kvi_reader *r)
     return any;
 }
 
-/* During a ring change, marks the primaries that reads do not ask as stale, too. */
 static void add_others(kvi_reader *r)
 {
     const kvi_cluster *cluster = r->job.cluster;
@@ -169,7 +168,6 @@ static void send(kvi_reader *r, uint64_t node)
     jobs->effects->ops->send(jobs->effects, node, &m);
 }
 
-/* Sends the merged object to a stale replica, at most KVI_READER_REPAIR_SENDS times. */
 static void repair(kvi_reader *r, uint64_t node, bool *stale, uint8_t *repairs)
 {
     if (*repairs >= KVI_READER_REPAIR_SENDS) {
@@ -180,7 +178,6 @@ static void repair(kvi_reader *r, uint64_t node, bool *stale, uint8_t *repairs)
     send(r, node);
 }
 
-/* Returns true if some replica's answer to the repair is pending, and not overdue yet. */
 static bool awaits_answer(kvi_reader *r)
 {
     for (unsigned i = 0; i < r->preflist.n; i++)

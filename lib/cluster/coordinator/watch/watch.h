@@ -1,6 +1,7 @@
 /*
- * A watch in a cluster. Its topic marks the keys that may have changed (watch_sources.h), and its
- * job reads them in rounds (watch/rounds.h), by ordinary gets and iterator pages.
+ * A watch in a cluster. Its *topic*, which the watches of one range share, marks the keys that may
+ * have changed (watch_sources.h), and its job reads them in rounds (watch/rounds.h), by ordinary
+ * gets and iterator pages.
  *
  *   watch.c        when a round begins, and the events that its reads cause
  *   watch_reads.c  the reads, and the turns that the watches of a node take
@@ -31,7 +32,7 @@
  *    retries it after a pause. But a read that times out delays the next page or batch for its
  *    whole timeout.
  *
- * Step functions of the node's owner thread.
+ * The functions never block, and run on the node's owner thread.
  */
 #ifndef KVI_COORDINATOR_WATCH_H
 #define KVI_COORDINATOR_WATCH_H
@@ -97,7 +98,7 @@ typedef struct kvi_cluster_watch {
 
     /* watch_reads.c */
     kvi_list reads, ended_reads; /* the reads in flight, and those that have ended, in order */
-    kvi_list turn;  /* link in the list of watches that wait for a turn in their lane */
+    kvi_list turn;               /* link in the queue of watches that wait for a turn to read */
     uint8_t lane;   /* enum kvi_watch_lane; fixed while the watch has a read or a turn */
     uint32_t turns; /* number of turns that the watch holds */
     size_t flying;  /* total weight of the reads in flight, in bytes */

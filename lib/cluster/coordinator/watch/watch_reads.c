@@ -38,8 +38,8 @@ static void pass_turns(kvi_cluster_watch *w)
     }
 }
 
-/* Returns true if the watch's turns allow a further read of this weight. Takes another turn if it
- * needs one and one is free. That overtakes no other watch, because none waits while a turn is
+/* Returns true if the watch may start a further read of this weight. A turn allows
+ * KVI_WATCH_TURN_BYTES in flight. Taking a free turn is fair, because no watch waits while one is
  * free. */
 static bool has_turn(kvi_cluster_watch *w, size_t weight)
 {

@@ -87,8 +87,8 @@ static void mark(kvi_topic *t, kvi_slice key)
     wake_followers(t);
 }
 
-/* Gives a subscription the state of its source, except that an unconfirmed one is a gap. A new gap
- * makes the watches poll. After any other change of state, they reread all keys. */
+/* Gives a subscription the state of its source, or GAP while it is unconfirmed. On entering GAP the
+ * watches begin to poll. On entering another state they reread all keys. */
 static void restate(kvi_subscription *sub)
 {
     enum state state = sub->source->state;
@@ -139,7 +139,6 @@ void kvi_watch_hub_check_clock(kvi_watch_hub *hub)
 
 /* --- edits ------------------------------------------------------------------------------------ */
 
-/* Moves subscriptions from a queue to the batch, until the batch is full or memory runs out. */
 static void fill_batch(kvi_source *s, kvi_list *queue)
 {
     while (!kvi_list_empty(queue) && s->edits.len < KVI_STREAM_MESSAGE_BYTES) {
@@ -160,7 +159,6 @@ static void fill_batch(kvi_source *s, kvi_list *queue)
     }
 }
 
-/* Returns when the next batch is due. */
 static uint64_t batch_ns(const kvi_source *s)
 {
     if (s->stream == 0 || s->edit_count > 0)
@@ -247,7 +245,6 @@ static uint64_t round_trip_ns(const kvi_source *s)
     return s->node == c->self ? 0 : c->round_trip_ns(c->user, s->node);
 }
 
-/* Returns when to send the next WATCH. That is soon if edits or acknowledgements are due. */
 static uint64_t question_ns(const kvi_source *s)
 {
     bool owes = s->number > s->acknowledged && s->edit_count == 0;
@@ -255,7 +252,6 @@ static uint64_t question_ns(const kvi_source *s)
     return kvi_min_u64(batch_ns(s), s->asked_ns + (owes ? KVI_SOURCE_PAUSE_NS : s->pause_ns));
 }
 
-/* Sends the next WATCH. An unanswered one is repeated soon at first, and then once a second. */
 static void ask(kvi_source *s)
 {
     uint64_t now_ns = s->job.cluster->now_ns;
@@ -357,7 +353,6 @@ static void due(kvi_job *job)
 
 static const kvi_job_ops source_ops = {.due = due, .receive = receive};
 
-/* Creates the source for a node, and starts its job. Returns NULL if there is no memory. */
 static kvi_source *begin_source(kvi_watch_hub *hub, uint64_t node)
 {
     kvi_jobs *jobs = hub->jobs;

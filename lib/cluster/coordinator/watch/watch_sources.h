@@ -23,7 +23,7 @@
  *    acknowledge them. *Edits*, which add or drop subscriptions, are sent one batch at a time. An
  *    unanswered WATCH is retransmitted.
  *
- * Step functions of the node's owner thread.
+ * The functions never block, and run on the node's owner thread.
  */
 #ifndef KVI_COORDINATOR_WATCH_SOURCES_H
 #define KVI_COORDINATOR_WATCH_SOURCES_H
@@ -42,9 +42,8 @@
 #define KVI_TOPIC_SETTLE_NS  (250 * KVI_MS_NS)
 #define KVI_TOPIC_JUMP_MS    500 /* least change of the wall clock that counts as a jump */
 
-/** Why a round reads: for reported changes, for changes that may have been missed, or after a
- *  failure. Each kind has its own limit of concurrent reads, so none waits behind another
- *  (watch.h). */
+/** Why a watch reads: for reported changes, for changes that may have been missed, or after a
+ *  failure. Each kind has its own limit of concurrent reads, so none waits behind another. */
 enum kvi_watch_lane {
     KVI_WATCH_LANE_CHANGES,
     KVI_WATCH_LANE_DOUBTS,
@@ -80,7 +79,7 @@ typedef struct kvi_topic {
     uint8_t bytes[]; /* storage of range.key */
 } kvi_topic;
 
-/** A watch, as its topic sees it. The topic marks keys in the rounds, and wakes the job. */
+/** A watch as a subscriber of its range. A change marks its key in `rounds`, and wakes `job`. */
 typedef struct kvi_follower {
     kvi_job *job;
     kvi_watch_rounds *rounds;
@@ -110,8 +109,8 @@ int kvi_topic_join(kvi_coordinator *c, kvi_follower *f, const kvi_watch_range *r
 /** Removes f from its topic. This may free the topic and the hub. */
 void kvi_topic_leave(kvi_follower *f);
 
-/** Chooses the sources again if the ring document is new. If memory runs out, the topic has a gap,
- *  and the next call tries again. KV_ENOENT: the keyspace is gone. */
+/** Chooses the replicas to subscribe at, if the ring document is new. If memory runs out, the
+ *  watches poll, and the next call tries again. KV_ENOENT: the keyspace is gone. */
 int kvi_topic_follow_ring(kvi_topic *t) KVI_NODISCARD;
 
 static inline bool kvi_topic_has_gap(const kvi_topic *t)
@@ -130,7 +129,6 @@ void kvi_source_answer_self(void *user, const kvi_wire_watch_answer *answer);
 
 /** Makes the watches of a topic read all its keys again, because changes may have been missed. */
 void kvi_topic_doubt(kvi_topic *t);
-/** Returns the wall clock minus the monotonic clock, in milliseconds. */
 int64_t kvi_watch_hub_clock_ms(const kvi_cluster *c);
 /** Wakes all watches if the wall clock has jumped, because that moves the expiry of values. */
 void kvi_watch_hub_check_clock(kvi_watch_hub *hub);

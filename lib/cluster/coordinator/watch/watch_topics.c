@@ -106,9 +106,9 @@ static uint64_t document_of(const kvi_ring *ring)
     return kvi_hash64(kvi_ring_uuid(ring), KVI_WIRE_UUID_LEN, kvi_ring_epoch(ring) - harmless) | 1;
 }
 
-/* A new document may give a partition to another source of the topic, and its former owner deletes
- * the keys without notices. So the watches read all keys again, even if the set of sources is
- * unchanged. */
+/* After a ring change the watches read all keys again, even if they subscribe at the same nodes: a
+ * partition may have moved between two of them, and its former owner deletes keys without
+ * notices. */
 int kvi_topic_follow_ring(kvi_topic *t)
 {
     const kvi_cluster *c = t->hub->jobs->cluster;
@@ -161,7 +161,6 @@ static void end_hub_if_unused(kvi_coordinator *c)
     c->jobs.replica->streams.user = c->watches = NULL;
 }
 
-/* Finds or creates the topic of a range. Returns NULL if there is no memory. */
 static kvi_topic *topic_of(kvi_watch_hub *hub, const kvi_watch_range *range)
 {
     kvi_watch_range *found = kvi_watch_index_find(&hub->index, range);

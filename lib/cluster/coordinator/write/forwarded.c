@@ -55,7 +55,6 @@ static void append(uint8_t **p, kvi_slice s)
     *p += s.len;
 }
 
-/* Stores the answer, unless there is no memory. */
 static void keep(kvi_coordinator *c, const served *s, const kvi_wire_forward_answer *a)
 {
     size_t len = AT_BYTES + a->context.len + a->object.len + a->detail.len;
@@ -163,10 +162,9 @@ static void refuse(const served *s, int err)
     answer(s, &outcome);
 }
 
-/* Returns true if this node should refuse a forwarded write because its disk is stalled. A write
- * without witnesses, such as a client's first, is refused at once, because its origin could not
- * move it to another replica later. A write with witnesses can be taken over, so it is refused only
- * once the disk hangs; the refusal then saves the time of the takeover. */
+/* Returns true if a forwarded write should be refused because this node's disk is stalled. Without
+ * witnesses the origin could not retry it elsewhere later, so it is refused at once. With witnesses
+ * it is refused only once the disk hangs, which saves the time of a takeover. */
 static bool would_strand(const kvi_cluster *c, enum kvi_write_kind kind,
                          const kvi_wire_forward *forward)
 {
@@ -265,7 +263,6 @@ static void waiter_due(kvi_job *job)
 
 static const kvi_job_ops forwarded_waiter_ops = {waiter_due, NULL};
 
-/* Copies the bytes of s to *p, and makes s point to the copy. */
 static void move_to(uint8_t **p, kvi_slice *s)
 {
     const uint8_t *copy = *p;

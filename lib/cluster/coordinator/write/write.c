@@ -17,7 +17,6 @@ static void update_written(kvi_update *u);
 static void run_replicating(kvi_writer *w);
 static void end(kvi_writer *w);
 
-/* These functions handle rare cases, and are at the end of the file. */
 static void give_up_if_over(kvi_writer *w);
 static void update_failed(kvi_writer *w, int err);
 static void run_bounding(kvi_writer *w);
@@ -179,8 +178,8 @@ static void run_waiting(kvi_writer *w)
                              w->disk_check.job || w->disk_check.rejected))
         err = kvi_writer_check_disks(w);
     if (err == KVI_PENDING) {
-        /* Nobody waits for the outcome any more. give_up() does not end a write that this node
-         * finishes as a witness, so end it here, or it would wait forever. */
+        /* End a write that nobody waits for, or it would wait forever. give_up() does not end one
+         * that this node finishes as a witness. */
         if (!w->on_outcome)
             set_state(w, KVI_WRITER_ENDING);
     } else if (err) {
@@ -344,7 +343,6 @@ static void run_replicating(kvi_writer *w)
         STORY(w, "nothing is left to send");
         set_state(w, KVI_WRITER_ENDING);
     } else if (w->job.backlog_bytes == 0) {
-        /* Free the memory that is not needed to reach the remaining replicas. */
         kvi_update_release(&w->update, w->job.jobs->mem);
         kvi_write_offer_shrink(&w->offer);
         kvi_backlog_enter(&w->job, sizeof *w + kvi_write_request_bytes(&w->request) +
@@ -375,8 +373,8 @@ static void end(kvi_writer *w)
 
 /* --- if the client's wait is over ------------------------------------------------------------- */
 
-/* Answers the client of a write that cannot go on. If no version exists yet, the refusal is
- * definitive, because make_version() fails for a write that has answered. */
+/* Answers the client of a write that cannot go on. If no version exists yet, none will be made
+ * after this answer, so the client is told that nothing was written. */
 static void give_up(kvi_writer *w, int err, const char *why)
 {
     if (kvi_writer_has_written(w) || w->decision.decided || w->offer.may_commit ||
@@ -417,7 +415,7 @@ static void update_failed(kvi_writer *w, int err)
             w, "a replica has a newer timestamp, and this node could not issue a higher one");
         set_state(w, KVI_WRITER_REPLICATING);
     } else if (w->offer.may_commit && w->request.kind != KVI_WRITE_FINISH) {
-        /* A witness has the version, or may have it. */
+        /* A witness may have the version, so replicate it although it is not stored here. */
         kvi_write_queue_leave(w);
         kvi_decision_commit(&w->decision);
         kvi_replicator_begin_unstored(&w->replicator, &w->offer.version, err);
@@ -537,7 +535,6 @@ static void decide_again(kvi_writer *w)
         begin_update(w);
 }
 
-/* Refuses a direct write, and those queued behind it, so that the origin forwards them. */
 static void give_way(kvi_writer *w)
 {
     refuse_direct(w);
@@ -546,7 +543,6 @@ static void give_way(kvi_writer *w)
 
 /* --- the members of a group ------------------------------------------------------------------- */
 
-/* Answers the clients of w and of its members: KV_OK, or KV_EUNCERTAIN for the given reason. */
 static void answer_group(kvi_writer *w, const char *why_uncertain)
 {
     for (kvi_writer *one = w;; one = kvi_writer_of_link(w->group.members.next)) {

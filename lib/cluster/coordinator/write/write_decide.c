@@ -9,9 +9,9 @@
 
 /* Bytes of an envelope that are reserved for all but the objects. This is a generous bound. */
 #define ENVELOPE_EXTRA (UINT32_C(1) << 20)
-/* Bytes of version vectors and dots that do not count towards the limit of a write, so that the
- * largest value always fits under the longest key. This is enough for KVI_VV_ACTORS_MAX actors, and
- * is far below the KVI_NODE_ENVELOPE_SLACK that nodes of all releases accept. */
+/* Bytes of version vectors and dots that are exempt from the size limit of a write, so that the
+ * largest value always fits. This is enough for KVI_VV_ACTORS_MAX actors, and far below the
+ * KVI_NODE_ENVELOPE_SLACK that all releases accept. */
 #define METADATA_FREE  (UINT32_C(128) << 10)
 
 void kvi_decision_init(kvi_decision *d, const kvi_write_request *request)
@@ -46,7 +46,6 @@ int kvi_decision_recall(kvi_decision *d)
 
 /* --- the version ------------------------------------------------------------------------------ */
 
-/* Refuses a write because of siblings, which the answer includes. */
 static int siblings(kvi_decision *d, const kvi_write_item *item, const kvi_object *o,
                     const char *why)
 {
@@ -111,8 +110,9 @@ static int stamp(kvi_decision *d, const kvi_object *o, const kvi_vv *context, kv
         birth = ++cluster->next_birth;
         err = kvi_hlc_stamp_after(known, &stamp);
     } else {
-        /* Reset a hybrid clock that is ahead only after the wall clock was checked. An unchecked
-         * wall clock may be behind the stamps of the previous session (tombstones/gc.h, 8). */
+        /* If the hybrid clock is ahead of the wall clock, reset it, but only if the wall clock was
+         * checked. An unchecked one may be behind the previous session's stamps (tombstones/gc.h,
+         * 8). */
         if (kvi_cluster_time_trust(cluster) == KVI_TIME_CHECKED &&
             kvi_hlc_reset_if_ahead(&c->hlc, latest_ms))
             c->hlc_birth = ++cluster->next_birth;
@@ -183,7 +183,6 @@ static int put(kvi_decision *d, const kvi_write_item *item, kvi_object *o, const
     return kvi_object_put(o, context, &s);
 }
 
-/* Seals the context that is returned to the client of the write with this dot. */
 static int seal_made(kvi_decision *d, const kvi_update_item *made, const kvi_vv *context,
                      const kvi_dot *dot)
 {
@@ -202,8 +201,6 @@ static int seal_made(kvi_decision *d, const kvi_update_item *made, const kvi_vv 
     return err;
 }
 
-/* Applies one item of the write to the object in `out`. Sets *part if `out` contains the write,
- * which may be so even after an error. */
 static int decide_item(kvi_decision *d, const kvi_write_item *item, kvi_update_item *out,
                        bool *part)
 {

@@ -36,7 +36,6 @@ void kvi_decision_deinit(kvi_decision *d);
  *  has recorded as a witness. KV_EUNAVAILABLE: the record is gone. KV_ENOMEM. */
 int kvi_decision_recall(kvi_decision *d) KVI_NODISCARD;
 
-/** Clears the results of the last update. Called before each update. */
 static inline void kvi_decision_reset(kvi_decision *d)
 {
     d->decided = d->wants_bound = d->superseded = false;
@@ -72,8 +71,7 @@ void kvi_decision_choose_bound(kvi_decision *d);
  *  detail. */
 int kvi_decision_await_bound(kvi_decision *d) KVI_NODISCARD;
 
-/** Clears wants_bound of a write that leaves its group. If the write still needs a new clock bound,
- *  its next decision sets the flag again. */
+/** Called when a write leaves its group. Its next decision finds out again if it needs a bound. */
 static inline void kvi_decision_drop_bound(kvi_decision *d)
 {
     d->wants_bound = false;

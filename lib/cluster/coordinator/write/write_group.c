@@ -27,8 +27,7 @@ static bool may_share(const kvi_writer *w)
     return !w->group.alone && w->request.count == 1 && w->request.ask.op != KVI_WIRE_BATCH;
 }
 
-/* Returns true if the leader's version is sent to the same nodes, and needs the same
- * acknowledgements, as w would require. */
+/* Returns true if w needs the same replicas and acknowledgements as the leader's write. */
 static bool may_join(const kvi_writer *leader, const kvi_writer *w)
 {
     const kvi_write_request *a = &leader->request, *b = &w->request;

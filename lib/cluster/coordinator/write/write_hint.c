@@ -24,8 +24,8 @@ static int keep_all(kvi_update *u)
 }
 
 /* Returns true if the hint was refused only because this node is still persisting a new tombstone
- * generation. On a slow disk that takes longer than the usual attempts last. Returns false for a
- * write that must end soon. */
+ * generation, and the write can wait for that. A slow disk may need more time than the usual
+ * retries allow. */
 static bool awaits_generation(const kvi_replicator *r, const kvi_slot *s, int err)
 {
     const kvi_jobs *jobs = r->job->jobs;
@@ -47,10 +47,10 @@ static void hint_done(kvi_update *u, int err)
         s->hint = r->hint_round == r->round ? KVI_WRITE_HINT_WRITTEN : KVI_WRITE_HINT_NONE;
     else
         s->hint = err == KV_ENOMEM || err == KV_EBUSY ? KVI_WRITE_HINT_NONE : KVI_WRITE_HINT_FAILED;
-    if (err) /* pause, because a lack of memory or a new generation takes time to pass */
+    if (err) /* an immediate retry would probably fail in the same way */
         s->hint_ns = r->job->cluster->now_ns + KVI_REQUEST_RESEND_NS;
-    /* Do not count an attempt that was refused only because a new tombstone generation is being
-     * persisted. The first attempt always counts: step_slot() retries only if hint_tries > 0. */
+    /* This attempt does not count against the limit. The first one always counts, because
+     * step_slot() retries only if hint_tries > 0. */
     if (s->hint_tries > 1 && awaits_generation(r, s, err)) {
         s->hint_waits++;
         s->hint_tries--;

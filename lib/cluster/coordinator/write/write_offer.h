@@ -49,10 +49,9 @@ enum kvi_offer_result {
     KVI_OFFER_TAKEN,      /* a witness has taken the version, so it may be stored here */
     KVI_OFFER_UNANSWERED, /* the witnesses are silent: ask the origins not to retry elsewhere */
     KVI_OFFER_REFUSED,    /* all witnesses have refused the version */
-    KVI_OFFER_OVERRULED   /* the arbiter has refused the version, which is final */
+    KVI_OFFER_OVERRULED   /* the first primary has refused a direct write, which is final */
 };
 
-/** The answer of one witness. */
 typedef struct kvi_offer_witness {
     uint8_t verdict;   /* enum kvi_wire_verdict; 0: no answer yet */
     bool held;         /* the witness has the version with the requested durability */
@@ -82,12 +81,12 @@ typedef struct kvi_write_offer {
     uint64_t barred_by_any, barred_by_all;
     bool outdated;      /* a witness is in a later tombstone generation, and needs a new offer */
     bool origins_asked; /* the check has returned KVI_OFFER_UNANSWERED in this round */
-    /* Number of objects at the start of `theirs` that the version may be extended to cover if it is
-     * stored without a witness (kvi_write_offer_replace_theirs()). */
+    /* Number of objects at the start of `theirs` that the version may replace if it is stored
+     * without a witness (kvi_write_offer_replace_theirs()). */
     uint32_t reported;
     bool extended; /* the stored version covers more than the one that the witnesses were offered */
-    /** The session id, at the start of the round, of the spare primary: the one that becomes the
-     *  second witness if the first witness is silent. */
+    /** The session id, at the start of the round, of the primary that becomes the second witness if
+     *  the first is silent. */
     uint64_t spare_session_id;
     bool spare_restarted; /* the spare primary has restarted, so its report may lack writes */
     uint64_t begun_ns;
@@ -102,7 +101,6 @@ void kvi_write_offer_init(kvi_write_offer *o, kvi_decision *decision);
 /** Frees the memory of an offer whose keys were released. */
 void kvi_write_offer_deinit(kvi_write_offer *o);
 
-/** Returns true if the next version must be offered before it is stored. */
 static inline bool kvi_write_offer_is_needed(const kvi_write_offer *o)
 {
     return o->witness_count > 0 && !o->may_commit;
@@ -145,7 +143,6 @@ void kvi_write_offer_send(kvi_write_offer *o, bool blind);
  *  ignored; otherwise sets *witness to the index of the witness. */
 bool kvi_write_offer_receive(kvi_write_offer *o, uint64_t from, const kvi_wire_offer_answer *answer,
                              unsigned *witness);
-/** Records that a witness has answered a probe, so it is still awaited. */
 void kvi_write_offer_note_alive(kvi_write_offer *o, uint64_t from);
 
 /* --- after a round ---------------------------------------------------------------------------- */
@@ -172,15 +169,13 @@ int kvi_write_offer_replace_theirs(kvi_write_offer *o, const kvi_update *u, uint
 /** Makes later writes avoid the first witness of a direct write, if it was silent in this round. */
 void kvi_write_offer_avoid_arbiter(const kvi_write_offer *o);
 
-/** After KVI_OFFER_REFUSED, returns true if some witness has promised never to take the write with
- *  this index. */
+/** After KVI_OFFER_REFUSED: true if some witness will never take the write with this index. */
 static inline bool kvi_write_offer_any_bars(const kvi_write_offer *o, unsigned index)
 {
     return o->barred_by_any >> index & 1;
 }
 
-/** After KVI_OFFER_REFUSED, returns true if every witness has promised never to take the write with
- *  this index. */
+/** After KVI_OFFER_REFUSED: true if no witness will ever take the write with this index. */
 static inline bool kvi_write_offer_all_bar(const kvi_write_offer *o, unsigned index)
 {
     return o->barred_by_all >> index & 1;

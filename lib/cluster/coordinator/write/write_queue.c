@@ -87,7 +87,6 @@ kvi_writer *kvi_write_queue_next(const kvi_writer *w, uint32_t key)
 
 /* --- direct writes that give way -------------------------------------------------------------- */
 
-/* Returns the next direct write in the queue of a key of w; NULL: there is none. */
 static kvi_writer *next_direct(const kvi_writer *w, uint32_t key, bool members)
 {
     const kvi_key_place *place = &w->request.items[key].place;

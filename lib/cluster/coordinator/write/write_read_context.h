@@ -29,7 +29,6 @@ typedef struct kvi_context_read {
     uint8_t answered, primaries; /* replicas, and primaries, that have answered the last read */
 } kvi_context_read;
 
-/** Returns true if an item must be read first. */
 static inline bool kvi_context_read_is_needed(const kvi_write_request *r)
 {
     for (uint32_t i = 0; i < r->count; i++)

@@ -40,10 +40,9 @@ static int check_stored(kvi_update *u)
     return err;
 }
 
-/* Stops replication to all replicas that do not hold the write yet. */
 static void give_up_rest(kvi_replicator *r)
 {
-    r->fallbacks_used = UINT32_MAX; /* no further fallback replicas */
+    r->fallbacks_used = UINT32_MAX;
     for (unsigned i = 0; i < r->slot_count; i++) {
         kvi_slot *s = &r->slots[i];
 
@@ -79,7 +78,6 @@ void kvi_replicator_take_version(kvi_replicator *r, const kvi_update *u)
     }
 }
 
-/* Sends the new objects at once to the replicas that were sent the old ones. */
 static void send_again(kvi_replicator *r)
 {
     for (unsigned i = 0; i < r->slot_count; i++) {
@@ -120,8 +118,6 @@ bool kvi_replicator_renews(kvi_replicator *r)
 
     if (r->updating)
         return r->hinted == NULL;
-    /* If this node's store has refused the version, the offer still pins its keys against tombstone
-     * collection. So the version is valid in the new generation as it is. */
     if (r->offer->held > 0 && r->version.generation < generation) {
         r->version.generation = generation;
         send_again(r);

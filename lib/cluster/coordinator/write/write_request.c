@@ -14,7 +14,6 @@ static size_t bytes_of(const kvi_wire_forward *ask)
     return ask->key.len + ask->value.len + ask->context.len + ask->items.bytes.len;
 }
 
-/* Copies a slice into r->bytes, where the space was reserved. */
 static kvi_slice keep(kvi_write_request *r, kvi_slice from)
 {
     uint8_t *at;
@@ -80,7 +79,6 @@ static uint64_t hash_of(const kvi_write_item *item)
     return kvi_hash64(item->key.data, item->key.len, item->space);
 }
 
-/* Removes each write of a batch that is followed by another write of the same key. */
 static int dedupe(kvi_write_request *r)
 {
     kvi_map seen;
@@ -96,7 +94,6 @@ static int dedupe(kvi_write_request *r)
         uint64_t hash = hash_of(item);
         const kvi_write_item *other;
 
-        /* Resolve hash collisions by linear probing. */
         while ((other = kvi_map_find(&seen, hash)) &&
                (other->space != item->space || !kvi_slice_eq(other->key, item->key)))
             hash++;

@@ -55,7 +55,6 @@ void kvi_write_request_deinit(kvi_write_request *r);
 int kvi_write_request_place(kvi_write_request *r) KVI_NODISCARD;
 /** Returns KV_EUNAVAILABLE unless this node may store the write, and w nodes are reachable. */
 int kvi_write_request_check_reachable(const kvi_write_request *r) KVI_NODISCARD;
-/** Returns true if this node may store the write: as a primary, or as a fallback replica. */
 bool kvi_write_request_may_store(const kvi_write_request *r);
 /** Computes the preference list by a new ring document. On failure it is unchanged. */
 int kvi_write_request_renew_preflist(kvi_write_request *r) KVI_NODISCARD;
@@ -66,10 +65,9 @@ static inline bool kvi_write_request_follow_ring(kvi_write_request *r)
            kvi_write_request_renew_preflist(r) == KV_OK;
 }
 
-/** Initializes an update of the keys of the write. KV_ENOMEM. */
 int kvi_write_request_init_update(const kvi_write_request *r, kvi_update *u) KVI_NODISCARD;
-/** Removes the keys that u has not found from both r and u. They were deletes of a batch that had
- *  nothing to delete. u->count stays, so that the update frees all its items. */
+/** Removes from r and u the keys that u has not found: deletes of a batch that had nothing to
+ *  delete. u->count stays, so that the update frees all its items. */
 void kvi_write_request_drop_missing(kvi_write_request *r, kvi_update *u);
 
 /** Returns true if this node is the write's origin, so that no other node can get the write
@@ -91,7 +89,6 @@ static inline bool kvi_write_request_awaits_time(const kvi_write_request *r)
     return false;
 }
 
-/** Returns true if one of the keyspaces was dropped. */
 static inline bool kvi_write_request_is_dropped(const kvi_write_request *r)
 {
     for (uint32_t i = 0; i < r->count; i++)
@@ -101,19 +98,16 @@ static inline bool kvi_write_request_is_dropped(const kvi_write_request *r)
     return false;
 }
 
-/** Returns the memory that the request has allocated. */
 static inline size_t kvi_write_request_bytes(const kvi_write_request *r)
 {
     return r->count * sizeof *r->items + r->bytes.cap;
 }
 
-/** Returns the current generation of the write's token (replica/generations.h). */
 static inline uint64_t kvi_write_request_generation(const kvi_write_request *r)
 {
     return kvi_generations_own(&r->job->jobs->replica->generations, r->preflist.token);
 }
 
-/** Logs a step of the write (port/story.h). */
 #define KVI_WRITE_STORY(r, ...) KVI_STORY((r)->job->cluster, kvi_write_subject, r, 0, __VA_ARGS__)
 
 static inline kvi_story_subject kvi_write_subject(const void *request)

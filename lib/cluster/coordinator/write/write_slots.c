@@ -115,7 +115,6 @@ static void settle_fallback(kvi_replicator *r, kvi_slot *s)
         s->fallback = (kvi_holder){0};
 }
 
-/* Moves this node's copy to its own slot if it has become a primary. */
 static void settle_own(kvi_replicator *r)
 {
     kvi_slot *mine = find(r, cluster_of(r)->self);
@@ -150,10 +149,9 @@ void kvi_replicator_follow_ring(kvi_replicator *r)
 /* --- acknowledgements ------------------------------------------------------------------------- */
 
 /* Returns true if a fallback replica's copy counts in place of this primary. It never does for a
- * primary with a full disk, which would hide the write from reads. A primary that was full earlier
- * may be silent because it compacts before it refuses the write. So it is awaited for one more
- * retransmission, but no longer, because its disk may hang. After KV_EUNAVAILABLE it is not
- * awaited. */
+ * full primary, which would answer reads without the write. A silent primary that was full earlier
+ * may be compacting before it refuses, so it gets one more retransmission. It gets no more, because
+ * its disk may hang. */
 KVI_NOINLINE static bool is_replaceable(const kvi_replicator *r, const kvi_holder *h)
 {
     if (h->full)

@@ -8,7 +8,6 @@
 #include "cluster/coordinator/write/write.h"
 #include "system/base/error.h"
 
-/* Adds the write to the objects. *bytes: their size in a message. */
 static int make_version(kvi_update *u, size_t *bytes)
 {
     kvi_writer *w = u->user;
