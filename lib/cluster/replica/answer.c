@@ -35,9 +35,9 @@ typedef struct scan_job {
     bool more;
 } scan_job;
 
-/* One request of another node is admitted for each BUDGET_PER_JOB bytes of the memory budget. Other
- * nodes do not wait for a replica whose disk lags, so their requests pile up there. A request with
- * a small value uses about a third of BUDGET_PER_JOB. */
+/* One request of another node is admitted for each BUDGET_PER_JOB bytes of the memory budget. The
+ * limit is needed because senders do not wait for a slow replica, so their requests pile up. A
+ * request with a small value uses about a third of BUDGET_PER_JOB. */
 #define BUDGET_PER_JOB (6u << 10)
 #define SCARCE_DIVISOR 4u
 
@@ -97,8 +97,8 @@ static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err
 }
 
 /* Warns the reader that the next answer may lack writes, because this node refuses puts
- * (coordinator/read/read.h, 7). The reader may be a new client whose features are unknown, so the
- * warning is a separate message, which older versions skip. */
+ * (coordinator/read/read.h, 7). The warning is a separate message, which older versions skip,
+ * because the reader may be a new client whose version is unknown. */
 KVI_COLD static void warn_reader(const read_job *job)
 {
     const kvi_wire_message m = {.kind = KVI_WIRE_DISK,

@@ -1,8 +1,9 @@
 /*
  * The objects of an APPLY or an OFFER, checked and decoded, with the update that merges them into
- * this replica. apply.c merges all that it receives. offer.c first asks the witness.
+ * this replica. apply.c merges all that it receives. offer.c first checks that this replica may
+ * take the offer (witness.h).
  *
- * Private to this folder; the node's owner thread.
+ * Private to this folder. Runs on the node's owner thread.
  */
 #ifndef KVI_REPLICA_APPLY_H
 #define KVI_REPLICA_APPLY_H
@@ -25,7 +26,7 @@ typedef struct kvi_apply_job {
     kvi_buf bytes;      /* copy of the items, unless they are in `shared` */
     kvi_shared *shared; /* a counted reference, or NULL */
     uint32_t count;
-    /* Of the items whose stored stamp beats the incoming one, the newest; UINT32_MAX: none. */
+    /* The item with the newest stored stamp that beats the incoming one; UINT32_MAX: none. */
     uint32_t newer;
     uint64_t newer_stamp; /* the stamp of `newer` */
     kvi_update update;

@@ -2,8 +2,8 @@
  * Ballot floors: they let a replica promise a ballot without waiting for its disk (vote.h). So a
  * write to a strong keyspace waits for only one sync, even with two round trips.
  *
- * Floors and bounds are counted from the first ballot of a generation (register.h). They apply to
- * all registers of a node.
+ * A floor is the least ballot that a replica votes on. Floors and bounds are counted from the first
+ * ballot of a generation (register.h). They apply to all registers of a node.
  *
  *   bound    a durable number. Promises below it are answered before they are durable
  *   own      the floor of this session: at first the bound of the session before
@@ -15,12 +15,12 @@
  * 2. Requests and answers carry the highest floor. Voters that choose a ballot themselves start
  *    above that floor. So they choose the same ballot for a register, and all of them can accept
  *    it. Only speed depends on this.
- * 3. The bound is KVI_BALLOT_FLOOR_STEP above the highest floor. A register that has used up these
- *    ballots has its promises synced, until a generation begins or a node restarts. The same holds
- *    for all registers after the floors have reached KVI_WIRE_FLOOR_MAX, which takes half a million
- *    restarts.
+ * 3. The bound is KVI_BALLOT_FLOOR_STEP above the highest floor. Once the ballots of a register
+ *    reach the bound, its promises are synced, until a generation begins or a node restarts. That
+ *    applies to all registers after the floors have reached KVI_WIRE_FLOOR_MAX, which takes half a
+ *    million restarts.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REPLICA_BALLOT_FLOOR_H
 #define KVI_REPLICA_BALLOT_FLOOR_H
@@ -34,7 +34,6 @@
 _Static_assert(KVI_WIRE_FLOOR_MAX <= UINT32_C(1) << (KVI_REGISTER_GENERATION_BITS - 1),
                "half of the ballots of a generation are above every floor");
 
-/** Records the highest ballot floor that another node has heard of. */
 static inline void kvi_ballot_floor_learn(kvi_cluster *c, uint32_t floor)
 {
     if (floor > c->ballots.highest)
@@ -80,9 +79,9 @@ static inline void kvi_ballot_floor_extend(kvi_cluster *c)
         c->raise_ballot_bound(c->user, bound);
 }
 
-/** Raises the floor of this session above every promise that another node holds only in memory.
- *  Such promises are less than KVI_BALLOT_FLOOR_STEP above that node's highest floor. The caller
- *  must have learned that floor after the promises were made. */
+/** Raises the floor of this session above every promise that another node holds only in memory. The
+ *  caller must have learned that node's highest floor after the promises were made; each promise is
+ *  less than KVI_BALLOT_FLOOR_STEP above that floor. */
 static inline void kvi_ballot_floor_inherit(kvi_cluster *c)
 {
     kvi_ballot_floor_raise(c, c->ballots.highest + KVI_BALLOT_FLOOR_STEP);

@@ -1,6 +1,6 @@
 /*
- * Prevents stale reads at a new owner that loses contact with the cluster after its plan has turned
- * (reads have cut over to it). The other members may abort the plan without that node
+ * Prevents stale reads at a new owner that loses contact with the cluster after a ring change (a
+ * plan) has cut reads over to it. The other members may abort the plan without that node
  * (decisions/abandon.c), and then write to the old owners alone. So such a node answers no reads of
  * the partitions that it has gained, or whose policy changes. The node notices within seconds that
  * it is cut off, whereas the others abort only after KVI_ABANDON_HOSTAGE_NS. The same holds for a
@@ -8,7 +8,7 @@
  *
  * Strong keyspaces do not depend on this, because they also ask the old owners during a plan.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REPLICA_CUT_OFF_H
 #define KVI_REPLICA_CUT_OFF_H

@@ -6,7 +6,7 @@
  * The digest of an object is the low half of its hash in the sums of the trees. So if the sums of a
  * range differ, the digests of some key in it differ, too.
  *
- * Used by replication alone; the node's owner thread.
+ * Used only by replication, on the node's owner thread.
  */
 #ifndef KVI_REPLICA_DIGESTS_H
 #define KVI_REPLICA_DIGESTS_H

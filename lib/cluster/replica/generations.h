@@ -1,7 +1,8 @@
 /*
- * Generations: how old the objects may be that nodes send each other. After a tombstone collection
- * (tombstones/gc.h) no record of the deletions is left. So a message that was sent before the
- * collection, and arrives after it, must not be applied: it could bring deleted keys back.
+ * Generations: numbers that date the objects which nodes send each other. After a tombstone
+ * collection (tombstones/gc.h) no record of the deletions is left. So a message that was sent
+ * before the collection, and arrives after it, must not be applied: it could bring deleted keys
+ * back.
  *
  * Each partition has two numbers here. Both are 0 before its first collection, and never decrease:
  *   own    the generation that this node sends with objects of the partition
@@ -18,14 +19,14 @@
  *    generation than it has.
  * 4. A node that sends an outdated object is told the floor, so a member that was offline or
  *    partitioned can write again without intervention. A newly raised floor is withheld briefly,
- *    because the collection is still distributing it (tombstones/gc.h), and fails if a member
- *    learns it in another way.
+ *    because the collection (tombstones/gc.h) fails if a member learns the floor from anyone but
+ *    the collector.
  *
  * All keyspaces share the generations of a partition, because a batch may write to several of them.
  * A record is never rewritten when its partition is split: the greatest numbers of a partition and
  * of those that it was split from apply (kvi_ring_range()).
  *
- * Used by the modules of replication, and by the coordinator. The node's owner thread.
+ * Used by replication and the coordinator, on the node's owner thread.
  */
 #ifndef KVI_REPLICA_GENERATIONS_H
 #define KVI_REPLICA_GENERATIONS_H
@@ -142,11 +143,10 @@ void kvi_generations_send(kvi_generations *g, uint64_t node, uint64_t token);
 /** Calls kvi_generations_send() for each owner of the partitions between two tokens. Used when
  *  objects read from those owners were outdated. */
 void kvi_generations_send_between(kvi_generations *g, uint64_t first, uint64_t last);
-/** Handles a GENERATION message. */
 void kvi_generations_receive(kvi_generations *g, const kvi_wire_generation *m);
-/** Raises the floor to the generation of an object that another node has read and sent. Acts only
- *  during a plan, when a node receives the generations of its incoming partitions with their data.
- *  That cannot make a collection fail, because none runs during a plan. */
+/** Raises the floor to the generation of an object from another node, but only during a ring change
+ *  (a plan): new owners then learn generations from the data that they fetch. This cannot make a
+ *  tombstone collection fail, because none runs during a plan. */
 void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generation);
 
 /* Records: key = prefix of KVI_KEYSPACE_GENERATIONS, range u32 big-endian; value = format u8,

@@ -3,7 +3,7 @@
  * needs one round trip between its promises and its proposal, and any other promise in that time
  * makes the proposal fail. A write that was proposed and interrupted knows its outcome only when
  * some later version is decided. If distant proposers keep interrupting each other, no version is
- * decided. So such a write asks for a guard with its promise (strong/strong.h, 17).
+ * decided. So an interrupted write asks for a guard in its PREPARE (strong/strong.h, 17).
  *
  * 1. While a register is guarded, this replica refuses the promises of other proposers. Paxos lets
  *    a voter refuse any request, and a guard only causes refusals. So safety depends neither on
@@ -16,7 +16,8 @@
  *    So a proposer that fails delays the others by at most KVI_GUARD_MAX_NS.
  * 5. If KVI_GUARDS_MAX registers are guarded, further ones get no guard.
  *
- * Registers are identified by a hash with a secret seed. Pure. Times are monotonic.
+ * Registers are identified by a hash with a secret seed. The module does no I/O. Times are
+ * monotonic.
  */
 #ifndef KVI_REPLICA_GUARDS_H
 #define KVI_REPLICA_GUARDS_H

@@ -1,7 +1,7 @@
 /*
  * The hint records that an update writes or deletes. They are read under the lock of their keys,
- * so that the counts are exact: whether a hint is new, and how large the object was that an old
- * hint refers to.
+ * so that the counts are exact: the read shows whether a hint is new, and which object size an old
+ * one has recorded.
  *
  * A hint is written if it is new or if its object has changed. An existing hint for an unchanged
  * object stays as it is. An object is deleted with its hint if the update asks for that and no hint
@@ -152,8 +152,6 @@ static uint32_t take_back(kvi_update *u, kvi_store_put *puts)
 {
     uint32_t n = 0;
 
-    /* An object is dropped only together with its own hint, and only if no hint for another node
-     * refers to it. */
     for (uint32_t i = 0; i < u->hint_record_count; i++) {
         const kvi_hint_record *mark = &u->marks[i];
         kvi_update_item *item = &u->items[mark->item];
@@ -172,10 +170,10 @@ static uint32_t take_back(kvi_update *u, kvi_store_put *puts)
         u->hint_bytes_change -= (int64_t)mark->bytes;
     }
     u->unhinted = n;
-    /* A peer may send back an old state of a dropped object. Raise the minimum birth, so that this
-     * node does not repeat that object's dots (vclock/object.h). The key stays locked until the
-     * write ends. Tombstone collection needs no such step, because it leaves no old state anywhere
-     * (tombstones/gc.h). */
+    /* A peer may send back an old state of a dropped object. Raising the minimum birth number makes
+     * later puts use a new actor, so they cannot repeat that object's dots (vclock/object.h). The
+     * key stays locked until the write ends. Tombstone collection needs no such step, because it
+     * leaves no old state anywhere (tombstones/gc.h). */
     if (u->delete_hints_for && others_matter(u))
         *kvi_cluster_min_birth(u->owner->cluster, u->token) = u->owner->cluster->next_birth + 1;
     return n;

@@ -10,7 +10,7 @@
  *    continues or fails when the scan ends.
  * 3. The record of a node is never removed. Only members of the ring get hints, so there are few.
  *
- * Used by replication alone; the node's owner thread.
+ * Used only by replication, on the node's owner thread.
  */
 #ifndef KVI_REPLICA_HINTS_H
 #define KVI_REPLICA_HINTS_H
@@ -26,7 +26,6 @@
 #define KVI_HINTS_BYTES_MAX  (UINT64_C(1) << 30) /* size of the objects that hints refer to */
 #define KVI_HINTS_AGE_MAX_MS (7 * KVI_DAY_MS)    /* older hints are dropped */
 
-/** A node that hints are kept for. */
 typedef struct kvi_hint_owner {
     uint64_t node;
     uint64_t count, bytes;
@@ -77,7 +76,6 @@ typedef struct kvi_hints {
 void kvi_hints_init(kvi_hints *h);
 void kvi_hints_deinit(kvi_hints *h);
 
-/** Starts to count the hints, unless they are counted or being counted (hints_scan.c). */
 void kvi_hints_count(kvi_hints *h);
 /** Counts the hints again as soon as no update is in progress, because the disk may have lost some.
  *  The owners of lost hints get the missing objects through anti-entropy. */
@@ -126,7 +124,7 @@ struct kvi_updates {
     kvi_map queues;   /* the queue for the lock of each key (base/key_queue.h) */
     uint64_t last_seq;
     uint64_t in_flight;
-    /* The last epoch of a plan whose generations this node has received (placement.h); 0: none. */
+    /* Ring epoch at which this node last received a plan's generations (placement.h); 0: never. */
     uint64_t handed_epoch;
 };
 

@@ -113,8 +113,8 @@ void kvi_hints_recount(kvi_hints *h)
     h->recount = true;
 }
 
-/* Returns true if a recount is wanted and no update is in progress. A recount would lose the hints
- * that such an update has counted but not yet written. */
+/* Returns true if a recount is wanted and no update is in progress. A recount would miss the hints
+ * that a running update has counted but not yet written. */
 static bool may_recount(const kvi_replica *r)
 {
     return r->hints.recount && r->hints.counted && r->updates->in_flight == 0;

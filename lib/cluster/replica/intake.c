@@ -95,7 +95,6 @@ static void piece_done(kvi_update *u, int err)
     merge_some(in);
 }
 
-/* Starts to merge an object. KV_ECORRUPT, KV_ECONFLICT, KV_ENOMEM. */
 static int begin_piece(kvi_intake *in, kvi_intake_page *page, const kvi_wire_entry *entry)
 {
     kvi_replica *r = in->replica;
@@ -127,7 +126,6 @@ static int begin_piece(kvi_intake *in, kvi_intake_page *page, const kvi_wire_ent
     return KV_OK;
 }
 
-/* Starts the next updates, up to the limit. When none is left, ends the batch. */
 static void merge_some(kvi_intake *in)
 {
     const kvi_lsm_ingest_entry *offered;
@@ -171,7 +169,7 @@ static void begin_batch_if_due(kvi_intake *in)
     in->ingested_all = false;
     in->next = (kvi_intake_cursor){.page = NULL};
     in->resume = merge_some;
-    /* Without a log, the syncs around an ingestion would be flushes. */
+    /* Ingest only with a write-ahead log: without one, each sync around it is a memtable flush. */
     if (in->replica->cluster->logged && in->ingest_bytes > 0 && bytes >= in->ingest_bytes)
         kvi_intake_ingest(in);
     else

@@ -9,7 +9,7 @@
  *    (lsm/background/ingest.h). All other objects, including any that the engine declines, are
  *    merged by updates, with the same result. Registers of strong keyspaces are not merged, but
  *    copied (register_copy.h).
- * 2. An ingestion has the locks of its tokens, and its objects pass the checks of an update
+ * 2. An ingestion holds the locks of its tokens, and its objects pass the checks of an update
  *    (update.h, 1 and 5). The listeners of updates hear of each object before the lock is released.
  * 3. A mark is a write that changes nothing. The first one is synced, so that no ingested object
  *    survives a crash without the earlier writes, such as that of its generation. The second one
@@ -20,7 +20,7 @@
  * 6. The intake has no timer. Pages wait until `batch_bytes` have gathered, or for
  *    kvi_intake_push().
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REPLICA_INTAKE_H
 #define KVI_REPLICA_INTAKE_H
@@ -122,7 +122,6 @@ bool kvi_intake_is_ingesting(const kvi_intake *in, uint32_t space, uint64_t firs
 
 /** Ingests what it can of the batch, then calls in->resume. May set in->err. */
 void kvi_intake_ingest(kvi_intake *in);
-/** Frees the list of the offered objects. */
 void kvi_intake_end_ingest(kvi_intake *in);
 
 /** Moves to the next object of the batch. Returns false if there is none. Sets *offered to the

@@ -21,8 +21,8 @@ static kvi_intake_page *page_of(kvi_list *link)
     return KVI_CONTAINER_OF(link, kvi_intake_page, link);
 }
 
-/* Like kvi_wire_entries_next(). A batch is larger than the processor's caches, and only an entry
- * tells where the next one begins. So this prefetches as if all entries had the same size. */
+/* Like kvi_wire_entries_next(), but prefetches, because a batch exceeds the CPU caches. The
+ * positions of later entries are not known yet, so it assumes that all have the same size. */
 static bool next_entry(kvi_wire_items_iter *it, kvi_wire_entry *out)
 {
     const uint8_t *begin = it->p;
@@ -76,8 +76,8 @@ void kvi_intake_end_ingest(kvi_intake *in)
     kvi_buf_deinit(&in->keys);
 }
 
-/* Writes a mark, which takes a sequence number but changes nothing. It deletes the bare prefix of
- * the Merkle trees, which is never a key. */
+/* Writes a mark: a no-op that only takes a sequence number. The mark deletes the prefix of the
+ * Merkle trees' keyspace, which is never stored as a key. */
 static void write_mark(kvi_intake *in, void (*done)(kvi_store_write *))
 {
     static const uint8_t key[] = {KVI_KEYSPACE_TREES};
@@ -107,8 +107,8 @@ static void announce(kvi_updates *all, uint32_t space, const kvi_wire_entry *ent
         kvi_updates_announce(all, u);
         kvi_object_deinit(&item->object);
     } else {
-        /* There is no memory to decode the object. Announce its real bytes with an old tombstone,
-         * so that the tombstone collector examines the key. */
+        /* There is no memory to decode the object. Give the listeners its real bytes, but an old
+         * tombstone as its decoded form, so that the tombstone collector examines the key. */
         kvi_sibling tombstone = {.flags = KVI_SIBLING_TOMBSTONE};
 
         item->object = (kvi_object){.siblings = &tombstone, .count = 1};

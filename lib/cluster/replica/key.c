@@ -31,7 +31,6 @@ static uint32_t get_be32(const uint8_t *p)
     return v;
 }
 
-/* Appends a prepared head and a key: both, or nothing if memory is exhausted. */
 static int append(kvi_buf *out, const uint8_t *head, size_t len, kvi_slice key)
 {
     int err = KV_ENOMEM;
@@ -47,7 +46,6 @@ static int append(kvi_buf *out, const uint8_t *head, size_t len, kvi_slice key)
     return KV_OK;
 }
 
-/* Writes what precedes the user's key in a data key. Returns its end. */
 static inline uint8_t *put_head(uint8_t *p, uint32_t space, uint64_t token)
 {
     KVI_ASSERT(kvi_key_holds_data(space));

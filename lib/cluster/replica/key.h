@@ -1,5 +1,5 @@
 /*
- * Encodes and decodes the physical keys of a placed store (lsm/keyspace.h).
+ * Encodes and decodes the physical keys of a cluster node's store (lsm/keyspace.h).
  *
  * 1. Data: prefix of the keyspace, token big-endian, the user's key. So each partition is one
  *    contiguous range, and so are all keys with the same hash tag. The value is an object

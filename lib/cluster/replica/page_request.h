@@ -4,14 +4,14 @@
  * A request that arrives again is not read again, because one answer serves all copies. On a slow
  * disk, a read for each copy would delay the answers and cause further copies.
  *
- * Used by the files that answer these requests; the node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REPLICA_PAGE_REQUEST_H
 #define KVI_REPLICA_PAGE_REQUEST_H
 
 #include "cluster/replica/replica.h"
 
-/** It is embedded in the job that answers the request. */
+/** A request in progress, embedded in the job that answers it. */
 typedef struct kvi_page_request {
     kvi_list link; /* in kvi_replica.scans, in the order of arrival */
     enum kvi_wire_kind kind;

@@ -4,12 +4,12 @@
  * other nodes must not store it.
  *
  * 1. A node stores objects of a partition only while it is in the partition's preference list, in
- *    its ring document or in the target of a plan. It may still read and delete the objects that it
- *    has.
+ *    the current ring or in the target of a ring change (a plan). It may still read and delete the
+ *    objects that it has.
  * 2. A node that a plan adds to a preference list stores nothing of that partition before it has
  *    the partition's generation (tombstones/handover.h).
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REPLICA_PLACEMENT_H
 #define KVI_REPLICA_PLACEMENT_H
@@ -18,9 +18,9 @@
 #include "cluster/ring/preference.h"
 #include "system/base/error.h"
 
-/** Returns true if a plan is in progress for which this node may still lack generations.
- *  Generations received one epoch ago still count, because consecutive documents with a target
- *  belong to one plan. */
+/** Returns true if a ring change (a plan) is in progress, and this node may not have received its
+ *  partitions' generations yet. Those received one epoch ago still count, because consecutive ring
+ *  documents with a target belong to the same plan. */
 static inline bool kvi_placement_awaits_handover(const kvi_updates *all)
 {
     const kvi_ring *ring = all->cluster->ring;

@@ -25,8 +25,6 @@ kvi_paxos_ballot kvi_promises_find(const kvi_promises *p, uint64_t hash)
     return ballot ? *ballot : (kvi_paxos_ballot){0, 0};
 }
 
-/* Raises the ballot floor above all promises and drops them, at most every
- * KVI_PROMISES_CLEAR_NS. */
 static void clear(kvi_promises *p)
 {
     if (p->cluster->now_ns < p->clear_ns)
@@ -37,7 +35,6 @@ static void clear(kvi_promises *p)
     kvi_promises_deinit(p);
 }
 
-/* Adds an entry for a register. Returns NULL if the table was full, or if there is no memory. */
 static kvi_paxos_ballot *add(kvi_promises *p, uint64_t hash)
 {
     kvi_paxos_ballot *entry;

@@ -9,12 +9,12 @@
  *    table, the floor of this session is raised above all of them, and the table is emptied. That
  *    costs requests in flight a round trip, and uses up floors. So it happens at most every
  *    KVI_PROMISES_CLEAR_NS. Meanwhile promises are stored.
- * 4. A newcomer inherits the promises that its donors hold in memory by raising its floor
- *    (rebalance/donor_floors.h). Proposals under the ring document of that moment are exempt, or
- *    the newcomer would refuse every write in flight. The exemption is safe, because those
- *    proposals also need a majority of the donors, which honour their own promises.
+ * 4. A new owner raises its floor above the promises that the old owners, its donors, hold in
+ *    memory (rebalance/donor_floors.h). Proposals under the ring document of that moment are
+ *    exempt, or the new owner would refuse every write in flight. The exemption is safe, because
+ *    those proposals also need a majority of the donors, which honour their own promises.
  *
- * Registers are identified by a hash with a secret seed. The node's owner thread.
+ * Registers are identified by a hash with a secret seed. Runs on the node's owner thread.
  */
 #ifndef KVI_REPLICA_PROMISES_H
 #define KVI_REPLICA_PROMISES_H
@@ -32,8 +32,8 @@ typedef struct kvi_promises {
     kvi_map ballots;   /* hash of a register -> kvi_paxos_ballot */
     uint32_t floor;    /* the least floor that is above all promises in `ballots` */
     uint64_t clear_ns; /* when the table may be emptied again */
-    /* Proposals under the ring document of plan_epoch are checked against plan_floor instead of the
-     * inherited floor, because the donors vote on them too. plan_epoch 0: no such exemption. */
+    /* Proposals made under ring epoch plan_epoch need only reach plan_floor, not the floor
+     * inherited from the old owners, who vote on them too. plan_epoch 0: no such exemption. */
     uint64_t plan_epoch;
     uint32_t plan_floor;
 } kvi_promises;
@@ -52,9 +52,9 @@ bool kvi_promises_keep(kvi_promises *p, uint64_t hash, kvi_paxos_ballot ballot, 
 /** Drops the promise for a register, unless it is above the ballot that was stored. */
 void kvi_promises_drop(kvi_promises *p, uint64_t hash, kvi_paxos_ballot stored);
 
-/** Raises the floor above the promises that the donors hold in memory (kvi_ballot_floor_inherit()).
- *  plan_epoch is the ring's epoch if each decision under that ring needs a majority of the donors,
- *  and otherwise 0. Proposals of that epoch are exempt from the new floor. */
+/** Raises the floor above the promises that the old owners hold in memory. Proposals made under
+ *  ring epoch plan_epoch are exempt from the new floor. Pass 0 unless each decision of that epoch
+ *  needs a majority of the old owners. */
 void kvi_promises_inherit(kvi_promises *p, uint64_t plan_epoch);
 
 #endif

@@ -168,8 +168,9 @@ int kvi_register_write(kvi_object *o, const kvi_sibling *s)
     if (!err && whole && o->seen.count == KVI_REGISTER_WHOLE) {
         uint64_t oldest = o->seen.entries[find_oldest(&o->seen)].counter;
 
-        /* Set the horizon above the oldest writer, because a node of an older release might drop
-         * that writer and keep the horizon. */
+        /* The horizon starts at the generation's first counter. If the oldest writer has that very
+         * counter, the horizon goes above it: a node of an older release might otherwise drop that
+         * writer and keep the horizon. */
         if (is_beginning(oldest))
             return raise_horizon(o, oldest + 1);
         return raise_horizon(o, kvi_register_first_of(oldest >> KVI_REGISTER_GENERATION_BITS));

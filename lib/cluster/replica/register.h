@@ -20,9 +20,9 @@
  *    the usual case: the version was accepted with its own ballot, and the next ballot is promised
  *    to the same writer.
  * 5. Ballots rise with the generation of the partition (generations.h). A deleted register is
- *    removed when a generation begins, with its history. So the history of a register tells nothing
- *    about writes that were proposed in an earlier generation than its oldest entry. The voters
- *    tell whether it was removed (removals.h).
+ *    removed when a generation begins, with its history. So a history tells nothing about writes
+ *    from a generation before that of its oldest entry. The voters report whether the register was
+ *    removed (removals.h).
  * 6. A writer stays in the history for at least KVI_REGISTER_KEEP_MS, by the clocks of the writers.
  *    If a clock is wrong, a write may end as uncertain, but no outcome is wrong. A long history
  *    also has two kinds of entries that are not writers. The *horizon* is the oldest entry, with
@@ -32,7 +32,7 @@
  *    treat the horizon and the marks as writers. Even so, the history has every writer that wrote
  *    after its oldest entry (3).
  *
- * Pure, except that it allocates memory.
+ * The functions do no I/O, but may allocate memory.
  */
 #ifndef KVI_REPLICA_REGISTER_H
 #define KVI_REPLICA_REGISTER_H
@@ -80,13 +80,11 @@ static inline uint64_t kvi_register_sweeper(uint64_t session_id)
     return ~session_id;
 }
 
-/** Returns the counter of the first ballot of a generation. */
 static inline uint64_t kvi_register_first_of(uint64_t generation)
 {
     return generation << KVI_REGISTER_GENERATION_BITS;
 }
 
-/** Returns the hash by which a replica identifies a register in memory. */
 static inline uint64_t kvi_register_hash(uint32_t space, uint64_t token, kvi_slice key)
 {
     return kvi_hash64(key.data, key.len, token ^ space);

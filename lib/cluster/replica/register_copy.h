@@ -6,7 +6,7 @@
  * is safe only while no decision can rest on the replica's vote, or if the version is known to be
  * decided. So a replica copies in three cases, and in no other:
  *
- *   newcomer   a plan gives it the partition, and has not turned (rebalance/incoming.h)
+ *   newcomer   a plan gives it the partition, and reads have not cut over (rebalance/incoming.h)
  *   restored   it continues from a backup, and has not begun its comparison (repair/restored.h)
  *   regained   a damaged table has lost the register (repair/table_repair_registers.h, which has
  *              the argument for this case)
@@ -17,9 +17,9 @@
  * A newcomer or a restored replica copies from one other replica, and afterwards compares with each
  * of them. A key that differs gets a refresh (strong/strong.h, 12). Why that keeps every decision:
  *
- * 1. Stages. A plan ends only after each member has adopted the turned plan. So while a newcomer
- *    copies, each quorum includes a majority of the old owners (strong/electorate.h), and a copy
- *    decides nothing. The vote of a restored replica counts only together with all others.
+ * 1. Stages. A plan ends only after each member has cut its reads over. So while a newcomer copies,
+ *    each quorum includes a majority of the old owners (strong/electorate.h), and a copy decides
+ *    nothing. The vote of a restored replica counts only together with all others.
  * 2. Decided versions. All old owners have adopted the plan before the newcomer reads from them,
  *    and refuse proposers that do not know it (vote.h, 2). So a version that the old owners have
  *    decided alone is in their stores by then, and the comparison finds it. Every later version is
@@ -36,15 +36,16 @@
  *    in flight relies on (4).
  * 6. Promises of the donors. Stored promises are copied with the registers. A promise in memory
  *    matters only if its proposal was accepted by a node that the newcomer has not compared with,
- *    such as a missed member that becomes a voter again. So the replica raises its floor above the
- *    bounds of its donors before its vote counts (kvi_ballot_floor_inherit()).
+ *    such as a member that was replaced while away, and becomes a voter again. So the replica
+ *    raises its floor above the bounds of its donors before its vote counts
+ *    (kvi_ballot_floor_inherit()).
  * 7. Removed tombstones. A copy is an update with the generation of its page, so a page from before
  *    a collection is refused (generations.h). No collection runs during a plan. The newcomer takes
  *    the generations of its donors, and so refuses the ballots of removed registers (vote.h, 4).
  * 8. Durability. An answer may show a copy before it is durable. No decision rests on that answer
  *    (1), and the copies are synced before the comparison ends. After a crash it starts again.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REPLICA_REGISTER_COPY_H
 #define KVI_REPLICA_REGISTER_COPY_H
@@ -52,7 +53,7 @@
 #include "cluster/replica/register.h"
 #include "cluster/replica/replica.h"
 
-/** Returns true if this node is a newcomer for the keys with this token. */
+/** Returns true if a plan gives this token to this node, and reads have not cut over yet. */
 bool kvi_register_is_incoming(const kvi_cluster *c, uint32_t space, uint64_t token);
 
 /** Copies the version and the promise of another replica's register into the item, as far as the

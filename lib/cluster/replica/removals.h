@@ -1,10 +1,11 @@
 /*
  * Which registers a tombstone collection may have removed, as far as this replica can tell.
  *
- * A register is removed with its history (register.h, 5). If a generation begins while a write to a
- * key without a register is proposed, the voters refuse the write and show no history. They would
- * show the same if the write had taken effect, and the key had been deleted and removed since. The
- * notes here tell the two cases apart, so that a collection makes no write uncertain.
+ * A register is removed with its history (register.h, 5). Suppose that a generation begins while
+ * the first write of a key is being proposed. The voters then refuse the write and show no history.
+ * But they would also show none if the write had taken effect, and the key had been deleted and
+ * removed since. The notes here tell the two cases apart, so that a collection makes no write
+ * uncertain.
  *
  * 1. No register is removed before all its voters have agreed. A voter that agrees notes the
  *    counter of the tombstone here.
@@ -14,7 +15,7 @@
  *    the partition had before this session's first collection. If there are too many notes, only
  *    the highest counter of each partition is kept.
  *
- * Registers are identified by a hash with a secret seed. The node's owner thread.
+ * Registers are identified by a hash with a secret seed. Runs on the node's owner thread.
  */
 #ifndef KVI_REPLICA_REMOVALS_H
 #define KVI_REPLICA_REMOVALS_H

@@ -184,7 +184,6 @@ static bool keeps_version(const kvi_streams *all, const kvi_update_item *item)
     return same;
 }
 
-/* A changed item, passed to touch() for each range that contains its key. */
 typedef struct change {
     const kvi_update_item *item;
     bool judged, matters;
@@ -270,7 +269,6 @@ static bool add_range(stream *s, const kvi_wire_edit *e)
     return false;
 }
 
-/* Applies a batch of edits in order, until one does not fit into the memory of all streams. */
 static void edit(stream *s, const kvi_wire_watch *m)
 {
     kvi_wire_items_iter it;

@@ -19,7 +19,7 @@
  *    reused, so the origin can tell that its stream has expired or that this node has restarted.
  * 7. The update listener is registered only while a stream exists, so other writes pay nothing.
  *
- * Step functions of the node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REPLICA_STREAMS_H
 #define KVI_REPLICA_STREAMS_H

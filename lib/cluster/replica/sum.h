@@ -9,7 +9,7 @@
  * sums. Without the seed it is infeasible to construct different sets with the same sum, so the
  * seed is a secret of the cluster.
  *
- * Pure.
+ * The functions have no side effects.
  */
 #ifndef KVI_REPLICA_SUM_H
 #define KVI_REPLICA_SUM_H

@@ -38,7 +38,6 @@ static uint64_t partition_of(const kvi_survey *s, uint64_t token)
     return s->ask.bits > 0 ? token >> (64 - s->ask.bits) : 0;
 }
 
-/* Moves to the next cell. Returns false if none is left in the range. */
 static bool next_cell(kvi_survey *s)
 {
     unsigned bits = s->ask.bits;
@@ -113,13 +112,12 @@ static int end_cell(kvi_survey *s)
     s->run = 0;
     if (s->gap == 0)
         return KV_OK;
-    /* The mark must not sort before any deleted key of the cell. The cell's last token ensures
-     * that, unless a deleted key has this very token; then the mark needs that key too. */
+    /* The mark must not sort before any deleted key of the cell. So it gets the cell's last token,
+     * and also the last deleted key if that key has the same token. */
     return add_mark(s, s->last,
                     s->passed_token < s->last ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&s->passed));
 }
 
-/* Ends the survey, because no wanted key is left. */
 static int end_cells(kvi_survey *s)
 {
     int err = end_cell(s);
@@ -149,15 +147,11 @@ static bool is_spent(const kvi_survey *s)
             (s->keys >= FEW_KEYS || has_flag(s, KVI_WIRE_SURVEY_LEADS)));
 }
 
-/* Skips a key that is no finding. After a long run of such keys it adds a mark, so that the survey
- * can end there. */
 static int pass_key(kvi_survey *s, const kvi_wire_entry *e)
 {
     return s->run >= work_max(s) / RUNS ? add_mark(s, e->token, e->key) : KV_OK;
 }
 
-/* Handles a deleted register: reports it if the request asks for those, and otherwise adds it to
- * the sum in `gap`. */
 static int take_deleted(kvi_survey *s, const kvi_wire_entry *e)
 {
     kvi_wire_finding f = {
@@ -172,7 +166,6 @@ static int take_deleted(kvi_survey *s, const kvi_wire_entry *e)
     return err ? err : pass_key(s, e);
 }
 
-/* Turns an entry of the current cell into a finding, or skips it. */
 static int take_in_cell(kvi_survey *s, const kvi_wire_entry *e)
 {
     kvi_wire_finding f = {
@@ -193,14 +186,13 @@ static int take_in_cell(kvi_survey *s, const kvi_wire_entry *e)
         return pass_key(s, e);
     if (kvi_object_values(&s->object, INT64_MIN) == 0)
         return take_deleted(s, e);
-    /* An expired value is never sent, so its bytes do not count. With now_ms at INT64_MAX, even a
-     * live value looks expired here, and may still be sent. */
+    /* An expired value is never sent, so its bytes do not count. The exception is a now_ms of
+     * INT64_MAX, at which a value that is live, and may be sent, looks expired too. */
     if (s->ask.now_ms < INT64_MAX)
         f.bytes -= s->object.siblings[0].value.len;
     return add_finding(s, &f, e->object, false);
 }
 
-/* Handles the next entry of the store, which may lie between two cells. */
 static int take_entry(kvi_survey *s, const kvi_wire_entry *e)
 {
     uint64_t work = 1 + (e->key.len + e->object.len) / UNIT_BYTES;

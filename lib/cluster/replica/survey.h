@@ -23,7 +23,7 @@
  *    progress.
  * 7. A reverse survey covers one token, and has its findings in descending order of their keys.
  *
- * The node's owner thread, except that the store's executor makes the findings.
+ * Runs on the node's owner thread, except that the store's executor makes the findings.
  */
 #ifndef KVI_REPLICA_SURVEY_H
 #define KVI_REPLICA_SURVEY_H

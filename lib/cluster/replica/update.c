@@ -321,7 +321,6 @@ static bool borrows_reserve(const kvi_update *u)
                                            space->placement, c->self));
 }
 
-/* Fills u->puts with the changes of objects and hints. */
 KVI_NOINLINE static int put_with_hints(kvi_update *u, uint32_t *count)
 {
     uint32_t max = u->count + kvi_hint_records_puts_max(u), hints = 0, objects;
@@ -341,7 +340,6 @@ KVI_NOINLINE static int put_with_hints(kvi_update *u, uint32_t *count)
     return KV_OK;
 }
 
-/* Writes objects and hints in one atomic write, after `decide` and after the hints were read. */
 static int write_all(kvi_update *u)
 {
     kvi_effects *e = u->owner->effects;
@@ -415,7 +413,6 @@ static int read_hints(kvi_update *u)
     return KVI_PENDING;
 }
 
-/* Reads the hints that u would change, as soon as the hints are counted. */
 KVI_NOINLINE static int begin_hints(kvi_update *u)
 {
     kvi_hints *hints = u->owner->hints;
@@ -452,8 +449,6 @@ static int check_generation(kvi_update *u)
     return KV_OK;
 }
 
-/* Refuses to write an object of a dropped keyspace, or one that the ring does not place on this
- * node. The node may still read and drop such an object. */
 static int check_placement(const kvi_update *u)
 {
     const kvi_cluster *c = u->owner->cluster;
@@ -506,7 +501,6 @@ KVI_FLATTEN static void item_read(kvi_store_read *r)
         write_or_finish(u, err);
 }
 
-/* Gives the lock to an update, and starts its reads. */
 static void start(kvi_update *u)
 {
     kvi_effects *e = u->owner->effects;

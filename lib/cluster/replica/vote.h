@@ -8,9 +8,9 @@
  * 2. A replica votes only on keys that the ring document known here, or its target, assigns to it,
  *    and only for proposers that know the same document or a newer one. So after every old owner
  *    has adopted a plan, no write is decided without the new owners (rebalance/incoming.h).
- * 3. A register that cannot be read has no vote: the replica may have forgotten a promise. The
- *    proposer of this node regains it (`regains`), after a generation has begun here that is
- *    above every promise (repair/table_repair_registers.h).
+ * 3. A register that cannot be read has no vote: the replica may have forgotten a promise. This
+ *    node's proposer replaces the register (`regains`), after beginning a generation whose ballots
+ *    exceed every earlier promise (repair/table_repair_registers.h).
  * 4. This replica refuses the ballots of earlier generations (generations.h,
  *    kvi_register_first_of()). Tombstones are removed at the beginning of a generation. So a late
  *    message cannot bring back what was deleted.
@@ -25,7 +25,7 @@
  *    still nearly used up, both shares shrink to a quarter.
  * 7. While another proposer has the guard of a register, this replica refuses promises (guards.h).
  *
- * Step functions of the node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REPLICA_VOTE_H
 #define KVI_REPLICA_VOTE_H
@@ -33,7 +33,6 @@
 #include "cluster/replica/register.h"
 #include "cluster/replica/replica.h"
 
-/** Handles a REGISTER request of another node. */
 void kvi_vote_receive(kvi_replica *r, uint64_t from, const kvi_wire_register *m);
 /** Handles a REGISTER request of this node's own proposer, which gets the answer later. On failure
  *  it gets none: KV_EBUSY (the proposer has to learn of a newer ring document, or there are too

@@ -2,7 +2,8 @@
  * The registers on which this replica has voted since some moment. The set never omits one, but has
  * false positives, whose rate grows as it fills.
  *
- * Registers are identified by a hash with a secret seed (register.h). The node's owner thread.
+ * Registers are identified by a hash with a secret seed (register.h). Runs on the node's owner
+ * thread.
  */
 #ifndef KVI_REPLICA_VOTE_LOG_H
 #define KVI_REPLICA_VOTE_LOG_H

@@ -80,7 +80,6 @@ void kvi_witness_deinit(kvi_witness *w)
     KVI_ASSERT(w->bytes == 0);
 }
 
-/* Forgets the older half of an origin's writes, by number. */
 static void forget_half(kvi_witness *w, origin *o)
 {
     uint32_t before = kvi_map_count(&o->writes);
@@ -99,7 +98,6 @@ static void forget_half(kvi_witness *w, origin *o)
     }
 }
 
-/* Forgets old writes as the limits require, so that one more can be recorded. */
 static void make_space(kvi_witness *w, origin *o)
 {
     uint32_t count = kvi_map_count(&o->writes);
@@ -230,7 +228,6 @@ static kvi_dot dot_of(const kvi_wire_offered *offered)
     return (kvi_dot){{offered->dot_session_id, offered->dot_birth}, offered->dot_counter};
 }
 
-/* Returns true if the write was taken as this version. */
 static bool is_same(const known *k, const kvi_wire_offered *offered)
 {
     kvi_dot dot = dot_of(offered);

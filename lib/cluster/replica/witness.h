@@ -24,7 +24,7 @@
  * All this is in memory only. Requests name the session of the witness that they are meant for. A
  * later session answers UNKNOWN without calling this module.
  *
- * Pure, except that it allocates memory; the node's owner thread. offer.c calls it for each offer,
+ * The module does no I/O, and runs on the node's owner thread. offer.c calls it for each offer,
  * under the lock of the offer's keys.
  */
 #ifndef KVI_REPLICA_WITNESS_H
@@ -37,13 +37,11 @@
 #define KVI_WITNESS_WRITES_MAX 16384u             /* remembered writes of one origin */
 #define KVI_WITNESS_BYTES_MAX  ((size_t)64 << 20) /* approximate memory for all origins */
 
-/** The writes of an offer, decoded. */
 typedef struct kvi_witness_offer {
     const kvi_wire_offered *writes;
     uint32_t count; /* at most KVI_WIRE_OFFERED_MAX */
 } kvi_witness_offer;
 
-/* The relation of a write's origin to this node. */
 enum kvi_witness_origin_kind { KVI_WITNESS_STRANGER, KVI_WITNESS_CLIENT, KVI_WITNESS_MEMBER };
 
 /** Returns the relation of `node` to this node. For a client, sets *first to the number that its
@@ -78,12 +76,10 @@ unsigned kvi_witness_check_offer(kvi_witness *w, kvi_witness_offer offered, uint
  *  must not be taken. */
 int kvi_witness_take(kvi_witness *w, kvi_witness_offer offered) KVI_NODISCARD;
 
-/** Promises never to take these writes, because their objects could not be written and will not
- *  be. */
+/** Promises never to take these writes. Called when storing their objects has failed for good. */
 void kvi_witness_reject(kvi_witness *w, kvi_witness_offer offered);
 
-/** Makes the state of these writes unknown, because it is uncertain whether their objects were
- *  written. */
+/** Marks these writes as unknown. Called when their objects may or may not have been stored. */
 void kvi_witness_set_unknown(kvi_witness *w, kvi_witness_offer offered);
 
 /** Returns true if a write was taken. Then *dot is its dot, and *context the context for the answer
