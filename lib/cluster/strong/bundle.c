@@ -56,9 +56,9 @@ int kvi_strong_bundle_begin(kvi_strong *s)
     return take_seat(s->bundle, s);
 }
 
-/* Returns true if a write may join a bundle. A delete may not, because a full disk could then
- * refuse it. A large put is admitted separately. A context, or a condition with KV_RETURN_CURRENT,
- * refers to a stored version, and the intermediate states of a bundle are never stored. */
+/* Returns true if a write may join a bundle. A delete may not, because a full disk could refuse it
+ * along with the puts. A large put passes admission control on its own. A context, or a condition
+ * with KV_RETURN_CURRENT, needs a stored version, and a bundle stores only its last. */
 static bool may_share(const kvi_strong *s)
 {
     const kvi_request *r = s->request;
@@ -195,7 +195,8 @@ void kvi_strong_bundle_sent(kvi_strong *s)
         if (seat->member && seat->member != s) {
             seat->member->first = s->first;
             seat->member->writer = s->writer;
-            /* If the member returns to the queue, it counts as sent once and interrupted. */
+            /* Should the member return to the queue, it counts as a write that was interrupted
+             * once. */
             seat->member->last = s->paxos.ballot.counter;
             seat->member->tries = 1;
             KVI_STRONG_STORY(seat->member, "an earlier request proposes it with its own");

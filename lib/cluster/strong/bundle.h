@@ -1,7 +1,7 @@
 /*
  * A bundle: the writes of one key that this node proposes as one version (strong.h, 19). The
- * update whose turn it is *leads* it, and its job sends all messages. The other *members* stay in
- * the queue of the key. decide.c applies the writes, and answers them.
+ * addition or touch at the head of the key's queue *leads* the bundle, and sends all messages. The
+ * other *members* stay in the queue of the key. decide.c applies the writes, and answers them.
  *
  * 1. Members join only while no proposal of the bundle is pending. Otherwise an earlier proposal
  *    could be found in the history, and a new member would be acknowledged although that proposal
@@ -17,7 +17,7 @@
  * 5. Members join in the order of the queue. The first write that cannot join ends the bundle, so
  *    no write overtakes another one.
  *
- * Step functions of the node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_STRONG_BUNDLE_H
 #define KVI_STRONG_BUNDLE_H
@@ -74,14 +74,14 @@ void kvi_strong_bundle_gather(kvi_strong *s);
 int kvi_strong_bundle_reserve(kvi_strong_bundle *b) KVI_NODISCARD;
 /** Saves the members' current verdicts under the ballot that the leader s is now proposing. */
 void kvi_strong_bundle_sent(kvi_strong *s);
-/** Restores the verdicts of the proposal that the history of o contains. Returns false if they are
- *  no longer kept. */
+/** Looks up in the history of o which proposal of the bundle took effect, and restores the members'
+ *  results (verdicts) for it. Returns false if those are no longer kept. */
 bool kvi_strong_bundle_recall(kvi_strong *s, const kvi_object *o) KVI_NODISCARD;
 /** Takes a member other than the leader out of the bundle and the queue. The caller ends its
  *  request. */
 void kvi_strong_bundle_dismiss(kvi_strong *member);
-/** Swaps the leader's request, which has to end, with that of a member that can continue, so that
- *  the proposal goes on. Returns false if there is no such member. */
+/** Called when the leader's request must end. The leader's job swaps requests with another member,
+ *  and so keeps the proposal going. Returns false if no member can continue. */
 bool kvi_strong_bundle_pass_lead(kvi_strong *s);
 /** Removes s from its bundle. If s is the leader, the other members return to the queue. */
 void kvi_strong_bundle_leave(kvi_strong *s);

@@ -3,9 +3,9 @@
  *
  * A proposer needs one undisturbed round trip between its promises and its proposal. Among many
  * distant proposers (a *crowd*), random pauses that fit into the timeout rarely achieve that. So
- * ballot counters are divided into *levels*. All proposers that have lost in one level choose a
- * ballot in the next, at a rank that does not rise while they wait. Few of these ballots exceed all
- * earlier ones, and the highest stays undisturbed until the next level begins.
+ * ballot counters are divided into ranges, the *levels*. A proposer that has lost in one level
+ * picks a ballot in the next, at an offset (its rank) that does not grow while it waits. So few
+ * PREPAREs outbid all earlier ones, and the highest stays undisturbed until the next level.
  *
  * A request that does not know of the crowd can still interrupt the winner. So writes that must
  * learn their outcome also ask the voters for a guard. Voters of older versions grant no guards.

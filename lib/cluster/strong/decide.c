@@ -34,7 +34,6 @@ static inline int64_t expiry_of(const kvi_strong *s)
     return at > 0 ? at : 1; /* 0 would mean never */
 }
 
-/* Replaces the version in o by the put or delete of the request. */
 static int write_own(kvi_strong *s, kvi_object *o, uint64_t counter)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -65,7 +64,6 @@ static int sweep(const kvi_strong *s, kvi_object *o, uint64_t counter)
 
 /* --- conditions ------------------------------------------------------------------------------- */
 
-/* Returns why the condition of the request does not hold; NULL: it does. */
 static const char *unmet(const kvi_request *r, bool live)
 {
     if (r->condition == KV_IF_ABSENT && live)
@@ -108,7 +106,6 @@ typedef struct state {
     size_t writer; /* the seat of the last write */
 } state;
 
-/* Applies the member in seat i of the bundle of s, and notes its verdict. */
 static void apply(const kvi_strong *s, size_t i, state *key)
 {
     kvi_strong_seat *seat = kvi_strong_bundle_seat(s->bundle, i);
@@ -116,7 +113,7 @@ static void apply(const kvi_strong *s, size_t i, state *key)
     bool adds = r->call == KVI_REQUEST_ADD, touches = r->call == KVI_REQUEST_TOUCH;
     kvi_strong_verdict *v = &seat->verdict;
 
-    /* A request with a context is alone in its bundle, so s->why from obstacle() applies to it. */
+    /* s->why is the leader's result, which is right here: a request with a context is alone. */
     *v = (kvi_strong_verdict){.outcome = KV_ECONFLICT,
                               .why = r->context.len > 0 ? s->why : unmet(r, key->live)};
     if (!v->why && adds) {
@@ -160,8 +157,8 @@ static int write_bundle(kvi_strong *s, kvi_object *o, const kvi_sibling *live, u
     for (size_t i = 0; i < kvi_strong_bundle_count(s->bundle); i++) {
         if (kvi_strong_bundle_seat(s->bundle, i)->member)
             apply(s, i, &key);
-        /* Other writes join only if the leader writes. A refusal may rest on a round that began
-         * before those writes arrived, which would be a stale read for them. */
+        /* Other writes join only if the leader writes. Otherwise they would be answered from a
+         * version that may have been read before they arrived, which is a stale read. */
         if (i == 0 && !pending && key.written)
             kvi_strong_bundle_gather(s);
     }
@@ -181,9 +178,10 @@ static int write_bundle(kvi_strong *s, kvi_object *o, const kvi_sibling *live, u
 
 /* --- decisions -------------------------------------------------------------------------------- */
 
-/* Returns the next step of a refused write. An expired value is first replaced by a tombstone,
- * because the answer reports it as absent. A pending proposal must be superseded by a higher ballot
- * (propose.c); if the key has no version to propose again, a tombstone serves. */
+/* Returns the next step of a write whose condition has failed. An expired value is first replaced
+ * by a tombstone, because the answer reports it as absent. If the write was already proposed, a
+ * higher ballot must supersede that proposal (propose.c); for a key without a version, that ballot
+ * proposes a tombstone. */
 static int conclude(const kvi_strong *s, kvi_object *o, bool expired, uint64_t counter)
 {
     if (expired || (s->first && !kvi_register_version(o)))

@@ -65,7 +65,6 @@ static bool has(const kvi_electorate *e, const kvi_paxos_group *group, uint64_t 
     return false;
 }
 
-/* Returns true if group i of a has the same members as group j of b. */
 static bool same_group(const kvi_electorate *a, unsigned i, const kvi_electorate *b, unsigned j)
 {
     const kvi_paxos_group *x = &a->groups[i], *y = &b->groups[j];

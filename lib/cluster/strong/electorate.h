@@ -10,7 +10,7 @@
  * 3. Voters that were restored from a backup may have forgotten their votes. Their answers count
  *    only if all voters have answered, because then one of them knows what was decided.
  *
- * Pure lookups in the ring.
+ * The functions only read the ring.
  */
 #ifndef KVI_STRONG_ELECTORATE_H
 #define KVI_STRONG_ELECTORATE_H

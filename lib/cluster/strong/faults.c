@@ -38,8 +38,8 @@ int kvi_strong_check_alive(const kvi_strong *s)
 void kvi_strong_need_all(kvi_strong *s)
 {
     bool in_round = kvi_strong_in_round(s);
-    /* kvi_node_reachable() also pings a voter that this node has not met yet. Skip the voters that
-     * the round has asked, because the round pings them itself. */
+    /* kvi_node_reachable() pings an unknown voter as a side effect. Skip the voters that the round
+     * has asked, because the round pings them itself. */
     uint32_t others = 0, skipped = in_round && s->restored == 0 ? s->asked : s->restored;
 
     for (uint32_t i = 0, left = kvi_electorate_all(&s->voters) & ~skipped; left; i++, left >>= 1)
@@ -51,8 +51,8 @@ void kvi_strong_need_all(kvi_strong *s)
     kvi_strong_retry_at(s, 0);
 }
 
-/* Returns true if the voters with disk space are too few for a quorum. A silent voter counts as
- * having space unless it is dead; with `suspects`, unless it is unreachable. */
+/* Returns true if the voters with disk space are too few for a quorum. Dead voters count as having
+ * none, and with `suspects`, so do unreachable ones. */
 static bool lacks_space(const kvi_strong *s, bool suspects)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -78,7 +78,6 @@ static bool may_insist(const kvi_strong *s)
     return s->refresh ? s->refresh->moves : !kvi_strong_puts(s) && !s->own;
 }
 
-/* Returns the error of a request that cannot decide a version, because voter i has a full disk. */
 static int unconfirmed(const kvi_strong *s, unsigned i)
 {
     const kvi_ring_member *member = kvi_ring_member_of(s->job.cluster->ring, s->voters.nodes[i]);

@@ -33,7 +33,6 @@ enum kvi_strong_state {
     KVI_STRONG_LINGERING /* a refresh is decided, and waits for the other replicas */
 };
 
-/** A voter in the current round. */
 typedef struct kvi_strong_voter {
     uint64_t asked_ns;
     kvi_latency *latency; /* the voter's latency for this kind of round; NULL: not looked up yet */
@@ -69,12 +68,12 @@ typedef struct kvi_strong {
     kvi_refresh *refresh; /* NULL if the refresh has ended, or the job is a request */
     uint64_t deadline_ns, resume_ns;
     uint64_t since_ns; /* the start of the oldest request that this job will answer */
-    /* No write gets its first proposal after this time; the rest is for learning outcomes. */
+    /* No write is first proposed after this time, so that there is time to learn its outcome. */
     uint64_t reserve_ns;
     uint32_t space;
     uint64_t token;
     kvi_slice key;      /* points into `bytes` */
-    uint64_t writer;    /* this node's id in ballots and dots; changes when a member restarts */
+    uint64_t writer;    /* the proposer id in ballots and dots; changes when a member restarts */
     int64_t expired_ms; /* voters may omit a value that has expired by this time; 0: they may not */
     uint64_t restarts;  /* kvi_cluster.restarts when the attempt began */
     uint64_t begun;     /* the job's first id, which orders jobs; each round takes a new id */
@@ -113,8 +112,8 @@ typedef struct kvi_strong {
     uint8_t durability; /* the least durability that an accepting voter has reached */
 
     /* The state of READING. `reads` counts the rounds. `top` is the highest accepted ballot in the
-     * answers, and `version` its version. `heard` has the voters that answered, and `agreed` those
-     * with `top`. */
+     * answers, and `version` its version. The bit masks `heard` and `agreed` hold the voters that
+     * have answered, and those that have accepted `top`. */
     unsigned reads;
     unsigned full; /* the index of the voter that is asked for its version */
     kvi_paxos_ballot top;
@@ -151,13 +150,13 @@ typedef struct kvi_strong {
     uint8_t bytes[]; /* KVI_KEY_HEAD_MAX bytes for the prefix of the physical key, then the key */
 } kvi_strong;
 
-/** Logs a step of the request (port/story.h). */
 #define KVI_STRONG_STORY(s, ...) KVI_STORY((s)->job.cluster, kvi_strong_subject, s, 0, __VA_ARGS__)
 
 static inline kvi_story_subject kvi_strong_subject(const void *strong)
 {
     const kvi_strong *s = strong;
-    /* Until the node serves, a request may wait here whose keyspace is not strong. */
+    /* Until the cluster serves, a request may wait in this job even if its keyspace is not
+     * strong. */
     const char *role = kvi_cluster_serves(s->job.cluster) ? "proposer" : "origin";
 
     return kvi_job_subject(&s->job, role, s->space, s->key);
@@ -172,7 +171,6 @@ int kvi_strong_find_voters(kvi_strong *s) KVI_NODISCARD;
 void kvi_strong_follow_voters(kvi_strong *s);
 /** Chooses a new ballot, and begins the first round of an attempt. It may answer the request. */
 void kvi_strong_begin_attempt(kvi_strong *s);
-/** Takes the answer of voter i to a request. */
 void kvi_strong_take_answer(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a);
 /** Records whether voter i was restored, and the removals and durability that it reports. Returns
  *  true if its vote may count for a quorum. */
@@ -188,7 +186,6 @@ void kvi_strong_regain(kvi_strong *s);
 
 /* --- refresh.c -------------------------------------------------------------------------------- */
 
-/** Takes the answer of voter i to a refresh. */
 void kvi_strong_refresh_take_answer(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a);
 /** Extends the timeout of a refresh while a large version is in transit, unless a request waits for
  *  the key. */
@@ -196,19 +193,17 @@ void kvi_strong_await_pieces(kvi_strong *s);
 
 /* --- pacing.c --------------------------------------------------------------------------------- */
 
-/** Schedules another attempt, because another proposer was faster or the voters had different
- *  ballots. From the second time on, a random pause comes first. A refused ACCEPT causes a pause
- *  too, because the proposer that has the voters' promise needs one round to finish. */
+/** Schedules another attempt after a lost round. A random pause comes first if the job has lost
+ *  before, or if its ACCEPT was refused by a recent rival, which needs one round to finish. */
 void kvi_strong_back_off(kvi_strong *s);
 /** Returns the counter that the next ballot has to exceed, at least `counter`. A retry skips
  *  ballots that other nodes may have used. An older request skips more, so that it outbids younger
  *  ones. */
 uint64_t kvi_strong_skip_ballots(kvi_strong *s, uint64_t counter);
-/** Begins a round of reads and returns true. Returns false if the job has used up its reads, and
- *  must send PREPARE. */
+/** Begins a round of reads. Returns false if the job has no reads left, and must send PREPARE. */
 bool kvi_strong_try_read(kvi_strong *s);
-/** Ends the reads, so that the next attempt sends PREPARE. Its ballot must exceed the one after
- *  `top`, which the voters promised when they accepted `top`. */
+/** Ends the reads, so that the next attempt sends PREPARE. Its ballot must exceed `top` + 1, which
+ *  the voters implicitly promised when they accepted `top`. */
 void kvi_strong_end_reads(kvi_strong *s);
 /** Reads again if a quorum agrees on a ballot, but no voter has sent the version itself. */
 void kvi_strong_fetch_version(kvi_strong *s);
@@ -229,8 +224,8 @@ void kvi_strong_need_all(kvi_strong *s);
 
 /* --- crowd.c ---------------------------------------------------------------------------------- */
 
-/** Marks a repeatedly interrupted request as one of many distant proposers, and returns its pause.
- *  Returns 0 if its voters are near. */
+/** Called when a request was interrupted repeatedly. If its voters are distant, marks it as part of
+ *  a crowd of competing proposers (crowd.c), and returns its pause. Otherwise returns 0. */
 uint64_t kvi_strong_crowd_join(kvi_strong *s);
 /** Sets s->guard_ms for the next PREPARE. A pending write with distant voters asks for a guard,
  *  which briefly blocks other proposers. */
@@ -238,14 +233,13 @@ void kvi_strong_crowd_guard(kvi_strong *s);
 /** Returns true if an interrupted request should repeat its PREPARE without a pause, because it may
  *  hold the guard. */
 bool kvi_strong_crowd_hurries(kvi_strong *s);
-/** Marks a request as one of many distant proposers, if a recent request for the same key was
- *  marked so. */
+/** Marks s as part of a crowd of proposers (crowd.c) if a recent request for its key was. */
 void kvi_strong_crowd_expect(kvi_strong *s);
 /** Returns true if s competes with many distant proposers, and has only enough time left to learn
  *  the outcome of a proposal. */
 bool kvi_strong_crowd_is_late(const kvi_strong *s);
-/** Returns the counter that the next ballot must exceed, in the next level of ballots. counter: the
- *  highest one that s knows. */
+/** Returns the counter that the next ballot must exceed: one in the range of counters (the level,
+ *  see crowd.c) after that of `counter`, which is the highest one that s knows. */
 uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter);
 
 /* --- overload.c ------------------------------------------------------------------------------- */
@@ -259,8 +253,7 @@ int kvi_strong_check_queue(const kvi_strong *s) KVI_NODISCARD;
 /** Delays a write, and returns true, while the link to one of its voters has a much longer queue
  *  than the others (kvi_link_is_jammed()). */
 bool kvi_strong_awaits_jammed(kvi_strong *s);
-/** Returns KV_EBUSY if s has sent no write, and overload explains its delay. Called at the
- *  timeout. */
+/** At the timeout: returns KV_EBUSY if s has sent no write, and overload explains its delay. */
 int kvi_strong_check_overload(const kvi_strong *s) KVI_NODISCARD;
 
 /* --- round.c ---------------------------------------------------------------------------------- */
@@ -328,7 +321,6 @@ static inline uint64_t kvi_strong_ttl_ms(const kvi_strong *s)
 }
 
 void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state);
-/** Begins a round of reads. */
 void kvi_strong_begin_read(kvi_strong *s);
 /** Sends the messages that are due, and returns when the next one is due. */
 uint64_t kvi_strong_ask_due(kvi_strong *s);

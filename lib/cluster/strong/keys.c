@@ -31,7 +31,6 @@ static size_t idle_bytes_max(const kvi_strong_proposer *proposer)
     return kvi_min_size(KVI_STRONG_KEYS_BYTES, proposer->jobs->budget->limit / IDLE_KEYS_PART);
 }
 
-/* Forgets the key that has been idle for the longest time, and returns it. */
 static kvi_strong_key *take_oldest(kvi_strong_proposer *proposer)
 {
     kvi_strong_key *k = KVI_LIST_FIRST(&proposer->idle, kvi_strong_key, recent);
@@ -147,7 +146,7 @@ void kvi_strong_leave(kvi_strong *s)
     if (!k)
         return;
     s->turn = NULL;
-    if (k->writer != s) { /* it is still waiting */
+    if (k->writer != s) {
         kvi_list_remove(&s->waits);
         return;
     }
@@ -155,8 +154,8 @@ void kvi_strong_leave(kvi_strong *s)
     if (!kvi_list_empty(&k->waiting)) {
         k->writer = next_writer(k);
         kvi_list_remove(&k->writer->waits);
-        /* The callbacks of a bundle often submit more updates. The next bundle waits one step of
-         * the node to include them. Otherwise the updates would split into two alternating
+        /* The callbacks of a bundle often submit more additions. The next bundle waits one step of
+         * the node to include them. Otherwise the additions would split into two alternating
          * bundles. */
         if (s->updates && k->writer->updates)
             k->writer->resume_ns = kvi_max_u64(k->writer->resume_ns, kvi_strong_now(s) + 1);
@@ -173,7 +172,7 @@ bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o)
 {
     kvi_strong_key *k = s->turn;
 
-    if (!s->request || !k || s->tries > 0 || s->crowd_ns) /* rivals have outdated the cache */
+    if (!s->request || !k || s->tries > 0 || s->crowd_ns) /* the cached promise may be stale */
         return false;
     if (s->updates && !k->complete) /* an update needs the value, so it must send a new PREPARE */
         k->epoch = 0;
@@ -199,7 +198,8 @@ void kvi_strong_replace_waiting(const kvi_strong *s)
         if (w->space != s->space || !kvi_slice_eq(w->key, s->key))
             continue;
         w->replaced = true;
-        w->accepted = s->accepted ? s->accepted : s->agreed; /* a read may have found it decided */
+        /* If only a read has shown that the write of s is decided, count the voters that agreed. */
+        w->accepted = s->accepted ? s->accepted : s->agreed;
         w->durability = s->durability;
         kvi_job_wake(&w->job, kvi_strong_now(s));
     }
@@ -213,8 +213,8 @@ void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_obj
 
     if (!k)
         return;
-    /* The value is cached only after an update. Only updates need it, and they tend to come in
-     * runs. */
+    /* Only additions and touches need the cached value, and they tend to come in series. So the
+     * value is cached only after one of them. */
     value = o->siblings[0].value;
     k->complete = s->updates && value.len <= KVI_NUMBER_LEN_MAX;
     if (!k->complete)

@@ -50,7 +50,7 @@ uint64_t kvi_strong_skip_ballots(kvi_strong *s, uint64_t counter)
 {
     uint64_t age_ms = (kvi_strong_now(s) - s->since_ns) / KVI_MS_NS;
 
-    /* When the voters accepted the last proposal, they also promised the ballot after it. */
+    /* Accepting the last proposal implicitly promised the next ballot, so skip that one too. */
     if (s->last > 0 && s->tries == 0)
         counter = kvi_max_u64(counter, s->last + 1);
     if (s->crowd_ns && !s->reads_first && s->reads >= KVI_STRONG_READS)
@@ -78,10 +78,9 @@ void kvi_strong_end_reads(kvi_strong *s)
     kvi_strong_retry_at(s, 0);
 }
 
-/* Returns true if the answer with the version is probably just waiting in a long queue, where the
- * short answers have overtaken it. Another read would add every voter's version to that queue. An
- * answer that is still queued at a busy voter cannot be detected, so such a voter gets 1 /
- * BUSY_PART of the remaining time. */
+/* Returns true if the voter's answer with the version is probably still queued, and was overtaken
+ * by the other voters' short answers. Reading again would only lengthen that queue. A queue inside
+ * a busy voter cannot be seen, so such a voter gets 1 / BUSY_PART of the time left. */
 static bool awaits_version(const kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -175,8 +174,9 @@ void kvi_strong_end_lost_round(kvi_strong *s)
         return;
     }
     if (reading && (late || !(s->heard & ~s->agreed & s->voters.groups[0].members))) {
-        /* Another read would find the same: a voter is late, or only newcomers are behind. Go on to
-         * PREPARE, above the ballot that the voters promised when they accepted `top`. */
+        /* Another read would find the same: a voter is late, or only new owners are behind. Go on
+         * to PREPARE, above `top` + 1, which the voters implicitly promised when they accepted
+         * `top`. */
         s->reads = KVI_STRONG_READS;
         s->paxos.highest = kvi_max_u64(s->paxos.highest, s->top.counter + 1);
     }

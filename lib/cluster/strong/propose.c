@@ -48,7 +48,7 @@ void kvi_strong_follow_voters(kvi_strong *s)
     if (s->voters.epoch != kvi_ring_epoch(c->ring)) {
         if (s->needs_all || kvi_electorate_find(c, s->space, s->token, &now) ||
             !kvi_electorate_equal(&now, &s->voters)) {
-            /* The repeated read counts as the first, in which only one voter sends its value.
+            /* Reset the count, because only in a first read does a single voter send the value.
              * Otherwise a ring change would make all voters send their values for every get in
              * flight. */
             if (s->request && s->state == KVI_STRONG_READING && s->reads == 1)
@@ -179,8 +179,7 @@ void kvi_strong_change(kvi_strong *s, kvi_slice encoded, bool settled)
 
 /* --- step 2: the ballot ----------------------------------------------------------------------- */
 
-/* Returns true if the meaning of the version depends on no clock: it never expires, or is a
- * tombstone. */
+/* Returns true if the version is a tombstone or never expires, so no clock affects it. */
 static bool is_timeless(const kvi_object *o)
 {
     const kvi_sibling *version = kvi_register_version(o);
@@ -220,9 +219,9 @@ static bool use_last_write(kvi_strong *s, kvi_paxos_ballot promised)
 
 /* Unlike in CASPaxos, the proposer does not persist its ballot counter. If it knows none, the
  * voters choose one (paxos/proposer.h, 6). No ballot gets two versions, because a voter promises
- * each ballot once. A restored voter could repeat a promise, so s->writer changes whenever a member
- * restarts. A pending write keeps its writer, by which it finds itself in the history, and only
- * raises its counter. */
+ * each ballot once. A restored voter could repeat a promise, so the proposer id s->writer changes
+ * whenever a member restarts. A write that was already proposed keeps its id, which it needs to
+ * find itself in the history, and only raises its counter. */
 void kvi_strong_begin_attempt(kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;

@@ -6,7 +6,6 @@
 #include "cluster/strong/impl.h"
 #include "system/base/error.h"
 
-/* Encodes the newest version that was read, with its ballots, into refresh->copy. */
 static int give_copy(kvi_strong *s)
 {
     const kvi_register ballots = {s->top, kvi_register_next(s->top)};
@@ -25,8 +24,8 @@ static int give_copy(kvi_strong *s)
     return err;
 }
 
-/* Ends the refresh of a moving key if its reads show that a quorum has the newest version, so that
- * no proposal is needed. Returns false otherwise. */
+/* Ends the refresh of a key that changes owners, if the reads show that a quorum has the newest
+ * version, so that no proposal is needed. Returns whether it has ended. */
 static bool end_move(kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -49,7 +48,6 @@ static bool end_move(kvi_strong *s)
     return true;
 }
 
-/* Waits for the other voters after the version is decided. */
 static void linger(kvi_strong *s)
 {
     s->job.jobs->replica->stats.registers_decided +=
@@ -62,7 +60,6 @@ static void linger(kvi_strong *s)
         kvi_strong_back_off(s);
 }
 
-/* Takes an answer to a PREPARE or an ACCEPT. */
 static void take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
 {
     uint32_t bit = UINT32_C(1) << i;

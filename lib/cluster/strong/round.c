@@ -23,7 +23,6 @@ static bool reads_value(const kvi_strong *s)
     return s->request->call == KVI_REQUEST_GET || s->updates || kvi_strong_wants_current(s);
 }
 
-/* Asks a voter for its vote in the current round. */
 static void ask(kvi_strong *s, unsigned i)
 {
     kvi_jobs *jobs = s->job.jobs;
@@ -87,9 +86,9 @@ static void ask(kvi_strong *s, unsigned i)
 
 /* --- which voters ----------------------------------------------------------------------------- */
 
-/* Returns the voter of `among` to read from. During a plan it prefers voters that keep the key,
- * because they count in both groups, and then old owners, because a newcomer may lack the key. This
- * node comes first if it is an old owner, because its answer uses no link. */
+/* Returns the voter of `among` to read from. During a ring change it prefers voters that keep the
+ * key, which count in the old and the new quorum, and then old owners, because a new one may lack
+ * the key. This node comes first if it is an old owner, because its answer is local. */
 static unsigned choose_reader(const kvi_strong *s, uint32_t among)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -104,7 +103,6 @@ static unsigned choose_reader(const kvi_strong *s, uint32_t among)
     return keeper != KVI_NEAREST_NONE ? keeper : i;
 }
 
-/* Returns the voters that the current round begins with. */
 static uint32_t choose_first(const kvi_strong *s)
 {
     uint32_t all = kvi_electorate_all(&s->voters), first = 0;
@@ -186,8 +184,6 @@ static bool is_sending(const kvi_strong *s, uint32_t voters)
            kvi_strong_now(s) < s->round_ns + (s->deadline_ns - s->round_ns) / 2;
 }
 
-/* Adds the remaining voters to the round if one of those asked first is late, or if all of those
- * have answered without a decision. */
 static void ask_others(kvi_strong *s)
 {
     uint32_t all = kvi_electorate_all(&s->voters), silent = all & ~s->answered;

@@ -40,7 +40,6 @@ static bool omits_expired(const kvi_strong *s)
     return s->request ? (s->request->flags & KVI_STRONG_MAY_HAVE_EXPIRED) != 0 : !s->refresh->moves;
 }
 
-/* Begins an attempt with the voters of the current ring, or ends the job if it cannot succeed. */
 static void attempt(kvi_strong *s)
 {
     kvi_jobs *jobs = s->job.jobs;
@@ -154,7 +153,6 @@ static bool yields(kvi_strong *s)
     return true;
 }
 
-/* Starts the next attempt when it is due. */
 static void run_waiting(kvi_strong *s)
 {
     const kvi_cluster *cluster = s->job.cluster;
@@ -243,7 +241,6 @@ static void step(kvi_strong *s)
     kvi_job_wake(&s->job, kvi_min_u64(next, s->deadline_ns));
 }
 
-/* Returns what the trace says of a voter that has answered. */
 static const char *describe_vote(const kvi_strong *s, const kvi_wire_register_answer *a)
 {
     if (s->state == KVI_STRONG_READING)

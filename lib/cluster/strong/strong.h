@@ -11,10 +11,10 @@
  *    completes the write in progress first, by proposing its version again. That interrupts the
  *    writer. So a get with KVI_STRONG_PATIENT uses all its reads first, even if a voter is late.
  * 2. This node queues all requests that propose a version of one key (keys.c), including gets that
- *    replace an expired value. So the newest version of this node in a history is that of the
- *    request whose turn it is, or older than its first proposal. By accepting a version, the voters
- *    promise the next ballot to the same node, which then needs no PREPARING. If another node has
- *    written in between, the proposal is refused, and PREPARING follows at once.
+ *    replace an expired value. So this node's entry in a version's history either belongs to the
+ *    request whose turn it is, or predates that request's first proposal. By accepting a version,
+ *    the voters promise the next ballot to the same node, which then needs no PREPARING. If another
+ *    node has written in between, the proposal is refused, and PREPARING follows at once.
  * 3. Whether a condition holds is decided on a version that a majority has accepted. So an answer
  *    that depends on a version is given only after that version was decided, even if the request
  *    writes nothing.
@@ -64,12 +64,13 @@
  *     asks the old owners to use their reserve of disk space. So a full cluster can grow, and the
  *     reserve is used only for the few keys whose last write was left undecided.
  * 14. A request is in a crowd if its voters are far and it is interrupted twice, or if another
- *     request for its key has just been in a crowd. Its pauses and its reserve (6) then count in
- *     rounds, and its ballots are chosen so that some proposal is decided every few rounds
- *     (crowd.c). Each such version tells all interrupted writers their outcome.
+ *     request for its key has just been in a crowd. Its pauses and its reserved time (6) are then
+ *     measured in rounds, and its ballots are chosen so that some proposal is decided every few
+ *     rounds (crowd.c). Each such version tells all interrupted writers their outcome.
  * 15. A get or a delete may have to propose a version again that a full replica lacks (1, 3). If no
- *    quorum can be reached without that replica, it asks for the reserve, too. If the replica still
- *    refuses, and the missing voters are dead, the request fails at once and names the disk.
+ *     quorum can be reached without that replica, it asks the replica to use its disk reserve. If
+ *     the replica still refuses, and the missing voters are dead, the request fails at once and
+ *     names the disk.
  * 16. While a link has a long queue, a version is first proposed only if the time that is left is
  *     several times as long as its PREPARE round took. Otherwise the request ends with KV_EBUSY. A
  *     request also ends with KV_EBUSY if a queue or a crowd delays it until its timeout, and it has
@@ -88,7 +89,7 @@
  *    is refused itself takes no members.
  * 20. A write is decided without its slowest voter, so the queue of that link could grow without
  *     bound. To prevent that, a new write waits briefly while the link to a voter is jammed
- *     (jobs/peer.h). The delay makes the lane admit fewer requests.
+ *     (jobs/peer.h). The delay makes admission control accept fewer requests.
  * 21. Two replicas often find at the same time that the third lacks a version. So the refresh of a
  *     regular comparison proposes a large version to this node's own replica first. If that replica
  *     has promised a higher ballot meanwhile, the refresh ends, and leaves the key to the other
@@ -103,7 +104,7 @@
  *     Otherwise two refreshes would keep outbidding each other, each while the version of the other
  *     one travels.
  *
- * Step functions of the node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_STRONG_STRONG_H
 #define KVI_STRONG_STRONG_H
@@ -122,11 +123,10 @@
 #define KVI_STRONG_PAUSE_MAX_NS  (256 * KVI_MS_NS)
 #define KVI_STRONG_RESEND_MAX_NS (64 * KVI_REQUEST_RESEND_NS) /* longest pause before a resend */
 #define KVI_STRONG_SKIP_MAX      4096u /* most ballots that a retry skips; one per ms of age */
-/** The last part of a timeout, at most a quarter of it, is reserved for learning a write's
- *  outcome. */
+/** The end of a timeout, at most a quarter of it, is reserved for learning a write's outcome. */
 #define KVI_STRONG_RESERVE_NS    (2 * KVI_SECOND_NS)
 #define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS) /* the least round trip of a distant voter */
-/* How long the promise that came with a write may be used for the next write. */
+/* How long the promise implied by an accepted write may spare the next write its PREPARE. */
 #define KVI_STRONG_PROMISE_NS    (5 * KVI_SECOND_NS)
 /* Pause before a voter that could not vote is asked again. */
 #define KVI_STRONG_REFUSED_NS    (10 * KVI_MS_NS)
