@@ -15,8 +15,7 @@
  *    once it knows the decided value of the previous one. So there is one change at a time, and any
  *    set may follow any other.
  *
- * Pure: no memory of its own, no clock, no file. A register costs only its bytes in the caller's
- * store.
+ * The module has no state, clock or I/O. A register costs only its bytes in the caller's store.
  */
 #ifndef KVI_PAXOS_ACCEPTOR_H
 #define KVI_PAXOS_ACCEPTOR_H
@@ -36,7 +35,6 @@ static inline int kvi_paxos_compare(kvi_paxos_ballot a, kvi_paxos_ballot b)
     return (a.node > b.node) - (a.node < b.node);
 }
 
-/** The requests to a voter. */
 enum kvi_paxos_kind {
     KVI_PAXOS_READ = 1,    /* asks for the accepted value */
     KVI_PAXOS_PREPARE = 2, /* also asks for a promise to accept nothing below this ballot */
@@ -62,7 +60,6 @@ typedef struct kvi_paxos_answer {
     kvi_slice value; /* the accepted value */
 } kvi_paxos_answer;
 
-/** The state that a voter stores for a register. */
 typedef struct kvi_paxos_state {
     kvi_paxos_ballot promised, accepted; /* accepted <= promised */
     kvi_slice value;                     /* the accepted value; empty if there is none */
@@ -75,8 +72,7 @@ typedef struct kvi_paxos_state {
 bool kvi_paxos_vote(kvi_paxos_state *state, const kvi_paxos_request *request,
                     kvi_paxos_answer *answer) KVI_NODISCARD;
 
-/** Appends the encoded state (paxos_format.h) to out. The state has promised a ballot.
- *  KV_ENOMEM. */
+/** Appends the encoding (paxos_format.h) of a state that has a promise to out. KV_ENOMEM. */
 int kvi_paxos_encode(const kvi_paxos_state *state, kvi_buf *out) KVI_NODISCARD;
 
 /** Decodes a state, whose value borrows from bytes. KV_EFORMAT: a newer version has written it.

@@ -50,7 +50,6 @@ static enum kvi_paxos_next ask(kvi_paxos_proposer *p, enum kvi_paxos_kind kind)
     return KVI_PAXOS_SEND;
 }
 
-/** Starts an attempt with a new ballot. Forgets earlier answers. */
 static enum kvi_paxos_next ask_again(kvi_paxos_proposer *p, enum kvi_paxos_kind kind)
 {
     p->open = false;
@@ -141,7 +140,6 @@ static uint32_t bit_of(const kvi_paxos_proposer *p, uint64_t voter)
     return 0;
 }
 
-/** Returns true if the answer is to the request in flight. */
 static bool is_current(const kvi_paxos_proposer *p, const kvi_paxos_answer *answer)
 {
     if (answer->kind != p->asked)
@@ -163,8 +161,7 @@ static bool take_choice(kvi_paxos_proposer *p, uint64_t counter)
     return counter == p->ballot.counter;
 }
 
-/** Keeps the highest accepted ballot and its value. Returns false if there is no memory for the
- *  value. */
+/** Keeps the highest accepted ballot and its value. Returns false if there is no memory. */
 static bool weigh(kvi_paxos_proposer *p, const kvi_paxos_answer *answer, uint32_t bit)
 {
     int order = kvi_paxos_compare(answer->seen, p->top);

@@ -30,7 +30,7 @@
  * 7. Answers may arrive late, twice, in any order, or from nodes that are no voters. The caller
  *    must filter out answers to an earlier session of this proposer.
  *
- * Pure: a step function. It allocates memory for one value.
+ * The module does no I/O. It allocates memory for one value.
  */
 #ifndef KVI_PAXOS_PROPOSER_H
 #define KVI_PAXOS_PROPOSER_H
@@ -46,7 +46,6 @@ typedef struct kvi_paxos_group {
     unsigned quorum;  /* the number of members that form a quorum; 0: none is needed */
 } kvi_paxos_group;
 
-/** Returns true if these voters are a quorum of the group. */
 static inline bool kvi_paxos_group_is_quorum(const kvi_paxos_group *group, uint32_t voters)
 {
     uint32_t left = voters & group->members;
@@ -56,7 +55,6 @@ static inline bool kvi_paxos_group_is_quorum(const kvi_paxos_group *group, uint3
     return left != 0 || group->quorum == 0;
 }
 
-/** Returns true if these voters are a quorum of each group. */
 static inline bool kvi_paxos_is_quorum(const kvi_paxos_group groups[KVI_PAXOS_GROUPS],
                                        uint32_t voters)
 {
@@ -122,8 +120,7 @@ enum kvi_paxos_next kvi_paxos_begin_promised(kvi_paxos_proposer *p, kvi_paxos_ba
 /** Returns the request to send, valid until the next call. Its value belongs to p. */
 kvi_paxos_request kvi_paxos_request_of(const kvi_paxos_proposer *p);
 
-/** Handles the answer of a voter. If there is no memory for its value, the answer counts as
- *  lost. */
+/** Handles a voter's answer. The answer counts as lost if there is no memory for its value. */
 enum kvi_paxos_next kvi_paxos_receive(kvi_paxos_proposer *p, uint64_t voter,
                                       const kvi_paxos_answer *answer) KVI_NODISCARD;
 
