@@ -11,7 +11,7 @@
  * 3. Otherwise the time is disputed. It is between the earliest and the latest clock of the largest
  *    groups that agree, and the caller uses the limit that does no harm.
  *
- * Pure. Each kvi_clock_select has one owner.
+ * The module does no I/O. Each kvi_clock_select has one owner.
  */
 #ifndef KVI_VCLOCK_CLOCK_SELECT_H
 #define KVI_VCLOCK_CLOCK_SELECT_H

@@ -9,8 +9,6 @@
 #include "system/base/error.h"
 #include "system/base/hash.h"
 
-/* Computes both hashes of body. Their seeds depend on the key, so hashes cannot be copied from
- * another key's context. */
 static inline void seal_of(kvi_slice body, const uint64_t secret[2], kvi_slice key,
                            uint8_t out[KVI_CONTEXT_MAC_LEN])
 {
@@ -47,7 +45,6 @@ static bool same_seal(const uint8_t *a, const uint8_t *b)
     return diff == 0;
 }
 
-/* Decodes a version vector that must fill body exactly. */
 static int decode_whole(kvi_slice body, kvi_vv *clock)
 {
     int err = kvi_vv_decode(clock, &body);

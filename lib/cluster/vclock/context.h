@@ -11,7 +11,7 @@
  * and against clients that do not know the secret, but it is not a cryptographic MAC. The context
  * of a last-write-wins object contains the object's only dot.
  *
- * Pure, except that it allocates memory. Used by the coordinator.
+ * The functions do no I/O, but may allocate memory. The coordinator uses them.
  */
 #ifndef KVI_VCLOCK_CONTEXT_H
 #define KVI_VCLOCK_CONTEXT_H
@@ -27,8 +27,7 @@
     (1u + KVI_VARINT32_MAX + (size_t)(actors) * (8u + 2 * KVI_VARINT64_MAX) + KVI_CONTEXT_MAC_LEN)
 #define KVI_CONTEXT_LEN_MAX KVI_CONTEXT_LEN_OF(KVI_VV_ACTORS_MAX)
 
-/** Appends a context that contains seen and is bound to the physical key. KV_ENOMEM: out is
- *  unchanged. */
+/** Appends a context with `seen`, bound to the physical key. KV_ENOMEM: out is unchanged. */
 int kvi_context_seal(const kvi_vv *seen, const uint64_t secret[2], kvi_slice key, kvi_buf *out)
     KVI_NODISCARD;
 

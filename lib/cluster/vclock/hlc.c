@@ -30,8 +30,7 @@ bool kvi_hlc_reset_if_ahead(kvi_hlc *h, int64_t wall_ms)
 {
     if (ahead_of(h->last, wall_ms) <= KVI_HLC_DRIFT_MAX_MS)
         return false;
-    /* Clearing the bound forces a new, lower one to be persisted, from which a restart
-     * continues. */
+    /* Clearing the bound forces a lower one to be persisted, from which a restart continues. */
     h->last = h->bound = 0;
     return true;
 }

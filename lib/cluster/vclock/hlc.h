@@ -15,15 +15,14 @@
  *    ahead by more than KVI_HLC_DRIFT_MAX_MS. From then on stamps may be issued again, so the
  *    writer must use a new actor (object.h).
  *
- * Pure: the caller passes wall_ms. One owner. Each node has one.
+ * The caller passes the wall clock time. Each node has one such clock, used by one thread.
  */
 #ifndef KVI_VCLOCK_HLC_H
 #define KVI_VCLOCK_HLC_H
 
 #include "system/base/base.h"
 
-/* How far a new bound is ahead of the wall clock. This determines how often a bound has to be
- * persisted. */
+/* How far a new bound is ahead of the wall clock, and thus how often one is persisted. */
 #define KVI_HLC_AHEAD_MS (10 * KVI_SECOND_MS)
 
 /* Maximum distance of an accepted stamp from the wall clock. */
@@ -62,8 +61,7 @@ int kvi_hlc_next(kvi_hlc *h, int64_t wall_ms, uint64_t *stamp) KVI_NODISCARD;
 /** Returns the new bound. The caller persists it, then calls kvi_hlc_set_bound(). */
 uint64_t kvi_hlc_next_bound(const kvi_hlc *h, int64_t wall_ms);
 
-/** Returns whether a new bound should be persisted now, early enough that no put has to wait for
- *  it. */
+/** Returns true if a new bound should be persisted now, before a put has to wait for it. */
 bool kvi_hlc_needs_bound(const kvi_hlc *h, int64_t wall_ms);
 
 void kvi_hlc_set_bound(kvi_hlc *h, uint64_t bound);

@@ -103,7 +103,6 @@ int kvi_object_copy(kvi_object *into, const kvi_object *from)
     return KV_OK;
 }
 
-/* Replaces the siblings of `into` by the count survivors, and merges the version vectors. */
 KVI_NOINLINE static int combine(kvi_object *into, const kvi_object *from, uint32_t count)
 {
     kvi_object result;

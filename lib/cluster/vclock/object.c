@@ -53,8 +53,6 @@ static bool keeps_value_of(const kvi_object *o, const kvi_vv *context, const kvi
     return false;
 }
 
-/* Finds the youngest actor of session_id in o that a put with this context may use. Returns false
- * if there is none. */
 static bool own_actor(const kvi_object *o, const kvi_vv *context, uint64_t session_id,
                       uint64_t min_birth, kvi_actor *actor)
 {

@@ -18,7 +18,7 @@
  *    copies the references. The values must live as long as any object that refers to them is used.
  * 6. A call that fails leaves the object unchanged.
  *
- * Pure, except that it allocates memory. One owner, no locks. Used by replication and coordinator.
+ * The functions do no I/O and take no locks, but may allocate memory.
  */
 #ifndef KVI_VCLOCK_OBJECT_H
 #define KVI_VCLOCK_OBJECT_H
@@ -60,7 +60,6 @@ typedef struct kvi_object {
     uint32_t count, cap;
 } kvi_object;
 
-/** Initializes an empty object. */
 static inline void kvi_object_init(kvi_object *o, const kvi_mem *mem)
 {
     o->mem = mem;
@@ -192,7 +191,6 @@ static inline kvi_dot kvi_object_next_dot(const kvi_object *o, const kvi_vv *con
  *  put. */
 uint64_t kvi_object_max_stamp(const kvi_object *o, const kvi_vv *context);
 
-/** Returns the dot of a last-write-wins put. */
 static inline kvi_dot kvi_object_lww_dot(uint64_t session_id, uint64_t stamp)
 {
     kvi_dot dot = {{session_id, 0}, stamp};
@@ -233,8 +231,7 @@ static inline kvi_vv kvi_object_borrow_context(const kvi_object *o)
     return o->lww && o->count > 0 ? (kvi_vv){.entries = &o->siblings[0].dot, .count = 1} : o->seen;
 }
 
-/** Copies the result of kvi_object_borrow_context() to context, which must be initialized.
- *  KV_ENOMEM. */
+/** Copies kvi_object_borrow_context() to `context`, which must be initialized. KV_ENOMEM. */
 int kvi_object_context(const kvi_object *o, kvi_vv *context) KVI_NODISCARD;
 
 /** Sets `out` to the context that a put returns: the put's own `context`, plus its dot. o is the

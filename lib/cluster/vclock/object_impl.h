@@ -1,7 +1,5 @@
 /*
- * Declarations shared by the files that implement object.h.
- *
- * Pure. Private to this folder.
+ * Declarations shared by the files that implement object.h, and private to them.
  */
 #ifndef KVI_VCLOCK_OBJECT_IMPL_H
 #define KVI_VCLOCK_OBJECT_IMPL_H
@@ -17,8 +15,7 @@ KVI_NODISCARD static inline int kvi_object_reserve(kvi_object *o, size_t count)
     return count <= o->cap ? KV_OK : kvi_object_grow(o, count);
 }
 
-/** Compares two last-write-wins dots by stamp, then by actor. >0: a wins; <0: b wins; 0: they are
- *  equal. */
+/** Compares last-write-wins dots by stamp, then by actor. >0: a wins; <0: b wins; 0: equal. */
 static inline int kvi_object_lww_cmp(const kvi_dot *a, const kvi_dot *b)
 {
     kvi_actor x = a->actor, y = b->actor;

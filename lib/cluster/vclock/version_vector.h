@@ -13,8 +13,7 @@
  *    everything else.
  * 3. A call that fails leaves the version vector unchanged.
  *
- * Pure, except that it allocates memory. One owner, no locks. Used by objects, contexts,
- * replication and coordinator.
+ * The functions do no I/O and take no locks, but may allocate memory.
  */
 #ifndef KVI_VCLOCK_VERSION_VECTOR_H
 #define KVI_VCLOCK_VERSION_VECTOR_H
@@ -53,7 +52,6 @@ enum kvi_vv_order {
     KVI_VV_CONCURRENT
 };
 
-/** Compares by session id, then by birth: <0, 0, >0. */
 static inline int kvi_actor_cmp(const kvi_actor *a, const kvi_actor *b)
 {
     if (a->session_id != b->session_id)
@@ -126,8 +124,7 @@ static inline bool kvi_vv_covers(const kvi_vv *c, const kvi_dot *dot)
 /** Extends c to cover dot, whose counter is not 0. KV_ENOMEM; KV_ETOOBIG: too many actors. */
 int kvi_vv_add_dot(kvi_vv *c, const kvi_dot *dot) KVI_NODISCARD;
 
-/** Extends c to cover everything that `other` covers. They may be the same. KV_ENOMEM,
- *  KV_ETOOBIG. */
+/** Extends c to cover all that `other` covers. They may be the same. KV_ENOMEM, KV_ETOOBIG. */
 int kvi_vv_merge(kvi_vv *c, const kvi_vv *other) KVI_NODISCARD;
 
 /** Returns the number of distinct actors in a and b. */
@@ -135,8 +132,7 @@ uint32_t kvi_vv_count_both(const kvi_vv *a, const kvi_vv *b);
 
 enum kvi_vv_order kvi_vv_compare(const kvi_vv *a, const kvi_vv *b);
 
-/** Appends the encoding: the number of entries as a varint, then for each entry the session id as a
- *  little-endian u64, the birth and the counter as varints. KV_ENOMEM: out is unchanged. */
+/** Appends the encoding (object_format.h). KV_ENOMEM: out is unchanged. */
 int kvi_vv_encode(const kvi_vv *c, kvi_buf *out) KVI_NODISCARD;
 
 size_t kvi_vv_bytes(const kvi_vv *c);

@@ -2,7 +2,7 @@
  * The codec of a version vector; object_format.h has the format. It is inline, because each request
  * encodes and decodes several objects.
  *
- * Pure, except that it allocates memory. Private to this folder.
+ * It may allocate memory, and is private to this folder.
  */
 #ifndef KVI_VCLOCK_VERSION_VECTOR_FORMAT_H
 #define KVI_VCLOCK_VERSION_VECTOR_FORMAT_H
