@@ -110,7 +110,7 @@ void kvi_storage_ingest(kvi_storage *s, kvi_store_ingest *g);
 KVI_NODISCARD static inline int kvi_storage_get(kvi_lsm *lsm, kvi_slice key, bool memory_only,
                                                 kvi_buf *out)
 {
-    /* Expiry is part of the objects, so the engine reads at a time at which nothing has expired. */
+    /* Objects carry their own expiry, so read at INT64_MIN, where the engine expires nothing. */
     kvi_lsm_get g = {key, KVI_LSM_SEQ_LATEST, INT64_MIN, memory_only};
 
     return kvi_lsm_get_copy(lsm, &g, out);

@@ -9,8 +9,8 @@
 #include "engine/lsm/lsm.h"
 
 static const kvi_lsm_traits kvi_storage_traits = {
-    .repairs_losses = true, /* repair/table_repair.h */
-    .marks_copies = true,   /* identity/directory.h */
+    .repairs_losses = true, /* a node refetches lost data (repair/table_repair.h) */
+    .marks_copies = true,   /* a node must detect copied stores (identity/directory.h) */
     .copied_keyspace = KVI_KEYSPACE_GENERATIONS,
     .deletes_by_puts = true,
     .reads_before_puts = true,
