@@ -14,7 +14,6 @@
 #define SUM_REQUESTS 16u
 #define SUMS_AHEAD   (KVI_EXCHANGE_RANGES_MAX / 4)
 
-/* A request for sums. */
 typedef struct sum_request {
     kvi_exchange_request request;
     uint32_t count, sums;
@@ -98,8 +97,8 @@ static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *
         (empty_there && kvi_exchange_only_takes(s, range.space)))
         return KV_OK;
     if (split && say != KVI_TREES_UNKNOWN && kvi_trees_is_summarized(trees, range.space)) {
-        /* A summary has no sums for parts of its keyspace, so compare key by key, unless this
-         * node's range is known to be empty. */
+        /* This keyspace has only one sum, and none for its parts. So compare key by key, unless
+         * this node's range is known to be empty. */
         range.keys = !known || !empty;
         return kvi_exchange_push(s, &range);
     }
@@ -279,7 +278,6 @@ static void take_ranges(kvi_exchange *s, sum_request *q, uint32_t most)
     }
 }
 
-/* Requests the sums of the ranges on top of the stack, if they need any. */
 static int ask_sums(kvi_exchange *s, uint32_t most)
 {
     sum_request *q = kvi_mem_zalloc(s->replica->mem, 1, sizeof *q + most * sizeof *q->asked);

@@ -17,8 +17,8 @@
  *    exchange at a time. Other modules, the sources, run further ones for partitions that they
  *    select: incoming ones (rebalance/incoming.h), and orphaned data (rebalance/orphans.h).
  * 3. An unknown sum never counts as equal: a partition whose Merkle tree is not built is not
- *    compared. A repair waits for the tree. A keyspace without slots (trees.h) is compared key by
- *    key unless both nodes know the same sum of it.
+ *    compared. A repair waits for the tree. A keyspace without per-partition trees (trees.h) is
+ *    compared key by key, unless both nodes have the same sum of it.
  * 4. The regular exchanges skip single keys written within the last KVI_EXCHANGE_RECENT_MS, because
  *    the write may still be in flight to a replica.
  * 5. Both nodes merge new versions (replica/update.h, replica/intake.h), so neither order nor
@@ -152,8 +152,8 @@ typedef struct kvi_exchange_stream {
     uint32_t asked_count;
     uint64_t asked_bytes; /* expected size of the pages that are requested */
     uint64_t held_bytes;  /* size of the pages that are being stored */
-    /** When to make the intake store its buffered pages, without waiting for more; UINT64_MAX: no
-     *  page has arrived since the last kvi_intake_push(). */
+    /** When the pages buffered in the intake (replica/intake.h) are stored even without a full
+     *  batch; UINT64_MAX: no page has arrived since the last kvi_intake_push(). */
     uint64_t push_ns;
     /* The estimated density of keyspace `space`: its recent pages had seen_bytes bytes in token
      * ranges whose widths add up to seen_width. */
@@ -199,7 +199,7 @@ struct kvi_exchange {
     void *user;                        /* the argument of the source's functions */
     bool without_trees; /* set by the source: compares key by key where a tree is unknown */
     /** The exchange copies registers of strong keyspaces, instead of deciding them again by Paxos.
-     *  That is safe because an exchange that does not copy follows with each replica. */
+     *  That is safe because a normal exchange with each replica follows, and checks the copies. */
     bool copying;
     uint64_t epoch; /* epoch of the ring when the exchange began */
     unsigned bits;  /* log2 of that ring's number of partitions */
@@ -245,8 +245,7 @@ struct kvi_exchange {
 
 void kvi_exchanges_init(kvi_exchanges *all, kvi_replica *r, kvi_trees *trees, uint64_t period_ns,
                         const kvi_budget *budget);
-/** Frees the memory of `all`. No effect may be pending, but answers of other nodes may be
- *  outstanding. */
+/** Frees the memory of `all`. No effect may be pending; outstanding answers do not matter. */
 void kvi_exchanges_deinit(kvi_exchanges *all);
 /** Returns true while an exchange that this node has begun with the peer is running. */
 bool kvi_exchanges_has(const kvi_exchanges *all, uint64_t peer);
@@ -264,7 +263,6 @@ extern const kvi_timer kvi_exchanges_timer;
 /** Handles a TREE_ANSWER, DIGESTS_ANSWER, READ_ANSWER, SCAN_ANSWER or APPLY_ACK. */
 void kvi_exchange_receive(kvi_exchanges *all, uint64_t from, const kvi_wire_message *m);
 
-/** Computes the first and the last token of a range. */
 static inline void kvi_exchange_tokens(const kvi_exchange_range *range, uint64_t *from,
                                        uint64_t *to)
 {
@@ -334,10 +332,9 @@ struct kvi_exchange_request {
     uint64_t id;
     bool repeated; /* the request has been resent, or is being resent */
     /* `doubted` and the fields after it are private to exchange_request.c. */
-    bool doubted; /* overdue while background work yielded; a resend awaits a newer receipt */
+    bool doubted; /* overdue, but resent only after another probe of the link returns */
     kvi_retry resend;
-    /** When the request was first sent, and the exchange's count of `answers` when it was last
-     *  sent. */
+    /** When the request was first sent, and the exchange's `answers` at its last send. */
     uint64_t sent_ns, answers;
 };
 
@@ -349,11 +346,9 @@ int kvi_exchange_request_begin(kvi_exchange *s, kvi_exchange_request *q,
 bool kvi_exchange_request_answer(kvi_exchange *s, const kvi_wire_message *m);
 /** Resends the overdue requests. If the exchange is aborted, fails all its requests. */
 void kvi_exchange_request_tick(kvi_exchange *s);
-/** Returns how many bytes the exchange may have in flight for each kind of step: pages, digests or
- *  key repairs (port/background.h). */
+/** Returns how many bytes each kind of step may have in flight (port/background.h). */
 uint64_t kvi_exchange_allowed(const kvi_exchange *s);
-/** Returns true if the rate limit lets a step begin now, and then charges its expected bytes to
- *  that limit. */
+/** Returns true if the rate limit lets a step begin now, and then charges `bytes` to it. */
 bool kvi_exchange_admit(kvi_exchanges *all, uint64_t bytes);
 
 /* exchange.c */
@@ -397,7 +392,6 @@ int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_sl
 
 /** Starts a repair, and calls `done` later. KV_EUNAVAILABLE, KV_ECANCELED: `done` is not called. */
 int kvi_repair_begin(kvi_exchanges *s, kvi_repair *repair) KVI_NODISCARD;
-/** Ends all repairs with KV_ECANCELED. */
 void kvi_repair_cancel(kvi_exchanges *s);
 
 /** Returns the peer of the next exchange of the oldest pending repair; 0: none is due. */

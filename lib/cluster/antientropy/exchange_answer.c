@@ -2,9 +2,9 @@
  * TREE and DIGESTS: with these requests another node finds out where its objects differ from those
  * of this replica (exchange.h). Nothing is kept of a request after its answer.
  *
- * DIGESTS requests take turns at the disk. One that waits, and that its sender no longer repeats,
- * is dropped unread; to a sender that still wants it, that is a lost message. Otherwise a slow disk
- * would work only for exchanges that have given up, and each new one would time out behind them.
+ * DIGESTS requests take turns at the disk. A waiting request is dropped once its sender stops
+ * resending it. Otherwise a slow disk would work only for exchanges that have given up, and each
+ * new one would time out behind them. A sender that still wants the page just sees a lost message.
  */
 #include "cluster/antientropy/exchange.h"
 #include "cluster/port/background.h"
@@ -30,9 +30,9 @@ static int sum_span(const kvi_trees *trees, uint64_t with, const kvi_wire_span *
         enum kvi_trees_say say =
             kvi_trees_sum(trees, with, span->space, span->level, span->first + i, &sum);
 
-        /* Report a coarse sum of several partitions as unknown. A peer of an older version would
-         * otherwise compare all keys of the range, including partitions that the two nodes do not
-         * share. */
+        /* If the sum of several partitions is not available (COARSE), report it as unknown. On
+         * COARSE, an older peer would compare all keys of the range, even of partitions that the
+         * two nodes do not share. */
         if (say == KVI_TREES_COARSE && (span->space == 0 || span->level < trees->bits))
             say = KVI_TREES_UNKNOWN;
         item.say = (uint8_t)say;

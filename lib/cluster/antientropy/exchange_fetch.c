@@ -149,7 +149,6 @@ static uint64_t estimate(const piece *p)
     return p->density.bytes > 0 ? p->density.bytes * width >> WIDTH_BITS : page_bytes(p->exchange);
 }
 
-/* Returns the bytes of the page that a piece is expected to bring. */
 static uint64_t expected_of(const piece *p)
 {
     uint64_t bytes = kvi_min_u64(estimate(p), 3 * page_bytes(p->exchange) / 2);
@@ -247,7 +246,6 @@ static void page_stored(kvi_intake_page *page)
     kvi_exchange_wake(s);
 }
 
-/* Hands the page of a piece to the intake. */
 static void take_page(piece *p, const kvi_wire_scan_answer *m)
 {
     kvi_exchanges *all = p->exchange->all;
@@ -382,9 +380,9 @@ static void page_answered(kvi_exchange_request *q, const kvi_wire_message *answe
 
 /* --- requests -------------------------------------------------------------------------------- */
 
-/* Sends or resends the SCAN for a piece. If the size estimate has outgrown the request's limit, the
- * peer may have dropped the answer for lack of memory. A resend then fails with KV_EBUSY, so that
- * the piece is queued again with the new estimate. */
+/* Sends or resends the SCAN for a piece. A resend fails with KV_EBUSY if the page is now expected
+ * to exceed the request's limit, because the peer may have dropped the answer for lack of memory.
+ * The piece is then queued again with the new estimate. */
 static int send_scan(kvi_exchange_request *q)
 {
     const piece *p = KVI_CONTAINER_OF(q, piece, request);

@@ -3,8 +3,9 @@
  *
  * 1. Each request has its own resend timer. While the peer answers other requests, a missing answer
  *    means a lost message. The pause then does not grow, and the count of tries starts again.
- * 2. A receipt (peers/link.h) may overtake an answer for which the peer reads its disk. So while
- *    background work yields, a resend waits for a receipt sent after the request became overdue.
+ * 2. A receipt, which is a probe of the link (peers/link.h), may overtake an answer that waits for
+ *    the peer's disk. So while background work yields to clients, a resend waits for a receipt sent
+ *    after the request became overdue.
  * 3. Receipts also overtake long answers that are queued at the peer. So while a long answer is
  *    arriving, and for a pause afterwards, later requests are not resent.
  */
@@ -107,8 +108,7 @@ static kvi_exchange_problem repeat(kvi_exchange_request *q)
 }
 
 /* Returns the send time of the oldest request whose long answer is arriving, or has just arrived;
- * UINT64_MAX: there is none. Later requests are not resent meanwhile, because their answers may be
- * queued behind the long one. */
+ * UINT64_MAX: there is none. Later answers may be queued behind that one. */
 static uint64_t arriving_ns(const kvi_exchange *s)
 {
     const kvi_cluster *c = s->replica->cluster;
@@ -131,8 +131,8 @@ static bool is_overdue(kvi_exchange_request *q, uint64_t ahead_ns)
         q->resend.due_ns = c->now_ns + KVI_EXCHANGE_RESEND_NS;
     if (kvi_retry_is_due(&q->resend, c->now_ns) && !q->doubted && kvi_background_yields(c)) {
         q->doubted = true;
-        /* The peer may still be reading its disk, so only a receipt that is sent from now on shows
-         * that the request was lost. */
+        /* The peer may still be reading its disk. So the request counts as lost only when a probe
+         * of the link (a receipt) that is sent from now on returns before the answer. */
         q->resend.sent_ns = c->now_ns - 1;
     }
     return kvi_retry_is_overdue(&q->resend, c, q->exchange->peer, q->id);

@@ -51,8 +51,6 @@ bool kvi_exchange_includes(const kvi_exchange *s, uint32_t space, uint32_t parti
                      : kvi_trees_compares(s->trees, s->peer, space, partition);
 }
 
-/* Only a copying exchange fetches registers of strong keyspaces in pages. The copies are compared
- * with all replicas afterwards (replica/register_copy.h). */
 bool kvi_exchange_may_fetch(const kvi_exchange *s, uint32_t space)
 {
     if (kvi_cluster_is_strong(s->replica->cluster, space))
@@ -60,9 +58,8 @@ bool kvi_exchange_may_fetch(const kvi_exchange *s, uint32_t space)
     return s->purpose != KVI_EXCHANGE_ORPHANS;
 }
 
-/* In a strong keyspace, only a copying exchange ignores the registers that the peer lacks. Any
- * other must refresh them, because such a register may be the copy of a proposal that was never
- * decided. */
+/* In a strong keyspace, only an exchange that copies registers ignores those that the peer lacks.
+ * Any other must decide them again: they may be copies of proposals that were never decided. */
 bool kvi_exchange_only_takes(const kvi_exchange *s, uint32_t space)
 {
     if (kvi_cluster_is_strong(s->replica->cluster, space))

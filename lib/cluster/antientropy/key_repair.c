@@ -113,8 +113,7 @@ static void end_write(key_repair *m, kvi_exchange_problem why)
     end(m, why);
 }
 
-/* Ends a repair whose request has failed. If the exchange was aborted, the key is not counted as
- * failed. */
+/* Ends a repair whose request has failed. In an aborted exchange, that counts as no failure. */
 static void request_failed(kvi_exchange_request *q, kvi_exchange_problem why)
 {
     key_repair *m = KVI_CONTAINER_OF(q, key_repair, request);
@@ -321,15 +320,15 @@ static void refreshed(kvi_refresh *refresh)
     }
     s->counts.received += refresh->wrote && !m->gained;
     s->counts.bytes += !err && refresh->wrote && !m->gained ? m->bytes : 0;
-    /* If the refresh has failed because other replicas are unavailable or full, blame the peer and
-     * not this node. */
+    /* If other replicas were unavailable or full, blame the peer and not this node. */
     end(m, (kvi_exchange_problem){
                err, err == KV_EUNAVAILABLE ||
                         (err == KV_ENOSPC && refresh->full != s->replica->cluster->self)});
 }
 
-/* Starts a refresh of a register. Only the first refresh of a key may end in a copy. The copy gets
- * this node's current generation. That is safe, because no collection ends without this node. */
+/* Starts to decide a register again by Paxos (a refresh). The first refresh of a key may instead
+ * return a version to copy. That copy is stored under this node's current generation, which is safe
+ * because no tombstone collection ends without this node. */
 static int refresh(key_repair *m)
 {
     kvi_replica *r = m->sync->replica;

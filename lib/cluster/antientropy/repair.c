@@ -55,7 +55,6 @@ static void end(kvi_exchanges *s, kvi_repair *repair, int err)
     repair->done(repair);
 }
 
-/* Returns the result of a repair after the exchanges with all nodes. */
 static int judge(const kvi_repair *repair)
 {
     if (repair->nodes_skipped > 0)

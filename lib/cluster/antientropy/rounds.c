@@ -41,8 +41,7 @@ void kvi_exchanges_init(kvi_exchanges *all, kvi_replica *r, kvi_trees *trees, ui
     all->steps_max = (uint32_t)kvi_min_u64(bytes / STEP_BYTES + 1, STEPS_MAX);
     all->resume_ns = UINT64_MAX;
     kvi_exchange_fetch_init(all);
-    /* Spreads the first rounds of a cluster's nodes over time, and leaves the cluster time to
-     * settle. */
+    /* Spreads the nodes' first rounds over time, and leaves the cluster time to settle. */
     all->round_ns =
         later(all, all->period_ns / 2 + kvi_mix64(r->cluster->session_id) % all->period_ns / 2);
 }
@@ -210,7 +209,6 @@ static bool postpone(kvi_exchanges *all)
     return true;
 }
 
-/* Starts the next exchange of a repair, or else of a round. */
 static void begin_own(kvi_exchanges *all)
 {
     const kvi_exchange_counts none = {0};

@@ -10,7 +10,7 @@
  * Tokens are uniform, so all buckets have about the same number of keys, except that all keys with
  * the same hash tag have one token.
  *
- * Pure, except that it allocates memory. Used by trees.c.
+ * The functions do no I/O, but may allocate memory. trees.c uses them.
  */
 #ifndef KVI_ANTIENTROPY_TREE_H
 #define KVI_ANTIENTROPY_TREE_H
@@ -29,7 +29,7 @@ typedef struct kvi_tree {
     /** `bytes` and the counts of transient objects are unknown, because the tree was restored from
      *  a saved one, or split. */
     bool lacks_bytes;
-    uint32_t transient; /* number of transient objects (tombstones/transient.h) */
+    uint32_t transient; /* objects that may become garbage (tombstones/transient.h) */
     uint64_t keys;
     uint64_t bytes; /* size of the keys and objects; the tree's owner keeps it up to date */
     kvi_sum root;   /* sum of all objects */
@@ -42,7 +42,6 @@ typedef struct kvi_tree {
 int kvi_tree_init(kvi_tree *t, const kvi_mem *mem, unsigned bits, unsigned depth) KVI_NODISCARD;
 void kvi_tree_deinit(kvi_tree *t, const kvi_mem *mem);
 
-/** Returns the bytes of memory that the buckets of a tree of this depth need. */
 static inline size_t kvi_tree_bytes(unsigned depth)
 {
     return depth > 0 ? (sizeof(kvi_sum) + sizeof(uint32_t)) << depth : 0;
@@ -60,8 +59,7 @@ uint32_t kvi_tree_transient_at(const kvi_tree *t, uint64_t token);
  *  tree of the same objects with fewer buckets. */
 void kvi_tree_take_counts(kvi_tree *t, const kvi_tree *coarse);
 
-/** Returns the sum of a range within the tree's partition. level: at least bits, at most bits +
- *  depth. */
+/** Returns the sum of a range in the tree's partition. level: from bits to bits + depth. */
 kvi_sum kvi_tree_range(const kvi_tree *t, unsigned level, uint64_t index);
 
 /** Merges neighbouring buckets until there are 2^depth, if there are more. */
@@ -73,14 +71,13 @@ void kvi_tree_coarsen(kvi_tree *t, const kvi_mem *mem, unsigned depth);
 int kvi_tree_part(const kvi_tree *whole, const kvi_mem *mem, unsigned splits, uint32_t index,
                   kvi_tree *out) KVI_NODISCARD;
 
-/** Returns the depth of a tree that kvi_tree_part() makes. */
 static inline unsigned kvi_tree_part_depth(const kvi_tree *whole, unsigned splits)
 {
     return whole->depth > splits ? whole->depth - splits : 0;
 }
 
-/** Returns the weight of the tree's objects (kvi_scan_weight()). An object counts for at most the
- *  weight of one bucket, because more buckets could not divide it. */
+/** Returns the cost of scanning the tree's objects, its weight (kvi_scan_weight()). An object
+ *  counts for at most the weight of one bucket, because more buckets could not divide it. */
 static inline uint64_t kvi_tree_weight(const kvi_tree *t)
 {
     /* While a tree is being built, the counters can be negative: they include removals of objects

@@ -14,7 +14,6 @@
 
 #define KVI_TREE_FORMAT 1u
 
-/* Offsets in a value. */
 enum {
     KVI_TREE_AT_FORMAT = 0,
     KVI_TREE_AT_BITS = 1,

@@ -26,7 +26,6 @@ unsigned kvi_trees_depth_wanted(const kvi_trees_slot *slot)
                                   slot->tree.lacks_bytes ? slot->tree.depth : 0);
 }
 
-/* Chooses the slots of a run: those from slot i of a keyspace on, up to the limits. */
 static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
 {
     kvi_trees_space *space = &t->spaces[space_at];
@@ -48,9 +47,9 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
     }
 }
 
-/* Returns true if the summary of a keyspace has to be built. Gives the keyspace slots instead if it
- * has outgrown the summary, or had slots in the last session (the resume position `slot` is above
- * 0). */
+/* Returns true if the summary of a keyspace has to be built. The keyspace gets per-partition slots
+ * instead if it has outgrown the summary, or if it had slots in the last session, which a resume
+ * position `slot` above 0 shows. */
 static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, uint32_t slot, bool verifies)
 {
     bool wants_slots = kvi_trees_wants_slots(space) || (slot > 0 && !space->whole.known);

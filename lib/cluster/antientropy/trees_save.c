@@ -51,7 +51,6 @@ int kvi_trees_save(const kvi_trees *t, kvi_trees_position *at, uint32_t incarnat
     return KV_ENOTFOUND;
 }
 
-/* Returns true if this session may use the saved tree. */
 static bool is_of_use(const kvi_trees *t, kvi_slice value, uint32_t incarnation)
 {
     const uint8_t *p = kvi_slice_bytes(value);

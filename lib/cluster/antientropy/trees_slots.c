@@ -206,7 +206,6 @@ static bool make_slots(kvi_trees *t, const kvi_ring *ring, const kvi_trees_space
     return true;
 }
 
-/* Returns true if the slots of a keyspace already match this ring. */
 static bool still_fits(const kvi_trees *t, const kvi_ring *ring, const kvi_ring_space *from,
                        const kvi_trees_space *old)
 {
@@ -248,7 +247,6 @@ static void split_trees(kvi_trees *t, const kvi_trees_space *old, unsigned split
     }
 }
 
-/* Moves the trees of partitions that stay to the new slots. */
 static void take_over(const kvi_trees_space *old, kvi_trees_space *new)
 {
     for (uint32_t i = 0; i < new->count; i++) {
@@ -376,8 +374,8 @@ void kvi_trees_follow_ring(kvi_trees *t)
     kvi_mem_free(t->mem, t->spaces);
     t->spaces = spaces;
     t->count = count;
-    /* Restart building at the first tree, except for the first ring of this session: then continue
-     * where the last session stopped. */
+    /* After a ring change, start building at the first tree again. With the session's first ring,
+     * continue where the last session stopped. */
     if (t->epoch != 0)
         t->due_at = (kvi_trees_position){0, 0};
     t->epoch = kvi_ring_epoch(ring);

@@ -46,9 +46,9 @@ static bool find_span(void *user, uint32_t space_id, uint64_t *first, uint64_t *
     return true;
 }
 
-/* Returns true if the transient counts of a token's tree are still to be built. With `needed`,
- * schedules that build early. A tree whose range could not be read counts as verified, so that no
- * scan waits for it forever. */
+/* Returns true if a token's tree still has to be rebuilt to count its transient objects. With
+ * `needed`, schedules that rebuild early. Returns false for a tree whose range could not be read
+ * (it is marked verified), so that no scan waits forever. */
 static bool is_pending(void *user, uint32_t space, uint64_t token, bool needed)
 {
     kvi_trees *t = user;
