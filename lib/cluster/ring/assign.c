@@ -28,11 +28,11 @@
  * even if no keyspace has that n yet. */
 #define SPREAD_MIN 3u
 
-/* The weight of the strain from an owner's own partitions. It exceeds all strain from the other
- * partitions of the owner's zone together. */
+/* The factor of the penalty (strain) for nearby partitions of the same owner. It outweighs all
+ * penalties for nearby partitions of the same zone together. */
 #define OWN_STRAIN 128
 
-/* The most partitions with which a strained partition tries to swap owners. */
+/* A partition too near others of its owner or zone tries at most this many swaps of owners. */
 #define TRADES_MAX 512u
 
 typedef struct plan {
@@ -83,7 +83,6 @@ static uint32_t visit(const plan *p, uint32_t i)
     return kvi_ring_visit(p->order, p->mask, i);
 }
 
-/* Returns the number of partitions that a member should own: at least one if it has weight. */
 static uint32_t share(const kvi_ring *ring, uint32_t member)
 {
     uint64_t weight = ring->members[member].weight, sum = 0;
@@ -98,7 +97,6 @@ static uint32_t share(const kvi_ring *ring, uint32_t member)
     return part > 0 ? part : 1;
 }
 
-/* Returns true if a / of_a > b / of_b. */
 static bool is_more(uint32_t a, uint16_t of_a, uint32_t b, uint16_t of_b)
 {
     return (uint64_t)a * of_b > (uint64_t)b * of_a;
@@ -215,7 +213,7 @@ int kvi_ring_assign_gain(kvi_ring *ring, uint32_t member)
     return err;
 }
 
-/* Leaves `count` partitions of giver without an owner, starting with those that strain most. */
+/* Takes `count` partitions from giver and leaves them unowned, those with most strain() first. */
 static void orphan(plan *p, uint16_t giver, uint32_t count)
 {
     int level = INT_MAX;
@@ -277,8 +275,8 @@ static bool trade(plan *p, uint32_t a, uint32_t b)
     return after < before;
 }
 
-/* Gives every partition in the list an owner, in that order. Then strained partitions trade owners
- * if that reduces their strain. */
+/* Gives every partition in the list an owner, in that order. Then swaps the owners of these
+ * partitions wherever that reduces strain(). */
 static void place(plan *p, const uint32_t *orphans, uint32_t count)
 {
     uint16_t *owners = p->ring->owners;

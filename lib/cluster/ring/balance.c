@@ -11,7 +11,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* A walk visits at most max(WALK_MIN, WALK_FACTOR * n) places: enough unless a zone is rare. */
+/* The search for a partition's primaries (a walk) visits at most max(WALK_MIN, WALK_FACTOR * n)
+ * places. That is enough unless a zone is rare. */
 #define WALK_MIN    12u
 #define WALK_FACTOR 4u /* places for each of the n zones */
 

@@ -10,8 +10,6 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* --- building blocks ------------------------------------------------------------------------- */
-
 /* Completes a new document with its voters and its index. Takes over ring, also on failure. */
 static int finish(kvi_ring *ring, int err, kvi_ring **out)
 {
@@ -103,8 +101,6 @@ static int check_member(const kvi_ring_member *member)
     return fault ? kvi_error_set(KV_EINVAL, "a member of the ring is invalid: %s", fault) : KV_OK;
 }
 
-/* --- create ---------------------------------------------------------------------------------- */
-
 int kvi_ring_create(const kvi_mem *mem, const kvi_ring_params *params, kvi_ring **out)
 {
     kvi_ring_space space = {.id = KVI_RING_SPACE_DEFAULT, .name = "", .policy = params->policy};
@@ -163,8 +159,6 @@ int kvi_ring_split(const kvi_ring *ring, kvi_ring **out)
         err = kvi_ring_split(ring->target, &target);
     return kvi_ring_continue_plan(ring, err, made, target, out);
 }
-
-/* --- members --------------------------------------------------------------------------------- */
 
 static bool same_member(const kvi_ring_member *a, const kvi_ring_member *b)
 {
@@ -258,7 +252,6 @@ static int check_last(const kvi_ring *ring, const kvi_ring_member *member)
                          member->node_id);
 }
 
-/* Returns true if a member owns partitions, or will when the plan is complete. */
 static bool has_weight(const kvi_ring *ring, uint64_t node_id)
 {
     const kvi_ring_member *m = kvi_ring_member_of(ring, node_id);

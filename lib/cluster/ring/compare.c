@@ -50,7 +50,6 @@ static int add(moves *m, uint64_t from, uint64_t to, uint32_t partitions)
     return KV_OK;
 }
 
-/* Copies to out the nodes that are not in `others`. Returns their number. */
 static unsigned without(const uint64_t *nodes, unsigned count, const uint64_t *others,
                         unsigned other_count, uint64_t out[KVI_RING_N_MAX])
 {

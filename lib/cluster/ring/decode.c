@@ -36,8 +36,6 @@ static int corrupt(const char *why)
     return kvi_error_set(KV_ECORRUPT, "a ring document is corrupt: %s", why);
 }
 
-/* --- the frame ------------------------------------------------------------------------------- */
-
 static int open_frame(reader *r, kvi_slice bytes)
 {
     const uint8_t *p = kvi_slice_bytes(bytes);
@@ -98,13 +96,11 @@ static int get_head(reader *r)
     return KV_OK;
 }
 
-/* Returns the encoded length of a member without its strings. */
 static size_t member_len(const reader *r)
 {
     return KVI_RING_MEMBER_LEN + (r->format > 1 ? KVI_RING_MEMBER_STATE_LEN : 0);
 }
 
-/* Checks that the counts are within the limits, and that there are enough bytes for them. */
 static int check_counts(const reader *r)
 {
     const kvi_ring_head *h = &r->head;
@@ -141,8 +137,6 @@ static int new_scratch(reader *r, const kvi_mem *mem)
     r->text = block + members + spaces;
     return KV_OK;
 }
-
-/* --- the tables ------------------------------------------------------------------------------ */
 
 static int get_text(reader *r, size_t len, const char **text)
 {
@@ -303,7 +297,7 @@ static int check_voters(const kvi_ring *ring)
     return KV_OK;
 }
 
-/* A missed member has weight only until the plan that replaces it is complete. */
+/* A member marked `missed` may have weight only while the plan that replaces it is in progress. */
 static int check_missed(const kvi_ring *ring)
 {
     for (uint32_t i = 0; i < ring->member_count; i++) {
@@ -339,8 +333,6 @@ static int get_target(reader *r, kvi_ring *ring)
     kvi_ring_place_spaces(ring);
     return KV_OK;
 }
-
-/* --- the document ---------------------------------------------------------------------------- */
 
 static int get_tables(reader *r)
 {

@@ -30,8 +30,6 @@ typedef struct part {
     size_t at;
 } part;
 
-/* --- instructions ---------------------------------------------------------------------------- */
-
 static void put_number(writer *w, uint64_t number)
 {
     uint8_t bytes[KVI_VARINT64_MAX];
@@ -82,8 +80,6 @@ static void match(writer *w, part *next, size_t len, part *source, size_t source
     next->at += len;
     source->at += source_len;
 }
-
-/* --- the tables ------------------------------------------------------------------------------ */
 
 static size_t member_len(const part *p, uint32_t i)
 {
@@ -160,7 +156,6 @@ static void put_owners(writer *w, part *next, const kvi_ring *source, bool is_ta
     w->done = next->at += ring->partitions * width;
 }
 
-/* Writes the instructions for a document or its target, up to the end of its owners. */
 static void put_part(writer *w, const kvi_ring *ring, const kvi_ring *base, bool from_target)
 {
     const kvi_ring *from = from_target ? base->target : base;

@@ -42,11 +42,11 @@ typedef struct kvi_ring_member {
     uint64_t node_id; /* never 0 */
     uint16_t weight;  /* its share of partitions is weight / sum of weights; 0: owns none */
     const char *zone, *address;
-    uint16_t wanted; /* the weight that it waits to get from a plan; 0: none */
+    uint16_t wanted; /* the weight that a later plan should give it; 0: none */
     bool lost;       /* gone for good: other nodes neither wait for it nor accept its messages */
-    /* The member was replaced while it was away, or was joining by a plan that was abandoned. Its
-     * disk may have the only copy of a write, so tombstone collection waits for its return. Plans
-     * do not wait for it, and it has no vote. Never set together with `lost`. */
+    /* The member was absent when it was replaced, or when its join was abandoned, and may return.
+     * Its disk may have the only copy of a write, so tombstone collection waits for it. Plans do
+     * not, and it has no vote. Never set together with `lost`. */
     bool missed;
 } kvi_ring_member;
 

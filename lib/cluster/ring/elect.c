@@ -22,7 +22,6 @@ static bool is_able(const kvi_ring_member *member)
     return member->weight > 0 && !member->lost && !member->missed;
 }
 
-/* Returns true if a member may vote, and still may when the plan in progress is complete. */
 static bool stays(const kvi_ring *ring, const kvi_ring_member *member)
 {
     const kvi_ring_member *later =
@@ -150,8 +149,8 @@ void kvi_ring_elect(kvi_ring *ring)
         head->voter_count = ring->target->head.voter_count;
         return;
     }
-    /* No member can vote only while the document of a turned plan is being built. It gets the
-     * voters of its target when that is attached. */
+    /* `able` is 0 only while a document whose plan has cut over is being built. That document gets
+     * the voters of its target once the target is attached. */
     if (able == 0)
         return;
     wanted -= wanted % 2 == 0;

@@ -75,7 +75,7 @@ static int mark(const kvi_ring *ring, const uint64_t *lost, uint32_t count, kvi_
 }
 
 /* Replaces a plan whose new owners are all lost by one that removes the lost members. This is safe
- * even after the turn, because writes still need a quorum of the old owners. */
+ * even after reads have cut over, because writes still need a quorum of the old owners. */
 static int replace_plan(const kvi_ring *ring, const uint64_t *lost, uint32_t count, uint64_t plan,
                         kvi_ring **out)
 {
@@ -114,8 +114,8 @@ int kvi_ring_force_new(const kvi_ring *ring, const uint64_t *lost, uint32_t coun
     if (err == KV_EINVAL && ring->target && kvi_ring_eligible_voters(ring) > 0)
         err = replace_plan(ring, nodes, count, kvi_get_u64(uuid) | 1, &made);
     if (!err && kvi_ring_find_lost_owner(made->target) != 0 && kvi_ring_eligible_voters(made) > 0) {
-        /* Releases up to 0.3.0 keep lost members with weight, and so make another document from the
-         * same arguments. Change the UUID, because two documents must not share UUID and epoch. */
+        /* Here releases up to 0.3.0 make a different document, which keeps the lost members. Use
+         * another UUID than they do, because two documents must not share UUID and epoch. */
         uuid[0] ^= 1;
         err = kvi_ring_remove_lost(&made);
     }

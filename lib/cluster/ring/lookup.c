@@ -18,8 +18,6 @@
 
 #define INDEXED_MAX 64u
 
-/* --- keys ------------------------------------------------------------------------------------ */
-
 kvi_slice kvi_ring_hash_tag(kvi_slice key)
 {
     const uint8_t *bytes = kvi_slice_bytes(key);
@@ -92,8 +90,6 @@ uint64_t kvi_ring_range_tokens(const kvi_ring *ring, uint32_t range, uint64_t *l
     *last = first | (level > 0 ? UINT64_MAX >> level : UINT64_MAX);
     return first;
 }
-
-/* --- the index ------------------------------------------------------------------------------- */
 
 /* Returns true if two members count as one in a list: they are the same member, or, with by_zone,
  * in the same zone. */
@@ -208,7 +204,7 @@ KVI_NOINLINE static unsigned merge_lists(const kvi_ring *ring, size_t place, uns
         buffer[have] = ring->zoned_list[place * ring->zoned + have];
     if (ring->near > 0)
         return add(buffer, have, ring->near_list + place * ring->near, ring->near, max);
-    /* There are more owners than max, so the walk ends. */
+    /* The ring has at least max owners, so one round over all places fills the buffer. */
     have = add(buffer, have, ring->owners + place, ring->partitions - (unsigned)place, max);
     return add(buffer, have, ring->owners, (unsigned)place, max);
 }

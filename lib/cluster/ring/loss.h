@@ -2,15 +2,16 @@
  * Plans and lost members. A plan "gives keys to a lost member" if it moves them from a live owner
  * to a lost one, or if all their new owners are lost. Such a plan is refused.
  *
- * 1. Declaring a member lost aborts a plan that has not turned, if the member is joining by that
- *    plan, or if the plan now gives keys to a lost member. Other plans go on without the member.
+ * 1. Declaring a member lost aborts a plan whose reads have not cut over (turned), if the member is
+ *    joining by that plan, or if the plan now gives keys to a lost member. Other plans go on
+ *    without the member.
  * 2. As an exception, the plan goes on if a majority of some key's old owners is lost, because a
  *    new owner may then have the only copy of a write.
  * 3. One document has both the loss and the abort, so the plan cannot turn in between. It is an
  *    ordinary document, which members of any version follow.
- * 4. Other members that waited for their weight get it by a new plan.
+ * 4. After the abort, a new plan gives the other joining members their weight.
  *
- * Pure: any thread.
+ * These functions are pure, and run on any thread.
  */
 #ifndef KVI_RING_LOSS_H
 #define KVI_RING_LOSS_H
@@ -24,11 +25,10 @@ uint64_t kvi_ring_find_lost_owner(const kvi_ring *ring);
 int kvi_ring_check_receivers(const kvi_ring *ring, const kvi_ring *target) KVI_NODISCARD;
 
 /** Extends the plan of *ring so that it also removes the lost members with weight. *ring must not
- *  be adopted yet; it is replaced by a document of the same epoch whose plan has not turned. After
- *  KV_ENOMEM, *ring is NULL. */
+ *  be adopted yet; it is replaced by a document of the same epoch in which reads still use the old
+ *  owners. After KV_ENOMEM, *ring is NULL. */
 int kvi_ring_remove_lost(kvi_ring **ring) KVI_NODISCARD;
 
-/** Returns true if the loss of this node aborts a plan. */
 bool kvi_ring_loss_aborts(const kvi_ring *ring, uint64_t node_id);
 
 /** Like kvi_ring_mark_lost(), but also aborts the plan if kvi_ring_loss_aborts() says so. */

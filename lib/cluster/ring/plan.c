@@ -52,8 +52,8 @@ static void mark_lost(kvi_ring_member *member, const void *user)
         member->missed = true;
 }
 
-/* Checks that some member can still vote without the lost members, and without those that are
- * missed in the target. */
+/* Checks that a voter remains without the members in `lost` and those flagged `missed` in
+ * target. */
 static int check_left(const kvi_ring *ring, const nodes *lost)
 {
     uint32_t left = kvi_ring_eligible_voters(ring);
@@ -170,7 +170,6 @@ int kvi_ring_begin(const kvi_ring *ring, const kvi_ring *target, const uint64_t 
     return kvi_ring_continue_plan(ring, err, made, copy, out);
 }
 
-/* Makes the next document of a plan. Reads use the new owners if `turned`, otherwise the old. */
 static int set_turned(const kvi_ring *ring, bool turned, kvi_ring **out)
 {
     kvi_ring *made;
@@ -206,8 +205,9 @@ int kvi_ring_commit(const kvi_ring *ring, kvi_ring **out)
     return kvi_ring_copy(ring->target, ring->head.epoch + 1, out);
 }
 
-/* Adjusts a member when a plan is aborted. A member that was to get a weight stops waiting, or the
- * plan would start again by itself. One that was to be replaced is no longer missed. */
+/* Undoes the effects of an aborted plan, whose target is `user`, on a member. Clears the weight
+ * that it requests, which would start the same plan again. If the member still owns partitions,
+ * clears `missed`, because it is no longer being replaced. */
 static void stop_waiting(kvi_ring_member *member, const void *user)
 {
     const kvi_ring_member *planned = kvi_ring_member_of(user, member->node_id);

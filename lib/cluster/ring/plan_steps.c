@@ -6,8 +6,6 @@
 #include "cluster/ring/ring_impl.h"
 #include "system/base/error.h"
 
-/* --- the target ------------------------------------------------------------------------------ */
-
 /* Returns the result of the steps so far: `made`, after freeing `last`, or `last` if the step has
  * changed nothing. Its epoch is one above that of ring, however many steps there are. */
 static kvi_ring *go_on(const kvi_ring *ring, kvi_ring *last, kvi_ring *made)
@@ -86,7 +84,7 @@ int kvi_ring_join_all(const kvi_ring *ring, const kvi_ring_member *members, uint
     return KV_OK;
 }
 
-/* Returns the first member that waits for its weight and is not missed; NULL: there is none. */
+/* Returns the first member that requests a weight and is not marked as absent; NULL: none. */
 static const kvi_ring_member *first_waiting(const kvi_ring *ring)
 {
     for (uint32_t i = 0; i < ring->member_count; i++)
@@ -118,8 +116,6 @@ int kvi_ring_admit_waiting(const kvi_ring *ring, kvi_ring **out)
     *out = last;
     return KV_OK;
 }
-
-/* --- the plan -------------------------------------------------------------------------------- */
 
 /* Returns true if each partition has the same primaries in both documents, for each keyspace, so
  * that no data has to move. */

@@ -5,8 +5,6 @@
 
 #include <string.h>
 
-/* --- comparing policies ----------------------------------------------------------------------- */
-
 bool kvi_ring_has_changed_policy(const kvi_ring *ring)
 {
     const kvi_ring *last = ring->target ? ring->target : ring;
@@ -24,8 +22,6 @@ bool kvi_ring_accepts_policy(const kvi_ring *ring, const kvi_ring_space *space,
                ? kvi_ring_same_kind(&space->policy, wanted)
                : kvi_ring_same_policy(&space->policy, wanted);
 }
-
-/* --- a document and its target ---------------------------------------------------------------- */
 
 static bool is_changing(const kvi_ring *ring, const kvi_ring *target, uint32_t index)
 {

@@ -3,18 +3,18 @@
  *
  * 1. A change of n, r or w is a plan (ring.h) whose target has the same owners and the new policy.
  *    Each document has its own quorums. So a write needs the old w of the old primaries and the new
- *    w of the new ones, and reads use the new r only when the plan has turned.
- * 2. Every new primary compares its data with every old primary. So does a node that is both: it
- *    may have missed a write, and the new r need not overlap the old w.
+ *    w of the new ones, and reads use the new r only after the plan's cutover.
+ * 2. Every new primary compares its data with every old primary. That includes a node that stays a
+ *    primary: it may have missed a write, and the new r need not overlap the old w.
  * 3. Such a plan changes no members, and all keyspaces that it changes have the same old n and the
  *    same new n. So they have one placement, KVI_RING_CHANGING. Only kvi_ring_force_new() lets it
  *    remove lost members, too.
  * 4. A change of ttl_ms needs no plan, only a new document. While a single member has all data, no
  *    policy change needs a plan.
- * 5. Once its policy has changed, a keyspace is marked `changed` for good. Programs may then keep
- *    passing the old policy and the old quorums.
+ * 5. Once its policy has changed, a keyspace is marked `changed` for good. Programs that still pass
+ *    its old policy or quorums are then accepted.
  *
- * Pure: any thread.
+ * These functions are pure, and run on any thread.
  */
 #ifndef KVI_RING_POLICY_H
 #define KVI_RING_POLICY_H
@@ -69,7 +69,6 @@ int kvi_ring_match_policy(const kvi_ring *ring, const kvi_ring_space *space,
 
 /* --- for this folder -------------------------------------------------------------------------- */
 
-/** Returns err, with a detail that says how wanted differs from the policy of the keyspace. */
 int kvi_ring_policy_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)
     KVI_NODISCARD;
 

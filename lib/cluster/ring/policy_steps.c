@@ -31,7 +31,6 @@ static int check_members(const kvi_ring *ring, const kvi_ring_policy *policy)
     return KV_OK;
 }
 
-/* Applies a step to a copy of the keyspaces of ring. */
 static int apply_one(const kvi_ring *ring, const kvi_ring_step *step, kvi_ring_space *spaces)
 {
     char text[KVI_KEY_TEXT_MAX];

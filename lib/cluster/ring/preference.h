@@ -12,7 +12,7 @@
  * 3. A ring whose lists are bounded stays so. Releases that store keys outside the lists cannot
  *    decode its document, so they can neither join it nor open a member's directory.
  *
- * Pure: any thread.
+ * These functions are pure, and run on any thread.
  */
 #ifndef KVI_RING_PREFERENCE_H
 #define KVI_RING_PREFERENCE_H
@@ -49,7 +49,6 @@ static inline bool kvi_preference_has(const kvi_preference *list, uint64_t node)
     return false;
 }
 
-/** Returns true if the bounded list of a partition names the node. */
 static inline bool kvi_preference_names(const kvi_ring *ring, uint32_t partition, uint64_t node)
 {
     kvi_preference list = kvi_preference_of(ring, partition);

@@ -13,8 +13,6 @@
 
 #define BLOCK_ALIGN 16u
 
-/* --- creating and releasing ------------------------------------------------------------------ */
-
 typedef struct layout {
     size_t members, spaces, zone_of, owners, strings, total;
 } layout;
@@ -123,8 +121,6 @@ void kvi_ring_free(kvi_ring *ring)
     kvi_mem_free(ring->mem, ring);
 }
 
-/* --- validation ------------------------------------------------------------------------------ */
-
 const char *kvi_ring_member_fault(const kvi_ring_member *member)
 {
     if (member->node_id == 0)
@@ -162,8 +158,6 @@ int kvi_ring_check_policy(const kvi_ring_policy *policy)
     return fault ? kvi_error_set(KV_EINVAL, "the policy of a keyspace is invalid: %s", fault)
                  : KV_OK;
 }
-
-/* --- reading --------------------------------------------------------------------------------- */
 
 const uint8_t *kvi_ring_uuid(const kvi_ring *ring)
 {

@@ -67,7 +67,6 @@ enum { KVI_RING_STATE_LOST = 1, KVI_RING_STATE_MISSED = 2 };
 /* The greatest epoch, far below the number at which adding one would wrap around. */
 #define KVI_RING_EPOCH_MAX (UINT64_MAX / 2)
 
-/** Returns the bytes of one entry in the table of owners. */
 static inline size_t kvi_ring_owner_len(uint32_t member_count)
 {
     return member_count <= 256 ? 1 : 2;

@@ -1,7 +1,7 @@
 /*
  * How the files of this folder build a document: kvi_ring_make() allocates it with everything but
- * the owners, then the owners are set, then kvi_ring_index() builds the index. For lib/cluster/ring
- * alone.
+ * the owners, then the owners are set, then kvi_ring_index() builds the index. Only
+ * lib/cluster/ring includes this header.
  */
 #ifndef KVI_RING_RING_IMPL_H
 #define KVI_RING_RING_IMPL_H
@@ -67,7 +67,6 @@ const char *kvi_ring_target_fault(const kvi_ring *ring, const kvi_ring *target);
  *  Each document has at least one. */
 uint32_t kvi_ring_eligible_voters(const kvi_ring *ring);
 
-/** Returns the lowest format that can represent ring (encode.c). */
 uint32_t kvi_ring_format(const kvi_ring *ring);
 
 /** These return lengths in the encoded document (encode.c): of the part before the members, of one
@@ -107,7 +106,6 @@ static inline uint32_t kvi_ring_place(const kvi_ring *ring, uint32_t partition)
     return place;
 }
 
-/** Returns the maximum number of members in a ring of 2^bits partitions. */
 static inline uint32_t kvi_ring_capacity(unsigned bits)
 {
     uint32_t capacity = (UINT32_C(1) << bits) / KVI_RING_PARTITIONS_PER_MEMBER;

@@ -54,7 +54,6 @@ uint64_t kvi_ring_find_gainer(const kvi_ring *ring, kvi_ring_member_test *test, 
 
 /* --- taking partitions ------------------------------------------------------------------------ */
 
-/* Returns true if the plan only gives waiting members their weight. */
 static bool is_join(const kvi_ring *ring)
 {
     if (ring->target->member_count != ring->member_count)

@@ -8,7 +8,7 @@
  *    is new. It may therefore own fewer partitions than its share of the whole ring.
  * 3. The result is an ordinary document, which members of any version follow.
  *
- * Pure: any thread.
+ * These functions are pure, and run on any thread.
  */
 #ifndef KVI_RING_SPARE_H
 #define KVI_RING_SPARE_H
@@ -20,8 +20,7 @@
 uint64_t kvi_ring_find_gainer(const kvi_ring *ring, kvi_ring_member_test *test, const void *user);
 
 /** Returns the same document, but with a sparing join as its plan. *out is NULL if the plan does
- *  more than give waiting members their weight, or if one of them would get no partition.
- *  KV_ENOMEM. */
+ *  more than give joining members their weight, or if one would get no partition. KV_ENOMEM. */
 int kvi_ring_spare(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
 
 #endif
