@@ -37,7 +37,6 @@ void kvi_addresses_announce(kvi_decisions *d)
     d->addresses_at = d->cluster->now_ns;
 }
 
-/* Lists the members that have moved. Returns their number. `out` has space for all members. */
 static uint32_t list_moved(const kvi_decisions *d, kvi_ring_address *out)
 {
     uint32_t count, moved = 0;
@@ -92,8 +91,8 @@ static void tick(void *module)
     if (!d->cluster->ring || kvi_local_is_out(d->local) || !d->local->has_network || !any_moved(d))
         return;
     /* A node that has moved pings the members first, because they refuse its other messages from
-     * the new address. Nodes that have not moved do not ping: that would use up the messages that
-     * they need to answer probes. */
+     * the new address. Other nodes do not ping, to save their limited messages for answering
+     * probes. */
     self = kvi_ring_member_of(d->cluster->ring, d->cluster->self);
     if (!d->address_announced && self && has_moved(d, self))
         kvi_gossip_ping_all(d->local->gossip, d->cluster->now_ns, d->local->gossip_port);

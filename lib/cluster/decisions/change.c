@@ -41,7 +41,6 @@ static kvi_ring_member newcomer_of(const kvi_ring *ring, const kvi_change *c)
     return member;
 }
 
-/** Admits the node of the first change, and the other new nodes that wait. */
 static int decide_admit(const kvi_decisions *d, kvi_ring **out)
 {
     kvi_ring_member *members = kvi_mem_alloc(d->mem, d->change_count * sizeof *members);

@@ -8,8 +8,8 @@
  *
  * Other changes have no requester. The driver queues them when they are due; the voters take turns
  * at that role (voters.c). They advance a plan (advance.c), abandon a plan whose new owners have
- * failed (abandon.c), record a new address (addresses.c), take back a missed member (missed.c), or
- * remove a client (client_members.c).
+ * failed (abandon.c), record a new address (addresses.c), readmit a replaced member that has
+ * returned (missed.c), or remove a client (client_members.c).
  *
  * This folder never writes or adopts a document. Functions are named after their files. They run on
  * the node's owner thread.
@@ -35,8 +35,8 @@ typedef struct kvi_decisions kvi_decisions;
  *  answer to a local request. Neither calls back into this folder. */
 typedef struct kvi_decisions_outlet {
     void *user;
-    /** Starts to adopt a document that was decided; kvi_propose_adopted() gets the result.
-     *  KV_ENOMEM, KV_EBUSY: not possible now. KV_EUNAVAILABLE: the document removes this node. */
+    /** Starts to adopt a decided document; kvi_propose_adopted() gets the result. KV_ENOMEM,
+     *  KV_EBUSY: not possible now. KV_EUNAVAILABLE: the document removes this node. */
     int (*decided)(void *user, kvi_slice document);
     /** Takes the answer to a change that this node has both requested and decided. */
     void (*answered)(void *user, const kvi_wire_change_answer *answer);
@@ -62,7 +62,7 @@ typedef struct kvi_proposal {
     uint32_t voter_count;
     kvi_paxos_proposer paxos;
     bool sent; /* some voters may have accepted `wanted` */
-    /** The register has decided on a document, perhaps not `wanted`, which is being written. */
+    /** Paxos has decided on a document, perhaps not `wanted`, and this node is writing it. */
     bool decided;
     bool foreign; /* this node has switched to another cluster since it proposed */
     unsigned tries;
@@ -123,7 +123,7 @@ struct kvi_decisions {
     /* Collecting reports, and advancing plans. */
     uint64_t advance_at;       /* next check of the members' progress; UINT64_MAX: none is needed */
     uint64_t poll_until;       /* until this time the node asks all members for their progress */
-    uint64_t collect_until;    /* until this time the node polls members without its document */
+    uint64_t collect_until;    /* until when to poll the members that lack this node's document */
     uint64_t check_reports_at; /* when to check the reports that have arrived; UINT64_MAX: never */
     uint64_t moving_epoch;     /* epoch for which this node has told the members to move data */
     /** The id of the plan in progress (0: none), and the epoch of the first document with that plan
@@ -138,7 +138,7 @@ struct kvi_decisions {
     } disk;
 
     /* Abandoning plans. */
-    uint64_t hostage_ns, silent_ns; /* the KVI_ABANDON_ timeouts; tests shorten them */
+    uint64_t hostage_ns, silent_ns; /* KVI_ABANDON_HOSTAGE_NS and _SILENT_NS; tests shorten them */
     uint64_t watched_at;            /* when the members were last checked */
     uint64_t watch_since;           /* since when this voter has run and reached a majority */
     /** The member whose failure made this voter propose to abandon the plan. */
@@ -148,7 +148,7 @@ struct kvi_decisions {
     /* When each regular check of the members is next due; UINT64_MAX: there is nothing to check. */
     uint64_t client_members_at; /* next check of the members without data */
     uint64_t addresses_at;      /* next check for members with new addresses */
-    uint64_t missed_at;         /* next check of the missed members */
+    uint64_t missed_at;         /* next check whether replaced members have returned */
     uint64_t voters_at;         /* next check of how the voters are spread over the zones */
     /** The earliest time for the next ping to an unknown node that has a newer document. The ping
      *  makes that node send the document (missed.c). */
@@ -164,7 +164,6 @@ void kvi_decisions_deinit(kvi_decisions *d);
  *  KV_EBUSY, KV_ENOMEM, KV_EINVAL. */
 int kvi_decisions_request(kvi_decisions *d, const kvi_wire_change *change, unsigned tries)
     KVI_NODISCARD;
-/** Takes note that another ring document is in force. */
 void kvi_decisions_adopted(kvi_decisions *d);
 /** Forgets the votes and the proposal of this node, because it switches to another cluster. */
 void kvi_decisions_forget_cluster(kvi_decisions *d);
@@ -179,7 +178,6 @@ int kvi_voters_check_majority(const kvi_decisions *d) KVI_NODISCARD;
 /** Returns the voter to send a request to; may be this node. tries: how often the request was sent
  *  before. All nodes start with the same voter, so that voters seldom compete. */
 uint64_t kvi_voters_pick(const kvi_decisions *d, unsigned tries);
-/** Proposes a document whose voters are spread evenly over the zones. */
 extern const kvi_timer kvi_voters_timer;
 
 /* --- deciding on changes, as a voter ---------------------------------------------------------- */
@@ -214,7 +212,6 @@ void kvi_propose_receive_vote(kvi_decisions *d, uint64_t from, const kvi_wire_vo
 bool kvi_propose_is_decided(const kvi_decisions *d);
 /** Takes note that the adoption of a document, from any source, has ended with err. */
 void kvi_propose_adopted(kvi_decisions *d, int err, kvi_slice document);
-/** Repeats the proposal, or ends it at its timeout. */
 extern const kvi_timer kvi_propose_timer;
 
 /** Reads the record of this node's last vote. KV_ECORRUPT, KV_EIO. */
@@ -226,9 +223,9 @@ void kvi_vote_resume(kvi_decisions *d);
 
 /* --- the progress of the members -------------------------------------------------------------- */
 
-/** Returns the number of members that the next document of a plan has to wait for; if it is not 0,
- *  *out is one of them. Lost and missed members do not count. Nor do members that `steps`, the
- *  steps of a new plan, would make lost or missed. */
+/** Returns the number of members that the next document of a plan has to wait for; *out is one of
+ *  them, if any. Members that are given up (lost or missed) do not count, nor do those that
+ *  `steps`, the steps of a new plan, would give up. */
 uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *steps,
                                    uint32_t count, kvi_blocker *out);
 /** Writes a text for a person: which member holds up the plan, why, and what can be done. Returns
@@ -254,7 +251,6 @@ void kvi_advance_receive_unreached(kvi_decisions *d, uint64_t from,
                                    const kvi_wire_unreached *unreached);
 void kvi_advance_receive_condition(kvi_decisions *d, uint64_t from,
                                    const kvi_wire_condition *condition);
-/** Takes note that a new ring document is in force, which may be the first. */
 void kvi_advance_adopted(kvi_decisions *d);
 /** Asks the members for their progress, and checks whether the plan can advance. */
 extern const kvi_timer kvi_advance_timer;
@@ -278,19 +274,16 @@ void kvi_addresses_announce(kvi_decisions *d);
  *  members' new addresses. */
 extern const kvi_timer kvi_addresses_timer;
 
-/** Handles a FORMER message: a member that waits for its weight reports the node id that its
- *  directory had before. */
+/** Handles a FORMER message, in which a joining member reports its directory's former node id. */
 void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_former *former);
 /** Handles an envelope of an unknown node. Returns true if the sender has a newer document of this
  *  cluster. A member then pings `address`, so that the sender passes on the document. A client
  *  needs no ping, because its SESSION message has the same effect. */
 bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, const char *address);
-/** Checks whether missed members have returned. */
 extern const kvi_timer kvi_missed_timer;
 
 /** Returns true if the member has no data, and is not going to get any. */
 bool kvi_client_members_is_client(const kvi_ring *ring, const kvi_ring_member *member);
-/** Proposes to remove the members that are clients and are gone. */
 extern const kvi_timer kvi_client_members_timer;
 
 #endif

@@ -11,10 +11,10 @@
  *
  * 1. Each level has a challenge of its own. A proof that a node got earlier does not admit it when
  *    the ring needs a higher level.
- * 2. A full ring already demands KVI_JOIN_SPLIT, so that it is never split for a node that could
- *    not read the result.
+ * 2. A ring with too few partitions for another member demands KVI_JOIN_SPLIT before it is split,
+ *    so that it is never split for a node that could not read the result.
  *
- * Pure functions, for decisions/ and membership/.
+ * The functions are pure. decisions/ and membership/ use them.
  */
 #ifndef KVI_DECISIONS_JOIN_PROOF_H
 #define KVI_DECISIONS_JOIN_PROOF_H

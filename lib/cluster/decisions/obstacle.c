@@ -7,9 +7,9 @@
  * 1. A silent member comes first, unless it is lost or missed. No plan ends without it.
  * 2. Then come the members whose disks have failed, then those that report another error, then
  *    those without the document, then those that are still moving data.
- * 3. A missed member holds up the keys of strong keyspaces if their other replicas are no majority,
- *    or if one of these was restored from a backup and needs the votes of all (repair/restored.h).
- *    A missed member holds up other keys if their other replicas are lost.
+ * 3. A missed member, which was replaced while absent, holds up strong keys whose other replicas
+ *    are no majority, or include one that was restored from a backup and needs the votes of all
+ *    (repair/restored.h). A missed member holds up other keys if their other replicas are lost.
  * 4. An error is blamed on its source, which may be a donor of the member that reports it.
  */
 #include <inttypes.h>
@@ -92,7 +92,7 @@ static suspects find_suspects(const kvi_decisions *d, const kvi_blocker *blocker
     return s;
 }
 
-/** Returns true if some keys of a strong keyspace may have no quorum without the missed members. */
+/** Returns true if some strong keys may have no quorum without the absent (missed) members. */
 static bool needs_missed(const kvi_ring *ring, const suspects *s)
 {
     uint32_t count, gone = s->missing;

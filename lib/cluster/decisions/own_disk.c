@@ -5,9 +5,9 @@
  * 1. The disk has failed if the store accepts no writes any more (KV_EIO), or if one sync has been
  *    running for KVI_OWN_DISK_HUNG_NS (KV_EUNCERTAIN).
  * 2. The voters may abandon the plan of a newcomer that reports an error of its store (abandon.c).
- *    That newcomer cannot store the abort, and would act on an outdated document. So before its
- *    first such report it stops trusting its document (replica/cut_off.h), until the error is over
- *    and no newer document waits to be written.
+ *    That newcomer could not store the document with the abort, and would act on the old one. So it
+ *    stops trusting its document (replica/cut_off.h) before it first reports the error. It resumes
+ *    when the error is over and no newer document waits to be written.
  */
 #include "cluster/decisions/impl.h"
 

@@ -39,7 +39,6 @@ void kvi_progress_report_of(const kvi_decisions *d, uint64_t node, kvi_report *o
         *out = kvi_reports_of(d, peer)->last;
 }
 
-/** Returns true if the steps declare the member lost, or make it missed. */
 static bool is_given_up(const kvi_ring_step *steps, uint32_t count, uint64_t node)
 {
     for (uint32_t i = 0; i < count; i++)
@@ -50,9 +49,9 @@ static bool is_given_up(const kvi_ring_step *steps, uint32_t count, uint64_t nod
 }
 
 /** Returns true if the plan gives partitions to a member that is silent or whose disk has failed,
- *  or to a newcomer that cannot store data. Such a member blocks the plan even if it has reported
- *  that it is ready: the next stage would make keys depend on it, and after the last stage a
- *  leaving node takes its copies away. */
+ *  or to a newcomer that cannot store data. Such a member blocks the plan even after reporting that
+ *  it is ready, because the next stages would make keys depend on it and remove their old
+ *  copies. */
 static bool is_unfit_owner(const kvi_decisions *d, const kvi_ring_member *member,
                            const kvi_report *report)
 {

@@ -65,7 +65,6 @@ static void try_later(kvi_decisions *d)
         answered_ns(d) + kvi_backoff_jittered_ns(BACKOFF, d->proposal.tries, &d->cluster->rng);
 }
 
-/** Returns the statistics of this voter's attempts in this epoch. A new epoch resets them. */
 static kvi_contest *contest_of(kvi_decisions *d, uint64_t epoch)
 {
     if (d->proposal.contest.epoch != epoch)
@@ -73,7 +72,6 @@ static kvi_contest *contest_of(kvi_decisions *d, uint64_t epoch)
     return &d->proposal.contest;
 }
 
-/** Lets each round allow at least this time for the disks, up to KVI_PROPOSE_DISKS_MAX_NS. */
 static void allow_for_disks(kvi_contest *c, uint64_t ns)
 {
     c->disks_ns = kvi_max_u64(c->disks_ns, kvi_min_u64(ns, KVI_PROPOSE_DISKS_MAX_NS));
@@ -119,8 +117,6 @@ static bool yields(kvi_decisions *d)
     return now_ns < c->resume_ns;
 }
 
-/* --- a decision --------------------------------------------------------------------------- */
-
 static int decided(kvi_decisions *d, kvi_slice document)
 {
     int err = d->outlet.decided(d->outlet.user, document);
@@ -160,8 +156,6 @@ void kvi_propose_adopted(kvi_decisions *d, int err, kvi_slice document)
     else
         end(d, epoch > p->epoch && p->sent ? KV_EUNCERTAIN : KV_ECONFLICT);
 }
-
-/* --- rounds of the proposer --------------------------------------------------------------- */
 
 static void own_vote(kvi_decisions *d, uint64_t epoch, const kvi_paxos_answer *answer);
 
@@ -252,7 +246,6 @@ static void begin_attempt(kvi_decisions *d)
         advance(d, kvi_paxos_begin(&p->paxos, false));
 }
 
-/** Handles the answer of a voter, which may be this node, about the document of this epoch. */
 static void receive(kvi_decisions *d, uint64_t voter, uint64_t epoch,
                     const kvi_paxos_answer *answer)
 {

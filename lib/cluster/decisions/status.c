@@ -50,7 +50,6 @@ static bool is_older(const kvi_decisions *d, uint64_t node)
             !kvi_features_has(d->local, node, KVI_FEATURE_CONDITION));
 }
 
-/** Returns true if each member with weight has a replica of every key. */
 static bool all_own_all(const kvi_ring *ring)
 {
     uint32_t count, owners = 0;

@@ -40,8 +40,6 @@ static void vote_free(vote *v)
     kvi_mem_free(v->d->mem, v);
 }
 
-/* --- the record of the last vote ---------------------------------------------------------- */
-
 static kvi_slice state_bytes(const kvi_buf *record)
 {
     KVI_ASSERT(record->len > EPOCH_LEN);
@@ -89,8 +87,6 @@ static int set_voted(vote *v, const kvi_paxos_state *state)
         err = kvi_paxos_encode(state, &v->write.bytes);
     return err ? err : kvi_buf_set(&v->d->voted, v->write.bytes.data, v->write.bytes.len);
 }
-
-/* --- answering ---------------------------------------------------------------------------- */
 
 static void answer(vote *v)
 {
@@ -167,8 +163,6 @@ static void cast_vote(vote *v)
     }
 }
 
-/* --- receiving requests ------------------------------------------------------------------- */
-
 int kvi_vote_check_document(const kvi_decisions *d, uint64_t epoch, kvi_slice document)
 {
     kvi_ring *ring;
@@ -184,10 +178,10 @@ int kvi_vote_check_document(const kvi_decisions *d, uint64_t epoch, kvi_slice do
     return is ? KV_OK : KV_ECORRUPT;
 }
 
-/** Returns true if the request is for the epoch after the next, and may wait until this node has
- *  the document in between. If that document has not arrived, it may never come. Then only one
- *  request of each voter may wait, which leaves most of KVI_VOTES_MAX free. In an unused cluster
- *  none may wait, because a waiting vote keeps this node from switching to another cluster
+/** Returns true if the request is for the epoch after the next, and may be held until this node has
+ *  the document in between. If that document has not arrived, it may never come, so only one
+ *  request of each voter is held, which leaves most of KVI_VOTES_MAX free. A cluster that was never
+ *  used holds none, because a held vote keeps this node from switching to another cluster
  *  (membership/bootstrap.c). */
 static bool is_early(const kvi_decisions *d, uint64_t from, uint64_t epoch)
 {
