@@ -87,7 +87,6 @@ bool kvi_force_new_record_lost(kvi_membership *m, uint64_t node,
     return true;
 }
 
-/* Reads the record. Ignores it if it is of another epoch. */
 static int read_lost(kvi_membership *m, kvi_lsm *lsm, const kvi_ring *ring)
 {
     kvi_buf *bytes = &m->lost.write.bytes;

@@ -3,7 +3,8 @@
  * reach no node with a newer document, decide the same epochs a second time. That is a fork, or
  * split brain: its sides give one epoch and one keyspace id different meanings.
  *
- * 1. The node stores its trail (peers/trail.h) in the batch of each document.
+ * 1. With each document the node stores its trail: the epochs and checksums of its last documents
+ *    (peers/trail.h).
  * 2. The node accepts nothing from a node of another history: no document, notice of removal,
  *    gossip or data. Neither side wins, because each may have acknowledged writes. A copy that
  *    joins is judged by the document that it came with.
@@ -20,8 +21,6 @@
 #include "cluster/ring/ring_format.h"
 
 #define HEAD_LEN 1u /* bytes of the record's version, before the trail */
-
-/* --- the trail -------------------------------------------------------------------------------- */
 
 static kvi_slice trail_of(const kvi_buf *record)
 {
@@ -46,9 +45,9 @@ static void append(kvi_buf *record, kvi_trail_entry entry)
     record->len += KVI_WIRE_TRAIL_ENTRY_LEN;
 }
 
-/** Encodes the trail that ends in `document` as m->history.next. `own` is this node's trail, and
- *  `other` a received one. The entries of `own` are kept only if the document descends from them.
- *  `other` decides that if it can; otherwise is_child does. */
+/** Sets m->history.next to the history of ring documents that ends in `document`. This node's
+ *  entries, `own`, are kept only if the document descends from them. The received entries, `other`,
+ *  settle that question; if they are inconclusive, is_child does. */
 static int encode(kvi_membership *m, kvi_trail_entry document, kvi_slice own, bool is_child,
                   kvi_slice other)
 {
@@ -117,8 +116,6 @@ int kvi_history_open(kvi_membership *m, kvi_lsm *lsm, const kvi_ring *ring)
         kvi_history_adopted(m);
     return err;
 }
-
-/* --- other nodes ------------------------------------------------------------------------------ */
 
 static void report_fork(kvi_membership *m, const kvi_wire_header *h, const char *address)
 {

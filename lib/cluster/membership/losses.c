@@ -8,8 +8,8 @@
  * 2. The record only informs operators. So no step waits for it, and a corrupt one is ignored. If
  *    its write fails, the node tries again with the next document.
  * 3. A keyspace's n may change later, so n does not identify the affected keyspaces. A loss
- *    therefore has a mask with a bit for each of them. Several keyspaces may map to one of the 64
- *    bits; the false positives are listed as *exceptions*.
+ *    therefore has a 64-bit mask of these keyspaces. Unaffected keyspaces that share a set bit are
+ *    listed as *exceptions*.
  */
 #include "cluster/membership/impl.h"
 #include "engine/sstable/table.h"
@@ -20,8 +20,6 @@
 
 _Static_assert(KVI_WIRE_LOSSES_SPARED / KVI_WIRE_LOSS_NUMBERS == KVI_RING_N_MAX, "one for each n");
 _Static_assert(KVI_WIRE_LOSS_WHOLE >> KVI_RING_BITS_MAX > 0, "one partition has a share");
-
-/* --- the record ------------------------------------------------------------------------------- */
 
 static void write_losses(kvi_membership *m)
 {
@@ -74,8 +72,6 @@ int kvi_losses_open(kvi_membership *m, kvi_lsm *lsm)
     return kvi_buf_set(&m->local->loss_exceptions, bytes->data + LOSSES_LEN,
                        (bytes->len - LOSSES_LEN) / KVI_LOSS_EXCEPTION_LEN * KVI_LOSS_EXCEPTION_LEN);
 }
-
-/* --- finding a loss --------------------------------------------------------------------------- */
 
 /** Returns true if a primary of the token in `document` is a member of `now`, and is not lost. */
 static bool has_replica(const kvi_ring *document, const kvi_ring *now, uint64_t token,

@@ -39,7 +39,7 @@
  * 13. A node that starts acts only on the newest document that it has heard of (startup.c). It
  *     follows only documents that descend from its own (history.c).
  *
- * Used by lib/cluster/node. All functions run on the node's owner thread.
+ * lib/cluster/node calls these functions. They run on the node's owner thread.
  */
 #ifndef KVI_MEMBERSHIP_MEMBERSHIP_H
 #define KVI_MEMBERSHIP_MEMBERSHIP_H
@@ -147,8 +147,8 @@ struct kvi_membership {
     bool members_changed; /* the counts of members and of live members must be recomputed */
 
     struct {
-        kvi_buf record, next; /* the trails of `ring` and of local->next, as they are stored */
-        kvi_slice received;   /* the trail that came with the envelope now being handled */
+        kvi_buf record, next; /* the stored document histories (trails) of `ring` and local->next */
+        kvi_slice received;   /* the document history in the envelope now being handled */
         bool deciding;        /* this voter is adopting the document that it has decided on */
         /** Rate limits: the earliest times to log a fork again, and to answer again an unknown node
          *  whose history of ring documents differs. */
@@ -215,7 +215,6 @@ typedef struct kvi_membership_config {
     uint8_t ring_bits;      /* log2 of the number of partitions of a new cluster; 0: 10 */
 } kvi_membership_config;
 
-/** Returns the callbacks through which decisions/ passes decided documents and answers to m. */
 kvi_decisions_outlet kvi_membership_outlet(kvi_membership *m);
 /** Initializes m, before any other call. Borrows the initialized `client` and `decisions`. */
 void kvi_membership_init(kvi_membership *m, kvi_client *client, kvi_decisions *decisions);
@@ -240,7 +239,6 @@ void kvi_adopt_encoded(kvi_membership *m, kvi_slice document);
 void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_delta *delta);
 /** Adopts the next ring document, if a received delta has the current one as its base. */
 void kvi_adopt_delta(kvi_membership *m);
-/** Handles a voter's answer to a change that this node has requested. */
 void kvi_requests_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer);
 void kvi_plans_end_fulfilled(kvi_membership *m);
 /** Takes note of the epoch in an envelope of a member. If the member is ahead, asks for its
@@ -280,9 +278,8 @@ void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
 
 /* --- startup, history, leaving and plans ------------------------------------------------------ */
 
-/** Handles an envelope whose trail does not prove that its sender has the same history of ring
- *  documents as this node. Returns true if the envelope must be dropped. address: the sender's; "":
- *  unknown. */
+/** Handles an envelope that does not prove that its sender has this node's history of ring
+ *  documents. Returns true if the envelope must be dropped. address: the sender's; "": unknown. */
 bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char *address,
                          enum kvi_trail_verdict verdict);
 /** Returns true while a starting member waits for a seed to report its epoch. send: also repeats
@@ -291,14 +288,12 @@ bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char
 bool kvi_startup_ask(kvi_membership *m, bool send, bool late);
 /** Takes note of the epoch of a member or seed, if this node is starting. */
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address);
-/** Stops waiting for the seed at this address. */
 void kvi_startup_skip_seed(kvi_membership *m, const char *address);
-/** Enters KVI_STATUS_MEETING, in which requests wait until the live members are known. */
+/** Makes requests wait until the live members are known (KVI_STATUS_MEETING). */
 void kvi_meeting_begin(kvi_membership *m);
 /** Ends the startup check. Depending on the epochs that were reported, the node goes on to find the
  *  live members, waits for a newer ring document, or stops as an outdated copy. */
 void kvi_startup_asked(kvi_membership *m);
-/** Returns true if this node is a member of a cluster that was never used. */
 bool kvi_bootstrap_is_unused(const kvi_membership *m);
 /** Returns true while this node, which was removed as a member without data, asks to be admitted
  *  again. */

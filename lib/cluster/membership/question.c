@@ -1,7 +1,7 @@
 /*
  * Asks and answers the question whether a store is in a cluster. A founder, which is a node that is
- * about to create a cluster, asks each of its seeds (bootstrap.c). So does a member that starts
- * (startup.c), and a client that no member answers (clients/client_session.h, 12).
+ * about to create a cluster, asks each of its seeds (bootstrap.c). So do a starting member
+ * (startup.c) and a client that no member answers (clients/client_session.h).
  *
  * The question is an IDENTIFY without a UUID, and its token names the seed. The header of the
  * answer has the UUID of the seed's cluster. An answer without a UUID is a denial: the seed is in
@@ -59,8 +59,8 @@ static void reply_to_asker(kvi_membership *m, const kvi_wire_header *asker, cons
 
     if (ring) {
         memcpy(h.uuid, kvi_ring_uuid(ring), sizeof h.uuid);
-        /* Only an IDENTIFY gets an epoch. The advice to a client has none, so that a client that
-         * has found its cluster meanwhile drops it without a warning. */
+        /* Only the answer to an IDENTIFY has an epoch. Advice to a waiting client has none, so that
+         * the client drops it without a warning if it has found its cluster meanwhile. */
         if (msg->kind == KVI_WIRE_IDENTIFY)
             h.epoch = serves ? kvi_ring_epoch(ring) : 1;
     } else if (m->local->next || m->bootstrap.found) {

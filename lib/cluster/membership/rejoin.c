@@ -63,7 +63,6 @@ bool kvi_rejoin_begin(kvi_membership *m)
     return true;
 }
 
-/** Asks for admission, each time at the next member that has weight. */
 static void ask(kvi_membership *m)
 {
     kvi_rejoin *r = &m->rejoin;

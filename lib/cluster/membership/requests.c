@@ -8,8 +8,6 @@
 #include "cluster/membership/impl.h"
 #include "system/base/error.h"
 
-/* --- serving ------------------------------------------------------------------------------ */
-
 static void serve_send(kvi_membership *m)
 {
     kvi_wire_change change = {.id = m->serve.id, .what = KVI_WIRE_CHANGE_SERVE};
@@ -50,8 +48,6 @@ static void tick(void *module)
 }
 
 const kvi_timer kvi_requests_timer = {.due_ns = due_ns, .run = tick};
-
-/* --- the end of requests ---------------------------------------------------------------------- */
 
 void kvi_requests_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer)
 {

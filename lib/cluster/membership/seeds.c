@@ -152,7 +152,7 @@ void kvi_seeds_cluster_exists(kvi_membership *m)
         return;
     m->bootstrap.at = 0;
     m->seeds.awaited = false;
-    /* Stop sending KVI_JOIN_BOOTSTRAP, so that no unused cluster yields to this node. */
+    /* Stop announcing that this node may create a cluster, or others would try to join it. */
     m->local->join.proof = 0;
     kvi_local_log(m->local, KV_LOG_WARN, "joins-instead-of-creating",
                   kvi_log_id("node", m->cluster->self));

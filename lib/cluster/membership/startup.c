@@ -1,6 +1,6 @@
 /*
  * A starting member first checks that its ring document is the newest, because its directory may be
- * an old copy. By an old document it could wrongly act as the only voter or replica.
+ * an old copy. With an old document it could wrongly act as the only voter or replica.
  *
  * 1. While the node waits for its watermarks (identity/watermarks.h, 3), it also asks its seeds for
  *    their epochs (question.c). A backup on probation asks its members in that way, too.
@@ -54,9 +54,9 @@ void kvi_startup_skip_seed(kvi_membership *m, const char *address)
             m->startup.seeds &= ~(UINT64_C(1) << i);
 }
 
-/** Sets the deadline for the seeds, and stops waiting for seeds that are members, whose timeout has
- *  already passed. If the transport reports no failures, a dead seed would always cost the full
- *  wait. Then only a restored backup waits, and only for SEEDS_NS. */
+/** Sets the deadline for the seeds. Seeds that are members have timed out already, and are dropped.
+ *  If the transport reports no failures, a dead seed would always cost the full wait, so only a
+ *  restored backup waits then, for SEEDS_NS. */
 static void keep_only_pending_seeds(kvi_membership *m)
 {
     const kvi_peers *peers = m->local->peers;
