@@ -11,7 +11,7 @@
  *    open there with KV_NEW_CLUSTER keeps the UUID, because another change would separate the node
  *    from the other backups.
  *
- * Called while a store is opened. May wait for the disk.
+ * These functions run while a store is opened, and may wait for the disk.
  */
 #ifndef KVI_IDENTITY_BACKUP_H
 #define KVI_IDENTITY_BACKUP_H

@@ -106,8 +106,6 @@ static uint32_t mark_listed(kvi_copied_audit *s, uint64_t node, uint8_t flag)
     return count;
 }
 
-/* --- asking ----------------------------------------------------------------------------------- */
-
 static bool has_data(const kvi_ring *ring, uint64_t node)
 {
     const kvi_ring_member *member = kvi_ring_member_of(ring, node);
@@ -186,8 +184,6 @@ bool kvi_copied_audit_ask(kvi_copied_audit *s)
     return true;
 }
 
-/* --- answers ---------------------------------------------------------------------------------- */
-
 /* Marks the partitions of `range` as stale if a member's generation is higher than this store's. A
  * range that the audit's document lacks comes from a later split, and is skipped: no collection can
  * have completed in it without the new node. */
@@ -195,8 +191,8 @@ static void compare_generation(kvi_copied_audit *s, uint32_t range, uint64_t gen
                                uint64_t epoch)
 {
     const kvi_ring *ring = s->ring;
-    /* A removed original may have raised its generation without telling anybody, so comparing is
-     * not enough. Any generation raised after the copy's epoch counts as a missed collection. */
+    /* A removed original may have raised its generation without telling anybody, so equal numbers
+     * may hide a collection. Treat each generation raised after the copy's epoch as one. */
     bool unseen = s->port.removed && epoch > kvi_ring_epoch(s->copied);
     uint64_t first, last;
 

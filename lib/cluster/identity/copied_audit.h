@@ -7,7 +7,7 @@
  *    no collection can complete, because each one needs a report from the new node, which has sent
  *    none (tombstones/holders.h).
  * 2. If the preference lists are bounded (ring/preference.h), only the nodes of a partition's list
- *    are sure to have its generation. So one of them must answer for each partition.
+ *    are sure to have its generation. So one of these nodes must answer for each partition.
  * 3. If the lists were not bounded when the copy was made, the generations of that time are known
  *    to all members of that time, but not to members that joined later. So a senior member must
  *    answer: one that has had data since before the copy was made.
@@ -16,7 +16,8 @@
  *    raised a generation without telling anybody, and the others may later have collected
  *    tombstones in a generation that is no higher. So a partition is then also stale if a member
  *    raised its generation in a later epoch than the copy's. Restarted members know only an upper
- *    bound of that epoch, and older versions do not send it; the copy then deletes too much.
+ *    bound of that epoch, and older versions send no epoch. The copy then deletes more than
+ *    necessary.
  *
  * All functions run on the node's owner thread.
  */

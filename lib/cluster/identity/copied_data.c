@@ -26,8 +26,6 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* --- asking for the generations --------------------------------------------------------------- */
-
 static void ask_member(void *user, const kvi_ring_member *member)
 {
     const kvi_wire_message msg = {.kind = KVI_WIRE_GENERATIONS};
@@ -130,8 +128,6 @@ void kvi_copied_data_receive(kvi_identity *me, uint64_t from, const kvi_wire_gen
         kvi_copied_audit_take(me->copy.audit, from, g->list))
         me->local->join.at = me->cluster->now_ns; /* JOIN again to get the ring document */
 }
-
-/* --- deleting --------------------------------------------------------------------------------- */
 
 /* The kinds of keyspaces, as bits. */
 enum { ONE_REPLICA = 1, MORE_REPLICAS = 2 };
@@ -305,9 +301,9 @@ static bool is_removed(const kvi_identity *me)
     return !former || (former->lost && former->weight == 0);
 }
 
-/** Returns true if the original has given the data of a partition to another owner. The current
- *  ring cannot tell for an original that was replaced or removed. But if the original left by a
- *  plan, the copy's own document shows that plan as turned. */
+/** Returns true if the original has handed the data of a partition over to another owner. The
+ *  current ring does not show that for an original that was replaced or removed. The copy's own
+ *  document does, if its plan removes the original and has cut reads over to the new owners. */
 static bool was_passed_on(const kvi_identity *me, uint32_t partition)
 {
     const kvi_ring *ring = kvi_copied_audit_ring(me->copy.audit);
@@ -332,7 +328,6 @@ static bool has_same_other_owner(const kvi_identity *me, uint32_t partition)
            owner == kvi_ring_owner(then, kvi_ring_partition(then, token));
 }
 
-/** Marks the partitions that must be deleted. Returns their number. */
 static uint32_t mark_stale(deletion *s, bool original_runs)
 {
     uint32_t count = 0;

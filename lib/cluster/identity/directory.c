@@ -67,7 +67,6 @@ int kvi_directory_read_ring(kvi_lsm *lsm, const kvi_mem *mem, kvi_ring **out)
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 
-/* The directory that is being opened. */
 typedef struct directory {
     uint64_t copy, birth_mark; /* its current kvi_lsm_copy() and kvi_lsm_birth_mark() */
     bool gone;                 /* its node was removed from the cluster */
@@ -79,8 +78,6 @@ static bool marks_differ(const kvi_directory *o, const directory *here)
            o->birth_mark != here->birth_mark;
 }
 
-/* Returns true if the directory is a copy: its copy number is not the recorded one, or both its
- * birth mark and its address have changed. */
 static bool is_copy(const kvi_ring *ring, const kvi_directory *o, const kvi_directory_options *ask,
                     uint64_t node_id, const directory *here)
 {
@@ -97,8 +94,8 @@ static bool was_called_a_copy(const kvi_directory *o, const directory *here)
     return here->copy == ~o->copy;
 }
 
-/* Returns true if another node has ever reported this directory as a duplicate or as removed, or it
- * has had another node id. The cluster may then have more members than the ring document shows. */
+/* Returns true if the cluster may have more members than the ring document shows: another node has
+ * called this directory a duplicate or removed, or the directory has had another node id. */
 static bool was_contradicted(const kvi_directory *o, const directory *here)
 {
     return was_called_a_copy(o, here) || here->gone || o->former != 0;

@@ -23,7 +23,8 @@
  * 5. A store that is opened without a network, such as a backup that is inspected, keeps its
  *    identity.
  *
- * Called while a store is opened, after kvi_identity_next(). May wait for the disk.
+ * These functions run while a store is opened, after kvi_identity_next(), and may wait for the
+ * disk.
  */
 #ifndef KVI_IDENTITY_DIRECTORY_H
 #define KVI_IDENTITY_DIRECTORY_H

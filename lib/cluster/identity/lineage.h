@@ -1,22 +1,22 @@
 /*
- * The lineage of a directory: the last sessions that have written to it, and how much of each it
- * holds. A node compares its lineage with the watermarks that other members remember of it
- * (identity/watermarks.h).
+ * The lineage of a directory: a list of the last sessions that have written there. Each entry has
+ * the session's end: the last of its sequence numbers that the directory contains. A node compares
+ * its lineage with the watermarks that other members remember of it (identity/watermarks.h).
  *
  * A watermark names a session, and a sequence number of the engine up to which that session has
  * synced its writes.
  *
  * 1. A session enters the lineage before it sends its first watermark. Sessions that send none
- *    never enter. So opening a backup to inspect it, or while no member is reachable, does not push
- *    out the old sessions that reveal its age.
- * 2. Before a session writes anything else, it records the last sequence number of the previous
- *    session. A watermark above that end proves that the directory lacks synced writes. A watermark
- *    of an unlisted session proves the same, unless it is at most `dropped`: that session may have
- *    been dropped from the list.
+ *    never enter. So sessions that reach no member, such as inspections of a backup, do not push
+ *    out the old entries that reveal the directory's age.
+ * 2. Before a session writes anything else, it records the end of the previous session. A watermark
+ *    above its session's end proves that the directory lacks synced writes. A full list drops its
+ *    oldest session, and keeps that session's end as `dropped`. The watermark of an unlisted
+ *    session is compared with `dropped`.
  * 3. KV_RESTORED begins a new era, because the operator has accepted the loss. Watermarks of
  *    earlier eras prove nothing.
- * 4. A session without a log loses its last votes on registers if it does not close the store. It
- *    sets `unlogged` before it votes, and clears it with its last write. If the next session finds
+ * 4. A session without a write-ahead log loses its last Paxos votes in a crash. It sets the flag
+ *    `unlogged` before it votes, and clears the flag with its last write. If the next session finds
  *    the flag set, that session continues like one from a backup (repair/restored.h).
  *
  * The record: u8 version, u8 1 if a session without a log has not closed, u64 node id, u64 era, u64

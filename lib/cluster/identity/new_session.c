@@ -6,7 +6,7 @@
 #include "cluster/identity/backup.h"
 #include "cluster/identity/lineage.h"
 
-#define UPGRADED 4u /* records of 0.1.0a that opening a store does not write anyway */
+#define UPGRADED 4u /* number of other records that a store of 0.1.0a may have without copies */
 
 static const uint8_t version_only[1] = {KVI_RECORD_VERSION};
 
@@ -41,7 +41,6 @@ static int continue_lineage(kvi_new_session *s, const kvi_node_identity *id)
     return write_batch(s, &b);
 }
 
-/** Gives the copy of a cluster's only member a ring document with another UUID. */
 static int become_another_cluster(kvi_new_session *s, kvi_directory *directory)
 {
     kvi_record_batch b = {0};
@@ -61,7 +60,6 @@ static int become_another_cluster(kvi_new_session *s, kvi_directory *directory)
     return err;
 }
 
-/** Records that the store is opened from a backup, unless it is in no cluster. */
 static int note_backup(kvi_new_session *s, uint64_t node_id, const kvi_directory *directory)
 {
     const kvi_backup_options ask = {s->options.address, s->new_cluster, node_id, directory};

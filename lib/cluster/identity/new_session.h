@@ -1,7 +1,7 @@
 /*
  * Decides on the identity of a new session while a store is opened, and writes its records
- * (record.h). The caller makes them all durable with one sync, up to the identity record, which is
- * written last. It must sync before it opens the node, because the node never blocks.
+ * (record.h). The identity record is written last, so one sync up to it makes all durable. The
+ * caller must sync before opening the node, which cannot wait for the disk.
  */
 #ifndef KVI_IDENTITY_NEW_SESSION_H
 #define KVI_IDENTITY_NEW_SESSION_H

@@ -29,7 +29,6 @@ void kvi_probation_set_uuid(kvi_identity *me)
         memcpy(me->local->peers->header.uuid, kvi_ring_uuid(me->cluster->ring), KVI_WIRE_UUID_LEN);
 }
 
-/** Returns true if the ring document has another address for this node. */
 static bool is_elsewhere(const kvi_identity *me)
 {
     const kvi_ring_member *self = kvi_ring_member_of(me->cluster->ring, me->cluster->self);
@@ -47,9 +46,8 @@ int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm)
     err = kvi_backup_is_from(lsm, me->mem,
                              kvi_ring_member_of(me->cluster->ring, me->cluster->self)->address,
                              &me->probation.on);
-    /* On probation, do not stop because members remember a later session of this node, even after a
-     * restart without KV_RESTORED. A node that stopped would join as a new node at its next
-     * start. */
+    /* Members may remember a later session of this node. On probation that must not stop the node,
+     * even without KV_RESTORED, because its next start would then join as a new node. */
     if (!err && me->probation.on)
         kvi_gossip_insist(me->local->gossip, UINT64_MAX);
     return err;
@@ -62,8 +60,6 @@ static void end(kvi_identity *me, const char *why)
     kvi_local_log(me->local, KV_LOG_INFO, "backup-takes-over",
                   kvi_log_id("node", me->cluster->self), kvi_log_text("why", why));
 }
-
-/* --- the copies ------------------------------------------------------------------------------- */
 
 /** Returns the address of the copy of a member, which may be this node; NULL: no copy is known. */
 static const char *address_of_copy(const kvi_identity *me, uint64_t node)
@@ -148,8 +144,6 @@ static bool misses_copy(const kvi_identity *me)
     return false;
 }
 
-/* --- answers ---------------------------------------------------------------------------------- */
-
 static void found_original(kvi_identity *me, uint64_t node, const char *address)
 {
     if (!me->probation.original_runs)
@@ -195,8 +189,8 @@ static void take_list(kvi_identity *me, kvi_wire_items list)
     }
 }
 
-/** Returns true if a list has this node at its new address. Its sender then works with the
- *  copies. */
+/** Returns true if a member's contact list has this node at its new address, which shows that the
+ *  member works with the restored copies. */
 static bool lists_this_copy(const kvi_identity *me, kvi_wire_items list)
 {
     kvi_wire_items_iter it;
@@ -277,8 +271,6 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
     return !p->on;
 }
 
-/* --- other envelopes -------------------------------------------------------------------------- */
-
 /** Returns true if the sender is a client or a joining node, and this node's ring document, which
  *  the sender would get, may still have the addresses of the originals. */
 static bool is_too_early(const kvi_identity *me, const kvi_wire_header *h)
@@ -304,8 +296,6 @@ bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h)
     memcpy(h->uuid, kvi_ring_uuid(me->cluster->ring), sizeof uuid);
     return true;
 }
-
-/* --- time ------------------------------------------------------------------------------------- */
 
 /** Sends one round of inquiries: to this node's former address, to the next member's address in the
  *  ring document, and to every second seed. So each seed is asked within two rounds. */

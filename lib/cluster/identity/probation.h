@@ -4,8 +4,9 @@
  *
  * 1. A node is on probation if it continues from a backup (backup.h), and its ring document has
  *    another address for it. Its envelopes then have the probation UUID, which is derived from the
- *    cluster's UUID. So it talks only to the other copies on probation, which it finds through its
- *    seeds. All other nodes, of any version, refuse it as a node of another cluster.
+ *    cluster's UUID. So it talks only to the other restored backups (copies) on probation, which it
+ *    finds through its seeds. All other nodes, of any version, refuse it as a node of another
+ *    cluster.
  * 2. The node refuses clients and joining nodes, because its ring document would give them the
  *    addresses of the originals.
  * 3. Meanwhile the node sends inquiries (inquiry.h) to its seeds and to the addresses in the ring
@@ -15,13 +16,13 @@
  *    new addresses. That ends the probation, because no node then has an original's address.
  * 5. If members that are no copies answer, the probation ends once they have reported no copy's
  *    original as alive or suspected for KVI_INQUIRY_STEADY_NS. If no seed leads to these members,
- *    the node first waits for each seed that is not in the ring document: it may be a copy of one
- *    of them that starts later.
+ *    the node first waits for each seed that is not in the ring document, because a copy of such a
+ *    member may yet start there.
  * 6. If only copies answer, and they are a majority of the voters, the probation ends after
  *    KVI_PROBATION_SILENT_NS. While a seed with a new address is silent, it lasts until
  *    KVI_PROBATION_LONGEST_NS after the last copy was found, because that seed may be a copy with a
- *    newer ring document. A copy that has failed gets as long to return, because with a copy of
- *    every member the probation can end by rule 4, which is safer.
+ *    newer ring document. The node waits equally long for a failed copy to return, because ending
+ *    the probation with a copy of every member (4) is safer than a timeout.
  * 7. Copies that know each other's sessions go on working together when one of them has ended its
  *    probation. The other copy's probation ends when a member lists it at its new address. That
  *    member's ring document may arrive later, so the copy keeps refusing clients and joining nodes
@@ -57,11 +58,11 @@ typedef struct kvi_probation {
     uint64_t copy_seeds;  /* a bit for each seed that has led to a copy */
     uint64_t other_seeds; /* a bit for each seed that has led to a node that is no copy */
     uint64_t ask_at;      /* when the next round of inquiries is due */
-    /** When the wait for silent members began. An answer from a member that is no copy restarts it,
-     *  and so does a newly found copy while more are expected. */
+    /** When the wait for silent members began. The wait restarts when a member that is no copy
+     *  answers, or when a new copy is found while more are expected. */
     uint64_t answered_at;
     uint64_t together_at; /* the time of the last round in which all known copies were alive */
-    /** The time since which no member has reported a live original; 0: the last report had one. */
+    /** Since when no member has reported a live original; 0: the last report named one. */
     uint64_t gone_since;
     uint64_t known_since; /* when a member first reported this node at its new address; 0: never */
     /** The highest epoch of a member that knows this node's new address; 0: none. Until this node
@@ -73,7 +74,6 @@ typedef struct kvi_probation {
  *  nothing yet. KV_EIO, KV_ECORRUPT, KV_ENOMEM. */
 int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm) KVI_NODISCARD;
 
-/** Sets the UUID of this node's envelopes. */
 void kvi_probation_set_uuid(kvi_identity *me);
 
 /** Takes the answer to an inquiry with this tag. address: of the sender; "": unknown. Returns true
