@@ -33,7 +33,6 @@ static bool is_copying(const kvi_donor_floors *f)
            (f->restores || (kvi_ring_target(ring) && !kvi_ring_is_turned(ring)));
 }
 
-/* Returns the document whose owners are asked. */
 static const kvi_ring *donors_ring(const kvi_donor_floors *f)
 {
     return kvi_ring_for_reads(f->replica->cluster->ring);
@@ -45,8 +44,6 @@ static bool is_current(const kvi_donor_floors *f)
 
     return ring && f->epoch == kvi_ring_epoch(ring);
 }
-
-/* --- asking ----------------------------------------------------------------------------------- */
 
 /* Asks an old owner for its floor, unless it is in `asked` already. If there is no memory, the next
  * try asks it. */
@@ -75,9 +72,9 @@ static void ask(kvi_donor_floors *f, kvi_map *asked, const kvi_ring_space *space
     e->ops->send(e, node, &m);
 }
 
-/* Checks whether enough old owners of a partition have answered: either all that are not lost, or
- * enough trusted ones that the rest is no majority. If not, sets f->silent, and asks the rest
- * unless `asked` is NULL. */
+/* Checks whether enough old owners of a partition have answered: all that are not lost, or so many
+ * with valid votes that the rest is no majority. If not, sets f->silent, and asks the rest unless
+ * `asked` is NULL. */
 static void check_partition(kvi_donor_floors *f, const kvi_ring_space *space, uint32_t partition,
                             kvi_map *asked)
 {
@@ -134,7 +131,6 @@ static bool check_partitions(kvi_donor_floors *f, kvi_map *asked)
     return gains;
 }
 
-/* Raises the floor if no further answer is needed. */
 static void inherit_if_heard(kvi_donor_floors *f, kvi_map *asked)
 {
     kvi_cluster *c = f->replica->cluster;
@@ -180,8 +176,6 @@ bool kvi_donor_floors_are_awaited(const kvi_donor_floors *f, uint64_t *silent)
     return is_copying(f) && (!is_current(f) || f->state != KVI_DONOR_FLOORS_INHERITED);
 }
 
-/* --- time ------------------------------------------------------------------------------------- */
-
 static uint64_t due_ns(const void *module)
 {
     const kvi_donor_floors *f = module;
@@ -203,7 +197,7 @@ static void tick(void *module)
     } else if (kvi_ballot_floor_is_durable(c, f->floor)) {
         f->state = KVI_DONOR_FLOORS_INHERITED;
     } else {
-        /* Request the write of the bound again: the node ignores that while it writes another. */
+        /* Repeat the request to store the floor: the node ignores it during an earlier write. */
         kvi_ballot_floor_extend(c);
         f->retry.due_ns = c->now_ns + KVI_DONOR_FLOORS_POLL_NS;
     }

@@ -1,9 +1,10 @@
 /*
- * The promises that a new owner of partitions inherits, if the cluster has strong keyspaces.
+ * Lets a new owner of partitions keep the Paxos promises of their old owners, the donors.
  *
  * A newcomer copies the stored registers of its donors (replica/register_copy.h), but not the
- * promises that the donors have only in memory. So it asks each old owner for its ballot floor, and
- * raises its own floor above all promises that the owner may have given (replica/ballot_floor.h).
+ * promises that the donors have only in memory. So it asks each old owner for its floor, the least
+ * ballot that it accepts, and raises its own floor above all promises that the owner may have given
+ * (replica/ballot_floor.h).
  *
  * 1. The node asks when all members have adopted the plan. So each later promise is given by a
  *    majority of the new owners, too.
@@ -11,15 +12,15 @@
  *    the floor. So nodes of all versions answer.
  * 3. For each partition, the node waits for all old owners that are not lost. It stops earlier if
  *    those that have answered with valid votes (strong/electorate.h) overlap every majority. So
- *    each promise of a majority is inherited. And a plan cannot skip owners that may be the only
- *    ones to know a decision, such as two missed members, or a missed and a restored one.
+ *    each promise of a majority is inherited. The plan thus also waits for absent owners that may
+ *    be the only ones to know a decision.
  * 4. The plan waits until the raised floor is durable. After a restart the node asks again.
  * 5. A restored node has forgotten its own promises (repair/restored.h). It inherits those of all
  *    other owners of its partitions in the same way, by a second kvi_donor_floors.
  * 6. If the replica count n changes, the voters that stay inherit, too. A new majority may consist
  *    of them alone, and need not overlap the old majority that has given a promise.
  *
- * Used by replication alone; the node's owner thread.
+ * Only replication uses this module. It runs on the node's owner thread.
  */
 #ifndef KVI_REBALANCE_DONOR_FLOORS_H
 #define KVI_REBALANCE_DONOR_FLOORS_H

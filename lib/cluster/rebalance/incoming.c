@@ -29,8 +29,8 @@ static bool is_last_owner(const kvi_ring *ring, uint32_t partition, unsigned pla
     return count > 1;
 }
 
-/* Returns true if this node fetches the partition from `node`. A missed member is a donor only if
- * all other owners are lost. Otherwise it sends its data when it returns. */
+/* Returns true if this node fetches the partition from `node`. A member that was replaced while
+ * absent is used only if all other owners are lost. Otherwise it sends its data on its return. */
 static bool is_donor(const kvi_cluster *c, uint32_t partition, unsigned placement, uint64_t node)
 {
     const kvi_ring *ring = c->ring;
@@ -71,7 +71,7 @@ static bool is_first(const kvi_donor *d, uint32_t partition, unsigned placement)
     return false;
 }
 
-/* Returns true if another old owner has all the donor's data of the partition, by a relay. */
+/* Returns true if another old owner has fetched the donor's data of the partition (relay.h). */
 static bool is_relayed(const kvi_donor *d, uint32_t partition, unsigned placement)
 {
     const kvi_incoming *m = d->incoming;
@@ -285,7 +285,6 @@ static void ended(const kvi_exchange *s)
 static const kvi_exchange_source INCOMING = {KVI_EXCHANGE_INCOMING, push, includes, incomplete,
                                              ended};
 
-/* Tries the pass of a donor, or ends it if there is nothing to do. */
 static void try_pass(kvi_donor *d)
 {
     kvi_incoming *m = d->incoming;
@@ -473,8 +472,8 @@ static void add_exchanges(const kvi_incoming *m, kvi_rebalance_progress *out)
         if (!s)
             continue;
         moves = moves || !d->problem.err || s->counts.received > 0;
-        /* Count the pages that wait for the intake, too, because they can wait for a second. Pages
-         * of a retry do not count, because they may fail again. */
+        /* Also count the received pages that are not stored yet, because storing may be delayed by
+         * a second. Pages of a retry do not count, because they may fail again. */
         out->bytes_done += s->counts.bytes + (d->problem.err ? 0 : s->held_bytes);
         out->partitions_done =
             kvi_max_u64(out->partitions_done, count_before(m, s->stored_space, s->stored_token));

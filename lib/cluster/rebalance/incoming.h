@@ -6,10 +6,10 @@
  *    write is also acknowledged by the new owners; writes acknowledged earlier are on the old ones.
  * 2. A partition is complete when this node durably has all data of each old owner that is neither
  *    lost nor missed. So each acknowledged write is on at least as many new owners as it was on old
- *    ones. If this node cannot reach an old owner, another one relays the comparison (relay.h). If
- *    all other old owners are lost, this node also waits for a missed one, or reads would find the
- *    partition empty. A sole owner counts as missed only if a copy of its directory replaces it
- *    (decisions/missed.c, 4).
+ *    ones. If this node cannot reach an old owner, another one relays the comparison (relay.h). A
+ *    missed owner, one that was replaced while absent, is awaited if all other old owners are lost;
+ *    otherwise reads would find the partition empty. A sole owner becomes missed only if a copy of
+ *    its directory replaces it (decisions/missed.c).
  * 3. There are two passes, each with many donors at once. The first one copies each partition from
  *    one donor, so that it crosses the network once; that is only an optimization. The second one
  *    compares with all donors. An incomplete exchange is repeated for its unfinished partitions.
@@ -20,9 +20,9 @@
  * 6. If the policy of a keyspace changes, a primary that stays takes part in the second pass
  *    (ring/policy.h, 2).
  *
- * It is a source of exchanges (antientropy/exchange.h).
+ * The data is copied and compared by anti-entropy exchanges (antientropy/exchange.h).
  *
- * Used by replication alone; the node's owner thread.
+ * Only replication uses this module. It runs on the node's owner thread.
  */
 #ifndef KVI_REBALANCE_INCOMING_H
 #define KVI_REBALANCE_INCOMING_H
@@ -91,13 +91,11 @@ void kvi_incoming_init(kvi_incoming *m, kvi_replica *r, kvi_exchanges *sync, kvi
 /** Frees the memory of m. Its exchanges must have been freed. */
 void kvi_incoming_deinit(kvi_incoming *m);
 
-/** The timer that starts the exchanges with the donors. Its module is the kvi_incoming. */
 extern const kvi_timer kvi_incoming_timer;
 
 /** Lets this node start to fetch its incoming partitions, because every member has adopted the ring
  *  document with the plan. Called again after each restart; repeated calls do no harm. */
 void kvi_incoming_start(kvi_incoming *m);
-/** Reports the progress of the incoming partitions. */
 void kvi_incoming_progress(const kvi_incoming *m, kvi_rebalance_progress *out);
 /** Resumes the fetch after a relayed comparison (relay.h) has covered an unreachable donor. */
 void kvi_incoming_relayed(kvi_incoming *m);

@@ -33,8 +33,6 @@ void kvi_orphan_batch_tokens(const kvi_orphan_batch *b, uint32_t first, uint32_t
     kvi_exchange_tokens(&range, &unused, to);
 }
 
-/* --- entries ---------------------------------------------------------------------------------- */
-
 bool kvi_orphan_batch_add(kvi_orphan_batch *b, uint32_t space, uint32_t partition)
 {
     if (b->count == b->cap) {
@@ -95,8 +93,6 @@ void kvi_orphan_batch_narrow(kvi_orphan_batch *b)
             b->entries[kept++] = b->entries[i];
     b->count = kept;
 }
-
-/* --- deleting --------------------------------------------------------------------------------- */
 
 /* Keeps partitions with updates in progress from being deleted. Such an update was decided on the
  * basis of the stored objects, and the deletion would remove its result. */

@@ -6,7 +6,7 @@
  * 2. The dots that this node has issued for deleted objects are not issued again
  *    (kvi_cluster_min_birth()).
  *
- * Used by orphans.c alone; the node's owner thread.
+ * Only orphans.c uses this module. It runs on the node's owner thread.
  */
 #ifndef KVI_REBALANCE_ORPHAN_BATCH_H
 #define KVI_REBALANCE_ORPHAN_BATCH_H
@@ -34,7 +34,6 @@ typedef struct kvi_orphan_batch {
     kvi_store_write write;
 } kvi_orphan_batch;
 
-/** Initializes b without allocating. */
 void kvi_orphan_batch_init(kvi_orphan_batch *b, kvi_replica *r, kvi_trees *trees);
 /** Empties the batch, and frees its memory. No write may be in progress. */
 void kvi_orphan_batch_clear(kvi_orphan_batch *b);
@@ -53,12 +52,12 @@ void kvi_orphan_batch_tokens(const kvi_orphan_batch *b, uint32_t first, uint32_t
 bool kvi_orphan_batch_add(kvi_orphan_batch *b, uint32_t space, uint32_t partition);
 bool kvi_orphan_batch_has(const kvi_orphan_batch *b, uint32_t space, uint32_t partition);
 
-/** Clears `stays` of all partitions. Called when their comparisons begin. */
+/** Clears all `stays` flags, which protect from deletion. Called when the comparisons begin. */
 void kvi_orphan_batch_watch(kvi_orphan_batch *b);
 /** Sets `stays` of the partitions with tokens from first to last, so that they are not deleted. */
 void kvi_orphan_batch_keep(kvi_orphan_batch *b, uint32_t space, uint64_t first, uint64_t last);
 
-/** Removes the entries without `stays` from the batch. Deletes no data. */
+/** Keeps only the entries that must not be deleted (`stays`) in the batch. Deletes no data. */
 void kvi_orphan_batch_narrow(kvi_orphan_batch *b);
 
 /** Starts to delete the partitions of the next entries, except those with `stays`. Returns true if

@@ -26,8 +26,6 @@ void kvi_orphans_deinit(kvi_orphans *s)
     kvi_orphan_batch_clear(&s->batch);
 }
 
-/* --- conditions ------------------------------------------------------------------------------ */
-
 static bool is_leaving(const kvi_cluster *c)
 {
     return kvi_cluster_leaves(c, c->self);
@@ -50,8 +48,8 @@ static bool may_walk(const kvi_orphans *s)
            (!kvi_ring_target(c->ring) || is_leaving(c));
 }
 
-/* Returns true if hints can be delivered, or are not counted yet. The scan waits for the delivery,
- * because it deletes the hints' objects anyway. */
+/* Returns true if hints can be delivered, or are not counted yet. The scan then waits, because
+ * delivering a hint deletes its object anyway. */
 static bool hints_are_deliverable(const kvi_orphans *s)
 {
     const kvi_replica *r = s->replica;
@@ -116,13 +114,11 @@ static void begin_walk(kvi_orphans *s)
     s->left = s->arrived = false;
 }
 
-/* Returns true if the data in this partition belongs to other nodes. */
 static bool is_foreign(const kvi_cluster *c, uint32_t partition, unsigned placement)
 {
     return is_leaving(c) || !kvi_ring_is_holder(c->ring, partition, placement, c->self);
 }
 
-/* Returns true if the summary of a keyspace shows that these partitions have no objects. */
 static bool is_empty(const kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
 {
     uint64_t from, to;
@@ -282,10 +278,10 @@ static bool is_for(const kvi_orphans *s, uint32_t space, uint32_t partition, uin
            !takes_over(s, partition, placement, owner);
 }
 
-/* Returns true if `node` is lost or missed, and may be skipped. If it owns partitions of the batch
- * (`owns`), their data stays here until it returns or is replaced. Only a leaving node, which
- * cannot wait, skips such an owner. Other members need only confirm the ring, and a missed one must
- * adopt the newest ring before its messages are accepted again (decisions/missed.c). */
+/* Returns true if `node` is lost or absent (missed), and need not be waited for. If it owns
+ * partitions of the batch (`owns`), only a leaving node skips it; others keep the data until it
+ * returns or is replaced. A non-owner would only confirm the ring, and it must adopt the newest
+ * ring anyway before its messages are accepted again (decisions/missed.c). */
 static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool leaving)
 {
     return kvi_ring_is_lost_or_missed(ring, node) && (leaving || !owns);
@@ -328,7 +324,7 @@ static uint64_t next_member(const kvi_orphans *s)
     return 0;
 }
 
-/* Records that an owner may lack some data. A leaving node decides that in end_or_repeat(). */
+/* Notes that data must stay, as an owner may lack it. A leaving node does so in end_or_repeat(). */
 static void note_left(kvi_orphans *s)
 {
     s->left = s->left || !is_leaving(cluster_of(s));
@@ -485,8 +481,6 @@ static void run_sending(kvi_orphans *s)
     }
 }
 
-/* --- deleting --------------------------------------------------------------------------------- */
-
 /* Limits the pause before the next scan to KVI_ORPHANS_PERIOD_NS if the update has stored orphaned
  * data. An object with a hint does not count, because it is deleted with the hint. */
 static void note_arrival(kvi_orphans *s, const kvi_update *u)
@@ -532,7 +526,6 @@ static void deleted(kvi_store_write *w)
     }
 }
 
-/* Deletes the next partitions, because every owner has their data. */
 static void run_deleting(kvi_orphans *s)
 {
     if (s->batch.next == s->batch.count)
@@ -540,8 +533,6 @@ static void run_deleting(kvi_orphans *s)
     else
         s->busy = kvi_orphan_batch_delete(&s->batch, deleted, &s->left);
 }
-
-/* --- time ------------------------------------------------------------------------------------- */
 
 void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchanges *sync)
 {

@@ -5,9 +5,10 @@
  *
  * 1. Orphaned data is deleted only when every member that is neither lost nor missed has adopted
  *    this ring, and every owner has the data. For that, this node compares with each owner after
- *    the adoption, and the owner durably acknowledges the objects that it lacked. So data of a
- *    missed owner stays. Nothing is deleted while a plan is in progress. This node asks each member
- *    for its ring; if the ring was split, it waits for kvi_cluster.adopted_by_all instead.
+ *    the adoption, and the owner durably acknowledges the objects that it lacked. So data stays
+ *    while its owner is absent (missed). Nothing is deleted while a plan is in progress. This node
+ *    asks each member for its ring; if the ring was split, it waits for kvi_cluster.adopted_by_all
+ *    instead.
  * 2. A batch of partitions (orphan_batch.h) is compared with all their owners at once. Then each
  *    partition is deleted as a whole, or stays until the next scan.
  * 3. Nothing is remembered. Scans of the ranges that the ring assigns to other nodes find the data,
@@ -15,16 +16,15 @@
  *    (antientropy/trees.h) shows that it is empty.
  * 4. If a plan leaves no partition to this node, it sends the future owners all objects that they
  *    lack before the plan cuts over (ring/ring.h), and deletes nothing. A new owner of one of this
- *    node's partitions is skipped, because it fetches the data itself (incoming.h). Outdated
- *    versions on the leaving node keep differing from the owners', however often they are sent. So
- *    after a refusal the node repeats only the incomplete partitions; otherwise it might never
- *    finish.
+ *    node's partitions is skipped, because it fetches the data itself (incoming.h). After a refusal
+ *    the node repeats only the incomplete partitions. Repeating all might never finish, because its
+ *    outdated versions differ, and are sent, in every comparison.
  *
  * The comparisons are exchanges (antientropy/exchange.h) that only send. Copies that this node
  * keeps as a fallback replica are compared like all others. Once every owner has them, they are not
  * needed any more, and their hints refer to nothing.
  *
- * Used by replication alone; the node's owner thread.
+ * Only replication uses this module. It runs on the node's owner thread.
  */
 #ifndef KVI_REBALANCE_ORPHANS_H
 #define KVI_REBALANCE_ORPHANS_H
@@ -34,10 +34,9 @@
 #include "cluster/port/timer.h"
 #include "cluster/rebalance/orphan_batch.h"
 
-/* The pause between two scans is at least KVI_ORPHANS_PERIOD_NS, and at least
- * KVI_ORPHANS_PAUSE_FACTOR times the read time of the quicker of the last two scans. If a scan
- * could not delete all data, the pause instead backs off from twice KVI_ORPHANS_RETRY_NS up to the
- * period. If new orphaned data arrives, the pause ends within one period. */
+/* The pause between two scans is at least PERIOD_NS, and at least PAUSE_FACTOR times the read time
+ * of the quicker of the last two scans. If a scan could not delete all data, the pause instead
+ * backs off from 2 * RETRY_NS to PERIOD_NS. New orphaned data ends the pause within PERIOD_NS. */
 #define KVI_ORPHANS_PERIOD_NS     KVI_MINUTE_NS
 #define KVI_ORPHANS_PAUSE_FACTOR  50u
 #define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* pause between a scan's reads */
@@ -74,7 +73,7 @@ typedef struct kvi_orphans {
     /* The lowest id of a member whose ring document is not confirmed yet; 0: none. */
     uint64_t unheard;
 
-    bool busy; /* scan or write is in progress */
+    bool busy; /* a scan or a write is in progress */
     kvi_pager pager;
 } kvi_orphans;
 
@@ -82,7 +81,6 @@ void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchanges *sync);
 /** Frees the memory of s. No effect may be pending. */
 void kvi_orphans_deinit(kvi_orphans *s);
 
-/** The timer that starts and continues the scans. Its module is the kvi_orphans. */
 extern const kvi_timer kvi_orphans_timer;
 
 /** The listener (kvi_updates_listen()) that notices new orphaned data, and keeps written partitions

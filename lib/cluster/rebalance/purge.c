@@ -30,7 +30,6 @@ void kvi_purge_updated(void *user, const kvi_update *u)
         }
 }
 
-/* Advances to the next range, or schedules a retry of the same one after an error. */
 static void end_range(kvi_purge *p, int err)
 {
     p->busy = false;

@@ -9,7 +9,7 @@
  * 2. Updates refuse to write to a dropped keyspace (replica/update.h). An update that was decided
  *    before the drop causes another pass when its write has ended.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REBALANCE_PURGE_H
 #define KVI_REBALANCE_PURGE_H
@@ -26,7 +26,7 @@ typedef struct kvi_purge {
     uint32_t next;    /* id at which the pass continues; 0: there is no pass */
     uint32_t end;     /* id after the gap that is being purged */
     bool again;       /* an object of a dropped keyspace was written since the last pass began */
-    bool busy;        /* scan or write is in progress */
+    bool busy;        /* a scan or a write is in progress */
     bool trees;       /* the pass is at the gap's Merkle trees, not at its objects */
     uint64_t resume_ns;
     kvi_pager pager;
@@ -38,7 +38,6 @@ void kvi_purge_init(kvi_purge *p, kvi_replica *r);
 /** Frees the memory of p. No effect may be pending. */
 void kvi_purge_deinit(kvi_purge *p);
 
-/** The timer that starts and continues the deletions. Its module is the kvi_purge. */
 extern const kvi_timer kvi_purge_timer;
 
 /** The listener (kvi_updates_listen()) that requests another pass if an update has written to a

@@ -12,7 +12,7 @@
  *    relay. So an answer from owner A cancels earlier answers that cover A. Otherwise two owners
  *    could each count as covered by the other, and the new owner would compare with neither.
  *
- * Used by incoming.c and by the node; the node's owner thread.
+ * incoming.c and the node use this module. It runs on the node's owner thread.
  */
 #ifndef KVI_REBALANCE_RELAY_H
 #define KVI_REBALANCE_RELAY_H

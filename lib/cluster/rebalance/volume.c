@@ -73,7 +73,6 @@ static void add_summaries(kvi_volume *v, const kvi_trees *t)
     v->outgoing += v->summarized;
 }
 
-/* Returns the number of keys that the known trees and the summary of a keyspace have. */
 static uint64_t count_keys(const kvi_trees_space *space)
 {
     uint64_t keys = space->summarized && space->whole.known ? space->whole.tree.keys : 0;

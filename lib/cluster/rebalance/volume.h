@@ -8,11 +8,11 @@
  * 2. A tree that was saved by the last session knows only its number of keys. Its bytes are
  *    estimated from newly built trees of the keyspace. If there are none, some are built. Until
  *    then the result is partial, unless that keyspace has only a tiny part of all keys.
- * 3. A partition without a tree counts like the mean of the others. A keyspace with a summary
- *    counts as evenly spread over its partitions.
+ * 3. A partition without a tree counts like the mean of the others. A keyspace that has only a
+ *    summary in place of trees (antientropy/trees.h) counts as evenly spread over its partitions.
  * 4. A keyspace with a summary adds to `gained` only at a newcomer, where all data is gained.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REBALANCE_VOLUME_H
 #define KVI_REBALANCE_VOLUME_H
@@ -30,9 +30,9 @@ typedef struct kvi_volume {
 
     /** The ring epoch that the result is for, and when the result expires. */
     uint64_t epoch, until_ns;
-    /* The part of `outgoing` in keyspaces with a summary, and a hash of the plan and of these
-     * keyspaces. That part is computed only once for each hash, because a summary also counts the
-     * objects that arrive during the plan. */
+    /* The part of `outgoing` in keyspaces that have a summary in place of a tree for each
+     * partition, and a hash of the plan and these keyspaces. The part is computed only once for
+     * each hash, because a summary also counts the objects that arrive during the plan. */
     uint64_t summarized, summarized_for;
 } kvi_volume;
 
